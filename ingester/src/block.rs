@@ -54,20 +54,28 @@ impl LogSource for LogLines<'_> {
     }
 
     fn rows(&self) -> Vec<LogRow> {
-        let row = |p: &LogPlace| LogRow {
-            timestamp_ns: p.timestamp_ns,
-            stream: p.stream,
-            batch: p.batch,
-            row: p.row,
-        };
-        self.flush.places().iter().map(row).collect()
+        let mut rows = Vec::with_capacity(self.flush.lines());
+        rows.extend(self.flush.places().map(|LogPlace { timestamp_ns, stream, batch, row }| LogRow {
+            timestamp_ns,
+            stream,
+            batch,
+            row,
+        }));
+        rows
     }
 
+    #[inline]
     fn line(&self, row: &LogRow) -> &str {
-        self.lines.get(row.batch as usize).map_or("", |lines| lines.get(row.row))
+        self.lines[row.batch as usize].get(row.row)
     }
 
+    #[inline]
+    fn line_len(&self, row: &LogRow) -> usize {
+        self.lines[row.batch as usize].len_of(row.row)
+    }
+
+    #[inline]
     fn metadata(&self, row: &LogRow) -> impl Iterator<Item = (&str, &str)> {
-        self.lines.get(row.batch as usize).into_iter().flat_map(|lines| lines.metadata(row.row))
+        self.lines[row.batch as usize].metadata(row.row)
     }
 }

@@ -325,9 +325,15 @@ impl LogBatch {
     /// The bytes of a row's text.
     #[inline]
     pub fn line_bytes(&self, row: u32) -> &[u8] {
+        let range = self.text_range(row);
+        &self.bytes[self.text.start + range.start..self.text.start + range.end]
+    }
+
+    /// Where a row's text is among that of all.
+    #[inline]
+    fn text_range(&self, row: u32) -> Range<usize> {
         let from = if row == 0 { 0 } else { self.number(self.ends, row - 1) as usize };
-        let to = self.number(self.ends, row) as usize;
-        &self.bytes[self.text.start + from..self.text.start + to]
+        from..self.number(self.ends, row) as usize
     }
 
     /// A row's metadata, in order of name.
@@ -375,8 +381,13 @@ impl<'a> Lines<'a> {
     /// The text of a row.
     #[inline]
     pub fn get(&self, row: u32) -> &'a str {
-        let from = if row == 0 { 0 } else { self.batch.number(self.batch.ends, row - 1) as usize };
-        self.text.get(from..self.batch.number(self.batch.ends, row) as usize).unwrap_or_default()
+        self.text.get(self.batch.text_range(row)).unwrap_or_default()
+    }
+
+    /// Bytes of a row's text.
+    #[inline]
+    pub fn len_of(&self, row: u32) -> usize {
+        self.batch.text_range(row).len()
     }
 
     /// A row's metadata, in order of name.

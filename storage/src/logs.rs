@@ -11,6 +11,7 @@ mod clock;
 mod columns;
 mod deleted;
 mod describe;
+mod encode;
 mod merge;
 mod pages;
 mod partial;

@@ -86,19 +86,16 @@ fn id_of(line: &str, found: Option<(usize, usize)>) -> Option<&str> {
 
 /// Where the id of the field whose name starts here is, and its length.
 fn id_at(text: &[u8], start: usize) -> Option<(usize, usize)> {
-    let starts = |at: usize, word: &[u8]| {
-        text.get(at..at + word.len()).is_some_and(|found| found.eq_ignore_ascii_case(word))
-    };
-    if !starts(start, b"trace") {
+    if !begins(text, start, b"trace") {
         return None;
     }
     let mut at = start + 5;
-    let is_parent = starts(at, b"parent");
+    let is_parent = begins(text, at, b"parent");
     if is_parent {
         at += 6;
     } else {
         at += usize::from(matches!(text.get(at), Some(b'_' | b'.')));
-        if !starts(at, b"id") {
+        if !begins(text, at, b"id") {
             return None;
         }
         at += 2;
@@ -114,11 +111,22 @@ fn id_at(text: &[u8], start: usize) -> Option<(usize, usize)> {
         // The version, the trace's id, the parent's id, flags.
         at += 3;
     }
-    let digits = text.get(at..)?.iter().take(33).take_while(|b| b.is_ascii_hexdigit()).count();
-    let id = &text[at..at + digits];
-    let ends = text.get(at + digits).is_none_or(|b| !b.is_ascii_alphanumeric());
+    let rest = text.get(at..)?;
+    let digits = match rest.first_chunk::<32>() {
+        // Without an early end this is a few instructions on vectors.
+        Some(id) if id.iter().fold(true, |is_hex, b| is_hex & b.is_ascii_hexdigit()) => 32,
+        _ => rest.iter().take(32).take_while(|b| b.is_ascii_hexdigit()).count(),
+    };
+    let ends = rest.get(digits).is_none_or(|b| !b.is_ascii_alphanumeric());
     let is_id = digits == 32 || digits == 16 && !is_parent;
-    (is_id && ends && id.iter().any(|b| *b != b'0')).then_some((at, digits))
+    (is_id && ends && rest[..digits].iter().any(|b| *b != b'0')).then_some((at, digits))
+}
+
+/// Whether a word of small letters stands at a place, in any case.
+#[inline]
+fn begins<const N: usize>(text: &[u8], at: usize, word: &[u8; N]) -> bool {
+    let found = text.get(at..).and_then(<[u8]>::first_chunk::<N>);
+    found.is_some_and(|found| found.map(|b| b | 0x20) == *word)
 }
 
 #[cfg(test)]

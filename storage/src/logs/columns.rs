@@ -3,13 +3,12 @@
 //! A value stands in the column of its JSON or logfmt key, where it has one, else in one of a few numbered slots. A column has one
 //! kind of value, and a value has the kind only where its text follows from it.
 
-use std::sync::Arc;
-
-use arrow_array::{ArrayRef, FixedSizeBinaryArray, StringArray};
-use arrow_buffer::{BooleanBufferBuilder, Buffer, NullBuffer, OffsetBuffer, ScalarBuffer};
-use arrow_schema::{ArrowError, DataType, Field};
+use arrow_schema::{DataType, Field};
+use bytes::Bytes;
 use hashbrown::HashMap;
 use sextant_model::Holds;
+
+use super::encode::Values;
 
 /// How a value is stored.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
@@ -282,28 +281,25 @@ impl Columns {
         (0..self.all.len() as ColumnId).filter(|&id| !self.get(id).rows.is_empty()).collect()
     }
 
-    /// The values of a column in a row group of `rows` rows.
-    pub fn values(&mut self, id: ColumnId, rows: usize) -> Result<Values<'_>, ArrowError> {
-        self.all[usize::from(id)].values(rows)
-    }
-
-    /// Makes a column empty.
-    pub fn clear(&mut self, id: ColumnId) {
+    /// Hands the values of a column out, with the rows that have them, and makes it empty.
+    pub fn take<T>(&mut self, id: ColumnId, take: impl FnOnce(&[u32], &Values<'_>) -> T) -> T {
         let column = &mut self.all[usize::from(id)];
-        column.rows.clear();
-        column.ints.clear();
-        column.ids.clear();
-        column.text.clear();
-        column.ends.clear();
+        let lend = |bytes: &mut Vec<u8>| Bytes::from(std::mem::take(bytes));
+        let values = match column.kind {
+            Kind::Int | Kind::Address | Kind::Decimal => Values::Numbers(&column.ints),
+            Kind::Hex | Kind::Uuid => Values::Ids(lend(&mut column.ids)),
+            Kind::Text => Values::Texts(lend(&mut column.text), &column.ends),
+        };
+        let out = take(&column.rows, &values);
+        // The memory comes back, for the next row group.
+        match values {
+            Values::Ids(bytes) => column.ids = bytes.into(),
+            Values::Texts(bytes, _) => column.text = bytes.into(),
+            Values::Shorts(_) | Values::Numbers(_) => {}
+        }
+        column.clear();
+        out
     }
-}
-
-/// A column's values in a row group.
-pub(crate) enum Values<'a> {
-    /// Numbers, and the rows that have them.
-    Numbers(&'a [u32], &'a [i64]),
-    /// Of all rows.
-    Array(ArrayRef),
 }
 
 impl Kind {
@@ -360,6 +356,14 @@ impl Kind {
 }
 
 impl Column {
+    fn clear(&mut self) {
+        self.rows.clear();
+        self.ints.clear();
+        self.ids.clear();
+        self.text.clear();
+        self.ends.clear();
+    }
+
     /// The Arrow field.
     pub fn field(&self) -> Field {
         Field::new(&self.name, self.kind.data_type(), true)
@@ -381,43 +385,6 @@ impl Column {
             from = end as usize;
             text
         })
-    }
-
-    fn values(&mut self, rows: usize) -> Result<Values<'_>, ArrowError> {
-        if matches!(self.kind, Kind::Int | Kind::Address | Kind::Decimal) {
-            return Ok(Values::Numbers(&self.rows, &self.ints));
-        }
-        let nulls = (self.rows.len() < rows).then(|| {
-            let mut present = BooleanBufferBuilder::new(rows);
-            present.append_n(rows, false);
-            self.rows.iter().for_each(|&r| present.set_bit(r as usize, true));
-            NullBuffer::new(present.finish())
-        });
-        if self.kind == Kind::Text {
-            return self.take_text(rows, nulls).map(Values::Array);
-        }
-        let mut ids = if nulls.is_none() { std::mem::take(&mut self.ids) } else { vec![0; rows * 16] };
-        if nulls.is_some() {
-            for (&row, id) in self.rows.iter().zip(self.ids.chunks_exact(16)) {
-                ids[row as usize * 16..][..16].copy_from_slice(id);
-            }
-        }
-        Ok(Values::Array(Arc::new(FixedSizeBinaryArray::new(16, Buffer::from_vec(ids), nulls))))
-    }
-
-    fn take_text(&mut self, rows: usize, nulls: Option<NullBuffer>) -> Result<ArrayRef, ArrowError> {
-        let mut offsets = Vec::with_capacity(rows + 1);
-        offsets.push(0);
-        let mut last = 0;
-        for (&row, &end) in self.rows.iter().zip(&self.ends) {
-            offsets.resize(row as usize + 1, last);
-            offsets.push(end);
-            last = end;
-        }
-        offsets.resize(rows + 1, last);
-        let offsets = OffsetBuffer::new(ScalarBuffer::from(offsets));
-        let text = Buffer::from_vec(std::mem::take(&mut self.text));
-        Ok(Arc::new(StringArray::try_new(offsets, text, nulls)?))
     }
 }
 

@@ -7,7 +7,7 @@
 
 use std::sync::Arc;
 
-use arrow_array::{ArrayRef, Int32Array, cast::AsArray, types::Int32Type};
+use arrow_array::{Int32Array, cast::AsArray, types::Int32Type};
 use bytes::Bytes;
 use parquet::{
     arrow::{ProjectionMask, arrow_reader::ParquetRecordBatchReaderBuilder},
@@ -21,7 +21,7 @@ use super::{
     pages::{GROUP_PAGES, GROUP_ROWS, PAGE_ROWS},
     read::{LogBlockReader, LogNeeds, MetadataBuf},
     sidecar::{self, GroupRuns, HEADER_BYTES},
-    table::{Chunk, FIXED, Group, encode, fixed_fields},
+    table::{Chunk, FIXED, Group, fixed_fields},
     template::{put_more, put_name, put_pieces},
     write::{LogBlockOptions, LogRow, LogSource, Writer, by_stream, number_streams, remove_repeated},
 };
@@ -177,12 +177,7 @@ impl Merger {
             streams.resize(streams.len() + run.rows as usize, run.stream as i32);
             self.writer.streams[run.stream as usize].add(run);
         }
-        let [stream, _, template, _] = fixed_fields();
-        let columns: Vec<(_, ArrayRef)> = vec![
-            (Arc::new(stream), Arc::new(Int32Array::from(streams))),
-            (Arc::new(template), Arc::new(Int32Array::from(templates))),
-        ];
-        let mut chunks = encode(columns, self.writer.zstd_level)?;
+        let mut chunks = self.writer.numbers(&streams, &templates)?;
         let metadata = block.opened.lines.metadata();
         let index = metadata.offset_index().and_then(|o| o.get(g));
         for (i, column) in metadata.row_group(g).columns().iter().enumerate() {
@@ -206,7 +201,7 @@ impl Merger {
                 column_index: None,
                 offset_index: index.and_then(|o| o.get(i)).cloned(),
             };
-            chunks.push((Arc::new(field), Chunk::Copied(lines.clone(), Box::new(close))));
+            chunks.push((Arc::new(field), Chunk { bytes: lines.clone(), close: Box::new(close) }));
         }
         self.writer.groups.push(Group { rows: group.rows as usize, chunks });
         self.writer.runs.push(runs);

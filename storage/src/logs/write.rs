@@ -3,25 +3,25 @@
 //! Rows are put in order of time and cut into row groups; within one they are in order of (stream, time), so that neighbours are
 //! alike and a stream's rows of some minutes are one run. Equal rows (stream, time, text, metadata) are one row.
 //!
-//! Memory: the rows' places (24 bytes each, those of one row group twice), one row group's values, and encoded pages.
+//! Memory: the rows' places (24 bytes each, twice for a moment), one row group's values, and encoded pages.
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use arrow_array::{ArrayRef, Int32Array, Int64Array, TimestampNanosecondArray};
 use arrow_schema::FieldRef;
 use bytes::Bytes;
+use parquet::basic::Encoding;
 use sextant_model::Labels;
 
 use super::{
-    columns::Values,
     describe::{StreamRows, lines_sql, write_streams, write_templates},
+    encode::{ColumnEncoder, Values},
     pages::{GROUP_PAGES, GROUP_ROWS, PAGE_ROWS},
     sidecar::{self, GroupRuns, Run, TemplatePages},
     split::{Guard, Splitter},
-    table::{self, Group, assemble, encode, encode_numbers, fixed_fields},
+    table::{self, Chunk, Group, assemble, fixed_fields},
     tokens::TokenCollector,
 };
-use crate::{BlockFiles, BlockId, BlockMeta, Checksums, LOGS, ObjectMeta, Result, StorageError, names};
+use crate::{BlockFiles, BlockId, BlockMeta, Checksums, LOGS, ObjectMeta, Result, names};
 
 /// A row group ends where its lines have so many bytes.
 const GROUP_BYTES: usize = 64 << 20;
@@ -50,6 +50,11 @@ pub trait LogSource: Sync {
     /// A line's text.
     fn line(&self, row: &LogRow) -> &str;
 
+    /// Bytes of a line's text.
+    fn line_len(&self, row: &LogRow) -> usize {
+        self.line(row).len()
+    }
+
     /// A line's metadata in order of name, each name once, no value empty.
     fn metadata(&self, row: &LogRow) -> impl Iterator<Item = (&str, &str)>;
 }
@@ -76,32 +81,73 @@ pub fn write_log_block<S: LogSource>(source: &S, options: &LogBlockOptions) -> R
     let (numbers, streams) = number_streams(source.streams());
     let mut rows = source.rows();
     rows.iter_mut().for_each(|r| r.stream = numbers[r.stream as usize]);
-    // Mostly in order already.
-    rows.sort();
-    remove_repeated(source, &mut rows);
-    if rows.is_empty() {
+    let mut in_order = Vec::new();
+    by_stream(&rows, &mut in_order);
+    drop(rows);
+    // Mostly in order already: streams write lines as they come.
+    in_order.chunk_by_mut(|a, b| a.stream == b.stream).filter(|s| !s.is_sorted()).for_each(<[_]>::sort);
+    remove_repeated(source, &mut in_order);
+    if in_order.is_empty() {
         return Ok(None);
     }
     let mut writer = Writer::new(streams, options)?;
-    // Row groups of one size: a merge copies full ones, and would have to write a small last one anew.
-    let group_rows = rows.len().div_ceil(rows.len().div_ceil(GROUP_ROWS));
-    let (mut rest, mut in_order) = (&rows[..], Vec::new());
-    while !rest.is_empty() {
-        let mut bytes = 0;
-        let mut fits = |r: &LogRow| {
-            bytes += source.line(r).len();
-            bytes <= GROUP_BYTES
-        };
-        let n = rest.iter().take(group_rows).take_while(|r| fits(r)).count().max(1);
-        let (group, behind) = rest.split_at(n);
-        by_stream(group, &mut in_order);
-        writer.group(source, &in_order)?;
-        rest = behind;
-    }
+    writer.groups_of(source, &in_order, 1)?;
     writer.finish(options).map(Some)
 }
 
-/// Puts rows that are in order of time into that of (stream, time): each stream's rows have their place, so nothing is compared.
+/// Cuts rows in order of (stream, time) into parts of one size by their time, each in the same order. Of rows at the time of a cut the
+/// first streams' are before it.
+fn cut_by_time(
+    rows: &[LogRow],
+    parts: usize,
+    mut each: impl FnMut(&[LogRow]) -> Result<()>,
+) -> Result<()> {
+    let end_of = |part: usize| rows.len() * (part + 1) / parts;
+    let mut times: Vec<i64> = rows.iter().map(|r| r.timestamp_ns).collect();
+    let mut cuts = vec![i64::MAX; parts];
+    find_cuts(&mut times, 0, &end_of, 0, &mut cuts[..parts - 1]);
+    drop(times);
+    let mut streams: Vec<&[LogRow]> = rows.chunk_by(|a, b| a.stream == b.stream).collect();
+    let (mut taken, mut part, mut counts) = (0, Vec::new(), Vec::new());
+    for (i, cut) in cuts.into_iter().enumerate() {
+        counts.clear();
+        counts.extend(streams.iter().map(|s| s.iter().take_while(|r| r.timestamp_ns < cut).count()));
+        let mut missing = end_of(i) - taken - counts.iter().sum::<usize>();
+        part.clear();
+        for (stream, count) in streams.iter_mut().zip(&counts) {
+            let at_cut = stream[*count..].iter().take(missing).take_while(|r| r.timestamp_ns == cut).count();
+            missing -= at_cut;
+            let (now, later) = stream.split_at(count + at_cut);
+            part.extend_from_slice(now);
+            *stream = later;
+        }
+        taken += part.len();
+        each(&part)?;
+    }
+    Ok(())
+}
+
+/// The times of the rows with which parts end, for parts from `first` on. `times` are all from position `from` of their order on.
+fn find_cuts(
+    times: &mut [i64],
+    from: usize,
+    end_of: &impl Fn(usize) -> usize,
+    first: usize,
+    cuts: &mut [i64],
+) {
+    if cuts.is_empty() {
+        return;
+    }
+    let middle = cuts.len() / 2;
+    let at = end_of(first + middle) - from;
+    let (before, time, behind) = times.select_nth_unstable(at - 1);
+    cuts[middle] = *time;
+    let (cuts_before, cuts_behind) = cuts.split_at_mut(middle);
+    find_cuts(before, from, end_of, first, cuts_before);
+    find_cuts(behind, from + at, end_of, first + middle + 1, &mut cuts_behind[1..]);
+}
+
+/// Puts each stream's rows together, in the order that they have: each has its place, so nothing is compared.
 pub(super) fn by_stream(rows: &[LogRow], out: &mut Vec<LogRow>) {
     let streams = rows.iter().map(|r| r.stream as usize + 1).max().unwrap_or(0);
     let mut next = vec![0u32; streams + 1];
@@ -132,7 +178,7 @@ pub(super) fn number_streams(labels: &[Labels]) -> (Vec<u32>, Vec<Labels>) {
     (numbers, streams)
 }
 
-/// Rows are in order of time and stream, so equal ones are near each other.
+/// Rows are in order of time and stream, or of stream and time, so equal ones are near each other.
 pub(super) fn remove_repeated<S: LogSource>(source: &S, rows: &mut Vec<LogRow>) {
     let mut seen: hashbrown::HashSet<u128> = hashbrown::HashSet::new();
     let mut previous: Option<LogRow> = None;
@@ -166,7 +212,7 @@ pub(super) struct Writer {
     pub splitter: Splitter,
     pub guards: Vec<Guard>,
     pub streams: Vec<StreamRows>,
-    pub zstd_level: i32,
+    encoder: ColumnEncoder,
     pub groups: Vec<Group>,
     pub runs: Vec<GroupRuns>,
     pub templates: Vec<TemplatePages>,
@@ -181,13 +227,27 @@ impl Writer {
             splitter: Splitter::new(),
             guards: vec![Guard::default(); streams.len()],
             streams: streams.into_iter().map(StreamRows::new).collect(),
-            zstd_level: options.zstd_level,
+            encoder: ColumnEncoder::new(options.zstd_level)?,
             groups: Vec::new(),
             runs: Vec::new(),
             templates: Vec::new(),
             tokens: TokenCollector::new(),
             used: Vec::new(),
         })
+    }
+
+    /// Writes rows in order of (stream, time) as row groups, so many at least.
+    fn groups_of<S: LogSource>(&mut self, source: &S, rows: &[LogRow], groups_min: usize) -> Result<()> {
+        // Of one size: a merge copies full ones, and would have to write a small last one anew.
+        let groups = rows.len().div_ceil(GROUP_ROWS).max(groups_min);
+        if groups > 1 {
+            return cut_by_time(rows, groups, |part| self.groups_of(source, part, 1));
+        }
+        let bytes: usize = rows.iter().map(|r| source.line_len(r)).sum();
+        if bytes > GROUP_BYTES && rows.len() > 1 {
+            return self.groups_of(source, rows, bytes.div_ceil(GROUP_BYTES).min(rows.len()));
+        }
+        self.group(source, rows)
     }
 
     /// Writes a row group of rows in order of (stream, time).
@@ -221,33 +281,35 @@ impl Writer {
         }
         self.tokens.collect(&self.splitter.columns, self.runs.len());
         runs.iter().for_each(|r| self.streams[r.stream as usize].add(r));
-        let ts = TimestampNanosecondArray::from_iter_values(rows.iter().map(|r| r.timestamp_ns));
-        let fixed: [ArrayRef; 4] = [
-            Arc::new(Int32Array::from_iter_values(rows.iter().map(|r| r.stream as i32))),
-            Arc::new(ts),
-            Arc::new(Int32Array::from(templates)),
-            Arc::new(Int64Array::from(dts)),
-        ];
-        let fixed = fixed_fields().into_iter().map(Arc::new).zip(fixed).collect();
-        let mut chunks = encode(fixed, self.zstd_level)?;
+        let streams: Vec<i32> = rows.iter().map(|r| r.stream as i32).collect();
+        let times: Vec<i64> = rows.iter().map(|r| r.timestamp_ns).collect();
+        let mut chunks = self.numbers(&streams, &templates)?;
+        let [_, ts, _, dt] = fixed_fields().map(Arc::new);
+        for (field, values, plain) in [(ts, &times, Some(Encoding::BYTE_STREAM_SPLIT)), (dt, &dts, None)] {
+            let chunk = self.encoder.whole(&field, &Values::Numbers(values), plain)?;
+            chunks.push((field, chunk));
+        }
         for id in self.splitter.columns.filled() {
             self.use_column(id);
             let field = Arc::new(self.splitter.columns.get(id).field());
-            let values = self.splitter.columns.values(id, n);
-            match values.map_err(|e| StorageError::Invalid(format!("writing lines: {e}")))? {
-                Values::Numbers(rows, numbers) => {
-                    let chunk = encode_numbers(&field, (rows, numbers), n, self.zstd_level)?;
-                    chunks.push((field, chunk));
-                }
-                Values::Array(array) => chunks.extend(encode(vec![(field, array)], self.zstd_level)?),
-            }
-            self.splitter.columns.clear(id);
+            let encode = |rows: &[u32], values: &Values<'_>| self.encoder.some(&field, values, rows, n);
+            let chunk = self.splitter.columns.take(id, encode)?;
+            chunks.push((field, chunk));
         }
         self.groups.push(Group { rows: n, chunks });
         let min_ns = runs.iter().map(|r| r.min_ns).min().unwrap_or(0);
         let max_ns = runs.iter().map(|r| r.max_ns).max().unwrap_or(0);
         self.runs.push(GroupRuns { rows: n as u32, min_ns, max_ns, runs });
         Ok(())
+    }
+
+    /// Encodes the numbers of rows' streams and templates.
+    pub fn numbers(&mut self, streams: &[i32], templates: &[i32]) -> Result<Vec<(FieldRef, Chunk)>> {
+        let [stream, _, template, _] = fixed_fields().map(Arc::new);
+        let streams = self.encoder.whole(&stream, &Values::Shorts(streams), None)?;
+        let split = Some(Encoding::BYTE_STREAM_SPLIT);
+        let templates = self.encoder.whole(&template, &Values::Shorts(templates), split)?;
+        Ok(vec![(stream, streams), (template, templates)])
     }
 
     /// Notes that a column has a value.
@@ -279,7 +341,7 @@ impl Writer {
         let fields: Vec<FieldRef> = used.iter().map(|&id| Arc::new(columns.get(id).field())).collect();
         let argument = |id: u16| used.iter().position(|&u| u == id).unwrap_or(0);
         let templates = self.splitter.templates.texts_from(0, &argument);
-        let properties = table::properties(self.zstd_level)?;
+        let properties = table::properties(options.zstd_level)?;
         let lines = assemble(&fields, self.groups, &properties)?;
         let (tokens, hash_bits, words) = self.tokens.finish();
         let tokens = sidecar::encode_tokens(tokens, hash_bits, self.runs.len() as u32);
@@ -321,4 +383,43 @@ fn finish_block(
     };
     let objects = objects.into_iter().map(|(name, b)| (name.to_owned(), b)).collect();
     BlockFiles { signal: LOGS, objects, meta }
+}
+
+#[cfg(test)]
+mod tests {
+    use rand::{Rng, SeedableRng, rngs::StdRng};
+
+    use super::*;
+
+    #[test]
+    fn parts_are_those_of_all_rows_in_order_of_time() {
+        let mut rng = StdRng::seed_from_u64(7);
+        for case in 0..300 {
+            let (n, times) = (rng.random_range(1..200), rng.random_range(1..60));
+            let row = |row| LogRow {
+                timestamp_ns: if case % 9 == 0 { i64::MAX } else { rng.random_range(0..times) },
+                stream: rng.random_range(0..5),
+                batch: 0,
+                row,
+            };
+            let mut rows: Vec<LogRow> = (0..n).map(row).collect();
+            rows.sort_by_key(|r| (r.stream, r.timestamp_ns, r.row));
+            let parts = rng.random_range(1..=rows.len().min(20));
+            let mut found = Vec::new();
+            cut_by_time(&rows, parts, |part| {
+                found.push(part.to_vec());
+                Ok(())
+            })
+            .unwrap();
+            let mut all = rows.clone();
+            all.sort();
+            let ends: Vec<usize> = (0..=parts).map(|i| rows.len() * i / parts).collect();
+            let expected = ends.windows(2).map(|w| {
+                let mut part = all[w[0]..w[1]].to_vec();
+                part.sort_by_key(|r| (r.stream, r.timestamp_ns, r.row));
+                part
+            });
+            assert_eq!(found, expected.collect::<Vec<_>>(), "case {case}");
+        }
+    }
 }

@@ -1,6 +1,6 @@
 //! A sealed generation's lines of one tenant, as a block takes them.
 
-use std::sync::Arc;
+use std::{ops::Range, sync::Arc};
 
 use sextant_model::Labels;
 use sextant_proto::LogBatch;
@@ -21,11 +21,19 @@ pub struct LogPlace {
     pub row: u32,
 }
 
+/// Rows of a stream that follow each other in a batch.
+struct Run {
+    stream: u32,
+    batch: u32,
+    rows: Range<u32>,
+}
+
 /// See the module's documentation.
 pub struct LogFlush {
     streams: Vec<Labels>,
     batches: Vec<Arc<LogBatch>>,
-    places: Vec<LogPlace>,
+    runs: Vec<Run>,
+    lines: usize,
 }
 
 impl LogFlush {
@@ -33,22 +41,18 @@ impl LogFlush {
     pub fn new(head: &TenantHead) -> Self {
         let rows = head.logs.read();
         let rows: &LogRows = &rows;
-        let mut places = Vec::with_capacity(rows.rows as usize);
-        for (i, held) in rows.held.iter().enumerate() {
+        let mut runs = Vec::new();
+        for (batch, held) in rows.held.iter().enumerate() {
             for s in &held.streams {
-                let place = |row| LogPlace {
-                    timestamp_ns: held.batch.timestamp(row),
-                    stream: s.stream,
-                    batch: i as u32,
-                    row,
-                };
-                places.extend(s.ranges().into_iter().flatten().map(place));
+                let run = |rows| Run { stream: s.stream, batch: batch as u32, rows };
+                runs.extend(s.ranges().into_iter().map(run));
             }
         }
         Self {
             streams: rows.streams.iter().map(|s| s.labels.clone()).collect(),
             batches: rows.held.iter().map(|h| h.batch.clone()).collect(),
-            places,
+            runs,
+            lines: rows.rows as usize,
         }
     }
 
@@ -57,9 +61,22 @@ impl LogFlush {
         &self.streams
     }
 
+    /// How many lines there are.
+    pub fn lines(&self) -> usize {
+        self.lines
+    }
+
     /// The places of all lines, in the order in which they came.
-    pub fn places(&self) -> &[LogPlace] {
-        &self.places
+    pub fn places(&self) -> impl Iterator<Item = LogPlace> {
+        self.runs.iter().flat_map(|run| {
+            let batch = &self.batches[run.batch as usize];
+            run.rows.clone().map(|row| LogPlace {
+                timestamp_ns: batch.timestamp(row),
+                stream: run.stream,
+                batch: run.batch,
+                row,
+            })
+        })
     }
 
     /// The batches that [`LogPlace::batch`] counts.

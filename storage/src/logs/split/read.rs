@@ -108,7 +108,8 @@ impl Reader<'_> {
                 let end = self.masks.word_end(start);
                 let time = self.time_in_word(start, end);
                 let is_time = |ts| time.is_some_and(|at| clock::read(self.line, at, ts).is_some());
-                if ts.is_some_and(is_time) { None } else { self.word(start, end) }
+                let is_text = ts.is_some_and(is_time) || self.is_version(start, end);
+                if is_text { None } else { self.word(start, end) }
             }
             Place::Name | Place::Known => {
                 let end = self.masks.word_end(start);
@@ -123,7 +124,7 @@ impl Reader<'_> {
                 .map(|end| text(Slot::Name, end))
             }
             Place::Path => {
-                let end = self.path_end(start)?;
+                let end = self.path_end(start).filter(|_| self.line[start] == b'/')?;
                 Some(text(Slot::Token, self.number_of_path(start, end).unwrap_or(end)))
             }
             Place::Number => self.number(start),
@@ -177,6 +178,12 @@ impl Reader<'_> {
             _ => false,
         };
         may_be.then_some(start + usize::from(is_klog))
+    }
+
+    /// Whether a word is a protocol's version: there are few.
+    #[inline]
+    pub fn is_version(&self, start: usize, end: usize) -> bool {
+        self.line[..start].ends_with(b"HTTP/") && self.line[start..end].iter().all(u8::is_ascii_digit)
     }
 
     /// The value in a word of free text; `None` where it is part of the template.

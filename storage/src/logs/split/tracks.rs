@@ -8,7 +8,7 @@
 
 use super::{
     Found,
-    read::{Form, Read},
+    read::{Form, Place, Read},
 };
 use crate::logs::{clock::Style, columns::ColumnId};
 
@@ -85,6 +85,19 @@ fn key(text: &[u8]) -> u64 {
     }
 }
 
+/// Whether `text` begins with `with`: mostly a few bytes, for which a call takes longer than the comparison.
+#[inline]
+fn begins(text: &[u8], with: &[u8]) -> bool {
+    let Some(text) = text.get(..with.len()) else { return false };
+    let ((a, a_rest), (b, b_rest)) = (text.as_chunks::<8>(), with.as_chunks::<8>());
+    a.iter().zip(b).all(|(a, b)| u64::from_ne_bytes(*a) == u64::from_ne_bytes(*b))
+        && match (text.last_chunk::<8>(), with.last_chunk::<8>()) {
+            // Some of these bytes are compared again.
+            (Some(a), Some(b)) => a == b,
+            _ => a_rest.iter().zip(b_rest).all(|(a, b)| a == b),
+        }
+}
+
 impl Node {
     /// The branches with which `rest` begins, the longest first.
     #[inline]
@@ -92,13 +105,17 @@ impl Node {
         // Those are before it in order, and the last one that is either begins it or begins with all that do.
         let last = rest.get(self.common..).and_then(|behind| {
             let own = key(behind);
-            let end = self.keys.partition_point(|k| *k <= own);
-            let start = self.keys[..end].partition_point(|k| *k < own);
-            (start + self.branches[start..end].partition_point(|b| b.text[self.common..] <= *behind))
-                .checked_sub(1)
+            let last = self.keys.partition_point(|k| *k <= own).checked_sub(1)?;
+            // Of a single one with these bytes the same is true wherever its text is in order.
+            if last == 0 || self.keys[last - 1] != own {
+                return Some(last);
+            }
+            let start = self.keys[..last].partition_point(|k| *k < own);
+            let before = |b: &Branch| b.text[self.common..] <= *behind;
+            (start + self.branches[start..=last].partition_point(before)).checked_sub(1)
         });
         let branches = std::iter::successors(last, |i| self.within[*i]).map(|i| &self.branches[i]);
-        branches.filter(|b| rest.starts_with(&b.text))
+        branches.filter(|b| begins(rest, &b.text))
     }
 
     /// The branch of a text, made where there is none and room for it; and whether it is new.
@@ -232,6 +249,19 @@ impl Tracks {
 }
 
 impl Next {
+    /// Where the value stands, if it is one.
+    #[inline]
+    pub fn place(&self) -> Option<Place> {
+        if let Self::Value { form, .. } = self { Some(form.place) } else { None }
+    }
+
+    /// Whether it is a value like the one that was read at this place.
+    #[inline]
+    pub fn is_like(&self, place: Place, read: &Read) -> bool {
+        matches!(self, Self::Value { form, width, .. }
+            if (form.place, form.sort, *width) == (place, read.sort, read.width))
+    }
+
     /// The same with the node that follows.
     fn to(self, node: u32) -> Self {
         match self {

@@ -93,34 +93,53 @@ impl<'a> Walk<'a> {
 
     /// Reads the values of a line that is like one before, and returns its number. `None`: nothing was done.
     pub fn follow(&mut self, tracks: &Tracks) -> Option<u32> {
-        self.follow_from(tracks, 0, 0, &mut { STEPS_MAX })
+        let like = self.follow_from(tracks, 0, 0, &mut { STEPS_MAX });
+        if like.is_none() {
+            self.dt = None;
+            self.found.clear();
+        }
+        like
     }
 
-    fn follow_from(&mut self, tracks: &Tracks, node: u32, at: usize, steps: &mut usize) -> Option<u32> {
+    /// The same from behind a value on. What was read of a line that is like none stays.
+    fn follow_from(
+        &mut self,
+        tracks: &Tracks,
+        mut node: u32,
+        mut at: usize,
+        steps: &mut usize,
+    ) -> Option<u32> {
         let line = self.line;
-        for branch in tracks.of(node, &line[at..]) {
-            *steps = steps.checked_sub(1)?;
-            let (dt, found) = (self.dt, self.found.len());
-            let Some((next, end)) = self.step(branch, at) else { continue };
-            let behind = match next {
-                Next::End { line } => return Some(line),
-                Next::Clock { node, .. } | Next::Value { node, .. } => node,
-            };
-            if let Some(like) = self.follow_from(tracks, behind, end, steps) {
-                return Some(like);
+        'node: loop {
+            let mut branches = tracks.of(node, &line[at..]).peekable();
+            while let Some(branch) = branches.next() {
+                *steps = steps.checked_sub(1)?;
+                let (dt, found) = (self.dt, self.found.len());
+                let Some((next, end)) = self.step(branch, at) else { continue };
+                let behind = match next {
+                    Next::End { line } => return Some(line),
+                    Next::Clock { node, .. } | Next::Value { node, .. } => node,
+                };
+                if branches.peek().is_none() {
+                    (node, at) = (behind, end);
+                    continue 'node;
+                }
+                if let Some(like) = self.follow_from(tracks, behind, end, steps) {
+                    return Some(like);
+                }
+                self.dt = dt;
+                self.found.truncate(found);
             }
-            self.dt = dt;
-            self.found.truncate(found);
+            return None;
         }
-        None
     }
 
     /// What of a branch the line goes on with, and where that ends.
+    #[inline]
     fn step(&mut self, branch: &Branch, at: usize) -> Option<(Next, usize)> {
         let start = at + branch.text.len();
         let not_met = if self.dt.is_none() { Some(self.ts) } else { None };
-        let mut read: Option<(Place, Option<Read>)> = None;
-        for &next in &branch.next {
+        for (i, &next) in branch.next.iter().enumerate() {
             match next {
                 Next::End { .. } if start == self.line.len() => return Some((next, start)),
                 Next::Clock { style, .. } => {
@@ -130,14 +149,17 @@ impl<'a> Walk<'a> {
                         return Some((next, found.end));
                     }
                 }
-                Next::Value { form, width, column, .. } => {
-                    let value = match read {
-                        Some((place, value)) if place == form.place => value,
-                        _ => read.insert((form.place, self.read.at(form.place, start, not_met))).1,
-                    };
-                    if let Some(value) = value.filter(|v| (v.sort, v.width) == (form.sort, width)) {
-                        self.found.push(Found::again(value, column));
-                        return Some((next, value.end));
+                Next::Value { form: Form { place, .. }, .. } => {
+                    // A value is read once, for all that may stand there.
+                    if branch.next[..i].iter().any(|n| n.place() == Some(place)) {
+                        continue;
+                    }
+                    let Some(read) = self.read.at(place, start, not_met) else { continue };
+                    let like = |n: &&Next| n.is_like(place, &read);
+                    if let Some(&next @ Next::Value { column, .. }) = branch.next[i..].iter().find(like) {
+                        let end = read.end;
+                        self.found.push(Found::again(read, column));
+                        return Some((next, end));
                     }
                 }
                 Next::End { .. } => {}
@@ -374,8 +396,7 @@ impl<'a> Walk<'a> {
         {
             return next;
         }
-        // A protocol's version: there are few.
-        if self.line[..start].ends_with(b"HTTP/") && self.line[start..end].iter().all(u8::is_ascii_digit) {
+        if self.read.is_version(start, end) {
             let version = self.line[end..].iter().take_while(|b| b.is_ascii_digit() || **b == b'.');
             return end + version.count();
         }
