@@ -22,7 +22,7 @@ pub use histogram::{
 };
 pub use labels::{LabelError, LabelIter, Labels, LabelsBuilder, METRIC_NAME, SeriesId};
 pub use line_filter::{LineFilter, PartsReader, ToldBy};
-pub use line_part::{Beside, Holds, LinePart, Share, SoughtInLines, notations_of_time};
+pub use line_part::{Beside, Holds, LinePart, Share, SoughtInLines, may_have_date, notations_of_time};
 pub use matcher::{MatchOp, Matcher, MatcherError, is_valid_label_name, is_valid_legacy_metric_name};
 pub use metadata_table::{DESCRIPTIONS_MAX, MetadataTable};
 pub use names::{EscapingScheme, escape_name, unescape_name};

@@ -24,7 +24,7 @@ pub enum Holds {
     Name,
     /// A date and a time of day, in one of the usual notations.
     Time,
-    /// Text without spaces, quotes, backslashes and line ends.
+    /// Text without spaces, quotes, backslashes and control characters.
     Word,
     /// Text without quotes, backslashes and line ends.
     Quoted,
@@ -90,7 +90,17 @@ pub fn notations_of_time() -> impl Iterator<Item = Vec<&'static [u8]>> {
     })
 }
 
-/// A text as the two above have it.
+/// Whether a text may have a time's beginning in it, up to its first space at least.
+pub fn may_have_date(text: &str) -> bool {
+    let shape = shape_of(text.as_bytes());
+    let has = |all: &[u8], part: &[u8]| all.windows(part.len()).any(|here| here == part);
+    // Four digits alone are a date behind klog's letter for the level only.
+    ["0000-00-00", "0000/00/00", "A0000"].iter().any(|date| has(&shape, date.as_bytes()))
+        || has(&shape, b"00:00:00")
+        || MONTHS.iter().any(|month| has(text.as_bytes(), *month))
+}
+
+/// A text as [`TIMES`] and [`FRACTIONS`] have it.
 fn shape_of(text: &[u8]) -> Vec<u8> {
     let shape = |b: &u8| match b {
         b'0'..=b'9' => b'0',
@@ -146,7 +156,7 @@ impl Holds {
                 b.is_ascii_digit() || matches!(b, b'-' | b':' | b' ' | b'/' | b'.' | b',') || is_letter()
             }
             Self::Name => b.is_ascii_alphanumeric() || b >= 0x80 || matches!(b, b'_' | b'-' | b'.'),
-            Self::Word => !matches!(b, b' ' | b'"' | b'\\' | b'\n'),
+            Self::Word => !matches!(b, 0..=b' ' | b'"' | b'\\'),
             Self::Quoted => !matches!(b, b'"' | b'\\' | b'\n'),
             Self::Any => true,
         }

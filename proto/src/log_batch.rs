@@ -15,11 +15,15 @@
 //! The version tells a batch of lines from one of samples, see [`crate::WriteBatchView`]. The log's checksum covers a batch; one that
 //! does not parse is refused whole.
 
+mod grams;
+
 use std::ops::Range;
 
 use bytes::Bytes;
+use bytestring::ByteString;
 use simdutf8::basic::from_utf8;
 
+use self::grams::LazyGrams;
 use crate::write_batch::{MalformedBatch, Reader, put_bytes, put_varint, put_zigzag};
 
 const VERSION: u8 = 2;
@@ -69,6 +73,7 @@ impl LogBatchBuilder {
     }
 
     /// Adds a set of metadata for rows to name. Pairs are in order of name, each name once. A value may be empty.
+    #[inline]
     pub fn set<'p>(&mut self, pairs: impl IntoIterator<Item = (&'p str, &'p str)>) -> u32 {
         for (name, value) in pairs {
             put_bytes(&mut self.sets, name.as_bytes());
@@ -156,7 +161,8 @@ pub struct LogBatch {
     times: usize,
     ends: usize,
     sets: Sets,
-    text: Range<usize>,
+    text: ByteString,
+    grams: LazyGrams,
 }
 
 #[derive(Clone, Debug)]
@@ -217,8 +223,9 @@ impl LogBatch {
         if !r.0.is_empty() {
             return Err(MalformedBatch("bytes after the end"));
         }
-        check_ends(row_ends, text, "a row's text")?;
-        let text = last(&r, text);
+        let text = ByteString::try_from(bytes.slice(last(&r, text)));
+        let text = text.map_err(|_| MalformedBatch("text is not UTF-8"))?;
+        check_ends(row_ends, text.len(), |end| text.is_char_boundary(end))?;
         Ok(Self {
             tenant,
             write_id,
@@ -230,6 +237,7 @@ impl LogBatch {
             ends,
             sets,
             text,
+            grams: LazyGrams::default(),
             bytes,
         })
     }
@@ -240,7 +248,7 @@ impl LogBatch {
         let set_ends = r.take(count * 4)?;
         let pairs = r.bytes()?;
         let pairs_end = len - r.0.len();
-        check_ends(set_ends, pairs, "a set of metadata")?;
+        check_ends(set_ends, pairs.len(), |_| true)?;
         let mut from = 0;
         // Of ASCII alone every part is text.
         let is_text = pairs.is_ascii();
@@ -310,23 +318,37 @@ impl LogBatch {
         self.bytes[at..].first_chunk().map_or(0, |b| u32::from_le_bytes(*b))
     }
 
-    /// The lines, to be taken by row: the text is looked at once.
+    /// The lines, to be taken by row.
     pub fn lines(&self) -> Lines<'_> {
-        let text = from_utf8(&self.bytes[self.text.clone()]).unwrap_or_default();
-        Lines { batch: self, text, pairs: from_utf8(&self.bytes[self.sets.pairs.clone()]).ok() }
+        Lines { batch: self, text: &self.text, pairs: from_utf8(&self.bytes[self.sets.pairs.clone()]).ok() }
+    }
+
+    /// `false` where no line, metadata or label has a text. That is known of batches that are searched again and again, for texts of
+    /// nine bytes or more, and takes an eighth more memory.
+    pub fn may_contain(&self, text: &[u8]) -> bool {
+        self.grams.may_contain(&self.bytes, text)
+    }
+
+    /// `false` where no row has metadata of a name.
+    pub fn may_have_metadata(&self, name: &str) -> bool {
+        memchr::memmem::find(&self.bytes[self.sets.pairs.clone()], name.as_bytes()).is_some()
+    }
+
+    /// Whether a text is among the bytes of lines, metadata and labels.
+    pub fn contains(&self, text: &str) -> bool {
+        self.may_contain(text.as_bytes()) && memchr::memmem::find(&self.bytes, text.as_bytes()).is_some()
     }
 
     /// The text of rows that follow each other, as one.
     pub fn text_of(&self, rows: &Range<u32>) -> &[u8] {
         let end = |row: u32| if row == 0 { 0 } else { self.number(self.ends, row - 1) as usize };
-        self.bytes.get(self.text.start + end(rows.start)..self.text.start + end(rows.end)).unwrap_or_default()
+        self.text.as_bytes().get(end(rows.start)..end(rows.end)).unwrap_or_default()
     }
 
     /// The bytes of a row's text.
     #[inline]
     pub fn line_bytes(&self, row: u32) -> &[u8] {
-        let range = self.text_range(row);
-        &self.bytes[self.text.start + range.start..self.text.start + range.end]
+        &self.text.as_bytes()[self.text_range(row)]
     }
 
     /// Where a row's text is among that of all.
@@ -343,6 +365,7 @@ impl LogBatch {
     }
 
     /// The number of a row's set of metadata, 0 for none. Rows with one number have equal metadata.
+    #[inline]
     pub fn set_of(&self, row: u32) -> u32 {
         if self.sets.count == 0 { 0 } else { self.number(self.sets.of_row, row) }
     }
@@ -359,6 +382,7 @@ impl LogBatch {
     }
 
     /// Where a set is among the sets' bytes.
+    #[inline]
     fn set_range(&self, number: u32) -> Range<usize> {
         match number {
             0 => 0..0,
@@ -410,23 +434,17 @@ fn numbers(column: &[u8]) -> impl Iterator<Item = u32> {
     column.chunks_exact(4).map(|c| u32::from_le_bytes([c[0], c[1], c[2], c[3]]))
 }
 
-/// Ends go up, are within the text and between characters, and the last is the text's end.
-fn check_ends(ends: &[u8], bytes: &[u8], what: &'static str) -> Result<(), MalformedBatch> {
-    let text = match from_utf8(bytes) {
-        Ok(text) => Some(text),
-        // Sets hold lengths between their texts; each text is checked on its own.
-        Err(_) if what != "a row's text" => None,
-        Err(_) => return Err(MalformedBatch("text is not UTF-8")),
-    };
+/// Ends go up, are within `len` bytes and where one may be, and the last is the end of all.
+fn check_ends(ends: &[u8], len: usize, may_end: impl Fn(usize) -> bool) -> Result<(), MalformedBatch> {
     let mut from = 0;
     for end in numbers(ends) {
-        let is_end = end as usize <= bytes.len() && text.is_none_or(|t| t.is_char_boundary(end as usize));
+        let is_end = end as usize <= len && may_end(end as usize);
         if end < from || !is_end {
             return Err(MalformedBatch("an end is out of order or range"));
         }
         from = end;
     }
-    if from as usize == bytes.len() { Ok(()) } else { Err(MalformedBatch("text that no row has")) }
+    if from as usize == len { Ok(()) } else { Err(MalformedBatch("text that no row has")) }
 }
 
 #[cfg(test)]

@@ -399,6 +399,7 @@ impl<'a> WriteBatchView<'a> {
 }
 
 /// Appends a LEB128 varint.
+#[inline]
 pub(crate) fn put_varint(out: &mut Vec<u8>, mut n: u64) {
     while n >= 0x80 {
         out.push(n as u8 | 0x80);
@@ -413,6 +414,7 @@ pub(crate) fn put_zigzag(out: &mut Vec<u8>, n: i64) {
 }
 
 /// Appends a length and the bytes.
+#[inline]
 pub(crate) fn put_bytes(out: &mut Vec<u8>, b: &[u8]) {
     put_varint(out, b.len() as u64);
     out.extend_from_slice(b);
@@ -423,6 +425,7 @@ pub(crate) fn put_bytes(out: &mut Vec<u8>, b: &[u8]) {
 pub(crate) struct Reader<'a>(pub(crate) &'a [u8]);
 
 impl<'a> Reader<'a> {
+    #[inline]
     pub(crate) fn take(&mut self, n: usize) -> Result<&'a [u8], MalformedBatch> {
         let (head, tail) = self.0.split_at_checked(n).ok_or(MalformedBatch("cut short"))?;
         self.0 = tail;
@@ -468,7 +471,12 @@ impl<'a> Reader<'a> {
         Ok(n as usize)
     }
 
+    #[inline]
     pub(crate) fn bytes(&mut self) -> Result<&'a [u8], MalformedBatch> {
+        if let [short @ 0..0x80, rest @ ..] = self.0 {
+            self.0 = rest;
+            return self.take(usize::from(*short));
+        }
         let n = self.varint()?;
         let n = usize::try_from(n).map_err(|_| MalformedBatch("cut short"))?;
         self.take(n)

@@ -5,6 +5,8 @@
 //! included; it gives partial sums or vectors, which are merged here in order of slices, so that the answer does not depend
 //! on timing. A task is told the question and the number of the fragment's operator, and plans by itself ([`task`]).
 //!
+//! Metric queries of LogQL are cut by row groups and shards instead ([`lines`]).
+//!
 //! Constraint: all tasks read the same version of the manifest, and each asks the shards itself for what came after it.
 //!
 //! What fails: a querier that does not answer, or that is of another release, ends the attempt; the question is then answered here
@@ -13,6 +15,7 @@
 mod codec;
 mod fragment;
 mod gather;
+mod lines;
 mod plan;
 mod report;
 mod scan;
@@ -34,8 +37,9 @@ use tonic::transport::Channel;
 
 pub use self::{
     gather::GatherExec,
+    lines::accumulator_of,
     plan::{DistributedPlan, Gathered},
-    report::Part,
+    report::{Part, row as message_row, schema as message_schema},
     task::Asked,
     worker::{GrpcService, Runner},
 };

@@ -1,4 +1,4 @@
-//! The querier: PromQL and SQL over recent data and blocks, as DataFusion plans, and the HTTP API over it.
+//! The querier: PromQL, LogQL and SQL over recent data and blocks, as DataFusion plans, and the HTTP API over it.
 //!
 //! **Architecture Invariant:** the querier never writes.
 
@@ -24,5 +24,6 @@ pub use dataset::{DataSource, Dataset, Selection, TENANT_LABEL};
 pub use distribute::{GrpcService, Workers};
 pub use engine::{PromAnswer, PromQuery, Querier};
 pub use error::QueryError;
+pub use logs::LogAnswer;
 pub use metrics::{Language, QuerierMetrics};
 pub use sql::{SqlAnswer, SqlPlan};

@@ -1,27 +1,48 @@
 //! Questions about log lines: in their tenant's turn, within its limits, over the newest manifests.
+//!
+//! LogQL becomes execution plans of DataFusion, as PromQL does: [`lines`] for log queries, [`samples`] for metric queries. Their leaves are
+//! the scans of `sextant-logql-engine` (`docs/adr/0009-logql-plans.md`).
+
+mod exec;
+mod explain;
+mod lines;
+pub(crate) mod samples;
 
 use std::sync::Arc;
 
 use sextant_logql::{Expr, LogExpr, SampleExpr};
 use sextant_logql_engine::{FoundLines, LinesOptions, LogError, LogSource, LogView, ScanStats, StreamCount};
-use sextant_logql_eval::{EvalContext, EvalOptions, QueryResult};
+use sextant_logql_eval::{EvalOptions, QueryResult};
 use sextant_model::{Matcher, TenantId};
 use sextant_promql_eval::CancelFlag;
 use sextant_proto::ShardError;
 use sextant_storage::StorageError;
 
+pub(crate) use self::exec::{Batches, Inputs, LogExec, LogOperator};
+use self::samples::SamplePlan;
 use crate::{
     engine::{CancelOnDrop, Querier},
     error::QueryError,
     metrics::Language,
+    sql::Share,
 };
 
 /// How often a question begins again because a block was removed while it ran.
 const REPEATS_MAX: usize = 2;
 
+/// A question in LogQL.
+pub(crate) enum LogQuery {
+    /// A log query.
+    Lines(LogExpr, LinesOptions),
+    /// A metric query.
+    Samples(Box<SampleExpr>, EvalOptions),
+}
+
 /// What a question in LogQL gave, and what it looked at.
-pub(crate) struct LogAnswer<T> {
+pub struct LogAnswer<T> {
+    /// The answer.
     pub value: T,
+    /// Lines and bytes.
     pub stats: Arc<ScanStats>,
 }
 
@@ -33,13 +54,12 @@ impl From<LogError> for QueryError {
             LogError::Eval(e) => e.into(),
             LogError::Shard(e) => Self::Shard(e),
             LogError::Storage(e) => Self::Storage(e),
-            LogError::Task(_) => Self::Internal(e.to_string()),
         }
     }
 }
 
 impl Querier {
-    fn log_source(&self) -> LogSource {
+    pub(crate) fn log_source(&self) -> LogSource {
         let source = self.source();
         LogSource {
             store: source.store.clone(),
@@ -58,7 +78,7 @@ impl Querier {
     ) -> Result<LogAnswer<T>, QueryError>
     where
         T: Send + 'static,
-        F: Future<Output = Result<T, LogError>> + Send,
+        F: Future<Output = Result<T, QueryError>> + Send,
     {
         let (this, asking) = (self.clone(), tenants.to_vec());
         let work = async move { this.logs_inner(&asking, read).await };
@@ -72,7 +92,7 @@ impl Querier {
         read: impl Fn(Arc<LogView>) -> F + Send + Sync,
     ) -> Result<LogAnswer<T>, QueryError>
     where
-        F: Future<Output = Result<T, LogError>> + Send,
+        F: Future<Output = Result<T, QueryError>> + Send,
     {
         let source = self.log_source();
         let mut repeats = 0;
@@ -84,11 +104,11 @@ impl Querier {
             };
             let is_old = matches!(
                 &error,
-                LogError::Storage(StorageError::Missing { .. })
-                    | LogError::Shard(ShardError::StaleManifest(_))
+                QueryError::Storage(StorageError::Missing { .. })
+                    | QueryError::Shard(ShardError::StaleManifest(_))
             );
             if !is_old || repeats == REPEATS_MAX {
-                return Err(error.into());
+                return Err(error);
             }
             repeats += 1;
             for tenant in tenants {
@@ -124,16 +144,15 @@ impl Querier {
         expr: LogExpr,
         options: LinesOptions,
     ) -> Result<LogAnswer<FoundLines>, QueryError> {
-        let expr = Arc::new(expr);
-        let read = move |view: Arc<LogView>| {
-            let expr = expr.clone();
-            async move { view.lines(&expr, &options).await }
+        let expr = &expr;
+        let read = |view: Arc<LogView>| async move {
+            lines::answer(&view, expr, options, self.session().context()).await
         };
         self.logs_inner(tenants, read).await
     }
 
     /// The value of a metric query.
-    pub(crate) async fn log_samples(
+    pub async fn log_samples(
         &self,
         tenants: &[TenantId],
         expr: Expr,
@@ -157,16 +176,31 @@ impl Querier {
         mut options: EvalOptions,
         cancel: CancelFlag,
     ) -> Result<LogAnswer<QueryResult>, QueryError> {
+        self.bound_samples(tenants, &mut options);
+        let (query, cancel) = ((&expr, &options), &cancel);
+        let read = |view: Arc<LogView>| async move {
+            let plan =
+                Box::pin(SamplePlan::new(self, &view, query, cancel.clone(), Share::WithOthers)).await?;
+            match plan.run().await {
+                // Another querier is gone, hangs, is of another release, or reaches no shard: this one may do better.
+                Err(e @ (QueryError::Worker(_) | QueryError::Shard(_))) if plan.is_shared => {
+                    self.works_alone(&e.to_string());
+                    Box::pin(SamplePlan::new(self, &view, query, cancel.clone(), Share::Alone))
+                        .await?
+                        .run()
+                        .await
+                }
+                done => done,
+            }
+        };
+        self.logs_inner(tenants, read).await
+    }
+
+    /// Gives a metric query the limits of its tenants.
+    fn bound_samples(&self, tenants: &[TenantId], options: &mut EvalOptions) {
         let select = self.select_limits(&self.limits(tenants));
         (options.max_series, options.max_samples) = (select.series_max, select.samples_max);
         options.max_steps = self.config().max_steps + 1;
-        let expr = Arc::new(expr);
-        let read = move |view: Arc<LogView>| {
-            let (expr, options) = (expr.clone(), options.clone());
-            let context = EvalContext::new(options.max_samples).with_cancel(cancel.clone());
-            async move { view.samples(&expr, &options, &context).await }
-        };
-        self.logs_inner(tenants, read).await
     }
 
     /// The streams that selectors match, with what they have.
@@ -179,7 +213,7 @@ impl Querier {
         let selectors = Arc::new(selectors);
         let answer = self.logs(tenants, move |view| {
             let selectors = selectors.clone();
-            async move { view.streams(&selectors, range).await }
+            async move { Ok(view.streams(&selectors, range).await?) }
         });
         Ok(answer.await?.value)
     }

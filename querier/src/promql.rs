@@ -25,12 +25,10 @@ use sextant_promql_eval::{
 };
 use tokio::{sync::mpsc, task::JoinSet};
 
-use self::{
-    batch::{concat, from_batch},
-    physical::{PromExec, gather, physical_plan, shared_plan, values_of},
-};
+use self::physical::{PromExec, gather, physical_plan, shared_plan, values_of};
 pub use self::{
-    batch::{kind_of, to_batch},
+    batch::{LabelTable, ValueKind, concat, from_batch, kind_of, to_batch},
+    clock::{clocked, clocked_stream},
     physical::ValueStream,
     state::QueryState,
 };
@@ -52,6 +50,11 @@ impl PromSession {
     /// A session whose plans use so many partitions.
     pub fn new(partitions: usize) -> Self {
         Self { context: SessionContext::new().task_ctx(), partitions: partitions.max(1) }
+    }
+
+    /// What plans run in that need nothing but this process.
+    pub fn context(&self) -> Arc<TaskContext> {
+        self.context.clone()
     }
 
     /// The plan for what the selectors find: where that is little, one partition, because a task more costs more than it

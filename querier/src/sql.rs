@@ -27,6 +27,7 @@ use sextant_proto::SelectLimits;
 pub(crate) use self::{
     filters::ScanFilter,
     interrupt::Watched,
+    logs::{map_column, map_type},
     scan::{SeriesTableExec, View},
     tables::{TableColumns, TableKind},
 };

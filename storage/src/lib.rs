@@ -49,10 +49,10 @@ pub use compaction::{
 };
 pub use error::{Result, StorageError};
 pub use logs::{
-    AnyText, Deleted, GroupRuns, LOG_BLOCK_BYTES_MAX, LinePatterns, LogBlockOptions, LogBlockReader,
-    LogCandidates, LogDeletion, LogNeeds, LogRow, LogRows, LogSearch, LogSource, LogValues, MetadataBuf,
-    PartialLines, RowKey, Run, RunLines, StreamRows, TemplateMetadata, ToldByColumn, WantedParts, log_merges,
-    merge_log_blocks, write_log_block,
+    AnyText, Deleted, FieldCandidates, FieldSearch, FieldSource, GroupRuns, LOG_BLOCK_BYTES_MAX,
+    LinePatterns, LogBlockOptions, LogBlockReader, LogCandidates, LogDeletion, LogNeeds, LogRow, LogRows,
+    LogSearch, LogSource, LogValues, MetadataBuf, PartialLines, RowKey, Run, RunLines, StreamRows,
+    TemplateMetadata, ToldByColumn, WantedParts, log_merges, merge_log_blocks, write_log_block,
 };
 pub use manifest::{
     Announcement, BlockId, BlockMeta, LogRange, Manifest, ManifestOptions, Manifests, ObjectMeta,

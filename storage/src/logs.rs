@@ -36,7 +36,7 @@ pub use partial::{PartialLines, RowKey, TemplateMetadata, WantedParts};
 pub use patterns::LinePatterns;
 pub use read::{LogBlockReader, LogCandidates, LogNeeds, LogRows, MetadataBuf, RunLines};
 pub use requests::LogDeletion;
-pub use search::{AnyText, LogSearch};
+pub use search::{AnyText, FieldCandidates, FieldSearch, FieldSource, LogSearch};
 pub use sidecar::{GroupRuns, Run};
 pub use values::{LogValues, ToldByColumn};
 pub use write::{LogBlockOptions, LogRow, LogSource, write_log_block};

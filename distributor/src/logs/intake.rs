@@ -12,7 +12,7 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_128_with_seed};
 
 use super::{
     fault::{Fault, Rule, SHOWN_BYTES_MAX, show_stream},
-    level::{Level, add_level},
+    level::{DETECTED_LEVEL, Level, add_level},
     part::{BATCH_BYTES_MAX, Part},
     service::put_with_service_name,
     text::{beginning, queryable, without_nul},
@@ -272,23 +272,23 @@ impl Intake {
             let told = Level::of_pairs(metadata.iter().map(|(n, v)| (&**n, &**v))).or(stream.level);
             let level = told.unwrap_or_else(|| Level::of_line(line));
             // The same limit decides on traces: both are looked for in the text.
-            if !metadata.iter().any(|(name, _)| is_trace_id(name))
-                && let Some(id) = self.marks.trace_id(line)
-            {
-                metadata.push((TRACE_ID.into(), id.into()));
-                is_own = true;
-            }
-            if metadata.is_empty() {
-                set = part.level_set(level);
-            } else {
-                add_level(metadata, level);
+            let has_id = metadata.iter().any(|(name, _)| is_trace_id(name));
+            let id = if has_id { None } else { self.marks.trace_id(line) };
+            match (metadata.is_empty(), id) {
+                (true, None) => set = part.level_set(level),
+                (true, Some(id)) => set = part.own_set([(DETECTED_LEVEL, level.name()), (TRACE_ID, id)]),
+                (false, _) => {
+                    is_own = id.is_some();
+                    metadata.extend(id.map(|id| (TRACE_ID.into(), id.into())));
+                    add_level(metadata, level);
+                }
             }
         }
         if !metadata.is_empty() {
             tidy(metadata);
             set = match metadata.is_empty() {
                 true => None,
-                false if is_own => part.own_set(metadata),
+                false if is_own => part.own_set(metadata.iter().map(|(n, v)| (&**n, &**v))),
                 false => part.set(metadata),
             };
         }

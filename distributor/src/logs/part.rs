@@ -99,9 +99,9 @@ impl Part {
     }
 
     /// A set of these pairs, which are in order of name, that no other line is likely to have.
-    pub(crate) fn own_set(&mut self, pairs: &[Pair<'_>]) -> Option<u32> {
-        let (_, batch) = self.batches.last_mut()?;
-        Some(batch.set(pairs.iter().map(|(n, v)| (&**n, &**v))))
+    #[inline]
+    pub(crate) fn own_set<'p>(&mut self, pairs: impl IntoIterator<Item = (&'p str, &'p str)>) -> Option<u32> {
+        self.batches.last_mut().map(|(_, batch)| batch.set(pairs))
     }
 
     /// The set of these pairs, which are in order of name; equal ones are kept once.

@@ -15,10 +15,7 @@ pub(crate) fn decoded(bytes: &[u8]) -> Cow<'_, str> {
 /// Text with U+FFFD in the place of U+0000.
 #[inline]
 pub(crate) fn without_nul(text: &str) -> Cow<'_, str> {
-    // Without an early end a piece is a few instructions on vectors: every line passes here.
-    let has_nul = |piece: &[u8]| piece.iter().fold(false, |found, b| found | (*b == 0));
-    let (pieces, rest) = text.as_bytes().as_chunks::<32>();
-    if pieces.iter().any(|piece| has_nul(piece)) || has_nul(rest) {
+    if memchr::memchr(0, text.as_bytes()).is_some() {
         return text.replace('\0', "\u{fffd}").into();
     }
     text.into()

@@ -16,9 +16,10 @@ const KNOWN_MAX: usize = 1 << 16;
 const RECENT: usize = 1024;
 
 /// What a pipeline makes of a line.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub(crate) enum Outcome {
     /// Nothing.
+    #[default]
     Dropped,
     /// A value of a series.
     Added(SeriesSlot, f64),
@@ -39,8 +40,8 @@ pub(crate) struct StreamKind {
     pub series: Option<Option<SeriesSlot>>,
 }
 
-/// What is known of lines of one block.
-pub(crate) struct Alike {
+/// What is known of lines of one block; `O` is what the pipeline makes of one.
+pub(crate) struct Alike<O> {
     block: Option<BlockId>,
     /// By where the labels lie in memory, which they do as long as they are held here.
     streams: HashMap<usize, (Labels, StreamKind), RandomState>,
@@ -48,15 +49,15 @@ pub(crate) struct Alike {
     kinds: HashMap<Vec<u8>, u32, RandomState>,
     pub kind: u32,
     /// By kind of stream and template, where no value is looked at.
-    by_template: Vec<Vec<Option<Outcome>>>,
+    by_template: Vec<Vec<Option<O>>>,
     /// By kind of stream, template and one value; where two have the same place, the last one.
-    recent: Vec<(u64, Outcome)>,
+    recent: Vec<(u64, O)>,
     /// By kind of stream, template and the codes of values, which are the row group's own.
-    by_codes: HashMap<Box<[u8]>, Outcome, RandomState>,
+    by_codes: HashMap<Box<[u8]>, O, RandomState>,
     /// By kind of stream, whether the pipeline drops all lines without the value that it looks at.
     pub drops_others: HashMap<u32, bool, RandomState>,
     /// By kind of stream, template and one value's text.
-    by_text: HashMap<Box<[u8]>, Outcome, RandomState>,
+    by_text: HashMap<Box<[u8]>, O, RandomState>,
     /// One value's text.
     pub text: String,
     /// How many lines of a run each template has; all 0 between runs.
@@ -69,7 +70,7 @@ pub(crate) struct Alike {
     pub metadata: MetadataBuf,
 }
 
-impl Default for Alike {
+impl<O: Copy + Default> Default for Alike<O> {
     fn default() -> Self {
         Self {
             block: None,
@@ -77,7 +78,7 @@ impl Default for Alike {
             kinds: HashMap::default(),
             kind: 0,
             by_template: Vec::new(),
-            recent: vec![(u64::MAX, Outcome::Dropped); RECENT],
+            recent: vec![(u64::MAX, O::default()); RECENT],
             by_codes: HashMap::default(),
             by_text: HashMap::default(),
             drops_others: HashMap::default(),
@@ -99,7 +100,7 @@ fn of_value(kind: u32, template: usize, code: u32) -> Option<(u64, usize)> {
     (kind < 1 << 15 && template < 1 << 17).then_some((key, at as usize))
 }
 
-impl Alike {
+impl<O: Copy + Default> Alike<O> {
     /// Templates have numbers within their block, values within their row group.
     pub fn begin_group(&mut self, block: BlockId) {
         if self.block != Some(block) {
@@ -110,7 +111,7 @@ impl Alike {
             self.streams.clear();
         }
         self.by_codes.clear();
-        self.recent.fill((u64::MAX, Outcome::Dropped));
+        self.recent.fill((u64::MAX, O::default()));
     }
 
     /// What is known of a stream.
@@ -157,7 +158,7 @@ impl Alike {
 
     /// What is known of lines like the one whose key was made last.
     #[inline]
-    pub fn find(&mut self, key: RowKey, rows: &LogRows, i: usize, partial: &PartialLines) -> Option<Outcome> {
+    pub fn find(&mut self, key: RowKey, rows: &LogRows, i: usize, partial: &PartialLines) -> Option<O> {
         match key {
             RowKey::Template(template) => *self.by_template.get(self.kind as usize)?.get(template)?,
             RowKey::Value(template, code) => {
@@ -185,7 +186,7 @@ impl Alike {
     }
 
     /// What is known of lines of a template with a value that [`Self::text`] has.
-    pub fn by_text(&mut self, template: usize) -> Option<Outcome> {
+    pub fn by_text(&mut self, template: usize) -> Option<O> {
         self.key.clear();
         self.key.extend_from_slice(&self.kind.to_le_bytes());
         self.key.extend_from_slice(&(template as u32).to_le_bytes());
@@ -194,14 +195,14 @@ impl Alike {
     }
 
     /// Keeps what was not found there.
-    pub fn remember_text(&mut self, outcome: Outcome) {
+    pub fn remember_text(&mut self, outcome: O) {
         if self.by_text.len() >= KNOWN_MAX {
             self.by_text.clear();
         }
         self.by_text.insert(self.key.as_slice().into(), outcome);
     }
 
-    pub fn remember(&mut self, key: RowKey, outcome: Outcome) {
+    pub fn remember(&mut self, key: RowKey, outcome: O) {
         match key {
             RowKey::Template(template) => {
                 let kind = self.kind as usize;

@@ -24,7 +24,4 @@ pub enum LogError {
     /// The object store or a block.
     #[error("reading blocks: {0}")]
     Storage(#[from] StorageError),
-    /// A part of the work ended early.
-    #[error("a part of the query ended early: {0}")]
-    Task(String),
 }

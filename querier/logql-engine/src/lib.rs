@@ -1,24 +1,31 @@
-//! Answers LogQL over recent lines and blocks.
+//! Scans of recent lines and blocks: the leaves of plans in LogQL and SQL.
 //!
-//! A [`LogView`] is what one query sees. It finds the rows that a query can want (by stream, time, and by what blocks know of words and
-//! ids), reads them in parallel, runs each line through the pipeline, and keeps the newest lines or adds up windows.
+//! A [`LogView`] is what one query sees. It finds the rows that a query can want (by stream, time, and by what blocks know of words, ids
+//! and fields). The partitions of a scan read them, run the pipeline, and keep the newest lines ([`LineScan`]), add up windows
+//! ([`SampleScan`]) or give rows ([`RowScan`]).
 //!
-//! **Architecture Invariant:** nothing here writes, speaks HTTP, or knows Arrow or DataFusion. Fairness and limits of time are the caller's.
+//! **Architecture Invariant:** nothing here writes, speaks HTTP, begins a task, or knows Arrow or DataFusion. To run partitions and to merge
+//! what they give is the plan's business.
 
 mod alike;
 mod error;
+mod fields;
 mod lines;
 mod patterns;
 mod plan;
 mod rows;
 mod samples;
 mod scan;
+mod sieve;
 mod streams;
 mod view;
 
 pub use error::LogError;
-pub use lines::{Direction, FoundLine, FoundLines, LinesOptions};
+pub use lines::{Direction, FoundLine, FoundLines, LinePages, LineScan, LinesOptions};
 pub use patterns::PatternCount;
-pub use rows::{LineRows, RowsOptions};
+pub use plan::texts_of_regex;
+pub use rows::{LineRows, RowScan};
+pub use samples::SampleScan;
+pub use scan::Scan;
 pub use streams::StreamCount;
-pub use view::{LogSource, LogView, ScanStats};
+pub use view::{LogSource, LogView, ScanStats, Slice};

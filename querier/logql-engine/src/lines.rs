@@ -5,23 +5,24 @@
 
 use std::{
     collections::BTreeMap,
+    fmt,
     sync::{
-        Arc,
+        Mutex, PoisonError,
         atomic::{AtomicI64, Ordering::Relaxed},
     },
 };
 
-use futures::{StreamExt, stream};
-use sextant_logql::LogExpr;
+use sextant_logql::{LogExpr, Stage};
 use sextant_logql_pipeline::{LabelUse, Pipeline, PipelineOptions, Worker};
 use sextant_model::Labels;
 use sextant_storage::{LogNeeds, Run};
 
 use crate::{
     LogError, LogView,
-    plan::{Required, keeps_all},
-    scan::{Scan, Unit, Visitor, Wanted},
-    view::ScanStats,
+    fields::required_fields,
+    plan::Required,
+    scan::{Pauses, Queue, Scan, Unit, Visitor, Wanted},
+    sieve::Sieve,
 };
 
 /// In which order lines are looked for and given.
@@ -55,8 +56,8 @@ pub struct LinesOptions {
 pub struct FoundLine {
     /// Nanoseconds.
     pub timestamp_ns: i64,
-    /// Of lines at one time, which was written first: where it lies, and its place there.
-    pub written: (u32, u32),
+    /// Of lines at one time, which was written first: where it lies in the upper half, its place there in the lower.
+    pub written: u64,
     /// The text, as the pipeline left it.
     pub text: String,
     /// The labels by which lines are put together: all of them, or with [`LinesOptions::categorize`] the stream's only.
@@ -76,102 +77,75 @@ pub struct FoundLines {
     pub count: usize,
 }
 
-impl LogView {
-    /// Answers a log query.
-    pub async fn lines(&self, expr: &LogExpr, options: &LinesOptions) -> Result<FoundLines, LogError> {
-        let all = PipelineOptions { unwrap: None, labels: LabelUse::All };
-        let pipeline = Arc::new(Pipeline::new(&expr.stages, all.clone())?);
-        if options.limit == 0 || options.end_ns <= options.start_ns {
-            return Ok(FoundLines::default());
-        }
-        let required = Required::new(&expr.stages);
-        let filters = Pipeline::new(&required.rest(&expr.stages), all)?.take_filters();
-        let scan = Scan {
-            matchers: expr.matchers.clone(),
-            range: (options.start_ns, options.end_ns - 1),
-            contains: required.texts,
-            text: true,
-            filters,
-        };
-        let mut units = self.units(&scan).await?;
-        match options.direction {
-            Direction::Forward => units.sort_by_key(|u| u.span.0),
-            Direction::Backward => units.sort_by_key(|u| std::cmp::Reverse(u.span.1)),
-        }
-        let kept = Arc::new(Kept::new(*options));
-        let all = keeps_all(&expr.stages) && options.interval_ns == 0;
-        let work = stream::iter(shares(units, self.source.threads.max(1)))
-            .take_while(|units| std::future::ready(units.first().is_some_and(|unit| kept.may_have(unit))))
-            .map(|units| {
-                let task = search(units, scan.range, pipeline.clone(), kept.clone(), all, self.stats.clone());
-                Aborting(tokio::spawn(task))
-            })
-            .buffered(self.source.threads.max(1));
-        let mut best: Vec<FoundLine> = Vec::new();
-        let mut work = std::pin::pin!(work);
-        while let Some(found) = work.next().await {
-            best.extend(found.map_err(|e| LogError::Task(e.to_string()))??);
-            kept.trim(&mut best);
-        }
-        self.stats.add(0, 0, best.len() as u64);
-        Ok(by_stream(best, options))
-    }
-}
-
-/// The most units that one task takes.
-const SHARE_MAX: usize = 16;
-
-/// Shares out units to tasks: one by one at first, as few may do; then ever more, as most of the time would go to waking threads.
-fn shares(units: Vec<Unit>, threads: usize) -> Vec<Vec<Unit>> {
-    let mut out: Vec<Vec<Unit>> = Vec::new();
-    for unit in units {
-        let size = 1 << (out.len().saturating_sub(1) / threads).min(SHARE_MAX.ilog2() as usize);
-        match out.last_mut().filter(|share| share.len() < size) {
-            Some(share) => share.push(unit),
-            None => out.push(vec![unit]),
-        }
-    }
-    out
-}
-
-/// A task that ends with whoever waits for it.
-pub(crate) struct Aborting<T>(pub tokio::task::JoinHandle<T>);
-
-impl<T> Drop for Aborting<T> {
-    fn drop(&mut self) {
-        self.0.abort();
-    }
-}
-
-impl<T> Future for Aborting<T> {
-    type Output = Result<T, tokio::task::JoinError>;
-
-    fn poll(
-        mut self: std::pin::Pin<&mut Self>,
-        context: &mut std::task::Context<'_>,
-    ) -> std::task::Poll<Self::Output> {
-        std::pin::Pin::new(&mut self.0).poll(context)
-    }
-}
-
-async fn search(
-    units: Vec<Unit>,
-    range: (i64, i64),
-    pipeline: Arc<Pipeline>,
-    kept: Arc<Kept>,
+/// The lines of a log query, to be looked through by several partitions. It runs once.
+pub struct LineScan {
+    scan: Scan,
+    /// Each with its time that comes first in the direction, by which they are in order, and its place in the order of writing.
+    units: Queue<(i64, u32, Unit)>,
+    pipeline: Pipeline,
+    sieve: Option<Sieve>,
+    /// No line is dropped: times alone tell which ones are the newest.
     keeps_all: bool,
-    stats: Arc<ScanStats>,
-) -> Result<Vec<FoundLine>, LogError> {
-    let stream = Labels::empty();
-    let mut search =
-        Search { worker: pipeline.worker(), kept: &kept, keeps_all, stream, next: (0, 0), found: Vec::new() };
-    for unit in units.iter().filter(|unit| kept.may_have(unit)) {
-        search.next = (unit.age, 0);
-        unit.visit(range, &mut search, &stats).await?;
+    kept: Kept,
+}
+
+impl LogView {
+    /// Finds where the lines of a log query may be. The interval between lines is left to [`LinePages`].
+    pub async fn scan_lines(&self, expr: &LogExpr, options: &LinesOptions) -> Result<LineScan, LogError> {
+        let all = PipelineOptions { unwrap: None, labels: LabelUse::All };
+        let pipeline = Pipeline::new(&expr.stages, all.clone())?;
+        let required = Required::new(&expr.stages);
+        let scan = Scan {
+            filters: Pipeline::new(&required.rest(&expr.stages), all)?.take_filters(),
+            contains: required.texts,
+            fields: required_fields(&expr.stages),
+            ..Scan::new(expr.matchers.clone(), (options.start_ns, options.end_ns.saturating_sub(1)))
+        };
+        let is_empty = options.limit == 0 || options.end_ns <= options.start_ns;
+        let units = if is_empty { Vec::new() } else { self.units(&scan).await? };
+        let is_forward = options.direction == Direction::Forward;
+        let first = |(from, to): (i64, i64)| if is_forward { from } else { to };
+        let mut units: Vec<_> = (0..).zip(units).map(|(age, unit)| (first(unit.span()), age, unit)).collect();
+        units.sort_by_key(|(t, ..)| if is_forward { *t } else { !*t });
+        let drops = |stage: &Stage| matches!(stage, Stage::LineFilter(_) | Stage::LabelFilter(_));
+        Ok(LineScan {
+            scan,
+            units: Queue::new(units, self.source.threads),
+            pipeline,
+            sieve: Sieve::new(&expr.stages),
+            keeps_all: !expr.stages.iter().any(drops),
+            kept: Kept::new(*options),
+        })
     }
-    let mut found = search.found;
-    kept.trim(&mut found);
-    Ok(found)
+}
+
+impl LineScan {
+    /// How many partitions it is worth.
+    pub fn partitions(&self) -> usize {
+        self.units.partitions
+    }
+
+    /// One partition: lines in order of (time, [`FoundLine::written`]) in the direction. The first of all partitions' are the answer.
+    pub async fn search(&self) -> Result<Vec<FoundLine>, LogError> {
+        let (worker, stream) = (self.pipeline.worker(), Labels::empty());
+        let mut search = Search { of: self, worker, stream, next: 0, found: Vec::new(), times: Vec::new() };
+        let mut pauses = Pauses::new();
+        while let Some((_, age, unit)) = self.units.take().filter(|(first, ..)| self.kept.counts(*first)) {
+            search.next = u64::from(*age) << 32;
+            unit.visit(&mut search).await?;
+            self.kept.narrow(std::mem::take(&mut search.times));
+            pauses.when_due().await;
+        }
+        self.kept.trim(&mut search.found);
+        Ok(search.found)
+    }
+}
+
+impl fmt::Display for LineScan {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (by_columns, limit) = (self.sieve.is_some(), self.kept.options.limit);
+        write!(f, "{}, from_columns={by_columns}, limit={limit}, units={}", self.scan, self.units.len())
+    }
 }
 
 /// What is known of the best lines so far; shared by all units.
@@ -179,6 +153,8 @@ struct Kept {
     options: LinesOptions,
     /// Once there are enough lines, the time of the last one that still counts.
     bound: AtomicI64,
+    /// Times of lines that count, in no order.
+    times: Mutex<Vec<i64>>,
 }
 
 impl Kept {
@@ -187,7 +163,7 @@ impl Kept {
             Direction::Forward => i64::MAX,
             Direction::Backward => i64::MIN,
         };
-        Self { options, bound: AtomicI64::new(bound) }
+        Self { options, bound: AtomicI64::new(bound), times: Mutex::default() }
     }
 
     fn counts(&self, t: i64) -> bool {
@@ -198,26 +174,21 @@ impl Kept {
         }
     }
 
-    /// Takes note of lines that are there, by their times.
-    fn narrow(&self, mut times: Vec<i64>) {
+    /// Takes note of lines that are there, by their times; of each once.
+    fn narrow(&self, mut new: Vec<i64>) {
+        new.retain(|t| self.counts(*t));
+        if new.is_empty() {
+            return;
+        }
+        let mut times = self.times.lock().unwrap_or_else(PoisonError::into_inner);
+        times.append(&mut new);
         let Some(nth) = self.options.limit.checked_sub(1).filter(|n| *n < times.len()) else { return };
-        match self.options.direction {
-            Direction::Forward => {
-                let (_, last, _) = times.select_nth_unstable(nth);
-                self.bound.fetch_min(*last, Relaxed);
-            }
-            Direction::Backward => {
-                let (_, last, _) = times.select_nth_unstable_by(nth, |a, b| b.cmp(a));
-                self.bound.fetch_max(*last, Relaxed);
-            }
-        }
-    }
-
-    fn may_have(&self, unit: &Unit) -> bool {
-        match self.options.direction {
-            Direction::Forward => self.counts(unit.span.0),
-            Direction::Backward => self.counts(unit.span.1),
-        }
+        let (_, last, _) = match self.options.direction {
+            Direction::Forward => times.select_nth_unstable(nth),
+            Direction::Backward => times.select_nth_unstable_by(nth, |a, b| b.cmp(a)),
+        };
+        self.bound.store(*last, Relaxed);
+        times.truncate(nth + 1);
     }
 
     /// Puts lines in order and drops those beyond the limit.
@@ -228,29 +199,19 @@ impl Kept {
                 lines.sort_unstable_by_key(|l| std::cmp::Reverse((l.timestamp_ns, l.written)));
             }
         }
-        // What lies too near to another line is known only when all are there.
-        if self.options.interval_ns > 0 {
-            return;
-        }
-        lines.truncate(self.options.limit);
-        if let (true, Some(last)) = (lines.len() == self.options.limit, lines.last()) {
-            match self.options.direction {
-                Direction::Forward => self.bound.fetch_min(last.timestamp_ns, Relaxed),
-                Direction::Backward => self.bound.fetch_max(last.timestamp_ns, Relaxed),
-            };
-        }
+        lines.truncate(self.options.limit.min(lines.partition_point(|l| self.counts(l.timestamp_ns))));
     }
 }
 
 struct Search<'a> {
+    of: &'a LineScan,
     worker: Worker<'a>,
-    kept: &'a Kept,
-    /// No line is dropped: times alone tell which ones are the newest.
-    keeps_all: bool,
     stream: Labels,
     /// What [`FoundLine::written`] of the next line is.
-    next: (u32, u32),
+    next: u64,
     found: Vec<FoundLine>,
+    /// Of lines that were found, and of which [`Kept`] does not know yet.
+    times: Vec<i64>,
 }
 
 impl Visitor for Search<'_> {
@@ -259,15 +220,19 @@ impl Visitor for Search<'_> {
     }
 
     fn takes(&self, timestamp_ns: i64) -> bool {
-        self.kept.counts(timestamp_ns)
+        self.of.kept.counts(timestamp_ns)
     }
 
     fn counts_times(&self) -> bool {
-        self.keeps_all
+        self.of.keeps_all
     }
 
     fn times(&mut self, timestamps_ns: Vec<i64>) {
-        self.kept.narrow(timestamps_ns);
+        self.of.kept.narrow(timestamps_ns);
+    }
+
+    fn sieve(&self) -> Option<&Sieve> {
+        self.of.sieve.as_ref()
     }
 
     fn begin(&mut self, labels: &Labels) -> Result<(), LogError> {
@@ -277,13 +242,13 @@ impl Visitor for Search<'_> {
     }
 
     fn row(&mut self, timestamp_ns: i64, line: &str, metadata: &[(&str, &str)]) -> Result<(), LogError> {
-        if !self.kept.counts(timestamp_ns) {
+        if !self.of.kept.counts(timestamp_ns) {
             return Ok(());
         }
-        self.next.1 += 1;
+        self.next += 1;
         let Some(done) = self.worker.process(timestamp_ns, line, metadata) else { return Ok(()) };
         let own = |(name, value): (&str, &str)| (name.to_owned(), value.to_owned());
-        let categorize = self.kept.options.categorize;
+        let categorize = self.of.kept.options.categorize;
         let labels = if categorize {
             let mut labels = sextant_model::LabelsBuilder::default();
             done.stream().for_each(|(name, value)| {
@@ -303,30 +268,59 @@ impl Visitor for Search<'_> {
             metadata: if categorize { done.structured_metadata().map(own).collect() } else { Vec::new() },
             parsed: if categorize { done.parsed().map(own).collect() } else { Vec::new() },
         });
+        if !self.of.keeps_all {
+            self.times.push(timestamp_ns);
+        }
         // Lines of one unit alone must not take more memory than the answer does.
-        let may_trim = self.kept.options.interval_ns == 0;
-        if may_trim && self.found.len() >= 2 * self.kept.options.limit.max(512) {
-            self.kept.trim(&mut self.found);
+        if self.found.len() / 2 >= self.of.kept.options.limit.max(128) {
+            self.of.kept.narrow(std::mem::take(&mut self.times));
+            self.of.kept.trim(&mut self.found);
         }
         Ok(())
     }
 }
 
-/// Puts lines together by their labels.
-fn by_stream(lines: Vec<FoundLine>, options: &LinesOptions) -> FoundLines {
-    let mut streams: BTreeMap<Labels, Vec<FoundLine>> = BTreeMap::new();
-    let (mut count, mut last) = (0, None::<i64>);
-    for line in lines {
-        if count == options.limit {
-            break;
-        }
-        let is_near = |last: i64| (last - line.timestamp_ns).abs() < options.interval_ns;
-        if options.interval_ns > 0 && last.is_some_and(is_near) {
-            continue;
-        }
-        last = Some(line.timestamp_ns);
-        streams.entry(line.labels.clone()).or_default().push(line);
-        count += 1;
+/// The answer of a log query, scan by scan. One scan is enough unless lines must be some time apart: then the next begins an interval behind
+/// the last line that was taken, so that those between take no memory.
+pub struct LinePages {
+    /// What is still to be found.
+    left: Option<LinesOptions>,
+    streams: BTreeMap<Labels, Vec<FoundLine>>,
+}
+
+impl LinePages {
+    /// Without lines yet.
+    pub fn new(options: LinesOptions) -> Self {
+        Self { left: Some(options), streams: BTreeMap::new() }
     }
-    FoundLines { streams: streams.into_iter().collect(), count }
+
+    /// What the next scan is for; `None` where the answer is whole.
+    pub fn wanted(&self) -> Option<LinesOptions> {
+        self.left
+    }
+
+    /// Takes what it found: its first lines up to the limit, in order.
+    pub fn add(&mut self, lines: Vec<FoundLine>) {
+        let Some(mut left) = self.left else { return };
+        let may_be_more = lines.len() == left.limit;
+        for line in lines {
+            let t = line.timestamp_ns;
+            if left.limit == 0 || !(left.start_ns..left.end_ns).contains(&t) {
+                continue;
+            }
+            match left.direction {
+                Direction::Forward => left.start_ns = t.saturating_add(left.interval_ns),
+                Direction::Backward => left.end_ns = (t + 1).saturating_sub(left.interval_ns),
+            }
+            left.limit -= 1;
+            self.streams.entry(line.labels.clone()).or_default().push(line);
+        }
+        self.left = Some(left).filter(|left| may_be_more && left.limit > 0);
+    }
+
+    /// The lines, put together by their labels.
+    pub fn finish(self) -> FoundLines {
+        let count = self.streams.values().map(Vec::len).sum();
+        FoundLines { streams: self.streams.into_iter().collect(), count }
+    }
 }

@@ -2,12 +2,16 @@
 //!
 //! Blocks know the pattern of each line already; recent lines are taken apart now.
 
-use std::collections::{BTreeMap, HashMap};
+use std::{collections::BTreeMap, ops::Range};
 
+use hashbrown::HashMap;
 use sextant_model::Matcher;
-use sextant_storage::LinePatterns;
+use sextant_storage::{BlockId, LinePatterns, LogNeeds};
 
-use crate::{LogError, LogView, scan::Scan};
+use crate::{
+    LogError, LogView,
+    scan::{Pauses, Recent, Scan, Stored, Unit},
+};
 
 /// A pattern, and the lines that have it by step: the time a step begins at (nanoseconds) and their number.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -19,19 +23,73 @@ pub struct PatternCount {
 }
 
 /// Counts lines by pattern.
-pub(crate) struct PatternCounts {
-    pub step_ns: i64,
-    pub by_pattern: HashMap<String, BTreeMap<i64, u64>>,
-    pub recent: LinePatterns,
+#[derive(Default)]
+struct PatternCounts {
+    step_ns: i64,
+    numbers: HashMap<String, u32>,
+    /// By the number of a pattern and that of a step.
+    counts: HashMap<(u32, i64), u64>,
+    /// The block that was read last, and the numbers of its templates' patterns.
+    block: Option<BlockId>,
+    of_templates: Vec<u32>,
 }
 
 impl PatternCounts {
-    pub fn add(&mut self, pattern: &str, timestamp_ns: i64) {
-        let step = timestamp_ns.div_euclid(self.step_ns) * self.step_ns;
-        match self.by_pattern.get_mut(pattern) {
-            Some(counts) => *counts.entry(step).or_default() += 1,
-            None => drop(self.by_pattern.insert(pattern.to_owned(), BTreeMap::from([(step, 1)]))),
+    fn number(&mut self, pattern: &str) -> u32 {
+        let next = self.numbers.len() as u32;
+        *self.numbers.entry_ref(pattern).or_insert(next)
+    }
+
+    fn add(&mut self, pattern: u32, timestamp_ns: i64) {
+        *self.counts.entry((pattern, timestamp_ns.div_euclid(self.step_ns))).or_default() += 1;
+    }
+
+    async fn add_stored(&mut self, unit: &Stored) -> Result<(), LogError> {
+        let Stored { of, block, group, runs, .. } = unit;
+        if self.block.replace(block.meta().id) != Some(block.meta().id) {
+            self.of_templates = block.patterns().iter().map(|pattern| self.number(pattern)).collect();
         }
+        let spans: Vec<Range<u32>> = runs.iter().map(|r| r.start..r.start + r.rows).collect();
+        let needs = LogNeeds { patterns: true, ..LogNeeds::default() };
+        let Some(rows) = block.read(*group, &spans, None, needs, &of.stats.read).await? else {
+            return Ok(());
+        };
+        for i in spans.iter().flat_map(|span| rows.positions(span)) {
+            let t = rows.timestamp(i);
+            if let Some(&pattern) = rows.pattern(i).and_then(|p| self.of_templates.get(p))
+                && of.covers(t)
+            {
+                self.add(pattern, t);
+            }
+        }
+        Ok(())
+    }
+
+    fn add_recent(&mut self, unit: &Recent, patterns: &mut LinePatterns) {
+        let lines = unit.part.batch.lines();
+        for row in unit.rows() {
+            let t = unit.part.batch.timestamp(row);
+            if unit.of.covers(t) {
+                let pattern = self.number(patterns.of(t, lines.get(row)));
+                self.add(pattern, t);
+            }
+        }
+    }
+
+    /// The patterns with most lines.
+    fn most(self, limit: usize) -> Vec<PatternCount> {
+        let mut steps = vec![(0, Vec::new()); self.numbers.len()];
+        for ((pattern, step), count) in self.counts {
+            let (total, counts) = &mut steps[pattern as usize];
+            *total += count;
+            counts.push((step.saturating_mul(self.step_ns), count));
+        }
+        let all = self.numbers.into_iter().map(|(pattern, number)| (&steps[number as usize], pattern));
+        let mut all: Vec<_> = all.filter(|((total, _), _)| *total > 0).collect();
+        all.sort_unstable_by(|((a, _), one), ((b, _), other)| b.cmp(a).then_with(|| one.cmp(other)));
+        let most = all.into_iter().take(limit);
+        most.map(|((_, counts), pattern)| PatternCount { pattern, counts: counts.iter().copied().collect() })
+            .collect()
     }
 }
 
@@ -44,26 +102,15 @@ impl LogView {
         step_ns: i64,
         limit: usize,
     ) -> Result<Vec<PatternCount>, LogError> {
-        let scan = Scan {
-            matchers: matchers.to_vec(),
-            range,
-            contains: Vec::new(),
-            text: true,
-            filters: Vec::new(),
-        };
-        let mut counts = PatternCounts {
-            step_ns: step_ns.max(1),
-            by_pattern: HashMap::new(),
-            recent: LinePatterns::default(),
-        };
-        for unit in self.units(&scan).await? {
-            unit.count_patterns(range, &mut counts, &self.stats).await?;
+        let mut counts = PatternCounts { step_ns: step_ns.max(1), ..PatternCounts::default() };
+        let (mut recent, mut pauses) = (LinePatterns::default(), Pauses::new());
+        for unit in self.units(&Scan::new(matchers.to_vec(), range)).await? {
+            match &unit {
+                Unit::Stored(unit) => counts.add_stored(unit).await?,
+                Unit::Recent(unit) => counts.add_recent(unit, &mut recent),
+            }
+            pauses.when_due().await;
         }
-        let all = counts.by_pattern.into_iter().map(|(pattern, counts)| PatternCount { pattern, counts });
-        let mut all: Vec<PatternCount> = all.collect();
-        let total = |p: &PatternCount| p.counts.values().sum::<u64>();
-        all.sort_by(|a, b| total(b).cmp(&total(a)).then_with(|| a.pattern.cmp(&b.pattern)));
-        all.truncate(limit);
-        Ok(all)
+        Ok(counts.most(limit))
     }
 }

@@ -45,6 +45,12 @@ impl Required {
     }
 }
 
+/// What every line has in which a regular expression finds a match: one text of each list.
+pub fn texts_of_regex(pattern: &str) -> Vec<AnyText> {
+    let (lists, _) = of_filter(&[LineTerm::Text(pattern.to_owned())], LineFilterOp::Matches);
+    lists.into_iter().filter(is_worth_it).collect()
+}
+
 /// What a filter says of the lines that it keeps, and whether that is all it does.
 fn of_filter(terms: &[LineTerm], op: LineFilterOp) -> (Vec<AnyText>, bool) {
     let is_unwanted = matches!(op, LineFilterOp::NotContains | LineFilterOp::NotMatches);
@@ -52,6 +58,10 @@ fn of_filter(terms: &[LineTerm], op: LineFilterOp) -> (Vec<AnyText>, bool) {
         match (term, op) {
             (LineTerm::Text(text), LineFilterOp::Contains | LineFilterOp::NotContains) => {
                 (vec![AnyText::from(text.as_str())], true)
+            }
+            // There is one way to write such an address; it may be the beginning of another.
+            (LineTerm::Ip(text), LineFilterOp::Contains) if text.parse::<std::net::Ipv4Addr>().is_ok() => {
+                (vec![AnyText::from(text.as_str())], false)
             }
             // What this parser does not know, the other one may: then nothing is known of the lines.
             (LineTerm::Text(text), LineFilterOp::Matches | LineFilterOp::NotMatches) => {
@@ -234,7 +244,8 @@ mod tests {
             (r#"|~ "(?i)x" |= "a" or "b" | line_format "q" |= "quiet""#, "", ""),
             (r#"|~ "a*b?cde""#, "cde", ""),
             (r#"|= "warn" or "error""#, "warn|error", "0"),
-            (r#"|= "warn" or ip("10.0.0.1")"#, "", ""),
+            (r#"|= "warn" or ip("10.0.0.1")"#, "warn|10.0.0.1", ""),
+            (r#"|= ip("10.0.0.0/8") != ip("10.0.0.1")"#, "", ""),
             (r#"|= "warn" or "no""#, "", ""),
             (r#"|~ "error|fail.*" or "[Ww]arn""#, "i:error|fail|warn", ""),
             (r#"|~ "(?i)Task 5 (Failed|stopped)""#, "i:task 5 failed|task 5 stopped", "0"),

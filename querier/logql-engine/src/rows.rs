@@ -1,34 +1,14 @@
 //! Lines as rows of a table: unit by unit, in no order.
 
-use std::sync::Arc;
-
-use futures::{Stream, StreamExt, stream};
-use sextant_model::{Labels, Matcher};
-use sextant_storage::{AnyText, LogNeeds, Run};
+use sextant_model::Labels;
+use sextant_storage::{LogNeeds, Run};
 
 use crate::{
     LogError, LogView,
-    lines::Aborting,
     scan::{Scan, Unit, Visitor, Wanted},
-    view::ScanStats,
 };
 
-/// Which rows are wanted, and what of them.
-#[derive(Clone, Debug)]
-pub struct RowsOptions {
-    /// Of streams.
-    pub matchers: Vec<Matcher>,
-    /// First and last time, inclusive, nanoseconds.
-    pub range: (i64, i64),
-    /// Lines without one of these may be left out.
-    pub contains: Vec<AnyText>,
-    /// Whether the text is wanted; else it is empty.
-    pub text: bool,
-    /// Whether structured metadata is wanted; else there is none.
-    pub metadata: bool,
-}
-
-/// Some rows; the vectors but the first have an element for each.
+/// Some rows.
 #[derive(Debug, Default)]
 pub struct LineRows {
     /// The streams that rows name by position.
@@ -41,8 +21,12 @@ pub struct LineRows {
     pub text: String,
     /// Where each text ends.
     pub ends: Vec<usize>,
-    /// Names and values.
-    pub metadata: Vec<Vec<(String, String)>>,
+    /// Names and values of metadata, one after the other.
+    pairs: String,
+    /// Of each pair, where its name begins, and where its value begins and ends.
+    pair_bounds: Vec<[usize; 3]>,
+    /// Where each row's pairs end.
+    pair_ends: Vec<usize>,
 }
 
 impl LineRows {
@@ -57,7 +41,21 @@ impl LineRows {
         self.timestamp_ns.push(timestamp_ns);
         self.text.push_str(line);
         self.ends.push(self.text.len());
-        self.metadata.push(metadata.iter().map(|(n, v)| ((*n).to_owned(), (*v).to_owned())).collect());
+        for (name, value) in metadata {
+            let from = self.pairs.len();
+            self.pairs.extend([*name, *value]);
+            self.pair_bounds.push([from, from + name.len(), self.pairs.len()]);
+        }
+        self.pair_ends.push(self.pair_bounds.len());
+    }
+
+    /// Each row's metadata.
+    pub fn metadata(&self) -> impl Iterator<Item = impl Iterator<Item = (&str, &str)>> {
+        let pair = |&[name, value, end]: &[usize; 3]| (&self.pairs[name..value], &self.pairs[value..end]);
+        let mut from = 0;
+        self.pair_ends
+            .iter()
+            .map(move |&end| self.pair_bounds[std::mem::replace(&mut from, end)..end].iter().map(pair))
     }
 
     /// The texts.
@@ -67,37 +65,39 @@ impl LineRows {
     }
 }
 
+/// Rows that several partitions read.
+pub struct RowScan {
+    units: Vec<Unit>,
+    needs: LogNeeds,
+}
+
 impl LogView {
-    /// Reads rows, several units at a time. An error ends the stream's use.
-    pub async fn rows(
-        &self,
-        options: &RowsOptions,
-    ) -> Result<impl Stream<Item = Result<LineRows, LogError>> + Send + use<>, LogError> {
-        let scan = Scan {
-            matchers: options.matchers.clone(),
-            range: options.range,
-            contains: options.contains.clone(),
-            text: options.text,
-            filters: Vec::new(),
-        };
-        let needs = LogNeeds { text: options.text, metadata: options.metadata, ..LogNeeds::default() };
-        let (range, stats, threads) = (scan.range, self.stats.clone(), self.source.threads.max(1));
-        let read = move |unit| Aborting(tokio::spawn(collect(unit, range, needs, stats.clone())));
-        let units = self.units(&scan).await?;
-        let done = stream::iter(units).map(read).buffered(threads);
-        Ok(done.map(|rows| rows.map_err(|e| LogError::Task(e.to_string()))?))
+    /// Finds where rows may be. Without `metadata` they have none.
+    pub async fn scan_rows(&self, scan: &Scan, metadata: bool) -> Result<RowScan, LogError> {
+        let needs = LogNeeds { text: scan.text, metadata, ..LogNeeds::default() };
+        Ok(RowScan { units: self.units(scan).await?, needs })
     }
 }
 
-async fn collect(
-    unit: Unit,
-    range: (i64, i64),
-    needs: LogNeeds,
-    stats: Arc<ScanStats>,
-) -> Result<LineRows, LogError> {
-    let mut collecting = Collecting { rows: LineRows::default(), needs };
-    unit.visit(range, &mut collecting, &stats).await?;
-    Ok(collecting.rows)
+impl RowScan {
+    /// How many units there are. Each is read by itself.
+    pub fn units(&self) -> usize {
+        self.units.len()
+    }
+
+    /// First and last time of a unit's rows, nanoseconds.
+    pub fn span(&self, unit: usize) -> (i64, i64) {
+        self.units[unit].span()
+    }
+
+    /// The rows of a unit.
+    pub async fn read(&self, unit: usize) -> Result<LineRows, LogError> {
+        let mut collecting = Collecting { rows: LineRows::default(), needs: self.needs };
+        if let Some(unit) = self.units.get(unit) {
+            unit.visit(&mut collecting).await?;
+        }
+        Ok(collecting.rows)
+    }
 }
 
 struct Collecting {
@@ -108,6 +108,10 @@ struct Collecting {
 impl Visitor for Collecting {
     fn wants(&mut self, _: &Labels, _: &Run, _: bool) -> Result<Wanted, LogError> {
         Ok(Wanted::Rows(self.needs))
+    }
+
+    fn looks_at_metadata(&self, _: &dyn Fn(&str) -> bool) -> bool {
+        self.needs.metadata
     }
 
     fn begin(&mut self, labels: &Labels) -> Result<(), LogError> {

@@ -2,15 +2,12 @@
 
 use std::{
     collections::HashMap,
+    fmt,
     ops::Range,
     sync::{Arc, Mutex, OnceLock},
 };
 
-use futures::{StreamExt, stream};
-use sextant_logql::SampleExpr;
-use sextant_logql_eval::{
-    Accumulator, EvalContext, EvalOptions, Leaf, LeafResult, QueryResult, SeriesSlot, plan,
-};
+use sextant_logql_eval::{Accumulator, Leaf, SeriesSlot};
 use sextant_logql_pipeline::{Pipeline, PipelineOptions, Worker};
 use sextant_model::Labels;
 use sextant_storage::{
@@ -20,29 +17,26 @@ use sextant_storage::{
 use crate::{
     LogError, LogView,
     alike::{Alike, Outcome, wanted},
-    lines::Aborting,
+    fields::required_fields,
     plan::{Required, keeps_all},
-    scan::{PartialRows, PartialVisitor, Scan, Unit, Visitor, Wanted},
-    view::ScanStats,
+    scan::{PartialRows, PartialVisitor, Pauses, Queue, Scan, Unit, Visitor, Wanted},
 };
 
-impl LogView {
-    /// Answers a metric query.
-    pub async fn samples(
-        &self,
-        expr: &SampleExpr,
-        options: &EvalOptions,
-        context: &EvalContext,
-    ) -> Result<QueryResult, LogError> {
-        let plan = plan(expr, options)?;
-        let mut results = Vec::with_capacity(plan.leaves().len());
-        for leaf in plan.leaves() {
-            results.push(self.leaf(leaf).await?);
-        }
-        Ok(plan.finish(results, context)?)
-    }
+/// The lines of a leaf, to be added up by several partitions. It runs once.
+pub struct SampleScan {
+    scan: Scan,
+    units: Queue<Unit>,
+    pipeline: Pipeline,
+    /// What is left of it where a search has found the lines that its filters keep.
+    rest: Option<Pipeline>,
+    leaf: Leaf,
+    /// By block, what of its lines the pipeline looks at.
+    partial: Mutex<HashMap<BlockId, Arc<OnceLock<Arc<PartialLines>>>>>,
+}
 
-    async fn leaf(&self, leaf: &Leaf) -> Result<LeafResult, LogError> {
+impl LogView {
+    /// Finds where the lines of a metric query's leaf may be.
+    pub async fn scan_samples(&self, leaf: &Leaf) -> Result<SampleScan, LogError> {
         let options = PipelineOptions { unwrap: leaf.unwrap.as_ref(), labels: leaf.labels.clone() };
         let required = Required::new(&leaf.log.stages);
         let mut left = Pipeline::without_text(&required.rest(&leaf.log.stages), options.clone())?;
@@ -57,83 +51,63 @@ impl LogView {
             matchers: leaf.log.matchers.clone(),
             range: (leaf.from_ns.saturating_add(1), leaf.to_ns),
             contains: required.texts,
+            fields: required_fields(&leaf.log.stages),
             text: leaf.needs_text || pipeline.needs_text(),
             filters,
         };
-        let units = self.units(&scan).await?;
-        let shared = Arc::new(Shared { pipeline, rest, leaf: leaf.clone(), partial: Mutex::default() });
-        // Neighbouring units go to one task, which has one set of series.
-        let tasks = self.source.threads.max(1) * 4;
-        let mut shares: Vec<Vec<Unit>> = Vec::new();
-        shares.resize_with(tasks.min(units.len()), Vec::new);
-        let per_task = units.len().div_ceil(tasks.max(1)).max(1);
-        for (i, unit) in units.into_iter().enumerate() {
-            let at = (i / per_task).min(shares.len() - 1);
-            shares[at].push(unit);
-        }
-        let mut done = stream::iter(shares)
-            .map(|units| {
-                Aborting(tokio::spawn(add_up(units, scan.range, shared.clone(), self.stats.clone())))
-            })
-            .buffer_unordered(self.source.threads.max(1));
-        let mut all: Option<Accumulator> = None;
-        while let Some(part) = done.next().await {
-            let part = part.map_err(|e| LogError::Task(e.to_string()))??;
-            match &mut all {
-                Some(all) => all.merge(part)?,
-                none => *none = Some(part),
+        let units = Queue::new(self.units(&scan).await?, self.source.threads);
+        Ok(SampleScan { scan, units, pipeline, rest, leaf: leaf.clone(), partial: Mutex::default() })
+    }
+}
+
+impl SampleScan {
+    /// How many partitions it is worth.
+    pub fn partitions(&self) -> usize {
+        self.units.partitions
+    }
+
+    /// One partition: adds up lines until none is left. The accumulators of all, merged, are the leaf's.
+    pub async fn add_up(&self) -> Result<Accumulator, LogError> {
+        let mut adding = Adding {
+            shared: self,
+            pipeline: &self.pipeline,
+            leaf: &self.leaf,
+            worker: self.pipeline.worker(),
+            rest: self.rest.as_ref().map(Pipeline::worker),
+            is_told: false,
+            sums: self.leaf.accumulator(),
+            alike: Alike::default(),
+            one_series: None,
+        };
+        let mut pauses = Pauses::new();
+        while let Some(units) = self.units.take_some() {
+            for unit in units {
+                unit.visit_partial(&mut adding).await?;
+                pauses.when_due().await;
             }
         }
-        Ok(all.unwrap_or_else(|| leaf.accumulator()).finish()?)
+        Ok(adding.sums)
     }
 }
 
-/// What all tasks of a leaf have in common.
-struct Shared {
-    pipeline: Pipeline,
-    /// What is left of it where a search has found the lines that its filters keep.
-    rest: Option<Pipeline>,
-    leaf: Leaf,
-    /// By block, what of its lines the pipeline looks at.
-    partial: Mutex<HashMap<BlockId, Arc<OnceLock<Arc<PartialLines>>>>>,
-}
-
-async fn add_up(
-    units: Vec<Unit>,
-    range: (i64, i64),
-    shared: Arc<Shared>,
-    stats: Arc<ScanStats>,
-) -> Result<Accumulator, LogError> {
-    let (pipeline, leaf) = (&shared.pipeline, &shared.leaf);
-    let worker = pipeline.worker();
-    let mut adding = Adding {
-        shared: &shared,
-        pipeline,
-        leaf,
-        worker,
-        rest: shared.rest.as_ref().map(Pipeline::worker),
-        is_told: false,
-        sums: leaf.accumulator(),
-        alike: Alike::default(),
-        one_series: None,
-    };
-    for unit in &units {
-        unit.visit_partial(range, &mut adding, &stats).await?;
+impl fmt::Display for SampleScan {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let by_columns = !self.leaf.needs_text && self.pipeline.looks_at(&[]).is_some();
+        write!(f, "{}, from_columns={by_columns}, units={}", self.scan, self.units.len())
     }
-    Ok(adding.sums)
 }
 
 struct Adding<'a> {
-    shared: &'a Shared,
+    shared: &'a SampleScan,
     pipeline: &'a Pipeline,
     leaf: &'a Leaf,
     worker: Worker<'a>,
-    /// Runs [`Shared::rest`].
+    /// Runs [`SampleScan::rest`].
     rest: Option<Worker<'a>>,
     /// Whether partial rows are those that the search is for.
     is_told: bool,
     sums: Accumulator,
-    alike: Alike,
+    alike: Alike<Outcome>,
     /// The series of all lines of the stream, where nothing else is looked at.
     one_series: Option<SeriesSlot>,
 }
@@ -173,6 +147,10 @@ impl Visitor for Adding<'_> {
         }
         let text = self.leaf.needs_text || self.pipeline.needs_text();
         Ok(Wanted::Rows(LogNeeds { text, metadata, ..LogNeeds::default() }))
+    }
+
+    fn looks_at_metadata(&self, may_have: &dyn Fn(&str) -> bool) -> bool {
+        self.pipeline.looks_at_any(may_have)
     }
 
     fn begin(&mut self, labels: &Labels) -> Result<(), LogError> {

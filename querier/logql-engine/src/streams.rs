@@ -6,7 +6,10 @@ use sextant_model::{Labels, Matcher};
 use sextant_proto::LogSelect;
 use sextant_storage::{Deleted, LogBlockReader, LogNeeds, Run};
 
-use crate::{LogError, LogView, view::TENANT_LABEL};
+use crate::{
+    LogError, LogView,
+    view::{TENANT_LABEL, accepts},
+};
 
 /// A stream and what it has within a range of time.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -182,8 +185,4 @@ impl LogView {
         }
         Ok(out)
     }
-}
-
-fn accepts(matchers: &[Matcher], labels: &Labels) -> bool {
-    matchers.iter().all(|m| m.matches(labels.get(&m.name).unwrap_or("")))
 }

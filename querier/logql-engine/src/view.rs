@@ -8,7 +8,7 @@ use std::sync::{
 };
 
 use futures::{StreamExt, TryStreamExt, stream};
-use sextant_model::{Matcher, TenantId};
+use sextant_model::{Labels, Matcher, TenantId};
 use sextant_proto::{LogPart, LogSelect, ShardClient};
 use sextant_storage::{
     BlockCache, BlockMeta, LogBlockReader, Manifest, Manifests, ObjectStore, ReadStats, ReadStatsSnapshot,
@@ -47,7 +47,7 @@ pub struct ScanStats {
     /// Lines that came out of it.
     pub kept: AtomicU64,
     /// What was read of blocks.
-    pub(crate) read: ReadStats,
+    pub read: ReadStats,
 }
 
 impl ScanStats {
@@ -56,11 +56,39 @@ impl ScanStats {
         self.read.snapshot()
     }
 
-    pub(crate) fn add(&self, lines: u64, bytes: u64, kept: u64) {
+    /// Counts lines, their bytes, and those that came out.
+    pub fn add(&self, lines: u64, bytes: u64, kept: u64) {
         self.lines.fetch_add(lines, Relaxed);
         self.bytes.fetch_add(bytes, Relaxed);
         self.kept.fetch_add(kept, Relaxed);
     }
+}
+
+/// One of several parts of a tenant's lines: some shards, and some row groups of each block. Each line is in one of them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Slice {
+    /// Which one, from 0.
+    pub index: usize,
+    /// How many there are.
+    pub count: usize,
+}
+
+impl Slice {
+    const ALL: Self = Self { index: 0, count: 1 };
+
+    fn has(self, number: u64) -> bool {
+        number.checked_rem(self.count as u64) == Some(self.index as u64)
+    }
+
+    /// The same for every question, so that a row group meets the cache that it filled before.
+    pub(crate) fn has_group(self, block: &LogBlockReader, group: usize) -> bool {
+        self.has(block.meta().samples + group as u64)
+    }
+}
+
+/// Whether all matchers accept a stream.
+pub(crate) fn accepts(matchers: &[Matcher], labels: &Labels) -> bool {
+    matchers.iter().all(|m| m.matches(labels.get(&m.name).unwrap_or("")))
 }
 
 pub(crate) struct TenantView {
@@ -72,6 +100,7 @@ pub(crate) struct TenantView {
 pub struct LogView {
     pub(crate) source: LogSource,
     pub(crate) tenants: Vec<TenantView>,
+    pub(crate) slice: Slice,
     /// What was looked at.
     pub stats: Arc<ScanStats>,
 }
@@ -83,7 +112,39 @@ impl LogView {
         for tenant in tenants {
             views.push(TenantView { tenant: tenant.clone(), manifest: source.manifests.load(tenant).await? });
         }
-        Ok(Self { source: source.clone(), tenants: views, stats: Arc::default() })
+        Ok(Self { source: source.clone(), tenants: views, slice: Slice::ALL, stats: Arc::default() })
+    }
+
+    /// A slice of what another querier's view has, by its [`Self::version`]. Only scans keep to it.
+    pub async fn open_at(
+        source: &LogSource,
+        tenant: TenantId,
+        version: u64,
+        slice: Slice,
+    ) -> Result<Self, LogError> {
+        let manifest = source.manifests.at(&tenant, version).await?;
+        let tenants = vec![TenantView { tenant, manifest }];
+        Ok(Self { source: source.clone(), tenants, slice, stats: Arc::default() })
+    }
+
+    /// The tenant and the version of its manifest, where it is one tenant that is read.
+    pub fn version(&self) -> Option<(&TenantId, u64)> {
+        let [view] = &self.tenants[..] else { return None };
+        Some((&view.tenant, view.manifest.version))
+    }
+
+    /// About how many lines of some streams blocks have in a range of nanoseconds.
+    pub async fn stored_lines(&self, matchers: &[Matcher], range: (i64, i64)) -> Result<u64, LogError> {
+        let mut lines = 0.0;
+        for (view, matchers) in self.views(matchers) {
+            for block in self.open_blocks(view, range).await? {
+                let streams = block.streams().iter().filter(|s| accepts(&matchers, &s.labels));
+                let groups = block.groups().iter().filter(|g| g.min_ns <= range.1 && g.max_ns >= range.0);
+                let share = groups.count() as f64 / block.groups().len().max(1) as f64;
+                lines += streams.map(|s| s.rows).sum::<u64>() as f64 * share;
+            }
+        }
+        Ok(lines as u64)
     }
 
     /// How many blocks the manifests name.
@@ -135,6 +196,7 @@ impl LogView {
         F: Future<Output = Result<Vec<T>, sextant_proto::ShardError>>,
     {
         let shards = self.source.shards.shards_of(&view.tenant);
+        let shards = (0..).zip(shards).filter(|(i, _)| self.slice.has(*i)).map(|(_, shard)| shard);
         let asked = shards
             .map(|shard| ask(shard, LogSelect { after: view.manifest.covered(shard), ..select.clone() }));
         Ok(futures::future::try_join_all(asked).await?.into_iter().flatten().collect())

@@ -12,6 +12,11 @@ use crate::{
 impl Plan {
     /// The answer, from the results of [`Plan::leaves`] in their order.
     pub fn finish(&self, leaves: Vec<LeafResult>, ctx: &EvalContext) -> Result<QueryResult, EvalError> {
+        self.answer(self.value(leaves, ctx)?, ctx)
+    }
+
+    /// The first half of [`Plan::finish`]: what the operators make of the leaves.
+    pub fn value(&self, leaves: Vec<LeafResult>, ctx: &EvalContext) -> Result<Value, EvalError> {
         let mut leaves: Vec<(usize, StepBlock)> = leaves.into_iter().map(|leaf| (0, leaf.0)).collect();
         for instruction in &self.program {
             if let Instruction::Leaf { leaf, .. } = instruction {
@@ -33,11 +38,11 @@ impl Plan {
             ctx.hold(value.sample_count())?;
             stack.push(value);
         }
-        let value = stack.pop().ok_or(EvalError::Internal("a query without a value"))?;
-        self.answer(value, ctx)
+        stack.pop().ok_or(EvalError::Internal("a query without a value"))
     }
 
-    fn answer(&self, mut value: Value, ctx: &EvalContext) -> Result<QueryResult, EvalError> {
+    /// The second half: that value in the form and order of an answer.
+    pub fn answer(&self, mut value: Value, ctx: &EvalContext) -> Result<QueryResult, EvalError> {
         if let Value::Vector(block) = &mut value {
             // A line's label may have the name that is a metric's in PromQL; it stays.
             block.drop_name.fill(false);

@@ -40,6 +40,17 @@ impl Leaf {
         }
     }
 
+    /// What is computed of which lines, for a person.
+    pub fn describe(&self) -> String {
+        let grouping = match &self.labels {
+            LabelUse::All => String::new(),
+            LabelUse::Only(names) => format!(" by ({})", names.join(", ")),
+            LabelUse::Except(names) => format!(" without ({})", names.join(", ")),
+        };
+        let unwrap = self.unwrap.as_ref().map_or_else(String::new, |unwrap| format!(" {unwrap}"));
+        format!("{:?}{grouping} of {}{unwrap}", self.work.function, self.log)
+    }
+
     /// Whether lines may be added many at a time, by [`Accumulator::add_counts`](crate::Accumulator::add_counts).
     pub fn takes_counts(&self) -> bool {
         self.work.function.takes_counts()

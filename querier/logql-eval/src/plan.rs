@@ -14,7 +14,7 @@ use sextant_model::{Labels, LabelsBuilder, MatchOp, Matcher};
 use sextant_promql::{AggregateOp, PosRange};
 use sextant_promql_eval::{
     Absent, Aggregate, AggregateKind, EvalError, LabelRewrite, Node, Operator, QueryKind, Rank,
-    ScalarFunction, Sort, SortKey,
+    ScalarFunction, Sort, SortKey, Steps,
 };
 
 use crate::{
@@ -33,12 +33,33 @@ pub struct Plan {
     pub(crate) times: Times,
     /// The answer's series are in the order of their values: that of the last operator.
     pub(crate) ordered: bool,
+    shape: Shape,
 }
 
 impl Plan {
     /// The aggregations over lines, none where the query is made of numbers alone. [`Plan::finish`] takes their results in this order.
     pub fn leaves(&self) -> &[Leaf] {
         &self.leaves
+    }
+
+    /// The evaluation times.
+    pub fn steps(&self) -> Steps {
+        self.times.steps
+    }
+
+    /// Whether the value is a number for each step, not series.
+    pub fn is_scalar(&self) -> bool {
+        self.shape == Shape::Scalar
+    }
+
+    /// The operators in the order in which they run, for a person.
+    pub fn describe(&self) -> String {
+        let describe = |instruction: &Instruction| match instruction {
+            Instruction::Leaf { leaf, seconds: None } => format!("input {leaf}"),
+            Instruction::Leaf { leaf, seconds: Some(seconds) } => format!("input {leaf} / {seconds}"),
+            Instruction::Apply(apply) => apply.node.describe(),
+        };
+        self.program.iter().map(describe).collect::<Vec<_>>().join("; ")
     }
 }
 
@@ -68,7 +89,7 @@ pub(crate) struct Apply {
 pub fn plan(expr: &SampleExpr, options: &EvalOptions) -> Result<Plan, EvalError> {
     let times = options.times()?;
     let mut planner = Planner { options, times, leaves: Vec::new(), program: Vec::new() };
-    planner.expr(expr)?;
+    let shape = planner.expr(expr)?;
     let Planner { leaves, mut program, .. } = planner;
     // Only now is it known what else reads the leaves.
     program.retain(|instruction| match instruction {
@@ -84,7 +105,7 @@ pub fn plan(expr: &SampleExpr, options: &EvalOptions) -> Result<Plan, EvalError>
         )
     };
     let ordered = matches!(expr, SampleExpr::Vector(v) if orders(v.op));
-    Ok(Plan { leaves, program, times, ordered })
+    Ok(Plan { leaves, program, times, ordered, shape })
 }
 
 /// Whether an expression is a number for each step, or series.

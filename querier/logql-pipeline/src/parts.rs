@@ -4,13 +4,20 @@
 //! them: who knows the templates runs it once for each status.
 
 mod automaton;
+mod json;
+mod logfmt;
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use sextant_model::{Holds, LineFilter, LinePart};
+use sextant_model::{LineFilter, LinePart};
 
 pub(crate) use self::automaton::{Automaton, LazyAutomaton, Reader as AutomatonReader};
+use self::{
+    json::of_json,
+    logfmt::{Reads, of_logfmt},
+};
 use crate::{
+    format::Assignment,
     needs::{EXTRACTED, Needs},
     parse::{LogfmtFields, alike_objects},
     pipeline::Pipeline,
@@ -38,43 +45,72 @@ impl Pipeline {
         for filter in &self.first {
             filter.automaton()?.looks_at(parts, &mut looks.parts)?;
         }
-        let mut parser = None;
+        let mut parsers = 0;
         for stage in &self.stages {
-            match stage {
-                Stage::Labels(_) | Stage::Drop(_) | Stage::Keep(_) => {}
-                Stage::Json(_) | Stage::Logfmt(_) if parser.is_none() => parser = Some(stage),
-                _ => return None,
-            }
+            let own = match stage {
+                Stage::Labels(_) | Stage::Drop(_) | Stage::Keep(_) => continue,
+                Stage::LabelFormat(all) if all.iter().all(|a| matches!(a, Assignment::Rename(..))) => {
+                    continue;
+                }
+                parser => self.parser_looks_at(parser, parts)?,
+            };
+            parsers += 1;
+            // What is known of one parser says nothing of another, or of a filter.
+            let is_alone = parsers == 1;
+            looks.number = own.number.filter(|at| is_alone && !looks.parts[*at]);
+            looks.alike = own.alike.filter(|_| is_alone && self.first.is_empty());
+            looks.parts.iter_mut().zip(own.parts).for_each(|(all, own)| *all |= own);
         }
-        let of_parser = match parser {
-            Some(Stage::Json(json)) => {
-                let names = Names::of(json.names())?;
-                let (wanted, numbers) = of_json(parts, &|key| names.may_have(key))?;
-                if let (1, Some(label)) = (self.stages.len(), self.number())
-                    && let [(at, _)] = numbers.iter().filter(|(_, key)| key == label).collect::<Vec<_>>()[..]
-                    // Of two values with one name the first counts.
-                    && !wanted[..*at].contains(&true)
-                {
-                    looks.number = Some(*at);
-                }
-                if self.first.is_empty() {
-                    looks.alike = alike_objects(parts, &wanted, &|key| names.may_have(key));
-                }
-                wanted
-            }
-            Some(Stage::Logfmt(logfmt)) => match &logfmt.fields {
-                LogfmtFields::All(wanted, _) => {
-                    let names = Names::of(&wanted.names)?;
-                    of_logfmt(parts, &|key| names.may_have(key))?
-                }
-                LogfmtFields::Keys(all) => {
-                    of_logfmt(parts, &|key| all.iter().any(|a| a.key == key || a.name == key))?
-                }
-            },
-            _ => Vec::new(),
-        };
-        looks.parts.iter_mut().zip(of_parser).for_each(|(all, own)| *all |= own);
         Some(looks)
+    }
+
+    /// The same of one stage.
+    fn parser_looks_at(&self, parser: &Stage, parts: &[LinePart<'_>]) -> Option<Looks> {
+        // Of two values with one name the first counts.
+        let number = |wanted: &[bool], numbers: &[(usize, String)], key: Option<&str>| {
+            let of_key: Vec<_> = numbers.iter().filter(|(_, own)| Some(own.as_str()) == key).collect();
+            let [(at, _)] = of_key[..] else { return None };
+            (!wanted[..*at].contains(&true)).then_some(*at)
+        };
+        match parser {
+            Stage::Json(json) => {
+                let names = Names::of(json.names())?;
+                let (wanted, numbers) = of_json(parts, &|_, key| names.may_have(key))?;
+                let alike = alike_objects(parts, &wanted, &|key| names.may_have(key));
+                Some(Looks { number: number(&wanted, &numbers, self.number()), parts: wanted, alike })
+            }
+            Stage::JsonPaths(paths) => {
+                let keys = paths.outer_keys()?;
+                let is_wanted = |key: &str| keys.contains(&key) || key.contains('\\');
+                let (wanted, numbers) = of_json(parts, &|outer, _| is_wanted(outer))?;
+                // This parser tells these from other lines that are no objects.
+                let alike = match parts.first() {
+                    None => Some("empty".to_owned()),
+                    Some(LinePart::Text(text)) if text.starts_with(['[', '"']) => Some("no keys".to_owned()),
+                    _ => alike_objects(parts, &wanted, &is_wanted),
+                };
+                let key = self.number().and(self.unwrap.as_ref()).and_then(|u| paths.key_of(u.label));
+                Some(Looks { number: number(&wanted, &numbers, key), parts: wanted, alike })
+            }
+            Stage::Logfmt(logfmt) => {
+                let (is_strict, lone) = (logfmt.strict, logfmt.keep_empty);
+                let parts = match &logfmt.fields {
+                    LogfmtFields::All(wanted, _) => {
+                        let names = Names::of(&wanted.names)?;
+                        let reads = Reads { is_strict, lone_names: lone, lone_numbers: lone };
+                        of_logfmt(parts, reads, &|key| names.may_have(key))?
+                    }
+                    LogfmtFields::Keys(all) => {
+                        let keys = || all.iter().flat_map(|asked| [&asked.key, &asked.name]);
+                        let lone_numbers = keys().any(|key| key.contains(|c: char| c.is_ascii_digit()));
+                        let reads = Reads { is_strict, lone_names: true, lone_numbers };
+                        of_logfmt(parts, reads, &|key| keys().any(|own| own == key))?
+                    }
+                };
+                Some(Looks { parts, ..Looks::default() })
+            }
+            _ => None,
+        }
     }
 
     /// Takes out the filters that come first, where all of them can tell of lines without putting them together; else none.
@@ -88,7 +124,16 @@ impl Pipeline {
     /// The label whose number becomes the line's value, where nothing else looks at it.
     pub fn number(&self) -> Option<&str> {
         let unwrap = self.unwrap.as_ref().filter(|unwrap| unwrap.is_alone)?;
-        self.names.get(unwrap.label as usize).map(String::as_str)
+        let depends = |stage: &Stage| match stage {
+            Stage::Labels(condition) => condition.depends_on(unwrap.label),
+            Stage::Drop(all) | Stage::Keep(all) => {
+                all.iter().any(|s| s.label == unwrap.label && s.matcher.is_some())
+            }
+            Stage::Json(_) | Stage::JsonPaths(_) => false,
+            _ => true,
+        };
+        let name = self.names.get(unwrap.label as usize)?;
+        (!self.stages.iter().any(depends)).then_some(name)
     }
 
     /// Whether structured metadata of a name can change what comes out.
@@ -120,145 +165,10 @@ impl<'a> Names<'a> {
     }
 }
 
-/// Which parts are wanted, and the bare numbers of the outermost object's keys.
-fn of_json(
-    parts: &[LinePart<'_>],
-    is_wanted: &dyn Fn(&str) -> bool,
-) -> Option<(Vec<bool>, Vec<(usize, String)>)> {
-    let (mut looks, mut numbers) = (vec![false; parts.len()], Vec::new());
-    match parts.first() {
-        Some(LinePart::Text(text)) if text.starts_with('{') => {}
-        // No object, whatever the values are.
-        Some(LinePart::Text(text)) if text.starts_with(|c: char| !c.is_whitespace()) => {
-            return Some((looks, numbers));
-        }
-        Some(LinePart::Text(_) | LinePart::Value(Holds::Word | Holds::Quoted | Holds::Any)) => return None,
-        Some(LinePart::Value(_)) | None => return Some((looks, numbers)),
-    }
-    // The containers around, and the last key.
-    let (mut around, mut key, mut text) = (Vec::new(), String::new(), String::new());
-    let (mut in_string, mut is_escaped, mut is_value) = (false, false, false);
-    for (i, (part, looks)) in parts.iter().zip(&mut looks).enumerate() {
-        let fixed = match part {
-            LinePart::Text(fixed) => fixed,
-            // Or a key that differs from line to line.
-            LinePart::Value(holds) if *holds == Holds::Any || in_string && !is_value => return None,
-            LinePart::Value(holds) => {
-                is_escaped = false;
-                if holds.is_number() && !in_string && is_value && around[..] == ['{'] {
-                    numbers.push((i, key.clone()));
-                }
-                *looks = !(in_string || holds.is_number()) || is_wanted(&key);
-                continue;
-            }
-        };
-        for c in fixed.chars() {
-            match c {
-                _ if is_escaped => {
-                    is_escaped = false;
-                    text.push(c);
-                }
-                '\\' if in_string => {
-                    is_escaped = true;
-                    text.push(c);
-                }
-                '"' if in_string => {
-                    in_string = false;
-                    if !is_value {
-                        std::mem::swap(&mut key, &mut text);
-                    }
-                }
-                '"' => {
-                    in_string = true;
-                    text.clear();
-                }
-                _ if in_string => text.push(c),
-                ':' => is_value = true,
-                '{' | '[' => {
-                    around.push(c);
-                    is_value = c == '[';
-                }
-                '}' | ']' => {
-                    around.pop();
-                    is_value = around.last() == Some(&'[');
-                }
-                ',' => is_value = around.last() == Some(&'['),
-                _ => {}
-            }
-        }
-    }
-    Some((looks, numbers))
-}
-
-/// Where in a line of pairs a byte is.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum At {
-    Blank,
-    Key,
-    /// Behind the equals sign.
-    Value,
-    Bare,
-    Quoted,
-}
-
-fn of_logfmt(parts: &[LinePart<'_>], is_wanted: &dyn Fn(&str) -> bool) -> Option<Vec<bool>> {
-    let mut looks = vec![false; parts.len()];
-    let (mut at, mut key, mut is_escaped) = (At::Blank, String::new(), false);
-    for (part, looks) in parts.iter().zip(&mut looks) {
-        let fixed = match part {
-            LinePart::Text(fixed) => fixed,
-            LinePart::Value(holds) => {
-                is_escaped = false;
-                *looks = match (at, holds) {
-                    // Keys that differ from line to line, and pairs within values.
-                    (_, Holds::Any) | (At::Blank | At::Key, _) => return None,
-                    (At::Value | At::Bare, Holds::Time | Holds::Word | Holds::Quoted) => true,
-                    _ => is_wanted(&key),
-                };
-                if at == At::Value {
-                    at = At::Bare;
-                }
-                continue;
-            }
-        };
-        for c in fixed.chars() {
-            at = match (at, c) {
-                (At::Quoted, _) if is_escaped => {
-                    is_escaped = false;
-                    At::Quoted
-                }
-                (At::Quoted, '\\') => {
-                    is_escaped = true;
-                    At::Quoted
-                }
-                (At::Quoted, '"') => At::Blank,
-                (At::Quoted, _) => At::Quoted,
-                (_, c) if c <= ' ' => At::Blank,
-                (At::Value, '"') => At::Quoted,
-                // Malformed pairs are passed over by rules of their own.
-                (At::Blank | At::Bare, '=') | (At::Blank | At::Key | At::Bare, '"') | (At::Value, '=') => {
-                    return None;
-                }
-                (At::Blank, c) => {
-                    key.clear();
-                    key.push(c);
-                    At::Key
-                }
-                (At::Key, '=') => At::Value,
-                (At::Key, c) => {
-                    key.push(c);
-                    At::Key
-                }
-                (At::Value | At::Bare, _) => At::Bare,
-            };
-        }
-    }
-    Some(looks)
-}
-
 #[cfg(test)]
 mod tests {
     use sextant_logql::parse_log_expr;
+    use sextant_model::Holds;
 
     use super::*;
     use crate::{LabelUse, PipelineOptions};
@@ -294,6 +204,8 @@ mod tests {
             ("| json", "user_id", "...x.....x."),
             ("| json | time!=``", "", ".x.......x."),
             ("| json | list=``", "z", ".....x...x."),
+            ("| json who=`user.id`", "who", "...x.....x."),
+            ("| json | logfmt | label_format s=status", "s", ".......x.x."),
             ("", "status", "..........."),
         ];
         for (query, by, expected) in table {
@@ -307,9 +219,12 @@ mod tests {
             assert_eq!(looks(query, "a", &json), None, "{query}");
         }
         let logfmt = [Text("a="), number, Text(" b=\"x y "), word, Text("\" c="), word, Text(" d="), id];
-        assert_eq!(looks("| logfmt", "b", &logfmt).as_deref(), Some("...x.x.."));
-        assert_eq!(looks("| logfmt d", "d", &logfmt).as_deref(), Some(".....x.x"));
-        assert_eq!(looks("| logfmt", "b", &[Text("took "), number, Text(" ms b=1")]), None);
+        assert_eq!(looks("| logfmt", "b", &logfmt).as_deref(), Some("...x...."));
+        assert_eq!(looks("| logfmt --strict", "b", &logfmt).as_deref(), Some("...x.x.."));
+        assert_eq!(looks("| logfmt d", "d", &logfmt).as_deref(), Some(".......x"));
+        let prose = [Text("ts="), time, Text("Z took "), number, Text(" ms b="), number];
+        assert_eq!(looks("| logfmt", "b", &prose).as_deref(), Some(".....x"));
+        assert_eq!(looks("| logfmt", "b", &[Text("took "), number, Text("b=1")]), None);
     }
 
     #[test]

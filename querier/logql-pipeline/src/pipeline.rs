@@ -108,6 +108,14 @@ impl Pipeline {
         }
     }
 
+    /// Whether structured metadata can change what comes out, where `may_have` says which names it may have.
+    pub fn looks_at_any(&self, may_have: &dyn Fn(&str) -> bool) -> bool {
+        match &self.inputs {
+            Needs::Except(_) => true,
+            Needs::Only(names) => names.iter().any(|name| name.ends_with(EXTRACTED) || may_have(name)),
+        }
+    }
+
     /// Whether lines with errors count like others: the query aggregates, and it filters or groups by
     /// `__error__` itself.
     pub fn keeps_errors(&self) -> bool {

@@ -14,7 +14,12 @@ use datafusion::{
 use datafusion_proto::physical_plan::{PhysicalExtensionCodec, PhysicalProtoConverterExtension};
 use prost::{Message, Oneof};
 
-use super::{fragment::FragmentExec, scan::ScanTask, task::FragmentTask};
+use super::{
+    fragment::{FragmentExec, Task},
+    lines::LeafTask,
+    scan::ScanTask,
+    task::FragmentTask,
+};
 use crate::{
     error::QueryError,
     sql::{SeriesTableExec, Watched},
@@ -23,7 +28,7 @@ use crate::{
 /// An operator of ours.
 #[derive(Clone, PartialEq, Message)]
 struct Operator {
-    #[prost(oneof = "Kind", tags = "1, 2")]
+    #[prost(oneof = "Kind", tags = "1, 2, 3")]
     kind: Option<Kind>,
 }
 
@@ -33,6 +38,8 @@ enum Kind {
     Fragment(FragmentTask),
     #[prost(message, tag = "2")]
     Scan(ScanTask),
+    #[prost(message, tag = "3")]
+    Lines(LeafTask),
 }
 
 /// See the module's documentation.
@@ -49,7 +56,8 @@ impl PhysicalExtensionCodec for OperatorCodec {
     ) -> Result<Arc<dyn ExecutionPlan>> {
         let operator = Operator::decode(bytes).map_err(|e| QueryError::Worker(e.to_string()))?;
         match operator.kind {
-            Some(Kind::Fragment(task)) => Ok(Arc::new(FragmentExec::new(task))),
+            Some(Kind::Fragment(task)) => Ok(Arc::new(FragmentExec::new(Task::Series(task)))),
+            Some(Kind::Lines(task)) => Ok(Arc::new(FragmentExec::new(Task::Lines(task)))),
             Some(Kind::Scan(task)) => Ok(Arc::new(task.into_scan()?)),
             None => {
                 Err(QueryError::Worker("an unknown operator: the queriers are of different releases".into())
@@ -65,8 +73,9 @@ impl PhysicalExtensionCodec for OperatorCodec {
         _: &dyn PhysicalProtoConverterExtension,
     ) -> Result<()> {
         let scan = || node.downcast_ref::<SeriesTableExec>().and_then(ScanTask::of);
-        let kind = match node.downcast_ref::<FragmentExec>() {
-            Some(fragment) => Kind::Fragment(fragment.task().clone()),
+        let kind = match node.downcast_ref::<FragmentExec>().map(|fragment| fragment.task().clone()) {
+            Some(Task::Series(task)) => Kind::Fragment(task),
+            Some(Task::Lines(task)) => Kind::Lines(task),
             None => match scan() {
                 Some(task) => Kind::Scan(task),
                 None => return Err(QueryError::Worker(format!("{} does not travel", node.name())).into()),

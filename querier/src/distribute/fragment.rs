@@ -14,18 +14,27 @@ use datafusion::{
 };
 use datafusion_distributed::DistributedTaskContext;
 
-use super::{report::schema, task::FragmentTask, worker::Runner};
+use super::{lines::LeafTask, report::schema, task::FragmentTask, worker::Runner};
 use crate::error::QueryError;
+
+/// What the tasks of a stage do.
+#[derive(Clone)]
+pub enum Task {
+    /// Operators of PromQL.
+    Series(FragmentTask),
+    /// An aggregation over lines.
+    Lines(LeafTask),
+}
 
 /// See the module's documentation. It is run by the querier whose session has a [`Runner`].
 pub struct FragmentExec {
-    task: Arc<FragmentTask>,
+    task: Arc<Task>,
     properties: Arc<PlanProperties>,
 }
 
 impl FragmentExec {
     /// A task's operator.
-    pub fn new(task: FragmentTask) -> Self {
+    pub fn new(task: Task) -> Self {
         let properties = PlanProperties::new(
             EquivalenceProperties::new(schema()),
             Partitioning::UnknownPartitioning(1),
@@ -36,20 +45,24 @@ impl FragmentExec {
     }
 
     /// What is to be done.
-    pub fn task(&self) -> &FragmentTask {
+    pub fn task(&self) -> &Task {
         &self.task
     }
 }
 
 impl fmt::Debug for FragmentExec {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "FragmentExec({})", self.task.describe())
+        self.fmt_as(DisplayFormatType::Default, f)
     }
 }
 
 impl DisplayAs for FragmentExec {
     fn fmt_as(&self, _: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "FragmentExec: {}, slices={}", self.task.describe(), self.task.slices())
+        let (operators, slices) = match &*self.task {
+            Task::Series(task) => (task.describe(), task.slices()),
+            Task::Lines(task) => (task.leaf.clone(), task.slices as usize),
+        };
+        write!(f, "FragmentExec: {operators}, slices={slices}")
     }
 }
 

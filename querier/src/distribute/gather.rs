@@ -56,12 +56,12 @@ impl GatherExec {
 }
 
 /// What is left of a task's answer once its report is taken.
-struct Done {
-    results: Vec<Part>,
-    report: Report,
+pub(super) struct Done {
+    pub results: Vec<Part>,
+    pub report: Report,
 }
 
-async fn answer_of(stream: SendableRecordBatchStream) -> Result<Done, QueryError> {
+pub(super) async fn answer_of(stream: SendableRecordBatchStream) -> Result<Done, QueryError> {
     // Whatever is not a message of the task itself is a querier that cannot be reached or does not understand.
     let failed = |e: datafusion::error::DataFusionError| match QueryError::from(e) {
         QueryError::Cancelled => QueryError::Cancelled,
@@ -128,7 +128,7 @@ fn unreadable(e: WireError) -> QueryError {
     QueryError::Worker(e.to_string())
 }
 
-fn unexpected() -> QueryError {
+pub(super) fn unexpected() -> QueryError {
     QueryError::Worker("another querier's answer is of another kind".to_owned())
 }
 

@@ -25,7 +25,7 @@ use url::Url;
 use super::{
     Distribution, GatherExec,
     codec::OperatorCodec,
-    fragment::FragmentExec,
+    fragment::{FragmentExec, Task},
     scan::{ScanTasks, scale_up},
     task::{Asked, FragmentTask},
     worker::Runner,
@@ -71,7 +71,7 @@ impl Querier {
             if slices.len() < 2 {
                 continue;
             }
-            let task = FragmentTask::new(tenant, manifest, asked, &fragment, &slices);
+            let task = Task::Series(FragmentTask::new(tenant, manifest, asked, &fragment, &slices));
             let tasks = NetworkCoalesceExec::try_new(Arc::new(FragmentExec::new(task)), slices.len(), 1)?;
             let gather = GatherExec::new(fragment.node.clone(), state.clone(), Arc::new(tasks));
             gathered.insert(Arc::as_ptr(&fragment.node) as usize, Arc::new(gather));

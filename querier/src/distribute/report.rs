@@ -54,6 +54,9 @@ pub struct Report {
     /// Requests, bytes, chunks from memory, chunks verified, pages, series, samples, chunks from disk: of blocks.
     #[prost(uint64, repeated, tag = "3")]
     storage: Vec<u64>,
+    /// Log lines that it looked at, their bytes, and those that it kept.
+    #[prost(uint64, repeated, tag = "4")]
+    pub lines: Vec<u64>,
 }
 
 impl Report {
@@ -70,7 +73,7 @@ impl Report {
             s.samples,
             s.chunks_from_disk,
         ];
-        Self { notes, samples, storage }
+        Self { notes, samples, storage, lines: Vec::new() }
     }
 
     /// Adds what was read of blocks.

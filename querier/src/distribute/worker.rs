@@ -17,6 +17,7 @@ use tonic::server::NamedService;
 
 use super::{
     codec::OperatorCodec,
+    fragment::Task,
     plan::Addresses,
     report::{Part, Report, row},
     task::FragmentTask,
@@ -83,7 +84,7 @@ impl Runner {
     /// A slice's answer. It ends when the stream is dropped.
     pub fn run(
         &self,
-        task: Arc<FragmentTask>,
+        task: Arc<Task>,
         slice: usize,
     ) -> Result<impl Stream<Item = Result<RecordBatch, DataFusionError>> + Send + 'static, QueryError> {
         let querier = Querier::of(self.0.upgrade().ok_or(QueryError::Cancelled)?);
@@ -94,7 +95,11 @@ impl Runner {
         let work = {
             let querier = querier.clone();
             async move {
-                let end = match answer(&querier, &task, slice, cancel, &results).await {
+                let answer = match &*task {
+                    Task::Series(task) => answer(&querier, task, slice, cancel, &results).await,
+                    Task::Lines(task) => task.answer(&querier, slice, &results).await,
+                };
+                let end = match answer {
                     Ok(report) => Part::Report(report),
                     Err(e) => Part::Failure(e.into()),
                 };

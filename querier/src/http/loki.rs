@@ -117,6 +117,7 @@ pub fn routes(querier: Querier) -> Router {
     Router::new()
         .route("/query", endpoint(query::instant))
         .route("/query_range", endpoint(query::range))
+        .route("/explain", endpoint(query::explain))
         .route("/format_query", endpoint(query::format))
         .route("/tail", get(tail::tail))
         .route("/labels", endpoint(catalog::labels))

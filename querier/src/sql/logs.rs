@@ -1,7 +1,9 @@
 //! The table `logs`: a row a line, labels as columns.
 //!
-//! Label matchers, times and texts that a `WHERE` clause asks for reach the scan, which leaves out what cannot match; DataFusion
+//! Label matchers, times, texts and values of metadata that a `WHERE` clause asks for reach the scan, which leaves out what cannot match; DataFusion
 //! filters what is left.
+
+mod conditions;
 
 use std::{collections::BTreeSet, fmt, sync::Arc};
 
@@ -14,25 +16,24 @@ use arrow_schema::{DataType, Field, Schema, SchemaRef, TimeUnit};
 use async_trait::async_trait;
 use datafusion::{
     catalog::{Session, TableProvider},
-    common::{Result, ScalarValue},
-    execution::{SendableRecordBatchStream, TaskContext},
-    logical_expr::{BinaryExpr, Expr, Operator, TableProviderFilterPushDown, TableType},
-    physical_plan::{
-        ExecutionPlan,
-        stream::RecordBatchStreamAdapter,
-        streaming::{PartitionStream, StreamingTableExec},
-    },
+    common::Result,
+    execution::TaskContext,
+    logical_expr::{Expr, TableProviderFilterPushDown, TableType},
+    physical_plan::{ExecutionPlan, PhysicalExpr},
 };
 use futures::{StreamExt, TryStreamExt, stream};
-use sextant_logql_engine::{LineRows, LogView, RowsOptions};
-use sextant_storage::AnyText;
+use sextant_logql_engine::{LineRows, LogView, RowScan, Scan};
 
+use self::conditions::{may_hold, narrow};
 use super::{
     filters::{ColumnNames, ScanFilter},
     rows::batch,
     tables::{LABEL_COLUMNS_MAX, label_type, map_entry_fields},
 };
-use crate::error::QueryError;
+use crate::{
+    error::QueryError,
+    logs::{Batches, Inputs, LogExec, LogOperator},
+};
 
 /// A column of the table.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -55,13 +56,12 @@ pub struct LogColumns {
 impl LogColumns {
     /// Fixed columns, then one for each label; `label_<name>` where a fixed one has its name.
     pub fn new(label_names: &BTreeSet<String>) -> Self {
-        let entries = Arc::new(Field::new("entries", DataType::Struct(map_entry_fields()), false));
         let time = DataType::Timestamp(TimeUnit::Nanosecond, Some("UTC".into()));
         let fixed = [
             ("time", time, Column::Time),
             ("line", DataType::Utf8, Column::Line),
-            ("labels", DataType::Map(entries.clone(), false), Column::Labels),
-            ("metadata", DataType::Map(entries, false), Column::Metadata),
+            ("labels", map_type(), Column::Labels),
+            ("metadata", map_type(), Column::Metadata),
         ];
         let (mut fields, mut columns) = (Vec::new(), Vec::new());
         for (name, data_type, column) in fixed {
@@ -125,59 +125,6 @@ impl fmt::Debug for LogsTable {
     }
 }
 
-/// Takes what a condition says of time and text.
-fn narrow(options: &mut RowsOptions, columns: &LogColumns, filter: &Expr) {
-    match filter {
-        Expr::BinaryExpr(BinaryExpr { left, op: Operator::And, right }) => {
-            narrow(options, columns, left);
-            narrow(options, columns, right);
-        }
-        Expr::BinaryExpr(BinaryExpr { left, op, right }) => match (&**left, &**right) {
-            (Expr::Column(c), Expr::Literal(v, _)) if columns.of(&c.name) == Some(&Column::Time) => {
-                bound(&mut options.range, *op, v);
-            }
-            (Expr::Literal(v, _), Expr::Column(c)) if columns.of(&c.name) == Some(&Column::Time) => {
-                if let Some(op) = op.swap() {
-                    bound(&mut options.range, op, v);
-                }
-            }
-            _ => {}
-        },
-        Expr::Between(b) if !b.negated => {
-            if let (Expr::Column(c), Expr::Literal(low, _), Expr::Literal(high, _)) =
-                (&*b.expr, &*b.low, &*b.high)
-                && columns.of(&c.name) == Some(&Column::Time)
-            {
-                bound(&mut options.range, Operator::GtEq, low);
-                bound(&mut options.range, Operator::LtEq, high);
-            }
-        }
-        Expr::Like(l) if !l.negated && !l.case_insensitive && l.escape_char.is_none() => {
-            if let (Expr::Column(c), Expr::Literal(pattern, _)) = (&*l.expr, &*l.pattern)
-                && columns.of(&c.name) == Some(&Column::Line)
-                && let Some(Some(pattern)) = pattern.try_as_str()
-                && !pattern.contains('\\')
-            {
-                let parts = pattern.split(['%', '_']).filter(|part| !part.is_empty());
-                options.contains.extend(parts.map(AnyText::from));
-            }
-        }
-        _ => {}
-    }
-}
-
-/// Narrows a range of nanoseconds; it may stay wider than the condition.
-fn bound(range: &mut (i64, i64), op: Operator, value: &ScalarValue) {
-    let nanoseconds = DataType::Timestamp(TimeUnit::Nanosecond, None);
-    let Ok(ScalarValue::TimestampNanosecond(Some(ns), _)) = value.cast_to(&nanoseconds) else { return };
-    if matches!(op, Operator::Eq | Operator::Gt | Operator::GtEq) {
-        range.0 = range.0.max(ns);
-    }
-    if matches!(op, Operator::Eq | Operator::Lt | Operator::LtEq) {
-        range.1 = range.1.min(ns);
-    }
-}
-
 #[async_trait]
 impl TableProvider for LogsTable {
     fn schema(&self) -> SchemaRef {
@@ -190,30 +137,27 @@ impl TableProvider for LogsTable {
 
     async fn scan(
         &self,
-        _: &dyn Session,
+        session: &dyn Session,
         projection: Option<&Vec<usize>>,
         filters: &[Expr],
-        limit: Option<usize>,
+        _: Option<usize>,
     ) -> Result<Arc<dyn ExecutionPlan>> {
-        let mut matchers = ScanFilter::default();
-        let mut options = RowsOptions {
-            matchers: Vec::new(),
-            range: (i64::MIN, i64::MAX),
-            contains: Vec::new(),
-            text: false,
-            metadata: false,
-        };
+        let (mut of_labels, mut scan) = (ScanFilter::default(), Scan::new(Vec::new(), (i64::MIN, i64::MAX)));
         for filter in filters {
-            matchers.push(&self.columns, filter);
-            narrow(&mut options, &self.columns, filter);
+            of_labels.push(&self.columns, filter);
+            narrow(&mut scan, &self.columns, filter);
         }
-        options.matchers = matchers.matchers;
+        scan.matchers.extend(of_labels.matchers);
         let (columns, schema) = self.columns.project(projection)?;
-        options.text = columns.contains(&Column::Line);
-        options.metadata = columns.contains(&Column::Metadata);
-        let scan = LogScan { view: self.view.clone(), options, columns, schema: schema.clone() };
-        let limit = limit.filter(|_| filters.is_empty());
-        Ok(Arc::new(StreamingTableExec::try_new(schema, vec![Arc::new(scan)], None, None, false, limit)?))
+        scan.text = columns.contains(&Column::Line);
+        let rows = self
+            .view
+            .scan_rows(&scan, columns.contains(&Column::Metadata))
+            .await
+            .map_err(QueryError::from)?;
+        let partitions = session.config().target_partitions().min(rows.units()).max(1);
+        let scan = TableScan { scan, rows: Arc::new(rows), filters: Vec::new(), partitions, columns, schema };
+        Ok(LogExec::plan(Arc::new(scan), Vec::new()))
     }
 
     fn supports_filters_pushdown(&self, filters: &[&Expr]) -> Result<Vec<TableProviderFilterPushDown>> {
@@ -222,34 +166,67 @@ impl TableProvider for LogsTable {
 }
 
 /// One scan.
-struct LogScan {
-    view: Arc<LogView>,
-    options: RowsOptions,
+#[derive(Clone)]
+struct TableScan {
+    scan: Scan,
+    rows: Arc<RowScan>,
+    /// What `ORDER BY time LIMIT n` knows so far of the rows that still count.
+    filters: Vec<Arc<dyn PhysicalExpr>>,
+    partitions: usize,
     columns: Vec<Column>,
     schema: SchemaRef,
 }
 
-impl fmt::Debug for LogScan {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "LogScan({:?})", self.options)
+impl TableScan {
+    /// The unit whose turn it is, unless none of its rows counts any more.
+    fn unit(&self, turn: usize) -> Option<usize> {
+        if self.filters.is_empty() {
+            return Some(turn);
+        }
+        // The direction of the sort is not known here: from both ends inwards.
+        let unit = if turn.is_multiple_of(2) { self.rows.units() - 1 - turn / 2 } else { turn / 2 };
+        let span = self.rows.span(unit);
+        self.filters.iter().all(|filter| may_hold(filter, &self.columns, span)).then_some(unit)
     }
 }
 
-impl PartitionStream for LogScan {
-    fn schema(&self) -> &SchemaRef {
-        &self.schema
+impl fmt::Display for TableScan {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let names: Vec<&str> = self.schema.fields().iter().map(|field| field.name().as_str()).collect();
+        write!(f, "{}, columns=[{}], units={}", self.scan, names.join(", "), self.rows.units())
+    }
+}
+
+impl LogOperator for TableScan {
+    fn name(&self) -> &'static str {
+        "LogTableExec"
     }
 
-    fn execute(&self, _: Arc<TaskContext>) -> SendableRecordBatchStream {
-        let (view, options) = (self.view.clone(), self.options.clone());
-        let (columns, schema) = (self.columns.clone(), self.schema.clone());
-        let rows = async move { view.rows(&options).await.map_err(QueryError::from) };
-        let batches = stream::once(rows)
-            .map_ok(|rows| rows.map_err(QueryError::from))
-            .try_flatten()
-            .map(move |rows| Ok(to_batch(&rows?, &columns, &schema)?))
-            .try_filter(|b| std::future::ready(b.num_rows() > 0));
-        Box::pin(RecordBatchStreamAdapter::new(self.schema.clone(), batches))
+    fn schema(&self) -> SchemaRef {
+        self.schema.clone()
+    }
+
+    fn partitions(&self) -> usize {
+        self.partitions
+    }
+
+    fn with_filters(&self, filters: Vec<Arc<dyn PhysicalExpr>>) -> Option<Arc<dyn LogOperator>> {
+        self.columns.contains(&Column::Time).then(|| Arc::new(Self { filters, ..self.clone() }) as _)
+    }
+
+    fn run(self: Arc<Self>, partition: usize, _: Inputs, _: Arc<TaskContext>) -> Batches {
+        let this = self.clone();
+        let units =
+            (partition..self.rows.units()).step_by(self.partitions).filter_map(move |turn| this.unit(turn));
+        let read = move |unit| {
+            let this = self.clone();
+            async move {
+                // What is in memory is read without a wait: here others get their turn.
+                tokio::task::yield_now().await;
+                to_batch(&this.rows.read(unit).await?, &this.columns, &this.schema)
+            }
+        };
+        stream::iter(units).then(read).try_filter(|b| std::future::ready(b.num_rows() > 0)).boxed()
     }
 }
 
@@ -267,10 +244,8 @@ pub(super) fn to_batch(
                 Arc::new(times.with_timezone("UTC"))
             }
             Column::Line => Arc::new(StringArray::from_iter_values(rows.lines())),
-            Column::Labels => map(labels())?,
-            Column::Metadata => {
-                map(rows.metadata.iter().map(|pairs| pairs.iter().map(|(n, v)| (n.as_str(), v.as_str()))))?
-            }
+            Column::Labels => map_column(labels())?,
+            Column::Metadata => map_column(rows.metadata())?,
             Column::Label(name) => {
                 let values: Vec<Option<&str>> = rows.streams.iter().map(|s| s.get(name)).collect();
                 let keys = rows.stream.iter().map(|&s| values[s as usize].map(|_| s as i32));
@@ -283,8 +258,13 @@ pub(super) fn to_batch(
     batch(schema, arrays, rows.stream.len())
 }
 
+/// The type of [`map_column`].
+pub(crate) fn map_type() -> DataType {
+    DataType::Map(Arc::new(Field::new("entries", DataType::Struct(map_entry_fields()), false)), false)
+}
+
 /// A column of maps.
-fn map<'a, P>(rows: impl Iterator<Item = P>) -> Result<ArrayRef, QueryError>
+pub(crate) fn map_column<'a, P>(rows: impl Iterator<Item = P>) -> Result<ArrayRef, QueryError>
 where
     P: Iterator<Item = (&'a str, &'a str)>,
 {

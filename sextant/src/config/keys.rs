@@ -307,7 +307,7 @@ pub const KEYS: &[Key] = &[
         "querier.distribute_samples",
         Kind::Integer,
         "10000000",
-        "In a cluster, questions that read at least so many samples are spread over all queriers, a native histogram counting as 128 of them; 0 spreads every one that can be.",
+        "In a cluster, questions that read at least so many samples are spread over all queriers, a native histogram counting as 128 of them and a stored log line that goes through a pipeline as 8; 0 spreads every one that can be.",
     ),
     key(
         "querier.cache_bytes",

@@ -18,6 +18,8 @@ mod ledger;
 mod limits_file;
 mod log_agents;
 mod log_clients;
+mod log_plans;
+mod log_scripts;
 mod logs;
 mod object_store_faults;
 mod ports;

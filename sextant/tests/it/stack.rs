@@ -83,7 +83,7 @@ pub async fn sharing(n: usize, source: &DataSource, limits: &LimitsHandle, other
         let source = DataSource { cache: BlockCache::new(64 << 20), ..source.clone() };
         let querier = Querier::with_workers(source, limits.clone(), config, Some(workers)).unwrap();
         let service = querier.worker_service();
-        let incoming = tokio_stream::wrappers::TcpListenerStream::new(socket);
+        let incoming = tonic::transport::server::TcpIncoming::from(socket).with_nodelay(Some(true));
         tokio::spawn(tonic::transport::Server::builder().add_service(service).serve_with_incoming(incoming));
         // Its service holds nothing of it.
         std::mem::forget(querier.clone());

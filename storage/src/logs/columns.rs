@@ -4,7 +4,6 @@
 //! kind of value, and a value has the kind only where its text follows from it.
 
 use arrow_schema::{DataType, Field};
-use bytes::Bytes;
 use hashbrown::HashMap;
 use sextant_model::Holds;
 
@@ -281,24 +280,9 @@ impl Columns {
         (0..self.all.len() as ColumnId).filter(|&id| !self.get(id).rows.is_empty()).collect()
     }
 
-    /// Hands the values of a column out, with the rows that have them, and makes it empty.
-    pub fn take<T>(&mut self, id: ColumnId, take: impl FnOnce(&[u32], &Values<'_>) -> T) -> T {
-        let column = &mut self.all[usize::from(id)];
-        let lend = |bytes: &mut Vec<u8>| Bytes::from(std::mem::take(bytes));
-        let values = match column.kind {
-            Kind::Int | Kind::Address | Kind::Decimal => Values::Numbers(&column.ints),
-            Kind::Hex | Kind::Uuid => Values::Ids(lend(&mut column.ids)),
-            Kind::Text => Values::Texts(lend(&mut column.text), &column.ends),
-        };
-        let out = take(&column.rows, &values);
-        // The memory comes back, for the next row group.
-        match values {
-            Values::Ids(bytes) => column.ids = bytes.into(),
-            Values::Texts(bytes, _) => column.text = bytes.into(),
-            Values::Shorts(_) | Values::Numbers(_) => {}
-        }
-        column.clear();
-        out
+    /// Makes a column empty, for the next row group.
+    pub fn clear(&mut self, id: ColumnId) {
+        self.all[usize::from(id)].clear();
     }
 }
 
@@ -369,22 +353,18 @@ impl Column {
         Field::new(&self.name, self.kind.data_type(), true)
     }
 
-    /// The values, for the index.
-    pub fn ints(&self) -> &[i64] {
-        &self.ints
+    /// The rows that have a value.
+    pub fn rows(&self) -> &[u32] {
+        &self.rows
     }
 
-    pub fn ids(&self) -> impl Iterator<Item = &[u8]> {
-        self.ids.chunks_exact(16)
-    }
-
-    pub fn texts(&self) -> impl Iterator<Item = &[u8]> {
-        let mut from = 0;
-        self.ends.iter().map(move |&end| {
-            let text = &self.text[from..end as usize];
-            from = end as usize;
-            text
-        })
+    /// Their values.
+    pub fn values(&self) -> Values<'_> {
+        match self.kind {
+            Kind::Int | Kind::Address | Kind::Decimal => Values::Numbers(&self.ints),
+            Kind::Hex | Kind::Uuid => Values::Ids(self.ids.as_chunks().0),
+            Kind::Text => Values::Texts(&self.text, &self.ends),
+        }
     }
 }
 

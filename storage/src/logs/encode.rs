@@ -1,207 +1,304 @@
-//! Encodes the columns of row groups, from their values as lines bring them: those that are there, each with its row. That is how Parquet
-//! keeps them; arrays of all rows would be made for nothing.
+//! Encodes the columns of row groups, from their values as lines bring them: those that are there, each with its row.
 //!
-//! Parquet's writer hands pages out as they are, and [`Pages`] compresses them. The writer's own compression begins anew for each column,
-//! which asks the processor what it can do: on a virtual machine that takes longer than to compress a small column, and there are
-//! thousands.
+//! Pages are filled here; their headers and the file are the `parquet` crate's. Its own column writers want a level for each row of each
+//! column and a counted reference for each text, which was a ninth of the time that lines take.
+
+mod bits;
+
+use std::{hash::Hash, ops::Range};
 
 use arrow_schema::{FieldRef, Schema};
-use bytes::Bytes;
-use hashbrown::HashSet;
+use hashbrown::HashMap;
 use parquet::{
     arrow::ArrowSchemaConverter,
-    basic::{Compression, Encoding, ZstdLevel},
+    basic::{Compression, Encoding, PageType, ZstdLevel},
     column::{
-        page::{CompressedPage, Page, PageWriteSpec, PageWriter},
-        writer::{ColumnWriter, get_column_writer},
+        page::{CompressedPage, Page, PageWriter},
+        writer::ColumnCloseResult,
     },
-    data_type::{ByteArray, FixedLenByteArray},
-    errors::{ParquetError, Result as ParquetResult},
+    errors::Result as ParquetResult,
     file::{
-        properties::WriterPropertiesPtr,
+        metadata::{ColumnChunkMetaData, OffsetIndexBuilder, PageEncodingStats},
         writer::{SerializedPageWriter, TrackedWrite},
     },
 };
 use zstd::bulk::Compressor;
 
-use super::table::{Chunk, properties_with, write_error};
+use super::{
+    pages::PAGE_ROWS,
+    table::{Chunk, write_error},
+};
 use crate::{Result, StorageError};
 
 /// More different numbers than this, and their bytes side by side take less room than a dictionary and its codes.
 const DICTIONARY_INTS_MAX: usize = 256;
-/// So many texts tell whether most of a column's are different.
-const TEXTS_LOOKED_AT: usize = 4096;
 
 /// The values of a column, without those that are missing.
+#[derive(Clone, Copy)]
 pub(crate) enum Values<'a> {
     Shorts(&'a [i32]),
     Numbers(&'a [i64]),
-    /// 16 bytes each.
-    Ids(Bytes),
+    Ids(&'a [[u8; 16]]),
     /// One behind the other, and where each ends.
-    Texts(Bytes, &'a [i32]),
+    Texts(&'a [u8], &'a [i32]),
 }
 
-/// Encodes one column after the other: each writer of Parquet's has megabytes of buffers.
+/// Encodes one column after the other, in the same memory.
 pub(crate) struct ColumnEncoder {
     compression: Compression,
+    /// One for all: a new one asks the processor what it can do, which on a virtual machine takes longer than a small column.
     zstd: Compressor<'static>,
-    /// With a dictionary, and for each of [`PLAIN`] without.
-    properties: [WriterPropertiesPtr; 3],
-    /// For each row whether it has a value.
-    levels: Vec<i16>,
+    /// For each value its number among the different ones.
+    codes: Vec<u32>,
+    /// For each of these where it stands first.
+    firsts: Vec<u32>,
+    page: Vec<u8>,
 }
-
-/// Encodings that take less room than a dictionary for some values.
-const PLAIN: [Encoding; 2] = [Encoding::BYTE_STREAM_SPLIT, Encoding::DELTA_LENGTH_BYTE_ARRAY];
 
 impl ColumnEncoder {
     pub fn new(zstd_level: i32) -> Result<Self> {
-        let level = ZstdLevel::try_new(zstd_level).map_err(write_error)?;
+        let compression = Compression::ZSTD(ZstdLevel::try_new(zstd_level).map_err(write_error)?);
         let zstd = Compressor::new(zstd_level).map_err(|e| StorageError::Invalid(format!("zstd: {e}")))?;
-        let properties = |plain| properties_with(Compression::UNCOMPRESSED, plain);
-        Ok(Self {
-            compression: Compression::ZSTD(level),
-            zstd,
-            properties: [properties(None), properties(Some(PLAIN[0])), properties(Some(PLAIN[1]))],
-            levels: Vec::new(),
-        })
+        Ok(Self { compression, zstd, codes: Vec::new(), firsts: Vec::new(), page: Vec::new() })
     }
 
-    /// Encodes a column that every row has a value of.
-    pub fn whole(&mut self, field: &FieldRef, values: &Values<'_>, plain: Option<Encoding>) -> Result<Chunk> {
-        self.chunk(field, values, plain, false)
+    /// Encodes a column that has no NULLs by its type, with a dictionary only where it `may_repeat`.
+    pub fn whole(&mut self, field: &FieldRef, values: Values<'_>, may_repeat: bool) -> Result<Chunk> {
+        let encoding = if may_repeat { self.choose(values) } else { values.encoding() };
+        self.chunk(field, values, encoding, None, values.len()).map_err(write_error)
     }
 
     /// Encodes a column of `total` rows of which some have values, given by their numbers in order.
     pub fn some(
         &mut self,
         field: &FieldRef,
-        values: &Values<'_>,
+        values: Values<'_>,
         rows: &[u32],
         total: usize,
     ) -> Result<Chunk> {
-        self.levels.clear();
-        self.levels.resize(total, i16::from(rows.len() == total));
-        if rows.len() < total {
-            rows.iter().for_each(|&row| self.levels[row as usize] = 1);
+        let encoding = self.choose(values);
+        self.chunk(field, values, encoding, Some(rows), total).map_err(write_error)
+    }
+
+    /// Encodes a column of which no row has a value.
+    pub fn none(&mut self, field: &FieldRef, total: usize) -> Result<Chunk> {
+        self.chunk(field, Values::Ids(&[]), Encoding::PLAIN, Some(&[]), total).map_err(write_error)
+    }
+
+    /// Of the texts or ids that [`Self::some`] got last, a position of each different one.
+    pub fn distinct(&self) -> &[u32] {
+        &self.firsts
+    }
+
+    /// The encoding that takes the least room; for a dictionary the values are numbered.
+    fn choose(&mut self, values: Values<'_>) -> Encoding {
+        let count = values.len();
+        let repeats = match values {
+            Values::Shorts(all) => self.number(all.iter().copied(), 64, DICTIONARY_INTS_MAX),
+            Values::Numbers(all) => self.number(all.iter().copied(), 64, DICTIONARY_INTS_MAX),
+            Values::Ids(all) => {
+                self.number(all.iter().map(|id| u128::from_ne_bytes(*id)), count / 3, usize::MAX);
+                self.firsts.len() * 8 <= count * 7
+            }
+            Values::Texts(..) => {
+                self.number((0..count).map(|i| values.bytes(i..i + 1)), count / 8, usize::MAX);
+                self.firsts.len() < 32 || self.firsts.len() * 4 <= count * 3
+            }
+        };
+        if repeats { Encoding::RLE_DICTIONARY } else { values.encoding() }
+    }
+
+    /// Numbers the different values, of which about so many are expected; `false` where there are more than `most`.
+    fn number<V: Hash + Eq>(
+        &mut self,
+        values: impl Iterator<Item = V>,
+        expected: usize,
+        most: usize,
+    ) -> bool {
+        self.codes.clear();
+        self.firsts.clear();
+        let mut codes: HashMap<V, u32> = HashMap::with_capacity(expected);
+        for (i, value) in (0..).zip(values) {
+            let next = self.firsts.len() as u32;
+            let code = *codes.entry(value).or_insert(next);
+            if code == next {
+                if self.firsts.len() == most {
+                    return false;
+                }
+                self.firsts.push(i);
+            }
+            self.codes.push(code);
         }
-        self.chunk(field, values, values.plain_encoding(), true)
+        true
     }
 
     fn chunk(
         &mut self,
         field: &FieldRef,
-        values: &Values<'_>,
-        plain: Option<Encoding>,
-        has_levels: bool,
-    ) -> Result<Chunk> {
+        values: Values<'_>,
+        encoding: Encoding,
+        rows: Option<&[u32]>,
+        total: usize,
+    ) -> ParquetResult<Chunk> {
         let schema = Schema::new(vec![field.clone()]);
-        let parquet = ArrowSchemaConverter::new().with_coerce_types(false).convert(&schema);
-        let column = parquet.map_err(write_error)?.column(0);
-        let kind = plain.and_then(|plain| PLAIN.iter().position(|p| *p == plain)).map_or(0, |i| i + 1);
-        let levels = has_levels.then_some(&self.levels[..]);
-        let mut out = TrackedWrite::new(Vec::new());
-        let pages = Pages { inner: SerializedPageWriter::new(&mut out), zstd: &mut self.zstd };
-        let writer = get_column_writer(column, self.properties[kind].clone(), Box::new(pages));
-        let mut close = match (writer, values) {
-            (ColumnWriter::Int32ColumnWriter(mut w), Values::Shorts(all)) => {
-                w.write_batch(all, levels, None).and_then(|_| w.close())
-            }
-            (ColumnWriter::Int64ColumnWriter(mut w), Values::Numbers(all)) => {
-                w.write_batch(all, levels, None).and_then(|_| w.close())
-            }
-            (ColumnWriter::FixedLenByteArrayColumnWriter(mut w), Values::Ids(bytes)) => {
-                let id = |i: usize| FixedLenByteArray::from(ByteArray::from(bytes.slice(i * 16..i * 16 + 16)));
-                let all: Vec<_> = (0..bytes.len() / 16).map(id).collect();
-                w.write_batch(&all, levels, None).and_then(|_| w.close())
-            }
-            (ColumnWriter::ByteArrayColumnWriter(mut w), Values::Texts(bytes, ends)) => {
-                let mut from = 0;
-                let text = |&end: &i32| {
-                    let start = std::mem::replace(&mut from, end as usize);
-                    ByteArray::from(bytes.slice(start..end as usize))
-                };
-                let all: Vec<_> = ends.iter().map(text).collect();
-                w.write_batch(&all, levels, None).and_then(|_| w.close())
-            }
-            _ => {
-                let reason = format!("column {:?} of lines has values of another type", field.name());
-                return Err(StorageError::Invalid(reason));
-            }
+        let column = ArrowSchemaConverter::new().with_coerce_types(false).convert(&schema)?.column(0);
+        let mut metadata = ColumnChunkMetaData::builder(column);
+        let (mut out, mut index) = (TrackedWrite::new(Vec::new()), OffsetIndexBuilder::new());
+        let mut writer = SerializedPageWriter::new(&mut out);
+        let (mut encodings, mut uncompressed) = (vec![Encoding::RLE, encoding], 0);
+        if encoding == Encoding::RLE_DICTIONARY {
+            let written = writer.write_page(self.dictionary_page(values)?)?;
+            metadata = metadata
+                .set_dictionary_page_offset(Some(0))
+                .set_data_page_offset(written.bytes_written as i64);
+            uncompressed += written.uncompressed_size;
+            encodings.push(Encoding::PLAIN);
         }
-        .map_err(write_error)?;
-        close.metadata =
-            close.metadata.into_builder().set_compression(self.compression).build().map_err(write_error)?;
-        let bytes = out.into_inner().map_err(write_error)?;
+        for first in (0..total).step_by(PAGE_ROWS) {
+            let here = first..total.min(first + PAGE_ROWS);
+            index.append_row_count(here.len() as i64);
+            let written = writer.write_page(self.data_page(values, encoding, rows, here)?)?;
+            index.append_offset_and_size(written.offset as i64, written.compressed_size as i32);
+            uncompressed += written.uncompressed_size;
+        }
+        writer.close()?;
+        let mut bytes = out.into_inner()?;
+        bytes.shrink_to_fit();
+        let metadata = metadata
+            .set_compression(self.compression)
+            .set_encodings(encodings)
+            .set_page_encoding_stats(page_stats(encoding, total))
+            .set_num_values(total as i64)
+            .set_total_compressed_size(bytes.len() as i64)
+            .set_total_uncompressed_size(uncompressed as i64);
+        let close = ColumnCloseResult {
+            metadata: metadata.build()?,
+            offset_index: Some(index.build()),
+            bytes_written: bytes.len() as u64,
+            rows_written: total as u64,
+            bloom_filter: None,
+            column_index: None,
+        };
         Ok(Chunk { bytes: bytes.into(), close: Box::new(close) })
     }
+
+    fn dictionary_page(&mut self, values: Values<'_>) -> ParquetResult<CompressedPage> {
+        self.page.clear();
+        self.firsts.iter().for_each(|&i| values.put_plain(i as usize, &mut self.page));
+        let (buf, num_values) = (self.zstd.compress(&self.page)?.into(), self.firsts.len() as u32);
+        let page = Page::DictionaryPage { buf, num_values, encoding: Encoding::PLAIN, is_sorted: false };
+        Ok(CompressedPage::new(page, self.page.len()))
+    }
+
+    fn data_page(
+        &mut self,
+        values: Values<'_>,
+        encoding: Encoding,
+        rows: Option<&[u32]>,
+        here: Range<usize>,
+    ) -> ParquetResult<CompressedPage> {
+        let (mut buf, mut present) = (Vec::new(), here.clone());
+        if let Some(rows) = rows {
+            let before = |row: usize| rows.partition_point(|&r| (r as usize) < row);
+            present = before(here.start)..before(here.end);
+            bits::put_levels(&rows[present.clone()], here.start, here.len(), &mut buf);
+        }
+        self.page.clear();
+        match encoding {
+            Encoding::RLE_DICTIONARY => {
+                bits::put_codes(&self.codes[present.clone()], self.firsts.len(), &mut self.page)
+            }
+            _ => values.put(present.clone(), &mut self.page),
+        }
+        let (levels, compressed) = (buf.len(), self.zstd.compress(&self.page)?);
+        let is_compressed = compressed.len() < self.page.len();
+        buf.extend_from_slice(if is_compressed { &compressed } else { &self.page });
+        let page = Page::DataPageV2 {
+            buf: buf.into(),
+            encoding,
+            num_values: here.len() as u32,
+            num_rows: here.len() as u32,
+            num_nulls: (here.len() - present.len()) as u32,
+            def_levels_byte_len: levels as u32,
+            rep_levels_byte_len: 0,
+            is_compressed,
+            statistics: None,
+        };
+        Ok(CompressedPage::new(page, levels + self.page.len()))
+    }
 }
 
-impl Values<'_> {
-    /// The encoding that takes the least room where it is no dictionary.
-    fn plain_encoding(&self) -> Option<Encoding> {
+/// What a footer says of a column of so many rows whose pages have one encoding.
+pub(super) fn page_stats(encoding: Encoding, rows: usize) -> Vec<PageEncodingStats> {
+    let dictionary =
+        PageEncodingStats { page_type: PageType::DICTIONARY_PAGE, encoding: Encoding::PLAIN, count: 1 };
+    let data = PageEncodingStats {
+        page_type: PageType::DATA_PAGE_V2,
+        encoding,
+        count: rows.div_ceil(PAGE_ROWS) as i32,
+    };
+    if encoding == Encoding::RLE_DICTIONARY { vec![dictionary, data] } else { vec![data] }
+}
+
+impl<'a> Values<'a> {
+    fn len(self) -> usize {
         match self {
-            Self::Numbers(numbers) => has_many(numbers).then_some(Encoding::BYTE_STREAM_SPLIT),
+            Self::Shorts(all) | Self::Texts(_, all) => all.len(),
+            Self::Numbers(all) => all.len(),
+            Self::Ids(all) => all.len(),
+        }
+    }
+
+    /// Some texts or ids, one behind the other.
+    #[inline]
+    pub fn bytes(self, some: Range<usize>) -> &'a [u8] {
+        match self {
             Self::Texts(text, ends) => {
-                let (mut seen, mut from) = (HashSet::<&[u8]>::new(), 0);
-                for &end in ends.iter().take(TEXTS_LOOKED_AT) {
-                    seen.insert(&text[from..end as usize]);
-                    from = end as usize;
-                }
-                let count = ends.len().min(TEXTS_LOOKED_AT);
-                let is_distinct = seen.len() >= 32 && seen.len() * 4 > count * 3;
-                is_distinct.then_some(Encoding::DELTA_LENGTH_BYTE_ARRAY)
+                let start = |i: usize| i.checked_sub(1).map_or(0, |before| ends[before] as usize);
+                &text[start(some.start)..start(some.end)]
             }
-            Self::Shorts(_) | Self::Ids(_) => None,
+            Self::Ids(all) => all[some].as_flattened(),
+            Self::Shorts(_) | Self::Numbers(_) => &[],
         }
     }
-}
 
-/// Whether there are too many different numbers for a dictionary.
-fn has_many(numbers: &[i64]) -> bool {
-    let mut seen: HashSet<i64> = HashSet::new();
-    // Few different ones come again and again: most are found here.
-    let mut recent = [None; 64];
-    numbers.iter().any(|&n| {
-        let place = &mut recent[(n as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15) as usize >> 58];
-        let is_known = *place == Some(n);
-        *place = Some(n);
-        !is_known && seen.insert(n) && seen.len() > DICTIONARY_INTS_MAX
-    })
-}
-
-/// Compresses pages on their way. See the module's documentation.
-struct Pages<'a> {
-    inner: SerializedPageWriter<'a, Vec<u8>>,
-    zstd: &'a mut Compressor<'static>,
-}
-
-impl Pages<'_> {
-    fn compress(&mut self, bytes: &[u8]) -> ParquetResult<Vec<u8>> {
-        self.zstd.compress(bytes).map_err(|e| ParquetError::External(Box::new(e)))
+    /// Their encoding where they have no dictionary.
+    fn encoding(self) -> Encoding {
+        match self {
+            Self::Shorts(_) | Self::Numbers(_) => Encoding::BYTE_STREAM_SPLIT,
+            Self::Ids(_) => Encoding::PLAIN,
+            Self::Texts(..) => Encoding::DELTA_LENGTH_BYTE_ARRAY,
+        }
     }
-}
 
-impl PageWriter for Pages<'_> {
-    fn write_page(&mut self, page: CompressedPage) -> ParquetResult<PageWriteSpec> {
-        let size = page.uncompressed_size();
-        let mut page = page.compressed_page().clone();
-        match &mut page {
-            Page::DictionaryPage { buf, .. } | Page::DataPage { buf, .. } => *buf = self.compress(buf)?.into(),
-            Page::DataPageV2 { buf, def_levels_byte_len, rep_levels_byte_len, is_compressed, .. } => {
-                let (levels, values) = buf.split_at((*def_levels_byte_len + *rep_levels_byte_len) as usize);
-                let compressed = self.compress(values)?;
-                if compressed.len() < values.len() {
-                    *buf = [levels, &compressed].concat().into();
-                    *is_compressed = true;
-                }
+    /// Appends some in that encoding.
+    fn put(self, some: Range<usize>, out: &mut Vec<u8>) {
+        match self {
+            Self::Shorts(all) => return bits::put_split(&all[some], out),
+            Self::Numbers(all) => return bits::put_split(&all[some], out),
+            Self::Ids(_) => {}
+            Self::Texts(..) => {
+                let lengths: Vec<i32> = some.clone().map(|i| self.bytes(i..i + 1).len() as i32).collect();
+                bits::put_lengths(&lengths, out);
             }
         }
-        self.inner.write_page(CompressedPage::new(page, size))
+        out.extend_from_slice(self.bytes(some));
     }
 
-    fn close(&mut self) -> ParquetResult<()> {
-        self.inner.close()
+    /// Appends one as `PLAIN`.
+    fn put_plain(self, i: usize, out: &mut Vec<u8>) {
+        match self {
+            Self::Shorts(all) => out.extend_from_slice(&all[i].to_le_bytes()),
+            Self::Numbers(all) => out.extend_from_slice(&all[i].to_le_bytes()),
+            Self::Ids(all) => out.extend_from_slice(&all[i]),
+            Self::Texts(..) => {
+                let text = self.bytes(i..i + 1);
+                out.extend_from_slice(&(text.len() as u32).to_le_bytes());
+                out.extend_from_slice(text);
+            }
+        }
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -18,7 +18,8 @@ use sextant_model::Labels;
 use super::{
     columns::{ColumnId, Kind},
     deleted::Deleted,
-    pages::{GROUP_PAGES, GROUP_ROWS, PAGE_ROWS},
+    encode::page_stats,
+    pages::GROUP_ROWS,
     read::{LogBlockReader, LogNeeds, MetadataBuf},
     sidecar::{self, GroupRuns, HEADER_BYTES},
     table::{Chunk, FIXED, Group, fixed_fields},
@@ -96,7 +97,9 @@ impl Merger {
         let is_whole = |g: &GroupRuns| {
             g.rows >= FULL_ROWS && g.runs.iter().all(|r| block.deleted(r) == Deleted::Nothing)
         };
-        let may_copy = columns.is_some() && block.groups().iter().any(|g| wanted(g) && is_whole(g));
+        let may_copy = block.opened.is_current
+            && columns.is_some()
+            && block.groups().iter().any(|g| wanted(g) && is_whole(g));
         let lines = if may_copy { Some(block.objects.whole(names::LINES, &stats).await?) } else { None };
         let numbers = columns.filter(|_| may_copy).map(|columns| Numbers {
             streams,
@@ -161,13 +164,11 @@ impl Merger {
     fn copy(&mut self, block: &LogBlockReader, g: usize, lines: &Bytes, numbers: &Numbers<'_>) -> Result<()> {
         let bad = |e: String| block.objects.nonsense(names::LINES, e);
         let group = &block.groups()[g];
-        let first_page = self.writer.runs.len() as u32 * GROUP_PAGES;
         let old = template_column(block, g, lines).map_err(|e| bad(e.to_string()))?;
         let mut templates = Vec::with_capacity(old.len());
-        for (i, old) in old.values().iter().enumerate() {
+        for old in old.values() {
             let new = numbers.templates.get(*old as usize).copied();
             let new = new.ok_or_else(|| bad(format!("template {old} is not in the table of templates")))?;
-            self.writer.template_row(new, first_page + (i / PAGE_ROWS) as u32);
             templates.push(new as i32);
         }
         let mut runs = group.clone();
@@ -193,10 +194,14 @@ impl Merger {
                 self.writer.use_column(id);
                 self.writer.splitter.columns.get(id).field()
             };
+            // What was read of a footer's statistics of encodings is not written again. Searches need them to trust a dictionary.
+            let encodings = column.page_encoding_stats_mask().into_iter().flat_map(|mask| mask.encodings());
+            let stats = encodings.flat_map(|encoding| page_stats(encoding, group.rows as usize)).collect();
+            let with_stats = column.clone().into_builder().set_page_encoding_stats(stats).build();
             let close = ColumnCloseResult {
                 bytes_written: column.compressed_size() as u64,
                 rows_written: u64::from(group.rows),
-                metadata: column.clone(),
+                metadata: with_stats.map_err(|e| bad(e.to_string()))?,
                 bloom_filter: None,
                 column_index: None,
                 offset_index: index.and_then(|o| o.get(i)).cloned(),

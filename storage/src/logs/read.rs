@@ -12,10 +12,10 @@ use object_store::ObjectStore;
 use sextant_model::{LineFilter, TenantId, ToldBy};
 use sextant_proto::LineDeletion;
 
-pub(super) use self::column::Column;
 use self::column::Numbers;
 use self::opened::OpenedLines;
 use self::rows::FilteredTemplates;
+pub(super) use self::{column::Column, page::Typed};
 pub use self::{
     lines::RunLines,
     rows::{LogRows, MetadataBuf},
@@ -33,7 +33,7 @@ use crate::{BlockCache, BlockMeta, LOGS, ReadStats, Result, Tombstone, block::Ob
 
 /// Places of the first columns in the table: see [`FIXED`].
 const TIME: usize = 1;
-const TEMPLATE: usize = 2;
+pub(super) const TEMPLATE: usize = 2;
 const DISTANCE: usize = 3;
 
 /// One block of lines. Cheap to make where the block was read lately.

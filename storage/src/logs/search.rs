@@ -5,6 +5,7 @@
 //! list of words for parts of them: `card ` can end in a value's neighbour only where a value ends with `card`. Where none of this helps
 //! (three digits are in every page) the pages of all templates with such values remain, and the values decide.
 
+mod field;
 mod index;
 mod text;
 
@@ -17,6 +18,7 @@ use std::{
 use memchr::memmem;
 use sextant_model::{Holds, LinePart, Share, SoughtInLines};
 
+pub use self::field::{FieldCandidates, FieldSearch, FieldSource};
 use self::index::bit;
 pub(super) use self::{
     index::TemplateIndex,

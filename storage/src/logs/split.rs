@@ -45,8 +45,16 @@ pub(super) struct Found {
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Value {
     Int(i64),
-    Id([u8; 16]),
+    /// The bytes as a little-endian number: that is moved in registers.
+    Id(u128),
     Text,
+}
+
+impl Value {
+    #[inline]
+    fn id(bytes: [u8; 16]) -> Self {
+        Self::Id(u128::from_le_bytes(bytes))
+    }
 }
 
 /// What a stream's lines were like so far.
@@ -161,7 +169,7 @@ impl Splitter {
         for f in &self.found {
             match &f.value {
                 Value::Int(v) => self.columns.push_int(f.column, row, *v),
-                Value::Id(v) => self.columns.push_id(f.column, row, v),
+                Value::Id(v) => self.columns.push_id(f.column, row, &v.to_le_bytes()),
                 Value::Text => {
                     self.columns.push_text(f.column, row, &text[f.start as usize..f.end as usize]);
                 }
@@ -304,9 +312,9 @@ impl Splitter {
         let (kind, value, width) = if let Some((v, width)) = value::int(b) {
             (Kind::Int, Value::Int(v), width)
         } else if let Some(id) = value::hex(b) {
-            (Kind::Hex, Value::Id(id), 0)
+            (Kind::Hex, Value::id(id), 0)
         } else if let Some(id) = value::uuid(b) {
-            (Kind::Uuid, Value::Id(id), 0)
+            (Kind::Uuid, Value::id(id), 0)
         } else {
             (Kind::Text, Value::Text, 0)
         };
@@ -320,7 +328,7 @@ impl Splitter {
         put_value(&mut self.key, column, width);
         match &value {
             Value::Int(v) => self.columns.push_int(column, row, *v),
-            Value::Id(id) => self.columns.push_id(column, row, id),
+            Value::Id(id) => self.columns.push_id(column, row, &id.to_le_bytes()),
             Value::Text => self.columns.push_text(column, row, b),
         }
         true

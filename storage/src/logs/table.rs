@@ -13,21 +13,21 @@ use parquet::{
         ArrowSchemaConverter,
         arrow_writer::{ArrowWriter, ArrowWriterOptions},
     },
-    basic::{Compression, Encoding, ZstdLevel},
-    column::writer::{ColumnCloseResult, ColumnWriter},
+    basic::{Compression, ZstdLevel},
+    column::writer::ColumnCloseResult,
     errors::ParquetError,
     file::{
         metadata::KeyValue,
         properties::{EnabledStatistics, WriterProperties, WriterPropertiesPtr, WriterVersion},
-        writer::{SerializedFileWriter, SerializedRowGroupWriter},
+        writer::SerializedFileWriter,
     },
 };
 
-use super::pages::PAGE_ROWS;
+use super::encode::ColumnEncoder;
 use crate::{Result, StorageError};
 
 /// Version of the layout, in every table's key-value metadata.
-pub(crate) const FORMAT_VERSION: &str = "2";
+pub(crate) const FORMAT_VERSION: &str = "3";
 /// The key of [`FORMAT_VERSION`].
 pub(crate) const FORMAT_KEY: &str = "sextant.logs.format";
 
@@ -50,28 +50,15 @@ pub(crate) fn write_error(e: ParquetError) -> StorageError {
     StorageError::Invalid(format!("writing a table of lines: {e}"))
 }
 
-/// How a table's columns are encoded.
+/// How the small tables' columns are encoded, and what every footer says.
 pub(crate) fn properties(zstd_level: i32) -> Result<WriterPropertiesPtr> {
-    let level = ZstdLevel::try_new(zstd_level).map_err(|e| StorageError::Invalid(e.to_string()))?;
-    Ok(properties_with(Compression::ZSTD(level), None))
-}
-
-/// The same, with a dictionary unless another encoding is given. Version 2 of Parquet's pages: version 1 has no dictionaries for 16-byte
-/// values.
-pub(super) fn properties_with(compression: Compression, plain: Option<Encoding>) -> WriterPropertiesPtr {
-    let mut properties = WriterProperties::builder()
+    let properties = WriterProperties::builder()
         .set_created_by("sextant".to_owned())
         .set_writer_version(WriterVersion::PARQUET_2_0)
-        .set_compression(compression)
+        .set_compression(Compression::ZSTD(ZstdLevel::try_new(zstd_level).map_err(write_error)?))
         .set_key_value_metadata(Some(vec![KeyValue::new(FORMAT_KEY.to_owned(), FORMAT_VERSION.to_owned())]))
-        .set_data_page_row_count_limit(PAGE_ROWS)
-        // Pages end with rows, so that those of one number are the same rows in every column.
-        .set_data_page_size_limit(1 << 30)
         .set_statistics_enabled(EnabledStatistics::None);
-    if let Some(encoding) = plain {
-        properties = properties.set_dictionary_enabled(false).set_encoding(encoding);
-    }
-    Arc::new(properties.build())
+    Ok(Arc::new(properties.build()))
 }
 
 /// Room for what a file has beside its columns.
@@ -96,6 +83,7 @@ pub(crate) struct Group {
 pub(crate) fn assemble(
     fields: &[FieldRef],
     groups: Vec<Group>,
+    encoder: &mut ColumnEncoder,
     properties: &WriterPropertiesPtr,
 ) -> Result<Bytes> {
     let all: Vec<FieldRef> = fixed_fields().into_iter().map(Arc::new).chain(fields.iter().cloned()).collect();
@@ -112,30 +100,12 @@ pub(crate) fn assemble(
         let mut chunks: hashbrown::HashMap<String, Chunk> =
             group.chunks.into_iter().map(|(f, c)| (f.name().clone(), c)).collect();
         for field in &all {
-            match chunks.remove(field.name()) {
-                Some(Chunk { bytes, close }) => {
-                    writer.append_column(&bytes, *close).map_err(write_error)?;
-                }
-                None => write_nulls(&mut writer, group.rows)?,
-            }
+            let chunk = chunks.remove(field.name()).map_or_else(|| encoder.none(field, group.rows), Ok)?;
+            writer.append_column(&chunk.bytes, *chunk.close).map_err(write_error)?;
         }
         writer.close().map_err(write_error)?;
     }
     file.into_inner().map(Bytes::from).map_err(write_error)
-}
-
-fn write_nulls(writer: &mut SerializedRowGroupWriter<'_, Vec<u8>>, rows: usize) -> Result<()> {
-    let Some(mut column) = writer.next_column().map_err(write_error)? else { return Ok(()) };
-    let levels = vec![0i16; rows];
-    let written = match column.untyped() {
-        ColumnWriter::Int64ColumnWriter(w) => w.write_batch(&[], Some(&levels), None),
-        ColumnWriter::Int32ColumnWriter(w) => w.write_batch(&[], Some(&levels), None),
-        ColumnWriter::ByteArrayColumnWriter(w) => w.write_batch(&[], Some(&levels), None),
-        ColumnWriter::FixedLenByteArrayColumnWriter(w) => w.write_batch(&[], Some(&levels), None),
-        _ => return Err(StorageError::Invalid("a column of lines has a type that none has".to_owned())),
-    };
-    written.map_err(write_error)?;
-    column.close().map_err(write_error)
 }
 
 /// A table of one row group, written whole.

@@ -6,7 +6,8 @@ use hashbrown::HashSet;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::{
-    columns::{Columns, Kind, Slot},
+    columns::{Column, Slot},
+    encode::Values,
     sidecar::{WordList, Words, token},
 };
 
@@ -66,21 +67,6 @@ pub(crate) fn shape_of(word: &[u8]) -> Vec<u8> {
 /// How many hashes are remembered to pass over what just was.
 const RECENT: usize = 1 << 12;
 
-/// How many of a column's texts are remembered for the same.
-const RECENT_TEXTS: usize = 1 << 9;
-
-/// A place among the remembered texts: mostly its own for each of a column's few different ones.
-#[inline]
-fn place_of(text: &[u8]) -> usize {
-    let eight = |b: Option<&[u8; 8]>| b.map_or(0, |b| u64::from_le_bytes(*b));
-    let ends = match text.len() {
-        0..8 => text.iter().fold(0, |n, &b| n << 8 | u64::from(b)),
-        _ => eight(text.first_chunk()) ^ eight(text.last_chunk()).rotate_left(23),
-    };
-    let mixed = (ends ^ text.len() as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15);
-    (mixed >> 32) as usize % RECENT_TEXTS
-}
-
 /// Collects tokens while a block is written.
 #[derive(Debug)]
 pub(crate) struct TokenCollector {
@@ -115,35 +101,24 @@ impl TokenCollector {
         }
     }
 
-    /// Takes note of the values of row group `group`, before they are taken away.
-    pub fn collect(&mut self, columns: &Columns, group: usize) {
-        let group = group as u32;
-        let from = self.entries.len();
-        // Texts of which the row group has the words already.
-        let mut known: Vec<&[u8]> = vec![b""; RECENT_TEXTS];
-        for id in 0..columns.len() {
-            let column = columns.get(id as u16);
-            match column.kind {
-                // A number is looked for as a part of others: an index of whole ones would not help. Ids are looked for whole.
-                Kind::Int if Slot::of_column(&column.name) != Some(Slot::ShortHex) => {}
-                Kind::Int => column.ints().iter().for_each(|&n| self.add(of_int(n), group)),
-                Kind::Address => column.ints().iter().for_each(|&n| self.add(of_int(n), group)),
-                Kind::Hex | Kind::Uuid => {
-                    column.ids().for_each(|id| self.add(of_id(id), group));
-                }
-                Kind::Text => {
-                    for text in column.texts() {
-                        let known = &mut known[place_of(text)];
-                        if text != *known {
-                            self.text(text, group);
-                            *known = text;
-                        }
-                    }
-                }
-                // Nobody looks for a number with a fraction by its text alone.
-                Kind::Decimal => {}
+    /// Takes note of a column of row group `group`. `distinct` are positions among its texts or ids at which each different one is.
+    pub fn collect(&mut self, column: &Column, distinct: &[u32], group: u32) {
+        let values = column.values();
+        let distinct = distinct.iter().map(|&i| values.bytes(i as usize..i as usize + 1));
+        match (values, Slot::of_column(&column.name)) {
+            (Values::Ids(_), _) => self.entries.extend(distinct.map(|id| token(of_id(id), group))),
+            (Values::Texts(..), _) => distinct.for_each(|text| self.text(text, group)),
+            (Values::Numbers(all), Some(Slot::ShortHex | Slot::Address)) => {
+                all.iter().for_each(|&n| self.add(of_int(n), group))
             }
+            // A number is looked for as a part of others, or in the one column of its field.
+            _ => {}
         }
+    }
+
+    /// Puts what was noted of a row group in order.
+    pub fn end_group(&mut self, group: u32) {
+        let from = self.entries.iter().rposition(|entry| *entry as u32 != group).map_or(0, |i| i + 1);
         self.entries[from..].sort_unstable();
         let mut kept = from;
         for i in from..self.entries.len() {
@@ -243,6 +218,7 @@ impl TokenCollector {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::logs::columns::Columns;
 
     #[test]
     fn long_words_with_the_same_beginning_are_all_in_the_list() {
@@ -252,7 +228,7 @@ mod tests {
             columns.push_text(columns.rest, row as u32, text.as_bytes());
         }
         let mut tokens = TokenCollector::new();
-        tokens.collect(&columns, 0);
+        tokens.collect(columns.get(columns.rest), &[0, 1], 0);
         let (entries, _, words) = tokens.finish();
         assert_eq!((entries.len(), words.text), (1, format!("\n{}\n{}\n", texts[0], texts[1]).into_bytes()));
     }

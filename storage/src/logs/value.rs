@@ -87,6 +87,12 @@ pub(crate) fn addresses_with(text: &[u8]) -> Option<Vec<i64>> {
     Some(firsts.flat_map(|(a, _)| lasts.iter().map(move |d| a << 24 | middle | d)).collect())
 }
 
+/// An IPv4 address as a number.
+pub(crate) fn address(text: &[u8]) -> Option<i64> {
+    let parts: Vec<&[u8]> = text.splitn(5, |&b| b == b'.').collect();
+    <[&[u8]; 4]>::try_from(parts).ok()?.into_iter().try_fold(0, |all, part| Some(all << 8 | octet(part)?))
+}
+
 /// A part of an IPv4 address, as it is commonly written.
 pub(crate) fn octet(b: &[u8]) -> Option<i64> {
     int(b).filter(|(n, width)| *n <= 255 && *width == 0).map(|(n, _)| n)
@@ -111,26 +117,29 @@ fn nibble(c: u8) -> Option<u8> {
 }
 
 /// 32 hexadecimal digits in lower case.
+#[inline(always)]
 pub(crate) fn hex(b: &[u8]) -> Option<[u8; 16]> {
     const EACH: u64 = 0x0101_0101_0101_0101;
-    let mut out = [0; 16];
+    let mut out = 0;
     if b.len() != 32 {
         return None;
     }
     let mut wrong = 0;
-    for (out, eight) in out.as_chunks_mut::<4>().0.iter_mut().zip(b.as_chunks::<8>().0) {
+    for (i, eight) in b.as_chunks::<8>().0.iter().enumerate() {
         let text = u64::from_le_bytes(*eight);
         let n = (text & (EACH * 15)) + (text >> 6 & EACH) * 9;
         // Digits are what is written like this.
         let is_letter = (n + EACH * 6) >> 4 & EACH;
         wrong |= (n & (EACH * 0xf0)) | (text ^ (n + EACH * u64::from(b'0') + is_letter * 39));
-        let pairs = n << 4 | n >> 8;
-        *out = [pairs as u8, (pairs >> 16) as u8, (pairs >> 32) as u8, (pairs >> 48) as u8];
+        let pairs = (n << 4 | n >> 8) & 0x00ff_00ff_00ff_00ff;
+        let halves = (pairs | pairs >> 8) & 0x0000_ffff_0000_ffff;
+        out |= u128::from((halves | halves >> 16) as u32) << (32 * i);
     }
-    (wrong == 0).then_some(out)
+    (wrong == 0).then_some(out.to_le_bytes())
 }
 
 /// A UUID in lower case.
+#[inline(always)]
 pub(crate) fn uuid(b: &[u8]) -> Option<[u8; 16]> {
     if b.len() != 36 || [8, 13, 18, 23].iter().any(|&i| b[i] != b'-') {
         return None;

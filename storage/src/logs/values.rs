@@ -77,6 +77,11 @@ impl LogBlockReader {
 }
 
 impl LogValues {
+    /// How many different values there are at most.
+    pub fn distinct_max(&self) -> usize {
+        self.column.distinct_max()
+    }
+
     /// How many of some rows have each value, by what [`Self::text`] takes.
     pub fn counts(&self, rows: &[Range<u32>]) -> Vec<(u32, u32)> {
         let (mut counts, mut out): (Vec<u32>, Vec<(u32, u32)>) = (Vec::new(), Vec::new());

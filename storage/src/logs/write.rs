@@ -9,7 +9,6 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use arrow_schema::FieldRef;
 use bytes::Bytes;
-use parquet::basic::Encoding;
 use sextant_model::Labels;
 
 use super::{
@@ -97,11 +96,7 @@ pub fn write_log_block<S: LogSource>(source: &S, options: &LogBlockOptions) -> R
 
 /// Cuts rows in order of (stream, time) into parts of one size by their time, each in the same order. Of rows at the time of a cut the
 /// first streams' are before it.
-fn cut_by_time(
-    rows: &[LogRow],
-    parts: usize,
-    mut each: impl FnMut(&[LogRow]) -> Result<()>,
-) -> Result<()> {
+fn cut_by_time(rows: &[LogRow], parts: usize, mut each: impl FnMut(&[LogRow]) -> Result<()>) -> Result<()> {
     let end_of = |part: usize| rows.len() * (part + 1) / parts;
     let mut times: Vec<i64> = rows.iter().map(|r| r.timestamp_ns).collect();
     let mut cuts = vec![i64::MAX; parts];
@@ -255,14 +250,12 @@ impl Writer {
         let n = rows.len();
         let (mut templates, mut dts) = (Vec::with_capacity(n), Vec::with_capacity(n));
         let mut runs: Vec<Run> = Vec::new();
-        let first_page = self.runs.len() as u32 * GROUP_PAGES;
         for (i, row) in rows.iter().enumerate() {
             let line = source.line(row);
             let guard = &mut self.guards[row.stream as usize];
             let split = self.splitter.push(i as u32, row.timestamp_ns, line, source.metadata(row), guard);
             templates.push(split.template as i32);
             dts.push(split.dt);
-            self.template_row(split.template, first_page + (i / PAGE_ROWS) as u32);
             match runs.last_mut().filter(|r| r.stream == row.stream) {
                 Some(run) => {
                     run.rows += 1;
@@ -279,23 +272,25 @@ impl Writer {
                 }),
             }
         }
-        self.tokens.collect(&self.splitter.columns, self.runs.len());
         runs.iter().for_each(|r| self.streams[r.stream as usize].add(r));
         let streams: Vec<i32> = rows.iter().map(|r| r.stream as i32).collect();
         let times: Vec<i64> = rows.iter().map(|r| r.timestamp_ns).collect();
         let mut chunks = self.numbers(&streams, &templates)?;
         let [_, ts, _, dt] = fixed_fields().map(Arc::new);
-        for (field, values, plain) in [(ts, &times, Some(Encoding::BYTE_STREAM_SPLIT)), (dt, &dts, None)] {
-            let chunk = self.encoder.whole(&field, &Values::Numbers(values), plain)?;
+        for (field, values, may_repeat) in [(ts, &times, false), (dt, &dts, true)] {
+            let chunk = self.encoder.whole(&field, Values::Numbers(values), may_repeat)?;
             chunks.push((field, chunk));
         }
+        let group = self.runs.len() as u32;
         for id in self.splitter.columns.filled() {
             self.use_column(id);
-            let field = Arc::new(self.splitter.columns.get(id).field());
-            let encode = |rows: &[u32], values: &Values<'_>| self.encoder.some(&field, values, rows, n);
-            let chunk = self.splitter.columns.take(id, encode)?;
-            chunks.push((field, chunk));
+            let column = self.splitter.columns.get(id);
+            let field = Arc::new(column.field());
+            chunks.push((field.clone(), self.encoder.some(&field, column.values(), column.rows(), n)?));
+            self.tokens.collect(column, self.encoder.distinct(), group);
+            self.splitter.columns.clear(id);
         }
+        self.tokens.end_group(group);
         self.groups.push(Group { rows: n, chunks });
         let min_ns = runs.iter().map(|r| r.min_ns).min().unwrap_or(0);
         let max_ns = runs.iter().map(|r| r.max_ns).max().unwrap_or(0);
@@ -303,12 +298,12 @@ impl Writer {
         Ok(())
     }
 
-    /// Encodes the numbers of rows' streams and templates.
+    /// Encodes the numbers of the next row group's streams and templates, and notes where each template has rows.
     pub fn numbers(&mut self, streams: &[i32], templates: &[i32]) -> Result<Vec<(FieldRef, Chunk)>> {
+        self.note_templates(templates);
         let [stream, _, template, _] = fixed_fields().map(Arc::new);
-        let streams = self.encoder.whole(&stream, &Values::Shorts(streams), None)?;
-        let split = Some(Encoding::BYTE_STREAM_SPLIT);
-        let templates = self.encoder.whole(&template, &Values::Shorts(templates), split)?;
+        let streams = self.encoder.whole(&stream, Values::Shorts(streams), true)?;
+        let templates = self.encoder.whole(&template, Values::Shorts(templates), false)?;
         Ok(vec![(stream, streams), (template, templates)])
     }
 
@@ -320,15 +315,15 @@ impl Writer {
         self.used[usize::from(id)] = true;
     }
 
-    /// Notes where a template has a row.
-    pub fn template_row(&mut self, template: u32, page: u32) {
-        if template as usize >= self.templates.len() {
-            self.templates.resize(template as usize + 1, TemplatePages::default());
-        }
-        let pages = &mut self.templates[template as usize];
-        pages.rows += 1;
-        if pages.pages.last() != Some(&page) {
-            pages.pages.push(page);
+    fn note_templates(&mut self, of_rows: &[i32]) {
+        self.templates.resize(self.splitter.templates.len(), TemplatePages::default());
+        let mut counts = vec![0u16; self.templates.len()];
+        for (page, rows) in (self.runs.len() as u32 * GROUP_PAGES..).zip(of_rows.chunks(PAGE_ROWS)) {
+            rows.iter().for_each(|&template| counts[template as usize] += 1);
+            for (at, count) in self.templates.iter_mut().zip(&mut counts).filter(|(_, count)| **count > 0) {
+                at.rows += u64::from(std::mem::take(count));
+                at.pages.push(page);
+            }
         }
     }
 
@@ -342,7 +337,7 @@ impl Writer {
         let argument = |id: u16| used.iter().position(|&u| u == id).unwrap_or(0);
         let templates = self.splitter.templates.texts_from(0, &argument);
         let properties = table::properties(options.zstd_level)?;
-        let lines = assemble(&fields, self.groups, &properties)?;
+        let lines = assemble(&fields, self.groups, &mut self.encoder, &properties)?;
         let (tokens, hash_bits, words) = self.tokens.finish();
         let tokens = sidecar::encode_tokens(tokens, hash_bits, self.runs.len() as u32);
         let index = sidecar::encode(&self.runs, &self.templates, &words, &tokens);

@@ -3,7 +3,7 @@
 //! Nobody waits for a thread that did not begin yet: whoever asked takes batch after batch, and others take some of them as soon as they run.
 
 use std::sync::{
-    Arc, Condvar, Mutex, PoisonError,
+    Arc, Condvar, LazyLock, Mutex, PoisonError,
     atomic::{AtomicUsize, Ordering::Relaxed},
 };
 
@@ -13,6 +13,9 @@ use tokio::runtime::Handle;
 
 /// So many threads at most help with one search.
 const HELPERS_MAX: usize = 7;
+
+/// To ask reads files of the process's control group.
+static CORES: LazyLock<usize> = LazyLock::new(|| std::thread::available_parallelism().map_or(1, usize::from));
 
 struct Search {
     parts: Vec<LogPart>,
@@ -54,6 +57,9 @@ impl Search {
             let i = self.next.fetch_add(1, Relaxed);
             let Some(part) = self.parts.get(i) else { return };
             let mut taken = Taken { search: self, found: None };
+            if !self.texts.iter().all(|text| part.batch.may_contain(text.needle())) {
+                continue;
+            }
             let has_all = |stream: &&LogPartStream| {
                 let has = |text: &Finder<'_>| {
                     stream.rows.iter().any(|rows| text.find(part.batch.text_of(rows)).is_some())
@@ -66,7 +72,7 @@ impl Search {
     }
 }
 
-/// Those batches and streams in whose lines all of some texts are. All of the text is read: no lock may be held. To be called on a thread
+/// Those batches and streams in whose lines all of some texts are. All of the text may be read: no lock may be held. To be called on a thread
 /// that may block.
 pub(crate) fn with_texts(parts: Vec<LogPart>, texts: &[String]) -> Vec<LogPart> {
     if texts.is_empty() || parts.is_empty() {
@@ -75,9 +81,8 @@ pub(crate) fn with_texts(parts: Vec<LogPart>, texts: &[String]) -> Vec<LogPart> 
     let texts = texts.iter().map(|text| Finder::new(text).into_owned()).collect();
     let done = Mutex::default();
     let search = Arc::new(Search { parts, texts, next: AtomicUsize::new(0), done, is_done: Condvar::new() });
-    let cores = std::thread::available_parallelism().map_or(1, usize::from);
     if let Ok(runtime) = Handle::try_current() {
-        for _ in 0..(cores - 1).min(HELPERS_MAX).min(search.parts.len() - 1) {
+        for _ in 0..(*CORES - 1).min(HELPERS_MAX).min(search.parts.len() - 1) {
             let search = search.clone();
             runtime.spawn_blocking(move || search.run());
         }

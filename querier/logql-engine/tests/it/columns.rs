@@ -5,7 +5,10 @@ use sextant_logql_engine::{Direction, LinesOptions, LogError};
 use sextant_logql_eval::{EvalContext, EvalOptions, QueryResult};
 use sextant_model::Labels;
 
-use crate::memory::{Line, Place, view};
+use crate::{
+    answers::Answers,
+    memory::{Line, Place, view},
+};
 
 const SECOND: i64 = 1_000_000_000;
 

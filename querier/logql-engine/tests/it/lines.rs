@@ -4,7 +4,10 @@ use sextant_logql::parse_log_expr;
 use sextant_logql_engine::{Direction, LinesOptions};
 use sextant_model::Labels;
 
-use crate::memory::{Line, Place, view};
+use crate::{
+    answers::Answers,
+    memory::{Line, Place, view},
+};
 
 const SECOND: i64 = 1_000_000_000;
 

@@ -1,6 +1,8 @@
 //! Tests of the engine over lines in memory and in blocks.
 
+mod answers;
 mod columns;
+mod fields;
 mod lines;
 mod memory;
 mod scripts;

@@ -10,7 +10,10 @@ use sextant_logql_engine::LogView;
 use sextant_logql_eval::{EvalContext, EvalOptions, QueryResult, testing::check_answer};
 use sextant_model::Labels;
 
-use crate::memory::{Line, Place, view};
+use crate::{
+    answers::Answers,
+    memory::{Line, Place, view},
+};
 
 fn folder() -> PathBuf {
     match std::env::var_os("SEXTANT_CONFORMANCE") {

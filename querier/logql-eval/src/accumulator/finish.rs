@@ -13,7 +13,7 @@ use crate::{
 
 /// The value of a leaf for each series and step.
 #[derive(Clone, Debug)]
-pub struct LeafResult(pub(crate) StepBlock);
+pub struct LeafResult(pub StepBlock);
 
 /// The values of one series, to be filled.
 struct Values {

@@ -63,6 +63,18 @@ impl Condition {
         }
     }
 
+    /// Whether it matters which value a label has, once it has one.
+    pub(crate) fn depends_on(&self, label: LabelId) -> bool {
+        match self {
+            Self::Text(id, matcher) => *id == label && !matcher.value.is_empty(),
+            Self::Error(_) => false,
+            Self::Number(id, ..) | Self::Duration(id, ..) | Self::Bytes(id, ..) | Self::Ip(id, ..) => {
+                *id == label
+            }
+            Self::And(both) | Self::Or(both) => both.0.depends_on(label) || both.1.depends_on(label),
+        }
+    }
+
     fn may_fail(&self) -> bool {
         !matches!(self, Self::Text(..) | Self::Error(_) | Self::Ip(..))
     }

@@ -15,7 +15,7 @@ pub(crate) fn alike_objects(
     wanted: &[bool],
     is_wanted: &dyn Fn(&str) -> bool,
 ) -> Option<String> {
-    let (mut text, mut places) = (String::new(), Vec::new());
+    let (mut text, mut places) = (String::with_capacity(256), Vec::new());
     for (part, wanted) in parts.iter().zip(wanted) {
         match part {
             LinePart::Text(fixed) => text.push_str(fixed),

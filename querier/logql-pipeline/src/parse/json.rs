@@ -171,15 +171,16 @@ pub(super) fn value(bytes: &[u8], at: usize) -> Result<Value, Fail> {
             let end = container_end(bytes, at).ok_or(Fail::Malformed(at, "an object or a list that ends"))?;
             Ok(Value::Container(at, end))
         }
-        Some(b'-' | b'0'..=b'9') => {
-            let number = |b: &u8| matches!(b, b'0'..=b'9' | b'.' | b'e' | b'E' | b'+' | b'-');
-            let length = rest.iter().position(|b| !number(b)).unwrap_or(rest.len());
-            Ok(Value::Plain(at, at + length))
+        _ => {
+            let is_end = |b: &u8| matches!(b, 0..=b' ' | b',' | b'}' | b']' | b'"' | b'{' | b'[');
+            let length = rest.iter().position(is_end).unwrap_or(rest.len());
+            match &rest[..length] {
+                // As with Loki, all that begins like a number is one.
+                [b'-' | b'0'..=b'9', ..] | b"true" | b"false" => Ok(Value::Plain(at, at + length)),
+                b"null" => Ok(Value::Null),
+                _ => Err(Fail::Malformed(at, "a value")),
+            }
         }
-        Some(b't') if rest.starts_with(b"true") => Ok(Value::Plain(at, at + 4)),
-        Some(b'f') if rest.starts_with(b"false") => Ok(Value::Plain(at, at + 5)),
-        Some(b'n') if rest.starts_with(b"null") => Ok(Value::Null),
-        _ => Err(Fail::Malformed(at, "a value")),
     }
 }
 

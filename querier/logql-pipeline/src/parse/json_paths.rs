@@ -9,7 +9,7 @@ use super::{
     escape::unescape,
     json::{Value, key, next_member, scalar, value, value_start},
 };
-use crate::{error::kind, scan::skip_space, text::keep};
+use crate::{error::kind, labels::LabelId, scan::skip_space, text::keep};
 
 /// The labels and where their values are.
 #[derive(Clone, Debug)]
@@ -20,6 +20,22 @@ pub(crate) struct JsonPaths {
 impl JsonPaths {
     pub(crate) fn new(paths: Vec<(Target, Vec<Segment>)>) -> Self {
         Self { paths }
+    }
+
+    /// The keys of the outermost object below which something is looked at; `None` where a path begins otherwise.
+    pub(crate) fn outer_keys(&self) -> Option<Vec<&str>> {
+        let used = self.paths.iter().filter(|(target, _)| target.id().is_some());
+        used.map(|(_, path)| if let Some(Segment::Key(key)) = path.first() { Some(&**key) } else { None })
+            .collect()
+    }
+
+    /// The key of the outermost object whose value becomes a label, and nothing else.
+    pub(crate) fn key_of(&self, label: LabelId) -> Option<&str> {
+        let paths = self.paths.iter().filter(|(target, _)| target.id() == Some(label));
+        let [[Segment::Key(key)]] = paths.map(|(_, path)| &path[..]).collect::<Vec<_>>()[..] else {
+            return None;
+        };
+        (self.outer_keys()?.iter().filter(|other| *other == key).count() == 1).then_some(key)
     }
 
     /// A label whose path leads to null is empty, also where it had a value; one whose path leads nowhere keeps that. As with Loki a line

@@ -178,7 +178,7 @@ pub(super) async fn patterns(querier: Querier, ask: Ask) -> Answer {
     let step = ask.step(range)?;
     let read = move |view: std::sync::Arc<sextant_logql_engine::LogView>| {
         let matchers = matchers.clone();
-        async move { view.patterns(&matchers, range, step, 300).await }
+        async move { Ok(view.patterns(&matchers, range, step, 300).await?) }
     };
     let found = querier.logs(&ask.tenants, read).await?.value;
     let mut out = String::from("{\"status\":\"success\",\"data\":[");

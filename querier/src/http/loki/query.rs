@@ -14,6 +14,7 @@ use super::{
 use crate::{
     engine::Querier,
     http::{answers::json_response, json::push_string},
+    logs::LogQuery,
 };
 
 const MILLI: i64 = 1_000_000;
@@ -35,6 +36,31 @@ pub(super) async fn instant(querier: Querier, ask: Ask) -> Answer {
 /// `/query_range`: lines of a range of time, or a metric query at each step.
 pub(super) async fn range(querier: Querier, ask: Ask) -> Answer {
     let begun = Instant::now();
+    Ok(match range_query(&querier, &ask)? {
+        LogQuery::Samples(expr, options) => {
+            let answer = querier.log_samples(&ask.tenants, Expr::Sample(*expr), options).await?;
+            answers::samples(&answer.value, &answer.stats, begun.elapsed())
+        }
+        LogQuery::Lines(expr, options) => {
+            let answer = querier.log_lines(&ask.tenants, Expr::Log(expr), options).await?;
+            answers::streams(&answer.value, options.categorize, &answer.stats, begun.elapsed())
+        }
+    })
+}
+
+/// `/explain`, which is our own: the plan of what `/query_range` would do, or with `time` of what `/query` would. It runs unless `analyze` is
+/// `false`.
+pub(super) async fn explain(querier: Querier, ask: Ask) -> Answer {
+    let mut query = range_query(&querier, &ask)?;
+    if let (LogQuery::Samples(_, options), Some(_)) = (&mut query, ask.params.get("time")) {
+        *options = EvalOptions::instant(ask.time_or("time", now())?);
+    }
+    let plan = querier.explain_logs(&ask.tenants, query, ask.params.get("analyze") != Some("false")).await?;
+    let answer = serde_json::json!({"status": "success", "data": {"plan": plan}});
+    Ok(json_response(StatusCode::OK, Body::from(answer.to_string())))
+}
+
+fn range_query(querier: &Querier, ask: &Ask) -> Result<LogQuery, LokiError> {
     let expr = parse_expr(ask.query()?)?;
     let (start, end) = ask.query_range()?;
     let limits = querier.limits(&ask.tenants);
@@ -47,13 +73,14 @@ pub(super) async fn range(querier: Querier, ask: Ask) -> Answer {
             longest.as_secs()
         )));
     }
-    if matches!(expr, Expr::Sample(_)) {
-        // Times of answers are milliseconds.
-        let step = (ask.step((start, end))? / MILLI * MILLI).max(MILLI);
-        let options = EvalOptions::range(start, end, step);
-        let answer = querier.log_samples(&ask.tenants, expr, options).await?;
-        return Ok(answers::samples(&answer.value, &answer.stats, begun.elapsed()));
-    }
+    let expr = match expr {
+        Expr::Log(expr) => expr,
+        Expr::Sample(expr) => {
+            // Times of answers are milliseconds.
+            let step = (ask.step((start, end))? / MILLI * MILLI).max(MILLI);
+            return Ok(LogQuery::Samples(Box::new(expr), EvalOptions::range(start, end, step)));
+        }
+    };
     let limit = ask.count("limit", 100)?;
     if limit > ENTRIES_MAX {
         return Err(LokiError::bad(format!(
@@ -74,8 +101,7 @@ pub(super) async fn range(querier: Querier, ask: Ask) -> Answer {
         interval_ns: ask.span("interval")?.unwrap_or(0).max(0),
         categorize,
     };
-    let answer = querier.log_lines(&ask.tenants, expr, options).await?;
-    Ok(answers::streams(&answer.value, categorize, &answer.stats, begun.elapsed()))
+    Ok(LogQuery::Lines(expr, options))
 }
 
 /// `/format_query`: the query's text over several lines.

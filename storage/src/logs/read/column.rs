@@ -102,6 +102,26 @@ impl Column {
         own.chain(self.dictionary.as_deref()).any(|values| values.may_have(text))
     }
 
+    /// Appends the rows that have one of some values. `find` gives their positions among others, in order.
+    pub fn rows_with(&self, find: impl Fn(&Typed) -> Vec<u32>, out: &mut Vec<u32>) {
+        let in_dictionary = self.dictionary.as_deref().map(&find).unwrap_or_default();
+        for (number, page) in self.pages.iter().enumerate() {
+            let Some(page) = page else { continue };
+            let own = page.own().map(&find);
+            let wanted = own.as_ref().unwrap_or(&in_dictionary);
+            if !wanted.is_empty() {
+                let rows = ((number * PAGE_ROWS) as u32..).zip(page.codes(0..PAGE_ROWS));
+                out.extend(rows.filter(|(_, code)| wanted.binary_search(code).is_ok()).map(|(row, _)| row));
+            }
+        }
+    }
+
+    /// How many different values there are at most.
+    pub fn distinct_max(&self) -> usize {
+        let own = self.pages.iter().flatten().filter_map(|page| page.own());
+        own.chain(self.dictionary.as_deref()).map(Typed::len).sum()
+    }
+
     /// The codes of those of some rows of a page that have a value, as [`Self::key`] has them.
     pub fn keys_of(&self, page: usize, rows: &Range<usize>) -> Vec<u32> {
         let Some(Some(found)) = self.pages.get(page) else { return Vec::new() };

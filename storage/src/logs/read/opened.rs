@@ -15,7 +15,7 @@ use crate::{
         render::Template,
         search::TemplateIndex,
         sidecar::{self, HEADER_BYTES, Outline, TOKENS_HEADER},
-        table::FIXED,
+        table::{FIXED, FORMAT_KEY, FORMAT_VERSION},
         template::Piece,
     },
     names,
@@ -24,6 +24,8 @@ use crate::{
 /// See the module's documentation.
 pub(crate) struct OpenedLines {
     pub sums: Checksums,
+    /// Whether the block has the layout that is written today.
+    pub is_current: bool,
     /// The footer of the lines' table, with the types that columns are read as.
     pub lines: ArrowReaderMetadata,
     /// Names of the value columns, in the order of the templates' arguments.
@@ -64,7 +66,14 @@ impl OpenedLines {
         let kinds: Option<Vec<Kind>> = kinds.collect();
         let kinds =
             kinds.ok_or_else(|| objects.nonsense(names::LINES, "a column has a type that none has"))?;
-        let holds: Vec<Holds> = kinds.iter().zip(&columns).map(|(kind, name)| kind.holds(name)).collect();
+        let mut pairs = lines.file_metadata().key_value_metadata().into_iter().flatten();
+        let is_current = pairs.any(|p| p.key == FORMAT_KEY && p.value.as_deref() == Some(FORMAT_VERSION));
+        let holds = |(kind, name): (&Kind, &String)| match kind.holds(name) {
+            // Words of version 2 may have tabs.
+            Holds::Word if !is_current => Holds::Quoted,
+            holds => holds,
+        };
+        let holds: Vec<Holds> = kinds.iter().zip(&columns).map(holds).collect();
         let more = columns.iter().position(|c| c == "more");
         // Shared by the readers that are made of it.
         let memory = lines.memory_size()
@@ -81,8 +90,19 @@ impl OpenedLines {
             templates.ok_or_else(|| objects.nonsense(names::TEMPLATES, "a template is no format string"))?;
         let index = TemplateIndex::new(&templates, |piece| part_of(piece, &holds));
         let memory = memory + index.memory();
-        let opened =
-            Arc::new(Self { sums, lines, columns, kinds, holds, more, streams, templates, index, outline });
+        let opened = Arc::new(Self {
+            sums,
+            is_current,
+            lines,
+            columns,
+            kinds,
+            holds,
+            more,
+            streams,
+            templates,
+            index,
+            outline,
+        });
         objects.cache().put_parsed(key, opened.clone(), memory);
         Ok(opened)
     }

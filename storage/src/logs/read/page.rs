@@ -46,6 +46,15 @@ impl Typed {
         }
     }
 
+    /// How many there are.
+    pub fn len(&self) -> usize {
+        match self {
+            Self::Ints(v) => v.len(),
+            Self::Shorts(v) | Self::Texts(v, _) => v.len(),
+            Self::Ids(v) => v.len(),
+        }
+    }
+
     /// Numbers in as little memory as they need.
     fn ints(ints: Vec<i64>) -> Self {
         match ints.iter().all(|n| u32::try_from(*n).is_ok()) {
@@ -114,6 +123,20 @@ impl Typed {
     fn texts(ends: Vec<u32>, text: Vec<u8>) -> Result<Self> {
         let text = String::from_utf8(text);
         Ok(Self::Texts(ends, text.map_err(|_| ParquetError::General("text is not UTF-8".to_owned()))?))
+    }
+
+    /// From the first bytes of so many numbers, then their second ones, and so on.
+    fn split(bytes: &[u8], count: usize) -> Option<Self> {
+        let words = |planes: &[u8]| -> Vec<u32> {
+            let [a, b, c, d] = [0, 1, 2, 3].map(|i| &planes[i * count..][..count]);
+            (0..count).map(|i| u32::from_le_bytes([a[i], b[i], c[i], d[i]])).collect()
+        };
+        let (low, high) = bytes.split_at_checked(count * 4)?;
+        if high.iter().fold(0, |all, b| all | b) == 0 {
+            return Some(Self::Shorts(words(low)));
+        }
+        let halves = words(low).into_iter().zip(words(high.get(..count * 4)?));
+        Some(Self::Ints(halves.map(|(low, high)| i64::from(high) << 32 | i64::from(low)).collect()))
     }
 
     /// All values of a page that has no dictionary.
@@ -221,6 +244,12 @@ impl Decoded {
                         // A copy: a page that is stored uncompressed is a part of all that was read with it, and would keep that in memory.
                         let runs = Bytes::copy_from_slice(body.get(1..).unwrap_or_default());
                         PageValues::Codes { width, runs }
+                    }
+                    Encoding::BYTE_STREAM_SPLIT => {
+                        let count = num_values.saturating_sub(num_nulls) as usize;
+                        PageValues::Own(
+                            Typed::split(&buf[def_levels_byte_len as usize..], count).ok_or_else(cut)?,
+                        )
                     }
                     _ => PageValues::Own(Typed::decoded(column, page)?),
                 };
@@ -396,6 +425,9 @@ impl Page {
                     match run {
                         _ if first >= last => {}
                         Run::Repeated(_, value) => codes.extend(std::iter::repeat_n(value, last - first)),
+                        Run::Packed(_, packed) if *width == 8 && last <= packed.len() => {
+                            codes.extend(packed[first..last].iter().map(|&code| u32::from(code)));
+                        }
                         Run::Packed(_, packed) => {
                             codes.extend((first..last).map(|i| unpack(packed, *width, i)));
                         }

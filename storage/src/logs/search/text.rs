@@ -5,7 +5,7 @@ use std::ops::Range;
 use memchr::memmem::Finder;
 use regex::bytes::{Regex, RegexBuilder};
 
-use crate::logs::value::{hex, uuid};
+use crate::logs::value::{addresses_with, hex, uuid};
 
 /// A text that others are searched for.
 #[derive(Clone, Debug)]
@@ -66,7 +66,8 @@ pub(crate) struct SoughtValue {
     /// Where the text is a whole id.
     pub id: Option<[u8; 16]>,
     /// Where a value must be nothing but these digits: what is stored of it, as a number, as one with a fraction, and as a short id.
-    pub numbers: Option<[i64; 3]>,
+    /// Where the text is an IPv4 address: those that have it.
+    pub numbers: Option<Vec<i64>>,
 }
 
 impl SoughtValue {
@@ -76,7 +77,7 @@ impl SoughtValue {
         let part = text.get(share.clone()).unwrap_or_default();
         let is_whole = share.start > 0 && share.end < text.len() && part.bytes().all(|b| b.is_ascii_digit());
         Self {
-            numbers: if is_whole { stored_numbers(part) } else { None },
+            numbers: if is_whole { stored_numbers(part) } else { addresses_with(part.as_bytes()) },
             finder: TextFinder::new(part, ignores_case),
             is_first: share.start > 0,
             is_last: share.end < text.len(),
@@ -102,9 +103,9 @@ impl SoughtValue {
 }
 
 /// What columns of numbers can have for some digits.
-fn stored_numbers(digits: &str) -> Option<[i64; 3]> {
+fn stored_numbers(digits: &str) -> Option<Vec<i64>> {
     let number: i64 = digits.parse().ok()?;
-    Some([number, number.checked_mul(1_000_000)?, i64::from_str_radix(digits, 16).ok()?])
+    Some(vec![number, number.checked_mul(1_000_000)?, i64::from_str_radix(digits, 16).ok()?])
 }
 
 #[cfg(test)]
@@ -121,7 +122,7 @@ mod tests {
         assert!(has(5..10, false, "ends now") && !has(5..10, false, "it ends now"));
         assert!(has(5..9, false, "ends") && !has(5..9, false, "ends ") && !has(5..9, false, "end"));
         let numbers = |text: &str| SoughtValue::new(text, 1..text.len() - 1, false).numbers;
-        assert_eq!(numbers(" 0500 "), Some([500, 500_000_000, 0x500]));
+        assert_eq!(numbers(" 0500 "), Some(vec![500, 500_000_000, 0x500]));
         assert!(numbers(" 5x ").is_none() && numbers(&"9".repeat(20)).is_none());
         assert!(has(0..4, true, "my cARD") && has(5..9, true, "ENDS") && has(0..10, true, "a CARD ENDS b"));
     }

@@ -13,7 +13,7 @@ struct Block {
     /// Letters, digits, `_` and bytes of characters beyond ASCII.
     word: u64,
     digit: u64,
-    /// Quotes, spaces, backslashes and line ends: a field's text ends there. So does the line.
+    /// Quotes, spaces, backslashes and control characters: a field's text ends there. So does the line.
     stop: u64,
     /// Words, and what the walk looks at between them.
     next: u64,
@@ -107,7 +107,7 @@ impl Block {
             let letter = within(bytes | u8x16::splat(0x20), b'a', 26);
             // The highest bit of each counts, which bytes beyond ASCII have as they are.
             let word = digit | letter | is(b'_') | bytes;
-            let stop = is(b'"') | is(b' ') | is(b'\\') | is(b'\n');
+            let stop = is(b'"') | is(b'\\') | within(bytes, 0, b' ' + 1);
             let next = word | is(b'/') | is(b'\n') | is(quote);
             let bits = |flags: u8x16| u64::from(flags.to_bitmask()) << (i * PIECE);
             out.word |= bits(word);
@@ -133,7 +133,7 @@ mod tests {
             masks.read(line);
             for (i, &b) in line.iter().enumerate() {
                 let is_word = b.is_ascii_alphanumeric() || b == b'_' || b >= 0x80;
-                let is_stop = matches!(b, b'"' | b' ' | b'\\' | b'\n');
+                let is_stop = matches!(b, b'"' | b'\\' | 0..=b' ');
                 let is_next = is_word || matches!(b, b'/' | b'\n') || (b == b'"' && !is_json);
                 assert_eq!(masks.word_end(i) == i, !is_word, "{b}");
                 assert_eq!(masks.has_digit(i, i + 1), b.is_ascii_digit(), "{b}");

@@ -90,8 +90,10 @@ pub(super) struct Reader<'a> {
     pub masks: &'a Masks,
 }
 
+// What is always inlined would hand its result on through memory, written in small pieces and read in large ones: the processor stalls.
 impl Reader<'_> {
     /// The value at a place as the walk would read it, if it would. `ts`: the line's timestamp where its time was not met yet.
+    #[inline(always)]
     pub fn at(&self, place: Place, start: usize, ts: Option<i64>) -> Option<Read> {
         let text = |slot, end| Read { sort: Sort::Slot(slot), start, end, width: 0, value: Value::Text };
         match place {
@@ -133,6 +135,7 @@ impl Reader<'_> {
     }
 
     /// Where a field's value ends that has neither spaces nor escapes; `None` where it is something else.
+    #[inline(always)]
     pub fn field_end(&self, from: usize, is_json: bool, is_quoted: bool) -> Option<usize> {
         let mut to = self.masks.stop(from);
         if is_json && !is_quoted {
@@ -146,6 +149,7 @@ impl Reader<'_> {
     }
 
     /// The value of a field that is no time. A sign, and a unit behind a number, are not part of it.
+    #[inline(always)]
     pub fn field(&self, from: usize, to: usize, has_digit: bool) -> Read {
         let all = Read { sort: Sort::Field(Kind::Text), start: from, end: to, width: 0, value: Value::Text };
         if !has_digit {
@@ -153,18 +157,21 @@ impl Reader<'_> {
         }
         let start = from + usize::from(self.line[from] == b'-' && to - from > 1);
         let text = &self.line[start..to];
-        let number = value::before_unit(text).unwrap_or(text.len());
         let of = |kind, end, width, value| Read { sort: Sort::Field(kind), start, end, width, value };
+        // No number is as long as an id.
+        match text.len() {
+            32 => return value::hex(text).map_or(all, |id| of(Kind::Hex, to, 0, Value::id(id))),
+            36 => return value::uuid(text).map_or(all, |id| of(Kind::Uuid, to, 0, Value::id(id))),
+            _ if !text[0].is_ascii_digit() => return all,
+            _ => {}
+        }
+        let has_unit = !text[text.len() - 1].is_ascii_digit();
+        let number = if has_unit { value::before_unit(text).unwrap_or(0) } else { text.len() };
         if let Some((v, width)) = value::int(&text[..number]) {
             return of(Kind::Int, start + number, width, Value::Int(v));
         }
-        if let Some((v, width)) = value::decimal(&text[..number]) {
-            return of(Kind::Decimal, start + number, width, Value::Int(v));
-        }
-        if let Some(id) = value::hex(text) {
-            return of(Kind::Hex, to, 0, Value::Id(id));
-        }
-        value::uuid(text).map_or(all, |id| of(Kind::Uuid, to, 0, Value::Id(id)))
+        value::decimal(&text[..number])
+            .map_or(all, |(v, width)| of(Kind::Decimal, start + number, width, Value::Int(v)))
     }
 
     /// Where the line's time may begin, if it does within a word. klog's letter for the level stands before it.
@@ -187,6 +194,7 @@ impl Reader<'_> {
     }
 
     /// The value in a word of free text; `None` where it is part of the template.
+    #[inline(always)]
     pub fn word(&self, start: usize, end: usize) -> Option<Read> {
         let line = self.line;
         let text = &line[start..end];
@@ -208,13 +216,13 @@ impl Reader<'_> {
         }
         if seen & LETTER == 0 {
             if let Some(id) = value::hex(text) {
-                return of(Slot::Hex, end, 0, Value::Id(id));
+                return of(Slot::Hex, end, 0, Value::id(id));
             }
             let uuid =
                 line.get(start..start + 36).filter(|_| text.len() == 8 && line.get(end) == Some(&b'-'));
             let ends = line.get(start + 36).is_none_or(|&b| !is_word(b));
             if let Some(id) = uuid.and_then(value::uuid).filter(|_| ends) {
-                return of(Slot::Uuid, start + 36, 0, Value::Id(id));
+                return of(Slot::Uuid, start + 36, 0, Value::id(id));
             }
             if let Some((v, width)) = value::short_hex(text) {
                 return of(Slot::ShortHex, end, width, Value::Int(v));
@@ -277,7 +285,7 @@ impl Reader<'_> {
 
     /// Where what may be a path ends, or is cut.
     pub fn until_space(&self, from: usize) -> usize {
-        let stop = |b: &u8| matches!(b, b' ' | b'"' | b'\'' | b')' | b',' | b'\n' | b'\t' | b'\\' | b'>');
+        let stop = |b: &u8| matches!(b, 0..=b' ' | b'"' | b'\'' | b')' | b',' | b'\\' | b'>');
         let rest = self.line.get(from..).unwrap_or_default();
         let mut end = rest.iter().take(TEXT_MAX).position(stop).unwrap_or(rest.len().min(TEXT_MAX));
         // Not in the middle of a character.

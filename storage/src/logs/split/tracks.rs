@@ -5,6 +5,10 @@
 //! and brings its own branch once its template is known.
 //!
 //! Whatever the tree says, a line comes back: its texts are compared, and each value is read by the walk's own rules.
+//!
+//! The tree is larger than a core's cache. Most nodes have one short text and one value behind it, which lie within the node.
+
+use smallvec::SmallVec;
 
 use super::{
     Found,
@@ -18,6 +22,8 @@ const BRANCHES_MAX: usize = 1 << 16;
 const NODE_BRANCHES_MAX: usize = 1024;
 /// Templates of one line with different metadata.
 const SORTS_MAX: usize = 16;
+/// Sorts of metadata of all lines: a new one is compared with each.
+const METADATA_MAX: usize = 512;
 
 /// The time in a line.
 #[derive(Clone, Copy, Debug)]
@@ -41,8 +47,10 @@ pub(super) enum Next {
 /// A text, and what was met behind it.
 #[derive(Debug)]
 pub(super) struct Branch {
-    pub text: Box<[u8]>,
-    pub next: Vec<Next>,
+    pub text: SmallVec<[u8; 24]>,
+    pub next: SmallVec<[Next; 2]>,
+    /// The longest other branch of the node that this one's text begins with.
+    within: Option<u16>,
 }
 
 /// What metadata says of a line.
@@ -59,21 +67,19 @@ pub(super) enum Told {
 struct Line {
     /// Its part of the template's key.
     key: Box<[u8]>,
-    /// By the metadata beside it the template's number.
-    templates: Vec<(Vec<(Box<str>, Told)>, u32)>,
+    /// By the number of the metadata beside it the template's number.
+    templates: SmallVec<[(u32, u32); 4]>,
 }
 
 /// What lines went on with behind some value.
 #[derive(Debug, Default)]
-struct Node {
+pub(super) struct Node {
     /// In order of text.
-    branches: Vec<Branch>,
+    branches: SmallVec<[Branch; 1]>,
     /// How many bytes all texts have in common.
     common: usize,
     /// What [`key`] gives of each text behind these: a search looks at nothing else as a rule.
     keys: Vec<u64>,
-    /// For each branch the longest other one that its text begins with.
-    within: Vec<Option<usize>>,
 }
 
 /// The first bytes of a text as a number in the order of texts.
@@ -86,36 +92,57 @@ fn key(text: &[u8]) -> u64 {
 }
 
 /// Whether `text` begins with `with`: mostly a few bytes, for which a call takes longer than the comparison.
-#[inline]
+#[inline(always)]
 fn begins(text: &[u8], with: &[u8]) -> bool {
+    /// Both ends, which overlap: no loop whose length the processor would have to guess.
+    #[inline(always)]
+    fn ends<const N: usize>(a: &[u8], b: &[u8]) -> bool {
+        (a.first_chunk::<N>() == b.first_chunk()) & (a.last_chunk::<N>() == b.last_chunk())
+    }
     let Some(text) = text.get(..with.len()) else { return false };
-    let ((a, a_rest), (b, b_rest)) = (text.as_chunks::<8>(), with.as_chunks::<8>());
-    a.iter().zip(b).all(|(a, b)| u64::from_ne_bytes(*a) == u64::from_ne_bytes(*b))
-        && match (text.last_chunk::<8>(), with.last_chunk::<8>()) {
-            // Some of these bytes are compared again.
-            (Some(a), Some(b)) => a == b,
-            _ => a_rest.iter().zip(b_rest).all(|(a, b)| a == b),
-        }
+    match with.len() {
+        0 => true,
+        1..4 => ends::<1>(text, with) & (text[with.len() / 2] == with[with.len() / 2]),
+        4..8 => ends::<4>(text, with),
+        8..=16 => ends::<8>(text, with),
+        17..=32 => ends::<16>(text, with),
+        _ => text == with,
+    }
 }
 
 impl Node {
-    /// The branches with which `rest` begins, the longest first.
+    /// The longest branch with which `rest` begins.
+    #[inline(always)]
+    pub fn longest(&self, rest: &[u8]) -> Option<&Branch> {
+        let mut branch = match &self.branches[..] {
+            [only] => only,
+            all => &all[self.last_before(rest)?],
+        };
+        while !begins(rest, &branch.text) {
+            branch = self.shorter(branch)?;
+        }
+        Some(branch)
+    }
+
+    /// The longest branch that another one begins with.
     #[inline]
-    fn of<'t>(&'t self, rest: &'t [u8]) -> impl Iterator<Item = &'t Branch> {
-        // Those are before it in order, and the last one that is either begins it or begins with all that do.
-        let last = rest.get(self.common..).and_then(|behind| {
-            let own = key(behind);
-            let last = self.keys.partition_point(|k| *k <= own).checked_sub(1)?;
-            // Of a single one with these bytes the same is true wherever its text is in order.
-            if last == 0 || self.keys[last - 1] != own {
-                return Some(last);
-            }
-            let start = self.keys[..last].partition_point(|k| *k < own);
-            let before = |b: &Branch| b.text[self.common..] <= *behind;
-            (start + self.branches[start..=last].partition_point(before)).checked_sub(1)
-        });
-        let branches = std::iter::successors(last, |i| self.within[*i]).map(|i| &self.branches[i]);
-        branches.filter(|b| begins(rest, &b.text))
+    pub fn shorter(&self, branch: &Branch) -> Option<&Branch> {
+        branch.within.map(|i| &self.branches[usize::from(i)])
+    }
+
+    /// Branches that begin a text are before it in order, and the last one that is either begins it or begins with all that do.
+    #[inline]
+    fn last_before(&self, rest: &[u8]) -> Option<usize> {
+        let behind = rest.get(self.common..)?;
+        let own = key(behind);
+        let last = self.keys.partition_point(|k| *k <= own).checked_sub(1)?;
+        // Of a single one with these bytes the same is true wherever its text is in order.
+        if last == 0 || self.keys[last - 1] != own {
+            return Some(last);
+        }
+        let start = self.keys[..last].partition_point(|k| *k < own);
+        let before = |b: &Branch| b.text[self.common..] <= *behind;
+        (start + self.branches[start..=last].partition_point(before)).checked_sub(1)
     }
 
     /// The branch of a text, made where there is none and room for it; and whether it is new.
@@ -126,18 +153,17 @@ impl Node {
             if self.branches.len() >= NODE_BRANCHES_MAX {
                 return None;
             }
-            self.branches.insert(at, Branch { text: text.into(), next: Vec::new() });
+            self.branches.insert(at, Branch { text: text.into(), next: SmallVec::new(), within: None });
             if let [first, .., last] = &self.branches[..] {
                 self.common = first.text.iter().zip(&last.text).take_while(|(a, b)| a == b).count();
             } else {
                 self.common = text.len();
             }
             self.keys = self.branches.iter().map(|b| key(&b.text[self.common..])).collect();
-            self.within.clear();
-            for (i, branch) in self.branches.iter().enumerate() {
-                let begins = |n: &usize| branch.text.starts_with(&self.branches[*n].text);
-                let within = std::iter::successors(i.checked_sub(1), |n| self.within[*n]).find(begins);
-                self.within.push(within);
+            for i in at..self.branches.len() {
+                let of = |n: &u16| &self.branches[usize::from(*n)];
+                let mut before = std::iter::successors((i as u16).checked_sub(1), |n| of(n).within);
+                self.branches[i].within = before.find(|n| begins(&self.branches[i].text, &of(n).text));
             }
         }
         Some((&mut self.branches[at], is_new))
@@ -150,19 +176,21 @@ pub(super) struct Tracks {
     nodes: Vec<Node>,
     branches: usize,
     lines: Vec<Line>,
+    /// The sorts of metadata: all lines have the same few.
+    metadata: Vec<Vec<(Box<str>, Told)>>,
 }
 
 impl Default for Tracks {
     fn default() -> Self {
-        Self { nodes: vec![Node::default()], branches: 0, lines: Vec::new() }
+        Self { nodes: vec![Node::default()], branches: 0, lines: Vec::new(), metadata: Vec::new() }
     }
 }
 
 impl Tracks {
-    /// The branches of a node with which `rest` begins, the longest first.
+    /// A node by its number; lines begin at 0.
     #[inline]
-    pub fn of<'t>(&'t self, node: u32, rest: &'t [u8]) -> impl Iterator<Item = &'t Branch> {
-        self.nodes[node as usize].of(rest)
+    pub fn node(&self, node: u32) -> &Node {
+        &self.nodes[node as usize]
     }
 
     /// Takes note of a line that the walk took apart.
@@ -196,7 +224,7 @@ impl Tracks {
         }
         let own = self.lines.len() as u32;
         if self.grow(node, &line[from..], Next::End { line: own })? == own {
-            self.lines.push(Line { key: key.into(), templates: Vec::new() });
+            self.lines.push(Line { key: key.into(), templates: SmallVec::new() });
         }
         Some(())
     }
@@ -226,25 +254,35 @@ impl Tracks {
     /// The template of a line with its metadata, where both came before.
     #[inline]
     pub fn template(&self, of: u32, metadata: &[(&str, &str)], line: &str, found: &[Found]) -> Option<u32> {
+        let is = |a: &[u8], b: &str| a.len() == b.len() && begins(a, b.as_bytes());
         let is_told = |told: &Told, text: &str| match told {
-            Told::Text(known) => **known == *text,
+            Told::Text(known) => is(known.as_bytes(), text),
             Told::Value(i) => {
-                found.get(*i).is_some_and(|f| line.get(f.start as usize..f.end as usize) == Some(text))
+                found.get(*i).is_some_and(|f| is(&line.as_bytes()[f.start as usize..f.end as usize], text))
             }
         };
         let fits = |known: &[(Box<str>, Told)]| {
             known.len() == metadata.len()
-                && known.iter().zip(metadata).all(|((name, told), m)| **name == *m.0 && is_told(told, m.1))
+                && known
+                    .iter()
+                    .zip(metadata)
+                    .all(|((name, told), m)| is_told(told, m.1) && is(name.as_bytes(), m.0))
         };
-        self.lines[of as usize].templates.iter().find(|(known, _)| fits(known)).map(|(_, template)| *template)
+        let mut templates = self.lines[of as usize].templates.iter();
+        templates.find(|(sort, _)| fits(&self.metadata[*sort as usize])).map(|(_, template)| *template)
     }
 
     /// Takes note of a line's template with this metadata.
     pub fn add_template(&mut self, of: u32, metadata: Vec<(Box<str>, Told)>, template: u32) {
         let templates = &mut self.lines[of as usize].templates;
-        if templates.len() < SORTS_MAX {
-            templates.push((metadata, template));
+        if templates.len() == SORTS_MAX || self.metadata.len() == METADATA_MAX {
+            return;
         }
+        let sort = self.metadata.iter().position(|known| *known == metadata).unwrap_or_else(|| {
+            self.metadata.push(metadata);
+            self.metadata.len() - 1
+        });
+        templates.push((sort as u32, template));
     }
 }
 

@@ -111,8 +111,10 @@ impl<'a> Walk<'a> {
     ) -> Option<u32> {
         let line = self.line;
         'node: loop {
-            let mut branches = tracks.of(node, &line[at..]).peekable();
-            while let Some(branch) = branches.next() {
+            let here = tracks.node(node);
+            let mut untried = here.longest(&line[at..]);
+            while let Some(branch) = untried {
+                untried = here.shorter(branch);
                 *steps = steps.checked_sub(1)?;
                 let (dt, found) = (self.dt, self.found.len());
                 let Some((next, end)) = self.step(branch, at) else { continue };
@@ -120,7 +122,7 @@ impl<'a> Walk<'a> {
                     Next::End { line } => return Some(line),
                     Next::Clock { node, .. } | Next::Value { node, .. } => node,
                 };
-                if branches.peek().is_none() {
+                if untried.is_none() {
                     (node, at) = (behind, end);
                     continue 'node;
                 }
@@ -135,7 +137,7 @@ impl<'a> Walk<'a> {
     }
 
     /// What of a branch the line goes on with, and where that ends.
-    #[inline]
+    #[inline(always)]
     fn step(&mut self, branch: &Branch, at: usize) -> Option<(Next, usize)> {
         let start = at + branch.text.len();
         let not_met = if self.dt.is_none() { Some(self.ts) } else { None };

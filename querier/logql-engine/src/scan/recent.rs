@@ -1,0 +1,61 @@
+//! Rows of a batch that is in no block yet.
+
+use std::sync::Arc;
+
+use sextant_proto::LogPart;
+
+use super::{TenantScan, Visitor};
+use crate::LogError;
+
+/// See the module's documentation.
+pub(crate) struct Recent {
+    pub part: LogPart,
+    pub of: Arc<TenantScan>,
+}
+
+impl Recent {
+    /// The rows of all streams; some may be outside of the range.
+    pub fn rows(&self) -> impl Iterator<Item = u32> {
+        self.part.streams.iter().flat_map(|s| s.rows.iter().cloned().flatten())
+    }
+
+    /// Their times.
+    pub(super) fn times(&self) -> impl Iterator<Item = i64> {
+        self.rows().map(|row| self.part.batch.timestamp(row))
+    }
+
+    pub(super) fn visit(&self, visitor: &mut impl Visitor) -> Result<(), LogError> {
+        let batch = &self.part.batch;
+        if !self.of.scan.fields.iter().all(|field| field.texts().iter().any(|text| batch.contains(text))) {
+            return Ok(());
+        }
+        if visitor.counts_times() {
+            visitor.times(self.times().filter(|t| self.of.covers(*t)).collect());
+        }
+        let lines = batch.lines();
+        let has_metadata = visitor.looks_at_metadata(&|name| batch.may_have_metadata(name));
+        let (mut count, mut bytes) = (0u64, 0u64);
+        // Rows with one set of metadata mostly follow each other.
+        let (mut set, mut pairs): (u32, Vec<(&str, &str)>) = (0, Vec::new());
+        for stream in &self.part.streams {
+            let labels = self.of.labels(&stream.labels);
+            visitor.begin(&labels)?;
+            for row in stream.rows.iter().cloned().flatten() {
+                let t = batch.timestamp(row);
+                if !self.of.covers(t) || !visitor.takes(t) {
+                    continue;
+                }
+                let line = if self.of.scan.text { lines.get(row) } else { "" };
+                (count, bytes) = (count + 1, bytes + lines.len_of(row) as u64);
+                if has_metadata && batch.set_of(row) != set {
+                    set = batch.set_of(row);
+                    pairs.clear();
+                    pairs.extend(lines.metadata(row));
+                }
+                visitor.row(t, line, &pairs)?;
+            }
+        }
+        self.of.stats.add(count, bytes, 0);
+        Ok(())
+    }
+}

@@ -1,0 +1,358 @@
+//! Rows of a block's row group. They become fewer step by step, the cheapest first: by the sidecar, by the columns of fields, by what a
+//! pipeline makes of some values; only then are lines put together.
+
+use std::{
+    ops::Range,
+    sync::{Arc, OnceLock},
+};
+
+use sextant_model::Labels;
+use sextant_storage::{
+    Deleted, FieldCandidates, LogBlockReader, LogCandidates, LogNeeds, LogSearch, MetadataBuf, PartialLines,
+    Run, RunLines,
+};
+
+use super::{PartialRows, PartialVisitor, TenantScan, Visitor, Wanted};
+use crate::{LogError, Slice, sieve::Sieve, view::accepts};
+
+/// Lines are kept stream by stream: of more streams, all are read at once by their columns.
+const KEPT_STREAMS_MAX: usize = 4;
+
+/// Of more values than this it is faster to look for one than to ask the pipeline about each.
+const VALUES_MAX: usize = 256;
+
+/// See the module's documentation.
+pub(crate) struct Stored {
+    pub of: Arc<TenantScan>,
+    pub block: Arc<LogBlockReader>,
+    pub group: usize,
+    pub runs: Vec<Run>,
+    found: Arc<Found>,
+}
+
+/// Where lines of a block may be that are wanted.
+struct Found {
+    /// By their texts; `None` where no text counts.
+    by_text: Option<LogCandidates>,
+    /// By filters too. They are asked when the first unit of the block is read: there may be enough lines before that.
+    by_filters: OnceLock<LogCandidates>,
+    by_fields: Vec<FieldCandidates>,
+    /// What a sieve looks at.
+    sieved: OnceLock<PartialLines>,
+}
+
+/// Runs that are wanted, with their streams' labels.
+type Runs<'a> = [(&'a Run, Labels)];
+
+/// Rows of a group, in order; no span reaches from one run into the next.
+struct Spans(Vec<Range<u32>>);
+
+impl Spans {
+    fn whole(runs: &Runs<'_>) -> Self {
+        Self(runs.iter().map(|(r, _)| r.start..r.start + r.rows).collect())
+    }
+
+    fn single(rows: Vec<u32>) -> Self {
+        Self(rows.into_iter().map(|row| row..row + 1).collect())
+    }
+
+    /// Those from the first row of a run to the last one of another.
+    fn within(&self, first: &Run, last: &Run) -> &[Range<u32>] {
+        let before = |row: u32| self.0.partition_point(|span| span.start < row);
+        &self.0[before(first.start)..before(last.start + last.rows)]
+    }
+}
+
+impl Stored {
+    /// The units of a block that may have wanted lines.
+    pub(super) async fn all(
+        block: Arc<LogBlockReader>,
+        of: &Arc<TenantScan>,
+        search: &LogSearch,
+        slice: Slice,
+    ) -> Result<Vec<Self>, LogError> {
+        let (scan, stats) = (&of.scan, &of.stats.read);
+        let matching: Vec<bool> =
+            block.streams().iter().map(|s| accepts(&scan.matchers, &s.labels)).collect();
+        if !matching.contains(&true) {
+            return Ok(Vec::new());
+        }
+        let (mut by_fields, mut texts) = (Vec::new(), Vec::new());
+        for field in &scan.fields {
+            let mut streams = block.streams().iter().zip(&matching);
+            if !streams.any(|(s, is_read)| *is_read && s.labels.get(field.name()) == Some(field.value())) {
+                let found = block.field_candidates(field, stats).await?;
+                match found.as_text() {
+                    Some(text) => texts.push(text),
+                    None => by_fields.push(found),
+                }
+            }
+        }
+        let by_text = match texts.is_empty() {
+            true if scan.contains.is_empty() && scan.filters.is_empty() => None,
+            true => Some(block.candidates(search, stats).await?),
+            false => {
+                Some(block.candidates(&LogSearch::new([scan.contains.clone(), texts].concat()), stats).await?)
+            }
+        };
+        let found =
+            Arc::new(Found { by_text, by_filters: OnceLock::new(), by_fields, sieved: OnceLock::new() });
+        let ((start, end), mut out) = (scan.range, Vec::new());
+        for (group, of_group) in block.groups().iter().enumerate() {
+            // Most groups have none of what is looked for: their runs are not looked at.
+            let is_in = of_group.min_ns <= end && of_group.max_ns >= start && slice.has_group(&block, group);
+            let may_have = found.by_text.iter().all(|c| c.has_group(group))
+                && found.by_fields.iter().all(|c| c.has_group(group));
+            if !is_in || !may_have {
+                continue;
+            }
+            let wanted = |r: &&Run| matching[r.stream as usize] && r.min_ns <= end && r.max_ns >= start;
+            let is_left = |r: &&Run| block.deleted(r) != Deleted::All;
+            let runs: Vec<Run> = of_group.runs.iter().filter(wanted).filter(is_left).copied().collect();
+            if !runs.is_empty() && found.by_text.iter().all(|c| c.has_any(group, &runs)) {
+                out.push(Self { of: of.clone(), block: block.clone(), group, runs, found: found.clone() });
+            }
+        }
+        Ok(out)
+    }
+
+    pub(super) async fn visit(&self, visitor: &mut impl Visitor) -> Result<(), LogError> {
+        // First what is wanted, then all of it in one read.
+        let (mut wanted, needs) = self.wanted(visitor)?;
+        let rows: u32 = wanted.iter().map(|(run, _)| run.rows).sum();
+        let is_few = wanted.len() <= KEPT_STREAMS_MAX && rows <= RunLines::ROWS_MAX;
+        if needs.text && is_few && self.found.by_fields.is_empty() {
+            let mut left = Vec::new();
+            for (run, labels) in wanted {
+                match self.block.lines_of(self.group, run, &self.of.stats.read).await? {
+                    Some(lines) => self.kept_lines(&lines, &labels, visitor)?,
+                    None => left.push((run, labels)),
+                }
+            }
+            wanted = left;
+        }
+        self.lines(&wanted, needs, visitor).await
+    }
+
+    pub(super) async fn visit_partial(&self, visitor: &mut impl PartialVisitor) -> Result<(), LogError> {
+        let (wanted, needs) = self.wanted(visitor)?;
+        let (candidates, range, stats) = (self.candidates(), self.of.scan.range, &self.of.stats);
+        let partial =
+            if needs.text || needs.metadata { visitor.partial(&self.block, candidates) } else { None };
+        let Some(partial) = partial else { return self.lines(&wanted, needs, visitor).await };
+        let alike = alike_runs(&wanted, range, visitor);
+        if candidates.is_none() && self.by_values(&wanted, &alike, &partial, visitor).await? {
+            return Ok(());
+        }
+        let has_times = wanted.iter().any(|(run, _)| visitor.needs_times(run, range));
+        let spans = self.with_fields(&wanted).await?;
+        let rows =
+            self.block.read_partial(self.group, &spans.0, candidates, &partial, has_times, &stats.read);
+        let Some(rows) = rows.await? else { return Ok(()) };
+        for (of, run) in alike {
+            let ((first, labels), (last, _)) = (&wanted[of.start], &wanted[of.end - 1]);
+            let spans = spans.within(first, last);
+            let part = PartialRows { rows: &rows, partial: &partial, candidates, labels, spans, run, range };
+            stats.add(visitor.partial_rows(&part)?, run.bytes, 0);
+        }
+        Ok(())
+    }
+
+    fn candidates(&self) -> Option<&LogCandidates> {
+        let (by_text, filters) = (self.found.by_text.as_ref()?, &self.of.scan.filters);
+        Some(match filters.is_empty() {
+            true => by_text,
+            false => self.found.by_filters.get_or_init(|| self.block.filtered(by_text, filters)),
+        })
+    }
+
+    /// The runs of which a visitor wants rows, with their streams' labels, and what it wants of them.
+    fn wanted(&self, visitor: &mut impl Visitor) -> Result<(Vec<(&Run, Labels)>, LogNeeds), LogError> {
+        let (mut wanted, mut needs) = (Vec::new(), LogNeeds::default());
+        if self.candidates().is_some_and(|c| !c.has_any(self.group, &self.runs)) {
+            return Ok((wanted, needs));
+        }
+        for run in &self.runs {
+            let labels = self.of.labels(&self.block.streams()[run.stream as usize].labels);
+            let whole = self.found.by_text.is_none()
+                && self.of.covers(run.min_ns)
+                && self.of.covers(run.max_ns)
+                && self.block.deleted(run) == Deleted::Nothing;
+            match visitor.wants(&labels, run, whole)? {
+                Wanted::Nothing => self.of.stats.add(u64::from(run.rows), run.bytes, u64::from(run.rows)),
+                Wanted::Rows(n) => {
+                    needs.text |= n.text;
+                    needs.metadata |= n.metadata;
+                    wanted.push((run, labels));
+                }
+            }
+        }
+        Ok((wanted, needs))
+    }
+
+    /// The rows of some runs that may have the values of all fields.
+    async fn with_fields(&self, wanted: &Runs<'_>) -> Result<Spans, LogError> {
+        let mut spans = Spans::whole(wanted);
+        for field in &self.found.by_fields {
+            if let Some(rows) =
+                self.block.rows_with_field(self.group, &spans.0, field, &self.of.stats.read).await?
+            {
+                spans = Spans::single(rows);
+            }
+        }
+        Ok(spans)
+    }
+
+    /// Those of some rows that a sieve keeps.
+    async fn sieved(&self, wanted: &Runs<'_>, spans: Spans, sieve: &Sieve) -> Result<Spans, LogError> {
+        if spans.0.iter().map(Range::len).sum::<usize>() < Sieve::ROWS_MIN {
+            return Ok(spans);
+        }
+        let partial = self.found.sieved.get_or_init(|| sieve.partial(&self.block));
+        let (candidates, range, mut kept) = (self.candidates(), self.of.scan.range, Vec::new());
+        let rows =
+            self.block.read_partial(self.group, &spans.0, candidates, partial, false, &self.of.stats.read);
+        if let Some(rows) = &rows.await? {
+            let parts = wanted.iter().map(|(run, labels)| PartialRows {
+                rows,
+                partial,
+                candidates,
+                labels,
+                spans: spans.within(run, run),
+                run: **run,
+                range,
+            });
+            sieve.keep(&self.block, parts, &mut kept);
+        }
+        Ok(Spans::single(kept))
+    }
+
+    /// Gives a visitor the values of one column with their number, where that will do.
+    async fn by_values(
+        &self,
+        wanted: &Runs<'_>,
+        alike: &[(Range<usize>, Run)],
+        partial: &PartialLines,
+        visitor: &mut impl PartialVisitor,
+    ) -> Result<bool, LogError> {
+        let Some(told) = partial.told_by_column() else { return Ok(false) };
+        for (of, run) in alike {
+            if !visitor.takes_values(&wanted[of.start].1, run, self.of.scan.range, &self.block, partial)? {
+                return Ok(false);
+            }
+        }
+        let spans = Spans::whole(wanted).0;
+        let values = self.block.read_values(self.group, &spans, told, &self.of.stats.read).await?;
+        let values = values.filter(|v| self.found.by_fields.is_empty() || v.distinct_max() <= VALUES_MAX);
+        let Some(values) = values else { return Ok(false) };
+        for (of, run) in alike {
+            visitor.values(&wanted[of.start].1, run, &spans[of.clone()], &values, &self.block, partial)?;
+            self.of.stats.add(u64::from(run.rows), run.bytes, 0);
+        }
+        Ok(true)
+    }
+
+    /// Gives a visitor the rows that it wants, one by one.
+    async fn lines(
+        &self,
+        wanted: &Runs<'_>,
+        needs: LogNeeds,
+        visitor: &mut impl Visitor,
+    ) -> Result<(), LogError> {
+        let mut spans = self.with_fields(wanted).await?;
+        if let Some(sieve) = visitor.sieve() {
+            spans = self.sieved(wanted, spans, sieve).await?;
+        }
+        let (candidates, stats) = (self.candidates(), &self.of.stats);
+        let Some(rows) = self.block.read(self.group, &spans.0, candidates, needs, &stats.read).await? else {
+            return Ok(());
+        };
+        if visitor.counts_times() {
+            let all = spans.0.iter().flat_map(|span| rows.positions(span)).map(|i| rows.timestamp(i));
+            visitor.times(all.filter(|t| self.of.covers(*t)).collect());
+        }
+        let (mut line, mut metadata) = (String::new(), MetadataBuf::default());
+        let (mut lines, mut bytes) = (0u64, 0u64);
+        for (run, labels) in wanted {
+            let mut is_begun = false;
+            for i in spans.within(run, run).iter().flat_map(|span| rows.positions(span)) {
+                let t = rows.timestamp(i);
+                let is_in = self.of.covers(t) && visitor.takes(t);
+                if !is_in || candidates.is_some_and(|c| rows.matches(i, c) == Some(false)) {
+                    continue;
+                }
+                if !std::mem::replace(&mut is_begun, true) {
+                    visitor.begin(labels)?;
+                }
+                if needs.text {
+                    rows.line(i, &mut line);
+                }
+                (lines, bytes) = (lines + 1, bytes + line.len() as u64);
+                if needs.metadata {
+                    rows.metadata(i, &mut metadata);
+                    visitor.row(t, &line, &metadata.pairs().collect::<Vec<_>>())?;
+                } else {
+                    visitor.row(t, &line, &[])?;
+                }
+            }
+        }
+        stats.add(lines, bytes, 0);
+        Ok(())
+    }
+
+    /// Gives a visitor those of a stream's lines that may be wanted.
+    fn kept_lines(
+        &self,
+        lines: &RunLines,
+        labels: &Labels,
+        visitor: &mut impl Visitor,
+    ) -> Result<(), LogError> {
+        let times = lines.timestamps_ns();
+        if visitor.counts_times() {
+            visitor.times(times.iter().copied().filter(|t| self.of.covers(*t)).collect());
+        }
+        let rows = match self.candidates().and_then(LogCandidates::text) {
+            Some(text) => lines.rows_with(text),
+            None => (0..times.len()).collect(),
+        };
+        let (mut count, mut bytes) = (0u64, 0u64);
+        visitor.begin(labels)?;
+        for i in rows {
+            if !self.of.covers(times[i]) || !visitor.takes(times[i]) {
+                continue;
+            }
+            (count, bytes) = (count + 1, bytes + lines.line(i).len() as u64);
+            let metadata: Vec<(&str, &str)> = lines.metadata(i).collect();
+            visitor.row(times[i], lines.line(i), &metadata)?;
+        }
+        self.of.stats.add(count, bytes, 0);
+        Ok(())
+    }
+}
+
+/// Puts runs of streams together that a visitor may take for one: which these are, and what they are as one run. One that needs its rows'
+/// times is not made of some that do not.
+fn alike_runs(
+    wanted: &Runs<'_>,
+    range: (i64, i64),
+    visitor: &mut impl PartialVisitor,
+) -> Vec<(Range<usize>, Run)> {
+    let mut out: Vec<(Range<usize>, Run)> = Vec::new();
+    for (i, (run, labels)) in wanted.iter().enumerate() {
+        if let Some((of, all)) = out.last_mut()
+            && visitor.is_alike(&wanted[of.start].1, labels)
+        {
+            let mut both = *all;
+            both.rows += run.rows;
+            both.bytes += run.bytes;
+            (both.min_ns, both.max_ns) = (both.min_ns.min(run.min_ns), both.max_ns.max(run.max_ns));
+            let needs_times = |run: &Run| visitor.needs_times(run, range);
+            if !needs_times(&both) || needs_times(all) || needs_times(run) {
+                (of.end, *all) = (i + 1, both);
+                continue;
+            }
+        }
+        out.push((i..i + 1, **run));
+    }
+    out
+}

@@ -1,0 +1,137 @@
+//! Aggregations over lines at several queriers. Each adds up a slice: some row groups of every block, and some shards. Partial results merge
+//! in any order, so a stream may be in all slices.
+
+use std::sync::{Arc, atomic::Ordering::Relaxed};
+
+use datafusion::{execution::SendableRecordBatchStream, physical_plan::ExecutionPlan};
+use datafusion_distributed::NetworkCoalesceExec;
+use prost::Message;
+use sextant_logql::{Expr, SampleExpr, parse_expr};
+use sextant_logql_engine::{LogView, ScanStats, Slice};
+use sextant_logql_eval::{Accumulator, EvalOptions, Leaf, plan};
+use sextant_model::TenantId;
+use tokio::sync::mpsc;
+
+use super::{
+    fragment::{FragmentExec, Task},
+    gather::{Done, answer_of, unexpected},
+    report::{Part, Report},
+};
+use crate::{engine::Querier, error::QueryError, logs::samples};
+
+/// Counts up when older workers would answer wrongly, as they would with other slices.
+const VERSION: u32 = 1;
+
+/// A line that goes through a pipeline takes as long as so many samples.
+const LINE_WORK: u64 = 8;
+
+/// A leaf of a metric query, as the question and its number there.
+#[derive(Clone, PartialEq, Message)]
+pub struct LeafTask {
+    #[prost(uint32, tag = "1")]
+    version: u32,
+    #[prost(string, tag = "2")]
+    query: String,
+    #[prost(uint64, tag = "3")]
+    number: u64,
+    /// [`Leaf::describe`]: it tells two releases apart that would plan differently.
+    #[prost(string, tag = "4")]
+    pub leaf: String,
+    #[prost(string, tag = "5")]
+    tenant: String,
+    #[prost(uint64, tag = "6")]
+    manifest: u64,
+    #[prost(uint32, tag = "7")]
+    pub slices: u32,
+    /// Start, end and step, nanoseconds.
+    #[prost(sint64, repeated, tag = "8")]
+    times: Vec<i64>,
+    /// The most series, samples and steps.
+    #[prost(uint64, repeated, tag = "9")]
+    limits: Vec<u64>,
+}
+
+impl Querier {
+    /// The plan in which all queriers read a leaf's lines, a partition each; `None` where it is not worth it.
+    pub(crate) async fn shared_leaf(
+        &self,
+        view: &LogView,
+        (expr, options): (&SampleExpr, &EvalOptions),
+        number: usize,
+        leaf: &Leaf,
+    ) -> Result<Option<Arc<dyn ExecutionPlan>>, QueryError> {
+        let (Some(distribution), Some((tenant, manifest))) = (self.distribution(), view.version()) else {
+            return Ok(None);
+        };
+        let slices = distribution.addresses().len();
+        let work = if leaf.log.stages.is_empty() { 1 } else { LINE_WORK };
+        let range = (leaf.from_ns, leaf.to_ns);
+        if slices < 2 || view.stored_lines(&leaf.log.matchers, range).await? * work < distribution.samples_min
+        {
+            return Ok(None);
+        }
+        let task = LeafTask {
+            version: VERSION,
+            query: expr.to_string(),
+            number: number as u64,
+            leaf: leaf.describe(),
+            tenant: tenant.to_string(),
+            manifest,
+            slices: slices as u32,
+            times: vec![options.start_ns, options.end_ns, options.step_ns],
+            limits: [options.max_series, options.max_samples, options.max_steps].map(|n| n as u64).to_vec(),
+        };
+        let fragment = Arc::new(FragmentExec::new(Task::Lines(task)));
+        Ok(Some(Arc::new(NetworkCoalesceExec::try_new(fragment, slices, 1)?)))
+    }
+}
+
+impl LeafTask {
+    /// The same leaf as the coordinator's.
+    fn planned(&self) -> Option<Leaf> {
+        let [start, end, step] = self.times[..].try_into().ok()?;
+        let limits: [u64; 3] = self.limits[..].try_into().ok()?;
+        let [max_series, max_samples, max_steps] = limits.map(|n| usize::try_from(n).unwrap_or(usize::MAX));
+        let options =
+            EvalOptions { max_series, max_samples, max_steps, ..EvalOptions::range(start, end, step) };
+        let Expr::Sample(expr) = parse_expr(&self.query).ok()? else { return None };
+        let leaf = plan(&expr, &options).ok()?.leaves().get(self.number as usize)?.clone();
+        (self.version == VERSION && leaf.describe() == self.leaf).then_some(leaf)
+    }
+
+    /// Adds up one slice.
+    pub(super) async fn answer(
+        &self,
+        querier: &Querier,
+        index: usize,
+        results: &mpsc::Sender<Part>,
+    ) -> Result<Report, QueryError> {
+        let other =
+            || QueryError::Worker("a task's leaf differs: the queriers are of different releases".to_owned());
+        let leaf = self.planned().ok_or_else(other)?;
+        let tenant = TenantId::new(&self.tenant).map_err(|e| QueryError::Worker(e.to_string()))?;
+        let slice = Slice { index, count: self.slices as usize };
+        let view = LogView::open_at(&querier.log_source(), tenant, self.manifest, slice).await?;
+        let (scan, stats) = (samples::scan(&view, &leaf).await?, &view.stats);
+        let sums = samples::merged(&scan, &leaf, stats, &querier.session().context()).await?;
+        results.send(Part::Partial(sums.encode())).await.map_err(|_| QueryError::Cancelled)?;
+        let mut report = Report::new(Vec::new(), 0, &stats.read);
+        report.lines = [&stats.lines, &stats.bytes, &stats.kept].map(|n| n.load(Relaxed)).to_vec();
+        Ok(report)
+    }
+}
+
+/// The partial result in a task's answer. What the task looked at is added to `stats`.
+pub async fn accumulator_of(
+    answer: SendableRecordBatchStream,
+    leaf: &Leaf,
+    stats: &ScanStats,
+) -> Result<Accumulator, QueryError> {
+    let Done { results, report } = answer_of(answer).await?;
+    let ([Part::Partial(sums)], &[lines, bytes, kept]) = (&results[..], &report.lines[..]) else {
+        return Err(unexpected());
+    };
+    stats.add(lines, bytes, kept);
+    report.add_to(&stats.read);
+    Accumulator::decode(leaf, sums).map_err(|e| QueryError::Worker(e.to_string()))
+}

@@ -1,0 +1,72 @@
+//! Plans of LogQL as text; with `run`, with the rows and the time of each operator.
+
+use std::sync::Arc;
+
+use datafusion::physical_plan::{ExecutionPlan, collect, display::DisplayableExecutionPlan};
+use datafusion_distributed::{DistributedMetricsFormat, display_plan_ascii, explain_analyze};
+use sextant_logql_engine::LogView;
+use sextant_model::TenantId;
+use sextant_promql_eval::CancelFlag;
+
+use super::{LogQuery, lines, samples::SamplePlan};
+use crate::{
+    engine::{CancelOnDrop, Querier},
+    error::QueryError,
+    sql::Share,
+};
+
+impl Querier {
+    /// See the module's documentation.
+    pub(crate) async fn explain_logs(
+        &self,
+        tenants: &[TenantId],
+        mut query: LogQuery,
+        run: bool,
+    ) -> Result<String, QueryError> {
+        if let LogQuery::Samples(_, options) = &mut query {
+            self.bound_samples(tenants, options);
+        }
+        let (this, query) = (self.clone(), Arc::new(query));
+        let cancel = CancelFlag::default();
+        let _guard = CancelOnDrop(cancel.clone());
+        let read = move |view: Arc<LogView>| {
+            let (this, query, cancel) = (this.clone(), query.clone(), cancel.clone());
+            async move { Box::pin(explain(&this, &view, &query, cancel, run)).await }
+        };
+        Ok(self.logs(tenants, read).await?.value)
+    }
+}
+
+async fn explain(
+    querier: &Querier,
+    view: &LogView,
+    query: &LogQuery,
+    cancel: CancelFlag,
+    run: bool,
+) -> Result<String, QueryError> {
+    match query {
+        LogQuery::Lines(expr, options) => {
+            let plan = lines::plan(view, expr, options).await?;
+            if run {
+                collect(plan.clone(), querier.session().context()).await?;
+            }
+            Ok(text(&*plan, run))
+        }
+        LogQuery::Samples(expr, options) => {
+            let plan = SamplePlan::new(querier, view, (expr, options), cancel, Share::WithOthers).await?;
+            if run {
+                plan.run().await?;
+            }
+            Ok(match (plan.is_shared, run) {
+                (false, _) => text(&*plan.root, run),
+                (true, false) => display_plan_ascii(&*plan.root, false),
+                (true, true) => explain_analyze(plan.root, DistributedMetricsFormat::PerTask).await?,
+            })
+        }
+    }
+}
+
+fn text(plan: &dyn ExecutionPlan, has_run: bool) -> String {
+    let shown = if has_run { DisplayableExecutionPlan::with_metrics } else { DisplayableExecutionPlan::new };
+    shown(plan).indent(true).to_string()
+}

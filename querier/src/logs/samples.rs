@@ -1,0 +1,220 @@
+//! The plan of a metric query.
+//!
+//! ```text
+//! SeriesExec           operators between series: those of PromQL
+//!   WindowsExec        for each aggregation over lines: merges partial results, and gives a value for each series and step
+//!     SampleScanExec   filters, parses and adds up, in several partitions; or the same at several queriers, over the network
+//! ```
+//! Within a process partial results are handed on as they are; they become bytes only where another querier reads them.
+
+use std::{fmt, sync::Arc};
+
+use arrow_schema::SchemaRef;
+use datafusion::{
+    execution::TaskContext,
+    physical_plan::{ExecutionPlan, ExecutionPlanProperties, collect},
+};
+use futures::{StreamExt, stream};
+use sextant_logql::SampleExpr;
+use sextant_logql_engine::{LogView, SampleScan, ScanStats};
+use sextant_logql_eval::{Accumulator, EvalContext, EvalOptions, Leaf, LeafResult, Plan, QueryResult};
+use sextant_promql_eval::{CancelFlag, Value};
+use tokio::task::JoinSet;
+
+use super::exec::{Batches, Inputs, LogExec, LogOperator};
+use crate::{
+    distribute::{Part, accumulator_of, message_row, message_schema},
+    engine::Querier,
+    error::QueryError,
+    promql::{LabelTable, ValueKind, clocked, concat, from_batch, to_batch},
+    sql::Share,
+};
+
+/// A metric query that is ready to run.
+pub struct SamplePlan {
+    /// Its only partition is the answer.
+    pub root: Arc<dyn ExecutionPlan>,
+    /// Whether other queriers work on it.
+    pub is_shared: bool,
+    context: Arc<TaskContext>,
+    series: Arc<Series>,
+}
+
+impl SamplePlan {
+    /// Finds where the lines are, or leaves that to the queriers that will read them.
+    pub async fn new(
+        querier: &Querier,
+        view: &LogView,
+        (expr, options): (&SampleExpr, &EvalOptions),
+        cancel: CancelFlag,
+        share: Share,
+    ) -> Result<Self, QueryError> {
+        let plan = sextant_logql_eval::plan(expr, options)?;
+        let (labels, mut inputs, mut is_shared) = (Arc::<LabelTable>::default(), Vec::new(), false);
+        for (number, leaf) in plan.leaves().iter().enumerate() {
+            let shared = match share {
+                Share::WithOthers => querier.shared_leaf(view, (expr, options), number, leaf).await?,
+                Share::Alone => None,
+            };
+            is_shared |= shared.is_some();
+            let scan = match shared {
+                Some(tasks) => tasks,
+                None => scan(view, leaf).await?,
+            };
+            let windows = Windows { leaf: leaf.clone(), labels: labels.clone(), stats: view.stats.clone() };
+            inputs.push(LogExec::plan(Arc::new(windows), vec![scan]));
+        }
+        let budget = EvalContext::new(options.max_samples).with_cancel(cancel);
+        let series = Arc::new(Series { plan, labels, budget });
+        let (mut root, mut context) = (LogExec::plan(series.clone(), inputs), querier.session().context());
+        if is_shared {
+            let shared = querier.distributed(root).await?;
+            (root, context) = (shared.plan, shared.context);
+        }
+        Ok(Self { root, is_shared, context, series })
+    }
+
+    /// The answer.
+    pub async fn run(&self) -> Result<QueryResult, QueryError> {
+        let value = self.series.value_of(self.root.clone(), self.series.kind(), &self.context).await?;
+        Ok(self.series.plan.answer(value, &self.series.budget)?)
+    }
+}
+
+/// The plan that reads a leaf's lines in this process.
+pub async fn scan(view: &LogView, leaf: &Leaf) -> Result<Arc<dyn ExecutionPlan>, QueryError> {
+    Ok(LogExec::plan(Arc::new(view.scan_samples(leaf).await?), Vec::new()))
+}
+
+/// The partial results of all partitions of a scan as one. What other queriers looked at is added to `stats`.
+pub async fn merged(
+    scan: &Arc<dyn ExecutionPlan>,
+    leaf: &Leaf,
+    stats: &Arc<ScanStats>,
+    context: &Arc<TaskContext>,
+) -> Result<Accumulator, QueryError> {
+    let mut partitions = JoinSet::new();
+    for partition in 0..scan.output_partitioning().partition_count() {
+        let (scan, leaf, stats, context) = (scan.clone(), leaf.clone(), stats.clone(), context.clone());
+        partitions.spawn(async move {
+            if let Some(exec) = scan.downcast_ref::<LogExec>()
+                && let Some(here) = exec.operator::<SampleScan>()
+            {
+                let counters = exec.counters(partition);
+                counters.record_output(1);
+                return Ok(clocked(counters.elapsed_compute().clone(), here.add_up()).await?);
+            }
+            let answer = scan.execute(partition, context).map_err(QueryError::of_network)?;
+            accumulator_of(answer, &leaf, &stats).await
+        });
+    }
+    let mut all = leaf.accumulator();
+    while let Some(done) = partitions.join_next().await {
+        all.merge(done.map_err(|e| QueryError::Internal(e.to_string()))??)?;
+    }
+    Ok(all)
+}
+
+impl LogOperator for SampleScan {
+    fn name(&self) -> &'static str {
+        "SampleScanExec"
+    }
+
+    fn partitions(&self) -> usize {
+        self.partitions()
+    }
+
+    fn schema(&self) -> SchemaRef {
+        message_schema()
+    }
+
+    fn run(self: Arc<Self>, _: usize, _: Inputs, _: Arc<TaskContext>) -> Batches {
+        stream::once(async move { message_row(Part::Partial(self.add_up().await?.encode())) }).boxed()
+    }
+}
+
+struct Windows {
+    leaf: Leaf,
+    labels: Arc<LabelTable>,
+    stats: Arc<ScanStats>,
+}
+
+impl LogOperator for Windows {
+    fn name(&self) -> &'static str {
+        "WindowsExec"
+    }
+
+    fn schema(&self) -> SchemaRef {
+        ValueKind::Vector.schema()
+    }
+
+    fn run(self: Arc<Self>, _: usize, inputs: Inputs, context: Arc<TaskContext>) -> Batches {
+        let values = async move {
+            let scan =
+                inputs.first().ok_or_else(|| QueryError::Internal("windows without a scan".to_owned()))?;
+            let LeafResult(block) = merged(scan, &self.leaf, &self.stats, &context).await?.finish()?;
+            to_batch(Value::Vector(block), &self.labels)
+        };
+        stream::once(values).boxed()
+    }
+}
+
+impl fmt::Display for Windows {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.leaf.describe())
+    }
+}
+
+struct Series {
+    plan: Plan,
+    labels: Arc<LabelTable>,
+    budget: EvalContext,
+}
+
+impl Series {
+    fn kind(&self) -> ValueKind {
+        if self.plan.is_scalar() { ValueKind::Scalar } else { ValueKind::Vector }
+    }
+
+    async fn value_of(
+        &self,
+        plan: Arc<dyn ExecutionPlan>,
+        kind: ValueKind,
+        context: &Arc<TaskContext>,
+    ) -> Result<Value, QueryError> {
+        let batches = collect(plan, context.clone()).await.map_err(QueryError::of_network)?;
+        let values =
+            batches.into_iter().map(|batch| from_batch(batch, kind, self.plan.steps(), &self.labels));
+        concat(values.collect::<Result<_, _>>()?, kind, self.plan.steps())
+    }
+}
+
+impl LogOperator for Series {
+    fn name(&self) -> &'static str {
+        "SeriesExec"
+    }
+
+    fn schema(&self) -> SchemaRef {
+        self.kind().schema()
+    }
+
+    fn run(self: Arc<Self>, _: usize, inputs: Inputs, context: Arc<TaskContext>) -> Batches {
+        let value = async move {
+            // One after the other: each takes all threads.
+            let mut leaves = Vec::with_capacity(inputs.len());
+            for input in inputs {
+                if let Value::Vector(block) = self.value_of(input, ValueKind::Vector, &context).await? {
+                    leaves.push(LeafResult(block));
+                }
+            }
+            to_batch(self.plan.value(leaves, &self.budget)?, &self.labels)
+        };
+        stream::once(value).boxed()
+    }
+}
+
+impl fmt::Display for Series {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.plan.describe())
+    }
+}

@@ -1,0 +1,103 @@
+//! Plans over lines: what reaches the scan, and that partitions give the answer of one.
+
+use serde_json::{Value, json};
+
+use crate::binary::Sextant;
+
+const SECOND: i64 = 1_000_000_000;
+const START: i64 = 1_700_000_000;
+const TIMES: [(&str, &str); 2] = [("start", "1700000000"), ("end", "1700000300")];
+
+/// A line each second, in turn in two blocks and the head.
+fn filled(folder: &std::path::Path) -> Sextant {
+    let sextant = Sextant::start(folder, &["--agent.host-metrics=false", "--compactor.interval=1h"], None);
+    for part in 0..3 {
+        assert_eq!(sextant.post("/api/v1/admin/flush", "", vec![]).unwrap().0, 204);
+        let line = |i: i64| {
+            let text = json!({"n": i, "trace_id": format!("{:032x}", 0xabc000 + i), "msg": "Paid in full"});
+            ((START + i) * SECOND, text.to_string())
+        };
+        sextant.push_lines(&json!({"app": "shop"}), &(part..300).step_by(3).map(line).collect::<Vec<_>>());
+    }
+    sextant
+}
+
+#[test]
+fn filters_reach_the_scan() {
+    let folder = tempfile::tempdir().unwrap();
+    let sextant = filled(folder.path());
+    for (query, parts) in [
+        (
+            "{app=`shop`} |= `Paid` | json | n=`7`",
+            [
+                "SortPreservingMergeExec",
+                "LineScanExec",
+                r#"contains=["Paid"], fields=[n="7"]"#,
+                "output_rows=1,",
+            ],
+        ),
+        (
+            "topk(2, sum by (n) (rate({app=`shop`} | json [1m])))",
+            ["SeriesExec", "WindowsExec: Count by (n)", "SampleScanExec", "from_columns=true"],
+        ),
+    ] {
+        let answer = sextant.loki("explain", &[("query", query), TIMES[0], TIMES[1]]);
+        let plan = answer["plan"].as_str().unwrap();
+        assert!(parts.iter().all(|part| plan.contains(part)), "{plan}");
+    }
+    let sql = |text: String| sextant.post("/api/v1/sql?format=csv", "text/plain", text.into()).unwrap().1;
+    for (condition, in_plan, count) in [
+        ("metadata['trace_id'] = '00000000000000000000000000abc007'", "fields=[trace_id=", 1),
+        ("labels['app'] = 'shop'", "streams={app=", 300),
+        ("line ILIKE '%PAID%'", "contains_in_any_case=", 300),
+        ("line ~ 'abc00[0-3]'", "contains=", 4),
+        ("contains(line, 'abc01')", "contains=", 16),
+    ] {
+        let select = format!("SELECT count(*) AS n FROM logs WHERE {condition}");
+        let plan = sql(format!("EXPLAIN {select}"));
+        assert!(plan.contains(in_plan), "{plan}");
+        assert_eq!(sql(select), format!("n\n{count}\n"), "{condition}");
+    }
+}
+
+#[test]
+fn the_first_lines_of_all_partitions_are_the_answer() {
+    let folder = tempfile::tempdir().unwrap();
+    let sextant = filled(folder.path());
+    for (stages, direction, interval, expected) in [
+        ("", "forward", "0", vec![0, 1, 2, 3]),
+        ("", "backward", "0", vec![299, 298, 297, 296]),
+        ("| json | n < 100", "backward", "0", vec![99, 98, 97, 96]),
+        ("", "forward", "70s", vec![0, 70, 140, 210]),
+        ("| json | n != 179", "backward", "2m", vec![299, 178, 58]),
+    ] {
+        let query = format!("{{app=`shop`}} {stages} | keep app");
+        let params = [("query", &*query), ("direction", direction), ("interval", interval), ("limit", "4")];
+        let answer = sextant.loki("query_range", &[&params[..], &TIMES].concat());
+        let second = |value: &Value| value[0].as_str().unwrap().parse::<i64>().unwrap() / SECOND - START;
+        let found: Vec<i64> = answer["result"][0]["values"].as_array().unwrap().iter().map(second).collect();
+        assert_eq!(found, expected, "{params:?}");
+    }
+}
+
+#[test]
+fn the_first_rows_by_time_need_few_units() {
+    let folder = tempfile::tempdir().unwrap();
+    let sextant = Sextant::start(folder.path(), &["--agent.host-metrics=false"], None);
+    // Each partition reads some before the sort has enough rows.
+    let n = 30 * std::thread::available_parallelism().unwrap().get() as i64;
+    for i in 0..n {
+        sextant.push_lines(&json!({"app": "shop"}), &[((START + i / 2) * SECOND, format!("line {i}"))]);
+    }
+    let sql = |text: String| sextant.post("/api/v1/sql?format=csv", "text/plain", text.into()).unwrap().1;
+    for (order, expected) in [("time DESC, line", [n - 2, n - 1, n - 4]), ("time, line DESC", [1, 0, 3])] {
+        let select = format!("SELECT line FROM logs ORDER BY {order} LIMIT 3");
+        let plan = sql(format!("EXPLAIN ANALYZE {select}"));
+        let scan = plan.lines().find(|line| line.contains("LogTableExec")).unwrap();
+        assert!(
+            scan.contains(&format!("units={n},")) && !scan.contains(&format!("output_rows={n},")),
+            "{plan}"
+        );
+        assert_eq!(sql(select), format!("line\n{}", expected.map(|i| format!("line {i}\n")).concat()));
+    }
+}

@@ -1,0 +1,125 @@
+//! LogQL's conformance scripts through the write path and the plans, at one querier and shared by three.
+
+use axum::http::{HeaderMap, HeaderValue, header::CONTENT_TYPE};
+use serde_json::{Value, json};
+use sextant_distributor::{Distributor, DistributorConfig};
+use sextant_logql::{
+    parse_expr,
+    testing::{Command, Entry, EvalKind, Expect, Script},
+};
+use sextant_logql_eval::{EvalOptions, QueryResult, testing::check_answer};
+use sextant_model::TenantId;
+use sextant_proto::{Limits, LimitsHandle, TenantLimits};
+use sextant_querier::Querier;
+
+use crate::stack::{Stack, conformance, sharing};
+
+/// Writes lines as they are: the scripts expect no detected labels.
+async fn push(stack: &Stack, tenant: &TenantId, entries: &[Entry]) {
+    let object = |pairs: &[(String, String)]| pairs.iter().rev().cloned().collect::<Value>();
+    let stream = |e: &Entry| json!({"stream": object(&e.labels), "values": [[e.timestamp_ns.to_string(), e.line, object(&e.metadata)]]});
+    let body = json!({"streams": entries.iter().map(stream).collect::<Value>()}).to_string();
+    let limits =
+        TenantLimits { discover_log_levels: false, discover_service_name: false, ..TenantLimits::default() };
+    let limits = LimitsHandle::new(Limits::new(limits));
+    let distributor = Distributor::new(DistributorConfig::default(), limits, stack.ingester.clone());
+    let headers = HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_static("application/json"))]);
+    let answer = distributor.loki_push(tenant, &headers, body.into()).await;
+    assert_eq!(answer.status, 204, "{answer:?}");
+}
+
+async fn ask(
+    querier: &Querier,
+    tenant: &TenantId,
+    query: &str,
+    kind: EvalKind,
+) -> Result<QueryResult, String> {
+    let expr = parse_expr(query).map_err(|e| e.to_string())?;
+    let options = match kind {
+        EvalKind::Range { start_ns, end_ns, step_ns } => EvalOptions::range(start_ns, end_ns, step_ns),
+        EvalKind::Instant { at_ns } => EvalOptions::instant(at_ns),
+    };
+    let answer = querier.log_samples(std::slice::from_ref(tenant), expr, options).await;
+    answer.map(|answer| answer.value).map_err(|e| e.to_string())
+}
+
+fn expects_empty(expect: &Expect, metadata: &[(String, String)]) -> bool {
+    matches!(expect, Expect::Series(all) if all.iter().flat_map(|s| &s.labels).any(|l| metadata.contains(l)))
+}
+
+async fn run(is_flushed: bool) {
+    let Some(folder) = conformance("logql") else { return };
+    let stack = Stack::start(4).await;
+    let shared = sharing(3, &stack.source, &LimitsHandle::default(), &[]).await;
+    let mut tenants = (0..).map(|n| TenantId::new(&format!("t{n}")).unwrap());
+    let (mut passed, mut failed, mut skipped) = ([0; 2], [0; 2], 0);
+    let files = std::fs::read_dir(folder).unwrap().map(|file| file.unwrap().path());
+    for file in files.filter(|file| file.extension().is_some_and(|e| e == "logqltest")) {
+        let (mut tenant, mut dropped) = (tenants.next().unwrap(), Vec::new());
+        for command in Script::parse(&std::fs::read_to_string(&file).unwrap()).unwrap().commands {
+            match command {
+                Command::Clear => (tenant, dropped) = (tenants.next().unwrap(), Vec::new()),
+                Command::Load(entries) => {
+                    push(&stack, &tenant, &entries).await;
+                    dropped.extend(
+                        entries.into_iter().flat_map(|e| e.metadata).filter(|(_, value)| value.is_empty()),
+                    );
+                    if is_flushed {
+                        stack.flush_and_compact(&tenant).await;
+                    }
+                }
+                // A push drops metadata with an empty value, as Loki's does. The runner of `sextant-logql-engine` has these cases.
+                Command::Eval(eval) if expects_empty(&eval.expect, &dropped) => skipped += 1,
+                Command::Eval(eval) => {
+                    for (i, querier) in [&stack.querier, &shared].into_iter().enumerate() {
+                        match check_answer(&eval, ask(querier, &tenant, &eval.query, eval.kind).await) {
+                            Ok(()) => passed[i] += 1,
+                            Err(e) => {
+                                println!("{}:{}: {}\n  {e}", file.display(), eval.line_number, eval.query);
+                                failed[i] += 1;
+                            }
+                        }
+                    }
+                }
+            }
+        }
+    }
+    for (i, by) in ["one querier", "three queriers"].iter().enumerate() {
+        println!("{by}: {} passed, {} failed, {skipped} skipped", passed[i], failed[i]);
+    }
+    assert_eq!((failed, shared.metrics().unshared_queries()), ([0; 2], 0));
+    assert!(shared.metrics().shared_queries() > passed[1] / 2);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn logql_scripts_from_the_head() {
+    run(false).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn logql_scripts_after_flush_and_compaction() {
+    run(true).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_line_counts_once_whoever_helps_or_is_gone() {
+    let (stack, tenant) = (Stack::start(4).await, TenantId::anonymous());
+    let entry = |i: i64| Entry {
+        labels: vec![("pod".to_owned(), format!("p{}", i % 9))],
+        timestamp_ns: i * 1_000_000_000,
+        line: format!("n={i}"),
+        metadata: Vec::new(),
+    };
+    for part in [1..20, 20..61, 61..101] {
+        stack.ingester.flush_now().await.unwrap();
+        push(&stack, &tenant, &part.map(entry).collect::<Vec<_>>()).await;
+    }
+    let gone = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
+    for others in [&[][..], &[gone.as_str()]] {
+        let querier = sharing(3, &stack.source, &LimitsHandle::default(), others).await;
+        let query = "sum(sum_over_time({pod=~`.+`} | logfmt | unwrap n [1h]))";
+        let answer = ask(&querier, &tenant, query, EvalKind::Instant { at_ns: 200_000_000_000 }).await;
+        assert!(matches!(&answer, Ok(QueryResult::Vector(sum)) if sum.values == [5050.0]), "{answer:?}");
+        assert_eq!(querier.metrics().unshared_queries(), others.len() as u64);
+    }
+}
