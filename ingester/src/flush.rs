@@ -134,13 +134,14 @@ impl Flusher {
         shard.head().sealed().iter().any(|g| g.end() > Some(covered))
     }
 
-    /// The same as [`Flusher::flush`]. What was flushed before need not wait for it.
+    /// The same as [`Flusher::flush`]. What was flushed before need not wait for it, and is looked at often: lines take a hundred
+    /// megabytes more each second.
     async fn flush_and_reap(&self, shard: &Shard, seal: bool) -> Result<(), FlushError> {
         let mut flush = std::pin::pin!(self.flush(shard, seal));
         loop {
             tokio::select! {
                 done = &mut flush => return done,
-                _ = tokio::time::sleep(self.config.flush_check_interval) => self.reap(shard),
+                _ = tokio::time::sleep(self.config.flush_check_interval / 8) => self.reap(shard),
             }
         }
     }

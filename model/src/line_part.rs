@@ -263,6 +263,7 @@ impl SoughtInLines {
         self.runs[holds as usize][from] as usize >= part.len()
             && part.len() <= holds.longest()
             && match holds {
+                Holds::Fraction => part.iter().filter(|&&b| b == b'.').count() <= 1,
                 Holds::Uuid => part.split(|&b| b == b'-').all(|run| run.len() <= 12),
                 Holds::Time => {
                     let is_known = |letters: &[u8]| self.ignores_case || is_of_time(letters);

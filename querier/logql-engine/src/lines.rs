@@ -110,7 +110,7 @@ impl LogView {
         let drops = |stage: &Stage| matches!(stage, Stage::LineFilter(_) | Stage::LabelFilter(_));
         Ok(LineScan {
             scan,
-            units: Queue::new(units, self.source.threads),
+            units: Queue::in_order(units, self.source.threads),
             pipeline,
             sieve: Sieve::new(&expr.stages),
             keeps_all: !expr.stages.iter().any(drops),
@@ -130,7 +130,10 @@ impl LineScan {
         let (worker, stream) = (self.pipeline.worker(), Labels::empty());
         let mut search = Search { of: self, worker, stream, next: 0, found: Vec::new(), times: Vec::new() };
         let mut pauses = Pauses::new();
-        while let Some((_, age, unit)) = self.units.take().filter(|(first, ..)| self.kept.counts(*first)) {
+        for (first, age, unit) in self.units.take() {
+            if !self.kept.counts(*first) {
+                break;
+            }
             search.next = u64::from(*age) << 32;
             unit.visit(&mut search).await?;
             self.kept.narrow(std::mem::take(&mut search.times));

@@ -55,7 +55,7 @@ impl LogView {
             text: leaf.needs_text || pipeline.needs_text(),
             filters,
         };
-        let units = Queue::new(self.units(&scan).await?, self.source.threads);
+        let units = Queue::spread(self.units(&scan).await?, self.source.threads);
         Ok(SampleScan { scan, units, pipeline, rest, leaf: leaf.clone(), partial: Mutex::default() })
     }
 }
@@ -80,11 +80,9 @@ impl SampleScan {
             one_series: None,
         };
         let mut pauses = Pauses::new();
-        while let Some(units) = self.units.take_some() {
-            for unit in units {
-                unit.visit_partial(&mut adding).await?;
-                pauses.when_due().await;
-            }
+        for unit in self.units.take() {
+            unit.visit_partial(&mut adding).await?;
+            pauses.when_due().await;
         }
         Ok(adding.sums)
     }

@@ -172,14 +172,26 @@ impl LogView {
 /// Work that several partitions take from, each when it is free.
 pub(crate) struct Queue<T> {
     items: Vec<T>,
-    next: AtomicUsize,
+    /// Stretches of items: the next one, and the end. A partition begins with one of them, then helps with the others.
+    lanes: Vec<(AtomicUsize, usize)>,
+    takers: AtomicUsize,
     /// How many partitions it is worth.
     pub partitions: usize,
 }
 
 impl<T> Queue<T> {
-    pub fn new(items: Vec<T>, threads: usize) -> Self {
-        Self { partitions: threads.min(items.len()).max(1), items, next: AtomicUsize::new(0) }
+    /// Items are taken in their order.
+    pub fn in_order(items: Vec<T>, threads: usize) -> Self {
+        let (partitions, lanes) = (threads.min(items.len()).max(1), vec![(AtomicUsize::new(0), items.len())]);
+        Self { items, lanes, takers: AtomicUsize::new(0), partitions }
+    }
+
+    /// Partitions begin far from each other: at one block all would wait for the one that looks through its templates.
+    pub fn spread(items: Vec<T>, threads: usize) -> Self {
+        let queue = Self::in_order(items, threads);
+        let start = |lane: usize| queue.len() * lane / queue.partitions;
+        let lanes = (0..queue.partitions).map(|i| (AtomicUsize::new(start(i)), start(i + 1))).collect();
+        Self { lanes, ..queue }
     }
 
     /// How many items there were.
@@ -187,16 +199,22 @@ impl<T> Queue<T> {
         self.items.len()
     }
 
-    /// The next item.
-    pub fn take(&self) -> Option<&T> {
-        self.items.get(self.next.fetch_add(1, Relaxed))
-    }
-
-    /// The next items, fewer each time: neighbours have much in common, and partitions should end together.
-    pub fn take_some(&self) -> Option<&[T]> {
-        let count = (self.len().saturating_sub(self.next.load(Relaxed)) / (self.partitions * 4)).max(1);
-        let from = self.next.fetch_add(count, Relaxed);
-        (from < self.len()).then(|| &self.items[from..self.len().min(from + count)])
+    /// The items of one partition.
+    pub fn take(&self) -> impl Iterator<Item = &T> + Send
+    where
+        T: Sync,
+    {
+        let first = self.takers.fetch_add(1, Relaxed);
+        let mut lanes = (first..first + self.lanes.len()).peekable();
+        std::iter::from_fn(move || {
+            loop {
+                let (next, end) = &self.lanes[lanes.peek()? % self.lanes.len()];
+                match self.items[..*end].get(next.fetch_add(1, Relaxed)) {
+                    None => _ = lanes.next(),
+                    item => return item,
+                }
+            }
+        })
     }
 }
 

@@ -140,8 +140,10 @@ async fn open_lines(
 ) -> Result<Vec<LogBlockReader>> {
     let stats = ReadStats::default();
     let mut readers = Vec::with_capacity(inputs.len());
+    // Inputs are read once, and gone afterwards: nothing of them stays in memory.
+    let cache = crate::BlockCache::new(1 << 20);
     for meta in inputs {
-        let (store, cache, tombstones) = (c.store.clone(), c.cache.clone(), manifest.tombstones_of(meta));
+        let (store, cache, tombstones) = (c.store.clone(), cache.clone(), manifest.tombstones_of(meta));
         readers.push(LogBlockReader::open(store, tenant, meta.clone(), &tombstones, cache, &stats).await?);
     }
     Ok(readers)

@@ -31,7 +31,7 @@ use crate::{BlockFiles, ReadStats, Result, names};
 /// A row group with fewer rows is written together with others.
 const FULL_ROWS: u32 = (GROUP_ROWS / 2) as u32;
 /// At most about so many bytes of inputs make one block: they and the output are in memory.
-pub const LOG_BLOCK_BYTES_MAX: u64 = 128 << 20;
+pub const LOG_BLOCK_BYTES_MAX: u64 = 96 << 20;
 
 /// Which blocks make one each: as few as their size allows, in order of time.
 pub fn log_merges(blocks: &[LogBlockReader]) -> Vec<Vec<&LogBlockReader>> {

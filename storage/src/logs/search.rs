@@ -30,7 +30,7 @@ use super::{
     render::Template,
     sidecar::WordList,
     template::Piece,
-    tokens::{is_word_byte, of_id, of_int, of_word, shape_of},
+    tokens::{address_middles, is_word_byte, of_id, of_int, of_word, shape_of},
     value,
 };
 use crate::{ReadStats, Result, block::Keep, names};
@@ -405,7 +405,11 @@ impl Needle {
         block: &LogBlockReader,
         stats: &ReadStats,
     ) -> Result<Option<PageSet>> {
-        let mut pages: Option<PageSet> = None;
+        let middle = address_middles(&self.text.as_bytes()[share.clone()]).next();
+        let mut pages = match middle.filter(|_| block.opened.is_current) {
+            Some(middle) => Some(pages_of(block, of_word(middle), stats).await?),
+            None => None,
+        };
         let mut at = share.start;
         for word in self.text.as_bytes()[share].split(|b| !is_word_byte(*b)) {
             let (start, end) = (at, at + word.len());

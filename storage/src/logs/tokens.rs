@@ -51,6 +51,18 @@ pub(crate) fn words(text: &[u8]) -> impl Iterator<Item = &[u8]> {
     text.split(|&b| !is_word_byte(b)).filter(|w| !w.is_empty())
 }
 
+/// Of what may be IPv4 addresses in a text, the two middle numbers with the dots around them. They count as words: each number alone is in
+/// every row group. Any part of the text that has such a middle gives the same.
+pub(crate) fn address_middles(text: &[u8]) -> impl Iterator<Item = &[u8]> {
+    let next_dot = |dot: usize| {
+        let digits = text[dot + 1..].iter().take(3).take_while(|b| b.is_ascii_digit()).count();
+        Some(dot + 1 + digits).filter(|&at| digits > 0 && text.get(at) == Some(&b'.'))
+    };
+    (0..text.len())
+        .filter(|&at| text[at] == b'.')
+        .filter_map(move |dot| Some(&text[dot..=next_dot(next_dot(dot)?)?]))
+}
+
 /// A word with `0` for each run of digits.
 pub(crate) fn shape_of(word: &[u8]) -> Vec<u8> {
     let mut out = Vec::with_capacity(word.len());
@@ -131,6 +143,7 @@ impl TokenCollector {
     }
 
     fn text(&mut self, text: &[u8], group: u32) {
+        address_middles(text).for_each(|middle| self.add(of_word(middle), group));
         for word in words(text) {
             let hash = of_word(word);
             let before = self.entries.len();

@@ -202,6 +202,18 @@ pub(super) fn remove_repeated<S: LogSource>(source: &S, rows: &mut Vec<LogRow>) 
     });
 }
 
+/// So many lines are brought into the processor's cache at a time.
+const AHEAD: usize = 64;
+
+/// Touches lines that came seconds ago. The processor then waits for all of them at once, not for each when its turn comes.
+fn fetch<S: LogSource>(source: &S, rows: &[LogRow]) {
+    let mut sum = 0;
+    for line in rows.iter().map(|row| source.line(row).as_bytes()) {
+        (0..4).for_each(|quarter| sum ^= line.get(line.len() * quarter / 4).unwrap_or(&0));
+    }
+    std::hint::black_box(sum);
+}
+
 /// A block under construction.
 pub(super) struct Writer {
     pub splitter: Splitter,
@@ -251,6 +263,9 @@ impl Writer {
         let (mut templates, mut dts) = (Vec::with_capacity(n), Vec::with_capacity(n));
         let mut runs: Vec<Run> = Vec::new();
         for (i, row) in rows.iter().enumerate() {
+            if i % AHEAD == 0 {
+                fetch(source, &rows[i..n.min(i + AHEAD)]);
+            }
             let line = source.line(row);
             let guard = &mut self.guards[row.stream as usize];
             let split = self.splitter.push(i as u32, row.timestamp_ns, line, source.metadata(row), guard);
@@ -337,10 +352,12 @@ impl Writer {
         let argument = |id: u16| used.iter().position(|&u| u == id).unwrap_or(0);
         let templates = self.splitter.templates.texts_from(0, &argument);
         let properties = table::properties(options.zstd_level)?;
-        let lines = assemble(&fields, self.groups, &mut self.encoder, &properties)?;
         let (tokens, hash_bits, words) = self.tokens.finish();
         let tokens = sidecar::encode_tokens(tokens, hash_bits, self.runs.len() as u32);
         let index = sidecar::encode(&self.runs, &self.templates, &words, &tokens);
+        // Last: the memory of the tokens is free by now.
+        drop(tokens);
+        let lines = assemble(&fields, self.groups, &mut self.encoder, &properties)?;
         let objects = vec![
             (names::LINES, lines),
             (names::TEMPLATES, write_templates(&templates, &self.templates, &properties)?),

@@ -189,6 +189,8 @@ async fn only_lines_with_a_fields_value_are_put_together() {
         ("| json | user > 2995", 2997),
         ("| logfmt | user=`301`", 301),
         ("| json | logfmt | drop __error__ | user=~`30[12]`", 301),
+        ("|= ip(`10.1.1.102`)", 302),
+        ("| pattern `<ip> <_>` | ip=`10.1.1.102`", 302),
         ("| order=`o-77x`", 77),
     ] {
         assert_eq!(times(&view, &format!("{{app=`x`}} {stages}")).await, [expected], "{stages}");

@@ -25,7 +25,7 @@ use crate::{
         render::Template,
         table::FIXED,
         template::Piece,
-        tokens::{of_id, of_word, words},
+        tokens::{address_middles, of_id, of_word, words},
         value,
     },
 };
@@ -236,7 +236,8 @@ impl FieldSearch {
         }
         if in_texts {
             let mut with_all = PageSet::all(block.groups().len());
-            for word in words(self.value.as_bytes()) {
+            let middle = address_middles(self.value.as_bytes()).next().filter(|_| opened.is_current);
+            for word in words(self.value.as_bytes()).chain(middle) {
                 with_all.intersect(&pages_of(block, of_word(word), stats).await?);
             }
             pages.unite(&with_all);
