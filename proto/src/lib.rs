@@ -26,7 +26,7 @@ pub use limits::{
 };
 pub use log_batch::{Lines, LogBatch, LogBatchBuilder, LogBatchHeader};
 pub use log_delete::{LINE_FIELD, LINE_TEXT, LineDeletion};
-pub use log_read::{LogPart, LogPartStream, LogSelect, LogStreamStats};
+pub use log_read::{LogHints, LogPart, LogPartStream, LogSelect, LogStreamStats};
 pub use log_write::{LogEntryWrite, LogSink, LogStreamWrite, LogWriteRequest, LogWriteSummary, RefusedLines};
 pub use roles::{
     AppendOutcome, DeleteOutcome, DeleteRequest, ExemplarSeries, HISTOGRAM_WORK, HeadSelection, LabelSlice,

@@ -345,6 +345,12 @@ impl LogBatch {
         self.text.as_bytes().get(end(rows.start)..end(rows.end)).unwrap_or_default()
     }
 
+    /// A row's text.
+    #[inline]
+    pub fn line(&self, row: u32) -> &str {
+        self.text.get(self.text_range(row)).unwrap_or_default()
+    }
+
     /// The bytes of a row's text.
     #[inline]
     pub fn line_bytes(&self, row: u32) -> &[u8] {

@@ -1,6 +1,6 @@
 //! Reads of a shard's recent log lines.
 
-use std::{ops::Range, sync::Arc};
+use std::{collections::BinaryHeap, ops::Range, sync::Arc};
 
 use bytes::Bytes;
 use sextant_model::{Labels, Matcher, TenantId};
@@ -24,13 +24,81 @@ pub struct LogSelect {
     pub contains: Vec<String>,
     /// Whether the lines' text is wanted; without it lines may come back empty.
     pub text: bool,
+    /// What else may be left out.
+    pub hints: LogHints,
+}
+
+/// What a reader of lines can do without. A shard may ignore it, and one of an older release does.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct LogHints {
+    /// Of each list a line that is wanted has one text: in its own, or in a value of its metadata or its labels.
+    pub any_of: Vec<Vec<String>>,
+    /// Of the lines with all that is asked for only so many are wanted, and others at the time of the last of them. 0: all.
+    pub limit: u64,
+    /// Whether these are the newest rather than the oldest.
+    pub newest: bool,
 }
 
 impl LogSelect {
+    /// Of all lines of some streams from one nanosecond to another, without their text.
+    pub fn new(tenant: TenantId, matchers: Vec<Matcher>, (start_ns, end_ns): (i64, i64)) -> Self {
+        let (contains, hints) = Default::default();
+        Self { tenant, matchers, start_ns, end_ns, after: 0, contains, text: false, hints }
+    }
+
     /// Whether a time is in the range.
     #[inline]
     pub fn covers(&self, timestamp_ns: i64) -> bool {
         self.start_ns <= timestamp_ns && timestamp_ns <= self.end_ns
+    }
+
+    /// What travels of the lines that a shard found, in pieces of about so many bytes.
+    pub fn pieces(mut self, parts: &[LogPart], bytes_max: usize) -> Vec<Bytes> {
+        match self.last_wanted(parts) {
+            Some(time) if self.hints.newest => self.start_ns = time,
+            Some(time) => self.end_ns = time,
+            None => {}
+        }
+        parts.iter().flat_map(|part| part.pieces(&self, bytes_max)).collect()
+    }
+
+    /// The time of the last line within the limit, where that is reached.
+    fn last_wanted(&self, parts: &[LogPart]) -> Option<i64> {
+        let limit = usize::try_from(self.hints.limit).ok().filter(|limit| *limit > 0)?;
+        // Its own inverse.
+        let rank = |time: i64| if self.hints.newest { !time } else { time };
+        let mut best = BinaryHeap::new();
+        for i in 0..parts.len() {
+            // Batches are about in order of time: behind the first few no text is looked at.
+            let part = &parts[if self.hints.newest { parts.len() - 1 - i } else { i }];
+            for stream in &part.streams {
+                let wants = self.filter(&part.batch, &stream.labels);
+                for row in stream.rows.iter().cloned().flatten() {
+                    let own = rank(part.batch.timestamp(row));
+                    if (best.len() < limit || best.peek() > Some(&own)) && wants(row) {
+                        best.push(own);
+                    }
+                    if best.len() > limit {
+                        best.pop();
+                    }
+                }
+            }
+        }
+        best.peek().filter(|_| best.len() == limit).map(|last| rank(*last))
+    }
+
+    /// Tells whether a row of a stream is wanted, the limit aside.
+    fn filter<'a>(&'a self, batch: &'a LogBatch, labels: &Labels) -> impl Fn(u32) -> bool + use<'a> {
+        let has = |text: &str, list: &[String]| list.iter().any(|part| text.contains(part.as_str()));
+        let is_open = |list: &&Vec<String>| !labels.iter().any(|(_, value)| has(value, list));
+        let open: Vec<_> = self.hints.any_of.iter().filter(is_open).collect();
+        move |row| {
+            self.covers(batch.timestamp(row))
+                && self.contains.iter().all(|part| batch.line(row).contains(part.as_str()))
+                && open.iter().all(|list| {
+                    has(batch.line(row), list) || batch.metadata(row).any(|(_, value)| has(value, list))
+                })
+        }
     }
 }
 
@@ -64,19 +132,13 @@ pub struct LogStreamStats {
 }
 
 impl LogPart {
-    /// Without what the request does not want, in pieces of about so many bytes: what travels.
-    pub(crate) fn pieces(&self, select: &LogSelect, bytes_max: usize) -> Vec<Bytes> {
+    /// Without what the request does not want.
+    fn pieces(&self, select: &LogSelect, bytes_max: usize) -> Vec<Bytes> {
         let header = LogBatchHeader { tenant: "", write_id: 0, now_ms: 0, max_streams: 0 };
-        let lines = self.batch.lines();
-        let wants = |row| {
-            let line = lines.get(row);
-            select.covers(self.batch.timestamp(row))
-                && select.contains.iter().all(|t| line.contains(t.as_str()))
-        };
         let (mut out, mut builder) = (Vec::new(), LogBatchBuilder::default());
         let mut sets: Vec<Option<u32>> = vec![None; self.batch.set_count() as usize + 1];
         for stream in &self.streams {
-            let mut is_named = false;
+            let (wants, mut is_named) = (select.filter(&self.batch, &stream.labels), false);
             for row in stream.rows.iter().cloned().flatten().filter(|r| wants(*r)) {
                 if builder.bytes() > bytes_max {
                     out.push(builder.finish(&header));
@@ -96,7 +158,11 @@ impl LogPart {
                         Some(own)
                     }
                 };
-                builder.row(self.batch.timestamp(row), if select.text { lines.get(row) } else { "" }, set);
+                builder.row(
+                    self.batch.timestamp(row),
+                    if select.text { self.batch.line(row) } else { "" },
+                    set,
+                );
             }
         }
         if builder.rows() > 0 {
@@ -106,7 +172,7 @@ impl LogPart {
     }
 
     /// A piece that travelled.
-    pub(crate) fn of_piece(piece: Bytes) -> Result<Self, MalformedBatch> {
+    pub fn of_piece(piece: Bytes) -> Result<Self, MalformedBatch> {
         let batch = LogBatch::parse(piece)?;
         let mut streams = Vec::with_capacity(batch.stream_count());
         for i in 0..batch.stream_count() {
@@ -122,23 +188,48 @@ impl LogPart {
 mod tests {
     use super::*;
 
-    #[test]
-    fn what_travels_is_what_was_asked_for() {
+    /// `line 0` to `line 99` at these times; the even ones have metadata.
+    fn part() -> LogPart {
         let mut b = LogBatchBuilder::default();
-        let set = b.set([("a", "1")]);
+        let set = b.set([("a", "even")]);
         b.stream(Labels::from_pairs([("app", "x")]).unwrap().as_bytes());
         (0..100).for_each(|i| b.row(i, &format!("line {i}"), (i % 2 == 0).then_some(set)));
-        let batch = b.finish(&LogBatchHeader { tenant: "t", write_id: 0, now_ms: 0, max_streams: 0 });
-        let part = LogPart::of_piece(batch).unwrap();
-        let mut select = LogSelect {
-            tenant: TenantId::anonymous(),
-            matchers: vec![],
-            start_ns: 10,
-            end_ns: 89,
-            after: 0,
+        LogPart::of_piece(b.finish(&LogBatchHeader { tenant: "t", write_id: 0, now_ms: 0, max_streams: 0 }))
+            .unwrap()
+    }
+
+    fn select() -> LogSelect {
+        LogSelect {
             contains: vec!["8".to_owned()],
             text: true,
-        };
+            ..LogSelect::new(TenantId::anonymous(), vec![], (10, 89))
+        }
+    }
+
+    #[test]
+    fn hints_leave_lines_out() {
+        for (any_of, limit, newest, expected) in [
+            (vec![], 4, false, vec![18, 28]),
+            // Both lines at the time of the third.
+            (vec![], 3, true, vec![88, 89]),
+            (vec![vec!["1", "2"]], 0, false, vec![18, 28, 81, 82]),
+            (vec![vec!["1", "2"], vec!["even"]], 1000, true, vec![18, 28, 82]),
+            (vec![vec!["x"], vec!["3"]], 1, true, vec![83]),
+            (vec![vec!["app"]], 0, true, vec![]),
+        ] {
+            let any_of =
+                any_of.into_iter().map(|list| list.into_iter().map(str::to_owned).collect()).collect();
+            let select = LogSelect { hints: LogHints { any_of, limit, newest }, ..select() };
+            let batches = select.pieces(&[part(), part()], 1 << 20).into_iter().flat_map(LogBatch::parse);
+            let times: Vec<i64> =
+                batches.flat_map(|b| (0..b.rows()).map(move |row| b.timestamp(row))).collect();
+            assert_eq!(times, expected.repeat(2));
+        }
+    }
+
+    #[test]
+    fn what_travels_is_what_was_asked_for() {
+        let (part, mut select) = (part(), select());
         let rows = |pieces: Vec<Bytes>| {
             let parts = pieces.into_iter().map(|p| LogPart::of_piece(p).unwrap());
             let row = |p: &LogPart, i| {

@@ -62,10 +62,11 @@ pub(crate) enum Method {
     FindSlice,
     LogLines,
     LogStreams,
+    LogSearch,
 }
 
 impl Method {
-    pub(crate) const ALL: [Self; 14] = [
+    pub(crate) const ALL: [Self; 15] = [
         Self::Append,
         Self::Delete,
         Self::Select,
@@ -80,6 +81,7 @@ impl Method {
         Self::FindSlice,
         Self::LogLines,
         Self::LogStreams,
+        Self::LogSearch,
     ];
 
     /// The path of its requests, and the value of `method` in metrics.
@@ -99,6 +101,7 @@ impl Method {
             Self::FindSlice => ("/sextant.v1.Shards/FindSlice", "find_slice"),
             Self::LogLines => ("/sextant.v1.Shards/LogLines", "log_lines"),
             Self::LogStreams => ("/sextant.v1.Shards/LogStreams", "log_streams"),
+            Self::LogSearch => ("/sextant.v1.Shards/LogSearch", "log_search"),
         }
     }
 

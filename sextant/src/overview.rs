@@ -100,13 +100,8 @@ impl Overview {
         let (mut streams, mut lines) = (HashSet::new(), 0);
         for shard in shards.shards_of(tenant) {
             let select = LogSelect {
-                tenant: tenant.clone(),
-                matchers: Vec::new(),
-                start_ns: i64::MIN,
-                end_ns: i64::MAX,
                 after: manifest.covered(shard),
-                contains: Vec::new(),
-                text: false,
+                ..LogSelect::new(tenant.clone(), Vec::new(), (i64::MIN, i64::MAX))
             };
             let found = shards.log_streams(shard, select).await?;
             lines += found.iter().map(|s| s.rows).sum::<u64>();

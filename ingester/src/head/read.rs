@@ -88,7 +88,7 @@ impl Head {
     pub fn log_lines(&self, select: &LogSelect) -> Result<Vec<LogPart>, ShardError> {
         let mut out = Vec::new();
         self.logs_after(select)?.iter().for_each(|head| head.logs.read().lines(select, &mut out));
-        Ok(with_texts(out, &select.contains))
+        Ok(with_texts(out, select))
     }
 
     /// What matching log streams have in the range, by generation.

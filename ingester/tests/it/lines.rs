@@ -66,13 +66,9 @@ impl Bench {
         }
         for shard in (0..self.ingester.shard_count()).map(ShardId) {
             let select = LogSelect {
-                tenant: tenant.clone(),
-                matchers: vec![],
-                start_ns: ALL.0,
-                end_ns: ALL.1,
                 after: manifest.covered(shard),
-                contains: vec![],
                 text: true,
+                ..LogSelect::new(tenant.clone(), vec![], ALL)
             };
             for part in self.ingester.log_lines(shard, select).await.unwrap() {
                 for stream in &part.streams {

@@ -238,7 +238,13 @@ impl ShardClient for RemoteShards {
 
     async fn log_lines(&self, shard: ShardId, select: LogSelect) -> Result<Vec<LogPart>, ShardError> {
         let pieces: Vec<LogPiece> =
-            self.list(Method::LogLines, shard, wire::encode_log_select(&select)).await?;
+            match self.list(Method::LogSearch, shard, wire::encode_log_select(&select)).await {
+                Err(ShardError::Unavailable(why)) if why.contains(call::OLDER) => {
+                    let select = LogSelect { hints: Default::default(), ..select };
+                    self.list(Method::LogLines, shard, wire::encode_log_select(&select)).await?
+                }
+                answer => answer?,
+            };
         let malformed = |e| ShardError::Unavailable(format!("a shard's answer cannot be read: {e}"));
         pieces.into_iter().map(|piece| LogPart::of_piece(piece.0).map_err(malformed)).collect()
     }

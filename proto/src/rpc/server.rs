@@ -233,11 +233,11 @@ impl Call {
                 let limits = r.limits;
                 list(async move { Ok(outline_found(&local.find(shard, r).await?, limits, piece_samples)?) })
             }
-            Method::LogLines => {
+            Method::LogLines | Method::LogSearch => {
                 let select = wire::decode_log_select(body)?;
                 list(async move {
                     let found = local.log_lines(shard, select.clone()).await?;
-                    Ok(found.iter().flat_map(|part| part.pieces(&select, PART_BYTES)).map(LogPiece).collect())
+                    Ok(select.pieces(&found, PART_BYTES).into_iter().map(LogPiece).collect())
                 })
             }
             Method::LogStreams => {

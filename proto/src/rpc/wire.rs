@@ -11,6 +11,8 @@
 //!   LabelValues    select | u8 0: the names, 1: the values of { text label }
 //!   Metadata, Stats    text tenant | v after
 //!   Tenants        nothing
+//!   LogLines, LogStreams    text tenant | z start | z end | v after | u8 with text | v count { text } | matchers
+//!   LogSearch      the same | v limit | u8 newest | v lists { v count { text } }
 //! select     text tenant | z start | z end | v after | v series max | v samples max | matchers
 //! matchers   v count { u8 operator: 0 = 1 != 2 =~ 3 !~ | text name | text value }
 //!
@@ -39,8 +41,8 @@ use sextant_model::{Labels, MatchOp, Matcher, TenantId};
 use self::list::Item as _;
 pub(crate) use crate::write_batch::MalformedBatch as Malformed;
 use crate::{
-    AppendOutcome, DeleteOutcome, DeleteRequest, LabelSlice, LogSelect, Refusal, RefusalKind, SelectLimits,
-    SelectRequest, ShardId,
+    AppendOutcome, DeleteOutcome, DeleteRequest, LabelSlice, LogHints, LogSelect, Refusal, RefusalKind,
+    SelectLimits, SelectRequest, ShardId,
     rpc::VERSION,
     write_batch::{Reader, put_bytes, put_varint, put_zigzag},
 };
@@ -202,10 +204,24 @@ pub(crate) fn encode_log_select(select: &LogSelect) -> Bytes {
     put_zigzag(&mut out, select.end_ns);
     put_varint(&mut out, select.after);
     out.push(u8::from(select.text));
-    put_varint(&mut out, select.contains.len() as u64);
-    select.contains.iter().for_each(|text| put_text(&mut out, text));
+    put_texts(&mut out, &select.contains);
     put_matchers(&mut out, &select.matchers);
+    if select.hints != LogHints::default() {
+        put_varint(&mut out, select.hints.limit);
+        out.push(u8::from(select.hints.newest));
+        put_varint(&mut out, select.hints.any_of.len() as u64);
+        select.hints.any_of.iter().for_each(|list| put_texts(&mut out, list));
+    }
     out.into()
+}
+
+fn put_texts(out: &mut Vec<u8>, texts: &[String]) {
+    put_varint(out, texts.len() as u64);
+    texts.iter().for_each(|text| put_text(out, text));
+}
+
+fn take_texts(r: &mut Reader<'_>) -> Result<Vec<String>, Malformed> {
+    (0..r.count(1)?).map(|_| r.text().map(str::to_owned)).collect()
 }
 
 pub(crate) fn decode_log_select(body: &[u8]) -> Result<LogSelect, Malformed> {
@@ -213,11 +229,15 @@ pub(crate) fn decode_log_select(body: &[u8]) -> Result<LogSelect, Malformed> {
     let tenant = take_tenant(&mut r)?;
     let (start_ns, end_ns, after) = (r.zigzag()?, r.zigzag()?, r.varint()?);
     let text = take_flag(&mut r)?;
-    let n = r.count(1)?;
-    let contains = (0..n).map(|_| r.text().map(str::to_owned)).collect::<Result<_, _>>()?;
+    let contains = take_texts(&mut r)?;
     let matchers = take_matchers(&mut r, &mut MATCHERS_MAX.clone())?;
+    let mut hints = LogHints::default();
+    if !r.0.is_empty() {
+        (hints.limit, hints.newest) = (r.varint()?, take_flag(&mut r)?);
+        hints.any_of = (0..r.count(1)?).map(|_| take_texts(&mut r)).collect::<Result<_, _>>()?;
+    }
     end(&r)?;
-    Ok(LogSelect { tenant, matchers, start_ns, end_ns, after, contains, text })
+    Ok(LogSelect { tenant, matchers, start_ns, end_ns, after, contains, text, hints })
 }
 
 pub(crate) fn encode_outline(request: &SelectRequest, piece_samples: usize) -> Bytes {

@@ -16,8 +16,9 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use sextant_model::{Exemplar, Labels, MetricMetadata, MetricType, SeriesBuf, SeriesSet, TenantId};
 use sextant_proto::{
-    AppendOutcome, BatchHeader, DeleteOutcome, DeleteRequest, ExemplarSeries, HeadSelection, MetadataEntry,
-    SelectLimits, SelectRequest, ShardError, ShardId, ShardStats, WriteBatchBuilder, WriteBatchView,
+    AppendOutcome, BatchHeader, DeleteOutcome, DeleteRequest, ExemplarSeries, HeadSelection, LogHints,
+    LogPart, LogSelect, MetadataEntry, SelectLimits, SelectRequest, ShardError, ShardId, ShardStats,
+    WriteBatchBuilder, WriteBatchView,
     rpc::{
         FixedPlacement, Leader, LocalError, LocalShards, PlacementView, RemoteOptions, RemoteShards, Replica,
         ShardPlacement, ShardServer,
@@ -59,12 +60,13 @@ pub struct State {
     pub deleted: Vec<DeleteRequest>,
     pub set: SeriesSet,
     pub seen: Vec<SelectRequest>,
+    pub seen_hints: Vec<LogHints>,
     pub after_apply: Option<Hook>,
     pub addresses: Vec<String>,
     pub moods: HashMap<u64, Mood>,
     /// Reads never end once they have passed the barrier.
     pub reads_hang: bool,
-    /// The nodes are of a release that knew neither outlines nor slices.
+    /// The nodes are of a release that knew no outlines, slices or hints.
     pub are_older: bool,
 }
 
@@ -100,7 +102,9 @@ impl Service<http::Request<Body>> for Release {
 
     fn call(&mut self, mut request: http::Request<Body>) -> Self::Future {
         let path = request.uri().path();
-        if self.state.lock().are_older && (path.ends_with("/Outline") || path.ends_with("/FindSlice")) {
+        if self.state.lock().are_older
+            && ["/Outline", "/FindSlice", "/LogSearch"].iter().any(|new| path.ends_with(new))
+        {
             // To an older release these are as any path that does not exist.
             *request.uri_mut() = http::Uri::from_static("/sextant.v1.Shards/Nothing");
         }
@@ -212,6 +216,11 @@ impl Node {
 
 #[async_trait]
 impl LocalShards for Node {
+    async fn log_lines(&self, _: ShardId, select: LogSelect) -> Result<Vec<LogPart>, LocalError> {
+        self.cluster.state.lock().seen_hints.push(select.hints);
+        Ok(Vec::new())
+    }
+
     async fn append(&self, shard: ShardId, batch: Bytes) -> Result<AppendOutcome, LocalError> {
         self.cluster.state.lock().appends += 1;
         self.lead().await?;

@@ -6,7 +6,7 @@ use std::{
 };
 
 use sextant_proto::{
-    LabelSlice, ShardClient as _, ShardError, ShardId,
+    LabelSlice, LogHints, LogSelect, ShardClient as _, ShardError, ShardId,
     rpc::{FixedPlacement, PlacementView, RemoteOptions, RemoteShards, Replica, ShardPlacement},
 };
 
@@ -320,6 +320,18 @@ async fn an_older_node_is_told_from_one_that_does_not_answer() {
     assert_eq!(client.find(SHARD, everything()).await.unwrap().len(), 2);
     cluster.state.lock().are_older = false;
     assert_eq!(client.outline(SHARD, everything(), 1).await.unwrap().len(), 6);
+}
+
+#[tokio::test]
+async fn an_older_node_is_asked_for_lines_without_hints() {
+    let cluster = Cluster::start().await;
+    let hints = LogHints { any_of: vec![vec!["a".to_owned(), "b".to_owned()]], limit: 7, newest: true };
+    let select = LogSelect { hints: hints.clone(), ..LogSelect::new(everything().tenant, vec![], (0, 9)) };
+    for are_older in [true, false] {
+        cluster.state.lock().are_older = are_older;
+        cluster.client(Some(1)).log_lines(SHARD, select.clone()).await.unwrap();
+    }
+    assert_eq!(cluster.state.lock().seen_hints, [LogHints::default(), hints]);
 }
 
 #[tokio::test]

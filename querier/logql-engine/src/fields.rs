@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use sextant_logql::{LabelFilter, Stage};
+use sextant_logql::Stage;
 use sextant_logql_pipeline::{LabelUse, Pipeline, PipelineOptions};
 use sextant_model::{MatchOp, Matcher};
 use sextant_storage::{FieldSearch, FieldSource};
@@ -19,7 +19,9 @@ pub(crate) fn required_fields(stages: &[Stage]) -> Vec<Arc<FieldSearch>> {
                 parsers.push(stage.clone())
             }
             Stage::LabelFilter(filter) => {
-                for Matcher { name, value, .. } in equalities(filter) {
+                for Matcher { name, value, .. } in
+                    filter.required().into_iter().filter(|m| m.op == MatchOp::Equal)
+                {
                     // Such labels are made by the query itself.
                     if out.len() < FIELDS_MAX && !name.starts_with("__") && !name.ends_with("_extracted") {
                         out.extend(FieldSearch::new(name, value, source(&parsers, name)).map(Arc::new));
@@ -31,15 +33,6 @@ pub(crate) fn required_fields(stages: &[Stage]) -> Vec<Arc<FieldSearch>> {
         }
     }
     out
-}
-
-/// The equalities that hold for every line that a filter keeps.
-fn equalities(filter: &LabelFilter) -> Vec<&Matcher> {
-    match filter {
-        LabelFilter::And(one, other) => [equalities(one), equalities(other)].concat(),
-        LabelFilter::Matches(matcher) if matcher.op == MatchOp::Equal => vec![matcher],
-        _ => Vec::new(),
-    }
 }
 
 /// Where some parsers find a label.

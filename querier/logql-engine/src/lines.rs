@@ -12,7 +12,7 @@ use std::{
     },
 };
 
-use sextant_logql::{LogExpr, Stage};
+use sextant_logql::{LineFilterOp, LineTerm, LogExpr, Stage};
 use sextant_logql_pipeline::{LabelUse, Pipeline, PipelineOptions, Worker};
 use sextant_model::Labels;
 use sextant_storage::{LogNeeds, Run};
@@ -95,8 +95,10 @@ impl LogView {
         let all = PipelineOptions { unwrap: None, labels: LabelUse::All };
         let pipeline = Pipeline::new(&expr.stages, all.clone())?;
         let required = Required::new(&expr.stages);
+        let rest = required.rest(&expr.stages);
         let scan = Scan {
-            filters: Pipeline::new(&required.rest(&expr.stages), all)?.take_filters(),
+            filters: Pipeline::new(&rest, all)?.take_filters(),
+            first: (!rest.iter().any(may_drop)).then_some((options.limit, options.direction)),
             contains: required.texts,
             fields: required_fields(&expr.stages),
             ..Scan::new(expr.matchers.clone(), (options.start_ns, options.end_ns.saturating_sub(1)))
@@ -107,15 +109,24 @@ impl LogView {
         let first = |(from, to): (i64, i64)| if is_forward { from } else { to };
         let mut units: Vec<_> = (0..).zip(units).map(|(age, unit)| (first(unit.span()), age, unit)).collect();
         units.sort_by_key(|(t, ..)| if is_forward { *t } else { !*t });
-        let drops = |stage: &Stage| matches!(stage, Stage::LineFilter(_) | Stage::LabelFilter(_));
         Ok(LineScan {
             scan,
             units: Queue::in_order(units, self.source.threads),
             pipeline,
             sieve: Sieve::new(&expr.stages),
-            keeps_all: !expr.stages.iter().any(drops),
+            keeps_all: !expr.stages.iter().any(may_drop),
             kept: Kept::new(*options),
         })
+    }
+}
+
+/// Whether a stage may drop a line. Grafana's query builder begins with `|= ""`, which does not.
+fn may_drop(stage: &Stage) -> bool {
+    match stage {
+        Stage::LineFilter(filter) => {
+            filter.op != LineFilterOp::Contains || filter.terms != [LineTerm::Text(String::new())]
+        }
+        _ => matches!(stage, Stage::LabelFilter(_)),
     }
 }
 

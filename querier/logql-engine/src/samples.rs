@@ -4,7 +4,7 @@ use std::{
     collections::HashMap,
     fmt,
     ops::Range,
-    sync::{Arc, Mutex, OnceLock},
+    sync::{Arc, Mutex, OnceLock, Weak},
 };
 
 use sextant_logql_eval::{Accumulator, Leaf, SeriesSlot};
@@ -25,7 +25,9 @@ use crate::{
 /// The lines of a leaf, to be added up by several partitions. It runs once.
 pub struct SampleScan {
     scan: Scan,
-    units: Queue<Unit>,
+    view: LogView,
+    /// Found when the first partition runs, and gone with the last: a query has the recent lines of one leaf at a time.
+    units: futures::lock::Mutex<Option<Weak<Queue<Unit>>>>,
     pipeline: Pipeline,
     /// What is left of it where a search has found the lines that its filters keep.
     rest: Option<Pipeline>,
@@ -35,8 +37,8 @@ pub struct SampleScan {
 }
 
 impl LogView {
-    /// Finds where the lines of a metric query's leaf may be.
-    pub async fn scan_samples(&self, leaf: &Leaf) -> Result<SampleScan, LogError> {
+    /// The scan of a metric query's leaf. Nothing is read yet.
+    pub fn scan_samples(&self, leaf: &Leaf) -> Result<SampleScan, LogError> {
         let options = PipelineOptions { unwrap: leaf.unwrap.as_ref(), labels: leaf.labels.clone() };
         let required = Required::new(&leaf.log.stages);
         let mut left = Pipeline::without_text(&required.rest(&leaf.log.stages), options.clone())?;
@@ -48,26 +50,37 @@ impl LogView {
             (Pipeline::without_text(&leaf.log.stages, options)?, is_less.then_some(left))
         };
         let scan = Scan {
-            matchers: leaf.log.matchers.clone(),
-            range: (leaf.from_ns.saturating_add(1), leaf.to_ns),
             contains: required.texts,
             fields: required_fields(&leaf.log.stages),
             text: leaf.needs_text || pipeline.needs_text(),
             filters,
+            ..Scan::new(leaf.log.matchers.clone(), (leaf.from_ns.saturating_add(1), leaf.to_ns))
         };
-        let units = Queue::spread(self.units(&scan).await?, self.source.threads);
-        Ok(SampleScan { scan, units, pipeline, rest, leaf: leaf.clone(), partial: Mutex::default() })
+        let (units, partial) = Default::default();
+        Ok(SampleScan { scan, view: self.clone(), units, pipeline, rest, leaf: leaf.clone(), partial })
     }
 }
 
 impl SampleScan {
-    /// How many partitions it is worth.
+    /// How many partitions may work on it.
     pub fn partitions(&self) -> usize {
-        self.units.partitions
+        self.view.source.threads.max(1)
+    }
+
+    /// `None` where other partitions are through with all of them.
+    async fn units(&self) -> Result<Option<Arc<Queue<Unit>>>, LogError> {
+        let mut known = self.units.lock().await;
+        if let Some(units) = &*known {
+            return Ok(units.upgrade());
+        }
+        let units = Arc::new(Queue::spread(self.view.units(&self.scan).await?, self.partitions()));
+        *known = Some(Arc::downgrade(&units));
+        Ok(Some(units))
     }
 
     /// One partition: adds up lines until none is left. The accumulators of all, merged, are the leaf's.
     pub async fn add_up(&self) -> Result<Accumulator, LogError> {
+        let Some(units) = self.units().await? else { return Ok(self.leaf.accumulator()) };
         let mut adding = Adding {
             shared: self,
             pipeline: &self.pipeline,
@@ -80,7 +93,7 @@ impl SampleScan {
             one_series: None,
         };
         let mut pauses = Pauses::new();
-        for unit in self.units.take() {
+        for unit in units.take() {
             unit.visit_partial(&mut adding).await?;
             pauses.when_due().await;
         }
@@ -91,7 +104,7 @@ impl SampleScan {
 impl fmt::Display for SampleScan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let by_columns = !self.leaf.needs_text && self.pipeline.looks_at(&[]).is_some();
-        write!(f, "{}, from_columns={by_columns}, units={}", self.scan, self.units.len())
+        write!(f, "{}, from_columns={by_columns}", self.scan)
     }
 }
 

@@ -14,7 +14,7 @@ use std::{
 };
 
 use sextant_model::{Labels, LineFilter, Matcher};
-use sextant_proto::LogSelect;
+use sextant_proto::{LogHints, LogSelect};
 use sextant_storage::{AnyText, FieldSearch, LogSearch};
 
 pub(crate) use self::{
@@ -23,7 +23,7 @@ pub(crate) use self::{
     visitor::{PartialRows, PartialVisitor, Visitor, Wanted},
 };
 use crate::{
-    LogError, LogView,
+    Direction, LogError, LogView,
     view::{ScanStats, TENANT_LABEL},
 };
 
@@ -42,12 +42,29 @@ pub struct Scan {
     pub filters: Vec<Arc<dyn LineFilter>>,
     /// Whether the lines' text is wanted.
     pub text: bool,
+    /// Where all lines with the texts are wanted, but only the first so many.
+    pub first: Option<(usize, Direction)>,
 }
 
 impl Scan {
     /// Of all lines of some streams within a range of time.
     pub fn new(matchers: Vec<Matcher>, range: (i64, i64)) -> Self {
-        Self { matchers, range, contains: Vec::new(), fields: Vec::new(), filters: Vec::new(), text: true }
+        let (contains, fields, filters) = Default::default();
+        Self { matchers, range, contains, fields, filters, text: true, first: None }
+    }
+
+    /// What shards are told besides single texts.
+    fn hints(&self) -> LogHints {
+        let lists =
+            self.contains.iter().filter(|any| any.texts.len() > 1 && !any.ignores_case && !any.is_unwanted);
+        let lists = lists.map(|any| &any.texts[..]).chain(self.fields.iter().map(|field| field.texts()));
+        // Of other texts a shard keeps more lines than are wanted, and would count them.
+        let first = self.first.filter(|_| self.contains.iter().all(|any| alone(any).is_some()));
+        LogHints {
+            any_of: lists.map(<[String]>::to_vec).collect(),
+            limit: first.map_or(0, |(limit, _)| limit as u64),
+            newest: matches!(first, Some((_, Direction::Backward))),
+        }
     }
 }
 
@@ -146,13 +163,10 @@ impl LogView {
         let search = LogSearch::new(scan.contains.iter().cloned());
         for (view, matchers) in self.views(&scan.matchers) {
             let select = LogSelect {
-                tenant: view.tenant.clone(),
-                matchers: matchers.clone(),
-                start_ns: scan.range.0,
-                end_ns: scan.range.1,
-                after: 0,
                 contains: scan.contains.iter().filter_map(alone).collect(),
                 text: scan.text,
+                hints: scan.hints(),
+                ..LogSelect::new(view.tenant.clone(), matchers.clone(), scan.range)
             };
             let (stats, tenant) = (self.stats.clone(), self.tenant_label(view));
             let of = Arc::new(TenantScan { scan: Scan { matchers, ..scan.clone() }, stats, tenant });

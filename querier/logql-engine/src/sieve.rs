@@ -34,7 +34,8 @@ impl Sieve {
         let stages: Vec<Stage> = stages.take_while(|stage| !needs_line(stage)).cloned().collect();
         let last = stages.iter().rposition(|stage| matches!(stage, Stage::LabelFilter(_)))?;
         let options = PipelineOptions { unwrap: None, labels: LabelUse::Only(Vec::new()) };
-        let pipeline = Pipeline::without_text(&stages[..=last], options).ok()?;
+        let mut pipeline = Pipeline::without_text(&stages[..=last], options).ok()?;
+        pipeline.enter_all_objects();
         pipeline.looks_at(&[]).map(|_| Self { pipeline, known: Mutex::default() })
     }
 

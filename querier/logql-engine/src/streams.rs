@@ -62,15 +62,7 @@ impl LogView {
         let mut names = BTreeSet::new();
         for view in &self.tenants {
             let everything = (i64::MIN, i64::MAX);
-            let select = LogSelect {
-                tenant: view.tenant.clone(),
-                matchers: Vec::new(),
-                start_ns: everything.0,
-                end_ns: everything.1,
-                after: 0,
-                contains: Vec::new(),
-                text: false,
-            };
+            let select = LogSelect::new(view.tenant.clone(), Vec::new(), everything);
             let shards = &self.source.shards;
             let recent = self.each_shard(view, &select, |shard, select| shards.log_streams(shard, select));
             let (recent, blocks) = futures::try_join!(recent, self.open_blocks(view, everything))?;
@@ -122,15 +114,7 @@ impl LogView {
     ) -> Result<Vec<StreamCount>, LogError> {
         let mut out = Vec::new();
         for (view, matchers) in self.views(selector) {
-            let select = LogSelect {
-                tenant: view.tenant.clone(),
-                matchers: matchers.clone(),
-                start_ns: range.0,
-                end_ns: range.1,
-                after: 0,
-                contains: Vec::new(),
-                text: false,
-            };
+            let select = LogSelect::new(view.tenant.clone(), matchers.clone(), range);
             let shards = &self.source.shards;
             let recent = self.each_shard(view, &select, |shard, select| shards.log_streams(shard, select));
             let (recent, blocks) = futures::try_join!(recent, self.open_blocks(view, range))?;

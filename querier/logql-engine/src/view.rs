@@ -91,12 +91,14 @@ pub(crate) fn accepts(matchers: &[Matcher], labels: &Labels) -> bool {
     matchers.iter().all(|m| m.matches(labels.get(&m.name).unwrap_or("")))
 }
 
+#[derive(Clone)]
 pub(crate) struct TenantView {
     pub tenant: TenantId,
     pub manifest: Arc<Manifest>,
 }
 
 /// See the module's documentation.
+#[derive(Clone)]
 pub struct LogView {
     pub(crate) source: LogSource,
     pub(crate) tenants: Vec<TenantView>,

@@ -113,6 +113,15 @@ impl Pipeline {
         }
     }
 
+    /// Makes `json` stop at a fault within any object, as it does where all labels are looked at.
+    pub fn enter_all_objects(&mut self) {
+        for stage in &mut self.stages {
+            if let Stage::Json(json) = stage {
+                json.enters_all = true;
+            }
+        }
+    }
+
     /// Takes out the filters that come first, where all of them can tell of lines without putting them together; else none.
     pub fn take_filters(&mut self) -> Vec<Arc<dyn LineFilter>> {
         if self.first.iter().any(|filter| filter.automaton().is_none()) {
@@ -154,12 +163,13 @@ impl<'a> Names<'a> {
         }
     }
 
-    /// Whether a key's value may be one of them: a label's name ends with the last key's.
+    /// Whether a key's value may be one of them: a label's name is the last key's, or ends with `_` and that.
     fn may_have(&self, key: &str) -> bool {
+        let key = key.trim();
         let ends = |name: &str| {
-            let key = key.trim().chars().rev().map(|c| if c.is_ascii_alphanumeric() { c } else { '_' });
+            let mut own = key.chars().rev().map(|c| if c.is_ascii_alphanumeric() { c } else { '_' });
             let mut name = name.chars().rev();
-            key.into_iter().all(|c| name.next() == Some(c))
+            own.all(|c| name.next() == Some(c)) && (key.is_empty() || name.next().is_none_or(|c| c == '_'))
         };
         key.contains('\\') || self.0.iter().any(|n| ends(n) || n.strip_suffix(EXTRACTED).is_some_and(ends))
     }

@@ -4,7 +4,7 @@
 //! there as they are, but for escapes: a line with a backslash is read.
 
 use memchr::{memchr, memmem::Finder};
-use sextant_logql::{LabelFilter, Stage as Syntax};
+use sextant_logql::Stage as Syntax;
 use sextant_model::{Labels, MatchOp, Matcher};
 
 use crate::{labels::FIRST_NAMES, needs::EXTRACTED};
@@ -25,7 +25,9 @@ impl RequiredLabel {
             match stage {
                 Syntax::Json(asked) if asked.is_empty() => is_parsed = true,
                 Syntax::Logfmt { extractions, .. } if extractions.is_empty() => is_parsed = true,
-                Syntax::LabelFilter(filter) if is_parsed => Self::add(filter, &mut out),
+                Syntax::LabelFilter(filter) if is_parsed => {
+                    out.extend(filter.required().into_iter().filter_map(Self::new))
+                }
                 Syntax::LineFilter(_) | Syntax::LabelFilter(_) | Syntax::Drop(_) | Syntax::Keep(_) => {}
                 // Labels come from elsewhere, or the text is another.
                 _ => break,
@@ -34,20 +36,10 @@ impl RequiredLabel {
         out
     }
 
-    fn add(filter: &LabelFilter, out: &mut Vec<Self>) {
-        match filter {
-            LabelFilter::And(one, other) => {
-                [one, other].into_iter().for_each(|filter| Self::add(filter, out))
-            }
-            LabelFilter::Matches(matcher) if !matcher.matches("") => out.extend(Self::new(matcher)),
-            _ => {}
-        }
-    }
-
     /// `None` where nothing in the text tells.
     fn new(matcher: &Matcher) -> Option<Self> {
         let name = &matcher.name;
-        if FIRST_NAMES.contains(&name.as_str()) || name.ends_with(EXTRACTED) {
+        if matcher.matches("") || FIRST_NAMES.contains(&name.as_str()) || name.ends_with(EXTRACTED) {
             return None;
         }
         // In its place a `_` may stand for another character, or for the end of an object's name.

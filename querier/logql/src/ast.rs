@@ -150,6 +150,17 @@ pub enum LabelFilter {
     Or(Box<LabelFilter>, Box<LabelFilter>),
 }
 
+impl LabelFilter {
+    /// The matchers that hold for every line that it keeps.
+    pub fn required(&self) -> Vec<&Matcher> {
+        match self {
+            Self::And(one, other) => [one.required(), other.required()].concat(),
+            Self::Matches(matcher) => vec![matcher],
+            _ => Vec::new(),
+        }
+    }
+}
+
 /// How numbers are compared.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Comparison {

@@ -112,7 +112,7 @@ impl LeafTask {
         let tenant = TenantId::new(&self.tenant).map_err(|e| QueryError::Worker(e.to_string()))?;
         let slice = Slice { index, count: self.slices as usize };
         let view = LogView::open_at(&querier.log_source(), tenant, self.manifest, slice).await?;
-        let (scan, stats) = (samples::scan(&view, &leaf).await?, &view.stats);
+        let (scan, stats) = (samples::scan(&view, &leaf)?, &view.stats);
         let sums = samples::merged(&scan, &leaf, stats, &querier.session().context()).await?;
         results.send(Part::Partial(sums.encode())).await.map_err(|_| QueryError::Cancelled)?;
         let mut report = Report::new(Vec::new(), 0, &stats.read);

@@ -41,7 +41,7 @@ pub struct SamplePlan {
 }
 
 impl SamplePlan {
-    /// Finds where the lines are, or leaves that to the queriers that will read them.
+    /// Decides for each leaf whether other queriers help to read its lines.
     pub async fn new(
         querier: &Querier,
         view: &LogView,
@@ -59,7 +59,7 @@ impl SamplePlan {
             is_shared |= shared.is_some();
             let scan = match shared {
                 Some(tasks) => tasks,
-                None => scan(view, leaf).await?,
+                None => scan(view, leaf)?,
             };
             let windows = Windows { leaf: leaf.clone(), labels: labels.clone(), stats: view.stats.clone() };
             inputs.push(LogExec::plan(Arc::new(windows), vec![scan]));
@@ -82,8 +82,8 @@ impl SamplePlan {
 }
 
 /// The plan that reads a leaf's lines in this process.
-pub async fn scan(view: &LogView, leaf: &Leaf) -> Result<Arc<dyn ExecutionPlan>, QueryError> {
-    Ok(LogExec::plan(Arc::new(view.scan_samples(leaf).await?), Vec::new()))
+pub fn scan(view: &LogView, leaf: &Leaf) -> Result<Arc<dyn ExecutionPlan>, QueryError> {
+    Ok(LogExec::plan(Arc::new(view.scan_samples(leaf)?), Vec::new()))
 }
 
 /// The partial results of all partitions of a scan as one. What other queriers looked at is added to `stats`.

@@ -8,7 +8,7 @@ use std::sync::{
 };
 
 use memchr::memmem::Finder;
-use sextant_proto::{LogPart, LogPartStream};
+use sextant_proto::{LogPart, LogPartStream, LogSelect};
 use tokio::runtime::Handle;
 
 /// So many threads at most help with one search.
@@ -20,6 +20,7 @@ static CORES: LazyLock<usize> = LazyLock::new(|| std::thread::available_parallel
 struct Search {
     parts: Vec<LogPart>,
     texts: Vec<Finder<'static>>,
+    any_of: Vec<Vec<String>>,
     /// The next part that nobody has taken.
     next: AtomicUsize,
     done: Mutex<Done>,
@@ -57,7 +58,9 @@ impl Search {
             let i = self.next.fetch_add(1, Relaxed);
             let Some(part) = self.parts.get(i) else { return };
             let mut taken = Taken { search: self, found: None };
-            if !self.texts.iter().all(|text| part.batch.may_contain(text.needle())) {
+            if !self.texts.iter().all(|text| part.batch.may_contain(text.needle()))
+                || !self.any_of.iter().all(|list| list.iter().any(|text| part.batch.contains(text)))
+            {
                 continue;
             }
             let has_all = |stream: &&LogPartStream| {
@@ -72,15 +75,17 @@ impl Search {
     }
 }
 
-/// Those batches and streams in whose lines all of some texts are. All of the text may be read: no lock may be held. To be called on a thread
+/// Those batches and streams that may have the texts that are asked for. All of the text may be read: no lock may be held. To be called on a thread
 /// that may block.
-pub(crate) fn with_texts(parts: Vec<LogPart>, texts: &[String]) -> Vec<LogPart> {
-    if texts.is_empty() || parts.is_empty() {
+pub(crate) fn with_texts(parts: Vec<LogPart>, select: &LogSelect) -> Vec<LogPart> {
+    let (texts, any_of) = (&select.contains, select.hints.any_of.clone());
+    if (texts.is_empty() && any_of.is_empty()) || parts.is_empty() {
         return parts;
     }
     let texts = texts.iter().map(|text| Finder::new(text).into_owned()).collect();
     let done = Mutex::default();
-    let search = Arc::new(Search { parts, texts, next: AtomicUsize::new(0), done, is_done: Condvar::new() });
+    let search =
+        Arc::new(Search { parts, texts, any_of, next: AtomicUsize::new(0), done, is_done: Condvar::new() });
     if let Ok(runtime) = Handle::try_current() {
         for _ in 0..(*CORES - 1).min(HELPERS_MAX).min(search.parts.len() - 1) {
             let search = search.clone();

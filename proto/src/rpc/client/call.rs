@@ -43,6 +43,9 @@ enum Failed {
     Older,
 }
 
+/// What the error says where a call ends with [`Failed::Older`].
+pub(super) const OLDER: &str = "is of an older release that does not know";
+
 impl From<LocalError> for Failed {
     fn from(e: LocalError) -> Self {
         match e {
@@ -178,7 +181,7 @@ impl Attempts<'_> {
             Failed::Final(e) => return Err(e),
             Failed::Older => {
                 return Err(ShardError::Unavailable(format!(
-                    "shard {}'s ingester, node {} at {}, is of an older release that does not know {}",
+                    "shard {}'s ingester, node {} at {}, {OLDER} {}",
                     self.shard.0,
                     asked.node,
                     asked.address,

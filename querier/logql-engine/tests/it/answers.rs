@@ -32,7 +32,7 @@ impl Answers for LogView {
     ) -> Result<QueryResult, LogError> {
         let (plan, mut results) = (plan(expr, options)?, Vec::new());
         for leaf in plan.leaves() {
-            results.push(self.scan_samples(leaf).await?.add_up().await?.finish()?);
+            results.push(self.scan_samples(leaf)?.add_up().await?.finish()?);
         }
         Ok(plan.finish(results, context)?)
     }

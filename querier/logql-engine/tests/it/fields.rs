@@ -140,22 +140,24 @@ async fn value(view: &LogView, query: &str) -> String {
 async fn blocks_keep_the_lines_that_the_pipeline_keeps() {
     for seed in 0..std::env::var("SEXTANT_SEEDS").map_or(3, |n| n.parse().unwrap()) {
         let mut picks = Picks(seed);
-        // Where there are few lines, the sidecar leaves whole blocks out.
+        // Of many lines some are taken apart coarsely. Where there are few, the sidecar leaves whole blocks out.
         let lines: Vec<Line> =
-            (1..[400, 100, 12][seed as usize % 3]).map(|second| picks.line(second)).collect();
+            (1..[1200, 100, 12][seed as usize % 3]).map(|second| picks.line(second)).collect();
         let (head, block) = (view(lines.clone(), Place::Head).await, view(lines.clone(), Place::Block).await);
+        let mixed = view(lines.clone(), Place::Mixed).await;
         for _ in 0..150 {
             let query = format!("{{app=`x`}} {} {}", picks.of(&PARSERS), picks.filter());
             let options = PipelineOptions { unwrap: None, labels: LabelUse::All };
             let pipeline = Pipeline::new(&parse_log_expr(&query).unwrap().stages, options).unwrap();
             let mut worker = pipeline.worker();
-            let found = [times(&head, &query).await, times(&block, &query).await];
+            let found =
+                [times(&head, &query).await, times(&block, &query).await, times(&mixed, &query).await];
             for line @ (labels, t, text, metadata) in &lines {
                 worker.begin_stream(labels);
                 let stays = worker.process(*t, text, &[(&metadata[0].0, &metadata[0].1)]).is_some();
                 assert_eq!(
                     found.each_ref().map(|all| all.contains(t)),
-                    [stays; 2],
+                    [stays; 3],
                     "seed {seed}: {query} of {line:?}"
                 );
             }

@@ -5,4 +5,5 @@ mod columns;
 mod fields;
 mod lines;
 mod memory;
+mod remote;
 mod scripts;

@@ -21,8 +21,11 @@ use sextant_storage::{
 pub type Line = (Labels, i64, String, Vec<(String, String)>);
 
 /// Shards that only have lines.
-#[derive(Default)]
-struct Recent(Mutex<Vec<LogPart>>);
+struct Recent {
+    parts: Mutex<Vec<LogPart>>,
+    /// Whether lines travel as from another process.
+    is_remote: bool,
+}
 
 fn none<T>() -> Result<T, ShardError> {
     Err(ShardError::Unavailable("there are only lines here".to_owned()))
@@ -50,8 +53,15 @@ impl ShardClient for Recent {
         let matches = |s: &LogPartStream| {
             select.matchers.iter().all(|m| m.matches(s.labels.get(&m.name).unwrap_or("")))
         };
-        let mut parts = self.0.lock().clone();
+        let mut parts = self.parts.lock().clone();
         parts.iter_mut().for_each(|p| p.streams.retain(matches));
+        if self.is_remote {
+            parts = select
+                .pieces(&parts, 4096)
+                .into_iter()
+                .map(|piece| LogPart::of_piece(piece).unwrap())
+                .collect();
+        }
         Ok(parts)
     }
 
@@ -61,7 +71,7 @@ impl ShardClient for Recent {
         select: LogSelect,
     ) -> Result<Vec<LogStreamStats>, ShardError> {
         let mut out = Vec::new();
-        for part in self.log_lines(shard, select.clone()).await? {
+        for part in self.log_lines(shard, LogSelect { text: true, ..select.clone() }).await? {
             for s in &part.streams {
                 let rows =
                     s.rows.iter().cloned().flatten().filter(|r| select.covers(part.batch.timestamp(*r)));
@@ -139,7 +149,7 @@ pub enum Place {
     Head,
     /// In a block.
     Block,
-    /// In a block that was merged from three, of which the last lines are still with the ingesters.
+    /// In a block that was merged from three, of which the last lines are still with the ingesters, in another process.
     Mixed,
 }
 
@@ -163,7 +173,8 @@ fn part(lines: &[Line]) -> LogPart {
 
 /// A view of lines that lie in a place.
 pub async fn view(mut lines: Vec<Line>, place: Place) -> LogView {
-    let (tenant, recent) = (TenantId::anonymous(), Recent::default());
+    let (tenant, recent) =
+        (TenantId::anonymous(), Recent { parts: Mutex::default(), is_remote: place == Place::Mixed });
     let store = open_store("memory://", &StoreOptions::default()).unwrap();
     let manifests = Manifests::new(store.clone(), METRICS, ManifestOptions::default()).logs().clone();
     let cache = BlockCache::new(32 << 20);
@@ -174,7 +185,7 @@ pub async fn view(mut lines: Vec<Line>, place: Place) -> LogView {
         Place::Mixed => lines.len() * 2 / 3,
     };
     if stored < lines.len() {
-        recent.0.lock().push(part(&lines[stored..]));
+        recent.parts.lock().push(part(&lines[stored..]));
     }
     let mut metas = Vec::new();
     let pieces = if place == Place::Mixed { 3 } else { 1 };

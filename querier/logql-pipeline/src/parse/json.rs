@@ -19,6 +19,8 @@ pub(crate) struct JsonFields {
     keys: Keys,
     /// The objects around the one that is read.
     outer: Vec<Cursor>,
+    /// Whether objects are read of which nobody looks at a value.
+    pub(crate) enters_all: bool,
 }
 
 /// A value of a document.
@@ -46,7 +48,7 @@ impl Value {
 impl JsonFields {
     pub(crate) fn new(wanted: Wanted) -> Self {
         let keys = Keys::new(wanted.names.clone(), Naming::Sanitized);
-        Self { wanted, keys, outer: Vec::new() }
+        Self { wanted, keys, outer: Vec::new(), enters_all: false }
     }
 
     /// The labels that somebody looks at.
@@ -83,7 +85,7 @@ impl JsonFields {
             }
             let key;
             (key, at) = self.key(&mut cursor, at, input)?;
-            if bytes.get(at) == Some(&b'{') && self.keys.is_open(key) {
+            if bytes.get(at) == Some(&b'{') && (self.enters_all || self.keys.is_open(key)) {
                 self.outer.push(cursor);
                 cursor = Cursor::within(key);
                 at += 1;

@@ -18,6 +18,9 @@ use sextant_model::{Holds, LinePart, PartsReader, ToldBy, notations_of_time};
 /// Where values bring it to more states than this, all of them are looked at.
 const STATES_MAX: usize = 100;
 
+/// About so many bytes of strides are remembered.
+const STRIDE_BYTES_MAX: usize = 4 << 20;
+
 /// How far the automaton is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 enum State {
@@ -93,6 +96,19 @@ struct Memory {
     cache: Cache,
     /// The states to which values bring it.
     reached: HashMap<(State, Holds), Arc<[State]>>,
+    /// By their text: templates have most of their texts in common.
+    strides: HashMap<String, Vec<Stride>>,
+    stride_bytes: usize,
+}
+
+/// A value and the fixed text behind it.
+#[derive(Debug)]
+struct Stride {
+    from: Arc<[State]>,
+    holds: Holds,
+    to: Arc<[State]>,
+    /// Whether the value tells in which state it ends.
+    looks: bool,
 }
 
 /// One that is built when somebody asks for it.
@@ -118,7 +134,12 @@ impl Automaton {
             (0..=u8::MAX).filter(|b| holds.has(*b)).filter(is_new).collect()
         };
         let alphabets = Holds::ALL.iter().map(alphabet).collect();
-        let memory = Mutex::new(Memory { cache: dfa.create_cache(), reached: HashMap::new() });
+        let memory = Mutex::new(Memory {
+            cache: dfa.create_cache(),
+            reached: HashMap::new(),
+            strides: HashMap::new(),
+            stride_bytes: 0,
+        });
         Some(Self { dfa, alphabets, times: notations_of_time().collect(), memory, readers: Mutex::default() })
     }
 
@@ -133,7 +154,7 @@ impl Automaton {
             let memory = &mut *self.memory.lock().ok()?;
             let mut looks = vec![false; parts.len()];
             let states = self.run(parts, &mut looks, memory)?;
-            let ends = states.into_iter().map(|state| self.at_end(state, &mut memory.cache));
+            let ends = states.iter().map(|state| self.at_end(*state, &mut memory.cache));
             let mut ends = ends.map(|end| end.map(|end| end == State::Matched));
             let first = ends.next()??;
             for end in ends {
@@ -159,37 +180,77 @@ impl Automaton {
     }
 
     /// The states in which the automaton can be behind a line, and the parts whose values tell which.
-    fn run(&self, parts: &[LinePart<'_>], looks: &mut [bool], memory: &mut Memory) -> Option<Vec<State>> {
+    fn run(&self, parts: &[LinePart<'_>], looks: &mut [bool], memory: &mut Memory) -> Option<Arc<[State]>> {
         let start = self.dfa.start_state(&mut memory.cache, &start::Config::new()).ok()?;
-        let mut states = vec![State::At(start)];
-        for (i, part) in parts.iter().enumerate() {
-            let mut next = Vec::new();
-            for state in states {
-                match part {
-                    LinePart::Text(text) => next.push(self.after(state, text, &mut memory.cache)?),
-                    LinePart::Value(holds) => {
-                        let reached = self.reached(state, *holds, memory)?;
-                        let mut ends = reached.iter().map(|&at| match parts.get(i + 1) {
-                            Some(LinePart::Text(text)) => self.after(at, text, &mut memory.cache),
-                            Some(LinePart::Value(_)) => Some(at),
-                            None => self.at_end(at, &mut memory.cache),
-                        });
-                        let first = ends.next()??;
-                        for end in ends {
-                            looks[i] |= end? != first;
-                        }
-                        next.extend_from_slice(&reached);
-                    }
+        let mut states: Arc<[State]> = [State::At(start)].into();
+        let mut i = 0;
+        while let Some(part) = parts.get(i) {
+            match (part, parts.get(i + 1)) {
+                (LinePart::Text(text), _) => {
+                    states = states
+                        .iter()
+                        .map(|at| self.after(*at, text, &mut memory.cache))
+                        .collect::<Option<_>>()?;
+                }
+                (LinePart::Value(holds), Some(LinePart::Value(_))) => {
+                    looks[i] |= self.stride(&mut states, *holds, "", memory)?;
+                }
+                (LinePart::Value(holds), Some(LinePart::Text(text))) => {
+                    looks[i] |= self.stride(&mut states, *holds, text, memory)?;
+                    i += 1;
+                }
+                (LinePart::Value(holds), None) => {
+                    looks[i] |= self.spread(&states, *holds, memory, |at, cache| self.at_end(at, cache))?.1;
+                    self.stride(&mut states, *holds, "", memory)?;
                 }
             }
-            next.sort_unstable();
-            next.dedup();
-            if next.len() > STATES_MAX {
-                return None;
-            }
-            states = next;
+            i += 1;
         }
         Some(states)
+    }
+
+    /// Goes over a value and the text behind it, and says whether the value matters.
+    fn stride(
+        &self,
+        states: &mut Arc<[State]>,
+        holds: Holds,
+        text: &str,
+        memory: &mut Memory,
+    ) -> Option<bool> {
+        let mut known = memory.strides.get(text).into_iter().flatten();
+        if let Some(known) = known.find(|known| known.holds == holds && known.from == *states) {
+            *states = known.to.clone();
+            return Some(known.looks);
+        }
+        let (to, looks) = self.spread(states, holds, memory, |at, cache| self.after(at, text, cache))?;
+        memory.stride_bytes += text.len() + size_of_val(&*to) + size_of::<Stride>();
+        if memory.stride_bytes > STRIDE_BYTES_MAX {
+            (memory.strides, memory.stride_bytes) = Default::default();
+        }
+        let from = std::mem::replace(states, to.clone());
+        memory.strides.entry_ref(text).or_default().push(Stride { from, holds, to, looks });
+        Some(looks)
+    }
+
+    /// Where a value and what is `behind` it can bring it from some states, and whether from one of them that depends on the value.
+    fn spread(
+        &self,
+        from: &[State],
+        holds: Holds,
+        memory: &mut Memory,
+        behind: impl Fn(State, &mut Cache) -> Option<State>,
+    ) -> Option<(Arc<[State]>, bool)> {
+        let (mut to, mut looks) = (Vec::new(), false);
+        for &state in from {
+            let first = to.len();
+            for &at in &*self.reached(state, holds, memory)? {
+                to.push(behind(at, &mut memory.cache)?);
+            }
+            looks |= to[first..].iter().any(|end| *end != to[first]);
+        }
+        to.sort_unstable();
+        to.dedup();
+        (to.len() <= STATES_MAX).then(|| (to.into(), looks))
     }
 
     /// `None` where the automaton gives up.
