@@ -15,11 +15,10 @@ use super::{
     report,
 };
 use crate::{
-    client::{Client, metric, percent_encoded},
+    client::{Client, percent_encoded},
     peers::Peer,
     sender::{self, Ingest, LOKI_PUSH, Sender},
     steps::{self, QueriesFrom, Steps, Workload},
-    timing::number,
 };
 
 /// Arguments of `logs-files`.
@@ -37,8 +36,6 @@ pub struct Args {
     connections: u8,
 }
 
-/// The server's own count of the templates that it found, at `/metrics`.
-const TEMPLATES: &str = "sextant_log_templates";
 /// Bytes of text in a request, and of its longest line.
 const BATCH: usize = 1_000_000;
 /// Lines that are read back at once.
@@ -58,7 +55,6 @@ struct Sent {
 
 /// What a server says afterwards.
 struct Found {
-    templates: f64,
     /// Labels of the files that came back otherwise, and how many lines did; or why they did not come back.
     differ: Vec<(String, String)>,
 }
@@ -105,7 +101,6 @@ impl Workload for Files {
 
     fn ask(&mut self, peer: &Peer) -> Result<Found> {
         let mut client = Client::new(&peer.address);
-        let templates = client.metrics().ok().and_then(|text| metric(&text, TEMPLATES)).unwrap_or(f64::NAN);
         let mut differ = Vec::new();
         for file in &self.sent {
             match read_back(file, peer, &mut client)? {
@@ -116,7 +111,7 @@ impl Workload for Files {
                 Err(why) => differ.push((file.labels.clone(), why)),
             }
         }
-        Ok(Found { templates, differ })
+        Ok(Found { differ })
     }
 }
 
@@ -201,9 +196,7 @@ fn table(sent: &[Sent], results: &[(String, Steps<Found>)]) -> String {
         results.iter().map(|(name, steps)| (name.as_str(), steps)).collect();
     report::resources(&mut out, bytes, &servers, None);
     let found = || servers.iter().flat_map(|(name, s)| s.queries.iter().map(move |(_, found)| (name, found)));
-    out.push_str("| templates |");
-    found().for_each(|(_, found)| out.push_str(&format!(" {} |", number(found.templates, 0))));
-    out.push_str("\n| files that came back as they were |");
+    out.push_str("| files that came back as they were |");
     found().for_each(|(_, found)| out.push_str(&format!(" {} |", sent.len() - found.differ.len())));
     out.push_str("\n\n");
     for (name, found) in found() {

@@ -114,9 +114,6 @@ fn fake() -> (String, Seen) {
     let kept: Mutex<(Vec<Line>, Vec<Vec<u8>>)> = Mutex::default();
     serve(move |Request { line, body }| {
         let (lines, refused) = &mut *kept.lock().unwrap();
-        if line.starts_with("GET /metrics") {
-            return (200, "sextant_log_templates 17\n".to_owned());
-        }
         if !line.starts_with("POST") {
             return found(lines, line);
         }
@@ -193,11 +190,7 @@ fn lines_of_files_come_back_or_are_missed() {
     let Cli::Files(args) = cli else { panic!("another command") };
     files::run(&args).unwrap();
     let text = std::fs::read_to_string(&report).unwrap();
-    for part in [
-        "24003 lines, 0.001 GB of text, of 3 files",
-        "| templates | 17 |",
-        "| files that came back as they were | 3 |",
-    ] {
+    for part in ["24003 lines, 0.001 GB of text, of 3 files", "| files that came back as they were | 3 |"] {
         assert!(text.contains(part), "{part:?} is not in\n{text}");
     }
 }

@@ -66,12 +66,14 @@ impl PatternCounts {
     }
 
     fn add_recent(&mut self, unit: &Recent, patterns: &mut LinePatterns) {
-        let lines = unit.part.batch.lines();
-        for row in unit.rows() {
-            let t = unit.part.batch.timestamp(row);
-            if unit.of.covers(t) {
-                let pattern = self.number(patterns.of(t, lines.get(row)));
-                self.add(pattern, t);
+        let batch = &unit.part.batch;
+        for stream in &unit.part.streams {
+            for row in stream.rows.iter().cloned().flatten() {
+                let t = batch.timestamp(row);
+                if unit.of.covers(t) {
+                    let pattern = self.number(patterns.of(&stream.labels, t, batch.line(row)));
+                    self.add(pattern, t);
+                }
             }
         }
     }

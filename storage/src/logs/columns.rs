@@ -7,7 +7,7 @@ use arrow_schema::{DataType, Field};
 use hashbrown::HashMap;
 use sextant_model::Holds;
 
-use super::encode::Values;
+use super::{encode::Values, sightings::Sightings};
 
 /// How a value is stored.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
@@ -38,10 +38,23 @@ pub(crate) enum Origin {
     Metadata,
 }
 
-/// The most columns that keys get; values of further keys go to slots.
-const KEYED_MAX: usize = 256;
+impl Origin {
+    fn prefix(self) -> &'static str {
+        if self == Self::Metadata { "m_" } else { "f_" }
+    }
+
+    /// That of a column, by its name; `None` where it is no key's.
+    fn of(name: &str) -> Option<Self> {
+        [Self::Field, Self::Metadata].into_iter().find(|origin| name.starts_with(origin.prefix()))
+    }
+}
+
+/// The most columns of fields, and of metadata; values of further keys go to slots.
+const KEYED_MAX: [usize; 2] = [400, 200];
+/// So many of each are given to whichever key comes. For the others a key must come again, the more often the fewer are left.
+const KEYED_AT_ONCE: usize = 64;
 /// Longer keys are rather text.
-const KEY_LENGTH_MAX: usize = 80;
+pub(crate) const KEY_LENGTH_MAX: usize = 80;
 
 /// What stands in a slot: values without a key. Alike values are stored together, and a search knows what cannot be among them.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -66,14 +79,14 @@ pub(crate) enum Slot {
 
 /// Slots of each sort.
 const SLOTS: [(Slot, char, usize); 8] = [
-    (Slot::Int, 'n', 16),
+    (Slot::Int, 'n', 32),
     (Slot::Hex, 'x', 3),
-    (Slot::Uuid, 'u', 3),
+    (Slot::Uuid, 'u', 6),
     (Slot::ShortHex, 'h', 4),
     (Slot::Address, 'a', 4),
-    (Slot::Name, 's', 12),
-    (Slot::Token, 'p', 4),
-    (Slot::Quoted, 'q', 3),
+    (Slot::Name, 's', 24),
+    (Slot::Token, 'p', 32),
+    (Slot::Quoted, 'q', 8),
 ];
 
 impl Slot {
@@ -145,8 +158,12 @@ pub(crate) struct Column {
 #[derive(Debug)]
 pub(crate) struct Columns {
     all: Vec<Column>,
-    keyed: HashMap<Box<str>, [Option<ColumnId>; 6]>,
-    keyed_metadata: HashMap<Box<str>, [Option<ColumnId>; 6]>,
+    /// By origin, key and kind.
+    keyed: [HashMap<Box<str>, [Option<ColumnId>; 6]>; 2],
+    /// By origin, how many columns keys have.
+    counts: [usize; 2],
+    /// Keys without a column.
+    waiting: Sightings,
     /// By name in lower case: SQL engines take names that differ only in case for one.
     names: HashMap<String, ColumnId>,
     slots: [ColumnId; 8],
@@ -161,8 +178,9 @@ impl Columns {
     pub fn new() -> Self {
         let mut columns = Self {
             all: Vec::new(),
-            keyed: HashMap::new(),
-            keyed_metadata: HashMap::new(),
+            keyed: Default::default(),
+            counts: [0; 2],
+            waiting: Sightings::default(),
             names: HashMap::new(),
             slots: [0; 8],
             rest: 0,
@@ -180,6 +198,9 @@ impl Columns {
     }
 
     fn add(&mut self, name: String, kind: Kind, key: &str) -> ColumnId {
+        if let Some(origin) = Origin::of(&name) {
+            self.counts[origin as usize] += 1;
+        }
         self.names.insert(name.to_lowercase(), self.all.len() as ColumnId);
         let key = key.chars().filter(|c| c.is_ascii_alphanumeric()).map(|c| c.to_ascii_lowercase()).collect();
         self.all.push(Column {
@@ -195,16 +216,22 @@ impl Columns {
         (self.all.len() - 1) as ColumnId
     }
 
-    /// The column of a key, made where there is room for it.
+    /// The column of a key, made where the key is frequent and there is room for it.
     pub fn keyed(&mut self, origin: Origin, key: &str, kind: Kind) -> Option<ColumnId> {
-        let map = if origin == Origin::Metadata { &self.keyed_metadata } else { &self.keyed };
-        if let Some(known) = map.get(key).and_then(|ids| ids[kind as usize]) {
+        if let Some(known) = self.keyed[origin as usize].get(key).and_then(|ids| ids[kind as usize]) {
             return Some(known);
         }
-        if self.keyed.len() + self.keyed_metadata.len() >= KEYED_MAX || key.len() > KEY_LENGTH_MAX {
+        if key.len() > KEY_LENGTH_MAX {
             return None;
         }
-        let prefix = if origin == Origin::Metadata { "m_" } else { "f_" };
+        let seen = self.waiting.add(key.as_bytes(), (origin as u64) << 8 | kind as u64);
+        let is_due =
+            self.has_room(origin) && seen > self.counts[origin as usize].saturating_sub(KEYED_AT_ONCE) / 2;
+        // At first a column of its name may be there: a merge brings some.
+        if seen > 1 && !is_due {
+            return None;
+        }
+        let prefix = origin.prefix();
         let plain: String = key.chars().map(|c| if c.is_alphanumeric() { c } else { '_' }).collect();
         let mut n = 1;
         let id = loop {
@@ -214,12 +241,25 @@ impl Columns {
             match self.names.get(&name.to_lowercase()).map(|&id| (id, self.get(id))) {
                 Some((id, column)) if column.name == name && column.kind == kind => break id,
                 Some(_) => n += 1,
-                None => break self.add(name, kind, key),
+                None if is_due => break self.add(name, kind, key),
+                None => return None,
             }
         };
-        let map = if origin == Origin::Metadata { &mut self.keyed_metadata } else { &mut self.keyed };
-        map.entry(key.into()).or_default()[kind as usize] = Some(id);
+        self.keyed[origin as usize].entry(key.into()).or_default()[kind as usize] = Some(id);
         Some(id)
+    }
+
+    /// Whether another key can get a column.
+    pub fn has_room(&self, origin: Origin) -> bool {
+        self.counts[origin as usize] < KEYED_MAX[origin as usize]
+    }
+
+    /// Whether there is room for the columns of another table.
+    pub fn has_room_for<'a>(&self, names: impl Iterator<Item = &'a str>) -> bool {
+        let mut counts = self.counts;
+        let new = names.filter(|name| !self.names.contains_key(&name.to_lowercase()));
+        new.filter_map(Origin::of).for_each(|origin| counts[origin as usize] += 1);
+        counts.iter().zip(KEYED_MAX).all(|(count, most)| *count <= most)
     }
 
     /// The column that stands for one of another table; `None` where a column of that name has another kind.

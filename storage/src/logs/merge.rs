@@ -3,7 +3,10 @@
 //! Full row groups are copied as they are encoded: only the numbers of streams and templates are written anew. Rows of small ones are
 //! read, put in order and written together. So a merge costs little more than moving the bytes, however often it happens.
 //!
-//! Memory: the inputs' tables and the output's.
+//! A block is written anew as a whole where its columns or templates would make the output's too many, and where lines of it are deleted:
+//! their words would stay in its templates and its index.
+//!
+//! Memory: the inputs' tables and the output's, and the text of two row groups.
 
 use std::sync::Arc;
 
@@ -16,20 +19,25 @@ use parquet::{
 use sextant_model::Labels;
 
 use super::{
-    columns::{ColumnId, Kind},
-    deleted::Deleted,
+    columns::ColumnId,
     encode::page_stats,
-    pages::GROUP_ROWS,
+    pages::{GROUP_PAGES, GROUP_ROWS},
     read::{LogBlockReader, LogNeeds, MetadataBuf},
+    render::Template,
     sidecar::{self, GroupRuns, HEADER_BYTES},
+    split::BLOCK_WEIGHT_MAX,
     table::{Chunk, FIXED, Group, fixed_fields},
-    template::{put_more, put_name, put_pieces},
-    write::{LogBlockOptions, LogRow, LogSource, Writer, by_stream, number_streams, remove_repeated},
+    template::{put_more, put_name, put_pieces, weight},
+    write::{
+        GROUP_BYTES, LogBlockOptions, LogRow, LogSource, Writer, by_stream, number_streams, remove_repeated,
+    },
 };
 use crate::{BlockFiles, ReadStats, Result, names};
 
 /// A row group with fewer rows is written together with others.
 const FULL_ROWS: u32 = (GROUP_ROWS / 2) as u32;
+/// Unless they have so many bytes.
+const FULL_BYTES: u64 = (GROUP_BYTES / 4) as u64;
 /// At most about so many bytes of inputs make one block: they and the output are in memory.
 pub const LOG_BLOCK_BYTES_MAX: u64 = 96 << 20;
 
@@ -85,32 +93,25 @@ struct Merger {
 struct Numbers<'a> {
     streams: &'a [u32],
     columns: Vec<ColumnId>,
-    templates: Vec<u32>,
+    templates: Vec<Option<u32>>,
 }
 
 impl Merger {
     async fn block(&mut self, block: &LogBlockReader, streams: &[u32], cutoff_ns: Option<i64>) -> Result<()> {
         let stats = ReadStats::default();
         let wanted = |g: &GroupRuns| cutoff_ns.is_none_or(|cutoff| g.max_ns >= cutoff);
-        let columns = self.columns(block);
-        // A row group of which something is deleted is written anew.
-        let is_whole = |g: &GroupRuns| {
-            g.rows >= FULL_ROWS && g.runs.iter().all(|r| block.deleted(r) == Deleted::Nothing)
-        };
-        let may_copy = block.opened.is_current
-            && columns.is_some()
-            && block.groups().iter().any(|g| wanted(g) && is_whole(g));
-        let lines = if may_copy { Some(block.objects.whole(names::LINES, &stats).await?) } else { None };
-        let numbers = columns.filter(|_| may_copy).map(|columns| Numbers {
-            streams,
-            templates: self.templates(block, &columns),
-            columns,
-        });
+        let is_whole =
+            |g: &GroupRuns| g.rows >= FULL_ROWS || g.runs.iter().map(|r| r.bytes).sum::<u64>() >= FULL_BYTES;
+        let copied: Vec<bool> = block.groups().iter().map(|g| wanted(g) && is_whole(g)).collect();
+        let may_copy = block.opened.is_current && !block.has_deletions() && copied.contains(&true);
+        let numbers = if may_copy { self.numbers(block, streams, &copied) } else { None };
+        let lines =
+            if numbers.is_some() { Some(block.objects.whole(names::LINES, &stats).await?) } else { None };
         // By row group: its number in the output, where it is copied.
         let mut moved = vec![None; block.groups().len()];
-        for (g, group) in block.groups().iter().enumerate().filter(|(_, g)| wanted(g)) {
+        for (g, _) in block.groups().iter().enumerate().filter(|(_, g)| wanted(g)) {
             match (&lines, &numbers) {
-                (Some(lines), Some(numbers)) if is_whole(group) => {
+                (Some(lines), Some(numbers)) if copied[g] => {
                     moved[g] = Some(self.writer.runs.len() as u32);
                     self.copy(block, g, lines, numbers)?;
                 }
@@ -129,35 +130,36 @@ impl Merger {
             let tokens = section.and_then(|s| known.all(s));
             let tokens =
                 tokens.ok_or_else(|| block.objects.nonsense(names::INDEX, "the table of hashes is cut"))?;
-            let group = |g: u32| -> Option<u32> { moved.get(g as usize).copied().flatten() };
-            self.writer.tokens.copy(&tokens, known.hash_bits(), &block.opened.outline.words, group);
+            self.writer.tokens.copy(&tokens, known.hash_bits(), &block.opened.outline.words, &moved);
         }
         Ok(())
     }
 
-    /// The output's columns for those of a block; `None` where one has another kind here.
-    fn columns(&mut self, block: &LogBlockReader) -> Option<Vec<ColumnId>> {
-        let fields = block.opened.lines.schema().fields().iter().skip(FIXED.len());
-        let columns = &mut self.writer.splitter.columns;
-        fields.map(|f| columns.import(f.name(), Kind::of(f.name(), f.data_type())?)).collect()
-    }
-
-    /// The output's templates for those of a block.
-    fn templates(&mut self, block: &LogBlockReader, columns: &[ColumnId]) -> Vec<u32> {
-        let mut key = Vec::new();
-        let mut number = |t: &super::render::Template| {
-            key.clear();
-            put_pieces(&mut key, &t.line, columns);
-            for (name, value) in &t.metadata {
-                put_name(&mut key, name);
-                put_pieces(&mut key, value, columns);
-            }
-            if t.more {
-                put_more(&mut key);
-            }
-            self.writer.splitter.templates.intern(&key).0
-        };
-        block.opened.templates.iter().map(&mut number).collect()
+    /// Takes over a block's columns, and the templates of the row groups that are copied; `None` where there is no room for them, or a
+    /// column has another kind here.
+    fn numbers<'a>(
+        &mut self,
+        block: &LogBlockReader,
+        streams: &'a [u32],
+        copied: &[bool],
+    ) -> Option<Numbers<'a>> {
+        let (opened, splitter) = (&block.opened, &mut self.writer.splitter);
+        if !splitter.columns.has_room_for(opened.columns.iter().map(String::as_str)) {
+            return None;
+        }
+        let columns =
+            opened.columns.iter().zip(&opened.kinds).map(|(name, kind)| splitter.columns.import(name, *kind));
+        let columns: Vec<ColumnId> = columns.collect::<Option<_>>()?;
+        let is_copied = |page: &u32| copied.get((page / GROUP_PAGES) as usize) == Some(&true);
+        let keys = opened.templates.iter().zip(&opened.outline.templates);
+        let keys: Vec<_> =
+            keys.map(|(t, at)| at.pages.iter().any(is_copied).then(|| key_of(t, &columns))).collect();
+        let new = keys.iter().flatten().filter(|key| splitter.templates.find(key).is_none());
+        if splitter.templates.weight() + new.map(|key| weight(key)).sum::<usize>() > BLOCK_WEIGHT_MAX {
+            return None;
+        }
+        let templates = keys.into_iter().map(|key| Some(splitter.templates.intern(&key?).0)).collect();
+        Some(Numbers { streams, columns, templates })
     }
 
     /// Copies a row group.
@@ -167,7 +169,7 @@ impl Merger {
         let old = template_column(block, g, lines).map_err(|e| bad(e.to_string()))?;
         let mut templates = Vec::with_capacity(old.len());
         for old in old.values() {
-            let new = numbers.templates.get(*old as usize).copied();
+            let new = numbers.templates.get(*old as usize).copied().flatten();
             let new = new.ok_or_else(|| bad(format!("template {old} is not in the table of templates")))?;
             templates.push(new as i32);
         }
@@ -213,20 +215,34 @@ impl Merger {
         Ok(())
     }
 
-    /// Writes row groups of loose rows, while there are at least so many.
+    /// Writes row groups of loose rows, while there are at least so many, or their bytes fill one.
     fn loose(&mut self, rows_min: usize) -> Result<()> {
         let mut in_order = Vec::new();
-        while self.loose.rows.len() >= rows_min.max(1) {
+        while self.loose.rows.len() >= rows_min.max(1) || self.loose.bytes >= GROUP_BYTES {
             let mut rows = std::mem::take(&mut self.loose.rows);
             rows.sort();
             remove_repeated(&self.loose, &mut rows);
             let later = rows.split_off(rows.len().min(GROUP_ROWS));
             by_stream(&rows, &mut in_order);
-            self.writer.group(&self.loose, &in_order)?;
+            self.writer.groups_of(&self.loose, &in_order, 1)?;
             self.loose.keep(later);
         }
         Ok(())
     }
+}
+
+/// A template as the output's key.
+fn key_of(template: &Template, columns: &[ColumnId]) -> Vec<u8> {
+    let mut key = Vec::new();
+    put_pieces(&mut key, &template.line, columns);
+    for (name, value) in &template.metadata {
+        put_name(&mut key, name);
+        put_pieces(&mut key, value, columns);
+    }
+    if template.more {
+        put_more(&mut key);
+    }
+    key
 }
 
 fn template_column(
@@ -249,21 +265,28 @@ struct Loose {
     rows: Vec<LogRow>,
     /// Lines, and metadata as name, value, name …
     texts: Vec<(String, Vec<String>)>,
+    /// Of all these.
+    bytes: usize,
 }
 
 impl Loose {
     fn new(streams: Vec<Labels>) -> Self {
-        Self { streams, rows: Vec::new(), texts: Vec::new() }
+        Self { streams, rows: Vec::new(), texts: Vec::new(), bytes: 0 }
     }
 
-    /// Forgets all other rows.
-    fn keep(&mut self, mut rows: Vec<LogRow>) {
-        let mut texts = Vec::with_capacity(rows.len());
-        for row in &mut rows {
-            texts.push(std::mem::take(&mut self.texts[row.row as usize]));
-            row.row = (texts.len() - 1) as u32;
+    /// Takes back some of the rows that were taken out, and forgets the others.
+    fn keep(&mut self, rows: Vec<LogRow>) {
+        let mut texts = std::mem::take(&mut self.texts);
+        self.bytes = 0;
+        for row in rows {
+            self.push(row, std::mem::take(&mut texts[row.row as usize]));
         }
-        (self.rows, self.texts) = (rows, texts);
+    }
+
+    fn push(&mut self, row: LogRow, (line, metadata): (String, Vec<String>)) {
+        self.rows.push(LogRow { row: self.texts.len() as u32, ..row });
+        self.bytes += line.len() + metadata.iter().map(String::len).sum::<usize>();
+        self.texts.push((line, metadata));
     }
 
     async fn read(
@@ -285,13 +308,8 @@ impl Loose {
                 rows.line(i, &mut line);
                 rows.metadata(i, &mut metadata);
                 let metadata = metadata.pairs().flat_map(|(k, v)| [k.to_owned(), v.to_owned()]).collect();
-                self.rows.push(LogRow {
-                    timestamp_ns: rows.timestamp(i),
-                    stream: streams[run.stream as usize],
-                    batch: 0,
-                    row: self.texts.len() as u32,
-                });
-                self.texts.push((line, metadata));
+                let (timestamp_ns, stream) = (rows.timestamp(i), streams[run.stream as usize]);
+                self.push(LogRow { timestamp_ns, stream, batch: 0, row: 0 }, (line, metadata));
             }
         }
         Ok(())

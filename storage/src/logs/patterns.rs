@@ -1,7 +1,10 @@
 //! Patterns of lines: what many have in common, with `<_>` for what differs.
 
+use hashbrown::HashMap;
+use sextant_model::Labels;
+
 use super::{
-    split::Splitter,
+    split::{Guard, Splitter},
     template::{Piece, parse},
 };
 
@@ -25,19 +28,21 @@ pub(crate) fn pattern_of(pieces: &[Piece]) -> String {
 #[derive(Debug)]
 pub struct LinePatterns {
     splitter: Splitter,
+    guards: HashMap<Labels, Guard>,
     texts: Vec<String>,
 }
 
 impl Default for LinePatterns {
     fn default() -> Self {
-        Self { splitter: Splitter::new(), texts: Vec::new() }
+        Self { splitter: Splitter::new(), guards: HashMap::new(), texts: Vec::new() }
     }
 }
 
 impl LinePatterns {
-    /// A line's pattern.
-    pub fn of(&mut self, timestamp_ns: i64, line: &str) -> &str {
-        let template = self.splitter.template_of(timestamp_ns, line) as usize;
+    /// The pattern of a stream's line.
+    pub fn of(&mut self, stream: &Labels, timestamp_ns: i64, line: &str) -> &str {
+        let guard = self.guards.entry(stream.clone()).or_default();
+        let template = self.splitter.split(timestamp_ns, line, &[], guard).template as usize;
         if template >= self.texts.len() {
             let texts = self.splitter.templates.texts_from(self.texts.len(), &|id| usize::from(id));
             let pattern =
@@ -55,9 +60,9 @@ mod tests {
     #[test]
     fn lines_of_one_kind_have_one_pattern() {
         let mut patterns = LinePatterns::default();
-        let first = patterns.of(0, "GET /a/1 took 12ms for user 7").to_owned();
+        let first = patterns.of(&Labels::empty(), 0, "GET /a/1 took 12ms for user 7").to_owned();
         assert_eq!(first, "GET <_> took <_>ms for user <_>");
-        assert_eq!(patterns.of(0, "GET /b/2 took 5ms for user 9"), first);
-        assert_eq!(patterns.of(0, "10.0.0.1 x"), "<_> x");
+        assert_eq!(patterns.of(&Labels::empty(), 0, "GET /b/2 took 5ms for user 9"), first);
+        assert_eq!(patterns.of(&Labels::empty(), 0, "10.0.0.1 x"), "<_> x");
     }
 }

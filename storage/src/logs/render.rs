@@ -21,6 +21,15 @@ impl Template {
         let metadata = text.metadata.iter().map(|(name, value)| Some((name.clone(), parse(value)?)));
         Some(Self { line: parse(&text.line)?, metadata: metadata.collect::<Option<_>>()?, more: text.more })
     }
+
+    /// About how many bytes it takes.
+    pub fn memory(&self) -> usize {
+        let of = |piece: &Piece| {
+            size_of::<Piece>() + if let Piece::Text(text) = piece { text.capacity() } else { 0 }
+        };
+        let metadata = self.metadata.iter().flat_map(|(_, pieces)| pieces);
+        size_of::<Self>() + self.metadata.len() * 64 + self.line.iter().chain(metadata).map(of).sum::<usize>()
+    }
 }
 
 /// Marks the columns that some pieces read.

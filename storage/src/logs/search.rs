@@ -30,7 +30,7 @@ use super::{
     render::Template,
     sidecar::WordList,
     template::Piece,
-    tokens::{address_middles, is_word_byte, of_id, of_int, of_word, shape_of},
+    tokens::{IdClass, address_middles, is_word_byte, of_id, of_int, of_word, shape_of},
     value,
 };
 use crate::{ReadStats, Result, block::Keep, names};
@@ -175,6 +175,9 @@ impl SoughtText {
     }
 }
 
+/// By its place in a text, the pages that may have a word; `None` where no index tells. Shares have most words in common.
+type WordPages = HashMap<Range<usize>, Option<PageSet>>;
+
 /// What templates say together.
 struct ByTemplates {
     templates: Vec<TemplateMatch>,
@@ -240,8 +243,9 @@ impl Needle {
             return Ok((PageSet::all(block.groups().len()), templates));
         }
         let (text, mut found) = (self.text.as_bytes(), self.by_templates(block));
+        let mut words = WordPages::new();
         if found.in_text {
-            match self.in_texts(0..text.len(), block, stats).await? {
+            match self.in_texts(0..text.len(), block, &mut words, stats).await? {
                 Some(pages) => found.pages.unite(&pages),
                 None => self.all_texts(block, &mut found.pages),
             }
@@ -261,7 +265,7 @@ impl Needle {
             over_borders: HashMap::new(),
         };
         values.push(SoughtValue::new(&self.text, 0..text.len(), self.ignores_case));
-        self.over_borders(&mut found, block, &mut sought, values, stats).await?;
+        self.over_borders(&mut found, block, &mut sought, values, &mut words, stats).await?;
         each.push(sought);
         Ok((found.pages, found.templates))
     }
@@ -284,6 +288,7 @@ impl Needle {
         block: &LogBlockReader,
         sought: &mut SoughtText,
         values: &mut Vec<SoughtValue>,
+        words: &mut WordPages,
         stats: &ReadStats,
     ) -> Result<()> {
         let opened = &block.opened;
@@ -306,8 +311,11 @@ impl Needle {
                         Entry::Occupied(known) => known.into_mut(),
                         Entry::Vacant(new) => {
                             values.push(SoughtValue::new(&self.text, from..to, self.ignores_case));
-                            let having =
-                                if is_text { self.in_texts(from..to, block, stats).await? } else { None };
+                            let having = if is_text {
+                                self.in_texts(from..to, block, words, stats).await?
+                            } else {
+                                None
+                            };
                             new.insert((values.len() - 1, having))
                         }
                     };
@@ -403,6 +411,7 @@ impl Needle {
         &self,
         share: Range<usize>,
         block: &LogBlockReader,
+        known: &mut WordPages,
         stats: &ReadStats,
     ) -> Result<Option<PageSet>> {
         let middle = address_middles(&self.text.as_bytes()[share.clone()]).next();
@@ -410,31 +419,54 @@ impl Needle {
             Some(middle) => Some(pages_of(block, of_word(middle), stats).await?),
             None => None,
         };
-        let mut at = share.start;
+        let (mut at, mut words) = (share.start, Vec::new());
         for word in self.text.as_bytes()[share].split(|b| !is_word_byte(*b)) {
-            let (start, end) = (at, at + word.len());
-            at = end + 1;
-            if word.is_empty() {
-                continue;
+            words.extend((!word.is_empty()).then_some(at..at + word.len()));
+            at += word.len() + 1;
+        }
+        // Whole words first: they need no look through the list.
+        words.sort_by_key(|word| word.start == 0 || word.end == self.text.len());
+        for word in words {
+            if pages.as_ref().is_some_and(|pages| pages.len() == 0) {
+                break;
             }
-            // A value begins and ends with its share, unless the text does.
-            let (cut_before, cut_after) = (start == 0, end == self.text.len());
-            let mut here = PageSet::none(block.groups().len());
-            if cut_before || cut_after || self.ignores_case {
-                let words = words_with(block, word, (cut_before, cut_after), self.ignores_case);
-                let Some(words) = words else { continue };
-                for w in words {
-                    here.unite(&pages_of(block, of_word(w), stats).await?);
-                }
-            } else {
-                here = pages_of(block, of_word(word), stats).await?;
-            }
-            match &mut pages {
-                Some(pages) => pages.intersect(&here),
-                none => *none = Some(here),
+            let here = match known.entry(word.clone()) {
+                Entry::Occupied(known) => known.into_mut(),
+                Entry::Vacant(new) => new.insert(self.with_word(word, block, stats).await?),
+            };
+            if let Some(here) = here {
+                pages.get_or_insert_with(|| here.clone()).intersect(here);
             }
         }
         Ok(pages)
+    }
+
+    /// The same for one of its words.
+    async fn with_word(
+        &self,
+        at: Range<usize>,
+        block: &LogBlockReader,
+        stats: &ReadStats,
+    ) -> Result<Option<PageSet>> {
+        // A value begins and ends with its share, unless the text does.
+        let cut = (at.start == 0, at.end == self.text.len());
+        let word = &self.text.as_bytes()[at];
+        if cut == (false, false) && !self.ignores_case {
+            return pages_of(block, of_word(word), stats).await.map(Some);
+        }
+        let Some(words) = words_with(block, word, cut, self.ignores_case) else { return Ok(None) };
+        let mut hashes: Vec<u32> = words.into_iter().map(of_word).collect();
+        for class in IdClass::listed(&block.opened.outline.words.text)
+            .filter(|class| class.may_contain(word, self.ignores_case))
+        {
+            let is_whole = class.is_as_long_as(word) && !self.ignores_case;
+            hashes.push(if is_whole { of_word(word) } else { of_word(&class.name()) });
+        }
+        let mut pages = PageSet::none(block.groups().len());
+        for hash in hashes {
+            pages.unite(&pages_of(block, hash, stats).await?);
+        }
+        Ok(Some(pages))
     }
 
     /// The pages of all templates that have texts.

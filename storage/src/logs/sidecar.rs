@@ -6,7 +6,8 @@
 //! runs       v row groups { v rows, v runs { v stream, v rows, v bytes, z first − group's first, v last − first } }, times in ns;
 //!            before the runs: z the group's first time
 //! templates  v templates { v rows, v pages { v difference } }
-//! words      u8: 0 they are not all, 1 they are, 2 with `0` for each run of digits | v length, the words one after the other, each with a line end before and after: of this
+//! words      u8: 0 they are not all, 3 they are, 4 with `0` for each run of digits (1, 2: the same before there were classes of ids) |
+//!            v length, the words one after the other, each with a line end before and after: of this
 //!            for each word u8 how many bytes it has in common with the one before, its other bytes, a line end; compressed with zstd
 //! tokens     u8 hash bits h | u8 bucket bits b | u8 group bits g | u8 width w | 2^b + 1 times u32: where a bucket begins |
 //!            entries of w bytes, sorted: (the h − b lower bits of the hash) << g | row group
@@ -77,10 +78,10 @@ pub(crate) enum WordList {
     /// Some of them.
     #[default]
     Some = 0,
-    /// All.
-    All = 1,
+    /// All, or for ids their class.
+    All = 3,
     /// All, with `0` for each run of digits.
-    Shapes = 2,
+    Shapes = 4,
 }
 
 /// The words in columns of text, to look for parts of them.
@@ -346,8 +347,8 @@ pub(crate) fn decode(
     let templates = decode_templates(part(1).ok_or_else(bad)?).ok_or_else(bad)?;
     let words = part(2).and_then(|mut r| {
         let list = match varint::byte(&mut r)? {
-            1 => WordList::All,
-            2 => WordList::Shapes,
+            1 | 3 => WordList::All,
+            2 | 4 => WordList::Shapes,
             _ => WordList::Some,
         };
         let n = varint::get(&mut r)?;

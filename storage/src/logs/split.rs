@@ -1,32 +1,32 @@
-//! Splits lines into templates and values, in one pass and without learning.
+//! Splits lines into templates and values, in one pass.
 //!
 //! Rules: the value of a JSON or logfmt key goes to the key's column; numbers, ids, addresses and paths in other text to slots; all else
 //! is the template. A value is taken out only if its text follows from it, so that every line comes back to the byte whatever is in it.
 //!
-//! What fails: nothing. Text that mints templates (names, tokens, other languages) would make as many templates as lines; a stream that
-//! does is stored as plain text from then on ([`Guard`]).
+//! What fails: nothing. Text that mints templates (names, tokens, other languages) would make as many templates as lines; such lines
+//! are taken apart more coarsely ([`Guard`]).
 
-mod masks;
+mod guard;
 mod names;
 mod read;
 mod tracks;
 mod walk;
 
+use smallvec::SmallVec;
+
 use super::{
     columns::{ColumnId, Columns, Kind, Origin},
-    template::{Templates, put_more, put_name, put_value},
+    masks::Masks,
+    sightings::Sightings,
+    template::{Templates, put_more, put_name, put_value, weight},
     value,
 };
-use masks::Masks;
+use guard::Grain;
+pub(crate) use guard::{BLOCK_WEIGHT_MAX, Guard};
 use names::{Names, Word};
 use read::Form;
 use tracks::{Clock, Told, Tracks};
 use walk::Walk;
-
-/// So many templates of one writer, and lines that fit none of them are stored as plain text.
-const TEMPLATES_MAX: usize = 100_000;
-/// The same for one stream.
-const STREAM_TEMPLATES_MAX: u32 = 2000;
 
 /// A value found in a line.
 #[derive(Clone, Copy, Debug)]
@@ -57,23 +57,6 @@ impl Value {
     }
 }
 
-/// What a stream's lines were like so far.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Guard {
-    lines: u32,
-    /// Templates that it brought.
-    minted: u32,
-    /// Lines stored as plain text.
-    plain: u32,
-}
-
-impl Guard {
-    /// Whether it is not worth looking for templates: most lines had none. One line in 16 is another chance.
-    fn is_plain(self) -> bool {
-        self.lines > 1000 && self.plain > self.lines / 2 && !self.lines.is_multiple_of(16)
-    }
-}
-
 /// A line's place in the templates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Split {
@@ -89,10 +72,8 @@ pub(crate) struct Splitter {
     pub templates: Templates,
     key: Vec<u8>,
     found: Vec<Found>,
-    /// Columns that metadata took.
-    taken: Vec<ColumnId>,
-    /// Those that metadata names again.
-    repeated: Vec<Found>,
+    /// Values of metadata that have columns, with their places in it.
+    taken: Vec<(ColumnId, Value, usize)>,
     more: Vec<u8>,
     masks: Masks,
     names: Names,
@@ -100,13 +81,10 @@ pub(crate) struct Splitter {
     words: Vec<Word>,
     /// Where the line has its time.
     clock: Option<Clock>,
-    /// Whether the line is like none before.
-    is_new: bool,
     tracks: Tracks,
+    /// Keys of templates that were not there.
+    new_keys: Sightings,
 }
-
-/// So many pairs of metadata a line has at most as a rule.
-const FEW: usize = 4;
 
 impl Splitter {
     pub fn new() -> Self {
@@ -116,14 +94,13 @@ impl Splitter {
             key: Vec::new(),
             found: Vec::new(),
             taken: Vec::new(),
-            repeated: Vec::new(),
             more: Vec::new(),
             masks: Masks::default(),
             names: Names::default(),
             words: Vec::new(),
             clock: None,
-            is_new: false,
             tracks: Tracks::default(),
+            new_keys: Sightings::default(),
         }
     }
 
@@ -133,130 +110,101 @@ impl Splitter {
         row: u32,
         ts: i64,
         line: &str,
-        mut metadata: impl Iterator<Item = (&'m str, &'m str)>,
+        metadata: impl Iterator<Item = (&'m str, &'m str)>,
         guard: &mut Guard,
     ) -> Split {
-        let is_plain = guard.is_plain();
-        guard.lines = guard.lines.saturating_add(1);
-        let (mut few, mut count) = ([("", ""); FEW], 0);
-        while count < FEW
-            && let Some(pair) = metadata.next()
-        {
-            few[count] = pair;
-            count += 1;
-        }
-        let few = &few[..count];
-        let (dt, like) = self.walk(ts, line, is_plain);
-        let known = like
-            .filter(|_| count < FEW)
-            .and_then(|known| self.tracks.template(known, few, line, &self.found));
-        let split = match known {
-            Some(template) => Split { template, dt },
-            None => {
-                self.put_key(like);
-                let metadata = few.iter().copied().chain(metadata);
-                let split = self.with_template(row, ts, line, metadata, guard, is_plain, dt);
-                // Unless it was taken apart again, as plain text.
-                if let Some(like) = like.filter(|_| count < FEW && !self.is_new)
-                    && let Some(told) = self.told(line, few)
-                {
-                    self.tracks.add_template(like, told, split.template);
-                }
-                split
-            }
+        let mut pairs: SmallVec<[(&str, &str); 8]> = SmallVec::new();
+        metadata.for_each(|pair| pairs.push(pair));
+        let split = self.split(ts, line, &pairs, guard);
+        let mut push = |column, value: &Value, text: &[u8]| match value {
+            Value::Int(v) => self.columns.push_int(column, row, *v),
+            Value::Id(v) => self.columns.push_id(column, row, &v.to_le_bytes()),
+            Value::Text => self.columns.push_text(column, row, text),
         };
-        let text = line.as_bytes();
         for f in &self.found {
-            match &f.value {
-                Value::Int(v) => self.columns.push_int(f.column, row, *v),
-                Value::Id(v) => self.columns.push_id(f.column, row, &v.to_le_bytes()),
-                Value::Text => {
-                    self.columns.push_text(f.column, row, &text[f.start as usize..f.end as usize]);
-                }
-            }
+            push(f.column, &f.value, &line.as_bytes()[f.start as usize..f.end as usize]);
+        }
+        self.taken.iter().for_each(|(column, value, at)| push(*column, value, pairs[*at].1.as_bytes()));
+        if !self.more.is_empty() {
+            self.columns.push_text(self.columns.more, row, &self.more);
         }
         split
     }
 
-    /// Finds the template of a line whose own part is in the key.
-    fn with_template<'m>(
+    /// Finds a line's template and its values; no column gets these yet.
+    pub fn split(&mut self, ts: i64, line: &str, metadata: &[(&str, &str)], guard: &mut Guard) -> Split {
+        let mut grain = guard.next_line();
+        loop {
+            let (dt, like) = self.walk(ts, line, grain);
+            let known = like.and_then(|like| self.tracks.template(like, metadata, line, &self.found));
+            if let Some(template) = known {
+                guard.hit(grain);
+                return Split { template, dt };
+            }
+            if let Some(template) = self.template(line, like, metadata, grain, guard) {
+                return Split { template, dt };
+            }
+            grain = grain.coarser();
+        }
+    }
+
+    /// The template of a line that was walked; `None` where there is no room for it.
+    #[inline(never)]
+    fn template(
         &mut self,
-        row: u32,
-        ts: i64,
         line: &str,
-        metadata: impl Iterator<Item = (&'m str, &'m str)>,
+        like: Option<u32>,
+        metadata: &[(&str, &str)],
+        grain: Grain,
         guard: &mut Guard,
-        mut is_plain: bool,
-        mut dt: i64,
-    ) -> Split {
+    ) -> Option<u32> {
+        if let Some(like) = like {
+            self.key.extend_from_slice(self.tracks.key(like));
+        }
         let text_end = self.key.len();
-        self.metadata(row, line, metadata);
-        let is_full = guard.minted >= STREAM_TEMPLATES_MAX || self.templates.len() >= TEMPLATES_MAX;
-        if is_full && !is_plain && !self.templates.contains(&self.key) {
-            // Metadata that repeats a field of the line would lose it: such values stay in the line's columns.
-            let behind = self.key.split_off(text_end);
-            let repeated = std::mem::take(&mut self.repeated);
-            (dt, _) = self.walk(ts, line, true);
-            self.key.extend_from_slice(&behind);
-            self.found.extend(repeated);
-            is_plain = true;
-        }
-        guard.plain = guard.plain.saturating_add(u32::from(is_plain));
-        let (template, is_new) = self.templates.intern(&self.key);
-        if is_new {
-            guard.minted = guard.minted.saturating_add(1);
-        }
-        self.learn(line, is_new, is_plain, text_end);
-        Split { template, dt }
-    }
-
-    /// Takes note of a line that the walk took apart: of its words where its template is new, else of its parts.
-    fn learn(&mut self, line: &str, is_new: bool, is_plain: bool, text_end: usize) {
-        if is_new {
+        self.metadata(line, metadata, grain);
+        let Some(template) = self.templates.find(&self.key) else {
             self.names.learn(line.as_bytes(), &self.masks, &self.words);
-        } else if !is_plain && self.is_new {
-            self.tracks.learn(line.as_bytes(), &self.found, self.clock, &self.key[..text_end]);
+            let lines = self.new_keys.add(&self.key, 0);
+            let may = guard.mint(grain, weight(&self.key), lines, self.templates.weight());
+            return may.then(|| self.templates.intern(&self.key).0);
+        };
+        guard.hit(grain);
+        match like {
+            // Other streams' lines would follow a coarse one.
+            None if grain != Grain::Words => {}
+            None => self.tracks.learn(line.as_bytes(), &self.found, self.clock, &self.key[..text_end]),
+            Some(_) if !self.taken.is_empty() => {}
+            Some(like) => {
+                if let Some(told) = self.told(line, metadata) {
+                    self.tracks.add_template(like, told, template);
+                }
+            }
         }
-    }
-
-    /// The template of a line that is not stored.
-    pub fn template_of(&mut self, ts: i64, line: &str) -> u32 {
-        let is_plain = self.templates.len() >= TEMPLATES_MAX;
-        let (_, like) = self.walk(ts, line, is_plain);
-        self.put_key(like);
-        let (template, is_new) = self.templates.intern(&self.key);
-        self.learn(line, is_new, is_plain, self.key.len());
-        template
+        Some(template)
     }
 
     /// Takes a line apart; returns the distance of its time, and the number of a line before that it is like. Where there is none, its part
     /// of the key is written.
-    fn walk(&mut self, ts: i64, line: &str, is_plain: bool) -> (i64, Option<u32>) {
+    fn walk(&mut self, ts: i64, line: &str, grain: Grain) -> (i64, Option<u32>) {
         self.key.clear();
         self.found.clear();
         self.words.clear();
+        self.taken.clear();
+        self.more.clear();
         let (columns, key, found) = (&mut self.columns, &mut self.key, &mut self.found);
-        let is_plain = is_plain && !line.is_empty();
-        if !is_plain {
+        if matches!(grain, Grain::Words | Grain::Fields) {
             self.masks.read(line.as_bytes());
         }
         let mut walk = Walk::new(line, &self.masks, ts, columns, key, found, &self.names, &mut self.words);
-        let like = if is_plain { None } else { walk.follow(&self.tracks) };
-        match like {
-            _ if is_plain => _ = walk.rest(0),
-            Some(_) => {}
-            None => walk.run(),
+        let like = if grain == Grain::Words { walk.follow(&self.tracks) } else { None };
+        match grain {
+            _ if like.is_some() || line.is_empty() => {}
+            Grain::Words | Grain::Fields => walk.run(grain == Grain::Fields),
+            Grain::Line | Grain::Row => _ = walk.rest(0),
         }
         self.clock = walk.clock();
-        self.is_new = like.is_none();
         (walk.dt(), like)
-    }
-
-    /// The line's part of the key, where the walk did not write it.
-    fn put_key(&mut self, like: Option<u32>) {
-        if let Some(like) = like {
-            self.key.extend_from_slice(self.tracks.key(like));
-        }
     }
 
     /// How the line and its template say what this metadata says; `None` where they do not.
@@ -273,26 +221,20 @@ impl Splitter {
         metadata.iter().map(told).collect()
     }
 
-    fn metadata<'m>(&mut self, row: u32, line: &str, metadata: impl Iterator<Item = (&'m str, &'m str)>) {
-        self.more.clear();
-        self.taken.clear();
-        self.repeated.clear();
-        for (name, text) in metadata {
+    fn metadata(&mut self, line: &str, metadata: &[(&str, &str)], grain: Grain) {
+        for (at, &(name, text)) in metadata.iter().enumerate() {
             let known = self.found.iter().copied().find(|f| is_repeated(f, &self.columns, line, name, text));
             if let Some(f) = known {
                 put_name(&mut self.key, name);
                 put_value(&mut self.key, f.column, f.width);
-                if !self.repeated.iter().any(|r| r.column == f.column) {
-                    self.repeated.push(f);
-                }
-            } else if is_in_template(name, text) {
+            } else if grain != Grain::Row && is_in_template(name, text) {
                 put_name(&mut self.key, name);
                 self.key.extend_from_slice(text.as_bytes());
-            } else if !self.own_column(row, name, text) {
+            } else if grain == Grain::Row || !self.own_column(at, name, text) {
                 self.more.push(if self.more.is_empty() { b'{' } else { b',' });
                 for (part, after) in [(name, b':'), (text, b' ')] {
                     // Text is always JSON.
-                    self.more.extend_from_slice(&serde_json::to_vec(part).unwrap_or_default());
+                    let _ = serde_json::to_writer(&mut self.more, part);
                     if after == b':' {
                         self.more.push(after);
                     }
@@ -302,12 +244,11 @@ impl Splitter {
         if !self.more.is_empty() {
             self.more.push(b'}');
             put_more(&mut self.key);
-            self.columns.push_text(self.columns.more, row, &self.more);
         }
     }
 
     /// Puts metadata into a column of its name; `false` where there is no room for one.
-    fn own_column(&mut self, row: u32, name: &str, text: &str) -> bool {
+    fn own_column(&mut self, at: usize, name: &str, text: &str) -> bool {
         let b = text.as_bytes();
         let (kind, value, width) = if let Some((v, width)) = value::int(b) {
             (Kind::Int, Value::Int(v), width)
@@ -319,18 +260,13 @@ impl Splitter {
             (Kind::Text, Value::Text, 0)
         };
         // Names that differ only in punctuation share a column, which has one value a row.
-        let is_free = |column: &ColumnId| !self.taken.contains(column);
+        let is_free = |column: &ColumnId| self.taken.iter().all(|taken| taken.0 != *column);
         let Some(column) = self.columns.keyed(Origin::Metadata, name, kind).filter(is_free) else {
             return false;
         };
-        self.taken.push(column);
+        self.taken.push((column, value, at));
         put_name(&mut self.key, name);
         put_value(&mut self.key, column, width);
-        match &value {
-            Value::Int(v) => self.columns.push_int(column, row, *v),
-            Value::Id(id) => self.columns.push_id(column, row, &id.to_le_bytes()),
-            Value::Text => self.columns.push_text(column, row, b),
-        }
         true
     }
 }
@@ -359,11 +295,11 @@ mod tests {
 
     /// The line's template, as its text, and what stands in it.
     fn split(line: &str) -> (String, Vec<String>) {
-        split_by(&mut Splitter::new(), line)
+        split_by(&mut Splitter::new(), line, &mut Guard::default())
     }
 
-    fn split_by(s: &mut Splitter, line: &str) -> (String, Vec<String>) {
-        let done = s.push(0, 1_700_000_000_123_456_789, line, std::iter::empty(), &mut Guard::default());
+    fn split_by(s: &mut Splitter, line: &str, guard: &mut Guard) -> (String, Vec<String>) {
+        let done = s.split(1_700_000_000_123_456_789, line, &[], guard);
         let text = s.templates.text(done.template as usize, &|id| usize::from(id));
         let pieces = crate::logs::template::parse(&text.line).unwrap();
         let name = |column: usize| s.columns.get(column as ColumnId).name.clone();
@@ -392,17 +328,24 @@ mod tests {
             ),
             ("I1114 22:13:20.123456       1 main.go:42] ok v1", "I<time+0>       <n0> <s0>:<n1>] ok v1"),
             ("Nov 14 22:13:20 host sshd[77]: x", "<time+0> host sshd[<n0>]: x"),
-            (
-                "pod api-7c9d8f6b5-x2x4z 0af76519-16cd-43dd-8448-eb211c80319c 007",
-                "pod api-<h0>-<s0> <u0> <n0>",
-            ),
+            ("pod api-7c9d8f6b5-x2x4z 0af76519-16cd-43dd-8448-eb211c80319c 007", "pod <s0> <u0> <n0>"),
             (
                 r#"{"user-agent":"x","msg":"read quiet-folder.csv for annual-lynx-7 v1.x."}"#,
-                r#"{"user-agent":"<f_user_agent_text>","msg":"read <s0> for <s1>-<n0> v1.x."}"#,
+                r#"{"user-agent":"<f_user_agent_text>","msg":"read <s0> for <s1>-<n0> <s2>."}"#,
             ),
             ("GET /orders/48660 sent", "GET <p0><n0> sent"),
             ("error\nE: x\n  at a.b(C.java:1)\n", "error\nE: x<rest>"),
             ("", ""),
+            ("ts=2023-11-14T22:13:20.004290027Z n=1", "ts=<time+0>.<n0>Z n=<f_n>"),
+            (
+                r#"{"ts":1700000000.1234567,"k8s.io/app":"x","@v":1,"81234":2}"#,
+                r#"{"ts":<n0>.<n1>,"k8s.io/app":"<f_k8s_io_app_text>","@v":<f__v>,"<n2>":<n3>}"#,
+            ),
+            (
+                "req-12345678-16cd-43dd-8448-eb211c80319c by user17 --max-age=5",
+                "req-<u0> by <s0> --<s1>=<n0>",
+            ),
+            (r#"pod "web-72fkt": gone"#, r#"pod "<q0>": gone"#),
         ];
         for (line, template) in table {
             assert_eq!(split(line).0, template, "{line}");
@@ -468,29 +411,54 @@ mod tests {
             }
             // What is learned of names is another matter.
             warm.names = Names::default();
-            assert_eq!(split_by(&mut warm, &line), split(&line), "{line}");
-            followed += u32::from(!warm.is_new);
+            // So is the room for templates.
+            if warm.templates.len() > 1900 {
+                warm = Splitter::new();
+            }
+            assert_eq!(split_by(&mut warm, &line, &mut Guard::default()), split(&line), "{line}");
+            followed += u32::from(warm.found.first().is_some_and(|f| f.form.is_none()));
         }
         assert!(followed > 3000, "{followed}");
     }
 
     #[test]
-    fn a_known_line_without_room_for_its_template_is_plain_text_each_time() {
+    fn without_room_for_templates_lines_are_taken_apart_more_coarsely() {
         let (mut s, mut guard) = (Splitter::new(), Guard::default());
-        for n in 1..4 {
-            s.push(0, 0, &format!("a={n} b"), std::iter::empty(), &mut guard);
+        let json = r#"{"level":"info","msg":"cache miss","to":"","tags":["new"],"n":1}"#;
+        let coarse = r#"{"level":"<f_level_text>","msg":"<q0>","to":"","tags":["<s0>"],"n":<f_n>}"#;
+        for (grain, table) in [
+            (
+                Grain::Words,
+                [(json, coarse), ("2023-11-14 22:13:20 [7] cache miss", "<time+0> [<n0>] <rest>")],
+            ),
+            (Grain::Fields, [(json, coarse), ("a=1 cache miss", "<rest>")]),
+        ] {
+            while guard.mint(grain, 1, 1, 0) {}
+            for (line, template) in table {
+                assert_eq!(split_by(&mut s, line, &mut guard).0, template);
+            }
         }
-        assert!(!s.is_new);
-        guard.minted = STREAM_TEMPLATES_MAX;
-        for n in 5..8 {
-            let metadata = [("detected_level", "warn")];
-            let done = s.push(0, 0, &format!("a={n} b"), metadata.into_iter(), &mut guard);
-            let text = s.templates.text(done.template as usize, &|id| usize::from(id));
-            let pieces = crate::logs::template::parse(&text.line).unwrap();
-            let rest = usize::from(s.columns.rest);
-            assert_eq!(pieces, [Piece::Value { column: rest, width: 0 }]);
-            assert_eq!(s.found.iter().map(|f| usize::from(f.column)).collect::<Vec<_>>(), [rest]);
+        split_by(&mut s, json, &mut guard);
+        assert!(split_by(&mut s, json, &mut guard).0.contains("cache miss"), "it came again and again");
+    }
+
+    #[test]
+    fn zeros_in_times_and_fractions_make_no_templates() {
+        let mut s = Splitter::new();
+        for n in 0..60 {
+            split_by(
+                &mut s,
+                &format!(
+                    "until 2024-{:02}-{:02} at {:02}:{n:02} took 1.{:03}s",
+                    n % 12,
+                    n % 28,
+                    n % 24,
+                    n * 7
+                ),
+                &mut Guard::default(),
+            );
         }
+        assert_eq!(s.templates.len(), 1);
     }
 
     #[test]
@@ -508,21 +476,5 @@ mod tests {
                 && !text.line.contains(&values[1])
         );
         assert_eq!(s.columns.filled().len(), 3);
-    }
-
-    #[test]
-    fn a_stream_of_ever_new_words_becomes_plain_text() {
-        let (mut s, mut guard) = (Splitter::new(), Guard::default());
-        let word = |i: u32| (0..6).map(|k| char::from(b'a' + (i >> (4 * k) & 15) as u8)).collect::<String>();
-        for i in 0..20_000u32 {
-            s.push(
-                0,
-                0,
-                &format!("hello {}", word(i.wrapping_mul(2_654_435_761))),
-                std::iter::empty(),
-                &mut guard,
-            );
-        }
-        assert!(s.templates.len() <= 2001, "{} templates", s.templates.len());
     }
 }

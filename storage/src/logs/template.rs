@@ -11,7 +11,7 @@
 //! 0xff 4                           further metadata is in the column `more`
 //! ```
 
-use std::fmt::Write as _;
+use std::{fmt::Write as _, sync::LazyLock};
 
 use hashbrown::HashTable;
 use xxhash_rust::xxh3::xxh3_64;
@@ -63,11 +63,17 @@ pub(crate) fn put_pieces(key: &mut Vec<u8>, pieces: &[Piece], columns: &[ColumnI
     }
 }
 
+/// What a template costs its readers: 1, and more where it is long.
+pub(crate) fn weight(key: &[u8]) -> usize {
+    1 + key.len() / 512
+}
+
 /// The templates of a writer, numbered as they come.
 #[derive(Debug, Default)]
 pub(crate) struct Templates {
     keys: Vec<Box<[u8]>>,
     by_key: HashTable<u32>,
+    weight: usize,
 }
 
 impl Templates {
@@ -79,13 +85,19 @@ impl Templates {
         }
         let id = self.keys.len() as u32;
         self.keys.push(key.into());
+        self.weight += weight(key);
         self.by_key.insert_unique(hash, id, |&i| xxh3_64(&self.keys[i as usize]));
         (id, true)
     }
 
-    /// Whether a key has a number.
-    pub fn contains(&self, key: &[u8]) -> bool {
-        self.by_key.find(xxh3_64(key), |&i| *self.keys[i as usize] == *key).is_some()
+    /// The number of a key that has one.
+    pub fn find(&self, key: &[u8]) -> Option<u32> {
+        self.by_key.find(xxh3_64(key), |&i| *self.keys[i as usize] == *key).copied()
+    }
+
+    /// The [`weight`] of all.
+    pub fn weight(&self) -> usize {
+        self.weight
     }
 
     /// How many there are.
@@ -212,6 +224,7 @@ pub(crate) fn parse(format: &str) -> Option<Vec<Piece>> {
     if !text.is_empty() {
         pieces.push(Piece::Text(text));
     }
+    pieces.shrink_to_fit();
     Some(pieces)
 }
 
@@ -231,7 +244,9 @@ fn placeholder(text: &str) -> Option<(Piece, &str)> {
         return Some((Piece::Value { column: argument - FIRST_COLUMN, width }, after));
     }
     // The longest one: some styles are the beginning of others.
-    let found = clock::styles().filter_map(|s| Some((s, text.strip_prefix(&*s.format())?)));
+    static FORMATS: LazyLock<Vec<(Style, String)>> =
+        LazyLock::new(|| clock::styles().map(|s| (s, s.format())).collect());
+    let found = FORMATS.iter().filter_map(|(style, format)| Some((*style, text.strip_prefix(format)?)));
     let (style, after) = found.min_by_key(|(_, after)| after.len())?;
     Some((Piece::Clock(style), after))
 }

@@ -2,12 +2,16 @@
 //!
 //! Words of the templates need no index: there are few templates, and they are searched.
 
-use hashbrown::HashSet;
-use xxhash_rust::xxh3::xxh3_64_with_seed;
+mod class;
 
+use hashbrown::{HashMap, HashSet};
+use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
+
+pub(crate) use self::class::IdClass;
 use super::{
     columns::{Column, Slot},
     encode::Values,
+    masks::Masks,
     sidecar::{WordList, Words, token},
 };
 
@@ -18,7 +22,12 @@ pub(crate) const WORD_MAX: usize = 128;
 
 /// The hash of a word: letters, digits, `_` and characters beyond ASCII.
 pub(crate) fn of_word(word: &[u8]) -> u32 {
-    xxh3_64_with_seed(&word[..word.len().min(WORD_MAX)], 1) as u32
+    wide_hash(word) as u32
+}
+
+#[inline]
+fn wide_hash(word: &[u8]) -> u64 {
+    xxh3_64_with_seed(&word[..word.len().min(WORD_MAX)], 1)
 }
 
 /// The hash of a number.
@@ -58,9 +67,7 @@ pub(crate) fn address_middles(text: &[u8]) -> impl Iterator<Item = &[u8]> {
         let digits = text[dot + 1..].iter().take(3).take_while(|b| b.is_ascii_digit()).count();
         Some(dot + 1 + digits).filter(|&at| digits > 0 && text.get(at) == Some(&b'.'))
     };
-    (0..text.len())
-        .filter(|&at| text[at] == b'.')
-        .filter_map(move |dot| Some(&text[dot..=next_dot(next_dot(dot)?)?]))
+    memchr::memchr_iter(b'.', text).filter_map(move |dot| Some(&text[dot..=next_dot(next_dot(dot)?)?]))
 }
 
 /// A word with `0` for each run of digits.
@@ -76,6 +83,11 @@ pub(crate) fn shape_of(word: &[u8]) -> Vec<u8> {
     out
 }
 
+/// The entries of a list of words.
+fn listed(list: &[u8]) -> impl Iterator<Item = &[u8]> {
+    list.split(|&b| b == b'\n').filter(|word| !word.is_empty())
+}
+
 /// How many hashes are remembered to pass over what just was.
 const RECENT: usize = 1 << 12;
 
@@ -87,9 +99,21 @@ pub(crate) struct TokenCollector {
     /// How many bits of each hash are known.
     hash_bits: u32,
     recent: Vec<u64>,
-    words: HashSet<Box<[u8]>>,
-    word_bytes: usize,
+    /// The list, each word with a line end, and their hashes.
+    words: Vec<u8>,
+    listed: HashSet<u64>,
     list: WordList,
+    classes: HashMap<IdClass, Ids>,
+    masks: Masks,
+}
+
+/// The ids of one class.
+#[derive(Debug, Default)]
+struct Ids {
+    /// Of those in the list.
+    bytes: usize,
+    /// The last row group that had others.
+    group: Option<u32>,
 }
 
 impl TokenCollector {
@@ -98,19 +122,23 @@ impl TokenCollector {
             entries: Vec::new(),
             hash_bits: 32,
             recent: vec![u64::MAX; RECENT],
-            words: HashSet::new(),
-            word_bytes: 0,
+            words: Vec::new(),
+            listed: HashSet::new(),
             list: WordList::All,
+            classes: HashMap::new(),
+            masks: Masks::default(),
         }
     }
 
-    fn add(&mut self, hash: u32, group: u32) {
-        let entry = token(hash, group);
-        let recent = &mut self.recent[hash as usize % RECENT];
-        if *recent != entry {
-            *recent = entry;
-            self.entries.push(entry);
+    /// Notes the lower half of a hash; `false` where the whole one just was.
+    #[inline]
+    fn add(&mut self, hash: u64, group: u32) -> bool {
+        let both = hash ^ u64::from(group) << 32;
+        let is_new = std::mem::replace(&mut self.recent[hash as usize % RECENT], both) != both;
+        if is_new {
+            self.entries.push(token(hash as u32, group));
         }
+        is_new
     }
 
     /// Takes note of a column of row group `group`. `distinct` are positions among its texts or ids at which each different one is.
@@ -121,7 +149,7 @@ impl TokenCollector {
             (Values::Ids(_), _) => self.entries.extend(distinct.map(|id| token(of_id(id), group))),
             (Values::Texts(..), _) => distinct.for_each(|text| self.text(text, group)),
             (Values::Numbers(all), Some(Slot::ShortHex | Slot::Address)) => {
-                all.iter().for_each(|&n| self.add(of_int(n), group))
+                all.iter().for_each(|&n| _ = self.add(of_int(n).into(), group))
             }
             // A number is looked for as a part of others, or in the one column of its field.
             _ => {}
@@ -143,15 +171,34 @@ impl TokenCollector {
     }
 
     fn text(&mut self, text: &[u8], group: u32) {
-        address_middles(text).for_each(|middle| self.add(of_word(middle), group));
-        for word in words(text) {
-            let hash = of_word(word);
-            let before = self.entries.len();
-            self.add(hash, group);
+        address_middles(text).for_each(|middle| _ = self.add(wide_hash(middle), group));
+        self.masks.read(text);
+        let mut start = self.masks.word(0);
+        while start < text.len() {
+            let end = self.masks.word_end(start);
+            let word = &text[start..end];
             // Long words with the same beginning have one hash.
-            if self.entries.len() > before || word.len() > WORD_MAX {
-                self.word(word);
+            if self.add(wide_hash(word), group) || word.len() >= WORD_MAX {
+                self.word_or_class(word, &[group]);
             }
+            start = self.masks.word(end);
+        }
+    }
+
+    /// Adds a word that some row groups may have to the list; of an id its class, where the list has enough of these.
+    fn word_or_class(&mut self, word: &[u8], groups: &[u32]) {
+        if self.listed.contains(&xxh3_64(word)) {
+            return;
+        }
+        let Some(class) = IdClass::of(word) else { return self.word(word) };
+        let ids = self.classes.entry(class).or_default();
+        if ids.bytes < class.bytes_max() {
+            ids.bytes += word.len();
+            self.word(word);
+        } else if std::mem::replace(&mut ids.group, groups.last().copied()) != groups.last().copied() {
+            let name = class.name();
+            self.entries.extend(groups.iter().map(|&group| token(of_word(&name), group)));
+            self.word(&name);
         }
     }
 
@@ -166,39 +213,25 @@ impl TokenCollector {
             }
             WordList::Some => return,
         };
-        if self.words.contains(word) {
-            return;
+        if self.listed.insert(xxh3_64(word)) {
+            self.words.extend_from_slice(word);
+            self.words.push(b'\n');
         }
-        self.word_bytes += word.len() + 1;
-        self.words.insert(word.into());
-        if self.word_bytes > WORDS_MAX {
+        if self.words.len() > WORDS_MAX {
             self.shorten();
         }
     }
 
-    /// Makes the list shorter: first numbers go.
+    /// Makes the list shorter: first numbers go, then all.
     fn shorten(&mut self) {
-        let words = std::mem::take(&mut self.words);
-        if self.list == WordList::All {
-            self.list = WordList::Shapes;
-            self.words = words.iter().map(|w| shape_of(w).into()).collect();
-            self.word_bytes = self.words.iter().map(|w| w.len() + 1).sum();
-        }
-        if self.word_bytes > WORDS_MAX {
-            self.list = WordList::Some;
-            self.words.clear();
-        }
+        self.list = if self.list == WordList::All { WordList::Shapes } else { WordList::Some };
+        self.listed.clear();
+        listed(&std::mem::take(&mut self.words)).for_each(|word| self.word(word));
     }
 
-    /// Takes over what another table's index says; `group` gives a row group's new number, or none where its rows are written anew.
-    pub fn copy(
-        &mut self,
-        entries: &[u64],
-        hash_bits: u32,
-        words: &Words,
-        group: impl Fn(u32) -> Option<u32>,
-    ) {
-        let moved = |e: &u64| Some(e & !u64::from(u32::MAX) | u64::from(group(*e as u32)?));
+    /// Takes over what another table's index says; `groups` has each row group's new number, or none where its rows are written anew.
+    pub fn copy(&mut self, entries: &[u64], hash_bits: u32, words: &Words, groups: &[Option<u32>]) {
+        let moved = |e: &u64| Some(e & !u64::from(u32::MAX) | u64::from((*groups.get(*e as u32 as usize)?)?));
         self.hash_bits = self.hash_bits.min(hash_bits);
         self.entries.extend(entries.iter().filter_map(moved));
         match words.list {
@@ -207,7 +240,11 @@ impl TokenCollector {
             WordList::Shapes => {}
             WordList::Some => self.list = WordList::Some,
         }
-        words.text.split(|&b| b == b'\n').filter(|w| !w.is_empty()).for_each(|word| self.word(word));
+        let groups: Vec<u32> = groups.iter().flatten().copied().collect();
+        for word in listed(&words.text) {
+            // A shape is shorter than its words.
+            if words.list == WordList::All { self.word_or_class(word, &groups) } else { self.word(word) }
+        }
     }
 
     /// The sorted entries, how many bits of their hashes are known, and the words.
@@ -215,7 +252,7 @@ impl TokenCollector {
         // Stable: it takes the sorted runs of row groups as they are.
         self.entries.sort();
         self.entries.dedup();
-        let mut words: Vec<_> = self.words.into_iter().collect();
+        let mut words: Vec<_> = listed(&self.words).collect();
         words.sort_unstable();
         let mut text = vec![b'\n'];
         if self.list != WordList::Some {

@@ -89,12 +89,25 @@ pub(crate) fn addresses_with(text: &[u8]) -> Option<Vec<i64>> {
 
 /// An IPv4 address as a number.
 pub(crate) fn address(text: &[u8]) -> Option<i64> {
-    let parts: Vec<&[u8]> = text.splitn(5, |&b| b == b'.').collect();
-    <[&[u8]; 4]>::try_from(parts).ok()?.into_iter().try_fold(0, |all, part| Some(all << 8 | octet(part)?))
+    address_at(text).filter(|(length, _)| *length == text.len()).map(|(_, address)| address)
+}
+
+/// The length of the IPv4 address that a text begins with, and the address as a number.
+pub(crate) fn address_at(text: &[u8]) -> Option<(usize, i64)> {
+    let (mut rest, mut address) = (text, 0);
+    for part in 0..4 {
+        if part > 0 {
+            rest = rest.strip_prefix(b".")?;
+        }
+        let digits = rest.iter().take(4).take_while(|b| b.is_ascii_digit()).count();
+        address = address << 8 | octet(&rest[..digits])?;
+        rest = &rest[digits..];
+    }
+    Some((text.len() - rest.len(), address))
 }
 
 /// A part of an IPv4 address, as it is commonly written.
-pub(crate) fn octet(b: &[u8]) -> Option<i64> {
+fn octet(b: &[u8]) -> Option<i64> {
     int(b).filter(|(n, width)| *n <= 255 && *width == 0).map(|(n, _)| n)
 }
 
@@ -180,10 +193,10 @@ pub(crate) fn before_unit(b: &[u8]) -> Option<usize> {
     is_unit(unit).then_some(digits)
 }
 
-/// Units that follow a number without a space.
+/// Units that follow a number without a space, and the zone behind the fraction of a second.
 fn is_unit(text: &[u8]) -> bool {
     match text {
-        [_] => b"smhdBbkKMGT".contains(&text[0]),
+        [_] => b"smhdBbkKMGTZ".contains(&text[0]),
         [_, _] => {
             matches!(text, b"ns" | b"us" | b"ms" | b"kB" | b"KB" | b"MB" | b"GB" | b"Ki" | b"Mi" | b"Gi")
         }

@@ -23,7 +23,7 @@ use super::{
 use crate::{BlockFiles, BlockId, BlockMeta, Checksums, LOGS, ObjectMeta, Result, names};
 
 /// A row group ends where its lines have so many bytes.
-const GROUP_BYTES: usize = 64 << 20;
+pub(super) const GROUP_BYTES: usize = 64 << 20;
 
 /// Where a line is in its source.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -244,7 +244,7 @@ impl Writer {
     }
 
     /// Writes rows in order of (stream, time) as row groups, so many at least.
-    fn groups_of<S: LogSource>(&mut self, source: &S, rows: &[LogRow], groups_min: usize) -> Result<()> {
+    pub fn groups_of<S: LogSource>(&mut self, source: &S, rows: &[LogRow], groups_min: usize) -> Result<()> {
         // Of one size: a merge copies full ones, and would have to write a small last one anew.
         let groups = rows.len().div_ceil(GROUP_ROWS).max(groups_min);
         if groups > 1 {
@@ -258,7 +258,7 @@ impl Writer {
     }
 
     /// Writes a row group of rows in order of (stream, time).
-    pub fn group<S: LogSource>(&mut self, source: &S, rows: &[LogRow]) -> Result<()> {
+    fn group<S: LogSource>(&mut self, source: &S, rows: &[LogRow]) -> Result<()> {
         let n = rows.len();
         let (mut templates, mut dts) = (Vec::with_capacity(n), Vec::with_capacity(n));
         let mut runs: Vec<Run> = Vec::new();
@@ -343,8 +343,6 @@ impl Writer {
     }
 
     pub fn finish(mut self, options: &LogBlockOptions) -> Result<BlockFiles> {
-        // A merge may know templates of which no line is left.
-        self.templates.resize(self.splitter.templates.len(), TemplatePages::default());
         let columns = &self.splitter.columns;
         let used: Vec<u16> =
             (0..columns.len() as u16).filter(|&id| self.used.get(usize::from(id)) == Some(&true)).collect();

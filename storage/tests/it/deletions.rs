@@ -21,7 +21,7 @@ fn m(name: &str, op: MatchOp, value: &str) -> Matcher {
     Matcher::new(name, op, value).unwrap()
 }
 
-fn tombstone(selectors: Vec<Vec<Matcher>>, range: (i64, i64), positions: &[(u32, u64)]) -> Tombstone {
+pub fn tombstone(selectors: Vec<Vec<Matcher>>, range: (i64, i64), positions: &[(u32, u64)]) -> Tombstone {
     let at = |&(shard, position)| (shard, TombstonePosition { position, pending: position });
     Tombstone {
         id: TombstoneId::generate(),

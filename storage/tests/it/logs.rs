@@ -4,8 +4,9 @@ use std::{path::Path, process::Command, sync::Arc};
 
 use sextant_model::{Labels, TenantId};
 use sextant_storage::{
-    AnyText, BlockCache, BlockFiles, LogBlockOptions, LogBlockReader, LogNeeds, LogRow, LogSearch, LogSource,
-    MetadataBuf, ReadStats, StoreOptions, open_store, upload_block, write_log_block,
+    AnyText, BlockCache, BlockFiles, LogBlockOptions, LogBlockReader, LogCandidates, LogNeeds, LogRow,
+    LogSearch, LogSource, MetadataBuf, ReadStats, StoreOptions, Tombstone, open_store, upload_block,
+    write_log_block,
 };
 
 /// Lines in memory.
@@ -125,11 +126,15 @@ pub fn lines(seed: u64, count: usize) -> Lines {
 }
 
 pub async fn open(files: &BlockFiles) -> LogBlockReader {
+    open_without(files, &[]).await
+}
+
+pub async fn open_without(files: &BlockFiles, deleted: &[Arc<Tombstone>]) -> LogBlockReader {
     let store = open_store("memory://", &StoreOptions::default()).unwrap();
     let tenant = TenantId::anonymous();
     upload_block(&store, &tenant, files).await.unwrap();
     let meta = Arc::new(files.meta.clone());
-    LogBlockReader::open(store, &tenant, meta, &[], BlockCache::new(64 << 20), &ReadStats::default())
+    LogBlockReader::open(store, &tenant, meta, deleted, BlockCache::new(64 << 20), &ReadStats::default())
         .await
         .unwrap()
 }
@@ -157,6 +162,23 @@ pub async fn all(block: &LogBlockReader) -> Vec<(Labels, Line)> {
     }
     out.sort();
     out
+}
+
+/// How many lines a search finds; `has` is asked where only a line's text tells.
+pub async fn count(block: &LogBlockReader, candidates: &LogCandidates, has: impl Fn(&str) -> bool) -> usize {
+    let (mut found, mut line, stats) = (0, String::new(), ReadStats::default());
+    for (g, group) in block.groups().iter().enumerate() {
+        let (whole, needs) = (0..group.rows, LogNeeds { text: true, ..LogNeeds::default() });
+        let read = block.read(g, std::slice::from_ref(&whole), Some(candidates), needs, &stats);
+        let Some(rows) = read.await.unwrap() else { continue };
+        for i in rows.positions(&whole) {
+            found += usize::from(rows.matches(i, candidates).unwrap_or_else(|| {
+                rows.line(i, &mut line);
+                has(&line)
+            }));
+        }
+    }
+    found
 }
 
 pub fn expected(lines: &Lines) -> Vec<(Labels, Line)> {
@@ -238,23 +260,11 @@ async fn what_is_looked_for_is_found_and_little_else_is_read() {
     for (n, needle) in needles.iter().enumerate() {
         let candidates = block.candidates(&LogSearch::new([needle.as_str()]), &stats).await.unwrap();
         let wanted = lines.rows.iter().filter(|l| l.text.contains(needle.as_str())).count();
-        let mut found = 0;
-        let mut text = String::new();
-        for (g, group) in block.groups().iter().enumerate() {
-            let whole = 0..group.rows;
-            let needs = LogNeeds { text: true, ..LogNeeds::default() };
-            let read =
-                block.read(g, std::slice::from_ref(&whole), Some(&candidates), needs, &stats).await.unwrap();
-            let Some(rows) = read else { continue };
-            for i in rows.positions(&whole) {
-                let matches = rows.matches(i, &candidates);
-                found += usize::from(matches.unwrap_or_else(|| {
-                    rows.line(i, &mut text);
-                    text.contains(needle.as_str())
-                }));
-            }
-        }
-        assert_eq!(found, wanted, "{needle:?}");
+        assert_eq!(
+            count(&block, &candidates, |text| text.contains(needle.as_str())).await,
+            wanted,
+            "{needle:?}"
+        );
         if n == 0 {
             // The index names row groups.
             assert!(candidates.pages() <= 4, "{} of {pages} pages for an id", candidates.pages());
@@ -295,19 +305,7 @@ async fn one_of_several_texts_is_found_in_any_case() {
             search.texts.iter().any(|t| text.contains(t.as_str())) != search.is_unwanted
         };
         let candidates = block.candidates(&LogSearch::new([search.clone()]), &stats).await.unwrap();
-        let (mut found, mut line) = (0, String::new());
-        for (g, group) in block.groups().iter().enumerate() {
-            let whole = 0..group.rows;
-            let needs = LogNeeds { text: true, ..LogNeeds::default() };
-            let read = block.read(g, std::slice::from_ref(&whole), Some(&candidates), needs, &stats);
-            let Some(rows) = read.await.unwrap() else { continue };
-            for i in rows.positions(&whole) {
-                found += usize::from(rows.matches(i, &candidates).unwrap_or_else(|| {
-                    rows.line(i, &mut line);
-                    has(&line)
-                }));
-            }
-        }
+        let found = count(&block, &candidates, has).await;
         assert_eq!(found, lines.rows.iter().filter(|l| has(&l.text)).count(), "{search:?}");
     }
 }

@@ -5,6 +5,7 @@ mod caching;
 mod damage;
 mod deletions;
 mod kills;
+mod log_bounds;
 mod logs;
 mod manifests;
 mod merging;

@@ -15,7 +15,7 @@ pub(crate) struct Recent {
 
 impl Recent {
     /// The rows of all streams; some may be outside of the range.
-    pub fn rows(&self) -> impl Iterator<Item = u32> {
+    fn rows(&self) -> impl Iterator<Item = u32> {
         self.part.streams.iter().flat_map(|s| s.rows.iter().cloned().flatten())
     }
 
@@ -26,9 +26,6 @@ impl Recent {
 
     pub(super) fn visit(&self, visitor: &mut impl Visitor) -> Result<(), LogError> {
         let batch = &self.part.batch;
-        if !self.of.scan.fields.iter().all(|field| field.texts().iter().any(|text| batch.contains(text))) {
-            return Ok(());
-        }
         if visitor.counts_times() {
             visitor.times(self.times().filter(|t| self.of.covers(*t)).collect());
         }

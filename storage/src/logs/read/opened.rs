@@ -78,7 +78,7 @@ impl OpenedLines {
         // Shared by the readers that are made of it.
         let memory = lines.memory_size()
             + streams.len() * 4
-            + templates.len() * 8
+            + outline.templates.iter().map(|t| size_of_val(t) + t.pages.len() * 4).sum::<usize>()
             + outline.groups.iter().map(|g| g.runs.len() * 48).sum::<usize>()
             + outline.words.text.len();
         let lines =
@@ -89,7 +89,7 @@ impl OpenedLines {
         let templates =
             templates.ok_or_else(|| objects.nonsense(names::TEMPLATES, "a template is no format string"))?;
         let index = TemplateIndex::new(&templates, |piece| part_of(piece, &holds));
-        let memory = memory + index.memory();
+        let memory = memory + index.memory() + templates.iter().map(Template::memory).sum::<usize>();
         let opened = Arc::new(Self {
             sums,
             is_current,

@@ -86,6 +86,7 @@ impl Typed {
         match (self, &sought.id, &sought.numbers) {
             (Self::Texts(_, all), ..) => sought.may_be_in(all),
             (Self::Ids(all), Some(id), _) => all.contains(id),
+            (Self::Ids(all), None, _) => sought.may_be_in_ids(all),
             (Self::Ints(all), _, Some(numbers)) => numbers.iter().any(|n| all.contains(n)),
             (Self::Shorts(all), _, Some(numbers)) => {
                 numbers.iter().any(|n| u32::try_from(*n).is_ok_and(|n| all.contains(&n)))

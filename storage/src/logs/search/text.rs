@@ -65,6 +65,8 @@ pub(crate) struct SoughtValue {
     is_last: bool,
     /// Where the text is a whole id.
     pub id: Option<[u8; 16]>,
+    /// Where it may be a part of one: an id with it has one of these among its bytes.
+    id_bytes: Option<[Vec<u8>; 2]>,
     /// Where a value must be nothing but these digits: what is stored of it, as a number, as one with a fraction, and as a short id.
     /// Where the text is an IPv4 address: those that have it.
     pub numbers: Option<Vec<i64>>,
@@ -79,6 +81,7 @@ impl SoughtValue {
         Self {
             numbers: if is_whole { stored_numbers(part) } else { addresses_with(part.as_bytes()) },
             finder: TextFinder::new(part, ignores_case),
+            id_bytes: id_bytes(part),
             is_first: share.start > 0,
             is_last: share.end < text.len(),
             id: hex(part.as_bytes()).or_else(|| uuid(part.as_bytes())),
@@ -96,10 +99,30 @@ impl SoughtValue {
         }
     }
 
+    /// Whether it may be a part of one of some ids.
+    pub fn may_be_in_ids(&self, ids: &[[u8; 16]]) -> bool {
+        let has = |bytes: &Vec<u8>| memchr::memmem::find(ids.as_flattened(), bytes).is_some();
+        self.id_bytes.as_ref().is_some_and(|both| both.iter().any(has))
+    }
+
     /// Whether it may be in one of some texts that lie one after the other.
     pub fn may_be_in(&self, texts: &str) -> bool {
         self.finder.find(texts.as_bytes()).is_some()
     }
+}
+
+/// The whole bytes that hexadecimal digits make, from the first digit on and from the second.
+fn id_bytes(text: &str) -> Option<[Vec<u8>; 2]> {
+    let digits: Vec<u32> =
+        text.chars().filter(|c| *c != '-').map(|c| c.to_digit(16)).collect::<Option<_>>()?;
+    Some([0, 1].map(|from| {
+        digits
+            .get(from..)
+            .unwrap_or_default()
+            .chunks_exact(2)
+            .map(|two| (two[0] << 4 | two[1]) as u8)
+            .collect()
+    }))
 }
 
 /// What columns of numbers can have for some digits.
@@ -111,6 +134,16 @@ fn stored_numbers(digits: &str) -> Option<Vec<i64>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn every_part_of_an_id_is_in_its_bytes() {
+        let text = "0af76519-16cd-43dd-8448-eb211c80319c";
+        let has = |part: &str| {
+            SoughtValue::new(part, 0..part.len(), false).may_be_in_ids(&[uuid(text.as_bytes()).unwrap()])
+        };
+        assert!((0..36).all(|from| (from + 1..=36).all(|to| has(&text[from..to]))));
+        assert!(!has("eb311c") && !has("zebra"));
+    }
 
     #[test]
     fn a_share_is_at_the_values_end_where_the_text_goes_on() {

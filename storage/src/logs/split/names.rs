@@ -8,7 +8,7 @@ use std::ops::Range;
 
 use hashbrown::{HashMap, HashSet};
 
-use super::masks::Masks;
+use crate::logs::masks::Masks;
 
 /// So many words between the same neighbours, and they are names.
 const NAMES_MIN: usize = 8;

@@ -1,9 +1,10 @@
 //! The rules by which a value is read at its place in a line.
 
-use super::{Value, masks::Masks};
+use super::Value;
 use crate::logs::{
     clock,
-    columns::{Kind, Slot},
+    columns::{KEY_LENGTH_MAX, Kind, Slot},
+    masks::Masks,
     value,
 };
 
@@ -37,6 +38,9 @@ pub(super) fn is_word(b: u8) -> bool {
 const TEXT_MAX: usize = 2048;
 /// Longer paths may be cut; a character has up to four bytes.
 const PATH_MAX: usize = TEXT_MAX - 4;
+
+/// Keys with more digits are ids.
+const KEY_DIGITS_MAX: usize = 3;
 
 /// Where a value stands, which says how to read it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -83,6 +87,15 @@ pub(super) struct Read {
     pub value: Value,
 }
 
+/// The key of a field.
+#[derive(Clone, Copy)]
+pub(super) struct Key {
+    pub start: usize,
+    pub end: usize,
+    /// `"key":` rather than `key=`.
+    pub is_json: bool,
+}
+
 /// A line and what its bytes are.
 #[derive(Clone, Copy)]
 pub(super) struct Reader<'a> {
@@ -102,8 +115,7 @@ impl Reader<'_> {
                 let has_digit = self.masks.has_digit(start, end);
                 let is_time =
                     |ts| has_digit && end - start >= 15 && clock::read(self.line, start, ts).is_some();
-                let read =
-                    if ts.is_some_and(is_time) { None } else { Some(self.field(start, end, has_digit)) };
+                let read = if ts.is_some_and(is_time) { None } else { self.field(start, end, has_digit) };
                 read.filter(|r| r.start == start)
             }
             Place::Word => {
@@ -118,12 +130,8 @@ impl Reader<'_> {
                 if end == start || self.masks.has_digit(start, end) {
                     return None;
                 }
-                let goes_on = matches!(self.line.get(end), Some(b'-' | b'.'));
-                match place {
-                    Place::Name => self.name(start, end),
-                    _ => Some(end).filter(|_| !goes_on),
-                }
-                .map(|end| text(Slot::Name, end))
+                let name_end = self.name_end(start, end);
+                ((name_end > end) == (place == Place::Name)).then(|| text(Slot::Name, name_end))
             }
             Place::Path => {
                 let end = self.path_end(start).filter(|_| self.line[start] == b'/')?;
@@ -148,16 +156,18 @@ impl Reader<'_> {
         (closed && !text.is_empty() && !is_nested).then_some(to)
     }
 
-    /// The value of a field that is no time. A sign, and a unit behind a number, are not part of it.
+    /// The value of a field that is no time. A sign, and a unit behind a number, are not part of it. `None`: seconds since 1970 with
+    /// more places than a column has, which are read as two numbers.
     #[inline(always)]
-    pub fn field(&self, from: usize, to: usize, has_digit: bool) -> Read {
-        let all = Read { sort: Sort::Field(Kind::Text), start: from, end: to, width: 0, value: Value::Text };
+    pub fn field(&self, from: usize, to: usize, has_digit: bool) -> Option<Read> {
+        let all =
+            Some(Read { sort: Sort::Field(Kind::Text), start: from, end: to, width: 0, value: Value::Text });
         if !has_digit {
             return all;
         }
         let start = from + usize::from(self.line[from] == b'-' && to - from > 1);
         let text = &self.line[start..to];
-        let of = |kind, end, width, value| Read { sort: Sort::Field(kind), start, end, width, value };
+        let of = |kind, end, width, value| Some(Read { sort: Sort::Field(kind), start, end, width, value });
         // No number is as long as an id.
         match text.len() {
             32 => return value::hex(text).map_or(all, |id| of(Kind::Hex, to, 0, Value::id(id))),
@@ -170,8 +180,35 @@ impl Reader<'_> {
         if let Some((v, width)) = value::int(&text[..number]) {
             return of(Kind::Int, start + number, width, Value::Int(v));
         }
-        value::decimal(&text[..number])
-            .map_or(all, |(v, width)| of(Kind::Decimal, start + number, width, Value::Int(v)))
+        match value::decimal(&text[..number]) {
+            Some((v, width)) => of(Kind::Decimal, start + number, width, Value::Int(v)),
+            None => all.filter(|_| !is_unix_time(text)),
+        }
+    }
+
+    /// The key that a name is or begins, if any; it does not begin before `done`.
+    #[inline]
+    pub fn key(&self, done: usize, mut start: usize, mut end: usize) -> Option<Key> {
+        let line = self.line;
+        let is_key = |b: &&u8| is_word(**b) || matches!(b, b'.' | b'-' | b'@' | b'/');
+        let is_json = line.get(end) != Some(&b'=');
+        if is_json {
+            start -= usize::from(line[done..start].ends_with(b"@"));
+            let before = line[..start].strip_suffix(b"\"")?.trim_ascii_end();
+            end += line[end..].iter().take(KEY_LENGTH_MAX).take_while(|b| is_key(b) || **b == b':').count();
+            if !matches!(before.last(), None | Some(b'{' | b',')) || !line[end..].starts_with(b"\":") {
+                return None;
+            }
+        } else {
+            start -= line[done..start].iter().rev().take(KEY_LENGTH_MAX).take_while(is_key).count();
+            let begins = line[..start].last().is_none_or(|b| b" \t,([{;".contains(b));
+            // `--flag=1`: programs tell hundreds of them, once.
+            if !begins || line[start] == b'-' {
+                return None;
+            }
+        }
+        let digits = line[start..end].iter().filter(|b| b.is_ascii_digit()).count();
+        (end - start <= KEY_LENGTH_MAX && digits <= KEY_DIGITS_MAX).then_some(Key { start, end, is_json })
     }
 
     /// Where the line's time may begin, if it does within a word. klog's letter for the level stands before it.
@@ -203,14 +240,20 @@ impl Reader<'_> {
         if seen & DIGIT == 0 {
             return None;
         }
+        if text.len() == 8
+            && let Some(id) = self.uuid(start)
+        {
+            return of(Slot::Uuid, start + 36, 0, Value::id(id));
+        }
         if seen == DIGIT {
             if line.get(end) == Some(&b'.')
-                && let Some((end, v)) = self.address(start)
+                && let Some((length, v)) = value::address_at(&line[start..])
+                && line.get(start + length).is_none_or(|&b| !is_word(b))
             {
-                return of(Slot::Address, end, 0, Value::Int(v));
+                return of(Slot::Address, start + length, 0, Value::Int(v));
             }
             return match value::int(text) {
-                Some((v, width)) => of(Slot::Int, end, width, Value::Int(v)),
+                Some((v, width)) => of(Slot::Int, end, width.max(self.width(start, end)), Value::Int(v)),
                 None => of(Slot::Name, end, 0, Value::Text),
             };
         }
@@ -218,63 +261,58 @@ impl Reader<'_> {
             if let Some(id) = value::hex(text) {
                 return of(Slot::Hex, end, 0, Value::id(id));
             }
-            let uuid =
-                line.get(start..start + 36).filter(|_| text.len() == 8 && line.get(end) == Some(&b'-'));
-            let ends = line.get(start + 36).is_none_or(|&b| !is_word(b));
-            if let Some(id) = uuid.and_then(value::uuid).filter(|_| ends) {
-                return of(Slot::Uuid, start + 36, 0, Value::id(id));
-            }
             if let Some((v, width)) = value::short_hex(text) {
                 return of(Slot::ShortHex, end, width, Value::Int(v));
-            }
-            if text.len() >= 8 {
-                return of(Slot::Name, end, 0, Value::Text);
             }
         }
         if let Some(digits) = value::before_unit(text)
             && let Some((v, width)) = value::int(&text[..digits])
         {
-            return of(Slot::Int, start + digits, width, Value::Int(v));
+            return of(
+                Slot::Int,
+                start + digits,
+                width.max(self.width(start, start + digits)),
+                Value::Int(v),
+            );
         }
-        if is_mixed(text) { of(Slot::Name, end, 0, Value::Text) } else { None }
+        // Of those like `v1` there are few.
+        let end = self.name_end(start, end);
+        if end - start > 2 { of(Slot::Name, end, 0, Value::Text) } else { None }
     }
 
-    /// The end of a name of several words (`annual-lynx`, `orders.csv`, `org.acme.Cart`), of which the first ends at `end`: there are as many
-    /// as there are things, and each would be a template. `None` where there is one word only, or a key.
-    pub fn name(&self, start: usize, mut end: usize) -> Option<usize> {
-        let first = end;
-        while matches!(self.line.get(end), Some(b'-' | b'.')) && end - start < TEXT_MAX {
-            let next = self.masks.word_end(end + 1);
-            // Numbers and ids have columns of their own.
-            if next == end + 1 || self.masks.has_digit(end + 1, next) {
+    /// The UUID that begins at a byte.
+    fn uuid(&self, start: usize) -> Option<[u8; 16]> {
+        let ends = self.line.get(start + 36).is_none_or(|&b| !is_word(b));
+        value::uuid(self.line.get(start..start + 36)?).filter(|_| ends)
+    }
+
+    /// The width of a fraction, or of a part of a date or a time, else 0: whether it begins with a zero then makes no other template.
+    #[inline]
+    fn width(&self, start: usize, end: usize) -> u8 {
+        match (&self.line[..start], end - start, &self.line[end..]) {
+            ([.., b'0'..=b'9', b'.'], 2.., _) => (end - start) as u8,
+            ([.., b'0'..=b'9', b':' | b'-'], 2, _) | (_, 2, [b':', b'0'..=b'9', ..]) => 2,
+            _ => 0,
+        }
+    }
+
+    /// The end of a name (`annual-lynx`, `org.acme.Cart`, `api-7c9d8f6b5-x2x4z`) whose first word ends at `end`: there are as many as
+    /// there are things, and each would be a template. Ids, and numbers at its end, have columns of their own.
+    #[inline]
+    pub fn name_end(&self, start: usize, mut end: usize) -> usize {
+        let mut at = end;
+        while matches!(self.line.get(at), Some(b'-' | b'.')) && at - start < TEXT_MAX {
+            let word = &self.line[at + 1..self.masks.word_end(at + 1)];
+            let is_uuid = word.len() == 8 && self.uuid(at + 1).is_some();
+            if word.is_empty() || is_uuid || value::hex(word).is_some() {
                 break;
             }
-            end = next;
-        }
-        let is_key = match self.line.get(end) {
-            Some(b'=') => true,
-            Some(b'"') => self.line.get(end + 1) == Some(&b':'),
-            _ => false,
-        };
-        (end > first && !is_key).then_some(end)
-    }
-
-    /// The end of an IPv4 address that begins at a byte, and the address as a number.
-    fn address(&self, start: usize) -> Option<(usize, i64)> {
-        let (mut at, mut address) = (start, 0);
-        for part in 0..4 {
-            let digits = self.line[at..].iter().take(4).take_while(|b| b.is_ascii_digit()).count();
-            address = address << 8 | value::octet(&self.line[at..at + digits])?;
-            at += digits;
-            if part < 3 {
-                if self.line.get(at) != Some(&b'.') {
-                    return None;
-                }
-                at += 1;
+            at += 1 + word.len();
+            if !word.iter().all(u8::is_ascii_digit) {
+                end = at;
             }
         }
-        let goes_on = self.line.get(at).is_some_and(|&b| is_word(b));
-        (!goes_on).then_some((at, address))
+        end
     }
 
     /// Where a path ends. `None` where it is too short for one, or so long that it may have been cut.
@@ -313,23 +351,22 @@ impl Reader<'_> {
 
     /// The end of a quoted text with a number in it (a browser's name): one value, unless it is a request.
     pub fn quoted(&self, from: usize) -> Option<usize> {
-        let rest = self.line.get(from..)?;
-        let rest = rest.get(..TEXT_MAX).unwrap_or(rest);
-        let text = &rest[..rest.iter().position(|&b| b == b'"')?];
+        let text = &self.line[from..self.quote_end(from)?];
         let is_request = [&b"GET "[..], b"POST ", b"PUT ", b"DELETE ", b"HEAD ", b"PATCH ", b"OPTIONS "];
         let is_request = is_request.iter().any(|m| text.starts_with(m));
-        let plain = text.iter().any(u8::is_ascii_digit) && !text.contains(&b'\\') && !text.contains(&b'\n');
-        (plain && !is_request).then_some(from + text.len())
+        (text.iter().any(u8::is_ascii_digit) && !is_request).then_some(from + text.len())
+    }
+
+    /// Where a quoted text ends that has neither escapes nor line ends.
+    pub fn quote_end(&self, from: usize) -> Option<usize> {
+        let rest = self.line.get(from..)?;
+        let length = memchr::memchr3(b'"', b'\\', b'\n', rest.get(..TEXT_MAX).unwrap_or(rest))?;
+        (rest[length] == b'"').then_some(from + length)
     }
 }
 
-/// Whether letters follow digits and digits follow letters: a random name rather than a version.
-fn is_mixed(text: &[u8]) -> bool {
-    let changes = |from: u8| {
-        text.windows(2).any(|w| {
-            let (a, b) = (CLASS[usize::from(w[0])] == DIGIT, CLASS[usize::from(w[1])] == DIGIT);
-            a != b && a == (from == DIGIT)
-        })
-    };
-    changes(DIGIT) && changes(LETTER)
+/// Whether a text is seconds or milliseconds of our time, with a fraction.
+fn is_unix_time(text: &[u8]) -> bool {
+    let digits = text.iter().take_while(|b| b.is_ascii_digit()).count();
+    matches!(digits, 10 | 13) && text[digits..].strip_prefix(b".").and_then(value::int).is_some()
 }

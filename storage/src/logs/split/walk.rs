@@ -1,15 +1,17 @@
 //! The pass over one line.
 
+use std::ops::Range;
+
 use super::{
     Found, Value,
-    masks::Masks,
     names::{self, Names, Word},
-    read::{Form, Place, Read, Reader, Sort, is_word},
+    read::{Form, Key, Place, Read, Reader, Sort, is_word},
     tracks::{Branch, Clock, Next, Tracks},
 };
 use crate::logs::{
     clock,
     columns::{ColumnId, Columns, Kind, Origin, Slot},
+    masks::Masks,
     template::{put_clock, put_value},
 };
 
@@ -36,6 +38,8 @@ pub(super) struct Walk<'a> {
     clock: Option<Clock>,
     /// The line is an object: quotes are JSON's.
     is_json: bool,
+    /// Prose is a value, not part of the template.
+    is_coarse: bool,
     /// Line ends in the template.
     lines: usize,
     names: &'a Names,
@@ -74,6 +78,7 @@ impl<'a> Walk<'a> {
             dt,
             clock: None,
             is_json,
+            is_coarse: false,
             lines,
             names,
             words,
@@ -170,7 +175,9 @@ impl<'a> Walk<'a> {
         None
     }
 
-    pub fn run(&mut self) {
+    /// Takes the line apart, word by word.
+    pub fn run(&mut self, is_coarse: bool) {
+        self.is_coarse = is_coarse;
         let line = self.line;
         let mut i = 0;
         loop {
@@ -188,24 +195,15 @@ impl<'a> Walk<'a> {
                 continue;
             }
             i = self.masks.word_end(start);
-            let has_digit = self.masks.has_digit(start, i);
-            let next = match line.get(i) {
-                Some(b'=') => self.field(start, i, i + 1, false),
-                Some(b'"') if line.get(i + 1) == Some(&b':') => self.field(start, i, i + 2, true),
-                Some(b'-' | b'.') if !has_digit => {
-                    self.read.name(start, i).map(|end| self.text(Slot::Name, start, end, Place::Name))
+            let name_end = self.read.name_end(start, i);
+            let next = match self.read.key(self.done, start, name_end) {
+                Some(key) => {
+                    i = key.end;
+                    self.field(key)
                 }
-                _ if has_digit || start == 0 => Some(self.word(start, i)),
-                _ => {
-                    let before = names::both(self.before[0], self.before[1]);
-                    let word = Word { before, start: start as u32, end: i as u32 };
-                    if self.names.has(line, self.masks, word) {
-                        Some(self.text(Slot::Name, start, i, Place::Known))
-                    } else {
-                        self.words.push(word);
-                        None
-                    }
-                }
+                None if self.masks.has_digit(start, i) => Some(self.word(start, i)),
+                None if name_end > i => Some(self.text(Slot::Name, start, name_end, Place::Name)),
+                None => self.prose(start, i),
             };
             let is_value = self.found.len() > found;
             self.passed(if is_value { names::VALUE } else { names::number_of(line, start..i) });
@@ -217,6 +215,28 @@ impl<'a> Walk<'a> {
             }
         }
         self.text_until(line.len());
+    }
+
+    /// A single word without digits. `None`: it is part of the template.
+    fn prose(&mut self, start: usize, end: usize) -> Option<usize> {
+        // Syslog's time begins with the month.
+        if (start, end) == (0, 3)
+            && let Some(next) = self.time(0)
+        {
+            return Some(next);
+        }
+        if self.is_coarse && !self.is_json {
+            return Some(self.rest(start));
+        }
+        let before = names::both(self.before[0], self.before[1]);
+        let word = Word { before, start: start as u32, end: end as u32 };
+        if self.is_coarse || self.names.has(self.line, self.masks, word) {
+            return Some(self.text(Slot::Name, start, end, Place::Known));
+        }
+        if start > 0 {
+            self.words.push(word);
+        }
+        None
     }
 
     /// Takes note of a word or a value.
@@ -310,54 +330,53 @@ impl<'a> Walk<'a> {
         }
     }
 
-    /// A key whose last word is from `start` to `end`, and its value at `value`. `None`: the value is prose, or there is no key.
-    fn field(&mut self, mut start: usize, end: usize, value: usize, is_json: bool) -> Option<usize> {
+    /// The value of a key. `None`: it is prose.
+    fn field(&mut self, Key { start, end, is_json }: Key) -> Option<usize> {
         let line = self.line;
-        let is_key = |b: u8| is_word(b) || matches!(b, b'.' | b'-' | b'@' | b'/');
-        while start > self.done && is_key(line[start - 1]) {
-            start -= 1;
-        }
-        let before = start.checked_sub(1).map_or(b' ', |p| line[p]);
-        let begins = if is_json {
-            before == b'"'
-        } else {
-            matches!(before, b' ' | b'\t' | b',' | b'(' | b'[' | b'{' | b';')
-        };
-        if !begins {
-            return None;
-        }
-        let mut from = value;
+        let mut from = end + 1 + usize::from(is_json);
         if is_json && line.get(from) == Some(&b' ') {
             from += 1;
         }
         let is_quoted = line.get(from) == Some(&b'"');
         from += usize::from(is_quoted);
-        let to = self.read.field_end(from, is_json, is_quoted)?;
+        let Some(to) = self.read.field_end(from, is_json, is_quoted) else {
+            return (self.is_coarse && is_quoted).then(|| self.message(from));
+        };
         let has_digit = self.masks.has_digit(from, to);
         let next = if has_digit && to - from >= 15 && self.dt.is_none() { self.time(from) } else { None };
         let next = match next {
             Some(next) => next,
-            None => {
-                let key = self.text.get(start..end)?;
-                self.in_column(
-                    key,
-                    self.read.field(from, to, has_digit),
-                    Place::Field { is_json, is_quoted },
-                    to,
-                )
-            }
+            None => self.in_column(
+                start..end,
+                self.read.field(from, to, has_digit)?,
+                Place::Field { is_json, is_quoted },
+                to,
+            ),
         };
         Some(if is_quoted && next == to { to + 1 } else { next })
     }
 
+    /// Takes all up to the closing quote as one value.
+    fn message(&mut self, from: usize) -> usize {
+        match self.read.quote_end(from) {
+            Some(end) if end == from => end + 1,
+            Some(end) => self.text(Slot::Quoted, from, end, Place::Quoted).saturating_add(1),
+            None => self.rest(from),
+        }
+    }
+
     /// Takes a value into its key's column, or into a slot where the key has none. What lies between the value's end and
     /// `next`, a unit, stays text.
-    fn in_column(&mut self, key: &str, read: Read, place: Place, next: usize) -> usize {
+    fn in_column(&mut self, key: Range<usize>, read: Read, place: Place, next: usize) -> usize {
         let Sort::Field(kind) = read.sort else { return next };
         // A key that the line has twice: a column has one value a row.
         let is_free = |column: &ColumnId| self.found.iter().all(|f| f.column != *column);
-        let form = Some(Form { place, sort: read.sort });
-        let done = match self.columns.keyed(Origin::Field, key, kind).filter(is_free) {
+        let column = self.columns.keyed(Origin::Field, self.text.get(key.clone()).unwrap_or_default(), kind);
+        // A line that follows this one would not ask again.
+        let may_get_one = column.is_none() && self.columns.has_room(Origin::Field);
+        let form = (!may_get_one).then_some(Form { place, sort: read.sort });
+        let done = match column.filter(is_free) {
+            None if column.is_none() && self.is_coarse => self.rest(key.start),
             Some(column) => self.put(column, read, form),
             None if kind == Kind::Decimal => {
                 self.slot(Slot::Token, Read { width: 0, value: Value::Text, ..read }, None)
@@ -390,7 +409,7 @@ impl<'a> Walk<'a> {
         Some(self.line.len() - zone.len() + length)
     }
 
-    /// A word of free text that has a digit, or the line's first one.
+    /// A word of free text that has a digit.
     fn word(&mut self, start: usize, end: usize) -> usize {
         if self.dt.is_none()
             && let Some(at) = self.read.time_in_word(start, end)
