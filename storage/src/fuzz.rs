@@ -16,6 +16,11 @@ pub fn checksums(bytes: &[u8]) -> bool {
     Checksums::decode("fuzz", bytes).is_ok() | Checksums::decode("fuzz", &whole).is_ok()
 }
 
+/// Log lines, with a carriage return between them: taken apart as for a block, and put together.
+pub fn log_lines(bytes: &[u8]) -> bool {
+    std::str::from_utf8(bytes).map(|text| crate::logs::check_lines(text.split('\r'))).is_ok()
+}
+
 /// A manifest, as stored and as the inner object alone.
 pub fn manifest(bytes: &[u8]) -> bool {
     let mut framed = format!("{{\"crc32c\":\"{:08x}\",\"manifest\":", crc32c::crc32c(bytes)).into_bytes();

@@ -40,5 +40,6 @@ pub use read::{LogBlockReader, LogCandidates, LogNeeds, LogRows, MetadataBuf, Ru
 pub use requests::LogDeletion;
 pub use search::{AnyText, FieldCandidates, FieldSearch, FieldSource, LogSearch};
 pub use sidecar::{GroupRuns, Run};
+pub(crate) use split::check_lines;
 pub use values::{LogValues, ToldByColumn};
 pub use write::{LogBlockOptions, LogRow, LogSource, write_log_block};

@@ -26,7 +26,7 @@ use crate::{
 pub struct SampleScan {
     scan: Scan,
     view: LogView,
-    /// Found when the first partition runs, and gone with the last: a query has the recent lines of one leaf at a time.
+    /// Found when it runs, and gone with its last partition: a query has the recent lines of one leaf at a time.
     units: futures::lock::Mutex<Option<Weak<Queue<Unit>>>>,
     pipeline: Pipeline,
     /// What is left of it where a search has found the lines that its filters keep.
@@ -65,6 +65,12 @@ impl SampleScan {
     /// How many partitions may work on it.
     pub fn partitions(&self) -> usize {
         self.view.source.threads.max(1)
+    }
+
+    /// Finds where the lines are, and keeps that until the result is dropped. Else the first partition does it, and tokio leaves those that
+    /// waited on its thread.
+    pub async fn open(&self) -> Result<impl Send + use<>, LogError> {
+        self.units().await
     }
 
     /// `None` where other partitions are through with all of them.

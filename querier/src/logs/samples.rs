@@ -93,6 +93,10 @@ pub async fn merged(
     stats: &Arc<ScanStats>,
     context: &Arc<TaskContext>,
 ) -> Result<Accumulator, QueryError> {
+    let _open = match scan.downcast_ref::<LogExec>().and_then(LogExec::operator::<SampleScan>) {
+        Some(here) => Some(here.open().await?),
+        None => None,
+    };
     let mut partitions = JoinSet::new();
     for partition in 0..scan.output_partitioning().partition_count() {
         let (scan, leaf, stats, context) = (scan.clone(), leaf.clone(), stats.clone(), context.clone());

@@ -63,6 +63,15 @@ impl Style {
         Some(Self { date: *DATES.get(usize::from(code / n))?, fraction: FRACTIONS[usize::from(code % n)] })
     }
 
+    /// How many digits follow each other at most.
+    pub fn digits_max(self) -> usize {
+        match self.fraction {
+            Fraction::Micros => 6,
+            Fraction::Nanos => 9,
+            _ => 4,
+        }
+    }
+
     /// The style as a format string of DuckDB and Python; its arguments are those of [`ARGUMENTS`].
     pub fn format(self) -> String {
         let date = match self.date {
@@ -311,7 +320,7 @@ pub(crate) fn digits(out: &mut String, n: i64, width: usize) {
         rest /= 10;
     }
     let at = at.min(text.len() - width.min(text.len()));
-    out.push_str(std::str::from_utf8(&text[at..]).unwrap_or_default());
+    out.extend(text[at..].iter().map(|b| char::from(b & 0x7f)));
 }
 
 #[cfg(test)]

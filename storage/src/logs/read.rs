@@ -15,7 +15,10 @@ use sextant_proto::LineDeletion;
 use self::column::Numbers;
 use self::opened::OpenedLines;
 use self::rows::FilteredTemplates;
-pub(super) use self::{column::Column, page::Typed};
+pub(super) use self::{
+    column::{Column, write_value},
+    page::Typed,
+};
 pub use self::{
     lines::RunLines,
     rows::{LogRows, MetadataBuf},
@@ -279,8 +282,13 @@ impl LogBlockReader {
             (seen, pages, count) = read.templates_of(rows, templates, wanted);
             if let Some(candidates) = candidates.filter(|c| count > 0 && c.is_within) {
                 let sought: Vec<&SoughtValue> = candidates.texts.iter().flat_map(|t| &t.values).collect();
-                let leaves = read.columns_within(candidates, &seen);
-                let (leaves, columns) = self.load_having(group, pages, leaves, &sought, stats).await?;
+                let (leaves, times) = read.columns_within(candidates, &seen);
+                let (mut leaves, mut columns) =
+                    self.load_having(group, pages, leaves, &sought, stats).await?;
+                if times {
+                    leaves.extend([TIME, DISTANCE]);
+                    columns.extend(self.load(group, pages, &[TIME, DISTANCE], stats).await?);
+                }
                 read.take_columns(columns, &leaves, rows, pages, count);
                 read.keep_candidates(rows, candidates, &sought);
                 (seen, pages, count) = read.templates_of(rows, templates, wanted);

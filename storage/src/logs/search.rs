@@ -122,6 +122,8 @@ struct SoughtText {
     whole: usize,
     /// By column, whether a value can have it.
     columns: Vec<bool>,
+    /// Where a time can have it, its longest run of digits.
+    in_time: Option<usize>,
     /// By template the ways in which the text can lie over borders.
     over_borders: HashMap<u32, Vec<Way>>,
 }
@@ -134,10 +136,15 @@ pub(crate) type Way = Vec<SharedBy>;
 pub(crate) struct SharedBy {
     /// What it must have, by its place in [`SoughtTexts::values`].
     pub share: usize,
-    /// The value's column.
+    /// The value's column, or [`Self::CLOCK`].
     pub column: usize,
-    /// Its width.
+    /// Its width, or the code of the time's style.
     pub width: u8,
+}
+
+impl SharedBy {
+    /// Stands for the line's time.
+    pub const CLOCK: usize = usize::MAX;
 }
 
 impl SoughtTexts {
@@ -168,6 +175,9 @@ impl SoughtText {
         let in_one = template.line.iter().filter_map(|piece| match piece {
             Piece::Value { column, width } if self.columns.get(*column) == Some(&true) => {
                 Some(vec![SharedBy { share: self.whole, column: *column, width: *width }])
+            }
+            Piece::Clock(style) if self.in_time.is_some_and(|digits| digits <= style.digits_max()) => {
+                Some(vec![SharedBy { share: self.whole, column: SharedBy::CLOCK, width: style.code() }])
             }
             _ => None,
         });
@@ -262,6 +272,11 @@ impl Needle {
         let mut sought = SoughtText {
             whole: values.len(),
             columns: block.opened.holds.iter().map(|holds| self.sought.fits_in(*holds)).collect(),
+            in_time: text
+                .split(|b| !b.is_ascii_digit())
+                .map(<[u8]>::len)
+                .max()
+                .filter(|_| self.sought.fits_in(Holds::Time)),
             over_borders: HashMap::new(),
         };
         values.push(SoughtValue::new(&self.text, 0..text.len(), self.ignores_case));
@@ -360,7 +375,6 @@ impl Needle {
             .map(|(kinds, &short_hex)| {
                 let matched = match kinds & fitting {
                     0 => TemplateMatch::Never,
-                    fits if fits & bit(Holds::Time) != 0 => TemplateMatch::Maybe,
                     _ => TemplateMatch::Within,
                 };
                 let is_cut = kinds & fitting & bit(Holds::ShortHex) != 0 && usize::from(short_hex) > length;

@@ -6,6 +6,7 @@
 //! What fails: nothing. Text that mints templates (names, tokens, other languages) would make as many templates as lines; such lines
 //! are taken apart more coarsely ([`Guard`]).
 
+mod check;
 mod guard;
 mod names;
 mod read;
@@ -21,6 +22,7 @@ use super::{
     template::{Templates, put_more, put_name, put_value, weight},
     value,
 };
+pub(crate) use check::check_lines;
 use guard::Grain;
 pub(crate) use guard::{BLOCK_WEIGHT_MAX, Guard};
 use names::{Names, Word};

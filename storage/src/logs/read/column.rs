@@ -178,7 +178,7 @@ impl Column {
 
 /// Appends the text of one of some values; nothing where there is none at the position.
 #[inline]
-fn write_value(values: &Typed, code: usize, kind: Kind, width: u8, out: &mut String) {
+pub(in crate::logs) fn write_value(values: &Typed, code: usize, kind: Kind, width: u8, out: &mut String) {
     match values {
         Typed::Ints(_) | Typed::Shorts(_) => {
             let Some(n) = values.int(code) else { return };

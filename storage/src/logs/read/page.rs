@@ -91,7 +91,8 @@ impl Typed {
             (Self::Shorts(all), _, Some(numbers)) => {
                 numbers.iter().any(|n| u32::try_from(*n).is_ok_and(|n| all.contains(&n)))
             }
-            _ => true,
+            (Self::Ints(all), _, None) => all.iter().any(|n| *n >= sought.least),
+            (Self::Shorts(all), _, None) => all.iter().any(|n| i64::from(*n) >= sought.least),
         }
     }
 

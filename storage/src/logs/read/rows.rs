@@ -8,6 +8,7 @@ pub(in crate::logs) use self::filter::FilteredTemplates;
 
 use super::{Column, LogCandidates, Numbers, TIME, opened::OpenedLines};
 use crate::logs::{
+    clock::Style,
     columns::Kind,
     pages::{GROUP_PAGES, PAGE_ROWS},
     render::{Row, Template},
@@ -225,15 +226,15 @@ impl LogRows {
         candidates.of_template(self.template(i)?)
     }
 
-    /// The places of columns in which candidates may have what is looked for, by the templates that are here.
-    pub(super) fn columns_within(&self, candidates: &LogCandidates, seen: &[bool]) -> Vec<usize> {
-        let mut all = vec![false; self.opened.columns.len()];
+    /// The places of columns in which candidates may have what is looked for, by the templates that are here, and whether times may.
+    pub(super) fn columns_within(&self, candidates: &LogCandidates, seen: &[bool]) -> (Vec<usize>, bool) {
+        let (mut all, mut times) = (vec![false; self.opened.columns.len()], false);
         for text in &candidates.texts {
             let templates = seen.iter().enumerate().filter(|(_, seen)| **seen);
             let ways = templates.flat_map(|(template, _)| text.ways(template, &self.opened.templates));
-            ways.flatten().for_each(|shared| all[shared.column] = true);
+            ways.flatten().for_each(|shared| *all.get_mut(shared.column).unwrap_or(&mut times) = true);
         }
-        (0..all.len()).filter(|&c| all[c]).map(|c| FIXED.len() + c).collect()
+        ((0..all.len()).filter(|&c| all[c]).map(|c| FIXED.len() + c).collect(), times)
     }
 
     /// Leaves out rows whose values do not have what is looked for, where only these can. Columns that were not read have it in no value.
@@ -250,10 +251,18 @@ impl LogRows {
         // By text and column what is known of codes of a dictionary: 1 without the text, 2 with it.
         let mut known: Vec<Vec<u8>> = vec![Vec::new(); sought.len() * self.opened.columns.len()];
         let mut has = |i: usize, n: usize, column: usize, width: u8| {
+            if column == SharedBy::CLOCK {
+                value.clear();
+                self.row(i).write(Style::of(width).map(Piece::Clock).as_slice(), &mut value);
+                return sought[n].is_in(&value);
+            }
             let (Some(values), Some(kind)) = (self.columns.get(column), self.opened.kinds.get(column)) else {
                 return false;
             };
             let mut find = || {
+                if values.int(i).is_some_and(|stored| stored < sought[n].least) {
+                    return false;
+                }
                 value.clear();
                 values.write(i, *kind, width, &mut value);
                 sought[n].is_in(&value)
@@ -281,7 +290,8 @@ impl LogRows {
             let (mut all, mut first) = (Vec::new(), 0);
             for text in &candidates.texts {
                 if text.templates.get(template) == Some(&TemplateMatch::Within) {
-                    let is_here = |s: &SharedBy| having[first + s.share][s.column];
+                    let is_here =
+                        |s: &SharedBy| s.column == SharedBy::CLOCK || having[first + s.share][s.column];
                     let ways: Vec<&Way> = text
                         .ways(template, &self.opened.templates)
                         .iter()

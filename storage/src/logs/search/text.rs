@@ -5,7 +5,7 @@ use std::ops::Range;
 use memchr::memmem::Finder;
 use regex::bytes::{Regex, RegexBuilder};
 
-use crate::logs::value::{addresses_with, hex, uuid};
+use crate::logs::value::{addresses_with, hex, int, uuid};
 
 /// A text that others are searched for.
 #[derive(Clone, Debug)]
@@ -70,6 +70,8 @@ pub(crate) struct SoughtValue {
     /// Where a value must be nothing but these digits: what is stored of it, as a number, as one with a fraction, and as a short id.
     /// Where the text is an IPv4 address: those that have it.
     pub numbers: Option<Vec<i64>>,
+    /// No smaller number has its digits, however it is written.
+    pub least: i64,
 }
 
 impl SoughtValue {
@@ -82,6 +84,7 @@ impl SoughtValue {
             numbers: if is_whole { stored_numbers(part) } else { addresses_with(part.as_bytes()) },
             finder: TextFinder::new(part, ignores_case),
             id_bytes: id_bytes(part),
+            least: int(part.as_bytes()).map_or(0, |(n, _)| n),
             is_first: share.start > 0,
             is_last: share.end < text.len(),
             id: hex(part.as_bytes()).or_else(|| uuid(part.as_bytes())),

@@ -17,6 +17,8 @@ use crate::logs::{
 
 /// So many branches are tried for one line.
 const STEPS_MAX: usize = 256;
+/// A template ends at the first word behind so many bytes.
+const TEMPLATE_BYTES_MAX: usize = 16 << 10;
 /// Line ends that a template may have.
 const LINES_MAX: usize = 3;
 
@@ -193,6 +195,10 @@ impl<'a> Walk<'a> {
                     self.passed(names::VALUE);
                 }
                 continue;
+            }
+            if self.key.len() + (start - self.done) > TEMPLATE_BYTES_MAX {
+                self.rest(start);
+                return;
             }
             i = self.masks.word_end(start);
             let name_end = self.read.name_end(start, i);
