@@ -344,10 +344,10 @@ impl Kind {
         match data_type {
             DataType::Int64 if Slot::of_column(name) == Some(Slot::Address) => Some(Self::Address),
             DataType::Int64 => Some(Self::Int),
-            DataType::Decimal64(..) => Some(Self::Decimal),
+            DataType::Decimal64(..) | DataType::Decimal128(..=18, _) => Some(Self::Decimal),
             DataType::FixedSizeBinary(16) if is_uuid(name) => Some(Self::Uuid),
             DataType::FixedSizeBinary(16) => Some(Self::Hex),
-            DataType::Utf8 | DataType::Utf8View => Some(Self::Text),
+            DataType::Utf8 => Some(Self::Text),
             _ => None,
         }
     }

@@ -13,7 +13,10 @@ use std::sync::Arc;
 use arrow_array::{Int32Array, cast::AsArray, types::Int32Type};
 use bytes::Bytes;
 use parquet::{
-    arrow::{ProjectionMask, arrow_reader::ParquetRecordBatchReaderBuilder},
+    arrow::{
+        ProjectionMask,
+        arrow_reader::{ArrowReaderMetadata, ArrowReaderOptions, ParquetRecordBatchReaderBuilder},
+    },
     column::writer::ColumnCloseResult,
 };
 use sextant_model::Labels;
@@ -32,7 +35,7 @@ use super::{
         GROUP_BYTES, LogBlockOptions, LogRow, LogSource, Writer, by_stream, number_streams, remove_repeated,
     },
 };
-use crate::{BlockFiles, ReadStats, Result, names};
+use crate::{BlockFiles, ReadStats, Result, block::footer, names};
 
 /// A row group with fewer rows is written together with others.
 const FULL_ROWS: u32 = (GROUP_ROWS / 2) as u32;
@@ -105,8 +108,7 @@ impl Merger {
         let copied: Vec<bool> = block.groups().iter().map(|g| wanted(g) && is_whole(g)).collect();
         let may_copy = block.opened.is_current && !block.has_deletions() && copied.contains(&true);
         let numbers = if may_copy { self.numbers(block, streams, &copied) } else { None };
-        let lines =
-            if numbers.is_some() { Some(block.objects.whole(names::LINES, &stats).await?) } else { None };
+        let lines = if numbers.is_some() { Some(Table::read(block, &stats).await?) } else { None };
         // By row group: its number in the output, where it is copied.
         let mut moved = vec![None; block.groups().len()];
         for (g, _) in block.groups().iter().enumerate().filter(|(_, g)| wanted(g)) {
@@ -163,10 +165,10 @@ impl Merger {
     }
 
     /// Copies a row group.
-    fn copy(&mut self, block: &LogBlockReader, g: usize, lines: &Bytes, numbers: &Numbers<'_>) -> Result<()> {
+    fn copy(&mut self, block: &LogBlockReader, g: usize, lines: &Table, numbers: &Numbers<'_>) -> Result<()> {
         let bad = |e: String| block.objects.nonsense(names::LINES, e);
         let group = &block.groups()[g];
-        let old = template_column(block, g, lines).map_err(|e| bad(e.to_string()))?;
+        let old = lines.templates(g).map_err(|e| bad(e.to_string()))?;
         let mut templates = Vec::with_capacity(old.len());
         for old in old.values() {
             let new = numbers.templates.get(*old as usize).copied().flatten();
@@ -181,7 +183,7 @@ impl Merger {
             self.writer.streams[run.stream as usize].add(run);
         }
         let mut chunks = self.writer.numbers(&streams, &templates)?;
-        let metadata = block.opened.lines.metadata();
+        let metadata = lines.footer.metadata();
         let index = metadata.offset_index().and_then(|o| o.get(g));
         for (i, column) in metadata.row_group(g).columns().iter().enumerate() {
             let field = if i < FIXED.len() {
@@ -208,7 +210,7 @@ impl Merger {
                 column_index: None,
                 offset_index: index.and_then(|o| o.get(i)).cloned(),
             };
-            chunks.push((Arc::new(field), Chunk { bytes: lines.clone(), close: Box::new(close) }));
+            chunks.push((Arc::new(field), Chunk { bytes: lines.bytes.clone(), close: Box::new(close) }));
         }
         self.writer.groups.push(Group { rows: group.rows as usize, chunks });
         self.writer.runs.push(runs);
@@ -245,18 +247,29 @@ fn key_of(template: &Template, columns: &[ColumnId]) -> Vec<u8> {
     key
 }
 
-fn template_column(
-    block: &LogBlockReader,
-    group: usize,
-    lines: &Bytes,
-) -> parquet::errors::Result<Int32Array> {
-    let builder =
-        ParquetRecordBatchReaderBuilder::new_with_metadata(lines.clone(), block.opened.lines.clone());
-    let mask = ProjectionMask::columns(builder.parquet_schema(), [FIXED[2]]);
-    let builder = builder.with_row_groups(vec![group]).with_projection(mask).with_batch_size(GROUP_ROWS);
-    let batch = builder.build()?.next().transpose()?;
-    let column = batch.and_then(|b| b.column(0).as_primitive_opt::<Int32Type>().cloned());
-    Ok(column.unwrap_or_else(|| Int32Array::from_iter_values([])))
+/// An input's table of lines.
+struct Table {
+    bytes: Bytes,
+    footer: ArrowReaderMetadata,
+}
+
+impl Table {
+    async fn read(block: &LogBlockReader, stats: &ReadStats) -> Result<Self> {
+        let footer = footer(&block.objects, &block.opened.sums, names::LINES, stats).await?;
+        let footer = ArrowReaderMetadata::try_new(footer, ArrowReaderOptions::new());
+        let footer = footer.map_err(|e| block.objects.nonsense(names::LINES, e.to_string()))?;
+        Ok(Self { bytes: block.objects.whole(names::LINES, stats).await?, footer })
+    }
+
+    fn templates(&self, group: usize) -> parquet::errors::Result<Int32Array> {
+        let builder =
+            ParquetRecordBatchReaderBuilder::new_with_metadata(self.bytes.clone(), self.footer.clone());
+        let mask = ProjectionMask::columns(builder.parquet_schema(), [FIXED[2]]);
+        let builder = builder.with_row_groups(vec![group]).with_projection(mask).with_batch_size(GROUP_ROWS);
+        let batch = builder.build()?.next().transpose()?;
+        let column = batch.and_then(|b| b.column(0).as_primitive_opt::<Int32Type>().cloned());
+        Ok(column.unwrap_or_else(|| Int32Array::from_iter_values([])))
+    }
 }
 
 /// Rows that are written anew.

@@ -1,6 +1,7 @@
 //! Reads a block of lines: its streams, where their rows are, and rows of chosen pages.
 
 mod column;
+mod layout;
 mod lines;
 mod opened;
 mod page;

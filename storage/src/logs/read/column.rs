@@ -3,7 +3,6 @@
 use std::{ops::Range, sync::Arc};
 
 use parquet::{
-    basic::Encoding,
     column::page::PageReader,
     file::{page_index::offset_index::PageLocation, serialized_reader::SerializedPageReader},
 };
@@ -219,11 +218,8 @@ impl LogBlockReader {
         sought: &[&SoughtValue],
         stats: &ReadStats,
     ) -> Result<(Vec<usize>, Vec<Column>)> {
-        let chunks = self.opened.lines.metadata().row_group(group).columns();
-        let is_told = |leaf: &usize| {
-            let encodings = chunks.get(*leaf).and_then(|chunk| chunk.page_encoding_stats_mask());
-            encodings.is_some_and(|all| all.is_only(Encoding::RLE_DICTIONARY))
-        };
+        let is_told =
+            |leaf: &usize| self.opened.layout.chunk(group, *leaf).is_some_and(|chunk| chunk.is_coded);
         let told: Vec<usize> = leaves.iter().copied().filter(is_told).collect();
         let dictionaries = self.load(group, 0, &told, stats).await?;
         let is_without = |column: &Column| !sought.iter().any(|text| column.may_have(text));
@@ -244,41 +240,23 @@ impl LogBlockReader {
         stats: &ReadStats,
     ) -> Result<Vec<Column>> {
         let bad = |e: String| self.objects.nonsense(names::LINES, e);
-        let metadata = self.opened.lines.metadata();
-        let index = metadata.offset_index().and_then(|o| o.get(group));
-        let index = index.ok_or_else(|| bad("the table has no index of pages".to_owned()))?;
+        let layout = &self.opened.layout;
         let (id, cache) = (self.meta().id, self.objects.cache());
         let (mut columns, mut missing) = (Vec::with_capacity(leaves.len()), Vec::new());
         for (at, &leaf) in leaves.iter().enumerate() {
             let mut column = Column::default();
-            let (Some(chunk), Some(locations)) =
-                (metadata.row_group(group).columns().get(leaf), index.get(leaf))
-            else {
-                return Err(bad(format!("column {leaf} is missing")));
-            };
-            let locations = locations.page_locations();
-            let (start, _) = chunk.byte_range();
-            let dictionary_bytes =
-                locations.first().map_or(0, |p| p.offset as u64 - start.min(p.offset as u64));
-            if dictionary_bytes > 0 {
-                column.dictionary = cache.parsed(&CacheKey::Page(id, start as i64));
+            let chunk = layout.chunk(group, leaf).ok_or_else(|| bad(format!("column {leaf} is missing")))?;
+            if let Some(location) = chunk.dictionary() {
+                column.dictionary = cache.parsed(&CacheKey::Page(id, location.offset));
                 if column.dictionary.is_none() {
-                    let location = PageLocation {
-                        offset: start as i64,
-                        compressed_page_size: dictionary_bytes as i32,
-                        first_row_index: 0,
-                    };
                     missing.push(Missing { at, page: None, location });
                 }
             }
-            for location in locations {
-                let page = location.first_row_index as usize / PAGE_ROWS;
-                if page >= PAGES || pages & 1 << page == 0 {
-                    continue;
-                }
+            for page in (0..PAGES).filter(|page| pages & 1 << page != 0) {
+                let Some(location) = chunk.page(page) else { continue };
                 column.pages[page] = cache.parsed(&CacheKey::Page(id, location.offset));
                 if column.pages[page].is_none() {
-                    missing.push(Missing { at, page: Some(page), location: location.clone() });
+                    missing.push(Missing { at, page: Some(page), location });
                 }
             }
             columns.push(column);
@@ -295,7 +273,7 @@ impl LogBlockReader {
             self.objects.ranges(names::LINES, &self.opened.sums, &ranges, Keep::OnDisk, stats).await?;
         ReadStats::add(&stats.pages_decoded, missing.len());
         // One reader for all pages: each makes the tables of its compression anew.
-        let chunk = metadata.row_group(group).column(0).clone().into_builder();
+        let chunk = layout.any_chunk.clone().into_builder();
         let chunk = chunk.set_data_page_offset(missing[0].location.offset).set_dictionary_page_offset(None);
         let locations = missing.iter().map(|m| m.location.clone()).collect();
         let rows = self.groups()[group].rows as usize;
@@ -306,7 +284,7 @@ impl LogBlockReader {
         for m in &missing {
             let page = reader.get_next_page().map_err(|e| bad(e.to_string()))?;
             let page = page.ok_or_else(|| bad("a page is missing".to_owned()))?;
-            let descriptor = metadata.file_metadata().schema_descr().column(leaves[m.at]);
+            let descriptor = layout.schema.column(leaves[m.at]);
             let key = CacheKey::Page(id, m.location.offset);
             match (m.page, Decoded::new(&descriptor, page).map_err(|e| bad(e.to_string()))?) {
                 (None, Decoded::Dictionary(typed)) => {

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use arrow_schema::{DataType, Field, Schema};
-use parquet::arrow::arrow_reader::{ArrowReaderMetadata, ArrowReaderOptions};
+use parquet::arrow::parquet_to_arrow_schema;
 use sextant_model::{Holds, LinePart};
 
+use super::layout::Layout;
 use crate::{
     Checksums, ReadStats, Result,
     block::{CacheKey, Keep, Objects, footer},
@@ -26,8 +26,7 @@ pub(crate) struct OpenedLines {
     pub sums: Checksums,
     /// Whether the block has the layout that is written today.
     pub is_current: bool,
-    /// The footer of the lines' table, with the types that columns are read as.
-    pub lines: ArrowReaderMetadata,
+    pub layout: Layout,
     /// Names of the value columns, in the order of the templates' arguments.
     pub columns: Vec<String>,
     /// What they hold.
@@ -57,9 +56,9 @@ impl OpenedLines {
             outline(objects, &sums, stats),
         )?;
         let bad = |e: parquet::errors::ParquetError| objects.nonsense(names::LINES, e.to_string());
-        let options = || ArrowReaderOptions::new().with_skip_arrow_metadata(true);
-        let plain = ArrowReaderMetadata::try_new(lines.clone(), options()).map_err(bad)?;
-        let schema = Schema::new(plain.schema().fields().iter().map(|f| read_as(f)).collect::<Vec<_>>());
+        let layout = Layout::new(&lines)
+            .ok_or_else(|| objects.nonsense(names::LINES, "the table has no index of pages"))?;
+        let schema = parquet_to_arrow_schema(&layout.schema, None).map_err(bad)?;
         let columns: Vec<String> =
             schema.fields().iter().skip(FIXED.len()).map(|f| f.name().clone()).collect();
         let kinds = schema.fields().iter().skip(FIXED.len()).map(|f| Kind::of(f.name(), f.data_type()));
@@ -76,13 +75,11 @@ impl OpenedLines {
         let holds: Vec<Holds> = kinds.iter().zip(&columns).map(holds).collect();
         let more = columns.iter().position(|c| c == "more");
         // Shared by the readers that are made of it.
-        let memory = lines.memory_size()
+        let memory = layout.memory()
             + streams.len() * 4
             + outline.templates.iter().map(|t| size_of_val(t) + t.pages.len() * 4).sum::<usize>()
             + outline.groups.iter().map(|g| g.runs.len() * 48).sum::<usize>()
             + outline.words.text.len();
-        let lines =
-            ArrowReaderMetadata::try_new(lines, options().with_schema(Arc::new(schema))).map_err(bad)?;
         let streams = read_streams(objects.path(names::STREAMS).as_ref(), streams)?;
         let texts = read_templates(objects.path(names::TEMPLATES).as_ref(), templates)?;
         let templates: Option<Vec<Template>> = texts.iter().map(Template::new).collect();
@@ -93,7 +90,7 @@ impl OpenedLines {
         let opened = Arc::new(Self {
             sums,
             is_current,
-            lines,
+            layout,
             columns,
             kinds,
             holds,
@@ -121,16 +118,6 @@ fn part_of<'a>(piece: &'a Piece, holds: &[Holds]) -> LinePart<'a> {
         Piece::Clock(_) => LinePart::Value(Holds::Time),
         Piece::Value { column, .. } => LinePart::Value(holds.get(*column).copied().unwrap_or(Holds::Any)),
     }
-}
-
-/// Text as views into the pages' own bytes, decimals as the integers that they are stored as.
-fn read_as(field: &Field) -> Field {
-    let data_type = match field.data_type() {
-        DataType::Utf8 => DataType::Utf8View,
-        DataType::Decimal128(p, s) if *p <= 18 => DataType::Decimal64(*p, *s),
-        other => other.clone(),
-    };
-    Field::new(field.name(), data_type, field.is_nullable())
 }
 
 async fn outline(objects: &Objects, sums: &Checksums, stats: &ReadStats) -> Result<Outline> {
