@@ -33,7 +33,7 @@ fn check_level(filter: &str) -> Result<(), String> {
 pub fn init(config: &Config) -> Result<(), String> {
     // openraft logs several errors for each message that a stopped member misses. `/ready`, the metrics and `sextant
     // status` report what matters. kube logs each error that it also returns.
-    let filter = format!("openraft=off,kube_client=off,kube_runtime=off,{}", config.text("log.level"));
+    let filter = format!("openraft=off,kube_client=off,{}", config.text("log.level"));
     let filter = EnvFilter::try_new(filter).map_err(|e| format!("log.level: {e}"))?;
     let logs = fmt().with_env_filter(filter).with_writer(std::io::stderr);
     match config.text("log.format") {

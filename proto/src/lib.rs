@@ -22,6 +22,7 @@ pub mod messages {
 }
 pub mod metric_family;
 pub mod metrics;
+mod query_client;
 pub mod remote_read;
 pub mod remote_write;
 mod roles;
@@ -43,6 +44,7 @@ pub use log_batch::{Lines, LogBatch, LogBatchBuilder, LogBatchHeader, ROW_ID};
 pub use log_delete::{LINE_FIELD, LINE_TEXT, LineDeletion};
 pub use log_read::{LogHints, LogPart, LogPartStream, LogSelect, LogStreamStats};
 pub use log_write::{LogEntryWrite, LogSink, LogStreamWrite, LogWriteRequest, LogWriteSummary, RefusedLines};
+pub use query_client::{InstantQuery, InstantSample, QueryClient, QueryFailure, QueryLanguage};
 pub use roles::{
     AppendOutcome, DeleteOutcome, DeleteRequest, ExemplarSeries, HISTOGRAM_WORK, HeadSelection, LabelSlice,
     MetadataEntry, OutlinePiece, Refusal, RefusalKind, SelectLimits, SelectRequest, ShardClient, ShardError,

@@ -23,8 +23,8 @@ pub use server::RaftService;
 pub(crate) const VERSION: u8 = 1;
 
 /// Default message size limit. The largest entry is half a segment (32 MiB by default), a request holds either one
-/// entry or a few MiB of them, and checkpoints are small.
-pub(crate) const MESSAGE_BYTES_MAX: usize = 48 << 20;
+/// entry or a few MiB of them, and the largest checkpoint is the alerting state's 128 MiB with its remembered deletions.
+pub(crate) const MESSAGE_BYTES_MAX: usize = 160 << 20;
 
 /// HTTP/2 flow-control window of a stream, in bytes. Fits a typical request, so that it does not wait for window
 /// updates. Servers should use it too (`initial_stream_window_size`).

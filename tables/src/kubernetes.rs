@@ -6,20 +6,20 @@ use arrow_schema::{DataType, Field, Schema};
 
 use crate::{StateKey, Table, TableSpec, text_type, time_type};
 
-fn text(name: &str) -> Field {
+pub(crate) fn text(name: &str) -> Field {
     Field::new(name, text_type(), false)
 }
 
 /// For text that rarely repeats.
-fn plain(name: &str) -> Field {
+pub(crate) fn plain(name: &str) -> Field {
     Field::new(name, DataType::Utf8, false)
 }
 
-fn time(name: &str) -> Field {
+pub(crate) fn time(name: &str) -> Field {
     Field::new(name, time_type(), false)
 }
 
-fn attributes(name: &str) -> Field {
+pub(crate) fn attributes(name: &str) -> Field {
     Field::new(name, DataType::Binary, false)
 }
 

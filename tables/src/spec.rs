@@ -10,7 +10,7 @@ use arrow_array::{ArrayRef, RecordBatch, UInt64Array, new_null_array};
 use arrow_schema::{ArrowError, DataType, Field, Schema, SchemaRef};
 use parking_lot::RwLock;
 
-use crate::{Result, kubernetes, spans, time_type};
+use crate::{Result, alerts, kubernetes, spans, time_type};
 
 /// The column that the ingester appends to every table: the WAL position of the entry that brought the row.
 pub const POSITION: &str = "wal_position";
@@ -76,7 +76,7 @@ pub struct Resolved {
 pub struct Table(&'static Resolved);
 
 static TABLES: LazyLock<RwLock<Vec<Table>>> = LazyLock::new(|| {
-    let built_in = [spans::spec()].into_iter().chain(kubernetes::specs());
+    let built_in = [spans::spec()].into_iter().chain(kubernetes::specs()).chain([alerts::spec()]);
     RwLock::new(built_in.map(|spec| resolve(spec).expect("built-in tables are valid")).collect())
 });
 

@@ -1,5 +1,6 @@
 //! Tests of the built binaries.
 
+mod alerting;
 mod buffer;
 mod history;
 mod host_logs;

@@ -116,6 +116,22 @@ limits! {
     span_metrics: bool = true,
     /// Distinct label sets of the span metrics, and of the service graph. Further spans count in an overflow series.
     span_metrics_max_label_sets: usize = 2000,
+    /// Rule groups that the tenant may store through the ruler API, and as PrometheusRule objects.
+    max_rule_groups: usize = 1000,
+    /// Rules in one such group.
+    max_rules_per_group: usize = 200,
+    /// The shortest evaluation interval of such a group. Groups that ask for less get this.
+    min_rule_interval: LimitDuration = LimitDuration::from_secs(1),
+    /// Pending and firing alerts of one rule. An evaluation with more fails, and leaves the rule's alerts as they were.
+    max_alerts_per_rule: usize = 20_000,
+    /// Alerts in the tenant's Alertmanager. New ones are rejected beyond this.
+    max_alerts: usize = 200_000,
+    /// Silences, including those that expired within the last five days.
+    max_silences: usize = 20_000,
+    /// Size of the tenant's stored rules, alerts, silences and notification log, in bytes. All tenants together have 128 MiB.
+    max_alerting_state_bytes: u64 as "bytes" = 64 << 20,
+    /// Notifications per second of the tenant's Alertmanager. More are delayed.
+    notification_rate: f64 as "rate" = 0.0,
     /// The longest time range of a query.
     max_query_range: LimitDuration = LimitDuration::OFF,
     /// Lines that a LogQL query or tail may request with `limit`.

@@ -52,7 +52,7 @@ pub struct GrpcNetworkOptions {
     /// Minimum and maximum backoff between connection attempts. Default 20 ms to 250 ms, which is below the election
     /// timeout, so that a returning member hears from its leader before it starts an election.
     pub reconnect_pause: (Duration, Duration),
-    /// Maximum message size in bytes. Default 48 MiB.
+    /// Maximum message size in bytes. Default 160 MiB.
     pub message_bytes_max: usize,
 }
 

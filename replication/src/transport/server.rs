@@ -51,7 +51,7 @@ struct Inner {
 }
 
 impl RaftService {
-    /// Creates a service without groups, with the default message size limit (48 MiB).
+    /// Creates a service without groups, with the default message size limit (160 MiB).
     pub fn new(cluster: ClusterId, node: NodeId) -> Self {
         Self::with_limit(cluster, node, MESSAGE_BYTES_MAX)
     }

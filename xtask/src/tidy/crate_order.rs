@@ -9,12 +9,19 @@ use anyhow::{Result, ensure};
 use serde::Deserialize;
 
 /// Each role's directories. Crates below a directory belong to the same role.
-const ROLES: &[&[&str]] =
-    &[&["agent"], &["distributor"], &["ingester", "cluster"], &["compactor"], &["generator"], &["querier"]];
+const ROLES: &[&[&str]] = &[
+    &["agent"],
+    &["distributor"],
+    &["ingester", "cluster"],
+    &["compactor"],
+    &["generator"],
+    &["querier"],
+    &["ruler"],
+];
 const MAY_USE_DATAFUSION: &[&str] =
     &["sextant-querier-engine", "sextant-querier-api", "sextant-querier-postgres", "sextant"];
 /// Crates below a role's directory that every role may use.
-const SHARED: &[&str] = &["cluster/client"];
+const SHARED: &[&str] = &["cluster/client", "querier/promql-eval"];
 /// Name prefixes of crates that would make the agent large, even as indirect dependencies.
 const TOO_LARGE_FOR_AGENT: &[&str] = &["arrow", "datafusion", "openraft", "parquet", "sextant-logql"];
 

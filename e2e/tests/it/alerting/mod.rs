@@ -1,0 +1,5 @@
+mod alertmanager;
+mod context;
+mod receivers;
+mod rule_tools;
+mod rules;

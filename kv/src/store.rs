@@ -1,0 +1,218 @@
+//! A client's copy of the store.
+
+use std::{
+    ops::Deref,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering::SeqCst},
+    },
+    time::Duration,
+};
+
+use async_trait::async_trait;
+use parking_lot::RwLock;
+use prost::Message;
+use sextant_proto::ErrorClass;
+use tokio::sync::{Mutex, watch};
+
+use crate::{
+    COMMIT_BYTES_MAX, STORE_BYTES_MAX, Table, Transaction,
+    messages::{Changes, Outcome, Read, Wait, reply, request},
+};
+
+/// How often [`Store::update`] starts over.
+const ATTEMPTS_MAX: u32 = 20;
+const RETRY_PAUSE: Duration = Duration::from_millis(500);
+
+/// Why a call failed.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum KvError {
+    /// Nothing was written. Read again and retry.
+    #[error("the alerting state was changed concurrently")]
+    Conflict,
+    /// Nothing was written, and the lease is gone.
+    #[error("another ruler has taken over")]
+    Fenced,
+    /// Nothing was written.
+    #[error("{0}")]
+    Limit(String),
+    /// A commit may or may not be applied, but never over a later write.
+    #[error("the alerting state is unavailable: {0}")]
+    Unavailable(String),
+}
+
+impl KvError {
+    pub fn class(&self) -> ErrorClass {
+        match self {
+            Self::Limit(_) => ErrorClass::TooManyRequests,
+            _ => ErrorClass::Unavailable,
+        }
+    }
+}
+
+/// Reaches the replicas.
+#[async_trait]
+pub trait Backend: Send + Sync + 'static {
+    /// Sends a request to the leader. It may be sent more than once, and fails after a bounded time.
+    async fn call(&self, request: request::Kind) -> Result<reply::Kind, String>;
+}
+
+/// A client of the store. Clones share one copy of its entries.
+#[derive(Clone)]
+pub struct Store(Arc<Inner>);
+
+struct Inner {
+    backend: Arc<dyn Backend>,
+    table: RwLock<Table>,
+    revision: watch::Sender<u64>,
+    syncs_begun: AtomicU64,
+    /// The number and result of the last sync.
+    synced: Mutex<(u64, Result<(), KvError>)>,
+}
+
+fn unexpected() -> KvError {
+    KvError::Unavailable("unexpected reply".to_owned())
+}
+
+impl Store {
+    /// The copy is empty until the first [`Self::sync`].
+    pub fn new(backend: Arc<dyn Backend>) -> Self {
+        Self(Arc::new(Inner {
+            backend,
+            table: RwLock::default(),
+            revision: watch::Sender::new(0),
+            syncs_begun: AtomicU64::new(0),
+            synced: Mutex::new((0, Ok(()))),
+        }))
+    }
+
+    /// The copy, which never shows part of a transaction. Updates wait for the guard, so drop it soon, and before taking another.
+    pub fn view(&self) -> impl Deref<Target = Table> {
+        self.0.table.read()
+    }
+
+    /// The revision of the copy, to wait for changes.
+    pub fn watch(&self) -> watch::Receiver<u64> {
+        self.0.revision.subscribe()
+    }
+
+    /// Updates the copy with every commit that was acknowledged to anyone before this call.
+    pub async fn sync(&self) -> Result<(), KvError> {
+        let needed = self.0.syncs_begun.load(SeqCst) + 1;
+        let mut synced = self.0.synced.lock().await;
+        if synced.0 < needed {
+            let number = self.0.syncs_begun.fetch_add(1, SeqCst) + 1;
+            *synced = (number, self.fetch().await);
+        }
+        synced.1.clone()
+    }
+
+    async fn fetch(&self) -> Result<(), KvError> {
+        let known = self.view().revision();
+        let (mut read, mut is_whole, mut entries) = (Read { since: known, after: known }, false, Vec::new());
+        let revision = loop {
+            let reply::Kind::Changes(page) = self.call(request::Kind::Read(read)).await? else {
+                return Err(unexpected());
+            };
+            let Changes { revision, is_reset, has_more, entries: more } = page;
+            if is_reset {
+                (read.since, is_whole) = (revision, true);
+                entries.clear();
+            }
+            entries.extend(more);
+            match entries.last() {
+                Some(last) if has_more => read.after = last.revision,
+                _ => break revision,
+            }
+        };
+        if is_whole || revision != known {
+            let mut table = self.0.table.write();
+            if is_whole {
+                *table = Table::default();
+                table.forgotten = revision;
+            }
+            entries.into_iter().for_each(|entry| table.set(entry));
+            table.revision = revision;
+            self.0.revision.send_replace(revision);
+        }
+        Ok(())
+    }
+
+    /// Keeps the copy current until dropped.
+    pub async fn follow(&self) {
+        let mut is_failing = false;
+        loop {
+            let round = async {
+                self.sync().await?;
+                let after = self.view().revision();
+                self.call(request::Kind::Wait(Wait { after })).await
+            };
+            let result = round.await;
+            match &result {
+                Err(error) if !is_failing => tracing::warn!(%error, "rules and notifications are delayed"),
+                _ => {}
+            }
+            is_failing = result.is_err();
+            if is_failing {
+                tokio::time::sleep(RETRY_PAUSE).await;
+            }
+        }
+    }
+
+    /// Makes the writes durable, then updates the copy. A transaction without writes does nothing, and checks nothing.
+    pub async fn commit(&self, transaction: Transaction) -> Result<(), KvError> {
+        if transaction.is_empty() {
+            return Ok(());
+        }
+        let commit = transaction.finish();
+        let (bytes, scope_max) = (commit.encoded_len(), commit.scope_bytes_max);
+        if bytes > COMMIT_BYTES_MAX {
+            let reason =
+                format!("a change of the alerting state has {bytes} bytes; the limit is {COMMIT_BYTES_MAX}");
+            return Err(KvError::Limit(reason));
+        }
+        let reply::Kind::Outcome(outcome) = self.call(request::Kind::Commit(commit)).await? else {
+            return Err(unexpected());
+        };
+        // If this fails, a transaction on the stale copy conflicts.
+        let _ = self.sync().await;
+        match Outcome::try_from(outcome).map_err(|_| unexpected())? {
+            Outcome::Applied => Ok(()),
+            Outcome::Conflict => Err(KvError::Conflict),
+            Outcome::Fenced => Err(KvError::Fenced),
+            Outcome::ScopeFull => Err(KvError::Limit(format!(
+                "the tenant's rules, alerts and silences would exceed limit max_alerting_state_bytes ({scope_max}); \
+                 raise it with the limits key max_alerting_state_bytes"
+            ))),
+            Outcome::StoreFull => Err(KvError::Limit(format!(
+                "the rules, alerts and silences of all tenants would exceed {STORE_BYTES_MAX} bytes"
+            ))),
+        }
+    }
+
+    /// Commits what `change` writes, and runs it again after a conflict. Call [`Self::sync`] first if it may decide to write nothing.
+    pub async fn update<T, E: From<KvError>>(
+        &self,
+        mut change: impl FnMut(&Table, &mut Transaction) -> Result<T, E>,
+    ) -> Result<T, E> {
+        for attempt in 0..ATTEMPTS_MAX {
+            let (transaction, result) = {
+                let table = self.view();
+                let mut transaction = table.transaction();
+                let result = change(&table, &mut transaction)?;
+                (transaction, result)
+            };
+            match self.commit(transaction).await {
+                Err(KvError::Conflict) => {}
+                done => return Ok(done.map(|()| result)?),
+            }
+            let pause = rand::random_range(0..=u64::from(attempt * attempt));
+            tokio::time::sleep(Duration::from_millis(pause)).await;
+        }
+        Err(KvError::Conflict.into())
+    }
+
+    async fn call(&self, request: request::Kind) -> Result<reply::Kind, KvError> {
+        self.0.backend.call(request).await.map_err(KvError::Unavailable)
+    }
+}

@@ -1,0 +1,59 @@
+//! What the ruler asks of a query engine.
+
+use async_trait::async_trait;
+use sextant_model::{Histogram, Labels, TenantId};
+
+use crate::ErrorClass;
+
+/// The language of a rule's expression.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub enum QueryLanguage {
+    #[default]
+    PromQl,
+    /// A metric query.
+    LogQl,
+    /// A metrics query.
+    TraceQl,
+    /// Each row is a series. Its value is the column `value`, or else the only numeric column, or else 1. Other columns are labels.
+    /// `now()` is the evaluation time.
+    Sql,
+}
+
+/// A query at one time.
+#[derive(Clone, Copy, Debug)]
+pub struct InstantQuery<'a> {
+    pub language: QueryLanguage,
+    pub text: &'a str,
+    /// Unix milliseconds.
+    pub time: i64,
+    /// The milliseconds up to `time` that a TraceQL query aggregates, since that language has no ranges.
+    pub window: i64,
+}
+
+/// One series of a result. A scalar is a series without labels.
+#[derive(Clone, Debug)]
+pub struct InstantSample {
+    pub labels: Labels,
+    /// Not meaningful if there is a histogram.
+    pub value: f64,
+    pub histogram: Option<Box<Histogram>>,
+}
+
+/// A failed query. The message is meant for the user.
+#[derive(Clone, Debug, thiserror::Error)]
+#[error("{message}")]
+pub struct QueryFailure {
+    pub class: ErrorClass,
+    pub message: String,
+}
+
+/// Evaluates expressions. A result is complete: if any data is unavailable, the query fails.
+#[async_trait]
+pub trait QueryClient: Send + Sync + 'static {
+    async fn query(
+        &self,
+        tenant: &TenantId,
+        query: InstantQuery<'_>,
+    ) -> Result<Vec<InstantSample>, QueryFailure>;
+}

@@ -1,0 +1,65 @@
+//! An alert on its way to an Alertmanager.
+
+use std::{collections::BTreeMap, hash::Hasher, sync::Arc};
+
+use async_trait::async_trait;
+use serde::{Serialize, Serializer};
+use sextant_model::{Labels, TenantId};
+use sextant_proto::WriteError;
+
+/// Unlike labels, they may have empty values.
+pub type Annotations = BTreeMap<String, String>;
+
+/// A firing or resolved alert. Its labels identify it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Alert {
+    pub labels: Labels,
+    pub annotations: Annotations,
+    pub starts_at: i64,
+    /// `None` while it fires.
+    pub ends_at: Option<i64>,
+    pub generator_url: String,
+}
+
+/// Takes the alerts of rules.
+#[async_trait]
+pub trait AlertSink: Send + Sync + 'static {
+    /// Returns once the alerts are durable. A firing alert does not expire: it fires until it is sent with an end. Sending is idempotent.
+    async fn send(&self, tenant: &TenantId, alerts: &[Alert]) -> Result<(), WriteError>;
+}
+
+/// Says what changed before an alert began.
+pub trait AlertContext: Send + Sync + 'static {
+    /// Annotations to add, unless the alert has some with these names. It never waits: the first call starts a search, and later calls
+    /// get the result. `None` if there is nothing to say yet.
+    fn annotations(&self, tenant: &TenantId, labels: &Labels, since: i64) -> Option<Arc<Annotations>>;
+}
+
+/// Adds nothing.
+pub struct NoContext;
+
+impl AlertContext for NoContext {
+    fn annotations(&self, _: &TenantId, _: &Labels, _: i64) -> Option<Arc<Annotations>> {
+        None
+    }
+}
+
+/// The fingerprint that Prometheus' Alertmanager shows for these labels, as `{:016x}`.
+pub fn fingerprint(labels: &Labels) -> u64 {
+    let mut hasher = fnv::FnvHasher::default();
+    for text in labels.iter().flat_map(|(name, value)| [name, value]) {
+        hasher.write(text.as_bytes());
+        hasher.write_u8(0xff);
+    }
+    hasher.finish()
+}
+
+/// Serializes labels as a map.
+#[derive(Clone, Copy, Debug)]
+pub struct LabelMap<'a>(pub &'a Labels);
+
+impl Serialize for LabelMap<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_map(self.0)
+    }
+}

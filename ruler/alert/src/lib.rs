@@ -1,0 +1,21 @@
+//! What rules, the Alertmanager and receivers share: alerts, notifications, context and history.
+//!
+//! Times are Unix milliseconds. A tenant's keys in the alerting state:
+//!
+//! | prefix | holds |
+//! |---|---|
+//! | `TENANT/rules/` | rule groups and the state of their alerts |
+//! | `TENANT/alertmanager/` | the uploaded configuration, alerts, silences and the notification log |
+//! | `TENANT/history/` | [history] that is not in the table yet |
+//! | `TENANT/kubernetes` | nothing; it exists if the tenant has Kubernetes history |
+
+#![forbid(unsafe_code)]
+
+mod alert;
+pub mod history;
+mod notification;
+mod time;
+
+pub use alert::{Alert, AlertContext, AlertSink, Annotations, LabelMap, NoContext, fingerprint};
+pub use notification::Notification;
+pub use time::{Clock, rfc3339};

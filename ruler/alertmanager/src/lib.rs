@@ -1,0 +1,3 @@
+//! The built-in Alertmanager.
+
+#![forbid(unsafe_code)]

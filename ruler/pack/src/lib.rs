@@ -1,0 +1,3 @@
+//! The built-in rules and their runbooks.
+
+#![forbid(unsafe_code)]

@@ -1,0 +1,3 @@
+//! Delivers notifications.
+
+#![forbid(unsafe_code)]

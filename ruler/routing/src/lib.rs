@@ -1,0 +1,3 @@
+//! `alertmanager.yml`: routes, matchers, inhibitions and time intervals.
+
+#![forbid(unsafe_code)]

@@ -1,0 +1,3 @@
+//! Rule files, and the evaluation of rules.
+
+#![forbid(unsafe_code)]

@@ -1,0 +1,3 @@
+//! Stores rule groups, runs them, and serves their APIs.
+
+#![forbid(unsafe_code)]

@@ -1,0 +1,3 @@
+//! The ruler role.
+
+#![forbid(unsafe_code)]

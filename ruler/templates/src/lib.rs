@@ -1,0 +1,3 @@
+//! Notification templates.
+
+#![forbid(unsafe_code)]

@@ -1,0 +1,3 @@
+//! `sextant rules`: checks, tests and backfills rule files.
+
+#![forbid(unsafe_code)]
