@@ -1,0 +1,94 @@
+//! What templates and webhooks see of a notification.
+
+use std::collections::BTreeMap;
+
+use serde::{Serialize, Serializer};
+use sextant_alert::{Alert, Annotations, LabelMap, Notification, fingerprint, rfc3339};
+
+/// The data of a notification. It serializes as the body of Alertmanager's webhook, without `version`, `groupKey` and
+/// `truncatedAlerts`.
+#[derive(Clone, Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Data<'a> {
+    /// Quoted as a regular expression, as in Alertmanager.
+    pub receiver: String,
+    /// `firing` or `resolved`.
+    pub status: &'static str,
+    #[serde(serialize_with = "serialize_alerts")]
+    pub alerts: &'a [Alert],
+    #[serde(rename = "notification_reason")]
+    pub reason: &'a str,
+    pub group_labels: LabelMap<'a>,
+    pub common_labels: BTreeMap<&'a str, &'a str>,
+    pub common_annotations: BTreeMap<&'a str, &'a str>,
+    #[serde(rename = "externalURL")]
+    pub external_url: &'a str,
+}
+
+impl<'a> Data<'a> {
+    pub fn new(notification: &'a Notification) -> Self {
+        Self::with_alerts(notification, &notification.alerts)
+    }
+
+    /// The data of some of the alerts, as for a webhook's `max_alerts`.
+    pub fn with_alerts(notification: &'a Notification, alerts: &'a [Alert]) -> Self {
+        let mut common_labels = BTreeMap::new();
+        let mut common_annotations = BTreeMap::new();
+        if let Some((first, others)) = alerts.split_first() {
+            common_labels.extend(first.labels.iter());
+            common_annotations.extend(pairs(&first.annotations));
+            for Alert { labels, annotations, .. } in others {
+                common_labels.retain(|name, value| labels.get(name) == Some(*value));
+                common_annotations.retain(|name, value| annotations.get(*name).map_or("", |v| v) == *value);
+            }
+        }
+        Self {
+            receiver: quote_meta(&notification.receiver),
+            status: status(alerts.iter().any(|alert| alert.ends_at.is_none())),
+            alerts,
+            reason: &notification.reason,
+            group_labels: LabelMap(&notification.group_labels),
+            common_labels,
+            common_annotations,
+            external_url: &notification.external_url,
+        }
+    }
+}
+
+fn status(firing: bool) -> &'static str {
+    if firing { "firing" } else { "resolved" }
+}
+
+fn pairs(annotations: &Annotations) -> impl Iterator<Item = (&str, &str)> {
+    annotations.iter().map(|(name, value)| (name.as_str(), value.as_str()))
+}
+
+/// Go's `regexp.QuoteMeta`.
+fn quote_meta(text: &str) -> String {
+    text.chars().flat_map(|c| r"\.+*?()|[]{}^$".contains(c).then_some('\\').into_iter().chain([c])).collect()
+}
+
+fn serialize_alerts<S: Serializer>(alerts: &&[Alert], serializer: S) -> Result<S::Ok, S::Error> {
+    #[derive(Serialize)]
+    #[serde(rename_all = "camelCase")]
+    struct Json<'a> {
+        status: &'static str,
+        labels: LabelMap<'a>,
+        annotations: &'a Annotations,
+        starts_at: String,
+        ends_at: String,
+        #[serde(rename = "generatorURL")]
+        generator_url: &'a str,
+        fingerprint: String,
+    }
+
+    serializer.collect_seq(alerts.iter().map(|alert| Json {
+        status: status(alert.ends_at.is_none()),
+        labels: LabelMap(&alert.labels),
+        annotations: &alert.annotations,
+        starts_at: rfc3339(Some(alert.starts_at)),
+        ends_at: rfc3339(alert.ends_at),
+        generator_url: &alert.generator_url,
+        fingerprint: format!("{:016x}", fingerprint(&alert.labels)),
+    }))
+}
