@@ -1,0 +1,186 @@
+//! One rule of a running group.
+
+use std::time::{Duration, Instant};
+
+use foldhash::{HashMap, HashMapExt};
+use sextant_model::{Histogram, Labels, METRIC_NAME};
+use sextant_proto::{InstantQuery, InstantSample};
+
+use crate::{
+    AlertState, Change, Environment, Inputs, Rule, RuleAlert, RuleGroup, RuleId, RuleKind, alerts::Alerts,
+    restrict_query, templates::Templates,
+};
+
+const ALERTS: &str = "ALERTS";
+const ALERTS_FOR_STATE: &str = "ALERTS_FOR_STATE";
+
+/// How a rule's last evaluation ended.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum Health {
+    /// It has not run.
+    #[default]
+    Unknown,
+    Ok,
+    Failed(String),
+}
+
+impl Health {
+    /// As in the API.
+    pub fn as_str(&self) -> &'static str {
+        match self {
+            Self::Unknown => "unknown",
+            Self::Ok => "ok",
+            Self::Failed(_) => "err",
+        }
+    }
+
+    pub fn error(&self) -> Option<&str> {
+        if let Self::Failed(error) = self { Some(error) } else { None }
+    }
+}
+
+/// The samples that a rule gives at one time.
+pub(crate) type Output = HashMap<Labels, (f64, Option<Box<Histogram>>)>;
+
+/// The state of one rule.
+pub struct RuleState {
+    pub health: Health,
+    /// The time that the last evaluation was for.
+    pub evaluated_at: Option<i64>,
+    /// How long that took, without writing.
+    pub duration: Duration,
+    pub(crate) alerts: Alerts,
+    /// The series that need a staleness marker when they end.
+    pub(crate) series: foldhash::HashSet<Labels>,
+    inputs: Inputs,
+    /// The expression within the group's scope.
+    query: Result<String, String>,
+    templates: Templates,
+}
+
+impl RuleState {
+    pub(crate) fn new(group: &RuleGroup, rule: &Rule, id: RuleId) -> Self {
+        let alerting = rule.kind == RuleKind::Alerting;
+        let templates = if alerting { Templates::new(group, rule) } else { Templates::default() };
+        Self {
+            health: Health::Unknown,
+            evaluated_at: None,
+            duration: Duration::ZERO,
+            alerts: Alerts { rule: id, by_labels: HashMap::new() },
+            series: Default::default(),
+            inputs: if templates.may_query { Inputs::all() } else { Inputs::of(&rule.expr, rule.language) },
+            query: restrict_query(&rule.expr, rule.language, &group.scope),
+            templates,
+        }
+    }
+
+    pub fn id(&self) -> RuleId {
+        self.alerts.rule
+    }
+
+    /// Its pending, firing and resolved alerts, in no order.
+    pub fn alerts(&self) -> impl Iterator<Item = &RuleAlert> {
+        self.alerts.by_labels.values()
+    }
+
+    /// The most severe state of its alerts.
+    pub fn state(&self) -> AlertState {
+        self.alerts().map(RuleAlert::state).max().unwrap_or(AlertState::Inactive)
+    }
+
+    /// Takes over from an earlier version of the rule.
+    pub(crate) fn inherit(&mut self, old: Self) {
+        (self.health, self.evaluated_at, self.duration) = (old.health, old.evaluated_at, old.duration);
+        (self.alerts, self.series) = (old.alerts, old.series);
+    }
+
+    pub(crate) fn restore(&mut self, alert: RuleAlert) {
+        self.series.extend(alert_series(&alert).map(|(labels, _)| labels));
+        self.alerts.by_labels.insert(alert.labels.clone(), alert);
+    }
+
+    /// Whether it may read what another rule writes.
+    pub(crate) fn reads(&self, other: &Rule) -> bool {
+        match other.kind {
+            RuleKind::Recording => self.inputs.includes(&other.name),
+            RuleKind::Alerting => self.inputs.includes(ALERTS) || self.inputs.includes(ALERTS_FOR_STATE),
+        }
+    }
+
+    /// Runs the rule, and returns what it has to write unless it fails.
+    pub(crate) async fn evaluate(
+        &mut self,
+        rule: (&RuleGroup, &Rule),
+        environment: &Environment,
+        time: i64,
+        changes: &mut Vec<Change>,
+    ) -> Option<Output> {
+        let started = Instant::now();
+        let output = self.run(rule, environment, time, changes).await;
+        (self.evaluated_at, self.duration) = (Some(time), started.elapsed());
+        self.health = output.as_ref().map_or_else(|error| Health::Failed(error.clone()), |_| Health::Ok);
+        output.ok()
+    }
+
+    async fn run(
+        &mut self,
+        (group, rule): (&RuleGroup, &Rule),
+        environment: &Environment,
+        time: i64,
+        changes: &mut Vec<Change>,
+    ) -> Result<Output, String> {
+        let query = InstantQuery {
+            language: rule.language,
+            text: self.query.as_ref().map_err(String::clone)?,
+            time: environment.query_time(group, time),
+            window: environment.interval,
+        };
+        let samples = environment.queries.query(&environment.tenant, query).await.map_err(|e| e.message)?;
+        if rule.kind == RuleKind::Recording {
+            return record(group, rule, samples);
+        }
+        let too_many = |count: usize| match environment.max_alerts_per_rule {
+            max if count > max => {
+                Err(format!("{count} alerts exceed the limit max_alerts_per_rule of {max}"))
+            }
+            _ => Ok(()),
+        };
+        too_many(samples.len())?;
+        let results = self.templates.expand((group, rule), &samples, environment, time).await?;
+        let count = self.alerts.count_after(rule, &results, time);
+        too_many(count)?;
+        if group.limit > 0 && count > group.limit {
+            self.alerts.end_all(time, changes);
+            return Err(format!("exceeded limit of {} with {count} alerts", group.limit));
+        }
+        self.alerts.advance(rule, results, time, changes);
+        Ok(self.alerts().flat_map(alert_series).map(|(labels, value)| (labels, (value, None))).collect())
+    }
+}
+
+fn record(group: &RuleGroup, rule: &Rule, samples: Vec<InstantSample>) -> Result<Output, String> {
+    if group.limit > 0 && samples.len() > group.limit {
+        return Err(format!("exceeded limit of {} with {} series", group.limit, samples.len()));
+    }
+    let mut output = Output::with_capacity(samples.len());
+    for InstantSample { labels, value, histogram } in samples {
+        if output.insert(group.recorded_labels(rule, &labels), (value, histogram)).is_some() {
+            let labels = group.recorded_labels(rule, &labels);
+            return Err(format!(
+                "several results have the same labelset after applying rule labels: {labels}"
+            ));
+        }
+    }
+    Ok(output)
+}
+
+/// The samples of `ALERTS` and `ALERTS_FOR_STATE`, unless the alert is resolved.
+fn alert_series(alert: &RuleAlert) -> impl Iterator<Item = (Labels, f64)> + use<> {
+    let series = alert.resolved_at.is_none().then(|| {
+        let mut labels = alert.labels.to_builder();
+        let since = labels.set(METRIC_NAME, ALERTS_FOR_STATE).build();
+        let state = labels.set(METRIC_NAME, ALERTS).set("alertstate", alert.state().as_str()).build();
+        [(since, alert.active_at.div_euclid(1000) as f64), (state, 1.0)]
+    });
+    series.into_iter().flatten()
+}

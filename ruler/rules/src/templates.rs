@@ -1,0 +1,240 @@
+//! Expands the labels and annotations of alerts.
+//!
+//! Rendering cannot wait, so a `query` without a known result stops it. The query then runs, and rendering starts again.
+
+use std::{cell::Cell, collections::BTreeMap, rc::Rc};
+
+use foldhash::HashMap;
+use sextant_alert::Annotations;
+use sextant_model::{Labels, METRIC_NAME};
+use sextant_proto::{ErrorClass, InstantQuery, InstantSample, QueryFailure, QueryLanguage};
+use sextant_template::{
+    Map, MapKind, TemplateError, Value,
+    rules::{RuleTemplate, Sample, Source},
+};
+
+use crate::{CLUSTER_LABEL, Environment, Rule, RuleGroup, alerts::Results, detect_language, restrict_query};
+
+/// The distinct queries that the templates of one alert may run.
+const QUERIES_PER_ALERT_MAX: usize = 100;
+/// The results that are kept for the next alerts of a rule.
+const ANSWERS_MAX: usize = 1000;
+/// The size of the labels and annotations of all alerts of a rule.
+const BYTES_MAX: usize = 64 << 20;
+
+/// The value of a label or annotation.
+pub(crate) enum Text {
+    Constant(String),
+    Template(RuleTemplate),
+}
+
+impl Text {
+    pub fn parse(alert: &str, text: &str) -> Result<Self, TemplateError> {
+        if !text.contains("{{") {
+            return Ok(Self::Constant(text.to_owned()));
+        }
+        RuleTemplate::parse_alert(&format!("__alert_{alert}"), text).map(Self::Template)
+    }
+
+    fn render(&self, dot: &Value<'_>, source: &dyn Source) -> String {
+        match self {
+            Self::Constant(text) => text.clone(),
+            Self::Template(template) => template.render(dot.clone(), source).unwrap_or_else(|e| failure(&e)),
+        }
+    }
+}
+
+fn failure(error: &TemplateError) -> String {
+    format!("<error expanding template: {error}>")
+}
+
+/// The parsed labels and annotations of an alerting rule.
+#[derive(Default)]
+pub(crate) struct Templates {
+    labels: Vec<(String, Text)>,
+    annotations: Vec<(String, Text)>,
+    /// Whether any of them may call `query`.
+    pub may_query: bool,
+}
+
+/// Why an alert's templates were not expanded.
+enum Stop {
+    /// They need the result of this query.
+    Query(String),
+    Failed(String),
+}
+
+impl Templates {
+    pub fn new(group: &RuleGroup, rule: &Rule) -> Self {
+        let parse = |texts: &BTreeMap<String, String>| -> Vec<_> {
+            let text = |text| Text::parse(&rule.name, text).unwrap_or_else(|e| Text::Constant(failure(&e)));
+            texts.iter().map(|(name, value)| (name.clone(), text(value))).collect()
+        };
+        let texts = group.labels_of(rule);
+        let calls_query =
+            |text: &String| text.split_once("{{").is_some_and(|(_, rest)| rest.contains("query"));
+        let may_query = texts.values().chain(rule.annotations.values()).any(calls_query);
+        let mut labels = parse(&texts);
+        labels.push(("alertname".to_owned(), Text::Constant(rule.name.clone())));
+        labels.extend(group.cluster.clone().map(|name| (CLUSTER_LABEL.to_owned(), Text::Constant(name))));
+        Self { labels, annotations: parse(&rule.annotations), may_query }
+    }
+
+    /// Turns the results of a rule's expression into alerts.
+    pub async fn expand(
+        &self,
+        (group, rule): (&RuleGroup, &Rule),
+        samples: &[InstantSample],
+        environment: &Environment,
+        time: i64,
+    ) -> Result<Results, String> {
+        let mut results = Results::default();
+        let mut answers = HashMap::default();
+        let mut bytes = 0;
+        for sample in samples {
+            tokio::task::consume_budget().await;
+            if answers.len() > ANSWERS_MAX {
+                answers.clear();
+            }
+            let answers_max = answers.len() + QUERIES_PER_ALERT_MAX;
+            let (labels, annotations) = loop {
+                let exhausted = answers.len() >= answers_max;
+                let expanded =
+                    self.render(sample, &Replay::new(group, environment, time, &answers, exhausted));
+                match expanded {
+                    Ok(expanded) => break expanded,
+                    Err(Stop::Failed(reason)) => return Err(reason),
+                    Err(Stop::Query(text)) => {
+                        let answer = query(&text, group, rule, environment, time).await;
+                        answers.insert(text, answer);
+                    }
+                }
+            };
+            bytes += labels.as_bytes().len() + annotations.values().map(String::len).sum::<usize>();
+            if bytes > BYTES_MAX {
+                return Err(format!("the alerts' labels and annotations exceed {} MiB", BYTES_MAX >> 20));
+            }
+            let value = if sample.histogram.is_some() { 0.0 } else { sample.value };
+            if results.insert(labels.clone(), (annotations, value)).is_some() {
+                return Err(format!(
+                    "several results have the same labelset after applying alert labels: {labels}"
+                ));
+            }
+        }
+        Ok(results)
+    }
+
+    fn render(&self, sample: &InstantSample, replay: &Replay<'_>) -> Result<(Labels, Annotations), Stop> {
+        let dot = replay.dot(sample);
+        let mut labels = sample.labels.to_builder();
+        labels.remove(METRIC_NAME);
+        for (name, text) in &self.labels {
+            labels.set(name, &text.render(&dot, replay));
+            if let Some(stop) = replay.stop.take() {
+                return Err(stop);
+            }
+        }
+        let mut annotations = Annotations::new();
+        for (name, text) in &self.annotations {
+            annotations.insert(name.clone(), text.render(&dot, replay));
+            // An error in a label would make this another alert, and so resolve it. In an annotation it is harmless.
+            if let Some(stop @ Stop::Query(_)) = replay.stop.take() {
+                return Err(stop);
+            }
+        }
+        Ok((labels.build(), annotations))
+    }
+}
+
+type Answer = Result<Vec<Sample>, QueryFailure>;
+
+async fn query(text: &str, group: &RuleGroup, rule: &Rule, environment: &Environment, time: i64) -> Answer {
+    let invalid = |message| QueryFailure { class: ErrorClass::BadRequest, message };
+    let default = if rule.language == QueryLanguage::LogQl { rule.language } else { QueryLanguage::PromQl };
+    let language = detect_language(text, default).map_err(invalid)?;
+    let text = &restrict_query(text, language, &group.scope).map_err(invalid)?;
+    let query = InstantQuery { language, text, time, window: environment.interval };
+    let sample = |sample: InstantSample| Sample {
+        labels: sample.labels.iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect(),
+        value: sample.value,
+    };
+    Ok(environment.queries.query(&environment.tenant, query).await?.into_iter().map(sample).collect())
+}
+
+/// Answers templates from the queries that have run.
+struct Replay<'a> {
+    cluster: Option<&'a str>,
+    environment: &'a Environment,
+    time: i64,
+    answers: &'a HashMap<String, Answer>,
+    /// Whether no more queries may run.
+    exhausted: bool,
+    stop: Cell<Option<Stop>>,
+}
+
+impl<'a> Replay<'a> {
+    fn new(
+        group: &'a RuleGroup,
+        environment: &'a Environment,
+        time: i64,
+        answers: &'a HashMap<String, Answer>,
+        exhausted: bool,
+    ) -> Self {
+        Self {
+            cluster: group.cluster.as_deref(),
+            environment,
+            time,
+            answers,
+            exhausted,
+            stop: Cell::new(None),
+        }
+    }
+
+    fn dot(&self, sample: &'a InstantSample) -> Value<'a> {
+        let texts = |pairs: &mut dyn Iterator<Item = (&'a str, &'a str)>| {
+            map(MapKind::Texts, pairs.map(|(name, value)| (name, Value::from(value))))
+        };
+        let cluster = self.cluster.map(|cluster| (CLUSTER_LABEL, cluster));
+        let value =
+            sample.histogram.as_ref().map_or(Value::Float(sample.value), |h| Value::from(h.to_string()));
+        let fields = [
+            ("Labels", texts(&mut sample.labels.iter())),
+            ("ExternalLabels", texts(&mut self.environment.external_labels.iter().chain(cluster))),
+            ("ExternalURL", Value::from(self.environment.external_url.as_str())),
+            ("Value", value),
+        ];
+        map(MapKind::Struct("struct"), fields.into_iter())
+    }
+}
+
+fn map<'a>(kind: MapKind, entries: impl Iterator<Item = (&'a str, Value<'a>)>) -> Value<'a> {
+    let entries = entries.map(|(name, value)| (sextant_template::Text::Borrowed(name), value));
+    Value::Map(Rc::new(Map::new(kind, entries.collect())))
+}
+
+impl Source for Replay<'_> {
+    fn query(&self, text: &str) -> Result<Vec<Sample>, String> {
+        match self.answers.get(text) {
+            Some(Ok(samples)) => Ok(samples.clone()),
+            Some(Err(failure)) => {
+                if failure.class != ErrorClass::BadRequest {
+                    self.stop.set(Some(Stop::Failed(format!("the query of a label failed: {failure}"))));
+                }
+                Err(failure.to_string())
+            }
+            None if self.exhausted => Err(format!("more than {QUERIES_PER_ALERT_MAX} queries for one alert")),
+            None => {
+                self.stop.set(Some(Stop::Query(text.to_owned())));
+                Err(String::new())
+            }
+        }
+    }
+
+    fn external_url(&self) -> &str {
+        &self.environment.external_url
+    }
+
+    fn timestamp_ms(&self) -> i64 {
+        self.time
+    }
+}
