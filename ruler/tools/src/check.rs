@@ -1,0 +1,75 @@
+//! `sextant rules check`.
+
+use std::{collections::BTreeMap, io::IsTerminal, process::ExitCode};
+
+use anyhow::{Result, ensure};
+use clap::{ArgMatches, Command};
+use sextant_rules::{RuleGroup, RuleKind};
+
+use crate::{files, flag, print};
+
+/// The exit code for duplicates, as in promtool.
+const LINT_FAILED: u8 = 3;
+
+pub fn command() -> Command {
+    Command::new("check").about("Report every error of rule files").args([
+        files::argument("Rule files, PrometheusRule manifests or glob patterns [default: standard input]"),
+        files::language_argument(),
+        flag("lint-fatal", "Exit with code 3 if a file has duplicate rules"),
+        flag("ignore-unknown-fields", "Accept keys that the ruler would reject"),
+    ])
+}
+
+pub fn run(matches: &ArgMatches) -> Result<ExitCode> {
+    let mut paths = files::given(matches)?;
+    if paths.is_empty() {
+        ensure!(!std::io::stdin().is_terminal(), "name a rule file, or pipe one to standard input");
+        paths.push(files::STDIN.into());
+    }
+    let (mut failed, mut warned) = (false, false);
+    for path in paths {
+        let name = files::name(&path);
+        match files::load(&path, files::language(matches), matches.get_flag("ignore-unknown-fields")) {
+            Ok(groups) => {
+                for duplicate in duplicates(&groups) {
+                    eprintln!("warning: {name}: {duplicate}");
+                    warned = true;
+                }
+                let rules: usize = groups.iter().map(|group| group.rules.len()).sum();
+                print(format_args!(
+                    "{name}: ok, {} in {}",
+                    count(rules, "rule"),
+                    count(groups.len(), "group")
+                ));
+            }
+            Err(error) => {
+                eprintln!("{error:#}");
+                failed = true;
+            }
+        }
+    }
+    Ok(match (failed, warned && matches.get_flag("lint-fatal")) {
+        (true, _) => ExitCode::FAILURE,
+        (false, true) => ExitCode::from(LINT_FAILED),
+        (false, false) => ExitCode::SUCCESS,
+    })
+}
+
+pub fn count(number: usize, noun: &str) -> String {
+    format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
+}
+
+/// Describes the rules that have the same name and labels.
+fn duplicates(groups: &[RuleGroup]) -> Vec<String> {
+    let mut counts = BTreeMap::<_, usize>::new();
+    for group in groups {
+        for rule in &group.rules {
+            let verb = if rule.kind == RuleKind::Recording { "record" } else { "raise" };
+            *counts.entry((verb, &rule.name, group.labels_of(rule), &group.cluster)).or_default() += 1;
+        }
+    }
+    let repeated = counts.into_iter().filter(|(_, count)| *count > 1);
+    repeated
+        .map(|((verb, name, ..), count)| format!("{count} rules {verb} {name:?} with the same labels"))
+        .collect()
+}

@@ -1,0 +1,80 @@
+//! Finds and reads rule files.
+
+use std::{
+    io::Read,
+    path::{Path, PathBuf},
+};
+
+use anyhow::{Context, Result, ensure};
+use clap::{Arg, ArgMatches};
+use sextant_config::yaml;
+use sextant_rules::{QueryLanguage, RuleGroup, parse_file, parse_file_ignoring_unknown_keys};
+
+/// The name of standard input.
+pub const STDIN: &str = "-";
+/// More than the loader accepts, so that it reports the excess.
+const STDIN_BYTES_MAX: u64 = 65 << 20;
+
+pub fn argument(help: &'static str) -> Arg {
+    Arg::new("files").value_name("FILE").num_args(1..).value_parser(clap::value_parser!(PathBuf)).help(help)
+}
+
+pub fn language_argument() -> Arg {
+    Arg::new("language")
+        .long("language")
+        .value_parser(["promql", "logql"])
+        .default_value("promql")
+        .help("Language of an expression that declares none and is valid in both")
+}
+
+pub fn language(matches: &ArgMatches) -> QueryLanguage {
+    let is_logql = matches.get_one::<String>("language").is_some_and(|language| language == "logql");
+    if is_logql { QueryLanguage::LogQl } else { QueryLanguage::PromQl }
+}
+
+/// The files that the command line names. A pattern must match one.
+pub fn given(matches: &ArgMatches) -> Result<Vec<PathBuf>> {
+    let mut files = Vec::new();
+    for pattern in matches.get_many::<PathBuf>("files").into_iter().flatten() {
+        let found = if pattern == STDIN { vec![pattern.clone()] } else { expand(Path::new(""), pattern)? };
+        ensure!(!found.is_empty(), "no file matches {}", pattern.display());
+        add_new(&mut files, found);
+    }
+    Ok(files)
+}
+
+pub fn add_new(files: &mut Vec<PathBuf>, found: Vec<PathBuf>) {
+    for file in found {
+        if !files.contains(&file) {
+            files.push(file);
+        }
+    }
+}
+
+/// The paths that a name or glob pattern matches, relative to a directory.
+pub fn expand(directory: &Path, pattern: &Path) -> Result<Vec<PathBuf>> {
+    if directory.join(pattern).exists() {
+        return Ok(vec![directory.join(pattern)]);
+    }
+    let whole = Path::new(&glob::Pattern::escape(&directory.to_string_lossy())).join(pattern);
+    let paths = glob::glob(&whole.to_string_lossy()).with_context(|| pattern.display().to_string())?;
+    Ok(paths.collect::<Result<_, _>>()?)
+}
+
+pub fn name(path: &Path) -> String {
+    if path == STDIN { "standard input".to_owned() } else { path.display().to_string() }
+}
+
+pub fn read(path: &Path) -> Result<String> {
+    if path != STDIN {
+        return yaml::read(path).with_context(|| name(path));
+    }
+    let mut bytes = Vec::new();
+    std::io::stdin().take(STDIN_BYTES_MAX).read_to_end(&mut bytes).with_context(|| name(path))?;
+    yaml::decode(&bytes).with_context(|| name(path))
+}
+
+pub fn load(path: &Path, default: QueryLanguage, ignore_unknown_keys: bool) -> Result<Vec<RuleGroup>> {
+    let parse = if ignore_unknown_keys { parse_file_ignoring_unknown_keys } else { parse_file };
+    Ok(parse(&name(path), &read(path)?, default)?)
+}
