@@ -11,7 +11,7 @@ pub(crate) use quote::{is_printable, quote};
 
 use std::fmt::Write;
 
-use crate::{Full, Map, MapKind, Sink, Value, format_duration};
+use crate::{Full, Map, MapKind, Sink, Value, format_duration, notifications};
 
 /// Writes a value as `print` does.
 pub(crate) fn print(value: &Value<'_>, out: &mut Sink<'_>) -> Result<(), Full> {
@@ -67,6 +67,13 @@ impl Spec {
     /// Writes a value with a verb, or `%!VERB(TYPE=VALUE)` if the verb does not apply to its type.
     fn write(&self, value: &Value<'_>, verb: char, out: &mut Sink<'_>) -> Result<(), Full> {
         let is_textual = matches!(verb, 'v' | 's' | 'q' | 'x' | 'X');
+        if is_textual
+            && !self.quotes
+            && notifications::pairs_of(value).is_some()
+            && let Some(Ok(text)) = notifications::method(value, "String", crate::Args(&[]))
+        {
+            return self.write(&text, verb, out);
+        }
         match (value, verb) {
             (Value::Nil, 'v' | 'T') => self.pad("<nil>", out),
             (_, 'T') => self.text(value.type_name(), 's', out),

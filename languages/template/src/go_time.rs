@@ -54,6 +54,15 @@ impl Time {
         Self { utc: self.utc, zone }
     }
 
+    /// Returns the zone's name.
+    pub(crate) fn zone_name(&self) -> &str {
+        match &self.zone {
+            Zone::Utc => "UTC",
+            Zone::Named(zone) => zone.name(),
+            Zone::Fixed(zone) => &zone.0,
+        }
+    }
+
     /// Returns the Unix time in seconds.
     pub fn unix(&self) -> i64 {
         self.utc.and_utc().timestamp()

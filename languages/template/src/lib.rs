@@ -1,4 +1,4 @@
-//! An implementation of Go's `text/template`, for formatting lines and labels in log queries and for alerting rules.
+//! An implementation of Go's `text/template`, for log queries, alerting rules and notifications.
 //!
 //! A [`Template`] is parsed once and rendered many times, with [`Value`]s that borrow from the input data.
 //! **Architecture Invariant:** rendering has bounded time and output ([`Limits`]), reads only what the caller provides,
@@ -10,9 +10,12 @@ mod error;
 mod format;
 mod functions;
 mod go_time;
+mod html;
 mod lexer;
 mod literal;
 pub mod logql;
+pub mod notifications;
+mod origins;
 mod parser;
 mod render;
 pub mod rules;

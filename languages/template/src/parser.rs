@@ -262,7 +262,7 @@ enum Action {
 }
 
 /// Returns whether a list contains only whitespace. Such a template may be redefined.
-fn is_blank(list: &List) -> bool {
+pub(crate) fn is_blank(list: &List) -> bool {
     list.iter().all(|node| matches!(node, Node::Text(text) if text.trim().is_empty()))
 }
 

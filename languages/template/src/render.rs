@@ -6,14 +6,19 @@
 mod call;
 mod member;
 mod pipeline;
+mod tracked;
 
-use std::fmt::Display;
+use std::{fmt::Display, ops};
 
+use self::tracked::Tracker;
 use crate::{
-    Full, Host, Sink, Template, TemplateError, Value,
+    Full, Host, Options, Sink, Template, TemplateError, Value,
     ast::{Choice, Command, Invocation, List, Node, Operand, Pipe, Range, Term},
     format::{self, quote},
+    html::Context,
+    notifications::{Mode, Set},
     parser::Source,
+    template::Part,
 };
 
 /// Maximum length of a template excerpt in an error, in bytes.
@@ -26,9 +31,28 @@ pub(crate) fn render<'a>(
     host: &'a dyn Host,
     out: &mut String,
 ) -> Result<(), TemplateError> {
+    render_in(template, None, Mode::Text, dot, host, out).map(drop)
+}
+
+/// Also finds definitions in `set`. Returns the parts of `out` that are data, unless the mode is `Text`.
+#[inline]
+pub(crate) fn render_in<'a>(
+    template: &'a Template,
+    set: Option<&'a Set>,
+    mode: Mode,
+    dot: Value<'a>,
+    host: &'a dyn Host,
+    out: &mut String,
+) -> Result<Vec<ops::Range<usize>>, TemplateError> {
     let limits = template.options.limits;
+    let tracker =
+        || Box::new(Tracker { html: (mode == Mode::Html).then(Context::default), ..Tracker::default() });
     let mut renderer = Renderer {
+        root: template,
         template,
+        set,
+        options: &template.options,
+        tracker: (mode != Mode::Text).then(tracker),
         host,
         out: Sink::new(out, limits.output),
         steps: limits.steps,
@@ -38,7 +62,9 @@ pub(crate) fn render<'a>(
     };
     let mut scope = Scope { root: dot.clone(), variables: Vec::new() };
     renderer.list(&mut scope, &dot, &template.root)?;
-    Ok(())
+    renderer.at = At::Nothing;
+    renderer.finish_html()?;
+    Ok(renderer.tracker.map(|tracker| tracker.data).unwrap_or_default())
 }
 
 /// The node being evaluated, for error messages.
@@ -68,7 +94,13 @@ enum Flow {
 }
 
 struct Renderer<'a, 'o> {
+    root: &'a Template,
+    /// The file that holds the definition being rendered.
     template: &'a Template,
+    /// Only notifications have one.
+    set: Option<&'a Set>,
+    options: &'a Options,
+    tracker: Option<Box<Tracker<'a>>>,
     host: &'a dyn Host,
     out: Sink<'o>,
     /// The remaining step budget.
@@ -89,6 +121,7 @@ impl<'a> Renderer<'a, '_> {
         let mut flow = Flow::Next;
         for node in list {
             match node {
+                Node::Text(text) if self.is_html() => self.write_html(text)?,
                 Node::Text(text) => self.write(text)?,
                 Node::Field(operand) => self.field(scope, dot, operand)?,
                 Node::Action(pipe) => self.action(scope, dot, pipe)?,
@@ -112,7 +145,7 @@ impl<'a> Renderer<'a, '_> {
             && let [name] = &names[..]
         {
             return match object.get(name) {
-                Value::Text(text) => self.write(&text),
+                Value::Text(text) if self.tracker.is_none() => self.write(&text),
                 other => self.print(&other),
             };
         }
@@ -122,6 +155,9 @@ impl<'a> Renderer<'a, '_> {
 
     /// Prints a value as an action does. Nil prints as `<no value>`.
     fn print(&mut self, value: &Value<'a>) -> Done<()> {
+        if self.tracker.is_some() {
+            return self.print_tracked(value, "");
+        }
         let written = match value {
             Value::Nil => self.out.push_str("<no value>"),
             _ => format::print(value, &mut self.out),
@@ -176,17 +212,31 @@ impl<'a> Renderer<'a, '_> {
 
     fn invocation(&mut self, scope: &mut Scope<'a>, dot: &Value<'a>, invocation: &'a Invocation) -> Done<()> {
         self.at = At::Template(invocation);
-        let Some(list) = self.template.part(&invocation.name) else {
-            return Err(self.fail(format!("template {} not defined", quote(&invocation.name))));
-        };
+        let part = self.find(&invocation.name)?;
         let dot = match &invocation.pipe {
             Some(pipe) => self.pipe(scope, dot, pipe)?,
             None => Value::Nil,
         };
-        let outer = std::mem::replace(&mut self.part, &invocation.name);
+        self.invoke(part, &dot)
+    }
+
+    fn find(&self, name: &str) -> Done<Part<'a>> {
+        let part = match self.set {
+            Some(set) => set.find(self.root, name),
+            None => self.root.part(name),
+        };
+        part.ok_or_else(|| self.fail(format!("template {} not defined", quote(name))))
+    }
+
+    fn invoke(&mut self, (template, name, list): Part<'a>, dot: &Value<'a>) -> Done<()> {
+        let outer = (self.template, self.part, self.at);
+        if !std::ptr::eq(template, self.template) {
+            self.at = At::Nothing;
+        }
+        (self.template, self.part) = (template, name);
         let mut inner = Scope { root: dot.clone(), variables: Vec::new() };
-        self.list(&mut inner, &dot, list)?;
-        self.part = outer;
+        self.list(&mut inner, dot, list)?;
+        (self.template, self.part, self.at) = outer;
         Ok(())
     }
 
@@ -197,10 +247,9 @@ impl<'a> Renderer<'a, '_> {
                 self.steps = left;
                 Ok(())
             }
-            None => Err(self.fail(format!(
-                "template exceeded the limit of {} steps",
-                self.template.options.limits.steps
-            ))),
+            None => {
+                Err(self.fail(format!("template exceeded the limit of {} steps", self.options.limits.steps)))
+            }
         }
     }
 
@@ -212,14 +261,15 @@ impl<'a> Renderer<'a, '_> {
                 self.depth = left;
                 Ok(())
             }
-            None => Err(self
-                .fail(format!("exceeded maximum template depth ({})", self.template.options.limits.depth))),
+            None => {
+                Err(self.fail(format!("exceeded maximum template depth ({})", self.options.limits.depth)))
+            }
         }
     }
 
     #[cold]
     fn full(&self) -> TemplateError {
-        self.fail(format!("the output is longer than {} bytes", self.template.options.limits.output))
+        self.fail(format!("the output is longer than {} bytes", self.options.limits.output))
     }
 
     /// Returns an error at the node being evaluated.

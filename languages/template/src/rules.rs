@@ -1,16 +1,18 @@
 //! Templates for the labels and annotations of alerting rules, expanded as in Prometheus.
 //!
 //! They can call Go's built-in functions and those of Prometheus
-//! ([reference](https://prometheus.io/docs/prometheus/latest/configuration/template_reference/)), except the ones that
-//! only its HTML pages need.
+//! ([reference](https://prometheus.io/docs/prometheus/latest/configuration/template_reference/)).
 
 mod address;
-mod functions;
-mod humanize;
+pub(crate) mod functions;
+pub(crate) mod humanize;
 
 use std::rc::Rc;
 
-use crate::{Args, Host, Map, MapKind, Missing, Options, Template, TemplateError, Text, Value};
+use crate::{
+    Args, Host, Map, MapKind, Missing, Options, Template, TemplateError, Text, Value, notifications::Mode,
+    render::render_in,
+};
 
 /// Provides external data to rule templates during rendering.
 pub trait Source {
@@ -48,13 +50,21 @@ const ALERT_VARIABLES: &str = "{{$labels := .Labels}}{{$externalLabels := .Exter
 
 /// A rule template.
 #[derive(Debug)]
-pub struct RuleTemplate(Template);
+pub struct RuleTemplate(Template, Mode);
 
 impl RuleTemplate {
     /// Parses a template. `name` appears in error messages.
     pub fn parse(name: &str, text: &str, missing: Missing) -> Result<Self, TemplateError> {
         let options = Options { missing, ..Options::default() };
-        Template::parse(name, text, &[functions::FUNCTIONS], options).map(Self)
+        Template::parse(name, text, &[functions::FUNCTIONS], options)
+            .map(|template| Self(template, Mode::Text))
+    }
+
+    /// Parses a template whose values are escaped for HTML, like one of Prometheus' console pages. It may also call `tmpl`.
+    pub fn parse_html(name: &str, text: &str, missing: Missing) -> Result<Self, TemplateError> {
+        let options = Options { missing, ..Options::default() };
+        let functions = [functions::FUNCTIONS, functions::HTML_FUNCTIONS];
+        Template::parse(name, text, &functions, options).map(|template| Self(template, Mode::Html))
     }
 
     /// Parses the template of an alert label or annotation, with variables for the fields of [`Alert`].
@@ -66,7 +76,7 @@ impl RuleTemplate {
     pub fn render(&self, dot: Value<'_>, source: &dyn Source) -> Result<String, TemplateError> {
         let answers = Answers(source);
         let mut out = String::new();
-        self.0.render(dot, &answers, &mut out)?;
+        render_in(&self.0, None, self.1, dot, &answers, &mut out)?;
         Ok(out)
     }
 

@@ -31,6 +31,9 @@ pub struct Options {
     pub limits: Limits,
 }
 
+/// A definition: its file, its name and its nodes.
+pub(crate) type Part<'a> = (&'a Template, &'a str, &'a List);
+
 /// A parsed template, which can be rendered from many threads.
 #[derive(Debug)]
 pub struct Template {
@@ -60,8 +63,9 @@ impl Template {
     }
 
     /// Looks up a template by name. This template's own name refers to the top-level nodes.
-    pub(crate) fn part(&self, name: &str) -> Option<&List> {
-        self.defined.get(name).or_else(|| (*self.name == *name).then_some(&self.root))
+    pub(crate) fn part(&self, name: &str) -> Option<Part<'_>> {
+        let own = || (*self.name == *name).then_some((&self.name, &self.root));
+        self.defined.get_key_value(name).or_else(own).map(|(name, list)| (self, &**name, list))
     }
 
     /// Renders the template with `dot` and appends the result to `out`. On error, `out` is left unchanged.

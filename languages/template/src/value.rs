@@ -93,6 +93,8 @@ pub struct Map<'a> {
     /// The Go type it represents.
     pub kind: MapKind,
     entries: Vec<(Text<'a>, Value<'a>)>,
+    /// Whether it is Alertmanager's `KV`.
+    pub(crate) has_pairs: bool,
 }
 
 impl<'a> Map<'a> {
@@ -101,12 +103,20 @@ impl<'a> Map<'a> {
         entries.reverse();
         entries.sort_by(|a, b| a.0.cmp(&b.0));
         entries.dedup_by(|a, b| *a.0 == *b.0);
-        Self { kind, entries }
+        Self { kind, entries, has_pairs: false }
+    }
+
+    /// Creates a struct whose fields keep their order.
+    pub(crate) fn record(name: &'static str, entries: Vec<(Text<'a>, Value<'a>)>) -> Self {
+        Self { kind: MapKind::Struct(name), entries, has_pairs: false }
     }
 
     /// Looks up a key.
     pub fn get(&self, name: &str) -> Option<&Value<'a>> {
-        let at = self.entries.binary_search_by(|(key, _)| (**key).cmp(name)).ok()?;
+        let at = match self.kind {
+            MapKind::Struct(_) => self.entries.iter().position(|(key, _)| **key == *name)?,
+            _ => self.entries.binary_search_by(|(key, _)| (**key).cmp(name)).ok()?,
+        };
         self.entries.get(at).map(|(_, value)| value)
     }
 
@@ -166,6 +176,20 @@ impl<'a> Value<'a> {
         match self {
             Value::Object(object) => Value::Map(Rc::new(object.to_map())),
             other => other,
+        }
+    }
+
+    /// Counts the elements of nested lists and dictionaries against `budget`, and stops when it is used up. Returns `false`
+    /// if they are nested deeper than `depth`.
+    pub(crate) fn is_shallow(&self, depth: usize, budget: &mut usize) -> bool {
+        let mut fits = |value: &Self| {
+            *budget = budget.saturating_sub(1);
+            *budget == 0 || (depth > 0 && value.is_shallow(depth - 1, budget))
+        };
+        match self {
+            Value::List(items) => items.iter().all(fits),
+            Value::Map(map) if map.kind == MapKind::Any => map.entries.iter().all(|(_, value)| fits(value)),
+            _ => true,
         }
     }
 

@@ -5,6 +5,9 @@ use crate::{Value, format};
 
 const ANY: Kind = Kind::Any;
 
+pub(crate) const PRINT: Function =
+    Function::text("print", &[], |args, out| Ok(format::print_all(args.0, out)?)).and_any(ANY);
+
 /// Go's built-in functions.
 pub(crate) static BUILTIN: &[Function] = &[
     Function { name: "and", takes: &[ANY], rest: Some(ANY), run: Run::And },
@@ -13,7 +16,7 @@ pub(crate) static BUILTIN: &[Function] = &[
     Function::value("len", &[ANY], |args| index::length(args.value(0))),
     Function::value("index", &[ANY], index::index).and_any(ANY),
     Function::value("slice", &[ANY], index::slice).and_any(ANY),
-    Function::text("print", &[], |args, out| Ok(format::print_all(args.0, out)?)).and_any(ANY),
+    PRINT,
     Function::text("println", &[], |args, out| Ok(format::print_line(args.0, out)?)).and_any(ANY),
     Function::text("printf", &[Kind::Text], |args, out| {
         Ok(format::printf(args.text(0), args.0.get(1..).unwrap_or_default(), out)?)

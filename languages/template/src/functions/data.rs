@@ -68,7 +68,7 @@ fn from_json<'a>(json: serde_json::Value) -> Value<'a> {
 }
 
 /// Decodes a URL query component.
-fn url_decode(text: &str) -> Result<String, String> {
+pub(crate) fn url_decode(text: &str) -> Result<String, String> {
     let mut bytes = Vec::with_capacity(text.len());
     let mut rest = text.as_bytes();
     while let Some((first, after)) = rest.split_first() {

@@ -11,6 +11,22 @@ use crate::{
 pub(super) const BYTES_PER_STEP: usize = 64;
 /// The cost in steps of compiling a regular expression at render time.
 const PATTERN_STEPS: usize = 10_000;
+/// Building or filtering a list costs one step for this many elements.
+pub(super) const ELEMENTS_PER_STEP: usize = 8;
+/// Maximum nesting of lists and dictionaries. That of parsed JSON is lower.
+const DEEPEST_VALUE: usize = 130;
+
+/// Runs a function that needs neither the host nor the renderer.
+fn run<'a>(function: &Function, args: Args<'_, 'a>, longest: usize) -> Result<Value<'a>, String> {
+    match function.run {
+        Run::Value(run) => run(args),
+        Run::Text(run) => {
+            let mut text = String::new();
+            run(args, &mut Sink::new(&mut text, longest)).map(|()| Value::from(text))
+        }
+        Run::Host | Run::And | Run::Or => Ok(Value::Nil),
+    }
+}
 
 impl<'a> Renderer<'a, '_> {
     pub(super) fn call(
@@ -26,20 +42,33 @@ impl<'a> Renderer<'a, '_> {
             return self.decide(scope, dot, function, args, last);
         }
         let result = self.with_arguments(scope, dot, function, args, last, |renderer, args| {
-            Ok(match function.run {
-                Run::Value(run) => run(args),
-                Run::Host => renderer.host.call(function.name, args),
-                Run::Text(run) => {
-                    let mut text = String::new();
-                    let written =
-                        run(args, &mut Sink::new(&mut text, renderer.template.options.limits.output));
-                    renderer.charge(text.len() / BYTES_PER_STEP)?;
-                    written.map(|()| Value::from(text))
+            let longest = renderer.options.limits.output;
+            let result = match function.run {
+                Run::Host if function.name == "tmpl" && renderer.is_html() => {
+                    return renderer.fragment(args.text(0), args.value(1)).map(Ok);
                 }
-                Run::And | Run::Or => Ok(Value::Nil),
-            })
+                Run::Host => return Ok(renderer.host.call(function.name, args)),
+                _ => run(function, args, longest),
+            };
+            let Ok(value) = result else { return Ok(result) };
+            match (&value, function.run) {
+                (Value::Text(text), Run::Text(_)) => renderer.charge(text.len() / BYTES_PER_STEP)?,
+                (Value::List(_) | Value::Map(_), _) if function.rest.is_some() => renderer.weigh(&value)?,
+                _ => {}
+            }
+            Ok(Ok(renderer.trace(function.name, args, value, |args| run(function, args, longest).ok())))
         })?;
         result.map_err(|message| self.call_failed(function, whole, &message))
+    }
+
+    /// Charges for a list or dictionary that a template built, and bounds its nesting: printing and dropping it recurse.
+    fn weigh(&mut self, value: &Value<'a>) -> Done<()> {
+        let budget = self.steps.saturating_add(1).saturating_mul(ELEMENTS_PER_STEP);
+        let mut left = budget;
+        if !value.is_shallow(DEEPEST_VALUE, &mut left) {
+            return Err(self.fail(format!("a value is nested deeper than {DEEPEST_VALUE}")));
+        }
+        self.charge((budget - left) / ELEMENTS_PER_STEP)
     }
 
     /// Calls a string-writing function whose result goes directly to the output.
@@ -129,6 +158,7 @@ impl<'a> Renderer<'a, '_> {
                 Value::Text(_) if function.kind(i) == Kind::Pattern => PATTERN_STEPS,
                 Value::Text(text) if function.name == FROM_JSON => json_memory(text) / BYTES_PER_STEP,
                 Value::Text(text) => text.len() / BYTES_PER_STEP,
+                Value::List(items) if function.name == "join" => items.len() / ELEMENTS_PER_STEP,
                 _ => 0,
             };
         }
@@ -167,7 +197,7 @@ impl<'a> Renderer<'a, '_> {
                 let text = Value::Text(Text::Borrowed(&literal.value));
                 return Ok(literal.pattern.as_ref().map_or(text, Value::Pattern));
             }
-            (Term::Text(literal), Kind::Text) => return Ok(Value::Text(Text::Borrowed(&literal.value))),
+            (Term::Text(literal), Kind::Text) => return Ok(self.literal(literal)),
             (Term::Number(_, number), Kind::Float) => return Ok(Value::Float(number.float)),
             (Term::Number(_, number), Kind::Int) if number.int.is_some() => {
                 return Ok(Value::Int(number.int.unwrap_or_default()));

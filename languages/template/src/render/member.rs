@@ -2,8 +2,12 @@
 
 use super::{Done, Renderer, Scope};
 use crate::{
-    Args, Kind, MapKind, Missing, Value, ast::Operand, format::quote, functions::times,
-    render::call::ArgumentList,
+    Args, Kind, MapKind, Missing, Value,
+    ast::{Operand, Term},
+    format::quote,
+    functions::times,
+    notifications,
+    render::call::{ArgumentList, BYTES_PER_STEP, ELEMENTS_PER_STEP},
 };
 
 impl<'a> Renderer<'a, '_> {
@@ -12,7 +16,7 @@ impl<'a> Renderer<'a, '_> {
         let Some((first, rest)) = names.split_first() else { return Ok(receiver.clone()) };
         let mut value = self.member(receiver, first)?;
         for name in rest {
-            if matches!(value, Value::Nil) && self.template.options.missing == Missing::Empty {
+            if matches!(value, Value::Nil) && self.options.missing == Missing::Empty {
                 return Err(self.fail(format!("nil pointer evaluating interface {{}}.{name}")));
             }
             value = self.member(&value, name)?;
@@ -21,13 +25,16 @@ impl<'a> Renderer<'a, '_> {
     }
 
     fn member(&mut self, receiver: &Value<'a>, name: &'a str) -> Done<Value<'a>> {
+        if let Some(value) = self.notification_method(receiver, name, Args(&[]))? {
+            return Ok(value);
+        }
         match receiver {
             Value::Object(object) => Ok(object.get(name)),
-            Value::Nil if self.template.options.missing == Missing::Error => {
+            Value::Nil if self.options.missing == Missing::Error => {
                 Err(self.fail(format!("nil data; no entry for key {}", quote(name))))
             }
             Value::Nil => Ok(Value::Nil),
-            Value::Map(map) => match (map.get(name), map.kind, self.template.options.missing) {
+            Value::Map(map) => match (map.get(name), map.kind, self.options.missing) {
                 (Some(value), ..) => Ok(value.clone()),
                 (None, MapKind::Struct(_), _) => Err(self.no_member(receiver, name)),
                 (None, _, Missing::Error) => {
@@ -50,18 +57,47 @@ impl<'a> Renderer<'a, '_> {
         args: &'a [Operand],
         last: Option<Value<'a>>,
     ) -> Done<Value<'a>> {
-        if let Value::Map(_) | Value::Object(_) = receiver {
+        let has_methods = matches!(&receiver, Value::Map(map) if map.has_pairs && name == "Remove");
+        if matches!(receiver, Value::Map(_) | Value::Object(_)) && !has_methods {
             return Err(self.fail(format!("{name} is not a method but has arguments")));
         }
         let at = self.at;
         let mut list = ArgumentList::default();
         for arg in args {
-            list.push(self.argument(scope, dot, arg, Kind::Any)?);
+            // No method takes a float, so a literal such as `3600e9` is an integer.
+            let is_int = matches!(&arg.term, Term::Number(_, number) if number.int.is_some());
+            list.push(self.argument(scope, dot, arg, if is_int { Kind::Int } else { Kind::Any })?);
         }
         last.into_iter().for_each(|value| list.push(value));
         self.charge(1 + args.len())?;
         self.at = at;
-        self.run_method(&receiver, name, Args(list.as_slice()))
+        let args = Args(list.as_slice());
+        if let Some(value) = self.notification_method(&receiver, name, args)? {
+            return Ok(value);
+        }
+        let value = self.run_method(&receiver, name, args)?;
+        Ok(self.trace(name, args, value, |_| None))
+    }
+
+    /// Calls a method that only notification templates have.
+    #[inline]
+    fn notification_method(
+        &mut self,
+        receiver: &Value<'a>,
+        name: &str,
+        args: Args<'_, 'a>,
+    ) -> Done<Option<Value<'a>>> {
+        let Some(result) = self.set.and_then(|_| notifications::method(receiver, name, args)) else {
+            return Ok(None);
+        };
+        let value = result.map_err(|message| self.fail(message))?;
+        let cost = |value: &Value<'a>| match value {
+            Value::List(items) => items.len() / ELEMENTS_PER_STEP,
+            Value::Map(map) => map.entries().len(),
+            other => other.as_text().map_or(0, str::len) / BYTES_PER_STEP,
+        };
+        self.charge(cost(receiver) + cost(&value) + cost(args.value(0)))?;
+        Ok(Some(value))
     }
 
     fn run_method(&mut self, receiver: &Value<'a>, name: &'a str, args: Args<'_, 'a>) -> Done<Value<'a>> {

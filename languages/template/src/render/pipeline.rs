@@ -2,8 +2,9 @@
 
 use super::{At, Done, Renderer, Scope, call::BYTES_PER_STEP};
 use crate::{
-    Function, Run, Text, Value,
+    Function, Run, Value,
     ast::{Command, Operand, Pipe, Term},
+    functions::builtin::PRINT,
 };
 
 impl<'a> Renderer<'a, '_> {
@@ -20,7 +21,14 @@ impl<'a> Renderer<'a, '_> {
             args,
         )) = last.operands.split_first()
         {
-            return self.call_into_output(scope, dot, (function, *run), last, args, value);
+            if self.tracker.is_none() {
+                return self.call_into_output(scope, dot, (function, *run), last, args, value);
+            }
+            // In HTML, a final `html` is left to the context's escaper, so that nothing is escaped twice.
+            let function = if function.name == "html" && self.is_html() { &PRINT } else { *function };
+            self.at = At::Command(last);
+            let value = self.call(scope, dot, function, self.at, args, value)?;
+            return self.print_tracked(&value, function.name);
         }
         let value = self.command(scope, dot, last, value)?;
         self.print(&value)
@@ -112,7 +120,7 @@ impl<'a> Renderer<'a, '_> {
                 Some(int) if !number.is_float => Value::Int(int),
                 _ => Value::Float(number.float),
             },
-            Term::Text(literal) => Value::Text(Text::Borrowed(&literal.value)),
+            Term::Text(literal) => self.literal(literal),
             Term::Field(names) => return self.members(dot, names),
             Term::Variable(variable, names) if names.is_empty() => self.gathered(scope.get(variable.slot))?,
             Term::Variable(variable, names) => return self.members(scope.get(variable.slot), names),

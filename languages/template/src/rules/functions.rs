@@ -41,7 +41,7 @@ pub(super) static FUNCTIONS: &[Function] = &[
     Function::text("title", &[TEXT], |args, out| Ok(texts::title(args.text(0), out)?)),
     Function::text("toUpper", &[TEXT], |args, out| Ok(texts::upper(args.text(0), out)?)),
     Function::text("toLower", &[TEXT], |args, out| Ok(texts::lower(args.text(0), out)?)),
-    // Output is never HTML-escaped, so this is a no-op.
+    // The renderer records what this promises.
     Function::value("safeHtml", &[TEXT], |args| Ok(args.part(0, |text| text))),
     Function::text("urlQueryEscape", &[TEXT], |args, out| Ok(url_query(args.text(0), out)?)),
     Function::text("graphLink", &[TEXT], |args, out| link(args.text(0), 0, out)),
@@ -62,6 +62,9 @@ pub(super) static FUNCTIONS: &[Function] = &[
         humanize::parse_duration(args.text(0)).map(Value::Float)
     }),
 ];
+
+/// The functions that only HTML templates have. The renderer implements `tmpl`.
+pub(super) static HTML_FUNCTIONS: &[Function] = &[Function::host("tmpl", &[TEXT, ANY])];
 
 /// Converts a sample to a template value with `.Labels` and `.Value`.
 pub(super) fn sample<'a>(sample: Sample) -> Value<'a> {
@@ -97,7 +100,7 @@ fn link(expression: &str, tab: u8, out: &mut Sink<'_>) -> Result<(), String> {
 }
 
 /// Converts the first argument to a number. Strings are parsed, and durations become seconds.
-fn number(args: Args<'_, '_>) -> Result<f64, String> {
+pub(crate) fn number(args: Args<'_, '_>) -> Result<f64, String> {
     match args.value(0) {
         Value::Float(x) => Ok(*x),
         Value::Int(n) => Ok(*n as f64),

@@ -37,7 +37,7 @@ pub(super) fn percentage(x: f64) -> String {
 }
 
 /// Seconds as `1d 1h 0m 0s` or `123.5ms`.
-pub(super) fn duration(x: f64) -> String {
+pub(crate) fn duration(x: f64) -> String {
     if !x.is_finite() {
         return short(x);
     }

@@ -28,8 +28,7 @@ impl Source for Server {
 fn expansion_suite() {
     let text = std::fs::read_to_string(sextant_testkit::suite("rule-templates/expansion.json")).unwrap();
     let suite: Json = serde_json::from_str(&text).expect("a suite is JSON");
-    // HTML escaping is for console pages, which Sextant does not have.
-    let cases = suite["cases"].as_array().expect("cases").iter().filter(|case| case["html"] != true);
+    let cases = suite["cases"].as_array().expect("cases").iter();
     let results: Vec<_> = cases.map(|case| run(case).map_err(|e| format!("{case}: {e}"))).collect();
     let failures: Vec<String> = results.iter().filter_map(|result| result.clone().err()).collect();
     println!("{} passed, {} failed", results.len() - failures.len(), failures.len());
@@ -43,7 +42,8 @@ fn run(case: &Json) -> Result<(), String> {
     });
     let missing = if case["options"][0] == "missingkey=error" { Missing::Error } else { Missing::Empty };
     let text = case["text"].as_str().unwrap_or_default();
-    let got = RuleTemplate::parse("test", text, missing)
+    let parse = if case["html"] == true { RuleTemplate::parse_html } else { RuleTemplate::parse };
+    let got = parse("test", text, missing)
         .and_then(|template| template.render(value(&case["input"]), &Server(samples)))
         .map_err(|e| e.to_string());
     match (got, case["shouldFail"] == true) {
