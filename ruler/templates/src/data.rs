@@ -4,6 +4,10 @@ use std::collections::BTreeMap;
 
 use serde::{Serialize, Serializer};
 use sextant_alert::{Alert, Annotations, LabelMap, Notification, fingerprint, rfc3339};
+use sextant_template::{
+    Time, Value,
+    notifications::{key_values, record},
+};
 
 /// The data of a notification. It serializes as the body of Alertmanager's webhook, without `version`, `groupKey` and
 /// `truncatedAlerts`.
@@ -53,6 +57,42 @@ impl<'a> Data<'a> {
             external_url: &notification.external_url,
         }
     }
+
+    /// The dot of a template.
+    pub(crate) fn to_value(&self) -> Value<'_> {
+        let common = |pairs: &BTreeMap<&'a str, &'a str>| {
+            key_values(pairs.iter().map(|(name, value)| (*name, *value)))
+        };
+        let fields = [
+            ("Receiver", self.receiver.as_str().into()),
+            ("Status", self.status.into()),
+            ("Alerts", Value::List(self.alerts.iter().map(alert_value).collect())),
+            ("NotificationReason", self.reason.into()),
+            ("GroupLabels", key_values(self.group_labels.0)),
+            ("CommonLabels", common(&self.common_labels)),
+            ("CommonAnnotations", common(&self.common_annotations)),
+            ("ExternalURL", self.external_url.into()),
+        ];
+        record("template.Data", fields)
+    }
+}
+
+fn alert_value(alert: &Alert) -> Value<'_> {
+    let time = |ms: Option<i64>| {
+        let time =
+            ms.and_then(|ms| Time::from_unix(ms.div_euclid(1000), ms.rem_euclid(1000) as u32 * 1_000_000));
+        Value::Time(time.unwrap_or_else(Time::zero))
+    };
+    let fields = [
+        ("Status", status(alert.ends_at.is_none()).into()),
+        ("Labels", key_values(&alert.labels)),
+        ("Annotations", key_values(pairs(&alert.annotations))),
+        ("StartsAt", time(Some(alert.starts_at))),
+        ("EndsAt", time(alert.ends_at)),
+        ("GeneratorURL", alert.generator_url.as_str().into()),
+        ("Fingerprint", format!("{:016x}", fingerprint(&alert.labels)).into()),
+    ];
+    record("template.Alert", fields)
 }
 
 fn status(firing: bool) -> &'static str {

@@ -5,10 +5,18 @@
 
 #![forbid(unsafe_code)]
 
+mod chat;
 mod data;
+pub mod testing;
+
+use std::sync::LazyLock;
 
 pub use data::Data;
 pub use sextant_template::TemplateError;
+use sextant_template::{
+    Limits, Value,
+    notifications::{Mode, Set},
+};
 
 /// How the reader of a field interprets it. In all formats but `Text`, markup that the template's author wrote works, and labels
 /// and annotations stay text.
@@ -28,45 +36,83 @@ pub enum Format {
     TelegramMarkdownV2,
 }
 
+/// Maximum size of a template file, in bytes.
+const LARGEST_FILE: usize = 1 << 20;
+/// Maximum size of a rendered field before chat markup is escaped, in bytes.
+const LONGEST_OUTPUT: usize = 16 << 20;
+/// The steps that a field may take for each label and annotation, in addition to a million.
+const STEPS_PER_PAIR: usize = 100;
+
+static DEFAULTS: LazyLock<Set> = LazyLock::new(|| {
+    let mut set = Set::default();
+    set.add("defaults.tmpl", include_str!("defaults.tmpl")).expect("the default templates are valid");
+    set
+});
+
 /// The default templates, and the definitions of a configuration's files. `default()` has no files.
-#[derive(Clone, Debug, Default)]
-pub struct Templates {}
+#[derive(Clone, Debug)]
+pub struct Templates(Set);
+
+impl Default for Templates {
+    fn default() -> Self {
+        Self(DEFAULTS.clone())
+    }
+}
 
 impl Templates {
     /// Parses (file name, text) pairs. A later definition replaces an earlier one or a default. An error names the file and line.
     pub fn parse<N: AsRef<str>, T: AsRef<str>>(
         files: impl IntoIterator<Item = (N, T)>,
     ) -> Result<Self, TemplateError> {
-        drop(files);
-        Ok(Self {})
+        let mut templates = Self::default();
+        for (name, text) in files {
+            let (name, text) = (name.as_ref(), text.as_ref());
+            if text.len() > LARGEST_FILE {
+                return Err(TemplateError::Parse(format!(
+                    "{name}: the file is larger than {LARGEST_FILE} bytes"
+                )));
+            }
+            templates.0.add(name, &text.replace("\r\n", "\n"))?;
+        }
+        Ok(templates)
     }
 
     /// Checks the syntax and function names of a field's template. Errors name `field`, and never quote more than a token.
-    pub fn check(_field: &str, _text: &str) -> Result<(), TemplateError> {
-        Ok(())
+    pub fn check(field: &str, text: &str) -> Result<(), TemplateError> {
+        Set::default().add(field, text)
     }
 
     /// The names that a field's template calls, directly or not, and that nothing defines. Alertmanager loads such a
     /// configuration, so this is worth a warning only.
-    pub fn undefined(&self, _text: &str) -> Vec<String> {
-        Vec::new()
+    pub fn undefined(&self, text: &str) -> Vec<String> {
+        self.0.undefined("", text).unwrap_or_default()
     }
 
     /// Prepares to render the fields of one notification.
     pub fn renderer<'a>(&'a self, data: &'a Data<'a>) -> Renderer<'a> {
-        Renderer { _data: std::rc::Rc::new(data) }
+        let pairs: usize = data.alerts.iter().map(|alert| alert.labels.len() + alert.annotations.len()).sum();
+        let mut limits = Limits { output: LONGEST_OUTPUT, ..Limits::default() };
+        limits.steps += STEPS_PER_PAIR * pairs;
+        Renderer { set: &self.0, dot: data.to_value(), limits }
     }
 }
 
 /// Renders the fields of one notification. It is not `Send`: drop it before an `await`.
 pub struct Renderer<'a> {
-    _data: std::rc::Rc<&'a Data<'a>>,
+    set: &'a Set,
+    dot: Value<'a>,
+    limits: Limits,
 }
 
 impl Renderer<'_> {
-    /// Renders a field's template, such as `{{ template "slack.default.title" . }}`. The output has at most 16 MiB.
-    pub fn render(&self, text: &str, _format: Format) -> Result<String, TemplateError> {
-        Ok(text.to_owned())
+    /// Renders a field's template, such as `{{ template "slack.default.title" . }}`. It may write at most 16 MiB.
+    pub fn render(&self, text: &str, format: Format) -> Result<String, TemplateError> {
+        let mode = match format {
+            Format::Text => Mode::Text,
+            Format::Html | Format::TelegramHtml => Mode::Html,
+            _ => Mode::Marked,
+        };
+        Ok(chat::escape(self.set.render(text, self.dot.clone(), mode, self.limits)?, format))
     }
 
     /// Renders as [`Format::Text`].
