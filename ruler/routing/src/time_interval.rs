@@ -166,8 +166,8 @@ impl Scalar for Days {
         let member = |day: &str| day.parse().ok().filter(|day| matches!(day, -31..=-1 | 1..=31));
         let range = Range::parse(text, "a day from 1 to 31 or -31 to -1, or a range such as 1:5", member)?;
         match range {
-            Range(..0, 1..) => Err("a range that starts at a negative day must end at one".to_owned()),
-            Range(first @ 1.., last @ ..0) => {
+            Range(..=-1, 1..) => Err("a range that starts at a negative day must end at one".to_owned()),
+            Range(first @ 1.., last @ ..=-1) => {
                 Range(first, 28 + last).ascending(" in a short month").map(|_| Self(range))
             }
             _ => range.ascending("").map(Self),
