@@ -1,0 +1,108 @@
+# Nodes, volumes and certificates.
+groups:
+  - name: nodes
+    rules:
+      - alert: NodeNotReady
+        # A cordoned node is in maintenance or being removed.
+        expr: |
+          group by (cluster, node) (kube_node_status_condition{condition="Ready", status="true"} == 0)
+          unless on (cluster, node) kube_node_spec_unschedulable == 1
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: 'Node {{ $labels.node }} is not ready'
+          description: 'Node {{ $labels.node }} has been unhealthy or unreachable for 5 minutes. Its pods get no traffic.'
+          runbook_url: '{{ $externalURL }}/runbooks/NodeNotReady'
+
+      - alert: NodeUnderPressure
+        expr: |
+          group by (cluster, node, condition) (kube_node_status_condition{condition=~"(Memory|Disk|PID)Pressure", status="true"} == 1)
+          unless on (cluster, node) kube_node_status_condition{condition="Ready", status="true"} == 0
+        for: 2m
+        # Evictions relieve a node for a while.
+        keep_firing_for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: 'Node {{ $labels.node }} has {{ $labels.condition }}'
+          description: 'Node {{ $labels.node }} reports {{ $labels.condition }}, so it evicts pods and refuses new ones.'
+          runbook_url: '{{ $externalURL }}/runbooks/NodeUnderPressure'
+
+  - name: volumes
+    rules:
+      # With WaitForFirstConsumer, a claim is pending until its pod has a node. WorkloadPodsPending covers that.
+      - record: sextant:claim_unbound:info
+        expr: |
+          group by (cluster, namespace, persistentvolumeclaim) (
+               kube_persistentvolumeclaim_status_phase{phase="Lost"} == 1
+            or kube_persistentvolumeclaim_status_phase{phase="Pending"} == 1
+               unless on (cluster, namespace, persistentvolumeclaim) (
+                 kube_persistentvolumeclaim_info and on (cluster, storageclass) kube_storageclass_info{volume_binding_mode="WaitForFirstConsumer"}
+               )
+          )
+      - alert: VolumeClaimUnbound
+        expr: sextant:claim_unbound:info
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: 'Claim {{ $labels.namespace }}/{{ $labels.persistentvolumeclaim }} has no volume'
+          description: >-
+            The claim {{ $labels.namespace }}/{{ $labels.persistentvolumeclaim }} has been pending or lost for 10 minutes. Pods that
+            mount it cannot start.
+          runbook_url: '{{ $externalURL }}/runbooks/VolumeClaimUnbound'
+
+      - alert: VolumeFillingUp
+        expr: |
+          min by (cluster, namespace, persistentvolumeclaim) (
+               kubelet_volume_stats_available_bytes / kubelet_volume_stats_capacity_bytes < 0.05
+            or kubelet_volume_stats_inodes_free / kubelet_volume_stats_inodes < 0.05
+            or kubelet_volume_stats_available_bytes / kubelet_volume_stats_capacity_bytes < 0.25
+               and predict_linear(kubelet_volume_stats_available_bytes[3h], 86400) < 0
+          )
+          unless on (cluster, namespace, persistentvolumeclaim) (
+               kube_persistentvolumeclaim_access_mode{access_mode="ReadOnlyMany"}
+            or kube_persistentvolumeclaim_labels{label_excluded_from_alerts="true"}
+          )
+        for: 10m
+        keep_firing_for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: 'Volume {{ $labels.namespace }}/{{ $labels.persistentvolumeclaim }} is filling up'
+          description: >-
+            The volume of {{ $labels.namespace }}/{{ $labels.persistentvolumeclaim }} has {{ $value | humanizePercentage }} of its
+            space or inodes left, and is nearly full or will be within a day.
+          runbook_url: '{{ $externalURL }}/runbooks/VolumeFillingUp'
+
+  - name: certificates
+    rules:
+      - alert: CertificateExpiring
+        # A kubelet may renew with a tenth of the lifetime left. cert-manager says when it should have renewed.
+        expr: |
+          min by (cluster, certificate) (
+               label_replace(kubelet_certificate_manager_client_ttl_seconds < 2 * 86400, "certificate", "kubelet-client/$1", "node", "(.*)")
+            or label_replace(kubelet_certificate_manager_server_ttl_seconds < 2 * 86400, "certificate", "kubelet-server/$1", "node", "(.*)")
+            or label_replace(sextant_security_certificate_expiry_timestamp_seconds - time() < 7 * 86400, "certificate", "sextant/$1", "part", "(.*)")
+            or label_replace(probe_ssl_earliest_cert_expiry - time() < 7 * 86400, "certificate", "probe/$1", "instance", "(.*)")
+            or label_replace(
+                 (certmanager_certificate_expiration_timestamp_seconds > 0) - time() < 14 * 86400
+                 unless certmanager_certificate_renewal_timestamp_seconds > time(),
+                 "certificate", "cert-manager/$1", "name", "(.*)")
+          )
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: 'Certificate {{ $labels.certificate }} expires soon'
+          description: >-
+            The certificate {{ $labels.certificate }} {{ if gt $value 0.0 }}expires in {{ $value | humanizeDuration }}{{ else }}has
+            expired{{ end }}.
+          runbook_url: '{{ $externalURL }}/runbooks/CertificateExpiring'
+
+      - alert: APIClientCertificateExpiring
+        # An hour of constant use tells a component from a person with a short-lived certificate.
+        expr: sum by (cluster) (rate(apiserver_client_certificate_expiration_seconds_bucket{job="apiserver", le=~"345600([.]0)?"}[5m])) > 0
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: 'A client certificate for the Kubernetes API expires soon'
+          description: >-
+            A client keeps calling the API server of cluster {{ $labels.cluster }} with a certificate that expires within 4 days.
+          runbook_url: '{{ $externalURL }}/runbooks/APIClientCertificateExpiring'

@@ -1,0 +1,101 @@
+# The four golden signals. A service's requests are its server and consumer spans. Its name doubles as `workload`, which it usually is.
+groups:
+  - name: services
+    rules:
+      - record: sextant:service_requests:rate5m
+        expr: |
+          label_join(sum by (cluster, namespace, service) (
+            rate(traces_spanmetrics_calls_total{span_kind=~"SPAN_KIND_(SERVER|CONSUMER)"}[5m])
+          ), "workload", "", "service")
+      - record: sextant:service_errors:rate5m
+        expr: |
+          label_join(sum by (cluster, namespace, service) (
+            rate(traces_spanmetrics_calls_total{span_kind=~"SPAN_KIND_(SERVER|CONSUMER)", status_code="STATUS_CODE_ERROR"}[5m])
+          ), "workload", "", "service")
+      - record: sextant:service_latency_seconds:p95_5m
+        expr: |
+          label_join(histogram_quantile(0.95, sum by (cluster, namespace, service, le) (
+            rate(traces_spanmetrics_latency_bucket{span_kind=~"SPAN_KIND_(SERVER|CONSUMER)"}[5m])
+          )) > 0, "workload", "", "service")
+
+      - alert: ServiceErrors
+        expr: |
+          (sextant:service_errors:rate5m * 300 >= 5) / (sextant:service_requests:rate5m * 300) > 0.05
+          unless on (cluster, namespace, workload) max_over_time(sextant:workload_crash_loop:cause[5m])
+        # Longer than the window, so that one burst does not fire.
+        for: 6m
+        keep_firing_for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: 'Requests to {{ $labels.service }} fail'
+          description: 'The service {{ $labels.service }} fails {{ $value | humanizePercentage }} of its requests.'
+          runbook_url: '{{ $externalURL }}/runbooks/ServiceErrors'
+
+      - alert: ServiceSlow
+        expr: |
+          (sextant:service_latency_seconds:p95_5m > 0.25) > 3 * quantile_over_time(0.5, sextant:service_latency_seconds:p95_5m[6h] offset 15m)
+          and sextant:service_requests:rate5m * 300 >= 30
+          unless on (cluster, namespace, workload) max_over_time(sextant:workload_crash_loop:cause[5m])
+        for: 10m
+        keep_firing_for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.service }} is slower than usual'
+          description: >-
+            The 95th percentile of the latency of {{ $labels.service }} is {{ $value | humanizeDuration }}, over three times its usual
+            value.
+          runbook_url: '{{ $externalURL }}/runbooks/ServiceSlow'
+
+      - alert: ServiceTrafficDropped
+        # The series of a service without spans end, so the usual rate is on the left. It must have been there an hour ago.
+        expr: |
+          quantile_over_time(0.5, sextant:service_requests:rate5m[2h]) > 1
+          and max_over_time(sextant:service_requests:rate5m[1h] offset 1h) > 1
+          unless sextant:service_requests:rate5m > 0.1 * quantile_over_time(0.5, sextant:service_requests:rate5m[2h])
+          unless on (cluster, namespace, workload) max_over_time(sextant:workload_crash_loop:cause[5m])
+          unless on (cluster) sextant:cluster_silent:info
+        for: 10m
+        labels: {severity: info}
+        annotations:
+          summary: '{{ $labels.service }} has lost its traffic'
+          description: >-
+            The service {{ $labels.service }} gets less than a tenth of its usual {{ $value | humanize }} requests per second.
+          runbook_url: '{{ $externalURL }}/runbooks/ServiceTrafficDropped'
+
+  - name: saturation
+    rules:
+      - alert: WorkloadCPUThrottled
+        # Only periods in which a container runs are counted, so one that is mostly idle would have a high share too.
+        expr: |
+          group by (cluster, namespace, workload) (
+            sextant:pod_workload:info{workload_type!="job"} and on (cluster, namespace, pod) (
+                rate(container_cpu_cfs_throttled_periods_total{container!=""}[5m])
+              / (rate(container_cpu_cfs_periods_total{container!=""}[5m]) > 5) > 0.5
+            )
+          )
+          unless max_over_time(sextant:workload_crash_loop:cause[5m])
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.namespace }}/{{ $labels.workload }} is at its CPU limit'
+          description: 'A busy container of {{ $labels.namespace }}/{{ $labels.workload }} is throttled more than half of the time.'
+          runbook_url: '{{ $externalURL }}/runbooks/WorkloadCPUThrottled'
+
+      - alert: WorkloadMemoryNearLimit
+        # The working set would include cached files, which the kernel can drop.
+        expr: |
+          group by (cluster, namespace, workload) (
+            sextant:pod_workload:info and on (cluster, namespace, pod) (
+                max by (cluster, namespace, pod, container) (container_memory_rss{container!=""})
+              / max by (cluster, namespace, pod, container) (kube_pod_container_resource_limits{resource="memory"} > 0) > 0.9
+            )
+          )
+          unless max_over_time(sextant:workload_crash_loop:cause[5m])
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.namespace }}/{{ $labels.workload }} is near its memory limit'
+          description: >-
+            A container of {{ $labels.namespace }}/{{ $labels.workload }} uses more than 90% of its memory limit, and is killed if it
+            reaches it.
+          runbook_url: '{{ $externalURL }}/runbooks/WorkloadMemoryNearLimit'

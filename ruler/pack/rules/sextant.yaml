@@ -1,0 +1,116 @@
+# Sextant's own health. An agent's metrics arrive twice, from itself and by a scrape, so they are never summed.
+groups:
+  - name: sextant
+    rules:
+      - record: sextant:cluster_silent:info
+        expr: |
+          group by (cluster) (max_over_time(up{job="kube-state-metrics", instance="kube-state-metrics"}[6h]) == 1)
+          unless on (cluster) up{job="kube-state-metrics"} == 1
+      - alert: SextantClusterSilent
+        expr: sextant:cluster_silent:info
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: 'Cluster {{ $labels.cluster }} sends no data'
+          description: >-
+            No object metrics arrive from cluster {{ $labels.cluster }}, so its alerts cannot fire. Its cluster agent or its API
+            server is down.
+          runbook_url: '{{ $externalURL }}/runbooks/SextantClusterSilent'
+
+      - alert: SextantDown
+        # A process that never answered may need a permission that the agent was not given.
+        expr: |
+          count by (cluster, component) (
+            up{job=~"sextant|sextant-agent"} == 0 and max_over_time(up{job=~"sextant|sextant-agent"}[6h]) == 1
+            unless on (cluster, namespace, pod) (sextant:pod_excused:info or max_over_time(sextant:pod_crashed:info[10m]))
+          )
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: 'A process of Sextant is down'
+          description: 'Instances of {{ or $labels.component "Sextant" }} have not answered for 5 minutes ({{ $value }} now).'
+          runbook_url: '{{ $externalURL }}/runbooks/SextantDown'
+
+      - alert: SextantAgentLosingData
+        expr: group by (cluster, reason) (increase(sextant_agent_buffer_dropped_requests_total{reason!="rejected"}[15m]) > 0)
+        labels: {severity: warning}
+        annotations:
+          summary: 'An agent has lost data'
+          description: 'An agent in cluster {{ $labels.cluster }} dropped data in the last 15 minutes ({{ $labels.reason }}).'
+          runbook_url: '{{ $externalURL }}/runbooks/SextantAgentLosingData'
+
+      - alert: SextantRejectingData
+        expr: |
+          group by (cluster, tenant, reason) (
+               rate(sextant_tenant_rejected_samples_total[5m]) > 0
+            or rate(sextant_tenant_rejected_lines_total[5m]) > 0
+            or rate(sextant_tenant_rejected_rows_total[5m]) > 0
+            or rate(sextant_tenant_rejected_requests_total[5m]) > 0
+          )
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: 'Sextant rejects data of tenant {{ $labels.tenant }}'
+          description: 'Writes of tenant {{ $labels.tenant }} have been rejected for 15 minutes ({{ $labels.reason }}).'
+          runbook_url: '{{ $externalURL }}/runbooks/SextantRejectingData'
+
+      - alert: SextantShardUnavailable
+        expr: group by (cluster) (sextant_group_has_leader == 0 or sextant_ingester_shard_takes_writes == 0)
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: 'A shard of Sextant takes no writes'
+          description: 'A replica has had no leader, or has refused writes, for 5 minutes.'
+          runbook_url: '{{ $externalURL }}/runbooks/SextantShardUnavailable'
+
+      - alert: SextantStorageFailing
+        # A compactor may retry only after several minutes.
+        expr: |
+          group by (cluster, operation) (
+               label_replace(increase(sextant_ingester_flush_failures_total[10m]) > 0, "operation", "flush", "", "")
+            or label_replace(increase(sextant_compactor_failures_total[10m]) > 0, "operation", "compact", "", "")
+          )
+        for: 20m
+        labels: {severity: critical}
+        annotations:
+          summary: 'Sextant cannot {{ $labels.operation }} its data'
+          description: 'Attempts to {{ $labels.operation }} have been failing for 20 minutes.'
+          runbook_url: '{{ $externalURL }}/runbooks/SextantStorageFailing'
+
+      - alert: SextantReloadFailed
+        expr: |
+          group by (cluster, file) (
+               label_replace(sextant_limits_last_reload_successful == 0, "file", "limits", "", "")
+            or label_replace(sextant_agent_config_last_reload_successful == 0, "file", "scrape_config", "", "")
+            or label_replace(sextant_ruler_config_last_reload_successful == 0, "file", "rules", "", "")
+            or label_replace(sextant_alertmanager_config_last_reload_successful == 0, "file", "alertmanager", "", "")
+            or label_join(sextant_security_reload_successful == 0, "file", "", "part")
+          )
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: 'Sextant cannot reload a file ({{ $labels.file }})'
+          description: 'A file ({{ $labels.file }}) is invalid. Its last valid content stays in use.'
+          runbook_url: '{{ $externalURL }}/runbooks/SextantReloadFailed'
+
+      - alert: SextantRulesFailing
+        expr: group by (cluster, tenant) (rate(sextant_ruler_evaluation_failures_total[5m]) > 0 or rate(sextant_ruler_commit_failures_total[5m]) > 0)
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: 'Rules of tenant {{ $labels.tenant }} fail'
+          description: 'Some rules have been failing for 15 minutes, so their alerts can neither fire nor resolve.'
+          runbook_url: '{{ $externalURL }}/runbooks/SextantRulesFailing'
+
+      - alert: SextantNotificationsFailing
+        expr: |
+          group by (cluster, integration) (
+               rate(sextant_alertmanager_notifications_failed_total[10m]) > 0
+            or label_replace(rate(sextant_ruler_send_failures_total[10m]) > 0, "integration", "alertmanager", "", "")
+          )
+        for: 15m
+        labels: {severity: critical}
+        annotations:
+          summary: 'Notifications by {{ $labels.integration }} fail'
+          description: 'Deliveries by {{ $labels.integration }} have been failing for 15 minutes.'
+          runbook_url: '{{ $externalURL }}/runbooks/SextantNotificationsFailing'

@@ -1,0 +1,104 @@
+rule_files: [../../rules/services.yaml]
+evaluation_interval: 1m
+group_eval_order: [services, saturation]
+tests:
+  - name: errors
+    interval: 1m
+    external_url: http://sextant
+    input_series:
+      - {series: 'traces_spanmetrics_calls_total{cluster="eu", namespace="shop", service="cart", span_kind="SPAN_KIND_SERVER", status_code="STATUS_CODE_UNSET"}', values: 0+90x7}
+      - {series: 'traces_spanmetrics_calls_total{cluster="eu", namespace="shop", service="cart", span_kind="SPAN_KIND_SERVER", status_code="STATUS_CODE_ERROR"}', values: 0+10x7}
+      - {series: 'traces_spanmetrics_calls_total{cluster="eu", namespace="shop", service="few", span_kind="SPAN_KIND_SERVER", status_code="STATUS_CODE_UNSET"}', values: 0+96x7}
+      - {series: 'traces_spanmetrics_calls_total{cluster="eu", namespace="shop", service="few", span_kind="SPAN_KIND_SERVER", status_code="STATUS_CODE_ERROR"}', values: 0+4x7}
+      - {series: 'traces_spanmetrics_calls_total{cluster="eu", namespace="shop", service="caller", span_kind="SPAN_KIND_SERVER", status_code="STATUS_CODE_UNSET"}', values: 0+90x7}
+      - {series: 'traces_spanmetrics_calls_total{cluster="eu", namespace="shop", service="caller", span_kind="SPAN_KIND_CLIENT", status_code="STATUS_CODE_ERROR"}', values: 0+90x7}
+      - {series: 'traces_spanmetrics_calls_total{cluster="eu", namespace="shop", service="burst", span_kind="SPAN_KIND_SERVER", status_code="STATUS_CODE_UNSET"}', values: 0+100x7}
+      - {series: 'traces_spanmetrics_calls_total{cluster="eu", namespace="shop", service="burst", span_kind="SPAN_KIND_SERVER", status_code="STATUS_CODE_ERROR"}', values: 0 500x6}
+      - {series: 'traces_spanmetrics_calls_total{cluster="eu", namespace="shop", service="crashing", span_kind="SPAN_KIND_SERVER", status_code="STATUS_CODE_ERROR"}', values: 0+10x7}
+      - {series: 'sextant:workload_crash_loop:cause{cluster="eu", namespace="shop", workload="crashing"}', values: 1x7}
+    alert_rule_test:
+      - {eval_time: 6m, alertname: ServiceErrors, exp_alerts: []}
+      - eval_time: 7m
+        alertname: ServiceErrors
+        exp_alerts:
+          - exp_labels: {cluster: eu, namespace: shop, service: cart, workload: cart, severity: critical}
+            exp_annotations:
+              summary: Requests to cart fail
+              description: The service cart fails 10% of its requests.
+              runbook_url: http://sextant/runbooks/ServiceErrors
+
+  - name: latency
+    interval: 1m
+    external_url: http://sextant
+    input_series:
+      - {series: 'traces_spanmetrics_calls_total{cluster="eu", namespace="shop", service="cart", span_kind="SPAN_KIND_SERVER", status_code="STATUS_CODE_UNSET"}', values: 0+60x27}
+      - {series: 'traces_spanmetrics_latency_bucket{cluster="eu", namespace="shop", service="cart", span_kind="SPAN_KIND_SERVER", le="0.128"}', values: 0+60x15 900x11}
+      - {series: 'traces_spanmetrics_latency_bucket{cluster="eu", namespace="shop", service="cart", span_kind="SPAN_KIND_SERVER", le="1.024"}', values: 0+60x27}
+      - {series: 'traces_spanmetrics_latency_bucket{cluster="eu", namespace="shop", service="cart", span_kind="SPAN_KIND_SERVER", le="+Inf"}', values: 0+60x27}
+      - {series: 'traces_spanmetrics_calls_total{cluster="eu", namespace="shop", service="always-slow", span_kind="SPAN_KIND_SERVER", status_code="STATUS_CODE_UNSET"}', values: 0+60x27}
+      - {series: 'traces_spanmetrics_latency_bucket{cluster="eu", namespace="shop", service="always-slow", span_kind="SPAN_KIND_SERVER", le="0.128"}', values: 0x27}
+      - {series: 'traces_spanmetrics_latency_bucket{cluster="eu", namespace="shop", service="always-slow", span_kind="SPAN_KIND_SERVER", le="1.024"}', values: 0+60x27}
+      - {series: 'traces_spanmetrics_latency_bucket{cluster="eu", namespace="shop", service="always-slow", span_kind="SPAN_KIND_SERVER", le="+Inf"}', values: 0+60x27}
+    alert_rule_test:
+      - {eval_time: 20m, alertname: ServiceSlow, exp_alerts: []}
+      - eval_time: 27m
+        alertname: ServiceSlow
+        exp_alerts:
+          - exp_labels: {cluster: eu, namespace: shop, service: cart, workload: cart, severity: warning}
+            exp_annotations:
+              summary: cart is slower than usual
+              description: The 95th percentile of the latency of cart is 979.2ms, over three times its usual value.
+              runbook_url: http://sextant/runbooks/ServiceSlow
+
+  - name: traffic
+    interval: 1m
+    external_url: http://sextant
+    input_series:
+      - {series: 'traces_spanmetrics_calls_total{cluster="eu", namespace="shop", service="cart", span_kind="SPAN_KIND_SERVER", status_code="STATUS_CODE_UNSET"}', values: 0+600x61 stale}
+      - {series: 'traces_spanmetrics_calls_total{cluster="eu", namespace="shop", service="halved", span_kind="SPAN_KIND_SERVER", status_code="STATUS_CODE_UNSET"}', values: 0+600x60 36300+300x16}
+      - {series: 'traces_spanmetrics_calls_total{cluster="eu", namespace="shop", service="brief", span_kind="SPAN_KIND_SERVER", status_code="STATUS_CODE_UNSET"}', values: _x50 0+600x10 stale}
+    alert_rule_test:
+      - {eval_time: 70m, alertname: ServiceTrafficDropped, exp_alerts: []}
+      - eval_time: 76m
+        alertname: ServiceTrafficDropped
+        exp_alerts:
+          - exp_labels: {cluster: eu, namespace: shop, service: cart, workload: cart, severity: info}
+            exp_annotations:
+              summary: cart has lost its traffic
+              description: The service cart gets less than a tenth of its usual 10 requests per second.
+              runbook_url: http://sextant/runbooks/ServiceTrafficDropped
+
+  - name: saturation
+    interval: 1m
+    external_url: http://sextant
+    input_series:
+      - {series: 'sextant:pod_workload:info{cluster="eu", namespace="shop", pod="busy", workload="busy", workload_type="barepod"}', values: 1x16}
+      - {series: 'container_cpu_cfs_periods_total{cluster="eu", namespace="shop", pod="busy", container="app"}', values: 0+600x21}
+      - {series: 'container_cpu_cfs_throttled_periods_total{cluster="eu", namespace="shop", pod="busy", container="app"}', values: 0+400x21}
+      - {series: 'container_memory_rss{cluster="eu", namespace="shop", pod="busy", container="app"}', values: 95x21}
+      - {series: 'kube_pod_container_resource_limits{cluster="eu", namespace="shop", pod="busy", container="app", resource="memory"}', values: 100x21}
+      - {series: 'kube_pod_container_resource_limits{cluster="eu", namespace="shop", pod="busy", container="app", resource="memory", instance="other"}', values: 100x21}
+      - {series: 'sextant:pod_workload:info{cluster="eu", namespace="shop", pod="idle", workload="idle", workload_type="barepod"}', values: 1x16}
+      - {series: 'container_cpu_cfs_periods_total{cluster="eu", namespace="shop", pod="idle", container="app"}', values: 0+60x21}
+      - {series: 'container_cpu_cfs_throttled_periods_total{cluster="eu", namespace="shop", pod="idle", container="app"}', values: 0+50x21}
+      - {series: 'container_memory_rss{cluster="eu", namespace="shop", pod="idle", container="app"}', values: 89x21}
+      - {series: 'kube_pod_container_resource_limits{cluster="eu", namespace="shop", pod="idle", container="app", resource="memory"}', values: 100x21}
+    alert_rule_test:
+      - {eval_time: 14m, alertname: WorkloadCPUThrottled, exp_alerts: []}
+      - {eval_time: 14m, alertname: WorkloadMemoryNearLimit, exp_alerts: []}
+      - eval_time: 18m
+        alertname: WorkloadCPUThrottled
+        exp_alerts:
+          - exp_labels: {cluster: eu, namespace: shop, workload: busy, severity: warning}
+            exp_annotations:
+              summary: shop/busy is at its CPU limit
+              description: A busy container of shop/busy is throttled more than half of the time.
+              runbook_url: http://sextant/runbooks/WorkloadCPUThrottled
+      - eval_time: 18m
+        alertname: WorkloadMemoryNearLimit
+        exp_alerts:
+          - exp_labels: {cluster: eu, namespace: shop, workload: busy, severity: warning}
+            exp_annotations:
+              summary: shop/busy is near its memory limit
+              description: A container of shop/busy uses more than 90% of its memory limit, and is killed if it reaches it.
+              runbook_url: http://sextant/runbooks/WorkloadMemoryNearLimit

@@ -1,0 +1,111 @@
+rule_files: [../../rules/sextant.yaml]
+evaluation_interval: 1m
+group_eval_order: [sextant]
+tests:
+  - name: the faults of eu last, and those of us pass
+    interval: 1m
+    external_url: http://sextant
+    input_series:
+      - {series: 'up{cluster="eu", job="kube-state-metrics", instance="kube-state-metrics"}', values: 1 stale}
+      - {series: 'up{cluster="us", job="kube-state-metrics", instance="kube-state-metrics"}', values: 1 stale _ _ 1x17}
+      - {series: 'up{cluster="eu", job="sextant", component="querier"}', values: 1 0x20}
+      - {series: 'up{cluster="us", job="sextant", component="querier"}', values: 1 0x3 1x16}
+      # It never answered.
+      - {series: 'up{cluster="us", job="sextant", component="ingester"}', values: 0x21}
+      - {series: 'sextant_agent_buffer_dropped_requests_total{cluster="eu", reason="buffer_full"}', values: 0+1x21}
+      - {series: 'sextant_agent_buffer_dropped_requests_total{cluster="us", reason="buffer_full"}', values: 0 1x20}
+      - {series: 'sextant_agent_buffer_dropped_requests_total{cluster="eu", reason="rejected"}', values: 0+1x21}
+      - {series: 'sextant_tenant_rejected_samples_total{cluster="eu", tenant="shop", reason="series_limit"}', values: 0+1x21}
+      - {series: 'sextant_tenant_rejected_samples_total{cluster="us", tenant="shop", reason="series_limit"}', values: 0 1x20}
+      - {series: 'sextant_group_has_leader{cluster="eu", group="1"}', values: 0x21}
+      - {series: 'sextant_group_has_leader{cluster="us", group="1"}', values: 0x3 1x17}
+      - {series: 'sextant_ingester_flush_failures_total{cluster="eu"}', values: 0+1x21}
+      - {series: 'sextant_ingester_flush_failures_total{cluster="us"}', values: 0 1x20}
+      - {series: 'sextant_limits_last_reload_successful{cluster="eu"}', values: 0x21}
+      - {series: 'sextant_limits_last_reload_successful{cluster="us"}', values: 0x8 1x12}
+      - {series: 'sextant_ruler_evaluation_failures_total{cluster="eu", tenant="shop"}', values: 0+1x21}
+      - {series: 'sextant_ruler_evaluation_failures_total{cluster="us", tenant="shop"}', values: 0 1x20}
+      - {series: 'sextant_alertmanager_notifications_failed_total{cluster="eu", integration="slack"}', values: 0+1x21}
+      - {series: 'sextant_alertmanager_notifications_failed_total{cluster="us", integration="slack"}', values: 0 1x20}
+    alert_rule_test:
+      - {eval_time: 0m, alertname: SextantAgentLosingData, exp_alerts: []}
+      - {eval_time: 4m, alertname: SextantClusterSilent, exp_alerts: []}
+      - {eval_time: 4m, alertname: SextantDown, exp_alerts: []}
+      - {eval_time: 4m, alertname: SextantRejectingData, exp_alerts: []}
+      - {eval_time: 4m, alertname: SextantShardUnavailable, exp_alerts: []}
+      - {eval_time: 4m, alertname: SextantStorageFailing, exp_alerts: []}
+      - {eval_time: 4m, alertname: SextantReloadFailed, exp_alerts: []}
+      - {eval_time: 4m, alertname: SextantRulesFailing, exp_alerts: []}
+      - {eval_time: 4m, alertname: SextantNotificationsFailing, exp_alerts: []}
+      - eval_time: 21m
+        alertname: SextantClusterSilent
+        exp_alerts:
+          - exp_labels: {cluster: eu, severity: critical}
+            exp_annotations:
+              summary: Cluster eu sends no data
+              description: No object metrics arrive from cluster eu, so its alerts cannot fire. Its cluster agent or its API server is down.
+              runbook_url: http://sextant/runbooks/SextantClusterSilent
+      - eval_time: 21m
+        alertname: SextantDown
+        exp_alerts:
+          - exp_labels: {cluster: eu, component: querier, severity: critical}
+            exp_annotations:
+              summary: A process of Sextant is down
+              description: Instances of querier have not answered for 5 minutes (1 now).
+              runbook_url: http://sextant/runbooks/SextantDown
+      - eval_time: 21m
+        alertname: SextantAgentLosingData
+        exp_alerts:
+          - exp_labels: {cluster: eu, reason: buffer_full, severity: warning}
+            exp_annotations:
+              summary: An agent has lost data
+              description: An agent in cluster eu dropped data in the last 15 minutes (buffer_full).
+              runbook_url: http://sextant/runbooks/SextantAgentLosingData
+      - eval_time: 21m
+        alertname: SextantRejectingData
+        exp_alerts:
+          - exp_labels: {cluster: eu, tenant: shop, reason: series_limit, severity: warning}
+            exp_annotations:
+              summary: Sextant rejects data of tenant shop
+              description: Writes of tenant shop have been rejected for 15 minutes (series_limit).
+              runbook_url: http://sextant/runbooks/SextantRejectingData
+      - eval_time: 21m
+        alertname: SextantShardUnavailable
+        exp_alerts:
+          - exp_labels: {cluster: eu, severity: critical}
+            exp_annotations:
+              summary: A shard of Sextant takes no writes
+              description: A replica has had no leader, or has refused writes, for 5 minutes.
+              runbook_url: http://sextant/runbooks/SextantShardUnavailable
+      - eval_time: 21m
+        alertname: SextantStorageFailing
+        exp_alerts:
+          - exp_labels: {cluster: eu, operation: flush, severity: critical}
+            exp_annotations:
+              summary: Sextant cannot flush its data
+              description: Attempts to flush have been failing for 20 minutes.
+              runbook_url: http://sextant/runbooks/SextantStorageFailing
+      - eval_time: 21m
+        alertname: SextantReloadFailed
+        exp_alerts:
+          - exp_labels: {cluster: eu, file: limits, severity: warning}
+            exp_annotations:
+              summary: Sextant cannot reload a file (limits)
+              description: A file (limits) is invalid. Its last valid content stays in use.
+              runbook_url: http://sextant/runbooks/SextantReloadFailed
+      - eval_time: 21m
+        alertname: SextantRulesFailing
+        exp_alerts:
+          - exp_labels: {cluster: eu, tenant: shop, severity: warning}
+            exp_annotations:
+              summary: Rules of tenant shop fail
+              description: Some rules have been failing for 15 minutes, so their alerts can neither fire nor resolve.
+              runbook_url: http://sextant/runbooks/SextantRulesFailing
+      - eval_time: 21m
+        alertname: SextantNotificationsFailing
+        exp_alerts:
+          - exp_labels: {cluster: eu, integration: slack, severity: critical}
+            exp_annotations:
+              summary: Notifications by slack fail
+              description: Deliveries by slack have been failing for 15 minutes.
+              runbook_url: http://sextant/runbooks/SextantNotificationsFailing
