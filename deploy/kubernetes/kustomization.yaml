@@ -1,5 +1,5 @@
-# A cluster of three ingesters, two distributors, two queriers and a compactor. Apply it with `kubectl apply -k`, preferably through an
-# overlay like ../overlay-example/. All files except this one and namespace.yaml are generated from the chart by `deploy/check --write`.
+# A cluster of three ingesters, two distributors, two queriers, two rulers and a compactor. Apply it with `kubectl apply -k`, preferably
+# through an overlay like ../overlay-example/. `deploy/check --write` generates all files except this one and namespace.yaml from the chart.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 # The peer addresses in sextant.yaml contain the namespace too.
@@ -12,6 +12,7 @@ resources:
   - distributor.yaml
   - querier.yaml
   - compactor.yaml
+  - ruler.yaml
   - poddisruptionbudgets.yaml
 # The hash in the ConfigMap's name triggers a rollout when the configuration changes.
 configMapGenerator:

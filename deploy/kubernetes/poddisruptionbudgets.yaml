@@ -53,3 +53,22 @@ spec:
       app.kubernetes.io/name: sextant
       app.kubernetes.io/instance: sextant
       app.kubernetes.io/component: querier
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: sextant-ruler
+  labels:
+    app.kubernetes.io/name: sextant
+    app.kubernetes.io/instance: sextant
+    app.kubernetes.io/component: ruler
+    app.kubernetes.io/version: "0.1.0"
+spec:
+  maxUnavailable: 1
+  # An unhealthy pod must not block a node drain, unless it is an ingester, which may hold data that the others lack.
+  unhealthyPodEvictionPolicy: AlwaysAllow
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: sextant
+      app.kubernetes.io/instance: sextant
+      app.kubernetes.io/component: ruler

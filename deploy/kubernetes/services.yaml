@@ -94,3 +94,23 @@ spec:
     - name: http
       port: 9009
       targetPort: http
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: sextant-ruler
+  labels:
+    app.kubernetes.io/name: sextant
+    app.kubernetes.io/instance: sextant
+    app.kubernetes.io/component: ruler
+    app.kubernetes.io/version: "0.1.0"
+spec:
+  type: ClusterIP
+  selector:
+    app.kubernetes.io/name: sextant
+    app.kubernetes.io/instance: sextant
+    app.kubernetes.io/component: ruler
+  ports:
+    - name: http
+      port: 9009
+      targetPort: http

@@ -22,4 +22,6 @@ postgres:
 querier:
   cache_disk_bytes: 10240MiB
   spill_max_bytes: 1024MiB
+ruler:
+  external_url: http://sextant-ruler.sextant.svc.cluster.local:9009
 shutdown_timeout: 30s

@@ -19,7 +19,7 @@ listenAddress: "0.0.0.0"
 
 # What stores the data:
 #   single   one process, configured under `single`;
-#   cluster  ingesters, distributors, queriers and a compactor, which need `objectStore`;
+#   cluster  ingesters, distributors, queriers, rulers and a compactor, which need `objectStore`;
 #   none     nothing, because the agents send to `agents.url`;
 #   auto     `cluster` with `objectStore`, else `none` with `agents.url`, else `single`.
 backend: auto
@@ -140,6 +140,28 @@ agents:
     tolerations: []
     priorityClassName: ""
 
+# Rules and notifications (docs/alerting.md), in the single process or the rulers. Changed files are reloaded without a restart.
+alerting:
+  # Rule files by name, which ends in .yml or .yaml. Each is nested YAML or a string, as from --set-file.
+  ruleFiles: {}
+  # An existing ConfigMap with more such files.
+  ruleConfigMap: ""
+  # The built-in rules (docs/built-in-rules.md): true, false, or auto for the tenants that have Kubernetes agents.
+  builtinRules: auto
+  # Names of built-in rules to leave out.
+  disabledRules: []
+  # Base URL of the links in notifications. Defaults to the service's address, which works only inside the cluster.
+  externalUrl: ""
+  alertmanager:
+    # The content of alertmanager.yml, as nested YAML or a string. It is stored in a Secret. Without it, no one is notified.
+    config: {}
+    # Template files by name. They are next to alertmanager.yml, which needs `templates: ["*.tmpl"]`.
+    templates: {}
+    # Instead of both, a Secret with the configuration under `key`. Its other keys become files next to it.
+    existingSecret: {name: "", key: alertmanager.yml}
+    # An external Alertmanager to send alerts to, such as http://alertmanager.monitoring.svc:9093.
+    url: ""
+
 # More ports of the service `-write`.
 receivers:
   # 14250 (gRPC) and 14268 (Thrift over HTTP).
@@ -216,6 +238,7 @@ clusterTls:
     distributor: ""
     querier: ""
     compactor: ""
+    ruler: ""
 
 auth:
   # Secret with auth.yaml and the token files that it refers to. If empty, authentication is off.
@@ -299,6 +322,25 @@ compactor:
   tolerations: []
   priorityClassName: ""
 
+ruler:
+  # true, false, or auto: on unless `clusterTls` is enabled without `clusterTls.secrets.ruler`.
+  enabled: auto
+  replicas: 2
+  preStopSeconds: 10
+  service:
+    type: ClusterIP
+    annotations: {}
+  # The cache of its queries gets half, and spilled queries a quarter.
+  scratchSize: 2Gi
+  resources:
+    requests: {cpu: 100m, memory: 256Mi}
+    limits: {memory: 2Gi}
+  podAnnotations: {}
+  podLabels: {}
+  nodeSelector: {}
+  tolerations: []
+  priorityClassName: ""
+
 serviceAccount:
   create: true
   # Defaults to the full name, or to "default" with `create: false`.
@@ -311,7 +353,7 @@ podDisruptionBudget:
 
 networkPolicy:
   # Denies ingress except from the NetworkPolicyPeers below. An empty writersFrom or readersFrom allows everyone.
-  # A single process takes writes and queries on one port, so set both.
+  # A single process takes writes and queries on one port, so set both. Rulers admit the readers, and the writers if listed.
   enabled: false
   writersFrom: []
   readersFrom: []

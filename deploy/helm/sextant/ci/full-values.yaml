@@ -27,7 +27,7 @@ tls:
   clientCaKey: ca.crt
 clusterTls:
   enabled: true
-  secrets: {ingester: ingester-certificate}
+  secrets: {ingester: ingester-certificate, ruler: ruler-certificate}
 auth:
   secret: sextant-auth
 ingester:
@@ -44,6 +44,24 @@ distributor:
 querier:
   autoscaling: {enabled: true, maxReplicas: 20}
   cache: {type: ephemeral, size: 100Gi, storageClassName: fast}
+alerting:
+  ruleFiles:
+    shop.yml:
+      groups:
+        - name: shop
+          rules: [{alert: ShopDown, expr: 'up{job="shop"} == 0', annotations: {summary: "{{ $labels.instance }} is down"}}]
+  ruleConfigMap: more-rules
+  builtinRules: true
+  disabledRules: [ServiceTrafficDropped, WorkloadCPUThrottled]
+  externalUrl: https://sextant.example.org
+  alertmanager:
+    config:
+      templates: ["*.tmpl"]
+      route: {receiver: team}
+      receivers: [{name: team, webhook_configs: [{url: "https://chat.example.org/hook"}]}]
+    templates:
+      title.tmpl: '{{ define "title" }}{{ .CommonLabels.alertname }}{{ end }}'
+    url: http://alertmanager.monitoring.svc:9093
 networkPolicy:
   enabled: true
   writersFrom: [{namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: monitoring}}}]

@@ -28,6 +28,11 @@ compactor:
   scratchSize: 1Gi
   resources:
     requests: {cpu: 50m, memory: 256Mi}
+ruler:
+  replicas: 1
+  scratchSize: 1Gi
+  resources:
+    requests: {cpu: 10m, memory: 128Mi}
 config:
   ingester:
     wal_segment_size: 16MiB

@@ -114,7 +114,7 @@ audit: 9013
 {{- $jobs := dict "sextant-agent" "node-agent,cluster-agent" -}}
 {{- /* With `agents.url`, the credentials are those of another backend. */ -}}
 {{- if and (ne .Values.backend "none") (not (and .Values.agents.url (or .Values.tls.secret .Values.auth.secret))) -}}
-{{- $_ := set $jobs "sextant" "single,ingester,distributor,querier,compactor" -}}
+{{- $_ := set $jobs "sextant" "single,ingester,distributor,querier,compactor,ruler" -}}
 {{- end -}}
 {{- range $job, $roles := $jobs }}
 - job_name: {{ $job }}

@@ -35,6 +35,7 @@
 {{- $_ := set $config "jaeger" (dict "grpc" (dict "listen" (printf "%s:14250" $at)) "http" (dict "listen" (printf "%s:14268" $at))) -}}
 {{- end -}}
 {{- if .Values.receivers.zipkin }}{{ $_ := set $config "zipkin" (dict "listen" (printf "%s:9411" $at)) }}{{ end -}}
+{{- if include "sextant.alertingRole" . }}{{ include "sextant.addAlerting" (list . $config) }}{{ end -}}
 {{- $s3 := dict -}}
 {{- with .Values.s3.endpoint }}{{ $_ := set $s3 "endpoint" . }}{{ end -}}
 {{- with .Values.s3.region }}{{ $_ := set $s3 "region" . }}{{ end -}}
@@ -54,6 +55,33 @@
 {{- end -}}
 {{- if .Values.auth.secret }}{{ $_ := set $config "auth" (dict "file" "/etc/sextant/auth/auth.yaml") }}{{ end -}}
 {{- mustMergeOverwrite $config (deepCopy .Values.config) | toYaml -}}
+{{- end -}}
+
+{{/* Adds the settings for `alerting`, except those that `config` has as dotted keys. Arguments: root, settings. */}}
+{{- define "sextant.addAlerting" -}}
+{{- $root := index . 0 -}}
+{{- $config := index . 1 -}}
+{{- $alerting := $root.Values.alerting -}}
+{{- $alertmanager := $alerting.alertmanager -}}
+{{- $keys := dict
+  "ruler.external_url" (default (include "sextant.alertingUrl" $root) $alerting.externalUrl)
+  "ruler.builtin_rules" (get (dict "true" "on" "on" "on" "false" "off" "off" "off") (toString $alerting.builtinRules))
+  "ruler.disabled_rules" (join "," $alerting.disabledRules) -}}
+{{- if or $alerting.ruleFiles $alerting.ruleConfigMap }}{{ $_ := set $keys "ruler.rule_files" "/etc/sextant/rules/*.y*ml" }}{{ end -}}
+{{- if or $alertmanager.config $alertmanager.existingSecret.name -}}
+{{- $file := ternary "alertmanager.yml" $alertmanager.existingSecret.key (empty $alertmanager.existingSecret.name) -}}
+{{- $_ := set $keys "alertmanager.config_file" (printf "/etc/sextant/alertmanager/%s" $file) -}}
+{{- end -}}
+{{- range $key, $value := $keys -}}
+{{- if and $value (not (hasKey $root.Values.config $key)) -}}
+{{- $_ := mustMergeOverwrite $config (dict (split "." $key)._0 (dict (split "." $key)._1 $value)) -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+
+{{/* A file's text, from a string or from nested YAML. */}}
+{{- define "sextant.text" -}}
+{{- if kindIs "string" . }}{{ . }}{{ else }}{{ toYaml . }}{{ end -}}
 {{- end -}}
 
 {{/* Sets a size, unless `config` has it as a dotted key. Arguments: root, settings, section, key, bytes. */}}

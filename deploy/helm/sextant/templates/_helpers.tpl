@@ -102,6 +102,23 @@ helm.sh/chart: {{ printf "%s-%s" $root.Chart.Name $root.Chart.Version | replace 
 {{- printf "%s-write.%s.svc.%s" (include "sextant.fullname" .) .Release.Namespace .Values.clusterDomain -}}
 {{- end -}}
 
+{{/* The roles of the backend that are installed. */}}
+{{- define "sextant.roles" -}}
+{{- $cluster := concat (list "ingester" "distributor" "querier" "compactor") (ternary (list "ruler") (list) .Values.ruler.enabled) -}}
+{{- get (dict "cluster" $cluster "single" (list "single") "none" (list)) .Values.backend | toYaml -}}
+{{- end -}}
+
+{{/* The role that evaluates rules, if there is one. */}}
+{{- define "sextant.alertingRole" -}}
+{{- range include "sextant.roles" . | fromYamlArray }}{{ if has . (list "single" "ruler") }}{{ . }}{{ end }}{{ end -}}
+{{- end -}}
+
+{{/* The base URL of the service that has the Alertmanager, the ruler API and the runbooks. */}}
+{{- define "sextant.alertingUrl" -}}
+{{- $service := printf "%s-%s" (include "sextant.fullname" .) (ternary "query" "ruler" (eq .Values.backend "single")) -}}
+{{- printf "%s://%s.%s.svc.%s:9009" (include "sextant.scheme" .) $service .Release.Namespace .Values.clusterDomain -}}
+{{- end -}}
+
 {{/* The name, namespace and labels of an object. Arguments: root, suffix of the name, role. */}}
 {{- define "sextant.metadata" -}}
 {{- $root := index . 0 -}}

@@ -49,6 +49,18 @@ postgres: 9432
     fieldRef:
       fieldPath: metadata.labels['topology.kubernetes.io/zone']
 {{- end }}
+{{- if eq $role "ruler" }}
+{{- /* The configuration file has the sizes of a querier's volume. */}}
+{{- $size := div (include "sextant.bytes" $root.Values.ruler.scratchSize | int64) 1048576 }}
+- name: SEXTANT_QUERIER_CACHE_DISK_BYTES
+  value: {{ ternary (div $size 2) 0 (ge $size 32) }}MiB
+- name: SEXTANT_QUERIER_SPILL_MAX_BYTES
+  value: {{ div $size 4 }}MiB
+{{- end }}
+{{- if and (has $role (list "ruler" "single")) $root.Values.alerting.alertmanager.url }}
+- name: SEXTANT_RULER_ALERTMANAGER_URL
+  value: {{ quote $root.Values.alerting.alertmanager.url }}
+{{- end }}
 {{- with $root.Values.s3 }}
 {{- if .existingSecret }}
 - name: SEXTANT_S3_ACCESS_KEY_ID
@@ -87,6 +99,10 @@ securityContext:
 {{- $values := index $root.Values $role -}}
 {{- $tls := include "sextant.scheme" $root | upper -}}
 {{- $hasClusterTls := and $root.Values.clusterTls.enabled (ne $role "single") -}}
+{{- $alerting := $root.Values.alerting -}}
+{{- $isAlerting := has $role (list "ruler" "single") -}}
+{{- $hasRules := and $isAlerting (or $alerting.ruleFiles $alerting.ruleConfigMap) -}}
+{{- $hasAlertmanager := and $isAlerting (or $alerting.alertmanager.config $alerting.alertmanager.existingSecret.name) -}}
 {{- $preStop := int (default 0 $values.preStopSeconds) -}}
 metadata:
   labels:
@@ -191,6 +207,16 @@ spec:
           mountPath: /etc/sextant/auth
           readOnly: true
         {{- end }}
+        {{- if $hasRules }}
+        - name: alerting-rules
+          mountPath: /etc/sextant/rules
+          readOnly: true
+        {{- end }}
+        {{- if $hasAlertmanager }}
+        - name: alerting-config
+          mountPath: /etc/sextant/alertmanager
+          readOnly: true
+        {{- end }}
         {{- with $root.Values.extraVolumeMounts }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
@@ -229,6 +255,25 @@ spec:
     - name: auth
       secret:
         secretName: {{ . }}
+        defaultMode: 288 # 0440
+    {{- end }}
+    {{- if $hasRules }}
+    - name: alerting-rules
+      projected:
+        sources:
+          {{- if $alerting.ruleFiles }}
+          - configMap:
+              name: {{ include "sextant.fullname" $root }}-rule-files
+          {{- end }}
+          {{- with $alerting.ruleConfigMap }}
+          - configMap:
+              name: {{ quote . }}
+          {{- end }}
+    {{- end }}
+    {{- if $hasAlertmanager }}
+    - name: alerting-config
+      secret:
+        secretName: {{ default (printf "%s-alertmanager-config" (include "sextant.fullname" $root)) $alerting.alertmanager.existingSecret.name | quote }}
         defaultMode: 288 # 0440
     {{- end }}
     {{- with $root.Values.extraVolumes }}

@@ -7,10 +7,10 @@ Completes and validates .Values in place, and resolves each `auto`. Every templa
 {{- $v := .Values -}}
 {{- $defaults := .Files.Get "defaults.json" | fromJson -}}
 {{- if not (default dict $v.single).persistence -}}
-{{- $new := pick $defaults "backend" "single" "agents" "receivers" "configCheck" -}}
-{{- range $key, $value := mustMergeOverwrite (deepCopy $new) (pick $v "backend" "single" "agents" "receivers" "configCheck") -}}
-{{- $_ := set $v $key $value -}}
+{{- include "sextant.addDefaults" (list $v (pick $defaults "backend" "single" "agents" "receivers" "configCheck")) -}}
 {{- end -}}
+{{- if not (and (default dict $v.ruler).enabled (default dict $v.ruler).scratchSize (default dict $v.ruler).service) -}}
+{{- include "sextant.addDefaults" (list $v (pick $defaults "alerting" "ruler" "clusterTls")) -}}
 {{- end -}}
 {{- if eq $v.backend "auto" -}}
 {{- if not $v.objectStore -}}
@@ -21,6 +21,10 @@ Completes and validates .Values in place, and resolves each `auto`. Every templa
 {{- if eq (toString $v.agents.enabled) "auto" -}}
 {{- $_ := set $v.agents "enabled" (or (empty $v.objectStore) (not (empty $v.agents.url))) -}}
 {{- end -}}
+{{- if eq (toString $v.ruler.enabled) "auto" -}}
+{{- /* Values that predate the ruler come without its certificate. */ -}}
+{{- $_ := set $v.ruler "enabled" (or (not $v.clusterTls.enabled) (not (empty $v.clusterTls.secrets.ruler))) -}}
+{{- end -}}
 {{- if eq $v.zones.from "auto" -}}
 {{- $_ := set $v.zones "from" (ternary "none" "label" (semverCompare "<1.35.0-0" .Capabilities.KubeVersion.Version)) -}}
 {{- end -}}
@@ -29,12 +33,20 @@ Completes and validates .Values in place, and resolves each `auto`. Every templa
 {{- end -}}
 {{- end -}}
 
+{{/* Fills sections of the values from their defaults. Arguments: values, the defaults of those sections. */}}
+{{- define "sextant.addDefaults" -}}
+{{- $v := index . 0 -}}
+{{- range $key, $default := index . 1 -}}
+{{- $_ := set $v $key (get (mustMergeOverwrite (dict $key (deepCopy $default)) (pick $v $key)) $key) -}}
+{{- end -}}
+{{- end -}}
+
 {{/* Rejects values that are meant for a cluster, and the replacement of an installed one. Arguments: root, defaults. */}}
 {{- define "sextant.validateNoCluster" -}}
 {{- $root := index . 0 -}}
 {{- $defaults := index . 1 -}}
 {{- $required := "objectStore is required: s3://bucket/prefix, gs://…, az://… or file:///… on a shared volume" -}}
-{{- range list "s3" "cluster" "clusterTls" "ingester" "distributor" "querier" "compactor" -}}
+{{- range list "s3" "cluster" "clusterTls" "ingester" "distributor" "querier" "compactor" "ruler" -}}
 {{- if ne (toJson (get $root.Values .)) (toJson (get $defaults .)) -}}
 {{- $hint := ternary " The label `cluster` is agents.clusterName." "" (eq . "cluster") -}}
 {{- fail (printf "%s. The values under `%s` ask for a cluster; remove them or set `backend`.%s" $required . $hint) -}}
@@ -63,11 +75,30 @@ Completes and validates .Values in place, and resolves each `auto`. Every templa
 {{- fail "auth.secret is set, so the agents need agents.tokenSecret.name" -}}
 {{- end -}}
 {{- end -}}
+{{- include "sextant.validateAlerting" . -}}
 {{- if dig "tls" "require_client_cert" false .Values.config -}}
 {{- fail "config.tls.require_client_cert: the kubelet's probes have no certificate and no pod would become ready; use tls.clientCaKey or auth.secret" -}}
 {{- end -}}
 {{- if dig "s3" "secret_access_key" "" .Values.config -}}
 {{- fail "config.s3.secret_access_key would be readable in a ConfigMap: use s3.existingSecret" -}}
+{{- end -}}
+{{- end -}}
+
+{{- define "sextant.validateAlerting" -}}
+{{- $alerting := .Values.alerting -}}
+{{- with $alerting.alertmanager -}}
+{{- if and .existingSecret.name (or .config .templates) -}}
+{{- fail "alerting.alertmanager.existingSecret replaces config and templates: set only one" -}}
+{{- end -}}
+{{- if and .templates (not .config) -}}
+{{- fail "alerting.alertmanager.templates need alerting.alertmanager.config" -}}
+{{- end -}}
+{{- if regexMatch "://[^/]*@" .url -}}
+{{- fail "the credentials in alerting.alertmanager.url would be readable in the pod: set SEXTANT_RULER_ALERTMANAGER_URL from a Secret in extraEnv" -}}
+{{- end -}}
+{{- if and (or $alerting.ruleFiles $alerting.ruleConfigMap .config .existingSecret.name .url) (not (include "sextant.alertingRole" $)) -}}
+{{- fail "the values under `alerting` need a single process or a ruler. With clusterTls, name the ruler's certificate in clusterTls.secrets.ruler" -}}
+{{- end -}}
 {{- end -}}
 {{- end -}}
 

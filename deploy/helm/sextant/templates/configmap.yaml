@@ -28,6 +28,19 @@ data:
     {{- . | nindent 4 }}
 {{- end }}
 {{- end }}
+{{- with .Values.alerting.ruleFiles }}
+{{- $current = append $current (printf "%s-rule-files" (include "sextant.fullname" $)) }}
+---
+# Changed in place, like the limits.
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  {{- include "sextant.metadata" (list $ "rule-files" "") | nindent 2 }}
+data:
+  {{- range $name, $content := . }}
+  {{ quote $name }}: {{ include "sextant.text" $content | toJson }}
+  {{- end }}
+{{- end }}
 
 {{- /* Helm would delete the ConfigMaps of earlier revisions at once. Those that a pod still mounts stay until a later upgrade. */}}
 {{- if .Release.IsUpgrade }}

@@ -13,7 +13,7 @@
 {{- $release := list (dict "podSelector" $selector) }}
 {{- $policy := .Values.networkPolicy }}
 {{- $agents := include "sextant.agents" . | fromYamlArray }}
-{{- $roles := get (dict "cluster" (list "ingester" "distributor" "querier" "compactor") "single" (list "single") "none" (list)) .Values.backend }}
+{{- $roles := include "sextant.roles" . | fromYamlArray }}
 {{- range $role := concat $roles $agents }}
 ---
 apiVersion: networking.k8s.io/v1
@@ -31,6 +31,11 @@ spec:
     {{- end }}
     {{- if has $role (list "querier" "single") }}
     {{- include "sextant.from" (list $ $policy.readersFrom (list "http" "flight" "postgres")) | nindent 4 }}
+    {{- end }}
+    {{- if eq $role "ruler" }}
+    {{- /* A rule can read data and send it elsewhere, so an open write path does not open the rulers. */}}
+    {{- $peers := ternary (list) (concat $policy.readersFrom $policy.writersFrom) (empty $policy.readersFrom) }}
+    {{- include "sextant.from" (list $ $peers (list "http")) | nindent 4 }}
     {{- end }}
     {{- if has $role $agents }}
     {{- with include "sextant.agentPorts" (list $ $role) | fromYaml | keys | sortAlpha }}

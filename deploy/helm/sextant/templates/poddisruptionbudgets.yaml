@@ -1,6 +1,6 @@
 {{- include "sextant.prepare" . }}
 {{- if and (eq .Values.backend "cluster") .Values.podDisruptionBudget.enabled }}
-{{- range list "ingester" "distributor" "querier" }}
+{{- range without (include "sextant.roles" . | fromYamlArray) "compactor" }}
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget

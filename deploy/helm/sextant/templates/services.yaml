@@ -36,6 +36,9 @@ spec:
 {{ include "sextant.service" (list . "write" "distributor" (printf $type .Values.distributor.service.type)) }}
 {{ include "sextant.service" (list . "query" "querier" (printf $type .Values.querier.service.type)) }}
 {{ include "sextant.service" (list . "compactor" "compactor" (printf $type "ClusterIP")) }}
+{{- if .Values.ruler.enabled }}
+{{ include "sextant.service" (list . "ruler" "ruler" (printf $type .Values.ruler.service.type)) }}
+{{- end }}
 {{- else if eq .Values.backend "single" -}}
 {{ include "sextant.service" (list . "write" "distributor" (printf $type .Values.single.service.type)) }}
 {{ include "sextant.service" (list . "query" "querier" (printf $type .Values.single.service.type)) }}

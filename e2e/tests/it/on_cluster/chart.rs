@@ -17,6 +17,10 @@ use tempfile::TempDir;
 
 const CHART: &str = "deploy/helm/sextant";
 const IMAGE: &str = "localhost/sextant";
+const ALERTING: &str = r#"{
+    "ruleFiles": {"own.yml": {"groups": [{"name": "own", "interval": "5s", "rules": [{"alert": "Always", "expr": "vector(1)"}]}]}},
+    "alertmanager": {"config": {"route": {"receiver": "nobody"}, "receivers": [{"name": "nobody"}]}}
+}"#;
 
 /// Imports the image unless another test has, and returns its tag.
 fn image() -> String {
@@ -101,6 +105,14 @@ fn found<T>(query: &str, run: impl Fn(&str) -> Result<Vec<T>, String>) -> Vec<T>
     })
 }
 
+/// Waits until the rule in [`ALERTING`] fires and is routed as it says.
+fn shows_the_alert(api: &Api) {
+    eventually(|| {
+        let alerts = api.json("/alertmanager/api/v2/alerts", &[("filter", "alertname=Always")])?;
+        if alerts[0]["receivers"][0]["name"] == "nobody" { Ok(()) } else { Err(alerts.to_string()) }
+    });
+}
+
 /// Waits for each signal of the pod `greeter`.
 fn shows_everything(api: &Api, cluster: &str, namespace: &str) {
     let pod = format!(r#"cluster="{cluster}", namespace="{namespace}", pod="greeter""#);
@@ -130,7 +142,7 @@ fn the_default_install_shows_its_cluster_and_takes_another() {
     let script = "echo hello; exec sleep 3600";
     let spec = r#"--overrides={"spec": {"terminationGracePeriodSeconds": 0}}"#;
     home.0.kubectl(&["run", "greeter", &image, "--image-pull-policy=Never", spec, "--", "sh", "-c", script]);
-    home.install(&[]);
+    home.install(&[&format!("--set-json=alerting={ALERTING}")]);
     // The second pair of agents collects less, to spare the machine.
     other.secret("backend", &["--from-literal=token=unused", "--from-literal=tenant=anonymous"]);
     other.install(&[
@@ -145,6 +157,9 @@ fn the_default_install_shows_its_cluster_and_takes_another() {
     shows_everything(&api, "second", namespace);
     drop(other);
     found(r#"up{job="sextant", component="single"} == 1"#, |q| api.promql(q));
+    shows_the_alert(&api);
+    // What the built-in rules on Sextant's own health read.
+    found(r#"sextant_ruler_evaluation_failures_total{cluster="default"}"#, |q| api.promql(q));
     // The node's bridge, which the agent's own network namespace lacks.
     found(r#"node_network_receive_bytes_total{cluster="default", device="cni0"}"#, |q| api.promql(q));
 
@@ -184,7 +199,7 @@ fn certify_roles(release: &Release) {
     openssl("-subj /CN=ca -keyout ca.key -out ca.crt");
     let files =
         ["tls.crt", "tls.key", "ca.crt"].map(|f| format!("--from-file={}", dir.path().join(f).display()));
-    for role in ["ingester", "distributor", "querier", "compactor"] {
+    for role in ["ingester", "distributor", "querier", "compactor", "ruler"] {
         let mut names = format!("URI:sextant://role/{role}");
         if role == "ingester" {
             names += &format!(",DNS:*.sextant-ingester.{}.svc.cluster.local", release.0.0);
@@ -213,6 +228,8 @@ fn a_cluster_stores_data_and_survives_a_mistyped_upgrade() {
         &format!("--values={CHART}/ci/small-values.yaml"),
         &format!("--set=objectStore=s3://sextant/{namespace},ingester.minReadySeconds=0"),
         "--set=clusterTls.enabled=true,querier.replicas=2,config.querier.distribute_samples=1",
+        "--set=ruler.enabled=true",
+        &format!("--set-json=alerting={ALERTING}"),
     ]);
 
     let api = Api(release.url("query"));
@@ -227,6 +244,7 @@ fn a_cluster_stores_data_and_survives_a_mistyped_upgrade() {
         found(&format!("sum({name}) == 20"), |q| api.promql(q));
     };
     write_and_read("before");
+    shows_the_alert(&Api(release.url("ruler")));
     // It fails unless the queriers accept each other's certificates.
     eventually(|| {
         let plan = api.get("/api/v1/explain", &[("query", "sum(before)"), ("analyze", "true")])?;
