@@ -7,6 +7,7 @@ mod host_logs;
 
 mod on_cluster {
     mod agent;
+    mod alerting;
     mod changes;
     mod chart;
     mod dashboards;

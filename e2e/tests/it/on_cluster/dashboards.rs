@@ -1,5 +1,5 @@
-//! Runs the expressions of kube-prometheus's dashboards on what the agent collects by default, and prints each that is empty with the
-//! reason. The test evaluates the recording rules that they need and writes the results back, as a ruler would.
+//! Runs the expressions of kube-prometheus's dashboards on what the agent collects and the built-in rules record by default, and
+//! prints each that is empty with the reason.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -10,7 +10,7 @@ use std::{
 };
 
 use serde_json::{Value, json};
-use sextant_e2e::{Api, Process, now};
+use sextant_e2e::{Api, Process};
 use sextant_testkit::{
     eventually, files,
     kube::{self, NODE, Namespace},
@@ -35,12 +35,12 @@ fn dashboard_expressions_have_data_or_a_reason() {
         "--agent.state.interval=5s",
         "--agent.scrape.interval=15s",
         "--agent.host-interval=5s",
+        "--ruler.evaluation-interval=15s",
     ]);
     let api = backend.api();
 
     let (panels, variables) = dashboard_queries();
     assert_eq!(panels.len(), 490);
-    let rules = needed_rules(panels.iter().chain(&variables));
     let series = |query: &str| api.promql(query)?.pop().ok_or(format!("{query} is empty"));
     let host =
         eventually(|| series(r#"node_uname_info{job="node-exporter"}"#))["metric"]["instance"].to_string();
@@ -50,23 +50,25 @@ fn dashboard_expressions_have_data_or_a_reason() {
         r#"rate(container_cpu_usage_seconds_total{namespace="$namespace", pod="$pod", container="app"}[5m])"#,
         r#"kubelet_volume_stats_capacity_bytes{namespace="$namespace"}"#,
         r#"rate(process_cpu_seconds_total{job="apiserver"}[5m])"#,
+        r#"node_namespace_pod_container:container_cpu_usage_seconds_total:sum_rate5m{namespace="$namespace", pod="$pod"}"#,
+        r#"namespace_workload_pod:kube_pod_owner:relabel{namespace="$namespace", pod="$pod"}"#,
+        "apiserver_request:availability30d",
     ] {
         eventually(|| series(&substitute(&query.to_owned())));
     }
 
+    let rules = api.json("/api/v1/rules", &[("type", "record")]).unwrap();
+    let rules = having(&rules, "query");
     let mut pending: BTreeSet<_> = panels.iter().chain(&variables).collect();
     let mut report = BTreeMap::<String, Vec<&String>>::new();
     let mut attempt = || {
-        rules.iter().for_each(|rule| rule.record(&api));
         let mut search = Search { api: &api, rules: &rules, known: BTreeMap::new() };
         let mut problems = Vec::new();
         pending.retain(|query| match search.explain(&substitute(query)) {
             Ok(reasons) => {
-                let outcome = match (reasons.is_empty(), rules.iter().any(|rule| query.contains(&rule.name)))
-                {
-                    (true, false) => "has data".to_owned(),
-                    (true, true) => "empty: needs a recording rule, and has data with it".to_owned(),
-                    _ => format!("empty: {}", Vec::from_iter(reasons).join("; ")),
+                let outcome = match reasons.is_empty() {
+                    true => "has data".to_owned(),
+                    false => format!("empty: {}", Vec::from_iter(reasons).join("; ")),
                 };
                 report.entry(outcome).or_default().extend(panels.get(*query));
                 false
@@ -157,77 +159,14 @@ fn substitute(query: &str, namespace: &str, host: &str) -> String {
     values.iter().fold(query.to_owned(), |query, (name, value)| query.replace(name, value))
 }
 
-struct Rule {
-    name: String,
-    query: String,
-    labels: Value,
-}
-
-/// The recording rules that the queries use, directly or not. Each comes after those that it uses.
-fn needed_rules<'a>(queries: impl Iterator<Item = &'a String>) -> Vec<Rule> {
-    fn add(query: &str, unused: &mut Vec<Rule>, needed: &mut Vec<Rule>) {
-        for rule in Vec::from_iter(unused.extract_if(.., |rule| query.contains(&rule.name))) {
-            add(&rule.query, unused, needed);
-            needed.push(rule);
-        }
-    }
-    let (mut unused, mut needed) = (Vec::new(), Vec::new());
-    for file in files(&suite("kube-prometheus/rules"), "yaml") {
-        // An empty local patch converts the file to JSON.
-        let json = kube::kubectl(&[
-            "patch",
-            "--local",
-            "--type=merge",
-            "-p={}",
-            "-o=json",
-            "-f",
-            file.to_str().unwrap(),
-        ]);
-        unused.extend(having(&serde_json::from_str(&json).unwrap(), "record").iter().map(|rule| Rule {
-            name: text(&rule["record"]).to_owned(),
-            query: text(&rule["expr"]).to_owned(),
-            labels: rule["labels"].clone(),
-        }));
-    }
-    queries.for_each(|query| add(query, &mut unused, &mut needed));
-    needed
-}
-
-impl Rule {
-    fn record(&self, api: &Api) {
-        let point = |series: &Value| {
-            let mut labels = series["metric"].as_object().cloned().unwrap();
-            labels.remove("__name__");
-            labels.extend(self.labels.as_object().cloned().unwrap_or_default());
-            let attributes =
-                labels.iter().map(|(key, value)| json!({"key": key, "value": {"stringValue": value}}));
-            let value = text(&series["value"][1]).replace("+Inf", "Inf").replace("Inf", "Infinity");
-            json!({"attributes": Vec::from_iter(attributes), "timeUnixNano": format!("{:.0}", now() * 1e9), "asDouble": value})
-        };
-        let points = Vec::from_iter(api.promql(&self.query).expect("the rule evaluates").iter().map(point));
-        let metric = json!({"name": self.name, "gauge": {"dataPoints": points}});
-        let body = json!({"resourceMetrics": [{"scopeMetrics": [{"metrics": [metric]}]}]});
-        let mut curl = Command::new("curl");
-        curl.args([
-            "-sS",
-            "--fail-with-body",
-            "--noproxy",
-            "*",
-            "--json",
-            "@-",
-            &format!("{}/v1/metrics", api.0),
-        ]);
-        kube::output(&mut curl, &body.to_string()).expect("the backend takes the rule's result");
-    }
-}
-
 /// No reasons if there is data, and an error if there is neither.
 type Reasons = Result<BTreeSet<&'static str>, String>;
 
 /// Finds out why queries are empty.
 struct Search<'a> {
     api: &'a Api,
-    rules: &'a [Rule],
+    /// The recording rules, as the API lists them.
+    rules: &'a [&'a Value],
     /// By selector.
     known: BTreeMap<String, Reasons>,
 }
@@ -277,8 +216,8 @@ impl Search<'_> {
                 return Ok([reason].into());
             }
         }
-        for rule in self.rules.iter().filter(|rule| rule.name == name) {
-            reasons.extend(self.explain(&rule.query)?);
+        for rule in self.rules.iter().filter(|rule| rule["name"] == name) {
+            reasons.extend(self.explain(text(&rule["query"]))?);
         }
         if reasons.is_empty() { Err(format!("nothing matches {selector}")) } else { Ok(reasons) }
     }
