@@ -1,6 +1,7 @@
 //! The consistency checker. Writers record every acknowledgement and readers validate their results while faults are
 //! injected on a schedule. At the end, the stored data is compared with the acknowledged writes, sample by sample.
 
+mod alerting;
 mod answers;
 mod clients;
 mod faults;
@@ -88,6 +89,10 @@ pub struct Args {
     /// The cluster needs `--multi-tenancy` and a small `--ingester.flush-log-size`.
     #[arg(long, conflicts_with_all = ["without_lines", "without_blocks", "flush_every", "tenant"])]
     heavy_line_bytes: Option<u16>,
+    /// Check rules, silences and notifications instead of stored data, with faults of rulers and ingesters. The cluster needs
+    /// `--rulers`.
+    #[arg(long, conflicts_with = "heavy_line_bytes")]
+    alerting: bool,
     /// Do not read the blocks with DuckDB.
     #[arg(long)]
     without_blocks: bool,
@@ -104,9 +109,15 @@ pub fn run(args: &Args) -> Result<()> {
     if !(1..=WRITERS_MAX).contains(&args.writers) || !(1..=SERIES_MAX).contains(&args.series) {
         bail!("--writers must be 1 to {WRITERS_MAX} and --series 1 to {SERIES_MAX}");
     }
-    let cluster = Cluster::read(&args.cluster)?;
+    let mut cluster = Cluster::read(&args.cluster)?;
     let injector = Injector::new(&args.cluster)?;
     cluster.wait_ready(args.settle)?;
+    if args.alerting {
+        let (text, wrong) = alerting::run(args, &cluster, &injector)?;
+        return conclude(args, &text, &wrong);
+    }
+    // Rulers hold none of the data.
+    cluster.processes.retain(|p| p.role != "ruler");
     let left_out: Vec<String> = args
         .faults
         .iter()
@@ -142,12 +153,15 @@ pub fn run(args: &Args) -> Result<()> {
         }
     }
     outcome.troubles.extend(logs.panics());
-    let text = outcome.markdown();
+    conclude(args, &outcome.markdown(), &outcome.wrong())
+}
+
+/// Prints and saves the report. Returns an error if anything is wrong.
+fn conclude(args: &Args, text: &str, wrong: &[String]) -> Result<()> {
     println!("{text}");
     if let Some(path) = &args.report {
-        std::fs::write(path, &text).with_context(|| path.display().to_string())?;
+        std::fs::write(path, text).with_context(|| path.display().to_string())?;
     }
-    let wrong = outcome.wrong();
     if !wrong.is_empty() {
         bail!("{}", wrong.join("; "));
     }
@@ -170,7 +184,7 @@ fn under_faults(
         if !args.flush_every.is_zero() {
             scope.spawn(|| run.flush(args.flush_every));
         }
-        let faults = scope.spawn(|| injector.run(schedule, run));
+        let faults = scope.spawn(|| injector.run(schedule, run.began, &run.stop));
         let outage = || Duration::from_millis(run.counts.longest_read_outage_ms.load(Relaxed));
         let too_few = || run.counts.reads.load(Relaxed) < args.reads_min && outage() < args.retry_for;
         while run.began.elapsed() < args.duration || too_few() {

@@ -57,7 +57,7 @@ pub struct ObjectStore {
 pub struct Process {
     /// A unique name.
     pub name: String,
-    /// `all`, `ingester`, `distributor`, `querier`, `compactor`, `object_store` and others.
+    /// `all`, `ingester`, `distributor`, `querier`, `compactor`, `ruler`, `object_store` and others.
     pub role: String,
     /// Null while the process is not running.
     pub pid: Option<u32>,
@@ -89,7 +89,7 @@ impl Process {
 
     /// Returns whether this is a sextant process.
     pub fn is_sextant(&self) -> bool {
-        ["all", "ingester", "distributor", "querier", "compactor"].contains(&self.role.as_str())
+        ["all", "ingester", "distributor", "querier", "compactor", "ruler"].contains(&self.role.as_str())
     }
 
     /// Returns whether the process runs the given role.

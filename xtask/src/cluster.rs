@@ -41,6 +41,9 @@ pub struct Args {
     /// Number of compactors.
     #[arg(long, default_value_t = 1)]
     compactors: usize,
+    /// Number of rulers. They read `alertmanager.yml` in the directory, as does an all-in-one process if this is not 0.
+    #[arg(long, default_value_t = 0)]
+    rulers: usize,
     /// Replicas of each shard.
     #[arg(long, default_value_t = 3)]
     replication: u32,
@@ -95,6 +98,9 @@ pub fn run(args: &Args) -> Result<()> {
     let plan = Plan::new(args, &dir)?;
     // Write this first, so that the directory is recognized as a cluster's whatever happens next.
     plan.file.write(&dir.join("cluster.json"))?;
+    if let Some(file) = plan.alertmanager_file.as_ref().filter(|file| !file.exists()) {
+        std::fs::write(file, "route: {receiver: none}\nreceivers: [{name: none}]\n")?;
+    }
     let network = args.netns.then(|| network::Network::create(&plan.file, &plan.prefix)).transpose()?;
     let disks = Disks::mount(&plan.file, args.ingester_disk.as_deref())?;
     // Use a single thread, because the kernel kills children when the thread that spawned them exits.

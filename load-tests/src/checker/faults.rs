@@ -160,6 +160,59 @@ pub fn schedule(seed: u64, duration: Duration, kinds: &[Kind], cluster: &Cluster
     faults
 }
 
+/// A ruler that is stopped or cut off for this long loses its work to the others.
+const TAKEOVER: Duration = Duration::from_secs(10);
+
+/// Schedules faults for the alerting workload: `kill`, `stop` and `cut` hit a ruler and an ingester in turn, and each ruler in turn.
+/// Other kinds are ignored.
+pub fn alerting_schedule(seed: u64, duration: Duration, kinds: &[Kind], cluster: &Cluster) -> Vec<Fault> {
+    let mut random = Random::new(seed, 2);
+    let is_possible = |kind: &Kind| {
+        matches!(kind, Kind::Kill | Kind::Stop | Kind::Cut) && left_out(*kind, cluster).is_none()
+    };
+    let mut kinds: Vec<Kind> = kinds.iter().copied().filter(is_possible).collect();
+    let playing = |role| cluster.processes.iter().filter(|p| p.plays(role)).collect::<Vec<_>>();
+    let (mut rulers, ingesters) = (playing("ruler"), playing("ingester"));
+    random.shuffle(&mut rulers);
+    let (mut faults, mut at) = (Vec::new(), CALM);
+    for i in 0.. {
+        if kinds.is_empty() || rulers.is_empty() {
+            break;
+        }
+        if i % kinds.len() == 0 {
+            random.shuffle(&mut kinds);
+        }
+        let hits_ruler = i % 2 == 0;
+        let Some(target) =
+            (if hits_ruler { rulers.get(i / 2 % rulers.len()) } else { random.pick(&ingesters) })
+        else {
+            break;
+        };
+        let name = || target.name.clone();
+        let action = match kinds[i % kinds.len()] {
+            Kind::Kill => Action::Kill(name()),
+            Kind::Stop => Action::Stop(name()),
+            _ => {
+                let others = cluster.processes.iter().filter(|p| p.netns != target.netns);
+                Action::Cut(
+                    others.flat_map(|p| [(name(), p.name.clone()), (p.name.clone(), name())]).collect(),
+                )
+            }
+        };
+        let mut lasts = Duration::from_millis(1000 + random.next() % 2000);
+        // A killed ruler loses its work however soon it returns.
+        if hits_ruler && !matches!(action, Action::Kill(_)) && at + lasts + TAKEOVER < duration {
+            lasts += TAKEOVER;
+        }
+        if at + lasts > duration {
+            break;
+        }
+        faults.push(Fault { at, lasts, action });
+        at += lasts + Duration::from_millis(PAUSE_MS.0 + random.next() % PAUSE_MS.1);
+    }
+    faults
+}
+
 fn action(kind: Kind, cluster: &Cluster, random: &mut Random) -> Option<Action> {
     let processes = |fits: &dyn Fn(&Process) -> bool| -> Vec<&Process> {
         cluster.processes.iter().filter(|p| fits(p)).collect()

@@ -4,17 +4,14 @@ use std::{
     io::Write,
     path::{Path, PathBuf},
     process::Command,
-    sync::atomic::Ordering::Relaxed,
-    time::Duration,
+    sync::atomic::{AtomicBool, Ordering::Relaxed},
+    time::{Duration, Instant},
 };
 
 use anyhow::{Context, Result, bail};
 use rustix::process::{Pid, Signal, kill_process};
 
-use super::{
-    clients::Run,
-    faults::{Action, Fault},
-};
+use super::faults::{Action, Fault};
 use crate::{
     client::Client,
     cluster::{Cluster, Process, running},
@@ -51,22 +48,22 @@ impl Injector {
     }
 
     /// Injects the faults on schedule until the run stops. Returns the events.
-    pub fn run(&self, faults: &[Fault], run: &Run) -> Vec<Event> {
+    pub fn run(&self, faults: &[Fault], began: Instant, stop: &AtomicBool) -> Vec<Event> {
         let mut events = Vec::new();
         let mut note = |what: String, outcome: Result<()>| {
-            let (at, done) = (run.began.elapsed(), outcome.is_ok());
+            let (at, done) = (began.elapsed(), outcome.is_ok());
             let what = outcome.map_or_else(|e| format!("{what}: failed: {e:#}"), |()| what.clone());
             eprintln!("{:7.1} s  {what}", at.as_secs_f64());
             events.push(Event { at, what, done });
         };
         let wait = |until: Duration| {
-            while !run.stop.load(Relaxed) && run.began.elapsed() < until {
+            while !stop.load(Relaxed) && began.elapsed() < until {
                 std::thread::sleep(Duration::from_millis(20));
             }
         };
         for fault in faults {
             wait(fault.at);
-            if run.stop.load(Relaxed) {
+            if stop.load(Relaxed) {
                 break;
             }
             note(fault.action.to_string(), self.begin(&fault.action));

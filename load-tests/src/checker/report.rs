@@ -219,7 +219,8 @@ impl Outcome<'_> {
     }
 }
 
-fn list(out: &mut String, title: &str, items: impl Iterator<Item = String>) {
+/// Appends a section, unless there are no items.
+pub fn list(out: &mut String, title: &str, items: impl Iterator<Item = String>) {
     let mut items = items.peekable();
     if items.peek().is_some() {
         let _ = writeln!(out, "\n## {title}\n");

@@ -70,6 +70,8 @@ pub enum Role {
     Querier,
     /// Merges blocks.
     Compactor,
+    /// Evaluates rules and sends notifications.
+    Ruler,
     /// The S3 server.
     ObjectStore,
     /// The proxy in front of it.
@@ -84,6 +86,7 @@ impl Role {
             Self::Ingester => Some("ingester"),
             Self::Querier => Some("querier"),
             Self::Compactor => Some("compactor"),
+            Self::Ruler => Some("ruler"),
             Self::All | Self::ObjectStore | Self::ObjectStoreProxy => None,
         }
     }
@@ -96,7 +99,7 @@ impl Role {
     /// The shutdown stage. Processes stop before those they depend on.
     pub fn stage(self) -> u8 {
         match self {
-            Self::Distributor | Self::Querier | Self::Compactor => 1,
+            Self::Distributor | Self::Querier | Self::Compactor | Self::Ruler => 1,
             Self::Ingester | Self::All => 2,
             Self::ObjectStore | Self::ObjectStoreProxy => 3,
         }

@@ -21,12 +21,15 @@ pub struct Plan {
     pub file: ClusterFile,
     /// The prefix of all system-wide names: namespaces, links and the cluster.
     pub prefix: String,
+    /// The configuration file of the rulers, if there are any.
+    pub alertmanager_file: Option<PathBuf>,
     binary: PathBuf,
     faketime: Option<PathBuf>,
     flags: Vec<String>,
 }
 
 const BUCKET: &str = "blocks";
+const ALERTMANAGER_FILE: &str = "--alertmanager.config-file";
 
 impl Plan {
     /// Plans a cluster in `dir`, which must be absolute.
@@ -54,6 +57,7 @@ impl Plan {
                 (Role::Distributor, args.distributors),
                 (Role::Querier, args.queriers),
                 (Role::Compactor, args.compactors),
+                (Role::Ruler, args.rulers),
             ]
         };
         let s3 = args.store == Store::S3;
@@ -108,7 +112,9 @@ impl Plan {
             object_store,
             processes,
         };
-        Ok(Self { file, prefix, binary, faketime, flags: args.flags.clone() })
+        let has_own_file = args.flags.iter().any(|flag| flag.starts_with(ALERTMANAGER_FILE));
+        let alertmanager_file = (args.rulers > 0 && !has_own_file).then(|| dir.join("alertmanager.yml"));
+        Ok(Self { file, prefix, alertmanager_file, binary, faketime, flags: args.flags.clone() })
     }
 
     /// The command line of a process. The process is killed when the thread that spawned it exits.
@@ -156,7 +162,14 @@ impl Plan {
     /// A plan with arbitrary processes and binary, for tests.
     #[cfg(test)]
     pub fn of(file: ClusterFile, binary: PathBuf) -> Self {
-        Self { file, prefix: "x".to_owned(), binary, faketime: None, flags: Vec::new() }
+        Self {
+            file,
+            prefix: "x".to_owned(),
+            alertmanager_file: None,
+            binary,
+            faketime: None,
+            flags: Vec::new(),
+        }
     }
 
     fn sextant_flags(&self, p: &Process) -> Vec<String> {
@@ -199,6 +212,9 @@ impl Plan {
             flags.push(format!("--s3.access-key-id={id}"));
             flags.push(format!("--s3.secret-access-key={secret}"));
         }
+        if let (Role::Ruler | Role::All, Some(file)) = (p.role, &self.alertmanager_file) {
+            flags.push(format!("{ALERTMANAGER_FILE}={}", file.display()));
+        }
         const SEGMENT: &str = "--ingester.log-segment-size";
         if p.disk.is_some() && !self.flags.iter().any(|f| f.starts_with(SEGMENT)) {
             // The disk is small, and a segment is allocated in full up front.
@@ -223,6 +239,7 @@ fn word(role: Role) -> &'static str {
         Role::Ingester => "ingester",
         Role::Querier => "querier",
         Role::Compactor => "compactor",
+        Role::Ruler => "ruler",
         Role::ObjectStore => "object-store",
         Role::ObjectStoreProxy => "object-store-proxy",
     }
@@ -236,7 +253,7 @@ pub fn subnet(number: u16) -> String {
 /// Names and ports of a role's listeners. These ports are used when the process has its own namespace.
 fn listeners(role: Role) -> &'static [(&'static str, u16)] {
     match role {
-        Role::Ingester | Role::Compactor => &[("http", 9009), ("cluster", 9011)],
+        Role::Ingester | Role::Compactor | Role::Ruler => &[("http", 9009), ("cluster", 9011)],
         Role::Distributor => &[("http", 9009), ("cluster", 9011), ("otlp_grpc", 4317), ("otlp_http", 4318)],
         Role::Querier => &[("http", 9009), ("cluster", 9011), ("flight", 9010), ("postgres", 9432)],
         Role::All => {
@@ -283,6 +300,7 @@ fn host_of(role: Role, i: usize) -> Result<usize> {
         Role::Distributor => 60,
         Role::Querier => 100,
         Role::Compactor => 140,
+        Role::Ruler => 180,
     };
     if i > 40 {
         bail!("more than 40 processes of a role");

@@ -1,0 +1,196 @@
+//! The alerting workload. Clients raise and end alerts and create silences while faults hit rulers and ingesters, and a webhook
+//! records the notifications. At the end, the history is checked.
+
+mod clients;
+mod history;
+mod sink;
+#[cfg(test)]
+mod tests;
+
+use std::{
+    net::TcpStream,
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    time::{Duration, Instant},
+};
+
+use anyhow::{Context, Result, bail, ensure};
+use serde_json::json;
+
+use self::history::{History, Outage};
+use super::{
+    Args,
+    faults::{self, Action, Fault},
+    inject::{Event, Injector},
+    logs::Logs,
+    report::list,
+};
+use crate::{client::Client, cluster::Cluster, random::Random};
+
+/// The `for` of each rule, in seconds. Each has a group of its own, so that all rulers get some.
+const HOLDS: [u64; 6] = [0, 1, 2, 3, 4, 6];
+const POSTERS: usize = 2;
+
+/// State shared by all threads of a run.
+struct Run<'a> {
+    args: &'a Args,
+    /// Distinguishes this run's alerts from those of other runs.
+    name: String,
+    rulers: Vec<String>,
+    distributors: Vec<String>,
+    history: Arc<Mutex<History>>,
+    began: Instant,
+    stop: AtomicBool,
+}
+
+/// Runs the workload. Returns the report and the failures.
+pub fn run(args: &Args, cluster: &Cluster, injector: &Injector) -> Result<(String, Vec<String>)> {
+    let mut run = Run {
+        args,
+        name: format!("checker-{}-{}", args.seed, chrono::Utc::now().timestamp_millis()),
+        rulers: cluster.http_of("ruler"),
+        distributors: cluster.http_of("distributor"),
+        history: Arc::default(),
+        began: Instant::now(),
+        stop: AtomicBool::new(false),
+    };
+    let logs = Logs::since_now(cluster);
+    run.set_up()?;
+    run.began = Instant::now();
+    let schedule = faults::alerting_schedule(args.seed, args.duration, &args.faults, cluster);
+    let (events, mut wrong) = run.under_faults(injector, &schedule);
+    wrong.extend(events.iter().filter(|event| !event.done).map(|event| event.what.clone()));
+    let ended = cluster
+        .wait_ready(args.settle)
+        .and_then(|()| run.read_all_silences())
+        .and_then(|()| run.remove_rules());
+    wrong.extend(ended.err().map(|e| format!("after the faults: {e:#}")));
+    wrong.extend(logs.panics());
+
+    let mut history = run.history();
+    // Each fault has two events: its start and its end.
+    for (fault, [start, end]) in schedule.iter().zip(events.as_chunks().0) {
+        let hits_ruler = hits_ruler(&fault.action, cluster);
+        history.outages.push(Outage { start: run.began + start.at, end: run.began + end.at, hits_ruler });
+    }
+    wrong.extend(history.violations(run.began));
+    let verdict = if wrong.is_empty() { "Passed" } else { "Failed" };
+    let mut report =
+        format!("# Alerting checker, seed {}\n\n**{verdict}.**\n\n| | |\n|---|---:|\n", args.seed);
+    report.extend(history.counts().map(|(what, count)| format!("| {what} | {count} |\n")));
+    list(&mut report, "Findings", wrong.iter().cloned());
+    list(
+        &mut report,
+        "Faults",
+        events.iter().map(|event| format!("{:.1} s: {}", event.at.as_secs_f64(), event.what)),
+    );
+    let skipped = args
+        .faults
+        .iter()
+        .filter_map(|kind| Some(format!("{kind:?}: {}", faults::left_out(*kind, cluster)?)));
+    list(&mut report, "Skipped fault types", skipped);
+    Ok((report, wrong))
+}
+
+fn hits_ruler(action: &Action, cluster: &Cluster) -> bool {
+    let is_ruler = |name: &String| cluster.processes.iter().any(|p| p.name == *name && p.plays("ruler"));
+    match action {
+        Action::Kill(name) | Action::Stop(name) => is_ruler(name),
+        Action::Cut(pairs) => pairs.iter().any(|(from, to)| is_ruler(from) || is_ruler(to)),
+        Action::DiskFull(_) | Action::Store(_) | Action::Clock(..) => false,
+    }
+}
+
+impl Run<'_> {
+    fn history(&self) -> MutexGuard<'_, History> {
+        self.history.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Starts the webhook, and gives the rulers their configuration and rules.
+    fn set_up(&self) -> Result<()> {
+        let file = self.args.cluster.with_file_name("alertmanager.yml");
+        let ruler =
+            self.rulers.first().filter(|_| file.exists()).context("no ruler (xtask cluster --rulers 2)")?;
+        // With network namespaces, this is the address of the bridge.
+        let own_address = TcpStream::connect(ruler)?.local_addr()?.ip();
+        let sink = sink::serve(own_address, self.history.clone())?;
+        let route = json!({"receiver": self.name, "matchers": [format!("run={}", self.name)], "group_by": ["..."],
+            "group_wait": "200ms", "group_interval": "1s"});
+        let receiver = json!({"name": self.name, "webhook_configs": [{"url": format!("http://{sink}/")}]});
+        let config = json!({"route": {"receiver": "none", "routes": [route]}, "receivers": [{"name": "none"}, receiver]});
+        std::fs::write(file.with_extension("new"), config.to_string())?;
+        std::fs::rename(file.with_extension("new"), &file)?;
+        for ruler in &self.rulers {
+            let has_config = || {
+                let answer = Client::new(ruler).request("GET", "/alertmanager/api/v2/receivers", &[], b"");
+                answer.is_ok_and(|answer| String::from_utf8_lossy(&answer.body).contains(&self.name))
+            };
+            ensure!(self.wait_for(has_config), "{ruler} did not load {}", file.display());
+        }
+        let mut random = Random::new(self.args.seed, 3000);
+        for hold in HOLDS {
+            let alert = format!("For{hold}");
+            let rule = json!({"alert": alert, "for": format!("{hold}s"), "annotations": {"episode": "{{ $value }}"},
+                "expr": format!("checker_condition{{run={:?}, rule={alert:?}}} > 0", self.name)});
+            let group = json!({"name": alert, "interval": "1s", "rules": [rule]}).to_string();
+            self.send(
+                &self.rulers,
+                &mut random,
+                "POST",
+                &self.rules_path(),
+                "application/yaml",
+                group.as_bytes(),
+            )?;
+        }
+        Ok(())
+    }
+
+    fn rules_path(&self) -> String {
+        format!("/prometheus/config/v1/rules/{}", self.name)
+    }
+
+    fn remove_rules(&self) -> Result<()> {
+        let mut random = Random::new(self.args.seed, 3001);
+        self.send(&self.rulers, &mut random, "DELETE", &self.rules_path(), "text/plain", b"").map(drop)
+    }
+
+    /// Runs the clients while injecting faults. Returns the fault events and the clients' errors.
+    fn under_faults(&self, injector: &Injector, schedule: &[Fault]) -> (Vec<Event>, Vec<String>) {
+        std::thread::scope(|scope| {
+            let mut clients: Vec<_> = HOLDS.map(|hold| scope.spawn(move || self.drive_rule(hold))).into();
+            clients.extend((0..POSTERS).map(|poster| scope.spawn(move || self.post_alerts(poster))));
+            clients.push(scope.spawn(|| self.post_silenced_alerts()));
+            clients.extend(self.rulers.iter().map(|ruler| scope.spawn(|| self.watch(ruler))));
+            let events = injector.run(schedule, self.began, &self.stop);
+            std::thread::sleep(self.args.duration.saturating_sub(self.began.elapsed()));
+            self.stop.store(true, Relaxed);
+            injector.heal();
+            let outcome = |client: std::thread::ScopedJoinHandle<'_, Result<()>>| match client.join() {
+                Ok(outcome) => outcome,
+                Err(_) => bail!("a client panicked"),
+            };
+            (
+                events,
+                clients
+                    .into_iter()
+                    .filter_map(|client| outcome(client).err())
+                    .map(|e| format!("{e:#}"))
+                    .collect(),
+            )
+        })
+    }
+
+    /// Waits for at most `--retry-for`. Returns whether the condition came true.
+    fn wait_for(&self, mut condition: impl FnMut() -> bool) -> bool {
+        let began = Instant::now();
+        while !condition() {
+            if began.elapsed() > self.args.retry_for {
+                return false;
+            }
+            std::thread::sleep(Duration::from_millis(50));
+        }
+        true
+    }
+}
