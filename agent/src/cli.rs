@@ -8,7 +8,7 @@ use sextant_agent_buffer::{Credentials, HttpTransport, TlsFiles, Transport};
 use sextant_config::{
     Config, Key,
     cli::{Given, join_booleans, with_settings},
-    logging,
+    logging, yaml,
 };
 use sextant_proto::with_causes;
 use tokio::{
@@ -127,9 +127,18 @@ pub(crate) fn transport(config: &Config) -> Result<Arc<dyn Transport>> {
     Ok(Arc::new(transport.map_err(|e| anyhow!("credentials or certificates for the backend: {e}"))?))
 }
 
+fn has_rule_files(config: &Config) -> bool {
+    let text = config.optional("agent.scrape_config").and_then(|path| yaml::read(path.as_ref()).ok());
+    let file = text.and_then(|text| yaml::from_str::<serde_json::Value>(&text).ok());
+    file.is_some_and(|file| file.pointer("/rule_files/0").is_some())
+}
+
 async fn collect(config: Config, plan: Plan, transport: Arc<dyn Transport>) -> Result<()> {
     let (mut terminate, mut interrupt) = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
     let runtime = Arc::new(Runtime::open(&config, plan, Surroundings::OwnProcess).await?);
+    if has_rule_files(&config) {
+        tracing::warn!("an agent ignores rule_files; give the files to the backend's ruler.rule_files");
+    }
     let (stop, stopping) = watch::channel(false);
     http_server::start(&config, runtime.clone(), stopping.clone()).await?;
     tokio::spawn(async move {

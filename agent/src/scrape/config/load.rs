@@ -5,15 +5,16 @@ use std::{collections::HashSet, path::Path, time::Duration};
 use serde::de::Error as _;
 use serde_json::Value;
 use sextant_config::yaml::{self, Document, ErrorKind, Place};
+use sextant_relabel::{RelabelSection as Rule, expand_variables};
 
 use super::{
     JobConfig, JobSpec, Plan, ScrapeConfigs, StaticGroup,
-    schema::{File, Global, Group, Job, Rule},
-    values::{Interval, Unsupported, expand_variables, is_filled},
+    schema::{File, Global, Group, Job},
+    values::{Interval, Unsupported, is_filled},
 };
 use crate::{
     error::ConfigError,
-    relabel::{NameScheme, RelabelConfig, RelabelRule},
+    relabel::{NameScheme, RelabelRule},
     scrape::ScrapeProtocol,
 };
 
@@ -85,19 +86,16 @@ fn plan(top: &Section<'_>, parsed: &File) -> Result<Plan, ConfigError> {
     Ok(Plan { external_labels: labels.collect(), jobs })
 }
 
-/// The keys that ask for something other than scraping.
+/// The keys that ask for something other than scraping and rules.
 fn ignored_keys(file: &File) -> Vec<&'static str> {
     let File { global, scrape_configs: jobs, .. } = file;
     let mut failure_logs =
         jobs.iter().map(|job| &job.scrape_failure_log_file).chain([&global.scrape_failure_log_file]);
     let keys = [
-        ("alerting", is_filled(&file.alerting)),
         ("otlp", is_filled(&file.otlp)),
         ("query_log_file", !global.query_log_file.is_empty()),
         ("remote_read", is_filled(&file.remote_read)),
         ("remote_write", is_filled(&file.remote_write)),
-        ("rule_files", is_filled(&file.rule_files)),
-        ("rule_query_offset", global.rule_query_offset.and_then(Interval::nonzero).is_some()),
         ("runtime", is_filled(&file.runtime)),
         ("scrape_failure_log_file", failure_logs.any(|path| !path.is_empty())),
         ("storage", is_filled(&file.storage)),
@@ -319,20 +317,6 @@ impl Section<'_> {
 
     /// A key without a value is the empty string, or is absent if the action does not allow that.
     fn rule(&self, rule: &Rule, names: NameScheme) -> Result<RelabelRule, ConfigError> {
-        let compile = |without_value: Option<String>| {
-            let text = |key: &Option<Option<String>>| key.clone()?.or_else(|| without_value.clone());
-            let config = RelabelConfig {
-                source_labels: rule.source_labels.clone(),
-                separator: text(&rule.separator),
-                regex: text(&rule.regex),
-                modulus: rule.modulus,
-                target_label: rule.target_label.clone(),
-                replacement: text(&rule.replacement),
-                action: rule.action.clone(),
-            };
-            RelabelRule::new(config, names)
-        };
-        let compiled = compile(Some(String::new())).or_else(|_| compile(None));
-        compiled.map_err(|source| ConfigError::Relabel { path: self.place(), source })
+        rule.compile(names).map_err(|source| ConfigError::Relabel { path: self.place(), source })
     }
 }

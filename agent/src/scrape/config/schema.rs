@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Deserializer};
 use serde_json::Value;
+use sextant_relabel::RelabelSection as Rule;
 
 use super::values::{Bytes, Interval, Unsupported};
 
@@ -52,11 +53,14 @@ section! {
     File {
         global: Global,
         scrape_configs: Vec<Job>,
+        // The ruler reads these two.
+        #[allow(dead_code)]
         alerting: Value,
+        #[allow(dead_code)]
+        rule_files: Value,
         otlp: Value,
         remote_read: Value,
         remote_write: Value,
-        rule_files: Value,
         runtime: Value,
         storage: Value,
         tracing: Value,
@@ -67,9 +71,10 @@ section! {
 scrape_section! {
     Global {
         external_labels: BTreeMap<String, String>,
-        // Nearly every file sets this, and it has no effect without rules.
+        // The ruler reads these two.
         #[allow(dead_code)]
         evaluation_interval: Option<Interval>,
+        #[allow(dead_code)]
         rule_query_offset: Option<Interval>,
         query_log_file: String,
     }
@@ -187,21 +192,6 @@ section! {
 
 section! {
     Group { targets: Vec<String>, labels: BTreeMap<String, String>, }
-}
-
-section! {
-    Rule {
-        source_labels: Vec<String>,
-        #[serde(deserialize_with = "present")]
-        separator: Option<Option<String>>,
-        #[serde(deserialize_with = "present")]
-        regex: Option<Option<String>>,
-        modulus: u64,
-        target_label: String,
-        #[serde(deserialize_with = "present")]
-        replacement: Option<Option<String>>,
-        action: Option<String>,
-    }
 }
 
 /// Distinguishes a key without a value from an absent one.

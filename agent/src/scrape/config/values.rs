@@ -1,8 +1,7 @@
-//! Values in Prometheus' notation: durations, sizes and environment variables.
+//! Values in Prometheus' notation: durations and sizes.
 
-use std::{sync::LazyLock, time::Duration};
+use std::time::Duration;
 
-use regex::{Captures, Regex};
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -84,23 +83,6 @@ pub(super) fn is_filled(value: &Value) -> bool {
         Value::Array(items) => items.iter().any(is_filled),
         Value::Object(entries) => entries.values().any(is_filled),
     }
-}
-
-/// Replaces `$NAME` and `${NAME}` by the rules of Go's `os.Expand`. `$$` is a dollar sign.
-pub(super) fn expand_variables(text: &str) -> String {
-    static REFERENCE: LazyLock<Regex> = LazyLock::new(|| {
-        Regex::new(r"\$(?:\{([^}]*)\}|([*#$@!?0-9-]|[A-Za-z0-9_]+)|\{)").expect("a valid pattern")
-    });
-    let value =
-        |reference: &Captures<'_>| match reference.get(1).or(reference.get(2)).map_or("", |m| m.as_str()) {
-            "" => String::new(),
-            "$" => "$".to_owned(),
-            name => std::env::var(name).ok().filter(|value| !value.is_empty()).unwrap_or_else(|| {
-                tracing::warn!(name, "an environment variable in external_labels is empty or not set");
-                String::new()
-            }),
-        };
-    REFERENCE.replace_all(text, value).into_owned()
 }
 
 #[cfg(test)]
