@@ -1,3 +1,33 @@
 //! Stores rule groups, runs them, and serves their APIs.
+//!
+//! Every [`Source`] puts its groups into the alerting state through the [`Catalog`]. The ruler that holds a group's lease evaluates it,
+//! commits its alerts, and then sends what is committed. Any process with a copy of the state can serve the [`read_routes`].
+//!
+//! **Architecture Invariant:** only committed alerts are sent, and a firing alert is deleted only together with the record of its end.
 
 #![forbid(unsafe_code)]
+
+mod api;
+mod backoff;
+mod catalog;
+mod delivery;
+mod external;
+mod files;
+mod group;
+mod keys;
+mod metrics;
+mod prometheus_file;
+mod start;
+mod supervisor;
+#[cfg(test)]
+mod tests;
+
+/// The generated messages of `protos/scheduler.proto`.
+mod messages {
+    include!(concat!(env!("OUT_DIR"), "/sextant.scheduler.v1.rs"));
+}
+
+pub use catalog::{Catalog, Namespace, StoredGroup};
+pub use keys::Source;
+pub use metrics::describe_metrics;
+pub use start::{Dependencies, KEYS, Scheduler, read_routes, start};

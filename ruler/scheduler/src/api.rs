@@ -1,0 +1,7 @@
+//! The HTTP APIs: Prometheus' for the state of rules and alerts, and Mimir's and Loki's to change groups.
+
+mod config;
+mod filter;
+mod read;
+
+pub(crate) use self::{config::mount_ruler_apis, read::read_routes};

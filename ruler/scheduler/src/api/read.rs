@@ -1,0 +1,322 @@
+//! `/rules`, `/alerts` and `/alertmanagers`, as in Prometheus.
+
+use std::collections::{BTreeMap, HashMap};
+
+use axum::{
+    Extension, Router,
+    extract::{RawQuery, State},
+    http::header,
+    response::{IntoResponse, Response},
+    routing::get,
+};
+use prost::Message;
+use serde::Serialize;
+use serde_json::{Number, json};
+use sextant_alert::{Annotations, history, rfc3339};
+use sextant_model::TenantId;
+use sextant_proto::{ErrorClass, QueryLanguage};
+use sextant_rules::{Rule, RuleId, RuleKind, language_name};
+use sextant_server::{BadParameter, Params, Tenants, error};
+
+use super::filter::Filter;
+use crate::{
+    Catalog, StoredGroup, group,
+    keys::{self, ACTIVE, ALERTMANAGERS, GROUP, GroupId, STATUS},
+    messages::{ActiveAlert, Alertmanagers, Definition, Status},
+};
+
+/// The label of an alert's tenant if a request names several.
+const TENANT_LABEL: &str = "__tenant_id__";
+
+type Map = BTreeMap<String, String>;
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Page {
+    groups: Vec<GroupView>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    group_next_token: Option<String>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct GroupView {
+    name: String,
+    file: String,
+    rules: Vec<RuleView>,
+    interval: Number,
+    limit: usize,
+    evaluation_time: Number,
+    last_evaluation: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    tenant: Option<String>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct RuleView {
+    name: String,
+    query: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    language: Option<&'static str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    labels: Option<Map>,
+    #[serde(flatten)]
+    alerting: Option<AlertingView>,
+    health: &'static str,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    last_error: String,
+    evaluation_time: Number,
+    last_evaluation: String,
+    r#type: &'static str,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct AlertingView {
+    state: &'static str,
+    duration: Number,
+    keep_firing_for: Number,
+    annotations: Map,
+    alerts: Option<Vec<AlertView>>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct AlertView {
+    labels: Map,
+    annotations: Annotations,
+    state: &'static str,
+    active_at: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    keep_firing_since: Option<String>,
+    value: String,
+}
+
+#[derive(Serialize)]
+struct Success<T> {
+    status: &'static str,
+    data: T,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    warnings: Vec<String>,
+}
+
+#[derive(Clone)]
+struct Source {
+    catalog: Catalog,
+    default_interval: i64,
+}
+
+/// One request.
+struct Reader {
+    source: Source,
+    tenants: Vec<TenantId>,
+}
+
+pub(crate) fn read_routes(catalog: Catalog, default_interval: i64) -> Router {
+    let route = |respond: fn(&Reader, Params) -> Result<Response, BadParameter>| {
+        get(move |State(source): State<Source>, Extension(Tenants(tenants)), RawQuery(query)| async move {
+            if let Err(failure) = source.catalog.store.sync().await {
+                return error(failure.class(), &failure.to_string());
+            }
+            let respond = move || respond(&Reader { source, tenants }, Params::parse(query.as_deref(), b""));
+            match tokio::task::spawn_blocking(respond).await {
+                Ok(Ok(response)) => response,
+                Ok(Err(bad)) => error(ErrorClass::BadRequest, &bad.0),
+                Err(failure) => error(ErrorClass::Internal, &failure.to_string()),
+            }
+        })
+    };
+    Router::new()
+        .route("/rules", route(|reader, params| reader.rules(&Filter::parse(params)?)))
+        .route("/alerts", route(|reader, _| Ok(reader.alerts())))
+        .route("/alertmanagers", route(|reader, _| Ok(reader.alertmanagers())))
+        .with_state(Source { catalog, default_interval })
+}
+
+fn success(data: impl Serialize, warnings: Vec<String>) -> Response {
+    match serde_json::to_vec(&Success { status: "success", data, warnings }) {
+        Ok(body) => ([(header::CONTENT_TYPE, "application/json")], body).into_response(),
+        Err(failure) => error(ErrorClass::Internal, &failure.to_string()),
+    }
+}
+
+/// Whole seconds have no fraction, for clients that expect an integer.
+fn number(seconds: f64) -> Number {
+    Number::from_f64(seconds).filter(|_| seconds.fract() != 0.0).unwrap_or_else(|| (seconds as i64).into())
+}
+
+fn seconds(milliseconds: i64) -> Number {
+    number(milliseconds as f64 / 1000.0)
+}
+
+/// As Go's format `e`, such as `1.5e+01`.
+fn scientific(value: f64) -> String {
+    match format!("{value:e}").split_once('e') {
+        Some((digits, exponent)) => format!("{digits}e{:+03}", exponent.parse::<i32>().unwrap_or(0)),
+        None => sextant_promql::format_float(value),
+    }
+}
+
+/// The token that Prometheus has for a group, unless `repeats` earlier groups have the same names.
+fn token(stored: &StoredGroup, repeats: usize) -> String {
+    let text = format!("{};{}{}", stored.namespace, stored.group.name, "\0".repeat(repeats));
+    hex::encode(ring::digest::digest(&ring::digest::SHA1_FOR_LEGACY_USE_ONLY, text.as_bytes()))
+}
+
+/// The stored state of a group.
+struct GroupState {
+    status: Status,
+    alerts: HashMap<RuleId, Vec<AlertView>>,
+}
+
+impl Reader {
+    /// Ordered by namespace and name.
+    fn groups(&self) -> Vec<(&TenantId, StoredGroup)> {
+        let of = |tenant| self.source.catalog.groups(tenant).into_iter().map(move |group| (tenant, group));
+        let mut groups: Vec<_> = self.tenants.iter().flat_map(of).collect();
+        groups.sort_by(|(_, a), (_, b)| (&a.namespace, &a.group.name).cmp(&(&b.namespace, &b.group.name)));
+        groups
+    }
+
+    fn state(&self, id: &GroupId) -> GroupState {
+        let (status, stored): (Status, Vec<_>) = {
+            let table = self.source.catalog.store.view();
+            let stored = table.scan(&id.key(ACTIVE)).map(|(_, value)| value.clone()).collect();
+            (keys::read(&table, &id.key(STATUS)).unwrap_or_default(), stored)
+        };
+        let mut stored: Vec<_> =
+            stored.into_iter().filter_map(|value| ActiveAlert::decode(value).ok()).collect();
+        stored.sort_by_cached_key(ActiveAlert::labels);
+        let mut alerts = HashMap::<_, Vec<_>>::new();
+        for alert in stored {
+            let (labels, tenant) = (alert.labels(), self.tenant_name(&id.tenant));
+            let labels = labels.iter().map(|(name, value)| (name.to_owned(), value.to_owned()));
+            alerts.entry(alert.rule).or_default().push(AlertView {
+                labels: labels.chain(tenant.map(|tenant| (TENANT_LABEL.to_owned(), tenant))).collect(),
+                annotations: alert.all_annotations(),
+                state: if alert.fired_at.is_some() { history::FIRING } else { history::PENDING },
+                active_at: rfc3339(Some(alert.active_at)),
+                keep_firing_since: alert.keep_firing_since.map(|since| rfc3339(Some(since))),
+                value: scientific(alert.latest_value(&status)),
+            });
+        }
+        GroupState { status, alerts }
+    }
+
+    fn tenant_name(&self, tenant: &TenantId) -> Option<String> {
+        (self.tenants.len() > 1).then(|| tenant.to_string())
+    }
+
+    fn rules(&self, filter: &Filter) -> Result<Response, BadParameter> {
+        let groups = self.groups();
+        let namesakes =
+            groups.chunk_by(|(_, a), (_, b)| a.namespace == b.namespace && a.group.name == b.group.name);
+        let mut rest = namesakes.flat_map(|groups| groups.iter().enumerate()).peekable();
+        if let Some(first) = &filter.token {
+            while rest.next_if(|(repeats, (_, stored))| token(stored, *repeats) != *first).is_some() {}
+            if rest.peek().is_none() {
+                let reason = format!("invalid group_next_token '{first}'. were rule groups changed?");
+                return Err(BadParameter::invalid("group_next_token", reason));
+            }
+        }
+        let mut page = Page { groups: Vec::new(), group_next_token: None };
+        for (repeats, (tenant, stored)) in rest.filter(|(_, (_, stored))| filter.has_group(stored)) {
+            let view = self.group(tenant, stored, filter);
+            if view.rules.is_empty() {
+                continue;
+            }
+            if Some(page.groups.len()) == filter.group_limit {
+                page.group_next_token = Some(token(stored, repeats));
+                break;
+            }
+            page.groups.push(view);
+        }
+        let origins = self.tenants.iter().flat_map(|tenant| self.source.catalog.origins(tenant));
+        let failed = origins.filter(|(_, origin)| !origin.error.is_empty() && filter.has_file(&origin.name));
+        Ok(success(page, failed.map(|(_, origin)| origin.error).collect()))
+    }
+
+    fn group(&self, tenant: &TenantId, stored: &StoredGroup, filter: &Filter) -> GroupView {
+        let StoredGroup { source, namespace, group } = stored;
+        let id = GroupId::new(tenant, *source, namespace, &group.name);
+        let mut state = self.state(&id);
+        let rules = group.rules.iter().zip(group.rule_ids()).filter_map(|(rule, id)| {
+            let labels = group.labels_of(rule);
+            filter.has_rule(rule, &labels).then(|| rule_view(rule, id, labels, &mut state, filter))
+        });
+        let rules = rules.collect();
+        // The ruler's default may differ from this process's.
+        let definition: Option<Definition> = keys::read(&self.source.catalog.store.view(), &id.key(GROUP));
+        let defaults =
+            [state.status.interval, definition.map_or(0, |definition| definition.default_interval)];
+        let default =
+            defaults.into_iter().find(|interval| *interval > 0).unwrap_or(self.source.default_interval);
+        GroupView {
+            name: group.name.clone(),
+            file: namespace.clone(),
+            rules,
+            interval: seconds(group::interval(
+                group,
+                *source,
+                default,
+                &self.source.catalog.limits.of(tenant),
+            )),
+            limit: group.limit,
+            evaluation_time: number(state.status.seconds),
+            last_evaluation: rfc3339(Some(state.status.time).filter(|time| *time != 0)),
+            tenant: self.tenant_name(tenant),
+        }
+    }
+
+    fn alerts(&self) -> Response {
+        let mut alerts = Vec::new();
+        for (tenant, StoredGroup { source, namespace, group }) in self.groups() {
+            let mut state = self.state(&GroupId::new(tenant, source, &namespace, &group.name));
+            alerts.extend(group.rule_ids().iter().filter_map(|id| state.alerts.remove(id)).flatten());
+        }
+        success(BTreeMap::from([("alerts", alerts)]), Vec::new())
+    }
+
+    fn alertmanagers(&self) -> Response {
+        let stored: Alertmanagers =
+            keys::read(&self.source.catalog.store.view(), ALERTMANAGERS).unwrap_or_default();
+        let is_shown =
+            |owner: &str| owner.is_empty() || self.tenants.iter().any(|tenant| tenant.as_str() == owner);
+        let urls = |is_dropped| -> Vec<_> {
+            let shown =
+                stored.items.iter().filter(|item| item.is_dropped == is_dropped && is_shown(&item.tenant));
+            shown.map(|item| json!({ "url": item.url })).collect()
+        };
+        success(json!({ "activeAlertmanagers": urls(false), "droppedAlertmanagers": urls(true) }), Vec::new())
+    }
+}
+
+fn rule_view(rule: &Rule, id: RuleId, labels: Map, state: &mut GroupState, filter: &Filter) -> RuleView {
+    let alerting = (rule.kind == RuleKind::Alerting).then(|| {
+        let alerts = state.alerts.remove(&id).unwrap_or_default();
+        let has = |state: &&str| alerts.iter().any(|alert| alert.state == *state);
+        AlertingView {
+            state: [history::FIRING, history::PENDING].into_iter().find(has).unwrap_or(history::INACTIVE),
+            duration: seconds(rule.hold),
+            keep_firing_for: seconds(rule.keep_firing_for),
+            annotations: rule.annotations.clone(),
+            alerts: (!filter.excludes_alerts).then_some(alerts),
+        }
+    });
+    let is_promql = rule.language == QueryLanguage::PromQl;
+    let parsed = is_promql.then(|| sextant_promql::parse_expr(&rule.expr).ok()).flatten();
+    let status = state.status.rules.iter().find(|status| status.id == id);
+    RuleView {
+        name: rule.name.clone(),
+        query: parsed.map_or_else(|| rule.expr.trim().to_owned(), |expr| expr.to_string()),
+        language: (!is_promql).then(|| language_name(rule.language)),
+        labels: (alerting.is_some() || !labels.is_empty()).then_some(labels),
+        health: status.map_or("unknown", |status| if status.error.is_empty() { "ok" } else { "err" }),
+        last_error: status.map(|status| status.error.clone()).unwrap_or_default(),
+        evaluation_time: number(status.map_or(0.0, |status| status.seconds)),
+        last_evaluation: rfc3339(status.map(|_| state.status.time)),
+        r#type: if alerting.is_some() { "alerting" } else { "recording" },
+        alerting,
+    }
+}

@@ -1,0 +1,311 @@
+//! The stored rule groups of all sources.
+
+use std::{
+    collections::{BTreeMap, BTreeSet, HashMap},
+    sync::Arc,
+};
+
+use parking_lot::Mutex;
+use prost::Message;
+use sextant_kv::{KvError, Lease, Store, Table, Transaction};
+use sextant_model::{Matcher, TenantId};
+use sextant_proto::{LimitsHandle, TenantLimits};
+use sextant_rules::{CLUSTER_LABEL, RuleGroup, parse_group};
+use xxhash_rust::xxh3::xxh3_64;
+
+use crate::{
+    Source,
+    keys::{self, GROUP, GroupId, ORIGIN},
+    messages::{Definition, Origin},
+};
+
+/// The characters of an error that are stored.
+const ERROR_CHARS_MAX: usize = 4000;
+
+/// A file or object with rule groups.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Namespace {
+    /// `file` in the API.
+    pub name: String,
+    /// Its rules read only this cluster's data, and their results get its label.
+    /// To exclude clusters from one group, call [`RuleGroup::restrict`] with a negative matcher.
+    pub cluster: Option<String>,
+    /// Groups with distinct names, or why they cannot be loaded. With an error, the stored groups keep running.
+    pub groups: Result<Vec<RuleGroup>, String>,
+}
+
+/// A group as it runs. The cluster of its namespace is in [`RuleGroup::cluster`].
+#[derive(Clone, Debug)]
+pub struct StoredGroup {
+    pub source: Source,
+    pub namespace: String,
+    pub group: Arc<RuleGroup>,
+}
+
+/// Why groups were not stored.
+pub(crate) enum Refusal {
+    /// A limit is exceeded.
+    Invalid(String),
+    Store(KvError),
+}
+
+impl From<KvError> for Refusal {
+    fn from(error: KvError) -> Self {
+        match error {
+            KvError::Limit(reason) => Self::Invalid(reason),
+            error => Self::Store(error),
+        }
+    }
+}
+
+/// Lists and replaces stored groups. Clones share a cache.
+#[derive(Clone)]
+pub struct Catalog {
+    pub(crate) store: Store,
+    pub(crate) limits: LimitsHandle,
+    /// The groups that were last listed, by the hash of their definition.
+    parsed: Arc<Mutex<HashMap<TenantId, HashMap<u64, Arc<RuleGroup>>>>>,
+}
+
+impl Catalog {
+    pub fn new(store: Store, limits: LimitsHandle) -> Self {
+        Self { store, limits, parsed: Arc::default() }
+    }
+
+    /// A tenant's groups in the store's copy, ordered by namespace and name. Only changed groups are parsed again.
+    pub fn groups(&self, tenant: &TenantId) -> Vec<StoredGroup> {
+        let stored: Vec<_> = {
+            let (table, prefix) = (self.store.view(), keys::prefix(tenant, GROUP));
+            let entries = table.scan(&prefix).map(|(key, value)| (GroupId::of_key(key), value));
+            entries.filter_map(|(id, value)| Some((id?.0.source, value.clone()))).collect()
+        };
+        let before = self.parsed.lock().get(tenant).cloned().unwrap_or_default();
+        let (mut parsed, mut groups) = (HashMap::new(), Vec::new());
+        for (source, value) in stored {
+            let hash = xxh3_64(&value).wrapping_add(source as u64);
+            let Ok(definition) = Definition::decode(value) else { continue };
+            let parse = || definition.parse(source).ok().map(Arc::new);
+            let Some(group) = before.get(&hash).cloned().or_else(parse) else { continue };
+            parsed.insert(hash, group.clone());
+            groups.push(StoredGroup { source, namespace: definition.namespace, group });
+        }
+        if parsed.is_empty() {
+            self.parsed.lock().remove(tenant);
+        } else {
+            self.parsed.lock().insert(tenant.clone(), parsed);
+        }
+        groups.sort_by(|a, b| (&a.namespace, &a.group.name).cmp(&(&b.namespace, &b.group.name)));
+        groups
+    }
+
+    /// The tenants that have namespaces of a source in the store's copy.
+    pub fn tenants(&self, source: Source) -> Vec<TenantId> {
+        let table = self.store.view();
+        let has =
+            |tenant: &TenantId| table.scan(&keys::source_prefix(tenant, ORIGIN, source)).next().is_some();
+        keys::tenants(&table).filter(has).collect()
+    }
+
+    /// Makes these the only namespaces of a source. It syncs, and commits each namespace that has changed. One that exceeds a limit or
+    /// cannot be scoped gets that as its error. New errors are logged. After a failure, call it again.
+    pub async fn replace(
+        &self,
+        tenant: &TenantId,
+        source: Source,
+        namespaces: &[Namespace],
+        lease: Option<&Lease>,
+    ) -> Result<(), KvError> {
+        self.replace_with(tenant, source, namespaces, &Definition::default(), lease).await
+    }
+
+    /// Like [`Self::replace`], with the defaults in `template`.
+    pub(crate) async fn replace_with(
+        &self,
+        tenant: &TenantId,
+        source: Source,
+        namespaces: &[Namespace],
+        template: &Definition,
+        lease: Option<&Lease>,
+    ) -> Result<(), KvError> {
+        self.store.sync().await?;
+        let limits = self.limits.of(tenant);
+        let writer = Writer { tenant, source, limits: &limits, lease };
+        let kept: BTreeSet<&str> = namespaces.iter().map(|namespace| namespace.name.as_str()).collect();
+        let remove = |table: &Table, transaction: &mut Transaction| {
+            writer.remove_others(table, transaction, &kept);
+            Ok::<_, KvError>(())
+        };
+        self.store.update(remove).await?;
+        for namespace in namespaces {
+            let name = &namespace.name;
+            let error = match writer.definitions(namespace, template) {
+                Ok(groups) => match self.store.update(|table, t| writer.put(table, t, name, &groups)).await {
+                    Ok(()) => continue,
+                    Err(Refusal::Invalid(reason)) => format!("{name}: {reason}"),
+                    Err(Refusal::Store(error)) => return Err(error),
+                },
+                Err(reason) => reason,
+            };
+            let record = |table: &Table, transaction: &mut Transaction| {
+                Ok::<_, KvError>(writer.put_origin(table, transaction, name, Some(&error)))
+            };
+            let is_new = match self.store.update(record).await {
+                Err(KvError::Limit(_)) => true,
+                other => other?,
+            };
+            // Files are logged when they are read.
+            if is_new
+                && (namespace.groups.is_ok() || !matches!(source, Source::File | Source::PrometheusFile))
+            {
+                tracing::error!(%tenant, error, "cannot load rules; the last good ones keep running");
+            }
+        }
+        Ok(())
+    }
+
+    /// The source, the name and the state of a tenant's files and objects.
+    pub(crate) fn origins(&self, tenant: &TenantId) -> Vec<(Source, Origin)> {
+        let table = self.store.view();
+        let mut origins = Vec::new();
+        for source in [Source::File, Source::PrometheusFile, Source::Kubernetes, Source::Builtin] {
+            let prefix = keys::source_prefix(tenant, ORIGIN, source);
+            origins.extend(keys::scan(&table, &prefix).map(|(_, origin)| (source, origin)));
+        }
+        origins
+    }
+}
+
+impl Definition {
+    pub(crate) fn parse(&self, source: Source) -> Result<RuleGroup, String> {
+        parse_group(&self.namespace, &self.yaml, source.language()).map_err(|e| e.to_string())
+    }
+}
+
+pub(crate) fn shortened(error: &str) -> String {
+    error.chars().take(ERROR_CHARS_MAX).collect()
+}
+
+/// Encoded definitions by key.
+pub(crate) type Definitions = BTreeMap<String, Vec<u8>>;
+
+/// Changes the groups of one source.
+pub(crate) struct Writer<'a> {
+    pub tenant: &'a TenantId,
+    pub source: Source,
+    pub limits: &'a TenantLimits,
+    pub lease: Option<&'a Lease>,
+}
+
+impl Writer<'_> {
+    /// Scopes, checks and encodes the groups of a namespace.
+    pub fn definitions(&self, namespace: &Namespace, template: &Definition) -> Result<Definitions, String> {
+        let mut definitions = Definitions::new();
+        for mut group in namespace.groups.clone()? {
+            let (name, count, max) = (&namespace.name, group.rules.len(), self.limits.max_rules_per_group);
+            if self.source.is_limited() && max > 0 && count > max {
+                return Err(format!(
+                    "{name}: limit max_rules_per_group ({max}) exceeded by the {count} rules of group {:?}; \
+                     raise it with the limits key max_rules_per_group",
+                    group.name
+                ));
+            }
+            if let Some(cluster) = &namespace.cluster {
+                group.restrict(Matcher::equal(CLUSTER_LABEL, cluster)).map_err(|e| format!("{name}: {e}"))?;
+                group.label_cluster(cluster);
+            }
+            let key = GroupId::new(self.tenant, self.source, name, &group.name).key(GROUP);
+            let (namespace, yaml) = (name.clone(), group.to_yaml());
+            let definition = Definition { namespace, name: group.name, yaml, ..*template };
+            definitions.insert(key, definition.encode_to_vec());
+        }
+        Ok(definitions)
+    }
+
+    fn fence(&self, transaction: &mut Transaction) {
+        if let Some(lease) = self.lease {
+            transaction.fence(lease);
+        }
+    }
+
+    fn remove_others(&self, table: &Table, transaction: &mut Transaction, kept: &BTreeSet<&str>) {
+        self.fence(transaction);
+        let prefix = keys::source_prefix(self.tenant, ORIGIN, self.source);
+        for (key, origin) in keys::scan::<Origin>(table, &prefix) {
+            if !kept.contains(origin.name.as_str()) {
+                transaction.delete(key);
+                table.scan(&self.groups_prefix(&origin.name)).for_each(|(key, _)| transaction.delete(key));
+            }
+        }
+    }
+
+    pub fn groups_prefix(&self, namespace: &str) -> String {
+        keys::namespace_prefix(self.tenant, GROUP, self.source, namespace)
+    }
+
+    /// Replaces the groups of a namespace.
+    fn put(
+        &self,
+        table: &Table,
+        transaction: &mut Transaction,
+        namespace: &str,
+        groups: &Definitions,
+    ) -> Result<(), Refusal> {
+        let prefix = self.groups_prefix(namespace);
+        let removed: Vec<_> = table.scan(&prefix).filter(|(key, _)| !groups.contains_key(*key)).collect();
+        removed.iter().for_each(|(key, _)| transaction.delete(*key));
+        self.put_groups(table, transaction, groups, removed.len())?;
+        self.put_origin(table, transaction, namespace, None);
+        Ok(())
+    }
+
+    /// Writes the groups that have changed, while `removed` others are deleted.
+    pub fn put_groups(
+        &self,
+        table: &Table,
+        transaction: &mut Transaction,
+        groups: &Definitions,
+        removed: usize,
+    ) -> Result<(), Refusal> {
+        let added = groups.keys().filter(|key| table.get(key).is_none()).count().saturating_sub(removed);
+        let max = self.limits.max_rule_groups;
+        if self.source.is_limited() && max > 0 && added > 0 {
+            let prefix = keys::prefix(self.tenant, GROUP);
+            let ids = table.scan(&prefix).filter_map(|(key, _)| GroupId::of_key(key));
+            if ids.filter(|(id, _)| id.source.is_limited()).count() + added > max {
+                return Err(Refusal::Invalid(format!(
+                    "limit max_rule_groups ({max}) exceeded; raise it with the limits key max_rule_groups"
+                )));
+            }
+            // This key never exists. Writing it makes concurrent additions conflict, so the count holds.
+            transaction.delete(prefix);
+        }
+        transaction.limit_scope(self.limits.max_alerting_state_bytes);
+        for (key, value) in
+            groups.iter().filter(|(key, value)| table.get(key).is_none_or(|old| old != *value))
+        {
+            transaction.put(key, value.clone());
+        }
+        Ok(())
+    }
+
+    /// Records whether a namespace is loaded, and returns whether anything is to be committed.
+    fn put_origin(
+        &self,
+        table: &Table,
+        transaction: &mut Transaction,
+        name: &str,
+        error: Option<&str>,
+    ) -> bool {
+        self.fence(transaction);
+        transaction.limit_scope(self.limits.max_alerting_state_bytes);
+        let key = keys::namespace_prefix(self.tenant, ORIGIN, self.source, name);
+        let old: Option<Origin> = keys::read(table, &key);
+        let was_loaded = error.is_none() || old.as_ref().is_some_and(|old| old.was_loaded);
+        let new = Origin { name: name.to_owned(), error: shortened(error.unwrap_or_default()), was_loaded };
+        // Any change of the groups writes this key too, so that two versions of a namespace conflict instead of mixing.
+        if old.as_ref() != Some(&new) || !transaction.is_empty() {
+            transaction.put(key, new.encode_to_vec());
+        }
+        !transaction.is_empty()
+    }
+}

@@ -1,0 +1,319 @@
+//! Publishes rule files when the process starts and when they change.
+
+use std::{
+    collections::{BTreeMap, HashSet},
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::Duration,
+};
+
+use glob::MatchOptions;
+use prost::Message;
+use sextant_config::yaml;
+use sextant_kv::KvError;
+use sextant_model::TenantId;
+use sextant_rules::parse_file;
+use tokio::sync::Mutex;
+use xxhash_rust::xxh3::xxh3_64;
+
+use crate::{
+    Catalog, Namespace, Source,
+    backoff::Backoff,
+    delivery::Delivery,
+    keys::{self, ALERTMANAGERS},
+    messages::{Alertmanagers, Definition},
+    prometheus_file::PrometheusFile,
+    supervisor::Ruler,
+};
+
+const POLL: Duration = Duration::from_secs(2);
+/// A change must last this long, since an editor empties a file before it writes it.
+const SETTLE: Duration = Duration::from_millis(300);
+const FILES_MAX: usize = 10_000;
+
+/// Where the rule files are.
+#[derive(Clone)]
+pub(crate) struct Locations {
+    pub tenant: TenantId,
+    pub patterns: Vec<String>,
+    pub prometheus_file: Option<PathBuf>,
+}
+
+/// The text of a file, or why it cannot be read.
+type Text = Result<String, String>;
+
+/// The rule files at one time.
+#[derive(Default, PartialEq)]
+struct Contents {
+    files: BTreeMap<(Source, String), Text>,
+    /// The patterns that match nothing.
+    unmatched: Vec<(Source, String)>,
+}
+
+impl Contents {
+    fn read(patterns: &[(Source, String)]) -> Self {
+        // Hidden files are those of editors, and the second copy in a Kubernetes volume.
+        let options = MatchOptions { require_literal_leading_dot: true, ..MatchOptions::new() };
+        let (mut contents, mut seen) = (Self::default(), HashSet::new());
+        for (source, pattern) in patterns {
+            let paths: Vec<_> = match glob::glob_with(pattern, options) {
+                Ok(paths) => paths.map(|path| path.unwrap_or_else(|e| e.path().to_owned())).collect(),
+                Err(error) => {
+                    contents.files.insert((*source, pattern.clone()), Err(error.to_string()));
+                    continue;
+                }
+            };
+            if paths.is_empty() {
+                contents.unmatched.push((*source, pattern.clone()));
+            }
+            for path in paths {
+                let text = match path.canonicalize() {
+                    Ok(real) if !seen.insert(real.clone()) => continue,
+                    Ok(real) if real.is_dir() && is_literal(pattern) => Err(format!(
+                        "it is a directory; name its files, as in {}",
+                        path.join("*.yml").display()
+                    )),
+                    Ok(real) if !real.is_file() && !is_literal(pattern) => continue,
+                    Ok(real) if !real.is_file() => Err("it is not a regular file".to_owned()),
+                    _ if seen.len() > FILES_MAX => Err(format!("there are more than {FILES_MAX} rule files")),
+                    _ => yaml::read(&path).map_err(|e| e.to_string()),
+                };
+                contents.files.insert((*source, path.to_string_lossy().into_owned()), text);
+            }
+        }
+        contents
+    }
+
+    fn parse(&self, source: Source) -> Vec<Namespace> {
+        let files = self.files.iter().filter(|((of, _), _)| *of == source);
+        let namespaces = files.map(|((_, name), text)| {
+            let text = text.as_ref().map_err(|error| format!("{name}: {error}"));
+            let groups =
+                text.and_then(|text| parse_file(name, text, source.language()).map_err(|e| e.to_string()));
+            Namespace { name: name.clone(), cluster: None, groups }
+        });
+        namespaces.collect()
+    }
+}
+
+fn is_literal(pattern: &str) -> bool {
+    !pattern.contains(['*', '?', '['])
+}
+
+/// Runs work that reads or parses files.
+async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
+    match tokio::task::spawn_blocking(work).await.map_err(|error| error.try_into_panic()) {
+        Ok(value) => value,
+        Err(Ok(panic)) => std::panic::resume_unwind(panic),
+        // The runtime shuts down.
+        Err(Err(_)) => std::future::pending().await,
+    }
+}
+
+#[derive(Default)]
+struct State {
+    /// The hash of the `prometheus.yml` as it was last read.
+    prometheus_text: Option<Result<u64, String>>,
+    /// Its last good version.
+    prometheus: Option<PrometheusFile>,
+    /// Why its last version is rejected.
+    prometheus_error: Option<String>,
+    contents: Arc<Contents>,
+    /// What is read but not yet stored.
+    unpublished: Option<[(Source, Vec<Namespace>); 2]>,
+}
+
+/// A ruler's files.
+pub(crate) struct Files {
+    locations: Locations,
+    ruler: Arc<Ruler>,
+    catalog: Catalog,
+    state: Mutex<State>,
+}
+
+impl Files {
+    /// Reads the `prometheus.yml`, so that no alert is sent without its settings.
+    pub fn new(locations: Locations, ruler: Arc<Ruler>, catalog: Catalog) -> Self {
+        let mut files = Self { locations, ruler, catalog, state: Mutex::default() };
+        let mut state = State::default();
+        files.apply_prometheus_file(&mut state, files.locations.prometheus_file.as_deref().map(read_text));
+        files.state = Mutex::new(state);
+        files
+    }
+
+    /// Publishes the files and their changes. It fails only at first, if a file of `patterns` has never been good.
+    pub async fn run(&self) -> Result<(), String> {
+        {
+            let mut state = self.state.lock().await;
+            self.read(&mut state).await;
+            let mut backoff = Backoff::default();
+            while self.catalog.store.sync().await.is_err() {
+                backoff.wait().await;
+            }
+            self.check_start(&state)?;
+        }
+        let is_static = self.locations.patterns.is_empty() && self.locations.prometheus_file.is_none();
+        loop {
+            // The store logs its outages.
+            if self.publish(&mut *self.state.lock().await).await.is_ok() && is_static {
+                return Ok(());
+            }
+            tokio::time::sleep(POLL).await;
+            self.poll(&mut *self.state.lock().await).await;
+        }
+    }
+
+    /// Reads and publishes all files, whether or not they have changed.
+    pub async fn reload(&self) -> Result<(), String> {
+        let state = self.state.try_lock();
+        let mut state = match state {
+            Ok(state) => state,
+            // The first publication waits for the store without a limit.
+            Err(_) => {
+                self.catalog.store.sync().await.map_err(|e| e.to_string())?;
+                self.state.lock().await
+            }
+        };
+        let text = self.prometheus_text().await;
+        self.apply_prometheus_file(&mut state, text);
+        self.read(&mut state).await;
+        let namespaces = state.unpublished.iter().flatten().flat_map(|(_, namespaces)| namespaces);
+        let mut errors: Vec<_> =
+            namespaces.filter_map(|namespace| namespace.groups.as_ref().err().cloned()).collect();
+        errors.extend(state.prometheus_error.clone());
+        errors.extend(self.publish(&mut state).await.err().map(|e| e.to_string()));
+        if errors.is_empty() { Ok(()) } else { Err(errors.join("\n")) }
+    }
+
+    async fn poll(&self, state: &mut State) {
+        let text = self.prometheus_text().await;
+        if text.as_ref().map(hash) != state.prometheus_text {
+            tokio::time::sleep(SETTLE).await;
+            if self.prometheus_text().await == text {
+                self.apply_prometheus_file(state, text);
+                self.read(state).await;
+            }
+            return;
+        }
+        let contents = self.contents(state).await;
+        if contents != *state.contents {
+            tokio::time::sleep(SETTLE).await;
+            if self.contents(state).await == contents {
+                self.parse(state, contents).await;
+            }
+        }
+    }
+
+    async fn prometheus_text(&self) -> Option<Text> {
+        let path = self.locations.prometheus_file.clone()?;
+        Some(blocking(move || read_text(&path)).await)
+    }
+
+    fn apply_prometheus_file(&self, state: &mut State, text: Option<Text>) {
+        let Some((path, text)) = self.locations.prometheus_file.as_ref().zip(text) else { return };
+        state.prometheus_text = Some(hash(&text));
+        let parsed = text.and_then(|text| PrometheusFile::parse(&text, path.parent().unwrap_or(path)));
+        state.prometheus_error = parsed.as_ref().err().map(|error| format!("{}: {error}", path.display()));
+        let Ok(parsed) = parsed else {
+            return tracing::error!(error = state.prometheus_error, "cannot load rule_files and alerting");
+        };
+        for problem in &parsed.problems {
+            tracing::error!(
+                error = format!("{}: {problem}", path.display()),
+                "a part of alerting is not used"
+            );
+        }
+        let from_file = Some((self.locations.tenant.clone(), parsed.alerting.clone()));
+        self.ruler
+            .delivery
+            .send_modify(|old| *old = Arc::new(Delivery { from_file, ..Delivery::clone(old) }));
+        state.prometheus = Some(parsed);
+    }
+
+    async fn contents(&self, state: &State) -> Contents {
+        let own = self.locations.patterns.iter().map(|pattern| (Source::File, pattern.clone()));
+        let listed = state.prometheus.iter().flat_map(|file| &file.rule_files);
+        // A file that both name gets the defaults of the `prometheus.yml`.
+        let patterns: Vec<_> =
+            listed.map(|pattern| (Source::PrometheusFile, pattern.clone())).chain(own).collect();
+        blocking(move || Contents::read(&patterns)).await
+    }
+
+    async fn read(&self, state: &mut State) {
+        let contents = self.contents(state).await;
+        self.parse(state, contents).await;
+    }
+
+    async fn parse(&self, state: &mut State, contents: Contents) {
+        for (_, pattern) in contents.unmatched.iter().filter(|new| !state.contents.unmatched.contains(new)) {
+            tracing::warn!(pattern, "no rule file matches");
+        }
+        let contents = Arc::new(contents);
+        state.contents = contents.clone();
+        let parsed =
+            blocking(move || [Source::File, Source::PrometheusFile].map(|s| (s, contents.parse(s)))).await;
+        for error in parsed.iter().flat_map(|(_, all)| all).filter_map(|file| file.groups.as_ref().err()) {
+            tracing::error!(%error, "cannot load a rule file; its last good rules keep running");
+        }
+        state.unpublished = Some(parsed);
+    }
+
+    fn check_start(&self, state: &State) -> Result<(), String> {
+        let origins = self.catalog.origins(&self.locations.tenant);
+        let is_stored = |name: &str| {
+            origins.iter().any(|(source, o)| {
+                *source == Source::File && o.was_loaded && Path::new(&o.name) == Path::new(name)
+            })
+        };
+        let own = state.unpublished.iter().flatten().filter(|(source, _)| *source == Source::File);
+        let new = own.flat_map(|(_, namespaces)| namespaces).filter(|namespace| !is_stored(&namespace.name));
+        let mut errors: Vec<_> =
+            new.filter_map(|namespace| namespace.groups.as_ref().err().cloned()).collect();
+        for (source, pattern) in &state.contents.unmatched {
+            if *source == Source::File && is_literal(pattern) && !is_stored(pattern.trim_start_matches("./"))
+            {
+                errors.push(format!("{pattern}: no such file"));
+            }
+        }
+        if errors.is_empty() { Ok(()) } else { Err(errors.join("\n")) }
+    }
+
+    async fn publish(&self, state: &mut State) -> Result<(), KvError> {
+        let Some(unpublished) = &state.unpublished else { return Ok(()) };
+        let own = &self.locations.tenant;
+        for (source, namespaces) in unpublished {
+            let mut template = Definition::default();
+            match (source, &state.prometheus) {
+                (Source::PrometheusFile, Some(file)) => {
+                    template.default_interval = file.evaluation_interval;
+                    template.default_query_offset = file.query_offset;
+                }
+                // Without a good version of that file, the stored groups keep running.
+                (Source::PrometheusFile, None) if state.prometheus_error.is_some() => continue,
+                _ => {}
+            }
+            self.catalog.replace_with(own, *source, namespaces, &template, None).await?;
+            for former in self.catalog.tenants(*source).iter().filter(|tenant| *tenant != own) {
+                self.catalog.replace(former, *source, &[], None).await?;
+            }
+        }
+        let described = self.ruler.delivery.borrow().describe();
+        let stored = self.catalog.store.update(|table, transaction| {
+            if keys::read::<Alertmanagers>(table, ALERTMANAGERS).unwrap_or_default() != described {
+                transaction.put(ALERTMANAGERS, described.encode_to_vec());
+            }
+            Ok::<_, KvError>(())
+        });
+        stored.await?;
+        state.unpublished = None;
+        Ok(())
+    }
+}
+
+fn read_text(path: &Path) -> Text {
+    yaml::read(path).map_err(|e| e.to_string())
+}
+
+fn hash(text: &Text) -> Result<u64, String> {
+    text.as_ref().map(|text| xxh3_64(text.as_bytes())).map_err(String::clone)
+}

@@ -1,0 +1,150 @@
+//! The work on one group while this ruler holds its lease.
+//!
+//! Evaluating, adding context and sending are separate loops that meet only in the store. So a slow query delays no alert, a slow
+//! Alertmanager no evaluation, and the next holder finds all that is left to do.
+
+mod context;
+mod evaluate;
+mod save;
+mod send;
+
+use std::{collections::HashMap, panic::AssertUnwindSafe, sync::Arc, time::Duration};
+
+use futures::FutureExt;
+use parking_lot::Mutex;
+use sextant_alert::Annotations;
+use sextant_kv::{KvError, Lease, Store, Table, Transaction};
+use sextant_model::Labels;
+use sextant_rules::RuleId;
+use tokio_util::sync::CancellationToken;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+pub(crate) use self::evaluate::interval;
+use crate::{
+    backoff::Backoff,
+    delivery::Delivery,
+    keys::{GROUP, GroupId},
+    messages::{ActiveAlert, Status},
+    supervisor::{Ruler, Signals},
+};
+
+const PAUSE_AFTER_PANIC: Duration = Duration::from_secs(10);
+
+/// Works on a group whenever this ruler holds it, until [`Signals::end`].
+pub(crate) async fn run(ruler: Arc<Ruler>, id: GroupId, signals: Signals) -> GroupId {
+    let (unit, end) = (id.key(GROUP), &signals.end);
+    while let Some(lease) = end.run_until_cancelled(ruler.dependencies.leases.hold(&unit)).await {
+        let stop = end.child_token();
+        let held = Held { ruler: &ruler, id: &id, signals: &signals, lease, stop, names: Mutex::default() };
+        let has_panicked = AssertUnwindSafe(Box::pin(held.work())).catch_unwind().await.is_err();
+        ruler.counters.release(&id);
+        // A lease that was fenced is handed out until it is revoked.
+        tokio::select! {
+            () = held.lease.revoked() => {}
+            () = end.cancelled() => break,
+            () = tokio::time::sleep(PAUSE_AFTER_PANIC), if has_panicked => {}
+        }
+    }
+    id
+}
+
+/// A group and its lease.
+struct Held<'a> {
+    ruler: &'a Ruler,
+    id: &'a GroupId,
+    signals: &'a Signals,
+    lease: Lease,
+    stop: CancellationToken,
+    names: Mutex<Names>,
+}
+
+/// What the history and Alertmanagers get from the definition.
+#[derive(Clone, Default)]
+struct Names {
+    /// `NAMESPACE;NAME`, as in Prometheus' metrics.
+    group: String,
+    generator_urls: HashMap<RuleId, String>,
+}
+
+impl Names {
+    fn generator_url(&self, rule: RuleId) -> String {
+        self.generator_urls.get(&rule).cloned().unwrap_or_default()
+    }
+}
+
+impl Held<'_> {
+    async fn work(&self) {
+        let evaluator = self.restore();
+        let droppable = async {
+            tokio::select! {
+                biased;
+                () = self.lease.revoked() => {}
+                () = self.stop.cancelled() => {}
+                () = self.evaluate(evaluator) => {}
+                () = self.add_context() => {}
+                () = self.send_to_externals() => {}
+            }
+            self.stop.cancel();
+        };
+        // No fence covers the sink, so a send to it must end before the lease is dropped.
+        tokio::join!(droppable, self.send_to_builtin());
+    }
+
+    fn store(&self) -> &Store {
+        &self.ruler.dependencies.store
+    }
+
+    fn delivery(&self) -> Arc<Delivery> {
+        self.ruler.delivery.borrow().clone()
+    }
+
+    /// One attempt to commit under the fence. If another ruler has taken over, all loops stop.
+    async fn try_commit<T>(
+        &self,
+        mut change: impl FnMut(&Table, &mut Transaction) -> T,
+    ) -> Result<T, KvError> {
+        let fenced = |table: &Table, transaction: &mut Transaction| {
+            transaction.fence(&self.lease);
+            Ok::<_, KvError>(change(table, transaction))
+        };
+        let result = self.store().update(fenced).await;
+        if matches!(result, Err(KvError::Fenced)) {
+            self.stop.cancel();
+        }
+        result
+    }
+
+    /// Retries until the change is committed or exceeds a limit.
+    async fn commit<T>(&self, mut change: impl FnMut(&Table, &mut Transaction) -> T) -> Result<T, String> {
+        let mut backoff = Backoff::default();
+        loop {
+            match self.try_commit(&mut change).await {
+                Ok(value) => return Ok(value),
+                Err(KvError::Limit(reason)) => return Err(reason),
+                // The store logs its outages.
+                Err(_) => self.ruler.counters.count(&self.id.tenant, |counts| counts.failed_commits += 1),
+            }
+            backoff.wait().await;
+        }
+    }
+}
+
+impl ActiveAlert {
+    /// Identifies it in its group.
+    pub(crate) fn id(&self) -> u64 {
+        xxh3_64_with_seed(&self.labels, self.rule)
+    }
+
+    pub(crate) fn labels(&self) -> Labels {
+        Labels::from_canonical(self.labels.clone()).unwrap_or_default()
+    }
+
+    pub(crate) fn latest_value(&self, status: &Status) -> f64 {
+        f64::from_bits(status.values.get(&self.id()).copied().unwrap_or(self.value))
+    }
+
+    /// Those of the rule, and those of the context with other names.
+    pub(crate) fn all_annotations(&self) -> Annotations {
+        self.context.clone().into_iter().chain(self.annotations.clone()).collect()
+    }
+}

@@ -1,0 +1,84 @@
+//! Adds context that arrives between evaluations to firing alerts.
+
+use std::{sync::Arc, time::Duration};
+
+use prost::Message;
+use sextant_alert::Annotations;
+use sextant_model::Labels;
+use tokio::time::{Instant, sleep_until};
+
+use super::{Held, save::COMMIT_BYTES};
+use crate::{
+    keys::{self, ACTIVE},
+    messages::ActiveAlert,
+};
+
+const POLL: Duration = Duration::from_millis(500);
+/// For this many milliseconds after an alert fires or is taken over. Later, only evaluations ask.
+const POLLED_FOR: i64 = 2 * 60 * 1000;
+
+/// A firing alert without context.
+struct Waiting {
+    key: String,
+    labels: Labels,
+    active_at: i64,
+    until: i64,
+}
+
+impl Held<'_> {
+    /// Never returns.
+    pub(super) async fn add_context(&self) {
+        let (held_since, mut changes) = (self.ruler.clock.now(), self.signals.alerts.subscribe());
+        let (mut waiting, mut next_poll) = (self.waiting(held_since), Instant::now() + POLL);
+        loop {
+            tokio::select! {
+                _ = changes.changed() => waiting = self.waiting(held_since),
+                () = sleep_until(next_poll), if !waiting.is_empty() => {
+                    self.poll(&mut waiting).await;
+                    next_poll = Instant::now() + POLL;
+                }
+            }
+        }
+    }
+
+    fn waiting(&self, held_since: i64) -> Vec<Waiting> {
+        let (table, prefix, now) = (self.store().view(), self.id.key(ACTIVE), self.ruler.clock.now());
+        let waiting = keys::scan(&table, &prefix).filter_map(|(key, alert): (_, ActiveAlert)| {
+            let until = alert.fired_at?.max(held_since) + POLLED_FOR;
+            let waiting =
+                || Waiting { key: key.to_owned(), labels: alert.labels(), active_at: alert.active_at, until };
+            (alert.context.is_empty() && now < until).then(waiting)
+        });
+        waiting.collect()
+    }
+
+    async fn poll(&self, waiting: &mut Vec<Waiting>) {
+        let (tenant, now) = (&self.id.tenant, self.ruler.clock.now());
+        let mut found: Vec<(String, Arc<Annotations>)> = Vec::new();
+        waiting.retain(|alert| {
+            match self.ruler.dependencies.context.annotations(tenant, &alert.labels, alert.active_at) {
+                Some(context) if !context.is_empty() => {
+                    found.push((alert.key.clone(), context));
+                    false
+                }
+                _ => now < alert.until,
+            }
+        });
+        // What does not fit is found again after this commit.
+        let committed = self.commit(|table, transaction| {
+            transaction.limit_scope(self.ruler.limits.of(tenant).max_alerting_state_bytes);
+            for (key, context) in &found {
+                if let Some(alert) = keys::read::<ActiveAlert>(table, key)
+                    && transaction.bytes() < COMMIT_BYTES
+                {
+                    transaction.put(
+                        key,
+                        ActiveAlert { context: Annotations::clone(context), ..alert }.encode_to_vec(),
+                    );
+                }
+            }
+        });
+        // The next evaluation reports a full store.
+        let _ = committed.await;
+    }
+}

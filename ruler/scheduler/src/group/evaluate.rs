@@ -1,0 +1,216 @@
+//! Evaluates a group on its grid, and follows changes of its definition.
+
+use std::time::Duration;
+
+use prost::Message;
+use sextant_proto::TenantLimits;
+use sextant_rules::{AlertState, Environment, GroupEvaluator, RuleAlert, RuleGroup, RuleKind};
+use tokio::time::{Instant, sleep};
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::Held;
+use crate::{
+    Source,
+    catalog::shortened,
+    keys::{self, ACTIVE, GROUP, STATUS},
+    messages::{ActiveAlert, Definition, RuleStatus, Status},
+};
+
+/// A new or edited group runs at once, unless its next time on the grid is at most this many milliseconds away.
+const SOON: i64 = 2000;
+/// A longer wait is cut into parts, to notice changes of the clock and the limits.
+const WAIT_MAX: Duration = Duration::from_secs(60);
+
+/// The interval of a group, in milliseconds.
+pub(crate) fn interval(group: &RuleGroup, source: Source, default: i64, limits: &TenantLimits) -> i64 {
+    let shortest = limits.min_rule_interval.get_ms().filter(|_| source.is_limited());
+    group.interval.unwrap_or(default).max(shortest.unwrap_or(0)).max(1)
+}
+
+/// The last time on the grid up to `now`.
+fn latest_slot(group: &RuleGroup, interval: i64, now: i64) -> i64 {
+    group.next_evaluation(interval, now - interval + 1)
+}
+
+/// The time of the first evaluation of a definition.
+fn first_time(group: &RuleGroup, interval: i64, now: i64, last: Option<i64>) -> i64 {
+    let earliest = last.map_or(now, |last| now.max(last + 1));
+    let next = group.next_evaluation(interval, earliest);
+    match next - earliest {
+        ..=SOON => next,
+        _ if group.aligned => Some(next - interval).filter(|slot| Some(*slot) > last).unwrap_or(next),
+        _ => earliest,
+    }
+}
+
+/// A definition without its text, and its hash.
+type Loaded = (Definition, u64);
+
+/// The state of a group between evaluations.
+pub(super) struct Running {
+    evaluator: GroupEvaluator,
+    loaded: Option<Loaded>,
+    /// The time of the last evaluation, and the hash of its definition.
+    last: Option<(i64, u64)>,
+}
+
+impl Held<'_> {
+    /// Continues from the stored state.
+    pub(super) fn restore(&self) -> Running {
+        let (group, loaded) = self.load(None).and_then(Result::ok).unzip();
+        let mut evaluator = GroupEvaluator::new(group.unwrap_or_default());
+        let (table, prefix) = (self.store().view(), self.id.key(ACTIVE));
+        let status: Option<Status> = keys::read(&table, &self.id.key(STATUS));
+        let last = status.as_ref().map(|status| (status.time, status.definition));
+        let status = status.unwrap_or_default();
+        if loaded.is_none() {
+            self.names.lock().group.clone_from(&status.group);
+        }
+        evaluator.restore(keys::scan(&table, &prefix).map(|(_, stored): (_, ActiveAlert)| {
+            let (labels, value) = (stored.labels(), stored.latest_value(&status));
+            let ActiveAlert { rule, annotations, active_at, fired_at, keep_firing_since, .. } = stored;
+            let resolved_at = None;
+            (
+                rule,
+                RuleAlert { labels, annotations, value, active_at, fired_at, resolved_at, keep_firing_since },
+            )
+        }));
+        Running { evaluator, loaded, last }
+    }
+
+    /// Parses the stored definition, unless there is none or it has the hash `known`.
+    fn load(&self, known: Option<u64>) -> Option<Result<(RuleGroup, Loaded), String>> {
+        let value = self.store().view().get(&self.id.key(GROUP))?.clone();
+        let hash = Some(xxh3_64(&value)).filter(|hash| Some(*hash) != known)?;
+        let definition = Definition::decode(value).map_err(|e| e.to_string());
+        Some(definition.and_then(|definition| {
+            let group = definition.parse(self.id.source)?;
+            let mut names = self.names.lock();
+            names.group = format!("{};{}", definition.namespace, definition.name);
+            let rules = group.rule_ids().into_iter().zip(&group.rules);
+            for (id, rule) in rules.filter(|(_, rule)| rule.kind == RuleKind::Alerting) {
+                let expr: String = form_urlencoded::byte_serialize(rule.expr.trim().as_bytes()).collect();
+                let base = &self.ruler.dependencies.external_url;
+                names.generator_urls.insert(id, format!("{base}/graph?g0.expr={expr}&g0.tab=1"));
+            }
+            Ok((group, (Definition { yaml: String::new(), ..definition }, hash)))
+        }))
+    }
+
+    /// Never returns.
+    pub(super) async fn evaluate(&self, mut running: Running) {
+        let mut changes = self.signals.definition.subscribe();
+        loop {
+            changes.mark_unchanged();
+            match self.load(running.loaded.as_ref().map(|(_, hash)| *hash)) {
+                Some(Ok((group, loaded))) if running.loaded.is_some() => {
+                    running.evaluator.replace(group);
+                    running.loaded = Some(loaded);
+                }
+                Some(Ok(_)) => running = self.restore(),
+                // Another version wrote it. Its alerts stay as they are.
+                Some(Err(error)) => {
+                    tracing::error!(tenant = %self.id.tenant, error, "cannot read a stored group")
+                }
+                None if !self.id.has(&self.store().view(), GROUP) => self.retire(&mut running).await,
+                None => {}
+            }
+            let Some((definition, hash)) = &running.loaded else {
+                let _ = changes.changed().await;
+                continue;
+            };
+            let (group, hash) = (running.evaluator.group().clone(), *hash);
+            let environment = self.environment(&group, definition);
+            let (interval, now) = (environment.interval, self.ruler.clock.now());
+            self.report_alerts(&running.evaluator);
+            // A time far ahead comes from a clock that was wrong.
+            let due = match running.last.filter(|(time, _)| *time <= now + interval) {
+                Some((time, evaluated)) if evaluated == hash => group.next_evaluation(interval, time + 1),
+                last => first_time(&group, interval, now, last.map(|(time, _)| time)),
+            };
+            let wait = Duration::from_millis((due - now).max(0).unsigned_abs());
+            tokio::select! {
+                _ = changes.changed() => continue,
+                () = sleep(wait.min(WAIT_MAX)) => if wait > WAIT_MAX { continue },
+            }
+            let permit = self.ruler.evaluations.acquire().await;
+            let time = due.max(latest_slot(&group, interval, self.ruler.clock.now()));
+            // What was missed while no ruler had the group says nothing about its cost.
+            let is_first = running.evaluator.rules().all(|(_, state)| state.evaluated_at.is_none());
+            let missed = if is_first { 0 } else { (time - due) / interval };
+            let status = self.iterate(&mut running.evaluator, &environment, time, missed).await;
+            drop(permit);
+            self.save(&running.evaluator, Some(Status { definition: hash, ..status }), time).await;
+            running.last = Some((time, hash));
+        }
+    }
+
+    async fn iterate(
+        &self,
+        evaluator: &mut GroupEvaluator,
+        environment: &Environment,
+        time: i64,
+        missed: i64,
+    ) -> Status {
+        let began = Instant::now();
+        let failed_before: Vec<_> =
+            evaluator.rules().map(|(_, state)| state.health.error().is_some()).collect();
+        let evaluation = evaluator.evaluate(environment, time).await;
+        let seconds = began.elapsed().as_secs_f64();
+        self.ruler.counters.count(&self.id.tenant, |counts| {
+            counts.iterations += 1;
+            counts.missed_iterations += missed.unsigned_abs();
+            counts.evaluations += failed_before.len() as u64;
+            counts.failed_evaluations += evaluation.failures as u64;
+            counts.samples += evaluation.samples;
+            counts.seconds += seconds;
+        });
+        let rules = evaluator.rules().zip(failed_before).map(|((rule, state), failed_before)| {
+            let error = shortened(state.health.error().unwrap_or_default());
+            if !error.is_empty() && !failed_before {
+                let (tenant, group) = (&self.id.tenant, self.names.lock().group.clone());
+                tracing::warn!(%tenant, group, rule = rule.name, error, "a rule fails; its alerts stay as they are");
+            }
+            RuleStatus { id: state.id(), seconds: state.duration.as_secs_f64(), error }
+        });
+        Status { time, seconds, interval: environment.interval, rules: rules.collect(), ..Status::default() }
+    }
+
+    /// Ends the series and alerts of a removed group.
+    async fn retire(&self, running: &mut Running) {
+        let (definition, _) = running.loaded.take().unwrap_or_default();
+        let environment = self.environment(running.evaluator.group(), &definition);
+        let time = self.ruler.clock.now();
+        running.evaluator.retire(&environment, time).await;
+        self.save(&running.evaluator, None, time).await;
+        self.ruler.counters.release(self.id);
+    }
+
+    fn environment(&self, group: &RuleGroup, definition: &Definition) -> Environment {
+        let (dependencies, limits) = (&self.ruler.dependencies, self.ruler.limits.of(&self.id.tenant));
+        let default = Some(definition.default_interval).filter(|interval| *interval > 0);
+        Environment {
+            tenant: self.id.tenant.clone(),
+            queries: dependencies.queries.clone(),
+            writes: dependencies.samples.clone(),
+            external_labels: self.delivery().external_labels(&self.id.tenant),
+            external_url: dependencies.external_url.clone(),
+            interval: interval(
+                group,
+                self.id.source,
+                default.unwrap_or(self.ruler.default_interval),
+                &limits,
+            ),
+            default_query_offset: definition.default_query_offset,
+            max_alerts_per_rule: Some(limits.max_alerts_per_rule)
+                .filter(|max| *max > 0)
+                .unwrap_or(usize::MAX),
+        }
+    }
+
+    fn report_alerts(&self, evaluator: &GroupEvaluator) {
+        let alerts = || evaluator.rules().flat_map(|(_, state)| state.alerts());
+        let count = |state| alerts().filter(|alert| alert.state() == state).count() as u64;
+        self.ruler.counters.hold(self.id, [AlertState::Pending, AlertState::Firing].map(count));
+    }
+}

@@ -1,0 +1,144 @@
+//! The keys in the alerting state.
+//!
+//! | key | value |
+//! |---|---|
+//! | `TENANT/rules/origin/SOURCE/NAMESPACE/` | `Origin` |
+//! | `TENANT/rules/group/SOURCE/NAMESPACE/GROUP/` | `Definition` |
+//! | `TENANT/rules/status/SOURCE/NAMESPACE/GROUP/` | `Status` |
+//! | `TENANT/rules/active/SOURCE/NAMESPACE/GROUP/ALERT` | `ActiveAlert` |
+//! | `TENANT/rules/ended/SOURCE/NAMESPACE/GROUP/ALERT` | `EndedAlert` |
+//! | `/rules/alertmanagers` | `Alertmanagers` |
+//!
+//! `NAMESPACE`, `GROUP` and `ALERT` are hashes, so keys are short and names may hold any text.
+
+use bytes::Bytes;
+use prost::Message;
+use sextant_kv::Table;
+use sextant_model::TenantId;
+use sextant_proto::QueryLanguage;
+use xxhash_rust::xxh3::xxh3_64;
+
+pub(crate) const ALERTMANAGERS: &str = "/rules/alertmanagers";
+
+pub(crate) const ORIGIN: &str = "origin";
+pub(crate) const GROUP: &str = "group";
+pub(crate) const STATUS: &str = "status";
+pub(crate) const ACTIVE: &str = "active";
+pub(crate) const ENDED: &str = "ended";
+/// What a [`GroupId`] has keys for.
+pub(crate) const GROUP_PARTS: [&str; 4] = [GROUP, STATUS, ACTIVE, ENDED];
+
+/// Where groups come from. Each source has its own namespaces.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
+#[non_exhaustive]
+pub enum Source {
+    /// `ruler.rule_files`.
+    File,
+    /// `rule_files` of a `prometheus.yml`.
+    PrometheusFile,
+    /// Mimir's ruler API.
+    Mimir,
+    /// Loki's ruler API.
+    Loki,
+    /// PrometheusRule objects.
+    Kubernetes,
+    Builtin,
+}
+
+impl Source {
+    const ALL: [Self; 6] =
+        [Self::File, Self::PrometheusFile, Self::Mimir, Self::Loki, Self::Kubernetes, Self::Builtin];
+
+    /// As in keys and metrics.
+    pub(crate) fn as_str(self) -> &'static str {
+        match self {
+            Self::File => "file",
+            Self::PrometheusFile => "prometheus",
+            Self::Mimir => "mimir",
+            Self::Loki => "loki",
+            Self::Kubernetes => "kubernetes",
+            Self::Builtin => "builtin",
+        }
+    }
+
+    /// Whether tenants control it, so that the limits on groups apply.
+    pub(crate) fn is_limited(self) -> bool {
+        matches!(self, Self::Mimir | Self::Loki | Self::Kubernetes)
+    }
+
+    pub(crate) fn language(self) -> QueryLanguage {
+        if self == Self::Loki { QueryLanguage::LogQl } else { QueryLanguage::PromQl }
+    }
+}
+
+/// The start of a tenant's keys of one part.
+pub(crate) fn prefix(tenant: &TenantId, part: &str) -> String {
+    format!("{tenant}/rules/{part}/")
+}
+
+pub(crate) fn source_prefix(tenant: &TenantId, part: &str, source: Source) -> String {
+    format!("{tenant}/rules/{part}/{}/", source.as_str())
+}
+
+pub(crate) fn namespace_prefix(tenant: &TenantId, part: &str, source: Source, namespace: &str) -> String {
+    format!("{}{:016x}/", source_prefix(tenant, part, source), xxh3_64(namespace.as_bytes()))
+}
+
+/// The tenants that have any key.
+pub(crate) fn tenants(table: &Table) -> impl Iterator<Item = TenantId> {
+    table.scopes().filter_map(|(scope, _)| TenantId::new(scope).ok())
+}
+
+/// The value of a key, or `None` if it is absent or corrupt.
+pub(crate) fn read<T: Message + Default>(table: &Table, key: &str) -> Option<T> {
+    T::decode(table.get(key)?.clone()).ok()
+}
+
+/// The entries with a prefix. A corrupt value reads as empty, so that its key can be deleted.
+pub(crate) fn scan<'a, T: Message + Default>(
+    table: &'a Table,
+    prefix: &'a str,
+) -> impl Iterator<Item = (&'a str, T)> {
+    table.scan(prefix).map(|(key, value)| (key, T::decode(Bytes::clone(value)).unwrap_or_default()))
+}
+
+/// Identifies a group, and is its unit of work.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
+pub(crate) struct GroupId {
+    pub tenant: TenantId,
+    pub source: Source,
+    namespace: u64,
+    name: u64,
+}
+
+impl GroupId {
+    pub fn new(tenant: &TenantId, source: Source, namespace: &str, name: &str) -> Self {
+        let [namespace, name] = [namespace, name].map(|text| xxh3_64(text.as_bytes()));
+        Self { tenant: tenant.clone(), source, namespace, name }
+    }
+
+    /// The group that a key belongs to, and the part that it holds.
+    pub fn of_key(key: &str) -> Option<(Self, &str)> {
+        let (tenant, rest) = key.split_once('/')?;
+        let mut fields = rest.strip_prefix("rules/")?.split('/');
+        let (part, source) = (fields.next()?, fields.next()?);
+        let source = Source::ALL.into_iter().find(|known| known.as_str() == source)?;
+        let mut hash = || u64::from_str_radix(fields.next()?, 16).ok();
+        let (namespace, name) = (hash()?, hash()?);
+        Some((Self { tenant: TenantId::new(tenant).ok()?, source, namespace, name }, part))
+    }
+
+    /// The key of a part, or the start of the keys of its alerts.
+    pub fn key(&self, part: &str) -> String {
+        let Self { tenant, source, namespace, name } = self;
+        format!("{}{namespace:016x}/{name:016x}/", source_prefix(tenant, part, *source))
+    }
+
+    pub fn alert_key(&self, part: &str, alert: u64) -> String {
+        format!("{}{alert:016x}", self.key(part))
+    }
+
+    pub fn has(&self, table: &Table, part: &str) -> bool {
+        table.scan(&self.key(part)).next().is_some()
+    }
+}

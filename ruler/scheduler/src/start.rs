@@ -1,0 +1,188 @@
+//! The scheduler's configuration keys, and its start within a process.
+
+use std::{path::PathBuf, sync::Arc};
+
+use anyhow::{Context, Result, anyhow};
+use axum::Router;
+use sextant_alert::{AlertContext, AlertSink, Clock};
+use sextant_config::{Config, Key, Kind, above_zero};
+use sextant_kv::{Leases, Store};
+use sextant_model::TenantId;
+use sextant_proto::{QueryClient, WriteSink, metrics::Metrics};
+use sextant_server::Process;
+use tokio::sync::{Semaphore, watch};
+
+use crate::{
+    Catalog, api,
+    delivery::Delivery,
+    external::{Access, Credentials, External, Secret, TIMEOUT, client_builder},
+    files::{Files, Locations},
+    metrics::Counters,
+    supervisor::Ruler,
+};
+
+/// The scheduler's configuration keys. It also reads `agent.scrape_config`, `agent.tenant` and `alertmanager.config_file`.
+pub const KEYS: &[Key] = &[
+    Key::new(
+        "ruler.rule_files",
+        Kind::Text,
+        "",
+        "Rule files, as comma-separated patterns such as `rules/*.yml`. Reloaded when they change.",
+    ),
+    Key::new("ruler.tenant", Kind::Text, "", "Tenant of the rule files. Empty: `agent.tenant`."),
+    Key::new(
+        "ruler.evaluation_interval",
+        Kind::Duration,
+        "1m",
+        "How often a group without `interval` is evaluated.",
+    )
+    .checked_by(above_zero),
+    Key::new(
+        "ruler.max_concurrent_groups",
+        Kind::Integer,
+        "16",
+        "Groups that a ruler evaluates at the same time.",
+    )
+    .checked_by(|text| if text.parse() == Ok(0) { Err("must be greater than 0".to_owned()) } else { Ok(()) }),
+    Key::new(
+        "ruler.alertmanager_url",
+        Kind::Secret,
+        "",
+        "External Alertmanagers, as comma-separated URLs. The built-in one then gets alerts only with `alertmanager.config_file`.",
+    ),
+    Key::new(
+        "ruler.alertmanager_username",
+        Kind::Text,
+        "",
+        "User name for basic authentication at these Alertmanagers.",
+    )
+    .needs(&["ruler.alertmanager_url", "ruler.alertmanager_password_file"]),
+    Key::new(
+        "ruler.alertmanager_password_file",
+        Kind::Text,
+        "",
+        "File with that user's password. Read for each request.",
+    )
+    .needs(&["ruler.alertmanager_username"]),
+    Key::new(
+        "ruler.alertmanager_token_file",
+        Kind::Text,
+        "",
+        "File with a bearer token for these Alertmanagers. Read for each request.",
+    )
+    .needs(&["ruler.alertmanager_url"]),
+];
+
+/// What the scheduler gets from other roles.
+pub struct Dependencies {
+    /// The caller runs [`Store::follow`].
+    pub store: Store,
+    /// The caller runs [`Leases::run`].
+    pub leases: Leases,
+    pub queries: Arc<dyn QueryClient>,
+    pub samples: Arc<dyn WriteSink>,
+    /// The built-in Alertmanager.
+    pub alertmanager: Arc<dyn AlertSink>,
+    pub context: Arc<dyn AlertContext>,
+    /// Without a trailing slash.
+    pub external_url: String,
+}
+
+/// A running scheduler.
+pub struct Scheduler {
+    ruler: Arc<Ruler>,
+    files: Files,
+    catalog: Catalog,
+}
+
+impl Scheduler {
+    /// Reads the files again, and stores the good ones. The error names the others.
+    pub async fn reload(&self) -> Result<(), String> {
+        self.files.reload().await
+    }
+
+    pub fn collect_metrics(&self, metrics: &mut Metrics) {
+        let delivery = self.ruler.delivery.borrow().clone();
+        self.ruler.counters.collect(&self.catalog, &delivery, metrics);
+    }
+
+    pub fn catalog(&self) -> &Catalog {
+        &self.catalog
+    }
+}
+
+/// Adds the scheduler's tasks and the ruler APIs to `process`, but not the [`read_routes`]. It does not wait for the store.
+pub fn start(process: &mut Process, dependencies: Dependencies) -> Result<Arc<Scheduler>> {
+    let config = &process.config;
+    let key = if config.optional("ruler.tenant").is_some() { "ruler.tenant" } else { "agent.tenant" };
+    let locations = Locations {
+        tenant: TenantId::new(config.text(key)).map_err(|e| config.invalid(key, e))?,
+        patterns: config.list("ruler.rule_files"),
+        prometheus_file: config.optional("agent.scrape_config").map(PathBuf::from),
+    };
+    let catalog = Catalog::new(dependencies.store.clone(), process.limits.clone());
+    let concurrency = (config.integer("ruler.max_concurrent_groups") as usize).min(Semaphore::MAX_PERMITS);
+    let ruler = Arc::new(Ruler {
+        dependencies,
+        limits: process.limits.clone(),
+        clock: Clock::System,
+        default_interval: default_interval(config),
+        delivery: watch::Sender::new(Arc::new(delivery(config)?)),
+        evaluations: Semaphore::new(concurrency),
+        counters: Counters::default(),
+    });
+    let files = Files::new(locations, ruler.clone(), catalog.clone());
+    api::mount_ruler_apis(process, &catalog);
+    process.add_task(ruler.clone().run(process.until_shutdown()));
+    let scheduler = Arc::new(Scheduler { ruler, files, catalog });
+    let (publisher, shutdown) = (scheduler.clone(), process.until_shutdown());
+    process.add_service(async move {
+        let publish = async {
+            publisher.files.run().await.map_err(|error| anyhow!(error)).context("ruler.rule_files")?;
+            std::future::pending().await
+        };
+        tokio::select! {
+            () = shutdown => Ok(()),
+            failure = publish => failure,
+        }
+    });
+    Ok(scheduler)
+}
+
+/// `/rules`, `/alerts` and `/alertmanagers`, for [`sextant_server::Routes::prometheus`]. Each request syncs the store.
+pub fn read_routes(store: Store, process: &Process) -> Router {
+    api::read_routes(Catalog::new(store, process.limits.clone()), default_interval(&process.config))
+}
+
+fn default_interval(config: &Config) -> i64 {
+    config.duration("ruler.evaluation_interval").as_millis().min(u32::MAX.into()) as i64
+}
+
+fn delivery(config: &Config) -> Result<Delivery> {
+    const URL: &str = "ruler.alertmanager_url";
+    const TOKEN: &str = "ruler.alertmanager_token_file";
+    let file = |key| {
+        let secret = Secret::File(config.text(key).into());
+        secret.read().map(|_| secret).map_err(|e| config.invalid(key, e))
+    };
+    let credentials = match (config.optional("ruler.alertmanager_username"), config.optional(TOKEN)) {
+        (Some(_), Some(_)) => Err(config.invalid(TOKEN, "set either this or ruler.alertmanager_username"))?,
+        (Some(user), None) => {
+            Credentials::Basic(Secret::Text(user.into()), file("ruler.alertmanager_password_file")?)
+        }
+        (None, Some(_)) => Credentials::Token("Bearer".to_owned(), file(TOKEN)?),
+        (None, None) => Credentials::None,
+    };
+    let mut alertmanagers = Vec::new();
+    for url in config.list(URL) {
+        let client = client_builder().build().context(URL)?;
+        let access =
+            Access { client, credentials: credentials.clone(), timeout: TIMEOUT, relabel: Vec::new() };
+        alertmanagers.push(Arc::new(External::new(&url, access).map_err(|e| config.invalid(URL, e))?));
+    }
+    Ok(Delivery {
+        alertmanagers,
+        keeps_builtin: config.optional("alertmanager.config_file").is_some(),
+        from_file: None,
+    })
+}

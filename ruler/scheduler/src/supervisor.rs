@@ -1,0 +1,153 @@
+//! Keeps one task for each group that has any key in the store, and wakes it when its keys change.
+
+use std::{
+    collections::{BTreeMap, HashMap},
+    sync::Arc,
+};
+
+use futures::future::join_all;
+use sextant_alert::Clock;
+use sextant_proto::LimitsHandle;
+use tokio::{
+    sync::{Semaphore, watch},
+    task::JoinSet,
+};
+use tokio_util::sync::CancellationToken;
+
+use crate::{
+    Dependencies,
+    delivery::Delivery,
+    group,
+    keys::{self, ACTIVE, ENDED, GROUP, GROUP_PARTS, GroupId},
+    metrics::Counters,
+};
+
+/// What the groups of a ruler share.
+pub(crate) struct Ruler {
+    pub dependencies: Dependencies,
+    pub limits: LimitsHandle,
+    pub clock: Clock,
+    /// In milliseconds.
+    pub default_interval: i64,
+    pub delivery: watch::Sender<Arc<Delivery>>,
+    /// One permit for each running evaluation.
+    pub evaluations: Semaphore,
+    pub counters: Counters,
+}
+
+/// Tells a group's task what has changed in the store's copy.
+#[derive(Clone)]
+pub(crate) struct Signals {
+    pub definition: watch::Sender<()>,
+    pub alerts: watch::Sender<()>,
+    /// The group has no keys left, or the process stops.
+    pub end: CancellationToken,
+}
+
+/// Which parts of a group have changed.
+#[derive(Default)]
+struct Changed {
+    definition: bool,
+    alerts: bool,
+}
+
+impl Ruler {
+    /// Runs groups and sends their alerts until `stop`.
+    pub async fn run(self: Arc<Self>, stop: impl Future<Output = ()>) {
+        let mut supervisor =
+            Supervisor { ruler: self.clone(), signals: HashMap::new(), tasks: JoinSet::new() };
+        tokio::select! {
+            () = stop => {}
+            () = supervisor.run() => {}
+            () = self.run_externals() => {}
+        }
+        supervisor.signals.values().for_each(|signals| signals.end.cancel());
+        while supervisor.tasks.join_next().await.is_some() {}
+    }
+
+    async fn run_externals(&self) {
+        let mut changes = self.delivery.subscribe();
+        loop {
+            let delivery = changes.borrow_and_update().clone();
+            let all = async {
+                join_all(delivery.all().map(|external| external.run())).await;
+                std::future::pending::<()>().await;
+            };
+            tokio::select! {
+                _ = changes.changed() => {}
+                () = all => {}
+            }
+        }
+    }
+}
+
+struct Supervisor {
+    ruler: Arc<Ruler>,
+    /// An entry stays until its task has returned, so no group has two.
+    signals: HashMap<GroupId, Signals>,
+    tasks: JoinSet<GroupId>,
+}
+
+impl Supervisor {
+    async fn run(&mut self) {
+        let mut revisions = self.ruler.dependencies.store.watch();
+        let mut seen = None;
+        loop {
+            revisions.mark_unchanged();
+            for (id, changed) in self.changes(&mut seen) {
+                self.update(id, &changed);
+            }
+            tokio::select! {
+                _ = revisions.changed() => {}
+                Some(Ok(id)) = self.tasks.join_next() => {
+                    self.signals.remove(&id);
+                    self.update(id, &Changed::default());
+                }
+            }
+        }
+    }
+
+    /// The groups whose keys have changed since the revision `seen`, which is advanced.
+    fn changes(&self, seen: &mut Option<u64>) -> BTreeMap<GroupId, Changed> {
+        let table = self.ruler.dependencies.store.view();
+        let mut changes = BTreeMap::<_, Changed>::new();
+        let mut note = |key: &str| {
+            let Some((id, part)) = GroupId::of_key(key) else { return };
+            let changed = changes.entry(id).or_default();
+            changed.definition |= part == GROUP;
+            changed.alerts |= part == ACTIVE || part == ENDED;
+        };
+        if let Some(changed) = seen.replace(table.revision()).and_then(|seen| table.changed_since(seen)) {
+            changed.for_each(|(key, _)| note(key));
+        } else {
+            for tenant in keys::tenants(&table) {
+                table.scan(&format!("{tenant}/rules/")).for_each(|(key, _)| note(key));
+            }
+            changes.extend(
+                self.signals.keys().map(|id| (id.clone(), Changed { definition: true, alerts: true })),
+            );
+        }
+        changes
+    }
+
+    fn update(&mut self, id: GroupId, changed: &Changed) {
+        let exists = {
+            let table = self.ruler.dependencies.store.view();
+            GROUP_PARTS.iter().any(|part| id.has(&table, part))
+        };
+        match self.signals.get(&id) {
+            Some(signals) if exists => {
+                signals.definition.send_if_modified(|()| changed.definition);
+                signals.alerts.send_if_modified(|()| changed.alerts);
+            }
+            Some(signals) => signals.end.cancel(),
+            None if exists => {
+                let [definition, alerts] = [(); 2].map(watch::Sender::new);
+                let signals = Signals { definition, alerts, end: CancellationToken::new() };
+                self.signals.insert(id.clone(), signals.clone());
+                self.tasks.spawn(group::run(self.ruler.clone(), id, signals));
+            }
+            None => {}
+        }
+    }
+}

@@ -1,0 +1,1 @@
+//! Tests of rulers on a store in memory, with a paused clock.
