@@ -1,7 +1,28 @@
-//! The built-in Alertmanager.
+//! The built-in Alertmanager: alerts, silences, API v2 and the dispatch of notifications.
+//!
+//! Everything durable is in the alerting state (`records`). Every ruler indexes it (`state`) and serves the API from it. The holder of a
+//! tenant's lease also dispatches (`dispatch`).
+//!
+//! **Architecture Invariant:** nothing is delivered before its intent is committed, and only a tenant's dispatcher writes its
+//! notification log.
 
 #![forbid(unsafe_code)]
 
+mod alerts;
+mod api;
+mod config_file;
+mod dispatch;
+pub mod fuzz;
+mod manager;
+mod metrics;
+mod order;
+mod records;
+mod setup;
+mod silences;
 mod start;
+mod state;
+#[cfg(test)]
+mod tests;
 
-pub use start::{Dependencies, Handle, KEYS, describe_metrics, start};
+pub use metrics::describe_metrics;
+pub use start::{Dependencies, Handle, KEYS, start};

@@ -1,13 +1,27 @@
 //! The Alertmanager's configuration keys, and its start within a process.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
-use sextant_alert::{Alert, AlertContext, AlertSink};
+use parking_lot::Mutex;
+use sextant_alert::{Alert, AlertContext, AlertSink, Clock};
+use sextant_alert_receivers::{AddressPolicy, Courier};
 use sextant_config::{Key, Kind};
 use sextant_kv::{Leases, Store};
 use sextant_model::TenantId;
-use sextant_proto::{ErrorClass, WriteError, metrics::Metrics};
+use sextant_proto::{WriteError, metrics::Metrics};
 use sextant_server::Process;
+use tokio_util::sync::CancellationToken;
+
+use crate::{
+    alerts::{Incoming, Origin, Rejections},
+    api,
+    config_file::ConfigFile,
+    dispatch::Network,
+    manager::Manager,
+    metrics::{self, Gauges},
+};
+
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The Alertmanager's configuration keys.
 pub const KEYS: &[Key] = &[
@@ -22,13 +36,15 @@ pub const KEYS: &[Key] = &[
         Kind::Text,
         "",
         "Comma-separated networks, such as `10.1.0.0/16`, that receivers in uploaded configurations may reach besides public addresses.",
-    ),
+    )
+    .checked_by(AddressPolicy::check_networks),
     Key::new(
         "alertmanager.blocked_networks",
         Kind::Text,
         "",
-        "Comma-separated networks that receivers in uploaded configurations may not reach.",
-    ),
+        "Comma-separated networks that receivers in uploaded configurations may not reach, even if they are public or allowed.",
+    )
+    .checked_by(AddressPolicy::check_networks),
 ];
 
 /// What the Alertmanager gets from the ruler.
@@ -42,34 +58,93 @@ pub struct Dependencies {
 
 /// A running Alertmanager. Clones share it.
 #[derive(Clone)]
-pub struct Handle;
+pub struct Handle {
+    manager: Arc<Manager>,
+    file: Option<Arc<Mutex<ConfigFile>>>,
+    /// Why the last reload failed.
+    failure: Arc<Mutex<Option<String>>>,
+}
 
 /// Adds the routes below `/alertmanager`, POST and DELETE `/api/v1/alerts`, and the dispatch of notifications to `process`.
-pub fn start(_: &mut Process, _: Dependencies) -> anyhow::Result<Handle> {
-    Ok(Handle)
+pub fn start(process: &mut Process, dependencies: Dependencies) -> anyhow::Result<Handle> {
+    let config = &process.config;
+    let [allowed, blocked] =
+        ["alertmanager.allowed_networks", "alertmanager.blocked_networks"].map(|key| config.list(key));
+    let courier = Courier::new(AddressPolicy::new(&allowed, &blocked).map_err(anyhow::Error::msg)?);
+    let limits = process.limits.clone();
+    let manager = Arc::new(Manager::new(dependencies, limits, Clock::System, courier, Arc::new(Network)));
+    let handle = Handle::new(manager.clone(), config.optional("alertmanager.config_file"))
+        .map_err(|reason| config.invalid("alertmanager.config_file", reason))?;
+
+    let body_max = process.body_max();
+    process.routes.root.push(api::routes(&manager, process.multi_tenancy(), body_max));
+    process.routes.prometheus.push(api::upload_routes(&manager, body_max));
+    let (stop, shutdown, polled) = (CancellationToken::new(), process.until_shutdown(), handle.clone());
+    process.add_task(manager.run(stop.clone()));
+    process.add_task(async move {
+        tokio::select! {
+            () = shutdown => {}
+            () = polled.poll(), if polled.file.is_some() => {}
+        }
+        stop.cancel();
+    });
+    Ok(handle)
 }
 
 impl Handle {
+    pub(crate) fn new(manager: Arc<Manager>, path: Option<&str>) -> Result<Self, String> {
+        let file = path.map(|path| Arc::new(Mutex::new(ConfigFile::new(path))));
+        let handle = Self { manager, file, failure: Arc::default() };
+        handle.load().map(|()| handle)
+    }
+
     /// Takes the alerts of rules.
     pub fn sink(&self) -> Arc<dyn AlertSink> {
-        Arc::new(self.clone())
+        self.manager.clone()
     }
 
     /// Reads `alertmanager.config_file` and its templates again. After an error, the last good configuration stays.
     pub async fn reload(&self) -> Result<(), String> {
-        Ok(())
+        let handle = self.clone();
+        let result = tokio::task::spawn_blocking(move || handle.load()).await.map_err(|e| e.to_string())?;
+        let before = std::mem::replace(&mut *self.failure.lock(), result.clone().err());
+        if let Err(error) = &result
+            && before.as_ref() != Some(error)
+        {
+            metrics::add(&self.manager.counters.config_failures, 1);
+            tracing::error!(error, "cannot reload the Alertmanager's configuration; the last good one stays");
+        }
+        result
     }
 
     /// Adds the current values to `metrics`.
-    pub fn collect_metrics(&self, _: &mut Metrics) {}
+    pub fn collect_metrics(&self, metrics: &mut Metrics) {
+        let is_config_good = self.failure.lock().is_none();
+        self.manager.counters.collect(&Gauges { is_config_good, ..self.manager.gauges() }, metrics);
+    }
+
+    fn load(&self) -> Result<(), String> {
+        let Some(mut file) = self.file.as_ref().map(|file| file.lock()) else { return Ok(()) };
+        if let Some(setup) = file.read(&self.manager.courier)? {
+            tracing::info!(receivers = setup.config.receivers.len(), "loaded the Alertmanager's configuration");
+            self.manager.set_default(setup);
+        }
+        Ok(())
+    }
+
+    async fn poll(&self) {
+        loop {
+            tokio::time::sleep(POLL_INTERVAL).await;
+            // `reload` has logged the error.
+            let _ = self.reload().await;
+        }
+    }
 }
 
-/// Adds one zero sample of every metric, for the reference.
-pub fn describe_metrics(_: &mut Metrics) {}
-
 #[async_trait::async_trait]
-impl AlertSink for Handle {
-    async fn send(&self, _: &TenantId, _: &[Alert]) -> Result<(), WriteError> {
-        Err(WriteError::new(ErrorClass::Unavailable, "the Alertmanager is not running"))
+impl AlertSink for Manager {
+    async fn send(&self, tenant: &TenantId, alerts: &[Alert]) -> Result<(), WriteError> {
+        let alerts = alerts.iter().map(|alert| Incoming::new(alert.clone(), false)).collect();
+        self.put_alerts(tenant, Origin::Rule, alerts, Rejections::default()).await
     }
 }

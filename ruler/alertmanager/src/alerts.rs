@@ -1,0 +1,232 @@
+//! Stores the alerts of rules and of the API.
+//!
+//! A rule's alert fires until the rule resolves it. A posted one fires until it is posted with an end in the past, or until the
+//! dispatcher finds that it has expired.
+
+use foldhash::HashMap;
+use prost::Message;
+use sextant_alert::{
+    Alert, fingerprint,
+    history::{self, Transition},
+};
+use sextant_kv::{KvError, Table, Transaction};
+use sextant_model::TenantId;
+use sextant_proto::{ErrorClass, WriteError};
+
+use crate::{
+    manager::{Manager, store_error},
+    metrics,
+    records::{AlertRecord, Key, Texts, read},
+};
+
+const ALERT_BYTES_MAX: usize = 1 << 20;
+/// A commit ends with the write that reaches this size.
+pub const BATCH_BYTES: usize = 1 << 20;
+/// Different reasons that one error names.
+const REASONS_MAX: usize = 10;
+
+/// Why some alerts of a request were not stored.
+#[derive(Default)]
+pub struct Rejections {
+    count: usize,
+    reasons: Vec<String>,
+    is_over_limit: bool,
+}
+
+impl Rejections {
+    pub fn add(&mut self, reason: impl Into<String>) {
+        let reason = reason.into();
+        self.count += 1;
+        if self.reasons.len() < REASONS_MAX && !self.reasons.contains(&reason) {
+            self.reasons.push(reason);
+        }
+    }
+}
+
+/// An alert as it arrived, with its fingerprint.
+pub struct Incoming(u64, AlertRecord);
+
+impl Incoming {
+    /// Without an end, it never expires.
+    pub fn new(alert: Alert, has_default_end: bool) -> Self {
+        let record = AlertRecord {
+            labels: alert.labels.as_bytes().to_vec().into(),
+            annotations: Texts { pairs: alert.annotations }.encode_to_vec().into(),
+            generator_url: alert.generator_url.into(),
+            starts_at: alert.starts_at,
+            ends_at: alert.ends_at,
+            has_default_end,
+            ..AlertRecord::default()
+        };
+        Self(fingerprint(&alert.labels), record)
+    }
+}
+
+/// Where alerts come from.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Origin {
+    Rule,
+    Api,
+}
+
+/// What one commit may add.
+#[derive(Clone, Copy)]
+enum Room<'a> {
+    /// This many new alerts. The text is the error for the others.
+    For(usize, &'a str),
+    /// No new alerts, and no longer annotations.
+    Full(&'a str),
+}
+
+impl Manager {
+    /// Stores what it can, and fails if anything was rejected, here or before.
+    pub async fn put_alerts(
+        &self,
+        tenant: &TenantId,
+        origin: Origin,
+        mut alerts: Vec<Incoming>,
+        mut rejections: Rejections,
+    ) -> Result<(), WriteError> {
+        metrics::add(&self.counters.alerts_received, alerts.len() + rejections.count);
+        alerts.retain(|Incoming(_, record)| {
+            let fits = record.encoded_len() <= ALERT_BYTES_MAX;
+            if !fits {
+                rejections.add(format!("an alert has more than {ALERT_BYTES_MAX} bytes"));
+            }
+            fits
+        });
+        self.store.sync().await.map_err(store_error)?;
+        let limits = self.limits.of(tenant);
+        let max = if limits.max_alerts == 0 { usize::MAX } else { limits.max_alerts };
+        let too_many =
+            format!("limit max_alerts ({max}) exceeded by a new alert; raise it with limits key max_alerts");
+        let mut rest = alerts.as_slice();
+        while !rest.is_empty() {
+            let count = self.state(&self.tenant(tenant)).alerts.len();
+            let batch = Batch { tenant, origin, alerts: rest, now: self.clock.now() };
+            let mut written = (self.store)
+                .update(|table, transaction| {
+                    transaction.limit_scope(limits.max_alerting_state_bytes);
+                    Ok(batch.write(Room::For(max.saturating_sub(count), &too_many), table, transaction))
+                })
+                .await;
+            // Known alerts must still be refreshed and resolved.
+            if let Err(KvError::Limit(reason)) = written {
+                let room = Room::Full(&reason);
+                written = self.store.update(|table, transaction| Ok(batch.write(room, table, transaction))).await;
+            }
+            let (taken, refused) = written.map_err(store_error)?;
+            rejections.is_over_limit |= !refused.is_empty();
+            refused.into_iter().for_each(|reason| rejections.add(reason));
+            rest = rest.get(taken..).unwrap_or_default();
+        }
+        metrics::add(&self.counters.alerts_rejected, rejections.count);
+        let class = if rejections.is_over_limit { ErrorClass::TooManyRequests } else { ErrorClass::BadRequest };
+        if rejections.count == 0 { Ok(()) } else { Err(WriteError::new(class, rejections.reasons.join("\n"))) }
+    }
+}
+
+struct Batch<'a> {
+    tenant: &'a TenantId,
+    origin: Origin,
+    alerts: &'a [Incoming],
+    now: i64,
+}
+
+impl Batch<'_> {
+    /// Writes the first alerts. Returns how many it has handled, and the reason for each that it has refused.
+    fn write(&self, mut room: Room<'_>, table: &Table, transaction: &mut Transaction) -> (usize, Vec<String>) {
+        let (mut written, mut refused, mut taken) = (HashMap::default(), Vec::new(), 0);
+        for Incoming(id, incoming) in self.alerts {
+            if transaction.bytes() >= BATCH_BYTES {
+                break;
+            }
+            taken += 1;
+            let key = Key::Alert(*id).of(self.tenant);
+            let old: Option<AlertRecord> = written.get(id).cloned().or_else(|| read(table, &key));
+            let Some(mut new) = merge(old.as_ref(), incoming, self.origin, self.now) else { continue };
+            let refusal = match (&old, &mut room) {
+                (Some(old), _) if old.labels != new.labels => Some("another alert has the same fingerprint"),
+                (None, Room::For(0, reason) | Room::Full(reason)) => Some(*reason),
+                (None, Room::For(free, _)) => {
+                    *free -= 1;
+                    None
+                }
+                (Some(old), Room::Full(_)) => {
+                    (new.annotations, new.generator_url) = (old.annotations.clone(), old.generator_url.clone());
+                    None
+                }
+                (Some(_), Room::For(..)) => None,
+            };
+            if let Some(reason) = refusal {
+                refused.push(reason.to_owned());
+                continue;
+            }
+            put(transaction, self.tenant, *id, old.as_ref(), &new);
+            written.insert(*id, new);
+        }
+        (taken, refused)
+    }
+}
+
+/// Writes an alert, and its history if a posted one has fired or resolved.
+pub fn put(transaction: &mut Transaction, tenant: &TenantId, id: u64, old: Option<&AlertRecord>, new: &AlertRecord) {
+    transaction.put(Key::Alert(id).of(tenant), new.encode_to_vec());
+    if new.is_posted && old.is_none_or(|old| old.is_resolved != new.is_resolved) {
+        let transition = Transition {
+            time: new.updated_at,
+            active_at: new.starts_at,
+            state: if new.is_resolved { history::RESOLVED } else { history::FIRING }.to_owned(),
+            labels: new.labels.to_vec(),
+            annotations: new.decode_annotations().into_iter().collect(),
+            generator_url: new.url().to_owned(),
+            ..Transition::default()
+        };
+        history::record(transaction, tenant, &transition);
+    }
+}
+
+/// What is stored after an alert arrives. `None` if nothing changes.
+fn merge(old: Option<&AlertRecord>, incoming: &AlertRecord, origin: Origin, now: i64) -> Option<AlertRecord> {
+    let is_posted = origin == Origin::Api;
+    let is_resolved = incoming.ends_at.is_some_and(|end| !is_posted || end <= now);
+    let mut new = AlertRecord { is_posted, is_resolved, updated_at: now, since: now, ..incoming.clone() };
+    // Senders repeat a resolution for a while. It counts only if the alert fires.
+    let Some(old) = old else { return (!is_resolved).then_some(new) };
+    if is_resolved && old.is_resolved {
+        return None;
+    }
+    match (old.is_posted, is_posted) {
+        (true, true) if overlap(old, &new, now) => {
+            new.starts_at = new.starts_at.min(old.starts_at);
+            if !is_resolved && !old.has_default_end {
+                new.ends_at = new.ends_at.max(old.ends_at);
+            }
+        }
+        // While a rule fires an alert, only the rule changes it.
+        (false, true) if !old.is_resolved => return None,
+        (true, false) if is_resolved => return None,
+        // The end of an earlier episode.
+        (false, false) if new.ends_at.is_some_and(|end| end < old.starts_at) => return None,
+        _ => {}
+    }
+    new.since = if old.is_resolved { now.max(old.since + 1) } else { old.since };
+    new.lasted = old.lasted;
+    if is_resolved {
+        new.lasted = longest_episode(old, new.ends_at.unwrap_or(now));
+    }
+    (AlertRecord { updated_at: old.updated_at, ..new.clone() } != *old).then_some(new)
+}
+
+/// Whether one end of `new` lies within `old`.
+fn overlap(old: &AlertRecord, new: &AlertRecord, now: i64) -> bool {
+    let end = old.ends_at.unwrap_or(i64::MAX);
+    // It may fire beyond its end, while its sender has time to post it again.
+    let end = if old.is_resolved { end } else { end.max(now + 1) };
+    [Some(new.starts_at), new.ends_at].into_iter().flatten().any(|time| old.starts_at < time && time < end)
+}
+
+/// The value of `lasted` once the firing episode of `record` ends.
+pub fn longest_episode(record: &AlertRecord, end: i64) -> i64 {
+    record.lasted.max(end.saturating_sub(record.starts_at.min(record.since)))
+}

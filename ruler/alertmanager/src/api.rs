@@ -1,0 +1,248 @@
+//! The routes below `/alertmanager`, and what their handlers share.
+
+pub mod config;
+mod listing;
+pub mod posting;
+pub mod silences;
+
+use std::{sync::Arc, time::Duration};
+
+use axum::{
+    Json, Router,
+    extract::{FromRequestParts, Request, State},
+    http::{HeaderMap, HeaderValue, StatusCode, header, request::Parts},
+    middleware::{Next, from_fn, from_fn_with_state, map_response},
+    response::{IntoResponse, Redirect, Response},
+    routing::{get, post},
+};
+use chrono::{DateTime, NaiveDate, NaiveDateTime, SecondsFormat};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde_json::json;
+use sextant_alert_routing::{Matcher, Matchers};
+use sextant_model::TenantId;
+use sextant_proto::{ErrorClass, WriteError};
+use sextant_server::{
+    Params, Tenants,
+    body::{self, BodyKind},
+    plain_error, tenants,
+};
+
+use crate::manager::Manager;
+
+/// The version of Prometheus' Alertmanager whose API this is. `amtool` compares it with its own.
+const API_VERSION: &str = "0.33.1";
+const READY_TIMEOUT: Duration = Duration::from_secs(2);
+/// Go's zero time, which its clients send for no time.
+const GO_ZERO_MS: i64 = -62_135_596_800_000;
+
+type Shared = State<Arc<Manager>>;
+type Answer<T = Response> = Result<T, Failure>;
+
+pub fn routes(manager: &Arc<Manager>, multi_tenancy: bool, body_max: usize) -> Router {
+    let of_tenant = Router::new()
+        .route("/alertmanager/api/v2/status", get(status))
+        .route("/alertmanager/api/v2/receivers", get(receivers))
+        .route("/alertmanager/api/v2/alerts", get(listing::alerts).post(posting::post))
+        .route("/alertmanager/api/v2/alerts/groups", get(listing::groups))
+        .route("/alertmanager/api/v2/silences", get(silences::list).post(silences::post))
+        .route("/alertmanager/api/v2/silence/{id}", get(silences::get).delete(silences::delete))
+        .route("/alertmanager/api/v1/config", get(config::get).post(config::post).delete(config::delete));
+    bounded(of_tenant, body_max)
+        .route_layer(from_fn_with_state(multi_tenancy, tenants::identify_plain))
+        .route_layer(map_response(|mut response: Response| async {
+            response.headers_mut().insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
+            response
+        }))
+        // Relative, so that they work behind a proxy that adds a prefix.
+        .route("/alertmanager", get(|| async { Redirect::temporary("alertmanager/api/v2/alerts") }))
+        .route("/alertmanager/", get(|| async { Redirect::temporary("api/v2/alerts") }))
+        .route("/alertmanager/-/healthy", get(|| async { "OK" }))
+        .route("/alertmanager/-/ready", get(ready))
+        .with_state(manager.clone())
+}
+
+/// Mimir's routes for a tenant's configuration, below `/api/v1`.
+pub fn upload_routes(manager: &Arc<Manager>, body_max: usize) -> Router {
+    let routes = Router::new().route("/alerts", post(config::post).delete(config::delete));
+    bounded(routes, body_max).with_state(manager.clone())
+}
+
+fn bounded(routes: Router<Arc<Manager>>, body_max: usize) -> Router<Arc<Manager>> {
+    routes.route_layer(from_fn(move |request: Request, next: Next| async move {
+        body::serve(BodyKind::Write, body_max, request, next).await.map_err(Failure::from)
+    }))
+}
+
+async fn status(State(manager): Shared, Caller(id): Caller) -> Answer {
+    let tenant = manager.current(&id).await?;
+    let setup = manager.state(&tenant).setup.clone();
+    let status = json!({
+        "cluster": {"peers": [], "status": "disabled"},
+        "config": {"original": setup.config.redacted},
+        "uptime": Time(manager.started_at),
+        "versionInfo": {
+            "version": API_VERSION,
+            "revision": concat!("sextant-", env!("CARGO_PKG_VERSION")),
+            "branch": "", "buildUser": "", "buildDate": "", "goVersion": "",
+        },
+    });
+    Ok(Json(status).into_response())
+}
+
+async fn receivers(State(manager): Shared, Caller(id): Caller, Query(params): Query) -> Answer {
+    let filter = matchers(&params, "receiver_matchers")?;
+    let tenant = manager.current(&id).await?;
+    let setup = manager.state(&tenant).setup.clone();
+    let chosen = setup.config.receivers.iter().filter(|receiver| listing::has_labels(receiver, &filter));
+    let shown = chosen.map(|receiver| json!({"name": receiver.name(), "labels": receiver.labels()}));
+    Ok(Json(shown.collect::<Vec<_>>()).into_response())
+}
+
+async fn ready(State(manager): Shared) -> Response {
+    match tokio::time::timeout(READY_TIMEOUT, manager.store.sync()).await {
+        Ok(Ok(())) => "OK".into_response(),
+        _ => plain_error(ErrorClass::Unavailable, "the alerting state is unavailable"),
+    }
+}
+
+/// An error, in one of the two forms of API v2.
+#[derive(Debug)]
+pub enum Failure {
+    /// A JSON string.
+    Refused(WriteError),
+    /// An object with a code and a message, for a request that violates the schema.
+    Malformed(StatusCode, String),
+}
+
+impl From<WriteError> for Failure {
+    fn from(error: WriteError) -> Self {
+        Self::Refused(error)
+    }
+}
+
+impl Failure {
+    fn bad_request(reason: impl Into<String>) -> Self {
+        Self::Refused(WriteError::new(ErrorClass::BadRequest, reason))
+    }
+
+    fn unprocessable(reason: impl Into<String>) -> Self {
+        Self::Malformed(StatusCode::UNPROCESSABLE_ENTITY, reason.into())
+    }
+
+    fn missing(field: &str) -> Self {
+        Self::unprocessable(format!("{field} in body is required"))
+    }
+}
+
+impl IntoResponse for Failure {
+    fn into_response(self) -> Response {
+        match self {
+            Self::Refused(WriteError { class, reason, retry_after_s }) => {
+                let status = StatusCode::from_u16(class.http()).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
+                let retry_after = retry_after_s.map(|seconds| [(header::RETRY_AFTER, seconds)]);
+                (status, retry_after, Json(reason)).into_response()
+            }
+            Self::Malformed(status, message) => {
+                (status, Json(json!({"code": status.as_u16(), "message": message}))).into_response()
+            }
+        }
+    }
+}
+
+/// The one tenant of a request.
+pub struct Caller(TenantId);
+
+impl<S: Sync> FromRequestParts<S> for Caller {
+    type Rejection = Failure;
+
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Answer<Self> {
+        match parts.extensions.get::<Tenants>().map(|tenants| tenants.0.as_slice()) {
+            Some([tenant]) => Ok(Self(tenant.clone())),
+            _ => Err(Failure::bad_request("a request to the Alertmanager must name exactly one tenant")),
+        }
+    }
+}
+
+/// The parameters in the URL.
+pub struct Query(Params);
+
+impl<S: Sync> FromRequestParts<S> for Query {
+    type Rejection = Failure;
+
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Answer<Self> {
+        Ok(Self(Params::parse(parts.uri.query(), b"")))
+    }
+}
+
+/// The values of a parameter, each of which is one matcher.
+fn matchers(params: &Params, name: &str) -> Answer<Matchers> {
+    let texts = params.all(name).into_iter().filter(|text| !text.is_empty());
+    Matchers::new(texts.map(str::parse::<Matcher>))
+        .map_err(|error| Failure::bad_request(format!("invalid parameter {name:?}: {error}")))
+}
+
+/// A browser sends this type to another origin only after asking, so a foreign page cannot post alerts or silences.
+fn require_json(headers: &HeaderMap) -> Answer<()> {
+    let given = headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok()).unwrap_or_default();
+    if given.split(';').next().is_some_and(|kind| kind.trim().eq_ignore_ascii_case("application/json")) {
+        return Ok(());
+    }
+    let reason = format!("unsupported media type {given:?}; send Content-Type: application/json");
+    Err(Failure::Malformed(StatusCode::UNSUPPORTED_MEDIA_TYPE, reason))
+}
+
+fn parse_json<'a, T: Deserialize<'a>>(name: &str, body: &'a [u8]) -> Answer<T> {
+    let body = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body);
+    if body.is_empty() {
+        return Err(Failure::missing(name));
+    }
+    serde_json::from_slice(body).map_err(|error| {
+        // The error may quote a whole value.
+        let reason: String = error.to_string().chars().take(300).collect();
+        Failure::Malformed(StatusCode::BAD_REQUEST, format!("cannot parse the {name}: {reason}"))
+    })
+}
+
+/// Runs work that grows with the number of alerts or silences.
+async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, WriteError> {
+    let result = tokio::task::spawn_blocking(work).await;
+    result.map_err(|error| WriteError::new(ErrorClass::Internal, error.to_string()))
+}
+
+/// Unix milliseconds, written as RFC 3339.
+#[derive(Clone, Copy)]
+struct Time(i64);
+
+impl Time {
+    fn unless_zero(self) -> Option<i64> {
+        Some(self.0).filter(|time| *time != GO_ZERO_MS)
+    }
+
+    /// Also accepts the shorter forms that Prometheus' Alertmanager does. Without a zone, they are in UTC.
+    fn parse(text: &str) -> Option<Self> {
+        let spaced = text.replacen('T', " ", 1);
+        let local = |format| NaiveDateTime::parse_from_str(spaced.trim_end_matches('Z'), format).ok();
+        let time = (DateTime::parse_from_rfc3339(text).ok())
+            .or_else(|| DateTime::parse_from_str(&spaced, "%F %T%.f%z").ok())
+            .map(|time| time.naive_utc())
+            .or_else(|| local("%F %T%.f").or_else(|| local("%F %R")))
+            .or_else(|| NaiveDate::parse_from_str(text, "%F").ok()?.and_hms_opt(0, 0, 0))?;
+        // Other years cannot be written back.
+        (0..=9999).contains(&chrono::Datelike::year(&time)).then(|| Self(time.and_utc().timestamp_millis()))
+    }
+}
+
+impl Serialize for Time {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let time = DateTime::from_timestamp_millis(self.0).unwrap_or_default();
+        serializer.serialize_str(&time.to_rfc3339_opts(SecondsFormat::Millis, true))
+    }
+}
+
+impl<'de> Deserialize<'de> for Time {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let text = String::deserialize(deserializer)?;
+        let time = if text.is_empty() { Some(Self(GO_ZERO_MS)) } else { Self::parse(&text) };
+        time.ok_or_else(|| serde::de::Error::custom(format!("{text:?} is not a time in RFC 3339")))
+    }
+}

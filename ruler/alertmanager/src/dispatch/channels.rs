@@ -1,0 +1,301 @@
+//! A tenant's channels: their members, timers and logs. It does no I/O.
+
+use std::{
+    collections::BTreeSet,
+    sync::Arc,
+};
+
+use foldhash::{HashMap, HashSet};
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use super::{
+    delivery::{Delivery, Outcome},
+    plan::{FIRST, Flush, has},
+};
+use crate::{
+    records::{AlertRecord, Log, episode},
+    setup::{Setup, Target, millis},
+    state::{State, StoredAlert},
+};
+
+/// How long the log of a channel outlives its route, so that undoing a change repeats nothing.
+const ORPHAN_MS: i64 = 3_600_000;
+/// Alerts that one round flushes before it commits. The group that reaches this is flushed whole.
+const ROUND_ALERTS: usize = 10_000;
+
+#[derive(Default)]
+pub struct Channels {
+    setup: Option<Arc<Setup>>,
+    /// By the hash of the target and the group's labels.
+    channels: HashMap<u64, Box<Channel>>,
+    /// By fingerprint.
+    placements: HashMap<u64, Placement>,
+    /// The time and channel of each flush. An entry is stale unless it is the channel's `due`.
+    timers: BTreeSet<(i64, u64)>,
+    /// Channels whose log is not committed.
+    unsaved: HashSet<u64>,
+    /// Channels whose intent is delivered once it is committed.
+    ready: Vec<u64>,
+    /// Alerts that may have become ready for deletion.
+    candidates: HashSet<u64>,
+    /// When channels without a target are dropped.
+    orphans_due: Option<i64>,
+}
+
+#[derive(Default)]
+struct Channel {
+    /// `None` if no alert takes this way in the current configuration.
+    target: Option<Arc<Target>>,
+    members: BTreeSet<u64>,
+    log: Log,
+    /// `None` if it is done with all its members.
+    due: Option<i64>,
+    /// From a flush with an intent to the end of its delivery.
+    is_busy: bool,
+    /// A predecessor left the intent, and may have delivered it.
+    is_inherited: bool,
+    was_rejected: bool,
+}
+
+/// Where an episode was routed.
+struct Placement {
+    since: i64,
+    /// It had ended when this dispatcher first saw it.
+    was_unseen: bool,
+    channels: Box<[u64]>,
+}
+
+impl Channel {
+    fn is_done_with(&self, id: u64, record: &AlertRecord) -> bool {
+        record.is_resolved && has(&self.log.done, episode(id, record.since))
+    }
+
+    /// When a channel without a timer flushes for this alert.
+    fn first_flush(&self, target: &Target, record: &AlertRecord, now: i64) -> i64 {
+        let wait = millis(target.route.group_wait);
+        let is_old = record.starts_at.saturating_add(wait) < record.since;
+        let waited = record.since + if is_old { 0 } else { wait };
+        match &self.log {
+            Log { intent: Some(_), .. } => now,
+            Log { firing, muted, .. } if firing.is_empty() && muted.is_empty() => waited,
+            Log { flushed_at, .. } => waited.max(flushed_at + millis(target.route.group_interval)),
+        }
+    }
+}
+
+impl Channels {
+    pub fn new(logs: impl Iterator<Item = (u64, Log)>) -> Self {
+        let channel = |log: Log| Channel { is_inherited: log.intent.is_some(), log, ..Channel::default() };
+        Self { channels: logs.map(|(id, log)| (id, Box::new(channel(log)))).collect(), ..Self::default() }
+    }
+
+    /// Returns whether the setup is new. Then every alert needs an [`Self::update`].
+    pub fn use_setup(&mut self, setup: &Arc<Setup>, now: i64) -> bool {
+        if self.setup.as_ref().is_some_and(|known| Arc::ptr_eq(known, setup)) {
+            return false;
+        }
+        self.setup = Some(setup.clone());
+        self.timers.clear();
+        self.orphans_due = (!self.channels.is_empty()).then_some(now + ORPHAN_MS);
+        self.placements.values_mut().for_each(|placement| placement.channels = Box::default());
+        for channel in self.channels.values_mut() {
+            (channel.target, channel.due, channel.was_rejected) = (None, None, false);
+            channel.members.clear();
+        }
+        true
+    }
+
+    /// Follows a change of an alert. Returns whether the episode is new.
+    pub fn update(&mut self, id: u64, state: &State, now: i64) -> bool {
+        let known = self.placements.remove(&id);
+        let Some(alert) = state.alerts.get(&id) else {
+            known.iter().flat_map(|known| &known.channels).for_each(|channel| self.leave(*channel, id));
+            return false;
+        };
+        let AlertRecord { since, is_resolved, .. } = alert.record;
+        let known = known.filter(|known| known.since == since);
+        let was_unseen = known.as_ref().map_or(is_resolved, |known| known.was_unseen);
+        let channels = self.route(id, alert, &state.setup, now);
+        self.placements.insert(id, Placement { since, was_unseen, channels });
+        if is_resolved {
+            self.candidates.insert(id);
+        }
+        known.is_none()
+    }
+
+    fn route(&mut self, id: u64, alert: &StoredAlert, setup: &Setup, now: i64) -> Box<[u64]> {
+        let mut joined = Vec::new();
+        for route in setup.config.route.matching(&alert.labels) {
+            let group = route.group_labels(&alert.labels);
+            for target in setup.targets(route) {
+                let key = xxh3_64_with_seed(group.as_bytes(), target.seed);
+                let channel = self.channels.entry(key).or_default();
+                channel.target.get_or_insert_with(|| target.clone());
+                channel.members.insert(id);
+                if channel.due.is_none() && !channel.is_done_with(id, &alert.record) {
+                    let due = channel.first_flush(target, &alert.record, now);
+                    channel.due = Some(due);
+                    self.timers.insert((due, key));
+                }
+                joined.push(key);
+            }
+        }
+        joined.into()
+    }
+
+    fn leave(&mut self, key: u64, id: u64) {
+        let Some(channel) = self.channels.get_mut(&key) else { return };
+        channel.members.remove(&id);
+        if channel.members.is_empty() && !channel.is_busy {
+            self.channels.remove(&key);
+            self.unsaved.insert(key);
+        }
+    }
+
+    pub fn next_due(&self) -> Option<i64> {
+        self.timers.first().map(|(due, _)| *due).into_iter().chain(self.orphans_due).min()
+    }
+
+    pub fn flush_due(&mut self, state: &State, now: i64) {
+        if self.orphans_due.take_if(|due| *due <= now).is_some() {
+            let orphans = self.channels.extract_if(|_, channel| channel.target.is_none() && !channel.is_busy);
+            self.unsaved.extend(orphans.map(|(key, _)| key));
+        }
+        let mut flushed = 0;
+        while flushed < ROUND_ALERTS
+            && let Some(&(due, key)) = self.timers.first().filter(|(due, _)| *due <= now)
+        {
+            self.timers.pop_first();
+            flushed += self.flush(key, due, state, now).unwrap_or(0);
+        }
+    }
+
+    /// Returns the number of alerts, or `None` if the timer is stale.
+    fn flush(&mut self, key: u64, due: i64, state: &State, now: i64) -> Option<usize> {
+        let channel = self.channels.get_mut(&key).filter(|c| c.due == Some(due) && !c.is_busy)?;
+        let target = channel.target.as_ref()?;
+        let interval = millis(target.route.group_interval);
+        if channel.is_inherited {
+            channel.due = Some(channel.log.flushed_at + interval);
+        } else {
+            let flush = Flush {
+                state,
+                target,
+                log: &channel.log,
+                members: &channel.members,
+                was_unseen: &|id| self.placements.get(&id).is_some_and(|placement| placement.was_unseen),
+                was_rejected: channel.was_rejected,
+                due,
+                now,
+            };
+            let log = flush.plan();
+            if log != channel.log {
+                channel.log = Log { flushed_at: now, ..log };
+                self.unsaved.insert(key);
+            }
+            channel.due = Some(now + interval);
+        }
+        channel.is_busy = channel.log.intent.is_some();
+        channel.was_rejected &= channel.is_busy;
+        let count = channel.members.len();
+        if channel.is_busy {
+            self.ready.push(key);
+        }
+        self.settle(key, state);
+        Some(count)
+    }
+
+    /// Records how a delivery has ended.
+    pub fn finish(&mut self, key: u64, outcome: Outcome, state: &State, now: i64) {
+        let Some(channel) = self.channels.get_mut(&key) else { return };
+        channel.is_busy = false;
+        if matches!(outcome, Outcome::Interrupted) {
+            channel.due = channel.due.map(|due| due.min(now));
+        } else {
+            (channel.is_inherited, channel.was_rejected) = (false, matches!(outcome, Outcome::Rejected));
+        }
+        if let Outcome::Delivered(memo) = outcome {
+            channel.log.confirm(now);
+            channel.log.memo = memo;
+            self.unsaved.insert(key);
+        }
+        self.settle(key, state);
+    }
+
+    /// Sets the timer of a channel whose log may have changed, or ends its group.
+    fn settle(&mut self, key: u64, state: &State) {
+        let Some(channel) = self.channels.get_mut(&key).filter(|c| c.target.is_some()) else { return };
+        let mut is_open = channel.log.intent.is_some();
+        if channel.log.done.is_empty() {
+            is_open |= !channel.members.is_empty();
+        } else {
+            for (id, alert) in channel.members.iter().filter_map(|id| Some((*id, state.alerts.get(id)?))) {
+                if channel.is_done_with(id, &alert.record) {
+                    self.candidates.insert(id);
+                } else {
+                    is_open = true;
+                }
+            }
+        }
+        if !is_open {
+            channel.due = None;
+            // The next alert starts a new group.
+            if !channel.log.firing.is_empty() || !channel.log.muted.is_empty() {
+                (channel.log.firing, channel.log.muted) = Default::default();
+                self.unsaved.insert(key);
+            }
+        }
+        if let Some(due) = channel.due.filter(|_| !channel.is_busy) {
+            self.timers.insert((due, key));
+        }
+    }
+
+    pub fn unsaved(&self) -> Vec<u64> {
+        self.unsaved.iter().copied().collect()
+    }
+
+    /// `None` if the channel is gone.
+    pub fn log(&self, key: u64) -> Option<&Log> {
+        self.channels.get(&key).map(|channel| &channel.log)
+    }
+
+    pub fn mark_saved(&mut self) {
+        self.unsaved = HashSet::default();
+    }
+
+    /// The deliveries whose intents are committed.
+    pub fn take_ready(&mut self) -> Vec<Delivery> {
+        let mut deliveries = Vec::new();
+        for key in self.ready.extract_if(.., |key| !self.unsaved.contains(key)) {
+            let Some(channel) = self.channels.get_mut(&key) else { continue };
+            let (Some(target), Some(intent)) = (channel.target.clone(), channel.log.intent.clone()) else {
+                // Its route was removed meanwhile.
+                channel.is_busy = false;
+                continue;
+            };
+            let memo = if intent.reason == FIRST { Default::default() } else { channel.log.memo.clone() };
+            deliveries.push(Delivery { channel: key, target, intent, memo, is_inherited: channel.is_inherited });
+        }
+        deliveries
+    }
+
+    /// The fingerprint and `since` of the alerts that no channel needs any more. They are returned until they are gone.
+    pub fn finished(&mut self, state: &State) -> Vec<(u64, i64)> {
+        let mut finished = Vec::new();
+        let is_current = self.setup.as_ref().is_some_and(|setup| Arc::ptr_eq(setup, &state.setup));
+        self.candidates.retain(|id| {
+            let (Some(alert), Some(placement)) = (state.alerts.get(id), self.placements.get(id)) else {
+                return false;
+            };
+            let record = &alert.record;
+            let is_done = |key| self.channels.get(key).is_none_or(|channel| channel.is_done_with(*id, record));
+            let is_finished =
+                record.is_resolved && record.since == placement.since && placement.channels.iter().all(is_done);
+            if is_finished && is_current && !placement.channels.iter().any(|key| self.unsaved.contains(key)) {
+                finished.push((*id, record.since));
+            }
+            is_finished
+        });
+        finished
+    }
+}

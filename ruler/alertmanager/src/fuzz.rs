@@ -1,0 +1,13 @@
+//! Entry points for fuzzing. They panic only on a bug.
+
+use sextant_alert_receivers::Courier;
+
+use crate::api::{config, posting, silences};
+
+/// Parses arbitrary bytes as each request body: alerts, a silence and an uploaded configuration.
+pub fn fuzz_bodies(bytes: &[u8]) {
+    const NOW: i64 = 1_767_225_600_000;
+    drop(posting::parse(bytes, NOW, 300_000));
+    drop(silences::parse(bytes).map(|(_, silence)| silence.validate(NOW)));
+    drop(config::parse(bytes, &Courier::default()));
+}

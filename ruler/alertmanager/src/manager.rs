@@ -1,0 +1,227 @@
+//! What the API and the dispatchers of a process share. It follows the store, and passes each change to its tenant.
+
+use std::{
+    collections::{HashMap, HashSet},
+    sync::Arc,
+};
+
+use parking_lot::{Mutex, MutexGuard, RwLock};
+use sextant_alert::{AlertContext, Annotations, Clock};
+use sextant_alert_receivers::Courier;
+use sextant_kv::{KvError, Leases, Store};
+use sextant_model::{Labels, TenantId};
+use sextant_proto::{LimitsHandle, WriteError};
+use tokio::{sync::Notify, task::JoinSet};
+use tokio_util::sync::CancellationToken;
+
+use crate::{
+    Dependencies,
+    dispatch::{self, Transport},
+    metrics::{self, Counters, Gauges},
+    records::{AlertRecord, Key},
+    setup::Setup,
+    state::{Changes, State},
+};
+
+/// An alert that has one of these annotations got its context elsewhere.
+const CONTEXT_NAMES: [&str; 2] = ["likely_cause", "changes_url"];
+
+pub struct Manager {
+    pub store: Store,
+    pub leases: Leases,
+    pub limits: LimitsHandle,
+    pub clock: Clock,
+    pub courier: Courier,
+    pub transport: Arc<dyn Transport>,
+    /// The Alertmanager's.
+    pub external_url: String,
+    pub started_at: i64,
+    pub counters: Counters,
+    context: Arc<dyn AlertContext>,
+    /// For tenants without an upload.
+    default_setup: RwLock<Arc<Setup>>,
+    followed: Mutex<Followed>,
+}
+
+#[derive(Default)]
+struct Followed {
+    revision: u64,
+    /// Those that have had keys.
+    tenants: HashMap<String, Arc<Tenant>>,
+    /// Those without a task yet.
+    unstarted: Vec<Arc<Tenant>>,
+}
+
+pub struct Tenant {
+    pub id: TenantId,
+    /// Wakes the tenant's task after a change.
+    pub changed: Notify,
+    /// What `state` has not applied yet. So no tenant waits for another's state.
+    inbox: Mutex<Changes>,
+    state: Mutex<State>,
+}
+
+/// A failure of the store, as the API and the sink report it.
+pub fn store_error(error: KvError) -> WriteError {
+    WriteError::new(error.class(), error.to_string())
+}
+
+impl Manager {
+    pub fn new(
+        dependencies: Dependencies,
+        limits: LimitsHandle,
+        clock: Clock,
+        courier: Courier,
+        transport: Arc<dyn Transport>,
+    ) -> Self {
+        let Dependencies { store, leases, context, external_url } = dependencies;
+        Self {
+            store,
+            leases,
+            limits,
+            clock,
+            courier,
+            transport,
+            external_url: format!("{}/alertmanager", external_url.trim_end_matches('/')),
+            started_at: clock.now(),
+            counters: Counters::default(),
+            context,
+            default_setup: RwLock::new(Arc::new(Setup::silent())),
+            followed: Mutex::default(),
+        }
+    }
+
+    /// Runs a task for each tenant until `stop`, and waits until they have finished what is in flight.
+    pub async fn run(self: Arc<Self>, stop: CancellationToken) {
+        let (mut revisions, mut tasks) = (self.store.watch(), JoinSet::new());
+        loop {
+            for tenant in std::mem::take(&mut self.follow().unstarted) {
+                tasks.spawn(dispatch::run(self.clone(), tenant, stop.clone()));
+            }
+            tokio::select! {
+                () = stop.cancelled() => break,
+                _ = revisions.changed() => {}
+                // A task ends early only by a panic, which must not go unnoticed.
+                Some(Err(error)) = tasks.join_next() => if let Ok(panic) = error.try_into_panic() {
+                    std::panic::resume_unwind(panic);
+                },
+            }
+        }
+        tasks.join_all().await;
+    }
+
+    /// A tenant with everything that was acknowledged before this call.
+    pub async fn current(&self, id: &TenantId) -> Result<Arc<Tenant>, WriteError> {
+        self.store.sync().await.map_err(store_error)?;
+        Ok(self.tenant(id))
+    }
+
+    /// A tenant without keys is not kept, so that requests cannot fill the memory with names.
+    pub fn tenant(&self, id: &TenantId) -> Arc<Tenant> {
+        let known = self.follow().tenants.get(id.as_str()).cloned();
+        known.unwrap_or_else(|| self.new_tenant(id.clone()))
+    }
+
+    /// A tenant's state, as new as the store's copy. Do not call it while holding a view of the store.
+    pub fn state<'a>(&self, tenant: &'a Tenant) -> MutexGuard<'a, State> {
+        drop(self.follow());
+        let mut state = tenant.state.lock();
+        let changes = std::mem::take(&mut *tenant.inbox.lock());
+        let default = self.default_setup.read().clone();
+        state.apply(changes, default, self.clock.now(), |upload| {
+            let setup = Setup::of_upload(upload, &self.courier);
+            for warning in setup.iter().flat_map(|setup| &setup.config.warnings) {
+                tracing::warn!(tenant = %tenant.id, "{warning}");
+            }
+            let setup = setup.inspect_err(|error| {
+                metrics::add(&self.counters.config_failures, 1);
+                tracing::error!(tenant = %tenant.id, error, "cannot load the uploaded Alertmanager configuration");
+            });
+            setup.ok()
+        });
+        state
+    }
+
+    pub fn set_default(&self, setup: Setup) {
+        *self.default_setup.write() = Arc::new(setup);
+        self.followed.lock().tenants.values().for_each(|tenant| tenant.changed.notify_one());
+    }
+
+    /// An alert's annotations, with the context that is known by now. The first call starts the search for it.
+    pub fn annotations(&self, tenant: &TenantId, labels: &Labels, record: &AlertRecord) -> Annotations {
+        let mut annotations = record.decode_annotations();
+        if !CONTEXT_NAMES.iter().any(|name| annotations.contains_key(*name))
+            && let Some(context) = self.context.annotations(tenant, labels, record.starts_at)
+        {
+            for (name, text) in context.iter() {
+                annotations.entry(name.clone()).or_insert_with(|| text.clone());
+            }
+        }
+        annotations
+    }
+
+    pub fn gauges(&self) -> Gauges {
+        let tenants: Vec<_> = self.followed.lock().tenants.values().cloned().collect();
+        let mut gauges = Gauges::default();
+        for tenant in tenants {
+            let state = tenant.state.lock();
+            if state.news.is_some() {
+                let resolved = state.alerts.values().filter(|alert| alert.record.is_resolved).count();
+                gauges.resolved += resolved as u64;
+                gauges.firing += (state.alerts.len() - resolved) as u64;
+                gauges.silences += state.silences.active(self.clock.now()) as u64;
+                gauges.dispatched_tenants += 1;
+            }
+        }
+        gauges
+    }
+
+    fn new_tenant(&self, id: TenantId) -> Arc<Tenant> {
+        let state = Mutex::new(State::new(self.default_setup.read().clone()));
+        Arc::new(Tenant { id, changed: Notify::new(), inbox: Mutex::default(), state })
+    }
+
+    /// Passes the store's latest changes to their tenants.
+    fn follow(&self) -> MutexGuard<'_, Followed> {
+        let mut followed = self.followed.lock();
+        let table = self.store.view();
+        if table.revision() == followed.revision {
+            return followed;
+        }
+        let mut by_tenant = HashMap::<String, Changes>::new();
+        let (is_whole, entries): (bool, Box<dyn Iterator<Item = _>>) =
+            match table.changed_since(followed.revision) {
+                Some(changed) => (false, Box::new(changed)),
+                None => (true, Box::new(table.scan("").map(|(key, value)| (key, Some(value))))),
+            };
+        for (key, value) in entries {
+            let Some((tenant, key)) = Key::parse(key) else { continue };
+            // A dispatcher knows its own log.
+            let change = (!matches!(key, Key::Log(_))).then(|| (key, value.cloned()));
+            match by_tenant.get_mut(tenant) {
+                Some(changes) => changes.entries.extend(change),
+                None => by_tenant.entry(tenant.to_owned()).or_default().entries.extend(change),
+            }
+        }
+        followed.revision = table.revision();
+        drop(table);
+        if is_whole {
+            let names: HashSet<_> = followed.tenants.keys().chain(by_tenant.keys()).cloned().collect();
+            names.into_iter().for_each(|name| by_tenant.entry(name).or_default().is_whole = true);
+        }
+        for (name, changes) in by_tenant {
+            let Ok(id) = TenantId::new(&name) else { continue };
+            let Followed { tenants, unstarted, .. } = &mut *followed;
+            let tenant = tenants.entry(name).or_insert_with(|| {
+                let tenant = self.new_tenant(id);
+                unstarted.push(tenant.clone());
+                tenant
+            });
+            if changes.is_whole || !changes.entries.is_empty() {
+                tenant.inbox.lock().append(changes);
+                tenant.changed.notify_one();
+            }
+        }
+        followed
+    }
+}

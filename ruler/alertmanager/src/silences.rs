@@ -1,0 +1,160 @@
+//! Creates, updates and expires silences.
+
+use prost::Message;
+use sextant_alert_routing::{MatchOp, Matcher, MatcherError, Matchers};
+use sextant_kv::KvError;
+use sextant_model::TenantId;
+use sextant_proto::{ErrorClass, WriteError};
+use uuid::Uuid;
+
+use crate::{
+    manager::{Manager, store_error},
+    records::{Key, Silence, SilenceMatcher, read},
+};
+
+/// How long an expired silence is kept.
+pub const RETENTION_MS: i64 = 5 * 24 * 3_600_000;
+const SILENCE_BYTES_MAX: usize = 256 << 10;
+/// The memory of a tenant's compiled matchers.
+const COMPILED_BYTES_MAX: usize = 128 << 20;
+
+/// In the order in which silences are listed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, serde::Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Phase {
+    Active,
+    Pending,
+    Expired,
+}
+
+impl SilenceMatcher {
+    pub fn op(&self) -> MatchOp {
+        match (self.is_regex, self.is_equal) {
+            (false, true) => MatchOp::Equal,
+            (false, false) => MatchOp::NotEqual,
+            (true, true) => MatchOp::Regex,
+            (true, false) => MatchOp::NotRegex,
+        }
+    }
+}
+
+impl Silence {
+    pub fn compile(&self) -> Result<Matchers, MatcherError> {
+        Matchers::new(self.matchers.iter().map(|m| Matcher::new(&m.name, m.op(), &m.value)))
+    }
+
+    pub fn phase(&self, now: i64) -> Phase {
+        match now {
+            _ if now >= self.ends_at => Phase::Expired,
+            _ if now < self.starts_at => Phase::Pending,
+            _ => Phase::Active,
+        }
+    }
+
+    pub fn validate(&self, now: i64) -> Result<Matchers, String> {
+        let size = self.encoded_len();
+        if size > SILENCE_BYTES_MAX {
+            return Err(format!("it has {size} bytes; the limit is {SILENCE_BYTES_MAX}"));
+        }
+        if self.starts_at >= self.ends_at {
+            return Err("start time must be before end time".to_owned());
+        }
+        if self.ends_at < now {
+            return Err("end time can't be in the past".to_owned());
+        }
+        if self.matchers.iter().any(|matcher| matcher.name.is_empty()) {
+            return Err("invalid label name \"\"".to_owned());
+        }
+        let matchers = self.compile().map_err(|error| error.to_string())?;
+        if matchers.iter().all(|m| matches!(m.op(), MatchOp::Equal | MatchOp::Regex) && m.matches("")) {
+            return Err("at least one matcher must not match the empty string".to_owned());
+        }
+        Ok(matchers)
+    }
+
+    /// Whether `new` can take its place without changing what it has muted so far.
+    fn can_become(&self, new: &Self, now: i64) -> bool {
+        self.matchers == new.matchers
+            && match self.phase(now) {
+                // Some clients drop the fraction of a second.
+                Phase::Active => self.starts_at.div_euclid(1000) == new.starts_at.div_euclid(1000),
+                Phase::Pending => new.starts_at >= now,
+                Phase::Expired => false,
+            }
+    }
+
+    /// `None` if it has expired already.
+    fn expired(self, now: i64) -> Option<Self> {
+        let starts_at = self.starts_at.min(now);
+        (self.ends_at > now).then_some(Self { starts_at, ends_at: now, updated_at: now, ..self })
+    }
+}
+
+pub fn not_found() -> WriteError {
+    WriteError::new(ErrorClass::NotFound, "silence not found")
+}
+
+impl Manager {
+    /// Stores a silence and returns its id. If the one that it `replaces` cannot be updated, that one expires and the id is new.
+    pub async fn set_silence(
+        &self,
+        tenant: &TenantId,
+        replaces: Option<Uuid>,
+        silence: Silence,
+    ) -> Result<Uuid, WriteError> {
+        let invalid = |reason| WriteError::new(ErrorClass::BadRequest, format!("invalid silence: {reason}"));
+        let needed = silence.validate(self.clock.now()).map_err(invalid)?.memory_bytes();
+        let (known, limits) = (self.current(tenant).await?, self.limits.of(tenant));
+        let (count, compiled) = {
+            let silences = &mut self.state(&known).silences;
+            let compiled = silences.compact(self.clock.now());
+            (silences.ids().len(), compiled)
+        };
+        let over_limit = match limits.max_silences {
+            max if max > 0 && count >= max => Some(format!(
+                "limit max_silences ({max}) exceeded by a new silence; raise it with limits key max_silences"
+            )),
+            _ if compiled + needed > COMPILED_BYTES_MAX => {
+                Some(format!("the matchers of all silences would need more than {COMPILED_BYTES_MAX} bytes"))
+            }
+            _ => None,
+        };
+        let new_id = Uuid::new_v4();
+        let stored = self.store.update(|table, transaction| {
+            let now = self.clock.now();
+            let mut new = Silence { updated_at: now, ..silence.clone() };
+            transaction.limit_scope(limits.max_alerting_state_bytes);
+            if let Some(id) = replaces {
+                let key = Key::Silence(id).of(tenant);
+                let Some(old) = read::<Silence>(table, &key) else { return Ok(None) };
+                if old.can_become(&new, now) {
+                    transaction.put(key, new.encode_to_vec());
+                    return Ok(Some(id));
+                }
+                if let Some(expired) = old.expired(now) {
+                    transaction.put(key, expired.encode_to_vec());
+                }
+            }
+            if let Some(reason) = &over_limit {
+                return Err(KvError::Limit(reason.clone()));
+            }
+            new.starts_at = new.starts_at.max(now).min(new.ends_at);
+            transaction.put(Key::Silence(new_id).of(tenant), new.encode_to_vec());
+            Ok(Some(new_id))
+        });
+        stored.await.map_err(store_error)?.ok_or_else(not_found)
+    }
+
+    pub async fn expire_silence(&self, tenant: &TenantId, id: Uuid) -> Result<(), WriteError> {
+        self.store.sync().await.map_err(store_error)?;
+        let key = Key::Silence(id).of(tenant);
+        let found = self.store.update(|table, transaction| {
+            let Some(silence) = read::<Silence>(table, &key) else { return Ok(None) };
+            if let Some(expired) = silence.expired(self.clock.now()) {
+                transaction.put(&key, expired.encode_to_vec());
+            }
+            Ok(Some(()))
+        });
+        found.await.map_err(store_error)?.ok_or_else(not_found)
+    }
+}

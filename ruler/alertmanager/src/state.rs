@@ -1,0 +1,154 @@
+//! A tenant's alerts, silences and configuration, decoded and indexed. It only mirrors the store.
+
+mod inhibition;
+mod silence_index;
+
+use std::{cell::RefCell, sync::Arc};
+
+use bytes::Bytes;
+use foldhash::{HashMap, HashSet};
+use sextant_model::Labels;
+use uuid::Uuid;
+
+use self::{
+    inhibition::Sources,
+    silence_index::{Matches, SilenceIndex},
+};
+use crate::{
+    records::{AlertRecord, Key, Upload, decode},
+    setup::Setup,
+};
+
+/// Writes and deletions in the store, oldest first.
+#[derive(Default)]
+pub struct Changes {
+    pub entries: Vec<(Key, Option<Bytes>)>,
+    /// Keys that are not among the entries are deleted.
+    pub is_whole: bool,
+}
+
+impl Changes {
+    pub fn append(&mut self, later: Self) {
+        if later.is_whole {
+            *self = later;
+        } else {
+            self.entries.extend(later.entries);
+        }
+    }
+}
+
+pub struct StoredAlert {
+    pub labels: Labels,
+    pub record: AlertRecord,
+    silences: RefCell<Matches>,
+}
+
+pub struct State {
+    /// By fingerprint.
+    pub alerts: HashMap<u64, Box<StoredAlert>>,
+    pub silences: SilenceIndex,
+    pub setup: Arc<Setup>,
+    /// The alerts that have begun, ended or gone since the dispatcher last looked. `None` without a dispatcher.
+    pub news: Option<Vec<u64>>,
+    /// No alert expires earlier.
+    pub next_expiry: Option<i64>,
+    /// The stored upload, and the last that could be loaded.
+    upload: Option<(Bytes, Arc<Setup>)>,
+    sources: Sources,
+}
+
+impl State {
+    pub fn new(setup: Arc<Setup>) -> Self {
+        Self {
+            alerts: HashMap::default(),
+            silences: SilenceIndex::default(),
+            setup,
+            news: None,
+            next_expiry: None,
+            upload: None,
+            sources: Sources::default(),
+        }
+    }
+
+    pub fn apply(
+        &mut self,
+        mut changes: Changes,
+        default: Arc<Setup>,
+        now: i64,
+        load: impl Fn(&Upload) -> Option<Setup>,
+    ) {
+        if changes.is_whole {
+            let present: HashSet<Key> = changes.entries.iter().map(|(key, _)| *key).collect();
+            let known = self.alerts.keys().map(|id| Key::Alert(*id));
+            let known = known.chain(self.silences.ids().map(Key::Silence)).chain([Key::Config]);
+            changes.entries.extend(known.filter(|key| !present.contains(key)).map(|key| (key, None)));
+        }
+        for (key, value) in changes.entries {
+            match key {
+                Key::Alert(id) => self.set_alert(id, value.as_ref().and_then(decode)),
+                Key::Silence(id) => self.silences.set(id, value.as_ref().and_then(decode), now),
+                Key::Config => self.set_upload(value, &load),
+                Key::Log(_) => {}
+            }
+        }
+        let setup = self.upload.as_ref().map_or(default, |(_, setup)| setup.clone());
+        if !Arc::ptr_eq(&setup, &self.setup) {
+            self.sources = Sources::default();
+            for (id, alert) in &self.alerts {
+                self.sources.insert(&setup.config.inhibit_rules, *id, alert);
+            }
+            self.setup = setup;
+        }
+    }
+
+    pub fn silenced_by(&self, alert: &StoredAlert, now: i64) -> Vec<Uuid> {
+        self.silences.muting(&alert.labels, &mut alert.silences.borrow_mut(), now)
+    }
+
+    /// The fingerprint of a firing alert that inhibits this one.
+    pub fn inhibited_by(&self, alert: &StoredAlert) -> Option<u64> {
+        self.sources.of(&self.setup.config.inhibit_rules, &alert.labels, false).next()
+    }
+
+    /// Whether an alert that is resolved by now inhibited this one during its episode.
+    pub fn was_inhibited(&self, alert: &StoredAlert) -> bool {
+        let sources = self.sources.of(&self.setup.config.inhibit_rules, &alert.labels, true);
+        sources.filter_map(|id| self.alerts.get(&id)).any(|source| source.record.updated_at > alert.record.since)
+    }
+
+    fn set_upload(&mut self, value: Option<Bytes>, load: impl Fn(&Upload) -> Option<Setup>) {
+        let old = self.upload.take();
+        let Some(value) = value else { return };
+        let is_known = old.as_ref().is_some_and(|(known, _)| *known == value);
+        let loaded = if is_known { None } else { decode(&value).and_then(|upload| load(&upload)) };
+        // The operator's receivers must not get the alerts of a tenant that has its own.
+        let last_good = || old.map_or_else(|| Arc::new(Setup::silent()), |(_, setup)| setup);
+        self.upload = Some((value, loaded.map_or_else(last_good, Arc::new)));
+    }
+
+    fn set_alert(&mut self, id: u64, record: Option<AlertRecord>) {
+        let new = record.and_then(|record| Some((Labels::from_canonical(record.labels.clone()).ok()?, record)));
+        if let Some(expiry) = new.as_ref().and_then(|(_, record)| record.expires_at()) {
+            self.next_expiry = Some(self.next_expiry.map_or(expiry, |next| next.min(expiry)));
+        }
+        if let (Some(known), Some((labels, record))) = (self.alerts.get_mut(&id), &new)
+            && (known.record.since, known.record.is_resolved) == (record.since, record.is_resolved)
+        {
+            // The labels are equal, but the old ones would keep the old value in memory.
+            (known.labels, known.record) = (labels.clone(), record.clone());
+            return;
+        }
+        let rules = &self.setup.config.inhibit_rules;
+        if let Some(old) = self.alerts.remove(&id) {
+            self.sources.remove(rules, id, &old);
+        }
+        if let Some((labels, record)) = new {
+            let alert = StoredAlert { labels, record, silences: RefCell::default() };
+            self.sources.insert(rules, id, &alert);
+            self.alerts.insert(id, Box::new(alert));
+        }
+        if let Some(news) = &mut self.news {
+            news.push(id);
+        }
+    }
+}

@@ -1,0 +1,61 @@
+//! Finds the alerts that inhibit another without looking at the rest.
+
+use std::collections::BTreeSet;
+
+use sextant_alert_routing::InhibitRule;
+use sextant_model::Labels;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use super::StoredAlert;
+
+/// The alerts that match the source side of a rule.
+#[derive(Default)]
+pub struct Sources(BTreeSet<Source>);
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Source {
+    /// A hash of the rule's position and the values of its `equal` labels.
+    bucket: u64,
+    is_resolved: bool,
+    is_also_target: bool,
+    fingerprint: u64,
+}
+
+fn bucket(position: usize, rule: &InhibitRule, labels: &Labels) -> u64 {
+    let values = rule.equal.iter().map(|name| labels.get(name).unwrap_or_default());
+    values.fold(position as u64, |hash, value| xxh3_64_with_seed(value.as_bytes(), hash))
+}
+
+fn entries(rules: &[InhibitRule], fingerprint: u64, alert: &StoredAlert) -> impl Iterator<Item = Source> {
+    let matching = rules.iter().enumerate().filter(|(_, rule)| rule.source.matches(&alert.labels));
+    matching.map(move |(position, rule)| Source {
+        bucket: bucket(position, rule, &alert.labels),
+        is_resolved: alert.record.is_resolved,
+        is_also_target: rule.target.matches(&alert.labels),
+        fingerprint,
+    })
+}
+
+impl Sources {
+    pub fn insert(&mut self, rules: &[InhibitRule], fingerprint: u64, alert: &StoredAlert) {
+        self.0.extend(entries(rules, fingerprint, alert));
+    }
+
+    pub fn remove(&mut self, rules: &[InhibitRule], fingerprint: u64, alert: &StoredAlert) {
+        for source in entries(rules, fingerprint, alert) {
+            self.0.remove(&source);
+        }
+    }
+
+    /// The firing or the resolved sources that apply to `target`.
+    pub fn of(&self, rules: &[InhibitRule], target: &Labels, is_resolved: bool) -> impl Iterator<Item = u64> {
+        let matching = rules.iter().enumerate().filter(|(_, rule)| rule.target.matches(target));
+        matching.flat_map(move |(position, rule)| {
+            let bucket = bucket(position, rule, target);
+            let first = Source { bucket, is_resolved, is_also_target: false, fingerprint: 0 };
+            // Alerts that match both sides do not inhibit each other.
+            let last = Source { is_also_target: !rule.source.matches(target), fingerprint: u64::MAX, ..first };
+            self.0.range(first..=last).map(|source| source.fingerprint)
+        })
+    }
+}
