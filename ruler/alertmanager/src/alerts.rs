@@ -113,7 +113,8 @@ impl Manager {
             // Known alerts must still be refreshed and resolved.
             if let Err(KvError::Limit(reason)) = written {
                 let room = Room::Full(&reason);
-                written = self.store.update(|table, transaction| Ok(batch.write(room, table, transaction))).await;
+                written =
+                    self.store.update(|table, transaction| Ok(batch.write(room, table, transaction))).await;
             }
             let (taken, refused) = written.map_err(store_error)?;
             rejections.is_over_limit |= !refused.is_empty();
@@ -121,8 +122,13 @@ impl Manager {
             rest = rest.get(taken..).unwrap_or_default();
         }
         metrics::add(&self.counters.alerts_rejected, rejections.count);
-        let class = if rejections.is_over_limit { ErrorClass::TooManyRequests } else { ErrorClass::BadRequest };
-        if rejections.count == 0 { Ok(()) } else { Err(WriteError::new(class, rejections.reasons.join("\n"))) }
+        let class =
+            if rejections.is_over_limit { ErrorClass::TooManyRequests } else { ErrorClass::BadRequest };
+        if rejections.count == 0 {
+            Ok(())
+        } else {
+            Err(WriteError::new(class, rejections.reasons.join("\n")))
+        }
     }
 }
 
@@ -135,7 +141,12 @@ struct Batch<'a> {
 
 impl Batch<'_> {
     /// Writes the first alerts. Returns how many it has handled, and the reason for each that it has refused.
-    fn write(&self, mut room: Room<'_>, table: &Table, transaction: &mut Transaction) -> (usize, Vec<String>) {
+    fn write(
+        &self,
+        mut room: Room<'_>,
+        table: &Table,
+        transaction: &mut Transaction,
+    ) -> (usize, Vec<String>) {
         let (mut written, mut refused, mut taken) = (HashMap::default(), Vec::new(), 0);
         for Incoming(id, incoming) in self.alerts {
             if transaction.bytes() >= BATCH_BYTES {
@@ -153,7 +164,8 @@ impl Batch<'_> {
                     None
                 }
                 (Some(old), Room::Full(_)) => {
-                    (new.annotations, new.generator_url) = (old.annotations.clone(), old.generator_url.clone());
+                    (new.annotations, new.generator_url) =
+                        (old.annotations.clone(), old.generator_url.clone());
                     None
                 }
                 (Some(_), Room::For(..)) => None,
@@ -170,15 +182,21 @@ impl Batch<'_> {
 }
 
 /// Writes an alert, and its history if a posted one has fired or resolved.
-pub fn put(transaction: &mut Transaction, tenant: &TenantId, id: u64, old: Option<&AlertRecord>, new: &AlertRecord) {
+pub fn put(
+    transaction: &mut Transaction,
+    tenant: &TenantId,
+    id: u64,
+    old: Option<&AlertRecord>,
+    new: &AlertRecord,
+) {
     transaction.put(Key::Alert(id).of(tenant), new.encode_to_vec());
     if new.is_posted && old.is_none_or(|old| old.is_resolved != new.is_resolved) {
         let transition = Transition {
             time: new.updated_at,
             active_at: new.starts_at,
             state: if new.is_resolved { history::RESOLVED } else { history::FIRING }.to_owned(),
-            labels: new.labels.to_vec(),
-            annotations: new.decode_annotations().into_iter().collect(),
+            labels: new.labels.clone(),
+            annotations: new.decode_annotations(),
             generator_url: new.url().to_owned(),
             ..Transition::default()
         };

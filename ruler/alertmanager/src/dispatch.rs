@@ -19,12 +19,15 @@ use std::{sync::Arc, time::Duration};
 
 use prost::Message;
 use sextant_kv::{KvError, Lease, Table, Transaction};
-use tokio::{task::JoinSet, time::sleep};
+use tokio::{
+    task::JoinSet,
+    time::{Instant, sleep},
+};
 use tokio_util::sync::CancellationToken;
 
-pub use self::delivery::{Network, Transport};
 #[cfg(test)]
 pub use self::delivery::Sending;
+pub use self::delivery::{Network, Transport};
 use self::{
     channels::Channels,
     delivery::{Outbox, Outcome},
@@ -195,9 +198,9 @@ impl<'a> Dispatcher<'a> {
             self.absorb();
             self.channels.flush_due(&manager.state(tenant), manager.clock.now());
         }
-        let saved = self.save().await;
+        let (confirmed_at, saved) = (Instant::now(), self.save().await);
         if !self.stop.is_cancelled() && matches!(saved, Ok(()) | Err(KvError::Limit(_))) {
-            for delivery in self.channels.take_ready() {
+            for delivery in self.channels.take_ready(confirmed_at) {
                 self.deliveries.spawn(delivery.run(self.outbox.clone(), self.interrupt.clone()));
             }
             self.delete_finished().await?;

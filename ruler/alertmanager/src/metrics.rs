@@ -71,7 +71,12 @@ impl Counters {
         m.add("config_failures_total", "Configurations that failed to load.", &self.config_failures);
         let deliveries = self.deliveries.lock().clone();
         let mut add = |name, help, value: fn(&Deliveries) -> u64| {
-            m.add_by(name, help, "integration", deliveries.iter().map(|(kind, counts)| (kind, value(counts))));
+            m.add_by(
+                name,
+                help,
+                "integration",
+                deliveries.iter().map(|(kind, counts)| (kind, value(counts))),
+            );
         };
         add("notifications_total", "Notifications that were delivered or failed.", |d| d.notifications);
         add(

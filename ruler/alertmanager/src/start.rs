@@ -126,7 +126,10 @@ impl Handle {
     fn load(&self) -> Result<(), String> {
         let Some(mut file) = self.file.as_ref().map(|file| file.lock()) else { return Ok(()) };
         if let Some(setup) = file.read(&self.manager.courier)? {
-            tracing::info!(receivers = setup.config.receivers.len(), "loaded the Alertmanager's configuration");
+            tracing::info!(
+                receivers = setup.config.receivers.len(),
+                "loaded the Alertmanager's configuration"
+            );
             self.manager.set_default(setup);
         }
         Ok(())

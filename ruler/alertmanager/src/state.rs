@@ -113,7 +113,9 @@ impl State {
     /// Whether an alert that is resolved by now inhibited this one during its episode.
     pub fn was_inhibited(&self, alert: &StoredAlert) -> bool {
         let sources = self.sources.of(&self.setup.config.inhibit_rules, &alert.labels, true);
-        sources.filter_map(|id| self.alerts.get(&id)).any(|source| source.record.updated_at > alert.record.since)
+        sources
+            .filter_map(|id| self.alerts.get(&id))
+            .any(|source| source.record.updated_at > alert.record.since)
     }
 
     fn set_upload(&mut self, value: Option<Bytes>, load: impl Fn(&Upload) -> Option<Setup>) {
@@ -127,7 +129,8 @@ impl State {
     }
 
     fn set_alert(&mut self, id: u64, record: Option<AlertRecord>) {
-        let new = record.and_then(|record| Some((Labels::from_canonical(record.labels.clone()).ok()?, record)));
+        let new =
+            record.and_then(|record| Some((Labels::from_canonical(record.labels.clone()).ok()?, record)));
         if let Some(expiry) = new.as_ref().and_then(|(_, record)| record.expires_at()) {
             self.next_expiry = Some(self.next_expiry.map_or(expiry, |next| next.min(expiry)));
         }

@@ -39,7 +39,6 @@ struct Envelope {
 pub async fn get(State(manager): Shared, Caller(id): Caller) -> Answer {
     let tenant = manager.current(&id).await?;
     let upload = read::<Upload>(&manager.store.view(), &Key::Config.of(&id));
-    // Read last: if the upload was deleted meanwhile, `/api/v2/status` would show the same.
     let setup = manager.state(&tenant).setup.clone();
     let none = || WriteError::new(ErrorClass::NotFound, "this tenant has not uploaded a configuration");
     let template_files = Some(upload.ok_or_else(none)?.template_files);
@@ -85,7 +84,9 @@ pub async fn delete(State(manager): Shared, Caller(tenant): Caller) -> Answer<()
 pub fn parse(body: &[u8], courier: &Courier) -> Result<(Upload, Vec<String>), String> {
     let upload = unwrap(body).map_err(|error| error.to_string())?;
     if upload.config.contains(PLACEHOLDER) {
-        return Err(format!("the configuration contains the placeholder {PLACEHOLDER}; put the secret in its place"));
+        return Err(format!(
+            "the configuration contains the placeholder {PLACEHOLDER}; put the secret in its place"
+        ));
     }
     if upload.template_files.len() > TEMPLATE_FILES_MAX {
         return Err(format!("template_files has more than {TEMPLATE_FILES_MAX} files"));

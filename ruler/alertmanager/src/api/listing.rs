@@ -89,7 +89,8 @@ impl Filter {
         let receiver = receiver.map(|pattern| Matcher::new("receiver", MatchOp::Regex, pattern)).transpose();
         Ok(Self {
             labels: matchers(params, "filter")?,
-            receiver: receiver.map_err(|e| Failure::bad_request(format!("invalid parameter \"receiver\": {e}")))?,
+            receiver: receiver
+                .map_err(|e| Failure::bad_request(format!("invalid parameter \"receiver\": {e}")))?,
             receiver_labels: matchers(params, "receiver_matchers")?,
             with_active: flag(params, "active"),
             with_silenced: flag(params, "silenced"),

@@ -80,7 +80,10 @@ impl Posted {
         }
         let alert = Alert {
             labels,
-            annotations: annotations.into_iter().map(|(name, text)| (name, text.unwrap_or_default())).collect(),
+            annotations: annotations
+                .into_iter()
+                .map(|(name, text)| (name, text.unwrap_or_default()))
+                .collect(),
             starts_at,
             ends_at: Some(ends_at),
             generator_url: self.generator_url.unwrap_or_default(),

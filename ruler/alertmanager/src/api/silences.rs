@@ -56,7 +56,8 @@ pub async fn list(State(manager): Shared, Caller(tenant): Caller, Query(params):
     manager.store.sync().await.map_err(store_error)?;
     let response = blocking(move || {
         // A filter selects the silences that have this very matcher.
-        let is_same = |m: &SilenceMatcher, f: &Matcher| (&*m.name, m.op(), &*m.value) == (f.name(), f.op(), f.value());
+        let is_same =
+            |m: &SilenceMatcher, f: &Matcher| (&*m.name, m.op(), &*m.value) == (f.name(), f.op(), f.value());
         let (all, now) = (records::silences(&manager.store.view(), &tenant), manager.clock.now());
         let mut silences: Vec<_> = all
             .filter(|(_, silence)| filter.iter().all(|f| silence.matchers.iter().any(|m| is_same(m, f))))
@@ -66,7 +67,8 @@ pub async fn list(State(manager): Shared, Caller(tenant): Caller, Query(params):
             Phase::Pending => (Phase::Pending, silence.starts_at),
             Phase::Expired => (Phase::Expired, -silence.ends_at),
         });
-        Json(silences.into_iter().map(|(id, silence)| show(id, silence, now)).collect::<Vec<_>>()).into_response()
+        Json(silences.into_iter().map(|(id, silence)| show(id, silence, now)).collect::<Vec<_>>())
+            .into_response()
     });
     Ok(response.await?)
 }
@@ -74,7 +76,8 @@ pub async fn list(State(manager): Shared, Caller(tenant): Caller, Query(params):
 pub async fn get(State(manager): Shared, Caller(tenant): Caller, Path(id): Path<String>) -> Answer {
     let id = parse_id(&id)?;
     manager.store.sync().await.map_err(store_error)?;
-    let silence = records::read(&manager.store.view(), &Key::Silence(id).of(&tenant)).ok_or_else(not_found)?;
+    let silence =
+        records::read(&manager.store.view(), &Key::Silence(id).of(&tenant)).ok_or_else(not_found)?;
     Ok(Json(show(id, silence, manager.clock.now())).into_response())
 }
 
@@ -107,7 +110,11 @@ pub fn parse(body: &[u8]) -> Answer<(Option<Uuid>, Silence)> {
         comment: required(body.comment, "comment")?,
         created_by: required(body.created_by, "createdBy")?,
         ends_at: required(body.ends_at, "endsAt")?.0,
-        matchers: required(body.matchers, "matchers")?.into_iter().enumerate().map(matcher).collect::<Answer<_>>()?,
+        matchers: required(body.matchers, "matchers")?
+            .into_iter()
+            .enumerate()
+            .map(matcher)
+            .collect::<Answer<_>>()?,
         starts_at: required(body.starts_at, "startsAt")?.0,
         annotations: body.annotations.unwrap_or_default(),
         updated_at: 0,

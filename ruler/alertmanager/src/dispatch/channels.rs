@@ -1,11 +1,9 @@
 //! A tenant's channels: their members, timers and logs. It does no I/O.
 
-use std::{
-    collections::BTreeSet,
-    sync::Arc,
-};
+use std::{collections::BTreeSet, sync::Arc};
 
 use foldhash::{HashMap, HashSet};
+use tokio::time::Instant;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::{
@@ -264,7 +262,7 @@ impl Channels {
     }
 
     /// The deliveries whose intents are committed.
-    pub fn take_ready(&mut self) -> Vec<Delivery> {
+    pub fn take_ready(&mut self, confirmed_at: Instant) -> Vec<Delivery> {
         let mut deliveries = Vec::new();
         for key in self.ready.extract_if(.., |key| !self.unsaved.contains(key)) {
             let Some(channel) = self.channels.get_mut(&key) else { continue };
@@ -274,7 +272,8 @@ impl Channels {
                 continue;
             };
             let memo = if intent.reason == FIRST { Default::default() } else { channel.log.memo.clone() };
-            deliveries.push(Delivery { channel: key, target, intent, memo, is_inherited: channel.is_inherited });
+            let is_inherited = channel.is_inherited;
+            deliveries.push(Delivery { channel: key, target, intent, memo, is_inherited, confirmed_at });
         }
         deliveries
     }
@@ -288,9 +287,11 @@ impl Channels {
                 return false;
             };
             let record = &alert.record;
-            let is_done = |key| self.channels.get(key).is_none_or(|channel| channel.is_done_with(*id, record));
-            let is_finished =
-                record.is_resolved && record.since == placement.since && placement.channels.iter().all(is_done);
+            let is_done =
+                |key| self.channels.get(key).is_none_or(|channel| channel.is_done_with(*id, record));
+            let is_finished = record.is_resolved
+                && record.since == placement.since
+                && placement.channels.iter().all(is_done);
             if is_finished && is_current && !placement.channels.iter().any(|key| self.unsaved.contains(key)) {
                 finished.push((*id, record.since));
             }

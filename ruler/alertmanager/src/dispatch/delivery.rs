@@ -36,7 +36,12 @@ pub type Sending = BoxFuture<'static, Result<Memo, DeliveryError>>;
 #[async_trait]
 pub trait Transport: Send + Sync {
     /// Renders a notification and waits for the receiver's rate limit. It sends nothing, so it may be cancelled.
-    async fn prepare(&self, target: &Target, notification: Notification, memo: &Memo) -> Result<Sending, DeliveryError>;
+    async fn prepare(
+        &self,
+        target: &Target,
+        notification: Notification,
+        memo: &Memo,
+    ) -> Result<Sending, DeliveryError>;
 }
 
 /// The real integrations.
@@ -44,7 +49,12 @@ pub struct Network;
 
 #[async_trait]
 impl Transport for Network {
-    async fn prepare(&self, target: &Target, notification: Notification, memo: &Memo) -> Result<Sending, DeliveryError> {
+    async fn prepare(
+        &self,
+        target: &Target,
+        notification: Notification,
+        memo: &Memo,
+    ) -> Result<Sending, DeliveryError> {
         Ok(target.integration.prepare(&*target.templates, &notification, memo).await?.send().boxed())
     }
 }
@@ -78,6 +88,8 @@ pub struct Delivery {
     pub intent: Intent,
     pub memo: Memo,
     pub is_inherited: bool,
+    /// The lease was held at this time or later.
+    pub confirmed_at: Instant,
 }
 
 pub enum Outcome {
@@ -99,15 +111,15 @@ impl Delivery {
 
     async fn retry(&self, outbox: &Outbox, interrupt: &CancellationToken) -> Outcome {
         let Target { route, integration, .. } = &*self.target;
-        let (counters, kind, began) = (&outbox.manager.counters, integration.name(), Instant::now());
-        let deadline = began + route.group_interval.clamp(RETRY_MIN, WAIT_MAX);
+        let (counters, kind) = (&outbox.manager.counters, integration.name());
+        let deadline = Instant::now() + route.group_interval.clamp(RETRY_MIN, WAIT_MAX);
         let warn = |message: &str, error: &DeliveryError| {
             let (tenant, receiver, index) = (&outbox.tenant.id, &route.receiver, integration.index());
             tracing::warn!(%tenant, receiver, integration = kind, index, %error, "{message}");
         };
         let (mut backoff, mut has_failed) = (BACKOFF_MIN, false);
         let outcome = loop {
-            let result = match self.attempt(outbox, interrupt, began, deadline, has_failed).await {
+            let result = match self.attempt(outbox, interrupt, deadline, has_failed).await {
                 Ok(result) => result,
                 Err(Outcome::Overdue) if has_failed => break Outcome::Overdue,
                 Err(outcome) => return outcome,
@@ -151,7 +163,6 @@ impl Delivery {
         &self,
         outbox: &Outbox,
         interrupt: &CancellationToken,
-        began: Instant,
         deadline: Instant,
         is_retry: bool,
     ) -> Result<Result<Memo, DeliveryError>, Outcome> {
@@ -170,7 +181,7 @@ impl Delivery {
             };
             let notification = self.notification(outbox).ok_or(Outcome::Rejected)?;
             let sending = outbox.manager.transport.prepare(&self.target, notification, &self.memo).await;
-            if began.elapsed() > TRUSTED_FOR {
+            if self.confirmed_at.elapsed() > TRUSTED_FOR {
                 self.check_intent(outbox).await;
             }
             Ok((permit, sending))
@@ -178,7 +189,8 @@ impl Delivery {
         let prepared = prepared.await.filter(|_| !interrupt.is_cancelled());
         let (_permit, sending) = prepared.ok_or(Outcome::Interrupted)??;
         let point = |name| {
-            fault::hit(name).map_err(|fault| DeliveryError::Retryable { reason: fault.to_string(), after: None })
+            fault::hit(name)
+                .map_err(|fault| DeliveryError::Retryable { reason: fault.to_string(), after: None })
         };
         let sent = async {
             point("alertmanager.before_delivery")?;
@@ -195,7 +207,8 @@ impl Delivery {
         loop {
             let is_reachable = store.sync().await.is_ok();
             let stored = read::<Log>(&store.view(), &key).and_then(|log| log.intent);
-            let is_current = stored.is_some_and(|intent| intent.idempotency_key == self.intent.idempotency_key);
+            let is_current =
+                stored.is_some_and(|intent| intent.idempotency_key == self.intent.idempotency_key);
             // After an outage, the pause lets a lost lease be revoked.
             if is_reachable && was_reachable && is_current {
                 return;

@@ -140,7 +140,8 @@ impl Log {
     /// Records that the intent has arrived.
     pub fn confirm(&mut self, now: i64) {
         let Some(intent) = self.intent.take() else { return };
-        let (resolved, firing): (Vec<_>, Vec<_>) = intent.alerts.iter().partition(|a| a.ends_at.is_some());
+        let (resolved, firing): (Vec<&IntendedAlert>, Vec<_>) =
+            intent.alerts.iter().partition(|a| a.ends_at.is_some());
         self.firing = firing.iter().map(|alert| alert.fingerprint).collect();
         self.done.extend(resolved.iter().map(|alert| episode(alert.fingerprint, alert.since)));
         self.done.sort_unstable();

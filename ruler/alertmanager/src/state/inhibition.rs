@@ -54,7 +54,8 @@ impl Sources {
             let bucket = bucket(position, rule, target);
             let first = Source { bucket, is_resolved, is_also_target: false, fingerprint: 0 };
             // Alerts that match both sides do not inhibit each other.
-            let last = Source { is_also_target: !rule.source.matches(target), fingerprint: u64::MAX, ..first };
+            let last =
+                Source { is_also_target: !rule.source.matches(target), fingerprint: u64::MAX, ..first };
             self.0.range(first..=last).map(|source| source.fingerprint)
         })
     }

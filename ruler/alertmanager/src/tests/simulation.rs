@@ -1,0 +1,179 @@
+//! Random alerts and silences on three rulers, with random faults. Checks what the receivers got.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::atomic::Ordering::SeqCst,
+};
+
+use rand::{Rng, SeedableRng, rngs::StdRng};
+
+use super::*;
+
+const RECEIVERS: [&str; 3] = ["hook", "other", "quiet"];
+const ROUTE: &str = "repeat_interval: 100h, routes: [{receiver: other, group_interval: 3s, continue: true},
+    {receiver: quiet, group_by: ['...'], group_wait: 2s, continue: true}, {group_interval: 8s}]";
+/// An alert that lasts this many seconds meets a flush of each route.
+const LONG: i64 = 25;
+const STEPS: usize = 120;
+
+struct Simulation {
+    world: World,
+    random: StdRng,
+    rulers: Vec<Ruler>,
+    /// By name: when it was acknowledged.
+    firing: BTreeMap<String, i64>,
+    /// Alerts that every receiver must hear about.
+    owed: BTreeSet<String>,
+    silences: Vec<String>,
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_notification_is_missed_and_only_a_fault_repeats_one() {
+    let seeds = std::env::var("SEXTANT_SEEDS").map_or(6, |count| count.parse().unwrap());
+    for seed in 0..seeds {
+        let (world, is_graceful) = (World::new(), seed % 3 == 0);
+        let mut failures = StdRng::seed_from_u64(seed);
+        let busy = DeliveryError::Retryable { reason: "busy".to_owned(), after: None };
+        world.script(move |_, _| if failures.random_bool(0.2) { Err(busy.clone()) } else { Ok(()) });
+        let mut simulation = Simulation {
+            rulers: (0..3).map(|_| world.member(&config(ROUTE, ""))).collect(),
+            world,
+            random: StdRng::seed_from_u64(seed),
+            firing: BTreeMap::new(),
+            owed: BTreeSet::new(),
+            silences: Vec::new(),
+        };
+        println!("seed {seed}");
+        for step in 0..STEPS {
+            simulation.act(step).await;
+            simulation.disturb(is_graceful).await;
+        }
+        simulation.finish().await;
+        simulation.check(is_graceful);
+    }
+}
+
+impl Simulation {
+    async fn act(&mut self, step: usize) {
+        let chosen = self.firing.keys().nth(self.random.random_range(0..12)).cloned();
+        match (self.random.random_range(0..10), chosen) {
+            (0, _) => {
+                let body = silence("instance", &format!("muted{step}"), 0, 1_000_000);
+                let id = self.call("POST v2/silences", body).await["silenceID"].as_str().unwrap().to_owned();
+                self.silences.push(id);
+                self.set(format!("A/muted{step}"), true).await;
+            }
+            // This alert has many episodes.
+            (1 | 2, _) => self.set("B/flapping".to_owned(), !self.firing.contains_key("B/flapping")).await,
+            (_, Some(name)) => self.set(name, false).await,
+            (group, None) => self.set(format!("{}/{step}", ["A", "B"][group % 2]), true).await,
+        }
+    }
+
+    async fn set(&mut self, name: String, is_firing: bool) {
+        let now = self.world.second();
+        let since = self.firing.remove(&name);
+        let end = if is_firing { 1_000_000 } else { now };
+        let alert = posted(&name, json!({"startsAt": time(since.unwrap_or(now)), "endsAt": time(end)}));
+        self.call("POST v2/alerts", json!([alert])).await;
+        if is_firing {
+            self.firing.insert(name, self.world.second());
+        } else if since.is_some_and(|since| now - since > LONG) && !name.contains("muted") {
+            self.owed.insert(name);
+        }
+    }
+
+    /// Retries on any ruler until it is acknowledged.
+    async fn call(&mut self, line: &str, body: Value) -> Value {
+        loop {
+            let ruler = &self.rulers[self.random.random_range(0..3)];
+            match ruler.call(line, &body).await {
+                (200, answer) => return answer,
+                (status, answer) => assert_eq!(status, 503, "{answer}"),
+            }
+            if self.random.random_bool(0.2) {
+                ruler.heal();
+            }
+        }
+    }
+
+    async fn disturb(&mut self, is_graceful: bool) {
+        // Often stops just after an arrival, where a fault does the most harm.
+        let (before, pause) = (self.world.received.lock().len(), self.random.random_range(0..40));
+        for _ in 0..pause {
+            sleep(LATENCY * 3 / 4).await;
+            if pause % 2 == 0 && self.world.received.lock().len() > before {
+                break;
+            }
+        }
+        let dispatches = |ruler: &Ruler| ruler.manager.gauges().dispatched_tenants > 0;
+        let any = self.random.random_range(0..3);
+        let index = self.rulers.iter().position(dispatches).filter(|_| any > 0).unwrap_or(any);
+        match self.random.random_range(0..if is_graceful { 6 } else { 24 }) {
+            0 => {
+                let new = self.world.member(&config(ROUTE, ""));
+                std::mem::replace(&mut self.rulers[index], new).shut_down().await;
+            }
+            6 | 7 => self.rulers[index] = self.world.member(&config(ROUTE, "")),
+            8 | 9 => self.rulers[index].link.is_cut.store(true, SeqCst),
+            10 => self.rulers[index].link.loses_replies.store(true, SeqCst),
+            11..14 => self.rulers[any].heal(),
+            _ => {}
+        }
+    }
+
+    async fn finish(&mut self) {
+        self.rulers.iter().for_each(Ruler::heal);
+        for name in self.firing.keys().cloned().collect::<Vec<_>>() {
+            self.set(name, false).await;
+        }
+        sleep(Duration::from_secs(90)).await;
+        assert_eq!(self.world.keys("alertmanager/a/").await, [""; 0]);
+        for id in &self.silences {
+            assert_eq!(self.rulers[0].get(&format!("v2/silence/{id}")).await["status"]["state"], "active");
+        }
+    }
+
+    fn check(&self, is_graceful: bool) {
+        let transcript = self.world.lines().join("\n");
+        let mut by_key = BTreeMap::new();
+        // By receiver and alert: what it has heard, in order.
+        let mut heard = BTreeMap::<(String, String), String>::new();
+        let mut last_of_group = BTreeMap::new();
+        for (second, notification) in self.world.received.lock().iter() {
+            let text = summary(notification);
+            if let Some(first) = by_key.insert(notification.idempotency_key.clone(), text.clone()) {
+                assert!(!is_graceful && first == text, "{second} {text} repeats {first}\n{transcript}");
+                continue;
+            }
+            let group = (notification.receiver.clone(), notification.group_key.clone());
+            let is_same = last_of_group.insert(group, text.clone()).as_ref() == Some(&text);
+            assert!(!is_same || text.contains("flapping"), "{second} {text} has a new key\n{transcript}");
+            for word in text.split(' ').skip(1) {
+                *heard.entry((notification.receiver.clone(), word[1..].to_owned())).or_default() +=
+                    &word[..1];
+            }
+        }
+        for ((receiver, name), states) in &heard {
+            let is_right = match receiver.as_str() {
+                _ if name.contains("muted") => false,
+                "quiet" => states == "+" || name.contains("flapping"),
+                _ if name.contains("flapping") => states.ends_with('-'),
+                _ => states.trim_start_matches('+') == "-",
+            };
+            assert!(is_right, "{receiver} heard {states} about {name}\n{transcript}");
+        }
+        assert!(self.owed.len() > 3);
+        for (receiver, name) in RECEIVERS.iter().flat_map(|r| self.owed.iter().map(move |name| (r, name))) {
+            let states = heard.get(&(receiver.to_string(), name.clone()));
+            assert!(states.is_some_and(|s| s.contains('+')), "{receiver} missed {name}\n{transcript}");
+        }
+    }
+}
+
+impl Ruler {
+    fn heal(&self) {
+        self.link.is_cut.store(false, SeqCst);
+        self.link.loses_replies.store(false, SeqCst);
+    }
+}
