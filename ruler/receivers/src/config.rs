@@ -1,0 +1,144 @@
+//! The sections `global` and `receivers`. Each mapping is a [`Section`], whose [`Schema`] drives loading, checking and redaction.
+
+mod common;
+mod load;
+mod redact;
+mod schema;
+mod section;
+
+use std::{
+    collections::{BTreeMap, HashSet},
+    time::Duration,
+};
+
+use serde::{Deserialize, Deserializer, Serialize};
+use sextant_alert_templates::Templates;
+
+pub(crate) use self::{
+    common::{HTTP, TLS},
+    load::{parse_host_port, parse_url},
+    redact::SECRET,
+    schema::{Kind, Rule, Schema, schema},
+    section::{Section, Value},
+};
+use crate::{
+    ConfigError,
+    services::{RECEIVER, SERVICES, Service},
+};
+
+/// The section `global`. Serializing it hides secrets.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[serde(transparent)]
+pub struct Global(pub(crate) Section);
+
+/// An item of `receivers`. Serializing it hides secrets.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[serde(transparent)]
+pub struct Receiver(pub(crate) Section);
+
+/// An item of a receiver's `*_configs`, with what it inherits from `global`.
+pub(crate) struct Item {
+    pub service: &'static Service,
+    pub index: usize,
+    pub config: Section,
+}
+
+/// Validates both sections as Prometheus' Alertmanager does, which includes unique receiver names. It reads no file.
+/// Returns a warning for each receiver that has a type to which we cannot deliver, and for each field with a broken template.
+pub fn check(global: &Global, receivers: &[Receiver]) -> Result<Vec<String>, ConfigError> {
+    global.0.walk("global", &mut |_, section| section.check())?;
+    let (mut names, mut warnings) = (HashSet::new(), Vec::new());
+    for (index, receiver) in receivers.iter().enumerate() {
+        let (path, name) = (format!("receivers[{index}]"), receiver.name());
+        receiver.0.walk(&path, &mut |_, section| section.check())?;
+        if !names.insert(name) {
+            return Err(ConfigError { path, reason: format!("the receiver name {name:?} is not unique") });
+        }
+        let mut lacking = Vec::new();
+        for Item { service, index, config } in receiver.items(global) {
+            let path = format!("{path}.{}[{index}]", service.key);
+            config.check_inherited().map_err(|reason| ConfigError { path: path.clone(), reason })?;
+            if service.render.is_none() {
+                lacking.push(service.key);
+                continue;
+            }
+            config.walk(&path, &mut |path, section| {
+                let errors = section.templates().filter_map(|(key, text)| Templates::check(key, text).err());
+                warnings.extend(errors.map(|error| format!("receiver {name:?} will fail: {path}: {error}")));
+                Ok(())
+            })?;
+        }
+        lacking.dedup();
+        if !lacking.is_empty() {
+            let types = lacking.join(", ");
+            warnings.push(format!(
+                "receiver {name:?}: Sextant cannot deliver to {types}; those notifications will fail"
+            ));
+        }
+    }
+    Ok(warnings)
+}
+
+impl Global {
+    /// How long an alert without an end fires after it was last posted.
+    pub fn resolve_timeout(&self) -> Duration {
+        self.0.duration("resolve_timeout").unwrap_or(Duration::from_secs(300))
+    }
+}
+
+impl Receiver {
+    /// A receiver without integrations.
+    pub fn named(name: &str) -> Self {
+        let mut receiver = Self::default();
+        receiver.0.set("name", Value::Text(name.to_owned()));
+        receiver
+    }
+
+    /// Never empty in a receiver that passed [`check`].
+    pub fn name(&self) -> &str {
+        self.0.text("name")
+    }
+
+    /// Its `labels`, and its name as `name`.
+    pub fn labels(&self) -> BTreeMap<String, String> {
+        let given = self.0.map("labels").map(|(name, value)| (name, value.text()));
+        given
+            .chain([("name", self.name())])
+            .map(|(name, value)| (name.to_owned(), value.to_owned()))
+            .collect()
+    }
+
+    pub(crate) fn items(&self, global: &Global) -> impl Iterator<Item = Item> {
+        SERVICES.iter().flat_map(move |service| {
+            self.0.sections(service.key).enumerate().map(move |(index, config)| Item {
+                service,
+                index,
+                config: config.inherit(&global.0),
+            })
+        })
+    }
+}
+
+impl Default for Global {
+    fn default() -> Self {
+        Self(Section::new(&common::GLOBAL))
+    }
+}
+
+impl Default for Receiver {
+    fn default() -> Self {
+        Self(Section::new(&RECEIVER))
+    }
+}
+
+impl<'de> Deserialize<'de> for Global {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        load::section(&common::GLOBAL, deserializer).map(Self)
+    }
+}
+
+impl<'de> Deserialize<'de> for Receiver {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        load::section(&RECEIVER, deserializer).map(Self)
+    }
+}

@@ -1,0 +1,33 @@
+//! Errors of loading and of delivery.
+
+use std::{fmt::Display, time::Duration};
+
+/// Why a configuration is rejected.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{path}: {reason}")]
+pub struct ConfigError {
+    /// From the root of the file, such as `receivers[0].slack_configs[1]`; `Document::place` finds its line.
+    pub path: String,
+    pub reason: String,
+}
+
+/// Why an attempt failed.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum DeliveryError {
+    /// Sending the same notification again would fail again.
+    #[error("{reason}")]
+    Permanent { reason: String },
+    /// Try again, but not before `after` if the service asked for that.
+    #[error("{reason}")]
+    Retryable { reason: String, after: Option<Duration> },
+}
+
+pub(crate) type Result<T, E = DeliveryError> = std::result::Result<T, E>;
+
+pub(crate) fn permanent(reason: impl Display) -> DeliveryError {
+    DeliveryError::Permanent { reason: reason.to_string() }
+}
+
+pub(crate) fn retryable(reason: impl Display) -> DeliveryError {
+    DeliveryError::Retryable { reason: reason.to_string(), after: None }
+}

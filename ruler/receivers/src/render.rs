@@ -1,0 +1,119 @@
+//! Renders the fields of a message.
+
+mod mask;
+mod truncate;
+
+use ring::digest::{SHA256, digest};
+use sextant_alert::{Alert, Notification};
+use sextant_alert_templates::{Data, Format, Renderer, Templates};
+use url::Url;
+
+pub(crate) use self::{
+    mask::{is_stand_in, unmask},
+    truncate::truncate,
+};
+use crate::{
+    Memo,
+    access::Access,
+    config::{Section, parse_url},
+    error::{Result, permanent},
+};
+
+/// What a service needs to render one notification.
+pub(crate) struct Fields<'a> {
+    pub config: &'a Section,
+    pub notification: &'a Notification,
+    pub data: &'a Data<'a>,
+    pub access: &'a Access,
+    pub memo: &'a Memo,
+    templates: &'a Templates,
+    renderer: Renderer<'a>,
+}
+
+/// A template, and its key for errors.
+#[derive(Clone, Copy)]
+pub(crate) struct Field<'a> {
+    pub key: &'a str,
+    pub template: &'a str,
+}
+
+impl Section {
+    pub fn field<'a>(&'a self, key: &'a str) -> Field<'a> {
+        Field { key, template: self.text(key) }
+    }
+}
+
+impl Fields<'_> {
+    pub fn with<T>(
+        templates: &Templates,
+        notification: &Notification,
+        config: &Section,
+        access: &Access,
+        memo: &Memo,
+        render: fn(&Fields<'_>) -> T,
+    ) -> T {
+        let data = Data::with_alerts(notification, included(notification, config));
+        let renderer = templates.renderer(&data);
+        render(&Fields { config, notification, data: &data, access, memo, templates, renderer })
+    }
+
+    pub fn render(&self, field: Field<'_>, format: Format) -> Result<String> {
+        field.render(&self.renderer, format)
+    }
+
+    /// Renders as plain text.
+    pub fn text(&self, field: Field<'_>) -> Result<String> {
+        self.render(field, Format::Text)
+    }
+
+    /// Renders a key of the integration, and cuts it to `chars_max`.
+    pub fn cut(&self, key: &str, format: Format, chars_max: usize) -> Result<String> {
+        Ok(truncate(self.render(self.config.field(key), format)?, chars_max, format))
+    }
+
+    /// Renders a key of the integration, or its file, that holds a secret. The template's own error could quote it.
+    pub fn secret(&self, key: &str) -> Result<String> {
+        let template = self.access.secret(self.config, key)?;
+        let secret = self.text(Field { key, template: &template });
+        let secret =
+            secret.map_err(|_| permanent(format_args!("{key}: the template failed")))?.trim().to_owned();
+        self.access.hide(&secret);
+        if secret.is_empty() { Err(permanent(format_args!("{key} is empty"))) } else { Ok(secret) }
+    }
+
+    /// A URL of the integration, or the one in its file.
+    pub fn url(&self, key: &str) -> Result<Url> {
+        parse_url(&self.access.value(self.config, key)?)
+            .map_err(|reason| permanent(format_args!("{key}: {reason}")))
+    }
+
+    /// The URL of a route of the API at `api_url`.
+    pub fn api(&self, route: &[&str]) -> Result<Url> {
+        let mut url = self.url("api_url")?;
+        url.path_segments_mut().map_err(|()| permanent("api_url has no path"))?.pop_if_empty().extend(route);
+        Ok(url)
+    }
+
+    /// Identifies the group as Prometheus' Alertmanager does, so that its incidents can be resolved after a migration.
+    pub fn group_hash(&self) -> String {
+        hex::encode(digest(&SHA256, self.notification.group_key.as_bytes()))
+    }
+}
+
+impl Field<'_> {
+    fn render(self, renderer: &Renderer<'_>, format: Format) -> Result<String> {
+        if !self.template.contains("{{") {
+            return Ok(self.template.to_owned());
+        }
+        renderer
+            .render(self.template, format)
+            .map_err(|error| permanent(format_args!("{}: {error}", self.key)))
+    }
+}
+
+/// The alerts that a `max_alerts` leaves.
+fn included<'a>(notification: &'a Notification, config: &Section) -> &'a [Alert] {
+    let count =
+        config.schema.field("max_alerts").map(|(key, _)| config.integer(key)).filter(|count| *count > 0);
+    count.and_then(|count| notification.alerts.get(..count.try_into().ok()?)).unwrap_or(&notification.alerts)
+}

@@ -1,0 +1,10 @@
+//! Tests of the receivers, against sinks on loopback.
+
+mod config;
+mod http;
+mod limits;
+mod mail;
+mod peer;
+mod rig;
+mod text;
+mod trust;

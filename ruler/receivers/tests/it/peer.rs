@@ -1,0 +1,143 @@
+//! Compares what we send with what Prometheus' Alertmanager sends to the same sinks.
+
+use std::{
+    collections::BTreeMap,
+    fs,
+    net::TcpListener,
+    process::{Command, Stdio},
+};
+
+use futures::future::try_join_all;
+use serde_json::{Value, json};
+use sextant_alert::{Alert, LabelMap, Notification, rfc3339};
+use sextant_alert_receivers::Courier;
+use sextant_model::Labels;
+use sextant_testkit::{eventually, kube::output, needs};
+
+use crate::rig::{Config, Guard, Received, Sink, Smtp, notify, operator};
+
+const MAILS: usize = 2;
+
+fn alerts(ends_at: Option<i64>) -> Vec<Alert> {
+    let alert = |pod| {
+        let labels = [("alertname", "Down"), ("job", "api"), ("team", "Grüne Wiese"), ("pod", pod)];
+        let annotations =
+            [("summary", format!("{pod} is down & out")), ("runbook", "https://example.org/a?b=c".into())];
+        Alert {
+            labels: Labels::from_pairs(labels).unwrap(),
+            annotations: annotations.map(|(name, value)| (name.to_owned(), value)).into(),
+            starts_at: 1_700_000_000_120,
+            ends_at,
+            generator_url: "http://example.org/graph?g0.expr=up".to_owned(),
+        }
+    };
+    vec![alert("api-a"), alert("api-b")]
+}
+
+fn by_route(requests: Vec<Received>) -> BTreeMap<String, Value> {
+    let entry = |request: Received| {
+        let headers = ["authorization", "content-type", "x-team"].map(|name| request.header(name));
+        let mut body = request.json();
+        // Ours only.
+        body.as_object_mut().unwrap().remove("allowed_mentions");
+        (format!("{} {}", request.method, request.uri), json!({"headers": headers, "body": body}))
+    };
+    requests.into_iter().map(entry).collect()
+}
+
+fn mails(smtp: &Smtp) -> BTreeMap<String, Value> {
+    let entry = |_| {
+        let mut mail = smtp.next();
+        // Each mail has its own.
+        for name in ["date", "message-id", "content-type"] {
+            mail["headers"].as_object_mut().unwrap().remove(name).unwrap();
+        }
+        // The default HTML is our own.
+        if mail["from"] == "alerts@example.org" {
+            let html = mail["parts"]["text/html"].take();
+            assert!(html.as_str().unwrap().contains("api-b is down &amp; out"), "{html}");
+        }
+        (mail["from"].to_string(), mail)
+    };
+    (0..MAILS).map(entry).collect()
+}
+
+#[needs(program = "prometheus-alertmanager", python = "aiosmtpd")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn payloads_match_alertmanagers() {
+    let (sink, smtp) = (Sink::start().await, Smtp::start());
+    let text =
+        include_str!("peer.yml").replace("SINK", &sink.url).replace("SMARTHOST", &smtp.smarthost("plain"));
+    fs::write(smtp.dir.path().join("alertmanager.yml"), &text).unwrap();
+    let address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let external_url = "http://alerts.example";
+    let mut command = Command::new("prometheus-alertmanager");
+    command.args([
+        "--config.file=alertmanager.yml",
+        "--storage.path=data",
+        "--cluster.listen-address=",
+        "--log.level=warn",
+    ]);
+    command.args([format!("--web.listen-address={address}"), format!("--web.external-url={external_url}")]);
+    let _peer = Guard(command.current_dir(smtp.dir.path()).stdout(Stdio::null()).spawn().unwrap());
+    let config = Config::load(&text).unwrap();
+
+    for (ends_at, reason) in [(None, "first notification"), (Some(1_700_000_060_000), "all alerts resolved")]
+    {
+        let notification = Notification {
+            receiver: "team.a".to_owned(),
+            group_key: r#"{}:{alertname="Down"}"#.to_owned(),
+            group_labels: Labels::from_pairs([("alertname", "Down")]).unwrap(),
+            reason: reason.to_owned(),
+            alerts: alerts(ends_at),
+            external_url: external_url.to_owned(),
+            idempotency_key: "00ff".to_owned(),
+            ..Notification::default()
+        };
+        let integrations =
+            Courier::default().integrations(&config.global, &config.receivers[0], &operator(""));
+        try_join_all(integrations.iter().map(|integration| notify(integration, &notification)))
+            .await
+            .unwrap();
+        let ours = sink.take();
+        assert!(ours.iter().all(|request| request.header("idempotency-key") == "00ff"));
+        let (ours, our_mails) = (by_route(ours), mails(&smtp));
+
+        // Alertmanager notifies of an old alert at once, and so could miss the second one. The silence keeps it until both are there.
+        let api = |method: &str, path: &str, body: Value| {
+            let flags = ["-sS", "--fail-with-body", "--noproxy", "*", "--json", "@-", "-X", method];
+            eventually(|| {
+                output(
+                    Command::new("curl").args(flags).arg(format!("http://{address}/api/v2/{path}")),
+                    &body.to_string(),
+                )
+            })
+        };
+        let silence = json!({
+            "matchers": [{"name": "job", "value": "api", "isRegex": false}],
+            "startsAt": "2020-01-01T00:00:00Z", "endsAt": "2200-01-01T00:00:00Z", "createdBy": "test", "comment": "wait",
+        });
+        let silence = ends_at
+            .is_none()
+            .then(|| serde_json::from_str::<Value>(&api("POST", "silences", silence)).unwrap());
+        let posted = |alert: &Alert| {
+            json!({
+                "labels": LabelMap(&alert.labels), "annotations": alert.annotations, "generatorURL": alert.generator_url,
+                "startsAt": rfc3339(Some(alert.starts_at)), "endsAt": rfc3339(alert.ends_at),
+            })
+        };
+        api("POST", "alerts", notification.alerts.iter().map(posted).collect());
+        if let Some(silence) = silence {
+            api("DELETE", &format!("silence/{}", silence["silenceID"].as_str().unwrap()), Value::Null);
+        }
+        eventually(|| {
+            if sink.count() >= ours.len() { Ok(()) } else { Err(format!("{} requests", sink.count())) }
+        });
+        let theirs = by_route(sink.take());
+        assert!(ours.keys().eq(theirs.keys()), "{:#?} {:#?}", ours.keys(), theirs.keys());
+        for (route, request) in &ours {
+            assert_eq!(request, &theirs[route], "{reason}: {route}");
+        }
+        assert_eq!(our_mails, mails(&smtp), "{reason}");
+    }
+}
