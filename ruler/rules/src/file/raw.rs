@@ -16,8 +16,17 @@ impl<T> Default for Field<T> {
 impl<'de, T: Deserialize<'de>> Deserialize<'de> for Field<T> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         // The loader reads from a tree, so it can go on after an error.
-        Ok(Self(Option::deserialize(deserializer).map_err(|e| e.to_string()).transpose()))
+        Ok(Self(Option::deserialize(deserializer).map_err(|e| without_line(&e.to_string())).transpose()))
     }
+}
+
+/// The reader adds the line, counted from the start of the file.
+fn without_line(error: &str) -> String {
+    error
+        .strip_prefix("line ")
+        .and_then(|rest| rest.split_once(": "))
+        .map_or(error, |(_, rest)| rest)
+        .to_owned()
 }
 
 /// Declares a mapping with its known keys, and collects the others.

@@ -1,0 +1,7 @@
+//! Tests of rule files and their evaluation.
+
+mod alert_generator;
+mod evaluation;
+mod files;
+mod languages;
+mod simulation;
