@@ -1,0 +1,97 @@
+"""Runs Sextant and Prometheus side by side, with the same samples and the same rule file."""
+import contextlib
+import functools
+import json
+import struct
+import urllib.parse
+import urllib.request
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any, NamedTuple
+
+import cramjam
+import launch
+import programs
+from cluster import Series
+
+SAMPLES_PER_REQUEST = 50_000
+
+
+class Server(NamedTuple):
+    name: str
+    pid: int
+    url: str
+
+    def get(self, path: str, **parameters: str) -> Any:
+        with urllib.request.urlopen(f'{self.url}/api/v1/{path}?{urllib.parse.urlencode(parameters)}', timeout=120) as response:
+            return json.load(response)['data']
+
+    def rules(self) -> list[dict[str, Any]]:
+        return [rule for group in self.get('rules')['groups'] for rule in group['rules']]
+
+    def counter(self, name: str) -> float:
+        with urllib.request.urlopen(f'{self.url}/metrics', timeout=120) as response:
+            lines = response.read().decode().splitlines()
+        return sum(float(line.rpartition(' ')[2]) for line in lines if line.startswith((f'{name} ', f'{name}{{')))
+
+
+class Pair(NamedTuple):
+    sextant: Server
+    prometheus: Server
+    rule_file: Path
+
+    @property
+    def servers(self) -> tuple[Server, Server]:
+        return self.sextant, self.prometheus
+
+    def load_rules(self, groups: list[dict[str, Any]], interval: int) -> None:
+        written = self.rule_file.with_suffix('.new')
+        written.write_text(json.dumps({'groups': [group | {'interval': f'{interval}s'} for group in groups]}))
+        written.replace(self.rule_file)
+        for server in self.servers:
+            urllib.request.urlopen(f'{server.url}/-/reload', data=b'', timeout=120).close()
+
+    def write(self, series: list[Series], origin: int, seconds: range) -> None:
+        """Stores the samples at these seconds after the Unix time `origin`."""
+        @functools.cache
+        def samples(line: tuple[float, float]) -> bytes:
+            values = ((origin + second, Series({}, *line).at(second)) for second in seconds)
+            return b''.join(field(2, b'\x09' + struct.pack('<d', value) + b'\x10' + varint(time * 1000)) for time, value in values)
+
+        count = max(1, SAMPLES_PER_REQUEST // max(len(seconds), 10))
+        for start in range(0, len(series), count):
+            message = b''.join(field(1, b''.join(map(label, sorted(one.labels.items()))) + samples(one[1:])) for one in series[start:start + count])
+            body = bytes(cramjam.snappy.compress_raw(message))
+            for server in self.servers:
+                headers = {'Content-Type': 'application/x-protobuf', 'Content-Encoding': 'snappy'}
+                urllib.request.urlopen(urllib.request.Request(f'{server.url}/api/v1/write', body, headers), timeout=120).close()
+
+
+def varint(number: int) -> bytes:
+    return bytes([number]) if number < 128 else bytes([number & 127 | 128]) + varint(number >> 7)
+
+
+def field(number: int, content: bytes) -> bytes:
+    return bytes([number << 3 | 2]) + varint(len(content)) + content
+
+
+@functools.cache
+def label(pair: tuple[str, str]) -> bytes:
+    return field(1, field(1, pair[0].encode()) + field(2, pair[1].encode()))
+
+
+@contextlib.contextmanager
+def start(binary: Path, directory: Path) -> Iterator[Pair]:
+    """Both start without rules."""
+    ours, theirs = launch.free_addresses(2)
+    rule_file, config = directory / 'live-rules.yml', directory / 'prometheus.yml'
+    rule_file.write_text('groups: []')
+    config.write_text(json.dumps({'rule_files': [str(rule_file)]}))
+    listeners = [f'--{name}.listen=off' for name in ('otlp.http', 'otlp.grpc', 'grpc', 'postgres')]
+    with (programs.running(binary.absolute(), f'--data-dir={directory}/sextant', f'--http.listen={ours}', *listeners, '--http.admin-api',
+                           '--agent.host-metrics=false', '--log.level=warn', f'--ruler.rule-files={rule_file}') as sextant,
+          programs.running('prometheus', f'--config.file={config}', f'--storage.tsdb.path={directory}/prometheus', f'--web.listen-address={theirs}',
+                           '--web.enable-remote-write-receiver', '--web.enable-lifecycle', '--log.level=error') as prometheus):
+        launch.wait_until_ready(sextant, f'http://{ours}')
+        launch.wait_until_ready(prometheus, f'http://{theirs}/-')
+        yield Pair(Server('sextant', sextant.pid, f'http://{ours}'), Server('prometheus', prometheus.pid, f'http://{theirs}'), rule_file)
