@@ -4,10 +4,12 @@ use serde_json::Value;
 
 use crate::{HashKey, ObjectRef, diff, redact, redact_audit_event, redact_message, shorten::json_len};
 
-/// Redacts the input as a message, and each of its lines as an object or else as a field of one. Compares each line with the last.
+/// Redacts the input as a message and as a file, and each of its lines as an object or else as a field of one. Compares each line
+/// with the last.
 pub fn fuzz_objects(bytes: &[u8]) {
     let (input, key) = (String::from_utf8_lossy(bytes), HashKey::new(b"fuzz"));
     redact_message(&input, &ObjectRef { kind: "Secret".into(), ..Default::default() });
+    redact(&mut serde_json::json!({"data": {"file": input}}), &key);
     let mut last = Value::Null;
     for line in input.lines() {
         let mut object = serde_json::from_str(line).unwrap_or_else(|_| serde_json::json!({"message": line}));

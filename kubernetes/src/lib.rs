@@ -15,6 +15,7 @@ mod object;
 mod records;
 mod redact;
 mod sensitive;
+mod settings;
 mod shorten;
 #[cfg(test)]
 mod tests;

@@ -5,9 +5,10 @@ use serde_json::{Map, Value};
 use crate::{
     HashKey, ObjectRef, helm, redact_message,
     sensitive::{
-        holds_secret, is_reference, is_secret_field, is_secret_setting, is_secret_variable, url_passwords,
-        without_quoted_secret,
+        holds_secret, is_reference, is_secret_field, is_secret_key, is_secret_setting, is_secret_variable,
+        merged, url_passwords, without_quoted_secret,
     },
+    settings::secret_values,
     text,
 };
 
@@ -35,7 +36,7 @@ const NESTING_MAX: usize = 3;
 /// `object` needs its `kind`. Redact it only once: a hash is hashed again.
 pub fn redact(object: &mut Value, key: &HashKey) {
     let namespace = text(object, "/metadata/namespace").to_owned();
-    Redactor { key, namespace: &namespace, nesting: 0 }.value("", object);
+    Redactor { key, namespace: &namespace, nesting: 0, is_in_file: false }.value("", object);
 }
 
 /// Like [`redact`], for an event of the API server's audit log. Its bodies may be patches, lists or tables, which do not name their
@@ -43,7 +44,7 @@ pub fn redact(object: &mut Value, key: &HashKey) {
 pub fn redact_audit_event(event: &mut Value, key: &HashKey) {
     let [namespace, name, resource] =
         ["/objectRef/namespace", "/objectRef/name", "/objectRef/resource"].map(|p| text(event, p).to_owned());
-    let redactor = Redactor { key, namespace: &namespace, nesting: 0 };
+    let redactor = Redactor { key, namespace: &namespace, nesting: 0, is_in_file: false };
     let is_of = |kinds: &[&str]| kinds.iter().any(|kind| resource.starts_with(&kind.to_ascii_lowercase()));
     let is_secret = resource == "secrets"
         || (resource == "configmaps" && name.starts_with("sh.helm.release."))
@@ -81,6 +82,8 @@ struct Redactor<'a> {
     key: &'a HashKey,
     namespace: &'a str,
     nesting: usize,
+    /// Within a value of a ConfigMap.
+    is_in_file: bool,
 }
 
 impl Redactor<'_> {
@@ -114,6 +117,7 @@ impl Redactor<'_> {
                 item.entry("kind").or_insert(kind.as_str().into());
             }
         }
+        let has_rules = object["kind"] == "PrometheusRule";
         let Value::Object(fields) = object else { return };
         if matches!(name, "labels" | "matchLabels" | "nodeSelector") && fields.values().all(Value::is_string)
         {
@@ -125,7 +129,9 @@ impl Redactor<'_> {
         for (field, value) in fields {
             match (field.as_str(), &variable, &mut *value) {
                 ("value", Some(variable), Value::String(_)) => self.variable(variable, value),
-                ("stringData", _, Value::Object(_)) => self.hash_all(&[field], value),
+                // The ruler evaluates what is stored.
+                ("spec", _, _) if has_rules => {}
+                ("binaryData" | "stringData", _, Value::Object(_)) => self.hash_all(&[field], value),
                 ("message" | "note", _, Value::String(text)) if is_about_secret => {
                     *text = redact_message(text, &ObjectRef { kind: "Secret".into(), ..Default::default() })
                 }
@@ -134,7 +140,13 @@ impl Redactor<'_> {
                 {
                     self.variable(field, value)
                 }
-                _ => self.value(field, value),
+                (_, _, Value::String(text)) if self.is_in_file && is_secret_key(field, text) => {
+                    self.variable(field, value)
+                }
+                (_, _, Value::Number(_)) if self.is_in_file && is_secret_field(field) => {
+                    self.variable(field, value)
+                }
+                _ => Redactor { is_in_file: self.is_in_file || name == "data", ..self }.value(field, value),
             }
         }
     }
@@ -213,8 +225,9 @@ impl Redactor<'_> {
     }
 
     fn text(self, name: &str, text: &mut String) {
-        if text.trim_start().starts_with(['{', '['])
-            && let Ok(original) = serde_json::from_str::<Value>(text)
+        let without_bom = text.trim_start_matches('\u{feff}');
+        if without_bom.trim_start().starts_with(['{', '['])
+            && let Ok(original) = serde_json::from_str::<Value>(without_bom)
         {
             if self.nesting == NESTING_MAX {
                 return *text = self.hash(&[name], text);
@@ -244,8 +257,12 @@ impl Redactor<'_> {
             self.variable(flag, &mut value);
             return *text = format!("{flag}={}", value.as_str().unwrap_or_default());
         }
+        let mut passwords = url_passwords(text);
+        if self.is_in_file || text.trim().contains('\n') && !matches!(name, "message" | "error") {
+            passwords.extend(secret_values(text));
+        }
         let (mut redacted, mut end) = (String::new(), 0);
-        for password in url_passwords(text) {
+        for password in merged(passwords) {
             redacted += text.get(end..password.start).unwrap_or_default();
             end = password.end;
             redacted += &self.hash(&["url"], text.get(password).unwrap_or_default());

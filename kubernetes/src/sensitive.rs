@@ -76,6 +76,27 @@ pub(crate) fn is_secret_variable(name: &str) -> bool {
     }
 }
 
+/// Whether a key within a configuration file holds a secret value.
+pub(crate) fn is_secret_key(name: &str, value: &str) -> bool {
+    if is_secret_setting(name) {
+        return true;
+    }
+    let mut spaced = String::new();
+    for c in name.chars() {
+        spaced.extend(c.is_ascii_uppercase().then_some('_').into_iter().chain([c.to_ascii_lowercase()]));
+    }
+    match words(&spaced).as_slice() {
+        // These are nginx's.
+        ["proxy" | "fastcgi" | "grpc" | "scgi" | "uwsgi", "pass"] => false,
+        [.., "auth"] if value.contains("://") => false,
+        [.., "key", "base"] => true,
+        // Unlike the key of a cache or of a label, a random one has digits.
+        [_, .., "key"] => is_secret_setting(&spaced) || value.contains(|c: char| c.is_ascii_digit()),
+        [.., last] => LAST_WORDS.contains(last) || WORDS.iter().any(|end| last.ends_with(end)),
+        [] => false,
+    }
+}
+
 fn words(name: &str) -> Vec<&str> {
     name.split(|c: char| !c.is_ascii_alphabetic()).filter(|word| !word.is_empty()).collect()
 }
@@ -116,14 +137,15 @@ pub(crate) fn url_passwords(text: &str) -> Vec<Range<usize>> {
             .any(is_named)
             .then(|| after.split(|c: char| c.is_whitespace() || "&;\"'\\".contains(c)).next())??;
         // Scripts assign variables, paths and the output of commands.
-        (!value.is_empty() && !value.starts_with(['$', '/', '`', '=', '{']))
+        (!matches!(value, "" | "~") && !value.starts_with(['$', '/', '`', '=', '{']))
             .then_some(at + 1..at + 1 + value.len())
     };
-    let mut found: Vec<_> = text
-        .match_indices("://")
-        .filter_map(password)
-        .chain(text.match_indices('=').filter_map(parameter))
-        .collect();
+    let in_urls = text.match_indices("://").filter_map(password);
+    merged(in_urls.chain(text.match_indices('=').filter_map(parameter)).collect())
+}
+
+/// Sorts ranges, and joins those that overlap.
+pub(crate) fn merged(mut found: Vec<Range<usize>>) -> Vec<Range<usize>> {
     found.sort_by_key(|range| range.start);
     found.dedup_by(|next, first| {
         let overlaps = next.start <= first.end;

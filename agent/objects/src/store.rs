@@ -217,6 +217,17 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_large_prometheus_rule_is_recorded_whole() {
+        let rule =
+            json!({"alert": "A", "expr": "up{token=~\"a\"}", "annotations": {"token": "x".repeat(500)}});
+        let spec = json!({"groups": [{"name": "a", "rules": vec![rule; 1000]}]});
+        let object = json!({"kind": "PrometheusRule", "metadata": {"uid": "1"}, "spec": spec});
+        let mut store = Store::new(HashKey::new(b"key"), Arc::default());
+        let version = store.apply(&"a/PrometheusRule".into(), object.clone(), false).unwrap();
+        assert!(version.object.len() > 500_000 && version.object == object.to_string());
+    }
+
+    #[test]
     fn an_oversized_object_is_shortened_and_recorded_once() {
         let mut store = Store::new(HashKey::new(b"key"), Arc::default());
         let object =

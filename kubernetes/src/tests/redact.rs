@@ -69,6 +69,55 @@ fn other_values_stay() {
     assert_eq!(redacted(object.clone(), b"1"), object);
 }
 
+fn redacted_file(text: &str) -> String {
+    let object = redacted(json!({"kind": "ConfigMap", "data": {"file": text}}), b"1");
+    object["data"]["file"].as_str().unwrap().to_owned()
+}
+
+#[test]
+fn files_lose_their_secret_values_and_nothing_else() {
+    for file in [
+        "db:\n  password: @ # old: @\n  host: kept",
+        "- jwtSecret: 'it''s @'\n  stripeKey: \"a1\\\" @\"\n- kept",
+        "password: \"a\n@\"\nkept: 1",
+        "auth:\n  user: kept\n  token: |\n    @\n\n    a: @\n  pass:\n    @\n",
+        "db: {password: a @, host: kept}",
+        "env:\n- name: DB_PASSWORD\n  value: @\n- name: LEVEL\n  value: kept",
+        "# password: @\nkept: 1",
+        "spring.datasource.password = a\\\n@\nmail.pass:@\nkey-store-password=${P:@}\nkept=1",
+        "[db]\nsecret_key = \"\"\"\n@\n\"\"\"\napi_key = {noop}@\nhost = \"kept\"",
+        "export AWS_SECRET_ACCESS_KEY=@\nrun --db-password=\"a @\" kept",
+        "$config['password'] = '@'; $a = ['secret' => '@', 'b' => 'kept'];",
+        "<db password='@'><password>\n@</password><add key=\"ApiToken\" value=\"@\"/><a>kept</a></db>",
+        "<name>fs.secret.key</name><value><![CDATA[@]]></value><value>kept</value>",
+        "requirepass @\n  HTTP_Passwd \"a @\"\nport kept",
+        r#"{"db": {"pass": "@", "yaml": "secret: @", "host": "kept"}}"#,
+        "// A comment.\n{\"password\":\"@\",\"host\":\"kept\"}",
+    ] {
+        let file = file.replace('@', VALUE);
+        for saved in [format!("{file}\n"), format!("\u{feff}{}", file.replace('\n', "\r\n")), file] {
+            let found = redacted_file(&saved);
+            assert!(!found.contains(VALUE) && found.contains("kept"), "{saved:?} gives {found:?}");
+            assert_ne!(found, redacted_file(&saved.replace(VALUE, "hunter3")));
+        }
+    }
+    let harmless = "password: ${DB_PASSWORD}\ntoken: \"{{ .Values.token }}\"\nsecret: \"\"\nauth: {}\ncredentials:\n  file: a\n\
+        secretName: db\ntoken_ttl: 5\ntls_key: /etc/tls.key\ntopologyKey: zone\nhosts:\n- auth:8080\n\
+        proxy_pass http://web;\nToken expired, sorry\nexpr: up{token=~\"a\"}\npassword:\nuser: a\n";
+    assert_eq!(redacted_file(harmless), harmless);
+    let binary = redacted(json!({"kind": "ConfigMap", "binaryData": {"utf-16.ini": VALUE}}), b"1");
+    assert!(!binary.to_string().contains(VALUE));
+}
+
+#[test]
+fn rules_stay_as_they_are() {
+    let annotations = json!({"token": "{{ $labels.token }} leaks", "summary": "Log in.\npassword: see the vault",
+        "message": "A secret has invalid value: {{ $value }}", "link": "https://wiki/?token=a"});
+    let rule = json!({"alert": "A", "expr": "up{token=~\"a\",pwd=`b`}", "annotations": annotations});
+    let object = json!({"kind": "PrometheusRule", "spec": {"groups": [{"name": "a", "rules": [rule]}]}});
+    assert_eq!(redacted(object.clone(), b"1"), object);
+}
+
 #[test]
 fn audit_bodies_are_redacted_by_their_resource() {
     for (resource, body) in [
@@ -114,6 +163,8 @@ fn messages_lose_only_quoted_values() {
 const NAMES: &[&str] =
     &["kind", "metadata", "data", "items", "name", "value", "args", "message", "labels", "a"];
 const LEAVES: &[&str] = &["Secret", "SecretList", "--token", "é://é:é@é", "secret data:\né", "'é", "[1]"];
+const PIECES: &[&str] =
+    &["token", "name", "value", ": ", "=", "\"", "'", "\\", "\n", " ", "é", "<", ">", "{"];
 
 proptest! {
     #![proptest_config(super::seeded())]
@@ -127,6 +178,11 @@ proptest! {
         });
         let found = redacted(wrapped, b"1").to_string();
         prop_assert!(!found.contains(VALUE), "{}", found);
+    }
+
+    #[test]
+    fn no_file_panics(pieces in prop::collection::vec(prop::sample::select(PIECES), 0..12)) {
+        fuzz_objects(pieces.concat().as_bytes());
     }
 
     #[test]
