@@ -19,6 +19,7 @@ use sextant_server::{BadParameter, Params, Tenants, params::now_ns};
 use crate::{
     Change, ChangesRequest, HistoryReader, QueryError, TimeRange, changes,
     differences::{differences, order, parse},
+    search::search,
 };
 
 const MILLISECOND: i64 = 1_000_000;
@@ -84,8 +85,8 @@ async fn ranked(reader: Reader, params: Params) -> Answer {
     };
     let limit = limit(&params, CHANGES_DEFAULT)?;
     let range = around.saturating_sub(window)..=around.saturating_add(window);
-    let found = changes(&*reader, &request(&params, around, range, limit + 1)?).await?;
-    Ok(success(found, limit, |c: Change| {
+    let (found, warning) = search(&*reader, &request(&params, around, range, limit + 1)?).await?;
+    Ok(success(found, limit, warning, |c: Change| {
         json!({
             "time": rfc3339(c.time), "cluster": c.cluster, "kind": c.kind, "namespace": c.namespace, "name": c.name,
             "uid": c.uid, "workload": c.workload, "category": c.category, "summary": c.summary, "diff": c.diff,
@@ -118,18 +119,18 @@ async fn state(reader: Reader, params: Params) -> Answer {
     let (at, limit) = (time(&params, "time")?.unwrap_or_else(now_ns), limit(&params, OBJECTS_DEFAULT)?);
     let mut found = reader.state(&filter(&params), at).await?;
     found.sort_by(|a, b| order(&a.id).cmp(&order(&b.id)));
-    Ok(success(found, limit, version))
+    Ok(success(found, limit, None, version))
 }
 
 async fn history(reader: Reader, params: Params) -> Answer {
     let (range, limit) = (start_and_end(&params)?, limit(&params, OBJECTS_DEFAULT)?);
-    Ok(success(reader.versions(&filter(&params), range).await?, limit, version))
+    Ok(success(reader.versions(&filter(&params), range).await?, limit, None, version))
 }
 
 async fn compared(reader: Reader, params: Params) -> Answer {
     let (range, limit) = (start_and_end(&params)?, limit(&params, OBJECTS_DEFAULT)?);
     let found = differences(&*reader, &filter(&params), *range.start(), *range.end()).await?;
-    Ok(success(found, limit, |d| identified(d.id, json!({"action": d.action.name(), "diff": d.diff}))))
+    Ok(success(found, limit, None, |d| identified(d.id, json!({"action": d.action.name(), "diff": d.diff}))))
 }
 
 fn version(v: Version) -> Value {
@@ -149,11 +150,14 @@ fn identified(id: ObjectRef, mut fields: Value) -> Value {
     fields
 }
 
-fn success<T>(found: Vec<T>, limit: usize, to_json: impl Fn(T) -> Value) -> Value {
+fn success<T>(found: Vec<T>, limit: usize, warning: Option<String>, to_json: impl Fn(T) -> Value) -> Value {
     let mut body = json!({"status": "success"});
+    let mut warnings = Vec::from_iter(warning);
     if found.len() > limit {
-        body["warnings"] =
-            json!([format!("only the first {limit} results are shown; raise `limit` or narrow the query")]);
+        warnings.push(format!("only the first {limit} results are shown; raise `limit` or narrow the query"));
+    }
+    if !warnings.is_empty() {
+        body["warnings"] = warnings.into();
     }
     body["data"] = found.into_iter().take(limit).map(to_json).collect();
     body

@@ -29,6 +29,8 @@ pub struct History {
     /// The state before the range and the versions in it, oldest first.
     pub versions: Vec<Version>,
     pub events: Vec<Event>,
+    /// What could not be read.
+    pub warning: Option<String>,
 }
 
 struct Loader<'a> {
@@ -39,13 +41,17 @@ struct Loader<'a> {
 }
 
 pub async fn load(reader: &dyn HistoryReader, request: &ChangesRequest) -> Result<History, QueryError> {
-    let history = History { graph: Graph::default(), versions: Vec::new(), events: Vec::new() };
+    let history =
+        History { graph: Graph::default(), versions: Vec::new(), events: Vec::new(), warning: None };
     let mut loader = Loader { reader, request, history, matching: Matching::default() };
     let (start, end) = (*request.range.start(), *request.range.end());
     let calls = request.around.saturating_sub(CALLS_WINDOW).max(start)
         ..=request.around.saturating_add(CALLS_WINDOW).min(end);
     if !calls.is_empty() {
-        loader.matching.calls = reader.calls(calls).await?;
+        match reader.calls(calls).await {
+            Ok(calls) => loader.matching.calls = calls,
+            Err(e) => loader.history.warning = Some(format!("ranked without the calls in traces: {e}")),
+        }
     }
     loader.read_state(&loader.filter(&[""], &["Namespace", "ClusterRoleBinding"])).await?;
     if focus::is_scoped(request) {

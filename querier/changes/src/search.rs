@@ -59,7 +59,15 @@ pub async fn changes(
     reader: &dyn HistoryReader,
     request: &ChangesRequest,
 ) -> Result<Vec<Change>, QueryError> {
-    let History { mut graph, versions, events } = load(reader, request).await?;
+    Ok(search(reader, request).await?.0)
+}
+
+/// Also returns a warning if the ranking lacks an input.
+pub(crate) async fn search(
+    reader: &dyn HistoryReader,
+    request: &ChangesRequest,
+) -> Result<(Vec<Change>, Option<String>), QueryError> {
+    let History { mut graph, versions, events, warning } = load(reader, request).await?;
     let (mut entries, mut observer) = (Entries::new(request.range.clone()), Observer::default());
     for version in &versions {
         let object = parse(version);
@@ -75,5 +83,5 @@ pub async fn changes(
     let symptoms = observer.finish(&graph, request.around, &request.range);
     let mut changes = rank(&graph, request, &symptoms, fold(&graph, entries));
     changes.truncate(request.limit);
-    Ok(changes)
+    Ok((changes, warning))
 }

@@ -3,30 +3,38 @@
 use std::sync::Arc;
 
 use axum::{
-    Extension, Router,
+    Extension,
     body::{Body, to_bytes},
     http::Request,
 };
 use serde_json::{Value, json};
 use sextant_model::TenantId;
+use sextant_proto::ErrorClass;
 use sextant_server::Tenants;
 use tower::ServiceExt;
 
 use super::history::{Fake, LONG_AGO};
+use crate::QueryError;
 
-fn router() -> Router {
+fn shop() -> Fake {
     let mut fake = Fake { cluster: "eu", manager: "kubectl", ..Fake::default() };
     fake.app("shop", "web", "node-1", json!({}));
     fake.write(LONG_AGO, "ConfigMap/shop/old", json!({}));
     fake.write(-20, "ConfigMap/shop/old", Value::Null);
     fake.write(-10, "Deployment/shop/web", json!({"spec": {"replicas": 0}}));
     fake.write(-5, "ConfigMap/shop/new", json!({}));
-    let fake = Arc::new(fake);
-    crate::routes(Arc::new(move |_| fake.clone())).layer(Extension(Tenants(vec![TenantId::anonymous()])))
+    fake
 }
 
 async fn get(uri: &str) -> (u16, Value) {
-    let response = router().oneshot(Request::get(uri).body(Body::empty()).unwrap()).await.unwrap();
+    get_from(shop(), uri).await
+}
+
+async fn get_from(fake: Fake, uri: &str) -> (u16, Value) {
+    let fake = Arc::new(fake);
+    let router =
+        crate::routes(Arc::new(move |_| fake.clone())).layer(Extension(Tenants(vec![TenantId::anonymous()])));
+    let response = router.oneshot(Request::get(uri).body(Body::empty()).unwrap()).await.unwrap();
     let status = response.status().as_u16();
     (status, serde_json::from_slice(&to_bytes(response.into_body(), usize::MAX).await.unwrap()).unwrap())
 }
@@ -71,6 +79,15 @@ async fn changes_and_history_are_served() {
         column(&format!("/resources/diff?{range}"), "action").await,
         json!(["created", "deleted", "updated"])
     );
+}
+
+#[tokio::test]
+async fn changes_are_ranked_even_if_traces_cannot_be_read() {
+    let uri = "/changes?around=1700000000&namespace=shop";
+    let calls_error = Some(QueryError { class: ErrorClass::Unavailable, message: "too many spans".into() });
+    let (status, body) = get_from(Fake { calls_error, ..shop() }, uri).await;
+    assert_eq!((status, &body["data"]), (200, &get(uri).await.1["data"]));
+    assert_eq!(body["warnings"], json!(["ranked without the calls in traces: too many spans"]));
 }
 
 #[tokio::test]

@@ -20,6 +20,7 @@ pub struct Fake {
     pub versions: Vec<Version>,
     pub events: Vec<Event>,
     pub calls: Vec<ServiceCall>,
+    pub calls_error: Option<QueryError>,
     pub state_reads: Mutex<Vec<ObjectFilter>>,
 }
 
@@ -181,6 +182,6 @@ impl HistoryReader for Fake {
     }
 
     async fn calls(&self, _: TimeRange) -> Result<Vec<ServiceCall>, QueryError> {
-        Ok(self.calls.clone())
+        self.calls_error.clone().map_or_else(|| Ok(self.calls.clone()), Err)
     }
 }
