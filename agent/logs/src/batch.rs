@@ -159,9 +159,39 @@ impl Rules {
         apply(self.current().of(labels), &self.0.counts, text, metadata, |(_, value)| value)
     }
 
+    /// The drop and redact rules of a stream, if it has any.
+    pub fn of_stream(&self, labels: &Labels) -> Option<StreamRules<'_>> {
+        let set = self.current();
+        let rules: Vec<_> =
+            set.of(labels).filter(|rule| !matches!(rule.action, Action::Multiline)).cloned().collect();
+        (!rules.is_empty()).then_some(StreamRules { rules, counts: &self.0.counts })
+    }
+
     /// `agent.logs.max_line_size`.
     pub fn line_bytes_max(&self) -> usize {
         self.0.line_bytes_max
+    }
+}
+
+/// For lines whose metadata is not a list of strings.
+pub struct StreamRules<'a> {
+    rules: Vec<Arc<Rule>>,
+    counts: &'a Counts,
+}
+
+impl StreamRules<'_> {
+    /// A line's redacted text, or `None` if a rule drops it. The text is borrowed if it is unchanged.
+    pub fn line<'t>(&self, text: &'t str) -> Option<Cow<'t, str>> {
+        apply(&self.rules, self.counts, text, &mut [], |value: &mut String| value)
+    }
+
+    /// A redacted value of metadata, or `None` if it is unchanged.
+    pub fn value(&self, text: &str) -> Option<String> {
+        let redacting = self.rules.iter().filter(|rule| matches!(rule.action, Action::Redact { .. }));
+        match apply(redacting, &Counts::default(), text, &mut [], |value: &mut String| value)? {
+            Cow::Owned(redacted) => Some(redacted),
+            Cow::Borrowed(_) => None,
+        }
     }
 }
 

@@ -8,6 +8,7 @@ mod encoding;
 mod finder;
 mod log;
 mod mark;
+mod moves;
 mod names;
 mod rescan;
 mod run;
@@ -38,6 +39,7 @@ pub use self::{
 use self::{
     log::{Log, Turn},
     mark::Saved,
+    moves::Moves,
     rescan::Claims,
     run::Watcher,
     segment::READ_BYTES,
@@ -128,6 +130,7 @@ pub struct Surroundings {
     root: PathBuf,
     finder: Finder,
     claims: Claims,
+    moves: Moves,
     /// When the follower first ran. Files rotated before then are read only if the configuration names them.
     first_start: SystemTime,
     buffer: Vec<u8>,
@@ -193,6 +196,7 @@ impl<S: Sink> Follower<S> {
             root: context.host_root.clone(),
             finder: sink.finder(),
             claims: Claims::new(),
+            moves: Moves::new(),
             first_start: UNIX_EPOCH + Duration::from_nanos(first_ns),
             buffer: Vec::new(),
             counts,
@@ -284,7 +288,7 @@ impl<S: Sink> Follower<S> {
         let (started, mut is_watched) = (Instant::now(), true);
         self.around.finder = self.sink.finder();
         let Surroundings { root, finder, .. } = &self.around;
-        let found = finder.find(
+        let mut found = finder.find(
             root,
             |path| self.logs.contains_key(path),
             |dir| is_watched &= self.watcher.watch(dir),
@@ -298,6 +302,7 @@ impl<S: Sink> Follower<S> {
             tracing::warn!("cannot read {problem}");
         }
         self.around.counts.errors.fetch_add(found.problems.len() as u64, Relaxed);
+        self.trace_moves(&mut found, now);
         self.problems = found.problems;
 
         // Known logs go first, to give up the inodes that new files may have taken.

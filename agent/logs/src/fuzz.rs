@@ -1,11 +1,14 @@
 //! Entry points for fuzzing.
 
-use std::time::Duration;
+use std::{fs::File, io::Write, time::Duration};
+
+use rustix::fs::{MemfdFlags, memfd_create};
 
 use crate::{
     container::{self, Piece},
     follower::{Encoding, Place, lossy},
     joiner::{Joiner, Joining},
+    journal::{FIELDS, JournalFile},
     rules::RuleSet,
 };
 
@@ -28,6 +31,17 @@ pub fn fuzz_log_file(data: &[u8]) {
     }
     joiner.release(Duration::MAX, true, &mut send);
     assert_eq!(read, sent);
+}
+
+/// Reads arbitrary bytes as a journal file.
+pub fn fuzz_journal(data: &[u8]) {
+    let mut file = File::from(memfd_create("journal", MemfdFlags::CLOEXEC).expect("a file in memory"));
+    file.write_all(data).expect("enough memory");
+    let Ok(mut file) = JournalFile::new(file) else { return };
+    for index in 0..file.entries {
+        let Ok(offset) = file.locate(index) else { return };
+        let _ = file.entry(offset).and_then(|entry| file.fields(&entry, FIELDS, drop));
+    }
 }
 
 #[cfg(test)]

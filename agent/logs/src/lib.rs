@@ -20,9 +20,9 @@ pub mod testing;
 mod tests;
 mod trace;
 
-pub use batch::Batch;
+pub use batch::{Batch, StreamRules};
 pub use config::KEYS;
-pub use fuzz::fuzz_log_file;
+pub use fuzz::{fuzz_journal, fuzz_log_file};
 pub use handler::{LineHandler, check_files, follow};
 pub use labels::{node_labels, pod_labels, workload_of_name};
 pub use rules::Rules;

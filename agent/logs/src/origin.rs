@@ -3,7 +3,7 @@
 use std::{
     collections::BTreeMap,
     path::{Path, PathBuf},
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use sextant_agent_source::{Context, PodInfo};
@@ -20,9 +20,10 @@ use crate::{
 
 /// With the value `false`, a pod's lines are not collected.
 const ANNOTATION: &str = "sextant.io/logs";
-/// How long a log waits for the watch to report its pod, and for the watch's first list.
+/// How long a log waits for the watch to report its pod. Then the API server must confirm that there is none.
 const POD_WAIT: Duration = Duration::from_secs(5);
-const LIST_WAIT: Duration = Duration::from_secs(30);
+/// The logs of the control plane wait no longer, because they may tell why the API server does not answer.
+const CONTROL_PLANE_WAIT: Duration = Duration::from_secs(30);
 
 /// The files of `agent.logs.files`, then those of the rules file.
 pub fn file_sets(context: &Context, rules: &Rules) -> Vec<FileSet> {
@@ -63,16 +64,17 @@ impl Origin {
         }
     }
 
-    /// The labels of a log, or `None` if it should wait, after it has `waited` already.
+    /// The labels of a log, or `None` if it should wait.
     pub fn labels(
         &self,
         context: &Context,
         path: &Path,
         notes: &mut Notes,
-        waited: Duration,
+        opened_at: Instant,
+        now: Instant,
     ) -> Option<LabelsBuilder> {
         match self {
-            Self::Pods(_) => container_labels(context, path, notes, waited),
+            Self::Pods(_) => container_labels(context, path, notes, opened_at, now),
             Self::Files(sets) => {
                 let gzipped = path.with_added_extension("gz");
                 let (_, more) =
@@ -92,25 +94,29 @@ fn container_labels(
     context: &Context,
     path: &Path,
     notes: &mut Notes,
-    waited: Duration,
+    opened_at: Instant,
+    now: Instant,
 ) -> Option<LabelsBuilder> {
     let container = path.parent()?;
     let pod_dir = name_of(container.parent()?);
     let mut parts = pod_dir.splitn(3, '_');
     let [namespace, name, uid] = [(); 3].map(|()| parts.next().unwrap_or(""));
     if let Some(pods) = &context.pods {
-        match pods.find(|pod| pod.uid == uid || pod.static_uid.as_deref() == Some(uid)) {
+        let find = || pods.find(|pod| pod.uid == uid || pod.static_uid.as_deref() == Some(uid));
+        let is_overdue = notes.workload.is_empty() && now - opened_at >= POD_WAIT && find().is_none();
+        let is_absent = is_overdue && pods.confirm(opened_at + POD_WAIT);
+        // A static pod's UID is a hash, without dashes.
+        let is_control_plane = namespace == "kube-system" && !uid.contains('-');
+        // After the confirmation, since its list may have just added the pod.
+        match find() {
             Some(pod) => {
                 notes.workload.clone_from(&pod.workload);
                 notes.is_excluded =
                     pod.annotations.get(ANNOTATION).is_some_and(|v| v.eq_ignore_ascii_case("false"));
             }
-            None if notes.workload.is_empty()
-                && waited < if pods.is_synced() { POD_WAIT } else { LIST_WAIT } =>
-            {
-                return None;
-            }
-            None => {}
+            None if !notes.workload.is_empty() => {}
+            None if is_absent || is_control_plane && now - opened_at >= CONTROL_PLANE_WAIT => {}
+            None => return None,
         }
     }
     let (namespace, name, workload) = (namespace.to_owned(), name.to_owned(), notes.workload.clone());

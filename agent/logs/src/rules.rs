@@ -163,9 +163,17 @@ impl Rules {
             Some(path) => parse(path, &text)?,
             None => Arc::default(),
         };
+        Ok(Self::new(path, set, text, context.config.bytes(MAX_LINE_SIZE) as usize))
+    }
+
+    pub(crate) fn new(
+        path: Option<PathBuf>,
+        set: Arc<RuleSet>,
+        text: Result<String, String>,
+        line_bytes_max: usize,
+    ) -> Self {
         let loaded = Mutex::new(Loaded { set, text, read_at: Instant::now() });
-        let line_bytes_max = context.config.bytes(MAX_LINE_SIZE) as usize;
-        Ok(Self(Arc::new(Shared { path, loaded, line_bytes_max, counts: Counts::default() })))
+        Self(Arc::new(Shared { path, loaded, line_bytes_max, counts: Counts::default() }))
     }
 
     pub(crate) fn current(&self) -> Arc<RuleSet> {

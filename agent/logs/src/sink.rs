@@ -98,7 +98,7 @@ impl Sink for RecordSink {
         self.now_ns = now_ns();
         if state.labelled_at.is_none_or(|at| now - at >= RELABEL)
             && let Some(mut labels) =
-                self.origin.labels(&self.context, path, &mut state.notes, now - state.opened_at)
+                self.origin.labels(&self.context, path, &mut state.notes, state.opened_at, now)
         {
             for (stream, name) in state.streams.iter_mut().zip(STREAMS) {
                 if matches!(self.origin, Origin::Pods(_)) {

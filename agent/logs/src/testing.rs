@@ -1,4 +1,4 @@
-//! Reads the lines that a source has sent in a test.
+//! Rules for a test, and the lines that a source has sent in it.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,12 @@ use anyhow::{Result, anyhow};
 use prost::Message;
 use sextant_agent_source::{Route, testing::Recorder};
 
-use crate::loki;
+use crate::{Rules, loki, rules::RuleSet};
+
+/// Rules without a file.
+pub fn rules(text: &str) -> Result<Rules> {
+    Ok(Rules::new(None, RuleSet::parse(text)?.into(), Ok(String::new()), 1 << 20))
+}
 
 /// A line of a Loki push.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -2,20 +2,23 @@
 
 use std::{
     collections::{BTreeMap, HashMap, HashSet},
+    future::ready,
     net::IpAddr,
     sync::Arc,
     time::{Duration, Instant},
 };
 
-use futures::StreamExt;
+use futures::{StreamExt, stream::BoxStream};
 use serde_json::Value;
 use sextant_kubernetes::{items, text, workload};
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
 use crate::{Cluster, Resource, Selector, WatchEvent};
 
 /// Logs and spans may arrive after their pod is gone.
 const DELETED_KEPT: Duration = Duration::from_secs(300);
+/// The pause after a list that [`Pods::confirm`] has asked for.
+const LIST_PAUSE: Duration = Duration::from_secs(5);
 
 /// A pod's identity.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -70,6 +73,10 @@ struct Index {
     /// By UID, each with the time of its deletion.
     pods: HashMap<String, (Arc<PodInfo>, Option<Instant>)>,
     is_synced: bool,
+    is_fixed: bool,
+    /// When the last complete list that was asked for began.
+    confirmed_at: Option<Instant>,
+    wants_list: Arc<Notify>,
 }
 
 /// A shared index of the node's pods, including recently deleted ones.
@@ -80,13 +87,38 @@ impl Pods {
     /// An index that never changes.
     pub fn fixed(pods: impl IntoIterator<Item = PodInfo>) -> Self {
         let pods = pods.into_iter().map(|pod| (pod.uid.clone(), (Arc::new(pod), None))).collect();
-        Self(watch::Sender::new(Index { pods, is_synced: true }))
+        Self(watch::Sender::new(Index { pods, is_synced: true, is_fixed: true, ..Index::default() }))
     }
 
     /// Keeps the index current. Never returns.
     pub async fn watch(&self, cluster: &Cluster, node: &str) {
         let selector = Selector { fields: format!("spec.nodeName={node}"), ..Selector::default() };
-        let mut events = cluster.watch(&Resource::new("v1", "Pod", "pods"), &selector);
+        let watch = || cluster.watch(&Resource::new("v1", "Pod", "pods"), &selector);
+        tokio::join!(self.follow(watch()), self.list_on_demand(watch));
+    }
+
+    /// These lists leave the watch running, which may yet deliver a pod that came and went.
+    async fn list_on_demand(&self, watch: impl Fn() -> BoxStream<'static, WatchEvent>) {
+        let wanted = self.0.borrow().wants_list.clone();
+        loop {
+            wanted.notified().await;
+            let started = Instant::now();
+            let mut events = watch().take_while(|event| ready(!matches!(event, WatchEvent::ListDone)));
+            while let Some(event) = events.next().await {
+                if let WatchEvent::Listed(pod) = event {
+                    let pod = PodInfo::of(&pod);
+                    self.0.send_modify(|index| {
+                        _ = index.pods.entry(pod.uid.clone()).or_insert((pod.into(), None))
+                    });
+                }
+            }
+            drop(events);
+            self.0.send_modify(|index| index.confirmed_at = Some(started));
+            tokio::time::sleep(LIST_PAUSE).await;
+        }
+    }
+
+    async fn follow(&self, mut events: BoxStream<'static, WatchEvent>) {
         let mut listed = HashSet::new();
         while let Some(event) = events.next().await {
             self.0.send_modify(|index| {
@@ -123,6 +155,16 @@ impl Pods {
     /// Whether the first list is complete.
     pub fn is_synced(&self) -> bool {
         self.0.borrow().is_synced
+    }
+
+    /// Whether the index has every pod that the API server had at `time`. If that is uncertain, it asks the API server.
+    pub fn confirm(&self, time: Instant) -> bool {
+        let index = self.0.borrow();
+        let is_confirmed = index.is_fixed || index.confirmed_at.is_some_and(|at| at >= time);
+        if !is_confirmed && index.is_synced {
+            index.wants_list.notify_one();
+        }
+        is_confirmed
     }
 
     /// A pod that `matches`, preferring an active one, and then the last that was deleted.

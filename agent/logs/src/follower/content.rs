@@ -44,7 +44,13 @@ impl Content {
         if !metadata.is_file() {
             return Err(io::Error::new(io::ErrorKind::InvalidInput, "not a regular file"));
         }
-        let is_gzip = path.extension().is_some_and(|extension| extension == "gz");
+        let mut magic = [0; 3];
+        let is_gzip = match path.extension().and_then(|extension| extension.to_str()) {
+            Some("gz") => true,
+            // A compressor is still writing the latter.
+            Some("log" | "tmp") => false,
+            _ => file.read_exact_at(&mut magic, 0).is_ok() && magic == [0x1f, 0x8b, 8],
+        };
         Ok(Self { file, id: id_of(&metadata), is_gzip, inflater: None })
     }
 

@@ -84,6 +84,8 @@ pub enum Finder {
 pub struct Found {
     /// The live path of each log, with a hash of the names of its files.
     pub logs: BTreeMap<PathBuf, u64>,
+    /// Each file that a glob matches, with the live path of its log.
+    pub files: Vec<(PathBuf, PathBuf, fs::Metadata)>,
     pub problems: Vec<String>,
 }
 
@@ -143,7 +145,8 @@ impl Finder {
 
     fn add_match(&self, root: &Path, path: &Path, is_known: impl Fn(&Path) -> bool, found: &mut Found) {
         let name = name_of(path);
-        let is_special = fs::metadata(resolve(root, path)).is_ok_and(|file| !file.is_file());
+        let metadata = fs::metadata(resolve(root, path)).ok();
+        let is_special = metadata.as_ref().is_some_and(|file| !file.is_file());
         if names::is_ignored(&name) || is_special || !self.matches(path) {
             return;
         }
@@ -155,12 +158,16 @@ impl Finder {
             self.matches(&path) && (is_certain || is_known(&path) || path.exists())
         };
         let live = names::live_name(&name).filter(|live| !is_known(&own) && is_real(live));
-        found.add(live.map_or(own, |live| path.with_file_name(live)), &name);
+        let live = live.map_or(own, |live| path.with_file_name(live));
+        found.add(live.clone(), &name);
+        if found.logs.contains_key(&live) {
+            found.files.extend(metadata.map(|metadata| (path.to_owned(), live, metadata)));
+        }
     }
 
     /// Tries to open every log.
     pub fn check(&self, root: &Path, subject: &str) -> Finding {
-        let Found { logs, mut problems } = self.find(root, |_| false, |_| {});
+        let Found { logs, mut problems, .. } = self.find(root, |_| false, |_| {});
         for path in logs.keys() {
             match Content::open(&resolve(root, path)) {
                 Err(e) if e.kind() != io::ErrorKind::NotFound => {

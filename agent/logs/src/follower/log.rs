@@ -30,6 +30,8 @@ pub struct Log {
     /// The live file's.
     pub path: Arc<Path>,
     pub segments: Vec<Segment>,
+    /// Segments whose file has just vanished. A search may find it elsewhere.
+    pub lost: Vec<Segment>,
     pub next_number: u32,
     /// What the last scan found.
     pub live_id: Option<FileId>,
@@ -60,6 +62,7 @@ impl Log {
             path,
             next_number: segments.len() as u32,
             segments,
+            lost: Vec::new(),
             live_id: None,
             has_files: true,
             is_contested: false,
@@ -196,6 +199,7 @@ impl Log {
 
     /// Closes the files that need not stay open, and forgets those that are gone and read.
     pub fn tidy(&mut self, claims: &mut Claims, may_hold: bool, now: Instant) {
+        self.lost.retain(|segment| now - segment.changed_at < 2 * LINGER);
         let is_done = |segment: &Segment| segment.is_drained && now - segment.changed_at >= LINGER;
         while let Some(i) =
             self.segments.iter().position(|segment| segment.path.is_none() && is_done(segment))
@@ -220,7 +224,7 @@ impl Log {
     }
 
     pub fn has_ended(&self) -> bool {
-        self.segments.is_empty() && !self.has_files
+        self.segments.is_empty() && self.lost.is_empty() && !self.has_files
     }
 
     pub fn claims<'a>(&'a self, claims: &'a Claims) -> impl Iterator<Item = &'a Claim> {

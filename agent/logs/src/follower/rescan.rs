@@ -63,7 +63,7 @@ impl Log {
     /// Returns false if the files changed during the scan.
     pub(super) fn rescan(&mut self, around: &mut Surroundings, now: Instant) -> io::Result<bool> {
         let live = resolve(&around.root, &self.path);
-        let listed = self.list(&live, &around.claims)?;
+        let listed = self.list(&live, around)?;
         let Some(mut files) = open_all(&listed, &live)? else { return Ok(false) };
         let live_id = files.iter().find(|file| file.is_live).map(|file| file.content.id);
 
@@ -107,7 +107,7 @@ impl Log {
                 return Ok(false);
             }
         }
-        if self.list(&live, &around.claims)? != listed {
+        if self.list(&live, around)? != listed {
             return Ok(false);
         }
 
@@ -130,7 +130,7 @@ impl Log {
             attach(&mut self.segments[i], file, now);
         }
         let mut is_lost = is_lost.into_iter();
-        self.segments.retain(|_| is_lost.next() != Some(true));
+        self.lost.extend(self.segments.extract_if(.., |_| is_lost.next() == Some(true)));
         // Files that have been read keep their order. The others follow by age, and the live one is last.
         self.segments.sort_by_key(|segment| {
             let position = listed.iter().position(|(path, _)| Some(path) == segment.path.as_ref());
@@ -145,9 +145,11 @@ impl Log {
     }
 
     /// The paths and inodes of the files that may belong to the log, oldest first.
-    fn list(&self, live: &Path, claims: &Claims) -> io::Result<Vec<(PathBuf, u64)>> {
-        let moved = self.claims(claims).filter_map(|claim| claim.seen_at.clone());
-        let mut listed: Vec<_> = moved.filter(|path| path.exists()).map(|path| (path, 0)).collect();
+    fn list(&self, live: &Path, around: &Surroundings) -> io::Result<Vec<(PathBuf, u64)>> {
+        let seen = self.claims(&around.claims).filter_map(|claim| claim.seen_at.as_ref());
+        let moved = around.moves.iter().filter(|(_, moved)| moved.log == self.path).map(|(path, _)| path);
+        let mut listed: Vec<_> =
+            seen.chain(moved).filter(|path| path.exists()).map(|path| (path.clone(), 0)).collect();
         let entries = match fs::read_dir(live.parent().unwrap_or(live)) {
             Err(e) if matches!(e.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => {
                 return Ok(listed);

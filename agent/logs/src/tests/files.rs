@@ -11,7 +11,7 @@ use sextant_agent_source::Outbox;
 use sextant_model::Labels;
 use sextant_testkit::eventually;
 
-use super::{Rig, texts};
+use super::{Rig, gzipped, texts};
 use crate::{Batch, Rules, SOURCES, follower::Pace, rules::RuleSet};
 
 const GLOB: (&str, &str) = ("agent.logs.files", "/log/*.log");
@@ -58,6 +58,71 @@ fn a_file_is_known_by_its_content_and_not_by_its_name_or_inode() {
     assert_eq!(texts(&lines, "filename", "/log/a.log"), ["one", "two", "three"]);
     assert_eq!(texts(&lines, "filename", "/log/b.log"), ["one", "the same inode", "the same inode"]);
     assert_eq!(lines.len(), 6);
+}
+
+#[test]
+fn a_file_that_is_moved_or_gzipped_under_any_name_is_not_read_again() {
+    let ways: [fn(&mut Rig, &str); 4] = [
+        |rig, from| fs::rename(rig.path(from), rig.path("log/archive/x")).unwrap(),
+        // To another file system.
+        |rig, from| {
+            fs::copy(rig.path(from), rig.path("log/archive/x")).unwrap();
+            File::open(rig.path("log/archive/x")).unwrap().set_modified(UNIX_EPOCH).unwrap();
+            fs::remove_file(rig.path(from)).unwrap();
+        },
+        |rig, from| {
+            rig.append("log/new/old.gzip", gzipped(&rig.path(from)));
+            fs::remove_file(rig.path(from)).unwrap();
+        },
+        |rig, from| {
+            let bytes = gzipped(&rig.path(from));
+            for part in bytes.chunks(bytes.len() / 3) {
+                rig.append("log/archive/x.gz", part);
+                if rig.follower.is_some() {
+                    rig.tick();
+                }
+            }
+            fs::remove_file(rig.path(from)).unwrap();
+        },
+    ];
+    for case in 0..32 {
+        let [is_down, is_long, is_rotated] = [4, 8, 16].map(|bit| case & bit != 0);
+        let mut rig = Rig::new(&[("agent.logs.files", "/log/*/*")], "");
+        let mut expected: Vec<_> = (0..if is_long { 300 } else { 2 }).map(|n| format!("line {n}")).collect();
+        rig.append("log/new/app.log", expected.join("\n") + "\n");
+        rig.append("log/archive/other", "line 0\n");
+        rig.settle();
+        let from = if is_rotated { "log/new/app.log.1" } else { "log/new/app.log" };
+        fs::rename(rig.path("log/new/app.log"), rig.path(from)).unwrap();
+        if is_rotated {
+            rig.append("log/new/app.log", "");
+            rig.settle();
+        }
+        if is_down {
+            rig.kill();
+        }
+        rig.append(from, "unread\n");
+        ways[case % 4](&mut rig, from);
+        rig.append("log/new/app.log", "next\n");
+        expected.extend(["unread", "next"].map(String::from));
+        for _ in 0..2 {
+            let lines = rig.settle();
+            assert!(texts(&lines, "filename", "/log/new/app.log") == expected, "case {case}");
+            assert_eq!(lines.len(), expected.len() + 1, "case {case}");
+            rig.kill();
+        }
+    }
+}
+
+#[test]
+fn a_new_log_that_starts_like_a_deleted_one_is_read_whole() {
+    let mut rig = Rig::new(&[GLOB], "");
+    rig.append("log/first.log", "starting\n");
+    rig.settle();
+    rig.kill();
+    rig.append("log/second.log", "starting\nready\n");
+    fs::remove_file(rig.path("log/first.log")).unwrap();
+    assert_eq!(texts(&rig.settle(), "filename", "/log/second.log"), ["starting", "ready"]);
 }
 
 #[test]

@@ -62,6 +62,22 @@ fn known_pods_give_workload_and_annotation_while_unknown_ones_wait() {
 }
 
 #[test]
+fn logs_wait_for_a_late_api_server_except_those_of_the_control_plane() {
+    let mut rig = Rig::new(&[], "");
+    rig.context.pods = Some(Pods::default());
+    for pod in ["shop_quiet_1-a", "shop_loud_2-b", "kube-system_etcd_3c"] {
+        rig.append(&format!("pods/{pod}/c/0.log"), cri("stdout F a"));
+    }
+    let pods = |rig: &mut Rig| Vec::from_iter(rig.settle().iter().map(|line| line.labels["pod"].clone()));
+    assert_eq!(pods(&mut rig), ["etcd"]);
+    rig.kill();
+    let pod = |uid: &str| PodInfo { uid: uid.into(), workload: "owner".into(), ..PodInfo::default() };
+    let annotations = [("sextant.io/logs".into(), "false".into())].into();
+    rig.context.pods = Some(Pods::fixed([PodInfo { annotations, ..pod("1-a") }, pod("2-b")]));
+    assert_eq!(pods(&mut rig), ["etcd", "loud"]);
+}
+
+#[test]
 fn a_deleted_container_is_read_to_its_end_and_forgotten() {
     let mut rig = Rig::new(&[], "");
     fs::create_dir(rig.path("pods")).unwrap();
