@@ -6,6 +6,7 @@ use std::{
     sync::{Arc, LazyLock},
 };
 
+use sextant_agent_logs::testing::rules;
 use sextant_agent_source::{Context, PodInfo, testing::Recorder};
 use sextant_config::Key;
 use sextant_kubernetes::HashKey;
@@ -30,21 +31,26 @@ fn context() -> Context {
 /// Converts the input as a request of each signal, in protobuf and JSON. What it accepts, it must accept again.
 pub fn fuzz_otlp(bytes: &[u8]) {
     let context = &context();
-    let senders = &Senders::new(context);
+    let (senders, arrivals) = (&Senders::new(context), &Arc::default());
+    let rules = &rules("rules: [{action: drop, regex: ^x}, {action: redact, regex: a, replacement: b}]")
+        .expect("valid");
     for (signal, is_json) in SIGNALS.iter().flat_map(|signal| [(signal, false), (signal, true)]) {
         let pod = Some(Arc::new(PodInfo { name: "pod".into(), ..PodInfo::default() }));
         let export = |bytes_max| Export {
             context,
             senders,
+            rules,
+            arrivals,
             signal,
             peer: Ipv4Addr::LOCALHOST.into(),
             pod: pod.clone(),
             bytes_max,
         };
-        if let Ok((request, _)) = export(1 << 20).convert(bytes.into(), is_json) {
+        if let Ok(request) = export(1 << 20).convert(bytes.into(), is_json).map(|converted| converted.request)
+        {
             let rewritten = zstd::decode_all(&*request.body).expect("zstd");
             assert_eq!(
-                export(64 << 20).convert(rewritten.into(), false).expect("valid").0.items,
+                export(64 << 20).convert(rewritten.into(), false).expect("valid").request.items,
                 request.items
             );
         }

@@ -18,7 +18,7 @@ use hyper_util::{
     rt::{TokioExecutor, TokioIo},
     server::conn::auto::Builder,
 };
-use sextant_agent_source::{Outbox, Route, Stop, stopped};
+use sextant_agent_source::{Checkpoint, Outbox, Route, Stop, stopped};
 use sextant_proto::WriteError;
 use tokio::{
     io::{AsyncRead, AsyncWrite},
@@ -107,14 +107,15 @@ pub(crate) fn require_room(outbox: &dyn Outbox, route: Route) -> Result<(), Writ
     }
 }
 
-/// Makes requests durable.
+/// Makes requests durable. The checkpoints go with the first.
 pub(crate) async fn store(
     outbox: &dyn Outbox,
     requests: Vec<sextant_agent_source::Request>,
+    mut checkpoints: Vec<Checkpoint>,
 ) -> Result<(), WriteError> {
     let store = async {
         for request in requests {
-            outbox.push(Some(request), Vec::new()).await?;
+            outbox.push(Some(request), std::mem::take(&mut checkpoints)).await?;
         }
         outbox.sync().await
     };

@@ -1,7 +1,9 @@
 //! The OTLP receiver. Both listeners serve gRPC and HTTP.
 
+mod arrivals;
 mod enrich;
 mod export;
+mod records;
 mod scan;
 
 use std::sync::Arc;
@@ -13,12 +15,16 @@ use http::{HeaderMap, HeaderValue, Method, header::CONTENT_TYPE};
 use http_body_util::{BodyExt, Full};
 use prost::encoding;
 use serde_json::json;
+use sextant_agent_logs::Rules;
 use sextant_agent_source::{Context, Finding, Scope, Source, SourceSpec, Stop};
 use sextant_proto::{ErrorClass, WriteError, metrics::Metrics};
 use tonic::{Code, Status, body::Body};
 
-use self::export::Signal;
 pub(crate) use self::export::{Export, SIGNALS};
+use self::{
+    arrivals::{Arrival, Arrivals},
+    export::{Converted, Signal},
+};
 use crate::{
     counts::{Counts, Names},
     http::{Request, Response, header, plain, read, require_room, response, serve, store},
@@ -63,6 +69,8 @@ struct Otlp {
 struct Receiver {
     context: Context,
     senders: Senders,
+    rules: Rules,
+    arrivals: Arc<Arrivals>,
     bytes_max: usize,
     counts: Counts,
 }
@@ -75,6 +83,8 @@ fn open(context: &Context) -> Result<Option<Arc<dyn Source>>> {
     let receiver = Receiver {
         context: context.clone(),
         senders: Senders::new(context),
+        rules: Rules::open(context)?,
+        arrivals: Arc::new(Arrivals::load(&*context.outbox)),
         bytes_max: context.config.bytes(keys::MAX_REQUEST_BYTES) as usize,
         counts: Counts::new(NAMES),
     };
@@ -169,17 +179,29 @@ impl Receiver {
                 Transport::Grpc => unframe(&body, compression).map_err(malformed)?,
                 _ => (&*body, compression),
             };
-            let Self { context, senders, bytes_max, .. } = &*this;
+            let Self { context, senders, rules, arrivals, bytes_max, .. } = &*this;
             let message = compression.decompress(message, *bytes_max)?;
-            let export = Export { context, senders, signal, peer: peer.ip, pod, bytes_max: *bytes_max };
+            let export = Export {
+                context,
+                senders,
+                rules,
+                arrivals,
+                signal,
+                peer: peer.ip,
+                pod,
+                bytes_max: *bytes_max,
+            };
             Ok((export.convert(message, transport == Transport::Json)?, reservation))
         });
-        let ((request, rejected), _reservation) = converted.await?;
-        let accepted = request.items - rejected;
+        let (Converted { request, invalid: rejected, dropped, arrival }, _reservation) = converted.await?;
+        let (accepted, outbox) = (request.items - rejected, &*self.context.outbox);
         if accepted > 0 {
-            store(&*self.context.outbox, vec![request]).await?;
+            store(outbox, vec![request], arrival.iter().flat_map(Arrival::checkpoints).collect()).await?;
         }
-        self.counts.accept(accepted);
+        if let Some(arrival) = arrival {
+            arrival.answer(outbox).await;
+        }
+        self.counts.accept(accepted + dropped);
         if rejected > 0 {
             self.counts.reject(rejected, INVALID_IDS);
         }

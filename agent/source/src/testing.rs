@@ -28,6 +28,8 @@ pub struct Recorder {
     pub samples: Mutex<Vec<WriteRequest>>,
     /// What [`Outbox::lost`] returns.
     pub lost: AtomicU64,
+    /// [`Outbox::sync`] waits for this lock.
+    pub disk: tokio::sync::Mutex<()>,
     checkpoints: Mutex<BTreeMap<String, Bytes>>,
 }
 
@@ -79,6 +81,7 @@ impl Outbox for Recorder {
     }
 
     async fn sync(&self) -> io::Result<()> {
+        drop(self.disk.lock().await);
         Ok(())
     }
 

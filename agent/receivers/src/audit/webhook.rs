@@ -139,7 +139,7 @@ impl Receiver {
             Ok((events.take(), reservation))
         });
         let (requests, _reservation) = converted.await?;
-        store(&*self.context.outbox, requests).await
+        store(&*self.context.outbox, requests, Vec::new()).await
     }
 
     fn authenticate(&self, headers: &HeaderMap) -> Result<(), WriteError> {

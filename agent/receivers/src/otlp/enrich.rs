@@ -4,6 +4,7 @@ use std::{collections::BTreeMap, net::IpAddr, ops::Range, str, sync::Arc};
 
 use sextant_agent_logs::workload_of_name;
 use sextant_agent_source::{Context, PodInfo, Route};
+use sextant_model::{Labels, LabelsBuilder};
 use sextant_otlp::{
     LABEL_PREFIX,
     wire::{Field, Wire, WireError, begin_message, end_message, put_field, wire_error},
@@ -82,6 +83,20 @@ impl<'a> Resource<'a> {
             peer.filter(|pod| is_named(pod)).cloned().or_else(|| senders.find(is_named).filter(is_unique));
         // Some senders give their host name, which may differ from the pod's name.
         named.or_else(|| peer.filter(|pod| ip.is_none() && is_in_namespace(pod)).cloned())
+    }
+
+    /// What the selector of a rule sees: the labels that the agent asks for, and each attribute with `_` for `.`.
+    pub fn labels(&self) -> Labels {
+        let mut labels = LabelsBuilder::default();
+        for (key, value) in &self.given {
+            labels.set(&key.replace('.', "_"), value);
+        }
+        for (key, value) in &self.given {
+            if let Some(name) = key.strip_prefix(LABEL_PREFIX) {
+                labels.set(name, value);
+            }
+        }
+        labels.build()
     }
 
     /// The resource with the attributes that it lacks.

@@ -1,7 +1,9 @@
-//! Turns an OTLP request into one for the backend. Only resources are rewritten; the rest is copied as bytes.
+//! Turns an OTLP request into one for the backend. Resources are rewritten, and log records if need be; the rest is
+//! copied as bytes.
 
 use std::{borrow::Cow, io::Write, net::IpAddr, ops::Range, sync::Arc};
 
+use sextant_agent_logs::Rules;
 use sextant_agent_source::{Context, PodInfo, Request, Route};
 use sextant_otlp::{
     json,
@@ -11,7 +13,12 @@ use sextant_otlp::{
 use sextant_proto::{ErrorClass, WriteError};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
-use super::{enrich::Resource, scan::Scan};
+use super::{
+    arrivals::{Arrival, Arrivals},
+    enrich::Resource,
+    records::{Editor, Part},
+    scan::Scan,
+};
 use crate::{
     memory::{malformed, too_large},
     senders::Senders,
@@ -54,11 +61,23 @@ pub(crate) static SIGNALS: [Signal; 3] = [
 pub(crate) struct Export<'a> {
     pub context: &'a Context,
     pub senders: &'a Senders,
+    pub rules: &'a Rules,
+    pub arrivals: &'a Arc<Arrivals>,
     pub signal: &'static Signal,
     pub peer: IpAddr,
     /// The pod with the peer's address.
     pub pod: Option<Arc<PodInfo>>,
     pub bytes_max: usize,
+}
+
+pub(crate) struct Converted {
+    pub request: Request,
+    /// Spans with invalid ids, which are among the request's items.
+    pub invalid: u64,
+    /// Log records that rules have dropped, which are not.
+    pub dropped: u64,
+    /// Set if a log record got its timestamp here.
+    pub arrival: Option<Arrival>,
 }
 
 /// Its size follows from that of the JSON, which is limited.
@@ -75,30 +94,47 @@ impl json::Buffer for Transcoded {
 }
 
 impl Export<'_> {
-    /// Also returns the number of spans with invalid ids.
-    pub fn convert(&self, mut message: Cow<'_, [u8]>, is_json: bool) -> Result<(Request, u64), WriteError> {
+    pub fn convert(&self, mut message: Cow<'_, [u8]>, is_json: bool) -> Result<Converted, WriteError> {
         if is_json {
             let text = message.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&message);
             let transcoded = json::transcode(text, self.signal.schema, Transcoded(Vec::new()));
             message =
                 transcoded.map_err(|reason| malformed(format!("malformed OTLP request: {reason}")))?.0.into();
         }
-        let Scan { items, invalid } = Scan::of(&message, self.signal.schema).map_err(unreadable)?;
-        let body = self.rewrite(&message)?.into();
-        Ok((Request { route: self.signal.route, body, items }, invalid))
+        let Scan { items, invalid, lacks_time } =
+            Scan::of(&message, self.signal.schema).map_err(unreadable)?;
+        let id = xxh3_64_with_seed(&message, xxh3_64(self.peer.to_string().as_bytes()));
+        let arrival = lacks_time.then(|| self.arrivals.begin(id));
+        let arrival_ns = arrival.as_ref().map_or(0, |arrival| arrival.time_ns);
+        let mut editor = Editor { rules: None, arrival_ns, dropped: 0 };
+        let body = self.rewrite(&message, id, &mut editor)?.into();
+        let request = Request { route: self.signal.route, body, items: items - editor.dropped };
+        Ok(Converted { request, invalid, dropped: editor.dropped, arrival })
     }
 
-    fn rewrite(&self, raw: &[u8]) -> Result<Vec<u8>, WriteError> {
+    fn rewrite<'a>(
+        &'a self,
+        raw: &[u8],
+        mut id: u64,
+        editor: &mut Editor<'a>,
+    ) -> Result<Vec<u8>, WriteError> {
         let failed =
             |e: std::io::Error| WriteError::new(ErrorClass::Internal, format!("cannot compress: {e}"));
         let mut out = zstd::Encoder::new(Vec::new(), 1).map_err(failed)?;
         let mut room = self.bytes_max.saturating_add(GROWTH_BYTES_MAX);
-        let mut id = xxh3_64_with_seed(raw, xxh3_64(self.peer.to_string().as_bytes()));
         let mut groups = Wire::new(raw, 0..raw.len());
         while let Some(field) = groups.next().map_err(unreadable)? {
             let (1, Field::Bytes(group)) = field else { continue };
             id = id.wrapping_add(1);
-            let (resource, rest_bytes) = self.resource(raw, group.clone(), id).map_err(unreadable)?;
+            let (mut resource, mut rest_bytes) = self.resource(raw, group.clone(), id).map_err(unreadable)?;
+            let edited = self.edit(raw, group.clone(), &mut resource, editor).map_err(unreadable)?;
+            let (raw, group) = match &edited {
+                Some(edited) => {
+                    rest_bytes = edited.len();
+                    (&**edited, 0..rest_bytes)
+                }
+                None => (raw, group),
+            };
             let resource_header = header(resource.len());
             let bytes = resource_header.len() + resource.len() + rest_bytes;
             room = room.checked_sub(bytes).ok_or_else(|| too_large(self.bytes_max))?;
@@ -113,6 +149,25 @@ impl Export<'_> {
             }
         }
         out.finish().map_err(failed)
+    }
+
+    /// For log records that need editing, edits `resource` and returns the group's other fields.
+    fn edit<'a>(
+        &'a self,
+        raw: &[u8],
+        group: Range<usize>,
+        resource: &mut Vec<u8>,
+        editor: &mut Editor<'a>,
+    ) -> Result<Option<Vec<u8>>, WireError> {
+        if self.signal.route == Route::OtlpLogs {
+            editor.rules = self.rules.of_stream(&Resource::read(resource)?.labels());
+        }
+        if editor.rules.is_none() && editor.arrival_ns == 0 {
+            return Ok(None);
+        }
+        let (enriched, mut rest) = (std::mem::take(resource), Vec::new());
+        editor.edit(&enriched, 0..enriched.len(), Part::Resource, resource)?;
+        editor.edit(raw, group, Part::Group, &mut rest).map(|()| Some(rest))
     }
 
     /// A group's enriched resource, and the size of its other fields.

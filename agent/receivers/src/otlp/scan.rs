@@ -7,6 +7,8 @@ use sextant_otlp::{
     wire::{Field, Wire, WireError, wire_error},
 };
 
+use super::records::has_time;
+
 /// Just below the limit of the backend's decoder.
 const DEPTH_MAX: usize = 96;
 
@@ -16,6 +18,8 @@ pub(super) struct Scan {
     pub items: u64,
     /// Spans with an invalid id.
     pub invalid: u64,
+    /// Whether a log record has no timestamp.
+    pub lacks_time: bool,
 }
 
 impl Scan {
@@ -42,6 +46,7 @@ impl Scan {
                 (Message(inner), Field::Bytes(range)) => {
                     self.message(raw, range.clone(), inner, depth + 1)?;
                     self.items += u64::from(matches!(field.name, "spans" | "dataPoints" | "logRecords"));
+                    self.lacks_time |= field.name == "logRecords" && !has_time(raw, range.clone())?;
                     self.invalid += u64::from(field.name == "spans" && !has_valid_ids(raw, range)?);
                 }
                 (Text | Hex | Id | Base64, Field::Bytes(_))

@@ -4,7 +4,11 @@ use rand::{Rng, SeedableRng, rngs::StdRng};
 use serde_json::json;
 use sextant_agent_receivers::fuzz::{fuzz_audit, fuzz_forward, fuzz_otlp};
 
-use crate::{audit::event, forward::pack, otlp::traces};
+use crate::{
+    audit::event,
+    forward::pack,
+    otlp::{logs, traces},
+};
 
 #[test]
 fn mutated_inputs_cause_no_panic() {
@@ -13,7 +17,8 @@ fn mutated_inputs_cause_no_panic() {
     let fluent = [json!(["t", [entry], {"chunk": "c"}]), json!(["t", {"bin": hex::encode(pack(&entry))}])];
     let write =
         event("create", "pods", json!({"responseObject": {"metadata": {"name": "a"}}, "annotations": {}}));
-    let seeds: [(fn(&[u8]), Vec<u8>); 4] = [
+    let seeds: [(fn(&[u8]), Vec<u8>); 5] = [
+        (fuzz_otlp, logs(json!([{"body": {"arrayValue": {"values": [{"stringValue": "a"}]}}}])).into()),
         (fuzz_otlp, traces(&[json!({"k8s.pod.name": "a"})]).into()),
         (
             fuzz_otlp,

@@ -46,7 +46,17 @@ fn pod(workload: &str, ip: &str) -> PodInfo {
 impl Running {
     /// The flag `listen` gets a free address. Each of `files` is a flag and the content of the file that it names.
     fn start(name: &str, listen: &str, flags: &[(&str, &str)], files: &[(&str, &str)]) -> Self {
-        let (recorder, dir) = (Arc::new(Recorder::default()), TempDir::new().unwrap());
+        Self::resume(Arc::default(), name, listen, flags, files)
+    }
+
+    fn resume(
+        recorder: Arc<Recorder>,
+        name: &str,
+        listen: &str,
+        flags: &[(&str, &str)],
+        files: &[(&str, &str)],
+    ) -> Self {
+        let dir = TempDir::new().unwrap();
         let address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
         let write = |(flag, content): &(&str, &str)| {
             std::fs::write(dir.path().join(flag), content).unwrap();

@@ -1,17 +1,22 @@
 //! OTLP's transports, errors and enrichment.
 
-use std::{collections::BTreeMap, process::Command};
+use std::{
+    collections::BTreeMap,
+    io::{Read, Write},
+    net::{Shutdown, TcpStream},
+    process::Command,
+};
 
 use opentelemetry_proto::tonic::collector::{
     logs::v1::ExportLogsServiceRequest, metrics::v1::ExportMetricsServiceRequest,
     trace::v1::ExportTraceServiceRequest,
 };
 use serde_json::{Value, json};
-use sextant_agent_source::Route;
+use sextant_agent_source::{Outbox, Route};
 use sextant_otlp::wire::{begin_message, end_message};
-use sextant_testkit::{kube::output, needs};
+use sextant_testkit::{eventually, kube::output, needs};
 
-use crate::{Running, gzip, strings};
+use crate::{Running, gzip, string, strings};
 
 const JSON: (&str, &str) = ("content-type", "application/json");
 const PROTOBUF: (&str, &str) = ("content-type", "application/x-protobuf");
@@ -72,6 +77,74 @@ fn a_resource_gets_the_identity_that_it_lacks() {
     }
     let bodies = running.recorder.bodies(Route::OtlpTraces);
     assert_eq!(bodies, [&bodies[0]; 3], "a retry gives the same bytes");
+}
+
+pub fn logs(records: Value) -> String {
+    let attributes = json!([{"key": "service.version", "value": {"stringValue": "1234"}}, {"key": "args", "value": {"stringValue": "-p 1234"}}]);
+    let scope_logs = json!([{"scope": {"attributes": attributes}, "logRecords": records}]);
+    json!({"resourceLogs": [{"resource": {"attributes": attributes}, "scopeLogs": scope_logs}]}).to_string()
+}
+
+#[test]
+fn records_without_a_time_keep_their_first_arrival_until_they_are_acknowledged() {
+    let request = logs(json!([{"body": {"stringValue": "tick"}}, {"timeUnixNano": "5"}]));
+    let first = start(&[]);
+    let recorder = first.recorder.clone();
+    let send_to_a_stalled_disk = |running: &Running| {
+        let (disk, before) = (recorder.disk.blocking_lock(), recorder.requests.lock().len());
+        let mut stream = TcpStream::connect(&running.address).unwrap();
+        let head = format!("content-type: application/json\r\ncontent-length: {}", request.len());
+        write!(stream, "POST /v1/logs HTTP/1.1\r\n{head}\r\n\r\n{request}").unwrap();
+        eventually(|| (recorder.requests.lock().len() > before).then_some(()).ok_or("not stored".to_owned()));
+        (stream, disk)
+    };
+    let (mut stream, disk) = send_to_a_stalled_disk(&first);
+    stream.shutdown(Shutdown::Write).unwrap();
+    assert_eq!(stream.read(&mut [0]).unwrap(), 0);
+    drop(disk);
+    let (_stream, disk) = send_to_a_stalled_disk(&first);
+    drop((first, disk));
+    let second = Running::resume(recorder.clone(), "otlp", "agent.otlp.http.listen", &[], &[]);
+    for _ in 0..2 {
+        assert_eq!(second.post("/v1/logs", &[JSON], &*request).0, 200);
+    }
+
+    let bodies = recorder.bodies(Route::OtlpLogs);
+    assert!(bodies[..3] == [&bodies[0]; 3] && bodies[3] != bodies[0], "two retries, then a new request");
+    let sent = second.sent::<ExportLogsServiceRequest>(Route::OtlpLogs).remove(0);
+    let records = &sent.resource_logs[0].scope_logs[0].log_records;
+    assert_eq!(
+        Vec::from_iter(records.iter().map(|record| record.observed_time_unix_nano > 0)),
+        [true, false]
+    );
+    assert_eq!(recorder.checkpoints(""), []);
+}
+
+#[test]
+fn rules_apply_to_log_records() {
+    let rules = r#"rules:
+- {action: drop, selector: '{namespace="shop", service_name="web"}', regex: health}
+- {action: drop, selector: '{namespace="other"}'}
+- {action: redact, regex: '\d{4}|("pin":)"\w+"', replacement: '${1}0'}"#;
+    let running = Running::start("otlp", "agent.otlp.http.listen", &[], &[("agent.logs.config-file", rules)]);
+    let map = |key: &str, value| json!({"kvlistValue": {"values": [{"key": key, "value": value}]}});
+    let attributes = json!([{"key": "card", "value": {"intValue": "1234"}}, {"key": "user", "value": map("id", json!({"stringValue": "u1234"}))}]);
+    let request = logs(json!([
+        {"body": {"stringValue": "GET /health"}},
+        {"body": {"stringValue": "card 1234"}, "attributes": attributes},
+        {"body": map("pin", json!({"stringValue": "abc"}))},
+        {"body": {"intValue": "12"}},
+    ]));
+    assert_eq!(running.post("/v1/logs", &[JSON], request), (200, "{}".to_owned()));
+    assert_eq!(running.recorder.requests.lock()[0].items, 3);
+    let group = running.sent::<ExportLogsServiceRequest>(Route::OtlpLogs).remove(0).resource_logs.remove(0);
+    let records = &group.scope_logs[0].log_records;
+    let bodies: Vec<_> = records.iter().map(|record| string(&record.body)).collect();
+    assert_eq!(bodies, ["card 0", r#"{"pin":0}"#, "Some(IntValue(12))"]);
+    let [resource, record] =
+        [&group.resource.as_ref().unwrap().attributes, &records[0].attributes].map(|a| strings(a));
+    assert_eq!([&resource["service.version"], &resource["args"], &record["card"]], ["1234", "-p 0", "0"]);
+    assert!(record["user"].contains("u0") && !format!("{:?}", group.scope_logs[0].scope).contains("1234"));
 }
 
 #[test]
