@@ -1,7 +1,10 @@
 //! Elects one cluster agent with a `coordination.k8s.io` Lease.
 //!
 //! Clocks of different machines are never compared. A standby takes the Lease when it has seen it unchanged for its whole duration. The
-//! holder counts from before its last renewal was sent: it gives up after two thirds, and its sources stop within another fifth.
+//! holder states a longer duration while the API server is slow.
+//!
+//! The holder works until it sees another holder, or has had no answer for long. Two may therefore overlap, which costs less than a gap
+//! and new lists of everything: the backend drops duplicates.
 
 use std::{
     fs,
@@ -23,9 +26,14 @@ use kube::{
 use parking_lot::Mutex;
 use sextant_agent_source::{Context, Finding};
 use sextant_proto::with_causes;
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::{host::host_name, plan::Plan};
+
+/// In Lease durations: the longest wait for a request, and the shortest time that a holder works without an answer.
+const PATIENCE_MAX: u32 = 4;
+/// A stated duration leaves time for this many requests.
+const REQUESTS_PER_DURATION: u32 = 3;
 
 pub(crate) struct Election {
     api: Api<Lease>,
@@ -41,8 +49,12 @@ pub(crate) struct Election {
 struct State {
     /// The Lease as it was last read, and since when it is unchanged.
     seen: Option<(LeaseSpec, Instant)>,
-    /// When this agent must stop leading, unless it renews.
-    deadline: Option<Instant>,
+    /// When the API server last named this agent as the holder, while it leads.
+    confirmed_at: Option<Instant>,
+    /// The result of the last renewal, which saves the next one a read.
+    written: Option<Lease>,
+    /// How long a request may take, going by the last one.
+    patience: Duration,
     /// The last reason for not getting the Lease, which is logged once.
     obstacle: String,
 }
@@ -50,6 +62,9 @@ struct State {
 enum Attempt {
     Held,
     HeldBy(String),
+    /// The Lease has changed since it was read.
+    Conflict,
+    Forbidden,
     Failed,
 }
 
@@ -84,7 +99,7 @@ impl Election {
     }
 
     pub fn is_leader(&self) -> bool {
-        self.state.lock().deadline.is_some_and(|deadline| Instant::now() < deadline)
+        self.state.lock().confirmed_at.is_some()
     }
 
     /// How long sources may take to stop once [`Self::hold`] has returned.
@@ -95,13 +110,10 @@ impl Election {
     /// Returns when this agent holds the Lease.
     pub async fn acquire(&self) {
         loop {
-            match timeout_at(Instant::now() + self.duration / 2, self.attempt()).await {
-                Ok(Attempt::Held) => return tracing::info!(identity = self.identity, "acquired the Lease"),
-                Ok(Attempt::HeldBy(holder)) if self.is_new(&holder) => {
+            match self.attempt().await {
+                Attempt::Held => return tracing::info!(identity = self.identity, "acquired the Lease"),
+                Attempt::HeldBy(holder) if self.is_new(&holder) => {
                     tracing::info!(holder, "standing by: another agent holds the Lease");
-                }
-                Err(_) if self.is_new("timeout") => {
-                    tracing::warn!("cannot get the Lease: the API server does not answer")
                 }
                 _ => {}
             }
@@ -111,23 +123,27 @@ impl Election {
 
     /// Renews the Lease, and returns when this agent must stop leading.
     pub async fn hold(&self) {
-        let renew = async || {
-            sleep(self.duration / 8).await;
-            // A request that hangs must leave time for another.
-            timeout_at(Instant::now() + self.duration / 3, self.attempt()).await
-        };
-        let deadline = || self.state.lock().deadline;
-        while let Some(deadline) = deadline() {
-            if matches!(timeout_at(deadline, renew()).await, Err(_) | Ok(Ok(Attempt::HeldBy(_)))) {
-                self.state.lock().deadline = None;
-            }
+        let mut pause = self.duration / 8;
+        loop {
+            sleep(pause).await;
+            let attempt = self.attempt().await;
+            let silence = self.state.lock().confirmed_at.map_or(Duration::MAX, |at| at.elapsed());
+            pause = match attempt {
+                Attempt::HeldBy(_) => break,
+                // A starting API server may deny everything for a moment.
+                Attempt::Forbidden if silence > self.duration => break,
+                _ if silence > self.duration * PATIENCE_MAX + self.state.lock().patience => break,
+                Attempt::Conflict => self.duration / 64,
+                _ => self.duration / 8,
+            };
         }
+        self.state.lock().confirmed_at = None;
         tracing::warn!("lost the Lease; stopping the cluster's work");
     }
 
     /// Lets a standby take over at once.
     pub async fn release(&self) {
-        if self.state.lock().deadline.take().is_none() {
+        if self.state.lock().confirmed_at.take().is_none() {
             return;
         }
         let release = async {
@@ -159,31 +175,63 @@ impl Election {
     }
 
     async fn attempt(&self) -> Attempt {
-        self.try_to_hold().await.unwrap_or_else(|error| {
-            let reason = explain(&error);
-            if !is_conflict(&error) && self.is_new(&reason) {
-                tracing::warn!(reason, "cannot read or write the Lease {}/{}", self.namespace, self.name);
+        let (reason, attempt) = match self.try_to_hold().await {
+            Ok(attempt) => return attempt,
+            Err(Some(error)) if is_conflict(&error) => return Attempt::Conflict,
+            Err(Some(kube::Error::Api(status))) if matches!(status.code, 401 | 403) => {
+                (status.message, Attempt::Forbidden)
             }
-            Attempt::Failed
-        })
+            Err(Some(error)) => (explain(&error), Attempt::Failed),
+            Err(None) => ("the API server does not answer in time".to_owned(), Attempt::Failed),
+        };
+        if self.is_new(&reason) {
+            tracing::warn!(reason, "cannot read or write the Lease {}/{}", self.namespace, self.name);
+        }
+        attempt
     }
 
-    async fn try_to_hold(&self) -> kube::Result<Attempt> {
-        let lease = self.api.get_opt(&self.name).await?;
-        if let Some(holder) = self.other_holder(lease.as_ref()) {
-            return Ok(Attempt::HeldBy(holder));
+    fn patience(&self) -> Duration {
+        self.state.lock().patience.max(self.duration / REQUESTS_PER_DURATION)
+    }
+
+    /// A request that hangs must leave time for another, and a slow one must be able to finish. The error `None` is a timeout.
+    async fn patiently<T>(
+        &self,
+        request: impl Future<Output = kube::Result<T>>,
+    ) -> Result<T, Option<kube::Error>> {
+        let start = Instant::now();
+        let result = timeout(self.patience(), request).await;
+        // It falls slowly, because a busy server answers some requests fast.
+        let patience = (start.elapsed() * 2).max(self.patience() * 7 / 8);
+        self.state.lock().patience = patience.min(self.duration * PATIENCE_MAX);
+        result.map_err(|_| None)?.map_err(Some)
+    }
+
+    async fn try_to_hold(&self) -> Result<Attempt, Option<kube::Error>> {
+        let mut lease = self.state.lock().written.take();
+        if lease.is_none() {
+            lease = self.patiently(self.api.get_opt(&self.name)).await?;
+            if let Some(holder) = self.other_holder(lease.as_ref()) {
+                return Ok(Attempt::HeldBy(holder));
+            }
         }
-        let (sent, now) = (Instant::now(), Some(MicroTime(Timestamp::now())));
+        let (duration, now) = (self.patience() * REQUESTS_PER_DURATION, Some(MicroTime(Timestamp::now())));
         let renew = |spec: &mut LeaseSpec| {
             if spec.holder_identity.replace(self.identity.clone()).as_ref() != Some(&self.identity) {
                 spec.acquire_time = now.clone();
                 spec.lease_transitions = Some(spec.lease_transitions.map_or(0, |n| n.saturating_add(1)));
             }
             spec.renew_time = now;
-            spec.lease_duration_seconds = Some(self.duration.as_secs_f64().ceil() as i32);
+            spec.lease_duration_seconds = Some(duration.as_secs_f64().ceil() as i32);
         };
-        self.write(lease, &PostParams::default(), renew).await?;
-        *self.state.lock() = State { deadline: Some(sent + self.duration * 2 / 3), ..State::default() };
+        let written = Some(self.patiently(self.write(lease, &PostParams::default(), renew)).await?);
+        let mut state = self.state.lock();
+        *state = State {
+            confirmed_at: Some(Instant::now()),
+            written,
+            patience: state.patience,
+            ..State::default()
+        };
         Ok(Attempt::Held)
     }
 
@@ -198,8 +246,12 @@ impl Election {
         let (spec, since) = state.seen.as_ref()?;
         let duration =
             spec.lease_duration_seconds.map_or(self.duration, |s| Duration::from_secs(s.max(0) as u64));
-        let holder = spec.holder_identity.clone();
-        holder.filter(|holder| !holder.is_empty() && *holder != self.identity && since.elapsed() < duration)
+        let holder =
+            spec.holder_identity.clone().filter(|holder| !holder.is_empty() && since.elapsed() < duration);
+        if lease.is_some() && holder.as_ref() == Some(&self.identity) {
+            state.confirmed_at = state.confirmed_at.map(|_| Instant::now());
+        }
+        holder.filter(|holder| *holder != self.identity)
     }
 
     /// Updates the Lease if it has not changed since it was read, or creates it if there was none.
@@ -208,14 +260,14 @@ impl Election {
         found: Option<Lease>,
         params: &PostParams,
         change: impl FnOnce(&mut LeaseSpec),
-    ) -> kube::Result<()> {
+    ) -> kube::Result<Lease> {
         let exists = found.is_some();
         let metadata = ObjectMeta { name: Some(self.name.clone()), ..ObjectMeta::default() };
         let mut lease = found.unwrap_or(Lease { metadata, spec: None });
         change(lease.spec.get_or_insert_default());
         match exists {
-            true => self.api.replace(&self.name, params, &lease).await.map(drop),
-            false => self.api.create(params, &lease).await.map(drop),
+            true => self.api.replace(&self.name, params, &lease).await,
+            false => self.api.create(params, &lease).await,
         }
     }
 

@@ -1,6 +1,6 @@
 //! The connection to a cluster's API server.
 
-use std::path::Path;
+use std::{path::Path, sync::Arc};
 
 use anyhow::{Context as _, Result};
 use k8s_openapi::api::authorization::v1::{
@@ -11,8 +11,12 @@ use kube::{
     config::{KubeConfigOptions, Kubeconfig},
 };
 use sextant_proto::with_causes;
+use tokio::sync::Semaphore;
 
 use crate::Finding;
+
+/// The API server queues a client's requests together, so more lists would delay the renewals of the Lease.
+const CONCURRENT_LISTS: usize = 4;
 
 /// A client, which reloads its token.
 #[derive(Clone)]
@@ -21,6 +25,8 @@ pub struct Cluster {
     pub config: Config,
     /// Whether the agent runs in a pod, and so reaches the addresses of other pods.
     pub is_inside: bool,
+    /// Shared by all of [`Self::watch`].
+    pub(crate) lists: Arc<Semaphore>,
 }
 
 /// What RBAC must allow, in all namespaces.
@@ -47,9 +53,9 @@ impl Cluster {
         Self::new(load.await.with_context(|| format!("kubeconfig {}", path.display()))?, false)
     }
 
-    fn new(config: Config, is_inside: bool) -> Result<Self> {
+    pub fn new(config: Config, is_inside: bool) -> Result<Self> {
         let client = Client::try_from(config.clone()).context("cannot create the Kubernetes client")?;
-        Ok(Self { client, config, is_inside })
+        Ok(Self { client, config, is_inside, lists: Arc::new(Semaphore::new(CONCURRENT_LISTS)) })
     }
 
     /// Asks the API server whether the agent has a permission.

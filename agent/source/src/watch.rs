@@ -4,7 +4,7 @@ use std::{future::ready, sync::Arc};
 
 use futures::{StreamExt, stream, stream::BoxStream};
 use serde_json::Value;
-use tokio::sync::{Semaphore, mpsc};
+use tokio::sync::mpsc;
 
 use crate::{Cluster, Feed, Step, parse_object};
 
@@ -53,11 +53,10 @@ pub struct WatchError {
 }
 
 impl Cluster {
-    /// An endless stream, which lists and then watches.
+    /// An endless stream, which lists and then watches. Keep reading it, since other lists may wait for its own.
     pub fn watch(&self, resource: &Resource, selector: &Selector) -> BoxStream<'static, WatchEvent> {
         let (steps, mut received) = mpsc::channel(1);
-        let (resource, selector, lists) =
-            (Arc::new(resource.clone()), selector.clone(), Arc::new(Semaphore::new(1)));
+        let (resource, selector, lists) = (Arc::new(resource.clone()), selector.clone(), self.lists.clone());
         let feed = Feed { client: self.client.clone(), resource, selector, lists, steps };
         let events =
             stream::poll_fn(move |context| received.poll_recv(context)).map(|(resource, step)| match step {

@@ -40,10 +40,7 @@ impl Connection {
         match self {
             Self::Own => own.cloned().map_or_else(Cluster::inside, Ok),
             Self::Kubeconfig(path) => Cluster::from_kubeconfig(path, None).await,
-            Self::Server(server) => {
-                let config = server.config()?;
-                Ok(Cluster { client: config.clone().try_into()?, config, is_inside: false })
-            }
+            Self::Server(server) => Cluster::new(server.config()?, false),
         }
     }
 }

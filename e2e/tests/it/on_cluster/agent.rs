@@ -1,6 +1,18 @@
 //! The agent's modes: the Lease, `check`, and a laptop.
 
-use std::{fs, path::Path};
+use std::{
+    fs,
+    io::{self, Read, Write},
+    net::{Shutdown, TcpListener, TcpStream},
+    path::Path,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering::Relaxed},
+        mpsc,
+    },
+    thread,
+    time::{Duration, Instant},
+};
 
 use serde_json::{Value, json};
 use sextant_e2e::{Process, free_address};
@@ -75,6 +87,75 @@ fn a_standby_takes_over_after_a_kill_and_after_a_stop() {
     terminate(&second);
     assert_ne!(holder(), before);
     wait_for_metric(&first, LEADER, |is_leader| is_leader == 1.0);
+}
+
+/// A TCP proxy in front of the API server, which delays its responses.
+pub struct SlowServer {
+    pub kubeconfig_flag: String,
+    pub delay_ms: Arc<AtomicU64>,
+}
+
+impl SlowServer {
+    pub fn start(dir: &Path) -> Self {
+        let mut config: Value =
+            serde_json::from_str(&kubectl(&["config", "view", "--flatten", "--minify", "-o", "json"]))
+                .unwrap();
+        let (listener, cluster) =
+            (TcpListener::bind("127.0.0.1:0").unwrap(), &mut config["clusters"][0]["cluster"]);
+        let address = cluster["server"].as_str().unwrap().trim_start_matches("https://").to_owned();
+        cluster["server"] = format!("https://{}", listener.local_addr().unwrap()).into();
+        cluster["tls-server-name"] = "kubernetes".into();
+        fs::write(dir.join("slow"), config.to_string()).unwrap();
+        let delay_ms = Arc::<AtomicU64>::default();
+        let delay = delay_ms.clone();
+        thread::spawn(move || {
+            for client in listener.incoming().flatten() {
+                let server = TcpStream::connect(&address).unwrap();
+                relay(client.try_clone().unwrap(), server.try_clone().unwrap(), Arc::default());
+                relay(server, client, delay.clone());
+            }
+        });
+        Self { kubeconfig_flag: format!("--agent.kubeconfig={}", dir.join("slow").display()), delay_ms }
+    }
+}
+
+fn relay(mut from: TcpStream, mut to: TcpStream, delay_ms: Arc<AtomicU64>) {
+    let (queue, queued) = mpsc::channel();
+    thread::spawn(move || {
+        let mut bytes = [0; 16 << 10];
+        while let Ok(len @ 1..) = from.read(&mut bytes) {
+            let due = Instant::now() + Duration::from_millis(delay_ms.load(Relaxed));
+            let _ = queue.send((due, bytes[..len].to_vec()));
+        }
+    });
+    thread::spawn(move || -> io::Result<()> {
+        for (due, bytes) in queued {
+            thread::sleep(due.saturating_duration_since(Instant::now()));
+            to.write_all(&bytes)?;
+        }
+        to.shutdown(Shutdown::Both)
+    });
+}
+
+#[needs(cluster = "kubernetes")]
+#[test]
+fn a_leader_outlasts_a_slow_api_server_and_yields_to_another() {
+    let (namespace, dir) = (Namespace::new("slow"), tempfile::tempdir().unwrap());
+    let (server, lease) = (SlowServer::start(dir.path()), format!("--agent.lease={}/leader", namespace.0));
+    let flags = [&server.kubeconfig_flag, &lease, "--agent.lease-duration=3s", "--agent.cluster=test"];
+    let agent = Process::agent(&format!("http://{}", free_address()), &[&flags, LIGHT].concat());
+    wait_for_metric(&agent, LEADER, |is_leader| is_leader == 1.0);
+    server.delay_ms.store(1200, Relaxed);
+    eventually(|| {
+        assert!(!agent.log().contains("lost the Lease"));
+        let stated =
+            namespace.kubectl(&["get", "lease", "leader", "-o", "jsonpath={.spec.leaseDurationSeconds}"]);
+        (stated.parse::<u32>().unwrap() > 6).then_some(()).ok_or(format!("the duration is {stated}"))
+    });
+    let taken = r#"{"spec": {"holderIdentity": "other", "leaseDurationSeconds": 3600}}"#;
+    namespace.kubectl(&["patch", "lease", "leader", "--type=merge", "-p", taken]);
+    wait_for_metric(&agent, LEADER, |is_leader| is_leader == 0.0);
+    assert_eq!(agent.log().matches("acquired the Lease").count(), 1);
 }
 
 /// Writes a kubeconfig for the namespace's default service account.
