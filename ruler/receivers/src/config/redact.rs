@@ -13,7 +13,11 @@ pub(crate) const SECRET: &str = "<secret>";
 
 impl Serialize for Section {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_map(self.entries().map(|(key, kind, value)| (key, Redacted(kind, value))))
+        // Slack's API is no secret, and `amtool` accepts no other `slack_api_url` beside an app token.
+        let is_api = |key: &str| key == "slack_api_url" && self.text(key) == self.text("slack_app_url");
+        serializer.collect_map(self.entries().map(|(key, kind, value)| {
+            (key, Redacted(if is_api(key) { Kind::UncheckedUrl } else { kind }, value))
+        }))
     }
 }
 
