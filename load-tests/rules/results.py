@@ -6,8 +6,8 @@ import subprocess
 from pathlib import Path
 from typing import Any
 
-from cluster import Labels, Series
 from servers import Server
+from workload import Labels, Series
 
 # Values by what they describe: a time, and labels or annotations.
 Results = dict[tuple[str, frozenset[tuple[str, str]]], float]

@@ -12,7 +12,7 @@ from typing import Any, NamedTuple
 import cramjam
 import launch
 import programs
-from cluster import Series
+from workload import Series
 
 SAMPLES_PER_REQUEST = 50_000
 

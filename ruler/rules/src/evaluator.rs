@@ -167,6 +167,9 @@ impl GroupEvaluator {
     /// Adds the samples of a rule, and markers for the series that it no longer has.
     fn add(&mut self, batch: &mut Batch, index: usize, output: Output) {
         let previous = std::mem::take(&mut self.rules[index].series);
+        if previous.is_empty() && output.is_empty() {
+            return;
+        }
         let series = output.keys().cloned().collect();
         // Rules of one name may give the same series. The first sample counts, and the series ends when no rule has it.
         let namesakes =

@@ -2,7 +2,12 @@
 //!
 //! Rendering cannot wait, so a `query` without a known result stops it. The query then runs, and rendering starts again.
 
-use std::{cell::Cell, collections::BTreeMap, rc::Rc};
+use std::{
+    cell::Cell,
+    collections::BTreeMap,
+    rc::Rc,
+    time::{Duration, Instant},
+};
 
 use foldhash::HashMap;
 use sextant_alert::Annotations;
@@ -21,6 +26,8 @@ const QUERIES_PER_ALERT_MAX: usize = 100;
 const ANSWERS_MAX: usize = 1000;
 /// The size of the labels and annotations of all alerts of a rule.
 const BYTES_MAX: usize = 64 << 20;
+/// How long templates render before other tasks get the thread.
+const TIME_SLICE: Duration = Duration::from_millis(5);
 
 /// The value of a label or annotation.
 pub(crate) enum Text {
@@ -90,9 +97,12 @@ impl Templates {
     ) -> Result<Results, String> {
         let mut results = Results::default();
         let mut answers = HashMap::default();
-        let mut bytes = 0;
+        let (mut room, mut yielded) = (BYTES_MAX, Instant::now());
         for sample in samples {
-            tokio::task::consume_budget().await;
+            if yielded.elapsed() > TIME_SLICE {
+                tokio::task::yield_now().await;
+                yielded = Instant::now();
+            }
             if answers.len() > ANSWERS_MAX {
                 answers.clear();
             }
@@ -100,7 +110,7 @@ impl Templates {
             let (labels, annotations) = loop {
                 let exhausted = answers.len() >= answers_max;
                 let expanded =
-                    self.render(sample, &Replay::new(group, environment, time, &answers, exhausted));
+                    self.render(sample, &Replay::new(group, environment, time, &answers, exhausted), room);
                 match expanded {
                     Ok(expanded) => break expanded,
                     Err(Stop::Failed(reason)) => return Err(reason),
@@ -110,10 +120,9 @@ impl Templates {
                     }
                 }
             };
-            bytes += labels.as_bytes().len() + annotations.values().map(String::len).sum::<usize>();
-            if bytes > BYTES_MAX {
-                return Err(format!("the alerts' labels and annotations exceed {} MiB", BYTES_MAX >> 20));
-            }
+            room = room.saturating_sub(
+                labels.as_bytes().len() + annotations.values().map(String::len).sum::<usize>(),
+            );
             let value = if sample.histogram.is_some() { 0.0 } else { sample.value };
             if results.insert(labels.clone(), (annotations, value)).is_some() {
                 return Err(format!(
@@ -124,19 +133,32 @@ impl Templates {
         Ok(results)
     }
 
-    fn render(&self, sample: &InstantSample, replay: &Replay<'_>) -> Result<(Labels, Annotations), Stop> {
+    /// Fails if the texts have more than `room` bytes.
+    fn render(
+        &self,
+        sample: &InstantSample,
+        replay: &Replay<'_>,
+        mut room: usize,
+    ) -> Result<(Labels, Annotations), Stop> {
         let dot = replay.dot(sample);
+        let mut render = |text: &Text| {
+            let text = text.render(&dot, replay);
+            let full =
+                || Stop::Failed(format!("the alerts' labels and annotations exceed {} MiB", BYTES_MAX >> 20));
+            room = room.checked_sub(text.len()).ok_or_else(full)?;
+            Ok(text)
+        };
         let mut labels = sample.labels.to_builder();
         labels.remove(METRIC_NAME);
         for (name, text) in &self.labels {
-            labels.set(name, &text.render(&dot, replay));
+            labels.set(name, &render(text)?);
             if let Some(stop) = replay.stop.take() {
                 return Err(stop);
             }
         }
         let mut annotations = Annotations::new();
         for (name, text) in &self.annotations {
-            annotations.insert(name.clone(), text.render(&dot, replay));
+            annotations.insert(name.clone(), render(text)?);
             // An error in a label would make this another alert, and so resolve it. In an annotation it is harmless.
             if let Some(stop @ Stop::Query(_)) = replay.stop.take() {
                 return Err(stop);

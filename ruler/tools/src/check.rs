@@ -4,7 +4,11 @@ use std::{collections::BTreeMap, io::IsTerminal, process::ExitCode};
 
 use anyhow::{Result, ensure};
 use clap::{ArgMatches, Command};
-use sextant_rules::{RuleGroup, RuleKind};
+use sextant_rules::{
+    Inputs,
+    QueryLanguage::{LogQl, PromQl},
+    Rule, RuleGroup, RuleKind, detect_language,
+};
 
 use crate::{files, flag, print};
 
@@ -35,6 +39,11 @@ pub fn run(matches: &ArgMatches) -> Result<ExitCode> {
                     eprintln!("warning: {name}: {duplicate}");
                     warned = true;
                 }
+                for Rule { name: rule, .. } in groups.iter().flat_map(ambiguous) {
+                    eprintln!(
+                        "warning: {name}: {rule:?} reads metrics of any name; if it should read logs, add `language: logql`"
+                    );
+                }
                 let rules: usize = groups.iter().map(|group| group.rules.len()).sum();
                 print(format_args!(
                     "{name}: ok, {} in {}",
@@ -57,6 +66,17 @@ pub fn run(matches: &ArgMatches) -> Result<ExitCode> {
 
 pub fn count(number: usize, noun: &str) -> String {
     format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
+}
+
+/// The rules that are taken for PromQL, but name no metric and are valid LogQL.
+fn ambiguous(group: &RuleGroup) -> impl Iterator<Item = &Rule> {
+    group.rules.iter().filter(|rule| {
+        let is_assumed =
+            rule.language == PromQl && rule.declared_language.or(group.declared_language).is_none();
+        is_assumed
+            && detect_language(&rule.expr, LogQl) == Ok(LogQl)
+            && Inputs::of(&rule.expr, PromQl).includes("")
+    })
 }
 
 /// Describes the rules that have the same name and labels.

@@ -15,6 +15,8 @@ use crate::{
 
 /// Further errors of a file are only counted.
 const ERRORS_MAX: usize = 100;
+/// The labels of a group or rule, and the annotations of a rule. Each may be a template.
+const LABELS_MAX: usize = 256;
 /// The keys of a Kubernetes object that say nothing about rules, and the one that mimirtool adds.
 const IGNORED_FILE_KEYS: [&str; 4] = ["apiVersion", "metadata", "status", "namespace"];
 
@@ -221,6 +223,9 @@ impl<'a> Reader<'a> {
 
     fn labels(&mut self, key: &str, field: Field<BTreeMap<String, String>>) -> BTreeMap<String, String> {
         let labels = self.take(key, field).unwrap_or_default();
+        if labels.len() > LABELS_MAX {
+            self.error(key, format!("more than {LABELS_MAX} {key}"));
+        }
         for name in labels.keys().filter(|name| name.is_empty() || (key == "labels" && *name == METRIC_NAME))
         {
             let what = key.trim_end_matches('s');

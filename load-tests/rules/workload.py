@@ -99,8 +99,8 @@ def objects(metric: str, size: Size) -> list[Labels]:
         return [pod(n) | {'instance': f'node-{n}'} for n in nodes]
     if metric.startswith('apiserver_request_') and 'terminations' not in metric:
         return [{'instance': f'api-{n % 3}', 'resource': f'kind-{n // 3}'} for n in range(size.api_resources)]
-    if (kind := re.match(r'kube_(?!state_)([a-z]+)', metric)) is not None:
-        return named(kind[1].replace('job', 'job_name'), size.pods // (5 if kind[1] == 'deployment' else 100))
+    if (match := re.match(r'kube_(?!state_)([a-z]+)', metric)) is not None:
+        return named(match[1].replace('job', 'job_name'), size.pods // (5 if match[1] == 'deployment' else 100))
     return [{'instance': f'replica-{n}', 'service': f'service-{n // 2}', 'controller': f'controller-{n}'} for n in range(max(size.faulty, 3))]
 
 
