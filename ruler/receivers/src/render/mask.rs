@@ -122,7 +122,7 @@ impl Fields<'_> {
         let mut masked = self.masked(field, |value, _, c| {
             !c.is_ascii_alphanumeric() && !"-._~:".contains(c) || matches!(value.trim(), "." | "..")
         })?;
-        if !masked.text.contains("://") {
+        if masked.text.split_once("://").is_none_or(|(scheme, _)| scheme.contains(is_stand_in)) {
             return Ok(masked.plain);
         }
         // Where the template has encoded a value itself, it has encoded the stand-ins.

@@ -83,7 +83,10 @@ fn entity(rest: &str) -> Option<usize> {
 fn tag(rest: &str, closers: &[String]) -> (usize, Change) {
     let Some(end) = rest.find('>') else { return (1, Change::None) };
     let name = rest[1..end].split(char::is_whitespace).next().unwrap_or("");
+    let is_void =
+        name.starts_with('!') || matches!(name.trim_end_matches('/'), "br" | "hr" | "img" | "link" | "meta");
     let change = match name.starts_with('/') {
+        _ if is_void => Change::None,
         true if closers.is_empty() => Change::None,
         true => Change::Close,
         false => Change::Open(format!("</{name}>")),

@@ -24,6 +24,8 @@ use crate::{
 const HEADER_CHARS_MAX: usize = 900;
 /// What every server must accept (RFC 5321).
 const RECIPIENTS_MAX: usize = 100;
+/// Keeps a mail within the 10 MB that servers commonly accept.
+const PART_CHARS_MAX: usize = 1_000_000;
 const SUBJECT: &str = r#"{{ template "email.default.subject" . }}"#;
 
 pub(super) const SCHEMA: Schema = schema!({
@@ -120,10 +122,10 @@ pub(super) fn render(fields: &Fields<'_>) -> Result<Message> {
     let part = |key| !config.text(key).is_empty();
     let mut body = MultiPart::alternative().build();
     if part("text") || !part("html") {
-        body = body.singlepart(SinglePart::plain(fields.text(config.field("text"))?));
+        body = body.singlepart(SinglePart::plain(fields.cut("text", Format::Text, PART_CHARS_MAX)?));
     }
     if part("html") {
-        body = body.singlepart(SinglePart::html(fields.render(config.field("html"), Format::Html)?));
+        body = body.singlepart(SinglePart::html(fields.cut("html", Format::Html, PART_CHARS_MAX)?));
     }
     let content = builder.multipart(body).map_err(permanent)?.formatted();
     Ok(Message::Mail(Mail { envelope, content }))

@@ -67,7 +67,11 @@ pub(super) fn render(fields: &Fields<'_>) -> Result<Message> {
         details(fields)?,
         EVENT_BYTES_MAX.saturating_sub(json_bytes(&event) + r#","custom_details":"#.len()),
     )?;
-    *if is_v1 { &mut event["details"] } else { &mut event["payload"]["custom_details"] } = details;
+    if is_v1 {
+        event["details"] = details;
+    } else {
+        event["payload"]["custom_details"] = details;
+    }
 
     let mut call = Call::new(Request::post(url, &event)?, LIMITS);
     call.destination.push_str(&key);

@@ -1,6 +1,6 @@
 //! One HTTP exchange, with the TLS and proxy settings of an `http_config` or of its `oauth2`. It follows no redirect.
 
-use std::{error::Error, iter::successors, sync::Arc};
+use std::{error::Error, iter::successors, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -13,6 +13,7 @@ use reqwest::{
 use serde::Serialize;
 use serde_json::Value as Json;
 use sextant_proto::with_causes;
+use tokio::time::{Instant, timeout_at};
 use url::{Position, Url};
 
 use super::tls::Tls;
@@ -23,8 +24,9 @@ use crate::{
     error::{Result, permanent, retryable},
 };
 
-/// The rest of a response is not read.
+/// What exceeds these limits of a response's body is not read.
 const RESPONSE_BYTES_MAX: usize = 1 << 20;
+const BODY_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Clone)]
 pub(crate) struct Request {
@@ -99,8 +101,9 @@ impl Client {
             client.request(method, url).headers(headers).body(body).send().await.map_err(failed)?;
         // The status counts even if the body is cut off: a retry after a success would deliver twice.
         let mut body = Vec::new();
+        let deadline = Instant::now() + BODY_TIMEOUT;
         while body.len() < RESPONSE_BYTES_MAX
-            && let Ok(Some(chunk)) = response.chunk().await
+            && let Ok(Ok(Some(chunk))) = timeout_at(deadline, response.chunk()).await
         {
             body.extend_from_slice(&chunk);
         }

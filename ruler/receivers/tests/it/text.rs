@@ -17,7 +17,7 @@ async fn in_urls() {
             r#"SINK/{{ if eq .CommonLabels.path "a/b" }}same{{ end }}/{{ .CommonLabels.odd }}"#,
             "/same/..%2Fa%3Fb%3Dc%26d%23e%20f",
         ),
-        ("{{ .CommonLabels.whole }}", "/a?b=c"),
+        ("{{ .CommonLabels.whole }}&from=http://d", "/a?b=c&from=http://d"),
     ] {
         assert_eq!(sink.deliver("webhook", &format!("url: '{template}'"), &firing(&labels)).await.uri, uri);
     }
