@@ -88,7 +88,11 @@ impl Manager {
         mut rejections: Rejections,
     ) -> Result<(), WriteError> {
         metrics::add(&self.counters.alerts_received, alerts.len() + rejections.count);
-        alerts.retain(|Incoming(_, record)| {
+        alerts.retain_mut(|Incoming(_, record)| {
+            // Nobody would see the error, and the alert matters more than its text.
+            if origin == Origin::Rule && record.encoded_len() > ALERT_BYTES_MAX {
+                record.annotations = Default::default();
+            }
             let fits = record.encoded_len() <= ALERT_BYTES_MAX;
             if !fits {
                 rejections.add(format!("an alert has more than {ALERT_BYTES_MAX} bytes"));

@@ -1,5 +1,6 @@
 mod alertmanager;
 mod context;
+mod crash;
 mod receivers;
 mod rule_tools;
 mod rules;
