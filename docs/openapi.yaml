@@ -1149,6 +1149,157 @@ paths:
       responses:
         '200': {$ref: '#/components/responses/Rows'}
         default: {$ref: '#/components/responses/Error'}
+  /alertmanager:
+    get:
+      tags: [Alertmanager]
+      summary: Redirects to the list of alerts
+      responses:
+        '307': {description: The redirect}
+        '200': {description: 'The list, if the client follows the redirect'}
+        default: {$ref: '#/components/responses/AlertmanagerError'}
+  /alertmanager/:
+    get:
+      tags: [Alertmanager]
+      summary: Redirects to the list of alerts
+      responses:
+        '307': {description: The redirect}
+        '200': {description: 'The list, if the client follows the redirect'}
+        default: {$ref: '#/components/responses/AlertmanagerError'}
+  /alertmanager/-/healthy:
+    get:
+      tags: [Alertmanager]
+      summary: Whether the process runs
+      responses:
+        '200': {$ref: '#/components/responses/Text'}
+        default: {$ref: '#/components/responses/AlertmanagerError'}
+  /alertmanager/-/ready:
+    get:
+      tags: [Alertmanager]
+      summary: Whether the alerting state can be read
+      responses:
+        '200': {$ref: '#/components/responses/Text'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/AlertmanagerError'}
+  /alertmanager/api/v1/config:
+    get:
+      tags: [Alertmanager]
+      summary: The tenant's uploaded configuration, with secrets hidden
+      responses:
+        '200': {description: Success, content: {application/yaml: {}}}
+        '404': {description: The tenant has not uploaded one}
+        default: {$ref: '#/components/responses/AlertmanagerError'}
+    post:
+      tags: [Alertmanager]
+      summary: Upload the tenant's alertmanager.yml, plain or as `alertmanager_config` with `template_files`
+      requestBody:
+        content:
+          application/yaml:
+            example: '{route: {receiver: none}, receivers: [{name: none}]}'
+      responses:
+        '201': {description: Stored. `warnings` names what has no effect., content: {application/json: {}}}
+        default: {$ref: '#/components/responses/AlertmanagerError'}
+    delete:
+      tags: [Alertmanager]
+      summary: Delete the tenant's Alertmanager configuration
+      responses:
+        '200': {$ref: '#/components/responses/Done'}
+        default: {$ref: '#/components/responses/AlertmanagerError'}
+  /alertmanager/api/v2/status:
+    get:
+      tags: [Alertmanager]
+      summary: The configuration in use, with secrets hidden
+      responses:
+        '200': {$ref: '#/components/responses/Json'}
+        default: {$ref: '#/components/responses/AlertmanagerError'}
+  /alertmanager/api/v2/receivers:
+    get:
+      tags: [Alertmanager]
+      summary: Receivers and their labels
+      parameters:
+        - $ref: '#/components/parameters/receiverMatchers'
+      responses:
+        '200': {$ref: '#/components/responses/Json'}
+        default: {$ref: '#/components/responses/AlertmanagerError'}
+  /alertmanager/api/v2/alerts:
+    get:
+      tags: [Alertmanager]
+      summary: Firing alerts
+      parameters:
+        - $ref: '#/components/parameters/alertFilter'
+        - $ref: '#/components/parameters/alertReceiver'
+        - $ref: '#/components/parameters/receiverMatchers'
+        - $ref: '#/components/parameters/alertsActive'
+        - $ref: '#/components/parameters/alertsSilenced'
+        - $ref: '#/components/parameters/alertsInhibited'
+      responses:
+        '200': {$ref: '#/components/responses/Json'}
+        default: {$ref: '#/components/responses/AlertmanagerError'}
+    post:
+      tags: [Alertmanager]
+      summary: Fire or resolve alerts. Valid ones are stored even if others are rejected
+      requestBody:
+        content:
+          application/json:
+            example: '[{"labels": {"alertname": "DiskFull"}}]'
+      responses:
+        '200': {$ref: '#/components/responses/Done'}
+        '429': {$ref: '#/components/responses/Limited'}
+        default: {$ref: '#/components/responses/AlertmanagerError'}
+  /alertmanager/api/v2/alerts/groups:
+    get:
+      tags: [Alertmanager]
+      summary: Firing alerts by route and group
+      parameters:
+        - $ref: '#/components/parameters/alertFilter'
+        - $ref: '#/components/parameters/alertReceiver'
+        - $ref: '#/components/parameters/receiverMatchers'
+        - $ref: '#/components/parameters/alertsActive'
+        - $ref: '#/components/parameters/alertsSilenced'
+        - $ref: '#/components/parameters/alertsInhibited'
+        - {name: muted, in: query, description: Include groups that a time interval mutes, schema: {type: boolean}, example: true}
+      responses:
+        '200': {$ref: '#/components/responses/Json'}
+        default: {$ref: '#/components/responses/AlertmanagerError'}
+  /alertmanager/api/v2/silences:
+    get:
+      tags: [Alertmanager]
+      summary: Silences. A filter selects those that have this matcher
+      parameters:
+        - $ref: '#/components/parameters/alertFilter'
+      responses:
+        '200': {$ref: '#/components/responses/Json'}
+        default: {$ref: '#/components/responses/AlertmanagerError'}
+    post:
+      tags: [Alertmanager]
+      summary: Create a silence, or update the one that `id` names
+      requestBody:
+        content:
+          application/json:
+            example: '{"matchers": [{"name": "alertname", "value": "DiskFull", "isRegex": false}], "startsAt": "2026-01-01T00:00:00Z", "endsAt": "2100-01-01T00:00:00Z", "createdBy": "ada", "comment": "Resizing"}'
+      responses:
+        '200': {$ref: '#/components/responses/Json'}
+        '404': {description: No such silence}
+        '429': {$ref: '#/components/responses/Limited'}
+        default: {$ref: '#/components/responses/AlertmanagerError'}
+  /alertmanager/api/v2/silence/{id}:
+    get:
+      tags: [Alertmanager]
+      summary: One silence
+      parameters:
+        - $ref: '#/components/parameters/silenceId'
+      responses:
+        '200': {$ref: '#/components/responses/Json'}
+        '404': {description: No such silence}
+        default: {$ref: '#/components/responses/AlertmanagerError'}
+    delete:
+      tags: [Alertmanager]
+      summary: Expire a silence
+      parameters:
+        - $ref: '#/components/parameters/silenceId'
+      responses:
+        '200': {$ref: '#/components/responses/Done'}
+        '404': {description: No such silence}
+        default: {$ref: '#/components/responses/AlertmanagerError'}
   /api/v1/admin/flush:
     parameters:
       - $ref: '#/components/parameters/compact'
@@ -1381,6 +1532,22 @@ paths:
         '200': {$ref: '#/components/responses/Data'}
         default: {$ref: '#/components/responses/Error'}
   /api/v1/alerts:
+    post:
+      tags: [Alertmanager]
+      summary: Upload the tenant's alertmanager.yml, plain or as `alertmanager_config` with `template_files`
+      requestBody:
+        content:
+          application/yaml:
+            example: '{route: {receiver: none}, receivers: [{name: none}]}'
+      responses:
+        '201': {description: Stored. `warnings` names what has no effect., content: {application/json: {}}}
+        default: {$ref: '#/components/responses/AlertmanagerError'}
+    delete:
+      tags: [Alertmanager]
+      summary: Delete the tenant's Alertmanager configuration
+      responses:
+        '200': {$ref: '#/components/responses/Done'}
+        default: {$ref: '#/components/responses/AlertmanagerError'}
     get:
       tags: [Status]
       summary: Always empty
@@ -1477,6 +1644,13 @@ components:
     objectNamespace: {name: namespace, in: query, description: Namespaces, schema: {type: array, items: {type: string}}, example: [shop]}
     objectName: {name: name, in: query, description: Object names, schema: {type: array, items: {type: string}}, example: [web]}
     objectUid: {name: uid, in: query, description: Object UIDs, schema: {type: array, items: {type: string}}, example: [6f1c2a9e-0b7d-4c53-9a41-2d8e5f3b7c10]}
+    alertFilter: {name: filter, in: query, description: Label matchers, schema: {type: array, items: {type: string}}, example: ['alertname="DiskFull"']}
+    alertReceiver: {name: receiver, in: query, description: Regular expression for the receiver's name, schema: {type: string}, example: 'team-.*'}
+    receiverMatchers: {name: receiver_matchers, in: query, description: Matchers for the receiver's labels, schema: {type: array, items: {type: string}}, example: ['owner="shop"']}
+    alertsActive: {name: active, in: query, description: Include alerts that are neither silenced nor inhibited, schema: {type: boolean}, example: true}
+    alertsSilenced: {name: silenced, in: query, description: Include silenced alerts, schema: {type: boolean}, example: true}
+    alertsInhibited: {name: inhibited, in: query, description: Include inhibited alerts, schema: {type: boolean}, example: true}
+    silenceId: {name: id, in: path, required: true, description: Id of a silence, schema: {type: string, format: uuid}, example: 6f1c2a9e-0b7d-4c53-9a41-2d8e5f3b7c10}
     sql: {name: query, in: query, required: true, description: SQL statement, schema: {type: string}, example: select 1}
     format: {name: format, in: query, description: Result format. Defaults to the Accept header and then to JSON, schema: {type: string, enum: [json, csv, arrow]}, example: csv}
     compact: {name: compact, in: query, description: Also compact the tenant's blocks, schema: {type: boolean}, example: false}
@@ -1563,6 +1737,7 @@ components:
           schema: {type: array, items: {type: object}}
         text/csv: {}
         application/vnd.apache.arrow.stream: {}
+    AlertmanagerError: {description: 'The reason as a JSON string, or as `message` if the request violates the schema of API v2.', content: {application/json: {}, text/plain: {}}}
     TooLarge: {description: The request exceeds `max_request_bytes` or the memory budget. Do not retry it.}
     Limited: {description: A tenant limit was reached. Retry after `Retry-After` seconds.}
     Unavailable: {description: The server is overloaded or a shard is unavailable. Retry after `Retry-After` seconds.}
