@@ -230,6 +230,7 @@ fn merge(old: Option<&AlertRecord>, incoming: &AlertRecord, origin: Origin, now:
         (true, false) if is_resolved => return None,
         // The end of an earlier episode.
         (false, false) if new.ends_at.is_some_and(|end| end < old.starts_at) => return None,
+        (false, false) if is_resolved => new.starts_at = old.starts_at,
         _ => {}
     }
     new.since = if old.is_resolved { now.max(old.since + 1) } else { old.since };
