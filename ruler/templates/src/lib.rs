@@ -9,7 +9,7 @@ mod chat;
 mod data;
 pub mod testing;
 
-use std::sync::LazyLock;
+use std::{cell::OnceCell, sync::LazyLock};
 
 pub use data::Data;
 pub use sextant_template::TemplateError;
@@ -90,18 +90,16 @@ impl Templates {
 
     /// Prepares to render the fields of one notification.
     pub fn renderer<'a>(&'a self, data: &'a Data<'a>) -> Renderer<'a> {
-        let pairs: usize = data.alerts.iter().map(|alert| alert.labels.len() + alert.annotations.len()).sum();
-        let mut limits = Limits { output: LONGEST_OUTPUT, ..Limits::default() };
-        limits.steps += STEPS_PER_PAIR * pairs;
-        Renderer { set: &self.0, dot: data.to_value(), limits }
+        Renderer { set: &self.0, data, prepared: OnceCell::new() }
     }
 }
 
 /// Renders the fields of one notification. It is not `Send`: drop it before an `await`.
 pub struct Renderer<'a> {
     set: &'a Set,
-    dot: Value<'a>,
-    limits: Limits,
+    data: &'a Data<'a>,
+    /// The dot and the limits. Most webhooks never need them.
+    prepared: OnceCell<(Value<'a>, Limits)>,
 }
 
 impl Renderer<'_> {
@@ -112,7 +110,12 @@ impl Renderer<'_> {
             Format::Html | Format::TelegramHtml => Mode::Html,
             _ => Mode::Marked,
         };
-        Ok(chat::escape(self.set.render(text, self.dot.clone(), mode, self.limits)?, format))
+        let (dot, limits) = self.prepared.get_or_init(|| {
+            let pairs = self.data.alerts.iter().map(|alert| alert.labels.len() + alert.annotations.len());
+            let steps = Limits::default().steps + STEPS_PER_PAIR * pairs.sum::<usize>();
+            (self.data.to_value(), Limits { output: LONGEST_OUTPUT, steps, ..Limits::default() })
+        });
+        Ok(chat::escape(self.set.render(text, dot.clone(), mode, *limits)?, format))
     }
 
     /// Renders as [`Format::Text`].

@@ -48,6 +48,15 @@ fn unsafe_contexts_and_runaway_templates_fail() {
 }
 
 #[test]
+fn a_large_group_is_within_the_limits() {
+    let alerts = (0..10_000).map(|i| alert(&[("alertname", "Down"), ("pod", &i.to_string())], &[("summary", "a")]));
+    let notification = notification(alerts.collect());
+    let (templates, data) = (Templates::default(), Data::new(&notification));
+    let text = templates.renderer(&data).text(r#"{{ template "msteams.default.text" . }}"#).unwrap();
+    assert_eq!(text.matches("Source: ").count(), 10_000);
+}
+
+#[test]
 fn random_templates_and_values() {
     let markup = "{{.CommonAnnotations.a}};{{.CommonAnnotations.a|printf \"*%s_\"}};{{.Alerts}};{{toJson .}};<;>;|;`;```;\
                   [;](;);*;_;\n; ;<a href=\";\";<script>;</script>;<style>;url(;/;http://;é";
