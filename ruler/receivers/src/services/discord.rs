@@ -38,10 +38,10 @@ pub(super) const SCHEMA: Schema = schema!({
 
 pub(super) fn render(fields: &Fields<'_>) -> Result<Message> {
     let config = fields.config;
-    let content = fields.masked(config.field("content"), |_, _, c| matches!(c, '@' | '<'))?;
+    let content = fields.cut("content", Format::Discord, CONTENT_CHARS_MAX)?;
     let body = json!({
-        "allowed_mentions": mentions(&content.text),
-        "content": fields.cut("content", Format::Discord, CONTENT_CHARS_MAX)?,
+        "allowed_mentions": mentions(&content),
+        "content": content,
         "embeds": [{
             "title": fields.cut("title", Format::Discord, TITLE_CHARS_MAX)?,
             "description": fields.cut("message", Format::Discord, DESCRIPTION_CHARS_MAX)?,
@@ -53,7 +53,7 @@ pub(super) fn render(fields: &Fields<'_>) -> Result<Message> {
     Ok(Call::new(Request::post(fields.url("webhook_url")?, &compact(body, &["content"]))?, LIMITS).into())
 }
 
-/// Permits the mentions that the template's author wrote, and no others.
+/// Permits the mentions that the template's author wrote, and no others: rendering has broken up those in values.
 fn mentions(content: &str) -> Json {
     let ids = |prefixes: &[&str]| {
         let mentioned = content.split("<@").skip(1).filter_map(|rest| Some(rest.split_once('>')?.0));

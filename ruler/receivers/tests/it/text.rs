@@ -51,6 +51,9 @@ async fn in_chats() {
     let body = sink.deliver("discord", keys, &notification).await.json();
     assert_eq!(body["allowed_mentions"], json!({"parse": [], "roles": ["2"], "users": ["3"]}));
     assert!(body["content"].as_str().unwrap().starts_with("<@&2> <@3> "), "{body}");
+    let keys = "webhook_url: 'SINK', content: '{{ .CommonLabels.odd | safeHtml }}'";
+    let body = sink.deliver("discord", keys, &notification).await.json();
+    assert_eq!(body["allowed_mentions"], json!({"parse": ["everyone"], "users": ["1"]}));
 
     for (kind, keys, markup) in [
         ("telegram", "api_url: 'SINK', bot_token: t, chat_id: 1", "<b>"),
