@@ -79,7 +79,7 @@ enum Room<'a> {
 }
 
 impl Manager {
-    /// Stores what it can, and fails if anything was rejected, here or before.
+    /// Stores what it can, and fails if anything was rejected, here or before. Sync the store first.
     pub async fn put_alerts(
         &self,
         tenant: &TenantId,
@@ -99,7 +99,6 @@ impl Manager {
             }
             fits
         });
-        self.store.sync().await.map_err(store_error)?;
         let limits = self.limits.of(tenant);
         let max = if limits.max_alerts == 0 { usize::MAX } else { limits.max_alerts };
         let too_many =

@@ -219,6 +219,8 @@ impl<'a> Dispatcher<'a> {
         if self.channels.use_setup(&state.setup, now) {
             std::mem::replace(&mut self.interrupt, self.stop.child_token()).cancel();
             news.extend(state.alerts.keys());
+            // A counter must be 0 first, or `increase` misses the first failure.
+            state.setup.integration_names().for_each(|name| manager.counters.count(name, |_| {}));
         }
         // The oldest alert of a group starts its timer.
         news.sort_by_cached_key(|id| state.alerts.get(id).map(|a| (a.record.since, a.record.starts_at)));

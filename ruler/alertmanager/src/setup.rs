@@ -73,6 +73,11 @@ impl Setup {
         Ok(Self::new(config, templates, &Trust::Tenant, courier))
     }
 
+    /// The types of the integrations that routes use.
+    pub fn integration_names(&self) -> impl Iterator<Item = &'static str> {
+        self.targets.values().flatten().map(|target| target.integration.name())
+    }
+
     pub fn targets(&self, route: &Route) -> &[Arc<Target>] {
         self.targets.get(&route.id).map_or(&[], Vec::as_slice)
     }

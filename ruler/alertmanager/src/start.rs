@@ -17,7 +17,7 @@ use crate::{
     api,
     config_file::ConfigFile,
     dispatch::Network,
-    manager::Manager,
+    manager::{Manager, store_error},
     metrics::{self, Gauges},
 };
 
@@ -148,6 +148,7 @@ impl Handle {
 impl AlertSink for Manager {
     async fn send(&self, tenant: &TenantId, alerts: &[Alert]) -> Result<(), WriteError> {
         let alerts = alerts.iter().map(|alert| Incoming::new(alert.clone(), false)).collect();
+        self.store.sync().await.map_err(store_error)?;
         self.put_alerts(tenant, Origin::Rule, alerts, Rejections::default()).await
     }
 }

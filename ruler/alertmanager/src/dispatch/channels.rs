@@ -38,6 +38,8 @@ pub struct Channels {
     candidates: HashSet<u64>,
     /// When channels without a target are dropped.
     orphans_due: Option<i64>,
+    /// When the configuration last changed. The new channels have missed no flush before that.
+    reconfigured_at: i64,
 }
 
 #[derive(Default)]
@@ -92,7 +94,9 @@ impl Channels {
         if self.setup.as_ref().is_some_and(|known| Arc::ptr_eq(known, setup)) {
             return false;
         }
-        self.setup = Some(setup.clone());
+        if self.setup.replace(setup.clone()).is_some() {
+            self.reconfigured_at = now;
+        }
         self.timers.clear();
         self.orphans_due = (!self.channels.is_empty()).then_some(now + ORPHAN_MS);
         self.placements.values_mut().for_each(|placement| placement.channels = Box::default());
@@ -131,7 +135,7 @@ impl Channels {
                 channel.target.get_or_insert_with(|| target.clone());
                 channel.members.insert(id);
                 if channel.due.is_none() && !channel.is_done_with(id, &alert.record) {
-                    let due = channel.first_flush(target, &alert.record, now);
+                    let due = channel.first_flush(target, &alert.record, now).max(self.reconfigured_at);
                     channel.due = Some(due);
                     self.timers.insert((due, key));
                 }

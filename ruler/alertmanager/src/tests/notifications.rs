@@ -180,8 +180,9 @@ async fn a_new_configuration_tells_only_new_receivers() {
     }
     world.until(500).await;
     assert_eq!(world.lines(), ["100 hook +A/1: first notification", "200 other +A/1: first notification"]);
-    ruler.configure(&hook);
     ruler.rule(&["-A/1"]).await;
+    world.until(501).await;
+    ruler.configure(&config("routes: [{receiver: quiet, continue: true}, {}]", ""));
     world.until(5000).await;
     assert_eq!((world.summaries().len(), world.keys("").await), (3, vec![]));
 }

@@ -29,9 +29,9 @@ struct Simulation {
 
 #[tokio::test(start_paused = true)]
 async fn no_notification_is_missed_and_only_a_fault_repeats_one() {
-    let seeds = std::env::var("SEXTANT_SEEDS").map_or(3, |count| count.parse().unwrap());
+    let seeds: u64 = std::env::var("SEXTANT_SEEDS").map_or(3, |count| count.parse().unwrap());
     for seed in 0..seeds {
-        let (world, is_graceful) = (World::new(), seed % 3 == 0);
+        let (world, is_graceful) = (World::new(), seed.is_multiple_of(3));
         let mut failures = StdRng::seed_from_u64(seed);
         let busy = DeliveryError::Retryable { reason: "busy".to_owned(), after: None };
         world.script(move |_, _| if failures.random_bool(0.2) { Err(busy.clone()) } else { Ok(()) });
