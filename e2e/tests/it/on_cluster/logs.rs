@@ -1,6 +1,6 @@
 //! Pod logs, as the real kubelet and containerd write and rotate them.
 
-use std::fs;
+use std::{fs, sync::atomic::Ordering::Relaxed};
 
 use serde_json::{Value, json};
 use sextant_e2e::Process;
@@ -8,6 +8,8 @@ use sextant_testkit::{
     eventually,
     kube::{BUSYBOX, NODE, Namespace, kubeconfig},
 };
+
+use super::agent::SlowServer;
 
 fn pod_spec(script: &str) -> Value {
     let container = json!({"name": "main", "image": BUSYBOX, "imagePullPolicy": "Never", "command": ["sh", "-c", script]});
@@ -99,4 +101,54 @@ fn pod_lines_arrive_once_through_rotation_and_kills() {
     assert_eq!(texts(r#"workload="brief", stream="stderr""#, 1), ["Oops\n\tat a.B.c(B.java:1)"]);
     assert!(namespace.kubectl(&["logs", "quiet"]).contains("last words"));
     assert_eq!(arrived(r#"pod="quiet""#, 0), []);
+}
+
+#[sextant_testkit::needs(cluster = "kubernetes")]
+#[test]
+fn a_late_api_server_does_not_hide_an_opt_out() {
+    let (backend, namespace, dir) =
+        (Process::backend(&[]), Namespace::new("late"), tempfile::tempdir().unwrap());
+    let server = SlowServer::start(dir.path());
+    let pods_dir = format!("--agent.logs.pods-dir={}", dir.path().join("pods").display());
+    let write = |pod: &str, uid: &str| {
+        let container = dir.path().join(format!("pods/{}_{pod}_{uid}/main", namespace.0));
+        fs::create_dir_all(&container).unwrap();
+        fs::write(container.join("0.log"), format!("{pod}\n")).unwrap();
+    };
+    let wait_for = |pod: &str| {
+        eventually(|| {
+            let lines = backend.api().logql(&format!(r#"{{namespace="{}"}}"#, namespace.0))?;
+            let texts = Vec::from_iter(lines.into_iter().map(|(_, text)| text));
+            if texts.iter().any(|text| text == pod) { Ok(texts) } else { Err(format!("{texts:?}")) }
+        })
+    };
+    let create = |name: &str, collects: &str| {
+        let mut spec = pod_spec("true");
+        (spec["nodeName"], spec["restartPolicy"]) = (NODE.into(), "Never".into());
+        let metadata = json!({"name": name, "annotations": {"sextant.io/logs": collects}});
+        namespace.apply(
+            &json!({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec}).to_string(),
+        );
+        write(name, &namespace.kubectl(&["get", "pod", name, "-o", "jsonpath={.metadata.uid}"]));
+    };
+    create("early", "true");
+    let flags = [
+        &server.kubeconfig_flag,
+        &pods_dir,
+        "--agent.mode=node",
+        "--agent.cluster=test",
+        "--agent.node-name",
+        NODE,
+    ];
+    let off = ["--agent.audit.files=off", "--agent.scrape.components=", "--agent.host-metrics=false"];
+    let _agent = Process::agent(&backend.url, &[&flags[..], &off].concat());
+    wait_for("early");
+
+    server.delay_ms.store(9000, Relaxed);
+    create("quiet", "false");
+    create("loud", "true");
+    server.delay_ms.store(0, Relaxed);
+    write("absent", "0-0");
+    wait_for("absent");
+    assert!(!wait_for("loud").contains(&"quiet".to_owned()));
 }
