@@ -39,6 +39,10 @@ impl ActiveSeries {
         self.round += 1;
     }
 
+    pub fn count(&self) -> usize {
+        self.by_id.len()
+    }
+
     /// Records a series in this round.
     pub fn touch(&mut self, id: SeriesId, labels: &Labels, is_histogram: bool) -> Touch {
         let round = self.round;

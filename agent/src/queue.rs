@@ -9,8 +9,9 @@ use std::{
     time::Duration,
 };
 
+use sextant_agent_buffer::SampleSink;
 use sextant_model::TenantId;
-use sextant_proto::{ErrorClass, WriteError, WriteRequest, WriteSink};
+use sextant_proto::{ErrorClass, WriteError, WriteRequest, WriteSink, WriteSummary};
 use tokio::{sync::Notify, time::Instant};
 
 use crate::metrics::{AgentMetrics, add, set};
@@ -19,6 +20,22 @@ use crate::metrics::{AgentMetrics, add, set};
 const MERGE_SAMPLES_MAX: usize = 20_000;
 const BACKOFF_MIN: Duration = Duration::from_millis(100);
 const BACKOFF_MAX: Duration = Duration::from_secs(10);
+
+/// Where the queue writes.
+pub enum Destination {
+    Sink(Arc<dyn WriteSink>),
+    /// Unlike a sink, it needs no copy of a request.
+    Buffer(SampleSink),
+}
+
+impl Destination {
+    async fn write(&self, tenant: &TenantId, request: &WriteRequest) -> Result<WriteSummary, WriteError> {
+        match self {
+            Self::Sink(sink) => sink.write(tenant, request.clone()).await,
+            Self::Buffer(buffer) => buffer.put(request).await,
+        }
+    }
+}
 
 /// The queue between collecting and writing.
 pub struct WriteQueue {
@@ -104,7 +121,7 @@ impl WriteQueue {
     }
 
     /// Writes until the queue is closed and empty.
-    pub async fn run(&self, tenant: &TenantId, sink: &dyn WriteSink) {
+    pub async fn run(&self, tenant: &TenantId, sink: &Destination) {
         loop {
             match self.take() {
                 Ok((request, samples)) => self.write(tenant, sink, request, samples).await,
@@ -114,10 +131,10 @@ impl WriteQueue {
         }
     }
 
-    async fn write(&self, tenant: &TenantId, sink: &dyn WriteSink, request: WriteRequest, samples: usize) {
+    async fn write(&self, tenant: &TenantId, sink: &Destination, request: WriteRequest, samples: usize) {
         let mut backoff = BACKOFF_MIN;
         loop {
-            let error = match sink.write(tenant, request.clone()).await {
+            let error = match sink.write(tenant, &request).await {
                 Ok(summary) => {
                     add(
                         &self.metrics.written_samples,
@@ -189,7 +206,6 @@ mod tests {
 
     use async_trait::async_trait;
     use sextant_model::Labels;
-    use sextant_proto::WriteSummary;
 
     use super::*;
     use crate::active::float_write;
@@ -224,9 +240,9 @@ mod tests {
             queue.push(one(v));
         }
         queue.close(Instant::now() + Duration::from_secs(2));
-        let sink = Sink { errors: Mutex::new(errors), ..Sink::default() };
-        queue.run(&TenantId::anonymous(), &sink).await;
-        (sink.writes.into_inner().expect("not poisoned"), metrics)
+        let sink = Arc::new(Sink { errors: Mutex::new(errors), ..Sink::default() });
+        queue.run(&TenantId::anonymous(), &Destination::Sink(sink.clone())).await;
+        (sink.writes.lock().expect("not poisoned").clone(), metrics)
     }
 
     #[tokio::test]

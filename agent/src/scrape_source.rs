@@ -7,6 +7,7 @@ use std::sync::{Arc, Weak};
 use anyhow::{Context as _, Result};
 use async_trait::async_trait;
 use parking_lot::Mutex;
+use sextant_agent_buffer::SampleSink;
 use sextant_agent_source::{Context, Finding, Scope, Source, SourceSpec, Stop};
 use sextant_config::{Config, Key, Kind, above_zero};
 use sextant_proto::metrics::Metrics;
@@ -16,6 +17,7 @@ use crate::{
     cluster_jobs::{CHECK_TIMEOUT, ClusterJobs, Side, check_names},
     discovery::Provider,
     host::HostPaths,
+    queue::Destination,
     service::Placement,
 };
 
@@ -125,7 +127,8 @@ fn shared(context: &Context) -> Result<Option<Arc<Agent>>> {
     config.host_instance = Some(context.node_name.clone());
     config.paths = host_paths(context);
     let placement = Placement { cluster: context.cluster.clone(), node };
-    let agent = Agent::placed(config, context.samples.clone(), placement);
+    let buffer = SampleSink { outbox: context.outbox.clone(), cluster: context.cluster_name.clone() };
+    let agent = Agent::placed(config, Destination::Buffer(buffer), placement);
     let agent = Arc::new(agent.loaded().context("agent.scrape_config")?);
     let mut open = OPEN.lock();
     open.retain(|(_, agent)| agent.strong_count() > 0);

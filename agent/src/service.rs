@@ -30,7 +30,7 @@ use crate::{
     error::AgentError,
     host::host_name,
     metrics::{AgentMetrics, get, set},
-    queue::WriteQueue,
+    queue::{Destination, WriteQueue},
     scrape::{
         Control, Job, Plan, Registry, RelabelSteps, RelabelStepsError, ScrapeConfigs, ScrapeFile, ScrapePool,
         TargetReport, TargetStates,
@@ -79,7 +79,7 @@ pub(crate) struct Work {
 /// Collects host metrics, scrapes targets and writes the samples to a sink.
 pub struct Agent {
     config: AgentConfig,
-    sink: Arc<dyn WriteSink>,
+    sink: Destination,
     instance: String,
     metrics: Arc<AgentMetrics>,
     queue: Arc<WriteQueue>,
@@ -113,10 +113,10 @@ impl Agent {
     /// Creates an agent that loads `scrape_config_file` only when it runs. An invalid file is then reported, and
     /// nothing is scraped until it is fixed.
     pub fn new(config: AgentConfig, sink: Arc<dyn WriteSink>) -> Self {
-        Self::placed(config, sink, Placement::default())
+        Self::placed(config, Destination::Sink(sink), Placement::default())
     }
 
-    pub(crate) fn placed(config: AgentConfig, sink: Arc<dyn WriteSink>, placement: Placement) -> Self {
+    pub(crate) fn placed(config: AgentConfig, sink: Destination, placement: Placement) -> Self {
         let instance = config.host_instance.clone().unwrap_or_else(host_name);
         let metrics = Arc::new(AgentMetrics::default());
         let queue = Arc::new(WriteQueue::new(config.queue_samples_max, metrics.clone()));
@@ -263,7 +263,7 @@ impl Agent {
             let _ = closed.send(());
         };
         let write = async {
-            let writer = self.queue.run(&self.config.tenant, &*self.sink);
+            let writer = self.queue.run(&self.config.tenant, &self.sink);
             let overdue = async {
                 let _ = is_closed.await;
                 tokio::time::sleep(DRAIN).await;

@@ -14,6 +14,8 @@ use sextant_proto::{
 
 /// A request ends with the series that makes it larger than this, before compression.
 const REQUEST_BYTES: usize = 1 << 20;
+/// A series with one sample and ten labels.
+const SERIES_BYTES: usize = 48;
 const CLUSTER: &str = "cluster";
 /// Field numbers of `io.prometheus.write.v2.Request`.
 const SYMBOLS_FIELD: u32 = 4;
@@ -29,12 +31,18 @@ pub struct SampleSink {
 #[async_trait]
 impl WriteSink for SampleSink {
     async fn write(&self, _: &TenantId, request: WriteRequest) -> Result<WriteSummary, WriteError> {
+        self.put(&request).await
+    }
+}
+
+impl SampleSink {
+    /// Like [`WriteSink::write`], for a caller that keeps the request for a retry.
+    pub async fn put(&self, request: &WriteRequest) -> Result<WriteSummary, WriteError> {
         if request.series.iter().any(|series| series.temporality == Temporality::Delta) {
             return Err(WriteError::new(ErrorClass::BadRequest, "remote write cannot carry deltas"));
         }
         let unavailable = |error: io::Error| WriteError::new(ErrorClass::Unavailable, error.to_string());
-        let (requests, summary) = encode(&request, &self.cluster).map_err(unavailable)?;
-        drop(request);
+        let (requests, summary) = encode(request, &self.cluster).map_err(unavailable)?;
         for request in requests {
             self.outbox.push(Some(request), Vec::new()).await.map_err(unavailable)?;
         }
@@ -44,6 +52,7 @@ impl WriteSink for SampleSink {
 
 fn encode(request: &WriteRequest, cluster: &str) -> io::Result<(Vec<Request>, WriteSummary)> {
     let (mut requests, mut summary, mut encoder) = (Vec::new(), WriteSummary::default(), Encoder::new());
+    encoder.encoded.reserve((request.series.len() * SERIES_BYTES).min(REQUEST_BYTES));
     for (name, metadata) in request.metadata.iter().filter(|(_, m)| *m != MetricMetadata::default()) {
         encoder.family(name, metadata);
         requests.extend(encoder.finish_above(REQUEST_BYTES)?);

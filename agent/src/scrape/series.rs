@@ -1,6 +1,6 @@
 //! A target's series cache. It maps a series' text in a response to its final labels, which are computed only once.
 
-use hashbrown::HashMap;
+use hashbrown::{HashMap, hash_map::EntryRef};
 use sextant_model::{Labels, LabelsBuilder, METRIC_NAME, SeriesId};
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -50,18 +50,12 @@ impl SeriesCache {
         text: &[u8],
         resolve: impl FnOnce() -> Result<Known, ScrapeError>,
     ) -> Result<&Known, ScrapeError> {
-        // Copy the key only on a miss, which is rare.
-        if !self.by_text.contains_key(text) {
-            let slot = Slot { known: resolve()?, round: 0 };
-            self.by_text.insert(text.into(), slot);
-        }
-        match self.by_text.get_mut(text) {
-            Some(slot) => {
-                slot.round = self.round;
-                Ok(&slot.known)
-            }
-            None => unreachable!("inserted above"),
-        }
+        let slot = match self.by_text.entry_ref(text) {
+            EntryRef::Occupied(slot) => slot.into_mut(),
+            EntryRef::Vacant(slot) => slot.insert_with_key(text.into(), Slot { known: resolve()?, round: 0 }),
+        };
+        slot.round = self.round;
+        Ok(&slot.known)
     }
 }
 

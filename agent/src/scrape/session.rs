@@ -157,11 +157,12 @@ impl Session {
         self.round += 1;
         self.cache.begin();
         self.active.begin();
+        let expected = self.active.count() + REPORT_METRICS.len();
         let mut batch = Batch {
             session: self,
             t,
-            series: Vec::new(),
-            metrics: Vec::new(),
+            series: Vec::with_capacity(expected),
+            metrics: Vec::with_capacity(expected),
             counts: ScrapeCounts::default(),
             family: FamilyState::default(),
             changed: HashMap::new(),
@@ -330,7 +331,7 @@ impl Batch<'_> {
         let at = self.place(labels, metric, line.timestamp_ms, false);
         if let Some((i, t)) = at {
             let write = &mut self.series[i];
-            write.samples.push(Sample { t, v: line.value, start: NO_START });
+            write.samples = vec![Sample { t, v: line.value, start: NO_START }];
             write.exemplars.extend(line.exemplar.as_ref().and_then(|e| exemplar(e, t)));
         }
         Ok(())
@@ -443,7 +444,7 @@ impl Batch<'_> {
         let known = self.known(family, metric, sample.suffix, sample.boundary_label())?;
         if let Some((i, t)) = self.place(known.labels, known.metric, metric.timestamp_ms, false) {
             let start = sample.created.map_or(NO_START, |c| c.as_ms());
-            self.series[i].samples.push(Sample { t, v: normal_nan(sample.value), start });
+            self.series[i].samples = vec![Sample { t, v: normal_nan(sample.value), start }];
             self.series[i].exemplars.extend(sample.exemplar.and_then(|e| family_exemplar(e, t)));
         }
         Ok(())
