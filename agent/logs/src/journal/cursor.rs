@@ -47,6 +47,9 @@ struct Rank {
     /// How many entries before it have the same time.
     #[prost(uint64, tag = 3)]
     ties: u64,
+    /// The time of the directory's first entry in this boot.
+    #[prost(uint64, tag = 4)]
+    first_us: u64,
 }
 
 impl Cursor {
@@ -85,14 +88,15 @@ impl Cursor {
     /// `/run/log/journal/MACHINE` to `/var/log/journal/MACHINE`, and may number them anew.
     pub fn is_copy(&mut self, dir: &str, entry: &Entry) -> bool {
         let (boot, monotonic_us, last) = (entry.boot as u64, entry.monotonic_us, &mut self.shared.last);
-        let before = last.get(dir).filter(|rank| (rank.boot, rank.monotonic_us) == (boot, monotonic_us));
-        let ties = before.map_or(0, |rank| rank.ties + 1);
-        last.insert(dir.to_owned(), Rank { boot, monotonic_us, ties });
+        let before = last.get(dir).filter(|rank| rank.boot == boot);
+        let ties = before.filter(|rank| rank.monotonic_us == monotonic_us).map_or(0, |rank| rank.ties + 1);
+        let first_us = before.map_or(monotonic_us, |rank| rank.first_us);
+        last.insert(dir.to_owned(), Rank { boot, monotonic_us, ties, first_us });
         last.iter().any(|(other, rank)| {
             other != dir
                 && Path::new(other).file_name() == Path::new(dir).file_name()
                 && rank.boot == boot
-                && (monotonic_us, ties) <= (rank.monotonic_us, rank.ties)
+                && ((rank.first_us, 0)..=(rank.monotonic_us, rank.ties)).contains(&(monotonic_us, ties))
         })
     }
 

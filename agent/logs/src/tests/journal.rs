@@ -108,13 +108,16 @@ fn entries_that_are_flushed_to_disk_are_not_repeated() {
     let ((rig, dir), now_us) = (rig(), now_ns() / 1000);
     let volatile = rig.path(&format!("run/{MACHINE}"));
     fs::create_dir_all(&volatile).unwrap();
-    let entries = [(2, "a"), (4, "b"), (4, "c"), (6, "d")].map(|(at, text)| entry(now_us + at, at, text));
-    write(&volatile.join("system.journal"), &[], &entries[..2].concat());
+    let entries =
+        [(1, "0"), (2, "a"), (4, "b"), (4, "c"), (6, "d")].map(|(at, text)| entry(now_us + at, at, text));
+    write(&volatile.join("system.journal"), &[], &entries[1..3].concat());
     while_running(&rig, || drop(wait_for(&rig, 2)));
     write(&dir.join("system.journal"), &[], &entries.concat());
     fs::remove_dir_all(volatile).unwrap();
-    while_running(&rig, || drop(wait_for(&rig, 4)));
-    assert_eq!(rig.lines().iter().map(|line| &*line.text).collect::<String>(), "abcd");
+    while_running(&rig, || drop(wait_for(&rig, 5)));
+    let mut texts = Vec::from_iter(rig.lines().into_iter().map(|line| line.text));
+    texts.sort();
+    assert_eq!(texts.concat(), "0abcd");
 }
 
 /// Current versions of systemd write only zstd, so this compresses fields in place.
