@@ -1525,9 +1525,16 @@ paths:
   /api/v1/rules:
     parameters:
       - $ref: '#/components/parameters/type'
+      - {name: 'rule_name[]', in: query, description: Rule names, schema: {type: array, items: {type: string}}}
+      - {name: 'rule_group[]', in: query, description: Group names, schema: {type: array, items: {type: string}}}
+      - {name: 'file[]', in: query, description: Files or namespaces, schema: {type: array, items: {type: string}}}
+      - {name: 'match[]', in: query, description: Selectors for the labels of rules, schema: {type: array, items: {type: string}}}
+      - {name: exclude_alerts, in: query, description: Omit the alerts, schema: {type: boolean}}
+      - {name: group_limit, in: query, description: Groups per page, schema: {type: integer}, example: 10}
+      - {name: group_next_token, in: query, description: '`groupNextToken` of the previous page', schema: {type: string}}
     get:
-      tags: [Status]
-      summary: Always empty
+      tags: [Rules]
+      summary: Rule groups with their health and alerts. `warnings` has the errors of files that cannot be loaded.
       responses:
         '200': {$ref: '#/components/responses/Data'}
         default: {$ref: '#/components/responses/Error'}
@@ -1549,15 +1556,117 @@ paths:
         '200': {$ref: '#/components/responses/Done'}
         default: {$ref: '#/components/responses/AlertmanagerError'}
     get:
-      tags: [Status]
-      summary: Always empty
+      tags: [Rules]
+      summary: Pending and firing alerts
       responses:
         '200': {$ref: '#/components/responses/Data'}
         default: {$ref: '#/components/responses/Error'}
+  /prometheus/config/v1/rules:
+    get:
+      tags: [Rules]
+      summary: The groups of Mimir's ruler API. Aliases are /config/v1/rules and, for the paths below, /api/v1/rules.
+      responses:
+        '200': {description: Groups by namespace, content: {application/yaml: {}}}
+        default: {$ref: '#/components/responses/Error'}
+  /prometheus/config/v1/rules/{namespace}:
+    parameters:
+      - {name: namespace, in: path, required: true, schema: {type: string}, example: shop}
+    get:
+      tags: [Rules]
+      summary: The groups of a namespace
+      responses:
+        '200': {description: Groups by namespace, content: {application/yaml: {}}}
+        default: {$ref: '#/components/responses/Error'}
+    post:
+      tags: [Rules]
+      summary: Create or replace one group
+      requestBody:
+        content:
+          application/yaml: {example: '{name: errors, rules: [{alert: Down, expr: up == 0}]}'}
+      responses:
+        '202': {$ref: '#/components/responses/Done'}
+        default: {$ref: '#/components/responses/Error'}
+    delete:
+      tags: [Rules]
+      summary: Delete the groups of a namespace
+      responses:
+        '202': {$ref: '#/components/responses/Done'}
+        '404': {description: No such namespace}
+        default: {$ref: '#/components/responses/Error'}
+  /prometheus/config/v1/rules/{namespace}/{group}:
+    parameters:
+      - {name: namespace, in: path, required: true, schema: {type: string}, example: shop}
+      - {name: group, in: path, required: true, schema: {type: string}, example: errors}
+    get:
+      tags: [Rules]
+      summary: One group
+      responses:
+        '200': {description: The group, content: {application/yaml: {}}}
+        '404': {description: No such group}
+        default: {$ref: '#/components/responses/Error'}
+    delete:
+      tags: [Rules]
+      summary: Delete one group
+      responses:
+        '202': {$ref: '#/components/responses/Done'}
+        '404': {description: No such group}
+        default: {$ref: '#/components/responses/Error'}
+  /loki/api/v1/rules:
+    get:
+      tags: [Rules]
+      summary: The groups of Loki's ruler API. An alias is /api/prom/rules.
+      responses:
+        '200': {description: Groups by namespace, content: {application/yaml: {}}}
+        '404': {description: There are none}
+        default: {$ref: '#/components/responses/Error'}
+  /loki/api/v1/rules/{namespace}:
+    parameters:
+      - {name: namespace, in: path, required: true, schema: {type: string}, example: shop}
+    get:
+      tags: [Rules]
+      summary: The groups of a namespace
+      responses:
+        '200': {description: Groups by namespace, content: {application/yaml: {}}}
+        '404': {description: There are none}
+        default: {$ref: '#/components/responses/Error'}
+    post:
+      tags: [Rules]
+      summary: Create or replace one group
+      requestBody:
+        content:
+          application/yaml: {example: '{name: errors, rules: [{record: lines, expr: "rate({app=`shop`}[1m])"}]}'}
+      responses:
+        '202': {$ref: '#/components/responses/Done'}
+        default: {$ref: '#/components/responses/Error'}
+    delete:
+      tags: [Rules]
+      summary: Delete the groups of a namespace
+      responses:
+        '202': {$ref: '#/components/responses/Done'}
+        '404': {description: No such namespace}
+        default: {$ref: '#/components/responses/Error'}
+  /loki/api/v1/rules/{namespace}/{group}:
+    parameters:
+      - {name: namespace, in: path, required: true, schema: {type: string}, example: shop}
+      - {name: group, in: path, required: true, schema: {type: string}, example: errors}
+    get:
+      tags: [Rules]
+      summary: One group
+      responses:
+        '200': {description: The group, content: {application/yaml: {}}}
+        '404': {description: No such group}
+        default: {$ref: '#/components/responses/Error'}
+    delete:
+      tags: [Rules]
+      summary: Delete one group
+      responses:
+        '202': {$ref: '#/components/responses/Done'}
+        '404': {description: No such group}
+        default: {$ref: '#/components/responses/Error'}
   /api/v1/alertmanagers:
     get:
-      tags: [Status]
-      summary: Always empty
+      tags: [Rules]
+      summary: The external Alertmanagers
       responses:
         '200': {$ref: '#/components/responses/Data'}
         default: {$ref: '#/components/responses/Error'}

@@ -85,10 +85,14 @@ pub(crate) struct Access {
     pub relabel: Vec<RelabelRule>,
 }
 
-/// A client that sends credentials to no other host.
-pub(crate) fn client_builder() -> ClientBuilder {
+/// A client that sends credentials to no other host. Loading the system's CAs takes time, so it is optional.
+pub(crate) fn client_builder(has_system_cas: bool) -> ClientBuilder {
     let agent = concat!("Sextant/", env!("CARGO_PKG_VERSION"));
-    Client::builder().user_agent(agent).redirect(redirect::Policy::none()).no_proxy()
+    Client::builder()
+        .user_agent(agent)
+        .redirect(redirect::Policy::none())
+        .no_proxy()
+        .tls_built_in_root_certs(has_system_cas)
 }
 
 struct Queued {

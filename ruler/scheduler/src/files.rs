@@ -51,15 +51,24 @@ struct Contents {
 }
 
 impl Contents {
-    fn read(patterns: &[(Source, String)]) -> Self {
+    fn read(patterns: &[(Source, String)], before: &Self) -> Self {
         // Hidden files are those of editors, and the second copy in a Kubernetes volume.
         let options = MatchOptions { require_literal_leading_dot: true, ..MatchOptions::new() };
         let (mut contents, mut seen) = (Self::default(), HashSet::new());
         for (source, pattern) in patterns {
-            let paths: Vec<_> = match glob::glob_with(pattern, options) {
-                Ok(paths) => paths.map(|path| path.unwrap_or_else(|e| e.path().to_owned())).collect(),
+            let found = glob::glob_with(pattern, options).map_err(|e| e.to_string());
+            let paths: Vec<_> = match found
+                .and_then(|paths| paths.map(|path| path.map_err(|e| e.to_string())).collect())
+            {
+                Ok(paths) => paths,
                 Err(error) => {
-                    contents.files.insert((*source, pattern.clone()), Err(error.to_string()));
+                    // Files that cannot be listed are not removed.
+                    let matcher = glob::Pattern::new(pattern.trim_start_matches("./")).unwrap_or_default();
+                    let known =
+                        before.files.keys().filter(|(of, name)| of == source && matcher.matches(name));
+                    for key in known.cloned().chain([(*source, pattern.clone())]) {
+                        contents.files.insert(key, Err(error.clone()));
+                    }
                     continue;
                 }
             };
@@ -236,7 +245,8 @@ impl Files {
         // A file that both name gets the defaults of the `prometheus.yml`.
         let patterns: Vec<_> =
             listed.map(|pattern| (Source::PrometheusFile, pattern.clone())).chain(own).collect();
-        blocking(move || Contents::read(&patterns)).await
+        let before = state.contents.clone();
+        blocking(move || Contents::read(&patterns, &before)).await
     }
 
     async fn read(&self, state: &mut State) {

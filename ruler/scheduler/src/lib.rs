@@ -30,4 +30,5 @@ mod messages {
 pub use catalog::{Catalog, Namespace, StoredGroup};
 pub use keys::Source;
 pub use metrics::describe_metrics;
+pub use prometheus_file::fuzz_prometheus_file;
 pub use start::{Dependencies, KEYS, Scheduler, read_routes, start};

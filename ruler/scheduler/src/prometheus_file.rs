@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, path::Path, sync::Arc, time::Duration};
 use reqwest::{Certificate, Client, Identity};
 use serde::Deserialize;
 use serde_json::Value;
-use sextant_config::yaml::Document;
+use sextant_config::yaml::{self, Document};
 use sextant_model::{Labels, LabelsBuilder};
 use sextant_relabel::{NameScheme, RelabelRule, RelabelSection, expand_variables, relabel};
 
@@ -116,6 +116,17 @@ impl PrometheusFile {
     }
 }
 
+/// Parses arbitrary bytes as a `prometheus.yml`, and checks that the name of no Alertmanager has credentials.
+pub fn fuzz_prometheus_file(bytes: &[u8]) {
+    // The file could name any other.
+    let text = yaml::decode(bytes).ok().filter(|text| !text.contains("tls_config"));
+    let Some(Ok(file)) = text.map(|text| PrometheusFile::parse(&text, Path::new(""))) else { return };
+    for external in &file.alerting.alertmanagers {
+        let url = url::Url::parse(&external.name);
+        assert!(url.is_ok_and(|url| url.username().is_empty() && url.password().is_none()));
+    }
+}
+
 struct Reader<'a> {
     document: &'a Document,
     directory: &'a Path,
@@ -176,7 +187,8 @@ impl Reader<'_> {
         }
         let timeout = Some(Duration::from_millis(item.timeout.0.unsigned_abs())).filter(|t| !t.is_zero());
         let access = Access {
-            client: self.client(&item.tls_config)?,
+            client: self
+                .client(&item.tls_config, item.scheme == "https" || !item.relabel_configs.is_empty())?,
             credentials: self.credentials(item),
             timeout: timeout.unwrap_or(TIMEOUT),
             relabel: self.rules(&format!("{path}.alert_relabel_configs"), &item.alert_relabel_configs),
@@ -224,19 +236,19 @@ impl Reader<'_> {
         }
     }
 
-    fn client(&self, tls: &Tls) -> Result<Client, String> {
+    fn client(&self, tls: &Tls, may_use_tls: bool) -> Result<Client, String> {
         let pem = |text: &str, file: &str| match file {
             "" => Ok(text.as_bytes().to_vec()),
-            file => std::fs::read(self.directory.join(file)).map_err(|e| format!("{file}: {e}")),
+            file => yaml::read(&self.directory.join(file)).map(Vec::from).map_err(|e| format!("{file}: {e}")),
         };
         let ca = pem(&tls.ca, &tls.ca_file)?;
         let identity = [pem(&tls.cert, &tls.cert_file)?, pem(&tls.key, &tls.key_file)?].join(&b'\n');
-        let mut builder = client_builder().danger_accept_invalid_certs(tls.insecure_skip_verify);
+        let mut builder = client_builder(may_use_tls && ca.is_empty())
+            .danger_accept_invalid_certs(tls.insecure_skip_verify);
         if !ca.is_empty() {
             let found = Certificate::from_pem_bundle(&ca).ok().filter(|found| !found.is_empty());
             let found = found.ok_or("tls_config: the CA is not a PEM certificate")?;
             builder = found.into_iter().fold(builder, |builder, ca| builder.add_root_certificate(ca));
-            builder = builder.tls_built_in_root_certs(false);
         }
         if !identity.trim_ascii().is_empty() {
             let identity = Identity::from_pem(&identity);

@@ -175,7 +175,7 @@ fn delivery(config: &Config) -> Result<Delivery> {
     };
     let mut alertmanagers = Vec::new();
     for url in config.list(URL) {
-        let client = client_builder().build().context(URL)?;
+        let client = client_builder(!url.starts_with("http:")).build().context(URL)?;
         let access =
             Access { client, credentials: credentials.clone(), timeout: TIMEOUT, relabel: Vec::new() };
         alertmanagers.push(Arc::new(External::new(&url, access).map_err(|e| config.invalid(URL, e))?));

@@ -1,1 +1,233 @@
-//! Tests of rulers on a store in memory, with a paused clock.
+//! Rulers on a store in memory, with scripted queries.
+
+mod files;
+mod running;
+
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::SeqCst},
+    },
+    time::Duration,
+};
+
+use async_trait::async_trait;
+use parking_lot::Mutex;
+use sextant_alert::{Alert, AlertContext, AlertSink, Annotations, Clock, history};
+use sextant_kv::{
+    Leases, Machine, Store,
+    testing::{Link, connect},
+};
+use sextant_model::{Labels, TenantId};
+use sextant_proto::{
+    ErrorClass, InstantQuery, InstantSample, Limits, LimitsHandle, QueryClient, QueryFailure, QueryLanguage,
+    TenantLimits, WriteError, WriteRequest, WriteSink, WriteSummary,
+};
+use tokio::{
+    sync::{Semaphore, watch},
+    task::JoinSet,
+    time::Instant,
+};
+
+use crate::{Catalog, Dependencies, Namespace, Source, keys, metrics::Counters, supervisor::Ruler};
+
+const START: i64 = 1_800_000_000_000;
+
+fn tenant() -> TenantId {
+    TenantId::anonymous()
+}
+
+async fn pass(seconds: u64) {
+    tokio::time::sleep(Duration::from_secs(seconds)).await;
+}
+
+fn namespace(name: &str, groups: &str) -> Namespace {
+    let groups = sextant_rules::parse_file(name, &format!("groups: [{groups}]"), QueryLanguage::PromQl);
+    Namespace { name: name.to_owned(), cluster: None, groups: groups.map_err(|e| e.to_string()) }
+}
+
+/// What queries do.
+#[derive(Clone, Copy, Default)]
+enum Script {
+    #[default]
+    Empty,
+    /// They return this many series, whose value is the time.
+    Series(usize),
+    Fail,
+    /// They take this many seconds and return nothing.
+    Slow(u64),
+}
+
+/// Everything around the rulers.
+#[derive(Default)]
+struct World {
+    machine: Arc<Machine>,
+    clock: Clock,
+    limits: TenantLimits,
+    script: Mutex<Script>,
+    /// The text and time of each query.
+    queries: Mutex<Vec<(String, i64)>>,
+    context: Mutex<Option<Arc<Annotations>>>,
+    is_sink_down: AtomicBool,
+    /// The seconds that the next send takes.
+    sink_delay: Mutex<u64>,
+    sent: Mutex<Vec<Alert>>,
+}
+
+#[async_trait]
+impl QueryClient for World {
+    async fn query(&self, _: &TenantId, query: InstantQuery<'_>) -> Result<Vec<InstantSample>, QueryFailure> {
+        self.queries.lock().push((query.text.to_owned(), query.time));
+        let script = *self.script.lock();
+        let sample = |index: usize| InstantSample {
+            labels: Labels::from_pairs([("pod", index.to_string())]).unwrap(),
+            value: query.time as f64,
+            histogram: None,
+        };
+        match script {
+            Script::Empty => {}
+            Script::Series(count) => return Ok((0..count).map(sample).collect()),
+            Script::Fail => {
+                return Err(QueryFailure { class: ErrorClass::Unavailable, message: "down".into() });
+            }
+            Script::Slow(seconds) => pass(seconds).await,
+        }
+        Ok(Vec::new())
+    }
+}
+
+#[async_trait]
+impl WriteSink for World {
+    async fn write(&self, _: &TenantId, _: WriteRequest) -> Result<WriteSummary, WriteError> {
+        Ok(WriteSummary::default())
+    }
+}
+
+#[async_trait]
+impl AlertSink for World {
+    async fn send(&self, _: &TenantId, alerts: &[Alert]) -> Result<(), WriteError> {
+        let delay = std::mem::take(&mut *self.sink_delay.lock());
+        pass(delay).await;
+        if self.is_sink_down.load(SeqCst) {
+            return Err(WriteError::new(ErrorClass::Unavailable, "down"));
+        }
+        self.sent.lock().extend_from_slice(alerts);
+        Ok(())
+    }
+}
+
+impl AlertContext for World {
+    fn annotations(&self, _: &TenantId, _: &Labels, _: i64) -> Option<Arc<Annotations>> {
+        self.context.lock().clone()
+    }
+}
+
+/// A ruler, which is killed when dropped.
+struct Node {
+    ruler: Arc<Ruler>,
+    catalog: Catalog,
+    link: Arc<Link>,
+    _tasks: JoinSet<()>,
+}
+
+impl World {
+    fn new(limits: TenantLimits) -> Arc<Self> {
+        Arc::new(Self { clock: Clock::Simulated(START, Instant::now()), limits, ..Self::default() })
+    }
+
+    fn answer(&self, script: Script) {
+        *self.script.lock() = script;
+    }
+
+    fn catalog(&self, store: Store) -> Catalog {
+        Catalog::new(store, LimitsHandle::new(Limits::new(self.limits.clone())))
+    }
+
+    /// Starts one of several rulers if it has a name, and otherwise the only one.
+    fn start(self: &Arc<Self>, name: Option<&str>) -> Node {
+        let (store, link) = connect(&self.machine);
+        let leases = name.map_or_else(Leases::alone, |name| Leases::shared(store.clone(), name));
+        let catalog = self.catalog(store.clone());
+        let ruler = Arc::new(Ruler {
+            dependencies: Dependencies {
+                store: store.clone(),
+                leases: leases.clone(),
+                queries: self.clone(),
+                samples: self.clone(),
+                alertmanager: self.clone(),
+                context: self.clone(),
+                external_url: "http://sextant".to_owned(),
+            },
+            limits: catalog.limits.clone(),
+            clock: self.clock,
+            default_interval: 10_000,
+            delivery: watch::Sender::default(),
+            evaluations: Semaphore::new(2),
+            counters: Counters::default(),
+        });
+        let mut tasks = JoinSet::new();
+        tasks.spawn(async move { store.follow().await });
+        tasks.spawn(async move { leases.run(std::future::pending()).await });
+        tasks.spawn(ruler.clone().run(std::future::pending()));
+        Node { ruler, catalog, link, _tasks: tasks }
+    }
+
+    async fn store(&self) -> Store {
+        let (store, _) = connect(&self.machine);
+        store.sync().await.unwrap();
+        store
+    }
+
+    /// Replaces all groups with these, in flow style.
+    async fn publish(&self, groups: &str) {
+        let namespaces = Vec::from_iter((!groups.is_empty()).then(|| namespace("team", groups)));
+        self.catalog(self.store().await)
+            .replace(&tenant(), Source::Kubernetes, &namespaces, None)
+            .await
+            .unwrap();
+    }
+
+    /// The state of each row of the history, with its seconds since the start.
+    async fn history(&self) -> Vec<(String, i64)> {
+        let (store, prefix) = (self.store().await, history::prefix(tenant().as_str()));
+        let row = |(_, row): (_, history::Transition)| (row.state, (row.time - START) / 1000);
+        keys::scan(&store.view(), &prefix).map(row).collect()
+    }
+
+    async fn keys(&self, prefix: &str) -> usize {
+        self.store().await.view().scan(&format!("{}/rules/{prefix}", tenant())).count()
+    }
+
+    /// The alerts that the Alertmanager takes to be firing.
+    fn firing(&self) -> Vec<Alert> {
+        let latest: BTreeMap<_, _> = self.sent.lock().iter().map(|a| (a.labels.clone(), a.clone())).collect();
+        latest.into_values().filter(|alert| alert.ends_at.is_none()).collect()
+    }
+
+    fn sends(&self) -> usize {
+        self.sent.lock().len()
+    }
+
+    fn resolved(&self) -> usize {
+        self.sent.lock().iter().filter(|alert| alert.ends_at.is_some()).count()
+    }
+}
+
+impl Node {
+    fn metrics(&self) -> String {
+        let (mut text, delivery) = (String::new(), self.ruler.delivery.borrow().clone());
+        sextant_proto::metrics::append_text(&mut text, |m| {
+            self.ruler.counters.collect(&self.catalog, &delivery, m)
+        });
+        text
+    }
+
+    fn metric(&self, name: &str) -> u64 {
+        let (text, start) = (self.metrics(), format!("sextant_ruler_{name}{{"));
+        text.lines()
+            .filter(|line| line.starts_with(&start))
+            .filter_map(|l| l.rsplit(' ').next()?.parse::<u64>().ok())
+            .sum()
+    }
+}

@@ -209,7 +209,11 @@ impl Held<'_> {
         let now = Instant::now();
         for batch in notices.chunks(BATCH_ALERTS).take_while(|_| !self.stop.is_cancelled()) {
             let delivered = self.deliver(batch.iter().map(|notice| notice.alert.clone()).collect()).await;
-            result = result.and(delivered.map(|()| sent.add(batch, now))).and(self.take_back(batch).await);
+            result = result.and(delivered.map(|()| sent.add(batch, now)));
+            let mut backoff = Backoff::default();
+            while self.take_back(batch).await.is_err() && !self.signals.end.is_cancelled() {
+                self.signals.end.run_until_cancelled(backoff.wait()).await;
+            }
         }
         result
     }
