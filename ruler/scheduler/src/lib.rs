@@ -16,6 +16,7 @@ mod files;
 mod group;
 mod keys;
 mod metrics;
+mod permits;
 mod prometheus_file;
 mod start;
 mod supervisor;

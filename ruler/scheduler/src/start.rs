@@ -10,7 +10,7 @@ use sextant_kv::{Leases, Store};
 use sextant_model::TenantId;
 use sextant_proto::{QueryClient, WriteSink, metrics::Metrics};
 use sextant_server::Process;
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::watch;
 
 use crate::{
     Catalog, api,
@@ -18,6 +18,7 @@ use crate::{
     external::{Access, Credentials, External, Secret, TIMEOUT, client_builder},
     files::{Files, Locations},
     metrics::Counters,
+    permits::Permits,
     supervisor::Ruler,
 };
 
@@ -121,14 +122,13 @@ pub fn start(process: &mut Process, dependencies: Dependencies) -> Result<Arc<Sc
         prometheus_file: config.optional("agent.scrape_config").map(PathBuf::from),
     };
     let catalog = Catalog::new(dependencies.store.clone(), process.limits.clone());
-    let concurrency = (config.integer("ruler.max_concurrent_groups") as usize).min(Semaphore::MAX_PERMITS);
     let ruler = Arc::new(Ruler {
         dependencies,
         limits: process.limits.clone(),
         clock: Clock::System,
         default_interval: default_interval(config),
         delivery: watch::Sender::new(Arc::new(delivery(config)?)),
-        evaluations: Semaphore::new(concurrency),
+        evaluations: Permits::new(config.integer("ruler.max_concurrent_groups") as usize),
         counters: Counters::default(),
     });
     let files = Files::new(locations, ruler.clone(), catalog.clone());

@@ -8,10 +8,7 @@ use std::{
 use futures::future::join_all;
 use sextant_alert::Clock;
 use sextant_proto::LimitsHandle;
-use tokio::{
-    sync::{Semaphore, watch},
-    task::JoinSet,
-};
+use tokio::{sync::watch, task::JoinSet};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
@@ -20,6 +17,7 @@ use crate::{
     group,
     keys::{self, ACTIVE, ENDED, GROUP, GROUP_PARTS, GroupId},
     metrics::Counters,
+    permits::Permits,
 };
 
 /// What the groups of a ruler share.
@@ -30,8 +28,7 @@ pub(crate) struct Ruler {
     /// In milliseconds.
     pub default_interval: i64,
     pub delivery: watch::Sender<Arc<Delivery>>,
-    /// One permit for each running evaluation.
-    pub evaluations: Semaphore,
+    pub evaluations: Permits,
     pub counters: Counters,
 }
 

@@ -24,13 +24,11 @@ use sextant_proto::{
     ErrorClass, InstantQuery, InstantSample, Limits, LimitsHandle, QueryClient, QueryFailure, QueryLanguage,
     TenantLimits, WriteError, WriteRequest, WriteSink, WriteSummary,
 };
-use tokio::{
-    sync::{Semaphore, watch},
-    task::JoinSet,
-    time::Instant,
-};
+use tokio::{sync::watch, task::JoinSet, time::Instant};
 
-use crate::{Catalog, Dependencies, Namespace, Source, keys, metrics::Counters, supervisor::Ruler};
+use crate::{
+    Catalog, Dependencies, Namespace, Source, keys, metrics::Counters, permits::Permits, supervisor::Ruler,
+};
 
 const START: i64 = 1_800_000_000_000;
 
@@ -163,7 +161,7 @@ impl World {
             clock: self.clock,
             default_interval: 10_000,
             delivery: watch::Sender::default(),
-            evaluations: Semaphore::new(2),
+            evaluations: Permits::new(2),
             counters: Counters::default(),
         });
         let mut tasks = JoinSet::new();

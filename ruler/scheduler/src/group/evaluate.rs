@@ -133,7 +133,7 @@ impl Held<'_> {
                 _ = changes.changed() => continue,
                 () = sleep(wait.min(WAIT_MAX)) => if wait > WAIT_MAX { continue },
             }
-            let permit = self.ruler.evaluations.acquire().await;
+            let permit = self.ruler.evaluations.acquire(&self.id.tenant).await;
             let time = due.max(latest_slot(&group, interval, self.ruler.clock.now()));
             // What was missed while no ruler had the group says nothing about its cost.
             let is_first = running.evaluator.rules().all(|(_, state)| state.evaluated_at.is_none());

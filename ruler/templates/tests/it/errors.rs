@@ -49,7 +49,8 @@ fn unsafe_contexts_and_runaway_templates_fail() {
 
 #[test]
 fn a_large_group_is_within_the_limits() {
-    let alerts = (0..10_000).map(|i| alert(&[("alertname", "Down"), ("pod", &i.to_string())], &[("summary", "a")]));
+    let alerts =
+        (0..10_000).map(|i| alert(&[("alertname", "Down"), ("pod", &i.to_string())], &[("summary", "a")]));
     let notification = notification(alerts.collect());
     let (templates, data) = (Templates::default(), Data::new(&notification));
     let text = templates.renderer(&data).text(r#"{{ template "msteams.default.text" . }}"#).unwrap();
