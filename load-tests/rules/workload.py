@@ -6,7 +6,7 @@ import itertools
 import re
 import zlib
 from collections.abc import Iterator
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 Labels = dict[str, str]
 
@@ -131,7 +131,8 @@ def values(metric: str, labels: Labels, is_faulty: bool) -> Iterator[Series]:
         yield Series(labels, [0, 0, 1, 1, 3, 100][seed % 6] if is_faulty and not is_flag else healthy(metric, labels), 0)
 
 
-def generate(expressions: list[str], size: Size) -> list[Series]:
+def generate(groups: list[dict[str, Any]], size: Size) -> list[Series]:
+    expressions = [rule['expr'] for group in groups for rule in group['rules']]
     series: list[Series] = []
     for metric, compared in sorted(metrics_of(expressions).items()):
         dimensions = compared | next((labels for pattern, labels in DIMENSIONS.items() if re.match(pattern, metric)), {})
