@@ -20,16 +20,18 @@
 
 #![forbid(unsafe_code)]
 
+mod alerting;
 mod identity;
 mod metrics;
 mod node;
 mod service;
 
+pub use alerting::{AlertingReplica, LocalAlerting};
 pub use identity::{Identity, IdentityError, cluster_id};
 pub use metrics::{Obstacle, collect_example, render_example};
 pub use node::{IngesterNode, NodeOptions};
-pub use service::ClusterService;
+pub use service::{AlertingService, ClusterService, NodeService};
 pub use sextant_cluster_client::{
     Action, CallError, ClusterClient, Discovery, MESSAGE_VERSION, Presence, Refusal, RemoteAdmin, Reply,
-    Request, status,
+    Request, alerting::RemoteAlerting, status,
 };

@@ -3,8 +3,10 @@
 //! [`joining`] finds or creates the cluster. The node then manages its [`shards`] and its [`metadata`] replica, if it
 //! has one, and serves [`requests`].
 
+mod alerting;
 mod joining;
 mod metadata;
+mod replicas;
 mod requests;
 mod shards;
 mod transfer;
@@ -18,6 +20,7 @@ use sextant_cluster_client::{
     RemoteAdmin,
     client::ClusterClient,
     discovery::Discovery,
+    message::Request,
     status::{NodeStatus, ReplicaStatus},
 };
 use sextant_ingester::{Ingester, ShardStateMachine};
@@ -30,7 +33,8 @@ use sextant_replication::{
 use tokio::{sync::watch, task::JoinSet, time::Instant};
 
 use crate::{
-    ClusterService, Identity,
+    AlertingReplica, AlertingService, ClusterService, Identity,
+    alerting::ALERTING_GROUP,
     metrics::{self, Obstacle},
 };
 
@@ -71,6 +75,7 @@ pub struct IngesterNode {
     client: ClusterClient,
     discovery: Arc<Discovery>,
     metadata: watch::Sender<Option<MetadataGroup>>,
+    alerting: AlertingReplica,
     /// Whether this process is shutting down.
     leaving: watch::Sender<bool>,
     driver: Mutex<Option<Arc<Driver<RemoteAdmin>>>>,
@@ -99,6 +104,7 @@ impl IngesterNode {
         peers.extend(options.peers.iter().filter(|p| **p != options.info.address).cloned());
         let discovery = Discovery::start(peers, client.clone());
         Arc::new(Self {
+            alerting: AlertingReplica::new(ingester.wal().clone(), identity.node),
             options,
             identity,
             ingester,
@@ -121,6 +127,11 @@ impl IngesterNode {
         ClusterService::new(self.clone())
     }
 
+    /// The gRPC service for the alerting state.
+    pub fn alerting_service(self: &Arc<Self>) -> AlertingService {
+        AlertingService::new(self.clone())
+    }
+
     /// This node's identity.
     pub fn identity(&self) -> &Identity {
         &self.identity
@@ -141,7 +152,16 @@ impl IngesterNode {
                 let _ = tokio::time::timeout(TEND_INTERVAL, changes.changed()).await;
             }
         };
+        let tend_alerting = async {
+            let mut changes = self.discovery.watch();
+            loop {
+                self.tend_alerting(&self.discovery.state()).await;
+                let _ = tokio::time::timeout(TEND_INTERVAL, changes.changed()).await;
+            }
+        };
         tokio::join!(
+            Box::pin(tend_alerting),
+            Box::pin(self.alerting.run_checkpoints()),
             self.follow_format(),
             Box::pin(self.stay_registered()),
             self.raise_format(),
@@ -160,7 +180,7 @@ impl IngesterNode {
         self.shorten_log(&metadata).await;
         if metadata.group().is_leader() {
             self.move_addresses(metadata.group(), &state).await;
-            self.tend_metadata(&metadata).await;
+            self.tend_replicas(metadata.group(), &metadata.state(), Request::OpenMetadata).await;
         }
     }
 
@@ -171,19 +191,23 @@ impl IngesterNode {
         let groups = shards.iter().filter_map(|s| self.ingester.group(*s));
         let one = async |group: Group<ShardStateMachine>| self.give_up(&group, deadline).await;
         join_all(groups.map(one)).await;
+        if let Some(group) = self.alerting.group() {
+            self.give_up(&group, deadline).await;
+        }
         if let Some(metadata) = self.metadata() {
             self.give_up(metadata.group(), deadline).await;
         }
         self.leaving.send_replace(true);
     }
 
-    /// Stops the metadata replica. The ingester's own shutdown stops the shards.
+    /// Stops the replicas of the metadata and of the alerting state. The ingester's own shutdown stops the shards.
     pub async fn shutdown(&self) {
         let _one = self.opening.lock().await;
         self.tasks.lock().abort_all();
         for group in self.raft.groups() {
             self.raft.remove(group);
         }
+        self.alerting.shutdown().await;
         let metadata = self.metadata.send_replace(None);
         *self.driver.lock() = None;
         if let Some(metadata) = metadata {
@@ -217,7 +241,12 @@ impl IngesterNode {
         if let Some(error) = self.open_errors.lock().get(&METADATA_GROUP) {
             all.push((Obstacle::Membership, format!("the metadata replica failed to open: {error}")));
         }
-        all.extend(self.failure().map(|text| (Obstacle::Stalled, text)));
+        all.extend(
+            self.open_errors.lock().get(&ALERTING_GROUP).map(|error| (Obstacle::Membership, error.clone())),
+        );
+        all.extend(
+            self.failure().into_iter().chain(self.alerting_failure()).map(|text| (Obstacle::Stalled, text)),
+        );
         if let Some(m) = self.metadata_metrics() {
             metrics::of_group("the metadata", &m, &mut all);
         }
@@ -238,6 +267,16 @@ impl IngesterNode {
             None => group.metrics().stopped.unwrap_or_else(|| "its Raft task has exited".to_owned()),
         };
         Some(format!("the metadata replica has stopped: {reason}"))
+    }
+
+    /// Why this node's replica of the alerting state has stopped.
+    pub fn alerting_failure(&self) -> Option<String> {
+        self.alerting.failure()
+    }
+
+    /// The state of this node's replica of the alerting state.
+    pub fn alerting_metrics(&self) -> Option<GroupMetrics> {
+        self.alerting.group().map(|group| group.metrics())
     }
 
     /// Remembers the outcome of opening a group for [`Self::obstacles`].

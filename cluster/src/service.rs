@@ -1,4 +1,4 @@
-//! The gRPC service `sextant.v1.Cluster` of an ingester.
+//! An ingester's gRPC services `sextant.v1.Cluster` and `sextant.v1.AlertingState`.
 
 use std::{
     convert::Infallible,
@@ -23,12 +23,17 @@ use tonic::{
 use crate::node::IngesterNode;
 
 /// The `sextant.v1.Cluster` gRPC service, to be added to a tonic router. Clones share the node.
+pub type ClusterService = NodeService<false>;
+/// The `sextant.v1.AlertingState` gRPC service. It is separate because fewer roles may call it.
+pub type AlertingService = NodeService<true>;
+
+/// A service with one method, whose messages are byte strings.
 #[derive(Clone)]
-pub struct ClusterService {
+pub struct NodeService<const IS_ALERTING: bool> {
     node: Arc<IngesterNode>,
 }
 
-impl ClusterService {
+impl<const IS_ALERTING: bool> NodeService<IS_ALERTING> {
     pub(crate) fn new(node: Arc<IngesterNode>) -> Self {
         Self { node }
     }
@@ -49,17 +54,22 @@ impl ClusterService {
     }
 }
 
-struct Call(ClusterService);
+struct Call<const IS_ALERTING: bool>(NodeService<IS_ALERTING>);
 
 type BoxFuture<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 
-impl UnaryService<Bytes> for Call {
+impl<const IS_ALERTING: bool> UnaryService<Bytes> for Call<IS_ALERTING> {
     type Response = Frame;
     type Future = BoxFuture<Result<tonic::Response<Frame>, Status>>;
 
     fn call(&mut self, request: tonic::Request<Bytes>) -> Self::Future {
         let service = self.0.clone();
         Box::pin(async move {
+            if IS_ALERTING {
+                let reply =
+                    service.node.answer_alerting(request.into_inner()).await.map_err(Status::aborted)?;
+                return Ok(tonic::Response::new(Frame::whole(reply)));
+            }
             let answer = service.answer(&request.into_inner()).await;
             let body = serde_json::to_vec(&answer).map_err(|e| Status::internal(e.to_string()))?;
             Ok(tonic::Response::new(Frame::whole(body.into())))
@@ -67,7 +77,7 @@ impl UnaryService<Bytes> for Call {
     }
 }
 
-impl<B> Service<http::Request<B>> for ClusterService
+impl<B, const IS_ALERTING: bool> Service<http::Request<B>> for NodeService<IS_ALERTING>
 where
     B: HttpBody + Send + 'static,
     B::Error: Into<StdError> + Send + 'static,
@@ -90,6 +100,6 @@ where
     }
 }
 
-impl NamedService for ClusterService {
-    const NAME: &'static str = "sextant.v1.Cluster";
+impl<const IS_ALERTING: bool> NamedService for NodeService<IS_ALERTING> {
+    const NAME: &'static str = if IS_ALERTING { "sextant.v1.AlertingState" } else { "sextant.v1.Cluster" };
 }

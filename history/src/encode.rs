@@ -3,72 +3,27 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use arrow_array::{
-    ArrayRef, BinaryArray, Int64Array, RecordBatch, StringArray,
+    RecordBatch,
     builder::{ListBuilder, StringBuilder},
-    new_null_array,
 };
 use arrow_schema::{ArrowError, DataType};
 use serde::Deserialize;
 use sextant_kubernetes::{Action, AuditedWrite, Event, ObjectRef, Version};
-use sextant_tables::{
-    Table,
-    attributes::{self, Value},
-    kubernetes,
-};
+use sextant_tables::kubernetes;
 
-/// Builds the columns of a table by name.
-struct Rows<'a, T> {
-    records: &'a [T],
-    columns: BTreeMap<&'static str, ArrayRef>,
+use crate::Rows;
+
+fn rows<'a, T>(cluster: &str, records: &'a [T], time: fn(&T) -> i64) -> Rows<'a, T> {
+    Rows::new(records).text("cluster", |_| cluster).integer("time", time)
 }
 
-impl<'a, T> Rows<'a, T> {
-    fn new(cluster: &str, records: &'a [T], time: fn(&T) -> i64) -> Self {
-        Self { records, columns: BTreeMap::new() }.text("cluster", |_| cluster).integer("time", time)
-    }
-
-    fn with(mut self, name: &'static str, array: ArrayRef) -> Self {
-        self.columns.insert(name, array);
-        self
-    }
-
-    fn text<S: AsRef<str>>(self, name: &'static str, value: impl Fn(&'a T) -> S) -> Self {
-        let array = StringArray::from_iter_values(self.records.iter().map(value));
-        self.with(name, Arc::new(array))
-    }
-
-    fn integer(self, name: &'static str, value: fn(&T) -> i64) -> Self {
-        let array = Int64Array::from_iter_values(self.records.iter().map(value));
-        self.with(name, Arc::new(array))
-    }
-
-    fn attributes(self, name: &'static str, pairs: fn(&T) -> BTreeMap<String, String>) -> Self {
-        let set = |record| {
-            let mut set = Vec::new();
-            pairs(record)
-                .iter()
-                .for_each(|(key, value)| attributes::push(&mut set, key.as_bytes(), Value::String(value)));
-            set
-        };
-        let array = BinaryArray::from_iter_values(self.records.iter().map(set));
-        self.with(name, Arc::new(array))
-    }
-
+impl<T> Rows<'_, T> {
     fn identity(self, id: fn(&T) -> &ObjectRef) -> Self {
         self.text("kind", |r| &id(r).kind)
             .text("namespace", |r| &id(r).namespace)
             .text("name", |r| &id(r).name)
             .text("uid", |r| &id(r).uid)
             .text("api_version", |r| &id(r).api_version)
-    }
-
-    fn finish(self, table: Table) -> Result<RecordBatch, ArrowError> {
-        let columns =
-            table.spec.schema.fields().iter().map(|field| match self.columns.get(field.name().as_str()) {
-                Some(array) => arrow_cast::cast(array, field.data_type()),
-                None => Ok(new_null_array(field.data_type(), self.records.len())),
-            });
-        RecordBatch::try_new(table.spec.schema.clone(), columns.collect::<Result<_, _>>()?)
     }
 }
 
@@ -91,7 +46,7 @@ pub fn version_rows(cluster: &str, versions: &[Version]) -> Result<RecordBatch, 
     versions
         .iter()
         .for_each(|version| paths.append_value(version.diff.iter().map(|change| Some(&change.path))));
-    Rows::new(cluster, versions, |v| v.time)
+    rows(cluster, versions, |v| v.time)
         .identity(|v| &v.id)
         // An inventory does not know the version of a deletion. Without one, all reports of it have the same unique key.
         .text("resource_version", |v| if v.action == Action::Deleted { "" } else { &v.resource_version })
@@ -107,7 +62,7 @@ pub fn version_rows(cluster: &str, versions: &[Version]) -> Result<RecordBatch, 
 
 /// Rows of `events`.
 pub fn event_rows(cluster: &str, events: &[Event]) -> Result<RecordBatch, ArrowError> {
-    Rows::new(cluster, events, |e| e.time)
+    rows(cluster, events, |e| e.time)
         .identity(|e| &e.id)
         .text("type", |e| &e.r#type)
         .text("reason", |e| &e.reason)
@@ -124,7 +79,7 @@ pub fn event_rows(cluster: &str, events: &[Event]) -> Result<RecordBatch, ArrowE
 
 /// Rows of `audit_writes`.
 pub fn write_rows(cluster: &str, writes: &[AuditedWrite]) -> Result<RecordBatch, ArrowError> {
-    Rows::new(cluster, writes, |w| w.time)
+    rows(cluster, writes, |w| w.time)
         .text("api_group", |w| &w.api_group)
         .text("resource", |w| &w.resource)
         .text("subresource", |w| &w.subresource)

@@ -8,7 +8,9 @@ mod decode;
 mod encode;
 mod read;
 mod reconcile;
+mod rows;
 
 pub use decode::versions_of;
 pub use encode::{event_rows, version_rows, write_rows};
 pub use read::{History, HistoryError};
+pub use rows::Rows;

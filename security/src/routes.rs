@@ -9,6 +9,10 @@
 //! | `/loki/api/v1/push`, `/api/prom/push`, `/insert/jsonline`, Elasticsearch's paths (`/_bulk`, `/*/_bulk`, `/elasticsearch/*`, …) | write |
 //! | `POST` of `/api/v2/spans`, `/zipkin/api/v2/spans` and `/api/traces`, Jaeger's `PostSpans` | write |
 //! | `GET` of `/tempo/api/*`, `/jaeger/api/*` and `/zipkin/api/v2/*`, Tempo's `StreamingQuerier` | read |
+//! | the ruler APIs (`…/config/v1/rules*`, `/api/v1/rules/*`, `/loki/api/v1/rules*`, `/api/prom/rules*`) | read for `GET`, else admin |
+//! | `POST` and `DELETE` of `/api/v1/alerts` and `/alertmanager/api/v1/config` | admin, for the request's tenants |
+//! | `/alertmanager/api/v2/*` | read for `GET`, else write |
+//! | `/alertmanager/-/healthy`, `/alertmanager/-/ready`, `/runbooks/*` | nothing: they show no data |
 //! | `/loki/api/v1/delete` | admin, for the request's tenants |
 //! | every other `GET` or `POST` of `/loki/api/v1/*` | read |
 //! | `/api/v1/admin/tsdb/*`, `/api/v1/admin/tables/*` | admin, for the request's tenants |
@@ -20,6 +24,8 @@
 //!
 //! `/` shows no data but needs credentials, because a browser prompts for them only when a page requires them. A
 //! `/prometheus` prefix on `/api/v1` and `/federate` makes no difference.
+
+mod alerting;
 
 use http::Method;
 
@@ -53,6 +59,9 @@ pub fn access(method: &Method, path: &str) -> Access {
         "/metrics" if is_get => return Access::AnyTenant(Right::Read),
         "/-/reload" if is_post || *method == Method::PUT => return Access::AllTenants(Right::Admin),
         _ => {}
+    }
+    if let Some(access) = alerting::access(method, path) {
+        return access;
     }
     let path = path.strip_prefix("/prometheus").filter(|p| p.starts_with('/')).unwrap_or(path);
     if let Some(api) = path.strip_prefix("/api/v1/") {

@@ -81,28 +81,44 @@ impl ClusterClient {
 
     /// Sends a request to one node.
     pub async fn call(&self, address: &str, request: Request, within: Duration) -> Result<Reply, CallError> {
+        let malformed =
+            |e: serde_json::Error| CallError::NoAnswer { address: address.to_owned(), reason: e.to_string() };
+        let format = Some(FormatVersion::CURRENT.0);
+        let envelope = Envelope { version: MESSAGE_VERSION, cluster: self.inner.cluster, format, request };
+        let body = serde_json::to_vec(&envelope).map_err(malformed)?;
+        let answer = self.send(address, PATH, body.into(), within).await?;
+        let answer: Answer = serde_json::from_slice(&answer).map_err(malformed)?;
+        answer.map_err(|refusal| CallError::Refused { address: address.to_owned(), refusal })
+    }
+
+    /// Makes one gRPC call.
+    pub(crate) async fn send(
+        &self,
+        address: &str,
+        path: &'static str,
+        body: Bytes,
+        within: Duration,
+    ) -> Result<Bytes, CallError> {
         let no_answer = |reason: String| {
             self.inner.channels.lock().remove(address);
             CallError::NoAnswer { address: address.to_owned(), reason }
         };
-        let format = Some(FormatVersion::CURRENT.0);
-        let envelope = Envelope { version: MESSAGE_VERSION, cluster: self.inner.cluster, format, request };
-        let body = serde_json::to_vec(&envelope).map_err(|e| no_answer(e.to_string()))?;
         let mut grpc = Grpc::new(self.channel(address).map_err(no_answer)?)
             .max_decoding_message_size(sextant_proto::rpc::MESSAGE_BYTES_MAX);
         let asked = async {
-            grpc.ready().await.map_err(|e| with_causes(&e.to_string(), &e))?;
-            let request = tonic::Request::new(Frame::whole(body.into()));
-            let path = PathAndQuery::from_static(PATH);
-            let answer = grpc.unary(request, path, FrameCodec).await;
-            answer.map(tonic::Response::into_inner).map_err(|s| with_causes(s.message(), &s))
+            grpc.ready().await.map_err(|e| no_answer(with_causes(&e.to_string(), &e)))?;
+            let request = tonic::Request::new(Frame::whole(body));
+            match grpc.unary(request, PathAndQuery::from_static(path), FrameCodec).await {
+                Ok(answer) => Ok(answer.into_inner()),
+                Err(status) if status.code() == tonic::Code::Aborted => {
+                    let refusal = Refusal::Failed(status.message().to_owned());
+                    Err(CallError::Refused { address: address.to_owned(), refusal })
+                }
+                Err(status) => Err(no_answer(with_causes(status.message(), &status))),
+            }
         };
-        let answer: Bytes = match tokio::time::timeout(within, asked).await {
-            Ok(answer) => answer.map_err(no_answer)?,
-            Err(_) => return Err(no_answer(format!("timed out after {within:?}"))),
-        };
-        let answer: Answer = serde_json::from_slice(&answer).map_err(|e| no_answer(e.to_string()))?;
-        answer.map_err(|refusal| CallError::Refused { address: address.to_owned(), refusal })
+        let answer = tokio::time::timeout(within, asked).await;
+        answer.unwrap_or_else(|_| Err(no_answer(format!("timed out after {within:?}"))))
     }
 
     /// Finds the metadata leader among `addresses` and has it apply a command. Retries if the outcome is unknown, which

@@ -5,6 +5,7 @@
 #![forbid(unsafe_code)]
 
 mod admin;
+pub mod alerting;
 pub mod client;
 pub mod discovery;
 pub mod format;

@@ -49,6 +49,8 @@ pub enum Request {
     OpenMetadata,
     /// Returns the node's replicas and their health.
     Status,
+    /// Opens an empty replica of the alerting state.
+    OpenAlerting,
 }
 
 /// An action on a shard's Raft group. See `sextant_replication::metadata::ShardAdmin`.

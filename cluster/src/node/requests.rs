@@ -59,6 +59,9 @@ impl IngesterNode {
             Request::OpenMetadata => {
                 self.open_metadata(Bootstrap::Join).await.map(|()| Reply::Done).map_err(Refusal::Failed)
             }
+            Request::OpenAlerting => {
+                self.open_alerting(Bootstrap::Join).await.map(|()| Reply::Done).map_err(Refusal::Failed)
+            }
             Request::Status => Ok(Reply::Status(Box::new(self.status()))),
             // Spawned, so that a membership change is not cancelled halfway if its caller disconnects.
             Request::Shard { shard, action } => {

@@ -128,7 +128,7 @@ impl IngesterNode {
 }
 
 /// The initial members of a new group, with their addresses.
-fn members(state: &State, replicas: &[NodeId]) -> BTreeMap<NodeId, Member> {
+pub(super) fn members(state: &State, replicas: &[NodeId]) -> BTreeMap<NodeId, Member> {
     let member = |node: &NodeId| {
         let address = state.members.get(node)?.info.address.clone();
         Some((*node, Member { address }))

@@ -168,6 +168,7 @@ async fn open(
             ShardServer::new(identity.cluster.0, ingester.clone()).requiring_format_of(&**node.discovery()),
         )
         .add_service(node.service())
+        .add_service(node.alerting_service())
         .serve_with_incoming(TcpListenerStream::new(socket));
     tokio::spawn(async move { server.await.unwrap() });
     let runner = node.clone();

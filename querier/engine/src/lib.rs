@@ -10,6 +10,7 @@ mod distribute;
 mod engine;
 mod error;
 mod history;
+mod instant;
 mod light;
 mod logs;
 pub mod memory;

@@ -214,26 +214,45 @@ impl Querier {
     pub async fn sql_plan(&self, tenants: &[TenantId], sql: &str) -> Result<SqlPlan, QueryError> {
         let (this, owned, sql) = (self.clone(), tenants.to_vec(), sql.to_owned());
         let work = async move {
-            let plan = || async { Ok(this.plan_text(&owned, &sql, Attempt::default()).await?) };
+            let plan = || async { Ok(this.plan_text(&owned, &sql, None, Attempt::default()).await?) };
             this.repeated(&owned, plan).await
         };
         self.bounded(tenants, Language::Sql, self.config().timeout, work).await
     }
 
-    async fn plan_text(&self, tenants: &[TenantId], sql: &str, attempt: Attempt) -> Result<SqlPlan> {
-        let (statement, shape) = parse::parse(sql)?;
+    async fn plan_text(
+        &self,
+        tenants: &[TenantId],
+        sql: &str,
+        now: Option<i64>,
+        attempt: Attempt,
+    ) -> Result<SqlPlan> {
+        let (mut statement, shape) = parse::parse(sql)?;
+        if let Some(now) = now {
+            parse::set_now(&mut statement, now)?;
+        }
         let session = Box::pin(self.sql_session(tenants, &shape, self.sql_config(), attempt)).await?;
         Box::pin(session.plan(statement)).await
     }
 
     /// Starts a statement whose result is streamed.
     pub fn sql_stream(&self, tenants: &[TenantId], sql: &str) -> SqlStream<SchemaRef> {
+        self.sql_stream_at(tenants, sql, None)
+    }
+
+    /// Like [`Self::sql_stream`]. If `now` is given, `now()` is that time in Unix milliseconds.
+    pub(crate) fn sql_stream_at(
+        &self,
+        tenants: &[TenantId],
+        sql: &str,
+        now: Option<i64>,
+    ) -> SqlStream<SchemaRef> {
         let request = Arc::new((self.clone(), tenants.to_vec(), sql.to_owned()));
         let planner = move |attempt| {
             let request = request.clone();
             futures::FutureExt::boxed(async move {
                 let (querier, tenants, sql) = &*request;
-                let plan = querier.plan_text(tenants, sql, attempt).await?;
+                let plan = querier.plan_text(tenants, sql, now, attempt).await?;
                 let schema = plan.schema();
                 Ok((plan, schema))
             })

@@ -21,7 +21,7 @@ const ROLES: &[&[&str]] = &[
 const MAY_USE_DATAFUSION: &[&str] =
     &["sextant-querier-engine", "sextant-querier-api", "sextant-querier-postgres", "sextant"];
 /// Crates below a role's directory that every role may use.
-const SHARED: &[&str] = &["cluster/client", "querier/promql-eval"];
+const SHARED: &[&str] = &["cluster/client", "querier/changes", "querier/promql-eval"];
 /// Name prefixes of crates that would make the agent large, even as indirect dependencies.
 const TOO_LARGE_FOR_AGENT: &[&str] = &["arrow", "datafusion", "openraft", "parquet", "sextant-logql"];
 

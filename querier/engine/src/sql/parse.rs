@@ -1,10 +1,13 @@
 //! Parses the statement of an HTTP or Flight request, within the limits of [`super::guard`].
 
+use std::ops::ControlFlow;
+
 use datafusion::{
     common::Result,
     logical_expr::sqlparser::{
+        ast::{Expr, visit_expressions_mut},
         dialect::{GenericDialect, PostgreSqlDialect},
-        parser::ParserError,
+        parser::{Parser, ParserError},
         tokenizer::{Token, Tokenizer},
     },
     sql::parser::{DFParserBuilder, Statement},
@@ -44,6 +47,22 @@ pub(super) fn parse(sql: &str) -> Result<(Statement, Shape)> {
     };
     let shape = Shape::of(tree)?;
     Ok((statement, shape))
+}
+
+/// Replaces `now()` and `current_timestamp` by a time in Unix milliseconds, also in the arguments of table functions.
+pub(super) fn set_now(statement: &mut Statement, now: i64) -> Result<()> {
+    let Statement::Statement(tree) = statement else { return Ok(()) };
+    let text = format!("to_timestamp_nanos({})", now.saturating_mul(1_000_000));
+    let time = Parser::new(&GenericDialect).try_with_sql(&text)?.parse_expr()?;
+    let _ = visit_expressions_mut(&mut **tree, |expr| {
+        if let Expr::Function(call) = expr
+            && ["now", "current_timestamp"].contains(&&*call.name.to_string().to_ascii_lowercase())
+        {
+            *expr = time.clone();
+        }
+        ControlFlow::<()>::Continue(())
+    });
+    Ok(())
 }
 
 fn is_json_operator(token: &Token) -> bool {

@@ -1,0 +1,145 @@
+//! Reaches the alerting state on the ingesters. The first write records the group's founders in the metadata, and they create it.
+
+use std::{sync::Arc, time::Duration};
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use futures::future::select_ok;
+use parking_lot::Mutex;
+use prost::Message;
+use sextant_kv::{
+    Backend,
+    messages::{Changes, Reply, Request, Wait, reply, request},
+};
+use sextant_proto::FormatVersion;
+use sextant_replication::{
+    NodeId,
+    metadata::{Command, INGESTER, MemberState, State},
+};
+use tokio::time::{Instant, timeout};
+
+use crate::{ClusterClient, Discovery, format};
+
+const PATH: &str = "/sextant.v1.AlertingState/Call";
+const NAMESPACE: &str = "alerting";
+const FOUNDERS: &str = "founders";
+/// The target number of replicas of the metadata, and of the alerting state.
+pub const REPLICAS: usize = 3;
+const ATTEMPT: Duration = Duration::from_secs(5);
+const PROBE: Duration = Duration::from_secs(2);
+/// No attempt begins later than this.
+const PATIENCE: Duration = Duration::from_secs(10);
+const PAUSE: Duration = Duration::from_millis(200);
+
+/// The first members of the group, once it is needed.
+pub fn founders(state: &State) -> Option<Vec<NodeId>> {
+    serde_json::from_str(&state.value(NAMESPACE, FOUNDERS)?.text).ok()
+}
+
+/// The alerting state of a cluster.
+pub struct RemoteAlerting {
+    discovery: Arc<Discovery>,
+    client: ClusterClient,
+    leader: Mutex<Option<String>>,
+}
+
+impl RemoteAlerting {
+    pub fn new(discovery: Arc<Discovery>, client: ClusterClient) -> Self {
+        Self { discovery, client, leader: Mutex::default() }
+    }
+
+    fn encode(&self, request: request::Kind) -> Bytes {
+        let request = Request { kind: Some(request) }.encode_to_vec();
+        [&self.client.cluster().0.to_be_bytes()[..], &request].concat().into()
+    }
+
+    async fn send(&self, address: &str, body: Bytes, within: Duration) -> Result<reply::Kind, String> {
+        let reply = self.client.send(address, PATH, body, within).await.map_err(|e| e.to_string())?;
+        Reply::decode(reply).ok().and_then(|reply| reply.kind).ok_or_else(|| "unknown reply".to_owned())
+    }
+
+    /// Asks all ingesters at once, so that one that hangs costs nothing. Only the leader answers.
+    async fn find_leader(&self) -> Result<String, String> {
+        let (addresses, probe) =
+            (self.discovery.addresses(), self.encode(request::Kind::Wait(Wait { after: u64::MAX })));
+        let ask = |address: &String| {
+            let (address, probe) = (address.clone(), probe.clone());
+            Box::pin(async move { self.send(&address, probe, PROBE).await.map(|_| address) })
+        };
+        if addresses.is_empty() {
+            return Err(crate::CallError::Nobody.to_string());
+        }
+        let (leader, _) =
+            select_ok(addresses.iter().map(ask)).await.map_err(|e| format!("no leader ({e})"))?;
+        Ok(self.leader.lock().insert(leader).clone())
+    }
+
+    async fn found(&self, state: &State) -> Result<(), String> {
+        if format::active(state) < FormatVersion::V2 {
+            return Err("the cluster is not upgraded yet (docs/upgrades.md)".to_owned());
+        }
+        let members =
+            state.members.iter().filter(|(_, m)| m.info.role == INGESTER && m.state == MemberState::Active);
+        let founders: Vec<_> = members.map(|(node, _)| node).take(REPLICAS).collect();
+        if let Some(obstacle) = self.discovery.obstacle() {
+            return Err(obstacle);
+        }
+        let value = serde_json::to_string(&founders).ok().filter(|_| !founders.is_empty());
+        let record = Command::Put {
+            namespace: NAMESPACE.to_owned(),
+            key: FOUNDERS.to_owned(),
+            expected: Some(0),
+            value: Some(value.ok_or("no ingester is active")?),
+        };
+        self.client
+            .propose(&self.discovery.addresses(), &record, ATTEMPT)
+            .await
+            .map_err(|e| e.to_string())?;
+        // Until then, this process would read an empty state.
+        timeout(ATTEMPT, self.founded()).await.map_err(|_| "the metadata is behind".to_owned())
+    }
+
+    async fn founded(&self) {
+        let _ = self.discovery.watch().wait_for(|state| founders(state).is_some()).await;
+    }
+
+    async fn attempt(&self, request: &request::Kind) -> Result<reply::Kind, String> {
+        let state = self.discovery.state();
+        if state.cluster.is_none() {
+            return Err(self.discovery.obstacle().unwrap_or_default());
+        }
+        if state.value(NAMESPACE, FOUNDERS).is_none() {
+            match request {
+                request::Kind::Commit(_) => self.found(&state).await?,
+                request::Kind::Read(read) if read.since == 0 => {
+                    return Ok(reply::Kind::Changes(Changes::default()));
+                }
+                request::Kind::Wait(wait) if wait.after == 0 => {
+                    let _ = timeout(ATTEMPT, self.founded()).await;
+                    return Ok(reply::Kind::Revision(0));
+                }
+                _ => {}
+            }
+        }
+        let known = self.leader.lock().clone();
+        let leader = match known {
+            Some(leader) => leader,
+            None => self.find_leader().await?,
+        };
+        let reply = self.send(&leader, self.encode(request.clone()), ATTEMPT).await;
+        reply.inspect_err(|_| drop(self.leader.lock().take_if(|known| *known == leader)))
+    }
+}
+
+#[async_trait]
+impl Backend for RemoteAlerting {
+    async fn call(&self, request: request::Kind) -> Result<reply::Kind, String> {
+        let deadline = Instant::now() + PATIENCE;
+        loop {
+            match self.attempt(&request).await {
+                Err(_) if Instant::now() < deadline => tokio::time::sleep(PAUSE).await,
+                done => return done,
+            }
+        }
+    }
+}

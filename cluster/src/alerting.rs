@@ -1,0 +1,202 @@
+//! A replica of the alerting state: one more Raft group on an ingester's WAL (ADR 15).
+//!
+//! The group exists only once something is written. A payload is a version byte and a `Commit`; a checkpoint is a `Checkpoint`.
+
+use std::{sync::Arc, time::Duration};
+
+use async_trait::async_trait;
+use bytes::{BufMut, Bytes};
+use parking_lot::Mutex;
+use prost::Message;
+use sextant_kv::{
+    Backend, Machine,
+    messages::{Changes, Checkpoint, Commit, Outcome, reply, request},
+};
+use sextant_replication::{
+    CheckpointError, Group, GroupId, GroupOptions, NodeId, ProposeError, RestoreError, StateMachine, Wal,
+};
+use tokio::sync::watch;
+
+pub(crate) const ALERTING_GROUP: GroupId = GroupId(u64::MAX - 1);
+const VERSION: u8 = 1;
+/// A checkpoint is due after this many bytes of payloads, or as many as the state has.
+const CHECKPOINT_BYTES: u64 = 8 << 20;
+const CHECK_INTERVAL: Duration = Duration::from_secs(2);
+/// Shorter than the caller's timeout.
+const WAIT: Duration = Duration::from_secs(3);
+
+#[derive(Default)]
+pub(crate) struct AlertingMachine {
+    store: Machine,
+    /// The index of the last payload, and the bytes of payloads since the last checkpoint.
+    applied: Mutex<(u64, u64)>,
+}
+
+fn decode(payload: &Bytes) -> Result<Commit, String> {
+    match payload.first() {
+        Some(&VERSION) => Commit::decode(payload.slice(1..)).map_err(|error| error.to_string()),
+        other => Err(format!("unknown version {other:?} of the alerting state")),
+    }
+}
+
+impl StateMachine for AlertingMachine {
+    type Output = Result<Outcome, String>;
+
+    fn check(&self, payload: &Bytes) -> Result<(), String> {
+        decode(payload).map(drop)
+    }
+
+    fn apply(&self, index: u64, payload: &Bytes) -> Self::Output {
+        let mut applied = self.applied.lock();
+        *applied = (index, applied.1 + payload.len() as u64);
+        Ok(self.store.apply(&decode(payload)?))
+    }
+
+    fn restore(&self, index: u64, app: &[u8]) -> Result<(), RestoreError> {
+        let checkpoint = Checkpoint::decode(app).map_err(|error| RestoreError(error.to_string()))?;
+        let mut applied = self.applied.lock();
+        *applied = (index, 0);
+        self.store.restore(checkpoint).map_err(RestoreError)
+    }
+}
+
+/// A node's replica of the alerting state, open or not.
+pub struct AlertingReplica {
+    wal: Wal,
+    node: NodeId,
+    group: watch::Sender<Option<Group<AlertingMachine>>>,
+    opening: tokio::sync::Mutex<()>,
+}
+
+impl AlertingReplica {
+    pub(crate) fn new(wal: Wal, node: NodeId) -> Self {
+        Self { wal, node, group: watch::Sender::new(None), opening: tokio::sync::Mutex::default() }
+    }
+
+    /// The alerting state of a process that runs all roles.
+    pub async fn open_alone(wal: Wal) -> Result<Arc<Self>, String> {
+        let replica = Arc::new(Self::new(wal, NodeId(1)));
+        if replica.has_log() {
+            replica.open(GroupOptions::default()).await?;
+        }
+        Ok(replica)
+    }
+
+    pub(crate) fn has_log(&self) -> bool {
+        self.wal.groups().contains(&ALERTING_GROUP)
+    }
+
+    pub(crate) fn group(&self) -> Option<Group<AlertingMachine>> {
+        self.group.borrow().clone()
+    }
+
+    pub(crate) async fn open(&self, options: GroupOptions) -> Result<Group<AlertingMachine>, String> {
+        let _one = self.opening.lock().await;
+        if let Some(group) = self.group() {
+            return Ok(group);
+        }
+        let opened = Group::open(&self.wal, ALERTING_GROUP, self.node, Arc::default(), options).await;
+        let group = opened.map_err(|error| format!("cannot open the alerting state: {error}"))?;
+        self.group.send_replace(Some(group.clone()));
+        Ok(group)
+    }
+
+    /// Serves a request, if this replica leads.
+    pub(crate) async fn serve(&self, request: request::Kind) -> Result<reply::Kind, String> {
+        let group = self.group().ok_or("this ingester has no replica")?;
+        let store = &group.state_machine().store;
+        let confirm = async || group.read_barrier().await.map_err(|error| error.to_string());
+        Ok(match request {
+            request::Kind::Commit(commit) => {
+                let mut payload = Vec::with_capacity(1 + commit.encoded_len());
+                payload.put_u8(VERSION);
+                commit.encode(&mut payload).map_err(|error| error.to_string())?;
+                let payload = Bytes::from(payload);
+                let outcome = match group.propose(payload.clone()).await {
+                    // Alerts must go out while the object store is down.
+                    Err(ProposeError::LogFull { .. }) => group.propose_alone(payload).await,
+                    outcome => outcome,
+                };
+                reply::Kind::Outcome(outcome.map_err(|error| error.to_string())??.into())
+            }
+            request::Kind::Read(read) => {
+                confirm().await?;
+                reply::Kind::Changes(store.read(read))
+            }
+            request::Kind::Wait(wait) => {
+                confirm().await?;
+                reply::Kind::Revision(
+                    tokio::time::timeout(WAIT, store.wait(wait.after)).await.unwrap_or(wait.after),
+                )
+            }
+        })
+    }
+
+    /// Writes checkpoints until dropped, to bound replay and to let the WAL shrink.
+    pub async fn run_checkpoints(&self) {
+        let _ = self.group.subscribe().wait_for(Option::is_some).await;
+        loop {
+            tokio::time::sleep(CHECK_INTERVAL).await;
+            let Some(group) = self.group().filter(Group::is_running) else { continue };
+            match self.checkpoint(&group).await {
+                // The leader's checkpoint was installed in the meantime.
+                Ok(()) | Err(CheckpointError::Backwards { .. }) => {}
+                Err(error) => tracing::warn!(%error, "failed to checkpoint the alerting state"),
+            }
+        }
+    }
+
+    async fn checkpoint(&self, group: &Group<AlertingMachine>) -> Result<(), CheckpointError> {
+        let (machine, stats) = (group.state_machine(), self.wal.stats());
+        let is_pinning = stats.segments > 2 && stats.pinned_by == Some(ALERTING_GROUP);
+        let (index, state) = {
+            let mut applied = machine.applied.lock();
+            let index = group.last_applied();
+            let is_due = is_pinning || applied.1 > machine.store.bytes().max(CHECKPOINT_BYTES);
+            // A later index means that an entry is half applied.
+            if !is_due || applied.0 > index || index <= group.metrics().checkpoint.unwrap_or(0) {
+                return Ok(());
+            }
+            applied.1 = 0;
+            (index, machine.store.checkpoint())
+        };
+        let encoded = tokio::task::spawn_blocking(move || state.encode_to_vec()).await;
+        group
+            .checkpoint(index, encoded.map_err(|error| CheckpointError::Stopped(error.to_string()))?.into())
+            .await
+    }
+
+    /// Why the replica has stopped. It stays stopped until the process restarts.
+    pub fn failure(&self) -> Option<String> {
+        let stopped = self.group().filter(|group| !group.is_running())?.metrics().stopped;
+        Some(format!("the replica of the alerting state has stopped: {}", stopped.unwrap_or_default()))
+    }
+
+    /// Stops the replica. Call it before the WAL is closed.
+    pub async fn shutdown(&self) {
+        let _one = self.opening.lock().await;
+        if let Some(group) = self.group() {
+            group.shutdown().await;
+        }
+    }
+}
+
+/// Opens the only replica on its first write. The opening is not cancelled with its caller.
+pub struct LocalAlerting(pub Arc<AlertingReplica>);
+
+#[async_trait]
+impl Backend for LocalAlerting {
+    async fn call(&self, request: request::Kind) -> Result<reply::Kind, String> {
+        let replica = self.0.clone();
+        match request {
+            _ if replica.group().is_some() => {}
+            request::Kind::Read(_) => return Ok(reply::Kind::Changes(Changes::default())),
+            request::Kind::Wait(_) => drop(replica.group.subscribe().wait_for(Option::is_some).await),
+            request::Kind::Commit(_) => {
+                let opened = tokio::spawn(async move { replica.open(GroupOptions::default()).await });
+                opened.await.map_err(|error| error.to_string())??;
+            }
+        }
+        self.0.serve(request).await
+    }
+}
