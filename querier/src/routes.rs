@@ -22,17 +22,14 @@ use tonic::service::Routes;
 use crate::{
     Querier,
     flight::flight_service,
-    http::{Surroundings, federation_routes, loki_routes, prometheus_routes},
+    http::{Surroundings, federation_routes, loki_routes, query_routes},
     postgres::{self, Gate},
 };
 
 /// Adds the HTTP routes and the gRPC and PostgreSQL listeners.
 pub fn mount(process: &mut Process, querier: &Querier, around: Surroundings) -> Result<()> {
     let body_max = process.body_max();
-    process
-        .routes
-        .prometheus
-        .push(bound_queries(prometheus_routes(querier.clone(), Arc::new(around)), body_max));
+    process.routes.prometheus.push(bound_queries(query_routes(querier.clone(), Arc::new(around)), body_max));
     let reader_of = querier.clone();
     let changes = sextant_changes::routes(Arc::new(move |tenants| reader_of.history_reader(tenants)));
     process.routes.prometheus.push(bound_queries(changes, body_max));

@@ -106,8 +106,22 @@ pub struct StartOptions {
 }
 
 /// Creates the querier and adds its routes and listeners to `process`. The caller closes the cache at shutdown.
-pub async fn start(process: &mut Process, options: StartOptions) -> Result<(Querier, Arc<BlockCache>)> {
-    let StartOptions { shards, manifests, workers, targets, threads, started } = options;
+pub async fn start(process: &mut Process, mut options: StartOptions) -> Result<(Querier, Arc<BlockCache>)> {
+    let config = &process.config;
+    let around = Surroundings {
+        config_yaml: config.to_yaml(),
+        flags: config.flags().collect(),
+        started: Some(options.started),
+        targets: options.targets.take(),
+    };
+    let (querier, cache) = open(process, options).await?;
+    routes::mount(process, &querier, around)?;
+    Ok((querier, cache))
+}
+
+/// Like [`start`], for a querier that serves only its own process.
+pub async fn open(process: &Process, options: StartOptions) -> Result<(Querier, Arc<BlockCache>)> {
+    let StartOptions { shards, manifests, workers, threads, .. } = options;
     let cache = block_cache(process).await;
     let source = DataSource { store: manifests.store().clone(), manifests, shards, cache: cache.clone() };
     let config = &process.config;
@@ -119,13 +133,6 @@ pub async fn start(process: &mut Process, options: StartOptions) -> Result<(Quer
         tracing::warn!(%error, dir = %spill_dir.display(), "cannot use querier.spill_dir; spilling is disabled");
         querier.spill_to(Path::new(""), 0)?;
     }
-    let around = Surroundings {
-        config_yaml: config.to_yaml(),
-        flags: config.flags().collect(),
-        started: Some(started),
-        targets,
-    };
-    routes::mount(process, &querier, around)?;
     Ok((querier, cache))
 }
 

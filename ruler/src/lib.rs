@@ -1,3 +1,17 @@
-//! The ruler role.
+//! The ruler role: runs rules and the Alertmanager, and connects them to what Sextant knows about Kubernetes (`docs/alerting.md`).
 
 #![forbid(unsafe_code)]
+
+mod builtin;
+mod context;
+mod history;
+mod kubernetes;
+mod metrics;
+mod pages;
+mod sources;
+mod start;
+
+pub use history::RowSink;
+pub use metrics::describe_metrics;
+pub use sextant_rule_scheduler::read_routes;
+pub use start::{Dependencies, HistoryOf, Ruler, keys, start};

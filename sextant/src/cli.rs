@@ -27,8 +27,8 @@ pub enum Invocation {
     Run(Role, Box<Config>),
     /// Do what `sextant-agent` does.
     Agent(sextant_agent::cli::Action, Box<Config>),
-    /// A role that cannot run as a separate process yet.
-    NotYet(String),
+    /// Check, test or backfill rule files.
+    Rules(clap::ArgMatches),
     /// Send a query or command to a process of a running cluster.
     Operate(Operation),
     /// Read a password from standard input and print its hash.
@@ -55,7 +55,7 @@ const ROLES: &[(&str, &str)] = &[
     ("ingester", "Hold recent data, replicate it, flush blocks"),
     ("compactor", "Merge blocks, apply retention"),
     ("querier", "Serve queries"),
-    ("ruler", "Evaluate recording and alerting rules"),
+    ("ruler", "Evaluate rules, send notifications"),
 ];
 
 /// The package version.
@@ -76,11 +76,12 @@ fn command() -> Command {
         );
     let mut command = with_settings(command, &KEYS);
     for (name, about) in ROLES {
-        let role = Command::new(*name).about(*about).hide(Role::parse(name).is_none());
+        let role = Command::new(*name).about(*about);
         command = command.subcommand(if *name == "ingester" { operate::of_ingesters(role) } else { role });
     }
     command = command.subcommand(sextant_agent::cli::command(AGENT));
     command = command.subcommand(operate::status_command()).subcommand(operate::changes_command());
+    command = command.subcommand(sextant_rule_tools::command());
     let reference = |name, about| Command::new(name).about(about).hide(true);
     command
         .subcommand(
@@ -132,6 +133,9 @@ pub fn parse(
     if role == Some(HASH_PASSWORD) {
         return Ok(Invocation::HashPassword);
     }
+    if role == Some("rules") {
+        return Ok(Invocation::Rules(inner.clone()));
+    }
     if let Some(operation) = role.and_then(|name| operate::operation(name, inner)) {
         return Ok(Invocation::Operate(operation));
     }
@@ -150,10 +154,7 @@ pub fn parse(
     if role == Some(AGENT) {
         return Ok(Invocation::Agent(sextant_agent::cli::Action::of(inner), Box::new(config)));
     }
-    match role.map_or(Some(Role::All), Role::parse) {
-        Some(role) => Ok(Invocation::Run(role, Box::new(config))),
-        None => Ok(Invocation::NotYet(role.unwrap_or_default().to_owned())),
-    }
+    Ok(Invocation::Run(role.and_then(Role::parse).unwrap_or(Role::All), Box::new(config)))
 }
 
 #[cfg(test)]
@@ -201,13 +202,12 @@ mod tests {
             panic!()
         };
         assert!(!c.flag("multi_tenancy"));
-        for role in ["distributor", "ingester", "compactor", "querier"] {
+        for role in ["distributor", "ingester", "compactor", "querier", "ruler"] {
             let Ok(Invocation::Run(r, _)) = parse_line(&format!("sextant {role} --data-dir x")) else {
                 panic!("{role}")
             };
             assert_eq!(r.name(), role);
         }
-        assert!(matches!(parse_line("sextant ruler"), Ok(Invocation::NotYet(role)) if role == "ruler"));
         let Ok(Invocation::Agent(action, c)) = parse_line("sextant agent check --agent.url http://a") else {
             panic!()
         };

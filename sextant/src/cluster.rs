@@ -7,7 +7,7 @@ use std::{net::SocketAddr, path::Path, sync::Arc, time::Duration};
 use anyhow::{Context, Result, bail};
 use sextant_cluster::{
     ClusterClient, ClusterService, Discovery, Identity, IngesterNode, NodeOptions, Presence, RemoteAdmin,
-    cluster_id, status,
+    RemoteAlerting, cluster_id, status,
 };
 use sextant_config::Config;
 use sextant_ingester::Ingester;
@@ -30,7 +30,8 @@ use sextant_server::Bound;
 use sextant_storage::Manifests;
 use tokio::sync::watch;
 
-use self::addresses::{advertised, http_address, name, peers};
+use self::addresses::{advertised, peers};
+pub use self::addresses::{http_address, name};
 use crate::{cli, role::Role};
 
 /// The timeout for an operator's command to reach the metadata leader.
@@ -261,12 +262,14 @@ impl Cluster {
         );
         let cluster: ClusterService = offer.node.service();
         let cluster = tower::Layer::layer(&allow(&everyone), cluster);
+        let alerting = tower::Layer::layer(&allow(&[Querier, Ruler]), offer.node.alerting_service());
         let incoming = Listener::new(bound.socket, tls, Protocol::Grpc).incoming();
         let links = offer.raft.clone();
         server
             .add_service(raft)
             .add_service(shards)
             .add_service(cluster)
+            .add_service(alerting)
             .serve_with_incoming_shutdown(incoming, async move {
                 let _ = stopped.wait_for(|s| *s).await;
                 links.close();
@@ -333,9 +336,15 @@ impl Cluster {
         all
     }
 
-    /// Why this process's metadata replica has stopped.
+    /// A client of the alerting state.
+    pub fn alerting(&self) -> RemoteAlerting {
+        RemoteAlerting::new(self.discovery.clone(), self.client.clone())
+    }
+
+    /// Why this process's replica of the metadata or of the alerting state has stopped.
     pub fn failure(&self) -> Option<String> {
-        self.offer.as_ref()?.node.failure()
+        let node = &self.offer.as_ref()?.node;
+        node.failure().or_else(|| node.alerting_failure())
     }
 
     /// Adds the RPC metrics and, on an ingester, the metrics of its Raft groups.

@@ -13,6 +13,7 @@ mod metrics_reference;
 mod operate;
 mod overview;
 mod role;
+mod ruler;
 mod security;
 mod server;
 mod shards;
@@ -59,12 +60,7 @@ fn main() -> ExitCode {
             }
         },
         Invocation::Agent(action, config) => sextant_agent::cli::run(action, *config),
-        Invocation::NotYet(role) => {
-            eprintln!(
-                "sextant: the role `{role}` cannot run as a separate process yet; `sextant` without a role runs all roles in one process"
-            );
-            ExitCode::from(2)
-        }
+        Invocation::Rules(matches) => sextant_rule_tools::run(&matches),
         Invocation::Run(role, config) => {
             if let Err(e) = sextant_config::logging::init(&config) {
                 eprintln!("sextant: {e}");

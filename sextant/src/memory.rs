@@ -66,7 +66,7 @@ impl Budget {
         };
         // Resource limits count the untouched pages of a stack too, so stacks get a fifth of the limit.
         let per_worker = (1 + BLOCKING_THREADS_PER_WORKER) * STACK_BYTES
-            + if role.queries() { QUERY_STACKS_BYTES } else { 0 };
+            + if role.queries() || role.rules() { QUERY_STACKS_BYTES } else { 0 };
         let workers = (mapped / 5 / per_worker).clamp(1, cores);
         Self {
             role,
@@ -85,6 +85,7 @@ impl Budget {
             Role::Distributor => [55, 0, 0, 10, 5],
             Role::Ingester => [15, 40, 0, 10, 15],
             Role::Querier => [0, 0, 20, 10, 45],
+            Role::Ruler => [10, 0, 10, 5, 35],
             Role::Compactor => [5, 0, 5, 60, 5],
         };
         let (bytes, percent) = match usage {
@@ -124,7 +125,9 @@ mod tests {
 
     #[test]
     fn pools_leave_headroom() {
-        for role in [Role::All, Role::Distributor, Role::Ingester, Role::Querier, Role::Compactor] {
+        for role in
+            [Role::All, Role::Distributor, Role::Ingester, Role::Querier, Role::Compactor, Role::Ruler]
+        {
             for (mapped, cores) in [(None, 2), (Some(1 << 30), 2), (Some(1 << 30), 128)] {
                 let budget = Budget::new(role, 1 << 30, mapped, cores);
                 let pools: usize = MemoryUse::ALL.iter().map(|&usage| budget.capacity(usage)).sum();

@@ -28,6 +28,9 @@ pub fn collect(roles: &Overview, only: Option<&[TenantId]>) -> Metrics {
     if let Some(generator) = &roles.generator {
         generator.collect(m);
     }
+    if let Some(ruler) = &roles.ruler {
+        ruler.collect_metrics(m);
+    }
     if let Some(agent) = &roles.agent {
         agent.collect_metrics(m);
     }

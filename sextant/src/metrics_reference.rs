@@ -85,6 +85,7 @@ const SECTIONS: &[(&str, &str, fn(&mut Metrics))] = &[
         QuerierMetrics::default().collect(m);
         metrics::cache(m, &BlockCacheSnapshot::default());
     }),
+    ("Ruler", "", sextant_ruler::describe_metrics),
     ("Object store", "", |m| metrics::store(m, &StoreMetricsSnapshot::default())),
     ("TLS and credentials", "", |m| SecurityMetrics::default().collect(m)),
 ];

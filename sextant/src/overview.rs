@@ -40,6 +40,8 @@ pub struct Overview {
     pub compactor: Arc<Compactor>,
     /// The metrics of the generator, if this process runs one.
     pub generator: Option<Arc<GeneratorMetrics>>,
+    /// The ruler, if this process runs one.
+    pub ruler: Option<sextant_ruler::Ruler>,
     /// The agent, if this process runs one.
     pub agent: Option<Arc<Builtin>>,
     /// Metrics of TLS handshakes, authentication and file reloads.

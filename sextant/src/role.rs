@@ -13,12 +13,14 @@ pub enum Role {
     Compactor,
     /// Serves queries.
     Querier,
+    /// Evaluates rules and sends notifications.
+    Ruler,
 }
 
 impl Role {
     /// Parses a role name from the command line.
     pub fn parse(name: &str) -> Option<Self> {
-        [Self::All, Self::Distributor, Self::Ingester, Self::Compactor, Self::Querier]
+        [Self::All, Self::Distributor, Self::Ingester, Self::Compactor, Self::Querier, Self::Ruler]
             .into_iter()
             .find(|r| r.name() == name)
     }
@@ -31,6 +33,7 @@ impl Role {
             Self::Ingester => "ingester",
             Self::Compactor => "compactor",
             Self::Querier => "querier",
+            Self::Ruler => "ruler",
         }
     }
 
@@ -42,6 +45,11 @@ impl Role {
     /// Whether it serves queries.
     pub fn queries(self) -> bool {
         matches!(self, Self::All | Self::Querier)
+    }
+
+    /// Whether it evaluates rules and sends notifications.
+    pub fn rules(self) -> bool {
+        matches!(self, Self::All | Self::Ruler)
     }
 
     /// Whether it serves RPCs from other processes.

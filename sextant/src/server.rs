@@ -11,6 +11,7 @@ use std::{
 
 use anyhow::{Context, Result};
 use sextant_agent::Builtin;
+use sextant_cluster::AlertingReplica;
 use sextant_config::Config;
 use sextant_distributor::{Distributor, DistributorConfig, LimitsFileMetrics, LimitsWatcher};
 use sextant_proto::{
@@ -87,7 +88,7 @@ async fn run(role: Role, config: Config, budget: Budget) -> Result<()> {
     }
     let compactor =
         sextant_compactor::start(&mut process, shards.client(), manifests.clone(), role.compacts());
-    if role.queries() {
+    if role.queries() || role.rules() {
         let options = StartOptions {
             shards: shards.client(),
             manifests: manifests.clone(),
@@ -99,15 +100,30 @@ async fn run(role: Role, config: Config, budget: Budget) -> Result<()> {
             threads: budget.workers,
             started,
         };
-        (querier, cache) = Some(sextant_querier::start(&mut process, options).await?).unzip();
+        let opened = match role.queries() {
+            true => sextant_querier::start(&mut process, options).await?,
+            false => sextant_querier::open(&process, options).await?,
+        };
+        (querier, cache) = Some(opened).unzip();
     }
-    let generator = role.compacts().then(|| {
-        let new_cache = || BlockCache::new(memory::pool(MemoryUse::Cache).capacity());
-        let (limits, cache) = (process.limits.clone(), cache.clone().unwrap_or_else(new_cache));
-        let new_sink = || Arc::new(Distributor::new(DistributorConfig::default(), limits, shards.client()));
-        let source = TableSource { manifests: manifests.clone(), shards: shards.client(), cache };
-        sextant_generator::start(&mut process, source, distributor.clone().unwrap_or_else(new_sink))
-    });
+    let limits = process.limits.clone();
+    let sink = || {
+        let new =
+            || Arc::new(Distributor::new(DistributorConfig::default(), limits.clone(), shards.client()));
+        distributor.clone().unwrap_or_else(new)
+    };
+    let tables = || {
+        let cache =
+            cache.clone().unwrap_or_else(|| BlockCache::new(memory::pool(MemoryUse::Cache).capacity()));
+        TableSource { manifests: manifests.clone(), shards: shards.client(), cache }
+    };
+    let mut ruler = None;
+    if let Some(querier) = querier.clone().filter(|_| role.rules()) {
+        ruler = Some(crate::ruler::start(&mut process, &shards, querier, sink(), tables(), http).await?);
+    } else if role.queries() {
+        crate::ruler::serve_reads(&mut process, &shards);
+    }
+    let generator = role.compacts().then(|| sextant_generator::start(&mut process, tables(), sink()));
     own_traces::start(&mut process, role.name(), cli::version())?;
     if let Some(cluster) = shards.cluster() {
         if let Some(bound) = cluster_listener {
@@ -130,6 +146,7 @@ async fn run(role: Role, config: Config, budget: Budget) -> Result<()> {
         querier,
         compactor,
         generator,
+        ruler,
         agent: agent.clone(),
         security: security.metrics.clone(),
         latency: process.latency.clone(),
@@ -175,7 +192,12 @@ async fn open_shards(
 ) -> Result<Shards> {
     let (manifests, tls) = (manifests.clone(), &security.cluster);
     Ok(match role {
-        Role::All => Shards::Here(sextant_ingester::start(config, manifests).await?),
+        Role::All => {
+            let ingester = sextant_ingester::start(config, manifests).await?;
+            let alerting =
+                AlertingReplica::open_alone(ingester.wal().clone()).await.map_err(anyhow::Error::msg)?;
+            Shards::Here(ingester, alerting)
+        }
         Role::Ingester => {
             let listener = listener.context("cluster.listen is off, but an ingester must be reachable")?;
             Shards::Cluster(Cluster::open_ingester(config, manifests, listener, http, tls).await?)
@@ -198,7 +220,10 @@ async fn serve_until_signal(process: Process, shards: &Shards, cache: Option<Arc
     }
     let end = async {
         match shards {
-            Shards::Here(ingester) => ingester.shutdown().await,
+            Shards::Here(ingester, alerting) => {
+                alerting.shutdown().await;
+                ingester.shutdown().await;
+            }
             Shards::Cluster(cluster) => cluster.shutdown().await,
         }
     };

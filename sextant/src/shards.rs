@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use anyhow::{Result, anyhow};
+use sextant_cluster::{AlertingReplica, LocalAlerting};
 use sextant_ingester::Ingester;
+use sextant_kv::Store;
 use sextant_proto::{ShardClient, metrics::Metrics};
 
 use crate::cluster::Cluster;
@@ -11,8 +13,8 @@ use crate::cluster::Cluster;
 /// Local or remote shards.
 #[derive(Clone)]
 pub enum Shards {
-    /// All of them are in this process.
-    Here(Arc<Ingester>),
+    /// All of them are in this process, and so is the alerting state.
+    Here(Arc<Ingester>, Arc<AlertingReplica>),
     /// They are on the cluster's ingesters, of which this process may be one.
     Cluster(Arc<Cluster>),
 }
@@ -21,15 +23,23 @@ impl Shards {
     /// The client that roles use to read and write.
     pub fn client(&self) -> Arc<dyn ShardClient> {
         match self {
-            Self::Here(ingester) => ingester.clone(),
+            Self::Here(ingester, _) => ingester.clone(),
             Self::Cluster(cluster) => Arc::new(cluster.shards.clone()),
+        }
+    }
+
+    /// A new client of the alerting state.
+    pub fn alerting(&self) -> Store {
+        match self {
+            Self::Here(_, replica) => Store::new(Arc::new(LocalAlerting(replica.clone()))),
+            Self::Cluster(cluster) => Store::new(Arc::new(cluster.alerting())),
         }
     }
 
     /// The cluster that this process belongs to, if any.
     pub fn cluster(&self) -> Option<&Arc<Cluster>> {
         match self {
-            Self::Here(_) => None,
+            Self::Here(..) => None,
             Self::Cluster(cluster) => Some(cluster),
         }
     }
@@ -37,7 +47,7 @@ impl Shards {
     /// The shards that this process holds.
     pub fn ingester(&self) -> Option<&Arc<Ingester>> {
         match self {
-            Self::Here(ingester) => Some(ingester),
+            Self::Here(ingester, _) => Some(ingester),
             Self::Cluster(cluster) => cluster.ingester.as_ref(),
         }
     }
@@ -45,7 +55,7 @@ impl Shards {
     /// Flushes everything that was acknowledged before the call to blocks, on all shards.
     pub async fn flush(&self) -> Result<()> {
         match self {
-            Self::Here(ingester) => ingester.flush_now().await.map_err(|e| anyhow!("flush: {e}")),
+            Self::Here(ingester, _) => ingester.flush_now().await.map_err(|e| anyhow!("flush: {e}")),
             Self::Cluster(cluster) => cluster.flush().await,
         }
     }
@@ -53,7 +63,7 @@ impl Shards {
     /// Human-readable reasons why writes or reads are currently impossible.
     pub fn obstacles(&self) -> Vec<String> {
         let mut all = match self {
-            Self::Here(_) => Vec::new(),
+            Self::Here(..) => Vec::new(),
             Self::Cluster(cluster) => cluster.obstacles(),
         };
         let refusing = self.ingester().map(|i| i.refusing()).unwrap_or_default();
@@ -69,7 +79,10 @@ impl Shards {
     pub fn failures(&self) -> Vec<String> {
         let stopped = self.ingester().map(|i| i.stopped()).unwrap_or_default();
         let shards = stopped.into_iter().map(|(shard, why)| format!("shard {} has stopped: {why}", shard.0));
-        shards.chain(self.cluster().and_then(|cluster| cluster.failure())).collect()
+        match self {
+            Self::Here(_, replica) => shards.chain(replica.failure()).collect(),
+            Self::Cluster(cluster) => shards.chain(cluster.failure()).collect(),
+        }
     }
 
     /// Adds the shard and RPC metrics to `metrics`.

@@ -29,6 +29,11 @@ pub use self::status::{Surroundings, TargetStates, TargetsSource};
 
 /// The Prometheus API, to be mounted at `/api/v1` and `/prometheus/api/v1`.
 pub fn prometheus_routes(querier: Querier, around: Arc<Surroundings>) -> Router {
+    query_routes(querier.clone(), around).merge(status::without_rules(querier))
+}
+
+/// Like [`prometheus_routes`], without those that the ruler serves.
+pub fn query_routes(querier: Querier, around: Arc<Surroundings>) -> Router {
     prometheus::routes(querier.clone())
         .merge(status::routes(querier.clone(), around))
         .merge(cardinality::routes(querier.clone()))

@@ -34,7 +34,7 @@ fn host_name() -> String {
 }
 
 /// The HTTP listener as others reach it. A wildcard address is replaced by the advertised host, or the host name.
-pub(super) fn http_address(config: &Config, listen: SocketAddr) -> (String, String) {
+pub fn http_address(config: &Config, listen: SocketAddr) -> (String, String) {
     let address = match config.optional("cluster.advertise").and_then(|a| a.rsplit_once(':')) {
         _ if !listen.ip().is_unspecified() => listen.to_string(),
         Some((host, _)) => bracketed(&format!("{host}:{}", listen.port())),
@@ -43,7 +43,7 @@ pub(super) fn http_address(config: &Config, listen: SocketAddr) -> (String, Stri
     ("http".to_owned(), address)
 }
 
-pub(super) fn name(config: &Config, address: Option<&str>) -> String {
+pub fn name(config: &Config, address: Option<&str>) -> String {
     if let Some(name) = config.optional("cluster.node_name") {
         return name.to_owned();
     }

@@ -50,18 +50,23 @@ async fn summary(State(s): State<Arc<Overview>>) -> Response {
     }
 }
 
-/// Reloads the scrape configuration, as Prometheus does if its lifecycle API is enabled.
+/// Reloads the scrape configuration, the rules and the Alertmanager's configuration, as Prometheus does if its lifecycle API is enabled.
 async fn reload(State(s): State<Arc<Overview>>) -> Response {
     if !s.admin_api {
         return plain(StatusCode::FORBIDDEN, "Lifecycle API is not enabled.");
     }
-    let Some(agent) = s.agent.as_deref().and_then(Builtin::scraper) else {
-        return StatusCode::OK.into_response();
-    };
-    match agent.reload().await {
-        Ok(()) | Err(AgentError::NoConfigFile) => StatusCode::OK.into_response(),
-        Err(e) => plain(StatusCode::INTERNAL_SERVER_ERROR, &format!("failed to reload config: {e}")),
+    let mut errors = Vec::new();
+    if let Some(agent) = s.agent.as_deref().and_then(Builtin::scraper) {
+        let error = agent.reload().await.err().filter(|e| !matches!(e, AgentError::NoConfigFile));
+        errors.extend(error.map(|e| e.to_string()));
     }
+    if let Some(ruler) = &s.ruler {
+        errors.extend(ruler.reload().await);
+    }
+    if errors.is_empty() {
+        return StatusCode::OK.into_response();
+    }
+    plain(StatusCode::INTERNAL_SERVER_ERROR, &format!("failed to reload config: {}", errors.join("\n")))
 }
 
 /// Serves OpenMetrics to clients that prefer it. A credential sees the series of its own tenants only.

@@ -46,7 +46,7 @@ pub async fn share_traces(State(origins): State<Origins>, request: Request, next
     if is_query { methods(origins.other, request, next).await } else { next.run(request).await }
 }
 
-/// Rejects what browsers allow regardless of CORS headers: WebSockets, and forms posted to admin routes.
+/// Rejects what browsers allow regardless of CORS headers: WebSockets, and forms posted to admin routes and to the Alertmanager.
 pub async fn reject_foreign(State(origins): State<Origins>, request: Request, next: Next) -> Response {
     let is_allowed = request.headers().get(header::ORIGIN).is_none_or(|origin| origins.other.matches(origin));
     if !is_allowed && bypasses_cors(&request) {
@@ -64,7 +64,9 @@ fn bypasses_cors(request: &Request) -> bool {
         return !origin
             .is_some_and(|(_, host)| own.iter().flatten().any(|own| own.eq_ignore_ascii_case(host)));
     }
-    let needs = access(request.method(), full_path(request));
-    matches!(needs, Access::Tenants(Right::Admin) | Access::AllTenants(Right::Admin))
+    let path = full_path(request);
+    let needs = access(request.method(), path);
+    let is_silencing = needs == Access::Tenants(Right::Write) && path.starts_with("/alertmanager/");
+    (is_silencing || matches!(needs, Access::Tenants(Right::Admin) | Access::AllTenants(Right::Admin)))
         && matches!(text("sec-fetch-site"), Some("cross-site" | "same-site"))
 }

@@ -59,13 +59,22 @@ pub trait TargetsSource: Send + Sync + 'static {
     fn last_reload(&self) -> (bool, Option<SystemTime>);
 }
 
-/// All routes.
-pub fn routes(querier: Querier, around: Arc<Surroundings>) -> Router {
-    let ready = |data: &'static str| get_only(move |_, _| std::future::ready(Ok(success(data, &[], &[]))));
+fn ready(data: &'static str) -> axum::routing::MethodRouter<Querier> {
+    get_only(move |_, _| std::future::ready(Ok(success(data, &[], &[]))))
+}
+
+/// The ruler's routes, for a process without one.
+pub fn without_rules(querier: Querier) -> Router {
     Router::new()
         .route("/alerts", ready("{\"alerts\":[]}"))
-        .route("/rules", get_only(|_, ask| std::future::ready(rules(&ask))))
+        .route("/rules", ready("{\"groups\":[]}"))
         .route("/alertmanagers", ready("{\"activeAlertmanagers\":[],\"droppedAlertmanagers\":[]}"))
+        .with_state(querier)
+}
+
+/// All other routes.
+pub fn routes(querier: Querier, around: Arc<Surroundings>) -> Router {
+    Router::new()
         .route("/notifications", ready("[]"))
         .route("/features", get_only(|_, _| std::future::ready(Ok(features()))))
         .route("/status/buildinfo", get_only(|_, _| std::future::ready(Ok(build_info()))))
@@ -260,38 +269,4 @@ async fn scrape_pools(Extension(around): Extension<Arc<Surroundings>>) -> Respon
     push_strings(&mut data, pools.iter().map(String::as_str));
     data.push('}');
     success(&data, &[], &[])
-}
-
-/// Returns an empty list of rules. The parameters are still validated.
-fn rules(ask: &Ask) -> Answer {
-    let params = &ask.params;
-    match params.get("type").unwrap_or("") {
-        "" | "alert" | "record" => {}
-        other => return Err(BadParameter::invalid("type", format!("not supported value {other:?}")).into()),
-    }
-    params.flag("exclude_alerts", "error converting exclude_alerts")?;
-    for text in params.all("match[]") {
-        sextant_promql::parse_metric_selector(text).map_err(|e| ApiError::bad_data(e.to_string()))?;
-    }
-    let given = |name: &str| params.get(name).filter(|v| !v.is_empty());
-    match (given("group_limit"), given("group_next_token")) {
-        (None, Some(_)) => {
-            let reason = "group_limit needs to be present in order to paginate over the groups";
-            return Err(BadParameter::invalid("group_next_token", reason).into());
-        }
-        (Some(text), _) => match parse_whole(text) {
-            Ok(n) if n > 0 => {}
-            Ok(_) => {
-                return Err(
-                    BadParameter::invalid("group_limit", "group_limit needs to be greater than 0").into()
-                );
-            }
-            Err(e) => {
-                let reason = format!("group_limit needs to be a valid number: strconv.ParseInt: {e}");
-                return Err(BadParameter::invalid("group_limit", reason).into());
-            }
-        },
-        (None, None) => {}
-    }
-    Ok(success("{\"groups\":[]}", &[], &[]))
 }

@@ -1,0 +1,174 @@
+//! Moves alert history from the alerting state to the table `alerts`. A row that is written twice counts once.
+
+use std::{
+    sync::{Arc, atomic::Ordering::Relaxed},
+    time::Duration,
+};
+
+use arrow_array::{Float64Array, RecordBatch};
+use async_trait::async_trait;
+use prost::Message;
+use sextant_alert::{
+    fingerprint,
+    history::{Transition, prefix},
+};
+use sextant_history::Rows;
+use sextant_kv::{KvError, Lease, Store};
+use sextant_model::{Labels, TenantId};
+use sextant_proto::{ErrorClass, WriteError};
+use sextant_tables::{ArrowError, Table, alerts};
+
+use crate::metrics::RulerMetrics;
+
+/// Collects more rows per write.
+const PAUSE: Duration = Duration::from_secs(1);
+const BATCH_BYTES: usize = 2 << 20;
+/// While the table is unavailable, a tenant's oldest rows are dropped beyond this, to leave room for its alerts.
+const BACKLOG_BYTES_MAX: usize = 16 << 20;
+
+/// Stores rows.
+#[async_trait]
+pub trait RowSink: Send + Sync + 'static {
+    /// Returns the number of rows that were rejected for good. The others are durable.
+    async fn write_rows(&self, tenant: &TenantId, table: Table, rows: RecordBatch)
+    -> Result<u64, WriteError>;
+}
+
+pub(crate) struct HistoryWriter {
+    pub store: Store,
+    pub sink: Arc<dyn RowSink>,
+    pub metrics: Arc<RulerMetrics>,
+}
+
+impl HistoryWriter {
+    pub(crate) async fn run(&self, lease: &Lease) {
+        let mut revisions = self.store.watch();
+        let mut was_failing = false;
+        loop {
+            revisions.mark_unchanged();
+            let tenants: Vec<_> = {
+                let view = self.store.view();
+                let scopes = view.scopes().filter(|(scope, _)| view.scan(&prefix(scope)).next().is_some());
+                scopes.filter_map(|(scope, _)| TenantId::new(scope).ok()).collect()
+            };
+            let mut is_failing = false;
+            for tenant in &tenants {
+                if let Err(reason) = self.move_rows(tenant, lease).await {
+                    if !was_failing {
+                        tracing::warn!(%tenant, reason, "alert history is delayed");
+                    }
+                    is_failing = true;
+                }
+            }
+            was_failing = is_failing;
+            if tenants.is_empty() && revisions.changed().await.is_err() {
+                return;
+            }
+            if tenants.is_empty() || is_failing {
+                tokio::time::sleep(PAUSE).await;
+            }
+        }
+    }
+
+    /// Moves the oldest rows.
+    async fn move_rows(&self, tenant: &TenantId, lease: &Lease) -> Result<(), String> {
+        let (mut keys, mut records, mut backlog) = (Vec::new(), Vec::new(), 0);
+        for (key, value) in self.store.view().scan(&prefix(tenant.as_str())) {
+            if backlog < BATCH_BYTES {
+                keys.push(key.to_owned());
+                records.extend(Transition::decode(value.clone()).ok().and_then(|transition| {
+                    Some((Labels::from_canonical(transition.labels.clone()).ok()?, transition))
+                }));
+            }
+            backlog += key.len() + value.len();
+        }
+        let rows = rows(&records).map_err(|error| error.to_string())?;
+        let written = match self.sink.write_rows(tenant, alerts::table(), rows).await {
+            Ok(rejected) => (records.len() as u64).saturating_sub(rejected),
+            Err(error)
+                if backlog > BACKLOG_BYTES_MAX
+                    || [ErrorClass::BadRequest, ErrorClass::TooLarge].contains(&error.class) =>
+            {
+                tracing::warn!(%tenant, %error, rows = keys.len(), "dropping alert history");
+                0
+            }
+            Err(error) => return Err(error.reason),
+        };
+        let forget = self.store.update(|_, transaction| {
+            transaction.fence(lease);
+            keys.iter().for_each(|key| transaction.delete(key));
+            Ok::<_, KvError>(())
+        });
+        forget.await.map_err(|error| error.to_string())?;
+        self.metrics.history_rows.fetch_add(written, Relaxed);
+        self.metrics.dropped_history_rows.fetch_add(keys.len() as u64 - written, Relaxed);
+        Ok(())
+    }
+}
+
+fn rows(records: &[(Labels, Transition)]) -> Result<RecordBatch, ArrowError> {
+    let values: Float64Array = records.iter().map(|(_, transition)| transition.value).collect();
+    let mut rows = Rows::new(records)
+        .integer("time", |(_, t)| t.time.saturating_mul(1_000_000))
+        .integer("active_at", |(_, t)| t.active_at.saturating_mul(1_000_000))
+        .text("state", |(_, t)| &t.state)
+        .with("value", Arc::new(values))
+        .text("fingerprint", |(labels, _)| format!("{:016x}", fingerprint(labels)))
+        .text("rule_group", |(_, t)| &t.rule_group)
+        .text("generator_url", |(_, t)| &t.generator_url)
+        .attributes("labels", |(labels, _)| {
+            labels.iter().map(|(name, value)| (name.into(), value.into())).collect()
+        })
+        .attributes("annotations", |(_, t)| t.annotations.clone());
+    for name in alerts::LABEL_COLUMNS {
+        rows = rows.text(name, |(labels, _)| labels.get(name).unwrap_or_default());
+    }
+    rows.finish(alerts::table())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::AtomicBool;
+
+    use parking_lot::Mutex;
+    use sextant_alert::history::{FIRING, record};
+    use sextant_kv::{Leases, testing::connect};
+
+    use super::*;
+
+    #[derive(Default)]
+    struct Sink {
+        is_down: AtomicBool,
+        rows: Mutex<usize>,
+    }
+
+    #[async_trait]
+    impl RowSink for Sink {
+        async fn write_rows(&self, _: &TenantId, _: Table, rows: RecordBatch) -> Result<u64, WriteError> {
+            if self.is_down.load(Relaxed) {
+                return Err(WriteError::new(ErrorClass::Unavailable, "down"));
+            }
+            *self.rows.lock() += rows.num_rows();
+            Ok(0)
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn rows_wait_in_the_state_while_the_table_is_unavailable() {
+        let (store, sink) =
+            (connect(&Arc::default()).0, Arc::new(Sink { is_down: true.into(), ..Sink::default() }));
+        let mut transaction = store.view().transaction();
+        for time in 0..3 {
+            let transition = Transition { time, state: FIRING.into(), ..Transition::default() };
+            record(&mut transaction, &TenantId::anonymous(), &transition);
+        }
+        store.commit(transaction).await.unwrap();
+        let writer = HistoryWriter { store: store.clone(), sink: sink.clone(), metrics: Arc::default() };
+        tokio::spawn(async move { writer.run(&Leases::alone().hold("").await).await });
+        for (stored, waiting) in [(0, 3), (3, 0)] {
+            tokio::time::sleep(Duration::from_secs(60)).await;
+            assert_eq!((*sink.rows.lock(), store.view().scan("").count()), (stored, waiting));
+            sink.is_down.store(false, Relaxed);
+        }
+    }
+}

@@ -1,0 +1,108 @@
+//! Notices which tenants have Kubernetes history, and when their PrometheusRule objects change.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use parking_lot::RwLock;
+use sextant_kv::{Store, Table};
+use sextant_model::TenantId;
+use sextant_proto::{ShardError, ShardId, TableScan};
+use sextant_storage::TableSource;
+use sextant_tables::{Column, Selection, Signal, kubernetes::resources, texts};
+
+pub(crate) const RULE_KIND: &str = "PrometheusRule";
+
+/// Exists in the alerting state if the tenant has Kubernetes history.
+pub(crate) fn marker(tenant: &str) -> String {
+    format!("{tenant}/kubernetes")
+}
+
+pub(crate) fn marked_tenants(table: &Table) -> BTreeSet<TenantId> {
+    let scopes = table.scopes().filter(|(scope, _)| table.get(&marker(scope)).is_some());
+    scopes.filter_map(|(scope, _)| TenantId::new(scope).ok()).collect()
+}
+
+/// The tenants with a [`marker`]. It is a copy, so that it can be read while the store's view is held.
+#[derive(Clone, Default)]
+pub(crate) struct KnownTenants(Arc<RwLock<BTreeSet<TenantId>>>);
+
+impl KnownTenants {
+    pub(crate) fn contains(&self, tenant: &TenantId) -> bool {
+        self.0.read().contains(tenant)
+    }
+
+    pub(crate) fn replace(&self, tenants: BTreeSet<TenantId>) {
+        *self.0.write() = tenants;
+    }
+
+    pub(crate) async fn follow(&self, store: &Store) {
+        let (mut revisions, mut seen) = (store.watch(), 0);
+        loop {
+            {
+                let view = store.view();
+                let is_marker = |key: &str| key.split_once('/').is_some_and(|(_, rest)| rest == "kubernetes");
+                if view.changed_since(seen).is_none_or(|mut changed| changed.any(|(key, _)| is_marker(key))) {
+                    self.replace(marked_tenants(&view));
+                }
+                seen = view.revision();
+            }
+            if revisions.changed().await.is_err() {
+                return;
+            }
+        }
+    }
+}
+
+/// What was added to a tenant's `resources`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum News {
+    #[default]
+    Nothing,
+    Objects,
+    /// Or possibly so.
+    Rules,
+}
+
+/// Reads each new row of `resources` from the heads, which needs no request to the bucket.
+#[derive(Default)]
+pub(crate) struct ResourceWatch {
+    /// By shard: the position up to which blocks have the rows, and the one up to which they were seen.
+    positions: BTreeMap<ShardId, (u64, u64)>,
+}
+
+impl ResourceWatch {
+    pub(crate) async fn poll(&mut self, source: &TableSource, tenant: &TenantId) -> anyhow::Result<News> {
+        let (table, mut news, mut positions) = (resources(), News::Nothing, self.positions.clone());
+        let kind = Column::Stored(table.spec.schema.index_of("kind")?);
+        for shard in source.shards.shards_of(tenant) {
+            let (covered, seen) = positions.entry(shard).or_default();
+            let selection = Selection { after_position: *seen, ..Selection::default() };
+            let scan = TableScan {
+                tenant: tenant.clone(),
+                table,
+                after: *covered,
+                columns: vec![kind.clone()],
+                selection,
+            };
+            match source.shards.scan_table(shard, scan).await {
+                Ok(rows) => {
+                    for batch in rows.batches.iter().filter(|batch| batch.num_rows() > 0) {
+                        let has_rules = texts(batch.column(0))?.iter().any(|kind| kind == Some(RULE_KIND));
+                        news = news.max(if has_rules { News::Rules } else { News::Objects });
+                    }
+                    *seen = rows.position;
+                }
+                Err(ShardError::StaleManifest(_)) => {
+                    *covered =
+                        source.manifests.of(Signal::Table(table)).refresh(tenant).await?.covered(shard);
+                    news = News::Rules;
+                }
+                Err(error) => return Err(error.into()),
+            }
+        }
+        self.positions = positions;
+        Ok(news)
+    }
+}
