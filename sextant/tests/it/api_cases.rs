@@ -13,25 +13,12 @@ use sextant_proto::remote_write::{
 use crate::binary::{Sextant, encode};
 
 /// Skipped cases, with the reason. `docs/conformance.md` lists them.
-const LEFT_OUT: [(&str, &str); 16] = [
+const LEFT_OUT: [(&str, &str); 4] = [
     ("testEndpoints/53", "there are no Alertmanagers to discover"),
-    ("testEndpoints/67", RULES),
-    ("testEndpoints/68", RULES),
-    ("testEndpoints/69", RULES),
-    ("testEndpoints/70", RULES),
-    ("testEndpoints/71", RULES),
-    ("testEndpoints/72", RULES),
-    ("testEndpoints/73", RULES),
-    ("testEndpoints/74", RULES),
-    ("testEndpoints/76", RULES),
-    ("testEndpoints/77", RULES),
-    ("testEndpoints/78", RULES),
-    ("testEndpoints/79", RULES),
     ("TestParseTime/0", "an empty time is now"),
     ("TestRespondSuccess/1", CODECS),
     ("TestRespondSuccess/4", CODECS),
 ];
-const RULES: &str = "there are no rules yet";
 const CODECS: &str = "the content types are the original unit test's own";
 
 struct Suite {
@@ -135,6 +122,40 @@ fn load_metadata(suite: &Suite, tenant: &str, expected: Option<&Value>) {
     }
 }
 
+/// Stores the groups that the case without filters expects.
+fn load_rules(suite: &Suite, tenant: &str, groups: &Value) {
+    for group in groups.as_array().unwrap() {
+        let rule = |rule: &Value| {
+            let kind = if rule["Type"] == "alerting" { "alert" } else { "record" };
+            json!({kind: rule["Name"], "expr": rule["Query"], "labels": rule["Labels"]})
+        };
+        let rules: Vec<_> = group["Rules"].as_array().unwrap().iter().map(rule).collect();
+        let url = format!(
+            "{}/prometheus/config/v1/rules/{}",
+            suite.sextant.url,
+            encode(group["File"].as_str().unwrap())
+        );
+        let request = suite.sextant.client.post(url).header("X-Scope-OrgID", tenant);
+        let response =
+            request.body(json!({"name": group["Name"], "rules": rules}).to_string()).send().unwrap();
+        assert_eq!(response.status().as_u16(), 202, "{}", response.text().unwrap_or_default());
+    }
+}
+
+/// What does not depend on when the rules ran. The cases capitalize their keys.
+fn definitions(groups: &Value) -> Value {
+    let field = |value: &Value, name: &str| value.get(name).unwrap_or(&value[name.to_lowercase()]).clone();
+    let mut all = Vec::new();
+    for group in groups.as_array().into_iter().flatten() {
+        for rule in field(group, "Rules").as_array().unwrap() {
+            let labels = field(rule, "Labels").as_object().cloned().unwrap_or_default();
+            let texts = ["Name", "Query", "Type"].map(|name| field(rule, name));
+            all.push(json!([field(group, "Name"), field(group, "File"), texts, labels]));
+        }
+    }
+    all.into()
+}
+
 fn path_of(case: &Value) -> String {
     let mut path = case["endpoint"].as_str().unwrap().trim_start_matches("GET ").to_owned();
     let name = &case["params"]["name"];
@@ -216,6 +237,8 @@ fn complaint(case: &Value, status: u16, body: &Value) -> Option<String> {
         if let Some(difference) = differs("data", &expected, &body["data"]) {
             return Some(difference);
         }
+    } else if let Some(groups) = case["response"].get("RuleGroups") {
+        return differs("rules", &definitions(groups), &definitions(&body["data"]["groups"]));
     } else if let Some(response) = case.get("response")
         && let Some(difference) = differs("data", &as_json(response), &body["data"])
     {
@@ -266,6 +289,12 @@ fn prometheus_api_cases() {
             if case["endpoint"] == "GET /api/v1/metadata" {
                 tenant = format!("metadata{i}");
                 load_metadata(&suite, &tenant, case.get("response"));
+            }
+            if case["endpoint"] == "GET /api/v1/rules" {
+                tenant = "rules".to_owned();
+                if case.get("query").is_none() {
+                    load_rules(&suite, &tenant, &case["response"]["RuleGroups"]);
+                }
             }
             let (status, _, body) = suite.get(&tenant, &path_of(case), None);
             complaint(case, status, &body)

@@ -1,1 +1,129 @@
-//! Alerting: context.
+//! What the ruler takes from Kubernetes history, with handwritten uploads; and the table `alerts`.
+
+use std::fs;
+
+use serde_json::{Value, json};
+use sextant_e2e::{Api, Process, now};
+use sextant_testkit::eventually;
+use tempfile::TempDir;
+
+fn version(age_s: i64, action: &str, api_version: &str, kind: &str, name: &str, mut object: Value) -> Value {
+    let (uid, resource_version) = (format!("{kind}-{name}"), (10_000 - age_s).to_string());
+    (object["apiVersion"], object["kind"]) = (api_version.into(), kind.into());
+    object["metadata"] =
+        json!({"name": name, "namespace": "shop", "uid": uid, "resourceVersion": resource_version});
+    json!({"time": (now() as i64 - age_s) * 1_000_000_000, "action": action, "resource_version": resource_version,
+        "manager": "kubectl-edit", "object": object.to_string(),
+        "id": {"api_version": api_version, "kind": kind, "namespace": "shop", "name": name, "uid": uid}})
+}
+
+fn upload(api: &Api, cluster: &str, versions: &[Value]) {
+    let body = json!({"cluster": cluster, "versions": versions}).to_string();
+    assert_eq!(eventually(|| api.post("/api/v1/kubernetes/upload", &body)), "");
+}
+
+fn wait_for<T: std::fmt::Debug + PartialEq>(expected: T, read: impl Fn() -> Result<T, String>) {
+    eventually(|| {
+        read().and_then(|found| if found == expected { Ok(()) } else { Err(format!("{found:?}")) })
+    });
+}
+
+fn texts(api: &Api, sql: &str) -> Result<Vec<String>, String> {
+    Ok(api.sql(sql)?.iter().map(|row| row["x"].as_str().unwrap_or("NULL").to_owned()).collect())
+}
+
+#[test]
+fn alerts_of_rules_and_posted_ones_name_the_edit_before_them() {
+    let dir = TempDir::new().unwrap();
+    let file = dir.path().join("rules.yml");
+    let rule = "{alert: Slow, expr: vector(2), for: 2s, labels: {namespace: shop, deployment: web}}";
+    let flags =
+        ["--ruler.rule-files", file.to_str().unwrap(), "--ruler.external-url=https://example.org/sextant/"];
+    fs::write(&file, "groups: []").unwrap();
+    let mut backend = Process::backend(&flags);
+    let api = backend.api();
+    let pod = json!({"containers": [{"name": "web", "envFrom": [{"configMapRef": {"name": "settings"}}]}]});
+    let config = |age, action, name, mode| {
+        version(age, action, "v1", "ConfigMap", name, json!({"data": {"mode": mode}}))
+    };
+    let web =
+        version(7200, "listed", "apps/v1", "Deployment", "web", json!({"spec": {"template": {"spec": pod}}}));
+    upload(
+        &api,
+        "one",
+        &[web, config(7200, "listed", "settings", "a"), config(7200, "listed", "other", "a")],
+    );
+    upload(&api, "one", &[config(120, "listed", "settings", "b"), config(60, "listed", "other", "b")]);
+    // The built-in rules follow the first upload.
+    wait_for(true, || Ok(api.get("/api/v1/rules", &[])?.contains("\"builtin/")));
+
+    fs::write(&file, format!("groups: [{{name: g, interval: 1s, rules: [{rule}]}}]")).unwrap();
+    let posted = json!([{"labels": {"alertname": "Posted", "namespace": "shop", "workload": "web"}}, {"labels": {"alertname": "Plain"}}]);
+    api.post("/alertmanager/api/v2/alerts", &posted.to_string()).unwrap();
+    let annotations = |name: &str, wanted: &str| {
+        eventually(|| {
+            let alerts =
+                api.json("/alertmanager/api/v2/alerts", &[("filter", &format!("alertname={name}"))])?;
+            Some(alerts[0]["annotations"].clone())
+                .filter(|a| a.to_string().contains(wanted))
+                .ok_or(alerts.to_string())
+        })
+    };
+    for name in ["Slow", "Posted"] {
+        let found = annotations(name, "likely_cause");
+        let cause = found["likely_cause"].as_str().unwrap();
+        assert!(cause.starts_with("ConfigMap settings") && cause.contains("by kubectl-edit, 2m"), "{found}");
+        let link =
+            found["changes_url"].as_str().unwrap().strip_prefix("https://example.org/sextant").unwrap();
+        assert!(link.starts_with("/ui/changes?"), "{link}");
+        assert!(api.get(link, &[]).unwrap().contains("settings"));
+    }
+    assert_eq!(annotations("Plain", "{"), json!({}));
+
+    backend.start();
+    fs::write(&file, "groups: []").unwrap();
+    let history = "SELECT concat_ws(' ', alertname, state, value, labels['deployment']) AS x FROM alerts
+        WHERE alertname IN ('Slow', 'Posted') ORDER BY alertname, time";
+    let expected = ["Posted firing", "Slow pending 2.0 web", "Slow firing 2.0 web", "Slow resolved 2.0 web"];
+    wait_for(expected.map(String::from).to_vec(), || texts(&api, history));
+    api.flush();
+    assert_eq!(texts(&api, history).unwrap(), expected);
+}
+
+#[test]
+fn a_prometheus_rule_runs_for_its_own_cluster_until_it_is_deleted() {
+    let mut backend = Process::backend(&["--ruler.builtin-rules=off"]);
+    let api = backend.api();
+    for (cluster, lines) in [("one", 1), ("two", 2)] {
+        let values: Vec<_> =
+            (0..lines).map(|i| json!([format!("{}", now() as i64 * 1_000_000_000 - i), "failed"])).collect();
+        let push = json!({"streams": [{"stream": {"cluster": cluster, "app": "web"}, "values": values}]});
+        api.post("/loki/api/v1/push", &push.to_string()).unwrap();
+    }
+    let object = |age, action, expr: &str| {
+        let rule = json!({"alert": "Failing", "expr": expr, "annotations": {"lines": "{{ $value }}"}});
+        let spec = json!({"spec": {"groups": [{"name": "g", "interval": "1s", "rules": [rule]}]}});
+        version(age, action, "monitoring.coreos.com/v1", "PrometheusRule", "rules", spec)
+    };
+    let firing = || {
+        let alerts = api.json("/alertmanager/api/v2/alerts", &[])?;
+        let text = |alert: &Value| {
+            format!("{} {}", alert["labels"]["cluster"], alert["annotations"]["lines"]).replace('"', "")
+        };
+        let mut all: Vec<_> = alerts.as_array().unwrap().iter().map(text).collect();
+        all.sort();
+        Ok(all.join(", "))
+    };
+    let count = r#"sum(count_over_time({app="web"} |= "failed" [1h]))"#;
+    for cluster in ["one", "two"] {
+        upload(&api, cluster, &[object(30, "created", count)]);
+    }
+    wait_for("one 1, two 2".to_owned(), firing);
+
+    upload(&api, "one", &[object(20, "updated", "sum(")]);
+    wait_for(true, || Ok(backend.log().contains("kubernetes/one/shop/rules")));
+    upload(&api, "two", &[object(10, "deleted", count)]);
+    api.flush();
+    backend.start();
+    wait_for("one 1".to_owned(), firing);
+}
