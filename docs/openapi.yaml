@@ -1063,6 +1063,28 @@ paths:
       responses:
         '200': {$ref: '#/components/responses/Data'}
         default: {$ref: '#/components/responses/Error'}
+  /ui/changes:
+    get:
+      tags: [Kubernetes]
+      summary: The target of the annotation `changes_url`; takes the parameters of /api/v1/changes
+      responses:
+        '307': {description: A redirect to the ranked changes}
+  /graph:
+    get:
+      tags: [Kubernetes]
+      summary: The source of an alert; takes its expression as `g0.expr`
+      responses:
+        '307': {description: A redirect to the result of the expression}
+  /runbooks/{alert}:
+    get:
+      tags: [Kubernetes]
+      summary: The runbook of a built-in alert
+      security: []
+      parameters:
+        - {name: alert, in: path, required: true, schema: {type: string}}
+      responses:
+        '200': {description: Markdown as plain text}
+        '404': {description: No built-in alert has this name}
   /api/v1/changes/annotations:
     get:
       tags: [Kubernetes]

@@ -21,7 +21,7 @@ pub(super) fn access(method: &Method, path: &str) -> Option<Access> {
     let is_get = *method == Method::GET || *method == Method::HEAD;
     let to_change = match path {
         "/alertmanager/-/healthy" | "/alertmanager/-/ready" if is_get => return Some(Access::Open),
-        "/alertmanager" | "/alertmanager/" | "/ui/changes" if *method == Method::GET => {
+        "/alertmanager" | "/alertmanager/" | "/graph" | "/ui/changes" if *method == Method::GET => {
             return Some(Access::Known);
         }
         _ if is_get && path.starts_with("/runbooks/") && !path.contains('_') => return Some(Access::Open),

@@ -12,8 +12,8 @@ use sextant_querier_engine::Querier;
 use super::{
     answers::{ApiError, success},
     json::push_strings,
-    params::{BadParameter, Params, parse_whole},
-    prometheus::{Answer, Ask, get_only},
+    params::{BadParameter, Params},
+    prometheus::{Answer, get_only},
 };
 
 /// Information about the process that hosts the querier.
