@@ -58,7 +58,7 @@ impl Pack {
                 let others = clusters
                     .iter()
                     .flatten()
-                    .map(|cluster| Matcher::new(MatchOp::NotEqual, CLUSTER_LABEL, cluster));
+                    .map(|cluster| Matcher::new(CLUSTER_LABEL, MatchOp::NotEqual, cluster));
                 let others: Vec<_> = others.collect::<Result<_, _>>().map_err(|e| e.to_string())?;
                 rule.expr = restrict_query(&rule.expr, rule.language, &others)?;
             }

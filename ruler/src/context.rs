@@ -161,7 +161,7 @@ impl Shared {
             Err(error) => {
                 tracing::debug!(%error, tenant = %subject.tenant, "cannot find the changes before an alert");
                 self.metrics.failed_searches.fetch_add(1, Relaxed);
-                PAUSES.get(entry.annotations.is_some().into())
+                PAUSES.get(usize::from(entry.annotations.is_some()))
             }
         };
         entry.due = pause.map(|pause| Instant::now() + *pause);
