@@ -125,7 +125,8 @@ impl Api {
 
     pub fn post(&self, path: &str, body: &str) -> Result<String, String> {
         let flags = ["-sS", "--fail-with-body", "--noproxy", "*", "--max-time", "100", "--data-binary", "@-"];
-        output(Command::new("curl").args(flags).arg(format!("{}{path}", self.0)), body)
+        let json = body.starts_with(['{', '[']).then_some("-HContent-Type: application/json");
+        output(Command::new("curl").args(flags).args(json).arg(format!("{}{path}", self.0)), body)
     }
 
     pub fn get(&self, path: &str, params: &[(&str, &str)]) -> Result<String, String> {

@@ -1,6 +1,6 @@
 //! What the ruler takes from Kubernetes history, with handwritten uploads; and the table `alerts`.
 
-use std::fs;
+use std::{fs, process::Command};
 
 use serde_json::{Value, json};
 use sextant_e2e::{Api, Process, now};
@@ -13,7 +13,7 @@ fn version(age_s: i64, action: &str, api_version: &str, kind: &str, name: &str, 
     object["metadata"] =
         json!({"name": name, "namespace": "shop", "uid": uid, "resourceVersion": resource_version});
     json!({"time": (now() as i64 - age_s) * 1_000_000_000, "action": action, "resource_version": resource_version,
-        "manager": "kubectl-edit", "object": object.to_string(),
+        "manager": "kubectl-edit", "written": (now() as i64 - age_s) * 1_000_000_000, "object": object.to_string(),
         "id": {"api_version": api_version, "kind": kind, "namespace": "shop", "name": name, "uid": uid}})
 }
 
@@ -76,7 +76,11 @@ fn alerts_of_rules_and_posted_ones_name_the_edit_before_them() {
         let link =
             found["changes_url"].as_str().unwrap().strip_prefix("https://example.org/sextant").unwrap();
         assert!(link.starts_with("/ui/changes?"), "{link}");
-        assert!(api.get(link, &[]).unwrap().contains("settings"));
+        let page = Command::new("curl")
+            .args(["-sSL", "--noproxy", "*", &format!("{}{link}", api.0)])
+            .output()
+            .unwrap();
+        assert!(String::from_utf8_lossy(&page.stdout).contains("ConfigMap settings"), "{page:?}");
     }
     assert_eq!(annotations("Plain", "{"), json!({}));
 
@@ -84,7 +88,7 @@ fn alerts_of_rules_and_posted_ones_name_the_edit_before_them() {
     fs::write(&file, "groups: []").unwrap();
     let history = "SELECT concat_ws(' ', alertname, state, value, labels['deployment']) AS x FROM alerts
         WHERE alertname IN ('Slow', 'Posted') ORDER BY alertname, time";
-    let expected = ["Posted firing", "Slow pending 2.0 web", "Slow firing 2.0 web", "Slow resolved 2.0 web"];
+    let expected = ["Posted firing", "Slow pending 2.0 web", "Slow firing 2.0 web", "Slow resolved web"];
     wait_for(expected.map(String::from).to_vec(), || texts(&api, history));
     api.flush();
     assert_eq!(texts(&api, history).unwrap(), expected);

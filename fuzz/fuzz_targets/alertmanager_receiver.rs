@@ -1,0 +1,6 @@
+#![no_main]
+
+use libfuzzer_sys::fuzz_target;
+use sextant_alert_receivers::fuzz::fuzz_receiver;
+
+fuzz_target!(|data: &[u8]| fuzz_receiver(data));

@@ -1,0 +1,6 @@
+#![no_main]
+
+use libfuzzer_sys::fuzz_target;
+use sextant_rule_scheduler::fuzz_prometheus_file;
+
+fuzz_target!(|data: &[u8]| fuzz_prometheus_file(data));
