@@ -142,7 +142,9 @@ fn timers_and_good_rules_survive_a_kill_and_a_bad_edit() {
 
 #[test]
 fn both_ruler_apis_keep_tenants_and_sources_apart() {
-    let backend = Process::backend(&["--multi-tenancy", "--limits.max-rule-groups=2"]);
+    let dir = TempDir::new().unwrap();
+    let limits = write(&dir, "limits.yml", "defaults: {max_rule_groups: 2}");
+    let backend = Process::backend(&["--multi-tenancy", "--limits-file", &limits]);
     let api = backend.api();
     let (mimir, loki) = ("/prometheus/config/v1/rules", "/loki/api/v1/rules");
     let metrics = "name: a/b c\nrules:\n- alert: Always\n  expr: vector(1)\n";
@@ -266,6 +268,10 @@ groups:
             let (status, body) = call(api, "", &format!("GET /api/v1/{path}"), "");
             let mut body = serde_json::from_str(&body).unwrap();
             without_times(&mut body);
+            // Prometheus lists them in no order.
+            if let Some(Value::Array(alerts)) = body.pointer_mut("/data/alerts") {
+                alerts.sort_by_key(|alert| alert["labels"]["alertname"].to_string());
+            }
             (status, body)
         });
         assert!(own == expected, "{path}:\n{} {}\n{} {}", own.0, own.1, expected.0, expected.1);
