@@ -30,9 +30,9 @@ fn amtool_manages_alerts_and_silences_and_reads_the_configuration() {
     let id = amtool("silence add Slow node=~[0-9]+ --author=ada --comment=first --duration=1h");
     assert_eq!(query("alert query"), json!([]));
     assert_eq!(query("alert query --silenced")[0]["status"]["silencedBy"], json!([id]));
-    assert_eq!(amtool(&format!("silence update --quiet --comment=second --duration=2h {id}")), id);
+    amtool(&format!("silence update --comment=second --duration=2h {id}"));
     let exported = query("silence query alertname=Slow");
-    assert_eq!(exported[0]["comment"], "second");
+    assert_eq!([&exported[0]["id"], &exported[0]["comment"]], [id.as_str(), "second"]);
     amtool(&format!("silence expire {id}"));
     assert_eq!(amtool("silence query --quiet --expired"), id);
     assert_eq!(items(&query("alert query")).len(), 1);

@@ -7,6 +7,8 @@ use sextant_testkit::{eventually, kube::output, needs, suite};
 
 use super::fixture::{Client, FUTURE, PAST, Setup, items, labels, silence};
 
+/// The peer keeps a time's zone, and we answer in UTC.
+const ZONED: [&str; 2] = ["2001-01-01T02:00:00.123+02:00", "2001-01-01T00:00:00.123Z"];
 const UNKNOWN_ID: &str = "00000000-0000-4000-8000-000000000000";
 
 /// Removes what differs between runs: the ids of silences, the server's URL, and times that the script did not set.
@@ -15,11 +17,16 @@ fn normalized(value: &Value, ids: &[String]) -> Value {
     match value {
         Value::Array(list) => list.iter().map(|item| normalized(item, ids)).collect(),
         Value::Object(fields) => (fields.iter())
+            // The peer omits a silence's empty annotations, although its specification requires them.
+            .filter(|(key, value)| {
+                !(*key == "annotations" && fields.contains_key("id") && **value == json!({}))
+            })
             .map(|(key, value)| match key.as_str() {
                 "externalURL" => (key.clone(), json!(value.is_string())),
                 _ => (key.clone(), normalized(value, ids)),
             })
             .collect(),
+        Value::String(text) if text == ZONED[0] => json!(ZONED[1]),
         Value::String(text) if is_recent(text) => json!("recently"),
         _ => ids.iter().position(|id| value == id).map_or_else(|| value.clone(), |n| json!(format!("${n}"))),
     }
@@ -83,10 +90,10 @@ impl Transcript<'_> {
             {"labels": labels("alertname=NodeDown severity=critical node=1"), "generatorURL": "http://127.0.0.1/g"},
             {"labels": labels("alertname=Slow severity=warning node=1"), "annotations": {"a": "<é>", "empty": ""}},
             {"labels": labels("alertname=Slow severity=warning node=2 empty="), "startsAt": PAST, "endsAt": FUTURE},
-            {"labels": labels("alertname=Full team=a k8s.pod=é"), "startsAt": "2001-01-01T02:00:00.123+02:00"},
+            {"labels": labels("alertname=Full team=a k8s.pod=é"), "startsAt": ZONED[0]},
             {"labels": labels("alertname=Full team=b")},
             {"labels": labels("alertname=Night hours=muted")},
-            {"labels": labels("alertname=Night hours=inactive")},
+            {"labels": labels("alertname=Weekend hours=inactive")},
             {"labels": labels("alertname=Over"), "endsAt": PAST},
         ]);
         self.post_silence(silence("team", "b|c", true), json!({"annotations": {"ticket": "7"}}));
@@ -193,11 +200,10 @@ fn answers_match_prometheus_alertmanager() {
     compare(|_, client| {
         let Transcript { ids, exchanges, .. } = transcript(client);
         let entry = |(method, path, body, status, answer): (_, String, _, _, Value)| {
-            // The wording of errors is free. The specification has no 422, which the peer sends for a malformed request.
+            // The wording of errors is free.
             let answer = match status {
                 200 => normalized(&answer, &ids),
-                422 => json!(400),
-                _ => json!(status),
+                _ => json!({"status": status, "has_code": answer["code"].is_number()}),
             };
             (format!("{method} {path} {body}"), answer)
         };
@@ -214,8 +220,10 @@ spec = yaml.safe_load(open(sys.argv[1]))
 for method, path, _, status, answer in json.load(sys.stdin):
     path = re.sub('^/silence/.*', '/silence/{silenceID}', path.partition('?')[0])
     response = spec['paths'][path][method.lower()]['responses'].get(str(status))
-    assert response or 400 <= status < 500, (method, path, status)
-    response = spec['responses'][response['$ref'].split('/')[-1]] if '$ref' in (response or {}) else response or {}
+    if status in (400, 422) and set(answer) == {'code', 'message'}:
+        continue  # The peer's answer to a malformed request, which its specification lacks.
+    assert response, (method, path, status)
+    response = spec['responses'][response['$ref'].split('/')[-1]] if '$ref' in response else response
     jsonschema.Draft4Validator({**response.get('schema', {}), 'definitions': spec['definitions']}).validate(answer)
 "#;
     let setup = Setup::new();
