@@ -54,7 +54,11 @@ impl Run<'_> {
         for (server, attempt) in servers.iter().cycle().skip(random.below(servers.len())).zip(1..) {
             let timeout = (FIRST_TIMEOUT * attempt).min(self.args.request_timeout);
             let why = match Client::with_timeout(server, timeout).request(method, path, &headers, body) {
-                Ok(answer) if answer.status < 300 => {
+                // An earlier attempt may have deleted it.
+                Ok(answer)
+                    if answer.status < 300
+                        || (method, answer.status, attempt > 1) == ("DELETE", 404, true) =>
+                {
                     return Ok(Reply { body: answer.body, was_retried: attempt > 1 });
                 }
                 Ok(answer) if answer.status < 500 && answer.status != 429 => {
