@@ -7,7 +7,7 @@ use std::{
     sync::Arc,
 };
 
-use arrow_array::{ArrayRef, RecordBatch, cast::AsArray, types::TimestampNanosecondType};
+use arrow_array::RecordBatch;
 use arrow_schema::ArrowError;
 use arrow_select::filter::filter_record_batch;
 use futures::{StreamExt, TryStreamExt, stream};
@@ -18,7 +18,9 @@ use sextant_model::TenantId;
 use sextant_proto::ShardError;
 use sextant_storage::{StorageError, TableSource, TableView};
 use sextant_tables::{
-    Column, Filter, Keys, Selection, Table, batch_bytes, filter_rows, kubernetes, row_hashes, texts,
+    Column, Filter, Keys, Selection, Table, batch_bytes, filter_rows,
+    kubernetes::{self, RESOURCE_STATE},
+    texts,
 };
 
 use crate::decode::{events_of, versions_of, writes_of};
@@ -91,19 +93,6 @@ impl Rows {
     }
 }
 
-/// The columns that [`places`] reads.
-const PLACE: [&str; 4] = ["time", "action", "cluster", "uid"];
-
-/// For each row, a hash of its object and its order among that object's versions.
-fn places(arrays: &[ArrayRef]) -> std::result::Result<Vec<(u128, (i64, bool))>, ArrowError> {
-    let objects =
-        row_hashes(&RecordBatch::try_from_iter(arrays[2..].iter().map(|a| ("", a.clone())))?, &[0, 1])?;
-    let times = arrays[0].as_primitive::<TimestampNanosecondType>().values().iter().copied();
-    let actions = texts(&arrays[1])?;
-    let deleted = actions.iter().map(|action| action == Some(Action::Deleted.name()));
-    Ok(objects.into_iter().zip(times.zip(deleted)).collect())
-}
-
 /// Calls `each` with the selected rows of the heads and blocks.
 async fn scan(
     view: &TableView,
@@ -170,10 +159,10 @@ impl History<'_> {
 
     /// Narrows `rows` to the latest of each object. Finding them takes only four small columns.
     pub(crate) async fn latest(&self, view: &TableView, mut rows: Rows, with_deleted: bool) -> Result<Rows> {
-        let (place, mut latest) = (columns(view.table, &PLACE), HashMap::new());
+        let (place, mut latest) = (RESOURCE_STATE.place_columns(view.table), HashMap::new());
         let note = |batch: RecordBatch| {
             let before = latest.len();
-            for (object, place) in places(batch.columns())? {
+            for (object, place) in RESOURCE_STATE.places(batch.columns())? {
                 let known = latest.entry(object).or_insert(place);
                 *known = place.max(*known);
             }
@@ -185,7 +174,11 @@ impl History<'_> {
         rows.selection.time = start..=*rows.selection.time.end();
         let latest = Arc::new(latest);
         rows.filters.push(Filter::new(place, move |arrays| {
-            Ok(places(arrays)?.iter().map(|(object, place)| latest.get(object) == Some(place)).collect())
+            Ok(RESOURCE_STATE
+                .places(arrays)?
+                .iter()
+                .map(|(object, place)| latest.get(object) == Some(place))
+                .collect())
         }));
         Ok(rows)
     }

@@ -6,6 +6,8 @@ use arrow_schema::{DataType, Field, Schema};
 
 use crate::{StateKey, Table, TableSpec, text_type, time_type};
 
+pub const RESOURCE_STATE: StateKey = StateKey { columns: &["cluster", "uid"], end: ("action", "deleted") };
+
 pub(crate) fn text(name: &str) -> Field {
     Field::new(name, text_type(), false)
 }
@@ -50,7 +52,7 @@ pub(crate) fn specs() -> [TableSpec; 3] {
         sort_key: &["cluster", "kind", "namespace", "name", "uid", "time"],
         unique_key: &["cluster", "uid", "resource_version", "action"],
         lookup_key: Some("uid"),
-        state_key: Some(StateKey { columns: &["cluster", "uid"], end: ("action", "deleted") }),
+        state_key: Some(RESOURCE_STATE),
     };
     let events = TableSpec {
         id: 3,

@@ -25,6 +25,7 @@ mod layout;
 mod order;
 pub mod spans;
 mod spec;
+mod state;
 mod text;
 
 pub use arrow_schema::ArrowError;
