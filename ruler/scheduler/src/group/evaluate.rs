@@ -169,7 +169,7 @@ impl Held<'_> {
             let error = shortened(state.health.error().unwrap_or_default());
             if !error.is_empty() && !failed_before {
                 let (tenant, group) = (&self.id.tenant, self.names.lock().group.clone());
-                tracing::warn!(%tenant, group, rule = rule.name, error, "a rule fails; its alerts stay as they are");
+                tracing::warn!(%tenant, group, rule = rule.name, error, "a rule fails");
             }
             RuleStatus { id: state.id(), seconds: state.duration.as_secs_f64(), error }
         });
