@@ -129,7 +129,7 @@ limits! {
     /// Silences, including those that expired within the last five days.
     max_silences: usize = 20_000,
     /// Size of the tenant's stored rules, alerts, silences and notification log, in bytes. All tenants together have 128 MiB.
-    max_alerting_state_bytes: u64 as "bytes" = 64 << 20,
+    max_alerting_state_bytes: u64 as "bytes" = 96 << 20,
     /// Notifications per second of the tenant's Alertmanager. More are delayed.
     notification_rate: f64 as "rate" = 0.0,
     /// The longest time range of a query.

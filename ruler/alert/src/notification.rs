@@ -2,7 +2,7 @@
 
 use sextant_model::Labels;
 
-use crate::{Alert, Annotations};
+use crate::Alert;
 
 /// What one integration of a receiver delivers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -11,8 +11,6 @@ pub struct Notification {
     /// As Prometheus' Alertmanager writes it, such as `{}/{team="a"}:{alertname="Down"}`.
     pub group_key: String,
     pub group_labels: Labels,
-    /// The `labels` of the route.
-    pub route_labels: Annotations,
     /// Why it is sent, in the words of Prometheus' Alertmanager, such as `first notification`.
     pub reason: String,
     /// In the order of delivery; never empty. Those with an end are resolved.

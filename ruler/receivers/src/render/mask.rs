@@ -103,13 +103,11 @@ impl Fields<'_> {
                 ..*alert
             })
         };
-        let Notification { receiver, group_key, group_labels, route_labels, reason, external_url, .. } =
-            self.notification;
+        let Notification { receiver, group_key, group_labels, reason, external_url, .. } = self.notification;
         Ok(Notification {
             receiver: receiver.clone(),
             group_key: group_key.clone(),
             group_labels: labels(group_labels)?,
-            route_labels: route_labels.clone(),
             reason: reason.clone(),
             alerts: self.data.alerts.iter().map(alert).collect::<Result<_>>()?,
             external_url: external_url.clone(),
