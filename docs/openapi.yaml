@@ -1068,13 +1068,16 @@ paths:
       tags: [Kubernetes]
       summary: The target of the annotation `changes_url`; takes the parameters of /api/v1/changes
       responses:
-        '307': {description: A redirect to the ranked changes}
+        '200': {description: 'After a redirect, the ranked changes'}
   /graph:
     get:
       tags: [Kubernetes]
-      summary: The source of an alert; takes its expression as `g0.expr`
+      summary: The source of an alert
+      parameters:
+        - {name: g0.expr, in: query, required: true, schema: {type: string}, example: up}
+        - {name: language, in: query, schema: {type: string, enum: [logql, traceql, sql]}}
       responses:
-        '307': {description: A redirect to the result of the expression}
+        '200': {description: 'After a redirect, the result of the expression'}
   /runbooks/{alert}:
     get:
       tags: [Kubernetes]

@@ -1,4 +1,5 @@
 #![no_main]
+//! A journal file.
 
 use libfuzzer_sys::fuzz_target;
 use sextant_agent_logs::fuzz_journal;

@@ -1,4 +1,5 @@
 #![no_main]
+//! Requests to the Alertmanager's API.
 
 use libfuzzer_sys::fuzz_target;
 use sextant_alertmanager::fuzz::fuzz_bodies;

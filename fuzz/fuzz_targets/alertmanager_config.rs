@@ -1,4 +1,5 @@
 #![no_main]
+//! An `alertmanager.yml`.
 
 use libfuzzer_sys::fuzz_target;
 use sextant_alert_routing::fuzz::fuzz_config;

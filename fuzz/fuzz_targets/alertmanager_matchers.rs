@@ -1,4 +1,5 @@
 #![no_main]
+//! The Alertmanager's matchers.
 
 use libfuzzer_sys::fuzz_target;
 use sextant_alert_routing::fuzz::fuzz_matchers;

@@ -1,4 +1,5 @@
 #![no_main]
+//! A receiver, and a notification for it.
 
 use libfuzzer_sys::fuzz_target;
 use sextant_alert_receivers::fuzz::fuzz_receiver;

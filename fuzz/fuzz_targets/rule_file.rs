@@ -1,4 +1,5 @@
 #![no_main]
+//! A rule file.
 
 use libfuzzer_sys::fuzz_target;
 use sextant_rules::fuzz_rule_file;

@@ -1,4 +1,5 @@
 #![no_main]
+//! The ruler's part of a `prometheus.yml`.
 
 use libfuzzer_sys::fuzz_target;
 use sextant_rule_scheduler::fuzz_prometheus_file;

@@ -71,6 +71,11 @@ impl Leases {
         Self { slots: (0..SLOTS).map(|_| watch::Sender::new(None)).collect(), shared: Some((store, id)) }
     }
 
+    /// Whether other processes may share the store.
+    pub fn is_shared(&self) -> bool {
+        self.shared.is_some()
+    }
+
     /// Waits until this process holds a unit. The store's copy then has everything that the previous holder wrote.
     pub async fn hold(&self, unit: &str) -> Lease {
         let mut slot = self.slots[xxh3_64(unit.as_bytes()) as usize % SLOTS].subscribe();
@@ -102,8 +107,22 @@ impl Leases {
         }
         let grants: Vec<_> = (0..SLOTS).filter_map(|slot| self.revoke(slot)).collect();
         let grants = grants.iter().chain(member.held.values().map(|(_, grant)| grant));
-        while grants.clone().any(|grant| grant.strong_count() > 0) {
-            tokio::time::sleep(Duration::from_millis(10)).await;
+        let dropped = async {
+            while grants.clone().any(|grant| grant.strong_count() > 0) {
+                tokio::time::sleep(Duration::from_millis(10)).await;
+            }
+        };
+        // Without heartbeats, others would take over what is still in flight.
+        let heartbeats = async {
+            let Some((store, id)) = &self.shared else { return std::future::pending().await };
+            loop {
+                tokio::time::sleep(HEARTBEAT).await;
+                let _ = heartbeat(store, id).await;
+            }
+        };
+        tokio::select! {
+            () = dropped => {}
+            () = heartbeats => {}
         }
         if let Some((store, id)) = &self.shared {
             let leave = store.update(|_, transaction| {
@@ -122,6 +141,12 @@ impl Leases {
     }
 }
 
+async fn heartbeat(store: &Store, id: &str) -> Result<(), KvError> {
+    let mut transaction = store.view().transaction();
+    transaction.put(format!("{MEMBERS}{id}"), "");
+    store.commit(transaction).await
+}
+
 struct Member<'a> {
     leases: &'a Leases,
     /// The revision and grant of each slot, until nobody uses it.
@@ -132,9 +157,7 @@ struct Member<'a> {
 
 impl Member<'_> {
     async fn round(&mut self, store: &Store, id: &str) -> Result<(), KvError> {
-        let mut heartbeat = store.view().transaction();
-        heartbeat.put(format!("{MEMBERS}{id}"), "");
-        store.commit(heartbeat).await?;
+        heartbeat(store, id).await?;
         let changes = self.reconcile(&store.view(), id);
         if !changes.is_empty() {
             store.commit(changes).await?;

@@ -13,5 +13,4 @@ mod start;
 
 pub use history::RowSink;
 pub use metrics::describe_metrics;
-pub use sextant_rule_scheduler::read_routes;
-pub use start::{Dependencies, HistoryOf, Ruler, keys, start};
+pub use start::{Dependencies, HistoryOf, Ruler, keys, serve_reads, start};

@@ -1,5 +1,7 @@
 //! The pages that notifications link to.
 
+use std::collections::HashMap;
+
 use axum::{
     Router,
     extract::{Path, RawQuery},
@@ -30,10 +32,17 @@ async fn changes(RawQuery(query): RawQuery) -> Redirect {
 
 /// The source of an alert, in Prometheus' form.
 async fn graph(RawQuery(query): RawQuery) -> Redirect {
-    let query = query.unwrap_or_default();
-    let expr = form_urlencoded::parse(query.as_bytes()).filter(|(name, _)| name == "g0.expr").take(1);
-    let query = form_urlencoded::Serializer::new(String::new())
-        .extend_pairs(expr.map(|(_, text)| ("query", text)))
-        .finish();
-    Redirect::temporary(&format!("api/v1/query?{query}"))
+    let params: HashMap<_, _> =
+        form_urlencoded::parse(query.as_deref().unwrap_or_default().as_bytes()).collect();
+    let route = match params.get("language").map(AsRef::as_ref) {
+        Some("logql") => "loki/api/v1/query?query",
+        Some("traceql") => "tempo/api/metrics/query?q",
+        Some("sql") => "api/v1/sql?query",
+        _ => "api/v1/query?query",
+    };
+    let expr = params.get("g0.expr").map_or("", AsRef::as_ref);
+    Redirect::temporary(&format!(
+        "{route}={}",
+        String::from_iter(form_urlencoded::byte_serialize(expr.as_bytes()))
+    ))
 }

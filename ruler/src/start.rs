@@ -86,9 +86,9 @@ impl Ruler {
             .collect()
     }
 
-    /// Adds the current values to `metrics`.
-    pub fn collect_metrics(&self, metrics: &mut Metrics) {
-        self.scheduler.collect_metrics(metrics);
+    /// Adds the current values to `metrics`, for the tenants in `only` if it is given.
+    pub fn collect_metrics(&self, metrics: &mut Metrics, only: Option<&[TenantId]>) {
+        self.scheduler.collect_metrics(metrics, only);
         let state_bytes = self.store.view().bytes();
         self.metrics.collect(metrics, state_bytes);
         self.alertmanager.collect_metrics(metrics);
@@ -129,9 +129,7 @@ pub fn start(process: &mut Process, dependencies: Dependencies) -> Result<Ruler>
         external_url,
     };
     let scheduler = sextant_rule_scheduler::start(process, dependencies)?;
-    let reads = crate::read_routes(store.clone(), process);
-    process.routes.prometheus.push(reads);
-    process.routes.root.push(pages::routes());
+    serve_reads(process, store.clone());
 
     let catalog = scheduler.catalog().clone();
     let sources = Sources { store: store.clone(), catalog, tables, history_of, pack, builtin };
@@ -160,6 +158,13 @@ pub fn start(process: &mut Process, dependencies: Dependencies) -> Result<Ruler>
         }
     });
     Ok(ruler)
+}
+
+/// Lists rules and alerts, and serves the links of notifications. Queriers do this too, since clients know their address.
+pub fn serve_reads(process: &mut Process, store: Store) {
+    let reads = sextant_rule_scheduler::read_routes(store, process);
+    process.routes.prometheus.push(reads);
+    process.routes.root.push(pages::routes());
 }
 
 /// For work that can be dropped at any point.

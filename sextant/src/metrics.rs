@@ -29,7 +29,7 @@ pub fn collect(roles: &Overview, only: Option<&[TenantId]>) -> Metrics {
         generator.collect(m);
     }
     if let Some(ruler) = &roles.ruler {
-        ruler.collect_metrics(m);
+        ruler.collect_metrics(m, only);
     }
     if let Some(agent) = &roles.agent {
         agent.collect_metrics(m);

@@ -70,9 +70,3 @@ pub async fn start(
     };
     sextant_ruler::start(process, dependencies)
 }
-
-/// Lets a querier list rules and alerts, since clients expect them at the address of the query API.
-pub fn serve_reads(process: &mut Process, shards: &Shards) {
-    let routes = sextant_ruler::read_routes(shards.alerting(), process);
-    process.routes.prometheus.push(routes);
-}

@@ -121,7 +121,7 @@ async fn run(role: Role, config: Config, budget: Budget) -> Result<()> {
     if let Some(querier) = querier.clone().filter(|_| role.rules()) {
         ruler = Some(crate::ruler::start(&mut process, &shards, querier, sink(), tables(), http).await?);
     } else if role.queries() {
-        crate::ruler::serve_reads(&mut process, &shards);
+        sextant_ruler::serve_reads(&mut process, shards.alerting());
     }
     let generator = role.compacts().then(|| sextant_generator::start(&mut process, tables(), sink()));
     own_traces::start(&mut process, role.name(), cli::version())?;

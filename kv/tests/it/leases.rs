@@ -1,3 +1,5 @@
+//! Leases of members that join, leave and are cut off.
+
 use std::{
     sync::{Arc, atomic::Ordering::SeqCst},
     time::Duration,
@@ -62,7 +64,11 @@ async fn a_lease_moves_only_after_its_holder_has_dropped_it() {
     seconds(3).await;
     let shares = [first.held().await.len(), second.held().await.len()];
     assert!(shares[0] + shares[1] == 100 && shares.iter().all(|n| *n > 10), "{shares:?}");
+    let in_flight = first.held().await;
     first.stop.cancel();
+    seconds(20).await;
+    assert_eq!(second.held().await.len(), shares[1]);
+    drop(in_flight);
     seconds(3).await;
     assert_eq!(second.held().await.len(), 100);
 }

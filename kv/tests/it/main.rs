@@ -1,2 +1,4 @@
+//! The store and its leases, in memory.
+
 mod leases;
 mod transactions;

@@ -1,3 +1,5 @@
+//! Commits, retries and copies.
+
 use std::sync::{Arc, atomic::Ordering::SeqCst};
 
 use prost::Message;

@@ -2,9 +2,16 @@
 
 use std::collections::HashSet;
 
-use arrow_array::{Array, RecordBatch, cast::AsArray, types::Float64Type};
-use arrow_cast::display::{ArrayFormatter, FormatOptions};
-use arrow_schema::{DataType, Schema};
+use arrow_array::{
+    Array, ArrayRef, Float64Array, RecordBatch,
+    cast::AsArray,
+    types::{Int64Type, IntervalMonthDayNanoType},
+};
+use arrow_cast::{
+    CastOptions, cast_with_options,
+    display::{ArrayFormatter, FormatOptions},
+};
+use arrow_schema::{ArrowError, DataType, IntervalUnit, Schema, TimeUnit};
 use async_trait::async_trait;
 use sextant_logql_eval::EvalOptions;
 use sextant_model::{EscapingScheme, Labels, TenantId, escape_name};
@@ -86,8 +93,7 @@ impl Querier {
             parsing(&memory, query.text.len(), || sextant_traceql::parse_query(query.text))?.map_err(bad)?;
         let [start, end] =
             [query.time.saturating_sub(query.window), query.time].map(|ms| ms.saturating_mul(MILLISECOND));
-        let request =
-            MetricsRequest { query: parsed, range: start.saturating_add(1)..=end, step: None, exemplars: 0 };
+        let request = MetricsRequest { query: parsed, range: start..=end, step: None, exemplars: 0 };
         let answer = TraceReader::metrics(self, tenants, request).await;
         let answer = answer.map_err(|error| QueryFailure { class: error.class, message: error.message })?;
         if let Some(warning) = answer.warning {
@@ -142,7 +148,10 @@ fn value_column(schema: &Schema) -> Result<Option<usize>, QueryError> {
     if let Some(twice) = schema.fields().iter().find(|field| !names.insert(field.name())) {
         return Err(bad(format!("the query has two columns named {}", twice.name())));
     }
-    let numeric = (0..schema.fields().len()).filter(|&index| schema.field(index).data_type().is_numeric());
+    let numeric = (0..schema.fields().len()).filter(|&index| {
+        let data_type = schema.field(index).data_type();
+        data_type.is_numeric() || matches!(data_type, DataType::Duration(_) | DataType::Interval(_))
+    });
     match (schema.index_of("value"), &numeric.collect::<Vec<_>>()[..]) {
         (Ok(index), _) | (_, &[index]) => Ok(Some(index)),
         (_, []) => Ok(None),
@@ -150,22 +159,42 @@ fn value_column(schema: &Schema) -> Result<Option<usize>, QueryError> {
     }
 }
 
-/// A row whose value is NULL is no series. The entries of a map are labels, unless a column has that name.
+/// Times and durations are in seconds, as in PromQL.
+fn numbers(column: &ArrayRef) -> Result<Float64Array, ArrowError> {
+    let cast = |array: &ArrayRef, to| {
+        cast_with_options(array, &to, &CastOptions { safe: false, ..CastOptions::default() })
+    };
+    let nanoseconds = match column.data_type() {
+        DataType::Timestamp(_, zone) => {
+            cast(column, DataType::Timestamp(TimeUnit::Nanosecond, zone.clone()))?
+        }
+        DataType::Duration(_) => cast(column, DataType::Duration(TimeUnit::Nanosecond))?,
+        DataType::Interval(_) => {
+            let intervals = cast(column, DataType::Interval(IntervalUnit::MonthDayNano))?;
+            return Ok(intervals.as_primitive::<IntervalMonthDayNanoType>().unary(|interval| {
+                (f64::from(interval.months) * 30.0 + f64::from(interval.days)) * 86_400.0
+                    + interval.nanoseconds as f64 / 1e9
+            }));
+        }
+        _ => return Ok(cast(column, DataType::Float64)?.as_primitive().clone()),
+    };
+    Ok(cast(&nanoseconds, DataType::Int64)?.as_primitive::<Int64Type>().unary(|ns| ns as f64 / 1e9))
+}
+
+/// A row whose value is NULL is no series. The entries of a map are labels, unless a column has that name. A timestamp is no label,
+/// since it would make a new series at every evaluation.
 fn rows_as_samples(batch: &RecordBatch, value: Option<usize>) -> Samples {
-    let strict = arrow_cast::CastOptions { safe: false, ..Default::default() };
-    let values =
-        value.map(|index| arrow_cast::cast_with_options(batch.column(index), &DataType::Float64, &strict));
-    let values =
-        values.transpose().map_err(|error| bad(format!("the column `value` is not a number: {error}")))?;
-    let values = values.as_ref().map(|values| values.as_primitive::<Float64Type>());
+    let values = value.map(|index| numbers(batch.column(index))).transpose();
+    let values = values.map_err(|error| bad(format!("the column `value` is not a number: {error}")))?;
+    let values = values.as_ref();
     let options = FormatOptions::default();
     let (mut maps, mut texts) = (Vec::new(), Vec::new());
     for (index, (field, column)) in batch.schema_ref().fields().iter().zip(batch.columns()).enumerate() {
         let format = |array| ArrayFormatter::try_new(array, &options);
         match column.as_map_opt() {
             Some(map) => maps.push((map, format(map.keys().as_ref())?, format(map.values().as_ref())?)),
-            None if Some(index) != value => texts.push((field.name(), format(column.as_ref())?)),
-            None => {}
+            None if Some(index) == value || matches!(field.data_type(), DataType::Timestamp(..)) => {}
+            None => texts.push((field.name(), format(column.as_ref())?)),
         }
     }
     let sample = |row| {

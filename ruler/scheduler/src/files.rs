@@ -13,14 +13,14 @@ use sextant_config::yaml;
 use sextant_kv::KvError;
 use sextant_model::TenantId;
 use sextant_rules::parse_file;
-use tokio::sync::Mutex;
+use tokio::{sync::Mutex, time::Instant};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::{
     Catalog, Namespace, Source,
     backoff::Backoff,
     delivery::Delivery,
-    keys::{self, ALERTMANAGERS},
+    keys::{self, ALERTMANAGERS, FILES_IN_USE},
     messages::{Alertmanagers, Definition},
     prometheus_file::PrometheusFile,
     supervisor::Ruler,
@@ -29,6 +29,9 @@ use crate::{
 const POLL: Duration = Duration::from_secs(2);
 /// A change must last this long, since an editor empties a file before it writes it.
 const SETTLE: Duration = Duration::from_millis(300);
+const IN_USE_EVERY: Duration = Duration::from_secs(30);
+/// How long a ruler without files waits for a sign of one that has some.
+const UNUSED_AFTER: Duration = Duration::from_secs(300);
 const FILES_MAX: usize = 10_000;
 
 /// Where the rule files are.
@@ -37,6 +40,12 @@ pub(crate) struct Locations {
     pub tenant: TenantId,
     pub patterns: Vec<String>,
     pub prometheus_file: Option<PathBuf>,
+}
+
+impl Locations {
+    fn is_empty(&self) -> bool {
+        self.patterns.is_empty() && self.prometheus_file.is_none()
+    }
 }
 
 /// The text of a file, or why it cannot be read.
@@ -161,8 +170,19 @@ impl Files {
             }
             self.check_start(&state)?;
         }
-        let is_static = self.locations.patterns.is_empty() && self.locations.prometheus_file.is_none();
+        let (is_static, is_shared) = (self.locations.is_empty(), self.ruler.dependencies.leases.is_shared());
+        if is_static && is_shared {
+            self.wait_until_unused().await;
+        }
+        let mut next_mark = Instant::now();
         loop {
+            if is_shared && !is_static && next_mark <= Instant::now() {
+                let mark = self.catalog.store.update(|_, transaction| {
+                    transaction.put(FILES_IN_USE, "");
+                    Ok::<_, KvError>(())
+                });
+                next_mark = mark.await.map_or(next_mark, |()| Instant::now() + IN_USE_EVERY);
+            }
             // The store logs its outages.
             if self.publish(&mut *self.state.lock().await).await.is_ok() && is_static {
                 return Ok(());
@@ -172,8 +192,28 @@ impl Files {
         }
     }
 
+    /// Keeps a ruler that was started without files from removing those of the others.
+    async fn wait_until_unused(&self) {
+        let (store, mut seen) = (&self.catalog.store, None);
+        loop {
+            let is_current = store.sync().await.is_ok();
+            let mark = store.view().revision_of(FILES_IN_USE);
+            if is_current && mark == seen {
+                return;
+            }
+            seen = mark.filter(|_| is_current);
+            tracing::warn!(
+                "this ruler has no rule files; those of other rulers are removed once none of them runs"
+            );
+            tokio::time::sleep(UNUSED_AFTER).await;
+        }
+    }
+
     /// Reads and publishes all files, whether or not they have changed.
     pub async fn reload(&self) -> Result<(), String> {
+        if self.locations.is_empty() {
+            return Ok(());
+        }
         let state = self.state.try_lock();
         let mut state = match state {
             Ok(state) => state,
@@ -263,7 +303,7 @@ impl Files {
         let parsed =
             blocking(move || [Source::File, Source::PrometheusFile].map(|s| (s, contents.parse(s)))).await;
         for error in parsed.iter().flat_map(|(_, all)| all).filter_map(|file| file.groups.as_ref().err()) {
-            tracing::error!(%error, "cannot load a rule file; its last good rules keep running");
+            tracing::error!(%error, "cannot load a rule file; its last good rules, if any, keep running");
         }
         state.unpublished = Some(parsed);
     }
@@ -309,6 +349,9 @@ impl Files {
         }
         let described = self.ruler.delivery.borrow().describe();
         let stored = self.catalog.store.update(|table, transaction| {
+            if self.locations.is_empty() && table.get(FILES_IN_USE).is_some() {
+                transaction.delete(FILES_IN_USE);
+            }
             if keys::read::<Alertmanagers>(table, ALERTMANAGERS).unwrap_or_default() != described {
                 transaction.put(ALERTMANAGERS, described.encode_to_vec());
             }

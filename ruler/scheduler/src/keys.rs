@@ -19,6 +19,8 @@ use sextant_proto::QueryLanguage;
 use xxhash_rust::xxh3::xxh3_64;
 
 pub(crate) const ALERTMANAGERS: &str = "/rules/alertmanagers";
+/// In a cluster, rulers that have rule files write it regularly.
+pub(crate) const FILES_IN_USE: &str = "/rules/files";
 
 pub(crate) const ORIGIN: &str = "origin";
 pub(crate) const GROUP: &str = "group";

@@ -45,7 +45,14 @@ impl Counters {
         self.held.lock().remove(id);
     }
 
-    pub fn collect(&self, catalog: &Catalog, delivery: &Delivery, metrics: &mut Metrics) {
+    pub fn collect(
+        &self,
+        catalog: &Catalog,
+        delivery: &Delivery,
+        metrics: &mut Metrics,
+        only: Option<&[TenantId]>,
+    ) {
+        let is_visible = |tenant: &TenantId| only.is_none_or(|only| only.contains(tenant));
         let mut tenants = self.tenants.lock().clone();
         for (id, [pending, firing]) in &*self.held.lock() {
             let counts = tenants.entry(id.tenant.clone()).or_default();
@@ -53,8 +60,9 @@ impl Counters {
             counts.pending += pending;
             counts.firing += firing;
         }
+        tenants.retain(|tenant, _| is_visible(tenant));
         let mut errors = Vec::new();
-        let stored: Vec<_> = keys::tenants(&catalog.store.view()).collect();
+        let stored: Vec<_> = keys::tenants(&catalog.store.view()).filter(is_visible).collect();
         for tenant in stored {
             let failed = catalog.origins(&tenant).into_iter().filter(|(_, origin)| !origin.error.is_empty());
             errors.extend(

@@ -102,9 +102,10 @@ impl Scheduler {
         self.files.reload().await
     }
 
-    pub fn collect_metrics(&self, metrics: &mut Metrics) {
+    /// Series with a `tenant` label are limited to the tenants in `only`, if it is given.
+    pub fn collect_metrics(&self, metrics: &mut Metrics, only: Option<&[TenantId]>) {
         let delivery = self.ruler.delivery.borrow().clone();
-        self.ruler.counters.collect(&self.catalog, &delivery, metrics);
+        self.ruler.counters.collect(&self.catalog, &delivery, metrics, only);
     }
 
     pub fn catalog(&self) -> &Catalog {

@@ -216,7 +216,7 @@ impl Node {
     fn metrics(&self) -> String {
         let (mut text, delivery) = (String::new(), self.ruler.delivery.borrow().clone());
         sextant_proto::metrics::append_text(&mut text, |m| {
-            self.ruler.counters.collect(&self.catalog, &delivery, m)
+            self.ruler.counters.collect(&self.catalog, &delivery, m, None)
         });
         text
     }

@@ -93,7 +93,7 @@ fn served_routes_are_documented() {
     let (spec, dir) = (spec(), tempfile::tempdir().unwrap());
     let sextant = Sextant::start(dir.path(), ARGS, None);
     let mut routes = BTreeSet::new();
-    for member in [repository().to_owned(), repository().join("querier")]
+    for member in [repository().to_owned(), repository().join("querier"), repository().join("ruler")]
         .iter()
         .flat_map(|dir| fs::read_dir(dir).unwrap())
     {

@@ -1,6 +1,6 @@
-//! What the ruler takes from Kubernetes history, with handwritten uploads; and the table `alerts`.
+//! What the ruler takes from Kubernetes history, with handwritten uploads; the table `alerts`; SQL rules and links.
 
-use std::{fs, process::Command};
+use std::{collections::BTreeSet, fs, process::Command};
 
 use serde_json::{Value, json};
 use sextant_e2e::{Api, Process, now};
@@ -26,6 +26,13 @@ fn wait_for<T: std::fmt::Debug + PartialEq>(expected: T, read: impl Fn() -> Resu
     eventually(|| {
         read().and_then(|found| if found == expected { Ok(()) } else { Err(format!("{found:?}")) })
     });
+}
+
+fn follow(url: &str) -> String {
+    let page =
+        Command::new("curl").args(["-sSL", "--fail-with-body", "--noproxy", "*", url]).output().unwrap();
+    assert!(page.status.success(), "{url}: {page:?}");
+    String::from_utf8(page.stdout).unwrap()
 }
 
 fn texts(api: &Api, sql: &str) -> Result<Vec<String>, String> {
@@ -76,11 +83,7 @@ fn alerts_of_rules_and_posted_ones_name_the_edit_before_them() {
         let link =
             found["changes_url"].as_str().unwrap().strip_prefix("https://example.org/sextant").unwrap();
         assert!(link.starts_with("/ui/changes?"), "{link}");
-        let page = Command::new("curl")
-            .args(["-sSL", "--noproxy", "*", &format!("{}{link}", api.0)])
-            .output()
-            .unwrap();
-        assert!(String::from_utf8_lossy(&page.stdout).contains("ConfigMap settings"), "{page:?}");
+        assert!(follow(&format!("{}{link}", api.0)).contains("ConfigMap settings"));
     }
     assert_eq!(annotations("Plain", "{"), json!({}));
 
@@ -130,4 +133,34 @@ fn a_prometheus_rule_runs_for_its_own_cluster_until_it_is_deleted() {
     api.flush();
     backend.start();
     wait_for("one 1".to_owned(), firing);
+}
+
+#[test]
+fn sql_rows_become_series_and_each_alert_links_to_its_query() {
+    let backend = Process::backend(&[]);
+    let api = backend.api();
+    let rules = [
+        ("Star", "SELECT * FROM promql('label_replace(vector(3), \"a\", \"b\", \"\", \"\")', now())"),
+        ("Age", "SELECT now() - (now() - INTERVAL '5 seconds')"),
+        ("Interval", "SELECT INTERVAL '2 minutes' AS value, 7 AS code"),
+        ("Lag", "SELECT value - to_unixtime(now()) AS value FROM promql('floor(vector(time()))', now())"),
+        ("Logs", "absent_over_time({app=\"gone\"} |= \"x\" [5m])"),
+    ];
+    let rules = rules
+        .map(|(name, expr)| json!({"alert": name, "expr": expr, "annotations": {"value": "{{ $value }}"}}));
+    api.post("/prometheus/config/v1/rules/a", &json!({"name": "g", "rules": rules}).to_string()).unwrap();
+    let alerts = || Ok(api.json("/alertmanager/api/v2/alerts", &[])?.as_array().unwrap().clone());
+    let text =
+        |alert: &Value| format!("{} {}", alert["labels"], alert["annotations"]["value"]).replace('"', "");
+    let expected = [
+        "{a:b,alertname:Star} 3",
+        "{alertname:Age} 5",
+        "{alertname:Interval,code:7} 120",
+        "{alertname:Lag} 0",
+        "{alertname:Logs,app:gone} 1",
+    ];
+    wait_for(BTreeSet::from(expected.map(String::from)), || Ok(alerts()?.iter().map(text).collect()));
+    for alert in alerts().unwrap_or_else(|error: String| panic!("{error}")) {
+        follow(alert["generatorURL"].as_str().unwrap());
+    }
 }

@@ -115,12 +115,20 @@ impl Fields<'_> {
         })
     }
 
-    /// Renders a URL, in which values are percent-encoded. A template that has no scheme takes the whole URL from a value.
+    /// Renders a URL, in which values are percent-encoded. A template without a scheme takes the whole URL from a value, and one without
+    /// a path may take that.
     pub fn link(&self, field: Field<'_>) -> Result<String> {
         let mut masked = self.masked(field, |value, _, c| {
             !c.is_ascii_alphanumeric() && !"-._~:".contains(c) || matches!(value.trim(), "." | "..")
         })?;
-        if masked.text.split_once("://").is_none_or(|(scheme, _)| scheme.contains(is_stand_in)) {
+        let origin = field.template.split("{{").next().unwrap_or_default();
+        let is_origin = origin.split_once("://").is_some_and(|(_, host)| {
+            host.ends_with(|c: char| c.is_ascii_alphanumeric() || c == ']') && !host.contains(['/', '?', '#'])
+        });
+        let takes_path =
+            is_origin && masked.plain.strip_prefix(origin).is_some_and(|rest| rest.starts_with('/'));
+        if takes_path || masked.text.split_once("://").is_none_or(|(scheme, _)| scheme.contains(is_stand_in))
+        {
             return Ok(masked.plain);
         }
         // Where the template has encoded a value itself, it has encoded the stand-ins.

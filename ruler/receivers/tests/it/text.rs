@@ -8,7 +8,8 @@ use crate::rig::{Sink, firing};
 async fn in_urls() {
     let sink = Sink::start().await;
     let whole = format!("{}/a?b=c", sink.url);
-    let labels = [("odd", "../a?b=c&d#e f"), ("dots", ".."), ("path", "a/b"), ("whole", &whole)];
+    let labels =
+        [("odd", "../a?b=c&d#e f"), ("dots", ".."), ("path", "a/b"), ("whole", &whole), ("rest", "/d/a?b=c")];
     for (template, uri) in [
         ("SINK/x/{{ .CommonLabels.odd }}/y", "/x/..%2Fa%3Fb%3Dc%26d%23e%20f/y"),
         ("SINK/x/{{ .CommonLabels.dots }}/y", "/x/%252E%252E/y"),
@@ -17,6 +18,8 @@ async fn in_urls() {
             r#"SINK/{{ if eq .CommonLabels.path "a/b" }}same{{ end }}/{{ .CommonLabels.odd }}"#,
             "/same/..%2Fa%3Fb%3Dc%26d%23e%20f",
         ),
+        ("SINK{{ .CommonLabels.rest }}", "/d/a?b=c"),
+        ("SINK/x?q={{ .CommonLabels.rest }}", "/x?q=%2Fd%2Fa%3Fb%3Dc"),
         ("{{ .CommonLabels.whole }}&from=http://d", "/a?b=c&from=http://d"),
     ] {
         assert_eq!(sink.deliver("webhook", &format!("url: '{template}'"), &firing(&labels)).await.uri, uri);

@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use prost::Message;
 use sextant_proto::TenantLimits;
-use sextant_rules::{AlertState, Environment, GroupEvaluator, RuleAlert, RuleGroup, RuleKind};
+use sextant_rules::{
+    AlertState, Environment, GroupEvaluator, QueryLanguage, RuleAlert, RuleGroup, RuleKind, language_name,
+};
 use tokio::time::{Instant, sleep};
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -91,7 +93,11 @@ impl Held<'_> {
             for (id, rule) in rules.filter(|(_, rule)| rule.kind == RuleKind::Alerting) {
                 let expr: String = form_urlencoded::byte_serialize(rule.expr.trim().as_bytes()).collect();
                 let base = &self.ruler.dependencies.external_url;
-                names.generator_urls.insert(id, format!("{base}/graph?g0.expr={expr}&g0.tab=1"));
+                let language = match rule.language {
+                    QueryLanguage::PromQl => String::new(),
+                    other => format!("&language={}", language_name(other)),
+                };
+                names.generator_urls.insert(id, format!("{base}/graph?g0.expr={expr}&g0.tab=1{language}"));
             }
             Ok((group, (Definition { yaml: String::new(), ..definition }, hash)))
         }))

@@ -85,9 +85,34 @@ async fn a_bad_file_stops_the_start_only_if_it_was_never_good() {
     let running = own();
     assert_eq!(tokio::join!(run(&running), edits).0, Ok(()));
     assert_eq!((loaded(&node), node.metric("load_error")), (vec!["a.yml".into(), "b.yml".into()], 1));
+    let (delivery, mut visible) = (node.ruler.delivery.borrow().clone(), String::new());
+    let only = [TenantId::new("other").unwrap()];
+    sextant_proto::metrics::append_text(&mut visible, |m| {
+        node.ruler.counters.collect(&node.catalog, &delivery, m, Some(&only))
+    });
+    assert!(visible.contains("sextant_ruler_") && !visible.contains("tenant="), "{visible}");
     assert!(running.reload().await.unwrap_err().contains("a.yml: line 5"));
     assert_eq!((run(&own()).await, loaded(&node).len()), (Ok(()), 2));
     assert_eq!((run(&files(&node, &directory, &[], None)).await, loaded(&node).len()), (Ok(()), 0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_ruler_without_files_removes_them_only_after_the_last_one_with_files_is_gone() {
+    let (world, directory) = (World::new(TenantLimits::default()), TempDir::new().unwrap());
+    let (first, second) = (world.start(Some("first")), world.start(Some("second")));
+    write(&directory, "a.yml", GOOD);
+    let (with, without) =
+        (files(&first, &directory, &["*.yml"], None), files(&second, &directory, &[], None));
+    let both = async {
+        let _ = tokio::time::timeout(Duration::from_secs(400), with.run()).await;
+        assert_eq!(loaded(&second), ["a.yml"]);
+    };
+    let late = async {
+        pass(5).await;
+        without.run().await.unwrap();
+    };
+    tokio::join!(both, late);
+    assert!(loaded(&second).is_empty());
 }
 
 #[tokio::test(start_paused = true)]

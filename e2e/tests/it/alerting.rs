@@ -1,3 +1,5 @@
+//! Rules, the Alertmanager and notifications.
+
 mod alertmanager;
 mod context;
 mod crash;
