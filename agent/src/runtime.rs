@@ -140,7 +140,7 @@ impl Runtime {
                         () = election.hold() => {}
                     }
                 };
-                run_sources(&elected, term, patience.min(election.time_to_stop()), &failed).await?;
+                Box::pin(run_sources(&elected, term, patience.min(election.time_to_stop()), &failed)).await?;
             }
         };
         let (first, second) = tokio::join!(run_sources(&others, end(), patience, &failed), lead);

@@ -55,7 +55,7 @@ impl Transport for Network {
         notification: Notification,
         memo: &Memo,
     ) -> Result<Sending, DeliveryError> {
-        Ok(target.integration.prepare(&*target.templates, &notification, memo).await?.send().boxed())
+        Ok(target.integration.prepare(&target.templates, &notification, memo).await?.send().boxed())
     }
 }
 
@@ -248,7 +248,6 @@ impl Delivery {
             alerts,
             external_url: manager.external_url.clone(),
             idempotency_key: self.intent.idempotency_key.clone(),
-            ..Notification::default()
         })
     }
 }

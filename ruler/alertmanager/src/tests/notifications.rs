@@ -126,7 +126,7 @@ async fn retries_keep_their_key_and_delay_no_other_integration() {
         seen.lock().push((second, notification.idempotency_key.clone()));
         match second {
             ..20 => retryable(Some(100)),
-            ..300 => retryable(None),
+            20..300 => retryable(None),
             _ => Ok(()),
         }
     });
