@@ -224,7 +224,8 @@ mod tests {
         let object = json!({"kind": "PrometheusRule", "metadata": {"uid": "1"}, "spec": spec});
         let mut store = Store::new(HashKey::new(b"key"), Arc::default());
         let version = store.apply(&"a/PrometheusRule".into(), object.clone(), false).unwrap();
-        assert!(version.object.len() > 500_000 && version.object == object.to_string());
+        let text = object.to_string();
+        assert!(text.len() > 500_000 && version.object == text);
     }
 
     #[test]

@@ -92,7 +92,6 @@ async fn payloads_match_alertmanagers() {
             alerts: alerts(ends_at),
             external_url: external_url.to_owned(),
             idempotency_key: "00ff".to_owned(),
-            ..Notification::default()
         };
         let integrations =
             Courier::default().integrations(&config.global, &config.receivers[0], &operator(""));
