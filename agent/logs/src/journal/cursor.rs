@@ -85,7 +85,7 @@ impl Cursor {
     }
 
     /// Notes the next entry of a directory. Returns whether it was read elsewhere: early in a boot, journald copies the entries in
-    /// `/run/log/journal/MACHINE` to `/var/log/journal/MACHINE`, and may number them anew.
+    /// `/run/log/journal/MACHINE` to `/var/log/journal/MACHINE`, and may renumber them.
     pub fn is_copy(&mut self, dir: &str, entry: &Entry) -> bool {
         let (boot, monotonic_us, last) = (entry.boot as u64, entry.monotonic_us, &mut self.shared.last);
         let before = last.get(dir).filter(|rank| rank.boot == boot);

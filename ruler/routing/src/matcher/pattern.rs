@@ -24,7 +24,7 @@ const BYTES_PER_BYTE: usize = 128;
 const CHECK_BYTES_MAX: usize = 3 << 20;
 
 thread_local! {
-    /// Each search prepares it anew, so all expressions can share it.
+    /// Each search resets it, so all expressions can share it.
     static SCRATCH: RefCell<Option<Cache>> = const { RefCell::new(None) };
 }
 
