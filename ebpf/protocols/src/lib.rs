@@ -1,0 +1,1 @@
+//! Parses the bytes of a connection into requests.

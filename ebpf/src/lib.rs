@@ -1,0 +1,1 @@
+//! Loads probes, and decides which processes they observe.

@@ -1,0 +1,1 @@
+//! Unwinds copied stacks and names their frames.

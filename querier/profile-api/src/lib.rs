@@ -1,0 +1,1 @@
+//! The Pyroscope query API.

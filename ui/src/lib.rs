@@ -1,0 +1,1 @@
+//! Serves the built files of the web UI.
