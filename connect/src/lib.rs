@@ -1,0 +1,20 @@
+//! Serves a unary method on one route as [Connect](https://connectrpc.com/docs/protocol), gRPC and gRPC-web, in protobuf
+//! or JSON. The content type of a request selects its protocol.
+//!
+//! ```text
+//! Router::new().route("/push.v1.PusherService/Push", service.unary(|request| async move {
+//!     let push: PushRequest = request.decode()?;
+//!     Ok(PushResponse {})
+//! }))
+//! ```
+
+#![forbid(unsafe_code)]
+
+mod error;
+mod protocol;
+mod request;
+mod service;
+
+pub use error::Error;
+pub use request::Request;
+pub use service::Service;
