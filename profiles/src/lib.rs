@@ -4,6 +4,16 @@
 
 #![forbid(unsafe_code)]
 
+mod builder;
+mod error;
+mod fields;
+mod limits;
+mod names;
+pub mod pprof;
 mod profile;
+pub mod push;
+pub mod wire;
 
+pub use error::Error;
+pub use limits::Limits;
 pub use profile::{Frame, Profile, Sample, ValueType};

@@ -33,11 +33,12 @@ pub struct QueueSpec {
     routes: &'static [Route],
 }
 
-pub const QUEUES: [QueueSpec; 4] = [
+pub const QUEUES: [QueueSpec; 5] = [
     QueueSpec { name: "metrics", percent: 30, routes: &[Route::Samples, Route::OtlpMetrics] },
     QueueSpec { name: "logs", percent: 40, routes: &[Route::Lines, Route::OtlpLogs] },
     QueueSpec { name: "objects", percent: 15, routes: &[Route::Objects] },
-    QueueSpec { name: "traces", percent: 15, routes: &[Route::OtlpTraces] },
+    QueueSpec { name: "traces", percent: 10, routes: &[Route::OtlpTraces] },
+    QueueSpec { name: "profiles", percent: 5, routes: &[Route::Profiles, Route::OtlpProfiles] },
 ];
 
 impl QueueSpec {

@@ -22,8 +22,16 @@ const REMOVED: u32 = u32::MAX;
 /// The largest record.
 const BYTES_MAX: usize = 1 << 30;
 
-pub const ROUTES: [Route; 6] =
-    [Route::Samples, Route::Lines, Route::Objects, Route::OtlpMetrics, Route::OtlpLogs, Route::OtlpTraces];
+pub const ROUTES: [Route; 8] = [
+    Route::Samples,
+    Route::Lines,
+    Route::Objects,
+    Route::OtlpMetrics,
+    Route::OtlpLogs,
+    Route::OtlpTraces,
+    Route::Profiles,
+    Route::OtlpProfiles,
+];
 
 #[derive(Debug, PartialEq)]
 pub struct Record {

@@ -52,7 +52,8 @@ pub fn index(route: Route) -> usize {
 }
 
 pub fn signal(route: Route) -> &'static str {
-    ["samples", "lines", "objects", "otlp_metrics", "otlp_logs", "spans"][index(route)]
+    ["samples", "lines", "objects", "otlp_metrics", "otlp_logs", "spans", "profiles", "otlp_profiles"]
+        [index(route)]
 }
 
 #[derive(Default)]
@@ -111,12 +112,12 @@ impl Stats {
             "signal",
             sent(|c| c.requests),
         );
-        let help = "Samples, lines, records or spans that the backend accepted.";
+        let help = "Samples, lines, records, spans or profiles that the backend accepted.";
         m.add_by("sent_items_total", help, "signal", sent(|c| c.items));
         m.add("sent_bytes_total", "Compressed bytes that the backend answered.", &self.sent_bytes);
         let help = "Requests that were dropped, or rejected in whole or in part.";
         m.add_series("dropped_requests_total", help, ["signal", "reason"], lost(|c| c.requests));
-        let help = "Samples, lines, records or spans that were dropped or rejected.";
+        let help = "Samples, lines, records, spans or profiles that were dropped or rejected.";
         m.add_series("dropped_items_total", help, ["signal", "reason"], lost(|c| c.items));
         m.add("disk_errors_total", "Failed reads and writes of the buffer.", &self.disk_errors);
     }

@@ -68,6 +68,8 @@ impl Backend {
             Route::OtlpMetrics => ("/v1/metrics", PROTOBUF, "zstd"),
             Route::OtlpLogs => ("/v1/logs", PROTOBUF, "zstd"),
             Route::OtlpTraces => ("/v1/traces", PROTOBUF, "zstd"),
+            Route::Profiles => ("/push.v1.PusherService/Push", "application/proto", "zstd"),
+            Route::OtlpProfiles => ("/v1development/profiles", PROTOBUF, "zstd"),
         };
         let mut request = http::Request::post(path)
             .header(CONTENT_TYPE, content_type)
@@ -128,7 +130,10 @@ fn outcome(route: Route, items: u64, response: &http::Response<Bytes>) -> Outcom
             retry(reason("agent.url answers with a web page, not as Sextant does"), false)
         }
         200..300 => {
-            let is_otlp = matches!(route, Route::OtlpMetrics | Route::OtlpLogs | Route::OtlpTraces);
+            let is_otlp = matches!(
+                route,
+                Route::OtlpMetrics | Route::OtlpLogs | Route::OtlpTraces | Route::OtlpProfiles
+            );
             let partial = OtlpResponse::decode(&**response.body()).ok().and_then(|r| r.partial_success);
             match partial.filter(|partial| is_otlp && partial.rejected > 0) {
                 Some(p) => {

@@ -5,6 +5,7 @@ use std::io;
 use async_trait::async_trait;
 use bytes::Bytes;
 use sextant_kubernetes::Upload;
+use sextant_profiles::{Profile, push};
 
 /// A write route of the backend, with the encoding of its bodies. The numbers are stored on disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -19,6 +20,10 @@ pub enum Route {
     OtlpMetrics = 4,
     OtlpLogs = 5,
     OtlpTraces = 6,
+    /// Pyroscope's `push.v1`: protobuf with zstd.
+    Profiles = 7,
+    /// OTLP over HTTP: protobuf with zstd.
+    OtlpProfiles = 8,
 }
 
 /// An encoded request. The backend stores it once however often it is sent. Keep it below 4 MiB before compression where possible.
@@ -26,7 +31,7 @@ pub enum Route {
 pub struct Request {
     pub route: Route,
     pub body: Bytes,
-    /// Its samples, lines, records or spans, to count what is dropped.
+    /// Its samples, lines, records, spans or profiles, to count what is dropped.
     pub items: u64,
 }
 
@@ -35,6 +40,11 @@ impl Request {
         let body = zstd::bulk::compress(&serde_json::to_vec(upload)?, 1)?.into();
         let items = upload.versions.len() + upload.events.len() + upload.writes.len();
         Ok(Self { route: Route::Objects, body, items: items as u64 })
+    }
+
+    pub fn profiles(profiles: &[Profile]) -> io::Result<Self> {
+        let body = zstd::bulk::compress(&push::encode(profiles), 1)?.into();
+        Ok(Self { route: Route::Profiles, body, items: profiles.len() as u64 })
     }
 }
 

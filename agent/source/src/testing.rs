@@ -17,6 +17,7 @@ use parking_lot::Mutex;
 use sextant_config::{Config, Key};
 use sextant_kubernetes::Upload;
 use sextant_model::TenantId;
+use sextant_profiles::{Limits, Profile, push};
 use sextant_proto::{WriteError, WriteRequest, WriteSink, WriteSummary};
 
 use crate::{Checkpoint, Context, Outbox, Request, Route};
@@ -58,6 +59,14 @@ impl Recorder {
     /// The bodies of a route's requests.
     pub fn bodies(&self, route: Route) -> Vec<Bytes> {
         self.requests.lock().iter().filter(|r| r.route == route).map(|r| r.body.clone()).collect()
+    }
+
+    pub fn profiles(&self) -> Result<Vec<Profile>> {
+        let mut profiles = Vec::new();
+        for body in self.bodies(Route::Profiles) {
+            profiles.extend(push::decode(zstd::decode_all(&*body)?.into(), false, &Limits::new(usize::MAX))?);
+        }
+        Ok(profiles)
     }
 
     pub fn uploads(&self) -> Result<Vec<Upload>> {

@@ -1,0 +1,105 @@
+//! Requests that carry labelled pprof files: Pyroscope's `push.v1` and Parca's `WriteRaw`.
+
+use bytes::Bytes;
+use prost::Message;
+use serde::de::DeserializeOwned;
+use sextant_model::METRIC_NAME;
+
+use crate::{
+    Limits, Profile,
+    builder::{cut, labels_of},
+    error::{Result, malformed},
+    fields,
+    names::SERVICE_NAME,
+    pprof,
+    wire::{
+        parca::WriteRawRequest,
+        push::{PushRequest, RawProfileSeries, RawSample},
+        types::LabelPair,
+    },
+};
+
+/// Covers the largest message of a request, in a vector that has just doubled.
+const ELEMENT_BYTES: usize = 128;
+
+/// A `push.v1` request in protobuf, without compression.
+pub fn encode(profiles: &[Profile]) -> Vec<u8> {
+    let series = |profile: &Profile| {
+        let labels = [(METRIC_NAME, profile.name.as_str())].into_iter().chain(profile.labels.iter());
+        let raw_profile = pprof::to_message(profile).encode_to_vec().into();
+        RawProfileSeries {
+            labels: labels
+                .map(|(name, value)| LabelPair { name: name.into(), value: value.into() })
+                .collect(),
+            samples: vec![RawSample { raw_profile, id: profile.id.clone() }],
+        }
+    };
+    PushRequest { series: profiles.iter().map(series).collect() }.encode_to_vec()
+}
+
+/// Reads a `push.v1` request.
+pub fn decode(message: Bytes, is_json: bool, limits: &Limits<'_>) -> Result<Vec<Profile>> {
+    let request: PushRequest =
+        parse(message, is_json, &[1], limits).map_err(|e| e.within("cannot read the push request"))?;
+    let mut profiles = Vec::new();
+    for (series, number) in request.series.iter().zip(1..) {
+        let files = series.samples.iter().map(|sample| (&*sample.raw_profile, sample.id.as_str()));
+        read_series(&series.labels, files, false, limits, &mut profiles)
+            .map_err(|e| e.within(format_args!("series {number}")))?;
+    }
+    Ok(profiles)
+}
+
+/// Reads a request of Parca's `WriteRaw`.
+pub fn decode_parca(message: Bytes, is_json: bool, limits: &Limits<'_>) -> Result<Vec<Profile>> {
+    let request: WriteRawRequest =
+        parse(message, is_json, &[2, 1], limits).map_err(|e| e.within("cannot read the WriteRaw request"))?;
+    let mut profiles = Vec::new();
+    for (series, number) in request.series.iter().zip(1..) {
+        let labels = series.labels.as_ref().map_or(&[][..], |set| &set.labels);
+        let files = series.samples.iter().map(|sample| (&*sample.raw_profile, ""));
+        read_series(labels, files, request.normalized, limits, &mut profiles)
+            .map_err(|e| e.within(format_args!("series {number}")))?;
+    }
+    Ok(profiles)
+}
+
+/// `path` leads to the messages that have repeated fields.
+pub(crate) fn parse<M: Message + Default + DeserializeOwned>(
+    message: Bytes,
+    is_json: bool,
+    path: &[u32],
+    limits: &Limits<'_>,
+) -> Result<M> {
+    if is_json {
+        let objects = message.iter().filter(|byte| **byte == b'{').count();
+        limits.charge(2 * message.len() + objects * ELEMENT_BYTES)?;
+        let text = message.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&message);
+        return serde_json::from_slice(text).map_err(malformed);
+    }
+    limits.charge(message.len() + fields::count(&message, path)? * ELEMENT_BYTES)?;
+    Ok(M::decode(message)?)
+}
+
+fn read_series<'a>(
+    pairs: &[LabelPair],
+    files: impl Iterator<Item = (&'a [u8], &'a str)>,
+    is_normalized: bool,
+    limits: &Limits<'_>,
+    profiles: &mut Vec<Profile>,
+) -> Result<()> {
+    let get = |name: &str| pairs.iter().rfind(|p| p.name == name && !p.value.is_empty()).map(|p| &*p.value);
+    let service = [SERVICE_NAME, "service.name", "job"].into_iter().find_map(get);
+    let all = pairs.iter().map(|pair| (&*pair.name, &*pair.value));
+    let labels = labels_of(all.chain(service.map(|service| (SERVICE_NAME, service))), limits)?;
+    // The session tells processes apart that have the same labels.
+    let (name, session) = (get(METRIC_NAME).map(cut), cut(get("__session_id__").unwrap_or_default()));
+    for (file, id) in files {
+        let mut profile = pprof::decode_with(file, is_normalized, limits)?;
+        profile.name = name.clone().unwrap_or(profile.name);
+        (profile.labels, profile.id) = (labels.clone(), cut(id) + &session);
+        limits.charge(profile.name.len() + profile.id.len())?;
+        profiles.push(profile);
+    }
+    Ok(())
+}
