@@ -9,6 +9,7 @@
 //! | `/loki/api/v1/push`, `/api/prom/push`, `/insert/jsonline`, Elasticsearch's paths (`/_bulk`, `/*/_bulk`, `/elasticsearch/*`, …) | write |
 //! | `POST` of `/api/v2/spans`, `/zipkin/api/v2/spans` and `/api/traces`, Jaeger's `PostSpans` | write |
 //! | `GET` of `/tempo/api/*`, `/jaeger/api/*` and `/zipkin/api/v2/*`, Tempo's `StreamingQuerier` | read |
+//! | `GET` of `/pyroscope/render`, `render-diff`, `labels` and `label-values`, Pyroscope's `QuerierService` | read |
 //! | the ruler APIs (`…/config/v1/rules*`, `/api/v1/rules/*`, `/loki/api/v1/rules*`, `/api/prom/rules*`) | read for `GET`, else admin |
 //! | `POST` and `DELETE` of `/api/v1/alerts` and `/alertmanager/api/v1/config` | admin, for the request's tenants |
 //! | `/alertmanager/api/v2/*` | read for `GET`, else write |
@@ -26,6 +27,7 @@
 //! `/prometheus` prefix on `/api/v1` and `/federate` makes no difference.
 
 mod alerting;
+mod profile_queries;
 
 use http::Method;
 
@@ -61,6 +63,9 @@ pub fn access(method: &Method, path: &str) -> Access {
         _ => {}
     }
     if let Some(access) = alerting::access(method, path) {
+        return access;
+    }
+    if let Some(access) = profile_queries::access(method, path) {
         return access;
     }
     let path = path.strip_prefix("/prometheus").filter(|p| p.starts_with('/')).unwrap_or(path);
