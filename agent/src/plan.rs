@@ -27,6 +27,7 @@ pub(crate) fn sources() -> impl Iterator<Item = &'static SourceSpec> {
         sextant_agent_logs::SOURCES,
         sextant_agent_receivers::SOURCES,
         sextant_agent_objects::SOURCES,
+        sextant_agent_ebpf::SOURCES,
     ]
     .into_iter()
     .flatten()

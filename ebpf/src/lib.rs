@@ -1,1 +1,25 @@
 //! Loads probes, and decides which processes they observe.
+
+mod cgroup;
+mod error;
+mod probes;
+
+pub use aya;
+pub use cgroup::{Cgroup, Cgroups, pod_uid};
+pub use error::Error;
+pub use probes::{Filter, Probes, check_support, process_ids};
+
+/// The compiled probe `ebpf/probes/NAME.c` for this architecture.
+macro_rules! object {
+    ($name:literal) => {
+        match std::env::consts::ARCH.as_bytes() {
+            b"aarch64" => aya::include_bytes_aligned!(concat!("../probes/aarch64/", $name, ".o")),
+            _ => aya::include_bytes_aligned!(concat!("../probes/x86_64/", $name, ".o")),
+        }
+    };
+}
+
+/// The probes that copy the traffic of sockets.
+pub fn tracing_object() -> &'static [u8] {
+    object!("tracing")
+}

@@ -35,6 +35,8 @@ pub struct PodInfo {
     pub annotations: BTreeMap<String, String>,
     /// Without init containers.
     pub containers: Vec<String>,
+    /// By the runtime's id, without its scheme. With init containers.
+    pub container_names: BTreeMap<String, String>,
     /// Empty if the pod uses the host's network.
     pub ips: Vec<IpAddr>,
     /// Whether it may still hold its addresses.
@@ -50,6 +52,11 @@ impl PodInfo {
         };
         let (workload_kind, workload) = workload(pod).map_or(("", ""), |w| (w.kind, w.name));
         let ips = items(pod, "/status/podIPs").iter().filter(|_| pod["spec"]["hostNetwork"] != true);
+        let statuses = ["containerStatuses", "initContainerStatuses", "ephemeralContainerStatuses"];
+        let statuses = statuses.into_iter().filter_map(|list| pod["status"][list].as_array()).flatten();
+        let container_name = |status: &Value| {
+            Some((text(status, "/containerID").split_once("://")?.1.into(), text(status, "/name").into()))
+        };
         Self {
             uid: text(pod, "/metadata/uid").to_owned(),
             static_uid: pod["metadata"]["annotations"]["kubernetes.io/config.mirror"]
@@ -62,6 +69,7 @@ impl PodInfo {
             labels: strings("labels", &[""]),
             annotations: strings("annotations", &["sextant.io/", "resource.opentelemetry.io/"]),
             containers: items(pod, "/spec/containers").iter().map(|c| text(c, "/name").to_owned()).collect(),
+            container_names: statuses.filter_map(container_name).collect(),
             ips: ips.filter_map(|entry| text(entry, "/ip").parse().ok()).collect(),
             is_active: !matches!(text(pod, "/status/phase"), "Succeeded" | "Failed"),
         }

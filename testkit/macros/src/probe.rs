@@ -26,6 +26,7 @@ pub fn find(kind: &str, name: &str) -> Result<PathBuf, String> {
         ("privilege", "netns") => {
             (succeeds("unshare", &["--mount", "--net", "true"]), "privilege", "run as root")
         }
+        ("privilege", "bpf") => (bpf(), "privilege", "run as root, on a kernel with BTF"),
         ("cluster", "kubernetes") => (cluster(), "the test cluster for", "testkit/README.md"),
         _ => panic!("unknown prerequisite {kind} = {name:?}; see testkit/README.md"),
     };
@@ -35,6 +36,11 @@ pub fn find(kind: &str, name: &str) -> Result<PathBuf, String> {
 fn suite(name: &str) -> Option<PathBuf> {
     let root = env::var_os("SEXTANT_CONFORMANCE").unwrap_or_else(|| "../shared/conformance".into());
     Some(repository().join(root).join(name)).filter(|path| path.exists())
+}
+
+fn bpf() -> Option<PathBuf> {
+    succeeds("unshare", &["--mount", "true"])
+        .and(Some("/sys/kernel/btf/vmlinux".into()).filter(|p: &PathBuf| p.exists()))
 }
 
 fn cluster() -> Option<PathBuf> {

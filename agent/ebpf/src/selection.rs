@@ -1,0 +1,137 @@
+//! Which processes the probes observe: the keys, and their translation to the filter in the kernel.
+
+use std::{path::Path, time::Duration};
+
+use anyhow::{Result, ensure};
+use sextant_agent_source::{Context, Finding, PodInfo, Pods};
+use sextant_config::{Key, Kind};
+use sextant_ebpf::{Cgroups, Error, Filter, Probes};
+
+pub(crate) const PIDS: Key = Key::new(
+    "agent.ebpf.pids",
+    Kind::Text,
+    "",
+    "Processes that eBPF observes, with their descendants, separated by commas. Without pids, cgroups and namespaces, it observes all.",
+)
+.checked_by(|text| parse_pids(text).map(drop));
+
+pub(crate) const CGROUPS: Key = Key::new(
+    "agent.ebpf.cgroups",
+    Kind::Text,
+    "",
+    "Cgroups that eBPF observes, with those below them, separated by commas: `/system.slice/nginx.service`, or a directory in `/sys/fs/cgroup`.",
+);
+
+pub(crate) const NAMESPACES: Key = Key::new(
+    "agent.ebpf.namespaces",
+    Kind::Text,
+    "",
+    "Kubernetes namespaces whose pods eBPF observes, separated by commas.",
+);
+
+/// How often a source calls [`Selection::refresh`]. A pod's cgroup exists about this long before its containers start.
+pub(crate) const REFRESH_INTERVAL: Duration = Duration::from_millis(500);
+
+fn parse_pids(text: &str) -> Result<Vec<u32>, String> {
+    let items = text.split(',').map(str::trim).filter(|item| !item.is_empty());
+    let parse = |item: &str| item.parse().ok().filter(|&pid| pid > 0);
+    items.map(|item| parse(item).ok_or_else(|| format!("{item:?} is not a process id"))).collect()
+}
+
+/// The union of the configured processes, cgroups and namespaces.
+#[derive(Clone)]
+pub(crate) struct Selection {
+    pids: Vec<u32>,
+    paths: Vec<String>,
+    namespaces: Vec<String>,
+    cgroups: Cgroups,
+    pods: Option<Pods>,
+}
+
+impl Selection {
+    pub fn of(context: &Context) -> Result<Self> {
+        let config = &context.config;
+        let namespaces = config.list(NAMESPACES.path);
+        ensure!(
+            namespaces.is_empty() || context.pods.is_some(),
+            "agent.ebpf.namespaces needs Kubernetes; on a plain host, set agent.ebpf.cgroups or agent.ebpf.pids"
+        );
+        Ok(Self {
+            pids: parse_pids(config.text(PIDS.path)).map_err(|e| config.invalid(PIDS.path, e))?,
+            paths: config.list(CGROUPS.path),
+            namespaces,
+            cgroups: Cgroups::new(&context.host_root),
+            pods: context.pods.clone(),
+        })
+    }
+
+    pub fn is_everything(&self) -> bool {
+        self.pids.is_empty() && self.paths.is_empty() && self.namespaces.is_empty()
+    }
+
+    /// Whether an agent with this selection observes all pods of a namespace.
+    pub fn has_namespace(&self, namespace: &str) -> bool {
+        self.is_everything() || self.namespaces.iter().any(|name| name == namespace)
+    }
+
+    /// Loads an object with this filter. It blocks.
+    pub fn load(&self, object: &[u8]) -> Result<Probes, Error> {
+        let only = || Filter::Only { pids: self.pids.clone() };
+        let mut probes =
+            Probes::load(object, &if self.is_everything() { Filter::Everything } else { only() })?;
+        self.refresh(&mut probes)?;
+        Ok(probes)
+    }
+
+    /// Follows cgroups and pods that come and go. It blocks for some milliseconds.
+    pub fn refresh(&self, probes: &mut Probes) -> Result<(), Error> {
+        let mut cgroups: Vec<_> = self.paths.iter().flat_map(|path| self.cgroups.at(path)).collect();
+        if let Some(pods) = self.pods.as_ref().filter(|_| !self.namespaces.is_empty()) {
+            let is_selected = |uid: &str| {
+                pods.find(|pod| has_uid(pod, uid)).is_some_and(|pod| self.has_namespace(&pod.namespace))
+            };
+            let selected = self.cgroups.pods().into_iter().filter(|(uid, _)| is_selected(uid));
+            cgroups.extend(selected.map(|(_, cgroup)| cgroup));
+        }
+        probes.set_cgroups(cgroups)
+    }
+
+    /// Warnings about what is selected but absent.
+    pub fn check(&self) -> Vec<Finding> {
+        let finding = |subject: String, is_fine: bool, problem: &str| {
+            Finding::new(subject, if is_fine { Ok(()) } else { Err(problem.to_owned()) }).optional()
+        };
+        let mut findings = Vec::new();
+        for pid in &self.pids {
+            let exists = Path::new(&format!("/proc/{pid}")).exists();
+            findings.push(finding(
+                format!("find process {pid}"),
+                exists,
+                "no such process; see agent.ebpf.pids",
+            ));
+        }
+        for path in &self.paths {
+            let problem =
+                "it is not in cgroup v2, or in v1's memory, cpu or pids; it is observed once it exists";
+            findings.push(finding(format!("find cgroup {path}"), !self.cgroups.at(path).is_empty(), problem));
+        }
+        if self.pods.is_some() {
+            let problem = "the agent has a PID namespace of its own; set hostPID in its pod";
+            findings.push(finding("see the node's processes".into(), std::process::id() != 1, problem));
+        }
+        if !self.namespaces.is_empty() {
+            let problem = "there are none in /sys/fs/cgroup below agent.host_root";
+            findings.push(finding(
+                "find the cgroups of pods".into(),
+                !self.cgroups.pods().is_empty(),
+                problem,
+            ));
+        }
+        findings
+    }
+}
+
+/// Whether the kubelet knows a pod by this UID.
+pub(crate) fn has_uid(pod: &PodInfo, uid: &str) -> bool {
+    pod.uid == uid || pod.static_uid.as_deref() == Some(uid)
+}
