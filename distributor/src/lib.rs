@@ -26,6 +26,7 @@ mod metadata;
 mod metrics;
 pub mod otlp;
 mod outcome;
+mod profiles;
 mod rate;
 mod remote_write;
 mod resolve;

@@ -56,7 +56,7 @@ struct Piece {
 pub(crate) struct TableWrite {
     tenant: TenantId,
     table: Table,
-    limits: Arc<TenantLimits>,
+    pub limits: Arc<TenantLimits>,
     shards: Vec<ShardId>,
     now_ms: i64,
     /// Holds the memory of `pieces`.

@@ -4,6 +4,7 @@ mod merge;
 mod open;
 mod read;
 mod state;
+mod symbols;
 mod view;
 mod write;
 

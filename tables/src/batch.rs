@@ -6,18 +6,17 @@
 //! Numbers are little-endian, except that the length is a varint. The stream starts at a multiple of 64 bytes, so it is read
 //! without a copy. Schemas only grow, so the column count is the schema's version.
 
-use std::{panic::AssertUnwindSafe, sync::Arc};
+use std::panic::AssertUnwindSafe;
 
-use arrow_array::{ArrayRef, RecordBatch, cast::AsArray};
+use arrow_array::RecordBatch;
 use arrow_buffer::Buffer;
 use arrow_ipc::{reader::StreamDecoder, writer::StreamWriter};
 use arrow_schema::ArrowError;
-use arrow_select::dictionary::garbage_collect_any_dictionary;
 use bytes::{Buf, Bytes};
 use prost::encoding::{decode_varint, encode_varint};
 use xxhash_rust::xxh3::xxh3_128;
 
-use crate::{Result, Table, batch_bytes, new_batch};
+use crate::{Result, Table, batch_bytes, column::without_unused, new_batch};
 
 /// The first byte of a batch.
 pub const TABLE_BATCH_TAG: u8 = 6;
@@ -92,11 +91,7 @@ pub fn encode_ipc(batch: &RecordBatch) -> Result<Bytes> {
 }
 
 fn write_ipc(batch: &RecordBatch, out: &mut Vec<u8>) -> Result<()> {
-    let compact = |column: &ArrayRef| match column.as_any_dictionary_opt() {
-        Some(dictionary) => garbage_collect_any_dictionary(dictionary),
-        None => Ok(Arc::clone(column)),
-    };
-    let columns = batch.columns().iter().map(compact).collect::<Result<_>>()?;
+    let columns = batch.columns().iter().map(without_unused).collect::<Result<_>>()?;
     let mut writer = StreamWriter::try_new(out, batch.schema_ref())?;
     writer.write(&new_batch(batch.schema_ref(), columns, batch.num_rows())?)?;
     writer.finish()

@@ -3,11 +3,12 @@
 use std::sync::Arc;
 
 use arrow_array::{
-    Array, ArrayRef, BinaryArray, BooleanArray, DictionaryArray, Int32Array, RecordBatch, RecordBatchOptions,
-    StringArray, cast::AsArray, types::Int32Type,
+    Array, ArrayRef, BinaryArray, BooleanArray, DictionaryArray, Int32Array, ListArray, RecordBatch,
+    RecordBatchOptions, StringArray, cast::AsArray, types::Int32Type,
 };
 use arrow_buffer::{BooleanBuffer, NullBuffer, OffsetBuffer, bit_util::set_bit};
 use arrow_schema::{ArrowError, DataType, Field, Schema, SchemaRef, TimeUnit};
+use arrow_select::dictionary::garbage_collect_any_dictionary;
 
 use crate::{Result, Table, attributes};
 
@@ -26,6 +27,42 @@ pub fn text_type() -> DataType {
 /// Bytes that repeat: shared attribute sets, or the values of one attribute.
 pub fn shared_type() -> DataType {
     DataType::Dictionary(Box::new(DataType::Int32), Box::new(DataType::Binary))
+}
+
+/// Lists of texts, where both the texts and the lists repeat, such as stacks. Neither may be null.
+pub fn symbols_type() -> DataType {
+    DataType::new_list(text_type(), false)
+}
+
+/// An array of [`symbols_type`]. `keys` are indexes into `symbols`.
+pub fn symbols_array(offsets: OffsetBuffer<i32>, keys: Vec<i32>, symbols: StringArray) -> Result<ListArray> {
+    let items = Dictionary::try_new(keys.into(), Arc::new(symbols))?;
+    ListArray::try_new(Arc::new(Field::new_list_field(text_type(), false)), offsets, Arc::new(items), None)
+}
+
+/// The symbols of an array of [`symbols_type`], and a function from a row to its indexes into them.
+pub fn symbol_lists<'a>(column: &'a dyn Array) -> Result<(&'a StringArray, impl Fn(usize) -> &'a [i32])> {
+    if *column.data_type() != symbols_type() {
+        return Err(ArrowError::CastError(format!("{} is not lists of symbols", column.data_type())));
+    }
+    let lists = column.as_list::<i32>();
+    let (items, ends) = (lists.values().as_dictionary::<Int32Type>(), lists.value_offsets());
+    let keys = items.keys().values();
+    Ok((items.values().as_string(), move |row: usize| &keys[ends[row] as usize..ends[row + 1] as usize]))
+}
+
+/// Drops the values that no row uses from a dictionary, or from lists of symbols.
+pub(crate) fn without_unused(column: &ArrayRef) -> Result<ArrayRef> {
+    if let Some(dictionary) = column.as_any_dictionary_opt() {
+        return garbage_collect_any_dictionary(dictionary);
+    }
+    if *column.data_type() != symbols_type() {
+        return Ok(column.clone());
+    }
+    let (item, offsets, items, nulls) = column.as_list::<i32>().clone().into_parts();
+    let (first, end) = (offsets[0] as usize, offsets[offsets.len() - 1] as usize);
+    let items = without_unused(&items.slice(first, end - first))?;
+    Ok(Arc::new(ListArray::try_new(item, OffsetBuffer::from_lengths(offsets.lengths()), items, nulls)?))
 }
 
 /// What a scan returns for each row. Indexes refer to [`Resolved::stored`](crate::spec::Resolved::stored).

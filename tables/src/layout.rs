@@ -4,20 +4,22 @@
 
 mod assemble;
 mod split;
+mod symbols;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
 };
 
-use arrow_array::RecordBatch;
+use arrow_array::{RecordBatch, StringArray};
 use arrow_schema::{DataType, Field, Schema, SchemaRef};
 use hashbrown::HashMap;
 
+use self::symbols::NewSymbols;
 use crate::{
     Column, Result, Table, attribute_sets,
     attributes::{self, Value},
-    text_type,
+    symbols_type, text_type,
 };
 
 /// Promoted columns per attribute column. Each costs every row a little time, and every reader some metadata.
@@ -65,7 +67,7 @@ impl Kind {
     }
 }
 
-#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Promoted {
     /// The attribute column.
     column: usize,
@@ -76,7 +78,7 @@ struct Promoted {
 }
 
 /// How the columns of a table map to those of a block's file.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Layout {
     table: Table,
     schema: SchemaRef,
@@ -85,6 +87,17 @@ pub struct Layout {
     /// Sorted.
     promoted: Vec<Promoted>,
     residual_keys: ResidualKeys,
+    new_symbols: NewSymbols,
+    /// Those of an existing block, once they are loaded.
+    symbols: Option<Arc<StringArray>>,
+}
+
+/// A stored column as the file has it.
+fn in_file(field: &Arc<Field>) -> Arc<Field> {
+    match *field.data_type() == symbols_type() {
+        true => Arc::new(Field::clone(field).with_data_type(text_type())),
+        false => field.clone(),
+    }
 }
 
 /// The columns whose attributes are promoted.
@@ -96,7 +109,8 @@ impl Layout {
     /// Chooses the layout of a new block from a sample of its rows.
     pub fn choose(table: Table, sample: &[RecordBatch]) -> Result<Self> {
         let rows: usize = sample.iter().map(RecordBatch::num_rows).sum();
-        let (mut fields, mut promoted) = (table.stored.fields().to_vec(), Vec::new());
+        let (mut fields, mut promoted) =
+            (Vec::from_iter(table.stored.fields().iter().map(in_file)), Vec::new());
         for column in attribute_columns(table) {
             let mut counts: HashMap<(&str, Kind), usize> = HashMap::new();
             for batch in sample {
@@ -124,6 +138,8 @@ impl Layout {
             stored: (0..=table.position).map(Some).collect(),
             promoted,
             residual_keys: names.map(|name| (name, BTreeSet::new())).collect(),
+            new_symbols: NewSymbols::default(),
+            symbols: None,
         })
     }
 
@@ -136,7 +152,7 @@ impl Layout {
             match (Column::parse(table, name), Kind::ALL.into_iter().find(|known| known.name() == kind)) {
                 (Some(Column::Stored(column)), None) => {
                     stored[column] = Some(index);
-                    *field = table.stored.fields()[column].clone();
+                    *field = in_file(&table.stored.fields()[column]);
                 }
                 (Some(Column::Attribute(column, key)), Some(kind)) => {
                     promoted.push(Promoted { column, key: (*key).into(), kind, index });
@@ -148,7 +164,30 @@ impl Layout {
             }
         }
         promoted.sort_unstable();
-        Self { table, schema: Arc::new(Schema::new(fields)), stored, promoted, residual_keys }
+        let (schema, new_symbols) = (Arc::new(Schema::new(fields)), NewSymbols::default());
+        Self { table, schema, stored, promoted, residual_keys, new_symbols, symbols: None }
+    }
+
+    /// The symbols that [`Self::split`] has numbered, to be stored with the file. `None` if the table has no lists of symbols.
+    pub fn new_symbols(&self) -> Option<Vec<&str>> {
+        (0..self.table.position).any(|index| self.holds_symbols(index)).then(|| self.new_symbols.in_order())
+    }
+
+    pub fn new_symbol_bytes(&self) -> usize {
+        self.new_symbols.bytes
+    }
+
+    /// Whether a column can be read only [with the block's symbols](Self::with_symbols).
+    pub fn lacks_symbols(&self, column: &Column) -> bool {
+        self.symbols.is_none() && matches!(column, Column::Stored(index) if self.holds_symbols(*index))
+    }
+
+    pub fn with_symbols(&self, symbols: Arc<StringArray>) -> Self {
+        Self { symbols: Some(symbols), ..self.clone() }
+    }
+
+    fn holds_symbols(&self, column: usize) -> bool {
+        self.stored[column].is_some() && *self.table.stored.field(column).data_type() == symbols_type()
     }
 
     /// The columns of the file.
@@ -163,7 +202,7 @@ impl Layout {
     /// The index in the file of a column that is read as it is.
     pub fn plain(&self, column: &Column) -> Option<usize> {
         let Column::Stored(index) = column else { return None };
-        self.stored[*index].filter(|_| self.promoted_for(column).is_empty())
+        self.stored[*index].filter(|_| self.promoted_for(column).is_empty() && !self.holds_symbols(*index))
     }
 
     /// All keys of an attribute column, if the layout knows them. Some may only have values in deleted rows.

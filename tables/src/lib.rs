@@ -9,6 +9,7 @@
 //! | [`shared_type`] | attributes that many rows share | a map of text |
 //! | `FixedSizeBinary` | an id | hexadecimal text |
 //! | [`text_type`] | text that repeats | text |
+//! | [`symbols_type`] | lists of texts, where both repeat | a list of text |
 //!
 //! **Architecture Invariant:** no I/O and no DataFusion.
 
@@ -23,6 +24,7 @@ mod hash;
 pub mod kubernetes;
 mod layout;
 mod order;
+pub mod profiles;
 pub mod spans;
 mod spec;
 mod state;
@@ -31,7 +33,8 @@ mod text;
 pub use arrow_schema::ArrowError;
 pub use batch::{BatchHeader, TABLE_BATCH_TAG, TableBatch, decode_ipc, encode_ipc};
 pub use column::{
-    Column, Dictionary, attribute_sets, batch_bytes, new_batch, shared_type, text_type, texts, time_type,
+    Column, Dictionary, attribute_sets, batch_bytes, new_batch, shared_type, symbol_lists, symbols_array,
+    symbols_type, text_type, texts, time_type,
 };
 pub use filter::{Filter, Keys, Selection, filter_rows};
 pub use hash::row_hashes;

@@ -5,7 +5,7 @@ use arrow_row::{RowConverter, Rows, SortField};
 use arrow_schema::DataType;
 use arrow_select::{concat::concat, interleave::interleave, take::take};
 
-use crate::{Result, Table, batch_bytes, row_hashes};
+use crate::{Result, Table, batch_bytes, column::without_unused, row_hashes, symbols_type};
 
 /// The size of a sorted batch, in rows and in bytes.
 const BATCH_ROWS: usize = 8192;
@@ -69,7 +69,9 @@ pub fn sorted_batches(
     let mut columns = Vec::new();
     for (index, field) in table.stored.fields().iter().enumerate() {
         let mut arrays = sources(&batches, index);
-        let is_joined = matches!(field.data_type(), DataType::Dictionary(..)) && !arrays.is_empty();
+        let has_dictionary =
+            matches!(field.data_type(), DataType::Dictionary(..)) || *field.data_type() == symbols_type();
+        let is_joined = has_dictionary && !arrays.is_empty();
         if is_joined {
             arrays = vec![concat(&arrays.iter().map(|array| &**array).collect::<Vec<_>>())?];
         }
@@ -80,6 +82,10 @@ pub fn sorted_batches(
         let places: Vec<_> = chunk.iter().map(|place| (place.batch as usize, place.row as usize)).collect();
         let rows: UInt32Array = chunk.iter().map(|place| starts[place.batch as usize] + place.row).collect();
         let gather = |(is_joined, arrays): &(bool, Vec<ArrayRef>)| match is_joined {
+            // The symbols of all inputs would dwarf a chunk, whose size sets that of the batches that readers decode.
+            true if *arrays[0].data_type() == symbols_type() => {
+                without_unused(&take(&arrays[0], &rows, None)?)
+            }
             true => take(&arrays[0], &rows, None),
             false => interleave(&arrays.iter().map(|array| &**array).collect::<Vec<&dyn Array>>(), &places),
         };

@@ -10,7 +10,7 @@ use arrow_schema::{DataType, Field, FieldRef, Fields, Schema};
 pub use decode::to_otlp;
 pub use encode::{RejectedSpan, SpanRows, from_otlp};
 
-use crate::{Table, TableSpec, shared_type, text_type, time_type};
+use crate::{Table, TableSpec, shared_type, spec::indexed_fields, text_type, time_type};
 
 pub type TraceId = [u8; 16];
 pub type SpanId = [u8; 8];
@@ -20,21 +20,6 @@ pub const KINDS: [&str; 6] = ["unspecified", "internal", "server", "client", "pr
 /// The same for `status`.
 pub const STATUSES: [&str; 3] = ["unset", "ok", "error"];
 
-/// Declares the fields of a schema or struct, and a constant with the index of each.
-macro_rules! fields {
-    ($function:ident: $($constant:ident $name:literal $type:expr, $nullable:literal;)+) => {
-        pub(super) fn $function() -> Fields {
-            vec![$(Field::new($name, $type, $nullable)),+].into()
-        }
-        fields!(@index 0; $($constant)+);
-    };
-    (@index $index:expr; $constant:ident $($rest:ident)*) => {
-        pub const $constant: usize = $index;
-        fields!(@index $constant + 1; $($rest)*);
-    };
-    (@index $index:expr;) => {};
-}
-
 fn item(fields: Fields) -> FieldRef {
     Arc::new(Field::new_list_field(DataType::Struct(fields), false))
 }
@@ -43,7 +28,7 @@ fn item(fields: Fields) -> FieldRef {
 pub mod column {
     use super::*;
 
-    fields! { fields:
+    indexed_fields! { fields:
         TIME "time" time_type(), false;
         CLUSTER "cluster" text_type(), true;
         NAMESPACE "namespace" text_type(), true;
@@ -80,7 +65,7 @@ pub mod column {
 pub mod event {
     use super::*;
 
-    fields! { fields:
+    indexed_fields! { fields:
         TIME "time" time_type(), false;
         NAME "name" DataType::Utf8, false;
         ATTRIBUTES "attributes" DataType::Binary, false;
@@ -92,7 +77,7 @@ pub mod event {
 pub mod link {
     use super::*;
 
-    fields! { fields:
+    indexed_fields! { fields:
         TRACE_ID "trace_id" DataType::FixedSizeBinary(16), true;
         SPAN_ID "span_id" DataType::FixedSizeBinary(8), true;
         TRACE_STATE "trace_state" DataType::Utf8, false;

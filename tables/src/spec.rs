@@ -10,7 +10,7 @@ use arrow_array::{ArrayRef, RecordBatch, UInt64Array, new_null_array};
 use arrow_schema::{ArrowError, DataType, Field, Schema, SchemaRef};
 use parking_lot::RwLock;
 
-use crate::{Result, alerts, kubernetes, spans, time_type};
+use crate::{Result, alerts, kubernetes, profiles, spans, time_type};
 
 /// The column that the ingester appends to every table: the WAL position of the entry that brought the row.
 pub const POSITION: &str = "wal_position";
@@ -24,6 +24,22 @@ pub const IDENTITY_COLUMNS: [(&str, &[&str]); 6] = [
     ("node", &["k8s.node.name", "node"]),
     ("service_name", &["service.name"]),
 ];
+
+/// Declares the fields of a schema or struct, and a constant with the index of each.
+macro_rules! indexed_fields {
+    ($function:ident: $($constant:ident $name:literal $type:expr, $nullable:literal;)+) => {
+        pub(super) fn $function() -> arrow_schema::Fields {
+            vec![$(Field::new($name, $type, $nullable)),+].into()
+        }
+        indexed_fields!(@index 0; $($constant)+);
+    };
+    (@index $index:expr; $constant:ident $($rest:ident)*) => {
+        pub const $constant: usize = $index;
+        indexed_fields!(@index $constant + 1; $($rest)*);
+    };
+    (@index $index:expr;) => {};
+}
+pub(crate) use indexed_fields;
 
 /// Everything that Sextant needs to know to store and query a table. Keys name columns of `schema`.
 #[derive(Clone, Debug)]
@@ -76,7 +92,8 @@ pub struct Resolved {
 pub struct Table(&'static Resolved);
 
 static TABLES: LazyLock<RwLock<Vec<Table>>> = LazyLock::new(|| {
-    let built_in = [spans::spec()].into_iter().chain(kubernetes::specs()).chain([alerts::spec()]);
+    let built_in =
+        [spans::spec()].into_iter().chain(kubernetes::specs()).chain([alerts::spec(), profiles::spec()]);
     RwLock::new(built_in.map(|spec| resolve(spec).expect("built-in tables are valid")).collect())
 });
 

@@ -13,7 +13,7 @@ use arrow_schema::{DataType, Field, FieldRef, Fields};
 use crate::{
     Column, Result, Table, attribute_sets,
     attributes::{self, Value},
-    shared_type, text_type,
+    shared_type, symbols_type, text_type,
 };
 
 fn map_builder() -> MapBuilder<StringBuilder, StringBuilder> {
@@ -28,6 +28,7 @@ fn converted_field(field: &FieldRef) -> FieldRef {
 fn converted_type(stored: &DataType) -> DataType {
     match stored {
         DataType::FixedSizeBinary(_) => DataType::Utf8,
+        symbols if *symbols == symbols_type() => DataType::new_list(DataType::Utf8, false),
         DataType::List(item) => DataType::List(converted_field(item)),
         DataType::Struct(fields) => DataType::Struct(fields.iter().map(converted_field).collect()),
         sets if [DataType::Binary, shared_type()].contains(sets) => {
@@ -61,6 +62,7 @@ fn converted(array: &ArrayRef) -> Result<ArrayRef> {
         DataType::FixedSizeBinary(_) => Arc::new(
             array.as_fixed_size_binary().iter().map(|id| id.map(hex::encode)).collect::<StringArray>(),
         ),
+        symbols if *symbols == symbols_type() => arrow_cast::cast(array, &converted_type(symbols))?,
         DataType::List(item) => {
             let (_, offsets, values, nulls) = array.as_list::<i32>().clone().into_parts();
             Arc::new(ListArray::try_new(converted_field(item), offsets, converted(&values)?, nulls)?)

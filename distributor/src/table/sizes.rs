@@ -2,8 +2,9 @@
 
 use std::ops::Range;
 
-use arrow_array::{Array, RecordBatch, cast::AsArray, types::Int32Type};
+use arrow_array::{Array, ArrayRef, RecordBatch, StringArray, cast::AsArray, types::Int32Type};
 use arrow_schema::DataType;
+use sextant_tables::symbol_lists;
 
 /// The bytes of an offset or a dictionary key, and of a validity bit, rounded up.
 const INDEX_BYTES: usize = 5;
@@ -16,13 +17,24 @@ pub(super) struct RowSizes {
     shared: Vec<usize>,
     /// Those of them that the previous row does not have.
     changed: Vec<usize>,
+    /// The columns with lists of symbols.
+    lists: Vec<ArrayRef>,
 }
 
 impl RowSizes {
     pub(super) fn of(batch: &RecordBatch) -> Self {
         let zeros = || vec![0; batch.num_rows()];
         let (mut own, mut shared, mut changed, mut keys_bytes) = (zeros(), zeros(), zeros(), 0);
+        let mut lists = Vec::new();
         for column in batch.columns() {
+            if let Ok((symbols, list)) = symbol_lists(column) {
+                for (row, (own, shared)) in own.iter_mut().zip(&mut shared).enumerate() {
+                    *own += INDEX_BYTES * (1 + list(row).len());
+                    *shared += list(row).iter().map(|&key| symbol_bytes(symbols, key)).sum::<usize>();
+                }
+                lists.push(column.clone());
+                continue;
+            }
             let Some(dictionary) = column.as_dictionary_opt::<Int32Type>() else {
                 add_cells(column, &mut own);
                 continue;
@@ -37,7 +49,7 @@ impl RowSizes {
             }
         }
         own.iter_mut().for_each(|bytes| *bytes += keys_bytes);
-        Self { own, shared, changed }
+        Self { own, shared, changed, lists }
     }
 
     /// The size of a row on its own.
@@ -49,18 +61,38 @@ impl RowSizes {
     /// its shared values take half of that: they would otherwise be repeated for every few rows.
     pub(super) fn cut(&self, bytes_max: usize) -> Vec<(Range<usize>, usize)> {
         let mut pieces: Vec<(Range<usize>, usize)> = Vec::new();
+        let lists = self.lists.iter().filter_map(|column| symbol_lists(column).ok());
+        let mut lists: Vec<_> =
+            lists.map(|(symbols, list)| (symbols, list, vec![usize::MAX; symbols.len()])).collect();
+        // The size of a row's symbols that are not in a piece yet.
+        let mut add_symbols = |row: usize, piece: usize| {
+            let mut bytes = 0;
+            for (symbols, list, last_piece) in &mut lists {
+                let is_new = |key: &&i32| std::mem::replace(&mut last_piece[**key as usize], piece) != piece;
+                bytes +=
+                    list(row).iter().filter(is_new).map(|&key| symbol_bytes(symbols, key)).sum::<usize>();
+            }
+            bytes
+        };
         for row in 0..self.own.len() {
-            let more = self.own[row] + self.changed[row];
+            let more = self.own[row] + self.changed[row] + add_symbols(row, pieces.len());
             match pieces.last_mut() {
                 Some((rows, bytes)) if *bytes + more <= bytes_max.max(2 * self.shared[rows.start]) => {
                     rows.end += 1;
                     *bytes += more;
                 }
-                _ => pieces.push((row..row + 1, self.whole(row))),
+                _ => {
+                    pieces.push((row..row + 1, self.whole(row)));
+                    add_symbols(row, pieces.len());
+                }
             }
         }
         pieces
     }
+}
+
+fn symbol_bytes(symbols: &StringArray, key: i32) -> usize {
+    INDEX_BYTES + symbols.value(key as usize).len()
 }
 
 fn cells(column: &dyn Array) -> Vec<usize> {

@@ -15,6 +15,7 @@ mod light;
 mod logs;
 pub mod memory;
 mod metrics;
+mod profiles;
 mod promql;
 mod queue;
 pub mod sql;

@@ -9,7 +9,7 @@ use std::{
 use sextant_proto::metrics::{Durations, Metrics, append_text};
 
 /// The label values of [`QueryKind`].
-const LANGUAGES: [&str; 4] = ["promql", "sql", "logql", "traceql"];
+const LANGUAGES: [&str; 5] = ["promql", "sql", "logql", "traceql", "profiles"];
 
 /// A query language.
 #[derive(Clone, Copy, Debug)]
@@ -28,6 +28,7 @@ pub struct QueryKind(usize);
 
 impl QueryKind {
     pub(crate) const TRACEQL: Self = Self(3);
+    pub(crate) const PROFILES: Self = Self(4);
 }
 
 impl From<Language> for QueryKind {
@@ -39,9 +40,9 @@ impl From<Language> for QueryKind {
 /// The querier's counters and gauges.
 #[derive(Debug, Default)]
 pub struct QuerierMetrics {
-    queries: [AtomicU64; 4],
-    failed: [AtomicU64; 4],
-    seconds_micros: [AtomicU64; 4],
+    queries: [AtomicU64; 5],
+    failed: [AtomicU64; 5],
+    seconds_micros: [AtomicU64; 5],
     durations: Durations<1>,
     running: AtomicU64,
     waiting: AtomicU64,

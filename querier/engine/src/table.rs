@@ -1,11 +1,13 @@
 //! Scans of tables, the same for all of them: DataFusion's Parquet scan for each block, and a call to each shard.
 
 mod audit;
+mod calls;
 mod exec;
 mod parquet;
 mod predicate;
 mod provider;
 mod pushdown;
+mod session;
 
 use std::sync::{Arc, atomic::Ordering::Relaxed};
 
@@ -15,10 +17,12 @@ use sextant_storage::{BlockId, BlockMeta, CHUNK_BYTES, TableSource, TableView};
 use sextant_tables::{Selection, Table};
 
 pub(crate) use self::{
+    calls::Calls,
     exec::{Data, Scan, TableScanExec},
     predicate::{Predicate, schema_of},
     provider::{Provider, sql_columns, sql_table},
     pushdown::{equal_to, narrow},
+    session::TableSession,
 };
 use crate::{engine::Querier, error::QueryError, logs::now};
 

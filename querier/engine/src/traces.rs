@@ -14,7 +14,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use async_trait::async_trait;
 use sextant_model::TenantId;
-use sextant_tables::spans::TraceId;
+use sextant_tables::spans::{self, TraceId};
 use sextant_traceql::{Field, FieldExpr, Pipeline, Scope};
 use sextant_traceql_eval::{
     Aggregation,
@@ -30,10 +30,9 @@ pub(crate) use self::{
     session::Session,
     walk::Walk,
 };
-use crate::{engine::Querier, error::QueryError, metrics::QueryKind, sql::Share};
+use crate::{engine::Querier, error::QueryError, metrics::QueryKind, table::TableSession};
 
 impl Querier {
-    /// Runs an admitted query. It is retried with newer manifests, and without other queriers if one fails.
     async fn trace_query<T, F>(
         &self,
         tenants: &[TenantId],
@@ -43,25 +42,8 @@ impl Querier {
         T: Send + 'static,
         F: Future<Output = Result<T, QueryError>> + Send,
     {
-        let (this, owned) = (self.clone(), tenants.to_vec());
-        let work = async move {
-            let (this, tenants, query) = (&this, &owned, &query);
-            let attempt = |share| async move {
-                Box::pin(query.clone()(
-                    Session::open(this, tenants, this.query_memory(tenants), share).await?,
-                ))
-                .await
-            };
-            let read = || async move {
-                match attempt(Share::WithOthers).await {
-                    Err(QueryError::Worker(reason)) => this.works_alone(&reason),
-                    done => return done,
-                }
-                attempt(Share::Alone).await
-            };
-            this.repeated(tenants, read).await
-        };
-        let done = self.bounded(tenants, QueryKind::TRACEQL, self.config().timeout, work).await;
+        let run = move |table: TableSession| query(Session::new(table));
+        let done = self.table_query(tenants, (spans::table(), QueryKind::TRACEQL), run).await;
         done.map_err(|error| TraceError { class: error.class(), message: error.to_string() })
     }
 }

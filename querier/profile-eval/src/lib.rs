@@ -4,8 +4,14 @@
 
 #![forbid(unsafe_code)]
 
+mod aggregate;
+mod merge;
 mod reader;
+mod select;
+mod series;
 mod tree;
 
+pub use aggregate::{Aggregation, Aggregator};
 pub use reader::{Grouping, Merged, Point, ProfileError, ProfileQuery, ProfileReader, Series, Steps};
+pub use select::{Condition, Test};
 pub use tree::{CallTree, Node, NodeId, Place};

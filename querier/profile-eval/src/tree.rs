@@ -11,8 +11,8 @@ pub type NodeId = u32;
 pub struct Node {
     /// The root is its own parent.
     pub parent: NodeId,
-    function: u32,
-    source: u32,
+    pub(crate) function: u32,
+    pub(crate) source: u32,
     /// The value of the stacks that end here.
     pub self_value: i64,
 }
@@ -88,6 +88,10 @@ impl CallTree {
             + self.text_ids.allocation_size()
             + self.texts.len() * 32
             + self.text_bytes
+    }
+
+    pub(crate) fn texts(&self) -> impl Iterator<Item = &str> {
+        self.texts.iter().map(|text| &**text)
     }
 
     pub(crate) fn intern(&mut self, text: &str) -> u32 {

@@ -43,6 +43,8 @@ pub enum CacheKey {
     Lines(BlockId, u32, u32),
     /// The series that a tombstone selects.
     Deleted(BlockId, TombstoneId),
+    /// The symbols of a table block.
+    Symbols(BlockId),
 }
 
 /// Returns a 128-bit hash of the matchers.

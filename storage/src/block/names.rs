@@ -28,9 +28,11 @@ pub const LINES_SQL: &str = "lines.sql";
 
 /// The rows of a table.
 pub const ROWS: &str = "rows.parquet";
+/// The texts that the stacks of a table refer to.
+pub const SYMBOLS: &str = "symbols.json.zst";
 
 /// Every object a block may have. Cache keys use the index in this list, so append new objects at the end.
-pub const ALL: [&str; 13] = [
+pub const ALL: [&str; 14] = [
     SERIES, SAMPLES, GRID, HISTOGRAMS, EXEMPLARS, METADATA, INDEX, CHECKSUMS, LINES, TEMPLATES, STREAMS,
-    LINES_SQL, ROWS,
+    LINES_SQL, ROWS, SYMBOLS,
 ];

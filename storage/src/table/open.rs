@@ -43,11 +43,12 @@ pub struct TableBlock {
     pub(super) table: Table,
     pub(super) objects: Objects,
     pub(super) opened: Arc<Opened>,
+    pub(super) layout: Arc<Layout>,
     deletions: Vec<Filter>,
     /// Selective filters, which are applied before other columns are decoded.
     pub(super) first_filters: Vec<Filter>,
     keep: Keep,
-    stats: Arc<ReadStats>,
+    pub(super) stats: Arc<ReadStats>,
 }
 
 /// The rows of a row group that a scan has to decode.
@@ -115,7 +116,7 @@ impl TableBlock {
         stats: Arc<ReadStats>,
     ) -> Result<Self> {
         let key = CacheKey::Opened(objects.meta().id);
-        let opened = match objects.cache().parsed(&key) {
+        let opened: Arc<Opened> = match objects.cache().parsed(&key) {
             Some(opened) => opened,
             None => {
                 let opened = Arc::new(Box::pin(load(&objects, table, &stats)).await?);
@@ -130,7 +131,8 @@ impl TableBlock {
         let deletion =
             |t: &Arc<Tombstone>| Filter::deletion(table, &t.selectors, t.start..=t.end).map_err(invalid);
         let deletions = tombstones.iter().map(deletion).collect::<Result<_>>()?;
-        Ok(Self { table, objects, opened, deletions, first_filters: Vec::new(), keep, stats })
+        let layout = opened.layout.clone();
+        Ok(Self { table, objects, opened, layout, deletions, first_filters: Vec::new(), keep, stats })
     }
 
     /// Makes [`Self::read`] return only rows that pass these filters, and skip pages without any.
@@ -143,7 +145,7 @@ impl TableBlock {
     }
 
     pub fn layout(&self) -> &Arc<Layout> {
-        &self.opened.layout
+        &self.layout
     }
 
     /// The Parquet metadata, with the page index.

@@ -115,6 +115,7 @@ impl Reader {
         loop {
             let Some(decoder) = &mut self.decoder else {
                 let Some(group) = self.groups.next() else { return Ok(None) };
+                self.block = self.block.clone().for_columns(&self.columns).await?;
                 self.decoder = Some(self.decoder_of(group)?);
                 continue;
             };

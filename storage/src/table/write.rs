@@ -13,13 +13,15 @@ use parquet::{
 };
 use sextant_tables::{Layout, Table, batch_bytes, sorted_batches};
 
-use super::{RESIDUAL_KEYS_KEY, ROW_BYTES_KEY, VERSION, VERSION_KEY, invalid};
+use super::{RESIDUAL_KEYS_KEY, ROW_BYTES_KEY, VERSION, VERSION_KEY, invalid, symbols};
 use crate::{BlockFiles, BlockId, Result, names};
 
 const ROW_GROUP_ROWS: usize = 128 << 10;
 const ROW_GROUP_BYTES: usize = 32 << 20;
 /// A lookup decodes one page of each column.
 const PAGE_ROWS: usize = 4096;
+/// Without lookups, pages are large, because each is compressed alone.
+const SCANNED_PAGE_ROWS: usize = 64 << 10;
 /// Shared attribute sets are only cheap to store and to search while they stay in the dictionary.
 const SHARED_DICTIONARY_BYTES: usize = 16 << 20;
 const DICTIONARY_BYTES: usize = 256 << 10;
@@ -71,7 +73,7 @@ impl TableWriter {
             None => {
                 let layout = Layout::choose(self.table, &self.sample).map_err(invalid)?;
                 let options = ArrowWriterOptions::new()
-                    .with_properties(properties(self.table)?)
+                    .with_properties(properties(self.table, &layout)?)
                     .with_skip_arrow_metadata(true);
                 let writer = ArrowWriter::try_new_with_options(Vec::new(), layout.schema().clone(), options);
                 self.file.insert((layout, writer.map_err(invalid)?))
@@ -85,7 +87,9 @@ impl TableWriter {
 
     /// The approximate size of the block so far.
     pub(super) fn size(&self) -> usize {
-        self.file.as_ref().map_or(0, |(_, writer)| writer.bytes_written() + writer.in_progress_size())
+        self.file.as_ref().map_or(0, |(layout, writer)| {
+            writer.bytes_written() + writer.in_progress_size() + layout.new_symbol_bytes()
+        })
     }
 
     pub(super) fn finish(mut self) -> Result<Option<BlockFiles>> {
@@ -100,7 +104,10 @@ impl TableWriter {
         ] {
             writer.append_key_value_metadata(KeyValue::new(key.to_owned(), value));
         }
-        let objects = vec![(names::ROWS, writer.into_inner().map_err(invalid)?.into())];
+        let mut objects = vec![(names::ROWS, writer.into_inner().map_err(invalid)?.into())];
+        if let Some(texts) = layout.new_symbols() {
+            objects.push((names::SYMBOLS, symbols::encode(&texts)?));
+        }
         let mut files = BlockFiles::new(self.table.name(), BlockId::generate(), self.level, objects);
         files.meta.min_t = self.time.0.div_euclid(1_000_000);
         files.meta.max_t = self.time.1.div_euclid(1_000_000);
@@ -109,15 +116,15 @@ impl TableWriter {
     }
 }
 
-fn properties(table: Table) -> Result<WriterProperties> {
+fn properties(table: Table, layout: &Layout) -> Result<WriterProperties> {
     let mut properties = WriterProperties::builder()
         .set_compression(Compression::ZSTD(ZstdLevel::try_new(ZSTD_LEVEL).map_err(invalid)?))
         .set_max_row_group_row_count(Some(ROW_GROUP_ROWS))
         .set_max_row_group_bytes(Some(ROW_GROUP_BYTES))
-        .set_data_page_row_count_limit(PAGE_ROWS)
+        .set_data_page_row_count_limit(if table.lookup_key.is_some() { PAGE_ROWS } else { SCANNED_PAGE_ROWS })
         .set_dictionary_page_size_limit(DICTIONARY_BYTES)
         .set_statistics_enabled(EnabledStatistics::None);
-    for (index, field) in table.stored.fields().iter().enumerate() {
+    for (index, field) in layout.schema().fields().iter().enumerate().take(table.stored.fields().len()) {
         let path = || ColumnPath::from(field.name().as_str());
         properties = match field.data_type() {
             DataType::Timestamp(..) | DataType::Int64 | DataType::Float64 => properties

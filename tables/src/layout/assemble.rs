@@ -7,9 +7,9 @@ use arrow_array::{
     types::{Float64Type, Int32Type, Int64Type},
 };
 
-use super::{Kind, Layout, Promoted};
+use super::{Kind, Layout, Promoted, symbols};
 use crate::{
-    Column, Result, attribute_sets,
+    ArrowError, Column, Result, attribute_sets,
     attributes::{self, Value},
     column::{ValuesBuilder, attribute_values, binary_array, for_each_valid},
 };
@@ -66,6 +66,13 @@ impl Layout {
         input: impl Fn(usize) -> &'a ArrayRef,
     ) -> Result<ArrayRef> {
         let (promoted, base) = (self.promoted_for(column), self.base(column).map(&input));
+        if let (Column::Stored(index), Some(numbers)) = (column, base)
+            && self.holds_symbols(*index)
+        {
+            let unloaded =
+                || ArrowError::InvalidArgumentError("the block's symbols are not loaded".to_owned());
+            return symbols::decode(numbers, self.symbols.as_ref().ok_or_else(unloaded)?);
+        }
         let Column::Attribute(_, key) = column else {
             return match base {
                 Some(base) if promoted.is_empty() => Ok(base.clone()),

@@ -125,6 +125,11 @@ impl Layout {
             drop(by_key);
             self.residual_keys.extend(residual_keys.map(|keys| (name, keys)));
         }
+        for (column, array) in arrays.iter_mut().enumerate().take(self.table.position) {
+            if self.holds_symbols(column) {
+                *array = self.new_symbols.encode(array)?;
+            }
+        }
         RecordBatch::try_new(self.schema.clone(), arrays)
     }
 }

@@ -199,8 +199,11 @@ fn session(asked: WorkerQueryContext, runner: Runner) -> Result<SessionState, Da
         builder = builder.with_distributed_channel_resolver(Addresses(distribution));
     }
     builder.config().get_or_insert_default().set_extension(Arc::new(runner));
-    builder.aggregate_functions().get_or_insert_default().push(Arc::new(traces::Aggregate::default().into()));
+    let aggregates = builder.aggregate_functions().get_or_insert_default();
+    aggregates.push(Arc::new(traces::Aggregate::default().into()));
+    aggregates.push(Arc::new(crate::profiles::Aggregate::default().into()));
     let mut state = querier.bounded_session(builder, &budget)?;
     state.register_udf(Arc::new(traces::Matches::default().into()))?;
+    state.register_udf(Arc::new(crate::profiles::Matches::default().into()))?;
     Ok(state)
 }

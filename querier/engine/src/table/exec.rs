@@ -76,11 +76,23 @@ impl Running {
         new_batch(&self.schema, convert(&self.scan.columns, arrays, self.scan.is_sql)?, rows)
     }
 
+    /// The scan's columns, then those that only its filters read.
+    fn columns(&self) -> Vec<Column> {
+        let mut columns = self.scan.columns.clone();
+        for column in self.filters.iter().flat_map(|filter| &filter.columns) {
+            columns.extend((!columns.contains(column)).then(|| column.clone()));
+        }
+        columns
+    }
+
     async fn open(self: Arc<Self>, data: Arc<TableData>, unit: Unit) -> Result<Batches, QueryError> {
         let (view, selection) = data.view(unit.view, &self.scan.selection);
         match (unit.source, data.block(unit)) {
             (Source::Head(shard), _) => self.open_head(view, shard, &selection).await,
-            (Source::Block(_), Some(block)) => BlockScan::start(self, view.open(block).await?, &selection),
+            (Source::Block(_), Some(block)) => {
+                let block = view.open(block).await?.for_columns(&self.columns()).await?;
+                BlockScan::start(self, block, &selection)
+            }
             (Source::Block(id), None) => {
                 Err(QueryError::Worker(format!("block {id} is not in the manifest")))
             }
@@ -93,10 +105,7 @@ impl Running {
         shard: ShardId,
         selection: &Selection,
     ) -> Result<Batches, QueryError> {
-        let mut columns = self.scan.columns.clone();
-        for column in self.filters.iter().flat_map(|filter| &filter.columns) {
-            columns.extend((!columns.contains(column)).then(|| column.clone()));
-        }
+        let columns = self.columns();
         let rows = view.recent(shard, &columns, selection).await?;
         let (memory, outputs) = (rows.memory, Vec::from_iter(0..self.scan.columns.len()));
         let finish = move |batch: RecordBatch| {

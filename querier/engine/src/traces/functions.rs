@@ -1,11 +1,7 @@
 //! TraceQL's conditions and aggregations as DataFusion functions. The first argument describes the call, so that a plan can be
 //! sent to another querier; the others are the columns that it reads.
 
-use std::{
-    collections::HashMap,
-    hash::{Hash, Hasher},
-    sync::Arc,
-};
+use std::sync::Arc;
 
 use arrow_array::{ArrayRef, BooleanArray, cast::AsArray};
 use arrow_schema::DataType;
@@ -13,14 +9,15 @@ use datafusion::{
     common::{self, Result, ScalarValue, exec_datafusion_err},
     logical_expr::{
         Accumulator, AggregateUDF, AggregateUDFImpl, ColumnarValue, Expr, ScalarFunctionArgs, ScalarUDF,
-        ScalarUDFImpl, Signature, Volatility, function::AccumulatorArgs, lit,
+        ScalarUDFImpl, Signature, function::AccumulatorArgs, lit,
     },
     physical_expr::expressions::Literal,
 };
-use parking_lot::Mutex;
 use sextant_tables::{Column, spans};
 use sextant_traceql::{FieldExpr, SpansetExpr, Stage, parse_query};
 use sextant_traceql_eval::{Aggregation, Aggregator, Condition, Inputs, Spans};
+
+use crate::table::Calls;
 
 pub(super) fn column(column: &Column) -> Expr {
     Expr::Column(common::Column::new_unqualified(column.name(spans::table())))
@@ -30,38 +27,6 @@ pub(super) fn column(column: &Column) -> Expr {
 fn arguments(description: ScalarValue, own: &Inputs, scanned: &mut Inputs) -> Vec<Expr> {
     own.columns().iter().for_each(|own| _ = scanned.slot(own.clone()));
     std::iter::once(lit(description)).chain(own.columns().iter().map(column)).collect()
-}
-
-/// The descriptions that a function has seen, with their meaning.
-#[derive(Debug)]
-struct Calls<K, V> {
-    known: Arc<Mutex<HashMap<K, Arc<V>>>>,
-    signature: Signature,
-}
-
-impl<K, V> Default for Calls<K, V> {
-    fn default() -> Self {
-        Self { known: Arc::default(), signature: Signature::variadic_any(Volatility::Immutable) }
-    }
-}
-
-impl<K, V> Clone for Calls<K, V> {
-    fn clone(&self) -> Self {
-        Self { known: self.known.clone(), signature: self.signature.clone() }
-    }
-}
-
-/// Instances differ only in what they have cached.
-impl<K, V> PartialEq for Calls<K, V> {
-    fn eq(&self, _: &Self) -> bool {
-        true
-    }
-}
-
-impl<K, V> Eq for Calls<K, V> {}
-
-impl<K, V> Hash for Calls<K, V> {
-    fn hash<H: Hasher>(&self, _: &mut H) {}
 }
 
 /// `traceql_matches('{ … }', columns…)`

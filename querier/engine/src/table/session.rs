@@ -1,0 +1,150 @@
+//! One attempt at a query about a table in a language other than SQL: its view, its memory account, and the plans that it runs.
+
+use std::{
+    ops::RangeInclusive,
+    sync::{Arc, OnceLock},
+};
+
+use datafusion::{
+    datasource::provider_as_source,
+    execution::{SessionState, SessionStateBuilder},
+    logical_expr::{Expr, LogicalPlanBuilder},
+    physical_plan::execute_stream,
+    prelude::SessionConfig,
+};
+use datafusion_distributed::DistributedExec;
+use futures::{StreamExt, TryStreamExt};
+use sextant_model::TenantId;
+use sextant_promql_eval::{CancelFlag, QueryMemory};
+use sextant_proto::TenantLimits;
+use sextant_tables::{Column, Selection, Table};
+
+use super::{Provider, TableData, Unit};
+use crate::{
+    engine::Querier,
+    error::QueryError,
+    logs::Batches,
+    metrics::QueryKind,
+    sql::{Share, guard::Budget},
+};
+
+/// Conditions are evaluated once per distinct value in a batch, so large batches repeat less work.
+const BATCH_ROWS: usize = 32 << 10;
+/// Such a batch takes at most a sixteenth of the query's memory if rows have this size.
+const ROW_BYTES: usize = 512;
+
+pub(crate) struct TableSession {
+    pub querier: Querier,
+    pub data: Arc<TableData>,
+    pub limits: TenantLimits,
+    pub memory: QueryMemory,
+    share: Share,
+    /// Lookups by id need none.
+    state: OnceLock<SessionState>,
+}
+
+impl Querier {
+    /// Runs an admitted query. It is retried with newer manifests, and without other queriers if one fails.
+    pub(crate) async fn table_query<T, F>(
+        &self,
+        tenants: &[TenantId],
+        (table, kind): (Table, QueryKind),
+        query: impl FnOnce(TableSession) -> F + Clone + Send + Sync + 'static,
+    ) -> Result<T, QueryError>
+    where
+        T: Send + 'static,
+        F: Future<Output = Result<T, QueryError>> + Send,
+    {
+        let (this, owned) = (self.clone(), tenants.to_vec());
+        let work = async move {
+            let (this, tenants, query) = (&this, &owned, &query);
+            let attempt = |share| async move {
+                let memory = this.query_memory(tenants);
+                Box::pin(query.clone()(TableSession::open(this, tenants, table, memory, share).await?)).await
+            };
+            let read = || async move {
+                match attempt(Share::WithOthers).await {
+                    Err(QueryError::Worker(reason)) => this.works_alone(&reason),
+                    done => return done,
+                }
+                attempt(Share::Alone).await
+            };
+            this.repeated(tenants, read).await
+        };
+        self.bounded(tenants, kind, self.config().timeout, work).await
+    }
+}
+
+impl TableSession {
+    pub async fn open(
+        querier: &Querier,
+        tenants: &[TenantId],
+        table: Table,
+        memory: QueryMemory,
+        share: Share,
+    ) -> Result<Self, QueryError> {
+        let data = querier.table_data(tenants, table, None).await?;
+        let (querier, limits) = (querier.clone(), querier.limits(tenants));
+        Ok(Self { querier, data, limits, memory, share, state: OnceLock::new() })
+    }
+
+    /// Checks the length of a range. The part that lies in the future does not count, so that a search may be open-ended.
+    pub fn check_range(&self, range: &RangeInclusive<i64>) -> Result<(), QueryError> {
+        let seconds = (*range.end()).min(crate::logs::now()).saturating_sub(*range.start()) / 1_000_000_000;
+        match self.limits.max_query_range.get_ms().map(|ms| ms / 1000) {
+            Some(longest) if seconds > longest => Err(QueryError::Limit(format!(
+                "query range of {seconds} s exceeds limit max_query_range ({longest} s); raise it with the limits key max_query_range"
+            ))),
+            _ => Ok(()),
+        }
+    }
+
+    /// Plans and runs `SELECT groups, aggregates FROM table WHERE filter GROUP BY groups`, which reads `columns`.
+    pub async fn run_plan(
+        &self,
+        (selection, units): (Selection, Vec<Unit>),
+        columns: Vec<Column>,
+        filter: Option<Expr>,
+        (groups, aggregates): (Vec<Expr>, Vec<Expr>),
+    ) -> Result<Batches, QueryError> {
+        let provider = Provider::stored(self.data.clone(), columns, selection, units);
+        let mut plan =
+            LogicalPlanBuilder::scan(self.data.table.name(), provider_as_source(Arc::new(provider)), None)?;
+        if let Some(filter) = filter {
+            plan = plan.filter(filter)?;
+        }
+        let aggregates =
+            aggregates.into_iter().enumerate().map(|(index, aggregate)| aggregate.alias(index.to_string()));
+        let state = self.state()?;
+        let plan = state.create_physical_plan(&plan.aggregate(groups, aggregates)?.build()?).await?;
+        let is_shared = plan.is::<DistributedExec>();
+        is_shared.then(|| self.querier.metrics().share());
+        let batches = execute_stream(plan, state.task_ctx())?;
+        Ok(batches.map_err(move |e| if is_shared { QueryError::of_network(e) } else { e.into() }).boxed())
+    }
+
+    pub fn batch_rows(&self) -> usize {
+        (self.memory.limit() / 16 / ROW_BYTES).clamp(256, BATCH_ROWS)
+    }
+
+    fn state(&self) -> Result<&SessionState, QueryError> {
+        if let Some(state) = self.state.get() {
+            return Ok(state);
+        }
+        // Partial aggregates are small, so merging them in one place is cheaper than a shuffle.
+        let config = SessionConfig::new()
+            .with_target_partitions(self.querier.config().threads)
+            .with_batch_size(self.batch_rows())
+            .with_create_default_catalog_and_schema(false)
+            .with_round_robin_repartition(false)
+            .with_repartition_aggregations(false)
+            .set_usize("datafusion.optimizer.max_passes", 1);
+        let budget = Arc::new(Budget::new(self.memory.clone(), CancelFlag::default(), 1));
+        let mut builder = SessionStateBuilder::new().with_config(config);
+        if self.share == Share::WithOthers {
+            builder = self.querier.with_workers_for_scans(builder, &budget)?;
+        }
+        let state = self.querier.bounded_session(builder, &budget)?;
+        Ok(self.state.get_or_init(|| state))
+    }
+}

@@ -1,0 +1,88 @@
+//! The aggregations of profile queries, as partial results that can be merged.
+
+use arrow_array::ArrayRef;
+use serde::{Deserialize, Serialize};
+use sextant_tables::{ArrowError, Result};
+
+use crate::{Grouping, Merged, Series, series::SeriesSums};
+
+pub(crate) fn invalid_state() -> ArrowError {
+    ArrowError::ParseError("invalid partial result of a profile query".to_owned())
+}
+
+/// What a query computes, in a form that can be sent to another querier.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum Aggregation {
+    Merge { with_sources: bool },
+    Series(Grouping),
+}
+
+impl Aggregation {
+    /// The columns of the table that [`Aggregator::add_batch`] takes.
+    pub fn columns(&self) -> Vec<usize> {
+        match self {
+            Self::Merge { with_sources } => Merged::columns(*with_sources),
+            Self::Series(grouping) => grouping.columns(),
+        }
+    }
+}
+
+pub struct Aggregator(Partial);
+
+enum Partial {
+    Merge(Merged),
+    Series(SeriesSums),
+}
+
+impl Aggregator {
+    pub fn new(aggregation: &Aggregation) -> Self {
+        Self(match aggregation {
+            Aggregation::Merge { .. } => Partial::Merge(Merged::default()),
+            Aggregation::Series(grouping) => Partial::Series(SeriesSums::new(grouping.clone())),
+        })
+    }
+
+    pub fn add_batch(&mut self, columns: &[ArrayRef]) -> Result<()> {
+        match &mut self.0 {
+            Partial::Merge(merged) => merged.add_batch(columns),
+            Partial::Series(sums) => sums.add_batch(columns),
+        }
+    }
+
+    pub fn state(&self) -> Vec<u8> {
+        match &self.0 {
+            Partial::Merge(merged) => merged.state(),
+            Partial::Series(sums) => sums.state(),
+        }
+    }
+
+    /// Adds the [`Self::state`] of another aggregator of the same aggregation.
+    pub fn add_state(&mut self, state: &[u8]) -> Result<()> {
+        match &mut self.0 {
+            Partial::Merge(merged) => merged.add_state(state),
+            Partial::Series(sums) => sums.add_state(state),
+        }
+    }
+
+    pub fn memory(&self) -> usize {
+        match &self.0 {
+            Partial::Merge(merged) => merged.tree.memory(),
+            Partial::Series(sums) => sums.memory(),
+        }
+    }
+
+    /// The number of series and of their points.
+    pub fn size(&self) -> (usize, usize) {
+        if let Partial::Series(sums) = &self.0 { sums.size() } else { (0, 0) }
+    }
+
+    /// Empty unless the aggregation is a merge.
+    pub fn into_merged(self) -> Merged {
+        if let Partial::Merge(merged) = self.0 { merged } else { Merged::default() }
+    }
+
+    /// Empty if the aggregation is a merge.
+    pub fn into_series(self) -> Vec<Series> {
+        if let Partial::Series(sums) = self.0 { sums.finish() } else { Vec::new() }
+    }
+}
