@@ -11,10 +11,10 @@ use crate::{
 
 /// The outermost frame of a stack that was too deep.
 const TRUNCATED: &str = "[truncated]";
-pub(crate) const UNKNOWN: &str = "[unknown]";
+const UNKNOWN: &str = "[unknown]";
 
 pub(crate) struct Builder<'a> {
-    pub limits: &'a Limits<'a>,
+    limits: &'a Limits<'a>,
     sample_types: Vec<ValueType>,
     frames: HashMap<Frame, u32>,
     samples: Vec<Sample>,
@@ -45,9 +45,18 @@ impl<'a> Builder<'a> {
         Ok(index)
     }
 
-    /// Turns frames that come innermost first into a stack.
-    pub fn stack(&mut self, frames: impl IntoIterator<Item = Result<u32>>) -> Result<Vec<u32>> {
-        let mut stack = frames.into_iter().take(DEPTH_MAX + 1).collect::<Result<Vec<_>>>()?;
+    /// Makes a stack of places that come innermost first. `frame` gives the index of each.
+    pub fn stack<T>(
+        &mut self,
+        places: impl IntoIterator<Item = T>,
+        mut frame: impl FnMut(&mut Self, T) -> Result<u32>,
+    ) -> Result<Vec<u32>> {
+        let mut stack = Vec::new();
+        for place in places.into_iter().take(DEPTH_MAX + 1) {
+            // Here, so that a stack counts even if it turns out to be malformed.
+            self.limits.count_frames(self.sample_types.len())?;
+            stack.push(frame(self, place)?);
+        }
         if stack.len() > DEPTH_MAX {
             stack.truncate(DEPTH_MAX - 1);
             stack.push(self.frame(TRUNCATED, "", 0)?);
@@ -62,7 +71,7 @@ impl<'a> Builder<'a> {
         if values != types {
             return Err(malformed(format_args!("a sample has {values} values for {types} sample types")));
         }
-        self.limits.count_frames((1 + sample.stack.len()) * types.max(1))?;
+        self.limits.count_frames(types)?;
         self.limits
             .charge(2 * size_of::<Sample>() + 4 * sample.stack.len() + 8 * sample.values.capacity())?;
         self.samples.push(sample);

@@ -28,6 +28,11 @@ pub(crate) fn malformed(reason: impl Display) -> Error {
     Error::Malformed(reason.to_string())
 }
 
+/// The start of a user's text, in quotes.
+pub(crate) fn shown(text: &str) -> String {
+    format!("{:?}", &text[..text.floor_char_boundary(100)])
+}
+
 impl From<prost::DecodeError> for Error {
     fn from(error: prost::DecodeError) -> Self {
         malformed(error)

@@ -4,16 +4,25 @@
 
 #![forbid(unsafe_code)]
 
+mod batch;
 mod builder;
+pub mod delta;
 mod error;
 mod fields;
+mod folded;
+#[doc(hidden)]
+pub mod fuzz;
+pub mod ingest;
+mod jfr;
 mod limits;
 mod names;
+pub mod otlp;
 pub mod pprof;
 mod profile;
 pub mod push;
 pub mod wire;
 
+pub use batch::Batch;
 pub use error::Error;
 pub use limits::Limits;
 pub use profile::{Frame, Profile, Sample, ValueType};

@@ -67,7 +67,7 @@ impl<'a> Limits<'a> {
     /// Decompresses a file if it starts like gzip.
     pub(crate) fn inflate<'b>(&self, file: &'b [u8]) -> Result<Cow<'b, [u8]>> {
         if !file.starts_with(&[0x1f, 0x8b]) {
-            return self.count_bytes(file.len()).map(|()| file.into());
+            return self.check_size(file.len()).map(|()| file.into());
         }
         let (mut reader, mut out) = (flate2::read::MultiGzDecoder::new(file), Vec::new());
         loop {
@@ -77,16 +77,16 @@ impl<'a> Limits<'a> {
             out.reserve_exact(step);
             let read = (&mut reader).take(step as u64).read_to_end(&mut out);
             let read = read.map_err(|e| malformed(format_args!("invalid gzip: {e}")))?;
-            self.count_bytes(read)?;
+            self.inflated.set(self.inflated.get() + read);
+            self.check_size(self.inflated.get())?;
             if read < step {
                 return Ok(out.into());
             }
         }
     }
 
-    fn count_bytes(&self, bytes: usize) -> Result<()> {
-        self.inflated.set(self.inflated.get().saturating_add(bytes));
-        if self.inflated.get() <= self.bytes_max {
+    fn check_size(&self, bytes: usize) -> Result<()> {
+        if bytes <= self.bytes_max {
             return Ok(());
         }
         let reason = format!("limit max_request_bytes ({}) exceeded after decompression", self.bytes_max);

@@ -6,7 +6,7 @@ use serde::de::DeserializeOwned;
 use sextant_model::METRIC_NAME;
 
 use crate::{
-    Limits, Profile,
+    Batch, Limits, Profile,
     builder::{cut, labels_of},
     error::{Result, malformed},
     fields,
@@ -37,35 +37,39 @@ pub fn encode(profiles: &[Profile]) -> Vec<u8> {
     PushRequest { series: profiles.iter().map(series).collect() }.encode_to_vec()
 }
 
-/// Reads a `push.v1` request.
+/// Reads a `push.v1` request, and fails if any of its profiles is malformed.
 pub fn decode(message: Bytes, is_json: bool, limits: &Limits<'_>) -> Result<Vec<Profile>> {
+    let batch = decode_batch(message, is_json, limits)?;
+    batch.reason.map_or(Ok(batch.profiles), Err)
+}
+
+/// Reads a `push.v1` request.
+pub fn decode_batch(message: Bytes, is_json: bool, limits: &Limits<'_>) -> Result<Batch> {
     let request: PushRequest =
         parse(message, is_json, &[1], limits).map_err(|e| e.within("cannot read the push request"))?;
-    let mut profiles = Vec::new();
+    let mut batch = Batch::default();
     for (series, number) in request.series.iter().zip(1..) {
         let files = series.samples.iter().map(|sample| (&*sample.raw_profile, sample.id.as_str()));
-        read_series(&series.labels, files, false, limits, &mut profiles)
-            .map_err(|e| e.within(format_args!("series {number}")))?;
+        read_series(&series.labels, files, false, limits, number, &mut batch)?;
     }
-    Ok(profiles)
+    Ok(batch)
 }
 
 /// Reads a request of Parca's `WriteRaw`.
-pub fn decode_parca(message: Bytes, is_json: bool, limits: &Limits<'_>) -> Result<Vec<Profile>> {
+pub fn decode_parca(message: Bytes, is_json: bool, limits: &Limits<'_>) -> Result<Batch> {
     let request: WriteRawRequest =
         parse(message, is_json, &[2, 1], limits).map_err(|e| e.within("cannot read the WriteRaw request"))?;
-    let mut profiles = Vec::new();
+    let mut batch = Batch::default();
     for (series, number) in request.series.iter().zip(1..) {
         let labels = series.labels.as_ref().map_or(&[][..], |set| &set.labels);
         let files = series.samples.iter().map(|sample| (&*sample.raw_profile, ""));
-        read_series(labels, files, request.normalized, limits, &mut profiles)
-            .map_err(|e| e.within(format_args!("series {number}")))?;
+        read_series(labels, files, request.normalized, limits, number, &mut batch)?;
     }
-    Ok(profiles)
+    Ok(batch)
 }
 
 /// `path` leads to the messages that have repeated fields.
-pub(crate) fn parse<M: Message + Default + DeserializeOwned>(
+fn parse<M: Message + Default + DeserializeOwned>(
     message: Bytes,
     is_json: bool,
     path: &[u32],
@@ -86,7 +90,8 @@ fn read_series<'a>(
     files: impl Iterator<Item = (&'a [u8], &'a str)>,
     is_normalized: bool,
     limits: &Limits<'_>,
-    profiles: &mut Vec<Profile>,
+    number: usize,
+    batch: &mut Batch,
 ) -> Result<()> {
     let get = |name: &str| pairs.iter().rfind(|p| p.name == name && !p.value.is_empty()).map(|p| &*p.value);
     let service = [SERVICE_NAME, "service.name", "job"].into_iter().find_map(get);
@@ -95,11 +100,12 @@ fn read_series<'a>(
     // The session tells processes apart that have the same labels.
     let (name, session) = (get(METRIC_NAME).map(cut), cut(get("__session_id__").unwrap_or_default()));
     for (file, id) in files {
-        let mut profile = pprof::decode_with(file, is_normalized, limits)?;
-        profile.name = name.clone().unwrap_or(profile.name);
-        (profile.labels, profile.id) = (labels.clone(), cut(id) + &session);
-        limits.charge(profile.name.len() + profile.id.len())?;
-        profiles.push(profile);
+        let profile = pprof::decode_with(file, is_normalized, limits).and_then(|profile| {
+            let (name, id) = (name.clone().unwrap_or(profile.name), cut(id) + &session);
+            limits.charge(name.len() + id.len())?;
+            Ok(Profile { name, labels: labels.clone(), id, ..profile })
+        });
+        batch.add(profile.map_err(|e| e.within(format_args!("series {number}"))))?;
     }
     Ok(())
 }

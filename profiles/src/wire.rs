@@ -4,6 +4,10 @@ pub use generated::{
     google::v1 as pprof, parca::profilestore::v1alpha1 as parca, push::v1 as push, types::v1 as types,
 };
 
+pub(crate) mod jfr {
+    include!(concat!(env!("OUT_DIR"), "/jfr.rs"));
+}
+
 #[allow(clippy::all, reason = "generated code")]
 mod generated {
     macro_rules! package {

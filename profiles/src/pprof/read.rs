@@ -48,13 +48,13 @@ fn read(file: &[u8], is_normalized: bool, limits: &Limits<'_>) -> Result<Profile
         let content = field.content.ok_or_else(|| malformed("a sample is not a message"))?;
         at_most(SAMPLE_BYTES_MAX, content.len(), "bytes of one sample")?;
         let pprof::Sample { location_id, value, mut label } = pprof::Sample::decode(content)?;
-        let mut frames = Vec::new();
+        let mut frames: Vec<u32> = Vec::new();
         for id in location_id {
             let found =
                 locations.get(&id).ok_or_else(|| malformed(format_args!("location {id} is missing")))?;
             frames.extend(found.iter().take((DEPTH_MAX + 1).saturating_sub(frames.len())));
         }
-        let stack = builder.stack(frames.into_iter().map(Ok))?;
+        let stack = builder.stack(frames, |_, frame| Ok(frame))?;
         // A number, such as the size of an allocation, is no dimension.
         label.retain(|label| label.str != 0);
         let labels = match label_sets.get(&label) {

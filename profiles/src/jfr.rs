@@ -1,0 +1,154 @@
+//! Java Flight Recorder files, as the JDK and async-profiler write them.
+//!
+//! The crate `jfrs` allocates whatever lengths a file declares, so this has its own reader.
+
+mod chunk;
+mod cursor;
+mod events;
+mod metadata;
+
+use std::collections::{BTreeMap, btree_map::Entry};
+
+use hashbrown::HashMap;
+use prost::Message;
+
+use self::{
+    chunk::{Chunk, Value},
+    cursor::Cursor,
+    events::{Kind, Settings},
+};
+use crate::{
+    Limits, Profile, Sample,
+    builder::{Builder, labelled},
+    error::{Result, malformed},
+    fields,
+    limits::DEPTH_MAX,
+    wire::jfr::LabelsSnapshot,
+};
+
+pub(crate) const MAGIC: &[u8] = b"FLR\0";
+
+/// What events must share to be one sample. Ids are those of a chunk.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Key {
+    kind: Kind,
+    stack: u64,
+    context: u64,
+    span: u64,
+}
+
+/// A profile for each kind of event. `period_ns` applies unless the recording states its own.
+pub(crate) fn decode(
+    file: &[u8],
+    labels: &[u8],
+    period_ns: i64,
+    limits: &Limits<'_>,
+) -> Result<Vec<Profile>> {
+    let contexts = contexts(labels, limits).map_err(|e| e.within("labels"))?;
+    let (mut rest, mut settings, mut builders) = (Cursor(file), Settings::new(period_ns), BTreeMap::new());
+    let (mut start_ns, mut end_ns) = (i64::MAX, 0);
+    loop {
+        let chunk = Chunk::read(&mut rest, limits)?;
+        settings.update(&chunk)?;
+        start_ns = start_ns.min(chunk.start_ns);
+        end_ns = end_ns.max(chunk.start_ns.saturating_add(chunk.duration_ns));
+        let mut frames = HashMap::new();
+        for (key, (stack, count, amount)) in sums(&chunk, &settings, limits)? {
+            let builder = match builders.entry(key.kind) {
+                Entry::Occupied(known) => known.into_mut(),
+                Entry::Vacant(new) => new.insert(Builder::new(key.kind.types().1, limits)?),
+            };
+            let amount = match key.kind {
+                Kind::Cpu | Kind::Wall => count.saturating_mul(settings.period_ns(key.kind) as u64),
+                _ => amount,
+            };
+            let value = |n: u64| i64::try_from(n).map_err(|_| malformed("the values of a stack overflow"));
+            let stack =
+                builder.stack(stack.field("frames")?.elements(DEPTH_MAX + 1)?, |builder, frame| {
+                    let (method, line) =
+                        (frame.field("method")?, frame.field("lineNumber")?.number()? as i32);
+                    let id = (key.kind, method.number()?, line);
+                    if let Some(known) = frames.get(&id) {
+                        return Ok(*known);
+                    }
+                    limits.charge(64)?;
+                    builder
+                        .frame(&function(method)?, "", line.into())
+                        .inspect(|new| _ = frames.insert(id, *new))
+                })?;
+            let context = contexts.get(&key.context).cloned().unwrap_or_default();
+            let span_id = (key.span != 0).then_some(key.span.to_be_bytes()).or(context.span_id);
+            builder.add(Sample { stack, values: vec![value(count)?, value(amount)?], span_id, ..context })?;
+        }
+        if rest.0.is_empty() {
+            break;
+        }
+    }
+    let profile = |(kind, builder): (Kind, Builder<'_>)| {
+        let ((name, _, period_type), period) = (kind.types(), settings.period_ns(kind));
+        let duration_ns = end_ns.saturating_sub(start_ns);
+        Profile {
+            name: name.to_owned(),
+            time_ns: start_ns,
+            duration_ns,
+            period_type,
+            period,
+            ..builder.finish()
+        }
+    };
+    Ok(builders.into_iter().map(profile).collect())
+}
+
+/// The stack trace, the count and the amount of each sample.
+fn sums<'a>(
+    chunk: &'a Chunk<'a>,
+    settings: &Settings,
+    limits: &Limits<'_>,
+) -> Result<BTreeMap<Key, (Value<'a>, u64, u64)>> {
+    let mut sums = BTreeMap::new();
+    for event in chunk.events() {
+        let (name, event) = event?;
+        let (kinds, count, amount) = settings.measure(name, event, chunk.ticks_per_second)?;
+        for kind in kinds {
+            let stack = event.field("stackTrace")?;
+            // Only Grafana's build of async-profiler writes these two.
+            let (context, span) = (event.field("contextId")?.number()?, event.field("spanId")?.number()?);
+            let key = Key { kind: *kind, stack: stack.number()?, context, span };
+            if !sums.contains_key(&key) {
+                limits.charge(192)?;
+            }
+            let (_, counts, amounts) = sums.entry(key).or_insert((stack, 0_u64, 0_u64));
+            (*counts, *amounts) = (counts.saturating_add(count), amounts.saturating_add(amount));
+        }
+    }
+    Ok(sums)
+}
+
+/// Such as `java/lang/Thread.run`. The class of native code is its library, if any.
+fn function(method: Value<'_>) -> Result<String> {
+    const LAMBDA: &str = "$$Lambda";
+    let class = method.field("type")?.field("name")?.field("string")?.text()?;
+    let name = method.field("name")?.field("string")?.text()?;
+    // The rest of a lambda's class differs in each process.
+    Ok(match class.find(LAMBDA).map_or(&*class, |at| &class[..at + LAMBDA.len()]) {
+        "" => name.into_owned(),
+        class => format!("{class}.{name}"),
+    })
+}
+
+/// A sample with the labels of each context.
+fn contexts(file: &[u8], limits: &Limits<'_>) -> Result<HashMap<u64, Sample>> {
+    let raw = limits.inflate(file)?;
+    limits.charge(raw.len() + 256 * fields::count(&raw, &[1, 2])?)?;
+    let snapshot = LabelsSnapshot::decode(&*raw)?;
+    let strings: HashMap<_, _> = snapshot.strings.iter().map(|entry| (entry.key, &entry.value)).collect();
+    let text = |key: i64| strings.get(&key).ok_or_else(|| malformed(format_args!("string {key} is missing")));
+    let contexts = snapshot.contexts.iter().map(|entry| {
+        let labels = entry.value.iter().flat_map(|context| &context.labels);
+        Ok((
+            entry.key as u64,
+            labelled(labels.map(|label| Ok((text(label.name)?, text(label.value)?))), limits)?,
+        ))
+    });
+    contexts.collect()
+}
