@@ -1,0 +1,1 @@
+import{t}from"./main.js";import{t as e}from"./lib-react.js";var n=e();function r(){return n.jsx(t,{title:`Sql`})}export{r as default};

@@ -1,0 +1,39 @@
+import { memo } from 'react';
+import { colorAt } from './plot';
+import type { Series } from './types';
+
+interface Props {
+  series: Series[];
+  /** The names of the series that are shown. Empty means all. */
+  chosen: string[];
+  onChoose: (names: string[]) => void;
+}
+
+/** More entries than anyone reads would only slow the page down. */
+const ENTRIES_MAX = 100;
+
+/** A click shows one series alone, and a click with Ctrl or Shift adds or removes one. */
+export const Legend = memo(function Legend({ series, chosen, onChoose }: Props) {
+  const choose = (name: string, add: boolean): void => {
+    const others = chosen.filter((other) => other !== name);
+    if (add) onChoose(chosen.includes(name) ? others : [...chosen, name]);
+    else onChoose(chosen.length === 1 && others.length === 0 ? [] : [name]);
+  };
+  return (
+    <div className="legend" role="group" aria-label="Legend">
+      {series.slice(0, ENTRIES_MAX).map((one, index) => (
+        <button
+          key={index}
+          type="button"
+          title={one.name}
+          aria-pressed={chosen.length === 0 || chosen.includes(one.name)}
+          onClick={(event) => choose(one.name, event.ctrlKey || event.metaKey || event.shiftKey)}
+        >
+          <i className="swatch" style={{ background: colorAt(one, index) }} />
+          <span className="truncate">{one.name}</span>
+        </button>
+      ))}
+      {series.length > ENTRIES_MAX && <span className="muted">and {series.length - ENTRIES_MAX} more</span>}
+    </div>
+  );
+});

@@ -1,0 +1,5 @@
+import type { LanguageSupport } from './languages';
+
+const support: LanguageSupport = () => [];
+
+export default support;

@@ -1,0 +1,127 @@
+// The navigation, around the current view.
+
+import { Suspense } from 'react';
+import { authorization, setAuthorization } from '../api/credentials';
+import { useSession } from '../api/session';
+import { pending } from '../api/useFetch';
+import { Empty, ErrorNotice } from '../components/Async';
+import { Boundary } from '../components/Boundary';
+import { Button } from '../components/Button';
+import { Icon } from '../components/Icon';
+import { Link } from '../components/Link';
+import { Page } from '../components/Page';
+import { links } from '../lib/links';
+import { address, useRoute } from '../lib/router';
+import { useStore } from '../lib/store';
+import { toggleTheme, useTheme } from '../lib/theme';
+import { Shortcuts } from './Shortcuts';
+import { SECTIONS, VIEWS } from './views';
+
+function Navigation() {
+  const { view: current } = useRoute();
+  const { user } = useSession();
+  const dark = useTheme() === 'dark';
+  // A credential that a proxy adds cannot be withdrawn here.
+  const canSignOut = useStore(authorization) !== null;
+  return (
+    <nav className="navigation" aria-label="Main">
+      <Link className="brand" to={links.overview()} aria-label="Sextant">
+        <Icon name="logo" size={20} />
+        <span>Sextant</span>
+      </Link>
+      {Object.entries(SECTIONS).map(([section, views]) => (
+        <div key={section} className="navigation-section">
+          <div className="navigation-title">{section}</div>
+          {views.map(({ name, title }) => (
+            <Link
+              key={name}
+              to={{ view: name }}
+              title={title}
+              aria-current={name === current ? 'page' : undefined}
+            >
+              <Icon name={name} />
+              <span>{title}</span>
+            </Link>
+          ))}
+        </div>
+      ))}
+      <footer>
+        {user !== null && (
+          <div className="navigation-user" title={`Signed in as ${user}`}>
+            <Icon name="user" size={14} />
+            <span className="truncate">{user}</span>
+          </div>
+        )}
+        <Button
+          quiet
+          icon={dark ? 'sun' : 'moon'}
+          label={dark ? 'Light theme' : 'Dark theme'}
+          onClick={toggleTheme}
+        />
+        <Shortcuts />
+        {canSignOut && (
+          <Button quiet icon="signOut" label="Sign out" onClick={() => setAuthorization(null)} />
+        )}
+      </footer>
+    </nav>
+  );
+}
+
+function Activity() {
+  return useStore(pending) > 0 && <div className="activity" />;
+}
+
+function CurrentView() {
+  const { view: name } = useRoute();
+  const href = useStore(address);
+  const view = VIEWS.find((view) => view.name === name);
+  if (!view) {
+    return (
+      <Page title="Not found" timeless>
+        <Empty title="This page does not exist">
+          <Link to={links.overview()}>Go to the overview</Link>
+        </Empty>
+      </Page>
+    );
+  }
+  const failed = (error: Error) => (
+    <Page title={view.title}>
+      <ErrorNotice
+        error={error}
+        action={
+          <Button quiet onClick={() => location.reload()}>
+            Reload
+          </Button>
+        }
+      />
+    </Page>
+  );
+  return (
+    <Boundary key={name} resetKey={href} fallback={failed}>
+      <Suspense fallback={<Page title={view.title} />}>
+        <view.Component />
+      </Suspense>
+    </Boundary>
+  );
+}
+
+export function Frame() {
+  const { simulated } = useSession();
+  return (
+    <div className="frame">
+      <button type="button" className="button skip" onClick={() => document.querySelector('main')?.focus()}>
+        Skip to content
+      </button>
+      <Navigation />
+      <main tabIndex={-1}>
+        <Activity />
+        {simulated && (
+          <div className="banner" role="note">
+            <strong>Simulated data.</strong> This is a demo: the shop and its incident are not real.
+          </div>
+        )}
+        <CurrentView />
+      </main>
+    </div>
+  );
+}

@@ -1,0 +1,68 @@
+// Every URL that one view offers to the others. The time range and the tenant carry over unless given.
+
+import type { Params, Target } from './router';
+
+/** Unix milliseconds, or a relative time such as `now-1h`. */
+export interface When {
+  from?: number | string;
+  to?: number | string;
+}
+
+export interface Scope {
+  cluster?: string;
+  namespace?: string;
+}
+
+export type QueryLanguage = 'promql' | 'logql' | 'traceql' | 'sql';
+
+const view =
+  <P extends object>(name: string) =>
+  (params?: P & When): Target => ({ view: name, params: params as Params | undefined });
+
+export const links = {
+  overview: view<Scope>('overview'),
+  /** The list; with `name`, one workload. `kind` may be absent if only a service name is known. */
+  workloads: view<Scope & { kind?: string; name?: string; pod?: string; tab?: string }>('workloads'),
+  /** The list; with `name`, one node. */
+  nodes: view<{ cluster?: string; name?: string; tab?: string }>('nodes'),
+  map: view<Scope & { service?: string }>('map'),
+  metrics: view<{ query?: string; tab?: 'chart' | 'table' | 'heatmap' | 'cardinality' }>('metrics'),
+  logs: view<{ query?: string; tab?: string }>('logs'),
+  /** A search; with `trace`, the waterfall of that trace. */
+  traces: view<{ query?: string; trace?: string; span?: string; tab?: string }>('traces'),
+  /** `query` is `<profile type>{<matchers>}`. With `baseFrom` and `baseTo`, the diff against that range. */
+  profiles: view<{
+    query?: string;
+    tab?: string;
+    baseQuery?: string;
+    baseFrom?: number | string;
+    baseTo?: number | string;
+  }>('profiles'),
+  sql: view<{ query?: string }>('sql'),
+  /** Notifications link here too. `around` is RFC 3339, and `workload` is `name` or `kind/name`. */
+  changes: view<Scope & { around?: string; window?: string; workload?: string }>('changes'),
+  /** `filter` is an Alertmanager matcher list, such as `{alertname="Down"}`. */
+  alerts: view<{ tab?: string; filter?: string; receiver?: string }>('alerts'),
+  /** The form for a new rule. */
+  newRule: (query: string, language: QueryLanguage = 'promql'): Target => ({
+    view: 'alerts',
+    params: { tab: 'rules', new: 'rule', query, language },
+  }),
+  /** The form for a new silence. */
+  newSilence: (filter: string): Target => ({
+    view: 'alerts',
+    params: { tab: 'silences', new: 'silence', filter },
+  }),
+  dashboards: (uid?: string, params?: Params): Target => ({
+    view: 'dashboards',
+    path: uid === undefined ? [] : [uid],
+    params,
+  }),
+  status: view<{ tab?: string }>('status'),
+};
+
+/** The Explore view of a language. */
+export function explore(language: QueryLanguage, query: string, when: When = {}): Target {
+  const link = { promql: links.metrics, logql: links.logs, traceql: links.traces, sql: links.sql }[language];
+  return link({ query, ...when });
+}

@@ -1,0 +1,5 @@
+import { Page } from '../../components/Page';
+
+export default function Workloads() {
+  return <Page title="Workloads" />;
+}
