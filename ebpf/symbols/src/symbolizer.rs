@@ -1,0 +1,216 @@
+//! Turns a copied user stack into function names, with bounded caches of processes, binaries and addresses.
+
+use std::{
+    collections::{HashMap, HashSet},
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use framehop::FrameAddress;
+use quick_cache::{Weighter, unsync::Cache};
+
+use crate::{
+    ProcessId, UserStack,
+    binary::{Binary, Location, file_name},
+    contents::FileId,
+    process::{Code, Process},
+    unwind::{Rule, RuleCaches},
+};
+
+const DEPTH_MAX: usize = 256;
+const BINARIES_SIZE_MAX: u64 = 24 << 20;
+/// Each keeps a file open.
+const BINARIES_MAX: u64 = 512;
+const LOCATIONS_SIZE_MAX: u64 = 8 << 20;
+const PROCESSES_SIZE_MAX: usize = 4 << 20;
+const PERF_MAPS_SIZE_MAX: usize = 12 << 20;
+const IDLE_TIME_MAX: Duration = Duration::from_secs(60);
+
+/// A named frame.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Symbol {
+    pub function: Arc<str>,
+    /// The name of the executable or library, `[kernel]`, `[jit]`, or empty if unknown.
+    pub module: Arc<str>,
+}
+
+impl Symbol {
+    /// Stands for the stack of a process that ended before it could be read.
+    pub fn unknown() -> Self {
+        Self { function: "[unknown]".into(), module: "".into() }
+    }
+}
+
+pub struct Symbolizer {
+    proc: PathBuf,
+    processes: HashMap<ProcessId, Process>,
+    /// The sum of [`Process::size`].
+    processes_size: usize,
+    files: Files,
+    rule_caches: RuleCaches,
+    jit: Arc<str>,
+}
+
+/// What processes share.
+struct Files {
+    binaries: Cache<FileId, Arc<Binary>, BySize>,
+    locations: Cache<(FileId, u32), Arc<Location>, BySize>,
+}
+
+#[derive(Clone)]
+struct BySize;
+
+impl Weighter<FileId, Arc<Binary>> for BySize {
+    fn weight(&self, _: &FileId, binary: &Arc<Binary>) -> u64 {
+        // The cache rejects an item near its capacity, and such a binary would be parsed for every frame.
+        (binary.size() as u64).clamp(BINARIES_SIZE_MAX / BINARIES_MAX, BINARIES_SIZE_MAX * 3 / 4)
+    }
+}
+
+impl Weighter<(FileId, u32), Arc<Location>> for BySize {
+    fn weight(&self, _: &(FileId, u32), location: &Arc<Location>) -> u64 {
+        location.size as u64
+    }
+}
+
+impl Symbolizer {
+    /// `proc` is where `/proc` is mounted.
+    pub fn new(proc: &Path) -> Self {
+        Self {
+            proc: proc.to_owned(),
+            processes: HashMap::new(),
+            processes_size: 0,
+            files: Files {
+                binaries: Cache::with_weighter(BINARIES_MAX as usize, BINARIES_SIZE_MAX, BySize),
+                locations: Cache::with_weighter(10_000, LOCATIONS_SIZE_MAX, BySize),
+            },
+            rule_caches: RuleCaches::default(),
+            jit: "[jit]".into(),
+        }
+    }
+
+    /// Appends at least one frame, the innermost first. `code_pages` is any number that changes when the process maps or unmaps code.
+    pub fn resolve(&mut self, id: ProcessId, code_pages: u64, stack: &UserStack<'_>, frames: &mut Vec<Symbol>) {
+        let now = Instant::now();
+        let mut process = match self.processes.remove(&id) {
+            Some(process) => {
+                self.processes_size -= process.size();
+                process
+            }
+            None => Process::new(&self.proc, id, now),
+        };
+        process.sampled_at = now;
+        process.update_maps(stack.registers.ip, code_pages, now);
+        let (count, perf_map_size) = (frames.len(), process.perf_map.size());
+        self.unwind(&mut process, stack, frames, now);
+        if frames.len() == count {
+            frames.push(Symbol::unknown());
+        }
+        let has_perf_map_grown = process.perf_map.size() > perf_map_size;
+        self.processes_size += process.size();
+        self.processes.insert(id, process);
+        if self.processes_size > PROCESSES_SIZE_MAX {
+            let mut times: Vec<Instant> = self.processes.values().map(|process| process.sampled_at).collect();
+            let median = *times.select_nth_unstable(self.processes.len() / 2).1;
+            self.retain_processes(|process| process.sampled_at > median);
+        }
+        if has_perf_map_grown {
+            self.trim_perf_maps();
+        }
+    }
+
+    fn unwind(&mut self, process: &mut Process, stack: &UserStack<'_>, frames: &mut Vec<Symbol>, now: Instant) {
+        let mut registers = stack.registers;
+        for depth in 0..DEPTH_MAX {
+            // A return address may lie after the end of the calling function.
+            let address = registers.ip - u64::from(depth > 0);
+            let frame_address = |address: u64| match FrameAddress::from_return_address(address + 1) {
+                Some(return_address) if depth > 0 => return_address,
+                _ => FrameAddress::from_instruction_pointer(address),
+            };
+            let region = process.find(address);
+            let caller = match region.and_then(|region| self.files.locate(process, region, address)) {
+                Some((location, address)) => {
+                    frames.push(location.symbol.clone());
+                    location.rule.step(frame_address(address.into()), registers, stack, &mut self.rule_caches)
+                }
+                None => {
+                    let mapping = region.map(|region| &process.regions[region].mapping);
+                    let file = mapping.filter(|mapping| !mapping.is_anonymous()).map(|m| file_name(&m.path));
+                    frames.push(match (process.jit_name(address, now), file, region) {
+                        (Some(name), ..) => Symbol { function: name.into(), module: self.jit.clone() },
+                        (_, Some(file), _) => Symbol { function: format!("[{file}]").into(), module: file },
+                        (_, _, Some(_)) => Symbol { function: self.jit.clone(), module: self.jit.clone() },
+                        // Not code: the frame pointer held something else.
+                        _ => return,
+                    });
+                    Rule::FramePointer.step(frame_address(0), registers, stack, &mut self.rule_caches)
+                }
+            };
+            let Some(caller) = caller else { return };
+            registers = caller;
+        }
+    }
+
+    /// Forgets idle processes, and closes the files that only they used, which may belong to deleted containers.
+    pub fn expire(&mut self) {
+        self.retain_processes(|process| process.sampled_at.elapsed() < IDLE_TIME_MAX);
+        let regions = self.processes.values().flat_map(|process| &process.regions);
+        let used: HashSet<FileId> = regions
+            .filter_map(|region| if let Code::Binary(id, _) = region.code { Some(id) } else { None })
+            .collect();
+        self.files.binaries.retain(|id, _| used.contains(id));
+    }
+
+    fn retain_processes(&mut self, keep: impl Fn(&Process) -> bool) {
+        self.processes.retain(|_, process| keep(process));
+        self.processes_size = self.processes.values().map(Process::size).sum();
+    }
+
+    fn trim_perf_maps(&mut self) {
+        while self.processes.values().map(|process| process.perf_map.size()).sum::<usize>() > PERF_MAPS_SIZE_MAX {
+            let maps = self.processes.values_mut().map(|process| &mut process.perf_map);
+            if let Some(largest) = maps.max_by_key(|map| map.size()) {
+                largest.drop_older_half();
+            }
+        }
+    }
+}
+
+impl Files {
+    /// What is at an address of the process, and that address in its file.
+    fn locate(&mut self, process: &mut Process, region: usize, address: u64) -> Option<(Arc<Location>, u32)> {
+        if let Code::Unopened = process.regions[region].code {
+            self.open(process, region);
+        }
+        let Code::Binary(id, start) = process.regions[region].code else { return None };
+        let address = start.wrapping_add(address - process.regions[region].mapping.start).try_into().ok()?;
+        if let Some(location) = self.locations.get(&(id, address)) {
+            return Some((location.clone(), address));
+        }
+        let binary = self.binaries.get(&id).cloned().or_else(|| self.open(process, region))?;
+        let location = Arc::new(binary.locate(address));
+        self.locations.insert((id, address), location.clone());
+        Some((location, address))
+    }
+
+    /// Finds out what a region holds, and notes it there.
+    fn open(&mut self, process: &mut Process, region: usize) -> Option<Arc<Binary>> {
+        process.regions[region].code = Code::Other;
+        let mapping = &process.regions[region].mapping;
+        let contents = process.open_mapped(mapping)?;
+        let id = contents.id();
+        let binary = match self.binaries.get(&id) {
+            Some(binary) => binary.clone(),
+            None => {
+                let binary = Arc::new(Binary::parse(contents, &mapping.path, |path| process.open(path))?);
+                self.binaries.insert(id, binary.clone());
+                binary
+            }
+        };
+        let start = binary.address_of(mapping.offset, mapping.end - mapping.start)?;
+        process.regions[region].code = Code::Binary(id, start);
+        Some(binary)
+    }
+}

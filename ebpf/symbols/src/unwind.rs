@@ -1,0 +1,127 @@
+//! One step from a frame to its caller, on x86-64 and arm64.
+
+use framehop::{
+    ExplicitModuleSectionInfo, FrameAddress, Module, Unwinder,
+    aarch64::{CacheAarch64, PtrAuthMask, UnwindRegsAarch64, UnwinderAarch64},
+    x86_64::{CacheX86_64, UnwindRegsX86_64, UnwinderX86_64},
+};
+use object::elf::EM_AARCH64;
+
+use crate::eh_frame::FunctionTable;
+
+/// On arm64, the bits above these may hold the signature of a return address.
+const ADDRESS_MASK: u64 = u64::MAX >> 16;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Registers {
+    pub ip: u64,
+    pub sp: u64,
+    pub fp: u64,
+    /// The link register of arm64.
+    pub lr: u64,
+}
+
+/// What a probe saw of a thread.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct UserStack<'a> {
+    pub registers: Registers,
+    /// The address of `copy`.
+    pub copy_start: u64,
+    pub copy: &'a [u8],
+    /// The chain of frame pointers, which may lead beyond the copy. Each record is the caller's frame pointer and the return address.
+    /// The first was read at `registers.fp`, and each other where the previous one points.
+    pub frame_records: &'a [[u8; 16]],
+}
+
+impl UserStack<'_> {
+    fn read(&self, address: u64) -> Option<u64> {
+        let word = |bytes: &[u8], at: u64| Some(u64::from_le_bytes(*bytes.get(at as usize..)?.first_chunk()?));
+        word(self.copy, address.wrapping_sub(self.copy_start)).or_else(|| {
+            let mut fp = self.registers.fp;
+            for record in self.frame_records {
+                if let Some(value) = word(record, address.wrapping_sub(fp)) {
+                    return Some(value);
+                }
+                fp = word(record, 0)?;
+            }
+            None
+        })
+    }
+}
+
+/// How to find the caller of the code at one address.
+pub enum Rule {
+    FramePointer,
+    /// The function has not touched the stack.
+    NoFrame {
+        machine: u16,
+    },
+    X86_64(UnwinderX86_64<Vec<u8>>),
+    Arm64(UnwinderAarch64<Vec<u8>>),
+}
+
+#[derive(Default)]
+pub struct RuleCaches {
+    x86_64: CacheX86_64,
+    arm64: CacheAarch64,
+}
+
+impl Rule {
+    pub fn from_table(machine: u16, table: FunctionTable) -> Self {
+        let sections = ExplicitModuleSectionInfo {
+            eh_frame_svma: Some(table.address..table.address.saturating_add(table.bytes.len() as u64)),
+            eh_frame: Some(table.bytes),
+            ..Default::default()
+        };
+        let module = Module::new(String::new(), 0..u64::from(u32::MAX), 0, sections);
+        if machine == EM_AARCH64 {
+            let mut unwinder = UnwinderAarch64::new();
+            unwinder.add_module(module);
+            Self::Arm64(unwinder)
+        } else {
+            let mut unwinder = UnwinderX86_64::new();
+            unwinder.add_module(module);
+            Self::X86_64(unwinder)
+        }
+    }
+
+    /// The caller's registers, or `None` at the end of the stack. `address` is `registers.ip` in the addresses of the file.
+    pub fn step(
+        &self,
+        address: FrameAddress,
+        registers: Registers,
+        stack: &UserStack<'_>,
+        caches: &mut RuleCaches,
+    ) -> Option<Registers> {
+        let Registers { ip, sp, fp, lr } = registers;
+        // The stack may move down: Go switches to another stack for its runtime.
+        let by_frame_pointer = || {
+            let sp = fp.checked_add(16)?;
+            Some(Registers { ip: stack.read(fp + 8)?, sp, fp: stack.read(fp)?, lr: 0 })
+        };
+        let mut read = |address| stack.read(address).ok_or(());
+        let caller = match self {
+            Self::NoFrame { machine } if !address.is_return_address() => match *machine {
+                EM_AARCH64 => Registers { ip: lr, ..registers },
+                _ => Registers { ip: stack.read(sp)?, sp: sp.checked_add(8)?, ..registers },
+            },
+            Self::FramePointer | Self::NoFrame { .. } => by_frame_pointer()?,
+            Self::X86_64(unwinder) => {
+                let mut regs = UnwindRegsX86_64::new(ip, sp, fp);
+                match unwinder.unwind_frame(address, &mut regs, &mut caches.x86_64, &mut read) {
+                    Ok(ip) => Registers { ip: ip?, sp: regs.sp(), fp: regs.bp(), lr: 0 },
+                    Err(_) => by_frame_pointer()?,
+                }
+            }
+            Self::Arm64(unwinder) => {
+                let mut regs = UnwindRegsAarch64::new_with_ptr_auth_mask(PtrAuthMask(ADDRESS_MASK), lr, sp, fp);
+                match unwinder.unwind_frame(address, &mut regs, &mut caches.arm64, &mut read) {
+                    Ok(ip) => Registers { ip: ip?, sp: regs.sp(), fp: regs.fp(), lr: regs.lr() },
+                    Err(_) => by_frame_pointer()?,
+                }
+            }
+        };
+        let caller = Registers { ip: caller.ip & ADDRESS_MASK, ..caller };
+        (caller.ip != 0 && caller != registers).then_some(caller)
+    }
+}
