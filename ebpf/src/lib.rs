@@ -23,3 +23,8 @@ macro_rules! object {
 pub fn tracing_object() -> &'static [u8] {
     object!("tracing")
 }
+
+/// The probe that samples stacks.
+pub fn profiling_object() -> &'static [u8] {
+    object!("profiling")
+}

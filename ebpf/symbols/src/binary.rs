@@ -130,7 +130,8 @@ fn debug_symbols(
     let build = |elf: &Elf<'_>| (elf.build_id(), elf.section(".text").map(|text| (text.address, text.len)));
     candidates.iter().find_map(|candidate| {
         let contents = open(candidate)?;
-        let symbols = Elf::parse(&contents).filter(|debug| build(debug) == build(elf))?.symbols(SHT_SYMTAB)?;
+        let symbols =
+            Elf::parse(&contents).filter(|debug| build(debug) == build(elf))?.symbols(SHT_SYMTAB)?;
         Some((symbols, contents))
     })
 }

@@ -80,7 +80,8 @@ impl FunctionTable {
     fn is_safe(&self, fde_offset: usize, address: u32) -> Option<bool> {
         let section = EhFrame::new(&self.bytes, LittleEndian);
         let bases = BaseAddresses::default().set_eh_frame(self.address);
-        let fde = section.fde_from_offset(&bases, EhFrameOffset(fde_offset), EhFrame::cie_from_offset).ok()?;
+        let fde =
+            section.fde_from_offset(&bases, EhFrameOffset(fde_offset), EhFrame::cie_from_offset).ok()?;
         let mut context = UnwindContext::new();
         let row = fde.unwind_info_for_address(&section, &bases, &mut context, address.into()).ok()?;
         let has_no_jump = |expression: &UnwindExpression<usize>| {

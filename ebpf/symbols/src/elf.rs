@@ -45,7 +45,11 @@ impl<'a> Elf<'a> {
         let segments = contents.read(header.e_phoff.get(LE), len)?;
         let code = (slice_from_all_bytes::<ProgramHeader64<LE>>(&segments).ok()?.iter())
             .filter(|s| s.p_type.get(LE) == elf::PT_LOAD && s.p_flags.get(LE) & elf::PF_X != 0)
-            .map(|s| Extent { address: s.p_vaddr.get(LE), offset: s.p_offset.get(LE), len: s.p_filesz.get(LE) })
+            .map(|s| Extent {
+                address: s.p_vaddr.get(LE),
+                offset: s.p_offset.get(LE),
+                len: s.p_filesz.get(LE),
+            })
             .take(SEGMENTS_MAX)
             .collect();
         let len = usize::from(header.e_shnum.get(LE)) * size_of::<SectionHeader64<LE>>();

@@ -74,8 +74,12 @@ mod tests {
             6000-7000 r-xp 00000000 00:00 0      [anon:v8]\n\
             8000-9000 r-xp 00000000 00:00 0      [vdso]\n";
         let (mappings, lines) = parse(text.as_bytes());
-        let found: Vec<_> = mappings.iter().map(|m| (m.start, m.end, m.offset, m.path.to_str().unwrap())).collect();
-        assert_eq!(found, [(0x2000, 0x3000, 0x1000, "/bin/my shop"), (0x4000, 0x7000, 0, ""), (0x8000, 0x9000, 0, VDSO)]);
+        let found: Vec<_> =
+            mappings.iter().map(|m| (m.start, m.end, m.offset, m.path.to_str().unwrap())).collect();
+        assert_eq!(
+            found,
+            [(0x2000, 0x3000, 0x1000, "/bin/my shop"), (0x4000, 0x7000, 0, ""), (0x8000, 0x9000, 0, VDSO)]
+        );
         assert_eq!(lines, 5);
     }
 }

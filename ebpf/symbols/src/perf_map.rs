@@ -74,7 +74,8 @@ impl PerfMap {
     }
 
     pub fn name(&self, address: u64) -> Option<String> {
-        let (_, entry) = self.entries.range(..=address).next_back().filter(|(_, entry)| address < entry.end)?;
+        let (_, entry) =
+            self.entries.range(..=address).next_back().filter(|(_, entry)| address < entry.end)?;
         self.contents.as_ref()?.name_at(entry.name_offset)
     }
 

@@ -143,7 +143,8 @@ impl Process {
         if self.perf_map_source.is_none() {
             let status = fs::read(self.dir.join("status")).ok()?;
             let status = String::from_utf8_lossy(&status);
-            let last = |key| status.lines().find_map(|line| line.strip_prefix(key))?.split_whitespace().last();
+            let last =
+                |key| status.lines().find_map(|line| line.strip_prefix(key))?.split_whitespace().last();
             // The runtime knows only its pid in the innermost namespace.
             let path = format!("/tmp/perf-{}.map", last("NStgid:")?);
             self.perf_map_source = Some((path.into(), last("Uid:")?.parse().ok()?));

@@ -14,7 +14,11 @@ pub struct Range {
 impl Range {
     /// `None` for code beyond the first 4 GiB of a file's addresses.
     pub fn new(start: u64, len: u64, offset: u64) -> Option<Self> {
-        Some(Self { start: start.try_into().ok()?, len: len.try_into().ok()?, offset: offset.try_into().ok()? })
+        Some(Self {
+            start: start.try_into().ok()?,
+            len: len.try_into().ok()?,
+            offset: offset.try_into().ok()?,
+        })
     }
 
     pub fn contains(&self, address: u32) -> bool {

@@ -91,7 +91,13 @@ impl Symbolizer {
     }
 
     /// Appends at least one frame, the innermost first. `code_pages` is any number that changes when the process maps or unmaps code.
-    pub fn resolve(&mut self, id: ProcessId, code_pages: u64, stack: &UserStack<'_>, frames: &mut Vec<Symbol>) {
+    pub fn resolve(
+        &mut self,
+        id: ProcessId,
+        code_pages: u64,
+        stack: &UserStack<'_>,
+        frames: &mut Vec<Symbol>,
+    ) {
         let now = Instant::now();
         let mut process = match self.processes.remove(&id) {
             Some(process) => {
@@ -120,7 +126,13 @@ impl Symbolizer {
         }
     }
 
-    fn unwind(&mut self, process: &mut Process, stack: &UserStack<'_>, frames: &mut Vec<Symbol>, now: Instant) {
+    fn unwind(
+        &mut self,
+        process: &mut Process,
+        stack: &UserStack<'_>,
+        frames: &mut Vec<Symbol>,
+        now: Instant,
+    ) {
         let mut registers = stack.registers;
         for depth in 0..DEPTH_MAX {
             // A return address may lie after the end of the calling function.
@@ -169,7 +181,9 @@ impl Symbolizer {
     }
 
     fn trim_perf_maps(&mut self) {
-        while self.processes.values().map(|process| process.perf_map.size()).sum::<usize>() > PERF_MAPS_SIZE_MAX {
+        while self.processes.values().map(|process| process.perf_map.size()).sum::<usize>()
+            > PERF_MAPS_SIZE_MAX
+        {
             let maps = self.processes.values_mut().map(|process| &mut process.perf_map);
             if let Some(largest) = maps.max_by_key(|map| map.size()) {
                 largest.drop_older_half();

@@ -35,7 +35,8 @@ pub struct UserStack<'a> {
 
 impl UserStack<'_> {
     fn read(&self, address: u64) -> Option<u64> {
-        let word = |bytes: &[u8], at: u64| Some(u64::from_le_bytes(*bytes.get(at as usize..)?.first_chunk()?));
+        let word =
+            |bytes: &[u8], at: u64| Some(u64::from_le_bytes(*bytes.get(at as usize..)?.first_chunk()?));
         word(self.copy, address.wrapping_sub(self.copy_start)).or_else(|| {
             let mut fp = self.registers.fp;
             for record in self.frame_records {
@@ -114,7 +115,8 @@ impl Rule {
                 }
             }
             Self::Arm64(unwinder) => {
-                let mut regs = UnwindRegsAarch64::new_with_ptr_auth_mask(PtrAuthMask(ADDRESS_MASK), lr, sp, fp);
+                let mut regs =
+                    UnwindRegsAarch64::new_with_ptr_auth_mask(PtrAuthMask(ADDRESS_MASK), lr, sp, fp);
                 match unwinder.unwind_frame(address, &mut regs, &mut caches.arm64, &mut read) {
                     Ok(ip) => Registers { ip: ip?, sp: regs.sp(), fp: regs.fp(), lr: regs.lr() },
                     Err(_) => by_frame_pointer()?,

@@ -1,0 +1,3 @@
+//! The eBPF sources, observing real programs that each test starts.
+
+mod profiling;

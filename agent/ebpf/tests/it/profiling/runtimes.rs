@@ -1,0 +1,58 @@
+//! Redis, Go and Node.js.
+
+use sextant_testkit::needs;
+
+use super::Workload;
+
+#[needs(privilege = "bpf", program = "redis-server", program = "python3")]
+#[test]
+fn unwinds_debians_redis_which_has_no_frame_pointers() {
+    let workload = Workload::start(
+        "",
+        r#"redis-server --port 0 --unixsocket socket --save '' &
+        until [ -S socket ]; do sleep 0.1; done; sleep 0.1
+        exec python3 -c '
+import socket
+redis = socket.socket(socket.AF_UNIX)
+redis.connect("socket")
+redis.sendall(b"SETRANGE key 10000000 x\r\n")
+while redis.recv(100):
+    redis.sendall(b"BITCOUNT key\r\n")'"#,
+    );
+    // Debian's server is a link to this file.
+    let stacks = workload.profile().wait_for("redis-check-rdb", "bitcountCommand;redisPopcount;", 100);
+    stacks.assert_most("redisPopcount;", ";main;aeMain;");
+    stacks.assert_most("redisPopcount;", "readQueryFromClient;processInputBuffer;processCommand;call;");
+}
+
+#[needs(privilege = "bpf", program = "go")]
+#[test]
+fn names_stripped_go_binaries() {
+    let workload = Workload::start(
+        "export CGO_ENABLED=0 GOTOOLCHAIN=local
+        go build -ldflags='-s -w' -o fixed workload.go
+        go build -ldflags='-s -w' -o pie -buildmode=pie workload.go",
+        "./fixed & exec ./pie",
+    );
+    let profiler = workload.profile();
+    for service in ["fixed", "pie"] {
+        profiler.wait_for(service, "main.main;main.allocate;runtime.makeslice;", 1);
+        let stacks = profiler.wait_for(service, "main.spin;", 50);
+        stacks.assert_most("main.spin;", "runtime.main;main.main;main.(*cart).total;main.spin;");
+    }
+}
+
+#[needs(privilege = "bpf", program = "node")]
+#[test]
+fn names_the_jit_code_of_node_in_its_own_namespaces() {
+    // Node is pid 1, and writes a perf map that is not in the host's /tmp.
+    let workload = Workload::start(
+        "",
+        r#"exec unshare --pid --mount --fork --kill-child sh -c 'mount -t tmpfs none /tmp; exec node --perf-basic-prof --no-logfile-per-isolate --logfile=/dev/null -e "
+            function fibonacci(n) { return n < 2 ? n : fibonacci(n - 1) + fibonacci(n - 2) }
+            setInterval(() => fibonacci(30), 0)"'"#,
+    );
+    let stacks = workload.profile().wait_for("node", "fibonacci [eval]:2:", 100);
+    stacks.assert_most("fibonacci", ";node::Start;");
+    stacks.assert_most("fibonacci", ";uv_run;");
+}
