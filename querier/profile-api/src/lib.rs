@@ -1,1 +1,51 @@
-//! The Pyroscope query API.
+//! The Pyroscope query API, on top of a [`ProfileReader`]. `docs/profile-api.md` describes it.
+//!
+//! **Architecture Invariant:** no DataFusion. A response depends on the selected samples alone, not on how they were read.
+
+#![forbid(unsafe_code)]
+
+mod call;
+mod export;
+mod flame;
+#[doc(hidden)]
+pub mod fuzz;
+mod http;
+mod rpc;
+mod selector;
+mod series;
+mod time;
+
+use std::sync::Arc;
+
+use axum::Router;
+use sextant_model::TenantId;
+use sextant_profile_eval::ProfileReader;
+use sextant_server::TenantResolver;
+
+/// The messages of `querier.v1`.
+#[allow(clippy::all, reason = "generated code")]
+pub mod wire {
+    include!(concat!(env!("OUT_DIR"), "/querier.v1.rs"));
+    include!(concat!(env!("OUT_DIR"), "/querier.v1.serde.rs"));
+}
+
+/// The profile API of a querier.
+#[derive(Clone)]
+pub struct ProfileApi {
+    pub reader: Arc<dyn ProfileReader>,
+    pub tenants: TenantResolver,
+    /// The bytes that the regular expressions of one query of these tenants may take.
+    pub regex_budget: Arc<dyn Fn(&[TenantId]) -> usize + Send + Sync>,
+}
+
+impl ProfileApi {
+    /// The routes below `/pyroscope`, at their full paths.
+    pub fn http_routes(&self) -> Router {
+        http::routes().with_state(self.clone())
+    }
+
+    /// The service `querier.v1.QuerierService`, for an HTTP or gRPC listener.
+    pub fn rpc_routes(&self, body_max: usize) -> Router {
+        rpc::routes(self, body_max)
+    }
+}

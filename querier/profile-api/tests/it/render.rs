@@ -1,0 +1,101 @@
+//! The routes below `/pyroscope`.
+
+use serde_json::json;
+
+use crate::fake::{CPU, Client, HEAP, START, sample, shop};
+
+#[tokio::test]
+async fn a_flamebearer_has_metadata_and_timelines() {
+    let params = [
+        ("query", &*format!("{CPU}{{service_name=\"shop\"}}")),
+        ("from", "1700000001"),
+        ("until", "1700000025000"),
+        ("groupBy", "k8s.pod.name"),
+        ("maxNodes", "1"),
+    ];
+    let timeline = |samples| json!({"startTime": START, "samples": samples, "durationDelta": 10});
+    let expected = json!({
+        "version": 1,
+        "flamebearer": {"names": ["total", "main", "other"], "numTicks": 67, "maxSelf": 65,
+            "levels": [[0, 67, 0, 0], [0, 67, 2, 1], [2, 65, 65, 2]]},
+        "metadata": {"format": "single", "spyName": "", "sampleRate": 1_000_000_000, "units": "samples", "name": "cpu"},
+        "timeline": timeline([40, 27, 0]),
+        "groups": {"a": timeline([40, 20, 0]), "b": timeline([0, 7, 0])},
+    });
+    assert_eq!(shop().json("render", &params).await, expected);
+}
+
+#[tokio::test]
+async fn times_come_in_many_forms() {
+    let shop = shop();
+    for (from, until, total) in [
+        ("", "", 0),
+        ("now-200y", "now+1h", 67),
+        ("0", "9223372036854775807", 67),
+        ("-9223372036854775808", "now", 67),
+        ("20231114", "20231115", 67),
+        ("", "2023-11-14T22:13:21Z", 40),
+        ("1700000011000000", "1700000011000000000", 20),
+    ] {
+        let body = shop.json("render", &[("query", CPU), ("from", from), ("until", until)]).await;
+        let samples = body["timeline"]["samples"].as_array().unwrap();
+        assert_eq!(body["flamebearer"]["numTicks"], total, "{from} {until}");
+        assert_eq!(samples.iter().map(|n| n.as_i64().unwrap()).sum::<i64>(), total, "{from} {until}");
+        assert!(samples.len() <= 1501);
+    }
+}
+
+#[tokio::test]
+async fn diffs_and_labels() {
+    let shop = shop();
+    let right = format!("{CPU}{{k8s.pod.name=\"b\"}}");
+    let params = [("leftQuery", CPU), ("leftFrom", "0"), ("rightQuery", &right), ("rightFrom", "0")];
+    let diff = shop.json("render-diff", &params).await;
+    assert_eq!(diff["flamebearer"]["levels"][1], json!([0, 67, 2, 0, 7, 2, 1]));
+    assert_eq!(
+        json!([diff["leftTicks"], diff["rightTicks"], diff["metadata"]["format"]]),
+        json!([67, 7, "double"])
+    );
+    assert_eq!(shop.json("label-values", &[("label", "__name__")]).await, json!([HEAP, CPU]));
+    assert_eq!(shop.json("label-values", &[("label", "k8s.pod.name"), ("query", HEAP)]).await, json!(["a"]));
+    assert_eq!(shop.json("labels", &[]).await[1], "k8s.pod.name");
+}
+
+#[tokio::test]
+async fn downloads_keep_text_harmless() {
+    let client = Client::new(vec![sample(CPU, "a", 0, "", 1), sample(CPU, "a", 0, "main;two\nlines", 2)]);
+    let query = format!(r#"{CPU}{{service_name=~"-x/\"\r\n|shop"}}"#);
+    let get =
+        async |format| client.get("render", &[("query", &query), ("from", "0"), ("format", format)]).await;
+    assert_eq!(get("collapsed").await.1, " 1\nmain;two lines 2\n");
+    let (response, file) = get("pprof").await;
+    assert_eq!(
+        response.headers["content-disposition"],
+        "attachment; filename=\"_x_____shop-process_cpu-cpu.pb.gz\""
+    );
+    assert!(file.starts_with(&[0x1f, 0x8b]));
+    let span = [("query", CPU), ("from", "0"), ("format", "folded"), ("spanId", "00000000000000ab")];
+    assert_eq!(shop().get("render", &span).await.1, "main;serve;write 20\n");
+}
+
+#[tokio::test]
+async fn bad_parameters_name_their_cause() {
+    let mut shop = shop();
+    for (route, params, cause) in [
+        ("render", &[][..], "\"query\""),
+        ("render", &[("query", "shop.cpu{}")], "must name a profile type"),
+        ("render", &[("query", CPU), ("from", "yesterday")], "\"from\""),
+        ("render", &[("query", CPU), ("from", "now"), ("until", "now-1s")], "ends before"),
+        ("render", &[("query", CPU), ("format", "dot")], "\"format\""),
+        ("render", &[("query", CPU), ("maxNodes", "many")], "maxNodes"),
+        ("render", &[("query", CPU), ("traceId", "")], "32 hex digits"),
+        ("render-diff", &[("leftQuery", CPU)], "\"rightQuery\""),
+        ("label-values", &[], "\"label\""),
+    ] {
+        let (response, body) = shop.get(route, params).await;
+        assert_eq!(response.status, 400, "{cause}");
+        assert!(String::from_utf8_lossy(&body).contains(cause), "{cause}: {body:?}");
+    }
+    shop.tenant = "";
+    assert_eq!(shop.get("labels", &[]).await.0.status, 401);
+}
