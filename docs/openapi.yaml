@@ -747,6 +747,93 @@ paths:
       responses:
         '200': {$ref: '#/components/responses/Json'}
         default: {$ref: '#/components/responses/Error'}
+  /pyroscope/render:
+    get:
+      tags: [Pyroscope]
+      summary: Merged profile, as a flame graph with a timeline, a pprof file or folded stacks
+      parameters:
+        - {name: query, in: query, required: true, description: 'Profile type and selector', schema: {type: string}, example: 'process_cpu:cpu:nanoseconds:cpu:nanoseconds{service_name="shop"}'}
+        - {name: from, in: query, description: '`now`, `now-1h`, a Unix time or RFC 3339', schema: {type: string}, example: now-1h}
+        - {name: until, in: query, description: '`now`, `now-1h`, a Unix time or RFC 3339', schema: {type: string}, example: now}
+        - {name: format, in: query, description: 'Result format', schema: {type: string, enum: [json, pprof, collapsed, folded]}, example: json}
+        - {name: maxNodes, in: query, description: 'Number of nodes to keep', schema: {type: integer}, example: 100}
+        - {name: groupBy, in: query, description: 'Label whose values get a timeline each', schema: {type: string}, example: pod}
+        - {name: aggregation, in: query, description: 'How the timeline combines the profiles of a step', schema: {type: string, enum: [sum, avg]}, example: sum}
+        - {name: spanId, in: query, description: 'Only samples of these spans', schema: {type: array, items: {type: string}}}
+        - {name: traceId, in: query, description: 'Only samples of these traces', schema: {type: array, items: {type: string}}}
+      responses:
+        '200': {description: Success, content: {application/json: {}, application/octet-stream: {}, text/plain: {}}}
+        default: {$ref: '#/components/responses/Error'}
+  /pyroscope/render-diff:
+    get:
+      tags: [Pyroscope]
+      summary: Flame graph that compares two selections
+      parameters:
+        - {name: leftQuery, in: query, required: true, description: 'Profile type and selector', schema: {type: string}, example: 'process_cpu:cpu:nanoseconds:cpu:nanoseconds{service_name="shop"}'}
+        - {name: leftFrom, in: query, description: '`now`, `now-1h`, a Unix time or RFC 3339', schema: {type: string}, example: now-2h}
+        - {name: leftUntil, in: query, description: '`now`, `now-1h`, a Unix time or RFC 3339', schema: {type: string}, example: now-1h}
+        - {name: rightQuery, in: query, required: true, description: 'Profile type and selector', schema: {type: string}, example: 'process_cpu:cpu:nanoseconds:cpu:nanoseconds{service_name="shop"}'}
+        - {name: rightFrom, in: query, description: '`now`, `now-1h`, a Unix time or RFC 3339', schema: {type: string}, example: now-1h}
+        - {name: rightUntil, in: query, description: '`now`, `now-1h`, a Unix time or RFC 3339', schema: {type: string}, example: now}
+        - {name: maxNodes, in: query, description: 'Number of nodes to keep', schema: {type: integer}, example: 100}
+      responses:
+        '200': {$ref: '#/components/responses/Json'}
+        default: {$ref: '#/components/responses/Error'}
+  /pyroscope/labels:
+    get:
+      tags: [Pyroscope]
+      summary: Label names of profiles
+      parameters:
+        - {name: query, in: query, description: 'Selector', schema: {type: string}, example: '{service_name="shop"}'}
+        - {name: from, in: query, description: '`now`, `now-1h`, a Unix time or RFC 3339', schema: {type: string}, example: now-1h}
+        - {name: until, in: query, description: '`now`, `now-1h`, a Unix time or RFC 3339', schema: {type: string}, example: now}
+      responses:
+        '200': {$ref: '#/components/responses/Json'}
+        default: {$ref: '#/components/responses/Error'}
+  /pyroscope/label-values:
+    get:
+      tags: [Pyroscope]
+      summary: Values of a label. Those of `__name__` are profile types
+      parameters:
+        - {name: label, in: query, required: true, description: 'Label name', schema: {type: string}, example: service_name}
+        - {name: query, in: query, description: 'Selector', schema: {type: string}, example: '{service_name="shop"}'}
+        - {name: from, in: query, description: '`now`, `now-1h`, a Unix time or RFC 3339', schema: {type: string}, example: now-1h}
+        - {name: until, in: query, description: '`now`, `now-1h`, a Unix time or RFC 3339', schema: {type: string}, example: now}
+      responses:
+        '200': {$ref: '#/components/responses/Json'}
+        default: {$ref: '#/components/responses/Error'}
+  /querier.v1.QuerierService/{method}:
+    parameters:
+      - name: method
+        in: path
+        required: true
+        description: See profile-api.md
+        schema:
+          type: string
+          enum: [ProfileTypes, LabelNames, LabelValues, Series, SelectMergeStacktraces, SelectMergeSpanProfile, SelectMergeProfile,
+                 SelectSeries, Diff, GetProfileStats, AnalyzeQuery]
+        example: ProfileTypes
+    post:
+      tags: [Pyroscope]
+      summary: Profile queries over Connect, gRPC or gRPC-web
+      requestBody:
+        content:
+          application/json: {example: '{}'}
+          application/proto: {}
+      responses:
+        '200': {description: 'Success, in the encoding of the request', content: {application/json: {}, application/proto: {}}}
+        default: {description: A Connect error with `code` and `message`, content: {application/json: {}}}
+    get:
+      tags: [Pyroscope]
+      summary: Profile queries as Connect GET requests
+      parameters:
+        - {name: message, in: query, description: The request, schema: {type: string}, example: '{}'}
+        - {name: encoding, in: query, description: Encoding of the request and the response, schema: {type: string, enum: [json, proto]}, example: json}
+        - {name: base64, in: query, description: 1 if the message is in URL-safe base64, schema: {type: integer}}
+        - {name: compression, in: query, description: Compression of the message, schema: {type: string, enum: [identity, gzip]}}
+      responses:
+        '200': {description: 'Success, in the encoding of the request', content: {application/json: {}, application/proto: {}}}
+        default: {description: A Connect error with `code` and `message`, content: {application/json: {}}}
   /tempo/api/echo:
     get:
       tags: [Tempo]

@@ -9,6 +9,8 @@ use axum::{
     middleware::{Next, from_fn, from_fn_with_state},
     routing::any_service,
 };
+use sextant_model::TenantId;
+use sextant_profile_api::ProfileApi;
 use sextant_server::{
     CorsOrigin, Process,
     body::{self, BodyKind, bound_queries},
@@ -42,11 +44,14 @@ pub fn mount(process: &mut Process, querier: &Querier, around: Surroundings) -> 
         body::serve_grpc(BodyKind::Query, body_max, request, next)
     }));
     process.routes.root.push(streaming.clone());
+    let profiles = profile_api(querier, process);
+    let profile_rpcs = profiles.rpc_routes(body_max);
+    process.routes.root.push(bound_queries(profiles.http_routes(), body_max).merge(profile_rpcs.clone()));
 
     if let Some(bound) = process.bind("grpc.listen", "gRPC (Flight SQL)")? {
         let flight =
             flight_service(querier.clone(), process.tenant_resolver()).map_err(anyhow::Error::msg)?;
-        let services = bound_flight(Routes::new(flight)).merge(streaming);
+        let services = bound_flight(Routes::new(flight)).merge(streaming).merge(profile_rpcs);
         process.serve_grpc(bound, services.layer(from_fn(end_revoked)).into());
     }
     if let Some(bound) = process.bind("postgres.listen", "PostgreSQL")? {
@@ -64,12 +69,24 @@ pub fn mount(process: &mut Process, querier: &Querier, around: Surroundings) -> 
 }
 
 fn trace_api(querier: &Querier, process: &Process) -> TraceApi {
-    let (reader, querier) = (Arc::new(querier.clone()), querier.clone());
     TraceApi {
-        reader,
+        reader: Arc::new(querier.clone()),
         tenants: process.tenant_resolver(),
-        regex_budget: Arc::new(move |tenants| querier.query_memory(tenants).limit() / 4),
+        regex_budget: regex_budget(querier.clone()),
     }
+}
+
+fn profile_api(querier: &Querier, process: &Process) -> ProfileApi {
+    ProfileApi {
+        reader: Arc::new(querier.clone()),
+        tenants: process.tenant_resolver(),
+        regex_budget: regex_budget(querier.clone()),
+        limits: process.limits.clone(),
+    }
+}
+
+fn regex_budget(querier: Querier) -> Arc<dyn Fn(&[TenantId]) -> usize + Send + Sync> {
+    Arc::new(move |tenants| querier.query_memory(tenants).limit() / 4)
 }
 
 fn federation(querier: &Querier, multi_tenancy: bool) -> Router {

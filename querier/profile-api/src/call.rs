@@ -6,11 +6,13 @@ pub use sextant_connect::Error;
 use sextant_model::{Matcher, TenantId, with_regex_budget};
 use sextant_profile_eval::{Grouping, Merged, ProfileError, ProfileQuery, ProfileReader, Series, Steps};
 use sextant_proto::ErrorClass;
+use sextant_server::params::now_ns;
 
 use crate::{
     ProfileApi,
     flame::{Flame, Levels},
     selector::{self, PROFILE_TYPE, ProfileType},
+    time::MILLISECOND,
 };
 
 pub type Result<T, E = Error> = std::result::Result<T, E>;
@@ -22,18 +24,28 @@ pub struct Call {
     reader: Arc<dyn ProfileReader>,
     tenants: Vec<TenantId>,
     regex_budget: usize,
+    /// The strictest `max_query_range` of the tenants.
+    range_max_ms: Option<i64>,
 }
 
 impl Call {
     pub fn new(api: &ProfileApi, tenants: Vec<TenantId>) -> Self {
-        Self { reader: api.reader.clone(), regex_budget: (api.regex_budget)(&tenants), tenants }
+        let range_max_ms = tenants.iter().filter_map(|t| api.limits.of(t).max_query_range.get_ms()).min();
+        Self { reader: api.reader.clone(), regex_budget: (api.regex_budget)(&tenants), range_max_ms, tenants }
     }
 
-    /// The samples that match any of the selectors.
+    /// The samples that match any of the selectors. A range without a start is as long as the tenants may query.
     pub fn select(&self, selectors: &[impl AsRef<str>], range: RangeInclusive<i64>) -> Result<ProfileQuery> {
         if selectors.len() > SELECTORS_MAX {
             return Err(Error::bad(format!("a request may have at most {SELECTORS_MAX} selectors")));
         }
+        let range = match self.range_max_ms {
+            Some(longest) if *range.start() == 0 => {
+                let end = now_ns().min(*range.end());
+                (end / MILLISECOND - longest + 1).max(0) * MILLISECOND..=end
+            }
+            _ => range,
+        };
         let parse = || selectors.iter().map(|text| selector::parse(text.as_ref())).collect::<Result<_>>();
         Ok(ProfileQuery::new(with_regex_budget(self.regex_budget, parse).0?, range))
     }

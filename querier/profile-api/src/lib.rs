@@ -20,6 +20,7 @@ use std::sync::Arc;
 use axum::Router;
 use sextant_model::TenantId;
 use sextant_profile_eval::ProfileReader;
+use sextant_proto::LimitsHandle;
 use sextant_server::TenantResolver;
 
 /// The messages of `querier.v1`.
@@ -36,6 +37,7 @@ pub struct ProfileApi {
     pub tenants: TenantResolver,
     /// The bytes that the regular expressions of one query of these tenants may take.
     pub regex_budget: Arc<dyn Fn(&[TenantId]) -> usize + Send + Sync>,
+    pub limits: LimitsHandle,
 }
 
 impl ProfileApi {

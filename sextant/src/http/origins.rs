@@ -37,11 +37,11 @@ impl Origins {
     }
 }
 
-/// Adds CORS headers to trace queries, and answers their preflights.
+/// Adds CORS headers to trace and profile queries, and answers their preflights.
 pub async fn share_traces(State(origins): State<Origins>, request: Request, next: Next) -> Response {
     let path = full_path(&request);
     let is_query = [Method::GET, Method::OPTIONS].contains(request.method())
-        && ["/tempo/", "/jaeger/", "/zipkin/"].iter().any(|prefix| path.starts_with(prefix))
+        && ["/tempo/", "/jaeger/", "/zipkin/", "/pyroscope/"].iter().any(|prefix| path.starts_with(prefix))
         && access(&Method::GET, path) == Access::Tenants(Right::Read);
     if is_query { methods(origins.other, request, next).await } else { next.run(request).await }
 }

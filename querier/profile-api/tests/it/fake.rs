@@ -124,6 +124,7 @@ impl Client {
             reader: Arc::new(Fake(samples)),
             tenants: Arc::new(|header| resolve_tenants(header, true)),
             regex_budget: Arc::new(|_| 1 << 20),
+            limits: Default::default(),
         };
         Self { router: api.http_routes().merge(api.rpc_routes(1 << 20)), tenant: "own" }
     }
