@@ -12,10 +12,11 @@ use sextant_config::{
 };
 use sextant_distributor::LimitsWatcher;
 use sextant_proto::{Limits, LimitsHandle, TenantLimits};
+use tempfile::TempDir;
 
 use crate::{
     config::{self, KEYS, limit_hint, reference_markdown},
-    metrics_reference,
+    demo, metrics_reference,
     operate::{self, Operation},
     role::Role,
 };
@@ -25,6 +26,8 @@ use crate::{
 pub enum Invocation {
     /// Run a role, or all of them, with this configuration.
     Run(Role, Box<Config>),
+    /// Run all roles in this directory, and feed them a simulated shop.
+    Demo(Box<Config>, TempDir),
     /// Do what `sextant-agent` does.
     Agent(sextant_agent::cli::Action, Box<Config>),
     /// Check, test or backfill rule files.
@@ -47,6 +50,7 @@ pub enum CliError {
 }
 
 const AGENT: &str = "agent";
+const DEMO: &str = "demo";
 const HASH_PASSWORD: &str = "hash-password";
 
 const ROLES: &[(&str, &str)] = &[
@@ -79,6 +83,8 @@ fn command() -> Command {
         let role = Command::new(*name).about(*about);
         command = command.subcommand(if *name == "ingester" { operate::of_ingesters(role) } else { role });
     }
+    let demo = "Run every role on a temporary directory, with a simulated shop and an incident to explore";
+    command = command.subcommand(Command::new(DEMO).about(demo));
     command = command.subcommand(sextant_agent::cli::command(AGENT));
     command = command.subcommand(operate::status_command()).subcommand(operate::changes_command());
     command = command.subcommand(sextant_rule_tools::command());
@@ -141,8 +147,9 @@ pub fn parse(
     }
     let Given { file, flags, print_config } = Given::of(&KEYS, inner);
     let config = match role {
-        Some(AGENT) => Config::load(&config::AGENT_KEYS, file, &flags, env),
-        _ => config::load(file, &flags, env),
+        Some(AGENT) => Config::load(&config::AGENT_KEYS, file, &flags, &env),
+        Some(DEMO) => Config::load(&demo::KEYS, file, &flags, &env),
+        _ => config::load(file, &flags, &env),
     };
     let config = config.map_err(CliError::Config)?;
     if print_config {
@@ -153,6 +160,12 @@ pub fn parse(
     }
     if role == Some(AGENT) {
         return Ok(Invocation::Agent(sextant_agent::cli::Action::of(inner), Box::new(config)));
+    }
+    if role == Some(DEMO) {
+        let directory = demo::directory(&config).map_err(CliError::Config)?;
+        let flags = [flags, vec![("data-dir".to_owned(), directory.path().display().to_string())]].concat();
+        let config = Config::load(&demo::KEYS, file, &flags, env).map_err(CliError::Config)?;
+        return Ok(Invocation::Demo(Box::new(config), directory));
     }
     Ok(Invocation::Run(role.and_then(Role::parse).unwrap_or(Role::All), Box::new(config)))
 }

@@ -6,6 +6,7 @@ mod changes;
 mod cli;
 mod cluster;
 mod config;
+mod demo;
 mod http;
 mod memory;
 mod metrics;
@@ -22,7 +23,9 @@ mod targets;
 
 use std::process::ExitCode;
 
-use crate::cli::Invocation;
+use sextant_config::Config;
+
+use crate::{cli::Invocation, role::Role};
 
 fn main() -> ExitCode {
     allocator::set_up();
@@ -61,19 +64,22 @@ fn main() -> ExitCode {
         },
         Invocation::Agent(action, config) => sextant_agent::cli::run(action, *config),
         Invocation::Rules(matches) => sextant_rule_tools::run(&matches),
-        Invocation::Run(role, config) => {
-            if let Err(e) = sextant_config::logging::init(&config) {
-                eprintln!("sextant: {e}");
-                return ExitCode::from(2);
-            }
-            match server::run_blocking(role, *config) {
-                Ok(()) => ExitCode::SUCCESS,
-                Err(e) => {
-                    // Many errors already quote their cause, which `{e:#}` would repeat.
-                    eprintln!("sextant: {}", sextant_proto::with_causes(&e.to_string(), &*e));
-                    ExitCode::FAILURE
-                }
-            }
+        Invocation::Run(role, config) => serve(role, *config, false),
+        Invocation::Demo(config, _directory) => serve(Role::All, *config, true),
+    }
+}
+
+fn serve(role: Role, config: Config, is_demo: bool) -> ExitCode {
+    if let Err(e) = sextant_config::logging::init(&config) {
+        eprintln!("sextant: {e}");
+        return ExitCode::from(2);
+    }
+    match server::run_blocking(role, config, is_demo) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(e) => {
+            // Many errors already quote their cause, which `{e:#}` would repeat.
+            eprintln!("sextant: {}", sextant_proto::with_causes(&e.to_string(), &*e));
+            ExitCode::FAILURE
         }
     }
 }

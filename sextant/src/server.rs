@@ -37,7 +37,7 @@ use crate::{
 };
 
 /// Runs the process until it is told to stop.
-pub fn run_blocking(role: Role, config: Config) -> Result<()> {
+pub fn run_blocking(role: Role, config: Config, is_demo: bool) -> Result<()> {
     let budget = Budget::install(role, config.bytes("memory_limit"))?;
     let mut builder = tokio::runtime::Builder::new_multi_thread();
     if let Some(workers) = budget.workers {
@@ -50,12 +50,12 @@ pub fn run_blocking(role: Role, config: Config) -> Result<()> {
         .max_blocking_threads(budget.blocking_threads)
         .build()?;
     let timeout = config.duration("shutdown_timeout");
-    let result = runtime.block_on(run(role, config, budget));
+    let result = runtime.block_on(run(role, config, budget, is_demo));
     runtime.shutdown_timeout(timeout.min(Duration::from_secs(5)));
     result
 }
 
-async fn run(role: Role, config: Config, budget: Budget) -> Result<()> {
+async fn run(role: Role, config: Config, budget: Budget, is_demo: bool) -> Result<()> {
     let started = SystemTime::now();
     let data_dir = config.text("data_dir");
     std::fs::create_dir_all(data_dir).with_context(|| format!("data_dir {data_dir}"))?;
@@ -123,7 +123,9 @@ async fn run(role: Role, config: Config, budget: Budget) -> Result<()> {
     } else if role.queries() {
         sextant_ruler::serve_reads(&mut process, shards.alerting());
     }
-    let generator = role.compacts().then(|| sextant_generator::start(&mut process, tables(), sink()));
+    // The demo sends its own span metrics, since the generator would count its history as new.
+    let generator =
+        (role.compacts() && !is_demo).then(|| sextant_generator::start(&mut process, tables(), sink()));
     own_traces::start(&mut process, role.name(), cli::version())?;
     if let Some(cluster) = shards.cluster() {
         if let Some(bound) = cluster_listener {
@@ -156,6 +158,9 @@ async fn run(role: Role, config: Config, budget: Budget) -> Result<()> {
     let routes = http::serve(&mut process, &Arc::new(overview))?;
     if let Some(agent) = agent {
         crate::agent::start(&mut process, agent, routes);
+    }
+    if is_demo {
+        crate::demo::start(&mut process, http)?;
     }
     banner(role, &process, http);
     serve_until_signal(process, &shards, cache).await
