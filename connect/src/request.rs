@@ -83,10 +83,14 @@ impl Request {
         let memory = pool(usage).reservation();
         let message = match compression.unwrap_or_default().trim().to_ascii_lowercase().as_str() {
             "" | "identity" => message,
-            "gzip" if message.is_empty() => message,
-            "gzip" => gunzip(&message, bytes_max, &memory, expansion).await?,
+            "gzip" | "zstd" if message.is_empty() => message,
+            "gzip" => decompress(MultiGzDecoder::new(&*message), bytes_max, &memory, expansion).await?,
+            "zstd" => {
+                let decoder = zstd::Decoder::with_buffer(&*message).map_err(Error::bad)?;
+                decompress(decoder, bytes_max, &memory, expansion).await?
+            }
             other => {
-                let message = format!("compression {other:?} is not supported; expected gzip or none");
+                let message = format!("compression {other:?} is not supported; expected gzip, zstd or none");
                 return Err(Error::new(ErrorClass::UnsupportedMediaType, message));
             }
         };
@@ -119,13 +123,13 @@ fn unframe(body: &Bytes) -> Result<(bool, Bytes), Error> {
     }
 }
 
-async fn gunzip(
-    compressed: &[u8],
+async fn decompress(
+    mut decoder: impl Read,
     bytes_max: usize,
     memory: &Reservation,
     expansion: usize,
 ) -> Result<Bytes, Error> {
-    let (mut decoder, mut out) = (MultiGzDecoder::new(compressed), Vec::new());
+    let mut out = Vec::new();
     loop {
         let read = decoder.by_ref().take(CHUNK_BYTES as u64).read_to_end(&mut out);
         let read = read.map_err(|e| Error::bad(format!("the message cannot be decompressed: {e}")))?;

@@ -1,5 +1,7 @@
 //! Receives profiles, and writes them to the table `profiles`.
 
+mod ingest;
+mod receive;
 mod rows;
 
 use sextant_model::TenantId;
@@ -7,6 +9,7 @@ use sextant_profiles::Profile;
 use sextant_proto::WriteError;
 use sextant_tables::profiles::table;
 
+pub(crate) use self::receive::Decoder;
 use self::rows::Rows;
 use crate::{
     Distributor, TableWriteSummary,

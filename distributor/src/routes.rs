@@ -3,6 +3,7 @@
 mod kubernetes;
 mod logs;
 mod otlp;
+mod profiles;
 mod syslog;
 mod traces;
 
@@ -66,6 +67,9 @@ pub async fn mount(
     process.routes.root.push(otlp.clone().nest("/otlp", otlp.clone()).nest("/api/v1/otlp", otlp));
     process.routes.root.push(at_root(logs::routes(distributor.clone())));
     process.routes.root.push(at_root(traces::routes(distributor.clone())));
+    process.routes.root.push(at_root(profiles::ingest_routes(distributor.clone())));
+    let profile_rpcs = profiles::rpc_routes(distributor, process.tenant_resolver());
+    process.routes.root.push(profile_rpcs);
     process.routes.root.push(at_root(kubernetes::routes(distributor.clone(), history)));
     syslog::start(process, distributor.clone()).await
 }

@@ -13,7 +13,9 @@ use serde::{
 use serde_json::value::RawValue;
 
 use crate::{
-    schema::{ANY_VALUE, FieldSchema, Kind, LOGS_REQUEST, METRICS_REQUEST, Schema, TRACES_REQUEST},
+    schema::{
+        ANY_VALUE, FieldSchema, Kind, LOGS_REQUEST, METRICS_REQUEST, PROFILES_REQUEST, Schema, TRACES_REQUEST,
+    },
     text::JsonText,
     wire::{Field, begin_message, end_message, put_field},
 };
@@ -115,7 +117,7 @@ impl<'de> Visitor<'de> for Object<'_> {
                 None => has_unknown = map.next_value::<IgnoredAny>().map(|_| true)?,
             }
         }
-        let is_request = [&METRICS_REQUEST, &LOGS_REQUEST, &TRACES_REQUEST]
+        let is_request = [&METRICS_REQUEST, &LOGS_REQUEST, &TRACES_REQUEST, &PROFILES_REQUEST]
             .into_iter()
             .any(|request| std::ptr::eq(schema, request));
         if is_request && has_unknown && !has_known {

@@ -1,7 +1,11 @@
 //! The fields of OTLP messages, for code that walks a request without decoding it.
 
+mod profiles;
+
 use Kind::*;
 use opentelemetry_proto::tonic::trace::v1::{span::SpanKind, status::StatusCode};
+
+pub use self::profiles::PROFILES_REQUEST;
 
 /// The fields of a message.
 pub struct Schema(pub &'static [FieldSchema]);
@@ -242,7 +246,9 @@ static SCOPE: Schema = Schema(&[
     many(3, "attributes", Message(&KEY_VALUE)),
     one(4, "droppedAttributesCount", Uint32),
 ]);
-static KEY_VALUE: Schema = Schema(&[one(1, "key", Text), one(2, "value", Message(&ANY_VALUE))]);
+// Only profiles have a table of strings to refer to.
+static KEY_VALUE: Schema =
+    Schema(&[one(1, "key", Text), one(2, "value", Message(&ANY_VALUE)), one(3, "keyStrindex", Uint32)]);
 pub static ANY_VALUE: Schema = Schema(&[
     one(1, "stringValue", Text),
     one(2, "boolValue", Bool),
@@ -251,6 +257,7 @@ pub static ANY_VALUE: Schema = Schema(&[
     one(5, "arrayValue", Message(&ARRAY)),
     one(6, "kvlistValue", Message(&KEY_VALUES)),
     one(7, "bytesValue", Base64),
+    one(8, "stringValueStrindex", Uint32),
 ]);
 static ARRAY: Schema = Schema(&[many(1, "values", Message(&ANY_VALUE))]);
 static KEY_VALUES: Schema = Schema(&[many(1, "values", Message(&KEY_VALUE))]);

@@ -8,6 +8,7 @@
 //! | `/api/v1/push`, `/api/v1/write`, `/api/v1/kubernetes/upload`, `…/otlp/v1/*`, `/v1/metrics`, `/v1/logs`, `/v1/traces`, OTLP over gRPC | write |
 //! | `/loki/api/v1/push`, `/api/prom/push`, `/insert/jsonline`, Elasticsearch's paths (`/_bulk`, `/*/_bulk`, `/elasticsearch/*`, …) | write |
 //! | `POST` of `/api/v2/spans`, `/zipkin/api/v2/spans` and `/api/traces`, Jaeger's `PostSpans` | write |
+//! | `POST` of `/ingest`, `/pyroscope/ingest` and `…/v1development/profiles`, Pyroscope's `Push`, Parca's `WriteRaw` | write |
 //! | `GET` of `/tempo/api/*`, `/jaeger/api/*` and `/zipkin/api/v2/*`, Tempo's `StreamingQuerier` | read |
 //! | `GET` of `/pyroscope/render`, `render-diff`, `labels` and `label-values`, Pyroscope's `QuerierService` | read |
 //! | the ruler APIs (`…/config/v1/rules*`, `/api/v1/rules/*`, `/loki/api/v1/rules*`, `/api/prom/rules*`) | read for `GET`, else admin |
@@ -28,6 +29,7 @@
 
 mod alerting;
 mod profile_queries;
+mod profile_writes;
 
 use http::Method;
 
@@ -65,7 +67,9 @@ pub fn access(method: &Method, path: &str) -> Access {
     if let Some(access) = alerting::access(method, path) {
         return access;
     }
-    if let Some(access) = profile_queries::access(method, path) {
+    if let Some(access) =
+        profile_queries::access(method, path).or_else(|| profile_writes::access(method, path))
+    {
         return access;
     }
     let path = path.strip_prefix("/prometheus").filter(|p| p.starts_with('/')).unwrap_or(path);

@@ -20,7 +20,7 @@ use super::{
     OtlpOptions, Payload,
     http::{RpcAny, RpcStatus},
     logs, metrics,
-    payload::{LOGS, METRICS, Signal, TRACES},
+    payload::{LOGS, METRICS, PROFILES, Signal, TRACES},
 };
 use crate::{
     Distributor,
@@ -49,6 +49,10 @@ pub struct LogsReceiver(Receiver);
 #[derive(Clone)]
 pub struct TracesReceiver(Receiver);
 
+/// The profiles service, with the same limit.
+#[derive(Clone)]
+pub(crate) struct ProfilesReceiver(Receiver);
+
 /// Jaeger's collector service, with the same limit.
 #[derive(Clone)]
 pub struct JaegerReceiver(Receiver);
@@ -70,6 +74,11 @@ pub fn logs_service(distributor: Arc<Distributor>, tenant: TenantOf) -> LogsRece
 /// Creates the traces service for a distributor.
 pub fn traces_service(distributor: Arc<Distributor>, tenant: TenantOf) -> TracesReceiver {
     TracesReceiver(Receiver { distributor, tenant })
+}
+
+/// Creates the profiles service for a distributor.
+pub(crate) fn profiles_service(distributor: Arc<Distributor>, tenant: TenantOf) -> ProfilesReceiver {
+    ProfilesReceiver(Receiver { distributor, tenant })
 }
 
 /// Creates Jaeger's collector service for a distributor.
@@ -107,6 +116,12 @@ macro_rules! service {
 service!(MetricsReceiver, "opentelemetry.proto.collector.metrics.v1.MetricsService", "Export", METRICS);
 service!(LogsReceiver, "opentelemetry.proto.collector.logs.v1.LogsService", "Export", LOGS);
 service!(TracesReceiver, "opentelemetry.proto.collector.trace.v1.TraceService", "Export", TRACES);
+service!(
+    ProfilesReceiver,
+    "opentelemetry.proto.collector.profiles.v1development.ProfilesService",
+    "Export",
+    PROFILES
+);
 service!(JaegerReceiver, "jaeger.api_v2.CollectorService", "PostSpans", JAEGER);
 
 impl MetricsReceiver {
@@ -124,6 +139,12 @@ impl LogsReceiver {
 impl TracesReceiver {
     async fn write(&self, tenant: &TenantId, payload: Payload) -> Result<impl Message + use<>, WriteError> {
         traces::otlp::write(&self.0.distributor, tenant, payload).await
+    }
+}
+
+impl ProfilesReceiver {
+    async fn write(&self, tenant: &TenantId, payload: Payload) -> Result<impl Message + use<>, WriteError> {
+        self.0.distributor.export_profiles(tenant, payload).await
     }
 }
 

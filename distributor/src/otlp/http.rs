@@ -7,7 +7,7 @@ use sextant_proto::{ErrorClass, WriteError};
 
 use super::{
     OtlpOptions, Payload, logs, metrics,
-    payload::{LOGS, METRICS, Signal, TRACES},
+    payload::{LOGS, METRICS, PROFILES, Signal, TRACES},
 };
 use crate::{
     Distributor,
@@ -132,6 +132,25 @@ pub async fn export_traces(
         Ok(response) => {
             let partial = response.partial_success.as_ref();
             let partial = partial.map(|p| ("rejectedSpans", p.rejected_spans, &*p.error_message));
+            success(encoding, &response, partial)
+        }
+        Err(e) => error(encoding, &e),
+    }
+}
+
+/// Handles a profiles export, with the same guarantee and limit as [`export_metrics`].
+pub(crate) async fn export_profiles(
+    distributor: &Distributor,
+    tenant: &TenantId,
+    headers: &OtlpHeaders,
+    body: Bytes,
+) -> OtlpAnswer {
+    let (encoding, payload) = receive(PROFILES, distributor, tenant, headers, body);
+    let result = async { distributor.export_profiles(tenant, payload?).await };
+    match result.await {
+        Ok(response) => {
+            let partial = response.partial_success.as_ref();
+            let partial = partial.map(|p| ("rejectedProfiles", p.rejected_profiles, &*p.error_message));
             success(encoding, &response, partial)
         }
         Err(e) => error(encoding, &e),

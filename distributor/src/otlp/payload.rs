@@ -9,7 +9,7 @@ use sextant_proto::{ErrorClass, WriteError};
 use super::{
     json::transcode,
     scan::{Measure, repair},
-    schema::{LOGS_REQUEST, METRICS_REQUEST, Schema, TRACES_REQUEST},
+    schema::{LOGS_REQUEST, METRICS_REQUEST, PROFILES_REQUEST, Schema, TRACES_REQUEST},
     split::{Levels, Part, split},
 };
 use crate::{
@@ -47,6 +47,9 @@ pub(crate) static TRACES: Signal = Signal {
     },
 };
 
+pub(super) static PROFILES: Signal =
+    Signal { name: "OTLP profiles", schema: &PROFILES_REQUEST, levels: Levels::FLAT };
+
 impl Signal {
     pub(crate) fn malformed(self, reason: impl Display) -> WriteError {
         WriteError::new(ErrorClass::BadRequest, format!("malformed {} request: {reason}", self.name))
@@ -72,15 +75,24 @@ impl Signal {
     ) -> Result<(M, usize), WriteError> {
         budget.charge(part.bytes())?;
         let message = part.encode(raw).map_err(|e| self.unreadable(e))?;
-        let bytes = Measure::of(&message, self.schema).map_err(|e| self.unreadable(e))?.bytes;
+        self.decode_whole(&message, budget).map(|(decoded, bytes)| (decoded, part.bytes() + bytes))
+    }
+
+    /// Like [`Self::decode`], for a request that cannot be split.
+    pub(crate) fn decode_whole<M: Message + Default>(
+        self,
+        message: &[u8],
+        budget: &Budget,
+    ) -> Result<(M, usize), WriteError> {
+        let bytes = Measure::of(message, self.schema).map_err(|e| self.unreadable(e))?.bytes;
         budget.charge(bytes)?;
-        if let Ok(decoded) = M::decode(&*message) {
-            return Ok((decoded, part.bytes() + bytes));
+        if let Ok(decoded) = M::decode(message) {
+            return Ok((decoded, bytes));
         }
         budget.charge(bytes)?;
         let mut repaired = Vec::new();
-        repair(&message, self.schema, &mut repaired).map_err(|e| self.unreadable(e))?;
-        Ok((M::decode(&*repaired).map_err(|e| self.malformed(e))?, part.bytes() + 2 * bytes))
+        repair(message, self.schema, &mut repaired).map_err(|e| self.unreadable(e))?;
+        Ok((M::decode(&*repaired).map_err(|e| self.malformed(e))?, 2 * bytes))
     }
 }
 

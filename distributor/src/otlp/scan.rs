@@ -48,7 +48,9 @@ impl Measure {
             match (field.kind, value) {
                 (Kind::Message(inner), Field::Bytes(range)) => self.add(raw, range, inner, depth + 1)?,
                 // A packed varint of one byte becomes a u64.
-                (Kind::Uint64, Field::Bytes(range)) => self.bytes += 16 * range.len(),
+                (Kind::Uint64 | Kind::Int64 | Kind::Uint32, Field::Bytes(range)) => {
+                    self.bytes += 16 * range.len()
+                }
                 (_, Field::Bytes(range)) => self.bytes += 3 * range.len(),
                 _ => self.bytes += 16 * usize::from(field.is_repeated),
             }

@@ -93,7 +93,7 @@ pub fn routes(distributor: Arc<Distributor>) -> Router {
 
 /// Handles short paths at the root, which could also belong to other APIs. Clients use them to check for or create an
 /// index, and rsyslog, outside bulk mode, to write a document with a mapping type.
-async fn index(
+pub(super) async fn index(
     state: State<Arc<Distributor>>,
     tenants: Extension<Tenants>,
     method: Method,

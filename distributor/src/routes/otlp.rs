@@ -17,8 +17,8 @@ use sextant_server::{TenantResolver, Tenants, error, one_tenant, tenants::TENANT
 use crate::{
     Distributor,
     otlp::{
-        OtlpAnswer, OtlpHeaders, OtlpOptions, error_answer, export_logs, export_metrics, export_traces,
-        jaeger_service, logs_service, metrics_service, traces_service,
+        OtlpAnswer, OtlpHeaders, OtlpOptions, error_answer, export_logs, export_metrics, export_profiles,
+        export_traces, jaeger_service, logs_service, metrics_service, profiles_service, traces_service,
     },
 };
 
@@ -31,13 +31,14 @@ pub struct Otlp {
     pub options: Arc<OtlpOptions>,
 }
 
-/// The routes `/v1/metrics`, `/v1/logs` and `/v1/traces`, to be mounted wherever clients expect them.
+/// The routes `/v1/metrics`, `/v1/logs`, `/v1/traces` and `/v1development/profiles`, to be mounted wherever clients expect them.
 pub fn routes(otlp: Otlp) -> Router {
     let of = |signal| post(export).with_state((otlp.clone(), signal));
     Router::new()
         .route("/v1/metrics", of(Signal::Metrics))
         .route("/v1/logs", of(Signal::Logs))
         .route("/v1/traces", of(Signal::Traces))
+        .route("/v1development/profiles", of(Signal::Profiles))
 }
 
 #[derive(Clone, Copy)]
@@ -45,6 +46,7 @@ enum Signal {
     Metrics,
     Logs,
     Traces,
+    Profiles,
 }
 
 async fn export(
@@ -67,6 +69,7 @@ async fn export(
         Signal::Metrics => export_metrics(&distributor, &tenant, &headers, body, &options).await,
         Signal::Logs => export_logs(&distributor, &tenant, &headers, body).await,
         Signal::Traces => export_traces(&distributor, &tenant, &headers, body).await,
+        Signal::Profiles => export_profiles(&distributor, &tenant, &headers, body).await,
     })
 }
 
@@ -87,10 +90,9 @@ pub async fn status_errors(mut request: Request, next: Next) -> Response {
     use ErrorClass::{BadRequest, Forbidden, NotFound, TooLarge, Unauthenticated, Unavailable};
     const ERROR_BYTES_MAX: usize = 64 << 10;
 
-    if !["/v1/", "/otlp/v1/", "/api/v1/otlp/v1/"]
-        .iter()
-        .any(|prefix| request.uri().path().starts_with(prefix))
-    {
+    let path = request.uri().path();
+    let path = ["/otlp", "/api/v1/otlp"].iter().find_map(|mount| path.strip_prefix(mount)).unwrap_or(path);
+    if !path.starts_with("/v1/") && !path.starts_with("/v1development/") {
         return next.run(request).await;
     }
     // Disable compression: responses are tiny, and the code below has to read error bodies.
@@ -128,14 +130,16 @@ fn response(answer: OtlpAnswer) -> Response {
     response
 }
 
-/// The gRPC services of OTLP and Jaeger, within the memory budget.
+/// The gRPC services of OTLP, Jaeger, Pyroscope and Parca, within the memory budget.
 pub fn grpc_services(otlp: &Otlp, resolver: TenantResolver) -> tonic::service::Routes {
+    let profiles = super::profiles::rpc_routes(&otlp.distributor, resolver.clone());
     let tenant = Arc::new(move |header: Option<&str>| one_tenant(&Tenants(resolver(header)?)));
     let distributor = otlp.distributor.clone();
     let metrics = metrics_service(distributor.clone(), (*otlp.options).clone(), tenant.clone());
     let routes = tonic::service::Routes::new(metrics)
         .add_service(logs_service(distributor.clone(), tenant.clone()))
         .add_service(traces_service(distributor.clone(), tenant.clone()))
+        .add_service(profiles_service(distributor.clone(), tenant.clone()))
         .add_service(jaeger_service(distributor.clone(), tenant.clone()));
     let bounded = move |request: Request, next: Next| {
         let header = request.headers().get(TENANT_HEADER).and_then(|value| value.to_str().ok());
@@ -148,5 +152,5 @@ pub fn grpc_services(otlp: &Otlp, resolver: TenantResolver) -> tonic::service::R
             served.unwrap_or_else(|e| tonic::Status::new(e.class.grpc().into(), e.reason).into_http())
         }
     };
-    routes.into_axum_router().layer(from_fn(bounded)).into()
+    routes.into_axum_router().layer(from_fn(bounded)).merge(profiles).into()
 }

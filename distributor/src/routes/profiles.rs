@@ -1,0 +1,79 @@
+//! Routes of the Pyroscope and Parca receivers.
+
+use std::sync::Arc;
+
+use axum::{
+    Extension, Router,
+    body::Bytes,
+    extract::State,
+    http::{HeaderMap, StatusCode, Uri},
+    response::{IntoResponse, Response},
+    routing::{MethodRouter, post},
+};
+use sextant_connect::{Error, Request, Service};
+use sextant_profiles::{
+    push::{decode_batch, decode_parca},
+    wire::{parca::WriteRawResponse, push::PushResponse},
+};
+use sextant_proto::WriteError;
+use sextant_server::{TenantResolver, Tenants, body::BodyKind};
+
+use super::traces::{failure, tenant};
+use crate::{Distributor, profiles::Decoder};
+
+pub fn ingest_routes(distributor: Arc<Distributor>) -> Router {
+    Router::new()
+        // By other methods, it is an Elasticsearch index.
+        .route("/ingest", post(ingest).fallback(super::logs::index))
+        .route("/pyroscope/ingest", post(ingest))
+        .with_state(distributor)
+}
+
+async fn ingest(
+    State(distributor): State<Arc<Distributor>>,
+    Extension(tenants): Extension<Tenants>,
+    uri: Uri,
+    headers: HeaderMap,
+    body: Bytes,
+) -> Response {
+    let (tenant, query) = (tenant(&distributor, &tenants, "", &headers), uri.query().unwrap_or(""));
+    let result = async { distributor.ingest_profile(&tenant?, query, &headers, body).await };
+    result.await.map_or_else(|e| failure(&e), |()| StatusCode::OK.into_response())
+}
+
+/// The methods that speak Connect, gRPC and gRPC-web. They identify tenants and bound bodies themselves.
+pub fn rpc_routes(distributor: &Arc<Distributor>, tenants: TenantResolver) -> Router {
+    let (for_limit, for_usage) = (distributor.clone(), distributor.clone());
+    let service = Service {
+        kind: BodyKind::Write,
+        tenants,
+        bytes_max: Arc::new(move |tenants| {
+            tenants.first().map_or(0, |tenant| for_limit.max_request_bytes(tenant))
+        }),
+        on_rejected: Arc::new(move |tenants, error| {
+            let error = WriteError::new(error.class, error.message.clone());
+            tenants.iter().for_each(|tenant| for_usage.usage().failed(tenant, &error));
+        }),
+    };
+    let parca = method::<WriteRawResponse>(&service, distributor, decode_parca);
+    Router::new()
+        .route("/push.v1.PusherService/Push", method::<PushResponse>(&service, distributor, decode_batch))
+        .route("/parca.profilestore.v1alpha1.ProfileStoreService/WriteRaw", parca)
+}
+
+fn method<T>(service: &Service, distributor: &Arc<Distributor>, decoder: Decoder) -> MethodRouter
+where
+    T: prost::Message + serde::Serialize + Default + 'static,
+{
+    let distributor = distributor.clone();
+    service.unary(move |request: Request| {
+        let distributor = distributor.clone();
+        async move {
+            // All of it, so that its memory stays reserved.
+            let request = request;
+            let tenant = request.tenants.first().ok_or_else(|| Error::bad("the request names no tenant"))?;
+            distributor.push_profiles(tenant, request.message.clone(), request.is_json, decoder).await?;
+            Ok(T::default())
+        }
+    })
+}
