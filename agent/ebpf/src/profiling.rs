@@ -7,7 +7,6 @@ mod window;
 
 use std::{
     mem,
-    path::Path,
     sync::{Arc, atomic::Ordering::Relaxed},
     time::{Duration, Instant},
 };
@@ -17,7 +16,6 @@ use async_trait::async_trait;
 use sextant_agent_source::{Context, Finding, Request, Scope, Source, SourceSpec, Stop, stopped};
 use sextant_config::{Key, Kind, parse_duration};
 use sextant_ebpf::Error;
-use sextant_ebpf_symbols::KernelSymbols;
 use sextant_proto::metrics::Metrics;
 use tokio::{sync::mpsc, task::spawn_blocking};
 
@@ -117,20 +115,17 @@ impl Source for Profiler {
     }
 
     async fn check(&self) -> Vec<Finding> {
+        const LOAD: &str = "load the CPU profiler";
         let profiler = self.clone();
         let check = move || {
-            let sampler = Sampler::start(&profiler.selection, profiler.period);
-            let loaded = sampler.map(drop).map_err(|error| error.to_string());
-            let is_hidden = KernelSymbols::read(Path::new("/proc")).is_empty();
-            let names = if is_hidden { Err(sampler::KERNEL_SYMBOLS_HIDDEN.to_owned()) } else { Ok(()) };
-            let mut findings = vec![
-                Finding::new("load the CPU profiler", loaded),
-                Finding::new("read kernel symbols", names).optional(),
-            ];
+            let mut findings = match Sampler::start(&profiler.selection, profiler.period) {
+                Ok(sampler) => [vec![Finding::new(LOAD, Ok(()))], sampler.check()].concat(),
+                Err(error) => vec![Finding::new(LOAD, Err(error.to_string()))],
+            };
             findings.extend(profiler.selection.check());
             findings
         };
-        let failed = |error| vec![Finding::new("load the CPU profiler", Err(format!("{error}")))];
+        let failed = |error| vec![Finding::new(LOAD, Err(format!("{error}")))];
         spawn_blocking(check).await.unwrap_or_else(failed)
     }
 
@@ -143,8 +138,10 @@ impl Profiler {
     /// Blocks until `stop`, and sends the stacks of each interval.
     fn sample(&self, stop: &Stop, windows: &mpsc::Sender<Vec<Stacks>>) -> Result<(), Error> {
         let mut sampler = Sampler::start(&self.selection, self.period)?;
-        if !sampler.has_kernel_symbols() {
-            tracing::warn!("kernel frames have no names: {}", sampler::KERNEL_SYMBOLS_HIDDEN);
+        for Finding { subject, problem, .. } in sampler.check() {
+            if let Some(problem) = problem {
+                tracing::warn!("the CPU profiler cannot {subject}: {problem}");
+            }
         }
         self.counters.is_running.store(true, Relaxed);
         let (mut window_start, mut refreshed_at) = (Instant::now(), Instant::now());

@@ -4,6 +4,7 @@ mod alerting;
 mod buffer;
 mod history;
 mod host_logs;
+mod profiler;
 
 mod on_cluster {
     mod agent;

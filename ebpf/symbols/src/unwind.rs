@@ -127,3 +127,31 @@ impl Rule {
         (caller.ip != 0 && caller != registers).then_some(caller)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn unwinds_arm64_before_and_after_the_prologue() {
+        // Absolute addresses; code and data are aligned to 4 and -8; the return address is in x30; the frame starts at sp.
+        let cie: &[u8] = &[12, 0, 0, 0, 0, 0, 0, 0, 1, 0, 4, 0x78, 30, 0x0c, 31, 0];
+        // After one instruction, the frame has 32 bytes and starts with x29 and x30.
+        let rules: &[u8] = &[0x41, 0x0e, 32, 0x9d, 4, 0x9e, 3, 0];
+        let range = [0x100_u64, 0x40].map(u64::to_le_bytes);
+        let bytes = [cie, &[28, 0, 0, 0, 20, 0, 0, 0], range.as_flattened(), rules].concat();
+        let rule = Rule::from_table(EM_AARCH64, FunctionTable { bytes, address: 0 });
+
+        let registers = Registers { ip: 0x100, sp: 0x1000, fp: 0x2000, lr: 0x700 };
+        let signed_return_address = 0x002a_0000_0000_0500_u64;
+        let copy = [0x1040, signed_return_address].map(u64::to_le_bytes);
+        let stack =
+            UserStack { registers, copy_start: 0x1000, copy: copy.as_flattened(), frame_records: &[] };
+        let step = |ip| {
+            let address = FrameAddress::from_instruction_pointer(ip);
+            rule.step(address, registers, &stack, &mut RuleCaches::default()).map(|r| (r.ip, r.sp, r.fp))
+        };
+        assert_eq!(step(0x100), Some((0x700, 0x1000, 0x2000)));
+        assert_eq!(step(0x104), Some((0x500, 0x1020, 0x1040)));
+    }
+}

@@ -8,7 +8,11 @@ use std::{
     time::{Duration, Instant},
 };
 
-use rustix::event::{PollFd, PollFlags, poll};
+use rustix::{
+    event::{PollFd, PollFlags, poll},
+    thread::{CapabilitySet, capabilities},
+};
+use sextant_agent_source::Finding;
 use sextant_ebpf::{
     Error, Probes,
     aya::{
@@ -29,9 +33,6 @@ use super::{
     window::{Stacks, Window},
 };
 use crate::selection::Selection;
-
-pub(super) const KERNEL_SYMBOLS_HIDDEN: &str =
-    "/proc/kallsyms shows no addresses; grant CAP_SYSLOG, and set kernel.kptr_restrict below 2";
 
 const PROGRAM: &str = "take_sample";
 const DROP_FILTER_FULL: u32 = 0;
@@ -71,8 +72,19 @@ impl Sampler {
         Ok(sampler)
     }
 
-    pub fn has_kernel_symbols(&self) -> bool {
-        !self.kernel.is_empty()
+    /// Warnings about what leaves frames without names.
+    pub fn check(&self) -> Vec<Finding> {
+        let needed = CapabilitySet::SYS_PTRACE;
+        let may_trace = capabilities(None).is_ok_and(|held| held.effective.contains(needed));
+        let hidden =
+            "/proc/kallsyms shows no addresses; grant CAP_SYSLOG, and set kernel.kptr_restrict below 2";
+        let finding = |subject, is_fine: bool, problem: &str| {
+            Finding::new(subject, is_fine.then_some(()).ok_or(problem.to_owned())).optional()
+        };
+        vec![
+            finding("name kernel frames", !self.kernel.is_empty(), hidden),
+            finding("name the frames of other users' processes", may_trace, "the agent lacks CAP_SYS_PTRACE"),
+        ]
     }
 
     /// Follows the cgroups and CPUs that come and go.

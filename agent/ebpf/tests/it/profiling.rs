@@ -14,7 +14,10 @@ use std::{
     thread::{self, JoinHandle},
 };
 
-use rustix::process::{Pid, Signal, kill_process_group};
+use rustix::{
+    process::{Pid, Signal, kill_process_group},
+    thread::{CapabilitySet, CapabilitySets, capabilities, set_capabilities},
+};
 use sextant_agent_ebpf::SOURCES;
 use sextant_agent_source::{Pods, Source, testing::Recorder};
 use sextant_profiles::Profile;
@@ -133,6 +136,11 @@ impl Profiler {
     }
 }
 
+/// Capabilities belong to a thread, and the threads that it starts inherit them.
+fn keep_capabilities(effective: CapabilitySet) {
+    set_capabilities(None, CapabilitySets { effective, ..capabilities(None).unwrap() }).unwrap();
+}
+
 fn block_on<T>(future: impl Future<Output = T>) -> T {
     tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(future)
 }
@@ -202,14 +210,48 @@ fn sends_every_sample_of_selected_processes_at_shutdown() {
 
 #[test]
 fn without_privilege_it_says_why_and_does_not_fail() {
-    // Capabilities belong to a thread, and the threads that it starts inherit them.
-    let mut capabilities = rustix::thread::capabilities(None).unwrap();
-    capabilities.effective = rustix::thread::CapabilitySet::empty();
-    rustix::thread::set_capabilities(None, capabilities).unwrap();
+    keep_capabilities(CapabilitySet::empty());
     let mut profiler = Profiler::start(&[("agent.ebpf.pids", &std::process::id().to_string())], None);
     let problem = block_on(profiler.source.check()).remove(0).problem.unwrap();
     assert!(problem.contains("lacks CAP_BPF"), "{problem}");
     assert_eq!(profiler.metric("up"), 0);
     assert!(!profiler.thread.as_ref().unwrap().is_finished());
     profiler.stop();
+}
+
+#[needs(privilege = "bpf", program = "cc", program = "setpriv")]
+#[test]
+fn needs_no_cap_sys_admin() {
+    let workload = Workload::start(
+        "build shop; chmod 755 .",
+        "exec 3<shop; rm shop; exec setpriv --reuid=65534 /proc/self/fd/3 kernel",
+    );
+    // This thread must still be able to kill the workload.
+    thread::scope(|scope| {
+        scope.spawn(|| {
+            keep_capabilities(CapabilitySet::BPF | CapabilitySet::PERFMON | CapabilitySet::SYS_PTRACE);
+            let profiler = workload.profile();
+            profiler.wait_for("shop", "main;read_zeros;read;", 50);
+        });
+    });
+}
+
+#[needs(privilege = "bpf", program = "cc")]
+#[test]
+fn counts_what_it_drops_while_the_outbox_is_blocked() {
+    let workload = Workload::start("build shop", "exec ./shop deep");
+    let profiler = workload.profile();
+    let requests = profiler.recorder.requests.lock();
+    let dropped = || profiler.metric(r#"dropped_samples_total{reason="ring_buffer"}"#);
+    // The ring buffer holds some 300 samples, which is 0.6 s of CPU time.
+    let ticks = || {
+        let stat = fs::read_to_string(format!("/proc/{}/stat", workload.child.id())).unwrap();
+        stat.split(' ').nth(13).unwrap().parse::<u64>().unwrap()
+    };
+    eventually(|| (profiler.metric("samples_total") > 0).then_some(()).ok_or(profiler.metrics()));
+    let start = ticks();
+    eventually(|| (ticks() > start + 200).then_some(()).ok_or(String::from("too little CPU time")));
+    drop(requests);
+    eventually(|| (dropped() > 0).then_some(()).ok_or(profiler.metrics()));
+    assert!(profiler.metric(r#"incomplete_stacks_total{reason="shortened"}"#) > 0);
 }

@@ -14,7 +14,7 @@ fn a_split_of_70_to_30_measures_within_5_points() {
         let share = stacks.count(&format!("main;split;{function};spin;")) * 100 / stacks.count("");
         assert!((share - expected).abs() <= 5, "{function} has {share}% of {stacks:#?}");
     }
-    stacks.assert_most("", "_start;__libc_start_main;");
+    stacks.assert_most("", "_start;__libc_start_main");
 }
 
 #[needs(privilege = "bpf", program = "cc")]

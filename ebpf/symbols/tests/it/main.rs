@@ -1,0 +1,131 @@
+//! Stacks of real processes, and corrupt files. The tests of `agent/ebpf` cover real samples.
+
+use std::{
+    fs,
+    io::Read,
+    path::Path,
+    process::{Child, Command, Stdio},
+};
+
+use rand::{Rng, SeedableRng, rngs::StdRng};
+use sextant_ebpf_symbols::{
+    ProcessId, Registers, Symbolizer, UserStack,
+    fuzz::{fuzz_binary, fuzz_text},
+};
+use sextant_testkit::needs;
+use tempfile::TempDir;
+
+/// Prints the address of `marker` and waits. The unwind rule of `endless` is an expression that jumps to itself, and a Go table
+/// claims the first bytes of the code.
+const PROGRAM: &str = r#"
+#include <unistd.h>
+__attribute__((section(".gopclntab"))) const unsigned long go[] = {
+    0x08010000fffffff1, 1, 0, 0, 72, 0, 0, 80, 88, 0x6f672e6d, 0x200200, 12UL << 32, 32, 0, 0, 1, 0};
+void marker(void) {}
+void endless(void) { asm(".cfi_escape 0x0f, 3, 0x2f, 0xfd, 0xff; .fill 64, 1, 0"); }
+int main(void) {
+    void *address = marker;
+    write(1, &address, 8);
+    pause();
+}"#;
+
+fn compile() -> TempDir {
+    let dir = tempfile::tempdir().unwrap();
+    fs::write(dir.path().join("program.c"), PROGRAM).unwrap();
+    assert!(
+        Command::new("cc").args(["program.c", "-o", "program"]).current_dir(&dir).status().unwrap().success()
+    );
+    dir
+}
+
+struct Running {
+    child: Child,
+    id: ProcessId,
+    marker: u64,
+}
+
+impl Running {
+    fn start(dir: &TempDir) -> Self {
+        let mut child = Command::new(dir.path().join("program")).stdout(Stdio::piped()).spawn().unwrap();
+        let mut address = [0; 8];
+        child.stdout.take().unwrap().read_exact(&mut address).unwrap();
+        let stat = fs::read_to_string(format!("/proc/{}/stat", child.id())).unwrap();
+        let stack_start = stat.split(' ').nth(27).unwrap().parse().unwrap();
+        let id = ProcessId { pid: child.id(), stack_start, ..ProcessId::default() };
+        Self { child, id, marker: u64::from_ne_bytes(address) }
+    }
+}
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        let _ = self.child.kill().and_then(|()| self.child.wait());
+    }
+}
+
+fn name(symbolizer: &mut Symbolizer, id: ProcessId, ip: u64) -> String {
+    let stack = UserStack { registers: Registers { ip, ..Registers::default() }, ..UserStack::default() };
+    let mut frames = Vec::new();
+    symbolizer.resolve(id, 0, &stack, &mut frames);
+    frames[0].function.to_string()
+}
+
+#[needs(program = "cc")]
+#[test]
+fn names_outlive_a_process_but_do_not_pass_to_another_with_its_pid() {
+    let dir = compile();
+    let running = Running::start(&dir);
+    let (symbolizer, id, marker) = (&mut Symbolizer::new(Path::new("/proc")), running.id, running.marker);
+    assert_eq!(name(symbolizer, id, marker), "marker");
+    assert_eq!(name(symbolizer, ProcessId { stack_start: id.stack_start + 16, ..id }, marker), "[unknown]");
+    drop(running);
+    assert_eq!(name(symbolizer, id, marker + 1), "marker");
+
+    // A file that shrinks while it is in use only costs names.
+    fs::write(dir.path().join("program"), "").unwrap();
+    let found = name(symbolizer, id, marker + 2);
+    assert!(found.starts_with("program+0x"), "{found}");
+}
+
+fn mutate(seed: &[u8], random: &mut StdRng, changes: usize) -> Vec<u8> {
+    let mut input = seed.to_vec();
+    for _ in 0..random.random_range(1..changes) {
+        let at = random.random_range(0..input.len());
+        match random.random_range(0..3) {
+            0 => input[at] = random.random(),
+            1 => input[at] ^= 1 << random.random_range(0..8),
+            _ => input[at & !7..].iter_mut().take(8).for_each(|byte| *byte = 0xff),
+        }
+    }
+    input
+}
+
+#[needs(program = "cc")]
+#[test]
+fn corrupt_binaries_cause_no_panic_and_no_endless_loop() {
+    let seed = fs::read(compile().path().join("program")).unwrap();
+    let names = fuzz_binary(&seed);
+    assert!(["main", "endless", "m.go"].iter().all(|name| names.contains(&name.to_string())), "{names:?}");
+    let mut random = StdRng::seed_from_u64(1);
+    for _ in 0..300 {
+        fuzz_binary(&mutate(&seed, &mut random, 100));
+    }
+    for len in (0..seed.len()).step_by(499) {
+        fuzz_binary(&seed[..len]);
+    }
+}
+
+#[test]
+fn corrupt_text_causes_no_panic() {
+    let mut random = StdRng::seed_from_u64(1);
+    for seed in [
+        "10 20 JS:a\n0x18 0x100 b c\nffffffffffffff00 ff d\n",
+        "1000-2000 r-xp 00001000 fe:00 7   /a (deleted)\n3000-4000 rwxp 0 00:00 0\n",
+        "ffffffff81000000 T a\n1000 t b\t[c]\n",
+        "_ZN4shop4CartINS_4ItemEE5totalERKS1_S3_",
+        "_RINvCs15kBYyAo9fc_4shop5totalNtB2_4CartE",
+    ] {
+        for _ in 0..300 {
+            fuzz_text(&mutate(seed.as_bytes(), &mut random, 4));
+        }
+    }
+}
