@@ -4,6 +4,7 @@
 mod deletion;
 mod distribution;
 mod faults;
+mod profiles;
 mod rows;
 mod storage;
 mod writes;
@@ -182,11 +183,10 @@ impl Fixture {
     /// Fills in `$table`, `$time`, `$key` (the lookup key) and `$attributes`.
     fn expand(&self, text: &str) -> String {
         let spec = &self.table.spec;
-        let attributes = spec.schema.fields().iter().find(|field| *field.data_type() == DataType::Binary);
         text.replace("$table", spec.name)
             .replace("$time", spec.time)
             .replace("$key", spec.lookup_key.unwrap_or(spec.shard_key[0]))
-            .replace("$attributes", attributes.unwrap().name())
+            .replace("$attributes", rows::attributes(self.table).name())
     }
 
     async fn ask(&self, querier: &Querier, sql: &str) -> Result<Vec<String>, String> {

@@ -12,6 +12,7 @@ use arrow_schema::{DataType, Field};
 use sextant_tables::{
     Column, Table, as_sql,
     attributes::{self, Value},
+    shared_type,
 };
 
 /// The time of row 0, early in a compaction window.
@@ -37,12 +38,19 @@ pub fn key(table: Table, number: u64) -> String {
     arrow_cast::display::array_value_to_string(&shown, 0).unwrap()
 }
 
+/// The column in which each row has attributes of its own.
+pub fn attributes(table: Table) -> Arc<Field> {
+    let of_type = |wanted| table.spec.schema.fields().iter().find(|field| *field.data_type() == wanted);
+    of_type(DataType::Binary).or(of_type(shared_type())).unwrap().clone()
+}
+
 pub fn batch(table: Table, numbers: impl IntoIterator<Item = u64>) -> RecordBatch {
     let numbers: Vec<u64> = numbers.into_iter().collect();
     let keys: Vec<u64> = numbers.iter().map(|n| n / ROWS_PER_KEY).collect();
     let column = |(index, field): (usize, &Arc<Field>)| {
         let is_key = table.shard_key.contains(&index) || table.lookup_key == Some(index);
-        if is_key { array(field, &keys, u64::MAX) } else { array(field, &numbers, 7) }
+        let distinct = if is_key || *field == attributes(table) { u64::MAX } else { 7 };
+        array(field, if is_key { &keys } else { &numbers }, distinct)
     };
     let schema = &table.spec.schema;
     RecordBatch::try_new(schema.clone(), schema.fields().iter().enumerate().map(column).collect()).unwrap()
@@ -86,8 +94,7 @@ fn array(field: &Field, numbers: &[u64], distinct: u64) -> ArrayRef {
         }
         DataType::Binary => Arc::new(values().map(|n| n.map(attribute_set)).collect::<BinaryArray>()),
         DataType::Dictionary(_, sets) if **sets == DataType::Binary => {
-            let sets: Vec<_> = (0..distinct).map(attribute_set).collect();
-            Arc::new(values().map(|n| n.map(|n| &sets[(n % distinct) as usize])).collect::<BinaryArray>())
+            Arc::new(values().map(|n| n.map(|n| attribute_set(n % distinct))).collect::<BinaryArray>())
         }
         DataType::Utf8 | DataType::Dictionary(..) => {
             let text = |n| format!("{} é{}", field.name(), n % distinct);

@@ -2,6 +2,7 @@
 
 use std::{process::Command, time::UNIX_EPOCH};
 
+use arrow_schema::DataType;
 use sextant_proto::{LimitDuration, TenantLimits};
 
 use super::{Fixture, rows, tables};
@@ -122,7 +123,10 @@ fn duckdb_reads_the_blocks() {
         min("$attributes.fraction:double"), count_if("$attributes.even:bool"), count_if(octet_length($attributes) > 0)
         FROM (SELECT DISTINCT * FROM read_parquet(?, union_by_name = true))"#;
     tokio::runtime::Runtime::new().unwrap().block_on(async {
-        for table in tables() {
+        // Shared attributes are not promoted.
+        for table in
+            tables().into_iter().filter(|table| *rows::attributes(*table).data_type() == DataType::Binary)
+        {
             let folder = tempfile::tempdir().unwrap();
             let fixture = Fixture::open(folder.path(), table).await;
             fixture.write(0..600).await;

@@ -1,0 +1,245 @@
+//! Profiles from the distributor to the query engine, compared with sums over the samples that were written.
+
+use std::{collections::BTreeMap, process::Command};
+
+use rand::{Rng, SeedableRng, rngs::StdRng};
+use sextant_model::Labels;
+use sextant_profile_eval::{CallTree, Grouping, ProfileQuery, ProfileReader, Steps};
+use sextant_profiles::{Frame, Profile, Sample, ValueType};
+use sextant_querier::Querier;
+use sextant_tables::profiles::table;
+
+use super::Fixture;
+use crate::stack::sharing;
+
+const START_NS: i64 = 1_700_000_000_000_000_000;
+const SECOND: i64 = 1_000_000_000;
+const CPU: &str = "process_cpu:cpu:nanoseconds:cpu:nanoseconds";
+
+fn labels<const N: usize>(pairs: [(&str, &str); N]) -> Labels {
+    Labels::from_pairs(pairs).unwrap()
+}
+
+/// Frames repeat, differ only by line, or have no source. Samples repeat, and some stacks are empty.
+fn profile(number: i64) -> Profile {
+    let mut random = StdRng::seed_from_u64(number as u64);
+    let frame = |_| Frame {
+        function: format!("f{} \"é\";", random.random_range(0..6)),
+        file: ["", "a.go", "c:/b.go"][random.random_range(0..3)].to_owned(),
+        line: random.random_range(0..2),
+    };
+    let frames = (0..20).map(frame).collect();
+    let sample = |_| Sample {
+        stack: (0..random.random_range(0..5)).map(|_| random.random_range(0..20)).collect(),
+        values: vec![random.random_range(0..3), random.random_range(0..1000)],
+        labels: labels([("thread.name", ["main", "worker"][random.random_range(0..2)]), ("pod", "hidden")]),
+        span_id: Some([random.random_range(0..3); 8]).filter(|id| id[0] > 0),
+        trace_id: None,
+    };
+    Profile {
+        name: "process_cpu".to_owned(),
+        labels: labels([("service_name", &format!("s{}", number % 2)), ("pod", &format!("p{}", number % 3))]),
+        time_ns: START_NS + number / 2 * 10 * SECOND,
+        duration_ns: 10 * SECOND,
+        period_type: ValueType::new("cpu", "nanoseconds"),
+        period: 100,
+        sample_types: vec![ValueType::new("samples", "count"), ValueType::new("cpu", "nanoseconds")],
+        samples: (0..60).map(sample).collect(),
+        frames,
+        ..Profile::default()
+    }
+}
+
+type Stacks = BTreeMap<Vec<(String, String, u32)>, i64>;
+
+fn stacks_of(tree: &CallTree) -> Stacks {
+    let mut paths = vec![Vec::new()];
+    for node in &tree.nodes()[1..] {
+        let place = tree.place(node);
+        let frame = (place.function.to_owned(), place.file.to_owned(), place.line);
+        paths.push([&paths[node.parent as usize][..], &[frame]].concat());
+    }
+    paths
+        .into_iter()
+        .zip(tree.nodes().iter().map(|node| node.self_value))
+        .filter(|(_, sum)| *sum != 0)
+        .collect()
+}
+
+fn query(selector: &str) -> ProfileQuery {
+    let selector = format!(r#"{{__profile_type__="{CPU}",{selector}}}"#);
+    ProfileQuery::new(vec![sextant_promql::parse_metric_selector(&selector).unwrap()], i64::MIN..=i64::MAX)
+}
+
+impl Fixture {
+    async fn write_profiles(&self, profiles: &[Profile]) {
+        let summary = self.stack.distributor.write_profiles(&self.tenant, profiles.to_vec()).await.unwrap();
+        assert_eq!(summary.reasons, [""; 0]);
+    }
+
+    async fn expect_profiles(&self, querier: &Querier, place: &str, profiles: &[Profile]) {
+        let tenants = std::slice::from_ref(&self.tenant);
+        let first = |profile: &Profile, sample: &Sample| {
+            sample.stack.first().map(|&frame| profile.frames[frame as usize].function.clone())
+        };
+        let cases: [(ProfileQuery, &dyn Fn(&Profile, &Sample) -> bool); 6] = [
+            (query(""), &|_, _| true),
+            (query(r#"service_name="s1",__unit__=~"nano.+""#), &|p, _| {
+                p.labels.get("service_name") == Some("s1")
+            }),
+            (query(r#""thread.name"!="main",pod=~"p[01]",absent="""#), &|p, s| {
+                s.labels.get("thread.name") == Some("worker") && p.labels.get("pod") != Some("p2")
+            }),
+            (
+                ProfileQuery { range: START_NS + 10 * SECOND..=START_NS + 30 * SECOND, ..query("") },
+                &|p, _| (10..=30).contains(&((p.time_ns - START_NS) / SECOND)),
+            ),
+            (ProfileQuery { span_ids: vec![[2; 8]], ..query("") }, &|_, s| s.span_id == Some([2; 8])),
+            (ProfileQuery { call_site: vec!["f1 \"é\";".to_owned()], ..query("") }, &|p, s| {
+                first(p, s).is_some_and(|function| function.starts_with("f1"))
+            }),
+        ];
+        for (query, is_selected) in cases {
+            let all = profiles
+                .iter()
+                .flat_map(|profile| profile.samples.iter().map(move |sample| (profile, sample)));
+            let selected: Vec<_> = all.filter(|(p, s)| is_selected(p, s) && s.values[1] != 0).collect();
+            assert!(!selected.is_empty());
+            for with_sources in [false, true] {
+                let mut expected = Stacks::new();
+                for (profile, sample) in &selected {
+                    let frame = |&index: &u32| match profile.frames[index as usize].clone() {
+                        Frame { function, file, line } if with_sources => (function, file, line),
+                        Frame { function, .. } => (function, String::new(), 0),
+                    };
+                    *expected.entry(sample.stack.iter().map(frame).collect()).or_default() +=
+                        sample.values[1];
+                }
+                let merged = querier.merge(tenants, query.clone(), with_sources).await.unwrap();
+                assert_eq!((stacks_of(&merged.tree), merged.period), (expected, 100), "{place}: {query:?}");
+            }
+
+            let mut expected = BTreeMap::new();
+            for (profile, sample) in &selected {
+                let step = ((profile.time_ns - START_NS) as u64).div_ceil(25 * SECOND as u64) as i64;
+                let key = (profile.labels.get("pod").unwrap().to_owned(), START_NS + step * 25 * SECOND);
+                *expected.entry(key).or_default() += sample.values[1];
+            }
+            let steps = Steps::Every { origin_ns: START_NS, step_ns: 25 * SECOND };
+            let grouping = Grouping { by: Some(vec!["pod".to_owned()]), steps };
+            let mut found = Vec::new();
+            for series in querier.series(tenants, query.clone(), grouping).await.unwrap() {
+                let pod = series.labels.get("pod").unwrap();
+                found
+                    .extend(series.points.iter().map(|point| ((pod.to_owned(), point.time_ns), point.value)));
+            }
+            assert_eq!(found, Vec::from_iter(expected), "{place}: {query:?}");
+        }
+
+        let each = Grouping { by: Some(Vec::new()), steps: Steps::EachProfile };
+        let each = querier.series(tenants, query(""), each).await.unwrap();
+        assert_eq!((each.len(), each[0].points.len()), (1, profiles.len()), "{place}");
+        let everything = ProfileQuery::new(Vec::new(), i64::MIN..=i64::MAX);
+        let all =
+            querier.series(tenants, everything, Grouping { by: None, steps: Steps::None }).await.unwrap();
+        // Two types, two services, three pods and two threads.
+        assert_eq!((all.len(), all[0].labels.get("__name__")), (24, Some("process_cpu")), "{place}");
+        assert!(querier.merge(tenants, query(r#"pod="none""#), false).await.unwrap().time.is_none());
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn sums_are_the_same_wherever_the_samples_are_and_however_often_they_come() {
+    let folder = tempfile::tempdir().unwrap();
+    let fixture = Fixture::open(folder.path(), table()).await;
+    let profiles: Vec<_> = (0..48).map(profile).collect();
+    fixture.write_profiles(&profiles[..12]).await;
+    // A retry may list the samples in another order, and come with other profiles.
+    let mut again = profiles[6..18].to_vec();
+    again.iter_mut().for_each(|profile| profile.samples.reverse());
+    fixture.write_profiles(&again).await;
+    fixture.expect_profiles(&fixture.stack.querier, "head", &profiles[..18]).await;
+
+    let fixture = fixture.restart().await;
+    fixture.flush().await;
+    fixture.write_profiles(&profiles[18..30]).await;
+    fixture.flush().await;
+    fixture.write_profiles(&profiles[30..]).await;
+    let three = sharing(3, &fixture.stack.source, &fixture.stack.limits, &[]).await;
+    fixture.expect_profiles(&three, "blocks and head", &profiles).await;
+    assert!(three.metrics().shared_queries() > 0 && three.metrics().unshared_queries() == 0);
+
+    fixture.forget_rows().await;
+    fixture.write_profiles(&profiles[..4]).await;
+    fixture.compact().await;
+    fixture.expect_profiles(&fixture.querier_of(fixture.cold_source()), "merged", &profiles).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn profiles_count_apart_unless_all_is_equal_and_a_bad_one_spoils_no_other() {
+    let folder = tempfile::tempdir().unwrap();
+    let fixture = Fixture::open(folder.path(), table()).await;
+    let with = |samples: &[(u32, i64)]| {
+        let sample = |&(frame, value): &(u32, i64)| Sample {
+            stack: vec![frame],
+            values: vec![0, value],
+            ..Sample::default()
+        };
+        Profile { samples: samples.iter().map(sample).collect(), labels: Labels::empty(), ..profile(0) }
+    };
+    let profiles = vec![
+        with(&[(0, 1), (0, 1)]),
+        Profile { id: "another".to_owned(), ..with(&[(0, 2)]) },
+        with(&[(0, 2), (1, 10)]),
+        with(&[(0, 100), (20, 1)]),
+        Profile { labels: labels([("long", &"x".repeat(5000))]), ..with(&[(0, 100)]) },
+    ];
+    let summary = fixture.stack.distributor.write_profiles(&fixture.tenant, profiles).await.unwrap();
+    let [frame, label] = &summary.reasons[..] else { panic!("{summary:?}") };
+    assert!(
+        frame.contains("frame that does not exist") && label.contains("max_label_value_length"),
+        "{summary:?}"
+    );
+    let sql = "SELECT service_name, sum(value), count(DISTINCT profile_id) FROM profiles GROUP BY 1";
+    assert_eq!(fixture.sql(sql).await, ["unknown_service|16|3"]);
+}
+
+/// Its symbols alone exceed a batch, and its stacks share most of them.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_large_profile_is_split_and_stored_whole() {
+    let folder = tempfile::tempdir().unwrap();
+    let fixture = Fixture::open(folder.path(), table()).await;
+    let frames = (0..9000).map(|n| Frame { function: format!("{n:0>500}"), ..Frame::default() }).collect();
+    let sample =
+        |n| Sample { stack: (0..40).chain([n]).collect(), values: vec![0, n.into()], ..Sample::default() };
+    fixture
+        .write_profiles(&[Profile { frames, samples: (40..9000).map(sample).collect(), ..profile(0) }])
+        .await;
+    for _ in ["head", "block"] {
+        let sql = "SELECT count(*) FROM profiles WHERE stack[-1]::bigint = value AND cardinality(stack) = 41";
+        assert_eq!(fixture.sql(sql).await, ["8960"]);
+        fixture.flush().await;
+    }
+}
+
+#[sextant_testkit::needs(python = "duckdb")]
+#[test]
+fn duckdb_reads_the_stacks() {
+    const SCRIPT: &str = r#"
+import duckdb, sys
+print(*duckdb.execute('''
+    WITH symbols AS (SELECT list(json) AS names FROM read_json(?, columns = {json: 'VARCHAR'}, records = false))
+    SELECT names[string_split(stack, ' ')[-1]::INT + 1] AS function, sum(value) FROM read_parquet(?), symbols
+    WHERE stack <> '' GROUP BY 1 ORDER BY 2 DESC LIMIT 1''',
+    [sys.argv[1].replace('rows.parquet', 'symbols.json.zst'), sys.argv[1]]).fetchone(), sep='|')"#;
+    tokio::runtime::Runtime::new().unwrap().block_on(async {
+        let folder = tempfile::tempdir().unwrap();
+        let fixture = Fixture::open(folder.path(), table()).await;
+        fixture.write_profiles(&[profile(0)]).await;
+        fixture.flush().await;
+        let output = Command::new("python3").args(["-c", SCRIPT]).args(fixture.files()).output().unwrap();
+        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        let sql = "SELECT stack[-1], sum(value) FROM profiles WHERE NOT empty(stack) GROUP BY 1 ORDER BY 2 DESC LIMIT 1";
+        assert_eq!([String::from_utf8_lossy(&output.stdout).trim()], &fixture.sql(sql).await[..]);
+    });
+}
