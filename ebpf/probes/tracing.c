@@ -1,1 +1,359 @@
-#include "filter.h"
+// SPDX-License-Identifier: Apache-2.0 OR GPL-2.0-only
+// Copies what observed processes read from and write to sockets. It writes to no memory but its own maps.
+//
+// A read is reported when it returns. A write is reported when it starts, or another thread could report the response first.
+// TCP's sequence numbers say which bytes have been reported, so a write that was partial or failed is not repeated by its retry.
+
+#include "openssl.h"
+
+#if defined(__TARGET_ARCH_x86)
+enum { READ = 0, WRITE = 1, MMAP = 9, READV = 19, WRITEV = 20, SENDFILE = 40, SENDTO = 44, RECVFROM = 45, SENDMSG = 46, RECVMSG = 47,
+       RECVMMSG = 299, SENDMMSG = 307 };
+#else
+enum { READ = 63, WRITE = 64, READV = 65, WRITEV = 66, SENDFILE = 71, SENDTO = 206, RECVFROM = 207, SENDMSG = 211, RECVMSG = 212,
+       MMAP = 222, RECVMMSG = 243, SENDMMSG = 269 };
+
+struct pt_regs {
+    u64 orig_x0;
+    s32 syscallno;
+} __attribute__((preserve_access_index));
+#endif
+
+enum { MSG_OOB = 1, MSG_PEEK = 2, MSG_ERRQUEUE = 0x2000, PROT_EXEC = 4, S_IFMT = 0170000, S_IFSOCK = 0140000 };
+enum { TCP_ESTABLISHED = 1, TCP_CLOSE_WAIT = 8 };
+
+#define MESSAGES_MAX 64
+// Protocols that switch to TLS do so within this many calls.
+#define TLS_CALLS_MAX 16
+
+struct user_mmsghdr {
+    u64 name, name_length, vectors, vector_count, control, control_length, flags;
+    u32 length;
+};
+
+// One message of a system call.
+struct call {
+    u64 sk, inode;
+    // A buffer of `count` bytes, or `count` vectors. It is 0 for sendfile.
+    u64 address, count;
+    // The peer's address in user memory.
+    u64 name;
+    u32 pid;
+    // What this message moved, and the later ones of the call. Both are 0 before the call has run.
+    u32 bytes, later_bytes;
+    u8 kind;
+    bool is_vectored, is_datagram;
+};
+
+static __always_inline struct user_iovec first_buffer(struct call *call) {
+    struct user_iovec buffer = {call->address, call->count};
+    if (call->is_vectored)
+        bpf_probe_read_user(&buffer, sizeof(buffer), (void *)call->address);
+    if (call->bytes && call->bytes < buffer.length)
+        buffer.length = call->bytes;
+    return buffer;
+}
+
+// Of UDP, only what has the header of a DNS query or response with one question is reported.
+__noinline int on_datagram(struct call *call) {
+    if (!call)
+        return 0;
+    struct user_iovec buffer = first_buffer(call);
+    u8 header[12];
+    if (buffer.length < 17 || bpf_probe_read_user(header, sizeof(header), (void *)buffer.base))
+        return 0;
+    if ((header[2] & 0x78) || header[4] || header[5] != 1 || header[6] || header[8] || header[10])
+        return 0;
+    struct transfer transfer = {.event = {.time = bpf_ktime_get_ns(), .id = call->inode * 2, .pid = call->pid, .kind = call->kind}};
+    bool is_response = header[2] & 0x80;
+    transfer.event.flags = IS_DATAGRAM | IS_FROM_START | (is_response == (call->kind == KIND_WRITE) ? IS_SERVER : IS_CLIENT);
+    read_addresses(&transfer.event, (struct sock *)call->sk);
+    struct {
+        u16 family, port;
+        u32 ipv4;
+    } name;
+    if (call->name && !bpf_probe_read_user(&name, sizeof(name), (void *)call->name)) {
+        transfer.event.remote_port = name.port;
+        if (name.family == AF_INET)
+            map_ipv4(transfer.event.remote, name.ipv4);
+        else
+            bpf_probe_read_user(transfer.event.remote, 16, (void *)call->name + sizeof(name));
+    }
+    announce(call->pid);
+    emit(&transfer, buffer.base, buffer.length);
+    return 0;
+}
+
+static __always_inline u32 sequence(struct call *call, u8 kind) {
+    struct tcp_sock *tcp = (struct tcp_sock *)call->sk;
+    u32 now = kind == KIND_READ ? BPF_CORE_READ(tcp, copied_seq) : BPF_CORE_READ(tcp, write_seq);
+    return kind == call->kind ? now - call->bytes - call->later_bytes : now;
+}
+
+// Everything comes from the socket, so it does not matter when or by whom it was opened.
+__noinline int add_connection(struct call *call) {
+    if (!call)
+        return 0;
+    struct tcp_sock *tcp = (struct tcp_sock *)call->sk;
+    struct connection new = {.event = {.id = call->inode * 2}, .next = {sequence(call, KIND_READ), sequence(call, KIND_WRITE)}};
+    read_addresses(&new.event, (struct sock *)tcp);
+    s64 read = BPF_CORE_READ(tcp, bytes_received) + (s32)(new.next[KIND_READ] - BPF_CORE_READ(tcp, rcv_nxt));
+    // It includes the SYN of a client.
+    s64 written = BPF_CORE_READ(tcp, bytes_acked) + (s32)(new.next[KIND_WRITE] - BPF_CORE_READ(tcp, snd_una));
+    // An accepted socket inherits the backlog of its listener, which is rarely 0.
+    new.event.flags = BPF_CORE_READ((struct sock *)tcp, sk_max_ack_backlog) ? IS_SERVER : written == 1 ? IS_CLIENT : 0;
+    if (read <= 1 && written <= 1)
+        new.event.flags |= IS_FROM_START;
+    if (bpf_map_update_elem(&connections, &call->sk, &new, BPF_ANY))
+        count_drop(DROP_MAP_FULL);
+    return 0;
+}
+
+// Whether the bytes start with the header of a TLS record.
+__noinline int is_tls_record(struct call *call, u32 must_be_handshake) {
+    if (!call)
+        return false;
+    struct user_iovec buffer = first_buffer(call);
+    u8 header[4];
+    if (buffer.length < 5 || bpf_probe_read_user(header, sizeof(header), (void *)buffer.base))
+        return false;
+    bool is_type = header[0] == 22 || (header[0] == 23 && !must_be_handshake);
+    return is_type && header[1] == 3 && header[2] <= 4 && header[3] <= 0x48;
+}
+
+// Whether a connection carries ciphertext from this call on.
+static __always_inline bool is_encrypted(struct call *call, struct connection *connection) {
+    if (connection->event.id & 1)
+        return true;
+    struct thread *thread = find_thread();
+    bool is_in_openssl = thread && (thread->ssl || thread->handshake);
+    if (!is_in_openssl && connection->calls > TLS_CALLS_MAX)
+        return false;
+    if (!is_tls_record(call, !is_in_openssl && (connection->event.flags & IS_FROM_START)))
+        return false;
+    emit_close(connection);
+    connection->event.id |= 1;
+    connection->event.pid = connection->calls = connection->is_ignored = 0;
+    return true;
+}
+
+__noinline int on_stream(struct call *call) {
+    if (!call)
+        return 0;
+    bool is_early = !call->bytes;
+    if (is_early) {
+        struct sock *sk = (struct sock *)call->sk;
+        u8 state = BPF_CORE_READ(sk, __sk_common.skc_state);
+        if (state != TCP_ESTABLISHED && state != TCP_CLOSE_WAIT)
+            return 0;
+    }
+    struct connection *connection = bpf_map_lookup_elem(&connections, &call->sk);
+    if (!connection || connection->event.id / 2 != call->inode) {
+        add_connection(call);
+        connection = bpf_map_lookup_elem(&connections, &call->sk);
+        if (!connection)
+            return 0;
+    }
+    bool is_ciphertext = is_encrypted(call, connection);
+    if (!is_early && connection->calls < 255)
+        connection->calls++;
+    if (is_ciphertext)
+        return note_ciphertext(call->sk, call->pid, call->kind);
+
+    u32 *next = call->kind == KIND_READ ? &connection->next[KIND_READ] : &connection->next[KIND_WRITE];
+    u32 start = sequence(call, call->kind);
+    s32 unseen = start - *next;
+    // A FIN has a sequence number too.
+    if (unseen == 1)
+        unseen = 0;
+    if (is_early ? unseen != 0 : unseen + (s64)call->bytes <= 0)
+        return 0;
+    struct transfer transfer = {.is_early = is_early};
+    if (!begin(&transfer, connection, call->pid, call->kind))
+        return 0;
+    // By splice or io_uring, for example.
+    if (unseen > 0)
+        emit(&transfer, 0, unseen);
+    transfer.skip = unseen < 0 ? -unseen : 0;
+    transfer.left = is_early ? CHUNK_BYTES : call->bytes - transfer.skip;
+    if (call->is_vectored)
+        emit_vectors(&transfer, call->address, call->count);
+    else if (call->address)
+        emit_buffer(&transfer, call->address, call->count);
+    *next = start + (is_early ? CHUNK_BYTES - transfer.left : call->bytes);
+    finish(&transfer, connection);
+    return 0;
+}
+
+static __always_inline int on_message(struct call *call) {
+    return call->is_datagram ? on_datagram(call) : on_stream(call);
+}
+
+// With `has_length`, the kernel has noted in the header how much it moved.
+__noinline int on_header(struct call *call, u64 address, u32 has_length) {
+    struct user_mmsghdr header;
+    if (!call || bpf_probe_read_user(&header, __builtin_offsetof(struct user_mmsghdr, flags), (void *)address))
+        return 0;
+    if (has_length) {
+        bpf_probe_read_user(&call->bytes, sizeof(call->bytes), &((struct user_mmsghdr *)address)->length);
+        call->later_bytes -= call->bytes;
+        if (!call->bytes)
+            return 0;
+    }
+    call->name = (u32)header.name_length ? header.name : 0;
+    call->address = header.vectors;
+    call->count = header.vector_count;
+    call->is_vectored = true;
+    return on_message(call);
+}
+
+__noinline int on_headers(struct call *call, u64 address, u64 count, u32 has_run) {
+    if (!call)
+        return 0;
+    struct user_mmsghdr *headers = (struct user_mmsghdr *)address;
+    for (u64 i = 0; i < MESSAGES_MAX && i < count && has_run; i++) {
+        u32 length;
+        bpf_probe_read_user(&length, sizeof(length), &headers[i].length);
+        call->later_bytes += length;
+    }
+    for (u64 i = 0; i < MESSAGES_MAX && i < count; i++)
+        on_header(call, (u64)&headers[i], has_run);
+    if (count > MESSAGES_MAX)
+        count_drop(DROP_UNREADABLE);
+    return 0;
+}
+
+static __always_inline struct file *file_of(u32 descriptor) {
+    struct task_struct *task = current_task();
+    struct fdtable *table = BPF_CORE_READ(task, files, fdt);
+    struct file *file = 0;
+    if (descriptor < BPF_CORE_READ(table, max_fds))
+        bpf_probe_read_kernel(&file, sizeof(file), BPF_CORE_READ(table, fd) + descriptor);
+    return file;
+}
+
+// The agent's own requests would feed on themselves.
+static __always_inline u32 traced_pid(void) {
+    u32 pid = observed_pid();
+    return pid == agent_pid ? 0 : pid;
+}
+
+// Returns false for a 32-bit process, whose calls have other numbers.
+static __always_inline bool read_arguments(u64 arguments[5], struct registers *r, bool has_run) {
+#if defined(__TARGET_ARCH_x86)
+    struct {
+        u64 r10, r9, r8, ax, cx, dx, si, di, orig_ax, ip, cs;
+    } saved;
+    bpf_probe_read_kernel(&saved, sizeof(saved), &r->r10);
+    arguments[0] = saved.di, arguments[1] = saved.si, arguments[2] = saved.dx, arguments[3] = saved.r10, arguments[4] = saved.r8;
+    return (u16)saved.cs == 0x33;
+#else
+    u64 state;
+    bpf_probe_read_kernel(arguments, 5 * sizeof(u64), r);
+    bpf_probe_read_kernel(&state, sizeof(state), &r->pstate);
+    if (has_run)
+        arguments[0] = BPF_CORE_READ((struct pt_regs *)r, orig_x0);
+    return !(state & 0x10);
+#endif
+}
+
+// `result` is 0 before the call has run.
+static __always_inline int on_call(struct registers *registers, long number, u8 kind, u64 result) {
+    u64 arguments[5];
+    if (!read_arguments(arguments, registers, result))
+        return 0;
+    struct file *file = file_of(arguments[0]);
+    struct inode *inode = BPF_CORE_READ(file, f_inode);
+    if ((BPF_CORE_READ(inode, i_mode) & S_IFMT) != S_IFSOCK)
+        return 0;
+    struct socket *socket = BPF_CORE_READ(file, private_data);
+    struct sock *sk = BPF_CORE_READ(socket, sk);
+    u16 family = BPF_CORE_READ(sk, __sk_common.skc_family), type = BPF_CORE_READ(sk, sk_type), protocol = BPF_CORE_READ(sk, sk_protocol);
+    bool is_datagram = type == SOCK_DGRAM && protocol == IPPROTO_UDP;
+    if ((family != AF_INET && family != AF_INET6) || !(is_datagram || (type == SOCK_STREAM && protocol == IPPROTO_TCP)))
+        return 0;
+    bool has_header = number == SENDMSG || number == RECVMSG, has_headers = number == SENDMMSG || number == RECVMMSG;
+    bool has_name = number == SENDTO || number == RECVFROM;
+    u64 flags = has_header ? arguments[2] : has_headers || has_name ? arguments[3] : 0;
+    // A datagram is written whole. Of several messages on a stream, the start of all but the first is unknown before the call.
+    bool is_due = is_datagram ? kind == KIND_READ || !result : result || !has_headers;
+    u32 pid = is_due && !(flags & (MSG_OOB | MSG_PEEK | MSG_ERRQUEUE)) ? traced_pid() : 0;
+    if (!pid)
+        return 0;
+    struct call call = {.sk = (u64)sk, .inode = BPF_CORE_READ(inode, i_ino), .pid = pid, .bytes = result, .kind = kind, .is_datagram = is_datagram};
+    if (has_header)
+        return on_header(&call, arguments[1], false);
+    if (has_headers)
+        return on_headers(&call, arguments[1], result ?: (u32)arguments[2], result != 0);
+    call.address = number == SENDFILE ? 0 : arguments[1];
+    call.count = arguments[2];
+    call.name = has_name ? arguments[4] : 0;
+    call.is_vectored = number == READV || number == WRITEV;
+    return on_message(&call);
+}
+
+// Asks the agent to look for OpenSSL in the current process.
+static __always_inline int emit_mapped(void) {
+    struct event event = {.pid = traced_pid(), .kind = KIND_MAPPED};
+    if (event.pid && bpf_ringbuf_output(&events, &event, sizeof(event), BPF_RB_FORCE_WAKEUP))
+        count_drop(DROP_RING_FULL);
+    return 0;
+}
+
+static __always_inline int on_mmap(struct registers *registers) {
+    u64 arguments[5];
+    if (!read_arguments(arguments, registers, true) || !(arguments[2] & PROT_EXEC))
+        return 0;
+    struct file *file = file_of(arguments[4]);
+    char name[8] = {};
+    bpf_probe_read_kernel_str(name, sizeof(name), BPF_CORE_READ(file, f_path.dentry, d_name.name));
+    bool is_openssl = name[0] == 'l' && name[1] == 'i' && name[2] == 'b' && name[3] == 's' && name[4] == 's' && name[5] == 'l';
+    return is_openssl ? emit_mapped() : 0;
+}
+
+static __always_inline bool is_write(long number) {
+    return number == WRITE || number == WRITEV || number == SENDTO || number == SENDMSG || number == SENDMMSG;
+}
+
+SEC("raw_tp/sys_enter")
+int call_enter(struct bpf_raw_tracepoint_args *context) {
+    long number = context->args[1];
+    return is_write(number) ? on_call((struct registers *)context->args[0], number, KIND_WRITE, 0) : 0;
+}
+
+// The saved registers still hold the arguments, so a call that began before the agent is seen too.
+SEC("raw_tp/sys_exit")
+int call_exit(struct bpf_raw_tracepoint_args *context) {
+    struct registers *registers = (struct registers *)context->args[0];
+    long number, result = context->args[1];
+    if (result <= 0)
+        return 0;
+#if defined(__TARGET_ARCH_x86)
+    bpf_probe_read_kernel(&number, sizeof(number), &registers->orig_ax);
+#else
+    number = BPF_CORE_READ((struct pt_regs *)registers, syscallno);
+#endif
+    if (number == MMAP)
+        return on_mmap(registers);
+    bool is_read = number == READ || number == READV || number == RECVFROM || number == RECVMSG || number == RECVMMSG;
+    if (!is_read && !is_write(number) && number != SENDFILE)
+        return 0;
+    return on_call(registers, number, is_read ? KIND_READ : KIND_WRITE, result);
+}
+
+SEC("raw_tp/sched_process_exec")
+int process_exec(struct bpf_raw_tracepoint_args *context) { return emit_mapped(); }
+
+// It follows the close of the last descriptor, and the exit of a process.
+SEC("raw_tp/tcp_destroy_sock")
+int socket_destroy(struct bpf_raw_tracepoint_args *context) {
+    u64 sk = context->args[0];
+    struct connection *connection = bpf_map_lookup_elem(&connections, &sk);
+    if (!connection)
+        return 0;
+    if ((connection->event.id & 1) && !connection->ssl)
+        count_drop(DROP_ENCRYPTED);
+    emit_close(connection);
+    bpf_map_delete_elem(&connections, &sk);
+    return 0;
+}

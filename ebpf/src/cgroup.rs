@@ -1,6 +1,7 @@
 //! Finds cgroups by path and by pod, with cgroup v1, v2 or both, and with either of the kubelet's drivers.
 
 use std::{
+    collections::BTreeSet,
     fs,
     os::unix::fs::{DirEntryExt, MetadataExt},
     path::{Path, PathBuf},
@@ -74,13 +75,29 @@ impl Cgroups {
         self.mounts.iter().filter_map(find).collect()
     }
 
+    /// The processes in and below some cgroups.
+    pub fn processes_in(&self, cgroups: &BTreeSet<Cgroup>) -> Vec<u32> {
+        let mounts = self.mounts.iter().filter(|(used, _)| cgroups.iter().any(|c| c.hierarchy == *used));
+        let mut dirs: Vec<_> = mounts.map(|(hierarchy, mount)| (*hierarchy, mount.clone(), false)).collect();
+        let mut pids = Vec::new();
+        while let Some((hierarchy, dir, is_below)) = dirs.pop() {
+            let is_selected = is_below
+                || fs::metadata(&dir).is_ok_and(|dir| cgroups.contains(&Cgroup { hierarchy, id: dir.ino() }));
+            if is_selected {
+                let listed = fs::read_to_string(dir.join("cgroup.procs")).unwrap_or_default();
+                pids.extend(listed.lines().filter_map(|pid| pid.parse::<u32>().ok()));
+            }
+            dirs.extend(subdirectories(&dir).map(|entry| (hierarchy, entry.path(), is_selected)));
+        }
+        pids
+    }
+
     /// The UID and cgroup of each pod.
     pub fn pods(&self) -> Vec<(String, Cgroup)> {
         let Some((hierarchy, mount)) = self.mounts.first() else { return Vec::new() };
         let (mut pods, mut dirs) = (Vec::new(), vec![(mount.clone(), 1)]);
         while let Some((dir, depth)) = dirs.pop() {
-            let entries = fs::read_dir(dir).into_iter().flatten().flatten();
-            for entry in entries.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir())) {
+            for entry in subdirectories(&dir) {
                 let name = entry.file_name().to_string_lossy().into_owned();
                 if let Some(uid) = pod_uid(&name) {
                     pods.push((uid, Cgroup { hierarchy: *hierarchy, id: entry.ino() }));
@@ -91,6 +108,11 @@ impl Cgroups {
         }
         pods
     }
+}
+
+fn subdirectories(dir: &Path) -> impl Iterator<Item = fs::DirEntry> + use<> {
+    let entries = fs::read_dir(dir).into_iter().flatten().flatten();
+    entries.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir()))
 }
 
 /// The UID in the name of a pod's cgroup: `podUID`, or `kubepods-burstable-podUID.slice` with `_` for `-`.

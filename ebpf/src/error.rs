@@ -10,7 +10,7 @@ const CAUSE_BYTES_MAX: usize = 1500;
 pub enum Error {
     #[error("eBPF needs x86-64 or arm64, and this is {}", std::env::consts::ARCH)]
     Architecture,
-    #[error("eBPF needs Linux 5.8 or later, and this is {0}")]
+    #[error("eBPF needs Linux 5.13 or later, and this is {0}")]
     OldKernel(String),
     #[error("eBPF needs a kernel with BTF (CONFIG_DEBUG_INFO_BTF), and {0} is missing")]
     NoBtf(&'static str),

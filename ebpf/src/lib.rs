@@ -3,6 +3,7 @@
 mod cgroup;
 mod error;
 mod probes;
+pub mod traffic;
 
 pub use aya;
 pub use cgroup::{Cgroup, Cgroups, pod_uid};

@@ -8,10 +8,7 @@ use aya::{
     programs::{Program, ProgramError, RawTracePoint},
     util::KernelVersion,
 };
-use rustix::{
-    process::{Resource, Rlimit, setrlimit},
-    thread::{CapabilitySet, capabilities},
-};
+use rustix::thread::{CapabilitySet, capabilities};
 
 use crate::{Cgroup, Error};
 
@@ -39,7 +36,7 @@ pub fn check_support() -> Result<(), Error> {
         }
     }
     match KernelVersion::current() {
-        Ok(version) if version < KernelVersion::new(5, 8, 0) => Err(Error::OldKernel(version.to_string())),
+        Ok(version) if version < KernelVersion::new(5, 13, 0) => Err(Error::OldKernel(version.to_string())),
         _ if !Path::new(BTF).exists() => Err(Error::NoBtf(BTF)),
         _ => Ok(()),
     }
@@ -61,8 +58,6 @@ impl Probes {
     /// Creates the maps and starts the filter. The caller attaches the object's own programs. It blocks for up to a second.
     pub fn load(object: &[u8], filter: &Filter) -> Result<Self, Error> {
         check_support()?;
-        // Kernels before 5.11 charge maps to this limit.
-        let _ = setrlimit(Resource::Memlock, Rlimit { current: None, maximum: None });
         let namespace = fs::metadata("/proc/self/ns/pid").map_err(Error::during("read /proc/self/ns/pid"))?;
         let ebpf = EbpfLoader::new()
             .override_global("agent_pid_namespace", &(namespace.ino() as u32), true)

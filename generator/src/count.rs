@@ -24,7 +24,7 @@ pub(crate) async fn count(
     let mut count = 0;
     step.read_new(|batch| {
         let (spans, details) = (Spans::new(batch), Details::new(batch));
-        for row in (0..batch.num_rows()).filter(|&row| spans.positions[row] <= step.to) {
+        for row in spans.rows(step.to) {
             let (span, service, [name, cluster, namespace]) =
                 (spans.span(row), spans.service(row), details.labels(row));
             let totals =
@@ -47,7 +47,7 @@ pub(crate) async fn count(
     if step.from > 0 {
         step.read_old(graph.traces(), &graph.times(), |batch| {
             let spans = Spans::new(batch);
-            for row in (0..batch.num_rows()).filter(|&row| spans.positions[row] <= step.from) {
+            for row in spans.rows(step.from) {
                 graph.add_old(spans.span(row), spans.service(row));
             }
         })

@@ -17,11 +17,13 @@ const VALUE_BYTES_MAX: usize = 256;
 const DATABASE_KEYS: [&str; 4] = ["db.namespace", "db.name", "db.system.name", "db.system"];
 /// Marks a Zipkin server span that has the id of its client span.
 const SHARED_KEY: &str = "zipkin.shared";
+/// Marks a span that an agent has counted, together with the requests that it did not sample.
+const COUNTED_KEY: &str = "sextant.metrics.counted";
 
 /// The index of the trace id in [`Spans::columns`].
 pub(crate) const TRACE_ID: usize = 1;
 /// The number of [`Spans::columns`].
-const WIDTH: usize = 9;
+const WIDTH: usize = 10;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Kind {
@@ -107,15 +109,17 @@ pub(crate) struct Spans<'a> {
     kinds: Texts<'a>,
     statuses: Texts<'a>,
     services: Texts<'a>,
+    counted: Values<'a>,
 }
 
 impl<'a> Spans<'a> {
     pub(crate) fn columns() -> Vec<Column> {
         use column::*;
         let position = spans::table().position;
-        let stored: [usize; WIDTH] =
+        let stored: [usize; WIDTH - 1] =
             [position, column::TRACE_ID, SPAN_ID, PARENT_SPAN_ID, TIME, DURATION, KIND, STATUS, SERVICE_NAME];
-        stored.map(Column::Stored).into()
+        let counted = Column::Attribute(ATTRIBUTES, COUNTED_KEY.into());
+        stored.map(Column::Stored).into_iter().chain([counted]).collect()
     }
 
     pub(crate) fn new(batch: &'a RecordBatch) -> Self {
@@ -127,7 +131,14 @@ impl<'a> Spans<'a> {
             kinds: dictionary(batch, 6),
             statuses: dictionary(batch, 7),
             services: dictionary(batch, 8),
+            counted: dictionary(batch, 9),
         }
+    }
+
+    /// The rows to count, up to a position.
+    pub(crate) fn rows(&self, last: u64) -> impl Iterator<Item = usize> {
+        (0..self.positions.len())
+            .filter(move |&row| self.positions[row] <= last && !self.counted.is_valid(row))
     }
 
     pub(crate) fn span(&self, row: usize) -> Span {

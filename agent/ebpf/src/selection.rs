@@ -1,11 +1,11 @@
 //! Which processes the probes observe: the keys, and their translation to the filter in the kernel.
 
-use std::{path::Path, time::Duration};
+use std::{collections::BTreeSet, path::Path, time::Duration};
 
 use anyhow::{Result, ensure};
 use sextant_agent_source::{Context, Finding, PodInfo, Pods};
 use sextant_config::{Key, Kind};
-use sextant_ebpf::{Cgroups, Error, Filter, Probes};
+use sextant_ebpf::{Cgroup, Cgroups, Error, Filter, Probes};
 
 pub(crate) const PIDS: Key = Key::new(
     "agent.ebpf.pids",
@@ -85,7 +85,16 @@ impl Selection {
 
     /// Follows cgroups and pods that come and go. It blocks for some milliseconds.
     pub fn refresh(&self, probes: &mut Probes) -> Result<(), Error> {
-        let mut cgroups: Vec<_> = self.paths.iter().flat_map(|path| self.cgroups.at(path)).collect();
+        probes.set_cgroups(self.cgroups())
+    }
+
+    pub fn processes_in(&self, cgroups: &BTreeSet<Cgroup>) -> Vec<u32> {
+        self.cgroups.processes_in(cgroups)
+    }
+
+    /// The selected cgroups that exist now.
+    pub fn cgroups(&self) -> BTreeSet<Cgroup> {
+        let mut cgroups: BTreeSet<_> = self.paths.iter().flat_map(|path| self.cgroups.at(path)).collect();
         if let Some(pods) = self.pods.as_ref().filter(|_| !self.namespaces.is_empty()) {
             let is_selected = |uid: &str| {
                 pods.find(|pod| has_uid(pod, uid)).is_some_and(|pod| self.has_namespace(&pod.namespace))
@@ -93,7 +102,7 @@ impl Selection {
             let selected = self.cgroups.pods().into_iter().filter(|(uid, _)| is_selected(uid));
             cgroups.extend(selected.map(|(_, cgroup)| cgroup));
         }
-        probes.set_cgroups(cgroups)
+        cgroups
     }
 
     /// Warnings about what is selected but absent.

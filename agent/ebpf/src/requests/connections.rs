@@ -1,0 +1,144 @@
+//! The parser of each connection, within limits on their number and memory.
+
+use std::{mem, net::SocketAddr, rc::Rc, sync::atomic::Ordering::Relaxed};
+
+use hashbrown::HashMap;
+use sextant_ebpf::traffic::Transfer;
+use sextant_ebpf_protocols::{Connection, Direction, Output, Role, Socket, Transport};
+
+use super::{
+    attribution::Link,
+    reader::SECOND_NS,
+    report::Report,
+    stats::{Loss, Stats},
+};
+
+/// As many as the kernel's map holds.
+const CONNECTIONS_MAX: usize = 32_768;
+const PARSER_BYTES_MAX: usize = 24 << 20;
+/// The close of a connection may have been lost. Forgetting a live one loses its prepared statements and HPACK table.
+const SILENCE_NS_MAX: u64 = 3600 * SECOND_NS;
+/// When the table is nearly full.
+const CROWDED_SILENCE_NS_MAX: u64 = 10 * SECOND_NS;
+
+/// A socket's id, and the client of a UDP server.
+type Key = (u64, Option<SocketAddr>);
+
+struct Entry {
+    parser: Connection,
+    link: Rc<Link>,
+    active_ns: u64,
+}
+
+pub(super) struct Connections<'a> {
+    pub report: Report<'a>,
+    /// The ids whose events the kernel should stop.
+    pub useless: Vec<u64>,
+    /// The time of the last transfer.
+    pub latest_ns: u64,
+    entries: HashMap<Key, Box<Entry>>,
+    parser_bytes: usize,
+    output: Output,
+    stats: &'a Stats,
+}
+
+impl<'a> Connections<'a> {
+    pub fn new(report: Report<'a>, stats: &'a Stats) -> Self {
+        let (entries, output) = Default::default();
+        Self { report, useless: Vec::new(), latest_ns: 0, entries, parser_bytes: 0, output, stats }
+    }
+
+    pub fn transfer(&mut self, transfer: &Transfer<'_>) {
+        let Transfer { id, time_ns, endpoints, .. } = *transfer;
+        self.latest_ns = time_ns;
+        let key =
+            (id, (endpoints.is_datagram && transfer.is_server == Some(true)).then_some(endpoints.remote));
+        if self.entries.len() >= CONNECTIONS_MAX && !self.entries.contains_key(&key) {
+            return self.stats.lose(Loss::TooManyConnections, 1);
+        }
+        let attribution = &mut self.report.attribution;
+        let entry = self.entries.entry(key).or_insert_with(|| {
+            let parser = Connection::new(socket(transfer));
+            self.parser_bytes += parser.memory_bytes();
+            Box::new(Entry { parser, link: attribution.open(transfer), active_ns: time_ns })
+        });
+        attribution.update(&mut entry.link, transfer);
+        entry.active_ns = time_ns;
+        if entry.parser.is_ignored() {
+            self.useless.extend((!endpoints.is_datagram).then_some(id));
+            return;
+        }
+        let before = entry.parser.memory_bytes();
+        if transfer.is_after_loss {
+            entry.parser.gap(&mut self.output);
+        }
+        let direction = if transfer.is_write { Direction::Write } else { Direction::Read };
+        entry.parser.data(direction, time_ns, transfer.captured, transfer.length, &mut self.output);
+        let after = entry.parser.memory_bytes();
+        self.parser_bytes = self.parser_bytes - before + after;
+        self.output.requests.drain(..).for_each(|request| self.report.add(&entry.link, request));
+
+        if entry.parser.is_ignored() && !endpoints.is_datagram {
+            self.stats.lose(Loss::UnknownProtocol, 1);
+            self.useless.push(id);
+        } else if after > before && self.parser_bytes > PARSER_BYTES_MAX {
+            self.stats.lose(Loss::ParserMemory, 1);
+            self.forget(key);
+        } else if endpoints.is_datagram && entry.parser.is_idle() {
+            self.forget(key);
+        }
+    }
+
+    pub fn close(&mut self, id: u64, time_ns: u64) {
+        if let Some(Entry { parser, link, .. }) = self.forget((id, None)) {
+            parser.close(time_ns, &mut self.output);
+            self.output.requests.drain(..).for_each(|request| self.report.add(&link, request));
+        }
+    }
+
+    /// Ends unanswered datagrams and silent connections.
+    pub fn expire(&mut self, now_ns: u64) {
+        let is_crowded =
+            self.entries.len() > CONNECTIONS_MAX / 8 * 7 || self.parser_bytes > PARSER_BYTES_MAX / 8 * 7;
+        let silence_ns_max = if is_crowded { CROWDED_SILENCE_NS_MAX } else { SILENCE_NS_MAX };
+        let mut ended = Vec::new();
+        for (key, entry) in &mut self.entries {
+            let is_datagram = entry.link.endpoints.is_datagram;
+            if is_datagram {
+                self.parser_bytes -= entry.parser.memory_bytes();
+                entry.parser.expire(now_ns, &mut self.output);
+                self.parser_bytes += entry.parser.memory_bytes();
+                self.output.requests.drain(..).for_each(|request| self.report.add(&entry.link, request));
+            }
+            let is_silent = now_ns.saturating_sub(entry.active_ns) > silence_ns_max;
+            if is_silent || (is_datagram && entry.parser.is_idle()) {
+                self.stats.lose(Loss::TooManyConnections, u64::from(!entry.parser.is_idle()));
+                ended.push(*key);
+            }
+        }
+        ended.into_iter().for_each(|key| _ = self.forget(key));
+        let drops = mem::take(&mut self.output.drops);
+        self.stats.lose(Loss::TooManyOpenRequests, drops.overflows);
+        self.stats.lose(Loss::UnknownOutcome, drops.unknown_outcomes);
+        self.stats.lose(Loss::Resync, drops.resyncs);
+        self.stats.connections.store(self.entries.len() as u64, Relaxed);
+    }
+
+    fn forget(&mut self, key: Key) -> Option<Entry> {
+        let entry = self.entries.remove(&key)?;
+        self.parser_bytes -= entry.parser.memory_bytes();
+        self.report.attribution.close(&entry.link, self.latest_ns);
+        Some(*entry)
+    }
+}
+
+fn socket(transfer: &Transfer<'_>) -> Socket {
+    let endpoints = transfer.endpoints;
+    let server = if transfer.is_server == Some(false) { endpoints.remote } else { endpoints.local };
+    Socket {
+        transport: if endpoints.is_datagram { Transport::Datagram } else { Transport::Stream },
+        role: transfer.is_server.map(|is_server| if is_server { Role::Server } else { Role::Client }),
+        is_from_start: transfer.is_from_start,
+        server_port: server.port(),
+    }
+}

@@ -1,0 +1,107 @@
+//! Owns the probes: keeps their filter current, attaches to OpenSSL, and reads their counters. All of this may be slow.
+
+use std::{
+    collections::BTreeSet,
+    sync::{
+        Arc,
+        atomic::Ordering::Relaxed,
+        mpsc::{Receiver, RecvTimeoutError},
+    },
+    time::{Duration, Instant},
+};
+
+use sextant_agent_source::Finding;
+use sextant_ebpf::{
+    Cgroup, Error, Filter, Probes, tracing_object,
+    traffic::{OpenSsl, Traffic},
+};
+
+use super::stats::{Loss, Stats};
+use crate::selection::{REFRESH_INTERVAL, Selection};
+
+/// Processes that wait to be searched for OpenSSL.
+pub(super) const QUEUED_PROCESSES_MAX: usize = 4096;
+const RELEASE_INTERVAL: Duration = Duration::from_secs(60);
+
+pub(super) struct Keeper {
+    probes: Probes,
+    openssl: OpenSsl,
+    selection: Selection,
+    cgroups: BTreeSet<Cgroup>,
+    stats: Arc<Stats>,
+}
+
+impl Keeper {
+    pub fn start(selection: Selection, stats: Arc<Stats>) -> Result<(Self, Traffic), Error> {
+        let mut probes = selection.load(tracing_object())?;
+        let openssl = OpenSsl::load(&mut probes)?;
+        let pids = match selection.is_everything() {
+            true => sextant_ebpf::process_ids().collect(),
+            false => probes.observed_pids()?,
+        };
+        let mut keeper = Self { probes, openssl, selection, cgroups: BTreeSet::new(), stats };
+        // Events would pile up during this first search.
+        pids.into_iter().for_each(|pid| keeper.cover(pid));
+        keeper.refresh();
+        let traffic = Traffic::attach(&mut keeper.probes)?;
+        keeper.stats.up.store(1, Relaxed);
+        Ok((keeper, traffic))
+    }
+
+    /// Loads the probes with a filter that selects nothing.
+    pub fn check() -> Vec<Finding> {
+        let load = || {
+            let mut probes = Probes::load(tracing_object(), &Filter::Only { pids: Vec::new() })?;
+            OpenSsl::load(&mut probes)?;
+            Traffic::attach(&mut probes).map(drop)
+        };
+        let loaded = Finding::new("load the eBPF probes", load().map_err(|error| error.to_string()));
+        let tls = Finding::new("trace TLS", OpenSsl::check_privilege().map_err(str::to_owned)).optional();
+        let tls = loaded.problem.is_none().then_some(tls);
+        [loaded].into_iter().chain(tls).collect()
+    }
+
+    /// Runs until the sender of `processes` is gone.
+    pub fn run(mut self, processes: &Receiver<u32>) {
+        let (mut refreshed, mut released) = (Instant::now(), Instant::now());
+        loop {
+            match processes.recv_timeout(REFRESH_INTERVAL.saturating_sub(refreshed.elapsed())) {
+                Ok(pid) => self.cover(pid),
+                Err(RecvTimeoutError::Timeout) => {}
+                Err(RecvTimeoutError::Disconnected) => return self.stats.up.store(0, Relaxed),
+            }
+            if refreshed.elapsed() >= REFRESH_INTERVAL {
+                self.refresh();
+                refreshed = Instant::now();
+            }
+            if released.elapsed() >= RELEASE_INTERVAL {
+                self.openssl.release_unused();
+                released = Instant::now();
+            }
+        }
+    }
+
+    fn cover(&mut self, pid: u32) {
+        if let Err(error) = self.openssl.cover(&mut self.probes, pid) {
+            let hint = OpenSsl::check_privilege().err();
+            tracing::warn!(%error, hint, "some TLS connections are not traced");
+            self.stats.lose(Loss::NotAttached, 1);
+        }
+        self.stats.tls_files.store(self.openssl.files() as u64, Relaxed);
+    }
+
+    fn refresh(&mut self) {
+        let cgroups = self.selection.cgroups();
+        if cgroups != self.cgroups {
+            if let Err(error) = self.probes.set_cgroups(cgroups.iter().copied()) {
+                tracing::warn!(%error, "some cgroups are not traced");
+            }
+            let pids = self.selection.processes_in(&(&cgroups - &self.cgroups));
+            pids.into_iter().for_each(|pid| self.cover(pid));
+            self.cgroups = cgroups;
+        }
+        for (reason, total) in (0..).zip(&self.stats.kernel_drops) {
+            total.store(self.probes.drops(reason), Relaxed);
+        }
+    }
+}

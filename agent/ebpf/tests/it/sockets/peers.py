@@ -1,0 +1,190 @@
+"""Usage: peers.py SCENARIO PORT [ARGUMENT...]. An HTTP or DNS client and its server, which use sockets in a particular way."""
+
+import asyncio
+import ctypes
+import os
+import socket
+import ssl
+import sys
+import tempfile
+import time
+from collections.abc import Callable
+
+PORT = int(sys.argv[2])
+HEAD = b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n"
+OK = HEAD % 2 + b"ok"
+LIBC = ctypes.CDLL(None)
+Send = Callable[[socket.socket, bytes], object]
+Receive = Callable[[socket.socket], bytes]
+
+
+def get(path: str, headers: str = "") -> bytes:
+    return f"GET /{path} HTTP/1.1\r\nHost: test\r\n{headers}\r\n".encode()
+
+
+def pair(host: str = "127.0.0.1", backlog: int = 8) -> tuple[socket.socket, socket.socket]:
+    family = socket.AF_INET6 if ":" in host else socket.AF_INET
+    with socket.create_server((host, PORT), family=family, backlog=backlog) as listener:
+        return socket.create_connection((host, PORT)), listener.accept()[0]
+
+
+def exchange(client: socket.socket, server: socket.socket, request: bytes, response: bytes = OK) -> None:
+    client.sendall(request)
+    assert server.recv(65536) == request
+    server.sendall(response)
+    assert client.recv(65536) == response
+
+
+def mmsg(name: str, sock: socket.socket, parts: list[bytes]) -> bytes:
+    buffers = [ctypes.create_string_buffer(part, len(part)) for part in parts]
+    vectors = [(ctypes.c_size_t * 2)(ctypes.addressof(buffer), len(buffer)) for buffer in buffers]
+    words = [word for vector in vectors for word in (0, 0, ctypes.addressof(vector), 1, 0, 0, 0, 0)]
+    headers = (ctypes.c_size_t * len(words))(*words)
+    assert getattr(LIBC, name)(sock.fileno(), headers, len(parts), 0, None) == len(parts)
+    return b"".join(buffer.raw[: headers[8 * i + 7]] for i, buffer in enumerate(buffers))
+
+
+def readv(sock: socket.socket) -> bytes:
+    parts = [bytearray(3), bytearray(0), bytearray(9), bytearray(999)]
+    length = os.readv(sock.fileno(), parts)
+    return b"".join(parts)[:length]
+
+
+def peek(sock: socket.socket) -> bytes:
+    sock.recv(999, socket.MSG_PEEK)
+    return sock.recv(999)
+
+
+def calls() -> None:
+    ways: dict[str, tuple[Send, Receive]] = {
+        "write": (lambda s, data: os.write(s.fileno(), data), lambda s: os.read(s.fileno(), 999)),
+        "writev": (lambda s, data: os.writev(s.fileno(), [data[:2], b"", data[2:11], data[11:]]), readv),
+        "peek": (lambda s, data: s.send(data), peek),
+        "sendmsg": (lambda s, data: s.sendmsg([data[:7], data[7:]]), lambda s: s.recvmsg(999)[0]),
+        "sendmmsg": (
+            lambda s, data: mmsg("sendmmsg", s, [data[:20], data[20:]]),
+            lambda s: mmsg("recvmmsg", s, [bytes(20), bytes(999)]),
+        ),
+    }
+    client, server = pair(sys.argv[3])
+    for name, (send, receive) in ways.items():
+        for sender, receiver, data in (client, server, get(name)), (server, client, OK):
+            send(sender, data)
+            assert receive(receiver) == data
+
+    # The duplicates outlive the originals, and a child answers.
+    client, server = client.dup(), server.dup()
+    for name in "sendfile", "partial":
+        size = 5_000_000
+        client.sendall(get(name))
+        if os.fork() == 0:
+            server.recv(999)
+            time.sleep(0.1)
+            if name == "sendfile":
+                with tempfile.TemporaryFile() as file:
+                    file.truncate(size)
+                    server.sendall(HEAD % size)
+                    server.sendfile(file)
+            else:
+                server.settimeout(60)
+                server.sendall(HEAD % size + bytes(size))
+            os._exit(0)
+        left = len(HEAD % size) + size
+        while left:
+            left -= len(client.recv(50_000))
+        os.wait()
+    exchange(*pair(backlog=0), get("backlog"))
+    exchange(client, server, get("last"))
+
+
+def waiting(client: socket.socket, server: socket.socket) -> None:
+    """Makes a request, and five more after a line of input."""
+    exchange(client, server, get("before"))
+    print(flush=True)
+    input()
+    for _ in range(5):
+        exchange(client, server, get("after"))
+
+
+def many() -> None:
+    client, server = pair()
+    for i in range(1000):
+        exchange(client, server, get(f"users/{i}"), OK if i % 10 else OK.replace(b"200", b"503"))
+    exchange(client, server, get("joined", f"traceparent: 00-{'ab' * 16}-{'cd' * 8}-01\r\n"))
+
+
+def exporter() -> None:
+    client, server = pair()
+    export = b"POST /v1/traces HTTP/1.1\r\nContent-Length: 0\r\n\r\n"
+    if os.fork() == 0:
+        for request in get("before"), export, get("after"):
+            client.sendall(request)
+            client.recv(999)
+        os._exit(0)
+    for _ in range(3):
+        server.recv(999)
+        server.sendall(OK)
+    os.wait()
+
+
+def unknown() -> None:
+    """Sends bytes of no protocol, and 1,000 more messages after each line of input."""
+    client, server = pair()
+    while True:
+        for _ in range(1000):
+            exchange(client, server, b"\xfe\xed" * 50, b"\xfa\xce" * 50)
+        print(flush=True)
+        input()
+
+
+def datagrams() -> None:
+    host = sys.argv[3]
+    client, server = (socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET, socket.SOCK_DGRAM) for _ in "cs")
+    server.bind((host, PORT))
+    queries = [bytes([0, i, 1, 0, 0, 1, 0, 0, 0, 0, 0, 0]) + b"\4test\0\0\1\0\1" for i in range(3)]
+    client.sendto(b"no query, but longer than the header of one", (host, PORT))
+    server.recv(999)
+    client.sendto(queries[0], (host, PORT))
+    client.connect((host, PORT))
+    mmsg("sendmmsg", client, queries[1:])
+    for _ in queries:
+        query, _, _, peer = server.recvmsg(999)
+        server.sendto(query[:2] + b"\x81\x80" + query[4:], peer)
+    client.recv(999)
+    mmsg("recvmmsg", client, [bytes(999), bytes(999)])
+
+
+async def tls() -> None:
+    """asyncio moves the ciphertext itself. It waits like `waiting`, on three connections at once."""
+
+    async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        while await reader.read(999):
+            writer.write(OK)
+
+    async def request(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, path: str) -> None:
+        writer.write(get(path))
+        assert await reader.read(999) == OK
+
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(sys.argv[3])
+    trusting = ssl.create_default_context(cafile=sys.argv[3])
+    await asyncio.start_server(serve, "127.0.0.1", PORT, ssl=context)
+    clients = [await asyncio.open_connection("127.0.0.1", PORT, ssl=trusting) for _ in range(3)]
+    await asyncio.gather(*(request(*client, "before") for client in clients))
+    print(flush=True)
+    input()
+    for _ in range(5):
+        await asyncio.gather(*(request(*client, "after") for client in clients))
+    os._exit(0)
+
+
+SCENARIOS: dict[str, Callable[[], None]] = {
+    "calls": calls,
+    "waiting": lambda: waiting(*pair()),
+    "many": many,
+    "exporter": exporter,
+    "unknown": unknown,
+    "datagrams": datagrams,
+    "tls": lambda: asyncio.run(tls()),
+}
+SCENARIOS[sys.argv[1]]()

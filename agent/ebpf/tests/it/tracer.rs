@@ -1,0 +1,186 @@
+//! Runs the source `tracing` on the test's own children, and reads what it reports.
+
+use std::{
+    collections::BTreeMap,
+    net::{TcpListener, TcpStream},
+    process::{Child, Command},
+    sync::Arc,
+    thread::JoinHandle,
+};
+
+use opentelemetry_proto::tonic::{
+    common::v1::{KeyValue, any_value::Value},
+    trace::v1::{TracesData, span::SpanKind, status::StatusCode},
+};
+use prost::Message;
+use sextant_agent_source::{Route, Source, testing::Recorder};
+use sextant_model::METRIC_NAME;
+use sextant_proto::metrics::append_text;
+use sextant_testkit::eventually;
+use tokio::sync::watch;
+
+/// A span with the attributes of its resource. Values are strings.
+#[derive(Clone, Debug)]
+pub struct Span {
+    pub name: String,
+    pub is_server: bool,
+    pub is_error: bool,
+    pub trace_id: String,
+    pub parent_id: String,
+    pub start_ns: u64,
+    pub end_ns: u64,
+    pub attributes: BTreeMap<String, String>,
+}
+
+impl Span {
+    /// Empty if the attribute is absent.
+    pub fn get(&self, key: &str) -> &str {
+        self.attributes.get(key).map_or("", String::as_str)
+    }
+}
+
+/// It observes the descendants of the test's process, but not that process itself, which plays the agent.
+pub struct Tracer {
+    recorder: Arc<Recorder>,
+    source: Arc<dyn Source>,
+    stop: watch::Sender<bool>,
+    thread: Option<JoinHandle<()>>,
+}
+
+impl Tracer {
+    /// Returns when the probes are attached. `flags` are as in `("agent.ebpf.sample-ratio", "0")`, and may replace the filter.
+    pub fn start(flags: &[(&str, &str)]) -> Self {
+        let (spec, pid) = (sextant_agent_ebpf::SOURCES[0], std::process::id().to_string());
+        let mut all = vec![("agent.ebpf.tracing", "true"), ("agent.ebpf.metrics-interval", "200ms")];
+        if !flags.iter().any(|(name, _)| matches!(*name, "agent.ebpf.pids" | "agent.ebpf.cgroups")) {
+            all.push(("agent.ebpf.pids", &pid));
+        }
+        let recorder = Arc::new(Recorder::default());
+        let context = recorder.context(spec.keys, &[&all, flags].concat(), "/".as_ref()).unwrap();
+        let source = (spec.open)(&context).unwrap().unwrap();
+        let (stop, stopping) = watch::channel(false);
+        let running = source.clone();
+        let thread = std::thread::spawn(move || {
+            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+            runtime.block_on(async {
+                running.run(stopping.clone()).await.unwrap();
+                assert!(*stopping.borrow(), "{:?}", running.check().await);
+            });
+        });
+        let tracer = Self { recorder, source, stop, thread: Some(thread) };
+        eventually(|| {
+            assert!(!tracer.thread.as_ref().unwrap().is_finished(), "the source has ended");
+            if tracer.own_metric("up") == 1 { Ok(()) } else { Err("the probes are not attached".into()) }
+        });
+        tracer
+    }
+
+    /// Stops the source, which first reports all that has happened.
+    pub fn stop(&mut self) {
+        self.stop.send_replace(true);
+        if let Some(thread) = self.thread.take() {
+            assert!(thread.join().is_ok() || std::thread::panicking());
+        }
+    }
+
+    /// The spans so far of the requests to a port, oldest first.
+    pub fn spans(&self, server_port: u16) -> Vec<Span> {
+        let mut spans = Vec::new();
+        for body in self.recorder.bodies(Route::OtlpTraces) {
+            for group in TracesData::decode(&*zstd::decode_all(&*body).unwrap()).unwrap().resource_spans {
+                let resource = group.resource.unwrap().attributes;
+                spans.extend(group.scope_spans.into_iter().flat_map(|scope| scope.spans).map(|span| Span {
+                    is_server: span.kind() == SpanKind::Server,
+                    is_error: span.status.is_some_and(|status| status.code() == StatusCode::Error),
+                    trace_id: hex::encode(span.trace_id),
+                    parent_id: hex::encode(span.parent_span_id),
+                    start_ns: span.start_time_unix_nano,
+                    end_ns: span.end_time_unix_nano,
+                    attributes: resource.iter().chain(&span.attributes).map(strings).collect(),
+                    name: span.name,
+                }));
+            }
+        }
+        spans.retain(|span| span.get("server.port") == server_port.to_string());
+        spans.sort_by_key(|span| span.start_ns);
+        spans
+    }
+
+    /// Waits until the requests to a port have at least `count` spans, of clients and servers together.
+    #[track_caller]
+    pub fn wait_for(&self, server_port: u16, count: usize) -> Vec<Span> {
+        let start = std::time::Instant::now();
+        eventually(|| {
+            let spans = self.spans(server_port);
+            let names: Vec<_> = spans.iter().take(50).map(|span| (&span.name, span.is_server)).collect();
+            let problem = format!("{} of {count} spans: {names:?}\n{}", spans.len(), self.own_metrics());
+            assert!(spans.len() >= count || start.elapsed().as_secs() < 30, "{problem}");
+            if spans.len() >= count { Ok(spans) } else { Err(problem) }
+        })
+    }
+
+    /// The sum of the latest values of a request metric's series with these labels.
+    pub fn total(&self, name: &str, labels: &[(&str, &str)]) -> f64 {
+        let mut latest = BTreeMap::new();
+        for series in self.recorder.samples.lock().iter().flat_map(|request| &request.series) {
+            let has = |&(name, value): &(&str, &str)| series.labels.get(name).unwrap_or("") == value;
+            if has(&(METRIC_NAME, name)) && labels.iter().all(has) {
+                latest.insert(series.labels.to_string(), series.samples.last().unwrap().v);
+            }
+        }
+        latest.values().sum()
+    }
+
+    /// Such as `up` or `drops_total{reason="ring_full"}`.
+    pub fn own_metric(&self, name: &str) -> u64 {
+        let prefix = format!("sextant_agent_ebpf_tracing_{name} ");
+        self.own_metrics().lines().find_map(|line| line.strip_prefix(&prefix)).unwrap().parse().unwrap()
+    }
+
+    fn own_metrics(&self) -> String {
+        let mut text = String::new();
+        append_text(&mut text, |metrics| self.source.collect_metrics(metrics));
+        text.lines().filter(|line| !line.starts_with('#')).flat_map(|line| [line, "\n"]).collect()
+    }
+}
+
+impl Drop for Tracer {
+    fn drop(&mut self) {
+        self.stop();
+    }
+}
+
+fn strings(pair: &KeyValue) -> (String, String) {
+    let value = match pair.value.clone().and_then(|value| value.value) {
+        Some(Value::StringValue(text)) => text,
+        Some(Value::IntValue(number)) => number.to_string(),
+        other => format!("{other:?}"),
+    };
+    (pair.key.clone(), value)
+}
+
+/// A loopback port that was free a moment ago.
+pub fn free_port() -> u16 {
+    TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port()
+}
+
+/// A child that is killed when dropped.
+pub struct Process(pub Child);
+
+impl Process {
+    /// Returns when the server accepts connections.
+    pub fn listening(command: &mut Command, port: u16) -> Self {
+        let mut process = Self(command.spawn().unwrap());
+        eventually(|| {
+            assert_eq!(process.0.try_wait().unwrap(), None, "{command:?} has exited");
+            TcpStream::connect(("127.0.0.1", port)).map_err(|error| error.to_string())
+        });
+        process
+    }
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        let _ = self.0.kill().and_then(|()| self.0.wait());
+    }
+}

@@ -1,0 +1,56 @@
+//! The events of `tracing.c`: what observed processes read from and write to sockets.
+
+mod event;
+mod openssl;
+
+use std::time::Duration;
+
+use aya::maps::{HashMap, MapData, RingBuf};
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+
+pub use event::{Endpoints, Event, Transfer};
+pub use openssl::OpenSsl;
+
+use crate::{Error, Probes};
+
+/// The reasons of [`Probes::drops`], in the order of `enum drop`.
+pub const DROP_REASONS: [&str; 6] =
+    ["filter_full", "ring_full", "unreadable", "map_full", "tls_not_covered", "tls_without_socket"];
+
+/// The reading end of the ring buffer.
+pub struct Traffic {
+    ring: RingBuf<MapData>,
+    ignored: HashMap<MapData, u64, u8>,
+}
+
+impl Traffic {
+    /// Attaches the programs of [`crate::tracing_object`] to their tracepoints.
+    pub fn attach(probes: &mut Probes) -> Result<Self, Error> {
+        probes.attach_raw_tracepoint("socket_destroy", "tcp_destroy_sock")?;
+        probes.attach_raw_tracepoint("process_exec", "sched_process_exec")?;
+        probes.attach_raw_tracepoint("call_exit", "sys_exit")?;
+        probes.attach_raw_tracepoint("call_enter", "sys_enter")?;
+        Ok(Self { ring: probes.take_map("events")?, ignored: probes.take_map("ignored")? })
+    }
+
+    /// Waits until events are urgent, or for `timeout`. Most events wake nobody.
+    pub fn wait(&self, timeout: Duration) {
+        let timeout = Timespec::try_from(timeout).ok();
+        let _ = poll(&mut [PollFd::new(&self.ring, PollFlags::IN)], timeout.as_ref());
+    }
+
+    /// Visits up to `limit` events in order, and returns their number.
+    pub fn read(&mut self, limit: usize, mut visit: impl FnMut(Event<'_>)) -> usize {
+        for count in 0..limit {
+            let Some(record) = self.ring.next() else { return count };
+            Event::decode(&record).into_iter().for_each(&mut visit);
+        }
+        limit
+    }
+
+    /// Stops the events of a connection. If it starts TLS, its plaintext has another id.
+    pub fn ignore(&mut self, id: u64) {
+        // The map evicts old entries, and the next event repeats a failed attempt.
+        let _ = self.ignored.insert(id, 1, 0);
+    }
+}

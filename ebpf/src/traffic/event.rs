@@ -1,0 +1,106 @@
+//! Decodes `struct event` of `socket.h`.
+
+use std::net::{Ipv6Addr, SocketAddr};
+
+const HEADER_BYTES: usize = 72;
+const NAME_BYTES: usize = 128;
+
+/// A record of the ring buffer. Times are on `CLOCK_MONOTONIC`.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Event<'a> {
+    Transfer(Transfer<'a>),
+    Close {
+        id: u64,
+        time_ns: u64,
+    },
+    /// Precedes the first transfer of a process.
+    Process {
+        pid: u32,
+        executable: String,
+        /// The last two names of its path.
+        cgroup: String,
+    },
+    /// A process has started a program or loaded OpenSSL.
+    Mapped {
+        pid: u32,
+    },
+}
+
+/// Bytes that a process has read or written.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Transfer<'a> {
+    /// Identifies the socket, or the TLS session on it.
+    pub id: u64,
+    pub pid: u32,
+    pub time_ns: u64,
+    pub endpoints: Endpoints,
+    pub is_write: bool,
+    /// `None` if the socket does not tell.
+    pub is_server: Option<bool>,
+    pub is_tls: bool,
+    /// Whether the probes have seen the connection since its first byte.
+    pub is_from_start: bool,
+    /// Whether events of the connection were dropped before this one.
+    pub is_after_loss: bool,
+    pub length: usize,
+    /// The first of those bytes.
+    pub captured: &'a [u8],
+}
+
+/// The addresses of a socket. Those of an unconnected UDP socket may be unspecified.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct Endpoints {
+    /// The inode of its network namespace.
+    pub network: u32,
+    pub local: SocketAddr,
+    pub remote: SocketAddr,
+    pub is_datagram: bool,
+}
+
+impl<'a> Event<'a> {
+    pub(super) fn decode(record: &'a [u8]) -> Option<Self> {
+        let (header, rest) = record.split_first_chunk::<HEADER_BYTES>()?;
+        let (time_ns, id) = (u64::from_ne_bytes(at(header, 0)), u64::from_ne_bytes(at(header, 8)));
+        let [pid, length, network] = [16, 20, 24].map(|offset| u32::from_ne_bytes(at(header, offset)));
+        let address = |port, ip| {
+            let ip = Ipv6Addr::from(at::<16>(header, ip)).to_canonical();
+            SocketAddr::new(ip, u16::from_be_bytes(at(header, port)))
+        };
+        let captured = rest.get(..u16::from_ne_bytes(at(header, 64)).into())?;
+        let [kind, flags] = at(header, 66);
+        let [is_server, is_client, is_datagram, is_from_start, is_after_loss] =
+            [1, 2, 4, 8, 16].map(|flag| flags & flag != 0);
+        match kind {
+            0 | 1 => Some(Self::Transfer(Transfer {
+                id,
+                pid,
+                time_ns,
+                endpoints: Endpoints {
+                    network,
+                    local: address(28, 32),
+                    remote: address(30, 48),
+                    is_datagram,
+                },
+                is_write: kind == 1,
+                is_server: (is_server || is_client).then_some(is_server),
+                is_tls: id & 1 == 1,
+                is_from_start,
+                is_after_loss,
+                length: length as usize,
+                captured,
+            })),
+            2 => Some(Self::Close { id, time_ns }),
+            3 => {
+                let mut names = captured.chunks(NAME_BYTES).filter_map(|name| name.split(|&b| b == 0).next());
+                let mut name = || names.next().map(String::from_utf8_lossy);
+                Some(Self::Process { pid, executable: name()?.into(), cgroup: [name()?, name()?].join("/") })
+            }
+            4 => Some(Self::Mapped { pid }),
+            _ => None,
+        }
+    }
+}
+
+fn at<const N: usize>(header: &[u8; HEADER_BYTES], offset: usize) -> [u8; N] {
+    header[offset..].first_chunk().copied().unwrap_or([0; N])
+}

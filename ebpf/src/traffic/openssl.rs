@@ -1,0 +1,173 @@
+//! Attaches the programs of `openssl.h` to each copy of OpenSSL that observed processes use.
+//!
+//! A uprobe belongs to a file, so it also covers later processes that map the file, however briefly they live.
+
+use std::{
+    collections::{HashMap, HashSet},
+    fs::{self, Metadata},
+    os::{fd::AsRawFd, unix::fs::MetadataExt},
+    path::{Path, PathBuf},
+};
+
+use aya::programs::{
+    ProgramError, UProbe,
+    uprobe::{UProbeError, UProbeLink, UProbeScope},
+};
+use rustix::{
+    fs::{Mode, OFlags},
+    thread::{CapabilitySet, capabilities},
+};
+
+use crate::{Error, Probes};
+
+/// Each function with its programs. The one for the return is attached first, so that no call is entered and never left.
+const FUNCTIONS: [(&str, &[&str]); 6] = [
+    ("SSL_read", &["ssl_return", "ssl_read"]),
+    ("SSL_write", &["ssl_return", "ssl_write"]),
+    ("SSL_read_ex", &["ssl_return", "ssl_read_ex"]),
+    ("SSL_write_ex", &["ssl_return", "ssl_write_ex"]),
+    ("SSL_do_handshake", &["ssl_handshake_return", "ssl_handshake"]),
+    ("SSL_free", &["ssl_free"]),
+];
+/// Each takes 11 file descriptors.
+const FILES_MAX: usize = 64;
+const FILES_WITHOUT_MAX: usize = 4096;
+
+/// A file's inode, size and times. Its device is no part of it: each container has an overlay of its own over a shared file.
+type FileId = (u64, u64, i64, i64, i64);
+
+struct Attached {
+    _links: Vec<UProbeLink>,
+    /// The processes through which it was found.
+    users: HashSet<u32>,
+}
+
+/// The attached files. Dropping it detaches them.
+pub struct OpenSsl {
+    attached: HashMap<FileId, Attached>,
+    /// Files without OpenSSL, or to which attaching has failed.
+    without: HashSet<FileId>,
+}
+
+impl OpenSsl {
+    pub fn load(probes: &mut Probes) -> Result<Self, Error> {
+        for name in FUNCTIONS.iter().flat_map(|(_, programs)| *programs).collect::<HashSet<_>>() {
+            probes
+                .program::<UProbe>(name)?
+                .load()
+                .map_err(Error::during(format!("load the program {name}")))?;
+        }
+        Ok(Self { attached: HashMap::new(), without: HashSet::new() })
+    }
+
+    /// Says what may prevent attaching.
+    pub fn check_privilege() -> Result<(), &'static str> {
+        let needed = CapabilitySet::SYS_ADMIN | CapabilitySet::SYS_PTRACE;
+        let has_both = capabilities(None).is_ok_and(|held| held.effective.contains(needed));
+        if has_both { Ok(()) } else { Err("probes on OpenSSL need CAP_SYS_ADMIN and CAP_SYS_PTRACE") }
+    }
+
+    pub fn files(&self) -> usize {
+        self.attached.len()
+    }
+
+    /// Attaches to a process's executable and libraries, and to the system's library, which its children may load.
+    pub fn cover(&mut self, probes: &mut Probes, pid: u32) -> Result<(), Error> {
+        let mut result = Ok(());
+        for path in candidates(pid) {
+            let Some(id) = fs::metadata(&path).ok().and_then(file_id) else { continue };
+            if let Some(attached) = self.attached.get_mut(&id) {
+                attached.users.insert(pid);
+            } else if !self.without.contains(&id) {
+                result = result.and(self.add(probes, &path, pid));
+            }
+        }
+        result
+    }
+
+    /// Detaches from files whose processes have exited, since a uprobe keeps its file system in use.
+    pub fn release_unused(&mut self) {
+        self.attached.retain(|_, attached| {
+            attached.users.retain(|pid| Path::new(&format!("/proc/{pid}")).exists());
+            !attached.users.is_empty()
+        });
+    }
+
+    fn add(&mut self, probes: &mut Probes, path: &Path, pid: u32) -> Result<(), Error> {
+        // The descriptor outlives the process, and opens no device or pipe that a container has put in the file's place.
+        let Ok(file) = rustix::fs::open(path, OFlags::PATH | OFlags::CLOEXEC, Mode::empty()) else {
+            return Ok(());
+        };
+        let pinned = PathBuf::from(format!("/proc/self/fd/{}", file.as_raw_fd()));
+        let Some(id) = fs::metadata(&pinned).ok().and_then(file_id) else { return Ok(()) };
+        let action = format!("attach to OpenSSL in {}", path.display());
+        match attach(probes, &pinned, &action) {
+            Ok(links) if !links.is_empty() && self.attached.len() >= FILES_MAX => {
+                self.skip(id);
+                Err(Error::Failed { action, cause: format!("{FILES_MAX} other files are attached") })
+            }
+            Ok(links) if !links.is_empty() => {
+                self.attached.insert(id, Attached { _links: links, users: [pid].into() });
+                Ok(())
+            }
+            other => {
+                self.skip(id);
+                other.map(drop)
+            }
+        }
+    }
+
+    fn skip(&mut self, id: FileId) {
+        if self.without.len() >= FILES_WITHOUT_MAX {
+            self.without.clear();
+        }
+        self.without.insert(id);
+    }
+}
+
+/// Returns no links if the file does not define `SSL_read`.
+fn attach(probes: &mut Probes, file: &Path, action: &str) -> Result<Vec<UProbeLink>, Error> {
+    let mut links = Vec::new();
+    for (function, programs) in FUNCTIONS {
+        for name in programs {
+            let program = probes.program::<UProbe>(name)?;
+            match program
+                .attach(function, file, UProbeScope::AllProcesses)
+                .and_then(|id| program.take_link(id))
+            {
+                Ok(link) => links.push(link),
+                Err(ProgramError::UProbeError(UProbeError::SymbolError { .. })) if links.is_empty() => {
+                    return Ok(links);
+                }
+                Err(ProgramError::UProbeError(UProbeError::SymbolError { .. })) => break,
+                Err(error) => return Err(Error::during(action)(error)),
+            }
+        }
+    }
+    Ok(links)
+}
+
+fn file_id(file: Metadata) -> Option<FileId> {
+    file.is_file().then(|| (file.ino(), file.size(), file.mtime(), file.ctime(), file.ctime_nsec()))
+}
+
+fn candidates(pid: u32) -> Vec<PathBuf> {
+    let maps = fs::read(format!("/proc/{pid}/maps")).unwrap_or_default();
+    let mut paths = Vec::new();
+    for line in String::from_utf8_lossy(&maps).lines().filter(|line| line.contains(" r-xp ")) {
+        let (Some((range, _)), Some(start)) = (line.split_once(' '), line.find('/')) else { continue };
+        if line.rsplit('/').next().is_some_and(|name| name.starts_with("libssl")) {
+            // An upgrade has replaced the file.
+            paths.push(match line.ends_with(" (deleted)") {
+                true => format!("map_files/{range}"),
+                false => format!("root{}", &line[start..]),
+            });
+        }
+    }
+    paths.push("exe".to_owned());
+    let multiarch = format!("usr/lib/{}-linux-gnu", std::env::consts::ARCH);
+    for dir in [&multiarch, "usr/lib64", "usr/lib", "lib"] {
+        paths.extend(["3", "1.1"].map(|version| format!("root/{dir}/libssl.so.{version}")));
+    }
+    paths.into_iter().map(|path| format!("/proc/{pid}/{path}").into()).collect()
+}
