@@ -22,6 +22,7 @@ mod lease;
 mod metrics;
 mod own_metrics;
 mod plan;
+mod profiles;
 mod queue;
 pub mod relabel;
 mod runtime;

@@ -35,7 +35,7 @@ pub(crate) use config::{JobSpec, Plan, format_duration, generated};
 pub(crate) use direct::{Direct, tls_settings};
 pub use fetch::{FetchError, Fetched, Fetcher};
 pub(crate) use file::ScrapeFile;
-pub(crate) use job::Job;
+pub(crate) use job::{Job, JobTargets};
 pub use negotiate::{BodyFormat, ScrapeProtocol, accept_header};
 pub(crate) use pool::{Control, Registry, ScrapePool};
 pub use relabel_steps::{RelabelStep, RelabelSteps, RelabelStepsError};

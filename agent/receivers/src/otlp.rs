@@ -1,6 +1,7 @@
 //! The OTLP receiver. Both listeners serve gRPC and HTTP.
 
 mod arrivals;
+mod dictionary;
 mod enrich;
 mod export;
 mod records;
@@ -137,7 +138,9 @@ impl Receiver {
             (None, _) if is_grpc => {
                 return Status::unimplemented("only OTLP's Export methods are served").into_http();
             }
-            (None, _) => return plain(404, "expected /v1/traces, /v1/metrics or /v1/logs"),
+            (None, _) => {
+                return plain(404, "expected /v1/traces, /v1/metrics, /v1/logs or /v1development/profiles");
+            }
             _ if request.method() != Method::POST => return plain(405, "expected POST"),
             (Some(signal), Some(transport)) => self.clone().export(signal, transport, request, peer).await,
             (Some(_), None) => Err(WriteError::new(

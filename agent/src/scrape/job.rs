@@ -80,7 +80,7 @@ impl Job {
 }
 
 /// The result of a job's discoveries and relabelling.
-pub(super) struct Found {
+pub(crate) struct Found {
     pub job: Arc<Job>,
     /// By [`Target::key`].
     pub active: HashMap<u64, Arc<Target>>,
@@ -90,7 +90,7 @@ pub(super) struct Found {
 }
 
 /// Follows the targets of a job.
-pub(super) struct JobTargets {
+pub(crate) struct JobTargets {
     pub job: Arc<Job>,
     /// After a job changes, this stays that of the previous one until the new discoveries have answered.
     pub found: Option<Found>,

@@ -177,7 +177,7 @@ impl Added<'_> {
         for (label, key) in labels.into_iter().filter(|_| route != Route::OtlpTraces) {
             self.add(&format!("{LABEL_PREFIX}{label}"), self.get(key).to_owned());
         }
-        if route == Route::OtlpLogs {
+        if matches!(route, Route::OtlpLogs | Route::OtlpProfiles) {
             let named = WORKLOADS.iter().map(|(_, key)| self.get(key));
             let workload = named.chain(pod.map(|pod| &*pod.workload)).find(|name| !name.is_empty());
             let workload =

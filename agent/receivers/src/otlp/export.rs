@@ -7,7 +7,7 @@ use sextant_agent_logs::Rules;
 use sextant_agent_source::{Context, PodInfo, Request, Route};
 use sextant_otlp::{
     json,
-    schema::{LOGS_REQUEST, METRICS_REQUEST, Schema, TRACES_REQUEST},
+    schema::{LOGS_REQUEST, METRICS_REQUEST, PROFILES_REQUEST, Schema, TRACES_REQUEST},
     wire::{Field, Wire, WireError, put_varint},
 };
 use sextant_proto::{ErrorClass, WriteError};
@@ -15,6 +15,7 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use super::{
     arrivals::{Arrival, Arrivals},
+    dictionary::{DICTIONARY, Strings},
     enrich::Resource,
     records::{Editor, Part},
     scan::Scan,
@@ -36,7 +37,7 @@ pub(crate) struct Signal {
     schema: &'static Schema,
 }
 
-pub(crate) static SIGNALS: [Signal; 3] = [
+pub(crate) static SIGNALS: [Signal; 4] = [
     Signal {
         route: Route::OtlpTraces,
         path: "/v1/traces",
@@ -54,6 +55,12 @@ pub(crate) static SIGNALS: [Signal; 3] = [
         path: "/v1/logs",
         method: "/opentelemetry.proto.collector.logs.v1.LogsService/Export",
         schema: &LOGS_REQUEST,
+    },
+    Signal {
+        route: Route::OtlpProfiles,
+        path: "/v1development/profiles",
+        method: "/opentelemetry.proto.collector.profiles.v1development.ProfilesService/Export",
+        schema: &PROFILES_REQUEST,
     },
 ];
 
@@ -123,10 +130,18 @@ impl Export<'_> {
         let mut out = zstd::Encoder::new(Vec::new(), 1).map_err(failed)?;
         let mut room = self.bytes_max.saturating_add(GROWTH_BYTES_MAX);
         let mut groups = Wire::new(raw, 0..raw.len());
-        while let Some(field) = groups.next().map_err(unreadable)? {
+        let strings = (self.signal.route == Route::OtlpProfiles)
+            .then(|| Strings::of(raw))
+            .transpose()
+            .map_err(unreadable)?;
+        while let (start, Some(field)) = (groups.pos(), groups.next().map_err(unreadable)?) {
+            if field.0 == DICTIONARY && strings.is_some() {
+                out.write_all(&raw[start..groups.pos()]).map_err(failed)?;
+            }
             let (1, Field::Bytes(group)) = field else { continue };
             id = id.wrapping_add(1);
-            let (mut resource, mut rest_bytes) = self.resource(raw, group.clone(), id).map_err(unreadable)?;
+            let (mut resource, mut rest_bytes) =
+                self.resource(raw, group.clone(), id, strings.as_ref()).map_err(unreadable)?;
             let edited = self.edit(raw, group.clone(), &mut resource, editor).map_err(unreadable)?;
             let (raw, group) = match &edited {
                 Some(edited) => {
@@ -171,7 +186,13 @@ impl Export<'_> {
     }
 
     /// A group's enriched resource, and the size of its other fields.
-    fn resource(&self, raw: &[u8], group: Range<usize>, id: u64) -> Result<(Vec<u8>, usize), WireError> {
+    fn resource(
+        &self,
+        raw: &[u8],
+        group: Range<usize>,
+        id: u64,
+        strings: Option<&Strings<'_>>,
+    ) -> Result<(Vec<u8>, usize), WireError> {
         let (mut fields, mut sent, mut rest_bytes) = (Wire::new(raw, group), Vec::new(), 0);
         while let (start, Some(field)) = (fields.pos(), fields.next()?) {
             match field {
@@ -179,6 +200,9 @@ impl Export<'_> {
                 (1, Field::Bytes(resource)) => sent.extend_from_slice(&raw[resource]),
                 _ => rest_bytes += fields.pos() - start,
             }
+        }
+        if let Some(strings) = strings {
+            sent = strings.inline(&sent)?;
         }
         let resource = Resource::read(&sent)?;
         let pod = self.senders.decide(id, || resource.pod(self.senders, self.pod.as_ref()));

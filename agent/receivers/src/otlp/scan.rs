@@ -14,7 +14,7 @@ const DEPTH_MAX: usize = 96;
 
 #[derive(Default)]
 pub(super) struct Scan {
-    /// Spans, data points or log records.
+    /// Spans, data points, log records or profiles.
     pub items: u64,
     /// Spans with an invalid id.
     pub invalid: u64,
@@ -45,7 +45,8 @@ impl Scan {
             match (field.kind, value) {
                 (Message(inner), Field::Bytes(range)) => {
                     self.message(raw, range.clone(), inner, depth + 1)?;
-                    self.items += u64::from(matches!(field.name, "spans" | "dataPoints" | "logRecords"));
+                    self.items +=
+                        u64::from(matches!(field.name, "spans" | "dataPoints" | "logRecords" | "profiles"));
                     self.lacks_time |= field.name == "logRecords" && !has_time(raw, range.clone())?;
                     self.invalid += u64::from(field.name == "spans" && !has_valid_ids(raw, range)?);
                 }
@@ -55,7 +56,7 @@ impl Scan {
                 | (Fixed32, Field::Fixed32(_)) => {}
                 (Double | Fixed64, Field::Bytes(packed))
                     if field.is_repeated && packed.len().is_multiple_of(8) => {}
-                (Uint64, Field::Bytes(packed)) if field.is_repeated => {
+                (Uint64 | Int64 | Uint32, Field::Bytes(packed)) if field.is_repeated => {
                     let mut packed = Wire::new(raw, packed);
                     while !packed.is_at_end() {
                         packed.varint()?;
