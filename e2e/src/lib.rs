@@ -59,10 +59,20 @@ impl Process {
         Self::new("sextant-agent", &[&["--agent.url", url], flags].concat())
     }
 
+    /// One role of a cluster. It is not ready yet.
+    pub fn role(role: &str, flags: &[&str]) -> Self {
+        Self::with_command("sextant", Some(role), flags)
+    }
+
     fn new(name: &str, flags: &[&str]) -> Self {
+        Self::with_command(name, None, flags)
+    }
+
+    fn with_command(name: &str, subcommand: Option<&str>, flags: &[&str]) -> Self {
         let (dir, address) = (TempDir::new().expect("a directory"), free_address());
         let log = File::create(dir.path().join("log")).expect("a log file");
         let mut command = Command::new(binary(name));
+        command.args(subcommand);
         command.args(["--http.listen", &address, "--data-dir"]).arg(dir.path().join("data")).args(flags);
         command.stdout(log.try_clone().expect("a log file")).stderr(log);
         let mut process = Self { url: format!("http://{address}"), dir, command, child: None };

@@ -4,6 +4,7 @@ mod alerting;
 mod buffer;
 mod history;
 mod host_logs;
+mod profile_api;
 mod profiler;
 
 mod on_cluster {
