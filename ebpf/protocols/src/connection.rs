@@ -1,6 +1,19 @@
 //! One socket: detects its protocol, and feeds the parser.
 
-use crate::{Request, Role};
+use std::mem;
+
+use crate::{
+    Request, Role,
+    detect::{Detection, Detector},
+    kafka::TopicNames,
+    parser::{Context, Ending, Next, Parser, Side},
+    stream::{Chunk, Position, Stream},
+};
+
+/// Requests that may await a response on one connection.
+const OPEN_REQUESTS_MAX: usize = 8192;
+/// A response whose boundaries were lost counts as complete after this much silence.
+pub(crate) const SILENCE_NS: u64 = 2_000_000_000;
 
 /// What the observed process did with the bytes.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -35,14 +48,16 @@ pub struct Socket {
 pub struct Output {
     pub requests: Vec<Request>,
     pub drops: Drops,
+    /// Kafka clients learn a topic's id on one connection and use it on another.
+    pub(crate) topics: TopicNames,
 }
 
 /// Counts what could not be traced.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub struct Drops {
-    /// Requests dropped because too many on their connection awaited a response.
+    /// Requests reported without a status, because too many on their connection awaited a response.
     pub overflows: u64,
-    /// Requests reported without a status, because their response was not captured.
+    /// Requests reported without a status, for any reason.
     pub unknown_outcomes: u64,
     /// Times that a parser lost the message boundaries. Requests before the next boundary are missed.
     pub resyncs: u64,
@@ -51,42 +66,101 @@ pub struct Drops {
 /// The state of one socket. The plaintext of a TLS session is a connection of its own.
 pub struct Connection {
     socket: Socket,
+    state: State,
+}
+
+enum State {
+    Detecting(Detector),
+    Parsing(Box<Session>),
+    Ignored,
 }
 
 impl Connection {
     pub fn new(socket: Socket) -> Self {
-        Self { socket }
+        Self { socket, state: State::Detecting(Detector::default()) }
     }
 
     /// Feeds `length` bytes, of which `captured` are the first. Call it once for each buffer of a vectored call, and with
     /// nothing captured for `sendfile`, `splice`, or lost events of a known length. Peeked bytes must not be fed.
     pub fn data(
         &mut self,
-        _direction: Direction,
-        _time_ns: u64,
-        _captured: &[u8],
-        _length: usize,
-        _out: &mut Output,
+        direction: Direction,
+        time_ns: u64,
+        captured: &[u8],
+        length: usize,
+        out: &mut Output,
     ) {
+        if length == 0 {
+            return;
+        }
+        let bytes = &captured[..captured.len().min(length)];
+        let mut chunk = Chunk { bytes, missing: (length - bytes.len()) as u64, time_ns };
+        if let State::Detecting(detector) = &mut self.state {
+            match detector.feed(&self.socket, direction, &mut chunk) {
+                Detection::Undecided => return,
+                Detection::Ignore => self.state = State::Ignored,
+                Detection::Found(parser, requests) => {
+                    let role = if direction == Direction::Read { Role::Server } else { Role::Client };
+                    self.socket.role = Some(role);
+                    let streams = [requests, Stream::default()];
+                    let session = Session { parser, role, streams, last_side: Side::Request, response_ns: 0 };
+                    self.state = State::Parsing(Box::new(session));
+                }
+            }
+        }
+        if let State::Parsing(session) = &mut self.state {
+            let is_request = (direction == Direction::Read) == (session.role == Role::Server);
+            let side = if is_request { Side::Request } else { Side::Response };
+            if !session.feed(side, chunk, self.socket.transport, out) {
+                self.state = State::Ignored;
+            }
+        }
     }
 
     /// Reports that an unknown number of bytes was lost, in either direction.
-    pub fn gap(&mut self, _out: &mut Output) {}
+    pub fn gap(&mut self, out: &mut Output) {
+        match &mut self.state {
+            State::Detecting(detector) => *detector = Detector::default(),
+            State::Parsing(session) if self.socket.transport == Transport::Stream => session.gap(out),
+            _ => {}
+        }
+    }
 
-    /// Ends DNS queries that have had no response for five seconds. Call it every second or so.
-    pub fn expire(&mut self, _now_ns: u64, _out: &mut Output) {}
+    /// Ends DNS queries that have had no response for five seconds, and requests whose response was not captured to its end.
+    /// Call it every second or so.
+    pub fn expire(&mut self, now_ns: u64, out: &mut Output) {
+        if let State::Parsing(session) = &mut self.state {
+            let cx = &mut session.context(now_ns, out);
+            if session.has_lost_responses() && now_ns.saturating_sub(session.response_ns) >= SILENCE_NS {
+                session.parser.abandon(Ending::Lost, cx);
+            }
+            session.parser.expire(cx);
+        }
+    }
 
     /// Ends the connection, and with it all open requests.
-    pub fn close(self, _time_ns: u64, _out: &mut Output) {}
+    pub fn close(self, time_ns: u64, out: &mut Output) {
+        if let State::Parsing(mut session) = self.state {
+            let is_lost = session.streams[Side::Response].position == Position::Lost;
+            let cx = &mut session.context(time_ns, out);
+            session.streams.iter_mut().for_each(|stream| stream.release(cx));
+            session.parser.abandon(if is_lost { Ending::Lost } else { Ending::Closed }, cx);
+        }
+    }
 
     /// Whether further bytes are of no use: they are encrypted, or of an unknown protocol.
     pub fn is_ignored(&self) -> bool {
-        false
+        matches!(self.state, State::Ignored)
     }
 
     /// Whether no request is open.
     pub fn is_idle(&self) -> bool {
-        true
+        match &self.state {
+            State::Parsing(session) => {
+                session.parser.open() == 0 && session.streams.iter().all(Stream::is_idle)
+            }
+            _ => true,
+        }
     }
 
     /// The role, once it is known.
@@ -96,6 +170,81 @@ impl Connection {
 
     /// An estimate of the heap memory held, for a budget over all connections. Takes constant time.
     pub fn memory_bytes(&self) -> usize {
-        0
+        match &self.state {
+            State::Detecting(detector) => detector.memory_bytes(),
+            State::Parsing(session) => {
+                let buffers: usize = session.streams.iter().map(Stream::memory_bytes).sum();
+                size_of::<Session>() + size_of_val(&*session.parser) + session.parser.memory_bytes() + buffers
+            }
+            State::Ignored => 0,
+        }
+    }
+}
+
+/// A connection whose protocol is known.
+///
+/// If responses are matched by their order, a loss on one side could pair them with the wrong requests. So a lost side is only
+/// picked up when the turn passes to it, and the requests that were open until then are reported without a status.
+struct Session {
+    parser: Box<dyn Parser>,
+    role: Role,
+    streams: [Stream; 2],
+    last_side: Side,
+    response_ns: u64,
+}
+
+impl Session {
+    fn context<'a>(&self, now_ns: u64, out: &'a mut Output) -> Context<'a> {
+        Context { role: self.role, start_ns: now_ns, now_ns, response_ns: self.response_ns, next: None, out }
+    }
+
+    fn has_lost_responses(&self) -> bool {
+        self.parser.is_ordered() && self.streams[Side::Response].position == Position::Lost
+    }
+
+    /// Returns whether the connection is still of use.
+    fn feed(&mut self, side: Side, chunk: Chunk<'_>, transport: Transport, out: &mut Output) -> bool {
+        if side == Side::Response {
+            self.response_ns = chunk.time_ns;
+        }
+        let cx = &mut self.context(chunk.time_ns, out);
+        if transport == Transport::Datagram {
+            self.parser.step(side, chunk.bytes, true, cx);
+        } else {
+            let is_new_turn = mem::replace(&mut self.last_side, side) != side;
+            if is_new_turn && side == Side::Request && self.has_lost_responses() {
+                self.parser.abandon(Ending::Lost, cx);
+                self.streams[Side::Response].position = Position::Seeking;
+            }
+            let requests_may_resume = side == Side::Request && is_new_turn;
+            if self.streams[side].position == Position::Lost
+                && (requests_may_resume || !self.parser.is_ordered())
+            {
+                self.streams[side].position = Position::Seeking;
+            }
+            self.streams[side].feed(&mut self.parser, side, chunk, cx);
+        }
+        if self.parser.open() > OPEN_REQUESTS_MAX {
+            cx.out.drops.overflows += self.parser.open() as u64;
+            self.parser.abandon(Ending::Lost, cx);
+            if self.parser.is_ordered() {
+                self.streams[Side::Response].lose(&mut *self.parser, Side::Response, cx);
+            }
+        }
+        if matches!(cx.next, Some(Next::Ignore)) {
+            self.streams.iter_mut().for_each(|stream| stream.release(cx));
+            self.parser.abandon(Ending::Lost, cx);
+            return false;
+        }
+        true
+    }
+
+    fn gap(&mut self, out: &mut Output) {
+        let cx = &mut self.context(self.response_ns, out);
+        for side in [Side::Request, Side::Response] {
+            self.streams[side].lose(&mut *self.parser, side, cx);
+        }
+        // The next request starts a new turn.
+        self.last_side = Side::Response;
     }
 }

@@ -2,10 +2,28 @@
 //!
 //! A [`Connection`] is fed what one process reads from and writes to one socket, and yields a [`Request`] for each exchange.
 //! A request never holds SQL literals, Redis keys or values, credentials, query strings, error messages or bodies.
+//!
+//! `detect` chooses a `Parser`, and a `Stream` for each side hands it one message at a time. Bodies are skipped by their length,
+//! so they are never copied and need not be captured.
 
 mod connection;
+mod detect;
+mod dns;
+pub mod fuzz;
+mod http1;
+mod http2;
+mod kafka;
 mod limiter;
+mod mysql;
+mod parser;
+mod path;
+mod postgres;
+mod reader;
+mod redis;
 mod request;
+mod sql;
+mod statements;
+mod stream;
 
 pub use connection::{Connection, Direction, Drops, Output, Socket, Transport};
 pub use limiter::Limiter;

@@ -199,6 +199,11 @@ impl Request {
         self.status = status;
     }
 
+    pub(crate) fn set_path(&mut self, template: SmolStr) {
+        self.target = template.clone();
+        self.text = template;
+    }
+
     /// A client's mistake is no error of the server.
     pub(crate) fn set_http_status(&mut self, code: u16) {
         self.status = code.to_smolstr();
