@@ -118,7 +118,9 @@ export function TimeChart(props: TimeChartProps) {
         {props.markers
           ?.filter(within)
           .map((one, i) => pin('chart-marker', one, i, { height: area.top + area.height }))}
-        {exemplars?.filter(within).map((one, i) => pin('chart-exemplar', one, i, { top: top(one.value) }))}
+        {exemplars
+          ?.filter(within)
+          .map((one, i) => pin('chart-exemplar', one, i, { top: top(one.value), background: one.color }))}
       </>
     );
   }, [area, from, to, props.markers, exemplars]);

@@ -26,4 +26,5 @@ export interface Marker {
 /** A point that leads somewhere, such as to a trace. */
 export interface Exemplar extends Marker {
   value: number;
+  color?: string;
 }

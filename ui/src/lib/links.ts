@@ -34,6 +34,8 @@ export const links = {
   profiles: view<{
     query?: string;
     tab?: string;
+    /** Span ids, separated by commas: only their samples. */
+    spans?: string;
     baseQuery?: string;
     baseFrom?: number | string;
     baseTo?: number | string;

@@ -1,0 +1,153 @@
+import { useVirtualizer } from '@tanstack/react-virtual';
+import { useMemo, useRef, useState, type KeyboardEvent, type ReactNode } from 'react';
+import { lineId, toMillis, type Line } from '../../api/logs';
+import { Button, LinkButton } from '../../components/Button';
+import { Icon } from '../../components/Icon';
+import { cx } from '../../lib/dom';
+import { formatClock, formatTime } from '../../lib/format';
+import { escapeRegex } from '../../lib/quote';
+import { traceLink } from '../../lib/related';
+import { setParams, useParams } from '../../lib/router';
+import { DAY } from '../../lib/time';
+import { LEVEL_COLORS, levelOf, plainText, sourceOf, traceOf } from './line';
+import { LineDetails } from './LineDetails';
+import './logs.css';
+import { searchedTexts, type Pick } from './query';
+
+interface Props {
+  lines: Line[];
+  /** The texts that it looks for are marked. */
+  query: string;
+  onPick: Pick;
+  wrap?: boolean;
+  /** New lines arrive at the top. They wait while the user has scrolled away or opened a line. */
+  live?: boolean;
+  /** In pixels. Without it, the list takes the height of its parent. */
+  maxHeight?: number;
+}
+
+const ROW_HEIGHT = 22;
+/** A row shows this many characters. An opened line shows all. */
+const ROW_TEXT_MAX = 2000;
+
+function marked(text: string, searched: RegExp | undefined): ReactNode {
+  if (!searched) return text;
+  return text.split(searched).map((part, i) => (i % 2 ? <mark key={i}>{part}</mark> : part));
+}
+
+/** Up and Down move between the rows' buttons. The rows just outside the view are rendered too. */
+function moveFocus(event: KeyboardEvent): void {
+  const step = { ArrowDown: 1, ArrowUp: -1 }[event.key];
+  const row = (event.target as Element).closest('[data-index]');
+  if (!step || !row) return;
+  event.preventDefault();
+  (step > 0 ? row.nextElementSibling : row.previousElementSibling)?.querySelector('button')?.focus();
+}
+
+/** Renders only the visible lines. The opened ones are in the URL, as `line`. */
+export function LogList({ lines: latest, query, onPick, wrap, live, maxHeight }: Props) {
+  const opened = useParams().getAll('line');
+  const [scrolled, setScrolled] = useState(false);
+  const [held, setHeld] = useState<Line[]>();
+  const hold = Boolean(live) && (scrolled || opened.length > 0);
+  if (hold !== (held !== undefined)) setHeld(hold ? latest : undefined);
+  const lines = held ?? latest;
+
+  const scroller = useRef<HTMLDivElement>(null);
+  const virtualizer = useVirtualizer({
+    count: lines.length,
+    getScrollElement: () => scroller.current,
+    estimateSize: () => ROW_HEIGHT,
+    overscan: 8,
+  });
+  const searched = useMemo(() => {
+    const texts = searchedTexts(query);
+    return texts.length > 0 ? new RegExp(`(${texts.map(escapeRegex).join('|')})`) : undefined;
+  }, [query]);
+  const hasSources = useMemo(
+    () => lines.some((line) => sourceOf(line) !== sourceOf(lines[0] ?? line)),
+    [lines],
+  );
+  const ends = [lines[0], lines.at(-1)].map((line) => toMillis(line?.ns ?? 0n));
+  const format = ends.some((time) => Math.abs(Date.now() - time) > DAY / 2) ? formatTime : formatClock;
+
+  const row = (line: Line, index: number) => {
+    const [id, level, time, found] = [lineId(line), levelOf(line), toMillis(line.ns), traceOf(line)];
+    const isOpen = opened.includes(id);
+    const toggle = (): void =>
+      setParams({ line: isOpen ? opened.filter((one) => one !== id) : [...opened, id] });
+    return (
+      <div
+        key={index}
+        ref={virtualizer.measureElement}
+        data-index={index}
+        role="listitem"
+        aria-posinset={index + 1}
+        aria-setsize={lines.length}
+        className={cx('logs-line', isOpen && 'open')}
+        style={{ borderLeftColor: LEVEL_COLORS.get(level) }}
+      >
+        <div
+          className="logs-row"
+          // A click that ends a selection of text opens nothing.
+          onClick={({ target }) =>
+            (target as Element).closest('a, button') ?? (getSelection()?.toString() || toggle())
+          }
+        >
+          <button
+            type="button"
+            className="logs-time"
+            aria-expanded={isOpen}
+            title={formatTime(time, true)}
+            onClick={toggle}
+          >
+            <Icon name={isOpen ? 'down' : 'right'} size={10} />
+            {format(time, true)}
+          </button>
+          <span className={`logs-level ${level}`}>{level === 'unknown' ? '' : level}</span>
+          {hasSources && <span className="logs-source truncate">{sourceOf(line)}</span>}
+          <span className={cx('grow', wrap ? 'logs-wrapped' : 'truncate')}>
+            {marked(plainText(line.text.slice(0, ROW_TEXT_MAX)), searched)}
+            {line.text.length > ROW_TEXT_MAX && '…'}
+          </span>
+          {found && (
+            <LinkButton quiet icon="traces" label="Open trace" to={traceLink(found.trace, found.span)} />
+          )}
+        </div>
+        {isOpen && <LineDetails line={line} onPick={onPick} />}
+      </div>
+    );
+  };
+
+  const items = virtualizer.getVirtualItems();
+  const resume = (): void => {
+    setParams({ line: null });
+    scroller.current?.scrollTo(0, 0);
+  };
+  return (
+    <>
+      {held && held !== latest && (
+        <Button className="logs-resume" icon="up" onClick={resume}>
+          Show new lines
+        </Button>
+      )}
+      <div
+        ref={scroller}
+        className="logs-list"
+        style={{ maxHeight }}
+        onScroll={({ currentTarget }) => setScrolled(currentTarget.scrollTop > 0)}
+      >
+        <div style={{ height: virtualizer.getTotalSize() }}>
+          <div
+            role="list"
+            aria-label="Log lines"
+            style={{ translate: `0 ${items[0]?.start ?? 0}px` }}
+            onKeyDown={moveFocus}
+          >
+            {items.map(({ index }) => lines[index] && row(lines[index], index))}
+          </div>
+        </div>
+      </div>
+    </>
+  );
+}

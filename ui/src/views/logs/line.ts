@@ -1,0 +1,37 @@
+// What the views read from a line: its level, its source and its trace.
+
+import type { Line } from '../../api/logs';
+
+/** From the bottom of a stacked chart to its top. */
+export const LEVEL_COLORS = new Map([
+  ['fatal', 'var(--series-4)'],
+  ['critical', 'var(--series-4)'],
+  ['error', 'var(--danger)'],
+  ['warn', 'var(--series-1)'],
+  ['info', 'var(--series-0)'],
+  ['debug', 'var(--series-9)'],
+  ['trace', 'var(--series-5)'],
+  ['unknown', 'var(--border-strong)'],
+]);
+
+export function levelOf({ fields, stream }: Line): string {
+  const level = fields.detected_level ?? stream.detected_level ?? '';
+  return LEVEL_COLORS.has(level) ? level : 'unknown';
+}
+
+export function sourceOf({ stream }: Line): string {
+  return stream.service_name ?? stream.container ?? stream.job ?? '';
+}
+
+/** The trace and span that a line names in a field or in its text. */
+export function traceOf({ fields, text }: Line): { trace: string; span?: string } | undefined {
+  const trace = fields.trace_id ?? /trace[_.-]?id\W{1,5}([\da-f]{32})\b/i.exec(text)?.[1];
+  const span = fields.span_id ?? /span[_.-]?id\W{1,5}([\da-f]{16})\b/i.exec(text)?.[1];
+  return trace && /^[\da-f]{16,32}$/i.test(trace) ? { trace, span } : undefined;
+}
+
+/** Without a terminal's color codes. */
+export function plainText(text: string): string {
+  // eslint-disable-next-line no-control-regex -- The codes start with the escape character.
+  return text.replace(/\x1b\[[\d;]*m/g, '');
+}
