@@ -44,6 +44,7 @@ fn main() -> io::Result<()> {
     put("otlp_protobuf", vec![otlp().encode_to_vec()])?;
     put("otlp_json", texts(&OTLP_JSON))?;
     put("otlp_traces", texts(&OTLP_TRACES))?;
+    put("ebpf_protocols", CONNECTIONS.map(Vec::from).into())?;
     put("zipkin", texts(&ZIPKIN))?;
     put("jaeger_grpc", texts(&JAEGER_GRPC))?;
     put("jaeger_thrift", texts(&JAEGER_THRIFT))?;
@@ -271,4 +272,15 @@ const PROMQL: [&str; 8] = [
     "quantile_over_time(0.5, m[2m]) + time() % 7",
     "count_values(\"v\", m) atan2 vector(1)",
     "predict_linear(m[5m], 60) != deriv(n[5m]) # comment",
+];
+
+/// A request and its response in each traced protocol.
+const CONNECTIONS: [&[u8]; 7] = [
+    b"\x02\0GET /a/1 HTTP/1.1\r\n\r\n\xf5\x01HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n1\r\na\r\n0\r\n\r\n",
+    b"\x02\0\0\0\x02\x01\x05\0\0\0\x01\x82\x84\xf5\x01\0\0\x01\x01\x05\0\0\0\x01\x88",
+    b"\x02\0Q\0\0\0\x0fSELECT 'a'\0\xf5\x01Z\0\0\0\x05I",
+    b"\x02\0\x09\0\0\0\x03SELECT 1\xf5\x01\x07\0\0\x01\0\0\0\x02\0\0\0",
+    b"\x02\0*2\r\n$3\r\nGET\r\n$1\r\nk\r\n\xf5\x01$-1\r\n",
+    b"\x02\0\0\0\0\x0b\0\x12\0\0\0\0\0\x01\0\x01c\xf5\x01\0\0\0\x06\0\0\0\x01\0\0",
+    b"\x03\0\0\x01\x01\0\0\x01\0\0\0\0\0\0\x01a\0\0\x01\0\x01\xf5\x01\0\x01\x81\x83\0\0\0\0\0\0\0\0",
 ];
