@@ -9,6 +9,7 @@ use axum::{
 use base64::{Engine, prelude::BASE64_URL_SAFE_NO_PAD};
 use flate2::bufread::MultiGzDecoder;
 use serde::de::DeserializeOwned;
+use serde_json::Value;
 use sextant_model::TenantId;
 use sextant_proto::{
     ErrorClass,
@@ -41,6 +42,7 @@ pub struct Request {
 }
 
 impl Request {
+    /// For queries, whose bodies reserve memory for this. A write's message must be decoded within its own budget.
     pub fn decode<T: prost::Message + DeserializeOwned + Default>(&self) -> Result<T, Error> {
         if !self.is_json {
             let message = T::decode(self.message.clone());
@@ -48,9 +50,9 @@ impl Request {
         }
         match self.message.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&self.message).trim_ascii() {
             [] => Ok(T::default()),
-            json => {
-                serde_json::from_slice(json).map_err(|e| Error::bad(format!("invalid JSON message: {e}")))
-            }
+            json => serde_json::from_slice(json)
+                .and_then(|value| serde_json::from_value(without_nulls(value)))
+                .map_err(|e| Error::bad(format!("invalid JSON message: {e}"))),
         }
     }
 
@@ -95,6 +97,17 @@ impl Request {
             }
         };
         Ok(Self { tenants, headers: parts.headers, message, is_json: protocol.is_json, _memory: memory })
+    }
+}
+
+/// In protobuf's JSON, `null` is a field's default, which pbjson does not accept. The parser has limited the depth.
+fn without_nulls(value: Value) -> Value {
+    match value {
+        Value::Array(items) => items.into_iter().map(without_nulls).collect(),
+        Value::Object(fields) => {
+            fields.into_iter().filter(|(_, v)| !v.is_null()).map(|(k, v)| (k, without_nulls(v))).collect()
+        }
+        other => other,
     }
 }
 

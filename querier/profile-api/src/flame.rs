@@ -119,13 +119,8 @@ impl<'a, const N: usize> Flame<'a, N> {
             }
             let start = next.get(node.parent).copied().unwrap_or([0; N]);
             let level = &mut levels[node.depth];
-            for side in 0..N {
-                level.extend([
-                    start[side].saturating_sub(previous_end[side]),
-                    node.total[side],
-                    node.own[side],
-                ]);
-            }
+            let gap = |side: usize| start[side].saturating_sub(previous_end[side]);
+            level.extend((0..N).flat_map(|side| [gap(side), node.total[side], node.own[side]]));
             level.push(*indexes.entry(node.place.function).or_insert_with(|| {
                 names.push(node.place.function.to_owned());
                 names.len() as i64 - 1

@@ -21,7 +21,7 @@ async fn types_labels_and_series() {
         "periodType": "cpu", "periodUnit": "nanoseconds"});
     assert_eq!(types, json!({"profileTypes": [cpu]}));
     assert_eq!(shop.call("ProfileTypes", json!({})).await["profileTypes"][0]["ID"], HEAP);
-    let names = shop.call("LabelNames", json!({"matchers": ["{}"], "unknown": 1})).await;
+    let names = shop.call("LabelNames", json!({"matchers": ["{}"], "unknown": 1, "start": null})).await;
     assert_eq!(names["names"], json!(["__profile_type__", "k8s.pod.name", "service_name"]));
     for (matchers, pods) in [
         (json!([]), json!(["a", "b"])),
