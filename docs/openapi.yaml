@@ -1155,7 +1155,26 @@ paths:
       tags: [Kubernetes]
       summary: The target of the annotation `changes_url`; takes the parameters of /api/v1/changes
       responses:
-        '200': {description: 'After a redirect, the ranked changes'}
+        '200': {description: 'The web UI if `Accept` has `text/html`; otherwise, after a redirect, the ranked changes'}
+  /ui/{view}:
+    get:
+      tags: [Status]
+      summary: A view of the web UI; needs no credentials
+      parameters:
+        - {name: view, in: path, required: true, schema: {type: string}, example: logs}
+      responses:
+        '200': {description: The page, content: {text/html: {}}}
+        '304': {description: '`If-None-Match` has the current ETag'}
+  /ui/assets/{file}:
+    get:
+      tags: [Status]
+      summary: A file of the web UI; needs no credentials
+      parameters:
+        - {name: file, in: path, required: true, schema: {type: string}, example: licenses.txt}
+      responses:
+        '200': {description: The file}
+        '304': {description: '`If-None-Match` has the current ETag'}
+        '404': {description: No such file}
   /graph:
     get:
       tags: [Kubernetes]
@@ -1164,7 +1183,7 @@ paths:
         - {name: g0.expr, in: query, required: true, schema: {type: string}, example: up}
         - {name: language, in: query, schema: {type: string, enum: [logql, traceql, sql]}}
       responses:
-        '200': {description: 'After a redirect, the result of the expression'}
+        '200': {description: 'After a redirect, the web UI if `Accept` has `text/html`, and otherwise the result of the expression'}
   /runbooks/{alert}:
     get:
       tags: [Kubernetes]
@@ -1510,7 +1529,7 @@ paths:
   /:
     get:
       tags: [Status]
-      summary: Status page
+      summary: The web UI
       responses:
         '200': {description: 'HTML, or an Elasticsearch version document for log shippers'}
         default: {$ref: '#/components/responses/Error'}

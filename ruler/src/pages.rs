@@ -1,4 +1,4 @@
-//! The pages that notifications link to.
+//! The pages that notifications link to. Browsers get the web UI instead of the redirects to the API.
 
 use std::collections::HashMap;
 

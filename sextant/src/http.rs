@@ -1,10 +1,12 @@
 //! Serves the HTTP routes of all roles, behind authentication, CORS and compression.
 
+mod browser;
 mod conform;
 mod connections;
 mod grpc;
 mod operations;
 mod origins;
+mod prefix;
 mod unread;
 
 use std::sync::Arc;
@@ -13,6 +15,7 @@ use anyhow::{Context, Result};
 use axum::{
     Router,
     extract::{DefaultBodyLimit, Request},
+    http::Uri,
     middleware::{Next, from_fn, from_fn_with_state},
     routing::any,
 };
@@ -30,8 +33,9 @@ use crate::overview::Overview;
 pub fn serve(process: &mut Process, overview: &Arc<Overview>) -> Result<Router> {
     operations::mount(process, overview);
     let config = &process.config;
-    let origins =
-        Origins::new(config.text("http.cors_origin")).map_err(|e| config.invalid("http.cors_origin", e))?;
+    let external_url = config.optional("ruler.external_url").and_then(|url| url.parse::<Uri>().ok());
+    let origins = Origins::new(config.text("http.cors_origin"), external_url.as_ref())
+        .map_err(|e| config.invalid("http.cors_origin", e))?;
     let multi_tenancy = process.multi_tenancy();
     let routes = join(std::mem::take(&mut process.routes), &origins, multi_tenancy);
     let inner = routes.clone().layer(DefaultBodyLimit::max(process.body_max()));
@@ -42,11 +46,14 @@ pub fn serve(process: &mut Process, overview: &Arc<Overview>) -> Result<Router> 
         .layer(from_fn_with_state(origins, origins::reject_foreign))
         // Access is decided on the path as it was sent, before the body is read.
         .layer(HttpAuthLayer::new(process.authenticator.clone(), multi_tenancy))
+        .layer(from_fn(browser::adapt))
+        .layer(from_fn(sextant_ui::serve))
         .layer(from_fn(sextant_distributor::status_errors))
         .layer(from_fn(grpc::status_errors))
         .layer(from_fn(conform::conform))
         .layer(from_fn(unread::read_rest))
         .layer(from_fn_with_state(process.latency.clone(), time_http));
+    let router = prefix::below(external_url.as_ref(), router);
     for bound in std::mem::take(&mut process.http_listeners) {
         let listener = BoundedListener(Listener::new(bound.socket, process.tls.clone(), Protocol::Http));
         let served = axum::serve(listener, router.clone()).with_graceful_shutdown(process.until_shutdown());

@@ -1,4 +1,4 @@
-//! Routes about the process and its cluster: the status page, metrics, health, flushes and membership.
+//! Routes about the process and its cluster: the web UI, metrics, health, flushes and membership.
 
 use std::sync::Arc;
 
@@ -6,7 +6,7 @@ use axum::{
     Json, Router,
     extract::State,
     http::{HeaderMap, StatusCode, header},
-    response::{Html, IntoResponse, Response},
+    response::{IntoResponse, Response},
     routing::{get, post},
 };
 use serde::Deserialize;
@@ -25,7 +25,7 @@ pub fn mount(process: &mut Process, overview: &Arc<Overview>) {
     let flush = bound_queries(flush, process.body_max());
     process.routes.prometheus.push(flush);
     let pages = Router::new()
-        .route("/", get(page))
+        .route("/", get(sextant_ui::page))
         .route("/api/v1/overview", get(summary))
         .route("/api/v1/cluster/status", get(cluster_status))
         .route("/api/v1/admin/cluster/{change}", post(change_member))
@@ -37,10 +37,6 @@ pub fn mount(process: &mut Process, overview: &Arc<Overview>) {
         .route("/-/reload", post(reload).put(reload))
         .with_state(overview.clone());
     process.routes.root.push(pages);
-}
-
-async fn page() -> Html<&'static str> {
-    Html(include_str!("../../../ui/index.html"))
 }
 
 async fn summary(State(s): State<Arc<Overview>>) -> Response {

@@ -2,7 +2,7 @@
 
 use axum::{
     extract::{Request, State},
-    http::{Method, header},
+    http::{Method, Uri, header},
     middleware::Next,
     response::Response,
 };
@@ -15,16 +15,19 @@ use sextant_server::{CorsOrigin, error, full_path, methods};
 pub struct Origins {
     metrics: CorsOrigin,
     other: CorsOrigin,
+    /// The host and port of `ruler.external_url`.
+    external: Option<String>,
 }
 
 impl Origins {
     /// Parses the value of `http.cors_origin`.
-    pub fn new(setting: &str) -> Result<Self, String> {
+    pub fn new(setting: &str, external_url: Option<&Uri>) -> Result<Self, String> {
+        let external = external_url.and_then(Uri::authority).map(ToString::to_string);
         if setting == "metrics-only" {
-            return Ok(Self { metrics: CorsOrigin::new(".*")?, other: CorsOrigin::default() });
+            return Ok(Self { metrics: CorsOrigin::new(".*")?, other: CorsOrigin::default(), external });
         }
         let all = CorsOrigin::new(setting)?;
-        Ok(Self { metrics: all.clone(), other: all })
+        Ok(Self { metrics: all.clone(), other: all, external })
     }
 
     /// The origins that may read the response to a request.
@@ -34,6 +37,25 @@ impl Origins {
         let is_metrics = route.is_some_and(|route| !matches!(route, "sql" | "explain"))
             && access(&Method::GET, path) == Access::Tenants(Right::Read);
         if is_metrics { self.metrics.clone() } else { self.other.clone() }
+    }
+
+    /// Whether a browser sent the request for a page that is neither ours nor allowed.
+    fn is_foreign(&self, request: &Request) -> bool {
+        let text = |name: &str| request.headers().get(name).and_then(|value| value.to_str().ok());
+        let origin = request.headers().get(header::ORIGIN);
+        if origin.is_some_and(|origin| self.other.matches(origin)) {
+            return false;
+        }
+        if let Some(site) = text("sec-fetch-site") {
+            return !matches!(site, "same-origin" | "none");
+        }
+        // Browsers send that header only over HTTPS and to localhost. A page of another origin cannot set
+        // `X-Forwarded-Host`, so it comes from a proxy.
+        let authority = request.uri().authority().map(|authority| authority.as_str());
+        let own = [text("host"), text("x-forwarded-host"), authority, self.external.as_deref()];
+        let is_own = |host: &str| own.iter().flatten().any(|own| own.eq_ignore_ascii_case(host));
+        origin.is_some()
+            && !text("origin").and_then(|o| o.split_once("://")).is_some_and(|(_, host)| is_own(host))
     }
 }
 
@@ -46,27 +68,17 @@ pub async fn share_traces(State(origins): State<Origins>, request: Request, next
     if is_query { methods(origins.other, request, next).await } else { next.run(request).await }
 }
 
-/// Rejects what browsers allow regardless of CORS headers: WebSockets, and forms posted to admin routes and to the Alertmanager.
+/// Rejects what browsers send regardless of CORS headers: WebSockets, and forms and scripts that change state (CSRF).
 pub async fn reject_foreign(State(origins): State<Origins>, request: Request, next: Next) -> Response {
-    let is_allowed = request.headers().get(header::ORIGIN).is_none_or(|origin| origins.other.matches(origin));
-    if !is_allowed && bypasses_cors(&request) {
+    let is_socket = request.headers().contains_key(header::SEC_WEBSOCKET_VERSION);
+    if origins.is_foreign(&request) && (is_socket || may_change_state(&request)) {
         return error(ErrorClass::Forbidden, "this origin is not allowed; add it to http.cors_origin");
     }
     next.run(request).await
 }
 
-fn bypasses_cors(request: &Request) -> bool {
-    let text = |name: &str| request.headers().get(name).and_then(|value| value.to_str().ok());
-    if request.headers().contains_key(header::SEC_WEBSOCKET_VERSION) {
-        let origin = text("origin").and_then(|origin| origin.split_once("://"));
-        // A page cannot set headers on a WebSocket, so `X-Forwarded-Host` comes from a proxy.
-        let own = [text("host"), text("x-forwarded-host"), request.uri().authority().map(|a| a.as_str())];
-        return !origin
-            .is_some_and(|(_, host)| own.iter().flatten().any(|own| own.eq_ignore_ascii_case(host)));
-    }
-    let path = full_path(request);
-    let needs = access(request.method(), path);
-    let is_silencing = needs == Access::Tenants(Right::Write) && path.starts_with("/alertmanager/");
-    (is_silencing || matches!(needs, Access::Tenants(Right::Admin) | Access::AllTenants(Right::Admin)))
-        && matches!(text("sec-fetch-site"), Some("cross-site" | "same-site"))
+/// True unless the request is known to only read, so a new route is protected by default.
+fn may_change_state(request: &Request) -> bool {
+    !request.method().is_safe()
+        && access(request.method(), full_path(request)) != Access::Tenants(Right::Read)
 }
