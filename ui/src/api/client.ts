@@ -10,12 +10,12 @@ export class ApiError extends Error {
   /** Where in the query the error is, counted from 1. */
   readonly position?: { line: number; column: number };
 
-  constructor(status: number, message: string) {
+  constructor(status: number, message: string, position?: { line: number; column: number }) {
     super(message);
     this.status = status;
     const found =
       /(\d+):(\d+): parse error/.exec(message) ?? /line:? (\d+), col(?:umn)?:? (\d+)/i.exec(message);
-    if (found) this.position = { line: Number(found[1]), column: Number(found[2]) };
+    this.position = position ?? (found ? { line: Number(found[1]), column: Number(found[2]) } : undefined);
   }
 }
 

@@ -33,7 +33,9 @@ const scaled =
   (scale: Scale, after = '', factor = 1): Formatter =>
   (raw, decimals) => {
     const value = raw * factor;
-    const [size, suffix] = scale.findLast(([size]) => (Math.abs(value) || 1) >= size) ?? scale[0] ?? [1, ''];
+    // A value that rounds up to the next unit gets that unit.
+    const [size, suffix] = scale.findLast(([size]) => (Math.abs(value) || 1) >= size * 0.9995) ??
+      scale[0] ?? [1, ''];
     return digits(value / size, decimals) + suffix + after;
   };
 

@@ -1,6 +1,6 @@
 // Every URL that one view offers to the others. The time range and the tenant carry over unless given.
 
-import type { Params, Target } from './router';
+import { navigate, type Params, type Target } from './router';
 
 /** Unix milliseconds, or a relative time such as `now-1h`. */
 export interface When {
@@ -67,4 +67,13 @@ export const links = {
 export function explore(language: QueryLanguage, query: string, when: When = {}): Target {
   const link = { promql: links.metrics, logql: links.logs, traceql: links.traces, sql: links.sql }[language];
   return link({ query, ...when });
+}
+
+/** Notifications link to the Alertmanager's own pages, such as `#/alerts?receiver=a`. Opens the matching view. */
+export function adoptAlertmanagerLink(): void {
+  const [, page, search] = /^#\/(alerts|silences(?:\/new)?)\/?(?:\?(.*))?$/.exec(location.hash) ?? [];
+  if (!page) return;
+  const { filter, receiver } = Object.fromEntries(new URLSearchParams(search));
+  const list = links.alerts({ tab: page === 'silences' ? page : undefined, filter, receiver });
+  navigate(page === 'silences/new' ? links.newSilence(filter ?? '') : list, { replace: true });
 }

@@ -64,3 +64,11 @@ export function sqlTime(ms: number): string {
 export function sqlDuring(range: { from: number; to: number }, column = 'time'): string {
   return `${column} BETWEEN ${sqlTime(range.from)} AND ${sqlTime(range.to)}`;
 }
+
+const SQL_RESERVED =
+  /^(all|and|as|asc|between|by|case|cast|current_\w+|default|desc|distinct|else|end|except|exists|false|from|group|having|in|interval|into|is|join|like|limit|not|null|offset|on|or|order|select|table|then|top|true|union|user|values|when|where|window|with)$/;
+
+/** Like `sqlName`, but quotes only if that is needed. For text that people edit. */
+export function readableSqlName(name: string): string {
+  return /^[a-z_][a-z0-9_]*$/.test(name) && !SQL_RESERVED.test(name) ? name : sqlName(name);
+}

@@ -10,7 +10,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { startFront } from './front';
 
 const target = process.env.CARGO_TARGET_DIR ?? resolve(import.meta.dirname, '../../../target');
-const BINARY = process.env.SEXTANT_BIN ?? join(target, 'debug/sextant');
+export const BINARY = process.env.SEXTANT_BIN ?? join(target, 'debug/sextant');
 const QUIET = ['grpc', 'otlp.grpc', 'otlp.http', 'postgres'].map((name) => `--${name}.listen=off`);
 
 type Labels = Record<string, string>;

@@ -1,0 +1,79 @@
+import { requestData } from '../../api/client';
+import { promql } from '../../api/query';
+import { useFetch } from '../../api/useFetch';
+import { Async, Empty } from '../../components/Async';
+import { SearchInput } from '../../components/Form';
+import { Link } from '../../components/Link';
+import { Panel } from '../../components/Panel';
+import { Table, type Column } from '../../components/Table';
+import { formatCount } from '../../lib/format';
+import { links } from '../../lib/links';
+import { root, useParam } from '../../lib/router';
+import { starter } from './edit';
+
+interface Metric {
+  name: string;
+  type: string;
+  help: string;
+}
+
+const COLUMNS: Column<Metric>[] = [
+  {
+    title: 'Metric',
+    value: ({ name }) => name,
+    render: ({ name, type }) => <Link to={links.metrics({ query: starter(name, type) })}>{name}</Link>,
+  },
+  { title: 'Type', width: 110, value: ({ type }) => type },
+  {
+    title: 'Description',
+    value: ({ help }) => help,
+    render: ({ help }) => <span className="muted">{help}</span>,
+  },
+];
+
+export function NoMetrics() {
+  return (
+    <Empty title="No metrics in this time range" config={`remote_write:\n  - url: ${root.href}api/v1/push`}>
+      Run the agent, send OTLP, or add this to prometheus.yml.
+    </Empty>
+  );
+}
+
+/** The metrics of the time range. Each links to a first query. */
+export function Browser() {
+  const [search, setSearch] = useParam('search');
+  const metrics = useFetch('metrics', async (context) => {
+    const [names, metadata] = await Promise.all([
+      promql.labelValues(context, '__name__'),
+      requestData<Record<string, Omit<Metric, 'name'>[]>>('api/v1/metadata', { signal: context.signal }),
+    ]);
+    return names.map((name): Metric => {
+      const about = metadata[name]?.[0] ?? metadata[name.replace(/_(bucket|sum|count|total)$/, '')]?.[0];
+      return { name, type: about?.type.replace('unknown', '') ?? '', help: about?.help ?? '' };
+    });
+  });
+  const words = search.toLowerCase().split(/\s+/);
+  const found =
+    metrics.data?.filter(({ name, help }) =>
+      words.every((word) => `${name} ${help}`.toLowerCase().includes(word)),
+    ) ?? [];
+  return (
+    <Panel
+      title="All metrics"
+      note={metrics.data && formatCount(found.length)}
+      actions={<SearchInput label="Search metrics" value={search} onChange={setSearch} />}
+      flush
+      fill
+    >
+      <Async of={metrics} empty={<NoMetrics />}>
+        {() =>
+          found.length > 0 ? (
+            <Table label="Metrics" rows={found} columns={COLUMNS} maxHeight="fill" />
+          ) : (
+            <Empty title="No metric matches" />
+          )
+        }
+      </Async>
+    </Panel>
+  );
+}
