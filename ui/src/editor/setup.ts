@@ -5,6 +5,7 @@ import {
   autocompletion,
   closeBrackets,
   closeBracketsKeymap,
+  insertBracket,
 } from '@codemirror/autocomplete';
 import { defaultKeymap, history, historyKeymap } from '@codemirror/commands';
 import { bracketMatching, HighlightStyle, syntaxHighlighting } from '@codemirror/language';
@@ -61,7 +62,28 @@ const theme = EditorView.theme({
   '.cm-tooltip.cm-completionInfo': { padding: '8px 10px', fontFamily: 'var(--sans)' },
 });
 
+/** To type over colored text, Chromium would add a `style` attribute, which the CSP reports. So the editor replaces it. */
+const typeOver = EditorView.domEventHandlers({
+  beforeinput({ inputType, data: text }, view) {
+    const selected = getSelection()?.type === 'Range' && getSelection()?.getRangeAt(0);
+    if (inputType !== 'insertText' || !text || !selected || view.state.readOnly) return false;
+    // The editor may not have seen a selection that was only just made.
+    if (view.state.selection.main.empty) {
+      const anchor = view.posAtDOM(selected.startContainer, selected.startOffset);
+      view.dispatch({
+        selection: { anchor, head: view.posAtDOM(selected.endContainer, selected.endOffset) },
+      });
+    }
+    view.dispatch(
+      insertBracket(view.state, text) ??
+        view.state.update(view.state.replaceSelection(text), { userEvent: 'input.type' }),
+    );
+    return true;
+  },
+});
+
 export const common: Extension = [
+  typeOver,
   theme,
   syntaxHighlighting(colors),
   EditorView.lineWrapping,

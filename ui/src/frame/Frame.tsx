@@ -98,7 +98,13 @@ function CurrentView() {
   );
   return (
     <Boundary key={name} resetKey={href} fallback={failed}>
-      <Suspense fallback={<Page title={view.title} />}>
+      <Suspense
+        fallback={
+          <Page title={view.title}>
+            <div aria-busy />
+          </Page>
+        }
+      >
         <view.Component />
       </Suspense>
     </Boundary>

@@ -98,7 +98,7 @@ export async function runQuery(page: Page, query: string, label = 'Query'): Prom
 export async function settled(page: Page): Promise<void> {
   await expect(page.locator('h1').first()).toBeVisible();
   let calm = 0;
-  const busy = page.locator('.activity, [aria-busy=true], .editor > pre, .page:empty');
+  const busy = page.locator('.activity, [aria-busy=true], .editor > pre');
   await expect
     .poll(async () => (calm = (await busy.count()) ? 0 : calm + 1), { intervals: [100], timeout: 90_000 })
     .toBeGreaterThan(2);
