@@ -57,6 +57,7 @@ enum {
     IS_SERVER = 1,
     IS_CLIENT = 2,
     IS_DATAGRAM = 4,
+    // These are the first bytes of the connection, or of its TLS session.
     IS_FROM_START = 8,
     // Events of this connection were dropped before this one.
     IS_AFTER_LOSS = 16,
@@ -83,7 +84,7 @@ struct connection {
     u64 ssl;
     // System calls since the start, or since TLS began. It stops at 255.
     u8 calls;
-    u8 is_ignored;
+    bool is_ignored, was_seen_from_start;
 };
 
 #define RING_BYTES (8 << 20)
@@ -154,6 +155,7 @@ struct transfer {
     // The call has not run yet, so its pages may be absent. Then the rest is left to its return.
     bool is_early;
     bool has_stopped, has_lost;
+    u8 first_flags;
 };
 
 #define RESERVE(size)                                                                  \
@@ -190,7 +192,7 @@ __noinline int emit(struct transfer *transfer, u64 address, u64 length) {
     submit(event);
     if (error)
         count_drop(DROP_UNREADABLE);
-    transfer->event.flags &= ~IS_AFTER_LOSS;
+    transfer->event.flags &= ~(IS_FROM_START | IS_AFTER_LOSS);
     transfer->left -= length;
     transfer->budget -= captured < transfer->budget ? captured : transfer->budget;
     return 0;
@@ -261,6 +263,7 @@ static __always_inline bool begin(struct transfer *transfer, struct connection *
     transfer->event = connection->event;
     transfer->event.time = bpf_ktime_get_ns();
     transfer->event.kind = kind;
+    transfer->first_flags = transfer->event.flags;
     // Bulk data must not crowd out the requests of other connections.
     bool is_crowded = bpf_ringbuf_query(&events, BPF_RB_AVAIL_DATA) > RING_BYTES / 2;
     transfer->budget = is_crowded ? CHUNK_BYTES : CAPTURED_BYTES_MAX;
@@ -270,10 +273,11 @@ static __always_inline bool begin(struct transfer *transfer, struct connection *
 static __always_inline void finish(struct transfer *transfer, struct connection *connection) {
     if (transfer->left && !transfer->is_early)
         emit(transfer, 0, transfer->left);
+    // Another thread may use the other direction, so only changes are written.
     if (transfer->has_lost)
-        connection->event.flags |= IS_AFTER_LOSS;
-    else if (!(transfer->event.flags & IS_AFTER_LOSS))
-        connection->event.flags &= ~IS_AFTER_LOSS;
+        connection->event.flags = (connection->event.flags & ~IS_FROM_START) | IS_AFTER_LOSS;
+    else if (transfer->first_flags != transfer->event.flags)
+        connection->event.flags = transfer->event.flags;
 }
 
 static __always_inline void emit_close(struct connection *connection) {

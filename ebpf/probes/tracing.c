@@ -102,7 +102,8 @@ __noinline int add_connection(struct call *call) {
     s64 written = BPF_CORE_READ(tcp, bytes_acked) + (s32)(new.next[KIND_WRITE] - BPF_CORE_READ(tcp, snd_una));
     // An accepted socket inherits the backlog of its listener, which is rarely 0.
     new.event.flags = BPF_CORE_READ((struct sock *)tcp, sk_max_ack_backlog) ? IS_SERVER : written == 1 ? IS_CLIENT : 0;
-    if (read <= 1 && written <= 1)
+    new.was_seen_from_start = read <= 1 && written <= 1;
+    if (new.was_seen_from_start)
         new.event.flags |= IS_FROM_START;
     if (bpf_map_update_elem(&connections, &call->sk, &new, BPF_ANY))
         count_drop(DROP_MAP_FULL);
@@ -129,10 +130,12 @@ static __always_inline bool is_encrypted(struct call *call, struct connection *c
     bool is_in_openssl = thread && (thread->ssl || thread->handshake);
     if (!is_in_openssl && connection->calls > TLS_CALLS_MAX)
         return false;
-    if (!is_tls_record(call, !is_in_openssl && (connection->event.flags & IS_FROM_START)))
+    if (!is_tls_record(call, !is_in_openssl && connection->was_seen_from_start))
         return false;
     emit_close(connection);
     connection->event.id |= 1;
+    if (connection->was_seen_from_start)
+        connection->event.flags |= IS_FROM_START;
     connection->event.pid = connection->calls = connection->is_ignored = 0;
     return true;
 }

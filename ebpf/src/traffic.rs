@@ -1,6 +1,7 @@
 //! The events of `tracing.c`: what observed processes read from and write to sockets.
 
 mod event;
+mod functions;
 mod openssl;
 
 use std::time::Duration;

@@ -36,6 +36,7 @@ const ENABLED: Key = Key::new(
     "false",
     "Trace the requests of processes with eBPF, and count them in span metrics and the service graph.",
 );
+const TLS: Key = Key::new("agent.ebpf.tls", Kind::Bool, "true", "Also trace TLS, with uprobes on OpenSSL.");
 const SAMPLE_RATIO: Key = Key::new(
     "agent.ebpf.sample_ratio",
     Kind::Text,
@@ -76,6 +77,7 @@ pub(crate) const SOURCE: SourceSpec = SourceSpec {
         selection::PIDS,
         selection::CGROUPS,
         selection::NAMESPACES,
+        TLS,
         SAMPLE_RATIO,
         SPANS_PER_SECOND,
         METRICS_INTERVAL,
@@ -156,14 +158,13 @@ impl Source for Tracing {
             () = stopped(stop.clone()) => return Ok(()),
         }
         let this = self.clone();
-        let (keeper, traffic) =
-            match spawn_blocking(move || Keeper::start(this.selection, this.stats)).await? {
-                Ok(started) => started,
-                Err(error) => {
-                    tracing::error!(%error, "eBPF tracing is off");
-                    return Ok(());
-                }
-            };
+        let (keeper, traffic) = match spawn_blocking(move || Keeper::start(this)).await? {
+            Ok(started) => started,
+            Err(error) => {
+                tracing::error!(%error, "eBPF tracing is off");
+                return Ok(());
+            }
+        };
         tracing::info!("eBPF tracing has started");
         for Finding { subject, problem, .. } in self.selection.check() {
             problem.inspect(|problem| tracing::warn!("eBPF tracing cannot {subject}: {problem}"));
@@ -182,7 +183,8 @@ impl Source for Tracing {
     }
 
     async fn check(&self) -> Vec<Finding> {
-        let mut findings = spawn_blocking(Keeper::check).await.unwrap_or_default();
+        let has_tls = self.context.config.flag(TLS.path);
+        let mut findings = spawn_blocking(move || Keeper::check(has_tls)).await.unwrap_or_default();
         findings.extend(self.selection.check());
         if let Some(cluster) = &self.context.cluster {
             let permission = Permission { verbs: &["list", "watch"], group: "", resource: "services" };

@@ -44,7 +44,7 @@ single:
   priorityClassName: ""
 
 agents:
-  # true, false, or auto: on unless `objectStore` is set without `url`. The node agent needs the `privileged` Pod Security level.
+  # true, false, or auto: on unless `objectStore` is set without `url` or `ebpf`. The node agent needs the `privileged` Pod Security level.
   enabled: auto
   # The label `cluster`, which must differ between clusters. Required with `url`; otherwise it defaults to "default".
   clusterName: ""
@@ -139,6 +139,20 @@ agents:
     nodeSelector: {kubernetes.io/os: linux}
     tolerations: []
     priorityClassName: ""
+
+# Spans, request metrics and CPU profiles of unmodified programs (docs/ebpf.md). With either, the node agent joins the node's PID
+# namespace and gets the capabilities BPF, PERFMON, SYS_PTRACE and DAC_READ_SEARCH; with profiling, also SYSLOG.
+ebpf:
+  tracing: false
+  profiling: false
+  # Also traces TLS through OpenSSL. Current kernels need the capability SYS_ADMIN for that.
+  tls: true
+  # What is observed, such as [shop] and [/system.slice/nginx.service]. If both are empty, every process of the node.
+  namespaces: []
+  cgroups: []
+  # Which requests become spans: this share, and at most this many per second and node. Metrics count all requests.
+  sampleRatio: 1
+  spansPerSecond: 2000
 
 # Rules and notifications (docs/alerting.md), in the single process or the rulers. Changed files are reloaded without a restart.
 alerting:

@@ -6,6 +6,7 @@ mod history;
 mod host_logs;
 mod profile_api;
 mod profiler;
+mod tracing;
 
 mod on_cluster {
     mod agent;
@@ -14,6 +15,7 @@ mod on_cluster {
     mod chart;
     mod dashboards;
     mod discovery;
+    mod ebpf;
     mod history;
     mod logs;
     mod receivers;

@@ -38,7 +38,7 @@ pub struct Transfer<'a> {
     /// `None` if the socket does not tell.
     pub is_server: Option<bool>,
     pub is_tls: bool,
-    /// Whether the probes have seen the connection since its first byte.
+    /// Whether these are the first bytes of the connection, or of its TLS session.
     pub is_from_start: bool,
     /// Whether events of the connection were dropped before this one.
     pub is_after_loss: bool,

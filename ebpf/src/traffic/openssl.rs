@@ -4,20 +4,21 @@
 
 use std::{
     collections::{HashMap, HashSet},
-    fs::{self, Metadata},
+    fs::{self, File, Metadata},
     os::{fd::AsRawFd, unix::fs::MetadataExt},
     path::{Path, PathBuf},
 };
 
 use aya::programs::{
-    ProgramError, UProbe,
-    uprobe::{UProbeError, UProbeLink, UProbeScope},
+    UProbe,
+    uprobe::{UProbeLink, UProbeScope},
 };
 use rustix::{
     fs::{Mode, OFlags},
     thread::{CapabilitySet, capabilities},
 };
 
+use super::functions;
 use crate::{Error, Probes};
 
 /// Each function with its programs. The one for the return is attached first, so that no call is entered and never left.
@@ -100,21 +101,19 @@ impl OpenSsl {
         };
         let pinned = PathBuf::from(format!("/proc/self/fd/{}", file.as_raw_fd()));
         let Some(id) = fs::metadata(&pinned).ok().and_then(file_id) else { return Ok(()) };
+        let names = FUNCTIONS.map(|(name, _)| name);
+        let Some(offsets) = File::open(&pinned).ok().and_then(|file| functions::offsets(file, names)) else {
+            self.skip(id);
+            return Ok(());
+        };
         let action = format!("attach to OpenSSL in {}", path.display());
-        match attach(probes, &pinned, &action) {
-            Ok(links) if !links.is_empty() && self.attached.len() >= FILES_MAX => {
-                self.skip(id);
-                Err(Error::Failed { action, cause: format!("{FILES_MAX} other files are attached") })
-            }
-            Ok(links) if !links.is_empty() => {
-                self.attached.insert(id, Attached { _links: links, users: [pid].into() });
-                Ok(())
-            }
-            other => {
-                self.skip(id);
-                other.map(drop)
-            }
-        }
+        let links = match self.attached.len() < FILES_MAX {
+            true => attach(probes, &pinned, offsets, &action),
+            false => Err(Error::Failed { action, cause: format!("{FILES_MAX} other files are attached") }),
+        };
+        let links = links.inspect_err(|_| self.skip(id))?;
+        self.attached.insert(id, Attached { _links: links, users: [pid].into() });
+        Ok(())
     }
 
     fn skip(&mut self, id: FileId) {
@@ -125,23 +124,20 @@ impl OpenSsl {
     }
 }
 
-/// Returns no links if the file does not define `SSL_read`.
-fn attach(probes: &mut Probes, file: &Path, action: &str) -> Result<Vec<UProbeLink>, Error> {
+fn attach(
+    probes: &mut Probes,
+    file: &Path,
+    offsets: [Option<u64>; FUNCTIONS.len()],
+    action: &str,
+) -> Result<Vec<UProbeLink>, Error> {
     let mut links = Vec::new();
-    for (function, programs) in FUNCTIONS {
+    for ((_, programs), offset) in FUNCTIONS.into_iter().zip(offsets) {
+        let Some(offset) = offset else { continue };
         for name in programs {
             let program = probes.program::<UProbe>(name)?;
-            match program
-                .attach(function, file, UProbeScope::AllProcesses)
-                .and_then(|id| program.take_link(id))
-            {
-                Ok(link) => links.push(link),
-                Err(ProgramError::UProbeError(UProbeError::SymbolError { .. })) if links.is_empty() => {
-                    return Ok(links);
-                }
-                Err(ProgramError::UProbeError(UProbeError::SymbolError { .. })) => break,
-                Err(error) => return Err(Error::during(action)(error)),
-            }
+            let id =
+                program.attach(offset, file, UProbeScope::AllProcesses).map_err(Error::during(action))?;
+            links.push(program.take_link(id).map_err(Error::during(action))?);
         }
     }
     Ok(links)

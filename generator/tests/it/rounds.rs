@@ -81,6 +81,19 @@ async fn every_kind_of_edge_counts_once_in_any_order() {
 }
 
 #[tokio::test]
+async fn spans_that_an_agent_has_counted_are_skipped() {
+    let counted = |sent| with(sent, "sextant.metrics.counted", Value::Bool(true));
+    let mut world = World::new(1, TenantLimits::default());
+    let mut generator = world.generator();
+    world.send(&[counted(span("nginx", Server, 1, 1, 0)), counted(span("nginx", Server, 2, 2, 1))]);
+    world.run(&mut generator, 1_000).await;
+    world.send(&[span("web", Client, 2, 1, 0)]);
+    world.run(&mut generator, 1_000).await;
+    assert_eq!(world.sum_by(CALLS, &["service"]), sums(&[("web", 1.0)]));
+    assert_eq!(world.sum_by(REQUESTS, &[]), sums(&[]));
+}
+
+#[tokio::test]
 async fn histograms_skip_invalid_durations_and_have_exemplars() {
     let mut world = World::new(1, TenantLimits::default());
     let of = |trace, start, end| timed(span(&"é".repeat(1000), Internal, trace, 1, 0), start, end);

@@ -96,7 +96,7 @@ impl<'a> Connections<'a> {
         }
     }
 
-    /// Ends unanswered datagrams and silent connections.
+    /// Ends requests that will get no response, and forgets silent connections.
     pub fn expire(&mut self, now_ns: u64) {
         let is_crowded =
             self.entries.len() > CONNECTIONS_MAX / 8 * 7 || self.parser_bytes > PARSER_BYTES_MAX / 8 * 7;
@@ -104,7 +104,7 @@ impl<'a> Connections<'a> {
         let mut ended = Vec::new();
         for (key, entry) in &mut self.entries {
             let is_datagram = entry.link.endpoints.is_datagram;
-            if is_datagram {
+            if !entry.parser.is_idle() {
                 self.parser_bytes -= entry.parser.memory_bytes();
                 entry.parser.expire(now_ns, &mut self.output);
                 self.parser_bytes += entry.parser.memory_bytes();

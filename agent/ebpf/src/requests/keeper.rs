@@ -16,7 +16,10 @@ use sextant_ebpf::{
     traffic::{OpenSsl, Traffic},
 };
 
-use super::stats::{Loss, Stats};
+use super::{
+    TLS, Tracing,
+    stats::{Loss, Stats},
+};
 use crate::selection::{REFRESH_INTERVAL, Selection};
 
 /// Processes that wait to be searched for OpenSSL.
@@ -25,16 +28,16 @@ const RELEASE_INTERVAL: Duration = Duration::from_secs(60);
 
 pub(super) struct Keeper {
     probes: Probes,
-    openssl: OpenSsl,
+    openssl: Option<OpenSsl>,
     selection: Selection,
     cgroups: BTreeSet<Cgroup>,
     stats: Arc<Stats>,
 }
 
 impl Keeper {
-    pub fn start(selection: Selection, stats: Arc<Stats>) -> Result<(Self, Traffic), Error> {
+    pub fn start(Tracing { context, selection, stats, .. }: Tracing) -> Result<(Self, Traffic), Error> {
         let mut probes = selection.load(tracing_object())?;
-        let openssl = OpenSsl::load(&mut probes)?;
+        let openssl = context.config.flag(TLS.path).then(|| OpenSsl::load(&mut probes)).transpose()?;
         let pids = match selection.is_everything() {
             true => sextant_ebpf::process_ids().collect(),
             false => probes.observed_pids()?,
@@ -49,15 +52,15 @@ impl Keeper {
     }
 
     /// Loads the probes with a filter that selects nothing.
-    pub fn check() -> Vec<Finding> {
+    pub fn check(has_tls: bool) -> Vec<Finding> {
         let load = || {
             let mut probes = Probes::load(tracing_object(), &Filter::Only { pids: Vec::new() })?;
-            OpenSsl::load(&mut probes)?;
+            has_tls.then(|| OpenSsl::load(&mut probes)).transpose()?;
             Traffic::attach(&mut probes).map(drop)
         };
         let loaded = Finding::new("load the eBPF probes", load().map_err(|error| error.to_string()));
         let tls = Finding::new("trace TLS", OpenSsl::check_privilege().map_err(str::to_owned)).optional();
-        let tls = loaded.problem.is_none().then_some(tls);
+        let tls = (has_tls && loaded.problem.is_none()).then_some(tls);
         [loaded].into_iter().chain(tls).collect()
     }
 
@@ -75,19 +78,20 @@ impl Keeper {
                 refreshed = Instant::now();
             }
             if released.elapsed() >= RELEASE_INTERVAL {
-                self.openssl.release_unused();
+                self.openssl.iter_mut().for_each(OpenSsl::release_unused);
                 released = Instant::now();
             }
         }
     }
 
     fn cover(&mut self, pid: u32) {
-        if let Err(error) = self.openssl.cover(&mut self.probes, pid) {
+        let Some(openssl) = &mut self.openssl else { return };
+        if let Err(error) = openssl.cover(&mut self.probes, pid) {
             let hint = OpenSsl::check_privilege().err();
             tracing::warn!(%error, hint, "some TLS connections are not traced");
             self.stats.lose(Loss::NotAttached, 1);
         }
-        self.stats.tls_files.store(self.openssl.files() as u64, Relaxed);
+        self.stats.tls_files.store(openssl.files() as u64, Relaxed);
     }
 
     fn refresh(&mut self) {

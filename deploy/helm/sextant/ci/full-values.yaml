@@ -75,6 +75,7 @@ extraEnv: [{name: SSL_CERT_FILE, value: /etc/ca/ca.crt}]
 extraVolumes: [{name: ca, configMap: {name: company-ca}}]
 extraVolumeMounts: [{name: ca, mountPath: /etc/ca, readOnly: true}]
 receivers: {jaeger: true, zipkin: true}
+ebpf: {tracing: true, profiling: true, namespaces: [shop, bank], sampleRatio: 0.1}
 agents:
   enabled: true
   clusterName: production

@@ -81,6 +81,18 @@ audit: 9013
   "logs.pods" (toString $values.logs.pods)
   "logs.journal" $values.logs.journal
   "audit.files" $values.auditFiles) -}}
+{{- with $root.Values.ebpf -}}
+{{- if or .tracing .profiling -}}
+{{- $_ := set $keys "ebpf" (dict
+  "tracing" .tracing
+  "profiling" .profiling
+  "tls" .tls
+  "namespaces" (join "," .namespaces)
+  "cgroups" (join "," .cgroups)
+  "sample_ratio" (toString .sampleRatio)
+  "spans_per_second" (int64 .spansPerSecond)) -}}
+{{- end -}}
+{{- end -}}
 {{- if or $values.logs.rules $values.logs.files -}}
 {{- $_ := set $files "logs.yaml" (pick $values.logs "rules" "files") -}}
 {{- $_ := set $keys "logs.config_file" "/etc/sextant/config/logs.yaml" -}}

@@ -12,6 +12,7 @@ Completes and validates .Values in place, and resolves each `auto`. Every templa
 {{- if not (and (default dict $v.ruler).enabled (default dict $v.ruler).scratchSize (default dict $v.ruler).service) -}}
 {{- include "sextant.addDefaults" (list $v (pick $defaults "alerting" "ruler" "clusterTls")) -}}
 {{- end -}}
+{{- include "sextant.addDefaults" (list $v (pick $defaults "ebpf")) -}}
 {{- if eq $v.backend "auto" -}}
 {{- if not $v.objectStore -}}
 {{- include "sextant.validateNoCluster" (list . $defaults) -}}
@@ -19,7 +20,7 @@ Completes and validates .Values in place, and resolves each `auto`. Every templa
 {{- $_ := set $v "backend" (ternary "cluster" (ternary "single" "none" (empty $v.agents.url)) (not (empty $v.objectStore))) -}}
 {{- end -}}
 {{- if eq (toString $v.agents.enabled) "auto" -}}
-{{- $_ := set $v.agents "enabled" (or (empty $v.objectStore) (not (empty $v.agents.url))) -}}
+{{- $_ := set $v.agents "enabled" (or (empty $v.objectStore) (not (empty $v.agents.url)) $v.ebpf.tracing $v.ebpf.profiling) -}}
 {{- end -}}
 {{- if eq (toString $v.ruler.enabled) "auto" -}}
 {{- /* Values that predate the ruler come without its certificate. */ -}}
@@ -70,6 +71,9 @@ Completes and validates .Values in place, and resolves each `auto`. Every templa
 {{- end -}}
 {{- if and .enabled .url (not .clusterName) -}}
 {{- fail "agents.clusterName is required with agents.url: clusters that share a backend need different names" -}}
+{{- end -}}
+{{- if and (or $.Values.ebpf.tracing $.Values.ebpf.profiling) (not (and .enabled .node.enabled)) -}}
+{{- fail "ebpf.tracing and ebpf.profiling need the node agent: set agents.enabled and agents.node.enabled" -}}
 {{- end -}}
 {{- if and .enabled $.Values.auth.secret (not .url) (not .tokenSecret.name) -}}
 {{- fail "auth.secret is set, so the agents need agents.tokenSecret.name" -}}

@@ -20,6 +20,9 @@ rules:
   - {apiGroups: [""], resources: [nodes/metrics], verbs: [get]}
   - {apiGroups: [monitoring.coreos.com], resources: [podmonitors], verbs: [list, watch]}
   - {nonResourceURLs: [/metrics], verbs: [get]}
+  {{- if $.Values.ebpf.tracing }}
+  - {apiGroups: [""], resources: [services], verbs: [list, watch]}
+  {{- end }}
   {{- end }}
   {{- with ternary $.Values.agents.node.extraRules $.Values.agents.cluster.rules (eq $role "node-agent") }}
   {{- toYaml . | nindent 2 }}

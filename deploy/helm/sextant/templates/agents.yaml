@@ -3,6 +3,7 @@
 {{- range $role := include "sextant.agents" . | fromYamlArray }}
 {{- $isNode := eq $role "node-agent" }}
 {{- $values := get $agents (trimSuffix "-agent" $role) }}
+{{- $hasEbpf := and $isNode (or $.Values.ebpf.tracing $.Values.ebpf.profiling) }}
 {{- $ports := include "sextant.agentPorts" (list $ $role) | fromYaml }}
 {{- $secrets := include "sextant.agentSecrets" (list $ $role) | fromYaml }}
 ---
@@ -53,6 +54,9 @@ spec:
       {{- if $values.hostNetwork }}
       hostNetwork: true
       dnsPolicy: ClusterFirstWithHostNet
+      {{- end }}
+      {{- if $hasEbpf }}
+      hostPID: true
       {{- end }}
       # Only root can read pod logs and audit logs. It owns them, so it needs no capability.
       securityContext:
@@ -111,6 +115,22 @@ spec:
           resources:
             {{- toYaml $values.resources | nindent 12 }}
           {{- include "sextant.containerDefaults" $ | nindent 10 }}
+          {{- if $hasEbpf }}
+              # To load probes, and to read the programs and environments of other users' processes.
+              add:
+                - BPF
+                - PERFMON
+                - SYS_PTRACE
+                - DAC_READ_SEARCH
+                {{- if $.Values.ebpf.profiling }}
+                # For the names of kernel functions.
+                - SYSLOG
+                {{- end }}
+                {{- if and $.Values.ebpf.tracing $.Values.ebpf.tls }}
+                # For uprobes.
+                - SYS_ADMIN
+                {{- end }}
+          {{- end }}
           volumeMounts:
             - name: data
               mountPath: /var/lib/sextant

@@ -42,7 +42,7 @@ fn image() -> String {
 }
 
 /// The release `sextant` in a namespace of its own. It is uninstalled when dropped.
-struct Release(Namespace);
+pub(super) struct Release(pub Namespace);
 
 impl Release {
     fn helm(&self, command: &str, args: &[&str]) -> Result<String, String> {
@@ -51,7 +51,7 @@ impl Release {
         output(helm.args(args), "")
     }
 
-    fn install(&self, args: &[&str]) {
+    pub fn install(&self, args: &[&str]) {
         let image = format!("--set=image.repository={IMAGE},image.tag={},image.pullPolicy=Never", image());
         self.helm("install", &[&[CHART, "--wait", "--timeout=4m", &image], args].concat()).unwrap();
     }
@@ -64,11 +64,11 @@ impl Release {
         self.0.kubectl(&[&["create", "secret", "generic", name], sources].concat());
     }
 
-    fn url(&self, service: &str) -> String {
+    pub fn url(&self, service: &str) -> String {
         format!("http://sextant-{service}.{}.svc:9009", self.0.0)
     }
 
-    fn exec(&self, workload: &str, command: &[&str]) -> Result<String, String> {
+    pub fn exec(&self, workload: &str, command: &[&str]) -> Result<String, String> {
         output(
             Command::new("kubectl").args(["--namespace", &self.0.0, "exec", workload, "--"]).args(command),
             "",
@@ -99,7 +99,7 @@ impl Drop for Release {
 
 /// Waits until a query has a result.
 #[track_caller]
-fn found<T>(query: &str, run: impl Fn(&str) -> Result<Vec<T>, String>) -> Vec<T> {
+pub(super) fn found<T>(query: &str, run: impl Fn(&str) -> Result<Vec<T>, String>) -> Vec<T> {
     eventually(|| {
         run(query).and_then(|rows| if rows.is_empty() { Err(format!("empty: {query}")) } else { Ok(rows) })
     })
