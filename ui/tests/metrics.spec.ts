@@ -68,6 +68,8 @@ test('a click on a label edits the query, and markup stays text', async ({ page,
   await expect(page.locator('#injected')).toHaveCount(0);
 
   await page.goBack();
+  await rows.last().getByRole('cell').last().click();
+  expect(param(page, 'series')).toContain('right');
   await page.getByRole('button', { name: 'oven=left' }).click({ modifiers: ['Alt'] });
   await expect(rows).toHaveText([/1 GiB/]);
   await page.getByRole('tab', { name: 'Table' }).click();

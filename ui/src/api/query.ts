@@ -47,8 +47,9 @@ export async function rawRange(
   query: string,
   step = stepOf(range),
 ): Promise<Envelope<{ resultType: string; result: RawSeries[] }> & { times: number[] }> {
-  // Aligned steps keep a chart's shape from one refresh to the next. The last one covers the newest samples.
-  const [start, end] = [Math.floor(range.from / step) * step, Math.ceil(range.to / step) * step];
+  // The last step is the end of the range: an earlier one would miss the newest samples, and a later one would understate rates.
+  const end = Math.floor(range.to);
+  const start = end - Math.ceil((end - range.from) / step) * step;
   const response = await requestJson<Envelope<{ resultType: string; result: RawSeries[] }>>(
     `${APIS[language]}/query_range`,
     { form: { query, start: rfc3339(start), end: rfc3339(end), step: step / 1000 }, signal },

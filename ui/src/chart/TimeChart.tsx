@@ -1,4 +1,4 @@
-import { useEffect, useEffectEvent, useMemo, useRef, useState } from 'react';
+import { useCallback, useEffect, useEffectEvent, useMemo, useRef, useState } from 'react';
 import uPlot from 'uplot';
 import 'uplot/dist/uPlot.min.css';
 import { Link } from '../components/Link';
@@ -6,6 +6,7 @@ import { Tooltip } from '../components/Tooltip';
 import { cx, useSize } from '../lib/dom';
 import { formatTime, formatValue } from '../lib/format';
 import { setRange, useRange } from '../lib/range';
+import { setParams, useParamList } from '../lib/router';
 import { canvasColor, useTheme } from '../lib/theme';
 import type { TimeRange } from '../lib/time';
 import './chart.css';
@@ -16,7 +17,7 @@ import type { Exemplar, Marker, Series } from './types';
 export interface TimeChartProps extends Look {
   /** Keep the array's identity between renders: a new one redraws the chart. */
   series: Series[];
-  /** The accessible name. */
+  /** The accessible name. It also names the legend's choice in the URL. */
   label?: string;
   /** Of the plot, in pixels. `fill` takes the parent's height, legend included. */
   height?: number | 'fill';
@@ -56,7 +57,9 @@ export function TimeChart(props: TimeChartProps) {
   const theme = useTheme();
   const host = useRef<HTMLDivElement>(null);
   const size = useSize(host);
-  const [chosen, setChosen] = useState<string[]>([]);
+  const chosenParam = `show.${props.label ?? 'chart'}`;
+  const chosen = useParamList(chosenParam);
+  const setChosen = useCallback((names: string[]) => setParams({ [chosenParam]: names }), [chosenParam]);
   const [hover, setHover] = useState<Hover>();
   const [area, setArea] = useState<Area>();
 
@@ -73,8 +76,8 @@ export function TimeChart(props: TimeChartProps) {
   useEffect(() => {
     if (!host.current || size.width === 0) return;
     const look = { unit, stack, draw, min, max };
-    // Stacked bars all start at 0, so the tallest is drawn first.
-    const order = <T,>(items: T[]): T[] => (draw === 'bars' && stack ? items.toReversed() : items);
+    // A stack is drawn from its top, so that a lower series covers one that adds nothing to it.
+    const order = <T,>(items: T[]): T[] => (stack ? items.toReversed() : items);
     const colors = new Map(
       [...new Set(shown.map((one) => one.color))].map((color) => [color, canvasColor(color)]),
     );

@@ -43,15 +43,20 @@ export function align(series: Series[]): Table {
   return { times: joined as number[], values: values as Column[] };
 }
 
-/** The heights at which the values are drawn. */
+/** The heights at which the values are drawn. In a stack, a gap counts as 0 unless all series have it. */
 export function heights(table: Table, series: Series[], stack = false): Column[] {
-  const sums = new Float64Array(table.times.length);
-  return table.values.map((column, index) =>
-    column.map((value, i) => {
-      if (value === null || value === undefined) return value;
-      if (!Number.isFinite(value)) return null;
-      return stack && !series[index]?.dashed ? (sums[i] = (sums[i] ?? 0) + value) : value;
-    }),
+  const finite = table.values.map((column) =>
+    column.map((value) => (value == null || Number.isFinite(value) ? value : null)),
+  );
+  if (!stack) return finite;
+  const stacked = finite.filter((_, index) => !series[index]?.dashed);
+  const sums = table.times.map((_, i): number | null =>
+    stacked.some((column) => column[i] != null) ? 0 : null,
+  );
+  return finite.map((column, index) =>
+    series[index]?.dashed
+      ? column
+      : sums.map((sum, i) => (sum === null ? null : (sums[i] = sum + (column[i] ?? 0)))),
   );
 }
 
@@ -135,7 +140,7 @@ function lonePoints(plot: uPlot, index: number): number[] | null {
   return lone.length > 0 ? lone : null;
 }
 
-/** `colors` are resolved, one for each series. */
+/** `colors` are resolved, one for each series. A stack starts with its top. */
 export function seriesOptions(
   series: Series[],
   colors: string[],
@@ -160,6 +165,6 @@ export function seriesOptions(
   const bands =
     look.draw === 'bars'
       ? []
-      : stacked.slice(1).map((upper, i): uPlot.Band => ({ series: [upper, stacked[i] ?? 1] }));
+      : stacked.slice(1).map((lower, i): uPlot.Band => ({ series: [stacked[i] ?? 1, lower] }));
   return { series: [{}, ...drawn], bands };
 }

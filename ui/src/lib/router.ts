@@ -94,7 +94,13 @@ export function useChoice<const T extends string>(
   return [choices.find((choice) => choice === value) ?? choices[0], set];
 }
 
-/** All parameters, for those that repeat or whose names vary. */
+/** The values of a parameter that repeats. The array keeps its identity until they change. */
+export function useParamList(name: string): string[] {
+  const json = useAddress(() => JSON.stringify(new URLSearchParams(window.location.search).getAll(name)));
+  return useMemo(() => JSON.parse(json) as string[], [json]);
+}
+
+/** All parameters, for those whose names vary. */
 export function useParams(): URLSearchParams {
   const search = useAddress(() => window.location.search);
   return useMemo(() => new URLSearchParams(search), [search]);

@@ -31,6 +31,14 @@ const COLUMNS: Column<Metric>[] = [
   },
 ];
 
+/** For a metric without metadata, by the naming conventions. */
+function guessType(name: string, names: Set<string>): string {
+  if (name.includes(':')) return 'rule';
+  if (names.has(name.replace(/_(sum|count)$/, '_bucket')) && /_(bucket|sum|count)$/.test(name))
+    return 'histogram';
+  return name.endsWith('_total') ? 'counter' : '';
+}
+
 export function NoMetrics() {
   return (
     <Empty title="No metrics in this time range" config={`remote_write:\n  - url: ${root.href}api/v1/push`}>
@@ -47,11 +55,17 @@ export function Browser() {
       promql.labelValues(context, '__name__'),
       requestData<Record<string, Omit<Metric, 'name'>[]>>('api/v1/metadata', { signal: context.signal }),
     ]);
+    const known = new Set(names);
     return names.map((name): Metric => {
       const about = metadata[name]?.[0] ?? metadata[name.replace(/_(bucket|sum|count|total)$/, '')]?.[0];
-      return { name, type: about?.type.replace('unknown', '') ?? '', help: about?.help ?? '' };
+      return {
+        name,
+        type: about?.type.replace('unknown', '') || guessType(name, known),
+        help: about?.help ?? '',
+      };
     });
   });
+  const columns = metrics.data?.some(({ help }) => help) ? COLUMNS : COLUMNS.slice(0, -1);
   const words = search.toLowerCase().split(/\s+/);
   const found =
     metrics.data?.filter(({ name, help }) =>
@@ -68,7 +82,7 @@ export function Browser() {
       <Async of={metrics} empty={<NoMetrics />}>
         {() =>
           found.length > 0 ? (
-            <Table label="Metrics" rows={found} columns={COLUMNS} maxHeight="fill" />
+            <Table label="Metrics" rows={found} columns={columns} maxHeight="fill" />
           ) : (
             <Empty title="No metric matches" />
           )

@@ -75,10 +75,11 @@ export function CardinalityTab({ query }: { query: string }) {
   return (
     <Async of={labels} isEmpty={isEmpty} empty={<Panel>{selector ? none : <NoMetrics />}</Panel>}>
       {({ rows, total }) => (
-        <div className="columns-2">
+        <div className="columns-2 fill metrics-cardinality">
           <Panel title="Labels" note={`of the recent series${selector ? ` of ${selector}` : ''}`} flush>
             <Table
               label="Labels"
+              maxHeight="fill"
               rows={rows}
               columns={columns('Label', 'Values', total)}
               onRowClick={({ name }) => setChosen(name)}
@@ -94,6 +95,7 @@ export function CardinalityTab({ query }: { query: string }) {
               {({ rows, total }) => (
                 <Table
                   label="Values"
+                  maxHeight="fill"
                   sortParam="valueSort"
                   rows={rows}
                   columns={columns(label === '__name__' ? 'Metric' : 'Value', 'Series', total)}

@@ -16,11 +16,11 @@ import type { Labels } from '../../lib/quote';
 import { useChoice, useParam } from '../../lib/router';
 import { seriesColor } from '../../lib/theme';
 import { rfc3339 } from '../../lib/time';
-import { seriesColumn } from './labels';
+import { CommonLabels, layOut, seriesColumn } from './labels';
 import { Options } from './Options';
 
 const SERIES_MAX = 1000;
-const EXEMPLARS_MAX = 150;
+const EXEMPLARS_MAX = 60;
 
 type Row = Series & Record<'Min' | 'Mean' | 'Max' | 'Last', number | undefined>;
 
@@ -97,18 +97,19 @@ export function ChartTab({ query, result, times, unit }: Props) {
   );
   const markers = useChangeMarkers(namespaces.size === 1 ? { namespace: [...namespaces][0] } : null);
 
+  const layout = useMemo(() => layOut(result), [result]);
   const columns = useMemo(
     (): Column<Row>[] => [
       { title: '', width: 32, render: ({ color }) => <i className="swatch" style={{ background: color }} /> },
-      seriesColumn(),
+      seriesColumn(layout),
       ...(['Min', 'Mean', 'Max', 'Last'] as const).map((title) => ({
         title,
         unit,
-        width: 104,
+        width: 96,
         value: (row: Row) => row[title],
       })),
     ],
-    [unit],
+    [layout, unit],
   );
   return (
     <>
@@ -152,6 +153,7 @@ export function ChartTab({ query, result, times, unit }: Props) {
         note="Click a label to filter by it, or a row to show it alone"
         flush
       >
+        <CommonLabels layout={layout} />
         <Table
           label="Series"
           rows={rows}

@@ -16,6 +16,7 @@ import { CardinalityTab } from './CardinalityTab';
 import { ChartTab } from './ChartTab';
 import { guessUnit } from './edit';
 import { HeatmapTab } from './HeatmapTab';
+import './metrics.css';
 import { TableTab } from './TableTab';
 
 const TABS = { chart: 'Chart', table: 'Table', heatmap: 'Heatmap', cardinality: 'Cardinality' };
@@ -54,7 +55,7 @@ export default function Metrics() {
   const Ranged = tab === 'heatmap' ? HeatmapTab : ChartTab;
 
   return (
-    <Page title="Metrics" fill={!hasQuery && tab !== 'cardinality'}>
+    <Page title="Metrics" fill={!hasQuery || tab === 'cardinality'}>
       <QueryBar
         language="promql"
         placeholder="Enter a PromQL query, or choose a metric below"

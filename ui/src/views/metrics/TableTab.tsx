@@ -4,7 +4,7 @@ import { Panel } from '../../components/Panel';
 import { Table, type Column } from '../../components/Table';
 import { formatCount, formatTime, formatValue } from '../../lib/format';
 import type { Labels } from '../../lib/quote';
-import { seriesColumn } from './labels';
+import { CommonLabels, layOut, seriesColumn } from './labels';
 
 interface Row {
   labels: Labels;
@@ -28,6 +28,7 @@ function rowsOf({ metric: labels, value, values = [], histogram, histograms = []
 export function TableTab({ result, unit }: { result: RawSeries[]; unit: string }) {
   const rows = useMemo(() => result.flatMap(rowsOf), [result]);
   const isRange = result.some(({ values, histograms }) => values ?? histograms);
+  const layout = useMemo(() => layOut(result), [result]);
   const columns = useMemo((): Column<Row>[] => {
     const time: Column<Row> = {
       title: 'Time',
@@ -48,14 +49,15 @@ export function TableTab({ result, unit }: { result: RawSeries[]; unit: string }
       value: (row) => row.value,
       render: (row) => row.exact,
     };
-    return [seriesColumn(), ...(isRange ? [time] : []), ...(unit === 'short' ? [] : [readable]), exact];
-  }, [isRange, unit]);
+    return [seriesColumn(layout), ...(isRange ? [time] : []), ...(unit === 'short' ? [] : [readable]), exact];
+  }, [isRange, layout, unit]);
   return (
     <Panel
       title={formatCount(result.length, 'series', 'series')}
       note={!isRange && `at ${formatTime(rows[0]?.time ?? 0)}`}
       flush
     >
+      <CommonLabels layout={layout} />
       <Table label="Result" rows={rows} columns={columns} maxHeight={640} />
     </Panel>
   );

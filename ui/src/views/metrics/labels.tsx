@@ -10,16 +10,57 @@ export function filterBy(name: string, value: string, exclude = false): void {
   setParams({ query: withMatcher(getParam('query') ?? '', name, value, exclude), series: null });
 }
 
-export function seriesColumn<Row extends { labels?: Labels }>(): Column<Row> {
+export interface LabelLayout {
+  /** What all series have, if there are several. */
+  common: Labels;
+  /** The other names, those with the most values first. */
+  distinct: string[];
+}
+
+export function layOut(series: { metric: Labels }[]): LabelLayout {
+  const names = new Set(series.flatMap(({ metric }) => Object.keys(metric)));
+  const counts = [...names].map((name) => ({
+    name,
+    count: new Set(series.map(({ metric }) => metric[name])).size,
+  }));
+  const isCommon = ({ count }: { count: number }): boolean => count === 1 && series.length > 1;
+  return {
+    common: Object.fromEntries(
+      counts.filter(isCommon).map(({ name }) => [name, series[0]?.metric[name] ?? '']),
+    ),
+    distinct: counts
+      .filter((one) => !isCommon(one))
+      .sort((a, b) => b.count - a.count)
+      .map(({ name }) => name),
+  };
+}
+
+export function CommonLabels({ layout }: { layout: LabelLayout }) {
+  const { __name__: name, ...labels } = layout.common;
+  if (Object.keys(layout.common).length === 0) return null;
+  return (
+    <div className="toolbar metrics-common">
+      <span className="muted small">In common</span>
+      {name}
+      <LabelList labels={labels} onPick={filterBy} />
+    </div>
+  );
+}
+
+export function seriesColumn<Row extends { labels?: Labels }>({ distinct }: LabelLayout): Column<Row> {
   return {
     title: 'Series',
     minWidth: 300,
     value: ({ labels = {} }) => seriesName(labels),
-    render: ({ labels: { __name__: name, ...labels } = {} }) => (
-      <span className="row">
-        {name ?? (Object.keys(labels).length === 0 && <span className="muted">No labels</span>)}
-        <LabelList labels={labels} onPick={filterBy} nowrap />
-      </span>
-    ),
+    render({ labels: all = {} }) {
+      const own = distinct.filter((name) => Object.hasOwn(all, name));
+      const { __name__: name, ...labels } = Object.fromEntries(own.map((name) => [name, all[name] ?? '']));
+      return (
+        <span className="row metrics-labels">
+          {own.length === 0 ? <span className="muted">No labels</span> : name}
+          <LabelList labels={labels} onPick={filterBy} nowrap />
+        </span>
+      );
+    },
   };
 }
