@@ -1,1 +1,1 @@
-import{t}from"./main.js";import{t as e}from"./lib-react.js";var n=e();function r(){return n.jsx(t,{title:`Overview`})}export{r as default};
+import{d as e}from"./main.js";import{t}from"./lib-react.js";var n=t();function r(){return n.jsx(e,{title:`Overview`})}export{r as default};

@@ -1,0 +1,2 @@
+import{c as e}from"./table.js";var t=Object.entries({map:/^Map/,list:/^\w*List/,struct:/^Struct/,text:/Utf8/,timestamp:/^Timestamp/,integer:/^U?Int/,double:/^Float/});async function n(n){let r=await e(n,`SELECT table_name, column_name, data_type FROM information_schema.columns
+     WHERE table_schema = 'public' ORDER BY table_name, ordinal_position`),i=new Map;for(let{table_name:e,column_name:n,data_type:a}of r){let r=t.find(([,e])=>e.test(a))?.[0]??a.toLowerCase();i.get(e)?.push({name:n,type:r})||i.set(e,[{name:n,type:r}])}return i}export{n as t};
