@@ -11,7 +11,7 @@ export class ApiError extends Error {
   readonly position?: { line: number; column: number };
 
   constructor(status: number, message: string, position?: { line: number; column: number }) {
-    super(message);
+    super(message.replace(/^invalid parameter "(query|q)": /, ''));
     this.status = status;
     const found =
       /(\d+):(\d+): parse error/.exec(message) ?? /line:? (\d+), col(?:umn)?:? (\d+)/i.exec(message);

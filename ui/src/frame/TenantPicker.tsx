@@ -39,6 +39,7 @@ export function TenantPicker() {
   if (!multiTenancy) return null;
   return (
     <div className="joined">
+      <span className="joined-title">Tenant</span>
       <Select label="Tenant" options={tenants} value={tenant} onChange={choose} />
       {anyTenant && (
         <Popover align="right" button={{ icon: 'edit', label: 'Enter an ID' }}>

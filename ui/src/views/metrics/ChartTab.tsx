@@ -12,11 +12,11 @@ import { Table, type Column } from '../../components/Table';
 import { Tabs } from '../../components/Tabs';
 import { formatCount, formatValue } from '../../lib/format';
 import { links } from '../../lib/links';
-import type { Labels } from '../../lib/quote';
+import { seriesName, type Labels } from '../../lib/quote';
 import { useChoice, useParam } from '../../lib/router';
 import { seriesColor } from '../../lib/theme';
 import { rfc3339 } from '../../lib/time';
-import { CommonLabels, layOut, seriesColumn } from './labels';
+import { CommonLabels, layOut, ownLabels, seriesColumn } from './labels';
 import { Options } from './Options';
 
 const SERIES_MAX = 1000;
@@ -83,7 +83,11 @@ export function ChartTab({ query, result, times, unit }: Props) {
   const [style, setStyle] = useChoice('style', ['lines', 'stacked', 'bars']);
   const [showExemplars, setShowExemplars] = useChoice('exemplars', ['on', 'off']);
   const [alone, setAlone] = useParam('series');
-  const rows = useMemo(() => toSeries(result, times).map(summarize), [result, times]);
+  const layout = useMemo(() => layOut(result), [result]);
+  const rows = useMemo(
+    () => toSeries(result, times, (labels) => seriesName(ownLabels(layout, labels))).map(summarize),
+    [result, times, layout],
+  );
   const shown = useMemo(() => {
     const chosen = rows.filter(({ name }) => name === alone);
     return chosen.length > 0 ? chosen : rows.slice(0, SERIES_MAX);
@@ -97,7 +101,6 @@ export function ChartTab({ query, result, times, unit }: Props) {
   );
   const markers = useChangeMarkers(namespaces.size === 1 ? { namespace: [...namespaces][0] } : null);
 
-  const layout = useMemo(() => layOut(result), [result]);
   const columns = useMemo(
     (): Column<Row>[] => [
       { title: '', width: 32, render: ({ color }) => <i className="swatch" style={{ background: color }} /> },

@@ -35,6 +35,12 @@ export function layOut(series: { metric: Labels }[]): LabelLayout {
   };
 }
 
+/** The labels that set a series apart. */
+export function ownLabels({ distinct }: LabelLayout, labels: Labels): Labels {
+  const names = distinct.filter((name) => Object.hasOwn(labels, name));
+  return Object.fromEntries(names.map((name) => [name, labels[name] ?? '']));
+}
+
 export function CommonLabels({ layout }: { layout: LabelLayout }) {
   const { __name__: name, ...labels } = layout.common;
   if (Object.keys(layout.common).length === 0) return null;
@@ -47,17 +53,17 @@ export function CommonLabels({ layout }: { layout: LabelLayout }) {
   );
 }
 
-export function seriesColumn<Row extends { labels?: Labels }>({ distinct }: LabelLayout): Column<Row> {
+export function seriesColumn<Row extends { labels?: Labels }>(layout: LabelLayout): Column<Row> {
   return {
     title: 'Series',
     minWidth: 300,
     value: ({ labels = {} }) => seriesName(labels),
     render({ labels: all = {} }) {
-      const own = distinct.filter((name) => Object.hasOwn(all, name));
-      const { __name__: name, ...labels } = Object.fromEntries(own.map((name) => [name, all[name] ?? '']));
+      const own = ownLabels(layout, all);
+      const { __name__: name, ...labels } = own;
       return (
         <span className="row metrics-labels">
-          {own.length === 0 ? <span className="muted">No labels</span> : name}
+          {Object.keys(own).length === 0 ? <span className="muted">No labels</span> : name}
           <LabelList labels={labels} onPick={filterBy} nowrap />
         </span>
       );
