@@ -89,8 +89,8 @@ struct connection {
 
 #define RING_BYTES (8 << 20)
 #define CHUNK_BYTES 8192
-// Of a system call. Only the length of the rest is reported.
-#define CAPTURED_BYTES_MAX (16 * CHUNK_BYTES)
+// From the start of a system call, while the ring has room. Of the rest, only the last chunk is copied.
+#define CAPTURED_BYTES_MAX (128 * CHUNK_BYTES)
 #define VECTORS_MAX 1024
 
 struct {
@@ -198,12 +198,26 @@ __noinline int emit(struct transfer *transfer, u64 address, u64 length) {
     return 0;
 }
 
+// Once the budget is spent, passes over all but the last chunk, which may hold what follows a large body, such as gRPC's status.
+// Returns how many of the current buffer's `length` bytes that takes.
+__noinline int pass_to_tail(struct transfer *transfer, u64 length) {
+    if (!transfer || transfer->budget || transfer->left <= CHUNK_BYTES)
+        return 0;
+    u32 passed = transfer->left - CHUNK_BYTES, here = passed < length ? passed : length;
+    emit(transfer, 0, passed);
+    transfer->skip = passed - here;
+    return here;
+}
+
 __noinline int emit_buffer(struct transfer *transfer, u64 address, u64 length) {
     if (!transfer)
         return 0;
     u64 offset = length < transfer->skip ? length : transfer->skip;
     transfer->skip -= offset;
-    for (int i = 0; i < CAPTURED_BYTES_MAX / CHUNK_BYTES && offset < length && transfer->left && transfer->budget; i++) {
+    for (int i = 0; i < CAPTURED_BYTES_MAX / CHUNK_BYTES + 2 && offset < length && transfer->left; i++) {
+        offset += pass_to_tail(transfer, length - offset);
+        if (offset >= length)
+            break;
         u64 chunk = length - offset < transfer->left ? length - offset : transfer->left;
         emit(transfer, address + offset, chunk < CHUNK_BYTES ? chunk : CHUNK_BYTES);
         offset += CHUNK_BYTES;
@@ -218,7 +232,7 @@ struct user_iovec {
 __noinline int emit_vectors(struct transfer *transfer, u64 address, u64 count) {
     if (!transfer)
         return 0;
-    for (u64 i = 0; i < VECTORS_MAX && i < count && transfer->left && transfer->budget && !transfer->has_stopped; i++) {
+    for (u64 i = 0; i < VECTORS_MAX && i < count && transfer->left && !transfer->has_stopped; i++) {
         struct user_iovec vector;
         if (bpf_probe_read_user(&vector, sizeof(vector), (struct user_iovec *)address + i))
             break;
@@ -265,8 +279,8 @@ static __always_inline bool begin(struct transfer *transfer, struct connection *
     transfer->event.kind = kind;
     transfer->first_flags = transfer->event.flags;
     // Bulk data must not crowd out the requests of other connections.
-    bool is_crowded = bpf_ringbuf_query(&events, BPF_RB_AVAIL_DATA) > RING_BYTES / 2;
-    transfer->budget = is_crowded ? CHUNK_BYTES : CAPTURED_BYTES_MAX;
+    u64 used = bpf_ringbuf_query(&events, BPF_RB_AVAIL_DATA);
+    transfer->budget = used > RING_BYTES / 2 ? CHUNK_BYTES : used > RING_BYTES / 4 ? CAPTURED_BYTES_MAX / 8 : CAPTURED_BYTES_MAX;
     return true;
 }
 
