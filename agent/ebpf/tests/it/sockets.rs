@@ -57,7 +57,7 @@ fn names(spans: &[Span]) -> Vec<&str> {
 }
 
 /// A key and its certificate in one file.
-fn certificate(dir: &TempDir) -> String {
+pub fn certificate(dir: &TempDir) -> String {
     let args = "req -x509 -days 1 -nodes -newkey ec -pkeyopt ec_paramgen_curve:P-256 -subj /CN=test \
                 -addext subjectAltName=IP:127.0.0.1 -keyout -";
     let path = dir.path().join("tls.pem");
