@@ -43,7 +43,7 @@ pub(crate) fn detect(bytes: &[u8]) -> Option<bool> {
         b'B' => Some(
             skip_name(&mut body)? && skip_name(&mut body)? && {
                 let formats = body.u16()?;
-                usize::from(formats) * 2 + 4 <= body.0.len().max(length) && (formats == 0 || body.u16()? <= 1)
+                usize::from(formats) * 2 + 4 <= length && (formats == 0 || body.u16()? <= 1)
             },
         ),
         // A driver may first close or describe a statement.
@@ -88,6 +88,8 @@ pub(crate) struct Postgres {
     start_ns: Option<u64>,
     /// The response is one byte, which accepts or declines.
     is_negotiating_encryption: bool,
+    /// The server skips the rest of a pipeline after an error.
+    has_failed: bool,
 }
 
 impl Postgres {
@@ -151,6 +153,9 @@ impl Postgres {
     }
 
     fn response(&mut self, kind: u8, body: Reader<'_>, cx: &mut Context<'_>) {
+        // A `Sync` that got no response must not shift all later ones.
+        while b"1CsI".contains(&kind) && self.open.pop_front_if(|open| matches!(open, Open::Sync)).is_some() {
+        }
         match (kind, self.open.front()) {
             (b'1', Some(Open::Parse(_))) => drop(self.open.pop_front()),
             (b'C' | b's' | b'I', Some(Open::Execute(_))) => {
@@ -174,6 +179,7 @@ impl Postgres {
         let code = std::iter::from_fn(|| fields.c_string()).find_map(|field| field.strip_prefix(b"C"));
         let code = code.filter(|code| code.len() == 5 && code.iter().all(u8::is_ascii_alphanumeric));
         let code = name(code.unwrap_or(b"XX000"));
+        self.has_failed = true;
         // An error in `Parse` or `Bind` fails the `Execute` that follows.
         let next = self.open.iter().position(|open| !matches!(open, Open::Parse(_)));
         if let Some(index) = next.filter(|&index| matches!(self.open[index], Open::Execute(_))) {
@@ -191,11 +197,12 @@ impl Postgres {
     }
 
     fn ready(&mut self, cx: &mut Context<'_>) {
+        let has_failed = mem::take(&mut self.has_failed);
         while let Some(open) = self.open.pop_front() {
             let is_last = open.ends_when_ready();
             match open {
                 Open::Query(request) => cx.finish(request),
-                // After an error, the server skips the rest of a pipeline.
+                Open::Execute(request) if !has_failed => cx.abandon(request, Ending::Lost),
                 Open::Execute(request) => {
                     cx.finish(Request { error: SmolStr::new_static("pipeline_aborted"), ..request })
                 }

@@ -111,6 +111,19 @@ fn a_joined_connection_has_unknown_statements() {
 }
 
 #[test]
+fn a_sync_that_the_server_ignores_shifts_nothing() {
+    let script = [
+        client(bytes![parse("", "COPY t FROM STDIN"), execute("")]),
+        server(plain("12G")),
+        client(plain("SdcS")),
+        server(plain("CZ")),
+        client(bytes![parse("", "SELECT 1"), execute(""), plain("S")]),
+        server(plain("12DCZ")),
+    ];
+    check(&script, &["COPY t", "SELECT"]);
+}
+
+#[test]
 fn long_statements_and_lost_rows() {
     let script = [
         client(query(&format!("INSERT INTO t VALUES ('{}')", "secret".repeat(9000)))),
