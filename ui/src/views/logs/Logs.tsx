@@ -1,5 +1,221 @@
+import { useState } from 'react';
+import { logql } from '../../api/query';
+import { useFetch, type Fetched } from '../../api/useFetch';
+import { TimeChart } from '../../chart/TimeChart';
+import type { Series } from '../../chart/types';
+import { Async, Empty } from '../../components/Async';
+import { Button, LinkButton } from '../../components/Button';
+import { Checkbox, Select } from '../../components/Form';
+import { Icon } from '../../components/Icon';
 import { Page } from '../../components/Page';
+import { Panel } from '../../components/Panel';
+import { Tabs } from '../../components/Tabs';
+import { QueryBar } from '../../editor/Editor';
+import { formatCount } from '../../lib/format';
+import { links } from '../../lib/links';
+import { quote } from '../../lib/quote';
+import { setParams, useChoice, useParam } from '../../lib/router';
+import { withoutComments } from '../../lib/syntax';
+import { AddToDashboard } from '../dashboards/AddToDashboard';
+import { Context } from './Context';
+import { Facets } from './Facets';
+import { Live } from './Live';
+import { LogResults } from './LogsPanel';
+import { Patterns } from './Patterns';
+import { countQuery, isMetricQuery, withFilter, withStage, type Pick } from './query';
+import { LINES_MAX, useLines, type PagedLines } from './useLines';
+import { Volume } from './Volume';
+
+const LIMITS = [100, 1000, 5000, 20_000, 100_000];
+const LIMIT_DEFAULT = 1000;
+const ORDERS = [
+  ['backward', 'Newest first'],
+  ['forward', 'Oldest first'],
+] as const;
+
+const run = (query: string): void => setParams({ query, line: null });
+
+function Actions({ query, isMetric }: { query: string; isMetric: boolean }) {
+  return (
+    <>
+      <LinkButton
+        quiet
+        icon="alerts"
+        to={links.newRule(isMetric ? query : `${countQuery(query, '5m')} > 0`, 'logql')}
+      >
+        Create rule
+      </LinkButton>
+      <AddToDashboard query={query} language="logql" type={isMetric ? 'timeseries' : 'logs'} />
+    </>
+  );
+}
+
+function Start() {
+  const labels = useFetch('labels', (context) => logql.labelNames(context));
+  const none = (
+    <Empty
+      title="No logs in this time range"
+      config="sextant-agent --agent.url http://SEXTANT:9009 --agent.logs.files '/var/log/*.log'"
+    >
+      The Helm chart collects the logs of all pods. On a host, name the files. Loki's push API and OTLP work
+      too.
+    </Empty>
+  );
+  return (
+    <Panel fill>
+      <Async of={labels} empty={none} hideError>
+        {() => (
+          <Empty
+            title="Choose a label's value, or enter a query"
+            config={'{namespace="shop"} |= "timeout" | json | status >= 500'}
+          >
+            A query selects streams by their labels, and then filters and parses their lines.
+          </Empty>
+        )}
+      </Async>
+    </Panel>
+  );
+}
+
+/** Adds a line filter to the query. */
+function Contains({ query }: { query: string }) {
+  const [text, setText] = useState('');
+  return (
+    <form
+      className="search"
+      onSubmit={(event) => {
+        event.preventDefault();
+        if (text) run(withStage(query, `|= ${quote(text)}`));
+        setText('');
+      }}
+    >
+      <Icon name="filter" size={14} />
+      <input
+        aria-label="Line contains"
+        placeholder="Line contains"
+        value={text}
+        onChange={(event) => setText(event.target.value)}
+      />
+    </form>
+  );
+}
+
+function useOptions() {
+  const asked = Math.floor(Number(useParam('limit')[0]));
+  const [direction] = useChoice('direction', ['backward', 'forward']);
+  const live = useParam('live')[0] === 'true';
+  return { limit: asked > 0 ? Math.min(asked, LINES_MAX) : LIMIT_DEFAULT, direction, live };
+}
+
+function LogQuery({ query, lines, onPick }: { query: string; lines: PagedLines; onPick: Pick }) {
+  const { limit, direction, live } = useOptions();
+  const [tab, setTab] = useChoice('tab', ['lines', 'patterns']);
+  const wrap = useParam('wrap')[0] === 'true';
+  const controls = (
+    <div className="toolbar logs-controls">
+      <Contains query={query} />
+      <Checkbox label="Wrap" value={wrap} onChange={(value) => setParams({ wrap: value || null })} />
+      <span className="grow" />
+      {!live && (
+        <>
+          <Select
+            label="Order"
+            value={direction}
+            options={ORDERS}
+            onChange={(value) => setParams({ direction: value })}
+          />
+          <Select
+            label="Limit"
+            value={String(limit)}
+            options={LIMITS.map((count) => [String(count), formatCount(count, 'line')] as const)}
+            onChange={(value) => setParams({ limit: value })}
+          />
+        </>
+      )}
+      <Button
+        icon={live ? 'pause' : 'play'}
+        aria-pressed={live}
+        onClick={() => setParams({ live: !live || null, line: null })}
+      >
+        Live tail
+      </Button>
+    </div>
+  );
+  return (
+    <div className="stack logs-main">
+      {!live && !lines.error && <Volume query={query} />}
+      <Tabs label="Result" tabs={{ lines: 'Lines', patterns: 'Patterns' }} value={tab} onChange={setTab}>
+        <Actions query={query} isMetric={false} />
+      </Tabs>
+      <Panel flush fill>
+        {tab === 'lines' && controls}
+        {tab === 'patterns' ? (
+          <Patterns query={query} onEdit={(edited) => setParams({ query: edited, tab: null, line: null })} />
+        ) : live ? (
+          // A socket that is refused gives no reason, so the tail waits for the query to succeed over HTTP.
+          <Async of={lines} hideError>
+            {() => <Live key={query} query={query} wrap={wrap} onPick={onPick} />}
+          </Async>
+        ) : (
+          <LogResults
+            of={lines}
+            query={query}
+            wrap={wrap}
+            onPick={onPick}
+            hideError
+            empty={<Empty title="No lines match">Remove a filter, or choose another time range.</Empty>}
+          />
+        )}
+      </Panel>
+    </div>
+  );
+}
+
+function MetricQuery({ query, series }: { query: string; series: Fetched<Series[]> }) {
+  const unit = /\bbytes_rate\b/.test(query)
+    ? 'binBps'
+    : /\bbytes_over_time\b/.test(query)
+      ? 'bytes'
+      : undefined;
+  return (
+    <Panel
+      title="Chart"
+      note={series.data && formatCount(series.data.length, 'series', 'series')}
+      actions={<Actions query={query} isMetric />}
+    >
+      <Async of={series} hideError empty={<Empty title="No series match" />}>
+        {(found) => <TimeChart label="Result" series={found} unit={unit} height={360} />}
+      </Async>
+    </Panel>
+  );
+}
 
 export default function Logs() {
-  return <Page title="Logs" />;
+  const [text] = useParam('query');
+  const query = withoutComments(text) === '' ? '' : text;
+  const { limit, direction, live } = useOptions();
+  const isMetric = isMetricQuery(query);
+  const lines = useLines(isMetric ? null : query, live ? 1 : limit, direction);
+  const series = useFetch(isMetric ? query : null, (context) => logql.range(context, query));
+  const onPick: Pick = (...filter) => run(withFilter(query, ...filter));
+  return (
+    <Page title="Logs" fill>
+      <QueryBar
+        language="logql"
+        placeholder="Enter a LogQL query"
+        value={text}
+        error={lines.error ?? series.error}
+        onRun={run}
+      />
+      {isMetric ? (
+        <MetricQuery query={query} series={series} />
+      ) : (
+        <div className="with-sidebar fill logs-layout">
+          <Facets query={query} onPick={onPick} />
+          {query ? <LogQuery query={query} lines={lines} onPick={onPick} /> : <Start />}
+        </div>
+      )}
+      <Context />
+    </Page>
+  );
 }

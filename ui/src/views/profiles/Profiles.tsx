@@ -1,5 +1,198 @@
+import { useEffect } from 'react';
+import { pprofFile, profileTypes, rawFlame, typeOf, type Baseline } from '../../api/profiles';
+import { useAction, useFetch } from '../../api/useFetch';
+import { Async, Empty, ErrorNotice, Notice } from '../../components/Async';
+import { Button } from '../../components/Button';
+import { SearchInput } from '../../components/Form';
 import { Page } from '../../components/Page';
+import { Panel } from '../../components/Panel';
+import { Tabs } from '../../components/Tabs';
+import { QueryBar } from '../../editor/Editor';
+import { cx, download } from '../../lib/dom';
+import { formatClock, formatCount, formatTime, formatValue } from '../../lib/format';
+import { setRange, useRange } from '../../lib/range';
+import { CPU_PROFILE } from '../../lib/related';
+import { setParams, useChoice, useParam } from '../../lib/router';
+import type { TimeRange } from '../../lib/time';
+import { BaselineBar, setBaseRange, useBaseline } from './BaselineBar';
+import type { Flame } from './flame';
+import { FlameGraph } from './FlameGraph';
+import { Selection } from './Selection';
+import { Timeline } from './Timeline';
+import { TopTable } from './TopTable';
+import { useFlame } from './useFlame';
+
+const TABS = { both: 'Both', flame: 'Flame graph', table: 'Top table' };
+/** The server merges smaller frames into ones named `other`. */
+const NODES_MAX = 65_536;
+
+const NO_PROFILES = (
+  <Panel>
+    <Empty
+      title="No profiles in this time range"
+      config="sextant-agent --agent.url http://SEXTANT:9009 --agent.ebpf.profiling"
+    >
+      The agent profiles any process with eBPF, and scrapes /debug/pprof. Pyroscope's SDKs can send to Sextant
+      too.
+    </Empty>
+  </Panel>
+);
+
+const edit = (query: string): void => setParams({ query, frame: null });
+
+function rangeText({ from, to }: TimeRange): string {
+  const sameDay = new Date(from).toDateString() === new Date(to).toDateString();
+  return `${formatTime(from)} to ${sameDay ? formatClock(to) : formatTime(to)}`;
+}
+
+function Timelines({ query, base }: { query: string; base?: Baseline }) {
+  const range = useRange();
+  if (!base) return <Timeline title="Timeline" query={query} range={range} onZoom={setRange} />;
+  return (
+    <div className="columns-2">
+      <Timeline
+        title="Baseline"
+        note={rangeText(base.range)}
+        {...base}
+        onZoom={setBaseRange}
+        color="var(--series-9)"
+      />
+      <Timeline title="Comparison" note={rangeText(range)} query={query} range={range} onZoom={setRange} />
+    </div>
+  );
+}
+
+function Result({ flame }: { flame: Flame }) {
+  const [tab, setTab] = useChoice('tab', ['both', 'flame', 'table']);
+  const [search, setSearch] = useParam('function');
+  const { total, baseTotal } = flame.root;
+  const totals = (flame.isDiff ? [baseTotal, total] : [total]).map((value) => formatValue(value, flame.unit));
+  return (
+    <>
+      {flame.isDiff && (baseTotal === 0 || total === 0) && (
+        <Notice tone="warning">The {total === 0 ? 'comparison' : 'baseline'} has no profiles.</Notice>
+      )}
+      <Panel
+        title={flame.isDiff ? 'Diff' : 'Profile'}
+        note={`${totals.join(' → ')} in total`}
+        flush
+        fill
+        actions={
+          <>
+            <SearchInput label="Find a function" value={search} onChange={setSearch} />
+            <Tabs label="Layout" compact tabs={TABS} value={tab} onChange={setTab} />
+          </>
+        }
+      >
+        <div className={cx('profiles-result', tab === 'both' && 'both')}>
+          {tab !== 'flame' && (
+            <TopTable flame={flame} search={search} onSearch={setSearch} narrow={tab === 'both'} />
+          )}
+          {tab !== 'table' && <FlameGraph flame={flame} search={search} />}
+        </div>
+      </Panel>
+    </>
+  );
+}
 
 export default function Profiles() {
-  return <Page title="Profiles" />;
+  const [text] = useParam('query');
+  const query = text.trim() && text;
+  const range = useRange();
+  const { base, error: rangeError } = useBaseline(query);
+  const [spanIds] = useParam('spans');
+  const spans = base ? [] : spanIds.split(',').filter(Boolean);
+  const types = useFetch('types', profileTypes);
+  const loaded = useFlame(query, { maxNodes: NODES_MAX, base, spans });
+  // A diff's error does not say which side has it.
+  const baseCheck = useFetch(base && base.query !== query ? base.query : null, (context) =>
+    rawFlame(context, base?.query ?? '', { maxNodes: 1 }),
+  );
+  const pprof = useAction(async () => {
+    const name = typeOf(query)
+      .split(':', 2)
+      .join('-')
+      .replace(/[^\w-]/g, '_');
+    download(`${name}.pb.gz`, await pprofFile(query, range, loaded.data?.ignoredSpans ? [] : spans));
+  });
+
+  const firstType = types.data?.find((type) => type === CPU_PROFILE) ?? types.data?.[0];
+  useEffect(() => {
+    if (!query && firstType) setParams({ query: `${firstType}{}` }, { replace: true });
+  }, [query, firstType]);
+
+  const toggleDiff = (): void => {
+    const [from, to] = [Math.floor(range.from), Math.ceil(range.to)];
+    const previous = { baseFrom: Math.max(0, 2 * from - to), baseTo: from - 1 };
+    setParams({
+      frame: null,
+      sort: null,
+      ...(base ? { baseQuery: null, baseFrom: null, baseTo: null } : previous),
+    });
+  };
+  const none = (
+    <Panel>
+      <Empty title="No profiles match">Choose another type, service or time range.</Empty>
+    </Panel>
+  );
+  return (
+    <Page title="Profiles" fill>
+      <QueryBar
+        language="profile"
+        placeholder={`${CPU_PROFILE}{service_name="checkout"}`}
+        value={text}
+        error={baseCheck.error ? undefined : loaded.error}
+        onRun={edit}
+      >
+        {base && <span className="profiles-side">Comparison</span>}
+      </QueryBar>
+      {base && <BaselineBar base={base} query={query} error={baseCheck.error} rangeError={rangeError} />}
+      {query ? (
+        <>
+          <div className="toolbar">
+            <Selection query={query} types={types.data ?? []} onEdit={edit} />
+            {spans.length > 0 && (
+              <Button icon="close" title="Show all samples" onClick={() => setParams({ spans: null })}>
+                Samples of {formatCount(spans.length, 'span')}
+              </Button>
+            )}
+            <span className="grow" />
+            <Button
+              aria-pressed={Boolean(base)}
+              title="Compare with the time before, or with another selector"
+              onClick={toggleDiff}
+            >
+              Diff
+            </Button>
+            <Button icon="download" disabled={!loaded.data?.flame || pprof.busy} onClick={() => pprof.run()}>
+              Download pprof
+            </Button>
+          </div>
+          <ErrorNotice error={pprof.error} />
+          {!loaded.error && loaded.data?.flame !== null && <Timelines query={query} base={base} />}
+          <Async
+            of={loaded}
+            hideError
+            empty={types.data?.length === 0 ? NO_PROFILES : none}
+            isEmpty={({ flame }) => !flame}
+          >
+            {({ flame, ignoredSpans }) => (
+              <>
+                {ignoredSpans && (
+                  <Notice>
+                    No sample is labelled with these spans, so this shows all samples of the query.
+                  </Notice>
+                )}
+                {flame && <Result flame={flame} />}
+              </>
+            )}
+          </Async>
+        </>
+      ) : (
+        <Async of={types} empty={NO_PROFILES}>
+          {() => null}
+        </Async>
+      )}
+    </Page>
+  );
 }

@@ -1,5 +1,173 @@
+import { rawTrace, traceMetrics } from '../../api/traces';
+import { useFetch } from '../../api/useFetch';
+import { TimeChart } from '../../chart/TimeChart';
+import { Async, Empty, Notice } from '../../components/Async';
+import { LinkButton } from '../../components/Button';
 import { Page } from '../../components/Page';
+import { Panel } from '../../components/Panel';
+import { Tabs } from '../../components/Tabs';
+import { QueryBar } from '../../editor/Editor';
+import { formatCount } from '../../lib/format';
+import { links } from '../../lib/links';
+import { navigate, useChoice, useParam } from '../../lib/router';
+import { mask } from '../../lib/syntax';
+import { AddToDashboard } from '../dashboards/AddToDashboard';
+import { Compare, Differences } from './Compare';
+import { toComparison } from './comparison';
+import { loadChart, unitOf } from './metrics';
+import { kindOf, traceIdOf, withStage } from './query';
+import { Filters, Results } from './Search';
+import { toTrace } from './trace';
+import { TraceView } from './TraceView';
+import { useSearch } from './useSearch';
+
+const TABS = { traces: 'Traces', compare: 'What sets slow spans apart' };
+const LIMIT_DEFAULT = 100;
+const LIMIT_MAX = 1000;
+const PLACEHOLDER = 'Enter a TraceQL query, such as { status = error }, or a trace id';
+
+/** `typed` is the query, if that was the id. `search` is the query that found the trace. */
+function TracePage({ id, typed, search }: { id: string; typed?: string; search: string }) {
+  const fetched = useFetch(id, async ({ signal }) => toTrace(await rawTrace(signal, id)), { timeless: true });
+  const root = fetched.data?.spans[0];
+  const missing = (
+    <Panel>
+      <Empty title="Trace not found">
+        It may not have been sampled, may not have arrived yet, or may have expired.
+      </Empty>
+    </Panel>
+  );
+  return (
+    <Page
+      title={root ? `${root.service} ${root.name}` : 'Trace'}
+      crumbs={[{ title: 'Traces', to: links.traces({ query: search }) }]}
+      timeless
+      fill
+    >
+      {typed && (
+        <QueryBar
+          language="traceql"
+          placeholder={PLACEHOLDER}
+          value={typed}
+          onRun={(query) => navigate(links.traces({ query }))}
+        />
+      )}
+      <Async of={fetched} empty={missing} isEmpty={(trace) => !trace}>
+        {(trace) => trace && <TraceView id={id.padStart(32, '0')} trace={trace} query={search} />}
+      </Async>
+    </Page>
+  );
+}
+
+function Actions({ query, rule }: { query: string; rule: string }) {
+  return (
+    <>
+      <LinkButton quiet icon="alerts" to={links.newRule(rule, 'traceql')}>
+        Create rule
+      </LinkButton>
+      <AddToDashboard
+        query={query}
+        language="traceql"
+        type={query === rule ? 'timeseries' : 'table'}
+        unit={unitOf(query)}
+      />
+    </>
+  );
+}
+
+function QueryPage() {
+  const [query, setQuery] = useParam('query');
+  const [tab, setTab] = useChoice('tab', ['traces', 'compare']);
+  const asked = Math.floor(Number(useParam('limit')[0]));
+  const limit = asked > 0 ? Math.min(asked, LIMIT_MAX) : LIMIT_DEFAULT;
+  const kind = kindOf(query);
+  // The comparison's own queries would put an error's position elsewhere, so a small search checks the query.
+  const found = useSearch(
+    kind === 'search' ? query.trim() && query : null,
+    tab === 'traces' ? limit : 1,
+    tab === 'traces',
+  );
+  const chart = useFetch(kind === 'metrics' ? query : null, (context) => loadChart(context, query));
+  const comparison = useFetch(kind === 'comparison' ? query : null, async (context) =>
+    toComparison((await traceMetrics(context, query)).series),
+  );
+  return (
+    <Page title="Traces" fill>
+      <QueryBar
+        language="traceql"
+        placeholder={PLACEHOLDER}
+        value={query}
+        error={found.error ?? chart.error ?? comparison.error}
+        onRun={setQuery}
+      />
+      <Filters query={query} />
+      {kind === 'search' && (
+        <>
+          <Tabs label="Result" tabs={TABS} value={tab} onChange={setTab}>
+            <LinkButton
+              quiet
+              icon="metrics"
+              to={links.traces({ query: withStage(query, 'quantile_over_time(duration, 0.5, 0.9, 0.99)') })}
+            >
+              Chart percentiles
+            </LinkButton>
+            <Actions query={query || '{}'} rule={withStage(query, 'rate() > 0')} />
+          </Tabs>
+          {tab === 'traces' ? (
+            <Results query={query} found={found} limit={limit} />
+          ) : (
+            !found.error && <Compare query={query} />
+          )}
+        </>
+      )}
+      {kind === 'metrics' && !chart.error && (
+        <Panel
+          title="Chart"
+          note={chart.data && formatCount(chart.data.series.length, 'series', 'series')}
+          actions={<Actions query={query} rule={query} />}
+        >
+          <Async
+            of={chart}
+            empty={<Empty title="No spans match" />}
+            isEmpty={({ series }) => series.length === 0}
+          >
+            {({ series, exemplars, message }) => (
+              <>
+                {message && <Notice tone="warning">{message}</Notice>}
+                <TimeChart
+                  label="Result"
+                  series={series}
+                  exemplars={exemplars}
+                  unit={unitOf(query)}
+                  height={360}
+                />
+              </>
+            )}
+          </Async>
+        </Panel>
+      )}
+      {kind === 'comparison' && !comparison.error && (
+        <Panel title="What sets the selected spans apart" flush fill>
+          <Async of={comparison}>
+            {(result) => (
+              <Differences
+                comparison={result}
+                query={query.slice(0, mask(query).search(/\|\s*compare/)).trim()}
+                title="Selected spans"
+              />
+            )}
+          </Async>
+        </Panel>
+      )}
+    </Page>
+  );
+}
 
 export default function Traces() {
-  return <Page title="Traces" />;
+  const [query] = useParam('query');
+  const [trace] = useParam('trace');
+  const typed = traceIdOf(query);
+  const id = trace.trim().toLowerCase() || typed;
+  if (!id) return <QueryPage />;
+  return <TracePage key={id} id={id} typed={typed && query} search={typed ? '' : query} />;
 }
