@@ -3,7 +3,7 @@
 import type { Labels } from '../lib/quote';
 import { CPU_PROFILE } from '../lib/related';
 import type { TimeRange } from '../lib/time';
-import { request, requestJson } from './client';
+import { ApiError, request, requestJson } from './client';
 import type { FetchContext } from './useFetch';
 
 function call<T>(method: string, json: object, signal: AbortSignal): Promise<T> {
@@ -19,9 +19,15 @@ export function typeOf(query: string): string {
 }
 
 function selection(query: string, range: TimeRange) {
-  // Blanks in place of the type keep the position of an error.
-  const labelSelector = query.replace(/^[^{]*/, (type) => type.replace(/./g, ' '));
-  return { profileTypeID: typeOf(query), labelSelector: labelSelector.trimEnd(), ...during(range) };
+  return { profileTypeID: typeOf(query), labelSelector: query.replace(/^[^{]*/, ''), ...during(range) };
+}
+
+/** The server counts an error's column from the start of the selector, and the editor from that of the query. */
+function locate(error: unknown, query: string): never {
+  if (!(error instanceof ApiError)) throw error;
+  const found = /^invalid selector `.*`: 1:(\d+)(: parse error.*)$/s.exec(error.message);
+  if (!found) throw error;
+  throw new ApiError(error.status, `1:${Number(found[1]) + Math.max(0, query.indexOf('{'))}${found[2]}`);
 }
 
 export async function profileTypes({ signal, range }: FetchContext): Promise<string[]> {
@@ -89,12 +95,13 @@ export async function rawFlame(
     : spans.length > 0
       ? ['SelectMergeSpanProfile', { ...right, spanSelector: spans }]
       : ['SelectMergeStacktraces', right];
-  return (await call<{ flamegraph?: RawFlame }>(method, json, signal)).flamegraph ?? {};
+  const response = call<{ flamegraph?: RawFlame }>(method, json, signal);
+  return (await response.catch((error: unknown) => locate(error, query))).flamegraph ?? {};
 }
 
 /** The merged profile as a file for `go tool pprof`. */
 export async function pprofFile(query: string, range: TimeRange, spans: string[]): Promise<Blob> {
   const { profileTypeID, labelSelector, start, end } = selection(query, range);
-  const params = { query: profileTypeID + labelSelector.trim(), from: start, until: end, spanId: spans };
+  const params = { query: profileTypeID + labelSelector, from: start, until: end, spanId: spans };
   return (await request('pyroscope/render', { params: { ...params, format: 'pprof' } })).blob();
 }

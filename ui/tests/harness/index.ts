@@ -1,6 +1,6 @@
 // Fixtures for all specs. A test fails on a console error, a CSP violation, a script dialog or a request to another host.
 
-import { test as base, expect, type Page, type WorkerFixture } from '@playwright/test';
+import { test as base, expect, type Locator, type Page, type WorkerFixture } from '@playwright/test';
 import { attach, Server, startServer, type StartOptions } from './server';
 
 export { expect };
@@ -92,6 +92,17 @@ export async function runQuery(page: Page, query: string, label = 'Query'): Prom
   const editor = page.getByRole('textbox', { name: label, exact: true });
   await editor.fill(query);
   await editor.press('Control+Enter');
+}
+
+/** Replaces the text of the query editor, and accepts a completion. Returns the editor. */
+export async function complete(page: Page, typed: string, option: string): Promise<Locator> {
+  const editor = page.getByRole('textbox', { name: 'Query', exact: true });
+  await editor.fill(typed);
+  await expect(async () => {
+    await editor.press('Control+Space');
+    await page.locator('.cm-completionLabel').getByText(option, { exact: true }).click({ timeout: 3000 });
+  }).toPass({ timeout: 30_000 });
+  return editor;
 }
 
 /** Waits until nothing has been loading for a moment. */

@@ -94,6 +94,17 @@ export class Server {
     return this.post('/loki/api/v1/push', { streams: [{ stream: labels, values }] }, headers);
   }
 
+  /** CPU time by stack, such as `main;serve`, in samples of 10 ms. `name` is a service and labels, such as `shop{pod=a}`. */
+  pushProfile(name: string, time: number, stacks: Record<string, number>, headers?: Headers) {
+    const from = Math.floor(time / 1000);
+    const search = new URLSearchParams({ name, from: `${from}`, until: `${from + 10}`, format: 'folded' });
+    const lines = Object.entries(stacks).map(([stack, count]) => `${stack} ${count}\n`);
+    return this.post(`/ingest?${search.toString()}`, lines.join(''), {
+      'Content-Type': 'text/plain',
+      ...headers,
+    });
+  }
+
   pushSpans(spans: TestSpan[], headers?: Headers) {
     const resourceSpans = spans.map(({ service, resource, start, durationMs, error, kind = 2, ...rest }) => {
       const times = { startTimeUnixNano: nanos(start), endTimeUnixNano: nanos(start + durationMs) };

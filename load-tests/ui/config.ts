@@ -1,0 +1,10 @@
+import config from '../../ui/playwright.config';
+
+export default {
+  ...config,
+  testDir: '.',
+  testMatch: 'targets.ts',
+  outputDir: '../../ui/test-results',
+  timeout: 600_000,
+  expect: { timeout: 120_000 },
+};

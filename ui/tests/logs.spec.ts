@@ -1,0 +1,174 @@
+import { createHash } from 'node:crypto';
+import type { Page } from '@playwright/test';
+import { complete, expect, MARKUP, param, runQuery, test } from './harness';
+
+const TRACE = '4bf92f3577b34da6a3ce929d0e0e4736';
+const MILL = '{app="mill"}';
+
+const rows = (page: Page) => page.getByRole('list', { name: 'Log lines' }).getByRole('listitem');
+
+test.beforeAll(async ({ server }) => {
+  const start = Date.now() - 600_000;
+  const sacks = Array.from({ length: 30 }, (_, i): [number, string] => [
+    start + i * 1000,
+    JSON.stringify({ level: 'info', msg: `ground sack ${i}`, grain: i % 3 ? 'wheat' : 'rye' }),
+  ]);
+  const jam = JSON.stringify({ level: 'error', msg: 'jammed', grain: MARKUP, trace_id: TRACE });
+  await server.pushLogs({ app: 'mill', wheel: 'north' }, [...sacks, [start + 10_500, jam]]);
+  await server.pushLogs({ app: 'mill', wheel: MARKUP }, [[start, `<b>${MARKUP} is not JSON`]]);
+});
+
+test('facets count the lines, and clicks edit the query', async ({ page, server }) => {
+  await page.goto(server.at('/ui/logs'));
+  await page
+    .getByRole('group', { name: 'Values of service_name' })
+    .getByRole('button', { name: 'mill' })
+    .click();
+  await expect(page.getByText('32 lines', { exact: true })).toBeVisible();
+  await expect(page.getByRole('figure', { name: 'Volume' }).getByRole('button')).toHaveText([
+    'error',
+    'info',
+    'unknown',
+  ]);
+
+  await page.getByRole('button', { name: 'grain', exact: true }).click();
+  const grains = page.getByRole('group', { name: 'Values of grain' });
+  await expect(grains).toHaveText(`wheat20rye10${MARKUP}1`);
+  await grains.getByTitle(MARKUP, { exact: true }).click();
+  await expect(page.getByRole('textbox', { name: 'Query' })).toHaveText(
+    `{service_name="mill"} | json | grain=${JSON.stringify(MARKUP)}`,
+  );
+  await expect(rows(page)).toHaveText([/jammed/]);
+
+  await page.goBack();
+  await page.getByRole('button', { name: 'wheel', exact: true }).click();
+  await page.getByRole('button', { name: 'Exclude north' }).click();
+  await expect(rows(page)).toHaveCount(1);
+  await expect(rows(page)).toContainText(`<b>${MARKUP} is not JSON`);
+});
+
+test('an opened line has its fields, context and trace', async ({ page, server }) => {
+  await page.goto(server.at('/ui/logs', { query: `${MILL} # a comment` }));
+  await page.getByRole('textbox', { name: 'Line contains' }).fill('jam');
+  await page.keyboard.press('Enter');
+  await expect(rows(page).locator('mark')).toHaveText(['jam']);
+  await rows(page).getByRole('button').press('Enter');
+  await page.getByRole('button', { name: 'Show context' }).click();
+  await page.reload();
+  const context = page.getByRole('list', { name: 'Context' }).getByRole('listitem');
+  await expect(context).toHaveCount(31);
+  await expect(context.nth(10)).toContainText('ground sack 10');
+  await expect(context.nth(11)).toHaveAttribute('aria-current', 'true');
+  await page.keyboard.press('Escape');
+
+  await page.getByRole('button', { name: 'Filter by msg=jammed' }).click();
+  await expect.poll(() => param(page, 'query')).toBe(`${MILL} |= "jam" | json | msg="jammed"`);
+  await page.getByRole('link', { name: 'Open trace' }).click();
+  await expect.poll(() => param(page, 'trace')).toBe(TRACE);
+});
+
+test('a pattern becomes a filter', async ({ page, server }) => {
+  await page.goto(server.at('/ui/logs', { query: MILL, tab: 'patterns' }));
+  await page
+    .getByRole('row', { name: /ground sack/ })
+    .getByRole('button', { name: 'Hide these lines' })
+    .click();
+  await expect(rows(page)).toHaveText([/jammed/, /is not JSON/]);
+  await page.goBack();
+  await page
+    .getByRole('row', { name: /is not JSON/ })
+    .getByRole('button', { name: 'Show these lines' })
+    .click();
+  await expect(rows(page)).toHaveText([/is not JSON/]);
+});
+
+test('more lines load once each, also if pages end among equal timestamps', async ({ page, server }) => {
+  const start = Date.now() - 60_000;
+  const texts = Array.from({ length: 14 }, (_, i) => `tick ${i}`);
+  await server.pushLogs(
+    { app: 'clock' },
+    texts.map((text, i) => [start + Math.floor(i / 4), text]),
+  );
+  for (const direction of ['backward', 'forward']) {
+    await page.goto(server.at('/ui/logs', { query: '{app="clock"}', limit: 5, direction }));
+    for (const count of [5, 10]) {
+      await expect(rows(page)).toHaveCount(count);
+      await page.getByRole('button', { name: 'Load more' }).click();
+    }
+    await expect(rows(page).locator('.grow')).toHaveText(
+      direction === 'forward' ? texts : texts.toReversed(),
+    );
+    await expect(page.getByRole('button', { name: 'Load more' })).toBeHidden();
+  }
+});
+
+test('the editor completes and marks errors, and a metric query is a chart', async ({ page, server }) => {
+  await page.goto(server.at('/ui/logs'));
+  await expect(await complete(page, '{whe', 'wheel')).toHaveText('{wheel');
+  await expect(await complete(page, '{app="mill", wheel=', MARKUP)).toHaveText(
+    `{app="mill", wheel=${JSON.stringify(MARKUP)}`,
+  );
+  await expect(await complete(page, `${MILL} | json | grain="r`, 'rye')).toContainText('grain="rye');
+
+  await runQuery(page, `${MILL} |= oops`);
+  await expect(page.getByRole('alert')).toContainText('parse error');
+  await expect(page.locator('.cm-lintRange-error')).toHaveText('oops');
+
+  const query = `sum by (wheel) (count_over_time(${MILL} [5m]))`;
+  await runQuery(page, query);
+  await expect(page.getByRole('group', { name: 'Legend' })).toContainText('wheel="north"');
+  await page.getByRole('link', { name: 'Create rule' }).click();
+  await expect.poll(() => [param(page, 'language'), param(page, 'query')]).toEqual(['logql', query]);
+});
+
+test('live tail works behind a prefix with a credential and a tenant, and resumes', async ({
+  page,
+  start,
+}) => {
+  const token = 'a-token-of-the-tail-test';
+  const digest = createHash('sha256').update(token).digest('hex');
+  const server = await start({
+    prefix: '/behind/it',
+    flags: ['--multi-tenancy', '--auth.file={dir}/auth.yaml'],
+    files: {
+      'auth.yaml': `credentials:\n  - {name: all, token_sha256: "${digest}", tenants: "*", rights: [read, write]}`,
+    },
+  });
+  const push = (tenant: string, text: string) =>
+    server.pushLogs({ app: 'mill' }, [[Date.now(), text, { order: '7' }]], {
+      Authorization: `Bearer ${token}`,
+      'X-Scope-OrgID': tenant,
+    });
+  await push('a', 'first');
+  await page.addInitScript(
+    (header) => sessionStorage.setItem('sextant.authorization:/behind/it/', header),
+    `Bearer ${token}`,
+  );
+  const sockets: { close: () => Promise<void> }[] = [];
+  await page.routeWebSocket(/tail/, (socket) => void sockets.push(socket.connectToServer()));
+  await page.goto(server.at('/ui/logs', { query: MILL, tenant: 'a' }));
+  await page.getByRole('button', { name: 'Live tail' }).click();
+  await expect(page.getByText('Live', { exact: true })).toBeVisible();
+  await push('b', 'of another tenant');
+  await push('a', MARKUP);
+  const texts = rows(page).locator('.logs-row > .grow');
+  await expect(texts).toHaveText([MARKUP, 'first']);
+
+  await sockets[0]?.close();
+  await push('a', 'third');
+  await expect(texts).toHaveText(['third', MARKUP, 'first']);
+  expect(sockets).toHaveLength(2);
+
+  await page.getByText('third').click();
+  await expect(page.getByRole('group', { name: 'Fields of the line' })).toContainText('order7');
+  await push('a', 'fourth');
+  await page.getByRole('button', { name: 'Show new lines' }).click();
+  await expect(texts.first()).toHaveText('fourth');
+});
+
+test('without logs, the view says how to send them', async ({ page, empty }) => {
+  await page.goto(empty.at('/ui/logs'));
+  await expect(page.getByText('--agent.logs.files')).toBeVisible();
+  await runQuery(page, MILL);
+  await expect(page.getByText('No lines match')).toBeVisible();
+});
