@@ -43,6 +43,11 @@ export const links = {
   sql: view<{ query?: string }>('sql'),
   /** Notifications link here too. `around` is RFC 3339, and `workload` is `name` or `kind/name`. */
   changes: view<Scope & { around?: string; window?: string; workload?: string }>('changes'),
+  /** The versions of any object. `object` is `Kind/name`, and `at` chooses the version. */
+  history: (params: Scope & { object: string; at?: string }): Target => ({
+    view: 'changes',
+    params: { ...params },
+  }),
   /** `filter` is an Alertmanager matcher list, such as `{alertname="Down"}`. */
   alerts: view<{ tab?: string; filter?: string; receiver?: string }>('alerts'),
   /** The form for a new rule. */

@@ -1,0 +1,178 @@
+// Finds the pods and services of a workload, and writes the queries for its signals.
+
+import { profileSeries } from '../../api/profiles';
+import { logql, promql } from '../../api/query';
+import { attributeValues } from '../../api/traces';
+import type { FetchContext } from '../../api/useFetch';
+import { links, type Scope, type When } from '../../lib/links';
+import { escapeRegex, matcher, quote, selector, type Labels } from '../../lib/quote';
+import { CPU_PROFILE } from '../../lib/related';
+import type { Target } from '../../lib/router';
+import { durationText, MINUTE } from '../../lib/time';
+
+/** A workload, a service (without `kind`), a pod or a node. `pod` narrows a workload to one of its pods. */
+export interface Subject extends Scope {
+  kind?: string;
+  name: string;
+  pod?: string;
+}
+
+/** A subject, and what its data in a time range says about it. */
+export interface Resolved extends Subject {
+  /** The workloads that it may mean. If there is one, the subject has its cluster, namespace and kind. */
+  matches: Subject[];
+  /** A regular expression for the names of its pods. */
+  pods?: string;
+  /** The service names in the spans of those pods. */
+  services: string[];
+}
+
+const KINDS = ['Deployment', 'StatefulSet', 'DaemonSet', 'CronJob', 'Job', 'ReplicaSet', 'Pod', 'Node'];
+
+/** Reads `name` or `kind/name`, as in the API of changes. */
+export function parseSubject(scope: Scope, text: string): Subject {
+  const [, kind, name = text] = /^([^/]+)\/([^/]+)$/.exec(text) ?? [];
+  const known = KINDS.find((one) => one.toLowerCase() === kind?.toLowerCase());
+  return { cluster: scope.cluster, namespace: scope.namespace, kind: known ?? kind, name };
+}
+
+export function subjectLink(subject: Subject, more: When & { tab?: string } = {}): Target {
+  const { cluster, namespace, kind, name, pod } = subject;
+  return kind === 'Node'
+    ? links.nodes({ cluster, name, ...more })
+    : links.workloads({ cluster, namespace, kind, name, pod, ...more });
+}
+
+/** What Kubernetes appends to the name of a Deployment, and of a CronJob, for the objects that own their pods. */
+export const TEMPLATE_HASH = '-[4-9bcdf]{5,10}';
+export const SCHEDULED_TIME = '-[0-9]{8}';
+const RANDOM = '-[2-9b-df-hj-np-tv-z]{5}';
+const POD_SUFFIXES = new Map([
+  ['Deployment', TEMPLATE_HASH + RANDOM],
+  ['CronJob', SCHEDULED_TIME + RANDOM],
+  ['StatefulSet', '-[0-9]+'],
+  ['DaemonSet', RANDOM],
+  ['ReplicaSet', RANDOM],
+  ['Job', RANDOM],
+]);
+
+/** The workload of a series of `kube_pod_info`, as the built-in rules name it. */
+export function ownerOf(labels: Labels): Subject {
+  const { cluster, namespace, pod = '', created_by_kind: kind, created_by_name: name = '' } = labels;
+  const owner = (kind: string, name: string): Subject => ({ cluster, namespace, kind, name });
+  const before = (suffix: string): string | undefined => new RegExp(`^(.+)${suffix}$`).exec(name)?.[1];
+  if (!kind || kind === '<none>') return owner('Pod', pod);
+  if (kind === 'Node') return owner('Pod', pod.replace(new RegExp(`-${escapeRegex(name)}$`), ''));
+  const deployment = kind === 'ReplicaSet' && before(TEMPLATE_HASH);
+  const cronJob = kind === 'Job' && before(SCHEDULED_TIME);
+  return deployment
+    ? owner('Deployment', deployment)
+    : cronJob
+      ? owner('CronJob', cronJob)
+      : owner(kind, name);
+}
+
+/** The usual pattern of a kind stays short and covers later pods too. Pods that it misses are listed. */
+function podPattern(workloads: Subject[], pods: string[]): string | undefined {
+  const usual = workloads.flatMap(({ kind = '', name }) =>
+    POD_SUFFIXES.has(kind) ? escapeRegex(name) + POD_SUFFIXES.get(kind) : [],
+  );
+  const covered = new RegExp(`^(${usual.join('|')})$`);
+  const others = pods.filter((pod) => !covered.test(pod)).map(escapeRegex);
+  return [...new Set([...usual, ...others])].join('|') || undefined;
+}
+
+/** Kubernetes shortens long names before it adds a suffix. */
+const PREFIX_LENGTH = 40;
+const PODS_MAX = 200;
+
+export async function resolve(context: FetchContext, subject: Subject): Promise<Resolved> {
+  const { cluster, namespace, kind, name } = subject;
+  if (kind === 'Node') return { ...subject, namespace: undefined, matches: [subject], services: [] };
+  const during = durationText(Math.max(5 * MINUTE, context.range.to - context.range.from));
+  const podsLike = async (pattern: string): Promise<Labels[]> => {
+    const info = `kube_pod_info${selector({ cluster, namespace }, matcher('pod', pattern, '=~'))}`;
+    return (await promql.instant(context, `last_over_time(${info}[${during}])`)).map(({ labels }) => labels);
+  };
+  // The other signals are still of use if traces or logs fail.
+  const inSpans = (attribute: string, of: Resolved): Promise<string[]> =>
+    attributeValues(context, `resource.${attribute}`, traceQuery(of)).then(
+      (found) => found.map(({ value }) => value).slice(0, PODS_MAX),
+      () => [],
+    );
+
+  let infos = (await podsLike(`${escapeRegex(name.slice(0, PREFIX_LENGTH))}.*`)).filter((labels) => {
+    const owner = ownerOf(labels);
+    if (kind === 'Pod' && labels.pod === name) return true;
+    if (kind === labels.created_by_kind && name === labels.created_by_name) return true;
+    return owner.name === name && (!kind || owner.kind === kind);
+  });
+  let pods = infos.map(({ pod = '' }) => pod);
+  if (!kind && pods.length === 0) {
+    pods = await inSpans('k8s.pod.name', { ...subject, matches: [], services: [] });
+    const streams = selector({ cluster, namespace, workload: name });
+    if (pods.length === 0) pods = await logql.labelValues(context, 'pod', streams).catch(() => []);
+    if (pods.length > 0) infos = await podsLike(pods.slice(0, PODS_MAX).map(escapeRegex).join('|'));
+  }
+  const owners = infos.map((labels) => ({ ...ownerOf(labels), ...(kind && { kind, name }) }));
+  const matches = [...new Map(owners.map((owner) => [JSON.stringify(owner), owner])).values()];
+  const found = { ...subject, ...(matches.length === 1 && matches[0]), matches, services: [] };
+  const only = subject.pod ?? (kind === 'Pod' && pods.length === 0 ? name : undefined);
+  const pattern = only ? escapeRegex(only) : podPattern(kind ? [subject] : matches, pods);
+  if (!pattern) return found;
+  const services = await inSpans('service.name', { ...found, pods: pattern, services: [name] });
+  return { ...found, pods: pattern, services };
+}
+
+/** Selects the series, streams or profiles of its pods. */
+export function podSelector({ cluster, namespace, kind, name, pods }: Resolved, ...more: string[]): string {
+  if (kind === 'Node') return selector({ cluster, node: name }, ...more);
+  return selector({ cluster, namespace }, matcher('pod', pods ?? escapeRegex(name), '=~'), ...more);
+}
+
+/** An SDK that sends past the agent names no cluster or namespace, so those may be absent. */
+function looseScope({ cluster, namespace }: Scope): Record<string, string[] | undefined> {
+  return { cluster: cluster ? [cluster, ''] : undefined, namespace: namespace ? [namespace, ''] : undefined };
+}
+
+export const SERVED = 'span_kind=~"SPAN_KIND_(SERVER|CONSUMER)"';
+
+/** Selects the span metrics of the requests that it serves. */
+export function requestSelector(of: Resolved, ...more: string[]): string {
+  const service = of.services.length > 1 ? of.services : (of.services[0] ?? of.name);
+  return selector({ service, ...looseScope(of) }, SERVED, ...more);
+}
+
+export function logQuery(of: Resolved): string {
+  return of.pods || of.kind === 'Node'
+    ? podSelector(of)
+    : selector({ service_name: of.name, ...looseScope(of) });
+}
+
+/** A TraceQL search for its spans that meet further conditions. */
+export function traceQuery(of: Resolved, ...more: string[]): string {
+  const byPod = of.pods !== undefined && of.services.length > 0;
+  const own = byPod
+    ? `resource.k8s.pod.name =~ ${quote(of.pods ?? '')}`
+    : `resource.${of.kind === 'Node' ? 'k8s.node.name' : 'service.name'} = ${quote(of.name)}`;
+  const within = (attribute: string, value?: string): string[] =>
+    value ? [`(${attribute} = ${quote(value)} || ${attribute} = nil)`] : [];
+  const scope = [
+    ...within('resource.k8s.namespace.name', of.namespace),
+    ...within('resource.k8s.cluster.name', of.cluster),
+  ];
+  return `{ ${[own, ...more, ...scope].join(' && ')} }`;
+}
+
+/** A query for each type of profile that it has, CPU time first. */
+export async function profileQueries(context: FetchContext, of: Resolved): Promise<string[]> {
+  const byService = selector({ service_name: of.services[0] ?? of.name, ...looseScope(of) });
+  const onlyPods = of.kind === 'Node' || of.pod !== undefined;
+  for (const labels of onlyPods ? [podSelector(of)] : [podSelector(of), byService]) {
+    const series = await profileSeries(context, [labels], ['__profile_type__']);
+    const rank = (type: string): number => (type === CPU_PROFILE ? 0 : type.includes('cpu') ? 1 : 2);
+    const types = series.map(({ __profile_type__: type = '' }) => type).sort((a, b) => rank(a) - rank(b));
+    if (types.length > 0) return types.map((type) => type + labels);
+  }
+  return [];
+}
