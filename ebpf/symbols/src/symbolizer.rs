@@ -25,7 +25,8 @@ const BINARIES_MAX: u64 = 512;
 const LOCATIONS_SIZE_MAX: u64 = 8 << 20;
 const PROCESSES_SIZE_MAX: usize = 4 << 20;
 const PERF_MAPS_SIZE_MAX: usize = 12 << 20;
-const IDLE_TIME_MAX: Duration = Duration::from_secs(60);
+/// Long enough that the binaries of a quiet process are rarely indexed again.
+const IDLE_TIME_MAX: Duration = Duration::from_secs(300);
 
 /// A named frame.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
