@@ -39,7 +39,7 @@ test('the graph zooms by pointer and keyboard, and the table counts recursion on
   await page.reload();
   await graph.hover(left);
   await expect(frame).toHaveText('weave · Total 2 s (50%) · Self 1 s (25%)');
-  await graph.click({ position: { x: 20, y: 70 } });
+  await graph.click({ position: { x: 600, y: 70 } });
   await page.mouse.move(0, 0);
   await expect(frame).toContainText('knot');
   await graph.press('Escape');

@@ -104,6 +104,7 @@ test('a trace and its spans lead to their logs and profiles', async ({ page, ser
   await expect(lines).toHaveCount(2);
   await page.goBack();
   const sell = page.getByRole('treeitem', { name: 'booth sell' });
+  await sell.click();
   await sell.getByRole('link', { name: 'Logs of this span' }).click();
   await expect(lines).toHaveText([/sold out/]);
   for (const link of [

@@ -49,6 +49,8 @@ interface Area {
 }
 
 const TOOLTIP_ROWS = 10;
+/** Of markers, and of exemplars. With hundreds, the keyboard would hardly get past a chart. */
+const TAB_STOPS_MAX = 20;
 
 export function TimeChart(props: TimeChartProps) {
   const { series, unit, decimals, stack, draw, min, max, exemplars, height = 180, legend = true } = props;
@@ -112,9 +114,14 @@ export function TimeChart(props: TimeChartProps) {
     const top = (value: number): number =>
       area.top + ((area.max - value) / (area.max - area.min)) * area.height;
     const pin = (kind: string, { label, time, to }: Marker, key: number, style: object) => {
+      const tabIndex = key < TAB_STOPS_MAX ? undefined : -1;
       const title = `${label}\n${formatTime(time)}`;
       const common = { className: kind, title, 'aria-label': label, style: { left: left(time), ...style } };
-      return to ? <Link key={key} to={to} {...common} /> : <span key={key} role="img" {...common} />;
+      return to ? (
+        <Link key={key} to={to} tabIndex={tabIndex} {...common} />
+      ) : (
+        <span key={key} role="img" {...common} />
+      );
     };
     return (
       <>

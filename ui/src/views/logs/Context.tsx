@@ -19,7 +19,7 @@ const REACH = toNanos(6 * HOUR);
 function Neighbours({ lines, ns }: { lines: Line[]; ns: bigint }) {
   const list = useRef<HTMLDivElement>(null);
   useEffect(
-    () => list.current?.querySelector('[aria-current=true]')?.scrollIntoView({ block: 'center' }),
+    () => void list.current?.querySelector('[aria-current=true]')?.scrollIntoView({ block: 'center' }),
     [lines],
   );
   return (

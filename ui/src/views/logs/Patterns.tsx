@@ -4,7 +4,7 @@ import { Sparkline } from '../../chart/Sparkline';
 import { Async, Empty } from '../../components/Async';
 import { Button } from '../../components/Button';
 import { Table, type Column } from '../../components/Table';
-import { formatCount } from '../../lib/format';
+import { formatCount, formatValue } from '../../lib/format';
 import { stepOf } from '../../lib/time';
 import { selectorOf, withPattern } from './query';
 
@@ -32,7 +32,13 @@ export function Patterns({ query, onEdit }: { query: string; onEdit: (query: str
   const columns: Column<Pattern>[] = [
     { title: 'Trend', width: 104, render: ({ trend }) => <Sparkline values={trend} /> },
     { title: 'Lines', width: 76, unit: 'short', value: ({ count }) => count },
-    { title: 'Share', width: 76, unit: 'percentunit', value: ({ share }) => share },
+    {
+      title: 'Share',
+      width: 76,
+      unit: 'percentunit',
+      value: ({ share }) => share,
+      render: ({ share }) => formatValue(share, 'percentunit', 1),
+    },
     {
       title: 'Pattern',
       mono: true,

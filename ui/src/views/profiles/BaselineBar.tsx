@@ -43,6 +43,17 @@ function TimeInput({ label, param, time }: { label: string; param: string; time:
   );
 }
 
+export function BaselineRange({ range }: { range: TimeRange }) {
+  return (
+    <>
+      <span className="muted">Baseline from</span>
+      <TimeInput label="Baseline from" param="baseFrom" time={range.from} />
+      <span className="muted">to</span>
+      <TimeInput label="Baseline to" param="baseTo" time={range.to} />
+    </>
+  );
+}
+
 interface Props {
   base: Baseline;
   /** The comparison's query. */
@@ -75,8 +86,6 @@ export function BaselineBar({ base, query, error, rangeError }: Props) {
             )
           }
         />
-        <TimeInput label="Baseline from" param="baseFrom" time={base.range.from} />
-        <TimeInput label="Baseline to" param="baseTo" time={base.range.to} />
       </div>
       {message && <Notice tone="danger">{message}</Notice>}
     </div>

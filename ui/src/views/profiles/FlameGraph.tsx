@@ -137,7 +137,9 @@ export function FlameGraph({ flame, search, maxHeight }: Props) {
       <div className="profiles-status">
         <span className="grow truncate" role="status" aria-label="Frame">
           <span className="mono">{shown.name}</span>
-          {describe(flame, shown).map(([title, text]) => ` · ${title} ${text}`)}
+          {flame.isDiff
+            ? ` · ${shares(flame, shown).map(percent).join(' → ')}`
+            : describe(flame, shown).map(([title, text]) => ` · ${title} ${text}`)}
         </span>
         {matched !== undefined && <span className="number">{percent(matched)} matched</span>}
         {flame.isDiff && (

@@ -1,5 +1,5 @@
 import { useEffect } from 'react';
-import { pprofFile, profileTypes, rawFlame, typeOf, type Baseline } from '../../api/profiles';
+import { pprofFile, profileTypes, rawFlame, typeOf } from '../../api/profiles';
 import { useAction, useFetch } from '../../api/useFetch';
 import { Async, Empty, ErrorNotice, Notice } from '../../components/Async';
 import { Button } from '../../components/Button';
@@ -9,16 +9,15 @@ import { Panel } from '../../components/Panel';
 import { Tabs } from '../../components/Tabs';
 import { QueryBar } from '../../editor/Editor';
 import { cx, download } from '../../lib/dom';
-import { formatClock, formatCount, formatTime, formatValue } from '../../lib/format';
-import { setRange, useRange } from '../../lib/range';
+import { formatCount, formatValue } from '../../lib/format';
+import { useRange } from '../../lib/range';
 import { CPU_PROFILE } from '../../lib/related';
 import { setParams, useChoice, useParam } from '../../lib/router';
-import type { TimeRange } from '../../lib/time';
-import { BaselineBar, setBaseRange, useBaseline } from './BaselineBar';
+import { BaselineBar, BaselineRange, useBaseline } from './BaselineBar';
 import type { Flame } from './flame';
 import { FlameGraph } from './FlameGraph';
 import { Selection } from './Selection';
-import { Timeline } from './Timeline';
+import { Timelines } from './Timelines';
 import { TopTable } from './TopTable';
 import { useFlame } from './useFlame';
 
@@ -39,28 +38,6 @@ const NO_PROFILES = (
 );
 
 const edit = (query: string): void => setParams({ query, frame: null });
-
-function rangeText({ from, to }: TimeRange): string {
-  const sameDay = new Date(from).toDateString() === new Date(to).toDateString();
-  return `${formatTime(from)} to ${sameDay ? formatClock(to) : formatTime(to)}`;
-}
-
-function Timelines({ query, base }: { query: string; base?: Baseline }) {
-  const range = useRange();
-  if (!base) return <Timeline title="Timeline" query={query} range={range} onZoom={setRange} />;
-  return (
-    <div className="columns-2">
-      <Timeline
-        title="Baseline"
-        note={rangeText(base.range)}
-        {...base}
-        onZoom={setBaseRange}
-        color="var(--series-9)"
-      />
-      <Timeline title="Comparison" note={rangeText(range)} query={query} range={range} onZoom={setRange} />
-    </div>
-  );
-}
 
 function Result({ flame }: { flame: Flame }) {
   const [tab, setTab] = useChoice('tab', ['both', 'flame', 'table']);
@@ -157,6 +134,7 @@ export default function Profiles() {
               </Button>
             )}
             <span className="grow" />
+            {base && <BaselineRange range={base.range} />}
             <Button
               aria-pressed={Boolean(base)}
               title="Compare with the time before, or with another selector"

@@ -67,9 +67,13 @@ function columnsOf(flame: Flame, narrow: boolean): Column<Values>[] {
 /** The functions by their own cost. A click finds one in the graph. */
 export function TopTable({ flame, search, onSearch, narrow }: Props) {
   const functions = useMemo(() => {
-    const weighted = functionsOf(flame).map((row) => ({ row, weight: Math.max(...shares(flame, row)) }));
+    // The narrow table of a diff has only self values.
+    const isShown = ({ self, baseSelf }: Values): boolean => !narrow || !flame.isDiff || self + baseSelf > 0;
+    const weighted = functionsOf(flame)
+      .filter(isShown)
+      .map((row) => ({ row, weight: Math.max(...shares(flame, row)) }));
     return weighted.sort((a, b) => b.weight - a.weight).map(({ row }) => row);
-  }, [flame]);
+  }, [flame, narrow]);
   const rows = useMemo(() => {
     // A function that was chosen in the table leaves the others in it.
     const top = functions.slice(0, ROWS_MAX);

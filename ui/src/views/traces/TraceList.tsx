@@ -27,10 +27,15 @@ export function TraceList({ traces, query, maxHeight }: Props & { maxHeight: num
       title: 'Matched',
       render: ({ attributes }) => <LabelList labels={attributes} nowrap />,
     };
+    const services: Column<FoundTrace> = {
+      title: 'Services',
+      value: (trace) => trace.services.join(', '),
+      render: (trace) => <span className="muted">{trace.services.join(', ')}</span>,
+    };
     return [
       {
         title: 'Start',
-        width: 160,
+        width: 176,
         value: ({ start }) => start,
         render: ({ start }) => <span className="number">{formatTime(start)}</span>,
       },
@@ -45,7 +50,7 @@ export function TraceList({ traces, query, maxHeight }: Props & { maxHeight: num
           </Link>
         ),
       },
-      ...(traces.some(({ attributes }) => Object.keys(attributes).length > 0) ? [matched] : []),
+      traces.some(({ attributes }) => Object.keys(attributes).length > 0) ? matched : services,
       {
         title: 'Errors',
         width: 84,

@@ -4,7 +4,6 @@ import { Icon } from '../../components/Icon';
 import { cx } from '../../lib/dom';
 import { formatCount, formatValue } from '../../lib/format';
 import type { NavigateOptions } from '../../lib/router';
-import { colorOf } from '../../lib/theme';
 import { millisBetween, type Span, type Trace } from './trace';
 
 interface Props {
@@ -95,7 +94,7 @@ export function Waterfall(props: Props) {
           >
             <Icon name={collapsed ? 'right' : 'down'} size={11} />
           </button>
-          <i className="swatch" style={{ background: colorOf(span.service) }} />
+          <i className="swatch" style={{ background: span.color }} />
           <span className="truncate">
             {span.service !== span.parent?.service && <span className="strong">{span.service} </span>}
             {span.name}
@@ -116,7 +115,7 @@ export function Waterfall(props: Props) {
                 style={{
                   left: `${left}%`,
                   width: `${right - left}%`,
-                  color: span.failed ? undefined : colorOf(span.service),
+                  color: span.failed ? undefined : span.color,
                 }}
               />
               {span.raw.events?.slice(0, EVENTS_MAX).map(({ name, timeUnixNano }, i) => (

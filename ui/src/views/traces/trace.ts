@@ -2,11 +2,13 @@
 
 import { toLabels, valueText, type KeyValue, type RawSpan, type RawTrace } from '../../api/traces';
 import type { Labels } from '../../lib/quote';
+import { seriesColor } from '../../lib/theme';
 
 export interface Span {
   id: string;
   name: string;
   service: string;
+  color: string;
   /** In milliseconds, from the start of the trace. */
   start: number;
   duration: number;
@@ -35,6 +37,9 @@ export interface Trace {
   /** Why it is incomplete. */
   message?: string;
 }
+
+/** Series colors that are unlike their neighbours, and unlike the red of a failed span. */
+const SERVICE_COLORS = [0, 2, 6, 3, 5, 1, 8, 9];
 
 export function hexOf(base64 = ''): string {
   let hex = '';
@@ -68,6 +73,12 @@ function arrange(all: Span[]): Span[] {
     }
   }
   const spans = [...ordered];
+  const colors = new Map<string, string>();
+  for (const span of spans) {
+    span.color =
+      colors.get(span.service) ?? seriesColor(SERVICE_COLORS[colors.size % SERVICE_COLORS.length] ?? 0);
+    colors.set(span.service, span.color);
+  }
   for (const { parent, descendants, failed, failedBelow } of spans.toReversed()) {
     if (!parent) continue;
     parent.descendants += descendants + 1;
@@ -93,6 +104,7 @@ export function toTrace({ trace, message }: RawTrace): Trace | null {
           id: hexOf(raw.spanId),
           name: raw.name,
           service: resource['service.name'] ?? 'unknown_service',
+          color: '',
           start: 0,
           duration: Math.max(0, millisBetween(start, raw.endTimeUnixNano)),
           failed: raw.status?.code === 'STATUS_CODE_ERROR',

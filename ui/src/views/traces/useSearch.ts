@@ -15,7 +15,9 @@ export interface Found {
 }
 
 const SLICES = 12;
-const TRACES_PER_SLICE = 25;
+/** Of the latest traces in each slice, every fourth is kept if there are many. */
+const TRACES_PER_SLICE = 120;
+const KEPT_PER_SLICE = 30;
 
 /** A `query` of `null` loads nothing. `range` replaces the time picker's. */
 export function useSearch(
@@ -40,7 +42,10 @@ export function useSearch(
         const results = await Promise.all(
           starts.map((start) => search({ from: start, to: start + slice }, TRACES_PER_SLICE)),
         );
-        for (const trace of results.flatMap((result) => result.traces)) sampled.set(trace.id, trace);
+        for (const { traces: found } of results) {
+          const every = Math.ceil(found.length / KEPT_PER_SLICE);
+          for (const trace of found.filter((_, index) => index % every === 0)) sampled.set(trace.id, trace);
+        }
       }
       return { traces, sampled: [...sampled.values()], cut, warning };
     },
