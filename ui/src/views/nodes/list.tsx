@@ -1,0 +1,122 @@
+// Loads all nodes with their health, as of the end of the time range. A host outside Kubernetes counts as one.
+
+import type { FetchContext } from '../../api/useFetch';
+import { Link } from '../../components/Link';
+import type { Column } from '../../components/Table';
+import { formatValue } from '../../lib/format';
+import { links } from '../../lib/links';
+import { selector, type Labels } from '../../lib/quote';
+import { alertProblem, FIRING, healthRank, instants, keyOf, ratio, type Problem } from '../workloads/health';
+import { CONTAINERS } from '../workloads/list';
+
+const NUMBERS = [
+  'cpu',
+  'memory',
+  'disk',
+  'podsCpu',
+  'podsMemory',
+  'cores',
+  'bytes',
+  'pods',
+  'cpuRequests',
+] as const;
+
+/** `cpu`, `memory` and `disk` are shares in use. */
+export type Node = Partial<Record<(typeof NUMBERS)[number], number>> & {
+  cluster?: string;
+  name: string;
+  problems: Problem[];
+  /** Of `kube_node_info`. A host outside Kubernetes has none. */
+  info?: Labels;
+  /** Of its host metrics. */
+  instance?: string;
+  cordoned?: boolean;
+};
+
+/** File systems in memory, and images, which are always full. */
+export const DISKS = 'fstype!~"tmpfs|ramfs|squashfs|iso9660|erofs|nsfs"';
+const FULL = 0.95;
+
+function queries(cluster: string | undefined, name: string | undefined) {
+  const all = (...more: string[]): string => selector({ cluster }, ...more);
+  const of = (...more: string[]): string => selector({ cluster, node: name }, ...more);
+  const host = (operator: string, vector: string): string =>
+    `${operator} by (cluster, node, instance) (${vector})`;
+  const total = (vector: string): string =>
+    `sum by (cluster, node) (max by (cluster, node, namespace, pod, container) (${vector}))`;
+  const running = `and on (cluster, namespace, pod) kube_pod_status_phase${all('phase=~"Pending|Running"')} == 1`;
+  const allocatable = (resource: string): string =>
+    `kube_node_status_allocatable${of(`resource="${resource}"`)}`;
+  return {
+    info: `kube_node_info${of()}`,
+    conditions: `kube_node_status_condition${of('condition="Ready"', 'status="true"')} == 0 or kube_node_status_condition${of('condition!="Ready"', 'condition=~".*(Pressure|Unavailable)"', 'status="true"')} == 1`,
+    cordoned: `kube_node_spec_unschedulable${of()} == 1`,
+    alerts: `ALERTS${all(FIRING, 'node!=""', 'pod=""')}`,
+    cpu: host('avg', `clamp_min(1 - rate(node_cpu_seconds_total${all('mode="idle"')}[5m]), 0)`),
+    memory: host('max', `1 - node_memory_MemAvailable_bytes${all()} / node_memory_MemTotal_bytes${all()}`),
+    disk: host(
+      'max',
+      `1 - node_filesystem_avail_bytes${all(DISKS)} / (node_filesystem_size_bytes${all(DISKS)} > 0)`,
+    ),
+    podsCpu: total(`rate(container_cpu_usage_seconds_total${of(CONTAINERS)}[5m])`),
+    podsMemory: total(`container_memory_working_set_bytes${of(CONTAINERS)}`),
+    cores: allocatable('cpu'),
+    bytes: allocatable('memory'),
+    pods: `count by (cluster, node) (kube_pod_info${of()} ${running})`,
+    cpuRequests: total(`kube_pod_container_resource_requests${of('resource="cpu"')} ${running}`),
+  };
+}
+
+/** The unhealthiest first. */
+export async function loadNodes(context: FetchContext, cluster?: string, name?: string): Promise<Node[]> {
+  const found = await instants(context, queries(cluster, name));
+  const nodes = new Map<string, Node>();
+  const find = ({ cluster, node, instance }: Labels) => nodes.get(keyOf(cluster, node ?? instance));
+  for (const { labels } of [...found.info, ...found.memory]) {
+    const { cluster, node, instance = '' } = labels;
+    const row = find(labels) ?? { cluster, name: node ?? instance, problems: [] };
+    nodes.set(
+      keyOf(cluster, row.name),
+      Object.assign(row, labels.__name__ ? { info: labels } : { instance }),
+    );
+  }
+  for (const key of NUMBERS)
+    for (const { labels, value } of found[key]) Object.assign(find(labels) ?? {}, { [key]: value });
+  for (const { labels } of found.cordoned) Object.assign(find(labels) ?? {}, { cordoned: true });
+  for (const { labels } of found.alerts) find(labels)?.problems.push(alertProblem(labels));
+  for (const { labels } of found.conditions) {
+    const isDown = labels.condition === 'Ready';
+    find(labels)?.problems.push({
+      tone: isDown ? 'danger' : 'warning',
+      text: isDown ? 'Not ready' : (labels.condition ?? ''),
+    });
+  }
+  for (const node of nodes.values()) {
+    // Without an agent on the node, the usage of its pods is the best there is.
+    node.cpu ??= ratio(node.podsCpu, node.cores);
+    node.memory ??= ratio(node.podsMemory, node.bytes);
+    for (const [what, share = 0] of [
+      ['Memory', node.memory],
+      ['Disk', node.disk],
+    ] as const)
+      if (share > FULL)
+        node.problems.push({ tone: 'warning', text: `${what} ${formatValue(share, 'percentunit', 0)} full` });
+  }
+  return [...nodes.values()]
+    .filter((node) => name === undefined || node.name === name)
+    .sort((a, b) => healthRank(a) - healthRank(b) || (a.name < b.name ? -1 : Number(a.name > b.name)));
+}
+
+export const NODE: Column<Node> = {
+  title: 'Node',
+  minWidth: 120,
+  value: ({ name }) => name,
+  render: ({ cluster, name, cordoned }) => (
+    <>
+      <Link to={links.nodes({ cluster, name })}>{name}</Link>
+      {cordoned && <span className="muted"> cordoned</span>}
+    </>
+  ),
+};
+
+export const CLUSTER: Column<Node> = { title: 'Cluster', value: ({ cluster }) => cluster };

@@ -1,0 +1,74 @@
+// Firing alerts. Each leads to its likely cause and its evidence.
+
+import { Ago, Badge } from '../../components/Badge';
+import { LinkButton } from '../../components/Button';
+import { Link } from '../../components/Link';
+import { Panel } from '../../components/Panel';
+import { formatCount } from '../../lib/format';
+import { links } from '../../lib/links';
+import { selector, type Labels } from '../../lib/quote';
+import { placeOf } from '../changes/ChangeList';
+import { incidentLink, incidentOf } from '../changes/incident';
+import { useFiring, type Firing } from './firing';
+import './overview.css';
+
+const SHOWN_MAX = 8;
+
+function Alert({ alert }: { alert: Firing }) {
+  const { labels, annotations = {}, since, muted } = alert;
+  const { alertname, severity = 'firing' } = labels;
+  const incident = incidentOf(alert);
+  const tone =
+    severity === 'critical' ? 'danger' : severity === 'info' || severity === 'none' ? 'neutral' : 'warning';
+  const details = links.alerts({ filter: selector(labels) });
+  return (
+    <li>
+      <span className="row">
+        <Badge tone={muted ? 'neutral' : tone}>{muted ? 'muted' : severity}</Badge>
+      </span>
+      <div className="overview-text">
+        <Link className="strong" to={incident.workload ? incidentLink(incident) : details}>
+          {alertname}
+        </Link>{' '}
+        {annotations.summary ?? annotations.description}
+        {annotations.likely_cause && (
+          <div className="small muted">
+            <span className="tone-change toned">Likely cause:</span> {annotations.likely_cause}
+          </div>
+        )}
+      </div>
+      <span className="muted small">
+        {placeOf(labels) && `${placeOf(labels)} · `}
+        <Ago time={since} />
+      </span>
+      <LinkButton quiet icon="alerts" label="Labels, runbook and silence" to={details} />
+    </li>
+  );
+}
+
+export function AlertList({ alerts }: { alerts: Firing[] }) {
+  return (
+    <ul className="overview-alerts">
+      {alerts.slice(0, SHOWN_MAX).map((alert, index) => (
+        <Alert key={index} alert={alert} />
+      ))}
+      {alerts.length > SHOWN_MAX && (
+        <li>
+          <span />
+          <Link to={links.alerts()}>and {formatCount(alerts.length - SHOWN_MAX)} more</Link>
+        </li>
+      )}
+    </ul>
+  );
+}
+
+/** The alerts whose labels pass the filter, or nothing. */
+export function AlertsAbout({ filter }: { filter: (labels: Labels) => boolean }) {
+  const alerts = useFiring().data?.filter(({ labels }) => filter(labels)) ?? [];
+  if (alerts.length === 0) return null;
+  return (
+    <Panel title="Firing alerts" flush>
+      <AlertList alerts={alerts} />
+    </Panel>
+  );
+}

@@ -1,0 +1,133 @@
+// The golden signals of a workload, and its usage against its requests and limits.
+
+import { promql } from '../../api/query';
+import { useFetch } from '../../api/useFetch';
+import { QueryChart, type ChartQuery } from '../../chart/QueryChart';
+import type { Marker } from '../../chart/types';
+import { Async } from '../../components/Async';
+import { Panel } from '../../components/Panel';
+import { useRange } from '../../lib/range';
+import { rateWindow } from '../../lib/time';
+import { CONTAINERS } from './list';
+import { NoSpans } from './Missing';
+import { podSelector, requestSelector, type Resolved } from './subject';
+
+interface Props {
+  of: Resolved;
+  markers: Marker[] | undefined;
+}
+
+export function GoldenSignals({ of, markers }: Props) {
+  const window = rateWindow(useRange());
+  const served = `traces_spanmetrics_calls_total${requestSelector(of)}`;
+  const services = useFetch(served, (context) => promql.labelValues(context, 'service', served));
+  const calls = (...more: string[]): string =>
+    `sum(rate(traces_spanmetrics_calls_total${requestSelector(of, ...more)}[${window}]))`;
+  const errors = `(${calls('status_code="STATUS_CODE_ERROR"')} or 0 * ${calls()}) / ${calls()}`;
+  const latency = [99, 95, 50].map((percent) => ({
+    name: `p${percent}`,
+    query: `histogram_quantile(${percent / 100}, sum by (le) (rate(traces_spanmetrics_latency_bucket${requestSelector(of)}[${window}])))`,
+  }));
+  const missing = (
+    <Panel>
+      <NoSpans title="No requests, errors or latency" />
+    </Panel>
+  );
+  return (
+    <Async of={services} empty={missing}>
+      {() => (
+        <div className="columns-3">
+          <QueryChart
+            title="Requests"
+            unit="cps"
+            markers={markers}
+            queries={[{ name: 'All', query: calls() }]}
+          />
+          <QueryChart
+            title="Errors"
+            unit="percentunit"
+            markers={markers}
+            queries={[{ name: 'Failed', query: errors, color: 'var(--danger)' }]}
+          />
+          <QueryChart title="Latency" unit="s" markers={markers} queries={latency} />
+        </div>
+      )}
+    </Async>
+  );
+}
+
+/** A series for each of the busiest pods, since a limit applies to each pod and not to their sum. */
+export function Usage({ of, markers }: Props) {
+  const window = rateWindow(useRange());
+  const perPod = (vector: string): string =>
+    `sum by (pod) (max by (cluster, namespace, pod, container) (${vector}))`;
+  const rate = (metric: string, ...more: string[]): string =>
+    `rate(${metric}${podSelector(of, ...more)}[${window}])`;
+  const against = (resource: string, used: string): ChartQuery[] => {
+    const granted = (what: string): string =>
+      `max(${perPod(`kube_pod_container_resource_${what}${podSelector(of, `resource="${resource}"`)}`)})`;
+    return [
+      { query: `topk(10, ${perPod(used)})`, name: ({ pod = '' }) => pod.replace(`${of.name}-`, '') },
+      { query: granted('requests'), name: 'Request', color: 'var(--text-muted)', dashed: true },
+      { query: granted('limits'), name: 'Limit', color: 'var(--danger)', dashed: true },
+    ];
+  };
+  const periods = (what: string): string => `sum(${rate(`container_cpu_cfs_${what}_total`, CONTAINERS)})`;
+  const network = (way: string): string =>
+    `sum(max by (cluster, namespace, pod, interface) (${rate(`container_network_${way}_bytes_total`)}))`;
+  const count = (metric: string, matcher: string): string =>
+    `sum(max by (cluster, namespace, pod) (${metric}${podSelector(of, matcher)}))`;
+  const restarts = `increase(kube_pod_container_status_restarts_total${podSelector(of)}[${window}])`;
+  return (
+    <>
+      <div className="columns-2">
+        <QueryChart
+          title="CPU per pod"
+          unit="cores"
+          markers={markers}
+          queries={against('cpu', rate('container_cpu_usage_seconds_total', CONTAINERS))}
+        />
+        <QueryChart
+          title="Memory per pod"
+          unit="bytes"
+          markers={markers}
+          queries={against('memory', `container_memory_working_set_bytes${podSelector(of, CONTAINERS)}`)}
+        />
+      </div>
+      <div className="columns-3">
+        <QueryChart
+          title="CPU throttling"
+          unit="percentunit"
+          height={120}
+          markers={markers}
+          queries={[
+            { name: 'Throttled periods', query: `${periods('throttled_periods')} / ${periods('periods')}` },
+          ]}
+        />
+        <QueryChart
+          title="Network"
+          unit="binBps"
+          height={120}
+          markers={markers}
+          queries={[
+            { name: 'Received', query: network('receive') },
+            { name: 'Sent', query: network('transmit') },
+          ]}
+        />
+        <QueryChart
+          title="Readiness and restarts"
+          height={120}
+          markers={markers}
+          queries={[
+            {
+              name: 'Ready pods',
+              query: count('kube_pod_status_ready', 'condition="true"'),
+              color: 'var(--ok)',
+            },
+            { name: 'Restarts', query: `round(sum(${restarts}))`, color: 'var(--danger)' },
+          ]}
+        />
+      </div>
+    </>
+  );
+}

@@ -1,0 +1,144 @@
+// The tabs that the pages of a workload and of a node share.
+
+import { lazy, Suspense, type ReactNode } from 'react';
+import { rankedChanges, recentEvents, sqlEquals } from '../../api/changes';
+import { useFetch } from '../../api/useFetch';
+import { Async, Empty } from '../../components/Async';
+import { Checkbox, Select } from '../../components/Form';
+import { Panel } from '../../components/Panel';
+import { Tabs } from '../../components/Tabs';
+import { escapeRegex, sqlString } from '../../lib/quote';
+import { useChoice, useParam } from '../../lib/router';
+import { durationText } from '../../lib/time';
+import { ChangeList } from '../changes/ChangeList';
+import { LogsPanel } from '../logs/LogsPanel';
+import { ProfilePanel } from '../profiles/ProfilePanel';
+import { TracesPanel } from '../traces/TracesPanel';
+import { NoLogs, NoProfiles, NoSpans } from './Missing';
+import { Pods } from './Pods';
+import {
+  logQuery,
+  profileQueries,
+  SCHEDULED_TIME,
+  TEMPLATE_HASH,
+  traceQuery,
+  type Resolved,
+} from './subject';
+
+const Objects = lazy(() => import('./Objects'));
+
+interface Props {
+  of: Resolved;
+}
+
+function Traces({ of }: Props) {
+  const [errors, setErrors] = useParam('errors');
+  return (
+    <>
+      <div className="toolbar">
+        <Checkbox
+          label="Errors only"
+          value={Boolean(errors)}
+          onChange={(on) => setErrors(on ? 'true' : '')}
+        />
+      </div>
+      <TracesPanel
+        query={errors ? traceQuery(of, 'status = error') : traceQuery(of)}
+        scatter
+        empty={errors ? undefined : <NoSpans title="No traces in this time range" />}
+      />
+    </>
+  );
+}
+
+function Profile({ of }: Props) {
+  const [type, setType] = useParam('type');
+  const found = useFetch(of, (context) => profileQueries(context, of));
+  const typeOf = (query: string): string => query.slice(0, query.indexOf('{'));
+  const missing = (
+    <Panel>
+      <NoProfiles />
+    </Panel>
+  );
+  return (
+    <Async of={found} empty={missing}>
+      {(queries) => {
+        const query = queries.find((one) => typeOf(one) === type) ?? queries[0] ?? '';
+        const options = queries.map(typeOf).map((id): [string, string] => [id, id.split(':', 2).join(': ')]);
+        return (
+          <>
+            <div className="toolbar">
+              <Select label="Profile type" options={options} value={typeOf(query)} onChange={setType} />
+            </div>
+            <ProfilePanel query={query} maxHeight={600} />
+          </>
+        );
+      }}
+    </Async>
+  );
+}
+
+/** SQL conditions for the events of its objects. */
+function eventConditions({ cluster, namespace, kind, name, pods, pod }: Resolved): string[] {
+  const literal = sqlString(name);
+  if (kind === 'Node')
+    return [...sqlEquals({ cluster }), `(kind = 'Node' AND name = ${literal} OR node = ${literal})`];
+  const own = pod ? [] : [`${escapeRegex(name)}(${TEMPLATE_HASH}|${SCHEDULED_TIME})?`];
+  return [
+    ...sqlEquals({ cluster, namespace }),
+    `name ~ ${sqlString(`^(${own.concat(pods ?? []).join('|')})$`)}`,
+  ];
+}
+
+/** The parameters with which the API of changes relates them to it. */
+export function changeScope({ cluster, namespace, kind, name }: Resolved) {
+  // No object has a slash in its name, and the API would reject it.
+  const workload = kind === 'Node' ? `node/${name}` : name;
+  return { cluster, namespace, workload: name.includes('/') ? undefined : workload };
+}
+
+function Events({ of }: Props) {
+  const found = useFetch(of, async (context) => {
+    const { from, to } = context.range;
+    const search = { around: to, window: durationText(to - from), limit: 100 };
+    const [{ changes }, events] = await Promise.all([
+      rankedChanges(context.signal, changeScope(of), search),
+      recentEvents(context, eventConditions(of)),
+    ]);
+    return [...changes.filter(({ time }) => time <= to), ...events].sort((a, b) => b.time - a.time);
+  });
+  return (
+    <Panel title="Events and related changes" flush>
+      <Async of={found} empty={<Empty title="No events or changes in this time range" />}>
+        {(entries) => <ChangeList label="Events and related changes" entries={entries} />}
+      </Async>
+    </Panel>
+  );
+}
+
+const TABS = {
+  metrics: 'Metrics',
+  pods: 'Pods',
+  logs: 'Logs',
+  traces: 'Traces',
+  profile: 'Profile',
+  events: 'Events',
+  yaml: 'YAML',
+};
+
+/** `children` is the tab of metrics. */
+export function SignalTabs({ of, children }: Props & { children: ReactNode }) {
+  const [tab, setTab] = useChoice('tab', ['metrics', 'pods', 'logs', 'traces', 'profile', 'events', 'yaml']);
+  return (
+    <>
+      <Tabs label="Signals" tabs={TABS} value={tab} onChange={setTab} />
+      {tab === 'metrics' && children}
+      {tab === 'pods' && <Pods of={of} />}
+      {tab === 'logs' && <LogsPanel query={logQuery(of)} maxHeight={600} empty={<NoLogs />} />}
+      {tab === 'traces' && <Traces of={of} />}
+      {tab === 'profile' && <Profile of={of} />}
+      {tab === 'events' && <Events of={of} />}
+      <Suspense>{tab === 'yaml' && <Objects of={of} />}</Suspense>
+    </>
+  );
+}

@@ -1,0 +1,99 @@
+// One workload or service, with all its signals.
+
+import { useChangeMarkers } from '../../api/markers';
+import { useFetch } from '../../api/useFetch';
+import { Async, Notice } from '../../components/Async';
+import { Button, LinkButton } from '../../components/Button';
+import { Page } from '../../components/Page';
+import { links } from '../../lib/links';
+import type { Labels } from '../../lib/quote';
+import { setParams } from '../../lib/router';
+import { placeOf } from '../changes/ChangeList';
+import { AlertsAbout } from '../overview/AlertList';
+import { GoldenSignals, Usage } from './Charts';
+import { HealthBadge, problemsText } from './health';
+import { loadWorkloads } from './list';
+import { changeScope, SignalTabs } from './SignalTabs';
+import { resolve, subjectLink, type Resolved, type Subject } from './subject';
+
+const CHOICES_MAX = 20;
+
+function isAbout(of: Resolved, labels: Labels): boolean {
+  const { workload, deployment, statefulset, daemonset, cronjob, job_name, service, service_name, pod } =
+    labels;
+  const subject =
+    workload ?? deployment ?? statefulset ?? daemonset ?? cronjob ?? job_name ?? service ?? service_name;
+  const within = (name: 'cluster' | 'namespace'): boolean =>
+    !of[name] || !labels[name] || of[name] === labels[name];
+  const named = [of.name, ...of.services].some((name) => name === subject);
+  const ofPod = pod !== undefined && of.pods !== undefined && new RegExp(`^(${of.pods})$`).test(pod);
+  return within('cluster') && within('namespace') && (named || ofPod);
+}
+
+function Health({ of }: { of: Resolved }) {
+  const scope = { cluster: of.cluster, namespace: of.namespace };
+  const all = useFetch(of.namespace ? scope : null, (context) => loadWorkloads(context, scope, false)).data;
+  const own = all?.find(
+    ({ cluster, kind, name }) => cluster === of.cluster && kind === of.kind && name === of.name,
+  );
+  return (
+    <div className="toolbar">
+      {own && <HealthBadge of={own} />}
+      <span className="muted">{[of.kind ?? 'Service', placeOf(of)].filter(Boolean).join(' in ')}</span>
+      {own?.desired !== undefined && !own.problems.length && (
+        <span>{`${own.ready ?? 0} of ${own.desired} ready`}</span>
+      )}
+      {own && <span className="truncate">{problemsText(own)}</span>}
+      {of.pod && (
+        <Button quiet icon="close" title="Show all pods" onClick={() => setParams({ pod: null })}>
+          Pod {of.pod}
+        </Button>
+      )}
+      <span className="grow" />
+      <LinkButton quiet icon="map" to={links.map({ service: of.services[0] ?? of.name })}>
+        Service map
+      </LinkButton>
+    </div>
+  );
+}
+
+function Metrics({ of }: { of: Resolved }) {
+  const markers = useChangeMarkers(changeScope(of));
+  return (
+    <>
+      <GoldenSignals of={of} markers={markers} />
+      {of.pods && <Usage of={of} markers={markers} />}
+    </>
+  );
+}
+
+export function WorkloadPage({ subject }: { subject: Subject }) {
+  const found = useFetch(subject, (context) => resolve(context, subject));
+  return (
+    <Page title={subject.name} crumbs={[{ title: 'Workloads', to: links.workloads() }]}>
+      <Async of={found}>
+        {(of) => (
+          <>
+            <Health of={of} />
+            {of.matches.length > 1 && (
+              <Notice>
+                <span className="toolbar">
+                  This page sums {of.matches.length} workloads. Choose one:
+                  {of.matches.slice(0, CHOICES_MAX).map((match, index) => (
+                    <LinkButton key={index} quiet icon="workloads" to={subjectLink(match)}>
+                      {`${placeOf(match)} / ${match.name}`}
+                    </LinkButton>
+                  ))}
+                </span>
+              </Notice>
+            )}
+            <AlertsAbout filter={(labels) => isAbout(of, labels)} />
+            <SignalTabs of={of}>
+              <Metrics of={of} />
+            </SignalTabs>
+          </>
+        )}
+      </Async>
+    </Page>
+  );
+}
