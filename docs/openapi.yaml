@@ -104,6 +104,82 @@ paths:
         '429': {$ref: '#/components/responses/Limited'}
         '503': {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Error'}
+  /v1development/profiles:
+    post:
+      tags: [Write]
+      summary: OTLP profiles
+      requestBody:
+        content:
+          application/x-protobuf: {}
+          application/json: {example: {"resourceProfiles": []}}
+      responses:
+        '200': {description: 'Stored, except for what `partialSuccess` reports'}
+        '413': {$ref: '#/components/responses/TooLarge'}
+        '429': {$ref: '#/components/responses/Limited'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Error'}
+  /pyroscope/ingest:
+    post: &ingest
+      tags: [Write]
+      summary: A profile as pprof, JFR or folded stacks
+      parameters:
+        - {name: name, in: query, required: true, schema: {type: string}, example: 'shop.cpu{region=eu}'}
+        - {name: from, in: query, description: 'Unix time in s, ms, µs or ns', schema: {type: number}}
+        - {name: until, in: query, schema: {type: number}}
+        - {name: format, in: query, description: Detected by default, schema: {type: string, enum: [pprof, jfr, folded, lines]}}
+        - {name: sampleRate, in: query, schema: {type: number, default: 100}}
+        - {name: units, in: query, schema: {type: string, default: samples}}
+        - {name: aggregationType, in: query, schema: {type: string, enum: [sum, average]}}
+      requestBody:
+        content:
+          text/plain: {example: 'main;work 12'}
+          application/octet-stream: {}
+          multipart/form-data: {}
+      responses:
+        '200': {description: Stored}
+        '400': {description: 'Malformed request, or some profiles were rejected and the rest stored'}
+        '413': {$ref: '#/components/responses/TooLarge'}
+        '429': {$ref: '#/components/responses/Limited'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Error'}
+  /ingest:
+    post: *ingest
+    put:
+      tags: [Write]
+      summary: Elasticsearch's call to create an index, here one named `ingest`
+      responses:
+        '200': {description: Nothing is stored}
+        default: {$ref: '#/components/responses/Error'}
+  /push.v1.PusherService/Push:
+    post:
+      tags: [Write]
+      summary: Pyroscope's push, also as gRPC and gRPC-web
+      requestBody:
+        content:
+          application/proto: {}
+          application/json: {example: {"series": []}}
+      responses:
+        '200': {description: Stored}
+        '400': {description: 'Malformed request, or some profiles were rejected and the rest stored'}
+        '413': {$ref: '#/components/responses/TooLarge'}
+        '429': {$ref: '#/components/responses/Limited'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Error'}
+  /parca.profilestore.v1alpha1.ProfileStoreService/WriteRaw:
+    post:
+      tags: [Write]
+      summary: Parca's write, also as gRPC and gRPC-web
+      requestBody:
+        content:
+          application/proto: {}
+          application/json: {example: {"series": []}}
+      responses:
+        '200': {description: Stored}
+        '400': {description: 'Malformed request, or some profiles were rejected and the rest stored'}
+        '413': {$ref: '#/components/responses/TooLarge'}
+        '429': {$ref: '#/components/responses/Limited'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Error'}
   /api/v2/spans:
     post:
       tags: [Write]

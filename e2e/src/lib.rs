@@ -44,8 +44,9 @@ impl Process {
     /// A ready single-process backend that collects nothing by itself unless `flags` say so.
     pub fn backend(flags: &[&str]) -> Self {
         let off = ["grpc", "otlp.grpc", "otlp.http", "postgres"].map(|name| format!("--{name}.listen=off"));
+        let is_given = |off: &str| flags.iter().any(|flag| flag.starts_with(off.trim_end_matches("off")));
         let mut all = vec!["--http.admin-api"];
-        all.extend(off.iter().map(String::as_str));
+        all.extend(off.iter().map(String::as_str).filter(|off| !is_given(off)));
         all.extend(
             (!flags.iter().any(|f| f.starts_with("--agent."))).then_some("--agent.host-metrics=false"),
         );

@@ -5,6 +5,7 @@ mod buffer;
 mod history;
 mod host_logs;
 mod profile_api;
+mod profile_ingest;
 mod profiler;
 mod tracing;
 
@@ -18,5 +19,6 @@ mod on_cluster {
     mod ebpf;
     mod history;
     mod logs;
+    mod profiles;
     mod receivers;
 }

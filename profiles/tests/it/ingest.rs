@@ -1,0 +1,119 @@
+//! The parameters and the text formats of `/ingest`.
+
+use sextant_profiles::{ValueType, ingest::Upload, pprof};
+
+use crate::{file, lines, totals, upload};
+
+#[test]
+fn a_name_and_units_give_the_types() {
+    for (query, service, expected) in [
+        (
+            "name=shop.cpu",
+            "shop",
+            "process_cpu:cpu:nanoseconds:cpu:nanoseconds=30000000 process_cpu:samples:count:cpu:nanoseconds=3",
+        ),
+        (
+            "name=my.shop&sampleRate=1000",
+            "my.shop",
+            "process_cpu:cpu:nanoseconds:cpu:nanoseconds=3000000 process_cpu:samples:count:cpu:nanoseconds=3",
+        ),
+        (
+            "name=a.wall{service_name=b}",
+            "b",
+            "wall:samples:count:wall:nanoseconds=3 wall:wall:nanoseconds:wall:nanoseconds=30000000",
+        ),
+        ("name=a.b.alloc_space{}&sampleRate=0", "a.b", "memory:alloc_space:bytes:space:bytes=3"),
+        ("name=a&units=objects&aggregationType=average", "a", "memory:inuse_objects:count:space:bytes=3"),
+        ("name=a.block_duration", "a", "block:delay:nanoseconds:contentions:count=3"),
+    ] {
+        let profiles = file(query, "main;work 3").unwrap();
+        let found: Vec<_> = totals(&profiles).iter().map(|(id, total)| format!("{id}={total}")).collect();
+        assert_eq!((profiles[0].labels.get("service_name"), &*found.join(" ")), (Some(service), expected));
+    }
+    let labels = &file(r#"name=a{ x.y = 1 ,q="b,c",empty=,__session_id__=7,}"#, "a 1").unwrap()[0].labels;
+    assert_eq!(labels.iter().collect::<Vec<_>>(), [("q", "b,c"), ("service_name", "a"), ("x.y", "1")]);
+}
+
+#[test]
+fn times_may_have_any_unit() {
+    for zeros in ["", ".0", "000", "000000", "000000000"] {
+        let profile =
+            &file(&format!("name=a&from=1700000000{zeros}&until=1700000010{zeros}"), "a 1").unwrap()[0];
+        assert_eq!((profile.time_ns, profile.duration_ns), (1_700_000_000_000_000_000, 10_000_000_000));
+    }
+    let recorded = prost::Message::encode_to_vec(&crate::pprof::message());
+    assert_eq!(file("name=a", &recorded).unwrap()[0].time_ns, 77);
+    assert_eq!(file("name=a&from=5", &recorded).unwrap()[0].time_ns, 5_000_000_000);
+}
+
+#[test]
+fn a_saved_file_reads_like_a_clean_one() {
+    let clean = "main;fib (shop.py:2) 60\n 1\nmain;é 2\n";
+    let windows = format!("\u{feff}{}\r\n\r\n", clean.replace('\n', "\r\n"));
+    let variants = [
+        clean.into(),
+        clean.replace('\n', "\r").into_bytes(),
+        "# stacks\nmain;fib (shop.py:2)\t60 \n1\n  main;é;  2.0".into(),
+        windows.encode_utf16().flat_map(u16::to_le_bytes).collect(),
+        windows.encode_utf16().flat_map(u16::to_be_bytes).collect(),
+        windows.into_bytes(),
+    ];
+    for text in variants {
+        let found = lines(&file("name=a.alloc_space", &text).unwrap()[0]);
+        assert_eq!(found, ["main;fib (shop.py:2) [60]", " [1]", "main;é [2]"], "{text:?}");
+    }
+    assert_eq!(
+        lines(&file("name=a.alloc_space&format=lines", "a;b 2\n\na\n").unwrap()[0]),
+        ["a;b 2 [1]", "a [1]"]
+    );
+}
+
+#[test]
+fn an_error_names_the_parameter_or_the_line() {
+    for (query, body, expected) in [
+        ("from=1", "a 1", "invalid parameter name \"\""),
+        ("name={a=b}", "a 1", "invalid parameter name"),
+        ("name=a{b}", "a 1", "invalid parameter name"),
+        ("name=a{b=c", "a 1", "invalid parameter name"),
+        ("name=a&from=yesterday", "a 1", "invalid parameter from"),
+        ("name=a&from=99999999999", "a 1", "invalid parameter from"),
+        ("name=a&from=9&until=8", "a 1", "invalid parameter until"),
+        ("name=a&sampleRate=NaN", "a 1", "invalid parameter sampleRate"),
+        ("name=a&format=trie", "a 1", "expected pprof, jfr, folded or lines"),
+        ("name=a&format=folded&units=metres", "a 1", "invalid parameter units"),
+        ("name=a", "a 1\r\n\r\nb;c\r\n", "line 3 does not end in a count"),
+        ("name=a", "a -1", "line 1 does not end in a count"),
+        ("name=a", "a 9223372036854775807", "overflow"),
+        ("name=a&format=folded", "a\0 1", "not text"),
+        ("name=a&format=pprof", "a 1", "cannot read the pprof profile"),
+        ("name=a&format=jfr", "a 1", "does not start with FLR"),
+    ] {
+        let error = file(query, body).unwrap_err().to_string();
+        assert!(error.contains(expected), "{query}: {error}");
+    }
+}
+
+#[test]
+fn the_go_sdk_sends_a_previous_profile_and_names_its_types() {
+    let contentions = |text: &str| {
+        let mut profile = file("name=a.block_count", text).unwrap().remove(0);
+        assert_eq!(profile.period_type, ValueType::new("contentions", "count"));
+        profile.name.clear();
+        pprof::encode(&profile)
+    };
+    let (profile, prev_profile) = (&contentions("a 9\nb 1\nc 4"), &contentions("b 2\na 5"));
+    for (config, name, expected) in [
+        ("", "block", ["a [4]", "b [0]", "c [4]"]),
+        (
+            r#"{"contentions":{"display-name":"mutex_count","cumulative":true}}"#,
+            "mutex",
+            ["a [4]", "b [0]", "c [4]"],
+        ),
+        (r#"{"contentions":{"units":"lock_samples"}}"#, "block", ["a [9]", "b [1]", "c [4]"]),
+    ] {
+        let parts = Upload { profile, prev_profile, sample_type_config: config.as_bytes(), labels: &[] };
+        let found = upload("name=a", parts).unwrap().remove(0);
+        assert_eq!(found.name, name);
+        assert_eq!(lines(&found), expected);
+    }
+}
