@@ -52,7 +52,7 @@ pub(crate) fn decode(
         settings.update(&chunk)?;
         start_ns = start_ns.min(chunk.start_ns);
         end_ns = end_ns.max(chunk.start_ns.saturating_add(chunk.duration_ns));
-        let mut frames = HashMap::new();
+        let mut stacks = Stacks::default();
         for (key, (stack, count, amount)) in sums(&chunk, &settings, limits)? {
             let builder = match builders.entry(key.kind) {
                 Entry::Occupied(known) => known.into_mut(),
@@ -63,19 +63,7 @@ pub(crate) fn decode(
                 _ => amount,
             };
             let value = |n: u64| i64::try_from(n).map_err(|_| malformed("the values of a stack overflow"));
-            let stack =
-                builder.stack(stack.field("frames")?.elements(DEPTH_MAX + 1)?, |builder, frame| {
-                    let (method, line) =
-                        (frame.field("method")?, frame.field("lineNumber")?.number()? as i32);
-                    let id = (key.kind, method.number()?, line);
-                    if let Some(known) = frames.get(&id) {
-                        return Ok(*known);
-                    }
-                    limits.charge(64)?;
-                    builder
-                        .frame(&function(method)?, "", line.into())
-                        .inspect(|new| _ = frames.insert(id, *new))
-                })?;
+            let stack = stacks.read(key, stack, builder, limits)?;
             let context = contexts.get(&key.context).cloned().unwrap_or_default();
             let span_id = (key.span != 0).then_some(key.span.to_be_bytes()).or(context.span_id);
             builder.add(Sample { stack, values: vec![value(count)?, value(amount)?], span_id, ..context })?;
@@ -97,6 +85,42 @@ pub(crate) fn decode(
         }
     };
     Ok(builders.into_iter().map(profile).collect())
+}
+
+/// The stack traces of one chunk.
+#[derive(Default)]
+struct Stacks {
+    /// By kind, method and line.
+    frames: HashMap<(Kind, u64, i32), u32>,
+    /// Keys come in order, so those that differ only in their labels follow each other.
+    last: Option<((Kind, u64), Vec<u32>)>,
+}
+
+impl Stacks {
+    fn read(
+        &mut self,
+        key: Key,
+        trace: Value<'_>,
+        builder: &mut Builder<'_>,
+        limits: &Limits<'_>,
+    ) -> Result<Vec<u32>> {
+        if let Some((_, stack)) = self.last.as_ref().filter(|(id, _)| *id == (key.kind, key.stack)) {
+            return builder.stack(stack.iter().rev(), |_, frame| Ok(*frame));
+        }
+        let stack = builder.stack(trace.field("frames")?.elements(DEPTH_MAX + 1)?, |builder, frame| {
+            let (method, line) = (frame.field("method")?, frame.field("lineNumber")?.number()? as i32);
+            let id = (key.kind, method.number()?, line);
+            if let Some(known) = self.frames.get(&id) {
+                return Ok(*known);
+            }
+            limits.charge(64)?;
+            let new = builder.frame(&function(method)?, "", line.into())?;
+            self.frames.insert(id, new);
+            Ok(new)
+        })?;
+        self.last = Some(((key.kind, key.stack), stack.clone()));
+        Ok(stack)
+    }
 }
 
 /// The stack trace, the count and the amount of each sample.

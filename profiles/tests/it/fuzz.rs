@@ -28,7 +28,7 @@ pub fn mutate(seed: &[u8], rounds: usize, target: fn(&[u8])) {
     }
 }
 
-/// One sample with a context and a span, as Grafana's build of async-profiler writes it.
+/// Samples with a context and a span, as Grafana's build of async-profiler writes them.
 fn recording() -> Vec<u8> {
     let mut strings: Vec<String> = Vec::new();
     let mut element = |text: &str, children: usize| {
@@ -63,7 +63,7 @@ fn recording() -> Vec<u8> {
     let constants = [1, 0, 0, 0, 0, 3, 4, 1, 1, 5, 1, b'f', 5, 1, 1, 1, 7, 1, 1, 2, 1, 1];
     let event =
         |body: &[u8]| [&[0x80 | (body.len() + 2) as u8, ((body.len() + 2) >> 7) as u8], body].concat();
-    let events = [event(&metadata), event(&constants), event(&[8, 1, 9, 4])].concat();
+    let events = [event(&metadata), event(&constants), event(&[8, 1, 9, 4]), event(&[8, 1, 10, 0])].concat();
     let header = [68 + events.len() as u64, 0, 68, 1, 1, 1, 1].map(u64::to_be_bytes).concat();
     [&b"FLR\0\0\x02\0\0"[..], &header, &[0, 0, 0, 1], &events].concat()
 }
@@ -76,8 +76,8 @@ const LABELS: &[u8] =
 fn the_events_of_a_recording_get_their_labels() {
     let parts = Upload { profile: &recording(), labels: LABELS, ..Upload::default() };
     let profile = upload("name=a&sampleRate=50", parts).unwrap().remove(0);
-    assert_eq!(lines(&profile), ["f;f [1, 20000000]"]);
-    let sample = &profile.samples[0];
+    assert_eq!(lines(&profile), ["f;f [1, 20000000]"; 2]);
+    let sample = &profile.samples[1];
     assert_eq!((sample.labels.get("k"), sample.span_id), (Some("v"), Some(9_u64.to_be_bytes())));
 }
 
