@@ -22,6 +22,11 @@ export function useSize(ref: RefObject<HTMLElement | null>): { width: number; he
   return size;
 }
 
+/** Lets the browser handle input and paint between two long computations. */
+export function nextTask(): Promise<void> {
+  return new Promise((resolve) => setTimeout(resolve));
+}
+
 /** Saves a file. */
 export function download(name: string, content: Blob): void {
   const link = document.createElement('a');

@@ -14,7 +14,7 @@ import { useRange } from '../../lib/range';
 import { CPU_PROFILE } from '../../lib/related';
 import { setParams, useChoice, useParam } from '../../lib/router';
 import { BaselineBar, BaselineRange, useBaseline } from './BaselineBar';
-import type { Flame } from './flame';
+import type { Flame, Values } from './flame';
 import { FlameGraph } from './FlameGraph';
 import { Selection } from './Selection';
 import { Timelines } from './Timelines';
@@ -39,7 +39,7 @@ const NO_PROFILES = (
 
 const edit = (query: string): void => setParams({ query, frame: null });
 
-function Result({ flame }: { flame: Flame }) {
+function Result({ flame, functions }: { flame: Flame; functions: Values[] }) {
   const [tab, setTab] = useChoice('tab', ['both', 'flame', 'table']);
   const [search, setSearch] = useParam('function');
   const { total, baseTotal } = flame.root;
@@ -63,7 +63,13 @@ function Result({ flame }: { flame: Flame }) {
       >
         <div className={cx('profiles-result', tab === 'both' && 'both')}>
           {tab !== 'flame' && (
-            <TopTable flame={flame} search={search} onSearch={setSearch} narrow={tab === 'both'} />
+            <TopTable
+              flame={flame}
+              functions={functions}
+              search={search}
+              onSearch={setSearch}
+              narrow={tab === 'both'}
+            />
           )}
           {tab !== 'table' && <FlameGraph flame={flame} search={search} />}
         </div>
@@ -154,14 +160,14 @@ export default function Profiles() {
             empty={types.data?.length === 0 ? NO_PROFILES : none}
             isEmpty={({ flame }) => !flame}
           >
-            {({ flame, ignoredSpans }) => (
+            {({ flame, functions, ignoredSpans }) => (
               <>
                 {ignoredSpans && (
                   <Notice>
                     No sample is labelled with these spans, so this shows all samples of the query.
                   </Notice>
                 )}
-                {flame && <Result flame={flame} />}
+                {flame && <Result flame={flame} functions={functions} />}
               </>
             )}
           </Async>

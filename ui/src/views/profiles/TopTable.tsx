@@ -1,10 +1,11 @@
 import { useMemo } from 'react';
 import { Table, type Column } from '../../components/Table';
 import { formatValue } from '../../lib/format';
-import { functionsOf, nameFilter, shares, type Flame, type Values } from './flame';
+import { nameFilter, shares, type Flame, type Values } from './flame';
 
 interface Props {
   flame: Flame;
+  functions: Values[];
   search: string;
   onSearch: (name: string) => void;
   /** Omits the columns that a table beside the graph has no room for. */
@@ -65,22 +66,17 @@ function columnsOf(flame: Flame, narrow: boolean): Column<Values>[] {
 }
 
 /** The functions by their own cost. A click finds one in the graph. */
-export function TopTable({ flame, search, onSearch, narrow }: Props) {
-  const functions = useMemo(() => {
-    // The narrow table of a diff has only self values.
-    const isShown = ({ self, baseSelf }: Values): boolean => !narrow || !flame.isDiff || self + baseSelf > 0;
-    const weighted = functionsOf(flame)
-      .filter(isShown)
-      .map((row) => ({ row, weight: Math.max(...shares(flame, row)) }));
-    return weighted.sort((a, b) => b.weight - a.weight).map(({ row }) => row);
-  }, [flame, narrow]);
+export function TopTable({ flame, functions, search, onSearch, narrow }: Props) {
   const rows = useMemo(() => {
+    // The narrow table of a diff has only self values.
+    const shown =
+      narrow && flame.isDiff ? functions.filter(({ self, baseSelf }) => self + baseSelf > 0) : functions;
     // A function that was chosen in the table leaves the others in it.
-    const top = functions.slice(0, ROWS_MAX);
+    const top = shown.slice(0, ROWS_MAX);
     if (!search || top.some(({ name }) => name === search)) return top;
     const matches = nameFilter(search);
-    return functions.filter(({ name }) => matches(name)).slice(0, ROWS_MAX);
-  }, [functions, search]);
+    return shown.filter(({ name }) => matches(name)).slice(0, ROWS_MAX);
+  }, [flame, functions, narrow, search]);
   const columns = useMemo(() => columnsOf(flame, narrow), [flame, narrow]);
   return (
     <Table

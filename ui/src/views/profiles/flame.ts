@@ -96,7 +96,7 @@ function walk(root: Frame, enter: (frame: Frame) => boolean, leave?: (frame: Fra
   }
 }
 
-/** The values of each function. A recursive one counts once in its total. */
+/** The values of each function, by its larger share of the two sides. A recursive one counts once in its total. */
 export function functionsOf({ root }: Flame): Values[] {
   const byName = new Map<string, Values & { open: number }>();
   const enter = ({ name, total, self, baseTotal, baseSelf }: Frame): boolean => {
@@ -113,7 +113,9 @@ export function functionsOf({ root }: Flame): Values[] {
     const sums = byName.get(name);
     if (sums) sums.open--;
   });
-  return [...byName.values()];
+  const weight = ({ total, baseTotal }: Values): number =>
+    Math.max(total / (root.total || 1), baseTotal / (root.baseTotal || 1));
+  return [...byName.values()].sort((a, b) => weight(b) - weight(a));
 }
 
 /** Whether a name contains the text, in any case. */

@@ -58,7 +58,7 @@ export function paint(canvas: HTMLCanvasElement, view: View): void {
   context.textBaseline = 'middle';
   const letter = context.measureText('m').width;
   const colors = new Map<string, string>();
-  const use = (color: string, alpha: number): void => {
+  const ink = (color: string, alpha: number): void => {
     if (!colors.has(color)) colors.set(color, canvasColor(color));
     context.fillStyle = colors.get(color) ?? color;
     context.globalAlpha = alpha;
@@ -70,7 +70,7 @@ export function paint(canvas: HTMLCanvasElement, view: View): void {
     let block: { left: number; right: number; found: boolean } | undefined;
     const endBlock = (): void => {
       if (!block) return;
-      use(block.found ? 'var(--accent)' : 'var(--series-9)', block.found ? 0.8 : 0.2);
+      ink(block.found ? 'var(--accent)' : 'var(--series-9)', block.found ? 0.8 : 0.2);
       context.fillRect(
         block.left,
         y,
@@ -92,11 +92,11 @@ export function paint(canvas: HTMLCanvasElement, view: View): void {
       endBlock();
       const faded = found === false || (!found && frame.depth < focus.depth);
       const [color, alpha] = shade(flame, frame);
-      use(found === false ? 'var(--series-9)' : color, faded ? 0.14 : found ? Math.max(alpha, 0.55) : alpha);
+      ink(found === false ? 'var(--series-9)' : color, faded ? 0.14 : found ? Math.max(alpha, 0.55) : alpha);
       context.fillRect(left, y, size - 1, ROW_HEIGHT - 1);
       const length = Math.floor((size - 2 * PADDING) / letter);
       if (length < 3) continue;
-      use(faded ? 'var(--text-muted)' : 'var(--text)', 1);
+      ink(faded ? 'var(--text-muted)' : 'var(--text)', 1);
       context.fillText(fitted(frame.name, length), left + PADDING, y + ROW_HEIGHT / 2, size - PADDING);
     }
     endBlock();

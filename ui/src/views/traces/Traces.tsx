@@ -7,6 +7,7 @@ import { Page } from '../../components/Page';
 import { Panel } from '../../components/Panel';
 import { Tabs } from '../../components/Tabs';
 import { QueryBar } from '../../editor/Editor';
+import { nextTask } from '../../lib/dom';
 import { formatCount } from '../../lib/format';
 import { links } from '../../lib/links';
 import { navigate, useChoice, useParam } from '../../lib/router';
@@ -28,7 +29,15 @@ const PLACEHOLDER = 'Enter a TraceQL query, such as { status = error }, or a tra
 
 /** `typed` is the query, if that was the id. `search` is the query that found the trace. */
 function TracePage({ id, typed, search }: { id: string; typed?: string; search: string }) {
-  const fetched = useFetch(id, async ({ signal }) => toTrace(await rawTrace(signal, id)), { timeless: true });
+  const fetched = useFetch(
+    id,
+    async ({ signal }) => {
+      const raw = await rawTrace(signal, id);
+      await nextTask();
+      return toTrace(raw);
+    },
+    { timeless: true },
+  );
   const root = fetched.data?.spans[0];
   const missing = (
     <Panel>
