@@ -85,7 +85,7 @@ export function Facets({ query, onPick }: Props) {
         .filter(({ label }) => !labels.includes(label))
         .map(({ label, parsers }) => ({ name: label, parsers: label === LEVEL ? [] : (parsers ?? []) })),
     ];
-    return all.filter(({ name }) => !name.startsWith('__'));
+    return all.filter(({ name }) => !name.startsWith('__') && name !== 'trace_id_extracted');
   });
 
   const facet = (field: Field) => {

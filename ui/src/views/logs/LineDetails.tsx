@@ -52,8 +52,13 @@ export function LineDetails({ line, onPick }: { line: Line; onPick: Pick }) {
         <span>{value === found?.trace ? <Link to={traceLink(value, found.span)}>{value}</Link> : value}</span>
       </div>
     ));
+  // A parser renames a field that the line has already, such as `trace_id`.
+  const isCopy = (name: string, value: string): boolean => (fields[name] ?? stream[name]) === value;
   const extracted = Object.entries(parsed).filter(
-    ([name]) => !Object.hasOwn(fields, name) && !name.startsWith('__'),
+    ([name, value]) =>
+      !Object.hasOwn(fields, name) &&
+      !name.startsWith('__') &&
+      !isCopy(name.replace(/_extracted$/, ''), value),
   );
   const { cluster, namespace, workload, pod } = stream;
   return (

@@ -79,13 +79,19 @@ export function Timelines({ query, base }: { query: string; base?: Baseline }) {
     <div className="columns-2">
       <Timeline
         label="Baseline"
-        note={rangeText(base.range)}
+        note={`${name}, ${rangeText(base.range)}`}
         of={baseline}
         range={base.range}
         onZoom={setBaseRange}
         {...scale}
       />
-      <Timeline label="Comparison" note={rangeText(range)} of={main} onZoom={setRange} {...scale} />
+      <Timeline
+        label="Comparison"
+        note={`${name}, ${rangeText(range)}`}
+        of={main}
+        onZoom={setRange}
+        {...scale}
+      />
     </div>
   );
 }
