@@ -1,0 +1,103 @@
+// When alerts became pending, fired and ended.
+
+import { useFetch } from '../../api/useFetch';
+import { Async, Empty, Notice } from '../../components/Async';
+import { LabelList } from '../../components/Badge';
+import { Select } from '../../components/Form';
+import { Link } from '../../components/Link';
+import { Panel } from '../../components/Panel';
+import { Table, type Column } from '../../components/Table';
+import { formatAge, formatCount, formatTime } from '../../lib/format';
+import { sqlDuring, sqlString } from '../../lib/quote';
+import { getParam, setParams, useParam } from '../../lib/router';
+import { alertLink, isAbsent } from './active';
+import { parseFilter, sqlMatcher, withLabel } from './matchers';
+import { FilterInput, Severity, StateBadge } from './parts';
+import { loadTransitions, TRANSITIONS_MAX, type Transition } from './transitions';
+
+const STATES = ['pending', 'firing', 'resolved', 'inactive'];
+
+export const TRANSITION_COLUMNS: Column<Transition>[] = [
+  { title: 'Time', width: 170, value: ({ time }) => formatTime(time) },
+  {
+    title: 'State',
+    width: 96,
+    value: ({ state }) => state,
+    render: ({ state }) => <StateBadge state={state} />,
+  },
+  {
+    title: 'Active for',
+    width: 96,
+    unit: 'ms',
+    value: ({ time, since }) => time - since,
+    render: ({ time, since }) => (time - since < 1000 ? '–' : formatAge(time - since)),
+  },
+];
+
+function pick(name: string, value: string, exclude: boolean): void {
+  setParams({ filter: withLabel(getParam('filter') ?? '', name, value, exclude) });
+}
+
+const COLUMNS: Column<Transition>[] = [
+  ...TRANSITION_COLUMNS.slice(0, 2),
+  {
+    title: 'Alert',
+    width: 190,
+    value: ({ labels }) => labels.alertname,
+    render: ({ id, since, labels }) => (
+      <Link to={alertLink(id, since)}>{labels.alertname ?? 'Unnamed alert'}</Link>
+    ),
+  },
+  {
+    title: 'Severity',
+    width: 86,
+    value: ({ labels }) => labels.severity,
+    render: ({ labels }) => <Severity severity={labels.severity} />,
+  },
+  ...TRANSITION_COLUMNS.slice(2),
+  {
+    title: 'Labels',
+    render: ({ labels: { alertname, severity, ...rest } }) => (
+      <LabelList nowrap labels={rest} onPick={pick} />
+    ),
+  },
+];
+
+const SEARCHED = "lower(concat_ws(' ', array_to_string(map_values(labels), ' '), annotations['summary']))";
+
+export function History() {
+  const [filter] = useParam('filter');
+  const [state, setState] = useParam('state');
+  const { matchers, text, error } = parseFilter(filter);
+  const conditions = [
+    ...matchers.map(sqlMatcher),
+    ...(text ? [`strpos(${SEARCHED}, ${sqlString(text)}) > 0`] : []),
+    ...(state ? [`state = ${sqlString(state)}`] : []),
+  ];
+  const fetched = useFetch(conditions, ({ signal, range }) =>
+    loadTransitions(signal, [sqlDuring(range), ...conditions]),
+  );
+  const count = fetched.data?.length;
+  const note = count === TRANSITIONS_MAX ? `The newest ${formatCount(count)}` : count && formatCount(count);
+  return (
+    <>
+      <div className="toolbar">
+        <FilterInput />
+        <Select label="State" all="All states" options={STATES} value={state} onChange={setState} />
+      </div>
+      {error && <Notice tone="danger">{error}</Notice>}
+      <Panel title="Changes of state" note={note || undefined} flush fill>
+        {isAbsent(fetched.error) ? (
+          <Empty title="This process does not serve queries">The history needs a querier.</Empty>
+        ) : (
+          <Async
+            of={fetched}
+            empty={<Empty title="No matching alert changed its state in this time range" />}
+          >
+            {(rows) => <Table label="History" rows={rows} columns={COLUMNS} maxHeight="fill" />}
+          </Async>
+        )}
+      </Panel>
+    </>
+  );
+}

@@ -1,0 +1,218 @@
+// Turns a query into an alerting or recording rule.
+
+import { useEffect, useState, type ChangeEvent } from 'react';
+import { logql, promql } from '../../api/query';
+import { traceMetrics } from '../../api/traces';
+import { useAction, useFetch } from '../../api/useFetch';
+import { Code, Empty, ErrorNotice, Notice } from '../../components/Async';
+import { Button, LinkButton } from '../../components/Button';
+import { Field, Select } from '../../components/Form';
+import { Page } from '../../components/Page';
+import { Panel } from '../../components/Panel';
+import { Tabs } from '../../components/Tabs';
+import { Editor } from '../../editor/Editor';
+import { formatCount } from '../../lib/format';
+import { links, type QueryLanguage } from '../../lib/links';
+import { navigate } from '../../lib/router';
+import { MINUTE } from '../../lib/time';
+import { run as runSql } from '../sql/run';
+import { ruleOf, useDraft, type Draft } from './draft';
+import { Expression } from './Expression';
+import { NO_RULER, useRefusal } from './parts';
+import { LANGUAGE_NAMES, languageOf } from './rules';
+import { addRule, storedGroups, toYaml } from './ruleStore';
+import { OPERATORS } from './threshold';
+
+const NAMESPACE = 'ui';
+const RULES = links.alerts({ tab: 'rules' });
+const TIMELESS = { timeless: true };
+
+/** The text once typing has paused. */
+function useSettled(text: string): string {
+  const [settled, setSettled] = useState(text);
+  useEffect(() => {
+    const timer = setTimeout(() => setSettled(text), 500);
+    return () => clearTimeout(timer);
+  }, [text]);
+  return settled;
+}
+
+async function countResults(signal: AbortSignal, query: string, language: QueryLanguage): Promise<number> {
+  const context = { signal, range: { from: Date.now() - MINUTE, to: Date.now() } };
+  if (language === 'sql') return (await runSql(context, query)).rows.length;
+  if (language === 'traceql') return (await traceMetrics(context, query)).series.length;
+  return (await (language === 'logql' ? logql : promql).instant(context, query)).length;
+}
+
+/** The numeric columns of a statement, `value` first. */
+function useNumericColumns(query: string): string[] {
+  const { data } = useFetch(query.trim() || null, (context) => runSql(context, query), TIMELESS);
+  const isNumeric = (name: string) =>
+    data?.rows.some((row) => ['number', 'bigint'].includes(typeof row[name]));
+  const names = data?.columns.filter(isNumeric) ?? [];
+  return names.sort((a, b) => Number(b === 'value') - Number(a === 'value'));
+}
+
+export default function RuleForm() {
+  const [draft, update] = useDraft();
+  const [language, isAlert] = [languageOf(draft.language), draft.kind !== 'record'];
+  const refusal = useRefusal('rules');
+  const stored = useFetch(refusal ? null : 'stored', ({ signal }) => storedGroups(signal), TIMELESS);
+  const columns = useNumericColumns(useSettled(language === 'sql' ? draft.expr : ''));
+  const column = draft.column || (columns[0] ?? 'value');
+  const { rule, problems } = ruleOf(draft, column);
+  const previewed = useSettled(rule.expr);
+  const count = useFetch(
+    previewed ? [previewed, language] : null,
+    ({ signal }) => countResults(signal, previewed, language),
+    TIMELESS,
+  );
+  const [namespace, group] = [draft.namespace.trim() || NAMESPACE, draft.group.trim() || draft.name.trim()];
+  const existing = stored.data?.find((one) => one.namespace === namespace && one.name === group);
+  const saving = useAction(async () => {
+    // The ruler accepts any SQL, and would report its error only when it runs.
+    if (language === 'sql') await countResults(new AbortController().signal, rule.expr, language);
+    await addRule(namespace, group, rule);
+    navigate(links.alerts({ tab: 'rules', filter: draft.name.trim() }));
+  });
+  const bind = (name: keyof Draft) => ({
+    value: draft[name],
+    spellCheck: false,
+    onChange: ({ target }: ChangeEvent<HTMLInputElement | HTMLTextAreaElement>) =>
+      update({ [name]: target.value }),
+  });
+  const kinds = (
+    <Tabs
+      compact
+      label="Kind"
+      tabs={{ alert: 'Alert', record: 'Recording' }}
+      value={isAlert ? 'alert' : 'record'}
+      onChange={(kind) => update({ kind, labels: draft.labels.replace(/^severity=warning$/, '') })}
+    />
+  );
+  const note =
+    count.data === undefined
+      ? undefined
+      : `${isAlert ? formatCount(count.data, 'alert') : formatCount(count.data, 'series', 'series')} now`;
+  const form = (
+    <form
+      className="stack"
+      onSubmit={(event) => {
+        event.preventDefault();
+        saving.run();
+      }}
+    >
+      <div className="toolbar">
+        {kinds}
+        <Select
+          label="Language"
+          options={Object.entries(LANGUAGE_NAMES)}
+          value={language}
+          onChange={(next) => update({ language: next })}
+        />
+      </div>
+      <Editor
+        multiline
+        key={language}
+        language={language}
+        label="Query"
+        placeholder="A query that returns numbers"
+        value={draft.expr}
+        onChange={(expr) => update({ expr })}
+      />
+      {isAlert && (
+        <div className="alerts-fields">
+          {language === 'sql' && (
+            <Field label="Column">
+              <Select
+                label="Column"
+                options={columns}
+                value={column}
+                onChange={(next) => update({ column: next })}
+              />
+            </Field>
+          )}
+          <Field label="Fires if">
+            <Select
+              label="Fires if"
+              options={OPERATORS}
+              value={draft.operator}
+              onChange={(operator) => update({ operator })}
+            />
+          </Field>
+          <Field label="Threshold">
+            <input inputMode="decimal" placeholder="Any result" {...bind('threshold')} />
+          </Field>
+          <Field label="For">
+            <input placeholder="0s" title="How long the condition must hold, such as 5m" {...bind('for')} />
+          </Field>
+        </div>
+      )}
+      <Field label="Name">
+        <input required placeholder={isAlert ? 'HighErrorRate' : 'job:requests:rate5m'} {...bind('name')} />
+      </Field>
+      <Field label="Labels" hint="One name=value on each line.">
+        <textarea className="mono" rows={2} {...bind('labels')} />
+      </Field>
+      {isAlert && (
+        <Field label="Annotations" hint="Values are templates, with $labels and $value.">
+          <textarea
+            className="mono"
+            rows={3}
+            placeholder={'summary={{ $labels.job }} is at {{ $value }}\nrunbook_url=https://…'}
+            {...bind('annotations')}
+          />
+        </Field>
+      )}
+      <div className="alerts-fields">
+        <Field label="Namespace">
+          <input placeholder={NAMESPACE} {...bind('namespace')} />
+        </Field>
+        <Field label="Group" hint={existing && `Joins its ${formatCount(existing.rules.length, 'rule')}.`}>
+          <input placeholder={group || 'The name of the rule'} {...bind('group')} />
+        </Field>
+      </div>
+      {problems.length > 0 && <Notice tone="danger">{problems.join('\n')}</Notice>}
+      <ErrorNotice error={saving.error} />
+      <div className="row">
+        <Button
+          primary
+          type="submit"
+          disabled={Boolean(refusal) || saving.busy || problems.length > 0 || !rule.expr}
+        >
+          Save rule
+        </Button>
+        <LinkButton to={RULES}>Cancel</LinkButton>
+      </div>
+    </form>
+  );
+  return (
+    <Page
+      title="New rule"
+      crumbs={[
+        { title: 'Alerts', to: links.alerts() },
+        { title: 'Rules', to: RULES },
+      ]}
+    >
+      {refusal && <Notice tone="warning">{refusal} You can still copy the YAML into a rule file.</Notice>}
+      {stored.data === null && <Panel>{NO_RULER}</Panel>}
+      <div className="columns-2 alerts-columns">
+        <Panel>{form}</Panel>
+        <div className="stack">
+          <Panel title="Preview" note={note}>
+            {previewed ? (
+              <Expression query={previewed} language={language} />
+            ) : (
+              <Empty title="Enter a query" />
+            )}
+          </Panel>
+          <Panel title="YAML">
+            <div className="alerts-yaml">
+              <Code>{toYaml({ groups: [{ name: group, rules: [rule] }] })}</Code>
+            </div>
+          </Panel>
+        </div>
+      </div>
+    </Page>
+  );
+}

@@ -1,0 +1,115 @@
+// Adds and deletes single rules through the ruler APIs, which replace whole groups.
+
+import { Document, isSeq, parse, parseDocument } from 'yaml';
+import { request } from '../../api/client';
+import type { QueryLanguage } from '../../lib/links';
+import type { Labels } from '../../lib/quote';
+import { alertId, isAbsent } from './active';
+import type { RuleGroup } from './rules';
+
+const MIMIR = 'prometheus/config/v1/rules';
+const LOKI = 'loki/api/v1/rules';
+
+/** A rule as a file has it. */
+export interface Written {
+  alert?: string;
+  record?: string;
+  expr: string;
+  language?: QueryLanguage;
+  for?: string;
+  labels?: Labels;
+  annotations?: Labels;
+}
+
+interface Place {
+  api: string;
+  namespace: string;
+  name: string;
+}
+
+export type StoredGroup = Place & { rules: Written[] };
+
+const nameOf = (rule: Written): string | undefined => rule.alert ?? rule.record;
+
+export function toYaml(value: object): string {
+  // Version 1.1 also quotes `yes` and `on`, which some tools read as booleans.
+  return new Document(value, { version: '1.1' }).toString({ lineWidth: 0 });
+}
+
+function pathOf(api: string, ...names: string[]): string {
+  // A browser resolves these, and would address another group or the whole namespace.
+  if (names.some((name) => /^\.{0,2}$/.test(name))) throw new Error('A name cannot be empty, "." or "..".');
+  return [api, ...names.map(encodeURIComponent)].join('/');
+}
+
+async function read(path: string, signal?: AbortSignal): Promise<string | undefined> {
+  try {
+    return await (await request(path, { signal })).text();
+  } catch (error) {
+    if (isAbsent(error)) return undefined;
+    throw error;
+  }
+}
+
+/** The groups that the ruler APIs can change, or `null` if this process lacks them. */
+export async function storedGroups(signal: AbortSignal): Promise<StoredGroup[] | null> {
+  const texts = await Promise.all([MIMIR, LOKI].map((api) => read(api, signal)));
+  if (texts[0] === undefined) return null;
+  return [MIMIR, LOKI].flatMap((api, index) => {
+    const all = parse(texts[index] ?? '{}', { schema: 'failsafe' }) as Record<string, StoredGroup[]>;
+    return Object.entries(all).flatMap(([namespace, groups]) =>
+      groups.map(({ name, rules }) => ({ api, namespace, name, rules })),
+    );
+  });
+}
+
+/** Both APIs and files may use the same names, so the rules are compared too. PromQL is listed reformatted. */
+export function findStored(stored: StoredGroup[], { file, name, rules }: RuleGroup): StoredGroup | undefined {
+  const isSame = (written: Written, index: number): boolean => {
+    const rule = rules[index];
+    return nameOf(written) === rule?.name && (!rule?.language || rule.query === written.expr.trim());
+  };
+  return stored.find(
+    (group) =>
+      group.namespace === file &&
+      group.name === name &&
+      group.rules.length === rules.length &&
+      group.rules.every(isSame),
+  );
+}
+
+/** Read just before each write. Scalars stay text, so the rest of the group is written back as it is. */
+async function readGroup({ api, namespace, name }: Place) {
+  const text = await read(pathOf(api, namespace, name));
+  const document = parseDocument(text ?? toYaml({ name, rules: [] }), { schema: 'failsafe' });
+  const list = document.get('rules');
+  if (document.errors.length > 0 || !isSeq(list)) throw new Error('The stored group cannot be read.');
+  list.flow = false;
+  const write = () =>
+    request(pathOf(api, namespace), {
+      body: document.toString({ lineWidth: 0 }),
+      headers: { 'Content-Type': 'application/yaml' },
+    });
+  return { document, list, rules: (document.toJS() as StoredGroup).rules, write };
+}
+
+export async function addRule(namespace: string, name: string, rule: Written): Promise<void> {
+  const { document, list, rules, write } = await readGroup({ api: MIMIR, namespace, name });
+  const identity = (one: Written): string => `${nameOf(one)}${alertId(one.labels ?? {})}`;
+  if (rules.some((old) => identity(old) === identity(rule)))
+    throw new Error(`The group already has a rule ${nameOf(rule)} with these labels.`);
+  // Without its own language, a rule has that of its group.
+  const language = rule.language ?? (document.has('language') || document.has('type') ? 'promql' : undefined);
+  list.add(parseDocument(toYaml({ ...rule, language }), { schema: 'failsafe' }).contents);
+  await write();
+}
+
+export async function deleteRule(group: Place, rule: Written): Promise<void> {
+  const { list, rules, write } = await readGroup(group);
+  const index = rules.findIndex((one) => JSON.stringify(one) === JSON.stringify(rule));
+  if (index < 0) throw new Error('The rule has been changed or deleted meanwhile. Refresh the page.');
+  list.delete(index);
+  // The API rejects a group without rules.
+  if (rules.length > 1) await write();
+  else await request(pathOf(group.api, group.namespace, group.name), { method: 'DELETE' });
+}
