@@ -181,12 +181,12 @@ mod tests {
         let context = Arc::new(Recorder::default()).context(super::super::KEYS, &[], "".as_ref()).unwrap();
         let (job, _) = client().unwrap();
         let containers = json!([
-            {"name": "proxy", "ports": [{"containerPort": 53, "protocol": "UDP"}, {"containerPort": 80}]},
+            {"name": "proxy", "ports": [{"containerPort": 53, "protocol": "UDP"}, {"containerPort": 81}]},
             {"name": "app", "ports": [{"containerPort": 6060, "name": "debug"}]},
         ]);
         for (annotations, expected) in [
             ("", ""),
-            ("G/cpu.scrape=true", "shop proxy http://127.0.0.1:80/debug/pprof/profile"),
+            ("G/cpu.scrape=true", "shop proxy http://127.0.0.1:81/debug/pprof/profile"),
             (
                 "G/memory.scrape=True G/memory.port_name=debug",
                 "shop app http://127.0.0.1:6060/debug/pprof/heap",
@@ -202,7 +202,7 @@ mod tests {
             ),
             (
                 "P/scrape=true P/profile-goroutines-enabled=true",
-                "shop proxy http://127.0.0.1:80/debug/pprof/goroutine",
+                "shop proxy http://127.0.0.1:81/debug/pprof/goroutine",
             ),
             ("P/profile-cpu-enabled=true", ""),
         ] {
