@@ -1654,7 +1654,7 @@ paths:
   /api/v1/overview:
     get:
       tags: [Status]
-      summary: Data of the status page
+      summary: Version, listeners, tenants and blocks
       responses:
         '200': {$ref: '#/components/responses/Json'}
         default: {$ref: '#/components/responses/Error'}

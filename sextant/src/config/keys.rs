@@ -46,7 +46,7 @@ pub const PROCESS: &[Key] = &[
         "http.listen",
         Kind::Listen,
         "127.0.0.1:9009",
-        "HTTP listener: the Prometheus, Loki, Tempo, Jaeger, Zipkin and Pyroscope APIs, remote write, OTLP, the Elasticsearch bulk API, SQL, changes, rules, the Alertmanager, the status page, /metrics, /ready and /healthz.",
+        "HTTP listener: the Prometheus, Loki, Tempo, Jaeger, Zipkin and Pyroscope APIs, remote write, OTLP, the Elasticsearch bulk API, SQL, changes, rules, the Alertmanager, the web UI, /metrics, /ready and /healthz.",
     ),
     Key::new(
         "http.cors_origin",
