@@ -97,7 +97,7 @@ fn a_stalled_agent_counts_its_drops_and_recovers() {
 #[test]
 fn pids_are_those_of_the_agents_namespace() {
     let (backend, dir, address) = (Process::backend(&[]), TempDir::new().unwrap(), free_address());
-    let script = r#"peers=$1; shift; "$@" --agent.ebpf.pids=1 >/dev/null & exec python3 -c "$peers""#;
+    let script = r#"peers=$1; shift; "$@" --agent.ebpf.pids=1 >/dev/null 2>&1 & exec python3 -c "$peers""#;
     let mut command = Command::new("unshare");
     command.args(["--pid", "--mount-proc", "--kill-child", "sh", "-c", script, "sh", PEERS]);
     command.arg(binary("sextant-agent")).args(FLAGS).args([

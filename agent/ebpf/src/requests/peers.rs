@@ -14,7 +14,7 @@ use std::{
 use futures::StreamExt;
 use kube::{api::ListParams, core::Request};
 use parking_lot::Mutex;
-use serde_json::Value;
+use serde_json::{Value, json};
 use sextant_agent_source::{Cluster, Context, PodInfo, Pods, Resource, Selector, WatchEvent, within};
 use sextant_kubernetes::{items, text};
 use tokio::sync::Notify;
@@ -171,7 +171,14 @@ impl Peers {
 async fn list(cluster: &Cluster, path: String, params: ListParams) -> Vec<PodInfo> {
     let Ok(request) = Request::new(path).list(&params) else { return Vec::new() };
     match within(LOOKUP_TIMEOUT, cluster.client.request::<Value>(request)).await {
-        Ok(list) => items(&list, "/items").iter().map(PodInfo::of).collect(),
+        Ok(list) => {
+            let pod = |item: &Value| {
+                // The items of a list lack their kind.
+                let (metadata, spec, status) = (&item["metadata"], &item["spec"], &item["status"]);
+                PodInfo::of(&json!({"kind": "Pod", "metadata": metadata, "spec": spec, "status": status}))
+            };
+            items(&list, "/items").iter().map(pod).collect()
+        }
         Err(error) => {
             tracing::warn!(error.message, "cannot look up the pod of a peer");
             Vec::new()

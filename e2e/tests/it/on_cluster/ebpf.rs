@@ -38,11 +38,11 @@ fn import_image() {
     let (traced, redis) = (cache.join("traced/peers"), cache.join("redis/peers"));
     let dir = TempDir::new().unwrap();
     let root = dir.path().join("root");
-    let script = r#"mkdir -p root/etc root/var/lib/nginx root/usr/share root/usr/lib/postgresql/15/lib
+    let script = r#"mkdir -p root/etc root/var/lib/nginx root/usr/share/zoneinfo root/usr/local/lib
         cp -r "$0"/usr/share/postgresql root/usr/share/
-        cp "$0"/usr/lib/postgresql/15/lib/plpgsql.so "$0"/usr/lib/postgresql/15/lib/dict_snowball.so root/usr/lib/postgresql/15/lib/
+        cp "$0"/usr/lib/postgresql/15/lib/plpgsql.so "$0"/usr/lib/postgresql/15/lib/dict_snowball.so root/usr/local/lib/
         ln -s "$1"/usr/bin/redis-check-rdb redis-server
-        printf 'nobody:x:65534:65534::/:\npostgres:x:999:999::/tmp:\n' >root/etc/passwd; echo nogroup:x:65534: >root/etc/group
+        printf 'root:x:0:0::/tmp:\nnobody:x:65534:65534::/:\npostgres:x:999:999::/tmp:\n' >root/etc/passwd; echo nogroup:x:65534: >root/etc/group
         openssl req -x509 -days 1 -nodes -newkey rsa:2048 -subj /CN=web -keyout - >root/etc/tls.pem"#;
     output(Command::new("sh").current_dir(&dir).args(["-ec", script]).args([&traced, &redis]), "").unwrap();
     fs::write(root.join("etc/nginx.conf"), NGINX).unwrap();
@@ -90,7 +90,7 @@ fn unmodified_servers_get_spans_metrics_a_map_and_flame_graphs() {
         "--set=agents.node.auditFiles=off,agents.config.agent.host_interval=2s",
     ]);
     let api = Api(release.url("query"));
-    shop.kubectl(&["wait", "--for=condition=Ready", "--timeout=180s", "pods", "--all"]);
+    shop.kubectl(&["wait", "--for=condition=Ready", "--timeout=120s", "pods", "--all"]);
     found("sextant_agent_ebpf_tracing_tls_files > 0 and on () sextant_agent_ebpf_tracing_up == 1", |q| {
         api.promql(q)
     });
@@ -123,8 +123,9 @@ fn unmodified_servers_get_spans_metrics_a_map_and_flame_graphs() {
             Err(format!("{rows:#?}"))
         }
     });
-    let stored = Value::from(api.sql("select * from spans").unwrap()).to_string();
-    assert!(!stored.contains("secret") && !stored.contains(&release.0.0), "{stored}");
+    for span in api.sql("select * from spans").unwrap() {
+        assert!(span["namespace"] == shop.0 && !span.to_string().contains("secret"), "{span}");
+    }
 
     // Once this span is counted, the generator has passed all the others.
     let time = format!("{:.0}", sextant_e2e::now() * 1e9);

@@ -50,7 +50,7 @@ kind: Pod
 metadata: {name: shop}
 spec:
   terminationGracePeriodSeconds: 0
-  containers: [{name: shell, image: IMAGE, command: [sleep, "3600"]}]
+  containers: [{name: shell, image: IMAGE, command: [sleep, "3600"], env: [{name: PGDATABASE, value: postgres}]}]
 ---
 {apiVersion: v1, kind: Service, metadata: {name: web}, spec: {selector: {app: nginx}, ports: [{name: a, port: 80}, {name: b, port: 443}]}}
 ---
