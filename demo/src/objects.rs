@@ -71,6 +71,7 @@ impl Snapshot {
         let app = workload.name;
         let mut config = workload.config.to_owned();
         let mut service = json!({"spec": {"type": "ClusterIP", "selector": {"app": app}, "ports": [{"port": workload.port}]}});
+        service["spec"]["clusterIP"] = pods[0].ip.replacen("244", "96", 1).into();
         for change in changes_of(self.cluster.name, app).filter(|change| change.at <= t) {
             match change.edit {
                 Edit::Config(texts) => texts.iter().for_each(|(old, new)| config = config.replace(old, new)),

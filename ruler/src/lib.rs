@@ -10,7 +10,9 @@ mod metrics;
 mod pages;
 mod sources;
 mod start;
+mod usage;
 
 pub use history::RowSink;
 pub use metrics::describe_metrics;
 pub use start::{Dependencies, HistoryOf, Ruler, keys, serve_reads, start};
+pub use usage::AlertingUsage;

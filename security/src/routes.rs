@@ -15,6 +15,8 @@
 //! | `POST` and `DELETE` of `/api/v1/alerts` and `/alertmanager/api/v1/config` | admin, for the request's tenants |
 //! | `/alertmanager/api/v2/*` | read for `GET`, else write |
 //! | `/alertmanager/-/healthy`, `/alertmanager/-/ready`, `/runbooks/*` | nothing: they show no data |
+//! | `/api/v1/dashboards*` | read for `GET`, else write |
+//! | `/api/v1/usage`; `/api/v1/session` | read, for any tenant; any valid credential |
 //! | `/loki/api/v1/delete` | admin, for the request's tenants |
 //! | every other `GET` or `POST` of `/loki/api/v1/*` | read |
 //! | `/api/v1/admin/tsdb/*`, `/api/v1/admin/tables/*` | admin, for the request's tenants |
@@ -28,6 +30,7 @@
 //! `/prometheus` prefix on `/api/v1` and `/federate` makes no difference.
 
 mod alerting;
+mod dashboards;
 mod profile_queries;
 mod profile_writes;
 
@@ -64,7 +67,7 @@ pub fn access(method: &Method, path: &str) -> Access {
         "/-/reload" if is_post || *method == Method::PUT => return Access::AllTenants(Right::Admin),
         _ => {}
     }
-    if let Some(access) = alerting::access(method, path) {
+    if let Some(access) = alerting::access(method, path).or_else(|| dashboards::access(method, path)) {
         return access;
     }
     if let Some(access) =

@@ -7,7 +7,9 @@ mod grpc;
 mod operations;
 mod origins;
 mod prefix;
+mod session;
 mod unread;
+pub mod usage;
 
 use std::sync::Arc;
 
@@ -32,6 +34,7 @@ use crate::overview::Overview;
 /// Serves the routes that the roles have added on all HTTP listeners. Returns them without authentication, for callers in this process.
 pub fn serve(process: &mut Process, overview: &Arc<Overview>) -> Result<Router> {
     operations::mount(process, overview);
+    session::mount(process, overview);
     let config = &process.config;
     let external_url = config.optional("ruler.external_url").and_then(|url| url.parse::<Uri>().ok());
     let origins = Origins::new(config.text("http.cors_origin"), external_url.as_ref())

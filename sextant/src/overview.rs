@@ -11,7 +11,7 @@ use sextant_generator::GeneratorMetrics;
 use sextant_model::TenantId;
 use sextant_proto::{LogSelect, ShardId, TableScan};
 use sextant_querier::Querier;
-use sextant_security::SecurityMetrics;
+use sextant_security::{Identity, Right, SecurityMetrics, TenantScope};
 use sextant_server::latency::Latency;
 use sextant_storage::{Manifests, StoreMetrics};
 use sextant_tables::{Selection, Signal, Table};
@@ -24,6 +24,8 @@ pub struct Overview {
     pub listeners: Vec<(String, String)>,
     /// Whether requests must name their tenant.
     pub multi_tenancy: bool,
+    /// Whether the data is the demo's.
+    pub is_demo: bool,
     /// The value of `http.admin_api`.
     pub admin_api: bool,
     /// The metrics signal's manifests.
@@ -55,8 +57,8 @@ pub struct Overview {
 }
 
 impl Overview {
-    /// The data for the overview page.
-    pub async fn json(&self) -> Result<Value> {
+    /// The tenants that have data.
+    async fn tenants(&self) -> Result<Vec<TenantId>> {
         let mut names: Vec<TenantId> = self.manifests.tenants().await.context("list tenants")?;
         let shards = self.shards.client();
         for shard in 0..shards.shard_count() {
@@ -64,8 +66,26 @@ impl Overview {
         }
         names.sort();
         names.dedup();
+        Ok(names)
+    }
+
+    /// The tenants that a credential is valid for. If that is any tenant, those with data, provided that it may read.
+    pub async fn tenants_of(&self, identity: &Identity) -> Result<Vec<TenantId>> {
+        let single = TenantId::anonymous();
+        Ok(match identity.tenants() {
+            TenantScope::Only(own) => {
+                own.iter().filter(|own| self.multi_tenancy || **own == single).cloned().collect()
+            }
+            TenantScope::All if !self.multi_tenancy => vec![single],
+            TenantScope::All if identity.require(Right::Read).is_ok() => self.tenants().await?,
+            TenantScope::All => Vec::new(),
+        })
+    }
+
+    /// The data for the overview page.
+    pub async fn json(&self) -> Result<Value> {
         let mut tenants = Vec::new();
-        for tenant in names {
+        for tenant in self.tenants().await? {
             // One tenant's corrupt data must not hide the other tenants.
             tenants.push(match self.tenant(&tenant).await {
                 Ok(value) => value,

@@ -6,7 +6,7 @@ use anyhow::Result;
 use arrow_array::RecordBatch;
 use async_trait::async_trait;
 use sextant_distributor::Distributor;
-use sextant_kv::Leases;
+use sextant_kv::{Leases, Store};
 use sextant_model::TenantId;
 use sextant_proto::WriteError;
 use sextant_querier::Querier;
@@ -35,12 +35,12 @@ impl RowSink for Rows {
 pub async fn start(
     process: &mut Process,
     shards: &Shards,
+    store: Store,
     querier: Querier,
     distributor: Arc<Distributor>,
     tables: TableSource,
     http: Option<SocketAddr>,
 ) -> Result<Ruler> {
-    let store = shards.alerting();
     let address =
         http.map_or_else(|| "localhost".to_owned(), |http| cluster::http_address(&process.config, http).1);
     let leases = match shards {

@@ -13,6 +13,7 @@ use anyhow::{Context, Result};
 use sextant_agent::Builtin;
 use sextant_cluster::AlertingReplica;
 use sextant_config::Config;
+use sextant_dashboards::Dashboards;
 use sextant_distributor::{Distributor, DistributorConfig, LimitsFileMetrics, LimitsWatcher};
 use sextant_proto::{
     Limits, LimitsHandle, TenantLimits,
@@ -117,11 +118,14 @@ async fn run(role: Role, config: Config, budget: Budget, is_demo: bool) -> Resul
             cache.clone().unwrap_or_else(|| BlockCache::new(memory::pool(MemoryUse::Cache).capacity()));
         TableSource { manifests: manifests.clone(), shards: shards.client(), cache }
     };
-    let mut ruler = None;
+    let (mut ruler, alerting) = (None, shards.alerting());
     if let Some(querier) = querier.clone().filter(|_| role.rules()) {
-        ruler = Some(crate::ruler::start(&mut process, &shards, querier, sink(), tables(), http).await?);
+        ruler = Some(
+            crate::ruler::start(&mut process, &shards, alerting.clone(), querier, sink(), tables(), http)
+                .await?,
+        );
     } else if role.queries() {
-        sextant_ruler::serve_reads(&mut process, shards.alerting());
+        sextant_ruler::serve_reads(&mut process, alerting.clone());
     }
     // The demo sends its own span metrics, since the generator would count its history as new.
     let generator =
@@ -140,6 +144,7 @@ async fn run(role: Role, config: Config, budget: Budget, is_demo: bool) -> Resul
     let overview = Overview {
         listeners: process.addresses.clone(),
         multi_tenancy: process.multi_tenancy(),
+        is_demo,
         admin_api: process.config.flag("http.admin_api"),
         manifests,
         store_metrics,
@@ -155,7 +160,13 @@ async fn run(role: Role, config: Config, budget: Budget, is_demo: bool) -> Resul
         limits_file,
         started_s: started.duration_since(UNIX_EPOCH).map_or(0.0, |d| d.as_secs_f64()),
     };
-    let routes = http::serve(&mut process, &Arc::new(overview))?;
+    let overview = Arc::new(overview);
+    if role.queries() {
+        let dashboards = Dashboards::new(overview.manifests.clone());
+        process.routes.root.push(sextant_dashboards::routes(dashboards, overview.multi_tenancy));
+        http::usage::mount(&mut process, &overview, alerting);
+    }
+    let routes = http::serve(&mut process, &overview)?;
     if let Some(agent) = agent {
         crate::agent::start(&mut process, agent, routes);
     }

@@ -69,6 +69,11 @@ pub fn silences(table: &Table, tenant: &TenantId) -> impl Iterator<Item = (Uuid,
     })
 }
 
+/// How many alerts and how many silences a tenant has stored.
+pub fn count_alerts_and_silences(table: &Table, tenant: &TenantId) -> (usize, usize) {
+    ["a", "s"].map(|kind| table.scan(&format!("{tenant}/alertmanager/{kind}/")).count()).into()
+}
+
 pub fn logs(table: &Table, tenant: &TenantId) -> impl Iterator<Item = (u64, Log)> + use<> {
     scan(table, format!("{tenant}/alertmanager/n/")).filter_map(|(key, log)| match key {
         Key::Log(id) => Some((id, log)),

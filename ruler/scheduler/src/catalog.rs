@@ -269,15 +269,13 @@ impl Writer<'_> {
         let added = groups.keys().filter(|key| table.get(key).is_none()).count().saturating_sub(removed);
         let max = self.limits.max_rule_groups;
         if self.source.is_limited() && max > 0 && added > 0 {
-            let prefix = keys::prefix(self.tenant, GROUP);
-            let ids = table.scan(&prefix).filter_map(|(key, _)| GroupId::of_key(key));
-            if ids.filter(|(id, _)| id.source.is_limited()).count() + added > max {
+            if keys::count_limited_groups(table, self.tenant) + added > max {
                 return Err(Refusal::Invalid(format!(
                     "limit max_rule_groups ({max}) exceeded; raise it with the limits key max_rule_groups"
                 )));
             }
             // This key never exists. Writing it makes concurrent additions conflict, so the count holds.
-            transaction.delete(prefix);
+            transaction.delete(keys::prefix(self.tenant, GROUP));
         }
         transaction.limit_scope(self.limits.max_alerting_state_bytes);
         for (key, value) in

@@ -86,6 +86,12 @@ pub(crate) fn namespace_prefix(tenant: &TenantId, part: &str, source: Source, na
     format!("{}{:016x}/", source_prefix(tenant, part, source), xxh3_64(namespace.as_bytes()))
 }
 
+/// How many of a tenant's groups count towards `max_rule_groups`.
+pub fn count_limited_groups(table: &Table, tenant: &TenantId) -> usize {
+    let ids = table.scan(&prefix(tenant, GROUP)).filter_map(|(key, _)| GroupId::of_key(key));
+    ids.filter(|(id, _)| id.source.is_limited()).count()
+}
+
 /// The tenants that have any key.
 pub(crate) fn tenants(table: &Table) -> impl Iterator<Item = TenantId> {
     table.scopes().filter_map(|(scope, _)| TenantId::new(scope).ok())

@@ -29,7 +29,7 @@ mod messages {
 }
 
 pub use catalog::{Catalog, Namespace, StoredGroup};
-pub use keys::Source;
+pub use keys::{Source, count_limited_groups};
 pub use metrics::describe_metrics;
 pub use prometheus_file::fuzz_prometheus_file;
 pub use start::{Dependencies, KEYS, Scheduler, read_routes, start};

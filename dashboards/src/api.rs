@@ -1,0 +1,109 @@
+//! The routes below `/api/v1/dashboards`. They send no CORS headers, so other sites cannot read dashboards.
+
+use axum::{
+    Extension, Json, Router,
+    extract::{Path, State},
+    http::{HeaderMap, StatusCode, header},
+    middleware::from_fn_with_state,
+    response::{IntoResponse, Response},
+    routing::get,
+};
+use bytes::Bytes;
+use serde::Serialize;
+use serde_json::json;
+use sextant_model::TenantId;
+use sextant_proto::ErrorClass;
+use sextant_server::{Tenants, body::bound_queries, error, tenants::identify};
+
+use crate::{
+    Dashboards,
+    error::{Error, Result},
+    upload::Upload,
+};
+
+const BODY_BYTES_MAX: usize = 4 << 20;
+
+/// The routes, to be mounted at the root.
+pub fn routes(dashboards: Dashboards, multi_tenancy: bool) -> Router {
+    let routes = Router::new()
+        .route("/api/v1/dashboards", get(list).post(save))
+        .route("/api/v1/dashboards/{uid}", get(read).delete(delete))
+        .with_state(dashboards);
+    bound_queries(routes, BODY_BYTES_MAX).route_layer(from_fn_with_state(multi_tenancy, identify))
+}
+
+impl IntoResponse for Error {
+    fn into_response(self) -> Response {
+        let mut response = error(self.class(), &self.to_string());
+        if matches!(self, Self::Conflict { .. }) {
+            *response.status_mut() = StatusCode::CONFLICT;
+        }
+        response
+    }
+}
+
+#[derive(Serialize)]
+struct Success<T> {
+    status: &'static str,
+    data: T,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    warnings: Vec<String>,
+}
+
+fn success(data: impl Serialize, warnings: Vec<String>) -> Result<Response> {
+    Ok(Json(Success { status: "success", data, warnings }).into_response())
+}
+
+fn only(tenants: &Tenants) -> Result<&TenantId> {
+    match tenants.0.as_slice() {
+        [tenant] => Ok(tenant),
+        _ => Err(Error::Tenants("dashboards belong to one tenant; name exactly one in X-Scope-OrgID")),
+    }
+}
+
+async fn list(
+    State(dashboards): State<Dashboards>,
+    Extension(tenants): Extension<Tenants>,
+) -> Result<Response> {
+    let (summaries, warnings) = dashboards.list(only(&tenants)?).await?;
+    success(summaries, warnings)
+}
+
+async fn read(
+    State(dashboards): State<Dashboards>,
+    Extension(tenants): Extension<Tenants>,
+    Path(uid): Path<String>,
+) -> Result<Response> {
+    success(dashboards.get(only(&tenants)?, &uid).await?, Vec::new())
+}
+
+async fn delete(
+    State(dashboards): State<Dashboards>,
+    Extension(tenants): Extension<Tenants>,
+    Path(uid): Path<String>,
+) -> Result<Response> {
+    dashboards.delete(only(&tenants)?, &uid).await?;
+    success(json!({"uid": uid}), Vec::new())
+}
+
+async fn save(
+    State(dashboards): State<Dashboards>,
+    Extension(tenants): Extension<Tenants>,
+    headers: HeaderMap,
+    body: Bytes,
+) -> Result<Response> {
+    // A page of another site can post forms and text, but needs a preflight for JSON.
+    let is_json = headers
+        .get(header::CONTENT_TYPE)
+        .is_some_and(|kind| kind.as_bytes().starts_with(b"application/json"));
+    if headers.contains_key(header::ORIGIN) && !is_json {
+        return Ok(error(
+            ErrorClass::UnsupportedMediaType,
+            "a browser must send a dashboard as application/json",
+        ));
+    }
+    let upload = Upload::parse(&body)?;
+    let uid = upload.uid.clone();
+    let version = dashboards.save(only(&tenants)?, upload).await?;
+    success(json!({"uid": uid, "version": version}), Vec::new())
+}

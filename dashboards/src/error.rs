@@ -1,0 +1,44 @@
+//! Why a request about dashboards failed.
+
+use sextant_proto::{ErrorClass, fault::InjectedFault};
+
+use crate::DASHBOARDS_MAX;
+
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum Error {
+    #[error("invalid dashboard: {0}")]
+    Invalid(String),
+    #[error("{0}")]
+    Tenants(&'static str),
+    #[error("there is no dashboard with the uid {0:?}")]
+    NotFound(String),
+    #[error("the dashboard {uid:?} {reason}; load it again, or save it with \"overwrite\": true")]
+    Conflict { uid: String, reason: String },
+    #[error("a tenant may have {DASHBOARDS_MAX} dashboards; delete one first")]
+    TooMany,
+    #[error("the dashboard is being changed by others; try again")]
+    Contended,
+    #[error("the object {0} is corrupt; save the dashboard with \"overwrite\": true, or delete it")]
+    Corrupt(String),
+    #[error(transparent)]
+    Store(#[from] object_store::Error),
+    #[error(transparent)]
+    Storage(#[from] sextant_storage::StorageError),
+    #[error(transparent)]
+    Fault(#[from] InjectedFault),
+}
+
+impl Error {
+    pub fn class(&self) -> ErrorClass {
+        match self {
+            Self::Invalid(_) | Self::Tenants(_) | Self::Conflict { .. } => ErrorClass::BadRequest,
+            Self::NotFound(_) => ErrorClass::NotFound,
+            Self::TooMany => ErrorClass::Unprocessable,
+            Self::Corrupt(_) => ErrorClass::Internal,
+            Self::Contended | Self::Store(_) | Self::Storage(_) | Self::Fault(_) => ErrorClass::Unavailable,
+        }
+    }
+}
+
+pub(crate) type Result<T, E = Error> = std::result::Result<T, E>;

@@ -1,0 +1,222 @@
+//! Versions of dashboards, at `tenants/<tenant>/dashboards/<hash of the uid>/<20-digit version>.jsonl`.
+//!
+//! An object has two lines: a [`Summary`], which a listing reads by itself, and the dashboard. Objects are immutable, and the highest
+//! version counts. A save creates the next version if it is absent, so of two concurrent saves only one succeeds.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use chrono::{SecondsFormat, Utc};
+use futures::{StreamExt, TryStreamExt, stream};
+use object_store::{ObjectMeta, ObjectStoreExt, PutMode, path::Path};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json, value::RawValue};
+use sextant_model::TenantId;
+use sextant_proto::fault;
+use sextant_storage::{Manifests, paths};
+use xxhash_rust::xxh3::xxh3_128;
+
+use crate::{
+    error::{Error, Result},
+    upload::Upload,
+};
+
+/// Dashboards of one tenant. Concurrent saves can exceed it by a few.
+pub const DASHBOARDS_MAX: usize = 1000;
+const SUFFIX: &str = ".jsonl";
+/// Covers the longest summary, with every byte escaped.
+const SUMMARY_BYTES_MAX: u64 = 40 << 10;
+/// Older versions stay for a few saves, so that a reader or a backup that has just listed one still finds it.
+const VERSIONS_KEPT: usize = 3;
+const CONCURRENT_READS: usize = 16;
+const ATTEMPTS_MAX: usize = 10;
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Summary {
+    pub uid: String,
+    pub title: String,
+    pub tags: Vec<String>,
+    pub version: u64,
+    /// RFC 3339.
+    pub updated: String,
+}
+
+#[derive(Serialize)]
+pub(crate) struct Stored {
+    pub dashboard: Box<RawValue>,
+    pub version: u64,
+    pub updated: String,
+}
+
+/// The dashboards of all tenants.
+#[derive(Clone)]
+pub struct Dashboards {
+    manifests: Arc<Manifests>,
+}
+
+fn tenant_directory(tenant: &TenantId) -> Path {
+    paths::tenants().join(tenant.as_str()).join("dashboards")
+}
+
+fn directory(tenant: &TenantId, uid: &str) -> Path {
+    tenant_directory(tenant).join(format!("{:032x}", xxh3_128(uid.as_bytes())))
+}
+
+fn version_of(object: &ObjectMeta) -> Option<u64> {
+    object.location.filename()?.strip_suffix(SUFFIX)?.parse().ok()
+}
+
+fn is_gone<T>(result: &Result<T>) -> bool {
+    matches!(result, Err(Error::Store(object_store::Error::NotFound { .. })))
+}
+
+impl Dashboards {
+    /// Uses the object store of `manifests`.
+    pub fn new(manifests: Arc<Manifests>) -> Self {
+        Self { manifests }
+    }
+
+    /// The versions below a directory, by dashboard, and then oldest first.
+    async fn versions(&self, directory: &Path) -> Result<Vec<ObjectMeta>> {
+        let mut objects: Vec<_> = self.manifests.store().list(Some(directory)).try_collect().await?;
+        objects.retain(|object| version_of(object).is_some());
+        objects.sort_unstable_by(|a, b| a.location.cmp(&b.location));
+        Ok(objects)
+    }
+
+    /// The current version of each dashboard.
+    async fn current(&self, tenant: &TenantId) -> Result<Vec<ObjectMeta>> {
+        let by_directory = |object: ObjectMeta| {
+            (object.location.as_ref().rsplit_once('/').map(|(dir, _)| dir.to_owned()), object)
+        };
+        let objects = self.versions(&tenant_directory(tenant)).await?;
+        Ok(objects.into_iter().map(by_directory).collect::<BTreeMap<_, _>>().into_values().collect())
+    }
+
+    /// How many dashboards a tenant has.
+    pub async fn count(&self, tenant: &TenantId) -> Result<usize, Error> {
+        Ok(self.current(tenant).await?.len())
+    }
+
+    /// The dashboards by title, and a warning for each that is corrupt.
+    pub(crate) async fn list(&self, tenant: &TenantId) -> Result<(Vec<Summary>, Vec<String>)> {
+        let reads = stream::iter(self.current(tenant).await?).map(|object| self.summary(object));
+        let (mut summaries, mut warnings) = (Vec::new(), Vec::new());
+        for read in reads.buffer_unordered(CONCURRENT_READS).collect::<Vec<_>>().await {
+            match read {
+                _ if is_gone(&read) => {}
+                Err(error @ Error::Corrupt(_)) => warnings.push(error.to_string()),
+                read => summaries.push(read?),
+            }
+        }
+        summaries.sort_by_cached_key(|summary| (summary.title.to_lowercase(), summary.uid.clone()));
+        Ok((summaries, warnings))
+    }
+
+    async fn summary(&self, object: ObjectMeta) -> Result<Summary> {
+        let corrupt = || Error::Corrupt(object.location.to_string());
+        if object.size == 0 {
+            return Err(corrupt());
+        }
+        let start =
+            self.manifests.store().get_range(&object.location, 0..object.size.min(SUMMARY_BYTES_MAX)).await?;
+        serde_json::from_slice(start.split(|&byte| byte == b'\n').next().unwrap_or_default())
+            .map_err(|_| corrupt())
+    }
+
+    pub(crate) async fn get(&self, tenant: &TenantId, uid: &str) -> Result<Stored> {
+        for _ in 0..ATTEMPTS_MAX {
+            let newest = self.versions(&directory(tenant, uid)).await?.pop();
+            let read = self.read(&newest.ok_or_else(|| Error::NotFound(uid.to_owned()))?.location).await;
+            if !is_gone(&read) {
+                return read;
+            }
+        }
+        Err(Error::Contended)
+    }
+
+    async fn read(&self, path: &Path) -> Result<Stored> {
+        let bytes = self.manifests.store().get(path).await?.bytes().await?;
+        let decode = || {
+            let (summary, dashboard) = str::from_utf8(&bytes).ok()?.split_once('\n')?;
+            let Summary { version, updated, .. } = serde_json::from_str(summary).ok()?;
+            Some(Stored { dashboard: serde_json::from_str(dashboard).ok()?, version, updated })
+        };
+        decode().ok_or_else(|| Error::Corrupt(path.to_string()))
+    }
+
+    /// Returns the new version once it is durable.
+    pub(crate) async fn save(&self, tenant: &TenantId, upload: Upload) -> Result<u64> {
+        self.manifests.verify_store().await?;
+        let Upload { uid, title, tags, dashboard, replaces } = upload;
+        let (directory, mut dashboard) = (directory(tenant, &uid), Value::Object(dashboard));
+        let conflict = |reason: String| Err(Error::Conflict { uid: uid.clone(), reason });
+        dashboard["uid"] = uid.as_str().into();
+        for _ in 0..ATTEMPTS_MAX {
+            let current = self.versions(&directory).await?.last().and_then(version_of).unwrap_or(0);
+            match replaces.filter(|&expected| expected != current) {
+                Some(0) => return conflict("already exists".to_owned()),
+                Some(_) if current == 0 => return conflict("has been deleted".to_owned()),
+                Some(expected) => return conflict(format!("is at version {current}, not {expected}")),
+                None if current == 0 && self.count(tenant).await? >= DASHBOARDS_MAX => {
+                    return Err(Error::TooMany);
+                }
+                None => {}
+            }
+            let (version, updated) = (current + 1, Utc::now().to_rfc3339_opts(SecondsFormat::Secs, true));
+            dashboard["version"] = version.into();
+            let summary = json!(Summary {
+                uid: uid.clone(),
+                title: title.clone(),
+                tags: tags.clone(),
+                version,
+                updated
+            });
+            let (path, lines) = (
+                directory.clone().join(format!("{version:020}{SUFFIX}")),
+                format!("{summary}\n{dashboard}\n"),
+            );
+            fault::hit("dashboards.before_put")?;
+            match self.manifests.store().put_opts(&path, lines.into(), PutMode::Create.into()).await {
+                Err(object_store::Error::AlreadyExists { .. } | object_store::Error::Precondition { .. }) => {
+                    continue;
+                }
+                put => put?,
+            };
+            fault::hit("dashboards.after_put")?;
+            let versions = self.versions(&directory).await?;
+            let old = &versions[..versions.len().saturating_sub(VERSIONS_KEPT)];
+            // The next save tries again.
+            if let Err(error) = self.remove(old).await {
+                tracing::debug!(%error, "cannot delete an old version of a dashboard");
+            }
+            // A writer that is far behind can create a version that others have already deleted.
+            if versions
+                .last()
+                .and_then(version_of)
+                .is_none_or(|newest| newest < version + VERSIONS_KEPT as u64)
+            {
+                return Ok(version);
+            }
+        }
+        Err(Error::Contended)
+    }
+
+    pub(crate) async fn delete(&self, tenant: &TenantId, uid: &str) -> Result<()> {
+        match &*self.versions(&directory(tenant, uid)).await? {
+            [] => Err(Error::NotFound(uid.to_owned())),
+            versions => self.remove(versions).await,
+        }
+    }
+
+    /// Deletes the oldest first, so that a crash never brings an old version back.
+    async fn remove(&self, versions: &[ObjectMeta]) -> Result<()> {
+        for object in versions {
+            let deleted = self.manifests.store().delete(&object.location).await.map_err(Error::from);
+            if !is_gone(&deleted) {
+                deleted?;
+            }
+            fault::hit("dashboards.after_delete")?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,108 @@
+//! Reads a request to save a dashboard, in any of the forms in which Grafana exports one.
+
+use serde_json::{Map, Value};
+use xxhash_rust::xxh3::xxh3_64;
+
+use crate::error::{Error, Result};
+
+const UID_BYTES_MAX: usize = 128;
+const TITLE_BYTES_MAX: usize = 1000;
+const TAGS_MAX: usize = 50;
+const TAG_BYTES_MAX: usize = 100;
+/// Well below the limit of common JSON parsers, so that clients can read a response that wraps the dashboard.
+const DEPTH_MAX: usize = 64;
+/// The part of a derived uid that people can read. With the hash, it fits Grafana's 40 characters.
+const SLUG_CHARS_MAX: usize = 23;
+
+#[derive(Debug, PartialEq)]
+pub(crate) struct Upload {
+    pub uid: String,
+    pub title: String,
+    pub tags: Vec<String>,
+    pub dashboard: Map<String, Value>,
+    /// The version that it replaces: 0 if it must be new, and `None` for any.
+    pub replaces: Option<u64>,
+}
+
+fn invalid<T>(reason: impl Into<String>) -> Result<T> {
+    Err(Error::Invalid(reason.into()))
+}
+
+impl Upload {
+    pub(crate) fn parse(body: &[u8]) -> Result<Self> {
+        let text = sextant_config::yaml::decode(body).or_else(|e| invalid(e.to_string()))?;
+        let mut outer: Value =
+            serde_json::from_str(&text).or_else(|e| invalid(format!("not valid JSON: {e}")))?;
+        let (dashboard, replaces) = if outer.get("title").is_none() && outer.get("dashboard").is_some() {
+            (outer["dashboard"].take(), replaces(&outer)?)
+        } else if outer["kind"] == "Dashboard" && outer["spec"].is_object() {
+            outer["spec"]["uid"] = outer["metadata"]["name"].clone();
+            (outer["spec"].take(), Some(0))
+        } else {
+            (outer, Some(0))
+        };
+        if depth(&dashboard) > DEPTH_MAX {
+            return invalid(format!("it is nested more than {DEPTH_MAX} levels deep"));
+        }
+        let Value::Object(dashboard) = dashboard else { return invalid("it must be a JSON object") };
+        if dashboard.contains_key("elements") && !dashboard.contains_key("panels") {
+            return invalid("Grafana's schema v2 is not supported; export it with the model \"Classic\"");
+        }
+        let title = dashboard.get("title").and_then(Value::as_str).unwrap_or_default().trim().to_owned();
+        if title.is_empty() || title.len() > TITLE_BYTES_MAX {
+            return invalid(format!("it needs a \"title\" of 1 to {TITLE_BYTES_MAX} bytes"));
+        }
+        let tags = dashboard.get("tags").and_then(Value::as_array).into_iter().flatten();
+        let tags: Vec<_> = tags.filter_map(Value::as_str).map(str::to_owned).collect();
+        if tags.len() > TAGS_MAX || tags.iter().any(|tag| tag.len() > TAG_BYTES_MAX) {
+            return invalid(format!("it may have {TAGS_MAX} \"tags\" of {TAG_BYTES_MAX} bytes each"));
+        }
+        Ok(Self { uid: uid(dashboard.get("uid"), &title), title, tags, dashboard, replaces })
+    }
+}
+
+fn replaces(wrapper: &Value) -> Result<Option<u64>> {
+    match (&wrapper["overwrite"], &wrapper["version"]) {
+        (Value::Bool(true), _) => Ok(None),
+        (Value::Bool(false) | Value::Null, Value::Null) => Ok(Some(0)),
+        (Value::Bool(false) | Value::Null, version) => match version.as_u64() {
+            Some(version) => Ok(Some(version)),
+            None => invalid("\"version\" must be an integer that is not negative"),
+        },
+        _ => invalid("\"overwrite\" must be true or false"),
+    }
+}
+
+/// The recursion is bounded, since `serde_json` parses at most 128 levels.
+fn depth(value: &Value) -> usize {
+    match value {
+        Value::Array(items) => 1 + items.iter().map(depth).max().unwrap_or(0),
+        Value::Object(fields) => 1 + fields.values().map(depth).max().unwrap_or(0),
+        _ => 0,
+    }
+}
+
+/// Keeps a uid that survives as a segment of a URL. Another is derived, so that the same file always gets the same uid.
+fn uid(given: Option<&Value>, title: &str) -> String {
+    let given = match given {
+        Some(Value::String(text)) => text.trim().to_owned(),
+        Some(Value::Number(number)) => number.to_string(),
+        _ => String::new(),
+    };
+    let is_unsafe = |c: char| c.is_control() || matches!(c, '/' | '\\');
+    if given.len() <= UID_BYTES_MAX && !matches!(&*given, "" | "." | "..") && !given.contains(is_unsafe) {
+        return given;
+    }
+    let source = if given.is_empty() { title } else { &given };
+    let words = source.split(|c: char| !c.is_ascii_alphanumeric()).filter(|word| !word.is_empty());
+    let slug: String = words.flat_map(|word| word.chars().chain(['-'])).take(SLUG_CHARS_MAX).collect();
+    format!("{}{:016x}", slug.to_ascii_lowercase(), xxh3_64(source.as_bytes()))
+}
+
+/// For fuzzing: whatever is accepted must be accepted again as it is stored, under the same uid.
+pub fn fuzz_upload(body: &[u8]) {
+    let Ok(Upload { uid, mut dashboard, .. }) = Upload::parse(body) else { return };
+    dashboard.insert("uid".to_owned(), uid.as_str().into());
+    let again = Upload::parse(serde_json::json!({"dashboard": dashboard}).to_string().as_bytes());
+    assert_eq!(again.ok().map(|upload| upload.uid), Some(uid));
+}
