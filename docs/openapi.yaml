@@ -1658,6 +1658,56 @@ paths:
       responses:
         '200': {$ref: '#/components/responses/Json'}
         default: {$ref: '#/components/responses/Error'}
+  /api/v1/session:
+    get:
+      tags: [Status]
+      summary: The caller's name, tenants and permissions
+      responses:
+        '200': {$ref: '#/components/responses/Data'}
+        default: {$ref: '#/components/responses/Error'}
+  /api/v1/usage:
+    get:
+      tags: [Status]
+      summary: The usage and limits of each tenant that the caller may read
+      responses:
+        '200': {$ref: '#/components/responses/Data'}
+        default: {$ref: '#/components/responses/Error'}
+  /api/v1/dashboards:
+    get:
+      tags: [Dashboards]
+      summary: List the tenant's dashboards
+      responses:
+        '200': {$ref: '#/components/responses/Data'}
+        default: {$ref: '#/components/responses/Error'}
+    post:
+      tags: [Dashboards]
+      summary: Save a dashboard in Grafana's JSON, bare or wrapped. See dashboard-api.md
+      requestBody:
+        content:
+          application/json:
+            example: '{"dashboard": {"uid": "shop", "title": "Shop", "panels": []}, "overwrite": true}'
+      responses:
+        '200': {$ref: '#/components/responses/Data'}
+        '409': {description: 'The uid exists, or the stored version is not `version`'}
+        '413': {description: The request exceeds 4 MiB}
+        default: {$ref: '#/components/responses/Error'}
+  /api/v1/dashboards/{uid}:
+    parameters:
+      - {name: uid, in: path, required: true, description: Uid of a dashboard, schema: {type: string}, example: shop}
+    get:
+      tags: [Dashboards]
+      summary: A dashboard with its version
+      responses:
+        '200': {$ref: '#/components/responses/Data'}
+        '404': {description: There is no such dashboard}
+        default: {$ref: '#/components/responses/Error'}
+    delete:
+      tags: [Dashboards]
+      summary: Delete a dashboard
+      responses:
+        '200': {$ref: '#/components/responses/Data'}
+        '404': {description: There is no such dashboard}
+        default: {$ref: '#/components/responses/Error'}
   /api/v1/cluster/status:
     get:
       tags: [Status]

@@ -3,7 +3,7 @@
 use axum::{
     Extension, Json, Router,
     extract::{Path, State},
-    http::{HeaderMap, StatusCode, header},
+    http::StatusCode,
     middleware::from_fn_with_state,
     response::{IntoResponse, Response},
     routing::get,
@@ -12,7 +12,6 @@ use bytes::Bytes;
 use serde::Serialize;
 use serde_json::json;
 use sextant_model::TenantId;
-use sextant_proto::ErrorClass;
 use sextant_server::{Tenants, body::bound_queries, error, tenants::identify};
 
 use crate::{
@@ -89,19 +88,8 @@ async fn delete(
 async fn save(
     State(dashboards): State<Dashboards>,
     Extension(tenants): Extension<Tenants>,
-    headers: HeaderMap,
     body: Bytes,
 ) -> Result<Response> {
-    // A page of another site can post forms and text, but needs a preflight for JSON.
-    let is_json = headers
-        .get(header::CONTENT_TYPE)
-        .is_some_and(|kind| kind.as_bytes().starts_with(b"application/json"));
-    if headers.contains_key(header::ORIGIN) && !is_json {
-        return Ok(error(
-            ErrorClass::UnsupportedMediaType,
-            "a browser must send a dashboard as application/json",
-        ));
-    }
     let upload = Upload::parse(&body)?;
     let uid = upload.uid.clone();
     let version = dashboards.save(only(&tenants)?, upload).await?;

@@ -96,7 +96,6 @@ impl Client {
             attempts += 1;
             match status.as_u16() {
                 200..300 => return Ok(body),
-                404 if path.starts_with("/push") || path.ends_with("dashboards") => return Ok(body),
                 429 | 503 if attempts < ATTEMPTS_MAX => tokio::time::sleep(BACKOFF).await,
                 _ => return Err(DemoError::Rejected { path, status, body: body.trim().to_owned() }),
             }

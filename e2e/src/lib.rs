@@ -87,6 +87,13 @@ impl Process {
         self.child = Some(self.command.spawn().expect("the binary starts"));
     }
 
+    /// [`Process::start`] with fault points, such as `flush.after_upload=abort`. The next start has none.
+    pub fn start_with_fault(&mut self, fault: &str) {
+        self.command.env("SEXTANT_FAULT", fault).current_dir(self.dir.path());
+        self.start();
+        self.command.env_remove("SEXTANT_FAULT");
+    }
+
     /// Sends SIGKILL and waits.
     pub fn kill(&mut self) {
         if let Some(mut child) = self.child.take() {

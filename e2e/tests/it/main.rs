@@ -2,6 +2,8 @@
 
 mod alerting;
 mod buffer;
+mod dashboard_api;
+mod demo;
 mod history;
 mod host_logs;
 mod profile_api;

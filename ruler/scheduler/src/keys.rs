@@ -88,7 +88,8 @@ pub(crate) fn namespace_prefix(tenant: &TenantId, part: &str, source: Source, na
 
 /// How many of a tenant's groups count towards `max_rule_groups`.
 pub fn count_limited_groups(table: &Table, tenant: &TenantId) -> usize {
-    let ids = table.scan(&prefix(tenant, GROUP)).filter_map(|(key, _)| GroupId::of_key(key));
+    let prefix = prefix(tenant, GROUP);
+    let ids = table.scan(&prefix).filter_map(|(key, _)| GroupId::of_key(key));
     ids.filter(|(id, _)| id.source.is_limited()).count()
 }
 
