@@ -7,5 +7,9 @@ import './styles/frame.css';
 import { App } from './frame/App';
 import { adoptAlertmanagerLink } from './lib/links';
 
+// Browsers resolve the icon's relative URL again whenever the path changes.
+const icon = document.querySelector<HTMLLinkElement>('link[rel=icon]');
+icon?.setAttribute('href', icon.href);
+
 adoptAlertmanagerLink();
 createRoot(document.body.appendChild(document.createElement('div'))).render(<App />);

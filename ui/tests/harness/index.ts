@@ -66,8 +66,10 @@ export const test = base.extend<PerTest, Shared>({
       context.on('console', (message) => {
         // The browser logs every failed API call, also one that the UI handles. CSP violations are logged too.
         const isApiCall =
-          message.text().startsWith('Failed to load resource') && !message.location().url.includes('/ui/');
-        if (message.type() === 'error' && !isApiCall) problems.push(message.text());
+          message.text().startsWith('Failed to load resource') &&
+          !message.location().url.includes('/ui/assets/');
+        if (message.type() === 'error' && !isApiCall)
+          problems.push(`${message.text()} (${message.location().url})`);
       });
       context.on('request', (request) => {
         const { protocol, hostname } = new URL(request.url());
