@@ -6,6 +6,7 @@ import { cx, useSize } from '../lib/dom';
 import { formatTime, formatValue } from '../lib/format';
 import { setRange, useRange } from '../lib/range';
 import { canvasColor, useTheme } from '../lib/theme';
+import type { TimeRange } from '../lib/time';
 import './chart.css';
 import type { HeatmapData } from './histogram';
 import { axes, timeOptions } from './plot';
@@ -15,6 +16,8 @@ interface Props {
   /** Of the bucket bounds. */
   unit?: string;
   height?: number | 'fill';
+  /** The default is the time picker's. */
+  range?: TimeRange;
 }
 
 function paint(plot: uPlot, { times, counts, most }: HeatmapData): void {
@@ -40,8 +43,9 @@ function paint(plot: uPlot, { times, counts, most }: HeatmapData): void {
 }
 
 /** Buckets over time. All rows have the same height, whatever their bounds. */
-export function Heatmap({ data, unit, height = 320 }: Props) {
-  const { from, to } = useRange();
+export function Heatmap({ data, unit, height = 320, range }: Props) {
+  const pickerRange = useRange();
+  const { from, to } = range ?? pickerRange;
   const theme = useTheme();
   const host = useRef<HTMLDivElement>(null);
   const size = useSize(host);

@@ -25,12 +25,14 @@ export const Legend = memo(function Legend({ series, chosen, onChoose }: Props) 
         <button
           key={index}
           type="button"
+          hidden={one.unlisted}
           title={one.name}
           aria-pressed={chosen.length === 0 || chosen.includes(one.name)}
           onClick={(event) => choose(one.name, event.ctrlKey || event.metaKey || event.shiftKey)}
         >
           <i className="swatch" style={{ background: colorAt(one, index) }} />
           <span className="truncate">{one.name}</span>
+          {one.note && <span className="legend-note number">{one.note}</span>}
         </button>
       ))}
       {series.length > ENTRIES_MAX && <span className="muted">and {series.length - ENTRIES_MAX} more</span>}

@@ -11,7 +11,17 @@ import { canvasColor, useTheme } from '../lib/theme';
 import type { TimeRange } from '../lib/time';
 import './chart.css';
 import { Legend } from './Legend';
-import { align, axes, colorAt, heights, seriesOptions, timeOptions, valueScale, type Look } from './plot';
+import {
+  align,
+  axes,
+  colorAt,
+  heights,
+  rightAxis,
+  seriesOptions,
+  timeOptions,
+  valueScale,
+  type Look,
+} from './plot';
 import type { Exemplar, Marker, Series } from './types';
 
 export interface TimeChartProps extends Look {
@@ -21,7 +31,7 @@ export interface TimeChartProps extends Look {
   label?: string;
   /** Of the plot, in pixels. `fill` takes the parent's height, legend included. */
   height?: number | 'fill';
-  legend?: boolean;
+  legend?: boolean | 'right';
   markers?: Marker[];
   exemplars?: Exemplar[];
   /** The default is the time picker's. */
@@ -99,8 +109,12 @@ export function TimeChart(props: TimeChartProps) {
       ...base,
       ...size,
       ...seriesOptions(order(shown), order(shown.map((one) => colors.get(one.color) ?? '')), look),
-      axes: axes(unit),
-      scales: { ...base.scales, y: valueScale(look, exemplars?.map((one) => one.value) ?? []) },
+      axes: [...axes(unit), ...rightAxis(shown, unit)],
+      scales: {
+        ...base.scales,
+        y: valueScale(look, exemplars?.map((one) => one.value) ?? []),
+        right: valueScale({}, []),
+      },
       hooks: { ...base.hooks, setCursor: [onCursor], draw: [onDraw] },
     };
     const plot = new uPlot(options, [table.times, ...order(levels)], host.current);
@@ -148,7 +162,10 @@ export function TimeChart(props: TimeChartProps) {
     : [];
 
   return (
-    <figure className={cx('chart', height === 'fill' && 'chart-fill')} aria-label={props.label ?? 'Chart'}>
+    <figure
+      className={cx('chart', height === 'fill' && 'chart-fill', legend === 'right' && 'chart-beside')}
+      aria-label={props.label ?? 'Chart'}
+    >
       <div className="chart-plot" style={height === 'fill' ? undefined : { height }}>
         <div ref={host} className="chart-canvas" />
         {pins}
@@ -164,7 +181,7 @@ export function TimeChart(props: TimeChartProps) {
               <div key={i} className={cx('row', i === rows[0]?.i && 'strong')}>
                 <i className="swatch" style={{ background: one.color }} />
                 <span className="grow truncate">{one.name}</span>
-                <span className="number">{formatValue(value, unit, decimals)}</span>
+                <span className="number">{formatValue(value, one.unit ?? unit, decimals)}</span>
               </div>
             ))}
           {rows.length > TOOLTIP_ROWS && <div className="muted">and {rows.length - TOOLTIP_ROWS} more</div>}

@@ -43,21 +43,34 @@ export function align(series: Series[]): Table {
   return { times: joined as number[], values: values as Column[] };
 }
 
+/** Series are stacked only on others of their side and axis. */
+function stackOf({ dashed, unstacked, mirrored, right }: Series): string | undefined {
+  return dashed || unstacked ? undefined : `${mirrored ? '-' : '+'}${right ? 'right' : 'left'}`;
+}
+
+/** For each stack, the indexes of its series. */
+function stacks(series: Series[]): number[][] {
+  const names = series.map(stackOf);
+  return [...new Set(names)].map((name) => names.flatMap((own, i) => (name && own === name ? i : [])));
+}
+
 /** The heights at which the values are drawn. In a stack, a gap counts as 0 unless all series have it. */
 export function heights(table: Table, series: Series[], stack = false): Column[] {
-  const finite = table.values.map((column) =>
-    column.map((value) => (value == null || Number.isFinite(value) ? value : null)),
-  );
-  if (!stack) return finite;
-  const stacked = finite.filter((_, index) => !series[index]?.dashed);
-  const sums = table.times.map((_, i): number | null =>
-    stacked.some((column) => column[i] != null) ? 0 : null,
-  );
-  return finite.map((column, index) =>
-    series[index]?.dashed
-      ? column
-      : sums.map((sum, i) => (sum === null ? null : (sums[i] = sum + (column[i] ?? 0)))),
-  );
+  const levels = table.values.map((column, index): Column => {
+    const sign = series[index]?.mirrored ? -1 : 1;
+    return column.map((value) => (value == null ? value : Number.isFinite(value) ? sign * value : null));
+  });
+  for (const members of stack ? stacks(series) : []) {
+    const sums = table.times.map((_, i): number | null =>
+      members.some((index) => levels[index]?.[i] != null) ? 0 : null,
+    );
+    for (const index of members) {
+      levels[index] = sums.map((sum, i) =>
+        sum === null ? null : (sums[i] = sum + (levels[index]?.[i] ?? 0)),
+      );
+    }
+  }
+  return levels;
 }
 
 function timeTicks(_: uPlot, ticks: number[], _axis: number, _space: number, step: number): string[] {
@@ -151,20 +164,29 @@ export function seriesOptions(
     const stroke = colors[index] ?? '';
     const tint = (percent: number): string => `color-mix(in srgb, ${stroke} ${percent}%, transparent)`;
     const points = { show: false, size: 4, width: 0, fill: stroke, filter: lonePoints };
-    if (one.dashed) return { stroke, width: 1, dash: [5, 4], points };
-    if (look.draw === 'points')
-      return { stroke, paths: () => null, points: { ...points, show: true, filter: null } };
-    if (look.draw === 'bars') {
+    const common = { stroke, scale: one.right ? 'right' : 'y', spanGaps: one.spanGaps };
+    const draw = one.draw ?? look.draw;
+    if (one.dashed) return { ...common, width: one.width ?? 1, dash: [5, 4], points };
+    if (draw === 'points')
+      return { ...common, paths: () => null, points: { ...points, show: true, filter: null } };
+    if (draw === 'bars') {
       const paths = uPlot.paths.bars?.({ size: [0.85, 60], align: 0 });
-      return { stroke, width: 0, fill: stroke, paths, points: { show: false } };
+      return { ...common, width: 0, fill: stroke, paths, points: { show: false } };
     }
-    const fill = many ? undefined : look.stack ? tint(35) : series.length <= 3 ? tint(8) : undefined;
-    return { stroke, width: many ? 1 / devicePixelRatio : 1.5, fill, points };
+    const opacity = one.fill ?? (look.stack && stackOf(one) ? 35 : series.length <= 3 ? 8 : 0);
+    const fill = many || opacity === 0 ? undefined : tint(opacity);
+    return { ...common, width: many ? 1 / devicePixelRatio : (one.width ?? 1.5), fill, points };
   });
-  const stacked = look.stack && !many ? series.flatMap((one, index) => (one.dashed ? [] : index + 1)) : [];
-  const bands =
-    look.draw === 'bars'
-      ? []
-      : stacked.slice(1).map((lower, i): uPlot.Band => ({ series: [stacked[i] ?? 1, lower] }));
+  const bands = (look.stack && !many && look.draw !== 'bars' ? stacks(series) : []).flatMap((members) =>
+    members.slice(1).map((lower, i): uPlot.Band => {
+      return { series: [(members[i] ?? 0) + 1, lower + 1], dir: series[lower]?.mirrored ? 1 : -1 };
+    }),
+  );
   return { series: [{}, ...drawn], bands };
+}
+
+/** The second value axis, if a series is on it. */
+export function rightAxis(series: Series[], unit?: string): uPlot.Axis[] {
+  const first = series.find((one) => one.right);
+  return first ? [{ ...axes(first.unit ?? unit)[1], scale: 'right', side: 1, grid: { show: false } }] : [];
 }

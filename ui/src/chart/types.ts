@@ -14,6 +14,22 @@ export interface Series {
   color?: string;
   /** For a limit or a request: dashed, and never stacked or filled. */
   dashed?: boolean;
+  /** Stays out of the chart's stack. */
+  unstacked?: boolean;
+  /** Drawn below the axis. */
+  mirrored?: boolean;
+  /** On a second value axis. */
+  right?: boolean;
+  /** These replace the chart's. `fill` is an opacity in percent. */
+  unit?: string;
+  draw?: 'lines' | 'bars' | 'points';
+  width?: number;
+  fill?: number;
+  spanGaps?: boolean;
+  /** Follows the name in the legend. */
+  note?: string;
+  /** Has no legend entry. */
+  unlisted?: boolean;
 }
 
 /** A vertical line, such as a change. */

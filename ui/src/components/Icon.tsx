@@ -29,6 +29,7 @@ const PATHS = {
   up: 'M3.5 10 8 5.5 12.5 10',
   close: 'M4 4l8 8M12 4l-8 8',
   plus: 'M8 3v10M3 8h10',
+  more: `${circle(3.5, 8, 0.5)}${circle(8, 8, 0.5)}${circle(12.5, 8, 0.5)}`,
   minus: 'M3 8h10',
   check: 'M3 8.5l3.5 3.5L13 4.5',
   play: 'M5 3v10l8-5z',

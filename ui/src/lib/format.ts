@@ -9,6 +9,7 @@ const SHORT = powers(1000, ['', 'k', 'M', 'G', 'T', 'P', 'E']);
 const BINARY = powers(1024, [' B', ' KiB', ' MiB', ' GiB', ' TiB', ' PiB', ' EiB']);
 const DECIMAL = powers(1000, [' B', ' kB', ' MB', ' GB', ' TB', ' PB', ' EB']);
 const BITS = powers(1000, [' b', ' kb', ' Mb', ' Gb', ' Tb', ' Pb']);
+const BINARY_BITS = powers(1024, [' b', ' Kib', ' Mib', ' Gib', ' Tib', ' Pib']);
 const SECONDS: Scale = [
   [1e-9, ' ns'],
   [1e-6, ' µs'],
@@ -63,6 +64,38 @@ const UNITS: Record<string, Formatter> = {
   wps: scaled(SHORT, ' writes/s'),
   iops: scaled(SHORT, ' io/s'),
   pps: scaled(SHORT, ' p/s'),
+  cpm: scaled(SHORT, '/min'),
+  opm: scaled(SHORT, ' ops/min'),
+  kbytes: scaled(BINARY, '', 2 ** 10),
+  mbytes: scaled(BINARY, '', 2 ** 20),
+  gbytes: scaled(BINARY, '', 2 ** 30),
+  deckbytes: scaled(DECIMAL, '', 1e3),
+  decmbytes: scaled(DECIMAL, '', 1e6),
+  decgbytes: scaled(DECIMAL, '', 1e9),
+  bits: scaled(BINARY_BITS),
+  decbits: scaled(BITS),
+  binbps: scaled(BINARY_BITS, '/s'),
+  KBs: scaled(DECIMAL, '/s', 1e3),
+  MBs: scaled(DECIMAL, '/s', 1e6),
+  Kbits: scaled(BITS, '/s', 1e3),
+  Mbits: scaled(BITS, '/s', 1e6),
+  m: scaled(SECONDS, '', 60),
+  h: scaled(SECONDS, '', 3600),
+  d: scaled(SECONDS, '', 86_400),
+  dtdurations: (value) => formatAge(value * SECOND),
+  dtdurationms: (value) => formatAge(value),
+  dateTimeAsIso: (value) => formatTime(value),
+  dateTimeAsLocal: (value) => formatTime(value),
+  dateTimeAsSystem: (value) => formatTime(value),
+  dateTimeFromNow: (value) => formatAgo(value),
+  hertz: scaled(powers(1000, [' Hz', ' kHz', ' MHz', ' GHz'])),
+  watt: scaled(powers(1000, [' W', ' kW', ' MW', ' GW'])),
+  celsius: (value, decimals) => `${digits(value, decimals)} °C`,
+  currencyUSD: (value, decimals) => `$${scaled(SHORT)(value, decimals)}`,
+  locale: (value) => value.toLocaleString('en-US'),
+  bool: (value) => (value ? 'True' : 'False'),
+  bool_yes_no: (value) => (value ? 'Yes' : 'No'),
+  bool_on_off: (value) => (value ? 'On' : 'Off'),
 };
 
 export function isKnownUnit(unit: string): boolean {
@@ -73,6 +106,8 @@ export function isKnownUnit(unit: string): boolean {
 export function formatValue(value: number | null | undefined, unit = 'short', decimals?: number): string {
   if (value === null || value === undefined) return '–';
   if (!Number.isFinite(value)) return Number.isNaN(value) ? 'NaN' : value > 0 ? '+Inf' : '-Inf';
+  if (unit.startsWith('prefix:')) return unit.slice('prefix:'.length) + digits(value, decimals);
+  if (unit.startsWith('suffix:')) return `${digits(value, decimals)} ${unit.slice('suffix:'.length).trim()}`;
   const format = isKnownUnit(unit) ? UNITS[unit] : undefined;
   return (format ?? scaled(SHORT, unit && ` ${unit}`))(value, decimals);
 }

@@ -1,0 +1,40 @@
+// Finds the dashboard in a file or in pasted text.
+
+import { isObject, object, text, type Json } from './json';
+
+/** The server accepts no more. */
+export const FILE_BYTES_MAX = 4 << 20;
+
+/** UTF-8, or UTF-16 with a byte order mark, as PowerShell writes it. */
+export function decodeFile(bytes: Uint8Array): string {
+  const encoding = bytes[0] === 0xff ? 'utf-16le' : bytes[0] === 0xfe ? 'utf-16be' : 'utf-8';
+  try {
+    return new TextDecoder(encoding, { fatal: true }).decode(bytes);
+  } catch {
+    throw new Error('The file is not UTF-8 or UTF-16 text. Save it as UTF-8.');
+  }
+}
+
+/** Accepts a bare dashboard, one wrapped in `dashboard`, and the `spec` of a resource. */
+export function parseDashboard(source: string): Json {
+  if (!source.trim()) throw new Error('It is empty.');
+  let outer: unknown;
+  try {
+    outer = JSON.parse(source.replace(/^\uFEFF+/, ''));
+  } catch (error) {
+    throw new Error(`It is not valid JSON: ${(error as Error).message}`);
+  }
+  if (!isObject(outer)) throw new Error('It must be one JSON object, as Grafana exports it.');
+  let found = outer;
+  if (outer.title === undefined && isObject(outer.dashboard)) found = outer.dashboard;
+  if (outer.kind === 'Dashboard') found = { ...object(outer.spec), uid: object(outer.metadata).name };
+  if (found.elements !== undefined && found.panels === undefined) {
+    throw new Error('Grafana\'s schema v2 is not supported. Export it with the model "Classic".');
+  }
+  if (found.gridPos !== undefined) throw new Error('It is one panel. Export the whole dashboard.');
+  if (!text(found.title).trim()) throw new Error('It is not a Grafana dashboard: it has no "title".');
+  for (const key of ['panels', 'rows']) {
+    if (found[key] != null && !Array.isArray(found[key])) throw new Error(`Its "${key}" must be a list.`);
+  }
+  return found;
+}
