@@ -35,8 +35,12 @@ test('variables are written as their place needs them', () => {
     'label_replace(m, "a", "$1", "b", "(.*)") # $one': 'label_replace(m, "a", "$1", "b", "(.*)") # $one',
   };
   expect(Object.keys(cases).map((query) => fillQuery(query, scope))).toEqual(Object.values(cases));
-  expect(fillText('$many, $all, ${many:json}, $constructor', scope)).toBe('a.b + c&d, All, ["a.b","c&d"], $constructor');
-  expect(fillUrl('/d/u?var-x=$many&${all:queryparam}', scope)).toBe('/d/u?var-x=a.b&var-x=c%26d&var-all=%24__all');
+  expect(fillText('$many, $all, ${many:json}, $constructor', scope)).toBe(
+    'a.b + c&d, All, ["a.b","c&d"], $constructor',
+  );
+  expect(fillUrl('/d/u?var-x=$many&${all:queryparam}', scope)).toBe(
+    '/d/u?var-x=a.b&var-x=c%26d&var-all=%24__all',
+  );
 });
 
 test('no value ends its string literal', () => {
@@ -56,51 +60,89 @@ test('no value ends its string literal', () => {
 });
 
 test('options are filtered, sorted and chosen', () => {
-  const variable = (json: Json) => readDashboard({ templating: { list: [{ name: 'v', ...json }] } }).variables[0] ?? expect(0).toBe(1) as never;
+  const variable = (json: Json) =>
+    readDashboard({ templating: { list: [{ name: 'v', ...json }] } }).variables[0] ??
+    (expect(0).toBe(1) as never);
   const hosts = variable({ regex: '/^(?<text>h\\d+):(?<value>\\d+)/', sort: 4 });
   const options = queriedOptions(hosts, ['h2:80', 'other', 'h10:90'], new Map());
-  expect(options).toEqual([{ text: 'h10', value: '90' }, { text: 'h2', value: '80' }]);
+  expect(options).toEqual([
+    { text: 'h10', value: '90' },
+    { text: 'h2', value: '80' },
+  ]);
   expect(choose(hosts, options, [], [['gone'], ['80']])).toEqual(['80']);
   expect(choose(hosts, options, ['gone'], [])).toEqual(['gone']);
   expect(choose(variable({ includeAll: true }), options, [], [['gone']])).toEqual(['$__all']);
-  expect(listedOptions(variable({ type: 'custom' }), 'a\\,b, Two : 2').map(({ value }) => value)).toEqual(['a,b', '2']);
+  expect(listedOptions(variable({ type: 'custom' }), 'a\\,b, Two : 2').map(({ value }) => value)).toEqual([
+    'a,b',
+    '2',
+  ]);
 });
 
 test('transformations join, merge and calculate', () => {
   const table = (refId: string, rows: [Record<string, string>, number][]): Frame =>
-    tableFrame(refId, rows.map(([labels, value]) => ({ name: '', labels, times: [1], values: [value] })), `Value #${refId}`);
+    tableFrame(
+      refId,
+      rows.map(([labels, value]) => ({ name: '', labels, times: [1], values: [value] })),
+      `Value #${refId}`,
+    );
   const run = (frames: Frame[], steps: Record<string, Json>) => {
-    const [frame = { fields: [] }] = transform(frames, Object.entries(steps).map(([id, options]) => ({ id, options })));
+    const [frame = { fields: [] }] = transform(
+      frames,
+      Object.entries(steps).map(([id, options]) => ({ id, options })),
+    );
     const rows = indexesOf(frame).map((i) => frame.fields.map(({ values }) => values[i] ?? '-').join(' '));
     return [frame.fields.map(({ name }) => name).join(), ...rows];
   };
   const frames = [
-    table('A', [[{ w: 'a', kind: 'x' }, 1], [{ w: 'a', kind: 'y' }, 2], [{ w: 'b', kind: 'x' }, 3]]),
+    table('A', [
+      [{ w: 'a', kind: 'x' }, 1],
+      [{ w: 'a', kind: 'y' }, 2],
+      [{ w: 'b', kind: 'x' }, 3],
+    ]),
     table('B', []),
-    table('C', [[{ w: 'a', kind: 'y' }, 20], [{ w: 'a', kind: 'x' }, 10], [{ w: 'c', kind: 'x' }, 40]]),
+    table('C', [
+      [{ w: 'a', kind: 'y' }, 20],
+      [{ w: 'a', kind: 'x' }, 10],
+      [{ w: 'c', kind: 'x' }, 40],
+    ]),
   ];
   const organize = { excludeByName: { Time: true, 'kind 2': true }, renameByName: { 'kind 1': 'Kind' } };
   expect(run(frames, { joinByField: { byField: 'w' }, organize })).toEqual([
-    'w,Kind,Value #A,Value #B,Value #C', 'a x 1 - 10', 'a y 2 - 20', 'b x 3 - -', 'c - - - 40',
+    'w,Kind,Value #A,Value #B,Value #C',
+    'a x 1 - 10',
+    'a y 2 - 20',
+    'b x 3 - -',
+    'c - - - 40',
   ]);
   expect(
     run(frames, {
       merge: {},
-      calculateField: { mode: 'binary', alias: 'Sum', binary: { left: 'Value #A', operator: '+', right: 'Value #C' } },
+      calculateField: {
+        mode: 'binary',
+        alias: 'Sum',
+        binary: { left: 'Value #A', operator: '+', right: 'Value #C' },
+      },
       filterByValue: { type: 'exclude', filters: [{ fieldName: 'Sum', config: { id: 'isNull' } }] },
       sortBy: { sort: [{ field: 'Sum', desc: true }] },
       filterFieldsByName: { include: { names: ['kind', 'Sum'] } },
     }),
   ).toEqual(['kind,Sum', 'y 22', 'x 11']);
-  const series = [1, 2].map((n) => seriesFrame('A', { name: `pod-${n}`, labels: { pod: `p${n}` }, times: [1, 2], values: [n, 3 * n] }));
-  expect(run(series, { renameByRegex: { regex: 'pod-(.*)', renamePattern: '#$1' }, reduce: { reducers: ['mean', 'max'] } })).toEqual([
-    'Field,Mean,Max', '#1 2 3', '#2 4 6',
-  ]);
+  const series = [1, 2].map((n) =>
+    seriesFrame('A', { name: `pod-${n}`, labels: { pod: `p${n}` }, times: [1, 2], values: [n, 3 * n] }),
+  );
+  expect(
+    run(series, {
+      renameByRegex: { regex: 'pod-(.*)', renamePattern: '#$1' },
+      reduce: { reducers: ['mean', 'max'] },
+    }),
+  ).toEqual(['Field,Mean,Max', '#1 2 3', '#2 4 6']);
   expect(
     run(series, {
       labelsToFields: {},
       merge: {},
-      groupBy: { fields: { pod: { operation: 'groupby' }, Value: { operation: 'aggregate', aggregations: ['sum'] } } },
+      groupBy: {
+        fields: { pod: { operation: 'groupby' }, Value: { operation: 'aggregate', aggregations: ['sum'] } },
+      },
       limit: { limitField: 5 },
     }),
   ).toEqual(['pod,Value (sum)', 'p1 4', 'p2 8']);
@@ -117,20 +159,40 @@ test('values follow their mappings and thresholds', () => {
       { type: 'special', options: { match: 'nan', result: { text: 'Unknown' } } },
     ],
   };
-  const shown = readDashboard({ panels: [{ fieldConfig: { defaults } }] }).rows[0]?.panels.flatMap((panel) => {
-    const field = styled({ name: 'a', type: 'number', values: [] }, panel, new Map());
-    return [0, 79.94, 80, 120, NaN].map((value) => Object.values(display(field, value, boundsOf({}, []))).join(' ').trim());
-  });
-  expect(shown).toEqual(['Off #123', '79.9% var(--ok)', '80.0% var(--danger)', 'Full var(--danger)', 'Unknown']);
+  const shown = readDashboard({ panels: [{ fieldConfig: { defaults } }] }).rows[0]?.panels.flatMap(
+    (panel) => {
+      const field = styled({ name: 'a', type: 'number', values: [] }, panel, new Map());
+      return [0, 79.94, 80, 120, NaN].map((value) =>
+        Object.values(display(field, value, boundsOf({}, [])))
+          .join(' ')
+          .trim(),
+      );
+    },
+  );
+  expect(shown).toEqual([
+    'Off #123',
+    '79.9% var(--ok)',
+    '80.0% var(--danger)',
+    'Full var(--danger)',
+    'Unknown',
+  ]);
   expect(cssColor('url(/x)')).toBeUndefined();
 });
 
 test('rows and panels repeat without overlapping', () => {
   const at = (y: number, more: Json): Json => ({ gridPos: { x: 0, y, w: 12, h: 4 }, ...more });
-  const dashboard = readDashboard({ panels: [at(0, { type: 'row', repeat: 'r' }), at(1, { repeat: 'p', maxPerRow: 2 }), at(5, {})] });
-  const { sections } = layOut(dashboard, scopeOf({ r: { values: ['1', '2'] }, p: { values: ['a', 'b', 'c'] } }));
+  const dashboard = readDashboard({
+    panels: [at(0, { type: 'row', repeat: 'r' }), at(1, { repeat: 'p', maxPerRow: 2 }), at(5, {})],
+  });
+  const { sections } = layOut(
+    dashboard,
+    scopeOf({ r: { values: ['1', '2'] }, p: { values: ['a', 'b', 'c'] } }),
+  );
   expect(sections[1]?.cells.map(({ scope, box }) => [fillText('$r $p', scope), box.x, box.y])).toEqual([
-    ['2 a', 0, 0], ['2 b', 12, 0], ['2 c', 0, 4], ['2 a + b + c', 0, 8],
+    ['2 a', 0, 0],
+    ['2 b', 12, 0],
+    ['2 c', 0, 4],
+    ['2 a + b + c', 0, 8],
   ]);
   const many = { values: Array.from({ length: 500 }, (_, i) => String(i)) };
   const large = layOut(dashboard, scopeOf({ r: many, p: many }));
@@ -145,8 +207,14 @@ test('a file reads the same however it was saved, and a wrong one says why', () 
     Buffer.from(JSON.stringify({ meta: {}, dashboard: OLD })),
   ];
   for (const bytes of saved) expect(parseDashboard(decodeFile(bytes))).toEqual(OLD);
-  const wrong = { '[]': 'one JSON object', '{"a":': 'not valid JSON', '{"a":1}': 'no "title"', '{"elements":{}}': 'schema v2' };
-  for (const [source, message] of Object.entries(wrong)) expect(() => parseDashboard(source)).toThrow(message);
+  const wrong = {
+    '[]': 'one JSON object',
+    '{"a":': 'not valid JSON',
+    '{"a":1}': 'no "title"',
+    '{"elements":{}}': 'schema v2',
+  };
+  for (const [source, message] of Object.entries(wrong))
+    expect(() => parseDashboard(source)).toThrow(message);
 });
 
 test('JSON of any shape is read, laid out and edited', () => {
@@ -165,7 +233,9 @@ test('JSON of any shape is read, laid out and edited', () => {
     const cells = layOut(dashboard, new Map()).sections.flatMap((section) => section.cells);
     for (const { panel } of cells) unsupported(panel, dashboard.variables);
     expect(cells.filter(({ box }) => !(box.x >= 0 && box.x + box.w <= 24 && box.h <= 100))).toEqual([]);
-    expect(count(withPanel(json, { title: 't', type: 'table', language: 'promql', query: 'up' }))).toBe(cells.length + 1);
+    expect(count(withPanel(json, { title: 't', type: 'table', language: 'promql', query: 'up' }))).toBe(
+      cells.length + 1,
+    );
     if (cells[0]) expect(count(withoutPanel(json, cells[0].panel.source))).toBe(cells.length - 1);
   }
 });

@@ -10,12 +10,21 @@ async function open(page: Page, server: Server, json: Record<string, unknown>, p
   await page.goto(server.at(`/ui/dashboards/${String(json.uid)}`, params));
 }
 
-const file = (name: string, text: string) => ({ name, mimeType: 'application/json', buffer: Buffer.from(text) });
+const file = (name: string, text: string) => ({
+  name,
+  mimeType: 'application/json',
+  buffer: Buffer.from(text),
+});
 const button = (page: Page, name: string) => page.getByRole('button', { name, exact: true });
-const submit = (page: Page, name: string) => page.getByRole('dialog').getByRole('button', { name, exact: true }).click();
+const submit = (page: Page, name: string) =>
+  page.getByRole('dialog').getByRole('button', { name, exact: true }).click();
 
 test.beforeAll(async ({ server }) => {
-  const series = (name: string, labels: Record<string, string>, value: number) => ({ name, labels, samples: samples(40, () => value) });
+  const series = (name: string, labels: Record<string, string>, value: number) => ({
+    name,
+    labels,
+    samples: samples(40, () => value),
+  });
   await server.pushMetrics([
     series('board_bytes', { zone: 'east', pod: 'a.1' }, 1024),
     series('board_bytes', { zone: 'east', pod: MARKUP }, 2048),
@@ -27,15 +36,33 @@ test.beforeAll(async ({ server }) => {
 });
 
 test('every panel type shows its data, and markup stays text', async ({ page, server }) => {
-  await server.post(API, { dashboard: dashboard('target', [panel('stat', 'Pod', 'board_bytes{pod="$pod"}')], [{ name: 'pod', type: 'textbox' }]), overwrite: true });
-  const change = { time: Date.now() - 60_000, title: 'Deployment web', text: 'image changed', tags: ['change'] };
+  await server.post(API, {
+    dashboard: dashboard(
+      'target',
+      [panel('stat', 'Pod', 'board_bytes{pod="$pod"}')],
+      [{ name: 'pod', type: 'textbox' }],
+    ),
+    overwrite: true,
+  });
+  const change = {
+    time: Date.now() - 60_000,
+    title: 'Deployment web',
+    text: 'image changed',
+    tags: ['change'],
+  };
   await page.route('**/api/v1/changes/annotations?*', (route) => route.fulfill({ json: [change] }));
   await open(page, server, EVERY_TYPE);
   await expect(panelOf(page, 'Chart').getByRole('button', { name: MARKUP })).toHaveText(`${MARKUP}2 KiB`);
-  await expect(panelOf(page, 'Chart').getByRole('link', { name: 'Deployment web: image changed' })).toBeAttached();
+  await expect(
+    panelOf(page, 'Chart').getByRole('link', { name: 'Deployment web: image changed' }),
+  ).toBeAttached();
   await expect(panelOf(page, 'Stat').getByRole('listitem')).toHaveText('4 KiB');
   await expect(panelOf(page, 'Gauge').getByRole('meter')).toHaveAttribute('aria-valuenow', '25');
-  await expect(panelOf(page, 'Bars').getByRole('listitem')).toHaveText([`${MARKUP}2 KiB`, 'a.11 KiB', 'c1 KiB']);
+  await expect(panelOf(page, 'Bars').getByRole('listitem')).toHaveText([
+    `${MARKUP}2 KiB`,
+    'a.11 KiB',
+    'c1 KiB',
+  ]);
   await expect(panelOf(page, 'Pie').getByRole('listitem').first()).toHaveText(`${MARKUP}2 KiB50%`);
   await expect(panelOf(page, 'Heatmap').locator('.chart-ramp')).toHaveText('0 3');
   await expect(panelOf(page, 'Logs')).toContainText(`line ${MARKUP}`);
@@ -92,13 +119,30 @@ test('what is unsupported or fails is named on its panel', async ({ page, server
   const overrides = [{ matcher: { id: 'byValue' }, properties: [{ id: 'custom.gradientMode' }] }];
   const panels = [
     panel(MARKUP, 'Type', 'up'),
-    { type: 'timeseries', title: 'Source', datasource: { type: 'influxdb' }, targets: [{ query: 'SELECT 1' }] },
-    panel('stat', 'Parts', 'sum(board_bytes)', { transformations: [{ id: 'heatmap' }], fieldConfig: { overrides } }),
+    {
+      type: 'timeseries',
+      title: 'Source',
+      datasource: { type: 'influxdb' },
+      targets: [{ query: 'SELECT 1' }],
+    },
+    panel('stat', 'Parts', 'sum(board_bytes)', {
+      transformations: [{ id: 'heatmap' }],
+      fieldConfig: { overrides },
+    }),
     panel('stat', 'Variable', 'sum by ($by) (board_bytes{a="$absent"})'),
     panel('stat', 'Error', 'sum('),
-    panel('stat', 'Regex', 'board_bytes', { fieldConfig: { overrides: [{ matcher: { id: 'byRegexp', options: '(' } }] } }),
+    panel('stat', 'Regex', 'board_bytes', {
+      fieldConfig: { overrides: [{ matcher: { id: 'byRegexp', options: '(' } }] },
+    }),
   ];
-  await open(page, server, dashboard('unsupported', panels, [{ name: 'by', type: 'groupby' }, { name: 'bad', query: 'label_values({, a)' }]));
+  await open(
+    page,
+    server,
+    dashboard('unsupported', panels, [
+      { name: 'by', type: 'groupby' },
+      { name: 'bad', query: 'label_values({, a)' },
+    ]),
+  );
   const expected = {
     Type: `Unsupported: panel type ${MARKUP}`,
     Source: 'Unsupported: data source influxdb',
@@ -107,14 +151,18 @@ test('what is unsupported or fails is named on its panel', async ({ page, server
     Error: 'parse error',
     Regex: 'Invalid regular expression',
   };
-  for (const [title, text] of Object.entries(expected)) await expect(panelOf(page, title)).toContainText(text);
+  for (const [title, text] of Object.entries(expected))
+    await expect(panelOf(page, title)).toContainText(text);
   await expect(page.getByText('The variable $bad has no values')).toBeVisible();
 });
 
 test('a panel loads only while it is visible', async ({ page, server }) => {
   const queries: string[] = [];
-  page.on('request', (request) => queries.push(new URLSearchParams(request.postData() ?? '').get('query') ?? ''));
-  const tall = (n: number) => panel('stat', `P${n}`, `vector(${n})`, { gridPos: { x: 0, y: n * 40, w: 24, h: 40 } });
+  page.on('request', (request) =>
+    queries.push(new URLSearchParams(request.postData() ?? '').get('query') ?? ''),
+  );
+  const tall = (n: number) =>
+    panel('stat', `P${n}`, `vector(${n})`, { gridPos: { x: 0, y: n * 40, w: 24, h: 40 } });
   await open(page, server, dashboard('tall', [tall(1), tall(2)]));
   await expect(panelOf(page, 'P1').getByRole('listitem')).toHaveText('1');
   expect(queries.filter(Boolean)).toEqual(['vector(1)']);
@@ -166,7 +214,12 @@ test('an old export is imported, edited, exported and deleted', async ({ page, s
   await button(page, 'Dashboard menu').click();
   const [download] = await Promise.all([page.waitForEvent('download'), button(page, 'Export JSON').click()]);
   const rows = [{ ...OLD.rows[0], panels: OLD.rows[0]?.panels.slice(0, 1) }, OLD.rows[1]];
-  expect(JSON.parse(readFileSync(await download.path(), 'utf8'))).toMatchObject({ ...OLD, title: 'Renamed', tags: ['theirs'], rows });
+  expect(JSON.parse(readFileSync(await download.path(), 'utf8'))).toMatchObject({
+    ...OLD,
+    title: 'Renamed',
+    tags: ['theirs'],
+    rows,
+  });
 
   const address = page.url();
   await page.goto(server.at('/ui/dashboards', { tag: 'theirs', search: 'NAMED' }));
@@ -184,7 +237,14 @@ test('queries from Explore become panels that last, for one tenant', async ({ pa
   const server = await start({ flags: ['--multi-tenancy'] });
   const tenant = { 'X-Scope-OrgID': 'a' };
   await server.pushLogs({ app: 'mine' }, [[Date.now() - 1000, 'my line']], tenant);
-  const span = { traceId: 'ab'.repeat(16), spanId: 'cd'.repeat(8), service: 'mine', name: 'my span', start: Date.now() - 1000, durationMs: 5 };
+  const span = {
+    traceId: 'ab'.repeat(16),
+    spanId: 'cd'.repeat(8),
+    service: 'mine',
+    name: 'my span',
+    start: Date.now() - 1000,
+    durationMs: 5,
+  };
   await server.pushSpans([span], tenant);
   for (const [view, query] of Object.entries({ metrics: 'vector(7)', logs: '{app="mine"}', traces: '{}' })) {
     await page.goto(server.at(`/ui/${view}`, { query, tenant: 'a' }));

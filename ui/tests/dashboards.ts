@@ -9,11 +9,17 @@ export const panelOf = (page: Page, name: string): Locator => page.getByRole('re
 
 /** The texts of a table's rows, with the header first. */
 export const rowsOf = (panel: Locator): Promise<string[]> =>
-  panel.locator('tr').evaluateAll((rows) => rows.map((row) => [...row.children].map((cell) => cell.textContent).join(' | ')));
+  panel
+    .locator('tr')
+    .evaluateAll((rows) => rows.map((row) => [...row.children].map((cell) => cell.textContent).join(' | ')));
 
 /** Puts the panels on the grid, three in a row. */
 export function dashboard(uid: string, panels: Json[], variables: Json[] = [], more: Json = {}): Json {
-  const placed = panels.map((panel, i) => ({ id: i + 1, gridPos: { x: (i % 3) * 8, y: Math.floor(i / 3) * 6, w: 8, h: 6 }, ...panel }));
+  const placed = panels.map((panel, i) => ({
+    id: i + 1,
+    gridPos: { x: (i % 3) * 8, y: Math.floor(i / 3) * 6, w: 8, h: 6 },
+    ...panel,
+  }));
   return { uid, title: uid, panels: placed, templating: { list: variables }, ...more };
 }
 
@@ -31,7 +37,12 @@ export const EVERY_TYPE = dashboard(
       options: { legend: { calcs: ['max'] } },
       fieldConfig: {
         defaults: { unit: 'bytes', custom: { stacking: { mode: 'normal' } } },
-        overrides: [{ matcher: { id: 'byName', options: 'c' }, properties: [{ id: 'custom.transform', value: 'negative-Y' }] }],
+        overrides: [
+          {
+            matcher: { id: 'byName', options: 'c' },
+            properties: [{ id: 'custom.transform', value: 'negative-Y' }],
+          },
+        ],
       },
     }),
     panel('stat', 'Stat', 'sum(board_bytes)', bytes),
@@ -44,22 +55,39 @@ export const EVERY_TYPE = dashboard(
       'Table',
       'board_bytes',
       {
-        transformations: [{ id: 'filterFieldsByName', options: { include: { names: ['zone', 'pod', 'Value'] } } }],
+        transformations: [
+          { id: 'filterFieldsByName', options: { include: { names: ['zone', 'pod', 'Value'] } } },
+        ],
         fieldConfig: {
           overrides: [
-            { matcher: { id: 'byName', options: 'pod' }, properties: link('/d/target/slug?var-pod=${__value.raw}&${__url_time_range}') },
+            {
+              matcher: { id: 'byName', options: 'pod' },
+              properties: link('/d/target/slug?var-pod=${__value.raw}&${__url_time_range}'),
+            },
             { matcher: { id: 'byName', options: 'zone' }, properties: link('javascript:alert(1)') },
-            { matcher: { id: 'byName', options: 'Value' }, properties: [{ id: 'displayName', value: MARKUP }] },
+            {
+              matcher: { id: 'byName', options: 'Value' },
+              properties: [{ id: 'displayName', value: MARKUP }],
+            },
           ],
         },
       },
       { format: 'table', instant: true },
     ),
     panel('logs', 'Logs', '{app="board"}', { datasource: { type: 'loki', uid: 'x' } }),
-    { type: 'text', title: MARKUP, description: MARKUP, options: { content: `**Bold** [bad](javascript:alert(1))\n\n${MARKUP}` } },
+    {
+      type: 'text',
+      title: MARKUP,
+      description: MARKUP,
+      options: { content: `**Bold** [bad](javascript:alert(1))\n\n${MARKUP}` },
+    },
   ],
   [{ name: 'note', label: MARKUP, type: 'custom', query: MARKUP }],
-  { title: `Every type ${MARKUP}`, tags: [MARKUP], links: [{ type: 'link', title: 'Unsafe', url: 'javascript:alert(1)' }] },
+  {
+    title: `Every type ${MARKUP}`,
+    tags: [MARKUP],
+    links: [{ type: 'link', title: 'Unsafe', url: 'javascript:alert(1)' }],
+  },
 );
 
 /** As Grafana 4 exported it for sharing. */

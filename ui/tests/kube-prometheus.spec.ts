@@ -46,7 +46,11 @@ const TABLES: Record<string, Record<string, string[]>> = {
   },
   'namespace-by-workload.json': { 'Current Status': [] },
   'nodes.json': {
-    'Disk Space Usage': ['Mounted on | Size | Available | Used | Used, %', '/ | 100 GB | 90 GB | 10 GB | 10%', '/var | 8 GB | 2 GB | 6 GB | 75%'],
+    'Disk Space Usage': [
+      'Mounted on | Size | Available | Used | Used, %',
+      '/ | 100 GB | 90 GB | 10 GB | 10%',
+      '/var | 8 GB | 2 GB | 6 GB | 75%',
+    ],
   },
 };
 
@@ -63,15 +67,25 @@ test('all 32 dashboards render, with the right numbers', async ({ page, start })
   expect(files).toHaveLength(32);
   const server = await start();
   await server.pushMetrics(
-    DATA.trim().split('\n').map((line) => {
-      const [name = '', pairs = '', value] = line.split(' ');
-      const labels = Object.fromEntries(`cluster=c1,${pairs}`.split(',').map((pair) => pair.split('='))) as Record<string, string>;
-      return { name, labels, samples: samples(20, (i) => Number(value) * (name.endsWith('_total') ? i * 15 : 1)) };
-    }),
+    DATA.trim()
+      .split('\n')
+      .map((line) => {
+        const [name = '', pairs = '', value] = line.split(' ');
+        const labels = Object.fromEntries(
+          `cluster=c1,${pairs}`.split(',').map((pair) => pair.split('=')),
+        ) as Record<string, string>;
+        return {
+          name,
+          labels,
+          samples: samples(20, (i) => Number(value) * (name.endsWith('_total') ? i * 15 : 1)),
+        };
+      }),
   );
   // A fixed range keeps the samples fresh however long the test takes, and a tall window shows every panel.
   await page.setViewportSize({ width: 900, height: 5000 });
-  await page.goto(server.at('/ui/dashboards', { import: 'json', from: Date.now() - 120_000, to: Date.now() }));
+  await page.goto(
+    server.at('/ui/dashboards', { import: 'json', from: Date.now() - 120_000, to: Date.now() }),
+  );
   await page.getByLabel('JSON files').setInputFiles(files.map((name) => join(directory, name)));
   await page.getByRole('dialog').getByRole('button', { name: 'Import' }).click();
   await expect(page.getByText('32 dashboards')).toBeVisible({ timeout: 60_000 });
@@ -82,12 +96,14 @@ test('all 32 dashboards render, with the right numbers', async ({ page, start })
         title: string;
         panels: { type: string; repeat?: string }[];
       };
-      const count = panels.filter(({ type }) => type !== 'row').length + panels.filter(({ repeat }) => repeat).length;
+      const count =
+        panels.filter(({ type }) => type !== 'row').length + panels.filter(({ repeat }) => repeat).length;
       await page.locator('td > a').getByText(title, { exact: true }).dispatchEvent('click');
       const done = page.locator('.dashboards-card:has([aria-busy=false] > *, .markdown)');
       await expect(done).toHaveCount(count, { timeout: 90_000 });
       expect(await page.locator('.notice').allTextContents()).toEqual([]);
-      for (const [panel, rows] of Object.entries(TABLES[name] ?? {})) expect.soft(await rowsOf(panelOf(page, panel))).toEqual(rows);
+      for (const [panel, rows] of Object.entries(TABLES[name] ?? {}))
+        expect.soft(await rowsOf(panelOf(page, panel))).toEqual(rows);
       const [panel, text] = TEXTS[name] ?? [];
       if (panel && text) await expect(panelOf(page, panel).last()).toContainText(text);
       await page.goBack();

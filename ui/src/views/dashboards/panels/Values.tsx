@@ -22,7 +22,9 @@ function List({ className, readings, children }: ListProps) {
   return (
     <div className={className} role="list">
       {readings.slice(0, READINGS_MAX).map(children)}
-      {readings.length > READINGS_MAX && <div className="muted small">and {readings.length - READINGS_MAX} more</div>}
+      {readings.length > READINGS_MAX && (
+        <div className="muted small">and {readings.length - READINGS_MAX} more</div>
+      )}
     </div>
   );
 }
@@ -33,7 +35,8 @@ const Name = ({ children }: { children: string }) => (
   </span>
 );
 
-const isNamed = (readings: Reading[]): boolean => readings.length > 1 || Boolean(readings[0]?.field.config.displayName);
+const isNamed = (readings: Reading[]): boolean =>
+  readings.length > 1 || Boolean(readings[0]?.field.config.displayName);
 
 export function Stats(props: PanelProps) {
   const { colorMode, graphMode, textMode } = props.panel.options;
@@ -51,7 +54,11 @@ export function Stats(props: PanelProps) {
             style={toned(colorMode === 'none' ? undefined : color)}
           >
             {named && <Name>{name}</Name>}
-            <span className="dashboards-stat truncate" title={shown} style={{ '--length': Math.max(4, shown.length) } as CSSProperties}>
+            <span
+              className="dashboards-stat truncate"
+              title={shown}
+              style={{ '--length': Math.max(4, shown.length) } as CSSProperties}
+            >
               {shown}
             </span>
             {graphMode !== 'none' && field.type === 'number' && field.values.length > 1 && (
@@ -76,8 +83,13 @@ interface ArcProps {
 }
 
 function Arc({ from, to, radius, width, color = 'var(--accent)', start }: ArcProps) {
-  const dashes = { strokeDasharray: `${Math.max(0, to - from)} 2`, transform: `rotate(${start + from * 360})` };
-  return <circle r={radius} pathLength={1} fill="none" strokeWidth={width} style={{ stroke: color }} {...dashes} />;
+  const dashes = {
+    strokeDasharray: `${Math.max(0, to - from)} 2`,
+    transform: `rotate(${start + from * 360})`,
+  };
+  return (
+    <circle r={radius} pathLength={1} fill="none" strokeWidth={width} style={{ stroke: color }} {...dashes} />
+  );
 }
 
 /** The share of a turn that a gauge covers. */
@@ -89,10 +101,30 @@ export function Gauges(props: PanelProps) {
     <List className="dashboards-tiles" readings={readings}>
       {({ name, text: value, color, share, field, bounds }, index) => (
         <div key={index} role="listitem" className="dashboards-tile">
-          <svg className="dashboards-gauge" viewBox="-50 -50 100 78" role="meter" aria-label={name} aria-valuenow={Math.round(share * 100)} aria-valuetext={value}>
+          <svg
+            className="dashboards-gauge"
+            viewBox="-50 -50 100 78"
+            role="meter"
+            aria-label={name}
+            aria-valuenow={Math.round(share * 100)}
+            aria-valuetext={value}
+          >
             {thresholdsOf(field.config, bounds).map((step, i, steps) => {
-              const [from, to] = [shareOf(step.from, bounds), shareOf(steps[i + 1]?.from ?? bounds.max, bounds)];
-              return <Arc key={i} from={from * SWEEP} to={to * SWEEP} radius={48} width={1.5} color={step.color} start={150} />;
+              const [from, to] = [
+                shareOf(step.from, bounds),
+                shareOf(steps[i + 1]?.from ?? bounds.max, bounds),
+              ];
+              return (
+                <Arc
+                  key={i}
+                  from={from * SWEEP}
+                  to={to * SWEEP}
+                  radius={48}
+                  width={1.5}
+                  color={step.color}
+                  start={150}
+                />
+              );
             })}
             <Arc from={0} to={SWEEP} radius={41} width={9} color="var(--sunken)" start={150} />
             <Arc from={0} to={share * SWEEP} radius={41} width={9} color={color} start={150} />
@@ -133,14 +165,23 @@ export function Pie(props: PanelProps) {
   const size = ({ value }: Reading): number => (Number.isFinite(value) ? Math.max(0, Number(value)) : 0);
   const readings = readingsOf(props).sort((a, b) => size(b) - size(a));
   const total = readings.reduce((sum, reading) => sum + size(reading), 0) || 1;
-  const colorAt = ({ field }: Reading, index: number): string => fixedColor(field.config) ?? seriesColor(index);
-  const ring = props.panel.options.pieType === 'donut' ? { radius: 40, width: 20 } : { radius: 25, width: 50 };
+  const colorAt = ({ field }: Reading, index: number): string =>
+    fixedColor(field.config) ?? seriesColor(index);
+  const ring =
+    props.panel.options.pieType === 'donut' ? { radius: 40, width: 20 } : { radius: 25, width: 50 };
   let end = 0;
   return (
     <div className="dashboards-pie">
       <svg viewBox="-50 -50 100 100" aria-hidden>
         {readings.map((reading, i) => (
-          <Arc key={i} from={end} to={(end += size(reading) / total)} color={colorAt(reading, i)} start={-90} {...ring} />
+          <Arc
+            key={i}
+            from={end}
+            to={(end += size(reading) / total)}
+            color={colorAt(reading, i)}
+            start={-90}
+            {...ring}
+          />
         ))}
       </svg>
       <List className="dashboards-slices" readings={readings}>
