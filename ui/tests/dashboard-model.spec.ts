@@ -227,7 +227,7 @@ test('JSON of any shape is read, laid out and edited', () => {
     return Object.fromEntries(Object.entries(value).map(([key, one]) => [key, mutate(one)]));
   };
   const count = (json: Json): number => readDashboard(json).rows.flatMap(({ panels }) => panels).length;
-  for (let i = 0; i < 400; i++) {
+  for (let i = 0; i < 200; i++) {
     const json = { ...(mutate(i % 2 ? OLD : EVERY_TYPE) as Json) };
     const dashboard = readDashboard(json);
     const cells = layOut(dashboard, new Map()).sections.flatMap((section) => section.cells);

@@ -101,7 +101,7 @@ test('variables chain, repeat panels, and are in the URL', async ({ page, server
   const sum = panelOf(page, 'Sum').getByRole('listitem');
   await expect(sum).toHaveText('3072');
   await expect(panelOf(page, 'Values')).toContainText('2048 zone board 5m');
-  await expect(panelOf(page, 'Range').getByRole('listitem')).toHaveText('18600');
+  await expect(panelOf(page, 'Range').getByRole('listitem')).toHaveText('33600');
   await expect(panelOf(page, `Pod ${MARKUP}`).getByRole('listitem')).toHaveText('2048');
   await expect(panelOf(page, 'Pod a.1').getByRole('listitem')).toHaveText('1024');
 
@@ -149,7 +149,7 @@ test('what is unsupported or fails is named on its panel', async ({ page, server
     Parts: 'Unsupported: transformation heatmap; override matcher byValue; override custom.gradientMode4096',
     Variable: 'Unsupported: variable type groupby ($by); undefined variable $absent',
     Error: 'parse error',
-    Regex: 'Invalid regular expression',
+    Regex: 'Unsupported: regular expression (',
   };
   for (const [title, text] of Object.entries(expected))
     await expect(panelOf(page, title)).toContainText(text);

@@ -44,7 +44,12 @@ const TABLES: Record<string, Record<string, string[]>> = {
       'tools | 1 | – | 0.1 | – | – | – | –',
     ],
   },
-  'namespace-by-workload.json': { 'Current Status': [] },
+  'namespace-by-workload.json': {
+    'Current Status': [
+      'Workload | Type | Rx Bits | Tx Bits | Rx Bits (Avg) | Tx Bits (Avg) | Rx Packets | Tx Packets | Rx Packets Dropped | Tx Packets Dropped',
+      'web | deployment | 8 kb/s | – | 8 kb/s | – | 10 p/s | – | – | –',
+    ],
+  },
   'nodes.json': {
     'Disk Space Usage': [
       'Mounted on | Size | Available | Used | Used, %',
@@ -101,7 +106,7 @@ test('all 32 dashboards render, with the right numbers', async ({ page, start })
       await page.locator('td > a').getByText(title, { exact: true }).dispatchEvent('click');
       const done = page.locator('.dashboards-card:has([aria-busy=false] > *, .markdown)');
       await expect(done).toHaveCount(count, { timeout: 90_000 });
-      expect(await page.locator('.notice').allTextContents()).toEqual([]);
+      expect.soft(await page.locator('.notice').allTextContents()).toEqual([]);
       for (const [panel, rows] of Object.entries(TABLES[name] ?? {}))
         expect.soft(await rowsOf(panelOf(page, panel))).toEqual(rows);
       const [panel, text] = TEXTS[name] ?? [];

@@ -27,9 +27,10 @@ export interface PanelData {
 
 /** The agent's default. */
 const SCRAPE_INTERVAL = 30 * SECOND;
-const STEP_MIN = 15 * SECOND;
 const SERIES_MAX = 1000;
 const LINES = 1000;
+/** Many dashboards sort range queries, which changes nothing. */
+const HARMLESS = /sort is ineffective/;
 
 /** The step of a query, and the built-in variables that follow from it. */
 export function timing(range: TimeRange, panel?: PanelModel, target?: Target, scope: Scope = new Map()) {
@@ -38,7 +39,10 @@ export function timing(range: TimeRange, panel?: PanelModel, target?: Target, sc
   const points = clamp(number(panel?.json.maxDataPoints) ?? 300, 1, 1000);
   const factor = clamp(number(target?.json.intervalFactor) ?? 1, 1, 10);
   const own = duration(target?.json.interval) ?? duration(target?.language === 'logql' && target.json.step);
-  const step = Math.max(own ?? duration(panel?.json.interval) ?? STEP_MIN, stepOf(range, points / factor));
+  const step = Math.max(
+    own ?? duration(panel?.json.interval) ?? SCRAPE_INTERVAL,
+    stepOf(range, points / factor),
+  );
   const scrape = Math.max(own ?? 0, SCRAPE_INTERVAL);
   return { step, values: timeValues(range, step, Math.max(step + scrape, 4 * scrape)) };
 }
@@ -141,6 +145,6 @@ export async function loadPanel(
     lines: parts.flatMap((part) => part.lines ?? []).sort((a, b) => Number(b.ns - a.ns)),
     traces: parts.flatMap((part) => part.traces ?? []),
     heatmap: toHeatmap(raw, parts.find((part) => part.times)?.times ?? []),
-    warnings: [...new Set(parts.flatMap((part) => part.warnings ?? []))],
+    warnings: [...new Set(parts.flatMap((part) => part.warnings ?? []))].filter((one) => !HARMLESS.test(one)),
   };
 }

@@ -3,12 +3,12 @@
 import { formatTime, formatValue } from '../../../lib/format';
 import type { PanelModel } from './dashboard';
 import { isCalled, type Cell, type Field } from './frames';
-import { number, object, objects, own, regexOf, text, texts, type Json } from './json';
+import { number, object, objects, own, regexOf, text, texts, validRegex, type Json } from './json';
 import { fillText, withValues, type Scope } from './template';
 
 export const MATCHERS: Record<string, (field: Field, options: unknown, scope: Scope) => boolean> = {
   byName: (field, name, scope) => isCalled(field, fillText(text(name), scope)),
-  byRegexp: (field, pattern) => regexOf(text(pattern)).test(field.name),
+  byRegexp: (field, pattern) => validRegex(text(pattern))?.test(field.name) ?? false,
   byType: (field, type) => field.type === type,
   byFrameRefID: (field, refId) => field.refId === refId,
   byNames: (field, options) =>

@@ -47,3 +47,12 @@ export function regexOf(source: string): RegExp {
   const [, pattern, flags] = /^\/(.*)\/([gimsuy]*)$/s.exec(source) ?? [];
   return new RegExp((pattern ?? `^(?:${source})$`).replaceAll('(?P<', '(?<'), flags?.replace(/[gy]/g, ''));
 }
+
+/** Like `regexOf`, but an invalid pattern gives none. */
+export function validRegex(source: string): RegExp | undefined {
+  try {
+    return regexOf(source);
+  } catch {
+    return undefined;
+  }
+}

@@ -26,7 +26,10 @@ export function namesIn(source: string): string[] {
 }
 
 export function withValues(scope: Scope, values: Record<string, string | number>): Scope {
-  const added = Object.entries(values).map(([name, value]): [string, Value] => [name, { values: [String(value)] }]);
+  const added = Object.entries(values).map(([name, value]): [string, Value] => [
+    name,
+    { values: [String(value)] },
+  ]);
   return new Map([...scope, ...added]);
 }
 

@@ -3,7 +3,7 @@
 import { MATCHERS, PROPERTIES } from './config';
 import type { PanelModel, Variable } from './dashboard';
 import { REDUCERS } from './frames';
-import { flag, object, objects, own, text, texts } from './json';
+import { flag, object, objects, own, text, texts, validRegex } from './json';
 import { dependents, unsupportedVariable } from './options';
 import { namesIn, timeValues, unknownFormats } from './template';
 import { unsupportedTransformation } from './transform';
@@ -50,7 +50,7 @@ function ofFields({ json }: PanelModel): string[] {
     id: `custom.${id}`,
     value,
   }));
-  const matchers = objects(overrides).map(({ matcher }) => text(object(matcher).id));
+  const matchers = objects(overrides).map(({ matcher }) => object(matcher));
   const values = [...custom, { id: 'color', value: object(defaults).color }, ...set].flatMap(
     ({ id, value }) => {
       const [type, mode] = [text(object(value).type), text(object(value).mode)];
@@ -63,7 +63,10 @@ function ofFields({ json }: PanelModel): string[] {
     },
   );
   return [
-    ...matchers.flatMap((id) => (own(MATCHERS, id) ? [] : `override matcher ${id}`)),
+    ...matchers.flatMap(({ id, options }) => {
+      if (id === 'byRegexp' && !validRegex(text(options))) return `regular expression ${text(options)}`;
+      return own(MATCHERS, text(id)) ? [] : `override matcher ${text(id)}`;
+    }),
     ...set.flatMap(({ id }) => (PROPERTIES.has(text(id)) ? [] : `override ${text(id)}`)),
     ...values,
   ];

@@ -1,5 +1,6 @@
-import { useMemo, type ReactNode } from 'react';
+import { useMemo, useRef, type ReactNode } from 'react';
 import { Table, type Column } from '../../../components/Table';
+import { useSize } from '../../../lib/dom';
 import { DataLink } from '../DataLink';
 import { boundsOf, display, fieldScope, shareOf, styled, type Styled } from '../model/config';
 import { indexesOf, lengthOf, type Frame } from '../model/frames';
@@ -71,16 +72,20 @@ function columnOf(field: Styled, fields: Styled[], scope: Scope): Column<number>
     type === 'string'
       ? values.slice(0, 100).reduce<number>((most, cell) => Math.max(most, text(cell).length), 0)
       : 0;
-  const needed = clamp(Math.max(title.length * 6.4, longest * 7.2, type === 'time' ? 136 : 56) + 28, 80, 320);
+  const needed = clamp(
+    Math.max(title.length * 6.4, longest * 7.2, type === 'time' ? 136 : /gauge|basic/.test(look) ? 84 : 56) +
+      28,
+    80,
+    320,
+  );
   const given = number(config['custom.width']);
   return {
     title,
     value: (row) => values[row],
     render,
     unit: type === 'number' ? 'none' : undefined,
-    // Fixed widths are meant for Grafana's font, so they yield to the content. Number columns share what is left.
-    width: type === 'number' && given === undefined ? undefined : clamp(given ?? 0, needed, 1000),
-    minWidth: number(config['custom.minWidth']) ?? needed,
+    width: clamp(given ?? 0, needed, 1000),
+    minWidth: needed,
   };
 }
 
@@ -88,27 +93,27 @@ const isHidden = ({ config }: Styled): boolean =>
   [config['custom.hidden'], config['custom.hideFrom.viz'], object(config['custom.hideFrom']).viz].some(flag);
 
 export function Cells({ panel, scope, data, title }: PanelProps) {
-  const { rows, columns } = useMemo(() => {
+  const host = useRef<HTMLDivElement>(null);
+  const room = useSize(host).width;
+  const { rows, wanted } = useMemo(() => {
     const frame = oneFrame(data.frames);
     const fields = frame.fields.map((field) => styled(field, panel, scope));
-    const columns = fields.filter((field) => !isHidden(field)).map((field) => columnOf(field, fields, scope));
-    // The table gives the flexible columns equal widths, so each needs that of the widest.
-    const widest = Math.max(0, ...columns.map(({ width, minWidth = 0 }) => (width ? 0 : minWidth)));
-    const fitted = columns.map((column) => ({
-      ...column,
-      width: column.width ?? (widest > 110 ? column.minWidth : undefined),
-    }));
-    return { rows: indexesOf(frame), columns: fitted };
+    const wanted = fields.filter((field) => !isHidden(field)).map((field) => columnOf(field, fields, scope));
+    return { rows: indexesOf(frame), wanted };
   }, [panel, scope, data]);
+  // The dashboard's widths apply only if they fit. The table spreads any room that is left.
+  const fits = wanted.reduce((sum, { width = 0 }) => sum + width, 0) <= room;
   const [sort] = objects(panel.options.sortBy);
   return (
-    <Table
-      label={title || 'Table'}
-      rows={rows}
-      columns={columns}
-      maxHeight="fill"
-      sortParam={`sort.${panel.key}`}
-      defaultSort={sort && (flag(sort.desc) ? '-' : '') + text(sort.displayName)}
-    />
+    <div ref={host} className="stack fill">
+      <Table
+        label={title || 'Table'}
+        rows={rows}
+        columns={fits ? wanted : wanted.map((column) => ({ ...column, width: column.minWidth }))}
+        maxHeight="fill"
+        sortParam={`sort.${panel.key}`}
+        defaultSort={sort && (flag(sort.desc) ? '-' : '') + text(sort.displayName)}
+      />
+    </div>
   );
 }
