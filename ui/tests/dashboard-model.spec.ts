@@ -204,6 +204,7 @@ test('a file reads the same however it was saved, and a wrong one says why', () 
   const saved = [
     Buffer.from(`\uFEFF${clean.replaceAll('\n', '\r\n')}\r\n\r\n`),
     Buffer.from(`\uFEFF${clean}`, 'utf16le'),
+    Buffer.from(['```json', clean, '```'].join('\n')),
     Buffer.from(JSON.stringify({ meta: {}, dashboard: OLD })),
   ];
   for (const bytes of saved) expect(parseDashboard(decodeFile(bytes))).toEqual(OLD);

@@ -20,7 +20,8 @@ export function parseDashboard(source: string): Json {
   if (!source.trim()) throw new Error('It is empty.');
   let outer: unknown;
   try {
-    outer = JSON.parse(source.replace(/^\uFEFF+/, ''));
+    // Trimming also removes a byte order mark. Text from a chat or a wiki often has a code fence.
+    outer = JSON.parse(source.trim().replace(/^```\w*|```$/g, ''));
   } catch (error) {
     throw new Error(`It is not valid JSON: ${(error as Error).message}`);
   }
