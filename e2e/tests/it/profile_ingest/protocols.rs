@@ -11,7 +11,7 @@ use sextant_profiles::{
 };
 use sextant_testkit::eventually;
 
-use super::{CPU, PUSH, post, total};
+use super::{CPU, KilledOnDrop, PUSH, post, total};
 
 const PARCA: &str = "/parca.profilestore.v1alpha1.ProfileStoreService/WriteRaw";
 const OTLP: &str = "/opentelemetry.proto.collector.profiles.v1development.ProfilesService/Export";
@@ -196,14 +196,14 @@ fn a_crash_before_the_response_and_retries_store_each_profile_once() {
         &backend.url["http://".len()..],
     ]);
     command.arg("--data-dir").arg(backend.dir.path().join("data")).current_dir(backend.dir.path());
-    let mut doomed = command.env("SEXTANT_FAULT", "log.after_sync=abort@40").spawn().unwrap();
+    let doomed = KilledOnDrop(command.env("SEXTANT_FAULT", "log.after_sync=abort@40").spawn().unwrap());
     backend.wait_until_ready();
 
     let (url, start) = (backend.url.clone(), now() as usize - 1000);
     let send =
         |n: usize| post(&format!("{url}/ingest?name=a.alloc_space&from={}", start + n), &[], "f 1\nf;g 2");
     let acknowledged = (0..200).take_while(|n| send(*n).status == 200).count();
-    _ = doomed.kill().and_then(|()| doomed.wait());
+    drop(doomed);
     assert!((1..200).contains(&acknowledged), "{acknowledged}");
 
     backend.start();

@@ -1,22 +1,11 @@
 //! Pyroscope's SDKs, unchanged.
 
-use std::{
-    path::Path,
-    process::{Child, Command},
-};
+use std::{path::Path, process::Command};
 
 use sextant_e2e::Process;
 use sextant_testkit::{eventually, needs};
 
-use super::{CPU, has};
-
-struct Service(Child);
-
-impl Drop for Service {
-    fn drop(&mut self) {
-        _ = self.0.kill().and_then(|()| self.0.wait());
-    }
-}
+use super::{CPU, KilledOnDrop, has};
 
 #[needs(
     program = "python-with-pyroscope-0",
@@ -33,7 +22,7 @@ fn python_and_node_send_their_stacks_and_labels() {
     ];
     let running = services.map(|(program, script, _)| {
         let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/it/profile_ingest").join(script);
-        Service(
+        KilledOnDrop(
             Command::new(program)
                 .arg(script)
                 .args([&backend.url, program])
