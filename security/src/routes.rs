@@ -26,8 +26,7 @@
 //! | `/metrics` | read, for any tenant: the handler shows only the credential's tenants |
 //! | `/` | any valid credential |
 //!
-//! `/` shows no data but needs credentials, because a browser prompts for them only when a page requires them. A
-//! `/prometheus` prefix on `/api/v1` and `/federate` makes no difference.
+//! The files of the web UI hold no data, and are served before this check. A `/prometheus` prefix on `/api/v1` and `/federate` makes no difference.
 
 mod alerting;
 mod dashboards;

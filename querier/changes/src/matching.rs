@@ -62,7 +62,8 @@ impl Matching {
     }
 
     pub fn add_address(&mut self, service: NodeId, address: &str) {
-        self.addresses.push((address.to_owned(), service));
+        // An empty address would match every call whose pod is unknown.
+        self.addresses.extend((!address.is_empty()).then(|| (address.to_owned(), service)));
     }
 
     /// Adds the edges among the objects read so far. It may be called again after more are read.

@@ -10,6 +10,27 @@ use sextant_proto::ErrorClass;
 use sextant_security::{Access, Right, access};
 use sextant_server::{CorsOrigin, error, full_path, methods};
 
+/// What Prometheus serves below `/api/v1/`. Other routes there show other data, such as the contents of ConfigMaps.
+const METRIC_ROUTES: [&str; 17] = [
+    "alertmanagers",
+    "alerts",
+    "cardinality",
+    "features",
+    "format_query",
+    "label",
+    "labels",
+    "metadata",
+    "notifications",
+    "parse_query",
+    "query",
+    "query_exemplars",
+    "query_range",
+    "read",
+    "rules",
+    "series",
+    "status",
+];
+
 /// The origins that may query metrics, and those that may use all other routes.
 #[derive(Clone)]
 pub struct Origins {
@@ -34,7 +55,9 @@ impl Origins {
     pub(super) fn allowed(&self, request: &Request) -> CorsOrigin {
         let path = full_path(request);
         let route = path.strip_prefix("/prometheus").unwrap_or(path).strip_prefix("/api/v1/");
-        let is_metrics = route.is_some_and(|route| !matches!(route, "sql" | "explain"))
+        let is_metrics = route
+            .and_then(|route| route.split('/').next())
+            .is_some_and(|first| METRIC_ROUTES.contains(&first))
             && access(&Method::GET, path) == Access::Tenants(Right::Read);
         if is_metrics { self.metrics.clone() } else { self.other.clone() }
     }

@@ -303,3 +303,16 @@ async fn an_edit_of_the_clusters_dns_ranks_above_changes_of_healthy_neighbours()
         assert_eq!(path(&found[0]), DNS, "{namespace}/{workload}: {:#?}", &found[..4]);
     }
 }
+
+#[tokio::test]
+async fn a_call_between_unknown_services_relates_nothing() {
+    let mut fake = shop();
+    fake.app("shop", "other", "node-2", json!({}));
+    fake.container(-30, "Deployment/shop/other", json!({"image": "app:2"}));
+    crash(&mut fake, "Error");
+    let reasons = |found: Vec<Change>| Vec::from_iter(found.into_iter().map(|change| change.reasons));
+    let before = reasons(fake.changes("shop", "web").await);
+    let service = |name: &str| Service { name: name.into(), ..Service::default() };
+    fake.calls.push(ServiceCall { client: service("browser"), server: service("cdn") });
+    assert_eq!(reasons(fake.changes("shop", "web").await), before);
+}
