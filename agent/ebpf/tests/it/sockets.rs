@@ -245,3 +245,27 @@ fn tls_of_later_and_short_lived_processes_is_traced() {
     }
     assert!(tracer.total(EDGES, &[("client", "curl"), ("server", "shop")]) >= 10.0);
 }
+
+#[needs(privilege = "bpf", program = "node", program = "openssl")]
+#[test]
+fn concurrent_tls_sessions_of_one_thread_keep_apart() {
+    let (dir, port) = (TempDir::new().unwrap(), free_port());
+    let script = "const [pem, port] = [fs.readFileSync(process.argv[1]), process.argv[2]];
+        const serve = (request, response) => request.resume().on('end', () =>
+            setTimeout(() => response.writeHead(request.url == '/good' ? 200 : 500).end('x'.repeat(20000)), Math.random() * 5));
+        https.createServer({key: pem, cert: pem}, serve).listen(port, '127.0.0.1', () => console.log());
+        const agents = [true, false].map(keepAlive => new https.Agent({keepAlive, maxSockets: 8, ca: pem}));
+        const send = (_, i) => new Promise(done => https
+            .request({host: '127.0.0.1', port, method: 'POST', path: i % 3 ? '/good' : '/bad', agent: agents[i % 2]})
+            .on('response', response => response.resume().on('end', done)).end('y'.repeat(i * 100)));
+        process.stdin.once('data', () => Promise.all(Array.from({length: 90}, send)).then(() => process.exit()));";
+    let node =
+        Paused::start(Command::new("node").args(["-e", script, &certificate(&dir), &port.to_string()]));
+    let mut tracer = Tracer::start(&[]);
+    node.finish();
+    tracer.stop();
+    let spans = tracer.spans(port);
+    assert!(spans.iter().all(|span| span.is_error == (span.name == "POST /bad")), "{spans:#?}");
+    assert_eq!((spans.iter().filter(|span| span.is_server).count(), spans.len()), (90, 180));
+    assert_eq!(tracer.total(EDGES, &[]), 90.0);
+}

@@ -88,6 +88,7 @@ fn unmodified_servers_get_spans_metrics_a_map_and_flame_graphs() {
         "--set=agents.node.config.agent.ebpf.metrics_interval=1s,agents.node.config.agent.ebpf.profiling_interval=2s",
         "--set=config.generator.interval=1s,agents.cluster.enabled=false,agents.node.logs.pods=false",
         "--set=agents.node.auditFiles=off,agents.config.agent.host_interval=2s",
+        "--set=agents.node.config.agent.ebpf.profiling_frequency=199",
     ]);
     let api = Api(release.url("query"));
     shop.kubectl(&["wait", "--for=condition=Ready", "--timeout=120s", "pods", "--all"]);
@@ -99,6 +100,8 @@ fn unmodified_servers_get_spans_metrics_a_map_and_flame_graphs() {
     assert!(!check.contains("warn  tracing") && !check.contains("warn  profiling"), "{check}");
 
     let run = |script| shop.kubectl(&["exec", "shop", "--", "sh", "-ec", script]);
+    // The name of a headless Service follows its pod's readiness.
+    run("for i in $(seq 60); do ping -c 1 db && break; sleep 1; done");
     run(REQUESTS);
     let ip = shop.kubectl(&["get", "pods", "--selector=app=nginx", "--output=jsonpath={..status.podIP}"]);
     Api(format!("http://{ip}")).get("/far", &[]).unwrap();
