@@ -107,6 +107,15 @@ export async function complete(page: Page, typed: string, option: string): Promi
   return editor;
 }
 
+/** Refreshes until the text appears, for what a server does in the background. */
+export async function eventually(page: Page, locator: Locator, text: string | RegExp): Promise<void> {
+  await expect(async () => {
+    await page.getByRole('button', { name: 'Refresh', exact: true }).click();
+    await settled(page);
+    await expect(locator).toContainText(text, { timeout: 500 });
+  }).toPass({ timeout: 60_000 });
+}
+
 /** Waits until nothing has been loading for a moment. */
 export async function settled(page: Page): Promise<void> {
   await expect(page.locator('h1').first()).toBeVisible();

@@ -23,6 +23,8 @@ export interface StartOptions {
   /** Puts the server behind a proxy that strips this prefix, such as `/a/b`. */
   prefix?: string;
   demo?: boolean;
+  /** A subcommand, such as `ingester` or `agent`. */
+  role?: string;
 }
 
 export interface TestSpan {
@@ -134,7 +136,7 @@ export function samples(
   return Array.from({ length: count }, (_, i) => [now - (count - 1 - i) * stepMs, value(i)]);
 }
 
-async function freePort(): Promise<number> {
+export async function freePort(): Promise<number> {
   const listener = createServer();
   await once(listener.listen(0, '127.0.0.1'), 'listening');
   const { port } = listener.address() as AddressInfo;
@@ -179,6 +181,7 @@ export async function startServer({
   files = {},
   prefix,
   demo,
+  role,
 }: StartOptions = {}): Promise<Server> {
   const dir = mkdtempSync(join(tmpdir(), 'sextant-ui-'));
   for (const [name, content] of Object.entries(files)) writeFileSync(join(dir, name), content);
@@ -186,7 +189,8 @@ export async function startServer({
   const url = `http://${address}`;
   const idle = flags.some((flag) => flag.startsWith('--agent.')) ? [] : ['--agent.host-metrics=false'];
   const args = [
-    ...(demo ? ['demo'] : [...QUIET, ...idle]),
+    ...(role ? [role] : []),
+    ...(demo ? ['demo'] : role === 'agent' ? [] : [...QUIET, ...idle]),
     `--http.listen=${address}`,
     `--data-dir=${join(dir, 'data')}`,
     ...flags.map((flag) => flag.replaceAll('{dir}', dir).replaceAll('{url}', url)),
@@ -199,7 +203,7 @@ export async function startServer({
           () => false,
         );
   let kill = await launch(args, isReady);
-  const stop = () => kill().then(() => rmSync(dir, { recursive: true }));
+  const stop = () => kill().then(() => rmSync(dir, { recursive: true, force: true }));
   const restart = async (): Promise<void> => {
     await kill();
     kill = await launch(args, isReady);

@@ -52,7 +52,7 @@ function Context({ alert }: { alert: Alert }) {
   const { labels, annotations, rule, generatorUrl, since, state } = alert;
   const others = Object.entries(annotations).filter(([name]) => !PLACED.includes(name));
   const facts = {
-    'Active since': <Ago time={since} />,
+    Began: <Ago time={since} />,
     Fires: state === 'pending' && rule?.duration ? formatAgo(since + rule.duration * 1000) : undefined,
     Value: alert.value === undefined ? undefined : formatValue(alert.value),
     Rule: rule && <Link to={ruleLink(rule)}>{`${rule.file} › ${rule.group}`}</Link>,

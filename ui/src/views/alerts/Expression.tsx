@@ -26,7 +26,7 @@ async function loadSeries(context: FetchContext, { query, language, labels = {} 
   // With its threshold, the query would hide how the value got there.
   const { query: measured, operator, threshold } = splitThreshold(query, language, true);
   const name = ({ __name__: metric, ...rest }: Labels): string =>
-    Object.values(rest).join(' ') || metric || 'Value';
+    [...new Set(Object.values(rest))].join(' ') || metric || 'Value';
   const all =
     language === 'traceql'
       ? (await loadChart(context, measured)).series

@@ -57,8 +57,12 @@ const COLUMNS: Column<Transition>[] = [
   ...TRANSITION_COLUMNS.slice(2),
   {
     title: 'Labels',
-    render: ({ labels: { alertname, severity, ...rest } }) => (
-      <LabelList nowrap labels={rest} onPick={pick} />
+    render: ({ labels: { alertname, severity, cluster, namespace, ...rest } }) => (
+      <LabelList
+        nowrap
+        labels={{ ...rest, ...(namespace && { namespace }), ...(cluster && { cluster }) }}
+        onPick={pick}
+      />
     ),
   },
 ];

@@ -1,5 +1,35 @@
 import { Page } from '../../components/Page';
+import { Tabs } from '../../components/Tabs';
+import { links } from '../../lib/links';
+import { navigate, useChoice } from '../../lib/router';
+import { Agents } from './Agents';
+import { Backend } from './Backend';
+import './status.css';
+import { Storage } from './Storage';
+import { Targets } from './Targets';
+import { Usage } from './Usage';
+
+const TABS = {
+  backend: 'Backend',
+  agents: 'Agents',
+  targets: 'Scrape targets',
+  usage: 'Usage',
+  storage: 'Storage',
+};
+const VIEWS = { backend: Backend, agents: Agents, targets: Targets, usage: Usage, storage: Storage };
 
 export default function Status() {
-  return <Page title="Status" />;
+  const [tab] = useChoice('tab', ['backend', 'agents', 'targets', 'usage', 'storage']);
+  const View = VIEWS[tab];
+  return (
+    <Page title="Status" timeless fill={tab === 'agents' || tab === 'targets' || tab === 'storage'}>
+      <Tabs
+        label="Status"
+        tabs={TABS}
+        value={tab}
+        onChange={(next) => navigate(links.status({ tab: next === 'backend' ? undefined : next }))}
+      />
+      <View />
+    </Page>
+  );
 }
