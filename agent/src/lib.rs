@@ -30,6 +30,7 @@ pub mod scrape;
 mod scrape_source;
 mod service;
 mod start;
+mod target_errors;
 
 pub use builtin::Builtin;
 pub use config::AgentConfig;

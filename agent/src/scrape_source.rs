@@ -19,6 +19,7 @@ use crate::{
     host::HostPaths,
     queue::Destination,
     service::Placement,
+    target_errors,
 };
 
 pub(crate) const SOURCES: &[SourceSpec] = &[
@@ -27,7 +28,10 @@ pub(crate) const SOURCES: &[SourceSpec] = &[
         scope: Scope::Any,
         keys: KEYS,
         open: |context| Ok(shared(context)?.map(|agent| Arc::new(Scraping(agent)) as _)),
-        describe_metrics: |metrics| AgentMetrics::default().collect(metrics),
+        describe_metrics: |metrics| {
+            AgentMetrics::default().collect(metrics);
+            target_errors::collect(metrics, &[]);
+        },
     },
     SourceSpec {
         name: "host metrics",
@@ -174,6 +178,7 @@ impl Source for Scraping {
 
     fn collect_metrics(&self, metrics: &mut Metrics) {
         self.0.metrics().collect(metrics);
+        target_errors::collect(metrics, &self.0.targets().active_targets);
     }
 }
 

@@ -65,6 +65,11 @@ fn add_agent(cluster: &Cluster, instance: &str, mode: &str, scrapes: &mut Scrape
     agent.constant("sextant_agent_build_info", &[("version", env!("CARGO_PKG_VERSION"))], 1);
     agent.constant("sextant_agent_leader", &[], mode == "cluster");
     agent.constant("sextant_agent_targets", &[], if mode == "cluster" { 2 } else { 5 });
+    if mode == "cluster" && cluster.name == "us-east" {
+        let error = ("error", "server returned HTTP status 503 Service Unavailable");
+        let labels = [("target_job", "redis-exporter"), ("target_instance", "redis.shop.svc:9121"), error];
+        agent.constant("sextant_agent_target_error", &labels, 1);
+    }
     agent.constant("sextant_agent_buffer_limit_bytes", &[], 1024.0 * MIB);
     let (memory, sent) = (Wave::new(42.0 * MIB, instance), Wave::new(9e3, instance));
     agent.add("process_resident_memory_bytes", &[], |t| memory.at(t).round());

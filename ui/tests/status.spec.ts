@@ -1,0 +1,130 @@
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import type { Page } from '@playwright/test';
+import { eventually, expect, MARKUP, samples, test } from './harness';
+import { signedIn } from './harness/auth';
+import { freePort } from './harness/server';
+
+const open = (page: Page, name: string) => page.getByRole('tab', { name }).click();
+
+test('one process shows its agents, targets, usage and blocks', async ({ page, start }) => {
+  const closed = `127.0.0.1:${await freePort()}`;
+  const scraping = (job: string) => ({
+    'scrape.yml': JSON.stringify({
+      scrape_configs: [
+        {
+          job_name: job,
+          scrape_interval: '1s',
+          params: { key: ['hidden'] },
+          static_configs: [{ targets: [closed] }],
+        },
+      ],
+    }),
+  });
+  const flags = ['--agent.scrape-config={dir}/scrape.yml', '--agent.host-metrics=false'];
+  const server = await start({ flags: [...flags, '--http.admin-api'], files: scraping(MARKUP) });
+  await page.goto(server.at('/ui/status'));
+  await expect(page.getByRole('group', { name: 'This process' })).toContainText('Ready');
+  await expect(page.getByRole('group', { name: 'Version' })).toContainText(/\d+\.\d+/);
+  await expect(page.getByRole('region', { name: 'Listeners' })).toContainText('HTTP127.0.0.1:');
+  await expect(page.getByText('All roles run in this process')).toBeVisible();
+  await open(page, 'Agents');
+  await expect(page.getByText('No agent has reported')).toBeVisible();
+
+  const own = [`--agent.url=${server.url}`, '--agent.node-name=edge', '--agent.host-interval=1s'];
+  await start({ role: 'agent', flags: [...flags, ...own], files: scraping('remote') });
+  const gone = { job: 'sextant-agent', cluster: MARKUP, instance: 'gone', mode: 'node' };
+  await server.pushMetrics([
+    { name: 'sextant_agent_build_info', labels: gone, samples: [[Date.now() - 1_200_000, 1]] },
+  ]);
+  await eventually(page, page.getByRole('row', { name: /edge/ }), 'okhost');
+  await expect(page.getByRole('row', { name: /gone/ })).toContainText(`${MARKUP}silent`);
+
+  await open(page, 'Scrape targets');
+  const remote = page.getByRole('row', { name: /remote/ });
+  await eventually(page, remote, /down.*refused/);
+  await expect(remote).not.toContainText('hidden');
+  await page.getByRole('cell', { name: MARKUP }).click();
+  await expect(page.getByRole('dialog').getByRole('alert')).toContainText('refused');
+  await page.keyboard.press('Escape');
+
+  await open(page, 'Usage');
+  await expect(page.getByRole('row', { name: /Active series/ })).toContainText('max_active_series');
+  await server.post('/api/v1/admin/flush', '');
+  await open(page, 'Storage');
+  await expect(
+    page
+      .getByRole('row', { name: /metrics/ })
+      .getByRole('cell')
+      .nth(4),
+  ).toHaveText(/^[1-9]/);
+});
+
+test('a credential for one tenant sees only that', async ({ page, start }) => {
+  const { server, admin } = await signedIn(page, start);
+  for (const tenant of ['a', 'b'])
+    await server.pushMetrics(
+      [{ name: 'up', labels: { job: `job-${tenant}` }, samples: samples(1, () => 1) }],
+      admin(tenant),
+    );
+  await page.goto(server.at('/ui/status'));
+  await expect(page.getByText('Members, shards and listeners are not shown')).toBeVisible();
+  await expect(page.getByRole('group', { name: 'Version' })).toContainText(/\d+\.\d+/);
+  await open(page, 'Scrape targets');
+  await expect(page.locator('tbody tr')).toHaveText([/job-a/]);
+  await open(page, 'Usage');
+  await expect(page.getByRole('heading', { level: 2 })).toHaveText(['Usage of a']);
+  await expect(
+    page
+      .getByRole('row', { name: /Active series/ })
+      .getByRole('cell')
+      .nth(1),
+  ).toHaveText('1');
+
+  await page.setExtraHTTPHeaders({ Authorization: admin('a').Authorization });
+  await page.reload();
+  await page.getByRole('table', { name: 'Tenants' }).getByRole('cell', { name: 'b', exact: true }).click();
+  await expect(page.getByRole('heading', { name: 'Usage of b' })).toBeVisible();
+});
+
+test('a cluster shows its members and shards, and which roles a process lacks', async ({ page, start }) => {
+  const store = mkdtempSync(join(tmpdir(), 'sextant-ui-'));
+  process.once('exit', () => rmSync(store, { recursive: true }));
+  const addresses = (await Promise.all([0, 1, 2, 3].map(freePort))).map((port) => `127.0.0.1:${port}`);
+  const member = (role: string, index: number) =>
+    start({
+      role,
+      flags: [
+        `--object-store=file://${store}`,
+        `--cluster.peers=${addresses.slice(0, 3).join()}`,
+        `--cluster.listen=${addresses[index]}`,
+        `--cluster.node-name=${role}-${index}`,
+        '--ingester.shards=2',
+      ],
+    });
+  const [querier, ingester, , last] = await Promise.all([
+    member('querier', 3),
+    member('ingester', 0),
+    member('ingester', 1),
+    member('ingester', 2),
+  ]);
+  await page.goto(querier.at('/ui/status'));
+  await eventually(page, page.getByRole('group', { name: 'Shards with a leader' }), '2 of 2');
+  await eventually(page, page.getByRole('table', { name: 'Members' }), /(ingesteractive.*){3}querier-3/);
+  await expect(page.getByRole('table', { name: 'Shards' }).locator('tbody tr')).toHaveText([
+    /^0(ingester-\d.*){4}/,
+    /^1/,
+  ]);
+
+  await page.goto(querier.at('/ui/alerts'));
+  await expect(page.getByRole('status')).toContainText('does not run the ruler');
+  await page.goto(ingester.at('/ui/alerts'));
+  await expect(page.getByText('This process does not run the ruler')).toBeVisible();
+
+  await last.stop();
+  await page.goto(ingester.at('/ui/status'));
+  await expect(page.getByRole('group', { name: 'Ingesters that respond' })).toContainText('2 of 3');
+  await expect(page.getByRole('table', { name: 'Shards' })).toContainText('ingester-2 · unreachable');
+  await expect(page.getByRole('alert').filter({ hasText: 'ingester-2' }).first()).toBeVisible();
+});
