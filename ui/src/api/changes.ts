@@ -63,6 +63,25 @@ export async function recentChanges({ signal, range }: FetchContext, scope: Scop
   return found;
 }
 
+/** Names a change in the URL. */
+export const changeId = ({ version, cluster, namespace, kind, name, category }: Change): string =>
+  [version, cluster, namespace, kind, name, category].join('/');
+
+/** The changes in the time range: all of the workload's own, and the best ranked others. */
+export async function relatedChanges(
+  { signal, range }: FetchContext,
+  scope: Scope & { workload?: string },
+): Promise<Change[]> {
+  const search = { around: range.to, window: durationText(range.to - range.from), limit: TIMELINE_MAX };
+  const { changes } = await rankedChanges(signal, scope, search);
+  const own = scope.workload?.split('/').at(-1);
+  // In a busy namespace, the rollouts of other workloads would cover a chart.
+  const others = own === undefined ? 100 : 10;
+  return changes
+    .filter(({ time }) => time <= range.to)
+    .filter(({ workload, name }, rank) => rank < others || workload === own || name === own);
+}
+
 export interface KubeEvent extends Required<ObjectName> {
   /** Of the last occurrence. */
   time: number;

@@ -2,28 +2,18 @@
 
 import type { Marker } from '../chart/types';
 import { links, type Scope } from '../lib/links';
-import { rfc3339 } from '../lib/time';
-import { requestJson } from './client';
+import { changeId, relatedChanges } from './changes';
 import { useFetch } from './useFetch';
-
-interface Annotation {
-  time: number;
-  title: string;
-  text: string;
-  tags: string[];
-}
 
 /** The changes in the time range, without symptoms. A chart is still useful without them, so errors give none. */
 export function useChangeMarkers(scope: (Scope & { workload?: string }) | null): Marker[] | undefined {
-  return useFetch(scope, async ({ signal, range }) => {
-    const params = { ...scope, from: Math.floor(range.from), to: Math.ceil(range.to) };
-    const found = await requestJson<Annotation[]>('api/v1/changes/annotations', { params, signal });
-    return found
-      .filter(({ tags }) => tags[0] !== 'symptom')
-      .map(({ time, title, text }) => ({
-        time,
-        label: `${title}: ${text}`,
-        to: links.changes({ ...scope, around: rfc3339(time) }),
-      }));
-  }).data;
+  return useFetch(scope, async (context) =>
+    (await relatedChanges(context, scope ?? {}))
+      .filter(({ category }) => category !== 'symptom')
+      .map((change) => ({
+        time: change.time,
+        label: change.summary + (change.actor && ` (by ${change.actor})`),
+        to: links.changes({ ...scope, around: change.version, change: changeId(change) }),
+      })),
+  ).data;
 }

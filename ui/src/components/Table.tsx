@@ -1,6 +1,6 @@
 import { useVirtualizer } from '@tanstack/react-virtual';
 import { useMemo, useRef, type KeyboardEvent, type MouseEvent, type ReactNode } from 'react';
-import { cx } from '../lib/dom';
+import { cx, useSize } from '../lib/dom';
 import { formatValue } from '../lib/format';
 import { useParam } from '../lib/router';
 import { Icon } from './Icon';
@@ -20,6 +20,8 @@ export interface Column<Row> {
   /** For a column without `width`. A table that needs more room scrolls sideways. */
   minWidth?: number;
   mono?: boolean;
+  /** Hidden if the table would otherwise scroll sideways. */
+  optional?: boolean;
 }
 
 interface Props<Row> {
@@ -66,6 +68,10 @@ function cell<Row>(column: Column<Row>, row: Row, index: number): ReactNode {
   );
 }
 
+function widthOf<Row>(columns: readonly Column<Row>[]): number {
+  return columns.reduce((sum, column) => sum + (column.width ?? column.minWidth ?? 100), 0);
+}
+
 /** A sortable table with rows of one line. It renders only the visible rows of a long one. */
 export function Table<Row>(props: Props<Row>) {
   const { rows, columns, onRowClick, isSelected, maxHeight = 560 } = props;
@@ -80,6 +86,7 @@ export function Table<Row>(props: Props<Row>) {
   }, [rows, sortValue, descending]);
 
   const scroller = useRef<HTMLDivElement>(null);
+  const { width } = useSize(scroller);
   const virtual = rows.length > ALL_ROWS_MAX;
   const items = useVirtualizer({
     count: rows.length,
@@ -123,12 +130,13 @@ export function Table<Row>(props: Props<Row>) {
         event.key === 'Enter' && event.target === event.currentTarget && onRowClick(row),
     };
 
-  const minWidth = columns.reduce((sum, column) => sum + (column.width ?? column.minWidth ?? 100), 0);
+  const isNarrow = width > 0 && width < widthOf(columns);
+  const shown = columns.filter(({ optional }) => !optional || !isNarrow);
   return (
     <div ref={scroller} className="table" style={maxHeight === 'fill' ? undefined : { maxHeight }}>
-      <table aria-label={props.label} aria-rowcount={rows.length + 1} style={{ minWidth }}>
+      <table aria-label={props.label} aria-rowcount={rows.length + 1} style={{ minWidth: widthOf(shown) }}>
         <thead>
-          <tr>{columns.map(header)}</tr>
+          <tr>{shown.map(header)}</tr>
         </thead>
         <tbody>
           {spacer(first)}
@@ -139,7 +147,7 @@ export function Table<Row>(props: Props<Row>) {
               aria-current={isSelected?.(row)}
               {...clickable(row)}
             >
-              {columns.map((column, index) => cell(column, row, index))}
+              {shown.map((column, index) => cell(column, row, index))}
             </tr>
           ))}
           {spacer(rows.length - end)}

@@ -42,7 +42,7 @@ export const links = {
   }>('profiles'),
   sql: view<{ query?: string }>('sql'),
   /** Notifications link here too. `around` is RFC 3339, and `workload` is `name` or `kind/name`. */
-  changes: view<Scope & { around?: string; window?: string; workload?: string }>('changes'),
+  changes: view<Scope & { around?: string; window?: string; workload?: string; change?: string }>('changes'),
   /** The versions of any object. `object` is `Kind/name`, and `at` chooses the version. */
   history: (params: Scope & { object: string; at?: string }): Target => ({
     view: 'changes',

@@ -1,4 +1,4 @@
-//! From a bad edit to a notification with the built-in rules, and the life of a PrometheusRule.
+//! From a bad edit to a notification with the built-in rules and back in the web UI, and the life of a PrometheusRule.
 
 use std::{
     fs,
@@ -14,7 +14,7 @@ use sextant_e2e::{Api, Process, now};
 use sextant_testkit::{
     eventually,
     kube::{self, Namespace, output},
-    needs, suite,
+    needs, repository, suite,
 };
 use tempfile::TempDir;
 
@@ -43,6 +43,24 @@ spec:
         - name: app
           image: localhost/busybox:1
           command: [sh, -c, "while grep -q good /conf/app.conf; do sleep 2; done; exit 1"]
+          volumeMounts: [{name: conf, mountPath: /conf}]
+        # Calls itself. With the bad mode its requests fail, log why, and spend their time in other code.
+        - name: http
+          image: localhost/busybox:1
+          command: [sh, -ec]
+          args:
+            - |
+              mkdir -p /www/cgi-bin; cd /www
+              cat >cgi-bin/pay <<'END'
+              #!/bin/sh
+              if grep -q good /conf/app.conf; then work=md5sum status='200 OK'; else work=sha512sum status='500 Failed'; fi
+              head -c 10000000 /dev/zero | $work >/dev/null
+              echo "payment with $(cat /conf/app.conf): $status" >&2
+              printf 'Status: %s\r\nContent-Length: 0\r\n\r\n' "$status"
+              END
+              chmod +x cgi-bin/pay
+              httpd -f -p 8080 &
+              while sleep 1; do wget -qO- http://127.0.0.1:8080/cgi-bin/pay || true; done
           volumeMounts: [{name: conf, mountPath: /conf}]
 "#;
 
@@ -135,7 +153,21 @@ fn a_prometheus_rule_runs_until_it_is_deleted(api: &Api, namespace: &Namespace, 
     assert_eq!(webhook.alerts("alertname", "Backlog", 2)[1]["status"], "resolved");
 }
 
-#[needs(cluster = "kubernetes", suite = "kube-prometheus")]
+/// Runs `ui/tests/cluster.ts` in Chromium.
+fn the_ui_leads_from_the_alert_to_its_cause(api: &Api, namespace: &Namespace) {
+    let mut npm = Command::new("npm");
+    npm.current_dir(repository().join("ui")).args(["test", "--", "--config", "tests/cluster.config.ts"]);
+    output(npm.env("SEXTANT_URL", &api.0).env("NAMESPACE", &namespace.0), "")
+        .unwrap_or_else(|e| panic!("{e}"));
+}
+
+#[needs(
+    cluster = "kubernetes",
+    suite = "kube-prometheus",
+    privilege = "bpf",
+    program = "chromium",
+    program = "npm"
+)]
 #[test]
 fn a_bad_edit_causes_one_notification_that_names_it() {
     let definition = suite("kube-prometheus/setup/0prometheusruleCustomResourceDefinition.yaml");
@@ -156,12 +188,20 @@ fn a_bad_edit_causes_one_notification_that_names_it() {
         &format!("--agent.kubeconfig={}", kube::kubeconfig().display()),
         "--agent.cluster=test",
         "--agent.scrape.components=",
+        &format!("--agent.node-name={}", kube::NODE),
+        &format!("--agent.ebpf.namespaces={}", shop.0),
+        "--agent.ebpf.tracing",
+        "--agent.ebpf.profiling",
+        "--agent.ebpf.profiling-interval=2s",
+        "--agent.audit.files=off",
         &format!("--alertmanager.config-file={}", config.display()),
     ]);
     let api = backend.api();
     shop.kubectl(&["rollout", "status", "--timeout=120s", "deployment/web"]);
     let stored = format!("SELECT name FROM resources WHERE namespace = '{}' AND name = 'settings'", shop.0);
     found(&stored, |q| api.sql(q));
+    // The flame graph diff needs a profile from before the edit.
+    found(&format!("SELECT pod FROM profiles WHERE namespace = '{}' LIMIT 1", shop.0), |q| api.sql(q));
 
     shop.kubectl(&["patch", "configmap/settings", "--patch", r#"{"data": {"app.conf": "mode bad"}}"#]);
     shop.kubectl(&["patch", "configmap/unrelated", "--patch", r#"{"data": {"note": "second"}}"#]);
@@ -183,6 +223,7 @@ fn a_bad_edit_causes_one_notification_that_names_it() {
     assert!(annotation("likely_cause").contains("ConfigMap settings"), "{alert}");
     let runbook = Api(annotation("runbook_url").to_owned()).get("", &[]).unwrap();
     assert!(runbook.contains("WorkloadCrashLooping") && runbook.contains("--previous"), "{runbook}");
+    the_ui_leads_from_the_alert_to_its_cause(&api, &shop);
 
     // The alert is the only one, and outlasts the next restart.
     found(&format!(r#"kube_pod_container_status_restarts_total{{namespace="{}"}} >= 4"#, shop.0), |q| {

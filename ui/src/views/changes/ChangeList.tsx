@@ -1,7 +1,7 @@
 // Changes and events as a list. A change opens to its diff, its author and the reasons for its rank.
 
 import { useState, type ReactNode } from 'react';
-import type { Change, KubeEvent, ObjectName } from '../../api/changes';
+import { changeId, type Change, type KubeEvent, type ObjectName } from '../../api/changes';
 import { Badge } from '../../components/Badge';
 import { Button, LinkButton } from '../../components/Button';
 import { Icon } from '../../components/Icon';
@@ -23,9 +23,6 @@ export const likelyCause = (changes: Change[]): Change | undefined =>
 
 export const placeOf = ({ cluster, namespace }: { cluster?: string; namespace?: string }): string =>
   [cluster, namespace].filter(Boolean).join(' / ');
-
-const idOf = ({ version, cluster, namespace, kind, name, category }: Change): string =>
-  [version, cluster, namespace, kind, name, category].join('/');
 
 function historyLink({ cluster, namespace, kind, name }: ObjectName, at: string): Target {
   return links.history({ cluster, namespace, object: `${kind}/${name}`, at });
@@ -79,9 +76,9 @@ interface Props {
 /** It uses the URL parameter `change`. */
 export function ChangeList({ label, entries, around, pageSize = 100 }: Props) {
   const cause = around === undefined ? undefined : likelyCause(entries.filter(isChange));
-  const [open, setOpen] = useParam('change', cause ? idOf(cause) : 'none');
+  const [open, setOpen] = useParam('change', cause ? changeId(cause) : 'none');
   const [pages, setPages] = useState(0);
-  const opened = entries.findIndex((entry) => isChange(entry) && idOf(entry) === open);
+  const opened = entries.findIndex((entry) => isChange(entry) && changeId(entry) === open);
   const count = Math.max(pageSize, opened + 1) + 100 * pages;
 
   const line = ({ time, ...entry }: Entry, badge: ReactNode, text: ReactNode, who: string) => (
@@ -117,7 +114,7 @@ export function ChangeList({ label, entries, around, pageSize = 100 }: Props) {
         </div>
       );
     }
-    const isOpen = idOf(entry) === open;
+    const isOpen = changeId(entry) === open;
     const badge = <Badge tone={entry.category === 'symptom' ? 'warning' : 'change'}>{entry.category}</Badge>;
     const text = (
       <>
@@ -131,7 +128,7 @@ export function ChangeList({ label, entries, around, pageSize = 100 }: Props) {
           type="button"
           className="changes-line"
           aria-expanded={isOpen}
-          onClick={() => setOpen(isOpen ? 'none' : idOf(entry))}
+          onClick={() => setOpen(isOpen ? 'none' : changeId(entry))}
         >
           <Icon name={isOpen ? 'down' : 'right'} size={12} />
           {line(entry, badge, text, entry.actor)}

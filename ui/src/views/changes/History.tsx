@@ -51,7 +51,15 @@ export async function objectAt(signal: AbortSignal, object: ObjectName, time: st
 
 async function yamlAt(signal: AbortSignal, object: ObjectName, time?: string): Promise<string> {
   const found = time && (await objectAt(signal, object, time));
-  return found ? stringify(found, { lineWidth: 0, aliasDuplicateObjects: false }) : '';
+  if (!found) return '';
+  // This bookkeeping would bury the object and its diffs.
+  const { metadata } = found as {
+    metadata?: { managedFields?: unknown; resourceVersion?: string; annotations?: Record<string, string> };
+  };
+  delete metadata?.managedFields;
+  delete metadata?.resourceVersion;
+  delete metadata?.annotations?.['kubectl.kubernetes.io/last-applied-configuration'];
+  return stringify(found, { lineWidth: 0, aliasDuplicateObjects: false });
 }
 
 /** Keeps the digits of a version's time, which milliseconds would round to the version before it. */

@@ -8,14 +8,14 @@ import { useSize } from '../../lib/dom';
 import { formatValue } from '../../lib/format';
 import { errorShare, latency, toneOf, tracesOfCall, type Call, type Service, type Traffic } from './calls';
 
-const BOX = { width: 150, height: 46 };
+const BOX = { width: 132, height: 46 };
 const LABEL = { width: 84, height: 34 };
 /** A larger graph scrolls, so that its text stays readable. */
-const ZOOM_MIN = 0.7;
+const ZOOM_MIN = 0.85;
 
 function arrange(services: Service[], calls: Call[]) {
   const graph = new Layout<GraphLabel, NodeLabel, EdgeLabel>();
-  graph.setGraph({ rankdir: 'LR', nodesep: 16, edgesep: 8, ranksep: 44, marginx: 16, marginy: 16 });
+  graph.setGraph({ rankdir: 'LR', nodesep: 22, edgesep: 10, ranksep: 40, marginx: 16, marginy: 16 });
   // The library keeps nodes in plain objects, where a name such as `__proto__` is not safe.
   const ids = new Map(services.map(({ name }, index) => [name, `n${index}`]));
   const id = (name: string): string => ids.get(name) ?? '';
@@ -116,7 +116,7 @@ export function Graph({ services, calls, expanded, selected, errorsOnly, onPick 
               </span>
               <span className="toned small truncate">
                 {errorsText(service) ||
-                  (service.requests > 0 ? formatValue(service.requests, 'reqps') : 'Only calls')}
+                  (service.requests > 0 ? formatValue(service.requests, 'reqps') : 'Client only')}
               </span>
             </button>
           );

@@ -39,9 +39,10 @@ export function toneOf(traffic: Traffic): 'danger' | 'warning' | 'neutral' {
   return share > 0.05 ? 'danger' : share > 0.01 ? 'warning' : 'neutral';
 }
 
-const byUrgency = (a: Traffic, b: Traffic): number => b.failures - a.failures || b.requests - a.requests;
+const byUrgency = (a: Traffic, b: Traffic): number =>
+  (errorShare(b) ?? 0) - (errorShare(a) ?? 0) || b.requests - a.requests;
 
-/** By name. Services and their calls are ordered by failures, then by requests. */
+/** By name. Services and their calls are ordered by their share of errors, then by requests. */
 export async function loadServices(context: FetchContext): Promise<Map<string, Service>> {
   const window = durationText(Math.max(2 * MINUTE, context.range.to - context.range.from));
   const rate = (name: string): string =>

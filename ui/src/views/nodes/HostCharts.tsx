@@ -7,7 +7,7 @@ import { useRange } from '../../lib/range';
 import { rateWindow } from '../../lib/time';
 import { DISKS, type Node } from './list';
 
-/** Their traffic also passes another device. */
+/** Their traffic also passes another device, so they count only on a host that has no other. */
 const VIRTUAL_NETWORKS = 'device!~"lo|(veth|cali|lxc|cni|flannel|docker|br-|cilium|tunl).*"';
 const VIRTUAL_DISKS = 'device!~"(dm-|md|loop|ram).*"';
 
@@ -17,7 +17,10 @@ export function HostCharts({ node, markers }: { node: Node; markers?: Marker[] }
     selector({ cluster: node.cluster ?? '', instance: node.instance }, ...more);
   const rate = (metric: string, matcher: string): string => `rate(${metric}${of(matcher)}[${window}])`;
   const both = (matcher: string, metrics: Record<string, string>) =>
-    Object.entries(metrics).map(([name, metric]) => ({ name, query: `sum(${rate(metric, matcher)})` }));
+    Object.entries(metrics).map(([name, metric]) => ({
+      name,
+      query: `sum(${rate(metric, matcher)}) or sum(${rate(metric, 'device!="lo"')})`,
+    }));
   const cores = `count(node_cpu_seconds_total${of('mode="idle"')})`;
   const memory = `node_memory_MemTotal_bytes${of()}`;
   const capacity = { color: 'var(--text-muted)', dashed: true };

@@ -18,13 +18,16 @@ const COLUMNS: Column<Node>[] = [
   HEALTH,
   NODE,
   CLUSTER,
+  PROBLEMS,
   meterColumn('CPU', ({ cpu }) => cpu),
-  meterColumn('CPU requested', ({ cpuRequests, cores }) => ratio(cpuRequests, cores)),
+  {
+    ...meterColumn<Node>('CPU requested', ({ cpuRequests = 0, cores }) => ratio(cpuRequests, cores)),
+    optional: true,
+  },
   meterColumn('Memory', ({ memory }) => memory),
   meterColumn('Fullest disk', ({ disk }) => disk),
   { title: 'Pods', width: 68, unit: 'none', value: ({ pods }) => pods },
-  { title: 'Kubelet', width: 96, value: ({ info }) => info?.kubelet_version },
-  PROBLEMS,
+  { title: 'Kubelet', optional: true, width: 96, value: ({ info }) => info?.kubelet_version },
 ];
 
 function NodeList({ cluster }: { cluster?: string }) {

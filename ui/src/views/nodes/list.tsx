@@ -33,8 +33,8 @@ export type Node = Partial<Record<(typeof NUMBERS)[number], number>> & {
   cordoned?: boolean;
 };
 
-/** File systems in memory, and images, which are always full. */
-export const DISKS = 'fstype!~"tmpfs|ramfs|squashfs|iso9660|erofs|nsfs"';
+/** Skips file systems in memory, images, which are always full, and the files that a container has mounted. */
+export const DISKS = 'fstype!~"tmpfs|ramfs|squashfs|iso9660|erofs|nsfs", mountpoint!~"/etc/.*"';
 const FULL = 0.95;
 
 function queries(cluster: string | undefined, name: string | undefined) {

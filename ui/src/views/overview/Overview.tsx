@@ -53,7 +53,7 @@ function Unhealthy<Row extends Judged>({ noun, of, columns, to }: UnhealthyProps
               maxHeight={290}
             />
           ) : (
-            <Empty title={`None of ${formatCount(rows.length, noun)}`} />
+            <Empty title={`Every ${noun} is healthy`} />
           )
         }
       </Async>
@@ -108,10 +108,10 @@ export default function Overview() {
   if (!isKubernetes) {
     return (
       <Page title="Overview">
+        {Boolean(alerts?.length ?? firing.error) && alertPanel}
         <Async of={nodes}>
           {(hosts) => (
             <>
-              {Boolean(alerts?.length ?? firing.error) && alertPanel}
               <Suspense>
                 <Hosts hosts={hosts} />
               </Suspense>

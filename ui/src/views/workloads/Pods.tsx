@@ -93,7 +93,7 @@ function toneOf(status: string) {
 const columns = (onNode: boolean): Column<Pod>[] => [
   {
     title: 'Pod',
-    minWidth: 200,
+    minWidth: 180,
     value: ({ labels }) => labels.pod,
     render: ({ labels }) => (
       <Link to={subjectLink({ ...ownerOf(labels), pod: labels.pod })}>{labels.pod}</Link>
@@ -119,6 +119,7 @@ const columns = (onNode: boolean): Column<Pod>[] => [
   usage('Memory', 'memory', 'bytes'),
   {
     title: 'Created',
+    optional: true,
     width: 104,
     value: ({ created }) => created,
     render: ({ created = NaN }) => <Ago time={created * 1000} />,

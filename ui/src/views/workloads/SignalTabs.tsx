@@ -1,7 +1,7 @@
 // The tabs that the pages of a workload and of a node share.
 
 import { lazy, Suspense, type ReactNode } from 'react';
-import { rankedChanges, recentEvents, sqlEquals } from '../../api/changes';
+import { recentEvents, relatedChanges, sqlEquals } from '../../api/changes';
 import { useFetch } from '../../api/useFetch';
 import { Async, Empty } from '../../components/Async';
 import { Checkbox, Select } from '../../components/Form';
@@ -9,7 +9,6 @@ import { Panel } from '../../components/Panel';
 import { Tabs } from '../../components/Tabs';
 import { escapeRegex, sqlString } from '../../lib/quote';
 import { useChoice, useParam } from '../../lib/router';
-import { durationText } from '../../lib/time';
 import { ChangeList } from '../changes/ChangeList';
 import { LogsPanel } from '../logs/LogsPanel';
 import { ProfilePanel } from '../profiles/ProfilePanel';
@@ -99,13 +98,11 @@ export function changeScope({ cluster, namespace, kind, name }: Resolved) {
 
 function Events({ of }: Props) {
   const found = useFetch(of, async (context) => {
-    const { from, to } = context.range;
-    const search = { around: to, window: durationText(to - from), limit: 100 };
-    const [{ changes }, events] = await Promise.all([
-      rankedChanges(context.signal, changeScope(of), search),
+    const [changes, events] = await Promise.all([
+      relatedChanges(context, changeScope(of)),
       recentEvents(context, eventConditions(of)),
     ]);
-    return [...changes.filter(({ time }) => time <= to), ...events].sort((a, b) => b.time - a.time);
+    return [...changes, ...events].sort((a, b) => b.time - a.time);
   });
   return (
     <Panel title="Events and related changes" flush>

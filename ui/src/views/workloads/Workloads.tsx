@@ -21,8 +21,8 @@ const kindOf = ({ kind }: Workload): string => kind ?? 'Service';
 const COLUMNS: Column<Workload>[] = [
   HEALTH,
   NAME,
-  { title: 'Kind', width: 104, value: kindOf },
   PLACE,
+  PROBLEMS,
   {
     title: 'Ready',
     width: 72,
@@ -37,10 +37,10 @@ const COLUMNS: Column<Workload>[] = [
     unit: 'percentunit',
     value: ({ errors = 0, requests }) => ratio(errors, requests),
   },
-  { title: 'p95', width: 80, unit: 's', value: ({ latency }) => latency },
+  { title: 'p95', optional: true, width: 80, unit: 's', value: ({ latency }) => latency },
   { title: 'CPU', width: 76, unit: 'cores', value: ({ cpu }) => cpu },
   { title: 'Memory', width: 88, unit: 'bytes', value: ({ memory }) => memory },
-  PROBLEMS,
+  { title: 'Kind', optional: true, width: 104, value: kindOf },
 ];
 
 function WorkloadList() {

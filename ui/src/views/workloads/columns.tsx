@@ -13,4 +13,4 @@ export const NAME: Column<Workload> = {
   render: (row) => <Link to={subjectLink(row)}>{row.name}</Link>,
 };
 
-export const PLACE: Column<Workload> = { title: 'Cluster / namespace', minWidth: 140, value: placeOf };
+export const PLACE: Column<Workload> = { title: 'Namespace', minWidth: 140, value: placeOf };

@@ -1,0 +1,76 @@
+import { expect, MARKUP, param, test } from './harness';
+import { gauge } from './objects';
+
+test('it shows what is unhealthy and what changed in all clusters, or in one', async ({ page, demo }) => {
+  await page.goto(demo.at('/', { from: 'now-3h' }));
+  const unhealthy = page.getByRole('table', { name: 'Unhealthy workloads' });
+  await expect(unhealthy.getByRole('row', { name: 'checkout' })).toContainText(
+    /Critical.*eu-west.*ServiceErrors/,
+  );
+  const changes = page.getByRole('list', { name: 'Changes' });
+  await expect(changes).toContainText(/checkout-config.*shipping-config/);
+
+  await page.getByRole('table', { name: 'Clusters' }).getByRole('link', { name: 'us-east' }).click();
+  await expect(page.getByText('No alert is firing')).toBeVisible();
+  await expect(changes.getByRole('listitem')).toHaveText([/shipping-config/]);
+  await page.goBack();
+  await expect(page.getByRole('link', { name: 'ServiceErrors' }).first()).toBeVisible();
+});
+
+test('without Kubernetes it shows this host, until a cluster reports', async ({ page, start }) => {
+  const server = await start({ flags: ['--agent.host-metrics=true', '--agent.host-interval=1s'] });
+  await expect(async () => {
+    await page.goto(server.at('/', { from: 'now-2m' }));
+    await expect(page.getByRole('group', { name: 'CPU used' })).toContainText(/\d%/, { timeout: 3000 });
+  }).toPass();
+  for (const name of ['CPU', 'Memory', 'Load', 'Disk space used'])
+    await expect(page.getByRole('figure', { name, exact: true })).toBeVisible();
+  await expect(page.getByText('--agent.kubeconfig')).toBeVisible();
+
+  const node = { cluster: MARKUP, node: MARKUP };
+  await server.pushMetrics([
+    gauge('kube_node_info', node),
+    gauge('kube_node_status_condition', { ...node, condition: 'Ready', status: 'true' }, 0),
+  ]);
+  const alert = {
+    labels: { alertname: MARKUP, ...node },
+    annotations: { summary: MARKUP, likely_cause: MARKUP },
+  };
+  await server.post('/alertmanager/api/v2/alerts', [alert]);
+  await page.reload();
+  const row = page.getByRole('table', { name: 'Unhealthy nodes' }).getByRole('row').last();
+  await expect(row.getByRole('cell')).toHaveText(['Critical', MARKUP, MARKUP, 'Not ready']);
+  await row.getByRole('link').click();
+  await expect(page.getByRole('heading', { level: 1 })).toHaveText(MARKUP);
+  await page.getByRole('region', { name: 'Firing alerts' }).getByRole('link', { name: MARKUP }).click();
+  expect(param(page, 'workload')).toBe(`node/${MARKUP}`);
+  await expect(page.getByRole('navigation', { name: 'Evidence' })).toContainText(
+    /No spans.*No lines.*No profiles/,
+  );
+});
+
+test('each empty view shows the configuration that would fill it', async ({ page, empty }) => {
+  for (const [path, config] of Object.entries({
+    '/': '--agent.host-metrics=true',
+    '/ui/nodes': 'sextant-agent --agent.url',
+    '/ui/workloads': '--agent.kubeconfig',
+    '/ui/changes': '--agent.kubeconfig',
+    '/ui/map': 'ebpf.tracing=true',
+    '/ui/workloads?name=absent&tab=profile': 'ebpf.profiling=true',
+  })) {
+    await page.goto(empty.url + path);
+    await expect(page.getByText(config)).toBeVisible();
+  }
+});
+
+test('a failed query is an error, and not a healthy cluster', async ({ page, demo }) => {
+  await page.route('**/api/v1/query', (route) =>
+    route.fulfill({ status: 503, json: { error: 'no querier' } }),
+  );
+  await page.goto(demo.at('/', { cluster: 'eu-west' }));
+  await expect(page.getByRole('region', { name: 'Unhealthy workloads' }).getByRole('alert')).toContainText(
+    'no querier',
+  );
+  await expect(page.getByRole('group', { name: 'Unhealthy nodes' })).toContainText('–');
+  await expect(page.getByRole('link', { name: 'ServiceErrors' }).first()).toBeVisible();
+});
