@@ -19,10 +19,10 @@ test('it shows what is unhealthy and what changed in all clusters, or in one', a
 
 test('without Kubernetes it shows this host, until a cluster reports', async ({ page, start }) => {
   const server = await start({ flags: ['--agent.host-metrics=true', '--agent.host-interval=1s'] });
-  await expect(async () => {
-    await page.goto(server.at('/', { from: 'now-2m' }));
-    await expect(page.getByRole('group', { name: 'CPU used' })).toContainText(/\d%/, { timeout: 3000 });
-  }).toPass();
+  const rates = server.at('/api/v1/query', { query: 'rate(node_cpu_seconds_total[1m] offset 2s)' });
+  await expect.poll(async () => (await page.request.get(rates)).text()).toContain('idle');
+  await page.goto(server.at('/', { from: 'now-2m' }));
+  await expect(page.getByRole('group', { name: 'CPU used' })).toContainText(/\d%/);
   for (const name of ['CPU', 'Memory', 'Load', 'Disk space used'])
     await expect(page.getByRole('figure', { name, exact: true })).toBeVisible();
   await expect(page.getByText('--agent.kubeconfig')).toBeVisible();
