@@ -1,1 +1,1 @@
-var e=()=>[];export{e as default};
+import{C as e}from"./lib-codemirror.js";import{a,n,s}from"./profiles.js";import{s as i}from"./syntax.js";import{n as o,r,t}from"./complete.js";var c=e.define({token(e){return e.match(/^("(\\.|[^"\\])*"?|`[^`]*`?)/)?`string`:e.match(/^[\w.]+(?=\s*[=!])/)?`labelName`:(e.match(/^[\w.:]+/)||e.next(),null)}});async function l(e){let{before:t,context:c}=e;return t.trim()===``?(await a(c)).map(e=>({label:e})):o(e)?r(e,(e,a)=>n(c,[i(e??``,`__profile_type__`,s(t))],a)):[]}var u=e=>[c,t(e,/[\w.:]*$/,l)];export{u as default};

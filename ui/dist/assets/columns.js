@@ -1,0 +1,1 @@
+import{G as e}from"./main.js";import{d as r,g as n}from"./subject.js";import{t}from"./lib-react.js";var i=t(),a={title:`Workload`,minWidth:130,value:({name:e})=>e,render:n=>i.jsx(e,{to:r(n),children:n.name})},o={title:`Namespace`,minWidth:140,value:n};export{o as n,a as t};

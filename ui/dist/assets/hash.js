@@ -1,0 +1,1 @@
+function e(e,t=0x811c9dc5){let n=t;for(let t=0;t<e.length;t++)n=Math.imul(n^e.charCodeAt(t),16777619);return n>>>0}export{e as t};

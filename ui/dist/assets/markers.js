@@ -1,0 +1,1 @@
+import{A as e,h as t}from"./main.js";import{n,o as r}from"./changes.js";function i(i){return e(i,async e=>(await r(e,i??{})).filter(({category:e})=>e!==`symptom`).map(e=>({time:e.time,label:e.summary+(e.actor&&` (by ${e.actor})`),to:t.changes({...i,around:e.version,change:n(e)})}))).data}export{i as t};
