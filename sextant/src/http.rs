@@ -37,7 +37,7 @@ pub fn serve(process: &mut Process, overview: &Arc<Overview>) -> Result<Router> 
     session::mount(process, overview);
     let config = &process.config;
     let external_url = config.optional("ruler.external_url").and_then(|url| url.parse::<Uri>().ok());
-    let origins = Origins::new(config.text("http.cors_origin"), external_url.as_ref())
+    let origins = Origins::new(config.text("http.cors_origin"), external_url.as_ref(), overview.admin_api)
         .map_err(|e| config.invalid("http.cors_origin", e))?;
     let multi_tenancy = process.multi_tenancy();
     let routes = join(std::mem::take(&mut process.routes), &origins, multi_tenancy);

@@ -38,17 +38,24 @@ pub struct Origins {
     other: CorsOrigin,
     /// The host and port of `ruler.external_url`.
     external: Option<String>,
+    /// The value of `http.admin_api`.
+    admin_api: bool,
 }
 
 impl Origins {
     /// Parses the value of `http.cors_origin`.
-    pub fn new(setting: &str, external_url: Option<&Uri>) -> Result<Self, String> {
+    pub fn new(setting: &str, external_url: Option<&Uri>, admin_api: bool) -> Result<Self, String> {
         let external = external_url.and_then(Uri::authority).map(ToString::to_string);
         if setting == "metrics-only" {
-            return Ok(Self { metrics: CorsOrigin::new(".*")?, other: CorsOrigin::default(), external });
+            return Ok(Self {
+                metrics: CorsOrigin::new(".*")?,
+                other: CorsOrigin::default(),
+                external,
+                admin_api,
+            });
         }
         let all = CorsOrigin::new(setting)?;
-        Ok(Self { metrics: all.clone(), other: all, external })
+        Ok(Self { metrics: all.clone(), other: all, external, admin_api })
     }
 
     /// The origins that may read the response to a request.
@@ -60,6 +67,16 @@ impl Origins {
             .is_some_and(|first| METRIC_ROUTES.contains(&first))
             && access(&Method::GET, path) == Access::Tenants(Right::Read);
         if is_metrics { self.metrics.clone() } else { self.other.clone() }
+    }
+
+    /// True unless the request is known to change nothing, so a new route is protected by default.
+    fn changes_state(&self, request: &Request) -> bool {
+        let (method, path) = (request.method(), full_path(request));
+        let reads = |method| access(method, path) == Access::Tenants(Right::Read);
+        // These two keep their own errors.
+        let is_wrong_method = access(method, path) == Access::Denied && reads(&Method::GET);
+        let is_disabled = !self.admin_api && path.starts_with("/api/v1/admin/tsdb/");
+        !(method.is_safe() || reads(method) || is_wrong_method || is_disabled)
     }
 
     /// Whether a browser sent the request for a page that is neither ours nor allowed.
@@ -94,14 +111,8 @@ pub async fn share_traces(State(origins): State<Origins>, request: Request, next
 /// Rejects what browsers send regardless of CORS headers: WebSockets, and forms and scripts that change state (CSRF).
 pub async fn reject_foreign(State(origins): State<Origins>, request: Request, next: Next) -> Response {
     let is_socket = request.headers().contains_key(header::SEC_WEBSOCKET_VERSION);
-    if origins.is_foreign(&request) && (is_socket || may_change_state(&request)) {
+    if origins.is_foreign(&request) && (is_socket || origins.changes_state(&request)) {
         return error(ErrorClass::Forbidden, "this origin is not allowed; add it to http.cors_origin");
     }
     next.run(request).await
-}
-
-/// True unless the request is known to only read, so a new route is protected by default.
-fn may_change_state(request: &Request) -> bool {
-    !request.method().is_safe()
-        && access(request.method(), full_path(request)) != Access::Tenants(Right::Read)
 }

@@ -152,6 +152,8 @@ fn other_origins_read_only_metrics_unless_configured() {
         }
         let form = request(Method::POST, "/api/v1/admin/flush").header("Sec-Fetch-Site", "cross-site");
         assert_eq!(form.send().unwrap().status(), if others { 204 } else { 403 });
+        let encoded = request(Method::POST, "/api/v1/admin/tables/%73pans/delete").send().unwrap();
+        assert_eq!(encoded.status() == 403, !others, "{flag:?}");
         assert_eq!(tail(&sextant, "origin", FOREIGN).err(), (!others).then_some(403), "{flag:?}");
         assert_eq!(tail(&sextant, "origin", &sextant.url).err(), None);
     }

@@ -29,7 +29,7 @@ fn only_known_paths_and_parameters_are_acknowledged() {
     let directory = tempfile::tempdir().unwrap();
     let sextant = Sextant::start(directory.path(), &ARGS, None);
     for path in [
-        "/v1development/profiles",
+        "/v1development/logs",
         "/V1/logs",
         "/admin/reload",
         "/ingester/shutdown",
