@@ -48,6 +48,8 @@ export default defineConfig({
   plugins: [constructedStyles, fontLicence],
   build: {
     assetsInlineLimit: 0,
+    // After a change of path, Vite would not recognise the page's relative link, and add the base styles again, last.
+    cssCodeSplit: false,
     reportCompressedSize: false,
     modulePreload: { polyfill: false },
     license: { fileName: 'assets/licenses.txt' },

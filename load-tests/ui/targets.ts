@@ -1,13 +1,36 @@
 // Measures the first view's size, and the longest main-thread task with large results.
 
 import { gzipSync } from 'node:zlib';
-import { expect, longestTask, param, settled, test } from '../../ui/tests/harness';
+import { expect, param, settled, test } from '../../ui/tests/harness';
 import { pushLines, pushSeries, pushTrace, pushTree, TRACE } from './workload';
 
 type Page = Parameters<typeof settled>[0];
 
 const TASK_MS_MAX = 200;
 const FIRST_VIEW_KIB_MAX = 300;
+
+/**
+ * The longest main-thread task during `action`, in milliseconds. It is CPU time, so other processes hardly affect it.
+ * The result is also printed.
+ */
+async function longestTask(page: Page, action: () => Promise<unknown>): Promise<number> {
+  const browser = page.context().browser();
+  if (!browser) throw new Error('tracing needs a browser');
+  await browser.startTracing(page, { categories: ['toplevel', '__metadata'] });
+  await action();
+  await page.evaluate(() => new Promise((done) => requestAnimationFrame(() => setTimeout(done))));
+  const { traceEvents } = JSON.parse((await browser.stopTracing()).toString()) as {
+    traceEvents: { pid: number; tid: number; tdur?: number; args?: { name?: string } }[];
+  };
+  const main = new Set(
+    traceEvents.filter(({ args }) => args?.name === 'CrRendererMain').map(({ pid, tid }) => `${pid}/${tid}`),
+  );
+  const tasks = traceEvents.filter(({ pid, tid, tdur }) => tdur !== undefined && main.has(`${pid}/${tid}`));
+  expect(tasks.length).toBeGreaterThan(0);
+  const longest = tasks.reduce((most, { tdur = 0 }) => Math.max(most, tdur / 1000), 0);
+  console.log(`longest task: ${Math.round(longest)} ms`);
+  return longest;
+}
 
 /** `ready` is a text that the view shows only with all the data. */
 async function measure(page: Page, url: string, ready: string, use: () => Promise<void>): Promise<void> {

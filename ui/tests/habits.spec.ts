@@ -110,3 +110,13 @@ test('the demo is labelled as simulated, and its first view is under 300 KiB', a
   expect(kibibytes).toBeGreaterThan(50);
   expect(kibibytes).toBeLessThan(300);
 });
+
+test('a view looks the same after navigation as after a reload', async ({ page, demo }) => {
+  await page.setViewportSize({ width: 1024, height: 800 });
+  await page.goto(demo.at('/'));
+  await page.getByRole('navigation', { name: 'Main' }).getByRole('link', { name: 'Logs' }).click();
+  const search = page.getByRole('searchbox', { name: 'Find a field' });
+  const before = await search.boundingBox();
+  await page.reload();
+  await expect.poll(async () => (await search.boundingBox())?.width).toBe(before?.width);
+});

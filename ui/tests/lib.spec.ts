@@ -40,6 +40,11 @@ test('a matcher is added to every selector', () => {
   expect(seriesName({ __name__: 'a', b: '\\' })).toBe('a{b="\\\\"}');
 });
 
+test('a range is cut to the years that the APIs accept', () => {
+  expect(parseRange('now-100y', '9999-01-01', 1.8e12)).toEqual({ from: 0, to: Date.UTC(2200, 0) });
+  expect(parseRange('1900-01-01', '1901-01-01', 1.8e12)).toContain('1970');
+});
+
 test('any text is a valid range or an error, and durations round-trip', () => {
   let seed = 1;
   const random = (below: number): number => (seed = (seed * 48_271) % 2_147_483_647) % below;

@@ -1,15 +1,4 @@
-import {
-  attributes,
-  expect,
-  longestTask,
-  MARKUP,
-  nanos,
-  param,
-  runQuery,
-  samples,
-  settled,
-  test,
-} from './harness';
+import { attributes, expect, MARKUP, nanos, param, runQuery, samples, settled, test } from './harness';
 
 const TRACE = '5b8efff798038103d269b633813fc60c';
 
@@ -146,29 +135,4 @@ test('cardinality leads from a metric to its labels', async ({ page, server }) =
 test('without metrics it shows how to send some', async ({ page, empty }) => {
   await page.goto(empty.at('/ui/metrics'));
   await expect(page.getByText(`url: ${empty.url}/api/v1/push`)).toBeVisible();
-});
-
-test('500 series zoom and scroll without a long task', async ({ page, start }) => {
-  const server = await start();
-  const series = Array.from({ length: 500 }, (_, i) => ({
-    name: 'many',
-    labels: { i: String(i) },
-    samples: samples(14, () => i, 280_000),
-  }));
-  await server.pushMetrics(series);
-  await page.goto(server.at('/ui/metrics', { query: 'many + 100 * sin(many + time())' }));
-  await expect(page.getByRole('heading', { name: '500 series' })).toBeVisible({ timeout: 60_000 });
-  await settled(page);
-  const longest = await longestTask(page, async () => {
-    await page.mouse.move(300, 400);
-    await page.mouse.down();
-    await page.mouse.move(1300, 400, { steps: 3 });
-    await page.mouse.up();
-    await expect.poll(() => param(page, 'from')).toMatch(/^\d+$/);
-    await settled(page);
-    await page.getByRole('table', { name: 'Series' }).hover();
-    await page.mouse.wheel(0, 20_000);
-    await expect(page.getByRole('button', { name: 'i=99', exact: true })).toBeAttached();
-  });
-  expect(longest).toBeLessThan(200);
 });

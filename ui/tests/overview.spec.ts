@@ -17,6 +17,15 @@ test('it shows what is unhealthy and what changed in all clusters, or in one', a
   await expect(page.getByRole('link', { name: 'ServiceErrors' }).first()).toBeVisible();
 });
 
+test('a range that ends in the future shows the present, and a past one says so', async ({ page, demo }) => {
+  const unhealthy = page.getByRole('table', { name: 'Unhealthy workloads' });
+  await page.goto(demo.at('/', { to: 'now+6h' }));
+  await expect(unhealthy).toContainText('checkout');
+  await page.goto(demo.at('/', { from: 'now-2d', to: 'now-1d' }));
+  await page.getByRole('button', { name: 'Show the present' }).click();
+  await expect(unhealthy).toContainText('checkout');
+});
+
 test('without Kubernetes it shows this host, until a cluster reports', async ({ page, start }) => {
   const server = await start({ flags: ['--agent.host-metrics=true', '--agent.host-interval=1s'] });
   const rates = server.at('/api/v1/query', { query: 'rate(node_cpu_seconds_total[1m] offset 2s)' });

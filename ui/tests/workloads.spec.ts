@@ -37,6 +37,12 @@ test('a workload has all its signals, and its changes on every chart', async ({ 
   await expect(page.getByRole('insertion')).toContainText('catalog:1.14.1');
 });
 
+test('a workload keeps its golden signals in a range without spans', async ({ page, demo }) => {
+  const from = Date.now() - 120_000;
+  await page.goto(demo.at('/ui/workloads', { cluster: 'eu-west', name: 'checkout', from, to: from + 1 }));
+  await expect(page.getByRole('figure', { name: 'Latency' })).toBeVisible();
+});
+
 test('a node has its usage, pods, logs and YAML', async ({ page, demo }) => {
   await page.goto(demo.at('/ui/nodes'));
   await page.getByRole('combobox', { name: 'Cluster' }).selectOption('us-east');

@@ -18,6 +18,13 @@ export function typeOf(query: string): string {
   return query.split('{', 1)[0]?.trim() || CPU_PROFILE;
 }
 
+/** `memory: alloc_space`, unless another type would have that title too. */
+export function typeTitle(type: string, types: string[]): string {
+  const short = (one: string): string => one.split(':', 2).join(': ');
+  if (type === CPU_PROFILE) return 'CPU time';
+  return types.some((other) => other !== type && short(other) === short(type)) ? type : short(type);
+}
+
 function selection(query: string, range: TimeRange) {
   return { profileTypeID: typeOf(query), labelSelector: query.replace(/^[^{]*/, ''), ...during(range) };
 }

@@ -100,9 +100,12 @@ function CurrentView() {
     <Boundary key={name} resetKey={href} fallback={failed}>
       <Suspense
         fallback={
-          <Page title={view.title}>
-            <div aria-busy />
-          </Page>
+          // The view replaces this header, and would close a time picker that was opened in it.
+          <div inert style={{ display: 'contents' }}>
+            <Page title={view.title}>
+              <div aria-busy />
+            </Page>
+          </div>
         }
       >
         <view.Component />

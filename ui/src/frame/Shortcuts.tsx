@@ -1,4 +1,4 @@
-import { useEffect, useState } from 'react';
+import { useLayoutEffect, useState } from 'react';
 import { Facts } from '../components/Badge';
 import { Button } from '../components/Button';
 import { Dialog } from '../components/Dialog';
@@ -36,7 +36,8 @@ function press(key: string, previous: string): boolean {
 /** Handles the keyboard shortcuts, and lists them. */
 export function Shortcuts() {
   const [open, setOpen] = useState(false);
-  useEffect(() => {
+  // Keys must work as soon as the page is visible.
+  useLayoutEffect(() => {
     let previous = '';
     const listener = (event: KeyboardEvent): void => {
       const typing = (event.target as Element).closest('input, select, textarea, [contenteditable], dialog');

@@ -27,7 +27,7 @@ export const links = {
   nodes: view<{ cluster?: string; name?: string; tab?: string }>('nodes'),
   map: view<Scope & { service?: string }>('map'),
   metrics: view<{ query?: string; tab?: 'chart' | 'table' | 'heatmap' | 'cardinality' }>('metrics'),
-  logs: view<{ query?: string; tab?: string }>('logs'),
+  logs: view<{ query?: string; tab?: string; wrap?: boolean }>('logs'),
   /** A search; with `trace`, the waterfall of that trace. */
   traces: view<{ query?: string; trace?: string; span?: string; tab?: string }>('traces'),
   /** `query` is `<profile type>{<matchers>}`. With `baseFrom` and `baseTo`, the diff against that range. */

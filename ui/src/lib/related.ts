@@ -28,7 +28,7 @@ export function traceLogsQuery(trace: string): string {
 
 /** `during` is when the trace ran. Without it, the link keeps the time picker's range. */
 export function traceLogsLink(trace: string, during?: TimeRange): Target {
-  return links.logs({ query: traceLogsQuery(trace), ...(during && around(during, 5 * MINUTE)) });
+  return links.logs({ query: traceLogsQuery(trace), wrap: true, ...(during && around(during, 5 * MINUTE)) });
 }
 
 /** Up to `window` after a time, and as long before it. */

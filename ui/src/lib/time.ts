@@ -24,6 +24,9 @@ const UNITS: Record<string, number> = {
 /** The end of the year 9999. */
 const TIME_MAX = 253_402_300_799_999;
 
+/** The APIs count nanoseconds since 1970 in 64 bits, which last until 2262. */
+const RANGE_END_MAX = Date.UTC(2200, 0);
+
 /** Parses a duration such as `1h30m`. */
 export function parseDuration(text: string): number | undefined {
   if (!/^(\d+(\.\d+)?(ms|[smhdwMy]))+$/.test(text)) return undefined;
@@ -79,14 +82,27 @@ export function parseTime(text: string, now: number, edge: keyof TimeRange = 'fr
   return Math.abs(time) <= TIME_MAX ? time : undefined;
 }
 
-/** The range, or why it is invalid. */
+/** The range, cut to the years that can have data, or why it is invalid. */
 export function parseRange(fromText: string, toText: string, now: number): TimeRange | string {
   const [from, to] = [parseTime(fromText, now), parseTime(toText, now, 'to')];
   if (from === undefined || to === undefined) {
     const text = from === undefined ? fromText : toText;
     return `"${text}" is not a time. Use now-1h, 2026-01-31 12:00, RFC 3339 or a Unix time.`;
   }
-  return from < to ? { from, to } : 'The start of the time range must be before its end.';
+  if (from >= to) return 'The start of the time range must be before its end.';
+  const range = { from: Math.max(from, 0), to: Math.min(to, RANGE_END_MAX) };
+  return range.from < range.to ? range : 'The time range must be within the years 1970 to 2199.';
+}
+
+/** The part of a range that has passed. One such as "today" has no samples at its end yet. */
+export function elapsed({ from, to }: TimeRange): TimeRange {
+  const now = Date.now();
+  return { from, to: from < now ? Math.min(to, now) : to };
+}
+
+/** At least five minutes, to look up what exists. A range that was zoomed to seconds may have no sample. */
+export function withLookback({ from, to }: TimeRange): TimeRange {
+  return { from: Math.max(0, Math.min(from, to - 5 * MINUTE)), to };
 }
 
 const STEPS = [1, 2, 5, 10, 15, 30, 60, 120, 300, 600, 900, 1800, 3600, 7200, 10_800, 21_600, 43_200];

@@ -103,6 +103,8 @@ export async function complete(page: Page, typed: string, option: string): Promi
   await expect(async () => {
     await editor.press('Control+Space');
     await page.locator('.cm-completionLabel').getByText(option, { exact: true }).click({ timeout: 3000 });
+    // A list that is being updated ignores clicks.
+    await expect(editor).not.toHaveText(typed, { timeout: 1000 });
   }).toPass({ timeout: 30_000 });
   return editor;
 }
@@ -124,27 +126,4 @@ export async function settled(page: Page): Promise<void> {
   await expect
     .poll(async () => (calm = (await busy.count()) ? 0 : calm + 1), { intervals: [100], timeout: 90_000 })
     .toBeGreaterThan(2);
-}
-
-/**
- * The longest main-thread task during `action`, in milliseconds. It is CPU time, so other processes hardly affect it.
- * The result is also printed.
- */
-export async function longestTask(page: Page, action: () => Promise<unknown>): Promise<number> {
-  const browser = page.context().browser();
-  if (!browser) throw new Error('tracing needs a browser');
-  await browser.startTracing(page, { categories: ['toplevel', '__metadata'] });
-  await action();
-  await page.evaluate(() => new Promise((done) => requestAnimationFrame(() => setTimeout(done))));
-  const { traceEvents } = JSON.parse((await browser.stopTracing()).toString()) as {
-    traceEvents: { pid: number; tid: number; tdur?: number; args?: { name?: string } }[];
-  };
-  const main = new Set(
-    traceEvents.filter(({ args }) => args?.name === 'CrRendererMain').map(({ pid, tid }) => `${pid}/${tid}`),
-  );
-  const tasks = traceEvents.filter(({ pid, tid, tdur }) => tdur !== undefined && main.has(`${pid}/${tid}`));
-  expect(tasks.length).toBeGreaterThan(0);
-  const longest = tasks.reduce((most, { tdur = 0 }) => Math.max(most, tdur / 1000), 0);
-  console.log(`longest task: ${Math.round(longest)} ms`);
-  return longest;
 }

@@ -97,7 +97,7 @@ function urgency({ state, labels }: Alert): number {
   return rank(['firing', 'pending'], state) * 10 + rank(['critical', 'warning'], labels.severity);
 }
 
-async function loadActive(signal: AbortSignal): Promise<Active> {
+export async function loadActive(signal: AbortSignal): Promise<Active> {
   const [ruler, manager] = await Promise.allSettled([
     requestData<{ groups: RuleGroup[] }>('api/v1/rules', { params: { type: 'alert' }, signal }),
     requestJson<Managed[]>('alertmanager/api/v2/alerts', { signal }),

@@ -93,7 +93,7 @@ export function ChangeList({ label, entries, around, pageSize = 100 }: Props) {
       <span className="changes-who muted small">
         <span className="truncate">{placeOf(entry)}</span>
         <span className="truncate" title={who}>
-          {who}
+          {who.replace(/^system:serviceaccount:/, '')}
         </span>
       </span>
     </>

@@ -76,7 +76,7 @@ export async function findLogs(
       params,
       signal,
     });
-    if (result.length > 0) return { trace, note, to: links.logs({ query, from, to }) };
+    if (result.length > 0) return { trace, note, to: links.logs({ query, from, to, wrap: true }) };
   }
   return undefined;
 }

@@ -106,7 +106,7 @@ export function LogList({ lines: latest, query, onPick, wrap, live, maxHeight }:
           </button>
           <span className={`logs-level ${level}`}>{level === 'unknown' ? '' : level}</span>
           {hasSources && <span className="logs-source truncate">{sourceOf(line)}</span>}
-          <span className={cx('grow', wrap ? 'logs-wrapped' : 'truncate')}>
+          <span className={cx('grow', wrap && !isOpen ? 'logs-wrapped' : 'truncate')}>
             {marked(plainText(line.text.slice(0, ROW_TEXT_MAX)), searched)}
             {line.text.length > ROW_TEXT_MAX && '…'}
           </span>

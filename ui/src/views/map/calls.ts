@@ -4,7 +4,7 @@ import type { FetchContext } from '../../api/useFetch';
 import { links } from '../../lib/links';
 import { quote, type Labels } from '../../lib/quote';
 import type { Target } from '../../lib/router';
-import { durationText, MINUTE } from '../../lib/time';
+import { durationText, elapsed, MINUTE } from '../../lib/time';
 import { instants, keyOf, ratio } from '../workloads/health';
 
 /** Rates are per second, over the time range. */
@@ -44,7 +44,8 @@ const byUrgency = (a: Traffic, b: Traffic): number =>
 
 /** By name. Services and their calls are ordered by their share of errors, then by requests. */
 export async function loadServices(context: FetchContext): Promise<Map<string, Service>> {
-  const window = durationText(Math.max(2 * MINUTE, context.range.to - context.range.from));
+  const { from, to } = elapsed(context.range);
+  const window = durationText(Math.max(2 * MINUTE, to - from));
   const rate = (name: string): string =>
     `sum by (client, server, connection_type) (rate(traces_service_graph_request_${name}{client!="", server!=""}[${window}])) > 0`;
   const found = await instants(context, {

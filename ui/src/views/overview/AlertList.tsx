@@ -6,25 +6,27 @@ import { Link } from '../../components/Link';
 import { Panel } from '../../components/Panel';
 import { formatCount } from '../../lib/format';
 import { links } from '../../lib/links';
-import { selector, type Labels } from '../../lib/quote';
+import type { Labels } from '../../lib/quote';
+import { alertLink, type Alert } from '../alerts/active';
 import { placeOf } from '../changes/ChangeList';
 import { incidentLink, incidentOf } from '../changes/incident';
-import { useFiring, type Firing } from './firing';
+import { useFiring } from './firing';
 import './overview.css';
 
 const SHOWN_MAX = 8;
 
-function Alert({ alert }: { alert: Firing }) {
-  const { labels, annotations = {}, since, muted } = alert;
+function Row({ alert }: { alert: Alert }) {
+  const { labels, annotations, since, state } = alert;
+  const muted = state !== 'firing';
   const { alertname, severity = 'firing' } = labels;
   const incident = incidentOf(alert);
   const tone =
     severity === 'critical' ? 'danger' : severity === 'info' || severity === 'none' ? 'neutral' : 'warning';
-  const details = links.alerts({ filter: selector(labels) });
+  const details = alertLink(alert.id);
   return (
     <li>
       <span className="row">
-        <Badge tone={muted ? 'neutral' : tone}>{muted ? 'muted' : severity}</Badge>
+        <Badge tone={muted ? 'neutral' : tone}>{muted ? state : severity}</Badge>
       </span>
       <div className="overview-text">
         <Link className="strong" to={incident.workload ? incidentLink(incident) : details}>
@@ -46,11 +48,11 @@ function Alert({ alert }: { alert: Firing }) {
   );
 }
 
-export function AlertList({ alerts }: { alerts: Firing[] }) {
+export function AlertList({ alerts }: { alerts: Alert[] }) {
   return (
     <ul className="overview-alerts">
       {alerts.slice(0, SHOWN_MAX).map((alert, index) => (
-        <Alert key={index} alert={alert} />
+        <Row key={index} alert={alert} />
       ))}
       {alerts.length > SHOWN_MAX && (
         <li>

@@ -3,15 +3,18 @@
 import { lazy, Suspense } from 'react';
 import { recentChanges } from '../../api/changes';
 import { useFetch, type Fetched } from '../../api/useFetch';
-import { Async, Empty } from '../../components/Async';
+import { Async, Empty, Notice } from '../../components/Async';
 import { Stat, type Tone } from '../../components/Badge';
-import { LinkButton } from '../../components/Button';
+import { Button, LinkButton } from '../../components/Button';
 import { Page } from '../../components/Page';
 import { Panel } from '../../components/Panel';
 import { Table, type Column } from '../../components/Table';
-import { formatCount } from '../../lib/format';
+import { formatCount, formatTime } from '../../lib/format';
 import { links } from '../../lib/links';
-import type { Target } from '../../lib/router';
+import { clock, useRange } from '../../lib/range';
+import { setParams, type Target } from '../../lib/router';
+import { useStore } from '../../lib/store';
+import { MINUTE } from '../../lib/time';
 import { ChangeList } from '../changes/ChangeList';
 import { CLUSTER, loadNodes, NODE } from '../nodes/list';
 import { NAME, PLACE } from '../workloads/columns';
@@ -76,6 +79,19 @@ function count(label: string, value: number | undefined, tone: Tone, total?: num
   );
 }
 
+/** The time range carries over from other views, so a past state could be taken for the present one. */
+function PastNotice() {
+  const { to } = useRange();
+  const { now } = useStore(clock);
+  if (to > now - MINUTE) return null;
+  const action = (
+    <Button quiet onClick={() => setParams({ from: null, to: null })}>
+      Show the present
+    </Button>
+  );
+  return <Notice action={action}>Apart from the alerts, this is the state at {formatTime(to)}.</Notice>;
+}
+
 export default function Overview() {
   const { cluster } = useScope();
   const scope = { cluster };
@@ -86,7 +102,7 @@ export default function Overview() {
     (await recentChanges(context, scope)).changes.filter(({ category }) => category !== 'symptom'),
   );
   const alerts = firing.data?.filter(
-    ({ labels, muted }) => !muted && (!cluster || labels.cluster === cluster),
+    ({ labels, state }) => state === 'firing' && (!cluster || labels.cluster === cluster),
   );
   const isKubernetes = Boolean(
     cluster ||
@@ -108,6 +124,7 @@ export default function Overview() {
   if (!isKubernetes) {
     return (
       <Page title="Overview">
+        <PastNotice />
         {Boolean(alerts?.length ?? firing.error) && alertPanel}
         <Async of={nodes}>
           {(hosts) => (
@@ -127,6 +144,7 @@ export default function Overview() {
   }
   return (
     <Page title="Overview" actions={<ScopeFilters clusterOnly />}>
+      <PastNotice />
       <div className="stats">
         {count('Firing alerts', alerts?.length, 'danger')}
         {count(

@@ -1,18 +1,10 @@
 // Controls that show and edit the type and the service of a profile query.
 
-import { profileLabels, typeOf } from '../../api/profiles';
+import { profileLabels, typeOf, typeTitle } from '../../api/profiles';
 import { useFetch } from '../../api/useFetch';
 import { Select } from '../../components/Form';
 import { selector } from '../../lib/quote';
-import { CPU_PROFILE } from '../../lib/related';
 import { braces, matcherValue, withMatcher } from '../../lib/syntax';
-
-/** `memory: alloc_space`, unless another type would have that title too. */
-function titleOf(type: string, types: string[]): string {
-  const short = (one: string): string => one.split(':', 2).join(': ');
-  if (type === CPU_PROFILE) return 'CPU time';
-  return types.some((other) => other !== type && short(other) === short(type)) ? type : short(type);
-}
 
 interface Props {
   query: string;
@@ -30,7 +22,7 @@ export function Selection({ query, types, onEdit }: Props) {
       <Select
         label="Profile type"
         value={type}
-        options={[type, ...types].sort().map((one) => [one, titleOf(one, types)] as const)}
+        options={[type, ...types].sort().map((one) => [one, typeTitle(one, types)] as const)}
         onChange={(chosen) => onEdit(`${chosen}{${braces(query).inside}}`)}
       />
       <Select

@@ -86,19 +86,23 @@ const COLUMNS: Column<Target>[] = [
     value: ({ isUp }) => (isUp ? 'up' : 'down'),
     render: ({ isUp }) => <Badge tone={isUp ? 'ok' : 'danger'}>{isUp ? 'up' : 'down'}</Badge>,
   },
-  { title: 'Job', value: ({ labels }) => labels.job },
-  { title: 'Instance', value: ({ labels }) => [labels.instance, labels.metrics_path].join('') },
+  { title: 'Job', minWidth: 150, value: ({ labels }) => labels.job },
+  {
+    title: 'Instance',
+    minWidth: 210,
+    value: ({ labels }) => [labels.instance, labels.metrics_path].join(''),
+  },
   { title: 'Cluster', width: 100, value: ({ labels }) => labels.cluster },
   {
     title: 'Last error',
-    minWidth: 150,
+    minWidth: 210,
     value: ({ error }) => error,
     render: ({ isUp, error }) =>
       isUp || <span className={error ? 'toned tone-danger' : 'muted'}>{error ?? 'Not reported'}</span>,
   },
   { title: 'Scraped', width: 84, value: ({ time }) => time, render: ({ time = NaN }) => <Ago time={time} /> },
-  { title: 'Took', width: 80, unit: 's', value: ({ duration }) => duration },
-  { title: 'Samples', width: 82, unit: 'short', value: ({ samples }) => samples },
+  { title: 'Took', optional: true, width: 80, unit: 's', value: ({ duration }) => duration },
+  { title: 'Samples', optional: true, width: 82, unit: 'short', value: ({ samples }) => samples },
 ];
 
 const NO_TARGETS = (
@@ -164,7 +168,7 @@ export function Targets() {
           onChange={setCluster}
         />
         <Select label="Job" all="All jobs" options={values('job')} value={job} onChange={setJob} />
-        <Checkbox label="Only down" value={Boolean(down)} onChange={(on) => setDown(on ? 'true' : '')} />
+        <Checkbox label="Down only" value={Boolean(down)} onChange={(on) => setDown(on ? 'true' : '')} />
       </div>
       <Panel title="Scrape targets" note={shown.length > 0 && note} flush fill>
         <Async

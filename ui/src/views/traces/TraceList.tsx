@@ -23,9 +23,19 @@ const open = (trace: FoundTrace, query: string): Target => links.traces({ query,
 export function TraceList({ traces, query, maxHeight }: Props & { maxHeight: number | 'fill' }) {
   const columns = useMemo((): Column<FoundTrace>[] => {
     const slowest = traces.reduce((most, { duration }) => Math.max(most, duration), 0) || 1;
+    // Attributes that all traces share only repeat the query's conditions, unless it selects them.
+    const names = [...new Set(traces.flatMap(({ attributes }) => Object.keys(attributes)))].filter(
+      (name) =>
+        query.includes('select(') || new Set(traces.map(({ attributes }) => attributes[name])).size > 1,
+    );
     const matched: Column<FoundTrace> = {
       title: 'Matched',
-      render: ({ attributes }) => <LabelList labels={attributes} nowrap />,
+      render: ({ attributes }) => (
+        <LabelList
+          labels={Object.fromEntries(Object.entries(attributes).filter(([name]) => names.includes(name)))}
+          nowrap
+        />
+      ),
     };
     const services: Column<FoundTrace> = {
       title: 'Services',
@@ -50,7 +60,7 @@ export function TraceList({ traces, query, maxHeight }: Props & { maxHeight: num
           </Link>
         ),
       },
-      traces.some(({ attributes }) => Object.keys(attributes).length > 0) ? matched : services,
+      names.length > 0 ? matched : services,
       {
         title: 'Errors',
         width: 84,

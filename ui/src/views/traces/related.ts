@@ -26,6 +26,7 @@ export function spanLogs(id: string, trace: Trace, span: Span): Target {
   const sources = [matcher('service_name', span.service), ...(pod ? [matcher('pod', pod)] : [])];
   return links.logs({
     query: `${traceLogsQuery(id)} | ${sources.join(' or ')}`,
+    wrap: true,
     ...around(trace, 5 * MINUTE),
   });
 }

@@ -7,7 +7,7 @@ import type { Marker } from '../../chart/types';
 import { Async } from '../../components/Async';
 import { Panel } from '../../components/Panel';
 import { useRange } from '../../lib/range';
-import { rateWindow } from '../../lib/time';
+import { rateWindow, withLookback } from '../../lib/time';
 import { CONTAINERS } from './list';
 import { NoSpans } from './Missing';
 import { podSelector, requestSelector, type Resolved } from './subject';
@@ -20,7 +20,9 @@ interface Props {
 export function GoldenSignals({ of, markers }: Props) {
   const window = rateWindow(useRange());
   const served = `traces_spanmetrics_calls_total${requestSelector(of)}`;
-  const services = useFetch(served, (context) => promql.labelValues(context, 'service', served));
+  const services = useFetch(served, ({ signal, range }) =>
+    promql.labelValues({ signal, range: withLookback(range) }, 'service', served),
+  );
   const calls = (...more: string[]): string =>
     `sum(rate(traces_spanmetrics_calls_total${requestSelector(of, ...more)}[${window}]))`;
   const errors = `(${calls('status_code="STATUS_CODE_ERROR"')} or 0 * ${calls()}) / ${calls()}`;

@@ -109,12 +109,12 @@ const columns = (onNode: boolean): Column<Pod>[] => [
     ? { title: 'Namespace', width: 130, value: ({ labels }) => labels.namespace }
     : {
         title: 'Node',
-        width: 130,
+        width: 116,
         value: ({ labels }) => labels.node,
         render: ({ labels: { cluster, node } }) =>
           node && <Link to={links.nodes({ cluster, name: node })}>{node}</Link>,
       },
-  { title: 'Restarts', width: 84, unit: 'none', value: ({ restarts }) => restarts },
+  { title: 'Restarts', width: 80, unit: 'none', value: ({ restarts }) => restarts },
   usage('CPU', 'cpu', 'cores'),
   usage('Memory', 'memory', 'bytes'),
   {

@@ -2,6 +2,7 @@
 
 import { lazy, Suspense, type ReactNode } from 'react';
 import { recentEvents, relatedChanges, sqlEquals } from '../../api/changes';
+import { typeOf, typeTitle } from '../../api/profiles';
 import { useFetch } from '../../api/useFetch';
 import { Async, Empty } from '../../components/Async';
 import { Checkbox, Select } from '../../components/Form';
@@ -53,7 +54,6 @@ function Traces({ of }: Props) {
 function Profile({ of }: Props) {
   const [type, setType] = useParam('type');
   const found = useFetch(of, (context) => profileQueries(context, of));
-  const typeOf = (query: string): string => query.slice(0, query.indexOf('{'));
   const missing = (
     <Panel>
       <NoProfiles />
@@ -63,7 +63,7 @@ function Profile({ of }: Props) {
     <Async of={found} empty={missing}>
       {(queries) => {
         const query = queries.find((one) => typeOf(one) === type) ?? queries[0] ?? '';
-        const options = queries.map(typeOf).map((id): [string, string] => [id, id.split(':', 2).join(': ')]);
+        const options = queries.map(typeOf).map((id, _, all) => [id, typeTitle(id, all)] as const);
         return (
           <>
             <div className="toolbar">

@@ -6,6 +6,7 @@ import { Badge, Meter } from '../../components/Badge';
 import type { Column } from '../../components/Table';
 import { formatValue } from '../../lib/format';
 import type { Labels } from '../../lib/quote';
+import { elapsed } from '../../lib/time';
 import './workloads.css';
 
 export interface Problem {
@@ -77,9 +78,10 @@ export function ratio(part: number | undefined, whole: number | undefined): numb
 
 /** The samples of several instant queries, by the name of each. */
 export async function instants<Name extends string>(context: FetchContext, queries: Record<Name, string>) {
+  const passed = { ...context, range: elapsed(context.range) };
   const results = Object.entries<string>(queries).map(async ([name, query]) => [
     name,
-    query ? await promql.instant(context, query) : [],
+    query ? await promql.instant(passed, query) : [],
   ]);
   type Results = Record<Name, Awaited<ReturnType<typeof promql.instant>>>;
   return Object.fromEntries(await Promise.all(results)) as Results;

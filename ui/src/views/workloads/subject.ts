@@ -8,7 +8,7 @@ import { links, type Scope, type When } from '../../lib/links';
 import { escapeRegex, matcher, quote, selector, type Labels } from '../../lib/quote';
 import { CPU_PROFILE } from '../../lib/related';
 import type { Target } from '../../lib/router';
-import { durationText, MINUTE } from '../../lib/time';
+import { durationText, withLookback } from '../../lib/time';
 
 /** A workload, a service (without `kind`), a pod or a node. `pod` narrows a workload to one of its pods. */
 export interface Subject extends Scope {
@@ -86,10 +86,11 @@ function podPattern(workloads: Subject[], pods: string[]): string | undefined {
 const PREFIX_LENGTH = 40;
 const PODS_MAX = 200;
 
-export async function resolve(context: FetchContext, subject: Subject): Promise<Resolved> {
+export async function resolve({ signal, range }: FetchContext, subject: Subject): Promise<Resolved> {
   const { cluster, namespace, kind, name } = subject;
   if (kind === 'Node') return { ...subject, namespace: undefined, matches: [subject], services: [] };
-  const during = durationText(Math.max(5 * MINUTE, context.range.to - context.range.from));
+  const context = { signal, range: withLookback(range) };
+  const during = durationText(range.to - context.range.from);
   const podsLike = async (pattern: string): Promise<Labels[]> => {
     const info = `kube_pod_info${selector({ cluster, namespace }, matcher('pod', pattern, '=~'))}`;
     return (await promql.instant(context, `last_over_time(${info}[${during}])`)).map(({ labels }) => labels);
