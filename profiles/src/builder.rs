@@ -129,6 +129,15 @@ pub(crate) fn labelled<N: AsRef<str>, V: AsRef<str>>(
     Ok(sample)
 }
 
+/// Gives a profile the labels of `series`, which is [`labelled`], and its ids to the samples that have none.
+pub(crate) fn label_profile(profile: &mut Profile, series: &Sample) {
+    profile.labels = series.labels.clone();
+    for sample in &mut profile.samples {
+        sample.span_id = sample.span_id.or(series.span_id);
+        sample.trace_id = sample.trace_id.or(series.trace_id);
+    }
+}
+
 /// The labels of a profile. The last of equal names wins.
 pub(crate) fn labels_of<N: AsRef<str>, V: AsRef<str>>(
     pairs: impl IntoIterator<Item = (N, V)>,

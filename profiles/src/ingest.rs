@@ -10,6 +10,7 @@ use self::options::Format;
 pub use self::options::Options;
 use crate::{
     Limits, Profile,
+    builder::label_profile,
     delta::{self, Totals},
     error::{Result, malformed},
     folded, jfr,
@@ -60,7 +61,7 @@ pub fn decode(options: &Options, upload: Upload<'_>, limits: &Limits<'_>) -> Res
     for profile in &mut profiles {
         // `from` is too coarse to tell uploads apart.
         profile.id = format!("{}/{}", options.session, profile.time_ns);
-        profile.labels = options.labels.clone();
+        label_profile(profile, &options.series);
         // It wins, because the time in Node's files is the end of the interval.
         profile.time_ns =
             options.from_ns.or(Some(profile.time_ns).filter(|ns| *ns != 0)).or(options.until_ns).unwrap_or(0);

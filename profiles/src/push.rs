@@ -7,7 +7,7 @@ use sextant_model::METRIC_NAME;
 
 use crate::{
     Batch, Limits, Profile,
-    builder::{cut, labels_of},
+    builder::{cut, label_profile, labelled},
     error::{Result, malformed},
     fields,
     names::SERVICE_NAME,
@@ -96,14 +96,15 @@ fn read_series<'a>(
     let get = |name: &str| pairs.iter().rfind(|p| p.name == name && !p.value.is_empty()).map(|p| &*p.value);
     let service = [SERVICE_NAME, "service.name", "job"].into_iter().find_map(get);
     let all = pairs.iter().map(|pair| (&*pair.name, &*pair.value));
-    let labels = labels_of(all.chain(service.map(|service| (SERVICE_NAME, service))), limits)?;
+    let series = labelled(all.chain(service.map(|service| (SERVICE_NAME, service))).map(Ok), limits)?;
     // The session tells processes apart that have the same labels.
     let (name, session) = (get(METRIC_NAME).map(cut), cut(get("__session_id__").unwrap_or_default()));
     for (file, id) in files {
-        let profile = pprof::decode_with(file, is_normalized, limits).and_then(|profile| {
+        let profile = pprof::decode_with(file, is_normalized, limits).and_then(|mut profile| {
+            label_profile(&mut profile, &series);
             let (name, id) = (name.clone().unwrap_or(profile.name), cut(id) + &session);
             limits.charge(name.len() + id.len())?;
-            Ok(Profile { name, labels: labels.clone(), id, ..profile })
+            Ok(Profile { name, id, ..profile })
         });
         batch.add(profile.map_err(|e| e.within(format_args!("series {number}"))))?;
     }

@@ -1,10 +1,8 @@
 //! The query string of `/ingest`.
 
-use sextant_model::Labels;
-
 use crate::{
-    Limits,
-    builder::{cut, labels_of},
+    Limits, Sample,
+    builder::{cut, labelled},
     error::{Result, malformed, shown},
     names::{SERVICE_NAME, SUFFIXES},
 };
@@ -20,7 +18,8 @@ pub(super) enum Format {
 /// What a sender says about its upload.
 #[derive(Clone, Debug)]
 pub struct Options {
-    pub(super) labels: Labels,
+    /// The labels and ids in the name.
+    pub(super) series: Sample,
     pub(super) session: String,
     /// The kind of profile that ends the name, such as `cpu` in `shop.cpu`.
     pub(super) suffix: Option<&'static str>,
@@ -96,7 +95,7 @@ impl Options {
         };
         let given = pairs.iter().copied().filter(|(_, value)| !value.is_empty());
         Ok(Self {
-            labels: labels_of([(SERVICE_NAME, service)].into_iter().chain(given), &Limits::new(0))?,
+            series: labelled([(SERVICE_NAME, service)].into_iter().chain(given).map(Ok), &Limits::new(0))?,
             session: cut(session.map_or("", |(_, id)| id)),
             suffix,
             suffix_of_units,

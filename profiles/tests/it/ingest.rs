@@ -1,8 +1,9 @@
 //! The parameters and the text formats of `/ingest`.
 
-use sextant_profiles::{ValueType, ingest::Upload, pprof};
+use sextant_model::LabelsBuilder;
+use sextant_profiles::{Limits, ValueType, ingest::Upload, pprof, push};
 
-use crate::{file, lines, totals, upload};
+use crate::{BYTES_MAX, file, lines, totals, upload};
 
 #[test]
 fn a_name_and_units_give_the_types() {
@@ -115,5 +116,24 @@ fn the_go_sdk_sends_a_previous_profile_and_names_its_types() {
         let found = upload("name=a", parts).unwrap().remove(0);
         assert_eq!(found.name, name);
         assert_eq!(lines(&found), expected);
+    }
+}
+
+#[test]
+fn ids_among_the_labels_of_a_profile_go_to_its_samples() {
+    let (span, trace) = ("6b".repeat(8), "0a".repeat(16));
+    for name in ["span_id", "profile_id"] {
+        let uploaded = file(&format!("name=s{{{name}={span},trace_id={trace}}}"), "a 1\nb 2").unwrap();
+        let (mut sent, mut labels) = (file("name=s", "a 1\nb 2").unwrap(), LabelsBuilder::default());
+        labels.set("service_name", "s").set(name, &span).set("trace_id", &trace);
+        sent[0].labels = labels.build();
+        sent[0].samples[1].span_id = Some([7; 8]);
+        let pushed = push::decode(push::encode(&sent).into(), false, &Limits::new(BYTES_MAX)).unwrap();
+        for (profile, spans) in [(&uploaded[0], [0x6b, 0x6b]), (&pushed[0], [0x6b, 7])] {
+            assert_eq!(profile.labels.iter().collect::<Vec<_>>(), [("service_name", "s")]);
+            let ids: Vec<_> =
+                profile.samples.iter().map(|sample| (sample.span_id, sample.trace_id)).collect();
+            assert_eq!(ids, spans.map(|span| (Some([span; 8]), Some([0x0a; 16]))));
+        }
     }
 }
