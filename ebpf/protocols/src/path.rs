@@ -1,5 +1,7 @@
 //! Turns a request target into a route: `/users/42/cart?token=x` becomes `/users/{id}/cart`.
 
+mod random;
+
 use smol_str::{SmolStr, SmolStrBuilder};
 
 const SEGMENTS_MAX: usize = 12;
@@ -35,7 +37,9 @@ fn is_name(segment: &[u8]) -> bool {
             return true;
         }
     }
-    segment.len() <= SEGMENT_BYTES_MAX && segment.split(|byte| b"-_.:~$".contains(byte)).all(is_word)
+    segment.len() <= SEGMENT_BYTES_MAX
+        && segment.split(|byte| b"-_.:~$".contains(byte)).all(is_word)
+        && !random::looks_random(segment)
 }
 
 /// Accepts `orders`, `oauth2`, `k8s` and `getOrderById`.
@@ -51,6 +55,5 @@ fn is_word(word: &[u8]) -> bool {
         return digits <= 2 && runs <= 3 && word.len() <= 10 && upper <= 1 && word[0].is_ascii_alphabetic();
     }
     let is_hex = word.len() >= 8 && word.iter().all(u8::is_ascii_hexdigit);
-    let has_random_case = word.len() >= 12 && upper * 10 > word.len() * 3;
-    !is_hex && !has_random_case && (upper > 0 || word.len() < 32)
+    !is_hex && (upper > 0 || word.len() < 32)
 }

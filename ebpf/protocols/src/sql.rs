@@ -43,22 +43,27 @@ impl Statement {
         // The first keyword of the current statement, if there are several.
         let mut current = None;
         let (mut expects_table, mut hides_words) = (false, false);
+        // In a definition: whether it has a `SET` clause, and whether the next word is the value of an option.
+        let (mut has_setting, mut expects_value) = (false, false);
         while let Some((token, source)) = lexer.next() {
             let is = |word: &str| source.eq_ignore_ascii_case(word.as_bytes());
             let shown = match token {
                 Token::Space if text.last().is_none_or(|&last| last == b' ') => continue,
                 Token::Space => b" ",
                 Token::Literal => b"?",
-                Token::Name if hides_words || is("TRUE") || is("FALSE") => b"?",
+                Token::Name if hides_words || expects_value || is("TRUE") || is("FALSE") => b"?",
                 Token::Name | Token::Symbol => source,
             };
             if text.len() < TEXT_BYTES_MAX {
                 text.extend_from_slice(&shown[..shown.len().min(TEXT_BYTES_MAX - text.len())]);
             }
+            expects_value &= matches!(token, Token::Space);
             match (token, source, current) {
                 (Token::Symbol, b"(", _) => (depth, expects_table) = (depth + 1, false),
                 (Token::Symbol, b")", _) => depth -= 1,
-                (Token::Symbol, b";", _) => (current, expects_table, hides_words) = (None, false, false),
+                (Token::Symbol, b";", _) => {
+                    (current, expects_table, hides_words, has_setting) = (None, false, false, false)
+                }
                 (Token::Name, _, None) => {
                     current = Some(keyword(OPERATIONS, source).unwrap_or(""));
                     expects_table = operation.is_none() && matches!(current, Some("UPDATE" | "USE" | "COPY"));
@@ -77,7 +82,10 @@ impl Statement {
                 }
                 // Settings and passwords can be written without quotes, or like identifiers.
                 (_, _, Some("SET")) => hides_words |= is("=") || is("TO"),
-                (Token::Name, _, Some("CREATE" | "ALTER" | "GRANT" | "")) => {
+                (Token::Name | Token::Symbol, _, Some("CREATE" | "ALTER" | "GRANT" | "START" | "")) => {
+                    has_setting |= is("SET") && depth == 0;
+                    expects_value = is("=");
+                    hides_words |= has_setting && (is("=") || is("TO"));
                     hides_words |= is("IDENTIFIED") || (is("PASSWORD") && depth == 0);
                 }
                 (Token::Literal, ..) => expects_table = false,

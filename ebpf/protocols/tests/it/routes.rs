@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use rand::{Rng, SeedableRng, rngs::StdRng};
 use sextant_ebpf_protocols::{Limiter, Protocol, Request, Role};
 
 use crate::{
@@ -9,9 +10,12 @@ use crate::{
     script::{client, play},
 };
 
+fn route(target: &str) -> String {
+    play(Role::Server, &[client(get(target))], || usize::MAX).remove(0).target.into()
+}
+
 #[test]
 fn values_become_placeholders_and_names_stay() {
-    let route = |target: &str| play(Role::Server, &[client(get(target))], || usize::MAX).remove(0).target;
     for path in [
         "/",
         "/api/v1/orders/",
@@ -29,6 +33,27 @@ fn values_become_placeholders_and_names_stay() {
     assert_eq!(route("/a;jsessionid=x/b#c?d"), "/a/b");
     assert_eq!(route("http://user:password@host/a?b"), "/a");
     assert_eq!(route(&"/a".repeat(99)), "/a".repeat(12) + "/*");
+}
+
+#[test]
+fn random_tokens_are_replaced_and_compound_words_stay() {
+    let names = "getUserById healthz customresourcedefinitions v1beta1 oauth2 favicon.ico HTTPProxy httpproxies xmlrpc.php \
+        graphql jwks.json XMLHttpRequest phpmyadmin swagger-ui.html subjectaccessreviews networking.k8s.io jquery.min.js \
+        rbac.authorization.k8s.io mutatingwebhookconfigurations horizontalpodautoscalers poddisruptionbudgets query_range \
+        WEB-INF getAPIKeys ListObjectsV oauthcallback volumesnapshotcontents csistoragecapacities networkpolicies \
+        flowschemas checkout wishlist thumbnails postgresql workflows benutzerkonto einstellungen sitemap.xml";
+    let replaced: Vec<_> = names.split(' ').filter(|name| route(&format!("/{name}")) == "/{id}").collect();
+    assert_eq!(replaced, [""; 0]);
+    assert_eq!(route("/ALYiDcrb/M_UzZQ_-fvUy_MgNiPDKbA"), "/{id}/{id}");
+
+    let alphabet = b"abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_";
+    let mut random = StdRng::seed_from_u64(5);
+    let kept = [(26, 20, 20), (62, 8, 40), (52, 20, 5), (64, 22, 1)].map(|(symbols, length, limit)| {
+        let mut token =
+            || (0..length).map(|_| char::from(alphabet[random.random_range(0..symbols)])).collect::<String>();
+        ((0..1000).filter(|_| route(&format!("/{}", token())) != "/{id}").count(), limit)
+    });
+    assert!(kept.iter().all(|(count, limit)| count <= limit), "{kept:?}");
 }
 
 fn limited(limiter: &mut Limiter, protocol: Protocol, target: &str, status: &str) -> String {

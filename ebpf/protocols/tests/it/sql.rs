@@ -94,3 +94,22 @@ fn names_and_parents() {
     assert!(run(Protocol::Mysql, &long).parent.is_some());
     assert_eq!(text(Protocol::Mysql, &long).len(), 2048);
 }
+
+#[test]
+fn unquoted_values_of_settings_and_options_are_removed() {
+    for sql in [
+        "alter role bob set app.key to SEKRET",
+        "alter user bob in database d set app.key = \"SEKRET\", SEKRET",
+        "alter database d set app.k = SEKRET",
+        "alter system set app.k to SEKRET; select a from t where a = b",
+        "alter function f(int) set app.k=SEKRET",
+        "create procedure p() set app.k to SEKRET",
+        "alter table t set (key = SEKRET)",
+        "create table t (password text) with (key = SEKRET, other = SEKRET)",
+        "change master to master_password = SEKRET",
+        "start replica password = SEKRET",
+        "alter table t rename to u",
+    ] {
+        assert_eq!(text(Protocol::Postgres, sql), sql.replace("\"SEKRET\"", "?").replace("SEKRET", "?"));
+    }
+}
