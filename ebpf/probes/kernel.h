@@ -128,6 +128,7 @@ struct files_struct {
 
 struct mm_struct {
     struct file *exe_file;
+    unsigned long env_end;
 };
 
 struct task_struct {
@@ -136,7 +137,8 @@ struct task_struct {
     int pid;
     int tgid;
     u64 start_time;
-    u64 self_exec_id;
+    u64 self_exec_id, parent_exec_id;
+    struct task_struct *real_parent;
     struct task_struct *group_leader;
     struct pid *thread_pid;
     struct signal_struct *signal;

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0 OR GPL-2.0-only
 // The CPU profiler. At each tick of a CPU's clock, it copies the running thread's registers and stacks. User space unwinds them.
-#include "filter.h"
+#include "origin.h"
 
 #define PAGE 4096
 #define STACK_PAGES_MIN 4
@@ -38,6 +38,7 @@ struct sample {
     // The process may be gone when the sample is read. The cgroup's own name comes first, then its ancestors'.
     char executable[64];
     char cgroups[CGROUP_NAMES][128];
+    struct origin origin;
     u64 kernel_frames[KERNEL_FRAMES_MAX];
     struct frame_record frame_records[FRAME_RECORDS_MAX];
     // From the start of the page that `sp` points into.
@@ -154,6 +155,7 @@ int take_sample(void *context) {
         bpf_probe_read_kernel_str(sample->cgroups[i], sizeof(sample->cgroups[i]), BPF_CORE_READ(cgroup, kn, name));
         cgroup = (struct cgroup *)BPF_CORE_READ(cgroup, self.parent);
     }
+    read_origin(&sample->origin);
     long kernel_bytes = bpf_get_stack(context, sample->kernel_frames, sizeof(sample->kernel_frames), 0);
     sample->kernel_frame_count = kernel_bytes > 0 ? (u64)kernel_bytes / sizeof(u64) : 0;
     sample->frame_record_count = walk_frame_pointers(sample->frame_records, user.fp);

@@ -2,7 +2,7 @@
 // Sockets, and the events that carry their bytes. `ebpf/src/traffic/event.rs` decodes the events.
 #pragma once
 
-#include "filter.h"
+#include "origin.h"
 
 #pragma clang attribute push(__attribute__((preserve_access_index)), apply_to = record)
 
@@ -29,6 +29,7 @@ struct sock_common {
 struct sock {
     struct sock_common __sk_common;
     u32 sk_max_ack_backlog;
+    int sk_err;
     u16 sk_type, sk_protocol;
 };
 
@@ -61,6 +62,9 @@ enum {
     IS_FROM_START = 8,
     // Events of this connection were dropped before this one.
     IS_AFTER_LOSS = 16,
+    // Of a close: which end closed first, if all that it sent has been reported.
+    IS_ENDED_BY_PEER = 32,
+    IS_ENDED_BY_SELF = 64,
 };
 
 // Each event has the addresses, so that the agent can forget a connection at any time. `captured` bytes follow it.
@@ -84,7 +88,9 @@ struct connection {
     u64 ssl;
     // System calls since the start, or since TLS began. It stops at 255.
     u8 calls;
-    bool is_ignored, was_seen_from_start;
+    // IS_ENDED_BY_PEER or IS_ENDED_BY_SELF, once an end has closed; not the latter if a write was missed.
+    u8 ending;
+    bool is_ignored, was_seen_from_start, has_kernel_tls;
 };
 
 #define RING_BYTES (8 << 20)
@@ -250,16 +256,17 @@ __noinline int announce(u32 pid) {
     u64 *known = bpf_map_lookup_elem(&announced, &pid);
     if (known && *known == version)
         return 0;
-    struct event *event = bpf_ringbuf_reserve(&events, sizeof(*event) + 3 * NAME_BYTES, 0);
+    struct event *event = bpf_ringbuf_reserve(&events, sizeof(*event) + 3 * NAME_BYTES + sizeof(struct origin), 0);
     if (!event)
         return 0;
-    *event = (struct event){.pid = pid, .kind = KIND_PROCESS, .captured = 3 * NAME_BYTES};
+    *event = (struct event){.pid = pid, .kind = KIND_PROCESS, .captured = 3 * NAME_BYTES + sizeof(struct origin)};
     char *names = (char *)(event + 1);
     struct css_set *set = BPF_CORE_READ(task, cgroups);
     struct cgroup *own = CONTROLLER_CGROUP(set, memory_cgrp_id);
     bpf_probe_read_kernel_str(names, NAME_BYTES, BPF_CORE_READ(task, mm, exe_file, f_path.dentry, d_name.name));
     bpf_probe_read_kernel_str(names + NAME_BYTES, NAME_BYTES, BPF_CORE_READ(own, self.parent, cgroup, kn, name));
     bpf_probe_read_kernel_str(names + 2 * NAME_BYTES, NAME_BYTES, BPF_CORE_READ(own, kn, name));
+    read_origin((struct origin *)(names + 3 * NAME_BYTES));
     bpf_ringbuf_submit(event, BPF_RB_FORCE_WAKEUP);
     bpf_map_update_elem(&announced, &pid, &version, BPF_ANY);
     return 0;

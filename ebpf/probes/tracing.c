@@ -20,7 +20,7 @@ struct pt_regs {
 #endif
 
 enum { MSG_OOB = 1, MSG_PEEK = 2, MSG_ERRQUEUE = 0x2000, PROT_EXEC = 4, S_IFMT = 0170000, S_IFSOCK = 0140000 };
-enum { TCP_ESTABLISHED = 1, TCP_CLOSE_WAIT = 8 };
+enum { TCP_ESTABLISHED = 1, TCP_CLOSE = 7, TCP_CLOSE_WAIT = 8 };
 
 #define MESSAGES_MAX 64
 // Protocols that switch to TLS do so within this many calls.
@@ -160,6 +160,9 @@ __noinline int on_stream(struct call *call) {
     bool is_ciphertext = is_encrypted(call, connection);
     if (!is_early && connection->calls < 255)
         connection->calls++;
+    // Only the kernel can encrypt for sendfile, and then OpenSSL sees nothing.
+    if (is_ciphertext && !call->address)
+        connection->has_kernel_tls = true;
     if (is_ciphertext)
         return note_ciphertext(call->sk, call->pid, call->kind);
 
@@ -347,6 +350,31 @@ int call_exit(struct bpf_raw_tracepoint_args *context) {
 SEC("raw_tp/sched_process_exec")
 int process_exec(struct bpf_raw_tracepoint_args *context) { return emit_mapped(); }
 
+SEC("raw_tp/inet_sock_set_state")
+int socket_state(struct bpf_raw_tracepoint_args *context) {
+    u64 sk = context->args[0];
+    int before = context->args[1], after = context->args[2];
+    struct connection *connection = before == TCP_ESTABLISHED ? bpf_map_lookup_elem(&connections, &sk) : 0;
+    if (!connection)
+        return 0;
+    bool is_reset = after == TCP_CLOSE && BPF_CORE_READ((struct sock *)sk, sk_err);
+    if (after == TCP_CLOSE_WAIT || is_reset) {
+        connection->ending = IS_ENDED_BY_PEER;
+        return 0;
+    }
+    // Now, because sending a reset changes the sequence number.
+    s32 unseen = BPF_CORE_READ((struct tcp_sock *)sk, write_seq) - connection->next[KIND_WRITE];
+    if (connection->event.id & 1 ? !connection->has_kernel_tls : unseen <= 0)
+        connection->ending = IS_ENDED_BY_SELF;
+    return 0;
+}
+
+// Whether bytes arrived that were spliced, or never read. A FIN has a sequence number too.
+static __always_inline bool has_unseen_input(struct connection *connection, struct tcp_sock *tcp) {
+    u32 seen = connection->event.id & 1 ? BPF_CORE_READ(tcp, copied_seq) : connection->next[KIND_READ];
+    return (s32)(BPF_CORE_READ(tcp, rcv_nxt) - seen) > 1;
+}
+
 // It follows the close of the last descriptor, and the exit of a process.
 SEC("raw_tp/tcp_destroy_sock")
 int socket_destroy(struct bpf_raw_tracepoint_args *context) {
@@ -356,6 +384,9 @@ int socket_destroy(struct bpf_raw_tracepoint_args *context) {
         return 0;
     if ((connection->event.id & 1) && !connection->ssl)
         count_drop(DROP_ENCRYPTED);
+    bool is_unread = connection->ending == IS_ENDED_BY_PEER && has_unseen_input(connection, (struct tcp_sock *)sk);
+    if (!is_unread && !(connection->event.flags & IS_AFTER_LOSS))
+        connection->event.flags |= connection->ending;
     emit_close(connection);
     bpf_map_delete_elem(&connections, &sk);
     return 0;

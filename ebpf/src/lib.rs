@@ -2,12 +2,14 @@
 
 mod cgroup;
 mod error;
+mod origin;
 mod probes;
 pub mod traffic;
 
 pub use aya;
 pub use cgroup::{Cgroup, Cgroups, pod_uid};
 pub use error::Error;
+pub use origin::Origin;
 pub use probes::{Filter, Probes, check_support, process_ids};
 
 /// The compiled probe `ebpf/probes/NAME.c` for this architecture.

@@ -28,6 +28,7 @@ impl Traffic {
     /// Attaches the programs of [`crate::tracing_object`] to their tracepoints.
     pub fn attach(probes: &mut Probes) -> Result<Self, Error> {
         probes.attach_raw_tracepoint("socket_destroy", "tcp_destroy_sock")?;
+        probes.attach_raw_tracepoint("socket_state", "inet_sock_set_state")?;
         probes.attach_raw_tracepoint("process_exec", "sched_process_exec")?;
         probes.attach_raw_tracepoint("call_exit", "sys_exit")?;
         probes.attach_raw_tracepoint("call_enter", "sys_enter")?;

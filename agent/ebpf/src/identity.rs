@@ -1,13 +1,14 @@
 //! Whose a process is: its container, pod, workload and service.
 
-use std::{fs, io::Read, sync::Arc};
+mod program;
+
+use std::{fs, sync::Arc};
 
 use sextant_agent_source::{PodInfo, Pods};
-use sextant_ebpf::pod_uid;
+use sextant_ebpf::{Origin, pod_uid};
 
 use crate::selection::has_uid;
 
-const ENVIRONMENT_BYTES_MAX: u64 = 256 << 10;
 const NAME_BYTES_MAX: usize = 256;
 
 /// What the host knows about a process. Read it early, since it is gone when the process exits.
@@ -16,6 +17,8 @@ pub(crate) struct Process {
     pub pid: u32,
     /// The file name of the executable, or the name of a kernel thread.
     pub executable: String,
+    /// The name by which it was started.
+    pub command: String,
     /// From `OTEL_SERVICE_NAME` or `OTEL_RESOURCE_ATTRIBUTES`.
     pub service: Option<String>,
     pub pod_uid: Option<String>,
@@ -34,19 +37,23 @@ pub(crate) struct Identity {
 }
 
 impl Process {
-    /// `None` if it has exited.
+    /// Completes what a probe has reported, which suffices if the process has exited.
+    pub fn observed(pid: u32, executable: String, cgroup: &str, origin: Origin<'_>) -> Self {
+        let mut process = Self::new(pid, executable, cgroup);
+        // The probe has only the end of the path.
+        if process.pod_uid.is_none() {
+            let whole = Self::new(pid, String::new(), &cgroups_of(pid).unwrap_or_default());
+            process.pod_uid = whole.pod_uid;
+            process.container_id = process.container_id.or(whole.container_id);
+        }
+        let names = program::names(&process, origin);
+        Self { service: names.service, command: names.command, ..process }
+    }
+
+    /// For a process whose report was lost. `None` if it has exited.
     pub fn read(pid: u32) -> Option<Self> {
-        let path = |name: &str| format!("/proc/{pid}/{name}");
-        let cgroups = fs::read(path("cgroup")).ok()?;
-        let executable = match fs::read_link(path("exe")) {
-            Ok(file) => file.file_name()?.to_string_lossy().trim_end_matches(" (deleted)").to_owned(),
-            Err(_) => String::from_utf8_lossy(&fs::read(path("comm")).ok()?).trim_end().to_owned(),
-        };
-        let mut environment = Vec::new();
-        let _ = fs::File::open(path("environ"))
-            .and_then(|file| file.take(ENVIRONMENT_BYTES_MAX).read_to_end(&mut environment));
-        let service = service_of_environment(&String::from_utf8_lossy(&environment));
-        Some(Self { service, ..Self::new(pid, executable, &String::from_utf8_lossy(&cgroups)) })
+        let process = Self::new(pid, program::executable(pid)?, &cgroups_of(pid)?);
+        Some(Self { service: program::service(pid, &process.executable).flatten(), ..process })
     }
 
     /// `cgroups` has a path in each line.
@@ -54,7 +61,7 @@ impl Process {
         // The last ones count, since a node may itself be a container.
         let names = || cgroups.lines().flat_map(|line| line.rsplit('/'));
         let (pod_uid, container_id) = (names().find_map(pod_uid), names().find_map(container_id));
-        Self { pid, executable, service: None, pod_uid, container_id }
+        Self { pid, command: executable.clone(), executable, service: None, pod_uid, container_id }
     }
 
     pub fn identify(&self, pods: Option<&Pods>) -> Identity {
@@ -64,8 +71,10 @@ impl Process {
             let named = self.container_id.as_ref().and_then(|id| pod.container_names.get(id));
             named.or(pod.containers.first().filter(|_| pod.containers.len() == 1)).cloned()
         });
-        let service = self.service.as_deref().or(pod.as_deref().map(service_of_pod));
-        let service = service.unwrap_or(&self.executable);
+        let specified =
+            pod.as_deref().zip(container.as_deref()).and_then(|(pod, name)| service_of_spec(pod, name));
+        let service = specified.or(self.service.as_deref()).or(pod.as_deref().map(service_of_pod));
+        let service = service.unwrap_or(&self.command);
         Identity {
             service: service[..service.floor_char_boundary(NAME_BYTES_MAX)].to_owned(),
             is_complete: wanted.is_none() || container.is_some(),
@@ -82,18 +91,27 @@ pub(crate) fn service_of_pod(pod: &PodInfo) -> &str {
     names.into_iter().flatten().find(|name| !name.is_empty()).unwrap_or(&pod.name)
 }
 
+/// The name that a container's `env` spells out.
+pub(crate) fn service_of_spec<'a>(pod: &'a PodInfo, container: &str) -> Option<&'a str> {
+    service_of_environment(pod.service_variables.get(container)?).filter(|name| !name.contains("$("))
+}
+
+fn cgroups_of(pid: u32) -> Option<String> {
+    Some(String::from_utf8_lossy(&fs::read(format!("/proc/{pid}/cgroup")).ok()?).into_owned())
+}
+
 /// The id in `ID`, `cri-containerd-ID.scope`, `crio-ID.scope` or `docker-ID.scope`.
 fn container_id(name: &str) -> Option<String> {
     let id = name.trim_end_matches(".scope").rsplit(['-', ':']).next()?;
     (id.len() == 64 && id.bytes().all(|b| b.is_ascii_hexdigit())).then(|| id.to_owned())
 }
 
-fn service_of_environment(environment: &str) -> Option<String> {
+fn service_of_environment(environment: &str) -> Option<&str> {
     let variable = |name: &str| environment.split('\0').find_map(|pair| pair.strip_prefix(name));
     let attribute = variable("OTEL_RESOURCE_ATTRIBUTES=")
         .and_then(|list| list.split(',').find_map(|pair| pair.trim().strip_prefix("service.name=")));
     let names = [variable("OTEL_SERVICE_NAME="), attribute];
-    names.into_iter().flatten().map(str::trim).find(|name| !name.is_empty()).map(str::to_owned)
+    names.into_iter().flatten().map(str::trim).find(|name| !name.is_empty())
 }
 
 #[cfg(test)]
@@ -121,6 +139,26 @@ mod tests {
             assert_eq!((&*found.service, &*found.container, found.is_complete), ("shop", "proxy", true));
             assert!(!process.identify(Some(&Pods::fixed([]))).is_complete);
             assert_eq!(process.identify(None).service, "envoy");
+        }
+    }
+
+    #[test]
+    fn a_literal_in_the_pod_spec_wins() {
+        use serde_json::json;
+        let attributes = json!({"name": "OTEL_RESOURCE_ATTRIBUTES", "value": "pod=$(POD),service.name=cart"});
+        for (variable, expected) in [
+            (json!({"name": "OTEL_SERVICE_NAME", "value": "shop"}), "shop"),
+            (json!({"name": "OTHER", "value": "shop"}), "cart"),
+            (json!({"name": "OTEL_SERVICE_NAME", "value": "$(APP)"}), "read"),
+            (json!({"name": "OTEL_SERVICE_NAME", "valueFrom": {}}), "read"),
+        ] {
+            let containers = json!([{"name": "app", "env": [attributes, variable]}]);
+            let pods = Pods::fixed([PodInfo::of(
+                &json!({"metadata": {"uid": "1"}, "spec": {"containers": containers}}),
+            )]);
+            let process =
+                Process { service: Some("read".into()), pod_uid: Some("1".into()), ..Process::default() };
+            assert_eq!(process.identify(Some(&pods)).service, expected);
         }
     }
 

@@ -37,6 +37,8 @@ pub struct PodInfo {
     pub containers: Vec<String>,
     /// By the runtime's id, without its scheme. With init containers.
     pub container_names: BTreeMap<String, String>,
+    /// By container, the entries of its `env` that can name a service, as in `/proc/PID/environ`. A reference is `$(NAME)`.
+    pub service_variables: BTreeMap<String, String>,
     /// Empty if the pod uses the host's network.
     pub ips: Vec<IpAddr>,
     /// Whether it may still hold its addresses.
@@ -57,6 +59,7 @@ impl PodInfo {
         let container_name = |status: &Value| {
             Some((text(status, "/containerID").split_once("://")?.1.into(), text(status, "/name").into()))
         };
+        let all_containers = items(pod, "/spec/containers").iter().chain(items(pod, "/spec/initContainers"));
         Self {
             uid: text(pod, "/metadata/uid").to_owned(),
             static_uid: pod["metadata"]["annotations"]["kubernetes.io/config.mirror"]
@@ -70,10 +73,24 @@ impl PodInfo {
             annotations: strings("annotations", &["sextant.io/", "resource.opentelemetry.io/"]),
             containers: items(pod, "/spec/containers").iter().map(|c| text(c, "/name").to_owned()).collect(),
             container_names: statuses.filter_map(container_name).collect(),
+            service_variables: all_containers.filter_map(service_variables).collect(),
             ips: ips.filter_map(|entry| text(entry, "/ip").parse().ok()).collect(),
             is_active: !matches!(text(pod, "/status/phase"), "Succeeded" | "Failed"),
         }
     }
+}
+
+fn service_variables(container: &Value) -> Option<(String, String)> {
+    let pair = |name: &str| {
+        let variable = items(container, "/env").iter().rfind(|variable| variable["name"] == name)?;
+        Some(match variable.get("valueFrom") {
+            Some(_) => format!("{name}=$({name})\0"),
+            None => format!("{name}={}\0", text(variable, "/value")),
+        })
+    };
+    let pairs: String =
+        ["OTEL_SERVICE_NAME", "OTEL_RESOURCE_ATTRIBUTES"].into_iter().filter_map(pair).collect();
+    (!pairs.is_empty()).then(|| (text(container, "/name").to_owned(), pairs))
 }
 
 #[derive(Default)]

@@ -138,13 +138,22 @@ impl Connection {
         }
     }
 
-    /// Ends the connection, and with it all open requests.
-    pub fn close(self, time_ns: u64, out: &mut Output) {
+    /// Ends the connection, and with it all open requests. `ended` is the direction whose sender closed first, if all of its
+    /// bytes were fed. Only then is a partial response known to be cut off, rather than unseen or no longer wanted.
+    pub fn close(self, time_ns: u64, ended: Option<Direction>, out: &mut Output) {
         if let State::Parsing(mut session) = self.state {
-            let is_lost = session.streams[Side::Response].position == Position::Lost;
+            let responses = if session.role == Role::Server { Direction::Write } else { Direction::Read };
             let cx = &mut session.context(time_ns, out);
+            let ending = match session.streams[Side::Response].position {
+                Position::Lost => Ending::Lost,
+                _ if ended == Some(responses) => Ending::Cut,
+                _ => Ending::Closed,
+            };
+            if ending == Ending::Cut {
+                session.streams[Side::Response].cut(cx);
+            }
             session.streams.iter_mut().for_each(|stream| stream.release(cx));
-            session.parser.abandon(if is_lost { Ending::Lost } else { Ending::Closed }, cx);
+            session.parser.abandon(ending, cx);
         }
     }
 

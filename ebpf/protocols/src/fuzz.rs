@@ -23,7 +23,8 @@ pub fn fuzz_connection(input: &[u8]) {
         }
         assert!(connection.memory_bytes() < 32 << 20);
     }
-    connection.close(now_ns, &mut out);
+    let ended = [None, None, Some(Direction::Read), Some(Direction::Write)][usize::from(socket >> 2 & 3)];
+    connection.close(now_ns, ended, &mut out);
     for mut request in out.requests {
         limiter.apply(&mut request);
         assert!(request.start_ns <= request.end_ns && request.end_ns <= now_ns);

@@ -45,6 +45,8 @@ pub(crate) enum Step {
 pub(crate) enum Ending {
     Lost,
     Closed,
+    /// The server closed first, and nothing that it sent was missed.
+    Cut,
 }
 
 /// A change of protocol.
@@ -110,8 +112,8 @@ impl Context<'_> {
 
     /// Reports a request whose response is incomplete. It keeps a status that it has.
     pub fn abandon(&mut self, mut request: Request, ending: Ending) {
-        if request.status.is_empty() && !request.is_error() {
-            if ending == Ending::Closed {
+        if (request.status.is_empty() || ending == Ending::Cut) && !request.is_error() {
+            if ending != Ending::Lost {
                 request.error = SmolStr::new_static("connection_closed");
                 return self.finish(request);
             }

@@ -4,7 +4,8 @@ use std::mem;
 
 use crate::{
     Request,
-    parser::{Context, Next, Parser, Side, Step},
+    parser::{Context, Ending, Next, Parser, Side, Step},
+    request::OTHER,
 };
 
 /// A parser sees this much of one unit at most. An HTTP/2 frame of the default size fits.
@@ -155,6 +156,15 @@ impl Stream {
     /// Reports the request that waits for the end of its last unit.
     pub fn release(&mut self, cx: &mut Context<'_>) {
         cx.out.requests.extend(self.held.take().map(|request| *request));
+    }
+
+    /// Fails the request whose last unit was cut off.
+    pub fn cut(&mut self, cx: &mut Context<'_>) {
+        // A unit without a length ends with the connection. An unknown method may be `HEAD`, which gets a length but no body.
+        let has_length = self.skip < u64::MAX / 2;
+        if let Some(request) = self.held.take_if(|request| has_length && request.operation != OTHER) {
+            cx.abandon(*request, Ending::Cut);
+        }
     }
 
     pub fn lose(&mut self, parser: &mut dyn Parser, side: Side, cx: &mut Context<'_>) {

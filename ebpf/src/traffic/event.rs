@@ -2,6 +2,8 @@
 
 use std::net::{Ipv6Addr, SocketAddr};
 
+use crate::Origin;
+
 const HEADER_BYTES: usize = 72;
 const NAME_BYTES: usize = 128;
 
@@ -12,6 +14,8 @@ pub enum Event<'a> {
     Close {
         id: u64,
         time_ns: u64,
+        /// Whether the peer closed first. `None` unless all that the first to close had sent was reported.
+        is_by_peer: Option<bool>,
     },
     /// Precedes the first transfer of a process.
     Process {
@@ -19,6 +23,7 @@ pub enum Event<'a> {
         executable: String,
         /// The last two names of its path.
         cgroup: String,
+        origin: Origin<'a>,
     },
     /// A process has started a program or loaded OpenSSL.
     Mapped {
@@ -89,11 +94,21 @@ impl<'a> Event<'a> {
                 length: length as usize,
                 captured,
             })),
-            2 => Some(Self::Close { id, time_ns }),
+            2 => Some(Self::Close {
+                id,
+                time_ns,
+                is_by_peer: (flags & (32 | 64) != 0).then_some(flags & 32 != 0),
+            }),
             3 => {
                 let mut names = captured.chunks(NAME_BYTES).filter_map(|name| name.split(|&b| b == 0).next());
                 let mut name = || names.next().map(String::from_utf8_lossy);
-                Some(Self::Process { pid, executable: name()?.into(), cgroup: [name()?, name()?].join("/") })
+                let (origin, _) = Origin::decode(captured.get(3 * NAME_BYTES..)?)?;
+                Some(Self::Process {
+                    pid,
+                    executable: name()?.into(),
+                    cgroup: [name()?, name()?].join("/"),
+                    origin,
+                })
             }
             4 => Some(Self::Mapped { pid }),
             _ => None,

@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 
+use sextant_ebpf::Origin;
 use sextant_ebpf_symbols::{ProcessId, Registers, UserStack};
 
 const PAGE: usize = 4096;
@@ -12,6 +13,7 @@ pub(super) struct Sample<'a> {
     pub is_kernel_thread: bool,
     /// `None` for a kernel thread, and for a process that is releasing its memory.
     pub user_stack: Option<UserStack<'a>>,
+    pub origin: Origin<'a>,
     executable: &'a [u8; 64],
     cgroups: &'a [u8; 4 * 128],
     kernel_frames: &'a [[u8; 8]],
@@ -25,6 +27,7 @@ impl<'a> Sample<'a> {
         let [ip, sp, fp, lr, kernel_frame_count, frame_record_count, stack_pages] = rest_of_numbers;
         let (executable, rest) = rest.as_flattened().split_first_chunk()?;
         let (cgroups, rest) = rest.split_first_chunk()?;
+        let (origin, rest) = Origin::decode(rest)?;
         let (kernel_frames, rest) = rest.split_at_checked(127 * 8)?;
         let (frame_records, stack) = rest.split_at_checked(256 * 16)?;
         let user_stack = UserStack {
@@ -38,6 +41,7 @@ impl<'a> Sample<'a> {
             code_pages,
             is_kernel_thread: is_kernel_thread != 0,
             user_stack: (ip != 0).then_some(user_stack),
+            origin,
             executable,
             cgroups,
             kernel_frames: kernel_frames.as_chunks().0.get(..kernel_frame_count as usize)?,

@@ -75,15 +75,9 @@ fn owner_of(sample: &Sample<'_>) -> Process {
     if sample.is_kernel_thread {
         return Process::new(0, "kernel".to_owned(), "");
     }
-    // `/proc` no longer has the cgroup of an exiting process, and may already show its next program.
-    let sampled = Process::new(0, sample.executable(), &sample.cgroup());
-    match Process::read(sample.process.pid) {
-        Some(current) if sampled.pod_uid.is_some() => Process { service: current.service, ..sampled },
-        Some(current) if sample.user_stack.is_some() => {
-            Process { pid: 0, executable: sampled.executable, ..current }
-        }
-        Some(current) => Process { pid: 0, ..current },
-        None => sampled,
+    Process {
+        pid: 0,
+        ..Process::observed(sample.process.pid, sample.executable(), &sample.cgroup(), sample.origin)
     }
 }
 

@@ -4,6 +4,7 @@ use std::{
     cell::{Cell, RefCell},
     collections::VecDeque,
     net::{IpAddr, Ipv4Addr, SocketAddr},
+    path::Path,
     rc::Rc,
     task::Poll,
 };
@@ -14,7 +15,7 @@ use sextant_ebpf::traffic::{Endpoints, Transfer};
 use super::{Tracing, reader::SECOND_NS};
 use crate::identity::{Identity, Process};
 
-/// Beyond it, those without a connection are forgotten.
+/// Beyond it, those that have exited and have no connection are forgotten.
 const PROCESSES_MAX: usize = 8192;
 /// How long a request waits for a new pod to be reported.
 const PATIENCE_NS: u64 = 5 * SECOND_NS;
@@ -73,23 +74,11 @@ impl<'a> Attribution<'a> {
         Self { tracing, owners: HashMap::new(), sockets: HashMap::new(), lingering: VecDeque::new() }
     }
 
-    /// Adds a process with the names that the kernel gave, which suffice if it has exited.
-    pub fn add_process(&mut self, pid: u32, executable: String, cgroup: &str) {
-        let (given, read) = (Process::new(pid, executable, cgroup), Process::read(pid).unwrap_or_default());
-        let (pod_uid, container_id) =
-            (given.pod_uid.or(read.pod_uid), given.container_id.or(read.container_id));
-        self.insert(Process {
-            pid,
-            executable: given.executable,
-            service: read.service,
-            pod_uid,
-            container_id,
-        });
-    }
-
-    fn insert(&mut self, process: Process) -> Rc<Owner> {
+    pub fn insert(&mut self, process: Process) -> Rc<Owner> {
         if self.owners.len() >= PROCESSES_MAX {
-            self.owners.retain(|_, owner| Rc::strong_count(owner) > 1 || owner.otlp.get().0);
+            // The kernel names a process only once.
+            let is_running = |pid: &u32| Path::new(&format!("/proc/{pid}")).exists();
+            self.owners.retain(|pid, owner| Rc::strong_count(owner) > 1 || is_running(pid));
             if self.owners.len() >= PROCESSES_MAX / 2 {
                 self.owners.clear();
             }

@@ -89,9 +89,11 @@ impl<'a> Connections<'a> {
         }
     }
 
-    pub fn close(&mut self, id: u64, time_ns: u64) {
+    pub fn close(&mut self, id: u64, time_ns: u64, is_by_peer: Option<bool>) {
         if let Some(Entry { parser, link, .. }) = self.forget((id, None)) {
-            parser.close(time_ns, &mut self.output);
+            let ended =
+                is_by_peer.map(|is_by_peer| if is_by_peer { Direction::Read } else { Direction::Write });
+            parser.close(time_ns, ended, &mut self.output);
             self.output.requests.drain(..).for_each(|request| self.report.add(&link, request));
         }
     }

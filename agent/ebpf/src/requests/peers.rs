@@ -19,7 +19,7 @@ use sextant_agent_source::{Cluster, Context, PodInfo, Pods, Resource, Selector, 
 use sextant_kubernetes::{items, text};
 use tokio::sync::Notify;
 
-use crate::identity::service_of_pod;
+use crate::identity::{service_of_pod, service_of_spec};
 
 const ADDRESSES_MAX: usize = 16_384;
 const LOOKUP_PAUSE: Duration = Duration::from_millis(200);
@@ -187,7 +187,8 @@ async fn list(cluster: &Cluster, path: String, params: ListParams) -> Vec<PodInf
 }
 
 fn name_of(pod: &PodInfo) -> Name {
-    (pod.namespace.clone(), service_of_pod(pod).to_owned())
+    let specified = pod.containers.iter().find_map(|container| service_of_spec(pod, container));
+    (pod.namespace.clone(), specified.unwrap_or_else(|| service_of_pod(pod)).to_owned())
 }
 
 fn addresses_of(service: &Value) -> impl Iterator<Item = (IpAddr, Service)> {

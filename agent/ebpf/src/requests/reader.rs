@@ -11,6 +11,7 @@ use sextant_ebpf::traffic::{Event, Traffic};
 use tokio::sync::mpsc;
 
 use super::{Delivery, Tracing, connections::Connections, report::Report, stats::Loss};
+use crate::identity::Process;
 
 /// The ring holds about a second of heavy traffic.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -44,9 +45,9 @@ pub(super) fn run(
         let started_ns = monotonic_ns();
         let count = traffic.read(if is_last { LAST_EVENTS } else { BATCH_EVENTS }, |event| match event {
             Event::Transfer(transfer) => connections.transfer(&transfer),
-            Event::Close { id, time_ns } => connections.close(id, time_ns),
-            Event::Process { pid, executable, cgroup } => {
-                connections.report.attribution.add_process(pid, executable, &cgroup);
+            Event::Close { id, time_ns, is_by_peer } => connections.close(id, time_ns, is_by_peer),
+            Event::Process { pid, executable, cgroup, origin } => {
+                connections.report.attribution.insert(Process::observed(pid, executable, &cgroup, origin));
                 search(pid);
             }
             Event::Mapped { pid } => search(pid),

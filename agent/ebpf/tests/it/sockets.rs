@@ -269,3 +269,35 @@ fn concurrent_tls_sessions_of_one_thread_keep_apart() {
     assert_eq!((spans.iter().filter(|span| span.is_server).count(), spans.len()), (90, 180));
     assert_eq!(tracer.total(EDGES, &[]), 90.0);
 }
+
+#[needs(privilege = "bpf", program = "python3")]
+#[test]
+fn a_partial_response_fails_only_if_the_server_cut_it_off() {
+    let (tracer, port) = (Tracer::start(&[]), free_port());
+    output(&mut peers("partial", port), "").unwrap();
+    for span in tracer.wait_for(port, 10) {
+        let is_cut = matches!(&*span.name, "GET /closed" | "GET /reset");
+        assert_eq!(span.get("error.type"), if is_cut { "connection_closed" } else { "" }, "{span:#?}");
+        assert!(!is_cut || span.end_ns - span.start_ns >= 100_000_000, "{span:#?}");
+    }
+}
+
+#[needs(privilege = "bpf", program = "python3")]
+#[test]
+fn forked_children_have_the_service_of_their_parent() {
+    let dir = TempDir::new().unwrap();
+    let python =
+        output(Command::new("python3").args(["-c", "import sys; print(sys.executable)"]), "").unwrap();
+    let link = dir.path().join("a-link-with-a-long-name");
+    std::os::unix::fs::symlink(python.trim(), &link).unwrap();
+    let tracer = Tracer::start(&[]);
+    for (variable, expected) in [("shop", "shop"), ("", "a-link-with-a-long-name")] {
+        let port = free_port();
+        let mut command = Command::new(&link);
+        let parent =
+            Paused::start(command.args(peers("forks", port).get_args()).env("OTEL_SERVICE_NAME", variable));
+        let spans = tracer.wait_for(port, 20);
+        assert_eq!(spans.iter().map(|span| span.get("service.name")).collect::<Vec<_>>(), [expected; 20]);
+        parent.finish();
+    }
+}

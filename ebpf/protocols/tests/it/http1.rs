@@ -1,8 +1,10 @@
 //! HTTP/1.x.
 
-use sextant_ebpf_protocols::Role;
+use sextant_ebpf_protocols::{Direction, Role};
 
-use crate::script::{Event, PARENT, attributes, check, check_whole, client, missing, play, server};
+use crate::script::{
+    Event, PARENT, attributes, check, check_whole, client, connect, feed, missing, play, server, summary,
+};
 
 pub fn get(path: &str) -> String {
     format!("GET {path} HTTP/1.1\r\nHost: shop\r\n\r\n")
@@ -131,4 +133,32 @@ fn a_loss_never_pairs_a_request_with_another_response() {
         server(empty(204)),
     ];
     check(&script, &["GET /a 200", "GET /b", "GET /c", "GET /d", "GET /e 201", "HTTP 202", "GET /f 204"]);
+}
+
+#[test]
+fn a_response_fails_only_if_the_server_is_known_to_have_cut_it_off() {
+    let sized = || server("HTTP/1.1 200 OK\r\nContent-Length: 100\r\n\r\nx");
+    let chunked = || server("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n1\r\nx\r\n");
+    for (response, is_cut) in [
+        (vec![sized()], true),
+        (vec![chunked()], true),
+        (vec![server("HTTP/1.1 200 OK\r\nContent-")], true),
+        (vec![sized(), missing(Role::Server, 99)], false),
+        (vec![sized(), Event::Gap], false),
+        (vec![chunked(), missing(Role::Server, 5)], false),
+        (vec![server("HTTP/1.0 200 OK\r\n\r\nx")], false),
+    ] {
+        let script = [vec![client(get("/a"))], response].concat();
+        for (role, responses) in [(Role::Client, Direction::Read), (Role::Server, Direction::Write)] {
+            for ended in [None, Some(Direction::Read), Some(Direction::Write)] {
+                let mut connection = connect();
+                let mut out = feed(&mut connection, role, &script, || 7);
+                connection.close(100, ended, &mut out);
+                let fails = is_cut && ended == Some(responses);
+                let expected = if fails { "GET /a 200 !connection_closed" } else { "GET /a 200" };
+                let found: Vec<_> = out.requests.iter().map(|r| (summary(r), r.end_ns == 100)).collect();
+                assert_eq!(found, [(expected.to_owned(), fails)], "{role:?} {ended:?}");
+            }
+        }
+    }
 }

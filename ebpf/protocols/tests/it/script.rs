@@ -62,7 +62,7 @@ pub fn connect() -> Connection {
 pub fn play(role: Role, script: &[Event], piece: impl FnMut() -> usize) -> Vec<Request> {
     let mut connection = connect();
     let mut out = feed(&mut connection, role, script, piece);
-    connection.close(script.len() as u64, &mut out);
+    connection.close(script.len() as u64, None, &mut out);
     out.requests
 }
 

@@ -19,7 +19,7 @@ redis.sendall(b"SETRANGE key 10000000 x\r\n")
 while redis.recv(100):
     redis.sendall(b"BITCOUNT key\r\n")'"#,
     );
-    // Debian's server is a link to this file.
+    // The script of `.ci/install` starts this file, not Debian's link to it.
     let stacks = workload.profile().wait_for("redis-check-rdb", "bitcountCommand;redisPopcount;", 100);
     stacks.assert_most("redisPopcount;", ";main;aeMain;");
     stacks.assert_most("redisPopcount;", "readQueryFromClient;processInputBuffer;processCommand;call;");
@@ -55,4 +55,26 @@ fn names_the_jit_code_of_node_in_its_own_namespaces() {
     let stacks = workload.profile().wait_for("node", "fibonacci [eval]:2:", 100);
     stacks.assert_most("fibonacci", ";node::Start;");
     stacks.assert_most("fibonacci", ";uv_run;");
+}
+
+#[needs(privilege = "bpf")]
+#[test]
+fn short_lived_forks_have_the_service_of_their_parent() {
+    let workload = Workload::start(
+        "ln -s /bin/sh a-link-with-a-long-name",
+        "OTEL_SERVICE_NAME=shop sh -c 'while :; do (:); done' &
+        ./a-link-with-a-long-name -c 'touch started; while :; do (:); done' &
+        wait",
+    );
+    sextant_testkit::eventually(|| {
+        std::fs::metadata(workload.dir.path().join("started")).map_err(|e| e.to_string())
+    });
+    let profiler = workload.profile();
+    let services = ["a-link-with-a-long-name", "shop"];
+    let named: i64 = services.map(|service| profiler.wait_for(service, "", 100).count("")).iter().sum();
+    // A sample from before a program has started has the shell's name.
+    let profiles = profiler.profiles();
+    let others = profiles.iter().filter(|p| !services.contains(&p.labels.get("service_name").unwrap()));
+    let unnamed: usize = others.map(|profile| profile.samples.len()).sum();
+    assert!(unnamed <= 5, "{unnamed} stacks besides {named} samples");
 }

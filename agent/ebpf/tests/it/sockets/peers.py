@@ -5,6 +5,7 @@ import ctypes
 import os
 import socket
 import ssl
+import struct
 import sys
 import tempfile
 import time
@@ -127,6 +128,44 @@ def exporter() -> None:
     os.wait()
 
 
+def partial() -> None:
+    """Each response lacks its end, or has one that the probes do not see."""
+    for name in "closed", "reset", "cancelled", "unread", "spliced":
+        client, server = pair()
+        exchange(client, server, get(name), HEAD % 100 + b"x")
+        time.sleep(0.1)
+        if name == "reset":
+            server.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+        elif name == "cancelled":
+            client.close()
+            server.recv(1)
+        elif name == "unread":
+            server.sendall(bytes(99))
+        elif name == "spliced":
+            reader, writer = os.pipe()
+            os.write(writer, bytes(99))
+            os.splice(reader, server.fileno(), 99)
+            os.splice(client.fileno(), writer, 99)
+        server.close()
+        time.sleep(0.05)
+        client.close()
+
+
+def forks() -> None:
+    """Children overwrite their environment, as a process title does, make a request, and exit."""
+    client, server = pair()
+    with open("/proc/self/stat") as stat:
+        start, end = map(int, stat.read().rsplit(")")[-1].split()[47:49])
+    for _ in range(10):
+        if os.fork() == 0:
+            ctypes.memset(start, 0, end - start)
+            exchange(client, server, get("child"))
+            os._exit(0)
+        os.wait()
+    print(flush=True)
+    input()
+
+
 def unknown() -> None:
     """Sends bytes of no protocol, and 1,000 more messages after each line of input."""
     client, server = pair()
@@ -183,6 +222,8 @@ SCENARIOS: dict[str, Callable[[], None]] = {
     "waiting": lambda: waiting(*pair()),
     "many": many,
     "exporter": exporter,
+    "partial": partial,
+    "forks": forks,
     "unknown": unknown,
     "datagrams": datagrams,
     "tls": lambda: asyncio.run(tls()),
