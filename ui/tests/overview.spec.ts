@@ -1,4 +1,4 @@
-import { expect, MARKUP, param, test } from './harness';
+import { expect, MARKUP, param, samples, test } from './harness';
 import { gauge } from './objects';
 
 test('it shows what is unhealthy and what changed in all clusters, or in one', async ({ page, demo }) => {
@@ -56,6 +56,20 @@ test('without Kubernetes it shows this host, until a cluster reports', async ({ 
   await expect(page.getByRole('navigation', { name: 'Evidence' })).toContainText(
     /No spans.*No lines.*No profiles/,
   );
+});
+
+test('a host that has only begun to report has its true CPU use', async ({ page, server }) => {
+  await server.pushMetrics([
+    gauge('node_memory_MemTotal_bytes', { instance: 'new-host' }),
+    gauge('node_memory_MemAvailable_bytes', { instance: 'new-host' }),
+    ...Object.entries({ idle: 9, user: 1 }).map(([mode, seconds]) => ({
+      name: 'node_cpu_seconds_total',
+      labels: { instance: 'new-host', cpu: '0', mode },
+      samples: samples(2, (i) => 1000 + i * seconds, 10_000),
+    })),
+  ]);
+  await page.goto(server.at('/ui/nodes'));
+  await expect(page.getByRole('row', { name: 'new-host' })).toContainText('10%');
 });
 
 test('each empty view shows the configuration that would fill it', async ({ page, empty }) => {

@@ -34,7 +34,7 @@ export function HostCharts({ node, markers }: { node: Node; markers?: Marker[] }
         markers={markers}
         queries={[
           {
-            query: `sum by (mode) (${rate('node_cpu_seconds_total', 'mode=~"user|system|iowait|nice|softirq|irq|steal"')}) / on () group_left ${cores}`,
+            query: `sum by (mode) (${rate('node_cpu_seconds_total', 'mode=~"user|system|iowait|nice|softirq|irq|steal"')}) / on () group_left sum(${rate('node_cpu_seconds_total', 'mode!=""')})`,
           },
         ]}
       />

@@ -42,6 +42,8 @@ function queries(cluster: string | undefined, name: string | undefined) {
   const of = (...more: string[]): string => selector({ cluster, node: name }, ...more);
   const host = (operator: string, vector: string): string =>
     `${operator} by (cluster, node, instance) (${vector})`;
+  const cpuTime = (...more: string[]): string =>
+    host('sum', `rate(node_cpu_seconds_total${all(...more)}[5m])`);
   const total = (vector: string): string =>
     `sum by (cluster, node) (max by (cluster, node, namespace, pod, container) (${vector}))`;
   const running = `and on (cluster, namespace, pod) kube_pod_status_phase${all('phase=~"Pending|Running"')} == 1`;
@@ -52,7 +54,8 @@ function queries(cluster: string | undefined, name: string | undefined) {
     conditions: `kube_node_status_condition${of('condition="Ready"', 'status="true"')} == 0 or kube_node_status_condition${of('condition!="Ready"', 'condition=~".*(Pressure|Unavailable)"', 'status="true"')} == 1`,
     cordoned: `kube_node_spec_unschedulable${of()} == 1`,
     alerts: `ALERTS${all(FIRING, 'node!=""', 'pod=""')}`,
-    cpu: host('avg', `clamp_min(1 - rate(node_cpu_seconds_total${all('mode="idle"')}[5m]), 0)`),
+    // As a share of all modes, because a rate is too low until the samples fill its window.
+    cpu: `1 - ${cpuTime('mode="idle"')} / (${cpuTime()} > 0)`,
     memory: host('max', `1 - node_memory_MemAvailable_bytes${all()} / node_memory_MemTotal_bytes${all()}`),
     disk: host(
       'max',
