@@ -140,7 +140,7 @@ pub(crate) static CHANGES: [Change; 6] = [
     Change { at: -1200, cluster: "us-east", workload: "shipping", edit: Edit::Config(&[("free_above: 50", "free_above: 40")]),
         user: "mei@shop.example", manager: "kubectl-edit" },
     Change { at: -720, cluster: "eu-west", workload: "checkout", edit: FAULT,
-        user: "dana@shop.example", manager: "kubectl-edit" },
+        user: "admin@shop.example", manager: "kubectl-edit" },
     Change { at: -712, cluster: "eu-west", workload: "checkout", edit: Edit::Reload,
         user: "system:serviceaccount:reloader:reloader", manager: "reloader" },
 ];

@@ -9,7 +9,7 @@ test('the timeline has changes and events, and its filters are in the URL', asyn
   await page.getByRole('combobox', { name: 'Events' }).selectOption('all');
   await expect(timeline).toContainText('Scheduled');
   await page.getByRole('combobox', { name: 'Category' }).selectOption('config');
-  await page.getByRole('searchbox').fill('dana');
+  await page.getByRole('searchbox').fill('admin@');
   await timeline.getByRole('button').click();
   await page.reload();
   await expect(timeline.getByRole('deletion')).toHaveText(['pool_size: 20', 'price_cache: true']);

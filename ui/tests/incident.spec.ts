@@ -40,7 +40,7 @@ test("a notification's link shows the cause, and the logs are those of the faili
   const { pathname, search } = new URL(alert?.annotations.changes_url ?? '');
   await page.goto(demo.url + pathname + search);
   await expect(page.getByRole('list', { name: 'Reasons' })).toContainText('mounts ConfigMap checkout-config');
-  await expect(page.getByText('by dana@shop.example with kubectl-edit')).toBeVisible();
+  await expect(page.getByText('by admin@shop.example with kubectl-edit')).toBeVisible();
   const trace = await page.getByRole('link', { name: 'Failing trace' }).getAttribute('href');
   await page.getByRole('link', { name: 'Lines with the id of the trace' }).click();
   expect(param(page, 'query')).toContain(/trace=(\w+)/.exec(trace ?? '')?.[1]);

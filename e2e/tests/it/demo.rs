@@ -106,7 +106,7 @@ fn the_demo_leads_from_its_alert_to_the_cause_and_leaves_nothing() {
     Api(annotations["runbook_url"].as_str().unwrap().to_owned()).get("", &[]).unwrap();
     for scope in [&[][..], &[("cluster", "eu-west"), ("namespace", "shop"), ("workload", "checkout")]] {
         let first = &api.json("/api/v1/changes", scope).unwrap()["data"][0];
-        assert_eq!(json!([first["name"], first["actor"]]), json!(["checkout-config", "dana@shop.example"]));
+        assert_eq!(json!([first["name"], first["actor"]]), json!(["checkout-config", "admin@shop.example"]));
     }
 
     eventually(|| (count(&api, "spans") > loaded_spans).then_some(()).ok_or("no live data".to_owned()));
