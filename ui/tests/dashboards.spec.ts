@@ -2,6 +2,7 @@ import { readFileSync } from 'node:fs';
 import type { Page } from '@playwright/test';
 import { dashboard, EVERY_TYPE, OLD, panel, panelOf, rowsOf } from './dashboards';
 import { expect, MARKUP, param, samples, settled, test, type Server } from './harness';
+import { pushConfigMap } from './objects';
 
 const API = '/api/v1/dashboards';
 
@@ -44,18 +45,13 @@ test('every panel type shows its data, and markup stays text', async ({ page, se
     ),
     overwrite: true,
   });
-  const change = {
-    time: Date.now() - 60_000,
-    title: 'Deployment web',
-    text: 'image changed',
-    tags: ['change'],
-  };
-  await page.route('**/api/v1/changes/annotations?*', (route) => route.fulfill({ json: [change] }));
+  await pushConfigMap(server, { cluster: 'board', namespace: 'board', name: 'board', manager: 'helm' }, [
+    [200, { size: '1' }],
+    [2, { size: '2' }],
+  ]);
   await open(page, server, EVERY_TYPE);
   await expect(panelOf(page, 'Chart').getByRole('button', { name: MARKUP })).toHaveText(`${MARKUP}2 KiB`);
-  await expect(
-    panelOf(page, 'Chart').getByRole('link', { name: 'Deployment web: image changed' }),
-  ).toBeAttached();
+  await expect(panelOf(page, 'Chart').getByRole('link', { name: 'key size changed' })).toBeAttached();
   await expect(panelOf(page, 'Stat').getByRole('listitem')).toHaveText('4 KiB');
   await expect(panelOf(page, 'Gauge').getByRole('meter')).toHaveAttribute('aria-valuenow', '25');
   await expect(panelOf(page, 'Bars').getByRole('listitem')).toHaveText([
