@@ -54,6 +54,7 @@ fn main() -> io::Result<()> {
     put("limits_file", texts(&LIMITS))?;
     put("yaml", texts(&[SCRAPE[0], LIMITS[0], "a: &a {b: 1.5e+06}\nc: {<<: *a, d: !!str yes}\n"]))?;
     put("storage_manifest", texts(&MANIFEST))?;
+    put("storage_manifest_edit", texts(&MANIFEST_EDIT))?;
     put("sql_text", texts(query_seeds::SQL_TEXT))?;
     put("postgres_messages", texts(query_seeds::POSTGRES_MESSAGES))?;
     put("http_parameters", texts(query_seeds::HTTP_PARAMETERS))?;
@@ -260,6 +261,9 @@ const LIMITS: [&str; 1] =
 const MANIFEST: [&str; 2] = [
     r#"{"tenant":"a","signal":"metrics","version":2,"commit":"x","blocks":[],"covered":{},"retired":[],"tombstones":[{"id":"01ARZ3NDEKTSV4RRFFQ69G5FAV","selectors":[[{"name":"a","op":"=~","value":"b.*"}]],"start":0,"end":9,"shards":{"0":{"position":5,"pending":4}},"version":2}]}"#,
     r#"{"tenant":"a","signal":"metrics","version":1,"commit":"x","blocks":[],"covered":{"0":5},"retired":[]}"#,
+];
+const MANIFEST_EDIT: [&str; 1] = [
+    r#"{"tenant":"a","signal":"metrics","version":3,"commit":"y","parents":[1,2],"parent_commit":"x","blocks":{"01ARZ3NDEKTSV4RRFFQ69G5FAV":null,"01ARZ3NDEKTSV4RRFFQ69G5FAW":{"id":"01ARZ3NDEKTSV4RRFFQ69G5FAW","level":1,"min_t":0,"max_t":9,"series":1,"samples":2,"objects":{},"seq":2,"seq_min":1}},"covered":{"0":5},"retired":{"01ARZ3NDEKTSV4RRFFQ69G5FAV":{"id":"01ARZ3NDEKTSV4RRFFQ69G5FAV","retired_ms":7}},"tombstones":[]}"#,
 ];
 const SERIES: [&str; 3] =
     ["m{a=\"b\"} 1 2 _ stale 1+2x3 {{schema:1 sum:2 count:3 buckets:[1 2]}}x2", "{a=~\"b\"}", "1h30m"];

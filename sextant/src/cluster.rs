@@ -213,6 +213,11 @@ impl Cluster {
         }))
     }
 
+    /// Watches the format version that the cluster writes.
+    pub fn format(&self) -> watch::Receiver<sextant_proto::FormatVersion> {
+        rpc::Placement::format(&*self.discovery)
+    }
+
     /// The queriers that share heavy queries, if this process is one.
     pub fn workers(self: &Arc<Self>, tls: &ClusterTls) -> Option<Workers> {
         let discovery = self.discovery.clone();

@@ -78,6 +78,9 @@ async fn run(role: Role, config: Config, budget: Budget, is_demo: bool) -> Resul
     let manifests = store::open(&mut process, role, store_metrics.clone()).await?;
     let shards =
         open_shards(&process.config, role, &manifests, http, cluster_listener.as_ref(), &security).await?;
+    if let Some(cluster) = shards.cluster() {
+        manifests.follow_format(cluster.format());
+    }
 
     let (mut distributor, mut agent, mut querier, mut cache) = (None, None, None, None);
     if role.distributes() {

@@ -1,7 +1,9 @@
 //! Fuzzer entry points. Each accepts arbitrary bytes and must not panic or allocate more than a small multiple of the
 //! input size. Each returns `true` if the input was accepted.
 
-use crate::{Checksums, Manifest, metrics, store::settings};
+use sextant_model::TenantId;
+
+use crate::{Checksums, Manifest, manifest::Edit, metrics, store::settings};
 
 /// The `index` sidecar: footer, every value, every posting.
 pub fn sidecar(bytes: &[u8]) -> bool {
@@ -23,10 +25,24 @@ pub fn log_lines(bytes: &[u8]) -> bool {
 
 /// A manifest, as stored and as the inner object alone.
 pub fn manifest(bytes: &[u8]) -> bool {
-    let mut framed = format!("{{\"crc32c\":\"{:08x}\",\"manifest\":", crc32c::crc32c(bytes)).into_bytes();
-    framed.extend(bytes);
-    framed.extend(b"}\n");
-    Manifest::decode("fuzz", bytes).is_ok() | Manifest::decode("fuzz", &framed).is_ok()
+    Manifest::decode("fuzz", bytes).is_ok() | Manifest::decode("fuzz", &framed("manifest", bytes)).is_ok()
+}
+
+/// An edit of a manifest, as stored and as the inner object alone. Applying it and its inverse must restore the manifest.
+pub fn manifest_edit(bytes: &[u8]) -> bool {
+    let decoded = Edit::decode("fuzz", bytes).or_else(|_| Edit::decode("fuzz", &framed("edit", bytes)));
+    let Ok(edit) = decoded else { return false };
+    let empty = Manifest::empty(&TenantId::anonymous(), "metrics");
+    let (mut manifest, inverse) = (empty.clone(), edit.inverse(&empty));
+    edit.apply(&mut manifest);
+    assert!(manifest.blocks.is_sorted_by(|a, b| a.id < b.id));
+    inverse.apply(&mut manifest);
+    assert_eq!(manifest, empty);
+    true
+}
+
+fn framed(key: &str, body: &[u8]) -> Vec<u8> {
+    [format!("{{\"crc32c\":\"{:08x}\",\"{key}\":", crc32c::crc32c(body)).as_bytes(), body, b"}\n"].concat()
 }
 
 /// A page body of the sample table. The first two bytes give the row count.

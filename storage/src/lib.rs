@@ -9,6 +9,7 @@
 //! manifest    Manifests::new(store, "metrics", ManifestOptions)
 //!             .load(&tenant) / .refresh(&tenant) -> Arc<Manifest>      .tenants() -> Vec<TenantId>
 //!             .commit(&tenant, |&Manifest| -> Result<Manifest>) -> Arc<Manifest>
+//!             .commit_blocks(&tenant, &[BlockId], change)              (sees only these blocks; cost follows the change)
 //!             Manifest { version, blocks, covered: shard -> position, retired }
 //!             Manifest::with_flush(&self, shard, position, blocks) -> Result<Manifest>     (idempotent)
 //! block       BlockWriter::new(BlockOptions) .push(&labels, time_key, &buf, exemplars, metadata)? .finish() -> Option<BlockFiles>

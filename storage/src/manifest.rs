@@ -1,14 +1,26 @@
 //! The manifest of one tenant and signal. Lists the live blocks and how much of each shard's WAL they cover.
 //!
 //! A manifest is immutable. A change writes the next version with create-if-absent, to
-//! `tenants/<tenant>/<signal>/manifest/<20 digits>.json`. The format is `{"crc32c":"xxxxxxxx","manifest":{…}}`, and the
-//! checksum covers the bytes of the inner object.
+//! `tenants/<tenant>/<signal>/manifest/<20 digits>.json`. That object is either a *checkpoint*, which holds the whole
+//! manifest, or an *edit* of earlier versions. `docs/manifest-format.md` describes both.
 
+mod cache;
+mod chain;
 mod commit;
+mod edit;
+mod envelope;
 mod history;
+mod read;
+mod state;
 mod tombstone;
+mod versions;
 
-use std::{collections::BTreeMap, fmt, str::FromStr, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+    str::FromStr,
+    sync::Arc,
+};
 
 use serde::{Deserialize, Serialize};
 use sextant_model::TenantId;
@@ -17,6 +29,7 @@ use ulid::Ulid;
 
 pub(crate) use commit::now_ms;
 pub use commit::{ManifestOptions, Manifests};
+pub(crate) use edit::Edit;
 pub use tombstone::{Announcement, Tombstone, TombstoneId, TombstonePosition};
 
 use crate::{Result, StorageError, block::names};
@@ -179,7 +192,7 @@ pub struct Manifest {
     pub blocks: Vec<BlockMeta>,
     /// For each shard, the last WAL entry that is stored in blocks.
     pub covered: BTreeMap<u32, u64>,
-    /// Blocks to delete after the grace period.
+    /// Blocks to delete after the grace period, sorted by ID.
     pub retired: Vec<RetiredBlock>,
     /// Deletions that apply to blocks, oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty", with = "tombstone::shared")]
@@ -247,43 +260,41 @@ impl Manifest {
         let stale = |reason| StorageError::Stale { tenant: self.tenant.clone(), reason };
         let mut outputs = outputs.to_vec();
         self.check_merge(inputs, &mut outputs, now_ms)?;
-        let mut next = self.clone();
-        for id in inputs {
-            let at = next.blocks.iter().position(|b| b.id == *id);
-            let at = at.ok_or_else(|| stale(format!("block {id} is no longer in the manifest")))?;
-            next.blocks.remove(at);
-            next.retired.push(RetiredBlock { id: *id, retired_ms: now_ms });
+        let mut replaced = BTreeSet::new();
+        if let Some(id) = inputs.iter().find(|id| self.block(**id).is_none() || !replaced.insert(**id)) {
+            return Err(stale(format!("block {id} is no longer in the manifest")));
         }
+        let mut next = self.clone();
+        next.blocks.retain(|b| !replaced.contains(&b.id));
+        next.retired.extend(inputs.iter().map(|&id| RetiredBlock { id, retired_ms: now_ms }));
         next.blocks.extend(outputs);
         Ok(next)
     }
 
-    /// Serializes the manifest.
+    /// Serializes the manifest as a checkpoint.
     pub fn encode(&self) -> Result<Vec<u8>> {
-        let body = serde_json::to_vec(self).map_err(|e| StorageError::Invalid(format!("manifest: {e}")))?;
-        let mut out = format!("{PREFIX}{:08x}{MIDDLE}", crc32c::crc32c(&body)).into_bytes();
-        out.extend_from_slice(&body);
-        out.extend_from_slice(SUFFIX.as_bytes());
-        Ok(out)
+        envelope::encode(KEY, self)
     }
 
-    /// Parses and verifies a stored manifest. `object` is the name used in errors. Safe on any input.
+    /// Parses and verifies a stored checkpoint. `object` is the name used in errors. Safe on any input.
     pub fn decode(object: &str, bytes: &[u8]) -> Result<Self> {
-        let bad = |reason: &str| StorageError::corrupt(object, reason);
-        let rest = bytes.strip_prefix(PREFIX.as_bytes()).ok_or_else(|| bad("invalid manifest header"))?;
-        let (crc, rest) = rest.split_at_checked(8).ok_or_else(|| bad("truncated"))?;
-        let rest = rest.strip_prefix(MIDDLE.as_bytes()).ok_or_else(|| bad("invalid manifest header"))?;
-        let body = rest.strip_suffix(SUFFIX.as_bytes()).ok_or_else(|| bad("invalid manifest trailer"))?;
-        if format!("{:08x}", crc32c::crc32c(body)).as_bytes() != crc {
-            return Err(bad("checksum does not match"));
+        envelope::decode(KEY, object, bytes)
+    }
+
+    /// Sorts the live and the retired blocks by ID. Of a block that was retired twice, the later time counts.
+    fn sort(&mut self) -> Result<()> {
+        self.blocks.sort_by_key(|b| b.id);
+        self.retired.sort_by_key(|r| (r.id, std::cmp::Reverse(r.retired_ms)));
+        self.retired.dedup_by_key(|r| r.id);
+        match self.blocks.windows(2).find(|p| p[0].id == p[1].id) {
+            Some(p) => Err(StorageError::Invalid(format!("block {} appears twice in the manifest", p[0].id))),
+            None => Ok(()),
         }
-        serde_json::from_slice(body).map_err(|e| StorageError::corrupt(object, e.to_string()))
     }
 }
 
-const PREFIX: &str = "{\"crc32c\":\"";
-const MIDDLE: &str = "\",\"manifest\":";
-const SUFFIX: &str = "}\n";
+/// The key of a checkpoint in its envelope.
+const KEY: &str = "manifest";
 
 #[cfg(test)]
 mod tests {

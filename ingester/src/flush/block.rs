@@ -59,8 +59,9 @@ impl Flusher {
             let next = manifest.with_flush(shard.id, end, block.as_slice())?;
             Ok(next.with_covered_run(shard.id, shard.head().run_at(end)))
         };
-        match manifests.commit(tenant, change).await {
-            Ok(_) => {}
+        let id = block.as_ref().map(|block| block.id);
+        match manifests.commit_blocks(tenant, id.as_slice(), change).await {
+            Ok(()) => {}
             // Another leader was first; our block is an orphan.
             Err(StorageError::Stale { .. }) if is_covered().await? => return Ok(()),
             Err(error) => return Err(failed(error)),

@@ -82,13 +82,20 @@ class S3:
 
 
 def blocks_of(store, root):
-    """The newest manifest's name and its blocks."""
+    """The newest manifest's name and its blocks, by docs/manifest-format.md."""
     versions = sorted(n for n in store.names(f"{root}/manifest/") if n.endswith(".json"))
     if not versions:
         return "", []
-    manifest = json.loads(store.read(f"{root}/manifest/{versions[-1]}"))["manifest"]
-    assert not manifest.get("tombstones"), "nothing was deleted"
-    return versions[-1], manifest["blocks"]
+    newest = json.loads(store.read(f"{root}/manifest/{versions[-1]}"))
+    parents = newest.get("edit", {}).get("parents", [])
+    checkpoint, *edits = [*(json.loads(store.read(f"{root}/manifest/{v:020}.json")) for v in parents), newest]
+    blocks = {block["id"]: block for block in checkpoint["manifest"]["blocks"]}
+    tombstones = checkpoint["manifest"].get("tombstones")
+    for edit in edits:
+        blocks.update(edit["edit"]["blocks"])
+        tombstones = edit["edit"].get("tombstones", tombstones)
+    assert not tombstones, "nothing was deleted"
+    return versions[-1], [block for block in blocks.values() if block]
 
 
 def rows_of(store, root, block, query, parameters):

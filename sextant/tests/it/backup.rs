@@ -2,6 +2,9 @@
 
 use std::path::Path;
 
+use sextant_model::TenantId;
+use sextant_storage::{BlockId, Manifest, RetiredBlock, paths};
+
 use crate::binary::{Sextant, remote_write};
 
 const T: i64 = 1_790_000_000;
@@ -48,8 +51,30 @@ fn copy(from: &Path, to: &Path, manifests: bool) {
 
 #[test]
 fn a_backup_taken_during_writes_and_compactions_restores() {
+    back_up_and_restore(tempfile::tempdir().unwrap().path());
+}
+
+#[test]
+fn a_backup_of_manifests_with_edits_restores() {
     let dir = tempfile::tempdir().unwrap();
-    let root = dir.path();
+    let file = |bucket: &str, signal: &str, version| {
+        dir.path().join(bucket).join(paths::manifest(&TenantId::anonymous(), signal, version).as_ref())
+    };
+    for signal in ["metrics", "logs"] {
+        // Entries that are never due make the manifest large.
+        let retired =
+            (0..300).map(|_| RetiredBlock { id: BlockId::generate(), retired_ms: i64::MAX }).collect();
+        let manifest = Manifest { version: 1, retired, ..Manifest::empty(&TenantId::anonymous(), signal) };
+        std::fs::create_dir_all(file("bucket", signal, 1).parent().unwrap()).unwrap();
+        std::fs::write(file("bucket", signal, 1), manifest.encode().unwrap()).unwrap();
+    }
+    back_up_and_restore(dir.path());
+    for signal in ["metrics", "logs"] {
+        assert!(std::fs::read_to_string(file("backup", signal, 3)).unwrap().contains(r#""parents":[1,2]"#));
+    }
+}
+
+fn back_up_and_restore(root: &Path) {
     let live = start(root, "live", "bucket", &[]).unwrap();
     for (i, manifests) in [(0, true), (1, false)] {
         write(&live, i);

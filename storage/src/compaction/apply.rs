@@ -68,7 +68,9 @@ pub async fn apply_job(
                 && !Box::pin(blocks.has_deletions(block.clone())).await?
             {
                 let applied: Vec<_> = manifest.tombstones_of(block).iter().map(|t| t.id).collect();
-                c.manifests.commit(tenant, |m| Ok(m.with_applied(block.id, &applied))).await?;
+                c.manifests
+                    .commit_blocks(tenant, &[block.id], |m| Ok(m.with_applied(block.id, &applied)))
+                    .await?;
                 return Ok(JobOutcome::default());
             }
             // Split by window, so that the rest of the block can expire later without another rewrite.
@@ -84,9 +86,10 @@ pub async fn apply_job(
     for meta in &mut outputs {
         meta.applied = manifest.tombstones.iter().map(|t| t.id).collect();
     }
+    let ids: Vec<_> = job.inputs.iter().copied().chain(outputs.iter().map(|b| b.id)).collect();
     // The first output is as old as the job. Committing it is safe until it could be mistaken for an orphan.
     c.manifests
-        .commit_with_block_age(tenant, options.orphan_grace_ms / 2, |m| {
+        .commit_with_block_age(tenant, &ids, options.orphan_grace_ms / 2, |m| {
             m.with_merge(&job.inputs, &outputs, now_ms())
         })
         .await?;

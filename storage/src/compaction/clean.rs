@@ -9,7 +9,7 @@ use sextant_model::TenantId;
 use sextant_proto::fault;
 
 use super::{Compaction, CompactionOptions};
-use crate::{BlockId, Result, StorageError, paths};
+use crate::{BlockId, Manifest, Result, StorageError, paths};
 
 /// Maximum concurrent deletions.
 const DELETIONS: usize = 8;
@@ -47,13 +47,8 @@ pub async fn clean_tenant(
     }
     // Drop the entries only after deleting the blocks, so that a crash in between just repeats the deletion.
     if !due.is_empty() {
-        let gone: HashSet<BlockId> = due.iter().copied().collect();
         c.manifests
-            .commit(tenant, |m| {
-                let mut next = m.clone();
-                next.retired.retain(|r| !gone.contains(&r.id));
-                Ok(next)
-            })
+            .commit_blocks(tenant, &due, |m| Ok(Manifest { retired: Vec::new(), ..m.clone() }))
             .await?;
     }
     if !manifest.tombstones.is_empty() || !manifest.announced.is_empty() {

@@ -1,12 +1,6 @@
-//! Loads the latest manifest and commits the next one with create-if-absent.
+//! The handle to a signal's manifests, and the commit of a new version with create-if-absent.
 //!
-//! ## Why old versions are not deleted early
-//!
-//! Writer A lists, sees version 5 and stalls. Others commit 6 to 20, and the cleaner deletes 5 to 12. A resumes and
-//! creates 6. The store accepts it and A believes it has committed, but nobody reads that version. To prevent this, a
-//! version is deleted only if it is older than [`ManifestOptions::grace`] **and** not among the latest
-//! [`ManifestOptions::keep_versions`]. In addition, a commit that finishes more than a quarter of the grace period
-//! after its listing lists again before reporting success.
+//! A version is one object, either a checkpoint or an edit, so a commit is atomic and a crash leaves nothing to repair.
 //!
 //! ## Why each version carries a commit id
 //!
@@ -22,21 +16,24 @@ use std::{
     time::{Duration, Instant, SystemTime, UNIX_EPOCH},
 };
 
-use futures::{
-    FutureExt, TryStreamExt,
-    future::{BoxFuture, Shared, WeakShared},
-};
-use object_store::{Error, ObjectStore, ObjectStoreExt, PutMode, PutOptions, PutPayload, path::Path};
+use object_store::{Error, ObjectStore, PutMode, PutOptions, PutPayload};
 use parking_lot::Mutex;
 use sextant_model::TenantId;
+use sextant_proto::FormatVersion;
 use sextant_tables::Signal;
+use tokio::sync::watch;
 use ulid::Ulid;
 
-use super::Manifest;
+use super::{
+    BlockId, Manifest,
+    cache::{Cache, Slot},
+    edit::{Edit, find},
+    history::with_commit_id,
+    read::Stored,
+    state::State,
+    versions::millis,
+};
 use crate::{LOGS, Result, StorageError, paths, store::probe};
-
-/// Empty manifests are cached only while the cache holds fewer tenants than this.
-const EMPTY_MAX: usize = 10_000;
 
 /// Options for caching, committing and retaining manifests.
 #[derive(Clone, Debug)]
@@ -70,23 +67,23 @@ impl Default for ManifestOptions {
     }
 }
 
-type Refresh = BoxFuture<'static, Result<Arc<Manifest>>>;
-
-/// The latest known version, and when it was last validated against the store.
-struct Known {
-    manifest: Arc<Manifest>,
-    checked: Instant,
-    /// The last background refresh, and when it started.
-    refresh: Option<(WeakShared<Refresh>, Instant)>,
+/// What a change gets to see.
+#[derive(Clone, Copy)]
+enum Scope<'a> {
+    Whole,
+    /// Only these blocks, sorted and unique.
+    Blocks(&'a [BlockId]),
 }
 
 /// The manifests of one signal, with a cache of each tenant's latest known version. The version that a handle returns
 /// for a tenant never goes backwards.
 pub struct Manifests {
-    store: Arc<dyn ObjectStore>,
-    signal: String,
-    options: ManifestOptions,
-    newest: Arc<Mutex<HashMap<TenantId, Known>>>,
+    pub(super) store: Arc<dyn ObjectStore>,
+    pub(super) signal: String,
+    pub(super) options: ManifestOptions,
+    cache: Mutex<Cache>,
+    /// The cluster's format version. Unset outside a cluster.
+    format: Arc<OnceLock<watch::Receiver<FormatVersion>>>,
     /// Set once the store has passed the probe. `None` if no probe is required.
     verified: Option<Arc<AtomicBool>>,
     logs: OnceLock<Arc<Manifests>>,
@@ -100,7 +97,8 @@ impl Manifests {
             store,
             signal: signal.to_owned(),
             options,
-            newest: Arc::default(),
+            cache: Mutex::default(),
+            format: Arc::default(),
             verified: None,
             logs: OnceLock::new(),
             tables: Mutex::default(),
@@ -123,8 +121,19 @@ impl Manifests {
         Ok(())
     }
 
-    fn for_signal(&self, signal: &str) -> Self {
+    /// Limits what is written, for any signal, to the format version of a cluster. A member must call this before its first
+    /// commit, because a handle otherwise uses the newest format.
+    pub fn follow_format(&self, format: watch::Receiver<FormatVersion>) {
+        let _ = self.format.set(format);
+    }
+
+    pub(super) fn slot(&self, tenant: &TenantId) -> Arc<Slot> {
+        self.cache.lock().slot(tenant, &self.signal)
+    }
+
+    pub(super) fn for_signal(&self, signal: &str) -> Self {
         Self {
+            format: self.format.clone(),
             verified: self.verified.clone(),
             ..Self::new(self.store.clone(), signal, self.options.clone())
         }
@@ -160,89 +169,6 @@ impl Manifests {
         &self.store
     }
 
-    /// Returns the cached version, revalidating it if it is older than [`ManifestOptions::max_age`]. If the store is
-    /// slow or down, the cached version is used for up to half the grace period, because its blocks still exist. After
-    /// that the call waits for the store.
-    pub async fn load(&self, tenant: &TenantId) -> Result<Arc<Manifest>> {
-        let known = self.newest.lock().get(tenant).map(|k| (k.manifest.clone(), k.checked.elapsed()));
-        let Some((manifest, age)) = known else { return self.refresh(tenant).await };
-        if age <= self.options.max_age {
-            return Ok(manifest);
-        }
-        let (refresh, started) = self.refresh_in_background(tenant);
-        if age >= self.options.grace / 2 {
-            return refresh.await;
-        }
-        let error = match tokio::time::timeout(
-            self.options.patience.saturating_sub(started.elapsed()),
-            refresh,
-        )
-        .await
-        {
-            Ok(Err(e)) if e.is_transient() => e.to_string(),
-            Ok(done) => return done,
-            Err(_) => format!("no response within {:?}", self.options.patience),
-        };
-        tracing::warn!(%tenant, error, version = manifest.version, "manifest refresh failed; using a possibly stale version");
-        Ok(manifest)
-    }
-
-    /// Joins a recent refresh, or starts one that finishes even if nobody waits for it. Also returns when it started.
-    fn refresh_in_background(&self, tenant: &TenantId) -> (Shared<Refresh>, Instant) {
-        let mut newest = self.newest.lock();
-        let known = newest.get_mut(tenant);
-        if let Some((refresh, started)) = known.as_ref().and_then(|k| k.refresh.as_ref())
-            && started.elapsed() <= self.options.max_age
-            && let Some(running) = refresh.upgrade().filter(|r| r.peek().is_none())
-        {
-            return (running, *started);
-        }
-        let (handle, tenant) =
-            (Self { newest: self.newest.clone(), ..self.for_signal(&self.signal) }, tenant.clone());
-        let (refresh, started) =
-            (async move { handle.refresh(&tenant).await }.boxed().shared(), Instant::now());
-        if let Some(known) = known {
-            known.refresh = refresh.downgrade().map(|weak| (weak, started));
-        }
-        tokio::spawn(refresh.clone());
-        (refresh, started)
-    }
-
-    /// Loads the latest version from the store. Makes one list request, and one get if the cached version is outdated.
-    pub async fn refresh(&self, tenant: &TenantId) -> Result<Arc<Manifest>> {
-        // If this task stalls for the grace period, a listed version may be deleted before it is read.
-        for _ in 0..3 {
-            let asked = Instant::now();
-            let cached = self.newest.lock().get(tenant).map(|k| k.manifest.clone());
-            let known = cached.as_ref().map_or(0, |m| m.version);
-            let newest = self.list_versions(tenant, known).await?.into_iter().max().unwrap_or(0);
-            if newest <= known {
-                let manifest = match cached {
-                    Some(m) => self.remember(tenant, m, asked),
-                    None => self.remember_empty(tenant, asked),
-                };
-                return Ok(manifest);
-            }
-            match self.read(tenant, newest).await {
-                Ok(m) => return Ok(self.remember(tenant, Arc::new(m), asked)),
-                Err(StorageError::Missing { .. }) => {}
-                Err(e) => return Err(e),
-            }
-        }
-        Err(StorageError::Contended { tenant: tenant.to_string(), attempts: 3 })
-    }
-
-    /// Loads a specific version, such as the one another process is reading with. Returns [`StorageError::Missing`] if
-    /// it has been deleted.
-    pub async fn at(&self, tenant: &TenantId, version: u64) -> Result<Arc<Manifest>> {
-        let cached = self.newest.lock().get(tenant).map(|k| k.manifest.clone());
-        match cached.filter(|m| m.version == version) {
-            Some(manifest) => Ok(manifest),
-            None if version == 0 => Ok(Arc::new(Manifest::empty(tenant, &self.signal))),
-            None => Ok(Arc::new(self.read(tenant, version).await?)),
-        }
-    }
-
     /// Commits a change. `change` receives the latest version and returns the new contents; this method sets `version`,
     /// `commit` and the `seq` of new blocks. `change` is called again after each conflict, so it must depend only on
     /// its argument. If it returns an error, the commit is aborted with that error.
@@ -250,44 +176,135 @@ impl Manifests {
     /// If `change` returns its argument unchanged, nothing is written. On `Ok`, the returned version is stored, and
     /// every later refresh sees it or a newer one. After [`StorageError::Unavailable`] the outcome is unknown: retry
     /// with a `change` that recognizes its own work, as [`Manifest::with_flush`] and [`Manifest::with_merge`] do.
+    ///
+    /// Only the difference is stored, but finding it takes time linear in the number of blocks. Prefer
+    /// [`Manifests::commit_blocks`] for frequent changes.
     pub async fn commit(
         &self,
         tenant: &TenantId,
-        change: impl FnMut(&Manifest) -> Result<Manifest> + Send,
+        mut change: impl FnMut(&Manifest) -> Result<Manifest> + Send,
     ) -> Result<Arc<Manifest>> {
-        self.commit_with_block_age(tenant, 0, change).await
+        let slot = self.slot(tenant);
+        self.commit_in(&slot, Scope::Whole, 0, &mut change).await?;
+        Ok(slot.manifest())
     }
 
-    /// [`Manifests::commit`] that also accepts new blocks up to `block_age_ms` old.
+    /// Like [`Manifests::commit`], in time proportional to the change. `change` receives the latest version with only those
+    /// live and retired blocks that are in `ids`, and may add, change or remove only these. It must not conclude anything
+    /// from the absence of others.
+    pub async fn commit_blocks(
+        &self,
+        tenant: &TenantId,
+        ids: &[BlockId],
+        change: impl FnMut(&Manifest) -> Result<Manifest> + Send,
+    ) -> Result<()> {
+        self.commit_with_block_age(tenant, ids, 0, change).await
+    }
+
+    /// [`Manifests::commit_blocks`] that also accepts new blocks up to `block_age_ms` old.
     pub(crate) async fn commit_with_block_age(
         &self,
         tenant: &TenantId,
+        ids: &[BlockId],
         block_age_ms: i64,
         mut change: impl FnMut(&Manifest) -> Result<Manifest> + Send,
-    ) -> Result<Arc<Manifest>> {
+    ) -> Result<()> {
+        let mut ids = ids.to_vec();
+        ids.sort_unstable();
+        ids.dedup();
+        self.commit_in(&self.slot(tenant), Scope::Blocks(&ids), block_age_ms, &mut change).await
+    }
+
+    async fn commit_in(
+        &self,
+        slot: &Slot,
+        scope: Scope<'_>,
+        block_age_ms: i64,
+        change: &mut (dyn FnMut(&Manifest) -> Result<Manifest> + Send),
+    ) -> Result<()> {
+        let called = Instant::now();
+        let _one = slot.commits.enter().await;
         for attempt in 0..self.options.attempts_max {
             if attempt > 0 {
-                // Jittered backoff, so that conflicting writers do not retry in lockstep.
-                let spread = u128::from(attempt.min(16)) * 8 + 1;
+                // Jittered backoff, so that conflicting writers do not retry in lockstep. It grows enough to outlast the queues
+                // of other processes, which commit without a gap.
+                let spread = u128::from(attempt.min(64)) * 8 + 1;
                 let wait = Ulid::new().random() % spread;
                 tokio::time::sleep(Duration::from_millis(u64::try_from(wait).unwrap_or(0))).await;
             }
-            let listed = Instant::now();
-            let base = self.refresh(tenant).await?;
-            let mut next = change(&base)?;
-            if next == *base {
-                return Ok(base);
+            // The previous commit in the queue makes a listing unnecessary.
+            if attempt > 0 || slot.known.lock().checked <= Some(called) {
+                Box::pin(self.catch_up(slot)).await?;
             }
-            self.verify_store().await?;
-            self.prepare(&base, &mut next, block_age_ms)?;
-            if self.create(tenant, &next).await? {
-                if listed.elapsed() > self.options.grace / 4 {
-                    self.verify_not_late(tenant, &next).await?;
-                }
-                return Ok(self.remember(tenant, Arc::new(next), listed));
+            if Box::pin(self.attempt(slot, scope, block_age_ms, change)).await? {
+                return Ok(());
             }
         }
-        Err(StorageError::Contended { tenant: tenant.to_string(), attempts: self.options.attempts_max })
+        Err(StorageError::Contended { tenant: slot.tenant.to_string(), attempts: self.options.attempts_max })
+    }
+
+    /// Commits a change to the cached version. Returns `false` if that is no longer the latest.
+    async fn attempt(
+        &self,
+        slot: &Slot,
+        scope: Scope<'_>,
+        block_age_ms: i64,
+        change: &mut (dyn FnMut(&Manifest) -> Result<Manifest> + Send),
+    ) -> Result<bool> {
+        let (base, chain, checked) = {
+            let mut known = slot.known.lock();
+            let base = match scope {
+                Scope::Whole => known.state.manifest(),
+                Scope::Blocks(ids) => Arc::new(known.state.excerpt(ids)),
+            };
+            (base, known.state.chain().clone(), known.checked)
+        };
+        let mut next = change(&base)?;
+        next.tenant.clone_from(&base.tenant);
+        next.signal.clone_from(&base.signal);
+        next.sort()?;
+        let Some(mut edit) = Edit::between(&base, &next) else { return Ok(true) };
+        self.verify_store().await?;
+        self.prepare(&base, &mut edit, scope, block_age_ms)?;
+        let version = edit.version;
+        let may_edit = self.format.get().is_none_or(|format| *format.borrow() >= FormatVersion::V2);
+        let (stored, built) = match (chain.next_edit(&edit, may_edit), scope) {
+            (Some(merged), Scope::Blocks(_)) => (Stored::Edit(merged), None),
+            (Some(merged), Scope::Whole) => {
+                edit.apply(&mut next);
+                (Stored::Edit(merged), Some(next))
+            }
+            (None, _) => {
+                if let Scope::Blocks(_) = scope {
+                    next = Manifest::clone(&slot.manifest());
+                    if next.version != base.version {
+                        return Ok(false);
+                    }
+                }
+                edit.apply(&mut next);
+                (Stored::Checkpoint(next), None)
+            }
+        };
+        let sent = Instant::now();
+        if !self.create(&slot.tenant, version, &stored).await? {
+            return Ok(false);
+        }
+        if checked.is_none_or(|checked| checked.elapsed() > self.options.grace / 4) {
+            self.verify_not_late(slot, version).await?;
+        }
+        let mut known = slot.known.lock();
+        match stored {
+            Stored::Checkpoint(manifest) => known.advance(State::new(manifest)),
+            Stored::Edit(edit) => {
+                let extended = known.state.extend(&[Arc::new(edit)]);
+                extended.map_err(|misfit| self.foreign_edit(&slot.tenant, misfit))?;
+            }
+        }
+        if let Some(manifest) = built {
+            known.state.offer(manifest);
+        }
+        known.checked = known.checked.max(Some(sent));
+        Ok(true)
     }
 
     /// Lists the tenants that have a directory in the bucket.
@@ -298,63 +315,34 @@ impl Manifests {
         Ok(listed.common_prefixes.iter().filter_map(paths::tenant_of).collect())
     }
 
-    /// Deletes versions that are neither among the latest nor within the grace period. Returns the number deleted.
-    pub async fn delete_old_versions(&self, tenant: &TenantId) -> Result<usize> {
-        let prefix = paths::manifests(tenant, &self.signal);
-        let found = self.store.list(Some(&prefix)).try_filter_map(|o| {
-            let v = version_of(&o.location).map(|v| (v, o.last_modified.timestamp_millis(), o.location));
-            futures::future::ready(Ok(v))
-        });
-        let mut found: Vec<(u64, i64, Path)> =
-            found.try_collect().await.map_err(|e| StorageError::store("list", prefix.as_ref(), e))?;
-        found.sort();
-        let grace = i64::try_from(self.options.grace.as_millis()).unwrap_or(i64::MAX);
-        let cut = now_ms().saturating_sub(grace);
-        let candidates = found.len().saturating_sub(self.options.keep_versions.max(1));
-        let mut deleted = 0;
-        // A version counts as replaced when its successor was written. Delete oldest first, so that a crash leaves no
-        // gap.
-        for pair in found.windows(2).take(candidates) {
-            if pair[1].1 > cut {
-                break;
-            }
-            match self.store.delete(&pair[0].2).await {
-                Ok(()) | Err(Error::NotFound { .. }) => deleted += 1,
-                Err(e) => return Err(StorageError::store("delete", pair[0].2.as_ref(), e)),
-            }
+    /// Makes an edit the version after `base`, and checks its blocks.
+    fn prepare(&self, base: &Manifest, edit: &mut Edit, scope: Scope<'_>, block_age_ms: i64) -> Result<()> {
+        edit.version = base.version + 1;
+        edit.commit = with_commit_id(&edit.commit, Ulid::new());
+        if let Scope::Blocks(ids) = scope
+            && let Some(id) =
+                edit.blocks.keys().chain(edit.retired.keys()).find(|id| ids.binary_search(id).is_err())
+        {
+            return Err(StorageError::Invalid(format!("block {id} is not among the blocks of the commit")));
         }
-        Ok(deleted)
-    }
-
-    fn prepare(&self, base: &Manifest, next: &mut Manifest, block_age_ms: i64) -> Result<()> {
-        next.tenant.clone_from(&base.tenant);
-        next.signal.clone_from(&base.signal);
-        next.version = base.version + 1;
-        next.set_commit_id(Ulid::new());
-        let age_max = i64::try_from(self.options.block_age_max.as_millis()).unwrap_or(i64::MAX);
-        let oldest = now_ms().saturating_sub(age_max.max(block_age_ms));
-        for block in &mut next.blocks {
+        let oldest = now_ms().saturating_sub(millis(self.options.block_age_max).max(block_age_ms));
+        for block in edit.blocks.values_mut().flatten() {
             if block.seq == 0 {
-                block.seq = next.version;
-                block.seq_min = next.version;
+                (block.seq, block.seq_min) = (edit.version, edit.version);
             }
-            if block.id.created_ms() < oldest && base.block(block.id).is_none() {
+            if block.id.created_ms() < oldest && find(&base.blocks, block.id).is_none() {
                 return Err(StorageError::Stale {
                     tenant: base.tenant.clone(),
                     reason: format!("block {} is too old to be committed", block.id),
                 });
             }
         }
-        next.blocks.sort_by_key(|b| b.id);
-        if let Some(pair) = next.blocks.windows(2).find(|p| p[0].id == p[1].id) {
-            return Err(StorageError::Invalid(format!("block {} appears twice in the manifest", pair[0].id)));
-        }
         Ok(())
     }
 
     /// Stores a version. Returns `false` if another writer created it first.
-    async fn create(&self, tenant: &TenantId, next: &Manifest) -> Result<bool> {
-        let path = paths::manifest(tenant, &self.signal, next.version);
+    async fn create(&self, tenant: &TenantId, version: u64, next: &Stored) -> Result<bool> {
+        let path = paths::manifest(tenant, &self.signal, version);
         let payload = PutPayload::from(next.encode()?);
         let options = PutOptions { mode: PutMode::Create, ..PutOptions::default() };
         let mut tries = 0;
@@ -365,8 +353,8 @@ impl Manifests {
                 Err(e) => e,
             };
             let taken = matches!(error, Error::AlreadyExists { .. } | Error::Precondition { .. });
-            match self.read(tenant, next.version).await {
-                Ok(stored) => return Ok(stored.commit == next.commit),
+            match self.read(tenant, version).await {
+                Ok(stored) => return Ok(stored.commit() == next.commit()),
                 // S3 returns 409 for a put that conflicts with one in flight, and that one may still fail.
                 Err(StorageError::Missing { .. }) if tries < 4 => {
                     tokio::time::sleep(Duration::from_millis(20 << tries)).await;
@@ -377,84 +365,6 @@ impl Manifests {
             }
         }
     }
-
-    /// After a slow commit, checks that our version is part of the chain that readers follow.
-    async fn verify_not_late(&self, tenant: &TenantId, ours: &Manifest) -> Result<()> {
-        let mut versions = self.list_versions(tenant, ours.version.saturating_sub(1)).await?;
-        versions.sort_unstable();
-        // If there is no gap, the newer versions build on ours. A gap right after it means that we reused a deleted
-        // version number.
-        if versions.first() == Some(&ours.version) && versions.windows(2).all(|p| p[1] == p[0] + 1) {
-            return Ok(());
-        }
-        let path = paths::manifest(tenant, &self.signal, ours.version);
-        if let Err(e) = self.store.delete(&path).await {
-            tracing::warn!(object = %path, error = %e, "cannot delete orphaned manifest version");
-        }
-        Err(StorageError::Stale {
-            tenant: tenant.to_string(),
-            reason: format!("version {} was committed too late", ours.version),
-        })
-    }
-
-    async fn list_versions(&self, tenant: &TenantId, after: u64) -> Result<Vec<u64>> {
-        let prefix = paths::manifests(tenant, &self.signal);
-        let offset = paths::manifest(tenant, &self.signal, after);
-        self.store
-            .list_with_offset(Some(&prefix), &offset)
-            // Some stores ignore the offset.
-            .try_filter_map(|o| futures::future::ready(Ok(version_of(&o.location).filter(|v| *v > after))))
-            .try_collect()
-            .await
-            .map_err(|e| StorageError::store("list", prefix.as_ref(), e))
-    }
-
-    async fn read(&self, tenant: &TenantId, version: u64) -> Result<Manifest> {
-        let path = paths::manifest(tenant, &self.signal, version);
-        let bytes = async { self.store.get(&path).await?.bytes().await }.await;
-        let bytes = bytes.map_err(|e| StorageError::store("get", path.as_ref(), e))?;
-        let manifest = Manifest::decode(path.as_ref(), &bytes)?;
-        if (manifest.version, manifest.tenant.as_str(), manifest.signal.as_str())
-            != (version, tenant.as_str(), self.signal.as_str())
-        {
-            return Err(StorageError::corrupt(
-                path.as_ref(),
-                "holds the manifest of another version or tenant",
-            ));
-        }
-        Ok(manifest)
-    }
-
-    /// Caches that a tenant has no manifest. The number of such entries is bounded, because clients choose tenant
-    /// names.
-    fn remember_empty(&self, tenant: &TenantId, checked: Instant) -> Arc<Manifest> {
-        let empty = Arc::new(Manifest::empty(tenant, &self.signal));
-        if self.newest.lock().len() >= EMPTY_MAX {
-            return empty;
-        }
-        self.remember(tenant, empty, checked)
-    }
-
-    fn remember(&self, tenant: &TenantId, m: Arc<Manifest>, checked: Instant) -> Arc<Manifest> {
-        let mut newest = self.newest.lock();
-        match newest.get_mut(tenant) {
-            Some(known) if known.manifest.version > m.version => known.manifest.clone(),
-            Some(known) if known.manifest.version == m.version => {
-                known.checked = known.checked.max(checked);
-                known.manifest.clone()
-            }
-            _ => {
-                newest.insert(tenant.clone(), Known { manifest: m.clone(), checked, refresh: None });
-                m
-            }
-        }
-    }
-}
-
-/// Parses the version number from an object name.
-fn version_of(path: &Path) -> Option<u64> {
-    let digits = path.filename()?.strip_suffix(".json")?;
-    if digits.len() == 20 { digits.parse().ok() } else { None }
 }
 
 /// Milliseconds since the epoch.

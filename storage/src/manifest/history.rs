@@ -20,17 +20,9 @@ impl Manifest {
         let others = self.runs().filter(|(of, _)| *of != shard.0);
         let mut runs: Vec<_> = others.chain(run.map(|run| (shard.0, run))).collect();
         runs.sort_unstable();
-        self.commit.truncate(self.commit_id_len());
+        self.commit.truncate(commit_id(&self.commit).len());
         self.commit.extend(runs.iter().map(|(shard, run)| format!(" {shard}={run:x}")));
         self
-    }
-
-    pub(super) fn set_commit_id(&mut self, id: Ulid) {
-        self.commit.replace_range(..self.commit_id_len(), &id.to_string());
-    }
-
-    fn commit_id_len(&self) -> usize {
-        self.commit.find(' ').unwrap_or(self.commit.len())
     }
 
     fn runs(&self) -> impl Iterator<Item = (u32, u64)> {
@@ -39,4 +31,14 @@ impl Manifest {
             Some((shard.parse().ok()?, u64::from_str_radix(run, 16).ok()?))
         })
     }
+}
+
+/// The ID in a [`Manifest::commit`], without the runs.
+pub(super) fn commit_id(commit: &str) -> &str {
+    commit.split_once(' ').map_or(commit, |(id, _)| id)
+}
+
+/// A [`Manifest::commit`] with another ID and the same runs.
+pub(super) fn with_commit_id(commit: &str, id: Ulid) -> String {
+    format!("{id}{}", &commit[commit_id(commit).len()..])
 }

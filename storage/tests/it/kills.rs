@@ -6,8 +6,8 @@ use std::{process::Command, sync::Arc};
 
 use object_store::ObjectStore;
 use sextant_storage::{
-    BlockOptions, Compaction, CompactionOptions, ManifestOptions, Manifests, StoreOptions, apply_job,
-    clean_tenant, open_store, plan, upload_block, write_block,
+    BlockId, BlockOptions, Compaction, CompactionOptions, Manifest, ManifestOptions, Manifests, RetiredBlock,
+    StoreOptions, apply_job, clean_tenant, open_store, plan, upload_block, write_block,
 };
 
 use crate::{
@@ -72,10 +72,17 @@ async fn a_compactor_may_die_at_any_step() {
         "store.get=error@4",
         "store.list=error@1",
     ];
-    for fault in points {
+    let with_edits = ["compact.after_manifest=abort", "compact.before_delete=abort", "store.put=abort@6"];
+    for (fault, has_edits) in points.map(|p| (p, false)).into_iter().chain(with_edits.map(|p| (p, true))) {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().to_str().unwrap();
         let (store, manifests) = open(path);
+        if has_edits {
+            // Entries that are never due make the manifest large.
+            let entry = |_| RetiredBlock { id: BlockId::generate(), retired_ms: i64::MAX };
+            let large = |m: &Manifest| Ok(Manifest { retired: (0..300).map(entry).collect(), ..m.clone() });
+            manifests.commit(&tenant(), large).await.unwrap();
+        }
         for i in 0..3 {
             flush(&store, &manifests, &counter(["a", "b"][i % 2], i as i64 * 60_000, 100), i as u64 + 1)
                 .await;

@@ -8,6 +8,7 @@ mod deletions;
 mod kills;
 mod log_bounds;
 mod logs;
+mod manifest_edits;
 mod manifests;
 mod merge_memory;
 mod merging;

@@ -1,0 +1,109 @@
+//! Lists stored versions and deletes old ones. Never deletes an object that a live or recent version needs.
+//!
+//! ## Why old versions are not deleted early
+//!
+//! Writer A lists, sees version 5 and stalls. Others commit 6 to 20, and the cleaner deletes 5 to 12. A resumes and
+//! creates 6. The store accepts it and A believes it has committed, but nobody reads that version. To prevent this, a
+//! version is deleted only if it is older than the grace period **and** not among the latest few. In addition, a commit
+//! that finishes more than a quarter of the grace period after its listing lists again before reporting success.
+
+use std::time::Duration;
+
+use futures::TryStreamExt;
+use object_store::{Error, ObjectMeta, ObjectStoreExt};
+use sextant_model::TenantId;
+
+use super::{Manifests, cache::Slot, now_ms};
+use crate::{Result, StorageError, paths};
+
+/// A listed version.
+pub(super) struct Listed {
+    pub version: u64,
+    written_ms: i64,
+}
+
+impl Listed {
+    fn of(object: &ObjectMeta) -> Option<Self> {
+        let digits = object.location.filename()?.strip_suffix(".json").filter(|d| d.len() == 20)?;
+        Some(Self { version: digits.parse().ok()?, written_ms: object.last_modified.timestamp_millis() })
+    }
+}
+
+impl Manifests {
+    /// Deletes versions that are neither among the latest nor within the grace period, unless one of those builds on them.
+    /// Returns the number deleted.
+    pub async fn delete_old_versions(&self, tenant: &TenantId) -> Result<usize> {
+        let found = self.list_versions(tenant, 0).await?;
+        let cut = now_ms().saturating_sub(millis(self.options.grace));
+        let candidates = found.len().saturating_sub(self.options.keep_versions.max(1));
+        // A version counts as replaced when its successor was written.
+        let old = found.windows(2).take(candidates).take_while(|pair| pair[1].written_ms <= cut).count();
+        if old == 0 {
+            return Ok(0);
+        }
+        let oldest_kept = match self.read(tenant, found[old].version).await {
+            // Another cleaner is ahead.
+            Err(StorageError::Missing { .. }) => return Ok(0),
+            read => read?,
+        };
+        let mut needed = oldest_kept.parents().to_vec();
+        // In case that version is an orphan of a late writer.
+        needed.extend(self.slot(tenant).known.lock().state.chain().versions());
+        let mut deleted = 0;
+        // Oldest first, so that a crash leaves no gap among the unneeded versions.
+        for listed in found[..old].iter().filter(|v| !needed.contains(&v.version)) {
+            let path = paths::manifest(tenant, &self.signal, listed.version);
+            match self.store.delete(&path).await {
+                Ok(()) | Err(Error::NotFound { .. }) => deleted += 1,
+                Err(e) => return Err(StorageError::store("delete", path.as_ref(), e)),
+            }
+        }
+        Ok(deleted)
+    }
+
+    /// After a slow commit, checks that our version is part of the history that readers follow.
+    pub(super) async fn verify_not_late(&self, slot: &Slot, ours: u64) -> Result<()> {
+        let listed = self.list_versions(&slot.tenant, ours.saturating_sub(1)).await?;
+        // If we reused the number of a deleted version, a gap follows it, or a version that is much older than ours.
+        let skew_max = millis(self.options.grace / 2);
+        let follows = |p: &[Listed]| {
+            p[1].version == p[0].version + 1 && p[1].written_ms >= p[0].written_ms.saturating_sub(skew_max)
+        };
+        if listed.first().is_some_and(|v| v.version == ours) && listed.windows(2).all(follows) {
+            return Ok(());
+        }
+        // The cleaner also leaves a gap after a version that is still needed. Its number was never free.
+        self.catch_up(slot).await?;
+        if slot.known.lock().state.chain().versions().any(|version| version == ours) {
+            return Ok(());
+        }
+        let path = paths::manifest(&slot.tenant, &self.signal, ours);
+        if let Err(e) = self.store.delete(&path).await {
+            tracing::warn!(object = %path, error = %e, "cannot delete orphaned manifest version");
+        }
+        Err(StorageError::Stale {
+            tenant: slot.tenant.to_string(),
+            reason: format!("version {ours} was committed too late"),
+        })
+    }
+
+    /// The stored versions above `after`, ascending.
+    pub(super) async fn list_versions(&self, tenant: &TenantId, after: u64) -> Result<Vec<Listed>> {
+        let prefix = paths::manifests(tenant, &self.signal);
+        let offset = paths::manifest(tenant, &self.signal, after);
+        let mut listed: Vec<Listed> = self
+            .store
+            .list_with_offset(Some(&prefix), &offset)
+            // Some stores ignore the offset.
+            .try_filter_map(|o| futures::future::ready(Ok(Listed::of(&o).filter(|v| v.version > after))))
+            .try_collect()
+            .await
+            .map_err(|e| StorageError::store("list", prefix.as_ref(), e))?;
+        listed.sort_unstable_by_key(|v| v.version);
+        Ok(listed)
+    }
+}
+
+pub(super) fn millis(duration: Duration) -> i64 {
+    i64::try_from(duration.as_millis()).unwrap_or(i64::MAX)
+}
