@@ -82,7 +82,7 @@ impl Compactor {
         CompactionOptions {
             retention_ms,
             delete_delay_ms: self.config.delete_delay.as_millis() as i64,
-            ..CompactionOptions::default()
+            ..CompactionOptions::default().with_long_windows()
         }
     }
 

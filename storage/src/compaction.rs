@@ -9,11 +9,14 @@ mod budget;
 mod clean;
 mod expire;
 mod format;
+mod inputs;
 mod lines;
+mod long;
 mod merge;
 mod plan;
 mod samples;
 mod states;
+mod timeline;
 mod windows;
 
 use std::sync::Arc;
@@ -32,7 +35,8 @@ use crate::{BlockCache, BlockOptions, LOG_BLOCK_BYTES_MAX, Manifests};
 /// Compaction settings.
 #[derive(Clone, Debug)]
 pub struct CompactionOptions {
-    /// Time windows for levels 1, 2, …, in milliseconds. Each is a multiple of the previous one.
+    /// Time windows for levels 1, 2, …, in milliseconds. Each is a multiple of the previous one. Those above
+    /// 48 hours apply only to metrics, and only if size and retention allow.
     pub windows_ms: Vec<i64>,
     /// An open window is merged at level 1 once it has this many lower-level blocks.
     pub open_window_blocks: usize,
@@ -80,6 +84,20 @@ impl Default for CompactionOptions {
             orphan_grace_ms: 6 * HOUR,
             block: BlockOptions::default(),
         }
+    }
+}
+
+impl CompactionOptions {
+    /// Adds windows of 8 and 32 days to the default ones.
+    #[must_use]
+    pub fn with_long_windows(mut self) -> Self {
+        self.windows_ms.extend([4, 16].map(|n| n * long::SHORT_WINDOW_MS_MAX));
+        self
+    }
+
+    /// The windows of up to 48 hours.
+    fn short_windows_ms(&self) -> &[i64] {
+        &self.windows_ms[..self.windows_ms.partition_point(|&ms| ms <= long::SHORT_WINDOW_MS_MAX)]
     }
 }
 

@@ -6,7 +6,9 @@ use sextant_model::TenantId;
 use sextant_proto::fault;
 
 use super::{
-    Compaction, CompactionJob, CompactionOptions, JobKind, MergeOptions, format::Inputs,
+    Compaction, CompactionJob, CompactionOptions, JobKind, MergeOptions,
+    format::Inputs,
+    long::{SHORT_WINDOW_MS_MAX, demote_open},
     windows::outlier_boundaries,
 };
 use crate::{BlockMeta, Result, StorageError, manifest::now_ms};
@@ -74,7 +76,7 @@ pub async fn apply_job(
                 return Ok(JobOutcome::default());
             }
             // Split by window, so that the rest of the block can expire later without another rewrite.
-            let window_ms = options.windows_ms.last().copied().filter(|_| has_expired);
+            let window_ms = options.short_windows_ms().last().copied().filter(|_| has_expired);
             (Some(merging(inputs.iter().map(|b| b.level).max().unwrap_or(0), window_ms, cutoff_ms)), None)
         }
     };
@@ -83,6 +85,11 @@ pub async fn apply_job(
         Some(merge) => Box::pin(blocks.merge(&merge, boundaries, options)).await?,
     };
     fault::hit("compact.after_upload")?;
+    if let JobKind::Merge { window_ms, .. } = job.kind
+        && window_ms > SHORT_WINDOW_MS_MAX
+    {
+        demote_open(&mut outputs, window_ms, now_ms());
+    }
     for meta in &mut outputs {
         meta.applied = manifest.tombstones.iter().map(|t| t.id).collect();
     }

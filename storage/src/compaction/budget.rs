@@ -1,5 +1,6 @@
 //! Divides the memory of a metric merge between its parts.
 
+use super::long::SHORT_WINDOW_MS_MAX;
 use crate::{BlockMeta, metrics::ScanMemory};
 
 /// Minimum budget. Below this, one block writer's fixed buffers would leave no room for samples.
@@ -38,9 +39,11 @@ impl Budget {
         self.0 / 8
     }
 
-    /// The limit for one merged series, which is copied several times while it is written.
-    pub(super) fn series(self) -> usize {
-        self.0 / 24
+    /// The limit for one merged series, which is copied several times while it is written. In a long window it is also
+    /// what the smallest budget can read back, because any process may have to rewrite the block.
+    pub(super) fn series(self, window_ms: Option<i64>) -> usize {
+        let is_long = window_ms > Some(SHORT_WINDOW_MS_MAX) && self.0 <= BYTES_MAX;
+        (self.0 / 24).min(if is_long { BYTES_MIN / 4 } else { usize::MAX })
     }
 
     /// Returns how many of these blocks one pass can read.

@@ -35,7 +35,7 @@ pub(super) struct Rules {
 impl Rules {
     pub(super) fn of_logs(options: &CompactionOptions) -> Self {
         let memory_max = merged_bytes_max(pool(MemoryUse::Merge));
-        Self { window_ms: options.windows_ms.last().copied(), memory_max, keeps_arrival_order: true }
+        Self { window_ms: options.short_windows_ms().last().copied(), memory_max, keeps_arrival_order: true }
     }
 
     /// Rows of a table are not sorted by time, so only short windows let a query skip them.
@@ -74,7 +74,7 @@ pub(super) fn merges(
     let mut all: Vec<&BlockMeta> = manifest.blocks.iter().collect();
     all.sort_by_key(|b| LogBlockReader::arrival(b));
     let mut small: Vec<usize> = (0..all.len()).filter(|&i| !is_full(all[i])).collect();
-    small.sort_by_key(|&i| class(all[i]));
+    small.sort_by_cached_key(|&i| class(all[i]));
     let mut jobs = Vec::new();
     for mut rest in small.chunk_by(|&a, &b| class(all[a]) == class(all[b])) {
         while !rest.is_empty() {
@@ -118,7 +118,10 @@ fn take_run<'m>(
     while let [last, next, ..] = **candidates {
         let before = run.len();
         for between in &all[last + 1..next] {
-            if keeps_arrival_order && run.iter().any(|input| must_precede(input, between)) {
+            if !keeps_arrival_order || run.len() > INPUTS_MAX {
+                break;
+            }
+            if run.iter().any(|input| must_precede(input, between)) {
                 run.push(between);
             }
         }

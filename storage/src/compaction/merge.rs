@@ -111,7 +111,7 @@ pub(super) struct Merge<'a> {
     consumed: Vec<usize>,
     outputs: Outputs<'a>,
     merged: SeriesBuf,
-    budget: Budget,
+    series_bytes_max: usize,
     has_time_keys: bool,
 }
 
@@ -125,7 +125,7 @@ impl<'a> Merge<'a> {
             inputs: runs.into_iter().map(|run| Input::new(run, pass.range, memory)).collect(),
             outputs: Outputs::new(pass),
             merged: SeriesBuf::default(),
-            budget: pass.budget,
+            series_bytes_max: pass.budget.series(pass.options.window_ms),
             has_time_keys,
         }
     }
@@ -155,7 +155,7 @@ impl<'a> Merge<'a> {
         let Some(labels) = first else { return Ok(false) };
         consumed.extend((0..inputs.len()).filter(|&i| inputs[i].labels() == Some(labels)));
         let parts: Vec<Part<'_>> = consumed.iter().map(|&i| inputs[i].part()).collect();
-        check_size(&parts, self.budget.series())?;
+        check_size(&parts, self.series_bytes_max)?;
         merged.clear();
         merge_parts(&parts, merged);
         let exemplars = merge_exemplars(consumed.iter().flat_map(|&i| &inputs[i].exemplars));

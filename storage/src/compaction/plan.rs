@@ -15,17 +15,21 @@
 //! A flushed block with samples from skewed clocks is split first. Otherwise the outliers' windows would determine
 //! when, and to which level, the other samples are merged.
 //!
-//! Log and table blocks are planned separately; see `lines`.
+//! Windows above 48 hours are planned in `long`, and log and table blocks in `lines`.
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::HashSet;
 
 use sextant_tables::{Signal, Table};
 
-use super::{CompactionOptions, lines, states, windows::outlier_boundaries};
+use super::{
+    CompactionOptions,
+    inputs::{self, REWRITE_RATIO, samples},
+    lines, long, states,
+    timeline::Timeline,
+    windows::outlier_boundaries,
+};
 use crate::{BlockId, BlockMeta, Manifest};
 
-/// A block is rewritten only if the new samples amount to at least 1/`REWRITE_RATIO` of the total.
-const REWRITE_RATIO: u64 = 10;
 /// Expired rows stay in a block for at most the retention period divided by this, so that it is rewritten only a few times.
 const EXPIRY_SLACK_DIVISOR: i64 = 10;
 
@@ -66,8 +70,9 @@ pub fn plan(manifest: &Manifest, now_ms: i64, options: &CompactionOptions) -> Ve
     let mut used: HashSet<BlockId> = HashSet::new();
     let mut expiry = options.retention_ms.map(|retention| {
         let cutoff = now_ms.saturating_sub(retention);
-        // A normal block expires completely within the largest window.
-        let slack = (retention / EXPIRY_SLACK_DIVISOR).min(options.windows_ms.last().copied().unwrap_or(0));
+        // A normal block expires completely within the largest short window, and a longer one is split into those.
+        let slack =
+            (retention / EXPIRY_SLACK_DIVISOR).min(options.short_windows_ms().last().copied().unwrap_or(0));
         (cutoff, if options.force { cutoff } else { cutoff.saturating_sub(slack) })
     });
     let has_states = Table::named(&manifest.signal).is_some_and(|table| table.spec.state_key.is_some());
@@ -88,43 +93,10 @@ pub fn plan(manifest: &Manifest, now_ms: i64, options: &CompactionOptions) -> Ve
         Some(Signal::Logs) => Some(lines::Rules::of_logs(options)),
         Some(Signal::Table(_)) => Some(lines::Rules::of_tables(options)),
     };
-    let windows_ms = match buffered {
-        Some(rules) => {
-            jobs.extend(lines::merges(manifest, now_ms, cutoff_ms, options, rules, &mut used));
-            &[]
-        }
-        None => &options.windows_ms[..],
-    };
-    if let Some(&window_ms) = windows_ms.first() {
-        for b in manifest.blocks.iter().filter(|b| !outlier_boundaries(b, window_ms).is_empty()) {
-            if used.insert(b.id) {
-                jobs.push(CompactionJob {
-                    inputs: vec![b.id],
-                    kind: JobKind::Merge { level: 0, window_ms, cutoff_ms },
-                });
-            }
-        }
-    }
-    // Start with the largest window, so that old data goes straight to its final level.
-    for (i, &window_ms) in windows_ms.iter().enumerate().rev() {
-        if window_ms <= 0 {
-            continue;
-        }
-        let level = u8::try_from(i + 1).unwrap_or(u8::MAX);
-        let lower = manifest.blocks.iter().filter(|b| b.level < level);
-        let starts: BTreeSet<i64> = lower
-            .flat_map(|b| [b.min_t, b.max_t])
-            .map(|t| t.div_euclid(window_ms).saturating_mul(window_ms))
-            .collect();
-        for start in starts {
-            let chosen = choose(manifest, start, window_ms, level, now_ms, options, &used);
-            if !chosen.is_empty() {
-                let inputs: Vec<BlockId> = chosen.iter().map(|b| b.id).collect();
-                used.extend(&inputs);
-                jobs.push(CompactionJob { inputs, kind: JobKind::Merge { level, window_ms, cutoff_ms } });
-            }
-        }
-    }
+    jobs.extend(match buffered {
+        Some(rules) => lines::merges(manifest, now_ms, cutoff_ms, options, rules, &mut used),
+        None => metric_merges(manifest, now_ms, cutoff_ms, options, &mut used),
+    });
     jobs.retain(|job| {
         let inputs = || job.inputs.iter().filter_map(|id| manifest.block(*id));
         job.kind == JobKind::Expire || !manifest.is_divided(inputs(), now_ms)
@@ -162,9 +134,51 @@ fn rewrites<'a>(
     blocks.map(move |b| CompactionJob { inputs: vec![b.id], kind: JobKind::Rewrite { cutoff_ms } })
 }
 
+/// Plans merges of the metric blocks that are not in `used`. Larger windows come first, so that old data goes straight to
+/// its final level.
+fn metric_merges(
+    manifest: &Manifest,
+    now_ms: i64,
+    cutoff_ms: Option<i64>,
+    options: &CompactionOptions,
+    used: &mut HashSet<BlockId>,
+) -> Vec<CompactionJob> {
+    let (timeline, mut jobs) = (Timeline::new(&manifest.blocks), Vec::new());
+    // A backfill that reaches the present looks like a skewed clock. A long merge separates the present too, but done
+    // for every flush it would keep rewriting old windows.
+    if options.force {
+        jobs.extend(long::merges(&timeline, now_ms, cutoff_ms, options, used));
+    }
+    if let Some(&window_ms) = options.windows_ms.first() {
+        for b in manifest.blocks.iter().filter(|b| !outlier_boundaries(b, window_ms).is_empty()) {
+            if used.insert(b.id) {
+                jobs.push(CompactionJob {
+                    inputs: vec![b.id],
+                    kind: JobKind::Merge { level: 0, window_ms, cutoff_ms },
+                });
+            }
+        }
+    }
+    if !options.force {
+        jobs.extend(long::merges(&timeline, now_ms, cutoff_ms, options, used));
+    }
+    let levels = (1..=u8::MAX).zip(options.short_windows_ms().iter().copied()).rev();
+    for (level, window_ms) in levels.filter(|&(_, window_ms)| window_ms > 0) {
+        for start in timeline.starts(window_ms, level) {
+            let chosen = choose(&timeline, start, window_ms, level, now_ms, options, used);
+            if !chosen.is_empty() {
+                let inputs: Vec<BlockId> = chosen.iter().map(|b| b.id).collect();
+                used.extend(&inputs);
+                jobs.push(CompactionJob { inputs, kind: JobKind::Merge { level, window_ms, cutoff_ms } });
+            }
+        }
+    }
+    jobs
+}
+
 /// Chooses the blocks to merge in one window. Returns none if merging is not worthwhile yet.
 fn choose<'a>(
-    manifest: &'a Manifest,
+    timeline: &Timeline<'a>,
     start: i64,
     window_ms: i64,
     level: u8,
@@ -176,84 +190,20 @@ fn choose<'a>(
     // Only skewed clocks write this far ahead, and their blocks would pile up until the window closes.
     let is_future = start > now_ms.saturating_add(options.windows_ms[0].saturating_mul(3));
     let over = end.saturating_add(options.settle_ms) < now_ms || is_future || (options.force && level == 1);
-    let mut here: Vec<&BlockMeta> =
-        manifest.blocks.iter().filter(|b| b.level <= level && b.overlaps(start, end)).collect();
-    if here.iter().any(|b| used.contains(&b.id)) {
+    if timeline.window(start, window_ms, level).any(|b| used.contains(&b.id)) {
         return Vec::new();
     }
-    here.sort_by_key(|b| b.arrival());
+    let here: Vec<&BlockMeta> = timeline.window(start, window_ms, level).collect();
     let lower: Vec<&BlockMeta> = here.iter().copied().filter(|b| b.level < level).collect();
-    let many = level == 1 && lower.len() >= options.open_window_blocks;
-    if lower.is_empty() || (!over && !many) {
+    let many = lower.len() >= options.open_window_blocks;
+    if !(over || (many && level == 1)) {
         return Vec::new();
     }
-    let (few, all) = (samples(&lower), samples(&here));
     // Do not rewrite a large block for a little late data.
-    let worth = options.force
-        || lower.len() >= options.open_window_blocks
-        || few.saturating_mul(REWRITE_RATIO) >= all;
-    let mut chosen = if worth && all <= options.job_samples_max {
-        here
-    } else {
-        with_small_blocks(lower, &here, level, options)
-    };
-    // Drop the outputs of one merge together. Otherwise `close` would add them back.
-    while samples(&chosen) > options.job_samples_max
-        && let Some(newest) = chosen.last().map(|b| b.seq)
-    {
-        chosen.retain(|b| b.seq != newest);
-    }
-    if !close(manifest, &mut chosen, level, options, used) || chosen.len() < 2 {
+    let worth = options.force || many || samples(&lower).saturating_mul(REWRITE_RATIO) >= samples(&here);
+    let mut chosen = inputs::of_window(here, level, worth, options);
+    if chosen.len() < 2 || !inputs::close(timeline, &mut chosen, level, options, used) {
         return Vec::new();
     }
     chosen
-}
-
-/// Adds the latest merged blocks of a window while they are small, so that a trickle of late samples leaves few blocks.
-fn with_small_blocks<'a>(
-    mut chosen: Vec<&'a BlockMeta>,
-    window: &[&'a BlockMeta],
-    level: u8,
-    options: &CompactionOptions,
-) -> Vec<&'a BlockMeta> {
-    let merged: Vec<&BlockMeta> = window.iter().copied().filter(|b| b.level == level).collect();
-    for outputs in merged.chunk_by(|a, b| a.seq == b.seq).rev() {
-        let (have, more) = (samples(&chosen), samples(outputs));
-        if more > have.saturating_mul(2) || have + more > options.job_samples_max {
-            break;
-        }
-        chosen.extend(outputs);
-    }
-    chosen.sort_by_key(|b| b.arrival());
-    chosen
-}
-
-fn samples(blocks: &[&BlockMeta]) -> u64 {
-    blocks.iter().map(|b| b.samples).sum()
-}
-
-/// Adds the blocks required to preserve arrival order. Returns `false` if one of them cannot be included.
-fn close<'a>(
-    manifest: &'a Manifest,
-    chosen: &mut Vec<&'a BlockMeta>,
-    level: u8,
-    options: &CompactionOptions,
-    used: &HashSet<BlockId>,
-) -> bool {
-    let last = chosen.iter().map(|b| b.seq).max().unwrap_or(0);
-    let mut ids: HashSet<BlockId> = chosen.iter().map(|b| b.id).collect();
-    let mut next = 0;
-    while let Some(&input) = chosen.get(next) {
-        let is_between =
-            |b: &&BlockMeta| input.seq < b.seq && b.seq <= last && b.overlaps(input.min_t, input.max_t);
-        for between in manifest.blocks.iter().filter(is_between).filter(|b| ids.insert(b.id)) {
-            if between.level > level || used.contains(&between.id) {
-                return false;
-            }
-            chosen.push(between);
-        }
-        next += 1;
-    }
-    chosen.sort_by_key(|b| b.arrival());
-    samples(chosen) <= options.job_samples_max
 }

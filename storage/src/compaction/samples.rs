@@ -1,7 +1,7 @@
 //! Merges any number of metric blocks within the merge pool, like an external merge sort.
 //!
-//! - If there are too many inputs for one pass, inputs adjacent in arrival order are first merged into temporary
-//!   blocks.
+//! - If there are too many inputs for one pass, the time range is split at a window that few of them cross. Otherwise
+//!   inputs adjacent in arrival order are first merged into temporary blocks.
 //! - An output that fills its memory is uploaded, and the next series start a new block.
 //! - If a series or the open windows do not fit, the time range is split and each part is merged separately.
 //!
@@ -58,6 +58,14 @@ pub(super) async fn merge_samples(
     result
 }
 
+/// The middle boundary of a pass, if at most a quarter of the runs would be read on both sides of it.
+fn narrow_boundary(runs: &[Blocks], Pass { range, boundaries, .. }: Pass<'_>) -> Option<i64> {
+    let [from, to] = [range.0, range.1].map(|t| boundaries.partition_point(|b| *b <= t));
+    let t = *boundaries.get(from..to)?.get(to.saturating_sub(from) / 2)?;
+    let crosses = |run: &&Blocks| run.iter().any(|b| b.min_t < t) && run.iter().any(|b| b.max_t >= t);
+    (runs.iter().filter(crosses).count() * 4 <= runs.len()).then_some(t)
+}
+
 struct Job<'a> {
     c: &'a Compaction,
     tenant: &'a TenantId,
@@ -109,6 +117,9 @@ impl<'a> Job<'a> {
     /// Merges runs into temporary ones until one pass can read them all, then runs that pass.
     async fn merge_range(&mut self, runs: &mut Vec<Blocks>, pass: Pass<'_>) -> Result<Vec<BlockMeta>, Stop> {
         let fan_in = self.budget.fan_in(runs.iter().flatten().map(Arc::as_ref));
+        if let Some(t) = narrow_boundary(runs, pass).filter(|_| runs.len() > fan_in) {
+            return Err(Stop::SplitAt(t));
+        }
         let block = BlockOptions { sidecar: false, zstd_level: 1, ..pass.options.block.clone() };
         let (options, families) = (MergeOptions { block, ..pass.options.clone() }, MetadataTable::default());
         let temporary = Pass { options: &options, boundaries: &[], families: &families, ..pass };

@@ -8,7 +8,7 @@ use super::{budget::Budget, merge::Run};
 use crate::{BlockMeta, Result, metrics::Scan};
 
 /// With more occupied windows than this, neighbours with few samples share a block.
-const WINDOWS_MAX: usize = 64;
+pub(super) const WINDOWS_MAX: usize = 64;
 /// Maximum number of windows whose samples are counted.
 const COUNTED_MAX: usize = 1 << 16;
 

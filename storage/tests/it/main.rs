@@ -9,6 +9,7 @@ mod kills;
 mod log_bounds;
 mod logs;
 mod manifest_edits;
+mod long_windows;
 mod manifests;
 mod merge_memory;
 mod merging;

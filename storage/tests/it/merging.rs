@@ -209,7 +209,7 @@ async fn merged_blocks_are_the_naive_ones() {
     }
 }
 
-fn meta(level: u8, seq: (u64, u64), hours: (i64, i64), samples: u64) -> BlockMeta {
+pub fn meta(level: u8, seq: (u64, u64), hours: (i64, i64), samples: u64) -> BlockMeta {
     BlockMeta {
         id: BlockId::generate(),
         level,
@@ -225,7 +225,7 @@ fn meta(level: u8, seq: (u64, u64), hours: (i64, i64), samples: u64) -> BlockMet
     }
 }
 
-fn manifest(blocks: &[BlockMeta]) -> Manifest {
+pub fn manifest(blocks: &[BlockMeta]) -> Manifest {
     let mut m = Manifest::empty(&tenant(), "metrics");
     m.blocks = blocks.to_vec();
     m
