@@ -1556,6 +1556,24 @@ paths:
       responses:
         '204': {$ref: '#/components/responses/Done'}
         default: {$ref: '#/components/responses/Error'}
+  /api/v1/admin/shards:
+    get:
+      tags: [Admin]
+      summary: The shard count, the shards per tenant, and pending changes
+      responses:
+        '200': {$ref: '#/components/responses/Json'}
+        default: {$ref: '#/components/responses/Error'}
+    post:
+      tags: [Admin]
+      summary: Add shards, or give a tenant more shards
+      parameters:
+        - {name: count, in: query, required: true, description: The new number of shards, schema: {type: integer, minimum: 1, maximum: 1024}, example: 2}
+        - {name: tenant, in: query, description: The tenant to spread over that many shards; without it the shard count is raised, schema: {type: string}}
+        - {name: delay, in: query, description: How far the clocks of senders may be ahead (at most 24h), schema: {type: string, default: 30s}}
+      responses:
+        '200': {$ref: '#/components/responses/Json'}
+        '202': {$ref: '#/components/responses/Json'}
+        default: {$ref: '#/components/responses/Error'}
   /api/v1/admin/cluster/{change}:
     parameters:
       - $ref: '#/components/parameters/change'

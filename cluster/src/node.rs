@@ -5,6 +5,7 @@
 
 mod alerting;
 mod joining;
+mod layout;
 mod metadata;
 mod replicas;
 mod requests;
@@ -165,6 +166,7 @@ impl IngesterNode {
             self.follow_format(),
             Box::pin(self.stay_registered()),
             self.raise_format(),
+            Box::pin(self.complete_layout_changes()),
             Box::pin(tend)
         );
     }

@@ -14,7 +14,7 @@ use xxhash_rust::xxh3::Xxh3;
 use crate::{
     identity::{Form, KeyedHash},
     resolve::identity,
-    rows::{NEEDS_LABELS, REFUSED, Rows, slice},
+    rows::{NEEDS_LABELS, NO_ENTRY, REFUSED, Rows, slice},
     send::BATCH_BYTES_MAX,
     workspace::Workspace,
 };
@@ -88,7 +88,8 @@ pub(crate) struct Batcher<'a> {
 /// The series that the batches under construction send with full labels.
 #[derive(Default)]
 struct Announced {
-    refs: HashMap<u128, u32, RandomState>,
+    /// By shard and series.
+    refs: HashMap<(u32, u128), u32, RandomState>,
     new_rows: Vec<Vec<u32>>,
     canonical: Vec<u8>,
 }
@@ -146,7 +147,7 @@ impl Batcher<'_> {
                 tenant: self.tenant.as_str(),
                 write_id,
                 epoch: workspace.epochs[shard],
-                max_series: self.limits.max_active_series.div_ceil(is_open.len() as u64),
+                max_series: workspace.routes.share(self.limits.max_active_series, workspace.shards[shard]),
                 ooo_window_ms: self.limits.out_of_order_window.get_ms().unwrap_or(-1),
                 now_ms: self.now_ms,
             };
@@ -249,12 +250,12 @@ impl Batcher<'_> {
         // A batch lists each series once. Cache entries identify series, unless they are stale or differ only in the
         // delta flag.
         let flags = if self.sends_delta_ids { 0 } else { at.flags };
-        let key = if w.rows.is_void || self.sends_delta_ids {
+        let key = if w.rows.is_void || at.entry == NO_ENTRY || self.sends_delta_ids {
             identity(KeyedHash::of(Form::Canonical).hash(canonical), flags)
         } else {
             u128::from(at.entry)
         };
-        *refs.entry(key).or_insert_with(|| {
+        *refs.entry((at.shard, key)).or_insert_with(|| {
             new_rows[at.shard as usize].push(row);
             w.builders[at.shard as usize].new_series(canonical, flags)
         })

@@ -46,8 +46,9 @@ impl Sender<'_> {
         write_id: u128,
     ) -> Result<Vec<usize>, WriteError> {
         let d = self.distributor;
+        d.confirm_layout().await?;
         let mut workspace = d.take_workspace();
-        workspace.begin(self.tenant, d.shards())?;
+        workspace.begin(self.tenant, d)?;
         take_apart(self.tenant, request, &self.state, d.config().cached_series_max, &mut workspace);
         workspace.rows.delta_ids.extend(delta_ids);
         self.send(&mut workspace, Some(request), write_id).await?;
@@ -93,8 +94,8 @@ fn take_apart(
     cached_series_max: usize,
     workspace: &mut Workspace,
 ) {
-    let Workspace { rows, epochs, .. } = workspace;
-    let identities = state.cache.read(epochs, cached_series_max);
+    let Workspace { rows, epochs, period, .. } = workspace;
+    let identities = state.cache.read(*period, epochs, cached_series_max);
     rows.generation = identities.generation();
     let hash = KeyedHash::of(Form::Canonical);
     for (i, series) in request.series.iter().enumerate() {

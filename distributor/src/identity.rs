@@ -106,7 +106,8 @@ pub(crate) struct Place {
 #[derive(Debug, Default)]
 pub(crate) struct Identities {
     generation: u64,
-    shard_count: u32,
+    /// The period of the tenant's routes that the slots belong to, and its number of shards.
+    shards: (usize, usize),
     entries: Vec<Entry>,
     /// The canonical hash of each entry that is a series' first spelling, parallel to `entries`.
     canonical: Vec<u128>,
@@ -232,9 +233,9 @@ impl Identities {
     }
 
     /// Clears all slots, because their refs belong to different shards after resharding.
-    fn set_shard_count(&mut self, shard_count: u32) {
+    fn set_shards(&mut self, shards: (usize, usize)) {
         self.generation += 1;
-        self.shard_count = shard_count;
+        self.shards = shards;
         for e in &self.entries {
             e.slot.store(NO_SLOT, Relaxed);
         }
@@ -246,7 +247,7 @@ impl Identities {
         let mut old = std::mem::take(self);
         self.reservation = old.reservation.take();
         self.generation = old.generation + 1;
-        self.shard_count = old.shard_count;
+        self.shards = old.shards;
         let keeps = |i: u32| old.place(i, epochs).sent != NEEDS_LABELS;
         if (0..old.entries.len() as u32).filter(|&i| keeps(i)).count() > entries_max / 4 * 3 {
             return;
@@ -267,17 +268,23 @@ impl Identities {
 pub(crate) struct SeriesCache(RwLock<Identities>);
 
 impl SeriesCache {
-    /// Locks the cache for reading, after adjusting it to the shard count and its size limit.
-    pub(crate) fn read(&self, epochs: &Epochs, entries_max: usize) -> RwLockReadGuard<'_, Identities> {
-        let fits = |i: &Identities| i.shard_count as usize == epochs.len() && i.len() < entries_max.max(1);
+    /// Locks the cache for reading, after adjusting it to the shards of a period and its size limit.
+    pub(crate) fn read(
+        &self,
+        period: usize,
+        epochs: &Epochs,
+        entries_max: usize,
+    ) -> RwLockReadGuard<'_, Identities> {
+        let shards = (period, epochs.len());
+        let fits = |i: &Identities| i.shards == shards && i.len() < entries_max.max(1);
         let guard = self.0.read();
         if fits(&guard) {
             return guard;
         }
         drop(guard);
         let mut all = self.0.write();
-        if all.shard_count as usize != epochs.len() {
-            all.set_shard_count(epochs.len() as u32);
+        if all.shards != shards {
+            all.set_shards(shards);
         }
         if all.len() >= entries_max.max(1) {
             all.sweep(epochs, entries_max);
@@ -323,20 +330,20 @@ mod tests {
     #[test]
     fn spellings_share_a_series_and_epochs_void_refs() {
         let cache = SeriesCache::default();
-        let generation = cache.read(&[1, 1], 100).generation();
+        let generation = cache.read(0, &[1, 1], 100).generation();
         let mut all = cache.write(generation).unwrap();
         let a = all.insert(Some((11, 5)), 100, 0);
         let b = all.insert(Some((12, 6)), 100, 0);
         assert_eq!(all.insert(None, 100, 0), a);
         assert_eq!(all.insert(Some((12, 6)), 100, 0), b);
         drop(all);
-        let of = |epochs: &[u64], e: u32| cache.read(epochs, 100).place(e, epochs);
+        let of = |epochs: &[u64], e: u32| cache.read(0, epochs, 100).place(e, epochs);
         assert_eq!(of(&[1, 1], b), Place { entry: a, shard: 0, sent: NEEDS_LABELS });
         cache.record(generation, 1, [(a, 7)].into_iter());
         assert_eq!(of(&[1, 1], b).sent, 7);
         assert_eq!(of(&[2, 1], b).sent, NEEDS_LABELS);
-        assert_eq!(cache.read(&[1, 1], 100).find_raw(12, 6), Some(b));
-        assert_eq!(cache.read(&[1, 1], 100).find_raw(12, 5), None);
+        assert_eq!(cache.read(0, &[1, 1], 100).find_raw(12, 6), Some(b));
+        assert_eq!(cache.read(0, &[1, 1], 100).find_raw(12, 5), None);
         // The shard count changed, so the same epoch number may belong to another shard.
         assert_eq!(of(&[1, 1, 1], b).sent, NEEDS_LABELS);
         cache.record(generation, 1, [(a, 7)].into_iter());
@@ -347,7 +354,7 @@ mod tests {
     #[test]
     fn a_full_cache_keeps_what_the_shards_know() {
         let cache = SeriesCache::default();
-        let generation = cache.read(&[1], 8).generation();
+        let generation = cache.read(0, &[1], 8).generation();
         let mut all = cache.write(generation).unwrap();
         for i in 0..4u128 {
             all.insert(Some((i, 5)), 100 + i, 0);
@@ -355,17 +362,17 @@ mod tests {
         }
         drop(all);
         cache.record(generation, 1, [(2, 9)].into_iter());
-        let all = cache.read(&[1], 8);
+        let all = cache.read(0, &[1], 8);
         assert_eq!(all.len(), 2);
         let e = all.find_raw(1001, 5).unwrap();
         assert_eq!(all.place(e, &[1]).sent, 9);
         assert_eq!(all.find_raw(0, 5), None);
         drop(all);
         for i in 0..8u128 {
-            let generation = cache.read(&[1], 100).generation();
+            let generation = cache.read(0, &[1], 100).generation();
             let e = cache.write(generation).unwrap().insert(Some((50 + i, 5)), 500 + i, 0);
             cache.record(generation, 1, [(e, 1)].into_iter());
         }
-        assert_eq!(cache.read(&[1], 8).len(), 0);
+        assert_eq!(cache.read(0, &[1], 8).len(), 0);
     }
 }

@@ -29,6 +29,7 @@ mod outcome;
 mod profiles;
 mod rate;
 mod remote_write;
+mod reroute;
 mod resolve;
 mod routes;
 mod rows;

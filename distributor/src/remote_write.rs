@@ -140,6 +140,7 @@ impl Distributor {
         body: &[u8],
     ) -> Result<WriteSummary, WriteError> {
         let mut sender = Sender::new(self, tenant);
+        self.confirm_layout().await?;
         let (checked, _budget) = self.memory().admit(|budget| sender.check(version, body, budget)).await?;
         let Checked { mut workspace, items, parts } = checked;
         sender.take_rate(items)?;
@@ -207,9 +208,9 @@ impl Sender<'_> {
         workspace: &mut Workspace,
     ) -> Result<(), RequestError> {
         let config = self.distributor.config();
-        workspace.begin(self.tenant, self.distributor.shards())?;
+        workspace.begin(self.tenant, self.distributor)?;
         let epochs = workspace.epochs.clone();
-        let identities = self.state.cache.read(&epochs, config.cached_series_max);
+        let identities = self.state.cache.read(workspace.period, &epochs, config.cached_series_max);
         workspace.rows.generation = identities.generation();
         let context = Context {
             tenant: self.tenant.as_str(),

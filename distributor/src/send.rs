@@ -96,6 +96,7 @@ impl<'a> Sender<'a> {
         let now_ms = d.now_ms();
         d.resolve_misses(tenant, &self.state, workspace, decoded, limits);
         workspace.refuse_future(now_ms, decoded, limits);
+        let originals = d.reroute(tenant, workspace, decoded, limits)?;
         let has_deltas = decoded.is_some() && workspace.rows.series.iter().any(|row| row.flags != 0);
         let sends_delta_ids = has_deltas && d.shards().format_version() >= FormatVersion::V2;
         let batcher = Batcher { tenant, limits, decoded, write_id, now_ms, has_deltas, sends_delta_ids };
@@ -125,6 +126,7 @@ impl<'a> Sender<'a> {
             }
         }
         d.summarize(tenant, workspace, &mut self.summary);
+        workspace.remove_copies(&originals);
         Ok(())
     }
 

@@ -5,9 +5,12 @@
 
 mod sizes;
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicBool, Ordering::Relaxed},
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
 };
 
 use arrow_array::{RecordBatch, UInt64Array, cast::AsArray};
@@ -15,7 +18,7 @@ use arrow_select::take::take_record_batch;
 use bytes::Bytes;
 use futures::{StreamExt, stream};
 use sextant_model::TenantId;
-use sextant_proto::{ErrorClass, FormatVersion, ShardError, ShardId, TenantLimits, WriteError};
+use sextant_proto::{ErrorClass, FormatVersion, Routes, ShardError, ShardId, TenantLimits, WriteError};
 use sextant_tables::{ArrowError, Table, TableBatch, batch_bytes};
 
 use self::sizes::RowSizes;
@@ -57,7 +60,7 @@ pub(crate) struct TableWrite {
     tenant: TenantId,
     table: Table,
     pub limits: Arc<TenantLimits>,
-    shards: Vec<ShardId>,
+    routes: Routes,
     now_ms: i64,
     /// Holds the memory of `pieces`.
     pub budget: Budget,
@@ -77,7 +80,7 @@ impl TableWrite {
         tenant: &TenantId,
         table: Table,
         limits: Arc<TenantLimits>,
-        shards: Vec<ShardId>,
+        routes: Routes,
         now_ms: i64,
         budget: Budget,
     ) -> Self {
@@ -86,7 +89,7 @@ impl TableWrite {
             tenant: tenant.clone(),
             table,
             limits,
-            shards,
+            routes,
             now_ms,
             budget,
             pieces,
@@ -111,7 +114,7 @@ impl TableWrite {
         let limit = self.limits.max_row_size;
         let fits = |row: &usize| limit == 0 || sizes.whole(*row) as u64 <= limit;
         let too_large: Vec<usize> = (0..batch.num_rows()).filter(|row| !fits(row)).collect();
-        if let ([shard], []) = (&self.shards[..], &too_large[..]) {
+        if let (true, [shard], []) = (self.routes.is_fixed(), self.routes.shards(0), &too_large[..]) {
             return self.add_to(*shard, batch, &sizes);
         }
         let table = self.table;
@@ -121,16 +124,17 @@ impl TableWrite {
         });
         self.reject(Reason::TooLarge, too_large.len() as u64, reasons);
 
-        let shard_of = table.shard_indexes(batch, self.shards.len()).map_err(unencodable)?;
-        let mut by_shard = vec![Vec::new(); self.shards.len()];
+        let (shard_of, newest_ms) = self.routes.of_rows(table, batch).map_err(unencodable)?;
+        self.routes.check(newest_ms)?;
+        let mut by_shard = BTreeMap::<ShardId, Vec<u64>>::new();
         for row in (0..batch.num_rows()).filter(fits) {
-            by_shard[shard_of[row]].push(row as u64);
+            by_shard.entry(shard_of[row]).or_default().push(row as u64);
         }
         let copy_bytes = batch_bytes(batch);
         self.budget.charge(copy_bytes)?;
-        for (index, rows) in by_shard.into_iter().enumerate().filter(|(_, rows)| !rows.is_empty()) {
+        for (shard, rows) in by_shard {
             let rows = take_record_batch(batch, &UInt64Array::from(rows)).map_err(unencodable)?;
-            self.add_to(self.shards[index], &rows, &RowSizes::of(&rows))?;
+            self.add_to(shard, &rows, &RowSizes::of(&rows))?;
         }
         self.budget.release(copy_bytes);
         Ok(())
@@ -195,7 +199,10 @@ impl Distributor {
             let mut write = self.table_write(tenant, table, budget)?;
             encode(&mut write).map(|()| write)
         };
-        let result = async { self.send_rows(self.admit(attempt).await?.0).await };
+        let result = async {
+            self.confirm_layout().await?;
+            self.send_rows(self.admit(attempt).await?.0).await
+        };
         self.counted(tenant, result.await)
     }
 
@@ -206,8 +213,8 @@ impl Distributor {
         table: Table,
         budget: &Budget,
     ) -> Result<TableWrite, WriteError> {
-        let shards: Vec<ShardId> = self.shards().shards_of(tenant).collect();
-        if shards.is_empty() {
+        let routes = self.shards().routes_of(tenant);
+        if routes.shards(0).is_empty() {
             return Err(RequestError::NoShards.into());
         }
         if self.shards().format_version() < FormatVersion::V2 {
@@ -215,7 +222,7 @@ impl Distributor {
                 format!("{} cannot be stored until all ingesters are upgraded; retry later", table.name());
             return Err(WriteError::new(ErrorClass::Unavailable, reason));
         }
-        Ok(TableWrite::new(tenant, table, self.limits_of(tenant), shards, self.now_ms(), budget.clone()))
+        Ok(TableWrite::new(tenant, table, self.limits_of(tenant), routes, self.now_ms(), budget.clone()))
     }
 
     async fn send_rows(&self, mut write: TableWrite) -> Result<TableWriteSummary, WriteError> {

@@ -1,12 +1,10 @@
 //! The pooled buffers of one request, and access to its series' labels.
 
-use std::sync::Arc;
-
 use sextant_model::TenantId;
-use sextant_proto::{ShardClient, ShardId, TenantLimits, WriteBatchBuilder, WriteError, WriteRequest};
+use sextant_proto::{Routes, ShardId, TenantLimits, WriteBatchBuilder, WriteError, WriteRequest};
 
 use crate::{
-    RequestError,
+    Distributor, RequestError,
     canonical::{Pairs, canonicalise, pairs_of, show_pairs},
     memory::{Budget, CacheReservation},
     remote_write::pairs_of_fields,
@@ -23,7 +21,10 @@ pub(crate) struct Workspace {
     /// The length of the body in `raw`.
     pub size: usize,
     pub rows: Rows,
-    /// The tenant's shards. Elsewhere in the workspace, a shard is an index into this list.
+    pub routes: Routes,
+    /// The current period of `routes`.
+    pub period: usize,
+    /// That period's shards, then others that the request needs. Elsewhere in the workspace, a shard is an index into this list.
     pub shards: Vec<ShardId>,
     /// The shards' epochs at the start of the request, updated when a shard reports a newer one.
     pub epochs: Vec<u64>,
@@ -37,17 +38,16 @@ pub(crate) struct Workspace {
 
 impl Workspace {
     /// Empties the workspace for a new request.
-    pub(crate) fn begin(
-        &mut self,
-        tenant: &TenantId,
-        shards: &Arc<dyn ShardClient>,
-    ) -> Result<(), RequestError> {
+    pub(crate) fn begin(&mut self, tenant: &TenantId, distributor: &Distributor) -> Result<(), RequestError> {
+        let shards = distributor.shards();
         self.rows.clear();
         self.builders.iter_mut().for_each(WriteBatchBuilder::clear);
         self.refused = [0; 3];
         self.epochs.clear();
         self.shards.clear();
-        self.shards.extend(shards.shards_of(tenant));
+        self.routes = shards.routes_of(tenant);
+        self.period = self.routes.period(distributor.now_ms());
+        self.shards.extend(self.routes.shards(self.period));
         self.epochs.extend(self.shards.iter().map(|s| shards.epoch(*s)));
         // Series cannot be routed until the shard count is known.
         if self.epochs.is_empty() { Err(RequestError::NoShards) } else { Ok(()) }

@@ -44,8 +44,9 @@ pub(crate) async fn count(
         }
     })
     .await?;
-    if step.from > 0 {
-        step.read_old(graph.traces(), &graph.times(), |batch| {
+    let (traces, times) = (graph.traces(), graph.times());
+    for step in step.with_same_traces(&times, &checkpoint.cursors)? {
+        step.read_old(traces.clone(), &times, |batch| {
             let spans = Spans::new(batch);
             for row in spans.rows(step.from) {
                 graph.add_old(spans.span(row), spans.service(row));

@@ -136,6 +136,8 @@ impl Draft<'_> {
         cached: &mut Option<TableView>,
     ) -> Result<()> {
         let (source, table) = (&context.source, spans::table());
+        // A view keeps the error if it could not confirm the shard layout.
+        cached.take_if(|view| view.shards().is_err());
         let mut attempts = 0;
         loop {
             let view = match &mut *cached {
@@ -162,6 +164,8 @@ impl Draft<'_> {
             self.checkpoint.to_mut();
         } else if step.may_have_spans() {
             let mut next = Checkpoint::clone(&self.checkpoint);
+            // A trace may have spans in shards that this round has already advanced.
+            next.cursors.extend(self.cursors.iter().copied());
             let spans = count(&step, &mut next, self.time, &context.limits.of(&view.tenant)).await?;
             self.spans += spans;
             self.checkpoint = Cow::Owned(next);

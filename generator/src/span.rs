@@ -21,7 +21,9 @@ const SHARED_KEY: &str = "zipkin.shared";
 const COUNTED_KEY: &str = "sextant.metrics.counted";
 
 /// The index of the trace id in [`Spans::columns`].
-pub(crate) const TRACE_ID: usize = 1;
+const TRACE_ID: usize = 1;
+/// The number of leading [`Spans::columns`] that determine a span's shard.
+pub(crate) const ROUTING_WIDTH: usize = 5;
 /// The number of [`Spans::columns`].
 const WIDTH: usize = 10;
 

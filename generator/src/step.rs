@@ -11,7 +11,7 @@ use sextant_tables::{Column, Keys, Selection};
 
 use crate::{
     error::Result,
-    span::{Details, Spans, TRACE_ID},
+    span::{Details, ROUTING_WIDTH, Spans},
 };
 
 const BATCH_BYTES: usize = 16 << 20;
@@ -43,6 +43,33 @@ impl<'a> Step<'a> {
         Ok(step)
     }
 
+    /// Empty steps at the cursors of the shards that may have spans of this step's traces in `times`, this shard included.
+    pub(crate) fn with_same_traces(
+        &self,
+        times: &[RangeInclusive<i64>],
+        cursors: &BTreeMap<u32, u64>,
+    ) -> Result<Vec<Self>> {
+        let (Some(first), Some(last)) = (times.first(), times.last()) else { return Ok(Vec::new()) };
+        let [start_ms, end_ms] = [first.start(), last.end()].map(|ns| ns.div_euclid(1_000_000));
+        let routes = self.view.routes()?;
+        // Within one period, a trace has one shard.
+        let is_divided = routes.period(start_ms) != routes.period(end_ms);
+        let mut shards = if is_divided { routes.during(start_ms..=end_ms) } else { Vec::new() };
+        shards.retain(|shard| *shard != self.shard);
+        let step = |shard: ShardId| {
+            let from = cursors.get(&shard.0).copied().filter(|from| *from > 0)?;
+            Some(Self {
+                view: self.view,
+                shard,
+                from,
+                to: from,
+                is_partial: false,
+                recent: TableRows::default(),
+            })
+        };
+        Ok(shards.into_iter().chain([self.shard]).filter_map(step).collect())
+    }
+
     fn selection(&self) -> Selection {
         Selection { after_position: self.from, ..Selection::default() }
     }
@@ -70,7 +97,7 @@ impl<'a> Step<'a> {
         }
         // The number of spans at each of the lowest positions. One position is never split.
         let (mut counts, mut rows, mut limit) = (BTreeMap::<u64, u64>::new(), 0, None);
-        let columns = &Spans::columns()[..=TRACE_ID];
+        let columns = &Spans::columns()[..ROUTING_WIDTH];
         for (block, range) in &blocks {
             if limit.is_some_and(|limit| range.from > limit) {
                 break;
@@ -150,9 +177,8 @@ impl<'a> Step<'a> {
 
     /// The rows of a merged block that the distributor sent to this shard. The positions of others belong to other WALs.
     fn own_rows(&self, batch: &RecordBatch) -> Result<RecordBatch> {
-        let shards = self.view.shards()?;
-        let indexes = self.view.table.shard_indexes(batch, shards.len())?;
-        let own: BooleanArray = indexes.into_iter().map(|index| shards[index] == self.shard).collect();
+        let (shards, _) = self.view.routes()?.of_rows(self.view.table, batch)?;
+        let own: BooleanArray = shards.into_iter().map(|shard| shard == self.shard).collect();
         Ok(filter_record_batch(batch, &own)?)
     }
 }

@@ -9,9 +9,8 @@ use sextant_replication::{FaultHook, GroupOptions, StoreOptions, SyncMode};
 pub struct IngesterConfig {
     /// The data directory. The WAL is in its `log` subdirectory.
     pub data_dir: PathBuf,
-    /// `ingester.shards`: the number of Raft groups that series are spread over. Fixed when the data directory is first
-    /// used, because a series' shard is derived from its labels and this number. Default 1: one shard handles millions
-    /// of samples per second.
+    /// `ingester.shards`: the number of Raft groups that series are spread over. Raising it adds shards to a single
+    /// process. Default 1: one shard handles millions of samples per second.
     pub shards: u32,
     /// `ingester.wal_sync` and `ingester.log_sync_interval`: when a write is acknowledged. Default: once it is on disk.
     pub log_sync: SyncMode,

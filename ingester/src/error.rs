@@ -16,9 +16,9 @@ use crate::shard::Shard;
 /// The ingester failed to start. Requires operator action.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
-    /// The shard count is fixed when a data directory is first used.
+    /// The shard count cannot be lowered.
     #[error(
-        "{file} was created with ingester.shards={found}; it cannot be opened with ingester.shards={configured}"
+        "{file} was created with ingester.shards={found}; it cannot be opened with ingester.shards={configured}, because shards can only be added"
     )]
     ShardsChanged {
         /// The file that stores the shard count.

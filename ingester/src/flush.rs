@@ -70,6 +70,8 @@ pub(crate) struct Flusher {
     pub(crate) progress: Notify,
     /// The format version that all members support.
     pub(crate) format: AtomicU32,
+    /// The number of shards on all nodes.
+    pub(crate) shard_count: AtomicU32,
     pub(crate) adopt_bucket: AtomicBool,
     /// Set if this process must be the only writer of the bucket.
     pub(crate) owner: OnceLock<Owner>,
@@ -111,7 +113,7 @@ impl Flusher {
     /// followers', so each shard gets an equal share.
     fn memory_scope(&self, shard: &Shard) -> (Vec<Arc<Shard>>, usize) {
         let (mut shards, mut max) = (self.shards.all(), self.config.head_memory_max);
-        if shards.len() < self.config.shards as usize {
+        if shards.len() < self.shard_count.load(Ordering::Acquire) as usize {
             max /= shards.len().max(1);
             shards.retain(|s| s.id == shard.id);
         }

@@ -105,7 +105,7 @@ pub enum Applied {
     Deleted(Result<DeleteOutcome, ShardError>),
     /// Generations up to a position were released.
     Flushed,
-    /// The position base was set, or a run started.
+    /// The position base was set, a run started, or a layout version was recorded.
     Begun,
     /// This version does not recognize the payload, and ignored it.
     Unknown,
@@ -238,6 +238,11 @@ impl Head {
                     self.history.write().start_run(format, position, run);
                     Applied::Begun
                 }
+                Some(Control::Layout(version)) => {
+                    let mut history = self.history.write();
+                    history.layout = history.layout.max(version);
+                    Applied::Begun
+                }
                 Some(Control::SealPartition(key)) => self.seal(position, index, Some(key), None),
                 Some(Control::Release(end)) => self.release_one(end),
                 Some(Control::Rebase { after, run }) => self.rebase(after.max(position), index, run),
@@ -257,6 +262,11 @@ impl Head {
     /// The format version that the WAL has switched to. Entries are applied by the rules of that version.
     pub(crate) fn format(&self) -> FormatVersion {
         self.history.read().format
+    }
+
+    /// The newest version of the shard layout that the WAL has recorded.
+    pub(crate) fn layout_version(&self) -> u64 {
+        self.history.read().layout
     }
 
     /// Whether the WAL has never held a row.
@@ -319,6 +329,13 @@ impl Head {
         let generations = self.generations.read();
         let sealed: usize = generations.sealed.iter().map(|g| g.memory()).sum();
         sealed + generations.active.memory() + self.state_memory()
+    }
+
+    /// Like [`Head::memory`], in a time that does not depend on the number of tenants. Read caches count as at its last call.
+    pub(crate) fn memory_estimate(&self) -> usize {
+        let generations = self.generations.read();
+        let all = generations.sealed.iter().chain([&generations.active]);
+        all.map(|g| g.memory_estimate()).sum::<usize>() + self.state_memory()
     }
 
     /// The part of [`Head::memory`] that no flush frees.

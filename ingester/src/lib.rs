@@ -20,6 +20,7 @@ mod config;
 mod error;
 mod fencing;
 mod flush;
+mod growth;
 pub mod head;
 mod local;
 mod machine;

@@ -1,15 +1,18 @@
 //! Exposes the node's shards: over the network as [`LocalShards`], and as a [`ShardClient`] in a process that holds all
 //! of them.
 
-use std::{ops::Range, sync::Arc};
+use std::{
+    ops::Range,
+    sync::{Arc, atomic::Ordering},
+};
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use sextant_model::{Labels, SeriesSet, TenantId};
 use sextant_proto::{
     AppendOutcome, DeleteOutcome, DeleteRequest, ExemplarSeries, FormatVersion, HeadSelection, LogPart,
-    LogSelect, LogStreamStats, MetadataEntry, SelectRequest, ShardClient, ShardError, ShardId, ShardStats,
-    TableRows, TableScan,
+    LogSelect, LogStreamStats, MetadataEntry, Routes, SelectRequest, ShardClient, ShardError, ShardId,
+    ShardStats, TableRows, TableScan, TenantShards,
     rpc::{LocalError, LocalShards},
 };
 use sextant_replication::ProposeError;
@@ -18,7 +21,7 @@ use sextant_tables::Table;
 use crate::{
     Ingester, IngesterMetrics,
     error::{refused, unready},
-    head::{Applied, Command, Head, encode_delete, encode_delete_rows, is_known, partition_of},
+    head::{Applied, Command, Control, Head, encode_delete, encode_delete_rows, is_known, partition_of},
     metrics::add,
     shard::Shard,
 };
@@ -162,8 +165,24 @@ impl LocalShards for Ingester {
         let held = self.shard(shard)?;
         // Unlike the head's own position, this never names an entry that is applied in part.
         let position = held.head().base().saturating_add(held.group.last_applied());
-        let batches = self.read(shard, move |head| head.scan_table(&scan)).await?;
+        // Rulers and generators poll every tenant, and most have no such rows. Waking another thread would cost more than the scan.
+        let batches = match held.head().has_rows(&scan) {
+            true => self.read(shard, move |head| head.scan_table(&scan)).await?,
+            false => held.head().scan_table(&scan)?,
+        };
         Ok(TableRows { batches, position, memory: None })
+    }
+
+    async fn record_layout(&self, shard: ShardId, version: u64) -> Result<u64, LocalError> {
+        // Even a fenced shard knows the version.
+        let shard = self.flusher.shards.get(shard).ok_or(LocalError::NotHere)?;
+        shard.group.read_barrier().await.map_err(|e| unready(&shard, e))?;
+        if shard.head().layout_version() < version {
+            let entry = Control::Layout(version).encode();
+            self.prepare(&shard, &entry).await?;
+            shard.group.propose_alone(entry).await.map_err(|e| refused(&shard, e))?;
+        }
+        Ok(shard.head().layout_version())
     }
 
     async fn ready_to_read(&self, shard: ShardId) -> Result<(), LocalError> {
@@ -250,7 +269,15 @@ impl LocalShards for Ingester {
 #[async_trait]
 impl ShardClient for Ingester {
     fn shard_count(&self) -> u32 {
-        self.flusher.config.shards
+        self.flusher.shard_count.load(Ordering::Acquire)
+    }
+
+    fn shards_of(&self, tenant: &TenantId) -> TenantShards {
+        self.layout.read().shards_of(tenant)
+    }
+
+    fn routes_of(&self, tenant: &TenantId) -> Routes {
+        self.layout.read().routes_of(tenant)
     }
 
     fn format_version(&self) -> FormatVersion {

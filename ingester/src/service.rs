@@ -9,9 +9,9 @@ use std::{
     time::{Duration, Instant},
 };
 
-use parking_lot::Mutex;
+use parking_lot::{Mutex, RwLock};
 use sextant_proto::{
-    FormatVersion, ShardId,
+    FormatVersion, Layout, ShardId,
     memory::{self, MemoryUse},
     metrics::{Metrics, append_text},
 };
@@ -26,9 +26,10 @@ use tokio::{
 use crate::{
     FlushError, IngesterConfig, IngesterMetrics, OpenError, ShardStateMachine,
     flush::Flusher,
+    growth,
     head::Head,
     owner::Owner,
-    shard::{Shard, Shards, check_shard_count},
+    shard::{Shard, Shards, initial_shard_count},
 };
 
 /// The node id of a standalone process.
@@ -46,6 +47,9 @@ pub struct Ingester {
     pub(crate) flusher: Arc<Flusher>,
     pub(crate) metrics: Arc<IngesterMetrics>,
     pub(crate) memory_max: usize,
+    /// Only a single process uses these; a cluster has its layout in the metadata.
+    pub(crate) layout: RwLock<Layout>,
+    pub(crate) changing_layout: tokio::sync::Mutex<()>,
     node: NodeId,
     /// Flush tasks by shard.
     tasks: Mutex<Vec<(ShardId, JoinHandle<()>)>>,
@@ -87,9 +91,11 @@ impl Ingester {
         if config.shards == 0 {
             return Err(OpenError::NoShards);
         }
-        check_shard_count(&config.data_dir, config.shards)?;
-        let shards = config.shards;
+        let layout = growth::load(&config.data_dir, initial_shard_count(&config.data_dir, config.shards)?)?;
+        let shards = layout.requested_shards().max(config.shards);
         let ingester = Self::open_node(config, ALONE, manifests).await?;
+        *ingester.layout.write() = layout;
+        ingester.set_shard_count(shards);
         ingester.set_format_version(FormatVersion::CURRENT);
         set_up(&ingester.flusher)?;
         if let Err(error) = ingester.open_all_shards().await {
@@ -104,7 +110,8 @@ impl Ingester {
 
     async fn open_all_shards(&self) -> Result<(), OpenError> {
         let Flusher { config, shards, .. } = &*self.flusher;
-        for id in 0..config.shards {
+        let count = self.layout.read().requested_shards();
+        for id in 0..count {
             let shard = self.opened(ShardId(id), config.group.clone()).await?;
             shards.insert(shard.clone());
             self.flusher.begin_positions(&shard).await?;
@@ -119,7 +126,7 @@ impl Ingester {
             }
         }
         shards.all().into_iter().for_each(|shard| self.start(shard));
-        Ok(())
+        self.resume_growth().await
     }
 
     /// Allows a format that every member of the cluster supports. The version never decreases.
@@ -154,7 +161,7 @@ impl Ingester {
         let log = tokio::task::spawn_blocking(move || Wal::open(options)).await??;
         let metrics = Arc::new(IngesterMetrics::default());
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
-        let memory_max = config.head_memory_max;
+        let (memory_max, shards) = (config.head_memory_max, config.shards);
         let flusher = Arc::new(Flusher {
             config,
             log: log.clone(),
@@ -165,11 +172,23 @@ impl Ingester {
             writers: Semaphore::new((cores / 2).max(1)),
             progress: Notify::new(),
             format: FormatVersion::V1.0.into(),
+            shard_count: shards.into(),
             adopt_bucket: false.into(),
             owner: Default::default(),
         });
-        let tasks = Mutex::default();
-        Ok(Arc::new(Self { log, flusher, metrics, memory_max, node, tasks, owner_task: Mutex::default() }))
+        let layout = RwLock::new(Layout::of_single_process(shards));
+        let (changing_layout, tasks, owner_task) = Default::default();
+        Ok(Arc::new(Self {
+            log,
+            flusher,
+            metrics,
+            memory_max,
+            layout,
+            changing_layout,
+            node,
+            tasks,
+            owner_task,
+        }))
     }
 
     /// Opens a shard's Raft group, replays its WAL, and flushes it whenever this node is the leader. Fails if the shard
@@ -226,7 +245,7 @@ impl Ingester {
     }
 
     async fn opened(&self, id: ShardId, options: GroupOptions) -> Result<Arc<Shard>, OpenError> {
-        let share = self.memory_max / 2 / self.flusher.config.shards.max(1) as usize;
+        let share = self.memory_max / 2 / self.flusher.shard_count.load(Ordering::Acquire).max(1) as usize;
         let head = Head::retaining(share.min(REPLAY_RETAIN_BYTES));
         Shard::open(&self.log, id, self.node, options, head).await
     }

@@ -129,29 +129,38 @@ impl Shards {
     }
 }
 
-/// Checks that the data directory was created with this number of shards, and records the number if it is new.
-pub(crate) fn check_shard_count(data_dir: &Path, shards: u32) -> Result<(), OpenError> {
-    let file = data_dir.join("ingester.shards");
+/// The number of shards that the data directory was created with, which `shards` must not be below. Records `shards` if it is new.
+pub(crate) fn initial_shard_count(data_dir: &Path, shards: u32) -> Result<u32, OpenError> {
+    const FILE: &str = "ingester.shards";
+    let file = data_dir.join(FILE);
     let io = |source| OpenError::Io { file: file.clone(), source };
-    // The first release skips unknown WAL entries. It compares this text with its shard count, so the note makes it refuse to start.
-    let content = format!("{shards} (WAL format 2: needs a newer Sextant)\n");
-    match std::fs::read_to_string(&file) {
-        Ok(text) if text == content => return Ok(()),
+    let (text, initial) = match std::fs::read_to_string(&file) {
         Ok(text) => {
             let found = text.split_whitespace().next().unwrap_or_default().to_owned();
-            if found != shards.to_string() {
-                return Err(OpenError::ShardsChanged { file, found, configured: shards });
+            match found.parse() {
+                Ok(initial) if (1..=shards).contains(&initial) => (text, initial),
+                _ => return Err(OpenError::ShardsChanged { file, found, configured: shards }),
             }
         }
         Err(e) if e.kind() == std::io::ErrorKind::NotFound => {
-            std::fs::create_dir_all(data_dir).map_err(io)?
+            std::fs::create_dir_all(data_dir).map_err(io)?;
+            (String::new(), shards)
         }
         Err(e) => return Err(io(e)),
+    };
+    // The first release skips unknown WAL entries. It compares this text with its shard count, so the note makes it refuse to start.
+    let content = format!("{initial} (WAL format 2: needs a newer Sextant)\n");
+    if text != content {
+        replace_file(data_dir, FILE, content.as_bytes()).map_err(io)?;
     }
-    // Write a temporary file and rename it, so that a crash leaves no partial file.
-    let aside = data_dir.join("ingester.shards.new");
-    std::fs::write(&aside, content).map_err(io)?;
-    std::fs::File::open(&aside).and_then(|f| f.sync_all()).map_err(io)?;
-    std::fs::rename(&aside, &file).map_err(io)?;
-    std::fs::File::open(data_dir).and_then(|d| d.sync_all()).map_err(io)
+    Ok(initial)
+}
+
+/// Writes a temporary file and renames it, so that a crash leaves no partial file.
+pub(crate) fn replace_file(dir: &Path, name: &str, content: &[u8]) -> std::io::Result<()> {
+    let aside = dir.join(format!("{name}.new"));
+    std::fs::write(&aside, content)?;
+    std::fs::File::open(&aside)?.sync_all()?;
+    std::fs::rename(&aside, dir.join(name))?;
+    std::fs::File::open(dir)?.sync_all()
 }

@@ -15,7 +15,7 @@ pub const KEYS: &[Key] = &[
         "ingester.shards",
         Kind::Integer,
         "1",
-        "Number of shards (Raft groups). Fixed when a data directory is first used or a cluster is created.",
+        "Number of shards (Raft groups). Raising it adds shards to a single process. A cluster reads it when it is created, and grows by `sextant shards grow`.",
     ),
     Key::new(
         "ingester.wal_sync",

@@ -5,6 +5,7 @@ mod alerting;
 mod answers;
 mod clients;
 mod faults;
+mod growth;
 mod inject;
 mod ledger;
 mod logs;
@@ -185,13 +186,17 @@ fn under_faults(
             scope.spawn(|| run.flush(args.flush_every));
         }
         let faults = scope.spawn(|| injector.run(schedule, run.began, &run.stop));
+        let grow = || growth::run(run, &args.tenant, args.duration + args.settle);
+        let growth = args.faults.contains(&Kind::Grow).then(|| scope.spawn(grow));
         let outage = || Duration::from_millis(run.counts.longest_read_outage_ms.load(Relaxed));
         let too_few = || run.counts.reads.load(Relaxed) < args.reads_min && outage() < args.retry_for;
         while run.began.elapsed() < args.duration || too_few() {
             std::thread::sleep(Duration::from_millis(50));
         }
+        let grown = growth.map(|thread| thread.join()).transpose();
         run.stop.store(true, Relaxed);
-        let happened = faults.join();
+        let happened =
+            faults.join().and_then(|events| Ok(events.into_iter().chain(grown?).collect::<Vec<_>>()));
         // Heal first, so that no thread stays blocked on a stopped process.
         injector.heal();
         for writer in writers {

@@ -32,6 +32,8 @@ enum Command {
     Sql(Box<metrics::sql::Args>),
     /// Fill a sextant's head without flushing and report the memory per series.
     HeadMemory(metrics::head_memory::Args),
+    /// Compare the CPU per sample of one tenant with that of many.
+    ActiveTenants(metrics::active_tenants::Args),
     /// Start clusters, send them the `metrics` stream, and compare their cost with a single process.
     Cluster(Box<metrics::cost::Args>),
     /// Write a deterministic stream of log lines to a directory, as push requests or as text.
@@ -53,6 +55,7 @@ fn main() -> Result<()> {
         Command::Metrics(args) => metrics::run(&args),
         Command::Sql(args) => metrics::sql::run(&args),
         Command::HeadMemory(args) => metrics::head_memory::run(&args),
+        Command::ActiveTenants(args) => metrics::active_tenants::run(&args),
         Command::Cluster(args) => metrics::cost::run(&args),
         Command::GenerateLogs(args) => logs::generate(&args),
         Command::Logs(args) => logs::run(&args),

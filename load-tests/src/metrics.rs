@@ -1,5 +1,6 @@
 //! The metrics benchmark: generator, replay, queries, table.
 
+pub mod active_tenants;
 pub mod cost;
 mod generator;
 pub mod head_memory;

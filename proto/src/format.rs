@@ -7,7 +7,7 @@ pub struct FormatVersion(pub u32);
 impl FormatVersion {
     /// The first release, whose members report no version.
     pub const V1: Self = Self(1);
-    /// Adds WAL history, seals of one tenant and signal, delta intervals, log row ids, tables and the alerting state.
+    /// Adds WAL history, seals of one tenant and signal, delta intervals, log row ids, tables, shard growth and the alerting state.
     pub const V2: Self = Self(2);
     /// The newest version that this build supports.
     pub const CURRENT: Self = Self::V2;

@@ -8,6 +8,8 @@ mod format;
 #[cfg(all(feature = "limits", feature = "rpc"))]
 #[doc(hidden)]
 pub mod fuzz;
+#[cfg(feature = "rpc")]
+mod layout;
 #[cfg(feature = "limits")]
 mod limits;
 mod log_batch;
@@ -26,6 +28,7 @@ mod query_client;
 pub mod remote_read;
 pub mod remote_write;
 mod roles;
+mod routes;
 #[cfg(feature = "rpc")]
 pub mod rpc;
 mod status;
@@ -36,6 +39,8 @@ mod write;
 mod write_batch;
 
 pub use format::FormatVersion;
+#[cfg(feature = "rpc")]
+pub use layout::{Layout, LayoutChange, LayoutStatus};
 #[cfg(feature = "limits")]
 pub use limits::{
     LimitDuration, Limits, LimitsError, LimitsHandle, StreamRetention, StreamSelector, TenantLimits,
@@ -50,6 +55,7 @@ pub use roles::{
     MetadataEntry, OutlinePiece, Refusal, RefusalKind, SelectLimits, SelectRequest, ShardClient, ShardError,
     ShardId, ShardStats, WriteSink, outline_of, slice_selection,
 };
+pub use routes::Routes;
 pub use status::{ErrorClass, with_causes};
 #[cfg(feature = "tables")]
 pub use table_scan::{TableRows, TableScan};

@@ -7,8 +7,8 @@ use bytes::Bytes;
 use sextant_model::{Exemplar, Labels, Matcher, MetricMetadata, SeriesSet, TenantId};
 
 use crate::{
-    ErrorClass, FormatVersion, LogPart, LogSelect, LogStreamStats, TenantShards, WriteError, WriteRequest,
-    WriteSummary,
+    ErrorClass, FormatVersion, LogPart, LogSelect, LogStreamStats, Routes, TenantShards, WriteError,
+    WriteRequest, WriteSummary,
 };
 
 /// A shard: one Raft group of ingesters.
@@ -343,10 +343,21 @@ pub trait ShardClient: Send + Sync + 'static {
     /// The number of shards.
     fn shard_count(&self) -> u32;
 
-    /// The shards that hold a tenant's rows. Always the same ones in the same order, so that a series stays in its shard.
+    /// Every shard that may hold a tenant's rows: those to read and to delete from. See [`Self::confirm_layout`].
     fn shards_of(&self, tenant: &TenantId) -> TenantShards {
         let _ = tenant;
         TenantShards::all(self.shard_count())
+    }
+
+    /// The shards that take a tenant's rows. See [`Self::confirm_layout`].
+    fn routes_of(&self, tenant: &TenantId) -> Routes {
+        Routes::fixed(self.shards_of(tenant))
+    }
+
+    /// Returns once [`Self::shards_of`] covers every write that was acknowledged before the call, and [`Self::routes_of`] is valid
+    /// for every row that was received before it. Most calls make no request.
+    async fn confirm_layout(&self) -> Result<(), ShardError> {
+        Ok(())
     }
 
     /// The newest format that every member of the cluster supports. It never decreases.

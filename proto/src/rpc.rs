@@ -23,8 +23,8 @@ mod share;
 pub(crate) mod wire;
 
 pub use client::{
-    CONNECTION_WINDOW_BYTES, Connect, FRAME_BYTES, FixedPlacement, Placement, PlacementView, RemoteOptions,
-    RemoteShards, Replica, STREAM_WINDOW_BYTES, ShardPlacement, endpoint, plain_connect,
+    CONNECTION_WINDOW_BYTES, Connect, FRAME_BYTES, FixedPlacement, LAYOUT_LEASE, Placement, PlacementView,
+    RemoteOptions, RemoteShards, Replica, STREAM_WINDOW_BYTES, ShardPlacement, endpoint, plain_connect,
 };
 pub use ending::Ending;
 pub use frame::{Frame, FrameCodec};
@@ -81,6 +81,7 @@ pub(crate) const NO_SUCH_METHOD: &str = "no such method";
 pub(crate) enum Method {
     Append,
     Delete,
+    Layout,
     Select,
     Find,
     Series,
@@ -99,9 +100,10 @@ pub(crate) enum Method {
 }
 
 impl Method {
-    pub(crate) const ALL: [Self; 17] = [
+    pub(crate) const ALL: [Self; 18] = [
         Self::Append,
         Self::Delete,
+        Self::Layout,
         Self::Select,
         Self::Find,
         Self::Series,
@@ -124,6 +126,7 @@ impl Method {
         match self {
             Self::Append => ("/sextant.v1.Shards/Append", "append"),
             Self::Delete => ("/sextant.v1.Shards/Delete", "delete"),
+            Self::Layout => ("/sextant.v1.Shards/Layout", "layout"),
             Self::Select => ("/sextant.v1.Shards/Select", "select"),
             Self::Find => ("/sextant.v1.Shards/Find", "find"),
             Self::Series => ("/sextant.v1.Shards/Series", "series"),
@@ -156,6 +159,6 @@ impl Method {
 
     /// Whether the response is a single message.
     pub(crate) const fn is_unary(self) -> bool {
-        matches!(self, Self::Append | Self::Delete | Self::DeleteRows)
+        matches!(self, Self::Append | Self::Delete | Self::DeleteRows | Self::Layout)
     }
 }

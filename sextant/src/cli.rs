@@ -87,6 +87,7 @@ fn command() -> Command {
     command = command.subcommand(Command::new(DEMO).about(demo));
     command = command.subcommand(sextant_agent::cli::command(AGENT));
     command = command.subcommand(operate::status_command()).subcommand(operate::changes_command());
+    command = command.subcommand(operate::shards::command());
     command = command.subcommand(sextant_rule_tools::command());
     let reference = |name, about| Command::new(name).about(about).hide(true);
     command

@@ -7,11 +7,12 @@ use std::{net::SocketAddr, path::Path, sync::Arc, time::Duration};
 use anyhow::{Context, Result, bail};
 use sextant_cluster::{
     ClusterClient, ClusterService, Discovery, Identity, IngesterNode, NodeOptions, Presence, RemoteAdmin,
-    RemoteAlerting, cluster_id, status,
+    RemoteAlerting, cluster_id, layout, status,
 };
 use sextant_config::Config;
 use sextant_ingester::Ingester;
 use sextant_proto::{
+    LayoutChange, LayoutStatus, WriteError,
     memory::{self, MemoryUse},
     metrics::Metrics,
     rpc::{self, Connect, FRAME_BYTES, RemoteOptions, RemoteShards, ShardServer},
@@ -364,6 +365,17 @@ impl Cluster {
     /// Members, shards, leaders, lag, moves and format versions.
     pub async fn status(&self) -> status::Report {
         status::Report::collect(&self.discovery, &self.client).await
+    }
+
+    /// The shard layout, once it is known.
+    pub fn layout_status(&self) -> Option<LayoutStatus> {
+        let state = self.discovery.state();
+        state.cluster.and(layout::of(&state).ok()).map(|layout| layout.status())
+    }
+
+    /// Requests a change of the shard layout.
+    pub async fn change_layout(&self, change: &LayoutChange, delay: Duration) -> Result<(), WriteError> {
+        layout::request(&self.discovery, &self.client, change, delay).await
     }
 
     /// Changes the lifecycle state of a member, identified by name or id.

@@ -8,6 +8,7 @@ mod operations;
 mod origins;
 mod prefix;
 mod session;
+mod shards;
 mod unread;
 pub mod usage;
 

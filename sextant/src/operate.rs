@@ -1,5 +1,7 @@
 //! Operator commands for a running cluster, sent to the HTTP API of any of its processes.
 
+pub mod shards;
+
 use std::{fmt::Write, path::PathBuf};
 
 use anyhow::{Context, Result, bail};
@@ -29,6 +31,13 @@ pub enum Operation {
         target: Target,
         /// Print the full status as JSON.
         json: bool,
+    },
+    /// `sextant shards show|grow|widen`.
+    Shards {
+        /// The process to contact.
+        target: Target,
+        /// The query string that requests a change.
+        change: Option<String>,
     },
     /// `sextant changes`.
     Changes {
@@ -103,6 +112,7 @@ fn target(matches: &ArgMatches) -> Target {
 pub fn operation(name: &str, matches: &ArgMatches) -> Option<Operation> {
     match name {
         "status" => Some(Operation::Status { target: target(matches), json: matches.get_flag("json") }),
+        "shards" => shards::operation(matches),
         "changes" => {
             let target = Target { tenant: matches.get_one("tenant").cloned(), ..target(matches) };
             Some(Operation::Changes { target, search: Search::new(matches) })
@@ -128,11 +138,14 @@ pub fn run(operation: Operation) -> Result<String> {
                 if json {
                     return Ok(format!("{}\n", serde_json::to_string_pretty(&report)?));
                 }
+                let layout = report.layout.iter().map(shards::describe);
                 let left = report.left.iter().map(|name| format!("left: {name}\n"));
                 let format = report.format.iter().map(|format| format!("{format}\n"));
                 let problems = report.problems.iter().map(|problem| format!("problem: {problem}\n"));
-                Ok(table(&report.status) + &left.chain(format).chain(problems).collect::<String>())
+                Ok(table(&report.status)
+                    + &layout.chain(left).chain(format).chain(problems).collect::<String>())
             }
+            Operation::Shards { target, change } => shards::run(&target, change.as_deref()).await,
             Operation::Changes { target, search } => {
                 search.output(&ask(&target, reqwest::Method::GET, &search.path()?).await?)
             }

@@ -105,14 +105,8 @@ impl Overview {
 
     async fn tenant(&self, tenant: &TenantId) -> Result<Value> {
         let manifest = self.manifests.load(tenant).await?;
-        let (mut series, mut samples) = (0, 0);
-        let shards = self.shards.client();
-        for shard in shards.shards_of(tenant) {
-            let after = manifest.covered.get(&shard.0).copied().unwrap_or(0);
-            let stats = shards.stats(shard, tenant.clone(), after).await?;
-            series += stats.series;
-            samples += stats.samples;
-        }
+        let (series, stats) = self.shards.head_stats(tenant, &manifest).await?;
+        let samples: u64 = stats.iter().map(|stats| stats.samples).sum();
         let mut tables = Map::new();
         for table in Table::all() {
             tables.insert(table.name().to_owned(), self.table(tenant, table).await?);

@@ -136,6 +136,7 @@ async fn delete(
         let source = ShardError::Unavailable("the cluster's shards are not known yet".to_owned());
         return Err(DeleteError::Shard { shard: 0, source });
     }
+    shards.confirm_layout().await.map_err(|source| DeleteError::Shard { shard: 0, source })?;
     let mut attempt = 1;
     loop {
         let newest = manifests.refresh(&deletion.tenant).await?;

@@ -65,6 +65,11 @@ impl ClusterClient {
         self.inner.cluster
     }
 
+    /// What creates its channels.
+    pub fn connect(&self) -> Connect {
+        self.inner.connect.clone()
+    }
+
     /// Drops all channels, so that later calls reconnect. Call this when certificates change.
     pub fn reconnect(&self) {
         self.inner.channels.lock().clear();

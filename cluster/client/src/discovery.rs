@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use futures::{StreamExt as _, stream::FuturesUnordered};
 use sextant_proto::{
-    FormatVersion,
+    FormatVersion, Layout,
     rpc::{Placement, PlacementView, Replica, ShardPlacement},
 };
 use sextant_replication::metadata::{INGESTER, MemberState, State};
@@ -13,7 +13,7 @@ use tracing::warn;
 
 use crate::{
     client::{CallError, ClusterClient},
-    format,
+    format, layout,
     message::{Reply, Request},
 };
 
@@ -29,6 +29,7 @@ pub struct Discovery {
     state: watch::Receiver<Arc<State>>,
     placement: watch::Receiver<Arc<PlacementView>>,
     format: watch::Receiver<FormatVersion>,
+    layout: watch::Receiver<Arc<Layout>>,
     /// Why no ingester can be reached or, before the first state, why there is none.
     failure: watch::Receiver<Option<CallError>>,
     task: JoinHandle<()>,
@@ -47,8 +48,10 @@ impl Discovery {
         let (placements, placement) = watch::channel(Arc::new(PlacementView::default()));
         let (failures, failure) = watch::channel(None);
         let (formats, format) = watch::channel(FormatVersion::V1);
-        let task = tokio::spawn(follow(peers.clone(), client, states, placements, formats, failures));
-        Arc::new(Self { peers, state, placement, format, failure, task })
+        let (layouts, layout) = watch::channel(Arc::default());
+        let task =
+            tokio::spawn(follow(peers.clone(), client, states, placements, formats, layouts, failures));
+        Arc::new(Self { peers, state, placement, format, layout, failure, task })
     }
 
     /// The latest state. Its revision is 0 until one has been received.
@@ -73,7 +76,9 @@ impl Discovery {
         if let Some(reason) = failure.or_else(|| state.cluster.is_none().then(|| self.peers.join(", "))) {
             return Some(format!("no ingester of the cluster responds ({reason})"));
         }
-        let bare = state.shards.iter().find(|(_, record)| record.replicas.is_empty());
+        // Shards that are still being added hold up nothing.
+        let in_use = self.layout.borrow().status().shards;
+        let bare = state.shards.range(..in_use).find(|(_, record)| record.replicas.is_empty());
         bare.map(|(shard, _)| format!("shard {shard} has no ingesters yet"))
     }
 }
@@ -85,6 +90,10 @@ impl Placement for Discovery {
 
     fn format(&self) -> watch::Receiver<FormatVersion> {
         self.format.clone()
+    }
+
+    fn layout(&self) -> Option<watch::Receiver<Arc<Layout>>> {
+        Some(self.layout.clone())
     }
 }
 
@@ -107,6 +116,7 @@ async fn follow(
     states: watch::Sender<Arc<State>>,
     placements: watch::Sender<Arc<PlacementView>>,
     formats: watch::Sender<FormatVersion>,
+    layouts: watch::Sender<Arc<Layout>>,
     failures: watch::Sender<Option<CallError>>,
 ) {
     let mut turn = 0;
@@ -132,6 +142,10 @@ async fn follow(
                 let active = format::active(&state).min(FormatVersion::CURRENT);
                 if active > *formats.borrow() {
                     formats.send_replace(active);
+                }
+                match layout::of(&state) {
+                    Ok(layout) => drop(layouts.send_replace(Arc::new(layout))),
+                    Err(error) => tracing::error!(%error, "cannot read the shard layout"),
                 }
                 placements.send_if_modified(|view| {
                     let new = view_of(&state);
@@ -181,7 +195,7 @@ fn view_of(state: &State) -> PlacementView {
         leader: record.replicas.first().map(|n| n.0),
     };
     PlacementView {
-        shard_count: state.cluster.map_or(0, |c| c.shards),
+        shard_count: state.shards.len() as u32,
         shards: state.shards.values().map(shard).collect(),
     }
 }

@@ -9,6 +9,7 @@ pub mod alerting;
 pub mod client;
 pub mod discovery;
 pub mod format;
+pub mod layout;
 pub mod message;
 pub mod presence;
 pub mod status;

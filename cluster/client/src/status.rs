@@ -7,6 +7,7 @@ use std::{
 
 use futures::future::{join, join_all};
 use serde::{Deserialize, Serialize};
+use sextant_proto::LayoutStatus;
 use sextant_replication::{
     Group, GroupMetrics, NodeId, StateMachine,
     metadata::{INGESTER, MemberInfo, MemberRecord, MemberState, State},
@@ -16,7 +17,7 @@ pub use crate::format::FormatStatus;
 use crate::{
     client::ClusterClient,
     discovery::Discovery,
-    format,
+    format, layout,
     message::{Reply, Request},
     presence::Presence,
 };
@@ -147,6 +148,8 @@ pub struct Report {
     pub status: ClusterStatus,
     /// Format versions; `None` if no ingester has responded, or in a response of the first release.
     pub format: Option<FormatStatus>,
+    /// The shard count and tenants' shares; `None` like `format`.
+    pub layout: Option<LayoutStatus>,
     /// The names of the ingesters that have left.
     pub left: Vec<String>,
     /// What is wrong with members, and what helps.
@@ -165,7 +168,8 @@ impl Report {
         let known = state.members.values().filter(|m| m.info.role == INGESTER).map(|m| &m.info.name);
         let left = known.filter(is_gone).cloned().collect::<BTreeSet<_>>().into_iter().collect();
         let format = state.cluster.map(|_| FormatStatus::of(&state));
-        Self { status: summary(&state, answers), format, left, problems }
+        let layout = state.cluster.and_then(|_| Some(layout::of(&state).ok()?.status()));
+        Self { status: summary(&state, answers), format, layout, left, problems }
     }
 
     /// Parses a response. A derived `Deserialize` cannot: `flatten` does not support maps with integer keys.
@@ -173,13 +177,14 @@ impl Report {
         #[derive(Deserialize)]
         struct Rest {
             format: Option<FormatStatus>,
+            layout: Option<LayoutStatus>,
             #[serde(default)]
             left: Vec<String>,
             #[serde(default)]
             problems: Vec<String>,
         }
-        let Rest { format, left, problems } = serde_json::from_str(text)?;
-        Ok(Self { status: serde_json::from_str(text)?, format, left, problems })
+        let Rest { format, layout, left, problems } = serde_json::from_str(text)?;
+        Ok(Self { status: serde_json::from_str(text)?, format, layout, left, problems })
     }
 }
 

@@ -21,6 +21,7 @@ const STRAY_AFTER: Duration = Duration::from_secs(2);
 impl IngesterNode {
     /// Opens the shards that the metadata assigns to this node, and maintains those it holds.
     pub(super) async fn tend_shards(&self, state: &State) {
+        self.ingester.set_shard_count(state.shards.len() as u32);
         let me = self.identity.node;
         let is_mine = |shard: u32| state.shards.get(&shard).is_some_and(|s| s.replicas.contains(&me));
         for (&shard, record) in state.shards.iter().filter(|(s, _)| is_mine(**s)) {

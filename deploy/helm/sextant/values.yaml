@@ -207,7 +207,7 @@ cluster:
   name: sextant
   # Replicas of each shard. Read when the cluster is created.
   replication: 3
-  # Number of shards: at least one per ingester you will ever run. Cannot be changed.
+  # Initial number of shards: at least one per ingester. `sextant shards grow` adds more.
   shards: 6
   # Number of ingesters listed in `cluster.peers`. All of them must be up at the first start. Do not change it later.
   firstIngesters: 3

@@ -22,8 +22,8 @@ pub(crate) fn fuzz_intake(mut read: impl FnMut(&mut Intake)) {
         ..TenantLimits::default()
     };
     for limits in [TenantLimits::default(), tight] {
-        let shards: Vec<ShardId> = (0..3).map(ShardId).collect();
-        let mut intake = Intake::new(&TenantId::anonymous(), &shards, Arc::new(limits), 1_700_000_000_000);
+        let routes = sextant_proto::Routes::fixed((0..3).map(ShardId));
+        let mut intake = Intake::new(&TenantId::anonymous(), routes, Arc::new(limits), 1_700_000_000_000);
         read(&mut intake);
         assert!(intake.finish().is_ok());
         let (mut lines, mut bytes) = (0, 0);

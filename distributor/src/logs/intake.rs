@@ -10,7 +10,7 @@ use bytes::Bytes;
 use http::{HeaderMap, header::CONTENT_ENCODING};
 use sextant_model::{LabelIter, TenantId};
 use sextant_proto::{
-    ErrorClass, LogBatchBuilder, LogWriteSummary, ROW_ID, RefusedLines, ShardId, TenantLimits, WriteError,
+    ErrorClass, LogBatchBuilder, LogWriteSummary, ROW_ID, RefusedLines, Routes, TenantLimits, WriteError,
 };
 use xxhash_rust::xxh3::{xxh3_64, xxh3_128_with_seed};
 
@@ -64,7 +64,8 @@ struct Stream {
     /// Canonically encoded labels.
     labels: Vec<u8>,
     hash: u128,
-    part: usize,
+    /// The period of the last line, and the stream's part in that period.
+    part: Option<(usize, usize)>,
     /// The level detected from the labels.
     level: Option<Level>,
     /// If set, all lines of the stream are rejected with this fault.
@@ -90,6 +91,9 @@ pub(crate) struct Intake {
     pub now_ns: i64,
     /// The accepted timestamps.
     times: RangeInclusive<i64>,
+    routes: Routes,
+    /// The newest time by which a line was routed.
+    newest_ms: i64,
     seed: u64,
     stream: Stream,
     marks: Marks,
@@ -97,15 +101,18 @@ pub(crate) struct Intake {
 
 impl Intake {
     /// An empty request without a memory limit.
-    pub(crate) fn new(tenant: &TenantId, shards: &[ShardId], limits: Arc<TenantLimits>, now_ms: i64) -> Self {
+    pub(crate) fn new(tenant: &TenantId, routes: Routes, limits: Arc<TenantLimits>, now_ms: i64) -> Self {
         let ns = |ms: i64| ms.saturating_mul(1_000_000);
         let oldest = limits.reject_old_lines.get_ms().map_or(i64::MIN, |ms| ns(now_ms.saturating_sub(ms)));
         let newest = limits.reject_future_lines.get_ms().map_or(i64::MAX, |ms| ns(now_ms.saturating_add(ms)));
-        let max_streams = limits.max_streams.div_ceil(shards.len() as u64);
+        let part = |shard| Part::new(shard, routes.share(limits.max_streams, shard));
+        let parts = routes.during(i64::MIN..=i64::MAX).into_iter().map(part).collect();
         Self {
             limits,
-            header: Header { tenant: tenant.clone(), now_ms, max_streams },
-            parts: shards.iter().copied().map(Part::new).collect(),
+            header: Header { tenant: tenant.clone(), now_ms },
+            parts,
+            routes,
+            newest_ms: Routes::PINNED_MS,
             identity: Identity::new(Arc::default(), ns(now_ms), true),
             memory: Memory::unlimited(),
             summary: LogWriteSummary::default(),
@@ -161,7 +168,25 @@ impl Intake {
             stream.level = Level::of_pairs(LabelIter::over(labels));
         }
         stream.hash = xxh3_128_with_seed(&stream.labels, self.seed);
-        stream.part = shard_at((stream.hash >> 96) as u32, self.parts.len() as u32) as usize;
+        stream.part = None;
+    }
+
+    /// The index of the part that takes a line of the current stream.
+    #[inline]
+    fn part_of(&mut self, row: Row) -> usize {
+        // A retry of such a line has another timestamp, and must reach the same shard.
+        let is_pinned = matches!(row.key, RowKey::UntimedId(_));
+        let time_ms = if is_pinned { Routes::PINNED_MS } else { row.timestamp_ns.div_euclid(1_000_000) };
+        self.newest_ms = self.newest_ms.max(time_ms);
+        let period = self.routes.period(time_ms);
+        if let Some((_, part)) = self.stream.part.filter(|(known, _)| *known == period) {
+            return part;
+        }
+        let shards = self.routes.shards(period);
+        let shard = shards[shard_at((self.stream.hash >> 96) as u32, shards.len() as u32) as usize];
+        let part = self.parts.iter().position(|part| part.shard == shard).unwrap_or(0);
+        self.stream.part = Some((period, part));
+        part
     }
 
     /// Starts a stream whose labels cannot be parsed. The following lines are rejected.
@@ -281,8 +306,8 @@ impl Intake {
     fn put<'m>(&mut self, row: Row, line: &'m str, metadata: &mut Vec<Pair<'m>>, defaults: usize) {
         self.summary.lines += 1;
         self.summary.bytes += line.len() as u64;
-        let (stream, text) = (&self.stream, without_nul(line));
-        let part = &mut self.parts[stream.part];
+        let part = self.part_of(row);
+        let (stream, text, part) = (&self.stream, without_nul(line), &mut self.parts[part]);
         let (mut level, mut trace_id) = (None, None);
         if self.limits.discover_log_levels {
             let told = Level::of_pairs(metadata.iter().map(|(n, v)| (&**n, &**v))).or(stream.level);
@@ -327,6 +352,7 @@ impl Intake {
         self.identity.decoded();
         self.marks = Marks::default();
         self.release_scratch();
+        self.routes.check(self.newest_ms)?;
         self.memory.error.take().map_or(Ok(builders), Err)
     }
 }

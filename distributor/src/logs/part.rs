@@ -20,7 +20,6 @@ use crate::{
 pub(crate) struct Header {
     pub tenant: TenantId,
     pub now_ms: i64,
-    pub max_streams: u64,
 }
 
 /// An encoded batch.
@@ -35,6 +34,7 @@ pub(crate) struct Batch {
 #[derive(Debug)]
 pub(crate) struct Part {
     pub shard: ShardId,
+    max_streams: u64,
     pub batches: Vec<Batch>,
     pub builder: LogBatchBuilder,
     pub items: Vec<u32>,
@@ -51,9 +51,10 @@ pub(crate) struct Part {
 }
 
 impl Part {
-    pub(crate) fn new(shard: ShardId) -> Self {
+    pub(crate) fn new(shard: ShardId, max_streams: u64) -> Self {
         Self {
             shard,
+            max_streams,
             batches: Vec::new(),
             builder: LogBatchBuilder::default(),
             items: Vec::new(),
@@ -86,7 +87,7 @@ impl Part {
         if self.builder.rows() == 0 {
             return;
         }
-        let Header { ref tenant, now_ms, max_streams } = *header;
+        let (&Header { ref tenant, now_ms }, max_streams) = (header, self.max_streams);
         let tenant = tenant.as_str();
         let write_id = self.builder.digest(tenant, self.untimed_rows < self.builder.rows());
         let bytes = self.builder.finish(&LogBatchHeader { tenant, write_id, now_ms, max_streams });

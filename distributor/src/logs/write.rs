@@ -2,7 +2,7 @@
 
 use async_trait::async_trait;
 use sextant_model::TenantId;
-use sextant_proto::{FormatVersion, LogSink, LogWriteRequest, LogWriteSummary, ShardId, WriteError};
+use sextant_proto::{FormatVersion, LogSink, LogWriteRequest, LogWriteSummary, WriteError};
 
 use super::{Intake, Pair, identity::Identity, send::Sent};
 use crate::{Distributor, RequestError, memory::Budget};
@@ -22,6 +22,7 @@ impl Distributor {
             Ok((intake, decoded?))
         };
         let result = async {
+            self.confirm_layout().await?;
             let ((mut intake, decoded), _budget) = self.admit(attempt).await?;
             Ok((self.send_lines(&mut intake).await?, intake, decoded))
         };
@@ -29,16 +30,18 @@ impl Distributor {
     }
 
     fn intake(&self, tenant: &TenantId, budget: &Budget) -> Result<Box<Intake>, WriteError> {
-        let shards: Vec<ShardId> = self.shards().shards_of(tenant).collect();
-        if shards.is_empty() {
+        let routes = self.shards().routes_of(tenant);
+        if routes.shards(0).is_empty() {
             return Err(RequestError::NoShards.into());
         }
-        let mut intake = Box::new(Intake::new(tenant, &shards, self.limits_of(tenant), self.now_ms()));
+        let mut intake = Box::new(Intake::new(tenant, routes, self.limits_of(tenant), self.now_ms()));
         let has_row_ids = self.shards().format_version() >= FormatVersion::V2;
         intake.identity = Identity::new(self.arrivals.clone(), intake.now_ns, has_row_ids);
         intake.memory.budget = budget.clone();
         intake.memory.request_bytes_max = self.max_request_bytes(tenant);
-        for (part, builder) in intake.parts.iter_mut().zip(self.take_log_builders(shards.len())) {
+        let builders = self.take_log_builders(intake.parts.len());
+        // The newest shards come last.
+        for (part, builder) in intake.parts.iter_mut().rev().zip(builders) {
             part.builder = builder;
         }
         Ok(intake)

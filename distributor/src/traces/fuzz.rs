@@ -16,7 +16,7 @@ use crate::{
 
 /// Decodes a request, and checks that its batches parse and that their spans convert to OTLP and back.
 fn fuzz(signal: Signal, decoder: Decoder, raw: &[u8], is_json: bool) {
-    let (table, shards) = (spans::table(), vec![ShardId(0), ShardId(1)]);
+    let (table, shards) = (spans::table(), sextant_proto::Routes::fixed([ShardId(0), ShardId(1)]));
     let mut write =
         TableWrite::new(&TenantId::anonymous(), table, Arc::default(), shards, 0, Budget::unlimited());
     if Spans::read(&Payload::uncompressed(signal, Bytes::copy_from_slice(raw), is_json), decoder, &mut write)

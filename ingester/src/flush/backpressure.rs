@@ -9,7 +9,7 @@ use sextant_proto::{ShardError, WriteBatchView, memory::Reservation};
 use sextant_tables::Signal;
 use tokio::time::{Instant, timeout_at};
 
-use super::{Flusher, memory_of};
+use super::Flusher;
 use crate::head::signal_of;
 use crate::shard::Shard;
 
@@ -98,7 +98,7 @@ impl Flusher {
         let (factor, flushes) =
             if is_small { (SMALL_FREE_MEMORY_FACTOR, 3) } else { (FREE_MEMORY_FACTOR, 2) };
         let (shards, max) = self.memory_scope(shard);
-        let memory = memory_of(&shards) + shards.iter().map(|s| s.in_flight.used()).sum::<usize>();
+        let memory: usize = shards.iter().map(|s| s.head().memory_estimate() + s.in_flight.used()).sum();
         let is_short = |held: usize| held / factor >= max.saturating_sub(memory);
         // Checkpoint state survives flushes and expires only as new batches arrive, so it must not block writes by itself.
         let flushable = || memory.saturating_sub(shards.iter().map(|s| s.head().state_memory()).sum());

@@ -8,7 +8,7 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-use super::{CONCURRENT_MAX, Flusher, pending};
+use super::{CONCURRENT_MAX, Flusher, Pending, pending};
 use crate::{FlushError, IngesterConfig, metrics::add, shard::Shard};
 
 /// Exponential backoff after failures.
@@ -33,6 +33,8 @@ impl Backoff {
 #[derive(Default)]
 struct Jobs {
     tasks: JoinSet<Result<(), FlushError>>,
+    /// What the last step found to flush. A step visits every tenant, so it must not run once per tenant.
+    queue: std::vec::IntoIter<Pending>,
     keys: HashMap<Id, Box<str>>,
     failed: HashMap<Box<str>, Backoff>,
 }
@@ -47,13 +49,18 @@ fn report(shard: &Shard, error: &FlushError) {
 }
 
 impl Jobs {
+    fn plan(&mut self, shard: &Shard) {
+        let mut waiting = pending(shard);
+        waiting.retain(|(partition, _)| self.keys.values().all(|key| *key != partition.key));
+        self.queue = waiting.into_iter();
+    }
+
     fn start(&mut self, flusher: &Arc<Flusher>, shard: &Arc<Shard>) {
-        for next in pending(shard) {
-            if self.tasks.len() >= CONCURRENT_MAX {
-                break;
-            }
+        while self.tasks.len() < CONCURRENT_MAX
+            && let Some(next) = self.queue.next()
+        {
             let key = next.0.key.clone();
-            if self.keys.values().any(|k| *k == key) || !self.failed.get(&key).is_none_or(Backoff::is_over) {
+            if next.0.is_flushed() || !self.failed.get(&key).is_none_or(Backoff::is_over) {
                 continue;
             }
             let (flusher, shard) = (flusher.clone(), shard.clone());
@@ -63,6 +70,18 @@ impl Jobs {
             });
             self.keys.insert(task.id(), key);
         }
+    }
+
+    /// Starts queued flushes as others end. Returns when one has ended and none is queued. Cancel safe.
+    async fn work_off(&mut self, flusher: &Arc<Flusher>, shard: &Arc<Shard>) {
+        while let Some(ended) = self.tasks.join_next_with_id().await {
+            self.end(&flusher.config, shard, ended);
+            if self.queue.len() == 0 {
+                return;
+            }
+            self.start(flusher, shard);
+        }
+        std::future::pending().await
     }
 
     fn end(
@@ -117,9 +136,10 @@ impl Flusher {
             tokio::select! {
                 () = sleep(self.config.flush_check_interval / if is_busy { 8 } else { 1 }) => {}
                 () = shard.wake.notified() => {}
-                Some(ended) = jobs.tasks.join_next_with_id() => jobs.end(&self.config, shard, ended),
+                () = jobs.work_off(self, shard) => {}
                 _ = stop.wait_for(|s| *s) => break,
             }
+            jobs.queue = Default::default();
             while let Some(ended) = jobs.tasks.try_join_next_with_id() {
                 jobs.end(&self.config, shard, ended);
             }
@@ -153,6 +173,7 @@ impl Flusher {
         }
         // First, because a checkpoint can make a seal unnecessary.
         let released = self.release_flushed(shard).await;
+        jobs.plan(shard);
         jobs.start(self, shard);
         if let Some(entry) = self.due_seal(shard) {
             self.seal(shard, entry).await?;

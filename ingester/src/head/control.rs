@@ -5,6 +5,7 @@
 //! 17 seal partition  the partition's key
 //! 18 release         u64 end of a generation
 //! 19 rebase          u64 position, u64 run id
+//! 24 layout          u64 version of the shard layout
 //! ```
 //! Integers are little-endian.
 
@@ -18,6 +19,7 @@ const START_RUN: u8 = 16;
 const SEAL_PARTITION: u8 = 17;
 const RELEASE: u8 = 18;
 const REBASE: u8 = 19;
+const LAYOUT: u8 = 24;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Control<'a> {
@@ -29,6 +31,8 @@ pub(crate) enum Control<'a> {
     Release(u64),
     /// Moves all unflushed rows after a position that another WAL has flushed up to.
     Rebase { after: u64, run: u64 },
+    /// Records a version of the shard layout, by which clients find out that theirs is outdated.
+    Layout(u64),
 }
 
 impl<'a> Control<'a> {
@@ -44,6 +48,7 @@ impl<'a> Control<'a> {
             SEAL_PARTITION => return std::str::from_utf8(body).ok().map(Self::SealPartition),
             RELEASE => Self::Release(number(&mut body)?),
             REBASE => Self::Rebase { after: number(&mut body)?, run: number(&mut body)? },
+            LAYOUT => Self::Layout(number(&mut body)?),
             _ => return None,
         };
         body.is_empty().then_some(control)
@@ -54,6 +59,7 @@ impl<'a> Control<'a> {
         match self {
             Self::StartRun { format, run } => entry(START_RUN, &format.0.to_le_bytes(), &run.to_le_bytes()),
             Self::SealPartition(key) => entry(SEAL_PARTITION, key.as_bytes(), &[]),
+            Self::Layout(version) => entry(LAYOUT, &version.to_le_bytes(), &[]),
             Self::Release(end) => entry(RELEASE, &end.to_le_bytes(), &[]),
             Self::Rebase { after, run } => entry(REBASE, &after.to_le_bytes(), &run.to_le_bytes()),
         }
@@ -88,6 +94,7 @@ mod tests {
             Control::StartRun { format: FormatVersion::V2, run: 7 },
             Control::SealPartition("a/logs"),
             Control::Release(9),
+            Control::Layout(5),
             Control::Rebase { after: 3, run: 4 },
         ] {
             assert_eq!(Control::decode(&control.encode()), Some(control));

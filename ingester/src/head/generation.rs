@@ -38,7 +38,11 @@ pub(crate) struct Partition {
 
 impl Partition {
     pub(crate) fn memory(&self) -> usize {
-        self.memory.load(Ordering::Relaxed) + self.head.order.heap_bytes() + self.head.known.heap_bytes()
+        self.memory.load(Ordering::Relaxed) + self.cache_memory()
+    }
+
+    fn cache_memory(&self) -> usize {
+        self.head.order.heap_bytes() + self.head.known.heap_bytes()
     }
 
     /// Bytes of rows that are buffered uncompressed until their flush.
@@ -70,18 +74,25 @@ pub struct Generation {
     seal: OnceLock<Seal>,
     released: OnceLock<Instant>,
     partitions: RwLock<HashMap<Box<str>, Arc<Partition>, RandomState>>,
+    /// The sum of the partitions' `memory`.
+    row_memory: AtomicUsize,
+    /// The memory of the partitions' read caches when it was last measured.
+    cache_memory: AtomicUsize,
 }
 
 impl Generation {
     pub(crate) fn new(epoch: u64, start: u64) -> Self {
-        Self { epoch, start, seal: OnceLock::new(), released: OnceLock::new(), partitions: RwLock::default() }
+        let (seal, released, partitions, row_memory, cache_memory) = Default::default();
+        Self { epoch, start, seal, released, partitions, row_memory, cache_memory }
     }
 
     /// An unsealed generation that shares some of the partitions. `self` keeps them, because readers may still hold it.
     pub(crate) fn subset(&self, epoch: u64, has_key: impl Fn(&str) -> bool) -> Self {
         let all = self.partitions.read();
         let some = all.iter().filter(|(key, _)| has_key(key)).map(|(key, p)| (key.clone(), p.clone()));
-        Self { partitions: RwLock::new(some.collect()), ..Self::new(epoch, self.start) }
+        let some: HashMap<Box<str>, Arc<Partition>, RandomState> = some.collect();
+        let row_memory = AtomicUsize::new(some.values().map(|p| p.memory.load(Ordering::Relaxed)).sum());
+        Self { partitions: RwLock::new(some), row_memory, ..Self::new(epoch, self.start) }
     }
 
     /// The epoch of its series refs.
@@ -106,7 +117,14 @@ impl Generation {
 
     /// Bytes allocated.
     pub fn memory(&self) -> usize {
-        self.partitions.read().values().map(|p| p.memory()).sum()
+        self.cache_memory
+            .store(self.partitions.read().values().map(|p| p.cache_memory()).sum(), Ordering::Relaxed);
+        self.memory_estimate()
+    }
+
+    /// Like [`Self::memory`], without visiting the partitions.
+    pub(crate) fn memory_estimate(&self) -> usize {
+        self.row_memory.load(Ordering::Relaxed) + self.cache_memory.load(Ordering::Relaxed)
     }
 
     /// Memory used by log lines and the rows of tables, in bytes.
@@ -173,6 +191,7 @@ impl Generation {
             flushed: AtomicBool::new(false),
             failed: AtomicBool::new(false),
         };
+        self.row_memory.fetch_add(partition.memory.load(Ordering::Relaxed), Ordering::Relaxed);
         self.partitions.write().insert(head.key(), Arc::new(partition));
         head
     }
@@ -189,6 +208,7 @@ impl Generation {
         let Some(partition) = self.partition(&tenant.key()) else { return };
         partition.began.get_or_init(|| (Instant::now(), now_ms));
         partition.memory.fetch_add(memory.wrapping_sub(memory_before), Ordering::Relaxed);
+        self.row_memory.fetch_add(memory.wrapping_sub(memory_before), Ordering::Relaxed);
         partition.rows.fetch_add(rows, Ordering::Relaxed);
     }
 

@@ -1,9 +1,9 @@
-//! The history of a WAL: its format version, and the run that wrote each position.
+//! The history of a WAL: its format and layout versions, and the run that wrote each position.
 //!
 //! Every process starts a run with a random id before it writes. Two copies of a WAL therefore have the same run at a position only
 //! if they have the same entries up to it.
 //!
-//! From format 2 on, a checkpoint starts with `u8 128 | u32 format | varint runs { u64 first position, u64 id }`.
+//! From format 2 on, a checkpoint starts with `u8 128 | u32 format | varint layout version | varint runs { u64 first position, u64 id }`.
 
 use std::collections::VecDeque;
 
@@ -23,6 +23,7 @@ const RUNS_MAX: usize = 1024;
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct History {
     pub(super) format: FormatVersion,
+    pub(super) layout: u64,
     /// First position and id, oldest first.
     runs: VecDeque<(u64, u64)>,
 }
@@ -51,6 +52,7 @@ impl History {
         }
         let mut out = vec![MARKER];
         out.extend(self.format.0.to_le_bytes());
+        put_varint(&mut out, self.layout);
         put_varint(&mut out, self.runs.len() as u64);
         out.extend(self.runs.iter().flat_map(|&(first, run)| [first, run]).flat_map(u64::to_le_bytes));
         out
@@ -65,10 +67,11 @@ impl History {
         if format > FormatVersion::CURRENT {
             return Err(CarryError::Version(MARKER));
         }
+        let layout = varint(&mut rest).ok_or(CarryError::Damaged)?;
         let count = varint(&mut rest).ok_or(CarryError::Damaged)?;
         let mut number = || array(&mut rest).map(u64::from_le_bytes).ok_or(CarryError::Damaged);
         let runs = (0..count).map(|_| Ok((number()?, number()?))).collect::<Result<_, _>>()?;
-        Ok((Self { format, runs }, rest))
+        Ok((Self { format, layout, runs }, rest))
     }
 }
 
@@ -78,7 +81,7 @@ mod tests {
 
     #[test]
     fn only_forgotten_runs_match_any_id() {
-        let mut history = History::default();
+        let mut history = History { layout: 3, ..History::default() };
         history.start_run(FormatVersion::V2, 5, 50);
         assert!(history.matches(5, 50) && !history.matches(6, 51) && !history.matches(4, 50));
         (10..2000).for_each(|i| history.start_run(FormatVersion::V2, i, i));

@@ -143,6 +143,12 @@ impl Head {
         Ok(AppendOutcome { epoch, ..AppendOutcome::default() })
     }
 
+    /// Whether a scan has anything to look at.
+    pub(crate) fn has_rows(&self, scan: &TableScan) -> bool {
+        let key = partition_key(scan.tenant.as_str(), Signal::Table(scan.table));
+        self.after(scan.after).iter().any(|generation| generation.partition(&key).is_some())
+    }
+
     /// The selected rows of the generations after `scan.after`.
     pub(crate) fn scan_table(&self, scan: &TableScan) -> Result<Vec<RecordBatch>, ShardError> {
         let TableScan { table, selection, columns, .. } = scan;

@@ -12,6 +12,8 @@ use crate::random::Random;
 pub enum Kind {
     /// No faults.
     None,
+    /// Shards are added and the tenants widened, once and during the other faults.
+    Grow,
     /// `kill -9`, then a restart a few seconds later.
     Kill,
     /// SIGSTOP, then SIGCONT a few seconds later.
@@ -101,7 +103,7 @@ pub struct Fault {
 pub fn left_out(kind: Kind, cluster: &Cluster) -> Option<&'static str> {
     let any = |has: fn(&Process) -> bool| cluster.processes.iter().any(|p| p.is_sextant() && has(p));
     let (possible, why) = match kind {
-        Kind::None | Kind::Kill | Kind::Stop => return None,
+        Kind::None | Kind::Grow | Kind::Kill | Kind::Stop => return None,
         Kind::Cut => {
             (any(|p| p.netns.is_some()), "the processes have no network namespaces (xtask cluster --netns)")
         }
@@ -132,8 +134,11 @@ const CALM: Duration = Duration::from_secs(3);
 /// Schedules non-overlapping faults, cycling through all kinds in a seeded order.
 pub fn schedule(seed: u64, duration: Duration, kinds: &[Kind], cluster: &Cluster) -> Vec<Fault> {
     let mut random = Random::new(seed, 1);
-    let mut kinds: Vec<Kind> =
-        kinds.iter().copied().filter(|k| *k != Kind::None && left_out(*k, cluster).is_none()).collect();
+    let mut kinds: Vec<Kind> = kinds
+        .iter()
+        .copied()
+        .filter(|k| !matches!(k, Kind::None | Kind::Grow) && left_out(*k, cluster).is_none())
+        .collect();
     let mut faults = Vec::new();
     let mut at = Duration::ZERO;
     for i in 0.. {
@@ -221,7 +226,7 @@ fn action(kind: Kind, cluster: &Cluster, random: &mut Random) -> Option<Action> 
         random.pick(&processes(&|p| p.is_sextant() && fits(p))).map(|p| p.name.clone())
     };
     Some(match kind {
-        Kind::None => return None,
+        Kind::None | Kind::Grow => return None,
         Kind::Kill => Action::Kill(one(random, &|_| true)?),
         Kind::Stop => Action::Stop(one(random, &|_| true)?),
         Kind::Cut => Action::Cut(cut(&processes(&|p| p.netns.is_some()), random)?),

@@ -3,6 +3,7 @@
 mod answers;
 mod call;
 mod channels;
+mod layout;
 mod placement;
 mod successor;
 
@@ -26,6 +27,7 @@ use tokio::sync::watch;
 pub use channels::{
     CONNECTION_WINDOW_BYTES, Connect, FRAME_BYTES, STREAM_WINDOW_BYTES, endpoint, plain_connect,
 };
+pub use layout::LAYOUT_LEASE;
 pub use placement::{FixedPlacement, Placement, PlacementView, Replica, ShardPlacement};
 
 use self::{
@@ -41,8 +43,9 @@ use super::{
 };
 use crate::{
     AppendOutcome, DeleteOutcome, DeleteRequest, ExemplarSeries, FormatVersion, HeadSelection, LabelSlice,
-    LogPart, LogSelect, LogStreamStats, MetadataEntry, OutlinePiece, SelectRequest, ShardClient, ShardError,
-    ShardId, ShardStats, TableRows, TableScan, TenantShards, messages::ScanTableRequest,
+    Layout, LogPart, LogSelect, LogStreamStats, MetadataEntry, OutlinePiece, Routes, SelectRequest,
+    ShardClient, ShardError, ShardId, ShardStats, TableRows, TableScan, TenantShards,
+    messages::ScanTableRequest,
 };
 
 /// Settings of [`RemoteShards`].
@@ -109,6 +112,8 @@ struct Inner {
     options: RemoteOptions,
     placement: watch::Receiver<Arc<PlacementView>>,
     format: watch::Receiver<FormatVersion>,
+    layout: Option<watch::Receiver<Arc<Layout>>>,
+    lease: layout::Lease,
     channels: Channels,
     /// Indexed by shard. Grows to the placement's shard count.
     shards: RwLock<Vec<Arc<ShardState>>>,
@@ -131,9 +136,12 @@ impl RemoteShards {
     /// Creates a client, without connecting.
     pub fn new(placement: &dyn Placement, options: RemoteOptions) -> Self {
         let channels = Channels::new(options.connect.clone());
+        let (layout, lease) = (placement.layout(), layout::Lease::default());
         let (placement, format) = (placement.shards(), placement.format());
         let (shards, metrics) = (RwLock::default(), RpcMetrics::default());
-        Self { inner: Arc::new(Inner { options, placement, format, channels, shards, metrics }) }
+        Self {
+            inner: Arc::new(Inner { options, placement, format, layout, lease, channels, shards, metrics }),
+        }
     }
 
     /// Drops all channels, so that later calls reconnect. Call this when certificates change.
@@ -178,7 +186,21 @@ impl ShardClient for RemoteShards {
     }
 
     fn shards_of(&self, tenant: &TenantId) -> TenantShards {
-        TenantShards::of(tenant, self.shard_count())
+        match (&self.inner.layout, self.shard_count()) {
+            (Some(layout), 1..) => layout.borrow().shards_of(tenant),
+            (_, count) => TenantShards::of(tenant, count),
+        }
+    }
+
+    fn routes_of(&self, tenant: &TenantId) -> Routes {
+        match (&self.inner.layout, self.shard_count()) {
+            (Some(layout), 1..) => layout.borrow().routes_of(tenant),
+            (_, count) => Routes::fixed(TenantShards::of(tenant, count)),
+        }
+    }
+
+    async fn confirm_layout(&self) -> Result<(), ShardError> {
+        self.renew_layout_lease().await
     }
 
     /// The epoch that the shard last reported, or 0 before the first write. A batch with another epoch is rejected with

@@ -61,6 +61,12 @@ pub trait LocalShards: Send + Sync + 'static {
     /// See [`crate::ShardClient::delete`].
     async fn delete(&self, shard: ShardId, request: DeleteRequest) -> Result<DeleteOutcome, LocalError>;
 
+    /// See [`super::RemoteShards::record_layout`]. Linearizable.
+    async fn record_layout(&self, shard: ShardId, version: u64) -> Result<u64, LocalError> {
+        let _ = (shard, version);
+        Ok(0)
+    }
+
     /// The linearizable read barrier, which the server passes before each read. Returns once this node has applied
     /// every write that any node acknowledged before the call. It must not hang: a leader that cannot confirm its
     /// leadership returns an error.

@@ -266,6 +266,10 @@ impl Call {
             Method::Append => {
                 wire::encode_append_outcome(&local.append(shard, body).await.map_err(local_error)?)
             }
+            Method::Layout => {
+                let version = wire::decode_layout_version(&body).map_err(malformed)?;
+                wire::encode_layout_version(local.record_layout(shard, version).await.map_err(local_error)?)
+            }
             Method::DeleteRows => {
                 let (table, request) = wire::tables::decode_delete_rows(&body).map_err(malformed)?;
                 wire::tables::encode_rows_deleted(

@@ -356,6 +356,19 @@ pub(crate) fn decode_delete_outcome(message: &[u8]) -> Result<DeleteOutcome, Mal
     Ok(outcome)
 }
 
+/// Both the request and the response of the method `Layout`.
+pub(crate) fn encode_layout_version(version: u64) -> Bytes {
+    let mut out = answer();
+    put_varint(&mut out, version);
+    out.into()
+}
+
+pub(crate) fn decode_layout_version(message: &[u8]) -> Result<u64, Malformed> {
+    let mut r = open_answer(message)?;
+    let version = r.varint()?;
+    end(&r).map(|()| version)
+}
+
 pub(crate) fn encode_append_outcome(outcome: &AppendOutcome) -> Bytes {
     let mut out = answer();
     out.reserve(16 + outcome.new_refs.len() * 3 + outcome.refused.len() * 5);

@@ -17,6 +17,7 @@ use sextant_model::{Labels, Matcher, SeriesBuf, SeriesSet, TenantId};
 use sextant_promql_eval::{MemoryCharge, QueryMemory};
 use sextant_proto::{
     ExemplarSeries, LabelSlice, MetadataEntry, SelectLimits, SelectRequest, ShardClient, ShardError, ShardId,
+    TenantShards,
 };
 use sextant_storage::{
     BlockCache, BlockMeta, BlockReader, BlockSelect, Manifest, Manifests, ObjectStore, ReadStats,
@@ -337,7 +338,7 @@ impl Dataset {
         let mut seen = std::collections::HashSet::new();
         let mut out = Vec::new();
         for view in &self.tenants {
-            for shard in self.source.shards.shards_of(&view.tenant) {
+            for shard in self.shards_of(view).await? {
                 let after = covered(&view.manifest, shard);
                 for entry in self.source.shards.metadata(shard, view.tenant.clone(), after).await? {
                     if seen.insert(entry.clone()) {
@@ -416,6 +417,17 @@ impl Dataset {
         }
     }
 
+    /// The shards that hold a tenant's acknowledged rows.
+    async fn shards_of(&self, view: &TenantView) -> Result<TenantShards, ShardError> {
+        let shards = &self.source.shards;
+        match (&self.missing, shards.shards_of(&view.tenant).next()) {
+            // This fails only if no shard responds.
+            (Some(missing), Some(first)) => _ = missing.tolerate(first.0, shards.confirm_layout()).await?,
+            _ => shards.confirm_layout().await?,
+        }
+        Ok(shards.shards_of(&view.tenant))
+    }
+
     async fn each_shard<T, F>(
         &self,
         view: &TenantView,
@@ -436,7 +448,7 @@ impl Dataset {
         if start > end {
             return Ok(Vec::new());
         }
-        let asked = self.source.shards.shards_of(&view.tenant).map(|shard| {
+        let asked = self.shards_of(view).await?.map(|shard| {
             let request = SelectRequest {
                 tenant: view.tenant.clone(),
                 matchers: matchers.clone(),

@@ -264,8 +264,9 @@ impl LogView {
         if select.start_ns > select.end_ns {
             return Ok(Vec::new());
         }
+        self.source.shards.confirm_layout().await?;
         let shards = self.source.shards.shards_of(&view.tenant);
-        let shards = (0..).zip(shards).filter(|(i, _)| self.slice.has(*i)).map(|(_, shard)| shard);
+        let shards = shards.slots().filter(|(i, _)| self.slice.has(*i)).map(|(_, shard)| shard);
         let asked = shards
             .map(|shard| ask(shard, LogSelect { after: view.manifest.covered(shard), ..select.clone() }));
         Ok(futures::future::try_join_all(asked).await?.into_iter().flatten().collect())

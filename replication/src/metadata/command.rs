@@ -38,7 +38,7 @@ pub enum Command {
     Init {
         /// The cluster id.
         cluster: ClusterId,
-        /// The number of shards. Cannot be changed later.
+        /// The initial number of shards.
         shards: u32,
         /// Replicas of each shard.
         replication: u32,
@@ -166,7 +166,16 @@ struct Read {
     command: Command,
 }
 
+/// The namespace and key of the value that, when it is set, adds shards up to its number.
+pub(super) const SHARD_COUNT: (&str, &str) = ("shards", "count");
+
 impl Command {
+    /// Adds shards until there are `count`. Needs format version 2: older replicas only store the number.
+    pub fn grow(count: u32) -> Self {
+        let (namespace, key) = (SHARD_COUNT.0.to_owned(), SHARD_COUNT.1.to_owned());
+        Self::Put { namespace, key, expected: None, value: Some(count.to_string()) }
+    }
+
     /// Encodes the command as a payload.
     pub fn encode(&self) -> Result<Bytes, CommandError> {
         let written = serde_json::to_vec(&Written { version: VERSION, command: self });

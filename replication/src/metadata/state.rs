@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     ClusterId, NodeId,
-    metadata::{Command, CommandError, MemberInfo, VALUE_BYTES_MAX, VALUES_BYTES_MAX},
+    metadata::{Command, CommandError, MemberInfo, VALUE_BYTES_MAX, VALUES_BYTES_MAX, command::SHARD_COUNT},
 };
 
 /// Cluster-wide settings, set when the cluster is created.
@@ -16,7 +16,7 @@ use crate::{
 pub struct ClusterInfo {
     /// The cluster id.
     pub id: ClusterId,
-    /// Number of shards. Never changes: series are hashed to them.
+    /// The initial number of shards. [`State::shards`] also has those that were added.
     pub shards: u32,
     /// Replicas that each shard should have.
     pub replication: u32,
@@ -110,6 +110,11 @@ impl State {
             Command::SetReplicas { shard, expected, replicas } => {
                 self.set_replicas(*shard, expected, replicas)?
             }
+            Command::Put { namespace, key, value: Some(count), .. }
+                if (&**namespace, &**key) == SHARD_COUNT =>
+            {
+                self.grow(count)?
+            }
             Command::Put { namespace, key, expected, value } => {
                 self.put(namespace, key, *expected, value.as_deref(), next)?
             }
@@ -137,9 +142,13 @@ impl State {
     }
 
     fn init(&mut self, id: ClusterId, shards: u32, replication: u32) -> Result<Change, CommandError> {
+        let count = self.shards.len() as u32;
         match self.cluster {
-            Some(known) if known.id == id && known.shards == shards => return Ok(Change::None),
-            Some(known) => return Err(CommandError::AlreadyMade { id: known.id, shards: known.shards }),
+            // A node may be configured with any count that the cluster has had.
+            Some(known) if known.id == id && (known.shards..=count).contains(&shards) => {
+                return Ok(Change::None);
+            }
+            Some(known) => return Err(CommandError::AlreadyMade { id: known.id, shards: count }),
             None => {}
         }
         if shards == 0 || replication == 0 {
@@ -147,6 +156,18 @@ impl State {
         }
         self.cluster = Some(ClusterInfo { id, shards, replication });
         self.shards = Arc::new((0..shards).map(|shard| (shard, ShardRecord::default())).collect());
+        Ok(Change::Made)
+    }
+
+    fn grow(&mut self, count: &str) -> Result<Change, CommandError> {
+        self.cluster.ok_or(CommandError::NotMade)?;
+        let count: u16 =
+            count.parse().map_err(|_| CommandError::Invalid("invalid shard count".to_owned()))?;
+        let added = self.shards.len() as u32..u32::from(count);
+        if added.is_empty() {
+            return Ok(Change::None);
+        }
+        Arc::make_mut(&mut self.shards).extend(added.map(|shard| (shard, ShardRecord::default())));
         Ok(Change::Made)
     }
 

@@ -29,6 +29,7 @@ pub fn mount(process: &mut Process, overview: &Arc<Overview>) {
         .route("/api/v1/overview", get(summary))
         .route("/api/v1/cluster/status", get(cluster_status))
         .route("/api/v1/admin/cluster/{change}", post(change_member))
+        .merge(super::shards::routes())
         .route("/metrics", get(metrics))
         .route("/ready", get(ready))
         .route("/healthz", get(healthy))

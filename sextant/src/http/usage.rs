@@ -91,12 +91,13 @@ impl Usage {
         let (manifests, shards) = (&self.overview.manifests, self.overview.shards.client());
         let (metrics, logs) = (manifests.load(tenant).await?, manifests.logs().load(tenant).await?);
         let now_ns = chrono::Utc::now().timestamp_millis() * 1_000_000;
-        let (mut series, mut sample_rate, mut streams, mut log_bytes) = (0, 0.0, HashSet::new(), 0);
-        for shard in shards.shards_of(tenant) {
-            let stats = shards.stats(shard, tenant.clone(), metrics.covered(shard)).await?;
+        let (mut sample_rate, mut streams, mut log_bytes) = (0.0, HashSet::new(), 0);
+        let (series, stats) = self.overview.shards.head_stats(tenant, &metrics).await?;
+        for stats in stats {
             let window_ms = (now_ns / 1_000_000).saturating_sub(stats.min_t).max(RATE_WINDOW_MS);
-            series += stats.series;
             sample_rate += stats.samples as f64 * 1e3 / window_ms as f64;
+        }
+        for shard in shards.shards_of(tenant) {
             let select = |range| LogSelect {
                 after: logs.covered(shard),
                 ..LogSelect::new(tenant.clone(), Vec::new(), range)

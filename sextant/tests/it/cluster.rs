@@ -1,5 +1,7 @@
 //! A multi-process cluster under writes, kills, drains and queries.
 
+mod growth;
+
 use std::{
     path::Path,
     process::{Command, Stdio},

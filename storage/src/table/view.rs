@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use sextant_model::TenantId;
-use sextant_proto::{ShardClient, ShardError, ShardId, TableRows, TableScan};
+use sextant_proto::{Routes, ShardClient, ShardError, ShardId, TableRows, TableScan};
 use sextant_tables::{Column, Selection, Signal, Table};
 
 use super::TableBlock;
@@ -29,6 +29,8 @@ pub struct TableView {
     pub table: Table,
     pub manifest: Arc<Manifest>,
     pub stats: Arc<ReadStats>,
+    /// Fails every use of the shards if their layout may be outdated.
+    confirmed: Result<(), ShardError>,
 }
 
 impl TableSource {
@@ -40,7 +42,16 @@ impl TableSource {
             Some(version) => manifests.at(tenant, version).await?,
             None => manifests.load(tenant).await?,
         };
-        Ok(TableView { source: self.clone(), tenant: tenant.clone(), table, manifest, stats: Arc::default() })
+        // After the manifest, so that the layout explains all of its blocks.
+        let confirmed = self.shards.confirm_layout().await;
+        Ok(TableView {
+            source: self.clone(),
+            tenant: tenant.clone(),
+            table,
+            manifest,
+            stats: Arc::default(),
+            confirmed,
+        })
     }
 }
 
@@ -59,11 +70,17 @@ impl TableView {
 
     /// The shards that hold the tenant's recent rows.
     pub fn shards(&self) -> Result<Vec<ShardId>, ShardError> {
+        self.confirmed.clone()?;
         let shards: Vec<_> = self.source.shards.shards_of(&self.tenant).collect();
         if shards.is_empty() {
             return Err(ShardError::Unavailable("the cluster's shards are not known yet".to_owned()));
         }
         Ok(shards)
+    }
+
+    /// Which shard took which rows.
+    pub fn routes(&self) -> Result<Routes, ShardError> {
+        self.shards().map(|_| self.source.shards.routes_of(&self.tenant))
     }
 
     /// The selected rows of a shard that are not in the view's blocks.

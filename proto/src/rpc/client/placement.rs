@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use tokio::sync::watch;
 
-use crate::FormatVersion;
+use crate::{FormatVersion, Layout};
 
 /// One ingester that holds a shard.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -27,7 +27,7 @@ pub struct ShardPlacement {
 /// The placement of all shards.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PlacementView {
-    /// The number of shards. Fixed for a cluster, and 0 until it is known.
+    /// The number of shards. It never decreases, and is 0 until it is known.
     pub shard_count: u32,
     /// Indexed by shard id. Missing shards have no ingesters yet.
     pub shards: Vec<ShardPlacement>,
@@ -41,6 +41,11 @@ pub trait Placement: Send + Sync {
     /// Watches the format version that the cluster writes.
     fn format(&self) -> watch::Receiver<FormatVersion> {
         watch::channel(FormatVersion::V1).1
+    }
+
+    /// Watches the shard layout, which must be known before the placement is. `None` if it cannot change.
+    fn layout(&self) -> Option<watch::Receiver<Arc<Layout>>> {
+        None
     }
 }
 

@@ -91,7 +91,7 @@ impl Read {
             }
             Method::Tenants => self.list(async move { local.tenants(shard).await }),
             Method::ScanTable => self.respond(read.rows(wire::tables::decode(body)?)),
-            Method::Append | Method::Delete | Method::DeleteRows => {
+            Method::Append | Method::Delete | Method::DeleteRows | Method::Layout => {
                 return Err(Malformed("not a read method"));
             }
         })

@@ -84,7 +84,7 @@ impl Dataset {
     pub async fn time_bounds(&self) -> Result<(i64, i64), QueryError> {
         let mut bounds = (i64::MAX, i64::MIN);
         for view in &self.tenants {
-            for shard in self.source.shards.shards_of(&view.tenant) {
+            for shard in self.shards_of(view).await? {
                 let after = super::covered(&view.manifest, shard);
                 let stats = self.source.shards.stats(shard, view.tenant.clone(), after).await?;
                 bounds = (bounds.0.min(stats.min_t), bounds.1.max(stats.max_t));

@@ -1,0 +1,84 @@
+//! Completes requested changes of the shard layout, on the metadata leader.
+//!
+//! Every write of the layout is a compare-and-swap, and each attempt starts over with a new announcement. So any leader can take
+//! over at any step.
+
+use std::{
+    error::Error,
+    time::{Duration, SystemTime, UNIX_EPOCH},
+};
+
+use futures::future::try_join_all;
+use sextant_cluster_client::layout;
+use sextant_proto::{
+    Layout, ShardError, ShardId, fault,
+    rpc::{LAYOUT_LEASE, RemoteOptions, RemoteShards},
+};
+use sextant_replication::metadata::{Command, MetadataGroup};
+use tokio::time::{sleep, timeout};
+
+use super::IngesterNode;
+
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+/// Short, because an announcement holds up writes once its start has come.
+const RECORD_PATIENCE: Duration = Duration::from_secs(3);
+/// Allows for clocks that run at different rates.
+const LEASE_MARGIN: Duration = Duration::from_millis(250);
+
+fn now_ms() -> i64 {
+    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as i64)
+}
+
+impl IngesterNode {
+    pub(super) async fn complete_layout_changes(&self) {
+        let options = RemoteOptions {
+            connect: self.client.connect(),
+            write_timeout: RECORD_PATIENCE,
+            ..RemoteOptions::new(self.identity.cluster.0)
+        };
+        let (shards, mut changes) = (RemoteShards::new(&*self.discovery, options), self.discovery.watch());
+        loop {
+            if let Some(metadata) = self.metadata().filter(|m| m.group().is_leader())
+                && let Err(error) = complete(&metadata, &shards).await
+            {
+                tracing::info!(%error, "a change of the shard layout is not complete yet");
+            }
+            let _ = timeout(CHECK_INTERVAL, changes.changed()).await;
+        }
+    }
+}
+
+async fn complete(
+    metadata: &MetadataGroup,
+    shards: &RemoteShards,
+) -> Result<(), Box<dyn Error + Send + Sync>> {
+    let state = metadata.state();
+    let (found, mut revision) = (layout::of(&state)?, layout::revision(&state));
+    if !found.is_pending() {
+        return Ok(());
+    }
+    if found != found.withdrawn() {
+        revision = metadata.propose(&layout::replace(revision, &found.withdrawn())?).await?;
+    }
+    if state.shards.len() < found.requested_shards() as usize {
+        metadata.propose(&Command::grow(found.requested_shards())).await?;
+    }
+    // Readers must not be sent to a shard that does not work yet.
+    record(shards, &found).await?;
+
+    let announced = found.announced(now_ms());
+    let revision = metadata.propose(&layout::replace(revision, &announced)?).await?;
+    fault::hit("layout.announced")?;
+    record(shards, &announced).await?;
+    sleep(LAYOUT_LEASE + LEASE_MARGIN).await;
+    let active = announced.activated(now_ms()).ok_or("the announcement took too long")?;
+    metadata.propose(&layout::replace(revision, &active)?).await?;
+    tracing::info!(status = ?active.status(), "changed the shard layout");
+    Ok(())
+}
+
+/// Has every shard record the layout's version.
+async fn record(shards: &RemoteShards, layout: &Layout) -> Result<(), ShardError> {
+    let ids = (0..layout.requested_shards()).map(ShardId);
+    try_join_all(ids.map(|id| shards.record_layout(id, layout.version()))).await.map(drop)
+}

@@ -1,0 +1,96 @@
+//! Adds shards to a single process. Its layout is the file `layout.json` in the data directory.
+//!
+//! The file lists new shards as pending before they are opened, and as active before they take a row. A start completes what is
+//! pending.
+
+use std::{
+    io,
+    path::Path,
+    sync::atomic::Ordering,
+    time::{Duration, SystemTime, UNIX_EPOCH},
+};
+
+use sextant_proto::{ErrorClass, Layout, LayoutChange, LayoutStatus, ShardId, WriteError};
+
+use crate::{Ingester, OpenError, shard::replace_file};
+
+const FILE: &str = "layout.json";
+
+/// The stored layout of a data directory that was created with `initial` shards.
+pub(crate) fn load(data_dir: &Path, initial: u32) -> Result<Layout, OpenError> {
+    let file = data_dir.join(FILE);
+    match std::fs::read(&file).and_then(|bytes| Ok(serde_json::from_slice(&bytes)?)) {
+        Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(Layout::of_single_process(initial)),
+        read => read.map_err(|source| OpenError::Io { file, source }),
+    }
+}
+
+fn now_ms() -> i64 {
+    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as i64)
+}
+
+impl Ingester {
+    /// Tells a cluster node the current shard count, by which it divides its memory. The count never decreases.
+    pub fn set_shard_count(&self, count: u32) {
+        self.flusher.shard_count.fetch_max(count, Ordering::AcqRel);
+    }
+
+    /// The layout of a single process.
+    pub fn layout_status(&self) -> LayoutStatus {
+        self.layout.read().status()
+    }
+
+    /// Changes the layout of a single process. After a failure, the next call or start completes the change.
+    pub async fn change_layout(&self, change: &LayoutChange, delay: Duration) -> Result<(), WriteError> {
+        let _one = self.changing_layout.lock().await;
+        let requested = self.layout.read().requested(change, delay);
+        let requested = requested.map_err(|reason| WriteError::new(ErrorClass::BadRequest, reason))?;
+        let completed = self.complete(requested).await;
+        completed.map_err(|e| WriteError::new(ErrorClass::Unavailable, format!("cannot add shards: {e}")))
+    }
+
+    /// Completes a change that a crash interrupted, and follows a raised `ingester.shards`.
+    pub(crate) async fn resume_growth(&self) -> Result<(), OpenError> {
+        let (stored, shards) = (self.layout.read().clone(), self.flusher.config.shards);
+        let layout = stored.requested(&LayoutChange { tenant: None, shards }, Layout::DELAY);
+        if let Err(reason) = &layout {
+            tracing::info!(%reason, "ingester.shards is ignored");
+        }
+        self.complete(layout.unwrap_or(stored)).await
+    }
+
+    async fn complete(&self, layout: Layout) -> Result<(), OpenError> {
+        if !layout.is_pending() {
+            return Ok(());
+        }
+        self.store(&layout, "layout.requested").await?;
+        let count = layout.requested_shards();
+        for id in (0..count).map(ShardId) {
+            if self.flusher.shards.get(id).is_none() {
+                self.open_shard(id, self.flusher.config.group.clone()).await?;
+            }
+            if let Some(shard) = self.flusher.shards.get(id) {
+                self.flusher.begin_positions(&shard).await?;
+            }
+        }
+        self.set_shard_count(count);
+        let now_ms = now_ms();
+        let announced = layout.announced(now_ms);
+        let active = announced.activated(now_ms).unwrap_or(layout);
+        // It stays announced if the write fails, because the file may have been replaced all the same.
+        *self.layout.write() = announced;
+        self.store(&active, "layout.activated").await?;
+        tracing::info!(shards = count, "added shards");
+        Ok(())
+    }
+
+    /// Writes the file, passes a fault point, and only then uses the layout.
+    async fn store(&self, layout: &Layout, point: &'static str) -> Result<(), OpenError> {
+        let (dir, hook) = (self.flusher.config.data_dir.clone(), self.flusher.config.fault_hook.clone());
+        let (file, bytes) = (dir.join(FILE), serde_json::to_vec(layout));
+        let write = move || replace_file(&dir, FILE, &bytes?).and_then(|()| hook(point));
+        tokio::task::spawn_blocking(write).await?.map_err(|source| OpenError::Io { file, source })?;
+        *self.layout.write() = layout.clone();
+        Ok(())
+    }
+}

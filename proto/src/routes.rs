@@ -1,0 +1,96 @@
+//! Which shards take a tenant's rows, by the rows' timestamps. A row that is sent again thus reaches the shard that has it.
+
+use std::ops::RangeInclusive;
+
+use crate::{ErrorClass, ShardId, WriteError};
+
+/// A tenant's shards for each period of time. Periods are only ever appended, so an index keeps its meaning.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Routes {
+    /// The first timestamp in Unix milliseconds, and the shards. Sorted by time.
+    pub(crate) periods: Vec<(i64, Vec<ShardId>)>,
+    /// Rows from this time on have no shard until a change is complete.
+    pub(crate) undecided_from_ms: Option<i64>,
+}
+
+impl Routes {
+    /// The time by which a row is routed if its shard must never change.
+    pub const PINNED_MS: i64 = i64::MIN;
+
+    /// The same shards at all times.
+    pub fn fixed(shards: impl IntoIterator<Item = ShardId>) -> Self {
+        Self { periods: vec![(Self::PINNED_MS, shards.into_iter().collect())], undecided_from_ms: None }
+    }
+
+    /// Whether timestamps do not matter.
+    pub fn is_fixed(&self) -> bool {
+        self.periods.len() <= 1 && self.undecided_from_ms.is_none()
+    }
+
+    /// The index of a timestamp's period.
+    #[inline]
+    pub fn period(&self, time_ms: i64) -> usize {
+        self.periods.iter().rposition(|(from_ms, _)| *from_ms <= time_ms).unwrap_or(0)
+    }
+
+    /// The shards of a period. Empty while the shards are not known.
+    #[inline]
+    pub fn shards(&self, period: usize) -> &[ShardId] {
+        self.periods.get(period).map_or(&[], |(_, shards)| shards)
+    }
+
+    /// The shards of all periods that overlap a range, each once, oldest first.
+    pub fn during(&self, range_ms: RangeInclusive<i64>) -> Vec<ShardId> {
+        let mut all = self.shards(self.period(*range_ms.start())).to_vec();
+        for period in self.period(*range_ms.start()) + 1..=self.period(*range_ms.end()) {
+            let new: Vec<_> = self.shards(period).iter().filter(|shard| !all.contains(shard)).collect();
+            all.extend(new);
+        }
+        all
+    }
+
+    /// A shard's share of a tenant's limit. It never shrinks, because the shard keeps pinned series and takes late rows.
+    pub fn share(&self, limit: u64, shard: ShardId) -> u64 {
+        let widths = self.periods.iter().filter(|(_, of)| of.contains(&shard)).map(|(_, of)| of.len());
+        limit.div_ceil(widths.min().unwrap_or(1) as u64)
+    }
+
+    /// Fails if a row with this timestamp cannot be routed yet.
+    pub fn check(&self, time_ms: i64) -> Result<(), WriteError> {
+        if self.undecided_from_ms.is_none_or(|from_ms| time_ms < from_ms) {
+            return Ok(());
+        }
+        let reason = "the tenant's shards are being changed for this timestamp; retry the request";
+        Err(WriteError::new(ErrorClass::Unavailable, reason))
+    }
+}
+
+#[cfg(feature = "tables")]
+mod rows {
+    use arrow_array::{RecordBatch, cast::AsArray, types::TimestampNanosecondType};
+    use sextant_tables::{ArrowError, Table};
+
+    use super::{Routes, ShardId};
+
+    impl Routes {
+        /// The shard of each row, and the newest time by which a row was routed. The batch needs only the time and the shard key.
+        pub fn of_rows(&self, table: Table, batch: &RecordBatch) -> Result<(Vec<ShardId>, i64), ArrowError> {
+            let spec = &table.spec;
+            // Such a row may be sent again with another time, and only the shard that has it can tell.
+            let is_pinned = !spec.unique_key.is_empty() && !spec.unique_key.contains(&spec.time);
+            let times = batch.column(batch.schema_ref().index_of(spec.time)?);
+            let mut indexes = vec![Vec::new(); self.periods.len()];
+            let (mut shards, mut newest_ms) = (Vec::with_capacity(batch.num_rows()), Self::PINNED_MS);
+            for (row, ns) in times.as_primitive::<TimestampNanosecondType>().values().iter().enumerate() {
+                let time_ms = if is_pinned { Self::PINNED_MS } else { ns.div_euclid(1_000_000) };
+                let period = self.period(time_ms);
+                if indexes[period].is_empty() {
+                    indexes[period] = table.shard_indexes(batch, self.shards(period).len())?;
+                }
+                shards.push(self.shards(period)[indexes[period][row]]);
+                newest_ms = newest_ms.max(time_ms);
+            }
+            Ok((shards, newest_ms))
+        }
+    }
+}
