@@ -1544,6 +1544,24 @@ paths:
         '503': {description: Always}
         default: {$ref: '#/components/responses/Error'}
     put: *admin-tsdb-snapshot
+  /api/v1/admin/delete_tenant:
+    post: &admin-delete-tenant
+      tags: [Admin]
+      summary: Delete everything of the request's only tenant (needs http.admin_api). See tenants.md
+      responses:
+        '200': {description: Nothing of the tenant is readable any more}
+        default: {$ref: '#/components/responses/Error'}
+  /api/v1/admin/delete_tenant_status:
+    get: &admin-delete-tenant-status
+      tags: [Admin]
+      summary: The `state` of the tenant's last deletion, and `blocks_deleted` (needs http.admin_api)
+      responses:
+        '200': {$ref: '#/components/responses/Json'}
+        default: {$ref: '#/components/responses/Error'}
+  /compactor/delete_tenant:
+    post: *admin-delete-tenant
+  /compactor/delete_tenant_status:
+    get: *admin-delete-tenant-status
   /api/v1/admin/tables/{table}/delete:
     parameters:
       - $ref: '#/components/parameters/table'

@@ -208,6 +208,16 @@ impl Dashboards {
         }
     }
 
+    /// Deletes all of a tenant's dashboards.
+    pub async fn delete_all(&self, tenant: &TenantId) -> Result<(), Error> {
+        let versions = self.versions(&tenant_directory(tenant)).await?;
+        let removals: Vec<_> = versions
+            .chunk_by(|a, b| a.location.parent() == b.location.parent())
+            .map(|of_one| self.remove(of_one))
+            .collect();
+        stream::iter(removals).buffer_unordered(CONCURRENT_READS).try_collect().await
+    }
+
     /// Deletes the oldest first, so that a crash never brings an old version back.
     async fn remove(&self, versions: &[ObjectMeta]) -> Result<()> {
         for object in versions {

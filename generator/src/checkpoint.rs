@@ -8,7 +8,7 @@ use futures::TryStreamExt;
 use object_store::{ObjectStoreExt, PutMode, path::Path};
 use serde::{Deserialize, Serialize};
 use sextant_model::TenantId;
-use sextant_storage::{Manifests, paths};
+use sextant_storage::{Manifests, StorageError, paths};
 
 use crate::{
     error::{Error, Result},
@@ -18,6 +18,8 @@ use crate::{
 const SUFFIX: &str = ".json.zst";
 /// The newest version, and one to continue from if that is corrupt.
 const VERSIONS_KEPT: usize = 2;
+/// Commits that a reset tries against concurrent rounds.
+const RESET_ATTEMPTS_MAX: usize = 10;
 
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Checkpoint {
@@ -93,6 +95,11 @@ impl<'a> Checkpoints<'a> {
         loaded
     }
 
+    /// Whether no other version has followed this one.
+    pub(crate) async fn is_newest(&self, checkpoint: &Checkpoint) -> Result<bool> {
+        Ok(self.versions().await?.first().is_none_or(|newest| *newest == checkpoint.version))
+    }
+
     /// Stores a changed checkpoint as its next version, and deletes old ones. Returns `false` if another writer was first.
     pub(crate) async fn commit(&self, checkpoint: &mut Checkpoint) -> Result<bool> {
         self.manifests.verify_store().await?;
@@ -106,13 +113,38 @@ impl<'a> Checkpoints<'a> {
             put => put?,
         };
         let versions = self.versions().await?;
-        for &old in versions.iter().skip(VERSIONS_KEPT) {
+        // A reset must leave no totals behind, also not those of a writer that has yet to notice it.
+        let is_newest = versions.first() == Some(&checkpoint.version);
+        let kept = if is_newest && checkpoint.time_ms != 0 { VERSIONS_KEPT } else { 1 };
+        for &old in versions.iter().skip(kept) {
             // The next commit tries again.
             if let Err(error) = store.delete(&self.path(old)).await {
                 tracing::debug!(%error, "cannot delete an old checkpoint");
             }
         }
         // A writer that is far behind can create a version that others have already deleted.
-        Ok(versions.first() == Some(&checkpoint.version))
+        Ok(is_newest)
     }
+
+    async fn reset(&self, had_spans: bool) -> Result<bool> {
+        for _ in 0..RESET_ATTEMPTS_MAX {
+            let versions = self.versions().await?;
+            if !had_spans && versions.len() <= 1 && self.load().await.is_ok_and(|newest| newest.time_ms == 0)
+            {
+                return Ok(false);
+            }
+            let version = versions.first().copied().unwrap_or(0);
+            if self.commit(&mut Checkpoint { version, ..Checkpoint::default() }).await? {
+                return Ok(true);
+            }
+        }
+        let (tenant, attempts) = (self.directory.to_string(), RESET_ATTEMPTS_MAX as u32);
+        Err(StorageError::Contended { tenant, attempts }.into())
+    }
+}
+
+/// Replaces the totals of a tenant whose spans were deleted with an empty version, against which every generator's next commit fails.
+/// Returns whether a generator may still be writing samples of the old totals. With `had_spans`, it may not have committed any yet.
+pub async fn reset_tenant(manifests: &Manifests, tenant: &TenantId, had_spans: bool) -> io::Result<bool> {
+    Checkpoints::new(manifests, tenant).reset(had_spans).await.map_err(io::Error::other)
 }

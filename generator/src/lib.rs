@@ -18,6 +18,7 @@ mod start;
 mod step;
 mod totals;
 
+pub use checkpoint::reset_tenant;
 pub use metrics::GeneratorMetrics;
 pub use service::Generator;
 pub use start::{KEYS, start};

@@ -88,9 +88,18 @@ impl Tenant {
         errors: &mut Vec<Error>,
     ) -> Result<bool> {
         let checkpoints = Checkpoints::new(&context.source.manifests, id);
+        // A failed write must not be repeated after the tenant's deletion.
+        if let Some(known) = self.checkpoint.as_ref().filter(|_| self.is_unfinished)
+            && !checkpoints.is_newest(known).await?
+        {
+            self.checkpoint = None;
+        }
         let current = match &mut self.checkpoint {
             Some(current) => current,
-            empty => empty.insert(checkpoints.load().await?),
+            empty => {
+                self.view = None;
+                empty.insert(checkpoints.load().await?)
+            }
         };
         // Completes the last round, if its write failed or its process died.
         errors.extend(samples::write(context, id, current).await.err());

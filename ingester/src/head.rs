@@ -30,6 +30,7 @@ mod column;
 mod command;
 mod control;
 mod delete;
+mod delete_signal;
 mod exemplars;
 mod flush;
 mod generation;
@@ -54,6 +55,7 @@ mod starts;
 mod table;
 mod tenant;
 mod totals;
+mod usage;
 mod write;
 
 use std::sync::{
@@ -71,6 +73,7 @@ use sextant_tables::{Signal, TABLE_BATCH_TAG, TableBatch};
 use append::AppendBuf;
 use carry::Carry;
 pub(crate) use control::{Control, is_known};
+pub(crate) use delete_signal::encode_delete_signal;
 pub(crate) use generation::Partition;
 use history::History;
 pub(crate) use table::encode_delete_rows;
@@ -248,7 +251,8 @@ impl Head {
                 Some(Control::Rebase { after, run }) => self.rebase(after.max(position), index, run),
                 None => match table::decode_delete_rows(payload) {
                     Some((table, request)) => self.delete(position, index, Signal::Table(table), &request),
-                    None => Applied::Unknown,
+                    None => delete_signal::decode_delete_signal(payload)
+                        .map_or(Applied::Unknown, |deletion| self.delete_signal(position, index, deletion)),
                 },
             },
         }

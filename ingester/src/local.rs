@@ -4,15 +4,16 @@
 use std::{
     ops::Range,
     sync::{Arc, atomic::Ordering},
+    time::{Duration, Instant},
 };
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use sextant_model::{Labels, SeriesSet, TenantId};
 use sextant_proto::{
-    AppendOutcome, DeleteOutcome, DeleteRequest, ExemplarSeries, FormatVersion, HeadSelection, LogPart,
-    LogSelect, LogStreamStats, MetadataEntry, Routes, SelectRequest, ShardClient, ShardError, ShardId,
-    ShardStats, TableRows, TableScan, TenantShards,
+    AppendOutcome, DeleteOutcome, DeleteRequest, ExemplarSeries, FormatVersion, HeadSelection, HeadUsage,
+    LogPart, LogSelect, LogStreamStats, MetadataEntry, Routes, SelectRequest, ShardClient, ShardError,
+    ShardId, ShardStats, SignalDeletion, TableRows, TableScan, TenantShards, UsageRequest,
     rpc::{LocalError, LocalShards},
 };
 use sextant_replication::ProposeError;
@@ -21,10 +22,17 @@ use sextant_tables::Table;
 use crate::{
     Ingester, IngesterMetrics,
     error::{refused, unready},
-    head::{Applied, Command, Control, Head, encode_delete, encode_delete_rows, is_known, partition_of},
+    head::{
+        Applied, Command, Control, Head, encode_delete, encode_delete_rows, encode_delete_signal, is_known,
+        partition_key, partition_of,
+    },
     metrics::add,
     shard::Shard,
 };
+
+/// How long one call waits for the flush of a deletion. Below the timeout of an attempt over the network.
+const DELETION_WAIT: Duration = Duration::from_secs(2);
+const DELETION_POLL: Duration = Duration::from_millis(10);
 
 impl Ingester {
     fn shard(&self, id: ShardId) -> Result<Arc<Shard>, LocalError> {
@@ -158,6 +166,33 @@ impl LocalShards for Ingester {
         request: DeleteRequest,
     ) -> Result<DeleteOutcome, LocalError> {
         self.propose_deletion(shard, encode_delete_rows(table, &request)).await
+    }
+
+    async fn delete_signal(&self, shard: ShardId, deletion: SignalDeletion) -> Result<bool, LocalError> {
+        let unavailable = |reason: &str| Err(ShardError::Unavailable(reason.to_owned()).into());
+        let (shard, entry) = (self.shard(shard)?, encode_delete_signal(&deletion));
+        self.prepare(&shard, &entry).await?;
+        if shard.head().format() < FormatVersion::V2 {
+            return unavailable("tenants cannot be deleted until all members are upgraded");
+        }
+        shard.group.propose_alone(entry).await.map_err(|e| refused(&shard, e))?;
+        shard.wake.notify_one();
+        let key = partition_key(deletion.tenant.as_str(), deletion.signal);
+        let deadline = Instant::now() + DELETION_WAIT;
+        while Instant::now() < deadline {
+            match shard.head().unreleased().iter().filter_map(|g| g.deletion()).find(|p| p.key == key) {
+                None => return Ok(true),
+                Some(pending) if pending.failed.load(Ordering::Acquire) => {
+                    return unavailable("cannot commit the manifest; the ingester's log says why");
+                }
+                Some(_) => tokio::time::sleep(DELETION_POLL).await,
+            }
+        }
+        Ok(false)
+    }
+
+    async fn usage(&self, shard: ShardId, request: UsageRequest) -> Result<Vec<HeadUsage>, LocalError> {
+        self.read(shard, move |head| head.usage(&request)).await
     }
 
     async fn scan_table(&self, shard: ShardId, scan: TableScan) -> Result<TableRows, LocalError> {
@@ -331,6 +366,14 @@ impl ShardClient for Ingester {
         request: DeleteRequest,
     ) -> Result<DeleteOutcome, ShardError> {
         LocalShards::delete_rows(self, shard, table, request).await.map_err(alone)
+    }
+
+    async fn delete_signal(&self, shard: ShardId, deletion: SignalDeletion) -> Result<bool, ShardError> {
+        LocalShards::delete_signal(self, shard, deletion).await.map_err(alone)
+    }
+
+    async fn usage(&self, shard: ShardId, request: UsageRequest) -> Result<Vec<HeadUsage>, ShardError> {
+        LocalShards::usage(self, shard, request).await.map_err(alone)
     }
 
     async fn series(&self, shard: ShardId, request: SelectRequest) -> Result<Vec<Labels>, ShardError> {

@@ -34,6 +34,8 @@ pub mod rpc;
 mod status;
 #[cfg(feature = "tables")]
 mod table_scan;
+#[cfg(feature = "tables")]
+mod tenant;
 mod tenant_shards;
 mod write;
 mod write_batch;
@@ -59,6 +61,8 @@ pub use routes::Routes;
 pub use status::{ErrorClass, with_causes};
 #[cfg(feature = "tables")]
 pub use table_scan::{TableRows, TableScan};
+#[cfg(feature = "tables")]
+pub use tenant::{HeadUsage, SignalDeletion, UsageRequest};
 pub use tenant_shards::TenantShards;
 pub use write::{RefusedSeries, SeriesWrite, Temporality, WriteError, WriteRequest, WriteSummary};
 pub use write_batch::{

@@ -459,6 +459,29 @@ pub trait ShardClient: Send + Sync + 'static {
         Err(ShardError::Unavailable(format!("shard {} has no table {}", shard.0, table.name())))
     }
 
+    /// Deletes all of a tenant's rows of a signal: those in the head, and every block of the manifest. Returns `false` after a few
+    /// seconds if the manifest is not empty yet; call it again with the same id. Needs format version 2.
+    #[cfg(feature = "tables")]
+    async fn delete_signal(
+        &self,
+        shard: ShardId,
+        deletion: crate::SignalDeletion,
+    ) -> Result<bool, ShardError> {
+        let _ = deletion;
+        Err(ShardError::Unavailable(format!("shard {} does not support deletions", shard.0)))
+    }
+
+    /// A tenant's unflushed rows, for each signal of the request.
+    #[cfg(feature = "tables")]
+    async fn usage(
+        &self,
+        shard: ShardId,
+        request: crate::UsageRequest,
+    ) -> Result<Vec<crate::HeadUsage>, ShardError> {
+        let _ = request;
+        Err(ShardError::Unavailable(format!("shard {} does not report usage", shard.0)))
+    }
+
     /// The labels of matching series that have a sample in the range, unordered.
     async fn series(&self, shard: ShardId, request: SelectRequest) -> Result<Vec<Labels>, ShardError>;
 

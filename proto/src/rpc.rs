@@ -97,10 +97,12 @@ pub(crate) enum Method {
     LogSearch,
     ScanTable,
     DeleteRows,
+    DeleteSignal,
+    Usage,
 }
 
 impl Method {
-    pub(crate) const ALL: [Self; 18] = [
+    pub(crate) const ALL: [Self; 20] = [
         Self::Append,
         Self::Delete,
         Self::Layout,
@@ -119,6 +121,8 @@ impl Method {
         Self::LogSearch,
         Self::ScanTable,
         Self::DeleteRows,
+        Self::DeleteSignal,
+        Self::Usage,
     ];
 
     /// The request path, and the value of the `method` label in metrics.
@@ -142,6 +146,8 @@ impl Method {
             Self::LogSearch => ("/sextant.v1.Shards/LogSearch", "log_search"),
             Self::ScanTable => ("/sextant.v1.Shards/ScanTable", "scan_table"),
             Self::DeleteRows => ("/sextant.v1.Shards/DeleteRows", "delete_rows"),
+            Self::DeleteSignal => ("/sextant.v1.Shards/DeleteSignal", "delete_signal"),
+            Self::Usage => ("/sextant.v1.Shards/Usage", "usage"),
         }
     }
 
@@ -159,6 +165,6 @@ impl Method {
 
     /// Whether the response is a single message.
     pub(crate) const fn is_unary(self) -> bool {
-        matches!(self, Self::Append | Self::Delete | Self::DeleteRows | Self::Layout)
+        matches!(self, Self::Append | Self::Delete | Self::DeleteRows | Self::DeleteSignal | Self::Layout)
     }
 }

@@ -95,9 +95,12 @@ impl ResourceWatch {
                     *seen = rows.position;
                 }
                 Err(ShardError::StaleManifest(_)) => {
-                    *covered =
-                        source.manifests.of(Signal::Table(table)).refresh(tenant).await?.covered(shard);
-                    news = News::Rules;
+                    let manifest = source.manifests.of(Signal::Table(table)).refresh(tenant).await?;
+                    *covered = manifest.covered(shard);
+                    // Without blocks, the rows were deleted rather than flushed.
+                    if !manifest.blocks.is_empty() {
+                        news = News::Rules;
+                    }
                 }
                 Err(error) => return Err(error.into()),
             }

@@ -45,6 +45,7 @@ struct Tenant {
     /// Whether the stored PrometheusRules are those of the history.
     is_current: bool,
     has_objects: bool,
+    was_marked: bool,
     /// What the built-in rules were last stored with; `Some(None)` if they were removed.
     pack: Option<Option<Overrides>>,
     is_failing: bool,
@@ -84,6 +85,11 @@ impl Sources {
     async fn store_objects(&self, id: &TenantId, tenant: &mut Tenant, lease: &Lease) -> Result<()> {
         let key = marker(id.as_str());
         let is_marked = self.store.view().get(&key).is_some();
+        if tenant.was_marked && !is_marked {
+            // The tenant was deleted.
+            *tenant = Tenant::default();
+        }
+        tenant.was_marked = is_marked;
         tenant.has_objects |= is_marked;
         let news = tenant.watch.poll(&self.tables, id).await?;
         tenant.has_objects |= news > News::Nothing;
@@ -107,6 +113,7 @@ impl Sources {
                 Ok::<_, KvError>(())
             });
             mark.await?;
+            tenant.was_marked = true;
         }
         Ok(())
     }

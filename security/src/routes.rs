@@ -20,6 +20,7 @@
 //! | `/loki/api/v1/delete` | admin, for the request's tenants |
 //! | every other `GET` or `POST` of `/loki/api/v1/*` | read |
 //! | `/api/v1/admin/tsdb/*`, `/api/v1/admin/tables/*` | admin, for the request's tenants |
+//! | `delete_tenant` and `delete_tenant_status`, below `/api/v1/admin` and `/compactor` | admin, for the request's tenants |
 //! | `/api/v1/admin/*`, `/-/reload` | admin, for all tenants: all tenants share the process |
 //! | `/api/v1/overview`, `…/cluster/status`, `…/status/config`, `flags`, `runtimeinfo`, `targets`, `targets/*`, `scrape_pools` | read, for all tenants |
 //! | every other `GET` of `/api/v1/*`, the queries by `POST`, `/federate`, Flight SQL | read |
@@ -63,6 +64,9 @@ pub fn access(method: &Method, path: &str) -> Access {
         // A page without data. Log shippers request it to check the version.
         "/" if is_get => return Access::Known,
         "/metrics" if is_get => return Access::AnyTenant(Right::Read),
+        "/compactor/delete_tenant" | "/compactor/delete_tenant_status" => {
+            return Access::Tenants(Right::Admin);
+        }
         "/-/reload" if is_post || *method == Method::PUT => return Access::AllTenants(Right::Admin),
         _ => {}
     }
@@ -174,6 +178,7 @@ fn api_access(method: &Method, path: &str) -> Access {
                 false => Access::Denied,
             }
         }
+        "admin/delete_tenant" | "admin/delete_tenant_status" => Access::Tenants(Right::Admin),
         _ if path.starts_with("admin/tsdb/") || path.starts_with("admin/tables/") => {
             Access::Tenants(Right::Admin)
         }
@@ -298,6 +303,8 @@ mod tests {
             ("PUT", "/-/reload", AllTenants(Admin)),
             ("GET", "/api/v1/admin/members", AllTenants(Admin)),
             ("POST", "/api/v1/admin/tsdb/delete_series", Tenants(Admin)),
+            ("POST", "/api/v1/admin/delete_tenant /compactor/delete_tenant", Tenants(Admin)),
+            ("GET", "/api/v1/admin/delete_tenant_status /compactor/delete_tenant_status", Tenants(Admin)),
             ("OPTIONS", "/api/v1/admin/tsdb/delete_series", Tenants(Admin)),
             ("GET", "/loki/api/v1/delete", Tenants(Admin)),
             ("DELETE", "/loki/api/v1/delete", Tenants(Admin)),

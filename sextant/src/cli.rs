@@ -86,6 +86,7 @@ fn command() -> Command {
     let demo = "Run every role on a temporary directory, with a simulated shop and an incident to explore";
     command = command.subcommand(Command::new(DEMO).about(demo));
     command = command.subcommand(sextant_agent::cli::command(AGENT));
+    command = command.subcommand(operate::tenant::command());
     command = command.subcommand(operate::status_command()).subcommand(operate::changes_command());
     command = command.subcommand(operate::shards::command());
     command = command.subcommand(sextant_rule_tools::command());

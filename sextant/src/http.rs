@@ -3,6 +3,7 @@
 mod browser;
 mod conform;
 mod connections;
+pub mod delete_tenant;
 mod grpc;
 mod operations;
 mod origins;
@@ -50,6 +51,7 @@ pub fn serve(process: &mut Process, overview: &Arc<Overview>) -> Result<Router> 
         .layer(from_fn_with_state(origins, origins::reject_foreign))
         // Access is decided on the path as it was sent, before the body is read.
         .layer(HttpAuthLayer::new(process.authenticator.clone(), multi_tenancy))
+        .layer(from_fn_with_state(multi_tenancy, delete_tenant::reject_ignored_name))
         .layer(from_fn(browser::adapt))
         .layer(from_fn(sextant_ui::serve))
         .layer(from_fn(sextant_distributor::status_errors))

@@ -1,6 +1,7 @@
 //! Operator commands for a running cluster, sent to the HTTP API of any of its processes.
 
 pub mod shards;
+pub mod tenant;
 
 use std::{fmt::Write, path::PathBuf};
 
@@ -45,6 +46,13 @@ pub enum Operation {
         target: Target,
         /// The parameters and the output format.
         search: Search,
+    },
+    /// `sextant tenant delete|status|usage`.
+    Tenant {
+        /// The process to contact, and the tenant.
+        target: Target,
+        /// The subcommand.
+        action: tenant::Action,
     },
     /// `sextant ingester drain|remove|activate NAME`.
     Member {
@@ -117,6 +125,7 @@ pub fn operation(name: &str, matches: &ArgMatches) -> Option<Operation> {
             let target = Target { tenant: matches.get_one("tenant").cloned(), ..target(matches) };
             Some(Operation::Changes { target, search: Search::new(matches) })
         }
+        "tenant" => tenant::operation(matches),
         "ingester" => {
             let (change, matches) = matches.subcommand()?;
             let (change, _) = CHANGES.into_iter().find(|(name, _)| *name == change)?;
@@ -149,6 +158,7 @@ pub fn run(operation: Operation) -> Result<String> {
             Operation::Changes { target, search } => {
                 search.output(&ask(&target, reqwest::Method::GET, &search.path()?).await?)
             }
+            Operation::Tenant { target, action } => tenant::run(&target, action).await,
             Operation::Member { target, name, change } => {
                 let path = format!("/api/v1/admin/cluster/{change}?member={}", encoded(&name));
                 ask(&target, reqwest::Method::POST, &path).await?;
@@ -171,7 +181,16 @@ fn encoded(name: &str) -> String {
 }
 
 async fn ask(target: &Target, method: reqwest::Method, path: &str) -> Result<String> {
-    let mut client = reqwest::Client::builder().timeout(PATIENCE);
+    ask_within(target, method, path, PATIENCE).await
+}
+
+async fn ask_within(
+    target: &Target,
+    method: reqwest::Method,
+    path: &str,
+    timeout: std::time::Duration,
+) -> Result<String> {
+    let mut client = reqwest::Client::builder().timeout(timeout);
     if let Some(file) = &target.ca_file {
         let pem = std::fs::read(file).with_context(|| file.display().to_string())?;
         client = client.add_root_certificate(reqwest::Certificate::from_pem(&pem).context("ca-file")?);

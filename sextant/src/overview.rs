@@ -6,6 +6,7 @@ use anyhow::{Context, Result};
 use serde_json::{Map, Value, json};
 use sextant_agent::Builtin;
 use sextant_compactor::Compactor;
+use sextant_dashboards::Dashboards;
 use sextant_distributor::{Distributor, LimitsFileMetrics};
 use sextant_generator::GeneratorMetrics;
 use sextant_model::TenantId;
@@ -60,6 +61,12 @@ impl Overview {
     /// The tenants that have data.
     async fn tenants(&self) -> Result<Vec<TenantId>> {
         let mut names: Vec<TenantId> = self.manifests.tenants().await.context("list tenants")?;
+        for deleted in self.manifests.deleted_tenants().await.context("list deleted tenants")? {
+            // The manifests of a deleted tenant stay. One that cannot be read is reported with the tenant.
+            if names.contains(&deleted) && !self.has_objects(&deleted).await.unwrap_or(true) {
+                names.retain(|name| *name != deleted);
+            }
+        }
         let shards = self.shards.client();
         for shard in 0..shards.shard_count() {
             names.extend(shards.tenants(ShardId(shard)).await?);
@@ -67,6 +74,19 @@ impl Overview {
         names.sort();
         names.dedup();
         Ok(names)
+    }
+
+    /// Whether a tenant has blocks or dashboards.
+    async fn has_objects(&self, tenant: &TenantId) -> Result<bool> {
+        for manifests in Signal::all().into_iter().map(|signal| self.manifests.of(signal)) {
+            // The cached version may be from before the deletion.
+            if !manifests.load(tenant).await?.blocks.is_empty()
+                && !manifests.refresh(tenant).await?.blocks.is_empty()
+            {
+                return Ok(true);
+            }
+        }
+        Ok(Dashboards::new(self.manifests.clone()).count(tenant).await? > 0)
     }
 
     /// The tenants that a credential is valid for. If that is any tenant, those with data, provided that it may read.

@@ -164,6 +164,7 @@ async fn run(role: Role, config: Config, budget: Budget, is_demo: bool) -> Resul
         started_s: started.duration_since(UNIX_EPOCH).map_or(0.0, |d| d.as_secs_f64()),
     };
     let overview = Arc::new(overview);
+    http::delete_tenant::mount(&mut process, &overview, alerting.clone());
     if role.queries() {
         let dashboards = Dashboards::new(overview.manifests.clone());
         process.routes.root.push(sextant_dashboards::routes(dashboards, overview.multi_tenancy));

@@ -22,6 +22,7 @@ mod windows;
 use std::sync::Arc;
 
 pub use apply::{JobOutcome, apply_job};
+pub(crate) use clean::folders as block_folders;
 pub use clean::{CleanOutcome, clean_tenant};
 pub use expire::expire_lines;
 pub use merge::{MergeOptions, merge_blocks};

@@ -14,6 +14,8 @@
 //! ```
 //! An error leaves the same state as a crash at that point: some shards may have deleted their recent rows.
 
+mod tenant;
+
 use std::{collections::BTreeMap, sync::Arc};
 
 use sextant_model::{Matcher, TenantId};
@@ -23,6 +25,7 @@ use sextant_proto::{
 };
 use sextant_tables::{Signal, Table};
 
+pub use self::tenant::{TenantDeletion, TenantDeletionState};
 use crate::{Manifests, StorageError, Tombstone, TombstoneId};
 
 /// Maximum tombstones per tenant. Every block read checks all of them.

@@ -42,6 +42,7 @@ pub mod paths;
 mod store;
 mod table;
 mod upload;
+mod usage;
 mod varint;
 
 pub use block::{
@@ -52,7 +53,10 @@ pub use compaction::{
     CleanOutcome, Compaction, CompactionJob, CompactionOptions, JobKind, JobOutcome, MergeOptions, apply_job,
     clean_tenant, expire_lines, merge_blocks, plan, plan_deletions,
 };
-pub use delete::{DeleteError, SeriesDeletion, delete_lines, delete_rows, delete_series};
+pub use delete::{
+    DeleteError, SeriesDeletion, TenantDeletion, TenantDeletionState, delete_lines, delete_rows,
+    delete_series,
+};
 pub use error::{Result, StorageError};
 pub use logs::{
     AnyText, Deleted, Duplicate, FieldCandidates, FieldSearch, FieldSource, GroupRuns, LOG_BLOCK_BYTES_MAX,
@@ -74,6 +78,7 @@ pub use object_store::ObjectStore;
 pub use store::{GuardedStore, StoreMetrics, StoreMetricsSnapshot, StoreOptions, open_store};
 pub use table::{RowGroupRead, TableBlock, TableSource, TableView, write_table_block};
 pub use upload::upload_block;
+pub use usage::{SignalUsage, UsageError, tenant_usage};
 
 /// Size of a chunk, the unit in which objects are checksummed and cached.
 pub const CHUNK_BYTES: usize = 64 << 10;

@@ -4,6 +4,7 @@
 //! tenants/<tenant>/<signal>/manifest/<20-digit version>.json
 //! tenants/<tenant>/<signal>/blocks/<ulid>/<object>
 //! tenants/<tenant>/logs/deletions/<ulid>.json                   deletion requests
+//! deleted_tenants/<tenant>                                      the state of a tenant's last deletion
 //! probe/<ulid>                                                  exists while a writer checks the store
 //! ```
 
@@ -15,6 +16,15 @@ use crate::BlockId;
 /// The directory of all tenants.
 pub fn tenants() -> Path {
     Path::from_iter(["tenants"])
+}
+
+/// The directory of the markers of deleted tenants.
+pub(crate) fn deletion_markers() -> Path {
+    Path::from_iter(["deleted_tenants"])
+}
+
+pub(crate) fn deletion_marker(tenant: &TenantId) -> Path {
+    deletion_markers().join(tenant.as_str())
 }
 
 /// The directory of a tenant's manifests.

@@ -1,5 +1,7 @@
 //! Writes a sealed partition as a block and commits it to the manifest.
 
+use std::sync::atomic::Ordering;
+
 use sextant_storage::{
     BlockFiles, BlockOptions, LogBlockOptions, LogRange, Manifest, StorageError, TombstoneId, upload_block,
     write_block, write_log_block, write_table_block,
@@ -42,7 +44,10 @@ impl Flusher {
         let applied = rows.deletions().into_iter().map(|id| TombstoneId(id.into())).collect();
         // If all rows were rejected or deleted there is no block, but readers must still learn that nothing is missing.
         let mut block = None;
-        if let Some(mut files) = self.encode(partition).await?.map_err(failed)? {
+        let deletes = partition.deletes.load(Ordering::Acquire);
+        if deletes {
+            self.hit("delete_tenant.before_manifest").await?;
+        } else if let Some(mut files) = self.encode(partition).await?.map_err(failed)? {
             // A rebase moves rows after the base.
             let from = rows.first().max(shard.head().base() + 1);
             files.meta.log = vec![LogRange { shard: shard.id.0, from, to: end }];
@@ -60,7 +65,12 @@ impl Flusher {
             Ok(next.with_covered_run(shard.id, shard.head().run_at(end)))
         };
         let id = block.as_ref().map(|block| block.id);
-        match manifests.commit_blocks(tenant, id.as_slice(), change).await {
+        let committed = match deletes {
+            // This needs the whole manifest.
+            true => manifests.commit(tenant, |m| Ok(change(m)?.without_blocks())).await.map(drop),
+            false => manifests.commit_blocks(tenant, id.as_slice(), change).await,
+        };
+        match committed {
             Ok(()) => {}
             // Another leader was first; our block is an orphan.
             Err(StorageError::Stale { .. }) if is_covered().await? => return Ok(()),

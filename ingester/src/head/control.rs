@@ -13,7 +13,10 @@ use bytes::Bytes;
 use sextant_proto::{FormatVersion, WriteBatchView};
 use sextant_tables::Signal;
 
-use super::{Command, bits::array, decode_delete, signal_of, table::decode_delete_rows};
+use super::{
+    Command, bits::array, decode_delete, delete_signal::decode_delete_signal, signal_of,
+    table::decode_delete_rows,
+};
 
 const START_RUN: u8 = 16;
 const SEAL_PARTITION: u8 = 17;
@@ -80,7 +83,11 @@ pub(crate) fn is_known(payload: &[u8]) -> bool {
         },
         Some(Command::Delete(body)) => decode_delete(body).is_some(),
         Some(Command::Seal | Command::Flushed(_) | Command::Begin(_)) => true,
-        None => Control::decode(payload).is_some() || decode_delete_rows(payload).is_some(),
+        None => {
+            Control::decode(payload).is_some()
+                || decode_delete_rows(payload).is_some()
+                || decode_delete_signal(payload).is_some()
+        }
     }
 }
 

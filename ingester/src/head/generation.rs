@@ -34,6 +34,8 @@ pub(crate) struct Partition {
     pub(crate) flushed: AtomicBool,
     /// Whether this member's last attempt to flush the rows failed. Not replicated.
     pub(crate) failed: AtomicBool,
+    /// Whether it has no rows, and its flush empties the manifest; see `delete_signal`.
+    pub(crate) deletes: AtomicBool,
 }
 
 impl Partition {
@@ -179,6 +181,20 @@ impl Generation {
         self.partitions.read().get(key).cloned()
     }
 
+    /// The partition that stands for the deletion of a signal. It is sealed alone.
+    pub(crate) fn deletion(&self) -> Option<Arc<Partition>> {
+        self.partitions.read().values().next().filter(|p| p.deletes.load(Ordering::Acquire)).cloned()
+    }
+
+    /// Drops a partition. Reads in progress keep its rows.
+    pub(crate) fn remove(&self, key: &str) {
+        // Freed after the lock is released.
+        let removed = self.partitions.write().remove(key);
+        if let Some(partition) = removed {
+            self.row_memory.fetch_sub(partition.memory.load(Ordering::Relaxed), Ordering::Relaxed);
+        }
+    }
+
     /// Adds a partition whose first rows come from the entry at a position.
     pub(crate) fn add_tenant(&self, id: TenantId, signal: Signal, position: u64) -> Arc<TenantHead> {
         let head = Arc::new(TenantHead::new(id, signal, position));
@@ -190,6 +206,7 @@ impl Generation {
             began: OnceLock::new(),
             flushed: AtomicBool::new(false),
             failed: AtomicBool::new(false),
+            deletes: AtomicBool::new(false),
         };
         self.row_memory.fetch_add(partition.memory.load(Ordering::Relaxed), Ordering::Relaxed);
         self.partitions.write().insert(head.key(), Arc::new(partition));

@@ -65,7 +65,8 @@ impl Head {
     pub(super) fn rebase(&self, base: u64, index: u64, run: u64) -> Applied {
         let mut writer = self.writer.lock();
         let mut generations = self.generations.write();
-        generations.sealed.retain(|g| g.released().is_none());
+        // An unfinished deletion must not reach the blocks of another WAL.
+        generations.sealed.retain(|g| g.released().is_none() && g.deletion().is_none());
         self.dropped.write().clear();
         writer.carry.tenants.values_mut().for_each(|t| t.end = 0);
         // Each seal took an entry, so these positions are below that of `index`.
@@ -94,7 +95,10 @@ impl Head {
             let candidate = self.checkpoint_candidate().and_then(|g| g.end());
             self.drop_released(Duration::ZERO, |g| g.end() != candidate);
         }
-        self.sealed().iter().filter(|g| g.end() == Some(end)).for_each(|g| g.release());
+        for generation in self.sealed().iter().filter(|g| g.end() == Some(end)) {
+            self.finish_deletion(generation, end);
+            generation.release();
+        }
         Applied::Flushed
     }
 

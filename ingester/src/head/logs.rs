@@ -140,6 +140,14 @@ impl LogRows {
         Some(stream)
     }
 
+    /// For each stream of each batch: its labels, the number of its lines, and their first and last timestamp.
+    pub(super) fn sizes(&self) -> impl Iterator<Item = (&Labels, usize, (i64, i64))> {
+        let held = self.held.iter().flat_map(|held| &held.streams);
+        let sizes =
+            held.map(|s| (&self.streams[s.stream as usize].labels, s.rows.len() - s.left_out.len(), s.span));
+        sizes.filter(|(_, rows, _)| *rows > 0)
+    }
+
     /// Passes up to `max` of the latest rows to `take`, with the labels of their streams.
     fn last(&self, max: usize, mut take: impl FnMut(&[u8], &LogBatch, Range<u32>)) {
         let mut rows = 0;

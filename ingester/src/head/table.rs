@@ -102,6 +102,11 @@ impl TableRows {
         Ok(())
     }
 
+    /// For each batch: the number of its rows, and their first and last timestamp.
+    pub(super) fn sizes(&self) -> impl Iterator<Item = (usize, (i64, i64))> {
+        self.held.iter().map(|held| (held.batch.num_rows(), held.time.clone().into_inner()))
+    }
+
     pub(crate) fn batches(&self) -> Vec<RecordBatch> {
         self.held.iter().map(|held| held.batch.clone()).collect()
     }

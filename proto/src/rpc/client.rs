@@ -46,6 +46,7 @@ use crate::{
     Layout, LogPart, LogSelect, LogStreamStats, MetadataEntry, OutlinePiece, Routes, SelectRequest,
     ShardClient, ShardError, ShardId, ShardStats, TableRows, TableScan, TenantShards,
     messages::ScanTableRequest,
+    tenant::{HeadUsage, SignalDeletion, UsageRequest},
 };
 
 /// Settings of [`RemoteShards`].
@@ -305,6 +306,15 @@ impl ShardClient for RemoteShards {
     ) -> Result<DeleteOutcome, ShardError> {
         let body = wire::tables::encode_delete_rows(table, &request);
         self.write(Method::DeleteRows, shard, body, wire::tables::decode_rows_deleted).await
+    }
+
+    async fn delete_signal(&self, shard: ShardId, deletion: SignalDeletion) -> Result<bool, ShardError> {
+        let body = wire::tenants::encode_delete_signal(&deletion);
+        self.write(Method::DeleteSignal, shard, body, wire::tenants::decode_signal_deleted).await
+    }
+
+    async fn usage(&self, shard: ShardId, request: UsageRequest) -> Result<Vec<HeadUsage>, ShardError> {
+        self.list(Method::Usage, shard, wire::tenants::encode_usage(&request)).await
     }
 
     async fn series(&self, shard: ShardId, request: SelectRequest) -> Result<Vec<Labels>, ShardError> {

@@ -11,6 +11,7 @@ use crate::{
     AppendOutcome, DeleteOutcome, DeleteRequest, ExemplarSeries, FormatVersion, HeadSelection, LogPart,
     LogSelect, LogStreamStats, MetadataEntry, SelectRequest, ShardError, ShardId, ShardStats, TableRows,
     TableScan,
+    tenant::{HeadUsage, SignalDeletion, UsageRequest},
 };
 
 /// A shard's leader and its address.
@@ -114,6 +115,18 @@ pub trait LocalShards: Send + Sync + 'static {
         request: DeleteRequest,
     ) -> Result<DeleteOutcome, LocalError> {
         let _ = (shard, table, request);
+        Err(LocalError::NotHere)
+    }
+
+    /// See [`crate::ShardClient::delete_signal`].
+    async fn delete_signal(&self, shard: ShardId, deletion: SignalDeletion) -> Result<bool, LocalError> {
+        let _ = (shard, deletion);
+        Err(LocalError::NotHere)
+    }
+
+    /// See [`crate::ShardClient::usage`].
+    async fn usage(&self, shard: ShardId, request: UsageRequest) -> Result<Vec<HeadUsage>, LocalError> {
+        let _ = (shard, request);
         Err(LocalError::NotHere)
     }
 

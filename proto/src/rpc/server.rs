@@ -270,6 +270,11 @@ impl Call {
                 let version = wire::decode_layout_version(&body).map_err(malformed)?;
                 wire::encode_layout_version(local.record_layout(shard, version).await.map_err(local_error)?)
             }
+            Method::DeleteSignal => {
+                let deletion = wire::tenants::decode_delete_signal(&body).map_err(malformed)?;
+                let is_done = local.delete_signal(shard, deletion).await.map_err(local_error)?;
+                wire::tenants::encode_signal_deleted(is_done)
+            }
             Method::DeleteRows => {
                 let (table, request) = wire::tables::decode_delete_rows(&body).map_err(malformed)?;
                 wire::tables::encode_rows_deleted(

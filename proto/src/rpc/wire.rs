@@ -36,6 +36,7 @@ pub(crate) mod list;
 pub(crate) mod refusal;
 pub(crate) mod series;
 pub(crate) mod tables;
+pub(crate) mod tenants;
 
 use bytes::Bytes;
 use sextant_model::{Labels, MatchOp, Matcher, TenantId};

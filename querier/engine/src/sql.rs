@@ -19,6 +19,7 @@ mod tables;
 mod time_buckets;
 pub mod times;
 mod traceql;
+mod usage;
 
 use std::sync::Arc;
 
@@ -73,7 +74,7 @@ use crate::{
 /// The tables that a query can use.
 pub fn tables() -> Vec<&'static str> {
     let stored = Table::all().into_iter().map(Table::name);
-    ["logs", "metrics", "samples"].into_iter().chain(stored).chain([history::CHANGES]).collect()
+    ["logs", "metrics", "samples"].into_iter().chain(stored).chain([history::CHANGES, usage::USAGE]).collect()
 }
 
 /// The functions that stand for a table and read Sextant's data.
@@ -327,6 +328,7 @@ impl Querier {
             is_admitted: true,
         };
         columns += history::register(&context, shape, reader)?;
+        columns += usage::register(&context, shape, self, tenants)?;
         if shape.reads("traceql") {
             context.register_udtf(
                 "traceql",

@@ -1,6 +1,6 @@
 //! `GET /api/v1/usage`: what tenants use of their limits. It reads only shared state, so all queriers agree.
 
-use std::{collections::HashSet, sync::Arc};
+use std::sync::Arc;
 
 use anyhow::Result;
 use axum::{
@@ -19,7 +19,8 @@ use sextant_proto::{ErrorClass, LimitsHandle, LogSelect, TenantLimits};
 use sextant_ruler::AlertingUsage;
 use sextant_security::Identity;
 use sextant_server::{Process, error};
-use sextant_tables::{Signal, Table};
+use sextant_storage::{SignalUsage, tenant_usage};
+use sextant_tables::Signal;
 
 use crate::overview::Overview;
 
@@ -73,10 +74,17 @@ impl Usage {
     /// What cannot be read is left out, and named in `error`.
     async fn of(&self, tenant: TenantId, has_alerting: bool) -> Value {
         let limits = self.limits.of(&tenant);
-        let (recent, stored) = futures::join!(self.recent(&tenant, &limits), self.stored(&tenant));
-        let alerting = if has_alerting { self.alerting(&tenant, &limits) } else { Vec::new() };
+        let shards = self.overview.shards.client();
+        let signals = tenant_usage(&*shards, &self.overview.manifests, &tenant).await;
         let (mut entry, mut items) = (json!({"tenant": tenant.as_str()}), Vec::new());
-        for part in [recent, Ok(alerting), stored] {
+        entry["signals"] = signals.iter().flatten().map(signal_json).collect();
+        let stored = signals.iter().flatten().flat_map(signal_items).collect();
+        let recent = match signals {
+            Ok(signals) => self.recent(&tenant, &signals, &limits).await,
+            Err(e) => Err(e.into()),
+        };
+        let alerting = if has_alerting { self.alerting(&tenant, &limits) } else { Vec::new() };
+        for part in [recent, Ok(alerting), self.dashboards(&tenant).await, Ok(stored)] {
             match part {
                 Ok(part) => items.extend(part),
                 Err(e) => entry["error"] = format!("{e:#}").into(),
@@ -87,45 +95,35 @@ impl Usage {
     }
 
     /// What the heads hold.
-    async fn recent(&self, tenant: &TenantId, limits: &TenantLimits) -> Result<Vec<Item>> {
-        let (manifests, shards) = (&self.overview.manifests, self.overview.shards.client());
-        let (metrics, logs) = (manifests.load(tenant).await?, manifests.logs().load(tenant).await?);
-        let now_ns = chrono::Utc::now().timestamp_millis() * 1_000_000;
-        let (mut sample_rate, mut streams, mut log_bytes) = (0.0, HashSet::new(), 0);
-        let (series, stats) = self.overview.shards.head_stats(tenant, &metrics).await?;
-        for stats in stats {
-            let window_ms = (now_ns / 1_000_000).saturating_sub(stats.min_t).max(RATE_WINDOW_MS);
-            sample_rate += stats.samples as f64 * 1e3 / window_ms as f64;
-        }
+    async fn recent(
+        &self,
+        tenant: &TenantId,
+        signals: &[SignalUsage],
+        limits: &TenantLimits,
+    ) -> Result<Vec<Item>> {
+        let unflushed = |signal| signals.iter().find(|used| used.signal == signal).map(|used| used.unflushed);
+        let [metrics, logs] = [Signal::Metrics, Signal::Logs].map(|of| unflushed(of).unwrap_or_default());
+        let now_ms = chrono::Utc::now().timestamp_millis();
+        let window_ms = now_ms.saturating_sub(metrics.min_t.unwrap_or(now_ms)).max(RATE_WINDOW_MS);
+        let sample_rate = metrics.rows as f64 * 1e3 / window_ms as f64;
+        let (manifest, shards) =
+            (self.overview.manifests.logs().load(tenant).await?, self.overview.shards.client());
+        let (latest, mut log_bytes) = (((now_ms - RATE_WINDOW_MS) * 1_000_000, now_ms * 1_000_000), 0);
         for shard in shards.shards_of(tenant) {
-            let select = |range| LogSelect {
-                after: logs.covered(shard),
-                ..LogSelect::new(tenant.clone(), Vec::new(), range)
+            let select = LogSelect {
+                after: manifest.covered(shard),
+                ..LogSelect::new(tenant.clone(), Vec::new(), latest)
             };
-            streams.extend(
-                shards.log_streams(shard, select((i64::MIN, i64::MAX))).await?.into_iter().map(|s| s.labels),
-            );
-            let latest =
-                shards.log_streams(shard, select((now_ns - RATE_WINDOW_MS * 1_000_000, now_ns))).await?;
-            log_bytes += latest.iter().map(|stream| stream.bytes).sum::<u64>();
+            log_bytes +=
+                shards.log_streams(shard, select).await?.iter().map(|stream| stream.bytes).sum::<u64>();
         }
         let log_rate = log_bytes as f64 * 1e3 / RATE_WINDOW_MS as f64;
+        let count =
+            |name, value: u64, limit: u64, key| item(name, value as f64, "count", limit as f64, Some(key));
         Ok(vec![
-            item(
-                "Active series",
-                series as f64,
-                "count",
-                limits.max_active_series as f64,
-                Some("max_active_series"),
-            ),
+            count("Active series", metrics.series, limits.max_active_series, "max_active_series"),
             item("Sample rate", sample_rate, "count/s", limits.ingestion_rate, Some("ingestion_rate")),
-            item(
-                "Log streams",
-                streams.len() as f64,
-                "count",
-                limits.max_streams as f64,
-                Some("max_streams"),
-            ),
+            count("Log streams", logs.series, limits.max_streams, "max_streams"),
             item("Log rate", log_rate, "bytes/s", limits.log_ingestion_rate, Some("log_ingestion_rate")),
         ])
     }
@@ -144,19 +142,34 @@ impl Usage {
         ]
     }
 
-    /// What the object store holds.
-    async fn stored(&self, tenant: &TenantId) -> Result<Vec<Item>> {
-        let manifests = &self.overview.manifests;
-        let dashboards = Dashboards::new(manifests.clone()).count(tenant).await?;
-        let mut items = vec![item("Dashboards", dashboards as f64, "count", DASHBOARDS_MAX as f64, None)];
-        let mut signals = vec![manifests.clone(), manifests.logs().clone()];
-        signals.extend(Table::all().into_iter().map(|table| manifests.of(Signal::Table(table))));
-        for signal in signals {
-            let bytes: u64 = signal.load(tenant).await?.blocks.iter().map(|block| block.bytes()).sum();
-            if bytes > 0 {
-                items.push(item(&format!("Stored {}", signal.signal()), bytes as f64, "bytes", 0.0, None));
-            }
-        }
-        Ok(items)
+    async fn dashboards(&self, tenant: &TenantId) -> Result<Vec<Item>> {
+        let count = Dashboards::new(self.overview.manifests.clone()).count(tenant).await?;
+        Ok(vec![item("Dashboards", count as f64, "count", DASHBOARDS_MAX as f64, None)])
     }
+}
+
+fn signal_items(used: &SignalUsage) -> [Item; 3] {
+    let of = |what, value: u64, unit| {
+        item(&format!("{what} {}", used.signal.name()), value as f64, unit, 0.0, None)
+    };
+    [
+        of("Stored", used.stored_bytes, "bytes"),
+        of("Unflushed", used.unflushed.bytes, "bytes"),
+        of("Rows of", used.stored_rows + used.unflushed.rows, "count"),
+    ]
+}
+
+/// A row of the SQL table `usage`.
+fn signal_json(used: &SignalUsage) -> Value {
+    json!({
+        "signal": used.signal.name(),
+        "storedBytes": used.stored_bytes,
+        "blocks": used.blocks,
+        "storedRows": used.stored_rows,
+        "unflushedBytes": used.unflushed.bytes,
+        "unflushedRows": used.unflushed.rows,
+        "activeSeries": used.active_series(),
+        "oldestTime": used.oldest,
+        "newestTime": used.newest,
+    })
 }

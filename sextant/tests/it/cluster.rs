@@ -77,7 +77,8 @@ impl Cluster {
         cluster
     }
 
-    fn add(&mut self, name: &str, role: &'static str, args: Vec<String>) {
+    /// Adds a process, without starting it.
+    pub fn add(&mut self, name: &str, role: &'static str, args: Vec<String>) {
         let process = Process { name: name.to_owned(), role, http: free_port(), args, running: None };
         self.processes.push(process);
     }

@@ -53,6 +53,7 @@ mod sql_json;
 mod stack;
 mod stop;
 mod tables;
+mod tenants;
 mod tls;
 mod trace_api;
 mod trace_ingest;

@@ -7,6 +7,7 @@ use sextant_proto::fault;
 
 use super::{
     Compaction, CompactionJob, CompactionOptions, JobKind, MergeOptions,
+    clean::delete_block,
     format::Inputs,
     long::{SHORT_WINDOW_MS_MAX, demote_open},
     windows::outlier_boundaries,
@@ -95,11 +96,17 @@ pub async fn apply_job(
     }
     let ids: Vec<_> = job.inputs.iter().copied().chain(outputs.iter().map(|b| b.id)).collect();
     // The first output is as old as the job. Committing it is safe until it could be mistaken for an orphan.
-    c.manifests
+    let committed = c
+        .manifests
         .commit_with_block_age(tenant, &ids, options.orphan_grace_ms / 2, |m| {
             m.with_merge(&job.inputs, &outputs, now_ms())
         })
-        .await?;
+        .await;
+    if let Err(StorageError::Stale { .. }) = committed {
+        // What remains after an error is removed later, as an orphan.
+        let _ = discard(c, tenant, &outputs).await;
+    }
+    committed?;
     fault::hit("compact.after_manifest")?;
     Ok(JobOutcome {
         inputs: inputs.len(),
@@ -107,4 +114,16 @@ pub async fn apply_job(
         bytes_in: inputs.iter().map(|m| m.bytes()).sum(),
         outputs,
     })
+}
+
+/// Removes rejected outputs at once, because they may hold the rows of a deleted tenant.
+async fn discard(c: &Compaction, tenant: &TenantId, outputs: &[BlockMeta]) -> Result<()> {
+    let manifest = c.manifests.refresh(tenant).await?;
+    for BlockMeta { id, .. } in outputs {
+        // An earlier attempt at the commit may have succeeded.
+        if manifest.block(*id).is_none() && manifest.retired.iter().all(|retired| retired.id != *id) {
+            delete_block(c, tenant, *id).await?;
+        }
+    }
+    Ok(())
 }

@@ -70,7 +70,7 @@ pub async fn clean_tenant(
     Ok(CleanOutcome { retired: due, orphans, versions })
 }
 
-async fn folders(c: &Compaction, tenant: &TenantId) -> Result<Vec<BlockId>> {
+pub(crate) async fn folders(c: &Compaction, tenant: &TenantId) -> Result<Vec<BlockId>> {
     let prefix = paths::blocks(tenant, c.manifests.signal());
     let listed = c.store.list_with_delimiter(Some(&prefix)).await;
     let listed = listed.map_err(|e| StorageError::store("list", prefix.as_ref(), e))?;

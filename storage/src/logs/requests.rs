@@ -36,6 +36,19 @@ impl LogDeletion {
         put.map(drop).map_err(|e| StorageError::store("put", path.as_ref(), e))
     }
 
+    /// Removes all records of a tenant.
+    pub(crate) async fn remove_all(store: &dyn ObjectStore, tenant: &TenantId) -> Result<()> {
+        let folder = folder(tenant);
+        let remove = |object: object_store::ObjectMeta| async move {
+            match store.delete(&object.location).await {
+                Err(object_store::Error::NotFound { .. }) => Ok(()),
+                done => done,
+            }
+        };
+        let removed = store.list(Some(&folder)).try_for_each_concurrent(READS, remove).await;
+        removed.map_err(|e| StorageError::store("delete", folder.as_ref(), e))
+    }
+
     /// All records of a tenant, oldest first.
     pub async fn all(store: &dyn ObjectStore, tenant: &TenantId) -> Result<Vec<Self>> {
         let folder = folder(tenant);

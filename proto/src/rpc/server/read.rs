@@ -91,7 +91,11 @@ impl Read {
             }
             Method::Tenants => self.list(async move { local.tenants(shard).await }),
             Method::ScanTable => self.respond(read.rows(wire::tables::decode(body)?)),
-            Method::Append | Method::Delete | Method::DeleteRows | Method::Layout => {
+            Method::Usage => {
+                let request = wire::tenants::decode_usage(body)?;
+                self.list(async move { local.usage(shard, request).await })
+            }
+            Method::Append | Method::Delete | Method::DeleteRows | Method::DeleteSignal | Method::Layout => {
                 return Err(Malformed("not a read method"));
             }
         })

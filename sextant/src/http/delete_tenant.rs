@@ -1,0 +1,170 @@
+//! Deletes a tenant across all roles (ADR 24). It changes only shared state, so every process serves it.
+
+use std::{sync::Arc, time::Duration};
+
+use anyhow::{Context, Result};
+use axum::{
+    Extension, Json, Router,
+    extract::{RawQuery, Request, State},
+    http::StatusCode,
+    middleware::{Next, from_fn_with_state},
+    response::{IntoResponse, Response},
+    routing::{get, post},
+};
+use serde_json::json;
+use sextant_dashboards::Dashboards;
+use sextant_kv::{COMMIT_BYTES_MAX, KvError, Store};
+use sextant_model::TenantId;
+use sextant_proto::ErrorClass;
+use sextant_server::{Process, Tenants, error, tenants};
+use sextant_storage::{TenantDeletion, TenantDeletionState};
+use sextant_tables::{Signal, spans};
+
+use crate::overview::Overview;
+
+/// The time for rulers and generators to finish the writes that they had begun.
+const SETTLE: Duration = Duration::from_secs(2);
+/// Bounds the call while senders keep writing.
+const ROUNDS_MAX: usize = 3;
+
+#[derive(Clone)]
+struct Api {
+    overview: Arc<Overview>,
+    alerting: Store,
+}
+
+/// Adds the routes to `process`, also under Mimir's paths.
+pub fn mount(process: &mut Process, overview: &Arc<Overview>, alerting: Store) {
+    let api = Api { overview: overview.clone(), alerting };
+    let own = Router::new()
+        .route("/admin/delete_tenant", post(delete))
+        .route("/admin/delete_tenant_status", get(status));
+    let mimir = Router::new()
+        .route("/compactor/delete_tenant", post(delete))
+        .route("/compactor/delete_tenant_status", get(status))
+        .route_layer(from_fn_with_state(overview.multi_tenancy, tenants::identify));
+    process.routes.prometheus.push(own.with_state(api.clone()));
+    process.routes.root.push(mimir.with_state(api));
+}
+
+/// Without multi-tenancy, authentication replaces any name with `anonymous`. A request to delete another tenant must not delete that one.
+pub async fn reject_ignored_name(
+    State(multi_tenancy): State<bool>,
+    request: Request,
+    next: Next,
+) -> Response {
+    let mut names = request.headers().get_all(tenants::TENANT_HEADER).iter();
+    if !multi_tenancy
+        && request.uri().path().ends_with("/delete_tenant")
+        && names.any(|name| name != TenantId::anonymous().as_str())
+    {
+        return error(ErrorClass::BadRequest, "multi_tenancy is off, so the only tenant is \"anonymous\"");
+    }
+    next.run(request).await
+}
+
+impl Api {
+    fn deletion(
+        &self,
+        tenants: Tenants,
+        query: Option<String>,
+    ) -> Result<TenantDeletion, (ErrorClass, &'static str)> {
+        if !self.overview.admin_api {
+            return Err((ErrorClass::Unavailable, "admin APIs disabled; enable them with http.admin_api"));
+        }
+        if query.is_some_and(|query| !query.is_empty()) {
+            return Err((ErrorClass::BadRequest, "there are no parameters: X-Scope-OrgID names the tenant"));
+        }
+        let Ok([tenant]) = <[TenantId; 1]>::try_from(tenants.0) else {
+            return Err((ErrorClass::BadRequest, "X-Scope-OrgID must name exactly one tenant"));
+        };
+        let (shards, manifests) = (self.overview.shards.client(), self.overview.manifests.clone());
+        Ok(TenantDeletion { shards, manifests, tenant })
+    }
+}
+
+async fn delete(
+    State(api): State<Api>,
+    Extension(tenants): Extension<Tenants>,
+    RawQuery(query): RawQuery,
+) -> Response {
+    let deletion = match api.deletion(tenants, query) {
+        Ok(deletion) => deletion,
+        Err((class, reason)) => return error(class, reason),
+    };
+    // A task, so that it continues if the client disconnects.
+    match tokio::spawn(delete_tenant(deletion, api.alerting)).await.unwrap_or_else(|e| Err(e.into())) {
+        Ok(()) => StatusCode::OK.into_response(),
+        Err(e) => {
+            let reason = sextant_proto::with_causes(&e.to_string(), &*e);
+            error(
+                ErrorClass::Unavailable,
+                &format!("the deletion is incomplete, retry the request: {reason}"),
+            )
+        }
+    }
+}
+
+async fn status(
+    State(api): State<Api>,
+    Extension(tenants): Extension<Tenants>,
+    RawQuery(query): RawQuery,
+) -> Response {
+    let deletion = match api.deletion(tenants, query) {
+        Ok(deletion) => deletion,
+        Err((class, reason)) => return error(class, reason),
+    };
+    match deletion.state().await {
+        Ok(state) => {
+            let (tenant, is_done) = (deletion.tenant.as_str(), state == TenantDeletionState::Done);
+            Json(json!({"tenant_id": tenant, "state": state, "blocks_deleted": is_done})).into_response()
+        }
+        Err(e) => error(e.class(), &e.to_string()),
+    }
+}
+
+/// Rows give rise to rules and span metrics, which write rows again. So it deletes them in turn, until a round finds no such writer.
+async fn delete_tenant(deletion: TenantDeletion, alerting: Store) -> Result<()> {
+    let (manifests, tenant) = (&deletion.manifests, &deletion.tenant);
+    deletion.begin().await?;
+    for round in 1..=ROUNDS_MAX {
+        let had_spans = deletion.delete_rows().await?.contains(&Signal::Table(spans::table()));
+        let had_totals = sextant_generator::reset_tenant(manifests, tenant, had_spans).await;
+        let had_totals = had_totals.context("span metrics")?;
+        let had_alerting = clear_alerting(&alerting, tenant).await?;
+        if !(had_totals || had_alerting) || round == ROUNDS_MAX {
+            break;
+        }
+        tokio::time::sleep(SETTLE).await;
+    }
+    Dashboards::new(manifests.clone()).delete_all(tenant).await.context("dashboards")?;
+    deletion.finish().await?;
+    tracing::info!(%tenant, "deleted a tenant");
+    tokio::spawn(async move {
+        if let Err(error) = deletion.remove_blocks().await {
+            tracing::warn!(tenant = %deletion.tenant, %error, "a compactor will remove the deleted tenant's blocks");
+        }
+    });
+    Ok(())
+}
+
+/// Deletes the tenant's keys in the alerting state, and returns whether it had any.
+async fn clear_alerting(store: &Store, tenant: &TenantId) -> Result<bool, KvError> {
+    store.sync().await?;
+    let (prefix, mut had_keys) = (format!("{tenant}/"), false);
+    loop {
+        let delete = store.update(|table, transaction| {
+            for (key, _) in table.scan(&prefix) {
+                if transaction.bytes() > COMMIT_BYTES_MAX / 2 {
+                    return Ok(false);
+                }
+                transaction.delete(key);
+                had_keys = true;
+            }
+            Ok::<_, KvError>(true)
+        });
+        if delete.await? {
+            return Ok(had_keys);
+        }
+    }
+}

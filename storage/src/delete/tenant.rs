@@ -1,0 +1,206 @@
+//! Deletes all of a tenant's rows, and records how far the tenant's deletion has come (ADR 24).
+//!
+//! Each shard drops its rows and then empties the manifest itself ([`Manifest::without_blocks`]). The blocks are retired without a
+//! delay, so the next cleanup removes them. Manifests stay, because they say how much of each WAL is covered.
+
+use std::{
+    collections::HashSet,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use futures::future::try_join_all;
+use object_store::{Error, ObjectStoreExt};
+use serde::{Deserialize, Serialize};
+use sextant_model::TenantId;
+use sextant_proto::{FormatVersion, ShardClient, ShardError, ShardId, SignalDeletion};
+use sextant_tables::Signal;
+
+use super::{DeleteError, hit};
+use crate::{
+    BlockId, Compaction, CompactionOptions, LogDeletion, Manifest, Manifests, Result, RetiredBlock,
+    StorageError, TombstoneId, UsageError, clean_tenant, compaction::block_folders, manifest::now_ms, paths,
+    tenant_usage,
+};
+
+/// How long a shard may take to empty a manifest. It must remember the deletion's id for as long.
+const SHARD_WAIT_MAX: Duration = Duration::from_secs(120);
+
+/// The last deletion of a tenant.
+#[derive(Serialize, Deserialize)]
+struct Marker {
+    /// When nothing was readable any more.
+    finished_ms: Option<i64>,
+}
+
+/// How far the last deletion of a tenant has come.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum TenantDeletionState {
+    NotRequested,
+    /// It is running, or has failed and must be repeated.
+    Incomplete,
+    /// Nothing is readable, but the bucket still has blocks.
+    RemovingBlocks,
+    Done,
+}
+
+/// The storage steps of a tenant's deletion. Each can be repeated.
+#[derive(Clone)]
+pub struct TenantDeletion {
+    pub shards: Arc<dyn ShardClient>,
+    /// The handle for metrics.
+    pub manifests: Arc<Manifests>,
+    pub tenant: TenantId,
+}
+
+impl From<UsageError> for DeleteError {
+    fn from(error: UsageError) -> Self {
+        match error {
+            UsageError::Shard { shard, source } => Self::Shard { shard, source },
+            UsageError::Storage(source) => Self::Storage(source),
+        }
+    }
+}
+
+impl Manifest {
+    /// Returns the manifest with all blocks retired and due for removal.
+    pub fn without_blocks(&self) -> Self {
+        let mut next = self.clone();
+        next.blocks.clear();
+        next.retire_now(self.blocks.iter().map(|block| block.id));
+        next.retired.iter_mut().for_each(|retired| retired.retired_ms = 0);
+        next.without_done_tombstones(now_ms())
+    }
+
+    fn retire_now(&mut self, blocks: impl Iterator<Item = BlockId>) {
+        self.retired.extend(blocks.map(|id| RetiredBlock { id, retired_ms: 0 }));
+    }
+
+    /// Those of `blocks` that are neither live nor retired.
+    fn orphans(&self, blocks: &[BlockId]) -> Vec<BlockId> {
+        let retired: HashSet<_> = self.retired.iter().map(|retired| retired.id).collect();
+        blocks.iter().copied().filter(|id| self.block(*id).is_none() && !retired.contains(id)).collect()
+    }
+}
+
+impl TenantDeletion {
+    /// Records that the deletion has begun.
+    pub async fn begin(&self) -> Result<(), DeleteError> {
+        if self.shards.format_version() < FormatVersion::V2 {
+            let reason = "tenants cannot be deleted until all members are upgraded".to_owned();
+            return Err(DeleteError::Shard { shard: 0, source: ShardError::Unavailable(reason) });
+        }
+        self.manifests.verify_store().await?;
+        self.mark(&Marker { finished_ms: None }).await?;
+        hit("delete_tenant.after_begin").await
+    }
+
+    /// Deletes every row that was acknowledged before the call, and returns the signals that had any. Rows that arrive during the
+    /// call may be deleted too.
+    pub async fn delete_rows(&self) -> Result<Vec<Signal>, DeleteError> {
+        // Listed first: these directories hold only earlier rows, so no commit can add one of them after the deletion.
+        let found = try_join_all(Signal::all().into_iter().map(|signal| self.stored(signal))).await?;
+        let usage = tenant_usage(&*self.shards, &self.manifests, &self.tenant).await?;
+        let mut deletions = Vec::new();
+        for (signal, (folders, manifest)) in Signal::all().into_iter().zip(found) {
+            if usage.iter().any(|used| used.signal == signal)
+                || !manifest.orphans(&folders).is_empty()
+                || manifest.retired.iter().any(|retired| retired.retired_ms > 0)
+            {
+                deletions.push(async move { self.delete_signal(signal, &folders).await.map(|()| signal) });
+            }
+        }
+        let deleted = try_join_all(deletions).await?;
+        LogDeletion::remove_all(&**self.manifests.store(), &self.tenant).await?;
+        hit("delete_tenant.after_rows").await?;
+        Ok(deleted)
+    }
+
+    async fn delete_signal(&self, signal: Signal, folders: &[BlockId]) -> Result<(), DeleteError> {
+        let id = TombstoneId::generate();
+        let deletion =
+            &SignalDeletion { tenant: self.tenant.clone(), signal, id: id.0.0, now_ms: id.created_ms() };
+        let deadline = Instant::now() + SHARD_WAIT_MAX;
+        let in_shard = |shard: ShardId| async move {
+            let failed = |source| DeleteError::Shard { shard: shard.0, source };
+            while !self.shards.delete_signal(shard, deletion.clone()).await.map_err(failed)? {
+                if Instant::now() > deadline {
+                    let reason = format!("the manifest of {} is still not empty", signal.name());
+                    return Err(failed(ShardError::Unavailable(reason)));
+                }
+            }
+            Ok(())
+        };
+        try_join_all(self.shards.shards_of(&self.tenant).map(in_shard)).await?;
+        hit("delete_tenant.after_shards").await?;
+        let retire_orphans = |manifest: &Manifest| {
+            let mut next = manifest.clone();
+            next.retire_now(manifest.orphans(folders).into_iter());
+            Ok(next)
+        };
+        self.manifests.of(signal).commit(&self.tenant, retire_orphans).await?;
+        Ok(())
+    }
+
+    /// Records that nothing is readable any more.
+    pub async fn finish(&self) -> Result<(), DeleteError> {
+        hit("delete_tenant.before_finish").await?;
+        self.mark(&Marker { finished_ms: Some(now_ms()) }).await?;
+        hit("delete_tenant.after_finish").await
+    }
+
+    /// Removes the deleted blocks from the bucket now. Otherwise a compactor does.
+    pub async fn remove_blocks(&self) -> Result<()> {
+        for signal in Signal::all() {
+            clean_tenant(&self.compaction(signal), &self.tenant, now_ms(), &CompactionOptions::default())
+                .await?;
+        }
+        Ok(())
+    }
+
+    /// Blocks that the tenant has written since do not count.
+    pub async fn state(&self) -> Result<TenantDeletionState> {
+        let path = paths::deletion_marker(&self.tenant);
+        let bytes = match async { self.manifests.store().get(&path).await?.bytes().await }.await {
+            Err(Error::NotFound { .. }) => return Ok(TenantDeletionState::NotRequested),
+            read => read.map_err(|e| StorageError::store("get", path.as_ref(), e))?,
+        };
+        let marker: Marker = serde_json::from_slice(&bytes)
+            .map_err(|e| StorageError::corrupt(path.as_ref(), e.to_string()))?;
+        let Some(finished_ms) = marker.finished_ms else { return Ok(TenantDeletionState::Incomplete) };
+        let found = try_join_all(Signal::all().into_iter().map(|signal| self.stored(signal))).await?;
+        let has_blocks = found.iter().any(|(folders, manifest)| {
+            manifest.retired.iter().any(|retired| retired.retired_ms == 0)
+                || folders.iter().any(|id| id.created_ms() <= finished_ms && manifest.block(*id).is_none())
+        });
+        Ok(if has_blocks { TenantDeletionState::RemovingBlocks } else { TenantDeletionState::Done })
+    }
+
+    /// The directories of a signal's blocks, and a manifest that is at least as new.
+    async fn stored(&self, signal: Signal) -> Result<(Vec<BlockId>, Arc<Manifest>)> {
+        let folders = block_folders(&self.compaction(signal), &self.tenant).await?;
+        Ok((folders, self.manifests.of(signal).refresh(&self.tenant).await?))
+    }
+
+    fn compaction(&self, signal: Signal) -> Compaction {
+        Compaction::new(self.manifests.store().clone(), self.manifests.of(signal))
+    }
+
+    async fn mark(&self, marker: &Marker) -> Result<()> {
+        let path = paths::deletion_marker(&self.tenant);
+        let text = serde_json::to_vec(marker).map_err(|e| StorageError::Invalid(e.to_string()))?;
+        let put = self.manifests.store().put(&path, text.into()).await;
+        put.map(drop).map_err(|e| StorageError::store("put", path.as_ref(), e))
+    }
+}
+
+impl Manifests {
+    /// The tenants whose deletion was ever requested. They may have new data.
+    pub async fn deleted_tenants(&self) -> Result<Vec<TenantId>> {
+        let prefix = paths::deletion_markers();
+        let listed = self.store().list_with_delimiter(Some(&prefix)).await;
+        let listed = listed.map_err(|e| StorageError::store("list", prefix.as_ref(), e))?;
+        Ok(listed.objects.iter().filter_map(|marker| paths::tenant_of(&marker.location)).collect())
+    }
+}
