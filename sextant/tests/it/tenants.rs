@@ -100,7 +100,7 @@ impl Client<'_> {
         let spans = json!({"resourceSpans": [{"scopeSpans": [{"spans": [span]}]}]});
         self.post("/v1/traces", "application/json", spans.to_string());
         self.post(
-            &format!("/ingest?name=shop.cpu&from={second}&until={}", second + 1),
+            &format!("/ingest?name=shop.inuse_objects&from={second}&until={}", second + 1),
             "text/plain",
             "main;work 12",
         );

@@ -29,7 +29,7 @@ const RULER_READS: [(&str, &str); 3] = [
 ];
 
 /// Gives a tenant everything that it can have, in blocks and in the heads.
-fn populate(writer: Client, querier: Client, ruler: Client) {
+fn populate(writer: Client<'_>, querier: Client<'_>, ruler: Client<'_>) {
     writer.write(0);
     writer.flush();
     writer.write(1);
@@ -46,7 +46,7 @@ fn populate(writer: Client, querier: Client, ruler: Client) {
     ruler.post("/alertmanager/api/v2/silences", "application/json", silence.to_string());
 }
 
-fn has_everything(querier: Client, ruler: Client) {
+fn has_everything(querier: Client<'_>, ruler: Client<'_>) {
     let reads = READS.map(|read| (querier, read)).into_iter().chain(RULER_READS.map(|read| (ruler, read)));
     for (client, (path, sign)) in reads {
         eventually(path, || {
@@ -61,7 +61,7 @@ fn has_everything(querier: Client, ruler: Client) {
     assert_eq!(querier.rounds(), [2; 5]);
 }
 
-fn has_nothing(querier: Client, ruler: Client) {
+fn has_nothing(querier: Client<'_>, ruler: Client<'_>) {
     let reads = READS.map(|read| (querier, read)).into_iter().chain(RULER_READS.map(|read| (ruler, read)));
     for (client, (path, sign)) in reads {
         let body = client.get(path).to_string();
@@ -73,7 +73,7 @@ fn has_nothing(querier: Client, ruler: Client) {
     assert_eq!(querier.get("/api/v1/rules")["data"]["groups"], json!([]));
 }
 
-fn wait_until_done(client: Client) {
+fn wait_until_done(client: Client<'_>) {
     let done = json!({"tenant_id": client.1, "state": "done", "blocks_deleted": true});
     eventually("the blocks are removed", || match client.get(STATUS) {
         status if status == done => Ok(()),
@@ -124,8 +124,14 @@ fn everything_of_one_tenant_goes_and_its_name_starts_empty() {
 #[test]
 fn any_process_of_a_cluster_deletes_for_all_queriers() {
     let mut cluster = Cluster::new(
-        3,
-        &["--multi-tenancy", "--http.admin-api", "--generator.interval=200ms", "--ruler.builtin-rules=off"],
+        1,
+        &[
+            "--cluster.replication=1",
+            "--multi-tenancy",
+            "--http.admin-api",
+            "--generator.interval=200ms",
+            "--ruler.builtin-rules=off",
+        ],
     );
     cluster.add("ruler", "ruler", Vec::new());
     cluster.start_all_but(&["distributor-1"]);
@@ -149,7 +155,7 @@ fn any_process_of_a_cluster_deletes_for_all_queriers() {
     has_nothing(second, ruler);
 }
 
-fn samples_and_lines(client: Client) -> [i64; 2] {
+fn samples_and_lines(client: Client<'_>) -> [i64; 2] {
     ["samples", "logs"].map(|table| client.count(table) / SERIES)
 }
 
@@ -268,7 +274,7 @@ fn only_an_admin_of_exactly_that_tenant_may_delete_it() {
     }
     drop(sextant);
 
-    let sextant = Sextant::start(dir.path(), &ARGS[..1], None);
+    let sextant = Sextant::start(dir.path(), &[ARGS[0], ARGS[3]], None);
     Client(&sextant, "anonymous").write_basics(0);
     for (tenant, reason) in
         [("anonymous", "http.admin_api"), ("a", "multi_tenancy is off"), ("a/b", "invalid value")]
