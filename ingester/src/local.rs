@@ -211,8 +211,9 @@ impl LocalShards for Ingester {
     async fn record_layout(&self, shard: ShardId, version: u64) -> Result<u64, LocalError> {
         // Even a fenced shard knows the version.
         let shard = self.flusher.shards.get(shard).ok_or(LocalError::NotHere)?;
-        shard.group.read_barrier().await.map_err(|e| unready(&shard, e))?;
-        if shard.head().layout_version() < version {
+        if version == 0 {
+            shard.group.read_barrier().await.map_err(|e| unready(&shard, e))?;
+        } else if shard.head().layout_version() < version {
             let entry = Control::Layout(version).encode();
             self.prepare(&shard, &entry).await?;
             shard.group.propose_alone(entry).await.map_err(|e| refused(&shard, e))?;

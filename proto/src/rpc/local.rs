@@ -62,7 +62,7 @@ pub trait LocalShards: Send + Sync + 'static {
     /// See [`crate::ShardClient::delete`].
     async fn delete(&self, shard: ShardId, request: DeleteRequest) -> Result<DeleteOutcome, LocalError>;
 
-    /// See [`super::RemoteShards::record_layout`]. Linearizable.
+    /// See [`super::RemoteShards::record_layout`]. With version 0, it is a linearizable read.
     async fn record_layout(&self, shard: ShardId, version: u64) -> Result<u64, LocalError> {
         let _ = (shard, version);
         Ok(0)
