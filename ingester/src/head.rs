@@ -25,6 +25,7 @@ mod append;
 mod arena;
 mod bits;
 mod carry;
+mod changes;
 mod chunk;
 mod column;
 mod command;
@@ -72,6 +73,7 @@ use sextant_tables::{Signal, TABLE_BATCH_TAG, TableBatch};
 
 use append::AppendBuf;
 use carry::Carry;
+use changes::Journal;
 pub(crate) use control::{Control, is_known};
 pub(crate) use delete_signal::encode_delete_signal;
 pub(crate) use generation::Partition;
@@ -136,6 +138,7 @@ pub struct Head {
     /// Position of the last payload.
     position: AtomicU64,
     history: RwLock<History>,
+    journal: Mutex<Journal>,
     carry_memory: AtomicUsize,
     /// Above this many bytes, each release drops the generations released before. Bounds a replay, which outruns the grace time.
     retain_bytes: usize,
@@ -159,6 +162,7 @@ impl Head {
         Self {
             retain_bytes,
             history: RwLock::default(),
+            journal: Mutex::default(),
             generations: RwLock::new(Generations {
                 sealed: Vec::new(),
                 active: Arc::new(Generation::new(1, 0)),
@@ -180,6 +184,7 @@ impl Head {
         let (carry, epoch, base) = Carry::decode(checkpoint)?;
         let position = base.checked_add(index).ok_or(CarryError::Damaged)?;
         let mut writer = self.writer.lock();
+        self.journal.lock().restart(position);
         *self.history.write() = history;
         self.base.store(base, Ordering::Release);
         self.position.store(position, Ordering::Release);
@@ -225,6 +230,7 @@ impl Head {
             // Two leaders may both have initialized the WAL. The first entry wins.
             Some(Command::Begin(_)) if before > 0 => Applied::Begun,
             Some(Command::Begin(base)) => {
+                self.journal.lock().restart(base);
                 self.base.store(base, Ordering::Release);
                 self.position.store(base.saturating_add(index), Ordering::Release);
                 Applied::Begun

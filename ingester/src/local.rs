@@ -11,9 +11,10 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use sextant_model::{Labels, SeriesSet, TenantId};
 use sextant_proto::{
-    AppendOutcome, DeleteOutcome, DeleteRequest, ExemplarSeries, FormatVersion, HeadSelection, HeadUsage,
-    LogPart, LogSelect, LogStreamStats, MetadataEntry, Routes, SelectRequest, ShardClient, ShardError,
-    ShardId, ShardStats, SignalDeletion, TableRows, TableScan, TenantShards, UsageRequest,
+    AppendOutcome, ChangesRequest, DeleteOutcome, DeleteRequest, ExemplarSeries, FormatVersion,
+    HeadSelection, HeadUsage, LogPart, LogSelect, LogStreamStats, MetadataEntry, Routes, SelectRequest,
+    ShardChanges, ShardClient, ShardError, ShardId, ShardStats, SignalDeletion, TableRows, TableScan,
+    TenantShards, UsageRequest,
     rpc::{LocalError, LocalShards},
 };
 use sextant_replication::ProposeError;
@@ -250,6 +251,11 @@ impl LocalShards for Ingester {
         Ok(found.into_iter().map(counted).collect())
     }
 
+    async fn changes(&self, shard: ShardId, request: ChangesRequest) -> Result<ShardChanges, LocalError> {
+        let shard = self.shard(shard)?;
+        Ok(shard.head().changes(&request, shard.group.last_applied()))
+    }
+
     async fn log_lines(&self, shard: ShardId, select: LogSelect) -> Result<Vec<LogPart>, LocalError> {
         add(&self.metrics.selects, 1);
         self.read(shard, move |head| head.log_lines(&select)).await
@@ -342,6 +348,10 @@ impl ShardClient for Ingester {
         request: SelectRequest,
     ) -> Result<Vec<Arc<dyn HeadSelection>>, ShardError> {
         LocalShards::find(self, shard, request).await.map_err(alone)
+    }
+
+    async fn changes(&self, shard: ShardId, request: ChangesRequest) -> Result<ShardChanges, ShardError> {
+        LocalShards::changes(self, shard, request).await.map_err(alone)
     }
 
     async fn log_lines(&self, shard: ShardId, select: LogSelect) -> Result<Vec<LogPart>, ShardError> {

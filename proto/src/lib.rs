@@ -3,6 +3,7 @@
 //! **Architecture Invariant:** contracts only, with no role logic and no file access. Only [`rpc`], which carries these
 //! contracts between processes, uses the network.
 
+mod changes;
 pub mod fault;
 mod format;
 #[cfg(all(feature = "limits", feature = "rpc"))]
@@ -40,6 +41,7 @@ mod tenant_shards;
 mod write;
 mod write_batch;
 
+pub use changes::{ChangesRequest, ShardChanges, WalCursor};
 pub use format::FormatVersion;
 #[cfg(feature = "rpc")]
 pub use layout::{Layout, LayoutChange, LayoutStatus};

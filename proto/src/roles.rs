@@ -482,6 +482,17 @@ pub trait ShardClient: Send + Sync + 'static {
         Err(ShardError::Unavailable(format!("shard {} does not report usage", shard.0)))
     }
 
+    /// The times at which a tenant's rows were written or deleted since a cursor. An ingester of an older release fails
+    /// immediately with [`ShardError::Unavailable`].
+    async fn changes(
+        &self,
+        shard: ShardId,
+        request: crate::ChangesRequest,
+    ) -> Result<crate::ShardChanges, ShardError> {
+        let _ = request;
+        Err(ShardError::Unavailable(format!("shard {} does not report changes", shard.0)))
+    }
+
     /// The labels of matching series that have a sample in the range, unordered.
     async fn series(&self, shard: ShardId, request: SelectRequest) -> Result<Vec<Labels>, ShardError>;
 

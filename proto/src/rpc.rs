@@ -90,6 +90,7 @@ pub(crate) enum Method {
     Metadata,
     Stats,
     Tenants,
+    Changes,
     Outline,
     FindSlice,
     LogLines,
@@ -102,7 +103,7 @@ pub(crate) enum Method {
 }
 
 impl Method {
-    pub(crate) const ALL: [Self; 20] = [
+    pub(crate) const ALL: [Self; 21] = [
         Self::Append,
         Self::Delete,
         Self::Layout,
@@ -114,6 +115,7 @@ impl Method {
         Self::Metadata,
         Self::Stats,
         Self::Tenants,
+        Self::Changes,
         Self::Outline,
         Self::FindSlice,
         Self::LogLines,
@@ -139,6 +141,7 @@ impl Method {
             Self::Metadata => ("/sextant.v1.Shards/Metadata", "metadata"),
             Self::Stats => ("/sextant.v1.Shards/Stats", "stats"),
             Self::Tenants => ("/sextant.v1.Shards/Tenants", "tenants"),
+            Self::Changes => ("/sextant.v1.Shards/Changes", "changes"),
             Self::Outline => ("/sextant.v1.Shards/Outline", "outline"),
             Self::FindSlice => ("/sextant.v1.Shards/FindSlice", "find_slice"),
             Self::LogLines => ("/sextant.v1.Shards/LogLines", "log_lines"),

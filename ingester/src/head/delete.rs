@@ -219,6 +219,7 @@ impl Head {
                 t.delete_series(request, self.format());
             }
         }
+        self.journal.lock().record(tenant, position, (request.start, request.end));
         if self.active().tenant(tenant).is_some() {
             let only = (self.format() >= FormatVersion::V2).then_some(tenant);
             self.seal(position, index, only, Some(request));

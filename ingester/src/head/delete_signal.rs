@@ -48,6 +48,7 @@ impl Head {
             }
             *carry.tenant(&key) = TenantCarry { salt: id, touched_ms: now_ms, ..TenantCarry::default() };
         }
+        self.journal.lock().record(&key, position, (i64::MIN, i64::MAX));
         // A checkpoint may count rows as flushed that this entry dropped before their flush. They are not missing from the bucket.
         self.dropped.write().remove(&key);
         // An earlier deletion stays, because its caller waits for it.
@@ -68,6 +69,8 @@ impl Head {
     /// Called when a generation is released. Unlike rows, a deletion is not kept for readers of older manifests.
     pub(super) fn finish_deletion(&self, generation: &Generation, end: u64) {
         if let Some(deletion) = generation.deletion() {
+            // A result that was cached since the entry has the rows of the blocks.
+            self.journal.lock().record(&deletion.key, self.position(), (i64::MIN, i64::MAX));
             self.dropped.write().insert(deletion.key.clone(), end);
             generation.remove(&deletion.key);
         }

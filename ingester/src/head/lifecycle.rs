@@ -68,6 +68,7 @@ impl Head {
         // An unfinished deletion must not reach the blocks of another WAL.
         generations.sealed.retain(|g| g.released().is_none() && g.deletion().is_none());
         self.dropped.write().clear();
+        self.journal.lock().restart(base.saturating_add(index));
         writer.carry.tenants.values_mut().for_each(|t| t.end = 0);
         // Each seal took an entry, so these positions are below that of `index`.
         for (generation, n) in generations.sealed.iter_mut().zip(1..) {

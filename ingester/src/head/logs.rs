@@ -122,6 +122,13 @@ impl LogRows {
         refused
     }
 
+    /// The first and last timestamp of the lines that the last batch added, in milliseconds.
+    pub(crate) fn last_batch_ms(&self) -> (i64, i64) {
+        let spans = self.held.last().into_iter().flat_map(|held| &held.streams).map(|stream| stream.span);
+        let (first, last) = spans.fold((i64::MAX, i64::MIN), |a, b| (a.0.min(b.0), a.1.max(b.1)));
+        (first.div_euclid(1_000_000), last.div_euclid(1_000_000))
+    }
+
     /// Returns a stream's index, creating the stream if the limit allows.
     fn stream(&mut self, labels: Bytes, max_streams: u64) -> Option<u32> {
         if let Some(&known) = self.by_labels.get(&labels) {

@@ -139,6 +139,8 @@ pub(crate) struct Rows {
     pub(crate) samples: u64,
     pub(crate) t_min: i64,
     pub(crate) t_max: i64,
+    /// The first and last timestamp that the current batch has written.
+    pub(crate) written: Option<(i64, i64)>,
     pub(crate) memory: usize,
     /// Deletions applied after the generation was sealed.
     pub(crate) deletions: Vec<Deletion>,
@@ -162,6 +164,7 @@ impl Default for Rows {
             samples: 0,
             t_min: i64::MAX,
             t_max: i64::MIN,
+            written: None,
             memory: 4096,
             deletions: Vec::new(),
         }
@@ -198,6 +201,7 @@ impl Rows {
     pub(crate) fn saw(&mut self, t: i64) {
         self.t_min = self.t_min.min(t);
         self.t_max = self.t_max.max(t);
+        self.written = Some(self.written.map_or((t, t), |(first, last)| (first.min(t), last.max(t))));
     }
 
     /// Writes values of consecutive series at one timestamp.

@@ -54,6 +54,9 @@ impl Head {
         let has_counted = carry.recent.contains(partial_id);
         let context = append::Context::new(header, carry.tenant(header.tenant), is_v2);
         let (refused, deltas) = append::apply(&batch, &mut rows, context, buf, &new_refs, has_counted);
+        if let Some(written) = rows.written.take() {
+            self.journal.lock().record(header.tenant, position, written);
+        }
         let added = rows.samples.saturating_sub(samples);
         active.count(&tenant, rows.memory, memory, added, header.now_ms);
         drop(rows);
@@ -91,6 +94,9 @@ impl Head {
         let mut rows = tenant.logs.write();
         let (memory, before) = (rows.memory, rows.rows);
         let refused = rows.apply(batch, &writer.carry.lines, seed_of(&key));
+        if rows.rows > before {
+            self.journal.lock().record(&key, position, rows.last_batch_ms());
+        }
         active.count(&tenant, rows.memory, memory, rows.rows - before, now_ms);
         drop(rows);
         writer.carry.tenant(&key).touched_ms = now_ms;

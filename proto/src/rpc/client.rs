@@ -42,9 +42,10 @@ use super::{
     },
 };
 use crate::{
-    AppendOutcome, DeleteOutcome, DeleteRequest, ExemplarSeries, FormatVersion, HeadSelection, LabelSlice,
-    Layout, LogPart, LogSelect, LogStreamStats, MetadataEntry, OutlinePiece, Routes, SelectRequest,
-    ShardClient, ShardError, ShardId, ShardStats, TableRows, TableScan, TenantShards,
+    AppendOutcome, ChangesRequest, DeleteOutcome, DeleteRequest, ExemplarSeries, FormatVersion,
+    HeadSelection, LabelSlice, Layout, LogPart, LogSelect, LogStreamStats, MetadataEntry, OutlinePiece,
+    Routes, SelectRequest, ShardChanges, ShardClient, ShardError, ShardId, ShardStats, TableRows, TableScan,
+    TenantShards,
     messages::ScanTableRequest,
     tenant::{HeadUsage, SignalDeletion, UsageRequest},
 };
@@ -266,6 +267,12 @@ impl ShardClient for RemoteShards {
         let limits = request.limits;
         let body = wire::encode_find_slice(&request, &slice);
         self.read(Method::FindSlice, shard, body, || FoundAnswer::new(limits)).await
+    }
+
+    async fn changes(&self, shard: ShardId, request: ChangesRequest) -> Result<ShardChanges, ShardError> {
+        let found = self.list(Method::Changes, shard, wire::changes::encode_request(&request)).await?;
+        let none = || ShardError::Unavailable(format!("shard {} returned no cursor", shard.0));
+        found.into_iter().next().ok_or_else(none)
     }
 
     async fn log_lines(&self, shard: ShardId, select: LogSelect) -> Result<Vec<LogPart>, ShardError> {

@@ -8,9 +8,9 @@ use sextant_model::{Labels, SeriesSet, TenantId};
 use sextant_tables::Table;
 
 use crate::{
-    AppendOutcome, DeleteOutcome, DeleteRequest, ExemplarSeries, FormatVersion, HeadSelection, LogPart,
-    LogSelect, LogStreamStats, MetadataEntry, SelectRequest, ShardError, ShardId, ShardStats, TableRows,
-    TableScan,
+    AppendOutcome, ChangesRequest, DeleteOutcome, DeleteRequest, ExemplarSeries, FormatVersion,
+    HeadSelection, LogPart, LogSelect, LogStreamStats, MetadataEntry, SelectRequest, ShardChanges,
+    ShardError, ShardId, ShardStats, TableRows, TableScan,
     tenant::{HeadUsage, SignalDeletion, UsageRequest},
 };
 
@@ -83,6 +83,12 @@ pub trait LocalShards: Send + Sync + 'static {
         request: SelectRequest,
     ) -> Result<Vec<Arc<dyn HeadSelection>>, LocalError> {
         Ok(vec![Arc::new(self.select(shard, request).await?)])
+    }
+
+    /// See [`crate::ShardClient::changes`].
+    async fn changes(&self, shard: ShardId, request: ChangesRequest) -> Result<ShardChanges, LocalError> {
+        let _ = (shard, request);
+        Err(LocalError::NotHere)
     }
 
     /// See [`crate::ShardClient::log_lines`].

@@ -11,6 +11,7 @@
 //!   LabelValues    select | u8 0: the names, 1: the values of { text label }
 //!   Metadata, Stats    text tenant | v after
 //!   Tenants        nothing
+//!   Changes        see `changes`
 //!   LogLines, LogStreams    text tenant | z start | z end | v after | u8 with text | v count { text } | matchers
 //!   LogSearch      the same | v limit | u8 newest | v lists { v count { text } }
 //! select     text tenant | z start | z end | v after | v series max | v samples max | matchers
@@ -32,6 +33,7 @@
 //! rejects one. A writer uses the lowest version that can express the message, so that two releases interoperate during
 //! an upgrade.
 
+pub(crate) mod changes;
 pub(crate) mod list;
 pub(crate) mod refusal;
 pub(crate) mod series;
@@ -443,7 +445,7 @@ pub(crate) fn fuzz_message(bytes: &[u8]) {
                 assert!(decode_delete(&once).is_ok_and(|again| encode_delete(&again) == once));
             }
         }
-        3 => drop(decode_tenant(bytes)),
+        3 => drop((decode_tenant(bytes), changes::decode_request(bytes))),
         4 => {
             if let Ok(outcome) = decode_append_outcome(bytes) {
                 let again = decode_append_outcome(&encode_append_outcome(&outcome));
@@ -473,7 +475,10 @@ pub(crate) fn fuzz_message(bytes: &[u8]) {
                 assert!(again.is_ok_and(|(_, again)| again == slice));
             }
         }
-        15 => list::<crate::OutlinePiece>(bytes),
+        15 => {
+            list::<crate::OutlinePiece>(bytes);
+            list::<crate::ShardChanges>(bytes);
+        }
         _ => {
             let Ok(part) = series::Part::decode(Bytes::copy_from_slice(bytes)) else { return };
             let mut parts = series::Parts::default();

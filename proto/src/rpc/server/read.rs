@@ -64,6 +64,10 @@ impl Read {
                     async move { Ok(outline_found(&local.find(shard, r).await?, limits, piece_samples)?) },
                 )
             }
+            Method::Changes => {
+                let request = wire::changes::decode_request(body)?;
+                self.list(async move { Ok(vec![local.changes(shard, request).await?]) })
+            }
             Method::LogLines | Method::LogSearch => self.respond(read.lines(wire::decode_log_select(body)?)),
             Method::LogStreams => {
                 let select = wire::decode_log_select(body)?;

@@ -1,0 +1,200 @@
+//! Remembers which timestamps of a partition were written or deleted, and at which WAL position.
+//!
+//! The journal outlives generations, so flushes do not affect it. Every replica builds it while it applies the WAL, so
+//! a cursor stays valid at the next leader. It is in no checkpoint: a cursor from before the replayed WAL gets all time.
+//!
+//! Constraint: it may report more than has changed, but never less.
+
+use foldhash::fast::RandomState;
+use hashbrown::HashMap;
+use sextant_proto::{ChangesRequest, ShardChanges, WalCursor};
+use sextant_tables::Signal;
+
+use super::{Head, partition_key};
+
+/// Spans per partition. With steady writes, a change is reported for about a third longer than it is old.
+const SPANS_MAX: usize = 64;
+
+/// Partitions per shard, which bounds the journal to 16 MiB. Beyond this, the longest idle half is forgotten.
+const PARTITIONS_MAX: usize = 8192;
+
+/// Timestamps, both inclusive, that no entry after `position` has changed.
+#[derive(Clone, Copy)]
+struct Span {
+    first: i64,
+    last: i64,
+    position: u64,
+}
+
+pub(super) struct Journal {
+    /// Sorted and disjoint.
+    partitions: HashMap<String, Vec<Span>, RandomState>,
+    /// Changes up to this position may be missing.
+    floor: u64,
+    /// Stands for the run in format 1, which has none. Such a cursor is valid at this replica only.
+    own_history: u64,
+}
+
+impl Default for Journal {
+    fn default() -> Self {
+        Self { partitions: HashMap::default(), floor: 0, own_history: rand::random() }
+    }
+}
+
+impl Journal {
+    /// Forgets everything, because the entries up to a position are unknown.
+    pub(super) fn restart(&mut self, floor: u64) {
+        *self = Self { floor, ..Self::default() };
+    }
+
+    /// Records that the entry at a position changed rows within a range of milliseconds.
+    pub(super) fn record(&mut self, key: &str, position: u64, (first, last): (i64, i64)) {
+        if first > last {
+            return;
+        }
+        if self.partitions.len() >= PARTITIONS_MAX && !self.partitions.contains_key(key) {
+            self.forget_idle();
+        }
+        let spans = self.partitions.entry_ref(key).or_default();
+        let from = spans.partition_point(|s| s.last < first);
+        let to = spans.partition_point(|s| s.first <= last);
+        let covered = &spans[from..to];
+        let before = covered.first().filter(|s| s.first < first).map(|s| Span { last: first - 1, ..*s });
+        let after = covered.last().filter(|s| s.last > last).map(|s| Span { first: last + 1, ..*s });
+        spans.splice(from..to, before.into_iter().chain([Span { first, last, position }]).chain(after));
+        while spans.len() > SPANS_MAX {
+            merge_cheapest(spans, position);
+        }
+    }
+
+    fn forget_idle(&mut self) {
+        let newest = |spans: &[Span]| spans.iter().map(|s| s.position).max().unwrap_or(0);
+        let mut positions: Vec<u64> = self.partitions.values().map(|spans| newest(spans)).collect();
+        let middle = positions.len() / 2;
+        let floor = *positions.select_nth_unstable(middle).1;
+        self.partitions.retain(|_, spans| newest(spans) > floor);
+        self.floor = self.floor.max(floor);
+    }
+
+    /// The ranges that entries after a position have changed, or `None` if the journal does not reach back to it.
+    fn since(&self, key: &str, position: u64) -> Option<Vec<(i64, i64)>> {
+        let spans = self.partitions.get(key).into_iter().flatten().filter(|s| s.position > position);
+        (position >= self.floor).then(|| spans.map(|s| (s.first, s.last)).collect())
+    }
+}
+
+/// Merges two neighbours, which makes some time appear changed later than it was. That matters least if the time is
+/// short and the change is old, because most cursors are recent.
+fn merge_cheapest(spans: &mut Vec<Span>, now: u64) {
+    let cost = |a: &Span, b: &Span| {
+        let ms = if a.position < b.position { b.first.abs_diff(a.first) } else { b.last.abs_diff(a.last) };
+        ms as f64 / (now.saturating_sub(a.position.max(b.position)) as f64 + 1.0)
+    };
+    let costs = spans.windows(2).map(|pair| cost(&pair[0], &pair[1])).enumerate();
+    if let Some((i, _)) = costs.min_by(|a, b| a.1.total_cmp(&b.1)) {
+        let next = spans.remove(i + 1);
+        spans[i] = Span { last: next.last, position: spans[i].position.max(next.position), ..spans[i] };
+    }
+}
+
+impl Head {
+    /// What has changed since a cursor. All payloads up to the Raft log index `applied` must be applied.
+    pub(crate) fn changes(&self, request: &ChangesRequest, applied: u64) -> ShardChanges {
+        // The head's own position may name an entry that is applied in part.
+        let position = self.base().saturating_add(applied).min(self.position());
+        let own_history = self.journal.lock().own_history;
+        let cursor_at =
+            |position| WalCursor { position, history: self.run_at(position).unwrap_or(own_history) };
+        let since = request.since;
+        let is_ours =
+            since.position == 0 || (since.position <= position && since == cursor_at(since.position));
+        let signal = if request.lines { Signal::Logs } else { Signal::Metrics };
+        let key = partition_key(request.tenant.as_str(), signal);
+        let ranges = self.journal.lock().since(&key, since.position).filter(|_| is_ours);
+        ShardChanges {
+            cursor: cursor_at(position),
+            ranges: ranges.unwrap_or_else(|| vec![(i64::MIN, i64::MAX)]),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rand::{Rng, SeedableRng, rngs::StdRng};
+    use sextant_model::TenantId;
+    use sextant_proto::FormatVersion;
+
+    use super::*;
+    use crate::head::{Command, start_run};
+
+    #[test]
+    fn no_change_is_missed() {
+        let (mut rng, mut journal, mut all) = (StdRng::seed_from_u64(1), Journal::default(), Vec::new());
+        for position in 1..=600 {
+            let first = rng.random_range(-5000..5000);
+            let range = match position {
+                50 => (i64::MIN, first),
+                90 => (first, i64::MAX),
+                _ => (first, first + rng.random_range(0..40)),
+            };
+            journal.record("a", position, range);
+            all.push(range);
+            let since = rng.random_range(0..=position);
+            let ranges = journal.since("a", since).unwrap();
+            for &(first, last) in &all[since as usize..] {
+                for t in [first, first.midpoint(last), last] {
+                    assert!(ranges.iter().any(|r| r.0 <= t && t <= r.1), "{t} since {since} at {position}");
+                }
+            }
+            assert!(ranges.len() <= SPANS_MAX);
+        }
+        assert_eq!(journal.since("b", 0), Some(Vec::new()));
+    }
+
+    #[test]
+    fn steady_writes_and_a_backfill_leave_the_time_between_unchanged() {
+        const NOW: u64 = 100_000;
+        let mut journal = Journal::default();
+        for position in 1..=NOW {
+            let t = position as i64 * 100;
+            journal.record("a", position, if position % 10 == 0 { (-t, -t) } else { (t, t) });
+        }
+        for age in [3, 300, 30_000] {
+            let unchanged = (NOW - 3 * age) as i64 * 100;
+            let ranges = journal.since("a", NOW - age).unwrap();
+            assert!(ranges.iter().all(|r| r.0 > unchanged || r.1 < -unchanged), "{age}: {ranges:?}");
+        }
+    }
+
+    #[test]
+    fn forgotten_partitions_are_not_reported_as_unchanged() {
+        let (mut journal, count) = (Journal::default(), PARTITIONS_MAX as u64 + 1);
+        (1..=count).for_each(|i| journal.record(&i.to_string(), i, (0, 0)));
+        assert!(journal.partitions.len() < PARTITIONS_MAX);
+        assert_eq!(journal.since("1", 0), None);
+        assert_eq!(journal.since("1", count - 1), Some(Vec::new()));
+    }
+
+    #[test]
+    fn a_cursor_is_valid_at_replicas_that_replayed_the_same_entries() {
+        let replica = |run| {
+            let head = Head::new();
+            head.apply(1, &Command::Begin(0).encode());
+            head.apply(2, &start_run(FormatVersion::V2, run));
+            head.apply(3, &Command::Seal.encode());
+            head
+        };
+        let ask = |head: &Head, since, applied| {
+            head.changes(&ChangesRequest { tenant: TenantId::anonymous(), lines: false, since }, applied)
+        };
+        let leader = replica(7);
+        let cursor = ask(&leader, WalCursor::default(), 2).cursor;
+        assert_eq!(cursor, WalCursor { position: 2, history: 7 });
+        assert_eq!(ask(&replica(7), cursor, 3).ranges, []);
+        let restored = Head::new();
+        restored.restore(3, &leader.sealed()[0].checkpoint().unwrap().1).unwrap();
+        for other in [&replica(8), &Head::new(), &restored] {
+            assert_eq!(ask(other, cursor, 3).ranges, [(i64::MIN, i64::MAX)]);
+        }
+    }
+}
