@@ -8,6 +8,7 @@ use sextant_promql::{AggregateOp, PosRange};
 use crate::{
     bits,
     block::StepBlock,
+    cancel::sort_by,
     context::EvalContext,
     error::EvalError,
     format::go_float,
@@ -69,7 +70,13 @@ impl Rank {
             return Err(EvalError::execution(format!("Scalar value {} overflows int64", go_float(max))));
         }
         let mut index = GroupIndex::default();
-        let groups = index.rows(&self.grouping, &block.labels, ctx)?;
+        let mut groups = index.rows(&self.grouping, &block.labels, ctx)?;
+        // The order of rows decides ties, and depends on which series exist at other steps.
+        if block.steps.count > 1 && !block.labels.is_sorted() {
+            for rows in &mut groups {
+                sort_by(rows, &ctx.cancel, |a, b| block.labels[a].cmp(&block.labels[b]))?;
+            }
+        }
         let mut keep = vec![0; block.present.len()];
         let w = block.steps.words();
         let mut order = Vec::new();
