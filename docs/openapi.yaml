@@ -407,6 +407,7 @@ paths:
       - $ref: '#/components/parameters/limit'
       - $ref: '#/components/parameters/stats'
       - $ref: '#/components/parameters/partial_response'
+      - $ref: '#/components/parameters/nocache'
     get: &query-range
       tags: [PromQL]
       summary: Range query
@@ -603,6 +604,7 @@ paths:
       - $ref: '#/components/parameters/direction'
       - $ref: '#/components/parameters/interval'
       - $ref: '#/components/parameters/flags'
+      - $ref: '#/components/parameters/nocache'
     get: &loki-query-range
       tags: [LogQL]
       summary: Log or metric query
@@ -2003,6 +2005,7 @@ components:
     limit: {name: limit, in: query, description: Maximum number of results, schema: {type: integer}, example: 10}
     stats: {name: stats, in: query, description: Any value adds statistics. `all` adds them per step, schema: {type: string}, example: all}
     partial_response: {name: partial_response, in: query, description: Return a partial result with warnings if some data is unavailable, schema: {type: boolean}, example: false}
+    nocache: {name: nocache, in: query, description: 'Bypass the result cache, as `Cache-Control: no-store` does', schema: {type: boolean}, example: false}
     analyze: {name: analyze, in: query, description: Run the query and include its measurements, schema: {type: boolean}, example: false}
     match: {name: 'match[]', in: query, description: Series selectors, schema: {type: array, items: {type: string}}, example: [up]}
     requiredMatch: {name: 'match[]', in: query, required: true, description: Series selectors, schema: {type: array, items: {type: string}}, example: [up]}

@@ -29,7 +29,13 @@ pub const KEYS: &[Key] = &[
         "querier.cache_bytes",
         Kind::Bytes,
         "256MiB",
-        "Memory for verified block chunks, footers and indexes. Capped by the cache pool of `memory_limit`.",
+        "Memory for verified block chunks, footers and indexes. Capped by what the result cache leaves of the cache pool of `memory_limit`.",
+    ),
+    Key::new(
+        "querier.result_cache_bytes",
+        Kind::Bytes,
+        "128MiB",
+        "Memory for the results of PromQL and LogQL range queries, so that a refresh evaluates only new and changed steps. Capped at a quarter of the cache pool of `memory_limit`. 0 disables the result cache.",
     ),
     Key::new(
         "querier.cache_disk_bytes",
@@ -115,6 +121,7 @@ pub async fn start(process: &mut Process, mut options: StartOptions) -> Result<(
         targets: options.targets.take(),
     };
     let (querier, cache) = open(process, options).await?;
+    querier.cache_results(result_cache_bytes(&process.config));
     routes::mount(process, &querier, around)?;
     Ok((querier, cache))
 }
@@ -152,10 +159,15 @@ fn querier_config(config: &Config, threads: Option<usize>) -> QuerierConfig {
     }
 }
 
+fn result_cache_bytes(config: &Config) -> usize {
+    (pool(MemoryUse::Cache).capacity() / 4).min(config.bytes("querier.result_cache_bytes") as usize)
+}
+
 /// An unusable cache directory costs speed, but does not prevent the start.
 async fn block_cache(process: &Process) -> Arc<BlockCache> {
     let config = &process.config;
-    let memory = pool(MemoryUse::Cache).capacity().min(config.bytes("querier.cache_bytes") as usize);
+    let left = pool(MemoryUse::Cache).capacity() - result_cache_bytes(config);
+    let memory = left.min(config.bytes("querier.cache_bytes") as usize);
     let disk = config.bytes("querier.cache_disk_bytes") as usize;
     let is_local = config
         .optional("object_store")

@@ -4,6 +4,7 @@
 //! identified.
 
 mod answers;
+mod caching;
 mod cardinality;
 mod federate;
 mod json;

@@ -21,6 +21,7 @@ use crate::{
     metrics::{Language, QuerierMetrics},
     promql::{PromSession, QueryState},
     queue::FairQueue,
+    result_cache::ResultCache,
 };
 use datafusion::execution::DiskManager;
 use sextant_model::TenantId;
@@ -93,6 +94,8 @@ pub struct QueryStats {
     pub blocks: usize,
     /// Statistics of block reads.
     pub storage: ReadStatsSnapshot,
+    /// Steps that came from the result cache.
+    pub cached_steps: usize,
 }
 
 /// The querier; clones share everything.
@@ -108,6 +111,7 @@ pub(crate) struct Inner {
     session: PromSession,
     queue: FairQueue,
     light: LightQuestions,
+    results: ResultCache,
     /// Set if there are other queriers.
     distribution: Option<Arc<Distribution>>,
     metrics: QuerierMetrics,
@@ -156,6 +160,7 @@ impl Querier {
                 session,
                 queue,
                 light: LightQuestions::default(),
+                results: ResultCache::default(),
                 distribution,
                 metrics,
                 spill: OnceLock::new(),
@@ -178,6 +183,10 @@ impl Querier {
 
     pub(crate) fn spill(&self) -> &OnceLock<Arc<DiskManager>> {
         &self.inner.spill
+    }
+
+    pub(crate) fn result_cache(&self) -> &ResultCache {
+        &self.inner.results
     }
 
     pub(crate) fn session(&self) -> &PromSession {

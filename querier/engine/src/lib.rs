@@ -18,6 +18,7 @@ mod metrics;
 mod profiles;
 mod promql;
 mod queue;
+mod result_cache;
 pub mod sql;
 mod table;
 mod traces;

@@ -8,6 +8,8 @@ use std::{
 
 use sextant_proto::metrics::{Durations, Metrics, append_text};
 
+use crate::result_cache::ResultCacheMetrics;
+
 /// The label values of [`QueryKind`].
 const LANGUAGES: [&str; 5] = ["promql", "sql", "logql", "traceql", "profiles"];
 
@@ -49,6 +51,7 @@ pub struct QuerierMetrics {
     shared: AtomicU64,
     unshared: AtomicU64,
     tasks: AtomicU64,
+    pub(crate) result_cache: ResultCacheMetrics,
 }
 
 /// Counts a query as waiting for admission until it is dropped.
@@ -134,5 +137,6 @@ impl QuerierMetrics {
             &self.unshared,
         );
         m.add("tasks_total", "Tasks run for distributed queries of any querier.", &self.tasks);
+        self.result_cache.collect(metrics);
     }
 }

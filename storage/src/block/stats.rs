@@ -68,6 +68,11 @@ macro_rules! counters {
             pub fn snapshot(&self) -> ReadStatsSnapshot {
                 ReadStatsSnapshot { $($name: self.$name.load(Relaxed),)* }
             }
+
+            /// Adds the counters of other reads.
+            pub fn absorb(&self, other: &ReadStatsSnapshot) {
+                $(self.$name.fetch_add(other.$name, Relaxed);)*
+            }
         }
     };
 }

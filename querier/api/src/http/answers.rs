@@ -15,6 +15,7 @@ use sextant_querier_engine::{PromAnswer, QueryError, QueryStats};
 use self::stream::ResultWriter;
 pub use self::stream::streamed;
 use super::{
+    caching::cache_stats,
     json::{push_float, push_labels, push_quoted_float, push_string, push_strings, push_time},
     params::BadParameter,
 };
@@ -216,6 +217,7 @@ fn push_stats(out: &mut String, stats: &QueryStats, shown: StatsShown) {
             s.series,
             s.samples
         );
+        out.push_str(&cache_stats(stats.cached_steps, stats.samples_per_step.len()));
     }
     out.push('}');
 }

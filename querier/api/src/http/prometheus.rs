@@ -24,6 +24,7 @@ use super::{
     answers::{
         ApiError, StatsShown, TRUNCATED, push_exemplars, query_answer, streamed, success, success_list,
     },
+    caching,
     json::{push_labels, push_string},
     params::{BadParameter, Params, parse_span},
 };
@@ -32,11 +33,14 @@ use super::{
 pub type Answer = Result<Response, ApiError>;
 
 /// The tenants and parameters of one request.
+#[derive(Default)]
 pub struct Ask {
     /// The tenants whose data is read.
     pub tenants: Vec<TenantId>,
     /// From the query string and the form.
     pub params: Params,
+    /// Empty for routes that serve only GET.
+    pub headers: HeaderMap,
 }
 
 /// GET and POST of one endpoint.
@@ -51,7 +55,7 @@ where
                      headers: HeaderMap,
                      body: Bytes| {
         let form = if is_form(&headers) { body } else { Bytes::new() };
-        handler(querier, Ask { tenants, params: Params::parse(query.as_deref(), &form) })
+        handler(querier, Ask { tenants, params: Params::parse(query.as_deref(), &form), headers })
     };
     get(form.clone()).post(form)
 }
@@ -66,7 +70,7 @@ where
         move |State(querier): State<Querier>,
               Extension(Tenants(tenants)): Extension<Tenants>,
               RawQuery(query): RawQuery| {
-            handler(querier, Ask { tenants, params: Params::parse(query.as_deref(), b"") })
+            handler(querier, Ask { tenants, params: Params::parse(query.as_deref(), b""), ..Ask::default() })
         },
     )
 }
@@ -151,7 +155,7 @@ async fn query_range(querier: Querier, ask: Ask) -> Answer {
 
 async fn answer(querier: &Querier, ask: &Ask, question: PromQuery, limit: Option<usize>) -> Answer {
     let stats = stats_shown(ask);
-    let answer = querier.promql_counted(&ask.tenants, question, stats != StatsShown::None).await?;
+    let answer = caching::promql(querier, ask, question, stats != StatsShown::None).await?;
     let (labels, samples) = match &answer.result {
         QueryResult::Vector(block) | QueryResult::Matrix(block) => {
             (&block.labels[..], 8 * block.values.len() + 16 * (block.held_samples() - block.sample_count()))
@@ -319,7 +323,7 @@ async fn values_of_path(
     if name.is_empty() {
         return Err(bad_name("\"\""));
     }
-    let ask = Ask { tenants, params: Params::parse(uri.query(), b"") };
+    let ask = Ask { tenants, params: Params::parse(uri.query(), b""), ..Ask::default() };
     names_or_values(querier, ask, Some(&name)).await
 }
 

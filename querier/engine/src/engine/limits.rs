@@ -1,5 +1,7 @@
 //! The limits of a query over one or several tenants.
 
+use std::sync::Arc;
+
 use sextant_model::TenantId;
 use sextant_proto::{SelectLimits, TenantLimits};
 
@@ -13,6 +15,11 @@ impl Querier {
         let mut limits = all.next().map(|l| (*l).clone()).unwrap_or_default();
         all.for_each(|other| tighten(&mut limits, &other));
         limits
+    }
+
+    /// A tenant's limits. Every reload replaces the `Arc`.
+    pub(crate) fn loaded_limits(&self, tenant: &TenantId) -> Arc<TenantLimits> {
+        self.inner.limits.of(tenant)
     }
 
     /// The read limits that follow from a tenant's limits.

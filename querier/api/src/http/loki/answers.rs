@@ -7,7 +7,10 @@ use sextant_logql_eval::{EvalError, QueryResult};
 use sextant_promql_eval::{StepBlock, Steps};
 
 use super::{Answer, Ask, body::JsonBody};
-use crate::http::json::{push_labels, push_quoted_float, push_scalar, push_string, push_time};
+use crate::http::{
+    caching::cache_stats,
+    json::{push_labels, push_quoted_float, push_scalar, push_string, push_time},
+};
 
 /// The encoding flag that requests labels separated by origin.
 pub(super) const CATEGORIZE: &str = "categorize-labels";
@@ -28,7 +31,7 @@ pub(super) fn streams(ask: &Ask, found: FoundLines, stats: &ScanStats, took: Dur
         out.push('}');
         Ok(())
     })?;
-    push_stats(&mut out, stats, took, found.count);
+    push_stats(&mut out, stats, took, found.count, "");
     out.finish("}}")
 }
 
@@ -60,11 +63,23 @@ pub(super) fn push_line(out: &mut String, line: &FoundLine, categorize: bool) {
 }
 
 /// The response to a metric query.
-pub(super) fn samples(ask: &Ask, result: &QueryResult, stats: &ScanStats, took: Duration) -> Answer {
+pub(super) fn samples(
+    ask: &Ask,
+    result: &QueryResult,
+    stats: &ScanStats,
+    took: Duration,
+    cached_steps: usize,
+) -> Answer {
     let mut out = JsonBody::success(ask);
     let _ = write!(out, "{{\"resultType\":\"{}\",\"result\":", result.type_name());
     push_result(&mut out, result)?;
-    push_stats(&mut out, stats, took, 0);
+    let more = match result {
+        QueryResult::Matrix(block) if ask.params.get("stats") == Some("detailed") => {
+            cache_stats(cached_steps, block.steps.count)
+        }
+        _ => String::new(),
+    };
+    push_stats(&mut out, stats, took, 0, &more);
     out.finish("}}")
 }
 
@@ -110,8 +125,8 @@ fn push_block(out: &mut JsonBody, block: &StepBlock, is_matrix: bool) -> Result<
     })
 }
 
-/// Appends scan statistics under the names that clients expect.
-fn push_stats(out: &mut String, stats: &ScanStats, took: Duration, entries: usize) {
+/// Appends scan statistics under the names that clients expect, followed by the members in `more`.
+fn push_stats(out: &mut String, stats: &ScanStats, took: Duration, entries: usize, more: &str) {
     let (lines, bytes) = (stats.lines.load(Relaxed), stats.bytes.load(Relaxed));
     let seconds = took.as_secs_f64().max(1e-9);
     let storage = stats.storage();
@@ -151,4 +166,5 @@ fn push_stats(out: &mut String, stats: &ScanStats, took: Duration, entries: usiz
         "index": {},
     });
     let _ = write!(out, ",\"stats\":{summary}");
+    out.insert_str(out.len() - 1, more);
 }

@@ -9,7 +9,7 @@ use sextant_logql_eval::EvalOptions;
 use sextant_querier_engine::{LogQuery, Querier};
 
 use super::{Answer, Ask, LokiError, answers, params::now};
-use crate::http::{answers::json_response, json::push_string};
+use crate::http::{answers::json_response, caching::allows_cache, json::push_string};
 
 const MILLI: i64 = 1_000_000;
 
@@ -24,7 +24,7 @@ pub(super) async fn instant(querier: Querier, ask: Ask) -> Answer {
     }
     let at = ask.time_or("time", now())?;
     let answer = querier.log_samples_in(&ask.scope, expr, EvalOptions::instant(at)).await?;
-    answers::samples(&ask, &answer.value, &answer.stats, begun.elapsed())
+    answers::samples(&ask, &answer.value, &answer.stats, begun.elapsed(), 0)
 }
 
 /// `/query_range`: the lines in a time range, or a metric query at each step.
@@ -32,8 +32,11 @@ pub(super) async fn range(querier: Querier, ask: Ask) -> Answer {
     let begun = Instant::now();
     match range_query(&querier, &ask)? {
         LogQuery::Samples(expr, options) => {
-            let answer = querier.log_samples_in(&ask.scope, Expr::Sample(*expr), options).await?;
-            answers::samples(&ask, &answer.value, &answer.stats, begun.elapsed())
+            let (answer, cached_steps) = match allows_cache(&ask.params, &ask.headers)? {
+                true => querier.log_samples_cached(&ask.scope, *expr, options).await?,
+                false => (querier.log_samples_in(&ask.scope, Expr::Sample(*expr), options).await?, 0),
+            };
+            answers::samples(&ask, &answer.value, &answer.stats, begun.elapsed(), cached_steps)
         }
         LogQuery::Lines(expr, options) => {
             let answer = querier.log_lines(&ask.scope, Expr::Log(expr), options).await?;

@@ -1,0 +1,145 @@
+//! Runs PromQL range queries through the result cache.
+
+use std::{ops::Range, time::Instant};
+
+use parking_lot::Mutex;
+use sextant_model::TenantId;
+use sextant_promql_eval::{CancelFlag, EvalParams, QueryKind, QueryResult, Steps, plan};
+use sextant_storage::ReadStats;
+
+use super::{Key, Outcome, Part, Reach, Request, matrix, separable::is_separable};
+use crate::{
+    engine::{CancelOnDrop, PromAnswer, PromQuery, Querier, QueryStats},
+    error::QueryError,
+    memory::parsing,
+    metrics::Language,
+};
+
+/// Times beyond this are not cached, so that no offset from them saturates.
+const TIME_MS_MAX: u64 = 1 << 60;
+
+impl Querier {
+    /// Like [`Self::promql_counted`], but a range query uses the result cache. The statistics count only the steps that
+    /// are evaluated.
+    pub async fn promql_cached(
+        &self,
+        tenants: &[TenantId],
+        query: PromQuery,
+        per_step: bool,
+    ) -> Result<PromAnswer, QueryError> {
+        if query.kind != QueryKind::Range || !self.result_cache().is_enabled() {
+            return self.promql_counted(tenants, query, per_step).await;
+        }
+        let (asked, longest) = (Instant::now(), self.config().timeout);
+        let timeout = query.timeout.map_or(longest, |timeout| timeout.min(longest));
+        let (this, owned, cancel) = (self.clone(), tenants.to_vec(), CancelFlag::default());
+        let _guard = CancelOnDrop(cancel.clone());
+        let work = async move {
+            let queue = asked.elapsed();
+            let mut answer = match this.promql_request(&owned, &query) {
+                Some(request) => Box::pin(this.promql_in_parts(request, &query, &cancel, per_step)).await?,
+                None => {
+                    this.metrics().result_cache.count(Outcome::Bypass, 0, 0);
+                    Box::pin(this.promql_inner(&owned, &query, cancel, per_step)).await?
+                }
+            };
+            (answer.stats.queue, answer.stats.total) = (queue, asked.elapsed());
+            Ok(answer)
+        };
+        self.bounded(tenants, Language::PromQl, timeout, work).await
+    }
+
+    /// `None` if the query cannot be cached, or is invalid as a whole although its parts may not be.
+    fn promql_request(&self, tenants: &[TenantId], query: &PromQuery) -> Option<Request> {
+        let (steps, limits) = (Steps::range(query.start, query.end, query.step), self.limits(tenants));
+        let length = query.end.saturating_sub(query.start);
+        if query.partial
+            || query.step < 1
+            || steps.count < 2
+            || query.start.unsigned_abs().max(query.end.unsigned_abs()) > TIME_MS_MAX
+            || limits.max_query_range.get_ms().is_some_and(|longest| length > longest)
+        {
+            return None;
+        }
+        let parsed = self.query_memory(tenants).charge();
+        let expr = parsing(&parsed, query.query.len(), || sextant_promql::parse_expr(&query.query));
+        let expr = expr.ok()?.ok().filter(is_separable)?;
+        let lookback_ms = query.lookback.unwrap_or(self.config().lookback.as_millis() as i64);
+        let reads = |shift: i64| {
+            let params = EvalParams {
+                lookback_ms,
+                max_samples: self.select_limits(&limits).samples_max,
+                max_steps: self.config().max_steps + 1,
+                ..EvalParams::range(steps.start_ms + shift, steps.end_ms() + shift, steps.step_ms)
+            };
+            Some(parsing(&parsed, 0, || plan(&expr, &params)).ok()?.ok()?.selector_ranges)
+        };
+        // The planner knows what each selector reads. Planning again for later times shows which reads move.
+        let mut reach = Reach::default();
+        for (read, later) in reads(0)?.iter().zip(&reads(1)?) {
+            if (read.start_ms, read.end_ms) == (later.start_ms, later.end_ms) {
+                reach.fixed.push((read.start_ms, read.end_ms));
+            } else {
+                let from = read.start_ms.checked_sub(steps.start_ms)?;
+                reach.moving.push((from, read.end_ms.checked_sub(steps.end_ms())?));
+            }
+        }
+        reach.moving.sort_unstable();
+        reach.moving.dedup();
+        let (step, phase) = (query.step, query.start.rem_euclid(query.step));
+        let key = Key {
+            tenants: tenants.to_vec(),
+            lines: false,
+            query: query.query.clone(),
+            step,
+            phase,
+            lookback_ms,
+        };
+        Some(Request { key, steps, reach })
+    }
+
+    async fn promql_in_parts(
+        &self,
+        request: Request,
+        query: &PromQuery,
+        cancel: &CancelFlag,
+        per_step: bool,
+    ) -> Result<PromAnswer, QueryError> {
+        let (tenants, steps) = (request.tenants().to_vec(), request.steps);
+        let mut stats = QueryStats::default();
+        if per_step {
+            stats.samples_per_step = (0..steps.count).map(|i| (steps.at(i), 0)).collect();
+        }
+        let (stats, storage) = (Mutex::new(stats), ReadStats::default());
+        let evaluate = |span: Range<usize>| {
+            let part =
+                PromQuery { start: steps.at(span.start), end: steps.at(span.end - 1), ..query.clone() };
+            let (tenants, stats, storage) = (&tenants, &stats, &storage);
+            async move {
+                let answer = Box::pin(self.promql_inner(tenants, &part, cancel.clone(), per_step)).await?;
+                storage.absorb(&answer.stats.storage);
+                add(&mut stats.lock(), &answer.stats, span.start);
+                Ok(Part { block: matrix(answer.result)?, warnings: answer.warnings, infos: answer.infos })
+            }
+        };
+        let memory = self.query_memory(&tenants);
+        let (Part { block, warnings, infos }, cached_steps) =
+            self.through_cache(request, &memory, evaluate).await?;
+        let stats = QueryStats { cached_steps, storage: storage.snapshot(), ..stats.into_inner() };
+        Ok(PromAnswer { result: QueryResult::Matrix(block), warnings, infos, stats })
+    }
+}
+
+/// Adds the statistics of an evaluation that begins at step `first`.
+fn add(total: &mut QueryStats, part: &QueryStats, first: usize) {
+    total.preparation += part.preparation;
+    total.inner_eval += part.inner_eval;
+    total.result_sort += part.result_sort;
+    total.total_samples += part.total_samples;
+    total.peak_samples = total.peak_samples.max(part.peak_samples);
+    total.blocks = part.blocks;
+    for ((_, sum), (_, samples)) in total.samples_per_step.iter_mut().skip(first).zip(&part.samples_per_step)
+    {
+        *sum += samples;
+    }
+}
