@@ -43,7 +43,7 @@ impl LogView {
         self.count_streams(selectors, range, true).await
     }
 
-    /// Like [`Self::streams`], but returns only the labels. This is cheaper because lines need no deduplication.
+    /// Like [`Self::streams`], but returns only the labels. The indexes mostly suffice for that.
     pub async fn stream_labels(
         &self,
         selectors: &[Vec<Matcher>],
@@ -161,9 +161,12 @@ impl Counter<'_> {
     async fn count_block(&mut self, units: &[StoredUnit]) -> Result<(), LogError> {
         let block = units[0].open().await?.block;
         let mut counts = vec![Counts::default(); block.streams().len()];
-        for unit in units {
-            let stored = if self.is_distinct { unit.open_distinct().await? } else { unit.open().await? };
-            count_runs(&stored, &mut counts).await?;
+        if self.is_distinct {
+            for unit in units {
+                count_runs(&unit.open_distinct().await?, &mut counts).await?;
+            }
+        } else {
+            find_runs(units, &mut counts).await?;
         }
         let mut streams = block.streams().iter().zip(counts).filter(|(_, [rows, ..])| *rows > 0);
         streams.try_for_each(|(stream, counts)| self.add(&stream.labels, counts))
@@ -182,6 +185,25 @@ impl Counter<'_> {
         }
         Ok(())
     }
+}
+
+/// Gives a count above zero to each stream that has a row in the range. The index proves that for a run that begins or
+/// ends in the range, so timestamps are read only for streams without such a run.
+async fn find_runs(units: &[StoredUnit], counts: &mut [Counts]) -> Result<(), LogError> {
+    for unit in units {
+        let Stored { of, block, runs, .. } = &unit.open().await?;
+        for run in runs.iter().filter(|run| of.covers(run.min_ns) || of.covers(run.max_ns)) {
+            counts[run.stream as usize][0] += u64::from(block.deleted(run) == Deleted::Nothing);
+        }
+    }
+    for unit in units {
+        let mut stored = unit.open().await?;
+        stored.runs.retain(|run| counts[run.stream as usize][0] == 0);
+        if !stored.runs.is_empty() {
+            count_runs(&stored, counts).await?;
+        }
+    }
+    Ok(())
 }
 
 /// Adds a row group to the counts by stream. Timestamps are read only for runs of which some rows may not count.

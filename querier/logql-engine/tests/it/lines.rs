@@ -89,3 +89,20 @@ async fn streams_and_patterns_are_counted() {
         assert!(patterns[0].pattern.contains("took <_>ms"), "{patterns:?}");
     }
 }
+
+#[tokio::test]
+async fn stream_labels_come_from_the_index_even_if_the_range_cuts_a_block() {
+    let list = async |from: i64, to: i64| {
+        let view = view(lines(), Place::Block).await;
+        let found = view.stream_labels(&[], (from * SECOND, to * SECOND)).await.unwrap();
+        let apps: Vec<&str> = found.iter().filter_map(|labels| labels.get("app")).collect();
+        (apps.join(" "), view.stats.storage())
+    };
+    let whole = list(0, 500).await;
+    assert_eq!(whole.0, "db web");
+    assert_eq!(list(0, 250).await, whole);
+    assert_eq!(list(251, 600).await, whole);
+    // Only the timestamps show that `web` has no line in between.
+    let between = list(301, 302).await;
+    assert!(between.0 == "db" && between.1 != whole.1, "{between:?}");
+}
