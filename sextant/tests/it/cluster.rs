@@ -24,7 +24,7 @@ use crate::{
 const SHARDS: u32 = 6;
 
 /// The shards that hold what these tests write.
-fn used_shards() -> Vec<usize> {
+pub fn used_shards() -> Vec<usize> {
     TenantShards::of(&TenantId::anonymous(), SHARDS).map(|s| s.0 as usize).collect()
 }
 
@@ -119,7 +119,7 @@ impl Cluster {
     }
 
     /// Kills a process, as `kill -9` does.
-    fn kill(&mut self, name: &str) {
+    pub fn kill(&mut self, name: &str) {
         self.process(name).running = None;
     }
 
@@ -138,7 +138,7 @@ impl Cluster {
     }
 
     /// The name of the ingester that leads a shard.
-    fn leader(&self, shard: usize) -> Option<String> {
+    pub fn leader(&self, shard: usize) -> Option<String> {
         let status = self.status();
         let leader = status["shards"][shard]["leader"].as_u64()?;
         let members = status["members"].as_array()?;

@@ -43,6 +43,7 @@ mod query_fuzz;
 mod query_limits;
 mod releases;
 mod removed_blocks;
+mod result_cache;
 mod security;
 #[path = "../../../storage/tests/it/servers.rs"]
 #[allow(dead_code)]
