@@ -132,6 +132,7 @@ impl TenantDeletion {
             }
             Ok(())
         };
+        self.shards.confirm_layout().await.map_err(|source| DeleteError::Shard { shard: 0, source })?;
         try_join_all(self.shards.shards_of(&self.tenant).map(in_shard)).await?;
         hit("delete_tenant.after_shards").await?;
         let retire_orphans = |manifest: &Manifest| {
