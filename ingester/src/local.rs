@@ -31,8 +31,8 @@ use crate::{
     shard::Shard,
 };
 
-/// How long one call waits for the flush of a deletion. Below the timeout of an attempt over the network.
-const DELETION_WAIT: Duration = Duration::from_secs(2);
+/// When a call stops waiting for the flush of a deletion. Well below the timeout of an attempt over the network.
+const DELETION_WAIT: Duration = Duration::from_secs(1);
 const DELETION_POLL: Duration = Duration::from_millis(10);
 
 impl Ingester {
@@ -172,6 +172,7 @@ impl LocalShards for Ingester {
     async fn delete_signal(&self, shard: ShardId, deletion: SignalDeletion) -> Result<bool, LocalError> {
         let unavailable = |reason: &str| Err(ShardError::Unavailable(reason.to_owned()).into());
         let (shard, entry) = (self.shard(shard)?, encode_delete_signal(&deletion));
+        let deadline = Instant::now() + DELETION_WAIT;
         self.prepare(&shard, &entry).await?;
         if shard.head().format() < FormatVersion::V2 {
             return unavailable("tenants cannot be deleted until all members are upgraded");
@@ -179,17 +180,16 @@ impl LocalShards for Ingester {
         shard.group.propose_alone(entry).await.map_err(|e| refused(&shard, e))?;
         shard.wake.notify_one();
         let key = partition_key(deletion.tenant.as_str(), deletion.signal);
-        let deadline = Instant::now() + DELETION_WAIT;
-        while Instant::now() < deadline {
+        loop {
             match shard.head().unreleased().iter().filter_map(|g| g.deletion()).find(|p| p.key == key) {
                 None => return Ok(true),
                 Some(pending) if pending.failed.load(Ordering::Acquire) => {
                     return unavailable("cannot commit the manifest; the ingester's log says why");
                 }
+                Some(_) if Instant::now() >= deadline => return Ok(false),
                 Some(_) => tokio::time::sleep(DELETION_POLL).await,
             }
         }
-        Ok(false)
     }
 
     async fn usage(&self, shard: ShardId, request: UsageRequest) -> Result<Vec<HeadUsage>, LocalError> {
