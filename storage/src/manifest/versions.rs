@@ -35,7 +35,11 @@ impl Manifests {
     pub async fn delete_old_versions(&self, tenant: &TenantId) -> Result<usize> {
         let found = self.list_versions(tenant, 0).await?;
         let cut = now_ms().saturating_sub(millis(self.options.grace));
-        let candidates = found.len().saturating_sub(self.options.keep_versions.max(1));
+        let newest = self.slot(tenant).known.lock().state.manifest();
+        // The older versions of an emptied manifest describe deleted data.
+        let is_emptied = newest.version > 0 && newest.blocks.is_empty() && newest.retired.is_empty();
+        let candidates =
+            found.len().saturating_sub(if is_emptied { 1 } else { self.options.keep_versions.max(1) });
         // A version counts as replaced when its successor was written.
         let old = found.windows(2).take(candidates).take_while(|pair| pair[1].written_ms <= cut).count();
         if old == 0 {
