@@ -9,8 +9,10 @@ mod encode;
 mod read;
 mod reconcile;
 mod rows;
+mod slice;
 
 pub use decode::versions_of;
 pub use encode::{event_rows, version_rows, write_rows};
 pub use read::{History, HistoryError};
 pub use rows::Rows;
+pub use slice::{Slice, merge_events, merge_states};

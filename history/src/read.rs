@@ -15,15 +15,18 @@ use sextant_kubernetes::{
     AUDIT_MARGIN_NS, Action, AuditedWrite, Event, ObjectFilter, Version, audited_write,
 };
 use sextant_model::TenantId;
-use sextant_proto::ShardError;
-use sextant_storage::{StorageError, TableSource, TableView};
+use sextant_proto::{ShardError, ShardId};
+use sextant_storage::{BlockId, StorageError, TableSource, TableView};
 use sextant_tables::{
     Column, Filter, Keys, Selection, Table, batch_bytes, filter_rows,
     kubernetes::{self, RESOURCE_STATE},
     texts,
 };
 
-use crate::decode::{events_of, versions_of, writes_of};
+use crate::{
+    decode::{events_of, versions_of, writes_of},
+    merge_events, merge_states,
+};
 
 const BATCH_BYTES: usize = 4 << 20;
 /// Blocks that are opened at a time.
@@ -59,8 +62,10 @@ pub struct History<'a> {
 /// The rows to read.
 #[derive(Clone)]
 pub(crate) struct Rows {
-    selection: Selection,
+    pub selection: Selection,
     pub filters: Vec<Filter>,
+    /// The heads and blocks of a slice. `None` is all.
+    pub only: Option<(Vec<ShardId>, HashSet<BlockId>)>,
 }
 
 pub(crate) fn columns(table: Table, names: &[&str]) -> Vec<Column> {
@@ -89,6 +94,7 @@ impl Rows {
                 after_position: 0,
             },
             filters: lists.into_iter().filter(|(_, values)| !values.is_empty()).map(one_of).collect(),
+            only: None,
         }
     }
 }
@@ -97,14 +103,14 @@ impl Rows {
 async fn scan(
     view: &TableView,
     columns: &[Column],
-    Rows { selection, filters }: &Rows,
+    Rows { selection, filters, only }: &Rows,
     mut each: impl FnMut(RecordBatch) -> Result<()> + Send,
 ) -> Result<()> {
     let mut read = columns.to_vec();
     for column in filters.iter().flat_map(|filter| &filter.columns) {
         read.extend((!read.contains(column)).then(|| column.clone()));
     }
-    for shard in view.shards()? {
+    for shard in only.as_ref().map_or_else(|| view.shards(), |(shards, _)| Ok(shards.clone()))? {
         let recent = view.recent(shard, &read, selection).await?;
         for batch in &recent.batches {
             let array = |column: &Column| {
@@ -117,7 +123,11 @@ async fn scan(
             })?;
         }
     }
-    let opening: Vec<_> = view.blocks(selection).map(|block| view.open(block)).collect();
+    let opening: Vec<_> = view
+        .blocks(selection)
+        .filter(|block| only.as_ref().is_none_or(|(_, ids)| ids.contains(&block.id)))
+        .map(|block| view.open(block))
+        .collect();
     let mut blocks = stream::iter(opening).buffered(OPENING);
     while let Some(block) = blocks.try_next().await? {
         let mut batches = pin!(block.filtered(filters.clone()).read(columns, selection, BATCH_BYTES));
@@ -187,36 +197,27 @@ impl History<'_> {
         self.records(view, &columns_except(view.table, &["labels", "changed_paths"]), rows, versions_of).await
     }
 
+    pub(crate) async fn full_events(&self, view: &TableView, rows: &Rows) -> Result<Vec<Event>> {
+        self.records(view, &columns_except(view.table, &[]), rows, events_of).await
+    }
+
     /// The latest version of each object that existed at a time, ordered by identity.
     pub async fn state(&self, filter: &ObjectFilter, at: i64) -> Result<Vec<Version>> {
         let view = self.view(kubernetes::resources()).await?;
         let rows = self.latest(&view, Rows::of(view.table, filter, i64::MIN..=at), false).await?;
-        let mut versions = self.full_versions(&view, &rows).await?;
-        versions.sort_by(|a, b| a.id.cmp(&b.id));
-        versions.dedup_by(|a, b| a.id == b.id);
-        Ok(versions)
+        Ok(merge_states(self.full_versions(&view, &rows).await?))
     }
 
     /// The versions in a range, oldest first, with their audit users.
     pub async fn versions(&self, filter: &ObjectFilter, range: RangeInclusive<i64>) -> Result<Vec<Version>> {
         let view = self.view(kubernetes::resources()).await?;
-        let mut versions = self.full_versions(&view, &Rows::of(view.table, filter, range)).await?;
-        versions.sort_by(|a, b| (a.time, &a.id).cmp(&(b.time, &b.id)));
-        let mut seen = HashSet::new();
-        versions.retain(|v| seen.insert((v.id.clone(), v.resource_version.clone(), v.action.name())));
-        self.add_audit_users(&mut versions).await?;
-        Ok(versions)
+        self.merge_versions(self.full_versions(&view, &Rows::of(view.table, filter, range)).await?).await
     }
 
     /// The events in a range, oldest first.
     pub async fn events(&self, filter: &ObjectFilter, range: RangeInclusive<i64>) -> Result<Vec<Event>> {
         let view = self.view(kubernetes::events()).await?;
-        let (columns, rows) = (columns_except(view.table, &[]), Rows::of(view.table, filter, range));
-        let mut events = self.records(&view, &columns, &rows, events_of).await?;
-        events.sort_by(|a, b| (a.time, &a.event_uid, a.count).cmp(&(b.time, &b.event_uid, b.count)));
-        let mut seen = HashSet::new();
-        events.retain(|e| seen.insert((e.id.cluster.clone(), e.event_uid.clone(), e.count)));
-        Ok(events)
+        Ok(merge_events(self.full_events(&view, &Rows::of(view.table, filter, range)).await?))
     }
 
     /// Fills in `audit_user` where the audit log has the request.
@@ -229,7 +230,8 @@ impl History<'_> {
         let selection =
             Selection { time, keys: Some(Keys::new(open().map(|v| &v.id.name))), after_position: 0 };
         let view = self.view(kubernetes::audit_writes()).await?;
-        let (columns, rows) = (columns_except(view.table, &[]), Rows { selection, filters: Vec::new() });
+        let (columns, rows) =
+            (columns_except(view.table, &[]), Rows { selection, filters: Vec::new(), only: None });
         let mut writes = self.records(&view, &columns, &rows, writes_of).await?;
         writes.sort_by_key(|(_, write)| write.time);
         let mut by_name: HashMap<_, Vec<AuditedWrite>> = HashMap::new();

@@ -36,6 +36,8 @@ enum Command {
     ActiveTenants(metrics::active_tenants::Args),
     /// Start clusters, send them the `metrics` stream, and compare their cost with a single process.
     Cluster(Box<metrics::cost::Args>),
+    /// Compare one CPU-limited querier with several, on heavy queries in each language.
+    Queriers(metrics::cost::scaling::Args),
     /// Write a deterministic stream of log lines to a directory, as push requests or as text.
     GenerateLogs(logs::GenerateArgs),
     /// Send generated log lines to servers, run queries, and print one table.
@@ -57,6 +59,7 @@ fn main() -> Result<()> {
         Command::HeadMemory(args) => metrics::head_memory::run(&args),
         Command::ActiveTenants(args) => metrics::active_tenants::run(&args),
         Command::Cluster(args) => metrics::cost::run(&args),
+        Command::Queriers(args) => metrics::cost::scaling::run(&args),
         Command::GenerateLogs(args) => logs::generate(&args),
         Command::Logs(args) => logs::run(&args),
         Command::LogsFiles(args) => logs::files::run(&args),

@@ -23,7 +23,7 @@ pub const KEYS: &[Key] = &[
         "querier.distribute_samples",
         Kind::Integer,
         "10000000",
-        "In a cluster, queries that read at least this many samples are distributed over all queriers. A native histogram counts as 128 samples, and a stored log line in a pipeline as 8. 0 distributes every query that can be.",
+        "In a cluster, queries that read at least this many samples are distributed over all queriers. A native histogram counts as 128 samples, a stored log line in a pipeline or in SQL as 8, and a stored row of a table as 4. 0 distributes every query that can be.",
     ),
     Key::new(
         "querier.cache_bytes",
@@ -134,6 +134,7 @@ pub async fn open(process: &Process, options: StartOptions) -> Result<(Querier, 
     let config = &process.config;
     let querier =
         Querier::with_workers(source, process.limits.clone(), querier_config(config, threads), workers)?;
+    crate::postgres::accept_tasks(&querier);
     let spill_dir = process.directory("querier.spill_dir", "spill");
     if let Err(error) = querier.spill_to(&spill_dir, config.bytes("querier.spill_max_bytes")) {
         // A querier needs no writable disk otherwise.

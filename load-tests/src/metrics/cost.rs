@@ -6,6 +6,7 @@ mod heavy;
 mod limit;
 mod report;
 mod running;
+pub mod scaling;
 mod usage;
 mod warming;
 

@@ -286,9 +286,16 @@ impl FlightSqlService for FlightSql {
         query: CommandGetTables,
         request: Request<Ticket>,
     ) -> Result<Response<<Self as FlightService>::DoGetStream>, Status> {
-        let mut builder = query.into_builder();
+        self.tenants(request.metadata())?;
+        let mut builder = query.clone().into_builder();
         for table in sextant_querier_engine::sql::tables() {
-            let schema = self.schema_of(request.metadata(), &format!("select * from {table}")).await?;
+            // Finding a table's label columns opens its blocks.
+            let mut listed = query.clone().into_builder();
+            listed.append(CATALOG, DB_SCHEMA, table, "TABLE", &Schema::empty()).map_err(internal)?;
+            let schema = match query.include_schema && listed.build().map_err(internal)?.num_rows() > 0 {
+                true => self.schema_of(request.metadata(), &format!("select * from {table}")).await?,
+                false => Arc::new(Schema::empty()),
+            };
             builder.append(CATALOG, DB_SCHEMA, table, "TABLE", &schema).map_err(internal)?;
         }
         Self::one(builder.build())

@@ -4,6 +4,7 @@
 //! in its shard, because shards keep flushed generations for a grace period longer than the query timeout. Each shard
 //! is queried for the data after the position that this manifest version covers, so each row is read exactly once.
 
+mod columns;
 mod listing;
 mod parts;
 mod scan;
@@ -62,6 +63,7 @@ pub struct DataSource {
     pub cache: Arc<BlockCache>,
 }
 
+#[derive(Clone)]
 struct TenantView {
     tenant: TenantId,
     manifest: Arc<Manifest>,
@@ -70,6 +72,7 @@ struct TenantView {
 }
 
 /// One query's view.
+#[derive(Clone)]
 pub struct Dataset {
     source: DataSource,
     tenants: Vec<TenantView>,
@@ -228,7 +231,8 @@ impl Dataset {
         let mut all = Vec::new();
         for (view, matchers) in self.views(&selection.matchers) {
             let charge = self.memory().charge();
-            let sources = self.sources(view, &Selection { matchers, ..*selection }, &charge).await?;
+            let own = self.for_tenant(view);
+            let sources = own.sources(view, &Selection { matchers, ..*selection }, &charge).await?;
             let (stats, budget) = (self.stats.clone(), self.budget.clone());
             let parts = SelectParts::new(sources, target, least, stats, selection.limits, budget, charge)?;
             all.push(parts.labelled(self.federated().then(|| view.tenant.clone())));

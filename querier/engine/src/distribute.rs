@@ -6,23 +6,31 @@
 //! so the result does not depend on timing. A task receives the query text and the number of the fragment's operator,
 //! and plans the query itself ([`task`]).
 //!
-//! LogQL metric queries are split by row groups and shards instead ([`lines`]).
+//! Lines are split by row groups and shards instead, for metric queries ([`lines`]), log queries ([`search`]) and SQL
+//! ([`rows`]).
 //!
-//! Scans of tables are split by blocks and shards ([`table`]).
+//! Scans of tables are split by blocks and shards ([`table`], [`history`]).
 //!
-//! Constraint: all tasks read the same manifest version, and each queries the shards itself for newer data.
+//! Constraint: all tasks read the same manifest versions and shards ([`views`]), and each queries the shards itself for
+//! newer data.
 //!
 //! If a querier does not respond or runs a different release, the attempt fails and the query runs locally instead.
 
 mod codec;
+pub(crate) mod failure;
 mod fragment;
 mod gather;
+mod history;
 mod lines;
 mod plan;
 mod report;
+mod rows;
 mod scan;
+mod search;
+mod stages;
 mod table;
 mod task;
+mod views;
 mod worker;
 
 use std::{
@@ -32,21 +40,31 @@ use std::{
     time::{Duration, Instant},
 };
 
+use datafusion::logical_expr::ScalarUDF;
 use datafusion_distributed::Worker;
+use futures::FutureExt;
 use parking_lot::Mutex;
 use sextant_model::TenantId;
-use sextant_proto::rpc::Connect;
+use sextant_proto::{LabelSlice, rpc::Connect};
 use tonic::transport::Channel;
 
 pub use self::{
     gather::GatherExec,
+    history::RecordKind,
     lines::accumulator_of,
-    plan::{DistributedPlan, Gathered},
+    plan::{DistributedPlan, Gathered, Sharing},
     report::{Part, row as message_row, schema as message_schema},
+    search::lines_of,
+    stages::merging_on_workers,
     task::Asked,
+    views::Views,
     worker::{GrpcService, Runner},
 };
-use crate::{dataset::Dataset, error::QueryError};
+use crate::{
+    dataset::{Dataset, Selection},
+    engine::Querier,
+    error::QueryError,
+};
 
 /// The queriers of a cluster that share work.
 #[derive(Clone)]
@@ -76,7 +94,23 @@ pub struct Distribution {
     /// Shared by all queries, because other queriers fetch the output of tasks that this querier assigns to itself.
     worker: OnceLock<Worker>,
     channels: Mutex<HashMap<String, Channel>>,
-    sizes: Mutex<HashMap<(TenantId, u64), (Instant, u64)>>,
+    sizes: Mutex<HashMap<Vec<(TenantId, u64)>, (Instant, u64)>>,
+    /// Those that the tasks of other protocols' statements call.
+    functions: Mutex<Vec<Arc<ScalarUDF>>>,
+}
+
+impl Querier {
+    /// `None` if this is the only querier.
+    pub(crate) fn others(&self) -> Option<Arc<Distribution>> {
+        self.distribution().filter(|distribution| distribution.slices() > 1)
+    }
+
+    /// Lets SQL tasks on this querier call further functions. Their names must differ from DataFusion's.
+    pub fn add_task_functions(&self, functions: Vec<ScalarUDF>) {
+        if let Some(distribution) = self.distribution() {
+            distribution.functions.lock().extend(functions.into_iter().map(Arc::new));
+        }
+    }
 }
 
 impl Distribution {
@@ -88,6 +122,7 @@ impl Distribution {
             worker: OnceLock::new(),
             channels: Mutex::default(),
             sizes: Mutex::default(),
+            functions: Mutex::default(),
         }
     }
 
@@ -99,6 +134,29 @@ impl Distribution {
         all.sort();
         all.dedup();
         all
+    }
+
+    /// The number of tasks of a heavy scan.
+    pub(crate) fn slices(&self) -> usize {
+        self.addresses().len()
+    }
+
+    /// Cuts a selection into at most `count` slices. `None` if distributing it is not worthwhile.
+    pub(crate) async fn series_slices(
+        &self,
+        dataset: &Dataset,
+        selection: &Selection,
+        count: usize,
+    ) -> Result<Option<Vec<LabelSlice>>, QueryError> {
+        if !self.may_be_heavy(dataset, selection.start, selection.end).boxed().await? {
+            return Ok(None);
+        }
+        let outline = dataset.outline(selection, self.piece_samples()).boxed().await?;
+        // Each slice could stay within a limit that the whole exceeds.
+        if outline.samples() < self.samples_min || outline.series > selection.limits.series_max as u64 {
+            return Ok(None);
+        }
+        Ok(Some(outline.slices(count)).filter(|slices| slices.len() > 1))
     }
 
     /// Target samples per outline piece, small enough to split a heavy selection evenly.
@@ -123,11 +181,10 @@ impl Distribution {
     /// Whether a query over this time range may be heavy enough to distribute. Queries the shards at most every few
     /// seconds.
     async fn may_be_heavy(&self, dataset: &Dataset, start: i64, end: i64) -> Result<bool, QueryError> {
-        let Some((tenant, version)) = dataset.version() else { return Ok(false) };
         if self.samples_min == 0 {
             return Ok(true);
         }
-        let key = (tenant.clone(), version);
+        let key: Vec<_> = dataset.versions().map(|(tenant, version)| (tenant.clone(), version)).collect();
         let known = self.sizes.lock().get(&key).filter(|(at, _)| at.elapsed() < SIZE_AGE_MAX).map(|s| s.1);
         let heads = match known {
             Some(samples) => samples,

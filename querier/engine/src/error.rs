@@ -123,9 +123,10 @@ impl QueryError {
         }
     }
 
-    /// Classifies an error of a distributed plan. Anything but a `QueryError` counts as a network failure.
+    /// Classifies an error of a distributed plan. Anything but a `QueryError` or a task's limit counts as a network failure.
     pub fn of_network(e: DataFusionError) -> Self {
-        Self::within(&e).unwrap_or_else(|| Self::Worker(e.strip_backtrace()))
+        let of_task = || crate::distribute::failure::imported(&e).map(|(error, _)| error);
+        Self::within(&e).or_else(of_task).unwrap_or_else(|| Self::Worker(e.strip_backtrace()))
     }
 }
 

@@ -3,15 +3,17 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use async_trait::async_trait;
+use futures::FutureExt;
 use parking_lot::Mutex;
 use sextant_changes::{HistoryReader, Service, ServiceCall, TimeRange};
-use sextant_history::{History, HistoryError};
+use sextant_history::{History, HistoryError, merge_events, merge_states};
 use sextant_kubernetes::{Event, ObjectFilter, Version};
 use sextant_model::{Labels, TenantId};
 use sextant_promql_eval::{CancelFlag, MemoryCharge, QueryKind};
 use sextant_storage::TableSource;
 
 use crate::{
+    distribute::RecordKind,
     engine::{PromQuery, Querier},
     error::QueryError,
     metrics::Language,
@@ -88,28 +90,35 @@ impl Reader {
     async fn attempt(&self, read: &Read) -> Result<Records, QueryError> {
         let (source, memory, mut records) = (&self.querier.table_source(), &*self.memory, Records::default());
         for tenant in &self.tenants {
+            let shared = |kind, filter, time| {
+                self.querier.shared_history(tenant, (kind, filter, time), memory).boxed()
+            };
             match read {
                 Read::State(filter, at) => {
-                    let state = read_history(source, tenant, memory, async |history| {
-                        history.state(filter, *at).await
+                    let found = shared(RecordKind::State, filter, i64::MIN..=*at).await?;
+                    let state = read_history(source, tenant, memory, async |history| match found {
+                        Some((versions, _)) => Ok(merge_states(versions)),
+                        None => history.state(filter, *at).await,
                     });
-                    records.versions.extend(Box::pin(state).await?);
+                    records.versions.extend(state.boxed().await?);
                 }
                 Read::Versions(filter, range) => {
-                    let versions = read_history(source, tenant, memory, async |history| {
-                        history.versions(filter, range.clone()).await
+                    let found = shared(RecordKind::Versions, filter, range.clone()).await?;
+                    let versions = read_history(source, tenant, memory, async |history| match found {
+                        Some((versions, _)) => history.merge_versions(versions).await,
+                        None => history.versions(filter, range.clone()).await,
                     });
-                    records.versions.extend(Box::pin(versions).await?);
+                    records.versions.extend(versions.boxed().await?);
                 }
                 Read::Events(filter, range) => {
-                    let events = read_history(source, tenant, memory, async |history| {
-                        history.events(filter, range.clone()).await
+                    let found = shared(RecordKind::Events, filter, range.clone()).await?;
+                    let events = read_history(source, tenant, memory, async |history| match found {
+                        Some((_, events)) => Ok(merge_events(events)),
+                        None => history.events(filter, range.clone()).await,
                     });
-                    records.events.extend(Box::pin(events).await?);
+                    records.events.extend(events.boxed().await?);
                 }
-                Read::Calls(range) => {
-                    records.calls.extend(Box::pin(self.service_graph(tenant, range)).await?)
-                }
+                Read::Calls(range) => records.calls.extend(self.service_graph(tenant, range).boxed().await?),
             }
         }
         if !matches!(read, Read::State(..)) {

@@ -5,7 +5,7 @@
 
 mod exec;
 mod explain;
-mod lines;
+pub(crate) mod lines;
 pub(crate) mod samples;
 
 use std::sync::Arc;
@@ -170,9 +170,7 @@ impl Querier {
         options: LinesOptions,
     ) -> Result<LogAnswer<FoundLines>, QueryError> {
         let expr = &expr;
-        let read = |view: Arc<LogView>| async move {
-            lines::answer(&view, expr, options, self.session().context()).await
-        };
+        let read = |view: Arc<LogView>| async move { lines::answer(self, &view, expr, options).await };
         self.logs_inner(scope, read).await
     }
 

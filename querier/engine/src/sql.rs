@@ -7,6 +7,7 @@ pub mod guard;
 mod history;
 mod interrupt;
 mod json;
+mod labels;
 mod logql;
 mod logs;
 mod parse;
@@ -21,30 +22,34 @@ pub mod times;
 mod traceql;
 mod usage;
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use arrow_array::{ArrayRef, RecordBatch, StringArray};
 use arrow_schema::{Schema, SchemaRef};
 use datafusion::{
-    common::Result,
+    common::{
+        Result,
+        tree_node::{TreeNode, TreeNodeRecursion},
+    },
     execution::{SessionStateBuilder, context::SQLOptions},
-    logical_expr::LogicalPlan,
-    physical_plan::{SendableRecordBatchStream, execute_stream, stream::RecordBatchStreamAdapter},
+    logical_expr::{Expr, LogicalPlan},
+    physical_plan::{
+        ExecutionPlan, SendableRecordBatchStream, execute_stream, stream::RecordBatchStreamAdapter,
+    },
     prelude::{SessionConfig, SessionContext},
     sql::parser::Statement,
 };
 use datafusion_distributed::DistributedExec;
-use futures::{StreamExt, TryStreamExt};
+use futures::{FutureExt, StreamExt, TryStreamExt};
 use sextant_model::TenantId;
 use sextant_promql_eval::CancelFlag;
-use sextant_proto::SelectLimits;
 use sextant_tables::Table;
 
 pub(crate) use self::{
     filters::ScanFilter,
     function::series_set,
     interrupt::Watched,
-    logs::{map_column, map_type},
+    logs::{LogColumns, LogData, LogTableScan, map_column, map_type},
     scan::{SeriesTableExec, View},
     stream::Rows,
     tables::{TableColumns, TableKind},
@@ -53,17 +58,20 @@ use self::{
     function::PromqlFunction,
     guard::{Budget, batches::guarded, statement::Shape},
     interrupt::Interruptible,
+    labels::{LOGS, LabelNames, METRICS},
     logql::LogqlFunction,
-    logs::{LogColumns, LogsTable},
+    logs::LogsTable,
     tables::SeriesTable,
     traceql::TraceqlFunction,
 };
 pub use self::{
+    labels::PlanIn,
     rows::compacted,
     stream::{Event, SqlStream},
 };
 use crate::{
-    dataset::{Dataset, Selection},
+    dataset::Dataset,
+    distribute::{Sharing, merging_on_workers},
     engine::Querier,
     error::QueryError,
     history::Reader,
@@ -178,25 +186,52 @@ impl SqlPlan {
     async fn execute(self) -> Result<SendableRecordBatchStream> {
         let stages = self.stages().await?;
         let state = self.context.state();
-        let plan = guarded(state.create_physical_plan(&self.plan).await?, &self.budget)?;
+        let plan = guarded(self.physical(&self.plan).await?, &self.budget)?;
+        let (is_shared, budget) = (plan.exists(|node| Ok(node.is::<DistributedExec>()))?, self.budget);
+        if let Some(sharing) = Sharing::of(state.config()).filter(|_| is_shared) {
+            sharing.querier.metrics().share();
+        }
         let batches = execute_stream(plan.clone(), state.task_ctx())?;
         let schema = batches.schema();
         // The closure also keeps the plan, and with it the guards' charges, until the stream ends.
-        let batches =
-            batches.map_err(
-                move |e| if plan.is::<DistributedExec>() { QueryError::of_network(e).into() } else { e },
-            );
+        let batches = batches.map_err(move |e| {
+            let _kept = &plan;
+            if is_shared { budget.network_error(e).into() } else { e }
+        });
         Ok(Box::pin(RecordBatchStreamAdapter::new(
             schema,
             batches.chain(futures::stream::iter(stages.map(Ok))),
         )))
     }
 
+    async fn physical(&self, plan: &LogicalPlan) -> Result<Arc<dyn ExecutionPlan>> {
+        let plan = self.context.state().create_physical_plan(plan).await?;
+        if plan.is::<DistributedExec>() { merging_on_workers(plan) } else { Ok(plan) }
+    }
+
+    /// Whether the session distributes scans although it must not. It turns scalar subqueries into joins, which only
+    /// filters and select lists allow, and which would not fail on a second row.
+    fn must_run_alone(&self) -> bool {
+        let search = |node: &LogicalPlan| {
+            let allows_joins = matches!(node, LogicalPlan::Filter(_) | LogicalPlan::Projection(_));
+            node.apply_expressions(|root| {
+                let found = root.exists(|expr| {
+                    let Expr::ScalarSubquery(query) = expr else { return Ok(false) };
+                    let is_one_row = query.subquery.max_rows().is_some_and(|rows| rows <= 1);
+                    Ok(query.outer_ref_columns.is_empty() && !(allows_joins && is_one_row))
+                })?;
+                Ok(if found { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue })
+            })
+        };
+        Sharing::of(self.context.state_ref().read().config()).is_some()
+            && matches!(self.plan.apply_with_subqueries(search), Ok(TreeNodeRecursion::Stop))
+    }
+
     /// Returns an extra `EXPLAIN` row with the distributed plan, if there is one. DataFusion explains only the local
     /// plan.
     async fn stages(&self) -> Result<Option<RecordBatch>, QueryError> {
         let LogicalPlan::Explain(explain) = &self.plan else { return Ok(None) };
-        let plan = self.context.state().create_physical_plan(&explain.plan).await?;
+        let plan = self.physical(&explain.plan).await?;
         if !plan.is::<DistributedExec>() {
             return Ok(None);
         }
@@ -232,8 +267,8 @@ impl Querier {
         if let Some(now) = now {
             parse::set_now(&mut statement, now)?;
         }
-        let session = Box::pin(self.sql_session(tenants, &shape, self.sql_config(), attempt)).await?;
-        Box::pin(session.plan(statement)).await
+        let plan = |session: SqlSession| session.plan(statement.clone()).boxed();
+        Box::pin(self.plan_statement(tenants, &shape, self.sql_config(), attempt, &plan)).await
     }
 
     /// Starts a statement whose result is streamed.
@@ -251,7 +286,7 @@ impl Querier {
         let request = Arc::new((self.clone(), tenants.to_vec(), sql.to_owned()));
         let planner = move |attempt| {
             let request = request.clone();
-            futures::FutureExt::boxed(async move {
+            FutureExt::boxed(async move {
                 let (querier, tenants, sql) = &*request;
                 let plan = querier.plan_text(tenants, sql, now, attempt).await?;
                 let schema = plan.schema();
@@ -283,14 +318,15 @@ impl Querier {
             .set_bool("datafusion.sql_parser.enable_ident_normalization", true)
     }
 
-    /// A session over one view of the tenants' data. It has only the tables that the statement names, because finding their label
-    /// columns opens every block.
-    pub async fn sql_session(
+    /// A session over one view of the tenants' data. It has only the tables that the statement names. If it reads the
+    /// catalog, the others are there without data.
+    async fn sql_session(
         &self,
         tenants: &[TenantId],
         shape: &Shape,
         config: SessionConfig,
         attempt: Attempt,
+        labels: &LabelNames,
     ) -> Result<SqlSession> {
         if let Some(clause) = shape.unsupported {
             return datafusion::common::not_impl_err!("{clause} is not supported");
@@ -300,25 +336,35 @@ impl Querier {
         let budget = Arc::new(Budget::new(memory.clone(), cancel.clone(), shape.size.calls));
         let row_bytes = if shape.joined > 1 { JOINED_ROW_BYTES } else { ROW_BYTES };
         batch_rows = batch_rows.min((memory.limit() / 8 / row_bytes).max(256));
-        let partitions = config.target_partitions().min(memory.limit() / PARTITION_BYTES).max(1);
+        let stored = Vec::from_iter(Table::all().into_iter().map(Table::name));
+        let has_scans = shape.names_any(&["logs", "metrics", "samples"]) || shape.names_any(&stored);
+        let share_scans = if has_scans { share } else { Share::Alone };
+        let partitions = self
+            .partitions_for(share_scans, config.target_partitions())
+            .min(memory.limit() / PARTITION_BYTES)
+            .max(1);
         let mut builder = SessionStateBuilder::new()
             .with_config(config.with_batch_size(batch_rows).with_target_partitions(partitions))
             .with_default_features()
             .with_physical_optimizer_rule(Arc::new(Interruptible(cancel.clone())));
-        if share == Share::WithOthers {
+        if share_scans == Share::WithOthers {
             builder = self.with_workers_for_scans(builder, &budget)?;
         }
         let context = SessionContext::new_with_state(self.bounded_session(builder, &budget)?);
         let mut columns = shape.columns;
-        if ["metrics", "samples", "promql"].iter().any(|table| shape.reads(table)) {
-            columns += self.register_metrics(&context, tenants, &budget).await?;
+        let tenants_of = |tables: &[&str]| if shape.names_any(tables) { tenants } else { &[] };
+        if labels::TABLES[METRICS].iter().any(|table| shape.reads(table)) {
+            let tenants = tenants_of(labels::TABLES[METRICS]);
+            columns += self.register_metrics(&context, tenants, &labels[METRICS], &budget).await?;
         }
-        if ["logs", "logql"].iter().any(|table| shape.reads(table)) {
-            columns += self.register_logs(&context, tenants, cancel).await?;
+        if labels::TABLES[LOGS].iter().any(|table| shape.reads(table)) {
+            columns +=
+                self.register_logs(&context, tenants_of(labels::TABLES[LOGS]), &labels[LOGS], cancel).await?;
         }
         for table in Table::all().into_iter().filter(|table| shape.reads(table.name())) {
             columns += table.spec.schema.fields().len();
-            context.register_table(table.name(), sql_table(self.table_data(tenants, table, None).await?)?)?;
+            let data = self.table_data(tenants_of(&[table.name()]), table, None).await?;
+            context.register_table(table.name(), sql_table(data)?)?;
         }
         let charge = Arc::new(memory.charge());
         let reader = || Reader {
@@ -332,7 +378,7 @@ impl Querier {
         if shape.reads("traceql") {
             context.register_udtf(
                 "traceql",
-                Arc::new(TraceqlFunction { querier: self.clone(), tenants: tenants.to_vec() }),
+                Arc::new(TraceqlFunction { querier: self.clone(), tenants: tenants.to_vec(), share }),
             );
         }
         // Every relation has a schema of its own, and that of a join repeats those of its inputs.
@@ -345,17 +391,11 @@ impl Querier {
         &self,
         context: &SessionContext,
         tenants: &[TenantId],
+        labels: &BTreeSet<String>,
         budget: &Budget,
     ) -> Result<usize, QueryError> {
         let dataset = Dataset::open(self.source(), tenants).await?;
-        let everything = Selection {
-            matchers: Vec::new(),
-            start: i64::MIN,
-            end: i64::MAX,
-            limits: SelectLimits::default(),
-        };
-        // Before retention applies: whole blocks have their label names in the index.
-        let labels = dataset.label_values(&everything, None).await?;
+        let labels = Vec::from_iter(labels.iter().cloned());
         let dataset = Arc::new(dataset.limited(self, budget.memory.clone()));
         let limits = self.select_limits(&self.limits(tenants));
         for (name, kind) in [("metrics", TableKind::Metrics), ("samples", TableKind::Samples)] {
@@ -373,13 +413,13 @@ impl Querier {
         &self,
         context: &SessionContext,
         tenants: &[TenantId],
+        labels: &BTreeSet<String>,
         cancel: CancelFlag,
     ) -> Result<usize, QueryError> {
         let view = self.log_view(tenants).await?;
-        let labels = view.label_names().await?;
         let columns = labels.len().min(tables::LABEL_COLUMNS_MAX);
-        context.register_table("logs", Arc::new(LogsTable::new(view, LogColumns::new(&labels))))?;
-        let logql = LogqlFunction::new(self.clone(), tenants.to_vec(), labels, cancel);
+        context.register_table("logs", Arc::new(LogsTable::new(view, LogColumns::new(labels))))?;
+        let logql = LogqlFunction::new(self.clone(), tenants.to_vec(), labels.clone(), cancel);
         context.register_udtf("logql", Arc::new(logql));
         Ok(columns)
     }

@@ -32,6 +32,8 @@ pub(crate) struct Unit {
     /// The index of its tenant.
     pub view: usize,
     pub source: Source,
+    /// Which row groups of a block it has: those whose index divided by the second number leaves the first.
+    pub stripe: (usize, usize),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,16 +56,17 @@ impl Querier {
         TableSource { manifests: own.manifests.clone(), shards: own.shards.clone(), cache: own.cache.clone() }
     }
 
-    /// Opens a manifest version, by default the newest known.
+    /// Opens a manifest version of each tenant, by default the newest known.
     pub(crate) async fn table_data(
         &self,
         tenants: &[TenantId],
         table: Table,
-        version: Option<u64>,
+        versions: Option<&[u64]>,
     ) -> Result<Arc<TableData>, QueryError> {
         let source = self.table_source();
         let mut views = Vec::new();
-        for tenant in tenants {
+        for (index, tenant) in tenants.iter().enumerate() {
+            let version = versions.and_then(|versions| versions.get(index).copied());
             let retention = self.limits(std::slice::from_ref(tenant)).table_retention_ms(table.name());
             // Only the compactor can tell which old states still hold.
             let retention = retention.filter(|_| table.spec.state_key.is_none());
@@ -94,9 +97,9 @@ impl TableData {
         })
     }
 
-    /// The only view, if the query has one tenant.
-    pub fn only(&self) -> Option<&TableView> {
-        if let [(view, _)] = &self.views[..] { Some(view) } else { None }
+    /// Each tenant with its manifest version.
+    pub fn versions(&self) -> impl Iterator<Item = (&TenantId, u64)> {
+        self.views.iter().map(|(view, _)| (&view.tenant, view.manifest.version))
     }
 
     /// The heads, and the blocks that overlap the selection.
@@ -106,7 +109,7 @@ impl TableData {
             let (view, selection) = self.view(index, selection);
             let heads = view.shards()?.into_iter().map(Source::Head);
             let sources = heads.chain(view.blocks(&selection).map(|block| Source::Block(block.id)));
-            units.extend(sources.map(|source| Unit { view: index, source }));
+            units.extend(sources.map(|source| Unit { view: index, source, stripe: (0, 1) }));
         }
         Ok(units)
     }

@@ -12,6 +12,7 @@ mod error;
 mod fields;
 mod lines;
 mod patterns;
+mod periods;
 mod plan;
 mod retention;
 mod rows;
@@ -22,7 +23,7 @@ mod streams;
 mod view;
 
 pub use error::LogError;
-pub use lines::{Direction, FoundLine, FoundLines, LinePages, LineScan, LinesOptions};
+pub use lines::{Direction, FoundLine, FoundLines, LinePages, LineScan, LinesOptions, drops_lines};
 pub use patterns::PatternCount;
 pub use plan::texts_of_regex;
 pub use rows::{LineRows, RowCursor, RowScan};

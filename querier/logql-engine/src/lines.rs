@@ -30,6 +30,10 @@ use crate::{
 const CHARGE_STEP: usize = 16 << 10;
 /// Lines beyond the limit are not trimmed until they take this many bytes: sorting costs time.
 const TRIM_BYTES: usize = 128 << 10;
+/// Bits of [`FoundLine::written`] for the position within a unit, and for a recent unit's position within its slice.
+const POSITION_BITS: u32 = 24;
+/// Marks the number of a recent unit, which follows all stored ones.
+const RECENT: u64 = 1 << (63 - POSITION_BITS);
 
 /// The order in which lines are searched and returned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -62,8 +66,8 @@ pub struct LinesOptions {
 pub struct FoundLine {
     /// Nanoseconds.
     pub timestamp_ns: i64,
-    /// Write order, which breaks ties between equal timestamps: the unit in the upper half, the position within it in
-    /// the lower.
+    /// Write order, which breaks ties between equal timestamps: the unit in the upper bits, the position within it in
+    /// the lower. It also orders the lines of different slices.
     pub written: u64,
     /// The text after the pipeline has run.
     pub text: String,
@@ -101,7 +105,7 @@ pub struct LineScan {
     scan: Scan,
     /// Each unit with its first timestamp in the query direction, which is the sort key, and its position in write
     /// order.
-    units: Queue<(i64, u32, Unit)>,
+    units: Queue<(i64, u64, Unit)>,
     pipeline: Pipeline,
     sieve: Option<Sieve>,
     /// The pipeline drops no line, so timestamps alone determine which lines are returned.
@@ -130,18 +134,32 @@ impl LogView {
         let units = if is_empty { Vec::new() } else { self.units(&scan).await? };
         let is_forward = options.direction == Direction::Forward;
         let first = |(from, to): (i64, i64)| if is_forward { from } else { to };
-        let mut units: Vec<_> = (0..).zip(units).map(|(age, unit)| (first(unit.span()), age, unit)).collect();
+        let mut recent = RECENT + ((self.slice.index as u64) << POSITION_BITS);
+        let mut age = |unit: &Unit| match unit {
+            Unit::Stored(unit) => unit.number,
+            Unit::Recent(_) => {
+                recent += 1;
+                recent
+            }
+        };
+        let mut units: Vec<_> =
+            units.into_iter().map(|unit| (first(unit.span()), age(&unit), unit)).collect();
         units.sort_by_key(|(t, ..)| if is_forward { *t } else { !*t });
         Ok(LineScan {
             scan,
             units: Queue::in_order(units, self.source.threads),
             pipeline,
             sieve: Self::compiling(&memory, || Sieve::new(&expr.stages))?,
-            keeps_all: !expr.stages.iter().any(may_drop),
+            keeps_all: !drops_lines(expr),
             kept: Kept::new(*options),
             memory,
         })
     }
+}
+
+/// Whether a query's pipeline may drop lines. If not, it reads little more than its limit.
+pub fn drops_lines(expr: &LogExpr) -> bool {
+    expr.stages.iter().any(may_drop)
 }
 
 /// Whether a stage may drop a line. Grafana's query builder starts with `|= ""`, which drops none.
@@ -181,7 +199,7 @@ impl LineScan {
             if !self.kept.counts(*first) {
                 break;
             }
-            search.next = u64::from(*age) << 32;
+            search.next = age << POSITION_BITS;
             unit.visit(&mut search).await?;
             self.kept.narrow(std::mem::take(&mut search.times));
             pauses.when_due().await;

@@ -196,12 +196,16 @@ fn alone(any: &AnyText) -> Option<String> {
 impl LogView {
     /// All units of a scan, in the order in which they were written.
     pub(crate) async fn units(&self, scan: &Scan) -> Result<Vec<Unit>, LogError> {
-        let (mut stored, mut recent) = (Vec::new(), Vec::new());
+        let (mut stored, mut recent, mut groups) = (Vec::new(), Vec::new(), 0);
         for (view, matchers) in self.views(&scan.matchers) {
             let of = TenantScan::new(self, view, Scan { matchers, ..scan.clone() });
             let (mut parts, blocks) = futures::try_join!(of.recent(of.select()), Blocks::find(&of))?;
             Box::pin(blocks.drop_stored(&mut parts)).await?;
-            stored.extend(blocks.units());
+            for mut unit in blocks.units() {
+                unit.number += groups;
+                stored.push(unit);
+            }
+            groups += blocks.groups();
             recent.extend(parts.into_iter().map(|part| Recent { part, of: of.clone() }));
         }
         Ok(stored.into_iter().map(Unit::Stored).chain(recent.into_iter().map(Unit::Recent)).collect())

@@ -13,7 +13,7 @@ use sextant_storage::{Deleted, LogNeeds, Run};
 use crate::{
     LogError, LogView, Scan,
     scan::{Blocks, Pauses, Stored, StoredUnit, TenantScan},
-    view::{TENANT_LABEL, accepts},
+    view::{TENANT_LABEL, accepts, overlaps},
 };
 
 /// Bytes per stream in a result and in the tables that callers build from it, in addition to twice its labels.
@@ -76,30 +76,48 @@ impl LogView {
 
     /// The names of all streams' labels.
     pub async fn label_names(&self) -> Result<BTreeSet<String>, LogError> {
-        let mut names = BTreeSet::new();
-        let mut add = |labels: &Labels| {
-            for (name, _) in labels {
-                if !names.contains(name) {
-                    names.insert(name.to_owned());
-                }
-            }
-        };
+        let mut names = self.recent_label_names().await?;
+        names.extend(self.stored_label_names((i64::MIN, i64::MAX)).await?);
+        Ok(names)
+    }
+
+    /// The label names of the streams in the heads. Opens no block.
+    pub async fn recent_label_names(&self) -> Result<BTreeSet<String>, LogError> {
+        let mut names = BTreeSet::from_iter((self.tenants.len() > 1).then(|| TENANT_LABEL.to_owned()));
         for view in &self.tenants {
-            let everything = (i64::MIN, i64::MAX);
-            let select = LogSelect::new(view.tenant.clone(), Vec::new(), everything);
+            let select = LogSelect::new(view.tenant.clone(), Vec::new(), (i64::MIN, i64::MAX));
             let shards = &self.source.shards;
             let recent =
                 self.each_shard(view, &select, |shard, select| shards.log_streams(shard, select)).await?;
-            recent.iter().for_each(|s| add(&s.labels));
-            let mut blocks = self.open_blocks(view, everything);
-            while let Some(block) = blocks.try_next().await? {
-                block.streams().iter().for_each(|s| add(&s.labels));
-            }
-        }
-        if self.tenants.len() > 1 {
-            names.insert(TENANT_LABEL.to_owned());
+            recent.iter().for_each(|s| add_names(&mut names, &s.labels));
         }
         Ok(names)
+    }
+
+    /// The label names of the blocks that overlap an inclusive range of nanoseconds.
+    pub async fn stored_label_names(&self, range: (i64, i64)) -> Result<BTreeSet<String>, LogError> {
+        let mut names = BTreeSet::new();
+        for view in &self.tenants {
+            let mut blocks = self.open_blocks(view, range);
+            while let Some(block) = blocks.try_next().await? {
+                block.streams().iter().for_each(|s| add_names(&mut names, &s.labels));
+            }
+        }
+        Ok(names)
+    }
+
+    /// Whether some block overlaps none of the ranges.
+    pub fn has_blocks_outside(&self, ranges: &[(i64, i64)]) -> bool {
+        let mut blocks = self.tenants.iter().flat_map(|view| &view.manifest.blocks);
+        blocks.any(|block| !ranges.iter().any(|range| overlaps(block, *range)))
+    }
+}
+
+fn add_names(names: &mut BTreeSet<String>, labels: &Labels) {
+    for (name, _) in labels {
+        if !names.contains(name) {
+            names.insert(name.to_owned());
+        }
     }
 }
 

@@ -10,7 +10,7 @@ use std::sync::{
 use futures::{StreamExt, TryStreamExt, stream, stream::BoxStream};
 use sextant_logql_eval::MemoryCharge;
 use sextant_model::{Labels, Matcher, TenantId};
-use sextant_proto::{LogPart, LogSelect, ShardClient, ShardError, TenantLimits};
+use sextant_proto::{LogPart, LogSelect, ShardClient, ShardError, ShardId, TenantLimits};
 use sextant_storage::{
     BlockCache, BlockMeta, LogBlockReader, Manifest, Manifests, ObjectStore, ReadStats, ReadStatsSnapshot,
 };
@@ -80,13 +80,14 @@ pub struct Slice {
 impl Slice {
     const ALL: Self = Self { index: 0, count: 1 };
 
-    fn has(self, number: u64) -> bool {
-        number.checked_rem(self.count as u64) == Some(self.index as u64)
+    /// Slices have consecutive shards, so recent lines are in the same order in the slices as in the whole.
+    fn has_shard(self, position: usize, shards: usize) -> bool {
+        position * self.count / shards == self.index
     }
 
     /// The assignment is the same for every query, so a row group is read where it is already cached.
     pub(crate) fn has_group(self, block: &BlockMeta, group: usize) -> bool {
-        self.has(block.samples + group as u64)
+        (block.samples + group as u64).checked_rem(self.count as u64) == Some(self.index as u64)
     }
 }
 
@@ -105,6 +106,8 @@ pub(crate) struct TenantView {
     pub tenant: TenantId,
     pub manifest: Arc<Manifest>,
     pub retention: Arc<Retention>,
+    /// The shards of a slice. `None` is all of the tenant's.
+    shards: Option<Vec<ShardId>>,
 }
 
 /// A consistent snapshot of the lines of some tenants.
@@ -127,6 +130,7 @@ impl LogView {
                 tenant: tenant.clone(),
                 manifest: source.manifests.load(tenant).await?,
                 retention: Arc::default(),
+                shards: None,
             });
         }
         Ok(Self {
@@ -146,8 +150,24 @@ impl LogView {
         version: u64,
         slice: Slice,
     ) -> Result<Self, LogError> {
-        let manifest = source.manifests.at(&tenant, version).await?;
-        let tenants = vec![TenantView { tenant, manifest, retention: Arc::default() }];
+        let shards = source.shards.shards_of(&tenant).collect();
+        Self::open_slice(source, vec![(tenant, version, shards)], slice).await
+    }
+
+    /// Like [`Self::open_at`], for any number of tenants, each with its manifest version and all its shards. The slices
+    /// of one query must get the same lists.
+    pub async fn open_slice(
+        source: &LogSource,
+        versions: Vec<(TenantId, u64, Vec<ShardId>)>,
+        slice: Slice,
+    ) -> Result<Self, LogError> {
+        let all: usize = versions.iter().map(|(.., shards)| shards.len()).sum();
+        let (mut tenants, mut positions) = (Vec::new(), 0..all);
+        for (tenant, version, mut shards) in versions {
+            shards.retain(|_| positions.next().is_some_and(|position| slice.has_shard(position, all)));
+            let manifest = source.manifests.at(&tenant, version).await?;
+            tenants.push(TenantView { tenant, manifest, retention: Arc::default(), shards: Some(shards) });
+        }
         Ok(Self { source: source.clone(), tenants, slice, results: Arc::default(), stats: Arc::default() })
     }
 
@@ -164,6 +184,11 @@ impl LogView {
     pub fn with_memory(mut self, results: Arc<MemoryCharge>) -> Self {
         self.source.threads = self.source.threads.min(results.memory().limit() / PARTITION_BYTES).max(1);
         Self { results, ..self }
+    }
+
+    /// The most partitions of a scan, within the memory limit.
+    pub fn threads(&self) -> usize {
+        self.source.threads
     }
 
     /// The charge for the results of reads.
@@ -189,12 +214,40 @@ impl LogView {
         Some((&view.tenant, view.manifest.version))
     }
 
+    /// Each tenant with its manifest version.
+    pub fn versions(&self) -> impl Iterator<Item = (&TenantId, u64)> {
+        self.tenants.iter().map(|view| (&view.tenant, view.manifest.version))
+    }
+
+    /// Whether [`Self::stored_lines`] is at least `least`. Opens only as many blocks as that takes.
+    pub async fn has_stored_lines(
+        &self,
+        matchers: &[Matcher],
+        range: (i64, i64),
+        least: u64,
+    ) -> Result<bool, LogError> {
+        let blocks = self.tenants.iter().flat_map(|view| &view.manifest.blocks);
+        let most: u64 = blocks.filter(|block| overlaps(block, range)).map(|block| block.samples).sum();
+        Ok(most >= least && self.count_stored(matchers, range, least).await? >= least)
+    }
+
     /// Estimates the number of lines of the matching streams that blocks hold in a range of nanoseconds.
     pub async fn stored_lines(&self, matchers: &[Matcher], range: (i64, i64)) -> Result<u64, LogError> {
+        self.count_stored(matchers, range, u64::MAX).await
+    }
+
+    async fn count_stored(
+        &self,
+        matchers: &[Matcher],
+        range: (i64, i64),
+        enough: u64,
+    ) -> Result<u64, LogError> {
         let mut lines = 0.0;
         for (view, matchers) in self.views(matchers) {
             let mut blocks = self.open_blocks(view, view.retention.clamp(range));
-            while let Some(block) = blocks.try_next().await? {
+            while lines < enough as f64
+                && let Some(block) = blocks.try_next().await?
+            {
                 let streams = block.streams().iter().filter(|s| accepts(&matchers, &s.labels));
                 let groups = block.groups().iter().filter(|g| g.min_ns <= range.1 && g.max_ns >= range.0);
                 let share = groups.count() as f64 / block.groups().len().max(1) as f64;
@@ -253,7 +306,7 @@ impl LogView {
         &self,
         view: &TenantView,
         select: &LogSelect,
-        ask: impl Fn(sextant_proto::ShardId, LogSelect) -> F,
+        ask: impl Fn(ShardId, LogSelect) -> F,
     ) -> Result<Vec<T>, LogError>
     where
         F: Future<Output = Result<Vec<T>, ShardError>>,
@@ -265,9 +318,10 @@ impl LogView {
             return Ok(Vec::new());
         }
         self.source.shards.confirm_layout().await?;
-        let shards = self.source.shards.shards_of(&view.tenant);
-        let shards = shards.slots().filter(|(i, _)| self.slice.has(*i)).map(|(_, shard)| shard);
+        let shards =
+            view.shards.clone().unwrap_or_else(|| self.source.shards.shards_of(&view.tenant).collect());
         let asked = shards
+            .into_iter()
             .map(|shard| ask(shard, LogSelect { after: view.manifest.covered(shard), ..select.clone() }));
         Ok(futures::future::try_join_all(asked).await?.into_iter().flatten().collect())
     }

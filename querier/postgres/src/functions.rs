@@ -105,7 +105,11 @@ impl ScalarUDFImpl for PgFunction {
         let is_constant = args.args.iter().all(|a| matches!(a, ColumnarValue::Scalar(_)));
         let rows = if is_constant { 1 } else { args.number_rows };
         let arguments = args.args.iter().map(|a| a.to_array(rows)).collect::<Result<_>>()?;
-        let result = (self.body)(&Call { name: self.name, arguments, rows })?;
+        let result = (self.body)(&Call {
+            name: if self.name == values::TO_CHAR { "to_char" } else { self.name },
+            arguments,
+            rows,
+        })?;
         Ok(match is_constant {
             true => ColumnarValue::Scalar(ScalarValue::try_from_array(&result, 0)?),
             false => ColumnarValue::Array(result),

@@ -52,6 +52,11 @@ const CONNECTIONS_MAX: usize = 1000;
 /// Time for the TLS handshake and the startup message, and again for the password.
 const STARTUP_TIMEOUT: Duration = Duration::from_secs(60);
 
+/// Lets a querier run tasks of the statements that other queriers receive over this protocol.
+pub fn accept_tasks(querier: &Querier) {
+    querier.add_task_functions(functions::values::of_tasks());
+}
+
 /// State that all connections share.
 struct Shared {
     querier: Querier,

@@ -18,7 +18,10 @@ use sextant_model::TenantId;
 use sextant_promql_eval::MemoryCharge;
 use sextant_querier_engine::{
     Language, Querier, QueryError,
-    sql::{Attempt, Event, READS_ONLY, Share, SqlPlan, SqlStream, guard::statement::Shape},
+    sql::{
+        Attempt, Event, READS_ONLY, Share, SqlPlan, SqlSession, SqlStream,
+        guard::statement::{self, Shape},
+    },
 };
 
 use super::{
@@ -83,10 +86,8 @@ impl Scope {
                 .map(|ty| ty.as_ref().or(default).map(params::null).transpose())
                 .collect()
         };
-        let (plan, columns) = match self.plan(statement.clone(), &nulls(None)?, Attempt::default()).await {
-            Err(_) if known.contains(&None) => {
-                self.plan(statement, &nulls(Some(&Type::TEXT))?, Attempt::default()).await?
-            }
+        let (plan, columns) = match self.plan(statement.clone(), &nulls(None)?, None).await {
+            Err(_) if known.contains(&None) => self.plan(statement, &nulls(Some(&Type::TEXT))?, None).await?,
             planned => planned?,
         };
         let inferred = plan.plan.get_parameter_types().unwrap_or_default();
@@ -101,14 +102,20 @@ impl Scope {
         ))
     }
 
+    /// Without an attempt, the statement is only described.
     async fn plan(
         &self,
         mut statement: Statement,
         values: &[Option<Expr>],
-        attempt: Attempt,
+        attempt: Option<Attempt>,
     ) -> Result<(SqlPlan, Columns)> {
         let rewritten = rewrite::rewrite(&mut statement, values)?;
-        let shape = Shape::of(&statement).map_err(PgError::from)?;
+        let mut shape = Shape::of(&statement).map_err(PgError::from)?;
+        shape.parameters = match (values, &attempt) {
+            ([], _) => statement::Parameters::None,
+            (_, None) => statement::Parameters::Unbound,
+            (_, Some(_)) => statement::Parameters::Bound,
+        };
         let config = self
             .querier
             .sql_config()
@@ -118,10 +125,19 @@ impl Scope {
             // Looking up a view string in a map of labels fails.
             .set_bool("datafusion.sql_parser.map_string_types_to_utf8view", false)
             .set_str("datafusion.execution.time_zone", "UTC");
-        let session = Box::pin(self.querier.sql_session(&self.tenants, &shape, config, attempt)).await?;
-        self.register(&session.context, rewritten.reads_catalog).await?;
-        let mut plan = Box::pin(session.plan(DfStatement::Statement(Box::new(statement)))).await?;
-        plan.plan = semantics::apply(plan.plan)?;
+        let (statement, reads_catalog) = (&statement, rewritten.reads_catalog);
+        let plan_in = move |session: SqlSession| {
+            async move {
+                self.register(&session.context, reads_catalog).await?;
+                let mut plan = session.plan(DfStatement::Statement(Box::new(statement.clone()))).await?;
+                plan.plan = semantics::apply(plan.plan)?;
+                Ok::<_, DataFusionError>(plan)
+            }
+            .boxed()
+        };
+        let attempt = attempt.unwrap_or_default();
+        let plan =
+            Box::pin(self.querier.plan_statement(&self.tenants, &shape, config, attempt, &plan_in)).await?;
         let names = rewritten.names.into_iter().chain(std::iter::repeat(None));
         let schema = plan.schema();
         let columns = schema.fields().iter().zip(names);
@@ -161,11 +177,12 @@ impl Scope {
             let request = request.clone();
             async move {
                 let (scope, statement, values) = &*request;
-                scope.plan(statement.clone(), values, attempt).await
+                scope.plan(statement.clone(), values, Some(attempt)).await
             }
             .boxed()
         };
-        let stream = self.querier.run_sql(&self.tenants, self.timeout(), Share::Alone, Box::new(planner));
+        let stream =
+            self.querier.run_sql(&self.tenants, self.timeout(), Share::WithOthers, Box::new(planner));
         Running { stream, sql, _charge: None }
     }
 }

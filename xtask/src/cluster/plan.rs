@@ -220,6 +220,9 @@ impl Plan {
             // The disk is small, and a segment is allocated in full up front.
             flags.push(format!("{SEGMENT}=1MiB"));
         }
+        if self.flags.iter().any(|flag| flag.starts_with("--object-store=")) {
+            flags.retain(|flag| !flag.starts_with("--object-store="));
+        }
         flags.extend(self.flags.iter().cloned());
         flags
     }

@@ -28,7 +28,7 @@ const HEAVY: [&str; 5] = [
 ];
 
 /// How long newly started queriers need to discover each other.
-const ACQUAINTANCE: Duration = Duration::from_secs(5);
+pub(super) const ACQUAINTANCE: Duration = Duration::from_secs(5);
 
 /// The measurements of one query, sent to one querier while a given number are running.
 pub struct Row {

@@ -1,12 +1,16 @@
 //! Slices of the series, for selections that several queriers read together. The bounds are chosen from an outline, and
 //! every querier opens the same manifest version.
+//!
+//! With several tenants, bounds include the tenant's label, so that slices follow the order of the query's series.
+
+use std::{borrow::Cow, cmp::Ordering};
 
 use futures::future::try_join_all;
-use sextant_model::{Labels, TenantId};
+use sextant_model::{Labels, METRIC_NAME, TenantId};
 use sextant_proto::{HISTOGRAM_WORK, LabelSlice, OutlinePiece};
 use sextant_storage::{BlockMeta, BlockReader};
 
-use super::{DataSource, Dataset, Selection, TenantView, covered};
+use super::{DataSource, Dataset, Selection, TENANT_LABEL, TenantView, covered, tenant_labels};
 use crate::error::QueryError;
 
 /// The distribution of a selection's samples in label order.
@@ -14,12 +18,14 @@ use crate::error::QueryError;
 pub struct Outline {
     /// Sorted by labels. Pieces of different heads and blocks overlap.
     pieces: Vec<OutlinePiece>,
+    /// The series of each tenant's largest head or block, added up.
+    pub(crate) series: u64,
 }
 
 impl Outline {
     fn new(mut pieces: Vec<OutlinePiece>) -> Self {
         pieces.sort_by(|a, b| a.first.cmp(&b.first));
-        Self { pieces }
+        Self { pieces, series: 0 }
     }
 
     /// The estimated number of samples.
@@ -55,9 +61,40 @@ impl Dataset {
         version: u64,
         slice: LabelSlice,
     ) -> Result<Self, QueryError> {
-        let manifest = source.manifests.at(tenant, version).await?;
-        let view = TenantView { tenant: tenant.clone(), manifest, retained_from: i64::MIN };
-        Ok(Self { slice: Some(slice), ..Self::new(source, vec![view]) })
+        Ok(Self::open_versions(source, vec![(tenant.clone(), version)]).await?.sliced(slice))
+    }
+
+    /// Opens another querier's view, identified by its [`Self::versions`].
+    pub(crate) async fn open_versions(
+        source: &DataSource,
+        versions: Vec<(TenantId, u64)>,
+    ) -> Result<Self, QueryError> {
+        let mut views = Vec::new();
+        for (tenant, version) in versions {
+            let manifest = source.manifests.at(&tenant, version).await?;
+            views.push(TenantView { tenant, manifest, retained_from: i64::MIN });
+        }
+        Ok(Self::new(source, views))
+    }
+
+    /// A slice of this view, which shares its limits and statistics.
+    pub(crate) fn sliced(&self, slice: LabelSlice) -> Self {
+        Self { slice: Some(slice), ..self.clone() }
+    }
+
+    /// The view with its slice in the stored labels of a tenant.
+    pub(super) fn for_tenant(&self, view: &TenantView) -> Cow<'_, Self> {
+        let Some(LabelSlice { from, to }) = self.slice.as_ref().filter(|_| self.federated()) else {
+            return Cow::Borrowed(self);
+        };
+        let [from, to] =
+            [from, to].map(|bound| bound.as_ref().map(|bound| stored_bound(bound, &view.tenant)));
+        Cow::Owned(self.sliced(LabelSlice { from, to }))
+    }
+
+    /// Each tenant with its manifest version.
+    pub(crate) fn versions(&self) -> impl Iterator<Item = (&TenantId, u64)> {
+        self.tenants.iter().map(|view| (&view.tenant, view.manifest.version))
     }
 
     /// Returns the tenant and its manifest version, if the view has exactly one tenant.
@@ -94,9 +131,28 @@ impl Dataset {
         Ok(samples)
     }
 
-    /// Outlines a single-tenant selection in pieces of about `piece` samples.
+    /// Outlines a selection in pieces of about `piece` samples.
     pub async fn outline(&self, selection: &Selection, piece: usize) -> Result<Outline, QueryError> {
-        let [view] = &self.tenants[..] else { return Ok(Outline::default()) };
+        let (mut pieces, mut series) = (Vec::new(), 0);
+        for (view, matchers) in self.views(&selection.matchers) {
+            let sources = self.tenant_outline(view, &Selection { matchers, ..*selection }, piece).await?;
+            series += sources.iter().map(|of| of.iter().map(|p| p.series).sum::<u64>()).max().unwrap_or(0);
+            let labelled = |piece: OutlinePiece| match self.federated() {
+                true => Some(OutlinePiece { first: query_bound(&piece.first, &view.tenant)?, ..piece }),
+                false => Some(piece),
+            };
+            pieces.extend(sources.into_iter().flatten().filter_map(labelled));
+        }
+        Ok(Outline { series, ..Outline::new(pieces) })
+    }
+
+    /// The pieces of each head and block.
+    async fn tenant_outline(
+        &self,
+        view: &TenantView,
+        selection: &Selection,
+        piece: usize,
+    ) -> Result<Vec<Vec<OutlinePiece>>, QueryError> {
         let (start, end, limits) = (selection.start, selection.end, selection.limits);
         let heads =
             self.each_shard(view, selection.matchers.clone(), start, end, limits, |shards, shard, r| {
@@ -107,8 +163,26 @@ impl Dataset {
             Ok(reader.outline(&select, piece as u64, stats).await?)
         };
         let (heads, blocks) = futures::try_join!(heads, self.in_blocks(view, selection, outline))?;
-        let pieces = heads.into_iter().chain(blocks).flatten().collect();
-        Ok(Outline::new(pieces))
+        Ok(heads.into_iter().chain(blocks).collect())
+    }
+}
+
+/// A bound of a multi-tenant slice near a series: its name, its tenant, and the labels that sort after that. Without
+/// other labels, [`stored_bound`] keeps the order of bounds, so each series is in one slice.
+fn query_bound(labels: &Labels, tenant: &TenantId) -> Option<Labels> {
+    labels.get(METRIC_NAME)?;
+    Some(tenant_labels(&labels.filter(|name| name == METRIC_NAME || name > TENANT_LABEL), tenant))
+}
+
+/// Where a [`query_bound`] lies among the series of a tenant.
+fn stored_bound(bound: &Labels, tenant: &TenantId) -> Labels {
+    match bound.get(TENANT_LABEL).map(|owner| tenant.as_str().cmp(owner)) {
+        None | Some(Ordering::Equal) => bound.filter(|name| name != TENANT_LABEL),
+        Some(Ordering::Greater) => bound.filter(|name| name == METRIC_NAME),
+        // After all series of the metric.
+        Some(Ordering::Less) => {
+            Labels::empty().to_builder().set(METRIC_NAME, &format!("{}\0", bound.metric_name())).build()
+        }
     }
 }
 

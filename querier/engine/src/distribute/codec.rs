@@ -13,38 +13,47 @@ use datafusion::{
 };
 use datafusion_proto::physical_plan::{PhysicalExtensionCodec, PhysicalProtoConverterExtension};
 use prost::{Message, Oneof};
-use sextant_proto::messages;
 
 use super::{
     fragment::{FragmentExec, Task},
+    history::HistoryTask,
     lines::LeafTask,
+    rows::RowsTask,
     scan::ScanTask,
-    table,
+    search::SearchTask,
+    table::TableTask,
     task::FragmentTask,
 };
 use crate::{
     error::QueryError,
-    sql::{SeriesTableExec, Watched},
+    sql::{LogTableScan, SeriesTableExec, Watched},
     table::TableScanExec,
 };
 
 /// A serialized Sextant operator.
 #[derive(Clone, PartialEq, Message)]
 struct Operator {
-    #[prost(oneof = "Kind", tags = "1, 2, 3, 4")]
+    #[prost(oneof = "Kind", tags = "1, 3, 4, 5, 6, 7, 8")]
     kind: Option<Kind>,
 }
 
+/// The first release used tag 2.
 #[derive(Clone, PartialEq, Oneof)]
 enum Kind {
     #[prost(message, tag = "1")]
     Fragment(FragmentTask),
-    #[prost(message, tag = "2")]
-    Scan(ScanTask),
     #[prost(message, tag = "3")]
     Lines(LeafTask),
     #[prost(message, tag = "4")]
-    Table(messages::ScanTask),
+    Table(TableTask),
+    #[prost(message, tag = "5")]
+    Scan(ScanTask),
+    #[prost(message, tag = "6")]
+    Rows(RowsTask),
+    #[prost(message, tag = "7")]
+    Search(SearchTask),
+    #[prost(message, tag = "8")]
+    History(HistoryTask),
 }
 
 /// The codec for the operators and expressions that queriers send each other.
@@ -64,7 +73,10 @@ impl PhysicalExtensionCodec for OperatorCodec {
             Some(Kind::Fragment(task)) => Ok(Arc::new(FragmentExec::new(Task::Series(task)))),
             Some(Kind::Lines(task)) => Ok(Arc::new(FragmentExec::new(Task::Lines(task)))),
             Some(Kind::Scan(task)) => Ok(Arc::new(task.into_scan()?)),
-            Some(Kind::Table(task)) => Ok(Arc::new(table::decode(task, context)?)),
+            Some(Kind::Table(task)) => Ok(Arc::new(task.into_scan(context)?)),
+            Some(Kind::Rows(task)) => Ok(task.into_scan()?.plan()),
+            Some(Kind::Search(task)) => Ok(Arc::new(FragmentExec::new(Task::Search(task)))),
+            Some(Kind::History(task)) => Ok(Arc::new(FragmentExec::new(Task::History(task)))),
             None => {
                 Err(QueryError::Worker("unknown operator: the queriers run different releases".into()).into())
             }
@@ -78,12 +90,15 @@ impl PhysicalExtensionCodec for OperatorCodec {
         _: &dyn PhysicalProtoConverterExtension,
     ) -> Result<()> {
         let table =
-            node.downcast_ref::<TableScanExec>().map(|exec| table::encode(&exec.scan)).transpose()?.flatten();
+            node.downcast_ref::<TableScanExec>().map(|exec| TableTask::of(&exec.scan)).transpose()?.flatten();
         let scan = node.downcast_ref::<SeriesTableExec>().and_then(ScanTask::of);
+        let rows = LogTableScan::of(&*node).and_then(RowsTask::of);
         let kind = match node.downcast_ref::<FragmentExec>().map(|fragment| fragment.task().clone()) {
             Some(Task::Series(task)) => Kind::Fragment(task),
             Some(Task::Lines(task)) => Kind::Lines(task),
-            None => match scan.map(Kind::Scan).or(table.map(Kind::Table)) {
+            Some(Task::Search(task)) => Kind::Search(task),
+            Some(Task::History(task)) => Kind::History(task),
+            None => match scan.map(Kind::Scan).or(table.map(Kind::Table)).or(rows.map(Kind::Rows)) {
                 Some(kind) => kind,
                 None => {
                     return Err(

@@ -14,7 +14,10 @@ use datafusion::{
 };
 use datafusion_distributed::DistributedTaskContext;
 
-use super::{lines::LeafTask, report::schema, task::FragmentTask, worker::Runner};
+use super::{
+    history::HistoryTask, lines::LeafTask, report::schema, search::SearchTask, task::FragmentTask,
+    worker::Runner,
+};
 use crate::error::QueryError;
 
 /// The work of a stage's tasks.
@@ -24,6 +27,10 @@ pub enum Task {
     Series(FragmentTask),
     /// An aggregation over lines.
     Lines(LeafTask),
+    /// A log query.
+    Search(SearchTask),
+    /// A read of the Kubernetes history.
+    History(HistoryTask),
 }
 
 /// A leaf operator that runs one slice of a fragment. It needs a [`Runner`] in the session.
@@ -61,6 +68,8 @@ impl DisplayAs for FragmentExec {
         let (operators, slices) = match &*self.task {
             Task::Series(task) => (task.describe(), task.slices()),
             Task::Lines(task) => (task.leaf.clone(), task.slices as usize),
+            Task::Search(task) => (task.to_string(), task.slices as usize),
+            Task::History(task) => ("history".to_owned(), task.slices as usize),
         };
         write!(f, "FragmentExec: {operators}, slices={slices}")
     }

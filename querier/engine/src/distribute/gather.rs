@@ -65,7 +65,7 @@ pub(super) async fn answer_of(stream: SendableRecordBatchStream) -> Result<Done,
     charged_answer_of(stream, &crate::memory::limited_to(0).charge()).await
 }
 
-async fn charged_answer_of(
+pub(super) async fn charged_answer_of(
     stream: SendableRecordBatchStream,
     received: &MemoryCharge,
 ) -> Result<Done, QueryError> {

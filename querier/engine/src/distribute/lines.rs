@@ -1,29 +1,30 @@
 //! Distributes aggregations over lines. Each querier aggregates a slice: some row groups of every block, and some
 //! shards. Partial results merge in any order, so a stream may span all slices.
 
-use std::sync::{Arc, atomic::Ordering::Relaxed};
+use std::sync::Arc;
 
 use datafusion::{execution::SendableRecordBatchStream, physical_plan::ExecutionPlan};
 use datafusion_distributed::NetworkCoalesceExec;
+use futures::FutureExt;
 use prost::Message;
 use sextant_logql::{Expr, SampleExpr, parse_expr};
 use sextant_logql_engine::{LogView, Slice};
 use sextant_logql_eval::{Accumulator, EvalError, EvalOptions, Leaf, plan};
-use sextant_model::TenantId;
 use tokio::sync::mpsc;
 
 use super::{
     fragment::{FragmentExec, Task},
     gather::{Done, answer_of, unexpected},
     report::{Part, Report},
+    views::Views,
 };
 use crate::{engine::Querier, error::QueryError, logs::samples};
 
 /// Increment this if older workers would return wrong results, for example because slices change.
-const VERSION: u32 = 2;
+const VERSION: u32 = 3;
 
 /// Running a line through a pipeline costs as much as this many samples.
-const LINE_WORK: u64 = 8;
+pub(super) const LINE_WORK: u64 = 8;
 
 /// A leaf of a metric query, identified by the query text and the leaf's number.
 #[derive(Clone, PartialEq, Message)]
@@ -37,10 +38,6 @@ pub struct LeafTask {
     /// The output of [`Leaf::describe`]. Detects releases that plan differently.
     #[prost(string, tag = "4")]
     pub leaf: String,
-    #[prost(string, tag = "5")]
-    tenant: String,
-    #[prost(uint64, tag = "6")]
-    manifest: u64,
     #[prost(uint32, tag = "7")]
     pub slices: u32,
     /// Start, end and step, nanoseconds.
@@ -49,6 +46,8 @@ pub struct LeafTask {
     /// The limits on series, samples and steps.
     #[prost(uint64, repeated, tag = "9")]
     limits: Vec<u64>,
+    #[prost(message, required, tag = "10")]
+    views: Views,
 }
 
 impl Querier {
@@ -61,23 +60,19 @@ impl Querier {
         number: usize,
         leaf: &Leaf,
     ) -> Result<Option<Arc<dyn ExecutionPlan>>, QueryError> {
-        let (Some(distribution), Some((tenant, manifest))) = (self.distribution(), view.version()) else {
-            return Ok(None);
-        };
-        let slices = distribution.addresses().len();
-        let work = if leaf.log.stages.is_empty() { 1 } else { LINE_WORK };
-        let range = (leaf.from_ns, leaf.to_ns);
-        if slices < 2 || view.stored_lines(&leaf.log.matchers, range).await? * work < distribution.samples_min
-        {
+        let Some(distribution) = self.others() else { return Ok(None) };
+        let least =
+            if leaf.log.stages.is_empty() { distribution.samples_min } else { distribution.lines_min() };
+        if !view.has_stored_lines(&leaf.log.matchers, (leaf.from_ns, leaf.to_ns), least).boxed().await? {
             return Ok(None);
         }
+        let slices = distribution.slices();
         let task = LeafTask {
             version: VERSION,
             query: expr.to_string(),
             number: number as u64,
             leaf: leaf.describe(),
-            tenant: tenant.to_string(),
-            manifest,
+            views: Views::new(self, view.versions()),
             slices: slices as u32,
             times: vec![options.start_ns, options.end_ns, options.step_ns],
             limits: [options.max_series, options.max_samples, options.max_steps].map(|n| n as u64).to_vec(),
@@ -110,18 +105,13 @@ impl LeafTask {
         let other =
             || QueryError::Worker("task leaf differs: the queriers run different releases".to_owned());
         let leaf = self.planned().ok_or_else(other)?;
-        let tenant = TenantId::new(&self.tenant).map_err(|e| QueryError::Worker(e.to_string()))?;
         let slice = Slice { index, count: self.slices as usize };
-        let scope = querier.log_scope(std::slice::from_ref(&tenant));
-        let view = LogView::open_at(&querier.log_source(), tenant, self.manifest, slice).await?;
-        let view = querier.unexpired(view).with_memory(scope.results);
-        let (scan, stats) = (samples::scan(&view, &leaf)?, &view.stats);
+        let view = self.views.lines(querier, slice, self.views.memory(querier)?).await?;
+        let scan = samples::scan(&view, &leaf)?;
         let sums = samples::merged(&scan, &leaf, &view, &querier.session().context()).await?;
         view.results().grow(sums.memory())?;
         results.send(Part::Partial(sums.encode())).await.map_err(|_| QueryError::Cancelled)?;
-        let mut report = Report::new(Vec::new(), 0, &stats.read);
-        report.lines = [&stats.lines, &stats.bytes, &stats.kept].map(|n| n.load(Relaxed)).to_vec();
-        Ok(report)
+        Ok(Report::of_lines(&view.stats))
     }
 }
 
@@ -132,11 +122,8 @@ pub async fn accumulator_of(
     view: &LogView,
 ) -> Result<Accumulator, QueryError> {
     let Done { results, report } = answer_of(answer).await?;
-    let ([Part::Partial(sums)], &[lines, bytes, kept]) = (&results[..], &report.lines[..]) else {
-        return Err(unexpected());
-    };
-    view.stats.add(lines, bytes, kept);
-    report.add_to(&view.stats.read);
+    let [Part::Partial(sums)] = &results[..] else { return Err(unexpected()) };
+    report.add_lines_to(&view.stats)?;
     let _encoded = view.results().memory().reserve(sums.len())?;
     leaf.accumulator().with_memory(view.charge())?.with_encoded(sums).map_err(|e| match e {
         EvalError::Limit { .. } => e.into(),

@@ -16,8 +16,9 @@ use datafusion::{
     prelude::SessionConfig,
 };
 use datafusion_distributed::{
-    ChannelResolver, DistributedExt, NetworkCoalesceExec, SessionStateBuilderExt, WorkerChannel,
-    WorkerResolver, grpc,
+    ChannelResolver, DesiredTaskCountEventResponse, DistributedExt, DistributedLeafExec, NetworkCoalesceExec,
+    RouteTasksEvent, RouteTasksEventResponse, ScaleUpLeafNodeEvent, ScaleUpLeafNodeEventResponse,
+    SessionStateBuilderExt, WorkerChannel, WorkerResolver, grpc,
 };
 use sextant_promql_eval::{Plan, distribute::fragments};
 use url::Url;
@@ -26,15 +27,24 @@ use super::{
     Distribution, GatherExec,
     codec::OperatorCodec,
     fragment::{FragmentExec, Task},
-    scan::{ScanTasks, scale_up},
+    rows, scan,
+    stages::is_portable,
     table,
     task::{Asked, FragmentTask},
+    views::Views,
     worker::Runner,
 };
-use crate::{engine::Querier, error::QueryError, promql::QueryState, sql::guard::Budget};
+use crate::{
+    engine::Querier,
+    error::QueryError,
+    promql::QueryState,
+    sql::{Share, guard::Budget},
+};
 
 /// Tell the workers of a SQL statement its memory limit, its number of function calls and its batch size.
 pub(super) const BUDGET_HEADERS: [&str; 3] = ["x-sextant-memory", "x-sextant-calls", "x-sextant-batch-rows"];
+/// Some functions depend on the session's time zone.
+pub(super) const TIME_ZONE_HEADER: &str = "x-sextant-time-zone";
 
 /// Bytes buffered per connection to a worker.
 const CONNECTION_BUFFER_BYTES: usize = 16 << 20;
@@ -59,26 +69,14 @@ impl Querier {
         asked: &Asked<'_>,
     ) -> Result<Gathered, QueryError> {
         let mut gathered = Gathered::new();
-        let Some(distribution) = self.distribution() else { return Ok(gathered) };
-        let Some((tenant, manifest)) = state.dataset.version() else { return Ok(gathered) };
-        let workers = distribution.addresses().len();
-        if workers < 2 {
-            return Ok(gathered);
-        }
+        let Some(distribution) = self.others() else { return Ok(gathered) };
         for fragment in fragments(&plan.root) {
-            let selection = state.selection(&fragment.select);
-            if !distribution.may_be_heavy(&state.dataset, selection.start, selection.end).await? {
+            let (selection, count) = (state.selection(&fragment.select), distribution.slices());
+            let Some(slices) = distribution.series_slices(&state.dataset, &selection, count).await? else {
                 continue;
-            }
-            let outline = state.dataset.outline(&selection, distribution.piece_samples()).await?;
-            if outline.samples() < distribution.samples_min {
-                continue;
-            }
-            let slices = outline.slices(workers);
-            if slices.len() < 2 {
-                continue;
-            }
-            let task = Task::Series(FragmentTask::new(tenant, manifest, asked, &fragment, &slices));
+            };
+            let views = Views::new(self, state.dataset.versions());
+            let task = Task::Series(FragmentTask::new(views, asked, &fragment, &slices));
             let tasks = NetworkCoalesceExec::try_new(Arc::new(FragmentExec::new(task)), slices.len(), 1)?;
             let gather = GatherExec::new(fragment.node.clone(), state.clone(), Arc::new(tasks));
             gathered.insert(Arc::as_ptr(&fragment.node) as usize, Arc::new(gather));
@@ -117,20 +115,64 @@ impl Querier {
         mut builder: SessionStateBuilder,
         budget: &Budget,
     ) -> Result<SessionStateBuilder, QueryError> {
-        let Some(distribution) = self.distribution().filter(|d| d.addresses().len() > 1) else {
-            return Ok(builder);
-        };
+        let Some(distribution) = self.others() else { return Ok(builder) };
         let config = std::mem::take(builder.config()).unwrap_or_default();
         let values = [budget.memory.limit(), budget.calls, config.batch_size()].map(http::HeaderValue::from);
-        let headers = BUDGET_HEADERS.map(http::HeaderName::from_static).into_iter().zip(values).collect();
+        let mut headers: http::HeaderMap =
+            BUDGET_HEADERS.map(http::HeaderName::from_static).into_iter().zip(values).collect();
+        if let Some(Ok(zone)) =
+            config.options().execution.time_zone.as_deref().map(http::HeaderValue::from_str)
+        {
+            headers.insert(TIME_ZONE_HEADER, zone);
+        }
         let config = distributed_config(config, self, &distribution)?
             .with_distributed_passthrough_headers(headers)?
-            .with_distributed_desired_task_count_handler(table::TableTasks(distribution.clone()))
+            .with_distributed_desired_task_count_handler(table::task_count)
             .with_distributed_scale_up_leaf_node_handler(table::scale_up)
-            .with_distributed_desired_task_count_handler(ScanTasks(distribution))
-            .with_distributed_scale_up_leaf_node_handler(scale_up);
+            .with_distributed_desired_task_count_handler(scan::task_count)
+            .with_distributed_scale_up_leaf_node_handler(scan::scale_up)
+            .with_distributed_desired_task_count_handler(rows::task_count)
+            .with_distributed_scale_up_leaf_node_handler(rows::scale_up);
         Ok(builder.with_config(config).with_distributed_planner())
     }
+
+    /// The partitions of a plan. Stages end where partitions meet, so a plan with one would never be distributed.
+    pub(crate) fn partitions_for(&self, share: Share, threads: usize) -> usize {
+        if share == Share::WithOthers && self.others().is_some() { threads.max(2) } else { threads }
+    }
+}
+
+/// What the scans of a session need to distribute themselves.
+pub struct Sharing {
+    pub querier: Querier,
+    pub distribution: Arc<Distribution>,
+}
+
+impl Sharing {
+    /// `None` if the session runs on one querier.
+    pub fn of(config: &SessionConfig) -> Option<Self> {
+        let querier = Runner::querier_of(config).ok()?;
+        Some(Self { distribution: querier.distribution()?, querier })
+    }
+
+    pub(super) fn task_count(&self, is_heavy: bool) -> DesiredTaskCountEventResponse {
+        match is_heavy {
+            true => DesiredTaskCountEventResponse::desired(self.distribution.slices()),
+            false => DesiredTaskCountEventResponse::maximum(1),
+        }
+    }
+}
+
+/// Replaces a scan by one variant for each task of its stage.
+pub(super) fn leaf_of_tasks(
+    event: &ScaleUpLeafNodeEvent<'_>,
+    variant: impl Fn(usize) -> Result<Arc<dyn ExecutionPlan>>,
+) -> Result<ScaleUpLeafNodeEventResponse> {
+    let variants = (0..event.task_count).map(variant).collect::<Result<Vec<_>>>()?;
+    Ok(ScaleUpLeafNodeEventResponse::new(Arc::new(DistributedLeafExec::try_new(
+        event.plan.clone(),
+        variants,
+    )?)))
 }
 
 /// Configures a session for distributed plans.
@@ -145,9 +187,7 @@ fn distributed_config(
         .with_distributed_user_codec(OperatorCodec)
         .with_distributed_worker_resolver(addresses.clone())
         .with_distributed_channel_resolver(addresses.clone())
-        .with_distributed_route_tasks_handler(move |event: datafusion_distributed::RouteTasksEvent<'_>| {
-            Some(addresses.route(event.task_count))
-        })
+        .with_distributed_route_tasks_handler(move |event: RouteTasksEvent<'_>| Some(addresses.route(&event)))
         .with_distributed_worker_connection_buffer_budget_bytes(CONNECTION_BUFFER_BYTES)?
         .with_distributed_compression(None)?;
     config.set_extension(Arc::new(Runner::new(querier)));
@@ -177,10 +217,10 @@ pub struct Addresses(pub Arc<Distribution>);
 
 impl Addresses {
     /// A slice goes to the same querier as long as the set of queriers is unchanged.
-    fn route(&self, tasks: usize) -> Result<datafusion_distributed::RouteTasksEventResponse> {
-        let urls = self.get_urls()?;
-        let urls = urls.iter().cycle().take(tasks).cloned().collect();
-        Ok(datafusion_distributed::RouteTasksEventResponse::new(urls))
+    fn route(&self, stage: &RouteTasksEvent<'_>) -> Result<RouteTasksEventResponse> {
+        let is_own = stage.task_count == 1 || !is_portable(stage.plan);
+        let urls = if is_own { vec![url(&self.0.workers.own)?] } else { self.get_urls()? };
+        Ok(RouteTasksEventResponse::new(urls.iter().cycle().take(stage.task_count).cloned().collect()))
     }
 }
 

@@ -1,10 +1,11 @@
 //! The response of a task: a binary column of messages, with results first and a report last.
 
-use std::sync::{Arc, LazyLock};
+use std::sync::{Arc, LazyLock, atomic::Ordering::Relaxed};
 
 use arrow_array::{Array, BinaryArray, RecordBatch};
 use arrow_schema::{DataType, Field, Schema, SchemaRef};
 use prost::{Message, Oneof};
+use sextant_logql_engine::ScanStats;
 use sextant_proto::ShardError;
 use sextant_storage::{ReadStats, StorageError};
 
@@ -31,7 +32,7 @@ pub enum Part {
     /// A partial result of an aggregation.
     #[prost(bytes = "vec", tag = "1")]
     Partial(Vec<u8>),
-    /// Some series of a vector.
+    /// Some series of a vector, some lines, or some records of the history.
     #[prost(bytes = "vec", tag = "2")]
     Block(Vec<u8>),
     /// The end of a response.
@@ -57,7 +58,7 @@ pub struct Report {
     storage: Vec<u64>,
     /// Log lines scanned, their bytes, and lines kept.
     #[prost(uint64, repeated, tag = "4")]
-    pub lines: Vec<u64>,
+    lines: Vec<u64>,
 }
 
 impl Report {
@@ -77,6 +78,20 @@ impl Report {
         Self { notes, samples, storage, lines: Vec::new() }
     }
 
+    /// A report of a scan of lines.
+    pub fn of_lines(stats: &ScanStats) -> Self {
+        let lines = [&stats.lines, &stats.bytes, &stats.kept].map(|n| n.load(Relaxed)).to_vec();
+        Self { lines, ..Self::new(Vec::new(), 0, &stats.read) }
+    }
+
+    /// Adds the statistics of [`Self::of_lines`] to `stats`.
+    pub fn add_lines_to(&self, stats: &ScanStats) -> Result<(), QueryError> {
+        let [lines, bytes, kept] = self.lines[..] else { return Err(super::gather::unexpected()) };
+        stats.add(lines, bytes, kept);
+        self.add_to(&stats.read);
+        Ok(())
+    }
+
     /// Adds the block read statistics to `stats`.
     pub fn add_to(&self, stats: &ReadStats) {
         let counters = [
@@ -90,7 +105,7 @@ impl Report {
             &stats.chunks_from_disk,
         ];
         for (counter, n) in counters.into_iter().zip(&self.storage) {
-            counter.fetch_add(*n, std::sync::atomic::Ordering::Relaxed);
+            counter.fetch_add(*n, Relaxed);
         }
     }
 }
@@ -107,7 +122,8 @@ pub struct Failure {
 impl From<QueryError> for Failure {
     fn from(e: QueryError) -> Self {
         let (kind, text) = match e {
-            QueryError::Execution(text) | QueryError::BadRequest(text) => (1, text),
+            QueryError::Execution(text) => (1, text),
+            QueryError::BadRequest(text) => (9, text),
             QueryError::Limit(text) | QueryError::Overloaded(text) => (2, text),
             QueryError::Cancelled => (3, String::new()),
             QueryError::Storage(StorageError::Missing { object }) => (4, object),
@@ -133,6 +149,7 @@ impl From<Failure> for QueryError {
             5 => Self::Shard(ShardError::Unavailable(text)),
             // The problem is the worker's storage or release, so running locally may succeed.
             6 | 7 => Self::Worker(text),
+            9 => Self::BadRequest(text),
             _ => Self::Internal(text),
         }
     }
@@ -165,6 +182,7 @@ mod tests {
     fn errors_keep_what_the_caller_must_do() {
         let errors = [
             QueryError::Execution("a".into()),
+            QueryError::BadRequest("g".into()),
             QueryError::Limit("b".into()),
             QueryError::Cancelled,
             QueryError::Storage(StorageError::Missing { object: "c".into() }),

@@ -1,12 +1,10 @@
-//! Distributes scans of tables: each task reads some of the blocks and heads.
+//! Distributes scans of tables: each task reads some of the heads and small blocks, and some row groups of large blocks.
 
-use std::sync::Arc;
+use std::{cmp::Reverse, sync::Arc};
 
-use async_trait::async_trait;
 use datafusion::{common::Result, execution::TaskContext, physical_plan::ExecutionPlan};
 use datafusion_distributed::{
-    DesiredTaskCountEvent, DesiredTaskCountEventResponse, DesiredTaskCountHandler, DistributedLeafExec,
-    ScaleUpLeafNodeEvent, ScaleUpLeafNodeEventResponse,
+    DesiredTaskCountEvent, DesiredTaskCountEventResponse, ScaleUpLeafNodeEvent, ScaleUpLeafNodeEventResponse,
 };
 use datafusion_proto::{
     physical_plan::{from_proto::parse_physical_expr, to_proto::serialize_physical_expr},
@@ -16,120 +14,185 @@ use prost::Message;
 use sextant_proto::{ShardId, TableScan, messages};
 use sextant_tables::Column;
 
-use super::{Distribution, codec::OperatorCodec};
+use super::{
+    codec::OperatorCodec,
+    plan::{Sharing, leaf_of_tasks},
+    views::Views,
+};
 use crate::{
     error::QueryError,
-    table::{Data, Predicate, Scan, Source, TableScanExec, Unit, schema_of},
+    table::{Data, Predicate, Scan, Source, TableData, TableScanExec, Unit, schema_of},
 };
 
 /// Reading a row costs about as much as this many samples.
-const ROW_SAMPLES: u64 = 4;
+pub(super) const ROW_SAMPLES: u64 = 4;
+/// A block is split if it has more than one part in this many of a task's rows.
+const LARGE_SHARE: u64 = 8;
 
-/// Returns `None` for a scan of this querier's own view.
-pub(super) fn encode(scan: &Scan) -> Result<Option<messages::ScanTask>> {
-    let Data::Remote(tenant, version) = &scan.data else { return Ok(None) };
-    let (table, columns, selection) = (scan.table, scan.columns.clone(), scan.selection.clone());
-    let predicate = |predicate: &Predicate| {
-        Ok(messages::Predicate {
-            expr: serialize_physical_expr(&predicate.expr, &OperatorCodec)?.encode_to_vec().into(),
-            columns: predicate.columns.iter().map(|column| column.name(table)).collect(),
-        })
-    };
-    let mut task = messages::ScanTask {
-        scan: Some((&TableScan { tenant: tenant.clone(), table, after: 0, columns, selection }).into()),
-        manifest_version: *version,
-        predicates: scan.predicates.iter().map(predicate).collect::<Result<_>>()?,
-        is_sql: scan.is_sql,
-        partitions: scan.partitions as u32,
-        ..Default::default()
-    };
-    for unit in &scan.units {
-        match unit.source {
-            Source::Block(id) => task.blocks.push(id.to_string()),
-            Source::Head(shard) => task.shards.push(shard.0),
-        }
+/// A task's part of a scan.
+#[derive(Clone, PartialEq, Message)]
+pub struct TableTask {
+    /// Its tenant and position are not used.
+    #[prost(message, required, tag = "1")]
+    scan: messages::ScanTableRequest,
+    #[prost(message, required, tag = "2")]
+    views: Views,
+    #[prost(message, repeated, tag = "3")]
+    units: Vec<TaskUnit>,
+    #[prost(message, repeated, tag = "4")]
+    predicates: Vec<TaskPredicate>,
+    #[prost(bool, tag = "5")]
+    is_sql: bool,
+    #[prost(uint32, tag = "6")]
+    partitions: u32,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct TaskUnit {
+    #[prost(uint32, tag = "1")]
+    view: u32,
+    /// Empty for a head.
+    #[prost(string, tag = "2")]
+    block: String,
+    #[prost(uint32, tag = "3")]
+    shard: u32,
+    #[prost(uint32, tag = "4")]
+    stripe: u32,
+    #[prost(uint32, tag = "5")]
+    stripes: u32,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct TaskPredicate {
+    /// DataFusion's `PhysicalExprNode`, over these columns.
+    #[prost(bytes = "vec", tag = "1")]
+    expr: Vec<u8>,
+    #[prost(string, repeated, tag = "2")]
+    columns: Vec<String>,
+}
+
+impl TableTask {
+    /// Returns `None` for a scan of this querier's own view.
+    pub fn of(scan: &Scan) -> Result<Option<Self>> {
+        let Data::Remote(views) = &scan.data else { return Ok(None) };
+        let (table, columns, selection) = (scan.table, scan.columns.clone(), scan.selection.clone());
+        let (tenant, ..) = views.decoded()?.remove(0);
+        let predicate = |predicate: &Predicate| {
+            Ok(TaskPredicate {
+                expr: serialize_physical_expr(&predicate.expr, &OperatorCodec)?.encode_to_vec(),
+                columns: predicate.columns.iter().map(|column| column.name(table)).collect(),
+            })
+        };
+        let unit = |&Unit { view, source, stripe: (stripe, stripes) }: &Unit| {
+            let (block, shard) = match source {
+                Source::Block(id) => (id.to_string(), 0),
+                Source::Head(shard) => (String::new(), shard.0),
+            };
+            TaskUnit { view: view as u32, block, shard, stripe: stripe as u32, stripes: stripes as u32 }
+        };
+        Ok(Some(Self {
+            scan: (&TableScan { tenant, table, after: 0, columns, selection }).into(),
+            views: views.clone(),
+            units: scan.units.iter().map(unit).collect(),
+            predicates: scan.predicates.iter().map(predicate).collect::<Result<_>>()?,
+            is_sql: scan.is_sql,
+            partitions: scan.partitions as u32,
+        }))
     }
-    Ok(Some(task))
-}
 
-pub(super) fn decode(task: messages::ScanTask, context: &TaskContext) -> Result<TableScanExec> {
-    let invalid = |reason: &dyn std::fmt::Display| QueryError::Worker(format!("invalid scan task: {reason}"));
-    let TableScan { tenant, table, columns, selection, .. } =
-        task.scan.unwrap_or_default().try_into().map_err(|e| invalid(&e))?;
-    let predicate = |predicate: messages::Predicate| {
-        let columns =
-            predicate.columns.iter().map(|name| Column::parse(table, name).ok_or_else(|| invalid(name)));
-        let columns = columns.collect::<Result<Vec<_>, _>>()?;
-        let node = PhysicalExprNode::decode(predicate.expr).map_err(|e| invalid(&e))?;
-        Ok(Predicate {
-            expr: parse_physical_expr(
-                &node,
-                context,
-                &schema_of(table, &columns, task.is_sql),
-                &OperatorCodec,
-            )?,
+    pub fn into_scan(self, context: &TaskContext) -> Result<TableScanExec> {
+        let invalid =
+            |reason: &dyn std::fmt::Display| QueryError::Worker(format!("invalid scan task: {reason}"));
+        let TableScan { table, columns, selection, .. } = self.scan.try_into().map_err(|e| invalid(&e))?;
+        let predicate = |predicate: TaskPredicate| {
+            let columns =
+                predicate.columns.iter().map(|name| Column::parse(table, name).ok_or_else(|| invalid(name)));
+            let columns = columns.collect::<Result<Vec<_>, _>>()?;
+            let node = PhysicalExprNode::decode(&predicate.expr[..]).map_err(|e| invalid(&e))?;
+            let schema = schema_of(table, &columns, self.is_sql);
+            Ok(Predicate { expr: parse_physical_expr(&node, context, &schema, &OperatorCodec)?, columns })
+        };
+        let tenants = self.views.decoded()?.len();
+        let unit = |TaskUnit { view, block, shard, stripe, stripes }| {
+            let source = match block.is_empty() {
+                true => Source::Head(ShardId(shard)),
+                false => Source::Block(block.parse().map_err(|e| invalid(&e))?),
+            };
+            let unit = Unit { view: view as usize, source, stripe: (stripe as usize, stripes as usize) };
+            if unit.view < tenants { Ok(unit) } else { Err(invalid(&"unknown tenant")) }
+        };
+        Ok(TableScanExec::new(Scan {
+            data: Data::Remote(self.views),
+            table,
+            units: self.units.into_iter().map(unit).collect::<Result<_, QueryError>>()?,
             columns,
-        })
-    };
-    let heads = task.shards.iter().map(|&shard| Ok(Source::Head(ShardId(shard))));
-    let sources =
-        heads.chain(task.blocks.iter().map(|id| id.parse().map(Source::Block).map_err(|e| invalid(&e))));
-    Ok(TableScanExec::new(Scan {
-        data: Data::Remote(tenant, task.manifest_version),
-        table,
-        units: sources
-            .map(|source| source.map(|source| Unit { view: 0, source }))
-            .collect::<Result<_, _>>()?,
-        columns,
-        is_sql: task.is_sql,
-        selection,
-        predicates: task.predicates.into_iter().map(predicate).collect::<Result<_>>()?,
-        limit: None,
-        partitions: task.partitions as usize,
-    }))
-}
-
-/// Chooses the number of queriers for a scan.
-pub struct TableTasks(pub Arc<Distribution>);
-
-#[async_trait]
-impl DesiredTaskCountHandler for TableTasks {
-    async fn handle(
-        &self,
-        event: DesiredTaskCountEvent<'_>,
-    ) -> Option<Result<DesiredTaskCountEventResponse>> {
-        let scan = &event.plan.downcast_ref::<TableScanExec>()?.scan;
-        let Data::Here(data) = &scan.data else { return None };
-        let rows: u64 =
-            scan.units.iter().filter_map(|&unit| data.block(unit)).map(|block| block.samples).sum();
-        // A lookup or a scan with a limit finishes before other queriers would start.
-        let is_short = scan.limit.is_some() || scan.selection.keys.is_some();
-        Some(Ok(match !is_short && data.only().is_some() && rows * ROW_SAMPLES >= self.0.samples_min {
-            true => DesiredTaskCountEventResponse::desired(self.0.addresses().len().min(scan.units.len())),
-            false => DesiredTaskCountEventResponse::maximum(1),
+            is_sql: self.is_sql,
+            selection,
+            predicates: self.predicates.into_iter().map(predicate).collect::<Result<_>>()?,
+            limit: None,
+            partitions: self.partitions as usize,
         }))
     }
 }
 
-/// Deals the units to the tasks of a stage. A block's task follows from its id, so that it finds the block cached.
+/// The stored rows of a unit.
+fn rows_of(data: &TableData, unit: Unit) -> u64 {
+    data.block(unit).map_or(0, |block| block.samples.div_ceil(unit.stripe.1 as u64))
+}
+
+impl Sharing {
+    /// The view and the stored rows of a scan, if it is worth distributing.
+    fn heavy<'a>(&self, scan: &'a Scan) -> Option<(&'a Arc<TableData>, u64)> {
+        let Data::Here(data) = &scan.data else { return None };
+        let rows: u64 = scan.units.iter().map(|&unit| rows_of(data, unit)).sum();
+        // A lookup or a scan with a limit finishes before other queriers would start.
+        let is_short = scan.limit.is_some() || scan.selection.keys.is_some();
+        (!is_short && rows * ROW_SAMPLES >= self.distribution.samples_min).then_some((data, rows))
+    }
+
+    /// Gives every querier a part of each block that would otherwise keep one of them busy for longer than the others.
+    pub(crate) fn split_large_blocks(&self, scan: &mut Scan) {
+        let Some((data, rows)) = self.heavy(scan) else { return };
+        let tasks = self.distribution.slices();
+        let split = |&unit: &Unit| {
+            let stripes = if rows_of(data, unit) * LARGE_SHARE * tasks as u64 > rows { tasks } else { 1 };
+            (0..stripes).map(move |stripe| Unit { stripe: (stripe, stripes), ..unit })
+        };
+        scan.units = scan.units.iter().flat_map(split).collect();
+    }
+}
+
+/// Chooses the number of queriers for a scan.
+pub fn task_count(event: DesiredTaskCountEvent<'_>) -> Option<Result<DesiredTaskCountEventResponse>> {
+    let scan = &event.plan.downcast_ref::<TableScanExec>()?.scan;
+    let sharing = Sharing::of(event.session_config)?;
+    Some(Ok(sharing.task_count(sharing.heavy(scan).is_some())))
+}
+
+/// Deals the units to the tasks of a stage. A unit's task follows from its id, so that it finds the block cached, unless
+/// that task has its share of rows already.
 pub fn scale_up(event: ScaleUpLeafNodeEvent<'_>) -> Option<Result<ScaleUpLeafNodeEventResponse>> {
     let scan = &event.plan.downcast_ref::<TableScanExec>()?.scan;
     let Data::Here(data) = &scan.data else { return None };
-    let view = data.only()?;
-    let task_of = |unit: &Unit| match unit.source {
-        Source::Block(id) => id.0.random() as usize % event.task_count,
-        Source::Head(shard) => shard.0 as usize % event.task_count,
+    let (count, mut units) = (event.task_count, scan.units.clone());
+    units.sort_by_key(|&unit| Reverse((unit.stripe.1, rows_of(data, unit))));
+    let share = units.iter().map(|&unit| rows_of(data, unit)).sum::<u64>() / count as u64;
+    let mut tasks = vec![(0, Vec::new()); count];
+    for unit in units {
+        let usual = match unit.source {
+            Source::Block(id) => (id.0.random() as usize % count + unit.stripe.0) % count,
+            Source::Head(shard) => shard.0 as usize % count,
+        };
+        let rows = rows_of(data, unit);
+        let has_room = |task: &usize| rows == 0 || unit.stripe.1 > 1 || tasks[*task].0 <= share;
+        let task = (usual..count).chain(0..usual).find(has_room).unwrap_or(usual);
+        tasks[task].0 += rows;
+        tasks[task].1.push(unit);
+    }
+    let views = Views::new(&Sharing::of(event.session_config)?.querier, data.versions());
+    let variant = |task: usize| -> Result<Arc<dyn ExecutionPlan>> {
+        let (data, units) = (Data::Remote(views.clone()), tasks[task].1.clone());
+        Ok(Arc::new(TableScanExec::new(Scan { data, units, ..Scan::clone(scan) })))
     };
-    let variant = |task| {
-        let units = scan.units.iter().filter(|unit| task_of(unit) == task).copied().collect();
-        let (data, selection) =
-            (Data::Remote(view.tenant.clone(), view.manifest.version), data.view(0, &scan.selection).1);
-        Arc::new(TableScanExec::new(Scan { data, units, selection, ..Scan::clone(scan) }))
-            as Arc<dyn ExecutionPlan>
-    };
-    let leaf = DistributedLeafExec::try_new(
-        event.plan.clone(),
-        (0..event.task_count).map(variant).collect::<Vec<_>>(),
-    );
-    Some(leaf.map(|leaf| ScaleUpLeafNodeEventResponse::new(Arc::new(leaf))))
+    Some(leaf_of_tasks(&event, variant))
 }

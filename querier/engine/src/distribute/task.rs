@@ -2,7 +2,7 @@
 //! avoids serializing thirty kinds of operators. A fingerprint of the operators detects releases that plan differently.
 
 use prost::Message;
-use sextant_model::{Labels, TenantId};
+use sextant_model::Labels;
 use sextant_promql_eval::{
     EvalParams, Plan, QueryKind,
     distribute::{Fragment, fingerprint, fragment},
@@ -10,20 +10,17 @@ use sextant_promql_eval::{
 };
 use sextant_proto::{LabelSlice, SelectLimits};
 
+use super::views::Views;
 use crate::{engine::PromQuery, error::QueryError};
 
 /// Increment this if older workers would return wrong results.
-const VERSION: u32 = 1;
+const VERSION: u32 = 2;
 
 /// A fragment of a PromQL plan, and the slices that its series are cut into.
 #[derive(Clone, PartialEq, Message)]
 pub struct FragmentTask {
     #[prost(uint32, tag = "1")]
     version: u32,
-    #[prost(string, tag = "2")]
-    tenant: String,
-    #[prost(uint64, tag = "3")]
-    pub manifest: u64,
     #[prost(string, tag = "4")]
     query: String,
     #[prost(bool, tag = "5")]
@@ -51,6 +48,8 @@ pub struct FragmentTask {
     /// The canonical bytes of the labels where one slice ends and the next begins.
     #[prost(bytes = "vec", repeated, tag = "16")]
     bounds: Vec<Vec<u8>>,
+    #[prost(message, required, tag = "17")]
+    pub views: Views,
 }
 
 /// A query and the parameters it was planned with.
@@ -63,18 +62,11 @@ pub struct Asked<'a> {
 
 impl FragmentTask {
     /// The task of a fragment.
-    pub fn new(
-        tenant: &TenantId,
-        manifest: u64,
-        asked: &Asked<'_>,
-        fragment: &Fragment,
-        slices: &[LabelSlice],
-    ) -> Self {
+    pub fn new(views: Views, asked: &Asked<'_>, fragment: &Fragment, slices: &[LabelSlice]) -> Self {
         let params = asked.params;
         Self {
             version: VERSION,
-            tenant: tenant.to_string(),
-            manifest,
+            views,
             query: asked.query.query.clone(),
             is_range: params.kind == QueryKind::Range,
             start: params.start_ms,
@@ -104,11 +96,6 @@ impl FragmentTask {
             labels.map_err(|_| QueryError::Worker("slice bound is not a valid label set".to_owned()))
         };
         Ok(LabelSlice { from: bound(i.checked_sub(1))?, to: bound(Some(i))? })
-    }
-
-    /// The tenant whose data is read.
-    pub fn tenant(&self) -> Result<TenantId, QueryError> {
-        TenantId::new(&self.tenant).map_err(|e| QueryError::Worker(e.to_string()))
     }
 
     /// Limits on what one slice reads.

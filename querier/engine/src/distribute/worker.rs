@@ -9,31 +9,30 @@ use arrow_array::RecordBatch;
 use datafusion::{
     error::DataFusionError,
     execution::{FunctionRegistry, SessionState},
+    prelude::SessionConfig,
 };
 use datafusion_distributed::{
     DistributedExt, Worker, WorkerPlanRewriteEvent, WorkerPlanRewriteEventResponse, WorkerQueryContext,
 };
-use futures::{Stream, stream};
-use sextant_model::TenantId;
-use sextant_promql_eval::{CancelFlag, EvalContext, QueryMemory, distribute::encode_notes};
-use sextant_proto::LabelSlice;
+use futures::{FutureExt, Stream, stream};
+use sextant_promql_eval::{CancelFlag, EvalContext, distribute::encode_notes};
 use tokio::sync::mpsc;
 use tonic::server::NamedService;
 
 use super::{
     codec::OperatorCodec,
     fragment::Task,
-    plan::{Addresses, BUDGET_HEADERS},
+    plan::{Addresses, BUDGET_HEADERS, TIME_ZONE_HEADER},
     report::{Part, Report, row},
+    stages::with_top_k_filters,
     task::FragmentTask,
 };
 use crate::{
-    dataset::Dataset,
     engine::{AbortOnDrop, CancelOnDrop, Inner, Querier},
     error::QueryError,
     memory::limited_to,
     promql::QueryState,
-    sql::guard::{Budget, batches::guarded},
+    sql::guard::{Budget, batches::guarded_task},
     traces,
 };
 
@@ -78,20 +77,14 @@ impl Runner {
         Self(querier.downgrade())
     }
 
-    pub(crate) fn querier(&self) -> Result<Querier, QueryError> {
+    fn querier(&self) -> Result<Querier, QueryError> {
         self.0.upgrade().map(Querier::of).ok_or(QueryError::Cancelled)
     }
 
-    /// Opens a slice of a query's view, whichever querier coordinates the query.
-    pub async fn dataset(
-        &self,
-        tenant: &TenantId,
-        manifest: u64,
-        slice: LabelSlice,
-        memory: QueryMemory,
-    ) -> Result<Dataset, QueryError> {
-        let querier = self.querier()?;
-        Ok(Dataset::open_at(querier.source(), tenant, manifest, slice).await?.limited(&querier, memory))
+    /// The querier that runs a session's tasks.
+    pub(crate) fn querier_of(config: &SessionConfig) -> Result<Querier, QueryError> {
+        let runner = config.get_extension::<Self>();
+        runner.ok_or_else(|| QueryError::Internal("task executed outside a worker".to_owned()))?.querier()
     }
 
     /// Runs a slice and streams its response. Dropping the stream cancels the task.
@@ -101,7 +94,6 @@ impl Runner {
         slice: usize,
     ) -> Result<impl Stream<Item = Result<RecordBatch, DataFusionError>> + Send + 'static, QueryError> {
         let querier = self.querier()?;
-        querier.metrics().take_task();
         let (results, waiting) = mpsc::channel(RESULTS_AHEAD);
         let cancel = CancelFlag::default();
         let guard = CancelOnDrop(cancel.clone());
@@ -109,8 +101,10 @@ impl Runner {
             let querier = querier.clone();
             async move {
                 let answer = match &*task {
-                    Task::Series(task) => answer(&querier, task, slice, cancel, &results).await,
-                    Task::Lines(task) => task.answer(&querier, slice, &results).await,
+                    Task::Series(task) => answer(&querier, task, slice, cancel, &results).boxed().await,
+                    Task::Lines(task) => task.answer(&querier, slice, &results).boxed().await,
+                    Task::Search(task) => task.answer(&querier, slice, &results).boxed().await,
+                    Task::History(task) => task.answer(&querier, slice, &results).boxed().await,
                 };
                 let end = match answer {
                     Ok(report) => Part::Report(report),
@@ -136,9 +130,7 @@ async fn answer(
     results: &mpsc::Sender<Part>,
 ) -> Result<Report, QueryError> {
     let (plan, fragment) = task.plan()?;
-    let dataset =
-        Dataset::open_at(querier.source(), &task.tenant()?, task.manifest, task.slice(slice)?).await?;
-    let dataset = dataset.limited(querier, querier.query_memory(&[task.tenant()?]));
+    let dataset = task.views.series(querier, task.views.memory(querier)?).await?.sliced(task.slice(slice)?);
     let limits = task.limits();
     let mut context = EvalContext::new(limits.samples_max).with_cancel(cancel);
     if task.per_step {
@@ -176,15 +168,18 @@ impl Querier {
 
 fn session(asked: WorkerQueryContext, runner: Runner) -> Result<SessionState, DataFusionError> {
     let querier = runner.querier()?;
+    querier.metrics().take_task();
     // Without the headers, as from an older coordinator, only the process budget applies.
     let number = |name| asked.headers.get(name)?.to_str().ok()?.parse::<usize>().ok();
     let [limit, calls, batch_rows] = BUDGET_HEADERS.map(number);
     let memory = limited_to(limit.unwrap_or(0) as u64);
-    let budget = Arc::new(Budget::new(memory, CancelFlag::default(), calls.unwrap_or(1)));
+    let budget = Arc::new(Budget::of_task(memory, calls.unwrap_or(1)));
+    let zone = asked.headers.get(TIME_ZONE_HEADER).and_then(|zone| zone.to_str().ok()).map(str::to_owned);
     let guard = {
         let budget = budget.clone();
         move |event: WorkerPlanRewriteEvent<'_>| {
-            guarded(event.plan, &budget).map(WorkerPlanRewriteEventResponse::new)
+            let plan = with_top_k_filters(event.plan, event.session_config.options())?;
+            guarded_task(plan, &budget).map(WorkerPlanRewriteEventResponse::new)
         }
     };
     let mut builder = asked
@@ -194,8 +189,10 @@ fn session(asked: WorkerQueryContext, runner: Runner) -> Result<SessionState, Da
     if let Some(rows @ 1..) = batch_rows {
         *builder.config() = builder.config().take().map(|config| config.with_batch_size(rows));
     }
+    builder.config().get_or_insert_default().options_mut().execution.time_zone = zone;
     // A task may read the output of the previous stage's tasks on other queriers.
     if let Some(distribution) = querier.distribution() {
+        builder.scalar_functions().get_or_insert_default().extend(distribution.functions.lock().clone());
         builder = builder.with_distributed_channel_resolver(Addresses(distribution));
     }
     builder.config().get_or_insert_default().set_extension(Arc::new(runner));

@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use datafusion::physical_plan::{ExecutionPlan, collect, display::DisplayableExecutionPlan};
+use datafusion::physical_plan::{ExecutionPlan, display::DisplayableExecutionPlan};
 use datafusion_distributed::{DistributedMetricsFormat, display_plan_ascii, explain_analyze};
 use sextant_logql_engine::LogView;
 use sextant_model::TenantId;
 use sextant_promql_eval::CancelFlag;
 
-use super::{LogQuery, lines, samples::SamplePlan};
+use super::{LogQuery, lines::LinePlan, samples::SamplePlan};
 use crate::{
     engine::{CancelOnDrop, Querier},
     error::QueryError,
@@ -44,26 +44,27 @@ async fn explain(
     cancel: CancelFlag,
     run: bool,
 ) -> Result<String, QueryError> {
-    match query {
+    let (root, is_shared) = match query {
         LogQuery::Lines(expr, options) => {
-            let plan = lines::plan(view, expr, options).await?;
+            let plan = LinePlan::new(querier, view, expr, options, Share::WithOthers).await?;
             if run {
-                collect(plan.clone(), querier.session().context()).await?;
+                plan.run().await?;
             }
-            Ok(text(&*plan, run))
+            (plan.root, plan.is_shared)
         }
         LogQuery::Samples(expr, options) => {
             let plan = SamplePlan::new(querier, view, (expr, options), cancel, Share::WithOthers).await?;
             if run {
                 plan.run().await?;
             }
-            Ok(match (plan.is_shared, run) {
-                (false, _) => text(&*plan.root, run),
-                (true, false) => display_plan_ascii(&*plan.root, false),
-                (true, true) => explain_analyze(plan.root, DistributedMetricsFormat::PerTask).await?,
-            })
+            (plan.root, plan.is_shared)
         }
-    }
+    };
+    Ok(match (is_shared, run) {
+        (false, _) => text(&*root, run),
+        (true, false) => display_plan_ascii(&*root, false),
+        (true, true) => explain_analyze(root, DistributedMetricsFormat::PerTask).await?,
+    })
 }
 
 fn text(plan: &dyn ExecutionPlan, has_run: bool) -> String {

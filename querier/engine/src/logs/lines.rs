@@ -1,7 +1,10 @@
-//! The plan of a log query. Each scan partition returns its first lines in order, and DataFusion merges them up to the
-//! limit.
+//! The plan of a log query. Each scan partition, or each querier, returns its first lines in order, and DataFusion merges
+//! them up to the limit.
 
-use std::sync::{Arc, LazyLock};
+use std::{
+    fmt,
+    sync::{Arc, LazyLock},
+};
 
 use arrow_array::{
     ArrayRef, Int64Array, MapArray, RecordBatch, UInt64Array,
@@ -13,17 +16,23 @@ use arrow_schema::{DataType, Field, Schema, SchemaRef, SortOptions};
 use datafusion::{
     execution::TaskContext,
     physical_expr::{PhysicalSortExpr, expressions::Column},
-    physical_plan::{ExecutionPlan, collect, sorts::sort_preserving_merge::SortPreservingMergeExec},
+    physical_plan::{
+        ExecutionPlan, ExecutionPlanProperties, collect,
+        sorts::sort_preserving_merge::SortPreservingMergeExec,
+    },
 };
-use futures::{StreamExt, stream};
+use futures::{FutureExt, StreamExt, stream};
 use sextant_logql::LogExpr;
 use sextant_logql_engine::{Direction, FoundLine, FoundLines, LinePages, LineScan, LinesOptions, LogView};
 use sextant_model::Labels;
+use sextant_promql_eval::MemoryCharge;
 
 use super::exec::{Batches, Inputs, LogExec, LogOperator};
 use crate::{
+    distribute::lines_of,
+    engine::Querier,
     error::QueryError,
-    sql::{map_column, map_type},
+    sql::{Share, map_column, map_type},
 };
 
 /// The fields of [`FoundLine`]; labels are in their canonical encoding.
@@ -41,18 +50,14 @@ static SCHEMA: LazyLock<SchemaRef> = LazyLock::new(|| {
 
 /// Runs a log query.
 pub async fn answer(
+    querier: &Querier,
     view: &LogView,
     expr: &LogExpr,
     options: LinesOptions,
-    context: Arc<TaskContext>,
 ) -> Result<FoundLines, QueryError> {
-    let mut pages = LinePages::new(options);
+    let (mut pages, mut share) = (LinePages::new(options), Share::WithOthers);
     while let Some(options) = pages.wanted() {
-        // The plan holds the charge for the batches and for one copy.
-        let plan = plan(view, expr, &options).await?;
-        let lines: Vec<_> =
-            collect(plan.clone(), context.clone()).await?.iter().flat_map(from_batch).collect();
-        drop(plan);
+        let lines = first_lines(querier, view, expr, options, &mut share).boxed().await?;
         let before = pages.memory();
         pages.add(lines);
         view.results().grow(pages.memory() - before)?;
@@ -63,16 +68,135 @@ pub async fn answer(
     Ok(found)
 }
 
-/// The plan for the first lines of a log query.
-pub async fn plan(
+/// The lines up to the limit. A querier cannot see that others have found enough, so a heavy query searches one period
+/// after the other, starting with one that is too light to be distributed.
+async fn first_lines(
+    querier: &Querier,
     view: &LogView,
     expr: &LogExpr,
-    options: &LinesOptions,
-) -> Result<Arc<dyn ExecutionPlan>, QueryError> {
-    let scan = LogExec::plan(Arc::new(view.scan_lines(expr, options).await?), Vec::new());
+    options: LinesOptions,
+    share: &mut Share,
+) -> Result<Vec<FoundLine>, QueryError> {
+    let least = match querier.others().filter(|_| *share == Share::WithOthers) {
+        Some(others) if others.is_heavy_search(view, expr, &options).await? => others.lines_min() / 2,
+        _ => return LinePlan::local(querier, view, expr, &options).await?.run().await,
+    };
+    let (mut lines, memory) = (Vec::new(), view.charge());
+    for (start_ns, end_ns) in view.periods(&options, least.max(options.limit as u64)) {
+        let options = LinesOptions { start_ns, end_ns, limit: options.limit - lines.len(), ..options };
+        let plan = LinePlan::new(querier, view, expr, &options, *share).await?;
+        let found = match plan.run().await {
+            // Another querier is down, hangs, runs a different release, or cannot reach a shard.
+            Err(e @ (QueryError::Worker(_) | QueryError::Shard(_))) if plan.is_shared => {
+                querier.works_alone(&e.to_string());
+                *share = Share::Alone;
+                LinePlan::local(querier, view, expr, &options).await?.run().await?
+            }
+            found => found?,
+        };
+        drop(plan);
+        memory.grow(found.iter().map(FoundLine::memory).sum())?;
+        let is_complete = found.len() >= options.limit;
+        lines.extend(found);
+        if is_complete {
+            break;
+        }
+    }
+    Ok(lines)
+}
+
+/// The plan for the first lines of a log query. It holds the charge for its batches and for one copy.
+pub struct LinePlan {
+    pub root: Arc<dyn ExecutionPlan>,
+    /// Whether the query is distributed.
+    pub is_shared: bool,
+    context: Arc<TaskContext>,
+}
+
+impl LinePlan {
+    /// Plans a query, and distributes it if it is heavy.
+    pub async fn new(
+        querier: &Querier,
+        view: &LogView,
+        expr: &LogExpr,
+        options: &LinesOptions,
+        share: Share,
+    ) -> Result<Self, QueryError> {
+        if share == Share::WithOthers
+            && let Some(tasks) = querier.shared_search(view, expr, options).boxed().await?
+        {
+            let slices = tasks.output_partitioning().partition_count();
+            let gather = Gather { slices, memory: view.charge(), view: view.clone() };
+            let shared = querier
+                .distributed(merged(LogExec::plan(Arc::new(gather), vec![tasks]), options))
+                .boxed()
+                .await?;
+            return Ok(Self { root: shared.plan, is_shared: true, context: shared.context });
+        }
+        Self::local(querier, view, expr, options).await
+    }
+
+    /// Plans a query in this process.
+    pub async fn local(
+        querier: &Querier,
+        view: &LogView,
+        expr: &LogExpr,
+        options: &LinesOptions,
+    ) -> Result<Self, QueryError> {
+        let scan = LogExec::plan(Arc::new(view.scan_lines(expr, options).boxed().await?), Vec::new());
+        Ok(Self { root: merged(scan, options), is_shared: false, context: querier.session().context() })
+    }
+
+    /// Returns the lines in order.
+    pub async fn run(&self) -> Result<Vec<FoundLine>, QueryError> {
+        let batches = collect(self.root.clone(), self.context.clone()).await;
+        let batches =
+            batches.map_err(|e| if self.is_shared { QueryError::of_network(e) } else { e.into() })?;
+        Ok(batches.iter().flat_map(from_batch).collect())
+    }
+}
+
+fn merged(lines: Arc<dyn ExecutionPlan>, options: &LinesOptions) -> Arc<dyn ExecutionPlan> {
     let order = SortOptions { descending: options.direction == Direction::Backward, nulls_first: true };
     let by = [0, 1].map(|i| PhysicalSortExpr::new(Arc::new(Column::new(SCHEMA.field(i).name(), i)), order));
-    Ok(Arc::new(SortPreservingMergeExec::new(by.into(), scan).with_fetch(Some(options.limit))))
+    Arc::new(SortPreservingMergeExec::new(by.into(), lines).with_fetch(Some(options.limit)))
+}
+
+/// The lines of each task of a distributed query.
+struct Gather {
+    slices: usize,
+    view: LogView,
+    memory: MemoryCharge,
+}
+
+impl fmt::Display for Gather {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "slices={}", self.slices)
+    }
+}
+
+impl LogOperator for Gather {
+    fn name(&self) -> &'static str {
+        "LineGatherExec"
+    }
+
+    fn schema(&self) -> SchemaRef {
+        SCHEMA.clone()
+    }
+
+    fn partitions(&self) -> usize {
+        self.slices
+    }
+
+    fn run(self: Arc<Self>, slice: usize, inputs: Inputs, context: Arc<TaskContext>) -> Batches {
+        let lines = async move {
+            let tasks =
+                inputs.first().ok_or_else(|| QueryError::Internal("a gather without tasks".to_owned()))?;
+            let answer = tasks.execute(slice, context).map_err(QueryError::of_network)?;
+            to_batch(&lines_of(answer, &self.view, &self.memory).await?)
+        };
+        stream::once(lines).boxed()
+    }
 }
 
 impl LogOperator for LineScan {

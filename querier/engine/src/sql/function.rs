@@ -19,7 +19,7 @@ use datafusion::{
     },
 };
 use sextant_model::{HistogramSample, NO_START, SeriesBuf, SeriesSet, TenantId};
-use sextant_promql_eval::{CancelFlag, Cell, QueryKind, QueryResult};
+use sextant_promql_eval::{CancelFlag, Cell, EvalParams, QueryKind, QueryResult};
 use sextant_server::{parse_span, parse_time};
 
 use super::{
@@ -33,6 +33,7 @@ use crate::{
     dataset::set_bytes,
     engine::{PromQuery, Querier},
     error::QueryError,
+    memory::parsing,
 };
 
 /// The table function.
@@ -231,12 +232,38 @@ fn number(value: &ScalarValue) -> Option<f64> {
 }
 
 /// The function with its arguments.
-struct PromqlTable {
+pub(super) struct PromqlTable {
     querier: Querier,
     tenants: Vec<TenantId>,
     columns: TableColumns,
     query: Option<PromQuery>,
     cancel: CancelFlag,
+}
+
+impl PromqlTable {
+    /// The time ranges that the selectors read. `None` if there is no valid query.
+    pub(super) fn ranges(&self) -> Option<Vec<(i64, i64)>> {
+        let (query, config) = (self.query.as_ref()?, self.querier.config());
+        let params = EvalParams {
+            kind: query.kind,
+            start_ms: query.start,
+            end_ms: query.end,
+            step_ms: query.step,
+            lookback_ms: config.lookback.as_millis() as i64,
+            max_steps: config.max_steps + 1,
+            ..EvalParams::instant(query.start)
+        };
+        let memory = self.querier.query_memory(&self.tenants).charge();
+        let plan =
+            || sextant_promql_eval::plan(&sextant_promql::parse_expr(&query.query).ok()?, &params).ok();
+        let plan = parsing(&memory, query.query.len(), plan).ok()??;
+        let (mut ranges, mut open) = (Vec::new(), vec![&plan.root]);
+        while let Some(node) = open.pop() {
+            ranges.extend(node.as_select().map(|select| (select.start_ms, select.end_ms)));
+            open.extend(&node.children);
+        }
+        Some(ranges)
+    }
 }
 
 impl fmt::Debug for PromqlTable {

@@ -19,7 +19,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use datafusion::error::DataFusionError;
 use sextant_promql_eval::{CancelFlag, MemoryCharge, QueryMemory};
 
-use crate::error::QueryError;
+use crate::{distribute::failure, error::QueryError};
 
 /// Levels of an expression.
 const DEPTH_MAX: usize = 1000;
@@ -66,6 +66,8 @@ pub(crate) struct Budget {
     pub tables: MemoryCharge,
     /// The memory of the plan itself.
     plan: MemoryCharge,
+    /// Whether errors go to a coordinator.
+    is_task: bool,
     has_wide_rows: AtomicBool,
     can_restart: AtomicBool,
 }
@@ -78,9 +80,21 @@ impl Budget {
             memory,
             cancel,
             calls,
+            is_task: false,
             has_wide_rows: AtomicBool::new(false),
             can_restart: AtomicBool::new(true),
         }
+    }
+
+    /// The budget of a worker's task, which ends when its stream is dropped.
+    pub fn of_task(memory: QueryMemory, calls: usize) -> Self {
+        Self { is_task: true, ..Self::new(memory, CancelFlag::default(), calls) }
+    }
+
+    /// Classifies an error of a distributed plan, and notes whether a task had wide rows.
+    pub fn network_error(&self, error: DataFusionError) -> QueryError {
+        self.has_wide_rows.fetch_or(failure::imported(&error).is_some_and(|(_, is_wide)| is_wide), Relaxed);
+        QueryError::of_network(error)
     }
 
     /// Whether smaller batches may help a statement that ran out of memory.

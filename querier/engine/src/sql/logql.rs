@@ -146,7 +146,7 @@ enum Query {
 }
 
 /// The function with its arguments.
-struct LogqlTable {
+pub(super) struct LogqlTable {
     querier: Querier,
     tenants: Vec<TenantId>,
     samples: TableColumns,
@@ -155,6 +155,22 @@ struct LogqlTable {
     /// For the parsed query.
     _memory: MemoryCharge,
     cancel: CancelFlag,
+}
+
+impl LogqlTable {
+    /// The time ranges that the query reads.
+    pub(super) fn ranges(&self) -> Vec<(i64, i64)> {
+        match &self.query {
+            Query::None => Vec::new(),
+            Query::Lines(_, options) => vec![(options.start_ns, options.end_ns.saturating_sub(1))],
+            Query::Samples(expr, options) => {
+                let options =
+                    EvalOptions { max_steps: self.querier.config().max_steps + 1, ..options.clone() };
+                let Ok(plan) = sextant_logql_eval::plan(expr, &options) else { return Vec::new() };
+                plan.leaves().iter().map(|leaf| (leaf.from_ns.saturating_add(1), leaf.to_ns)).collect()
+            }
+        }
+    }
 }
 
 impl fmt::Debug for LogqlTable {

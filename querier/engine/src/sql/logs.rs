@@ -4,6 +4,7 @@
 //! skips rows that cannot match. DataFusion filters the rest.
 
 mod conditions;
+mod scan;
 
 use std::{collections::BTreeSet, fmt, sync::Arc};
 
@@ -17,23 +18,20 @@ use async_trait::async_trait;
 use datafusion::{
     catalog::{Session, TableProvider},
     common::Result,
-    execution::TaskContext,
     logical_expr::{Expr, TableProviderFilterPushDown, TableType},
-    physical_plan::{ExecutionPlan, PhysicalExpr},
+    physical_plan::ExecutionPlan,
 };
-use futures::{StreamExt, TryStreamExt, stream};
-use sextant_logql_engine::{Direction, LineRows, LogView, RowCursor, RowScan, Scan};
+use futures::FutureExt;
+use sextant_logql_engine::{Direction, LineRows, LogView, Scan};
 
-use self::conditions::{may_hold, narrow};
+use self::conditions::narrow;
+pub(crate) use self::scan::{LogData, LogTableScan};
 use super::{
     filters::{ColumnNames, ScanFilter},
     rows::batch,
     tables::{LABEL_COLUMNS_MAX, label_type, map_entry_fields},
 };
-use crate::{
-    error::QueryError,
-    logs::{Batches, Inputs, LogExec, LogOperator},
-};
+use crate::{distribute::Sharing, error::QueryError};
 
 /// Rows and bytes after which a batch ends.
 pub(super) const BATCH: (usize, usize) = (8192, 2 << 20);
@@ -82,12 +80,20 @@ impl LogColumns {
         Self { columns, schema: Arc::new(Schema::new(fields)) }
     }
 
+    /// The label names that the columns were built from. Another querier builds the same columns from them.
+    pub fn label_names(&self) -> impl Iterator<Item = &str> {
+        self.columns.iter().filter_map(|column| match column {
+            Column::Label(name) => Some(name.as_str()),
+            _ => None,
+        })
+    }
+
     /// The projected columns and their schema.
     pub(super) fn project(&self, projection: Option<&Vec<usize>>) -> Result<(Vec<Column>, SchemaRef)> {
         let all: Vec<usize> = (0..self.columns.len()).collect();
         let projected = projection.unwrap_or(&all);
-        let columns = projected.iter().map(|&i| self.columns[i].clone()).collect();
-        Ok((columns, Arc::new(self.schema.project(projected)?)))
+        let schema = Arc::new(self.schema.project(projected)?);
+        Ok((projected.iter().map(|&i| self.columns[i].clone()).collect(), schema))
     }
 
     fn of(&self, name: &str) -> Option<&Column> {
@@ -120,6 +126,13 @@ impl LogsTable {
     pub fn new(view: Arc<LogView>, columns: LogColumns) -> Self {
         Self { view, columns }
     }
+
+    /// The time range that a scan with these filters reads.
+    pub fn range(&self, filters: &[Expr]) -> (i64, i64) {
+        let mut scan = Scan::new(Vec::new(), (i64::MIN, i64::MAX));
+        filters.iter().for_each(|filter| narrow(&mut scan, &self.columns, filter));
+        scan.range
+    }
 }
 
 impl fmt::Debug for LogsTable {
@@ -151,101 +164,32 @@ impl TableProvider for LogsTable {
             narrow(&mut scan, &self.columns, filter);
         }
         scan.matchers.extend(of_labels.matchers);
-        let (columns, schema) = self.columns.project(projection)?;
-        scan.text = columns.contains(&Column::Line);
         // Filters are applied again above the scan, so it cannot know how many rows pass.
         let limit = limit.filter(|_| filters.is_empty());
         scan.first = limit.map(|limit| (limit, Direction::Forward));
-        let view =
-            (*self.view).clone().with_memory(Arc::new(crate::memory::of_session(session.config()).charge()));
-        let rows =
-            view.scan_rows(&scan, columns.contains(&Column::Metadata)).await.map_err(QueryError::from)?;
-        let partitions =
-            if limit.is_some() { 1 } else { session.config().target_partitions().min(rows.partitions()) };
-        let scan = TableScan { scan, rows: Arc::new(rows), filters: Vec::new(), partitions, columns, schema };
-        Ok(LogExec::plan(Arc::new(scan), Vec::new()))
+        let config = session.config();
+        let view = (*self.view).clone().with_memory(Arc::new(crate::memory::of_session(config).charge()));
+        let is_heavy = match Sharing::of(config).filter(|_| limit.is_none()) {
+            Some(Sharing { distribution, .. }) => view
+                .has_stored_lines(&scan.matchers, scan.range, distribution.lines_min())
+                .boxed()
+                .await
+                .map_err(QueryError::from)?,
+            None => false,
+        };
+        let projection = projection.cloned().unwrap_or_else(|| (0..self.columns.columns.len()).collect());
+        let threads = view.threads();
+        let mut table = LogTableScan::new(LogData::Here(view), scan, self.columns.clone(), projection, 1)?;
+        table.is_heavy = is_heavy;
+        // The tasks of a heavy scan find their own units.
+        let most =
+            if is_heavy { threads.max(2) } else { table.open(&session.task_ctx()).await?.partitions() };
+        table.partitions = if limit.is_some() { 1 } else { config.target_partitions().min(most) };
+        Ok(table.plan())
     }
 
     fn supports_filters_pushdown(&self, filters: &[&Expr]) -> Result<Vec<TableProviderFilterPushDown>> {
         Ok(vec![TableProviderFilterPushDown::Inexact; filters.len()])
-    }
-}
-
-/// One scan.
-#[derive(Clone)]
-struct TableScan {
-    scan: Scan,
-    rows: Arc<RowScan>,
-    /// The dynamic filters of `ORDER BY time LIMIT n`.
-    filters: Vec<Arc<dyn PhysicalExpr>>,
-    partitions: usize,
-    columns: Vec<Column>,
-    schema: SchemaRef,
-}
-
-impl TableScan {
-    /// The rows of a unit, reconstructed one batch at a time.
-    fn batches(
-        self: Arc<Self>,
-        mut cursor: Option<RowCursor>,
-    ) -> impl Iterator<Item = Result<RecordBatch, QueryError>> {
-        let rows_max = self.scan.first.map_or(BATCH.0, |(limit, _)| limit.clamp(1, BATCH.0));
-        let rows = std::iter::from_fn(move || cursor.as_mut()?.read(rows_max, BATCH.1).transpose());
-        rows.map(move |rows| to_batch(&rows?, &self.columns, &self.schema))
-    }
-
-    /// Returns the unit to read in this turn, or `None` if the dynamic filters exclude all its rows.
-    fn unit(&self, turn: usize) -> Option<usize> {
-        if self.filters.is_empty() {
-            return Some(turn);
-        }
-        // The sort direction is not known here, so alternate between both ends.
-        let unit = if turn.is_multiple_of(2) { self.rows.units() - 1 - turn / 2 } else { turn / 2 };
-        let span = self.rows.span(unit);
-        self.filters.iter().all(|filter| may_hold(filter, &self.columns, span)).then_some(unit)
-    }
-}
-
-impl fmt::Display for TableScan {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let names: Vec<&str> = self.schema.fields().iter().map(|field| field.name().as_str()).collect();
-        write!(f, "{}, columns=[{}], units={}", self.scan, names.join(", "), self.rows.units())?;
-        self.scan.first.map_or(Ok(()), |(limit, _)| write!(f, ", limit={limit}"))
-    }
-}
-
-impl LogOperator for TableScan {
-    fn name(&self) -> &'static str {
-        "LogTableExec"
-    }
-
-    fn schema(&self) -> SchemaRef {
-        self.schema.clone()
-    }
-
-    fn partitions(&self) -> usize {
-        self.partitions
-    }
-
-    fn with_filters(&self, filters: Vec<Arc<dyn PhysicalExpr>>) -> Option<Arc<dyn LogOperator>> {
-        self.columns.contains(&Column::Time).then(|| Arc::new(Self { filters, ..self.clone() }) as _)
-    }
-
-    fn run(self: Arc<Self>, partition: usize, _: Inputs, _: Arc<TaskContext>) -> Batches {
-        let this = self.clone();
-        let units =
-            (partition..self.rows.units()).step_by(self.partitions).filter_map(move |turn| this.unit(turn));
-        let read = move |unit| {
-            let this = self.clone();
-            async move {
-                // Reading from memory never waits, so yield to other tasks here.
-                tokio::task::yield_now().await;
-                let cursor = this.rows.open(unit).await?;
-                Ok::<_, QueryError>(stream::iter(this.batches(cursor)))
-            }
-        };
-        // The limit operator above stops polling, so later units are never read.
-        stream::iter(units).then(read).try_flatten().boxed()
     }
 }
 

@@ -2,10 +2,7 @@
 //!
 //! It holds the labels of one metric, the samples of one part and one batch of rows.
 
-use std::{
-    fmt,
-    sync::{Arc, OnceLock},
-};
+use std::{fmt, sync::Arc};
 
 use arrow_array::{ArrayRef, DictionaryArray, Int32Array, RecordBatch, StringArray, UInt64Array};
 use arrow_schema::SchemaRef;
@@ -24,8 +21,9 @@ use futures::{
     StreamExt, TryStreamExt,
     stream::{self, BoxStream},
 };
-use sextant_model::{Labels, METRIC_NAME, MatchOp, Matcher, SeriesSet, TenantId};
+use sextant_model::{Labels, METRIC_NAME, MatchOp, Matcher, SeriesSet};
 use sextant_proto::{LabelSlice, MetadataEntry, SelectLimits};
+use tokio::sync::OnceCell;
 
 use super::{
     filters::ScanFilter,
@@ -34,7 +32,7 @@ use super::{
 };
 use crate::{
     dataset::{Dataset, PART_SAMPLES, SelectParts, Selection, set_bytes},
-    distribute::Runner,
+    distribute::{Runner, Views},
     error::QueryError,
 };
 
@@ -43,15 +41,8 @@ use crate::{
 pub enum View {
     /// The view of a query on this querier.
     Here(Arc<Dataset>),
-    /// A slice of the view of a query on another querier.
-    Slice {
-        /// The tenant.
-        tenant: TenantId,
-        /// The version of the manifest.
-        manifest: u64,
-        /// The range of series.
-        slice: LabelSlice,
-    },
+    /// The view of a query on another querier.
+    Remote(Views),
 }
 
 /// The scan of `metrics` or `samples`.
@@ -62,8 +53,10 @@ pub struct SeriesTableExec {
     pub(crate) projection: Vec<usize>,
     pub(crate) limit: Option<usize>,
     pub(crate) limits: SelectLimits,
-    /// The slices of a distributed scan, once they are chosen.
-    pub(crate) slices: OnceLock<Vec<LabelSlice>>,
+    /// Adjacent ranges of the series, if the scan is heavy. Partitions and tasks each read some.
+    pub(crate) slices: Vec<LabelSlice>,
+    /// A remote view, whose limits the partitions share.
+    opened: Arc<OnceCell<Arc<Dataset>>>,
     schema: SchemaRef,
     properties: Arc<PlanProperties>,
     metrics: ExecutionPlanMetricsSet,
@@ -93,11 +86,42 @@ impl SeriesTableExec {
             projection,
             limit,
             limits,
-            slices: OnceLock::new(),
+            slices: Vec::new(),
+            opened: Arc::default(),
             schema,
             properties,
             metrics: ExecutionPlanMetricsSet::new(),
         })
+    }
+
+    /// Reads only these slices, in several partitions. Without slices, one partition reads all series.
+    pub fn in_slices(self, slices: Vec<LabelSlice>, partitions: usize) -> Self {
+        let partitioning = Partitioning::UnknownPartitioning(if slices.is_empty() { 1 } else { partitions });
+        let properties = Arc::new(PlanProperties::clone(&self.properties).with_partitioning(partitioning));
+        Self { slices, properties, ..self }
+    }
+
+    /// The slice of each partition, or none.
+    pub fn partition_slices(&self) -> Vec<LabelSlice> {
+        let partitions =
+            if self.slices.is_empty() { 0 } else { self.properties.partitioning.partition_count() };
+        if partitions == self.slices.len() {
+            self.slices.clone()
+        } else {
+            Self::regroup(&self.slices, partitions)
+        }
+    }
+
+    /// Joins adjacent slices into `count`, of which some are empty if there are too few. No slices stand for all series.
+    pub fn regroup(slices: &[LabelSlice], count: usize) -> Vec<LabelSlice> {
+        let whole = [LabelSlice::default()];
+        let slices = if slices.is_empty() { &whole[..] } else { slices };
+        let group = |i: usize| match &slices[i * slices.len() / count..(i + 1) * slices.len() / count] {
+            [first, .., last] => LabelSlice { from: first.from.clone(), to: last.to.clone() },
+            [only] => only.clone(),
+            [] => LabelSlice { from: Some(Labels::empty()), to: Some(Labels::empty()) },
+        };
+        (0..count).map(group).collect()
     }
 }
 
@@ -159,8 +183,8 @@ impl ExecutionPlan for SeriesTableExec {
     fn execute(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
         let baseline = BaselineMetrics::new(&self.metrics, partition);
         let series_read = MetricBuilder::new(&self.metrics).counter("series_read", partition);
-        let view = self.view.clone();
-        let runner = context.session_config().get_extension::<Runner>();
+        let (view, remote) = (self.view.clone(), self.opened.clone());
+        let slice = self.partition_slices().into_iter().nth(partition);
         let (filter, kind, schema, limits) =
             (self.filter.clone(), self.columns.kind, self.schema.clone(), self.limits);
         let columns: Vec<Column> = self.projection.iter().map(|&i| self.columns.columns[i].clone()).collect();
@@ -168,13 +192,18 @@ impl ExecutionPlan for SeriesTableExec {
         let memory = crate::memory::of_session(context.session_config());
         let batch_rows = context.session_config().batch_size().min(limit).max(1);
         let opened = async move {
-            let is_slice = matches!(view, View::Slice { .. });
-            let dataset = match (view, runner) {
-                (View::Here(dataset), _) => dataset,
-                (View::Slice { tenant, manifest, slice }, Some(runner)) => {
-                    Arc::new(runner.dataset(&tenant, manifest, slice, memory).await?)
+            let is_slice = slice.is_some();
+            let dataset = match view {
+                View::Here(dataset) => dataset,
+                View::Remote(views) => {
+                    let querier = Runner::querier_of(context.session_config())?;
+                    let open = async { views.series(&querier, memory).await.map(Arc::new) };
+                    remote.get_or_try_init(|| open).await?.clone()
                 }
-                _ => return Err(QueryError::Internal("a slice is read outside of a worker".to_owned())),
+            };
+            let dataset = match slice {
+                Some(slice) => Arc::new(dataset.sliced(slice)),
+                None => dataset,
             };
             let metadata = metadata(&dataset, &columns).await?;
             let part_samples = limit.clamp(PART_SAMPLES / 16, PART_SAMPLES);

@@ -22,10 +22,13 @@ use super::{
     guard::Budget,
     scan::{SeriesTableExec, View},
 };
-use crate::{dataset::Dataset, error::QueryError, memory::parsing};
+use crate::{dataset::Dataset, distribute::Sharing, error::QueryError, memory::parsing};
 
 /// At most this many label names become columns.
 pub const LABEL_COLUMNS_MAX: usize = 500;
+
+/// The most partitions of a heavy scan on each querier. Each looks up its series in every block and shard.
+const PARTITIONS_MAX: usize = 8;
 
 /// Which of the two tables.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -210,6 +213,26 @@ impl SeriesTable {
     pub fn new(dataset: Arc<Dataset>, columns: TableColumns, limits: SelectLimits) -> Self {
         Self { dataset, columns, limits }
     }
+
+    /// The time range that a scan with these filters reads.
+    pub fn range(&self, filters: &[Expr]) -> (i64, i64) {
+        let mut filter = ScanFilter::default();
+        filters.iter().for_each(|condition| _ = filter.push(&TimeOnly(&self.columns), condition));
+        (filter.start, filter.end)
+    }
+}
+
+/// Hides the label columns, so that no regular expression is compiled.
+struct TimeOnly<'a>(&'a TableColumns);
+
+impl ColumnNames for TimeOnly<'_> {
+    fn label_of(&self, _: &str) -> Option<String> {
+        None
+    }
+
+    fn is_time(&self, column: &str) -> bool {
+        self.0.is_time(column)
+    }
 }
 
 impl fmt::Debug for SeriesTable {
@@ -245,14 +268,19 @@ impl TableProvider for SeriesTable {
             return Err(QueryError::Limit(reason.to_owned()).into());
         }
         let projection = projection.cloned().unwrap_or_else(|| (0..self.columns.columns.len()).collect());
-        Ok(Arc::new(SeriesTableExec::new(
-            View::Here(self.dataset.clone()),
-            self.columns.clone(),
-            filter,
-            projection,
-            limit,
-            self.limits,
-        )?))
+        let partitions = session.config().target_partitions().min(PARTITIONS_MAX);
+        // A scan with a limit finishes before other queriers would start.
+        let slices = match Sharing::of(session.config()).filter(|_| limit.is_none() && partitions > 1) {
+            Some(Sharing { distribution, .. }) => {
+                let (selection, count) =
+                    (filter.selection(None, self.limits)?, distribution.slices() * partitions);
+                distribution.series_slices(&self.dataset, &selection, count).await?
+            }
+            None => None,
+        };
+        let (view, columns) = (View::Here(self.dataset.clone()), self.columns.clone());
+        let scan = SeriesTableExec::new(view, columns, filter, projection, limit, self.limits)?;
+        Ok(Arc::new(scan.in_slices(slices.unwrap_or_default(), partitions)))
     }
 
     fn supports_filters_pushdown(&self, filters: &[&Expr]) -> Result<Vec<TableProviderFilterPushDown>> {

@@ -37,6 +37,7 @@ use crate::{
 pub struct TraceqlFunction {
     pub querier: Querier,
     pub tenants: Vec<TenantId>,
+    pub share: Share,
 }
 
 #[derive(Clone)]
@@ -213,8 +214,8 @@ impl TraceqlTable {
     }
 
     async fn start(self: Arc<Self>, memory: QueryMemory) -> Result<Batches, QueryError> {
-        let session =
-            Session::open(&self.function.querier, &self.function.tenants, memory, Share::Alone).await?;
+        let TraceqlFunction { querier, tenants, share } = &self.function;
+        let session = Session::open(querier, tenants, memory, *share).await?;
         match &self.query {
             Query::None => Ok(stream::empty().boxed()),
             Query::Spans(pipeline, range) => self.clone().spans(&session, pipeline, range.clone()),

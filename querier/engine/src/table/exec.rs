@@ -17,7 +17,6 @@ use datafusion::{
     },
 };
 use futures::{StreamExt, TryStreamExt, stream};
-use sextant_model::TenantId;
 use sextant_promql_eval::QueryMemory;
 use sextant_proto::ShardId;
 use sextant_storage::TableView;
@@ -29,7 +28,12 @@ use super::{
     predicate::{convert, schema_of},
     pushdown,
 };
-use crate::{distribute::Runner, error::QueryError, logs::Batches, promql::clocked_stream};
+use crate::{
+    distribute::{Runner, Views},
+    error::QueryError,
+    logs::Batches,
+    promql::clocked_stream,
+};
 
 /// Units of one partition that are opened at a time. Most of that is waiting for the object store or a shard.
 const OPENING: usize = 16;
@@ -40,8 +44,8 @@ const READING: usize = 2;
 #[derive(Clone)]
 pub(crate) enum Data {
     Here(Arc<TableData>),
-    /// That of another querier, by tenant and manifest version.
-    Remote(TenantId, u64),
+    /// That of another querier.
+    Remote(Views),
 }
 
 #[derive(Clone)]
@@ -91,7 +95,7 @@ impl Running {
             (Source::Head(shard), _) => self.open_head(view, shard, &selection).await,
             (Source::Block(_), Some(block)) => {
                 let block = view.open(block).await?.for_columns(&self.columns()).await?;
-                BlockScan::start(self, block, &selection)
+                BlockScan::start(self, block, &selection, unit.stripe)
             }
             (Source::Block(id), None) => {
                 Err(QueryError::Worker(format!("block {id} is not in the manifest")))
@@ -204,7 +208,7 @@ impl DisplayAs for TableScanExec {
         let Scan { table, units, columns, selection, predicates, partitions, .. } = &*self.scan;
         let columns: Vec<_> = columns.iter().map(|column| column.name(*table)).collect();
         let predicates: Vec<_> = predicates.iter().map(Predicate::to_string).collect();
-        let blocks = units.iter().filter(|unit| matches!(unit.source, Source::Block(_))).count();
+        let heads = units.iter().filter(|unit| matches!(unit.source, Source::Head(_))).count();
         write!(
             f,
             "TableScanExec: {table:?}, columns=[{}], predicates=[{}], ",
@@ -212,7 +216,7 @@ impl DisplayAs for TableScanExec {
             predicates.join(", ")
         )?;
         selection.keys.iter().try_for_each(|keys| write!(f, "keys={}, ", keys.sorted().len()))?;
-        write!(f, "blocks={blocks}, heads={}, partitions={partitions}", units.len() - blocks)
+        write!(f, "blocks={}, heads={heads}, partitions={partitions}", units.len() - heads)
     }
 }
 
@@ -237,19 +241,21 @@ impl ExecutionPlan for TableScanExec {
         let scan = self.scan.clone();
         let batches = async move {
             let config = context.session_config();
-            let data = match (&scan.data, config.get_extension::<Runner>()) {
-                (Data::Here(data), _) => data.clone(),
-                (Data::Remote(tenant, version), Some(runner)) => {
-                    let querier = runner.querier()?;
-                    (partition == 0).then(|| querier.metrics().take_task());
-                    querier.table_data(std::slice::from_ref(tenant), scan.table, Some(*version)).await?
-                }
-                (Data::Remote(..), None) => {
-                    return Err(QueryError::Internal("a scan task outside a worker".to_owned()));
+            let data = match &scan.data {
+                Data::Here(data) => data.clone(),
+                Data::Remote(views) => {
+                    let (tenants, versions): (Vec<_>, Vec<_>) =
+                        views.decoded()?.into_iter().map(|(tenant, version, _)| (tenant, version)).unzip();
+                    Runner::querier_of(config)?.table_data(&tenants, scan.table, Some(&versions)).await?
                 }
             };
             let units = scan.units.iter().skip(partition).step_by(scan.partitions).copied().collect();
-            Ok(scan.read(data, units, config.batch_size(), crate::memory::of_session(config)))
+            Ok::<_, QueryError>(scan.read(
+                data,
+                units,
+                config.batch_size(),
+                crate::memory::of_session(config),
+            ))
         };
         let counters = BaselineMetrics::new(&self.metrics, partition);
         let batches =

@@ -84,8 +84,10 @@ impl BlockScan {
         running: Arc<Running>,
         block: TableBlock,
         selection: &Selection,
+        (stripe, stripes): (usize, usize),
     ) -> Result<Batches, QueryError> {
-        let groups = block.row_groups(selection.keys.as_ref());
+        let mut groups = block.row_groups(selection.keys.as_ref());
+        groups.retain(|group| group.index.checked_rem(stripes) == Some(stripe));
         if groups.is_empty() {
             return Ok(stream::empty().boxed());
         }

@@ -18,6 +18,7 @@ use datafusion::{
 use sextant_tables::{Column, Selection, Table};
 
 use super::{Data, Predicate, Scan, TableData, TableScanExec, Unit, predicate::schema_of, pushdown};
+use crate::distribute::Sharing;
 
 pub(crate) struct Provider {
     data: Arc<TableData>,
@@ -134,7 +135,7 @@ impl TableProvider for Provider {
         }
         let projected =
             projection.map(|indexes| indexes.iter().map(|&index| self.columns[index].clone()).collect());
-        Ok(Arc::new(TableScanExec::new(Scan {
+        let mut scan = Scan {
             data: Data::Here(self.data.clone()),
             table,
             units: self.units.clone().map_or_else(|| self.data.units(&selection), Ok)?,
@@ -144,6 +145,10 @@ impl TableProvider for Provider {
             predicates,
             limit,
             partitions: session.config().target_partitions(),
-        })))
+        };
+        if let Some(sharing) = Sharing::of(session.config()) {
+            sharing.split_large_blocks(&mut scan);
+        }
+        Ok(Arc::new(TableScanExec::new(scan)))
     }
 }

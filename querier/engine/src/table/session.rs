@@ -133,7 +133,7 @@ impl TableSession {
         }
         // Partial aggregates are small, so merging them in one place is cheaper than a shuffle.
         let config = SessionConfig::new()
-            .with_target_partitions(self.querier.config().threads)
+            .with_target_partitions(self.querier.partitions_for(self.share, self.querier.config().threads))
             .with_batch_size(self.batch_rows())
             .with_create_default_catalog_and_schema(false)
             .with_round_robin_repartition(false)

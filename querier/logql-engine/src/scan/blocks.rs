@@ -31,6 +31,8 @@ pub(crate) struct StoredUnit {
     /// The position of its block in the scan.
     pub block: usize,
     group: usize,
+    /// Its position among the scan's row groups of all slices.
+    pub number: u64,
     /// First and last time of the rows, nanoseconds.
     pub span: (i64, i64),
 }
@@ -57,12 +59,21 @@ impl Blocks {
 
     /// The units of the view's slice, in order of arrival.
     pub fn units(self: &Arc<Self>) -> Vec<StoredUnit> {
-        let mut units = Vec::new();
+        let (mut units, mut number) = (Vec::new(), 0);
         for (block, (meta, groups)) in self.all.iter().enumerate() {
-            let own = groups.iter().filter(|(group, _)| self.of.view.slice.has_group(meta, *group));
-            units.extend(own.map(|&(group, span)| StoredUnit { blocks: self.clone(), block, group, span }));
+            for &(group, span) in groups {
+                if self.of.view.slice.has_group(meta, group) {
+                    units.push(StoredUnit { blocks: self.clone(), block, group, number, span });
+                }
+                number += 1;
+            }
         }
         units
+    }
+
+    /// The number of wanted row groups in all slices.
+    pub fn groups(&self) -> u64 {
+        self.all.iter().map(|(_, groups)| groups.len() as u64).sum()
     }
 
     /// First and last time of all wanted rows.

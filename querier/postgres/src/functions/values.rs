@@ -19,8 +19,21 @@ use crate::{
     types,
 };
 
+/// DataFusion has a `to_char` too, and a worker finds a function by its name.
+pub(super) const TO_CHAR: &str = "pg_to_char";
+
 /// The functions that statements can call by name.
 pub(super) fn all() -> Vec<ScalarUDF> {
+    let named = |f: ScalarUDF| if f.name() == TO_CHAR { f.with_aliases(["to_char"]) } else { f };
+    callable().into_iter().map(named).collect()
+}
+
+/// The functions that a plan may take to another querier. Those on the session and its catalog cannot go there.
+pub fn of_tasks() -> Vec<ScalarUDF> {
+    [callable(), vec![as_text(), round_ties_even(), interval_part()]].concat()
+}
+
+fn callable() -> Vec<ScalarUDF> {
     let text = |name, body: fn(&Call) -> Result<ArrayRef>| function(name, DataType::Utf8, body);
     vec![
         text("quote_ident", |call| call.map_strings(0, |name| Some(quote_ident(name)))),
@@ -31,7 +44,7 @@ pub(super) fn all() -> Vec<ScalarUDF> {
         }),
         text("format", format),
         text("like_escape", |call| zip(call.strings(0)?.iter(), &call.strings(1)?, like_escape)),
-        text("to_char", |call| {
+        text(TO_CHAR, |call| {
             let (times, is_zoned) = call.times(0)?;
             zip(times.into_iter(), &call.strings(1)?, |time, pattern| {
                 to_char::format(time, is_zoned, pattern)

@@ -44,6 +44,7 @@ use super::{
     window::Window,
 };
 use crate::{
+    distribute::failure,
     error::QueryError,
     sql::{
         BATCH_ROWS,
@@ -61,6 +62,11 @@ const GROUP_BYTES: usize = 64;
 /// Guards every operator of `plan` that runs in this process.
 pub(crate) fn guarded(plan: Plan, budget: &Arc<Budget>) -> Result<Plan> {
     guard_inputs(plan, budget, false)
+}
+
+/// Like [`guarded`], for a worker's task. A guard around its root marks the errors of that operator too.
+pub(crate) fn guarded_task(plan: Plan, budget: &Arc<Budget>) -> Result<Plan> {
+    Ok(Guard::of_output(guarded(plan, budget)?, Consumer::Other, budget))
 }
 
 fn guard_inputs(mut plan: Plan, budget: &Arc<Budget>, is_coordinator: bool) -> Result<Plan> {
@@ -104,14 +110,7 @@ fn guard_inputs(mut plan: Plan, budget: &Arc<Budget>, is_coordinator: bool) -> R
     }
     let inner = replace_children_if_necessary(plan, inputs)?;
     let Some(join) = join else { return Ok(inner) };
-    Ok(Arc::new(Guard {
-        inner,
-        consumer: Consumer::JoinOutput(join),
-        expressions: Arc::default(),
-        limits_rows: false,
-        kept: Arc::new(budget.memory.charge()),
-        budget: budget.clone(),
-    }))
+    Ok(Guard::of_output(inner, Consumer::JoinOutput(join), budget))
 }
 
 fn is_join(plan: &dyn ExecutionPlan) -> bool {
@@ -330,6 +329,12 @@ impl Guarded {
 }
 
 impl Guard {
+    /// A guard that precedes no expressions.
+    fn of_output(inner: Plan, consumer: Consumer, budget: &Arc<Budget>) -> Plan {
+        let (expressions, kept) = (Arc::default(), Arc::new(budget.memory.charge()));
+        Arc::new(Self { inner, consumer, expressions, limits_rows: false, kept, budget: budget.clone() })
+    }
+
     fn around(&self, inner: Plan) -> Plan {
         Arc::new(Self { inner, ..self.clone() })
     }
@@ -399,7 +404,9 @@ impl ExecutionPlan for Guard {
             buffered: (0, 0),
             charge: self.budget.memory.charge(),
         };
-        let schema = guarded.input.schema();
-        Ok(Box::pin(RecordBatchStreamAdapter::new(schema, stream::try_unfold(guarded, Guarded::next))))
+        let (schema, budget) = (guarded.input.schema(), self.budget.clone());
+        let batches = stream::try_unfold(guarded, Guarded::next)
+            .map_err(move |e| if budget.is_task { failure::exported(e, budget.has_wide_rows()) } else { e });
+        Ok(Box::pin(RecordBatchStreamAdapter::new(schema, batches)))
     }
 }

@@ -40,6 +40,17 @@ impl Size {
     }
 }
 
+/// The state of a statement's parameters.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Parameters {
+    /// It has none.
+    #[default]
+    None,
+    /// It is planned only to describe it.
+    Unbound,
+    Bound,
+}
+
 /// What is known about a statement before it is planned.
 #[derive(Clone, Debug, Default)]
 pub struct Shape {
@@ -50,6 +61,10 @@ pub struct Shape {
     pub joined: usize,
     /// A clause that DataFusion would silently ignore.
     pub unsupported: Option<&'static str>,
+    /// Whether a select list has a `*`.
+    pub has_wildcard: bool,
+    /// Set by a protocol that has parameters.
+    pub parameters: Parameters,
     tables: BTreeSet<String>,
     reads_catalog: bool,
 }
@@ -69,6 +84,16 @@ impl Shape {
     /// Whether the statement needs the columns of a table or table function.
     pub fn reads(&self, table: &str) -> bool {
         self.reads_catalog || self.tables.contains(table)
+    }
+
+    /// Whether the statement may read rows of one of the tables or table functions.
+    pub fn names_any(&self, tables: &[&str]) -> bool {
+        tables.iter().any(|table| self.tables.contains(*table))
+    }
+
+    /// Whether the statement may list tables or their columns.
+    pub fn reads_catalog(&self) -> bool {
+        self.reads_catalog
     }
 }
 
@@ -231,6 +256,7 @@ impl Measure {
             }
         }
         self.push(Size { nodes, ..Size::default() });
+        self.shape.has_wildcard |= wildcards > 0 || select.projection.is_empty();
         at_most(wildcards, joined + 1, "wildcards for these tables")
     }
 
@@ -330,6 +356,9 @@ impl Visitor for Measure {
 
     fn pre_visit_statement(&mut self, statement: &Statement) -> Flow {
         self.shape.reads_catalog |= !matches!(statement, Statement::Query(_) | Statement::Explain { .. });
+        if let Statement::ExplainTable { table_name, .. } = statement {
+            self.shape.tables.insert(last_part(table_name));
+        }
         Flow::Continue(())
     }
 

@@ -26,7 +26,7 @@ pub(super) fn per_row(name: &str, call: &ScalarFunctionArgs) -> Result<Option<Ve
         // Each pair of parentheses may capture the whole string.
         "regexp_match" => |r| (r.length(0) + CELL) * r.length(1) / 2.0,
         "concat_ws" => |r| r.length(0) * r.count(),
-        "to_char" => |r| r.length(1) * 20.0,
+        "to_char" | "pg_to_char" => |r| r.length(1) * 20.0,
         "encode" => |r| r.length(0),
         "digest" | "md5" | "sha224" | "sha256" | "sha384" | "sha512" => |_| 64.0,
         "string_to_array" | "json_get_array" | "json_object_keys" => |r| r.length(0) * 2.0 * CELL,

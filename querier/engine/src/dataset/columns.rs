@@ -1,0 +1,48 @@
+//! Finds the label names that become columns in SQL, without opening blocks outside a time range.
+
+use std::collections::BTreeSet;
+
+use sextant_proto::SelectLimits;
+use sextant_storage::{BlockReader, BlockSelect};
+
+use super::{Dataset, Selection, TENANT_LABEL};
+use crate::error::QueryError;
+
+impl Dataset {
+    /// The label names of the series in the heads. Opens no block.
+    pub(crate) async fn recent_label_names(&self) -> Result<BTreeSet<String>, QueryError> {
+        let mut names = BTreeSet::from_iter(self.federated().then(|| TENANT_LABEL.to_owned()));
+        for view in &self.tenants {
+            let limits = SelectLimits::default();
+            let heads = self.each_shard(view, Vec::new(), i64::MIN, i64::MAX, limits, |shards, shard, r| {
+                Box::pin(async move { shards.label_values(shard, r, None).await })
+            });
+            names.extend(heads.await?.into_iter().flatten());
+        }
+        Ok(names)
+    }
+
+    /// The label names of the blocks that overlap an inclusive range.
+    pub(crate) async fn stored_label_names(
+        &self,
+        (start, end): (i64, i64),
+    ) -> Result<BTreeSet<String>, QueryError> {
+        let selection = Selection { matchers: Vec::new(), start, end, limits: SelectLimits::default() };
+        let stats = &self.stats;
+        // The names of a whole block are in its index.
+        let names_of = |reader: BlockReader, select: BlockSelect| async move {
+            Ok(reader.label_names(&BlockSelect { start: i64::MIN, end: i64::MAX, ..select }, stats).await?)
+        };
+        let mut names = BTreeSet::new();
+        for view in &self.tenants {
+            names.extend(self.in_blocks(view, &selection, names_of).await?.into_iter().flatten());
+        }
+        Ok(names)
+    }
+
+    /// Whether some block overlaps none of the ranges.
+    pub(crate) fn has_blocks_outside(&self, ranges: &[(i64, i64)]) -> bool {
+        let mut blocks = self.tenants.iter().flat_map(|view| &view.manifest.blocks);
+        blocks.any(|block| !ranges.iter().any(|&(start, end)| start <= end && block.overlaps(start, end)))
+    }
+}

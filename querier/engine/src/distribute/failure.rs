@@ -1,0 +1,27 @@
+//! Carries a task's limit error to the coordinator. Only the text of an error crosses the network, and any other error
+//! of a worker makes the query run again on one querier, where the limit would be exceeded once more.
+
+use datafusion::error::DataFusionError;
+
+use crate::error::QueryError;
+
+const LIMIT: &str = "a task exceeds a limit: ";
+/// Smaller batches may help.
+const WIDE_ROWS: &str = "a task with wide rows exceeds a limit: ";
+
+/// Marks a limit error, and leaves others as they are.
+pub fn exported(error: DataFusionError, has_wide_rows: bool) -> DataFusionError {
+    match QueryError::within(&error) {
+        Some(QueryError::Limit(text)) => {
+            DataFusionError::Execution(format!("{}{text}", if has_wide_rows { WIDE_ROWS } else { LIMIT }))
+        }
+        _ => error,
+    }
+}
+
+/// The error that [`exported`] marked, and whether its task had wide rows.
+pub fn imported(error: &DataFusionError) -> Option<(QueryError, bool)> {
+    let DataFusionError::Execution(text) = error.find_root() else { return None };
+    let after = |mark| Some((QueryError::Limit(text.strip_prefix(mark)?.to_owned()), mark == WIDE_ROWS));
+    after(LIMIT).or_else(|| after(WIDE_ROWS))
+}

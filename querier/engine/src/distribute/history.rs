@@ -1,0 +1,196 @@
+//! Distributes reads of the Kubernetes history, for `changes`, `resources_at` and their like. Each querier returns the
+//! records of some blocks, and the coordinator merges them.
+
+use std::{fmt, ops::RangeInclusive, sync::Arc};
+
+use arrow_schema::SchemaRef;
+use datafusion::execution::TaskContext;
+use datafusion_distributed::NetworkCoalesceExec;
+use futures::{StreamExt, TryStreamExt, stream};
+use prost::Message;
+use sextant_history::Slice;
+use sextant_kubernetes::{Event, ObjectFilter, Version};
+use sextant_model::TenantId;
+use sextant_promql_eval::MemoryCharge;
+use sextant_tables::{Selection, kubernetes};
+use tokio::sync::mpsc;
+
+use super::{
+    fragment::{FragmentExec, Task},
+    gather::{charged_answer_of, unexpected},
+    report::{Part, Report, parts, row, schema},
+    table::ROW_SAMPLES,
+    views::Views,
+};
+use crate::{
+    engine::Querier,
+    error::QueryError,
+    history::read_history,
+    logs::{Batches, Inputs, LogExec, LogOperator},
+};
+
+/// Records in one message.
+const MESSAGE_RECORDS: usize = 256;
+
+/// What to read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
+#[repr(i32)]
+pub enum RecordKind {
+    /// The state at the end of the range.
+    State = 0,
+    Versions = 1,
+    Events = 2,
+}
+
+/// The versions or the events that a read returns.
+pub type Found = (Vec<Version>, Vec<Event>);
+
+#[derive(Clone, PartialEq, Message)]
+pub struct HistoryTask {
+    #[prost(enumeration = "RecordKind", tag = "1")]
+    kind: i32,
+    #[prost(message, required, tag = "2")]
+    views: Views,
+    #[prost(uint32, tag = "3")]
+    pub slices: u32,
+    #[prost(sint64, tag = "4")]
+    start: i64,
+    #[prost(sint64, tag = "5")]
+    end: i64,
+    #[prost(string, repeated, tag = "6")]
+    clusters: Vec<String>,
+    #[prost(string, repeated, tag = "7")]
+    kinds: Vec<String>,
+    #[prost(string, repeated, tag = "8")]
+    namespaces: Vec<String>,
+    #[prost(string, repeated, tag = "9")]
+    names: Vec<String>,
+}
+
+impl Querier {
+    /// Reads a tenant's records on all queriers, and returns them unmerged in slice order. `None` if distributing is not
+    /// worthwhile or has failed.
+    pub(crate) async fn shared_history(
+        &self,
+        tenant: &TenantId,
+        (kind, filter, time): (RecordKind, &ObjectFilter, RangeInclusive<i64>),
+        memory: &MemoryCharge,
+    ) -> Result<Option<Found>, QueryError> {
+        let ObjectFilter { clusters, kinds, namespaces, names, uids } = filter.clone();
+        // A lookup by uid reads a few pages.
+        let Some(distribution) = self.others().filter(|_| uids.is_empty()) else { return Ok(None) };
+        let table = if kind == RecordKind::Events { kubernetes::events() } else { kubernetes::resources() };
+        let view = self.table_source().view(tenant, table, None).await?;
+        let (start, end, selection) =
+            (*time.start(), *time.end(), Selection { time, ..Selection::default() });
+        let rows: u64 = view.blocks(&selection).map(|block| block.samples).sum();
+        if rows * ROW_SAMPLES < distribution.samples_min {
+            return Ok(None);
+        }
+        // Fails if the list of shards may be outdated.
+        view.shards()?;
+        let (views, slices) =
+            (Views::new(self, [(tenant, view.manifest.version)]), distribution.slices() as u32);
+        let task =
+            HistoryTask { kind: kind.into(), views, slices, start, end, clusters, kinds, namespaces, names };
+        match self.gather_history(task, memory).await {
+            Err(error @ (QueryError::Worker(_) | QueryError::Shard(_))) => {
+                self.works_alone(&error.to_string());
+                Ok(None)
+            }
+            found => found.map(Some),
+        }
+    }
+
+    async fn gather_history(&self, task: HistoryTask, memory: &MemoryCharge) -> Result<Found, QueryError> {
+        let (slices, received) = (task.slices as usize, Arc::new(memory.memory().charge()));
+        let tasks =
+            NetworkCoalesceExec::try_new(Arc::new(FragmentExec::new(Task::History(task))), slices, 1)?;
+        let gather = LogExec::plan(Arc::new(InSliceOrder { slices, received }), vec![Arc::new(tasks)]);
+        let shared = self.distributed(gather).await?;
+        let answer = shared.plan.execute(0, shared.context).map_err(QueryError::of_network)?;
+        let mut batches = answer.map_err(QueryError::of_network);
+        let mut found = Found::default();
+        while let Some(batch) = batches.try_next().await? {
+            for part in parts(&batch)? {
+                let Part::Block(json) = part else { return Err(unexpected()) };
+                memory.grow(2 * json.len())?;
+                let (versions, events): Found =
+                    serde_json::from_slice(&json).map_err(|e| QueryError::Worker(e.to_string()))?;
+                found.0.extend(versions);
+                found.1.extend(events);
+            }
+        }
+        Ok(found)
+    }
+}
+
+/// Runs all tasks at once, and returns their results one after the other.
+struct InSliceOrder {
+    slices: usize,
+    received: Arc<MemoryCharge>,
+}
+
+impl LogOperator for InSliceOrder {
+    fn name(&self) -> &'static str {
+        "HistoryGatherExec"
+    }
+
+    fn schema(&self) -> SchemaRef {
+        schema()
+    }
+
+    fn run(self: Arc<Self>, _: usize, inputs: Inputs, context: Arc<TaskContext>) -> Batches {
+        let slices = self.slices;
+        let answer = move |slice| {
+            let (tasks, received) =
+                (inputs.first().map(|t| t.execute(slice, context.clone())), self.received.clone());
+            async move {
+                let answer = tasks.ok_or_else(unexpected)?.map_err(QueryError::of_network)?;
+                let done = charged_answer_of(answer, &received).await?;
+                Ok::<_, QueryError>(stream::iter(done.results).map(row))
+            }
+        };
+        stream::iter(0..slices).map(answer).buffered(slices).try_flatten().boxed()
+    }
+}
+
+impl fmt::Display for InSliceOrder {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "slices={}", self.slices)
+    }
+}
+
+impl HistoryTask {
+    /// Reads one slice.
+    pub(super) async fn answer(
+        &self,
+        querier: &Querier,
+        index: usize,
+        results: &mpsc::Sender<Part>,
+    ) -> Result<Report, QueryError> {
+        let Self { kind, views, slices, start, end, clusters, kinds, namespaces, names } = self.clone();
+        let kind = RecordKind::try_from(kind).map_err(|e| QueryError::Worker(e.to_string()))?;
+        let (tenant, manifest, shards) = views.decoded()?.remove(0);
+        let slice = Slice { manifest, shards, index, count: slices as usize };
+        let filter = ObjectFilter { clusters, kinds, namespaces, names, uids: Vec::new() };
+        let (source, memory) = (querier.table_source(), views.memory(querier)?.charge());
+        let read = read_history(&source, &tenant, &memory, async |history| {
+            Ok(match kind {
+                RecordKind::State => (history.state_slice(&filter, end, &slice).await?, Vec::new()),
+                RecordKind::Versions => {
+                    (history.versions_slice(&filter, start..=end, &slice).await?, Vec::new())
+                }
+                RecordKind::Events => (Vec::new(), history.events_slice(&filter, start..=end, &slice).await?),
+            })
+        });
+        let (versions, events): Found = Box::pin(read).await?;
+        for from in (0..versions.len().max(events.len())).step_by(MESSAGE_RECORDS) {
+            let part = |all: usize| from.min(all)..(from + MESSAGE_RECORDS).min(all);
+            let json = serde_json::to_vec(&(&versions[part(versions.len())], &events[part(events.len())]))
+                .map_err(|e| QueryError::Internal(e.to_string()))?;
+            results.send(Part::Block(json)).await.map_err(|_| QueryError::Cancelled)?;
+        }
+        Ok(Report::default())
+    }
+}
