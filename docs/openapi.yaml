@@ -26,6 +26,7 @@ paths:
           application/x-protobuf: {}
       responses:
         '204': {$ref: '#/components/responses/Done'}
+        '202': {description: 'Samples of an HA replica that is not elected were dropped, and the rest stored'}
         '400': {description: 'Malformed request, or some series were rejected and the rest stored'}
         '413': {$ref: '#/components/responses/TooLarge'}
         '415': {description: Unsupported content type or encoding}
@@ -40,6 +41,7 @@ paths:
         content:
           application/x-protobuf: {}
       responses:
+        '202': {description: 'Samples of an HA replica that is not elected were dropped, and the rest stored'}
         '204': {$ref: '#/components/responses/Done'}
         '400': {description: 'Malformed request, or some series were rejected and the rest stored'}
         '413': {$ref: '#/components/responses/TooLarge'}
@@ -1700,6 +1702,13 @@ paths:
     get:
       tags: [Status]
       summary: The caller's name, tenants and permissions
+      responses:
+        '200': {$ref: '#/components/responses/Data'}
+        default: {$ref: '#/components/responses/Error'}
+  /api/v1/ha_tracker:
+    get:
+      tags: [Status]
+      summary: The elected replica of each of the tenant's Prometheus HA pairs. See ha-pairs.md
       responses:
         '200': {$ref: '#/components/responses/Data'}
         default: {$ref: '#/components/responses/Error'}

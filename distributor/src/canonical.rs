@@ -1,13 +1,16 @@
 //! Converts a client's label pairs to the canonical encoding, once per new label set.
 //!
 //! All label validation happens here. As in Prometheus, labels with an empty value are dropped and pairs are sorted. A
-//! missing metric name and empty or duplicate label names are rejected.
+//! missing metric name and empty or duplicate label names are rejected. The replica label of an HA pair is removed.
 
 use sextant_model::METRIC_NAME;
 use sextant_proto::TenantLimits;
 use xxhash_rust::xxh3::{Xxh3, xxh3_64};
 
-use crate::wire::{put_varint, varint};
+use crate::{
+    ha,
+    wire::{put_varint, varint},
+};
 
 /// Series in error messages are truncated to this many bytes.
 const SHOWN_BYTES_MAX: usize = 512;
@@ -71,6 +74,9 @@ pub(crate) fn canonicalise(
     let text = |b: &[u8]| shortened(&String::from_utf8_lossy(b)).into_owned();
     if let Some(pair) = pairs.windows(2).find(|p| p[0].0 == p[1].0) {
         return Err(LabelRefusal::Duplicate(text(pair[0].0)));
+    }
+    if ha::origin_of(pairs, limits).is_some() {
+        pairs.retain(|(name, _)| *name != limits.ha_replica_label.as_bytes());
     }
     let over = |size: usize, limit: usize| limit > 0 && size > limit;
     let (mut count, mut named) = (0, false);

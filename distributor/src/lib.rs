@@ -3,7 +3,7 @@
 //! A remote write request passes through these modules: `snappy` decompresses it, `remote_write` (`v1`, `v2`) parses it
 //! into `rows` using the series `identity` cache, `resolve` validates new labels (`canonical`), `batch` builds batches,
 //! `send` appends them, and `outcome` records refs and summarizes the result. `decoded` is the entry point for other
-//! protocols, and `otlp` is the OpenTelemetry receiver. Log lines take a separate path, `logs`, and so do the rows of
+//! protocols, `otlp` is the OpenTelemetry receiver, and `ha` deduplicates HA pairs. Log lines take a separate path, `logs`, and so do the rows of
 //! tables, `table`, which the trace receivers (`traces`) use.
 //!
 //! **Architecture Invariant:** the distributor is stateless. Its series data is only a cache, and a request is
@@ -17,6 +17,7 @@ mod canonical;
 mod config;
 mod decoded;
 mod error;
+mod ha;
 mod identity;
 mod kubernetes;
 mod limits_watcher;
@@ -46,6 +47,7 @@ mod workspace;
 
 pub use config::DistributorConfig;
 pub use error::RequestError;
+pub use ha::{HA_PREFIX, serve_ha_status};
 pub use limits_watcher::{LimitsFileError, LimitsFileMetrics, LimitsWatcher};
 pub use logs::{LogAnswer, SyslogHandle, SyslogOptions, SyslogService, reject_options};
 pub use metrics::DistributorMetrics;

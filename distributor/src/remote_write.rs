@@ -128,17 +128,18 @@ impl Distributor {
         let result = async { self.write_body(tenant, version.clone()?, &body).await }.await;
         let is_v2 = version == Ok(Version::V2);
         match self.counted(tenant, result) {
-            Ok(summary) => answer(is_v2, &summary),
+            Ok((summary, duplicates)) => answer(is_v2, &summary, duplicates),
             Err(e) => failure(is_v2, &e),
         }
     }
 
+    /// Also returns the samples, histograms and exemplars that were duplicates from an HA replica.
     async fn write_body(
         &self,
         tenant: &TenantId,
         version: Version,
         body: &[u8],
-    ) -> Result<WriteSummary, WriteError> {
+    ) -> Result<(WriteSummary, [u64; 3]), WriteError> {
         let mut sender = Sender::new(self, tenant);
         self.confirm_layout().await?;
         let (checked, _budget) = self.memory().admit(|budget| sender.check(version, body, budget)).await?;
@@ -156,7 +157,8 @@ impl Distributor {
             sender.send(&mut workspace, None, id).await?;
         }
         self.give_workspace(workspace);
-        sender.finish()
+        let duplicates = sender.duplicates;
+        Ok((sender.finish()?, duplicates))
     }
 }
 
@@ -229,24 +231,33 @@ fn failure(is_v2: bool, e: &WriteError) -> RemoteWriteAnswer {
         headers.push(("Retry-After", s.to_string()));
     }
     if is_v2 {
-        headers.extend(written(&WriteSummary::default()));
+        headers.extend(written(&WriteSummary::default(), [0; 3]));
     }
     RemoteWriteAnswer { status: e.class.http(), headers, body: format!("{}\n", e.reason) }
 }
 
-/// The response headers with written counts, which only 2.0 clients expect.
-fn written(summary: &WriteSummary) -> [(&'static str, String); 3] {
+/// The response headers with written counts, which only 2.0 clients expect. Duplicates count as written, since Prometheus
+/// reports a request with none as failed.
+fn written(
+    summary: &WriteSummary,
+    [samples, histograms, exemplars]: [u64; 3],
+) -> [(&'static str, String); 3] {
     [
-        ("X-Prometheus-Remote-Write-Samples-Written", summary.samples.to_string()),
-        ("X-Prometheus-Remote-Write-Histograms-Written", summary.histograms.to_string()),
-        ("X-Prometheus-Remote-Write-Exemplars-Written", summary.exemplars.to_string()),
+        ("X-Prometheus-Remote-Write-Samples-Written", (summary.samples + samples).to_string()),
+        ("X-Prometheus-Remote-Write-Histograms-Written", (summary.histograms + histograms).to_string()),
+        ("X-Prometheus-Remote-Write-Exemplars-Written", (summary.exemplars + exemplars).to_string()),
     ]
 }
 
-fn answer(is_v2: bool, summary: &WriteSummary) -> RemoteWriteAnswer {
+fn answer(is_v2: bool, summary: &WriteSummary, duplicates: [u64; 3]) -> RemoteWriteAnswer {
     let mut headers = Vec::with_capacity(5);
     if is_v2 {
-        headers.extend(written(summary));
+        headers.extend(written(summary, duplicates));
+    }
+    if summary.refused.is_empty() && duplicates != [0; 3] {
+        headers.push(("Content-Type", "text/plain; charset=utf-8".to_owned()));
+        let body = "samples of an HA replica that is not elected were dropped as duplicates\n".to_owned();
+        return RemoteWriteAnswer { status: 202, headers, body };
     }
     if summary.refused.is_empty() {
         return RemoteWriteAnswer { status: 204, headers, body: String::new() };

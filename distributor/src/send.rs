@@ -47,6 +47,10 @@ pub(crate) struct Sender<'a> {
     pub tenant: &'a TenantId,
     pub state: Arc<TenantState>,
     pub limits: Arc<TenantLimits>,
+    /// Samples, histograms and exemplars of HA replicas that are not elected.
+    pub duplicates: [u64; 3],
+    /// Items that count against the rate limit once it is known that they are no duplicates.
+    pub uncharged: u64,
     summary: WriteSummary,
     has_begun: bool,
     /// Set if an item does not fit a WAL entry. It is reported after the rest is stored.
@@ -62,12 +66,15 @@ struct Pending {
 
 impl<'a> Sender<'a> {
     pub(crate) fn new(distributor: &'a Distributor, tenant: &'a TenantId) -> Self {
-        let (state, limits) = (distributor.tenant(tenant), distributor.limits_of(tenant));
+        let limits = distributor.limits_of(tenant);
+        let state = distributor.tenant_under(tenant, &limits);
         Self {
             distributor,
             tenant,
             state,
             limits,
+            duplicates: [0; 3],
+            uncharged: 0,
             summary: WriteSummary::default(),
             has_begun: false,
             too_large: None,
@@ -75,7 +82,15 @@ impl<'a> Sender<'a> {
     }
 
     /// Charges the whole request to the tenant's rate limit.
-    pub(crate) fn take_rate(&self, items: u64) -> Result<(), WriteError> {
+    pub(crate) fn take_rate(&mut self, items: u64) -> Result<(), WriteError> {
+        if self.state.ha.is_some() {
+            self.uncharged = items;
+            return Ok(());
+        }
+        self.charge(items)
+    }
+
+    pub(crate) fn charge(&self, items: u64) -> Result<(), WriteError> {
         let taken = self.state.rate.lock().take(items, &self.limits, self.distributor.now_ms());
         if taken.is_err() {
             self.distributor
@@ -90,8 +105,11 @@ impl<'a> Sender<'a> {
         &mut self,
         workspace: &mut Workspace,
         decoded: Option<&WriteRequest>,
-        write_id: u128,
+        mut write_id: u128,
     ) -> Result<(), WriteError> {
+        if let Some(ha) = &self.state.clone().ha {
+            write_id = Box::pin(self.deduplicate(ha, workspace, decoded, write_id)).await?;
+        }
         let (d, tenant, limits) = (self.distributor, self.tenant, &*self.limits.clone());
         let now_ms = d.now_ms();
         d.resolve_misses(tenant, &self.state, workspace, decoded, limits);

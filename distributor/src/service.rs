@@ -17,8 +17,15 @@ use sextant_proto::{
 };
 
 use crate::{
-    config::DistributorConfig, identity::SeriesCache, memory::IngestMemory, metadata::MetadataMemory,
-    metrics::DistributorMetrics, rate::TokenBucket, usage::TenantUsage, workspace::Workspace,
+    config::DistributorConfig,
+    ha::{HaState, Tracker},
+    identity::SeriesCache,
+    memory::IngestMemory,
+    metadata::MetadataMemory,
+    metrics::DistributorMetrics,
+    rate::TokenBucket,
+    usage::TenantUsage,
+    workspace::Workspace,
 };
 
 /// Buffers larger than this are not kept for the next request.
@@ -37,6 +44,8 @@ const EVICT_EVERY_MS: i64 = 300_000;
 pub(crate) struct TenantState {
     pub cache: SeriesCache,
     pub metadata: MetadataMemory,
+    /// Set if the tenant deduplicates. The cached series depend on it.
+    pub ha: Option<HaState>,
     pub rate: Mutex<TokenBucket>,
     pub log_rate: Mutex<TokenBucket>,
     /// By table name.
@@ -59,6 +68,7 @@ pub struct Distributor {
     usage: TenantUsage,
     memory: IngestMemory,
     clock: Clock,
+    pub(crate) tracker: Tracker,
     pub(crate) arrivals: Arc<crate::logs::Arrivals>,
     joined_logged_ms: AtomicI64,
     evicted_ms: AtomicI64,
@@ -89,10 +99,17 @@ impl Distributor {
             usage: TenantUsage::default(),
             memory: IngestMemory::new(memory::pool(MemoryUse::Ingest).clone()),
             clock: Arc::new(system_clock),
+            tracker: Tracker::in_memory(),
             arrivals: Arc::default(),
             joined_logged_ms: AtomicI64::new(i64::MIN),
             evicted_ms: AtomicI64::new(i64::MIN),
         }
+    }
+
+    /// Shares the elections of HA pairs through a store that covers [`crate::HA_PREFIX`]. Without one, they are kept in memory.
+    #[must_use]
+    pub fn with_elections(self, store: sextant_kv::Store) -> Self {
+        Self { tracker: Tracker::new(store), ..self }
     }
 
     /// Replaces the clock, for tests.
@@ -183,6 +200,19 @@ impl Distributor {
         }
         let state = tenants.entry(tenant.clone()).or_default().clone();
         state.used_ms.store(now_ms, Relaxed);
+        state
+    }
+
+    /// Returns a tenant's state for writing samples under `limits`. It is replaced if they change which labels are stored; requests in
+    /// flight keep the old one.
+    pub(crate) fn tenant_under(&self, tenant: &TenantId, limits: &TenantLimits) -> Arc<TenantState> {
+        let state = self.tenant(tenant);
+        if HaState::is_current(state.ha.as_ref(), limits) {
+            return state;
+        }
+        let (ha, used_ms) = (HaState::new(limits), self.now_ms().into());
+        let state = Arc::new(TenantState { ha, used_ms, ..TenantState::default() });
+        self.tenants.write().insert(tenant.clone(), state.clone());
         state
     }
 

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use anyhow::Result;
 use sextant_config::{Key, Kind};
+use sextant_kv::Store;
 use sextant_proto::ShardClient;
 use sextant_server::Process;
 use sextant_storage::{BlockCache, Manifests, TableSource};
@@ -79,11 +80,12 @@ pub async fn start(
     process: &mut Process,
     shards: Arc<dyn ShardClient>,
     manifests: Arc<Manifests>,
+    elections: Store,
 ) -> Result<Arc<Distributor>> {
     let history =
         TableSource { manifests, shards: shards.clone(), cache: BlockCache::new(HISTORY_CACHE_BYTES) };
-    let distributor =
-        Arc::new(Distributor::new(DistributorConfig::default(), process.limits.clone(), shards));
+    let distributor = Distributor::new(DistributorConfig::default(), process.limits.clone(), shards);
+    let distributor = Arc::new(distributor.with_elections(elections));
     let promote_resource_attributes = process.config.list("distributor.otlp_promote_resource_attributes");
     let otlp = OtlpOptions { promote_resource_attributes, ..OtlpOptions::default() };
     routes::mount(process, &distributor, otlp, history).await?;

@@ -21,6 +21,7 @@ pub(crate) enum Reason {
     TooNew,
     RateLimit,
     SeriesLimit,
+    HaClusterLimit,
     StreamLimit,
     MetadataLimit,
     BufferFull,
@@ -30,7 +31,7 @@ pub(crate) enum Reason {
 
 impl Reason {
     /// Each reason with its label value.
-    const ALL: [(Self, &'static str); 12] = [
+    const ALL: [(Self, &'static str); 13] = [
         (Self::Invalid, "invalid"),
         (Self::InvalidLabels, "invalid_labels"),
         (Self::TooLarge, "too_large"),
@@ -38,6 +39,7 @@ impl Reason {
         (Self::TooNew, "too_new"),
         (Self::RateLimit, "rate_limit"),
         (Self::SeriesLimit, "series_limit"),
+        (Self::HaClusterLimit, "ha_cluster_limit"),
         (Self::StreamLimit, "stream_limit"),
         (Self::MetadataLimit, "metadata_limit"),
         (Self::BufferFull, "buffer_full"),
@@ -86,6 +88,9 @@ pub(crate) struct Usage {
     pub rejected_samples: Rejected,
     pub rejected_lines: Rejected,
     pub rejected_requests: Rejected,
+    pub ha_duplicates: u64,
+    pub ha_failovers: u64,
+    pub ha_store_errors: u64,
     tables: BTreeMap<&'static str, TableUsage>,
 }
 
@@ -150,6 +155,14 @@ impl TenantUsage {
         total("received_bytes_total", "Bytes of write requests and syslog data, as sent.", |u| u.bytes);
         total("ingested_samples_total", "Float and histogram samples stored.", |u| u.samples);
         total("ingested_lines_total", "Log lines stored.", |u| u.lines);
+        let mut of_ha = |name: &str, help: &str, value: fn(&Usage) -> u64| {
+            let series = tenants.iter().map(|(tenant, usage)| (tenant, value(usage)));
+            m.add_by(name, help, "tenant", series.filter(|(_, count)| *count > 0));
+        };
+        let help = "Samples and exemplars of HA replicas that are not elected.";
+        of_ha("ha_deduplicated_samples_total", help, |u| u.ha_duplicates);
+        of_ha("ha_failovers_total", "HA replicas that were elected in place of another.", |u| u.ha_failovers);
+        of_ha("ha_store_errors_total", "Failures to read or update HA elections.", |u| u.ha_store_errors);
         let mut by_reason = |name: &str, help: &str, rejected: fn(&Usage) -> Rejected| {
             let series = tenants.iter().flat_map(|&(tenant, usage)| {
                 rejected(usage)

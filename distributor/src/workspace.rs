@@ -95,7 +95,11 @@ impl Workspace {
         })
     }
 
-    fn pairs<'a>(&'a self, row: u32, decoded: Option<&'a WriteRequest>) -> Result<Pairs<'a>, WireError> {
+    pub(crate) fn pairs<'a>(
+        &'a self,
+        row: u32,
+        decoded: Option<&'a WriteRequest>,
+    ) -> Result<Pairs<'a>, WireError> {
         let at = &self.rows.series[row as usize];
         match at.form {
             LabelForm::Fields => pairs_of_fields(slice(&self.raw, at.labels)),

@@ -1,4 +1,4 @@
-//! A small replicated key-value store with transactions and leases. It holds the alerting state (ADR 15).
+//! A small replicated key-value store with transactions and leases. It holds the alerting state (ADR 15), and the elections of HA pairs (ADR 23).
 //!
 //! One [`Machine`] per replica applies commits. Each client keeps a copy of all entries in a [`Store`], reads that copy, and commits
 //! transactions, which fail if what they touch has changed since.

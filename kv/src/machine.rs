@@ -60,7 +60,8 @@ impl Machine {
     pub fn read(&self, read: Read) -> Changes {
         let table = &self.state.read().table;
         let is_reset = !table.knows_changes_since(read.since);
-        let mut rest = table.entries_after(if is_reset { 0 } else { read.after }).peekable();
+        let changed = table.entries_after(if is_reset { 0 } else { read.after });
+        let mut rest = changed.filter(|entry| entry.key.starts_with(&read.prefix)).peekable();
         let (mut entries, mut bytes) = (Vec::new(), 0);
         while let Some(entry) = rest.next_if(|_| bytes < PAGE_BYTES) {
             bytes += entry.encoded_len();

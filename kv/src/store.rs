@@ -63,6 +63,7 @@ pub struct Store(Arc<Inner>);
 
 struct Inner {
     backend: Arc<dyn Backend>,
+    prefix: &'static str,
     table: RwLock<Table>,
     revision: watch::Sender<u64>,
     syncs_begun: AtomicU64,
@@ -77,8 +78,14 @@ fn unexpected() -> KvError {
 impl Store {
     /// The copy is empty until the first [`Self::sync`].
     pub fn new(backend: Arc<dyn Backend>) -> Self {
+        Self::with_prefix(backend, "")
+    }
+
+    /// A client that copies only the keys with this prefix.
+    pub fn with_prefix(backend: Arc<dyn Backend>, prefix: &'static str) -> Self {
         Self(Arc::new(Inner {
             backend,
+            prefix,
             table: RwLock::default(),
             revision: watch::Sender::new(0),
             syncs_begun: AtomicU64::new(0),
@@ -109,9 +116,10 @@ impl Store {
 
     async fn fetch(&self) -> Result<(), KvError> {
         let known = self.view().revision();
-        let (mut read, mut is_whole, mut entries) = (Read { since: known, after: known }, false, Vec::new());
+        let mut read = Read { since: known, after: known, prefix: self.0.prefix.into() };
+        let (mut is_whole, mut entries) = (false, Vec::new());
         let revision = loop {
-            let reply::Kind::Changes(page) = self.call(request::Kind::Read(read)).await? else {
+            let reply::Kind::Changes(page) = self.call(request::Kind::Read(read.clone())).await? else {
                 return Err(unexpected());
             };
             let Changes { revision, is_reset, has_more, entries: more } = page;

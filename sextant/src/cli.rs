@@ -32,6 +32,8 @@ pub enum Invocation {
     Agent(sextant_agent::cli::Action, Box<Config>),
     /// Check, test or backfill rule files.
     Rules(clap::ArgMatches),
+    /// Copy metrics from a remote-read endpoint.
+    Import(clap::ArgMatches),
     /// Send a query or command to a process of a running cluster.
     Operate(Operation),
     /// Read a password from standard input and print its hash.
@@ -89,7 +91,7 @@ fn command() -> Command {
     command = command.subcommand(operate::tenant::command());
     command = command.subcommand(operate::status_command()).subcommand(operate::changes_command());
     command = command.subcommand(operate::shards::command());
-    command = command.subcommand(sextant_rule_tools::command());
+    command = command.subcommand(sextant_rule_tools::command()).subcommand(sextant_import::command());
     let reference = |name, about| Command::new(name).about(about).hide(true);
     command
         .subcommand(
@@ -143,6 +145,9 @@ pub fn parse(
     }
     if role == Some("rules") {
         return Ok(Invocation::Rules(inner.clone()));
+    }
+    if role == Some("import") {
+        return Ok(Invocation::Import(inner.clone()));
     }
     if let Some(operation) = role.and_then(|name| operate::operation(name, inner)) {
         return Ok(Invocation::Operate(operation));

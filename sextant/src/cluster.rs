@@ -268,7 +268,8 @@ impl Cluster {
         );
         let cluster: ClusterService = offer.node.service();
         let cluster = tower::Layer::layer(&allow(&everyone), cluster);
-        let alerting = tower::Layer::layer(&allow(&[Querier, Ruler]), offer.node.alerting_service());
+        let alerting =
+            tower::Layer::layer(&allow(&[Distributor, Querier, Ruler]), offer.node.alerting_service());
         let incoming = Listener::new(bound.socket, tls, Protocol::Grpc).incoming();
         let links = offer.raft.clone();
         server

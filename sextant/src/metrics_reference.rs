@@ -55,6 +55,7 @@ while it is uploaded adds no bytes.
 | `too_new` | samples, lines | `reject_future_samples`, `reject_future_lines` |
 | `rate_limit` | samples, lines, requests | `ingestion_rate`, `log_ingestion_rate` |
 | `series_limit` | samples | `max_active_series` |
+| `ha_cluster_limit` | samples | `ha_max_clusters` |
 | `stream_limit` | lines | `max_streams` |
 | `metadata_limit` | lines | `max_structured_metadata_size`, `max_structured_metadata_entries` |
 | `buffer_full` | lines | syslog messages that arrived over UDP while the buffer was full |

@@ -84,8 +84,12 @@ async fn run(role: Role, config: Config, budget: Budget, is_demo: bool) -> Resul
 
     let (mut distributor, mut agent, mut querier, mut cache) = (None, None, None, None);
     if role.distributes() {
-        distributor =
-            Some(sextant_distributor::start(&mut process, shards.client(), manifests.clone()).await?);
+        let started =
+            sextant_distributor::start(&mut process, shards.client(), manifests.clone(), shards.elections());
+        distributor = Some(started.await?);
+    }
+    if role.distributes() || role.queries() {
+        sextant_distributor::serve_ha_status(&mut process, shards.elections());
     }
     if let (Role::All, Some(sink)) = (role, distributor.clone()) {
         agent = Some(Arc::new(Builtin::open(&process.config, sink).await?));

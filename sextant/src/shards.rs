@@ -5,7 +5,7 @@ use std::{collections::HashSet, sync::Arc};
 use anyhow::{Result, anyhow};
 use sextant_cluster::{AlertingReplica, LocalAlerting};
 use sextant_ingester::Ingester;
-use sextant_kv::Store;
+use sextant_kv::{Backend, Store};
 use sextant_model::TenantId;
 use sextant_proto::{SelectLimits, SelectRequest, ShardClient, ShardStats, metrics::Metrics};
 use sextant_storage::Manifest;
@@ -35,9 +35,18 @@ impl Shards {
 
     /// A new client of the alerting state.
     pub fn alerting(&self) -> Store {
+        Store::new(self.kv_backend())
+    }
+
+    /// A new client of the HA elections, which are stored with the alerting state.
+    pub fn elections(&self) -> Store {
+        Store::with_prefix(self.kv_backend(), sextant_distributor::HA_PREFIX)
+    }
+
+    fn kv_backend(&self) -> Arc<dyn Backend> {
         match self {
-            Self::Here(_, replica) => Store::new(Arc::new(LocalAlerting(replica.clone()))),
-            Self::Cluster(cluster) => Store::new(Arc::new(cluster.alerting())),
+            Self::Here(_, replica) => Arc::new(LocalAlerting(replica.clone())),
+            Self::Cluster(cluster) => Arc::new(cluster.alerting()),
         }
     }
 

@@ -110,3 +110,14 @@ async fn a_full_scope_may_shrink_and_does_not_affect_others() {
     assert!(put("a/more", 1).await.unwrap_err().to_string().contains("max_alerting_state_bytes (1000)"));
     assert_eq!((put("a/k", 1500).await, put("b/k", 500).await), (Ok(()), Ok(())));
 }
+
+#[tokio::test]
+async fn a_client_with_a_prefix_copies_only_its_keys() {
+    let (all, link) = connect(&Arc::default());
+    let part = Store::with_prefix(link, "/p/");
+    write(&all, ["a/k", "/p/1", "/q"].map(|key| (key.to_owned(), Some(vec![1])))).await;
+    part.sync().await.unwrap();
+    write(&part, [("/p/2".into(), Some(vec![2]))]).await;
+    assert_eq!(keys(&part), ["/p/1", "/p/2"]);
+    assert_eq!(part.view().revision(), 4);
+}

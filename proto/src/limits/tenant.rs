@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     LimitDuration, StreamRetention,
-    values::{by_table, byte_rate, bytes, list, rate, weight},
+    values::{by_table, byte_rate, bytes, label_name, list, rate, timeout, weight},
 };
 
 /// Generates the struct, its defaults and its reference documentation from one table. `as` names the function that
@@ -64,6 +64,18 @@ limits! {
     out_of_order_window: LimitDuration = LimitDuration::OFF,
     /// How far in the future a sample's timestamp may be; 0 accepts any.
     reject_future_samples: LimitDuration = LimitDuration::OFF,
+    /// Whether Prometheus HA pairs are deduplicated: of each cluster, only one replica's samples are stored.
+    accept_ha_samples: bool = false,
+    /// The label that names an HA pair.
+    ha_cluster_label: String as "label_name" = "cluster".to_owned(),
+    /// The label that names a replica of an HA pair. It is not stored.
+    ha_replica_label: String as "label_name" = "__replica__".to_owned(),
+    /// HA pairs that wrote within the last 30 minutes.
+    ha_max_clusters: usize = 100,
+    /// How old the recorded time of an elected replica's last write may get while it keeps writing.
+    ha_tracker_update_timeout: LimitDuration as "timeout" = LimitDuration::from_secs(15),
+    /// How long after that recorded time another replica is elected.
+    ha_tracker_failover_timeout: LimitDuration as "timeout" = LimitDuration::from_secs(30),
     /// Size of a write request after decompression, in bytes.
     max_request_bytes: u64 as "bytes" = 64 << 20,
     /// How long samples are kept; 0 keeps them forever.

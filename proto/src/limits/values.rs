@@ -6,6 +6,8 @@ use serde::{Deserialize, Deserializer, de::Error};
 use sextant_config::parse_bytes;
 use sextant_tables::Table;
 
+use super::LimitDuration;
+
 /// A number, or a size with a unit.
 #[derive(Deserialize)]
 #[serde(untagged, expecting = "expected a number of bytes, such as 1000000 or 1GiB")]
@@ -47,6 +49,20 @@ pub(super) fn rate<'de, D: Deserializer<'de>>(d: D) -> Result<Option<f64>, D::Er
 
 pub(super) fn weight<'de, D: Deserializer<'de>>(d: D) -> Result<Option<f64>, D::Error> {
     within(Option::deserialize(d)?, 0.01..=100.0, "expected a number between 0.01 and 100")
+}
+
+pub(super) fn timeout<'de, D: Deserializer<'de>>(d: D) -> Result<Option<LimitDuration>, D::Error> {
+    match Option::deserialize(d)? {
+        Some(LimitDuration::OFF) => Err(Error::custom("expected a duration above 0")),
+        timeout => Ok(timeout),
+    }
+}
+
+pub(super) fn label_name<'de, D: Deserializer<'de>>(d: D) -> Result<Option<String>, D::Error> {
+    match Option::<String>::deserialize(d)? {
+        Some(name) if name.is_empty() => Err(Error::custom("expected a label name")),
+        name => Ok(name),
+    }
 }
 
 /// An empty value is an empty list, and replaces the inherited one.

@@ -1,0 +1,42 @@
+//! `GET /api/v1/ha_tracker`: the elected replica of each of a tenant's clusters.
+
+use axum::{
+    Extension, Json, Router,
+    extract::State,
+    response::{IntoResponse, Response},
+    routing::get,
+};
+use chrono::{DateTime, SecondsFormat, Utc};
+use serde_json::json;
+use sextant_kv::Store;
+use sextant_server::{Process, Tenants, error};
+
+use super::election::{Record, prefix};
+
+/// Adds the route to `process`. `store` must cover [`super::HA_PREFIX`].
+pub fn serve_ha_status(process: &mut Process, store: Store) {
+    process.routes.prometheus.push(Router::new().route("/ha_tracker", get(list)).with_state(store));
+}
+
+async fn list(State(store): State<Store>, Extension(tenants): Extension<Tenants>) -> Response {
+    if let Err(e) = store.sync().await {
+        return error(e.class(), &e.to_string());
+    }
+    let time =
+        |ms| DateTime::from_timestamp_millis(ms).map(|t| t.to_rfc3339_opts(SecondsFormat::Millis, true));
+    let (table, now_ms, mut data) = (store.view(), Utc::now().timestamp_millis(), Vec::new());
+    for tenant in tenants.0.iter() {
+        let prefix = prefix(tenant);
+        for (key, value) in table.scan(&prefix) {
+            let Some(record) = Record::read(value, now_ms) else { continue };
+            data.push(json!({
+                "tenant": tenant.as_str(),
+                "cluster": &key[prefix.len()..],
+                "replica": record.replica,
+                "electedAt": time(record.elected_ms),
+                "lastSeenAt": time(record.seen_ms),
+            }));
+        }
+    }
+    Json(json!({"status": "success", "data": data})).into_response()
+}

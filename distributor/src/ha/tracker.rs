@@ -1,0 +1,145 @@
+//! Runs elections against the shared store. Most requests are decided from the local copy, without a call.
+
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicI64, Ordering::Relaxed},
+    },
+    time::Duration,
+};
+
+use prost::Message;
+use sextant_kv::{KvError, Store, Table, Transaction};
+use sextant_model::TenantId;
+use sextant_proto::{ErrorClass, TenantLimits, WriteError};
+use tokio::{sync::Mutex, time::timeout};
+
+use super::{
+    election::{HA_PREFIX, Need, Plan, Record, Verdict, plan, prefix},
+    origins::Origin,
+};
+use crate::Distributor;
+
+/// How long a request waits for a renewal, which it can do without.
+const RENEWAL_WAIT: Duration = Duration::from_secs(2);
+const ELECTION_WAIT: Duration = Duration::from_secs(10);
+/// Forgotten clusters are deleted this often, with the next commit.
+const SWEEP_EVERY_MS: i64 = 60_000;
+/// Keeps that commit small.
+const SWEPT_MAX: usize = 1000;
+
+/// A distributor's client of the elections.
+pub(crate) struct Tracker {
+    store: Store,
+    /// When the store last failed.
+    failed_ms: AtomicI64,
+    swept_ms: AtomicI64,
+}
+
+impl Tracker {
+    pub(crate) fn new(store: Store) -> Self {
+        Self { store, failed_ms: AtomicI64::new(i64::MIN), swept_ms: AtomicI64::new(i64::MIN) }
+    }
+
+    pub(crate) fn in_memory() -> Self {
+        Self::new(Store::new(Arc::new(sextant_kv::testing::Link::default())))
+    }
+
+    fn sweep(&self, table: &Table, transaction: &mut Transaction, now_ms: i64) {
+        if now_ms.saturating_sub(self.swept_ms.load(Relaxed)) >= SWEEP_EVERY_MS {
+            self.swept_ms.store(now_ms, Relaxed);
+            let forgotten = table.scan(HA_PREFIX).filter(|(_, value)| Record::read(value, now_ms).is_none());
+            forgotten.take(SWEPT_MAX).for_each(|(key, _)| transaction.delete(key));
+        }
+    }
+
+    /// Why a plan cannot be committed now.
+    fn obstacle(&self, plan: &Plan, limits: &TenantLimits, now_ms: i64) -> Option<&'static str> {
+        let failover_ms = limits.ha_tracker_failover_timeout.get_ms().unwrap_or(0);
+        // The elected replica was turned away too, and holds samples that the other one has dropped.
+        if plan.failovers > 0 && now_ms.saturating_sub(self.failed_ms.load(Relaxed)) < failover_ms {
+            return Some(
+                "after an outage, the elected HA replica gets ha_tracker_failover_timeout to return",
+            );
+        }
+        plan.is_full.then_some("the HA clusters of all tenants exceed 16 MiB; lower ha_max_clusters")
+    }
+}
+
+impl Distributor {
+    /// One verdict per origin. If that needs the store and it fails, the client must retry.
+    pub(super) async fn decide(
+        &self,
+        tenant: &TenantId,
+        limits: &TenantLimits,
+        origins: &[Origin],
+        electing: &Mutex<()>,
+    ) -> Result<Vec<Verdict>, WriteError> {
+        let from_copy = || plan(&self.tracker.store.view(), tenant, limits, origins, self.now_ms());
+        let commit = || self.commit_plan(tenant, limits, origins);
+        let cached = from_copy();
+        let outcome = match cached.need {
+            Need::Nothing => return Ok(cached.verdicts),
+            Need::Renewal => timeout(RENEWAL_WAIT, commit()).await,
+            Need::Confirmation => {
+                let elect = async {
+                    let _one = electing.lock().await;
+                    match from_copy() {
+                        Plan { need: Need::Nothing, verdicts, .. } => Ok(Ok(verdicts)),
+                        _ => commit().await,
+                    }
+                };
+                timeout(ELECTION_WAIT, elect).await
+            }
+        };
+        let cause = match outcome {
+            Ok(Ok(decided)) => {
+                return decided.map_err(|reason| WriteError::new(ErrorClass::Unavailable, reason));
+            }
+            Ok(Err(error)) => error.to_string(),
+            Err(_) => "the ingesters did not respond in time".to_owned(),
+        };
+        self.tracker.failed_ms.store(self.now_ms(), Relaxed);
+        self.usage().update(tenant, |usage| usage.ha_store_errors += 1);
+        match from_copy() {
+            Plan { need: Need::Confirmation, .. } => {
+                Err(WriteError::new(ErrorClass::Unavailable, format!("cannot elect an HA replica: {cause}")))
+            }
+            plan => Ok(plan.verdicts),
+        }
+    }
+
+    /// Plans on the current records, and commits. The inner error is an obstacle.
+    async fn commit_plan(
+        &self,
+        tenant: &TenantId,
+        limits: &TenantLimits,
+        origins: &[Origin],
+    ) -> Result<Result<Vec<Verdict>, &'static str>, KvError> {
+        let tracker = &self.tracker;
+        tracker.store.sync().await?;
+        let change = |table: &Table, transaction: &mut Transaction| {
+            let now_ms = self.now_ms();
+            let plan = plan(table, tenant, limits, origins, now_ms);
+            if !plan.writes.is_empty() {
+                tracker.sweep(table, transaction, now_ms);
+            }
+            if let Some(obstacle) = tracker.obstacle(&plan, limits, now_ms) {
+                return Ok::<_, KvError>(Err(obstacle));
+            }
+            if plan.new_clusters > 0 {
+                // No cluster has this key. Writing it makes concurrent additions conflict, so that the limit is exact.
+                transaction.delete(prefix(tenant));
+            }
+            plan.writes.iter().for_each(|(key, record)| transaction.put(key, record.encode_to_vec()));
+            Ok(Ok(plan))
+        };
+        Ok(tracker.store.update(change).await?.map(|plan| {
+            if plan.failovers > 0 {
+                tracing::info!(%tenant, elected = ?plan.writes, "HA failover");
+                self.usage().update(tenant, |usage| usage.ha_failovers += plan.failovers);
+            }
+            plan.verdicts
+        }))
+    }
+}
