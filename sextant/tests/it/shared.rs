@@ -1,6 +1,10 @@
 //! Distributed queries return the same results as a single querier, report the causes of errors, and survive the loss
 //! of a querier. `conformance` runs the PromQL scripts over several queriers.
 
+mod data;
+mod languages;
+mod planning;
+
 use std::fmt::Write;
 
 use sextant_model::{Labels, Sample, TenantId};
@@ -53,7 +57,11 @@ fn range(query: &str) -> PromQuery {
 }
 
 async fn sql(querier: &Querier, statement: &str) -> Result<String, String> {
-    let answer = querier.sql(&[tenant()], statement).await.map_err(|e| e.to_string())?;
+    sql_of(querier, &[tenant()], statement).await
+}
+
+async fn sql_of(querier: &Querier, tenants: &[TenantId], statement: &str) -> Result<String, String> {
+    let answer = querier.sql(tenants, statement).await.map_err(|e| e.to_string())?;
     let mut text = String::new();
     for batch in &answer.batches {
         for row in 0..batch.num_rows() {
@@ -131,13 +139,13 @@ async fn workers_keep_the_memory_limit() {
     // The strings are built below the partial aggregate, which runs on the workers.
     let statement = |n| format!("select job, max(length(repeat(pod, {n}))) from samples group by job");
     assert_eq!(sql(&bounded, &statement(10)).await.unwrap().lines().count(), 3);
-    // The failure of one worker can reach the querier as a broken stream of another. The query then runs there alone.
-    const ATTEMPTS: u64 = 4;
-    for _ in 0..ATTEMPTS {
+    for _ in 0..4 {
         let error = sql(&bounded, &statement(100_000_000)).await.unwrap_err();
         assert!(error.contains("max_query_memory_bytes"), "{error}");
     }
-    assert!(bounded.metrics().unshared_queries() < ATTEMPTS);
+    // These fit once the batches are smaller.
+    assert_eq!(sql(&bounded, &statement(2000)).await.unwrap().lines().count(), 3);
+    assert_eq!(bounded.metrics().unshared_queries(), 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -77,25 +77,36 @@ impl Stack {
 
 /// Starts queriers that serve as each other's workers, and returns the first. They also know of `others`, which may be down.
 pub async fn sharing(n: usize, source: &DataSource, limits: &LimitsHandle, others: &[&str]) -> Querier {
+    all_sharing(n, source, limits, others).await.remove(0)
+}
+
+/// Like [`sharing`], but returns them all.
+pub async fn all_sharing(
+    n: usize,
+    source: &DataSource,
+    limits: &LimitsHandle,
+    others: &[&str],
+) -> Vec<Querier> {
     let mut sockets = Vec::new();
     for _ in 0..n {
         sockets.push(tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap());
     }
     let mut addresses: Vec<String> = sockets.iter().map(|s| s.local_addr().unwrap().to_string()).collect();
     addresses.extend(others.iter().map(|&o| o.to_owned()));
-    let mut first = None;
+    let mut queriers = Vec::new();
     for (socket, own) in sockets.into_iter().zip(addresses.clone()) {
         let all = addresses.clone();
         let workers = Workers { own, addresses: Arc::new(move || all.clone()), connect: plain_connect() };
         let config = QuerierConfig { distribute_samples: 0, ..QuerierConfig::default() };
         let source = DataSource { cache: BlockCache::new(64 << 20), ..source.clone() };
         let querier = Querier::with_workers(source, limits.clone(), config, Some(workers)).unwrap();
+        sextant_querier::postgres::accept_tasks(&querier);
         let service = querier.worker_service();
         let incoming = tonic::transport::server::TcpIncoming::from(socket).with_nodelay(Some(true));
         tokio::spawn(tonic::transport::Server::builder().add_service(service).serve_with_incoming(incoming));
         // Its service holds nothing of it.
         std::mem::forget(querier.clone());
-        first.get_or_insert(querier);
+        queriers.push(querier);
     }
-    first.unwrap()
+    queriers
 }

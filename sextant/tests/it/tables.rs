@@ -5,7 +5,7 @@ mod deletion;
 mod distribution;
 mod faults;
 mod profiles;
-mod rows;
+pub mod rows;
 mod storage;
 mod writes;
 
