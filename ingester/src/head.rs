@@ -40,6 +40,7 @@ mod histograms;
 mod history;
 mod known;
 mod lifecycle;
+mod listing;
 mod logs;
 mod matching;
 mod merge;

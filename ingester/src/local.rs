@@ -273,6 +273,25 @@ impl LocalShards for Ingester {
         self.read(shard, move |head| head.series(&request)).await
     }
 
+    async fn first_series(
+        &self,
+        shard: ShardId,
+        request: SelectRequest,
+        limit: usize,
+    ) -> Result<Vec<Labels>, LocalError> {
+        self.read(shard, move |head| head.first_series(&request, limit)).await
+    }
+
+    async fn first_label_values(
+        &self,
+        shard: ShardId,
+        request: SelectRequest,
+        label: Option<String>,
+        limit: usize,
+    ) -> Result<Vec<String>, LocalError> {
+        self.read(shard, move |head| head.first_label_values(&request, label.as_deref(), limit)).await
+    }
+
     async fn label_values(
         &self,
         shard: ShardId,
@@ -389,6 +408,25 @@ impl ShardClient for Ingester {
 
     async fn series(&self, shard: ShardId, request: SelectRequest) -> Result<Vec<Labels>, ShardError> {
         LocalShards::series(self, shard, request).await.map_err(alone)
+    }
+
+    async fn first_series(
+        &self,
+        shard: ShardId,
+        request: SelectRequest,
+        limit: usize,
+    ) -> Result<Vec<Labels>, ShardError> {
+        LocalShards::first_series(self, shard, request, limit).await.map_err(alone)
+    }
+
+    async fn first_label_values(
+        &self,
+        shard: ShardId,
+        request: SelectRequest,
+        label: Option<String>,
+        limit: usize,
+    ) -> Result<Vec<String>, ShardError> {
+        LocalShards::first_label_values(self, shard, request, label, limit).await.map_err(alone)
     }
 
     async fn label_values(

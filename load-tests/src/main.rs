@@ -28,6 +28,8 @@ enum Command {
     Generate(metrics::GenerateArgs),
     /// Replay the stream to servers, run queries, and print one table.
     Metrics(Box<metrics::RunArgs>),
+    /// Compare queries over a month and a year, and label and series lookups, with VictoriaMetrics.
+    LongRange(Box<metrics::long_range::Args>),
     /// Compare the CPU time of SQL aggregations between two builds.
     Sql(Box<metrics::sql::Args>),
     /// Fill a sextant's head without flushing and report the memory per series.
@@ -55,6 +57,7 @@ fn main() -> Result<()> {
     match Command::parse() {
         Command::Generate(args) => metrics::generate(&args),
         Command::Metrics(args) => metrics::run(&args),
+        Command::LongRange(args) => metrics::long_range::run(&args),
         Command::Sql(args) => metrics::sql::run(&args),
         Command::HeadMemory(args) => metrics::head_memory::run(&args),
         Command::ActiveTenants(args) => metrics::active_tenants::run(&args),

@@ -4,6 +4,7 @@ pub mod active_tenants;
 pub mod cost;
 mod generator;
 pub mod head_memory;
+pub mod long_range;
 mod queries;
 mod replay;
 mod report;

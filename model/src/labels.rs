@@ -164,8 +164,40 @@ fn check(bytes: &[u8]) -> Result<(), LabelError> {
 impl Ord for Labels {
     /// Prometheus' order: pair by pair, name then value; a prefix comes first.
     fn cmp(&self, other: &Self) -> Ordering {
-        self.iter().cmp(other.iter())
+        compare_labels(&self.0, &other.0)
     }
+}
+
+/// Compares two label sets in the canonical encoding, in the order of [`Labels`].
+pub fn compare_labels(a: &[u8], b: &[u8]) -> Ordering {
+    // Neighbors share most of their bytes, so find the first difference and then the string that holds it.
+    let words = a.as_chunks::<8>().0.iter().zip(b.as_chunks::<8>().0);
+    let mut same = 8 * words.take_while(|(a, b)| a == b).count();
+    same += a[same..].iter().zip(&b[same..]).take_while(|(a, b)| a == b).count();
+    if same == a.len().min(b.len()) {
+        return a.len().cmp(&b.len());
+    }
+    let mut at = 0;
+    loop {
+        let text = string_at(a, at);
+        if text.end > same {
+            return a[text].cmp(&b[string_at(b, at)]);
+        }
+        at = text.end;
+    }
+}
+
+/// The bytes of the length-prefixed string at `at`, cut off at the end of `bytes`.
+fn string_at(bytes: &[u8], mut at: usize) -> std::ops::Range<usize> {
+    let mut len = 0;
+    for (shift, &byte) in (0..35).step_by(7).zip(&bytes[at..]) {
+        len |= usize::from(byte & 0x7f) << shift;
+        at += 1;
+        if byte < 0x80 {
+            break;
+        }
+    }
+    at..at.saturating_add(len).min(bytes.len())
 }
 
 impl PartialOrd for Labels {

@@ -21,7 +21,7 @@ pub use histogram::{
     MAX_LIST_LENGTH, NanInfo, ResetHint, Side, Span, almost_equal, bucket_bound, bucket_fraction,
     bucket_quantile, counts_to_deltas, deltas_to_counts, is_exponential_schema, kahan_inc,
 };
-pub use labels::{LabelError, LabelIter, Labels, LabelsBuilder, METRIC_NAME, SeriesId};
+pub use labels::{LabelError, LabelIter, Labels, LabelsBuilder, METRIC_NAME, SeriesId, compare_labels};
 pub use logs::{
     Beside, Holds, LineFilter, LinePart, PartsReader, Share, SoughtInLines, ToldBy, may_have_date,
     notations_of_time,

@@ -496,6 +496,29 @@ pub trait ShardClient: Send + Sync + 'static {
     /// The labels of matching series that have a sample in the range, unordered.
     async fn series(&self, shard: ShardId, request: SelectRequest) -> Result<Vec<Labels>, ShardError>;
 
+    /// Like [`Self::series`], but may leave out all except the `limit` smallest.
+    async fn first_series(
+        &self,
+        shard: ShardId,
+        request: SelectRequest,
+        limit: usize,
+    ) -> Result<Vec<Labels>, ShardError> {
+        let _ = limit;
+        self.series(shard, request).await
+    }
+
+    /// Like [`Self::label_values`], but may leave out all except the `limit` smallest.
+    async fn first_label_values(
+        &self,
+        shard: ShardId,
+        request: SelectRequest,
+        label: Option<String>,
+        limit: usize,
+    ) -> Result<Vec<String>, ShardError> {
+        let _ = limit;
+        self.label_values(shard, request, label).await
+    }
+
     /// The distinct values of a label (`Some(name)`) or the distinct label names (`None`) over matching series.
     async fn label_values(
         &self,

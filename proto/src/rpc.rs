@@ -85,7 +85,9 @@ pub(crate) enum Method {
     Select,
     Find,
     Series,
+    FirstSeries,
     LabelValues,
+    FirstLabelValues,
     Exemplars,
     Metadata,
     Stats,
@@ -103,14 +105,16 @@ pub(crate) enum Method {
 }
 
 impl Method {
-    pub(crate) const ALL: [Self; 21] = [
+    pub(crate) const ALL: [Self; 23] = [
         Self::Append,
         Self::Delete,
         Self::Layout,
         Self::Select,
         Self::Find,
         Self::Series,
+        Self::FirstSeries,
         Self::LabelValues,
+        Self::FirstLabelValues,
         Self::Exemplars,
         Self::Metadata,
         Self::Stats,
@@ -136,7 +140,9 @@ impl Method {
             Self::Select => ("/sextant.v1.Shards/Select", "select"),
             Self::Find => ("/sextant.v1.Shards/Find", "find"),
             Self::Series => ("/sextant.v1.Shards/Series", "series"),
+            Self::FirstSeries => ("/sextant.v1.Shards/FirstSeries", "first_series"),
             Self::LabelValues => ("/sextant.v1.Shards/LabelValues", "label_values"),
+            Self::FirstLabelValues => ("/sextant.v1.Shards/FirstLabelValues", "first_label_values"),
             Self::Exemplars => ("/sextant.v1.Shards/Exemplars", "exemplars"),
             Self::Metadata => ("/sextant.v1.Shards/Metadata", "metadata"),
             Self::Stats => ("/sextant.v1.Shards/Stats", "stats"),

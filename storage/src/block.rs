@@ -4,7 +4,10 @@ pub(crate) mod cache;
 pub(crate) mod checksums;
 pub(crate) mod fetch;
 mod footer;
+pub(crate) mod memory;
 pub mod names;
+pub(crate) mod pieces;
+mod pinned;
 pub(crate) mod stats;
 
 pub use cache::{BlockCache, BlockCacheSnapshot, DiskCache};
@@ -12,4 +15,5 @@ pub(crate) use cache::{CacheKey, Keep};
 pub use checksums::Checksums;
 pub(crate) use fetch::Objects;
 pub(crate) use footer::{footer, footer_with};
+pub use memory::ReadMemory;
 pub use stats::{BlockSelect, ReadStats, ReadStatsSnapshot, SelectHints};

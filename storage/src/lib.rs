@@ -46,8 +46,8 @@ mod usage;
 mod varint;
 
 pub use block::{
-    BlockCache, BlockCacheSnapshot, BlockSelect, Checksums, DiskCache, ReadStats, ReadStatsSnapshot,
-    SelectHints, names,
+    BlockCache, BlockCacheSnapshot, BlockSelect, Checksums, DiskCache, ReadMemory, ReadStats,
+    ReadStatsSnapshot, SelectHints, names,
 };
 pub use compaction::{
     CleanOutcome, Compaction, CompactionJob, CompactionOptions, JobKind, JobOutcome, MergeOptions, apply_job,

@@ -94,15 +94,19 @@ pub fn merge_series_sets(sets: Vec<(u64, SeriesSet)>) -> SeriesSet {
             }
         }
         if let [(set, at)] = same[..] {
-            append(&mut out, labels, Part::of(&sets[set], at));
+            append(&mut out, labels, &[Part::of(&sets[set], at)]);
             continue;
         }
         // The heap yields equal labels in set order, which is priority order.
         parts.clear();
         parts.extend(same.iter().map(|&(set, at)| Part::of(&sets[set], at)));
+        if let Some(by_time) = disjoint(&parts) {
+            append(&mut out, labels, &by_time);
+            continue;
+        }
         buf.clear();
         merge_parts(&parts, &mut buf);
-        append(&mut out, labels, Part { t: &buf.t, v: &buf.v, start: &buf.start, h: &buf.h });
+        append(&mut out, labels, &[Part { t: &buf.t, v: &buf.v, start: &buf.start, h: &buf.h }]);
     }
     out
 }
@@ -135,32 +139,40 @@ impl PartialEq for Head<'_> {
 
 impl Eq for Head<'_> {}
 
-fn append(out: &mut SeriesSet, labels: &Labels, p: Part<'_>) {
-    let before = out.t.len();
+/// Appends a series that consists of `parts`, which follow each other in time.
+fn append(out: &mut SeriesSet, labels: &Labels, parts: &[Part<'_>]) {
     out.labels.push(labels.clone());
-    out.t.extend_from_slice(p.t);
-    out.v.extend_from_slice(p.v);
-    if !p.start.is_empty() {
-        out.start.resize(before, NO_START);
-        out.start.extend_from_slice(p.start);
-    } else if !out.start.is_empty() {
-        out.start.resize(out.t.len(), NO_START);
+    for p in parts {
+        let before = out.t.len();
+        out.t.extend_from_slice(p.t);
+        out.v.extend_from_slice(p.v);
+        if !p.start.is_empty() {
+            out.start.resize(before, NO_START);
+            out.start.extend_from_slice(p.start);
+        } else if !out.start.is_empty() {
+            out.start.resize(out.t.len(), NO_START);
+        }
+        if !p.h.is_empty() {
+            out.h_offsets.resize(out.labels.len(), out.h.len() as u32);
+            out.h.extend_from_slice(p.h);
+        }
     }
     out.offsets.push(out.t.len() as u32);
-    if !p.h.is_empty() {
-        out.h_offsets.resize(out.labels.len(), out.h.len() as u32);
-        out.h.extend_from_slice(p.h);
-    }
     if !out.h_offsets.is_empty() {
         out.h_offsets.push(out.h.len() as u32);
     }
 }
 
+/// The parts in time order, unless they overlap.
+fn disjoint<'a>(parts: &[Part<'a>]) -> Option<Vec<Part<'a>>> {
+    let mut by_time: Vec<Part<'a>> = parts.iter().filter(|p| !p.is_empty()).copied().collect();
+    by_time.sort_by_key(Part::first);
+    by_time.windows(2).all(|p| p[0].last() < p[1].first()).then_some(by_time)
+}
+
 /// Merges the parts of one series, given in ascending priority, into an empty buffer.
 pub(crate) fn merge_parts(parts: &[Part<'_>], out: &mut SeriesBuf) {
-    let mut by_time: Vec<&Part<'_>> = parts.iter().filter(|p| !p.is_empty()).collect();
-    by_time.sort_by_key(|p| p.first());
-    if by_time.windows(2).all(|p| p[0].last() < p[1].first()) {
+    if let Some(by_time) = disjoint(parts) {
         for p in by_time {
             put_floats(out, p.t, p.v, p.start);
             out.h.extend_from_slice(p.h);

@@ -190,12 +190,18 @@ impl Postings {
         }
     }
 
-    /// Whether any of a term's series is in a set.
-    pub(crate) fn intersects(&self, term: TermId, set: &RoaringBitmap) -> bool {
+    /// Whether any of a term's series is in `set` and passes `test`.
+    pub(crate) fn any(
+        &self,
+        term: TermId,
+        set: &RoaringBitmap,
+        mut test: impl FnMut(SeriesRef) -> bool,
+    ) -> bool {
         match &self.terms[term as usize].refs {
-            Refs::Run(r) => set.range_cardinality(r.clone()) > 0,
-            Refs::List(l) => l.iter().any(|&r| set.contains(r)),
-            Refs::Bitmap(b) => !b.is_disjoint(set),
+            Refs::Run(r) => set.range(r.clone()).any(test),
+            Refs::List(l) => l.iter().any(|&r| set.contains(r) && test(r)),
+            Refs::Bitmap(b) if set.len() < b.len() => set.iter().any(|r| b.contains(r) && test(r)),
+            Refs::Bitmap(b) => b.iter().any(|r| set.contains(r) && test(r)),
         }
     }
 }

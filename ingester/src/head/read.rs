@@ -2,7 +2,6 @@
 
 use foldhash::fast::RandomState;
 use hashbrown::HashSet;
-use roaring::RoaringBitmap;
 use sextant_model::{Labels, MetadataTable, MetricMetadata, SeriesBuf, SeriesSet, TenantId};
 use sextant_proto::{
     ExemplarSeries, HeadSelection, LogPart, LogSelect, LogStreamStats, MetadataEntry, SelectLimits,
@@ -22,19 +21,13 @@ use super::{
 type Set<T> = HashSet<T, RandomState>;
 
 impl Head {
-    fn tenant_after(&self, tenant: &TenantId, after: u64) -> Result<Vec<Arc<TenantHead>>, ShardError> {
+    pub(super) fn tenant_after(
+        &self,
+        tenant: &TenantId,
+        after: u64,
+    ) -> Result<Vec<Arc<TenantHead>>, ShardError> {
         let generations = self.after_for(tenant.as_str(), after)?;
         Ok(generations.iter().filter_map(|g| g.tenant(tenant.as_str())).collect())
-    }
-
-    /// For each generation, the matching series that have a sample in the range.
-    fn matching(&self, r: &SelectRequest) -> Result<Vec<(Arc<TenantHead>, RoaringBitmap)>, ShardError> {
-        let heads = self.tenant_after(&r.tenant, r.after)?;
-        let of = |head: Arc<TenantHead>| {
-            let series = head.with_samples(&head.matching(&r.matchers), (r.start, r.end));
-            (head, series)
-        };
-        Ok(heads.into_iter().map(of).collect())
     }
 
     /// The samples of matching series that have one in the range.
@@ -101,30 +94,6 @@ impl Head {
         let key = partition_key(select.tenant.as_str(), Signal::Logs);
         let generations = self.after_for(&key, select.after)?;
         Ok(generations.iter().filter_map(|g| g.tenant(&key)).collect())
-    }
-
-    /// The labels of matching series that have a sample in the range, unordered.
-    pub fn series(&self, r: &SelectRequest) -> Result<Vec<Labels>, ShardError> {
-        let mut found: Set<Labels> = Set::default();
-        for (head, series) in self.matching(r)? {
-            let series: Vec<_> = series.iter().collect();
-            found.extend(head.labels_of(&series).into_iter().map(|(labels, _)| labels));
-            if found.len() > r.limits.series_max {
-                return Err(too_many_series(r.limits));
-            }
-        }
-        Ok(found.into_iter().collect())
-    }
-
-    /// The sorted values of `label` across matching series, or the label names if it is `None`.
-    pub fn label_values(&self, r: &SelectRequest, label: Option<&str>) -> Result<Vec<String>, ShardError> {
-        let mut found: Set<String> = Set::default();
-        for (head, series) in self.matching(r)? {
-            found.extend(head.values_of(&series, label));
-        }
-        let mut found: Vec<String> = found.into_iter().collect();
-        found.sort_unstable();
-        Ok(found)
     }
 
     /// The exemplars of matching series in the range, sorted by labels, then time.

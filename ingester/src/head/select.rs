@@ -3,35 +3,24 @@
 //! Constraint: the read lock is held for [`SLICE`] series at a time and samples are decoded outside it, so writers wait
 //! only microseconds. Series are never removed, so refs stay valid between slices.
 
-use std::{cmp::Ordering, collections::VecDeque, ops::Range, sync::Arc};
+use std::{collections::VecDeque, ops::Range, sync::Arc};
 
 use async_trait::async_trait;
 use roaring::RoaringBitmap;
+pub(crate) use sextant_model::compare_labels;
 use sextant_model::{Labels, Matcher, SeriesBuf, SeriesSet};
 use sextant_proto::{ExemplarSeries, HISTOGRAM_WORK, HeadSelection, SelectLimits, SelectRequest, ShardError};
 
 use super::{
-    bits::text,
     known::Selected,
     matching::{TermScan, combine},
     read::{too_many_samples, too_many_series},
     series::SeriesRef,
-    snapshot::{ReadBuf, Snapshot, has_any_sample, has_samples},
+    snapshot::{ReadBuf, Snapshot},
     tenant::{Rows, TenantHead},
 };
 
 const SLICE: usize = 256;
-
-/// Compares label sets in canonical bytes, in Prometheus order: pair by pair, name then value.
-pub(crate) fn compare_labels(mut a: &[u8], mut b: &[u8]) -> Ordering {
-    while !a.is_empty() && !b.is_empty() {
-        match text(&mut a).cmp(&text(&mut b)) {
-            Ordering::Equal => {}
-            other => return other,
-        }
-    }
-    a.len().cmp(&b.len())
-}
 
 impl TenantHead {
     /// The series that match.
@@ -81,7 +70,7 @@ impl TenantHead {
     }
 
     /// Calls `f` with the rows and a slice of series at a time, until all are visited or `f` returns false.
-    fn in_slices(&self, series: &RoaringBitmap, mut f: impl FnMut(&Rows, &[SeriesRef]) -> bool) {
+    pub(super) fn in_slices(&self, series: &RoaringBitmap, mut f: impl FnMut(&Rows, &[SeriesRef]) -> bool) {
         let mut slice = Vec::with_capacity(SLICE);
         let mut refs = series.iter().peekable();
         while refs.peek().is_some() {
@@ -93,21 +82,6 @@ impl TenantHead {
         }
     }
 
-    /// Filters `series` to those with a sample in the range.
-    pub(crate) fn with_samples(&self, series: &RoaringBitmap, range: (i64, i64)) -> RoaringBitmap {
-        let mut found: Vec<SeriesRef> = Vec::new();
-        let mut buf = Default::default();
-        self.in_slices(series, |rows, slice| {
-            let whole = range.0 <= rows.t_min && rows.t_max <= range.1;
-            found.extend(slice.iter().filter(|&&r| match whole {
-                true => has_any_sample(rows, r, &mut buf),
-                false => has_samples(rows, r, range, &mut buf),
-            }));
-            true
-        });
-        found.into_iter().collect()
-    }
-
     /// The labels of series.
     pub(crate) fn labels_of(&self, series: &[SeriesRef]) -> Vec<(Labels, SeriesRef)> {
         let mut out = Vec::with_capacity(series.len());
@@ -116,23 +90,6 @@ impl TenantHead {
             out.extend(slice.iter().map(|&r| (rows.labels(r), r)));
         }
         out
-    }
-
-    /// The values of `label` across `series`, or the label names if it is `None`.
-    pub(crate) fn values_of(&self, series: &RoaringBitmap, label: Option<&str>) -> Vec<String> {
-        let rows = self.rows.read();
-        let used = |term: &&u32| rows.postings.intersects(**term, series);
-        match label {
-            Some(name) => {
-                let terms = rows.postings.terms(name).iter().filter(used);
-                terms.map(|&t| rows.postings.value(&rows.table, t).to_owned()).collect()
-            }
-            None => {
-                let names = rows.postings.names();
-                let used = names.filter(|n| rows.postings.terms(n).iter().any(|t| used(&t)));
-                used.map(str::to_owned).collect()
-            }
-        }
     }
 
     /// The exemplars of series within the range.

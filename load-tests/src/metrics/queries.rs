@@ -141,7 +141,8 @@ pub fn path(q: &Query, peer: &Peer, end: i64) -> String {
     }
 }
 
-fn digest_of(body: &[u8]) -> Result<(usize, f64)> {
+/// The number of series in a response, and the sum of their values.
+pub fn digest_of(body: &[u8]) -> Result<(usize, f64)> {
     let answer: Value = serde_json::from_slice(body)?;
     let result = answer["data"]["result"].as_array().context("data.result")?;
     let number = |point: &Value| {

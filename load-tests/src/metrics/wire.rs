@@ -53,6 +53,17 @@ pub fn series(out: &mut Vec<u8>, scratch: &mut Vec<u8>, labels: &[u8], v: f64, t
     out.extend_from_slice(scratch);
 }
 
+/// Appends a time series with several float samples.
+pub fn samples(out: &mut Vec<u8>, labels: &[u8], samples: impl Iterator<Item = (f64, i64)>) {
+    let (mut series, mut one) = (labels.to_vec(), Vec::new());
+    for (v, t) in samples {
+        one.clear();
+        sample(&mut one, v, t);
+        bytes_field(&mut series, 2, &one);
+    }
+    bytes_field(out, 1, &series);
+}
+
 /// An integer native histogram with contiguous positive buckets.
 pub struct NativeHistogram {
     /// The resolution: each bucket's upper bound is the previous one times 2^(2^-schema).

@@ -328,6 +328,43 @@ impl ShardClient for RemoteShards {
         self.list(Method::Series, shard, wire::encode_select(&request)).await
     }
 
+    async fn first_series(
+        &self,
+        shard: ShardId,
+        request: SelectRequest,
+        limit: usize,
+    ) -> Result<Vec<Labels>, ShardError> {
+        if limit == usize::MAX {
+            return self.series(shard, request).await;
+        }
+        let body = wire::encode_limit(limit, &wire::encode_select(&request));
+        match self.list(Method::FirstSeries, shard, body).await {
+            Err(ShardError::Unavailable(why)) if why.contains(call::OLDER) => {
+                self.series(shard, request).await
+            }
+            answer => answer,
+        }
+    }
+
+    async fn first_label_values(
+        &self,
+        shard: ShardId,
+        request: SelectRequest,
+        label: Option<String>,
+        limit: usize,
+    ) -> Result<Vec<String>, ShardError> {
+        if limit == usize::MAX {
+            return self.label_values(shard, request, label).await;
+        }
+        let body = wire::encode_limit(limit, &wire::encode_label_values(&request, label.as_deref()));
+        match self.list(Method::FirstLabelValues, shard, body).await {
+            Err(ShardError::Unavailable(why)) if why.contains(call::OLDER) => {
+                self.label_values(shard, request, label).await
+            }
+            answer => answer,
+        }
+    }
+
     async fn label_values(
         &self,
         shard: ShardId,

@@ -139,6 +139,29 @@ pub trait LocalShards: Send + Sync + 'static {
     /// See [`crate::ShardClient::series`].
     async fn series(&self, shard: ShardId, request: SelectRequest) -> Result<Vec<Labels>, LocalError>;
 
+    /// See [`crate::ShardClient::first_series`].
+    async fn first_series(
+        &self,
+        shard: ShardId,
+        request: SelectRequest,
+        limit: usize,
+    ) -> Result<Vec<Labels>, LocalError> {
+        let _ = limit;
+        self.series(shard, request).await
+    }
+
+    /// See [`crate::ShardClient::first_label_values`].
+    async fn first_label_values(
+        &self,
+        shard: ShardId,
+        request: SelectRequest,
+        label: Option<String>,
+        limit: usize,
+    ) -> Result<Vec<String>, LocalError> {
+        let _ = limit;
+        self.label_values(shard, request, label).await
+    }
+
     /// See [`crate::ShardClient::label_values`].
     async fn label_values(
         &self,

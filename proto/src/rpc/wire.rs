@@ -298,6 +298,19 @@ pub(crate) fn decode_label_values(body: &[u8]) -> Result<(SelectRequest, Option<
     Ok((request, label))
 }
 
+/// Puts a limit before a request.
+pub(crate) fn encode_limit(limit: usize, request: &[u8]) -> Bytes {
+    let mut out = Vec::new();
+    put_varint(&mut out, limit as u64);
+    out.extend_from_slice(request);
+    out.into()
+}
+
+pub(crate) fn decode_limit(body: &[u8]) -> Result<(usize, &[u8]), Malformed> {
+    let mut r = Reader(body);
+    Ok((take_bound(&mut r)?, r.0))
+}
+
 pub(crate) fn encode_tenant(tenant: &TenantId, after: u64) -> Bytes {
     let mut out = Vec::new();
     put_text(&mut out, tenant.as_str());

@@ -53,6 +53,10 @@ async fn every_method_comes_back_whole() {
         let values = client.label_values(SHARD, everything(), label.clone()).await.unwrap();
         assert_eq!(values, [format!("{label:?}"), "b".repeat(2 << 20), String::new()]);
     }
+    // This node ignores limits, as it may.
+    assert_eq!(client.first_series(SHARD, everything(), 1).await.unwrap(), set.labels);
+    let values = client.first_label_values(SHARD, everything(), Some("pod".to_owned()), 1).await.unwrap();
+    assert_eq!(values[0], r#"Some("pod")"#);
     assert_eq!(client.exemplars(SHARD, everything()).await.unwrap(), exemplars());
     let metadata = client.metadata(SHARD, tenant(), 8).await.unwrap();
     assert_eq!((&*metadata[0].name, &*metadata[0].metadata.help, metadata.len()), ("up", "8", 1));

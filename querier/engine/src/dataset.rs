@@ -5,6 +5,7 @@
 //! is queried for the data after the position that this manifest version covers, so each row is read exactly once.
 
 mod columns;
+mod lent;
 mod listing;
 mod parts;
 mod scan;
@@ -45,7 +46,7 @@ const SAMPLE_BYTES: usize = 16;
 const ENTRY_BYTES: usize = 64;
 
 /// Number of blocks that a query reads concurrently.
-const BLOCKS_AT_ONCE: usize = 4;
+const BLOCKS_AT_ONCE: usize = 32;
 
 /// Timeout for a shard if partial results are allowed.
 const PARTIAL_PATIENCE: Duration = Duration::from_secs(5);
@@ -264,8 +265,10 @@ impl Dataset {
             },
         );
         let stats = &self.stats;
+        let lent = &self.budget.lent(self.blocks(view, selection.start, selection.end).len());
         let find = |reader: BlockReader, select| async move {
-            Source::block(reader.selection(select, stats).await?, self.slice.as_ref()).charged(charge)
+            let found = reader.selection(select, stats).await?.within(lent.clone());
+            Source::block(found, self.slice.as_ref()).charged(charge)
         };
         let (heads, mut sources) = futures::try_join!(heads, self.in_blocks(view, selection, find))?;
         for head in heads.into_iter().flatten() {

@@ -28,6 +28,7 @@ mod log_plans;
 mod log_reads;
 mod log_scripts;
 mod logs;
+mod long_ranges;
 mod manual;
 mod memory_budget;
 mod metric_writes;

@@ -33,8 +33,10 @@ pub enum CacheKey {
     Opened(BlockId),
     /// A row group of the series table.
     Series(BlockId, u32),
-    /// A row group of the grid table.
-    Grid(BlockId, u32),
+    /// The time spans of the series in a row group.
+    Spans(BlockId, u32),
+    /// A row group of the grid table, keyed by its file offset.
+    Grid(BlockId, u64),
     /// The series that match a set of matchers, keyed by [`matchers_number`].
     Matching(BlockId, u128),
     /// A decompressed page of the sample table, keyed by its file offset.

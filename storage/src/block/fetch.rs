@@ -20,7 +20,9 @@ use sextant_model::TenantId;
 use super::{
     cache::{BlockCache, ChunkKey, Keep},
     checksums::Checksums,
+    memory::ReadMemory,
     names,
+    pinned::Pinned,
     stats::ReadStats,
 };
 use crate::{BlockMeta, CHUNK_BYTES, Result, StorageError, paths};
@@ -35,7 +37,7 @@ const RUN_CHUNKS: u32 = 128;
 /// Maximum runs per read. Above this, the smallest gaps are read too.
 const RUNS: usize = 32;
 /// Maximum concurrent requests per read.
-const REQUESTS: usize = 8;
+pub(super) const REQUESTS: usize = 8;
 /// Maximum concurrent local disk reads.
 const DISK_READS: usize = 16;
 
@@ -46,6 +48,7 @@ pub struct Objects {
     dir: Path,
     meta: Arc<BlockMeta>,
     cache: Arc<BlockCache>,
+    pinned: Option<Arc<Pinned>>,
 }
 
 impl Objects {
@@ -58,7 +61,19 @@ impl Objects {
         cache: Arc<BlockCache>,
     ) -> Self {
         let dir = paths::block(tenant, signal, meta.id);
-        Self { store, dir, meta, cache }
+        Self { store, dir, meta, cache, pinned: None }
+    }
+
+    /// Makes the handle keep the first chunks that it fetches.
+    pub fn pinning(self) -> Self {
+        Self { pinned: Some(Arc::default()), ..self }
+    }
+
+    /// Ends [`Self::pinning`]. The chunks of the objects in `except` stay if `memory` has room.
+    pub fn unpin(&self, except: &[&str], memory: Option<&Arc<dyn ReadMemory>>) {
+        if let Some(pinned) = &self.pinned {
+            pinned.close(|key| except.iter().any(|name| self.key(name, key.chunk) == key), memory);
+        }
     }
 
     /// Returns the block's metadata.
@@ -173,7 +188,8 @@ impl Objects {
         let mut parts: Vec<(u64, Bytes)> = Vec::new();
         let mut missing: Vec<u32> = Vec::new();
         for &chunk in &wanted {
-            match self.cache.chunk(ChunkKey { chunk, ..first }) {
+            let key = ChunkKey { chunk, ..first };
+            match self.cache.chunk(key).or_else(|| self.pinned.as_ref()?.get(key)) {
                 Some(bytes) => parts.push((u64::from(chunk) * CHUNK_BYTES as u64, bytes)),
                 None => missing.push(chunk),
             }
@@ -304,6 +320,7 @@ impl Objects {
                 disk.put(key, own.clone());
             }
             if keep == Keep::Everywhere {
+                self.pinned.iter().for_each(|pinned| pinned.put(key, &own));
                 self.cache.put_chunk(key, own);
             }
         }
@@ -365,7 +382,7 @@ fn drop_contained(parts: &mut Vec<(u64, Bytes)>) {
 }
 
 /// The fetched parts of an object. Parquet readers treat it as the whole object.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct SparseObject {
     size: u64,
     /// Start offset and bytes, sorted by offset.
@@ -373,6 +390,17 @@ pub struct SparseObject {
 }
 
 impl SparseObject {
+    /// Combines several reads of one object.
+    pub fn join(mut reads: Vec<Self>) -> Self {
+        if reads.len() <= 1 {
+            return reads.pop().unwrap_or_default();
+        }
+        let mut parts: Vec<(u64, Bytes)> = reads.iter().flat_map(|read| read.parts.iter().cloned()).collect();
+        parts.sort_unstable_by_key(|(at, b)| (*at, usize::MAX - b.len()));
+        drop_contained(&mut parts);
+        Self { size: reads[0].size, parts: parts.into() }
+    }
+
     /// Returns the bytes of a range, or `None` if they were not fetched.
     pub fn get(&self, range: Range<u64>) -> Option<Bytes> {
         if range.start >= range.end {

@@ -163,6 +163,7 @@ impl<'a> Job<'a> {
             async move {
                 BlockReader::open(c.store.clone(), tenant, meta, &tombstones, cache, &ReadStats::default())
                     .await
+                    .map(BlockReader::unpinned)
             }
         };
         stream::iter(Vec::from(blocks)).then(open).boxed()

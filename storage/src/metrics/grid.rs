@@ -1,6 +1,6 @@
 //! A row group of the grid table in memory: timestamps by target.
 
-use std::sync::Arc;
+use std::{ops::Range, sync::Arc};
 
 use arrow_array::{Array, Int32Array, Int64Array, ListArray, RecordBatch};
 
@@ -13,6 +13,7 @@ use crate::{
         cache::{CacheKey, Keep},
         fetch::Objects,
         names,
+        pieces::{Origin, Reading},
         stats::ReadStats,
     },
 };
@@ -42,25 +43,29 @@ impl GridGroup {
         self.first_target
     }
 
-    /// Returns the group from the cache, or reads it.
+    /// Returns row groups, which are sorted, from `reading`, the cache or the store.
     pub async fn load(
         objects: &Objects,
         opened: &Opened,
-        group: usize,
+        groups: &[usize],
+        mut reading: Reading<'_, Self>,
         stats: &ReadStats,
-    ) -> Result<Arc<Self>> {
-        let key = CacheKey::Grid(objects.meta().id, group as u32);
-        if let Some(known) = objects.cache().parsed::<Self>(&key) {
-            return Ok(known);
-        }
-        let range = row_group_range(&opened.grid, group);
-        let object = objects.ranges(names::GRID, &opened.sums, &[range], Keep::OnDisk, stats).await?;
-        let bad = |e: String| objects.nonsense(names::GRID, e);
-        let batch = decode_group(object, &opened.grid, None, group, None, None).map_err(bad)?;
-        let parsed = Arc::new(Self::of(&batch).ok_or_else(|| bad("unexpected columns".into()))?);
-        let bytes = (parsed.offsets.len() + parsed.times.len()) * 8;
-        objects.cache().put_parsed(key, parsed.clone(), bytes);
-        Ok(parsed)
+    ) -> Result<Vec<Arc<Self>>> {
+        let key = |offset| CacheKey::Grid(objects.meta().id, offset);
+        let ranges: Vec<_> = groups.iter().map(|&group| row_group_range(&opened.grid, group)).collect();
+        let origin = Origin { objects, name: names::GRID, sums: &opened.sums, keep: Keep::OnDisk, stats };
+        reading.fetch(origin, ranges.iter().cloned(), |offset| objects.cache().parsed(&key(offset))).await?;
+        let get = |(&group, range): (&usize, &Range<u64>)| {
+            reading.get(range.start, |object| {
+                let batch = decode_group(object, &opened.grid, None, group, None, None)?;
+                let parsed = Arc::new(Self::of(&batch).ok_or("unexpected columns")?);
+                let bytes = (parsed.offsets.len() + parsed.times.len()) * 8;
+                objects.cache().put_parsed(key(range.start), parsed.clone(), bytes);
+                Ok((parsed, bytes))
+            })
+        };
+        let loaded: Result<_, String> = groups.iter().zip(&ranges).map(get).collect();
+        loaded.map_err(|e| objects.nonsense(names::GRID, e))
     }
 
     fn of(batch: &RecordBatch) -> Option<Self> {

@@ -18,7 +18,7 @@
 mod read;
 mod write;
 
-pub use read::{IndexFooter, LabelEntry, Section, decode_posting, walk};
+pub use read::{IndexFooter, LabelEntry, Section, decode_posting, posting_intersects, walk};
 pub use write::write_index;
 
 use crate::varint::{get as take_varint, put as put_varint};

@@ -2,22 +2,7 @@
 
 use std::cmp::Ordering;
 
-/// Equivalent to `Labels::cmp`, without revalidating UTF-8.
-pub fn compare(a: &[u8], b: &[u8]) -> Ordering {
-    let (mut a, mut b) = (a, b);
-    loop {
-        match (a.is_empty(), b.is_empty()) {
-            (true, true) => return Ordering::Equal,
-            (true, false) => return Ordering::Less,
-            (false, true) => return Ordering::Greater,
-            _ => {}
-        }
-        match take(&mut a).cmp(take(&mut b)) {
-            Ordering::Equal => {}
-            other => return other,
-        }
-    }
-}
+pub use sextant_model::compare_labels as compare;
 
 /// The order of series in a block: metric name, then labels.
 pub fn block_order(a: &[u8], b: &[u8]) -> Ordering {
@@ -64,8 +49,10 @@ mod tests {
             a in proptest::collection::btree_map("[A-Za-z_]{1,2}", "[a-cé]{1,3}", 0..4),
             b in proptest::collection::btree_map("[A-Za-z_]{1,2}", "[a-cé]{1,3}", 0..4),
         ) {
-            let (a, b) = (Labels::from_pairs(a).unwrap(), Labels::from_pairs(b).unwrap());
-            prop_assert_eq!(super::compare(a.as_bytes(), b.as_bytes()), a.cmp(&b));
+            for common in [vec![], vec![("0".to_owned(), "x".repeat(200))]] {
+                let [a, b] = [&a, &b].map(|own| Labels::from_pairs(own.clone().into_iter().chain(common.clone())).unwrap());
+                prop_assert_eq!(super::compare(a.as_bytes(), b.as_bytes()), a.iter().cmp(b.iter()));
+            }
         }
     }
 }

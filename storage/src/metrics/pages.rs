@@ -6,7 +6,6 @@
 use std::{ops::Range, sync::Arc};
 
 use bytes::Bytes;
-use hashbrown::HashMap;
 use parquet::{
     basic::Encoding,
     column::page::{Page, PageReader},
@@ -17,18 +16,7 @@ use parquet::{
     },
 };
 
-use crate::{
-    BlockId,
-    block::{
-        cache::{BlockCache, CacheKey},
-        fetch::SparseObject,
-        stats::ReadStats,
-    },
-};
-
-/// A decompressed page is cached if a read needs at most one in `FEW` of its values. Dashboards query the same few
-/// series repeatedly, and decompressing their pages would dominate the cost.
-const FEW: usize = 8;
+use crate::block::fetch::SparseObject;
 
 /// A value column. The discriminant is its index in the table's schema.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -53,21 +41,35 @@ impl Column {
     }
 }
 
-/// Page locations of the three value columns.
+/// The pages of the three value columns.
 pub struct SamplePages {
-    groups: Vec<Group>,
-}
-
-struct Group {
-    rows: Range<u64>,
     /// In order of [`Column`].
-    columns: [GroupColumn; 3],
+    columns: [ColumnPages; 3],
 }
 
-struct GroupColumn {
-    chunk: ColumnChunkMetaData,
-    /// Page locations. `first_row_index` is relative to the row group.
-    pages: Vec<PageLocation>,
+#[derive(Default)]
+struct ColumnPages {
+    /// One for each row group.
+    chunks: Vec<ColumnChunkMetaData>,
+    /// In row order.
+    pages: Vec<SamplePage>,
+}
+
+/// Where a page is.
+pub struct SamplePage {
+    /// Its rows in the table.
+    pub rows: Range<u64>,
+    offset: i64,
+    size: i32,
+    group: u32,
+}
+
+impl SamplePage {
+    /// Its bytes in the file.
+    pub fn bytes(&self) -> Range<u64> {
+        let at = u64::try_from(self.offset).unwrap_or(0);
+        at..at.saturating_add(u64::try_from(self.size).unwrap_or(0))
+    }
 }
 
 /// The rows of one series in one column. Within a read, ranges are ascending and disjoint.
@@ -90,114 +92,106 @@ pub enum Numbers<'a> {
 }
 
 impl SamplePages {
-    /// Collects the page locations from a footer. Returns `None` if it has no page index.
+    /// Collects the page locations from a footer. Returns `None` if it has no valid page index.
     pub fn new(metadata: &ParquetMetaData) -> Option<Self> {
-        let mut groups = Vec::new();
+        let mut columns: [ColumnPages; 3] = Default::default();
         let mut at = 0u64;
         for (i, group) in metadata.row_groups().iter().enumerate() {
             let end = at.checked_add(u64::try_from(group.num_rows()).ok()?)?;
-            let column = |c: Column| {
-                let index = metadata.offset_index()?.get(i)?.get(c as usize)?;
-                let chunk = group.columns().get(c as usize)?.clone();
-                Some(GroupColumn { chunk, pages: index.page_locations().clone() })
-            };
-            let columns = [column(Column::Narrow)?, column(Column::Wide)?, column(Column::Double)?];
-            groups.push(Group { rows: at..end, columns });
+            for (index, column) in (1..).zip(&mut columns) {
+                column.chunks.push(group.columns().get(index)?.clone());
+                let pages = metadata.offset_index()?.get(i)?.get(index)?.page_locations();
+                let first_row = |p: &PageLocation| at.checked_add(u64::try_from(p.first_row_index).ok()?);
+                for (k, page) in pages.iter().enumerate() {
+                    let rows = first_row(page)?..pages.get(k + 1).map_or(Some(end), first_row)?;
+                    if rows.start > rows.end {
+                        return None;
+                    }
+                    let (offset, size) = (page.offset, page.compressed_page_size);
+                    column.pages.push(SamplePage { rows, offset, size, group: i as u32 });
+                }
+            }
             at = end;
         }
-        Some(Self { groups })
+        Some(Self { columns })
     }
 
     /// Approximate memory usage in bytes.
     pub fn memory_size(&self) -> usize {
-        let of = |g: &Group| 1024 + g.columns.iter().map(|c| c.pages.len() * 24).sum::<usize>();
-        self.groups.iter().map(of).sum()
+        self.columns.iter().map(|c| 340 * c.chunks.len() + size_of::<SamplePage>() * c.pages.capacity()).sum()
     }
 
-    /// Appends the byte ranges that hold the wanted rows of a column, skipping cached pages. The rows must be
-    /// ascending.
-    pub fn ranges(
+    /// The pages that hold some rows of a column.
+    pub fn holding(&self, column: Column, rows: &Range<u64>) -> &[SamplePage] {
+        let pages = &self.columns[column as usize - 1].pages;
+        let pages = &pages[pages.partition_point(|p| p.rows.end <= rows.start)..];
+        &pages[..pages.iter().take_while(|p| p.rows.start < rows.end && !rows.is_empty()).count()]
+    }
+
+    /// Decompresses a page. An error means the file is corrupt.
+    pub fn unpack(
         &self,
         column: Column,
-        wanted: &[Wanted],
-        known: &mut KnownPages<'_>,
-        out: &mut Vec<Range<u64>>,
-    ) {
-        self.visit(column, wanted, |_, pages, _| {
-            out.extend(pages.iter().filter(|p| !known.find(p)).map(page_range));
-        });
+        page: &SamplePage,
+        object: SparseObject,
+    ) -> Result<PageBody, String> {
+        let chunk = self.columns[column as usize - 1].chunks[page.group as usize].clone().into_builder();
+        // The reader treats anything before the first listed page as a dictionary page, but these columns have none.
+        let chunk = chunk.set_data_page_offset(page.offset).set_dictionary_page_offset(None).build();
+        let location =
+            PageLocation { offset: page.offset, compressed_page_size: page.size, first_row_index: 0 };
+        let rows = (page.rows.end - page.rows.start) as usize;
+        let reader =
+            chunk.and_then(|c| SerializedPageReader::new(Arc::new(object), &c, rows, Some(vec![location])));
+        let read = reader.and_then(|mut reader| reader.get_next_page()).map_err(|e| e.to_string())?;
+        PageBody::of(read.ok_or("a page is missing")?)
     }
 
-    /// Decodes the rows and passes each series' values to `f`. An error means the file is corrupt.
+    /// Decodes the rows and passes each series' values to `f`. `body` is called once for each page. An error means the file is
+    /// corrupt.
     pub fn decode(
         &self,
         column: Column,
-        object: &SparseObject,
-        known: &KnownPages<'_>,
         wanted: &[Wanted],
-        stats: &ReadStats,
+        mut body: impl FnMut(&SamplePage) -> Result<Arc<PageBody>, String>,
         mut f: impl FnMut(usize, Numbers<'_>) -> Result<(), String>,
     ) -> Result<(), String> {
-        let object = Arc::new(object.clone());
-        let mut failed = Ok(());
         let mut buffer = Buffer::default();
-        self.visit(column, wanted, |group, pages, part| {
-            if failed.is_ok() {
-                failed = decode_group(group, column, &object, known, pages, part, stats, &mut buffer, &mut f);
+        let mut current: Option<(i64, Arc<PageBody>)> = None;
+        for Wanted { rows, tag } in wanted {
+            let mut next = rows.start;
+            for page in self.holding(column, rows) {
+                let (_, unpacked) = match current.take().filter(|(offset, _)| *offset == page.offset) {
+                    Some(same) => current.insert(same),
+                    None => current.insert((page.offset, body(page)?)),
+                };
+                let from = next.checked_sub(page.rows.start).ok_or("pages are not contiguous")? as usize;
+                next = rows.end.min(page.rows.end);
+                let planes = Planes::of_body(&unpacked.bytes, unpacked.rows, column)?;
+                planes.append(column, from..(next - page.rows.start) as usize, &mut buffer)?;
             }
-        });
-        failed?;
-        if buffer.open.is_some() { Err("rows beyond the end of the table".into()) } else { Ok(()) }
-    }
-
-    /// Calls `f` for each row group with its relevant pages and series.
-    fn visit(
-        &self,
-        column: Column,
-        wanted: &[Wanted],
-        mut f: impl FnMut(&Group, Vec<PageLocation>, &[Wanted]),
-    ) {
-        let mut from = 0;
-        for group in &self.groups {
-            while wanted.get(from).is_some_and(|w| w.rows.end <= group.rows.start) {
-                from += 1;
+            if next != rows.end {
+                return Err(format!("rows {rows:?} are not in any page"));
             }
-            let end = from + wanted[from..].partition_point(|w| w.rows.start < group.rows.end);
-            let part = &wanted[from..end];
-            if part.is_empty() {
-                continue;
-            }
-            let all = &group.columns[column as usize - 1].pages;
-            let first_row =
-                |p: &PageLocation| u64::try_from(p.first_row_index).unwrap_or(0) + group.rows.start;
-            let mut pages = Vec::new();
-            let mut next = part.iter().peekable();
-            for (i, page) in all.iter().enumerate() {
-                let page_end = all.get(i + 1).map_or(group.rows.end, first_row);
-                while next.peek().is_some_and(|w| w.rows.end <= first_row(page)) {
-                    next.next();
-                }
-                if next.peek().is_some_and(|w| w.rows.start < page_end) {
-                    pages.push(page.clone());
-                }
-            }
-            f(group, pages, part);
+            f(*tag, buffer.numbers(column))?;
+            buffer.clear();
         }
+        Ok(())
     }
-}
-
-fn page_range(p: &PageLocation) -> Range<u64> {
-    let at = u64::try_from(p.offset).unwrap_or(0);
-    at..at.saturating_add(u64::try_from(p.compressed_page_size).unwrap_or(0))
 }
 
 /// A decompressed page.
-struct PageBody {
+pub struct PageBody {
     bytes: Bytes,
     rows: usize,
 }
 
 impl PageBody {
+    /// Its size in bytes.
+    pub fn size(&self) -> usize {
+        self.bytes.len()
+    }
+
     fn of(page: Page) -> Result<Self, String> {
         let Page::DataPage { buf, num_values, encoding, .. } = page else {
             return Err("not a version 1 data page".into());
@@ -209,110 +203,12 @@ impl PageBody {
     }
 }
 
-/// Decompressed pages of a block that a read found in the cache.
-pub struct KnownPages<'a> {
-    cache: &'a BlockCache,
-    block: BlockId,
-    fill_cache: bool,
-    /// Keyed by file offset.
-    found: HashMap<i64, Arc<PageBody>>,
-}
-
-impl<'a> KnownPages<'a> {
-    /// Creates an empty set. With `fill_cache`, pages that the read decompresses may be cached.
-    pub fn new(cache: &'a BlockCache, block: BlockId, fill_cache: bool) -> Self {
-        Self { cache, block, fill_cache, found: HashMap::new() }
-    }
-
-    fn find(&mut self, page: &PageLocation) -> bool {
-        let found = self.cache.parsed::<PageBody>(&CacheKey::Page(self.block, page.offset));
-        found.map(|body| self.found.insert(page.offset, body)).is_some()
-    }
-
-    /// Caches a page if only a few of its values were needed.
-    fn keep(&self, page: &PageLocation, body: PageBody, wanted: usize) {
-        if self.fill_cache && wanted <= body.rows / FEW {
-            let bytes = body.bytes.len();
-            self.cache.put_parsed(CacheKey::Page(self.block, page.offset), Arc::new(body), bytes);
-        }
-    }
-}
-
 /// The series being decoded. It may span pages and row groups.
 #[derive(Default)]
 struct Buffer {
     narrow: Vec<i32>,
     wide: Vec<i64>,
     double: Vec<f64>,
-    /// The next row of a partly decoded series.
-    open: Option<u64>,
-}
-
-fn decode_group(
-    group: &Group,
-    column: Column,
-    object: &Arc<SparseObject>,
-    known: &KnownPages<'_>,
-    pages: Vec<PageLocation>,
-    wanted: &[Wanted],
-    stats: &ReadStats,
-    buffer: &mut Buffer,
-    f: &mut impl FnMut(usize, Numbers<'_>) -> Result<(), String>,
-) -> Result<(), String> {
-    let rows_of_group = usize::try_from(group.rows.end - group.rows.start).map_err(|e| e.to_string())?;
-    let packed: Vec<PageLocation> =
-        pages.iter().filter(|p| !known.found.contains_key(&p.offset)).cloned().collect();
-    let chunk = &group.columns[column as usize - 1].chunk;
-    let mut reader = match packed.is_empty() {
-        true => None,
-        false => Some(page_reader(chunk, object, packed, rows_of_group)?),
-    };
-    let mut series = wanted.iter();
-    let mut current = series.next();
-    for page in &pages {
-        let page_start = u64::try_from(page.first_row_index).unwrap_or(0) + group.rows.start;
-        let unpacked = match (known.found.get(&page.offset), &mut reader) {
-            (Some(_), _) => None,
-            (None, Some(reader)) => {
-                ReadStats::add(&stats.pages_decoded, 1);
-                let next = reader.get_next_page().map_err(|e| e.to_string())?.ok_or("a page is missing")?;
-                Some(PageBody::of(next)?)
-            }
-            (None, None) => return Err("a page is missing".into()),
-        };
-        let Some(body) = unpacked.as_ref().or(known.found.get(&page.offset).map(|b| &**b)) else { continue };
-        let planes = Planes::of_body(&body.bytes, body.rows, column)?;
-        let page_end = page_start + planes.rows as u64;
-        let mut taken = 0;
-        while let Some(w) = current {
-            let start = buffer.open.unwrap_or(w.rows.start);
-            if start >= page_end {
-                break;
-            }
-            let from = start.checked_sub(page_start).ok_or("pages are not contiguous")? as usize;
-            let to = (w.rows.end.min(page_end) - page_start) as usize;
-            planes.append(column, from..to, buffer)?;
-            taken += to - from;
-            if w.rows.end > page_end {
-                buffer.open = Some(page_end);
-                break;
-            }
-            buffer.open = None;
-            f(w.tag, buffer.numbers(column))?;
-            buffer.clear();
-            current = series.next();
-        }
-        if let Some(body) = unpacked {
-            known.keep(page, body, taken);
-        }
-    }
-    // A partly decoded series continues in the next row group.
-    match current {
-        Some(w) if buffer.open != Some(group.rows.end) => {
-            Err(format!("rows {:?} are not in any page", w.rows))
-        }
-        _ => Ok(()),
-    }
 }
 
 impl Buffer {
@@ -329,20 +225,6 @@ impl Buffer {
         self.wide.clear();
         self.double.clear();
     }
-}
-
-fn page_reader(
-    chunk: &ColumnChunkMetaData,
-    object: &Arc<SparseObject>,
-    pages: Vec<PageLocation>,
-    rows: usize,
-) -> Result<SerializedPageReader<SparseObject>, String> {
-    // The reader treats anything before the first listed page as a dictionary page, but these columns have none.
-    let first = pages.first().map_or(0, |p| p.offset);
-    let chunk =
-        chunk.clone().into_builder().set_data_page_offset(first).set_dictionary_page_offset(None).build();
-    let chunk = chunk.map_err(|e| e.to_string())?;
-    SerializedPageReader::new(object.clone(), &chunk, rows, Some(pages)).map_err(|e| e.to_string())
 }
 
 /// The byte planes of a page.

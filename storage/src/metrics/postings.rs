@@ -4,7 +4,7 @@ use roaring::RoaringBitmap;
 use sextant_model::Matcher;
 
 use super::{
-    index::{IndexFooter, LabelEntry, ListRef, Section, decode_posting},
+    index::{IndexFooter, LabelEntry, ListRef, Section, decode_posting, posting_intersects},
     opened::{Opened, group_starts},
     series_group::SeriesGroup,
 };
@@ -35,7 +35,11 @@ impl Postings<'_> {
     }
 
     async fn by_index(&self, index: &IndexFooter, matchers: &[Matcher]) -> Result<RoaringBitmap> {
-        let all = || (0..index.series).collect::<RoaringBitmap>();
+        let all = || {
+            let mut all = RoaringBitmap::new();
+            all.insert_range(0..index.series);
+            all
+        };
         let mut found: Option<RoaringBitmap> = None;
         // Evaluate narrowing matchers first, and literals before regular expressions.
         let mut ordered: Vec<&Matcher> = matchers.iter().collect();
@@ -135,6 +139,31 @@ impl Postings<'_> {
             union |= bitmap.ok_or_else(|| self.objects.nonsense(names::INDEX, "malformed posting list"))?;
         }
         Ok(union)
+    }
+
+    /// Returns for each list whether it has one of `among`.
+    pub async fn intersect(
+        &self,
+        index: &IndexFooter,
+        lists: &[ListRef],
+        among: &RoaringBitmap,
+    ) -> Result<Vec<bool>> {
+        // No list is empty.
+        if among.is_empty() || among.len() == u64::from(index.series) {
+            return Ok(vec![!among.is_empty(); lists.len()]);
+        }
+        let range = |at: u64, len: u32| at..at.saturating_add(u64::from(len));
+        let stored =
+            |list: &ListRef| if let ListRef::At(at, len) = *list { Some(range(at, len)) } else { None };
+        let ranges: Vec<_> = lists.iter().filter_map(stored).collect();
+        let read =
+            self.objects.ranges(names::INDEX, &self.opened.sums, &ranges, self.keep(), self.stats).await?;
+        let intersects = |list: &ListRef| match *list {
+            ListRef::One(s) => Some(among.contains(s)),
+            ListRef::At(at, len) => posting_intersects(&read.get(range(at, len))?, index.series, among),
+        };
+        let found: Option<Vec<bool>> = lists.iter().map(intersects).collect();
+        found.ok_or_else(|| self.objects.nonsense(names::INDEX, "malformed posting list"))
     }
 
     async fn by_columns(&self, matchers: &[Matcher]) -> Result<RoaringBitmap> {

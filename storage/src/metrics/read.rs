@@ -2,11 +2,14 @@
 
 mod deleted;
 mod extras;
+mod histograms;
+mod listing;
 mod scan;
 mod select;
 mod selection;
+mod shared;
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::sync::Arc;
 
 use deleted::Deleted;
 use futures::{StreamExt, TryStreamExt, stream};
@@ -15,7 +18,7 @@ use roaring::RoaringBitmap;
 pub use scan::{SAMPLE_BYTES, Scan, ScanMemory, SeriesBatch};
 pub use selection::BlockSelection;
 use sextant_model::{Labels, METRIC_NAME, SeriesSet, TenantId};
-use sextant_proto::{ExemplarSeries, LabelSlice, MetadataEntry};
+use sextant_proto::{ExemplarSeries, MetadataEntry};
 
 use super::{
     opened::{Opened, group_starts},
@@ -71,10 +74,16 @@ impl BlockReader {
         cache: Arc<BlockCache>,
         stats: &ReadStats,
     ) -> Result<Self> {
-        let objects = Objects::new(store, tenant, METRICS, meta, cache);
+        let objects = Objects::new(store, tenant, METRICS, meta, cache).pinning();
         let opened = Opened::load(&objects, stats).await?;
         let deleted = Deleted::find(&objects, &opened, tombstones, stats).await?;
         Ok(Self { objects, opened, deleted })
+    }
+
+    /// Drops the chunks that opening fetched, for a caller that holds many readers.
+    pub(crate) fn unpinned(self) -> Self {
+        self.objects.unpin(&[], None);
+        self
     }
 
     /// Returns the block's manifest entry.
@@ -90,7 +99,7 @@ impl BlockReader {
         let ids = self.matching(select, stats).await?;
         let (groups, rows) = self.rows(&ids, select, stats).await?;
         let set = if select.hints.samples {
-            self.samples(&groups, &rows, select, stats).await?
+            self.samples(&groups, &rows, select, None, stats).await?
         } else {
             let rows = self.still_there(&groups, rows, select, stats).await?;
             let offsets = vec![0; rows.len() + 1];
@@ -144,56 +153,6 @@ impl BlockReader {
         self.opened.index.as_ref().is_some_and(|i| i.labels.iter().all(|l| l.name.as_str() >= METRIC_NAME))
     }
 
-    /// Returns the distinct label names of matching series, sorted.
-    pub async fn label_names(&self, select: &BlockSelect, stats: &ReadStats) -> Result<Vec<String>> {
-        if let (Some(index), true) = (&self.opened.index, self.whole(select)) {
-            return Ok(index.labels.iter().map(|l| l.name.clone()).collect());
-        }
-        let mut names = BTreeSet::new();
-        let add = |batch: Vec<Labels>| {
-            for labels in batch {
-                for (name, _) in &labels {
-                    if !names.contains(name) {
-                        names.insert(name.to_owned());
-                    }
-                }
-            }
-            true
-        };
-        self.series_batches(select, stats, add).await?;
-        Ok(names.into_iter().collect())
-    }
-
-    /// Returns the distinct values of a label among matching series, sorted.
-    pub async fn label_values(
-        &self,
-        name: &str,
-        select: &BlockSelect,
-        stats: &ReadStats,
-    ) -> Result<Vec<String>> {
-        if let (Some(index), true) = (&self.opened.index, self.whole(select)) {
-            let Some(label) = index.label(name) else { return Ok(Vec::new()) };
-            let section = self.postings(select, stats).section(label).await?;
-            let mut values = Vec::new();
-            let damaged =
-                || self.objects.nonsense(crate::names::INDEX, format!("malformed values for label {name:?}"));
-            section.for_each(|value, _| values.push(value.to_owned())).ok_or_else(damaged)?;
-            return Ok(values);
-        }
-        let mut values = BTreeSet::new();
-        let add = |batch: Vec<Labels>| {
-            for labels in batch {
-                let value = if name == METRIC_NAME { Some(labels.metric_name()) } else { labels.get(name) };
-                if let Some(value) = value.filter(|v| !v.is_empty() && !values.contains(*v)) {
-                    values.insert(value.to_owned());
-                }
-            }
-            true
-        };
-        self.series_batches(select, stats, add).await?;
-        Ok(values.into_iter().collect())
-    }
-
     /// Returns the exemplars of matching series in the range, sorted by labels and time.
     pub async fn exemplars(&self, select: &BlockSelect, stats: &ReadStats) -> Result<Vec<ExemplarSeries>> {
         // An exemplar may be older than its series' first sample, so series cannot be pruned by time.
@@ -204,16 +163,6 @@ impl BlockReader {
     /// Returns all metadata in the block, sorted by name, newest first within a family.
     pub async fn metadata(&self, stats: &ReadStats) -> Result<Vec<MetadataEntry>> {
         self.metadata_rows(stats).await
-    }
-
-    /// Whether the selection covers every series in the block and nothing has been deleted.
-    fn whole(&self, select: &BlockSelect) -> bool {
-        let meta = self.meta();
-        self.deleted.is_empty()
-            && select.matchers.is_empty()
-            && select.slice == LabelSlice::default()
-            && select.start <= meta.min_t
-            && select.end >= meta.max_t
     }
 
     fn postings<'a>(&'a self, select: &BlockSelect, stats: &'a ReadStats) -> Postings<'a> {

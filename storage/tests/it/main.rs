@@ -15,6 +15,7 @@ mod merge_memory;
 mod merging;
 mod mock_store;
 mod other_engines;
+mod parts;
 #[path = "../../../sextant/tests/it/ports.rs"]
 mod ports;
 mod round_trip;

@@ -81,6 +81,16 @@ impl Read {
                 let (r, label) = wire::decode_label_values(body)?;
                 self.list(async move { local.label_values(shard, r, label).await })
             }
+            Method::FirstSeries => {
+                let (limit, body) = wire::decode_limit(body)?;
+                let r = wire::decode_select(body)?;
+                self.list(async move { local.first_series(shard, r, limit).await })
+            }
+            Method::FirstLabelValues => {
+                let (limit, body) = wire::decode_limit(body)?;
+                let (r, label) = wire::decode_label_values(body)?;
+                self.list(async move { local.first_label_values(shard, r, label, limit).await })
+            }
             Method::Exemplars => {
                 let r = wire::decode_select(body)?;
                 self.list(async move { local.exemplars(shard, r).await })

@@ -1,55 +1,64 @@
 //! Lists series, label names and label values, holding no more than the first results.
 
-use std::collections::BTreeSet;
-
+use parking_lot::Mutex;
 use sextant_model::Labels;
 use sextant_promql_eval::MemoryCharge;
+use sextant_storage::BlockReader;
 
 use super::{Dataset, ENTRY_BYTES, Selection, TENANT_LABEL, tenant_labels};
 use crate::error::QueryError;
 
 /// The smallest `limit` distinct items, and the charge for them.
 pub struct Smallest<T> {
-    items: BTreeSet<T>,
+    /// Sorted and unique up to `settled`.
+    items: Vec<T>,
+    settled: usize,
     limit: usize,
-    bytes: usize,
+    size: fn(&T) -> usize,
     charge: MemoryCharge,
 }
 
 impl<T: Ord> Smallest<T> {
     /// Returns the sorted items and their charge.
-    pub fn into_parts(self) -> (Vec<T>, MemoryCharge) {
-        (self.items.into_iter().collect(), self.charge)
+    pub fn into_parts(mut self) -> (Vec<T>, MemoryCharge) {
+        self.settle();
+        (self.items, self.charge)
     }
 
-    /// Adds items; returns whether one of them was beyond the limit.
-    fn extend(
-        &mut self,
-        items: impl IntoIterator<Item = T>,
-        size: fn(&T) -> usize,
-    ) -> Result<bool, QueryError> {
-        let mut is_beyond = false;
-        for item in items {
-            if self.items.len() >= self.limit && self.items.last().is_none_or(|last| item >= *last) {
-                is_beyond = true;
-                continue;
-            }
-            let bytes = size(&item) + ENTRY_BYTES;
-            if self.items.insert(item) {
-                self.bytes += bytes;
-            }
-            if self.items.len() > self.limit {
-                self.bytes -= self.items.pop_last().map_or(0, |last| size(&last) + ENTRY_BYTES);
-            }
+    fn bytes(&self, items: &[T]) -> usize {
+        items.iter().map(|item| (self.size)(item) + ENTRY_BYTES).sum()
+    }
+
+    fn settle(&mut self) {
+        if self.settled < self.items.len() {
+            // The stable sort merges the sorted runs that sources return.
+            self.items.sort();
+            self.items.dedup();
+            self.items.truncate(self.limit);
+            self.settled = self.items.len();
+            self.charge.shrink(self.charge.bytes() - self.bytes(&self.items));
         }
-        self.charge.resize(self.bytes)?;
+    }
+
+    /// Adds items; returns whether no item after the last of them could be added.
+    fn extend(&mut self, mut items: Vec<T>) -> Result<bool, QueryError> {
+        let given = items.len();
+        if self.settled >= self.limit {
+            items.retain(|item| self.items.last().is_some_and(|last| item < last));
+        }
+        let is_beyond = items.len() < given || items.len() >= self.limit;
+        self.charge.grow(self.bytes(&items))?;
+        self.items.append(&mut items);
+        if self.items.len() >= self.limit.min(2 * self.settled) {
+            self.settle();
+        }
         Ok(is_beyond)
     }
 }
 
 impl Dataset {
-    fn smallest<T>(&self, limit: usize) -> Smallest<T> {
-        Smallest { items: BTreeSet::new(), limit, bytes: 0, charge: self.memory().charge() }
+    fn smallest<T>(&self, limit: usize, size: fn(&T) -> usize) -> Mutex<Smallest<T>> {
+        Mutex::new(Smallest { items: Vec::new(), settled: 0, limit, size, charge: self.memory().charge() })
     }
 
     /// The labels of matching series with a sample in the range, sorted and unique.
@@ -63,34 +72,38 @@ impl Dataset {
         selections: &[Selection],
         limit: usize,
     ) -> Result<Smallest<Labels>, QueryError> {
-        let mut found = self.smallest(limit);
+        let found = self.smallest(limit, |labels: &Labels| labels.as_bytes().len());
         for selection in selections {
             let &Selection { start, end, limits, .. } = selection;
             for (view, matchers) in self.views(&selection.matchers) {
-                let mut add = |batch: Vec<Labels>| {
-                    let named = |l| if self.federated() { tenant_labels(&l, &view.tenant) } else { l };
-                    found.extend(batch.into_iter().map(named), |labels| labels.as_bytes().len())
+                // The tenant's label may change the order, and so which series are first.
+                let (is_renamed, first) = if self.federated() { (true, usize::MAX) } else { (false, limit) };
+                let add = &|mut batch: Vec<Labels>| {
+                    if is_renamed {
+                        batch.iter_mut().for_each(|labels| *labels = tenant_labels(labels, &view.tenant));
+                    }
+                    found.lock().extend(batch)
                 };
-                let select = self.block_select(view, &matchers, selection);
-                let heads = self.each_shard(view, matchers, start, end, limits, |shards, shard, r| {
-                    Box::pin(async move { shards.series(shard, r).await })
-                });
-                for batch in heads.await? {
-                    add(batch)?;
-                }
-                for meta in self.blocks(view, start, end) {
-                    let reader = self.reader(view, meta).await?;
-                    let (is_ordered, mut added) = (reader.is_in_label_order(), Ok(false));
+                let heads =
+                    self.each_shard(view, matchers.clone(), start, end, limits, |shards, shard, r| {
+                        Box::pin(async move { shards.first_series(shard, r, first).await })
+                    });
+                let list = |reader: BlockReader, select| async move {
+                    let (is_ordered, mut added) = (reader.is_in_label_order() && !is_renamed, Ok(false));
                     let each = |batch| {
                         added = add(batch);
                         added.as_ref().is_ok_and(|&is_beyond| !(is_beyond && is_ordered))
                     };
                     reader.series_batches(&select, &self.stats, each).await?;
-                    added?;
+                    added
+                };
+                let selection = Selection { matchers, ..*selection };
+                for batch in futures::try_join!(heads, self.in_blocks(view, &selection, list))?.0 {
+                    add(batch)?;
                 }
             }
         }
-        Ok(found)
+        Ok(found.into_inner())
     }
 
     /// The distinct values of a label, or with `None` the distinct label names, over matching series; sorted.
@@ -109,33 +122,35 @@ impl Dataset {
         label: Option<&str>,
         limit: usize,
     ) -> Result<Smallest<String>, QueryError> {
-        let mut found = self.smallest(limit);
+        let found = self.smallest(limit, String::len);
+        let add = &|values| found.lock().extend(values);
         for selection in selections {
             let &Selection { start, end, limits, .. } = selection;
             for (view, matchers) in self.views(&selection.matchers) {
                 if self.federated() && label == Some(TENANT_LABEL) {
-                    found.extend([view.tenant.to_string()], String::len)?;
+                    add(vec![view.tenant.to_string()])?;
                     continue;
                 }
                 if self.federated() && label.is_none() {
-                    found.extend([TENANT_LABEL.to_owned()], String::len)?;
+                    add(vec![TENANT_LABEL.to_owned()])?;
                 }
-                let select = self.block_select(view, &matchers, selection);
-                let heads = self.each_shard(view, matchers, start, end, limits, |shards, shard, r| {
-                    let label = label.map(str::to_owned);
-                    Box::pin(async move { shards.label_values(shard, r, label).await })
-                });
-                found.extend(heads.await?.into_iter().flatten(), String::len)?;
-                for meta in self.blocks(view, start, end) {
-                    let reader = self.reader(view, meta).await?;
-                    let values = match label {
-                        Some(l) => reader.label_values(l, &select, &self.stats).await?,
+                let heads =
+                    self.each_shard(view, matchers.clone(), start, end, limits, |shards, shard, r| {
+                        let label = label.map(str::to_owned);
+                        Box::pin(async move { shards.first_label_values(shard, r, label, limit).await })
+                    });
+                let list = |reader: BlockReader, select| async move {
+                    add(match label {
+                        Some(label) => reader.first_label_values(label, &select, limit, &self.stats).await?,
                         None => reader.label_names(&select, &self.stats).await?,
-                    };
-                    found.extend(values, String::len)?;
+                    })
+                };
+                let selection = Selection { matchers, ..*selection };
+                for values in futures::try_join!(heads, self.in_blocks(view, &selection, list))?.0 {
+                    add(values)?;
                 }
             }
         }
-        Ok(found)
+        Ok(found.into_inner())
     }
 }

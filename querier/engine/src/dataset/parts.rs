@@ -11,12 +11,13 @@ use std::{
     },
 };
 
+use futures::{StreamExt, TryStreamExt, stream};
 use sextant_model::{Labels, SeriesSet, TenantId};
 use sextant_promql_eval::{MemoryCharge, QueryMemory};
 use sextant_proto::{HeadSelection, LabelSlice, SelectLimits};
-use sextant_storage::{BlockSelection, ReadStats, merge_series_sets};
+use sextant_storage::{BlockSelection, ReadMemory, ReadStats, merge_series_sets};
 
-use super::{ENTRY_BYTES, SAMPLE_BYTES, check_limits, with_tenant};
+use super::{BLOCKS_AT_ONCE, ENTRY_BYTES, SAMPLE_BYTES, check_limits, lent::Lent, with_tenant};
 use crate::error::QueryError;
 
 /// The budget shared by all reads of one query.
@@ -26,11 +27,17 @@ pub(super) struct ReadBudget {
     /// 0 for no limit.
     samples_max: usize,
     samples: AtomicUsize,
+    borrowed: Arc<AtomicUsize>,
 }
 
 impl ReadBudget {
     pub fn new(memory: QueryMemory, samples_max: usize) -> Self {
-        Self { memory, samples_max, samples: AtomicUsize::new(0) }
+        Self { memory, samples_max, ..Self::default() }
+    }
+
+    /// The memory for the pages of a selection from this many blocks.
+    pub fn lent(&self, blocks: usize) -> Arc<dyn ReadMemory> {
+        Arc::new(Lent::new(&self.memory, self.borrowed.clone(), blocks))
     }
 
     pub fn count(&self, samples: usize) -> Result<(), QueryError> {
@@ -148,6 +155,28 @@ fn cuts(estimates: &[usize], target: usize) -> Vec<usize> {
     cuts
 }
 
+/// Like [`cuts`], for the sources together. A part exceeds `target` by at most one run of each source.
+fn common_cuts<'a>(sources: &'a [Source], estimates: &[Vec<usize>], target: usize) -> Vec<&'a Labels> {
+    let mut runs: Vec<(&Labels, usize)> = Vec::new();
+    for (source, estimates) in sources.iter().zip(estimates) {
+        let mut start = 0;
+        for end in cuts(estimates, (target / sources.len()).max(1)).into_iter().chain([source.len()]) {
+            runs.push((source.labels(start), estimates[start..end].iter().sum()));
+            start = end;
+        }
+    }
+    runs.sort_by_key(|(first, _)| *first);
+    runs.dedup_by(|later, kept| {
+        kept.1 += if later.0 == kept.0 { later.1 } else { 0 };
+        later.0 == kept.0
+    });
+    let sizes: Vec<usize> = runs.iter().map(|(_, samples)| *samples).collect();
+    cuts(&sizes, target).into_iter().map(|i| runs[i].0).collect()
+}
+
+/// A part takes at least this many samples from an average source. Below that, starting a read costs more than the samples.
+const SOURCE_SAMPLES_MIN: usize = 2048;
+
 /// A selection is not split for parallelism if its parts would be smaller than the target size divided by this. One
 /// core reads it faster than it can wake another.
 const SPLIT_SHARE_MIN: usize = 16;
@@ -188,6 +217,7 @@ impl SelectParts {
         let is_whole = target == usize::MAX && least <= 1 && !sources.is_empty();
         // Several parts are held at a time, and must fit the limits together.
         let held_max = limits.samples_max.min(budget.memory.limit() / SAMPLE_BYTES);
+        let target = target.max(sources.len() * SOURCE_SAMPLES_MIN.min(target / 32));
         let target = target.min(held_max / (8 * least.max(1)));
         let least = if all / least.max(1) < target / SPLIT_SHARE_MIN { 1 } else { least.max(1) };
         let target = target.min(all / least).max(1);
@@ -200,14 +230,7 @@ impl SelectParts {
                 starts.zip(ends).map(|(a, b)| std::iter::once(a..b).collect()).collect()
             }
             several => {
-                let share = target / several.len().max(1);
-                let mut cuts: Vec<&Labels> = several
-                    .iter()
-                    .zip(&estimates)
-                    .flat_map(|(s, e)| cuts(e, share.max(1)).into_iter().map(|i| s.labels(i)))
-                    .collect();
-                cuts.sort_unstable();
-                cuts.dedup();
+                let cuts = common_cuts(several, &estimates, target);
                 charge.grow(cuts.len() * several.len() * size_of::<Range<usize>>())?;
                 intervals(several, &cuts)
             }
@@ -256,21 +279,24 @@ impl SelectParts {
     /// towards the limit.
     pub async fn read(&self, i: usize) -> Result<SeriesSet, QueryError> {
         let ranges = self.parts.get(i).map(Vec::as_slice).unwrap_or_default();
-        let mut sets = Vec::with_capacity(ranges.len());
-        // Covers the read only. The caller charges what it keeps.
-        let (charge, mut read) = (self.budget.memory.charge(), 0);
-        for (source, range) in self.sources.iter().zip(ranges).filter(|(_, r)| !r.is_empty()) {
+        let wanted: Vec<_> = ranges.iter().cloned().enumerate().filter(|(_, r)| !r.is_empty()).collect();
+        // Covers the read only. The caller charges what it keeps. Merging copies the samples.
+        let (charge, copies) = (self.budget.memory.charge(), wanted.len().min(2));
+        let charge = &charge;
+        let read = |(source, range): (usize, Range<usize>)| async move {
+            let source = &self.sources[source];
             // Only a whole selection is large enough to be worth estimating. Estimates may be too high.
-            if self.parts.len() == 1 {
-                let estimate = range.clone().map(|i| source.estimate(i)).sum::<usize>() * SAMPLE_BYTES;
-                charge.grow(estimate.min(self.budget.memory.limit() / 2))?;
-            }
-            let set = source.read(range.clone(), &self.stats).await?;
-            read += set_bytes(&set);
-            // Merging copies the samples.
-            charge.resize(if sets.is_empty() { read } else { 2 * read })?;
-            sets.push((source.priority(), set));
-        }
+            let estimate =
+                if self.parts.len() == 1 { range.clone().map(|i| source.estimate(i)).sum() } else { 0 };
+            let reserved =
+                self.budget.memory.reserve((estimate * SAMPLE_BYTES).min(self.budget.memory.limit() / 2))?;
+            let set = source.read(range, &self.stats).await?;
+            drop(reserved);
+            charge.grow(copies * set_bytes(&set))?;
+            Ok::<_, QueryError>((source.priority(), set))
+        };
+        let reads: Vec<_> = wanted.into_iter().map(read).collect();
+        let sets = stream::iter(reads).buffered(BLOCKS_AT_ONCE).try_collect().await?;
         let set = merge_series_sets(sets);
         self.samples.fetch_add(set.sample_count(), Relaxed);
         self.budget.count(set.sample_count())?;

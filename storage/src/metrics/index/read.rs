@@ -1,5 +1,7 @@
 //! Reads parts of the sidecar. Safe on any input: malformed bytes yield `None`.
 
+use std::ops::Range;
+
 use bytes::Bytes;
 use roaring::RoaringBitmap;
 
@@ -101,8 +103,7 @@ impl Section {
         let (mut low, mut high) = (0, self.groups);
         while low < high {
             let middle = (low + high) / 2;
-            let (first, _) = self.group(middle)?.next()??;
-            if first.as_slice() <= value.as_bytes() {
+            if self.group(middle)?.entry()?.0 <= value.as_bytes() {
                 low = middle + 1;
             } else {
                 high = middle;
@@ -111,8 +112,9 @@ impl Section {
         if low == 0 {
             return Some(None);
         }
-        for entry in self.group(low - 1)? {
-            let (found, list) = entry?;
+        let mut group = self.group(low - 1)?;
+        while group.left > 0 {
+            let (found, list) = group.entry()?;
             if found == value.as_bytes() {
                 return Some(Some(list));
             }
@@ -121,16 +123,20 @@ impl Section {
     }
 
     /// Calls `f` with each value and its series list, in order. Returns `None` if the section is corrupt.
-    pub fn for_each(&self, mut f: impl FnMut(&str, ListRef)) -> Option<()> {
-        let mut seen = 0;
-        for group in 0..self.groups {
-            for entry in self.group(group)? {
-                let (value, list) = entry?;
-                f(std::str::from_utf8(&value).ok()?, list);
-                seen += 1;
+    pub fn for_each(&self, f: impl FnMut(&str, ListRef)) -> Option<()> {
+        self.for_each_in(0..self.groups, f)
+    }
+
+    /// Like [`Self::for_each`], for some groups of values.
+    pub fn for_each_in(&self, groups: Range<usize>, mut f: impl FnMut(&str, ListRef)) -> Option<()> {
+        for group in groups.start..groups.end.min(self.groups) {
+            let mut group = self.group(group)?;
+            while group.left > 0 {
+                let (value, list) = group.entry()?;
+                f(std::str::from_utf8(value).ok()?, list);
             }
         }
-        (seen == self.values).then_some(())
+        Some(())
     }
 
     fn group(&self, i: usize) -> Option<Group<'_>> {
@@ -150,24 +156,9 @@ struct Group<'a> {
     left: u64,
 }
 
-impl Iterator for Group<'_> {
-    type Item = Option<(Vec<u8>, ListRef)>;
-
-    fn next(&mut self) -> Option<Self::Item> {
-        if self.left == 0 {
-            return None;
-        }
-        self.left -= 1;
-        let entry = self.entry();
-        if entry.is_none() {
-            self.left = 0;
-        }
-        Some(entry)
-    }
-}
-
 impl Group<'_> {
-    fn entry(&mut self) -> Option<(Vec<u8>, ListRef)> {
+    fn entry(&mut self) -> Option<(&[u8], ListRef)> {
+        self.left = self.left.checked_sub(1)?;
         let shared = usize::try_from(take_varint(&mut self.rest)?).ok()?;
         let len = usize::try_from(take_varint(&mut self.rest)?).ok()?;
         let (suffix, tail) = self.rest.split_at_checked(len)?;
@@ -177,7 +168,7 @@ impl Group<'_> {
         }
         self.value.truncate(shared);
         self.value.extend(suffix);
-        Some((self.value.clone(), take_ref(&mut self.rest)?))
+        Some((&self.value, take_ref(&mut self.rest)?))
     }
 }
 
@@ -199,6 +190,22 @@ pub fn decode_posting(bytes: &[u8], series: u32) -> Option<RoaringBitmap> {
         _ => return None,
     };
     bitmap.max().is_none_or(|m| m < series).then_some(bitmap)
+}
+
+/// Whether a posting list has one of `among`. Reads no further than the first.
+pub fn posting_intersects(bytes: &[u8], series: u32, among: &RoaringBitmap) -> Option<bool> {
+    let (0, mut rest) = bytes.split_first()? else {
+        return Some(!decode_posting(bytes, series)?.is_disjoint(among));
+    };
+    let mut next = 0u64;
+    while !rest.is_empty() {
+        let s = u32::try_from(next.checked_add(take_varint(&mut rest)?)?).ok().filter(|s| *s < series)?;
+        if among.contains(s) {
+            return Some(true);
+        }
+        next = u64::from(s) + 1;
+    }
+    Some(false)
 }
 
 fn take_text<'a>(rest: &mut &'a [u8]) -> Option<&'a str> {
@@ -239,6 +246,7 @@ pub fn walk(bytes: &[u8]) -> Option<u64> {
                 ListRef::At(offset, len) => {
                     let start = usize::try_from(offset).ok()?;
                     let posting = bytes.get(start..start.checked_add(len as usize)?)?;
+                    posting_intersects(posting, footer.series, &RoaringBitmap::new())?;
                     postings += decode_posting(posting, footer.series)?.len();
                 }
             }

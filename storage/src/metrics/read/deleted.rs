@@ -74,6 +74,11 @@ impl Deleted {
         self.cuts.iter().any(|c| c.series.contains(id))
     }
 
+    /// Those of `ids` that may have deleted samples.
+    pub(super) fn among(&self, ids: &RoaringBitmap) -> RoaringBitmap {
+        self.cuts.iter().fold(RoaringBitmap::new(), |all, cut| all | (ids & &*cut.series))
+    }
+
     /// Returns the deleted time ranges of a series.
     pub(super) fn of(&self, id: u32) -> Vec<(i64, i64)> {
         self.cuts.iter().filter(|c| c.series.contains(id)).map(|c| c.range).collect()
@@ -138,7 +143,7 @@ impl BlockReader {
         let mut cut = cut.into_iter().peekable();
         while cut.peek().is_some() {
             let some: Vec<Row> = cut.by_ref().take(COUNTED).collect();
-            let left = self.samples(groups, &some, &select, stats).await?;
+            let left = self.samples(groups, &some, &select, None, stats).await?;
             let mut left = left.labels.iter().peekable();
             kept.extend(some.into_iter().filter(|r| left.next_if(|l| **l == r.labels).is_some()));
         }

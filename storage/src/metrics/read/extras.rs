@@ -1,15 +1,11 @@
-//! Histograms, exemplars and metadata.
+//! Exemplars and metadata.
 
 use std::collections::BTreeMap;
 
-use arrow_array::{
-    Array, BooleanArray, Float64Array, Int32Array, Int64Array, ListArray, MapArray, RecordBatch, StringArray,
-};
-use parquet::arrow::arrow_reader::{ParquetRecordBatchReaderBuilder, RowSelection, RowSelector};
+use arrow_array::{Array, Float64Array, Int32Array, Int64Array, MapArray, RecordBatch, StringArray};
+use parquet::arrow::arrow_reader::ParquetRecordBatchReaderBuilder;
 use roaring::RoaringBitmap;
-use sextant_model::{
-    Exemplar, Histogram, HistogramSample, Labels, MetricMetadata, MetricType, ResetHint, SeriesSet, Span,
-};
+use sextant_model::{Exemplar, Labels, MetricMetadata, MetricType};
 use sextant_proto::{ExemplarSeries, MetadataEntry};
 
 use super::BlockReader;
@@ -26,85 +22,7 @@ use crate::{
     },
 };
 
-/// Maximum number of histograms to preallocate. A corrupt table may claim any count.
-const RESERVE_MAX: usize = 1 << 16;
-
 impl BlockReader {
-    /// Reads the histograms at `wanted` (first row and count for each series of `set`), adds those in the range to
-    /// `set`, and drops series left without samples.
-    pub(super) async fn put_histograms(
-        &self,
-        wanted: &[(u64, u64)],
-        select: &BlockSelect,
-        stats: &ReadStats,
-        set: &mut SeriesSet,
-    ) -> Result<()> {
-        let bad = |e: String| self.objects.nonsense(names::HISTOGRAMS, e);
-        let footer = self.opened.histograms.as_ref().ok_or_else(|| bad("the table is missing".into()))?;
-        let starts = group_starts(footer);
-        let count = wanted.iter().map(|(_, n)| *n as usize).sum::<usize>().min(RESERVE_MAX);
-        // Sorted by row number, since both the groups and their rows are read in order.
-        let (mut numbers, mut read) = (Vec::with_capacity(count), Vec::with_capacity(count));
-        for (group, bounds) in starts.windows(2).enumerate() {
-            let (first, end) = (bounds[0], bounds[1]);
-            let mut rows: Vec<std::ops::Range<u64>> = wanted
-                .iter()
-                .filter(|(_, n)| *n > 0)
-                .map(|(at, n)| (*at).max(first)..at.saturating_add(*n).min(end))
-                .filter(|r| r.start < r.end)
-                .collect();
-            if rows.is_empty() {
-                continue;
-            }
-            rows.sort_unstable_by_key(|r| r.start);
-            let range = row_group_range(footer, group);
-            let keep = Keep::of(select.hints.fill_cache);
-            let object =
-                self.objects.ranges(names::HISTOGRAMS, &self.opened.sums, &[range], keep, stats).await?;
-            let selection =
-                selection(&rows, first, end).ok_or_else(|| bad("two series share rows".into()))?;
-            let batch = decode_group(object, footer, None, group, None, Some(selection)).map_err(bad)?;
-            put_rows(&batch, &mut read).ok_or_else(|| bad("unexpected columns".into()))?;
-            numbers.extend(rows.into_iter().flatten());
-        }
-        let in_range = |h: &HistogramSample| select.start <= h.t && h.t <= select.end;
-        let mut kept = SeriesSet { offsets: vec![0], h_offsets: vec![0], ..SeriesSet::default() };
-        kept.h.reserve(count);
-        for (i, &(at, n)) in wanted.iter().enumerate() {
-            let before = kept.h.len();
-            let mut earlier: Option<HistogramSample> = None;
-            let first = numbers.partition_point(|row| *row < at);
-            let mut samples = numbers[first..].iter().zip(read.iter_mut().skip(first));
-            for row in at..at + n {
-                let mut h = samples
-                    .next()
-                    .filter(|next| *next.0 == row)
-                    .and_then(|next| next.1.take())
-                    .ok_or_else(|| bad("rows beyond the end of the table".into()))?;
-                if !in_range(&h) {
-                    earlier = Some(h).filter(|h| h.t < select.start).or(earlier);
-                    continue;
-                }
-                // An unbounded read returns the reset hint as it was ingested.
-                if kept.h.len() == before && select.start > i64::MIN {
-                    h.h.reset_hint = h.h.hint_after(earlier.as_ref().map(|e| &e.h));
-                }
-                kept.h.push(h);
-            }
-            // Floats stay in place: a dropped series has none, so it leaves no gap.
-            if kept.h.len() > before || set.offsets[i] < set.offsets[i + 1] {
-                kept.labels.push(set.labels[i].clone());
-                kept.offsets.push(set.offsets[i + 1]);
-                kept.h_offsets.push(kept.h.len() as u32);
-            }
-        }
-        set.labels = kept.labels;
-        set.offsets = kept.offsets;
-        set.h_offsets = if kept.h.is_empty() { Vec::new() } else { kept.h_offsets };
-        set.h = kept.h;
-        Ok(())
-    }
-
     pub(super) async fn exemplars_of(
         &self,
         ids: &RoaringBitmap,
@@ -194,79 +112,8 @@ impl BlockReader {
     }
 }
 
-fn get<'a, T: 'static>(batch: &'a RecordBatch, name: &str) -> Option<&'a T> {
+pub(super) fn get<'a, T: 'static>(batch: &'a RecordBatch, name: &str) -> Option<&'a T> {
     batch.column_by_name(name)?.as_any().downcast_ref()
-}
-
-/// Converts row ranges of a row group to a selection. Returns `None` if they overlap.
-fn selection(rows: &[std::ops::Range<u64>], first: u64, end: u64) -> Option<RowSelection> {
-    let mut selectors = Vec::new();
-    let mut at = first;
-    for r in rows {
-        selectors.push(RowSelector::skip(usize::try_from(r.start.checked_sub(at)?).ok()?));
-        selectors.push(RowSelector::select(usize::try_from(r.end - r.start).ok()?));
-        at = r.end;
-    }
-    selectors.push(RowSelector::skip(usize::try_from(end.checked_sub(at)?).ok()?));
-    Some(selectors.into())
-}
-
-/// Appends the histograms of a batch. Each takes a few hundred bytes, so they are built in place.
-fn put_rows(batch: &RecordBatch, out: &mut Vec<Option<HistogramSample>>) -> Option<()> {
-    fn list<'a, T: Clone>(lists: &ListArray, values: &'a [T], row: usize) -> &'a [T] {
-        let o = lists.value_offsets();
-        values.get(o[row] as usize..o[row + 1] as usize).unwrap_or_default()
-    }
-    let ints = |name| get::<Int32Array>(batch, name);
-    let longs = |name| get::<Int64Array>(batch, name);
-    let doubles = |name| get::<Float64Array>(batch, name);
-    let double_list = |name| -> Option<(&ListArray, &[f64])> {
-        let lists = get::<ListArray>(batch, name)?;
-        Some((lists, lists.values().as_any().downcast_ref::<Float64Array>()?.values().as_ref()))
-    };
-    let span_lists = |offsets: &str, lengths: &str| {
-        let (a, b) = (get::<ListArray>(batch, offsets)?, get::<ListArray>(batch, lengths)?);
-        let offset = a.values().as_any().downcast_ref::<Int32Array>()?.values();
-        let length = b.values().as_any().downcast_ref::<Int64Array>()?.values();
-        length.iter().all(|n| u32::try_from(*n).is_ok()).then_some(move |row| -> Vec<Span> {
-            let pairs = list(a, offset, row).iter().zip(list(b, length, row));
-            pairs.map(|(&offset, &length)| Span { offset, length: length as u32 }).collect()
-        })
-    };
-    let (t, start, schema) = (longs("ts")?, longs("start_ts")?, ints("schema")?);
-    let (integer, hint) = (get::<BooleanArray>(batch, "is_integer")?, ints("reset_hint")?);
-    let (threshold, zero) = (doubles("zero_threshold")?, doubles("zero_count")?);
-    let (count, sum) = (doubles("count")?, doubles("sum")?);
-    let positive_spans = span_lists("positive_offsets", "positive_lengths")?;
-    let negative_spans = span_lists("negative_offsets", "negative_lengths")?;
-    let positive = double_list("positive_buckets")?;
-    let negative = double_list("negative_buckets")?;
-    let custom = double_list("custom_values")?;
-    for i in 0..batch.num_rows() {
-        let reset_hint = match hint.value(i) {
-            0 => ResetHint::Unknown,
-            1 => ResetHint::Reset,
-            2 => ResetHint::NoReset,
-            3 => ResetHint::Gauge,
-            _ => return None,
-        };
-        let h = Histogram {
-            reset_hint,
-            schema: schema.value(i),
-            integer: integer.value(i),
-            zero_threshold: threshold.value(i),
-            zero_count: zero.value(i),
-            count: count.value(i),
-            sum: sum.value(i),
-            positive_spans: positive_spans(i),
-            positive_buckets: list(positive.0, positive.1, i).to_vec(),
-            negative_spans: negative_spans(i),
-            negative_buckets: list(negative.0, negative.1, i).to_vec(),
-            custom_values: list(custom.0, custom.1, i).to_vec(),
-        };
-        out.push(Some(HistogramSample { t: t.value(i), start: start.value(i), h }));
-    }
-    Some(())
 }
 
 pub(super) fn read_exemplars(

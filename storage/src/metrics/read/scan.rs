@@ -123,7 +123,8 @@ impl Scan {
             }
         };
         let (mut batch, rows) = self.choose_rows(&table, first_row)?;
-        let set = reader.stored_samples(&[Some(table.clone())], &rows, &self.select, &self.stats).await?;
+        let set =
+            reader.stored_samples(&[Some(table.clone())], &rows, &self.select, None, &self.stats).await?;
         if set.len() != rows.len() {
             return Err(bad("series has no samples".into()));
         }

@@ -1,25 +1,32 @@
 //! Reads the samples of selected series: finds their positions and pages, then decodes the values.
 
-use std::{collections::HashSet, ops::Range, sync::Arc};
+use std::{ops::Range, sync::Arc};
 
-use futures::{StreamExt, TryStreamExt, stream};
 use sextant_model::{NO_START, SeriesSet};
 
-use super::{BlockReader, GROUPS_AT_ONCE, Row};
+use super::{
+    BlockReader, Row,
+    shared::{Groups, Reads, Shared},
+};
 use crate::{
     Result, StorageError,
     block::{
-        cache::Keep,
+        cache::{CacheKey, Keep},
         names,
+        pieces::{Origin, Reading},
         stats::{BlockSelect, ReadStats},
     },
     metrics::{
         grid::GridGroup,
-        pages::{Column, KnownPages, Numbers, Wanted},
+        pages::{Column, Numbers, PageBody, SamplePage, Wanted},
         scale::{put_odd, rebuild},
         series_group::SeriesGroup,
     },
 };
+
+/// A decompressed page is cached if a query needs at most one in `FEW` of its values. Dashboards query the same few
+/// series repeatedly, and decompressing their pages would dominate the cost.
+const FEW: usize = 8;
 
 /// Maximum number of timestamps to preallocate before the number of samples in the range is known.
 const RESERVE_MAX: usize = 16 << 20;
@@ -40,30 +47,33 @@ impl BlockReader {
     /// Returns the undeleted samples in the range. Series with none are omitted.
     pub(super) async fn samples(
         &self,
-        groups: &[Option<Arc<SeriesGroup>>],
+        groups: &Groups,
         rows: &[Row],
         select: &BlockSelect,
+        shared: Option<&Shared>,
         stats: &ReadStats,
     ) -> Result<SeriesSet> {
-        let set = self.stored_samples(groups, rows, select, stats).await?;
+        let set = self.stored_samples(groups, rows, select, shared, stats).await?;
         Ok(self.deleted.take_out(set, rows, false))
     }
 
     /// Like `samples`, but includes deleted samples.
     pub(super) async fn stored_samples(
         &self,
-        groups: &[Option<Arc<SeriesGroup>>],
+        groups: &Groups,
         rows: &[Row],
         select: &BlockSelect,
+        shared: Option<&Shared>,
         stats: &ReadStats,
     ) -> Result<SeriesSet> {
-        let grids = self.grids(groups, rows, stats).await?;
+        let Reads { grids, pages, histograms, histogram_rows } = self.reads(groups, rows, shared);
+        let grids = self.grids(groups, rows, grids, stats).await?;
         let damaged = |what: &str| self.objects.nonsense(names::SERIES, what);
         let mut set = SeriesSet { offsets: vec![0], ..SeriesSet::default() };
         let mut parts: Vec<Part> = Vec::with_capacity(rows.len());
         let float = |r: &Row| groups.get(r.group).and_then(Option::as_ref).map_or(0, |g| g.samples(r.row));
         set.t.reserve(rows.iter().map(float).sum::<usize>().min(select.limits.samples_max).min(RESERVE_MAX));
-        let mut histogram_count = 0usize;
+        let samples_max = select.limits.samples_max.min(u32::MAX as usize);
         for &Row { group, row, ref labels, .. } in rows {
             let table =
                 groups.get(group).and_then(Option::as_ref).ok_or_else(|| damaged("missing row group"))?;
@@ -80,9 +90,7 @@ impl BlockReader {
             if samples.is_empty() && histograms.1 == 0 {
                 continue;
             }
-            histogram_count += histograms.1 as usize;
-            if set.t.len() + histogram_count > select.limits.samples_max.min(u32::MAX as usize) {
-                // Histograms outside the range count too: the limit bounds memory, and they are decoded as well.
+            if set.t.len() > samples_max {
                 return Err(StorageError::Limit { what: "samples", limit: select.limits.samples_max });
             }
             if select.hints.start_timestamps {
@@ -96,10 +104,11 @@ impl BlockReader {
             set.start.resize(set.t.len(), NO_START);
         }
         set.v = vec![0.0; set.t.len()];
-        self.values(groups, &parts, &mut set.v, select, stats).await?;
-        if histogram_count > 0 {
+        drop(grids);
+        self.values(groups, &parts, &mut set.v, select, pages, stats).await?;
+        if parts.iter().any(|p| p.histograms.1 > 0) {
             let wanted: Vec<(u64, u64)> = parts.iter().map(|p| p.histograms).collect();
-            self.put_histograms(&wanted, select, stats, &mut set).await?;
+            self.put_histograms(&wanted, histogram_rows, select, histograms, stats, &mut set).await?;
         }
         Ok(set)
     }
@@ -107,36 +116,29 @@ impl BlockReader {
     /// Loads the grid row groups for the rows' targets.
     async fn grids(
         &self,
-        groups: &[Option<Arc<SeriesGroup>>],
+        groups: &Groups,
         rows: &[Row],
+        reading: Reading<'_, GridGroup>,
         stats: &ReadStats,
     ) -> Result<Vec<Arc<GridGroup>>> {
-        let mut wanted: Vec<usize> = Vec::new();
-        let mut known: HashSet<u32> = HashSet::new();
-        for r in rows {
-            let target = groups.get(r.group).and_then(Option::as_ref).and_then(|g| g.target(r.row));
-            if let Some(target) = target
-                && known.insert(target)
-                && let Some(group) = GridGroup::find(&self.opened.grid_targets, |t| *t, target)
-            {
-                wanted.push(group);
-            }
-        }
+        let group_of = |r: &Row| {
+            let target = groups.get(r.group)?.as_ref()?.target(r.row)?;
+            GridGroup::find(&self.opened.grid_targets, |t| *t, target)
+        };
+        let mut wanted: Vec<usize> = rows.iter().filter_map(group_of).collect();
+        wanted.dedup();
         wanted.sort_unstable();
         wanted.dedup();
-        stream::iter(wanted)
-            .map(|group| GridGroup::load(&self.objects, &self.opened, group, stats))
-            .buffered(GROUPS_AT_ONCE)
-            .try_collect()
-            .await
+        GridGroup::load(&self.objects, &self.opened, &wanted, reading, stats).await
     }
 
     async fn values(
         &self,
-        groups: &[Option<Arc<SeriesGroup>>],
+        groups: &Groups,
         parts: &[Part],
         out: &mut [f64],
         select: &BlockSelect,
+        mut reading: Reading<'_, PageBody>,
         stats: &ReadStats,
     ) -> Result<()> {
         let damaged = |what: String| self.objects.nonsense(names::SAMPLES, what);
@@ -157,20 +159,38 @@ impl BlockReader {
                 }
             }
         }
-        for (column, mut wanted) in [Column::Narrow, Column::Wide, Column::Double].into_iter().zip(columns) {
-            if wanted.is_empty() {
-                continue;
-            }
+        let mut columns: Vec<_> =
+            [Column::Narrow, Column::Wide, Column::Double].into_iter().zip(columns).collect();
+        let (pages, cache, fill_cache) = (&self.opened.pages, self.objects.cache(), select.hints.fill_cache);
+        let mut ranges = Vec::new();
+        for (column, wanted) in &mut columns {
             wanted.sort_unstable_by_key(|w| w.rows.start);
             if wanted.windows(2).any(|p| p[0].rows.end > p[1].rows.start) {
                 return Err(damaged("two series share rows".into()));
             }
-            let mut ranges = Vec::new();
-            let fill_cache = select.hints.fill_cache;
-            let mut known = KnownPages::new(self.objects.cache(), self.meta().id, fill_cache);
-            self.opened.pages.ranges(column, &wanted, &mut known, &mut ranges);
-            let keep = Keep::of(fill_cache);
-            let object = self.objects.ranges(names::SAMPLES, &self.opened.sums, &ranges, keep, stats).await?;
+            ranges.extend(wanted.iter().flat_map(|w| pages.holding(*column, &w.rows)).map(SamplePage::bytes));
+        }
+        ranges.dedup();
+        let key = |offset: u64| CacheKey::Page(self.meta().id, offset.cast_signed());
+        let keep = Keep::of(fill_cache);
+        let origin =
+            Origin { objects: &self.objects, name: names::SAMPLES, sums: &self.opened.sums, keep, stats };
+        reading.fetch(origin, ranges, |offset| cache.parsed(&key(offset))).await?;
+        for (column, wanted) in columns {
+            let body = |page: &SamplePage| {
+                let offset = page.bytes().start;
+                reading.get(offset, |object| {
+                    ReadStats::add(&stats.pages_decoded, 1);
+                    let body = Arc::new(pages.unpack(column, page, object)?);
+                    let bytes = body.size();
+                    if fill_cache
+                        && reading.rows_needed(offset) <= (page.rows.end - page.rows.start) as usize / FEW
+                    {
+                        cache.put_parsed(key(offset), body.clone(), bytes);
+                    }
+                    Ok((body, bytes))
+                })
+            };
             let put = |tag: usize, numbers: Numbers<'_>| {
                 let part = parts.get(tag).ok_or("unknown series")?;
                 let table = groups.get(part.group).and_then(Option::as_ref).ok_or("unknown row group")?;
@@ -186,7 +206,7 @@ impl BlockReader {
                 }
                 Ok(())
             };
-            self.opened.pages.decode(column, &object, &known, &wanted, stats, put).map_err(damaged)?;
+            pages.decode(column, &wanted, body, put).map_err(damaged)?;
         }
         Ok(())
     }

@@ -1,14 +1,21 @@
 //! Incremental selection: finds all matching series up front, then reads their samples in batches.
 
-use std::{ops::Range, sync::Arc};
+use std::{
+    ops::Range,
+    sync::{Arc, OnceLock},
+};
 
 use sextant_model::{Labels, SeriesSet};
 use sextant_proto::{HISTOGRAM_WORK, OutlinePiece};
 
-use super::{BlockReader, Found, Row};
+use super::{BlockReader, Found, Row, shared::Shared};
 use crate::{
     Result,
-    block::stats::{BlockSelect, ReadStats},
+    block::{
+        memory::ReadMemory,
+        names,
+        stats::{BlockSelect, ReadStats},
+    },
     metrics::series_group::SeriesGroup,
 };
 
@@ -19,18 +26,20 @@ pub struct BlockSelection {
     select: BlockSelect,
     groups: Vec<Option<Arc<SeriesGroup>>>,
     rows: Vec<Row>,
+    memory: Option<Arc<dyn ReadMemory>>,
+    shared: OnceLock<Shared>,
 }
 
 impl BlockReader {
     /// Finds the series of a selection. May include series whose time span overlaps the range but that have no sample
     /// in it.
     pub async fn selection(self, select: BlockSelect, stats: &ReadStats) -> Result<BlockSelection> {
-        if !self.meta().overlaps(select.start, select.end) {
-            return Ok(BlockSelection { reader: self, select, groups: Vec::new(), rows: Vec::new() });
+        let (mut groups, mut rows) = Default::default();
+        if self.meta().overlaps(select.start, select.end) {
+            let ids = self.matching(&select, stats).await?;
+            (groups, rows) = self.rows(&ids, &select, stats).await?;
         }
-        let ids = self.matching(&select, stats).await?;
-        let (groups, rows) = self.rows(&ids, &select, stats).await?;
-        Ok(BlockSelection { reader: self, select, groups, rows })
+        Ok(BlockSelection { reader: self, select, groups, rows, memory: None, shared: OnceLock::new() })
     }
 
     /// Groups the same series into runs of consecutive series. Each run is about `piece` samples of work, or a single
@@ -74,6 +83,14 @@ fn weigh(table: &SeriesGroup, row: usize, select: &BlockSelect, histogram: usize
 }
 
 impl BlockSelection {
+    /// Lets the reads share what they fetch and decode. If each series is read once and `memory` suffices, so is each page.
+    pub fn within(self, memory: Arc<dyn ReadMemory>) -> Self {
+        let needed: &[&str] =
+            if self.is_empty() { &[] } else { &[names::GRID, names::SAMPLES, names::HISTOGRAMS] };
+        self.reader.objects.unpin(needed, Some(&memory));
+        Self { memory: Some(memory), ..self }
+    }
+
     /// Returns the number of series.
     pub fn len(&self) -> usize {
         self.rows.len()
@@ -108,7 +125,10 @@ impl BlockSelection {
         if rows.is_empty() {
             return Ok(SeriesSet::new());
         }
-        let set = self.reader.samples(&self.groups, rows, &self.select, stats).await?;
+        let memory = self.memory.as_ref().filter(|_| rows.len() < self.len());
+        let shared =
+            memory.map(|m| self.shared.get_or_init(|| self.reader.shared(&self.groups, &self.rows, m)));
+        let set = self.reader.samples(&self.groups, rows, &self.select, shared, stats).await?;
         ReadStats::add(&stats.series, set.len());
         ReadStats::add(&stats.samples, set.sample_count());
         Ok(set)

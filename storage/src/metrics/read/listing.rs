@@ -1,0 +1,201 @@
+//! Label names and values, from the index. Of the series table, only the time spans are read, and only where the range cuts them.
+
+use std::{collections::BTreeSet, ops::Range, sync::Arc};
+
+use arrow_array::{Int64Array, cast::AsArray, types::Int64Type};
+use futures::{StreamExt, TryStreamExt, stream};
+use parquet::file::{metadata::ColumnChunkMetaData, statistics::Statistics};
+use roaring::RoaringBitmap;
+use sextant_model::Labels;
+
+use super::{BlockReader, GROUPS_AT_ONCE};
+use crate::{
+    Result, StorageError,
+    block::{
+        cache::{CacheKey, Keep},
+        names,
+        stats::{BlockSelect, ReadStats},
+    },
+    metrics::{
+        index::{GROUP_VALUES, IndexFooter, ListRef},
+        opened::{decode_group, group_starts},
+    },
+};
+
+const SPAN_COLUMNS: [&str; 2] = ["min_ts", "max_ts"];
+
+/// The values whose series lists are fetched first. Each further round takes eight times as many.
+const FIRST_VALUES: usize = 1024;
+
+/// The first and last timestamp of each series of a row group.
+struct Spans(Int64Array, Int64Array);
+
+impl BlockReader {
+    /// Returns the distinct label names of matching series, sorted.
+    pub async fn label_names(&self, select: &BlockSelect, stats: &ReadStats) -> Result<Vec<String>> {
+        let Some(index) = &self.opened.index else {
+            return self
+                .distinct(select, stats, |labels, add| labels.iter().for_each(|(name, _)| add(name)))
+                .await;
+        };
+        let among = self.present(select, stats).await?;
+        let lists: Vec<ListRef> = index.labels.iter().map(|label| label.all).collect();
+        let used = self.postings(select, stats).intersect(index, &lists, &among).await?;
+        Ok(index.labels.iter().zip(used).filter(|(_, used)| *used).map(|(l, _)| l.name.clone()).collect())
+    }
+
+    /// Returns the distinct values of a label among matching series, sorted.
+    pub async fn label_values(
+        &self,
+        name: &str,
+        select: &BlockSelect,
+        stats: &ReadStats,
+    ) -> Result<Vec<String>> {
+        self.first_label_values(name, select, usize::MAX, stats).await
+    }
+
+    /// The first `limit` of [`Self::label_values`].
+    pub async fn first_label_values(
+        &self,
+        name: &str,
+        select: &BlockSelect,
+        limit: usize,
+        stats: &ReadStats,
+    ) -> Result<Vec<String>> {
+        let mut found = match &self.opened.index {
+            Some(index) => self.indexed_values(index, name, select, limit, stats).await?,
+            None => {
+                self.distinct(select, stats, |labels, add| labels.get(name).into_iter().for_each(add)).await?
+            }
+        };
+        found.truncate(limit);
+        Ok(found)
+    }
+
+    async fn indexed_values(
+        &self,
+        index: &IndexFooter,
+        name: &str,
+        select: &BlockSelect,
+        limit: usize,
+        stats: &ReadStats,
+    ) -> Result<Vec<String>> {
+        let mut found = Vec::new();
+        let Some(label) = index.label(name) else { return Ok(found) };
+        let among = self.present(select, stats).await?;
+        if among.is_empty() {
+            return Ok(found);
+        }
+        let postings = self.postings(select, stats);
+        let section = postings.section(label).await?;
+        let damaged = || self.objects.nonsense(names::INDEX, format!("malformed values for label {name:?}"));
+        let mut groups = 0..limit.max(FIRST_VALUES).div_ceil(GROUP_VALUES);
+        while found.len() < limit && (groups.start as u64) < label.groups {
+            let mut lists = Vec::new();
+            section.for_each_in(groups.clone(), |_, list| lists.push(list)).ok_or_else(damaged)?;
+            let mut used = postings.intersect(index, &lists, &among).await?.into_iter();
+            let add =
+                |value: &str, _| found.extend(used.next().is_some_and(|used| used).then(|| value.to_owned()));
+            section.for_each_in(groups.clone(), add).ok_or_else(damaged)?;
+            groups = groups.end..groups.end.saturating_mul(8);
+        }
+        Ok(found)
+    }
+
+    /// Without an index: the distinct texts that `texts` finds in the labels of matching series.
+    async fn distinct(
+        &self,
+        select: &BlockSelect,
+        stats: &ReadStats,
+        texts: impl Fn(&Labels, &mut dyn FnMut(&str)) + Sync,
+    ) -> Result<Vec<String>> {
+        let mut found = BTreeSet::new();
+        let each = |batch: Vec<Labels>| {
+            for labels in &batch {
+                texts(labels, &mut |text| {
+                    if !found.contains(text) {
+                        found.insert(text.to_owned());
+                    }
+                });
+            }
+            true
+        };
+        self.series_batches(select, stats, each).await?;
+        Ok(found.into_iter().collect())
+    }
+
+    /// The ids of the series that [`Self::series`] returns.
+    async fn present(&self, select: &BlockSelect, stats: &ReadStats) -> Result<RoaringBitmap> {
+        if !self.meta().overlaps(select.start, select.end) {
+            return Ok(RoaringBitmap::new());
+        }
+        let matching = self.matching(select, stats).await?;
+        let starts = group_starts(&self.opened.series);
+        let cut: Vec<(usize, Range<u32>)> = (starts.windows(2).map(|w| w[0] as u32..w[1] as u32).enumerate())
+            .filter(|(group, ids)| {
+                !self.all_overlap(*group, select) && matching.range_cardinality(ids.clone()) > 0
+            })
+            .collect();
+        let mut spans = stream::iter(cut)
+            .map(|(group, ids)| async move { Ok::<_, StorageError>((ids, self.spans(group, stats).await?)) })
+            .buffered(GROUPS_AT_ONCE);
+        let mut present = (*matching).clone();
+        while let Some((ids, spans)) = spans.try_next().await? {
+            let mut outside = vec![0u8; ids.len().div_ceil(8)];
+            for (row, (min, max)) in spans.0.values().iter().zip(spans.1.values()).take(ids.len()).enumerate()
+            {
+                outside[row / 8] |= u8::from(*min > select.end || *max < select.start) << (row % 8);
+            }
+            present -= RoaringBitmap::from_lsb0_bytes(ids.start, &outside);
+        }
+        let deleted = self.deleted.among(&present);
+        if !deleted.is_empty() {
+            present -= &deleted;
+            let (groups, rows) = self.rows(&deleted, select, stats).await?;
+            present.extend(self.still_there(&groups, rows, select, stats).await?.iter().map(|row| row.id));
+        }
+        Ok(present)
+    }
+
+    fn span_columns(&self, group: usize) -> impl Iterator<Item = &ColumnChunkMetaData> {
+        let columns = self.opened.series.row_group(group).columns();
+        SPAN_COLUMNS.iter().filter_map(|name| columns.iter().find(|c| c.column_path().parts() == [*name]))
+    }
+
+    /// Whether the footer shows that every series of a row group overlaps the range.
+    fn all_overlap(&self, group: usize, select: &BlockSelect) -> bool {
+        let mut columns = self.span_columns(group).map(ColumnChunkMetaData::statistics);
+        let (Some(Some(Statistics::Int64(first))), Some(Some(Statistics::Int64(last)))) =
+            (columns.next(), columns.next())
+        else {
+            return false;
+        };
+        first.max_opt().is_some_and(|t| *t <= select.end)
+            && last.min_opt().is_some_and(|t| *t >= select.start)
+    }
+
+    async fn spans(&self, group: usize, stats: &ReadStats) -> Result<Arc<Spans>> {
+        let key = CacheKey::Spans(self.meta().id, group as u32);
+        if let Some(known) = self.objects.cache().parsed(&key) {
+            return Ok(known);
+        }
+        let ranges: Vec<_> = self
+            .span_columns(group)
+            .map(|c| c.byte_range())
+            .map(|(at, len)| at..at.saturating_add(len))
+            .collect();
+        let object =
+            self.objects.ranges(names::SERIES, &self.opened.sums, &ranges, Keep::OnDisk, stats).await?;
+        let bad = |e: String| self.objects.nonsense(names::SERIES, e);
+        let batch =
+            decode_group(object, &self.opened.series, None, group, Some(&SPAN_COLUMNS), None).map_err(bad)?;
+        let [Some(first), Some(last)] =
+            SPAN_COLUMNS.map(|name| batch.column_by_name(name)?.as_primitive_opt::<Int64Type>().cloned())
+        else {
+            return Err(bad("unexpected columns".into()));
+        };
+        let spans = Arc::new(Spans(first, last));
+        self.objects.cache().put_parsed(key, spans.clone(), batch.get_array_memory_size());
+        Ok(spans)
+    }
+}
