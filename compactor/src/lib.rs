@@ -12,6 +12,7 @@
 mod config;
 mod metrics;
 mod retention;
+mod rollups;
 mod routes;
 mod service;
 mod start;

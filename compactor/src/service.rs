@@ -10,12 +10,12 @@ use sextant_model::TenantId;
 use sextant_proto::LimitsHandle;
 use sextant_storage::{
     BlockId, Compaction, CompactionJob, CompactionOptions, Manifest, Manifests, ObjectStore, Result,
-    StorageError, apply_job, clean_tenant, expire_lines, plan, plan_deletions,
+    RollupRetention, StorageError, apply_job, clean_tenant, expire_lines, plan, plan_deletions,
 };
 use sextant_tables::Signal;
 use tokio::sync::{Mutex, watch};
 
-use crate::{config::CompactorConfig, metrics::CompactorMetrics, retention};
+use crate::{config::CompactorConfig, metrics::CompactorMetrics, retention, rollups::Rollups};
 
 /// Maximum replans per run after conflicts with concurrent changes.
 const STALE_MAX: usize = 4;
@@ -79,11 +79,12 @@ impl Compactor {
             Signal::Logs => retention::rules(&limits).ok().and_then(|(longest, _)| longest),
             Signal::Table(table) => limits.table_retention_ms(table.name()),
         };
-        CompactionOptions {
+        let options = CompactionOptions {
             retention_ms,
             delete_delay_ms: self.config.delete_delay.as_millis() as i64,
             ..CompactionOptions::default().with_long_windows()
-        }
+        };
+        if signal == Signal::Metrics { RollupRetention::of(&limits).limit(options) } else { options }
     }
 
     /// Deletes lines that are past their stream's retention period.
@@ -133,7 +134,7 @@ impl Compactor {
             self.work(
                 signal,
                 tenant,
-                &self.options(tenant, signal.signal),
+                &CompactionOptions { tombstone_delay_ms: i64::MIN, ..self.options(tenant, signal.signal) },
                 plan_deletions,
                 &mut Failed::new(),
             )
@@ -147,7 +148,7 @@ impl Compactor {
     /// the end.
     async fn work(
         &self,
-        SignalStore { manifests, compaction, .. }: &SignalStore,
+        SignalStore { signal, manifests, compaction }: &SignalStore,
         tenant: &TenantId,
         options: &CompactionOptions,
         plan: impl Fn(&Manifest, i64, &CompactionOptions) -> Vec<CompactionJob>,
@@ -161,6 +162,12 @@ impl Compactor {
             let mut jobs = plan(&manifest, now, options);
             jobs.retain(|job| !failed.contains_key(&job.inputs));
             if jobs.is_empty() {
+                if *signal == Signal::Metrics {
+                    let (metrics, retention) = (&self.metrics, RollupRetention::of(&self.limits.of(tenant)));
+                    let rollups =
+                        Rollups { compaction, manifests, metrics, tenant, options, retention, now_ms: now };
+                    result = result.and(rollups.run(manifest, failed).await);
+                }
                 return result;
             }
             for job in &jobs {

@@ -14,6 +14,7 @@ mod lines;
 mod long;
 mod merge;
 mod plan;
+mod rollups;
 mod samples;
 mod states;
 mod timeline;
@@ -27,6 +28,7 @@ pub use clean::{CleanOutcome, clean_tenant};
 pub use expire::expire_lines;
 pub use merge::{MergeOptions, merge_blocks};
 pub use plan::{CompactionJob, JobKind, plan, plan_deletions};
+pub use rollups::{RollupJob, RollupRetention, apply_rollup_job, next_rollup_work, plan_rollups};
 
 use object_store::ObjectStore;
 use sextant_proto::memory::{self, MemoryPool, MemoryUse};

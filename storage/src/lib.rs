@@ -27,6 +27,8 @@
 //!             Compaction::new(store, manifests)
 //!             apply_job(&Compaction, &tenant, &job, &options).await -> JobOutcome
 //!             clean_tenant(&Compaction, &tenant, now_ms, &options).await -> CleanOutcome
+//! rollups     plan_rollups(&Manifest, now_ms, &options, RollupRetention) -> Vec<RollupJob>      apply_rollup_job(..).await
+//!             BlockMeta::only_rollup(Resolution) opens like any block      BlockSelection::runs(..) -> Vec<Vec<SampleRun>>
 //! ```
 
 mod block;
@@ -39,6 +41,7 @@ mod manifest;
 mod merge_sets;
 mod metrics;
 pub mod paths;
+mod rollup;
 mod store;
 mod table;
 mod upload;
@@ -53,6 +56,7 @@ pub use compaction::{
     CleanOutcome, Compaction, CompactionJob, CompactionOptions, JobKind, JobOutcome, MergeOptions, apply_job,
     clean_tenant, expire_lines, merge_blocks, plan, plan_deletions,
 };
+pub use compaction::{RollupJob, RollupRetention, apply_rollup_job, next_rollup_work, plan_rollups};
 pub use delete::{
     DeleteError, SeriesDeletion, TenantDeletion, TenantDeletionState, delete_lines, delete_rows,
     delete_series,
@@ -75,6 +79,7 @@ pub use metrics::{
     write_block,
 };
 pub use object_store::ObjectStore;
+pub use rollup::{Resolution, SampleRun, Stretch, fill_omitted, filled_samples_max, stretches};
 pub use store::{GuardedStore, StoreMetrics, StoreMetricsSnapshot, StoreOptions, open_store};
 pub use table::{RowGroupRead, TableBlock, TableSource, TableView, write_table_block};
 pub use upload::upload_block;

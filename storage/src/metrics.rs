@@ -11,7 +11,7 @@ mod read;
 mod scale;
 mod series_group;
 mod source;
-mod tables;
+pub(crate) mod tables;
 mod times;
 mod write;
 

@@ -80,6 +80,10 @@ limits! {
     max_request_bytes: u64 as "bytes" = 64 << 20,
     /// How long samples are kept; 0 keeps them forever.
     retention: LimitDuration = LimitDuration::OFF,
+    /// How long the 5-minute rollups of samples are kept; 0 keeps them as long as `retention`.
+    rollup_5m_retention: LimitDuration = LimitDuration::OFF,
+    /// How long the 1-hour rollups of samples are kept; 0 keeps them as long as `retention`.
+    rollup_1h_retention: LimitDuration = LimitDuration::OFF,
     /// Bytes of log lines and their metadata per second that one distributor accepts.
     log_ingestion_rate: f64 as "byte_rate" = 0.0,
     /// Burst size for `log_ingestion_rate`, in bytes; 0 is one second's worth.

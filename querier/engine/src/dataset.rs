@@ -7,7 +7,9 @@
 mod columns;
 mod lent;
 mod listing;
+mod omitted;
 mod parts;
+mod rollups;
 mod scan;
 mod slice;
 
@@ -23,7 +25,7 @@ use sextant_proto::{
 };
 use sextant_storage::{
     BlockCache, BlockMeta, BlockReader, BlockSelect, Manifest, Manifests, ObjectStore, ReadStats,
-    SelectHints, merge_series_sets,
+    RollupRetention, SelectHints, merge_series_sets,
 };
 
 pub use self::parts::SelectParts;
@@ -82,6 +84,7 @@ pub struct Dataset {
     /// Restricts reads to a slice of the series. Other queriers read the rest.
     slice: Option<LabelSlice>,
     budget: Arc<ReadBudget>,
+    rollups: rollups::RollupUse,
     /// Statistics of block reads.
     pub stats: Arc<ReadStats>,
 }
@@ -152,6 +155,7 @@ impl Dataset {
             missing: None,
             slice: None,
             budget: Arc::default(),
+            rollups: rollups::RollupUse::default(),
             stats: Arc::default(),
         }
     }
@@ -160,7 +164,8 @@ impl Dataset {
     pub(crate) fn limited(mut self, querier: &Querier, memory: QueryMemory) -> Self {
         let now = chrono::Utc::now().timestamp_millis();
         for view in &mut self.tenants {
-            let retention = querier.limits(std::slice::from_ref(&view.tenant)).retention.get_ms();
+            let retention =
+                RollupRetention::of(&querier.limits(std::slice::from_ref(&view.tenant))).longest_ms();
             view.retained_from = retention.map_or(i64::MIN, |kept| now.saturating_sub(kept));
         }
         let tenants: Vec<TenantId> = self.tenants().cloned().collect();
@@ -233,10 +238,12 @@ impl Dataset {
         for (view, matchers) in self.views(&selection.matchers) {
             let charge = self.memory().charge();
             let own = self.for_tenant(view);
-            let sources = own.sources(view, &Selection { matchers, ..*selection }, &charge).await?;
+            let (sources, omitted) =
+                own.sources_with_rollups(view, Selection { matchers, ..*selection }, &charge).await?;
+            let target = omitted.part_samples(target);
             let (stats, budget) = (self.stats.clone(), self.budget.clone());
             let parts = SelectParts::new(sources, target, least, stats, selection.limits, budget, charge)?;
-            all.push(parts.labelled(self.federated().then(|| view.tenant.clone())));
+            all.push(parts.completed(omitted).labelled(self.federated().then(|| view.tenant.clone())));
         }
         Ok(all)
     }
@@ -251,7 +258,7 @@ impl Dataset {
         let heads = self.each_shard(
             view,
             matchers.clone(),
-            selection.start,
+            selection.start.max(self.rollups.heads_from.unwrap_or(i64::MIN)),
             selection.end,
             selection.limits,
             |shards, shard, r| {

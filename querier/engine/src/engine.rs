@@ -377,7 +377,9 @@ impl Querier {
         let annotations = &context.annotations;
         let mut warnings = annotations.warnings(&query.query);
         warnings.extend(attempt.missing.iter().flat_map(|m| m.warnings()));
-        Ok(PromAnswer { result, warnings, infos: annotations.infos(&query.query), stats })
+        let mut infos = annotations.infos(&query.query);
+        infos.extend(state.dataset.downsampling_info(&plan.selects));
+        Ok(PromAnswer { result, warnings, infos, stats })
     }
 
     async fn plan(&self, attempt: &Attempt<'_>) -> Result<Prepared, QueryError> {
@@ -462,7 +464,7 @@ impl Querier {
         let session = &self.inner.session;
         match (gathered.is_empty(), run) {
             (false, _) => Box::pin(session.explain_shared(self, &plan, &state, &gathered, run)).await,
-            (true, true) => session.explain(&plan, &state).await,
+            (true, true) => Ok(session.explain(&plan, &state).await? + &state.dataset.describe_rollups()),
             (true, false) => Ok(session.describe(&plan, &state)),
         }
     }

@@ -47,6 +47,7 @@ mod query_limits;
 mod releases;
 mod removed_blocks;
 mod result_cache;
+mod rollups;
 mod security;
 #[path = "../../../storage/tests/it/servers.rs"]
 #[allow(dead_code)]

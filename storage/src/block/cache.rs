@@ -45,6 +45,8 @@ pub enum CacheKey {
     Lines(BlockId, u32, u32),
     /// The series that a tombstone selects.
     Deleted(BlockId, TombstoneId),
+    /// A row group of a rollup's runs, keyed by its file offset.
+    Runs(BlockId, u64),
     /// The symbols of a table block.
     Symbols(BlockId),
 }

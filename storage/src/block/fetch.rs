@@ -25,7 +25,7 @@ use super::{
     pinned::Pinned,
     stats::ReadStats,
 };
-use crate::{BlockMeta, CHUNK_BYTES, Result, StorageError, paths};
+use crate::{BlockMeta, CHUNK_BYTES, Result, StorageError, paths, rollup};
 
 /// Runs separated by at most this many unneeded chunks are merged into one request. An object store request takes about
 /// as long as reading a megabyte.
@@ -46,6 +46,8 @@ const DISK_READS: usize = 16;
 pub struct Objects {
     store: Arc<dyn ObjectStore>,
     dir: Path,
+    /// What precedes the name of each object in the store.
+    prefix: String,
     meta: Arc<BlockMeta>,
     cache: Arc<BlockCache>,
     pinned: Option<Arc<Pinned>>,
@@ -61,7 +63,8 @@ impl Objects {
         cache: Arc<BlockCache>,
     ) -> Self {
         let dir = paths::block(tenant, signal, meta.id);
-        Self { store, dir, meta, cache, pinned: None }
+        let (meta, prefix) = rollup::readable(meta);
+        Self { store, dir, prefix, meta, cache, pinned: None }
     }
 
     /// Makes the handle keep the first chunks that it fetches.
@@ -88,7 +91,7 @@ impl Objects {
 
     /// An object's path.
     pub fn path(&self, name: &str) -> Path {
-        self.dir.clone().join(name)
+        self.dir.clone().join(format!("{}{name}", self.prefix))
     }
 
     /// Returns the error for an object that passes its checksum but has invalid contents.
@@ -155,7 +158,9 @@ impl Objects {
     pub async fn checksums(&self, stats: &ReadStats) -> Result<Checksums> {
         let bytes = self.whole(names::CHECKSUMS, stats).await?;
         let sums = Checksums::decode(self.path(names::CHECKSUMS).as_ref(), &bytes)?;
-        for (name, object) in self.meta.objects.iter().filter(|(n, _)| *n != names::CHECKSUMS) {
+        // A rollup has checksums of its own.
+        let is_listed = |name: &str| name != names::CHECKSUMS && !name.starts_with(rollup::PREFIX);
+        for (name, object) in self.meta.objects.iter().filter(|(name, _)| is_listed(name)) {
             if sums.objects.get(name).map(|s| s.size) != Some(object.size) {
                 return Err(self.nonsense(names::CHECKSUMS, format!("disagrees with the manifest on {name}")));
             }

@@ -12,6 +12,8 @@ pub const HISTOGRAMS: &str = "histograms.parquet";
 pub const EXEMPLARS: &str = "exemplars.parquet";
 /// One row per metric family and description.
 pub const METADATA: &str = "metadata.parquet";
+/// What a rollup omits.
+pub const RUNS: &str = "runs.parquet";
 /// The sidecar.
 pub const INDEX: &str = "index";
 /// Checksums of the chunks of all other objects.
@@ -32,7 +34,7 @@ pub const ROWS: &str = "rows.parquet";
 pub const SYMBOLS: &str = "symbols.json.zst";
 
 /// Every object a block may have. Cache keys use the index in this list, so append new objects at the end.
-pub const ALL: [&str; 14] = [
+pub const ALL: [&str; 15] = [
     SERIES, SAMPLES, GRID, HISTOGRAMS, EXEMPLARS, METADATA, INDEX, CHECKSUMS, LINES, TEMPLATES, STREAMS,
-    LINES_SQL, ROWS, SYMBOLS,
+    LINES_SQL, ROWS, SYMBOLS, RUNS,
 ];

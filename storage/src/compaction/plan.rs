@@ -66,6 +66,7 @@ pub enum JobKind {
 
 /// Plans the jobs for a manifest at `now_ms`.
 pub fn plan(manifest: &Manifest, now_ms: i64, options: &CompactionOptions) -> Vec<CompactionJob> {
+    let manifest = &*manifest.raw_only();
     let mut jobs = Vec::new();
     let mut used: HashSet<BlockId> = HashSet::new();
     let mut expiry = options.retention_ms.map(|retention| {
@@ -113,7 +114,7 @@ pub fn plan(manifest: &Manifest, now_ms: i64, options: &CompactionOptions) -> Ve
 /// Plans jobs that apply all tombstones, regardless of age.
 pub fn plan_deletions(manifest: &Manifest, now_ms: i64, options: &CompactionOptions) -> Vec<CompactionJob> {
     let cutoff_ms = options.retention_ms.map(|r| now_ms.saturating_sub(r));
-    rewrites(manifest, i64::MAX, cutoff_ms, 0, &HashSet::new()).collect()
+    rewrites(&manifest.raw_only(), i64::MAX, cutoff_ms, 0, &HashSet::new()).collect()
 }
 
 /// Plans rewrites for blocks whose tombstones are older than `delay_ms`. Each job has one block, which preserves

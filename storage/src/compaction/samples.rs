@@ -11,7 +11,7 @@ use std::{sync::Arc, time::Duration};
 
 use futures::{StreamExt, stream};
 use sextant_model::{MetadataTable, TenantId};
-use sextant_proto::fault;
+use sextant_proto::{fault, memory::Reservation};
 
 use super::{
     Compaction, MergeOptions,
@@ -40,10 +40,7 @@ pub(super) async fn merge_samples(
     options: &MergeOptions,
     boundaries: Option<Vec<i64>>,
 ) -> Result<Vec<BlockMeta>> {
-    let (budget, reservation) = (Budget::new(c.memory.capacity()), c.memory.reservation());
-    reservation.grow(budget.total().min(c.memory.capacity()), MEMORY_WAIT).await.map_err(|e| {
-        StorageError::Unavailable { action: "merge", object: tenant.to_string(), reason: e.to_string() }
-    })?;
+    let (budget, _reservation) = reserve_memory(c, tenant).await?;
     let cache = BlockCache::for_merge(budget.cache());
     let mut job = Job { c, tenant, manifest, cache, budget, uploaded: Vec::new() };
     let result = Box::pin(job.run(inputs.to_vec(), options, boundaries)).await;
@@ -64,6 +61,15 @@ fn narrow_boundary(runs: &[Blocks], Pass { range, boundaries, .. }: Pass<'_>) ->
     let t = *boundaries.get(from..to)?.get(to.saturating_sub(from) / 2)?;
     let crosses = |run: &&Blocks| run.iter().any(|b| b.min_t < t) && run.iter().any(|b| b.max_t >= t);
     (runs.iter().filter(crosses).count() * 4 <= runs.len()).then_some(t)
+}
+
+/// Waits for the memory of one merge.
+pub(super) async fn reserve_memory(c: &Compaction, tenant: &TenantId) -> Result<(Budget, Reservation)> {
+    let (budget, reservation) = (Budget::new(c.memory.capacity()), c.memory.reservation());
+    reservation.grow(budget.total().min(c.memory.capacity()), MEMORY_WAIT).await.map_err(|e| {
+        StorageError::Unavailable { action: "merge", object: tenant.to_string(), reason: e.to_string() }
+    })?;
+    Ok((budget, reservation))
 }
 
 struct Job<'a> {

@@ -127,6 +127,11 @@ impl Manifests {
         let _ = self.format.set(format);
     }
 
+    /// The newest format that may be written.
+    pub fn format(&self) -> FormatVersion {
+        self.format.get().map_or(FormatVersion::CURRENT, |format| *format.borrow())
+    }
+
     pub(super) fn slot(&self, tenant: &TenantId) -> Arc<Slot> {
         self.cache.lock().slot(tenant, &self.signal)
     }
@@ -267,7 +272,7 @@ impl Manifests {
         self.verify_store().await?;
         self.prepare(&base, &mut edit, scope, block_age_ms)?;
         let version = edit.version;
-        let may_edit = self.format.get().is_none_or(|format| *format.borrow() >= FormatVersion::V2);
+        let may_edit = self.format() >= FormatVersion::V2;
         let (stored, built) = match (chain.next_edit(&edit, may_edit), scope) {
             (Some(merged), Scope::Blocks(_)) => (Stored::Edit(merged), None),
             (Some(merged), Scope::Whole) => {

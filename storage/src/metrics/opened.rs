@@ -45,6 +45,8 @@ pub struct Opened {
     pub histograms: Option<Arc<ParquetMetaData>>,
     /// `exemplars.parquet`, if present.
     pub exemplars: Option<Arc<ParquetMetaData>>,
+    /// `runs.parquet`, if the block is a rollup.
+    pub runs: Option<Arc<ParquetMetaData>>,
     /// Pages of `samples.parquet`.
     pub pages: SamplePages,
     /// The sidecar's footer; `None` without a sidecar.
@@ -62,12 +64,13 @@ impl Opened {
         let optional = async |name| {
             if objects.has(name) { footer(objects, &sums, name, stats).await.map(Some) } else { Ok(None) }
         };
-        let (series, grid, samples, histograms, exemplars, index) = futures::try_join!(
+        let (series, grid, samples, histograms, exemplars, runs, index) = futures::try_join!(
             footer(objects, &sums, names::SERIES, stats),
             footer(objects, &sums, names::GRID, stats),
             footer(objects, &sums, names::SAMPLES, stats),
             optional(names::HISTOGRAMS),
             optional(names::EXEMPLARS),
+            optional(names::RUNS),
             index_footer(objects, &sums, stats),
         )?;
         let grid_targets = GridGroup::first_targets(&grid)
@@ -75,7 +78,7 @@ impl Opened {
             .ok_or_else(|| objects.nonsense(names::GRID, "missing statistics for the target column"))?;
         let pages =
             SamplePages::new(&samples).ok_or_else(|| objects.nonsense(names::SAMPLES, "no page index"))?;
-        let bytes = [Some(&series), Some(&grid), histograms.as_ref(), exemplars.as_ref()]
+        let bytes = [Some(&series), Some(&grid), histograms.as_ref(), exemplars.as_ref(), runs.as_ref()]
             .into_iter()
             .flatten()
             .map(|m| m.memory_size())
@@ -83,7 +86,8 @@ impl Opened {
             + pages.memory_size()
             + index.iter().flat_map(|i| &i.labels).map(|l| size_of_val(l) + l.name.len()).sum::<usize>()
             + sums.objects.values().map(|o| o.chunks.len() * 4).sum::<usize>();
-        let opened = Arc::new(Self { sums, series, grid, grid_targets, histograms, exemplars, pages, index });
+        let opened =
+            Arc::new(Self { sums, series, grid, grid_targets, histograms, exemplars, runs, pages, index });
         objects.cache().put_parsed(key, opened.clone(), bytes);
         Ok(opened)
     }

@@ -4,6 +4,7 @@ mod deleted;
 mod extras;
 mod histograms;
 mod listing;
+mod runs;
 mod scan;
 mod select;
 mod selection;

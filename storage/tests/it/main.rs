@@ -18,6 +18,7 @@ mod other_engines;
 mod parts;
 #[path = "../../../sextant/tests/it/ports.rs"]
 mod ports;
+mod rollups;
 mod round_trip;
 mod servers;
 mod store_faults;

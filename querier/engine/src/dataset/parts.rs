@@ -192,6 +192,7 @@ pub struct SelectParts {
     budget: Arc<ReadBudget>,
     /// The tenant label to add, if the query reads several tenants.
     tenant: Option<TenantId>,
+    omitted: super::omitted::Omitted,
     _charge: MemoryCharge,
 }
 
@@ -243,8 +244,13 @@ impl SelectParts {
             samples: AtomicUsize::new(0),
             budget,
             tenant: None,
+            omitted: Default::default(),
             _charge: charge,
         })
+    }
+
+    pub(super) fn completed(self, omitted: super::omitted::Omitted) -> Self {
+        Self { omitted, ..self }
     }
 
     pub(super) fn labelled(self, tenant: Option<TenantId>) -> Self {
@@ -301,6 +307,8 @@ impl SelectParts {
         self.samples.fetch_add(set.sample_count(), Relaxed);
         self.budget.count(set.sample_count())?;
         check_limits(&set, self.limits)?;
+        let (read, memory) = ((&self.sources[..], ranges), &self.budget.memory);
+        let set = self.omitted.add_to(set, read, &self.stats, memory, self.limits).await?;
         Ok(match &self.tenant {
             Some(tenant) => with_tenant(set, tenant),
             None => set,

@@ -7,7 +7,7 @@ use std::{
 
 use parking_lot::Mutex;
 use sextant_model::SeriesSet;
-use sextant_promql_eval::{EvalContext, MemoryCharge, Node, RawSeries, Select, Value};
+use sextant_promql_eval::{EvalContext, MemoryCharge, Node, RawSeries, SampleNeeds, Select, Value};
 use sextant_proto::SelectLimits;
 use tokio::sync::OnceCell;
 
@@ -34,6 +34,7 @@ pub struct QueryState {
     /// Leaves that one operator uses: read part by part.
     parts: Mutex<HashMap<usize, Arc<OnceCell<Arc<SelectParts>>>>>,
     shared: HashSet<usize>,
+    needs: HashMap<usize, SampleNeeds>,
 }
 
 /// The leaves that occur more than once in a plan.
@@ -63,7 +64,13 @@ impl QueryState {
             leaves: Mutex::default(),
             parts: Mutex::default(),
             shared: shared_leaves(root),
+            needs: SampleNeeds::of_leaves(root),
         }
+    }
+
+    /// The view that a leaf reads.
+    fn dataset_for(&self, select: &Select) -> Dataset {
+        self.dataset.needing(self.needs.get(&select.id).copied().unwrap_or_default())
     }
 
     /// Whether a leaf's samples are kept until the query ends.
@@ -85,7 +92,10 @@ impl QueryState {
     pub async fn parts(&self, select: &Select, partitions: usize) -> Result<Arc<SelectParts>, QueryError> {
         let cell = self.parts.lock().entry(select.id).or_default().clone();
         let find = async {
-            let parts = self.dataset.select_parts(&self.selection(select), PART_SAMPLES, partitions).await?;
+            let parts = self
+                .dataset_for(select)
+                .select_parts(&self.selection(select), PART_SAMPLES, partitions)
+                .await?;
             Ok(Arc::new(parts))
         };
         cell.get_or_try_init(|| find).await.cloned()
@@ -107,7 +117,7 @@ impl QueryState {
     /// The samples of a leaf, read once however many operators use it.
     pub async fn leaf(&self, select: &Select) -> Result<RawSeries, QueryError> {
         let cell = self.leaves.lock().entry(select.id).or_default().clone();
-        let read = async { self.hold(self.dataset.select(&self.selection(select)).await?) };
+        let read = async { self.hold(self.dataset_for(select).select(&self.selection(select)).await?) };
         cell.get_or_try_init(|| read).await.cloned()
     }
 }

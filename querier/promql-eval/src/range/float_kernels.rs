@@ -11,7 +11,7 @@ use super::{
     mixed::{Buffers, Floats, Run},
     ordered, rate,
 };
-use crate::{bits, block::Cell, block::StepBlock, error::EvalError, kahan};
+use crate::{bits, block::Cell, block::StepBlock, error::EvalError, kahan, rollup::window_count};
 
 /// Buffers of the kernels.
 #[derive(Default)]
@@ -39,13 +39,13 @@ pub fn series(
     let (n, w) = (out.steps.count, out.steps.words());
     let values = &mut out.values[row * n..(row + 1) * n];
     let present = &mut out.present[row * w..(row + 1) * w];
-    let Buffers { bounds, edges, kernel, .. } = b;
+    let Buffers { bounds, edges, kernel, omitted, .. } = b;
     match run.op.kind {
         kind if kind.is_extrapolated() && !run.op.window.is_extended() => {
             let name = || labels.get(METRIC_NAME).unwrap_or("").to_owned();
-            rate::series(run, f, bounds, edges, &mut kernel.rate, name, values, present);
+            rate::series(run, f, bounds, omitted, edges, &mut kernel.rate, name, values, present);
         }
-        K::CountOverTime => each(bounds, values, present, |_, lo, hi| (hi - lo) as f64),
+        K::CountOverTime => each(bounds, values, present, |_, lo, hi| window_count(omitted, lo, hi) as f64),
         K::PresentOverTime => each(bounds, values, present, |_, _, _| 1.0),
         K::FirstOverTime => each(bounds, values, present, |_, lo, _| f.v[lo]),
         K::LastOverTime => each(bounds, values, present, |_, _, hi| f.v[hi - 1]),

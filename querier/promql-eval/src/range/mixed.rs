@@ -17,6 +17,7 @@ use crate::{
     context::EvalContext,
     error::EvalError,
     kahan,
+    rollup::marked_count,
     step_counts::Tally,
     steps::Steps,
     value::{Scalars, histogram_cost},
@@ -90,6 +91,9 @@ pub struct Buffers {
     pub bounds: Bounds,
     pub edges: Edges,
     pub kernel: float_kernels::Scratch,
+    /// For each float, the samples before it that a rollup omitted. Empty if there are none.
+    pub omitted: Vec<u32>,
+    seen_omitted: Vec<u32>,
     seen_t: Vec<i64>,
     /// The length of the longest window in `bounds`, and the total length.
     longest: usize,
@@ -159,9 +163,14 @@ impl<'a> Run<'a> {
         let mut floats = Floats { t, v, st };
         let (mut ft, mut fv, mut fst) =
             (std::mem::take(&mut b.t), std::mem::take(&mut b.v), std::mem::take(&mut b.st));
+        std::mem::swap(&mut b.omitted, &mut b.seen_omitted);
+        b.omitted.clear();
         if v.iter().any(|&v| is_stale_nan(v)) {
-            without_stale(floats, &mut ft, &mut fv, &mut fst);
+            without_stale(floats, set.starts(i), &mut ft, &mut fv, &mut fst, &mut b.omitted);
             floats = Floats { t: &ft, v: &fv, st: &fst };
+        }
+        if b.omitted != b.seen_omitted {
+            b.edges.clear();
         }
         if b.seen_t != floats.t || b.bounds.len() != self.steps.count {
             self.pace.spend(floats.t.len() + self.steps.count)?;
@@ -368,16 +377,33 @@ impl<'a> Run<'a> {
     }
 }
 
-fn without_stale(f: Floats<'_>, t: &mut Vec<i64>, v: &mut Vec<f64>, st: &mut Vec<i64>) {
+/// Drops staleness markers, and adds up the count markers among them. `starts` are the start timestamps, even if they are unused.
+fn without_stale(
+    f: Floats<'_>,
+    starts: &[i64],
+    t: &mut Vec<i64>,
+    v: &mut Vec<f64>,
+    st: &mut Vec<i64>,
+    omitted: &mut Vec<u32>,
+) {
     t.clear();
     v.clear();
     st.clear();
-    for i in (0..f.t.len()).filter(|&i| !is_stale_nan(f.v[i])) {
-        t.push(f.t[i]);
-        v.push(f.v[i]);
-        if !f.st.is_empty() {
-            st.push(f.st[i]);
-        }
+    let (mut from, mut count) = (0, 0u32);
+    for values in f.v.split(|&v| is_stale_nan(v)) {
+        let marker = from + values.len();
+        t.extend_from_slice(&f.t[from..marker]);
+        v.extend_from_slice(values);
+        st.extend_from_slice(f.st.get(from..marker).unwrap_or_default());
+        omitted.resize(t.len(), count);
+        count = count.wrapping_add(starts.get(marker).map_or(0, |start| marked_count(*start)));
+        from = marker + 1;
+    }
+    if st.iter().all(|&start| start == 0) {
+        st.clear();
+    }
+    if count == 0 {
+        omitted.clear();
     }
 }
 

@@ -8,7 +8,7 @@ use super::{
     RangeFunction, RangeKind,
     mixed::{At, Floats, Run},
 };
-use crate::{annotations::Annotations, bits};
+use crate::{annotations::Annotations, bits, rollup::window_count};
 
 /// The extrapolation terms of each step's window that depend only on timestamps.
 pub type Edges = Vec<Edge>;
@@ -146,6 +146,7 @@ pub fn series(
     run: &Run<'_>,
     f: Floats<'_>,
     bounds: &[(u32, u32)],
+    omitted: &[u32],
     edges: &mut Edges,
     resets: &mut Resets,
     name: impl Fn() -> String,
@@ -160,7 +161,8 @@ pub fn series(
                 return Edge::default();
             }
             let (start, end) = op.window.at(&run.steps, step);
-            Edge::new(f.t[lo as usize], f.t[hi as usize - 1], (hi - lo) as usize - 1, start, end)
+            let (lo, hi) = (lo as usize, hi as usize);
+            Edge::new(f.t[lo], f.t[hi - 1], window_count(omitted, lo, hi) - 1, start, end)
         }));
     }
     let is_counter = op.kind.is_counter();

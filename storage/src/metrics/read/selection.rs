@@ -5,12 +5,12 @@ use std::{
     sync::{Arc, OnceLock},
 };
 
-use sextant_model::{Labels, SeriesSet};
+use sextant_model::{Labels, MetricType, SeriesSet};
 use sextant_proto::{HISTOGRAM_WORK, OutlinePiece};
 
 use super::{BlockReader, Found, Row, shared::Shared};
 use crate::{
-    Result,
+    Result, SampleRun,
     block::{
         memory::ReadMemory,
         names,
@@ -117,6 +117,29 @@ impl BlockSelection {
         let Row { group, row, .. } = self.rows[i];
         let Some(Some(table)) = self.groups.get(group) else { return 0 };
         weigh(table, row, &self.select, 4)
+    }
+
+    /// Whether a series has native histograms.
+    pub fn has_histograms(&self) -> bool {
+        self.rows.iter().any(|r| self.table(r).is_some_and(|table| table.histograms(r.row).1 > 0))
+    }
+
+    /// For a rollup, whether it omits a decrease of a series.
+    pub fn misses_resets(&self) -> bool {
+        let mut described = self.rows.iter().filter_map(|r| self.table(r)?.metadata(r.row));
+        described.any(|metadata| metadata.metric_type == MetricType::Gauge)
+    }
+
+    fn table(&self, row: &Row) -> Option<&SeriesGroup> {
+        self.groups.get(row.group)?.as_deref()
+    }
+
+    /// Reads the runs of each series in a range of them. Only a rollup has any.
+    pub async fn runs(&self, series: Range<usize>, stats: &ReadStats) -> Result<Vec<Vec<SampleRun>>> {
+        let ids: Vec<u32> = self.rows.get(series).unwrap_or_default().iter().map(|r| r.id).collect();
+        self.reader
+            .runs(&ids, (self.select.start, self.select.end), self.select.hints.fill_cache, stats)
+            .await
     }
 
     /// Reads the samples of a range of series. Series with no sample in the time range are omitted.
