@@ -13,7 +13,7 @@ use std::{sync::Arc, time::Duration};
 use futures::future::try_join_all;
 use sextant_model::TenantId;
 use sextant_proto::{ChangesRequest, LimitDuration, ShardError, ShardId, TenantLimits, WalCursor};
-use sextant_storage::{BlockId, Manifest, TombstoneId};
+use sextant_storage::{BlockId, Manifest, Resolution, TombstoneId};
 
 use super::Request;
 use crate::{engine::Querier, error::QueryError};
@@ -121,6 +121,7 @@ impl TenantStamp {
                 changed.push(ALL_TIME);
             }
             changed.extend(old.stored.changes(&manifest));
+            changed.extend(downsampled(&manifest));
             changed.extend(expired(&limits, lines, (old.now_ms.min(now_ms), old.now_ms.max(now_ms))));
         }
         let cursors = shards.into_iter().zip(responses.iter().map(|r| r.cursor)).collect();
@@ -132,10 +133,16 @@ impl TenantStamp {
 fn expired(limits: &TenantLimits, lines: bool, (from, to): Times) -> Vec<Times> {
     let periods: Vec<LimitDuration> = match lines {
         true => limits.log_retention_streams.iter().map(|s| s.period).chain([limits.log_retention]).collect(),
-        false => vec![limits.retention],
+        false => vec![limits.retention, limits.rollup_5m_retention, limits.rollup_1h_retention],
     };
     let periods = periods.into_iter().filter_map(|period| period.get_ms());
     periods.map(|ms| (from.saturating_sub(ms), to.saturating_sub(ms))).collect()
+}
+
+/// Times that are never reused: their estimates depend on whole buckets, and on the range of the query.
+fn downsampled(manifest: &Manifest) -> impl Iterator<Item = Times> {
+    let blocks = manifest.blocks.iter().filter(|b| b.downsampled_to().is_some());
+    blocks.map(|b| (Resolution::OneHour.bucket_start(b.min_t), Resolution::OneHour.bucket_end(b.max_t)))
 }
 
 impl Stored {
