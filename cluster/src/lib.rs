@@ -33,5 +33,5 @@ pub use node::{IngesterNode, NodeOptions};
 pub use service::{AlertingService, ClusterService, NodeService};
 pub use sextant_cluster_client::{
     Action, CallError, ClusterClient, Discovery, MESSAGE_VERSION, Presence, Refusal, RemoteAdmin, Reply,
-    Request, alerting::RemoteAlerting, layout, status,
+    Request, alerting::RemoteAlerting, layout, leases::Leases, status,
 };

@@ -11,11 +11,16 @@
 
 mod config;
 mod metrics;
+mod notices;
 mod retention;
 mod rollups;
 mod routes;
+mod schedule;
 mod service;
 mod start;
+mod team;
+mod visit;
+mod work;
 
 pub use config::CompactorConfig;
 pub use metrics::CompactorMetrics;

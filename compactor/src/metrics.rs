@@ -11,7 +11,7 @@ pub struct CompactorMetrics {
     pub jobs: AtomicU64,
     /// Merges and cleanups that failed and will be retried.
     pub failures: AtomicU64,
-    /// Passes over all tenants.
+    /// Checks for work.
     pub passes: AtomicU64,
 }
 
@@ -26,6 +26,6 @@ impl CompactorMetrics {
         let mut m = metrics.group("sextant_compactor");
         m.add("jobs_total", "Merges committed.", &self.jobs);
         m.add("failures_total", "Merges and cleanups that failed and will be retried.", &self.failures);
-        m.add("passes_total", "Passes over all tenants.", &self.passes);
+        m.add("passes_total", "Checks for work.", &self.passes);
     }
 }

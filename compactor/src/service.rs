@@ -1,53 +1,51 @@
-//! The compactor's main loop and on-demand passes.
+//! The compactor's state, its options per tenant, and compaction on request.
 
 use std::{
-    collections::HashMap,
-    sync::{Arc, atomic::Ordering},
-    time::{Duration, Instant, SystemTime, UNIX_EPOCH},
+    sync::Arc,
+    time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
 use sextant_model::TenantId;
 use sextant_proto::LimitsHandle;
 use sextant_storage::{
-    BlockId, Compaction, CompactionJob, CompactionOptions, Manifest, Manifests, ObjectStore, Result,
-    RollupRetention, StorageError, apply_job, clean_tenant, expire_lines, plan, plan_deletions,
+    ChangeFeed, Compaction, CompactionOptions, Manifests, ObjectStore, Result, RollupRetention, expire_lines,
+    oldest_line_ms, plan, plan_deletions,
 };
 use sextant_tables::Signal;
 use tokio::sync::{Mutex, watch};
 
-use crate::{config::CompactorConfig, metrics::CompactorMetrics, retention, rollups::Rollups};
-
-/// Maximum replans per run after conflicts with concurrent changes.
-const STALE_MAX: usize = 4;
+use crate::{
+    config::CompactorConfig,
+    metrics::CompactorMetrics,
+    retention,
+    schedule::Schedule,
+    team::Team,
+    work::{Failed, Work},
+};
 
 /// Expired lines are deleted once one is overdue by 1/`EXPIRY_SHARE` of its retention period, so that one rewrite
 /// covers all lines expired by then.
 const EXPIRY_SHARE: i64 = 20;
 
-/// How long scheduled passes skip a job whose blocks are corrupt or too large.
-const FAILURE_BACKOFF: Duration = Duration::from_secs(3600);
-
-/// The inputs of such jobs, and when they failed.
-type Failed = HashMap<Vec<BlockId>, Instant>;
-
-struct SignalStore {
-    signal: Signal,
-    manifests: Arc<Manifests>,
-    compaction: Compaction,
+pub(crate) struct SignalStore {
+    pub signal: Signal,
+    pub manifests: Arc<Manifests>,
+    pub compaction: Compaction,
 }
 
 /// Schedules compaction, retention and cleanup.
 pub struct Compactor {
-    config: CompactorConfig,
-    limits: LimitsHandle,
-    /// One for each signal.
+    pub(crate) config: CompactorConfig,
+    pub(crate) limits: LimitsHandle,
+    pub(crate) team: Team,
+    /// One for each signal, starting with metrics.
     signals: Vec<SignalStore>,
     metrics: CompactorMetrics,
-    /// Allows one pass at a time, since a second would plan the same merges.
-    pass: Mutex<Failed>,
+    /// Held while a manifest is worked on, since a second task would plan the same merges.
+    pub(crate) failed: Mutex<Failed>,
 }
 
-fn now_ms() -> i64 {
+pub(crate) fn now_ms() -> i64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |d| d.as_millis() as i64)
 }
 
@@ -64,7 +62,27 @@ impl Compactor {
             SignalStore { signal, compaction: Compaction::new(store.clone(), manifests.clone()), manifests }
         };
         let signals = Signal::all().into_iter().map(of).collect();
-        Self { config, limits, signals, metrics: CompactorMetrics::default(), pass: Mutex::default() }
+        Self {
+            config,
+            limits,
+            team: Team::default(),
+            signals,
+            metrics: CompactorMetrics::default(),
+            failed: Mutex::default(),
+        }
+    }
+
+    pub(crate) fn with_team(self, team: Team) -> Self {
+        Self { team, ..self }
+    }
+
+    /// The handle for metrics.
+    pub(crate) fn manifests(&self) -> &Manifests {
+        &self.signals[0].manifests
+    }
+
+    pub(crate) fn store(&self, signal: Signal) -> &SignalStore {
+        &self.signals[self.signals.iter().position(|store| store.signal == signal).unwrap_or(0)]
     }
 
     /// The compactor's own metrics.
@@ -72,7 +90,7 @@ impl Compactor {
         &self.metrics
     }
 
-    fn options(&self, tenant: &TenantId, signal: Signal) -> CompactionOptions {
+    pub(crate) fn options(&self, tenant: &TenantId, signal: Signal) -> CompactionOptions {
         let limits = self.limits.of(tenant);
         let retention_ms = match signal {
             Signal::Metrics => limits.retention.get_ms(),
@@ -87,142 +105,84 @@ impl Compactor {
         if signal == Signal::Metrics { RollupRetention::of(&limits).limit(options) } else { options }
     }
 
-    /// Deletes lines that are past their stream's retention period.
-    async fn expire(
+    /// Deletes lines that are past their stream's retention period. Returns when that is next due.
+    pub(crate) async fn expire(
         &self,
         SignalStore { signal, compaction, .. }: &SignalStore,
         tenant: &TenantId,
-    ) -> Result<()> {
+    ) -> Result<i64> {
+        let mut next_ms = i64::MAX;
         if *signal != Signal::Logs {
-            return Ok(());
+            return Ok(next_ms);
         }
         let rules = match retention::rules(&self.limits.of(tenant)) {
             Ok((_, rules)) => rules,
             Err(reason) => {
                 tracing::warn!(%tenant, reason, "invalid log retention rules; keeping all log lines");
-                return Ok(());
+                return Ok(next_ms);
             }
         };
         for rule in rules {
-            let end = now_ms().saturating_sub(rule.period_ms);
+            let now = now_ms();
+            let end = now.saturating_sub(rule.period_ms);
             let due = end.saturating_sub(rule.period_ms / EXPIRY_SHARE);
-            expire_lines(compaction, tenant, &rule.selectors, due, end).await?;
+            let Some(oldest_ms) = oldest_line_ms(compaction, tenant, &rule.selectors, due).await? else {
+                continue;
+            };
+            if oldest_ms <= due {
+                expire_lines(compaction, tenant, &rule.selectors, due, end).await?;
+            }
+            next_ms = next_ms.min(oldest_ms.saturating_add(now.saturating_sub(due)));
         }
-        Ok(())
+        Ok(next_ms)
     }
 
     /// Lists the tenants that have blocks.
     pub async fn tenants(&self) -> Result<Vec<TenantId>> {
-        self.signals[0].manifests.tenants().await
+        self.manifests().tenants().await
     }
 
-    /// Merges a tenant's blocks until there is nothing left to merge.
+    /// Merges a tenant's blocks until there is nothing left to merge. Waits for the jobs that other processes run.
     pub async fn compact(&self, tenant: &TenantId) -> Result<()> {
-        let _pass = self.pass.lock().await;
-        for signal in &self.signals {
-            self.expire(signal, tenant).await?;
-            let options = CompactionOptions { force: true, ..self.options(tenant, signal.signal) };
-            self.work(signal, tenant, &options, plan, &mut Failed::new()).await?;
+        let _one = self.failed.lock().await;
+        for store in &self.signals {
+            self.expire(store, tenant).await?;
+            let options = &CompactionOptions { force: true, ..self.options(tenant, store.signal) };
+            let work = Work { store, tenant, options, plan, turn: None };
+            self.work(work, store.manifests.refresh(tenant).await?, &mut Failed::new()).await?;
         }
         Ok(())
     }
 
     /// Rewrites every block of a tenant that has deleted rows, removing them.
     pub async fn clean_tombstones(&self, tenant: &TenantId) -> Result<()> {
-        let _pass = self.pass.lock().await;
-        for signal in &self.signals {
-            self.work(
-                signal,
-                tenant,
-                &CompactionOptions { tombstone_delay_ms: i64::MIN, ..self.options(tenant, signal.signal) },
-                plan_deletions,
-                &mut Failed::new(),
-            )
-            .await?;
-            signal.manifests.commit(tenant, |m| Ok(m.without_done_tombstones(now_ms()))).await?;
+        let _one = self.failed.lock().await;
+        for store in &self.signals {
+            let options =
+                &CompactionOptions { tombstone_delay_ms: i64::MIN, ..self.options(tenant, store.signal) };
+            let work = Work { store, tenant, options, plan: plan_deletions, turn: None };
+            self.work(work, store.manifests.refresh(tenant).await?, &mut Failed::new()).await?;
+            store.manifests.commit(tenant, |m| Ok(m.without_done_tombstones(now_ms()))).await?;
         }
         Ok(())
     }
 
-    /// Runs jobs until none is left. A job that fails permanently does not block the others; its error is returned at
-    /// the end.
-    async fn work(
+    /// Runs until `stop` becomes true, and checks every manifest in each pass. A running merge is abandoned, which loses
+    /// no data.
+    pub async fn run(&self, stop: watch::Receiver<bool>) {
+        self.follow(None, self.config.interval, stop).await;
+    }
+
+    /// Like [`Self::run`], but between sweeps checks only what is due and what `feed` reports.
+    pub(crate) async fn follow(
         &self,
-        SignalStore { signal, manifests, compaction }: &SignalStore,
-        tenant: &TenantId,
-        options: &CompactionOptions,
-        plan: impl Fn(&Manifest, i64, &CompactionOptions) -> Vec<CompactionJob>,
-        failed: &mut Failed,
-    ) -> Result<()> {
-        // Use the same time for all plans. With a moving cutoff, there would always be another expired row.
-        let now = now_ms();
-        let (mut stale, mut result) = (0, Ok(()));
-        loop {
-            let manifest = manifests.refresh(tenant).await?;
-            let mut jobs = plan(&manifest, now, options);
-            jobs.retain(|job| !failed.contains_key(&job.inputs));
-            if jobs.is_empty() {
-                if *signal == Signal::Metrics {
-                    let (metrics, retention) = (&self.metrics, RollupRetention::of(&self.limits.of(tenant)));
-                    let rollups =
-                        Rollups { compaction, manifests, metrics, tenant, options, retention, now_ms: now };
-                    result = result.and(rollups.run(manifest, failed).await);
-                }
-                return result;
-            }
-            for job in &jobs {
-                match Box::pin(apply_job(compaction, tenant, job, options)).await {
-                    Ok(_) => _ = self.metrics.jobs.fetch_add(1, Ordering::Relaxed),
-                    // A concurrent deletion or compactor changed the manifest, so plan again.
-                    Err(StorageError::Stale { .. }) if stale < STALE_MAX => {
-                        stale += 1;
-                        break;
-                    }
-                    Err(e) if e.is_transient() || matches!(e, StorageError::Stale { .. }) => return Err(e),
-                    Err(e) => {
-                        failed.insert(job.inputs.clone(), Instant::now());
-                        result = result.and(Err(e));
-                    }
-                }
-            }
-        }
-    }
-
-    async fn pass(&self) -> Result<()> {
-        let mut failed = self.pass.lock().await;
-        failed.retain(|_, at| at.elapsed() < FAILURE_BACKOFF);
-        self.metrics.passes.fetch_add(1, Ordering::Relaxed);
-        for tenant in self.tenants().await? {
-            for signal in &self.signals {
-                let options = self.options(&tenant, signal.signal);
-                let expired = self.expire(signal, &tenant).await;
-                let merged = self.work(signal, &tenant, &options, plan, &mut failed).await;
-                let cleaned = clean_tenant(&signal.compaction, &tenant, now_ms(), &options).await;
-                if let Err(e) = expired.and(merged).and(cleaned) {
-                    self.metrics.failures.fetch_add(1, Ordering::Relaxed);
-                    tracing::warn!(%tenant, signal = signal.signal.name(), error = %e, "compaction failed; will retry");
-                }
-            }
-        }
-        Ok(())
-    }
-
-    /// Runs until `stop` becomes true. A running merge is abandoned, which loses no data.
-    pub async fn run(&self, mut stop: watch::Receiver<bool>) {
-        loop {
-            tokio::select! {
-                _ = stop.wait_for(|s| *s) => return,
-                () = tokio::time::sleep(self.config.interval) => {}
-            }
-            tokio::select! {
-                _ = stop.wait_for(|s| *s) => return,
-                result = self.pass() => {
-                    if let Err(e) = result {
-                        self.metrics.failures.fetch_add(1, Ordering::Relaxed);
-                        tracing::warn!(error = %e, "cannot list tenants for compaction; will retry");
-                    }
-                }
-            }
+        feed: Option<ChangeFeed>,
+        sweep_interval: Duration,
+        mut stop: watch::Receiver<bool>,
+    ) {
+        tokio::select! {
+            _ = stop.wait_for(|s| *s) => {}
+            () = Schedule::new(self, feed, sweep_interval).run() => {}
         }
     }
 }

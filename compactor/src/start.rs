@@ -2,16 +2,24 @@
 
 use std::sync::Arc;
 
+use sextant_cluster_client::leases::Leases;
 use sextant_config::{Config, Key, Kind};
 use sextant_proto::ShardClient;
 use sextant_server::Process;
-use sextant_storage::Manifests;
+use sextant_storage::{ChangeFeed, Manifests};
 
-use crate::{Compactor, CompactorConfig, routes};
+use crate::{Compactor, CompactorConfig, notices, routes, team::Team};
 
 /// The compactor's configuration keys.
 pub const KEYS: &[Key] = &[
     Key::new("compactor.interval", Kind::Duration, "1m", "How often the compactor checks for work."),
+    Key::new(
+        "compactor.sweep_interval",
+        Kind::Duration,
+        "12h",
+        "How often the compactor checks tenants in which it knows of no change and nothing due.",
+    )
+    .checked_by(sextant_config::above_zero),
     Key::new(
         "compactor.delete_delay",
         Kind::Duration,
@@ -30,18 +38,26 @@ impl From<&Config> for CompactorConfig {
 }
 
 /// Creates the compactor and adds the deletion API to `process`. Unless `periodic`, it compacts only on request.
+/// `leases` are those of the process's cluster.
 pub fn start(
     process: &mut Process,
     shards: Arc<dyn ShardClient>,
     manifests: Arc<Manifests>,
+    leases: Option<Leases>,
     periodic: bool,
 ) -> Arc<Compactor> {
     let (config, store) = (CompactorConfig::from(&process.config), manifests.store().clone());
-    let compactor = Arc::new(Compactor::new(config, process.limits.clone(), store, manifests.clone()));
+    if let Some(leases) = leases.clone() {
+        process.add_task(notices::exchange(leases, manifests.changes().clone(), process.until_shutdown()));
+    }
+    let compactor = Compactor::new(config, process.limits.clone(), store, manifests.clone());
+    let (compactor, feed) =
+        (Arc::new(compactor.with_team(Team(leases))), ChangeFeed::new(shards.clone(), &manifests));
     routes::mount(process, shards, manifests, compactor.clone());
     if periodic {
         let (compactor, shutdown) = (compactor.clone(), process.shutdown());
-        process.add_task(async move { compactor.run(shutdown).await });
+        let sweep_interval = process.config.duration("compactor.sweep_interval");
+        process.add_task(async move { compactor.follow(Some(feed), sweep_interval, shutdown).await });
     }
     compactor
 }

@@ -22,6 +22,7 @@ use crate::{
 
 /// Dashboards of one tenant. Concurrent saves can exceed it by a few.
 pub const DASHBOARDS_MAX: usize = 1000;
+const DIRECTORY: &str = "dashboards";
 const SUFFIX: &str = ".jsonl";
 /// Covers the longest summary, with every byte escaped.
 const SUMMARY_BYTES_MAX: u64 = 40 << 10;
@@ -54,7 +55,7 @@ pub struct Dashboards {
 }
 
 fn tenant_directory(tenant: &TenantId) -> Path {
-    paths::tenants().join(tenant.as_str()).join("dashboards")
+    paths::tenants().join(tenant.as_str()).join(DIRECTORY)
 }
 
 fn directory(tenant: &TenantId, uid: &str) -> Path {
@@ -182,6 +183,7 @@ impl Dashboards {
                 }
                 put => put?,
             };
+            self.manifests.changes().announce(tenant, DIRECTORY);
             fault::hit("dashboards.after_put")?;
             let versions = self.versions(&directory).await?;
             let old = &versions[..versions.len().saturating_sub(VERSIONS_KEPT)];
@@ -224,6 +226,9 @@ impl Dashboards {
             let deleted = self.manifests.store().delete(&object.location).await.map_err(Error::from);
             if !is_gone(&deleted) {
                 deleted?;
+            }
+            if let Some(tenant) = paths::tenant_of(&object.location) {
+                self.manifests.changes().announce(&tenant, DIRECTORY);
             }
             fault::hit("dashboards.after_delete")?;
         }

@@ -8,14 +8,15 @@ use std::{
 use futures::{StreamExt, future::join_all, stream};
 use sextant_model::TenantId;
 use sextant_proto::{LimitsHandle, ShardId, WriteSink};
-use sextant_storage::TableSource;
+use sextant_storage::{FlushFeed, TableSource};
+use sextant_tables::spans;
 
 use crate::{
     GeneratorMetrics,
     round::{Context, Tenant},
 };
 
-/// How often the bucket is listed, for tenants whose spans are all flushed.
+/// How often the bucket is listed for tenants whose spans are all flushed, while the shards do not report flushes.
 const SWEEP_MS: u64 = 10 * 60_000;
 /// Rounds that run at a time.
 const ROUNDS_MAX: usize = 4;
@@ -25,6 +26,10 @@ const STEP_ROWS: u64 = 1 << 19;
 pub struct Generator {
     context: Context,
     tenants: BTreeMap<TenantId, Tenant>,
+    /// Tenants that may have spans, but whose span metrics are turned off.
+    disabled: BTreeSet<TenantId>,
+    flushes: FlushFeed,
+    needs_sweep: bool,
     swept_ms: Option<i64>,
 }
 
@@ -32,7 +37,8 @@ impl Generator {
     /// Creates a generator that reads spans from `source` and writes samples to `sink`.
     pub fn new(source: TableSource, sink: Arc<dyn WriteSink>, limits: LimitsHandle) -> Self {
         let context = Context { source, sink, limits, metrics: Arc::default(), step_rows: STEP_ROWS };
-        Self { context, tenants: BTreeMap::new(), swept_ms: None }
+        let (tenants, disabled, flushes) = Default::default();
+        Self { context, tenants, disabled, flushes, needs_sweep: true, swept_ms: None }
     }
 
     /// Sets how many flushed spans of a shard a round reads, for tests.
@@ -50,13 +56,15 @@ impl Generator {
 
     /// Runs one round for each tenant. Returns whether some tenant has more spans to catch up on.
     pub async fn pass(&mut self, now_ms: i64) -> bool {
-        let found = self.discover(now_ms).await;
+        let mut found = self.discover(now_ms).await;
+        found.append(&mut self.disabled);
         let context = &self.context;
         self.tenants.retain(|id, tenant| found.contains(id) || tenant.has_work());
         for id in found {
             self.tenants.entry(id).or_default();
         }
-        self.tenants.retain(|id, _| context.limits.of(id).span_metrics);
+        let disabled = self.tenants.extract_if(.., |id, _| !context.limits.of(id).span_metrics);
+        self.disabled = disabled.map(|(id, _)| id).collect();
         let mut rounds = Vec::new();
         for (id, tenant) in &mut self.tenants {
             rounds.push(tenant.round(context, id, now_ms));
@@ -64,18 +72,28 @@ impl Generator {
         stream::iter(rounds).buffer_unordered(ROUNDS_MAX).collect::<Vec<bool>>().await.contains(&true)
     }
 
-    /// The tenants in the heads and, if a sweep is due, those in the bucket.
+    /// The tenants in the heads, those whose spans were just flushed and, if a sweep is due, those in the bucket.
     async fn discover(&mut self, now_ms: i64) -> BTreeSet<TenantId> {
         let TableSource { shards, manifests, .. } = &self.context.source;
         let in_heads = join_all((0..shards.shard_count()).map(|shard| shards.tenants(ShardId(shard)))).await;
         // The tenants of an unavailable shard are found later.
         let mut found: BTreeSet<_> = in_heads.into_iter().flatten().flatten().collect();
-        if shards.shard_count() > 0 && self.swept_ms.is_none_or(|swept| swept.abs_diff(now_ms) >= SWEEP_MS) {
+        match self.flushes.poll(&**shards).await {
+            Some(flushed) => {
+                let of_spans = flushed.into_iter().filter(|(_, signal)| signal == spans::table().name());
+                found.extend(of_spans.map(|(tenant, _)| tenant));
+            }
+            None => self.needs_sweep = true,
+        }
+        if self.needs_sweep
+            && shards.shard_count() > 0
+            && self.swept_ms.is_none_or(|swept| swept.abs_diff(now_ms) >= SWEEP_MS)
+        {
             match manifests.tenants().await {
                 Ok(in_bucket) => {
                     found.extend(in_bucket);
                     self.tenants.values_mut().for_each(Tenant::forget_manifest);
-                    self.swept_ms = Some(now_ms);
+                    (self.needs_sweep, self.swept_ms) = (false, Some(now_ms));
                 }
                 Err(error) => tracing::debug!(%error, "cannot list the tenants for span metrics"),
             }

@@ -34,6 +34,7 @@ mod delete;
 mod delete_signal;
 mod exemplars;
 mod flush;
+mod flushed;
 mod generation;
 mod group;
 mod histograms;

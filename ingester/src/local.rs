@@ -318,6 +318,10 @@ impl LocalShards for Ingester {
         self.read(shard, move |head| head.metadata(&tenant, after)).await
     }
 
+    async fn flushed(&self, shard: ShardId, after: u64) -> Result<Vec<sextant_proto::Flushed>, LocalError> {
+        self.read(shard, move |head| Ok(head.flushed(after))).await
+    }
+
     async fn stats(&self, shard: ShardId, tenant: TenantId, after: u64) -> Result<ShardStats, LocalError> {
         self.read(shard, move |head| head.stats(&tenant, after)).await
     }
@@ -453,6 +457,14 @@ impl ShardClient for Ingester {
         after: u64,
     ) -> Result<Vec<MetadataEntry>, ShardError> {
         LocalShards::metadata(self, shard, tenant, after).await.map_err(alone)
+    }
+
+    async fn flushed(
+        &self,
+        shard: ShardId,
+        after: u64,
+    ) -> Result<Option<Vec<sextant_proto::Flushed>>, ShardError> {
+        LocalShards::flushed(self, shard, after).await.map(Some).map_err(alone)
     }
 
     async fn stats(&self, shard: ShardId, tenant: TenantId, after: u64) -> Result<ShardStats, ShardError> {

@@ -28,6 +28,13 @@ pub(crate) struct Owner {
     pub(crate) stop: Notify,
 }
 
+impl crate::Ingester {
+    /// Whether this is a single process that has not claimed its bucket, which another one may then be writing.
+    pub fn is_guest(&self) -> bool {
+        !self.flusher.owns_bucket()
+    }
+}
+
 impl Flusher {
     /// Waits until the claim is decided, and fails if another process owns the bucket.
     pub(crate) async fn own_bucket(&self) -> Result<(), String> {

@@ -5,6 +5,7 @@ mod calendar;
 mod facts;
 pub mod files;
 mod generator;
+pub mod idle_tenants;
 mod push;
 mod queries;
 pub mod quiet_tenants;

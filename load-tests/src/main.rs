@@ -48,6 +48,8 @@ enum Command {
     LogsFiles(Box<logs::files::Args>),
     /// Measure how quiet tenants change the time and the object store requests of one heavy log tenant.
     QuietTenants(logs::quiet_tenants::Args),
+    /// Count the object store requests per idle tenant and hour.
+    IdleTenants(logs::idle_tenants::Args),
     /// Write to and read from a cluster while injecting faults, and check that no acknowledged data is lost or
     /// duplicated.
     Checker(Box<checker::Args>),
@@ -67,6 +69,7 @@ fn main() -> Result<()> {
         Command::Logs(args) => logs::run(&args),
         Command::LogsFiles(args) => logs::files::run(&args),
         Command::QuietTenants(args) => logs::quiet_tenants::run(&args),
+        Command::IdleTenants(args) => logs::idle_tenants::run(&args),
         Command::Checker(args) => checker::run(&args),
     }
 }

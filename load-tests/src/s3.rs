@@ -53,6 +53,11 @@ impl S3 {
         flags
     }
 
+    /// Requests so far that list tenants or concern one.
+    pub fn tenant_requests(&self) -> u64 {
+        self.bucket.lock().unwrap_or_else(PoisonError::into_inner).tenant_requests
+    }
+
     /// Requests so far.
     pub fn counts(&self) -> Counts {
         self.bucket.lock().unwrap_or_else(PoisonError::into_inner).counts
@@ -114,6 +119,7 @@ struct Bucket {
     /// Parts by key and number.
     uploads: BTreeMap<String, BTreeMap<u32, Vec<u8>>>,
     counts: Counts,
+    tenant_requests: u64,
 }
 
 fn empty(status: u16) -> Response {
@@ -127,6 +133,8 @@ fn xml(root: &str, content: &str) -> Response {
 impl Bucket {
     fn respond(&mut self, Request { method, key, query, headers, body }: Request) -> Response {
         let parameter = |name: &str| query.get(name).map_or("", String::as_str);
+        self.tenant_requests +=
+            u64::from([key.as_str(), parameter("prefix")].iter().any(|k| k.starts_with("tenants")));
         self.counts.puts += u64::from(method == "PUT");
         match method.as_str() {
             "GET" if key.is_empty() => {

@@ -5,6 +5,7 @@
 
 mod changes;
 pub mod fault;
+mod flushed;
 mod format;
 #[cfg(all(feature = "limits", feature = "rpc"))]
 #[doc(hidden)]
@@ -42,6 +43,7 @@ mod write;
 mod write_batch;
 
 pub use changes::{ChangesRequest, ShardChanges, WalCursor};
+pub use flushed::Flushed;
 pub use format::FormatVersion;
 #[cfg(feature = "rpc")]
 pub use layout::{Layout, LayoutChange, LayoutStatus};

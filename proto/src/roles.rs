@@ -542,6 +542,12 @@ pub trait ShardClient: Send + Sync + 'static {
         after: u64,
     ) -> Result<Vec<MetadataEntry>, ShardError>;
 
+    /// The last flush of each tenant and signal, if it is after a position. `None` if the shard does not report flushes.
+    async fn flushed(&self, shard: ShardId, after: u64) -> Result<Option<Vec<crate::Flushed>>, ShardError> {
+        let _ = (shard, after);
+        Ok(None)
+    }
+
     /// Statistics for a tenant.
     async fn stats(&self, shard: ShardId, tenant: TenantId, after: u64) -> Result<ShardStats, ShardError>;
 

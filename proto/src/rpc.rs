@@ -93,6 +93,7 @@ pub(crate) enum Method {
     Stats,
     Tenants,
     Changes,
+    Flushed,
     Outline,
     FindSlice,
     LogLines,
@@ -105,7 +106,7 @@ pub(crate) enum Method {
 }
 
 impl Method {
-    pub(crate) const ALL: [Self; 23] = [
+    pub(crate) const ALL: [Self; 24] = [
         Self::Append,
         Self::Delete,
         Self::Layout,
@@ -120,6 +121,7 @@ impl Method {
         Self::Stats,
         Self::Tenants,
         Self::Changes,
+        Self::Flushed,
         Self::Outline,
         Self::FindSlice,
         Self::LogLines,
@@ -148,6 +150,7 @@ impl Method {
             Self::Stats => ("/sextant.v1.Shards/Stats", "stats"),
             Self::Tenants => ("/sextant.v1.Shards/Tenants", "tenants"),
             Self::Changes => ("/sextant.v1.Shards/Changes", "changes"),
+            Self::Flushed => ("/sextant.v1.Shards/Flushed", "flushed"),
             Self::Outline => ("/sextant.v1.Shards/Outline", "outline"),
             Self::FindSlice => ("/sextant.v1.Shards/FindSlice", "find_slice"),
             Self::LogLines => ("/sextant.v1.Shards/LogLines", "log_lines"),

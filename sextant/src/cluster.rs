@@ -6,8 +6,8 @@ use std::{net::SocketAddr, path::Path, sync::Arc, time::Duration};
 
 use anyhow::{Context, Result, bail};
 use sextant_cluster::{
-    ClusterClient, ClusterService, Discovery, Identity, IngesterNode, NodeOptions, Presence, RemoteAdmin,
-    RemoteAlerting, cluster_id, layout, status,
+    ClusterClient, ClusterService, Discovery, Identity, IngesterNode, Leases, NodeOptions, Presence,
+    RemoteAdmin, RemoteAlerting, cluster_id, layout, status,
 };
 use sextant_config::Config;
 use sextant_ingester::Ingester;
@@ -44,6 +44,8 @@ pub struct Cluster {
     pub shards: RemoteShards,
     /// The local ingester, if this process is one.
     pub ingester: Option<Arc<Ingester>>,
+    /// For compaction jobs, and notices of changes to the bucket.
+    pub leases: Leases,
     discovery: Arc<Discovery>,
     client: ClusterClient,
     presence: Option<Presence>,
@@ -151,6 +153,7 @@ impl Cluster {
             role: INGESTER.to_owned(),
             capacity: 1,
         };
+        let own_name = info.name.clone();
         let options = NodeOptions {
             peers: peers(config)?,
             info,
@@ -173,6 +176,7 @@ impl Cluster {
         Ok(Arc::new(Self {
             shards: RemoteShards::new(&*discovery, remote),
             ingester: Some(ingester),
+            leases: Leases::new(own_name, discovery.clone(), client.clone()),
             discovery,
             client,
             presence: None,
@@ -206,6 +210,7 @@ impl Cluster {
         Ok(Arc::new(Self {
             shards: RemoteShards::new(&*discovery, remote),
             ingester: None,
+            leases: Leases::new(info.name.clone(), discovery.clone(), client.clone()),
             presence: Some(Presence::new(&info, discovery.clone(), client.clone())),
             discovery,
             client,

@@ -18,6 +18,7 @@ mod ruler;
 mod security;
 mod server;
 mod shards;
+mod statistics;
 mod store;
 mod targets;
 

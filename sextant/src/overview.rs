@@ -17,7 +17,7 @@ use sextant_server::latency::Latency;
 use sextant_storage::{Manifests, StoreMetrics};
 use sextant_tables::{Selection, Signal, Table};
 
-use crate::{cli, shards::Shards};
+use crate::{cli, shards::Shards, statistics::Statistics};
 
 /// The components that the overview reports on.
 pub struct Overview {
@@ -31,6 +31,8 @@ pub struct Overview {
     pub admin_api: bool,
     /// The metrics signal's manifests.
     pub manifests: Arc<Manifests>,
+    /// The same for pages that are polled.
+    pub statistics: Statistics,
     /// Object store request metrics.
     pub store_metrics: Arc<StoreMetrics>,
     /// The shards, which hold recent data.
@@ -58,8 +60,8 @@ pub struct Overview {
 }
 
 impl Overview {
-    /// The tenants that have data.
-    async fn tenants(&self) -> Result<Vec<TenantId>> {
+    /// The tenants that have objects.
+    async fn stored_tenants(&self) -> Result<Vec<TenantId>> {
         let mut names: Vec<TenantId> = self.manifests.tenants().await.context("list tenants")?;
         for deleted in self.manifests.deleted_tenants().await.context("list deleted tenants")? {
             // The manifests of a deleted tenant stay. One that cannot be read is reported with the tenant.
@@ -67,6 +69,13 @@ impl Overview {
                 names.retain(|name| *name != deleted);
             }
         }
+        Ok(names)
+    }
+
+    /// The tenants that have data.
+    async fn tenants(&self) -> Result<Vec<TenantId>> {
+        self.statistics.sync().await;
+        let mut names = self.statistics.tenants(self.stored_tenants()).await?;
         let shards = self.shards.client();
         for shard in 0..shards.shard_count() {
             names.extend(shards.tenants(ShardId(shard)).await?);
@@ -124,7 +133,7 @@ impl Overview {
     }
 
     async fn tenant(&self, tenant: &TenantId) -> Result<Value> {
-        let manifest = self.manifests.load(tenant).await?;
+        let manifest = self.statistics.manifests(tenant).load(tenant).await?;
         let (series, stats) = self.shards.head_stats(tenant, &manifest).await?;
         let samples: u64 = stats.iter().map(|stats| stats.samples).sum();
         let mut tables = Map::new();
@@ -145,7 +154,7 @@ impl Overview {
 
     /// Statistics of a tenant's rows of a table.
     async fn table(&self, tenant: &TenantId, table: Table) -> Result<Value> {
-        let manifest = self.manifests.of(Signal::Table(table)).load(tenant).await?;
+        let manifest = self.statistics.manifests(tenant).of(Signal::Table(table)).load(tenant).await?;
         let (shards, mut rows) = (self.shards.client(), 0);
         for shard in shards.shards_of(tenant) {
             let scan = TableScan {
@@ -167,7 +176,7 @@ impl Overview {
 
     /// Statistics of a tenant's logs.
     async fn logs(&self, tenant: &TenantId) -> Result<Value> {
-        let manifest = self.manifests.logs().load(tenant).await?;
+        let manifest = self.statistics.manifests(tenant).logs().load(tenant).await?;
         let shards = self.shards.client();
         let (mut streams, mut lines) = (HashSet::new(), 0);
         for shard in shards.shards_of(tenant) {

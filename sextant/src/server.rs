@@ -33,6 +33,7 @@ use crate::{
     role::Role,
     security::Security,
     shards::Shards,
+    statistics::Statistics,
     store,
     targets::AgentTargets,
 };
@@ -94,8 +95,9 @@ async fn run(role: Role, config: Config, budget: Budget, is_demo: bool) -> Resul
     if let (Role::All, Some(sink)) = (role, distributor.clone()) {
         agent = Some(Arc::new(Builtin::open(&process.config, sink).await?));
     }
+    let leases = shards.cluster().map(|cluster| cluster.leases.clone());
     let compactor =
-        sextant_compactor::start(&mut process, shards.client(), manifests.clone(), role.compacts());
+        sextant_compactor::start(&mut process, shards.client(), manifests.clone(), leases, role.compacts());
     if role.queries() || role.rules() {
         let options = StartOptions {
             shards: shards.client(),
@@ -153,6 +155,7 @@ async fn run(role: Role, config: Config, budget: Budget, is_demo: bool) -> Resul
         multi_tenancy: process.multi_tenancy(),
         is_demo,
         admin_api: process.config.flag("http.admin_api"),
+        statistics: Statistics::new(manifests.clone(), shards.clone()),
         manifests,
         store_metrics,
         shards: shards.clone(),

@@ -24,8 +24,8 @@ use std::sync::Arc;
 
 pub use apply::{JobOutcome, apply_job};
 pub(crate) use clean::folders as block_folders;
-pub use clean::{CleanOutcome, clean_tenant};
-pub use expire::expire_lines;
+pub use clean::{CleanOutcome, clean_and_schedule, clean_tenant};
+pub use expire::{expire_lines, oldest_line_ms};
 pub use merge::{MergeOptions, merge_blocks};
 pub use plan::{CompactionJob, JobKind, plan, plan_deletions};
 pub use rollups::{RollupJob, RollupRetention, apply_rollup_job, next_rollup_work, plan_rollups};

@@ -32,6 +32,7 @@
 //! ```
 
 mod block;
+mod changes;
 mod compaction;
 mod delete;
 mod error;
@@ -52,9 +53,10 @@ pub use block::{
     BlockCache, BlockCacheSnapshot, BlockSelect, Checksums, DiskCache, ReadMemory, ReadStats,
     ReadStatsSnapshot, SelectHints, names,
 };
+pub use changes::{ChangeFeed, Changes, FlushFeed, TenantDirectory};
 pub use compaction::{
     CleanOutcome, Compaction, CompactionJob, CompactionOptions, JobKind, JobOutcome, MergeOptions, apply_job,
-    clean_tenant, expire_lines, merge_blocks, plan, plan_deletions,
+    clean_and_schedule, clean_tenant, expire_lines, merge_blocks, oldest_line_ms, plan, plan_deletions,
 };
 pub use compaction::{RollupJob, RollupRetention, apply_rollup_job, next_rollup_work, plan_rollups};
 pub use delete::{

@@ -10,6 +10,7 @@ pub mod client;
 pub mod discovery;
 pub mod format;
 pub mod layout;
+pub mod leases;
 pub mod message;
 pub mod presence;
 pub mod status;

@@ -9,7 +9,7 @@ use sextant_replication::metadata::{Command, MemberInfo, State};
 
 use crate::{client::ClusterClient, discovery::Discovery, format};
 
-const PREFIX: &str = "process/";
+pub(crate) const PREFIX: &str = "process/";
 const TTL: Duration = Duration::from_secs(30);
 pub const RENEWAL: Duration = Duration::from_secs(10);
 
@@ -23,6 +23,11 @@ pub struct Presence {
 
 pub fn now_ms() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |d| d.as_millis() as u64)
+}
+
+/// The time by which leases have expired: the state's, advanced by the local clock for at most one lease.
+pub(crate) fn clock_ms(state: &State) -> u64 {
+    state.now_ms.max(now_ms().min(state.now_ms + TTL.as_millis() as u64))
 }
 
 impl Presence {
@@ -66,7 +71,7 @@ impl Presence {
 
     /// The holder of each unexpired lease, with its format report.
     pub fn holders(state: &State) -> impl Iterator<Item = MemberInfo> {
-        let now_ms = state.now_ms.max(now_ms().min(state.now_ms + TTL.as_millis() as u64));
+        let now_ms = clock_ms(state);
         let leases =
             state.leases.iter().filter(move |(name, l)| name.starts_with(PREFIX) && l.expires_ms > now_ms);
         leases.filter_map(|(_, l)| serde_json::from_str(&l.holder).ok())

@@ -325,6 +325,7 @@ querier:
   priorityClassName: ""
 
 compactor:
+  # Compactors share tenants, and the jobs of a large tenant.
   replicas: 1
   scratchSize: 20Gi
   resources:

@@ -18,6 +18,8 @@ pub enum Kind {
     Kill,
     /// SIGSTOP, then SIGCONT a few seconds later.
     Stop,
+    /// Like `kill`, for one of several compactors.
+    KillCompactor,
     /// A one-way or two-way network partition between two processes, or between one process and all others.
     Cut,
     /// An ingester's disk is full.
@@ -107,6 +109,10 @@ pub fn left_out(kind: Kind, cluster: &Cluster) -> Option<&'static str> {
         Kind::Cut => {
             (any(|p| p.netns.is_some()), "the processes have no network namespaces (xtask cluster --netns)")
         }
+        Kind::KillCompactor => (
+            cluster.processes.iter().filter(|p| p.role == "compactor").count() > 1,
+            "there are not several compactors (xtask cluster --compactors 2)",
+        ),
         Kind::DiskFull => (
             any(|p| p.disk.is_some()),
             "no process has a dedicated disk (xtask cluster --ingester-disk 256m)",
@@ -230,6 +236,7 @@ fn action(kind: Kind, cluster: &Cluster, random: &mut Random) -> Option<Action> 
         Kind::Kill => Action::Kill(one(random, &|_| true)?),
         Kind::Stop => Action::Stop(one(random, &|_| true)?),
         Kind::Cut => Action::Cut(cut(&processes(&|p| p.netns.is_some()), random)?),
+        Kind::KillCompactor => Action::Kill(one(random, &|p| p.role == "compactor")?),
         Kind::DiskFull => Action::DiskFull(one(random, &|p| p.disk.is_some())?),
         Kind::StoreRefuse => Action::Store(random.pick(&["refuse", "reset", "hang"])?.to_string()),
         Kind::StoreSlow => Action::Store(format!("delay {}", 200 + random.below(1800))),
@@ -327,6 +334,20 @@ mod tests {
         cuts.sort_unstable();
         cuts.dedup();
         assert_eq!(cuts, [1, 2, 16]);
+    }
+
+    #[test]
+    fn one_of_several_compactors_is_killed_within_forty_seconds() {
+        let mut cluster = example(Path::new("/x"));
+        assert!(left_out(Kind::KillCompactor, &cluster).is_some());
+        cluster.processes.iter_mut().find(|p| p.role == "querier").unwrap().role = "compactor".to_owned();
+        let kinds = [Kind::Kill, Kind::KillCompactor, Kind::Stop, Kind::StoreRefuse, Kind::StoreLose];
+        let faults = schedule(1, Duration::from_secs(40), &kinds, &cluster);
+        assert!(faults.len() >= kinds.len(), "every kind has its turn: {faults:?}");
+        let alone = schedule(1, Duration::from_secs(40), &[Kind::KillCompactor], &cluster);
+        let is_compactor =
+            |name: &str| cluster.processes.iter().any(|p| p.name == name && p.role == "compactor");
+        assert!(alone.iter().all(|f| matches!(&f.action, Action::Kill(name) if is_compactor(name))));
     }
 
     #[test]

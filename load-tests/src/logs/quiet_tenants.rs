@@ -137,7 +137,7 @@ fn now() -> Duration {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
 }
 
-fn quiet_samples(count: usize) -> Result<Vec<u8>> {
+pub(super) fn quiet_samples(count: usize) -> Result<Vec<u8>> {
     let (mut raw, mut scratch) = (Vec::new(), Vec::new());
     for n in 0..count {
         let labels =
@@ -147,7 +147,7 @@ fn quiet_samples(count: usize) -> Result<Vec<u8>> {
     Ok(snap::raw::Encoder::new().compress_vec(&raw)?)
 }
 
-fn quiet_lines(count: usize) -> Result<Vec<u8>> {
+pub(super) fn quiet_lines(count: usize) -> Result<Vec<u8>> {
     let mut lines = Lines::default();
     for n in 0..count {
         lines.text.extend(format!("quiet line {n}").bytes());

@@ -391,6 +391,13 @@ impl ShardClient for RemoteShards {
         self.list(Method::Metadata, shard, wire::encode_tenant(&tenant, after)).await
     }
 
+    async fn flushed(&self, shard: ShardId, after: u64) -> Result<Option<Vec<crate::Flushed>>, ShardError> {
+        match self.list(Method::Flushed, shard, wire::encode_position(after)).await {
+            Err(ShardError::Unavailable(why)) if why.contains(call::OLDER) => Ok(None),
+            flushed => flushed.map(Some),
+        }
+    }
+
     async fn stats(&self, shard: ShardId, tenant: TenantId, after: u64) -> Result<ShardStats, ShardError> {
         let found = self.list(Method::Stats, shard, wire::encode_tenant(&tenant, after)).await?;
         let none = || ShardError::Unavailable(format!("shard {} returned no statistics", shard.0));

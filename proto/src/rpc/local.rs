@@ -185,6 +185,12 @@ pub trait LocalShards: Send + Sync + 'static {
         after: u64,
     ) -> Result<Vec<MetadataEntry>, LocalError>;
 
+    /// See [`crate::ShardClient::flushed`].
+    async fn flushed(&self, shard: ShardId, after: u64) -> Result<Vec<crate::Flushed>, LocalError> {
+        let _ = (shard, after);
+        Err(LocalError::NotHere)
+    }
+
     /// See [`crate::ShardClient::stats`].
     async fn stats(&self, shard: ShardId, tenant: TenantId, after: u64) -> Result<ShardStats, LocalError>;
 

@@ -12,6 +12,7 @@
 //!   Metadata, Stats    text tenant | v after
 //!   Tenants        nothing
 //!   Changes        see `changes`
+//!   Flushed        v after
 //!   LogLines, LogStreams    text tenant | z start | z end | v after | u8 with text | v count { text } | matchers
 //!   LogSearch      the same | v limit | u8 newest | v lists { v count { text } }
 //! select     text tenant | z start | z end | v after | v series max | v samples max | matchers
@@ -27,6 +28,7 @@
 //!     LabelValues, Tenants    text
 //!     Exemplars    labels | v count { z time, f64 value, labels }
 //!     Metadata     text name | u8 type | text help | text unit
+//!     Flushed      text tenant | text signal | v position | u8 settled
 //!     Stats        v series | v samples | i64 earliest | i64 latest
 //! ```
 //! Errors are described in `refusal`. A reader accepts every version up to its own, and names the version when it
@@ -311,6 +313,18 @@ pub(crate) fn decode_limit(body: &[u8]) -> Result<(usize, &[u8]), Malformed> {
     Ok((take_bound(&mut r)?, r.0))
 }
 
+pub(crate) fn encode_position(after: u64) -> Bytes {
+    let mut out = Vec::new();
+    put_varint(&mut out, after);
+    out.into()
+}
+
+pub(crate) fn decode_position(body: &[u8]) -> Result<u64, Malformed> {
+    let mut r = Reader(body);
+    let after = r.varint()?;
+    end(&r).map(|()| after)
+}
+
 pub(crate) fn encode_tenant(tenant: &TenantId, after: u64) -> Bytes {
     let mut out = Vec::new();
     put_text(&mut out, tenant.as_str());
@@ -475,7 +489,10 @@ pub(crate) fn fuzz_message(bytes: &[u8]) {
         8 => list::<sextant_model::Labels>(bytes),
         9 => list::<crate::ExemplarSeries>(bytes),
         10 => list::<crate::MetadataEntry>(bytes),
-        11 => list::<TenantId>(bytes),
+        11 => {
+            list::<TenantId>(bytes);
+            list::<crate::Flushed>(bytes);
+        }
         13 => {
             if let Ok((request, piece)) = decode_outline(bytes) {
                 let once = encode_outline(&request, piece);

@@ -12,7 +12,7 @@ use axum::{
 use futures::{StreamExt, stream};
 use serde::Serialize;
 use serde_json::{Value, json};
-use sextant_dashboards::{DASHBOARDS_MAX, Dashboards};
+use sextant_dashboards::DASHBOARDS_MAX;
 use sextant_kv::Store;
 use sextant_model::TenantId;
 use sextant_proto::{ErrorClass, LimitsHandle, LogSelect, TenantLimits};
@@ -60,6 +60,7 @@ async fn list(State(usage): State<Arc<Usage>>, Extension(identity): Extension<Id
         Ok(tenants) => tenants,
         Err(e) => return error(ErrorClass::Unavailable, &format!("{e:#}")),
     };
+    usage.overview.statistics.sync().await;
     let outage = usage.alerting.sync().await.err();
     let of_tenants = stream::iter(tenants).map(|tenant| usage.of(tenant, outage.is_none()));
     let data: Vec<_> = of_tenants.buffered(CONCURRENT_TENANTS).collect().await;
@@ -75,7 +76,7 @@ impl Usage {
     async fn of(&self, tenant: TenantId, has_alerting: bool) -> Value {
         let limits = self.limits.of(&tenant);
         let shards = self.overview.shards.client();
-        let signals = tenant_usage(&*shards, &self.overview.manifests, &tenant).await;
+        let signals = tenant_usage(&*shards, &self.overview.statistics.manifests(&tenant), &tenant).await;
         let (mut entry, mut items) = (json!({"tenant": tenant.as_str()}), Vec::new());
         entry["signals"] = signals.iter().flatten().map(signal_json).collect();
         let stored = signals.iter().flatten().flat_map(signal_items).collect();
@@ -106,8 +107,10 @@ impl Usage {
         let now_ms = chrono::Utc::now().timestamp_millis();
         let window_ms = now_ms.saturating_sub(metrics.min_t.unwrap_or(now_ms)).max(RATE_WINDOW_MS);
         let sample_rate = metrics.rows as f64 * 1e3 / window_ms as f64;
-        let (manifest, shards) =
-            (self.overview.manifests.logs().load(tenant).await?, self.overview.shards.client());
+        let (manifest, shards) = (
+            self.overview.statistics.manifests(tenant).logs().load(tenant).await?,
+            self.overview.shards.client(),
+        );
         let (latest, mut log_bytes) = (((now_ms - RATE_WINDOW_MS) * 1_000_000, now_ms * 1_000_000), 0);
         for shard in shards.shards_of(tenant) {
             let select = LogSelect {
@@ -143,7 +146,7 @@ impl Usage {
     }
 
     async fn dashboards(&self, tenant: &TenantId) -> Result<Vec<Item>> {
-        let count = Dashboards::new(self.overview.manifests.clone()).count(tenant).await?;
+        let count = self.overview.statistics.dashboards(tenant).await?;
         Ok(vec![item("Dashboards", count as f64, "count", DASHBOARDS_MAX as f64, None)])
     }
 }

@@ -33,6 +33,7 @@ struct Process {
     role: &'static str,
     http: u16,
     args: Vec<String>,
+    fault: Option<&'static str>,
     running: Option<Sextant>,
 }
 
@@ -79,7 +80,8 @@ impl Cluster {
 
     /// Adds a process, without starting it.
     pub fn add(&mut self, name: &str, role: &'static str, args: Vec<String>) {
-        let process = Process { name: name.to_owned(), role, http: free_port(), args, running: None };
+        let process =
+            Process { name: name.to_owned(), role, http: free_port(), args, fault: None, running: None };
         self.processes.push(process);
     }
 
@@ -95,6 +97,18 @@ impl Cluster {
         let names: Vec<_> = names.iter().filter(|n| !left_out.contains(&n.as_str())).collect();
         names.iter().for_each(|n| self.start(n));
         names.iter().for_each(|n| self.wait_ready(n));
+    }
+
+    /// Adds a compactor with a fault point, and waits until it is ready.
+    pub fn start_compactor(&mut self, name: &str, fault: &'static str) {
+        self.add(name, "compactor", Vec::new());
+        self.process(name).fault = Some(fault);
+        self.start(name);
+        self.wait_ready(name);
+    }
+
+    pub fn bucket(&self) -> std::path::PathBuf {
+        self.folder.path().join("objects")
     }
 
     fn wait_ready(&self, name: &str) {
@@ -188,6 +202,7 @@ fn spawn(root: &Path, common: &[String], process: &Process) -> Sextant {
         .args(common)
         .args(&process.args)
         .env("SEXTANT_LOG_LEVEL", "warn,openraft=error")
+        .envs(process.fault.map(|fault| ("SEXTANT_FAULT", fault)))
         .stdin(Stdio::null())
         .stdout(log.try_clone().unwrap())
         .stderr(log)

@@ -9,6 +9,7 @@ mod bucket;
 mod cancel;
 mod clients;
 mod cluster;
+mod compactors;
 mod compliance;
 mod conformance;
 mod crash;

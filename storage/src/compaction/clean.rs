@@ -32,6 +32,16 @@ pub async fn clean_tenant(
     now_ms: i64,
     options: &CompactionOptions,
 ) -> Result<CleanOutcome> {
+    Ok(clean_and_schedule(c, tenant, now_ms, options).await?.0)
+}
+
+/// [`clean_tenant`] that also returns when more will be obsolete, unless the manifest changes. That may be `i64::MAX`.
+pub async fn clean_and_schedule(
+    c: &Compaction,
+    tenant: &TenantId,
+    now_ms: i64,
+    options: &CompactionOptions,
+) -> Result<(CleanOutcome, i64)> {
     // List directories before reading the manifest, so that a block committed in between is in the manifest.
     let folders = folders(c, tenant).await?;
     let manifest = c.manifests.refresh(tenant).await?;
@@ -57,17 +67,21 @@ pub async fn clean_tenant(
     let named: HashSet<BlockId> =
         manifest.blocks.iter().map(|b| b.id).chain(manifest.retired.iter().map(|r| r.id)).collect();
     let mut orphans = Vec::new();
-    for id in folders {
-        let old =
-            now_ms.saturating_sub(id.created_ms()) >= options.orphan_grace_ms.max(options.delete_delay_ms);
-        if old && !named.contains(&id) {
+    let mut later: Vec<i64> =
+        manifest.retired.iter().map(|r| r.retired_ms.saturating_add(options.delete_delay_ms)).collect();
+    later.extend(c.manifests.versions_obsolete_ms(&manifest));
+    for id in folders.into_iter().filter(|id| !named.contains(id)) {
+        let due_ms = id.created_ms().saturating_add(options.orphan_grace_ms.max(options.delete_delay_ms));
+        later.push(due_ms);
+        if due_ms <= now_ms {
             tracing::info!(%tenant, block = %id, "deleting orphaned block");
             delete_block(c, tenant, id).await?;
             orphans.push(id);
         }
     }
     let versions = c.manifests.delete_old_versions(tenant).await?;
-    Ok(CleanOutcome { retired: due, orphans, versions })
+    let next_ms = later.into_iter().filter(|ms| *ms > now_ms).min().unwrap_or(i64::MAX);
+    Ok((CleanOutcome { retired: due, orphans, versions }, next_ms))
 }
 
 pub(crate) async fn folders(c: &Compaction, tenant: &TenantId) -> Result<Vec<BlockId>> {

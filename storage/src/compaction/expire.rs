@@ -27,7 +27,8 @@ pub async fn expire_lines(
     }
     let mut is_due = false;
     for meta in manifest.blocks.iter().filter(|b| b.min_t <= due_ms) {
-        is_due = is_due || has_lines(c, tenant, &manifest, meta, selectors, due_ms).await?;
+        is_due = is_due
+            || oldest_line(c, tenant, &manifest, meta, selectors).await?.is_some_and(|ms| ms <= due_ms);
     }
     if !is_due {
         return Ok(false);
@@ -44,23 +45,47 @@ pub async fn expire_lines(
     Ok(true)
 }
 
-/// Whether a block has a matching, undeleted line at or before `end_ms`.
-async fn has_lines(
+/// A lower bound for the timestamps of the undeleted lines in streams that match any of the selectors; `None` if there are
+/// none. Only blocks that begin by `read_until_ms` are opened.
+pub async fn oldest_line_ms(
+    c: &Compaction,
+    tenant: &TenantId,
+    selectors: &[Vec<Matcher>],
+    read_until_ms: i64,
+) -> Result<Option<i64>> {
+    let manifest = c.manifests.refresh(tenant).await?;
+    let mut blocks: Vec<&BlockMeta> = manifest.blocks.iter().collect();
+    blocks.sort_by_key(|b| b.min_t);
+    let mut oldest: Option<i64> = None;
+    for meta in blocks {
+        if oldest.is_some_and(|ms| ms <= meta.min_t) {
+            break;
+        }
+        let found = match meta.min_t <= read_until_ms {
+            true => oldest_line(c, tenant, &manifest, meta, selectors).await?,
+            false => Some(meta.min_t),
+        };
+        oldest = oldest.into_iter().chain(found).min();
+    }
+    let deleted =
+        manifest.tombstones.iter().filter(|t| t.selectors == selectors).map(|t| t.end.saturating_add(1));
+    Ok(oldest.map(|ms| deleted.fold(ms, i64::max)))
+}
+
+/// The start of a block's oldest matching run that is not wholly deleted.
+async fn oldest_line(
     c: &Compaction,
     tenant: &TenantId,
     manifest: &Manifest,
     meta: &BlockMeta,
     selectors: &[Vec<Matcher>],
-    end_ms: i64,
-) -> Result<bool> {
+) -> Result<Option<i64>> {
     let (store, cache, tombstones) = (c.store.clone(), c.cache.clone(), manifest.tombstones_of(meta));
     let (meta, stats) = (Arc::new(meta.clone()), ReadStats::default());
     let block = LogBlockReader::open(store, tenant, meta, &tombstones, cache, &stats).await?;
-    let of = |labels| LineDeletion::of(selectors, (i64::MIN, end_ms), labels);
-    let streams: Vec<Vec<LineDeletion<'_>>> = block.streams().iter().map(|s| of(&s.labels)).collect();
-    let mut runs = block.groups().iter().flat_map(|g| &g.runs);
-    Ok(runs.any(|r| {
-        let is_meant = streams[r.stream as usize].iter().any(|d| d.overlaps(r.min_ns, r.min_ns));
-        is_meant && block.deleted(r) != Deleted::All
-    }))
+    let is_meant = |labels| !LineDeletion::of(selectors, (i64::MIN, i64::MAX), labels).is_empty();
+    let streams: Vec<bool> = block.streams().iter().map(|s| is_meant(&s.labels)).collect();
+    let runs = block.groups().iter().flat_map(|g| &g.runs);
+    let kept = runs.filter(|r| streams[r.stream as usize] && block.deleted(r) != Deleted::All);
+    Ok(kept.map(|r| r.min_ns.div_euclid(1_000_000)).min())
 }

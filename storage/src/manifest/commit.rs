@@ -20,7 +20,7 @@ use object_store::{Error, ObjectStore, PutMode, PutOptions, PutPayload};
 use parking_lot::Mutex;
 use sextant_model::TenantId;
 use sextant_proto::FormatVersion;
-use sextant_tables::Signal;
+use sextant_tables::{Signal, Table};
 use tokio::sync::watch;
 use ulid::Ulid;
 
@@ -33,7 +33,7 @@ use super::{
     state::State,
     versions::millis,
 };
-use crate::{LOGS, Result, StorageError, paths, store::probe};
+use crate::{Changes, LOGS, Result, StorageError, changes::Committing, paths, store::probe};
 
 /// Options for caching, committing and retaining manifests.
 #[derive(Clone, Debug)]
@@ -81,7 +81,8 @@ pub struct Manifests {
     pub(super) store: Arc<dyn ObjectStore>,
     pub(super) signal: String,
     pub(super) options: ManifestOptions,
-    cache: Mutex<Cache>,
+    cache: Arc<Mutex<Cache>>,
+    changes: Arc<Changes>,
     /// The cluster's format version. Unset outside a cluster.
     format: Arc<OnceLock<watch::Receiver<FormatVersion>>>,
     /// Set once the store has passed the probe. `None` if no probe is required.
@@ -97,7 +98,8 @@ impl Manifests {
             store,
             signal: signal.to_owned(),
             options,
-            cache: Mutex::default(),
+            cache: Arc::default(),
+            changes: Arc::default(),
             format: Arc::default(),
             verified: None,
             logs: OnceLock::new(),
@@ -138,6 +140,7 @@ impl Manifests {
 
     pub(super) fn for_signal(&self, signal: &str) -> Self {
         Self {
+            changes: self.changes.clone(),
             format: self.format.clone(),
             verified: self.verified.clone(),
             ..Self::new(self.store.clone(), signal, self.options.clone())
@@ -162,6 +165,24 @@ impl Manifests {
                 .or_insert_with(|| Arc::new(self.for_signal(table.name())))
                 .clone(),
         }
+    }
+
+    /// Returns a handle with the same caches and another [`ManifestOptions::max_age`], for every signal. Call it on the handle
+    /// for metrics.
+    pub fn with_max_age(self: &Arc<Self>, max_age: Duration) -> Arc<Self> {
+        let view = |of: &Self| Self {
+            cache: of.cache.clone(),
+            options: ManifestOptions { max_age, ..of.options.clone() },
+            ..of.for_signal(&of.signal)
+        };
+        let table = |table: Table| (table.name(), Arc::new(view(&self.of(Signal::Table(table)))));
+        let tables = Mutex::new(Table::all().into_iter().map(table).collect());
+        Arc::new(Self { logs: Arc::new(view(self.logs())).into(), tables, ..view(self) })
+    }
+
+    /// The changes to all signals.
+    pub fn changes(&self) -> &Arc<Changes> {
+        &self.changes
     }
 
     /// The signal, as it appears in paths.
@@ -271,6 +292,7 @@ impl Manifests {
         let Some(mut edit) = Edit::between(&base, &next) else { return Ok(true) };
         self.verify_store().await?;
         self.prepare(&base, &mut edit, scope, block_age_ms)?;
+        let _announced = Committing::new(self, &slot.tenant, &base, &next);
         let version = edit.version;
         let may_edit = self.format() >= FormatVersion::V2;
         let (stored, built) = match (chain.next_edit(&edit, may_edit), scope) {

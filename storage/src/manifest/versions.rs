@@ -36,10 +36,7 @@ impl Manifests {
         let found = self.list_versions(tenant, 0).await?;
         let cut = now_ms().saturating_sub(millis(self.options.grace));
         let newest = self.slot(tenant).known.lock().state.manifest();
-        // The older versions of an emptied manifest describe deleted data.
-        let is_emptied = newest.version > 0 && newest.blocks.is_empty() && newest.retired.is_empty();
-        let candidates =
-            found.len().saturating_sub(if is_emptied { 1 } else { self.options.keep_versions.max(1) });
+        let candidates = found.len().saturating_sub(self.versions_kept(&newest));
         // A version counts as replaced when its successor was written.
         let old = found.windows(2).take(candidates).take_while(|pair| pair[1].written_ms <= cut).count();
         if old == 0 {
@@ -63,6 +60,21 @@ impl Manifests {
             }
         }
         Ok(deleted)
+    }
+
+    fn versions_kept(&self, newest: &super::Manifest) -> usize {
+        // The older versions of an emptied manifest describe deleted data.
+        let is_emptied = newest.version > 0 && newest.blocks.is_empty() && newest.retired.is_empty();
+        if is_emptied { 1 } else { self.options.keep_versions.max(1) }
+    }
+
+    /// When the last of the versions before `manifest` can be deleted, with a margin for the store's clock.
+    pub(crate) fn versions_obsolete_ms(&self, manifest: &super::Manifest) -> Option<i64> {
+        let written_ms =
+            ulid::Ulid::from_string(super::history::commit_id(&manifest.commit)).ok()?.timestamp_ms();
+        let grace_ms = millis(self.options.grace.saturating_add(self.options.grace / 8));
+        (manifest.version > self.versions_kept(manifest) as u64)
+            .then(|| grace_ms.saturating_add_unsigned(written_ms))
     }
 
     /// After a slow commit, checks that our version is part of the history that readers follow.

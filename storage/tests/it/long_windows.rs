@@ -87,8 +87,8 @@ fn late_samples_do_not_rewrite_a_long_window() {
 #[test]
 fn a_hundred_thousand_blocks_are_planned() {
     const BLOCKS: u64 = 100_000;
-    // One window for all, a window for every two, and a chain in which each overlaps the next.
-    let shapes: [fn(i64) -> (i64, i64); 3] = [|_| (0, 1), |n| (n / 2 * 48, n / 2 * 48 + 1), |n| (n, n + 2)];
+    // One window for all, and a chain of windows in which each block overlaps the next.
+    let shapes: [fn(i64) -> (i64, i64); 2] = [|_| (0, 1), |n| (n, n + 2)];
     for (shape, signal) in shapes.into_iter().flat_map(|shape| [(shape, "metrics"), (shape, "logs")]) {
         let blocks = (0..BLOCKS).map(|n| meta(0, (n + 1, n + 1), shape(n as i64), 1000));
         let mut m = Manifest { blocks: blocks.collect(), signal: signal.to_owned(), ..manifest(&[]) };

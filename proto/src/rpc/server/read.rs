@@ -99,6 +99,10 @@ impl Read {
                 let (tenant, after) = wire::decode_tenant(body)?;
                 self.list(async move { local.metadata(shard, tenant, after).await })
             }
+            Method::Flushed => {
+                let after = wire::decode_position(body)?;
+                self.list(async move { local.flushed(shard, after).await })
+            }
             Method::Stats => {
                 let (tenant, after) = wire::decode_tenant(body)?;
                 self.list(async move { Ok(vec![local.stats(shard, tenant, after).await?]) })

@@ -7,7 +7,7 @@ use sextant_model::{Exemplar, Labels, MetricMetadata, MetricType, TenantId};
 
 use super::{Malformed, answer, end, open_answer, put_text, take_tenant};
 use crate::{
-    ExemplarSeries, LogStreamStats, MetadataEntry, OutlinePiece, ShardStats,
+    ExemplarSeries, Flushed, LogStreamStats, MetadataEntry, OutlinePiece, ShardStats,
     memory::Reservation,
     write_batch::{Reader, put_bytes, put_varint},
 };
@@ -57,6 +57,26 @@ impl Item for TenantId {
 
     fn take(r: &mut Reader<'_>) -> Result<Self, Malformed> {
         take_tenant(r)
+    }
+}
+
+impl Item for Flushed {
+    const BYTES_MIN: usize = 5;
+
+    fn put(&self, out: &mut Vec<u8>) {
+        self.tenant.put(out);
+        put_text(out, &self.signal);
+        put_varint(out, self.position);
+        out.push(self.is_settled.into());
+    }
+
+    fn take(r: &mut Reader<'_>) -> Result<Self, Malformed> {
+        Ok(Self {
+            tenant: take_tenant(r)?,
+            signal: String::take(r)?,
+            position: r.varint()?,
+            is_settled: r.u8()? != 0,
+        })
     }
 }
 

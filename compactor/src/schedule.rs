@@ -1,0 +1,151 @@
+//! The main loop. It visits a manifest only if that has changed or something in it is due, so an idle tenant costs
+//! requests only in a sweep (ADR 19).
+//!
+//! The schedule is kept in memory. A sweep rebuilds it at startup, and whenever changes may have been missed.
+
+use std::{
+    collections::{BTreeMap, HashSet},
+    sync::{Arc, atomic::Ordering},
+    time::{Duration, Instant},
+};
+
+use sextant_model::TenantId;
+use sextant_proto::TenantLimits;
+use sextant_storage::{ChangeFeed, Result};
+use sextant_tables::Signal;
+
+use crate::{
+    Compactor,
+    service::now_ms,
+    team::Members,
+    visit::{Due, Visited},
+};
+
+/// How often the local copy of the leases is checked for other compactors' backlogs.
+const BACKLOG_INTERVAL: Duration = Duration::from_millis(100);
+
+/// What is known about one manifest.
+#[derive(Default)]
+struct Entry {
+    visited: Visited,
+    /// The limits of the last visit.
+    limits: Option<Arc<TenantLimits>>,
+    may_have_changed: bool,
+}
+
+pub(crate) struct Schedule<'a> {
+    compactor: &'a Compactor,
+    /// Without one, every pass is a sweep.
+    feed: Option<ChangeFeed>,
+    sweep_interval: Duration,
+    /// `None` while a sweep is owed.
+    swept: Option<Instant>,
+    /// Those of the last listing of tenants.
+    members: Members,
+    /// The tenants that this compactor owns, by the signal's name.
+    entries: BTreeMap<TenantId, BTreeMap<&'static str, Entry>>,
+}
+
+impl<'a> Schedule<'a> {
+    pub(crate) fn new(compactor: &'a Compactor, feed: Option<ChangeFeed>, sweep_interval: Duration) -> Self {
+        Self {
+            compactor,
+            feed,
+            sweep_interval,
+            swept: None,
+            members: Members::default(),
+            entries: BTreeMap::new(),
+        }
+    }
+
+    /// Runs until dropped.
+    pub(crate) async fn run(mut self) {
+        let (compactor, mut seen) = (self.compactor, HashSet::new());
+        let mut is_behind = false;
+        loop {
+            let passed = Instant::now();
+            let left = || compactor.config.interval.checked_sub(passed.elapsed());
+            while let Some(left) = left().filter(|_| !is_behind) {
+                tokio::time::sleep(if compactor.team.0.is_some() {
+                    left.min(BACKLOG_INTERVAL)
+                } else {
+                    left
+                })
+                .await;
+                for (tenant, signal) in compactor.team.backlogs(&mut seen) {
+                    compactor.help(&tenant, signal).await;
+                }
+            }
+            is_behind = self.pass().await;
+        }
+    }
+
+    /// Returns whether a tenant has more jobs than its turn allowed.
+    async fn pass(&mut self) -> bool {
+        let compactor = self.compactor;
+        compactor.metrics().passes.fetch_add(1, Ordering::Relaxed);
+        if let Err(error) = self.discover().await {
+            compactor.metrics().failures.fetch_add(1, Ordering::Relaxed);
+            tracing::warn!(%error, "cannot list tenants for compaction; will retry");
+        }
+        let mut is_behind = false;
+        for (tenant, signals) in &mut self.entries {
+            let limits = compactor.limits.of(tenant);
+            for (name, entry) in signals {
+                if entry.limits.as_ref().is_none_or(|old| !Arc::ptr_eq(old, &limits) && *old != limits) {
+                    entry.visited = Visited::default();
+                }
+                entry.limits = Some(limits.clone());
+                let is_wanted =
+                    std::mem::take(&mut entry.may_have_changed) || entry.visited.due.is_at(now_ms());
+                if let Some(signal) = Some(*name).filter(|_| is_wanted).and_then(Signal::named) {
+                    compactor.visit(tenant, signal, &mut entry.visited, self.sweep_interval).await;
+                    is_behind |= entry.visited.due == Due::Unfinished;
+                }
+            }
+        }
+        is_behind
+    }
+
+    /// Marks what has changed, and adds the tenants that this compactor has come to own.
+    async fn discover(&mut self) -> Result<()> {
+        let changed = match &mut self.feed {
+            Some(feed) => feed.poll().await,
+            None => None,
+        };
+        self.swept = self.swept.filter(|at| changed.is_some() && at.elapsed() < self.sweep_interval);
+        let members = self.compactor.team.members();
+        let mut listed = Ok(());
+        if self.swept.is_none() || members != self.members {
+            self.entries.retain(|tenant, _| members.owns(tenant));
+            let is_sweep = self.swept.is_none();
+            let swept = self.swept.take().unwrap_or_else(Instant::now);
+            listed = self.list(&members, is_sweep).await;
+            self.swept = listed.is_ok().then_some(swept);
+        }
+        for (tenant, directory) in changed.into_iter().flatten().filter(|(tenant, _)| members.owns(tenant)) {
+            if let Some(signal) = Signal::named(&directory) {
+                self.entries.entry(tenant).or_default().entry(signal.name()).or_default().may_have_changed =
+                    true;
+            }
+        }
+        self.members = members;
+        listed
+    }
+
+    /// Makes the manifests of new tenants due and, in a sweep, those of all.
+    async fn list(&mut self, members: &Members, is_sweep: bool) -> Result<()> {
+        for tenant in self.compactor.tenants().await? {
+            if members.owns(&tenant) && (is_sweep || !self.members.owns(&tenant)) {
+                // The visits report the error, and are retried.
+                let signals =
+                    self.compactor.manifests().signals(&tenant).await.unwrap_or_else(|_| Signal::all());
+                let entries = self.entries.entry(tenant).or_default();
+                for signal in signals {
+                    entries.entry(signal.name()).or_default().visited.due = Due::Now;
+                }
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,130 @@
+//! Divides work between the compactors of a cluster (ADR 19).
+//!
+//! A tenant has one *owner*, which follows from the live compactors and needs no lease. A job has a lease while it runs.
+//! Neither guards data: of two jobs with a common input, the manifest accepts one.
+
+use std::collections::HashSet;
+
+use sextant_cluster_client::leases::{Claim, Leases};
+use sextant_model::TenantId;
+use sextant_storage::BlockId;
+use sextant_tables::Signal;
+use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
+
+/// Followed by `<tenant>/<signal>/<oldest input>`. The lease's text is a flag, and a hash of each input.
+const JOBS: &str = "compaction/";
+/// The flag of a job that is not the last of its plan.
+const MORE: &str = "more";
+/// Bounds a lease's size, since every process receives the metadata whole.
+const INPUTS_LISTED: usize = 64;
+
+/// The compactors, as one process sees them. Outside a cluster it is alone.
+#[derive(Default)]
+pub(crate) struct Team(pub Option<Leases>);
+
+/// The compactors that are alive at one moment.
+#[derive(Default, PartialEq, Eq)]
+pub(crate) struct Members {
+    own: String,
+    others: Vec<String>,
+}
+
+impl Members {
+    /// Rendezvous hashing: a compactor that comes or goes moves only its own tenants.
+    pub(crate) fn owns(&self, tenant: &TenantId) -> bool {
+        let score = |name: &str| xxh3_64_with_seed(name.as_bytes(), xxh3_64(tenant.as_str().as_bytes()));
+        self.others.iter().all(|other| score(other) < score(&self.own))
+    }
+}
+
+/// The outcome of asking for a job.
+pub(crate) enum Permit {
+    /// Without a claim if there is no cluster, or its metadata is unavailable.
+    Granted(Option<Claim>),
+    Taken,
+}
+
+fn short(block: &BlockId) -> String {
+    format!("{:08x}", xxh3_64(&block.0.to_bytes()) as u32)
+}
+
+impl Team {
+    pub(crate) fn members(&self) -> Members {
+        let Some(leases) = &self.0 else { return Members::default() };
+        let mut others = leases.members("compactor");
+        others.retain(|name| name != leases.name());
+        Members { own: leases.name().to_owned(), others }
+    }
+
+    /// Makes each compactor start a plan at another job, so that they do not compete for every one.
+    pub(crate) fn shuffle<J>(&self, jobs: &mut [J]) {
+        let turn = self.0.as_ref().map_or(0, |leases| xxh3_64(leases.name().as_bytes()) as usize);
+        jobs.rotate_left(turn % jobs.len().max(1));
+    }
+
+    /// Asks for the job with these inputs. `has_more` invites other compactors to the rest of the plan.
+    pub(crate) async fn permit(
+        &self,
+        tenant: &TenantId,
+        signal: Signal,
+        blocks: &[BlockId],
+        has_more: bool,
+    ) -> Permit {
+        let (Some(leases), Some(oldest)) = (&self.0, blocks.iter().min()) else {
+            return Permit::Granted(None);
+        };
+        let prefix = format!("{JOBS}{tenant}/{}/", signal.name());
+        // Plans of different moments may group the same blocks into different jobs.
+        let running = leases.of_others(&prefix);
+        let busy: HashSet<&str> = running.iter().flat_map(|(_, text)| text.split(' ')).collect();
+        let mut inputs: Vec<String> = blocks.iter().map(short).collect();
+        if inputs.iter().any(|input| busy.contains(input.as_str())) {
+            return Permit::Taken;
+        }
+        inputs.truncate(INPUTS_LISTED);
+        let text = format!("{} {}", if has_more { MORE } else { "last" }, inputs.join(" "));
+        match leases.claim(format!("{prefix}{oldest}"), &text).await {
+            Ok(None) => Permit::Taken,
+            Ok(claim) => Permit::Granted(claim),
+            Err(error) => {
+                tracing::warn!(%tenant, %error, "cannot lease a compaction job; running it anyway");
+                Permit::Granted(None)
+            }
+        }
+    }
+
+    /// The plans in which another process has more jobs than it is running. `seen` holds the leases that were returned
+    /// before, and so are skipped.
+    pub(crate) fn backlogs(&self, seen: &mut HashSet<String>) -> Vec<(TenantId, Signal)> {
+        let running = self.0.iter().flat_map(|leases| leases.of_others(JOBS));
+        let names = running.filter(|(_, text)| text.starts_with(MORE)).map(|(name, _)| name).collect();
+        let before = std::mem::replace(seen, names);
+        let plan = |name: &String| {
+            let mut parts = name.split('/');
+            Some((TenantId::new(parts.next()?).ok()?, Signal::named(parts.next()?)?))
+        };
+        seen.difference(&before).filter_map(plan).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_tenant_has_one_owner_and_keeps_it_when_another_leaves() {
+        let view = |own: usize, count: usize| {
+            let name = |n| format!("compactor-{n}");
+            Members { own: name(own), others: (0..count).filter(|n| *n != own).map(name).collect() }
+        };
+        let mut owned = [0; 4];
+        for n in 0..400 {
+            let tenant = TenantId::new(&format!("t{n}")).unwrap();
+            let owners: Vec<usize> = (0..4).filter(|&own| view(own, 4).owns(&tenant)).collect();
+            let [owner] = owners[..] else { panic!("{tenant}: {owners:?}") };
+            assert!(owner == 3 || view(owner, 3).owns(&tenant));
+            owned[owner] += 1;
+        }
+        assert!(owned.iter().all(|count| (70..130).contains(count)), "{owned:?}");
+    }
+}

@@ -1,0 +1,128 @@
+//! Runs the jobs of one manifest, sharing them with other processes.
+
+use std::{
+    collections::HashMap,
+    sync::{Arc, atomic::Ordering},
+    time::{Duration, Instant},
+};
+
+use sextant_model::TenantId;
+use sextant_storage::{BlockId, CompactionJob, CompactionOptions, Manifest, Result, StorageError, apply_job};
+
+use crate::{
+    Compactor,
+    service::{SignalStore, now_ms},
+    team::Permit,
+};
+
+/// Maximum replans per run after conflicts with concurrent deletions.
+pub(crate) const STALE_MAX: usize = 4;
+/// How often a request checks whether other processes have finished their jobs.
+pub(crate) const TAKEN_INTERVAL: Duration = Duration::from_millis(500);
+
+/// How long scheduled passes skip a job whose blocks are corrupt or too large.
+pub(crate) const FAILURE_BACKOFF: Duration = Duration::from_secs(3600);
+
+/// The inputs of such jobs, and when they failed.
+pub(crate) type Failed = HashMap<Vec<BlockId>, Instant>;
+
+#[derive(Clone, Copy)]
+pub(crate) struct Work<'a> {
+    pub store: &'a SignalStore,
+    pub tenant: &'a TenantId,
+    pub options: &'a CompactionOptions,
+    pub plan: fn(&Manifest, i64, &CompactionOptions) -> Vec<CompactionJob>,
+    /// No job starts after this long. `None` also waits for the jobs of other processes.
+    pub turn: Option<Duration>,
+}
+
+pub(crate) enum Progress {
+    Done {
+        /// Whether jobs in [`Failed`] remain.
+        has_failed: bool,
+    },
+    /// Other processes run the remaining jobs.
+    Taken,
+    /// The turn is over.
+    Unfinished,
+}
+
+impl Compactor {
+    /// Runs jobs until none is left. A job that fails permanently does not block the others; its error is returned at
+    /// the end.
+    pub(crate) async fn work(
+        &self,
+        work: Work<'_>,
+        mut manifest: Arc<Manifest>,
+        failed: &mut Failed,
+    ) -> Result<Progress> {
+        let Work { store: SignalStore { signal, manifests, compaction }, tenant, options, plan, turn } = work;
+        failed.retain(|_, at| at.elapsed() < FAILURE_BACKOFF);
+        // Use the same time for all plans. With a moving cutoff, there would always be another expired row.
+        let (now, started) = (now_ms(), Instant::now());
+        let (mut stale, mut result) = (0, Ok(()));
+        loop {
+            let mut jobs = plan(&manifest, now, options);
+            let planned = jobs.len();
+            jobs.retain(|job| !failed.contains_key(&job.inputs));
+            if jobs.is_empty() {
+                let progress = Box::pin(self.roll_up(work, manifest, (now, started), failed)).await;
+                return Ok(match result.and(progress)? {
+                    Progress::Done { has_failed } => Progress::Done { has_failed: has_failed || planned > 0 },
+                    other => other,
+                });
+            }
+            self.team.shuffle(&mut jobs);
+            let mut taken = 0;
+            for (i, job) in jobs.iter().enumerate() {
+                if turn.is_some_and(|turn| started.elapsed() > turn) {
+                    return result.map(|()| Progress::Unfinished);
+                }
+                let is_open = |manifest: &Manifest| job.inputs.iter().all(|id| manifest.block(*id).is_some());
+                if !is_open(&manifest) {
+                    continue;
+                }
+                let Permit::Granted(claim) =
+                    self.team.permit(tenant, *signal, &job.inputs, i + 1 < jobs.len()).await
+                else {
+                    taken += 1;
+                    continue;
+                };
+                let applied = Box::pin(apply_job(compaction, tenant, job, options)).await;
+                if let Some(claim) = claim {
+                    claim.release().await;
+                }
+                match applied {
+                    Ok(_) => _ = self.metrics().jobs.fetch_add(1, Ordering::Relaxed),
+                    Err(e @ StorageError::Stale { .. }) => {
+                        manifest = manifests.refresh(tenant).await?;
+                        // Unless another process was first, a deletion has changed the manifest, so plan again.
+                        if is_open(&manifest) {
+                            stale += 1;
+                            if stale > STALE_MAX {
+                                return Err(e);
+                            }
+                            break;
+                        }
+                    }
+                    Err(e) if e.is_transient() => return Err(e),
+                    Err(e) => {
+                        manifest = manifests.refresh(tenant).await?;
+                        // The inputs of a job that another process has finished may be deleted by now.
+                        if is_open(&manifest) {
+                            failed.insert(job.inputs.clone(), Instant::now());
+                            result = result.and(Err(e));
+                        }
+                    }
+                }
+            }
+            if taken == jobs.len() {
+                if turn.is_some() {
+                    return result.map(|()| Progress::Taken);
+                }
+                tokio::time::sleep(TAKEN_INTERVAL).await;
+            }
+            manifest = manifests.refresh(tenant).await?;
+        }
+    }
+}
