@@ -38,12 +38,10 @@ fn series(name: &str, pod: usize, times: std::ops::Range<i64>, plain: bool, rng:
         total += f64::from(rng.random_range(10..20)) / 10.0;
         let odd = [stale_nan(), f64::NAN, f64::INFINITY, -0.0, 0.0]
             .get(rng.random_range(0..1500))
+            .copied()
             .filter(|_| !plain);
-        let v = odd.copied().unwrap_or(if name == "gauge" {
-            f64::from(rng.random_range(0..999)) / 10.0
-        } else {
-            total
-        });
+        let v =
+            odd.unwrap_or(if name == "gauge" { f64::from(rng.random_range(0..999)) / 10.0 } else { total });
         if name == "histogram" || (name == "mixed" && t > times.start + 5 * HOUR + 20 * MINUTE) {
             let h = Histogram { count: total, zero_count: total, sum: total, ..Histogram::default() };
             out.histograms.push(HistogramSample { t, start, h });
