@@ -16,9 +16,9 @@ use crate::support::{Series, hard_set, memory, plain, tenant};
 
 const FIRST_MS: i64 = 1_700_000_000_000;
 
-struct Limited {
-    limit: usize,
-    used: AtomicUsize,
+pub struct Limited {
+    pub limit: usize,
+    pub used: AtomicUsize,
 }
 
 impl ReadMemory for Limited {

@@ -18,6 +18,7 @@ use sextant_storage::{
 use crate::{
     deletions::tombstone,
     merging::flush,
+    parts::Limited,
     support::{Row, Series, memory, tenant},
 };
 
@@ -290,6 +291,22 @@ async fn of_two_compactors_one_adds_the_rollups() {
     assert!(is_one, "{results:?}");
     let block = manifests.refresh(&tenant).await.unwrap().blocks[0].clone();
     assert_eq!(read(&manifests, &[block.only_rollup(Resolution::OneHour).unwrap()]).await.len(), 4);
+}
+
+#[tokio::test]
+async fn a_query_fetches_the_runs_once_without_a_cache() {
+    let (manifests, stats) = (manifests(), ReadStats::default());
+    flush(manifests.store(), &manifests, &series(8, 0, 3 * HOUR, 30_000), 1).await;
+    let meta = Arc::new(compact(&manifests, 90 * DAY, retention([1, 0, 900]), false).await.blocks[0].clone());
+    let (store, all) = (manifests.store().clone(), BlockSelect::new(vec![], i64::MIN, i64::MAX));
+    let reader = BlockReader::open(store, &tenant(), meta, &[], BlockCache::new(1), &stats).await.unwrap();
+    let memory = Arc::new(Limited { limit: usize::MAX / 2, used: 0.into() });
+    let found = reader.selection(all, &stats).await.unwrap().within(memory);
+    let before = stats.snapshot().requests;
+    for i in 0..4 {
+        assert!(!found.runs(i..i + 1, &stats).await.unwrap()[0].is_empty());
+    }
+    assert!(stats.snapshot().requests <= before + 1);
 }
 
 const DIR: &str = "SEXTANT_STORAGE_TEST_DIR";

@@ -7,7 +7,10 @@ use parquet::file::metadata::ParquetMetaData;
 use super::BlockReader;
 use crate::{
     Result, SampleRun,
-    block::{CacheKey, Keep, ReadStats, names},
+    block::{
+        CacheKey, Keep, ReadStats, names,
+        pieces::{Needs, Origin, Pieces, Reading},
+    },
     metrics::opened::{decode_group, int_bounds, row_group_range},
     rollup::RunGroup,
 };
@@ -29,7 +32,17 @@ fn group_of(footer: &ParquetMetaData, id: u32) -> Option<usize> {
 impl BlockReader {
     /// The runs of consecutive series, for a merge. A raw block has none.
     pub(crate) async fn all_runs(&self, ids: Range<u32>) -> Result<Vec<Vec<SampleRun>>> {
-        self.runs(&Vec::from_iter(ids), (i64::MIN, i64::MAX), false, &ReadStats::default()).await
+        self.runs(&Vec::from_iter(ids), (i64::MIN, i64::MAX), false, None, &ReadStats::default()).await
+    }
+
+    /// The row groups that hold the runs of these series.
+    pub(super) fn run_needs(&self, ids: impl Iterator<Item = u32>) -> Needs {
+        let mut needs = Needs::default();
+        if let Some(footer) = &self.opened.runs {
+            ids.filter_map(|id| group_of(footer, id))
+                .for_each(|group| needs.add(row_group_range(footer, group), 1));
+        }
+        needs
     }
 
     /// The runs of each series that overlap `range`. A deletion removes every run that it touches, since the run's count and sum
@@ -39,6 +52,7 @@ impl BlockReader {
         ids: &[u32],
         range: (i64, i64),
         fill_cache: bool,
+        shared: Option<&Pieces<RunGroup>>,
         stats: &ReadStats,
     ) -> Result<Vec<Vec<SampleRun>>> {
         let mut all = vec![Vec::new(); ids.len()];
@@ -47,26 +61,24 @@ impl BlockReader {
             ids.iter().enumerate().filter_map(|(i, id)| Some((group_of(footer, *id)?, i))).collect();
         wanted.sort_unstable();
         let groups: Vec<&[(usize, usize)]> = wanted.chunk_by(|a, b| a.0 == b.0).collect();
-        for series in groups {
-            let group = series[0].0;
-            let bytes = row_group_range(footer, group);
-            let (cache, key) = (self.objects.cache(), CacheKey::Runs(self.meta().id, bytes.start));
-            let table = match cache.parsed::<RunGroup>(&key) {
-                Some(table) => table,
-                None => {
-                    let bad = |e: String| self.objects.nonsense(names::RUNS, e);
-                    let object = self
-                        .objects
-                        .ranges(names::RUNS, &self.opened.sums, &[bytes], Keep::of(fill_cache), stats)
-                        .await?;
-                    let batch = decode_group(object, footer, None, group, None, None).map_err(bad)?;
-                    let table = Arc::new(RunGroup::of(&batch).ok_or_else(|| bad("invalid runs".into()))?);
-                    if fill_cache {
-                        cache.put_parsed(key, table.clone(), table.memory());
-                    }
-                    table
+        let ranges: Vec<Range<u64>> =
+            groups.iter().map(|series| row_group_range(footer, series[0].0)).collect();
+        let (objects, key) = (&self.objects, |offset| CacheKey::Runs(self.meta().id, offset));
+        let origin =
+            Origin { objects, name: names::RUNS, sums: &self.opened.sums, keep: Keep::of(fill_cache), stats };
+        let mut reading = Reading::new(shared, self.run_needs(ids.iter().copied()));
+        reading.fetch(origin, ranges.clone(), |offset| objects.cache().parsed(&key(offset))).await?;
+        for (series, bytes) in groups.into_iter().zip(ranges) {
+            let table: Result<_, String> = reading.get(bytes.start, |object| {
+                let batch = decode_group(object, footer, None, series[0].0, None, None)?;
+                let table = Arc::new(RunGroup::of(&batch).ok_or("invalid runs")?);
+                let memory = table.memory();
+                if fill_cache {
+                    objects.cache().put_parsed(key(bytes.start), table.clone(), memory);
                 }
-            };
+                Ok((table, memory))
+            });
+            let table = table.map_err(|e| objects.nonsense(names::RUNS, e))?;
             for &(_, i) in series {
                 all[i] = table.runs(ids[i], range);
                 for (start, end) in self.deleted.of(ids[i]) {

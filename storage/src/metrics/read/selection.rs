@@ -14,9 +14,11 @@ use crate::{
     block::{
         memory::ReadMemory,
         names,
+        pieces::Pieces,
         stats::{BlockSelect, ReadStats},
     },
     metrics::series_group::SeriesGroup,
+    rollup::RunGroup,
 };
 
 /// The matching series of a block, sorted by labels. [`BlockSelection::read`] reads samples for a range of them, so a
@@ -28,6 +30,7 @@ pub struct BlockSelection {
     rows: Vec<Row>,
     memory: Option<Arc<dyn ReadMemory>>,
     shared: OnceLock<Shared>,
+    shared_runs: OnceLock<Pieces<RunGroup>>,
 }
 
 impl BlockReader {
@@ -39,7 +42,15 @@ impl BlockReader {
             let ids = self.matching(&select, stats).await?;
             (groups, rows) = self.rows(&ids, &select, stats).await?;
         }
-        Ok(BlockSelection { reader: self, select, groups, rows, memory: None, shared: OnceLock::new() })
+        Ok(BlockSelection {
+            reader: self,
+            select,
+            groups,
+            rows,
+            memory: None,
+            shared: OnceLock::new(),
+            shared_runs: OnceLock::new(),
+        })
     }
 
     /// Groups the same series into runs of consecutive series. Each run is about `piece` samples of work, or a single
@@ -85,8 +96,11 @@ fn weigh(table: &SeriesGroup, row: usize, select: &BlockSelect, histogram: usize
 impl BlockSelection {
     /// Lets the reads share what they fetch and decode. If each series is read once and `memory` suffices, so is each page.
     pub fn within(self, memory: Arc<dyn ReadMemory>) -> Self {
-        let needed: &[&str] =
-            if self.is_empty() { &[] } else { &[names::GRID, names::SAMPLES, names::HISTOGRAMS] };
+        let needed: &[&str] = if self.is_empty() {
+            &[]
+        } else {
+            &[names::GRID, names::SAMPLES, names::HISTOGRAMS, names::RUNS]
+        };
         self.reader.objects.unpin(needed, Some(&memory));
         Self { memory: Some(memory), ..self }
     }
@@ -137,9 +151,13 @@ impl BlockSelection {
     /// Reads the runs of each series in a range of them. Only a rollup has any.
     pub async fn runs(&self, series: Range<usize>, stats: &ReadStats) -> Result<Vec<Vec<SampleRun>>> {
         let ids: Vec<u32> = self.rows.get(series).unwrap_or_default().iter().map(|r| r.id).collect();
-        self.reader
-            .runs(&ids, (self.select.start, self.select.end), self.select.hints.fill_cache, stats)
-            .await
+        let all = |memory: &Arc<dyn ReadMemory>| {
+            Pieces::new(self.reader.run_needs(self.rows.iter().map(|r| r.id)), memory.clone())
+        };
+        let memory = self.memory.as_ref().filter(|_| ids.len() < self.len());
+        let shared = memory.map(|memory| self.shared_runs.get_or_init(|| all(memory)));
+        let BlockSelect { start, end, hints, .. } = self.select;
+        self.reader.runs(&ids, (start, end), hints.fill_cache, shared, stats).await
     }
 
     /// Reads the samples of a range of series. Series with no sample in the time range are omitted.
