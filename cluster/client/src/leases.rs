@@ -197,7 +197,7 @@ mod tests {
         before.apply(&claim(&name, 1000)).unwrap();
         let in_doubt = |commands: &[Command]| {
             let mut after = before.clone();
-            commands.iter().for_each(|command| drop(after.apply(command).unwrap()));
+            commands.iter().for_each(|command| _ = after.apply(command).unwrap());
             may_have_lost_notices(&before, &after)
         };
         assert!(!in_doubt(&[claim(&name, 20_000), claim("other", 40_000)]), "renewed");

@@ -7,16 +7,16 @@
 mod columns;
 mod lent;
 mod listing;
+mod missing;
 mod omitted;
 mod parts;
 mod rollups;
 mod scan;
 mod slice;
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::sync::Arc;
 
 use futures::{StreamExt, TryStreamExt, stream};
-use parking_lot::Mutex;
 use sextant_model::{Labels, Matcher, SeriesBuf, SeriesSet, TenantId};
 use sextant_promql_eval::{MemoryCharge, QueryMemory};
 use sextant_proto::{
@@ -28,6 +28,7 @@ use sextant_storage::{
     RollupRetention, SelectHints, merge_series_sets,
 };
 
+pub use self::missing::MissingShards;
 pub use self::parts::SelectParts;
 pub use self::parts::set_bytes;
 use self::parts::{ReadBudget, Source};
@@ -49,9 +50,6 @@ const ENTRY_BYTES: usize = 64;
 
 /// Number of blocks that a query reads concurrently.
 const BLOCKS_AT_ONCE: usize = 32;
-
-/// Timeout for a shard if partial results are allowed.
-const PARTIAL_PATIENCE: Duration = Duration::from_secs(5);
 
 /// The sources of metrics data, shared by all queries.
 #[derive(Clone)]
@@ -87,37 +85,6 @@ pub struct Dataset {
     rollups: rollups::RollupUse,
     /// Statistics of block reads.
     pub stats: Arc<ReadStats>,
-}
-
-/// Shards that did not respond, with the reason.
-#[derive(Debug, Default)]
-pub struct MissingShards(Mutex<BTreeMap<u32, String>>);
-
-impl MissingShards {
-    /// Returns one warning per missing shard.
-    pub fn warnings(&self) -> Vec<String> {
-        let warning = |(shard, why): (&u32, &String)| {
-            format!("partial result: recent data of shard {shard} is missing: {why}")
-        };
-        self.0.lock().iter().map(warning).collect()
-    }
-
-    /// Awaits a shard's response, and records the shard as missing if it is unavailable or times out. Other errors are
-    /// returned.
-    async fn tolerate<T>(
-        &self,
-        shard: u32,
-        asked: impl Future<Output = Result<T, ShardError>>,
-    ) -> Result<Option<T>, ShardError> {
-        let why = match tokio::time::timeout(PARTIAL_PATIENCE, asked).await {
-            Ok(Ok(answer)) => return Ok(Some(answer)),
-            Ok(Err(ShardError::Unavailable(why))) => why,
-            Ok(Err(e)) => return Err(e),
-            Err(_) => format!("no response within {PARTIAL_PATIENCE:?}"),
-        };
-        self.0.lock().insert(shard, why);
-        Ok(None)
-    }
 }
 
 /// A selection of series and a time range.
@@ -434,10 +401,15 @@ impl Dataset {
     /// The shards that hold a tenant's acknowledged rows.
     async fn shards_of(&self, view: &TenantView) -> Result<TenantShards, ShardError> {
         let shards = &self.source.shards;
-        match (&self.missing, shards.shards_of(&view.tenant).next()) {
-            // This fails only if no shard responds.
-            (Some(missing), Some(first)) => _ = missing.tolerate(first.0, shards.confirm_layout()).await?,
-            _ => shards.confirm_layout().await?,
+        let confirmed = shards.confirm_layout();
+        match &self.missing {
+            None => confirmed.await?,
+            Some(missing) => {
+                // This fails only if no shard responds, so none is asked again.
+                if missing.tolerate(shards.shards_of(&view.tenant), confirmed).await?.is_none() {
+                    return Ok(TenantShards::all(0));
+                }
+            }
         }
         Ok(shards.shards_of(&view.tenant))
     }
@@ -474,7 +446,7 @@ impl Dataset {
             let answer = ask(self.source.shards.clone(), shard, request);
             async move {
                 match &self.missing {
-                    Some(missing) => missing.tolerate(shard.0, answer).await,
+                    Some(missing) => missing.tolerate([shard], answer).await,
                     None => answer.await.map(Some),
                 }
             }
