@@ -40,7 +40,7 @@ impl Members {
 /// The outcome of asking for a job.
 pub(crate) enum Permit {
     /// Without a claim if there is no cluster, or its metadata is unavailable.
-    Granted(Option<Claim>),
+    Granted(Option<Box<Claim>>),
     Taken,
 }
 
@@ -85,7 +85,7 @@ impl Team {
         let text = format!("{} {}", if has_more { MORE } else { "last" }, inputs.join(" "));
         match leases.claim(format!("{prefix}{oldest}"), &text).await {
             Ok(None) => Permit::Taken,
-            Ok(claim) => Permit::Granted(claim),
+            Ok(claim) => Permit::Granted(claim.map(Box::new)),
             Err(error) => {
                 tracing::warn!(%tenant, %error, "cannot lease a compaction job; running it anyway");
                 Permit::Granted(None)

@@ -102,11 +102,7 @@ pub async fn apply_job(
             m.with_merge(&job.inputs, &outputs, now_ms())
         })
         .await;
-    if let Err(StorageError::Stale { .. }) = committed {
-        // What remains after an error is removed later, as an orphan.
-        let _ = discard(c, tenant, &outputs).await;
-    }
-    committed?;
+    discard_if_stale(c, tenant, &outputs, committed).await?;
     fault::hit("compact.after_manifest")?;
     Ok(JobOutcome {
         inputs: inputs.len(),
@@ -117,11 +113,25 @@ pub async fn apply_job(
 }
 
 /// Removes rejected outputs at once, because they may hold the rows of a deleted tenant.
+pub(super) async fn discard_if_stale(
+    c: &Compaction,
+    tenant: &TenantId,
+    outputs: &[BlockMeta],
+    committed: Result<()>,
+) -> Result<()> {
+    if let Err(StorageError::Stale { .. }) = committed {
+        // What remains after an error is removed later, as an orphan.
+        let _ = discard(c, tenant, outputs).await;
+    }
+    committed
+}
+
 async fn discard(c: &Compaction, tenant: &TenantId, outputs: &[BlockMeta]) -> Result<()> {
     let manifest = c.manifests.refresh(tenant).await?;
     for BlockMeta { id, .. } in outputs {
-        // An earlier attempt at the commit may have succeeded.
-        if manifest.block(*id).is_none() && manifest.retired.iter().all(|retired| retired.id != *id) {
+        // An earlier attempt at the commit may have succeeded. Only a deleted tenant's blocks are retired at time 0.
+        if manifest.block(*id).is_none() && manifest.retired.iter().all(|r| r.id != *id || r.retired_ms == 0)
+        {
             delete_block(c, tenant, *id).await?;
         }
     }

@@ -41,7 +41,7 @@ pub type PlanIn<'a> = dyn Fn(SqlSession) -> BoxFuture<'a, Result<SqlPlan>> + Sen
 
 /// Where a signal's labels come from.
 enum Source {
-    Metrics(Dataset),
+    Metrics(Box<Dataset>),
     Logs(Arc<LogView>),
 }
 
@@ -126,7 +126,7 @@ impl Planning<'_, '_> {
             None if signal == METRICS => {
                 let dataset = Dataset::open(self.querier.source(), self.tenants).boxed().await?;
                 *names = dataset.recent_label_names().boxed().await?;
-                Source::Metrics(dataset)
+                Source::Metrics(Box::new(dataset))
             }
             None => {
                 let view = self.querier.log_view(self.tenants).boxed().await?;

@@ -163,7 +163,9 @@ fn kill_at(point: &str) {
     let dir = tempfile::tempdir().unwrap();
     // The flush before the deletion passes its own points once for each shard.
     let fault = format!("{point}=abort{}", if point.starts_with("flush.") { "@3" } else { "" });
-    let mut sextant = Sextant::start(dir.path(), &ARGS, Some(&fault));
+    // Only a retry removes the output of a killed merge at once, and a finished call is not retried.
+    let args = if point == "delete_tenant.after_finish" { &ARGS[..5] } else { &ARGS };
+    let mut sextant = Sextant::start(dir.path(), args, Some(&fault));
     let [a, ab] = ["a", "ab"].map(|tenant| Client(&sextant, tenant));
     a.write_basics(0);
     a.flush();
@@ -221,6 +223,7 @@ fn a_flush_or_merge_in_progress_brings_nothing_back() {
     for (fault, path) in [
         ("flush.after_upload=sleep:1000@9", "/api/v1/admin/flush"),
         ("compact.after_merge=sleep:1000@1", "/api/v1/admin/flush?compact=true"),
+        ("rollup.before_upload=sleep:1000@1", "/api/v1/admin/flush?compact=true"),
     ] {
         let dir = tempfile::tempdir().unwrap();
         let sextant = Sextant::start(dir.path(), &ARGS[..4], Some(fault));

@@ -16,6 +16,7 @@ use crate::{
     BlockCache, BlockFiles, BlockMeta, BlockReader, Compaction, CompactionOptions, METRICS, Manifest,
     MergeOptions, ObjectMeta, ReadStats, Resolution, Result, StorageError,
     compaction::{
+        apply::discard_if_stale,
         budget::Budget,
         merge::{read_families, set_origin},
         samples::{merge_samples, reserve_memory},
@@ -112,6 +113,7 @@ impl Run<'_> {
         for writer in writers {
             attach(&mut files, writer.finish(MetadataTable::default())?);
         }
+        fault::hit("rollup.before_upload")?;
         upload_block(&self.c.store, self.tenant, &files).await?;
         fault::hit("rollup.after_upload")?;
         let leftovers = self.leftovers(&files.meta).await?;
@@ -121,7 +123,8 @@ impl Run<'_> {
             same.ok_or_else(|| changed(self.tenant))?.objects.clone_from(&files.meta.objects);
             Ok(next)
         };
-        self.c.manifests.commit_blocks(self.tenant, &[block.id], change).await?;
+        let committed = self.c.manifests.commit_blocks(self.tenant, &[block.id], change).await;
+        discard_if_stale(self.c, self.tenant, std::slice::from_ref(block), committed).await?;
         fault::hit("rollup.after_manifest")?;
         for path in leftovers {
             if let Err(error) = self.c.store.delete(&path).await {
@@ -172,7 +175,9 @@ impl Run<'_> {
         }
         let change = |m: &Manifest| m.with_merge(&job.inputs, &outputs, now_ms());
         let ids: Vec<_> = job.inputs.iter().copied().chain(outputs.iter().map(|b| b.id)).collect();
-        c.manifests.commit_with_block_age(tenant, &ids, options.orphan_grace_ms / 2, change).await?;
+        let committed =
+            c.manifests.commit_with_block_age(tenant, &ids, options.orphan_grace_ms / 2, change).await;
+        discard_if_stale(c, tenant, &outputs, committed).await?;
         Ok(fault::hit("rollup.after_manifest")?)
     }
 
