@@ -64,6 +64,13 @@ async fn it_survives_the_replacement_of_its_leader() {
     expected.sort();
     eventually("the new member votes", || new.node.alerting_metrics().is_some_and(|m| m.voters == expected))
         .await;
+    // Otherwise the next loss could leave the metadata without a majority, before the client knows the new address.
+    eventually("the metadata has moved too", || {
+        new.node.metadata_metrics().is_some_and(|m| m.voters == expected)
+    })
+    .await;
+    eventually("the client knows the member", || outside.discovery.state().members.contains_key(&new.id()))
+        .await;
     nodes.remove(0).kill().await;
     put(&store, "t/third", vec![3]).await;
     assert_eq!(keys(client(&outside)).await, ["t/first", "t/large", "t/second", "t/third"]);
