@@ -77,7 +77,7 @@ async fn every_method_comes_back_whole() {
     assert_eq!(cluster.state.lock().deleted[0].selectors[0].len(), 3);
 
     let metrics = client.metrics();
-    assert_eq!((metrics.requests(), metrics.retries(), metrics.errors()), (11, 0, 0));
+    assert_eq!((metrics.requests(), metrics.retries(), metrics.errors()), (13, 0, 0));
     let mut text = String::new();
     metrics.render_client(&mut text);
     assert!(text.contains("sextant_shard_client_requests_total{method=\"label_values\"} 2\n"), "{text}");
