@@ -52,6 +52,9 @@ const UNITS_PER_HISTOGRAM_SAMPLE: usize = 8;
 /// Work units for comparing two histograms.
 const UNITS_PER_COMPARISON: usize = 64;
 
+/// With more samples per step, comparing timestamps with the previous series' costs more than finding the windows again.
+const SEEN_PER_STEP_MAX: usize = 32;
+
 /// The position of a window.
 #[derive(Clone, Copy, Debug)]
 pub struct At {
@@ -165,14 +168,14 @@ impl<'a> Run<'a> {
             (std::mem::take(&mut b.t), std::mem::take(&mut b.v), std::mem::take(&mut b.st));
         std::mem::swap(&mut b.omitted, &mut b.seen_omitted);
         b.omitted.clear();
-        if v.iter().any(|&v| is_stale_nan(v)) {
+        if has_stale(v) {
             without_stale(floats, set.starts(i), &mut ft, &mut fv, &mut fst, &mut b.omitted);
             floats = Floats { t: &ft, v: &fv, st: &fst };
         }
         if b.omitted != b.seen_omitted {
             b.edges.clear();
         }
-        if b.seen_t != floats.t || b.bounds.len() != self.steps.count {
+        if b.seen_t.is_empty() || b.seen_t != floats.t || b.bounds.len() != self.steps.count {
             self.pace.spend(floats.t.len() + self.steps.count)?;
             self.op.window.bounds(floats.t, &self.steps, &mut b.bounds);
             let windows = b.bounds.iter().map(|(lo, hi)| (hi - lo) as usize);
@@ -180,7 +183,9 @@ impl<'a> Run<'a> {
             b.touched = windows.sum();
             b.edges.clear();
             b.seen_t.clear();
-            b.seen_t.extend_from_slice(floats.t);
+            if floats.t.len() <= SEEN_PER_STEP_MAX * self.steps.count {
+                b.seen_t.extend_from_slice(floats.t);
+            }
         }
         let h: Vec<&HistogramSample> = set.histograms(i).iter().filter(|h| !is_stale_nan(h.h.sum)).collect();
         let result = if h.is_empty() {
@@ -375,6 +380,11 @@ impl<'a> Run<'a> {
             }
         }
     }
+}
+
+fn has_stale(values: &[f64]) -> bool {
+    // Counting is vectorised, and searching is not.
+    values.iter().filter(|v| v.is_nan()).count() > 0 && values.iter().any(|&v| is_stale_nan(v))
 }
 
 /// Drops staleness markers, and adds up the count markers among them. `starts` are the start timestamps, even if they are unused.

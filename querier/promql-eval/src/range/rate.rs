@@ -97,13 +97,21 @@ pub struct Resets {
 /// Up to this many resets in a window are added one by one.
 const FEW: usize = 8;
 
+/// Values that are compared without a branch, so that the comparison is vectorised.
+const LANES: usize = 64;
+
 impl Resets {
     fn find(&mut self, f: Floats<'_>) {
         self.at.clear();
         if f.st.is_empty() {
-            for (i, pair) in f.v.windows(2).enumerate() {
-                if pair[1] < pair[0] {
-                    self.at.push(i as u32 + 1);
+            for from in (1..f.v.len()).step_by(LANES) {
+                let to = f.v.len().min(from + LANES);
+                if f.v[from..to]
+                    .iter()
+                    .zip(&f.v[from - 1..])
+                    .fold(false, |any, (v, before)| any | (v < before))
+                {
+                    self.at.extend((from..to).filter(|&i| f.v[i] < f.v[i - 1]).map(|i| i as u32));
                 }
             }
         } else {

@@ -41,27 +41,39 @@ impl Window {
     pub fn bounds(&self, t: &[i64], steps: &Steps, out: &mut Bounds) {
         let before = if self.is_extended() { self.lookback_ms } else { 0 };
         let after = if self.smoothed { self.lookback_ms } else { 0 };
-        let (mut lo, mut hi) = (0, 0);
+        let (mut lo, mut hi) =
+            (Cursor { at: 0, stride: 0 }, Cursor { at: 0, stride: t.len() / steps.count.max(1) });
         out.clear();
         out.reserve(steps.count);
         for step in 0..steps.count {
             let (start, end) = self.at(steps, step);
-            (lo, hi) = advance(t, (lo, hi), start.saturating_sub(before), end.saturating_add(after));
+            let hi = hi.advance(t, end.saturating_add(after));
+            let lo = lo.advance(&t[..hi], start.saturating_sub(before));
             out.push((lo as u32, hi as u32));
         }
     }
 }
 
-/// Moves pointers to the samples in `(start, end]`.
-#[inline]
-fn advance(t: &[i64], (mut lo, mut hi): (usize, usize), start: i64, end: i64) -> (usize, usize) {
-    while hi < t.len() && t[hi] <= end {
-        hi += 1;
+/// A position among timestamps. Steps and samples are usually regular, so it first tries to move as far as it did last time.
+struct Cursor {
+    at: usize,
+    stride: usize,
+}
+
+impl Cursor {
+    /// Moves to the first timestamp after `time`.
+    #[inline]
+    fn advance(&mut self, t: &[i64], time: i64) -> usize {
+        let mut next = (self.at + self.stride).min(t.len());
+        while next > self.at && t[next - 1] > time {
+            next -= 1;
+        }
+        while next < t.len() && t[next] <= time {
+            next += 1;
+        }
+        (self.at, self.stride) = (next, next - self.at);
+        next
     }
-    while lo < hi && t[lo] <= start {
-        lo += 1;
-    }
-    (lo, hi)
 }
 
 #[cfg(test)]
@@ -84,5 +96,20 @@ mod tests {
         let anchored = Window { anchored: true, ..w };
         anchored.bounds(&[0, 10, 20, 30], &Steps::range(20, 40, 10), &mut b);
         assert_eq!(b, [(0, 3), (0, 4), (0, 4)]);
+    }
+
+    #[test]
+    fn irregular_samples_are_in_the_windows_that_cover_them() {
+        let t: Vec<i64> = (0..2000).filter(|t| t % 300 < 120 && (t * t) % 7 < 1 + t / 400).collect();
+        for (range_ms, step_ms) in [(1, 1), (5, 90), (90, 5), (700, 37)] {
+            let time = SelectorTime { at_ms: None, offset_ms: 0 };
+            let w =
+                Window { time, range_ms, lookback_ms: 0, anchored: false, smoothed: false, text: "".into() };
+            let (steps, mut found) = (Steps::range(-50, 2800, step_ms), Vec::new());
+            w.bounds(&t, &steps, &mut found);
+            let until = |time: i64| t.partition_point(|t| *t <= time) as u32;
+            let expected = (0..steps.count).map(|i| (until(steps.at(i) - range_ms), until(steps.at(i))));
+            assert_eq!(found, expected.collect::<Vec<_>>());
+        }
     }
 }
