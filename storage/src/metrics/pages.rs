@@ -3,11 +3,11 @@
 //! A page stores one column's values as byte planes. Only the requested values are reconstructed from the planes, so
 //! reading a 240-sample series from a 32,000-value page costs only those samples plus decompressing the page.
 
-use std::{ops::Range, sync::Arc};
+use std::{cell::RefCell, ops::Range, sync::Arc};
 
 use bytes::Bytes;
 use parquet::{
-    basic::Encoding,
+    basic::{Compression, Encoding},
     column::page::{Page, PageReader},
     file::{
         metadata::{ColumnChunkMetaData, ParquetMetaData},
@@ -15,6 +15,7 @@ use parquet::{
         serialized_reader::SerializedPageReader,
     },
 };
+use zstd::bulk::Decompressor;
 
 use crate::block::fetch::SparseObject;
 
@@ -135,7 +136,10 @@ impl SamplePages {
         page: &SamplePage,
         object: SparseObject,
     ) -> Result<PageBody, String> {
-        let chunk = self.columns[column as usize - 1].chunks[page.group as usize].clone().into_builder();
+        let chunk = &self.columns[column as usize - 1].chunks[page.group as usize];
+        let is_zstd = matches!(chunk.compression(), Compression::ZSTD(_));
+        let codec = if is_zstd { Compression::UNCOMPRESSED } else { chunk.compression() };
+        let chunk = chunk.clone().into_builder().set_compression(codec);
         // The reader treats anything before the first listed page as a dictionary page, but these columns have none.
         let chunk = chunk.set_data_page_offset(page.offset).set_dictionary_page_offset(None).build();
         let location =
@@ -144,7 +148,12 @@ impl SamplePages {
         let reader =
             chunk.and_then(|c| SerializedPageReader::new(Arc::new(object), &c, rows, Some(vec![location])));
         let read = reader.and_then(|mut reader| reader.get_next_page()).map_err(|e| e.to_string())?;
-        PageBody::of(read.ok_or("a page is missing")?)
+        let mut body = PageBody::of(read.ok_or("a page is missing")?)?;
+        if is_zstd {
+            body.bytes =
+                decompress(&body.bytes, rows.saturating_mul(ROW_BYTES_MAX).saturating_add(LEVELS_BYTES_MAX))?;
+        }
+        Ok(body)
     }
 
     /// Decodes the rows and passes each series' values to `f`. `body` is called once for each page. An error means the file is
@@ -178,6 +187,20 @@ impl SamplePages {
         }
         Ok(())
     }
+}
+
+/// Limits of a decompressed page: a value with its definition level, and the levels' framing.
+const ROW_BYTES_MAX: usize = 9;
+const LEVELS_BYTES_MAX: usize = 64;
+
+/// Parquet's reader would create two zstd contexts for each page, which takes about as long as decompressing it.
+fn decompress(compressed: &[u8], bytes_max: usize) -> Result<Bytes, String> {
+    thread_local!(static ZSTD: RefCell<Decompressor<'static>> = RefCell::default());
+    let stated = zstd::zstd_safe::get_frame_content_size(compressed).ok().flatten();
+    let capacity = stated.map_or(bytes_max, |stated| stated.min(bytes_max as u64) as usize);
+    ZSTD.with_borrow_mut(|zstd| zstd.decompress(compressed, capacity))
+        .map(Bytes::from)
+        .map_err(|e| e.to_string())
 }
 
 /// A decompressed page.
@@ -249,6 +272,10 @@ impl<'a> Planes<'a> {
         }
         let plane = |i: usize| &self.bytes[i * self.rows..(i + 1) * self.rows][rows.clone()];
         match column {
+            // Most differences between samples fit in a byte.
+            Column::Narrow if (1..4).all(|i| plane(i).iter().fold(0, |all, byte| all | byte) == 0) => {
+                out.narrow.extend(plane(0).iter().map(|&byte| i32::from(byte)));
+            }
             Column::Narrow => {
                 let (a, b, c, d) = (plane(0), plane(1), plane(2), plane(3));
                 let low = a.iter().zip(b).zip(c.iter().zip(d));
