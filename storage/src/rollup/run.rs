@@ -14,11 +14,13 @@ pub struct SampleRun {
 }
 
 impl SampleRun {
+    #[inline]
     pub(crate) fn last(&self) -> i64 {
         self.first.saturating_add(self.span.into())
     }
 
     /// The timestamp of the first sample, by which [`stretches`] needs runs to be sorted.
+    #[inline]
     pub fn first(&self) -> i64 {
         self.first
     }
@@ -41,9 +43,20 @@ pub struct Stretch {
 ///
 /// Late or repeated writes put further samples, or overlapping runs, into a run. These are taken to be among the omitted
 /// samples, so nothing counts twice.
+#[inline]
 pub fn stretches<'a>(t: &'a [i64], runs: &'a [SampleRun]) -> impl Iterator<Item = Stretch> + 'a {
     let mut at = 0;
     runs.iter().filter_map(move |run| {
+        // A counter's run usually keeps its ends alone, and follows the previous run.
+        if matches!(t.get(at + 1..at + 3), Some(&[first, last]) if first == run.first && last == run.last()) {
+            at += 2;
+            return Some(Stretch {
+                first: at - 1,
+                last: at,
+                omitted: run.count.saturating_sub(2),
+                sum: run.sum,
+            });
+        }
         at += t[at..].iter().take_while(|t| **t < run.first).count();
         let present = t[at..].iter().take_while(|t| **t <= run.last()).count();
         if present < 2 {

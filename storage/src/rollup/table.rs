@@ -1,6 +1,6 @@
 //! The table of a rollup's runs. Runs that repeat in consecutive buckets share a row, so a regular series needs few.
 
-use std::sync::Arc;
+use std::{ops::Range, sync::Arc};
 
 use arrow_array::{
     ArrayRef, Float64Array, Int32Array, Int64Array, RecordBatch,
@@ -32,8 +32,17 @@ struct Row {
 }
 
 impl Row {
+    #[inline]
     fn nth(&self, n: u32) -> SampleRun {
         SampleRun { first: self.run.first.saturating_add(i64::from(n) * i64::from(self.period)), ..self.run }
+    }
+
+    /// The numbers of the runs that overlap `start..=end`.
+    fn overlapping(&self, start: i64, end: i64) -> Range<u32> {
+        let periods =
+            |ms: i64| ms.div_euclid(self.period.into()).saturating_add(1).clamp(0, self.repeat.into()) as u32;
+        periods(start.saturating_sub(self.run.last()).saturating_sub(1))
+            ..periods(end.saturating_sub(self.run.first))
     }
 }
 
@@ -144,8 +153,7 @@ impl RunGroup {
         let rows = &self.0[self.0.partition_point(|row| row.sid < sid)..];
         let mut runs = Vec::new();
         for row in rows.iter().take_while(|row| row.sid == sid && row.run.first <= end) {
-            let all = (0..row.repeat).map(|n| row.nth(n));
-            runs.extend(all.skip_while(|run| run.last() < start).take_while(|run| run.first <= end));
+            runs.extend(row.overlapping(start, end).map(|n| row.nth(n)));
         }
         runs
     }

@@ -59,6 +59,11 @@ impl Omitted {
         let charge = memory.reserve(2 * set_bytes(&set))?;
         let runs = Box::pin(read_runs(&set.labels, sources, ranges, stats)).await?;
         let (mut out, mut series) = (SeriesSet::new(), SeriesBuf::default());
+        // With room for a count marker after every other sample.
+        let samples = set.t.len() + set.t.len() / 2;
+        out.t.reserve(samples);
+        out.v.reserve(samples);
+        out.start.reserve(if self.is_estimated { 0 } else { samples });
         for (i, runs) in runs.iter().enumerate() {
             let (labels, histograms) = (&set.labels[i], set.histograms(i));
             if !self.is_estimated && histograms.is_empty() {
@@ -109,12 +114,18 @@ async fn read_runs(
     for (block, rows, runs) in found {
         for (row, runs) in rows.zip(runs).filter(|(_, runs)| !runs.is_empty()) {
             if let Some(&i) = positions.get(block.labels(row)) {
-                all[i].extend(runs);
+                all[i].push(runs);
             }
         }
     }
-    all.iter_mut().for_each(|runs| runs.sort_by_key(SampleRun::first));
-    Ok(all)
+    let joined = |of_blocks: Vec<Vec<SampleRun>>| {
+        let mut runs = of_blocks.concat();
+        if !of_blocks.is_sorted_by(|a, b| a.last().map(SampleRun::first) <= b.first().map(SampleRun::first)) {
+            runs.sort_by_key(SampleRun::first);
+        }
+        runs
+    };
+    Ok(all.into_iter().map(joined).collect())
 }
 
 /// Appends the floats of a series, with one count marker between each two times at which a window can begin or end.
@@ -129,15 +140,19 @@ fn push_counted(out: &mut SeriesSet, set: &SeriesSet, i: usize, runs: &[SampleRu
         out.start.resize(out.t.len(), NO_START);
         copied = end;
     };
-    let mut all = stretches(t, runs).filter(|stretch| stretch.omitted > 0).peekable();
-    while let Some(first) = all.next() {
-        let to_edge = (needs.origin_ms % period - t[first.last] % period).rem_euclid(period);
-        let (edge, mut count) = (t[first.last].saturating_add(to_edge), first.omitted);
-        while let Some(next) = all.next_if(|next| t[next.last] <= edge) {
-            count = count.saturating_add(next.omitted);
+    // Each marker as the sample that it follows, and its count.
+    let (mut markers, mut edge) = (Vec::<(usize, u32)>::new(), i64::MIN);
+    stretches(t, runs).filter(|stretch| stretch.omitted > 0).for_each(|stretch| match markers.last_mut() {
+        Some((_, count)) if t[stretch.last] <= edge => *count = count.saturating_add(stretch.omitted),
+        _ => {
+            let last = t[stretch.last];
+            edge = last.saturating_add((needs.origin_ms % period - last % period).rem_euclid(period));
+            // An omitted sample has left room.
+            let at = (stretch.first..stretch.last).find(|&k| t[k] + 1 < t[k + 1]);
+            markers.push((at.unwrap_or(stretch.first), stretch.omitted));
         }
-        // An omitted sample has left room.
-        let at = (first.first..first.last).find(|&k| t[k] + 1 < t[k + 1]).unwrap_or(first.first);
+    });
+    for (at, count) in markers {
         copy(out, at + 1);
         let (value, start) = count_marker(count);
         out.t.push(t[at] + 1);
