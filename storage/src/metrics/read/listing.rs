@@ -27,8 +27,44 @@ const SPAN_COLUMNS: [&str; 2] = ["min_ts", "max_ts"];
 /// The values whose series lists are fetched first. Each further round takes eight times as many.
 const FIRST_VALUES: usize = 1024;
 
+/// Series whose spans are summarised together.
+const SUMMARY_ROWS: usize = u64::BITS as usize;
+
 /// The first and last timestamp of each series of a row group.
-struct Spans(Int64Array, Int64Array);
+struct Spans {
+    first: Int64Array,
+    last: Int64Array,
+    /// The latest first and the earliest last timestamp of every [`SUMMARY_ROWS`] series.
+    summaries: Vec<(i64, i64)>,
+}
+
+impl Spans {
+    fn new(first: Int64Array, last: Int64Array) -> Self {
+        let chunks = first.values().chunks(SUMMARY_ROWS).zip(last.values().chunks(SUMMARY_ROWS));
+        let summaries =
+            chunks.filter_map(|(first, last)| Some((*first.iter().max()?, *last.iter().min()?))).collect();
+        Self { first, last, summaries }
+    }
+
+    /// The ranges of rows that lie outside a time range.
+    fn outside(&self, start: i64, end: i64) -> Vec<Range<u32>> {
+        let (first, last, mut found) = (self.first.values(), self.last.values(), Vec::<Range<u32>>::new());
+        let cut =
+            self.summaries.iter().enumerate().filter(|(_, (first, last))| *first > end || *last < start);
+        for from in cut.map(|(i, _)| i * SUMMARY_ROWS) {
+            let rows = first[from..].iter().zip(&last[from..]).take(SUMMARY_ROWS).enumerate();
+            let mut bits = rows
+                .fold(0, |bits, (i, (first, last))| bits | u64::from((*first > end) | (*last < start)) << i);
+            while bits != 0 {
+                let skipped = bits.trailing_zeros();
+                let until = skipped + (bits >> skipped).trailing_ones();
+                found.push(from as u32 + skipped..from as u32 + until);
+                bits &= u64::MAX.unbounded_shl(until);
+            }
+        }
+        found
+    }
+}
 
 impl BlockReader {
     /// Returns the distinct label names of matching series, sorted.
@@ -141,12 +177,9 @@ impl BlockReader {
             .buffered(GROUPS_AT_ONCE);
         let mut present = (*matching).clone();
         while let Some((ids, spans)) = spans.try_next().await? {
-            let mut outside = vec![0u8; ids.len().div_ceil(8)];
-            for (row, (min, max)) in spans.0.values().iter().zip(spans.1.values()).take(ids.len()).enumerate()
-            {
-                outside[row / 8] |= u8::from(*min > select.end || *max < select.start) << (row % 8);
+            for rows in spans.outside(select.start, select.end) {
+                present.remove_range(ids.start + rows.start..ids.start + rows.end);
             }
-            present -= RoaringBitmap::from_lsb0_bytes(ids.start, &outside);
         }
         let deleted = self.deleted.among(&present);
         if !deleted.is_empty() {
@@ -194,8 +227,25 @@ impl BlockReader {
         else {
             return Err(bad("unexpected columns".into()));
         };
-        let spans = Arc::new(Spans(first, last));
+        let spans = Arc::new(Spans::new(first, last));
         self.objects.cache().put_parsed(key, spans.clone(), batch.get_array_memory_size());
         Ok(spans)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_rows_outside_a_range_are_those_that_do_not_overlap_it() {
+        let first: Vec<i64> =
+            (0..500).map(|row| if row % 200 < 130 { row / 70 } else { row * row % 11 }).collect();
+        let spans = Spans::new(first.clone().into(), first.iter().map(|t| t + 2).collect::<Vec<_>>().into());
+        for (start, end) in (-2..15).flat_map(|start| [(start, start), (start, start + 6)]) {
+            let expected =
+                (0..).zip(&first).filter(|(_, t)| **t > end || **t + 2 < start).map(|(row, _)| row);
+            assert!(spans.outside(start, end).into_iter().flatten().eq(expected), "{start} to {end}");
+        }
     }
 }
