@@ -236,7 +236,11 @@ impl PartialVisitor for Adding<'_> {
         }
         let id = block.meta().id;
         // Concurrent callers wait, because computing it again would take as long.
-        let make = || Arc::new(block.partial_lines(|line, metadata| wanted(pipeline, line, metadata)));
+        let make = || {
+            let key =
+                format!("{:?}", (&self.leaf.log.stages, &self.leaf.unwrap, &self.leaf.labels, self.is_told));
+            block.cached_partial_lines(&key, |line, metadata| wanted(pipeline, line, metadata))
+        };
         let partial = known.get_or_init(make).clone();
         self.alike.begin_group(id);
         Some(partial)

@@ -43,6 +43,8 @@ pub enum CacheKey {
     Page(BlockId, i64),
     /// The lines of a stream in a row group, keyed by row group index and first row.
     Lines(BlockId, u32, u32),
+    /// The parts of each template that a pipeline reads, keyed by a hash of the pipeline.
+    Partial(BlockId, u128),
     /// The series that a tombstone selects.
     Deleted(BlockId, TombstoneId),
     /// A row group of a rollup's runs, keyed by its file offset.

@@ -1,9 +1,10 @@
 //! Partial reads of log lines. When a query needs only some values, rows with the same template and the same needed
 //! values are equivalent.
 
-use std::{collections::HashMap, ops::Range};
+use std::{collections::HashMap, ops::Range, sync::Arc};
 
 use sextant_model::LinePart;
+use xxhash_rust::xxh3::xxh3_128;
 
 use super::{
     read::{LogBlockReader, LogCandidates, LogRows, MetadataBuf},
@@ -11,7 +12,7 @@ use super::{
     template::Piece,
     values::ToldByColumn,
 };
-use crate::{ReadStats, Result};
+use crate::{ReadStats, Result, block::CacheKey};
 
 /// Describes the metadata of a template's lines.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -113,6 +114,19 @@ impl Wanted {
 }
 
 impl PartialLines {
+    fn memory(&self) -> usize {
+        let own = |w: &Wanted| {
+            let alike = w.parts.alike.as_ref().map_or(0, String::capacity);
+            w.parts.line.capacity()
+                + w.parts.metadata.capacity()
+                + alike
+                + w.columns.capacity() * size_of::<usize>()
+        };
+        size_of_val(&self.by_template[..])
+            + size_of_val(&self.told[..])
+            + self.by_template.iter().flatten().map(own).sum::<usize>()
+    }
+
     /// Returns the column that distinguishes all lines, if there is one.
     pub fn told_by_column(&self) -> Option<&ToldByColumn> {
         self.by_column.as_ref()
@@ -136,6 +150,22 @@ impl PartialLines {
 }
 
 impl LogBlockReader {
+    /// Like [`Self::partial_lines`], but cached, since the templates cost more than the rows of a selective query. `key` must
+    /// identify `wanted`.
+    pub fn cached_partial_lines(
+        &self,
+        key: &str,
+        wanted: impl Fn(&[LinePart<'_>], &TemplateMetadata<'_>) -> Option<WantedParts>,
+    ) -> Arc<PartialLines> {
+        let (cache, key) =
+            (self.objects.cache(), CacheKey::Partial(self.meta().id, xxh3_128(key.as_bytes())));
+        cache.parsed(&key).unwrap_or_else(|| {
+            let partial = Arc::new(self.partial_lines(wanted));
+            cache.put_parsed(key, partial.clone(), partial.memory());
+            partial
+        })
+    }
+
     /// Calls `wanted` for each template to find the parts of its lines that are needed.
     pub fn partial_lines(
         &self,

@@ -310,6 +310,25 @@ fn unpack(packed: &[u8], width: u32, i: usize) -> u32 {
     (word >> (bit % 8) & ((1 << width) - 1)) as u32
 }
 
+/// Appends a range of bit-packed values. Eight narrow ones are taken from one word.
+fn unpack_range(packed: &[u8], width: u32, mut range: Range<usize>, out: &mut Vec<u32>) {
+    if width >= 8 {
+        return out.extend(range.map(|i| unpack(packed, width, i)));
+    }
+    while !range.is_empty() {
+        let word = packed.get(range.start / 8 * width as usize..).and_then(<[u8]>::first_chunk);
+        match word.filter(|_| range.start.is_multiple_of(8) && range.len() >= 8) {
+            Some(word) => {
+                let value =
+                    |i: usize| (u64::from_le_bytes(*word) >> (i as u32 * width)) as u32 & ((1 << width) - 1);
+                out.extend(std::array::from_fn::<_, 8, _>(value));
+                range.start += 8;
+            }
+            None => out.extend(range.next().map(|i| unpack(packed, width, i))),
+        }
+    }
+}
+
 /// Decodes definition levels into a bitmap.
 fn bits(levels: &[u8], rows: usize) -> Vec<u64> {
     let mut out = vec![0u64; rows.div_ceil(64) + 1];
@@ -431,9 +450,7 @@ impl Page {
                         Run::Packed(_, packed) if *width == 8 && last <= packed.len() => {
                             codes.extend(packed[first..last].iter().map(|&code| u32::from(code)));
                         }
-                        Run::Packed(_, packed) => {
-                            codes.extend((first..last).map(|i| unpack(packed, *width, i)));
-                        }
+                        Run::Packed(_, packed) => unpack_range(packed, *width, first..last, &mut codes),
                     }
                     at = end;
                     if at >= to {
