@@ -182,7 +182,7 @@ impl ColumnEncoder {
             bloom_filter: None,
             column_index: None,
         };
-        Ok(Chunk { bytes: bytes.into(), close: Box::new(close) })
+        Ok(Chunk { bytes: Some(bytes.into()), close: Box::new(close) })
     }
 
     fn dictionary_page(&mut self, values: Values<'_>) -> ParquetResult<CompressedPage> {

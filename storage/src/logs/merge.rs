@@ -9,13 +9,13 @@
 //!
 //! Duplicate and expired rows are dropped. Rows with the same stream and timestamp keep their arrival order.
 //!
-//! Memory: the inputs' tables and the output's, their index, and the text of two row groups. All are sized by the merge pool.
+//! Memory: the output's table and one input's, their index, and the text of two row groups. All are sized by the merge pool.
 
 mod loose;
 #[cfg(test)]
 mod tests;
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use arrow_array::{Int32Array, cast::AsArray, types::Int32Type};
 use bytes::Bytes;
@@ -38,7 +38,7 @@ use super::{
     columns::ColumnId,
     encode::page_stats,
     pages::{GROUP_PAGES, GROUP_ROWS, PAGE_ROWS},
-    read::{LogBlockReader, MetadataBuf},
+    read::{LogBlockReader, MetadataBuf, TEMPLATE},
     render::Template,
     sidecar::{self, GroupRuns, HEADER_BYTES},
     split::BLOCK_WEIGHT_MAX,
@@ -46,11 +46,15 @@ use super::{
     template::{put_more, put_name, put_pieces, weight},
     write::{GROUP_BYTES, LogBlockOptions, Writer, by_stream, number_streams},
 };
-use crate::{BlockFiles, ReadStats, Result, StorageError, block::footer, names};
+use crate::{
+    BlockFiles, ReadStats, Result, StorageError,
+    block::{Keep, fetch::SparseObject, footer},
+    names,
+};
 
 /// A row group with fewer rows is combined with others, unless it has at least a quarter of the byte limit.
 const FULL_ROWS: u32 = (GROUP_ROWS / 2) as u32;
-/// Approximate maximum input size for one output block. The inputs and the output are held in memory.
+/// Approximate maximum input size for one output block. The output is held in memory.
 pub const LOG_BLOCK_BYTES_MAX: u64 = 96 << 20;
 
 /// Memory for each byte of input: the input, the output, and the unpacked index.
@@ -143,7 +147,8 @@ impl<'a> LogMerge<'a> {
         let (numbers, streams) = number_streams(&labels);
         let options = LogBlockOptions { level: self.level, ..LogBlockOptions::default() };
         let writer = Writer::new(streams.clone(), &options)?;
-        let mut merger = Merger { writer, loose: Loose::new(streams), group_bytes: self.group_bytes };
+        let (loose, sources) = (Loose::new(streams), BTreeMap::new());
+        let mut merger = Merger { writer, loose, sources, group_bytes: self.group_bytes };
         let mut numbers = &numbers[..];
         for block in blocks {
             let (own, others) = numbers.split_at(block.streams().len());
@@ -157,7 +162,16 @@ impl<'a> LogMerge<'a> {
         if merger.writer.runs.is_empty() {
             return Ok(None);
         }
-        merger.writer.finish(&options).map(Some)
+        let Merger { mut writer, sources, .. } = merger;
+        let (mut lines, mut source) = (writer.assembly(&options)?, Bytes::new());
+        for (i, group) in std::mem::take(&mut writer.groups).into_iter().enumerate() {
+            if let Some(&block) = sources.get(&i) {
+                drop(source);
+                source = self.blocks[block].objects.whole(names::LINES, &ReadStats::default()).await?;
+            }
+            lines.push(group, &source, &mut writer.encoder)?;
+        }
+        writer.finish_with(lines, &options).map(Some)
     }
 
     /// A reader that skips the duplicates of a row group of the current block.
@@ -181,6 +195,8 @@ impl<'a> LogMerge<'a> {
 struct Merger {
     writer: Writer,
     loose: Loose,
+    /// The inputs that row groups are copied from, by the output's first such group.
+    sources: BTreeMap<usize, usize>,
     group_bytes: usize,
 }
 
@@ -195,7 +211,7 @@ impl Merger {
     /// Adds the merge's current block. Returns the row group to continue with if the output is full before its end.
     async fn block(&mut self, merge: &LogMerge<'_>, streams: &[u32]) -> Result<Option<usize>> {
         let (stats, block) = (ReadStats::default(), merge.blocks[merge.position.0]);
-        // Copying holds the whole input in memory.
+        // Copying holds a whole input in memory.
         let may_copy = block.opened.is_current && !block.has_deletions() && merge.split_bytes.is_none();
         let block =
             &merge.cutoff_ns.map_or_else(|| block.clone(), |cutoff| block.without_expired(|_| cutoff));
@@ -225,6 +241,9 @@ impl Merger {
                     // Rows that arrived earlier must precede this group's rows of the same time.
                     if self.loose.overlaps(&group.runs, streams) {
                         self.loose(0)?;
+                    }
+                    if moved.iter().all(Option::is_none) {
+                        self.sources.insert(self.writer.groups.len(), merge.position.0);
                     }
                     moved[g] = Some(self.writer.runs.len() as u32);
                     self.copy(block, g, lines, numbers)?;
@@ -353,7 +372,7 @@ impl Merger {
                 column_index: None,
                 offset_index: index.and_then(|o| o.get(i)).cloned(),
             };
-            chunks.push((Arc::new(field), Chunk { bytes: lines.bytes.clone(), close: Box::new(close) }));
+            chunks.push((Arc::new(field), Chunk { bytes: None, close: Box::new(close) }));
         }
         self.writer.groups.push(Group { rows: group.rows as usize, chunks });
         self.writer.runs.push(runs);
@@ -393,23 +412,27 @@ fn key_of(template: &Template, columns: &[ColumnId]) -> Vec<u8> {
     key
 }
 
-/// The line table of an input.
+/// The footer and the template column of an input's line table.
 struct Table {
-    bytes: Bytes,
+    templates: SparseObject,
     footer: ArrowReaderMetadata,
 }
 
 impl Table {
     async fn read(block: &LogBlockReader, stats: &ReadStats) -> Result<Self> {
-        let footer = footer(&block.objects, &block.opened.sums, names::LINES, stats).await?;
+        let (objects, sums) = (&block.objects, &block.opened.sums);
+        let footer = footer(objects, sums, names::LINES, stats).await?;
+        let chunks = footer.row_groups().iter().filter_map(|group| group.columns().get(TEMPLATE));
+        let ranges: Vec<_> =
+            chunks.map(|c| c.byte_range()).map(|(at, len)| at..at.saturating_add(len)).collect();
+        let templates = objects.ranges(names::LINES, sums, &ranges, Keep::Nowhere, stats).await?;
         let footer = ArrowReaderMetadata::try_new(footer, ArrowReaderOptions::new());
-        let footer = footer.map_err(|e| block.objects.nonsense(names::LINES, e.to_string()))?;
-        Ok(Self { bytes: block.objects.whole(names::LINES, stats).await?, footer })
+        Ok(Self { templates, footer: footer.map_err(|e| objects.nonsense(names::LINES, e.to_string()))? })
     }
 
     fn templates(&self, group: usize) -> parquet::errors::Result<Int32Array> {
         let builder =
-            ParquetRecordBatchReaderBuilder::new_with_metadata(self.bytes.clone(), self.footer.clone());
+            ParquetRecordBatchReaderBuilder::new_with_metadata(self.templates.clone(), self.footer.clone());
         let mask = ProjectionMask::columns(builder.parquet_schema(), [FIXED[2]]);
         let builder = builder.with_row_groups(vec![group]).with_projection(mask).with_batch_size(GROUP_ROWS);
         let batch = builder.build()?.next().transpose()?;

@@ -71,8 +71,8 @@ const FOOTER_BYTES: usize = 256 << 10;
 
 /// An encoded column chunk.
 pub(crate) struct Chunk {
-    /// The buffer that holds the chunk: usually its own, or another file.
-    pub bytes: Bytes,
+    /// The buffer that holds the chunk, unless it is copied from another file.
+    pub bytes: Option<Bytes>,
     /// The chunk's location in that buffer and its metadata.
     pub close: Box<ColumnCloseResult>,
 }
@@ -84,33 +84,44 @@ pub(crate) struct Group {
     pub chunks: Vec<(FieldRef, Chunk)>,
 }
 
-/// Assembles row groups into one file. `fields` lists all value columns, in order.
-pub(crate) fn assemble(
-    fields: &[FieldRef],
-    groups: Vec<Group>,
-    encoder: &mut ColumnEncoder,
-    properties: &WriterPropertiesPtr,
-) -> Result<Bytes> {
-    let all: Vec<FieldRef> = fixed_fields().into_iter().map(Arc::new).chain(fields.iter().cloned()).collect();
-    let schema = Schema::new(all.clone());
-    let parquet =
-        ArrowSchemaConverter::new().with_coerce_types(false).convert(&schema).map_err(write_error)?;
-    // Preallocate, because a growing buffer can use up to three times its size.
-    let bytes: u64 = groups.iter().flat_map(|g| &g.chunks).map(|(_, c)| c.close.bytes_written).sum();
-    let out = Vec::with_capacity(usize::try_from(bytes + bytes / 32).unwrap_or(0) + FOOTER_BYTES);
-    let mut file =
-        SerializedFileWriter::new(out, parquet.root_schema_ptr(), properties.clone()).map_err(write_error)?;
-    for group in groups {
-        let mut writer = file.next_row_group().map_err(write_error)?;
+/// Assembles row groups into one file.
+pub(crate) struct Assembly {
+    fields: Vec<FieldRef>,
+    file: SerializedFileWriter<Vec<u8>>,
+}
+
+impl Assembly {
+    /// `fields` lists all value columns, in order, and `groups` are those that will be added.
+    pub fn new(fields: Vec<FieldRef>, groups: &[Group], properties: WriterPropertiesPtr) -> Result<Self> {
+        let fields: Vec<FieldRef> = fixed_fields().into_iter().map(Arc::new).chain(fields).collect();
+        let schema = Schema::new(fields.clone());
+        let parquet =
+            ArrowSchemaConverter::new().with_coerce_types(false).convert(&schema).map_err(write_error)?;
+        // Preallocate, because a growing buffer can use up to three times its size.
+        let bytes: u64 = groups.iter().flat_map(|g| &g.chunks).map(|(_, c)| c.close.bytes_written).sum();
+        let out = Vec::with_capacity(usize::try_from(bytes + bytes / 32).unwrap_or(0) + FOOTER_BYTES);
+        let file =
+            SerializedFileWriter::new(out, parquet.root_schema_ptr(), properties).map_err(write_error)?;
+        Ok(Self { fields, file })
+    }
+
+    /// Adds a row group. `source` is the file that its copied chunks are in.
+    pub fn push(&mut self, group: Group, source: &Bytes, encoder: &mut ColumnEncoder) -> Result<()> {
+        let mut writer = self.file.next_row_group().map_err(write_error)?;
         let mut chunks: hashbrown::HashMap<String, Chunk> =
             group.chunks.into_iter().map(|(f, c)| (f.name().clone(), c)).collect();
-        for field in &all {
+        for field in &self.fields {
             let chunk = chunks.remove(field.name()).map_or_else(|| encoder.none(field, group.rows), Ok)?;
-            writer.append_column(&chunk.bytes, *chunk.close).map_err(write_error)?;
+            writer
+                .append_column(chunk.bytes.as_ref().unwrap_or(source), *chunk.close)
+                .map_err(write_error)?;
         }
-        writer.close().map_err(write_error)?;
+        writer.close().map(drop).map_err(write_error)
     }
-    file.into_inner().map(Bytes::from).map_err(write_error)
+
+    pub fn finish(self) -> Result<Bytes> {
+        self.file.into_inner().map(Bytes::from).map_err(write_error)
+    }
 }
 
 /// Writes a table with a single row group.

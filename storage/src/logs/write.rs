@@ -19,7 +19,7 @@ use super::{
     pages::{GROUP_PAGES, GROUP_ROWS, PAGE_ROWS},
     sidecar::{self, GroupRuns, Run, TemplatePages},
     split::{Guard, Splitter},
-    table::{self, Chunk, Group, assemble, fixed_fields},
+    table::{self, Assembly, Chunk, Group, fixed_fields},
     tokens::TokenCollector,
 };
 use crate::{BlockFiles, BlockId, LOGS, Result, names};
@@ -211,7 +211,7 @@ pub(super) struct Writer {
     pub splitter: Splitter,
     pub guards: Vec<Guard>,
     pub streams: Vec<StreamRows>,
-    encoder: ColumnEncoder,
+    pub encoder: ColumnEncoder,
     pub groups: Vec<Group>,
     pub runs: Vec<GroupRuns>,
     pub templates: Vec<TemplatePages>,
@@ -336,22 +336,37 @@ impl Writer {
         }
     }
 
-    pub fn finish(mut self, options: &LogBlockOptions) -> Result<BlockFiles> {
+    /// The columns that have values, and their fields.
+    fn used_columns(&self) -> (Vec<u16>, Vec<FieldRef>) {
         let columns = &self.splitter.columns;
-        let used: Vec<u16> =
-            (0..columns.len() as u16).filter(|&id| self.used.get(usize::from(id)) == Some(&true)).collect();
-        let fields: Vec<FieldRef> = used.iter().map(|&id| Arc::new(columns.get(id).field())).collect();
+        let used = (0..columns.len() as u16).filter(|&id| self.used.get(usize::from(id)) == Some(&true));
+        used.map(|id| (id, Arc::new(columns.get(id).field()))).unzip()
+    }
+
+    /// Begins the line table. The caller adds the row groups.
+    pub fn assembly(&self, options: &LogBlockOptions) -> Result<Assembly> {
+        Assembly::new(self.used_columns().1, &self.groups, table::properties(options.zstd_level)?)
+    }
+
+    /// Finishes a block without copied row groups.
+    pub fn finish(mut self, options: &LogBlockOptions) -> Result<BlockFiles> {
+        let mut lines = self.assembly(options)?;
+        for group in std::mem::take(&mut self.groups) {
+            lines.push(group, &Bytes::new(), &mut self.encoder)?;
+        }
+        self.finish_with(lines, options)
+    }
+
+    pub fn finish_with(self, lines: Assembly, options: &LogBlockOptions) -> Result<BlockFiles> {
+        let (used, fields) = self.used_columns();
         let argument = |id: u16| used.iter().position(|&u| u == id).unwrap_or(0);
         let templates = self.splitter.templates.texts_from(0, &argument);
         let properties = table::properties(options.zstd_level)?;
         let (tokens, hash_bits, words) = self.tokens.finish();
         let tokens = sidecar::encode_tokens(tokens, hash_bits, self.runs.len() as u32);
         let index = sidecar::encode(&self.runs, &self.templates, &words, &tokens);
-        // Assemble the lines last, after the tokens' memory is freed.
-        drop(tokens);
-        let lines = assemble(&fields, self.groups, &mut self.encoder, &properties)?;
         let objects = vec![
-            (names::LINES, lines),
+            (names::LINES, lines.finish()?),
             (names::TEMPLATES, write_templates(&templates, &self.templates, &properties)?),
             (names::STREAMS, write_streams(&self.streams, &properties)?),
             (names::LINES_SQL, Bytes::from(lines_sql(&fields))),
