@@ -29,7 +29,7 @@ pub struct IngesterConfig {
     /// `ingester.flush_samples`: a tenant's rows are flushed at this many samples. Default 100 million, which bounds
     /// block size and replay time.
     pub flush_samples: u64,
-    /// `ingester.flush_log_size`: a tenant's rows are flushed at this many bytes of log lines. Default 128 MiB: lines
+    /// `ingester.flush_log_size`: a tenant's rows are flushed at this many bytes of log lines. Default 64 MiB: lines
     /// are kept as received, and two such generations are in memory at once, one of them being flushed.
     pub flush_log_bytes: usize,
     /// How long a log write waits for a flush when two such generations are full, before it gets 503. Default 10
@@ -77,7 +77,7 @@ impl Default for IngesterConfig {
             head_memory_max: 4 << 30,
             flush_age: Duration::from_secs(2 * 3600),
             flush_samples: 100_000_000,
-            flush_log_bytes: 128 << 20,
+            flush_log_bytes: 64 << 20,
             flush_wait_max: Duration::from_secs(10),
             drop_grace: Duration::from_secs(300),
             flush_check_interval: Duration::from_secs(1),

@@ -71,7 +71,7 @@ pub const KEYS: &[Key] = &[
     Key::new(
         "ingester.flush_log_size",
         Kind::Bytes,
-        "128MiB",
+        "64MiB",
         "A tenant's recent log lines in a shard are flushed into a block at this size, or at a quarter of the head's memory.",
     ),
     Key::new(

@@ -1,6 +1,6 @@
 //! Writes a sealed partition as a block and commits it to the manifest.
 
-use std::sync::atomic::Ordering;
+use std::{panic::resume_unwind, sync::atomic::Ordering, thread};
 
 use sextant_storage::{
     BlockFiles, BlockOptions, LogBlockOptions, LogRange, Manifest, StorageError, TombstoneId, upload_block,
@@ -16,6 +16,9 @@ use crate::{
     metrics::add,
     shard::Shard,
 };
+
+/// Smaller partitions are not worth starting a thread.
+const OWN_THREAD_BYTES_MIN: usize = 8 << 20;
 
 impl Flusher {
     /// Returns once the manifest covers `end`, whichever leader's block it names.
@@ -92,8 +95,9 @@ impl Flusher {
         // The semaphore is never closed.
         let _permit = self.writers.acquire().await.ok();
         let rows = partition.head.clone();
+        let is_large = partition.memory() >= OWN_THREAD_BYTES_MIN;
         let write = move || match rows.signal {
-            Signal::Metrics => write_block(&TenantFlush::new(rows), BlockOptions::default()),
+            Signal::Metrics => write_block(&TenantFlush::new(rows.clone()), BlockOptions::default()),
             Signal::Logs => {
                 write_log_block(&LogLines::new(&LogFlush::new(&rows)), &LogBlockOptions::default())
             }
@@ -102,6 +106,14 @@ impl Flusher {
                 write_table_block(table, batches)
             }
         };
-        Ok(tokio::task::spawn_blocking(write).await?)
+        Ok(tokio::task::spawn_blocking(move || if is_large { on_own_thread(write) } else { write() }).await?)
     }
+}
+
+/// The allocator keeps a thread's free pages until it ends: after a large flush, 20 MB for each thread of the blocking pool.
+fn on_own_thread<T: Send>(work: impl Fn() -> T + Sync) -> T {
+    thread::scope(|scope| match thread::Builder::new().name("flush".to_owned()).spawn_scoped(scope, &work) {
+        Ok(thread) => thread.join().unwrap_or_else(|panic| resume_unwind(panic)),
+        Err(_) => work(),
+    })
 }

@@ -20,6 +20,8 @@ use crate::{
 /// How long flushed rows stay readable when memory is short, and when it is nearly full.
 const PRESSED_GRACE: Duration = Duration::from_secs(10);
 const FULL_GRACE: Duration = Duration::from_secs(1);
+/// The same for lines once the next flush of them has begun. A second of them can be larger than a flush.
+const OVERTAKEN_GRACE: Duration = Duration::from_millis(250);
 
 /// Flushed lines below this fraction of the flush size stay for as long as samples.
 const LINES_SHARE_MIN: usize = 8;
@@ -98,7 +100,9 @@ impl Flusher {
         let lines: usize = shard.head().sealed().iter().map(|g| g.log_memory()).sum();
         let (shards, max) = self.memory_scope(shard);
         let memory = memory_of(&shards);
-        let most = if memory > max / 4 * 3 || lines / 3 * 2 > self.config.flush_log_bytes {
+        let most = if lines / 3 * 2 > self.config.flush_log_bytes {
+            OVERTAKEN_GRACE
+        } else if memory > max / 4 * 3 {
             FULL_GRACE
         } else if memory > max / 2 || lines > self.config.flush_log_bytes / LINES_SHARE_MIN {
             PRESSED_GRACE
@@ -110,6 +114,6 @@ impl Flusher {
         if shard.head().drop_released(self.config.drop_grace.min(most), may_drop) > 0 {
             self.progress.notify_waiters();
         }
-        most == FULL_GRACE
+        most <= FULL_GRACE
     }
 }
