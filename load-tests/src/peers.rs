@@ -97,6 +97,7 @@ pub fn start(kind: &str, program: &Path, folder: &Path, more: &[String]) -> Resu
     let (mut args, ready) = match kind {
         "sextant" => {
             peer.write_path = SEXTANT_WRITE_PATH.to_owned();
+            peer.query_suffix = NO_CACHE;
             peer.settling = Settling::Calls {
                 searchable: None,
                 calls: vec![("POST", "/api/v1/admin/flush?compact=true")],
@@ -117,6 +118,7 @@ pub fn start(kind: &str, program: &Path, folder: &Path, more: &[String]) -> Resu
                 format!("-storageDataPath={}", folder.display()),
                 format!("-httpListenAddr={address}"),
                 "-retentionPeriod=10y".into(),
+                "-search.maxSeries=1000000".into(),
             ];
             (flags, "/health")
         }
@@ -144,6 +146,7 @@ pub fn cluster(name: &str, cluster: &Cluster) -> Result<Peer> {
     Ok(Peer {
         writers: cluster.http_of("distributor"),
         write_path: SEXTANT_WRITE_PATH.to_owned(),
+        query_suffix: NO_CACHE,
         pids: cluster.processes.iter().filter_map(|p| p.pid).collect(),
         ..Peer::new(name, &address)
     })
