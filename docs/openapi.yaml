@@ -1591,7 +1591,7 @@ paths:
       parameters:
         - {name: count, in: query, required: true, description: The new number of shards, schema: {type: integer, minimum: 1, maximum: 1024}, example: 2}
         - {name: tenant, in: query, description: The tenant to spread over that many shards; without it the shard count is raised, schema: {type: string}}
-        - {name: delay, in: query, description: How far the clocks of senders may be ahead (at most 24h), schema: {type: string, default: 30s}}
+        - {name: delay, in: query, description: Rows dated this much later use the new shards (at most 24h), schema: {type: string, default: 30s}}
       responses:
         '200': {$ref: '#/components/responses/Json'}
         '202': {$ref: '#/components/responses/Json'}

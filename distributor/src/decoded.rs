@@ -3,7 +3,8 @@
 use async_trait::async_trait;
 use sextant_model::TenantId;
 use sextant_proto::{
-    ErrorClass, SERIES_DELTA, SeriesWrite, Temporality, WriteError, WriteRequest, WriteSink, WriteSummary,
+    ErrorClass, SERIES_DELTA, SeriesWrite, Temporality, WriteError, WriteFence, WriteRequest, WriteSink,
+    WriteSummary,
 };
 use xxhash_rust::xxh3::{Xxh3, xxh3_64};
 
@@ -20,10 +21,31 @@ use crate::{
 #[async_trait]
 impl WriteSink for Distributor {
     async fn write(&self, tenant: &TenantId, request: WriteRequest) -> Result<WriteSummary, WriteError> {
+        self.write_decoded(tenant, request, None).await
+    }
+
+    async fn write_fenced(
+        &self,
+        tenant: &TenantId,
+        request: WriteRequest,
+        fence: &WriteFence,
+    ) -> Result<WriteSummary, WriteError> {
+        self.write_decoded(tenant, request, Some(fence)).await
+    }
+}
+
+impl Distributor {
+    async fn write_decoded(
+        &self,
+        tenant: &TenantId,
+        request: WriteRequest,
+        fence: Option<&WriteFence>,
+    ) -> Result<WriteSummary, WriteError> {
         let result = async {
             let bytes = request.series.iter().map(working_bytes).sum();
             let _budget = self.admit(|budget| budget.charge(bytes)).await?;
             let mut sender = Sender::new(self, tenant);
+            sender.conditions.fence = fence;
             sender.take_rate(item_count(&request))?;
             let id = match request.write_id {
                 Some(id) => id,

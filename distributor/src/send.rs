@@ -8,8 +8,8 @@ use std::{ops::Range, sync::Arc, time::Duration};
 use bytes::Bytes;
 use sextant_model::TenantId;
 use sextant_proto::{
-    AppendOutcome, ErrorClass, FormatVersion, NEW_SERIES_BASE, ShardError, ShardId, TenantLimits, WriteError,
-    WriteRequest, WriteSummary, fault,
+    AppendOutcome, BatchGuard, ErrorClass, FormatVersion, NEW_SERIES_BASE, ShardError, ShardId, TenantLimits,
+    WriteError, WriteFence, WriteRequest, WriteSummary, fault,
 };
 use tokio::time::{Instant, sleep};
 use xxhash_rust::xxh3::xxh3_128_with_seed;
@@ -27,6 +27,9 @@ use crate::{
 const OVERLOAD_WAIT_MAX: Duration = Duration::from_secs(10);
 const OVERLOAD_BACKOFF: Duration = Duration::from_millis(100);
 
+/// How many ends of an epoch a fenced batch outlasts.
+const FENCE_RETRIES_MAX: u32 = 8;
+
 /// The largest batch. It fits half of the smallest WAL segment, so distributors need not know the ingesters' configuration.
 pub(crate) const BATCH_BYTES_MAX: usize = 500 << 10;
 
@@ -41,9 +44,19 @@ pub(crate) fn mix(id: u128, with: u64) -> u128 {
     xxh3_128_with_seed(&id.to_le_bytes(), with)
 }
 
+/// What keeps the shards from applying a request's batches too late.
+#[derive(Clone, Copy)]
+pub(crate) struct Conditions<'a> {
+    pub tenant: &'a TenantId,
+    pub fence: Option<&'a WriteFence>,
+    /// From [`sextant_proto::Routes::guard`].
+    pub layout: Option<u64>,
+}
+
 /// Sends one request and summarizes the result.
 pub(crate) struct Sender<'a> {
     pub distributor: &'a Distributor,
+    pub conditions: Conditions<'a>,
     pub tenant: &'a TenantId,
     pub state: Arc<TenantState>,
     pub limits: Arc<TenantLimits>,
@@ -70,6 +83,7 @@ impl<'a> Sender<'a> {
         let state = distributor.tenant_under(tenant, &limits);
         Self {
             distributor,
+            conditions: Conditions { tenant, fence: None, layout: None },
             tenant,
             state,
             limits,
@@ -115,6 +129,9 @@ impl<'a> Sender<'a> {
         d.resolve_misses(tenant, &self.state, workspace, decoded, limits);
         workspace.refuse_future(now_ms, decoded, limits);
         let originals = d.reroute(tenant, workspace, decoded, limits)?;
+        let rows = &workspace.rows;
+        let times = rows.samples.iter().map(|s| s.t).chain(rows.histograms.iter().map(|h| h.t));
+        self.conditions.layout = workspace.routes.guard(times.fold(i64::MIN, i64::max));
         let has_deltas = decoded.is_some() && workspace.rows.series.iter().any(|row| row.flags != 0);
         let sends_delta_ids = has_deltas && d.shards().format_version() >= FormatVersion::V2;
         let batcher = Batcher { tenant, limits, decoded, write_id, now_ms, has_deltas, sends_delta_ids };
@@ -183,7 +200,9 @@ impl<'a> Sender<'a> {
     }
 
     async fn append(&self, shards: &[ShardId], batch: &Batch) -> Result<AppendOutcome, ShardError> {
-        self.distributor.append(shards[batch.shard as usize], &batch.bytes, self.has_begun).await
+        self.distributor
+            .append(shards[batch.shard as usize], &batch.bytes, self.has_begun, self.conditions)
+            .await
     }
 
     pub(crate) fn finish(self) -> Result<WriteSummary, WriteError> {
@@ -198,10 +217,27 @@ impl Distributor {
         shard: ShardId,
         batch: &Bytes,
         has_begun: bool,
+        Conditions { tenant, fence, layout }: Conditions<'_>,
     ) -> Result<AppendOutcome, ShardError> {
         let deadline = has_begun.then(|| Instant::now() + OVERLOAD_WAIT_MAX);
+        let mut retries = 0;
         loop {
-            match self.shards().append(shard, batch.clone()).await {
+            let epoch = match fence {
+                Some(fence) => Some(fence.epoch(&**self.shards(), tenant, shard).await?),
+                None => None,
+            };
+            // An older cluster neither deletes tenants nor adds shards.
+            let guard = Some(BatchGuard { epoch, layout })
+                .filter(|guard| {
+                    *guard != BatchGuard::default() && self.shards().format_version() >= FormatVersion::V2
+                })
+                .unwrap_or_default();
+            match self.shards().append(shard, guard.wrap(batch)).await {
+                Err(ShardError::StaleEpoch { current })
+                    if guard.epoch.is_some_and(|epoch| epoch != current) && retries < FENCE_RETRIES_MAX =>
+                {
+                    retries += 1;
+                }
                 Err(ShardError::Overloaded(_)) if deadline.is_some_and(|at| Instant::now() < at) => {
                     sleep(OVERLOAD_BACKOFF).await;
                 }

@@ -13,19 +13,21 @@ use std::{
     },
 };
 
-use arrow_array::{RecordBatch, UInt64Array, cast::AsArray};
+use arrow_array::{RecordBatch, UInt64Array, cast::AsArray, types::TimestampNanosecondType};
 use arrow_select::take::take_record_batch;
 use bytes::Bytes;
 use futures::{StreamExt, stream};
 use sextant_model::TenantId;
-use sextant_proto::{ErrorClass, FormatVersion, Routes, ShardError, ShardId, TenantLimits, WriteError};
+use sextant_proto::{
+    ErrorClass, FormatVersion, Routes, ShardError, ShardId, TenantLimits, WriteError, WriteFence,
+};
 use sextant_tables::{ArrowError, Table, TableBatch, batch_bytes};
 
 use self::sizes::RowSizes;
 use crate::{
     Distributor, RequestError,
     memory::Budget,
-    send::{BATCH_BYTES_MAX, shard_failure},
+    send::{BATCH_BYTES_MAX, Conditions, shard_failure},
     usage::{Reason, Rejected},
 };
 
@@ -62,6 +64,9 @@ pub(crate) struct TableWrite {
     pub limits: Arc<TenantLimits>,
     routes: Routes,
     now_ms: i64,
+    /// The newest timestamp of a row.
+    newest_ms: i64,
+    fence: Option<Arc<WriteFence>>,
     /// Holds the memory of `pieces`.
     pub budget: Budget,
     pieces: Vec<Piece>,
@@ -91,6 +96,8 @@ impl TableWrite {
             limits,
             routes,
             now_ms,
+            newest_ms: i64::MIN,
+            fence: None,
             budget,
             pieces,
             bytes: 0,
@@ -110,6 +117,11 @@ impl TableWrite {
     /// Encodes rows. Equal rows in equal order give equal write ids.
     pub(crate) fn add(&mut self, batch: &RecordBatch) -> Result<(), WriteError> {
         self.check_schema(batch)?;
+        let times = batch
+            .column_by_name(self.table.spec.time)
+            .map(|times| times.as_primitive::<TimestampNanosecondType>());
+        let newest_ns = times.and_then(|times| times.values().iter().max());
+        self.newest_ms = self.newest_ms.max(newest_ns.map_or(i64::MIN, |ns| ns.div_euclid(1_000_000)));
         let sizes = RowSizes::of(batch);
         let limit = self.limits.max_row_size;
         let fits = |row: &usize| limit == 0 || sizes.whole(*row) as u64 <= limit;
@@ -187,6 +199,22 @@ impl Distributor {
         self.ingest_rows(tenant, table, move |write| write.add(&batch)).await
     }
 
+    /// Like [`Self::write_table`], but stores nothing after the tenant's deletion.
+    pub async fn write_table_fenced(
+        &self,
+        tenant: &TenantId,
+        table: Table,
+        batch: RecordBatch,
+        fence: WriteFence,
+    ) -> Result<TableWriteSummary, WriteError> {
+        let fence = Arc::new(fence);
+        let encode = move |write: &mut TableWrite| {
+            write.fence = Some(fence.clone());
+            write.add(&batch)
+        };
+        self.ingest_rows(tenant, table, encode).await
+    }
+
     /// Encodes a request within the memory budget and stores its rows. `encode` runs again if it had to wait for memory, and is
     /// dropped, with the request that it owns, before the rows are sent.
     pub(crate) async fn ingest_rows(
@@ -240,9 +268,14 @@ impl Distributor {
             self.usage().update_table(&tenant, table, |usage| usage.rejected.add(Reason::RateLimit, rows));
             return Err(e);
         }
-        let has_begun = &AtomicBool::new(false);
+        let (has_begun, fence) = (&AtomicBool::new(false), write.fence.take());
+        let conditions = Conditions {
+            tenant: &tenant,
+            fence: fence.as_deref(),
+            layout: write.routes.guard(write.newest_ms),
+        };
         let append = |Piece { shard, rows, bytes }| async move {
-            (rows, bytes.len(), self.append(shard, &bytes, has_begun.load(Relaxed)).await)
+            (rows, bytes.len(), self.append(shard, &bytes, has_begun.load(Relaxed), conditions).await)
         };
         let mut results = stream::iter(pieces).map(append).buffer_unordered(APPENDS_MAX);
         while let Some((rows, bytes, result)) = results.next().await {

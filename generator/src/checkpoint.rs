@@ -2,12 +2,13 @@
 //!
 //! A version is JSON in a Zstandard frame with a checksum, at `tenants/<tenant>/span_metrics/<20 digits>.json.zst`.
 
-use std::{collections::BTreeMap, io};
+use std::{collections::BTreeMap, io, sync::Arc};
 
 use futures::TryStreamExt;
 use object_store::{ObjectStoreExt, PutMode, path::Path};
 use serde::{Deserialize, Serialize};
 use sextant_model::TenantId;
+use sextant_proto::WriteFence;
 use sextant_storage::{Manifests, StorageError, paths};
 
 use crate::{
@@ -44,6 +45,20 @@ impl Checkpoint {
         self.time_ms = time.end_ms;
         self.spans.expire(time);
         self.edges.expire(time);
+    }
+
+    /// Lets samples be written only while this is the newest version. A generator writes them before it commits the next one.
+    pub(crate) fn fence(&self, manifests: &Arc<Manifests>, tenant: &TenantId) -> WriteFence {
+        let (manifests, tenant, version) = (manifests.clone(), tenant.clone(), self.version);
+        WriteFence::new(move || {
+            let (manifests, tenant) = (manifests.clone(), tenant.clone());
+            async move {
+                let (checkpoints, own) =
+                    (Checkpoints::new(&manifests, &tenant), Self { version, ..Self::default() });
+                let is_newest = checkpoints.is_newest(&own).await.map_err(|error| error.to_string())?;
+                is_newest.then_some(()).ok_or_else(|| "the totals were replaced or deleted".to_owned())
+            }
+        })
     }
 
     fn encode(&self) -> io::Result<Vec<u8>> {

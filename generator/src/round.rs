@@ -88,7 +88,7 @@ impl Tenant {
         errors: &mut Vec<Error>,
     ) -> Result<bool> {
         let checkpoints = Checkpoints::new(&context.source.manifests, id);
-        // A failed write must not be repeated after the tenant's deletion.
+        // The write of a version that was replaced would fail again.
         if let Some(known) = self.checkpoint.as_ref().filter(|_| self.is_unfinished)
             && !checkpoints.is_newest(known).await?
         {

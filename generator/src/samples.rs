@@ -3,7 +3,7 @@
 use sextant_model::{
     Exemplar, LabelsBuilder, METRIC_NAME, MetricMetadata, MetricType, Sample, TenantId, stale_nan,
 };
-use sextant_proto::{SeriesWrite, WriteRequest};
+use sextant_proto::{SeriesWrite, WriteFence, WriteRequest};
 use sextant_tables::spans::TraceId;
 
 use crate::{
@@ -62,7 +62,8 @@ const EDGES: Family = Family {
 
 /// Writes the totals that are due. It is safe to repeat.
 pub(crate) async fn write(context: &Context, tenant: &TenantId, checkpoint: &mut Checkpoint) -> Result<()> {
-    let writer = Writer { context, tenant, time_ms: checkpoint.time_ms };
+    let fence = checkpoint.fence(&context.source.manifests, tenant);
+    let writer = Writer { context, tenant, fence, time_ms: checkpoint.time_ms };
     let edges = writer.write(&EDGES, &mut checkpoint.edges).await;
     writer.write(&SPANS, &mut checkpoint.spans).await.and(edges)
 }
@@ -70,6 +71,7 @@ pub(crate) async fn write(context: &Context, tenant: &TenantId, checkpoint: &mut
 struct Writer<'a> {
     context: &'a Context,
     tenant: &'a TenantId,
+    fence: WriteFence,
     time_ms: i64,
 }
 
@@ -113,7 +115,7 @@ impl Writer<'_> {
 
     async fn send(&self, family: &Family, series: Vec<SeriesWrite>) -> Result<()> {
         let request = WriteRequest { series, metadata: family.metadata(), write_id: None };
-        let summary = self.context.sink.write(self.tenant, request).await?;
+        let summary = self.context.sink.write_fenced(self.tenant, request, &self.fence).await?;
         add(&self.context.metrics.rejected_samples, summary.refused_samples);
         Ok(())
     }

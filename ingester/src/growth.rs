@@ -10,7 +10,7 @@ use std::{
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
-use sextant_proto::{ErrorClass, Layout, LayoutChange, LayoutStatus, ShardId, WriteError};
+use sextant_proto::{ErrorClass, Layout, LayoutChange, LayoutStatus, ShardId, WriteError, rpc::LocalShards};
 
 use crate::{Ingester, OpenError, shard::replace_file};
 
@@ -25,7 +25,7 @@ pub(crate) fn load(data_dir: &Path, initial: u32) -> Result<Layout, OpenError> {
     }
 }
 
-fn now_ms() -> i64 {
+pub(crate) fn now_ms() -> i64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as i64)
 }
 
@@ -45,21 +45,24 @@ impl Ingester {
         let _one = self.changing_layout.lock().await;
         let requested = self.layout.read().requested(change, delay);
         let requested = requested.map_err(|reason| WriteError::new(ErrorClass::BadRequest, reason))?;
-        let completed = self.complete(requested).await;
+        let completed = self.complete(requested, true).await;
         completed.map_err(|e| WriteError::new(ErrorClass::Unavailable, format!("cannot add shards: {e}")))
     }
 
     /// Completes a change that a crash interrupted, and follows a raised `ingester.shards`.
     pub(crate) async fn resume_growth(&self) -> Result<(), OpenError> {
         let (stored, shards) = (self.layout.read().clone(), self.flusher.config.shards);
-        let layout = stored.requested(&LayoutChange { tenant: None, shards }, Layout::DELAY);
+        let layout = match shards == stored.requested_shards() {
+            true => Ok(stored.clone()),
+            false => stored.requested(&LayoutChange { tenant: None, shards }, Layout::DELAY),
+        };
         if let Err(reason) = &layout {
             tracing::info!(%reason, "ingester.shards is ignored");
         }
-        self.complete(layout.unwrap_or(stored)).await
+        self.complete(layout.unwrap_or(stored), false).await
     }
 
-    async fn complete(&self, layout: Layout) -> Result<(), OpenError> {
+    async fn complete(&self, layout: Layout, is_serving: bool) -> Result<(), OpenError> {
         if !layout.is_pending() {
             return Ok(());
         }
@@ -74,14 +77,27 @@ impl Ingester {
             }
         }
         self.set_shard_count(count);
-        let now_ms = now_ms();
-        let announced = layout.announced(now_ms);
-        let active = announced.activated(now_ms).unwrap_or(layout);
+        let announced = layout.announced(now_ms());
+        *self.layout.write() = announced.clone();
+        let active = self.activated(&announced, is_serving).await.map_err(|reason| {
+            *self.layout.write() = announced.withdrawn();
+            OpenError::Io { file: self.flusher.config.data_dir.join(FILE), source: io::Error::other(reason) }
+        })?;
         // It stays announced if the write fails, because the file may have been replaced all the same.
-        *self.layout.write() = announced;
         self.store(&active, "layout.activated").await?;
-        tracing::info!(shards = count, "added shards");
+        tracing::info!(status = ?active.status(), "changed the shard layout");
         Ok(())
+    }
+
+    async fn activated(&self, announced: &Layout, is_serving: bool) -> Result<Layout, String> {
+        // At start no write is in flight, so the shards need not record the version, which would take the bucket.
+        let version = if is_serving { announced.version() } else { 0 };
+        let (known_ms, mut ahead) = (now_ms(), Vec::new());
+        for shard in (0..announced.requested_shards()).map(ShardId) {
+            let recorded = self.record_layout(shard, version, announced.announced_from_ms()).await;
+            ahead.extend(recorded.map_err(|e| e.to_string())?.1);
+        }
+        announced.activated(known_ms, &ahead).ok_or_else(|| "the announcement took too long".to_owned())
     }
 
     /// Writes the file, passes a fault point, and only then uses the layout.

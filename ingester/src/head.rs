@@ -21,6 +21,7 @@
 //! entries after it are replayed. Sealed generations that the manifests cover are then dropped ([`Head::release`]).
 
 mod accumulator;
+mod ahead;
 mod append;
 mod arena;
 mod bits;
@@ -70,7 +71,7 @@ use bytes::Bytes;
 use foldhash::fast::RandomState;
 use hashbrown::HashMap;
 use parking_lot::{Mutex, RwLock};
-use sextant_proto::{AppendOutcome, DeleteOutcome, FormatVersion, LogBatch, ShardError};
+use sextant_proto::{AppendOutcome, BatchGuard, DeleteOutcome, FormatVersion, LogBatch, ShardError};
 use sextant_tables::{Signal, TABLE_BATCH_TAG, TableBatch};
 
 use append::AppendBuf;
@@ -214,6 +215,10 @@ impl Head {
         let before = self.position.swap(position, Ordering::AcqRel);
         match Command::decode(payload) {
             Some(Command::Write(batch)) => {
+                let (guard, batch) = BatchGuard::split(batch);
+                if let Err(outdated) = guard.check(self.epoch(), self.layout_version()) {
+                    return Applied::Written(Err(outdated));
+                }
                 let kept = || match batch.len() {
                     ..SHARED_BYTES_MIN => Bytes::copy_from_slice(batch),
                     _ => payload.slice_ref(batch),

@@ -11,10 +11,10 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use sextant_model::{Labels, SeriesSet, TenantId};
 use sextant_proto::{
-    AppendOutcome, ChangesRequest, DeleteOutcome, DeleteRequest, ExemplarSeries, FormatVersion,
-    HeadSelection, HeadUsage, LogPart, LogSelect, LogStreamStats, MetadataEntry, Routes, SelectRequest,
-    ShardChanges, ShardClient, ShardError, ShardId, ShardStats, SignalDeletion, TableRows, TableScan,
-    TenantShards, UsageRequest,
+    AppendOutcome, BatchGuard, ChangesRequest, DeleteOutcome, DeleteRequest, ExemplarSeries, FormatVersion,
+    HeadSelection, HeadUsage, LogPart, LogSelect, LogStreamStats, MetadataEntry, Routes, RowsAhead,
+    SelectRequest, ShardChanges, ShardClient, ShardError, ShardId, ShardStats, SignalDeletion, TableRows,
+    TableScan, TenantShards, UsageRequest,
     rpc::{LocalError, LocalShards},
 };
 use sextant_replication::ProposeError;
@@ -23,6 +23,7 @@ use sextant_tables::Table;
 use crate::{
     Ingester, IngesterMetrics,
     error::{refused, unready},
+    growth::now_ms,
     head::{
         Applied, Command, Control, Head, encode_delete, encode_delete_rows, encode_delete_signal, is_known,
         partition_key, partition_of,
@@ -58,11 +59,11 @@ impl Ingester {
         self.flusher.start_run(shard).await.map_err(|e| refused(shard, e))
     }
 
-    async fn try_append(&self, shard: ShardId, batch: &Bytes) -> Result<AppendOutcome, LocalError> {
-        let shard = self.shard(shard)?;
+    async fn try_append(&self, shard: ShardId, guarded: &Bytes) -> Result<AppendOutcome, LocalError> {
+        let (shard, (_, batch)) = (self.shard(shard)?, BatchGuard::split(guarded));
         let key = partition_of(batch).ok_or_else(|| ShardError::Malformed("no tenant".to_owned()))?;
         let admitted = self.flusher.admit(&shard, &key, batch).await?;
-        let payload = Command::write(batch);
+        let payload = Command::write(guarded);
         self.prepare(&shard, &payload).await?;
         add(&self.metrics.batch_bytes, batch.len() as u64);
         let applied = shard.group.propose(payload).await.map_err(|e| refused(&shard, e))?;
@@ -209,7 +210,12 @@ impl LocalShards for Ingester {
         Ok(TableRows { batches, position, memory: None })
     }
 
-    async fn record_layout(&self, shard: ShardId, version: u64) -> Result<u64, LocalError> {
+    async fn record_layout(
+        &self,
+        shard: ShardId,
+        version: u64,
+        from_ms: i64,
+    ) -> Result<(u64, Vec<RowsAhead>), LocalError> {
         // Even a fenced shard knows the version.
         let shard = self.flusher.shards.get(shard).ok_or(LocalError::NotHere)?;
         if version == 0 {
@@ -219,7 +225,7 @@ impl LocalShards for Ingester {
             self.prepare(&shard, &entry).await?;
             shard.group.propose_alone(entry).await.map_err(|e| refused(&shard, e))?;
         }
-        Ok(shard.head().layout_version())
+        Ok((shard.head().layout_version(), shard.head().rows_ahead(from_ms)))
     }
 
     async fn ready_to_read(&self, shard: ShardId) -> Result<(), LocalError> {
@@ -342,7 +348,8 @@ impl ShardClient for Ingester {
     }
 
     fn routes_of(&self, tenant: &TenantId) -> Routes {
-        self.layout.read().routes_of(tenant)
+        let now_ms = now_ms();
+        self.layout.read().routes_as_of(tenant, now_ms)
     }
 
     fn format_version(&self) -> FormatVersion {

@@ -13,7 +13,7 @@ use tokio::{sync::watch, time::Instant};
 use tokio_util::sync::CancellationToken;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
-use crate::{KvError, Store, Table, Transaction, messages::Entry};
+use crate::{Incarnation, KvError, Store, Table, Transaction, messages::Entry};
 
 const SLOTS: usize = 128;
 const MEMBERS: &str = "/member/";
@@ -33,7 +33,7 @@ struct Grant {
 
 /// The right to work on a unit. It passes to another member once all clones are dropped, or if this one stops responding.
 #[derive(Clone, Debug)]
-pub struct Lease(Arc<Grant>);
+pub struct Lease(Arc<Grant>, Option<Incarnation>);
 
 impl Lease {
     /// Completes when the holder should finish what it has in flight, and drop the lease.
@@ -45,8 +45,14 @@ impl Lease {
         self.0.revoked.is_cancelled()
     }
 
-    pub(crate) fn fence(&self) -> Option<Entry> {
-        self.0.fence.clone()
+    /// This lease, with commits also fenced by the end of an incarnation. That does not revoke it.
+    #[must_use]
+    pub fn during(&self, incarnation: &Incarnation) -> Self {
+        Self(self.0.clone(), Some(incarnation.clone()))
+    }
+
+    pub(crate) fn fences(&self) -> impl Iterator<Item = Entry> {
+        self.0.fence.clone().into_iter().chain(self.1.as_ref().map(Incarnation::fence))
     }
 }
 
@@ -61,7 +67,7 @@ pub struct Leases {
 impl Leases {
     /// For the only process that can reach its store. It holds every lease and writes nothing.
     pub fn alone() -> Self {
-        let slots = (0..SLOTS).map(|_| watch::Sender::new(Some(Lease(Arc::default()))));
+        let slots = (0..SLOTS).map(|_| watch::Sender::new(Some(Lease(Arc::default(), None))));
         Self { slots: slots.collect(), shared: None }
     }
 
@@ -206,7 +212,7 @@ impl Member<'_> {
                     let fence = Some(Entry { key: key.into(), value: None, revision });
                     let grant = Arc::new(Grant { fence, ..Grant::default() });
                     self.held.insert(slot, (revision, Arc::downgrade(&grant)));
-                    self.leases.slots[slot].send_replace(Some(Lease(grant)));
+                    self.leases.slots[slot].send_replace(Some(Lease(grant, None)));
                 }
                 (Some(_), false) => transaction.delete(key),
                 (None, true) if holder.is_none() => transaction.put(key, id.to_owned()),

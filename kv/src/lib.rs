@@ -9,6 +9,7 @@
 
 #![forbid(unsafe_code)]
 
+mod incarnation;
 mod lease;
 mod machine;
 mod store;
@@ -21,6 +22,7 @@ pub mod messages {
     include!(concat!(env!("OUT_DIR"), "/sextant.kv.v1.rs"));
 }
 
+pub use incarnation::Incarnation;
 pub use lease::{Lease, Leases};
 pub use machine::{Machine, STORE_BYTES_MAX};
 pub use store::{Backend, KvError, Store};

@@ -111,7 +111,7 @@ impl Machine {
 }
 
 fn refusal(table: &Table, commit: &Commit) -> Option<Outcome> {
-    if commit.fences.iter().any(|fence| table.revision_of(text(&fence.key)) != Some(fence.revision)) {
+    if commit.fences.iter().any(|fence| table.revision_of(text(&fence.key)).unwrap_or(0) != fence.revision) {
         return Some(Outcome::Fenced);
     }
     let mut keys = commit.reads.iter().chain(commit.writes.iter().map(|write| &write.key));

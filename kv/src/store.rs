@@ -30,8 +30,8 @@ pub enum KvError {
     /// Nothing was written. Read again and retry.
     #[error("the alerting state was changed concurrently")]
     Conflict,
-    /// Nothing was written, and the lease is gone.
-    #[error("another ruler has taken over")]
+    /// Nothing was written, and the lease or the incarnation is gone.
+    #[error("another ruler has taken over, or the tenant was deleted")]
     Fenced,
     /// Nothing was written.
     #[error("{0}")]

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use crate::{
-    Lease, Table,
+    Incarnation, Lease, Table,
     messages::{Commit, Entry},
 };
 
@@ -49,7 +49,12 @@ impl Transaction {
 
     /// Requires that nobody has taken over the lease.
     pub fn fence(&mut self, lease: &Lease) {
-        self.commit.fences.extend(lease.fence());
+        self.commit.fences.extend(lease.fences());
+    }
+
+    /// Requires that the incarnation has not ended.
+    pub fn during(&mut self, incarnation: &Incarnation) {
+        self.commit.fences.push(incarnation.fence());
     }
 
     /// Requires that no scope grows beyond this size. 0 is no limit.

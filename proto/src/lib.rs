@@ -5,11 +5,13 @@
 
 mod changes;
 pub mod fault;
+mod fence;
 mod flushed;
 mod format;
 #[cfg(all(feature = "limits", feature = "rpc"))]
 #[doc(hidden)]
 pub mod fuzz;
+mod guard;
 #[cfg(feature = "rpc")]
 mod layout;
 #[cfg(feature = "limits")]
@@ -43,10 +45,12 @@ mod write;
 mod write_batch;
 
 pub use changes::{ChangesRequest, ShardChanges, WalCursor};
+pub use fence::WriteFence;
 pub use flushed::Flushed;
 pub use format::FormatVersion;
+pub use guard::BatchGuard;
 #[cfg(feature = "rpc")]
-pub use layout::{Layout, LayoutChange, LayoutStatus};
+pub use layout::{Layout, LayoutChange, LayoutStatus, RowsAhead};
 #[cfg(feature = "limits")]
 pub use limits::{
     LimitDuration, Limits, LimitsError, LimitsHandle, StreamRetention, StreamSelector, TenantLimits,

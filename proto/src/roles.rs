@@ -8,7 +8,7 @@ use sextant_model::{Exemplar, Labels, Matcher, MetricMetadata, SeriesSet, Tenant
 
 use crate::{
     ErrorClass, FormatVersion, LogPart, LogSelect, LogStreamStats, Routes, TenantShards, WriteError,
-    WriteRequest, WriteSummary,
+    WriteFence, WriteRequest, WriteSummary,
 };
 
 /// A shard: one Raft group of ingesters.
@@ -20,6 +20,17 @@ pub struct ShardId(pub u32);
 pub trait WriteSink: Send + Sync + 'static {
     /// Returns once all accepted data is on disk on a majority of replicas.
     async fn write(&self, tenant: &TenantId, request: WriteRequest) -> Result<WriteSummary, WriteError>;
+
+    /// Like [`Self::write`], but stores nothing after the tenant's deletion. A sink without shards ignores the fence.
+    async fn write_fenced(
+        &self,
+        tenant: &TenantId,
+        request: WriteRequest,
+        fence: &WriteFence,
+    ) -> Result<WriteSummary, WriteError> {
+        let _ = fence;
+        self.write(tenant, request).await
+    }
 }
 
 /// Why one item of a batch was not applied.
@@ -71,7 +82,7 @@ pub enum ShardError {
     #[error("{0}")]
     Unavailable(String),
     /// The shard has dropped rows that the read's manifest does not cover. Every replica would respond the same way, so
-    /// load the latest manifest and retry.
+    /// load the latest manifest and retry. For a write, it is the layout that is outdated.
     #[error("{0}")]
     StaleManifest(String),
     /// The batch is malformed.

@@ -7,10 +7,12 @@ use crate::{ErrorClass, ShardId, WriteError};
 /// A tenant's shards for each period of time. Periods are only ever appended, so an index keeps its meaning.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Routes {
-    /// The first timestamp in Unix milliseconds, and the shards. Sorted by time.
+    /// The first timestamp in Unix milliseconds, and the shards. A period overrides earlier ones from its start on.
     pub(crate) periods: Vec<(i64, Vec<ShardId>)>,
     /// Rows from this time on have no shard until a change is complete.
     pub(crate) undecided_from_ms: Option<i64>,
+    /// The time up to which no later change can apply, and the layout's version. `None` if the routes never change.
+    pub(crate) settled: Option<(i64, u64)>,
 }
 
 impl Routes {
@@ -19,7 +21,7 @@ impl Routes {
 
     /// The same shards at all times.
     pub fn fixed(shards: impl IntoIterator<Item = ShardId>) -> Self {
-        Self { periods: vec![(Self::PINNED_MS, shards.into_iter().collect())], undecided_from_ms: None }
+        Self { periods: vec![(Self::PINNED_MS, shards.into_iter().collect())], ..Self::default() }
     }
 
     /// Whether timestamps do not matter.
@@ -53,6 +55,11 @@ impl Routes {
     pub fn share(&self, limit: u64, shard: ShardId) -> u64 {
         let widths = self.periods.iter().filter(|(_, of)| of.contains(&shard)).map(|(_, of)| of.len());
         limit.div_ceil(widths.min().unwrap_or(1) as u64)
+    }
+
+    /// The layout version that batches must carry if their newest row is so far ahead that a later change may apply to it.
+    pub fn guard(&self, newest_ms: i64) -> Option<u64> {
+        self.settled.filter(|(until_ms, _)| newest_ms > *until_ms).map(|(_, version)| version)
     }
 
     /// Fails if a row with this timestamp cannot be routed yet.

@@ -59,11 +59,6 @@ impl TenantShards {
         }
         self
     }
-
-    /// Gives each shard a number that stays the same when shards are added, so that processes can divide them among themselves.
-    pub fn slots(self) -> impl Iterator<Item = (u64, ShardId)> {
-        (0..).zip(self).map(move |(i, shard)| (u64::from(if i < self.left { i } else { shard.0 }), shard))
-    }
 }
 
 impl Iterator for TenantShards {

@@ -15,7 +15,7 @@ use sextant_alert::{
 use sextant_history::Rows;
 use sextant_kv::{KvError, Lease, Store};
 use sextant_model::{Labels, TenantId};
-use sextant_proto::{ErrorClass, WriteError};
+use sextant_proto::{ErrorClass, WriteError, WriteFence};
 use sextant_tables::{ArrowError, Table, alerts};
 
 use crate::metrics::RulerMetrics;
@@ -30,8 +30,13 @@ const BACKLOG_BYTES_MAX: usize = 16 << 20;
 #[async_trait]
 pub trait RowSink: Send + Sync + 'static {
     /// Returns the number of rows that were rejected for good. The others are durable.
-    async fn write_rows(&self, tenant: &TenantId, table: Table, rows: RecordBatch)
-    -> Result<u64, WriteError>;
+    async fn write_rows(
+        &self,
+        tenant: &TenantId,
+        table: Table,
+        rows: RecordBatch,
+        fence: WriteFence,
+    ) -> Result<u64, WriteError>;
 }
 
 pub(crate) struct HistoryWriter {
@@ -72,6 +77,7 @@ impl HistoryWriter {
 
     /// Moves the oldest rows.
     async fn move_rows(&self, tenant: &TenantId, lease: &Lease) -> Result<(), String> {
+        let incarnation = self.store.view().incarnation(tenant.as_str());
         let (mut keys, mut records, mut backlog) = (Vec::new(), Vec::new(), 0);
         for (key, value) in self.store.view().scan(&prefix(tenant.as_str())) {
             if backlog < BATCH_BYTES {
@@ -83,7 +89,8 @@ impl HistoryWriter {
             backlog += key.len() + value.len();
         }
         let rows = rows(&records).map_err(|error| error.to_string())?;
-        let written = match self.sink.write_rows(tenant, alerts::table(), rows).await {
+        let fence = self.store.write_fence(incarnation);
+        let written = match self.sink.write_rows(tenant, alerts::table(), rows, fence).await {
             Ok(rejected) => (records.len() as u64).saturating_sub(rejected),
             Err(error)
                 if backlog > BACKLOG_BYTES_MAX
@@ -144,7 +151,13 @@ mod tests {
 
     #[async_trait]
     impl RowSink for Sink {
-        async fn write_rows(&self, _: &TenantId, _: Table, rows: RecordBatch) -> Result<u64, WriteError> {
+        async fn write_rows(
+            &self,
+            _: &TenantId,
+            _: Table,
+            rows: RecordBatch,
+            _: WriteFence,
+        ) -> Result<u64, WriteError> {
             if self.is_down.load(Relaxed) {
                 return Err(WriteError::new(ErrorClass::Unavailable, "down"));
             }

@@ -8,7 +8,7 @@ use std::{
 use anyhow::Result;
 use futures::future::join_all;
 use sextant_kubernetes::{ObjectFilter, Version};
-use sextant_kv::{KvError, Lease, Store};
+use sextant_kv::{Incarnation, KvError, Lease, Store};
 use sextant_model::TenantId;
 use sextant_proto::ShardId;
 use sextant_rule_scheduler::{Catalog, Namespace, Source};
@@ -41,11 +41,12 @@ pub(crate) struct Sources {
 
 #[derive(Default)]
 struct Tenant {
+    /// What the other fields were derived in.
+    incarnation: Option<Incarnation>,
     watch: ResourceWatch,
     /// Whether the stored PrometheusRules are those of the history.
     is_current: bool,
     has_objects: bool,
-    was_marked: bool,
     /// What the built-in rules were last stored with; `Some(None)` if they were removed.
     pack: Option<Option<Overrides>>,
     is_failing: bool,
@@ -59,6 +60,11 @@ impl Sources {
             tenants.retain(|id, _| ids.contains(id));
             for id in ids {
                 let tenant = tenants.entry(id.clone()).or_default();
+                let incarnation = self.store.view().incarnation(id.as_str());
+                let lease = &lease.during(&incarnation);
+                if tenant.incarnation.as_ref() != Some(&incarnation) {
+                    *tenant = Tenant { incarnation: Some(incarnation), ..Tenant::default() };
+                }
                 let objects = self.store_objects(&id, tenant, lease).await;
                 let error = objects.and(self.store_pack(&id, tenant, lease).await).err();
                 if let Some(error) = error.as_ref().filter(|_| !tenant.is_failing && tenant.has_objects) {
@@ -85,11 +91,6 @@ impl Sources {
     async fn store_objects(&self, id: &TenantId, tenant: &mut Tenant, lease: &Lease) -> Result<()> {
         let key = marker(id.as_str());
         let is_marked = self.store.view().get(&key).is_some();
-        if tenant.was_marked && !is_marked {
-            // The tenant was deleted.
-            *tenant = Tenant::default();
-        }
-        tenant.was_marked = is_marked;
         tenant.has_objects |= is_marked;
         let news = tenant.watch.poll(&self.tables, id).await?;
         tenant.has_objects |= news > News::Nothing;
@@ -109,11 +110,11 @@ impl Sources {
         }
         if tenant.has_objects && !is_marked {
             let mark = self.store.update(|_, transaction| {
+                transaction.fence(lease);
                 transaction.put(&key, "");
                 Ok::<_, KvError>(())
             });
             mark.await?;
-            tenant.was_marked = true;
         }
         Ok(())
     }

@@ -8,7 +8,7 @@ use async_trait::async_trait;
 use sextant_distributor::Distributor;
 use sextant_kv::{Leases, Store};
 use sextant_model::TenantId;
-use sextant_proto::WriteError;
+use sextant_proto::{WriteError, WriteFence};
 use sextant_querier::Querier;
 use sextant_ruler::{Dependencies, RowSink, Ruler};
 use sextant_server::Process;
@@ -26,8 +26,9 @@ impl RowSink for Rows {
         tenant: &TenantId,
         table: Table,
         rows: RecordBatch,
+        fence: WriteFence,
     ) -> Result<u64, WriteError> {
-        Ok(self.0.write_table(tenant, table, rows).await?.rejected_rows)
+        Ok(self.0.write_table_fenced(tenant, table, rows, fence).await?.rejected_rows)
     }
 }
 

@@ -11,7 +11,7 @@ use std::{
 use futures::future::try_join_all;
 use sextant_cluster_client::layout;
 use sextant_proto::{
-    Layout, ShardError, ShardId, fault,
+    Layout, RowsAhead, ShardError, ShardId, fault,
     rpc::{LAYOUT_LEASE, RemoteOptions, RemoteShards},
 };
 use sextant_replication::metadata::{Command, MetadataGroup};
@@ -64,21 +64,22 @@ async fn complete(
         metadata.propose(&Command::grow(found.requested_shards())).await?;
     }
     // Readers must not be sent to a shard that does not work yet.
-    record(shards, &found).await?;
+    record(shards, &found.withdrawn()).await?;
 
     let announced = found.announced(now_ms());
     let revision = metadata.propose(&layout::replace(revision, &announced)?).await?;
     fault::hit("layout.announced")?;
-    record(shards, &announced).await?;
+    let ahead = record(shards, &announced).await?;
     sleep(LAYOUT_LEASE + LEASE_MARGIN).await;
-    let active = announced.activated(now_ms()).ok_or("the announcement took too long")?;
+    let active = announced.activated(now_ms(), &ahead).ok_or("the announcement took too long")?;
     metadata.propose(&layout::replace(revision, &active)?).await?;
     tracing::info!(status = ?active.status(), "changed the shard layout");
     Ok(())
 }
 
-/// Has every shard record the layout's version.
-async fn record(shards: &RemoteShards, layout: &Layout) -> Result<(), ShardError> {
+/// Has every shard record the layout's version. Returns the rows that are dated after the announced start.
+async fn record(shards: &RemoteShards, layout: &Layout) -> Result<Vec<RowsAhead>, ShardError> {
     let ids = (0..layout.requested_shards()).map(ShardId);
-    try_join_all(ids.map(|id| shards.record_layout(id, layout.version()))).await.map(drop)
+    let recorded = ids.map(|id| shards.record_layout(id, layout.version(), layout.announced_from_ms()));
+    Ok(try_join_all(recorded).await?.into_iter().flat_map(|(_, ahead)| ahead).collect())
 }

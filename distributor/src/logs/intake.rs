@@ -346,6 +346,11 @@ impl Intake {
         part.untimed_rows += u32::from(row_id.is_some() && matches!(row.key, RowKey::UntimedId(_)));
     }
 
+    /// See [`Routes::guard`].
+    pub(crate) fn layout_guard(&self) -> Option<u64> {
+        self.routes.guard(self.newest_ms)
+    }
+
     /// Encodes the last batches. Returns the builders that can be reused, or why the request does not fit.
     pub(crate) fn finish(&mut self) -> Result<Vec<LogBatchBuilder>, WriteError> {
         let builders = self.parts.iter_mut().filter_map(|part| part.finish(&self.header)).collect();

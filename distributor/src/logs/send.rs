@@ -16,7 +16,7 @@ use super::{
 use crate::{
     Distributor,
     metrics::add,
-    send::{BATCH_BYTES_MAX, shard_failure},
+    send::{BATCH_BYTES_MAX, Conditions, shard_failure},
     usage::Reason,
 };
 
@@ -47,9 +47,13 @@ impl Distributor {
         }
         intake.identity.sending();
         let parts = std::mem::take(&mut intake.parts).into_iter().filter(|part| !part.batches.is_empty());
-        let sends: Vec<_> = parts.map(|part| self.send_part(part)).collect();
+        let conditions =
+            Conditions { tenant: &intake.header.tenant, fence: None, layout: intake.layout_guard() };
+        let results =
+            futures::future::join_all(Vec::from_iter(parts.map(|part| self.send_part(part, conditions))))
+                .await;
         let mut rejections = Rejections::default();
-        for result in futures::future::join_all(sends).await {
+        for result in results {
             for (batch, rejected) in result? {
                 rejections.add(intake, batch, &rejected)?;
             }
@@ -68,10 +72,18 @@ impl Distributor {
     }
 
     /// Sends one batch at a time and stops at a failure, so that lines with equal timestamps keep their order.
-    async fn send_part(&self, part: Part) -> Result<Vec<(Batch, Rejected)>, WriteError> {
+    async fn send_part(
+        &self,
+        part: Part,
+        conditions: Conditions<'_>,
+    ) -> Result<Vec<(Batch, Rejected)>, WriteError> {
         let mut rejected = Vec::new();
         for batch in part.batches {
-            match self.shards().append(part.shard, batch.bytes.clone()).await.map_err(|e| shard_failure(&e)) {
+            match self
+                .append(part.shard, &batch.bytes, false, conditions)
+                .await
+                .map_err(|e| shard_failure(&e))
+            {
                 Ok(outcome) if outcome.refused.is_empty() => {}
                 Ok(outcome) => rejected.push((batch, Rejected::Streams(outcome.refused))),
                 Err(e) if e.class == ErrorClass::TooLarge && batch.bytes.len() > BATCH_BYTES_MAX => {

@@ -8,9 +8,10 @@
 //! 5 delete    the deletion (see `delete`)
 //! ```
 //! A batch of log lines is stored without a tag, which avoids a copy. Its first byte is 2, like a seal's, but more
-//! bytes follow. So is a batch of a table; see `table`.
+//! bytes follow. So is a batch of a table (see `table`), and any batch behind a [`BatchGuard`].
 
 use bytes::Bytes;
+use sextant_proto::BatchGuard;
 use sextant_tables::Signal;
 
 use super::signal_of;
@@ -22,7 +23,7 @@ const BEGIN: u8 = 4;
 const DELETE: u8 = 5;
 
 fn is_untagged(batch: &[u8]) -> bool {
-    signal_of(batch) != Signal::Metrics
+    signal_of(batch) != Signal::Metrics || BatchGuard::split(batch).1.len() < batch.len()
 }
 
 /// One payload of a shard's WAL.

@@ -10,7 +10,7 @@
 //! Integers are little-endian.
 
 use bytes::Bytes;
-use sextant_proto::{FormatVersion, WriteBatchView};
+use sextant_proto::{BatchGuard, FormatVersion, WriteBatchView};
 use sextant_tables::Signal;
 
 use super::{
@@ -77,10 +77,11 @@ pub fn start_run(format: FormatVersion, run: u64) -> Bytes {
 /// Whether this build knows the type and version of a payload.
 pub(crate) fn is_known(payload: &[u8]) -> bool {
     match Command::decode(payload) {
-        Some(Command::Write(batch)) => match signal_of(batch) {
-            Signal::Metrics => batch.first().is_some_and(|v| WriteBatchView::is_known_version(*v)),
-            Signal::Logs | Signal::Table(_) => true,
-        },
+        Some(Command::Write(guarded)) => {
+            let (_, batch) = BatchGuard::split(guarded);
+            signal_of(batch) != Signal::Metrics
+                || batch.first().is_some_and(|v| WriteBatchView::is_known_version(*v))
+        }
         Some(Command::Delete(body)) => decode_delete(body).is_some(),
         Some(Command::Seal | Command::Flushed(_) | Command::Begin(_)) => true,
         None => {

@@ -131,6 +131,10 @@ impl Head {
         let seed = seen.seed(&key);
         let is_new: BooleanArray =
             hashes.into_iter().map(|hash| seen.insert(hash ^ seed, header.now_ms)).collect();
+        let times = batch.column(table.time).as_primitive::<TimestampNanosecondType>().values();
+        if let Some(newest) = times.iter().max() {
+            seen.saw(&key, *newest);
+        }
         if is_new.false_count() > 0 {
             batch = filter_record_batch(&batch, &is_new).map_err(malformed)?;
         }

@@ -121,3 +121,24 @@ async fn a_client_with_a_prefix_copies_only_its_keys() {
     assert_eq!(keys(&part), ["/p/1", "/p/2"]);
     assert_eq!(part.view().revision(), 4);
 }
+
+#[tokio::test]
+async fn clearing_a_scope_fences_those_who_began_before() {
+    let machine = Arc::<Machine>::default();
+    let (store, late) = (connect(&machine).0, connect(&machine).0);
+    write(&store, ["a/1", "ab/1"].map(|key| (key.to_owned(), Some(Vec::new())))).await;
+    let lease = sextant_kv::Leases::alone().hold("").await;
+    let [a, ab] = ["a", "ab"].map(|scope| late.view().incarnation(scope));
+    assert_eq!([store.clear("a").await, store.clear("a").await], [Ok(true), Ok(false)]);
+    let anew = store.view().incarnation("a");
+    for (incarnation, key, expected) in
+        [(&a, "a/2", Err(KvError::Fenced)), (&ab, "ab/2", Ok(())), (&anew, "a/3", Ok(()))]
+    {
+        let mut transaction = late.view().transaction();
+        transaction.fence(&lease.during(incarnation));
+        transaction.put(key, "");
+        assert_eq!(late.commit(transaction).await, expected, "{key}");
+    }
+    late.ended(&a).await;
+    assert_eq!(keys(&late), ["/cleared/a", "a/3", "ab/1", "ab/2"]);
+}

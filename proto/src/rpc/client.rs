@@ -195,8 +195,10 @@ impl ShardClient for RemoteShards {
     }
 
     fn routes_of(&self, tenant: &TenantId) -> Routes {
+        // Read first, so that the layout is at least as new.
+        let settled_ms = self.inner.lease.until_ms();
         match (&self.inner.layout, self.shard_count()) {
-            (Some(layout), 1..) => layout.borrow().routes_of(tenant),
+            (Some(layout), 1..) => layout.borrow().routes_as_of(tenant, settled_ms),
             (_, count) => Routes::fixed(TenantShards::of(tenant, count)),
         }
     }

@@ -9,7 +9,7 @@ use sextant_tables::Table;
 
 use crate::{
     AppendOutcome, ChangesRequest, DeleteOutcome, DeleteRequest, ExemplarSeries, FormatVersion,
-    HeadSelection, LogPart, LogSelect, LogStreamStats, MetadataEntry, SelectRequest, ShardChanges,
+    HeadSelection, LogPart, LogSelect, LogStreamStats, MetadataEntry, RowsAhead, SelectRequest, ShardChanges,
     ShardError, ShardId, ShardStats, TableRows, TableScan,
     tenant::{HeadUsage, SignalDeletion, UsageRequest},
 };
@@ -63,9 +63,14 @@ pub trait LocalShards: Send + Sync + 'static {
     async fn delete(&self, shard: ShardId, request: DeleteRequest) -> Result<DeleteOutcome, LocalError>;
 
     /// See [`super::RemoteShards::record_layout`]. With version 0, it is a linearizable read.
-    async fn record_layout(&self, shard: ShardId, version: u64) -> Result<u64, LocalError> {
-        let _ = (shard, version);
-        Ok(0)
+    async fn record_layout(
+        &self,
+        shard: ShardId,
+        version: u64,
+        from_ms: i64,
+    ) -> Result<(u64, Vec<RowsAhead>), LocalError> {
+        let _ = (shard, version, from_ms);
+        Ok((0, Vec::new()))
     }
 
     /// The linearizable read barrier, which the server passes before each read. Returns once this node has applied

@@ -267,8 +267,10 @@ impl Call {
                 wire::encode_append_outcome(&local.append(shard, body).await.map_err(local_error)?)
             }
             Method::Layout => {
-                let version = wire::decode_layout_version(&body).map_err(malformed)?;
-                wire::encode_layout_version(local.record_layout(shard, version).await.map_err(local_error)?)
+                let (version, from_ms) = wire::layout::decode_request(&body).map_err(malformed)?;
+                let (version, ahead) =
+                    local.record_layout(shard, version, from_ms).await.map_err(local_error)?;
+                wire::layout::encode_recorded(version, &ahead)
             }
             Method::DeleteSignal => {
                 let deletion = wire::tenants::decode_delete_signal(&body).map_err(malformed)?;

@@ -11,7 +11,7 @@
 //!   LabelValues    select | u8 0: the names, 1: the values of { text label }
 //!   Metadata, Stats    text tenant | v after
 //!   Tenants        nothing
-//!   Changes        see `changes`
+//!   Changes, Layout    see `changes`, `layout`
 //!   Flushed        v after
 //!   LogLines, LogStreams    text tenant | z start | z end | v after | u8 with text | v count { text } | matchers
 //!   LogSearch      the same | v limit | u8 newest | v lists { v count { text } }
@@ -36,6 +36,7 @@
 //! an upgrade.
 
 pub(crate) mod changes;
+pub(crate) mod layout;
 pub(crate) mod list;
 pub(crate) mod refusal;
 pub(crate) mod series;
@@ -386,19 +387,6 @@ pub(crate) fn decode_delete_outcome(message: &[u8]) -> Result<DeleteOutcome, Mal
     Ok(outcome)
 }
 
-/// Both the request and the response of the method `Layout`.
-pub(crate) fn encode_layout_version(version: u64) -> Bytes {
-    let mut out = answer();
-    put_varint(&mut out, version);
-    out.into()
-}
-
-pub(crate) fn decode_layout_version(message: &[u8]) -> Result<u64, Malformed> {
-    let mut r = open_answer(message)?;
-    let version = r.varint()?;
-    end(&r).map(|()| version)
-}
-
 pub(crate) fn encode_append_outcome(outcome: &AppendOutcome) -> Bytes {
     let mut out = answer();
     out.reserve(16 + outcome.new_refs.len() * 3 + outcome.refused.len() * 5);
@@ -472,7 +460,7 @@ pub(crate) fn fuzz_message(bytes: &[u8]) {
                 assert!(decode_delete(&once).is_ok_and(|again| encode_delete(&again) == once));
             }
         }
-        3 => drop((decode_tenant(bytes), changes::decode_request(bytes))),
+        3 => drop((decode_tenant(bytes), changes::decode_request(bytes), layout::decode_recorded(bytes))),
         4 => {
             if let Ok(outcome) = decode_append_outcome(bytes) {
                 let again = decode_append_outcome(&encode_append_outcome(&outcome));

@@ -4,6 +4,7 @@ use std::{collections::BTreeMap, hash::Hasher, sync::Arc};
 
 use async_trait::async_trait;
 use serde::{Serialize, Serializer};
+use sextant_kv::Incarnation;
 use sextant_model::{Labels, TenantId};
 use sextant_proto::WriteError;
 
@@ -25,7 +26,13 @@ pub struct Alert {
 #[async_trait]
 pub trait AlertSink: Send + Sync + 'static {
     /// Returns once the alerts are durable. A firing alert does not expire: it fires until it is sent with an end. Sending is idempotent.
-    async fn send(&self, tenant: &TenantId, alerts: &[Alert]) -> Result<(), WriteError>;
+    /// Nothing is stored after the tenant's incarnation has ended.
+    async fn send(
+        &self,
+        tenant: &TenantId,
+        alerts: &[Alert],
+        incarnation: &Incarnation,
+    ) -> Result<(), WriteError>;
 }
 
 /// Says what changed before an alert began.

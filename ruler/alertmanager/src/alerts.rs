@@ -9,7 +9,7 @@ use sextant_alert::{
     Alert, fingerprint,
     history::{self, Transition},
 };
-use sextant_kv::{KvError, Table, Transaction};
+use sextant_kv::{Incarnation, KvError, Table, Transaction};
 use sextant_model::TenantId;
 use sextant_proto::{ErrorClass, WriteError};
 
@@ -86,6 +86,7 @@ impl Manager {
         origin: Origin,
         mut alerts: Vec<Incoming>,
         mut rejections: Rejections,
+        incarnation: Option<&Incarnation>,
     ) -> Result<(), WriteError> {
         metrics::add(&self.counters.alerts_received, alerts.len() + rejections.count);
         alerts.retain_mut(|Incoming(_, record)| {
@@ -106,7 +107,7 @@ impl Manager {
         let mut rest = alerts.as_slice();
         while !rest.is_empty() {
             let count = self.state(&self.tenant(tenant)).alerts.len();
-            let batch = Batch { tenant, origin, alerts: rest, now: self.clock.now() };
+            let batch = Batch { tenant, incarnation, origin, alerts: rest, now: self.clock.now() };
             let mut written = (self.store)
                 .update(|table, transaction| {
                     transaction.limit_scope(limits.max_alerting_state_bytes);
@@ -137,6 +138,7 @@ impl Manager {
 
 struct Batch<'a> {
     tenant: &'a TenantId,
+    incarnation: Option<&'a Incarnation>,
     origin: Origin,
     alerts: &'a [Incoming],
     now: i64,
@@ -150,6 +152,9 @@ impl Batch<'_> {
         table: &Table,
         transaction: &mut Transaction,
     ) -> (usize, Vec<String>) {
+        if let Some(incarnation) = self.incarnation {
+            transaction.during(incarnation);
+        }
         let (mut written, mut refused, mut taken) = (HashMap::default(), Vec::new(), 0);
         for Incoming(id, incoming) in self.alerts {
             if transaction.bytes() >= BATCH_BYTES {

@@ -60,7 +60,8 @@ pub async fn run(manager: Arc<Manager>, tenant: Arc<Tenant>, shutdown: Cancellat
                 continue;
             }
         };
-        let stop = shutdown.child_token();
+        let incarnation = manager.store.view().incarnation(tenant.id.as_str());
+        let (lease, stop) = (lease.during(&incarnation), shutdown.child_token());
         let lost = || async {
             tokio::select! { () = lease.revoked() => stop.cancel(), () = stop.cancelled() => {} }
         };
@@ -73,8 +74,8 @@ pub async fn run(manager: Arc<Manager>, tenant: Arc<Tenant>, shutdown: Cancellat
         }
         drop(dispatcher);
         manager.state(&tenant).news = None;
-        // A fenced lease is revoked a moment later.
-        lost().await;
+        // A fenced lease is revoked a moment later, unless the tenant was deleted.
+        tokio::select! { () = lost() => {}, () = manager.store.ended(&incarnation) => {} }
     }
 }
 

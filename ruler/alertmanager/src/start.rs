@@ -6,7 +6,7 @@ use parking_lot::Mutex;
 use sextant_alert::{Alert, AlertContext, AlertSink, Clock};
 use sextant_alert_receivers::{AddressPolicy, Courier};
 use sextant_config::{Key, Kind};
-use sextant_kv::{Leases, Store};
+use sextant_kv::{Incarnation, Leases, Store};
 use sextant_model::TenantId;
 use sextant_proto::{WriteError, metrics::Metrics};
 use sextant_server::Process;
@@ -146,9 +146,14 @@ impl Handle {
 
 #[async_trait::async_trait]
 impl AlertSink for Manager {
-    async fn send(&self, tenant: &TenantId, alerts: &[Alert]) -> Result<(), WriteError> {
+    async fn send(
+        &self,
+        tenant: &TenantId,
+        alerts: &[Alert],
+        incarnation: &Incarnation,
+    ) -> Result<(), WriteError> {
         let alerts = alerts.iter().map(|alert| Incoming::new(alert.clone(), false)).collect();
         self.store.sync().await.map_err(store_error)?;
-        self.put_alerts(tenant, Origin::Rule, alerts, Rejections::default()).await
+        self.put_alerts(tenant, Origin::Rule, alerts, Rejections::default(), Some(incarnation)).await
     }
 }

@@ -241,10 +241,13 @@ impl Ruler {
             ends_at: text.starts_with('-').then_some(now),
             ..Alert::default()
         };
-        self.manager
-            .send(&TenantId::anonymous(), &texts.iter().map(alert).collect::<Vec<_>>())
-            .await
-            .unwrap();
+        self.send_alerts(&texts.iter().map(alert).collect::<Vec<_>>()).await;
+    }
+
+    async fn send_alerts(&self, alerts: &[Alert]) {
+        let tenant = TenantId::anonymous();
+        let incarnation = self.manager.store.view().incarnation(tenant.as_str());
+        self.manager.send(&tenant, alerts, &incarnation).await.unwrap();
     }
 
     /// The status and body of a request such as `GET v2/alerts`. A body that is not JSON becomes a string.

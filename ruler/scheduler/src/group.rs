@@ -13,8 +13,9 @@ use std::{collections::HashMap, panic::AssertUnwindSafe, sync::Arc, time::Durati
 use futures::FutureExt;
 use parking_lot::Mutex;
 use sextant_alert::Annotations;
-use sextant_kv::{KvError, Lease, Store, Table, Transaction};
+use sextant_kv::{Incarnation, KvError, Lease, Store, Table, Transaction};
 use sextant_model::Labels;
+use sextant_proto::WriteSink;
 use sextant_rules::RuleId;
 use tokio_util::sync::CancellationToken;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -34,13 +35,25 @@ const PAUSE_AFTER_PANIC: Duration = Duration::from_secs(10);
 pub(crate) async fn run(ruler: Arc<Ruler>, id: GroupId, signals: Signals) -> GroupId {
     let (unit, end) = (id.key(GROUP), &signals.end);
     while let Some(lease) = end.run_until_cancelled(ruler.dependencies.leases.hold(&unit)).await {
-        let stop = end.child_token();
-        let held = Held { ruler: &ruler, id: &id, signals: &signals, lease, stop, names: Mutex::default() };
+        let store = &ruler.dependencies.store;
+        let incarnation = store.view().incarnation(id.tenant.as_str());
+        let held = Held {
+            ruler: &ruler,
+            id: &id,
+            signals: &signals,
+            lease: lease.during(&incarnation),
+            samples: store.write_fence(incarnation.clone()).around(ruler.dependencies.samples.clone()),
+            incarnation,
+            stop: end.child_token(),
+            names: Mutex::default(),
+        };
         let has_panicked = AssertUnwindSafe(Box::pin(held.work())).catch_unwind().await.is_err();
         ruler.counters.release(&id);
         // A lease that was fenced is handed out until it is revoked.
         tokio::select! {
             () = held.lease.revoked() => {}
+            // A deleted tenant may have stored the group again.
+            () = store.ended(&held.incarnation) => {}
             () = end.cancelled() => break,
             () = tokio::time::sleep(PAUSE_AFTER_PANIC), if has_panicked => {}
         }
@@ -54,6 +67,9 @@ struct Held<'a> {
     id: &'a GroupId,
     signals: &'a Signals,
     lease: Lease,
+    /// That of the tenant when the work began. It fences every write.
+    incarnation: Incarnation,
+    samples: Arc<dyn WriteSink>,
     stop: CancellationToken,
     names: Mutex<Names>,
 }
@@ -86,7 +102,7 @@ impl Held<'_> {
             }
             self.stop.cancel();
         };
-        // No fence covers the sink, so a send to it must end before the lease is dropped.
+        // The lease does not fence the sink, so a send to it must end before the lease is dropped.
         tokio::join!(droppable, self.send_to_builtin());
     }
 

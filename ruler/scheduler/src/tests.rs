@@ -16,7 +16,7 @@ use async_trait::async_trait;
 use parking_lot::Mutex;
 use sextant_alert::{Alert, AlertContext, AlertSink, Annotations, Clock, history};
 use sextant_kv::{
-    Leases, Machine, Store,
+    Incarnation, Leases, Machine, Store,
     testing::{Link, connect},
 };
 use sextant_model::{Labels, TenantId};
@@ -104,7 +104,7 @@ impl WriteSink for World {
 
 #[async_trait]
 impl AlertSink for World {
-    async fn send(&self, _: &TenantId, alerts: &[Alert]) -> Result<(), WriteError> {
+    async fn send(&self, _: &TenantId, alerts: &[Alert], _: &Incarnation) -> Result<(), WriteError> {
         let delay = std::mem::take(&mut *self.sink_delay.lock());
         pass(delay).await;
         if self.is_sink_down.load(SeqCst) {

@@ -1,6 +1,6 @@
 //! Deletes a tenant across all roles (ADR 24). It changes only shared state, so every process serves it.
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 use anyhow::{Context, Result};
 use axum::{
@@ -13,7 +13,7 @@ use axum::{
 };
 use serde_json::json;
 use sextant_dashboards::Dashboards;
-use sextant_kv::{COMMIT_BYTES_MAX, KvError, Store};
+use sextant_kv::Store;
 use sextant_model::TenantId;
 use sextant_proto::ErrorClass;
 use sextant_server::{Process, Tenants, error, tenants};
@@ -22,8 +22,6 @@ use sextant_tables::{Signal, spans};
 
 use crate::overview::Overview;
 
-/// The time for rulers and generators to finish the writes that they had begun.
-const SETTLE: Duration = Duration::from_secs(2);
 /// Bounds the call while senders keep writing.
 const ROUNDS_MAX: usize = 3;
 
@@ -123,19 +121,23 @@ async fn status(
     }
 }
 
-/// Rows give rise to rules and span metrics, which write rows again. So it deletes them in turn, until a round finds no such writer.
+/// Rows give rise to rules and span metrics, which write rows again. So it deletes them in turn, and fences the writes in flight,
+/// until a round finds no such writer.
 async fn delete_tenant(deletion: TenantDeletion, alerting: Store) -> Result<()> {
     let (manifests, tenant) = (&deletion.manifests, &deletion.tenant);
+    // Fails before anything is deleted if this process may not use the alerting state.
+    alerting.sync().await?;
     deletion.begin().await?;
     for round in 1..=ROUNDS_MAX {
         let had_spans = deletion.delete_rows().await?.contains(&Signal::Table(spans::table()));
         let had_totals = sextant_generator::reset_tenant(manifests, tenant, had_spans).await;
         let had_totals = had_totals.context("span metrics")?;
-        let had_alerting = clear_alerting(&alerting, tenant).await?;
-        if !(had_totals || had_alerting) || round == ROUNDS_MAX {
+        let had_alerting = alerting.clear(tenant.as_str()).await?;
+        // The first round may miss writers: those that a failed call has removed, or that have stored nothing yet.
+        if round > 1 && !(had_totals || had_alerting) || round == ROUNDS_MAX {
             break;
         }
-        tokio::time::sleep(SETTLE).await;
+        deletion.fence_writers().await?;
     }
     Dashboards::new(manifests.clone()).delete_all(tenant).await.context("dashboards")?;
     deletion.finish().await?;
@@ -146,25 +148,4 @@ async fn delete_tenant(deletion: TenantDeletion, alerting: Store) -> Result<()> 
         }
     });
     Ok(())
-}
-
-/// Deletes the tenant's keys in the alerting state, and returns whether it had any.
-async fn clear_alerting(store: &Store, tenant: &TenantId) -> Result<bool, KvError> {
-    store.sync().await?;
-    let (prefix, mut had_keys) = (format!("{tenant}/"), false);
-    loop {
-        let delete = store.update(|table, transaction| {
-            for (key, _) in table.scan(&prefix) {
-                if transaction.bytes() > COMMIT_BYTES_MAX / 2 {
-                    return Ok(false);
-                }
-                transaction.delete(key);
-                had_keys = true;
-            }
-            Ok::<_, KvError>(true)
-        });
-        if delete.await? {
-            return Ok(had_keys);
-        }
-    }
 }

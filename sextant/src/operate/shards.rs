@@ -17,7 +17,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 pub fn command() -> Command {
     let changing = |command: Command| {
         let count = Arg::new("count").required(true).value_name("COUNT").value_parser(value_parser!(u32));
-        let help = "How far senders' clocks may be ahead; rows dated this much later use the new shards [default: 30s]";
+        let help = "Rows dated this much later use the new shards [default: 30s]";
         with_target(command).arg(count).arg(Arg::new("delay").long("delay").value_name("DURATION").help(help))
     };
     let tenant = Arg::new("tenant").required(true).value_name("TENANT");
@@ -63,6 +63,13 @@ pub(super) fn describe(status: &LayoutStatus) -> String {
     lines.extend(status.tenants.iter().map(|(tenant, shards)| format!("tenant {tenant}: {shards} shards")));
     let from = status.from_ms.and_then(chrono::DateTime::from_timestamp_millis);
     lines.extend(from.map(|from| format!("the last change applies to rows dated {from} or later")));
+    for (tenant, from_ms) in &status.postponed {
+        let from = chrono::DateTime::from_timestamp_millis(*from_ms)
+            .unwrap_or(chrono::DateTime::<chrono::Utc>::MAX_UTC);
+        lines.push(format!(
+            "postponed: tenant {tenant} keeps its shards until {from}, since it has rows dated up to then"
+        ));
+    }
     lines.extend(status.pending.iter().map(|change| match &change.tenant {
         Some(tenant) => format!("pending: {} shards for tenant {tenant}", change.shards),
         None => format!("pending: {} shards", change.shards),

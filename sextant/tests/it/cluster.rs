@@ -5,12 +5,14 @@ mod growth;
 use std::{
     path::Path,
     process::{Command, Stdio},
+    sync::Arc,
     time::{Duration, Instant},
 };
 
 use serde_json::Value;
+use sextant_cluster::{ClusterClient, Discovery, cluster_id};
 use sextant_model::TenantId;
-use sextant_proto::TenantShards;
+use sextant_proto::{TenantShards, rpc::plain_connect};
 use sextant_security::Role;
 
 use crate::{
@@ -109,6 +111,13 @@ impl Cluster {
 
     pub fn bucket(&self) -> std::path::PathBuf {
         self.folder.path().join("objects")
+    }
+
+    /// Follows the metadata as a process would. It needs a Tokio runtime.
+    pub fn discover(&self) -> (Arc<Discovery>, ClusterClient) {
+        let peers = self.common.iter().find_map(|arg| arg.strip_prefix("--cluster.peers=")).unwrap();
+        let client = ClusterClient::new(cluster_id("sextant"), plain_connect());
+        (Discovery::start(peers.split(',').map(str::to_owned).collect(), client.clone()), client)
     }
 
     fn wait_ready(&self, name: &str) {

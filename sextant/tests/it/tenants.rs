@@ -87,6 +87,14 @@ impl Client<'_> {
         self.post("/loki/api/v1/push", "application/json", json!({"streams": streams}).to_string());
     }
 
+    fn write_span(self, round: i64) {
+        let (second, ns) = (START_S + round, (START_S + round) * 1_000_000_000);
+        let span = json!({"traceId": format!("{second:032x}"), "spanId": "1".repeat(16), "name": "s", "kind": 2,
+            "startTimeUnixNano": ns, "endTimeUnixNano": ns + 1});
+        let spans = json!({"resourceSpans": [{"scopeSpans": [{"spans": [span]}]}]});
+        self.post("/v1/traces", "application/json", spans.to_string());
+    }
+
     /// Also writes one span, profile sample and object, and a gauge with metadata and an exemplar.
     fn write(self, round: i64) {
         self.write_basics(round);
@@ -95,10 +103,7 @@ impl Client<'_> {
         let metric = json!({"name": "described", "description": "Help.", "gauge": {"dataPoints": [point]}});
         let metrics = json!({"resourceMetrics": [{"scopeMetrics": [{"metrics": [metric]}]}]});
         self.post("/v1/metrics", "application/json", metrics.to_string());
-        let span = json!({"traceId": format!("{second:032x}"), "spanId": "1".repeat(16), "name": "s", "kind": 2,
-            "startTimeUnixNano": ns, "endTimeUnixNano": ns + 1});
-        let spans = json!({"resourceSpans": [{"scopeSpans": [{"spans": [span]}]}]});
-        self.post("/v1/traces", "application/json", spans.to_string());
+        self.write_span(round);
         self.post(
             &format!("/ingest?name=shop.inuse_objects&from={second}&until={}", second + 1),
             "text/plain",

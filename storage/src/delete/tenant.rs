@@ -117,6 +117,11 @@ impl TenantDeletion {
         Ok(deleted)
     }
 
+    /// Ends the epoch of each shard, so that every [`sextant_proto::WriteFence`] is checked again. This also deletes the samples.
+    pub async fn fence_writers(&self) -> Result<(), DeleteError> {
+        self.delete_signal(Signal::Metrics, &[]).await
+    }
+
     async fn delete_signal(&self, signal: Signal, folders: &[BlockId]) -> Result<(), DeleteError> {
         let id = TombstoneId::generate();
         let deletion =

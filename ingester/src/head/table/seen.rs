@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! z clock of the last rotation | 2 × v hashes { u128 } | v deletions { v length, partition key, u128 id }
+//! 2 × v partitions { v length, key, z newest timestamp }
 //! ```
 
 use std::collections::BTreeMap;
@@ -23,6 +24,8 @@ pub(crate) struct SeenRows {
     newer: HashSet<u128, RandomState>,
     older: HashSet<u128, RandomState>,
     rotated_ms: i64,
+    /// For each partition, the newest timestamp of the rows in `newer` and in `older`, in nanoseconds.
+    newest: [BTreeMap<Box<str>, i64>; 2],
     /// The last deletion of each partition.
     deletions: BTreeMap<Box<str>, u128>,
 }
@@ -35,6 +38,9 @@ impl SeenRows {
 
     /// Forgets the rows of a partition, because a deleted row that is sent again must be stored again.
     pub(crate) fn forget(&mut self, key: &str, deletion: u128) {
+        for newest in &mut self.newest {
+            newest.remove(key);
+        }
         if !self.is_empty() {
             self.deletions.insert(key.into(), deletion);
         }
@@ -46,6 +52,17 @@ impl SeenRows {
             self.rotate(now_ms);
         }
         !self.older.contains(&hash) && self.newer.insert(hash)
+    }
+
+    /// Records the newest timestamp of the rows that were just inserted.
+    pub(crate) fn saw(&mut self, key: &str, time_ns: i64) {
+        let newest = self.newest[0].entry(key.into()).or_insert(time_ns);
+        *newest = time_ns.max(*newest);
+    }
+
+    /// Partition keys, each at most twice, and the newest timestamp of their remembered rows.
+    pub(crate) fn newest(&self) -> impl Iterator<Item = (&str, i64)> {
+        self.newest.iter().flatten().map(|(key, time_ns)| (&**key, *time_ns))
     }
 
     pub(crate) fn expire(&mut self, now_ms: i64) {
@@ -60,6 +77,7 @@ impl SeenRows {
     fn rotate(&mut self, now_ms: i64) {
         std::mem::swap(&mut self.newer, &mut self.older);
         self.newer.clear();
+        self.newest[1] = std::mem::take(&mut self.newest[0]);
         self.rotated_ms = now_ms;
     }
 
@@ -82,6 +100,14 @@ impl SeenRows {
             out.extend_from_slice(key.as_bytes());
             out.extend_from_slice(&id.to_le_bytes());
         }
+        for newest in &self.newest {
+            put_varint(out, newest.len() as u64);
+            for (key, time_ns) in newest {
+                put_varint(out, key.len() as u64);
+                out.extend_from_slice(key.as_bytes());
+                put_zigzag(out, *time_ns);
+            }
+        }
     }
 
     pub(crate) fn decode(rest: &mut &[u8]) -> Option<Self> {
@@ -92,12 +118,20 @@ impl SeenRows {
             set.extend(hashes.iter().map(|hash| u128::from_le_bytes(*hash)));
         }
         for _ in 0..varint(rest)? {
-            let len = usize::try_from(varint(rest)?).ok()?;
-            let key = std::str::from_utf8(take(rest, len)?).ok()?;
-            seen.deletions.insert(key.into(), u128::from_le_bytes(array(rest)?));
+            seen.deletions.insert(take_key(rest)?, u128::from_le_bytes(array(rest)?));
+        }
+        for newest in &mut seen.newest {
+            for _ in 0..varint(rest)? {
+                newest.insert(take_key(rest)?, zigzag(rest)?);
+            }
         }
         Some(seen)
     }
+}
+
+fn take_key(rest: &mut &[u8]) -> Option<Box<str>> {
+    let len = usize::try_from(varint(rest)?).ok()?;
+    std::str::from_utf8(take(rest, len)?).ok().map(Box::from)
 }
 
 #[cfg(test)]
@@ -116,9 +150,10 @@ mod tests {
     fn rows_are_forgotten_after_one_to_two_days() {
         let mut seen = SeenRows::default();
         seen.insert(1, SET_AGE_MS);
+        seen.saw("a/spans", 7);
         for (days, is_empty) in [(1, false), (2, false), (3, true)] {
             seen.expire(days * SET_AGE_MS);
-            assert_eq!(seen.is_empty(), is_empty);
+            assert_eq!([seen.is_empty(), seen.newest().next().is_none()], [is_empty; 2]);
         }
     }
 

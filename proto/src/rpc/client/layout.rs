@@ -3,7 +3,10 @@
 //! Every shard records a layout's version before that layout is activated, and the activation then waits out [`LAYOUT_LEASE`]. So
 //! a version that any shard has confirmed within the lease is at least the active one, even while the metadata is unreachable.
 
-use std::time::Duration;
+use std::{
+    sync::atomic::{AtomicI64, Ordering},
+    time::{Duration, UNIX_EPOCH},
+};
 
 use futures::{FutureExt as _, future::select_ok};
 use parking_lot::Mutex;
@@ -11,7 +14,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use super::{RemoteShards, call::OLDER};
 use crate::{
-    ShardClient as _, ShardError, ShardId,
+    RowsAhead, ShardClient as _, ShardError, ShardId,
     rpc::{Method, wire},
 };
 
@@ -24,17 +27,31 @@ const HEDGE_AFTER: Duration = Duration::from_millis(100);
 #[derive(Default)]
 pub(super) struct Lease {
     until: Mutex<Option<Instant>>,
+    /// The same time in Unix milliseconds. A change that this process does not know starts later.
+    until_ms: AtomicI64,
     /// The shard that responded last. Locked by the one caller that renews the lease.
     renewal: tokio::sync::Mutex<u32>,
 }
 
+impl Lease {
+    pub(super) fn until_ms(&self) -> i64 {
+        self.until_ms.load(Ordering::Acquire)
+    }
+}
+
 impl RemoteShards {
-    /// Raises the layout version that a shard has recorded to at least `version`, and returns the recorded one.
-    pub async fn record_layout(&self, shard: ShardId, version: u64) -> Result<u64, ShardError> {
-        let body = wire::encode_layout_version(version);
-        match self.write(Method::Layout, shard, body, wire::decode_layout_version).await {
+    /// Raises the layout version that a shard has recorded to at least `version`. Returns the recorded one, and the tenants that
+    /// have rows dated `from_ms` or later. `i64::MAX` asks for none.
+    pub async fn record_layout(
+        &self,
+        shard: ShardId,
+        version: u64,
+        from_ms: i64,
+    ) -> Result<(u64, Vec<RowsAhead>), ShardError> {
+        let body = wire::layout::encode_request(version, from_ms);
+        match self.write(Method::Layout, shard, body, wire::layout::decode_recorded).await {
             // No layout changes before all ingesters know the method.
-            Err(ShardError::Unavailable(why)) if version == 0 && why.contains(OLDER) => Ok(0),
+            Err(ShardError::Unavailable(why)) if version == 0 && why.contains(OLDER) => Ok((0, Vec::new())),
             recorded => recorded,
         }
     }
@@ -58,13 +75,14 @@ impl RemoteShards {
         if is_valid() {
             return Ok(());
         }
+        let until_ms = (UNIX_EPOCH.elapsed().unwrap_or_default() + LAYOUT_LEASE).as_millis() as i64;
         let (asked, start) = (Instant::now(), *first);
         let ask = |i: u32| async move {
             if i > 0 {
                 sleep(HEDGE_AFTER * i).await;
             }
             let shard = (start + i) % count;
-            self.record_layout(ShardId(shard), 0).await.map(|version| (shard, version))
+            self.record_layout(ShardId(shard), 0, i64::MAX).await.map(|(version, _)| (shard, version))
         };
         let answer = timeout_at(deadline, select_ok((0..count).map(|i| ask(i).boxed()))).await;
         let (shard, version) = answer.map_err(silent)??.0;
@@ -75,6 +93,7 @@ impl RemoteShards {
                 "the shard layout has changed, and this process has not received it yet",
             ));
         }
+        lease.until_ms.store(until_ms, Ordering::Release);
         *lease.until.lock() = Some(asked + LAYOUT_LEASE);
         Ok(())
     }

@@ -42,7 +42,7 @@ pub async fn post(State(manager): Shared, Caller(id): Caller, headers: HeaderMap
         ..=INLINE_BYTES_MAX => parse(&body, now, timeout)?,
         _ => blocking(move || parse(&body, now, timeout)).await??,
     };
-    Ok(manager.put_alerts(&id, Origin::Api, alerts, rejections).await?)
+    Ok(manager.put_alerts(&id, Origin::Api, alerts, rejections, None).await?)
 }
 
 /// The valid alerts of a body, and why the others are not.

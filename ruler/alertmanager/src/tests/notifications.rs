@@ -51,7 +51,7 @@ async fn flushes_and_repeated_alerts_that_change_nothing_write_nothing() {
     let alert = [Alert { labels: labels("A/1"), starts_at: START, ..Alert::default() }];
     let mut revisions = Vec::new();
     for second in [60, 3600] {
-        ruler.manager.send(&TenantId::anonymous(), &alert).await.unwrap();
+        ruler.send_alerts(&alert).await;
         world.until(second).await;
         revisions.push(ruler.manager.store.view().revision());
     }
@@ -222,8 +222,23 @@ async fn many_groups_share_their_commits() {
     let annotations = Annotations::from([("changes_url".to_owned(), "u".to_owned())]);
     let alert =
         |text: &String| Alert { labels: labels(text), annotations: annotations.clone(), ..Alert::default() };
-    ruler.manager.send(&TenantId::anonymous(), &names.iter().map(alert).collect::<Vec<_>>()).await.unwrap();
+    ruler.send_alerts(&names.iter().map(alert).collect::<Vec<_>>()).await;
     world.until(30).await;
     assert_eq!(world.received.lock().len(), 2000);
     assert!(world.machine.checkpoint().applied.len() < 100);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_deleted_tenant_takes_no_late_alert_and_starts_over() {
+    let (world, tenant) = (World::new(), TenantId::anonymous());
+    let ruler = world.single(&config("", ""));
+    ruler.rule(&["A/1"]).await;
+    world.until(20).await;
+    let before = ruler.manager.store.view().incarnation(tenant.as_str());
+    ruler.manager.store.clear(tenant.as_str()).await.unwrap();
+    let late = [Alert { labels: labels("A/2"), starts_at: START, ..Alert::default() }];
+    assert!(ruler.manager.send(&tenant, &late, &before).await.is_err());
+    ruler.rule(&["B/1"]).await;
+    world.until(100).await;
+    assert_eq!(world.summaries(), ["hook +A/1", "hook +B/1"]);
 }

@@ -198,7 +198,7 @@ impl Held<'_> {
         Environment {
             tenant: self.id.tenant.clone(),
             queries: dependencies.queries.clone(),
-            writes: dependencies.samples.clone(),
+            writes: self.samples.clone(),
             external_labels: self.delivery().external_labels(&self.id.tenant),
             external_url: dependencies.external_url.clone(),
             interval: interval(

@@ -278,12 +278,13 @@ impl Held<'_> {
             return Ok(());
         }
         let tenant = &self.id.tenant;
-        let result = self.ruler.dependencies.alertmanager.send(tenant, &alerts).await;
+        let result = self.ruler.dependencies.alertmanager.send(tenant, &alerts, &self.incarnation).await;
         self.ruler.counters.count(tenant, |counts| match result {
             Ok(()) => counts.sent_alerts += alerts.len() as u64,
             Err(_) => counts.failed_sends += 1,
         });
         match result {
+            Err(_) if !self.incarnation.is_current(&self.store().view()) => Ok(()),
             Err(error) if error.class == ErrorClass::BadRequest => {
                 tracing::warn!(%tenant, %error, "the Alertmanager rejected alerts");
                 Ok(())

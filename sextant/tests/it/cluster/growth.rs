@@ -3,10 +3,10 @@
 use std::{process::Command, sync::Arc, time::UNIX_EPOCH};
 
 use serde_json::{Value, json};
-use sextant_cluster::{ClusterClient, Discovery, cluster_id};
+use sextant_cluster::Discovery;
 use sextant_proto::{
     Layout, ShardClient,
-    rpc::{Placement, PlacementView, RemoteOptions, RemoteShards, plain_connect},
+    rpc::{Placement, PlacementView, RemoteOptions, RemoteShards},
 };
 use tokio::sync::watch;
 
@@ -19,6 +19,7 @@ use crate::{
 
 /// The number of series, streams and traces: enough to reach every shard.
 const N: usize = 100;
+const TEN_YEARS_MS: i64 = 3650 * 86_400_000;
 const ARGS: [&str; 3] = ["--http.admin-api=true", "--generator.interval=200ms", "--compactor.interval=24h"];
 
 fn now_ms() -> i64 {
@@ -39,25 +40,32 @@ fn json_of(sextant: &Sextant, path: &str) -> Value {
     serde_json::from_str(&body).unwrap()
 }
 
-/// Writes every signal at each time, in one request per signal. A trace has its client span at the first time, and its server span
-/// at the second.
-fn write(sextant: &Sextant, times: &[i64], value: f64) {
-    let send = |path, body: Value| post(sextant, path, "application/json", body.to_string().into());
-    let ns = |t: &i64| format!("{t}000000");
+fn ns(t: i64) -> String {
+    format!("{t}000000")
+}
+
+fn write_samples_and_lines(sextant: &Sextant, times: &[i64], value: f64) {
     let samples: Vec<_> = times.iter().map(|t| (*t, value)).collect();
     let series = |n: usize| (vec![("__name__", "m".to_owned()), ("n", n.to_string())], samples.clone());
     let body = remote_write(&Vec::from_iter((0..N).map(series)));
     post(sextant, "/api/v1/push", "application/x-protobuf", body);
 
-    let values = Vec::from_iter(times.iter().map(|t| [ns(t), "line".to_owned()]));
+    let values = Vec::from_iter(times.iter().map(|t| [ns(*t), "line".to_owned()]));
     let streams = (0..N).map(|n| json!({"stream": {"app": "a", "n": n.to_string()}, "values": values}));
-    send("/loki/api/v1/push", json!({"streams": Vec::from_iter(streams)}));
+    let body = json!({"streams": Vec::from_iter(streams)});
+    post(sextant, "/loki/api/v1/push", "application/json", body.to_string().into());
+}
 
+/// Writes every signal at each time, in one request per signal. A trace has its client span at the first time, and its server span
+/// at the second.
+fn write(sextant: &Sextant, times: &[i64], value: f64) {
+    write_samples_and_lines(sextant, times, value);
+    let send = |path, body: Value| post(sextant, path, "application/json", body.to_string().into());
     let service = |(t, (kind, name)): (&i64, (u8, &str))| {
         let parent = if kind == SERVER { format!("{CLIENT:016x}") } else { String::new() };
         let span = |n: usize| {
             json!({"traceId": format!("{:032x}", n + 1), "spanId": format!("{kind:016x}"), "parentSpanId": parent,
-                "name": "pay", "kind": kind, "startTimeUnixNano": ns(t), "endTimeUnixNano": ns(&(t + 1))})
+                "name": "pay", "kind": kind, "startTimeUnixNano": ns(*t), "endTimeUnixNano": ns(t + 1)})
         };
         json!({"resource": {"attributes": [{"key": "service.name", "value": {"stringValue": name}}]},
             "scopeSpans": [{"spans": Vec::from_iter((0..N).map(span))}]})
@@ -67,7 +75,7 @@ fn write(sextant: &Sextant, times: &[i64], value: f64) {
 
     let point = |t: &i64, n: usize| {
         json!({"attributes": [{"key": "n", "value": {"stringValue": n.to_string()}}],
-            "startTimeUnixNano": ns(&(t - 1)), "timeUnixNano": ns(t), "asDouble": 1})
+            "startTimeUnixNano": ns(t - 1), "timeUnixNano": ns(*t), "asDouble": 1})
     };
     let points = Vec::from_iter(times.iter().flat_map(|t| (0..N).map(move |n| point(t, n))));
     let sum = json!({"name": "deltas", "sum": {"aggregationTemporality": 1, "isMonotonic": true, "dataPoints": points}});
@@ -137,14 +145,14 @@ impl Placement for Stale {
 }
 
 fn confirm_first_layout(cluster: &Cluster) -> Result<(), String> {
-    let peers = cluster.common.iter().find_map(|arg| arg.strip_prefix("--cluster.peers=")).unwrap();
     tokio::runtime::Runtime::new().unwrap().block_on(async {
-        let (id, peers) = (cluster_id("sextant"), peers.split(',').map(str::to_owned).collect());
-        let discovery = Discovery::start(peers, ClusterClient::new(id, plain_connect()));
+        let (discovery, client) = cluster.discover();
         discovery.shards().wait_for(|view| view.shard_count > 0).await.map(drop).unwrap();
         let stale = Stale(discovery, watch::Sender::new(Arc::new(Layout::of_cluster(SHARDS))));
-        let options =
-            RemoteOptions { write_timeout: std::time::Duration::from_secs(1), ..RemoteOptions::new(id.0) };
+        let options = RemoteOptions {
+            write_timeout: std::time::Duration::from_secs(1),
+            ..RemoteOptions::new(client.cluster().0)
+        };
         RemoteShards::new(&stale, options).confirm_layout().await.map_err(|e| e.to_string())
     })
 }
@@ -232,4 +240,58 @@ fn a_series_in_two_heads_is_one_active_series() {
     assert_eq!(json_of(&sextant, "/api/v1/overview")["tenants"][0]["head_series"], N);
     post(&sextant, "/api/v1/admin/flush", "text/plain", Vec::new());
     assert_eq!(json_of(&sextant, "/api/v1/overview")["tenants"][0]["blocks"], 4);
+}
+
+#[test]
+fn rows_of_a_clock_that_is_ahead_count_once_if_they_are_sent_again() {
+    let mut cluster = Cluster::new(1, &[&ARGS[..], &["--cluster.replication=1"]].concat());
+    cluster.start_all_but(&["compactor", "distributor-1", "querier-1"]);
+    let (writer, reader) = (cluster.get("distributor-0"), cluster.get("querier-0"));
+    let times = [0, 1000].map(|ms| now_ms() + TEN_YEARS_MS + ms);
+    write(writer, &times, 1.0);
+    let (done, text) = cluster.command(&["shards", "widen", "anonymous", "6"]);
+    write(writer, &times, 2.0);
+    check(reader, times[1], 2);
+    assert!(done && text.contains("postponed: tenant anonymous keeps its shards until 20"), "{text}");
+}
+
+#[test]
+fn flushed_rows_postpone_a_change_only_if_they_are_of_a_table() {
+    let folder = tempfile::tempdir().unwrap();
+    let args = [&ARGS[..], &["--agent.host-metrics=false", "--ingester.drop-grace=1ms"]].concat();
+    let grow = |sextant: &Sextant, count: u32| {
+        post(sextant, &format!("/api/v1/admin/shards?count={count}"), "text/plain", Vec::new());
+        json_of(sextant, "/api/v1/admin/shards")["postponed"]["anonymous"].as_i64()
+    };
+    let sextant = Sextant::start(folder.path(), &args, None);
+    let times = [0, 1000].map(|ms| now_ms() + TEN_YEARS_MS + ms);
+    write_samples_and_lines(&sextant, &times, 1.0);
+    assert_eq!(grow(&sextant, 3), Some(times[1] + 1));
+    post(&sextant, "/api/v1/admin/flush", "text/plain", Vec::new());
+    eventually("a repeated change applies", || grow(&sextant, 3).map_or(Ok(()), |ms| Err(ms.to_string())));
+    write(&sextant, &times, 2.0);
+    check(&sextant, times[1], 2);
+
+    post(&sextant, "/api/v1/admin/flush", "text/plain", Vec::new());
+    drop(sextant);
+    let sextant = Sextant::start(folder.path(), &args, None);
+    assert_eq!(grow(&sextant, 5), Some(times[1] + 1));
+    write(&sextant, &times, 3.0);
+    check(&sextant, times[1], 3);
+}
+
+#[test]
+fn a_row_that_is_ahead_and_in_flight_during_a_change_is_stored_once() {
+    let folder = tempfile::tempdir().unwrap();
+    let args = ["--agent.host-metrics=false", "--ingester.shards=1"];
+    let sextant = Sextant::start(folder.path(), &args, Some("distributor.batch=sleep:1500@1"));
+    let times = [now_ms() + TEN_YEARS_MS];
+    std::thread::scope(|scope| {
+        scope.spawn(|| write_samples_and_lines(&sextant, &times, 1.0));
+        // Any order must give the same result. By now, the samples are likely routed and held up.
+        std::thread::sleep(std::time::Duration::from_millis(400));
+        post(&sextant, "/api/v1/admin/shards?count=4", "text/plain", Vec::new());
+    });
+    write_samples_and_lines(&sextant, &times, 1.0);
+    assert_eq!(json_of(&sextant, "/api/v1/overview")["tenants"][0]["head_samples"], N);
 }

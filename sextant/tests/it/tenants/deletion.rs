@@ -5,7 +5,11 @@ use std::{fs, path::Path, thread, time::Duration};
 use serde_json::json;
 
 use super::{ARGS, Client, SERIES, command, files};
-use crate::{binary::Sextant, cluster::Cluster, ledger::eventually};
+use crate::{
+    binary::Sextant,
+    cluster::{Cluster, used_shards},
+    ledger::eventually,
+};
 
 const DELETE: &str = "/compactor/delete_tenant";
 const STATUS: &str = "/compactor/delete_tenant_status";
@@ -146,7 +150,7 @@ fn any_process_of_a_cluster_deletes_for_all_queriers() {
     wait_until_done(first);
     assert_eq!((second.listed(), other.count("samples")), (json!(["ab"]), SERIES));
 
-    // Without rules the call is quick, so the querier still has the manifest from before it.
+    // The call is quick, so the querier still has the manifest from before it.
     assert_eq!(other.count("logs"), SERIES);
     assert_eq!(Client(cluster.get("compactor"), "ab").call("POST", DELETE).0, 200);
     assert_eq!([other.count("samples"), other.count("logs"), other.count("usage")], [0; 3]);
@@ -286,4 +290,52 @@ fn only_an_admin_of_exactly_that_tenant_may_delete_it() {
         assert!(!is_done && output.contains(reason), "{output}");
     }
     assert_eq!(samples_and_lines(Client(&sextant, "anonymous")), [1; 2]);
+}
+
+#[test]
+fn a_generator_that_is_late_brings_nothing_back() {
+    let dir = tempfile::tempdir().unwrap();
+    let sextant = Sextant::start(dir.path(), &ARGS, Some("generator.after_commit=sleep:3000@1"));
+    let [a, ab] = ["a", "ab"].map(|tenant| Client(&sextant, tenant));
+    a.write_span(0);
+    eventually("a checkpoint", || objects(dir.path(), "a").pop().ok_or_else(String::new));
+    assert_eq!(a.call("POST", DELETE).0, 200);
+    // The next pass begins when the late one has ended.
+    ab.write_span(0);
+    eventually("the next pass", || (ab.count("samples") > 0).then_some(()).ok_or_else(String::new));
+    assert_eq!(a.count("usage"), 0);
+}
+
+#[test]
+fn a_ruler_that_is_late_brings_nothing_back() {
+    let dir = tempfile::tempdir().unwrap();
+    let sextant = Sextant::start(dir.path(), &ARGS, Some("distributor.batch=sleep:3000@2"));
+    let a = Client(&sextant, "a");
+    a.post("/prometheus/config/v1/rules/n", "application/yaml", RULES);
+    eventually("an evaluation", || (a.count("samples") > 0).then_some(()).ok_or_else(String::new));
+    // Any order must give the same result. By now, the next evaluation is likely held up before its write.
+    thread::sleep(Duration::from_millis(1100));
+    assert_eq!(a.call("POST", DELETE).0, 200);
+    thread::sleep(Duration::from_secs(3));
+    has_nothing(a, a);
+}
+
+#[test]
+fn a_deletion_outlives_the_leader_of_its_shards() {
+    let mut cluster = Cluster::new(3, &["--http.admin-api"]);
+    cluster.start_all_but(&["distributor-1", "querier-1", "compactor"]);
+    let [writer, querier] = ["distributor-0", "querier-0"].map(|name| Client(cluster.get(name), "anonymous"));
+    writer.write_basics(0);
+    writer.flush();
+    writer.write_basics(1);
+    assert_eq!(samples_and_lines(querier), [2; 2]);
+    querier.post(DELETE, "text/plain", "");
+
+    let leader = eventually("a leader", || cluster.leader(used_shards()[0]).ok_or_else(String::new));
+    cluster.kill(&leader);
+    let [writer, querier] = ["distributor-0", "querier-0"].map(|name| Client(cluster.get(name), "anonymous"));
+    // The same request as before, which must not count as a duplicate.
+    writer.write_basics(1);
+    assert_eq!(samples_and_lines(querier), [1; 2]);
+    wait_until_done(querier);
 }

@@ -1,0 +1,62 @@
+//! Keeps what rulers and generators derive from a tenant's data from being stored after the tenant's deletion (ADR 24).
+//!
+//! A deletion removes the writer's source, and then ends each shard's epoch. A writer reads the epoch, then checks its source, and its
+//! batch is valid only in that epoch. So the batch either precedes the deletion in the WAL, or is rejected.
+
+use std::{collections::HashMap, pin::Pin, sync::Arc};
+
+use async_trait::async_trait;
+use sextant_model::TenantId;
+use tokio::sync::Mutex;
+
+use crate::{ShardClient, ShardError, ShardId, WriteError, WriteRequest, WriteSink, WriteSummary};
+
+type Check = Box<dyn Fn() -> Pin<Box<dyn Future<Output = Result<(), String>> + Send>> + Send + Sync>;
+
+/// The condition under which a writer may write to one tenant. It is checked once per epoch.
+pub struct WriteFence {
+    check: Check,
+    checked: Mutex<HashMap<ShardId, u64>>,
+}
+
+impl WriteFence {
+    /// `check` must fail if the writer's source was removed before the call.
+    pub fn new<F>(check: impl Fn() -> F + Send + Sync + 'static) -> Self
+    where
+        F: Future<Output = Result<(), String>> + Send + 'static,
+    {
+        Self { check: Box::new(move || Box::pin(check())), checked: Mutex::default() }
+    }
+
+    /// The epoch in which the shard may apply a batch.
+    pub async fn epoch(
+        &self,
+        shards: &dyn ShardClient,
+        tenant: &TenantId,
+        shard: ShardId,
+    ) -> Result<u64, ShardError> {
+        let mut checked = self.checked.lock().await;
+        let epoch = shards.epoch(shard);
+        if checked.get(&shard) != Some(&epoch) {
+            let others = shards.shards_of(tenant).map(|other| (other, shards.epoch(other)));
+            let epochs: HashMap<_, _> = others.chain([(shard, epoch)]).collect();
+            (self.check)().await.map_err(ShardError::Unavailable)?;
+            *checked = epochs;
+        }
+        Ok(epoch)
+    }
+
+    /// A sink whose writes all pass this fence.
+    pub fn around(self, sink: Arc<dyn WriteSink>) -> Arc<dyn WriteSink> {
+        Arc::new(Fenced(sink, self))
+    }
+}
+
+struct Fenced(Arc<dyn WriteSink>, WriteFence);
+
+#[async_trait]
+impl WriteSink for Fenced {
+    async fn write(&self, tenant: &TenantId, request: WriteRequest) -> Result<WriteSummary, WriteError> {
+        self.0.write_fenced(tenant, request, &self.1).await
+    }
+}
