@@ -1,8 +1,12 @@
 //! Compactors leave idle tenants alone, notice every kind of change, and share jobs.
 
-use std::{path::Path, time::UNIX_EPOCH};
+use std::{
+    path::Path,
+    time::{Duration, UNIX_EPOCH},
+};
 
 use serde_json::Value;
+use sextant_replication::metadata::Command;
 
 use crate::{
     binary::{Sextant, remote_write},
@@ -177,4 +181,40 @@ fn the_job_of_a_killed_compactor_is_taken_over() {
     assert_eq!(compacted.unwrap().0, 204);
     await_overview(querier, "large", "/blocks", 2);
     assert_eq!(count_samples(querier), "\"4\"");
+}
+
+#[test]
+fn the_tenants_of_a_killed_compactor_are_taken_over() {
+    let mut cluster = cluster_with_backlog(0);
+    let tenants = ["a", "b", "c", "d", "e", "f"];
+    let add_blocks = |cluster: &Cluster, series| {
+        tenants.iter().for_each(|tenant| write(cluster.get("distributor-0"), tenant, series, PAST_MS));
+        flush_all(cluster.get("distributor-0"));
+    };
+    let await_merges = |cluster: &Cluster, samples| {
+        for tenant in tenants {
+            await_overview(cluster.get("querier-0"), tenant, "/block_samples", samples);
+            await_overview(cluster.get("querier-0"), tenant, "/blocks", 1);
+        }
+    };
+    for name in ["compactor-1", "compactor-2"] {
+        cluster.start_compactor(name, "");
+    }
+    (0..2).for_each(|series| add_blocks(&cluster, series));
+    await_merges(&cluster, 2);
+    let jobs = || metric(cluster.get("compactor-1"), "sextant_compactor_jobs_total");
+    eventually("it owns a tenant", || (jobs() > 0.0).then_some(()).ok_or(String::new()));
+    cluster.kill("compactor-1");
+    add_blocks(&cluster, 2);
+
+    // Saves the 30 seconds after which its lease would expire.
+    tokio::runtime::Runtime::new().unwrap().block_on(async {
+        let (discovery, client) = cluster.discover();
+        let state = discovery.watch().wait_for(|state| state.cluster.is_some()).await.unwrap().clone();
+        for (name, lease) in state.leases.iter().filter(|(name, _)| name.contains("/compactor-1/")) {
+            let release = Command::Release { name: name.clone(), holder: lease.holder.clone() };
+            client.propose(&discovery.addresses(), &release, Duration::from_secs(30)).await.unwrap();
+        }
+    });
+    await_merges(&cluster, 3);
 }
