@@ -13,7 +13,6 @@ mod config;
 mod metrics;
 mod notices;
 mod retention;
-mod rollups;
 mod routes;
 mod schedule;
 mod service;

@@ -7,7 +7,12 @@ use std::{
 };
 
 use sextant_model::TenantId;
-use sextant_storage::{BlockId, CompactionJob, CompactionOptions, Manifest, Result, StorageError, apply_job};
+use sextant_proto::FormatVersion;
+use sextant_storage::{
+    BlockId, CompactionJob, CompactionOptions, Manifest, Result, RollupJob, RollupRetention, StorageError,
+    apply_job, apply_rollup_job, plan_rollups,
+};
+use sextant_tables::Signal;
 
 use crate::{
     Compactor,
@@ -16,9 +21,9 @@ use crate::{
 };
 
 /// Maximum replans per run after conflicts with concurrent deletions.
-pub(crate) const STALE_MAX: usize = 4;
+const STALE_MAX: usize = 4;
 /// How often a request checks whether other processes have finished their jobs.
-pub(crate) const TAKEN_INTERVAL: Duration = Duration::from_millis(500);
+const TAKEN_INTERVAL: Duration = Duration::from_millis(500);
 
 /// How long scheduled passes skip a job whose blocks are corrupt or too large.
 pub(crate) const FAILURE_BACKOFF: Duration = Duration::from_secs(3600);
@@ -47,9 +52,23 @@ pub(crate) enum Progress {
     Unfinished,
 }
 
+enum Job {
+    Blocks(CompactionJob),
+    Rollup(RollupJob),
+}
+
+impl Job {
+    fn inputs(&self) -> &[BlockId] {
+        match self {
+            Self::Blocks(job) => &job.inputs,
+            Self::Rollup(job) => &job.inputs,
+        }
+    }
+}
+
 impl Compactor {
-    /// Runs jobs until none is left. A job that fails permanently does not block the others; its error is returned at
-    /// the end.
+    /// Runs the plan's jobs until none is left, and then those on rollups. A job that fails permanently does not block the
+    /// others; its error is returned at the end.
     pub(crate) async fn work(
         &self,
         work: Work<'_>,
@@ -60,17 +79,25 @@ impl Compactor {
         failed.retain(|_, at| at.elapsed() < FAILURE_BACKOFF);
         // Use the same time for all plans. With a moving cutoff, there would always be another expired row.
         let (now, started) = (now_ms(), Instant::now());
-        let (mut stale, mut result) = (0, Ok(()));
+        let has_rollups = *signal == Signal::Metrics && manifests.format() >= FormatVersion::V2;
+        let retention = RollupRetention::of(&self.limits.of(tenant));
+        let (mut is_rolling_up, mut has_failed, mut stale, mut result) = (false, false, 0, Ok(()));
         loop {
-            let mut jobs = plan(&manifest, now, options);
+            let mut jobs: Vec<Job> = match is_rolling_up {
+                false => plan(&manifest, now, options).into_iter().map(Job::Blocks).collect(),
+                true => {
+                    plan_rollups(&manifest, now, options, retention).into_iter().map(Job::Rollup).collect()
+                }
+            };
             let planned = jobs.len();
-            jobs.retain(|job| !failed.contains_key(&job.inputs));
+            jobs.retain(|job| !failed.contains_key(job.inputs()));
             if jobs.is_empty() {
-                let progress = Box::pin(self.roll_up(work, manifest, (now, started), failed)).await;
-                return Ok(match result.and(progress)? {
-                    Progress::Done { has_failed } => Progress::Done { has_failed: has_failed || planned > 0 },
-                    other => other,
-                });
+                has_failed |= planned > 0;
+                if is_rolling_up || !has_rollups {
+                    return result.map(|()| Progress::Done { has_failed });
+                }
+                (is_rolling_up, stale) = (true, 0);
+                continue;
             }
             self.team.shuffle(&mut jobs);
             let mut taken = 0;
@@ -78,22 +105,26 @@ impl Compactor {
                 if turn.is_some_and(|turn| started.elapsed() > turn) {
                     return result.map(|()| Progress::Unfinished);
                 }
-                let is_open = |manifest: &Manifest| job.inputs.iter().all(|id| manifest.block(*id).is_some());
+                let is_open =
+                    |manifest: &Manifest| job.inputs().iter().all(|id| manifest.block(*id).is_some());
                 if !is_open(&manifest) {
                     continue;
                 }
                 let Permit::Granted(claim) =
-                    self.team.permit(tenant, *signal, &job.inputs, i + 1 < jobs.len()).await
+                    self.team.permit(tenant, *signal, job.inputs(), i + 1 < jobs.len()).await
                 else {
                     taken += 1;
                     continue;
                 };
-                let applied = Box::pin(apply_job(compaction, tenant, job, options)).await;
+                let applied = match job {
+                    Job::Blocks(job) => Box::pin(apply_job(compaction, tenant, job, options)).await.map(drop),
+                    Job::Rollup(job) => Box::pin(apply_rollup_job(compaction, tenant, job, options)).await,
+                };
                 if let Some(claim) = claim {
                     claim.release().await;
                 }
                 match applied {
-                    Ok(_) => _ = self.metrics().jobs.fetch_add(1, Ordering::Relaxed),
+                    Ok(()) => _ = self.metrics().jobs.fetch_add(1, Ordering::Relaxed),
                     Err(e @ StorageError::Stale { .. }) => {
                         manifest = manifests.refresh(tenant).await?;
                         // Unless another process was first, a deletion has changed the manifest, so plan again.
@@ -110,10 +141,14 @@ impl Compactor {
                         manifest = manifests.refresh(tenant).await?;
                         // The inputs of a job that another process has finished may be deleted by now.
                         if is_open(&manifest) {
-                            failed.insert(job.inputs.clone(), Instant::now());
+                            failed.insert(job.inputs().to_vec(), Instant::now());
                             result = result.and(Err(e));
                         }
                     }
+                }
+                // A block that gets rollups keeps its id, so only a new plan shows what others have done meanwhile.
+                if is_rolling_up {
+                    break;
                 }
             }
             if taken == jobs.len() {
