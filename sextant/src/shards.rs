@@ -1,19 +1,17 @@
 //! A process's access to shards, either local or in its cluster.
 
-use std::{collections::HashSet, sync::Arc};
+use std::sync::Arc;
 
 use anyhow::{Result, anyhow};
 use sextant_cluster::{AlertingReplica, LocalAlerting};
 use sextant_ingester::Ingester;
 use sextant_kv::{Backend, Store};
 use sextant_model::TenantId;
-use sextant_proto::{SelectLimits, SelectRequest, ShardClient, ShardStats, metrics::Metrics};
-use sextant_storage::Manifest;
+use sextant_proto::{ShardClient, ShardStats, metrics::Metrics};
+use sextant_storage::{Manifest, distinct_series};
+use sextant_tables::Signal;
 
 use crate::cluster::Cluster;
-
-/// Series are listed to count them only up to this number. Beyond it, a series counts once per shard.
-const LISTED_SERIES_MAX: u64 = 1_000_000;
 
 /// Local or remote shards.
 #[derive(Clone)]
@@ -74,20 +72,9 @@ impl Shards {
         for shard in shards {
             all.push(client.stats(shard, tenant.clone(), manifest.covered(shard)).await?);
         }
-        let (start, end) =
-            all.iter().fold((i64::MAX, i64::MIN), |(a, b), s| (a.min(s.min_t), b.max(s.max_t)));
-        let (routes, sum) = (client.routes_of(tenant), all.iter().map(|stats| stats.series).sum::<u64>());
-        if routes.period(start) >= routes.period(end) || sum > LISTED_SERIES_MAX {
-            return Ok((sum, all));
-        }
-        // From a change of the layout until the next flush, a series can be in two heads.
-        let mut ids = HashSet::new();
-        for shard in shards {
-            let (tenant, after, limits) = (tenant.clone(), manifest.covered(shard), SelectLimits::default());
-            let request = SelectRequest { tenant, matchers: Vec::new(), start, end, after, limits };
-            ids.extend(client.series(shard, request).await?.iter().map(|labels| labels.series_id()));
-        }
-        Ok((ids.len() as u64, all))
+        let range = all.iter().fold((i64::MAX, i64::MIN), |(a, b), s| (a.min(s.min_t), b.max(s.max_t)));
+        let sum = all.iter().map(|stats| stats.series).sum();
+        Ok((distinct_series(&*client, tenant, (Signal::Metrics, manifest), sum, range).await?, all))
     }
 
     /// Flushes everything that was acknowledged before the call to blocks, on all shards.

@@ -85,7 +85,7 @@ pub use rollup::{Resolution, SampleRun, Stretch, fill_omitted, filled_samples_ma
 pub use store::{GuardedStore, StoreMetrics, StoreMetricsSnapshot, StoreOptions, open_store};
 pub use table::{RowGroupRead, TableBlock, TableSource, TableView, write_table_block};
 pub use upload::upload_block;
-pub use usage::{SignalUsage, UsageError, tenant_usage};
+pub use usage::{SignalUsage, UsageError, distinct_series, tenant_usage};
 
 /// Size of a chunk, the unit in which objects are checksummed and cached.
 pub const CHUNK_BYTES: usize = 64 << 10;

@@ -98,13 +98,9 @@ async fn usage_at(
     for heads in try_join_all(shards.shards_of(tenant).map(of_shard)).await? {
         unflushed.iter_mut().zip(&heads).for_each(|(sum, head)| sum.add(head));
     }
-    let routes = shards.routes_of(tenant);
     for ((signal, manifest), sum) in Signal::all().into_iter().zip(manifests).zip(&mut unflushed) {
-        // From a change of the layout until the next flush, a series can be in two heads.
-        let has_moved =
-            sum.min_t.zip(sum.max_t).is_some_and(|(min, max)| routes.period(min) < routes.period(max));
-        if has_moved && (1..=LISTED_SERIES_MAX).contains(&sum.series) {
-            sum.series = distinct_series(shards, tenant, signal, manifest).await?;
+        if let Some(range) = sum.min_t.zip(sum.max_t) {
+            sum.series = distinct_series(shards, tenant, (signal, &**manifest), sum.series, range).await?;
         }
     }
     let all = Signal::all().into_iter().zip(manifests).zip(unflushed);
@@ -112,12 +108,19 @@ async fn usage_at(
     Ok(all.filter(|usage| usage.blocks > 0 || usage.unflushed.bytes > 0).collect())
 }
 
-async fn distinct_series(
+/// The number of a tenant's unflushed series or streams, given the `sum` over its shards and their rows' time range. From a change of
+/// the layout until the next flush, a series can be in two heads.
+pub async fn distinct_series(
     shards: &dyn ShardClient,
     tenant: &TenantId,
-    signal: Signal,
-    manifest: &Manifest,
+    (signal, manifest): (Signal, &Manifest),
+    sum: u64,
+    (first_ms, last_ms): (i64, i64),
 ) -> Result<u64, UsageError> {
+    let routes = shards.routes_of(tenant);
+    if routes.period(first_ms) >= routes.period(last_ms) || !(1..=LISTED_SERIES_MAX).contains(&sum) {
+        return Ok(sum);
+    }
     let (mut ids, start, end) = (HashSet::new(), i64::MIN, i64::MAX);
     for shard in shards.shards_of(tenant) {
         let (tenant, after) = (tenant.clone(), manifest.covered(shard));
