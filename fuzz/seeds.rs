@@ -86,6 +86,8 @@ fn main() -> io::Result<()> {
     put("write_batch", vec![batch])?;
     let lines = b"{\"t\":\"2023-11-14T22:13:20.5Z\",\"n\":1.5}\rI1114 22:13:20 a-b.go:7] ip=10.0.0.1 /a/7";
     put("storage_log_lines", vec![lines.to_vec()])?;
+    let run = [0u32, 240_000, 17, 3, 300_000, 1000, 0, 0, 0];
+    put("storage_rollup_runs", vec![run.map(u32::to_le_bytes).concat()])?;
     put("storage_sample_page", vec![[&[3, 0, 2, 0, 0, 0, 6, 1, 1, 2, 3][..], &[0; 9]].concat()])?;
     let files = write_block(&Few, BlockOptions::default()).expect("a block").expect("series");
     for (name, bytes) in &files.objects {

@@ -119,3 +119,20 @@ fn pages() {
         fuzz::sample_page(&bad);
     }
 }
+
+#[test]
+fn runs_of_a_rollup() {
+    let words =
+        [[0u32, 240_000, 17, 3, 300_000, 1000, 0, 0, 0], [0, 200_000, 9, 1, 300_000, 901_000, 0, 0, 0]];
+    let rows: Vec<u8> = words.iter().flatten().flat_map(|word| word.to_le_bytes()).collect();
+    assert!(fuzz::rollup_runs(&rows) && !fuzz::rollup_runs(&[0; 36]) && !fuzz::rollup_runs(&[]));
+    let mut rng = StdRng::seed_from_u64(5);
+    for _ in 0..2000 {
+        let mut bad = rows.clone();
+        for _ in 0..2 {
+            let at = rng.random_range(0..bad.len());
+            bad[at] = rng.random();
+        }
+        fuzz::rollup_runs(&bad);
+    }
+}
