@@ -31,11 +31,20 @@ pub type AlertingService = NodeService<true>;
 #[derive(Clone)]
 pub struct NodeService<const IS_ALERTING: bool> {
     node: Arc<IngesterNode>,
+    key_prefix: fn(&http::Extensions) -> &'static str,
+}
+
+impl AlertingService {
+    /// Restricts each caller to the keys with the prefix that follows from its request's extensions.
+    #[must_use]
+    pub fn with_key_prefix(self, key_prefix: fn(&http::Extensions) -> &'static str) -> Self {
+        Self { key_prefix, ..self }
+    }
 }
 
 impl<const IS_ALERTING: bool> NodeService<IS_ALERTING> {
     pub(crate) fn new(node: Arc<IngesterNode>) -> Self {
-        Self { node }
+        Self { node, key_prefix: |_| "" }
     }
 
     async fn answer(&self, body: &[u8]) -> Answer {
@@ -66,8 +75,12 @@ impl<const IS_ALERTING: bool> UnaryService<Bytes> for Call<IS_ALERTING> {
         let service = self.0.clone();
         Box::pin(async move {
             if IS_ALERTING {
-                let reply =
-                    service.node.answer_alerting(request.into_inner()).await.map_err(Status::aborted)?;
+                let prefix = (service.key_prefix)(request.extensions());
+                let reply = service
+                    .node
+                    .answer_alerting(request.into_inner(), prefix)
+                    .await
+                    .map_err(Status::aborted)?;
                 return Ok(tonic::Response::new(Frame::whole(reply)));
             }
             let answer = service.answer(&request.into_inner()).await;

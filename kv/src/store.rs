@@ -221,6 +221,9 @@ impl Store {
     }
 
     async fn call(&self, request: request::Kind) -> Result<reply::Kind, KvError> {
-        self.0.backend.call(request).await.map_err(KvError::Unavailable)
+        match self.0.backend.call(request).await {
+            Ok(reply::Kind::Denial(reason)) | Err(reason) => Err(KvError::Unavailable(reason)),
+            Ok(reply) => Ok(reply),
+        }
     }
 }

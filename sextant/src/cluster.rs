@@ -273,8 +273,13 @@ impl Cluster {
         );
         let cluster: ClusterService = offer.node.service();
         let cluster = tower::Layer::layer(&allow(&everyone), cluster);
-        let alerting =
-            tower::Layer::layer(&allow(&[Distributor, Querier, Ruler]), offer.node.alerting_service());
+        let alerting = offer.node.alerting_service().with_key_prefix(|extensions| {
+            match extensions.get::<sextant_security::Peer>().and_then(|peer| peer.identity.as_ref()) {
+                Some(caller) if !caller.has_any(&[Querier, Ruler]) => sextant_distributor::HA_PREFIX,
+                _ => "",
+            }
+        });
+        let alerting = tower::Layer::layer(&allow(&[Distributor, Querier, Ruler]), alerting);
         let incoming = Listener::new(bound.socket, tls, Protocol::Grpc).incoming();
         let links = offer.raft.clone();
         server

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use prost::Message;
 use sextant_cluster_client::{alerting::founders, message::Request};
-use sextant_kv::messages;
+use sextant_kv::messages::{self, reply, request};
 use sextant_replication::{Bootstrap, GroupOptions, metadata::State};
 
 use super::{IngesterNode, shards::members};
@@ -39,14 +39,53 @@ impl IngesterNode {
         Ok(())
     }
 
-    /// Serves the cluster's id followed by a request.
-    pub(crate) async fn answer_alerting(&self, mut body: Bytes) -> Result<Bytes, String> {
+    /// Serves the cluster's id followed by a request, for a caller that may use the keys with this prefix.
+    pub(crate) async fn answer_alerting(&self, mut body: Bytes, prefix: &str) -> Result<Bytes, String> {
         let cluster = self.identity.cluster.0.to_be_bytes();
         if !body.starts_with(&cluster) {
             return Err(format!("that node belongs to cluster {}", self.identity.cluster));
         }
         let request = messages::Request::decode(body.split_off(cluster.len())).map_err(|e| e.to_string())?;
-        let reply = self.alerting.serve(request.kind.ok_or("unknown request")?).await?;
+        let request = request.kind.ok_or("unknown request")?;
+        let reply = match is_within(&request, prefix.as_bytes()) {
+            true => self.alerting.serve(request).await?,
+            false => {
+                reply::Kind::Denial(format!("this certificate's role may use only the keys below {prefix}"))
+            }
+        };
         Ok(messages::Reply { kind: Some(reply) }.encode_to_vec().into())
+    }
+}
+
+fn is_within(request: &request::Kind, prefix: &[u8]) -> bool {
+    match request {
+        request::Kind::Commit(commit) => {
+            let entries = commit.writes.iter().chain(&commit.fences);
+            entries.map(|entry| &entry.key).chain(&commit.reads).all(|key| key.starts_with(prefix))
+        }
+        request::Kind::Read(read) => read.prefix.starts_with(prefix),
+        request::Kind::Wait(_) => true,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use sextant_kv::messages::{Commit, Entry, Read};
+
+    use super::*;
+
+    #[test]
+    fn every_key_of_a_request_must_have_the_prefix() {
+        for (key, expected) in [("/ha/a/one", true), ("a/rules/", false), ("", false)] {
+            let entries = vec![Entry { key: key.into(), ..Entry::default() }];
+            for request in [
+                request::Kind::Read(Read { prefix: key.into(), ..Read::default() }),
+                request::Kind::Commit(Commit { reads: vec![key.into()], ..Commit::default() }),
+                request::Kind::Commit(Commit { writes: entries.clone(), ..Commit::default() }),
+                request::Kind::Commit(Commit { fences: entries, ..Commit::default() }),
+            ] {
+                assert_eq!(is_within(&request, b"/ha/"), expected, "{request:?}");
+            }
+        }
     }
 }

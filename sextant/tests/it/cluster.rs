@@ -458,7 +458,7 @@ fn every_process_is_restarted_in_turn_and_no_client_sees_more_than_a_retry() {
 
 #[test]
 fn roles_show_their_certificates() {
-    let mut cluster = Cluster::new(1, &["--cluster.replication=1"]);
+    let mut cluster = Cluster::new(1, &["--cluster.replication=1", "--http.admin-api"]);
     let folder = cluster.folder.path().to_owned();
     let authority = Authority::new(&folder, "ca");
     let with = |name: &str| {
@@ -498,6 +498,15 @@ fn roles_show_their_certificates() {
     assert!(status >= 500 && !body.contains("\"value\""), "{status}: {body}");
     let (status, body) = cluster.get("compactor").get("/ready");
     assert!(status == 503 && body.contains("no ingester of the cluster responds"), "{status}: {body}");
+
+    // Of the alerting state, a distributor reaches only the elections.
+    let delete =
+        |name| cluster.get(name).post("/api/v1/admin/delete_tenant", "text/plain", Vec::new()).unwrap();
+    assert_eq!(delete("querier-0"), (200, String::new()));
+    let (status, body) = delete("distributor-0");
+    assert!(status == 503 && body.contains("only the keys below /ha/"), "{status}: {body}");
+    let (status, body) = cluster.get("distributor-0").get("/api/v1/ha_tracker");
+    assert_eq!(status, 200, "{body}");
 }
 
 #[test]
