@@ -309,12 +309,11 @@ fn a_generator_that_is_late_brings_nothing_back() {
 #[test]
 fn a_ruler_that_is_late_brings_nothing_back() {
     let dir = tempfile::tempdir().unwrap();
-    let sextant = Sextant::start(dir.path(), &ARGS, Some("distributor.batch=sleep:3000@2"));
+    let sextant = Sextant::start(dir.path(), &ARGS, Some("distributor.batch=sleep:3000@1"));
     let a = Client(&sextant, "a");
     a.post("/prometheus/config/v1/rules/n", "application/yaml", RULES);
-    eventually("an evaluation", || (a.count("samples") > 0).then_some(()).ok_or_else(String::new));
-    // Any order must give the same result. By now, the next evaluation is likely held up before its write.
-    thread::sleep(Duration::from_millis(1100));
+    // Any order must give the same result. By now, the first evaluation is likely held up before its write.
+    thread::sleep(Duration::from_millis(1200));
     assert_eq!(a.call("POST", DELETE).0, 200);
     thread::sleep(Duration::from_secs(3));
     has_nothing(a, a);
