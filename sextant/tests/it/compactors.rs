@@ -186,7 +186,8 @@ fn the_job_of_a_killed_compactor_is_taken_over() {
 #[test]
 fn the_tenants_of_a_killed_compactor_are_taken_over() {
     let mut cluster = cluster_with_backlog(0);
-    let tenants = ["a", "b", "c", "d", "e", "f"];
+    // Each compactor owns one.
+    let tenants = ["a", "b"];
     let add_blocks = |cluster: &Cluster, series| {
         tenants.iter().for_each(|tenant| write(cluster.get("distributor-0"), tenant, series, PAST_MS));
         flush_all(cluster.get("distributor-0"));
