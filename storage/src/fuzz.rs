@@ -60,7 +60,6 @@ pub fn sample_page(bytes: &[u8]) -> bool {
 /// The rows of a rollup's `runs.parquet`, as nine little-endian 32-bit words each: `sid`, `span`, `count`, `repeat`, `period`, and
 /// two each for `first_ts` and `sum`. The first runs of series 0 are then filled with estimates.
 pub fn rollup_runs(bytes: &[u8]) -> bool {
-    const SPACING_MS: i64 = 60_000;
     // A row expands to thousands of runs.
     let rows: Vec<&[[u8; 4]]> = bytes.as_chunks::<4>().0.chunks_exact(9).take(8).collect();
     let wide = |at: usize| {
@@ -77,14 +76,15 @@ pub fn rollup_runs(bytes: &[u8]) -> bool {
         return false;
     };
     let mut runs = group.runs(0, (i64::MIN, i64::MAX));
+    runs.retain(|run| run.count <= 1000);
     runs.truncate(64);
     runs.sort_by_key(|run| run.first());
     let mut t: Vec<i64> = runs.iter().flat_map(|run| [run.first(), run.last()]).collect();
     t.sort_unstable();
     t.dedup();
-    let most = t.len() + filled_samples_max(&runs, SPACING_MS);
+    let most = t.len() + filled_samples_max(&runs);
     let mut series = SeriesBuf { v: t.iter().map(|t| *t as f64).collect(), t, ..SeriesBuf::default() };
-    fill_omitted(&Labels::default(), &mut series, &runs, [SPACING_MS; 2]);
+    fill_omitted(&Labels::default(), &mut series, &runs);
     assert!(series.t.len() <= most && series.t.is_sorted_by(|a, b| a < b));
     !runs.is_empty()
 }

@@ -14,8 +14,13 @@ use crate::{
     steps::Steps,
 };
 
-/// A function of a window's ends is within half a percent if samples are at most the window divided by this apart.
-const WINDOW_SPACINGS: i64 = 256;
+/// The evaluation times of one operator: `count` of them from the origin of its needs, each the end of a window.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Windows {
+    step_ms: i64,
+    count: usize,
+    range_ms: i64,
+}
 
 /// What all users of a leaf need. The default needs every sample.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -33,8 +38,8 @@ pub struct SampleNeeds {
     pub resets: bool,
     /// Whether the samples are the query's result.
     pub is_listing: bool,
-    /// How far apart estimates of missing samples may be. 0 if there must be one for each.
-    pub spacing_ms: i64,
+    /// Unset if the users have different ones.
+    windows: Option<Windows>,
 }
 
 impl SampleNeeds {
@@ -56,6 +61,22 @@ impl SampleNeeds {
         self.is_summary && self.origin_ms % bucket_ms == 0 && self.period_ms % bucket_ms == 0
     }
 
+    /// Whether the result may depend on the samples that a rollup omitted between two that it kept, other than by their number.
+    pub fn reads_between(&self, first: i64, last: i64) -> bool {
+        let [origin, first, last] = [self.origin_ms, first, last].map(i128::from);
+        match self.windows {
+            _ if !self.is_summary => true,
+            None => first + (origin - first).rem_euclid(self.period_ms.max(1).into()) < last,
+            Some(Windows { step_ms, count, range_ms }) => {
+                [origin, origin - i128::from(range_ms)].into_iter().any(|origin| {
+                    let step = i128::from(step_ms.max(1));
+                    let skipped = ((first - origin).max(0) + step - 1) / step;
+                    skipped < count as i128 && origin + skipped * step < last
+                })
+            }
+        }
+    }
+
     fn of(node: &Node) -> Self {
         use RangeKind as K;
         match &node.operator {
@@ -67,8 +88,7 @@ impl SampleNeeds {
                 let needs = Self::at(op.window.time, node.steps, op.window.range_ms);
                 match op.kind {
                     K::Rate | K::Increase => Self { counts: true, resets: true, ..needs },
-                    K::Delta => Self { counts: true, ..needs },
-                    K::CountOverTime => Self { counts: true, spacing_ms: 0, ..needs },
+                    K::Delta | K::CountOverTime => Self { counts: true, ..needs },
                     K::Resets => Self { resets: true, ..needs },
                     K::MinOverTime | K::MaxOverTime | K::PresentOverTime => needs,
                     K::FirstOverTime | K::LastOverTime | K::TsOfFirstOverTime | K::TsOfLastOverTime => needs,
@@ -85,7 +105,7 @@ impl SampleNeeds {
             origin_ms: time.at(&steps, 0),
             period_ms: gcd(step_ms, range_ms),
             is_summary: true,
-            spacing_ms: range_ms / WINDOW_SPACINGS,
+            windows: Some(Windows { step_ms, count: if step_ms == 0 { 1 } else { steps.count }, range_ms }),
             ..Self::default()
         }
     }
@@ -99,7 +119,7 @@ impl SampleNeeds {
             counts: self.counts || other.counts,
             resets: self.resets || other.resets,
             is_listing: self.is_listing && other.is_listing,
-            spacing_ms: self.spacing_ms.min(other.spacing_ms),
+            windows: self.windows.filter(|_| shift == 0 && self.windows == other.windows),
         }
     }
 }
@@ -108,7 +128,7 @@ fn gcd(a: i64, b: i64) -> i64 {
     if b == 0 { a } else { gcd(b, a % b) }
 }
 
-/// The value and start timestamp of a sample that stands for `count` omitted floats. It is a staleness marker, which range
+/// The value and start timestamp of a sample that stands for `count` omitted ones, in a series of only floats or only histograms. It is a staleness marker, which range
 /// functions skip, with a start that no clock gives. Every window that holds it must hold the samples on both sides.
 pub fn count_marker(count: u32) -> (f64, i64) {
     (stale_nan(), i64::MIN + i64::from(count))
@@ -123,4 +143,34 @@ pub(crate) fn marked_count(start: i64) -> u32 {
 #[inline]
 pub(crate) fn window_count(omitted: &[u32], lo: usize, hi: usize) -> usize {
     hi - lo + omitted.get(hi - 1).map_or(0, |last| last.wrapping_sub(omitted[lo]) as usize)
+}
+
+/// For each of the times `t`, the count of the markers before it. Empty if there are no start timestamps, and so no markers.
+pub(crate) fn omitted_before(t: &[i64], marker_times: &[i64], starts: &[i64]) -> Vec<u32> {
+    let (mut markers, mut count) = (marker_times.iter().zip(starts).peekable(), 0u32);
+    let before = |t: &i64| {
+        while let Some((_, start)) = markers.next_if(|(at, _)| *at < t) {
+            count = count.wrapping_add(marked_count(*start));
+        }
+        count
+    };
+    t.iter().filter(|_| !starts.is_empty()).map(before).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn omitted_samples_are_read_only_where_a_window_begins_or_ends() {
+        let at = |offset_ms, steps| SampleNeeds::at(SelectorTime { at_ms: None, offset_ms }, steps, 25);
+        let cut =
+            |needs: SampleNeeds| (-100..200).filter(|t| needs.reads_between(*t, t + 1)).collect::<Vec<_>>();
+        let (range, instant) = (Steps::range(0, 100, 50), Steps::range(7, 7, 50));
+        assert_eq!(cut(at(3, range)), [-28, -3, 22, 47, 72, 97]);
+        assert_eq!(cut(at(0, instant).and(at(0, instant))), [-18, 7]);
+        assert_eq!(cut(at(0, range).and(at(25, range))), (-100..200).step_by(25).collect::<Vec<_>>());
+        assert_eq!(cut(at(0, range).and(SampleNeeds::default())).len(), 300);
+        assert!(at(0, range).reads_between(-40, -24) && !at(0, range).reads_between(-40, -25));
+    }
 }

@@ -259,6 +259,12 @@ async fn rollups_answer_after_the_raw_samples_have_expired() {
         ("histogram_count(histogram)", 0, HOUR, 0.0),
         ("avg_over_time(gauge[1h])", 0, HOUR, 1e-9),
         ("histogram_count(increase(histogram[1h]))", 0, HOUR, 1e-9),
+        // The series begin and end inside these windows, whose edges cut no bucket.
+        ("increase(x_total[30d] offset -1d)", 1234, HOUR, 0.0),
+        ("count_over_time(histogram[30d] offset -1d)", 1234, HOUR, 0.0),
+        ("histogram_count(increase(histogram[30d] offset -1d))", 1234, HOUR, 1e-9),
+        ("histogram_count(increase(histogram[30d]))", 0, HOUR, 1e-9),
+        ("increase(x_total[30d])", 2 * HOUR + 1234, 7 * MINUTE, 0.05),
         ("count(x_total)", 1234, MINUTE, 0.0),
         ("count_over_time(x_total[30m])", 31 * MINUTE, 7 * MINUTE, 0.05),
         ("rate(x_total[20m])", 21 * MINUTE, 7 * MINUTE, 0.2),

@@ -6,14 +6,13 @@ use sextant_model::{HistogramSample, Labels, SeriesBuf};
 
 use super::{SampleRun, Stretch, is_counter, stretches, thin::continues};
 
-/// An upper bound for the samples that [`fill_omitted`] adds at `spacing_ms`.
-pub fn filled_samples_max(runs: &[SampleRun], spacing_ms: i64) -> usize {
-    runs.iter().map(|run| i64::from(run.count).min(i64::from(run.span) / spacing_ms.max(1)) as usize).sum()
+/// An upper bound for the samples that [`fill_omitted`] adds.
+pub fn filled_samples_max(runs: &[SampleRun]) -> usize {
+    runs.iter().map(|run| run.count as usize).sum()
 }
 
-/// Adds estimates to a series that was read from rollups. `runs` must be sorted. Fewer samples than were omitted are added if they
-/// would be closer than the spacing for floats or histograms.
-pub fn fill_omitted(labels: &Labels, series: &mut SeriesBuf, runs: &[SampleRun], spacing_ms: [i64; 2]) {
+/// Adds an estimate for each sample that the sorted `runs` omit from a series.
+pub fn fill_omitted(labels: &Labels, series: &mut SeriesBuf, runs: &[SampleRun]) {
     let SeriesBuf { t, v, start, h } = std::mem::take(series);
     let mut copied = 0;
     let mut copy = |series: &mut SeriesBuf, end: usize| {
@@ -25,7 +24,7 @@ pub fn fill_omitted(labels: &Labels, series: &mut SeriesBuf, runs: &[SampleRun],
     let is_counter = is_counter(labels);
     for stretch in stretches(&t, runs) {
         let shape = Shape::of(&v[stretch.first..=stretch.last], stretch, is_counter);
-        for (i, count) in gaps(&t, stretch, spacing_ms[0]) {
+        for (i, count) in gaps(&t, stretch) {
             copy(series, i + 1);
             for (at, x) in places(t[i], t[i + 1], count) {
                 series.t.push(at);
@@ -35,13 +34,13 @@ pub fn fill_omitted(labels: &Labels, series: &mut SeriesBuf, runs: &[SampleRun],
         }
     }
     copy(series, t.len());
-    series.h = fill_histograms(h, runs, spacing_ms[1]);
+    series.h = fill_histograms(h, runs);
 }
 
-fn fill_histograms(kept: Vec<HistogramSample>, runs: &[SampleRun], spacing_ms: i64) -> Vec<HistogramSample> {
+fn fill_histograms(kept: Vec<HistogramSample>, runs: &[SampleRun]) -> Vec<HistogramSample> {
     let t: Vec<i64> = kept.iter().map(|h| h.t).collect();
     let mut estimates = Vec::new();
-    for (i, count) in stretches(&t, runs).flat_map(|stretch| gaps(&t, stretch, spacing_ms)) {
+    for (i, count) in stretches(&t, runs).flat_map(|stretch| gaps(&t, stretch)) {
         let (a, b) = (&kept[i], &kept[i + 1]);
         let mut growth = b.h.clone();
         let growth = (continues(&a.h, &b.h) && growth.sub(&a.h).is_ok()).then_some(growth);
@@ -61,9 +60,9 @@ fn fill_histograms(kept: Vec<HistogramSample>, runs: &[SampleRun], spacing_ms: i
 }
 
 /// Divides a stretch's omitted samples by time. Yields the position of each sample but the last, and how many follow it.
-fn gaps(t: &[i64], stretch: Stretch, spacing_ms: i64) -> impl Iterator<Item = (usize, i64)> {
+fn gaps(t: &[i64], stretch: Stretch) -> impl Iterator<Item = (usize, i64)> {
     let (origin, span) = (t[stretch.first], t[stretch.last] - t[stretch.first]);
-    let omitted = i64::from(stretch.omitted).min(span / spacing_ms.max(1));
+    let omitted = i64::from(stretch.omitted).min(span);
     let intervals = omitted + (stretch.last - stretch.first) as i64;
     let mut placed = 0;
     (stretch.first..stretch.last).map(move |i| {

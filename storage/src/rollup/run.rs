@@ -14,8 +14,9 @@ pub struct SampleRun {
 }
 
 impl SampleRun {
+    /// The timestamp of the last sample.
     #[inline]
-    pub(crate) fn last(&self) -> i64 {
+    pub fn last(&self) -> i64 {
         self.first.saturating_add(self.span.into())
     }
 

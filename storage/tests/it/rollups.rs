@@ -124,7 +124,7 @@ async fn read(manifests: &Manifests, blocks: &[BlockMeta]) -> Vec<(Labels, Serie
             h: set.histograms(i).to_vec(),
         };
         runs.sort_by_key(SampleRun::first);
-        fill_omitted(labels, &mut buf, runs, [0, 0]);
+        fill_omitted(labels, &mut buf, runs);
         (labels.clone(), buf)
     };
     set.labels.iter().enumerate().map(filled).collect()

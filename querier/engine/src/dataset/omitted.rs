@@ -1,9 +1,9 @@
-//! Makes up for the samples that rollups omit: with their number if that gives the exact result, and otherwise with estimates.
+//! Makes up for the samples that rollups omit: with estimates where a query reads them, and elsewhere with their number.
 
 use std::{collections::HashMap, ops::Range};
 
 use futures::{StreamExt, TryStreamExt, stream};
-use sextant_model::{Labels, NO_START, SeriesBuf, SeriesSet};
+use sextant_model::{Labels, NO_START, SeriesBuf, SeriesSet, is_stale_nan};
 use sextant_promql_eval::{QueryMemory, SampleNeeds, count_marker};
 use sextant_proto::SelectLimits;
 use sextant_storage::{ReadStats, Resolution, SampleRun, fill_omitted, filled_samples_max, stretches};
@@ -18,32 +18,24 @@ const USUAL_INTERVAL_MS: i64 = 15_000;
 #[derive(Clone, Copy, Default)]
 pub(super) struct Omitted {
     needs: Option<SampleNeeds>,
-    /// Otherwise only series with histograms get estimates, because their functions do not read count markers.
-    is_estimated: bool,
     /// The coarsest resolution that is expected to get estimates.
     filled: Option<Resolution>,
 }
 
 impl Omitted {
     pub fn estimated(needs: SampleNeeds, resolution: Resolution) -> Self {
-        Self { needs: Some(needs), is_estimated: true, filled: Some(resolution) }
+        Self { needs: Some(needs), filled: Some(resolution) }
     }
 
     /// For rollups that meet the needs. `histograms` is the coarsest one that has any.
     pub fn counted(needs: SampleNeeds, histograms: Option<Resolution>) -> Self {
-        if needs.counts {
-            Self { needs: Some(needs), is_estimated: false, filled: histograms }
-        } else {
-            Self::default()
-        }
+        if needs.counts { Self { needs: Some(needs), filled: histograms } } else { Self::default() }
     }
 
     /// The stored samples that make a part of about `target` samples.
     pub fn part_samples(&self, target: usize) -> usize {
-        let Some((needs, resolution)) = self.needs.zip(self.filled).filter(|_| target < usize::MAX) else {
-            return target;
-        };
-        (target / (resolution.ms() / 2 / needs.spacing_ms.max(USUAL_INTERVAL_MS)).max(1) as usize).max(1)
+        let Some(resolution) = self.filled.filter(|_| target < usize::MAX) else { return target };
+        (target / (resolution.ms() / 2 / USUAL_INTERVAL_MS) as usize).max(1)
     }
 
     /// Completes `set`, which was merged from `ranges` of `sources`.
@@ -63,16 +55,19 @@ impl Omitted {
         let samples = set.t.len() + set.t.len() / 2;
         out.t.reserve(samples);
         out.v.reserve(samples);
-        out.start.reserve(if self.is_estimated { 0 } else { samples });
-        for (i, runs) in runs.iter().enumerate() {
-            let (labels, histograms) = (&set.labels[i], set.histograms(i));
-            if !self.is_estimated && histograms.is_empty() {
-                push_counted(&mut out, &set, i, runs, needs);
+        out.start.reserve(if needs.counts { samples } else { 0 });
+        for (i, runs) in runs.into_iter().enumerate() {
+            let (labels, (t, v), histograms) = (&set.labels[i], set.floats(i), set.histograms(i));
+            if self.filled.is_none() && histograms.is_empty() {
+                push_counted(&mut out, (t, v, set.starts(i)), count_markers(t, &runs, needs));
+                out.append(labels.clone(), &mut SeriesBuf::default());
                 continue;
             }
-            let float_spacing_ms = if self.is_estimated { needs.spacing_ms } else { 0 };
-            let spacing_ms = if set.floats(i).0.is_empty() { needs.spacing_ms } else { float_spacing_ms };
-            let added = filled_samples_max(runs, spacing_ms);
+            // A count marker does not say which kind of sample it stands for.
+            let is_mixed = !histograms.is_empty() && !v.iter().all(|v| is_stale_nan(*v));
+            let (read, counted): (Vec<_>, Vec<_>) =
+                runs.into_iter().partition(|run| is_mixed || needs.reads_between(run.first(), run.last()));
+            let added = filled_samples_max(&read);
             if out.sample_count() + added > limits.samples_max.min(u32::MAX as usize / 2) {
                 return Err(QueryError::limit("samples", "max_query_samples", limits.samples_max));
             }
@@ -82,10 +77,16 @@ impl Omitted {
             let sample_bytes =
                 buckets.max().map_or(2 * SAMPLE_BYTES, |n| size_of_val(&histograms[0]) + 8 * n);
             charge.grow(added * sample_bytes)?;
-            let (t, v) = set.floats(i);
             (series.t, series.v, series.start, series.h) =
                 (t.to_vec(), v.to_vec(), set.starts(i).to_vec(), histograms.to_vec());
-            fill_omitted(labels, &mut series, runs, [float_spacing_ms, needs.spacing_ms]);
+            fill_omitted(labels, &mut series, &read);
+            if needs.counts && !counted.is_empty() {
+                let SeriesBuf { t, v, start, h } = std::mem::take(&mut series);
+                let times: Vec<i64> = h.iter().map(|h| h.t).collect();
+                let markers = count_markers(if h.is_empty() { &t } else { &times }, &counted, needs);
+                push_counted(&mut out, (&t, &v, &start), markers);
+                series.h = h;
+            }
             out.append(labels.clone(), &mut series);
         }
         Ok(out)
@@ -128,20 +129,9 @@ async fn read_runs(
     Ok(all.into_iter().map(joined).collect())
 }
 
-/// Appends the floats of a series, with one count marker between each two times at which a window can begin or end.
-fn push_counted(out: &mut SeriesSet, set: &SeriesSet, i: usize, runs: &[SampleRun], needs: SampleNeeds) {
-    let ((t, v), starts, period) = (set.floats(i), set.starts(i), needs.period_ms.max(1));
-    let mut copied = 0;
-    let mut copy = |out: &mut SeriesSet, end: usize| {
-        out.start.resize(out.t.len(), NO_START);
-        out.t.extend_from_slice(&t[copied..end]);
-        out.v.extend_from_slice(&v[copied..end]);
-        out.start.extend_from_slice(starts.get(copied..end).unwrap_or_default());
-        out.start.resize(out.t.len(), NO_START);
-        copied = end;
-    };
-    // Each marker as the sample that it follows, and its count.
-    let (mut markers, mut edge) = (Vec::<(usize, u32)>::new(), i64::MIN);
+/// The time and count of one marker between each two times at which a window can begin or end.
+fn count_markers(t: &[i64], runs: &[SampleRun], needs: SampleNeeds) -> Vec<(i64, u32)> {
+    let (mut markers, mut edge, period) = (Vec::<(i64, u32)>::new(), i64::MIN, needs.period_ms.max(1));
     stretches(t, runs).filter(|stretch| stretch.omitted > 0).for_each(|stretch| match markers.last_mut() {
         Some((_, count)) if t[stretch.last] <= edge => *count = count.saturating_add(stretch.omitted),
         _ => {
@@ -149,17 +139,30 @@ fn push_counted(out: &mut SeriesSet, set: &SeriesSet, i: usize, runs: &[SampleRu
             edge = last.saturating_add((needs.origin_ms % period - last % period).rem_euclid(period));
             // An omitted sample has left room.
             let at = (stretch.first..stretch.last).find(|&k| t[k] + 1 < t[k + 1]);
-            markers.push((at.unwrap_or(stretch.first), stretch.omitted));
+            markers.push((t[at.unwrap_or(stretch.first)] + 1, stretch.omitted));
         }
     });
-    for (at, count) in markers {
-        copy(out, at + 1);
+    markers
+}
+
+/// Appends floats, with count markers among them, to the series that the caller ends next.
+fn push_counted(out: &mut SeriesSet, (t, v, starts): (&[i64], &[f64], &[i64]), markers: Vec<(i64, u32)>) {
+    let mut copied = 0;
+    let mut copy_before = |out: &mut SeriesSet, time: Option<i64>| {
+        let end = time.map_or(t.len(), |time| copied + t[copied..].iter().take_while(|t| **t < time).count());
+        out.start.resize(out.t.len(), NO_START);
+        out.t.extend_from_slice(&t[copied..end]);
+        out.v.extend_from_slice(&v[copied..end]);
+        out.start.extend_from_slice(starts.get(copied..end).unwrap_or_default());
+        out.start.resize(out.t.len(), NO_START);
+        copied = end;
+    };
+    for (time, count) in markers {
+        copy_before(out, Some(time));
         let (value, start) = count_marker(count);
-        out.t.push(t[at] + 1);
+        out.t.push(time);
         out.v.push(value);
         out.start.push(start);
     }
-    copy(out, t.len());
-    // Ends the series at the samples above.
-    out.push(set.labels[i].clone(), &SeriesBuf::default());
+    copy_before(out, None);
 }

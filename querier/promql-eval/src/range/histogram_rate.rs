@@ -89,7 +89,7 @@ fn try_extrapolated(
 ) -> Result<Option<Histogram>, HistogramError> {
     let is_counter = op.kind.is_counter();
     let (first, last) = (h[0], h[h.len() - 1]);
-    let mut edge = Edge::new(first.t, last.t, h.len() - 1, at.start, at.end);
+    let mut edge = Edge::new(first.t, last.t, h.len() + at.omitted - 1, at.start, at.end);
     let mut result = if h.len() > 1 { Some(increase(op, h, known, name, notes)?) } else { None };
     let start = if op.use_start_timestamps { first.start } else { 0 };
     let zero = if is_counter { zero_point(start, first.t, at.start) } else { None };

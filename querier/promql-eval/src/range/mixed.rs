@@ -17,7 +17,7 @@ use crate::{
     context::EvalContext,
     error::EvalError,
     kahan,
-    rollup::marked_count,
+    rollup::{marked_count, omitted_before, window_count},
     step_counts::Tally,
     steps::Steps,
     value::{Scalars, histogram_cost},
@@ -66,6 +66,8 @@ pub struct At {
     pub ts: i64,
     /// The step's number.
     pub step: usize,
+    /// The window's histograms that a rollup omitted.
+    pub omitted: usize,
 }
 
 /// One evaluation of a range function, with the buffers it keeps between series.
@@ -147,7 +149,7 @@ impl<'a> Run<'a> {
 
     pub fn at(&self, step: usize) -> At {
         let (start, end) = self.op.window.at(&self.steps, step);
-        At { start, end, ts: self.steps.at(step), step }
+        At { start, end, ts: self.steps.at(step), step, omitted: 0 }
     }
 
     /// Fills a row of `out` from series `i` of `set`.
@@ -200,7 +202,7 @@ impl<'a> Run<'a> {
             done
         } else {
             let name = set.labels[i].get(METRIC_NAME).unwrap_or("").to_owned();
-            self.series_with_histograms(floats, &h, &mut b, &name, row, out)
+            self.series_with_histograms(floats, &h, (t, set.starts(i)), &mut b, &name, row, out)
         };
         (b.t, b.v, b.st) = (ft, fv, fst);
         self.buffers = b;
@@ -211,6 +213,7 @@ impl<'a> Run<'a> {
         &mut self,
         floats: Floats<'_>,
         h: &Histograms<'_>,
+        (marker_times, starts): (&[i64], &[i64]),
         b: &mut Buffers,
         name: &str,
         row: usize,
@@ -218,6 +221,7 @@ impl<'a> Run<'a> {
     ) -> Result<(), EvalError> {
         let times: Vec<i64> = h.iter().map(|h| h.t).collect();
         self.op.window.bounds(&times, &self.steps, &mut b.h_bounds);
+        let omitted = omitted_before(&times, marker_times, starts);
         if let Some(tally) = &mut self.tally {
             tally.add_windows(&b.bounds, |lo, hi| u64::from(hi - lo));
             tally.add_windows(&b.h_bounds, |lo, hi| {
@@ -253,7 +257,9 @@ impl<'a> Run<'a> {
             self.pace.spend(f.t.len() + cost * UNITS_PER_HISTOGRAM_SAMPLE)?;
             let known =
                 if counter { b.h_known.window(hlo as usize, hhi as usize) } else { Default::default() };
-            if let Some(cell) = self.window(f, window, known, self.at(step), name)? {
+            let all = if hlo < hhi { window_count(&omitted, hlo as usize, hhi as usize) } else { 0 };
+            let at = At { omitted: all - window.len(), ..self.at(step) };
+            if let Some(cell) = self.window(f, window, known, at, name)? {
                 out.set(row, step, cell);
             }
         }
@@ -320,7 +326,7 @@ impl<'a> Run<'a> {
                 float(sum.value())
             }
             K::AvgOverTime => float(kahan::mean(f.v)),
-            K::CountOverTime => float((f.t.len() + h.len()) as f64),
+            K::CountOverTime => float((f.t.len() + h.len() + at.omitted) as f64),
             K::PresentOverTime => float(1.0),
             K::FirstOverTime => Ok(first(f, h)),
             K::LastOverTime => Ok(last(f, h)),
