@@ -13,7 +13,7 @@ fn read_back(field: FieldRef, chunk: Chunk) -> ArrayRef {
     let schema = ArrowSchemaConverter::new().convert(&Schema::new(vec![field])).unwrap();
     let mut file = SerializedFileWriter::new(Vec::new(), schema.root_schema_ptr(), Arc::default()).unwrap();
     let mut group = file.next_row_group().unwrap();
-    group.append_column(&chunk.bytes, *chunk.close).unwrap();
+    group.append_column(&chunk.bytes.unwrap(), *chunk.close).unwrap();
     group.close().unwrap();
     let bytes = bytes::Bytes::from(file.into_inner().unwrap());
     ParquetRecordBatchReader::try_new(bytes, 1 << 16).unwrap().next().unwrap().unwrap().column(0).clone()
