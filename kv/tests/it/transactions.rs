@@ -130,9 +130,9 @@ async fn clearing_a_scope_fences_those_who_began_before() {
     let lease = sextant_kv::Leases::alone().hold("").await;
     let [a, ab] = ["a", "ab"].map(|scope| late.view().incarnation(scope));
     assert_eq!([store.clear("a").await, store.clear("a").await], [Ok(true), Ok(false)]);
-    let anew = store.view().incarnation("a");
+    let current = store.view().incarnation("a");
     for (incarnation, key, expected) in
-        [(&a, "a/2", Err(KvError::Fenced)), (&ab, "ab/2", Ok(())), (&anew, "a/3", Ok(()))]
+        [(&a, "a/2", Err(KvError::Fenced)), (&ab, "ab/2", Ok(())), (&current, "a/3", Ok(()))]
     {
         let mut transaction = late.view().transaction();
         transaction.fence(&lease.during(incarnation));
