@@ -2,6 +2,7 @@
 
 mod limits;
 mod slow;
+mod threads;
 mod turn;
 
 use std::{
@@ -9,8 +10,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-use self::slow::SlowQuery;
 pub(crate) use self::turn::{AbortOnDrop, CancelOnDrop};
+use self::{slow::SlowQuery, threads::QueryThreads};
 use crate::{
     config::QuerierConfig,
     dataset::{DataSource, Dataset, MissingShards},
@@ -30,9 +31,6 @@ use sextant_promql_eval::{CancelFlag, EvalContext, EvalParams, QueryKind, QueryR
 use sextant_proto::{LimitsHandle, ShardError};
 use sextant_storage::{BlockCache, ReadStatsSnapshot, StorageError};
 use sextant_tables::Signal;
-
-/// Stack size of a query thread. Statement trees are walked recursively.
-const THREAD_STACK_BYTES: usize = 32 << 20;
 
 /// Maximum number of retries after a block was removed while a query ran.
 const REPEATS_MAX: usize = 2;
@@ -116,15 +114,7 @@ pub(crate) struct Inner {
     distribution: Option<Arc<Distribution>>,
     metrics: QuerierMetrics,
     spill: OnceLock<Arc<DiskManager>>,
-    runtime: Option<tokio::runtime::Runtime>,
-}
-
-impl Drop for Inner {
-    fn drop(&mut self) {
-        if let Some(runtime) = self.runtime.take() {
-            runtime.shutdown_background();
-        }
-    }
+    threads: QueryThreads,
 }
 
 impl Querier {
@@ -140,14 +130,7 @@ impl Querier {
         config: QuerierConfig,
         workers: Option<Workers>,
     ) -> std::io::Result<Self> {
-        let runtime = tokio::runtime::Builder::new_multi_thread()
-            .worker_threads(config.threads.max(1))
-            // Each has a large stack, which counts in full against a limit on the data segment.
-            .max_blocking_threads(config.threads.max(2))
-            .thread_name("query")
-            .thread_stack_size(THREAD_STACK_BYTES)
-            .enable_all()
-            .build()?;
+        let threads = QueryThreads::start(config.threads)?;
         let session = PromSession::new(config.threads);
         let queue = FairQueue::new(config.max_concurrent);
         let metrics = QuerierMetrics::default();
@@ -164,7 +147,7 @@ impl Querier {
                 distribution,
                 metrics,
                 spill: OnceLock::new(),
-                runtime: Some(runtime),
+                threads,
             }),
         })
     }

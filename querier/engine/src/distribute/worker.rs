@@ -114,7 +114,7 @@ impl Runner {
                 let _ = results.send(end).await;
             }
         };
-        let running = AbortOnDrop(querier.spawn(work)?);
+        let running = AbortOnDrop(querier.spawn(work));
         Ok(stream::unfold((waiting, guard, running), |(mut waiting, guard, running)| async move {
             let part = waiting.recv().await?;
             Some((row(part).map_err(Into::into), (waiting, guard, running)))

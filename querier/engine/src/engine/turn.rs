@@ -34,7 +34,7 @@ impl Querier {
         &self,
         work: impl Future<Output = Result<T, QueryError>> + Send + 'static,
     ) -> Result<T, QueryError> {
-        AbortOnDrop(self.spawn(work)?).join().await
+        AbortOnDrop(self.spawn(work)).join().await
     }
 
     /// Runs a read of metrics as an admitted query, and retries it if its view of the data is stale.
@@ -57,9 +57,8 @@ impl Querier {
     pub(crate) fn spawn<T: Send + 'static>(
         &self,
         work: impl Future<Output = T> + Send + 'static,
-    ) -> Result<tokio::task::JoinHandle<T>, QueryError> {
-        let runtime = self.inner.runtime.as_ref().ok_or(QueryError::Cancelled)?;
-        Ok(runtime.handle().spawn(work))
+    ) -> tokio::task::JoinHandle<T> {
+        self.inner.threads.handle.spawn(work)
     }
 
     /// Admits a query and runs it on the query threads, with a timeout and metrics. It is aborted if the caller goes
@@ -73,7 +72,7 @@ impl Querier {
     ) -> Result<T, QueryError> {
         // Box the future, or it would be inlined into every enclosing future.
         let work = Box::pin(work);
-        let work = async { AbortOnDrop(self.spawn(work)?).join().await };
+        let work = async { AbortOnDrop(self.spawn(work)).join().await };
         self.in_turn(tenants, language.into(), timeout, work).await
     }
 
@@ -86,10 +85,9 @@ impl Querier {
         timeout: Duration,
         work: impl Future<Output = Result<T, QueryError>> + Send,
     ) -> Result<T, QueryError> {
-        let Some(runtime) = &self.inner.runtime else { return Err(QueryError::Cancelled) };
         let mut work = Box::pin(work);
         let entered = std::future::poll_fn(|context| {
-            let _spawned_there = runtime.enter();
+            let _spawned_there = self.inner.threads.handle.enter();
             work.as_mut().poll(context)
         });
         self.in_turn(tenants, language.into(), timeout, entered).await

@@ -27,7 +27,7 @@ fn plan(sql: &str) -> Result<(), QueryError> {
         let planned = QUERIER.plan_text(&[tenant], &sql, None, super::Attempt::default()).await?;
         planned.context.state().create_physical_plan(&planned.plan).await?;
         Ok(())
-    })?;
+    });
     futures::executor::block_on(task).expect("planning does not panic")
 }
 
