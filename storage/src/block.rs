@@ -13,6 +13,7 @@ pub(crate) mod stats;
 pub use cache::{BlockCache, BlockCacheSnapshot, DiskCache};
 pub(crate) use cache::{CacheKey, Keep};
 pub use checksums::Checksums;
+pub(crate) use checksums::ObjectChecksums;
 pub(crate) use fetch::Objects;
 pub(crate) use footer::{footer, footer_with};
 pub use memory::ReadMemory;

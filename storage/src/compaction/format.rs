@@ -89,7 +89,7 @@ impl Inputs<'_> {
         let mut outputs = Vec::new();
         for blocks in log_merges(&readers) {
             let mut merge = LogMerge::new(&blocks, merge.level, cutoff_ns).await?;
-            while let Some(files) = merge.next().await? {
+            while let Some(files) = merge.next(Some((&self.compaction.store, self.tenant))).await? {
                 outputs.push(self.upload(files).await?);
             }
         }

@@ -9,7 +9,8 @@
 //!
 //! Duplicate and expired rows are dropped. Rows with the same stream and timestamp keep their arrival order.
 //!
-//! Memory: the output's table and one input's, their index, and the text of two row groups. All are sized by the merge pool.
+//! Memory: one input's table, the output's rewritten row groups and index, the text of two row groups, and one part of
+//! the upload. All are sized by the merge pool.
 
 mod loose;
 #[cfg(test)]
@@ -19,6 +20,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use arrow_array::{Int32Array, cast::AsArray, types::Int32Type};
 use bytes::Bytes;
+use object_store::ObjectStore;
 use parquet::{
     arrow::{
         ProjectionMask,
@@ -26,7 +28,7 @@ use parquet::{
     },
     column::writer::ColumnCloseResult,
 };
-use sextant_model::Labels;
+use sextant_model::{Labels, TenantId};
 use sextant_proto::{
     ROW_ID,
     memory::{MemoryPool, MemoryUse, Reservation, pool},
@@ -44,17 +46,18 @@ use super::{
     split::BLOCK_WEIGHT_MAX,
     table::{Chunk, FIXED, Group, fixed_fields},
     template::{put_more, put_name, put_pieces, weight},
-    write::{GROUP_BYTES, LogBlockOptions, Writer, by_stream, number_streams},
+    write::{GROUP_BYTES, LineTable, LogBlockOptions, Writer, by_stream, number_streams},
 };
 use crate::{
-    BlockFiles, ReadStats, Result, StorageError,
+    BlockFiles, LOGS, ReadStats, Result, StorageError,
     block::{Keep, fetch::SparseObject, footer},
-    names,
+    names, paths,
+    upload::StreamingUpload,
 };
 
 /// A row group with fewer rows is combined with others, unless it has at least a quarter of the byte limit.
 const FULL_ROWS: u32 = (GROUP_ROWS / 2) as u32;
-/// Approximate maximum input size for one output block. The output is held in memory.
+/// Approximate maximum input size for one output block.
 pub const LOG_BLOCK_BYTES_MAX: u64 = 96 << 20;
 
 /// Memory for each byte of input: the input, the output, and the unpacked index.
@@ -95,7 +98,7 @@ pub async fn merge_log_blocks(
     level: u8,
     cutoff_ns: Option<i64>,
 ) -> Result<Option<BlockFiles>> {
-    LogMerge { split_bytes: None, ..LogMerge::new(blocks, level, cutoff_ns).await? }.next().await
+    LogMerge { split_bytes: None, ..LogMerge::new(blocks, level, cutoff_ns).await? }.next(None).await
 }
 
 /// A running merge. It holds its share of the merge pool until it is dropped, which covers uploading the outputs.
@@ -140,13 +143,24 @@ impl<'a> LogMerge<'a> {
     }
 
     /// The next output block, or `None` when all rows are written.
-    pub async fn next(&mut self) -> Result<Option<BlockFiles>> {
+    ///
+    /// With a destination, a large line table is uploaded there while it is written, and is not among the returned
+    /// objects. The caller uploads the others to the same place.
+    pub async fn next(
+        &mut self,
+        destination: Option<(&Arc<dyn ObjectStore>, &TenantId)>,
+    ) -> Result<Option<BlockFiles>> {
         let blocks = &self.blocks[self.position.0..];
         let labels: Vec<Labels> =
             blocks.iter().flat_map(|b| b.streams().iter().map(|s| s.labels.clone())).collect();
         let (numbers, streams) = number_streams(&labels);
         let options = LogBlockOptions { level: self.level, ..LogBlockOptions::default() };
-        let writer = Writer::new(streams.clone(), &options)?;
+        let mut writer = Writer::new(streams.clone(), &options)?;
+        if self.split_bytes.is_none() {
+            let entries =
+                blocks.iter().map(|b| b.opened.outline.tokens.count().min(b.meta().bytes() as usize));
+            writer.tokens.reserve(entries.sum());
+        }
         let (loose, sources) = (Loose::new(streams), BTreeMap::new());
         let mut merger = Merger { writer, loose, sources, group_bytes: self.group_bytes };
         let mut numbers = &numbers[..];
@@ -163,6 +177,9 @@ impl<'a> LogMerge<'a> {
             return Ok(None);
         }
         let Merger { mut writer, sources, .. } = merger;
+        let mut upload = destination.map(|(store, tenant)| {
+            StreamingUpload::new(store.clone(), paths::object(tenant, LOGS, options.id, names::LINES))
+        });
         let (mut lines, mut source) = (writer.assembly(&options)?, Bytes::new());
         for (i, group) in std::mem::take(&mut writer.groups).into_iter().enumerate() {
             if let Some(&block) = sources.get(&i) {
@@ -170,7 +187,17 @@ impl<'a> LogMerge<'a> {
                 source = self.blocks[block].objects.whole(names::LINES, &ReadStats::default()).await?;
             }
             lines.push(group, &source, &mut writer.encoder)?;
+            if let Some(upload) = &mut upload {
+                upload.drain(lines.written()).await?;
+            }
         }
+        drop(source);
+        let rest = lines.finish()?;
+        let uploaded = match upload {
+            Some(upload) => upload.finish(rest.clone()).await?,
+            None => None,
+        };
+        let lines = uploaded.map_or(LineTable::Held(rest), LineTable::Uploaded);
         writer.finish_with(lines, &options).map(Some)
     }
 

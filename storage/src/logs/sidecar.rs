@@ -137,7 +137,7 @@ pub(crate) fn encode_tokens(mut sorted: Vec<u64>, hash_bits: u32, groups: u32) -
     let cut = u64::MAX << (64 - hash_bits) | u64::from(u32::MAX);
     sorted.iter_mut().for_each(|e| *e &= cut);
     // Truncation can make distinct hashes equal, so sort and deduplicate again.
-    sorted.sort();
+    sorted.sort_unstable();
     sorted.dedup();
     let buckets = 1usize << bits;
     let mut out = Vec::with_capacity(TOKENS_HEADER + (buckets + 1) * 4 + sorted.len() * width as usize);
@@ -201,6 +201,11 @@ impl Tokens {
     /// The number of stored bits per hash.
     pub fn hash_bits(&self) -> u32 {
         self.hash_bits
+    }
+
+    /// The number of entries.
+    pub fn count(&self) -> usize {
+        (self.end.saturating_sub(self.entries) as usize).checked_div(self.width).unwrap_or(0)
     }
 
     /// Decodes all entries of the section in [`token`] form. Used by merges.

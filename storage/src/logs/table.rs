@@ -119,6 +119,12 @@ impl Assembly {
         writer.close().map(drop).map_err(write_error)
     }
 
+    /// The bytes written so far. The caller may take them.
+    pub fn written(&mut self) -> &mut Vec<u8> {
+        self.file.inner_mut()
+    }
+
+    /// Returns the file, without the bytes that were taken.
     pub fn finish(self) -> Result<Bytes> {
         self.file.into_inner().map(Bytes::from).map_err(write_error)
     }

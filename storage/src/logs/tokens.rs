@@ -131,6 +131,11 @@ impl TokenCollector {
         }
     }
 
+    /// Makes room for entries at once, because a growing buffer can use up to three times its size.
+    pub fn reserve(&mut self, entries: usize) {
+        self.entries.reserve(entries);
+    }
+
     /// Bytes of the collected hashes.
     pub fn memory(&self) -> usize {
         size_of_val(&self.entries[..])
@@ -256,8 +261,7 @@ impl TokenCollector {
 
     /// Returns the sorted entries, the number of valid hash bits, and the word list.
     pub fn finish(mut self) -> (Vec<u64>, u32, Words) {
-        // The stable sort benefits from each row group's entries being sorted already.
-        self.entries.sort();
+        self.entries.sort_unstable();
         self.entries.dedup();
         let mut words: Vec<_> = listed(&self.words).collect();
         words.sort_unstable();

@@ -22,7 +22,7 @@ use super::{
     table::{self, Assembly, Chunk, Group, fixed_fields},
     tokens::TokenCollector,
 };
-use crate::{BlockFiles, BlockId, LOGS, Result, names};
+use crate::{BlockFiles, BlockId, LOGS, Result, names, upload::Uploaded};
 
 /// Maximum bytes of line text per row group.
 pub(super) const GROUP_BYTES: usize = 64 << 20;
@@ -206,6 +206,12 @@ fn fetch<S: LogSource>(source: &S, rows: &[LogRow]) {
     std::hint::black_box(sum);
 }
 
+/// A finished line table.
+pub(super) enum LineTable {
+    Held(Bytes),
+    Uploaded(Uploaded),
+}
+
 /// Builds a log block.
 pub(super) struct Writer {
     pub splitter: Splitter,
@@ -354,10 +360,10 @@ impl Writer {
         for group in std::mem::take(&mut self.groups) {
             lines.push(group, &Bytes::new(), &mut self.encoder)?;
         }
-        self.finish_with(lines, options)
+        self.finish_with(LineTable::Held(lines.finish()?), options)
     }
 
-    pub fn finish_with(self, lines: Assembly, options: &LogBlockOptions) -> Result<BlockFiles> {
+    pub fn finish_with(self, lines: LineTable, options: &LogBlockOptions) -> Result<BlockFiles> {
         let (used, fields) = self.used_columns();
         let argument = |id: u16| used.iter().position(|&u| u == id).unwrap_or(0);
         let templates = self.splitter.templates.texts_from(0, &argument);
@@ -366,24 +372,31 @@ impl Writer {
         let tokens = sidecar::encode_tokens(tokens, hash_bits, self.runs.len() as u32);
         let index = sidecar::encode(&self.runs, &self.templates, &words, &tokens);
         let objects = vec![
-            (names::LINES, lines.finish()?),
             (names::TEMPLATES, write_templates(&templates, &self.templates, &properties)?),
             (names::STREAMS, write_streams(&self.streams, &properties)?),
             (names::LINES_SQL, Bytes::from(lines_sql(&fields))),
             (names::INDEX, Bytes::from(index)),
         ];
-        Ok(finish_block(objects, options, &self.streams, &self.runs))
+        Ok(finish_block(lines, objects, options, &self.streams, &self.runs))
     }
 }
 
 /// Adds the checksums and builds the manifest entry.
 fn finish_block(
-    objects: Vec<(&'static str, Bytes)>,
+    lines: LineTable,
+    mut objects: Vec<(&'static str, Bytes)>,
     options: &LogBlockOptions,
     streams: &[StreamRows],
     groups: &[GroupRuns],
 ) -> BlockFiles {
-    let mut files = BlockFiles::new(LOGS, options.id, options.level, objects);
+    let uploaded = match lines {
+        LineTable::Held(bytes) => {
+            objects.insert(0, (names::LINES, bytes));
+            None
+        }
+        LineTable::Uploaded(object) => Some((names::LINES, object)),
+    };
+    let mut files = BlockFiles::with_uploaded(LOGS, options.id, options.level, objects, uploaded);
     files.meta.min_t = groups.iter().map(|g| g.min_ns).min().unwrap_or(0).div_euclid(1_000_000);
     files.meta.max_t = groups.iter().map(|g| g.max_ns).max().unwrap_or(0).div_euclid(1_000_000);
     files.meta.series = streams.iter().filter(|s| s.rows > 0).count() as u64;

@@ -7,9 +7,13 @@
 use std::{
     fmt,
     fs::File,
-    io::{self, Write},
+    io,
+    os::unix::fs::FileExt,
     path::{Path as FsPath, PathBuf},
-    sync::atomic::{AtomicU64, Ordering},
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
     time::Duration,
 };
 
@@ -77,7 +81,12 @@ impl ObjectStore for DurableLocal {
         };
         let target = self.inner.path_to_filesystem(location)?;
         let (staging, name) = (self.staging.clone(), location.to_string());
-        run(move || put_durably(&staging, &target, &payload, create).map_err(|e| put_error(name, e))).await?;
+        run(name, move || {
+            let staged = Staged::create(&staging)?;
+            write_at(&staged.file, &payload, 0)?;
+            staged.place(&target, create)
+        })
+        .await?;
         Ok(PutResult { e_tag: None, version: None })
     }
 
@@ -87,8 +96,9 @@ impl ObjectStore for DurableLocal {
         _opts: PutMultipartOptions,
     ) -> Result<Box<dyn MultipartUpload>> {
         let target = self.inner.path_to_filesystem(location)?;
-        let staging = self.staging.clone();
-        Ok(Box::new(LocalUpload { staging, target, name: location.to_string(), parts: Vec::new() }))
+        let (staging, name) = (self.staging.clone(), location.to_string());
+        let staged = run(name.clone(), move || Staged::create(&staging)).await?;
+        Ok(Box::new(LocalUpload { staged: Some(staged), target, name, size: 0 }))
     }
 
     async fn get_opts(&self, location: &Path, options: GetOptions) -> Result<GetResult> {
@@ -130,38 +140,47 @@ impl ObjectStore for DurableLocal {
     }
 }
 
-/// Buffers the parts, which share the caller's memory, and writes one file on completion.
+/// Writes each part to its offset in a staged file, which is placed on completion.
 #[derive(Debug)]
 struct LocalUpload {
-    staging: PathBuf,
+    /// `None` once the upload is completed or aborted.
+    staged: Option<Staged>,
     target: PathBuf,
     name: String,
-    parts: Vec<PutPayload>,
+    size: u64,
 }
 
 #[async_trait]
 impl MultipartUpload for LocalUpload {
     fn put_part(&mut self, data: PutPayload) -> UploadPart {
-        self.parts.push(data);
-        Box::pin(futures::future::ready(Ok(())))
+        let (file, offset) = (self.staged.as_ref().map(|staged| staged.file.clone()), self.size);
+        self.size += data.content_length() as u64;
+        Box::pin(run(self.name.clone(), move || write_at(file.as_deref().ok_or_else(ended)?, &data, offset)))
     }
 
     async fn complete(&mut self) -> Result<PutResult> {
-        let payload: PutPayload = std::mem::take(&mut self.parts).into_iter().flatten().collect();
-        let (staging, target, name) = (self.staging.clone(), self.target.clone(), self.name.clone());
-        run(move || put_durably(&staging, &target, &payload, false).map_err(|e| put_error(name, e))).await?;
+        let (staged, target) = (self.staged.take(), self.target.clone());
+        run(self.name.clone(), move || staged.ok_or_else(ended)?.place(&target, false)).await?;
         Ok(PutResult { e_tag: None, version: None })
     }
 
     async fn abort(&mut self) -> Result<()> {
-        self.parts.clear();
+        self.staged = None;
         Ok(())
     }
 }
 
-async fn run<T: Send + 'static>(f: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
+fn ended() -> io::Error {
+    io::Error::other("the upload has already ended")
+}
+
+/// Runs file operations for the object `name` on a blocking thread.
+async fn run<T: Send + 'static>(
+    name: String,
+    f: impl FnOnce() -> io::Result<T> + Send + 'static,
+) -> Result<T> {
     match tokio::task::spawn_blocking(f).await {
-        Ok(r) => r,
+        Ok(result) => result.map_err(|e| put_error(name, e)),
         Err(source) => Err(Error::JoinError { source }),
     }
 }
@@ -177,45 +196,68 @@ fn put_error(path: String, e: io::Error) -> Error {
     }
 }
 
-fn put_durably(staging: &FsPath, target: &FsPath, payload: &PutPayload, create: bool) -> io::Result<()> {
-    let parent = target.parent().ok_or_else(|| io::Error::other("path has no parent directory"))?;
-    let (mut file, staged) = stage(staging)?;
-    let written = (|| {
-        for chunk in payload {
-            file.write_all(chunk)?;
-        }
-        file.sync_all()?;
-        loop {
-            create_dirs_durably(parent)?;
-            let placed =
-                if create { std::fs::hard_link(&staged, target) } else { std::fs::rename(&staged, target) };
-            match placed {
-                // A cleaner removed the still empty directory between the two steps.
-                Err(e) if e.kind() == io::ErrorKind::NotFound && staged.exists() => {}
-                other => break other,
-            }
-        }
-    })();
-    if create || written.is_err() {
-        // The hard link keeps the data.
-        let _ = std::fs::remove_file(&staged);
+fn write_at(file: &File, payload: &PutPayload, mut offset: u64) -> io::Result<()> {
+    for chunk in payload {
+        file.write_all_at(chunk, offset)?;
+        offset += chunk.len() as u64;
     }
-    written?;
-    File::open(parent)?.sync_all()
+    Ok(())
 }
 
-/// Creates a new file in the staging directory.
-fn stage(staging: &FsPath) -> io::Result<(File, PathBuf)> {
-    static NEXT: AtomicU64 = AtomicU64::new(0);
-    loop {
-        let path = staging.join(format!("{}-{}", std::process::id(), NEXT.fetch_add(1, Ordering::Relaxed)));
-        match File::create_new(&path) {
-            Ok(file) => return Ok((file, path)),
-            // Left by a crashed process with the same PID.
-            Err(e) if e.kind() == io::ErrorKind::AlreadyExists => {}
-            // The staging directory was removed along with the last object.
-            Err(e) if e.kind() == io::ErrorKind::NotFound => std::fs::create_dir_all(staging)?,
-            Err(e) => return Err(e),
+/// A file in the staging directory. Dropping it removes it from there.
+#[derive(Debug)]
+struct Staged {
+    file: Arc<File>,
+    path: PathBuf,
+    /// After a rename the path is free, and a process with the same PID may use it.
+    is_renamed: bool,
+}
+
+impl Staged {
+    fn create(staging: &FsPath) -> io::Result<Self> {
+        static NEXT: AtomicU64 = AtomicU64::new(0);
+        loop {
+            let path =
+                staging.join(format!("{}-{}", std::process::id(), NEXT.fetch_add(1, Ordering::Relaxed)));
+            match File::create_new(&path) {
+                Ok(file) => return Ok(Self { file: file.into(), path, is_renamed: false }),
+                // Left by a crashed process with the same PID.
+                Err(e) if e.kind() == io::ErrorKind::AlreadyExists => {}
+                // The staging directory was removed along with the last object.
+                Err(e) if e.kind() == io::ErrorKind::NotFound => std::fs::create_dir_all(staging)?,
+                Err(e) => return Err(e),
+            }
+        }
+    }
+
+    /// Makes the file durable at `target`. With `create`, fails if that exists.
+    fn place(mut self, target: &FsPath, create: bool) -> io::Result<()> {
+        let parent = target.parent().ok_or_else(|| io::Error::other("path has no parent directory"))?;
+        self.file.sync_all()?;
+        loop {
+            create_dirs_durably(parent)?;
+            let placed = if create {
+                std::fs::hard_link(&self.path, target)
+            } else {
+                std::fs::rename(&self.path, target)
+            };
+            match placed {
+                // A cleaner removed the still empty directory between the two steps.
+                Err(e) if e.kind() == io::ErrorKind::NotFound && self.path.exists() => {}
+                other => break other?,
+            }
+        }
+        self.is_renamed = !create;
+        drop(self);
+        File::open(parent)?.sync_all()
+    }
+}
+
+impl Drop for Staged {
+    fn drop(&mut self) {
+        if !self.is_renamed {
+            // A hard link keeps the data.
+            let _ = std::fs::remove_file(&self.path);
         }
     }
 }

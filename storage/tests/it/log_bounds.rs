@@ -13,7 +13,7 @@ use crate::{
 /// Enough rows that a merge copies the row group.
 const ROWS: usize = 17_000;
 
-fn word(r: &mut Random, alphabet: &str, length: usize) -> String {
+pub fn word(r: &mut Random, alphabet: &str, length: usize) -> String {
     (0..length).map(|_| char::from(alphabet.as_bytes()[r.below(alphabet.len() as u64) as usize])).collect()
 }
 
@@ -22,7 +22,7 @@ fn name(r: &mut Random) -> String {
 }
 
 /// Lines of twelve streams, one each microsecond.
-fn made(count: usize, mut text: impl FnMut(usize, &mut Random) -> String) -> Lines {
+pub fn made(count: usize, mut text: impl FnMut(usize, &mut Random) -> String) -> Lines {
     let mut r = Random(1);
     let line = |i| Line {
         stream: i as u32 % 12,

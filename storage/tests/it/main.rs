@@ -7,6 +7,7 @@ mod damage;
 mod deletions;
 mod kills;
 mod log_bounds;
+mod log_uploads;
 mod logs;
 mod long_windows;
 mod manifest_edits;

@@ -1,7 +1,5 @@
 //! Merges of blocks with duplicate, tied and expired rows, in a small pool.
 
-use sextant_model::TenantId;
-
 use super::*;
 use crate::{BlockCache, StoreOptions, open_store, upload_block};
 
@@ -41,7 +39,7 @@ async fn merged(blocks: &[&LogBlockReader], pool_bytes: usize, cutoff_ns: Option
     let pool = MemoryPool::new(MemoryUse::Merge, pool_bytes);
     let mut merge = LogMerge::within(&pool, blocks, 1, cutoff_ns).await.unwrap();
     let (mut outputs, mut all) = (0, Vec::new());
-    while let Some(files) = merge.next().await.unwrap() {
+    while let Some(files) = merge.next(None).await.unwrap() {
         assert!(pool.used() > 0);
         outputs += 1;
         let block = open(files).await;
