@@ -1,6 +1,6 @@
 //! Query errors, classified by how the caller must handle them.
 
-use datafusion::error::DataFusionError;
+use datafusion::{error::DataFusionError, logical_expr::sqlparser::parser::ParserError};
 use sextant_promql_eval::EvalError;
 use sextant_proto::{ErrorClass, ShardError};
 use sextant_storage::StorageError;
@@ -117,7 +117,12 @@ impl QueryError {
             D::SchemaError(..) if text.contains("No field named") => Self::BadRequest(format!(
                 "{text} A label is a column only while stored rows have it; labels['name'] works for any label."
             )),
-            D::SQL(..) | D::Plan(_) | D::SchemaError(..) | D::NotImplemented(_) => Self::BadRequest(text),
+            // DataFusion prints these in their debug form, with escaped quotes.
+            D::SQL(error, _) => Self::BadRequest(match &**error {
+                ParserError::ParserError(reason) | ParserError::TokenizerError(reason) => format!("SQL error: {reason}"),
+                ParserError::RecursionLimitExceeded => text,
+            }),
+            D::Plan(_) | D::SchemaError(..) | D::NotImplemented(_) => Self::BadRequest(text),
             D::External(other) => Self::Execution(other.to_string()),
             _ => Self::Execution(text),
         }

@@ -104,6 +104,8 @@ fn over_http() {
         ("SELECT line #> 'user' FROM logs", "a JSON path must be an array"),
         ("SELECT time->>'a' FROM logs", "expected a string"),
         ("SELECT line->1.5 FROM logs", "expected string or int"),
+        ("SELECT (line->>1", "SQL error: Expected"),
+        ("SELECT line->>'a FROM logs", "SQL error: Unterminated string literal"),
         ("SELECT json_get_int()", "requires one or more arguments"),
         (&format!("SELECT line{} FROM logs", " #> '{a}'".repeat(300)), "exceeds the limit of"),
     ] {
