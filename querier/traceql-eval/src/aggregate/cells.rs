@@ -10,6 +10,9 @@ use sextant_tables::spans::TraceId;
 
 use crate::scalar::Scalar;
 
+/// Size of an encoded place and cell.
+const CELL_BYTES: usize = 44;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Place {
     pub(super) series: u32,
@@ -115,8 +118,9 @@ impl Cells {
     pub(super) fn encode(&self) -> Vec<u8> {
         let mut keys: Vec<_> = self.series.iter().collect();
         keys.sort_unstable_by_key(|(_, series)| **series);
-        let mut out =
-            Vec::with_capacity(self.key_bytes + 44 * self.cells.len() + 40 * self.exemplars.len() + 8);
+        let mut out = Vec::with_capacity(
+            self.key_bytes + CELL_BYTES * self.cells.len() + 40 * self.exemplars.len() + 8,
+        );
         out.put_u32_le(keys.len() as u32);
         for (key, _) in keys {
             out.put_u32_le(key.len() as u32);
@@ -149,7 +153,9 @@ impl Cells {
         };
         let float = |state: &mut &[u8]| state.try_get_f64_le().ok();
         let state = &mut state;
-        for _ in 0..state.try_get_u32_le().ok()? {
+        let cells = state.try_get_u32_le().ok()? as usize;
+        self.cells.reserve(cells.min(state.len() / CELL_BYTES).saturating_sub(self.cells.len()));
+        for _ in 0..cells {
             let (series, step) = sample(state)?;
             let place = Place { series, step, bucket: state.try_get_i32_le().ok()? };
             self.add_cell(
