@@ -25,6 +25,7 @@ mod view;
 pub use error::LogError;
 pub use lines::{Direction, FoundLine, FoundLines, LinePages, LineScan, LinesOptions, drops_lines};
 pub use patterns::PatternCount;
+pub use periods::Periods;
 pub use plan::texts_of_regex;
 pub use rows::{LineRows, RowCursor, RowScan};
 pub use samples::SampleScan;

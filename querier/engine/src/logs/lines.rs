@@ -35,6 +35,9 @@ use crate::{
     sql::{Share, map_column, map_type},
 };
 
+/// A heavy query first searches this fraction of the lines that would be worth distributing.
+const PROBE_SHARE: u64 = 16;
+
 /// The fields of [`FoundLine`]; labels are in their canonical encoding.
 static SCHEMA: LazyLock<SchemaRef> = LazyLock::new(|| {
     let fields = [
@@ -77,12 +80,14 @@ async fn first_lines(
     options: LinesOptions,
     share: &mut Share,
 ) -> Result<Vec<FoundLine>, QueryError> {
-    let least = match querier.others().filter(|_| *share == Share::WithOthers) {
-        Some(others) if others.is_heavy_search(view, expr, &options).await? => others.lines_min() / 2,
+    let heavy = match querier.others().filter(|_| *share == Share::WithOthers) {
+        Some(others) if others.is_heavy_search(view, expr, &options).await? => others.lines_min(),
         _ => return LinePlan::local(querier, view, expr, &options).await?.run().await,
     };
     let (mut lines, memory) = (Vec::new(), view.charge());
-    for (start_ns, end_ns) in view.periods(&options, least.max(options.limit as u64)) {
+    let (mut periods, limit) = (view.periods(&options), options.limit as u64);
+    let mut least = limit.max(heavy / PROBE_SHARE);
+    while let Some((start_ns, end_ns)) = periods.cut(least) {
         let options = LinesOptions { start_ns, end_ns, limit: options.limit - lines.len(), ..options };
         let plan = LinePlan::new(querier, view, expr, &options, *share).await?;
         let found = match plan.run().await {
@@ -101,6 +106,9 @@ async fn first_lines(
         if is_complete {
             break;
         }
+        // At a rate that would not reach the limit within a light period, go on with a heavy one.
+        let is_slow = (lines.len() as u64).saturating_mul(PROBE_SHARE / 2) < limit;
+        least = if is_slow { heavy.saturating_mul(2) } else { 0 };
     }
     Ok(lines)
 }
