@@ -7,11 +7,12 @@ use std::{
     collections::BTreeMap,
     fmt,
     sync::{
-        Mutex, PoisonError,
+        Mutex, MutexGuard, PoisonError,
         atomic::{AtomicI64, Ordering::Relaxed},
     },
 };
 
+use futures::{TryStreamExt, stream::FuturesUnordered};
 use sextant_logql::{LineFilterOp, LineTerm, LogExpr, Stage};
 use sextant_logql_eval::MemoryCharge;
 use sextant_logql_pipeline::{LabelUse, Pipeline, PipelineOptions, Worker};
@@ -22,7 +23,7 @@ use crate::{
     LogError, LogView,
     fields::required_fields,
     plan::Required,
-    scan::{Pauses, Queue, Scan, Unit, Visitor, Wanted},
+    scan::{Pauses, Queue, ReadAhead, Scan, Unit, Visitor, Wanted},
     sieve::Sieve,
 };
 
@@ -103,6 +104,9 @@ pub struct FoundLines {
 /// The scan of a log query, shared by several partitions. It can run only once.
 pub struct LineScan {
     scan: Scan,
+    view: LogView,
+    /// The largest [`Unit::read_bytes`].
+    unit_bytes: usize,
     /// Each unit with its first timestamp in the query direction, which is the sort key, and its position in write
     /// order.
     units: Queue<(i64, u64, Unit)>,
@@ -147,6 +151,8 @@ impl LogView {
         units.sort_by_key(|(t, ..)| if is_forward { *t } else { !*t });
         Ok(LineScan {
             scan,
+            view: self.clone(),
+            unit_bytes: units.iter().map(|(.., unit)| unit.read_bytes()).max().unwrap_or(0),
             units: Queue::in_order(units, self.source.threads),
             pipeline,
             sieve: Self::compiling(&memory, || Sieve::new(&expr.stages))?,
@@ -182,32 +188,35 @@ impl LineScan {
     /// result is the first lines across all partitions. The lines and one copy of them stay charged until the scan is
     /// dropped.
     pub async fn search(&self) -> Result<Vec<FoundLine>, LogError> {
-        let (worker, stream) = (self.pipeline.worker(), Labels::empty());
-        let mut search = Search {
+        let found = Mutex::new(Found { memory: self.view.charge(), ..Found::default() });
+        let new_search = || Search {
             of: self,
-            worker,
-            stream,
+            worker: self.pipeline.worker(),
+            stream: Labels::empty(),
             next: 0,
-            found: Vec::new(),
-            times: Vec::new(),
-            bytes: 0,
-            trimmed_bytes: 0,
-            memory: self.memory.memory().charge(),
+            found: &found,
         };
-        let mut pauses = Pauses::new();
-        for (first, age, unit) in self.units.take() {
-            if !self.kept.counts(*first) {
-                break;
+        let (mut idle, mut running) = (vec![new_search()], FuturesUnordered::new());
+        let (mut units, mut pauses) = (self.units.take(), Pauses::new());
+        let mut read_ahead = ReadAhead::new(&self.view, self.unit_bytes);
+        loop {
+            // Units are sorted, so if one is beyond the bound, all later ones are.
+            while let Some(search) = idle.pop()
+                && let Some((first, age, unit)) = units.next()
+                && self.kept.counts(*first)
+            {
+                running.push(search.read(*age, unit));
             }
-            search.next = age << POSITION_BITS;
-            unit.visit(&mut search).await?;
-            self.kept.narrow(std::mem::take(&mut search.times));
+            let Some(search) = running.try_next().await? else { break };
+            idle.push(search);
+            idle.extend(read_ahead.widens().then(new_search));
             pauses.when_due().await;
         }
-        search.trim();
-        drop(search.memory);
-        self.memory.grow(2 * search.bytes)?;
-        Ok(search.found)
+        let mut found = std::mem::take(&mut *found.lock().unwrap_or_else(PoisonError::into_inner));
+        found.trim(&self.kept);
+        drop((found.memory, read_ahead));
+        self.memory.grow(2 * found.bytes)?;
+        Ok(found.lines)
     }
 }
 
@@ -273,27 +282,47 @@ impl Kept {
     }
 }
 
+/// The lines that a partition has found.
+#[derive(Default)]
+struct Found {
+    lines: Vec<FoundLine>,
+    /// Timestamps of lines that have not been reported to [`Kept`] yet.
+    times: Vec<i64>,
+    /// Size of the lines, currently and after the last trim.
+    bytes: usize,
+    trimmed_bytes: usize,
+    memory: MemoryCharge,
+}
+
+impl Found {
+    fn trim(&mut self, kept: &Kept) {
+        kept.narrow(std::mem::take(&mut self.times));
+        kept.trim(&mut self.lines);
+        self.bytes = self.lines.iter().map(FoundLine::memory).sum();
+        self.trimmed_bytes = self.bytes;
+    }
+}
+
+/// Reads one unit at a time. A partition may run several, which take turns on its thread.
 struct Search<'a> {
     of: &'a LineScan,
     worker: Worker<'a>,
     stream: Labels,
     /// The [`FoundLine::written`] of the next line.
     next: u64,
-    found: Vec<FoundLine>,
-    /// Timestamps of found lines that have not been reported to [`Kept`] yet.
-    times: Vec<i64>,
-    /// Size of the found lines, currently and after the last trim.
-    bytes: usize,
-    trimmed_bytes: usize,
-    memory: MemoryCharge,
+    found: &'a Mutex<Found>,
 }
 
 impl Search<'_> {
-    fn trim(&mut self) {
-        self.of.kept.narrow(std::mem::take(&mut self.times));
-        self.of.kept.trim(&mut self.found);
-        self.bytes = self.found.iter().map(FoundLine::memory).sum();
-        self.trimmed_bytes = self.bytes;
+    async fn read(mut self, age: u64, unit: &Unit) -> Result<Self, LogError> {
+        self.next = age << POSITION_BITS;
+        unit.visit(&mut self).await?;
+        self.of.kept.narrow(std::mem::take(&mut self.found().times));
+        Ok(self)
+    }
+
+    fn found(&self) -> MutexGuard<'_, Found> {
+        self.found.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -343,7 +372,7 @@ impl Visitor for Search<'_> {
         } else {
             self.stream.clone()
         };
-        let found = FoundLine {
+        let line = FoundLine {
             timestamp_ns,
             written: self.next,
             text: done.text.to_owned(),
@@ -351,17 +380,18 @@ impl Visitor for Search<'_> {
             metadata: if categorize { done.structured_metadata().map(own).collect() } else { Vec::new() },
             parsed: if categorize { done.parsed().map(own).collect() } else { Vec::new() },
         };
-        self.bytes += found.memory();
-        self.memory.grow_to(self.bytes.next_multiple_of(CHARGE_STEP))?;
-        self.found.push(found);
+        let mut found = self.found();
+        found.bytes += line.memory();
+        found.memory.grow_to(found.bytes.next_multiple_of(CHARGE_STEP))?;
+        found.lines.push(line);
         if !self.of.keeps_all {
-            self.times.push(timestamp_ns);
+            found.times.push(timestamp_ns);
         }
         // The lines of a single unit must not use more memory than the result.
-        if self.found.len() > self.of.kept.options.limit
-            && self.bytes > TRIM_BYTES.max(2 * self.trimmed_bytes)
+        if found.lines.len() > self.of.kept.options.limit
+            && found.bytes > TRIM_BYTES.max(2 * found.trimmed_bytes)
         {
-            self.trim();
+            found.trim(&self.of.kept);
         }
         Ok(())
     }

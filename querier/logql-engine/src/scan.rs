@@ -2,6 +2,7 @@
 
 mod blocks;
 mod distinct;
+mod read_ahead;
 mod recent;
 mod stored;
 mod visitor;
@@ -22,6 +23,7 @@ use sextant_storage::{AnyText, FieldSearch, LogSearch};
 
 pub(crate) use self::{
     blocks::{Blocks, StoredUnit},
+    read_ahead::ReadAhead,
     recent::Recent,
     stored::Stored,
     visitor::{PartialRows, PartialVisitor, Visitor, Wanted},

@@ -21,7 +21,7 @@ use crate::{LogError, retention::Retention};
 pub(crate) const TENANT_LABEL: &str = "__tenant_id__";
 
 /// Number of blocks opened concurrently.
-const BLOCKS_AT_ONCE: usize = 8;
+pub(crate) const BLOCKS_AT_ONCE: usize = 8;
 
 /// A query gets one partition for this many bytes of its memory limit.
 const PARTITION_BYTES: usize = 48 << 20;
@@ -108,6 +108,16 @@ pub(crate) struct TenantView {
     pub retention: Arc<Retention>,
     /// The shards of a slice. `None` is all of the tenant's.
     shards: Option<Vec<ShardId>>,
+}
+
+impl TenantView {
+    /// The blocks with lines in an inclusive range of nanoseconds, in order of arrival.
+    pub fn blocks(&self, range: (i64, i64)) -> Vec<Arc<BlockMeta>> {
+        let mut metas: Vec<_> =
+            self.manifest.blocks.iter().filter(|b| overlaps(b, range)).cloned().map(Arc::new).collect();
+        metas.sort_by_key(|meta| LogBlockReader::arrival(meta));
+        metas
+    }
 }
 
 /// A consistent snapshot of the lines of some tenants.
@@ -279,16 +289,16 @@ impl LogView {
         (self.tenants.len() > 1).then(|| view.tenant.to_string())
     }
 
-    /// The blocks with lines in an inclusive range of nanoseconds, in order of arrival.
+    /// Opens [`TenantView::blocks`], in their order.
     pub(crate) fn open_blocks<'a>(
         &'a self,
         view: &'a TenantView,
         range: (i64, i64),
     ) -> BoxStream<'a, Result<LogBlockReader, LogError>> {
-        let mut metas: Vec<_> =
-            view.manifest.blocks.iter().filter(|b| overlaps(b, range)).cloned().map(Arc::new).collect();
-        metas.sort_by_key(|meta| LogBlockReader::arrival(meta));
-        stream::iter(metas).map(|meta| self.open_block(view, meta)).buffered(BLOCKS_AT_ONCE).boxed()
+        stream::iter(view.blocks(range))
+            .map(|meta| self.open_block(view, meta))
+            .buffered(BLOCKS_AT_ONCE)
+            .boxed()
     }
 
     pub(crate) async fn open_block(

@@ -5,11 +5,14 @@ use std::{
     sync::{Arc, Mutex, PoisonError},
 };
 
-use futures::TryStreamExt;
+use futures::{FutureExt, StreamExt, TryStreamExt, stream};
 use sextant_storage::BlockMeta;
 
 use super::{Stored, TenantScan, hull, stored::OpenBlock};
-use crate::{LogError, view::overlaps};
+use crate::{
+    LogError,
+    view::{BLOCKS_AT_ONCE, overlaps},
+};
 
 /// Open blocks may take one part in this many of a query's memory.
 const OPEN_SHARE: usize = 8;
@@ -23,6 +26,7 @@ pub(crate) struct Blocks {
     all: Vec<(Arc<BlockMeta>, Vec<(usize, (i64, i64))>)>,
     /// With their positions in `all`; the most recently used is last.
     open: Mutex<VecDeque<(usize, Arc<OpenBlock>)>>,
+    read_bytes_max: usize,
 }
 
 /// A row group that may have wanted rows.
@@ -40,11 +44,20 @@ pub(crate) struct StoredUnit {
 impl Blocks {
     /// Searches the index of every block in the scan's range.
     pub async fn find(of: &Arc<TenantScan>) -> Result<Arc<Self>, LogError> {
-        let mut blocks = Self { of: of.clone(), all: Vec::new(), open: Mutex::default() };
-        let mut readers = of.view.open_blocks(&of.of_tenant, of.scan.range);
-        while let Some(reader) = readers.try_next().await? {
-            let block = OpenBlock::new(reader, of).await?;
-            let span = |group| hull(block.runs(group, of.scan.range).iter().map(|r| (r.min_ns, r.max_ns)));
+        let mut blocks = Self { of: of.clone(), all: Vec::new(), open: Mutex::default(), read_bytes_max: 0 };
+        let search = |meta| {
+            async move { OpenBlock::new(of.view.open_block(&of.of_tenant, meta).await?, of).await }.boxed()
+        };
+        let mut searched =
+            stream::iter(of.of_tenant.blocks(of.scan.range)).map(search).buffered(BLOCKS_AT_ONCE).boxed();
+        while let Some(block) = searched.try_next().await? {
+            let mut span = |group| {
+                let runs = block.runs(group, of.scan.range);
+                if !runs.is_empty() {
+                    blocks.read_bytes_max = blocks.read_bytes_max.max(block.read_bytes(group, &runs));
+                }
+                hull(runs.iter().map(|r| (r.min_ns, r.max_ns)))
+            };
             let groups =
                 block.reader.groups_within(of.scan.range).into_iter().map(|group| (group, span(group)));
             let groups: Vec<_> = groups.filter(|(_, (first, last))| first <= last).collect();
@@ -122,6 +135,11 @@ impl Blocks {
 }
 
 impl StoredUnit {
+    /// An estimate of the memory for reading the largest unit of its scan.
+    pub fn read_bytes(&self) -> usize {
+        self.blocks.read_bytes_max
+    }
+
     /// Its rows, including those that an earlier row group has too.
     pub async fn open(&self) -> Result<Stored, LogError> {
         Ok(Stored::new(self.blocks.of.clone(), self.blocks.open(self.block).await?, self.group))

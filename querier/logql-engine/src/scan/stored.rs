@@ -113,6 +113,14 @@ impl OpenBlock {
         })
     }
 
+    /// An estimate of the memory for reading some runs of a row group. The block may have to be opened again.
+    pub fn read_bytes(&self, group: usize, runs: &[Run]) -> usize {
+        /// Even a short run is read with a page, which is about one part in this many of its row group.
+        const PAGES: u64 = 8;
+        let bytes = |runs: &[Run]| runs.iter().map(|run| run.bytes).sum::<u64>();
+        (bytes(runs) + bytes(&self.reader.groups()[group].runs) / PAGES) as usize + self.reader.memory()
+    }
+
     /// The runs of a row group that may have wanted lines in a range.
     pub fn runs(&self, group: usize, (start, end): (i64, i64)) -> Vec<Run> {
         // Most row groups have no candidates, so their runs are skipped.

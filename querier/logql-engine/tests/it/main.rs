@@ -4,6 +4,7 @@ mod answers;
 mod columns;
 mod distinct;
 mod fields;
+mod latency;
 mod lines;
 mod memory;
 mod remote;
