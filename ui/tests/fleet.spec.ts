@@ -127,3 +127,62 @@ test('each sign of trouble is found, and a new one outranks a lasting one', asyn
   }).map(([name, signs]) => ({ name, signs, status: 'ok' }));
   expect(await (await request.get(url, { timeout: 0 })).json()).toMatchObject({ data: { clusters } });
 });
+
+test('an older querier still finds incidents, and a short range still shows stopped logs', async ({
+  page,
+  start,
+}) => {
+  const server = await start({ flags: ['--ruler.builtin-rules=off'] });
+  const { failing, calm, at } = await pushFleet(server, 7, 7);
+  const [stopped = '', posted = ''] = calm;
+  await server.pushLogs({ cluster: stopped }, [[at - 1_200_000, 'the last line']]);
+  await server.post('/alertmanager/api/v2/alerts', [{ labels: { cluster: posted, alertname: 'Posted' } }]);
+  await page.route('**/api/v1/diagnosis?*', (route) =>
+    route.request().url().includes('cluster=')
+      ? route.continue({ url: `${route.request().url()}&timeout=10m` })
+      : route.fulfill({ status: 400, json: { error: 'a diagnosis needs a cluster or a namespace' } }),
+  );
+  await page.goto(server.at('/ui/fleet', { from: at - 300_000, to: at }));
+  await settled(page);
+  await expect(page.getByRole('row', { name: failing })).toContainText('Incident');
+  await expect(page.getByRole('row', { name: stopped })).toContainText(/Degraded.*no recent logs/);
+  await expect(page.getByRole('row', { name: posted })).toContainText(/Degraded.*alerts/);
+  await expect(page.getByRole('alert')).toBeHidden();
+});
+
+test('a storm hides neither the events nor the alert history of others', async ({ page, start }) => {
+  const server = await start({ flags: ['--ruler.builtin-rules=off'] });
+  for (const [cluster, namespace, reason, length] of [
+    ['b', 'noisy', 'Elsewhere', 1],
+    ['a', 'quiet', 'Neighbour', 1],
+    ['a', 'noisy', 'Storm', 2010],
+  ] as const) {
+    const [names, time] = [Array.from({ length }, (_, i) => `${reason}-${i}`), (Date.now() - 60_000) * 1e6];
+    const events = names.map((name) => ({
+      id: { api_version: 'v1', kind: 'Pod', namespace, name, uid: name },
+      time,
+      first_time: time,
+      event_uid: name,
+      type: 'Warning',
+      reason,
+      count: 1,
+    }));
+    await server.post('/api/v1/kubernetes/upload', { cluster, events });
+    await server.post(
+      '/alertmanager/api/v2/alerts',
+      names.map((pod) => ({ labels: { alertname: reason, cluster, namespace, pod } })),
+    );
+  }
+  for (const url of [server.at('/ui/changes'), server.at('/ui/alerts', { tab: 'history' })]) {
+    const fair = page.waitForResponse((response) =>
+      Boolean(response.request().postData()?.includes('row_number')),
+    );
+    // The history is written in the background.
+    await expect(async () => {
+      await page.goto(url);
+      await settled(page);
+      expect(await page.getByText(/of each cluster and namespace/).count()).toBeGreaterThan(0);
+    }).toPass();
+    expect(await (await fair).text()).toMatch(/^(?=.*Elsewhere)(?=.*Neighbour)/s);
+  }
+});

@@ -4,7 +4,7 @@ import type { Scope } from '../lib/links';
 import { sqlDuring, sqlString } from '../lib/quote';
 import { durationText, rfc3339 } from '../lib/time';
 import { requestJson, type Envelope } from './client';
-import { sql, sqlMillis } from './query';
+import { sqlMillis, sqlNewest } from './query';
 import type { FetchContext } from './useFetch';
 
 export interface ObjectName extends Scope {
@@ -53,6 +53,7 @@ export async function rankedChanges(
 }
 
 export const TIMELINE_MAX = 1000;
+export const EVENTS_CUT = `only ${TIMELINE_MAX} events are shown, the latest of each cluster and namespace`;
 
 /** The changes in the time range, the newest first. */
 export async function recentChanges({ signal, range }: FetchContext, scope: Scope): Promise<Changes> {
@@ -99,11 +100,13 @@ export function sqlEquals(columns: Record<string, string | undefined>): string[]
 /** The newest events in the time range that meet all SQL conditions. */
 export async function recentEvents(context: FetchContext, conditions: string[]): Promise<KubeEvent[]> {
   const columns = 'cluster, namespace, kind, name, type, reason, message';
-  const rows = await sql<Omit<KubeEvent, 'time'> & { last: string }>(
+  const rows = await sqlNewest<Omit<KubeEvent, 'time'> & { last: string }>(
     context,
     `SELECT max(time) AS last, max(count) AS count, ${columns} FROM events
      WHERE ${[sqlDuring(context.range), ...conditions].join(' AND ')}
-     GROUP BY ${columns} ORDER BY last DESC LIMIT ${TIMELINE_MAX}`,
+     GROUP BY ${columns}`,
+    TIMELINE_MAX,
+    { time: 'last' },
   );
   return rows.map((row) => ({ ...row, time: sqlMillis(row.last) }));
 }

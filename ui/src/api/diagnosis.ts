@@ -5,7 +5,8 @@ import { clock } from '../lib/range';
 import { useStore } from '../lib/store';
 import { MINUTE, rfc3339 } from '../lib/time';
 import type { FieldChange } from './changes';
-import { requestJson, type Envelope } from './client';
+import { ApiError, requestJson, type Envelope } from './client';
+import { diagnoseInParts } from './diagnosisInParts';
 import { useFetch, type Fetched } from './useFetch';
 
 /** `workload` is `name` or `kind/name`. */
@@ -73,8 +74,7 @@ export const WINDOW = 30 * MINUTE;
 /** The ruler names a `likely_cause` from the same confidence. */
 export const isLikely = ({ confidence }: Finding): boolean => confidence >= 0.7;
 
-/** The best finding first, by default of the present. Without a cluster, the API chooses the most troubled ones. */
-export async function diagnose(
+async function requestDiagnosis(
   signal: AbortSignal,
   { cluster, namespace, workload }: DiagnosisScope,
   at?: number,
@@ -94,6 +94,19 @@ export async function diagnose(
     request: { ...request, cluster: finding.cluster || undefined },
   }));
   return { ...data, warnings, findings };
+}
+
+/** The best finding first, by default of the present. Without a cluster, the API chooses the most troubled ones. */
+export async function diagnose(signal: AbortSignal, scope: DiagnosisScope, at?: number): Promise<Diagnosis> {
+  try {
+    return await requestDiagnosis(signal, scope, at);
+  } catch (error) {
+    if (!(error instanceof ApiError && error.message.includes('needs a cluster or a namespace'))) throw error;
+    const to = at ?? Date.now();
+    return diagnoseInParts({ signal, range: { from: Math.max(0, to - WINDOW), to } }, (part) =>
+      requestDiagnosis(signal, { ...scope, ...part }, at),
+    );
+  }
 }
 
 /** As of the end of the time range. */

@@ -124,6 +124,24 @@ export function sql<Row = Record<string, unknown>>(
   return requestJson<Row[]>('api/v1/sql', { json: { query }, signal });
 }
 
+/** The newest rows of a query. If it has more than `limit`, clusters take turns, and so do the namespaces of each. */
+export async function sqlNewest<Row>(
+  context: { signal?: AbortSignal },
+  query: string,
+  limit: number,
+  { time = 'time', cluster = 'cluster', namespace = 'namespace' },
+): Promise<Row[]> {
+  const rows = await sql<Row>(context, `${query} ORDER BY ${time} DESC LIMIT ${limit + 1}`);
+  if (rows.length <= limit) return rows;
+  return sql<Row>(
+    context,
+    `WITH found AS (${query}),
+     inner_turns AS (SELECT *, row_number() OVER (PARTITION BY ${cluster}, ${namespace} ORDER BY ${time} DESC) AS inner_turn FROM found),
+     turns AS (SELECT *, row_number() OVER (PARTITION BY ${cluster} ORDER BY inner_turn, ${time} DESC) AS turn FROM inner_turns)
+     SELECT * FROM (SELECT * FROM turns ORDER BY turn, ${time} DESC LIMIT ${limit}) ORDER BY ${time} DESC`,
+  );
+}
+
 /** A timestamp from SQL, which is UTC if it names no zone. */
 export function sqlMillis(text: string): number {
   return Date.parse(/(Z|[+-]\d\d:\d\d)$/.test(text) ? text : `${text}Z`);

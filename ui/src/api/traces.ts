@@ -135,13 +135,15 @@ export async function attributeNames({
     .scopes;
 }
 
+export const VALUES_MAX = 1000;
+
 /** The values of a field such as `resource.service.name`, in the spans that match the complete parts of `query`. */
 export async function attributeValues(
   { signal, range }: FetchContext,
   field: string,
   query?: string,
 ): Promise<{ type?: string; value: string }[]> {
-  const params = { q: query, ...during(range), limit: 1000 };
+  const params = { q: query, ...during(range), limit: VALUES_MAX };
   const path = `tempo/api/v2/search/tag/${encodeURIComponent(field)}/values`;
   return (await requestJson<{ tagValues: { type?: string; value: string }[] }>(path, { params, signal }))
     .tagValues;

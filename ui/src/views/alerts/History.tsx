@@ -82,7 +82,10 @@ export function History() {
     loadTransitions(signal, [sqlDuring(range), ...conditions]),
   );
   const count = fetched.data?.length;
-  const note = count === TRANSITIONS_MAX ? `The newest ${formatCount(count)}` : count && formatCount(count);
+  const note =
+    count === TRANSITIONS_MAX
+      ? `Only ${formatCount(count)}, the newest of each cluster and namespace`
+      : count && formatCount(count);
   return (
     <>
       <div className="toolbar">

@@ -1,6 +1,6 @@
 // Past changes of alerts' states, from the SQL table `alerts`.
 
-import { sql, sqlMillis } from '../../api/query';
+import { sqlMillis, sqlNewest } from '../../api/query';
 import type { Labels } from '../../lib/quote';
 import { alertId, type Alert } from './active';
 
@@ -20,10 +20,12 @@ interface Row {
 
 /** The newest that meet all SQL conditions. */
 export async function loadTransitions(signal: AbortSignal, conditions: string[]): Promise<Transition[]> {
-  const rows = await sql<Row>(
+  const rows = await sqlNewest<Row>(
     { signal },
     `SELECT time, state, labels, annotations, value, active_at, generator_url FROM alerts
-     WHERE ${conditions.join(' AND ')} ORDER BY time DESC LIMIT ${TRANSITIONS_MAX}`,
+     WHERE ${conditions.join(' AND ')}`,
+    TRANSITIONS_MAX,
+    { cluster: "labels['cluster']", namespace: "labels['namespace']" },
   );
   return rows.map((row) => ({
     id: alertId(row.labels),

@@ -1,7 +1,7 @@
 // Changes and events in the time range, as a histogram and a list.
 
 import { useMemo } from 'react';
-import { recentChanges, recentEvents, sqlEquals, TIMELINE_MAX } from '../../api/changes';
+import { EVENTS_CUT, recentChanges, recentEvents, sqlEquals, TIMELINE_MAX } from '../../api/changes';
 import { useFetch } from '../../api/useFetch';
 import { TimeChart } from '../../chart/TimeChart';
 import type { Series } from '../../chart/types';
@@ -57,7 +57,7 @@ export function Timeline({ scope }: { scope: Scope }) {
       recentChanges(context, scope),
       events === 'none' ? [] : recentEvents(context, conditions),
     ]);
-    if (happened.length >= TIMELINE_MAX) warnings.push(`only the latest ${TIMELINE_MAX} events are shown`);
+    if (happened.length >= TIMELINE_MAX) warnings.push(EVENTS_CUT);
     return { warnings, entries: [...changes, ...happened].sort((a, b) => b.time - a.time) };
   });
   const all = found.data?.entries;

@@ -19,7 +19,11 @@ import { PastNotice } from '../overview/PastNotice';
 import { matchesWords } from '../workloads/Filters';
 import { NoKubernetes } from '../workloads/Missing';
 import { SIGNALS } from './load';
-import { isLate, stateRank, STATES, useFleet, type Cluster, type Parts } from './useFleet';
+import { isLate, isSerious, stateRank, STATES, useFleet, type Cluster, type Parts } from './useFleet';
+
+/** Names often differ only at their end, so the column fits the longest, up to a limit. */
+const nameWidth = (clusters: Cluster[]): number =>
+  Math.min(420, 24 + 7.5 * Math.max(10, ...clusters.map(({ name }) => name.length)));
 
 const faint = (text: string) => <span className="muted">{text}</span>;
 
@@ -29,7 +33,7 @@ const linked = (text: string, to: Target, isBad: unknown) => (
   </Link>
 );
 
-function columnsOf(parts: Parts): Column<Cluster>[] {
+function columnsOf(parts: Parts, clusters: Cluster[]): Column<Cluster>[] {
   const column = (
     title: keyof Parts,
     width: number,
@@ -52,11 +56,11 @@ function columnsOf(parts: Parts): Column<Cluster>[] {
     },
     {
       title: 'Cluster',
-      minWidth: 120,
+      width: nameWidth(clusters),
       value: ({ name }) => name,
       render: ({ name }) => <Link to={links.overview({ cluster: name })}>{name}</Link>,
     },
-    { title: 'Problems', minWidth: 120, optional: true, value: ({ problems }) => problems.join(', ') },
+    { title: 'Problems', minWidth: 140, value: ({ problems }) => problems.join(', ') },
     column(
       'Incidents',
       100,
@@ -74,11 +78,11 @@ function columnsOf(parts: Parts): Column<Cluster>[] {
       'Alerts',
       68,
       ({ alerts }) => alerts.length,
-      ({ name, alerts: { length } }) =>
+      ({ name, alerts }) =>
         linked(
-          formatAtLeast(length, Boolean(parts.Alerts.error)),
+          formatAtLeast(alerts.length, Boolean(parts.Alerts.error)),
           links.alerts({ filter: selector({ cluster: name }) }),
-          length,
+          alerts.some(isSerious),
         ),
     ),
     {
@@ -165,7 +169,7 @@ export default function Fleet() {
       {parts.Incidents.data?.known && <Warnings {...parts.Incidents.data} />}
       <Panel title="Clusters" note="Each signal shows the age of its newest data" flush fill>
         {rows.length > 0 ? (
-          <Table label="Clusters" rows={rows} columns={columnsOf(parts)} maxHeight="fill" />
+          <Table label="Clusters" rows={rows} columns={columnsOf(parts, clusters)} maxHeight="fill" />
         ) : (
           none
         )}

@@ -3,7 +3,7 @@
 import { logql, promql, sql, sqlMillis, type Sample } from '../../api/query';
 import type { FetchContext } from '../../api/useFetch';
 import { selector, sqlDuring, sqlString } from '../../lib/quote';
-import { DAY, durationText, MINUTE } from '../../lib/time';
+import { DAY, durationText, HOUR, MINUTE } from '../../lib/time';
 import { instants } from '../workloads/health';
 
 export const SIGNALS = ['Metrics', 'Logs', 'Traces', 'Profiles', 'Resources', 'Events'] as const;
@@ -84,7 +84,9 @@ async function lastOfMany(
   };
   const seen = await read(context.range.to - MINUTE);
   const names = await missing(context, [...markers, 'traces_spanmetrics_calls_total'], seen);
-  return names.length > 0 ? new Map([...(await read(context.range.from, names)), ...seen]) : seen;
+  // In a short range, a signal that has stopped would look as if it had never been sent.
+  const from = Math.max(0, Math.min(context.range.from, context.range.to - HOUR));
+  return names.length > 0 ? new Map([...(await read(from, names)), ...seen]) : seen;
 }
 
 /** The time of each cluster's newest data. Metrics, resources and events are searched for at least a day. */

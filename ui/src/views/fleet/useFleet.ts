@@ -43,6 +43,9 @@ export const isLate = ({ ages }: Facts, signal: Signal): boolean =>
   (ages[signal] ?? 0) > (LATE_AFTER[signal] ?? Infinity);
 export const stateRank = ({ state }: Cluster): number => Object.keys(STATES).indexOf(state);
 
+export const isSerious = ({ labels: { severity } }: Alert): boolean =>
+  severity !== 'info' && severity !== 'none';
+
 function usePart<T>(key: unknown, load: (context: FetchContext) => Promise<ByCluster<T>>) {
   return useFetch(key, ({ signal, range }) => load({ signal, range: elapsed(range) }));
 }
@@ -78,6 +81,8 @@ function judge(facts: Facts, parts: Parts): Cluster {
   const problems = [
     ...new Set([...late, ...(diagnosed?.signs ?? []), ...(nodes?.down ? ['unready nodes'] : [])]),
   ];
+  // The diagnosis knows only the alerts of rules, not those that are posted.
+  if (alerts.some(isSerious) && !problems.some((one) => one.endsWith('alerts'))) problems.push('alerts');
   const severities = alerts.map(({ labels }) => labels.severity);
   const stateOf = (): Cluster['state'] => {
     // The incidents of a silent cluster are those of its last known state.
@@ -88,7 +93,7 @@ function judge(facts: Facts, parts: Parts): Cluster {
       return 'Silent';
     if (diagnosed?.findings) return 'Incident';
     if (severities.includes('critical') || nodes?.down) return 'Critical';
-    if (problems.length > 0 || severities.some((one) => one !== 'info' && one !== 'none')) return 'Degraded';
+    if (problems.length > 0) return 'Degraded';
     const isRead = Object.values(parts).every(({ data, error }) => data && !error);
     return isRead && diagnosed?.status !== 'partial' && diagnosed?.status !== 'unknown' ? 'OK' : 'Unknown';
   };

@@ -1,4 +1,4 @@
-import { attributeValues } from '../../api/traces';
+import { attributeValues, VALUES_MAX } from '../../api/traces';
 import { useFetch, type Fetched } from '../../api/useFetch';
 import { Async, Empty, NoData, Notice } from '../../components/Async';
 import { Checkbox, Select } from '../../components/Form';
@@ -26,7 +26,7 @@ function ValueSelect({
   return (
     <Select
       label={label}
-      all={all}
+      all={data.length < VALUES_MAX ? all : `${all} (only ${formatCount(VALUES_MAX)} are listed)`}
       options={data.map(({ value }) => value).sort()}
       value={unquote(conditionValue(query, field, '=') ?? '')}
       onChange={(value) => setParams({ query: withCondition(query, field, '=', value && quote(value)) })}

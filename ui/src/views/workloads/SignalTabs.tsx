@@ -1,7 +1,7 @@
 // The tabs that the pages of a workload and of a node share.
 
 import { lazy, Suspense, type ReactNode } from 'react';
-import { recentEvents, relatedChanges, sqlEquals } from '../../api/changes';
+import { EVENTS_CUT, recentEvents, relatedChanges, sqlEquals, TIMELINE_MAX } from '../../api/changes';
 import { typeOf, typeTitle } from '../../api/profiles';
 import { useFetch } from '../../api/useFetch';
 import { Async, Empty } from '../../components/Async';
@@ -105,8 +105,9 @@ function Events({ of }: Props) {
     ]);
     return [...changes, ...events].sort((a, b) => b.time - a.time);
   });
+  const isCut = found.data?.filter((entry) => !('category' in entry)).length === TIMELINE_MAX;
   return (
-    <Panel title="Events and related changes" flush>
+    <Panel title="Events and related changes" note={isCut ? EVENTS_CUT : undefined} flush>
       <Async of={found} empty={<Empty title="No events or changes in this time range" />}>
         {(entries) => <ChangeList label="Events and related changes" entries={entries} />}
       </Async>

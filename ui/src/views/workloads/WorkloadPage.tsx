@@ -77,6 +77,12 @@ export function WorkloadPage({ subject }: { subject: Subject }) {
         {(of) => (
           <>
             <Health of={of} />
+            {of.isCut && (
+              <Notice tone="warning">
+                This service has too many pods to find them all. Open it in one cluster, or shorten the time
+                range.
+              </Notice>
+            )}
             {of.matches.length > 1 && (
               <Notice>
                 <span className="toolbar">

@@ -2,7 +2,7 @@
 
 import { profileSeries } from '../../api/profiles';
 import { logql, promql } from '../../api/query';
-import { attributeValues } from '../../api/traces';
+import { attributeValues, VALUES_MAX } from '../../api/traces';
 import type { FetchContext } from '../../api/useFetch';
 import { links, type Scope, type When } from '../../lib/links';
 import { escapeRegex, matcher, quote, selector, type Labels } from '../../lib/quote';
@@ -25,6 +25,8 @@ export interface Resolved extends Subject {
   pods?: string;
   /** The service names in the spans of those pods. */
   services: string[];
+  /** Whether it has too many pods to find all its workloads. */
+  isCut?: boolean;
 }
 
 export const KINDS = [
@@ -93,7 +95,8 @@ function podPattern(workloads: Subject[], pods: string[]): string | undefined {
 
 /** Kubernetes shortens long names before it adds a suffix. */
 const PREFIX_LENGTH = 40;
-const PODS_MAX = 200;
+/** Names in one query. */
+const NAMES_MAX = 200;
 
 export async function resolve({ signal, range }: FetchContext, subject: Subject): Promise<Resolved> {
   const { cluster, namespace, kind, name } = subject;
@@ -107,7 +110,7 @@ export async function resolve({ signal, range }: FetchContext, subject: Subject)
   // The other signals are still of use if traces or logs fail.
   const inSpans = (attribute: string, of: Resolved): Promise<string[]> =>
     attributeValues(context, `resource.${attribute}`, traceQuery(of)).then(
-      (found) => found.map(({ value }) => value).slice(0, PODS_MAX),
+      (found) => found.map(({ value }) => value),
       () => [],
     );
 
@@ -118,11 +121,19 @@ export async function resolve({ signal, range }: FetchContext, subject: Subject)
     return owner.name === name && (!kind || owner.kind === kind);
   });
   let pods = infos.map(({ pod = '' }) => pod);
+  let isCut = false;
   if (!kind && pods.length === 0) {
     pods = await inSpans('k8s.pod.name', { ...subject, matches: [], services: [] });
     const streams = selector({ cluster, namespace, workload: name });
     if (pods.length === 0) pods = await logql.labelValues(context, 'pod', streams).catch(() => []);
-    if (pods.length > 0) infos = await podsLike(pods.slice(0, PODS_MAX).map(escapeRegex).join('|'));
+    const batches = Map.groupBy(pods.slice(0, VALUES_MAX).map(escapeRegex), (_, i) =>
+      Math.floor(i / NAMES_MAX),
+    );
+    infos = (await Promise.all([...batches.values()].map((names) => podsLike(names.join('|'))))).flat();
+    const owned = new Set(infos.map(({ pod }) => pod));
+    const others = pods.filter((pod) => !owned.has(pod));
+    isCut = pods.length >= VALUES_MAX || others.length > NAMES_MAX;
+    pods = [...pods.filter((pod) => owned.has(pod)), ...others.slice(0, NAMES_MAX)];
   }
   const owners = infos.map((labels) => ({ ...ownerOf(labels), ...(kind && { kind, name }) }));
   const matches = [...new Map(owners.map((owner) => [JSON.stringify(owner), owner])).values()];
@@ -131,7 +142,12 @@ export async function resolve({ signal, range }: FetchContext, subject: Subject)
   const pattern = only ? escapeRegex(only) : podPattern(kind ? [subject] : matches, pods);
   if (!pattern) return found;
   const services = await inSpans('service.name', { ...found, pods: pattern, services: [name] });
-  return { ...found, pods: pattern, services };
+  return {
+    ...found,
+    pods: pattern,
+    services: services.slice(0, NAMES_MAX),
+    isCut: isCut || services.length > NAMES_MAX,
+  };
 }
 
 /** Selects the series, streams or profiles of its pods. */
