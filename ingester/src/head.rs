@@ -43,6 +43,7 @@ mod history;
 mod known;
 mod lifecycle;
 mod listing;
+mod load;
 mod logs;
 mod matching;
 mod merge;

@@ -13,8 +13,8 @@ use sextant_model::{Labels, SeriesSet, TenantId, clock::now_ms};
 use sextant_proto::{
     AppendOutcome, ChangesRequest, CompressedBatch, DeleteOutcome, DeleteRequest, ExemplarSeries,
     FormatVersion, HeadSelection, HeadUsage, LabelSlice, LogPart, LogSelect, LogStreamStats, MetadataEntry,
-    OutlinePiece, Routes, RowsAhead, SelectRequest, ShardChanges, ShardClient, ShardError, ShardId,
-    ShardStats, SignalDeletion, TableRows, TableScan, TenantShards, UsageRequest,
+    OutlinePiece, Routes, RowsAhead, SelectRequest, ShardActivity, ShardChanges, ShardClient, ShardError,
+    ShardId, ShardStats, SignalDeletion, TableRows, TableScan, TenantShards, UsageRequest, WalCursor,
     memory::{MemoryUse, pool},
     outline_found,
     rpc::{LocalError, LocalShards},
@@ -292,6 +292,11 @@ impl LocalShards for Ingester {
         Ok(shard.head().changes(&request, shard.group.last_applied()))
     }
 
+    async fn activity(&self, shard: ShardId, since: WalCursor) -> Result<ShardActivity, LocalError> {
+        let shard = self.shard(shard)?;
+        Ok(shard.head().activity(since, shard.group.last_applied()))
+    }
+
     async fn log_lines(&self, shard: ShardId, select: LogSelect) -> Result<Vec<LogPart>, LocalError> {
         add(&self.metrics.selects, 1);
         self.read(shard, move |head| head.log_lines(&select)).await
@@ -424,6 +429,10 @@ impl ShardClient for Ingester {
 
     async fn changes(&self, shard: ShardId, request: ChangesRequest) -> Result<ShardChanges, ShardError> {
         LocalShards::changes(self, shard, request).await.map_err(alone)
+    }
+
+    async fn activity(&self, shard: ShardId, since: WalCursor) -> Result<ShardActivity, ShardError> {
+        LocalShards::activity(self, shard, since).await.map_err(alone)
     }
 
     async fn log_lines(&self, shard: ShardId, select: LogSelect) -> Result<Vec<LogPart>, ShardError> {

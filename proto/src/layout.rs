@@ -4,6 +4,8 @@
 //! shards from the announcement on, and writers use them from the activation on. A tenant whose shards already have later rows gets a
 //! later start.
 
+mod load;
+
 use std::{collections::BTreeMap, time::Duration};
 
 use serde::{Deserialize, Serialize};
@@ -41,6 +43,14 @@ struct Pending {
     from_ms: Option<i64>,
 }
 
+/// Replaces the third of the shards that a tenant has by default.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct Narrow {
+    shards: u32,
+    /// It applies once this many steps have started.
+    after_steps: usize,
+}
+
 /// Determines every tenant's shards at every timestamp.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Layout {
@@ -50,6 +60,9 @@ pub struct Layout {
     is_single_process: bool,
     steps: Vec<Step>,
     pending: Option<Pending>,
+    /// Needs format version 4.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    narrow: Option<Narrow>,
 }
 
 /// A tenant, and the newest timestamp of the rows of which a shard would recognise a copy, in Unix milliseconds.
@@ -117,8 +130,17 @@ impl Layout {
         self.count_after(self.all_changes())
     }
 
-    fn default_width(&self, count: u32) -> u32 {
-        if self.is_single_process { count } else { TenantShards::default_width(count) }
+    fn default_width(&self, count: u32, steps: usize) -> u32 {
+        let most = if self.is_single_process { count } else { TenantShards::default_width(count) };
+        self.narrow
+            .filter(|narrow| narrow.after_steps <= steps)
+            .map_or(most, |narrow| narrow.shards.min(most))
+    }
+
+    /// The number of a tenant's shards once all changes are complete.
+    fn requested_width(&self, tenant: &str) -> u32 {
+        let given = self.all_changes().filter(|c| c.tenant.as_deref() == Some(tenant)).map(|c| c.shards);
+        given.fold(self.default_width(self.requested_shards(), usize::MAX), u32::max)
     }
 
     /// Adds a change to those that are pending. Returns an equal layout if it changes nothing, or why it is invalid. A repeated
@@ -129,9 +151,7 @@ impl Layout {
             None => (count, Self::SHARDS_MAX, "the shard count".to_owned()),
             Some(tenant) => {
                 TenantId::new(tenant).map_err(|e| e.to_string())?;
-                let given = self.all_changes().filter(|c| c.tenant == change.tenant).map(|c| c.shards);
-                let current = given.fold(self.default_width(count), u32::max);
-                (current, count, format!("the number of shards of tenant {tenant}"))
+                (self.requested_width(tenant), count, format!("the number of shards of tenant {tenant}"))
             }
         };
         let is_retry = !self.is_pending() && self.steps.last().is_some_and(|step| !step.postponed.is_empty());
@@ -193,17 +213,17 @@ impl Layout {
 
     /// A tenant's initial shards, then each time from which they differ, and whether that is only announced.
     fn periods(&self, tenant: &TenantId) -> (TenantShards, Vec<(i64, TenantShards, bool)>) {
-        let shards = |count, width: u32| match self.is_single_process {
+        let shards = |count, width: u32, steps| match self.is_single_process {
             true => TenantShards::all(count),
-            false => TenantShards::widened(tenant, count, width),
+            false => TenantShards::run(tenant, count, width.max(self.default_width(count, steps))),
         };
         let (mut count, mut width, mut later) = (self.initial_shards, 0, Vec::new());
-        let first = shards(count, width);
+        let first = shards(count, width, 0);
         let active = self.steps.iter().map(|step| (&step.changes, step.from_ms, Some(&step.postponed)));
         let announced = self.pending.iter().filter_map(|p| Some((&p.changes, p.from_ms?, None)));
         let mut start_ms = i64::MIN;
-        for (changes, from_ms, postponed) in active.chain(announced) {
-            let before = (count, width);
+        for (steps, (changes, from_ms, postponed)) in (1..).zip(active.chain(announced)) {
+            let before = (count, width, self.default_width(count, steps - 1));
             for change in changes {
                 match &change.tenant {
                     None => count = change.shards,
@@ -211,9 +231,9 @@ impl Layout {
                     Some(_) => {}
                 }
             }
-            if (count, width) != before || start_ms > from_ms {
+            if (count, width, self.default_width(count, steps)) != before || start_ms > from_ms {
                 start_ms = postponed.and_then(|all| all.get(tenant.as_str())).copied().unwrap_or(from_ms);
-                later.push((start_ms, shards(count, width), postponed.is_none()));
+                later.push((start_ms, shards(count, width, steps), postponed.is_none()));
             }
         }
         (first, later)
@@ -246,7 +266,7 @@ impl Layout {
     /// The active layout, and the pending changes.
     pub fn status(&self) -> LayoutStatus {
         let shards = self.count_after(self.active_changes());
-        let shards_per_tenant = self.default_width(shards);
+        let shards_per_tenant = self.default_width(shards, self.steps.len());
         let wide = self.active_changes().filter(|change| change.shards > shards_per_tenant);
         LayoutStatus {
             shards,

@@ -3,6 +3,7 @@
 //! **Architecture Invariant:** no role logic and no file access. Only [`rpc`], which holds both ends of the shard protocol, uses
 //! the network. Limits, error classes, [`fault`], [`memory`] and [`metrics`] are re-exported from crates in `lib/`.
 
+mod activity;
 mod changes;
 #[cfg(feature = "rpc")]
 mod compressed;
@@ -40,6 +41,7 @@ mod tenant_shards;
 mod write;
 mod write_batch;
 
+pub use activity::{ActiveSignal, ShardActivity};
 pub use changes::{ChangesRequest, ShardChanges, WalCursor};
 #[cfg(feature = "rpc")]
 pub use compressed::CompressedBatch;

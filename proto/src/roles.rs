@@ -507,6 +507,16 @@ pub trait ShardClient: Send + Sync + 'static {
         Err(ShardError::Unavailable(format!("shard {} does not report changes", shard.0)))
     }
 
+    /// The tenants that have written or deleted since a cursor. An ingester of an older release fails as for [`Self::changes`].
+    async fn activity(
+        &self,
+        shard: ShardId,
+        since: crate::WalCursor,
+    ) -> Result<crate::ShardActivity, ShardError> {
+        let _ = since;
+        Err(ShardError::Unavailable(format!("shard {} does not report activity", shard.0)))
+    }
+
     /// The labels of matching series that have a sample in the range, unordered.
     async fn series(&self, shard: ShardId, request: SelectRequest) -> Result<Vec<Labels>, ShardError>;
 

@@ -63,6 +63,13 @@ impl Routes {
         all
     }
 
+    /// The earliest timestamp of the rows that a shard may have taken.
+    pub fn first_ms(&self, shard: ShardId) -> i64 {
+        let starts = self.periods.iter().filter(|(_, of)| of.contains(&shard)).map(|(from_ms, _)| *from_ms);
+        // Writers may already follow an announced change.
+        starts.chain(self.undecided_from_ms).min().unwrap_or(i64::MIN)
+    }
+
     /// A shard's share of a tenant's limit. It never shrinks, because the shard keeps pinned series and takes late rows.
     pub fn share(&self, limit: u64, shard: ShardId) -> u64 {
         let widths = self.periods.iter().filter(|(_, of)| of.contains(&shard)).map(|(_, of)| of.len());
@@ -91,12 +98,20 @@ mod rows {
 
     use super::{Routes, ShardId};
 
+    /// Such a row may be sent again with another time, and only the shard that has it can tell.
+    fn is_pinned(table: Table) -> bool {
+        !table.spec.unique_key.is_empty() && !table.spec.unique_key.contains(&table.spec.time)
+    }
+
     impl Routes {
+        /// The time by which a row of a table is routed, in Unix milliseconds.
+        pub fn time_of(table: Table, time_ns: i64) -> i64 {
+            if is_pinned(table) { Self::PINNED_MS } else { time_ns.div_euclid(1_000_000) }
+        }
+
         /// The shard of each row, and the newest time by which a row was routed. The batch needs only the time and the shard key.
         pub fn of_rows(&self, table: Table, batch: &RecordBatch) -> Result<(Vec<ShardId>, i64), ArrowError> {
-            let spec = &table.spec;
-            // Such a row may be sent again with another time, and only the shard that has it can tell.
-            let is_pinned = !spec.unique_key.is_empty() && !spec.unique_key.contains(&spec.time);
+            let (spec, is_pinned) = (&table.spec, is_pinned(table));
             let times = batch.column(batch.schema_ref().index_of(spec.time)?);
             let mut indexes = vec![Vec::new(); self.periods.len()];
             let (mut shards, mut newest_ms) = (Vec::with_capacity(batch.num_rows()), Self::PINNED_MS);

@@ -107,10 +107,11 @@ pub(crate) enum Method {
     DeleteRows,
     DeleteSignal,
     Usage,
+    Activity,
 }
 
 impl Method {
-    pub(crate) const ALL: [Self; 24] = [
+    pub(crate) const ALL: [Self; 25] = [
         Self::Append,
         Self::Delete,
         Self::Layout,
@@ -135,6 +136,7 @@ impl Method {
         Self::DeleteRows,
         Self::DeleteSignal,
         Self::Usage,
+        Self::Activity,
     ];
 
     /// The request path, and the value of the `method` label in metrics.
@@ -164,6 +166,7 @@ impl Method {
             Self::DeleteRows => ("/sextant.v1.Shards/DeleteRows", "delete_rows"),
             Self::DeleteSignal => ("/sextant.v1.Shards/DeleteSignal", "delete_signal"),
             Self::Usage => ("/sextant.v1.Shards/Usage", "usage"),
+            Self::Activity => ("/sextant.v1.Shards/Activity", "activity"),
         }
     }
 

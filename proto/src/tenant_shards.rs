@@ -2,7 +2,7 @@
 //!
 //! Each shard that a request touches costs a WAL entry, a round of messages between its ingesters, and a sync of their
 //! disks. For a few hundred samples, that far exceeds the cost of the samples. A tenant's series are therefore spread
-//! over only a third of the shards, which at three replicas each reaches as many ingesters as there are shards. The
+//! over at most a third of the shards, which at three replicas each reaches as many ingesters as there are shards. The
 //! replication factor is not an input, so what is flushed does not depend on it. [`crate::Routes`] describes later changes.
 
 use sextant_model::TenantId;
@@ -31,21 +31,17 @@ impl TenantShards {
 
     /// A tenant's shards: a third of the cluster's `count` shards.
     pub fn of(tenant: &TenantId, count: u32) -> Self {
-        Self::widened(tenant, count, 0)
+        Self::run(tenant, count, Self::default_width(count))
     }
 
     pub(crate) fn default_width(count: u32) -> u32 {
         (count / USUAL_REPLICATION).max(1).min(count)
     }
 
-    /// Like [`Self::of`], with at least `width` shards.
-    pub(crate) fn widened(tenant: &TenantId, count: u32, width: u32) -> Self {
+    /// Like [`Self::of`], with `width` shards.
+    pub(crate) fn run(tenant: &TenantId, count: u32, width: u32) -> Self {
         let first = xxh3_64(tenant.as_str().as_bytes()) % u64::from(count.max(1));
-        Self {
-            next: first as u32,
-            left: width.max(Self::default_width(count)).min(count),
-            ..Self::all(count)
-        }
+        Self { next: first as u32, left: width.min(count), ..Self::all(count) }
     }
 
     /// Adds the shards that are not included yet.

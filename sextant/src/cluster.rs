@@ -156,6 +156,10 @@ impl Cluster {
         if replace_after < Duration::from_secs(1) {
             bail!("cluster.replace_after must be at least 1s");
         }
+        let tenant_shards = u32::try_from(config.integer("cluster.tenant_shards"))
+            .ok()
+            .and_then(std::num::NonZeroU32::new)
+            .context("cluster.tenant_shards must be at least 1")?;
         // A queued proposal outlives its reservation if the caller gives up, so the queues need a bound of their own.
         let per_shard = memory::pool(MemoryUse::Ingest).capacity() / 4 / shards as usize;
         group.queue_bytes_max = per_shard.clamp(1 << 20, group.queue_bytes_max);
@@ -185,6 +189,9 @@ impl Cluster {
         let client = ClusterClient::new(identity.cluster, tls.connect(CertificateRole::Ingester));
         let node = IngesterNode::new(options, identity, ingester.clone(), raft.clone(), client.clone());
         node.set_replace_after(replace_after);
+        if config.flag("multi_tenancy") {
+            node.set_tenant_shards(tenant_shards);
+        }
         let discovery = node.discovery().clone();
         let remote = RemoteOptions {
             connect: tls.connect(CertificateRole::Ingester),

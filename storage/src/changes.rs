@@ -3,6 +3,7 @@
 //! Flushes are reported by the shards ([`FlushFeed`]). Every other change is announced by the process that makes it
 //! ([`Changes`]). Both may be late, and no query result depends on them.
 
+mod activity;
 mod confirmed;
 
 use std::{
@@ -19,6 +20,7 @@ use sextant_proto::{Flushed, FormatVersion, ShardClient, ShardId};
 use sextant_tables::Signal;
 use tokio::{sync::Notify, time::timeout};
 
+pub use self::activity::ActivityFeed;
 use crate::{Manifest, Manifests, Result, StorageError, paths};
 
 /// How long a poll waits for a shard. Its flushes are reported by a later poll.
@@ -163,12 +165,15 @@ impl ChangeFeed {
     #[compile_once]
     pub async fn poll(&mut self) -> Option<BTreeSet<TenantDirectory>> {
         let flushed = self.flushes.poll(&*self.shards).await;
+        self.announced().zip(flushed).map(|(announced, flushed)| &announced | &flushed)
+    }
+
+    /// Like [`Self::poll`], but makes no request, and leaves flushes to the next poll.
+    pub fn announced(&mut self) -> Option<BTreeSet<TenantDirectory>> {
         let log = self.changes.log.lock();
         let seen = std::mem::replace(&mut self.sequence, log.sequence);
-        let mut changed = flushed.filter(|_| log.missed <= seen)?;
-        changed
-            .extend(log.latest.iter().filter(|(_, at)| **at > seen).map(|(directory, _)| directory.clone()));
-        Some(changed)
+        let changed = log.latest.iter().filter(|(_, at)| **at > seen).map(|(directory, _)| directory.clone());
+        (log.missed <= seen).then(|| changed.collect())
     }
 }
 

@@ -60,6 +60,13 @@ impl<'a> Heads<'a> {
         Self { client, manifests, tenant, manifest }
     }
 
+    /// Leaves out the shards that the tenant got after `end_ms`.
+    pub fn shards_until(self, mut shards: Vec<ShardId>, end_ms: i64) -> Vec<ShardId> {
+        let routes = self.client.routes_of(self.tenant);
+        shards.retain(|shard| routes.first_ms(*shard) <= end_ms);
+        shards
+    }
+
     /// Calls `ask` with each shard and the position after which to read. Returns the responses in order, without those that a partial
     /// result lacks.
     ///

@@ -57,7 +57,7 @@ pub use block::{
     BlockCache, BlockCacheSnapshot, BlockSelect, Checksums, DiskCache, ReadMemory, ReadOrder, ReadPlan,
     ReadRanges, ReadScheduler, ReadStats, ReadStatsSnapshot, ReadStep, SelectHints, names,
 };
-pub use changes::{ChangeFeed, Changes, FlushFeed, TenantDirectory};
+pub use changes::{ActivityFeed, ChangeFeed, Changes, FlushFeed, TenantDirectory};
 pub use compaction::{
     CleanOutcome, Compaction, CompactionJob, CompactionOptions, JobKind, JobOutcome, MergeOptions, apply_job,
     clean_and_schedule, clean_sparingly, clean_tenant, expire_lines, index_trace_ids, merge_blocks,

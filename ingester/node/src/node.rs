@@ -20,7 +20,7 @@ mod succession;
 mod transfer;
 mod upgrade;
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, num::NonZeroU32, sync::Arc, time::Duration};
 
 use futures::future::join_all;
 use parking_lot::Mutex;
@@ -90,6 +90,7 @@ pub struct IngesterNode {
     leaving: watch::Sender<bool>,
     tracker: Mutex<Tracker>,
     replace_after: Mutex<Duration>,
+    tenant_shards: Mutex<Option<u32>>,
     /// The planner's running and failed steps.
     moving: Mutex<Vec<String>>,
     bucket: Arc<Bucket>,
@@ -148,6 +149,7 @@ impl IngesterNode {
             leaving: watch::Sender::new(false),
             tracker: Mutex::default(),
             replace_after: Mutex::new(REPLACE_AFTER),
+            tenant_shards: Mutex::default(),
             moving: Mutex::default(),
             bucket,
             bucket_error: Mutex::default(),
@@ -165,6 +167,11 @@ impl IngesterNode {
     /// Sets how long the planner waits for a silent member before it replaces its replicas. The default is five minutes.
     pub fn set_replace_after(&self, silence: Duration) {
         *self.replace_after.lock() = silence;
+    }
+
+    /// Has tenants start on this many shards instead of a third, and widen with their load. A cluster keeps the first such number.
+    pub fn set_tenant_shards(&self, shards: NonZeroU32) {
+        *self.tenant_shards.lock() = Some(shards.get());
     }
 
     fn admin(&self) -> RemoteAdmin {

@@ -1,4 +1,4 @@
-//! Remembers which timestamps of a partition were written or deleted, and at which WAL position.
+//! Remembers which timestamps of a partition were written or deleted, and at which WAL position. Also its load.
 //!
 //! The journal outlives generations, so flushes do not affect it. Every replica builds it while it applies the WAL, so
 //! a cursor stays valid at the next leader. It is in no checkpoint: a cursor from before the replayed WAL gets all time.
@@ -7,10 +7,11 @@
 
 use foldhash::fast::RandomState;
 use hashbrown::HashMap;
-use sextant_proto::{ChangesRequest, ShardChanges, WalCursor};
+use sextant_model::{TenantId, clock};
+use sextant_proto::{ActiveSignal, ChangesRequest, ShardActivity, ShardChanges, WalCursor};
 use sextant_tables::Signal;
 
-use super::{Head, partition_key};
+use super::{Head, load::Load, partition_key, split_key};
 
 /// Spans per partition. With steady writes, a change is reported for about a third longer than it is old.
 const SPANS_MAX: usize = 64;
@@ -26,9 +27,17 @@ struct Span {
     position: u64,
 }
 
+#[derive(Default)]
+struct Changed {
+    /// Sorted and disjoint. Writes to tables have none.
+    spans: Vec<Span>,
+    /// The position of the last change.
+    position: u64,
+    load: Load,
+}
+
 pub(super) struct Journal {
-    /// Sorted and disjoint.
-    partitions: HashMap<String, Vec<Span>, RandomState>,
+    partitions: HashMap<String, Changed, RandomState>,
     /// Changes up to this position may be missing.
     floor: u64,
     /// Stands for the run in format 1, which has none. Such a cursor is valid at this replica only.
@@ -52,10 +61,7 @@ impl Journal {
         if first > last {
             return;
         }
-        if self.partitions.len() >= PARTITIONS_MAX && !self.partitions.contains_key(key) {
-            self.forget_idle();
-        }
-        let spans = self.partitions.entry_ref(key).or_default();
+        let spans = &mut self.touch(key, position).spans;
         let from = spans.partition_point(|s| s.last < first);
         let to = spans.partition_point(|s| s.first <= last);
         let covered = &spans[from..to];
@@ -67,18 +73,36 @@ impl Journal {
         }
     }
 
+    /// Records a batch of any signal.
+    pub(super) fn count(&mut self, key: &str, position: u64, bytes: usize, sent_ms: i64) {
+        self.touch(key, position).load.add(bytes, sent_ms, clock::now_ms());
+    }
+
+    fn touch(&mut self, key: &str, position: u64) -> &mut Changed {
+        if self.partitions.len() >= PARTITIONS_MAX && !self.partitions.contains_key(key) {
+            self.forget_idle();
+        }
+        let changed = self.partitions.entry_ref(key).or_default();
+        changed.position = position;
+        changed
+    }
+
     fn forget_idle(&mut self) {
-        let newest = |spans: &[Span]| spans.iter().map(|s| s.position).max().unwrap_or(0);
-        let mut positions: Vec<u64> = self.partitions.values().map(|spans| newest(spans)).collect();
+        let mut positions: Vec<u64> = self.partitions.values().map(|changed| changed.position).collect();
         let middle = positions.len() / 2;
         let floor = *positions.select_nth_unstable(middle).1;
-        self.partitions.retain(|_, spans| newest(spans) > floor);
+        self.partitions.retain(|_, changed| changed.position > floor);
         self.floor = self.floor.max(floor);
     }
 
     /// The ranges that entries after a position have changed, or `None` if the journal does not reach back to it.
     fn since(&self, key: &str, position: u64) -> Option<Vec<(i64, i64)>> {
-        let spans = self.partitions.get(key).into_iter().flatten().filter(|s| s.position > position);
+        let spans = self
+            .partitions
+            .get(key)
+            .into_iter()
+            .flat_map(|changed| &changed.spans)
+            .filter(|s| s.position > position);
         (position >= self.floor).then(|| spans.map(|s| (s.first, s.last)).collect())
     }
 }
@@ -98,30 +122,49 @@ fn merge_cheapest(spans: &mut Vec<Span>, now: u64) {
 }
 
 impl Head {
-    /// What has changed since a cursor. All payloads up to the Raft log index `applied` must be applied.
-    pub(crate) fn changes(&self, request: &ChangesRequest, applied: u64) -> ShardChanges {
+    /// The current cursor, and whether `since` is one of this WAL. All payloads up to the Raft log index `applied` must be applied.
+    fn cursor(&self, since: WalCursor, applied: u64) -> (WalCursor, bool) {
         // The head's own position may name an entry that is applied in part.
         let position = self.base().saturating_add(applied).min(self.position());
         let own_history = self.journal.lock().own_history;
         let cursor_at =
             |position| WalCursor { position, history: self.run_at(position).unwrap_or(own_history) };
-        let since = request.since;
         let is_ours =
             since.position == 0 || (since.position <= position && since == cursor_at(since.position));
+        (cursor_at(position), is_ours)
+    }
+
+    /// See [`sextant_proto::ShardClient::changes`].
+    pub(crate) fn changes(&self, request: &ChangesRequest, applied: u64) -> ShardChanges {
+        let (cursor, is_ours) = self.cursor(request.since, applied);
         let signal = if request.lines { Signal::Logs } else { Signal::Metrics };
         let key = partition_key(request.tenant.as_str(), signal);
-        let ranges = self.journal.lock().since(&key, since.position).filter(|_| is_ours);
-        ShardChanges {
-            cursor: cursor_at(position),
-            ranges: ranges.unwrap_or_else(|| vec![(i64::MIN, i64::MAX)]),
-        }
+        let ranges = self.journal.lock().since(&key, request.since.position).filter(|_| is_ours);
+        ShardChanges { cursor, ranges: ranges.unwrap_or_else(|| vec![(i64::MIN, i64::MAX)]) }
+    }
+
+    /// See [`sextant_proto::ShardClient::activity`].
+    pub(crate) fn activity(&self, since: WalCursor, applied: u64) -> ShardActivity {
+        let (cursor, is_ours) = self.cursor(since, applied);
+        let (journal, mut activity) = (self.journal.lock(), ShardActivity::default());
+        let report = |(key, changed): (&String, &Changed)| {
+            let (tenant, signal) = split_key(key)?;
+            Some(ActiveSignal::new(
+                TenantId::new(tenant).ok()?,
+                signal.name().to_owned(),
+                changed.load.rate(),
+            ))
+        };
+        let active = journal.partitions.iter().filter(|(_, changed)| changed.position > since.position);
+        activity.signals = active.filter_map(report).collect();
+        (activity.cursor, activity.is_complete) = (cursor, is_ours && since.position >= journal.floor);
+        activity
     }
 }
 
 #[cfg(test)]
 mod tests {
     use rand::{Rng, SeedableRng, rngs::StdRng};
-    use sextant_model::TenantId;
     use sextant_proto::FormatVersion;
 
     use super::*;
@@ -195,6 +238,7 @@ mod tests {
         restored.restore(3, &leader.sealed()[0].checkpoint().unwrap().1).unwrap();
         for other in [&replica(8), &Head::new(), &restored] {
             assert_eq!(ask(other, cursor, 3).ranges, [(i64::MIN, i64::MAX)]);
+            assert!(!other.activity(cursor, 3).is_complete);
         }
     }
 }

@@ -150,6 +150,7 @@ impl Head {
         let (memory, before) = (rows.memory, rows.rows);
         rows.push(table, batch, position, payload.len());
         rows.join_small(table, position);
+        self.journal.lock().count(&key, position, payload.len(), header.now_ms);
         active.count(&tenant, rows.memory, memory, rows.rows - before, header.now_ms);
         drop(rows);
         writer.carry.tenant(&key).touched_ms = header.now_ms;

@@ -43,6 +43,7 @@ impl Head {
     }
 
     fn write(&self, batch: &[u8], position: u64) -> Result<AppendOutcome, ShardError> {
+        let bytes = batch.len();
         let batch = WriteBatchView::parse(batch).map_err(|e| ShardError::Malformed(e.to_string()))?;
         let header = &batch.header;
         let mut writer = self.writer.lock();
@@ -88,6 +89,7 @@ impl Head {
         if let Some(written) = rows.written.take() {
             self.journal.lock().record(header.tenant, position, written);
         }
+        self.journal.lock().count(header.tenant, position, bytes, header.now_ms);
         let added = rows.samples.saturating_sub(samples);
         active.count(&tenant, rows.memory, memory, added, header.now_ms);
         drop(rows);
@@ -105,6 +107,7 @@ impl Head {
     }
 
     fn write_lines(&self, batch: Bytes, position: u64) -> Result<AppendOutcome, ShardError> {
+        let bytes = batch.len();
         let batch = LogBatch::parse(batch).map_err(|e| ShardError::Malformed(e.to_string()))?;
         let header = batch.header();
         let (key, now_ms) = (partition_key(header.tenant, Signal::Logs), header.now_ms);
@@ -128,6 +131,7 @@ impl Head {
         if rows.rows > before {
             self.journal.lock().record(&key, position, rows.last_batch_ms());
         }
+        self.journal.lock().count(&key, position, bytes, now_ms);
         active.count(&tenant, rows.memory, memory, rows.rows - before, now_ms);
         drop(rows);
         writer.carry.tenant(&key).touched_ms = now_ms;

@@ -297,6 +297,16 @@ impl ShardClient for RemoteShards {
         found.into_iter().next().ok_or_else(none)
     }
 
+    async fn activity(
+        &self,
+        shard: ShardId,
+        since: crate::WalCursor,
+    ) -> Result<crate::ShardActivity, ShardError> {
+        let found = self.list(Method::Activity, shard, wire::changes::encode_cursor(since)).await?;
+        let none = || ShardError::Unavailable(format!("shard {} returned no cursor", shard.0));
+        found.into_iter().next().ok_or_else(none)
+    }
+
     async fn log_lines(&self, shard: ShardId, select: LogSelect) -> Result<Vec<LogPart>, ShardError> {
         let pieces: Vec<LogPiece> =
             match self.list(Method::LogSearch, shard, wire::encode_log_select(&select)).await {

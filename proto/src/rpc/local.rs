@@ -96,6 +96,16 @@ pub trait LocalShards: Send + Sync + 'static {
         Err(LocalError::NotHere)
     }
 
+    /// See [`crate::ShardClient::activity`].
+    async fn activity(
+        &self,
+        shard: ShardId,
+        since: crate::WalCursor,
+    ) -> Result<crate::ShardActivity, LocalError> {
+        let _ = (shard, since);
+        Err(LocalError::NotHere)
+    }
+
     /// See [`crate::ShardClient::log_lines`].
     async fn log_lines(&self, shard: ShardId, select: LogSelect) -> Result<Vec<LogPart>, LocalError> {
         let _ = (shard, select);

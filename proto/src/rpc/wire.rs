@@ -11,7 +11,7 @@
 //!   LabelValues    select | u8 0: the names, 1: the values of { text label }
 //!   Metadata, Stats    text tenant | v after
 //!   Tenants        nothing
-//!   Changes, Layout    see `changes`, `layout`
+//!   Changes, Activity, Layout    see `changes`, `layout`
 //!   Flushed        v after
 //!   LogLines, LogStreams    text tenant | z start | z end | v after | u8 with text | v count { text } | matchers
 //!   LogSearch      the same | v limit | u8 newest | v lists { v count { text } }
@@ -505,6 +505,7 @@ pub(crate) fn fuzz_message(bytes: &[u8]) {
         15 => {
             list::<crate::OutlinePiece>(bytes);
             list::<crate::ShardChanges>(bytes);
+            list::<crate::ShardActivity>(bytes);
         }
         _ => {
             let Ok(part) = series::Part::decode(Bytes::copy_from_slice(bytes)) else { return };

@@ -350,9 +350,9 @@ impl LogView {
         ask: impl Fn(ShardId, LogSelect) -> BoxFuture<'a, Result<Vec<T>, ShardError>> + Send + Sync + 'a,
     ) -> Result<(Vec<T>, Option<TenantView>), LogError> {
         let heads = Heads::new(&*self.source.shards, &self.source.manifests, &view.tenant, &view.manifest);
-        let read = heads.read(self.shards(view, select).await?, move |shard, after| {
-            ask(shard, LogSelect { after, ..select.clone() })
-        });
+        let shards =
+            heads.shards_until(self.shards(view, select).await?, select.end_ns.div_euclid(1_000_000));
+        let read = heads.read(shards, move |shard, after| ask(shard, LogSelect { after, ..select.clone() }));
         let (found, flushed) = read.await.map_err(HeadError::widen::<LogError>)?;
         Ok((
             found.into_iter().flatten().collect(),

@@ -114,6 +114,12 @@ pub const CLUSTER: &[Key] = &[
         "Failure domain of this process. The replicas of every Raft group are placed in different zones if there are enough.",
     ),
     Key::new(
+        "cluster.tenant_shards",
+        Kind::Integer,
+        "1",
+        "With multi-tenancy, the number of shards that a tenant starts on, up to a third of all. It gets more as its load grows. A cluster keeps the first value that it uses.",
+    ),
+    Key::new(
         "cluster.replace_after",
         Kind::Duration,
         "5m",

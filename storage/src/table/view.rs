@@ -168,7 +168,8 @@ impl TableView {
             false => self.scan_head(shard, after, &head, selection).map_ok(Some).boxed(),
         };
         let heads = Heads::new(&*self.source.shards, &manifests, &self.tenant, &self.manifest);
-        let (mut rows, flushed) = heads.read(vec![shard], ask).await?;
+        let shards = heads.shards_until(vec![shard], Routes::time_of(self.table, *selection.time.end()));
+        let (mut rows, flushed) = heads.read(shards, ask).await?;
         let rows = rows.pop().flatten();
         Ok(HeadRows {
             position: rows.as_ref().map(|rows| rows.position),

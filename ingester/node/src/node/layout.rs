@@ -1,23 +1,26 @@
-//! Completes requested changes of the shard layout, on the metadata leader.
+//! Fits the shard layout to the load and completes its changes, on the metadata leader.
 //!
 //! Every write of the layout is a compare-and-swap, and each attempt starts over with a new announcement. So any leader can take
 //! over at any step.
 
-use std::{error::Error, time::Duration};
+use std::{collections::BTreeMap, error::Error, time::Duration};
 
 use futures::future::try_join_all;
-use sextant_cluster_client::layout;
+use sextant_cluster_client::{format, layout};
 use sextant_model::clock::now_ms;
 use sextant_proto::{
-    Layout, RowsAhead, ShardError, ShardId, fault,
+    FormatVersion, Layout, RowsAhead, ShardError, ShardId, fault,
     rpc::{LAYOUT_LEASE, RemoteOptions, RemoteShards},
 };
 use sextant_replication::metadata::{Command, MetadataGroup};
-use tokio::time::{sleep, timeout};
+use sextant_storage::ActivityFeed;
+use tokio::time::{Instant, sleep, timeout};
 
 use super::IngesterNode;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+/// Long enough that a tenant with any load has written since the last time.
+const LOAD_INTERVAL: Duration = Duration::from_secs(10);
 /// Short, because an announcement holds up writes once its start has come.
 const RECORD_PATIENCE: Duration = Duration::from_secs(3);
 /// Allows for clocks that run at different rates.
@@ -31,15 +34,51 @@ impl IngesterNode {
             ..RemoteOptions::new(self.identity.cluster.0)
         };
         let (shards, mut changes) = (RemoteShards::new(&*self.discovery, options), self.discovery.watch());
+        let (mut feed, mut fitted) = (ActivityFeed::default(), Instant::now());
         loop {
-            if let Some(metadata) = self.metadata().filter(|m| m.group().is_leader())
-                && let Err(error) = complete(&metadata, &shards).await
-            {
-                tracing::info!(%error, "a change of the shard layout is not complete yet");
+            if let Some(metadata) = self.metadata().filter(|m| m.group().is_leader()) {
+                if fitted.elapsed() >= LOAD_INTERVAL {
+                    fitted = Instant::now();
+                    let tenant_shards = *self.tenant_shards.lock();
+                    if let Err(error) = fit(&metadata, &shards, &mut feed, tenant_shards).await {
+                        tracing::warn!(%error, "cannot fit the shards of tenants to their load");
+                    }
+                }
+                if let Err(error) = complete(&metadata, &shards).await {
+                    tracing::info!(%error, "a change of the shard layout is not complete yet");
+                }
+            } else {
+                // An old cursor would report the loads of tenants that have long been silent.
+                feed = ActivityFeed::default();
             }
             let _ = timeout(CHECK_INTERVAL, changes.changed()).await;
         }
     }
+}
+
+/// Requests the change that the tenants' loads need, if any.
+async fn fit(
+    metadata: &MetadataGroup,
+    shards: &RemoteShards,
+    feed: &mut ActivityFeed,
+    tenant_shards: Option<u32>,
+) -> Result<(), Box<dyn Error + Send + Sync>> {
+    let state = metadata.state();
+    let known = layout::of(&state)?;
+    if format::active(&state) < FormatVersion::V4 || !known.follows_load(tenant_shards) {
+        return Ok(());
+    } else if known.is_full() {
+        return Err("the layout has too many changes; use `sextant shards widen`".into());
+    }
+    let Some(active) = feed.poll_loads(shards).await else { return Ok(()) };
+    let mut loads = BTreeMap::new();
+    for signal in active {
+        *loads.entry(signal.tenant).or_default() += signal.load;
+    }
+    if let Some(next) = known.fitted(tenant_shards, &loads, now_ms()) {
+        metadata.propose(&layout::replace(layout::revision(&state), &next)?).await?;
+    }
+    Ok(())
 }
 
 async fn complete(

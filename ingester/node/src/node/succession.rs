@@ -118,7 +118,13 @@ impl IngesterNode {
 
     /// Takes over the previous cluster's layout, unless this one is configured with a shard count that it never had.
     async fn succeed(&self, metadata: &MetadataGroup) -> Result<Creation, Failure> {
-        let Some(previous) = self.bucket.read_record().await? else { return Ok(Creation::after(None)) };
+        let Some(previous) = self.bucket.read_record().await? else {
+            let (shards, tenant_shards) = (metadata.state().shards.len() as u32, *self.tenant_shards.lock());
+            if let Some(tenant_shards) = tenant_shards {
+                adopt_if_newer(metadata, &Layout::of_narrow_cluster(shards, tenant_shards)).await?;
+            }
+            return Ok(Creation::after(None));
+        };
         if (previous.shards..=previous.layout.requested_shards())
             .contains(&(metadata.state().shards.len() as u32))
         {

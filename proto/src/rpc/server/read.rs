@@ -67,6 +67,10 @@ impl Read {
                 let request = wire::changes::decode_request(body)?;
                 self.list(async move { Ok(vec![local.changes(shard, request).await?]) })
             }
+            Method::Activity => {
+                let since = wire::changes::decode_cursor(body)?;
+                self.list(async move { Ok(vec![local.activity(shard, since).await?]) })
+            }
             Method::LogLines | Method::LogSearch => self.respond(read.lines(wire::decode_log_select(body)?)),
             Method::LogStreams => {
                 let select = wire::decode_log_select(body)?;

@@ -1,8 +1,8 @@
-//! The messages of the method `Changes`.
+//! The messages of the methods `Changes` and `Activity`.
 //!
 //! ```text
-//! request    text tenant | u8 lines | cursor
-//! response   a list of one: cursor | v ranges { z first, z last }
+//! Changes    text tenant | u8 lines | cursor  →  a list of one: cursor | v ranges { z first, z last }
+//! Activity   cursor  →  a list of one: cursor | u8 complete | v signals { text tenant, text signal, v load }
 //! cursor     v position | v history
 //! ```
 
@@ -10,7 +10,7 @@ use bytes::Bytes;
 
 use super::{Malformed, end, list::Item, put_text, take_flag, take_tenant};
 use crate::{
-    ChangesRequest, ShardChanges, WalCursor,
+    ActiveSignal, ChangesRequest, ShardActivity, ShardChanges, WalCursor,
     write_batch::{Reader, put_varint, put_zigzag},
 };
 
@@ -27,6 +27,19 @@ pub(crate) fn decode_request(body: &[u8]) -> Result<ChangesRequest, Malformed> {
     let request = ChangesRequest { tenant: take_tenant(r)?, lines: take_flag(r)?, since: take_cursor(r)? };
     end(r)?;
     Ok(request)
+}
+
+pub(crate) fn encode_cursor(cursor: WalCursor) -> Bytes {
+    let mut out = Vec::new();
+    put_cursor(&mut out, cursor);
+    out.into()
+}
+
+pub(crate) fn decode_cursor(body: &[u8]) -> Result<WalCursor, Malformed> {
+    let r = &mut Reader(body);
+    let cursor = take_cursor(r)?;
+    end(r)?;
+    Ok(cursor)
 }
 
 fn put_cursor(out: &mut Vec<u8>, cursor: WalCursor) {
@@ -54,6 +67,28 @@ impl Item for ShardChanges {
     }
 }
 
+impl Item for ShardActivity {
+    const BYTES_MIN: usize = 4;
+
+    fn put(&self, out: &mut Vec<u8>) {
+        put_cursor(out, self.cursor);
+        out.push(self.is_complete.into());
+        put_varint(out, self.signals.len() as u64);
+        for active in &self.signals {
+            active.tenant.put(out);
+            active.signal.put(out);
+            put_varint(out, active.load);
+        }
+    }
+
+    fn take(r: &mut Reader<'_>) -> Result<Self, Malformed> {
+        let (cursor, is_complete) = (take_cursor(r)?, take_flag(r)?);
+        let signals =
+            (0..r.count(4)?).map(|_| Ok(ActiveSignal::new(take_tenant(r)?, String::take(r)?, r.varint()?)));
+        Ok(Self { cursor, is_complete, signals: signals.collect::<Result<_, Malformed>>()? })
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use sextant_model::TenantId;
@@ -74,5 +109,10 @@ mod tests {
         let bytes = ListParts::new([changes.clone()], 1 << 20).next().unwrap();
         assert_eq!(decode_list::<ShardChanges>(&bytes).unwrap(), [changes]);
         assert!((0..bytes.len()).all(|cut| decode_list::<ShardChanges>(&bytes[..cut]).is_err()));
+        assert_eq!(decode_cursor(&encode_cursor(cursor)).unwrap(), cursor);
+        let signals = vec![ActiveSignal::new(request.tenant, "logs".to_owned(), 1 << 40)];
+        let activity = ShardActivity { cursor, is_complete: true, signals };
+        let bytes = ListParts::new([activity.clone()], 1 << 20).next().unwrap();
+        assert_eq!(decode_list::<ShardActivity>(&bytes).unwrap(), [activity]);
     }
 }

@@ -102,7 +102,14 @@ impl TenantStamp {
         let (source, lines) = (querier.source(), request.key.lines);
         let known = old.map_or(&[][..], |old| &old.cursors[..]);
         source.shards.confirm_layout().await?;
-        let shards: Vec<ShardId> = source.shards.shards_of(tenant).collect();
+        let (all, routes) = (source.shards.shards_of(tenant), source.shards.routes_of(tenant));
+        let is_needed = |shard: &ShardId| {
+            let first_ms = routes.first_ms(*shard);
+            first_ms == i64::MIN
+                || request.reach.touches(request.steps, (first_ms, i64::MAX))
+                || known.iter().any(|(of, _)| of == shard)
+        };
+        let shards: Vec<ShardId> = all.filter(is_needed).collect();
         if shards.is_empty() {
             return Err(ShardError::Unavailable("the shards are not known yet".to_owned()).into());
         }
