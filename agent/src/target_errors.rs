@@ -1,6 +1,10 @@
 //! Reports why scrapes fail in the log, and as a metric, since the backend cannot reach an agent's `/api/v1/targets`.
 
-use std::{collections::BTreeSet, error::Error, io};
+use std::{
+    collections::{BTreeSet, HashMap},
+    error::Error,
+    io,
+};
 
 use sextant_proto::metrics::Metrics;
 use tokio_rustls::rustls;
@@ -30,9 +34,17 @@ impl Denial {
 }
 
 pub(crate) fn collect(metrics: &mut Metrics, targets: &[TargetState]) {
-    let failed = targets.iter().filter(|target| !target.last_error.is_empty()).take(TARGETS_MAX);
+    // Namespaces take turns, so that an outage in one does not hide the errors of the others.
+    let mut turns = HashMap::new();
+    let mut failed =
+        Vec::from_iter(targets.iter().filter(|target| !target.last_error.is_empty()).map(|target| {
+            (*turns.entry(target.labels.get("namespace")).and_modify(|turn| *turn += 1).or_insert(0), target)
+        }));
+    failed.sort_by_key(|(turn, _)| *turn);
     let series: BTreeSet<_> = failed
-        .map(|TargetState { labels, last_error, .. }| {
+        .into_iter()
+        .take(TARGETS_MAX)
+        .map(|(_, TargetState { labels, last_error, .. })| {
             let [job, instance] = ["job", "instance"].map(|name| labels.get(name).unwrap_or_default());
             [job.to_owned(), instance.to_owned(), shorten(last_error)]
         })

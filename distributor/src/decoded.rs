@@ -47,7 +47,7 @@ impl Distributor {
             let _budget = self.admit(|budget| budget.charge(bytes)).await?;
             let mut sender = Sender::new(self, tenant);
             sender.conditions.fence = fence;
-            sender.take_rate(item_count(&request))?;
+            sender.take_rate(item_count(&request), |_| middle_labels(&request))?;
             let id = match request.write_id {
                 Some(id) => id,
                 None => with_series_metadata(write_id(tenant, &request), &request),
@@ -90,6 +90,11 @@ fn items_of(series: &SeriesWrite) -> usize {
 /// Counts samples, histograms and exemplars.
 pub(crate) fn item_count(request: &WriteRequest) -> u64 {
     request.series.iter().map(items_of).sum::<usize>() as u64
+}
+
+/// The canonical labels of the middle series, if there is one.
+pub(crate) fn middle_labels(request: &WriteRequest) -> Vec<u8> {
+    request.series.get(request.series.len() / 2).map(|s| s.labels.as_bytes().to_vec()).unwrap_or_default()
 }
 
 /// An estimate of the memory that sending a series takes.

@@ -108,7 +108,7 @@ impl Sender<'_> {
         self.uncharged = self.uncharged.saturating_sub(duplicates + rejected);
         if rows.item_count() > 0 && self.uncharged > 0 {
             let items = std::mem::take(&mut self.uncharged);
-            self.charge(items)?;
+            self.charge(items, |limits| workspace.middle_labels(decoded, limits))?;
         }
         Ok(write_id)
     }

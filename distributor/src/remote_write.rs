@@ -155,7 +155,7 @@ impl Distributor {
         self.confirm_layout().await?;
         let (checked, _budget) = self.memory().admit(|budget| sender.check(version, body, budget)).await?;
         let Checked { mut workspace, items, parts } = checked;
-        sender.take_rate(items)?;
+        sender.take_rate(items, |limits| workspace.middle_labels(None, limits))?;
         let id = xxh3_128_with_seed(body, xxh3_64(tenant.as_str().as_bytes()));
         let id = if version == Version::V1 { id } else { mix(id, self.config().type_and_unit_labels.into()) };
         if let Some(mut reader) = parts {

@@ -11,13 +11,16 @@ use sextant_proto::{
     AppendOutcome, BatchGuard, ErrorClass, FormatVersion, NEW_SERIES_BASE, ShardError, ShardId, TenantLimits,
     WriteError, WriteFence, WriteRequest, WriteSummary, fault,
 };
+use sextant_shares::Place;
 use tokio::time::{Instant, sleep};
 use xxhash_rust::xxh3::xxh3_128_with_seed;
 
 use crate::{
     batch::{Batch, Batcher},
     metrics::add,
+    rate::Cost,
     rows::NEEDS_LABELS,
+    scope,
     service::{Distributor, TenantState},
     usage::Reason,
     workspace::Workspace,
@@ -95,23 +98,37 @@ impl<'a> Sender<'a> {
         }
     }
 
-    /// Charges the whole request to the tenant's rate limit.
-    pub(crate) fn take_rate(&mut self, items: u64) -> Result<(), WriteError> {
+    /// Charges the whole request to the tenant's rate limit. `labels` returns those of the series that stands for it.
+    pub(crate) fn take_rate(
+        &mut self,
+        items: u64,
+        labels: impl FnOnce(&TenantLimits) -> Vec<u8>,
+    ) -> Result<(), WriteError> {
         if self.state.ha.is_some() {
             self.uncharged = items;
             return Ok(());
         }
-        self.charge(items)
+        self.charge(items, labels)
     }
 
-    pub(crate) fn charge(&self, items: u64) -> Result<(), WriteError> {
-        let taken = self.state.rate.lock().take(items, &self.limits, self.distributor.now_ms());
-        if taken.is_err() {
-            self.distributor
-                .usage()
-                .update(self.tenant, |u| u.rejected_samples.add(Reason::RateLimit, items));
-        }
-        Ok(taken?)
+    pub(crate) fn charge(
+        &self,
+        items: u64,
+        labels: impl FnOnce(&TenantLimits) -> Vec<u8>,
+    ) -> Result<(), WriteError> {
+        let place = || {
+            // Rules and span metrics write with a fence. Alerts need them, so they have a share of their own.
+            if self.conditions.fence.is_some() {
+                return Place::default().part(0);
+            }
+            let labels = labels(&self.limits);
+            let is_own = self.tenant.scope().is_none_or(|own| scope::contains(own, &labels));
+            if is_own { Place::of_labels(&labels) } else { Place::default() }
+        };
+        let d = self.distributor;
+        d.rates.take(self.tenant, &self.limits, Cost::Samples(items), place, d.now_ms()).inspect_err(|_| {
+            d.usage().update(self.tenant, |u| u.rejected_samples.add(Reason::RateLimit, items));
+        })
     }
 
     /// Sends the workspace's rows; returns when all shards have them on disk.

@@ -23,7 +23,7 @@ use crate::{
     memory::IngestMemory,
     metadata::MetadataMemory,
     metrics::DistributorMetrics,
-    rate::TokenBucket,
+    rate::Rates,
     tags::Tags,
     usage::TenantUsage,
     workspace::Workspace,
@@ -40,7 +40,7 @@ const JOINED_LOG_EVERY_MS: i64 = 60_000;
 /// While the identity caches are out of memory, they are emptied this often, so that dead series make room.
 const EVICT_EVERY_MS: i64 = 300_000;
 
-/// Per-tenant caches and rate limiters.
+/// Per-tenant caches.
 #[derive(Debug, Default)]
 pub(crate) struct TenantState {
     pub cache: SeriesCache,
@@ -49,10 +49,6 @@ pub(crate) struct TenantState {
     pub metadata: MetadataMemory,
     /// Set if the tenant deduplicates. The cached series depend on it.
     pub ha: Option<HaState>,
-    pub rate: Mutex<TokenBucket>,
-    pub log_rate: Mutex<TokenBucket>,
-    /// By table name.
-    pub table_rates: Mutex<HashMap<&'static str, TokenBucket>>,
     pub span_parts: crate::traces::RecentParts,
     used_ms: AtomicI64,
 }
@@ -73,6 +69,7 @@ pub struct Distributor {
     memory: IngestMemory,
     clock: Clock,
     pub(crate) tracker: Tracker,
+    pub(crate) rates: Rates,
     pub(crate) arrivals: Arc<crate::logs::Arrivals>,
     /// Where the spans of late Zipkin parts are looked up.
     pub(crate) tables: Option<sextant_storage::TableSource>,
@@ -101,6 +98,7 @@ impl Distributor {
             memory: IngestMemory::new(memory::pool(MemoryUse::Ingest).clone()),
             clock: Arc::new(sextant_model::clock::now_ms),
             tracker: Tracker::in_memory(),
+            rates: Rates::default(),
             arrivals: Arc::default(),
             tables: None,
             joined_logged_ms: AtomicI64::new(i64::MIN),
@@ -246,8 +244,7 @@ impl Distributor {
     }
 }
 
-/// Evicts the longest-idle quarter of the tenants, and at least one. This is safe: their identities are cached again,
-/// and their token buckets restart full.
+/// Evicts the longest-idle quarter of the tenants, and at least one. This is safe: their identities are cached again.
 fn forget_idle(tenants: &mut HashMap<TenantId, Arc<TenantState>>) {
     let mut used: Vec<i64> = tenants.values().map(|t| t.used_ms.load(Relaxed)).collect();
     used.sort_unstable();

@@ -23,6 +23,12 @@ pub const KEYS: &[Key] = &[
         "Largest write request after decompression. Larger ones are rejected with 413.",
     ),
     Key::new(
+        "distributor.global_rate_limits",
+        Kind::Bool,
+        "false",
+        "Whether a tenant's `ingestion_rate`, `log_ingestion_rate` and `table_ingestion_rate` apply to all distributors together, instead of to each.",
+    ),
+    Key::new(
         "distributor.otlp_promote_resource_attributes",
         Kind::Text,
         "",
@@ -88,7 +94,16 @@ pub async fn start(
         TableSource { manifests, shards: shards.clone(), cache: BlockCache::new(HISTORY_CACHE_BYTES) };
     let mut distributor = Distributor::new(DistributorConfig::default(), process.limits.clone(), shards);
     distributor.tables = Some(history.clone());
-    let distributor = Arc::new(distributor.with_elections(elections));
+    let distributor = Arc::new(distributor.with_elections(elections.clone()));
+    if process.config.flag("distributor.global_rate_limits") {
+        let (own, stop) = (distributor.clone(), process.until_shutdown());
+        process.add_task(async move {
+            tokio::select! {
+                () = stop => {}
+                () = own.rates.share(elections, rand::random(), || own.now_ms()) => {}
+            }
+        });
+    }
     let promote_resource_attributes = process.config.list("distributor.otlp_promote_resource_attributes");
     let otlp = OtlpOptions { promote_resource_attributes, ..OtlpOptions::default() };
     routes::mount(process, &distributor, otlp, history).await?;

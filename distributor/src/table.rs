@@ -22,12 +22,14 @@ use sextant_model::TenantId;
 use sextant_proto::{
     ErrorClass, FormatVersion, Routes, ShardError, ShardId, TenantLimits, WriteError, WriteFence,
 };
-use sextant_tables::{ArrowError, Table, TableBatch, batch_bytes};
+use sextant_shares::Place;
+use sextant_tables::{ArrowError, Table, TableBatch, batch_bytes, texts};
 
 use self::sizes::RowSizes;
 use crate::{
     Distributor, RequestError,
     memory::Budget,
+    rate::Cost,
     send::{BATCH_BYTES_MAX, Conditions, shard_failure},
     usage::{Reason, Rejected},
 };
@@ -83,6 +85,8 @@ pub(crate) struct TableWrite {
     pieces: Vec<Piece>,
     /// The size of the rows, for the rate limit.
     bytes: u64,
+    /// Whose share of that limit they take.
+    place: Option<Place>,
     rejected: Rejected,
     summary: TableWriteSummary,
 }
@@ -113,6 +117,7 @@ impl TableWrite {
             budget,
             pieces,
             bytes: 0,
+            place: None,
             rejected,
             summary,
         }
@@ -146,6 +151,9 @@ impl TableWrite {
             .map(|times| times.as_primitive::<TimestampNanosecondType>());
         let newest_ns = times.and_then(|times| times.values().iter().max());
         self.newest_ms = self.newest_ms.max(newest_ns.map_or(i64::MIN, |ns| ns.div_euclid(1_000_000)));
+        if self.limits.table_ingestion_rate > 0.0 && batch.num_rows() > 0 {
+            self.place.get_or_insert_with(|| middle_place(batch));
+        }
         let sizes = RowSizes::of(batch);
         let limit = self.limits.max_row_size;
         let fits = |row: &usize| limit == 0 || sizes.whole(*row) as u64 <= limit;
@@ -179,9 +187,10 @@ impl TableWrite {
     fn add_to(&mut self, shard: ShardId, batch: &RecordBatch, sizes: &RowSizes) -> Result<(), WriteError> {
         for (rows, size) in sizes.cut(BATCH_BYTES_MAX - FRAMING_BYTES) {
             self.budget.charge(size + FRAMING_BYTES)?;
-            let piece = batch.slice(rows.start, rows.len());
+            let piece = (rows.len() < batch.num_rows()).then(|| batch.slice(rows.start, rows.len()));
             let encode = if self.format >= FormatVersion::V3 { TableBatch::pack } else { TableBatch::encode };
-            let bytes = encode(self.tenant.as_str(), self.table, self.now_ms, &piece);
+            let bytes =
+                encode(self.tenant.as_str(), self.table, self.now_ms, piece.as_ref().unwrap_or(batch));
             self.pieces.push(Piece { shard, rows: rows.len() as u64, bytes: bytes.map_err(unencodable)? });
             self.bytes += size as u64;
         }
@@ -202,6 +211,15 @@ impl TableWrite {
         let reason = format!("the rows do not match the table {}: {problem}", self.table.name());
         Err(WriteError::new(ErrorClass::BadRequest, reason))
     }
+}
+
+/// The place of the middle row. There must be one.
+fn middle_place(batch: &RecordBatch) -> Place {
+    let columns = ["cluster", "namespace"]
+        .map(|name| texts(&batch.column_by_name(name)?.slice(batch.num_rows() / 2, 1)).ok());
+    let [cluster, namespace] =
+        columns.each_ref().map(|names| names.as_ref().and_then(|names| names.iter().next()?));
+    Place::new(cluster.unwrap_or(""), namespace.unwrap_or(""))
 }
 
 /// Names a row by its lookup key, if that is an id.
@@ -286,13 +304,9 @@ impl Distributor {
     async fn send_rows(&self, mut write: TableWrite) -> Result<TableWriteSummary, WriteError> {
         let (tenant, table) = (write.tenant.clone(), write.table.name());
         let pieces = std::mem::take(&mut write.pieces);
-        let state = self.tenant(&tenant);
-        let taken = state.table_rates.lock().entry(table).or_default().take_table_bytes(
-            table,
-            write.bytes,
-            &write.limits,
-            self.now_ms(),
-        );
+        let cost = Cost::Table { name: table, bytes: write.bytes };
+        let taken =
+            self.rates.take(&tenant, &write.limits, cost, || write.place.unwrap_or_default(), self.now_ms());
         if let Err(e) = taken {
             let rows = pieces.iter().map(|piece| piece.rows).sum();
             self.usage().update_table(&tenant, table, |usage| usage.rejected.add(Reason::RateLimit, rows));

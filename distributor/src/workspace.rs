@@ -95,6 +95,15 @@ impl Workspace {
         })
     }
 
+    /// The canonical labels of the middle series. Empty if there is none, or it is invalid.
+    pub(crate) fn middle_labels(&self, decoded: Option<&WriteRequest>, limits: &TenantLimits) -> Vec<u8> {
+        let (count, mut labels) = (self.rows.series.len() as u32, Vec::new());
+        if count > 0 && self.canonical_labels(count / 2, decoded, limits, &mut labels).is_err() {
+            labels.clear();
+        }
+        labels
+    }
+
     pub(crate) fn pairs<'a>(
         &'a self,
         row: u32,

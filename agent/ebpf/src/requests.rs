@@ -73,7 +73,7 @@ const MAX_LABEL_SETS: Key = Key::new(
     "agent.ebpf.max_label_sets",
     Kind::Integer,
     "2000",
-    "Most label sets of the span metrics, and of the service graph. Further requests count in overflow series.",
+    "Most label sets of the span metrics, and of the service graph. Further requests count in overflow series, unless their namespace is below its fair share.",
 );
 const SKIP_INSTRUMENTED: Key = Key::new(
     "agent.ebpf.skip_instrumented",

@@ -123,8 +123,9 @@ impl Delivery<'_> {
             Ok((read(&mut sink)?, sink.finish()))
         };
         let (sent, intake, (value, writes)) = Box::pin(distributor.ingest_lines(tenant, decode)).await?;
-        if !is_first && intake.limits.log_ingestion_rate > 0.0 {
-            distributor.tenant(tenant).log_rate.lock().owe(intake.rate_bytes);
+        if !is_first {
+            let cost = crate::rate::Cost::MoreLogs { bytes: intake.rate_bytes };
+            distributor.rates.take(tenant, &intake.limits, cost, || sent.place, distributor.now_ms())?;
         }
         self.receipt.rejected += sent.summary.refused_lines;
         for refused in sent.summary.refused {

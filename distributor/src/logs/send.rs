@@ -10,6 +10,7 @@ use std::{
 
 use hashbrown::{HashMap, HashSet};
 use sextant_proto::{ErrorClass, LogBatch, LogWriteSummary, Refusal, WriteError};
+use sextant_shares::Place;
 
 use super::{
     Intake,
@@ -19,6 +20,7 @@ use super::{
 use crate::{
     Distributor,
     metrics::add,
+    rate::Cost,
     send::{BATCH_BYTES_MAX, Conditions, shard_failure},
     usage::Reason,
 };
@@ -29,6 +31,8 @@ pub(crate) struct Sent {
     pub summary: LogWriteSummary,
     /// Rows that a shard rejected, by their position in the request.
     pub rejected_items: HashMap<u32, Fault>,
+    /// Whose share of the rate limit it takes.
+    pub place: Place,
 }
 
 /// The part of a batch that a shard rejected.
@@ -42,13 +46,13 @@ impl Distributor {
     /// Sends a decoded request; returns when all shards have it on disk.
     pub(crate) async fn send_lines(&self, intake: &mut Intake) -> Result<Sent, WriteError> {
         let (lines, bytes) = (intake.summary.lines, intake.rate_bytes);
-        let tenant = self.tenant(&intake.header.tenant);
-        let take = || tenant.log_rate.lock().take_log_bytes(lines, bytes, &intake.limits, self.now_ms());
+        let (cost, place) = (Cost::Logs { lines, bytes }, main_place(intake).unwrap_or_default());
+        let take = || self.rates.take(&intake.header.tenant, &intake.limits, cost, || place, self.now_ms());
         if intake.is_rate_limited
             && let Err(e) = take()
         {
             self.usage().update(&intake.header.tenant, |u| u.rejected_lines.add(Reason::RateLimit, lines));
-            return Err(e.into());
+            return Err(e);
         }
         intake.identity.sending();
         let parts = std::mem::take(&mut intake.parts).into_iter().filter(|part| !part.batches.is_empty());
@@ -75,7 +79,7 @@ impl Distributor {
             usage.lines += summary.lines;
             usage.rejected_lines.add_all(&intake.rejected, summary.refused_lines);
         });
-        Ok(Sent { summary, rejected_items: rejections.items })
+        Ok(Sent { summary, rejected_items: rejections.items, place })
     }
 
     /// Sends one batch at a time and stops at a failure, so that lines with equal timestamps keep their order.
@@ -100,6 +104,18 @@ impl Distributor {
         }
         Ok(rejected)
     }
+}
+
+/// The place of the largest stream in the largest batch, if the tenant has a rate limit.
+fn main_place(intake: &Intake) -> Option<Place> {
+    if intake.limits.log_ingestion_rate <= 0.0 {
+        return None;
+    }
+    let largest = intake.parts.iter().flat_map(|part| &part.batches).max_by_key(|batch| batch.bytes.len())?;
+    let batch = LogBatch::parse(largest.bytes.clone()).ok()?;
+    let stream =
+        (0..batch.stream_count()).max_by_key(|stream| batch.text_of(&batch.rows_of(*stream)).len())?;
+    Some(Place::of_labels(&batch.labels(stream)))
 }
 
 #[derive(Default)]

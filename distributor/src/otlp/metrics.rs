@@ -24,7 +24,7 @@ use super::{
 use crate::{
     Distributor,
     body::LABEL_RATIO_MAX,
-    decoded::{item_count, write_id},
+    decoded::{item_count, middle_labels, write_id},
     memory::Budget,
     metrics::add,
     send::{Sender, mix},
@@ -137,7 +137,8 @@ async fn send(
     options: &OtlpOptions,
 ) -> Result<ExportMetricsServiceResponse, WriteError> {
     let (distributor, tenant) = (sender.distributor, sender.tenant);
-    sender.take_rate(items)?;
+    let first = parts.iter().find_map(|(_, kept)| kept.as_ref());
+    sender.take_rate(items, |_| first.map(|part| middle_labels(&part.request)).unwrap_or_default())?;
     let whole = (parts.len() > 1).then(|| xxh3_64(&raw));
     let (mut rejected, mut reasons) = (0, Vec::new());
     for (i, (part, kept)) in parts.into_iter().enumerate() {

@@ -20,5 +20,6 @@ mod remote_write;
 mod rng;
 mod scope;
 mod send;
+mod shares;
 mod table;
 mod traces;

@@ -11,6 +11,7 @@ use sextant_proto::{
     AppendOutcome, BatchHeader, DeltaValue, DeltaView, NEW_SERIES_BASE, Refusal, RefusalKind, SERIES_DELTA,
     ShardError, WriteBatchView,
 };
+use sextant_shares::Place;
 
 use super::{
     carry::TenantCarry,
@@ -203,11 +204,21 @@ pub(crate) fn add_series(batch: &WriteBatchView<'_>, rows: &mut Rows, buf: &Appe
                 rows.declare(series, flags);
                 series
             }
-            None if rows.table.len() as u64 >= limit => u32::MAX,
+            None if rows.table.len() as u64 >= limit && !is_owed(rows, s.labels, limit) => u32::MAX,
             None => rows.add_series(hash, s.labels, flags),
         });
     }
     new_refs
+}
+
+/// Whether a series is within the fair share of its cluster and namespace.
+#[cold]
+fn is_owed(Rows { table, shares, .. }: &mut Rows, labels: &[u8], limit: u64) -> bool {
+    shares.as_mut().filter(|_| table.len() < NEW_SERIES_BASE as usize).is_some_and(|shares| {
+        let uncounted = shares.counted()..table.len();
+        shares.extend(uncounted.map(|series| Place::of_series(table.label_bytes(series as SeriesRef))));
+        shares.is_owed(Place::of_series(labels), limit as usize)
+    })
 }
 
 fn resolve(series: u32, new_refs: &[u32]) -> Option<SeriesRef> {

@@ -18,6 +18,7 @@ use foldhash::fast::RandomState;
 use hashbrown::HashMap;
 use sextant_model::Labels;
 use sextant_proto::{LogBatch, Refusal, RefusalKind};
+use sextant_shares::{Place, Shares};
 
 pub use flush::{LogFlush, LogPlace};
 use known::{Batches, Known};
@@ -52,6 +53,8 @@ struct HeldStream {
 pub(crate) struct LogRows {
     streams: Vec<Stream>,
     by_labels: HashMap<Bytes, u32, RandomState>,
+    /// From format 4 on. It counts the streams only once they reach the limit.
+    pub(crate) shares: Option<Shares>,
     held: Vec<Held>,
     /// The number of lines, excluding duplicate and deleted ones.
     pub(crate) rows: u64,
@@ -134,7 +137,8 @@ impl LogRows {
         if let Some(&known) = self.by_labels.get(&labels) {
             return Some(known);
         }
-        if max_streams > 0 && self.streams.len() as u64 >= max_streams {
+        if max_streams > 0 && self.streams.len() as u64 >= max_streams && !self.is_owed(&labels, max_streams)
+        {
             return None;
         }
         // Copied, because readers keep the labels and must not pin the batch.
@@ -145,6 +149,15 @@ impl LogRows {
         self.streams.push(Stream { labels: own, known: Known::default() });
         self.by_labels.insert(labels, stream);
         Some(stream)
+    }
+
+    /// Whether a stream is within the fair share of its cluster and namespace.
+    fn is_owed(&mut self, labels: &[u8], limit: u64) -> bool {
+        self.shares.as_mut().is_some_and(|shares| {
+            let uncounted = &self.streams[shares.counted()..];
+            shares.extend(uncounted.iter().map(|stream| Place::of_labels(stream.labels.as_bytes())));
+            shares.is_owed(Place::of_labels(labels), limit as usize)
+        })
     }
 
     /// For each stream of each batch: its labels, the number of its lines, and their first and last timestamp.

@@ -10,6 +10,7 @@ use hashbrown::HashMap;
 use parking_lot::RwLock;
 use sextant_model::{Labels, MetadataTable, MetricMetadata, NO_START, TenantId};
 use sextant_proto::{DeltaValue, RefusalKind};
+use sextant_shares::Shares;
 use sextant_tables::Signal;
 
 use super::{
@@ -123,6 +124,8 @@ pub(crate) struct GroupEntry {
 /// One tenant's series, index, samples and metadata in one generation.
 pub(crate) struct Rows {
     pub(crate) table: SeriesTable,
+    /// From format 4 on. It counts the series only once they reach the limit.
+    pub(crate) shares: Option<Shares>,
     pub(crate) postings: Postings,
     pub(crate) groups: Vec<GroupEntry>,
     pub(crate) sides: Map<SeriesRef, Side>,
@@ -150,6 +153,7 @@ impl Default for Rows {
     fn default() -> Self {
         Self {
             table: SeriesTable::default(),
+            shares: None,
             postings: Postings::default(),
             groups: Vec::new(),
             sides: Map::default(),

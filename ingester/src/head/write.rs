@@ -81,6 +81,9 @@ impl Head {
         };
         let mut rows = tenant.rows.write();
         let (memory, samples) = (rows.memory, rows.samples);
+        if self.format() >= FormatVersion::V4 {
+            rows.shares.get_or_insert_default();
+        }
         let new_refs = append::add_series(&batch, &mut rows, buf);
         let partial_id = partial_id(write_id, &batch, &new_refs);
         let has_counted = carry.recent.contains(partial_id);
@@ -127,6 +130,9 @@ impl Head {
         };
         let mut rows = tenant.logs.write();
         let (memory, before) = (rows.memory, rows.rows);
+        if self.format() >= FormatVersion::V4 {
+            rows.shares.get_or_insert_default();
+        }
         let refused = rows.apply(batch, &writer.carry.lines, seed_of(&key));
         if rows.rows > before {
             self.journal.lock().record(&key, position, rows.last_batch_ms());

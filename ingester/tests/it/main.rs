@@ -11,5 +11,6 @@ mod partitions;
 #[allow(dead_code, reason = "the tests of tables use the rest")]
 mod rows;
 mod service;
+mod shares;
 mod support;
 mod twin;

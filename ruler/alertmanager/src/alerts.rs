@@ -3,7 +3,7 @@
 //! A rule's alert fires until the rule resolves it. A posted one fires until it is posted with an end in the past, or until the
 //! dispatcher finds that it has expired.
 
-use foldhash::HashMap;
+use foldhash::{HashMap, HashSet};
 use prost::Message;
 use sextant_alert::{
     Alert, FEW_ALERTS, fingerprint,
@@ -13,6 +13,7 @@ use sextant_alert::{
 use sextant_kv::{Incarnation, KvError, Priority, Table, Transaction};
 use sextant_model::TenantId;
 use sextant_proto::{ErrorClass, WriteError};
+use sextant_shares::{Place, Shares};
 
 use crate::{
     manager::{Manager, store_error},
@@ -112,6 +113,10 @@ impl Manager {
         } else {
             Priority::Normal
         };
+        let sent = alerts.len();
+        let max = self.keep_fair_shares(tenant, origin, &mut alerts, max);
+        rejections.is_over_limit |= alerts.len() < sent;
+        (alerts.len()..sent).for_each(|_| rejections.add(&too_many));
         let mut rest = alerts.as_slice();
         while !rest.is_empty() {
             let count = self.state(&self.tenant(tenant)).alerts.len();
@@ -153,6 +158,40 @@ impl Manager {
         } else {
             Err(WriteError::new(class, rejections.reasons.join("\n")))
         }
+    }
+
+    /// Removes the new alerts that exceed both `max` and the share of their cluster and namespace. Returns the limit for the rest.
+    fn keep_fair_shares(
+        &self,
+        tenant: &TenantId,
+        origin: Origin,
+        alerts: &mut Vec<Incoming>,
+        max: usize,
+    ) -> usize {
+        let (tenant, now) = (self.tenant(tenant), self.clock.now());
+        let state = self.state(&tenant);
+        let is_new = |Incoming(id, record): &Incoming| {
+            !state.alerts.contains_key(id) && merge(None, record, origin, now).is_some()
+        };
+        if state.alerts.len() + alerts.len() <= max || !alerts.iter().any(is_new) {
+            return max;
+        }
+        let mut shares =
+            Shares::from_iter(state.alerts.values().map(|alert| Place::of_labels(&alert.record.labels)));
+        let mut added = HashSet::default();
+        alerts.retain(|alert @ Incoming(id, record)| {
+            if !is_new(alert) || added.contains(id) {
+                return true;
+            }
+            let place = Place::of_labels(&record.labels);
+            let fits = shares.counted() < max || shares.is_owed(place, max);
+            if fits {
+                shares.add(place);
+                added.insert(*id);
+            }
+            fits
+        });
+        max.saturating_mul(2)
     }
 }
 

@@ -12,6 +12,7 @@
 
 mod channels;
 mod delivery;
+mod lanes;
 mod plan;
 mod sweep;
 

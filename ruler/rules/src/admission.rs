@@ -1,7 +1,9 @@
 //! Chooses the alerts that fit into a rule's limits. Those that are pending or firing always do, so that none resolves falsely.
+//! So do those within the fair share of their cluster and namespace, so that a storm hides no alert elsewhere.
 
 use sextant_alert::Annotations;
 use sextant_model::Labels;
+use sextant_shares::{Place, Shares};
 
 use crate::{
     Rule,
@@ -19,17 +21,30 @@ pub(crate) struct Admission<'a> {
     results: Results,
     /// The results that have no alert yet, in order.
     new: Vec<Labels>,
+    /// Of `new`.
+    shares: Shares,
 }
 
 fn size(labels: &Labels, annotations: &Annotations) -> usize {
     labels.as_bytes().len() + annotations.values().map(String::len).sum::<usize>()
 }
 
+fn place(labels: &Labels) -> Place {
+    Place::of_labels(labels.as_bytes())
+}
+
 impl<'a> Admission<'a> {
     pub fn new(alerts: &'a Alerts, alerts_max: usize) -> Self {
         let active = alerts.by_labels.values().filter(|alert| alert.resolved_at.is_none());
         let free_bytes = BYTES_MAX.saturating_sub(active.map(|a| size(&a.labels, &a.annotations)).sum());
-        Self { alerts, alerts_max, free_bytes, results: Results::default(), new: Vec::new() }
+        Self {
+            alerts,
+            alerts_max,
+            free_bytes,
+            results: Results::default(),
+            new: Vec::new(),
+            shares: Shares::default(),
+        }
     }
 
     fn active(&self, labels: &Labels) -> Option<&'a Annotations> {
@@ -38,7 +53,9 @@ impl<'a> Admission<'a> {
 
     /// Whether it is worth expanding the annotations.
     pub fn may_fit(&self, labels: &Labels) -> bool {
-        (self.new.len() < self.alerts_max && self.free_bytes > 0) || self.active(labels).is_some()
+        let has_room =
+            self.new.len() < self.alerts_max || self.shares.is_owed(place(labels), self.alerts_max);
+        (has_room && self.free_bytes > 0) || self.active(labels).is_some()
     }
 
     pub fn add(&mut self, labels: Labels, mut annotations: Annotations, value: f64) -> Result<(), String> {
@@ -54,7 +71,10 @@ impl<'a> Admission<'a> {
         match (old, left) {
             (Some(_), Some(_)) => {}
             (Some(old), None) => annotations.clone_from(old),
-            (None, Some(_)) => self.new.push(labels.clone()),
+            (None, Some(_)) => {
+                self.shares.add(place(&labels));
+                self.new.push(labels.clone());
+            }
             (None, None) => return Ok(()),
         }
         self.results.insert(labels, (annotations, value));
@@ -63,8 +83,17 @@ impl<'a> Admission<'a> {
 
     pub fn finish(mut self, rule: &Rule, time: i64) -> Results {
         let excess = self.alerts.count_after(rule, &self.results, time).saturating_sub(self.alerts_max);
-        for labels in self.new.iter().rev().take(excess) {
-            self.results.remove(labels);
+        let (within, beyond) = self.new.split_at(self.new.len().saturating_sub(excess));
+        if !beyond.is_empty() {
+            let active = self.alerts.by_labels.values().filter(|alert| alert.resolved_at.is_none());
+            let mut shares = Shares::from_iter(active.map(|alert| &alert.labels).chain(within).map(place));
+            for labels in beyond {
+                if shares.is_owed(place(labels), self.alerts_max) {
+                    shares.add(place(labels));
+                } else {
+                    self.results.remove(labels);
+                }
+            }
         }
         self.results
     }

@@ -6,6 +6,7 @@ use std::{
 };
 
 use hashbrown::HashMap;
+use sextant_shares::{Place, Shares};
 use sextant_span_metrics::{IDLE_MS, Node, edge_labels};
 
 use super::{
@@ -13,21 +14,22 @@ use super::{
     hops::is_meshed,
 };
 
-/// Outside servers that appear by address, and by DNS name. Further ones are `external`.
+/// Outside servers that appear by address, and by DNS name. Further ones are `external`, unless their client's namespace is below its share.
 const OUTSIDE_MAX: [usize; 2] = [64, 256];
 const OBSERVED_MAX: usize = 4096;
 
 pub(super) struct Edges<'a> {
     cluster: &'a str,
-    /// In the order of [`OUTSIDE_MAX`], each with the time of its last use.
-    outside: [HashMap<Rc<str>, u64>; 2],
+    /// In the order of [`OUTSIDE_MAX`], each with the time of its last use and its first client's place.
+    outside: [HashMap<Rc<str>, (u64, Place)>; 2],
+    shares: [Shares; 2],
     /// The addresses of unknown clients that another agent observes, with their servers and the time of the last request.
     observed: HashMap<(IpAddr, SocketAddr), u64>,
 }
 
 impl<'a> Edges<'a> {
     pub fn new(cluster: &'a str) -> Self {
-        Self { cluster, outside: Default::default(), observed: HashMap::new() }
+        Self { cluster, outside: Default::default(), shares: Default::default(), observed: HashMap::new() }
     }
 
     /// The values of [`sextant_span_metrics::EDGE_LABELS`].
@@ -46,9 +48,14 @@ impl<'a> Edges<'a> {
             None => {
                 let (kind, name) =
                     names.host.clone().map_or_else(|| (0, ip.to_string().into()), |host| (1, host));
-                let known = &mut self.outside[kind];
-                if known.len() < OUTSIDE_MAX[kind] || known.contains_key(&name) {
-                    known.insert(name.clone(), now_ns);
+                let (known, place) = (&mut self.outside[kind], Place::new("", names.namespace()));
+                if let Some((used_ns, _)) = known.get_mut(&name) {
+                    *used_ns = now_ns;
+                } else if known.len() < OUTSIDE_MAX[kind]
+                    || self.shares[kind].is_owed(place, OUTSIDE_MAX[kind])
+                {
+                    known.insert(name.clone(), (now_ns, place));
+                    self.shares[kind].add(place);
                 }
                 Node::outside(known.get_key_value(&name).map_or("external", |(name, _)| name))
             }
@@ -69,8 +76,9 @@ impl<'a> Edges<'a> {
 
     pub fn expire(&mut self, now_ns: u64) {
         self.observed.retain(|_, used_ns| now_ns.saturating_sub(*used_ns) < IDLE_MS * 1_000_000);
-        for known in &mut self.outside {
-            known.retain(|_, used_ns| now_ns.saturating_sub(*used_ns) < IDLE_MS * 1_000_000);
+        for (known, shares) in self.outside.iter_mut().zip(&mut self.shares) {
+            known.retain(|_, (used_ns, _)| now_ns.saturating_sub(*used_ns) < IDLE_MS * 1_000_000);
+            *shares = known.values().map(|(_, place)| *place).collect();
         }
     }
 }

@@ -2,12 +2,14 @@
 
 use sextant_model::{LabelsBuilder, Sample, stale_nan};
 use sextant_proto::{SeriesWrite, WriteRequest};
+use sextant_shares::{Place, Shares};
 use sextant_span_metrics::{
     Buckets, EDGE_ERRORS, Family, LabelSets, PROBES, RoundTime, SPANS, Totals as Set, error_labels,
 };
 
 use super::tcp::series::{TCP, Value, WAITS};
 
+const OTHER: &str = "_OTHER";
 const REQUEST_SETS: usize = 100;
 /// Probes do not see how long a message is in transit.
 const EDGES: Family = sextant_span_metrics::EDGES.with_histograms(2);
@@ -32,13 +34,55 @@ impl Observation {
     }
 }
 
+/// The label sets of one family. A namespace keeps its share of them even if another has reached the limit.
+struct Sets {
+    sets: LabelSets,
+    /// Of the sets with all their labels, and of those without a span name. They count only once a limit is reached.
+    shares: [Shares; 2],
+    /// The positions of the labels that name a namespace. An edge has two.
+    namespaces: [usize; 2],
+}
+
+impl Sets {
+    fn new(namespaces: [usize; 2]) -> Self {
+        Self { sets: LabelSets::default(), shares: Default::default(), namespaces }
+    }
+
+    /// As [`LabelSets::add`].
+    fn add<const N: usize>(&mut self, mut choices: [(&[&str], usize); N]) -> &mut Set {
+        let (live, mut earlier_max) = (&self.sets.live, 0);
+        for (choice, (labels, sets_max)) in choices.iter_mut().enumerate() {
+            let room = *sets_max - std::mem::replace(&mut earlier_max, *sets_max);
+            if live.len() < *sets_max {
+                break;
+            }
+            for set in &live[self.shares[0].counted() + self.shares[1].counted()..] {
+                let is_unnamed = N > 1 && set.labels.get(1).is_some_and(|name| name == OTHER);
+                self.shares[usize::from(is_unnamed)].add(place(&set.labels, self.namespaces));
+            }
+            // A name that was already replaced counts only as the last choice.
+            let is_early = choice + 1 < N && labels[1] == OTHER;
+            if !is_early && self.shares[choice].is_owed(place(labels, self.namespaces), room) {
+                *sets_max = usize::MAX;
+            }
+        }
+        self.sets.add(&choices, PENDING)
+    }
+}
+
+/// A node has one cluster, so the two levels of shares are the two namespaces.
+fn place(labels: &[impl AsRef<str>], [first, second]: [usize; 2]) -> Place {
+    let value = |at: usize| labels.get(at).map_or("", |value| value.as_ref());
+    Place::new(value(first), value(second))
+}
+
 pub(super) struct Totals {
-    calls: LabelSets,
-    edges: LabelSets,
-    errors: LabelSets,
-    probes: LabelSets,
-    tcp: LabelSets,
-    waits: LabelSets,
+    calls: Sets,
+    edges: Sets,
+    errors: Sets,
+    probes: Sets,
+    tcp: Sets,
+    waits: Sets,
     sets_max: usize,
     snapshot_ms: i64,
 }
@@ -52,7 +96,8 @@ pub(super) struct Snapshot {
 
 impl Totals {
     pub fn new(sets_max: usize) -> Self {
-        let (calls, edges, errors, probes, tcp, waits) = Default::default();
+        let (calls, probes) = (Sets::new([5, 5]), Sets::new([3, 3]));
+        let [edges, errors, tcp, waits] = [[4, 6]; 4].map(Sets::new);
         Self {
             calls,
             edges,
@@ -76,40 +121,40 @@ impl Totals {
     ) {
         let kind = if is_server { "SPAN_KIND_SERVER" } else { "SPAN_KIND_CLIENT" };
         let status = observation.status();
-        let [named, other] = [name, "_OTHER"].map(|name| [service, name, kind, status, "", namespace]);
-        let set = self.calls.add(&[(&named, self.sets_max / 4 * 3), (&other, self.sets_max)], PENDING);
+        let [named, other] = [name, OTHER].map(|name| [service, name, kind, status, "", namespace]);
+        let set = self.calls.add([(&named, self.sets_max / 4 * 3), (&other, self.sets_max)]);
         observation.add_to(set, Buckets::SPANS);
     }
 
     pub fn add_probe(&mut self, service: &str, namespace: &str, observation: &Observation) {
-        self.probes.add(&[(&[service, observation.status(), "", namespace], self.sets_max)], PENDING);
+        self.probes.add([(&[service, observation.status(), "", namespace], self.sets_max)]);
     }
 
     pub fn add_edge(&mut self, labels: [&str; 7], reason: &str, observation: &Observation) {
-        observation.add_to(self.edges.add(&[(&labels, self.sets_max)], PENDING), Buckets::EDGES);
+        observation.add_to(self.edges.add([(&labels, self.sets_max)]), Buckets::EDGES);
         if observation.is_error {
-            self.errors.add(&[(&error_labels(labels, reason), self.sets_max)], PENDING);
+            self.errors.add([(&error_labels(labels, reason), self.sets_max)]);
         }
     }
 
     pub fn tcp(&mut self, edge: &[String; 7]) -> &mut Set {
-        self.tcp.add(&[(&without_type(edge), self.sets_max)], PENDING)
+        self.tcp.add([(&without_type(edge), self.sets_max)])
     }
 
     pub fn waits(&mut self, edge: &[String; 7]) -> &mut Set {
-        self.waits.add(&[(&without_type(edge), self.sets_max)], PENDING)
+        self.waits.add([(&without_type(edge), self.sets_max)])
     }
 
     pub fn clear_gauges(&mut self) {
-        self.tcp.live.iter_mut().for_each(|set| *set.value(Value::Open as usize) = 0.0);
-        self.waits.live.iter_mut().for_each(|set| (*set.value(0), *set.value(1)) = (0.0, 0.0));
+        self.tcp.sets.live.iter_mut().for_each(|set| *set.value(Value::Open as usize) = 0.0);
+        self.waits.sets.live.iter_mut().for_each(|set| (*set.value(0), *set.value(1)) = (0.0, 0.0));
     }
 
     pub fn snapshot(&mut self, now_ms: i64) -> Snapshot {
         let time = RoundTime { start_ms: self.snapshot_ms.min(now_ms - 2) + 1, end_ms: now_ms };
         self.snapshot_ms = now_ms;
         let mut snapshot = Snapshot { time_ms: now_ms, sets: Vec::new() };
-        for (family, sets) in [
+        for (family, Sets { sets, shares, .. }) in [
             (&SPANS, &mut self.calls),
             (&EDGES, &mut self.edges),
             (&EDGE_ERRORS, &mut self.errors),
@@ -119,6 +164,7 @@ impl Totals {
         ] {
             sets.live.iter_mut().for_each(|set| set.updated_ms = set.updated_ms.min(now_ms));
             sets.expire(time);
+            *shares = Default::default();
             snapshot.sets.extend(sets.ended.drain(..).map(|set| (family, set, true)));
             for set in &mut sets.live {
                 if set.written_ms.is_none() {
@@ -195,6 +241,24 @@ mod tests {
             series.iter().filter(|s| s.labels.get(label) == Some(value)).map(|s| s.samples[1].v).sum()
         };
         assert_eq!((series.len(), sum("service", "shop"), sum("metric_overflow", "true")), (9, 100.0, 99.0));
+    }
+
+    #[test]
+    fn a_noisy_namespace_leaves_the_others_their_series() {
+        let mut totals = Totals::new(40);
+        for (namespace, services) in [("noisy", 500), ("quiet", 5)] {
+            for service in (0..services).map(|i| i.to_string()) {
+                totals.add_call(&service, namespace, true, "GET", &REQUEST);
+                totals.add_probe(&service, namespace, &REQUEST);
+                totals.add_edge(["user", &service, "", "", "", "", namespace], "", &REQUEST);
+            }
+        }
+        for Sets { sets, .. } in [&totals.calls, &totals.probes, &totals.edges] {
+            let quiet = sets.live.iter().filter(|set| set.labels.last().is_some_and(|name| name == "quiet"));
+            assert_eq!(quiet.filter(|set| set.labels[1] != OTHER).count(), 5);
+            assert_eq!(sets.live.iter().map(|set| set.count).sum::<u64>(), 505);
+            assert!(sets.live.len() <= 80);
+        }
     }
 
     #[test]

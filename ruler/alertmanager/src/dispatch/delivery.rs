@@ -9,12 +9,14 @@ use sextant_alert_receivers::{DeliveryError, Memo};
 use sextant_alert_templates::Templates;
 use sextant_model::Backoff;
 use sextant_proto::fault;
+use sextant_shares::Place;
 use tokio::{
     sync::Mutex,
     time::{Instant, sleep, sleep_until, timeout_at},
 };
 use tokio_util::sync::CancellationToken;
 
+use super::lanes::Lanes;
 use crate::{
     cause::group_labels,
     manager::{Manager, Tenant},
@@ -69,11 +71,13 @@ pub struct Outbox {
     tenant: Arc<Tenant>,
     /// When `notification_rate` allows the next notification.
     next_turn: Mutex<Instant>,
+    /// By integration, cluster and namespace, so that a storm's notifications wait behind each other.
+    lanes: Lanes<(usize, u64, Option<u64>)>,
 }
 
 impl Outbox {
     pub fn new(manager: Arc<Manager>, tenant: Arc<Tenant>) -> Self {
-        Self { manager, tenant, next_turn: Mutex::new(Instant::now()) }
+        Self { manager, tenant, next_turn: Mutex::new(Instant::now()), lanes: Lanes::default() }
     }
 
     async fn wait_for_turn(&self) {
@@ -172,10 +176,14 @@ impl Delivery {
         is_retry: bool,
     ) -> Result<Result<Memo, DeliveryError>, Outcome> {
         let queue = async {
-            let permit = self.target.attempts.acquire().await;
-            if !is_retry {
-                outbox.wait_for_turn().await;
+            if is_retry {
+                return self.target.attempts.acquire().await;
             }
+            let (integration, place) = (Arc::as_ptr(&self.target.attempts).addr(), self.place(outbox));
+            let _namespace = outbox.lanes.enter((integration, place.cluster, Some(place.namespace))).await;
+            let _cluster = outbox.lanes.enter((integration, place.cluster, None)).await;
+            let permit = self.target.attempts.acquire().await;
+            outbox.wait_for_turn().await;
             permit
         };
         let prepared = interrupt.run_until_cancelled(async {
@@ -206,6 +214,13 @@ impl Delivery {
             point("alertmanager.after_delivery").map(|()| memo)
         };
         Ok(sent.await)
+    }
+
+    /// That of its first alert.
+    fn place(&self, outbox: &Outbox) -> Place {
+        let state = outbox.manager.state(&outbox.tenant);
+        let first = self.intent.alerts.iter().find_map(|intended| state.alerts.get(&intended.fingerprint));
+        first.map(|alert| Place::of_labels(&alert.record.labels)).unwrap_or_default()
     }
 
     /// Waits until the store confirms the intent. A ruler that is cut off must not send what its successor has sent long ago.

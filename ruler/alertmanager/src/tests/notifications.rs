@@ -215,6 +215,21 @@ async fn notification_rate_delays_but_drops_nothing() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_storm_neither_rejects_nor_holds_up_the_alerts_of_other_clusters_and_namespaces() {
+    let world = World::new();
+    world.limit(TenantLimits { notification_rate: 1.0, max_alerts: 40, ..TenantLimits::default() });
+    let ruler = world.single(&config("", ""));
+    let storm: Vec<_> = (0..40).map(|n| format!("A{n}/1 cluster=a")).collect();
+    ruler.rule(&Vec::from_iter(storm.iter().map(String::as_str))).await;
+    world.until(2).await;
+    ruler.rule(&["B/1 cluster=b", "B2/1 cluster=a namespace=b"]).await;
+    world.until(18).await;
+    assert_eq!(world.summaries().iter().filter(|line| line.contains("+B")).count(), 2);
+    world.until(60).await;
+    assert_eq!(world.summaries().len(), 42);
+}
+
+#[tokio::test(start_paused = true)]
 async fn many_groups_share_their_commits() {
     let world = World::new();
     let ruler = world.single(&config("", ""));

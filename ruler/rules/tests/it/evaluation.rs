@@ -123,6 +123,18 @@ async fn a_rule_over_its_limit_keeps_its_alerts_and_adds_those_that_fit() {
 }
 
 #[tokio::test]
+async fn a_storm_hides_no_alert_of_another_cluster_or_namespace() {
+    let storm: Vec<_> = (0..30).map(|i| format!(r#"m{{cluster="a", i="{i}"}} 1 1"#)).collect();
+    let others = [r#"m{cluster="z"} 1 1"#, r#"m{cluster="a", namespace="z"} 0 1"#];
+    let inputs = Vec::from_iter(storm.iter().map(String::as_str).chain(others));
+    let mut run = Simulation::new(group("{name: g, rules: [{alert: A, expr: m > 0}]}"), 60, &inputs);
+    run.environment.max_alerts_per_rule = 10;
+    assert!(run.at(0).await.iter().any(|change| change.contains(r#"cluster="z""#)));
+    assert_eq!(run.at(60).await, [r#"Firing {alertname="A", cluster="a", namespace="z"}"#]);
+    assert_eq!(run.errors(), ["20 alerts are missing: 32 alerts exceed the limit max_alerts_per_rule of 10"]);
+}
+
+#[tokio::test]
 async fn large_alerts_fire_until_their_texts_reach_the_limit() {
     let inputs: Vec<_> = (0..70).map(|i| format!(r#"m{{i="{i}"}} 1 1"#)).collect();
     let mut rules = group("{name: g, rules: [{alert: A, expr: m}]}");

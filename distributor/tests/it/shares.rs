@@ -1,0 +1,61 @@
+//! Each signal's requests count for their own cluster and namespace.
+
+use serde_json::json;
+use sextant_distributor::otlp::{OtlpHeaders, OtlpOptions, export_logs, export_metrics, export_traces};
+use sextant_model::TenantId;
+use sextant_proto::TenantLimits;
+
+use crate::send::{Bench, NOW_MS, Series, v1, v2};
+
+/// The status of a request with one row.
+async fn write(bench: &Bench, protocol: &str, cluster: &str, namespace: &str) -> u16 {
+    let series =
+        [Series::new(&[("__name__", "m"), ("cluster", cluster), ("namespace", namespace)], NOW_MS, 1.0)];
+    let attributes = [("k8s.cluster.name", cluster), ("k8s.namespace.name", namespace)]
+        .map(|(key, value)| json!({"key": key, "value": {"stringValue": value}}));
+    let body = |signal: &str, list: &str, row: serde_json::Value| {
+        let group =
+            json!({"resource": {"attributes": attributes}, (format!("scope{signal}")): [{list: [row]}]});
+        bytes::Bytes::from(json!({(format!("resource{signal}")): [group]}).to_string())
+    };
+    let headers = &OtlpHeaders { content_type: Some("application/json".to_owned()), content_encoding: None };
+    let (d, tenant, time) = (&*bench.distributor, &TenantId::anonymous(), format!("{NOW_MS}000000"));
+    match protocol {
+        "v1" => bench.send(&v1(&series)).await.status,
+        "v2" => bench.send(&v2(&series)).await.status,
+        "metrics" => {
+            let point = json!({"timeUnixNano": time, "asDouble": 1, "attributes": attributes});
+            let body = body("Metrics", "metrics", json!({"name": "m", "gauge": {"dataPoints": [point]}}));
+            export_metrics(d, tenant, headers, body, &OtlpOptions::default()).await.status
+        }
+        "logs" => {
+            let record = json!({"timeUnixNano": time, "body": {"stringValue": "line"}});
+            export_logs(d, tenant, headers, body("Logs", "logRecords", record)).await.status
+        }
+        _ => {
+            let span =
+                json!({"traceId": "1".repeat(32), "spanId": "1".repeat(16), "startTimeUnixNano": time});
+            export_traces(d, tenant, headers, body("Spans", "spans", span)).await.status
+        }
+    }
+}
+
+#[tokio::test]
+async fn only_who_has_used_up_the_rate_must_wait() {
+    for protocol in ["v1", "v2", "metrics", "logs", "spans"] {
+        let bench = Bench::with_limits(TenantLimits {
+            ingestion_rate: 5.0,
+            log_ingestion_rate: 100.0,
+            table_ingestion_rate: 2000.0,
+            accept_ha_samples: protocol == "v2",
+            ..TenantLimits::default()
+        });
+        for _ in 0..50 {
+            write(&bench, protocol, "eu", "noisy").await;
+        }
+        for (cluster, namespace) in [("us", "noisy"), ("eu", "quiet")] {
+            assert!(write(&bench, protocol, cluster, namespace).await < 300, "{protocol} {cluster}");
+            assert_eq!(write(&bench, protocol, "eu", "noisy").await, 429, "{protocol}");
+        }
+    }
+}
