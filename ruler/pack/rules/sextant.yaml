@@ -55,6 +55,21 @@ groups:
           description: 'Writes of tenant {{ $labels.tenant }} have been rejected for 15 minutes ({{ $labels.reason }}).'
           runbook_url: '{{ $externalURL }}/runbooks/SextantRejectingData'
 
+      - alert: SextantLimitReached
+        expr: |
+          group by (cluster, reason) (
+               rate(sextant_agent_ebpf_tracing_drops_total{reason=~".*_full|too_many_.*|parser_memory|buffer"}[5m]) > 0
+            or rate(sextant_agent_profiling_dropped_samples_total[5m]) > 0
+            or label_replace(rate(sextant_alertmanager_alerts_rejected_total[5m]) > 0, "reason", "alerts_rejected", "", "")
+            or label_replace(rate(sextant_ruler_alerts_dropped_total[5m]) > 0, "reason", "alerts_dropped", "", "")
+          )
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: 'Sextant drops data at a limit ({{ $labels.reason }})'
+          description: 'Requests, stack samples or alerts have been dropped for 15 minutes ({{ $labels.reason }}).'
+          runbook_url: '{{ $externalURL }}/runbooks/SextantLimitReached'
+
       - alert: SextantShardUnavailable
         expr: |
           group by (cluster) (sextant_group_has_leader == 0 or sextant_ingester_shard_takes_writes == 0)

@@ -207,6 +207,93 @@ tests:
               description: Instances of querier have not answered for 5 minutes (1 now).
               runbook_url: http://sextant/runbooks/SextantDown
 
+  - name: late rules and causes
+    interval: 1m
+    external_url: http://sextant
+    input_series:
+      - {series: 'sextant_ruler_lag_seconds{cluster="eu"}', values: 90 0 0 90 0 0 90 0 0 90 0 0 90}
+      - {series: 'sextant_ruler_lag_seconds{cluster="us"}', values: 90 0x11}
+      - {series: 'sextant_ruler_context_lag_seconds{cluster="eu"}', values: 5+60x12}
+      - {series: 'sextant_ruler_context_evicted_total{cluster="full"}', values: 0+9x12}
+      - {series: 'sextant_ruler_context_failures_total{cluster="failing"}', values: 0+6x12}
+      - {series: 'sextant_ruler_context_searches_total{cluster="failing"}', values: 0+9x12}
+      - {series: 'sextant_ruler_context_failures_total{cluster="us"}', values: 0+1x12}
+      - {series: 'sextant_ruler_context_searches_total{cluster="us"}', values: 0+9x12}
+    alert_rule_test:
+      - {eval_time: 9m, alertname: SextantRulesDelayed, exp_alerts: []}
+      - eval_time: 12m
+        alertname: SextantRulesDelayed
+        exp_alerts:
+          - exp_labels: {cluster: eu, severity: warning}
+            exp_annotations:
+              summary: Rules are delayed
+              description: Evaluations keep finishing over a minute after they are due, so alerts are late.
+              runbook_url: http://sextant/runbooks/SextantRulesDelayed
+      - {eval_time: 10m, alertname: SextantCausesDelayed, exp_alerts: []}
+      - eval_time: 12m
+        alertname: SextantCausesDelayed
+        exp_alerts:
+          - exp_labels: {cluster: eu, severity: warning}
+            exp_annotations: &causes
+              summary: Alerts lack their causes
+              description: Diagnoses fall behind or fail, so notifications are sent without a likely cause.
+              runbook_url: http://sextant/runbooks/SextantCausesDelayed
+          - {exp_labels: {cluster: full, severity: warning}, exp_annotations: *causes}
+          - {exp_labels: {cluster: failing, severity: warning}, exp_annotations: *causes}
+
+  - name: limits
+    interval: 1m
+    external_url: http://sextant
+    input_series:
+      - {series: 'sextant_agent_ebpf_tracing_drops_total{cluster="eu", reason="ring_full"}', values: 0+9x18}
+      - {series: 'sextant_agent_ebpf_tracing_drops_total{cluster="eu", reason="unknown_protocol"}', values: 0+9x18}
+      - {series: 'sextant_agent_ebpf_tracing_drops_total{cluster="us", reason="ring_full"}', values: 0 9x17}
+      - {series: 'sextant_agent_profiling_dropped_samples_total{cluster="eu", reason="ring_buffer"}', values: 0+9x18}
+      - {series: 'sextant_alertmanager_alerts_rejected_total{cluster="eu"}', values: 0+9x18}
+      - {series: 'sextant_ruler_alerts_dropped_total{cluster="eu"}', values: 0+9x18}
+    alert_rule_test:
+      - {eval_time: 14m, alertname: SextantLimitReached, exp_alerts: []}
+      - eval_time: 18m
+        alertname: SextantLimitReached
+        exp_alerts:
+          - exp_labels: {cluster: eu, reason: ring_full, severity: warning}
+            exp_annotations:
+              summary: Sextant drops data at a limit (ring_full)
+              description: Requests, stack samples or alerts have been dropped for 15 minutes (ring_full).
+              runbook_url: http://sextant/runbooks/SextantLimitReached
+          - exp_labels: {cluster: eu, reason: ring_buffer, severity: warning}
+            exp_annotations:
+              summary: Sextant drops data at a limit (ring_buffer)
+              description: Requests, stack samples or alerts have been dropped for 15 minutes (ring_buffer).
+              runbook_url: http://sextant/runbooks/SextantLimitReached
+          - exp_labels: {cluster: eu, reason: alerts_rejected, severity: warning}
+            exp_annotations:
+              summary: Sextant drops data at a limit (alerts_rejected)
+              description: Requests, stack samples or alerts have been dropped for 15 minutes (alerts_rejected).
+              runbook_url: http://sextant/runbooks/SextantLimitReached
+          - exp_labels: {cluster: eu, reason: alerts_dropped, severity: warning}
+            exp_annotations:
+              summary: Sextant drops data at a limit (alerts_dropped)
+              description: Requests, stack samples or alerts have been dropped for 15 minutes (alerts_dropped).
+              runbook_url: http://sextant/runbooks/SextantLimitReached
+
+  - name: the lag of compaction
+    interval: 1m
+    external_url: http://sextant
+    input_series:
+      - {series: 'sextant_compactor_lag_seconds{cluster="eu"}', values: 7150+60x12}
+      - {series: 'sextant_compactor_lag_seconds{cluster="us"}', values: 0+60x12}
+    alert_rule_test:
+      - {eval_time: 5m, alertname: SextantCompactionDelayed, exp_alerts: []}
+      - eval_time: 12m
+        alertname: SextantCompactionDelayed
+        exp_alerts:
+          - exp_labels: {cluster: eu, severity: warning}
+            exp_annotations:
+              summary: Compaction is delayed
+              description: A compactor has had a backlog for over two hours, so queries read more blocks and retention is late.
+              runbook_url: http://sextant/runbooks/SextantCompactionDelayed
+
   - name: span metrics and links
     interval: 1m
     external_url: http://sextant
