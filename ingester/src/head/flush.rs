@@ -1,6 +1,6 @@
 //! One tenant's rows in a sealed generation, in block order: by metric name, then labels.
 
-use std::{cmp::Ordering, sync::Arc};
+use std::{cmp::Ordering, num::NonZeroU32, sync::Arc};
 
 use foldhash::fast::RandomState;
 use hashbrown::HashMap;
@@ -24,7 +24,8 @@ const SUFFIXES: [&str; 6] = ["_bucket", "_sum", "_count", "_total", "_created", 
 /// One tenant's sealed series, sorted for writing a block.
 pub struct TenantFlush {
     head: Arc<TenantHead>,
-    series: Vec<(SeriesRef, Option<u64>)>,
+    /// Each with its time key.
+    series: Vec<(SeriesRef, Option<NonZeroU32>)>,
     buf: Mutex<ReadBuf>,
 }
 
@@ -43,7 +44,8 @@ impl TenantFlush {
             a.0.cmp(b.0).then_with(labels)
         });
         let mut keys = TimeKeys::default();
-        let series = sorted.into_iter().map(|(_, r)| (r, keys.of(&rows, r))).collect();
+        // Collecting in place would keep the larger allocation.
+        let series = sorted.iter().map(|&(_, r)| (r, keys.of(&rows, r))).collect();
         drop(rows);
         Self { head, series, buf: Mutex::default() }
     }
@@ -65,7 +67,7 @@ impl TenantFlush {
 
     /// Series with equal keys have the same timestamps. `None` means unknown.
     pub fn time_key(&self, i: usize) -> Option<u64> {
-        self.series[i].1
+        self.series[i].1.map(|key| key.get().into())
     }
 
     /// Replaces the contents of `out` with the i-th series' samples.
@@ -109,12 +111,12 @@ fn metric_name(labels: &[u8]) -> &str {
 /// Assigns an id to each set of timestamps, that is, the rows of a group in which a series has a value.
 #[derive(Default)]
 struct TimeKeys {
-    known: HashMap<(u32, Vec<u64>), u64, RandomState>,
+    known: HashMap<(u32, Vec<u64>), u32, RandomState>,
     scratch: Vec<u64>,
 }
 
 impl TimeKeys {
-    fn of(&mut self, rows: &Rows, series: SeriesRef) -> Option<u64> {
+    fn of(&mut self, rows: &Rows, series: SeriesRef) -> Option<NonZeroU32> {
         let place = rows.table.place(series);
         let simple = !place.has(BESIDE | HISTOGRAMS) && !rows.is_cut(series);
         let (group, slot) = place.group().filter(|_| simple)?;
@@ -130,8 +132,8 @@ impl TimeKeys {
             }
         }
         self.scratch.push(word);
-        let next = self.known.len() as u64;
-        Some(*self.known.entry((group, self.scratch.clone())).or_insert(next))
+        let next = self.known.len() as u32 + 1;
+        NonZeroU32::new(*self.known.entry((group, self.scratch.clone())).or_insert(next))
     }
 }
 

@@ -9,9 +9,9 @@ use std::collections::HashMap;
 /// A reference to a series' timestamps.
 #[derive(Clone, Copy, Debug)]
 pub struct TimeRef {
-    target: u32,
-    pattern: u32,
-    start: u32,
+    pub target: u32,
+    pub pattern: u32,
+    pub start: u32,
 }
 
 /// A run of positions of a target.

@@ -1,9 +1,10 @@
 //! Writes a block, series by series, in one pass.
 //!
-//! The writer holds compressed pages, one batch of values per class, and each series' header (about 250 bytes) and
+//! The writer holds compressed pages, one batch of values per class, and each series' packed header and
 //! label IDs. It does not retain raw samples.
 
 mod extras;
+mod rows;
 mod samples;
 mod series;
 mod terms;
@@ -25,8 +26,8 @@ use super::{
 };
 use crate::{METRICS, Result, StorageError, block::names};
 use extras::HistogramTable;
+use rows::{SeriesRow, SeriesRows};
 use samples::SampleTable;
-use series::SeriesRow;
 
 /// Maximum series per block. Series IDs are `int32` in the tables.
 const SERIES_MAX: usize = i32::MAX as usize;
@@ -37,7 +38,8 @@ pub struct BlockWriter {
     scaler: Scaler,
     times: TimeTable,
     terms: Terms,
-    rows: Vec<SeriesRow>,
+    rows: SeriesRows,
+    time_range: Option<(i64, i64)>,
     samples: SampleTable,
     histograms: HistogramTable,
     exemplars: Vec<(i32, Exemplar)>,
@@ -60,7 +62,8 @@ impl BlockWriter {
             scaler: Scaler::default(),
             times: TimeTable::default(),
             terms: Terms::default(),
-            rows: Vec::new(),
+            rows: SeriesRows::default(),
+            time_range: None,
             exemplars: Vec::new(),
             families: MetadataTable::default(),
             metadata: Vec::new(),
@@ -89,20 +92,23 @@ impl BlockWriter {
             return Ok(());
         }
         self.check(labels, buf)?;
-        let sid = self.rows.len() as i32;
+        let sid = self.terms.series() as i32;
         let (class, scale, stored) = self.scaler.scale(&buf.v);
         let off = self.samples.push(sid, class, stored, &buf.v)?;
         let first = buf.t.first().copied().into_iter().chain(buf.h.first().map(|h| h.t)).min();
         let last = buf.t.last().copied().into_iter().chain(buf.h.last().map(|h| h.t)).max();
         let metadata = metadata.map(|m| self.metadata_id(m));
         let starts = start_runs(&buf.start);
-        // Vectors grow by doubling, and their contents are copied into Arrow arrays at the end.
+        // A row group is unpacked and copied into Arrow arrays at the end. This is too much for the other row groups.
         self.row_memory += 2 * size_of::<SeriesRow>()
             + 48 * (starts.len() + scale.odd.len() + scale.drop.len())
             + exemplars.iter().map(|e| 4 * (size_of_val(e) + e.labels.as_bytes().len())).sum::<usize>();
-        self.rows.push(SeriesRow {
-            min_ts: first.unwrap_or_default(),
-            max_ts: last.unwrap_or_default(),
+        let (min_ts, max_ts) = (first.unwrap_or_default(), last.unwrap_or_default());
+        let (earliest, latest) = self.time_range.unwrap_or((min_ts, max_ts));
+        self.time_range = Some((earliest.min(min_ts), latest.max(max_ts)));
+        self.rows.push(&SeriesRow {
+            min_ts,
+            max_ts,
             time: (!buf.t.is_empty()).then(|| self.times.add(time_key, &buf.t)),
             n: buf.t.len() as u32,
             class,
@@ -144,12 +150,12 @@ impl BlockWriter {
 
     /// The first and the last timestamp so far.
     pub(crate) fn time_range(&self) -> Option<(i64, i64)> {
-        self.rows.iter().map(|r| (r.min_ts, r.max_ts)).reduce(|a, b| (a.0.min(b.0), a.1.max(b.1)))
+        self.time_range
     }
 
     /// Series written so far.
     pub fn series(&self) -> usize {
-        self.rows.len()
+        self.terms.series()
     }
 
     /// Samples written so far, floats and histograms.
@@ -159,7 +165,7 @@ impl BlockWriter {
 
     /// Finishes the block. Returns `None` if it has no samples and no metadata.
     pub fn finish(self) -> Result<Option<BlockFiles>> {
-        if self.rows.is_empty() && self.families.is_empty() {
+        if self.series() == 0 && self.families.is_empty() {
             return Ok(None);
         }
         let options = &self.options;
@@ -168,7 +174,7 @@ impl BlockWriter {
         let (samples, class_rows) = self.samples.finish()?;
         let (windows, places) = self.times.finish();
         let series =
-            series::write_series(&self.terms, &self.rows, &places, &class_rows, &self.metadata, options)?;
+            series::write_series(&self.terms, self.rows, &places, &class_rows, &self.metadata, options)?;
         let mut objects: Vec<(&str, Bytes)> = vec![
             (names::SERIES, series),
             (names::SAMPLES, samples),
@@ -183,7 +189,7 @@ impl BlockWriter {
         objects.extend(extras.into_iter().filter_map(|(name, bytes)| Some((name, bytes?))));
         let mut files = BlockFiles::new(METRICS, options.id, options.level, objects);
         (files.meta.min_t, files.meta.max_t) = (min_t, max_t);
-        (files.meta.series, files.meta.samples) = (self.rows.len() as u64, self.sample_count);
+        (files.meta.series, files.meta.samples) = (self.terms.series() as u64, self.sample_count);
         Ok(Some(files))
     }
 
@@ -202,7 +208,7 @@ impl BlockWriter {
         if buf.v.len() != buf.t.len() || !(buf.start.is_empty() || buf.start.len() == buf.t.len()) {
             return bad("columns of different lengths");
         }
-        if buf.len() > i32::MAX as usize || self.rows.len() >= SERIES_MAX {
+        if buf.len() > i32::MAX as usize || self.terms.series() >= SERIES_MAX {
             return bad("too many samples or series");
         }
         Ok(())

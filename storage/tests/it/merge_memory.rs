@@ -12,8 +12,8 @@ use rand::{Rng, SeedableRng, rngs::StdRng};
 use sextant_model::{Exemplar, Histogram, HistogramSample, Labels, SeriesBuf};
 use sextant_proto::memory::{MemoryPool, MemoryUse};
 use sextant_storage::{
-    BlockCache, BlockReader, BlockSelect, Compaction, CompactionOptions, METRICS, Manifest, Manifests,
-    ReadStats, apply_job, open_store, paths, plan,
+    BlockCache, BlockReader, BlockSelect, BlockWriter, Compaction, CompactionOptions, METRICS, Manifest,
+    Manifests, ReadStats, apply_job, open_store, paths, plan,
 };
 
 use crate::{
@@ -100,6 +100,32 @@ async fn child() {
     let peak = status_bytes("VmHWM:").saturating_sub(status_bytes("RssFile:") + before);
     eprintln!("{} MiB at the peak, {} blocks", peak >> 20, manifest.blocks.len());
     assert!(peak <= POOL_BYTES);
+}
+
+#[test]
+#[ignore = "child process entry point"]
+fn writing_child() {
+    const SERIES: usize = 200_000;
+    let (mut rng, before) = (StdRng::seed_from_u64(1), status_bytes("RssAnon:"));
+    let mut writer = BlockWriter::new(Default::default()).unwrap();
+    for i in 0..SERIES {
+        let (name, pod) = (format!("m{:03}", i / 1000), format!("{:03}", i % 1000));
+        let labels = Labels::from_pairs([("__name__", &name), ("instance", &pod), ("pod", &pod)]).unwrap();
+        let v = vec![rng.random_range(0..1000).into()];
+        writer
+            .push(&labels, None, &SeriesBuf { t: vec![DAY], v, ..SeriesBuf::default() }, vec![], None)
+            .unwrap();
+    }
+    writer.finish().unwrap();
+    let peak = status_bytes("VmHWM:").saturating_sub(status_bytes("RssFile:") + before);
+    assert!(peak / SERIES < 120, "{} bytes per series", peak / SERIES);
+}
+
+#[test]
+fn a_block_of_short_series_is_written_in_little_memory() {
+    let mut child = Command::new(std::env::current_exe().unwrap());
+    let output = child.args(["--exact", "merge_memory::writing_child", "--ignored"]).output().unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stdout));
 }
 
 fn run_child(dir: &Path, fault: Option<&str>) -> Output {

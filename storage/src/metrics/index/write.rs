@@ -11,13 +11,13 @@ use crate::metrics::write::Terms;
 /// Writes the sidecar.
 pub fn write_index(terms: &Terms) -> Bytes {
     let mut postings = Postings::default();
-    let mut sections = Vec::new();
+    let (mut sections, mut series) = (Vec::new(), Vec::new());
     for (name, id) in terms.sorted_names() {
-        let values = terms.sorted_values(id);
-        let section = write_section(&values, &mut postings);
-        let all = union(&values);
-        let all = postings.put(&all);
-        sections.push((name, values.len(), section, all));
+        let values = terms.sorted_values(id, &mut series);
+        let (count, section) = (values.len(), write_section(&values, &mut postings));
+        series.clear();
+        series.extend(terms.series_with(id));
+        sections.push((name, count, section, postings.put(&series)));
     }
     let mut out = postings.bytes;
     let mut footer = Vec::new();
@@ -63,13 +63,6 @@ fn write_section(values: &[(&str, &[u32])], postings: &mut Postings) -> Vec<u8> 
     }
     offsets.extend(groups);
     offsets
-}
-
-fn union(values: &[(&str, &[u32])]) -> Vec<u32> {
-    // A series has one value per label, so the lists are disjoint.
-    let mut all: Vec<u32> = values.iter().flat_map(|(_, series)| series.iter().copied()).collect();
-    all.sort_unstable();
-    all
 }
 
 fn put_ref(out: &mut Vec<u8>, list: ListRef) {

@@ -8,35 +8,19 @@ use bytes::Bytes;
 use parquet::{basic::Encoding, file::properties::WriterPropertiesBuilder};
 use sextant_model::{METRIC_NAME, MetricMetadata};
 
-use super::terms::Terms;
+use super::{
+    rows::{SeriesRow, SeriesRows},
+    terms::{LabelValues, Terms},
+};
 use crate::{
     BlockOptions, Result,
     metrics::{
         lists::{Lists, Maps},
-        scale::{Class, Scale},
+        scale::Class,
         tables::{self, SERIES_GROUP_ROWS, TableWriter},
-        times::{Places, TimeRef, Window},
+        times::{Places, Window},
     },
 };
-
-/// One row of the series table before positions are known.
-pub struct SeriesRow {
-    pub min_ts: i64,
-    pub max_ts: i64,
-    /// The timestamps of the float samples, or `None` if there are none.
-    pub time: Option<TimeRef>,
-    pub n: u32,
-    pub class: Class,
-    /// First row within the class.
-    pub off: u64,
-    pub scale: Scale,
-    /// Start timestamps, each with the position from which it applies.
-    pub starts: Vec<(i32, i64)>,
-    pub hn: u32,
-    pub hoff: u64,
-    /// Index of the metadata, if any.
-    pub metadata: Option<u32>,
-}
 
 /// Timestamps per row group of the grid table. Reading one series decodes a whole row group.
 const GRID_GROUP_TIMES: usize = 256 << 10;
@@ -84,7 +68,7 @@ fn properties(options: &BlockOptions, labels: &[(String, u32)]) -> Result<Writer
 /// Writes `series.parquet`. `class_rows` holds the first row of each class.
 pub fn write_series(
     terms: &Terms,
-    rows: &[SeriesRow],
+    rows: SeriesRows,
     places: &Places,
     class_rows: &[u64; 6],
     metadata: &[MetricMetadata],
@@ -93,39 +77,44 @@ pub fn write_series(
     let labels = label_columns(terms, options);
     let names: Vec<String> = labels.iter().map(|(name, _)| name.clone()).collect();
     let mut table = TableWriter::new(tables::series_schema(&names), properties(options, &labels)?.build())?;
-    for (i, group) in rows.chunks(SERIES_GROUP_ROWS).enumerate() {
-        let mut columns = label_arrays(terms, i * SERIES_GROUP_ROWS, group.len(), &labels);
-        columns.extend(metadata_arrays(group, metadata));
-        columns.extend(head_arrays(group, places, class_rows));
+    let source = |(name, id)| {
+        let own = labels.iter().position(|(_, label)| *label == id).map(|at| at + 1);
+        LabelSource {
+            name,
+            column: if name == METRIC_NAME { Some(0) } else { own },
+            values: terms.values(id),
+        }
+    };
+    let mut sources = Vec::from_iter(terms.sorted_names().into_iter().map(source));
+    for (i, group) in rows.into_groups().enumerate() {
+        let mut columns = label_arrays(&mut sources, i * SERIES_GROUP_ROWS, group.len(), labels.len());
+        columns.extend(metadata_arrays(&group, metadata));
+        columns.extend(head_arrays(&group, places, class_rows));
         table.append_batch(&columns)?;
     }
     table.finish()
 }
 
-fn label_arrays(terms: &Terms, first: usize, n: usize, labels: &[(String, u32)]) -> Vec<ArrayRef> {
-    let mut texts: Vec<Vec<Option<&str>>> = vec![vec![None; n]; labels.len() + 1];
-    let mut rest = Maps::default();
-    // Maps each label name to its column. Column 0 is the metric name.
-    let names = terms.sorted_names();
-    let mut column_of = vec![usize::MAX; names.len()];
-    for (name, id) in names {
-        if name == METRIC_NAME {
-            column_of[id as usize] = 0;
-        }
-    }
-    for (i, (_, id)) in labels.iter().enumerate() {
-        column_of[*id as usize] = i + 1;
-    }
-    for sid in first..first + n {
-        let mut others = Vec::new();
-        for &(name, value) in terms.pairs(sid) {
-            match column_of[name as usize] {
-                usize::MAX => others.push((terms.name(name), terms.value(name, value))),
-                column => texts[column][sid - first] = Some(terms.value(name, value)),
+/// The values of a label that are not written yet.
+struct LabelSource<'a> {
+    name: &'a str,
+    /// Column 0 is the metric name. Labels without a column share a map.
+    column: Option<usize>,
+    values: LabelValues<'a>,
+}
+
+fn label_arrays(sources: &mut [LabelSource<'_>], first: usize, n: usize, labels: usize) -> Vec<ArrayRef> {
+    let mut texts: Vec<Vec<Option<&str>>> = vec![vec![None; n]; labels + 1];
+    let (mut others, mut rest) = (vec![Vec::new(); n], Maps::default());
+    for source in sources {
+        while let Some((sid, value)) = source.values.next_before(first + n) {
+            match source.column {
+                Some(column) => texts[column][sid - first] = Some(value),
+                None => others[sid - first].push((source.name, value)),
             }
         }
-        rest.push(others);
     }
+    others.into_iter().for_each(|pairs| rest.push(pairs));
     let mut columns: Vec<ArrayRef> =
         texts.into_iter().map(|t| Arc::new(StringArray::from(t)) as ArrayRef).collect();
     columns.push(rest.finish());

@@ -3,97 +3,144 @@
 use std::hash::BuildHasher;
 
 use hashbrown::{DefaultHashBuilder, HashTable};
-use sextant_model::Labels;
+use sextant_model::{Labels, varint};
 
 /// Peak bytes per distinct string, excluding its contents: table slots, a posting list and its sidecar entry.
 const STRING_BYTES: usize = 160;
-/// Peak bytes per label of a series: its pair and its posting, in vectors that grow by doubling.
+/// An upper bound of the bytes per label of a series: its entry, in a vector that grows by doubling, and its posting.
 const LABEL_BYTES: usize = 24;
 
-/// Interned label names and values, and each series' labels as ids.
+/// Interned label names and values, and the series that have them.
 #[derive(Default)]
 pub struct Terms {
     names: Strings,
-    /// Values of each name; `ids` are local to the name.
-    values: Vec<Strings>,
-    /// Ascending series IDs for each name and value.
-    postings: Vec<Vec<Vec<u32>>>,
-    /// The (name, value) pairs of all series, sorted by name within a series.
-    pairs: Vec<(u32, u32)>,
-    /// End offset of each series' pairs.
-    ends: Vec<usize>,
-    string_memory: usize,
+    /// By the id of the name.
+    labels: Vec<Label>,
+    series: u32,
+    memory: usize,
+}
+
+#[derive(Default)]
+struct Label {
+    values: Strings,
+    /// The number of series with each value.
+    counts: Vec<u32>,
+    /// For each series with the label, as varints: twice the id of its value, plus one if the number of skipped series follows.
+    entries: Vec<u8>,
+    /// The series after the last entry.
+    next: u32,
+}
+
+/// Yields the ids of the series that have a label, in order, each with the id of its value.
+#[derive(Clone, Copy)]
+struct Entries<'a> {
+    rest: &'a [u8],
+    next: u32,
+}
+
+impl Entries<'_> {
+    fn read(&mut self) -> Option<(u32, u32)> {
+        let entry = varint::get(&mut self.rest)?;
+        let sid = self.next + if entry & 1 == 1 { varint::get(&mut self.rest)? as u32 } else { 0 };
+        self.next = sid + 1;
+        Some((sid, (entry >> 1) as u32))
+    }
+}
+
+/// The values of one label, in the order of their series.
+pub struct LabelValues<'a> {
+    values: &'a Strings,
+    entries: Entries<'a>,
+}
+
+impl<'a> LabelValues<'a> {
+    /// The next series and its value, unless its id is `end` or more.
+    pub fn next_before(&mut self, end: usize) -> Option<(usize, &'a str)> {
+        let mut entries = self.entries;
+        let (sid, value) = entries.read().filter(|(sid, _)| (*sid as usize) < end)?;
+        self.entries = entries;
+        Some((sid as usize, self.values.get(value)))
+    }
 }
 
 impl Terms {
     /// Appends a series.
     pub fn push(&mut self, labels: &Labels) {
-        let sid = self.ends.len() as u32;
         for (name, value) in labels {
-            let n = self.names.intern(name);
-            if n as usize == self.values.len() {
-                self.values.push(Strings::default());
-                self.postings.push(Vec::new());
-                self.string_memory += 4 * (STRING_BYTES + name.len());
+            let n = self.names.intern(name) as usize;
+            if n == self.labels.len() {
+                self.labels.push(Label::default());
+                self.memory += 4 * (STRING_BYTES + name.len());
             }
-            let v = self.values[n as usize].intern(value);
-            let lists = &mut self.postings[n as usize];
-            if v as usize == lists.len() {
-                lists.push(Vec::new());
-                self.string_memory += STRING_BYTES + 5 * value.len();
+            let label = &mut self.labels[n];
+            let (v, skipped) = (label.values.intern(value), self.series - label.next);
+            if v as usize == label.counts.len() {
+                label.counts.push(0);
+                self.memory += STRING_BYTES + 5 * value.len();
             }
-            lists[v as usize].push(sid);
-            self.pairs.push((n, v));
+            label.counts[v as usize] += 1;
+            varint::put(&mut label.entries, u64::from(v) << 1 | u64::from(skipped > 0));
+            if skipped > 0 {
+                varint::put(&mut label.entries, skipped.into());
+            }
+            label.next = self.series + 1;
+            self.memory += LABEL_BYTES;
         }
-        self.ends.push(self.pairs.len());
+        self.series += 1;
     }
 
-    /// Peak memory usage in bytes, including the copies in the series table and the sidecar.
+    /// An upper bound of the peak memory in bytes, including the copies in the series table and the sidecar.
     pub fn memory(&self) -> usize {
-        self.string_memory + self.pairs.len() * LABEL_BYTES
+        self.memory
     }
 
     /// Returns the number of series.
     pub fn series(&self) -> usize {
-        self.ends.len()
+        self.series as usize
     }
 
     /// Returns label names with their IDs, sorted by name.
     pub fn sorted_names(&self) -> Vec<(&str, u32)> {
-        let mut names: Vec<_> = (0..self.values.len() as u32).map(|id| (self.names.get(id), id)).collect();
+        let mut names: Vec<_> = (0..self.labels.len() as u32).map(|id| (self.names.get(id), id)).collect();
         names.sort_unstable();
         names
     }
 
-    /// Returns a label's values with their series, sorted by value.
-    pub fn sorted_values(&self, name: u32) -> Vec<(&str, &[u32])> {
-        let values = &self.values[name as usize];
-        let lists = &self.postings[name as usize];
-        let mut sorted: Vec<_> =
-            lists.iter().enumerate().map(|(v, l)| (values.get(v as u32), l.as_slice())).collect();
+    /// Returns a label's values with their series, sorted by value. The series are stored in `buffer`.
+    pub fn sorted_values<'a>(&'a self, name: u32, buffer: &'a mut Vec<u32>) -> Vec<(&'a str, &'a [u32])> {
+        let (label, mut entries) = (&self.labels[name as usize], self.values(name).entries);
+        let starts = label.counts.iter().scan(0u32, |sum, count| {
+            *sum += count;
+            Some(*sum - count)
+        });
+        let mut ends = Vec::from_iter(starts);
+        buffer.resize(self.frequency(name), 0);
+        while let Some((sid, value)) = entries.read() {
+            buffer[ends[value as usize] as usize] = sid;
+            ends[value as usize] += 1;
+        }
+        let buffer = &buffer[..];
+        let lists =
+            ends.iter().zip(&label.counts).map(|(&end, count)| &buffer[(end - count) as usize..end as usize]);
+        let mut sorted = Vec::from_iter(lists.zip(0..).map(|(list, value)| (label.values.get(value), list)));
         sorted.sort_unstable_by_key(|(v, _)| *v);
         sorted
     }
 
+    /// Returns the series that have a label, in order.
+    pub fn series_with(&self, name: u32) -> impl Iterator<Item = u32> {
+        let mut entries = self.values(name).entries;
+        std::iter::from_fn(move || Some(entries.read()?.0))
+    }
+
     /// Returns the number of series that have a label.
     pub fn frequency(&self, name: u32) -> usize {
-        self.postings[name as usize].iter().map(Vec::len).sum()
+        self.labels[name as usize].counts.iter().sum::<u32>() as usize
     }
 
-    /// Returns a series' labels as IDs, sorted by name.
-    pub fn pairs(&self, sid: usize) -> &[(u32, u32)] {
-        let from = if sid == 0 { 0 } else { self.ends[sid - 1] };
-        &self.pairs[from..self.ends[sid]]
-    }
-
-    /// Resolves a label name ID.
-    pub fn name(&self, name: u32) -> &str {
-        self.names.get(name)
-    }
-
-    /// Resolves a label value ID.
-    pub fn value(&self, name: u32, value: u32) -> &str {
-        self.values[name as usize].get(value)
+    pub fn values(&self, name: u32) -> LabelValues<'_> {
+        let label = &self.labels[name as usize];
+        LabelValues { values: &label.values, entries: Entries { rest: &label.entries, next: 0 } }
     }
 }
 
