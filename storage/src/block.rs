@@ -17,7 +17,7 @@ pub(crate) use cache::{CacheKey, Keep};
 pub use checksums::Checksums;
 pub(crate) use checksums::ObjectChecksums;
 pub(crate) use fetch::Objects;
-pub(crate) use footer::{footer, footer_guess, footer_with};
+pub(crate) use footer::{footer, footer_guess, footer_in, footer_with};
 pub use memory::ReadMemory;
 pub(crate) use request::Request;
 pub use schedule::{ReadOrder, ReadPlan, ReadRanges, ReadScheduler, ReadStep};

@@ -17,6 +17,8 @@ mod duplicates;
 mod encode;
 mod masks;
 mod merge;
+mod minutes;
+mod opening;
 mod pages;
 mod partial;
 mod patterns;

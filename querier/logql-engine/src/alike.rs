@@ -60,6 +60,7 @@ pub(crate) struct Alike<O> {
     template_cells: usize,
     /// Outcomes by stream kind, template and one value. On a collision the latest entry wins.
     recent: Vec<(u64, O)>,
+    has_recent: bool,
     /// Outcomes by stream kind, template and value codes. Codes are local to the row group.
     by_codes: HashMap<Box<[u8]>, O, RandomState>,
     /// For each stream kind, whether the pipeline drops every line that lacks the value it reads.
@@ -88,6 +89,7 @@ impl<O: Copy + Default> Default for Alike<O> {
             by_template: Vec::new(),
             template_cells: 0,
             recent: vec![(u64::MAX, O::default()); RECENT],
+            has_recent: false,
             by_codes: HashMap::default(),
             by_text: HashMap::default(),
             drops_others: HashMap::default(),
@@ -127,7 +129,9 @@ impl<O: Copy + Default> Alike<O> {
             self.streams.clear();
         }
         self.by_codes.clear();
-        self.recent.fill((u64::MAX, O::default()));
+        if std::mem::take(&mut self.has_recent) {
+            self.recent.fill((u64::MAX, O::default()));
+        }
     }
 
     /// Returns the properties of a stream, computing them on first use.
@@ -189,7 +193,7 @@ impl<O: Copy + Default> Alike<O> {
                 rows.value(i, partial, &mut self.text);
                 let known = self.by_text(template)?;
                 if let Some((key, at)) = recent {
-                    self.recent[at] = (key, known);
+                    (self.recent[at], self.has_recent) = ((key, known), true);
                 }
                 Some(known)
             }
@@ -239,7 +243,7 @@ impl<O: Copy + Default> Alike<O> {
             }
             RowKey::Value(template, code) => {
                 if let Some((key, at)) = of_value(self.kind, template, code) {
-                    self.recent[at] = (key, outcome);
+                    (self.recent[at], self.has_recent) = ((key, outcome), true);
                 }
                 // The failed lookup already built the key.
                 self.remember_text(outcome);

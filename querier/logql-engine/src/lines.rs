@@ -105,7 +105,10 @@ pub struct FoundLines {
 pub struct LineScan {
     scan: Scan,
     view: LogView,
-    reads: ReadPlan,
+    /// How many units are expected to suffice.
+    expected: usize,
+    /// The reads of those units, and of the others.
+    reads: [ReadPlan; 2],
     /// Each unit with its first timestamp in the query direction, which is the sort key, and its position in write
     /// order.
     units: Queue<(i64, u64, Unit)>,
@@ -149,11 +152,17 @@ impl LogView {
         let mut units: Vec<_> =
             units.into_iter().map(|unit| (first(unit.span()), age(&unit), unit)).collect();
         units.sort_by_key(|(t, ..)| if is_forward { *t } else { !*t });
+        let expected = if drops_lines(expr) { None } else { units_for(&units, options.limit) };
+        let expected = expected.unwrap_or(units.len());
+        let reads = [&units[..expected], &units[expected..]].map(|units| {
+            self.plan(units.iter().map(|(.., unit)| unit), ReadOrder::UntilLimit, Stored::line_ranges)
+        });
         Ok(LineScan {
             scan,
             view: self.clone(),
-            reads: self.plan(units.iter().map(|(.., unit)| unit), ReadOrder::UntilLimit, Stored::line_ranges),
-            units: Queue::in_order(units, self.source.threads),
+            expected,
+            reads,
+            units: Queue::in_order(units, self.source.threads.min(expected)),
             pipeline,
             sieve: Self::compiling(&memory, || Sieve::new(&expr.stages))?,
             keeps_all: !drops_lines(expr),
@@ -161,6 +170,13 @@ impl LogView {
             memory,
         })
     }
+}
+
+/// How many sorted units probably hold the first `limit` lines, if the first of them has that many with a margin.
+fn units_for(units: &[(i64, u64, Unit)], limit: usize) -> Option<usize> {
+    let (.., Unit::Stored(unit)) = units.first()? else { return None };
+    let overlapping = units.iter().take_while(|(first, ..)| (unit.span.0..=unit.span.1).contains(first));
+    (unit.rows() / 2 >= limit).then(|| overlapping.count())
 }
 
 /// Whether a query's pipeline may drop lines. If not, it reads little more than its limit.
@@ -199,7 +215,11 @@ impl LineScan {
                 break;
             }
             search.next = age << POSITION_BITS;
-            self.reads.step(step).run(unit.visit(&mut search)).await?;
+            let step = match step.checked_sub(self.expected) {
+                None => self.reads[0].step(step),
+                Some(later) => self.reads[1].step(later),
+            };
+            step.run(unit.visit(&mut search)).await?;
             self.kept.narrow(std::mem::take(&mut search.found.times));
             pauses.when_due().await;
         }

@@ -171,18 +171,19 @@ fn partial_worker<'a, 'p>(
 impl Visitor for Adding<'_> {
     fn wants(&mut self, labels: &Labels, rows: &Run, whole: bool) -> Result<Wanted, LogError> {
         let metadata = self.alike.stream(labels, self.pipeline).metadata;
-        if whole
-            && !metadata
-            && let Some(interval) = self.shared.counted_in(rows, &self.sums)
-        {
-            if let Some(series) = self.series_of(labels, rows.min_ns)? {
-                let sum = if self.leaf.needs_text { rows.bytes } else { u64::from(rows.rows) };
-                self.sums.add_counts(series, interval, u64::from(rows.rows), sum as f64);
-            }
+        if whole && !metadata && self.shared.counted_in(rows, &self.sums).is_some() {
+            self.add_runs(labels, std::slice::from_ref(rows))?;
             return Ok(Wanted::Nothing);
         }
         let text = self.leaf.needs_text || self.pipeline.needs_text();
         Ok(Wanted::Rows(LogNeeds { text, metadata, ..LogNeeds::default() }))
+    }
+
+    fn minutes(&mut self, stored: &Stored, labels: &Labels, run: &Run) -> Result<bool, LogError> {
+        let Some(minutes) = self.shared.counted_by_minute(stored, run, &self.sums) else { return Ok(false) };
+        let rows = minutes.iter().map(|minute| u64::from(minute.rows)).sum();
+        stored.of.count_stored(rows, minutes.iter().map(|minute| minute.bytes).sum(), rows);
+        self.add_runs(labels, minutes).map(|()| true)
     }
 
     fn looks_at_metadata(&self, may_have: &dyn Fn(&str) -> bool) -> bool {

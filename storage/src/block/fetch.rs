@@ -148,7 +148,7 @@ impl Objects {
     }
 
     pub(super) fn key(&self, name: &str, chunk: u32) -> ChunkKey {
-        let object = names::ALL.iter().position(|n| *n == name).unwrap_or(0) as u8;
+        let object = names::ALL.iter().chain([&names::OPENING]).position(|n| *n == name).unwrap_or(0) as u8;
         ChunkKey { block: self.meta.id, object, chunk }
     }
 
@@ -380,7 +380,8 @@ impl Objects {
         read.get(range).ok_or_else(|| self.nonsense(name, "range was not read"))
     }
 
-    fn verify_and_keep(
+    /// Verifies and caches the chunks from number `first` on.
+    pub fn verify_and_keep(
         &self,
         name: &'static str,
         expected: &[u32],

@@ -2,6 +2,7 @@
 
 use std::{ops::Range, sync::Arc};
 
+use bytes::Bytes;
 use parquet::{
     DecodeResult,
     file::{
@@ -46,6 +47,19 @@ pub async fn footer(
     footer_with(objects, sums, name, PageIndexPolicy::Skip, stats).await
 }
 
+fn decoder(size: u64, column_index: PageIndexPolicy) -> parquet::errors::Result<ParquetMetaDataPushDecoder> {
+    let decoder = ParquetMetaDataPushDecoder::try_new(size)?.with_column_index_policy(column_index);
+    Ok(decoder.with_offset_index_policy(PageIndexPolicy::Optional))
+}
+
+/// Like [`footer`], from the end of a table of `size` bytes. Returns `None` if that is invalid or too short.
+pub fn footer_in(end: Bytes, size: u64) -> Option<Arc<ParquetMetaData>> {
+    let mut decoder = decoder(size, PageIndexPolicy::Skip).ok()?;
+    decoder.push_range(size.checked_sub(end.len() as u64)?..size, end).ok()?;
+    let DecodeResult::Data(metadata) = decoder.try_decode().ok()? else { return None };
+    Some(Arc::new(metadata))
+}
+
 /// Like [`footer`], optionally with the statistics of each page.
 pub async fn footer_with(
     objects: &Objects,
@@ -56,10 +70,7 @@ pub async fn footer_with(
 ) -> Result<Arc<ParquetMetaData>> {
     let bad = |e: parquet::errors::ParquetError| objects.nonsense(name, e.to_string());
     let size = objects.size(name)?;
-    let mut decoder = ParquetMetaDataPushDecoder::try_new(size)
-        .map_err(bad)?
-        .with_column_index_policy(column_index)
-        .with_offset_index_policy(PageIndexPolicy::Optional);
+    let mut decoder = decoder(size, column_index).map_err(bad)?;
     let mut ranges: Vec<Range<u64>> = Vec::from_iter([footer_guess(name, size)]);
     loop {
         let read = objects.ranges(name, sums, &ranges, Keep::Everywhere, stats).await?;

@@ -27,13 +27,15 @@ pub const TEMPLATES: &str = "templates.parquet";
 pub const STREAMS: &str = "streams.parquet";
 /// The SQL statement that reconstructs the text of the lines.
 pub const LINES_SQL: &str = "lines.sql";
+/// A copy of the metadata of a large log block.
+pub(crate) const OPENING: &str = "opening";
 
 /// The rows of a table.
 pub const ROWS: &str = "rows.parquet";
 /// The texts that the stacks of a table refer to.
 pub const SYMBOLS: &str = "symbols.json.zst";
 
-/// Every object a block may have. Cache keys use the index in this list, so append new objects at the end.
+/// Every object a block may have, except copies. Cache keys use the index in this list.
 pub const ALL: [&str; 15] = [
     SERIES, SAMPLES, GRID, HISTOGRAMS, EXEMPLARS, METADATA, INDEX, CHECKSUMS, LINES, TEMPLATES, STREAMS,
     LINES_SQL, ROWS, SYMBOLS, RUNS,

@@ -47,7 +47,7 @@ use super::{
     split::BLOCK_WEIGHT_MAX,
     table::{Chunk, FIXED, Group, fixed_fields},
     template::{put_more, put_name, put_pieces, weight},
-    write::{GROUP_BYTES, LineTable, LogBlockOptions, Writer, by_stream, number_streams},
+    write::{GROUP_BYTES, LogBlockOptions, Writer, by_stream, number_streams},
 };
 use crate::{
     BlockFiles, LOGS, ReadStats, Result, StorageError,
@@ -194,12 +194,10 @@ impl<'a> LogMerge<'a> {
             }
         }
         drop(source);
-        let rest = lines.finish()?;
-        let uploaded = match upload {
-            Some(upload) => upload.finish(rest.clone()).await?,
-            None => None,
-        };
-        let lines = uploaded.map_or(LineTable::Held(rest), LineTable::Uploaded);
+        let mut lines = lines.finish()?;
+        if let Some(upload) = upload {
+            lines.uploaded = upload.finish(lines.rest.clone()).await?;
+        }
         writer.finish_with(lines, &options).map(Some)
     }
 
@@ -405,6 +403,7 @@ impl Merger {
         }
         self.writer.groups.push(Group { rows: group.rows as usize, chunks });
         self.writer.runs.push(runs);
+        self.writer.minutes.push(block.opened.outline.minutes.get(g).cloned().unwrap_or_default());
         Ok(())
     }
 

@@ -9,6 +9,7 @@
 //! words      u8 completeness | v length of the decoded list (the words, each with a newline before and after) |
 //!            zstd-compressed, per word: u8 prefix length shared with the previous word, remaining bytes, newline
 //!            completeness: 0 partial, 3 complete, 4 complete with `0` for each run of digits; 1, 2: as 3, 4 without ID classes
+//! minutes    optional, in the gap before the tokens: per row group { v length, the counts of `minutes` }
 //! tokens     u8 hash bits h | u8 bucket bits b | u8 group bits g | u8 width w | 2^b + 1 times u32 bucket start |
 //!            entries of w bytes, sorted: (the h − b lower bits of the hash) << g | row group
 //! ```
@@ -79,6 +80,8 @@ pub(crate) struct Outline {
     pub groups: Vec<GroupRuns>,
     pub templates: Vec<TemplatePages>,
     pub words: Words,
+    /// The encoded counts of each row group. Empty in blocks of older releases.
+    pub minutes: Vec<Vec<u8>>,
     pub tokens: Tokens,
 }
 
@@ -121,7 +124,7 @@ const BUCKET_BITS_MAX: u32 = 20;
 /// Minimum hash bits. Fewer would give too many false positives.
 const HASH_BITS_MIN: u32 = 22;
 /// Size of the header before the buckets.
-pub(crate) const TOKENS_HEADER: usize = 4;
+const TOKENS_HEADER: usize = 4;
 
 /// Packs a token's hash and row group into one integer.
 pub(crate) fn token(hash: u32, group: u32) -> u64 {
@@ -233,6 +236,7 @@ pub(crate) fn encode(
     groups: &[GroupRuns],
     templates: &[TemplatePages],
     words: &Words,
+    minutes: &[Vec<u8>],
     tokens: &[u8],
 ) -> Vec<u8> {
     let mut out = vec![0; HEADER_BYTES];
@@ -260,6 +264,10 @@ pub(crate) fn encode(
     varint::put(&mut out, words.text.len() as u64);
     out.extend_from_slice(&pack_words(&words.text));
     end(&out, start);
+    for group in minutes {
+        varint::put(&mut out, group.len() as u64);
+        out.extend_from_slice(group);
+    }
     let start = out.len();
     out.extend_from_slice(tokens);
     end(&out, start);
@@ -344,20 +352,23 @@ pub(crate) fn sections(object: &str, header: &[u8]) -> Result<[Range<u64>; 4]> {
     Ok(out)
 }
 
-/// Decodes the first three sections, which are contiguous in `bytes`, and the header of the fourth.
-pub(crate) fn decode(
-    object: &str,
-    sections: &[Range<u64>; 4],
-    bytes: &[u8],
-    tokens: &[u8],
-) -> Result<Outline> {
+/// How much of a sidecar's start [`decode`] needs.
+pub(crate) fn outline_bytes(sections: &[Range<u64>; 4]) -> u64 {
+    sections[3].start.saturating_add(TOKENS_HEADER as u64).min(sections[3].end)
+}
+
+/// The size of the entries in a result of [`encode_tokens`].
+pub(crate) fn entry_bytes(tokens: &[u8]) -> usize {
+    Tokens::new(tokens, &(0..tokens.len() as u64)).map_or(0, |table| table.count() * table.width)
+}
+
+/// Decodes the start of a sidecar, up to the header of its hash table.
+pub(crate) fn decode(object: &str, bytes: &[u8]) -> Result<Outline> {
     let bad = || StorageError::corrupt(object, "malformed sidecar sections");
-    let base = sections[0].start;
-    let part = |i: usize| {
-        let range =
-            sections[i].start.checked_sub(base)? as usize..sections[i].end.checked_sub(base)? as usize;
-        bytes.get(range)
-    };
+    let sections = sections(object, bytes)?;
+    let part = |i: usize| bytes.get(sections[i].start as usize..sections[i].end as usize);
+    let (before, tokens) = bytes.split_at_checked(sections[3].start as usize).ok_or_else(bad)?;
+    let minutes = before.get(sections[2].end as usize..).and_then(decode_minutes).ok_or_else(bad)?;
     let groups = decode_runs(part(0).ok_or_else(bad)?).ok_or_else(bad)?;
     let templates = decode_templates(part(1).ok_or_else(bad)?).ok_or_else(bad)?;
     let words = part(2).and_then(|mut r| {
@@ -370,7 +381,16 @@ pub(crate) fn decode(
         Some(Words { list, text: unpack_words(r, n as usize)? })
     });
     let tokens = Tokens::new(tokens, &sections[3]).ok_or_else(bad)?;
-    Ok(Outline { groups, templates, words: words.ok_or_else(bad)?, tokens })
+    Ok(Outline { groups, templates, words: words.ok_or_else(bad)?, minutes, tokens })
+}
+
+fn decode_minutes(mut r: &[u8]) -> Option<Vec<Vec<u8>>> {
+    let mut groups = Vec::new();
+    while !r.is_empty() {
+        let length = varint::count(&mut r, 1)?;
+        groups.push(r.split_off(..length)?.to_vec());
+    }
+    Some(groups)
 }
 
 fn decode_runs(mut r: &[u8]) -> Option<Vec<GroupRuns>> {
@@ -426,13 +446,11 @@ mod tests {
         let groups = [GroupRuns { rows: 3, min_ns: 5, max_ns: 7, runs: vec![run(4, 0, 1), run(2, 1, 2)] }];
         let templates = [TemplatePages { rows: 3, pages: vec![0, 3, 9] }];
         let words = Words { list: WordList::All, text: b"\nab\n".to_vec() };
-        encode(&groups, &templates, &words, &encode_tokens(entries.to_vec(), 32, 250))
+        encode(&groups, &templates, &words, &[vec![1, 1, 4, 2]], &encode_tokens(entries.to_vec(), 32, 250))
     }
 
     fn open(bytes: &[u8]) -> Result<Outline> {
-        let s = sections("x", bytes)?;
-        let part = |r: Range<u64>| bytes.get(r.start as usize..r.end as usize).unwrap_or_default();
-        decode("x", &s, part(s[0].start..s[2].end), part(s[3].clone()))
+        decode("x", bytes)
     }
 
     #[test]

@@ -24,7 +24,7 @@ use parquet::{
 };
 
 use super::encode::ColumnEncoder;
-use crate::{Result, StorageError};
+use crate::{Result, StorageError, upload::Uploaded};
 
 /// Version of the layout, in every table's key-value metadata.
 pub(crate) const FORMAT_VERSION: &str = "3";
@@ -124,10 +124,23 @@ impl Assembly {
         self.file.inner_mut()
     }
 
-    /// Returns the file, without the bytes that were taken.
-    pub fn finish(self) -> Result<Bytes> {
-        self.file.into_inner().map(Bytes::from).map_err(write_error)
+    pub fn finish(mut self) -> Result<LineTable> {
+        self.file.flush().map_err(|e| write_error(e.into()))?;
+        let (column_bytes, footer_at) = (self.file.bytes_written(), self.written().len());
+        let rest = Bytes::from(self.file.into_inner().map_err(write_error)?);
+        Ok(LineTable { footer: rest.slice(footer_at..), rest, column_bytes, uploaded: None })
     }
+}
+
+/// A finished line table.
+pub(crate) struct LineTable {
+    /// The file, without the bytes that were taken.
+    pub rest: Bytes,
+    /// All that follows the columns.
+    pub footer: Bytes,
+    pub column_bytes: usize,
+    /// Set if the file is in the store already.
+    pub uploaded: Option<Uploaded>,
 }
 
 /// Writes a table with a single row group.

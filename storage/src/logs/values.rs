@@ -18,6 +18,9 @@ use super::{
 };
 use crate::{ReadStats, Result};
 
+/// Up to this many different keys are counted in one pass each.
+const FEW_KEYS: u32 = 16;
+
 /// Describes a block in which one column distinguishes all lines for a query.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ToldByColumn {
@@ -99,7 +102,17 @@ impl LogValues {
             for page in from / PAGE_ROWS..to.div_ceil(PAGE_ROWS) {
                 let first = page * PAGE_ROWS;
                 let here = from.max(first) - first..to.min(first + PAGE_ROWS) - first;
-                for key in self.column.keys_of(page, &here) {
+                let keys = self.column.keys_of(page, &here);
+                // Adding to the same counter again and again waits for memory, but comparisons run side by side.
+                if let bits @ ..FEW_KEYS = keys.iter().fold(0, |bits, key| bits | key) {
+                    let keys = Vec::from_iter(keys.iter().map(|&key| key as u8));
+                    counts.resize(counts.len().max(bits as usize + 1), 0);
+                    for (key, count) in (0..=bits as u8).zip(&mut counts) {
+                        *count += memchr::memchr_iter(key, &keys).count() as u32;
+                    }
+                    continue;
+                }
+                for key in keys {
                     if key >= 1 << 20 {
                         out.push((key, 1));
                         continue;

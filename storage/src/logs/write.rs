@@ -16,13 +16,15 @@ use super::{
     describe::{StreamRows, lines_sql, write_streams, write_templates},
     duplicates::row_hash,
     encode::{ColumnEncoder, Values},
+    minutes::MinuteCounter,
+    opening::Opening,
     pages::{GROUP_PAGES, GROUP_ROWS, PAGE_ROWS},
     sidecar::{self, GroupRuns, Run, TemplatePages},
     split::{Guard, Splitter},
-    table::{self, Assembly, Chunk, Group, fixed_fields},
+    table::{self, Assembly, Chunk, Group, LineTable, fixed_fields},
     tokens::TokenCollector,
 };
-use crate::{BlockFiles, BlockId, LOGS, Result, names, upload::Uploaded};
+use crate::{BlockFiles, BlockId, CHUNK_BYTES, LOGS, Result, names};
 
 /// Maximum bytes of line text per row group.
 pub(super) const GROUP_BYTES: usize = 64 << 20;
@@ -206,12 +208,6 @@ fn fetch<S: LogSource>(source: &S, rows: &[LogRow]) {
     std::hint::black_box(sum);
 }
 
-/// A finished line table.
-pub(super) enum LineTable {
-    Held(Bytes),
-    Uploaded(Uploaded),
-}
-
 /// Builds a log block.
 pub(super) struct Writer {
     pub splitter: Splitter,
@@ -220,6 +216,7 @@ pub(super) struct Writer {
     pub encoder: ColumnEncoder,
     pub groups: Vec<Group>,
     pub runs: Vec<GroupRuns>,
+    pub minutes: Vec<Vec<u8>>,
     pub templates: Vec<TemplatePages>,
     pub tokens: TokenCollector,
     /// Which columns have at least one value.
@@ -235,6 +232,7 @@ impl Writer {
             encoder: ColumnEncoder::new(options.zstd_level)?,
             groups: Vec::new(),
             runs: Vec::new(),
+            minutes: Vec::new(),
             templates: Vec::new(),
             tokens: TokenCollector::new(),
             used: Vec::new(),
@@ -259,7 +257,7 @@ impl Writer {
     fn group<S: LogSource>(&mut self, source: &S, rows: &[LogRow]) -> Result<()> {
         let n = rows.len();
         let (mut templates, mut dts) = (Vec::with_capacity(n), Vec::with_capacity(n));
-        let mut runs: Vec<Run> = Vec::new();
+        let (mut runs, mut minutes) = (Vec::<Run>::new(), MinuteCounter::default());
         for (i, row) in rows.iter().enumerate() {
             if i % AHEAD == 0 {
                 fetch(source, &rows[i..n.min(i + AHEAD)]);
@@ -269,6 +267,7 @@ impl Writer {
             let split = self.splitter.push(i as u32, row.timestamp_ns, line, source.metadata(row), guard);
             templates.push(split.template as i32);
             dts.push(split.dt);
+            minutes.add(row, line.len() as u64);
             match runs.last_mut().filter(|r| r.stream == row.stream) {
                 Some(run) => {
                     run.rows += 1;
@@ -309,6 +308,7 @@ impl Writer {
         self.groups.push(Group { rows: n, chunks });
         let min_ns = runs.iter().map(|r| r.min_ns).min().unwrap_or(0);
         let max_ns = runs.iter().map(|r| r.max_ns).max().unwrap_or(0);
+        self.minutes.push(minutes.encode(n));
         self.runs.push(GroupRuns { rows: n as u32, min_ns, max_ns, runs });
         Ok(())
     }
@@ -360,7 +360,7 @@ impl Writer {
         for group in std::mem::take(&mut self.groups) {
             lines.push(group, &Bytes::new(), &mut self.encoder)?;
         }
-        self.finish_with(LineTable::Held(lines.finish()?), options)
+        self.finish_with(lines.finish()?, options)
     }
 
     pub fn finish_with(self, lines: LineTable, options: &LogBlockOptions) -> Result<BlockFiles> {
@@ -370,13 +370,17 @@ impl Writer {
         let properties = table::properties(options.zstd_level)?;
         let (tokens, hash_bits, words) = self.tokens.finish();
         let tokens = sidecar::encode_tokens(tokens, hash_bits, self.runs.len() as u32);
-        let index = sidecar::encode(&self.runs, &self.templates, &words, &tokens);
-        let objects = vec![
+        let index = Bytes::from(sidecar::encode(&self.runs, &self.templates, &words, &self.minutes, &tokens));
+        let opened =
+            (index.len() - sidecar::entry_bytes(&tokens)).next_multiple_of(CHUNK_BYTES).min(index.len());
+        let copy = Opening { index: index.slice(..opened), footer: lines.footer.clone() };
+        let mut objects = vec![
             (names::TEMPLATES, write_templates(&templates, &self.templates, &properties)?),
             (names::STREAMS, write_streams(&self.streams, &properties)?),
             (names::LINES_SQL, Bytes::from(lines_sql(&fields))),
-            (names::INDEX, Bytes::from(index)),
+            (names::INDEX, index),
         ];
+        objects.extend(copy.encode(lines.column_bytes).map(|copy| (names::OPENING, copy)));
         Ok(finish_block(lines, objects, options, &self.streams, &self.runs))
     }
 }
@@ -389,13 +393,10 @@ fn finish_block(
     streams: &[StreamRows],
     groups: &[GroupRuns],
 ) -> BlockFiles {
-    let uploaded = match lines {
-        LineTable::Held(bytes) => {
-            objects.insert(0, (names::LINES, bytes));
-            None
-        }
-        LineTable::Uploaded(object) => Some((names::LINES, object)),
-    };
+    let uploaded = lines.uploaded.map(|object| (names::LINES, object));
+    if uploaded.is_none() {
+        objects.insert(0, (names::LINES, lines.rest));
+    }
     let mut files = BlockFiles::with_uploaded(LOGS, options.id, options.level, objects, uploaded);
     files.meta.min_t = groups.iter().map(|g| g.min_ns).min().unwrap_or(0).div_euclid(1_000_000);
     files.meta.max_t = groups.iter().map(|g| g.max_ns).max().unwrap_or(0).div_euclid(1_000_000);

@@ -1,4 +1,4 @@
-//! Adds up the bytes of lines for a leaf without stages, which need not see their text.
+//! Adds up lines or their bytes for a leaf without stages, which need not see their text.
 
 use sextant_model::Labels;
 use sextant_storage::{LogRows, Run};
@@ -7,6 +7,19 @@ use super::Adding;
 use crate::{LogError, scan::Stored};
 
 impl Adding<'_> {
+    /// Adds runs of one stream, each of which lies in one interval.
+    pub(super) fn add_runs(&mut self, labels: &Labels, runs: &[Run]) -> Result<(), LogError> {
+        let Some(first) = runs.first() else { return Ok(()) };
+        let Some(series) = self.series_of(labels, first.min_ns)? else { return Ok(()) };
+        for run in runs {
+            let sum = if self.leaf.needs_text { run.bytes } else { u64::from(run.rows) };
+            if let Some(interval) = self.sums.interval(run.min_ns) {
+                self.sums.add_counts(series, interval, u64::from(run.rows), sum as f64);
+            }
+        }
+        Ok(())
+    }
+
     pub(super) fn add_lengths(
         &mut self,
         stored: &Stored,

@@ -34,6 +34,21 @@ impl Compiled {
             .filter(|first| sums.interval(run.max_ns) == Some(*first))
     }
 
+    /// The minutes of a run, if each of them is [`Self::counted_in`] an interval.
+    pub fn counted_by_minute<'a>(
+        &self,
+        stored: &'a Stored,
+        run: &Run,
+        sums: &Accumulator,
+    ) -> Option<&'a [Run]> {
+        let is_counted = |minute: &Run| {
+            stored.of.covers(minute.min_ns)
+                && stored.of.covers(minute.max_ns)
+                && self.counted_in(minute, sums).is_some()
+        };
+        self.only_counts().then(|| stored.minutes(run))?.filter(|minutes| minutes.iter().all(is_counted))
+    }
+
     /// As [`crate::scan::PartialVisitor::partial`].
     pub fn partial(
         &self,
@@ -61,7 +76,8 @@ impl Compiled {
             let labels = stored.labels(run);
             let metadata = self.pipeline.needs_metadata(&|name| labels.get(name).is_some());
             needs_values |= metadata;
-            metadata || !stored.is_whole(run) || self.counted_in(run, sums).is_none()
+            let is_counted = stored.is_whole(run) && self.counted_in(run, sums).is_some();
+            metadata || !(is_counted || self.counted_by_minute(stored, run, sums).is_some())
         });
         match needs_values {
             true => stored.partial_ranges(

@@ -173,6 +173,18 @@ impl StoredUnit {
         self.blocks.rows
     }
 
+    /// An estimate of its rows in the range, if they are spread evenly. It is 0 while its block is not open.
+    pub fn rows(&self) -> usize {
+        let range = self.blocks.of.scan.range;
+        let runs = self.blocks.peek(self.block).into_iter().flat_map(|block| block.runs(self.group, range));
+        let length = |from: i64, to: i64| from.abs_diff(to) as f64 + 1.0;
+        let rows = runs.map(|r| {
+            f64::from(r.rows) * length(r.min_ns.max(range.0), r.max_ns.min(range.1))
+                / length(r.min_ns, r.max_ns)
+        });
+        rows.sum::<f64>() as usize
+    }
+
     /// Like [`Self::open`], for planning. With `is_distinct`, adds what [`Self::open_distinct`] reads.
     pub fn ahead(&self, is_distinct: bool, out: &mut ReadRanges) -> Option<Stored> {
         let Some(block) = self.blocks.peek(self.block) else {

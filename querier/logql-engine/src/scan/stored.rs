@@ -29,6 +29,7 @@ pub(crate) struct Stored {
     pub group: usize,
     pub runs: Vec<Run>,
     found: Arc<OpenBlock>,
+    minutes: OnceLock<Vec<Run>>,
 }
 
 /// An open block and the candidates for its matching lines.
@@ -137,7 +138,14 @@ impl OpenBlock {
 
 impl Stored {
     pub(super) fn new(of: Arc<TenantScan>, found: Arc<OpenBlock>, group: usize) -> Self {
-        Self { block: found.reader.clone(), group, runs: found.runs(group, of.scan.range), of, found }
+        Self {
+            block: found.reader.clone(),
+            group,
+            runs: found.runs(group, of.scan.range),
+            of,
+            found,
+            minutes: OnceLock::new(),
+        }
     }
 
     pub fn labels(&self, run: &Run) -> Labels {
@@ -150,6 +158,21 @@ impl Stored {
             && self.of.covers(run.min_ns)
             && self.of.covers(run.max_ns)
             && self.block.deleted(run) == Deleted::Nothing
+    }
+
+    /// A run's minutes that overlap the range, if the index has them and no row is skipped for another reason than its time.
+    pub fn minutes(&self, run: &Run) -> Option<&[Run]> {
+        if self.found.by_text.is_some() || self.block.deleted(run) != Deleted::Nothing {
+            return None;
+        }
+        let (all, (start, end)) =
+            (self.minutes.get_or_init(|| self.block.minutes(self.group)), self.of.scan.range);
+        let before = |row: u32| all.partition_point(|minute| minute.start < row);
+        let own = all.get(before(run.start)..before(run.span().end)).filter(|own| !own.is_empty())?;
+        own.get(
+            own.partition_point(|minute| minute.max_ns < start)
+                ..own.partition_point(|minute| minute.min_ns <= end),
+        )
     }
 
     /// Adds the bytes for reading the timestamps of some runs.
@@ -282,6 +305,7 @@ impl Stored {
             let whole = self.is_whole(run);
             match visitor.wants(&labels, run, whole)? {
                 Wanted::Nothing => self.of.count_stored(u64::from(run.rows), run.bytes, u64::from(run.rows)),
+                Wanted::Rows(n) if !n.metadata && visitor.minutes(self, &labels, run)? => {}
                 Wanted::Rows(n) => {
                     needs.text |= n.text;
                     needs.metadata |= n.metadata;

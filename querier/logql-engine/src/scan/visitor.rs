@@ -17,6 +17,11 @@ pub(crate) trait Visitor: Send {
     /// rows are in the scanned range, so the visitor may count them right here.
     fn wants(&mut self, labels: &Labels, rows: &Run, whole: bool) -> Result<Wanted, LogError>;
 
+    /// Consumes a run by [`Stored::minutes`] if that suffices, and returns whether it did. Not called if metadata is needed.
+    fn minutes(&mut self, _stored: &Stored, _labels: &Labels, _run: &Run) -> Result<bool, LogError> {
+        Ok(false)
+    }
+
     /// Whether a row with this timestamp is wanted. Other rows need not be read.
     fn takes(&self, _timestamp_ns: i64) -> bool {
         true

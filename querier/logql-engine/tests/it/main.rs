@@ -1,6 +1,7 @@
 //! Tests of the engine over lines in memory and in blocks.
 
 mod answers;
+mod cold_bytes;
 mod columns;
 mod distinct;
 mod fields;

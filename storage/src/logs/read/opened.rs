@@ -2,19 +2,20 @@
 
 use std::{ops::Range, sync::Arc};
 
-use parquet::arrow::parquet_to_arrow_schema;
+use parquet::{arrow::parquet_to_arrow_schema, file::metadata::ParquetMetaData};
 use sextant_model::{Holds, LinePart};
 
 use super::layout::Layout;
 use crate::{
     Checksums, ReadStats, Result,
-    block::{CacheKey, Keep, Objects, footer},
+    block::{CacheKey, Keep, Objects, footer, footer_in},
     logs::{
         columns::Kind,
         describe::{StreamRows, read_streams, read_templates},
+        opening::Opening,
         render::Template,
         search::TemplateIndex,
-        sidecar::{self, HEADER_BYTES, Outline, TOKENS_HEADER},
+        sidecar::{self, HEADER_BYTES, Outline},
         table::{DISTINCT_KEY, FIXED, FORMAT_KEY, FORMAT_VERSION},
         template::Piece,
     },
@@ -52,17 +53,22 @@ impl OpenedLines {
         if let Some(opened) = objects.cache().parsed::<Self>(&key) {
             return Ok(opened);
         }
-        let _held = (
-            objects.start_footer(names::LINES, stats),
-            objects.start(names::INDEX, &[outline_guess(objects)?], stats),
-        );
-        let (sums, streams, templates) = futures::try_join!(
+        let guess = [outline_guess(objects)?];
+        let _held = (!objects.has(names::OPENING))
+            .then(|| (objects.start_footer(names::LINES, stats), objects.start(names::INDEX, &guess, stats)));
+        let (sums, streams, templates, copy) = futures::try_join!(
             objects.checksums(stats),
             objects.whole(names::STREAMS, stats),
             objects.whole(names::TEMPLATES, stats),
+            Opening::read(objects, stats),
         )?;
-        let (lines, outline) =
-            futures::try_join!(footer(objects, &sums, names::LINES, stats), outline(objects, &sums, stats))?;
+        let (lines, outline) = match copy {
+            Some(copy) => from_copy(objects, &sums, copy, stats)?,
+            None => futures::try_join!(
+                footer(objects, &sums, names::LINES, stats),
+                outline(objects, &sums, stats)
+            )?,
+        };
         let bad = |e: parquet::errors::ParquetError| objects.nonsense(names::LINES, e.to_string());
         let layout =
             Layout::new(&lines).ok_or_else(|| objects.nonsense(names::LINES, "table has no page index"))?;
@@ -86,6 +92,7 @@ impl OpenedLines {
         let memory = layout.memory()
             + outline.templates.iter().map(|t| size_of_val(t) + t.pages.len() * 4).sum::<usize>()
             + outline.groups.iter().map(|g| g.runs.len() * 48).sum::<usize>()
+            + outline.minutes.iter().map(|m| size_of_val(m) + m.len()).sum::<usize>()
             + outline.words.text.len();
         let streams = read_streams(objects.path(names::STREAMS).as_ref(), streams)?;
         let texts = read_templates(objects.path(names::TEMPLATES).as_ref(), templates)?;
@@ -141,9 +148,22 @@ async fn outline(objects: &Objects, sums: &Checksums, stats: &ReadStats) -> Resu
     let path = objects.path(names::INDEX);
     let start = objects.range(names::INDEX, sums, outline_guess(objects)?, Keep::Everywhere, stats).await?;
     let sections = sidecar::sections(path.as_ref(), &start[..HEADER_BYTES.min(start.len())])?;
-    let tokens = sections[3].start..(sections[3].start + TOKENS_HEADER as u64).min(sections[3].end);
-    let ranges = [sections[0].start..sections[2].end, tokens];
-    let read = objects.ranges(names::INDEX, sums, &ranges, Keep::Everywhere, stats).await?;
-    let [first, tokens] = ranges.map(|range| read.get(range).unwrap_or_default());
-    sidecar::decode(path.as_ref(), &sections, &first, &tokens)
+    let all = objects
+        .range(names::INDEX, sums, 0..sidecar::outline_bytes(&sections), Keep::Everywhere, stats)
+        .await?;
+    sidecar::decode(path.as_ref(), &all)
+}
+
+fn from_copy(
+    objects: &Objects,
+    sums: &Checksums,
+    copy: Opening,
+    stats: &ReadStats,
+) -> Result<(Arc<ParquetMetaData>, Outline)> {
+    // A search then finds the buckets of the hash table in the cache.
+    let expected = sums.objects.get(names::INDEX).map_or(&[][..], |sums| &sums.chunks);
+    objects.verify_and_keep(names::INDEX, expected, 0, &copy.index, Keep::Everywhere, stats)?;
+    let footer = footer_in(copy.footer, objects.size(names::LINES)?);
+    let footer = footer.ok_or_else(|| objects.nonsense(names::OPENING, "has no valid footer"))?;
+    Ok((footer, sidecar::decode(objects.path(names::OPENING).as_ref(), &copy.index)?))
 }

@@ -311,10 +311,22 @@ fn unpack(packed: &[u8], width: u32, i: usize) -> u32 {
 }
 
 /// Appends a range of bit-packed values. Eight narrow ones are taken from one word.
-fn unpack_range(packed: &[u8], width: u32, mut range: Range<usize>, out: &mut Vec<u32>) {
+fn unpack_range(packed: &[u8], width: u32, range: Range<usize>, out: &mut Vec<u32>) {
     if width >= 8 {
         return out.extend(range.map(|i| unpack(packed, width, i)));
     }
+    // With a constant width, the shifts are constants too.
+    match width {
+        1 => unpack_narrow(packed, 1, range, out),
+        2 => unpack_narrow(packed, 2, range, out),
+        3 => unpack_narrow(packed, 3, range, out),
+        4 => unpack_narrow(packed, 4, range, out),
+        _ => unpack_narrow(packed, width, range, out),
+    }
+}
+
+#[inline(always)]
+fn unpack_narrow(packed: &[u8], width: u32, mut range: Range<usize>, out: &mut Vec<u32>) {
     while !range.is_empty() {
         let word = packed.get(range.start / 8 * width as usize..).and_then(<[u8]>::first_chunk);
         match word.filter(|_| range.start.is_multiple_of(8) && range.len() >= 8) {

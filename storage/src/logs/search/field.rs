@@ -221,7 +221,8 @@ impl FieldSearch {
         let mut pages = PageSet::none(block.groups().len());
         let fits: Vec<bool> = opened.kinds.iter().map(|kind| self.fits(*kind)).collect();
         let (mut in_texts, mut in_ids) = (false, false);
-        for (template, at) in opened.templates.iter().zip(&opened.outline.templates) {
+        let templates = opened.templates.iter().zip(&opened.outline.templates);
+        for (template, at) in templates.filter(|(t, _)| t.more || !t.metadata.is_empty()) {
             if let Place::Columns(columns) = self.in_metadata(template, block) {
                 match columns.first().filter(|c| fits.get(**c) == Some(&true)).map(|c| opened.kinds[*c]) {
                     Some(Kind::Text) => in_texts = true,
