@@ -54,9 +54,11 @@ pub fn symbol_lists<'a>(column: &'a dyn Array) -> Result<(&'a StringArray, impl 
 /// Drops the values that no row uses from a dictionary, or from lists of symbols.
 pub(crate) fn without_unused(column: &ArrayRef) -> Result<ArrayRef> {
     if let Some(dictionary) = column.as_any_dictionary_opt() {
-        return garbage_collect_any_dictionary(dictionary);
+        // In a small batch, most columns have one value or none.
+        let is_used = dictionary.values().len() <= usize::from(column.null_count() < column.len());
+        return if is_used { Ok(column.clone()) } else { garbage_collect_any_dictionary(dictionary) };
     }
-    if *column.data_type() != symbols_type() {
+    if column.as_list_opt::<i32>().is_none() || *column.data_type() != symbols_type() {
         return Ok(column.clone());
     }
     let (item, offsets, items, nulls) = column.as_list::<i32>().clone().into_parts();
@@ -267,8 +269,5 @@ pub fn new_batch(schema: &SchemaRef, columns: Vec<ArrayRef>, rows: usize) -> Res
 
 /// The size of a batch's rows in bytes. Unlike Arrow's own figure, it does not count a shared buffer once per column.
 pub fn batch_bytes(batch: &RecordBatch) -> usize {
-    let bytes = |column: &ArrayRef| {
-        column.to_data().get_slice_memory_size().unwrap_or_else(|_| column.get_array_memory_size())
-    };
-    batch.columns().iter().map(bytes).sum()
+    batch.columns().iter().map(|column| crate::size::held(column)).sum()
 }

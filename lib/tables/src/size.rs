@@ -70,6 +70,27 @@ fn dictionary_bytes(values: &dyn Array, keys: impl Iterator<Item = usize>, count
     }
 }
 
+/// The bytes of an array's part of its buffers. Arrow's own way to that figure allocates several times for each array.
+pub(crate) fn held(array: &dyn Array) -> usize {
+    let ends = size_of::<i32>() * (array.len() + 1);
+    let texts = |offsets: &[i32]| ends + (offsets[array.len()] - offsets[0]) as usize;
+    let values = match array.data_type() {
+        DataType::Utf8 => texts(array.as_string::<i32>().offsets()),
+        DataType::Binary => texts(array.as_binary::<i32>().offsets()),
+        DataType::FixedSizeBinary(width) => array.len() * width.as_usize(),
+        DataType::List(_) => ends + held(array.as_list::<i32>().values()),
+        DataType::Struct(_) => array.as_struct().columns().iter().map(|field| held(field)).sum(),
+        DataType::Dictionary(..) => {
+            return held(array.as_any_dictionary().keys()) + held(array.as_any_dictionary().values());
+        }
+        other if let Some(width) = other.primitive_width() => array.len() * width,
+        _ => {
+            return array.to_data().get_slice_memory_size().unwrap_or_else(|_| array.get_array_memory_size());
+        }
+    };
+    values + array.nulls().map_or(0, |nulls| nulls.len().div_ceil(8))
+}
+
 /// [`bytes`] of a whole array.
 pub fn total(array: &dyn Array) -> usize {
     bytes(array, 0..array.len())

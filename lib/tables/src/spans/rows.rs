@@ -4,8 +4,7 @@ use std::{borrow::Cow, hash::Hash, sync::Arc};
 
 use arrow_array::{
     ArrayRef, BinaryArray, FixedSizeBinaryArray, Int32Array, Int64Array, ListArray, RecordBatch, StringArray,
-    StructArray, TimestampNanosecondArray, UInt32Array, builder::StringDictionaryBuilder, cast::AsArray,
-    types::Int32Type,
+    StructArray, TimestampNanosecondArray, UInt32Array, cast::AsArray,
 };
 use arrow_buffer::OffsetBuffer;
 use arrow_schema::Fields;
@@ -186,24 +185,49 @@ impl<'a> Rows<'a> {
     }
 }
 
-fn strings<'a>(values: impl Iterator<Item = &'a str>) -> Result<ArrayRef> {
-    // Empty strings are not compared: glibc's `memcmp` is very slow on their dangling pointer.
-    texts(values.map(|text| (!text.is_empty()).then_some(text)), |text| text.unwrap_or_default().into())
+/// Empty strings are not compared: glibc's `memcmp` is very slow on their dangling pointer.
+fn non_empty(text: &str) -> Option<&str> {
+    (!text.is_empty()).then_some(text)
 }
 
-fn texts<'a, V: Copy + Eq + Hash>(
+fn strings<'a>(values: impl Iterator<Item = &'a str>) -> Result<ArrayRef> {
+    texts(values.map(non_empty), |text| text.unwrap_or_default().into())
+}
+
+fn texts<'a, V: Copy + Default + Eq + Hash>(
     values: impl Iterator<Item = V>,
     text: impl Fn(V) -> Cow<'a, str>,
 ) -> Result<ArrayRef> {
-    let (mut known, mut distinct) = (HashMap::new(), Vec::new());
-    let key = |value| {
-        *known.entry(value).or_insert_with(|| {
-            distinct.push(text(value));
-            distinct.len() as i32 - 1
+    let mut distinct = Distinct::default();
+    let keys = Vec::from_iter(values.map(|value| distinct.key(value)));
+    dictionary(keys.into(), distinct.values.into_iter().map(text))
+}
+
+/// Numbers values in the order of their first use.
+#[derive(Default)]
+struct Distinct<V> {
+    values: Vec<V>,
+    /// Without the first value, which is often the only one.
+    later: HashMap<V, i32>,
+}
+
+impl<V: Copy + Eq + Hash> Distinct<V> {
+    fn key(&mut self, value: V) -> i32 {
+        if self.values.is_empty() {
+            self.values.push(value);
+        }
+        if self.values[0] == value {
+            return 0;
+        }
+        *self.later.entry(value).or_insert_with(|| {
+            self.values.push(value);
+            self.values.len() as i32 - 1
         })
-    };
-    let keys = Vec::from_iter(values.map(key));
-    Ok(Arc::new(Dictionary::try_new(keys.into(), Arc::new(StringArray::from_iter_values(distinct)))?))
+    }
+}
+
+fn dictionary(keys: Int32Array, values: impl Iterator<Item = impl AsRef<str>>) -> Result<ArrayRef> {
+    Ok(Arc::new(Dictionary::try_new(keys, Arc::new(StringArray::from_iter_values(values)))?))
 }
 
 fn events(events: Items<Event<'_>>) -> Result<Vec<ArrayRef>> {
@@ -252,9 +276,13 @@ fn shared_texts(
     values: impl Iterator<Item = Option<impl AsRef<str>>>,
     indexes: &Int32Array,
 ) -> Result<ArrayRef> {
-    let mut builder = StringDictionaryBuilder::<Int32Type>::with_capacity(values.size_hint().0, 8, 128);
-    values.for_each(|value| builder.append_option(value));
-    arrow_select::take::take(&builder.finish(), indexes, None)
+    let (values, mut distinct) = (Vec::from_iter(values), Distinct::default());
+    let keys =
+        Vec::from_iter(values.iter().map(|value| Some(distinct.key(non_empty(value.as_ref()?.as_ref())))));
+    let keys_of_rows = || indexes.values().iter().map(|&index| keys[index as usize]);
+    let nulls = keys.contains(&None).then(|| keys_of_rows().map(|key| key.is_some()).collect());
+    let keys = Int32Array::new(keys_of_rows().map(Option::unwrap_or_default).collect(), nulls);
+    dictionary(keys, distinct.values.into_iter().map(Option::unwrap_or_default))
 }
 
 fn list(fields: Fields, lengths: impl Iterator<Item = usize>, columns: Vec<ArrayRef>) -> Result<ArrayRef> {
