@@ -12,6 +12,7 @@ use crate::{
     Inputs, Spans, durations,
     expr::{At, Expr, List},
     inputs::{Memo, Slot},
+    prefilter::Prefilter,
 };
 
 /// A part of a condition that mixes event and link fields is tried on at most this many pairs of one span.
@@ -56,7 +57,7 @@ pub fn conjuncts(expr: &FieldExpr) -> Vec<FieldExpr> {
 
 #[derive(Debug)]
 enum Part {
-    Plain(Expr, Kernel),
+    Plain(Expr, Kernel, Option<Prefilter>),
     /// With the lists that it reads, and whether it reads nothing else.
     OnItems(Expr, [Option<Slot>; 2], bool),
     Any(Vec<Condition>),
@@ -116,12 +117,14 @@ impl Condition {
     pub fn compile(expr: &FieldExpr, inputs: &mut Inputs) -> Self {
         let part = |expr: &FieldExpr| match (expr, lists_of(expr), Vec::from_iter(expr.fields()).as_slice()) {
             (_, [false, false], [field]) if crate::expr::root_test(expr).is_none() => {
-                Part::Plain(Expr::compile(expr, inputs), Kernel::of(expr, &Expr::field(field, inputs)))
+                let compiled = Expr::compile(expr, inputs);
+                let prefilter = Prefilter::of(&compiled);
+                Part::Plain(compiled, Kernel::of(expr, &Expr::field(field, inputs)), prefilter)
             }
             (FieldExpr::Logical { op: LogicalOp::Or, operands }, ..) => {
                 Part::Any(operands.iter().map(|operand| Self::compile(operand, inputs)).collect())
             }
-            (_, [false, false], _) => Part::Plain(Expr::compile(expr, inputs), Kernel::Rows),
+            (_, [false, false], _) => Part::Plain(Expr::compile(expr, inputs), Kernel::Rows, None),
             (_, reads, fields) => {
                 let slots =
                     [List::Events, List::Links].map(|list| reads[list as usize].then(|| list.slot(inputs)));
@@ -140,8 +143,14 @@ impl Condition {
         let mut mask = BooleanBuffer::new_set(spans.rows);
         for part in &self.0 {
             let passed = match part {
-                Part::Plain(expr, kernel) => {
-                    let test = |row| expr.is_true(At::row(spans, row));
+                Part::Plain(.., Some(prefilter)) if !prefilter.allows_any(spans) => {
+                    BooleanBuffer::new_unset(spans.rows)
+                }
+                Part::Plain(expr, kernel, prefilter) => {
+                    let test = |row| {
+                        prefilter.as_ref().is_none_or(|p| p.allows(spans, row))
+                            && expr.is_true(At::row(spans, row))
+                    };
                     let by_row =
                         || BooleanBuffer::collect_bool(spans.rows, |row| mask.value(row) && test(row));
                     kernel.mask(spans, test).unwrap_or_else(by_row)
@@ -200,7 +209,7 @@ fn by_entry(mut memo: Memo<'_, bool>, rows: usize, test: impl Fn(usize) -> bool)
 impl Part {
     fn find<'a>(&self, at: At<'a>) -> Result<Option<At<'a>>, ArrowError> {
         let (expr, slots) = match self {
-            Self::Plain(expr, _) => return Ok(expr.is_true(at).then_some(at)),
+            Self::Plain(expr, ..) => return Ok(expr.is_true(at).then_some(at)),
             Self::Any(options) => {
                 return options.iter().find_map(|option| option.find(at).transpose()).transpose();
             }

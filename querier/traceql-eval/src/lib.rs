@@ -14,6 +14,7 @@ mod expr;
 mod inputs;
 mod metrics;
 mod pipeline;
+mod prefilter;
 mod pushdown;
 pub mod reader;
 mod scalar;
