@@ -49,6 +49,18 @@ impl Hops {
         }
     }
 
+    pub fn due_keys(&self, now_ns: u64) -> usize {
+        let lookups = self.lookups.range(..(now_ns.saturating_sub(LOOKUP_DELAY_NS), 0));
+        let mut keys = lookups.take(KEYS_MAX).count();
+        for (call, due_ns, tentative_id) in self.calls.values() {
+            if keys >= KEYS_MAX || tentative_id.is_some_and(|id| id != call.trace().id_low) {
+                return KEYS_MAX;
+            }
+            keys += usize::from(*due_ns < now_ns);
+        }
+        keys
+    }
+
     pub fn next_exchange(&mut self, now_ns: u64) -> Option<Exchange> {
         let mut calls = Vec::new();
         self.calls.retain(|&key, (call, due_ns, tentative_id)| {

@@ -109,7 +109,13 @@ impl Linker {
         self.place(span)
     }
 
-    /// What is due for the link table, given that all events before `now_ns` were fed. Call it several times a second, until it
+    /// The number of calls and lookups for [`sextant_links::Pace`]. A revocation cannot wait, so it counts as a full exchange.
+    pub fn due_keys(&mut self, now_ns: u64) -> usize {
+        self.pools.expire(now_ns);
+        self.hops.due_keys(now_ns)
+    }
+
+    /// What is due for the link table, given that all events before `now_ns` were fed. Call it at that pace, until it
     /// returns `None`. With `u64::MAX`, everything is due.
     pub fn next_exchange(&mut self, now_ns: u64) -> Option<Exchange> {
         self.pools.expire(now_ns);

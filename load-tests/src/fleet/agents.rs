@@ -124,7 +124,7 @@ mod tests {
 
     fn minute(seed: u64) -> Vec<Request> {
         let shape = Shape { nodes: 2, services: 3, burst_seconds: 5, churn_seconds: 20, seed };
-        let (mut agents, links) =
+        let (mut agents, mut links) =
             (Agents::new(shape, 7, 1 << 40, Arc::new(Catalogue::new())), Links::new(shape, 7));
         agents.tick(0).unwrap();
         (1..=60 * TICKS_PER_SECOND)
@@ -141,7 +141,7 @@ mod tests {
             [Route::Samples, Route::Lines, Route::Spans, Route::Profiles, Route::Objects, Route::Links];
         for requests in [first, other] {
             let counts = routes.map(|route| requests.iter().filter(|r| r.route == route).count());
-            assert_eq!(counts, [2 * (4 + 4 + 2 + 6) + 4 + 2, 24, 48, 12, 3, 160]);
+            assert_eq!(counts, [2 * (4 + 4 + 2 + 6) + 4 + 2, 24, 48, 12, 3, 96]);
         }
     }
 }

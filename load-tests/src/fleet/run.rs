@@ -189,7 +189,7 @@ fn start_agents(
         if number + 1 == setup.clusters {
             agents.release_ms = release.clone();
         }
-        let links = Links::new(shape, number);
+        let mut links = Links::new(shape, number);
         load.add_lane(load.connect(number, &tenant), start_ms, move |tick| agents.tick(tick))
             .and_then(|()| {
                 load.add_lane(load.connect(number, &tenant), start_ms, move |tick| Ok(links.tick(tick)))

@@ -7,6 +7,7 @@
 mod entries;
 mod lane;
 mod lookups;
+mod pace;
 mod part;
 mod progress;
 mod sharded;
@@ -15,6 +16,7 @@ mod table;
 use std::time::Instant;
 
 use async_trait::async_trait;
+pub use pace::{Due, Pace};
 pub use part::{Batch, Replies};
 use prost::Message;
 pub use sharded::{Replicas, ShardedLinks};
@@ -85,9 +87,19 @@ pub struct Exchange {
     pub lag_ms: Option<u32>,
 }
 
-/// A further field of an [`Exchange`], which earlier releases neither send nor read.
+/// An [`Exchange`] with a further field, which earlier releases neither send nor read.
 #[derive(Message)]
-struct Origin {
+struct Body {
+    #[prost(message, repeated, tag = "1")]
+    calls: Vec<Link>,
+    #[prost(fixed64, repeated, tag = "2")]
+    lookups: Vec<u64>,
+    #[prost(uint32, repeated, tag = "3")]
+    waited_ms: Vec<u32>,
+    #[prost(fixed64, tag = "4")]
+    agent: u64,
+    #[prost(uint32, optional, tag = "5")]
+    lag_ms: Option<u32>,
     #[prost(string, optional, tag = "6")]
     cluster: Option<String>,
 }
@@ -95,26 +107,26 @@ struct Origin {
 impl Exchange {
     /// The request body of an agent in `cluster`.
     pub fn encode_from(&self, cluster: &str) -> Vec<u8> {
-        [self.encode_to_vec(), Origin { cluster: Some(cluster.to_owned()) }.encode_to_vec()].concat()
+        let origin = Body { cluster: Some(cluster.to_owned()), ..Body::default() };
+        [self.encode_to_vec(), origin.encode_to_vec()].concat()
     }
 
     /// Like [`Self::parse`], and with the agent's cluster if the body names it.
     pub fn parse_from(body: &[u8]) -> Result<(Option<String>, Self), String> {
-        let exchange = Self::parse(body)?;
-        let origin = Origin::decode(body).map_err(|error| format!("malformed links: {error}"))?;
-        Ok((origin.cluster, exchange))
+        if body.len() > EXCHANGE_BYTES_MAX {
+            return Err(format!("{} bytes of links exceed the limit of {EXCHANGE_BYTES_MAX}", body.len()));
+        }
+        let Body { calls, lookups, waited_ms, agent, lag_ms, cluster } =
+            Body::decode(body).map_err(|error| format!("malformed links: {error}"))?;
+        if calls.len().max(lookups.len()) > KEYS_MAX {
+            return Err(format!("a request may have at most {KEYS_MAX} calls and {KEYS_MAX} lookups"));
+        }
+        Ok((cluster, Self { calls, lookups, waited_ms, agent, lag_ms }))
     }
 
     /// Decodes a request body, within the size limit.
     pub fn parse(body: &[u8]) -> Result<Self, String> {
-        if body.len() > EXCHANGE_BYTES_MAX {
-            return Err(format!("{} bytes of links exceed the limit of {EXCHANGE_BYTES_MAX}", body.len()));
-        }
-        let exchange = Self::decode(body).map_err(|error| format!("malformed links: {error}"))?;
-        if exchange.calls.len().max(exchange.lookups.len()) > KEYS_MAX {
-            return Err(format!("a request may have at most {KEYS_MAX} calls and {KEYS_MAX} lookups"));
-        }
-        Ok(exchange)
+        Self::parse_from(body).map(|(_, exchange)| exchange)
     }
 }
 
@@ -145,7 +157,7 @@ pub trait Links: Send + Sync {
     /// It is idempotent, and nothing is durable. An error says why the table is unavailable.
     async fn exchange(&self, tenant: &str, exchange: Exchange) -> Result<Found, String>;
 
-    /// Like [`Self::exchange`]. An agent that names its cluster takes that cluster's room, and waits for no other cluster.
+    /// Like [`Self::exchange`]. An agent that names its cluster takes that cluster's room.
     async fn exchange_from(
         &self,
         tenant: &str,

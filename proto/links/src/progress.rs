@@ -1,6 +1,4 @@
-//! Up to when the agents of each cluster have published their calls.
-//!
-//! An agent waits for the slowest of its cluster. Agents of earlier releases name no cluster, so they wait for all, and all for them.
+//! Up to when the agents of each tenant have published their calls. A caller may be in any cluster, so an agent waits for all.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -15,19 +13,8 @@ use crate::part::Report;
 pub(crate) const LAG_NS_MAX: i64 = 8_000_000_000;
 /// Progress is rounded down to this, so finding the slowest takes the same time with any number of agents.
 const SLOT_NS: i64 = 50_000_000;
-/// Of a cluster. Lookups do not wait for further ones.
-const AGENTS_MAX: usize = 10_000;
-/// Of a tenant. Further ones wait for each other.
-const CLUSTERS_MAX: usize = 10_000;
-
-#[derive(Clone, Copy, PartialEq, Eq, Hash)]
-enum Group {
-    Cluster(u64),
-    FurtherClusters,
-    Unnamed,
-    /// The agents of all clusters, while there are unnamed ones.
-    Named,
-}
+/// Of a tenant. Lookups do not wait for further ones.
+const AGENTS_MAX: usize = 100_000;
 
 #[derive(Default)]
 struct Agents {
@@ -64,60 +51,37 @@ impl Agents {
 
 #[derive(Default)]
 pub(crate) struct Progress {
-    /// Locked for writing only to add a group, and to sweep.
-    tenants: RwLock<HashMap<u64, HashMap<Group, Mutex<Agents>>>>,
+    /// Locked for writing only to add a tenant, and to sweep.
+    tenants: RwLock<HashMap<u64, Mutex<Agents>>>,
     swept_ns: AtomicI64,
 }
 
 impl Progress {
     /// Notes an agent's progress, and returns how far it is ahead of the slowest that it waits for.
-    pub(crate) fn lead_ms(&self, tenant: u64, cluster: Option<u64>, report: Report, now_ns: i64) -> u32 {
+    pub(crate) fn lead_ms(&self, tenant: u64, report: Report, now_ns: i64) -> u32 {
         self.sweep(now_ns);
         let own_ns = report.lag_ms.map(|ms| now_ns - i64::from(ms) * 1_000_000);
         let note = |agents: &mut Agents| {
             agents.note(report.agent, own_ns);
             agents.slowest_ns(now_ns)
         };
-        let (own, other) =
-            cluster.map_or((Group::Unnamed, Group::Named), |id| (Group::Cluster(id), Group::Unnamed));
-        let of_other = self.visit(tenant, other, |agents| agents.slowest_ns(now_ns));
-        if cluster.is_some() && of_other.is_some() {
-            self.visit_or_add(tenant, Group::Named, note);
-        }
-        let slowest_ns = self.visit_or_add(tenant, own, note).into_iter().chain(of_other.flatten()).min();
+        let known = self.tenants.read().get(&tenant).map(|agents| note(&mut agents.lock()));
+        let slowest_ns =
+            known.unwrap_or_else(|| note(self.tenants.write().entry(tenant).or_default().get_mut()));
         own_ns.zip(slowest_ns).map_or(0, |(own, slowest)| ((own - slowest).max(0) / 1_000_000) as u32)
     }
 
     /// How far the slowest agent that is still awaited is behind.
     pub(crate) fn lag_ns(&self, now_ns: i64) -> i64 {
         let tenants = self.tenants.read();
-        let slowest =
-            tenants.values().flat_map(HashMap::values).filter_map(|agents| agents.lock().slowest_ns(now_ns));
+        let slowest = tenants.values().filter_map(|agents| agents.lock().slowest_ns(now_ns));
         slowest.min().map_or(0, |ns| (now_ns - ns).max(0))
-    }
-
-    fn visit<T>(&self, tenant: u64, group: Group, visit: impl Fn(&mut Agents) -> T) -> Option<T> {
-        Some(visit(&mut self.tenants.read().get(&tenant)?.get(&group)?.lock()))
-    }
-
-    fn visit_or_add<T>(&self, tenant: u64, group: Group, visit: impl Fn(&mut Agents) -> T) -> T {
-        self.visit(tenant, group, &visit).unwrap_or_else(|| {
-            let mut tenants = self.tenants.write();
-            let groups = tenants.entry(tenant).or_default();
-            let is_further = matches!(group, Group::Cluster(_)) && groups.len() >= CLUSTERS_MAX;
-            visit(
-                groups.entry(if is_further { Group::FurtherClusters } else { group }).or_default().get_mut(),
-            )
-        })
     }
 
     fn sweep(&self, now_ns: i64) {
         let swept_ns = self.swept_ns.load(Relaxed);
         if now_ns - swept_ns >= LAG_NS_MAX && self.swept_ns.swap(now_ns, Relaxed) == swept_ns {
-            self.tenants.write().retain(|_, groups| {
-                groups.retain(|_, agents| agents.get_mut().expire(now_ns));
-                !groups.is_empty()
-            });
+            self.tenants.write().retain(|_, agents| agents.get_mut().expire(now_ns));
         }
     }
 }

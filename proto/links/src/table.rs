@@ -46,8 +46,7 @@ impl LinkTable {
         let (cluster, now_ns) = (cluster.map(hash), self.clock_ns(now));
         let owner = self.publish(tenant, cluster, &exchange.calls, now_ns);
         let report = Report { agent: exchange.agent, lag_ms: exchange.lag_ms };
-        let mut lookups =
-            Lookups::new(exchange, self.progress.lead_ms(owner.tenant, cluster, report, now_ns));
+        let mut lookups = Lookups::new(exchange, self.progress.lead_ms(owner.tenant, report, now_ns));
         while !lookups.is_done() {
             lookups.hop(|key| self.entries.settle(owner, key, None, now_ns));
         }
@@ -59,7 +58,7 @@ impl LinkTable {
         let now_ns = self.clock_ns(now);
         let reply = |part: &Part| {
             let owner = self.publish(&part.tenant, part.cluster, &part.calls, now_ns);
-            let lead_ms = |report| self.progress.lead_ms(owner.tenant, part.cluster, report, now_ns);
+            let lead_ms = |report| self.progress.lead_ms(owner.tenant, report, now_ns);
             let caller =
                 |&key: &u64| Some(Link { key, trace: self.entries.settle(owner, key, None, now_ns)? });
             Reply {

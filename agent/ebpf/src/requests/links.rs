@@ -10,7 +10,7 @@ use sextant_agent_source::Outbox;
 use sextant_ebpf::traffic::{self, Context, Transfer};
 use sextant_ebpf_linking::{Cause, Io, Linker, Runtime};
 use sextant_ebpf_protocols::Direction;
-use sextant_links::{Exchange, Found};
+use sextant_links::{Due, Exchange, Found, KEYS_MAX, Pace};
 
 use super::{
     SAMPLE_RATIO, SPANS_PER_SECOND, Tracing,
@@ -18,9 +18,7 @@ use super::{
     stats::Loss,
 };
 
-const EXCHANGE_INTERVAL_NS: u64 = SECOND_NS / 4;
-/// Tells an idle agent from one that is behind.
-const HEARTBEAT_INTERVAL_NS: u64 = 3 * EXCHANGE_INTERVAL_NS;
+const POLL_INTERVAL_NS: u64 = SECOND_NS / 4;
 /// It also bounds the exchanges in flight, and leaves a distributor the time to try a second ingester.
 const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(3);
 /// The held spans must reach the buffer within the source's part of `shutdown_timeout`.
@@ -36,14 +34,22 @@ pub(super) struct Exchanges<'a> {
     outcomes: mpsc::Receiver<Outcome>,
     agent: u64,
     polled_ns: u64,
-    sent_ns: u64,
+    pace: Pace,
     is_failing: bool,
 }
 
 impl<'a> Exchanges<'a> {
     pub fn new(tracing: &'a Tracing) -> Self {
         let (sender, outcomes) = mpsc::channel();
-        Self { tracing, sender, outcomes, agent: rand::random(), polled_ns: 0, sent_ns: 0, is_failing: false }
+        Self {
+            tracing,
+            sender,
+            outcomes,
+            agent: rand::random(),
+            polled_ns: 0,
+            pace: Pace::default(),
+            is_failing: false,
+        }
     }
 
     /// All events before `now_ns` have been read. With `may_wait`, lookups wait for agents that are behind.
@@ -61,27 +67,27 @@ impl<'a> Exchanges<'a> {
             self.is_failing = result.is_err();
             linker.resolve(&exchange.lookups, &result.unwrap_or_default());
         }
-        if now_ns < self.polled_ns + EXCHANGE_INTERVAL_NS {
+        if now_ns < self.polled_ns + POLL_INTERVAL_NS {
             return;
         }
         self.polled_ns = now_ns;
-        while let Some(mut exchange) = linker.next_exchange(now_ns) {
+        let keys = if may_wait { linker.due_keys(now_ns) } else { KEYS_MAX };
+        let Some(due) = self.pace.poll(now_ns, keys) else { return };
+        let mut next = Some(linker.next_exchange(now_ns).unwrap_or_default());
+        while let Some(mut exchange) = next {
             if !may_wait {
                 exchange.waited_ms.clear();
             }
-            self.send(exchange, now_ns);
-        }
-        if now_ns - self.sent_ns >= HEARTBEAT_INTERVAL_NS {
-            self.send(Exchange::default(), now_ns);
+            self.send(exchange, if due == Due::Leave { u64::MAX } else { now_ns });
+            next = linker.next_exchange(now_ns);
         }
     }
 
-    fn send(&mut self, exchange: Exchange, now_ns: u64) {
-        self.sent_ns = now_ns;
+    fn send(&self, exchange: Exchange, now_ns: u64) {
         let (outbox, sender, agent) = (self.tracing.context.outbox.clone(), self.sender.clone(), self.agent);
         let cluster = self.tracing.context.cluster_name.clone();
         tokio::spawn(async move {
-            // `finish` passes `u64::MAX`, which gives `None`.
+            // An agent that leaves passes `u64::MAX`, which gives `None`.
             let lag_ms = monotonic_ns().checked_sub(now_ns).map(|lag_ns| (lag_ns / 1_000_000) as u32);
             let exchange = Exchange { agent, lag_ms, ..exchange };
             let result = call(outbox, &cluster, &exchange).await;

@@ -1,4 +1,4 @@
-//! Random trees of calls across nodes whose clocks differ by hours, and whose agents stall for up to five seconds.
+//! Random trees of calls across clusters whose clocks differ by hours, and whose agents stall for up to five seconds.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -11,7 +11,7 @@ use sextant_ebpf_protocols::{
     Direction::{self, Read, Write},
     Role::{self, Client, Server},
 };
-use sextant_links::{Exchange, Found, LinkTable};
+use sextant_links::{Due, Exchange, Found, LinkTable, Pace};
 use sextant_testkit::Mutator;
 
 use crate::node::{MS, Node, OK, get, io};
@@ -78,6 +78,7 @@ impl World {
             std::array::from_fn(|i| Node::new(Linker::new(ratio, rates[i], i as u64)));
         self.events.iter_mut().for_each(|events| events.sort_by_key(|(io, _)| !io.time_ns));
         let end_ns = self.events[0][0].0.time_ns + 20_000 * MS;
+        let mut paces: [Pace; NODES] = Default::default();
         let mut stalled_until_ns = [0; NODES];
         for now_ns in (1000 * MS..end_ns).step_by(250 * MS as usize) {
             let is_down = outage_s.contains(&(now_ns / 1000 / MS));
@@ -98,11 +99,20 @@ impl World {
                     let text = if (role == Server) == (io.direction == Read) { &get("/") } else { OK };
                     node.feed(Io { time_ns: io.time_ns + skew_ns, ..io }, text);
                 }
+                let Some(due) = paces[i].poll(read_ns + skew_ns, node.linker.due_keys(read_ns + skew_ns))
+                else {
+                    node.release(true);
+                    continue;
+                };
                 let exchange = node.linker.next_exchange(read_ns + skew_ns).unwrap_or_default();
-                let exchange =
-                    Exchange { agent: i as u64, lag_ms: Some(((now_ns - read_ns) / MS) as u32), ..exchange };
+                let lag_ms = (due != Due::Leave).then_some(((now_ns - read_ns) / MS) as u32);
+                let exchange = Exchange { agent: i as u64, lag_ms, ..exchange };
                 let now = start + Duration::from_nanos(now_ns);
-                let found = if is_down { Found::default() } else { table.apply("a", &exchange, now) };
+                let found = if is_down {
+                    Found::default()
+                } else {
+                    table.apply_from("a", Some(["eu", "us"][i % 2]), &exchange, now)
+                };
                 node.linker.resolve(&exchange.lookups, &found);
                 node.release(true);
             }

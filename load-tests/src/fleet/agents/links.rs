@@ -1,6 +1,6 @@
 //! The trace-link exchanges of a cluster's eBPF agents.
 
-use sextant_links::{Exchange, Link, Trace};
+use sextant_links::{Due, Exchange, Link, Pace, Trace};
 
 use super::{OPERATIONS, Shape, TICKS_PER_SECOND, cluster_name};
 use crate::{
@@ -8,33 +8,38 @@ use crate::{
     random::Random,
 };
 
-/// An agent reports this often even if it has nothing to exchange.
-const HEARTBEAT_TICKS: i64 = 3;
+/// An agent looks a request up this long after its start.
+const LOOKUP_TICKS: i64 = 2 * TICKS_PER_SECOND;
 
 pub struct Links {
     shape: Shape,
     cluster: String,
     seed: u64,
+    /// Each node's schedule, and what it has not sent yet.
+    nodes: Vec<(Pace, Exchange)>,
 }
 
 impl Links {
     pub fn new(shape: Shape, cluster: u32) -> Self {
-        Self { shape, cluster: cluster_name(cluster), seed: Random::new(shape.seed, cluster.into()).next() }
+        let nodes = (0..shape.nodes).map(|_| Default::default()).collect();
+        Self {
+            shape,
+            cluster: cluster_name(cluster),
+            seed: Random::new(shape.seed, cluster.into()).next(),
+            nodes,
+        }
     }
 
-    /// After a burst, each node publishes its calls to the next node, and a heartbeat later looks up its own requests.
-    pub fn tick(&self, tick: i64) -> Vec<Request> {
-        if tick % HEARTBEAT_TICKS != 0 {
-            return Vec::new();
-        }
+    /// After a burst, each node publishes its calls to the next node, and later looks up its own requests.
+    pub fn tick(&mut self, tick: i64) -> Vec<Request> {
         let keys = |tick: i64, node: usize| {
-            let has_burst =
-                (0..HEARTBEAT_TICKS).contains(&(tick % (self.shape.burst_seconds * TICKS_PER_SECOND)));
+            let has_burst = tick >= 0 && tick % (self.shape.burst_seconds * TICKS_PER_SECOND) == 0;
             let mut random = Random::new(self.seed ^ tick as u64, node as u64);
             (0..if has_burst && node < self.shape.nodes { OPERATIONS } else { 0 }).map(move |_| random.next())
         };
-        let exchange = |node: usize| {
-            let calls = keys(tick, node + 1).zip(keys(tick, node)).map(|(key, id_high)| {
+        let mut requests = Vec::new();
+        for (node, (pace, unsent)) in self.nodes.iter_mut().enumerate() {
+            unsent.calls.extend(keys(tick, node + 1).zip(keys(tick, node)).map(|(key, id_high)| {
                 let trace = Trace {
                     id_high,
                     id_low: key,
@@ -44,17 +49,18 @@ impl Links {
                     rate_share: 1.0,
                 };
                 Link { key, trace }
-            });
-            let lookups = Vec::from_iter(keys(tick - HEARTBEAT_TICKS, node));
-            let exchange = Exchange {
-                calls: calls.collect(),
-                waited_ms: vec![(HEARTBEAT_TICKS * TICK_MS) as u32; lookups.len()],
-                lookups,
-                agent: self.seed.wrapping_add(node as u64),
-                lag_ms: Some(0),
-            };
-            Request { route: Route::Links, body: exchange.encode_from(&self.cluster), items: Vec::new() }
-        };
-        (0..self.shape.nodes).map(exchange).collect()
+            }));
+            unsent.lookups.extend(keys(tick - LOOKUP_TICKS, node));
+            unsent.waited_ms.iter_mut().for_each(|ms| *ms += TICK_MS as u32);
+            unsent.waited_ms.resize(unsent.lookups.len(), (LOOKUP_TICKS * TICK_MS) as u32);
+            if let Some(due) =
+                pace.poll((tick * TICK_MS) as u64 * 1_000_000, unsent.calls.len() + unsent.lookups.len())
+            {
+                let (agent, lag_ms) = (self.seed.wrapping_add(node as u64), (due != Due::Leave).then_some(0));
+                let body = Exchange { agent, lag_ms, ..std::mem::take(unsent) }.encode_from(&self.cluster);
+                requests.push(Request { route: Route::Links, body, items: Vec::new() });
+            }
+        }
+        requests
     }
 }

@@ -1,4 +1,4 @@
-//! What the clusters of a tenant do not share.
+//! What the clusters of a tenant share, and what they do not.
 
 use std::{
     collections::HashMap,
@@ -26,9 +26,8 @@ fn lookups_wait_as_a_scan_of_all_agents_says() {
             let (cluster, now_ms) = (clusters[agent as usize % clusters.len()], 10_000 + step * 100);
             let own_ms = lag_ms.map(|lag_ms| now_ms - lag_ms);
             published.insert(agent, (cluster, own_ms));
-            let awaited =
-                published.values().filter(|(other, _)| cluster.zip(*other).is_none_or(|(a, b)| a == b));
-            let slowest_ms = awaited.filter_map(|(_, ms)| *ms).filter(|ms| now_ms - ms < 8_000).min();
+            let slowest_ms =
+                published.values().filter_map(|(_, ms)| *ms).filter(|ms| now_ms - ms < 8_000).min();
             let wait_ms = 500
                 + own_ms.zip(slowest_ms).map_or(0, |(own, slowest): (u32, u32)| own.saturating_sub(slowest));
 

@@ -154,9 +154,9 @@ async fn a_slow_agent_is_still_awaited_after_a_failover_and_an_outage_names_its_
         };
         one.exchange_from("a", Some("eu"), slow).await.unwrap();
         backend.restart(failed, State::Refuses);
-        for (cluster, deferred) in [("eu", 1), ("us", 0), ("eu", 1)] {
+        for cluster in ["eu", "us", "eu"] {
             let found = other.exchange_from("a", Some(cluster), lookup.clone()).await.unwrap();
-            assert_eq!(found.deferred.len(), deferred);
+            assert_eq!(found.deferred.len(), 1);
         }
         (0..3).for_each(|index| backend.restart(index, State::Refuses));
         assert!(other.exchange("a", lookup).await.unwrap_err().ends_with(": refused"));
