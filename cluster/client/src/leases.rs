@@ -149,10 +149,11 @@ impl Leases {
     }
 }
 
-/// Whether a notice may have expired between two states, or a process has died before it could post one.
+/// Whether a notice may have expired between two states, or a compactor has died before it could post one. Other roles post
+/// too rarely for their deaths to be worth a listing of every manifest.
 fn may_have_lost_notices(before: &State, after: &State) -> bool {
     let mut expired = before.leases.iter().filter(|(name, lease)| {
-        name.starts_with(presence::PREFIX)
+        name.strip_prefix(presence::PREFIX).is_some_and(|rest| rest.starts_with("compactor/"))
             && before.now_ms < lease.expires_ms
             && lease.expires_ms <= after.now_ms
     });
@@ -186,7 +187,7 @@ mod tests {
 
     #[test]
     fn notices_are_in_doubt_after_a_death_or_a_gap() {
-        let (name, holder) = ("process/querier/a/1".to_owned(), "a".to_owned());
+        let (name, holder) = ("process/compactor/a/1".to_owned(), "a".to_owned());
         let claim = |name: &str, now_ms| Command::Claim {
             name: name.to_owned(),
             holder: holder.clone(),
@@ -195,12 +196,16 @@ mod tests {
         };
         let mut before = State::default();
         before.apply(&claim(&name, 1000)).unwrap();
+        before.apply(&claim("process/distributor/b/1", 1000)).unwrap();
         let in_doubt = |commands: &[Command]| {
             let mut after = before.clone();
             commands.iter().for_each(|command| _ = after.apply(command).unwrap());
             may_have_lost_notices(&before, &after)
         };
-        assert!(!in_doubt(&[claim(&name, 20_000), claim("other", 40_000)]), "renewed");
+        assert!(
+            !in_doubt(&[claim(&name, 20_000), claim("other", 40_000)]),
+            "only the distributor was killed"
+        );
         let release = Command::Release { name: name.clone(), holder: holder.clone() };
         assert!(!in_doubt(&[release, claim("other", 10_000)]), "stopped");
         assert!(in_doubt(&[claim("other", 31_000)]), "killed");
