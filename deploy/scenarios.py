@@ -136,7 +136,7 @@ def credentials(render: Render, chart: Path, reused: Path) -> Results:
     values = {"auth": {"enabled": True, "tokenSecret": "own"}, "objectStore": "s3://a", "agents": {"enabled": True}}
     own = render(values, chart, [])
     yield "renderings with given tokens are equal", own == render(values, chart, []) and "sextant-tokens" not in str(own)
-    for role in ["ingester", "querier"]:
+    for role in ["ingester", "querier", "compactor"]:
         (peer,) = own[f"NetworkPolicy/sextant-{role}"]["spec"]["ingress"][0]["from"]
         admitted = set(peer["podSelector"]["matchExpressions"][0]["values"])
         yield "only the backend reaches the port between roles", admitted == {"ingester", "distributor", "querier", "ruler", "compactor"}

@@ -12,6 +12,7 @@
 mod config;
 mod damage;
 mod failed;
+mod job;
 mod metrics;
 mod notices;
 mod retention;
@@ -27,4 +28,4 @@ pub use config::CompactorConfig;
 pub use metrics::CompactorMetrics;
 pub use service::Compactor;
 pub use start::{KEYS, start};
-pub use team::share_tenants;
+pub use team::{generator_addresses, share_tenants};

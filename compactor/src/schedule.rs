@@ -9,6 +9,10 @@ use std::{
     time::{Duration, Instant},
 };
 
+use futures::{
+    StreamExt,
+    stream::{self, FuturesUnordered},
+};
 use sextant_model::{TenantId, clock::now_ms};
 use sextant_proto::TenantLimits;
 use sextant_storage::{ChangeFeed, Result};
@@ -22,6 +26,8 @@ use crate::{
 
 /// How often the local copy of the leases is checked for other compactors' backlogs.
 const BACKLOG_INTERVAL: Duration = Duration::from_millis(100);
+/// Concurrent visits beyond the number of slots, since most only wait for the bucket.
+const EXTRA_VISITS: usize = 3;
 
 /// What is known about one manifest.
 #[derive(Default)]
@@ -59,24 +65,14 @@ impl<'a> Schedule<'a> {
 
     /// Runs until dropped.
     pub(crate) async fn run(mut self) {
-        let (compactor, mut seen) = (self.compactor, HashSet::new());
-        let mut is_behind = false;
-        loop {
-            let passed = Instant::now();
-            let left = || compactor.config.interval.checked_sub(passed.elapsed());
-            while let Some(left) = left().filter(|_| !is_behind) {
-                tokio::time::sleep(if compactor.team.0.is_some() {
-                    left.min(BACKLOG_INTERVAL)
-                } else {
-                    left
-                })
-                .await;
-                for (tenant, signal) in compactor.team.backlogs(&mut seen) {
-                    compactor.help(&tenant, signal).await;
-                }
+        let compactor = self.compactor;
+        let passes = async {
+            loop {
+                tokio::time::sleep(compactor.config.interval).await;
+                while self.pass().await {}
             }
-            is_behind = self.pass().await;
-        }
+        };
+        tokio::join!(passes, join_backlogs(compactor));
     }
 
     /// Returns whether a tenant has more jobs than its turn allowed.
@@ -87,7 +83,8 @@ impl<'a> Schedule<'a> {
             compactor.metrics().failures.fetch_add(1, Ordering::Relaxed);
             tracing::warn!(%error, "cannot list tenants for compaction; will retry");
         }
-        let mut is_behind = false;
+        compactor.waiting.lock().retain(|(tenant, _), _| self.entries.contains_key(tenant));
+        let mut visits = Vec::new();
         for (tenant, signals) in &mut self.entries {
             let limits = compactor.limits.of(tenant);
             for (name, entry) in signals {
@@ -98,12 +95,13 @@ impl<'a> Schedule<'a> {
                 let is_wanted =
                     std::mem::take(&mut entry.may_have_changed) || entry.visited.due.is_at(now_ms());
                 if let Some(signal) = Some(*name).filter(|_| is_wanted).and_then(Signal::named) {
-                    compactor.visit(tenant, signal, &mut entry.visited, self.sweep_interval).await;
-                    is_behind |= entry.visited.due == Due::Unfinished;
+                    compactor.waiting.lock().entry((tenant.clone(), name)).or_insert_with(Instant::now);
+                    visits.push(compactor.visit(tenant, signal, &mut entry.visited, self.sweep_interval));
                 }
             }
         }
-        is_behind
+        stream::iter(visits).buffer_unordered(compactor.slots.count + EXTRA_VISITS).count().await;
+        self.entries.values().flat_map(BTreeMap::values).any(|entry| entry.visited.due == Due::Unfinished)
     }
 
     /// Marks what has changed, and adds the tenants that this compactor has come to own.
@@ -146,5 +144,21 @@ impl<'a> Schedule<'a> {
             }
         }
         Ok(())
+    }
+}
+
+/// Runs jobs of the plans to which other processes invite.
+async fn join_backlogs(compactor: &Compactor) {
+    let (mut seen, mut joined) = (HashSet::new(), FuturesUnordered::new());
+    while compactor.team.0.is_some() {
+        tokio::select! {
+            Some(()) = joined.next() => {}
+            () = tokio::time::sleep(BACKLOG_INTERVAL) => {}
+        }
+        if joined.len() < compactor.slots.count + EXTRA_VISITS {
+            for (tenant, signal) in compactor.team.backlogs(&mut seen) {
+                joined.push(async move { compactor.help(&tenant, signal).await });
+            }
+        }
     }
 }

@@ -1,9 +1,13 @@
 //! The compactor's state, its options per tenant, and compaction on request.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    collections::HashMap,
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use sextant_model::{TenantId, clock::now_ms};
-use sextant_proto::LimitsHandle;
+use sextant_proto::{LimitsHandle, metrics::Metrics};
 use sextant_storage::{
     ChangeFeed, Compaction, CompactionOptions, Manifests, ObjectStore, Result, RollupRetention, expire_lines,
     oldest_line_ms, plan, plan_deletions,
@@ -12,15 +16,19 @@ use sextant_tables::Signal;
 use tokio::sync::{Mutex, watch};
 
 use crate::{
-    config::CompactorConfig, damage::Damage, failed::Failed, metrics::CompactorMetrics, retention,
-    schedule::Schedule, team::Team, work::Work,
+    config::CompactorConfig, damage::Damage, failed::Failed, job::Slots, metrics::CompactorMetrics,
+    retention, schedule::Schedule, team::Team, work::Work,
 };
 
 /// Expired lines are deleted once one is overdue by 1/`EXPIRY_SHARE` of its retention period, so that one rewrite
 /// covers all lines expired by then.
 const EXPIRY_SHARE: i64 = 20;
 
+/// By tenant and the name of the signal.
+type ByManifest<T> = parking_lot::Mutex<HashMap<(TenantId, &'static str), T>>;
+
 pub(crate) struct SignalStore {
+    pub objects: Arc<dyn ObjectStore>,
     pub signal: Signal,
     pub manifests: Arc<Manifests>,
     pub compaction: Compaction,
@@ -33,10 +41,12 @@ pub struct Compactor {
     pub(crate) team: Team,
     pub(crate) damage: Damage,
     /// One for each signal, starting with metrics.
-    signals: Vec<SignalStore>,
+    signals: Vec<Arc<SignalStore>>,
     metrics: CompactorMetrics,
-    /// Held while a manifest is worked on, since a second task would plan the same merges.
-    pub(crate) failed: Mutex<Failed>,
+    pub(crate) slots: Slots,
+    failed: ByManifest<Arc<Mutex<Failed>>>,
+    /// Since when each manifest has been due, until no job of it is left to start.
+    pub(crate) waiting: ByManifest<Instant>,
 }
 
 impl Compactor {
@@ -49,7 +59,8 @@ impl Compactor {
     ) -> Self {
         let of = |signal| {
             let manifests = manifests.of(signal);
-            SignalStore { signal, compaction: Compaction::new(store.clone(), manifests.clone()), manifests }
+            let compaction = Compaction::new(store.clone(), manifests.clone());
+            Arc::new(SignalStore { objects: store.clone(), signal, compaction, manifests })
         };
         let signals = Signal::stored().into_iter().map(of).collect();
         Self {
@@ -59,12 +70,19 @@ impl Compactor {
             damage: Damage::new(manifests),
             signals,
             metrics: CompactorMetrics::default(),
-            failed: Mutex::default(),
+            slots: Slots::new(1),
+            failed: ByManifest::default(),
+            waiting: ByManifest::default(),
         }
     }
 
-    pub(crate) fn with_team(self, team: Team) -> Self {
-        Self { team, ..self }
+    pub(crate) fn with_team(self, team: Team, slots: Slots) -> Self {
+        Self { team, slots, ..self }
+    }
+
+    /// Locked while the manifest is worked on, since a second task would plan the same merges.
+    pub(crate) fn failed(&self, tenant: &TenantId, signal: Signal) -> Arc<Mutex<Failed>> {
+        self.failed.lock().entry((tenant.clone(), signal.name())).or_default().clone()
     }
 
     /// The handle for metrics.
@@ -72,13 +90,22 @@ impl Compactor {
         &self.signals[0].manifests
     }
 
-    pub(crate) fn store(&self, signal: Signal) -> &SignalStore {
+    pub(crate) fn store(&self, signal: Signal) -> &Arc<SignalStore> {
         &self.signals[self.signals.iter().position(|store| store.signal == signal).unwrap_or(0)]
     }
 
     /// The compactor's own metrics.
     pub fn metrics(&self) -> &CompactorMetrics {
         &self.metrics
+    }
+
+    /// Adds [`Self::metrics`] and the lag to `metrics`.
+    pub fn collect_metrics(&self, metrics: &mut Metrics) {
+        self.metrics.collect(metrics);
+        let lag = self.waiting.lock().values().min().map_or(0.0, |since| since.elapsed().as_secs_f64());
+        let help =
+            "The longest time for which a signal of one of this compactor's tenants has had work left.";
+        metrics.group("sextant_compactor").add("lag_seconds", help, lag);
     }
 
     /// How many damaged blocks any role of this process has met that are still in their manifests.
@@ -140,8 +167,9 @@ impl Compactor {
 
     /// Merges a tenant's blocks until there is nothing left to merge. Waits for the jobs that other processes run.
     pub async fn compact(&self, tenant: &TenantId) -> Result<()> {
-        let (_one, mut result) = (self.failed.lock().await, Ok(()));
+        let mut result = Ok(());
         for signal in Signal::of(tenant) {
+            let _one = self.failed(tenant, signal).lock_owned().await;
             let store = self.store(signal);
             self.expire(store, tenant).await?;
             let options = &CompactionOptions { force: true, ..self.options(tenant, store.signal) };
@@ -153,8 +181,9 @@ impl Compactor {
 
     /// Rewrites every block of a tenant that has deleted rows, removing them.
     pub async fn clean_tombstones(&self, tenant: &TenantId) -> Result<()> {
-        let (_one, mut result) = (self.failed.lock().await, Ok(()));
+        let mut result = Ok(());
         for signal in Signal::of(tenant) {
+            let _one = self.failed(tenant, signal).lock_owned().await;
             let store = self.store(signal);
             let options =
                 &CompactionOptions { tombstone_delay_ms: i64::MIN, ..self.options(tenant, store.signal) };

@@ -8,7 +8,7 @@ use sextant_proto::ShardClient;
 use sextant_server::Process;
 use sextant_storage::{ChangeFeed, Manifests};
 
-use crate::{Compactor, CompactorConfig, notices, routes, team::Team};
+use crate::{Compactor, CompactorConfig, job::Slots, notices, routes, team::Team};
 
 /// The compactor's configuration keys.
 pub const KEYS: &[Key] = &[
@@ -50,9 +50,12 @@ pub fn start(
     if let Some(leases) = leases.clone() {
         process.add_task(notices::exchange(leases, manifests.changes().clone(), process.until_shutdown()));
     }
+    // A merge occupies its thread, so some are left for leases, span metrics and the other roles.
+    let threads = tokio::runtime::Handle::try_current().map_or(1, |runtime| runtime.metrics().num_workers());
+    let slots = Slots::new(if periodic && leases.is_some() { threads - 1 } else { threads / 2 });
     let compactor = Compactor::new(config, process.limits.clone(), store, manifests.clone());
     let (compactor, feed) =
-        (Arc::new(compactor.with_team(Team(leases))), ChangeFeed::new(shards.clone(), &manifests));
+        (Arc::new(compactor.with_team(Team(leases), slots)), ChangeFeed::new(shards.clone(), &manifests));
     routes::mount(process, shards, manifests, compactor.clone());
     let (watcher, shutdown) = (compactor.clone(), process.until_shutdown());
     process.add_task(async move {

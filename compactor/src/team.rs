@@ -24,12 +24,15 @@ const INPUTS_LISTED: usize = 64;
 /// Followed by a compactor's name. Alerts wait for span metrics, and this lease expires three times as fast as a process's.
 const GENERATORS: &str = "generator/";
 const CLAIM_INTERVAL: Duration = Duration::from_secs(1);
+/// How long a large job is left to the compactor that is first for it.
+const HEAD_START: Duration = Duration::from_secs(2);
 
 /// Divides the tenants among the generators of span metrics. The result keeps those of this process.
-/// Without the metadata, the leases of the others expire and it keeps all.
+/// Without the metadata, the leases of the others expire and it keeps all. `address` is where it takes their tasks, or empty.
 pub fn share_tenants(
     process: &mut Process,
     leases: Leases,
+    address: String,
 ) -> impl Fn(&mut BTreeSet<TenantId>) + Send + Sync + use<> {
     let (own, shutdown) = (leases.clone(), process.until_shutdown());
     process.add_task(async move {
@@ -40,7 +43,7 @@ pub fn share_tenants(
                 if own.members("compactor").len() < 2 {
                     claim = None;
                 } else if claim.is_none() {
-                    claim = own.claim(format!("{GENERATORS}{}", own.name()), "").await.ok().flatten();
+                    claim = own.claim(format!("{GENERATORS}{}", own.name()), &address).await.ok().flatten();
                 }
                 tokio::time::sleep(CLAIM_INTERVAL).await;
             }
@@ -61,6 +64,15 @@ pub fn share_tenants(
     }
 }
 
+/// The addresses that other compactors have passed to [`share_tenants`].
+pub fn generator_addresses(leases: &Leases) -> Vec<String> {
+    let others = leases.of_others(GENERATORS).into_iter();
+    others
+        .filter(|(name, address)| name != leases.name() && !address.is_empty())
+        .map(|(_, address)| address)
+        .collect()
+}
+
 /// The compactors, as one process sees them. Outside a cluster it is alone.
 #[derive(Default)]
 pub(crate) struct Team(pub Option<Leases>);
@@ -73,9 +85,18 @@ pub(crate) struct Members {
 }
 
 impl Members {
-    /// Rendezvous hashing: a compactor that comes or goes moves only its own tenants.
     pub(crate) fn owns(&self, tenant: &TenantId) -> bool {
-        let score = |name: &str| xxh3_64_with_seed(name.as_bytes(), xxh3_64(tenant.as_str().as_bytes()));
+        self.wins(tenant.as_str().as_bytes())
+    }
+
+    /// Whether the others should leave the job with these inputs to this compactor.
+    pub(crate) fn is_first_for(&self, blocks: &[BlockId]) -> bool {
+        blocks.iter().min().is_none_or(|oldest| self.wins(&oldest.0.to_bytes()))
+    }
+
+    /// Rendezvous hashing: a compactor that comes or goes moves only its own keys.
+    fn wins(&self, key: &[u8]) -> bool {
+        let score = |name: &str| xxh3_64_with_seed(name.as_bytes(), xxh3_64(key));
         self.others.iter().all(|other| score(other) < score(&self.own))
     }
 }
@@ -85,6 +106,10 @@ pub(crate) enum Permit {
     /// Without a claim if there is no cluster, or its metadata is unavailable.
     Granted(Option<Box<Claim>>),
     Taken,
+}
+
+fn prefix(tenant: &TenantId, signal: Signal) -> String {
+    format!("{JOBS}{tenant}/{}/", signal.name())
 }
 
 fn short(block: &BlockId) -> String {
@@ -105,6 +130,24 @@ impl Team {
         jobs.rotate_left(turn % jobs.len().max(1));
     }
 
+    /// Whether another process runs a job with one of these inputs. Plans of different moments may group blocks differently.
+    pub(crate) fn is_taken(&self, tenant: &TenantId, signal: Signal, blocks: &[BlockId]) -> bool {
+        let running =
+            Vec::from_iter(self.0.iter().flat_map(|leases| leases.of_others(&prefix(tenant, signal))));
+        let busy: HashSet<&str> = running.iter().flat_map(|(_, text)| text.split(' ')).collect();
+        !busy.is_empty() && blocks.iter().any(|block| busy.contains(short(block).as_str()))
+    }
+
+    /// Gives other compactors the time to take a job. The tenant's owner invites them, with a lease that lists no input.
+    pub(crate) async fn give_way(&self, tenant: &TenantId, signal: Signal, blocks: &[BlockId]) {
+        let (Some(leases), Some(oldest)) = (&self.0, blocks.iter().min()) else { return };
+        let _invitation = match self.members().owns(tenant) {
+            true => leases.claim(format!("{}{oldest}/open", prefix(tenant, signal)), MORE).await.ok(),
+            false => None,
+        };
+        tokio::time::sleep(HEAD_START).await;
+    }
+
     /// Asks for the job with these inputs. `has_more` invites other compactors to the rest of the plan.
     pub(crate) async fn permit(
         &self,
@@ -116,15 +159,11 @@ impl Team {
         let (Some(leases), Some(oldest)) = (&self.0, blocks.iter().min()) else {
             return Permit::Granted(None);
         };
-        let prefix = format!("{JOBS}{tenant}/{}/", signal.name());
-        // Plans of different moments may group the same blocks into different jobs.
-        let running = leases.of_others(&prefix);
-        let busy: HashSet<&str> = running.iter().flat_map(|(_, text)| text.split(' ')).collect();
-        let mut inputs: Vec<String> = blocks.iter().map(short).collect();
-        if inputs.iter().any(|input| busy.contains(input.as_str())) {
+        if self.is_taken(tenant, signal, blocks) {
             return Permit::Taken;
         }
-        inputs.truncate(INPUTS_LISTED);
+        let (prefix, inputs) =
+            (prefix(tenant, signal), Vec::from_iter(blocks.iter().take(INPUTS_LISTED).map(short)));
         let text = format!("{} {}", if has_more { MORE } else { "last" }, inputs.join(" "));
         match leases.claim(format!("{prefix}{oldest}"), &text).await {
             Ok(None) => Permit::Taken,

@@ -59,6 +59,9 @@ impl Compactor {
         horizon: Duration,
     ) {
         let due = Box::pin(self.try_visit(tenant, signal, visited, horizon)).await;
+        if due.as_ref().is_ok_and(|due| *due != Due::Unfinished) {
+            self.waiting.lock().remove(&(tenant.clone(), signal.name()));
+        }
         visited.due = due.inspect_err(|error| self.report(tenant, signal, error)).unwrap_or(Due::Now);
     }
 
@@ -69,7 +72,7 @@ impl Compactor {
         visited: &mut Visited,
         horizon: Duration,
     ) -> Result<Due> {
-        let mut failed = self.failed.lock().await;
+        let mut failed = self.failed(tenant, signal).lock_owned().await;
         let (store, options) = (self.store(signal), self.options(tenant, signal));
         let manifest = store.manifests.refresh(tenant).await?;
         if manifest.version != visited.version {
@@ -110,10 +113,9 @@ impl Compactor {
     pub(crate) async fn help(&self, tenant: &TenantId, signal: Signal) {
         let (store, options) = (self.store(signal), self.options(tenant, signal));
         let work = Work { store, tenant, options: &options, plan, turn: Some(TURN) };
-        let help = async {
-            let mut failed = self.failed.lock().await;
-            self.work(work, store.manifests.refresh(tenant).await?, &mut failed).await
-        };
+        // The task that has the lock plans again after its jobs.
+        let Ok(mut failed) = self.failed(tenant, signal).try_lock_owned() else { return };
+        let help = async { self.work(work, store.manifests.refresh(tenant).await?, &mut failed).await };
         if let Err(error) = Box::pin(help).await {
             self.report(tenant, signal, &error);
         }

@@ -8,14 +8,16 @@ use std::{
 use sextant_model::{TenantId, clock::now_ms};
 use sextant_proto::FormatVersion;
 use sextant_storage::{
-    BlockId, CompactionJob, CompactionOptions, Manifest, Result, RollupJob, RollupRetention, StorageError,
-    apply_job, apply_rollup_job, index_trace_ids, plan_rollups,
+    CompactionJob, CompactionOptions, Manifest, Result, RollupRetention, StorageError, index_trace_ids,
+    plan_rollups,
 };
 use sextant_tables::Signal;
+use tokio::task::{JoinError, JoinSet};
 
 use crate::{
     Compactor,
     failed::{FAILURE_BACKOFF, Failed, is_skipped, usable_parts},
+    job::Job,
     service::SignalStore,
     team::Permit,
 };
@@ -24,10 +26,12 @@ use crate::{
 const STALE_MAX: usize = 4;
 /// How often a request checks whether other processes have finished their jobs.
 const TAKEN_INTERVAL: Duration = Duration::from_millis(500);
+/// A smaller job is not worth the requests with which another compactor would find it.
+const SHARED_ROWS_MIN: u64 = 100_000;
 
 #[derive(Clone, Copy)]
 pub(crate) struct Work<'a> {
-    pub store: &'a SignalStore,
+    pub store: &'a Arc<SignalStore>,
     pub tenant: &'a TenantId,
     pub options: &'a CompactionOptions,
     pub plan: fn(&Manifest, i64, &CompactionOptions) -> Vec<CompactionJob>,
@@ -46,18 +50,19 @@ pub(crate) enum Progress {
     Unfinished,
 }
 
-enum Job {
-    Blocks(CompactionJob),
-    Rollup(RollupJob),
-}
-
-impl Job {
-    fn inputs(&self) -> &[BlockId] {
-        match self {
-            Self::Blocks(job) => &job.inputs,
-            Self::Rollup(job) => &job.inputs,
-        }
-    }
+/// The state of one call of [`Compactor::work`].
+struct Run<'a> {
+    compactor: &'a Compactor,
+    work: Work<'a>,
+    manifest: Arc<Manifest>,
+    failed: &'a mut Failed,
+    /// When the first job started.
+    started: Option<Instant>,
+    /// Whether a deletion has outdated the plan, and how many plans before.
+    is_outdated: bool,
+    stale: usize,
+    /// The first permanent failure.
+    result: Result<()>,
 }
 
 impl Compactor {
@@ -66,19 +71,29 @@ impl Compactor {
     pub(crate) async fn work(
         &self,
         work: Work<'_>,
-        mut manifest: Arc<Manifest>,
+        manifest: Arc<Manifest>,
         failed: &mut Failed,
     ) -> Result<Progress> {
-        let Work { store: SignalStore { signal, manifests, compaction }, tenant, options, plan, turn } = work;
+        let Work { store, tenant, options, plan, turn } = work;
         failed.retain(|_, at| at.elapsed() < FAILURE_BACKOFF);
         // Use the same time for all plans. With a moving cutoff, there would always be another expired row.
-        let (now, started) = (now_ms(), Instant::now());
-        let has_rollups = *signal == Signal::Metrics && manifests.format() >= FormatVersion::V2;
+        let now = now_ms();
+        let has_rollups = store.signal == Signal::Metrics && store.manifests.format() >= FormatVersion::V2;
         let retention = RollupRetention::of(&self.limits.of(tenant));
-        let (mut is_rolling_up, mut has_failed, mut stale, mut result) = (false, false, 0, Ok(()));
+        let mut run = Run {
+            compactor: self,
+            work,
+            manifest,
+            failed,
+            started: None,
+            is_outdated: false,
+            stale: 0,
+            result: Ok(()),
+        };
+        let (mut is_rolling_up, mut has_failed) = (false, false);
         loop {
             let mut jobs = Vec::new();
-            for part in usable_parts(&manifest, failed) {
+            for part in usable_parts(&run.manifest, run.failed) {
                 match is_rolling_up {
                     false => jobs.extend(plan(&part, now, options).into_iter().map(Job::Blocks)),
                     true => {
@@ -87,85 +102,126 @@ impl Compactor {
                 }
             }
             let planned = jobs.len();
-            jobs.retain(|job| !failed.contains_key(job.inputs()));
+            jobs.retain(|job| !run.failed.contains_key(job.inputs()));
             if jobs.is_empty() {
-                has_failed |= planned > 0 || manifest.blocks.iter().any(|block| is_skipped(block, failed));
-                while index_trace_ids(compaction, tenant, &manifest).await? {
-                    if turn.is_some_and(|turn| started.elapsed() > turn) {
-                        return result.map(|()| Progress::Unfinished);
+                has_failed |=
+                    planned > 0 || run.manifest.blocks.iter().any(|block| is_skipped(block, run.failed));
+                while index_trace_ids(&store.compaction, tenant, &run.manifest).await? {
+                    run.started.get_or_insert_with(Instant::now);
+                    if run.is_over() {
+                        return run.result.map(|()| Progress::Unfinished);
                     }
-                    manifest = manifests.refresh(tenant).await?;
+                    run.refresh().await?;
                 }
                 if is_rolling_up || !has_rollups {
-                    return result.map(|()| Progress::Done { has_failed });
+                    return run.result.map(|()| Progress::Done { has_failed });
                 }
-                (is_rolling_up, stale) = (true, 0);
+                (is_rolling_up, run.stale) = (true, 0);
                 continue;
             }
-            self.team.shuffle(&mut jobs);
-            let mut taken = 0;
-            for (i, job) in jobs.iter().enumerate() {
-                if turn.is_some_and(|turn| started.elapsed() > turn) {
-                    return result.map(|()| Progress::Unfinished);
-                }
-                let is_open =
-                    |manifest: &Manifest| job.inputs().iter().all(|id| manifest.block(*id).is_some());
-                if !is_open(&manifest) {
-                    continue;
-                }
-                let Permit::Granted(claim) =
-                    self.team.permit(tenant, *signal, job.inputs(), i + 1 < jobs.len()).await
-                else {
-                    taken += 1;
-                    continue;
-                };
-                let applied = match job {
-                    Job::Blocks(job) => apply_job(compaction, tenant, job, options).await.map(drop),
-                    Job::Rollup(job) => apply_rollup_job(compaction, tenant, job, options).await,
-                };
-                if let Some(claim) = claim {
-                    claim.release().await;
-                }
-                match applied {
-                    Ok(()) => _ = self.metrics().jobs.fetch_add(1, Ordering::Relaxed),
-                    Err(e @ StorageError::Stale { .. }) => {
-                        manifest = manifests.refresh(tenant).await?;
-                        // Unless another process was first, a deletion has changed the manifest, so plan again.
-                        if is_open(&manifest) {
-                            stale += 1;
-                            if stale > STALE_MAX {
-                                return Err(e);
-                            }
-                            break;
-                        }
-                    }
-                    Err(e) if e.is_transient() => return Err(e),
-                    Err(e) => {
-                        manifest = manifests.refresh(tenant).await?;
-                        // The inputs of a job that another process has finished may be deleted by now.
-                        if is_open(&manifest) {
-                            let damaged =
-                                e.damaged_block().map(|b| b.id).filter(|id| job.inputs().contains(id));
-                            failed.insert(
-                                damaged.map_or_else(|| job.inputs().to_vec(), |id| vec![id]),
-                                Instant::now(),
-                            );
-                            result = result.and(Err(e));
-                        }
-                    }
-                }
-                // A block that gets rollups keeps its id, so only a new plan shows what others have done meanwhile.
-                if is_rolling_up {
-                    break;
-                }
+            jobs.retain(|job| !self.team.is_taken(tenant, store.signal, job.inputs()));
+            if !jobs.is_empty() && run.is_over() {
+                return run.result.map(|()| Progress::Unfinished);
             }
-            if taken == jobs.len() {
+            if run.run_plan(jobs).await? {
                 if turn.is_some() {
-                    return result.map(|()| Progress::Taken);
+                    return run.result.map(|()| Progress::Taken);
                 }
                 tokio::time::sleep(TAKEN_INTERVAL).await;
             }
-            manifest = manifests.refresh(tenant).await?;
+            run.refresh().await?;
         }
+    }
+}
+
+impl Run<'_> {
+    fn is_over(&self) -> bool {
+        self.work.turn.zip(self.started).is_some_and(|(turn, started)| started.elapsed() > turn)
+    }
+
+    async fn refresh(&mut self) -> Result<()> {
+        self.manifest = self.work.store.manifests.refresh(self.work.tenant).await?;
+        Ok(())
+    }
+
+    /// Runs jobs until the turn is over or a new plan is needed. Returns whether other processes have taken all.
+    async fn run_plan(&mut self, mut jobs: Vec<Job>) -> Result<bool> {
+        let (Compactor { team, slots, .. }, Work { store, tenant, options, turn, .. }) =
+            (self.compactor, self.work);
+        let (members, count) = (team.members(), jobs.len());
+        team.shuffle(&mut jobs);
+        let (mut jobs, of_others): (Vec<_>, Vec<_>) = jobs.into_iter().partition(|job| {
+            turn.is_none() || job.rows(&self.manifest) < SHARED_ROWS_MIN || members.is_first_for(job.inputs())
+        });
+        let own = jobs.len();
+        jobs.extend(of_others);
+        let (mut running, mut taken, mut outcome) = (JoinSet::new(), 0, Ok(()));
+        for (i, job) in jobs.into_iter().enumerate() {
+            if i == own {
+                team.give_way(tenant, store.signal, job.inputs()).await;
+            }
+            let room = slots.acquire(&job, store.signal, &self.manifest).await;
+            while let Some(ended) = running.try_join_next() {
+                outcome = outcome.and(self.settle(ended).await);
+            }
+            if outcome.is_err() || self.is_outdated || self.is_over() {
+                break;
+            }
+            if !job.is_open(&self.manifest) {
+                continue;
+            }
+            let Permit::Granted(claim) = team.permit(tenant, store.signal, job.inputs(), i + 1 < count).await
+            else {
+                taken += 1;
+                continue;
+            };
+            self.started.get_or_insert_with(Instant::now);
+            let is_rollup = matches!(job, Job::Rollup(_));
+            let (store, tenant, options) = (store.clone(), tenant.clone(), options.clone());
+            running.spawn(async move {
+                let applied = job.run(&room, &store, &tenant, &options).await;
+                if let Some(claim) = claim {
+                    claim.release().await;
+                }
+                (job, applied)
+            });
+            // A block that gets rollups keeps its id, so only a new plan shows what others have done meanwhile.
+            if is_rollup {
+                break;
+            }
+        }
+        while let Some(ended) = running.join_next().await {
+            outcome = outcome.and(self.settle(ended).await);
+        }
+        self.stale += usize::from(std::mem::take(&mut self.is_outdated));
+        outcome.map(|()| taken == count)
+    }
+
+    /// Notes how a job has ended. An error ends the run.
+    async fn settle(&mut self, ended: std::result::Result<(Job, Result<()>), JoinError>) -> Result<()> {
+        let ended = ended.map_err(|error| StorageError::Invalid(format!("compaction job: {error}")));
+        let (job, Err(error)) = ended? else {
+            self.compactor.metrics().jobs.fetch_add(1, Ordering::Relaxed);
+            return Ok(());
+        };
+        let is_stale = matches!(error, StorageError::Stale { .. });
+        if !is_stale && error.is_transient() {
+            return Err(error);
+        }
+        self.refresh().await?;
+        // Another process was first, and may have deleted the inputs by now.
+        if !job.is_open(&self.manifest) {
+            return Ok(());
+        }
+        if is_stale {
+            self.is_outdated = true;
+            return if self.stale >= STALE_MAX { Err(error) } else { Ok(()) };
+        }
+        let damaged = error.damaged_block().map(|block| block.id).filter(|id| job.inputs().contains(id));
+        self.failed.insert(damaged.map_or_else(|| job.inputs().to_vec(), |id| vec![id]), Instant::now());
+        if self.result.is_ok() {
+            self.result = Err(error);
+        }
+        Ok(())
     }
 }

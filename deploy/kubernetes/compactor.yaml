@@ -57,6 +57,8 @@ spec:
                   fieldPath: status.podIP
             - name: SEXTANT_CLUSTER_ADVERTISE
               value: $(POD_IP):9011
+            - name: SEXTANT_GENERATOR_LISTEN
+              value: "[::]:9011"
             - name: SEXTANT_CLUSTER_ZONE
               valueFrom:
                 fieldRef:
@@ -74,6 +76,8 @@ spec:
                   optional: true
                   key: secret_access_key
           ports:
+            - name: cluster
+              containerPort: 9011
             - name: http
               containerPort: 9009
           # An ingester replays its WAL before it responds.

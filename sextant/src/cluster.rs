@@ -2,6 +2,7 @@
 
 mod addresses;
 mod commands;
+mod generator;
 
 use std::{net::SocketAddr, path::Path, sync::Arc, time::Duration};
 
@@ -98,8 +99,8 @@ impl ClusterTls {
     fn connector(&self, role: CertificateRole) -> Connector {
         let connector = Connector::new(self.client.clone());
         match role {
-            // Queriers advertise pod addresses, which no certificate can name.
-            CertificateRole::Querier => connector.expecting_at_any_address(role),
+            // These advertise pod addresses, which no certificate can name.
+            CertificateRole::Querier | CertificateRole::Compactor => connector.expecting_at_any_address(role),
             _ => connector.expecting(role),
         }
     }

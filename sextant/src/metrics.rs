@@ -24,7 +24,7 @@ pub fn collect(roles: &Overview, only: Option<&[TenantId]>) -> Metrics {
         querier.metrics().collect(m);
         cache(m, &querier.cache().snapshot());
     }
-    roles.compactor.metrics().collect(m);
+    roles.compactor.collect_metrics(m);
     if let Some(generator) = &roles.generator {
         generator.collect(m);
     }

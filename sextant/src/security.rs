@@ -48,13 +48,13 @@ impl Security {
         Ok(Self { tls, authenticator, metrics, cluster, watcher })
     }
 
-    /// Warns if the cluster listener, which authenticates only by certificate, is reachable from other hosts without
+    /// Warns if a listener between roles, which authenticates only by certificate, is reachable from other hosts without
     /// TLS.
-    pub fn warn_of_cluster(&self, bound: Option<&Bound>) {
+    pub fn warn_of_cluster(&self, key: &str, bound: Option<&Bound>) {
         if let Some(bound) = bound.filter(|b| self.cluster.server.is_none() && !b.address.ip().is_loopback())
         {
             let address = bound.address;
-            tracing::warn!(%address, "anyone who can reach cluster.listen can read and write all data: it has no TLS (cluster_tls)");
+            tracing::warn!(%address, "anyone who can reach {key} can read and write all data: it has no TLS (cluster_tls)");
         }
     }
 }

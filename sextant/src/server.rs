@@ -77,7 +77,7 @@ async fn run(role: Role, config: Config, budget: Budget, is_demo: bool) -> Resul
     } else {
         None
     };
-    security.warn_of_cluster(cluster_listener.as_ref());
+    security.warn_of_cluster("cluster.listen", cluster_listener.as_ref());
 
     let store_metrics = Arc::new(StoreMetrics::default());
     let manifests = store::open(&mut process, role, store_metrics.clone()).await?;
@@ -167,11 +167,14 @@ async fn run(role: Role, config: Config, budget: Budget, is_demo: bool) -> Resul
         }
         let mut generator = sextant_generator::Generator::new(source, sink(), limits.clone());
         if let Some(cluster) = shards.cluster() {
-            generator =
-                generator.with_share(sextant_compactor::share_tenants(&mut process, cluster.leases.clone()));
+            generator = cluster.share_generator(&mut process, generator, &security)?;
         }
-        sextant_generator::start_generator(&mut process, generator.with_store(shards.span_progress()))
+        anyhow::Ok(sextant_generator::start_generator(
+            &mut process,
+            generator.with_store(shards.span_progress()),
+        ))
     });
+    let generator = generator.transpose()?;
     own_traces::start(&mut process, role.name(), cli::version())?;
     if let Some(cluster) = shards.cluster() {
         if let Some(bound) = cluster_listener {

@@ -34,3 +34,18 @@ impl Call<'_> {
         totals.histogram(0).observe(Buckets::SPANS, span.duration_ns(), (!is_swapped).then_some(&span.trace));
     }
 }
+
+/// Adds the totals of many spans, with the corrections that [`Call::count`] would have made for each.
+pub(crate) fn absorb(calls: &mut Tally<'_>, mut labels: Vec<&str>, mut added: Totals) {
+    let totals = calls.of(&labels);
+    totals.excess -= added.split_off(totals.excess).count;
+    let swapped = added.split_off(totals.late_errors);
+    totals.late_errors -= swapped.count;
+    totals.absorb(&added);
+    if swapped.count > 0 {
+        if let [_, _, _, status, ..] = &mut labels[..] {
+            *status = Status::Error.label();
+        }
+        calls.of(&labels).absorb(&swapped);
+    }
+}

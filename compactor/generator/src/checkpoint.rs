@@ -13,7 +13,7 @@ use object_store::{ObjectStoreExt, PutMode, path::Path};
 use serde::{Deserialize, Serialize};
 use sextant_model::TenantId;
 use sextant_proto::WriteFence;
-use sextant_span_metrics::{LabelSets, RoundTime, Totals};
+use sextant_span_metrics::{EDGE_ERRORS, EDGES, Family, LabelSets, PROBES, RoundTime, SPANS, Totals};
 use sextant_storage::{Manifests, StorageError, paths};
 
 use crate::{
@@ -25,6 +25,7 @@ use crate::{
     routing::Routing,
 };
 
+pub(crate) const FAMILIES: [&Family; 4] = [&EDGES, &EDGE_ERRORS, &SPANS, &PROBES];
 const SUFFIX: &str = ".json.zst";
 /// The newest version, and one to continue from if that is corrupt.
 const VERSIONS_KEPT: usize = 2;
@@ -53,7 +54,7 @@ pub(crate) struct Checkpoint {
     pub edges: LabelSets,
     /// Empty except while decoding. See [`Encoded`].
     #[serde(default, skip_serializing)]
-    placed_edges: Vec<Totals>,
+    pub placed_edges: Vec<Totals>,
     #[serde(default, skip_serializing_if = "LabelSets::is_empty")]
     pub errors: LabelSets,
     #[serde(default, skip_serializing_if = "LabelSets::is_empty")]
@@ -65,6 +66,9 @@ pub(crate) struct Checkpoint {
     pub lone_parts: Vec<Parted>,
     #[serde(default, skip_serializing_if = "ObservedClients::is_empty")]
     pub observed: ObservedClients,
+    /// Set if the totals are only a [`crate::delta::Delta`]: the [`crate::places::Places`] of the whole.
+    #[serde(skip)]
+    pub delta_of: Option<Arc<[[String; 3]]>>,
 }
 
 /// Earlier releases read only three labels of an edge, and would write the edges of two namespaces to one series.
@@ -98,11 +102,16 @@ impl Checkpoint {
         }
     }
 
+    /// In the order of [`FAMILIES`].
+    pub(crate) fn sets_mut(&mut self) -> [&mut LabelSets; 4] {
+        [&mut self.edges, &mut self.errors, &mut self.spans, &mut self.probes]
+    }
+
     /// Ends a round.
     pub(crate) fn finish(&mut self, time: RoundTime) {
         self.time_ms = time.end_ms;
         self.observed.expire(time.end_ms);
-        for sets in [&mut self.spans, &mut self.edges, &mut self.errors, &mut self.probes] {
+        for sets in self.sets_mut() {
             sets.expire(time);
         }
     }

@@ -4,18 +4,16 @@ use std::{borrow::Cow, collections::BTreeMap};
 
 use arrow_array::RecordBatch;
 use hashbrown::HashSet;
-use sextant_proto::TenantLimits;
 use sextant_span_metrics::RoundTime;
 use sextant_tables::Keys;
 
 use crate::{
-    calls::Call,
     checkpoint::Checkpoint,
-    error::Result,
+    error::{Error, Result},
     graph::{Effect, Graph, may_be_hop},
     parts::{Adds, Parts},
     span::{Kind, Span, Spans},
-    step::Step,
+    step::{Extent, Step},
 };
 
 /// Returns the number of spans. With any other result, `checkpoint` is unchanged.
@@ -28,30 +26,30 @@ pub(crate) async fn count(
     cursors: &BTreeMap<u32, u64>,
     new_parts: &mut Vec<Span>,
     time: RoundTime,
-    limits: &TenantLimits,
+    sets_max: usize,
 ) -> Result<Option<u64>> {
     let mut observed = HashSet::new();
-    let mut graph = Graph::new(limits.trace_search_margin);
-    let mut count = 0;
+    let mut graph = Graph::new(step.margin_ns);
+    let (mut count, mut extent) = (0, checkpoint.delta_of.is_some().then(Extent::default));
     let mut parts = Parts::new(checkpoint.lone_parts.clone(), time.end_ms);
     note_parts(step, new_parts, &mut parts, &graph, cursors, time).await?;
     let mut add = |batch: &RecordBatch, is_part: bool| {
         let spans = Spans::new(batch);
         for row in spans.rows(step.to).filter(|&row| spans.is_part(row) == is_part) {
+            extent.iter_mut().for_each(|extent| extent.add(&spans, row));
             if spans.is_counted(row) {
                 graph.add_counted(&spans, row);
                 observed.extend(spans.observed_client(row));
                 continue;
             }
-            let (mut span, service, name) = (spans.span(row), spans.service(row), spans.name(row));
-            let (call, is_probe) = (Call { service, name, kind: span.kind }, spans.is_probe(row));
-            let adds = match is_part && name.is_empty() {
+            let (mut span, is_probe) = (spans.span(row), spans.is_probe(row));
+            let adds = match is_part && spans.name(row).is_empty() {
                 true => Adds::Nothing,
                 false => parts.add(&span, is_part.then_some(spans.positions[row])),
             };
             let Adds::Call(status) = adds else {
                 if let (Adds::LateError(status), false) = (adds, is_probe) {
-                    graph.add_effect(Effect::LateError(status), span, call);
+                    graph.add_effect(Effect::LateError(status), span, &spans, row);
                 }
                 graph.add_part(span, &spans, row, false);
                 continue;
@@ -60,11 +58,11 @@ pub(crate) async fn count(
             if !is_probe {
                 graph.add(span, &spans, row, false);
                 if !may_be_hop(&span, spans.pod(row)) {
-                    graph.add_effect(Effect::Call, span, call);
+                    graph.add_effect(Effect::Call, span, &spans, row);
                 }
             } else if span.kind == Kind::Server {
                 graph.add_counted(&spans, row);
-                graph.add_effect(Effect::Probe, span, call);
+                graph.add_effect(Effect::Probe, span, &spans, row);
             }
             count += 1;
         }
@@ -86,10 +84,15 @@ pub(crate) async fn count(
         step.read_new(|batch| add(batch, false)).await?;
         step.read_new(|batch| add(batch, true)).await?;
     }
+    if let Some(extent) = extent
+        && step.shares_traces(&extent, cursors).await?
+    {
+        return Err(Error::SharedTraces);
+    }
     add_old(step, &mut graph, &mut parts, cursors).await?;
     let checkpoint = checkpoint.to_mut();
     checkpoint.observed.extend(observed, time.end_ms);
-    graph.finish(checkpoint, limits.span_metrics_max_label_sets, time);
+    graph.finish(checkpoint, sets_max, time);
     checkpoint.lone_parts = parts.into_lone();
     Ok(Some(count))
 }

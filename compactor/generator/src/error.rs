@@ -22,6 +22,10 @@ pub(crate) enum Error {
     Replicated(#[from] sextant_kv::KvError),
     #[error("write samples: {0}")]
     Write(#[from] WriteError),
+    #[error("another shard has new spans of the same traces")]
+    SharedTraces,
+    #[error("task of span metrics: {0}")]
+    Task(String),
     #[error(transparent)]
     Fault(#[from] InjectedFault),
 }

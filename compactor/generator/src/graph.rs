@@ -5,23 +5,19 @@
 
 mod pairing;
 
-use std::{collections::BTreeSet, net::IpAddr, ops::RangeInclusive, time::Duration};
+use std::{collections::BTreeSet, net::IpAddr, ops::RangeInclusive};
 
 use hashbrown::{HashMap, HashSet};
-use sextant_proto::LimitDuration;
 use sextant_tables::{
     Keys,
     spans::{SpanId, TraceId},
 };
 
 use crate::{
-    calls::Call,
     reason,
-    span::{Kind, Span, Spans, Status},
+    span::{Kind, Label, Span, Spans, Status},
 };
 
-/// The least distance at which spans are paired, whatever `trace_search_margin` is.
-const MARGIN_MIN: Duration = Duration::from_secs(60);
 /// Earlier spans that a step holds, about 100 bytes each.
 const OLD_MAX: usize = 1 << 20;
 
@@ -110,14 +106,14 @@ fn is_callee(span: &Span) -> bool {
 }
 
 impl Graph {
-    pub(crate) fn new(margin: LimitDuration) -> Self {
-        let margin = margin.get().unwrap_or_default().max(MARGIN_MIN);
-        Self { margin_ns: i64::try_from(margin.as_nanos()).unwrap_or(i64::MAX), ..Self::default() }
+    pub(crate) fn new(margin_ns: i64) -> Self {
+        Self { margin_ns, ..Self::default() }
     }
 
     /// Notes a change for [`Self::finish`], since the step may still fail.
-    pub(crate) fn add_effect(&mut self, effect: Effect, span: Span, Call { service, name, .. }: Call<'_>) {
-        let labels = [service.cluster, service.namespace, service.name, name].map(|text| self.intern(text));
+    pub(crate) fn add_effect(&mut self, effect: Effect, span: Span, spans: &Spans<'_>, row: usize) {
+        let labels = [Label::Cluster, Label::Namespace, Label::Service, Label::Name]
+            .map(|label| self.label(spans, label, row));
         self.effects.push((effect, span, labels));
     }
 
@@ -150,12 +146,12 @@ impl Graph {
             }
             _ => Named::Nothing,
         };
-        let (service, pod) = (spans.service(row), spans.pod(row));
         let end = End {
             span,
-            service: [service.cluster, service.namespace, service.name].map(|text| self.intern(text)),
-            pod: self.intern(pod),
-            deferred: may_be_hop(&span, pod).then(|| self.intern(spans.name(row))),
+            service: [Label::Cluster, Label::Namespace, Label::Service]
+                .map(|label| self.label(spans, label, row)),
+            pod: self.label(spans, Label::Pod, row),
+            deferred: may_be_hop(&span, spans.pod(row)).then(|| self.label(spans, Label::Name, row)),
             named,
             address: (span.kind == Kind::Server).then(|| spans.client_address(row)).flatten(),
             failure: reason.map(|reason| Failure { reason: self.intern(&reason), is_old }),
@@ -179,6 +175,10 @@ impl Graph {
     fn has_room(&mut self, is_old: bool) -> bool {
         self.old += usize::from(is_old);
         !is_old || self.old <= OLD_MAX
+    }
+
+    fn label(&mut self, spans: &Spans<'_>, label: Label, row: usize) -> Text {
+        spans.interned(label, row, |text| self.intern(text))
     }
 
     fn intern(&mut self, text: &str) -> Text {

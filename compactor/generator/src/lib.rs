@@ -2,12 +2,15 @@
 //!
 //! A *round* adds a tenant's new spans to running totals, commits the totals and the WAL positions that they include as one
 //! checkpoint, and then writes the totals as samples. So a span counts once, and any write may be lost or repeated (ADR 13).
+//! Other generators count and write parts of a large round (ADR 38).
 
 #![forbid(unsafe_code)]
 
 mod calls;
 mod checkpoint;
 mod count;
+mod delta;
+mod draft;
 mod earlier;
 mod edges;
 mod error;
@@ -26,9 +29,13 @@ mod service;
 mod span;
 mod start;
 mod step;
+mod task;
+mod worker;
 
 pub use checkpoint::reset_tenant;
 pub use metrics::GeneratorMetrics;
 pub use progress::{PROGRESS_PREFIX, reset_progress};
 pub use service::Generator;
 pub use start::{KEYS, start, start_generator};
+pub use task::Workers;
+pub use worker::Worker;

@@ -12,6 +12,7 @@ pub struct GeneratorMetrics {
     pub(crate) failures: AtomicU64,
     pub(crate) spans: AtomicU64,
     pub(crate) rejected_samples: AtomicU64,
+    pub(crate) tasks: AtomicU64,
     pub(crate) tenants: AtomicU64,
     /// When the tenant that is furthest behind was last up to date, or 0. A time, so that the lag grows while a round hangs.
     pub(crate) current_ms: AtomicI64,
@@ -29,6 +30,11 @@ impl GeneratorMetrics {
         m.add("failures_total", "Reads, commits and writes that failed and will be retried.", &self.failures);
         m.add("spans_total", "Spans counted.", &self.spans);
         m.add("rejected_samples_total", "Generated samples that a limit rejected.", &self.rejected_samples);
+        m.add(
+            "tasks_total",
+            "Tasks of counting or writing that were done for other compactors.",
+            &self.tasks,
+        );
         m.add("tenants", "Tenants whose spans this process counts.", &self.tenants);
         let lag_ms = match self.current_ms.load(Relaxed) {
             0 => 0,

@@ -42,6 +42,10 @@ impl ObservedClients {
         }
     }
 
+    pub(crate) fn seen_at(self, now_ms: i64) -> Vec<String> {
+        self.0.into_iter().filter(|(_, ms)| *ms == now_ms).map(|(key, _)| key).collect()
+    }
+
     pub(crate) fn expire(&mut self, now_ms: i64) {
         self.0.retain(|_, seen_ms| now_ms - *seen_ms < KEPT_MS);
     }

@@ -15,7 +15,7 @@ const LONE_MAX: usize = 1 << 13;
 const LONE_MS: u64 = 15 * 60_000;
 
 /// What is known of a span that has parts.
-#[derive(Clone, Default, Serialize, Deserialize)]
+#[derive(Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(crate) struct Parted {
     id: (TraceId, SpanId),
     kind: Option<Kind>,

@@ -14,9 +14,9 @@ use crate::{
 /// SDKs send their spans every five seconds by default.
 const WAIT_MS: u64 = 10_000;
 /// Every checkpoint holds the waiting calls. Beyond this number, the oldest count at once.
-const WAITING_MAX: usize = 1 << 15;
+pub(crate) const WAITING_MAX: usize = 1 << 15;
 
-#[derive(Clone, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(crate) struct PeerCall {
     pub span: Span,
     pub service: String,
@@ -46,12 +46,8 @@ impl PeerCall {
     }
 }
 
-/// Adds a call to those that wait.
-pub(crate) fn wait(waiting: &mut VecDeque<PeerCall>, call: PeerCall, edges: &mut Edges<'_>) {
-    if waiting.len() >= WAITING_MAX
-        && let Some(oldest) = waiting.pop_front()
-    {
-        oldest.count(edges);
-    }
-    waiting.push_back(call);
+/// Counts the oldest calls beyond [`WAITING_MAX`], ignoring the first `skipped`.
+pub(crate) fn trim(waiting: &mut VecDeque<PeerCall>, skipped: usize, edges: &mut Edges<'_>) {
+    let end = waiting.len().saturating_sub(WAITING_MAX).max(skipped);
+    waiting.drain(skipped..end).for_each(|call| call.count(edges));
 }

@@ -7,20 +7,29 @@ use sextant_span_metrics::{LabelSets, Node};
 pub(crate) struct Places<'a>(HashMap<(&'a str, &'a str), Vec<Node<'a>>>);
 
 impl<'a> Places<'a> {
-    pub(crate) fn new(calls: &'a LabelSets) -> Self {
+    /// `further` is the result of [`Self::to_list`].
+    pub(crate) fn new(calls: &'a LabelSets, further: &'a [[String; 3]]) -> Self {
         let mut places = HashMap::<_, Vec<_>>::new();
-        for totals in &calls.live {
-            if let [name, .., cluster, namespace] = &totals.labels[..] {
-                let (node, known) = (
-                    Node { cluster, namespace, name },
-                    places.entry((cluster.as_str(), name.as_str())).or_default(),
-                );
+        for labels in
+            calls.live.iter().map(|totals| &totals.labels[..]).chain(further.iter().map(|node| &node[..]))
+        {
+            if let [name, .., cluster, namespace] = labels {
+                let node = Node { cluster, namespace, name };
+                let known = places.entry((node.cluster, node.name)).or_default();
                 if !known.contains(&node) {
                     known.push(node);
                 }
             }
         }
         Self(places)
+    }
+
+    pub(crate) fn to_list(&self) -> Vec<[String; 3]> {
+        self.0
+            .values()
+            .flatten()
+            .map(|node| [node.name, node.cluster, node.namespace].map(str::to_owned))
+            .collect()
     }
 
     /// The node for a `peer.service`. As in DNS, a short name is in the client's namespace. The exception is a name that only one

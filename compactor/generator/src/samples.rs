@@ -1,11 +1,21 @@
 //! Writes the totals of a checkpoint as samples.
 
+use std::{borrow::Cow, hash::BuildHasher};
+
+use foldhash::quality::FixedState;
 use futures::future::join_all;
 use sextant_model::{LabelsBuilder, Sample, TenantId, stale_nan};
 use sextant_proto::{SeriesWrite, WriteFence, WriteRequest};
-use sextant_span_metrics::{EDGE_ERRORS, EDGES, Family, LabelSets, PROBES, SPANS, Totals};
+use sextant_span_metrics::{Family, LabelSets, Totals};
 
-use crate::{error::Result, metrics::add, progress::Progress, round::Context};
+use crate::{
+    checkpoint::FAMILIES,
+    error::Result,
+    metrics::add,
+    progress::Progress,
+    round::Context,
+    task::{self, Kind, Set, Task},
+};
 
 /// Unchanged totals are written again after this long.
 pub(crate) const KEEP_ALIVE_MS: u64 = 10_000;
@@ -15,6 +25,10 @@ const ZERO_AGE_MS_MAX: u64 = 5 * 60_000;
 const REQUEST_SETS: usize = 100;
 /// Requests in flight. One after the other, the hundreds of a fleet would wait for the WAL for longer than a round.
 const REQUESTS_MAX: usize = 8;
+/// A family with fewer sets is not worth a call.
+const DIVIDED_SETS_MIN: usize = 500;
+/// A worker's part of the sets. The tenant's generator has one less for each worker, since it also adds up and commits.
+const WORKER_WEIGHT: usize = 4;
 
 /// Writes the totals that are due. It is safe to repeat.
 pub(crate) async fn write(context: &Context, tenant: &TenantId, progress: &mut Progress) -> Result<()> {
@@ -22,39 +36,41 @@ pub(crate) async fn write(context: &Context, tenant: &TenantId, progress: &mut P
     if checkpoint.lost_ms.is_some() {
         return Ok(());
     }
-    let writer = Writer { context, tenant, fence, time_ms: checkpoint.time_ms };
-    let edges = writer.write(&EDGES, &mut checkpoint.edges).await;
-    let errors = writer.write(&EDGE_ERRORS, &mut checkpoint.errors).await;
-    let calls = writer.write(&SPANS, &mut checkpoint.spans).await;
-    calls.and(edges).and(errors).and(writer.write(&PROBES, &mut checkpoint.probes).await)
+    let (version, time_ms, mut result) = (checkpoint.version, checkpoint.time_ms, Ok(()));
+    for (family, sets) in checkpoint.sets_mut().into_iter().enumerate() {
+        result = result.and(Writer { context, tenant, version, fence, family, time_ms }.write(sets).await);
+    }
+    result
 }
 
-struct Writer<'a> {
-    context: &'a Context,
-    tenant: &'a TenantId,
-    fence: &'a WriteFence,
-    time_ms: i64,
+pub(crate) struct Writer<'a> {
+    pub context: &'a Context,
+    pub tenant: &'a TenantId,
+    pub version: u64,
+    pub fence: &'a WriteFence,
+    /// An index of [`FAMILIES`].
+    pub family: usize,
+    pub time_ms: i64,
 }
 
 impl Writer<'_> {
-    async fn write(&self, family: &Family, sets: &mut LabelSets) -> Result<()> {
-        let t = self.time_ms;
-        let mut due = Vec::new();
+    async fn write(&self, sets: &mut LabelSets) -> Result<()> {
+        let (family, t) = (FAMILIES[self.family], self.time_ms);
+        let workers = self.context.workers(self.tenant, sets.live.len() >= DIVIDED_SETS_MIN);
+        let weights = workers.len() * WORKER_WEIGHT + WORKER_WEIGHT.saturating_sub(workers.len());
+        let mut shares = Vec::from_iter((0..=workers.len()).map(|_| Vec::new()));
         for totals in &mut sets.live {
             if totals.written_ms.is_none_or(|ms| ms < totals.updated_ms || ms.abs_diff(t) >= KEEP_ALIVE_MS) {
-                due.push(totals);
+                // A set stays with the process that has cached its series.
+                let hash = FixedState::default().hash_one(&totals.labels) as usize;
+                shares[hash % weights / WORKER_WEIGHT].push(totals);
             }
         }
-        // Under a rate limit, every set gets its turn.
-        due.sort_by_key(|totals| totals.written_ms);
-        for parts in due.chunks_mut(REQUESTS_MAX * REQUEST_SETS) {
-            let mut writes = Vec::new();
-            for part in parts.chunks_mut(REQUEST_SETS) {
-                writes.push(self.write_live(family, part));
-            }
-            // A rejected request must not cancel those that a rate limit has admitted.
-            join_all(writes).await.into_iter().collect::<Result<()>>()?;
+        let mut writes = Vec::new();
+        for (index, share) in shares.into_iter().enumerate() {
+            writes.push(self.write_share(workers.get(index), share));
         }
+        join_all(writes).await.into_iter().collect::<Result<()>>()?;
         while let Some(part) = sets.ended.rchunks(REQUEST_SETS).next() {
             let (mut series, rest) = (Vec::new(), sets.ended.len() - part.len());
             for totals in part {
@@ -67,8 +83,39 @@ impl Writer<'_> {
         Ok(())
     }
 
-    async fn write_live(&self, family: &Family, part: &mut [&mut Totals]) -> Result<()> {
-        let t = self.time_ms;
+    /// Writes through `worker` until that fails, and the rest itself.
+    pub(crate) async fn write_share(
+        &self,
+        mut worker: Option<&String>,
+        mut due: Vec<&mut Totals>,
+    ) -> Result<()> {
+        // Under a rate limit, every set gets its turn.
+        due.sort_by_key(|totals| totals.written_ms);
+        for parts in due.chunks_mut(REQUESTS_MAX * REQUEST_SETS) {
+            if let Some(address) = worker {
+                let sets =
+                    task::encode(&Vec::from_iter(parts.iter().map(|set| Set::new(Cow::Borrowed(&**set)))))?;
+                let kind = Kind::Write { family: self.family, time_ms: self.time_ms };
+                if Task::new(self.tenant, self.version, kind).send(self.context, address, &sets).await
+                    == Some(())
+                {
+                    self.note_written(parts);
+                    continue;
+                }
+                worker = None;
+            }
+            let mut writes = Vec::new();
+            for part in parts.chunks_mut(REQUEST_SETS) {
+                writes.push(self.write_live(part));
+            }
+            // A rejected request must not cancel those that a rate limit has admitted.
+            join_all(writes).await.into_iter().collect::<Result<()>>()?;
+        }
+        Ok(())
+    }
+
+    async fn write_live(&self, part: &mut [&mut Totals]) -> Result<()> {
+        let (family, t) = (FAMILIES[self.family], self.time_ms);
         let mut series = Vec::new();
         for totals in part.iter() {
             let start = totals.start_ms;
@@ -79,11 +126,15 @@ impl Writer<'_> {
             });
         }
         self.send(family, series).await?;
-        for totals in part {
-            totals.written_ms = Some(t);
+        self.note_written(part);
+        Ok(())
+    }
+
+    fn note_written(&self, sets: &mut [&mut Totals]) {
+        for totals in sets {
+            totals.written_ms = Some(self.time_ms);
             totals.histograms.iter_mut().for_each(|histogram| histogram.exemplar = None);
         }
-        Ok(())
     }
 
     async fn send(&self, family: &Family, series: Vec<SeriesWrite>) -> Result<()> {

@@ -9,20 +9,24 @@ use futures::{StreamExt, future::join_all, stream};
 use sextant_compile_once::compile_once;
 use sextant_kv::Store;
 use sextant_model::TenantId;
-use sextant_proto::{FormatVersion, LimitsHandle, ShardId, WriteSink};
-use sextant_storage::{FlushFeed, TableSource};
-use sextant_tables::spans;
+use sextant_proto::{FormatVersion, LimitsHandle, ShardId, UsageRequest, WriteSink};
+use sextant_storage::{ActivityFeed, FlushFeed, TableSource};
+use sextant_tables::{Signal, spans};
 
 use crate::{
-    GeneratorMetrics,
+    GeneratorMetrics, Worker, Workers,
     round::{Context, Tenant},
 };
 
 /// How often the bucket is listed for tenants whose spans are all flushed, while the shards do not report flushes.
 const SWEEP_MS: u64 = 10 * 60_000;
 /// Rounds that run at a time.
-const ROUNDS_MAX: usize = 4;
+pub(crate) const ROUNDS_MAX: usize = 4;
 const STEP_ROWS: u64 = 1 << 19;
+/// How long a tenant without work stays cached, so that the flush of its last spans does not load it again.
+const CACHED_MS: u64 = 3 * 3_600_000;
+/// Concurrent calls to a shard that check whether its tenants have spans.
+const CHECKS_MAX: usize = 8;
 
 /// Generates the span metrics and the service graph of all tenants. Any number of generators may share a bucket.
 pub struct Generator {
@@ -32,6 +36,9 @@ pub struct Generator {
     skipped: BTreeSet<TenantId>,
     retain_own: Box<dyn Fn(&mut BTreeSet<TenantId>) + Send + Sync>,
     flushes: FlushFeed,
+    activity: ActivityFeed,
+    /// Whether the heads may have spans that `activity` has not reported.
+    needs_heads: bool,
     needs_sweep: bool,
     swept_ms: Option<i64>,
 }
@@ -39,11 +46,29 @@ pub struct Generator {
 impl Generator {
     /// Creates a generator that reads spans from `source` and writes samples to `sink`.
     pub fn new(source: TableSource, sink: Arc<dyn WriteSink>, limits: LimitsHandle) -> Self {
-        let context =
-            Context { source, sink, store: None, limits, metrics: Arc::default(), step_rows: STEP_ROWS };
-        let (tenants, skipped, flushes) = Default::default();
+        let context = Context {
+            source,
+            sink,
+            store: None,
+            limits,
+            metrics: Arc::default(),
+            step_rows: STEP_ROWS,
+            workers: None,
+            divides_all: false,
+        };
+        let (tenants, skipped, flushes, activity) = Default::default();
         let retain_own = Box::new(|_: &mut BTreeSet<TenantId>| {});
-        Self { context, tenants, skipped, retain_own, flushes, needs_sweep: true, swept_ms: None }
+        Self {
+            context,
+            tenants,
+            skipped,
+            retain_own,
+            flushes,
+            activity,
+            needs_heads: true,
+            needs_sweep: true,
+            swept_ms: None,
+        }
     }
 
     /// Commits most checkpoints to `store` instead of the bucket. It must copy only [`crate::PROGRESS_PREFIX`], and all generators
@@ -65,6 +90,26 @@ impl Generator {
         self
     }
 
+    /// Lets other generators count and write parts of large rounds.
+    #[must_use]
+    pub fn with_workers(mut self, workers: Arc<dyn Workers>) -> Self {
+        self.context.workers = Some(workers);
+        self
+    }
+
+    /// What does such parts for the others.
+    pub fn worker(&self) -> Worker {
+        Worker::new(self.context.clone())
+    }
+
+    /// Treats every round as large, for tests.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn dividing_all(mut self) -> Self {
+        self.context.divides_all = true;
+        self
+    }
+
     /// Sets how many flushed spans of a shard a round reads, for tests.
     #[doc(hidden)]
     #[must_use]
@@ -78,22 +123,27 @@ impl Generator {
         &self.context.metrics
     }
 
-    /// Runs one round for each tenant. Returns whether some tenant has more spans to catch up on.
+    /// Runs one round for each tenant that has new spans or live series. Returns whether some tenant has more spans to catch up on.
     #[compile_once]
     pub async fn pass(&mut self, now_ms: i64) -> bool {
         let mut found = self.discover(now_ms).await;
+        for id in &found {
+            self.tenants.get_mut(id).into_iter().for_each(|tenant| tenant.wake(now_ms));
+        }
         found.append(&mut self.skipped);
         found.extend(self.tenants.iter().filter(|(_, tenant)| tenant.has_work()).map(|(id, _)| id.clone()));
         let context = &self.context;
         let mut own = found.iter().filter(|id| context.limits.of(id).span_metrics).cloned().collect();
         (self.retain_own)(&mut own);
         self.skipped = &found - &own;
-        self.tenants.retain(|id, _| own.contains(id));
-        for id in own {
-            self.tenants.entry(id).or_insert_with(|| Tenant::new(now_ms));
+        let is_cached =
+            |tenant: &Tenant| !tenant.has_work() && tenant.current_ms.abs_diff(now_ms) < CACHED_MS;
+        self.tenants.retain(|id, tenant| own.contains(id) || is_cached(tenant));
+        for id in &own {
+            self.tenants.entry(id.clone()).or_insert_with(|| Tenant::new(now_ms));
         }
         self.report_lag();
-        if let Some(store) = context.store.as_ref().filter(|_| !self.tenants.is_empty())
+        if let Some(store) = context.store.as_ref().filter(|_| !own.is_empty())
             && context.source.shards.format_version() >= FormatVersion::V3
         {
             // On an outdated copy, commits fail and report it.
@@ -101,7 +151,9 @@ impl Generator {
         }
         let mut rounds = Vec::new();
         for (id, tenant) in &mut self.tenants {
-            rounds.push(tenant.round(context, id, now_ms));
+            if tenant.has_work() {
+                rounds.push(tenant.round(context, id, now_ms));
+            }
         }
         let are_behind: Vec<bool> = stream::iter(rounds).buffer_unordered(ROUNDS_MAX).collect().await;
         self.report_lag();
@@ -109,23 +161,51 @@ impl Generator {
     }
 
     fn report_lag(&self) {
-        let oldest_ms = self.tenants.values().map(|tenant| tenant.current_ms).min();
+        let active = || self.tenants.values().filter(|tenant| tenant.has_work());
+        let oldest_ms = active().map(|tenant| tenant.current_ms).min();
         self.context.metrics.current_ms.store(oldest_ms.unwrap_or(0), Relaxed);
-        self.context.metrics.tenants.store(self.tenants.len() as u64, Relaxed);
+        self.context.metrics.tenants.store(active().count() as u64, Relaxed);
     }
 
-    /// The tenants in the heads, those whose spans were just flushed and, if a sweep is due, those in the bucket.
+    /// The tenants that may have spans in a shard's head, or `None` if it is unavailable.
+    async fn in_head(&self, shard: ShardId) -> Option<Vec<TenantId>> {
+        let (shards, mut checks) = (&self.context.source.shards, Vec::new());
+        for tenant in shards.tenants(shard).await.ok()? {
+            checks.push(async move {
+                // Loading an unknown tenant would list the bucket.
+                let request = UsageRequest {
+                    tenant: tenant.clone(),
+                    covered: vec![(Signal::Table(spans::table()), 0)],
+                };
+                let has_none = !self.tenants.contains_key(&tenant)
+                    && !self.skipped.contains(&tenant)
+                    && shards
+                        .usage(shard, request)
+                        .await
+                        .is_ok_and(|heads| heads.iter().all(|head| head.rows == 0));
+                (!has_none).then_some(tenant)
+            });
+        }
+        let found: Vec<_> = stream::iter(checks).buffer_unordered(CHECKS_MAX).collect().await;
+        Some(found.into_iter().flatten().collect())
+    }
+
+    /// The tenants whose spans were just written or flushed. If the shards cannot tell, also those in the heads or the bucket.
     async fn discover(&mut self, now_ms: i64) -> BTreeSet<TenantId> {
         let TableSource { shards, manifests, .. } = &self.context.source;
-        let in_heads = join_all((0..shards.shard_count()).map(|shard| shards.tenants(ShardId(shard)))).await;
-        // The tenants of an unavailable shard are found later.
-        let mut found: BTreeSet<_> = in_heads.into_iter().flatten().flatten().collect();
-        match self.flushes.poll(&**shards).await {
-            Some(flushed) => {
-                let of_spans = flushed.into_iter().filter(|(_, signal)| signal == spans::table().name());
-                found.extend(of_spans.map(|(tenant, _)| tenant));
-            }
-            None => self.needs_sweep = true,
+        let (written, mut found) = (self.activity.poll(&**shards).await, BTreeSet::new());
+        if written.is_none() || self.needs_heads {
+            let heads = join_all((0..shards.shard_count()).map(|shard| self.in_head(ShardId(shard)))).await;
+            self.needs_heads = heads.contains(&None);
+            found.extend(heads.into_iter().flatten().flatten());
+            found.extend(
+                self.tenants.iter().filter(|(_, tenant)| tenant.has_work()).map(|(id, _)| id.clone()),
+            );
+        }
+        let flushed = self.flushes.poll(&**shards).await;
+        self.needs_sweep |= flushed.is_none();
+        for (tenant, signal) in written.into_iter().chain(flushed).flatten() {
+            found.extend((signal == spans::table().name()).then_some(tenant));
         }
         if self.needs_sweep
             && shards.shard_count() > 0

@@ -1,6 +1,6 @@
 //! The columns that the generator reads, and typed access to them.
 
-use std::{array::from_fn, borrow::Cow, net::IpAddr};
+use std::{array::from_fn, borrow::Cow, cell::RefCell, net::IpAddr};
 
 use arrow_array::{
     Array, ArrayAccessor, BinaryArray, FixedSizeBinaryArray, RecordBatch, StringArray, TypedDictionaryArray,
@@ -43,7 +43,7 @@ pub(crate) const ROUTING_WIDTH: usize = 5;
 /// The number of [`Spans::columns`] before the attributes.
 const STORED_WIDTH: usize = 15;
 
-#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(crate) enum Kind {
     Unspecified,
     Internal,
@@ -66,7 +66,7 @@ impl Kind {
     }
 }
 
-#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(crate) enum Status {
     Unset,
     Ok,
@@ -84,7 +84,7 @@ impl Status {
 }
 
 /// What an edge needs of a span.
-#[derive(Clone, Copy, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(crate) struct Span {
     pub trace: TraceId,
     pub id: SpanId,
@@ -130,11 +130,21 @@ fn name<'a>(column: &Values<'a>, row: usize) -> Option<&'a str> {
     }
 }
 
+/// A column whose values become labels.
+#[derive(Clone, Copy)]
+pub(crate) enum Label {
+    Cluster,
+    Namespace,
+    Service,
+    Name,
+    Pod,
+}
+
 /// A batch with [`Spans::columns`].
 pub(crate) struct Spans<'a> {
     pub positions: &'a [u64],
     ids: [&'a FixedSizeBinaryArray; 3],
-    starts: &'a [i64],
+    pub starts: &'a [i64],
     durations: &'a [i64],
     kinds: Texts<'a>,
     statuses: Texts<'a>,
@@ -155,6 +165,8 @@ pub(crate) struct Spans<'a> {
     agents: [Values<'a>; AGENT_KEYS.len()],
     codes: [Values<'a>; CODE_KEYS.len()],
     hosts: [Values<'a>; HOST_KEYS.len()],
+    /// For each [`Label`], the number of null and of each dictionary key.
+    interned: RefCell<[Vec<Option<u32>>; 5]>,
 }
 
 impl<'a> Spans<'a> {
@@ -220,6 +232,7 @@ impl<'a> Spans<'a> {
             agents: from_fn(|_| attribute()),
             codes: from_fn(|_| attribute()),
             hosts: from_fn(|_| attribute()),
+            interned: RefCell::default(),
         }
     }
 
@@ -258,10 +271,14 @@ impl<'a> Spans<'a> {
         name(&self.peers, row)
     }
 
+    pub(crate) fn trace(&self, row: usize) -> TraceId {
+        self.ids[0].value(row).try_into().unwrap_or_default()
+    }
+
     pub(crate) fn span(&self, row: usize) -> Span {
-        let [traces, ids, parents] = self.ids;
+        let [_, ids, parents] = self.ids;
         Span {
-            trace: traces.value(row).try_into().unwrap_or_default(),
+            trace: self.trace(row),
             id: ids.value(row).try_into().unwrap_or_default(),
             parent: parents.value(row).try_into().ok().filter(|_| parents.is_valid(row)),
             start_ns: self.starts[row],
@@ -287,6 +304,19 @@ impl<'a> Spans<'a> {
         let name =
             Some(text(&self.services, row)).filter(|name| !name.is_empty()).unwrap_or("unknown_service");
         Node { cluster: text(&self.clusters, row), namespace: text(&self.namespaces, row), name }
+    }
+
+    /// The number that `intern` gives a value. It is called once for each distinct value of the batch.
+    pub(crate) fn interned(&self, label: Label, row: usize, intern: impl FnOnce(&str) -> u32) -> u32 {
+        let column =
+            [&self.clusters, &self.namespaces, &self.services, &self.names, &self.pods][label as usize];
+        let key = if column.is_valid(row) { column.keys().value(row) as usize + 1 } else { 0 };
+        let known = &mut self.interned.borrow_mut()[label as usize];
+        known.resize(known.len().max(key + 1), None);
+        *known[key].get_or_insert_with(|| match label {
+            Label::Service => intern(self.service(row).name),
+            _ => intern(text(column, row)),
+        })
     }
 
     pub(crate) fn name(&self, row: usize) -> &'a str {

@@ -12,13 +12,21 @@ use tokio::time::MissedTickBehavior;
 use crate::{Generator, GeneratorMetrics};
 
 /// The generator's configuration keys.
-pub const KEYS: &[Key] = &[Key::new(
-    "generator.interval",
-    Kind::Duration,
-    "5s",
-    "How often new spans are added to the span metrics and the service graph. Compactors do this.",
-)
-.checked_by(sextant_config::above_zero)];
+pub const KEYS: &[Key] = &[
+    Key::new(
+        "generator.interval",
+        Kind::Duration,
+        "5s",
+        "How often new spans are added to the span metrics and the service graph. Compactors do this.",
+    )
+    .checked_by(sextant_config::above_zero),
+    Key::new(
+        "generator.listen",
+        Kind::Listen,
+        "off",
+        "gRPC listener at which a compactor takes a share of the span metrics of other compactors' large tenants. It uses `cluster_tls`.",
+    ),
+];
 
 /// Adds the task of a generator that commits every round to the bucket.
 pub fn start(process: &mut Process, source: TableSource, sink: Arc<dyn WriteSink>) -> Arc<GeneratorMetrics> {

@@ -1,14 +1,17 @@
 //! Chooses the range of a shard's WAL that a round counts, and reads spans from blocks and the head.
 
-use std::{collections::BTreeMap, ops::RangeInclusive, pin::pin};
+mod neighbours;
+
+use std::{collections::BTreeMap, ops::RangeInclusive, pin::pin, time::Duration};
 
 use arrow_array::{BooleanArray, RecordBatch, cast::AsArray, types::UInt64Type};
 use arrow_select::filter::filter_record_batch;
 use futures::TryStreamExt;
-use sextant_proto::{ShardId, TableRows};
+use sextant_proto::{LimitDuration, ShardId, TableRows};
 use sextant_storage::{BlockMeta, LogRange, TableView, TraceHashes};
 use sextant_tables::{Column, Keys, Selection, origin};
 
+pub(crate) use self::neighbours::Extent;
 use crate::{
     earlier::Earlier,
     error::Result,
@@ -17,6 +20,8 @@ use crate::{
 };
 
 const BATCH_BYTES: usize = 16 << 20;
+/// The least distance at which spans are paired, whatever `trace_search_margin` is.
+const MARGIN_MIN: Duration = Duration::from_secs(60);
 
 /// The spans of one shard with WAL positions in `(from, to]`.
 pub(crate) struct Step<'a> {
@@ -28,6 +33,10 @@ pub(crate) struct Step<'a> {
     pub to: u64,
     /// Whether flushed spans follow.
     pub is_partial: bool,
+    /// How far apart the starts of two partners may be.
+    pub margin_ns: i64,
+    /// No partner in this shard starts later.
+    last_ns: i64,
     recent: TableRows,
 }
 
@@ -39,7 +48,9 @@ impl<'a> Step<'a> {
         shard: ShardId,
         from: u64,
         rows_max: u64,
+        margin: LimitDuration,
     ) -> Result<Self> {
+        let margin = margin.get().unwrap_or_default().max(MARGIN_MIN);
         let mut step = Self {
             view,
             routing,
@@ -47,6 +58,8 @@ impl<'a> Step<'a> {
             from,
             to: u64::MAX,
             is_partial: false,
+            margin_ns: i64::try_from(margin.as_nanos()).unwrap_or(i64::MAX),
+            last_ns: i64::MAX,
             recent: TableRows::default(),
         };
         if let Some(to) = step.limit(rows_max).await? {
@@ -59,29 +72,6 @@ impl<'a> Step<'a> {
         // A WAL that is behind its own blocks has not begun yet, or is about to be fenced.
         step.to = if position < covered.max(1) { from.max(covered) } else { position };
         Ok(step)
-    }
-
-    /// Empty steps at the cursors of the shards that may have spans of this step's traces in `times`, this shard included.
-    pub(crate) fn with_same_traces(
-        &self,
-        times: &[RangeInclusive<i64>],
-        cursors: &BTreeMap<u32, u64>,
-    ) -> Result<Vec<Self>> {
-        let (Some(first), Some(last)) = (times.first(), times.last()) else { return Ok(Vec::new()) };
-        let [start_ms, end_ms] = [first.start(), last.end()].map(|ns| ns.div_euclid(1_000_000));
-        let routes = self.view.routes()?;
-        // Within one period, a trace has one shard.
-        let is_divided = routes.period(start_ms) != routes.period(end_ms);
-        let mut shards = if is_divided { routes.during(start_ms..=end_ms) } else { Vec::new() };
-        if self.routing.may_be_former(*first.start()) {
-            shards = cursors.keys().copied().map(ShardId).collect();
-        }
-        shards.retain(|shard| *shard != self.shard);
-        let step = |shard: ShardId| {
-            let from = cursors.get(&shard.0).copied().filter(|from| *from > 0)?;
-            Some(Self { shard, from, to: from, is_partial: false, recent: TableRows::default(), ..*self })
-        };
-        Ok(shards.into_iter().chain([self.shard]).filter_map(step).collect())
     }
 
     /// A shard that the tenant had before a restore has only blocks.
@@ -166,14 +156,20 @@ impl<'a> Step<'a> {
     ) -> Result<()> {
         let (Some(first), Some(last)) = (times.first(), times.last()) else { return Ok(()) };
         let hashes = TraceHashes::new(traces.sorted());
-        let selection =
-            Selection { time: *first.start()..=*last.end(), keys: Some(traces), after_position: 0 };
+        let selection = Selection {
+            time: *first.start()..=self.last_ns.min(*last.end()),
+            keys: Some(traces),
+            after_position: 0,
+        };
         // Most rows of these traces are the step's own, so a pass over a few columns finds the others first.
         let (columns, probed) = (Spans::columns(), Earlier::columns());
         for (block, range) in self.blocks() {
             let time = block.time_ns();
             let next = times.get(times.partition_point(|wanted| wanted.end() < time.start()));
-            if range.from <= self.from && next.is_some_and(|wanted| wanted.start() <= time.end()) {
+            if range.from <= self.from
+                && selection.overlaps(&time)
+                && next.is_some_and(|wanted| wanted.start() <= time.end())
+            {
                 if let Some(index) = self.view.span_index(block).await?
                     && index.pages_of_traces(&hashes).await?.is_empty()
                 {

@@ -383,7 +383,7 @@ querier:
   priorityClassName: ""
 
 compactor:
-  # Compactors share tenants, and the jobs of a large tenant.
+  # Compactors share tenants, and the jobs and span metrics of a large tenant.
   replicas: 1
   scratchSize: 20Gi
   resources:

@@ -130,8 +130,8 @@ limits! {
     trace_search_margin: LimitDuration = LimitDuration::from_secs(3600),
     /// Whether span metrics and the service graph are generated from spans.
     span_metrics: bool = true,
-    /// Label sets of each namespace in the span metrics and the service graph. Further spans lose detail.
-    span_metrics_max_label_sets: usize = 2000,
+    /// Label sets of the span metrics, and of the service graph. At the default, a namespace has at most 2,000 with all labels. Further spans lose detail.
+    span_metrics_max_label_sets: usize = 32_000,
     /// Rule groups that the tenant may store through the ruler API, and as PrometheusRule objects.
     max_rule_groups: usize = 1000,
     /// Rules in one such group.

@@ -1,7 +1,8 @@
 //! Divides the room for label sets between clusters, and a cluster's part between its namespaces.
 //!
-//! A set without room loses detail, one *level* at a time. Each level has its own room, so span names never crowd out services.
-//! In a full level, a new set displaces the newest of the largest holder, which gives max-min fairness in any order of arrival.
+//! A set without room loses detail, one *level* at a time. When the room is full, a new set displaces the most detailed one of the
+//! largest holder, which gives max-min fairness in any order of arrival. Otherwise it displaces a more detailed one of its own
+//! holder, so span names never crowd out services.
 //! All of it follows from the label values, so nothing is stored.
 
 use std::{
@@ -13,11 +14,13 @@ use hashbrown::HashMap;
 
 /// Replaces a label value that was dropped.
 const OTHER: &str = "_OTHER";
-/// A level that names services has room for this many namespaces at their limit. By default, that keeps a tenant's latency buckets
-/// within `max_query_series`.
-const FULL_NAMESPACES: usize = 15;
-/// The last levels name only the namespace, and only the cluster. Each has the room of one namespace.
-const LEVELS_WITHOUT_SERVICE: usize = 2;
+/// The default of `span_metrics_max_label_sets`. It is meant for a fleet, and would let one noisy service overwhelm a small backend.
+const DEFAULT_SETS_MAX: usize = 32_000;
+/// So with that default, a namespace has at most this many sets in each level.
+const DEFAULT_NAMESPACE_SETS_MAX: usize = 2_000;
+/// Every level needs a set for each kind and status, so a cluster with fewer gains nothing from less detail.
+const CLUSTER_SETS_MIN: usize = 4;
+const LEVELS_MAX: usize = 5;
 
 /// Whose room a family's sets take, and how they lose detail. The numbers are positions of labels.
 #[derive(Clone, Copy)]
@@ -67,39 +70,53 @@ pub(crate) enum Admission {
 #[derive(Clone)]
 pub(crate) struct Shares {
     pub detail: Detail,
-    /// Of one namespace in one level.
+    /// Of all holders together.
     pub sets_max: usize,
-    /// For each level, the sets by cluster and namespace, oldest first.
-    levels: Vec<Holders<Holders<Vec<usize>>>>,
+    /// The sets by cluster, namespace and level, oldest first.
+    clusters: Holders<Holders<[Vec<usize>; LEVELS_MAX]>>,
 }
 
 impl Shares {
     pub(crate) fn new(detail: Detail, sets_max: usize) -> Self {
-        Self { detail, sets_max, levels: vec![Holders::default(); detail.drops.len() + 1] }
+        Self { detail, sets_max, clusters: Holders::default() }
     }
 
     /// Requests room for the set with this position.
     pub(crate) fn admit(&mut self, labels: &[impl AsRef<str>], set: usize) -> Admission {
         let level = self.detail.level(labels);
-        let has_service = level + LEVELS_WITHOUT_SERVICE < self.levels.len();
-        let room = self.sets_max.saturating_mul(if has_service { FULL_NAMESPACES } else { 1 });
         let [cluster, namespace] =
             [self.detail.clusters, self.detail.namespaces].map(|at| holder(labels, at));
-        let clusters = &mut self.levels[level];
-        if clusters.get(cluster).is_some_and(|namespaces| namespaces.sets_of(namespace) >= self.sets_max) {
+        let own = self.clusters.get(cluster).and_then(|namespaces| namespaces.get(namespace));
+        if self.sets_max == DEFAULT_SETS_MAX
+            && own.is_some_and(|own| own[level].len() >= DEFAULT_NAMESPACE_SETS_MAX)
+        {
             return Admission::Denied;
         }
         let mut displaced = None;
-        if clusters.sets >= room {
-            let donor = match clusters.larger_than(cluster) {
-                Some(other) => clusters.get(other).and_then(Holders::largest).map(|largest| (other, largest)),
-                None => clusters.get(cluster).and_then(|own| Some((cluster, own.larger_than(namespace)?))),
+        if self.clusters.sets >= self.sets_max {
+            let Some((cluster, namespace)) = self.donor(cluster, namespace, level) else {
+                return Admission::Denied;
             };
-            let Some((cluster, namespace)) = donor else { return Admission::Denied };
-            displaced = clusters.resize(cluster, -1).resize(namespace, -1).pop();
+            displaced = self.clusters.resize(cluster, -1).resize(namespace, -1).iter_mut().find_map(Vec::pop);
         }
-        clusters.resize(cluster, 1).resize(namespace, 1).push(set);
+        self.clusters.resize(cluster, 1).resize(namespace, 1)[level].push(set);
         displaced.map_or(Admission::Granted, Admission::Displaces)
+    }
+
+    /// The cluster and namespace that must give up a set.
+    fn donor(&self, cluster: u64, namespace: u64, level: usize) -> Option<(u64, u64)> {
+        if let Some(other) = self.clusters.larger_than(cluster) {
+            return Some((other, self.clusters.get(other)?.largest()?));
+        }
+        let namespaces = self.clusters.get(cluster)?;
+        let donor = match namespaces.larger_than(namespace) {
+            // The last level stands for all namespaces, and has no share of its own.
+            _ if level == self.detail.drops.len() => namespaces.largest()?,
+            Some(other) => return Some((cluster, other)),
+            None => namespace,
+        };
+        let has_finer = namespaces.get(donor)?[..level].iter().any(|sets| !sets.is_empty());
+        (has_finer && namespaces.sets >= CLUSTER_SETS_MIN).then_some((cluster, donor))
     }
 }
 

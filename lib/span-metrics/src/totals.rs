@@ -136,7 +136,27 @@ pub struct Totals {
 }
 
 impl Totals {
-    fn absorb(&mut self, other: &Self) {
+    /// Removes up to `count` spans of [`SPANS`](crate::SPANS), with their share of each bucket, and returns their totals.
+    #[must_use]
+    pub fn split_off(&mut self, count: u64) -> Self {
+        let mut part = Self { count: count.min(self.count), ..Self::default() };
+        let (taken, all) = (u128::from(part.count), u128::from(self.count));
+        self.count -= part.count;
+        if let Some(own) = self.histograms.first_mut().filter(|_| taken > 0) {
+            let (moved, mut remainder) = (part.histogram(0), all / 2);
+            for (own, moved) in own.counts.iter_mut().zip(&mut moved.counts) {
+                let scaled = u128::from(*own) * taken + remainder;
+                (*moved, remainder) = ((scaled / all) as u64, scaled % all);
+                *own -= *moved;
+            }
+            moved.sum_ns = own.sum_ns.saturating_mul(taken) / all;
+            own.sum_ns -= moved.sum_ns;
+        }
+        part
+    }
+
+    /// Adds the counts and histograms of `other`.
+    pub fn absorb(&mut self, other: &Self) {
         self.count += other.count;
         self.failed += other.failed;
         self.late_errors += other.late_errors;
@@ -249,6 +269,9 @@ impl LabelSets {
     /// The most detailed set for `labels` that has room.
     fn choose_fairly(&mut self, labels: &[&str], time: RoundTime) -> &mut Totals {
         self.update_index();
+        if labels.is_empty() {
+            return self.touch(None, time);
+        }
         let chosen = self.find_or_admit(labels, time).or_else(|| {
             let (detail, mut labels) = (self.shares.as_ref()?.detail, labels.to_vec());
             loop {
@@ -336,7 +359,7 @@ impl<'a> Tally<'a> {
         Self { sets, sets_max: if sets_max == 0 { usize::MAX } else { sets_max }, time, is_fair: false }
     }
 
-    /// Applies `sets_max` to each namespace, and a multiple of it to all together. Beyond either, sets lose detail before they overflow.
+    /// Divides `sets_max` between clusters and namespaces. Beyond it, sets lose detail before they overflow.
     /// End each round with [`LabelSets::expire`], and then set [`Totals::written_ms`] of what is written.
     pub fn fair(family: &Family, sets: &'a mut LabelSets, sets_max: usize, time: RoundTime) -> Self {
         let tally = Self { is_fair: true, ..Self::new(sets, sets_max, time) };

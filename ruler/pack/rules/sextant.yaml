@@ -107,6 +107,15 @@ groups:
           description: 'A compactor is over a minute behind the spans, so alerts about services are late.'
           runbook_url: '{{ $externalURL }}/runbooks/SextantSpanMetricsDelayed'
 
+      - alert: SextantCompactionDelayed
+        expr: group by (cluster) (sextant_compactor_lag_seconds > 7200)
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: 'Compaction is delayed'
+          description: 'A compactor has had a backlog for over two hours, so queries read more blocks and retention is late.'
+          runbook_url: '{{ $externalURL }}/runbooks/SextantCompactionDelayed'
+
       - alert: SextantLinkTableFull
         expr: group by (cluster) (increase(sextant_links_evicted_total[5m]) > 0)
         for: 10m

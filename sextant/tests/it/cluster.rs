@@ -1,6 +1,7 @@
 //! A multi-process cluster under writes, kills, drains and queries.
 
 mod disasters;
+mod generator;
 mod growth;
 mod links;
 mod requests;

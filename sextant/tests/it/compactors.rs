@@ -167,10 +167,40 @@ fn compactors_share_the_jobs_of_one_tenant() {
 }
 
 #[test]
+fn large_jobs_are_divided_even_if_they_come_one_at_a_time() {
+    const SAMPLES: i64 = 50_000;
+    let (mut cluster, names) = (cluster_with_backlog(0), ["compactor-1", "compactor-2"]);
+    names.iter().for_each(|name| cluster.start_compactor(name, ""));
+    let (distributor, querier) = (cluster.get("distributor-0"), cluster.get("querier-0"));
+    let is_divided = (1..=30).any(|window| {
+        for half in 0..2 {
+            let samples = (0..SAMPLES).map(|n| (PAST_MS - window * 32 * DAY_MS + 2 * n + half, 1.0));
+            let body = remote_write(&[(vec![("__name__", "m".to_owned())], samples.collect())]);
+            assert_eq!(
+                ask(distributor, Some("large"), "/api/v1/push", "application/x-protobuf", body).unwrap().0,
+                204
+            );
+            flush_all(distributor);
+        }
+        await_overview(querier, "large", "/block_samples", (2 * SAMPLES * window) as u64);
+        await_overview(querier, "large", "/blocks", window as u64);
+        names.iter().all(|name| metric(cluster.get(name), "sextant_compactor_jobs_total") > 0.0)
+    });
+    assert!(is_divided);
+    eventually("no lag", || {
+        let lags = names.map(|name| metric(cluster.get(name), "sextant_compactor_lag_seconds"));
+        (lags == [0.0; 2]).then_some(()).ok_or(format!("{lags:?}"))
+    });
+}
+
+#[test]
 fn the_job_of_a_killed_compactor_is_taken_over() {
     let mut cluster = cluster_with_backlog(2);
     cluster.start_compactor("compactor-1", "compact.after_upload=sleep:600000");
-    await_directories(&cluster.bucket().join("tenants/large/metrics/blocks"), 5);
+    eventually("a job has uploaded its output", || {
+        let count = std::fs::read_dir(cluster.bucket().join("tenants/large/metrics/blocks")).unwrap().count();
+        (count > 4).then_some(()).ok_or(String::new())
+    });
     cluster.kill("compactor-1");
     // A request waits for the lease to expire.
     let querier = cluster.get("querier-0");

@@ -194,7 +194,9 @@ fn totals_are_exact_once_a_series_limit_is_lifted() {
         if counts[0] == 5.0 && counts[1] > 0.0 { Ok(()) } else { Err(format!("{counts:?}")) }
     });
     set(&file, "defaults: {span_metrics_max_label_sets: 1}");
-    expect(&sextant, "sum by (service) (traces_spanmetrics_latency_count)", &[("web", 2.0), ("cart", 3.0)]);
-    let reduced = r#"sum by (service) (traces_spanmetrics_latency_count{span_name="_OTHER"})"#;
-    expect(&sextant, reduced, &[("cart", 3.0)]);
+    expect(
+        &sextant,
+        "sum by (service, metric_overflow) (traces_spanmetrics_latency_count)",
+        &[("web", 2.0), ("true", 3.0)],
+    );
 }

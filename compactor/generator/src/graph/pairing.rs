@@ -29,6 +29,7 @@ struct Pairing<'a> {
     answered: HashSet<Key>,
     forwarded: &'a HashSet<Key>,
     observed: &'a ObservedClients,
+    delta_of: Option<&'a [[String; 3]]>,
     /// The position of each call that waits for its peer.
     awaited: HashMap<Key, usize>,
 }
@@ -39,7 +40,7 @@ impl Graph {
         self.merge_failed_parts();
         let mut texts = vec![""; self.texts.len()];
         self.texts.iter().for_each(|(text, &index)| texts[index as usize] = text);
-        let Checkpoint { spans, edges, errors, probes, waiting, observed, .. } = checkpoint;
+        let Checkpoint { spans, edges, errors, probes, waiting, observed, delta_of, .. } = checkpoint;
         let mut calls = Tally::fair(&SPANS, spans, sets_max, time);
         let mut probes = Tally::fair(&PROBES, probes, sets_max, time);
         for (effect, span, labels) in mem::take(&mut self.effects) {
@@ -59,6 +60,7 @@ impl Graph {
             answered: mem::take(&mut self.answered),
             forwarded: &self.forwarded,
             observed,
+            delta_of: delta_of.as_deref(),
             awaited: waiting.iter().map(|call| call.span.key()).zip(0..).collect(),
         };
         pairing.count_pairs(&mut calls);
@@ -152,7 +154,8 @@ impl<'a> Pairing<'a> {
 
     /// Counts the requests that have only one span.
     fn count_named(mut self, calls: &'a LabelSets, waiting: &mut VecDeque<PeerCall>, now_ms: i64) {
-        let places = LazyCell::new(|| Places::new(calls));
+        let delta_of = self.delta_of;
+        let places = LazyCell::new(|| Places::new(calls, delta_of.unwrap_or_default()));
         let mut unanswered = Vec::new();
         for end in self.ends {
             let (own, key) = (self.node(end), end.span.key());
@@ -200,8 +203,11 @@ impl<'a> Pairing<'a> {
             Some(key) => !self.observed.contains(key),
             None => !self.answered.contains(&call.span.key()),
         });
-        for (end, peer) in unanswered {
-            peers::wait(waiting, self.peer_call(end, peer, now_ms), &mut self.edges);
+        // Every delta of a round has the calls of earlier rounds, so none may count them.
+        let skipped = delta_of.map_or(0, |_| waiting.partition_point(|call| call.since_ms != now_ms));
+        for calls in unanswered.chunks(peers::WAITING_MAX) {
+            waiting.extend(calls.iter().map(|&(end, peer)| self.peer_call(end, peer, now_ms)));
+            peers::trim(waiting, skipped, &mut self.edges);
         }
     }
 

@@ -1,6 +1,6 @@
 //! Fleets in random order, within and beyond the limits, against a count of their requests.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
 use object_store::ObjectStoreExt;
 use opentelemetry_proto::tonic::trace::v1::span::SpanKind::{Client, Internal, Server};
@@ -11,7 +11,8 @@ use sextant_proto::TenantLimits;
 
 use crate::{
     rounds::{CALLS, REQUESTS, sums},
-    world::{START_MS, World, span},
+    workers::Team,
+    world::{START_MS, Sink, World, span},
 };
 
 const FAILED: &str = "traces_service_graph_request_failed_total";
@@ -122,16 +123,52 @@ async fn two_hundred_clusters_keep_all_detail_by_default() {
 }
 
 #[tokio::test]
+async fn a_low_limit_keeps_every_service_of_a_fleet_and_all_detail_of_what_fits() {
+    for (clusters, shape, dropped) in [(100, [1, 10, 5], 1), (1, [1, 1, 1200], 0)] {
+        let rng = &mut StdRng::seed_from_u64(0);
+        let mut world = world(TenantLimits { span_metrics_max_label_sets: 2400, ..Default::default() });
+        let all = Vec::from_iter((0..clusters).flat_map(|cluster| requests(rng, cluster, "shop", shape)));
+        send(&world, rng, &all);
+        world.run(&mut world.generator(), 0).await;
+        check(&world, &all, dropped, 0);
+        assert_eq!(world.sum_by(CALLS, &OPERATION).len(), 2400);
+    }
+}
+
+#[tokio::test]
+async fn only_a_large_tenant_is_divided() {
+    let (rng, mut world) = (&mut StdRng::seed_from_u64(0), world(TenantLimits::default()));
+    let other = Arc::<Sink>::default();
+    other.0.lock().skips_buckets = true;
+    let team = Team::new([world.generator_into(other.clone())], 0.0);
+    let mut generator = world.generator().with_workers(team.clone());
+    for (clusters, is_large) in [(1, false), (60, true)] {
+        let all =
+            Vec::from_iter((0..clusters).flat_map(|cluster| requests(rng, cluster, "shop", [1, 10, 5])));
+        for _ in 0..2 {
+            send(&world, rng, &all);
+            world.run(&mut generator, 5_000).await;
+        }
+        let [own, other] = [&world.sink, &other]
+            .map(|sink| sink.0.lock().samples.values().filter(|s| s.contains_key(&world.now_ms)).count());
+        let percent = [other * 100 / (own + other), team.spans() * 100 / (2 * all.len())];
+        assert!(
+            percent.iter().all(|share| if is_large { 45..=60 } else { 0..=0 }.contains(share)),
+            "{percent:?}"
+        );
+    }
+}
+
+#[tokio::test]
 async fn noise_costs_only_its_own_detail_in_any_order() {
-    const SETS_MAX: usize = 24;
-    const TEAMS: [&str; 16] =
-        ["a", "b", "c", "d", "e", "f", "g", "h", "i", "j", "k", "l", "m", "n", "o", "p"];
+    const SETS_MAX: usize = 1000;
+    const TEAMS: [&str; 8] = ["a", "b", "c", "d", "e", "f", "g", "h"];
     for seed in 0..6 {
         let rng = &mut StdRng::seed_from_u64(seed);
         let mut world = world(TenantLimits { span_metrics_max_label_sets: SETS_MAX, ..Default::default() });
         // Ids in span names, in all namespaces of one cluster and in one namespace of all clusters. Either fills the tenant's room.
-        let mut all = Vec::from_iter(TEAMS.into_iter().flat_map(|team| requests(rng, 99, team, [1, 1, 20])));
-        all.extend((0..16).flat_map(|cluster| requests(rng, cluster, "names", [1, 1, 20])));
+        let mut all = Vec::from_iter(TEAMS.into_iter().flat_map(|team| requests(rng, 99, team, [1, 1, 70])));
+        all.extend((0..16).flat_map(|cluster| requests(rng, cluster, "names", [1, 1, 40])));
         all.extend(requests(rng, 0, "servers", [1, 100, 1]));
         all.extend(requests(rng, 1, "clients", [100, 1, 1]));
         all.extend((0..18).flat_map(|cluster| requests(rng, cluster, "quiet", [1, 1, 2])));
@@ -140,10 +177,12 @@ async fn noise_costs_only_its_own_detail_in_any_order() {
             1 => all.reverse(),
             _ => {}
         }
-        let mut generator = world.generator();
+        let team = Team::new((0..seed % 2).map(|_| world.generator()), 0.0);
+        let start = |world: &World| world.generator().with_workers(team.clone()).dividing_all();
+        let mut generator = start(&world);
         for part in all.chunks(rng.random_range(200..500)).chain([&all[..]]) {
             if rng.random_bool(0.3) {
-                generator = world.generator();
+                generator = start(&world);
             }
             send(&world, rng, part);
             world.sink.0.lock().fails_after = rng.random_bool(0.3).then_some(100);
@@ -159,12 +198,11 @@ async fn noise_costs_only_its_own_detail_in_any_order() {
         check(&world, sent(), OPERATION.len(), seed);
         assert_eq!(increase(&world, REQUESTS, &EDGE[..3])["c1 clients api0"], 200.0, "seed {seed}");
         let stored = world.sink.0.lock();
-        let named = stored.samples.iter().filter(|(labels, samples)| {
+        let live = stored.samples.iter().filter(|(labels, samples)| {
             labels.metric_name() == CALLS
-                && labels.get("span_name") != Some("_OTHER")
                 && samples.get(&world.now_ms).is_some_and(|value| !is_stale_nan(*value))
         });
-        assert_eq!(named.count(), 15 * SETS_MAX, "seed {seed}");
+        assert_eq!(live.count(), SETS_MAX, "seed {seed}");
     }
 }
 
@@ -176,7 +214,7 @@ async fn endless_clusters_give_bounded_series_and_exact_sums() {
     send(&world, rng, &all);
     world.run(&mut world.generator(), 0).await;
     check(&world, &all, OPERATION.len(), 0);
-    assert_eq!(world.sink.0.lock().samples.keys().filter(|l| l.metric_name() == CALLS).count(), 2 * 32 + 1);
+    assert_eq!(world.sink.0.lock().samples.keys().filter(|l| l.metric_name() == CALLS).count(), 2 + 1);
 }
 
 #[tokio::test]

@@ -5,4 +5,5 @@ mod graph;
 mod progress;
 mod rounds;
 mod simulation;
+mod workers;
 mod world;

@@ -182,7 +182,7 @@ async fn idle_label_sets_end_and_make_room() {
         world.run(&mut generator, 0).await;
     }
     world.run(&mut generator, 14 * 60_000).await;
-    let expected = sums(&[("a op", 1.0), ("b _OTHER", 1.0), ("_OTHER _OTHER", 1.0)]);
+    let expected = sums(&[("a op", 1.0), ("- -", 2.0)]);
     assert_eq!(world.sum_by(CALLS, &["service", "span_name"]), expected);
     assert!(world.sink.0.lock().samples.values().all(|samples| samples.contains_key(&world.now_ms)));
     assert_eq!(checkpoints(&world).await.len(), 2);
@@ -207,6 +207,26 @@ async fn a_tenant_without_spans_costs_no_requests_and_gets_no_series() {
     }
     assert_eq!((world.requests.snapshot(), before.puts), (before, 0));
     assert!(world.sink.0.lock().samples.is_empty());
+}
+
+#[tokio::test]
+async fn a_silent_tenant_is_not_read_and_a_dead_shard_causes_no_listing() {
+    let mut world = World::new(2, TenantLimits::default());
+    let mut generator = world.generator();
+    let reads = |world: &World| world.shards.0.iter().map(|shard| shard.lock().reads).sum::<u64>();
+    for (trace, is_down) in [(1, false), (2, true), (3, false)] {
+        world.send(&[span("a", Internal, trace, 1, 0)]);
+        world.run(&mut generator, 5_000).await;
+        let before = (world.requests.snapshot(), reads(&world));
+        world.shards.0[0].lock().is_down = is_down;
+        for _ in 0..10 {
+            world.send(&[]);
+            world.run(&mut generator, 5_000).await;
+        }
+        world.shards.0[0].lock().is_down = false;
+        assert_eq!((world.requests.snapshot(), world.sum(CALLS)), (before.0, trace as f64));
+        assert!(is_down || reads(&world) == before.1);
+    }
 }
 
 #[tokio::test]

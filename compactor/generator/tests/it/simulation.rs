@@ -1,4 +1,4 @@
-//! Any order, batching, flush, merge and failure gives the totals of a naive count.
+//! Any order, batching, flush, merge, division of work and failure gives the totals of a naive count.
 
 use std::{collections::BTreeMap, sync::atomic::Ordering::SeqCst};
 
@@ -6,7 +6,10 @@ use opentelemetry_proto::tonic::trace::v1::{Status, span::SpanKind};
 use rand::{Rng, SeedableRng, rngs::StdRng, seq::SliceRandom};
 use sextant_proto::{FormatVersion, TenantLimits};
 
-use crate::world::{Sent, World, span};
+use crate::{
+    workers::Team,
+    world::{START_MS, Sent, World, span},
+};
 
 const KINDS: [SpanKind; 5] =
     [SpanKind::Client, SpanKind::Server, SpanKind::Producer, SpanKind::Consumer, SpanKind::Internal];
@@ -18,6 +21,9 @@ fn random_spans(rng: &mut StdRng) -> Vec<Sent> {
             let (service, kind) =
                 (["a", "b"][rng.random_range(0..2)], KINDS[rng.random_range(0..KINDS.len())]);
             let mut sent = span(service, kind, trace, id, rng.random_range(id.saturating_sub(3)..id));
+            // The first traces lie on both sides of the changes of the layout.
+            sent.1.start_time_unix_nano +=
+                if trace <= 6 { rng.random_range(0..3) } else { 2 } * 120_000_000_000;
             sent.1.end_time_unix_nano = sent.1.start_time_unix_nano + rng.random_range(0..8) * 250_000_000;
             sent.1.status = rng.random_bool(0.2).then(|| Status { code: 2, ..Status::default() });
             all.push(sent);
@@ -70,18 +76,28 @@ async fn simulate(seed: u64) {
     let mut world =
         World::new(shards, TenantLimits { span_metrics_max_label_sets: sets_max, ..TenantLimits::default() });
     let step_rows = [5, 1000][rng.random_range(0..2)];
-    let mut generators = [(); 2].map(|()| world.generator().with_step_rows(step_rows));
+    if rng.random_bool(0.5) {
+        for (index, shard) in (0..).zip(&world.shards.0).skip(1) {
+            shard.lock().added_ms = Some(START_MS + index * 120_000 - 60_000);
+        }
+    }
+    let team =
+        Team::new((0..rng.random_range(0..4)).map(|_| world.generator().with_step_rows(step_rows)), 0.2);
+    let start =
+        |world: &World| world.generator().with_step_rows(step_rows).with_workers(team.clone()).dividing_all();
+    let mut generators = [(); 2].map(|()| start(&world));
     let mut rest = &all[..];
     while !rest.is_empty() {
         let (shard, generator) = (rng.random_range(0..shards), &mut generators[rng.random_range(0..2)]);
         let is_upgraded = !seed.is_multiple_of(3) || rest.len() < all.len() / 2;
-        *world.shards.1.lock() = if is_upgraded { FormatVersion::V3 } else { FormatVersion::V2 };
+        *world.shards.1.lock() = if is_upgraded { FormatVersion::V4 } else { FormatVersion::V2 };
         match rng.random_range(0..16) {
             0..6 => world.send(rest.split_off(..rng.random_range(1..=rest.len().min(12))).unwrap()),
             6..9 => world.flush(shard).await,
             9 => world.compact().await,
-            10 => *generator = world.generator().with_step_rows(step_rows),
+            10 => *generator = start(&world),
             _ => {
+                team.deliver_late().await;
                 world.sink.0.lock().fails_after = rng.random_bool(0.3).then(|| rng.random_range(0..40));
                 world.shards.0[shard].lock().is_down = rng.random_bool(0.2);
                 world.now_ms += 3_000;
@@ -111,8 +127,7 @@ async fn simulate(seed: u64) {
         }
         assert_eq!(world.sum(name), expected.values().sum::<f64>(), "seed {seed}: {name}");
         let series = world.sink.0.lock().samples.keys().filter(|labels| labels.metric_name() == name).count();
-        // Four levels of detail, and the overflow set.
-        assert!(sets_max == 0 || series <= 4 * sets_max + 1, "seed {seed}: {series} series of {name}");
+        assert!(sets_max == 0 || series <= sets_max + 1, "seed {seed}: {series} series of {name}");
     }
     for (labels, samples) in &world.sink.0.lock().samples {
         assert!(
@@ -124,7 +139,7 @@ async fn simulate(seed: u64) {
 
 #[tokio::test]
 async fn totals_equal_a_naive_count() {
-    for seed in 0..32 {
+    for seed in 0..48 {
         simulate(seed).await;
     }
 }

@@ -15,9 +15,10 @@ use sextant_generator::{Generator, PROGRESS_PREFIX};
 use sextant_kv::{Store, testing::Link};
 use sextant_model::{Exemplar, Labels, SeriesSet, TenantId, is_stale_nan};
 use sextant_proto::{
-    AppendOutcome, ErrorClass, ExemplarSeries, FormatVersion, Limits, LimitsHandle, MetadataEntry,
-    SelectRequest, ShardClient, ShardError, ShardId, ShardStats, TableRows, TableScan, TenantLimits,
-    WriteError, WriteFence, WriteRequest, WriteSink, WriteSummary,
+    ActiveSignal, AppendOutcome, ErrorClass, ExemplarSeries, FormatVersion, Limits, LimitsHandle,
+    MetadataEntry, Routes, SelectRequest, ShardActivity, ShardClient, ShardError, ShardId, ShardStats,
+    TableRows, TableScan, TenantLimits, WalCursor, WriteError, WriteFence, WriteRequest, WriteSink,
+    WriteSummary,
 };
 use sextant_storage::{
     BlockCache, Compaction, CompactionJob, CompactionOptions, JobKind, LogRange, METRICS, Manifest,
@@ -27,7 +28,7 @@ use sextant_storage::{
 use sextant_tables::{
     Column, Signal,
     attributes::{Value, pair},
-    filter_rows, new_batch, origin, row_hashes, spans,
+    filter_rows, new_batch, origin, spans,
 };
 
 pub const START_MS: i64 = 1_700_000_000_000;
@@ -58,6 +59,12 @@ pub struct Shard {
     pub flushed: u64,
     pub rows: Vec<RecordBatch>,
     pub is_down: bool,
+    /// The position of the last span.
+    pub written: u64,
+    /// It takes the spans that start at this time or later.
+    pub added_ms: Option<i64>,
+    /// The calls that concern single tenants.
+    pub reads: u64,
 }
 
 pub struct Shards(pub Vec<Mutex<Shard>>, pub Mutex<FormatVersion>);
@@ -76,8 +83,27 @@ impl ShardClient for Shards {
         *self.1.lock()
     }
 
+    fn routes_of(&self, _: &TenantId) -> Routes {
+        let starts = self.0.iter().map(|shard| shard.lock().added_ms.unwrap_or(Routes::PINNED_MS));
+        let periods = BTreeMap::from_iter(starts.zip((1..).map(|count| Vec::from_iter(0..count))));
+        Routes::from_periods(&Vec::from_iter(periods))
+    }
+
+    async fn activity(&self, shard: ShardId, since: WalCursor) -> Result<ShardActivity, ShardError> {
+        let (shard, mut activity) = (self.0[shard.0 as usize].lock(), ShardActivity::default());
+        if shard.is_down || self.format_version() < FormatVersion::V4 {
+            return Err(ShardError::Unavailable("no activity".to_owned()));
+        }
+        (activity.cursor.position, activity.is_complete) = (shard.position, true);
+        if shard.written > since.position {
+            activity.signals.push(ActiveSignal::new(TenantId::anonymous(), "spans".to_owned(), 0));
+        }
+        Ok(activity)
+    }
+
     async fn scan_table(&self, shard: ShardId, scan: TableScan) -> Result<TableRows, ShardError> {
-        let shard = self.0[shard.0 as usize].lock();
+        let mut shard = self.0[shard.0 as usize].lock();
+        shard.reads += 1;
         if shard.is_down {
             return Err(ShardError::Unavailable("no leader".to_owned()));
         }
@@ -101,7 +127,8 @@ impl ShardClient for Shards {
     }
 
     async fn tenants(&self, shard: ShardId) -> Result<Vec<TenantId>, ShardError> {
-        let shard = self.0[shard.0 as usize].lock();
+        let mut shard = self.0[shard.0 as usize].lock();
+        shard.reads += 1;
         Ok((shard.position > shard.flushed).then(TenantId::anonymous).into_iter().collect())
     }
 
@@ -220,10 +247,14 @@ impl World {
 
     /// A generator in a process of its own.
     pub fn generator(&self) -> Generator {
+        self.generator_into(self.sink.clone())
+    }
+
+    pub fn generator_into(&self, sink: Arc<Sink>) -> Generator {
         let manifests =
             Arc::new(Manifests::new(self.manifests.store().clone(), METRICS, ManifestOptions::default()));
         let source = TableSource { manifests, shards: self.shards.clone(), cache: BlockCache::new(1 << 20) };
-        Generator::new(source, self.sink.clone(), self.limits.clone()).with_store(self.store())
+        Generator::new(source, sink, self.limits.clone()).with_store(self.store())
     }
 
     pub fn store(&self) -> Store {
@@ -253,14 +284,15 @@ impl World {
         };
         let rows = spans::from_otlp(&sent.iter().map(of_service).collect::<Vec<_>>()).unwrap();
         assert_eq!(rows.rejected, 0);
-        let hashes = row_hashes(&rows.batch, &spans::table().shard_key).unwrap();
+        let (routed, _) =
+            self.shards.routes_of(&TenantId::anonymous()).of_rows(spans::table(), &rows.batch).unwrap();
         for (index, shard) in (0..).zip(&self.shards.0) {
-            let own: BooleanArray =
-                hashes.iter().map(|hash| hash % self.shards.0.len() as u128 == index).collect();
+            let own: BooleanArray = routed.iter().map(|shard| shard.0 == index).collect();
             let (own, shard) = (filter_record_batch(&rows.batch, &own).unwrap(), &mut *shard.lock());
             // Other tenants write too.
-            shard.position += 1 + index as u64;
+            shard.position += 1 + u64::from(index);
             if own.num_rows() > 0 {
+                shard.written = shard.position;
                 shard.rows.push(spans::table().stored_batch(&own, shard.position).unwrap());
             }
         }

@@ -3,7 +3,7 @@
 {{- $receivers := (index . 0).Values.receivers -}}
 {{- $role := index . 1 -}}
 http: 9009
-{{- if has $role (list "ingester" "querier") }}
+{{- if has $role (list "ingester" "querier" "compactor") }}
 cluster: 9011
 {{- end }}
 {{- if has $role (list "distributor" "single") }}
@@ -41,6 +41,10 @@ postgres: 9432
       fieldPath: status.podIP
 - name: SEXTANT_CLUSTER_ADVERTISE
   value: $(POD_IP):9011
+{{- end }}
+{{- if eq $role "compactor" }}
+- name: SEXTANT_GENERATOR_LISTEN
+  value: {{ printf "%s:9011" $root.Values.listenAddress | quote }}
 {{- end }}
 {{- $from := $root.Values.zones.from }}
 {{- if or (and (eq $from "label") (ne $role "single")) (and (eq $from "names") (eq $role "ingester")) }}

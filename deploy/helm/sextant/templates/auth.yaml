@@ -26,7 +26,7 @@ data:
   {{- end }}
 {{- end }}
 {{- if and (eq .Values.backend "cluster") (not .Values.clusterTls.enabled) (not .Values.networkPolicy.enabled) }}
-{{- range $role := list "ingester" "querier" }}
+{{- range $role := list "ingester" "querier" "compactor" }}
 ---
 # The port between roles takes no credentials.
 apiVersion: networking.k8s.io/v1

@@ -44,7 +44,7 @@ spec:
     {{- end }}
     {{- end }}
     {{- $own := list "http" }}
-    {{- if has $role (list "ingester" "querier") }}
+    {{- if has $role (list "ingester" "querier" "compactor") }}
     {{- if $agents }}
     {{- $backend := dict "matchExpressions" (list (dict "key" "app.kubernetes.io/component" "operator" "In" "values" $roles)) }}
     {{- include "sextant.from" (list $ (list (dict "podSelector" (merge $backend $selector))) (list "cluster")) | nindent 4 }}

@@ -204,11 +204,14 @@ impl Plan {
             format!("--ingester.shards={}", self.file.shards),
             format!("--object-store={}", self.file.object_store.url),
         ];
+        let has_twin = self.file.processes.iter().any(|other| other.role == p.role && other.name != p.name);
         for (name, address) in &p.listeners {
             let key = match name.as_str() {
                 "otlp_grpc" => "otlp.grpc",
                 "otlp_http" => "otlp.http",
                 "flight" => "grpc",
+                // A lone compactor has no use for it, and may be of a release without it.
+                "cluster" if p.role == Role::Compactor && has_twin => "generator",
                 other => other,
             };
             flags.push(format!("--{key}.listen={address}"));
