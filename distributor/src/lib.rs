@@ -56,7 +56,7 @@ pub use links::serve_links;
 pub use logs::{LogAnswer, SyslogHandle, SyslogOptions, SyslogService, reject_options};
 pub use metrics::DistributorMetrics;
 pub use remote_write::{RemoteWriteAnswer, RemoteWriteHeaders};
-pub use routes::{adapt_cloud_requests, status_errors, with_probes};
+pub use routes::{adapt_cloud_requests, is_cloud_request, is_otlp_request, status_errors, with_probes};
 pub use service::{Clock, Distributor};
 use sextant_otlp::wire;
 pub use start::{KEYS, start};

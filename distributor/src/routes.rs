@@ -29,7 +29,11 @@ use sextant_server::{
 use sextant_storage::TableSource;
 
 use self::otlp::Otlp;
-pub use self::{cloud::adapt_cloud_requests, logs::with_probes, otlp::status_errors};
+pub use self::{
+    cloud::{adapt_cloud_requests, is_cloud_request},
+    logs::with_probes,
+    otlp::{is_otlp_request, status_errors},
+};
 use crate::{Distributor, RemoteWriteHeaders, otlp::OtlpOptions, reject_options};
 
 /// Adds the routes and listeners of all write protocols.
@@ -56,13 +60,12 @@ pub async fn mount(
 
     let bounded = from_fn_with_state(distributor.clone(), bounded);
     let write = Router::new().mount(routes::REMOTE_WRITE, remote_write);
-    let write = write.route_layer(bounded.clone()).route_layer(DefaultBodyLimit::disable());
+    let write = write.route_layer((DefaultBodyLimit::disable(), bounded.clone()));
     process.routes.prometheus.push(write.with_state(distributor.clone()));
 
     let tenants = from_fn_with_state(process.multi_tenancy(), tenants::identify);
-    let at_root = |routes: Router| {
-        routes.layer(bounded.clone()).layer(DefaultBodyLimit::disable()).layer(tenants.clone())
-    };
+    let at_root =
+        |routes: Router| routes.layer((tenants.clone(), DefaultBodyLimit::disable(), bounded.clone()));
     process.routes.root.push(at_root(otlp::routes(otlp)));
     process.routes.root.push(at_root(logs::routes(distributor.clone())));
     process.routes.root.push(at_root(cloud::routes(distributor.clone(), &process.config)?));

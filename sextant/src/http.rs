@@ -1,6 +1,7 @@
 //! Serves the HTTP routes of all roles, behind authentication, CORS and compression.
 
 mod browser;
+mod chain;
 mod cluster;
 mod conform;
 mod connections;
@@ -10,7 +11,6 @@ mod operations;
 mod origins;
 mod prefix;
 mod session;
-mod shallow;
 mod shards;
 mod sso;
 mod unread;
@@ -20,22 +20,23 @@ use std::{net::SocketAddr, sync::Arc};
 
 use anyhow::{Context, Result};
 use axum::{
-    Extension, Router,
+    Extension, Router, ServiceExt,
     extract::{DefaultBodyLimit, Request},
-    http::Uri,
+    http::{Uri, Version},
     middleware::{Next, from_fn, from_fn_with_state},
-    routing::any,
+    routing::{Route, any},
     serve::ListenerExt,
 };
 use sextant_querier::http::ServesRulerApi;
-use sextant_security::{HttpAuthLayer, Listener, Protocol};
+use sextant_security::{Grant, HttpAuthLayer, Listener, Protocol};
 use sextant_server::{
     Process, Routes, audit, bound_responses, end_revoked,
     latency::{name_route, time_http},
     methods, not_found, only_declared, routes, tenants,
 };
+use tower::layer::layer_fn;
 
-use self::{connections::BoundedListener, origins::Origins, shallow::shallow};
+use self::{chain::Chain, connections::BoundedListener, origins::Origins};
 use crate::overview::Overview;
 
 /// Serves the routes that the roles have added on all HTTP listeners. Returns them without authentication, for callers in this process.
@@ -53,30 +54,45 @@ pub fn serve(process: &mut Process, overview: &Arc<Overview>) -> Result<Router> 
     let routes = join(std::mem::take(&mut process.routes), &origins, multi_tenancy);
     let inner = routes.clone().layer(DefaultBodyLimit::max(process.body_max()));
     let mcp = sextant_mcp::routes(inner.clone(), process.authenticator.is_open_to_all(), process.body_max());
-    let router = sextant_distributor::with_probes(routes.merge(mcp), overview.distributor.clone())
-        .layer(shallow((
-            tower_http::compression::CompressionLayer::new().gzip(true).zstd(true),
-            from_fn(bound_responses),
-            DefaultBodyLimit::max(process.body_max()),
-            Extension(ServesRulerApi(overview.ruler.is_some() || overview.admin_api)),
-        )))
-        .layer(shallow(from_fn(sextant_server::drop_stalled)))
-        .layer(shallow(from_fn(end_revoked)))
-        .layer(shallow(from_fn_with_state(origins.clone(), origins::reject_foreign)))
-        // Access is decided on the path as it was sent, before the body is read.
-        .layer(shallow(HttpAuthLayer::new(process.authenticator.clone(), multi_tenancy)))
-        .layer(shallow(from_fn_with_state(process.authenticator.trail(), audit::record_requests)))
-        .layer(shallow(from_fn_with_state(multi_tenancy, delete_tenant::reject_ignored_name)))
-        .layer(shallow(from_fn(browser::adapt)))
-        .layer(shallow(from_fn(sextant_distributor::adapt_cloud_requests)))
-        .layer(shallow(from_fn(sextant_ui::serve)))
-        .layer(shallow(from_fn(sextant_distributor::status_errors)))
-        .layer(shallow(from_fn(grpc::status_errors)))
-        .layer(shallow(from_fn_with_state(origins, origins::serve_senders)))
-        .layer(shallow(from_fn(conform::conform)))
-        .layer(shallow(from_fn(unread::read_rest)))
-        .layer(shallow(from_fn_with_state(process.latency.clone(), time_http)));
-    let router = prefix::below(external_url.as_ref(), prefix::with_data_sources(router));
+    let (authenticator, latency, body_max) =
+        (process.authenticator.clone(), process.latency.clone(), process.body_max());
+    let serves_ruler_api = ServesRulerApi(overview.ruler.is_some() || overview.admin_api);
+    let layers = layer_fn(move |route: Route| {
+        Chain::new(route)
+            .layer((
+                tower_http::compression::CompressionLayer::new().gzip(true).zstd(true),
+                from_fn(bound_responses),
+                DefaultBodyLimit::max(body_max),
+                Extension(serves_ruler_api),
+            ))
+            .layer_if(is_http2, from_fn(sextant_server::drop_stalled))
+            .layer_if(|request| request.extensions().get::<Grant>().is_some(), from_fn(end_revoked))
+            .layer_if(origins::is_from_page, from_fn_with_state(origins.clone(), origins::reject_foreign))
+            // Access is decided on the path as it was sent, before the body is read.
+            .layer(HttpAuthLayer::new(authenticator.clone(), multi_tenancy))
+            .layer(from_fn_with_state(authenticator.trail(), audit::record_requests))
+            .layer_if(
+                delete_tenant::names_other_tenant,
+                from_fn_with_state(multi_tenancy, delete_tenant::reject_ignored_name),
+            )
+            .layer_if(browser::is_from_script, from_fn(browser::adapt))
+            .layer_if(
+                sextant_distributor::is_cloud_request,
+                from_fn(sextant_distributor::adapt_cloud_requests),
+            )
+            .layer_if(is_safe, from_fn(sextant_ui::serve))
+            .layer_if(sextant_distributor::is_otlp_request, from_fn(sextant_distributor::status_errors))
+            .layer_if(is_http2, from_fn(grpc::status_errors))
+            .layer_if(origins::is_from_page, from_fn_with_state(origins.clone(), origins::serve_senders))
+            .layer(from_fn(conform::conform))
+            .layer_if(is_http2, from_fn(unread::read_rest))
+            .layer(from_fn_with_state(latency.clone(), time_http))
+    });
+    let router =
+        sextant_distributor::with_probes(routes.merge(mcp), overview.distributor.clone()).layer(layers);
+    // Without `with_state`, axum would build the layers of a handler for each request.
+    let router = Chain::new(router.with_state::<()>(())).after(prefix::strip_data_source);
+    let router = prefix::below(external_url.as_ref(), router);
     for bound in std::mem::take(&mut process.http_listeners) {
         let listener = BoundedListener(Listener::new(bound.socket, process.tls.clone(), Protocol::Http));
         // axum provides the addresses of a custom listener only through `tap_io`.
@@ -88,25 +104,32 @@ pub fn serve(process: &mut Process, overview: &Arc<Overview>) -> Result<Router> 
     Ok(inner)
 }
 
+fn is_http2(request: &Request) -> bool {
+    request.version() == Version::HTTP_2
+}
+
+fn is_safe(request: &Request) -> bool {
+    request.method().is_safe()
+}
+
 /// Puts the routes at their mount points.
 fn join(routes: Routes, origins: &Origins, multi_tenancy: bool) -> Router {
-    let merged = |routers: Vec<Router>| {
-        routers.into_iter().fold(Router::new(), Router::merge).layer(shallow(from_fn(only_declared)))
-    };
-    // Wraps the router as a whole, to see the router's own responses to wrong methods.
-    let with_methods = |api: Router| {
-        let origins = origins.clone();
-        let layer =
-            from_fn(move |request: Request, next: Next| methods(origins.allowed(&request), request, next));
-        Router::new()
-            .fallback_service(api.layer(shallow(from_fn(name_route))).fallback(not_found).with_state(()))
-            .layer(layer)
+    let merged = |routers: Vec<Router>| routers.into_iter().fold(Router::new(), Router::merge);
+    let declared = |route: Route| Chain::new(route).layer(from_fn(only_declared));
+    let api = |routers, identified: fn(Chain, bool) -> Chain| {
+        let layers = move |route| identified(declared(route), multi_tenancy).layer(from_fn(name_route));
+        let (api, origins) = (merged(routers).layer(layer_fn(layers)).fallback(not_found), origins.clone());
+        // Wraps the router as a whole, to see the router's own responses to wrong methods.
+        Chain::new(api.with_state::<()>(())).layer(from_fn(move |request: Request, next: Next| {
+            methods(origins.allowed(&request), request, next)
+        }))
     };
     let prometheus =
-        with_methods(merged(routes.prometheus).layer(from_fn_with_state(multi_tenancy, tenants::identify)));
-    let loki =
-        with_methods(merged(routes.loki).layer(from_fn_with_state(multi_tenancy, tenants::identify_plain)));
-    let root = merged(routes.root).layer(from_fn_with_state(origins.clone(), origins::share_traces));
+        api(routes.prometheus, |chain, on| chain.layer(from_fn_with_state(on, tenants::identify)));
+    let loki = api(routes.loki, |chain, on| chain.layer(from_fn_with_state(on, tenants::identify_plain)));
+    let shared = from_fn_with_state(origins.clone(), origins::share_traces);
+    let root =
+        merged(routes.root).layer(layer_fn(move |route| declared(route).layer_if(is_safe, shared.clone())));
     routes::expand(routes::PROMETHEUS_API)
         .iter()
         .fold(root, |root, base| root.nest_service(base, prometheus.clone()))

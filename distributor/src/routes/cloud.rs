@@ -102,10 +102,15 @@ async fn receive(
     (Extension(receipt), response).into_response()
 }
 
+/// Whether [`adapt_cloud_requests`] applies.
+pub fn is_cloud_request(request: &Request) -> bool {
+    request.uri().path().starts_with("/api/v1/cloud/")
+}
+
 /// Middleware around authentication. It passes a cloud provider's credential and tenant to the auth layer, and gives every response to
 /// Firehose the format that it requires.
 pub async fn adapt_cloud_requests(mut request: Request, next: Next) -> Response {
-    if !request.uri().path().starts_with("/api/v1/cloud/") {
+    if !is_cloud_request(&request) {
         return next.run(request).await;
     }
     let is_firehose = routes::CLOUD_FIREHOSE.matches(request.uri().path());

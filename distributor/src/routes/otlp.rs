@@ -90,13 +90,18 @@ const RETRY_AFTER_SECONDS: u32 = 4;
 #[derive(Clone)]
 struct Encoded;
 
+/// Whether [`status_errors`] applies.
+pub fn is_otlp_request(request: &Request) -> bool {
+    let path = request.uri().path();
+    let path = ["/otlp", "/api/v1/otlp"].iter().find_map(|mount| path.strip_prefix(mount)).unwrap_or(path);
+    path.starts_with("/v1/") || path.starts_with("/v1development/")
+}
+
 /// Turns errors from authentication, routing and body limits into the `Status` message that OTLP requires.
 pub async fn status_errors(mut request: Request, next: Next) -> Response {
     use ErrorClass::{BadRequest, Forbidden, NotFound, TooLarge, Unauthenticated, Unavailable};
 
-    let path = request.uri().path();
-    let path = ["/otlp", "/api/v1/otlp"].iter().find_map(|mount| path.strip_prefix(mount)).unwrap_or(path);
-    if !path.starts_with("/v1/") && !path.starts_with("/v1development/") {
+    if !is_otlp_request(&request) {
         return next.run(request).await;
     }
     // Disable compression: responses are tiny, and the code below has to read error bodies.

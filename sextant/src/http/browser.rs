@@ -8,9 +8,17 @@ use axum::{
 };
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 
+const REQUESTED_WITH: &str = "x-requested-with";
+
+/// Whether [`adapt`] applies.
+pub fn is_from_script(request: &Request) -> bool {
+    request.headers().contains_key(REQUESTED_WITH)
+        || request.headers().contains_key(header::SEC_WEBSOCKET_PROTOCOL)
+}
+
 /// Middleware around authentication.
 pub async fn adapt(mut request: Request, next: Next) -> Response {
-    let is_script = request.headers().contains_key("x-requested-with");
+    let is_script = request.headers().contains_key(REQUESTED_WITH);
     let has_offers = adopt_subprotocols(request.headers_mut());
     let mut response = next.run(request).await;
     let status = response.status();

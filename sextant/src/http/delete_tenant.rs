@@ -42,19 +42,22 @@ pub fn mount(process: &mut Process, overview: &Arc<Overview>, alerting: Store) {
     process.routes.root.push(mimir.with_state(api));
 }
 
+/// Whether a request deletes a tenant other than `anonymous`. Only those go to [`reject_ignored_name`].
+pub fn names_other_tenant(request: &Request) -> bool {
+    let mut names = request.headers().get_all(tenants::TENANT_HEADER).iter();
+    names.any(|name| name != TenantId::anonymous().as_str())
+        && [routes::DELETE_TENANT, routes::MIMIR_DELETE_TENANT]
+            .iter()
+            .any(|route| route.matches(request.uri().path()))
+}
+
 /// Without multi-tenancy, authentication replaces any name with `anonymous`. A request to delete another tenant must not delete that one.
 pub async fn reject_ignored_name(
     State(multi_tenancy): State<bool>,
     request: Request,
     next: Next,
 ) -> Response {
-    let mut names = request.headers().get_all(tenants::TENANT_HEADER).iter();
-    if !multi_tenancy
-        && [routes::DELETE_TENANT, routes::MIMIR_DELETE_TENANT]
-            .iter()
-            .any(|route| route.matches(request.uri().path()))
-        && names.any(|name| name != TenantId::anonymous().as_str())
-    {
+    if !multi_tenancy {
         return error(ErrorClass::BadRequest, "multi_tenancy is off, so the only tenant is \"anonymous\"");
     }
     next.run(request).await

@@ -2,7 +2,7 @@
 
 use axum::{
     extract::Request,
-    http::{StatusCode, Version, header},
+    http::{StatusCode, header},
     middleware::Next,
     response::Response,
 };
@@ -10,11 +10,11 @@ use tonic::{Code, Status};
 
 const ERROR_BYTES_MAX: usize = 64 << 10;
 
-/// Middleware around authentication. A gRPC client would otherwise show the HTTP status without the reason.
+/// Middleware around authentication, for HTTP/2. A gRPC client would otherwise show the HTTP status without the reason.
 pub async fn status_errors(mut request: Request, next: Next) -> Response {
     let content_type = request.headers().get(header::CONTENT_TYPE);
     let is_grpc = content_type.is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"));
-    if !is_grpc || request.version() != Version::HTTP_2 {
+    if !is_grpc {
         return next.run(request).await;
     }
     // The code below reads error bodies.

@@ -90,6 +90,11 @@ impl Origins {
     }
 }
 
+/// Whether a request has one of the headers by which [`Origins::is_foreign`] decides.
+pub fn is_from_page(request: &Request) -> bool {
+    request.headers().contains_key(header::ORIGIN) || request.headers().contains_key("sec-fetch-site")
+}
+
 /// Whether a request sends telemetry, or is the preflight for that.
 fn is_ingestion(request: &Request) -> bool {
     let path = full_path(request);

@@ -3,13 +3,14 @@
 use std::sync::Arc;
 
 use axum::{
-    Router,
     extract::{OriginalUri, Request, State},
     http::Uri,
-    middleware::{Next, from_fn, from_fn_with_state},
+    middleware::{Next, from_fn_with_state},
     response::{IntoResponse, Redirect, Response},
 };
 use sextant_security::{Access, access, routes};
+
+use super::chain::Chain;
 
 /// A base path for one of Grafana's data sources. It lists only the rules in the source's language, so Grafana shows each rule once.
 struct DataSource {
@@ -45,23 +46,17 @@ impl DataSource {
     }
 }
 
-pub fn with_data_sources(router: Router) -> Router {
-    // Without `with_state`, axum would build the layers of a handler for each request.
-    Router::new().fallback_service(router.with_state(())).layer(from_fn(
-        |mut request: Request, next: Next| {
-            if let Some(target) = DATA_SOURCES.iter().find_map(|source| source.target(request.uri())) {
-                rewrite(&mut request, &target);
-            }
-            next.run(request)
-        },
-    ))
+pub fn strip_data_source(request: &mut Request) {
+    if let Some(target) = DATA_SOURCES.iter().find_map(|source| source.target(request.uri())) {
+        rewrite(request, &target);
+    }
 }
 
 /// Serves every route below the path of `ruler.external_url` too, for a proxy that does not strip it.
-pub fn below(external_url: Option<&Uri>, router: Router) -> Router {
+pub(super) fn below(external_url: Option<&Uri>, router: Chain) -> Chain {
     match external_url.map_or("", |url| url.path().trim_end_matches('/')) {
         "" => router,
-        prefix => Router::new().fallback_service(router).layer(from_fn_with_state(Arc::from(prefix), strip)),
+        prefix => router.layer(from_fn_with_state(Arc::from(prefix), strip)),
     }
 }
 

@@ -14,7 +14,6 @@ use axum::{
     Error,
     body::{Body, Bytes, HttpBody},
     extract::Request,
-    http::Version,
     middleware::Next,
     response::Response,
 };
@@ -63,7 +62,7 @@ impl HttpBody for Lent {
 
 /// Middleware that drains what the handler left of an HTTP/2 request body.
 pub async fn read_rest(request: Request, next: Next) -> Response {
-    if request.version() != Version::HTTP_2 || request.body().is_end_stream() {
+    if request.body().is_end_stream() {
         return next.run(request).await;
     }
     let (back, mut rest) = oneshot::channel();
