@@ -15,14 +15,22 @@ from typing import Any, NamedTuple
 from urllib.parse import urlencode
 
 import dataset
+import otlp
 import queries
+import remote_write
 import simulation
+import workload
 from servers import Server
 
 JSON = {'Content-Type': 'application/json'}
 PROTOBUF = {'Content-Type': 'application/x-protobuf'}
+SNAPPY = PROTOBUF | {'Content-Encoding': 'snappy'}
 LOKI_PUSH = '/loki/api/v1/push'
+METRICS_PEER = 'victoria_metrics', '/api/v1/write'
+LOGS_PEER = 'victoria_logs', f'/insert{LOKI_PUSH}'
+TRACES_PEER = 'victoria_traces', '/insert/opentelemetry/v1/traces'
 SMALL_REQUEST_BYTES = 25_000
+ONE_ROW_REQUESTS, ONE_ROW_CONNECTIONS = 40_000, 4
 RETRIES_MAX = 120
 
 # A path and a body.
@@ -99,15 +107,54 @@ def generated_queries(data: Path, *, on_peer: bool) -> dict[str, Query]:
 
 def metrics(args: argparse.Namespace, data: Path) -> Work:
     generate(args, data, 'generate', '--native=0', f'--series={round(100_000 * args.scale)}')
-    return Work(generated_requests(data, '/api/v1/push'), PROTOBUF | {'Content-Encoding': 'snappy'},
-                generated_queries(data, on_peer=True), ('victoria_metrics', '/api/v1/write'))
+    now = int(time.time())
+    single = remote_write.encode([({'__name__': 'single'}, remote_write.samples((at, at % 97) for at in range(now - 3600, now, 15)))])
+    params = {'query': 'single', 'start': now - 3600, 'end': now, 'step': 15, 'nocache': 1}
+    one_series = query(f'/api/v1/query_range?{urlencode(params)}', lambda body: len(body['data']['result']), on_peer=True)
+    return Work([*generated_requests(data, '/api/v1/push'), [('/api/v1/push', single)]], SNAPPY,
+                generated_queries(data, on_peer=True) | {'one series, 1 h': one_series}, METRICS_PEER)
+
+
+def short_series(args: argparse.Namespace, data: Path) -> Work:
+    generate(args, data, 'generate', '--native=0', '--churn=0', '--scrapes=3', f'--series={round(1_000_000 * args.scale)}')
+    return Work(generated_requests(data, '/api/v1/push'), SNAPPY, {}, METRICS_PEER)
+
+
+def single_rows(args: argparse.Namespace) -> Iterator[tuple[dict[str, str], int]]:
+    """Labels and Unix seconds: each of 100 pods has a row every second."""
+    count, now = round(ONE_ROW_REQUESTS * args.scale), int(time.time())
+    return (({'namespace': 'shop', 'pod': f'pod-{row % 100}'}, now + (row - count) // 100) for row in range(count))
+
+
+def one_sample(args: argparse.Namespace, _: Path) -> Work:
+    bodies = (remote_write.encode([(labels | {'__name__': 'up'}, remote_write.samples([(at, 1)]))]) for labels, at in single_rows(args))
+    return Work(dealt((('/api/v1/push', body) for body in bodies), ONE_ROW_CONNECTIONS), SNAPPY, {}, METRICS_PEER)
+
+
+def one_line(args: argparse.Namespace, _: Path) -> Work:
+    streams = ({'stream': labels, 'values': [[str(at * 10**9), f'level=info msg="order {at} paid"']]} for labels, at in single_rows(args))
+    return Work(dealt(((LOKI_PUSH, json.dumps({'streams': [one]}).encode()) for one in streams), ONE_ROW_CONNECTIONS), JSON, {}, LOGS_PEER)
+
+
+def one_span(args: argparse.Namespace, _: Path) -> Work:
+    start = time.time_ns() - workload.WINDOW_SECONDS * workload.SECOND
+    spans = itertools.chain.from_iterable(workload.Shop(1).traces(round(ONE_ROW_REQUESTS * args.scale), start))
+    return Work(dealt((('/otlp/v1/traces', otlp.encode_body([span])) for span in spans), ONE_ROW_CONNECTIONS), PROTOBUF, {}, TRACES_PEER)
 
 
 def logs(args: argparse.Namespace, data: Path) -> Work:
     generate(args, data, 'generate-logs', f'--gigabytes={args.scale}')
     patterns = query('/loki/api/v1/patterns?' + urlencode({'query': '{app="checkout"}', 'since': '24h'}), lambda body: int(bool(body['data'])))
     asked = generated_queries(data, on_peer=False) | {'patterns of a service': patterns}
-    return Work(generated_requests(data, LOKI_PUSH), PROTOBUF, asked, ('victoria_logs', f'/insert{LOKI_PUSH}'))
+    in_logql = asked['JSON field equals']
+
+    def count_of_field(server: Server) -> int | None:
+        if not server.is_peer:
+            return in_logql(server)
+        counted = queries.fetch(f'{server.read_url}/select/logsql/query', query='{namespace="shop"} status:=503 | stats count() n')
+        return int(json.loads(counted)['n'])
+
+    return Work(generated_requests(data, LOKI_PUSH), PROTOBUF, asked | {'JSON field equals': count_of_field}, LOGS_PEER)
 
 
 def pod_logs(args: argparse.Namespace, data: Path) -> Work:
@@ -126,7 +173,7 @@ def pod_logs(args: argparse.Namespace, data: Path) -> Work:
     timed = sorted(push for file in (args.pod_logs or data).glob('*.log') for push in pushes(file))
     count = query('/loki/api/v1/query?' + urlencode({'query': 'sum(count_over_time({namespace="shop"}[2h]))', 'nocache': 1}),
                   lambda body: int(body['data']['result'][0]['value'][1]))
-    return Work(dealt((LOKI_PUSH, body) for _, body in timed), JSON, {'count of lines': count}, ('victoria_logs', f'/insert{LOKI_PUSH}'))
+    return Work([[(LOKI_PUSH, body) for _, body in timed]], JSON, {'count of lines': count}, LOGS_PEER)
 
 
 def traces(args: argparse.Namespace, data: Path) -> Work:
@@ -162,8 +209,7 @@ def traces(args: argparse.Namespace, data: Path) -> Work:
         asked[f'20 of five minutes: {name}'] = functools.partial(limited, traceql, logsql, *five_minutes)
     asked['Jaeger search, five minutes'] = functools.partial(jaeger, *five_minutes)
     asked['Jaeger search, an hour'] = functools.partial(jaeger, facts['start'], facts['end'])
-    return Work(dealt(('/otlp/v1/traces', body) for body in dataset.bodies(data)), PROTOBUF, asked,
-                ('victoria_traces', '/insert/opentelemetry/v1/traces'), requests_per_second=10)
+    return Work(dealt(('/otlp/v1/traces', body) for body in dataset.bodies(data)), PROTOBUF, asked, TRACES_PEER, requests_per_second=10)
 
 
 def profiles(args: argparse.Namespace, _: Path) -> Work:
@@ -207,4 +253,8 @@ def events(args: argparse.Namespace, _: Path) -> Work:
 
 ALL: dict[str, Callable[[argparse.Namespace, Path], Work]] = {
     'metrics': metrics, 'logs': logs, 'pod-logs': pod_logs, 'traces': traces, 'profiles': profiles, 'resources': resources, 'events': events,
+}
+# These have no queries.
+WRITES: dict[str, Callable[[argparse.Namespace, Path], Work]] = {
+    'one-sample': one_sample, 'one-line': one_line, 'one-span': one_span, 'short-series': short_series,
 }

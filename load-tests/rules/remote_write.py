@@ -25,9 +25,14 @@ def samples(values: Iterable[tuple[int, float]]) -> bytes:
     return b''.join(field(2, b'\x09' + struct.pack('<d', value) + b'\x10' + varint(time * 1000)) for time, value in values)
 
 
-def send(urls: Iterable[str], series: Iterable[tuple[dict[str, str], bytes]]) -> None:
-    """Sends labels with their encoded samples to each server."""
+def encode(series: Iterable[tuple[dict[str, str], bytes]]) -> bytes:
+    """Encodes labels with their encoded samples."""
     message = b''.join(field(1, b''.join(map(label, sorted(labels.items()))) + encoded) for labels, encoded in series)
-    body, headers = bytes(cramjam.snappy.compress_raw(message)), {'Content-Type': 'application/x-protobuf', 'Content-Encoding': 'snappy'}
+    return bytes(cramjam.snappy.compress_raw(message))
+
+
+def send(urls: Iterable[str], series: Iterable[tuple[dict[str, str], bytes]]) -> None:
+    """Sends the same request to each server."""
+    body, headers = encode(series), {'Content-Type': 'application/x-protobuf', 'Content-Encoding': 'snappy'}
     for url in urls:
         urllib.request.urlopen(urllib.request.Request(f'{url}/api/v1/write', body, headers), timeout=120).close()
