@@ -3,7 +3,6 @@
 //!
 //! Rows are split into small groups, each with a narrow query that shows them. Findings quote these queries, which are not run here.
 
-pub mod calls;
 mod changes;
 mod events;
 pub mod logs;
@@ -43,7 +42,7 @@ pub async fn load(
     let [of_metrics, of_logs, of_traces, of_profiles, of_resources, of_events] = &mut coverage;
     let mut scope = Scope::new(reader, request, cluster);
 
-    let calls = until(share(deadline, 5), reader.calls_in(cluster, request.at)).await;
+    let calls = until(share(deadline, 5), reader.calls_in(cluster, request.at..=request.at)).await;
     let calls = of_metrics.accept("the service graph", calls);
     let history = until(share(deadline, 3), changes::read(&mut scope, calls.clone(), of_resources)).await;
     let mut history = of_resources.accept("changes", history);

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use arrow_array::RecordBatch;
 use async_trait::async_trait;
 use futures::stream::BoxStream;
-use sextant_changes::{HistoryReader, ServiceCall, TimeRange};
+use sextant_changes::{HistoryReader, TimeRange};
 use sextant_model::{Labels, TenantId};
 
-use crate::{LogPatterns, Result, load::calls};
+use crate::{LogPatterns, Result};
 
 /// Creates the reader of one diagnosis.
 pub type ReaderOf = Arc<dyn Fn(Vec<TenantId>) -> Arc<dyn SignalReader> + Send + Sync>;
@@ -32,11 +32,6 @@ pub trait SignalReader: HistoryReader {
 
     /// Runs a SQL statement. A batch is charged until the next one is read.
     fn rows(&self, statement: &str) -> BoxStream<'static, Result<RecordBatch>>;
-
-    /// The calls around a time that may concern a cluster. The empty name stands for all.
-    async fn calls_in(&self, cluster: &str, at: i64) -> Result<Vec<ServiceCall>> {
-        calls::read(self, cluster, at).await
-    }
 
     /// Its tenants with their scopes, and a source of readers for other scopes. `None` if it applies no scope.
     fn origin(&self) -> Option<(Vec<TenantId>, ReaderOf)> {

@@ -77,6 +77,10 @@ impl HistoryReader for Limited {
         self.in_turn(self.history.calls(range)).await
     }
 
+    async fn calls_in(&self, cluster: &str, range: TimeRange) -> Result<Vec<ServiceCall>> {
+        self.in_turn(self.history.calls_in(cluster, range)).await
+    }
+
     async fn outlines(&self, filter: &ObjectFilter, wanted: Wanted, limit: usize) -> Result<Vec<Outline>> {
         self.in_turn(self.history.outlines(filter, wanted, limit)).await
     }
@@ -116,11 +120,6 @@ impl SignalReader for Limited {
             })
         });
         rows.flatten_stream().boxed()
-    }
-
-    async fn calls_in(&self, cluster: &str, at: i64) -> Result<Vec<ServiceCall>> {
-        let Some(signals) = &self.signals else { return self.calls(at..=at).await };
-        self.in_turn(signals.calls_in(cluster, at)).await
     }
 
     fn origin(&self) -> Option<(Vec<TenantId>, ReaderOf)> {

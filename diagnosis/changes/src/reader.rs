@@ -52,6 +52,11 @@ pub trait HistoryReader: Send + Sync {
     /// The calls between services in a range.
     async fn calls(&self, range: TimeRange) -> Result<Vec<ServiceCall>, QueryError>;
 
+    /// At least those of them that may concern a cluster. The empty name stands for all.
+    async fn calls_in(&self, _cluster: &str, range: TimeRange) -> Result<Vec<ServiceCall>, QueryError> {
+        self.calls(range).await
+    }
+
     /// The wanted outlines. Those beyond the limit may be left out. By default, they are whole versions.
     async fn outlines(
         &self,

@@ -145,7 +145,8 @@ async fn load_with_calls(
 ) -> Result<History, QueryError> {
     let range = request.around.saturating_sub(CALLS_WINDOW).max(*request.range.start())
         ..=request.around.saturating_add(CALLS_WINDOW).min(*request.range.end());
-    let calls = if range.is_empty() { Ok(Vec::new()) } else { reader.calls(range).await };
+    let cluster = request.cluster.as_deref().unwrap_or_default();
+    let calls = if range.is_empty() { Ok(Vec::new()) } else { reader.calls_in(cluster, range).await };
     let warning = calls.as_ref().err().map(|e| format!("ranked without the calls in traces: {e}"));
     let mut history = load(reader, request, scopes, calls.unwrap_or_default(), HOPS).await?;
     history.warnings.extend(warning);

@@ -112,17 +112,6 @@ impl HistoryReader for Fake {
 #[async_trait]
 impl SignalReader for Fake {
     async fn series(&self, query: &str, range: TimeRange, step: i64) -> Result<Vec<(Labels, Points)>> {
-        if query.contains("present_over_time") {
-            let edge = |ServiceCall { client, server }| {
-                let places =
-                    [("client_namespace", &*client.namespace), ("server_namespace", &*server.namespace)];
-                (
-                    Labels::from_pairs([[("client", "web"), ("server", "web")], places].concat()).unwrap(),
-                    Vec::new(),
-                )
-            };
-            return Ok(self.calls(range).await?.into_iter().map(edge).collect());
-        }
         let is_latency = query.contains("spanmetrics_latency");
         let exists = is_latency || (query.contains("spanmetrics") && !query.contains("ERROR"));
         let series = self.slow_since.filter(|_| exists).map(|since| {

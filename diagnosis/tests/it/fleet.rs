@@ -9,7 +9,7 @@ use arrow_array::RecordBatch;
 use async_trait::async_trait;
 use futures::{StreamExt, stream::BoxStream};
 use parking_lot::Mutex;
-use sextant_changes::{HistoryReader, ServiceCall, TimeRange};
+use sextant_changes::{ChangesRequest, HistoryReader, ServiceCall, TimeRange, changes};
 use sextant_diagnosis::{Diagnosis, LogPatterns, Points, QueryError, Request, SignalReader, diagnose};
 use sextant_kubernetes::{Event, ObjectFilter, Version};
 use sextant_model::Labels;
@@ -91,6 +91,10 @@ impl HistoryReader for Fleet {
     async fn calls(&self, _: TimeRange) -> Result<Vec<ServiceCall>> {
         Ok(self.read("the whole service graph"))
     }
+
+    async fn calls_in(&self, cluster: &str, _: TimeRange) -> Result<Vec<ServiceCall>> {
+        Ok(self.read(cluster))
+    }
 }
 
 #[async_trait]
@@ -140,6 +144,10 @@ async fn the_last_cluster_leads_and_finding_it_takes_the_same_queries_in_any_fle
 async fn every_read_for_one_cluster_names_it() {
     let fleet = Fleet::new(200, 30, 1);
     assert_eq!(fleet.diagnose(&fleet.failing).await.findings.len(), 1);
+    let (cluster, namespace) = (Some(fleet.failing.clone()), Some("shop".to_owned()));
+    let request =
+        ChangesRequest { around: NOW, range: 0..=NOW, cluster, namespace, workload: None, limit: 1 };
+    changes(&fleet, &request).await.unwrap();
     assert_eq!(fleet.reads_without(&fleet.failing), [""; 0]);
 }
 

@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use sextant_changes::{HistoryReader, Outline, Page, Service, ServiceCall, TimeRange, Wanted};
 use sextant_history::{History, HistoryError, merge_events, merge_states};
 use sextant_kubernetes::{Event, ObjectFilter, Version};
-use sextant_model::{Labels, TenantId};
+use sextant_model::{Labels, TenantId, quote::quote};
 use sextant_promql_eval::{CancelFlag, MemoryCharge, QueryKind};
 use sextant_storage::TableSource;
 
@@ -49,7 +49,7 @@ enum Read {
     State(ObjectFilter, i64),
     Versions(ObjectFilter, TimeRange),
     Events(ObjectFilter, TimeRange),
-    Calls(TimeRange),
+    Calls(String, TimeRange),
 }
 
 #[derive(Default)]
@@ -149,40 +149,49 @@ impl Reader {
                 });
                 records.events.extend(events.boxed().await?);
             }
-            Read::Calls(range) => records.calls.extend(self.service_graph(tenant, range).boxed().await?),
+            Read::Calls(cluster, range) => {
+                records.calls.extend(self.service_graph(tenant, cluster, range).boxed().await?)
+            }
         }
         Ok(records)
     }
 
-    /// The edges of the generated service graph. The ends of an edge that names no place are in every place where they run.
+    /// The edges of the generated service graph that may concern a cluster, or all for the empty name.
+    /// The ends of an edge that names no place are in every place where they run.
     async fn service_graph(
         &self,
         tenant: &TenantId,
+        cluster: &str,
         range: &TimeRange,
     ) -> Result<Vec<ServiceCall>, QueryError> {
         let end =
             (range.end() / 1_000_000).saturating_add(CALLS_MARGIN_MS).min(crate::logs::now() / 1_000_000);
         let start = (range.start() / 1_000_000).clamp(end - 86_400_000, end) - CALLS_MARGIN_MS;
-        let series = async |metric: &str, labels: &str| -> Result<Vec<Labels>, QueryError> {
-            let query = format!("group by ({labels}) (present_over_time({metric}[{}ms]))", end - start);
-            let kind = QueryKind::Instant;
-            let query = PromQuery {
-                query,
-                kind,
-                start: end,
-                end,
-                step: 0,
-                timeout: None,
-                lookback: None,
-                partial: false,
+        let series =
+            async |metric: &str, filters: &[String], labels: &str| -> Result<Vec<Labels>, QueryError> {
+                let each = filters
+                    .iter()
+                    .map(|filter| format!("present_over_time({metric}{{{filter}}}[{}ms])", end - start));
+                let query = format!("group by ({labels}) ({})", Vec::from_iter(each).join(" or "));
+                let kind = QueryKind::Instant;
+                let query = PromQuery {
+                    query,
+                    kind,
+                    start: end,
+                    end,
+                    step: 0,
+                    timeout: None,
+                    lookback: None,
+                    partial: false,
+                };
+                let tenants = std::slice::from_ref(tenant);
+                let answer = self.querier.promql_inner(tenants, &query, CancelFlag::default(), false).await?;
+                Ok(series_set(&answer.result).labels.to_vec())
             };
-            let tenants = std::slice::from_ref(tenant);
-            let answer = self.querier.promql_inner(tenants, &query, CancelFlag::default(), false).await?;
-            Ok(series_set(&answer.result).labels.to_vec())
-        };
         let ends = "client, client_cluster, client_namespace, server, server_cluster, server_namespace";
-        let mut edges = series("traces_service_graph_request_total", ends).await?;
-        edges.extend(series("traces_service_graph_tcp_connections_opened_total", ends).await?);
+        let filters = edge_filters(cluster);
+        let mut edges = series("traces_service_graph_request_total", &filters, ends).await?;
+        edges.extend(series("traces_service_graph_tcp_connections_opened_total", &filters, ends).await?);
         let is_placed = |edge: &Labels| {
             let places = ["client_cluster", "client_namespace", "server_cluster", "server_namespace"];
             places.iter().any(|name| edge.get(name).is_some())
@@ -197,7 +206,10 @@ impl Reader {
         // Span metrics have far more series than the graph.
         let services = match edges.iter().all(is_placed) {
             true => Vec::new(),
-            false => series("traces_spanmetrics_calls_total", "service, cluster, namespace").await?,
+            false => {
+                series("traces_spanmetrics_calls_total", &[String::new()], "service, cluster, namespace")
+                    .await?
+            }
         };
         let mut services: Vec<_> = services.iter().map(service).collect();
         services.sort_by(|a, b| a.name.cmp(&b.name));
@@ -237,6 +249,19 @@ impl Reader {
     }
 }
 
+/// Lists of matchers, one of which each edge of a cluster meets.
+fn edge_filters(cluster: &str) -> Vec<String> {
+    if cluster.is_empty() {
+        return vec![String::new()];
+    }
+    let (name, pattern) = (quote(cluster), quote(&(regex_syntax::escape(cluster) + "|")));
+    vec![
+        format!("client_cluster={name}"),
+        format!("server_cluster={name}"),
+        format!(r#"client_cluster="", server_cluster="", cluster=~{pattern}"#),
+    ]
+}
+
 #[async_trait]
 impl HistoryReader for Reader {
     async fn state(
@@ -264,7 +289,15 @@ impl HistoryReader for Reader {
     }
 
     async fn calls(&self, range: TimeRange) -> Result<Vec<ServiceCall>, sextant_changes::QueryError> {
-        Ok(self.read(Read::Calls(range)).await?.calls.into_iter().collect())
+        self.calls_in("", range).await
+    }
+
+    async fn calls_in(
+        &self,
+        cluster: &str,
+        range: TimeRange,
+    ) -> Result<Vec<ServiceCall>, sextant_changes::QueryError> {
+        Ok(self.read(Read::Calls(cluster.to_owned(), range)).await?.calls.into_iter().collect())
     }
 
     async fn outlines(

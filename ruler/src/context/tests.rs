@@ -125,10 +125,6 @@ impl SignalReader for Querier {
         self.clone().hang().await
     }
 
-    async fn calls_in(&self, _: &str, at: i64) -> Result<Vec<ServiceCall>> {
-        self.calls(at..=at).await
-    }
-
     fn rows(&self, _: &str) -> BoxStream<'static, Result<RecordBatch>> {
         self.clone().hang().into_stream().boxed()
     }
