@@ -27,7 +27,7 @@ use sextant_model::{Labels, TenantId};
 use tokio::{
     sync::Notify,
     task::JoinSet,
-    time::{Instant, sleep, timeout},
+    time::{Instant, sleep},
 };
 
 use self::subject::Subject;
@@ -41,6 +41,8 @@ const READS_MAX: usize = 3;
 const ENTRIES_MAX: usize = 20_000;
 /// Entries that were not used for this long are evicted first.
 const UNUSED: Duration = Duration::from_secs(600);
+/// An alert has probably ended if nobody has asked about it for this long.
+const ENDED: Duration = Duration::from_secs(65);
 /// Lets the alerts of one evaluation arrive.
 const GATHER: Duration = Duration::from_millis(100);
 /// How often searches that exceeded their budget are considered again.
@@ -139,6 +141,18 @@ impl ChangeContext {
         Self { shared, clusters: Mutex::default(), tenants, runtime: tokio::runtime::Handle::current() }
     }
 
+    /// For how long the oldest active alert has been waiting for its first diagnosis.
+    pub(crate) fn lag(&self) -> Duration {
+        let (now, clusters) = (Instant::now(), self.clusters.lock());
+        let each = clusters.by_name.values().filter_map(|(cluster, _)| {
+            let entries = cluster.entries.lock();
+            let waiting =
+                entries.values().filter(|entry| entry.cause.tried_at.is_none() && now - entry.used < ENDED);
+            waiting.map(|entry| now - entry.created).max()
+        });
+        each.max().unwrap_or_default()
+    }
+
     fn serve(&self, tenant: TenantId, name: Option<String>) -> Served {
         let (shared, (entries, needs_causes, needs_changes)) = (self.shared.clone(), Default::default());
         let cluster = Arc::new(Cluster { shared, tenant, name, entries, needs_causes, needs_changes });
@@ -208,6 +222,10 @@ impl Cluster {
         }
     }
 
+    fn has_waiting(&self, search: fn(&Entry) -> Search) -> bool {
+        self.entries.lock().values().any(|entry| entry.waits_for(search(entry)))
+    }
+
     fn queues(&self) -> &Queues {
         if self.tenant.scope().is_some() { &self.shared.scoped } else { &self.shared.unscoped }
     }
@@ -244,9 +262,11 @@ impl Entry {
     }
 }
 
-/// Waits until there may be work.
-async fn idle(needed: &Notify) {
-    if timeout(RECONSIDER, needed.notified()).await.is_ok() {
-        sleep(GATHER).await;
+/// Waits until there may be work. Without a backlog, only an alert brings any.
+async fn idle(needed: &Notify, has_backlog: bool) {
+    tokio::select! {
+        biased;
+        () = needed.notified() => sleep(GATHER).await,
+        () = sleep(RECONSIDER), if has_backlog => {}
     }
 }

@@ -17,6 +17,8 @@ pub(crate) struct ExporterWatch {
     pub groups: BTreeSet<&'static str>,
     /// By shard, the position up to which only blocks have the rows.
     covered: BTreeMap<ShardId, u64>,
+    /// Whether the last poll has read all heads.
+    pub is_current: bool,
 }
 
 impl ExporterWatch {
@@ -34,10 +36,12 @@ impl ExporterWatch {
         let missing = Vec::from_iter(
             MARKERS.iter().filter(|(group, _)| !self.groups.contains(group)).map(|(_, metric)| *metric),
         );
-        if missing.is_empty() {
+        self.is_current = missing.is_empty();
+        if self.is_current {
             return Ok(());
         }
         let matcher = Matcher::new(METRIC_NAME, MatchOp::Regex, missing.join("|"))?;
+        let mut is_complete = true;
         for shard in source.shards.shards_of(tenant) {
             let covered = self.covered.entry(shard).or_default();
             let request = SelectRequest {
@@ -55,11 +59,13 @@ impl ExporterWatch {
                 }
                 // The next poll tries again.
                 Err(ShardError::StaleManifest(_)) => {
+                    is_complete = false;
                     *covered = source.manifests.load(tenant).await?.covered(shard)
                 }
                 Err(error) => return Err(error.into()),
             }
         }
+        self.is_current = is_complete;
         Ok(())
     }
 }

@@ -1,6 +1,7 @@
 //! Moves alert history from the alerting state to the table `alerts`. A row that is written twice counts once.
 
 use std::{
+    collections::BTreeSet,
     sync::{Arc, atomic::Ordering::Relaxed},
     time::Duration,
 };
@@ -14,7 +15,7 @@ use sextant_alert::{
     scope::place,
 };
 use sextant_history::Rows;
-use sextant_kv::{KvError, Lease, STORE_BYTES_MAX, Store};
+use sextant_kv::{KvError, Lease, STORE_BYTES_MAX, Store, scope};
 use sextant_model::{Labels, TenantId};
 use sextant_proto::{ErrorClass, WriteError, WriteFence};
 use sextant_tables::{ArrowError, Table, alerts};
@@ -50,13 +51,21 @@ pub(crate) struct HistoryWriter {
 impl HistoryWriter {
     pub(crate) async fn run(&self, lease: &Lease) {
         let mut revisions = self.store.watch();
-        let mut was_failing = false;
+        // The revision at which no tenant had rows.
+        let (mut was_failing, mut empty_at) = (false, None);
         loop {
             revisions.mark_unchanged();
             let tenants: Vec<_> = {
                 let view = self.store.view();
-                let scopes = view.scopes().filter(|(scope, _)| view.scan(&prefix(scope)).next().is_some());
-                scopes.filter_map(|(scope, _)| TenantId::new(scope).ok()).collect()
+                let mut scopes: BTreeSet<_> = match empty_at.and_then(|at| view.changed_since(at)) {
+                    Some(changed) => changed.map(|(key, _)| scope(key)).collect(),
+                    None => view.scopes().map(|(scope, _)| scope).collect(),
+                };
+                scopes.retain(|scope| view.scan(&prefix(scope)).next().is_some());
+                if scopes.is_empty() {
+                    empty_at = Some(view.revision());
+                }
+                scopes.into_iter().filter_map(|scope| TenantId::new(scope).ok()).collect()
             };
             let mut is_failing = false;
             for tenant in &tenants {

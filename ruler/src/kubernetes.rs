@@ -83,6 +83,8 @@ pub(crate) struct ResourceWatch {
     positions: BTreeMap<ShardId, (u64, u64)>,
     /// The PrometheusRule objects that new rows were seen of.
     pub changed_uids: BTreeSet<String>,
+    /// Whether a flush has kept the last poll from reading a head.
+    pub is_behind: bool,
 }
 
 impl ResourceWatch {
@@ -90,6 +92,7 @@ impl ResourceWatch {
         let (table, mut news, mut positions) = (resources(), News::Nothing, self.positions.clone());
         let column = |name| table.spec.schema.index_of(name).map(Column::Stored);
         let columns = vec![column("kind")?, column("uid")?];
+        self.is_behind = false;
         for shard in source.shards.shards_of(tenant) {
             let (covered, seen) = positions.entry(shard).or_default();
             let selection = Selection { after_position: *seen, ..Selection::default() };
@@ -113,6 +116,7 @@ impl ResourceWatch {
                     *seen = rows.position;
                 }
                 Err(ShardError::StaleManifest(_)) => {
+                    self.is_behind = true;
                     let manifests = source.manifests.of(Signal::Table(table));
                     let mut manifest = manifests.load(tenant).await?;
                     if manifest.covered(shard) <= *covered {

@@ -1,6 +1,6 @@
 //! The metrics of context, history and the cluster's redundancy.
 
-use std::sync::atomic::AtomicU64;
+use std::{sync::atomic::AtomicU64, time::Duration};
 
 use sextant_cluster_client::status::{GroupStatus, Redundancy};
 use sextant_proto::metrics::Metrics;
@@ -19,7 +19,7 @@ pub(crate) struct RulerMetrics {
 }
 
 impl RulerMetrics {
-    pub(crate) fn collect(&self, metrics: &mut Metrics, state_bytes: u64) {
+    pub(crate) fn collect(&self, metrics: &mut Metrics, state_bytes: u64, context_lag: Duration) {
         let mut m = metrics.group("sextant_ruler");
         m.add(
             "state_bytes",
@@ -50,6 +50,11 @@ impl RulerMetrics {
             "context_evicted_total",
             "Active alerts whose cause and changes were dropped for lack of room.",
             &self.evicted_alerts,
+        );
+        m.add(
+            "context_lag_seconds",
+            "How long the oldest alert has been waiting for its first diagnosis.",
+            context_lag.as_secs_f64(),
         );
         m.add("history_rows_total", "Rows written to the table of alerts.", &self.history_rows);
         m.add(
@@ -100,7 +105,7 @@ pub(crate) fn collect_cluster(metrics: &mut Metrics, known: Option<&Redundancy>,
 /// Adds one sample of every metric, for the reference.
 pub fn describe_metrics(metrics: &mut Metrics) {
     sextant_rule_scheduler::describe_metrics(metrics);
-    RulerMetrics::default().collect(metrics, 0);
+    RulerMetrics::default().collect(metrics, 0, Duration::ZERO);
     sextant_alertmanager::describe_metrics(metrics);
     collect_cluster(metrics, None, false);
 }

@@ -1,4 +1,6 @@
 //! Stores the rules that depend on a tenant's data: PrometheusRule objects, and the built-in ones. One ruler does this for all.
+//!
+//! A tenant is read only after it has written or its rules have changed.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -8,12 +10,12 @@ use std::{
 use anyhow::{Context, Result};
 use futures::{StreamExt, future::join_all, stream};
 use sextant_kubernetes::{Action, ObjectFilter, Version};
-use sextant_kv::{Incarnation, Lease, Store};
+use sextant_kv::{Incarnation, Lease, Store, scope};
 use sextant_model::TenantId;
 use sextant_proto::ShardId;
 use sextant_rule_scheduler::{Catalog, Namespace, Source};
 use sextant_rules::{QueryLanguage, parse_file};
-use sextant_storage::{ChangeFeed, TableSource};
+use sextant_storage::{ActivityFeed, ChangeFeed, TableSource};
 use sextant_tables::{Signal, kubernetes::resources};
 use tokio::{task::JoinSet, time::timeout};
 
@@ -61,6 +63,10 @@ struct Tenant {
     /// What the built-in rules were last stored with; `Some(None)` if they were removed.
     pack: Option<Option<(Wanted, Overrides)>>,
     is_failing: bool,
+    /// Whether the last update has left nothing to do, and nothing has happened since.
+    is_settled: bool,
+    /// Whether its built-in rules were replaced since unused texts were last removed.
+    has_new_pack: bool,
 }
 
 impl Sources {
@@ -68,19 +74,56 @@ impl Sources {
         let mut tenants = BTreeMap::<TenantId, Tenant>::new();
         // Deletions and retention add no row to a head.
         let mut feed = ChangeFeed::new(self.tables.shards.clone(), &self.tables.manifests);
+        let (mut activity, mut seen, mut format) =
+            (ActivityFeed::default(), None, self.store.format_version());
         loop {
-            let (ids, changed) = (self.tenants().await, feed.poll().await);
-            tenants.retain(|id, _| ids.contains(id));
-            for id in ids {
-                let directory = (id.clone(), resources().name().to_owned());
-                tenants.entry(id).or_default().is_current &=
-                    changed.as_ref().is_some_and(|all| !all.contains(&directory));
+            let (written, changed) = (activity.poll(&*self.tables.shards).await, feed.poll().await);
+            // A new format stores the built-in rules differently.
+            if std::mem::replace(&mut format, self.store.format_version()) != format {
+                tenants.values_mut().for_each(|tenant| (tenant.pack, tenant.is_settled) = (None, false));
             }
-            let updates: Vec<_> =
-                tenants.iter_mut().map(|(id, tenant)| self.update(id, tenant, lease)).collect();
+            let mut ids = match (written, &changed, self.edited(&mut seen)) {
+                (Some(written), Some(_), Some(edited)) => {
+                    let signals = [resources().name(), Signal::Metrics.name()];
+                    let written =
+                        written.into_iter().filter(|(_, signal)| signals.contains(&signal.as_str()));
+                    written.map(|(id, _)| id).chain(edited).collect()
+                }
+                _ => {
+                    let (ids, is_complete) = self.tenants().await;
+                    tenants.retain(|id, _| ids.contains(id));
+                    seen = seen.filter(|_| is_complete);
+                    ids
+                }
+            };
+            if changed.is_none() {
+                tenants.values_mut().for_each(|tenant| tenant.is_current = false);
+            }
+            for (id, _) in changed.into_iter().flatten().filter(|(_, signal)| signal == resources().name()) {
+                if let Some(tenant) = tenants.get_mut(&id) {
+                    tenant.is_current = false;
+                    ids.insert(id);
+                }
+            }
+            ids.into_iter().for_each(|id| tenants.entry(id).or_default().is_settled = false);
+            let unsettled = tenants.iter_mut().filter(|(_, tenant)| !tenant.is_settled);
+            let updates: Vec<_> = unsettled.map(|(id, tenant)| self.update(id, tenant, lease)).collect();
             stream::iter(updates).buffer_unordered(TENANTS_MAX).collect::<()>().await;
+            if tenants.values().any(|tenant| tenant.has_new_pack)
+                && self.catalog.remove_unused_texts(lease).await.is_ok()
+            {
+                tenants.values_mut().for_each(|tenant| tenant.has_new_pack = false);
+            }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
+    }
+
+    /// The tenants whose groups or marker have changed since the revision `seen`, which is advanced. `None` if that is unknown.
+    fn edited(&self, seen: &mut Option<u64>) -> Option<Vec<TenantId>> {
+        let table = self.store.view();
+        let keys = table.changed_since(seen.replace(table.revision())?)?.map(|(key, _)| key);
+        let edited = keys.filter(|key| key.contains("/rules/group/") || *key == marker(scope(key)));
+        Some(edited.filter_map(|key| TenantId::new(scope(key)).ok()).collect())
     }
 
     async fn update(&self, id: &TenantId, tenant: &mut Tenant, lease: &Lease) {
@@ -95,18 +138,22 @@ impl Sources {
             tracing::warn!(tenant = %id, %error, "cannot read all PrometheusRule objects; the stored rules keep running");
         }
         tenant.is_failing = error.is_some();
+        tenant.is_settled = !tenant.is_failing
+            && !tenant.watch.is_behind
+            && tenant.exporters.as_ref().is_none_or(|watch| watch.is_current);
     }
 
-    /// Those with recent data, and those that have or need stored rules.
-    async fn tenants(&self) -> BTreeSet<TenantId> {
+    /// Those with recent data, and those that have or need stored rules. Also returns whether all shards have responded.
+    async fn tenants(&self) -> (BTreeSet<TenantId>, bool) {
         let shards = &self.tables.shards;
         let in_heads = join_all((0..shards.shard_count()).map(|shard| shards.tenants(ShardId(shard)))).await;
+        let is_complete = in_heads.iter().all(Result::is_ok);
         let mut tenants = marked_tenants(&self.store.view());
         tenants.extend(in_heads.into_iter().flatten().flatten().chain(self.catalog.tenants(Source::Builtin)));
         if let Builtin::Kubernetes(Some(tenant)) = &self.builtin {
             tenants.insert(tenant.clone());
         }
-        tenants
+        (tenants, is_complete)
     }
 
     async fn store_objects(&self, id: &TenantId, tenant: &mut Tenant, lease: &Lease) -> Result<()> {
@@ -186,7 +233,7 @@ impl Sources {
                 .map(|(wanted, overrides)| self.pack.namespaces(wanted, overrides))
                 .unwrap_or_default();
             self.catalog.replace(id, Source::Builtin, &namespaces, Some(lease)).await?;
-            tenant.pack = Some(pack);
+            (tenant.pack, tenant.has_new_pack) = (Some(pack), true);
         }
         Ok(())
     }

@@ -15,7 +15,9 @@ use sextant_server::Process;
 use sextant_storage::TableSource;
 
 use crate::{
-    Backup, RowSink, backup,
+    Backup, RowSink,
+    activity::metric_writers,
+    backup,
     bucket::Bucket,
     builtin::Pack,
     cluster::ClusterWatch,
@@ -85,6 +87,7 @@ pub struct Ruler {
     scheduler: Arc<Scheduler>,
     alertmanager: sextant_alertmanager::Handle,
     metrics: Arc<RulerMetrics>,
+    context: Arc<ChangeContext>,
     leases: Leases,
     cluster: Option<Arc<ClusterWatch>>,
 }
@@ -130,7 +133,7 @@ impl Ruler {
     pub fn collect_metrics(&self, metrics: &mut Metrics, only: Option<&[TenantId]>) {
         self.scheduler.collect_metrics(metrics, only);
         let state_bytes = self.store.view().bytes();
-        self.metrics.collect(metrics, state_bytes);
+        self.metrics.collect(metrics, state_bytes, self.context.lag());
         self.alertmanager.collect_metrics(metrics);
         if let Some(cluster) = &self.cluster {
             cluster.collect_metrics(metrics);
@@ -194,7 +197,7 @@ pub fn start_with_diagnosis(
         queries,
         samples,
         alertmanager: alertmanager.sink(),
-        context,
+        context: context.clone(),
         external_url,
     };
     let scheduler = sextant_rule_scheduler::start(process, dependencies)?;
@@ -212,7 +215,7 @@ pub fn start_with_diagnosis(
     let sources = Sources { store: store.clone(), catalog, tables, history_of, pack, builtin };
     let history = HistoryWriter { store: store.clone(), sink: rows, metrics: metrics.clone() };
     process.add_task(run(leases.clone(), known, sources, history, bucket, process.until_shutdown()));
-    Ok(Ruler { store, scheduler, alertmanager, metrics, leases, cluster: None })
+    Ok(Ruler { store, scheduler, alertmanager, metrics, context, leases, cluster: None })
 }
 
 /// Follows the store, and does the work that one ruler does for all.
@@ -231,6 +234,9 @@ async fn run(
         }
         bucket.backup.load_at_start().await;
     };
+    let plan = |lease| async move {
+        bucket.scheduler.plan_builtin_rules(&lease, metric_writers(&*sources.tables.shards)).await
+    };
     // Nothing is notified without leases, so the silences and receivers of a backup are there first.
     let run_leases = leases.run_after(restore, shutdown);
     tokio::select! {
@@ -238,6 +244,7 @@ async fn run(
         () = Box::pin(store.follow()) => {}
         () = known.follow(store) => {}
         () = while_held(&leases, "kubernetes", |lease| async move { sources.run(&lease).await }) => {}
+        () = while_held(&leases, "plans", plan) => {}
         () = while_held(&leases, "history", |lease| async move { history.run(&lease).await }) => {}
         () = while_held(&leases, "bucket", |lease| async move { bucket.run(&lease).await }) => {}
     }

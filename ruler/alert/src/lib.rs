@@ -16,6 +16,8 @@ pub mod history;
 mod notification;
 pub mod owner;
 pub mod scope;
+#[doc(hidden)]
+pub mod testing;
 mod time;
 
 pub use alert::{

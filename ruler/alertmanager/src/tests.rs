@@ -225,16 +225,6 @@ impl AlertContext for World {
     }
 }
 
-/// All tests share the permits for listings, and a paused clock runs ahead while its test waits for one. It stands still
-/// while a blocking task waits.
-async fn listing_turn(method: &str) -> Option<tokio::sync::MutexGuard<'static, ()>> {
-    static TURN: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
-    match method {
-        "GET" => Some(tokio::task::spawn_blocking(|| TURN.blocking_lock()).await.unwrap()),
-        _ => None,
-    }
-}
-
 /// Dropping it kills it.
 struct Ruler {
     manager: Arc<Manager>,
@@ -282,7 +272,7 @@ impl Ruler {
         let request = Request::builder().method(method).uri(format!("/alertmanager/api/{path}"));
         let request = request.header("content-type", "application/json").header("x-scope-orgid", tenant);
         let routes = crate::api::routes(&self.manager, true, 1 << 20);
-        let _turn = listing_turn(method).await;
+        let _turn = sextant_alert::testing::listing_turn(method).await;
         let response = routes.oneshot(request.body(Body::from(body)).unwrap()).await.unwrap();
         let status = response.status().as_u16();
         let body = axum::body::to_bytes(response.into_body(), usize::MAX).await.unwrap();

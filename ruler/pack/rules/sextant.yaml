@@ -159,6 +159,30 @@ groups:
           description: 'Some rules have been failing for 15 minutes, so their alerts can neither fire nor resolve.'
           runbook_url: '{{ $externalURL }}/runbooks/SextantRulesFailing'
 
+      - alert: SextantRulesDelayed
+        # The lag falls after each evaluation. The wait is longer than the range, so one slow evaluation does not count.
+        expr: group by (cluster) (max_over_time(sextant_ruler_lag_seconds[5m]) > 60)
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: 'Rules are delayed'
+          description: 'Evaluations keep finishing over a minute after they are due, so alerts are late.'
+          runbook_url: '{{ $externalURL }}/runbooks/SextantRulesDelayed'
+
+      - alert: SextantCausesDelayed
+        expr: |
+          group by (cluster) (
+            sextant_ruler_context_lag_seconds > 60
+            or increase(sextant_ruler_context_evicted_total[5m]) > 0
+            or 2 * increase(sextant_ruler_context_failures_total[5m]) > increase(sextant_ruler_context_searches_total[5m])
+          )
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: 'Alerts lack their causes'
+          description: 'Diagnoses fall behind or fail, so notifications are sent without a likely cause.'
+          runbook_url: '{{ $externalURL }}/runbooks/SextantCausesDelayed'
+
       - alert: SextantNotificationsFailing
         expr: |
           group by (cluster, integration) (

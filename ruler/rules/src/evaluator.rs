@@ -104,6 +104,18 @@ impl GroupEvaluator {
         self.remove(removed.into_values());
     }
 
+    /// Finds the series that another evaluator has recorded at a time, so that those which end get staleness markers. It writes nothing.
+    pub async fn recall_series(&mut self, environment: &Environment, time: i64) {
+        for (rule, state) in self.group.rules.iter().zip(&mut self.rules) {
+            if rule.kind == RuleKind::Recording {
+                let output = state.evaluate((&self.group, rule), environment, time, &mut Vec::new()).await;
+                // Alerts must not wait twice for a backend that fails.
+                let Some(output) = output else { return };
+                state.series.extend(output.into_keys());
+            }
+        }
+    }
+
     /// Switches to an edited group. Rules with the same [`RuleId`] keep their state. The alerts and series of the others end at the
     /// next evaluation.
     pub fn replace(&mut self, group: impl Into<Arc<RuleGroup>>) {

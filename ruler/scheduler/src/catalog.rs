@@ -2,19 +2,20 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
-    sync::Arc,
+    sync::{Arc, Weak},
 };
 
 use parking_lot::Mutex;
 use prost::Message;
 use sextant_kv::{KvError, Lease, Priority, Store, Table, Transaction};
 use sextant_model::{Matcher, TenantId};
-use sextant_proto::{LimitsHandle, TenantLimits};
+use sextant_proto::{FormatVersion, LimitsHandle, TenantLimits};
 use sextant_rules::{CLUSTER_LABEL, RuleGroup, parse_group};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::{
     Source,
+    builtin::texts,
     keys::{self, GROUP, GroupId, ORIGIN},
     messages::{Definition, Origin},
 };
@@ -71,11 +72,13 @@ pub struct Catalog {
     pub(crate) limits: LimitsHandle,
     /// The groups that were last listed, by the hash of their definition.
     parsed: Arc<Mutex<HashMap<TenantId, HashMap<u64, Arc<RuleGroup>>>>>,
+    /// Those of them that tenants share, by the hash of their text.
+    shared: Arc<Mutex<HashMap<u64, Weak<RuleGroup>>>>,
 }
 
 impl Catalog {
     pub fn new(store: Store, limits: LimitsHandle) -> Self {
-        Self { store, limits, parsed: Arc::default() }
+        Self { store, limits, parsed: Arc::default(), shared: Arc::default() }
     }
 
     /// A tenant's groups in the store's copy, ordered by namespace and name. Only changed groups are parsed again.
@@ -90,7 +93,7 @@ impl Catalog {
         for (source, value) in stored {
             let hash = xxh3_64(&value).wrapping_add(source as u64);
             let Ok(definition) = Definition::decode(value) else { continue };
-            let parse = || definition.parse(source).ok().map(Arc::new);
+            let parse = || self.parse(&definition, source);
             let Some(group) = before.get(&hash).cloned().or_else(parse) else { continue };
             parsed.insert(hash, group.clone());
             groups.push(StoredGroup { source, namespace: definition.namespace, group });
@@ -102,6 +105,18 @@ impl Catalog {
         }
         groups.sort_by(|a, b| (&a.namespace, &a.group.name).cmp(&(&b.namespace, &b.group.name)));
         groups
+    }
+
+    fn parse(&self, definition: &Definition, source: Source) -> Option<Arc<RuleGroup>> {
+        let Some(hash) = definition.shared_yaml else { return definition.parse(source).ok().map(Arc::new) };
+        if let Some(group) = self.shared.lock().get(&hash).and_then(Weak::upgrade) {
+            return Some(group);
+        }
+        let definition = definition.clone().resolved(&self.store.view());
+        let (group, mut shared) = (Arc::new(definition.parse(source).ok()?), self.shared.lock());
+        shared.retain(|_, group| group.strong_count() > 0);
+        shared.insert(hash, Arc::downgrade(&group));
+        Some(group)
     }
 
     /// Like [`Self::groups`], without those that run in a team's scope.
@@ -173,14 +188,23 @@ impl Catalog {
             Ok::<_, KvError>(())
         };
         self.store.update(remove).await?;
+        let shares_texts = source == Source::Builtin && self.store.format_version() >= FormatVersion::V4;
         for namespace in namespaces {
             let name = &namespace.name;
             let error = match writer.definitions(namespace, template) {
-                Ok(groups) => match self.store.update(|table, t| writer.put(table, t, name, &groups)).await {
-                    Ok(()) => continue,
-                    Err(Refusal::Invalid(reason)) => format!("{name}: {reason}"),
-                    Err(Refusal::Store(error)) => return Err(error),
-                },
+                Ok(mut groups) => {
+                    let texts =
+                        if shares_texts { texts::extract(namespace, &mut groups) } else { Vec::new() };
+                    let put = self.store.update(|table, transaction| {
+                        texts.iter().for_each(|text| text.put(table, transaction, &groups));
+                        writer.put(table, transaction, name, &groups)
+                    });
+                    match put.await {
+                        Ok(()) => continue,
+                        Err(Refusal::Invalid(reason)) => format!("{name}: {reason}"),
+                        Err(Refusal::Store(error)) => return Err(error),
+                    }
+                }
                 Err(reason) => reason,
             };
             let record = |table: &Table, transaction: &mut Transaction| {

@@ -1,7 +1,7 @@
-//! The work on one group while this ruler holds its lease.
+//! The work on one group, or on one of its parts, while this ruler holds its lease.
 //!
 //! Evaluating, adding context and sending are separate loops that meet only in the store. So a slow query delays no alert, a slow
-//! Alertmanager no evaluation, and the next holder finds all that is left to do.
+//! Alertmanager no evaluation, and the next holder finds all that is left to do. The first part sends the alerts of all.
 
 mod context;
 mod evaluate;
@@ -18,7 +18,7 @@ use std::{
     time::Duration,
 };
 
-use futures::FutureExt;
+use futures::{FutureExt, future::join_all};
 use parking_lot::Mutex;
 use sextant_alert::Annotations;
 use sextant_kv::{Incarnation, KvError, Lease, Store, Table, Transaction};
@@ -33,6 +33,7 @@ pub(crate) use self::evaluate::interval;
 use crate::{
     Source,
     backoff::BACKOFF,
+    builtin::{Part, PartQueries},
     delivery::Delivery,
     keys::{GROUP, GroupId},
     messages::{ActiveAlert, Status},
@@ -41,16 +42,23 @@ use crate::{
 
 const PAUSE_AFTER_PANIC: Duration = Duration::from_secs(10);
 
-/// Works on a group whenever this ruler holds it, until [`Signals::end`].
-pub(crate) async fn run(ruler: Arc<Ruler>, id: GroupId, signals: Signals) -> GroupId {
-    let (unit, end) = (id.key(GROUP), &signals.end);
+/// Works on the parts of a group whenever this ruler holds them, until [`Signals::end`].
+pub(crate) async fn run(ruler: Arc<Ruler>, id: GroupId, parts: Vec<Part>, signals: Signals) -> GroupId {
+    join_all(Vec::from_iter(parts.iter().map(|part| run_part(&ruler, &id, part, &signals)))).await;
+    id
+}
+
+async fn run_part(ruler: &Arc<Ruler>, id: &GroupId, part: &Part, signals: &Signals) {
+    let (unit, end) = (id.part_key(GROUP, part.index), &signals.end);
     while let Some(lease) = end.run_until_cancelled(ruler.dependencies.leases.hold(&unit)).await {
         let store = &ruler.dependencies.store;
         let incarnation = store.view().incarnation(id.tenant.as_str());
         let held = Held {
-            ruler: &ruler,
-            id: &id,
-            signals: &signals,
+            ruler,
+            id,
+            part,
+            signals,
+            queries: (part.plan > 0).then(|| Arc::new(PartQueries::new(ruler.clone(), part))),
             lease: lease.during(&incarnation),
             samples: store.write_fence(incarnation.clone()).around(ruler.dependencies.samples.clone()),
             incarnation,
@@ -60,7 +68,7 @@ pub(crate) async fn run(ruler: Arc<Ruler>, id: GroupId, signals: Signals) -> Gro
             failures: watch::Sender::default(),
         };
         let has_panicked = AssertUnwindSafe(Box::pin(held.work())).catch_unwind().await.is_err();
-        ruler.counters.release(&id);
+        ruler.counters.release(id, part.index);
         // A lease that was fenced is handed out until it is revoked.
         tokio::select! {
             () = held.lease.revoked() => {}
@@ -70,14 +78,16 @@ pub(crate) async fn run(ruler: Arc<Ruler>, id: GroupId, signals: Signals) -> Gro
             () = tokio::time::sleep(PAUSE_AFTER_PANIC), if has_panicked => {}
         }
     }
-    id
 }
 
-/// A group and its lease.
+/// A part of a group, and its lease.
 struct Held<'a> {
     ruler: &'a Ruler,
     id: &'a GroupId,
+    part: &'a Part,
     signals: &'a Signals,
+    /// `None` without a plan.
+    queries: Option<Arc<PartQueries>>,
     lease: Lease,
     /// That of the tenant when the work began. It fences every write.
     incarnation: Incarnation,
@@ -111,6 +121,7 @@ impl Held<'_> {
     async fn work(&self) {
         let (evaluator, is_health) = (self.restore(), self.id.source == Source::Health);
         self.restore_failures();
+        let sends = self.part.index == 0;
         let droppable = async {
             tokio::select! {
                 biased;
@@ -120,16 +131,23 @@ impl Held<'_> {
                 () = self.raise_alerts(), if is_health => {}
                 () = self.report_failures() => {}
                 () = self.add_context() => {}
-                () = self.send_to_externals() => {}
+                () = self.send_to_externals(), if sends => {}
             }
             self.stop.cancel();
         };
+        if !sends {
+            return droppable.await;
+        }
         // The lease does not fence the sink, so a send to it must end before the lease is dropped.
         tokio::join!(droppable, self.send_to_builtin());
     }
 
     fn store(&self) -> &Store {
         &self.ruler.dependencies.store
+    }
+
+    fn key(&self, kind: &str) -> String {
+        self.id.part_key(kind, self.part.index)
     }
 
     fn owner(&self) -> TenantId {
@@ -140,12 +158,18 @@ impl Held<'_> {
         self.ruler.delivery.borrow().clone()
     }
 
-    /// One attempt to commit under the fence. If another ruler has taken over, all loops stop.
+    /// One attempt to commit under the fence. If another ruler or plan has taken over, all loops stop.
     async fn try_commit<T>(
         &self,
         mut change: impl FnMut(&Table, &mut Transaction) -> T,
     ) -> Result<T, KvError> {
         let fenced = |table: &Table, transaction: &mut Transaction| {
+            if self.id.plan_revision(table) != self.part.plan {
+                return Err(KvError::Fenced);
+            }
+            if let Some(key) = self.id.plan_key() {
+                transaction.depend_on(key);
+            }
             transaction.fence(&self.lease);
             Ok::<_, KvError>(change(table, transaction))
         };
@@ -163,6 +187,8 @@ impl Held<'_> {
             match self.try_commit(&mut change).await {
                 Ok(value) => return Ok(value),
                 Err(KvError::Limit(reason)) => return Err(reason),
+                // The loops are about to be dropped.
+                Err(KvError::Fenced) => {}
                 // The store logs its outages.
                 Err(_) => self.ruler.counters.count(&self.id.tenant, |counts| counts.failed_commits += 1),
             }

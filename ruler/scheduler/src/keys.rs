@@ -4,13 +4,15 @@
 //! |---|---|
 //! | `TENANT/rules/origin/SOURCE/NAMESPACE/` | `Origin` |
 //! | `TENANT/rules/group/SOURCE/NAMESPACE/GROUP/` | `Definition` |
-//! | `TENANT/rules/status/SOURCE/NAMESPACE/GROUP/` | `Status` |
+//! | `TENANT/rules/status/SOURCE/NAMESPACE/GROUP/PART` | `Status` |
 //! | `TENANT/rules/active/SOURCE/NAMESPACE/GROUP/ALERT` | `ActiveAlert` |
 //! | `TENANT/rules/ended/SOURCE/NAMESPACE/GROUP/ALERT` | `EndedAlert` |
-//! | `TENANT/rules/trouble/SOURCE/NAMESPACE/GROUP/`, `TENANT/rules/trouble/ALERTNAME` | `Troubles` |
+//! | `TENANT/rules/trouble/SOURCE/NAMESPACE/GROUP/PART`, `TENANT/rules/trouble/ALERTNAME` | `Troubles` |
+//! | `TENANT/rules/plan` | `Plan` |
+//! | `/rules/text/HASH` | the YAML of a built-in group |
 //! | `/rules/alertmanagers` | `Alertmanagers` |
 //!
-//! `NAMESPACE`, `GROUP` and `ALERT` are hashes, so keys are short and names may hold any text.
+//! `NAMESPACE`, `GROUP` and `ALERT` are hashes, so keys are short and names may hold any text. `PART` is empty for the first part.
 
 use bytes::Bytes;
 use prost::Message;
@@ -22,6 +24,8 @@ use xxhash_rust::xxh3::xxh3_64;
 pub(crate) const ALERTMANAGERS: &str = "/rules/alertmanagers";
 /// In a cluster, rulers that have rule files write it regularly.
 pub(crate) const FILES_IN_USE: &str = "/rules/files";
+pub(crate) const TEXTS: &str = "/rules/text/";
+pub(crate) const PLAN_SUFFIX: &str = "/rules/plan";
 
 pub(crate) const ORIGIN: &str = "origin";
 pub(crate) const GROUP: &str = "group";
@@ -30,7 +34,7 @@ pub(crate) const ACTIVE: &str = "active";
 pub(crate) const ENDED: &str = "ended";
 pub(crate) const TROUBLE: &str = "trouble";
 /// What a [`GroupId`] has keys for.
-pub(crate) const GROUP_PARTS: [&str; 5] = [GROUP, STATUS, ACTIVE, ENDED, TROUBLE];
+pub(crate) const GROUP_KINDS: [&str; 5] = [GROUP, STATUS, ACTIVE, ENDED, TROUBLE];
 
 /// Where groups come from. Each source has its own namespaces.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -85,17 +89,21 @@ impl Source {
     }
 }
 
-/// The start of a tenant's keys of one part.
-pub(crate) fn prefix(tenant: &TenantId, part: &str) -> String {
-    format!("{tenant}/rules/{part}/")
+/// The start of a tenant's keys of one kind.
+pub(crate) fn prefix(tenant: &TenantId, kind: &str) -> String {
+    format!("{tenant}/rules/{kind}/")
 }
 
-pub(crate) fn source_prefix(tenant: &TenantId, part: &str, source: Source) -> String {
-    format!("{tenant}/rules/{part}/{}/", source.as_str())
+pub(crate) fn plan(tenant: &TenantId) -> String {
+    format!("{tenant}{PLAN_SUFFIX}")
 }
 
-pub(crate) fn namespace_prefix(tenant: &TenantId, part: &str, source: Source, namespace: &str) -> String {
-    format!("{}{:016x}/", source_prefix(tenant, part, source), xxh3_64(namespace.as_bytes()))
+pub(crate) fn source_prefix(tenant: &TenantId, kind: &str, source: Source) -> String {
+    format!("{tenant}/rules/{kind}/{}/", source.as_str())
+}
+
+pub(crate) fn namespace_prefix(tenant: &TenantId, kind: &str, source: Source, namespace: &str) -> String {
+    format!("{}{:016x}/", source_prefix(tenant, kind, source), xxh3_64(namespace.as_bytes()))
 }
 
 /// How many of a tenant's groups count towards `max_rule_groups`.
@@ -108,7 +116,7 @@ pub fn count_limited_groups(table: &Table, tenant: &TenantId) -> usize {
 /// The key prefixes of the groups that a tenant has uploaded, through an API or as objects.
 pub fn uploaded_prefixes(tenant: &TenantId) -> impl Iterator<Item = String> {
     let sources = Source::ALL.into_iter().filter(|source| source.is_limited());
-    sources.flat_map(|source| [GROUP, ORIGIN].map(|part| source_prefix(tenant, part, source)))
+    sources.flat_map(|source| [GROUP, ORIGIN].map(|kind| source_prefix(tenant, kind, source)))
 }
 
 /// The tenants that have any key.
@@ -149,28 +157,33 @@ impl GroupId {
         Self::new(tenant, Source::Health, "", "")
     }
 
-    /// The group that a key belongs to, and the part that it holds.
+    /// The group that a key belongs to, and its kind.
     pub fn of_key(key: &str) -> Option<(Self, &str)> {
         let (tenant, rest) = key.split_once('/')?;
         let mut fields = rest.strip_prefix("rules/")?.split('/');
-        let (part, source) = (fields.next()?, fields.next()?);
+        let (kind, source) = (fields.next()?, fields.next()?);
         let source = Source::ALL.into_iter().find(|known| known.as_str() == source)?;
         let mut hash = || u64::from_str_radix(fields.next()?, 16).ok();
         let (namespace, name) = (hash()?, hash()?);
-        Some((Self { tenant: TenantId::new(tenant).ok()?, source, namespace, name }, part))
+        Some((Self { tenant: TenantId::new(tenant).ok()?, source, namespace, name }, kind))
     }
 
-    /// The key of a part, or the start of the keys of its alerts.
-    pub fn key(&self, part: &str) -> String {
+    /// The key of a kind, or the start of the keys of its alerts.
+    pub fn key(&self, kind: &str) -> String {
         let Self { tenant, source, namespace, name } = self;
-        format!("{}{namespace:016x}/{name:016x}/", source_prefix(tenant, part, *source))
+        format!("{}{namespace:016x}/{name:016x}/", source_prefix(tenant, kind, *source))
     }
 
-    pub fn alert_key(&self, part: &str, alert: u64) -> String {
-        format!("{}{alert:016x}", self.key(part))
+    /// The first part has the keys of an undivided group.
+    pub fn part_key(&self, kind: &str, index: usize) -> String {
+        if index == 0 { self.key(kind) } else { format!("{}{index}", self.key(kind)) }
     }
 
-    pub fn has(&self, table: &Table, part: &str) -> bool {
-        table.scan(&self.key(part)).next().is_some()
+    pub fn alert_key(&self, kind: &str, alert: u64) -> String {
+        format!("{}{alert:016x}", self.key(kind))
+    }
+
+    pub fn has(&self, table: &Table, kind: &str) -> bool {
+        table.scan(&self.key(kind)).next().is_some()
     }
 }

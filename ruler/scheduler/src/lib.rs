@@ -9,6 +9,7 @@
 
 mod api;
 mod backoff;
+mod builtin;
 mod catalog;
 mod delivery;
 mod external;

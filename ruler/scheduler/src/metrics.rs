@@ -23,13 +23,14 @@ pub(crate) struct Counts {
     groups: u64,
     pending: u64,
     firing: u64,
+    lag_ms: i64,
 }
 
 #[derive(Default)]
 pub(crate) struct Counters {
     tenants: Mutex<BTreeMap<TenantId, Counts>>,
-    /// The pending and the firing alerts of each group that runs here.
-    held: Mutex<HashMap<GroupId, [u64; 2]>>,
+    /// The pending and the firing alerts of each part of a group that runs here, and when its next evaluation is due.
+    held: Mutex<HashMap<(GroupId, usize), ([u64; 2], i64)>>,
 }
 
 impl Counters {
@@ -37,26 +38,28 @@ impl Counters {
         change(self.tenants.lock().entry(tenant.clone()).or_default());
     }
 
-    pub fn hold(&self, id: &GroupId, alerts: [u64; 2]) {
-        self.held.lock().insert(id.clone(), alerts);
+    pub fn hold(&self, id: &GroupId, part: usize, alerts: [u64; 2], due: i64) {
+        self.held.lock().insert((id.clone(), part), (alerts, due));
     }
 
-    pub fn release(&self, id: &GroupId) {
-        self.held.lock().remove(id);
+    pub fn release(&self, id: &GroupId, part: usize) {
+        self.held.lock().remove(&(id.clone(), part));
     }
 
     pub fn collect(
         &self,
         catalog: &Catalog,
         delivery: &Delivery,
+        now: i64,
         metrics: &mut Metrics,
         only: Option<&[TenantId]>,
     ) {
         let is_visible = |tenant: &TenantId| only.is_none_or(|only| only.contains(tenant));
         let mut tenants = self.tenants.lock().clone();
-        for (id, [pending, firing]) in &*self.held.lock() {
+        for ((id, part), ([pending, firing], due)) in &*self.held.lock() {
             let counts = tenants.entry(id.tenant.clone()).or_default();
-            counts.groups += 1;
+            counts.groups += u64::from(*part == 0);
+            counts.lag_ms = counts.lag_ms.max(now - due);
             counts.pending += pending;
             counts.firing += firing;
         }
@@ -98,8 +101,11 @@ fn add(
         m.add_by(name, help, "tenant", tenants.iter().map(|(tenant, counts)| (tenant, value(counts))));
     };
     add("groups", "Rule groups that this process runs.", |c| c.groups.into());
-    add("pending_alerts", "Pending alerts of these groups.", |c| c.pending.into());
-    add("firing_alerts", "Firing alerts of these groups.", |c| c.firing.into());
+    add("lag_seconds", "How long the oldest unfinished evaluation has been due.", |c| {
+        (c.lag_ms as f64 / 1000.0).into()
+    });
+    add("pending_alerts", "Pending alerts that this process evaluates.", |c| c.pending.into());
+    add("firing_alerts", "Firing alerts that this process evaluates.", |c| c.firing.into());
     add("iterations_total", "Evaluations of a group.", |c| c.iterations.into());
     add("iterations_missed_total", "Evaluations of a group that were skipped because it was late.", |c| {
         c.missed_iterations.into()

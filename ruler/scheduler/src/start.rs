@@ -1,13 +1,19 @@
 //! The scheduler's configuration keys, and its start within a process.
 
-use std::{path::PathBuf, sync::Arc};
+use std::{
+    collections::BTreeSet,
+    path::PathBuf,
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
 
 use anyhow::{Context, Result, anyhow};
 use axum::Router;
+use futures::stream::BoxStream;
 use sextant_alert::{Alert, AlertContext, AlertSink, Clock};
 use sextant_client_config::{Authorization, Secret};
 use sextant_config::{Config, Key, Kind, above_zero};
-use sextant_kv::{Leases, Store};
+use sextant_kv::{Lease, Leases, Store};
 use sextant_model::TenantId;
 use sextant_proto::{QueryClient, WriteSink, metrics::Metrics};
 use sextant_server::Process;
@@ -23,7 +29,11 @@ use crate::{
     supervisor::Ruler,
 };
 
-/// The scheduler's configuration keys. It also reads `agent.scrape_config`, `agent.tenant` and `alertmanager.config_file`.
+/// A tenant is silent only after this long, however short the lookback of queries is.
+const LOOKBACK_MIN: Duration = Duration::from_secs(300);
+
+/// The scheduler's configuration keys. It also reads `agent.scrape_config`, `agent.tenant`, `querier.lookback_delta` and
+/// `alertmanager.config_file`.
 pub const KEYS: &[Key] = &[
     Key::new(
         "ruler.rule_files",
@@ -118,7 +128,7 @@ impl Scheduler {
     /// Series with a `tenant` label are limited to the tenants in `only`, if it is given.
     pub fn collect_metrics(&self, metrics: &mut Metrics, only: Option<&[TenantId]>) {
         let delivery = self.ruler.delivery.borrow().clone();
-        self.ruler.counters.collect(&self.catalog, &delivery, metrics, only);
+        self.ruler.counters.collect(&self.catalog, &delivery, self.ruler.clock.now(), metrics, only);
     }
 
     /// Whether a tenant's alerts go to an Alertmanager that the operator has configured.
@@ -143,6 +153,17 @@ impl Scheduler {
         let (delivery, alerts) = (self.ruler.delivery.borrow(), [Arc::new(alert.clone())]);
         delivery.externals(tenant).for_each(|external| external.enqueue(tenant, &alerts, valid_until));
         delivery.uses_builtin(tenant)
+    }
+
+    /// Divides the built-in groups by cluster, and stops those of silent tenants. One ruler runs this, under `lease`.
+    ///
+    /// Every few seconds, `writers` yields the tenants that have written metrics since its last item, or `None` if any may have.
+    pub async fn plan_builtin_rules(
+        &self,
+        lease: &Lease,
+        writers: BoxStream<'_, Option<BTreeSet<TenantId>>>,
+    ) {
+        self.ruler.plan(lease, writers).await;
     }
 
     pub fn catalog(&self) -> &Catalog {
@@ -171,6 +192,8 @@ pub fn start(process: &mut Process, dependencies: Dependencies) -> Result<Arc<Sc
         catalog: catalog.clone(),
         failure_delay: config.duration("ruler.failure_delay"),
         default_interval: default_interval(config),
+        lookback: config.duration("querier.lookback_delta").max(LOOKBACK_MIN).as_millis() as i64,
+        reach: OnceLock::new(),
         delivery: watch::Sender::new(Arc::new(delivery(config)?)),
         evaluations: Permits::new(config.integer("ruler.max_concurrent_groups") as usize),
         counters: Counters::default(),

@@ -1,8 +1,8 @@
-//! Keeps one task for each group that has any key in the store, and wakes it when its keys change.
+//! Keeps one task for each group that has any key in the store and is not asleep, and tells it when its keys change.
 
 use std::{
     collections::{BTreeMap, HashMap},
-    sync::Arc,
+    sync::{Arc, OnceLock},
     time::Duration,
 };
 
@@ -15,9 +15,10 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     Catalog, Dependencies, Source,
+    builtin::Reach,
     delivery::Delivery,
     group,
-    keys::{self, ACTIVE, ENDED, GROUP, GROUP_PARTS, GroupId, TROUBLE},
+    keys::{self, ACTIVE, ENDED, GROUP, GROUP_KINDS, GroupId, PLAN_SUFFIX, TROUBLE},
     metrics::Counters,
     permits::Permits,
 };
@@ -34,6 +35,9 @@ pub(crate) struct Ruler {
     pub has_scopes: Box<dyn Fn() -> bool + Send + Sync>,
     /// In milliseconds.
     pub default_interval: i64,
+    /// For how many milliseconds queries see a sample.
+    pub lookback: i64,
+    pub reach: OnceLock<Reach>,
     /// How long rules fail before that raises an alert. Zero: never.
     pub failure_delay: Duration,
     pub delivery: watch::Sender<Arc<Delivery>>,
@@ -47,11 +51,13 @@ pub(crate) struct Signals {
     /// For a health group, its tenant's troubles.
     pub definition: watch::Sender<()>,
     pub alerts: watch::Sender<()>,
-    /// The group has no keys left, or the process stops.
+    /// The group has no keys left, is asleep or has another plan, or the process stops.
     pub end: CancellationToken,
+    /// The revision of the plan that the task runs under.
+    plan: u64,
 }
 
-/// Which parts of a group have changed.
+/// Which keys of a group have changed.
 #[derive(Default)]
 struct Changed {
     definition: bool,
@@ -59,6 +65,10 @@ struct Changed {
 }
 
 impl Ruler {
+    pub fn reach(&self) -> &Reach {
+        self.reach.get_or_init(|| Reach::new(self.lookback))
+    }
+
     /// Runs groups and sends their alerts until `stop`.
     pub async fn run(self: Arc<Self>, stop: impl Future<Output = ()>) {
         let mut supervisor =
@@ -124,16 +134,23 @@ impl Supervisor {
             {
                 changes.entry(GroupId::health(&tenant)).or_default().definition = true;
             }
-            let Some((id, part)) = GroupId::of_key(key) else { return };
+            if let Some(Ok(tenant)) = key.strip_suffix(PLAN_SUFFIX).map(TenantId::new) {
+                for prefix in GROUP_KINDS.map(|kind| keys::source_prefix(&tenant, kind, Source::Builtin)) {
+                    for (id, _) in table.scan(&prefix).filter_map(|(key, _)| GroupId::of_key(key)) {
+                        changes.entry(id).or_default();
+                    }
+                }
+            }
+            let Some((id, kind)) = GroupId::of_key(key) else { return };
             // Heartbeats depend on these alerts.
-            if id.source == Source::Health && part == ACTIVE {
+            if id.source == Source::Health && kind == ACTIVE {
                 for group in self.signals.keys().filter(|group| group.tenant == id.tenant) {
                     changes.entry(group.clone()).or_default().alerts = true;
                 }
             }
             let changed = changes.entry(id).or_default();
-            changed.definition |= part == GROUP;
-            changed.alerts |= part == ACTIVE || part == ENDED;
+            changed.definition |= kind == GROUP;
+            changed.alerts |= kind == ACTIVE || kind == ENDED;
         };
         if let Some(changed) = seen.replace(table.revision()).and_then(|seen| table.changed_since(seen)) {
             changed.for_each(|(key, _)| note(key));
@@ -149,23 +166,23 @@ impl Supervisor {
     }
 
     fn update(&mut self, id: GroupId, changed: &Changed) {
-        let exists = {
-            let table = self.ruler.dependencies.store.view();
-            GROUP_PARTS.iter().any(|part| id.has(&table, part))
-                || (id.source == Source::Health
-                    && table.scan(&keys::prefix(&id.tenant, TROUBLE)).next().is_some())
-        };
+        let table = self.ruler.dependencies.store.view();
+        let exists = GROUP_KINDS.iter().any(|kind| id.has(&table, kind))
+            || (id.source == Source::Health
+                && table.scan(&keys::prefix(&id.tenant, TROUBLE)).next().is_some());
+        let (has_work, plan) = (exists && !id.is_asleep(&table), id.plan_revision(&table));
         match self.signals.get(&id) {
-            Some(signals) if exists => {
+            Some(signals) if has_work && signals.plan == plan => {
                 signals.definition.send_if_modified(|()| changed.definition);
                 signals.alerts.send_if_modified(|()| changed.alerts);
             }
             Some(signals) => signals.end.cancel(),
-            None if exists => {
+            None if has_work => {
                 let [definition, alerts] = [(); 2].map(watch::Sender::new);
-                let signals = Signals { definition, alerts, end: CancellationToken::new() };
+                let signals = Signals { definition, alerts, end: CancellationToken::new(), plan };
                 self.signals.insert(id.clone(), signals.clone());
-                self.tasks.spawn(group::run(self.ruler.clone(), id, signals));
+                let parts = id.parts(&table);
+                self.tasks.spawn(group::run(self.ruler.clone(), id, parts, signals));
             }
             None => {}
         }

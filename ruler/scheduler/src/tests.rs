@@ -1,6 +1,8 @@
 //! Rulers on a store in memory, with scripted queries.
 
+mod builtin;
 mod files;
+mod fleet;
 mod health;
 mod moves;
 mod running;
@@ -19,13 +21,14 @@ use async_trait::async_trait;
 use parking_lot::Mutex;
 use sextant_alert::{Alert, AlertContext, AlertSink, Annotations, Clock, history};
 use sextant_kv::{
-    Incarnation, Leases, Machine, Store,
+    Backend, Incarnation, Leases, Machine, Store,
+    messages::{reply, request},
     testing::{Link, connect},
 };
 use sextant_model::{Labels, TenantId};
 use sextant_proto::{
-    ErrorClass, InstantQuery, InstantSample, Limits, LimitsHandle, QueryClient, QueryFailure, QueryLanguage,
-    TenantLimits, WriteError, WriteRequest, WriteSink, WriteSummary,
+    ErrorClass, FormatVersion, InstantQuery, InstantSample, Limits, LimitsHandle, QueryClient, QueryFailure,
+    QueryLanguage, TenantLimits, WriteError, WriteRequest, WriteSink, WriteSummary,
 };
 use tokio::{sync::watch, task::JoinSet, time::Instant};
 
@@ -69,6 +72,9 @@ struct World {
     clock: Clock,
     limits: TenantLimits,
     script: Mutex<Script>,
+    /// Replaces the script.
+    series: Option<fleet::Series>,
+    has_older_members: AtomicBool,
     /// The text and time of each query.
     queries: Mutex<Vec<(String, i64)>>,
     /// The tenants, with their scopes, that queries, searches and alerts were for.
@@ -90,6 +96,9 @@ impl QueryClient for World {
     ) -> Result<Vec<InstantSample>, QueryFailure> {
         self.tenants.lock().insert(tenant.qualified());
         self.queries.lock().push((query.text.to_owned(), query.time));
+        if let Some(series) = &self.series {
+            return series.query(query, self.clock.now());
+        }
         let script = if query.text == "vector(1)" { Script::Series(1) } else { *self.script.lock() };
         let sample = |index: usize| InstantSample {
             labels: Labels::from_pairs([("pod", index.to_string())]).unwrap(),
@@ -113,7 +122,10 @@ impl QueryClient for World {
 
 #[async_trait]
 impl WriteSink for World {
-    async fn write(&self, _: &TenantId, _: WriteRequest) -> Result<WriteSummary, WriteError> {
+    async fn write(&self, _: &TenantId, request: WriteRequest) -> Result<WriteSummary, WriteError> {
+        if let Some(series) = &self.series {
+            series.write(request);
+        }
         Ok(WriteSummary::default())
     }
 }
@@ -139,12 +151,26 @@ impl AlertContext for World {
     }
 }
 
+/// A link that knows the cluster's format.
+struct Member(Arc<World>, Arc<Link>);
+
+#[async_trait]
+impl Backend for Member {
+    async fn call(&self, request: request::Kind) -> Result<reply::Kind, String> {
+        self.1.call(request).await
+    }
+
+    fn format_version(&self) -> FormatVersion {
+        if self.0.has_older_members.load(SeqCst) { FormatVersion::V3 } else { FormatVersion::CURRENT }
+    }
+}
+
 /// A ruler, which is killed when dropped.
 struct Node {
     ruler: Arc<Ruler>,
     catalog: Catalog,
     link: Arc<Link>,
-    _tasks: JoinSet<()>,
+    tasks: JoinSet<()>,
 }
 
 impl World {
@@ -162,7 +188,8 @@ impl World {
 
     /// Starts one of several rulers if it has a name, and otherwise the only one.
     fn start(self: &Arc<Self>, name: Option<&str>) -> Node {
-        let (store, link) = connect(&self.machine);
+        let (_, link) = connect(&self.machine);
+        let store = Store::new(Arc::new(Member(self.clone(), link.clone())));
         let leases = name.map_or_else(Leases::alone, |name| Leases::shared(store.clone(), name));
         let catalog = self.catalog(store.clone());
         let ruler = Arc::new(Ruler {
@@ -185,6 +212,8 @@ impl World {
             catalog: catalog.clone(),
             failure_delay: Duration::from_secs(120),
             default_interval: 10_000,
+            lookback: 300_000,
+            reach: Default::default(),
             delivery: watch::Sender::default(),
             evaluations: Permits::new(2),
             counters: Counters::default(),
@@ -193,7 +222,7 @@ impl World {
         tasks.spawn(async move { store.follow().await });
         tasks.spawn(async move { leases.run(std::future::pending()).await });
         tasks.spawn(ruler.clone().run(std::future::pending()));
-        Node { ruler, catalog, link, _tasks: tasks }
+        Node { ruler, catalog, link, tasks }
     }
 
     async fn store(&self) -> Store {
@@ -250,7 +279,7 @@ impl Node {
     fn metrics(&self) -> String {
         let (mut text, delivery) = (String::new(), self.ruler.delivery.borrow().clone());
         sextant_proto::metrics::append_text(&mut text, |m| {
-            self.ruler.counters.collect(&self.catalog, &delivery, m, None)
+            self.ruler.counters.collect(&self.catalog, &delivery, self.ruler.clock.now(), m, None)
         });
         text
     }
@@ -259,7 +288,7 @@ impl Node {
         let (text, start) = (self.metrics(), format!("sextant_ruler_{name}{{"));
         text.lines()
             .filter(|line| line.starts_with(&start))
-            .filter_map(|l| l.rsplit(' ').next()?.parse::<u64>().ok())
-            .sum()
+            .filter_map(|l| l.rsplit(' ').next()?.parse::<f64>().ok())
+            .sum::<f64>() as u64
     }
 }

@@ -12,7 +12,7 @@ use sextant_diagnosis::{Diagnosis, Request, diagnose_anywhere};
 use sextant_server::params::now_ns;
 use tokio::{task::coop::consume_budget, time::Instant};
 
-use super::{Cluster, Entry, Search, Subject, budget::Budget, describe, idle};
+use super::{Cluster, ENDED, Entry, Search, Subject, budget::Budget, describe, idle};
 
 const INCIDENT_URL: &str = "incident_url";
 /// As a namespace, the whole cluster.
@@ -23,8 +23,6 @@ const NAMESPACES_MAX: usize = 4;
 const FRESH: Duration = Duration::from_secs(2);
 const RECENT: Duration = Duration::from_secs(15);
 const KEPT: Duration = Duration::from_secs(300);
-/// An alert has probably ended if nobody has asked about it for this long.
-const ENDED: Duration = Duration::from_secs(65);
 
 struct Causes {
     cluster: Arc<Cluster>,
@@ -42,7 +40,8 @@ pub(super) async fn run(cluster: Arc<Cluster>) {
     let [for_cluster, for_namespaces, for_nodes] = std::array::from_fn(|_| Budget::new());
     let mut causes = Causes { cluster, kept: HashMap::new(), for_cluster, for_namespaces, for_nodes };
     loop {
-        idle(&causes.cluster.needs_causes).await;
+        let has_backlog = !causes.kept.is_empty() || causes.cluster.has_waiting(|entry| entry.cause);
+        idle(&causes.cluster.needs_causes, has_backlog).await;
         causes.reuse().await;
         if let Some((namespace, is_sample)) = causes.next() {
             if causes.diagnose(namespace).await == Some(false) && is_sample {

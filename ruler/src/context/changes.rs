@@ -26,7 +26,7 @@ const REST_DIVISOR: u32 = 30;
 pub(super) async fn run(cluster: Arc<Cluster>) {
     let mut budget = Budget::new();
     loop {
-        idle(&cluster.needs_changes).await;
+        idle(&cluster.needs_changes, cluster.has_waiting(|entry| entry.changes)).await;
         while let Some((subjects, requests)) = next(&cluster, budget.allows(false)) {
             let search = |entry: &Entry| (entry.changes, entry.changes.tried_at.is_none());
             let admitted = cluster.admit(&cluster.queues().ranking, search, &cluster.needs_changes).await;

@@ -44,7 +44,7 @@ impl Cluster {
         // A new alert must not wait in the place of its cluster's repeat.
         let promoted = async {
             while self.claim(search).rank.0 >= claim.rank.0 {
-                idle(needed).await;
+                idle(needed, true).await;
             }
         };
         let turn = tokio::select! {

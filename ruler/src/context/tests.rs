@@ -266,6 +266,7 @@ async fn storms_in_other_clusters_do_not_deny_a_page_its_cause() {
         ask(&context, "web");
         sleep(Duration::from_secs(seconds)).await;
         assert_eq!(ask(&context, "web").unwrap()[CAUSE_OBJECT], "Pod shop/web in eu", "{kind} {alerts}");
+        assert_eq!(context.lag().as_secs(), 30 + seconds);
         let metrics = context.shared.metrics.clone();
         assert!(
             metrics.waiting_searches.load(Relaxed) > 100 && metrics.postponed_searches.load(Relaxed) > 100
@@ -281,6 +282,7 @@ async fn a_storm_does_not_evict_the_cause_of_another_cluster() {
     let context = Querier::new(false).context(false);
     ask(&context, "web");
     sleep(Duration::from_secs(1)).await;
+    assert_eq!(context.lag(), Duration::ZERO);
     raise(&context, "hanging", 2, ENTRIES_MAX / 2);
     assert!(ask(&context, "web").unwrap().contains_key(CAUSE_OBJECT));
     assert_eq!(context.shared.metrics.evicted_alerts.load(Relaxed), ENTRIES_MAX as u64 / 4);

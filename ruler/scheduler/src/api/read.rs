@@ -24,7 +24,7 @@ use super::{
 };
 use crate::{
     Catalog, StoredGroup, group,
-    keys::{self, ACTIVE, ALERTMANAGERS, GROUP, STATUS},
+    keys::{self, ACTIVE, ALERTMANAGERS, GROUP},
     messages::{ActiveAlert, Alertmanagers, Definition, Status},
 };
 
@@ -223,11 +223,7 @@ impl Reader {
         let (mut status, stored, visibility): (Status, Vec<_>, _) = {
             let table = self.source.catalog.store.view();
             let stored = table.scan(&id.key(ACTIVE)).map(|(_, value)| value.clone()).collect();
-            (
-                keys::read(&table, &id.key(STATUS)).unwrap_or_default(),
-                stored,
-                Visibility::of(group, caller, &table),
-            )
+            (id.status(&table).unwrap_or_default(), stored, Visibility::of(group, caller, &table))
         };
         let Visibility { has_errors, has_findings, .. } = visibility;
         for rule in status.rules.iter_mut().filter(|rule| !has_errors && !rule.error.is_empty()) {

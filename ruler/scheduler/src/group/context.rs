@@ -60,7 +60,7 @@ impl Held<'_> {
         let (table, prefix, now) = (self.store().view(), self.id.key(ACTIVE), self.ruler.clock.now());
         let waiting = keys::scan(&table, &prefix).filter_map(|(key, alert): (_, ActiveAlert)| {
             let until = alert.fired_at?.max(held_since) + POLLED_FOR;
-            (now < until).then(|| Waiting {
+            (now < until && self.part.owns(&alert)).then(|| Waiting {
                 key: key.to_owned(),
                 labels: alert.labels(),
                 active_at: alert.active_at,

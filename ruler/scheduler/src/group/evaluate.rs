@@ -58,6 +58,10 @@ pub(super) struct Running {
     loaded: Option<Loaded>,
     /// The time of the last evaluation, and the hash of its definition.
     last: Option<(i64, u64)>,
+    /// Whether the last evaluation is repeated. An earlier plan may have done it for only some clusters or rules.
+    repeats: bool,
+    /// The time of the last evaluation by a predecessor, until its series are known.
+    inherited: Option<i64>,
 }
 
 impl Held<'_> {
@@ -66,23 +70,29 @@ impl Held<'_> {
         let (group, loaded) = self.load(None).and_then(Result::ok).unzip();
         let mut evaluator = GroupEvaluator::new(group.unwrap_or_default());
         let (table, prefix) = (self.store().view(), self.id.key(ACTIVE));
-        let status: Option<Status> = keys::read(&table, &self.id.key(STATUS));
         *self.owner.lock() = self.id.tenant.with_scope(self.id.state_owner(&table));
-        let last = status.as_ref().map(|status| (status.time, status.definition));
+        let own = keys::read::<Status>(&table, &self.key(STATUS)).filter(|own| own.plan == self.part.plan);
+        let status = self.id.status(&table);
+        let (latest, repeats) = (own.as_ref().or(status.as_ref()), own.is_none());
+        let last = latest.map(|status| (status.time, status.definition));
+        let inherited = latest.map(|status| status.time).filter(|_| self.id.source == Source::Builtin);
         let status = status.unwrap_or_default();
         if loaded.is_none() {
             self.names.lock().group.clone_from(&status.group);
         }
-        evaluator
-            .restore(keys::scan::<ActiveAlert>(&table, &prefix).map(|(_, alert)| alert.restored(&status)));
-        Running { evaluator, loaded, last }
+        let alerts = keys::scan::<ActiveAlert>(&table, &prefix).filter(|(_, alert)| self.part.owns(alert));
+        evaluator.restore(alerts.map(|(_, alert)| alert.restored(&status)));
+        Running { evaluator, loaded, last, repeats, inherited }
     }
 
     /// Parses the stored definition, unless there is none or it has the hash `known`.
     fn load(&self, known: Option<u64>) -> Option<Result<(RuleGroup, Loaded), String>> {
-        let value = self.store().view().get(&self.id.key(GROUP))?.clone();
+        let table = self.store().view();
+        let value = table.get(&self.id.key(GROUP))?.clone();
         let hash = Some(xxh3_64(&value)).filter(|hash| Some(*hash) != known)?;
-        let definition = Definition::decode(value).map_err(|e| e.to_string());
+        let definition =
+            Definition::decode(value).map(|stored| stored.resolved(&table)).map_err(|e| e.to_string());
+        drop(table);
         Some(definition.and_then(|definition| {
             let group = definition.parse(self.id.source)?;
             let mut names = self.names.lock();
@@ -139,12 +149,15 @@ impl Held<'_> {
             let (group, hash) = (running.evaluator.group().clone(), *hash);
             let environment = self.environment(&group, definition);
             let (interval, now) = (environment.interval, self.ruler.clock.now());
-            self.report_alerts(&running.evaluator);
             // A time far ahead comes from a clock that was wrong.
             let due = match running.last.filter(|(time, _)| *time <= now + interval) {
+                Some((time, evaluated)) if evaluated == hash && running.repeats => time,
                 Some((time, evaluated)) if evaluated == hash => group.next_evaluation(interval, time + 1),
                 last => first_time(&group, interval, now, last.map(|(time, _)| time)),
             };
+            // What was missed while no ruler had the group says nothing about its cost.
+            let is_first = running.evaluator.rules().all(|(_, state)| state.evaluated_at.is_none());
+            self.report(&running.evaluator, if is_first { due.max(now) } else { due });
             let wait = Duration::from_millis((due - now).max(0).unsigned_abs());
             let (due, wait) = match (running.last, self.retry_pause().map(|pause| pause.min(WAIT_MAX))) {
                 (Some((time, _)), Some(pause)) if pause < wait => (time.min(due), pause),
@@ -158,14 +171,17 @@ impl Held<'_> {
             self.expect_result(healthy.map(|(_, state)| state.duration).sum());
             let permit = self.ruler.evaluations.acquire(&self.id.tenant).await;
             let time = due.max(latest_slot(&group, interval, self.ruler.clock.now()));
-            // What was missed while no ruler had the group says nothing about its cost.
-            let is_first = running.evaluator.rules().all(|(_, state)| state.evaluated_at.is_none());
             let missed = if is_first { 0 } else { (time - due) / interval };
+            let before =
+                running.inherited.take().map(|last| if last < time { last } else { time - interval });
+            if let Some(before) = before.filter(|before| time - before < self.ruler.lookback) {
+                running.evaluator.recall_series(&environment, before).await;
+            }
             let status = self.iterate(&mut running.evaluator, &environment, time, missed).await;
             drop(permit);
             let status = Status { definition: hash, owner: owner::encode(self.owner().scope()), ..status };
             self.save(&running.evaluator, Some(status), time).await;
-            running.last = Some((time, hash));
+            (running.last, running.repeats) = (Some((time, hash)), false);
         }
     }
 
@@ -197,7 +213,10 @@ impl Held<'_> {
             }
             RuleStatus { id: state.id(), seconds: state.duration.as_secs_f64(), error }
         });
-        Status { time, seconds, interval: environment.interval, rules: rules.collect(), ..Status::default() }
+        let is_final =
+            self.queries.as_ref().is_some_and(|queries| queries.take_idle()) && evaluation.failures == 0;
+        let (interval, plan) = (environment.interval, self.part.plan);
+        Status { time, seconds, interval, rules: rules.collect(), plan, is_final, ..Status::default() }
     }
 
     /// Ends the series and alerts of a removed group.
@@ -207,7 +226,7 @@ impl Held<'_> {
         let time = self.ruler.clock.now();
         running.evaluator.retire(&environment, time).await;
         self.save(&running.evaluator, None, time).await;
-        self.ruler.counters.release(self.id);
+        self.ruler.counters.release(self.id, self.part.index);
     }
 
     /// The tenant, with the scope of the group's queries.
@@ -228,7 +247,10 @@ impl Held<'_> {
         let default = Some(definition.default_interval).filter(|interval| *interval > 0);
         Environment {
             tenant: self.reader(group),
-            queries: dependencies.queries.clone(),
+            queries: match &self.queries {
+                Some(queries) => queries.clone(),
+                None => dependencies.queries.clone(),
+            },
             writes: self.samples.clone(),
             external_labels: self.delivery().external_labels(&self.id.tenant),
             external_url: dependencies.external_url.clone(),
@@ -245,9 +267,14 @@ impl Held<'_> {
         }
     }
 
-    fn report_alerts(&self, evaluator: &GroupEvaluator) {
+    fn report(&self, evaluator: &GroupEvaluator, due: i64) {
         let alerts = || evaluator.rules().flat_map(|(_, state)| state.alerts());
         let count = |state| alerts().filter(|alert| alert.state() == state).count() as u64;
-        self.ruler.counters.hold(self.id, [AlertState::Pending, AlertState::Firing].map(count));
+        self.ruler.counters.hold(
+            self.id,
+            self.part.index,
+            [AlertState::Pending, AlertState::Firing].map(count),
+            due,
+        );
     }
 }

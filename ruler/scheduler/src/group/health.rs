@@ -24,8 +24,7 @@ pub(super) type Failures = BTreeMap<Trouble, (Instant, String)>;
 impl Held<'_> {
     /// Takes over the reported failures, so that a restart resolves no alert about them.
     pub(super) fn restore_failures(&self) {
-        let mut stored: Troubles =
-            keys::read(&self.store().view(), &self.id.key(TROUBLE)).unwrap_or_default();
+        let mut stored: Troubles = keys::read(&self.store().view(), &self.key(TROUBLE)).unwrap_or_default();
         let known = |trouble: &Trouble| {
             Some((*trouble, (Instant::now(), stored.descriptions.remove(trouble.name())?)))
         };
@@ -90,7 +89,7 @@ impl Held<'_> {
             let stored = self.commit(|table, transaction| {
                 let lasting = self.lasting_failures();
                 let troubles = lasting.iter().map(|(trouble, (_, text))| (*trouble, text.as_str()));
-                trouble::store(table, transaction, self.id.key(TROUBLE), troubles);
+                trouble::store(table, transaction, self.key(TROUBLE), troubles);
             });
             // If the state is full, the next evaluation tries again.
             let _ = stored.await;

@@ -24,8 +24,8 @@ const GRACE: Duration = Duration::from_secs(5);
 const GRACES_MAX: usize = 6;
 
 fn is_evaluated(table: &Table, id: &GroupId) -> bool {
-    let evaluated = keys::read(table, &id.key(STATUS)).map(|status: Status| status.definition);
-    evaluated == table.get(&id.key(GROUP)).map(|value| xxh3_64(value))
+    let hash = table.get(&id.key(GROUP)).map(|value| xxh3_64(value));
+    id.statuses(table).all(|status| status.map(|status| status.definition) == hash)
 }
 
 fn find(group: &RuleGroup, id: RuleId) -> Option<&Rule> {
@@ -45,7 +45,10 @@ impl Held<'_> {
         if is_evaluated(&self.store().view(), self.id) {
             return Vec::new();
         }
-        let definition: Option<Definition> = keys::read(&self.store().view(), &self.id.key(GROUP));
+        let definition = {
+            let table = self.store().view();
+            keys::read(&table, &self.id.key(GROUP)).map(|stored: Definition| stored.resolved(&table))
+        };
         let scope = definition.as_ref().and_then(Definition::scope);
         let Ok(group) = definition.map(|d| d.parse(self.id.source)).transpose() else { return Vec::new() };
         let group = group.unwrap_or_default();
@@ -77,7 +80,7 @@ impl Held<'_> {
     fn adoptable(&self, group: &RuleGroup, scope: Option<&Scope>) -> Vec<ActiveAlert> {
         let mut owners: BTreeSet<_> = {
             let (table, prefix) = (self.store().view(), keys::prefix(&self.id.tenant, ACTIVE));
-            let status: Status = keys::read(&table, &self.id.key(STATUS)).unwrap_or_default();
+            let status: Status = keys::read(&table, &self.key(STATUS)).unwrap_or_default();
             let new =
                 &BTreeSet::from_iter(group.rule_ids()) - &status.rules.iter().map(|rule| rule.id).collect();
             let alerts = keys::scan::<Owner>(&table, &prefix).filter(|(_, owner)| new.contains(&owner.rule));
@@ -95,6 +98,7 @@ impl Held<'_> {
                 );
             }
         }
+        alerts.retain(|alert| self.part.owns(alert));
         alerts.retain(|alert| {
             group.cluster.is_none() || alert.labels().get(CLUSTER_LABEL) == group.cluster.as_deref()
         });

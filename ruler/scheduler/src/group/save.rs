@@ -14,12 +14,13 @@ use sextant_alert::{
     history::{self, Transition},
 };
 use sextant_kv::{COMMIT_BYTES_MAX, Priority, Table, Transaction};
-use sextant_rules::{GroupEvaluator, RuleAlert, RuleId};
+use sextant_rules::{CLUSTER_LABEL, GroupEvaluator, RuleAlert, RuleId};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{Held, Names, context::merged};
 use crate::{
     Source,
+    builtin::Part,
     keys::{self, ACTIVE, ENDED, GROUP, GroupId, STATUS},
     messages::{ActiveAlert, Destination, EndedAlert, Status},
 };
@@ -58,14 +59,29 @@ impl Held<'_> {
     ) -> Option<String> {
         let (names, new_max) = (self.names.lock().clone(), alerts.len().next_power_of_two());
         let bytes_max = self.ruler.limits.of(&self.id.tenant).max_alerting_state_bytes;
-        let mut save = Save { id: self.id, names, alerts, status, time, bytes_max, new_max, full: None };
+        let mut save = Save {
+            id: self.id,
+            part: self.part,
+            names,
+            alerts,
+            status,
+            time,
+            bytes_max,
+            new_max,
+            full: None,
+        };
         let error = loop {
             match self.commit(|table, transaction| save.write(table, transaction)).await {
                 Ok(Some(0)) => return None,
                 Ok(Some(missing)) => break save.describe(missing),
                 Ok(None) => {}
                 Err(reason) if save.is_full() => break reason,
-                Err(reason) => save.full = Some(reason),
+                Err(reason) => {
+                    if save.full.replace(reason).is_none() && self.id.source == Source::Builtin {
+                        // What does not fit is reported with the rest.
+                        let _ = self.commit(|table, transaction| save.begin_calm(table, transaction)).await;
+                    }
+                }
             }
             if save.full.is_some() {
                 save.new_max /= 2;
@@ -107,6 +123,7 @@ impl Held<'_> {
 
 struct Save<'a> {
     id: &'a GroupId,
+    part: &'a Part,
     names: Names,
     alerts: BTreeMap<u64, Wanted>,
     status: Option<Status>,
@@ -139,7 +156,7 @@ impl Save<'_> {
             transaction.limit_growth(self.bytes_max, priority, keys::prefix(&self.id.tenant, ACTIVE));
         }
         let (prefix, mut stored) = (self.id.key(ACTIVE), BTreeMap::new());
-        for (key, old) in keys::scan::<ActiveAlert>(table, &prefix) {
+        for (key, old) in keys::scan::<ActiveAlert>(table, &prefix).filter(|(_, old)| self.part.owns(old)) {
             if self.alerts.contains_key(&old.id()) {
                 stored.insert(old.id(), old);
                 continue;
@@ -170,6 +187,21 @@ impl Save<'_> {
         }
         self.put_status(table, transaction, values, &rejected);
         Some(rejected.values().sum())
+    }
+
+    /// Adds some new alerts of clusters that have few, which a storm in another cluster must not shut out.
+    fn begin_calm(&self, table: &Table, transaction: &mut Transaction) {
+        let mut clusters = BTreeMap::<_, Vec<_>>::new();
+        for wanted in self.alerts.values() {
+            clusters
+                .entry(wanted.alert.labels().get(CLUSTER_LABEL).map(str::to_owned))
+                .or_default()
+                .push(wanted);
+        }
+        let calm = clusters.into_values().filter(|alerts| alerts.len() <= FEW_ALERTS).flatten();
+        let new = calm.filter(|wanted| table.get(&self.id.alert_key(ACTIVE, wanted.alert.id())).is_none());
+        transaction.limit_growth(self.bytes_max, Priority::High, keys::prefix(&self.id.tenant, ACTIVE));
+        new.take(FEW_ALERTS).for_each(|wanted| self.begin(table, transaction, wanted));
     }
 
     fn begin(&self, table: &Table, transaction: &mut Transaction, Wanted { alert, ended, .. }: &Wanted) {
@@ -254,7 +286,8 @@ impl Save<'_> {
         values: BTreeMap<u64, u64>,
         rejected: &BTreeMap<RuleId, usize>,
     ) {
-        let key = self.id.key(STATUS);
+        self.part.remove_former(self.id, table, transaction);
+        let key = self.id.part_key(STATUS, self.part.index);
         match self.status.clone() {
             Some(mut status) => {
                 for rule in &mut status.rules {

@@ -89,7 +89,7 @@ async fn a_bad_file_stops_the_start_only_if_it_was_never_good() {
     let (delivery, mut visible) = (node.ruler.delivery.borrow().clone(), String::new());
     let only = [TenantId::new("other").unwrap()];
     sextant_proto::metrics::append_text(&mut visible, |m| {
-        node.ruler.counters.collect(&node.catalog, &delivery, m, Some(&only))
+        node.ruler.counters.collect(&node.catalog, &delivery, START, m, Some(&only))
     });
     assert!(visible.contains("sextant_ruler_") && !visible.contains("tenant="), "{visible}");
     assert!(running.reload().await.unwrap_err().contains("a.yml: line 5"));

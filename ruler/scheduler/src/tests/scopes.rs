@@ -11,19 +11,9 @@ const ALL: &str = "/";
 const SHOP: &str = "/shop";
 const BANK: &str = "/bank";
 
-/// All tests share the permits for listings, and a paused clock runs ahead while its test waits for one. It stands still
-/// while a blocking task waits.
-async fn listing_turn(method: &str) -> Option<tokio::sync::MutexGuard<'static, ()>> {
-    static TURN: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
-    match method {
-        "GET" => Some(tokio::task::spawn_blocking(|| TURN.blocking_lock()).await.unwrap()),
-        _ => None,
-    }
-}
-
 impl World {
     /// Calls Prometheus' API or Mimir's.
-    async fn call(&self, scope: &str, line: &str, body: &str) -> (u16, String) {
+    pub(super) async fn call(&self, scope: &str, line: &str, body: &str) -> (u16, String) {
         let ((method, path), catalog) = (line.split_once(' ').unwrap(), self.catalog(self.store().await));
         let caller = Tenants(vec![tenant().with_scope(Some(scope.parse().unwrap()))]);
         let request = Request::builder().method(method).uri(path).extension(caller);
@@ -33,7 +23,7 @@ impl World {
             Arc::default(),
             false,
         ));
-        let _turn = listing_turn(method).await;
+        let _turn = sextant_alert::testing::listing_turn(method).await;
         let response = routes.oneshot(request.body(Body::from(body.to_owned())).unwrap()).await.unwrap();
         let status = response.status().as_u16();
         let body = axum::body::to_bytes(response.into_body(), usize::MAX).await.unwrap();

@@ -1,0 +1,23 @@
+//! Makes the built-in rules scale with a fleet: they are stored once, divided by cluster, and stopped for silent tenants (ADR 37).
+//!
+//! One ruler keeps a *plan* for each tenant, with its clusters and the time since which it is silent. A group runs under one revision
+//! of the plan, which fences its commits, and starts again from the stored alerts when the plan changes.
+
+mod part;
+mod planner;
+mod queries;
+mod reach;
+mod share;
+pub(crate) mod texts;
+
+use std::sync::LazyLock;
+
+use sextant_rules::{QueryLanguage, RuleGroup, parse_file};
+
+pub(crate) use self::{part::Part, queries::PartQueries, reach::Reach};
+
+/// The built-in groups of this release. The ruler does not start if they are invalid.
+pub(crate) static PACK: LazyLock<Vec<RuleGroup>> = LazyLock::new(|| {
+    let files = sextant_rule_pack::FILES.iter();
+    files.flat_map(|(name, text)| parse_file(name, text, QueryLanguage::PromQl).unwrap_or_default()).collect()
+});

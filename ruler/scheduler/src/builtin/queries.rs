@@ -1,0 +1,90 @@
+//! Runs the queries of a built-in group for the clusters of one part.
+
+use std::{
+    collections::HashMap,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+};
+
+use async_trait::async_trait;
+use parking_lot::Mutex;
+use sextant_model::TenantId;
+use sextant_proto::{ErrorClass, InstantQuery, InstantSample, QueryClient, QueryFailure};
+
+use super::{Part, share::Share};
+use crate::supervisor::Ruler;
+
+/// It splits a query that exceeds a limit, and skips one that cannot have a result.
+pub(crate) struct PartQueries {
+    ruler: Arc<Ruler>,
+    share: Arc<Share>,
+    silent_since: Option<i64>,
+    /// By the expression of a rule.
+    prepared: Mutex<HashMap<String, Prepared>>,
+    has_run: AtomicBool,
+}
+
+#[derive(Clone)]
+struct Prepared {
+    /// The result is empty after this time.
+    until: i64,
+    /// The queries that last succeeded.
+    pieces: Vec<(Arc<Share>, Arc<str>)>,
+}
+
+impl PartQueries {
+    pub fn new(ruler: Arc<Ruler>, part: &Part) -> Self {
+        let (prepared, has_run) = Default::default();
+        Self { ruler, share: part.share.clone(), silent_since: part.silent_since, prepared, has_run }
+    }
+
+    /// Whether all queries since the last call were skipped.
+    pub fn take_idle(&self) -> bool {
+        !self.has_run.swap(false, Relaxed)
+    }
+
+    fn prepare(&self, text: &str) -> Prepared {
+        let new = || Prepared {
+            until: self
+                .silent_since
+                .map_or(i64::MAX, |since| since.saturating_add(self.ruler.reach().of(text))),
+            pieces: vec![(self.share.clone(), self.share.restrict(text).as_deref().unwrap_or(text).into())],
+        };
+        self.prepared.lock().entry(text.to_owned()).or_insert_with(new).clone()
+    }
+}
+
+#[async_trait]
+impl QueryClient for PartQueries {
+    async fn query(
+        &self,
+        tenant: &TenantId,
+        query: InstantQuery<'_>,
+    ) -> Result<Vec<InstantSample>, QueryFailure> {
+        let Prepared { until, pieces: mut open } = self.prepare(query.text);
+        if query.time > until {
+            return Ok(Vec::new());
+        }
+        self.has_run.store(true, Relaxed);
+        let (mut samples, mut pieces) = (Vec::new(), Vec::new());
+        while let Some((share, text)) = open.pop() {
+            match self.ruler.dependencies.queries.query(tenant, InstantQuery { text: &text, ..query }).await {
+                Ok(found) => {
+                    samples.extend(found.into_iter().filter(|sample| share.contains(&sample.labels)));
+                    pieces.push((share, text));
+                }
+                Err(failure) => {
+                    let halves = share.halves().filter(|_| failure.class == ErrorClass::Unprocessable);
+                    for half in halves.ok_or_else(|| failure.clone())? {
+                        let text = half.restrict(query.text).ok_or_else(|| failure.clone())?;
+                        open.push((Arc::new(half), text.into()));
+                    }
+                }
+            }
+        }
+        self.prepared.lock().insert(query.text.to_owned(), Prepared { until, pieces });
+        Ok(samples)
+    }
+}

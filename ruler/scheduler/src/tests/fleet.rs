@@ -1,0 +1,121 @@
+//! The metrics of generated clusters, and PromQL over them.
+
+use std::ops::Range;
+
+use rand::{Rng, SeedableRng, rngs::StdRng};
+use sextant_model::{METRIC_NAME, SeriesBuf, SeriesSet};
+use sextant_promql::{parse_expr, parse_metric};
+use sextant_promql_eval::{Cell, EvalContext, EvalError, EvalParams, Select, SeriesProvider, evaluate, plan};
+
+use super::*;
+
+const SCRAPE_SECONDS: usize = 15;
+
+/// The bits of each value, by name, series and time.
+type Samples = BTreeMap<String, BTreeMap<Labels, BTreeMap<i64, u64>>>;
+
+#[derive(Default)]
+pub struct Series {
+    pub samples: Mutex<Samples>,
+    /// The times at which samples arrive.
+    pub arrivals: BTreeSet<i64>,
+    pub has_recordings: AtomicBool,
+    /// Of one selector.
+    pub series_max: Option<usize>,
+}
+
+/// The samples that have arrived by a time.
+struct Arrived<'a>(&'a Series, i64);
+
+impl Series {
+    /// A cluster whose node, pod and service each fail for a while. It reports during these seconds, and only `up` in the first minute.
+    pub fn add_cluster(&mut self, name: &str, seed: u64, seconds: Range<i64>) {
+        let mut random = StdRng::seed_from_u64(seed);
+        let [node, pod, errors, down] = [(); 4].map(|()| {
+            let start = seconds.start + random.random_range(60..900);
+            start..start + random.random_range(60..600)
+        });
+        let within = |range: &Range<i64>, t: i64| t.clamp(range.start, range.end) - range.start;
+        let mut add = |metric: &str, labels: &str, value: &dyn Fn(i64) -> i64| {
+            let place = if metric.contains("graph") { "server_cluster" } else { "cluster" };
+            let labels =
+                parse_metric(&format!("{metric}{{{labels}}}")).unwrap().to_builder().set(place, name).build();
+            let series =
+                self.samples.get_mut().entry(metric.to_owned()).or_default().entry(labels).or_default();
+            for t in
+                seconds.clone().step_by(SCRAPE_SECONDS).filter(|t| metric == "up" || *t >= seconds.start + 60)
+            {
+                series.insert(START + t * 1000, (value(t) as f64).to_bits());
+                self.arrivals.insert(START + t * 1000);
+            }
+        };
+        add("up", "job='kube-state-metrics', instance='kube-state-metrics'", &|_| 1);
+        add("up", "job='kubelet'", &|_| 1);
+        add("kube_node_status_condition", "node='a', condition='Ready', status='true'", &|t| {
+            (!node.contains(&t)).into()
+        });
+        let of_pod = |more| format!("namespace='shop', pod='db-0', {more}");
+        add("kube_pod_info", &of_pod("created_by_kind='StatefulSet', created_by_name='db'"), &|_| 1);
+        add("kube_pod_status_phase", &of_pod("phase='Running'"), &|_| 1);
+        add("kube_pod_container_status_restarts_total", &of_pod(""), &|_| 3);
+        add("kube_pod_container_status_waiting_reason", &of_pod("reason='CrashLoopBackOff'"), &|t| {
+            pod.contains(&t).into()
+        });
+        let served = |status| {
+            format!(
+                "namespace='shop', service='web', span_kind='SPAN_KIND_SERVER', status_code='STATUS_CODE_{status}'"
+            )
+        };
+        add("traces_spanmetrics_calls_total", &served("OK"), &|t| 2 * (t - within(&down, t)));
+        add("traces_spanmetrics_calls_total", &served("ERROR"), &|t| 5 * within(&errors, t));
+        let edge = "client_cluster='edge', server_namespace='shop', server='web'";
+        add("traces_service_graph_request_total", edge, &|t| t);
+        add("traces_service_graph_request_failed_total", edge, &|t| within(&down, t));
+    }
+
+    pub fn write(&self, request: WriteRequest) {
+        self.has_recordings.store(true, SeqCst);
+        let mut all = self.samples.lock();
+        for series in request.series {
+            let metric = all.entry(series.labels.metric_name().to_owned()).or_default();
+            metric
+                .entry(series.labels)
+                .or_default()
+                .extend(series.samples.iter().map(|s| (s.t, s.v.to_bits())));
+        }
+    }
+
+    pub fn query(&self, query: InstantQuery<'_>, now: i64) -> Result<Vec<InstantSample>, QueryFailure> {
+        let plan = plan(&parse_expr(query.text).unwrap(), &EvalParams::instant(query.time)).unwrap();
+        let result = evaluate(&plan, &Arrived(self, now), &EvalContext::new(1 << 24))
+            .map_err(|error| QueryFailure { class: ErrorClass::Unprocessable, message: error.to_string() })?;
+        let samples = result.series().into_iter().map(|series| {
+            let Cell::Float(value) = series.points[0].1 else { panic!("a histogram") };
+            InstantSample { labels: series.labels, value, histogram: None }
+        });
+        Ok(samples.collect())
+    }
+}
+
+impl SeriesProvider for Arrived<'_> {
+    fn select(&self, select: &Select) -> Result<SeriesSet, EvalError> {
+        let (all, mut set) = (self.0.samples.lock(), SeriesSet::new());
+        let (names, others): (Vec<_>, Vec<_>) = select.matchers.iter().partition(|m| m.name == METRIC_NAME);
+        let metrics = all.iter().filter(|(name, _)| names.iter().all(|m| m.matches(name)));
+        for (labels, samples) in metrics.flat_map(|(_, series)| series) {
+            if others.iter().rev().all(|m| m.matches(labels.get(&m.name).unwrap_or(""))) {
+                let inside =
+                    samples.range(select.start_ms..).take_while(|(t, _)| **t <= select.end_ms.min(self.1));
+                let (t, v) = inside.map(|(t, bits)| (*t, f64::from_bits(*bits))).unzip();
+                let part = SeriesBuf { t, v, ..SeriesBuf::default() };
+                if !part.is_empty() {
+                    set.push(labels.clone(), &part);
+                }
+            }
+        }
+        match self.0.series_max {
+            Some(max) if set.len() > max => Err(EvalError::Source("too many series".to_owned())),
+            _ => Ok(set),
+        }
+    }
+}
