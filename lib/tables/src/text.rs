@@ -3,11 +3,12 @@
 use std::sync::Arc;
 
 use arrow_array::{
-    Array, ArrayRef, ListArray, StringArray, StructArray,
+    Array, ArrayRef, FixedSizeBinaryArray, ListArray, StringArray, StructArray,
     builder::{MapBuilder, MapFieldNames, StringBuilder},
     cast::AsArray,
     types::Int32Type,
 };
+use arrow_buffer::{Buffer, OffsetBuffer};
 use arrow_schema::{DataType, Field, FieldRef, Fields};
 
 use crate::{
@@ -57,11 +58,21 @@ pub fn as_sql(column: &Column, array: &ArrayRef) -> Result<ArrayRef> {
     }
 }
 
+/// Converts all ids in one loop without lookups, which the compiler can vectorize.
+fn hexadecimal(ids: &FixedSizeBinaryArray) -> Result<StringArray> {
+    let width = 2 * ids.value_length() as usize;
+    let digit = |nibble: u8| nibble + if nibble < 10 { b'0' } else { b'a' - 10 };
+    let mut text = vec![0u8; ids.len() * width];
+    for (pair, byte) in text.as_chunks_mut::<2>().0.iter_mut().zip(ids.value_data()) {
+        *pair = [digit(byte >> 4), digit(byte & 15)];
+    }
+    let offsets = OffsetBuffer::from_lengths(std::iter::repeat_n(width, ids.len()));
+    StringArray::try_new(offsets, Buffer::from_vec(text), ids.nulls().cloned())
+}
+
 fn converted(array: &ArrayRef) -> Result<ArrayRef> {
     Ok(match array.data_type() {
-        DataType::FixedSizeBinary(_) => Arc::new(
-            array.as_fixed_size_binary().iter().map(|id| id.map(hex::encode)).collect::<StringArray>(),
-        ),
+        DataType::FixedSizeBinary(_) => Arc::new(hexadecimal(array.as_fixed_size_binary())?),
         symbols if *symbols == symbols_type() => arrow_cast::cast(array, &converted_type(symbols))?,
         DataType::List(item) => {
             let (_, offsets, values, nulls) = array.as_list::<i32>().clone().into_parts();
