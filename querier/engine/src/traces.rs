@@ -8,6 +8,7 @@ mod chunks;
 mod functions;
 mod gather;
 mod hidden;
+mod long;
 mod lookup;
 mod need;
 mod session;

@@ -157,6 +157,15 @@ impl Expr {
     }
 
     pub(crate) fn field(field: &Field, inputs: &mut Inputs) -> Self {
+        if let Field::Intrinsic(
+            Intrinsic::ChildCount
+            | Intrinsic::NestedSetLeft
+            | Intrinsic::NestedSetRight
+            | Intrinsic::NestedSetParent,
+        ) = field
+        {
+            inputs.need_tree();
+        }
         let item = |list: List, field, inputs: &mut Inputs| Self::Item(list, list.slot(inputs), field);
         let intrinsic = match field {
             Field::Intrinsic(intrinsic) => *intrinsic,

@@ -15,14 +15,17 @@ pub(crate) type Slot = usize;
 
 /// The columns of `spans` that compiled operators need.
 #[derive(Clone, Debug, Default)]
-pub struct Inputs(Vec<Column>);
+pub struct Inputs {
+    columns: Vec<Column>,
+    needs_tree: bool,
+}
 
 impl Inputs {
     /// Adds a column unless it is present, and returns its index.
     pub fn slot(&mut self, column: Column) -> usize {
-        self.0.iter().position(|known| *known == column).unwrap_or_else(|| {
-            self.0.push(column);
-            self.0.len() - 1
+        self.columns.iter().position(|known| *known == column).unwrap_or_else(|| {
+            self.columns.push(column);
+            self.columns.len() - 1
         })
     }
 
@@ -31,7 +34,16 @@ impl Inputs {
     }
 
     pub fn columns(&self) -> &[Column] {
-        &self.0
+        &self.columns
+    }
+
+    /// Notes that an operator follows parents and children, so that each span must occur once.
+    pub fn need_tree(&mut self) {
+        self.needs_tree = true;
+    }
+
+    pub fn needs_tree(&self) -> bool {
+        self.needs_tree
     }
 }
 

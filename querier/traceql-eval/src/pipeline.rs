@@ -161,7 +161,9 @@ impl Operator {
         match expr {
             SpansetExpr::Logical { op, lhs, rhs } => Self::Logical(*op, both(lhs, rhs)),
             SpansetExpr::Structural { relation, mode, lhs, rhs } => {
-                Self::Structural(*relation, *mode, both(lhs, rhs))
+                let operands = both(lhs, rhs);
+                inputs.need_tree();
+                Self::Structural(*relation, *mode, operands)
             }
             SpansetExpr::Filter(condition) => Self::Filter(Condition::compile(condition, inputs)),
             SpansetExpr::Pipeline(pipeline) => Self::Pipeline(TracePipeline::compile(pipeline, inputs)),

@@ -67,11 +67,13 @@ impl Place {
     }
 }
 
-/// Sorts the spans. Those of a trace with the same id, start, kind and name are one span, of which the longest version is kept.
+/// Sorts the spans. Those of a trace with the same id, start, kind and name are one span, of which the longest version is kept,
+/// or with `keeps_versions` each that differs.
 fn sorted_places(
     batches: &[RecordBatch],
     spans: &[Spans],
     slots: [Slot; 6],
+    keeps_versions: bool,
 ) -> Result<Vec<Place>, ArrowError> {
     let mut places = Vec::with_capacity(spans.iter().map(|spans| spans.rows).sum());
     for (batch, spans) in (0..).zip(spans) {
@@ -99,7 +101,9 @@ fn sorted_places(
         ((kind.text(row), name.text(row)), Reverse(duration.int(row)), hashes[batch][row])
     };
     places.chunk_by_mut(is_tied).for_each(|tied| tied.sort_by_key(version));
-    places.dedup_by(|a, b| is_tied(a, b) && version(a).0 == version(b).0);
+    places.dedup_by(|a, b| {
+        is_tied(a, b) && if keeps_versions { version(a) == version(b) } else { version(a).0 == version(b).0 }
+    });
     Ok(places)
 }
 
@@ -109,7 +113,7 @@ fn spans_of(batches: &[RecordBatch]) -> Vec<Spans> {
 
 /// The trace, batch and row of each distinct span in batches with all columns of the table, ordered by trace and start.
 pub fn distinct_spans(batches: &[RecordBatch]) -> Result<Vec<(TraceId, usize, usize)>, ArrowError> {
-    let places = sorted_places(batches, &spans_of(batches), std::array::from_fn(|slot| BASE[slot]))?;
+    let places = sorted_places(batches, &spans_of(batches), std::array::from_fn(|slot| BASE[slot]), false)?;
     Ok(places.iter().map(Place::parts).collect())
 }
 
@@ -125,8 +129,25 @@ impl Traces {
 
     /// The batches have the columns of inputs that began as [`Inputs::of_traces`].
     pub fn new(batches: &[RecordBatch]) -> Result<Self, ArrowError> {
+        Self::of(batches, false)
+    }
+
+    /// Like [`Self::new`], but only rows that are equal in all columns are one span.
+    pub fn with_versions(batches: &[RecordBatch]) -> Result<Self, ArrowError> {
+        Self::of(batches, true)
+    }
+
+    fn of(batches: &[RecordBatch], keeps_versions: bool) -> Result<Self, ArrowError> {
         let spans = spans_of(batches);
-        Ok(Self { places: sorted_places(batches, &spans, std::array::from_fn(|slot| slot))?, spans })
+        Ok(Self {
+            places: sorted_places(batches, &spans, std::array::from_fn(|slot| slot), keeps_versions)?,
+            spans,
+        })
+    }
+
+    /// Whether some rows were copies of others.
+    pub fn has_dropped_rows(&self) -> bool {
+        self.places.len() < self.spans.iter().map(|spans| spans.rows).sum()
     }
 
     /// Like [`distinct_spans`].

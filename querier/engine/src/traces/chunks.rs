@@ -8,13 +8,13 @@ use futures::{
     stream::{self, BoxStream},
 };
 use sextant_promql_eval::MemoryCharge;
-use sextant_tables::{Column, batch_bytes, spans::TraceId};
+use sextant_tables::{batch_bytes, spans::TraceId};
 use sextant_traceql_eval::{Inputs, Trace, Traces, reader::TimeRange};
 
 use super::{gather::Gather, session::Session};
 use crate::{
     error::QueryError,
-    table::{Running, Unit},
+    table::{Running, Unit, sql_columns},
 };
 
 /// The spans that a chunk should have, if memory allows, and the least memory that one takes.
@@ -46,7 +46,7 @@ impl Chunk {
 #[derive(Clone)]
 pub(crate) struct Chunks {
     session: Arc<Session>,
-    columns: Vec<Column>,
+    inputs: Inputs,
     range: TimeRange,
     /// Whether a trace that does not fit in memory is a warning instead of an error. Its first spans are then visited.
     may_cut: bool,
@@ -58,8 +58,8 @@ pub(crate) struct Chunks {
 impl Chunks {
     /// `inputs` must have begun as [`Inputs::of_traces`].
     pub fn new(session: &Arc<Session>, inputs: &Inputs, range: TimeRange, may_cut: bool) -> Self {
-        let (session, columns) = (session.clone(), inputs.columns().to_vec());
-        Self { session, columns, range, may_cut, chunk_traces: FIRST_CHUNK_TRACES, readers: 1 }
+        let (session, inputs) = (session.clone(), inputs.clone());
+        Self { session, inputs, range, may_cut, chunk_traces: FIRST_CHUNK_TRACES, readers: 1 }
     }
 
     /// Adds each chunk of some traces to the state of one of several threads.
@@ -95,7 +95,7 @@ impl Chunks {
     /// Traces that are close in `ids` should be close in time, so that they share their pages.
     pub fn of(self, ids: Vec<TraceId>) -> BoxStream<'static, Result<Chunk, QueryError>> {
         let start = async move {
-            let all = (ids.len() > self.chunk_traces).then(|| self.lookup(&ids).boxed());
+            let all = (ids.len() > self.chunk_traces).then(|| self.lookup(&ids, &self.inputs).boxed());
             let all = futures::future::OptionFuture::from(all).await.transpose()?;
             let chunks = stream::try_unfold((self, ids), |(mut this, mut ids)| async move {
                 Ok(this.next(&mut ids).await?.map(|chunk| (chunk, (this, ids))))
@@ -109,8 +109,13 @@ impl Chunks {
         start.try_flatten_stream().boxed()
     }
 
-    async fn lookup(&self, ids: &[TraceId]) -> Result<(Arc<Running>, Vec<Unit>), QueryError> {
-        let scan = self.session.lookup(ids, self.session.window(&self.range), self.columns.clone());
+    async fn lookup(
+        &self,
+        ids: &[TraceId],
+        inputs: &Inputs,
+    ) -> Result<(Arc<Running>, Vec<Unit>), QueryError> {
+        let range = self.session.long_traces(&self.range).await?.range_of(ids);
+        let scan = self.session.lookup(ids, self.session.window(&range), inputs.columns().to_vec());
         let units = self.session.units(&scan.scan.selection).await?;
         Ok((scan, units))
     }
@@ -129,12 +134,42 @@ impl Chunks {
         Ok(None)
     }
 
-    async fn read(&mut self, ids: &[TraceId]) -> Result<Chunk, QueryError> {
-        let (session, traces, (scan, units)) = (&self.session, ids.len(), self.lookup(ids).await?);
+    async fn gather(&self, ids: &[TraceId], inputs: &Inputs) -> Result<Gather, QueryError> {
+        let (scan, units) = self.lookup(ids, inputs).await?;
         let cost = |batch: &RecordBatch| batch_bytes(batch) + batch.num_rows() * Traces::SPAN_BYTES;
-        let mut gather =
-            Gather::new(&session.memory, usize::MAX, |batches| Ok(Traces::new(batches)?.places()), cost);
+        let mut gather = Gather::new(
+            &self.session.memory,
+            usize::MAX,
+            |batches| Ok(Traces::with_versions(batches)?.places()),
+            cost,
+        );
         gather.read(scan.read_units(&units)).await?;
+        Ok(gather)
+    }
+
+    /// Scans count each stored version of a span, so the versions are kept here too, unless the query needs a tree.
+    async fn assemble(&self, ids: &[TraceId]) -> Result<(Traces, Gather), QueryError> {
+        let gather = self.gather(ids, &self.inputs).await?;
+        let traces = Traces::new(&gather.batches)?;
+        if self.inputs.needs_tree() || !traces.has_dropped_rows() {
+            return Ok((traces, gather));
+        }
+        // Only all columns tell a version from a retry.
+        let mut all = self.inputs.clone();
+        sql_columns(self.session.data.table).into_iter().for_each(|column| _ = all.slot(column));
+        let gather = match self.gather(ids, &all).await {
+            Ok(wide) if wide.truncated.is_empty() => wide,
+            // A huge trace keeps the versions that differ in the query's columns.
+            Ok(_) => gather,
+            Err(QueryError::Limit(_)) if ids.len() == 1 => gather,
+            Err(error) => return Err(error),
+        };
+        Ok((Traces::with_versions(&gather.batches)?, gather))
+    }
+
+    async fn read(&mut self, ids: &[TraceId]) -> Result<Chunk, QueryError> {
+        let (session, traces, (assembled, gather)) =
+            (&self.session, ids.len(), self.assemble(ids).boxed().await?);
         let Gather { batches, memory, spans_max, truncated, .. } = gather;
         if let Some(id) = truncated.iter().min() {
             let id = u128::from_be_bytes(*id);
@@ -150,6 +185,6 @@ impl Chunks {
         let span_bytes = SPAN_BYTES.max(memory.bytes() / spans.max(1));
         let chunk_spans = CHUNK_SPANS.min(session.memory.limit() / 4 / self.readers / span_bytes);
         self.chunk_traces = (chunk_spans * traces / spans.max(1)).clamp(1, CHUNK_TRACES_MAX);
-        Ok(Chunk { traces: Traces::new(&batches)?, batches, range: self.range.clone(), _memory: memory })
+        Ok(Chunk { traces: assembled, batches, range: self.range.clone(), _memory: memory })
     }
 }

@@ -7,7 +7,7 @@ use futures::{FutureExt, StreamExt};
 use hashbrown::HashMap;
 use sextant_promql_eval::MemoryCharge;
 use sextant_tables::{
-    Column, batch_bytes, compacted,
+    Column, Keys, batch_bytes, compacted,
     spans::{PEER_SERVICE, TraceId, column, otlp_bytes, to_otlp},
 };
 use sextant_traceql::{Expr, FieldExpr, Pipeline};
@@ -90,7 +90,8 @@ impl Session {
     ) -> Result<Measured<Vec<Trace>>, QueryError> {
         let spans_max = Some(self.limits.max_spans_per_trace).filter(|max| *max > 0).unwrap_or(usize::MAX);
         let mut gather = Gather::new(&self.memory, spans_max, distinct_spans, response_bytes).cutting_all();
-        let scan = self.lookup(ids, self.window(range), sql_columns(self.data.table));
+        let range = self.find_long_traces(range, Some(Keys::new(ids))).boxed().await?.range_of(ids);
+        let scan = self.lookup(ids, self.window(&range), sql_columns(self.data.table));
         let units = self.units(&scan.scan.selection).await?;
         let rows = scan.read_units(&units);
         // A few rows would keep the dictionaries of their whole row group.
@@ -164,6 +165,7 @@ impl Session {
         range: &TimeRange,
     ) -> Result<Vec<Dependency>, QueryError> {
         let mut inputs = Inputs::of_traces();
+        inputs.need_tree();
         let peers = inputs.slot(Column::Attribute(column::ATTRIBUTES, PEER_SERVICE.into()));
         let mut walk = Walk::new(self, &Pipeline::of_filter(FieldExpr::TRUE), range.clone()).boxed().await?;
         let (chunks, range) = (Chunks::new(self, &inputs, range.clone(), true), range.clone());

@@ -24,6 +24,7 @@ use sextant_traceql_eval::{
 
 use super::{
     functions::{Aggregate, Matches},
+    long::LongTraces,
     need::need_of,
 };
 use crate::{
@@ -42,6 +43,7 @@ pub(crate) struct Session {
     pub spans_read: AtomicU64,
     /// Why the result may be incomplete.
     pub warning: OnceLock<String>,
+    pub(super) long: tokio::sync::Mutex<Option<Arc<LongTraces>>>,
 }
 
 impl Deref for Session {
@@ -63,13 +65,18 @@ impl Session {
     }
 
     pub fn new(table: TableSession) -> Arc<Self> {
-        let (matches, aggregate, traces_read, spans_read, warning) = Default::default();
-        Arc::new(Self { table, matches, aggregate, traces_read, spans_read, warning })
+        let (matches, aggregate, traces_read, spans_read, warning, long) = Default::default();
+        Arc::new(Self { table, matches, aggregate, traces_read, spans_read, warning, long })
+    }
+
+    /// In nanoseconds.
+    pub(super) fn margin(&self) -> i64 {
+        self.limits.trace_search_margin.get_ms().unwrap_or(0).saturating_mul(1_000_000)
     }
 
     /// The start times of all spans of the traces that overlap a range, unless those are longer than the margin.
     pub(super) fn window(&self, range: &TimeRange) -> TimeRange {
-        let margin = self.limits.trace_search_margin.get_ms().unwrap_or(0).saturating_mul(1_000_000);
+        let margin = self.margin();
         range.start().saturating_sub(margin)..=range.end().saturating_add(margin)
     }
 

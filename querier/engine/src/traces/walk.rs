@@ -17,6 +17,7 @@ use sextant_traceql::{FieldExpr, Pipeline};
 use sextant_traceql_eval::{Requirement, reader::TimeRange, trace_ids};
 
 use super::{
+    long::LongTraces,
     session::Session,
     tally::{Seen, Tally, runs, times},
 };
@@ -55,6 +56,8 @@ pub(crate) struct Walk {
     rows_read: u64,
     /// The traces that meet the requirement and are not returned yet, sorted by a time at or after their start.
     ready: Vec<(i64, TraceId)>,
+    /// These are ready from the start, because their matching spans may lie outside the margin.
+    long: Arc<LongTraces>,
     _memory: MemoryCharge,
 }
 
@@ -87,6 +90,9 @@ impl Walk {
         let mut unread =
             Vec::from_iter(pieces.into_iter().map(|piece| (*tally.scan.size_of(&piece).1.end(), piece)));
         unread.sort_by_key(|(latest, _)| *latest);
+        let long = session.long_traces(&range).await?;
+        let mut ready = Vec::from_iter(long.extents.iter().map(|(id, (start, _))| (*start, *id)));
+        ready.sort_unstable();
         let (_memory, session) = (session.memory.reserve(size_of_val(&*unread))?, session.clone());
         Ok(Self {
             session,
@@ -96,7 +102,8 @@ impl Walk {
             unread,
             is_margin_pruned: !is_search,
             rows_read: 0,
-            ready: Vec::new(),
+            ready,
+            long,
             _memory,
         })
     }
@@ -143,7 +150,9 @@ impl Walk {
         }
         self.rows_read += taken;
         let pieces = self.unread.drain(from..).map(|(_, piece)| piece).collect();
-        let met = self.overlapping(self.tally.count(pieces).await?).await?;
+        let mut met = self.tally.count(pieces).await?;
+        met.retain(|(id, _)| !self.long.extents.contains_key(id));
+        let met = self.overlapping(met).await?;
         self.ready.extend(met.into_iter().map(|(id, seen)| (seen.first, id)));
         self.ready.sort_unstable();
         Ok(())

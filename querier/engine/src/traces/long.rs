@@ -1,0 +1,90 @@
+//! Finds the traces with a span that overlaps a query's range and extends beyond its margin.
+//!
+//! Only these traces are read outside the margin, so one span with a wrong start does not make every search scan the past.
+
+use std::sync::Arc;
+
+use arrow_array::{cast::AsArray, types::Int64Type};
+use futures::{FutureExt, TryStreamExt};
+use hashbrown::HashMap;
+use sextant_promql_eval::MemoryCharge;
+use sextant_tables::{
+    Column, Keys, Selection,
+    spans::{TraceId, column},
+};
+use sextant_traceql::FieldExpr;
+use sextant_traceql_eval::reader::TimeRange;
+
+use super::{
+    session::Session,
+    tally::{runs, times},
+};
+use crate::{error::QueryError, logs::now};
+
+pub(super) struct LongTraces {
+    range: TimeRange,
+    /// The first start and the last end of each trace's long spans.
+    pub extents: HashMap<TraceId, (i64, i64)>,
+    memory: MemoryCharge,
+}
+
+impl LongTraces {
+    /// The range, extended to the long spans of these traces.
+    pub fn range_of(&self, ids: &[TraceId]) -> TimeRange {
+        let extents = ids.iter().filter_map(|id| self.extents.get(id));
+        extents.fold(self.range.clone(), |all, (start, end)| *all.start().min(start)..=*all.end().max(end))
+    }
+}
+
+impl Session {
+    /// All long traces of a range. They are searched once per query.
+    pub(super) async fn long_traces(&self, range: &TimeRange) -> Result<Arc<LongTraces>, QueryError> {
+        let mut known = self.long.lock().await;
+        if let Some(long) = known.as_ref().filter(|long| long.range == *range) {
+            return Ok(long.clone());
+        }
+        let found = Arc::new(self.find_long_traces(range, None).boxed().await?);
+        Ok(known.insert(found).clone())
+    }
+
+    pub(super) async fn find_long_traces(
+        &self,
+        range: &TimeRange,
+        keys: Option<Keys>,
+    ) -> Result<LongTraces, QueryError> {
+        let mut long =
+            LongTraces { range: range.clone(), extents: HashMap::new(), memory: self.memory.charge() };
+        let (from, to) = self.window(range).into_inner();
+        // No span ends after a window that reaches the present, so the heads need not send their recent spans.
+        let last_start = if to < now() { *range.end() } else { from.saturating_sub(1) };
+        if last_start < 0 {
+            return Ok(long);
+        }
+        let is_long = |start: i64, end: i64| end >= *range.start() && (start < from || end > to);
+        let selection = Selection { time: i64::MIN..=last_start, keys, after_position: 0 };
+        // Manifests know only the starts of spans. But a block is written after its spans have ended.
+        let mut units = self.data.units(&selection)?;
+        units.retain(|&unit| self.data.block(unit).is_none_or(|b| b.id.created_ms() >= from / 1_000_000));
+        let columns = [column::TRACE_ID, column::TIME, column::DURATION].map(Column::Stored);
+        let scan = self.scan(selection, columns.into(), &FieldExpr::TRUE);
+        let (mut pieces, margin) = (scan.locate(&units).await?, self.margin());
+        pieces.retain(|piece| {
+            piece.page.as_ref().is_none_or(|(_, page)| {
+                *page.duration.end() > margin && is_long(*page.start.start(), page.end_max)
+            })
+        });
+        let mut batches = scan.read(&pieces);
+        while let Some(batch) = batches.try_next().await? {
+            let (starts, durations) = (times(&batch, 1), batch.column(2).as_primitive::<Int64Type>());
+            for (id, rows) in runs(&batch) {
+                let spans = rows.map(|row| (starts[row], starts[row].saturating_add(durations.value(row))));
+                for (start, end) in spans.filter(|&(start, end)| is_long(start, end)) {
+                    let extent = long.extents.entry(id).or_insert((start, end));
+                    *extent = (extent.0.min(start), extent.1.max(end));
+                }
+            }
+            long.memory.resize(long.extents.allocation_size())?;
+        }
+        Ok(long)
+    }
+}
