@@ -19,6 +19,7 @@ use crate::{
     demo, metrics_reference,
     operate::{self, Operation},
     role::Role,
+    views,
 };
 
 /// The action that the command line requests.
@@ -36,6 +37,8 @@ pub enum Invocation {
     Import(clap::ArgMatches),
     /// Send a query or command to a process of a running cluster.
     Operate(Operation),
+    /// Print DuckDB views of this tenant's blocks.
+    Views(String, Box<Config>),
     /// Read a password from standard input and print its hash.
     HashPassword,
     /// Print this text and exit.
@@ -92,6 +95,7 @@ fn command() -> Command {
     command = command.subcommand(operate::status_command()).subcommands(operate::report_commands());
     command = command.subcommand(operate::shards::command()).subcommand(operate::cluster::command());
     command = command.subcommand(sextant_rule_tools::command()).subcommand(sextant_import::command());
+    command = command.subcommand(views::command());
     let reference = |name, about| Command::new(name).about(about).hide(true);
     command
         .subcommand(
@@ -167,6 +171,9 @@ pub fn parse(
     }
     if role == Some(AGENT) {
         return Ok(Invocation::Agent(sextant_agent::cli::Action::of(inner), Box::new(config)));
+    }
+    if role == Some(views::NAME) {
+        return Ok(Invocation::Views(inner.get_one("tenant").cloned().unwrap_or_default(), Box::new(config)));
     }
     if role == Some(DEMO) {
         let directory = demo::directory(&config).map_err(CliError::Config)?;

@@ -24,6 +24,7 @@ mod shards;
 mod statistics;
 mod store;
 mod targets;
+mod views;
 
 use std::process::ExitCode;
 
@@ -57,21 +58,26 @@ fn main() -> ExitCode {
                 ExitCode::FAILURE
             }
         },
-        Invocation::Operate(operation) => match operate::run(operation) {
-            Ok(text) => {
-                print!("{text}");
-                ExitCode::SUCCESS
-            }
-            Err(e) => {
-                eprintln!("sextant: {e:#}");
-                ExitCode::FAILURE
-            }
-        },
+        Invocation::Operate(operation) => print(operate::run(operation)),
+        Invocation::Views(tenant, config) => print(views::run(&tenant, &config)),
         Invocation::Agent(action, config) => sextant_agent::cli::run(action, *config),
         Invocation::Rules(matches) => sextant_rule_tools::run(&matches),
         Invocation::Import(matches) => sextant_import::run(&matches),
         Invocation::Run(role, config) => serve(role, *config, false),
         Invocation::Demo(config, _directory) => serve(Role::All, *config, true),
+    }
+}
+
+fn print(result: anyhow::Result<String>) -> ExitCode {
+    match result {
+        Ok(text) => {
+            print!("{text}");
+            ExitCode::SUCCESS
+        }
+        Err(e) => {
+            eprintln!("sextant: {e:#}");
+            ExitCode::FAILURE
+        }
     }
 }
 

@@ -69,7 +69,7 @@ fn url(config: &Config, role: Role) -> Result<String> {
     Ok(format!("file://{}", dir.display()))
 }
 
-fn options(config: &Config, metrics: Arc<StoreMetrics>) -> Result<StoreOptions> {
+pub fn options(config: &Config, metrics: Arc<StoreMetrics>) -> Result<StoreOptions> {
     let text = |key| config.optional(key).map(str::to_owned);
     let call_timeout = config.duration("store.call_timeout");
     ensure!(!call_timeout.is_zero(), "store.call_timeout must be greater than 0");

@@ -62,3 +62,4 @@ mod tls;
 mod trace_api;
 mod trace_ingest;
 mod traceql;
+mod views;
