@@ -209,3 +209,26 @@ fn sql_rows_become_series_and_each_alert_links_to_its_query() {
         follow(alert["generatorURL"].as_str().unwrap());
     }
 }
+
+#[test]
+fn the_built_in_rules_of_a_silent_tenant_stop_until_it_sends_a_metric() {
+    let backend = Process::backend(&[]);
+    let api = backend.api();
+    let has = |path: &str, text: &str| wait_for(true, || Ok(api.get(path, &[])?.contains(text)));
+    upload(&api, "one", &[version(600, "listed", "v1", "ConfigMap", "settings", json!({}))]);
+    has("/api/v1/rules", "NodeNotReady");
+    has("/metrics", "sextant_ruler_groups{tenant=\"anonymous\"} 0\n");
+
+    let send = |name: &str, value: f64| {
+        let point =
+            json!({"timeUnixNano": ((now() as i64 - 70) * 1_000_000_000).to_string(), "asDouble": value});
+        let metrics = [json!({"name": name, "gauge": {"dataPoints": [point]}})];
+        let body = json!({"resourceMetrics": [{"scopeMetrics": [{"metrics": metrics}]}]});
+        api.post("/otlp/v1/metrics", &body.to_string()).unwrap();
+    };
+    send("sextant_damaged_blocks", 1.0);
+    api.flush();
+    has("/api/v1/alerts", "SextantBlocksDamaged");
+    send("redis_up", 0.0);
+    has("/api/v1/alerts", "RedisDown");
+}
