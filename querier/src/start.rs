@@ -47,7 +47,7 @@ pub const KEYS: &[Key] = &[
         "querier.spill_dir",
         Kind::Text,
         "",
-        "Directory for SQL sorts and aggregates that do not fit in memory, for this process alone; `spill` within `data_dir` by default.",
+        "Directory for SQL joins, sorts and aggregates that do not fit in memory, for this process alone; `spill` within `data_dir` by default.",
     ),
     Key::new(
         "querier.spill_max_bytes",
@@ -134,7 +134,6 @@ pub async fn open(process: &Process, options: StartOptions) -> Result<(Querier, 
     let config = &process.config;
     let querier =
         Querier::with_workers(source, process.limits.clone(), querier_config(config, threads), workers)?;
-    crate::postgres::accept_tasks(&querier);
     let spill_dir = process.directory("querier.spill_dir", "spill");
     if let Err(error) = querier.spill_to(&spill_dir, config.bytes("querier.spill_max_bytes")) {
         // A querier needs no writable disk otherwise.

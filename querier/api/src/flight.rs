@@ -71,8 +71,14 @@ fn internal(e: impl std::fmt::Display) -> Status {
     Status::internal(e.to_string())
 }
 
-fn marked(mut response: Response<DataStream>, tenants: &[TenantId]) -> Response<DataStream> {
-    *response.metadata_mut() = MetadataMap::from_headers(partial::marks(Gaps::of(tenants)));
+fn marked(
+    mut response: Response<DataStream>,
+    tenants: &[TenantId],
+    warnings: &[String],
+) -> Response<DataStream> {
+    let mut headers = partial::marks(Gaps::of(tenants));
+    headers.extend(crate::warnings::headers(warnings));
+    *response.metadata_mut() = MetadataMap::from_headers(headers);
     response
 }
 
@@ -148,12 +154,13 @@ impl FlightSql {
         audit::note_parameter("query", sql);
         let mut stream = self.querier.sql_stream(&tenants, sql);
         let (schema, _) = stream.start().await.map_err(status)?;
+        let warnings = stream.warnings();
         // Rows stay charged until the encoder takes the next ones. An error ends the call with its status.
         let batches = futures::stream::try_unfold((stream, None), |(mut stream, _)| async move {
             let Some(rows) = stream.rows().await.map_err(status)? else { return Ok(None) };
             Ok(Some((compacted(&rows.batch)?, (stream, Some(rows.charge)))))
         });
-        Ok(marked(Self::encode(schema, batches), &tenants))
+        Ok(marked(Self::encode(schema, batches), &tenants, &warnings))
     }
 
     fn encode(
@@ -321,7 +328,7 @@ impl FlightSqlService for FlightSql {
             };
             builder.append(CATALOG, DB_SCHEMA, table, "TABLE", &schema).map_err(internal)?;
         }
-        Ok(marked(Self::one(builder.build())?, &tenants))
+        Ok(marked(Self::one(builder.build())?, &tenants, &[]))
     }
 
     async fn get_flight_info_table_types(

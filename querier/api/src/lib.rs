@@ -5,3 +5,4 @@
 pub mod flight;
 pub mod http;
 pub mod partial;
+mod warnings;

@@ -5,6 +5,7 @@ use std::{error::Error, io};
 use datafusion::{common::SchemaError, error::DataFusionError, logical_expr::sqlparser::parser::ParserError};
 use sextant_promql_eval::EvalError;
 use sextant_proto::{ErrorClass, ShardError};
+use sextant_querier_sql::error::PgError;
 use sextant_storage::StorageError;
 
 /// Errors of the querier.
@@ -177,7 +178,7 @@ impl QueryError {
             return ours;
         }
         let root = e.find_root();
-        let text = root.strip_backtrace();
+        let text = sextant_querier_sql::readable(&root.strip_backtrace());
         match root {
             D::IoError(_) | D::ArrowError(..) if is_spill_quota(root) => Self::spill_quota(),
             D::ResourcesExhausted(_) => Self::Limit(format!(
@@ -201,6 +202,11 @@ impl QueryError {
                 ParserError::RecursionLimitExceeded => text,
             }),
             D::Plan(_) | D::SchemaError(..) | D::NotImplemented(_) => Self::BadRequest(text),
+            D::External(other) if let Some(PgError { message, hint, .. }) = other.downcast_ref() => {
+                Self::Execution(
+                    hint.as_ref().map_or_else(|| message.clone(), |hint| format!("{message}. {hint}")),
+                )
+            }
             D::External(other) => Self::Execution(other.to_string()),
             _ => Self::Execution(text),
         }

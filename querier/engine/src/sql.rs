@@ -1,24 +1,29 @@
 //! Read-only SQL over metrics, logs and tables, with one session and one consistent view per query.
 
+pub mod asof;
+pub(crate) mod estimate;
 mod filters;
 mod function;
 pub mod fuzz;
 pub mod guard;
 mod history;
 mod interrupt;
+mod joins;
 mod json;
 mod labels;
 mod logql;
 mod logs;
 mod parse;
+pub(crate) mod pruning;
 mod rows;
 mod runtime;
 mod scan;
 mod size;
+mod sort_keys;
+mod sqlstate;
 mod stream;
 mod tables;
 mod time_buckets;
-pub mod times;
 mod traceql;
 mod usage;
 
@@ -45,6 +50,7 @@ use sextant_compile_once::compile_once;
 use sextant_model::{Gaps, TenantId};
 use sextant_promql_eval::CancelFlag;
 use sextant_proto::FormatVersion;
+pub use sextant_querier_sql::times;
 use sextant_tables::{Table, audit};
 
 pub(crate) use self::{
@@ -126,6 +132,7 @@ pub struct SqlPlan {
     context: SessionContext,
     pub plan: LogicalPlan,
     adds_nulls: bool,
+    warnings: Vec<String>,
     budget: Arc<Budget>,
 }
 
@@ -139,19 +146,18 @@ impl SqlSession {
     /// Plans the statement; anything but a read is rejected.
     #[compile_once]
     pub async fn plan(self, statement: Statement) -> Result<SqlPlan> {
-        let plan = self.context.state().statement_to_plan(statement).await?;
+        let plan = sextant_querier_sql::plan(self.context.state(), statement).await?;
         guard::plan::check(&plan, &self.budget)?;
         let reads =
             SQLOptions::new().with_allow_ddl(false).with_allow_dml(false).with_allow_statements(false);
         reads.verify_plan(&plan).map_err(|e| {
             SqlCause::NotARead.error(QueryError::BadRequest(format!("{READS_ONLY}: {}", e.strip_backtrace())))
         })?;
-        Ok(SqlPlan {
-            context: self.context,
-            adds_nulls: time_buckets::adds_nulls(&plan),
-            plan,
-            budget: self.budget,
-        })
+        let plan = sextant_querier_sql::repair(plan)?;
+        guard::plan::check(&plan, &self.budget)?;
+        let adds_nulls = time_buckets::adds_nulls(&plan);
+        let plan = sextant_querier_sql::refine(plan, &self.context.copied_config())?;
+        Ok(SqlPlan { context: self.context, adds_nulls, warnings: Vec::new(), plan, budget: self.budget })
     }
 }
 
@@ -161,11 +167,18 @@ pub struct Attempt {
     cancel: CancelFlag,
     share: Share,
     batch_rows: usize,
+    /// Joins with more estimated rows in their hash table sort their inputs instead.
+    hashed_rows_max: Option<usize>,
 }
 
 impl Default for Attempt {
     fn default() -> Self {
-        Self { cancel: CancelFlag::default(), share: Share::Alone, batch_rows: BATCH_ROWS }
+        Self {
+            cancel: CancelFlag::default(),
+            share: Share::Alone,
+            batch_rows: BATCH_ROWS,
+            hashed_rows_max: None,
+        }
     }
 }
 
@@ -226,7 +239,7 @@ impl SqlPlan {
     }
 
     async fn physical(&self, plan: &LogicalPlan) -> Result<Arc<dyn ExecutionPlan>> {
-        let plan = self.context.state().create_physical_plan(plan).await?;
+        let plan = sextant_querier_sql::physical_plan(self.context.state(), plan).await?;
         if plan.is::<DistributedExec>() { merging_on_workers(plan) } else { Ok(plan) }
     }
 
@@ -234,6 +247,10 @@ impl SqlPlan {
     /// filters and select lists allow, and which would not fail on a second row.
     fn must_run_alone(&self) -> bool {
         let search = |node: &LogicalPlan| {
+            // Other queriers do not know this operator.
+            if asof::may_become_one(node) {
+                return Ok(TreeNodeRecursion::Stop);
+            }
             let allows_joins = matches!(node, LogicalPlan::Filter(_) | LogicalPlan::Projection(_));
             node.apply_expressions(|root| {
                 let found = root.exists(|expr| {
@@ -289,8 +306,13 @@ impl Querier {
         if let Some(now) = now {
             parse::set_now(&mut statement, now)?;
         }
+        let mut config = self.sql_config();
+        // Other statements keep their released results, in which computed times have no zone.
+        if sextant_querier_sql::converts_time_zones(&mut statement) {
+            config.options_mut().execution.time_zone = Some("UTC".into());
+        }
         let plan = |session: SqlSession| session.plan(statement.clone()).boxed();
-        self.plan_statement(tenants, &shape, self.sql_config(), attempt, &plan).await
+        self.plan_statement(tenants, &shape, config, attempt, &plan).await
     }
 
     /// Starts a statement whose result is streamed.
@@ -369,7 +391,7 @@ impl Querier {
         if let Some(clause) = shape.unsupported {
             return datafusion::common::not_impl_err!("{clause} is not supported");
         }
-        let Attempt { cancel, share, mut batch_rows } = attempt;
+        let Attempt { cancel, share, mut batch_rows, hashed_rows_max } = attempt;
         let memory = self.query_memory(tenants);
         let budget = Arc::new(Budget::new(memory.clone(), cancel.clone(), shape.size.calls));
         let row_bytes = if shape.joined > 1 { JOINED_ROW_BYTES } else { ROW_BYTES };
@@ -388,6 +410,7 @@ impl Querier {
             .with_config(config.with_batch_size(batch_rows).with_target_partitions(partitions))
             .with_default_features()
             .with_physical_optimizer_rule(Arc::new(Interruptible(cancel.clone())));
+        builder = joins::set_up(builder, &budget, hashed_rows_max);
         if share_scans == Share::WithOthers {
             builder = self.with_workers_for_scans(builder, &budget)?;
         }

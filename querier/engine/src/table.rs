@@ -7,6 +7,7 @@ mod calls;
 mod exec;
 mod footprint;
 mod heads;
+mod hints;
 mod need;
 mod parquet;
 mod predicate;

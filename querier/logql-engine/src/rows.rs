@@ -6,7 +6,7 @@ use sextant_compile_once::compile_once;
 use sextant_logql_eval::MemoryCharge;
 use sextant_model::Labels;
 use sextant_proto::{LogBatch, ROW_ID};
-use sextant_storage::{LogNeeds, LogRows, MetadataBuf, ReadOrder, ReadPlan};
+use sextant_storage::{BlockMeta, LogNeeds, LogRows, MetadataBuf, ReadOrder, ReadPlan};
 
 use crate::{
     LogError, LogView, ScanStats,
@@ -88,6 +88,11 @@ pub struct RowScan {
 }
 
 impl LogView {
+    /// The blocks of all tenants, whatever their scope.
+    pub fn all_blocks(&self) -> impl Iterator<Item = &BlockMeta> {
+        self.tenants.iter().flat_map(|view| &view.manifest.blocks)
+    }
+
     /// Finds the units that may hold matching rows. Metadata is read only if `metadata` is set.
     #[compile_once]
     pub async fn scan_rows(&self, scan: &Scan, metadata: bool) -> Result<RowScan, LogError> {
@@ -185,6 +190,22 @@ pub struct RowCursor {
 }
 
 impl RowCursor {
+    /// Keeps the rows with a wanted value of some metadata, without reconstructing a line. The scan must read metadata.
+    pub fn retain_metadata(&mut self, name: &str, is_wanted: &dyn Fn(&str) -> bool) {
+        let mut metadata = MetadataBuf::default();
+        let passes = |(own, value): (&str, &str)| own == name && is_wanted(value);
+        for (_, rows) in &mut self.streams {
+            rows.retain(|&row| match &self.source {
+                Source::Stored(rows) => {
+                    rows.metadata(row as usize, &mut metadata);
+                    metadata.pairs().any(passes)
+                }
+                Source::Recent(batch) => batch.metadata(row).any(passes),
+            });
+        }
+        self.streams.retain(|(_, rows)| !rows.is_empty());
+    }
+
     /// The next batch, which ends when it reaches either limit; `None` after the last.
     pub fn read(&mut self, rows_max: usize, bytes_max: usize) -> Result<Option<LineRows>, LogError> {
         let (mut out, mut line, mut metadata) = (LineRows::default(), String::new(), MetadataBuf::default());

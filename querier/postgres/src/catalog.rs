@@ -18,6 +18,7 @@ use datafusion::{
 };
 use parking_lot::Mutex;
 use postgres_types::Type;
+use sextant_querier_sql::functions::values::RESERVED_WORDS;
 
 use self::columns::{EMPTY, FILLED, INFORMATION_EMPTY, INFORMATION_FILLED};
 use super::{
@@ -35,15 +36,6 @@ const ROLE: i64 = 10;
 const FIRST: i64 = 16_384;
 /// The OID of `promql()` in `pg_proc`.
 pub const PROMQL: i64 = FIRST + 100;
-
-/// PostgreSQL's reserved words, which need quotes as identifiers.
-pub const RESERVED_WORDS: &str = "all analyse analyze and any array as asc asymmetric authorization binary both case cast check \
-    collate collation column concurrently constraint create cross current_catalog current_date current_role current_schema \
-    current_time current_timestamp current_user default deferrable desc distinct do else end except false fetch for foreign \
-    freeze from full grant group having ilike in initially inner intersect into is isnull join lateral leading left like limit \
-    localtime localtimestamp natural not notnull null offset on only or order outer overlaps placing primary references \
-    returning right select session_user similar some symmetric table tablesample then to trailing true union unique user using \
-    variadic verbose when where window with";
 
 /// A table or view.
 #[derive(Clone, Debug)]
@@ -321,6 +313,16 @@ fn attribute_rows(r: &Relation) -> Vec<Row> {
 fn type_rows() -> Vec<Row> {
     let type_row = |ty: &Type, array: u32, category: &str| {
         let element = types::element(ty);
+        // ADBC recognizes a type by the names of these functions.
+        let function = |verb: &str| {
+            V::S(match (category, ty.name()) {
+                ("A", _) => format!("array_{verb}"),
+                ("D" | "T", name) | (_, name @ ("json" | "jsonb" | "numeric" | "uuid")) => {
+                    format!("{name}_{verb}")
+                }
+                (_, name) => format!("{name}{verb}"),
+            })
+        };
         row([
             ("oid", i64::from(ty.oid()).into()),
             ("typname", ty.name().into()),
@@ -333,7 +335,9 @@ fn type_rows() -> Vec<Row> {
             ("typdelim", ",".into()),
             ("typelem", i64::from(element.map_or(0, Type::oid)).into()),
             ("typarray", i64::from(array).into()),
-            ("typinput", V::S(element.map_or_else(|| format!("{}in", ty.name()), |_| "array_in".into()))),
+            ("typinput", function("in")),
+            ("typreceive", function("recv")),
+            ("typsend", function("send")),
             ("typtypmod", (-1).into()),
         ])
     };

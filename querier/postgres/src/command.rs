@@ -1,7 +1,7 @@
 //! Parses SQL text into the commands that a session executes. Statements that would write are refused.
 
 use datafusion::logical_expr::sqlparser::{
-    ast::{CloseCursor, ContextModifier, DiscardObject, Expr, Reset, Set, Statement},
+    ast::{CloseCursor, ContextModifier, CopyTarget, DiscardObject, Expr, Reset, Set, Statement},
     dialect::PostgreSqlDialect,
     keywords::Keyword,
     parser::{Parser, ParserError},
@@ -10,6 +10,7 @@ use datafusion::logical_expr::sqlparser::{
 use sextant_querier_engine::sql::guard::{metered::Metered, statement::Shape, text};
 
 use super::{
+    copy,
     error::PgError,
     syntax::{self, folded, text_of},
     types,
@@ -27,6 +28,8 @@ pub enum Command {
     Empty,
     /// A statement that DataFusion plans.
     Query(Box<Statement>, &'static str),
+    /// `COPY … TO STDOUT`.
+    Copy(Box<Statement>, copy::Options),
     Show(String),
     /// A `value` of `None` resets the setting.
     Set {
@@ -71,8 +74,9 @@ pub fn parse(sql: &str) -> Result<Vec<Result<Command, PgError>>, PgError> {
     let syntax = |e: ParserError| PgError::syntax(&e, sql);
     let dialect = &PostgreSqlDialect {};
     text::check_size(sql, dialect)?;
-    let tokens = Tokenizer::new(dialect, sql).tokenize_with_location().map_err(|e| syntax(e.into()))?;
+    let mut tokens = Tokenizer::new(dialect, sql).tokenize_with_location().map_err(|e| syntax(e.into()))?;
     text::check_tokens(&tokens)?;
+    sextant_querier_engine::sql::asof::mark(&mut tokens).map_err(syntax)?;
     let dialect = Metered::new(dialect, tokens.len());
     let mut parser =
         Parser::new(&dialect).with_recursion_limit(RECURSION_MAX).with_tokens_with_locations(tokens);
@@ -192,7 +196,10 @@ impl Command {
             Statement::Close { cursor: CloseCursor::Specific { name } } => Self::Close(Some(folded(&name))),
             Statement::LISTEN { .. } => Self::Ignored("LISTEN"),
             Statement::UNLISTEN { .. } => Self::Ignored("UNLISTEN"),
-            Statement::Copy { .. } => return Err(PgError::unsupported("COPY")),
+            Statement::Copy {
+                source, to: true, target: CopyTarget::Stdout, options, legacy_options, ..
+            } => Self::Copy(Box::new(copy::query(source)?), copy::Options::new(options, legacy_options)?),
+            Statement::Copy { .. } => return Err(PgError::unsupported("COPY other than TO STDOUT")),
             other => return Err(read_only(&other)),
         })
     }

@@ -1,162 +1,25 @@
-//! PostgreSQL's functions on the catalog and the session, and the means to define functions.
+//! PostgreSQL's functions on the catalog and the session.
 
-mod to_char;
-pub mod values;
-
-use std::{
-    fmt,
-    hash::{Hash, Hasher},
-    sync::Arc,
-};
+use std::sync::Arc;
 
 use arrow_array::{
-    ArrayRef, BooleanArray, Int64Array, StringArray,
+    BooleanArray, Int64Array, StringArray,
     builder::{ListBuilder, StringBuilder},
-    cast::AsArray,
-    new_empty_array,
-    types::Int64Type,
 };
 use arrow_schema::{DataType, Field};
-use datafusion::{
-    common::ScalarValue,
-    error::Result,
-    logical_expr::{
-        ColumnarValue, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, TypeSignature, Volatility,
-    },
-};
+use datafusion::{common::ScalarValue, error::Result, logical_expr::ScalarUDF};
+use sextant_querier_sql::functions::{function, values::time_to_char};
 
 use super::{
     catalog::{Catalog, PROMQL},
-    cells::Column,
     error::PgError,
     settings::SERVER_VERSION,
     types,
 };
 
-type Body = Box<dyn Fn(&Call) -> Result<ArrayRef> + Send + Sync>;
-type ReturnType = Box<dyn Fn(&[DataType]) -> DataType + Send + Sync>;
-
-/// A function that accepts any arguments and converts them itself.
-struct PgFunction {
-    name: &'static str,
-    signature: Signature,
-    returns: ReturnType,
-    body: Body,
-}
-
-impl PgFunction {
-    fn udf(name: &'static str, returns: ReturnType, body: Body) -> ScalarUDF {
-        let any = TypeSignature::OneOf(vec![TypeSignature::Nullary, TypeSignature::VariadicAny]);
-        let volatility = if name == "set_config" { Volatility::Volatile } else { Volatility::Immutable };
-        Self { name, signature: Signature::new(any, volatility), returns, body }.into()
-    }
-}
-
-fn function(
-    name: &'static str,
-    returns: DataType,
-    body: impl Fn(&Call) -> Result<ArrayRef> + Send + Sync + 'static,
-) -> ScalarUDF {
-    PgFunction::udf(name, Box::new(move |_| returns.clone()), Box::new(body))
-}
-
 fn constant(name: &'static str, value: impl Into<ScalarValue>) -> ScalarUDF {
     let value = value.into();
     function(name, value.data_type(), move |call| value.to_array_of_size(call.rows))
-}
-
-impl fmt::Debug for PgFunction {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}()", self.name)
-    }
-}
-
-impl PartialEq for PgFunction {
-    fn eq(&self, other: &Self) -> bool {
-        self.name == other.name
-    }
-}
-
-impl Eq for PgFunction {}
-
-impl Hash for PgFunction {
-    fn hash<H: Hasher>(&self, state: &mut H) {
-        self.name.hash(state);
-    }
-}
-
-impl ScalarUDFImpl for PgFunction {
-    fn name(&self) -> &str {
-        self.name
-    }
-
-    fn signature(&self) -> &Signature {
-        &self.signature
-    }
-
-    fn return_type(&self, arguments: &[DataType]) -> Result<DataType> {
-        Ok((self.returns)(arguments))
-    }
-
-    fn invoke_with_args(&self, args: ScalarFunctionArgs) -> Result<ColumnarValue> {
-        if args.number_rows == 0 {
-            return Ok(ColumnarValue::Array(new_empty_array(args.return_type())));
-        }
-        let is_constant = args.args.iter().all(|a| matches!(a, ColumnarValue::Scalar(_)));
-        let rows = if is_constant { 1 } else { args.number_rows };
-        let arguments = args.args.iter().map(|a| a.to_array(rows)).collect::<Result<_>>()?;
-        let result = (self.body)(&Call {
-            name: if self.name == values::TO_CHAR { "to_char" } else { self.name },
-            arguments,
-            rows,
-        })?;
-        Ok(match is_constant {
-            true => ColumnarValue::Scalar(ScalarValue::try_from_array(&result, 0)?),
-            false => ColumnarValue::Array(result),
-        })
-    }
-}
-
-/// The arguments of a call, each with `rows` values.
-struct Call {
-    name: &'static str,
-    arguments: Vec<ArrayRef>,
-    rows: usize,
-}
-
-impl Call {
-    fn argument(&self, i: usize) -> Result<&ArrayRef> {
-        let missing = || PgError::new("42883", format!("too few arguments for {}()", self.name)).into();
-        self.arguments.get(i).ok_or_else(missing)
-    }
-
-    /// An argument in PostgreSQL's text format.
-    fn strings(&self, i: usize) -> Result<StringArray> {
-        let array = self.argument(i)?;
-        let column = Column::new(array, &types::of_data_type(array.data_type()))?;
-        (0..self.rows).map(|row| Ok(column.cell(row)?.map(|cell| cell.text().into_owned()))).collect()
-    }
-
-    fn integers(&self, i: usize) -> Result<Int64Array> {
-        Ok(arrow_cast::cast(self.argument(i)?, &DataType::Int64)?.as_primitive::<Int64Type>().clone())
-    }
-
-    /// An optional argument that is expected to be a constant.
-    fn flag(&self, i: usize) -> bool {
-        self.strings(i).is_ok_and(|flags| matches!(flags.value(0), "t" | "true"))
-    }
-
-    fn map_strings(&self, i: usize, f: impl Fn(&str) -> Option<String>) -> Result<ArrayRef> {
-        Ok(Arc::new(self.strings(i)?.iter().map(|text| text.and_then(&f)).collect::<StringArray>()))
-    }
-
-    fn map_integers(&self, i: usize, f: impl Fn(i64) -> Option<String>) -> Result<ArrayRef> {
-        Ok(Arc::new(self.integers(i)?.iter().map(|n| n.and_then(&f)).collect::<StringArray>()))
-    }
-
-    fn repeat(&self, text: Option<&str>) -> ArrayRef {
-        Arc::new((0..self.rows).map(|_| text).collect::<StringArray>())
-    }
 }
 
 /// All functions of a session.
@@ -181,7 +44,11 @@ pub fn all(catalog: &Arc<Catalog>) -> Vec<ScalarUDF> {
     ];
     let constants =
         constants.iter().flat_map(|(names, value)| names.iter().map(|name| constant(name, value.clone())));
-    constants.chain(on_catalog(catalog)).chain(on_settings(catalog)).chain(values::all()).collect()
+    constants
+        .chain(on_catalog(catalog))
+        .chain(on_settings(catalog))
+        .chain([time_to_char().with_aliases(["to_char"])])
+        .collect()
 }
 
 fn on_catalog(catalog: &Arc<Catalog>) -> Vec<ScalarUDF> {

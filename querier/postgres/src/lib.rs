@@ -8,20 +8,16 @@
 
 mod budget;
 mod catalog;
-mod cells;
 mod command;
 mod connection;
-mod encode;
-mod error;
+mod copy;
+mod failure;
 mod functions;
 mod gate;
 mod params;
 mod rewrite;
 mod run;
-mod semantics;
 mod settings;
-mod syntax;
-mod types;
 mod wire;
 
 use std::{
@@ -37,6 +33,7 @@ use parking_lot::Mutex;
 use sextant_compile_once::compile_once;
 use sextant_model::TenantId;
 use sextant_querier_engine::Querier;
+use sextant_querier_sql::{cells, encode, error, syntax, types};
 use sextant_server::TenantResolver;
 use tokio::{net::TcpListener, sync::watch, task::JoinSet};
 
@@ -53,10 +50,8 @@ const CONNECTIONS_MAX: usize = 1000;
 /// Time for the TLS handshake and the startup message, and again for the password.
 const STARTUP_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Lets a querier run tasks of the statements that other queriers receive over this protocol.
-pub fn accept_tasks(querier: &Querier) {
-    querier.add_task_functions(functions::values::of_tasks());
-}
+/// Has no effect: every querier has the functions that tasks call.
+pub fn accept_tasks(_querier: &Querier) {}
 
 /// State that all connections share.
 struct Shared {

@@ -1,6 +1,6 @@
 //! Rewrites PostgreSQL syntax into forms that DataFusion plans with the same meaning.
 //!
-//! Differences that depend on the types of expressions are handled after planning, in [`crate::semantics`].
+//! This covers types, arrays and the catalog. What applies to every protocol is in [`sextant_querier_sql`].
 
 mod casts;
 mod catalog;
@@ -11,13 +11,10 @@ use std::ops::ControlFlow;
 
 use datafusion::logical_expr::sqlparser::ast::{
     AccessExpr, Array, BinaryOperator, Expr, Function, FunctionArgumentClause, FunctionArguments, Ident,
-    LimitClause, ObjectName, OrderByKind, Query, SelectItem, SetExpr, Statement, TableAlias,
-    TableAliasColumnDef, TableFactor, VisitMut, VisitorMut,
+    ObjectName, OrderByKind, Query, SelectItem, SetExpr, Statement, TableAlias, TableAliasColumnDef,
+    TableFactor, VisitMut, VisitorMut,
 };
-use sextant_querier_engine::sql::{
-    guard::{NODES_MAX, at_most, statement::Shape},
-    times,
-};
+use sextant_querier_engine::sql::guard::{NODES_MAX, at_most, statement::Shape};
 
 use super::{
     error::PgError,
@@ -38,6 +35,7 @@ pub fn rewrite(statement: &mut Statement, values: &[Option<Expr>]) -> Result<Rew
     let mut names = Vec::new();
     if let Statement::Query(query) = statement {
         catalog::replace_type_lookup(query)?;
+        names::expose(&mut query.body);
         names = names::assign(&mut query.body);
     }
     parameters::insert(statement, values)?;
@@ -74,10 +72,6 @@ impl VisitorMut for Rewriter {
         flow(function_in_from(factor))
     }
 
-    fn pre_visit_query(&mut self, query: &mut Query) -> Flow {
-        flow(fetch_as_limit(query))
-    }
-
     fn pre_visit_expr(&mut self, expr: &mut Expr) -> Flow {
         casts::remove_repeated(expr);
         Flow::Continue(())
@@ -110,21 +104,12 @@ impl Rewriter {
                 }
             }
             Expr::Collate { expr: inner, .. } => *expr = take(inner),
-            Expr::Interval(interval) if interval.leading_field.is_none() => {
-                if let Some(text) = text_of(&interval.value) {
-                    *interval.value = string(times::interval_with_units(text));
-                }
-            }
             Expr::Extract { field, expr: time, .. } => {
                 *expr = date_part(string(field.to_string().replace('\'', "")), take(time))?;
             }
+            // An offset would otherwise get the opposite of PostgreSQL's sign.
             Expr::AtTimeZone { timestamp, time_zone } => {
                 *expr = template("timezone($1, $2)", [take(time_zone), take(timestamp)])?;
-            }
-            Expr::Like { pattern, escape_char, .. } | Expr::ILike { pattern, escape_char, .. } => {
-                if let Some(escape) = escape_char.take() {
-                    **pattern = template("like_escape($1, $2)", [take(pattern), Expr::Value(escape)])?;
-                }
             }
             Expr::BinaryOp { op: op @ BinaryOperator::PGCustomBinaryOperator(_), .. } => {
                 let name = op.to_string();
@@ -140,15 +125,12 @@ impl Rewriter {
             }
             // In catalog queries, a string like `{…}` stands for an array.
             Expr::BinaryOp { left, right, .. } if self.reads_catalog => {
+                catalog::name_absent_function(left, right);
                 for side in [left, right] {
                     if let Some(items) = self.array_literal(side)? {
                         **side = array(items);
                     }
                 }
-            }
-            // DataFusion would read the pattern as an unanchored regular expression.
-            Expr::SimilarTo { .. } => {
-                return Err(PgError::unsupported("SIMILAR TO").with_hint("Use LIKE or ~."));
             }
             Expr::AnyOp { .. } | Expr::AllOp { .. } => self.quantified(expr)?,
             _ => {}
@@ -206,7 +188,6 @@ impl Rewriter {
         };
         let replacement = match (name.as_str(), &mut arguments[..]) {
             ("date_part", [field, time]) => return date_part(take(field), take(time)).map(Some),
-            ("mod", [_, _]) => "$1 % $2",
             ("array_lower", [_, _]) => "CASE WHEN array_length($1, $2) > 0 THEN 1 END",
             ("array_upper" | "array_length", [_, _]) => "nullif(CAST(array_length($1, $2) AS BIGINT), 0)",
             // DataFusion's `generate_series` returns an array instead of rows.
@@ -226,30 +207,13 @@ impl Rewriter {
     }
 }
 
-/// Rewrites `FETCH FIRST n ROWS ONLY` to `LIMIT n`.
-fn fetch_as_limit(query: &mut Query) -> Result<(), PgError> {
-    let Some(fetch) = query.fetch.take_if(|fetch| !fetch.with_ties && !fetch.percent) else { return Ok(()) };
-    let unlimited = LimitClause::LimitOffset { limit: None, offset: None, limit_by: Vec::new() };
-    let LimitClause::LimitOffset { limit: limit @ None, .. } = query.limit_clause.get_or_insert(unlimited)
-    else {
-        return Err(PgError::new("42601", "multiple LIMIT clauses not allowed"));
-    };
-    *limit = Some(fetch.quantity.map_or_else(|| template("1", []), Ok)?);
-    Ok(())
-}
-
 fn array(elem: Vec<Expr>) -> Expr {
     Expr::Array(Array { elem, named: true })
 }
 
-/// DataFusion's `date_part` returns integers, which drop fractions of a second and divide differently.
+/// DataFusion's `date_part` returns integers.
 fn date_part(field: Expr, time: Expr) -> Result<Expr, PgError> {
-    let sql = match text_of(&field).unwrap_or_default().to_ascii_lowercase().trim_end_matches('s') {
-        "second" => "CAST(date_part('microsecond', $2) AS DOUBLE) / 1000000",
-        "millisecond" => "CAST(date_part('microsecond', $2) AS DOUBLE) / 1000",
-        _ => "CAST(date_part($1, $2) AS DOUBLE)",
-    };
-    template(sql, [field, time])
+    template("CAST(date_part($1, $2) AS DOUBLE)", [field, time])
 }
 
 /// `ARRAY(SELECT …)` as an aggregate over the subquery.
@@ -302,7 +266,9 @@ fn function_in_from(factor: &mut TableFactor) -> Result<(), PgError> {
         _ => return Ok(()),
     };
     let function = unqualified(name);
-    if sextant_querier_engine::sql::table_functions().contains(&function.as_str()) {
+    if sextant_querier_engine::sql::table_functions().contains(&function.as_str())
+        || sextant_querier_sql::expands_json(&function)
+    {
         return Ok(());
     }
     name_column(alias, &function);

@@ -6,7 +6,6 @@ use arrow_array::RecordBatch;
 use arrow_schema::Schema;
 use datafusion::{
     error::{DataFusionError, Result},
-    execution::FunctionRegistry,
     logical_expr::sqlparser::ast::{Expr, Statement},
     prelude::SessionContext,
     sql::parser::Statement as DfStatement,
@@ -27,9 +26,8 @@ use sextant_querier_engine::{
 use super::{
     catalog::Catalog,
     error::PgError,
-    functions, params,
+    failure, functions, params,
     rewrite::{self, parameters::Parameters},
-    semantics::{self, Semantics},
     settings::Settings,
     types,
 };
@@ -127,6 +125,7 @@ impl Scope {
         let config = self
             .querier
             .sql_config()
+            .with_extension(Arc::new(sextant_querier_sql::PostgresConventions))
             .with_information_schema(false)
             .with_default_catalog_and_schema(&self.database, "public")
             .set_bool("datafusion.sql_parser.collect_spans", true)
@@ -137,9 +136,7 @@ impl Scope {
         let plan_in = move |session: SqlSession| {
             async move {
                 self.register(&session.context, reads_catalog).await?;
-                let mut plan = session.plan(DfStatement::Statement(Box::new(statement.clone()))).await?;
-                plan.plan = semantics::apply(plan.plan)?;
-                Ok::<_, DataFusionError>(plan)
+                session.plan(DfStatement::Statement(Box::new(statement.clone()))).await
             }
             .boxed()
         };
@@ -174,7 +171,7 @@ impl Scope {
             catalog.register(&*provider)?;
         }
         functions::all(&catalog).into_iter().for_each(|function| context.register_udf(function));
-        context.state_ref().write().register_expr_planner(Arc::new(Semantics))
+        Ok(())
     }
 
     /// Starts a statement with the values of its parameters.
@@ -204,7 +201,10 @@ fn pg_error(error: DataFusionError, sql: &str) -> PgError {
     match SqlCause::within(&error) {
         Some((SqlCause::NotARead, error)) => PgError::new("25006", error.to_string()),
         Some((SqlCause::OutOfMemory, error)) => PgError::new("53200", error.to_string()),
-        _ => PgError::from_datafusion(error, sql),
+        _ => {
+            let error = failure::from_datafusion(error, sql);
+            PgError { message: sextant_querier_sql::readable(&error.message), ..error }
+        }
     }
 }
 
@@ -224,9 +224,9 @@ pub struct Running {
 }
 
 impl Running {
-    /// What a partial result lacks, which is known once the columns are.
+    /// What a partial result lacks, and which names may be misspelled. Both are known once the columns are.
     pub fn warnings(&self) -> Vec<String> {
-        Gaps::warnings_of(&self.tenants)
+        [Gaps::warnings_of(&self.tenants), self.stream.warnings()].concat()
     }
 
     /// The next output, or `None` at the end.

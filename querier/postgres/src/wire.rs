@@ -22,12 +22,6 @@ fn violation(message: impl Into<String>) -> PgError {
     PgError::fatal("08P01", message)
 }
 
-impl From<PgWireError> for PgError {
-    fn from(error: PgWireError) -> Self {
-        violation(error.to_string())
-    }
-}
-
 /// Removes one message whose length field is at `offset`. Returns `None` until it is complete.
 fn frame(buffer: &mut BytesMut, offset: usize, max: usize) -> Result<Option<BytesMut>, PgError> {
     let Some(length) = buffer.get(offset..).and_then(<[u8]>::first_chunk) else { return Ok(None) };

@@ -225,6 +225,70 @@ fn sqlalchemy_and_pandas_reflect_and_read() {
     run_client("python3", "with_sqlalchemy.py");
 }
 
+#[sextant_testkit::needs(program = "python-with-analysts")]
+#[test]
+fn analysts_clients_read_with_their_defaults() {
+    run_client("python-with-analysts", "with_analysts.py");
+}
+
+/// The expected bytes are those of PostgreSQL 15.
+#[test]
+fn copy_writes_text_csv_and_binary() {
+    use futures::TryStreamExt;
+    let dir = tempfile::tempdir().unwrap();
+    let sextant = filled(dir.path());
+    runtime().block_on(async {
+        let client = connect(&sextant, "").await.unwrap();
+        let copy = async |source: &str, options: &str| {
+            let parts = client.copy_out(&format!("copy {source} to stdout {options}")).await?;
+            parts.try_collect::<Vec<_>>().await.map(|parts| parts.concat())
+        };
+        let row = r#"(select E'a\t"b"\\,\n' as a, '' as b, null as c, 1.5 as d)"#;
+        for (source, options, expected) in [
+            (row, "", &b"a\\t\"b\"\\\\,\\n\t\t\\N\t1.5\n"[..]),
+            (row, "(delimiter ',', null 'x')", b"a\\t\"b\"\\\\\\,\\n,,x,1.5\n"),
+            (row, "with csv header", b"a,b,c,d\n\"a\t\"\"b\"\"\\,\n\",\"\",,1.5\n"),
+            (
+                "(select 'a', null)",
+                "binary",
+                b"PGCOPY\n\xff\r\n\0\0\0\0\0\0\0\0\0\0\x02\0\0\0\x01a\xff\xff\xff\xff\xff\xff",
+            ),
+            ("(select 1 where false)", "(format binary)", b"PGCOPY\n\xff\r\n\0\0\0\0\0\0\0\0\0\xff\xff"),
+            ("metrics (job)", "", b"shop\nshop\nshop\nshop\n"),
+        ] {
+            assert_eq!(copy(source, options).await.unwrap(), expected, "{source} {options}");
+        }
+        // This fails after its first rows were sent.
+        let failing = "(select repeat('x', 100), 1 / (n - 90000) from generate_series(1, 90000) n)";
+        assert_eq!(code(&copy(failing, "").await.unwrap_err()), "22012");
+        assert_eq!(rows(&client, "select 1").await, ["1"]);
+    });
+}
+
+#[sextant_testkit::needs(program = "psql", program = "curl")]
+#[test]
+fn a_name_that_may_be_misspelled_gets_a_warning() {
+    let dir = tempfile::tempdir().unwrap();
+    let sextant = filled(dir.path());
+    assert!(sextant.post("/api/v1/admin/flush", "text/plain", Vec::new()).unwrap().0 < 300);
+    for (column, warns) in [("pood", true), ("value", false)] {
+        let sql = format!("select count({column}) from samples where time > '2026-01-02'");
+        let url = format!("{}/api/v1/sql", sextant.url);
+        let http =
+            sextant_testkit::run(Command::new("curl").args(["-si", "--noproxy", "*", &url, "-d", &sql]), "");
+        let flight = runtime().block_on(async {
+            let endpoint = tonic::transport::Endpoint::new(format!("http://{}", sextant.grpc)).unwrap();
+            let mut client =
+                arrow_flight::sql::client::FlightSqlServiceClient::new(endpoint.connect().await.unwrap());
+            let info = client.execute(sql.clone(), None).await.unwrap();
+            format!("{:?}", client.do_get(info.endpoint[0].ticket.clone().unwrap()).await.unwrap().headers())
+        });
+        for text in [psql(&sextant, &["-c", &sql], "").1, String::from_utf8(http.stdout).unwrap(), flight] {
+            assert_eq!(text.contains(&format!("the column {column} is NULL")), warns, "{text}");
+        }
+    }
+}
+
 #[sextant_testkit::needs(program = "java-with-jdbc", program = "javac")]
 #[test]
 fn jdbc_reads_metadata_and_binds() {
@@ -406,7 +470,9 @@ fn errors_have_their_codes() {
             ("show nothing", "42704"),
             ("execute nothing", "26000"),
             ("fetch 1 from nothing", "34000"),
-            ("copy samples to stdout", "0A000"),
+            ("copy samples to 'file'", "0A000"),
+            ("copy samples to stdout (format binary, header)", "0A000"),
+            ("copy samples to stdout (format xml)", "22023"),
         ] {
             assert_eq!(fails(&client, sql).await, expected, "{sql}");
         }
@@ -433,9 +499,8 @@ fn errors_have_their_codes() {
 /// A join that would run for minutes, in little memory.
 const ENDLESS: &str = "with g as (select a.value as v from samples a cross join samples b)
     select count(*) from g x cross join g y where x.v * y.v > 1e300";
-/// A join that wants more memory than one statement may have.
-const GREEDY: &str = "select count(*) from samples a, samples b, samples c, samples d, samples e
-    where a.value + b.value + c.value + d.value = e.value + 0.25";
+/// A window that wants more memory than one statement may have.
+const GREEDY: &str = "select sum(n) over () from generate_series(1, 2000000000) n";
 
 fn wait_until_running(sextant: &Sextant, n: u64) {
     sextant_testkit::until(&format!("{n} queries run"), || {

@@ -8,8 +8,13 @@ use crate::workspace::{Package, Workspace, cargo};
 
 /// Every crate below one of these directories belongs to that role.
 const ROLES: &[&str] = &["agent", "distributor", "ingester", "compactor", "querier", "ruler"];
-const MAY_USE_DATAFUSION: &[&str] =
-    &["sextant-querier-engine", "sextant-querier-api", "sextant-querier-postgres", "sextant"];
+const MAY_USE_DATAFUSION: &[&str] = &[
+    "sextant-querier-engine",
+    "sextant-querier-api",
+    "sextant-querier-postgres",
+    "sextant-querier-sql",
+    "sextant",
+];
 /// Name prefixes of crates that would make the agent large, even as indirect dependencies.
 const TOO_LARGE_FOR_AGENT: &[&str] = &["arrow", "datafusion", "openraft", "parquet", "sextant-logql"];
 

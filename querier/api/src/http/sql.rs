@@ -163,6 +163,7 @@ async fn answer(
     let tenants = if is_partial { Gaps::allow(&tenants) } else { tenants };
     let mut stream = querier.sql_stream(&tenants, &sql);
     let (schema, is_complete) = stream.start().await?;
+    let warnings = crate::warnings::headers(&stream.warnings());
     let mut first = Vec::new();
     let encoder = Encoder::new(format, parameters.escape_formulas.unwrap_or(true), &schema, &mut first);
     let mut writer = Writer { stream, encoder: encoder.map_err(unencodable)?, _charge: None };
@@ -179,6 +180,7 @@ async fn answer(
     };
     response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(format.content_type()));
     response.headers_mut().extend(partial::marks(Gaps::of(&tenants)));
+    response.headers_mut().extend(warnings);
     Ok(response)
 }
 

@@ -2,15 +2,7 @@
 
 use std::sync::Arc;
 
-use datafusion::{
-    common::Result,
-    execution::TaskContext,
-    physical_expr::PhysicalExpr,
-    physical_expr_common::physical_expr::{
-        proto_decode::PhysicalExprDecodeCtx, proto_encode::PhysicalExprEncodeCtx,
-    },
-    physical_plan::ExecutionPlan,
-};
+use datafusion::{common::Result, execution::TaskContext, physical_plan::ExecutionPlan};
 use datafusion_proto::physical_plan::{PhysicalExtensionCodec, PhysicalProtoConverterExtension};
 use prost::{Message, Oneof};
 
@@ -27,7 +19,7 @@ use super::{
 };
 use crate::{
     error::QueryError,
-    sql::{LogTableScan, SeriesTableExec, Watched},
+    sql::{LogTableScan, SeriesTableExec},
     table::TableScanExec,
 };
 
@@ -59,7 +51,7 @@ enum Kind {
     Traces(TracesTask),
 }
 
-/// The codec for the operators and expressions that queriers send each other.
+/// The codec for the operators that queriers send each other.
 #[derive(Debug)]
 pub struct OperatorCodec;
 
@@ -114,31 +106,5 @@ impl PhysicalExtensionCodec for OperatorCodec {
         };
         out.extend(Operator { kind: Some(kind) }.encode_to_vec());
         Ok(())
-    }
-
-    /// An expression that checks its query's cancel flag is serialized as its inner expression. A task ends when its
-    /// stream is dropped.
-    fn try_encode_expr(
-        &self,
-        node: &Arc<dyn PhysicalExpr>,
-        _: &mut Vec<u8>,
-        _: &PhysicalExprEncodeCtx<'_>,
-    ) -> Result<()> {
-        match node.downcast_ref::<Watched>() {
-            Some(_) => Ok(()),
-            None => Err(QueryError::Worker(format!("cannot serialize expression {node}")).into()),
-        }
-    }
-
-    fn try_decode_expr(
-        &self,
-        _: &[u8],
-        inputs: &[Arc<dyn PhysicalExpr>],
-        _: &PhysicalExprDecodeCtx<'_>,
-    ) -> Result<Arc<dyn PhysicalExpr>> {
-        match inputs {
-            [watched] => Ok(watched.clone()),
-            _ => Err(QueryError::Worker("unknown expression".to_owned()).into()),
-        }
     }
 }

@@ -28,7 +28,7 @@ use super::{
     codec::OperatorCodec,
     fragment::{FragmentExec, Task},
     rows, scan,
-    stages::is_portable,
+    stages::{self, is_portable},
     table,
     task::{Asked, FragmentTask},
     views::Views,
@@ -127,6 +127,7 @@ impl Querier {
         }
         let config = distributed_config(config, self, &distribution)?
             .with_distributed_passthrough_headers(headers)?
+            .with_distributed_desired_task_count_handler(stages::task_count)
             .with_distributed_desired_task_count_handler(table::task_count)
             .with_distributed_scale_up_leaf_node_handler(table::scale_up)
             .with_distributed_desired_task_count_handler(scan::task_count)

@@ -5,25 +5,22 @@ use std::sync::Arc;
 use datafusion::{
     common::{
         Result,
-        config::ConfigOptions,
         tree_node::{Transformed, TreeNode},
     },
     datasource::source::DataSourceExec,
-    physical_optimizer::{PhysicalOptimizerRule, filter_pushdown::FilterPushdown},
     physical_plan::{
-        ExecutionPlan, ExecutionPlanProperties,
-        empty::EmptyExec,
-        execution_plan::replace_children_if_necessary,
-        placeholder_row::PlaceholderRowExec,
-        sorts::{sort::SortExec, sort_preserving_merge::SortPreservingMergeExec},
+        ExecutionPlan, ExecutionPlanProperties, empty::EmptyExec,
+        execution_plan::replace_children_if_necessary, joins::NestedLoopJoinExec,
+        placeholder_row::PlaceholderRowExec, sorts::sort_preserving_merge::SortPreservingMergeExec,
     },
 };
 use datafusion_distributed::{
-    DistributedLeafExec, NetworkBoundary, NetworkBoundaryExt, NetworkCoalesceExec, Stage,
+    DesiredTaskCountEvent, DesiredTaskCountEventResponse, DistributedLeafExec, NetworkBoundary,
+    NetworkBoundaryExt, NetworkCoalesceExec, Stage,
 };
 
 use super::fragment::FragmentExec;
-use crate::sql::LogTableScan;
+use crate::sql::Watched;
 
 type Plan = Arc<dyn ExecutionPlan>;
 
@@ -42,6 +39,12 @@ pub(super) fn is_portable(stage: &Plan) -> bool {
         }
         inputs => inputs.iter().copied().all(is_portable),
     }
+}
+
+/// Keeps a nested-loop join in one task, and so on the coordinator, if it checks the cancel flag, which cannot be serialized.
+pub(super) fn task_count(event: DesiredTaskCountEvent<'_>) -> Option<Result<DesiredTaskCountEventResponse>> {
+    let filter = event.plan.downcast_ref::<NestedLoopJoinExec>()?.filter()?;
+    filter.expression().is::<Watched>().then(|| Ok(DesiredTaskCountEventResponse::maximum(1)))
 }
 
 /// Makes each task merge its sorted partitions. They share one connection with a bounded buffer, which a partition whose
@@ -63,21 +66,4 @@ pub fn merging_on_workers(plan: Plan) -> Result<Plan> {
         replace_children_if_necessary(node, vec![tasks]).map(Transformed::yes)
     };
     Ok(plan.transform_up(merge_below)?.data)
-}
-
-/// Connects a task's `ORDER BY … LIMIT` to its scan of lines, which then skips row groups. A task's scan does not get
-/// the coordinator's dynamic filters, because those of joins hold only within one task.
-pub(super) fn with_top_k_filters(task: Plan, options: &ConfigOptions) -> Result<Plan> {
-    fn reads_only_lines(node: &Plan) -> bool {
-        match node.children()[..] {
-            [input] => reads_only_lines(input),
-            _ => LogTableScan::of(&**node).is_some(),
-        }
-    }
-    let connect =
-        |node: Plan| match node.is::<SortExec>() && node.fetch().is_some() && reads_only_lines(&node) {
-            true => FilterPushdown::new_post_optimization().optimize(node, options).map(Transformed::yes),
-            false => Ok(Transformed::no(node)),
-        };
-    Ok(task.transform_up(connect)?.data)
 }

@@ -24,7 +24,6 @@ use super::{
     fragment::Task,
     plan::{Addresses, BUDGET_HEADERS, TIME_ZONE_HEADER},
     report::{Part, Report, row},
-    stages::with_top_k_filters,
     task::FragmentTask,
 };
 use crate::{
@@ -179,8 +178,7 @@ fn session(asked: WorkerQueryContext, runner: Runner) -> Result<SessionState, Da
     let guard = {
         let budget = budget.clone();
         move |event: WorkerPlanRewriteEvent<'_>| {
-            let plan = with_top_k_filters(event.plan, event.session_config.options())?;
-            guarded_task(plan, &budget).map(WorkerPlanRewriteEventResponse::new)
+            guarded_task(event.plan, &budget).map(WorkerPlanRewriteEventResponse::new)
         }
     };
     let mut builder = asked

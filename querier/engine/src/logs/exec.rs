@@ -5,20 +5,19 @@ use std::{any::Any, fmt, sync::Arc};
 use arrow_array::RecordBatch;
 use arrow_schema::SchemaRef;
 use datafusion::{
-    common::{Result, config::ConfigOptions, tree_node::TreeNodeRecursion},
+    common::{Result, tree_node::TreeNodeRecursion},
     execution::{SendableRecordBatchStream, TaskContext},
     physical_expr::{EquivalenceProperties, Partitioning, PhysicalExpr},
     physical_plan::{
-        DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties,
+        DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties, Statistics, StatisticsArgs,
         execution_plan::{Boundedness, EmissionType},
-        filter_pushdown::{ChildPushdownResult, FilterPushdownPhase, FilterPushdownPropagation},
         metrics::{BaselineMetrics, ExecutionPlanMetricsSet, MetricsSet, RecordOutput},
         stream::RecordBatchStreamAdapter,
     },
 };
 use futures::{TryStreamExt, stream::BoxStream};
 
-use crate::{error::QueryError, promql::clocked_stream};
+use crate::{error::QueryError, promql::clocked_stream, sql::estimate};
 
 /// The inputs of an operator.
 pub type Inputs = Vec<Arc<dyn ExecutionPlan>>;
@@ -39,8 +38,8 @@ pub trait LogOperator: fmt::Display + Any + Send + Sync {
         1
     }
 
-    /// Returns the operator with dynamic filters, which tighten while the plan runs. `None` if it cannot use them.
-    fn with_filters(&self, _filters: Vec<Arc<dyn PhysicalExpr>>) -> Option<Arc<dyn LogOperator>> {
+    /// An estimate of the output, by which joins are planned.
+    fn rows(&self) -> Option<usize> {
         None
     }
 
@@ -116,19 +115,12 @@ impl ExecutionPlan for LogExec {
         Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), batches)))
     }
 
-    fn handle_child_pushdown_result(
+    fn statistics_from_inputs(
         &self,
-        phase: FilterPushdownPhase,
-        pushed: ChildPushdownResult,
-        _: &ConfigOptions,
-    ) -> Result<FilterPushdownPropagation<Arc<dyn ExecutionPlan>>> {
-        let filters: Vec<_> = pushed.parent_filters.iter().map(|pushed| pushed.filter.clone()).collect();
-        let mut result = FilterPushdownPropagation::all_unsupported(pushed);
-        if phase == FilterPushdownPhase::Post && !filters.is_empty() {
-            result.updated_node =
-                self.operator.with_filters(filters).map(|told| Self::plan(told, self.inputs.clone()));
-        }
-        Ok(result)
+        _: &[Arc<Statistics>],
+        args: &StatisticsArgs,
+    ) -> Result<Arc<Statistics>> {
+        Ok(estimate::statistics(self, args, self.operator.rows()))
     }
 
     fn metrics(&self) -> Option<MetricsSet> {

@@ -131,7 +131,7 @@ impl ScanFilter {
             }
             Operator::RegexMatch | Operator::RegexNotMatch => {
                 let op = if op == Operator::RegexMatch { MatchOp::Regex } else { MatchOp::NotRegex };
-                self.matcher(&label, op, &format!("(?s:.*)(?:{value})(?s:.*)"))
+                self.matcher(&label, op, &format!("(?s:.*)(?-s:{value})(?s:.*)"))
                     && self.matcher(&label, MatchOp::NotEqual, "")
             }
             _ => false,

@@ -15,12 +15,13 @@ pub mod text;
 mod wide;
 mod window;
 
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 
 use datafusion::error::DataFusionError;
 use parking_lot::Mutex;
 use sextant_promql_eval::{CancelFlag, MemoryCharge, QueryMemory};
 
+pub(super) use self::frame::builtin;
 use crate::{
     distribute::failure,
     error::{QueryError, SqlCause},
@@ -78,6 +79,10 @@ pub(crate) struct Budget {
     has_failed_task: AtomicBool,
     /// Whether a sort or a merge was denied memory.
     pub has_starved_sort: AtomicBool,
+    /// The same for the table of a hash join.
+    pub has_starved_join: AtomicBool,
+    /// The highest estimate of the rows in the table of a hash join that could be a merge join.
+    pub hashed_rows: AtomicUsize,
     /// Why an operator was last denied memory, unless for the statement's own limit. Operators spill only on
     /// `ResourcesExhausted`, which has room for nothing but text.
     pub denial: Mutex<Option<QueryError>>,
@@ -96,6 +101,8 @@ impl Budget {
             can_restart: AtomicBool::new(true),
             has_failed_task: AtomicBool::new(false),
             has_starved_sort: AtomicBool::new(false),
+            has_starved_join: AtomicBool::new(false),
+            hashed_rows: AtomicUsize::new(0),
             denial: Mutex::new(None),
         }
     }

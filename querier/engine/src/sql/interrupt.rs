@@ -16,13 +16,14 @@ use datafusion::{
     common::{
         Result,
         config::ConfigOptions,
+        stats::Precision,
         tree_node::{Transformed, TreeNode},
     },
     logical_expr::ColumnarValue,
     physical_expr::PhysicalExpr,
     physical_optimizer::PhysicalOptimizerRule,
     physical_plan::{
-        ExecutionPlan,
+        ExecutionPlan, StatisticsArgs, StatisticsContext,
         coop::CooperativeExec,
         joins::{
             CrossJoinExec, HashJoinExec, NestedLoopJoinExec, NestedLoopJoinExecBuilder, SortMergeJoinExec,
@@ -71,6 +72,11 @@ fn cooperative(plan: Arc<dyn ExecutionPlan>) -> Arc<dyn ExecutionPlan> {
 
 impl Interruptible {
     fn watched(&self, join: &NestedLoopJoinExec) -> Result<NestedLoopJoinExec> {
+        // A comparison with a scalar subquery takes no longer than a filter, and may run on other queriers.
+        let left = StatisticsContext::new().compute(&**join.left(), &StatisticsArgs::new())?;
+        if left.num_rows == Precision::Exact(1) {
+            return NestedLoopJoinExecBuilder::from(join).build();
+        }
         let filter = join.filter().map(|f| {
             let expr = Watched { inner: f.expression().clone(), cancel: self.0.clone() };
             JoinFilter::new(Arc::new(expr), f.column_indices().to_vec(), f.schema().clone())

@@ -2,7 +2,7 @@
 //!
 //! The ranges follow from a plan, and a plan needs the columns. So a draft is planned with the heads' labels, and with
 //! any other name that it misses taken for a label. Its ranges choose the blocks whose labels the final plan gets. While
-//! blocks remain unopened, a missing name may be one of their labels, and becomes a column of NULLs.
+//! blocks remain unopened, a missing name may be one of their labels, and becomes a column of NULLs with a warning.
 
 mod ranges;
 
@@ -37,6 +37,8 @@ pub(super) const TABLES: [&[&str]; 2] = [&["metrics", "samples", "promql"], &["l
 
 /// The most plans that are tried while names are missing.
 const GUESSES_MAX: usize = 64;
+/// Warnings are sent in headers, whose size proxies limit.
+const WARNINGS_MAX: usize = 8;
 
 /// The label names of each signal.
 pub(super) type LabelNames = [BTreeSet<String>; 2];
@@ -184,6 +186,10 @@ impl Planning<'_, '_> {
             }
             planned = self.once(&names).await;
         }
+        if let Ok(plan) = &mut planned {
+            let unknown = BTreeSet::from_iter(guesses.keys().map(|column| column.name.as_str()));
+            plan.warnings = unknown.into_iter().take(WARNINGS_MAX).map(warning).collect();
+        }
         (planned, !guesses.is_empty())
     }
 
@@ -199,6 +205,12 @@ impl Planning<'_, '_> {
             attempt.share = Share::Alone;
         }
     }
+}
+
+fn warning(column: &str) -> String {
+    format!(
+        "the column {column:.64} is NULL, because no row in the time range has such a label; check its spelling, and put strings in single quotes"
+    )
 }
 
 /// The columns that planning did not find, one for each name.

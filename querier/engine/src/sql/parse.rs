@@ -29,6 +29,7 @@ pub(super) fn parse(sql: &str) -> Result<(Statement, Shape)> {
         token.token = Token::Question;
     }
     text::check_tokens(&tokens)?;
+    super::asof::mark(&mut tokens)?;
     let mut dialect = Metered::new(&GenericDialect, tokens.len());
     if tokens.iter().any(|t| is_json_operator(&t.token)) {
         // The generic dialect would read `a->>'b' = 'c'` as `a->>('b' = 'c')`.

@@ -19,7 +19,6 @@ use datafusion::{
         object_store::ObjectStoreUrl,
         runtime_env::RuntimeEnvBuilder,
     },
-    optimizer::Optimizer,
 };
 use parking_lot::Mutex;
 use sextant_promql_eval::MemoryCharge;
@@ -107,6 +106,7 @@ impl MemoryPool for OperatorPool {
         };
         let (consumer, name) = (reservation.consumer(), reservation.consumer().name());
         let deny = |error: QueryError| {
+            self.budget.has_starved_join.fetch_or(name.starts_with("HashJoin"), Relaxed);
             let text = error.to_string();
             *self.budget.denial.lock() = match error {
                 QueryError::Limit(_) => {
@@ -193,9 +193,11 @@ impl Querier {
         builder.expr_planners().get_or_insert_default().push(Arc::new(JsonPlanner));
         *builder.type_planner() = Some(Arc::new(JsonPlanner));
         let functions = builder.scalar_functions().get_or_insert_default();
-        functions.extend(json::functions().chain(patterns::functions()));
+        functions.extend(
+            json::functions().chain(patterns::functions()).chain(sextant_querier_sql::functions::all()),
+        );
         functions.iter_mut().for_each(|function| *function = bounded(function, budget));
-        let mut rules = Optimizer::new().rules;
+        let mut rules = sextant_querier_sql::optimizer_rules();
         let pushdown = rules.iter().position(|rule| rule.name() == "push_down_filter").unwrap_or(0);
         rules.insert(pushdown, Arc::new(CheckSize(budget.clone())));
 

@@ -11,7 +11,7 @@ use datafusion::{
     execution::{SendableRecordBatchStream, TaskContext},
     physical_expr::{EquivalenceProperties, Partitioning, PhysicalExpr},
     physical_plan::{
-        DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties,
+        DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties, Statistics, StatisticsArgs,
         execution_plan::{Boundedness, EmissionType},
         metrics::{BaselineMetrics, Count, ExecutionPlanMetricsSet, MetricBuilder, MetricsSet},
         stream::RecordBatchStreamAdapter,
@@ -21,12 +21,14 @@ use futures::{
     StreamExt, TryStreamExt,
     stream::{self, BoxStream},
 };
-use sextant_model::{Labels, METRIC_NAME, MatchOp, Matcher, SeriesSet};
+use sextant_model::{Labels, METRIC_NAME, MatchOp, Matcher, SeriesBuf, SeriesSet, is_stale_nan};
 use sextant_proto::{LabelSlice, MetadataEntry, SelectLimits};
 use tokio::sync::OnceCell;
 
 use super::{
+    estimate,
     filters::ScanFilter,
+    pruning::{Hints, matcher},
     rows::{BATCH_BYTES, SampleBatches, batch, series_column, time_array},
     tables::{Column, TableColumns, TableKind},
 };
@@ -55,6 +57,7 @@ pub struct SeriesTableExec {
     pub(crate) limits: SelectLimits,
     /// Adjacent ranges of the series, if the scan is heavy. Partitions and tasks each read some.
     pub(crate) slices: Vec<LabelSlice>,
+    pub(crate) hints: Hints,
     /// A remote view, whose limits the partitions share.
     opened: Arc<OnceCell<Arc<Dataset>>>,
     schema: SchemaRef,
@@ -87,6 +90,7 @@ impl SeriesTableExec {
             limit,
             limits,
             slices: Vec::new(),
+            hints: Hints::default(),
             opened: Arc::default(),
             schema,
             properties,
@@ -99,6 +103,14 @@ impl SeriesTableExec {
         let partitioning = Partitioning::UnknownPartitioning(if slices.is_empty() { 1 } else { partitions });
         let properties = Arc::new(PlanProperties::clone(&self.properties).with_partitioning(partitioning));
         Self { slices, properties, ..self }
+    }
+
+    fn estimated_rows(&self) -> Option<usize> {
+        const SERIES_SAMPLES: usize = 100;
+        let (View::Here(dataset), filter) = (&self.view, &self.filter) else { return None };
+        let stored = dataset.block_samples(filter.start, filter.end);
+        let samples = estimate::rows(dataset.versions(), stored, filter.matchers.len());
+        Some(if self.columns.kind == TableKind::Samples { samples } else { samples / SERIES_SAMPLES })
     }
 
     /// The slice of each partition, or none.
@@ -183,15 +195,16 @@ impl ExecutionPlan for SeriesTableExec {
     fn execute(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
         let baseline = BaselineMetrics::new(&self.metrics, partition);
         let series_read = MetricBuilder::new(&self.metrics).counter("series_read", partition);
-        let (view, remote) = (self.view.clone(), self.opened.clone());
+        let (view, remote, hints) = (self.view.clone(), self.opened.clone(), self.hints.clone());
         let slice = self.partition_slices().into_iter().nth(partition);
-        let (filter, kind, schema, limits) =
+        let (mut filter, kind, schema, limits) =
             (self.filter.clone(), self.columns.kind, self.schema.clone(), self.limits);
         let columns: Vec<Column> = self.projection.iter().map(|&i| self.columns.columns[i].clone()).collect();
         let limit = self.limit.unwrap_or(usize::MAX);
         let memory = crate::memory::of_session(context.session_config());
         let batch_rows = context.session_config().batch_size().min(limit).max(1);
         let opened = async move {
+            filter.matchers.extend(join_matchers(&hints, &columns));
             let is_slice = slice.is_some();
             let dataset = match view {
                 View::Here(dataset) => dataset,
@@ -234,9 +247,29 @@ impl ExecutionPlan for SeriesTableExec {
         Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema.clone(), counted)))
     }
 
+    fn statistics_from_inputs(
+        &self,
+        _: &[Arc<Statistics>],
+        args: &StatisticsArgs,
+    ) -> Result<Arc<Statistics>> {
+        Ok(estimate::statistics(self, args, self.estimated_rows()))
+    }
+
     fn metrics(&self) -> Option<MetricsSet> {
         Some(self.metrics.clone_inner())
     }
+}
+
+/// Selects the series that have the keys of the joins above the scan.
+fn join_matchers(hints: &Hints, columns: &[Column]) -> Vec<Matcher> {
+    let matchers = hints.keys().into_iter().filter_map(|(target, keys)| {
+        match (&columns[target.column], &target.entry) {
+            (Column::Name, None) => matcher(METRIC_NAME, &keys),
+            (Column::Label(label), None) | (Column::Labels, Some(label)) => matcher(label, &keys),
+            _ => None,
+        }
+    });
+    matchers.collect()
 }
 
 struct Scan {
@@ -319,7 +352,7 @@ impl Scan {
     }
 
     async fn part(self: Arc<Self>, parts: Arc<SelectParts>, i: usize) -> Result<Batches, QueryError> {
-        let set = Arc::new(parts.read(i).await?);
+        let set = Arc::new(without_markers(parts.read(i).await?));
         self.series_read.add(set.len());
         let samples = set_bytes(&set);
         let charge = self.dataset.memory().reserve(samples)?;
@@ -391,6 +424,27 @@ impl Scan {
             .collect::<Result<Vec<_>, _>>()?;
         batch(&self.schema, arrays, set.len())
     }
+}
+
+/// A staleness marker only says that a series has ended. As in PromQL's range functions, it is no sample.
+fn without_markers(set: SeriesSet) -> SeriesSet {
+    if !set.v.iter().any(|&v| is_stale_nan(v)) && !set.h.iter().any(|sample| sample.h.is_stale()) {
+        return set;
+    }
+    let mut kept = SeriesSet::new();
+    for (i, labels) in set.labels.iter().enumerate() {
+        let (mut series, (times, values)) = (SeriesBuf::default(), set.floats(i));
+        for at in (0..times.len()).filter(|&at| !is_stale_nan(values[at])) {
+            series.t.push(times[at]);
+            series.v.push(values[at]);
+            series.start.extend(set.starts(i).get(at));
+        }
+        series.h.extend(set.histograms(i).iter().filter(|sample| !sample.h.is_stale()).cloned());
+        if !series.is_empty() {
+            kept.append(labels.clone(), &mut series);
+        }
+    }
+    kept
 }
 
 /// The metadata of a metric, looked up by its own name and then by its family's.

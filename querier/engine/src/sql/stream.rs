@@ -1,7 +1,7 @@
 //! Runs a statement and streams its rows, for HTTP, Flight and PostgreSQL alike.
 //!
-//! The first rows are held back. Until they are released the statement can restart: with newer manifests, without other queriers, or
-//! with smaller batches. A small result therefore either arrives whole or fails before its first row.
+//! The first rows are held back. Until they are released the statement can restart: with newer manifests, without other queriers, with
+//! merge joins, or with smaller batches. A small result therefore either arrives whole or fails before its first row.
 //!
 //! The gaps of a partial result are reported before its first row too. So a large one is computed twice: the first run only finds them.
 
@@ -22,6 +22,7 @@ use tokio::sync::mpsc;
 
 use super::{
     Attempt, BATCH_ROWS, Share, SqlPlan,
+    joins::fewer_hashed_rows,
     size::{bytes, fitting},
 };
 use crate::{
@@ -58,11 +59,15 @@ pub enum Event<H> {
 /// `Ok(None)` is the end. It is explicit, so that a task that died is never taken for a complete result.
 type Message<H> = Result<Option<Event<H>>>;
 
+/// Those of the latest plan.
+type Warnings = Arc<parking_lot::Mutex<Vec<String>>>;
+
 /// A running statement; dropping it cancels the statement.
 pub struct SqlStream<H> {
     messages: mpsc::Receiver<Message<H>>,
     _task: AbortOnDrop<()>,
     has_ended: bool,
+    warnings: Warnings,
     _cancel: CancelOnDrop,
 }
 
@@ -76,6 +81,11 @@ impl<H> SqlStream<H> {
         let message = self.messages.recv().await.unwrap_or_else(lost);
         self.has_ended = matches!(message, Ok(None));
         message
+    }
+
+    /// The names that may be misspelled, once the first event has arrived.
+    pub fn warnings(&self) -> Vec<String> {
+        self.warnings.lock().clone()
     }
 
     /// The content of the first event.
@@ -123,10 +133,12 @@ impl Querier {
         let (sender, messages) = mpsc::channel(2);
         let cancel = CancelFlag::default();
         let first =
-            Attempt { cancel: cancel.clone(), share: share.unless_partial(tenants), batch_rows: BATCH_ROWS };
+            Attempt { cancel: cancel.clone(), share: share.unless_partial(tenants), ..Attempt::default() };
         let (querier, tenants) = (self.clone(), tenants.to_vec());
         let gaps = Gaps::of(&tenants).filter(|_| is_response).cloned();
+        let warnings = Warnings::default();
         let run = Arc::new(Run {
+            warnings: warnings.clone(),
             querier,
             tenants,
             planner,
@@ -150,7 +162,13 @@ impl Querier {
             // Fails only if nobody waits for the result.
             let _ = run.sender.send(end).await;
         });
-        SqlStream { messages, _task: AbortOnDrop(task), has_ended: false, _cancel: CancelOnDrop(cancel) }
+        SqlStream {
+            messages,
+            _task: AbortOnDrop(task),
+            has_ended: false,
+            warnings,
+            _cancel: CancelOnDrop(cancel),
+        }
     }
 }
 
@@ -171,6 +189,7 @@ struct Run<H> {
     sender: mpsc::Sender<Message<H>>,
     /// Those that must be known before the first row.
     gaps: Option<Arc<Gaps>>,
+    warnings: Warnings,
     has_sent: AtomicBool,
     /// The final error in full, from which PostgreSQL takes a code and a position.
     failure: parking_lot::Mutex<Option<DataFusionError>>,
@@ -180,6 +199,7 @@ impl<H> Run<H> {
     async fn attempts(&self, mut attempt: Attempt) -> Result<(), QueryError> {
         let mut is_trial = self.gaps.is_some();
         loop {
+            let (mut has_starved_join, mut hashed_rows_max) = (false, None);
             let (result, [has_wide_rows, has_starved_sort, is_out_of_memory]) =
                 match (self.planner)(attempt.clone()).await {
                     Ok((plan, header)) => {
@@ -188,6 +208,8 @@ impl<H> Run<H> {
                         let is_out_of_memory = result.as_ref().is_err_and(|e| budget.is_out_of_memory(e));
                         let facts =
                             [budget.has_wide_rows(), budget.has_starved_sort.load(Relaxed), is_out_of_memory];
+                        has_starved_join = budget.has_starved_join.load(Relaxed);
+                        hashed_rows_max = fewer_hashed_rows(budget.hashed_rows.load(Relaxed));
                         let memory = budget.memory.clone();
                         drop(budget);
                         if !self.has_sent.load(Relaxed) {
@@ -208,10 +230,18 @@ impl<H> Run<H> {
             };
             let is_of_sort =
                 has_starved_sort && matches!(error.find_root(), DataFusionError::ResourcesExhausted(_));
+            // A hash table may also have left too little for others, if smaller batches do not help those.
+            let may_shrink =
+                has_wide_rows && attempt.batch_rows > 1 || is_of_sort && attempt.batch_rows == BATCH_ROWS;
+            let is_of_join =
+                hashed_rows_max.is_some() && is_out_of_memory && (has_starved_join || !may_shrink);
             match QueryError::of_plan(&error) {
                 QueryError::Worker(reason) if !has_sent && attempt.share == Share::WithOthers => {
                     self.querier.works_alone(&reason);
                     attempt.share = Share::Alone;
+                }
+                QueryError::Limit(_) if !has_sent && is_of_join => {
+                    attempt = Attempt { hashed_rows_max, batch_rows: BATCH_ROWS, ..attempt };
                 }
                 QueryError::Limit(_) if !has_sent && has_wide_rows && attempt.batch_rows > 1 => {
                     attempt.batch_rows = attempt.batch_rows.div_ceil(BATCH_DIVISOR);
@@ -238,6 +268,7 @@ impl<H> Run<H> {
     /// A trial sends nothing of a large result.
     async fn deliver(&self, plan: SqlPlan, header: H, is_trial: bool) -> Result<()> {
         let budget = plan.budget.clone();
+        self.warnings.lock().clone_from(&plan.warnings);
         let memory = &budget.memory;
         let piece_bytes = PIECE_BYTES.min(memory.limit() / 256);
         // JSON repeats the column names in every row.

@@ -259,6 +259,12 @@ impl LogOperator for TraceqlTable {
         "TraceqlExec"
     }
 
+    /// A search is taken to be selective, so that its traces prune the table that it is joined with.
+    fn rows(&self) -> Option<usize> {
+        const FOUND_SPANS: usize = 10_000;
+        Some(FOUND_SPANS)
+    }
+
     fn schema(&self) -> SchemaRef {
         self.schema.clone()
     }

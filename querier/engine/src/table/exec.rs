@@ -8,7 +8,7 @@ use datafusion::{
     execution::{SendableRecordBatchStream, TaskContext},
     physical_expr::{EquivalenceProperties, Partitioning, PhysicalExpr},
     physical_plan::{
-        DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties,
+        DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties, Statistics, StatisticsArgs,
         execution_plan::{Boundedness, EmissionType},
         metrics::{BaselineMetrics, ExecutionPlanMetricsSet, MetricsSet, RecordOutput},
         projection::ProjectionExec,
@@ -19,13 +19,19 @@ use futures::{StreamExt, TryFutureExt, TryStreamExt, stream};
 use sextant_promql_eval::QueryMemory;
 use sextant_tables::{Column, Selection, Table};
 
-use super::{Need, Predicate, Running, Source, TableData, Unit, audit, predicate::schema_of, pushdown};
+use super::{
+    Need, Predicate, Running, Source, TableData, Unit, audit, hints::Bound, predicate::schema_of, pushdown,
+};
 use crate::{
     distribute::{Runner, Views},
     error::QueryError,
     logs::Batches,
     promql::clocked_stream,
+    sql::{estimate, pruning::Hints},
 };
+
+/// The rows that a lookup key is taken to have.
+const KEY_ROWS: usize = 32;
 
 /// Whose view a scan reads.
 #[derive(Clone)]
@@ -74,10 +80,11 @@ impl Scan {
         units: Vec<Unit>,
         batch_rows: usize,
         memory: QueryMemory,
+        bound: Option<Bound>,
     ) -> Batches {
         match self.columns.iter().position(|column| audit::is_looked_up(self.table, column)) {
             Some(index) => audit::read(&self, index, data, units, batch_rows, memory),
-            None => self.read_stored(data, units, batch_rows, memory),
+            None => self.read_stored(data, units, batch_rows, memory, bound),
         }
     }
 
@@ -87,9 +94,10 @@ impl Scan {
         units: Vec<Unit>,
         batch_rows: usize,
         memory: QueryMemory,
+        bound: Option<Bound>,
     ) -> Batches {
-        let filters =
-            self.predicates.iter().map(|predicate| predicate.filter(self.table, self.is_sql)).collect();
+        let filters = self.predicates.iter().map(|predicate| predicate.filter(self.table, self.is_sql));
+        let filters = filters.chain(bound.as_ref().map(Bound::filter)).collect();
         let batch_rows = self
             .limit
             .filter(|_| self.predicates.is_empty())
@@ -99,9 +107,25 @@ impl Scan {
         let need = Need::All(needs.collect());
         let start = async move {
             let units = data.with_keys(units, &self.selection).await?;
-            Ok(Running::new(self, data, (filters, need), batch_rows, memory).read_units(&units))
+            let running = Running::new(self, data, (filters, need), batch_rows, memory);
+            Ok(match bound {
+                Some(bound) => bound.read(running, units),
+                None => running.read_units(&units),
+            })
         };
         start.try_flatten_stream().boxed()
+    }
+
+    fn estimated_rows(&self) -> Option<usize> {
+        let Data::Here(data) = &self.data else { return None };
+        if let Some(keys) = &self.selection.keys {
+            return Some(keys.sorted().len() * KEY_ROWS);
+        }
+        let range = self.selection.time.clone().into_inner();
+        let rows = |&unit: &Unit| Some(estimate::within(data.block(unit)?, data.rows(unit), range));
+        let conditions =
+            self.predicates.iter().filter(|test| test.columns != [Column::Stored(self.table.time)]);
+        Some(estimate::rows(data.versions(), self.units.iter().filter_map(rows).sum(), conditions.count()))
     }
 
     /// The units of each partition. A lookup would only repeat its index reads in several.
@@ -113,6 +137,7 @@ impl Scan {
 
 pub(crate) struct TableScanExec {
     pub scan: Arc<Scan>,
+    pub hints: Hints,
     properties: Arc<PlanProperties>,
     metrics: ExecutionPlanMetricsSet,
 }
@@ -130,7 +155,12 @@ impl TableScanExec {
             EmissionType::Incremental,
             Boundedness::Bounded,
         ));
-        Self { scan: Arc::new(scan), properties, metrics: ExecutionPlanMetricsSet::new() }
+        Self {
+            scan: Arc::new(scan),
+            hints: Hints::default(),
+            properties,
+            metrics: ExecutionPlanMetricsSet::new(),
+        }
     }
 }
 
@@ -179,7 +209,7 @@ impl ExecutionPlan for TableScanExec {
     }
 
     fn execute(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
-        let scan = self.scan.clone();
+        let (scan, hints) = (self.scan.clone(), self.hints.clone());
         let batches = async move {
             let config = context.session_config();
             let data = match &scan.data {
@@ -191,11 +221,12 @@ impl ExecutionPlan for TableScanExec {
                 }
             };
             let units = scan.dealt(&data).into_iter().nth(partition).unwrap_or_default();
-            Ok::<_, QueryError>(scan.read(
+            Ok::<_, QueryError>(Arc::new(scan.with_join_keys(&hints)?).read(
                 data,
                 units,
                 config.batch_size(),
                 crate::memory::of_session(config),
+                scan.bound(&hints),
             ))
         };
         let counters = BaselineMetrics::new(&self.metrics, partition);
@@ -210,6 +241,14 @@ impl ExecutionPlan for TableScanExec {
         projection: &ProjectionExec,
     ) -> Result<Option<Arc<dyn ExecutionPlan>>> {
         pushdown::attribute_lookups(&self.scan, projection)
+    }
+
+    fn statistics_from_inputs(
+        &self,
+        _: &[Arc<Statistics>],
+        args: &StatisticsArgs,
+    ) -> Result<Arc<Statistics>> {
+        Ok(estimate::statistics(self, args, self.scan.estimated_rows()))
     }
 
     fn metrics(&self) -> Option<MetricsSet> {

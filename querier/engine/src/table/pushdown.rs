@@ -98,21 +98,26 @@ pub(crate) fn narrow(table: Table, selection: &mut Selection, filter: &Expr) {
             _ => start..=end,
         };
     }
-    if let Some(index) = table.lookup_key
-        && let field = table.stored.field(index)
-        && let Some(texts) = equal_to(filter, &|expr| is(expr, field.name()))
+    if let Some(key) = table.spec.lookup_key
+        && let Some(texts) = equal_to(filter, &|expr| is(expr, key))
     {
-        let is_id = matches!(field.data_type(), DataType::FixedSizeBinary(_));
-        let key = |text: &str| if is_id { hex::decode(text).ok() } else { Some(text.into()) };
-        // The keys so far may be all that the caller is allowed to read.
-        let is_selected = |key: &Vec<u8>| {
-            selection
-                .keys
-                .as_ref()
-                .is_none_or(|keys| keys.sorted().binary_search_by(|own| own[..].cmp(&key[..])).is_ok())
-        };
-        selection.keys = Some(Keys::new(texts.into_iter().filter_map(key).filter(is_selected)));
+        narrow_keys(table, selection, texts.into_iter());
     }
+}
+
+/// Narrows a selection to the lookup keys that SQL shows as these texts.
+pub(super) fn narrow_keys<'a>(table: Table, selection: &mut Selection, texts: impl Iterator<Item = &'a str>) {
+    let key_type = table.lookup_key.map(|index| table.stored.field(index).data_type());
+    let is_id = matches!(key_type, Some(DataType::FixedSizeBinary(_)));
+    let key = |text: &str| if is_id { hex::decode(text).ok() } else { Some(text.into()) };
+    // The keys so far may be all that the caller is allowed to read.
+    let is_selected = |key: &Vec<u8>| {
+        selection
+            .keys
+            .as_ref()
+            .is_none_or(|keys| keys.sorted().binary_search_by(|own| own[..].cmp(&key[..])).is_ok())
+    };
+    selection.keys = Some(Keys::new(texts.filter_map(key).filter(is_selected)));
 }
 
 /// The only texts that a filter allows for a column.

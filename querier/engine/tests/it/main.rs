@@ -7,6 +7,7 @@ mod flushes;
 mod limits;
 mod log_plans;
 mod log_scripts;
+mod repairs;
 mod result_cache;
 mod rollups;
 mod scopes;

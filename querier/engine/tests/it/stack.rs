@@ -99,7 +99,6 @@ pub async fn all_sharing(
         let config = QuerierConfig { distribute_samples: 0, ..QuerierConfig::default() };
         let source = DataSource { cache: BlockCache::new(64 << 20), ..source.clone() };
         let querier = Querier::with_workers(source, limits.clone(), config, Some(workers)).unwrap();
-        sextant_querier::postgres::accept_tasks(&querier);
         let service = querier.worker_service();
         let incoming = tonic::transport::server::TcpIncoming::from(socket).with_nodelay(Some(true));
         tokio::spawn(tonic::transport::Server::builder().add_service(service).serve_with_incoming(incoming));

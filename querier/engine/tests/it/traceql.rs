@@ -1,5 +1,7 @@
 //! The engine agrees with the naive TraceQL evaluator, wherever spans are stored and however many queriers read them.
 
+mod extents;
+mod joins;
 mod limits;
 mod pruning;
 mod scopes;

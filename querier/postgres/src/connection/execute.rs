@@ -6,6 +6,7 @@ use arrow_array::{ArrayRef, RecordBatch, StringArray};
 use pgwire::{
     api::portal::Format,
     messages::{
+        data::DataRow,
         extendedquery::PortalSuspended,
         response::{EmptyQueryResponse, TransactionStatus as Status},
     },
@@ -18,11 +19,15 @@ use super::{
 use crate::{
     budget::{self, SessionMemory},
     command::Command,
-    encode,
+    copy, encode,
     error::PgError,
     params,
     run::{Output, Running},
+    wire::Responses,
 };
+
+/// Appends a row to the responses.
+type Sink<'a> = &'a mut (dyn FnMut(&mut Responses, DataRow) + Send);
 
 impl Connection {
     /// Starts or resumes a portal for up to `limit` rows. With `describe`, a row description comes first.
@@ -45,11 +50,23 @@ impl Connection {
                 if describe && let Some(columns) = &portal.columns {
                     self.out.push(row_description(&fields(columns, &portal.formats)?));
                 }
-                match self.read_rows(portal, limit, true).await? {
+                match self.read_rows(portal, limit, Some(&mut Responses::push)).await? {
                     rows if rows == limit => self.out.push(PortalSuspended::new()),
                     rows if *tag == "SELECT" => self.out.complete(format!("SELECT {rows}")),
                     _ => self.out.complete(*tag),
                 }
+            }
+            Command::Copy(query, options) => {
+                let formats = if options.is_binary() { Format::UnifiedBinary } else { Format::UnifiedText };
+                let mut source = Portal { formats, ..Portal::new(statement.clone()) };
+                let running = self.scope.run(sql.clone(), (**query).clone(), Vec::new());
+                self.start(&mut source, running).await?;
+                let mut writer =
+                    copy::Writer::start(options, &source.columns.clone().unwrap_or_default(), &mut self.out);
+                let mut write = |out: &mut Responses, row: DataRow| writer.write(out, &row);
+                let rows = self.read_rows(&mut source, usize::MAX, Some(&mut write)).await?;
+                writer.finish(&mut self.out);
+                self.out.complete(format!("COPY {rows}"));
             }
             Command::Execute(name, values) => {
                 let target = self.statement(name)?;
@@ -87,7 +104,7 @@ impl Connection {
                 {
                     self.out.push(row_description(&fields(columns, &cursor.formats)?));
                 }
-                let rows = self.read_rows(&mut cursor, *count, *send).await?;
+                let rows = self.read_rows(&mut cursor, *count, send.then_some(&mut Responses::push)).await?;
                 self.portals.insert(name.clone(), Portal { formats, ..cursor });
                 self.out.complete(format!("{} {rows}", if *send { "FETCH" } else { "MOVE" }));
             }
@@ -204,7 +221,7 @@ impl Connection {
         if describe {
             self.out.push(row_description(&fields));
         }
-        encode::rows(&mut self.out, &batch, &fields)?;
+        encode::rows(&batch, &fields, &mut |row| self.out.push(row))?;
         self.out.complete("SHOW");
         Ok(())
     }
@@ -228,7 +245,12 @@ impl Connection {
     }
 
     /// Sends or skips up to `limit` rows of a portal, and returns their number.
-    async fn read_rows(&mut self, portal: &mut Portal, limit: usize, send: bool) -> Result<usize, Failure> {
+    async fn read_rows(
+        &mut self,
+        portal: &mut Portal,
+        limit: usize,
+        mut sink: Option<Sink<'_>>,
+    ) -> Result<usize, Failure> {
         let fields = fields(&portal.columns.clone().unwrap_or_default(), &portal.formats)?;
         let (mut done, mut chunk_rows) = (0, 1);
         while done < limit {
@@ -244,8 +266,8 @@ impl Connection {
             // Chunks are sized by the previous one, so that the send buffer stays small.
             let rows = batch.num_rows().min(limit - done).min(chunk_rows);
             let before = self.out.bytes.len();
-            if send {
-                encode::rows(&mut self.out, &batch.slice(0, rows), &fields)?;
+            if let Some(sink) = &mut sink {
+                encode::rows(&batch.slice(0, rows), &fields, &mut |row| sink(&mut self.out, row))?;
             }
             done += rows;
             let fitting = rows * SEND_AT / (self.out.bytes.len() - before).max(1);

@@ -33,6 +33,15 @@ pub(super) fn replace_type_lookup(query: &mut Box<Query>) -> Result<(), PgError>
     Ok(())
 }
 
+/// The catalog has names in its `regproc` columns, where the OID 0 is `-`.
+pub(super) fn name_absent_function(column: &Expr, oid: &mut Expr) {
+    if matches!(column, Expr::Identifier(name) if ["typreceive", "typsend"].contains(&&*name.value))
+        && oid.to_string() == "0"
+    {
+        *oid = syntax::string("-");
+    }
+}
+
 /// Whether a name is qualified with `pg_catalog` or `information_schema`.
 pub(super) fn has_catalog_schema(name: &ObjectName) -> bool {
     let schema = name.0.iter().nth_back(1).and_then(|part| part.as_ident());

@@ -1,11 +1,15 @@
 //! The names that PostgreSQL gives to result columns without an alias.
 
-use datafusion::logical_expr::sqlparser::ast::{DataType, Expr, Ident, SelectItem, SetExpr, Value};
+use datafusion::logical_expr::sqlparser::ast::{
+    DataType, Expr, Ident, SelectItem, SetExpr, TableFactor, TableWithJoins, Value,
+};
 
 use crate::{
-    syntax::{take, unqualified},
+    syntax::{folded, take, unqualified},
     types,
 };
+
+const UNNAMED: &str = "?column?";
 
 /// Gives each computed column a unique alias, as DataFusion requires, and returns PostgreSQL's names for them.
 pub(super) fn assign(body: &mut SetExpr) -> Vec<Option<String>> {
@@ -15,7 +19,7 @@ pub(super) fn assign(body: &mut SetExpr) -> Vec<Option<String>> {
         SelectItem::UnnamedExpr(expr)
             if !matches!(expr, Expr::Identifier(_) | Expr::CompoundIdentifier(_)) =>
         {
-            let name = name(expr).unwrap_or_else(|| "?column?".to_owned());
+            let name = name(expr).unwrap_or_else(|| UNNAMED.to_owned());
             let alias = Ident::with_quote('"', format!("column {}", i + 1));
             *item = SelectItem::ExprWithAlias { expr: take(expr), alias };
             Some(name)
@@ -29,6 +33,31 @@ pub(super) fn assign(body: &mut SetExpr) -> Vec<Option<String>> {
         SetExpr::Query(query) => assign(&mut query.body),
         SetExpr::SetOperation { left, .. } => assign(left),
         _ => Vec::new(),
+    }
+}
+
+/// Lets `SELECT max FROM (SELECT max(x) …)` find its column, as clients write it around a user's query.
+pub(super) fn expose(body: &mut SetExpr) {
+    let SetExpr::Select(outer) = body else { return };
+    let [TableWithJoins { relation: TableFactor::Derived { subquery, .. }, .. }] = &mut outer.from[..] else {
+        return;
+    };
+    let SetExpr::Select(inner) = &mut *subquery.body else { return };
+    let name_of = |item: &SelectItem| match item {
+        SelectItem::UnnamedExpr(expr) => Some(name(expr).unwrap_or_else(|| UNNAMED.to_owned())),
+        SelectItem::ExprWithAlias { alias, .. } => Some(folded(alias)),
+        _ => None,
+    };
+    let wanted = Vec::from_iter(outer.projection.iter().filter_map(name_of));
+    let Some(names) = inner.projection.iter().map(name_of).collect::<Option<Vec<_>>>() else { return };
+    for (item, name) in inner.projection.iter_mut().zip(&names) {
+        if let SelectItem::UnnamedExpr(expr) = item
+            && !matches!(expr, Expr::Identifier(_) | Expr::CompoundIdentifier(_))
+            && wanted.contains(name)
+            && names.iter().filter(|other| *other == name).count() == 1
+        {
+            *item = SelectItem::ExprWithAlias { expr: take(expr), alias: Ident::with_quote('"', name) };
+        }
     }
 }
 

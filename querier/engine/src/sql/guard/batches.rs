@@ -1,7 +1,8 @@
 //! Charges what an operator will build from a batch before it receives the batch.
 //!
 //! DataFusion sizes batches in rows, so one large value that a join or a constant repeats 8,192 times takes gigabytes. A guard wraps
-//! each input of each operator. It is transparent: the plan keeps its shape, its text and its metrics.
+//! each input of each operator. It is transparent: the plan keeps its shape, its text and its metrics. So it also carries
+//! the taps of [`pruning`].
 
 use std::{
     any::Any,
@@ -27,6 +28,7 @@ use datafusion::{
         filter::FilterExec,
         joins::CrossJoinExec,
         metrics::MetricsSet,
+        recursive_query::RecursiveQueryExec,
         repartition::RepartitionExec,
         sorts::sort_preserving_merge::SortPreservingMergeExec,
         stream::RecordBatchStreamAdapter,
@@ -49,6 +51,7 @@ use crate::{
     error::QueryError,
     sql::{
         BATCH_ROWS,
+        pruning::{self, Tap},
         size::{CELL_BYTES, bytes, fitting, scalar_bytes},
     },
 };
@@ -62,7 +65,7 @@ const GROUP_BYTES: usize = 64;
 
 /// Guards every operator of `plan` that runs in this process.
 pub(crate) fn guarded(plan: Plan, budget: &Arc<Budget>) -> Result<Plan> {
-    guard_inputs(plan, budget, false)
+    guard_inputs(plan, budget, Place::default(), None)
 }
 
 /// Like [`guarded`], for a worker's task. A guard around its root marks the errors of that operator too.
@@ -70,10 +73,22 @@ pub(crate) fn guarded_task(plan: Plan, budget: &Arc<Budget>) -> Result<Plan> {
     Ok(Guard::of_output(guarded(plan, budget)?, Consumer::Other, budget))
 }
 
-fn guard_inputs(mut plan: Plan, budget: &Arc<Budget>, is_coordinator: bool) -> Result<Plan> {
+#[derive(Clone, Copy, Default)]
+struct Place {
+    is_coordinator: bool,
+    /// Within a recursive CTE, where the hints of one iteration would not hold for the next.
+    is_repeated: bool,
+}
+
+fn guard_inputs(
+    mut plan: Plan,
+    budget: &Arc<Budget>,
+    mut place: Place,
+    mut tap: Option<Tap>,
+) -> Result<Plan> {
     if plan.is_network_boundary() {
         // The coordinator replaces these nodes when it starts, which would drop a guard around them.
-        return Ok(if is_coordinator { Arc::new(CooperativeExec::new(plan)) } else { plan });
+        return Ok(if place.is_coordinator { Arc::new(CooperativeExec::new(plan)) } else { plan });
     }
     if let Some(filter) = plan.downcast_ref::<FilterExec>() {
         // Otherwise it buffers a full batch of matching rows, whatever their size. Batches above this size pass through whole.
@@ -85,13 +100,18 @@ fn guard_inputs(mut plan: Plan, budget: &Arc<Budget>, is_coordinator: bool) -> R
         // A top-k aggregate allocates room for its whole limit up front. The limit above it still applies.
         plan = Arc::new(aggregate.with_new_limit_options(None));
     }
-    let is_coordinator = is_coordinator || plan.is::<DistributedExec>();
+    place.is_coordinator |= plan.is::<DistributedExec>();
+    place.is_repeated |= plan.is::<RecursiveQueryExec>();
+    if tap.is_none() && !place.is_repeated {
+        tap = pruning::connect(&plan, &budget.memory);
+    }
     let expressions = Arc::new(Expressions::of(&*plan)?);
     let join = is_join(&*plan).then(|| Join::new(&*plan, budget)).transpose()?.map(Arc::new);
     let column_uses: usize = expressions.columns.iter().map(|(_, uses)| uses).sum();
     let mut inputs = Vec::new();
     for (i, input) in plan.children().into_iter().enumerate() {
-        let inner = guard_inputs(input.clone(), budget, is_coordinator)?;
+        let lower = tap.take_if(|tap| tap.depth > 0).map(Tap::lowered);
+        let (inner, tap) = (guard_inputs(input.clone(), budget, place, lower)?, tap.take());
         let is_join_side = i == 1 && plan.is::<CrossJoinExec>();
         inputs.push(if inner.is::<DistributedExec>() {
             inner
@@ -106,6 +126,7 @@ fn guard_inputs(mut plan: Plan, budget: &Arc<Budget>, is_coordinator: bool) -> R
                 kept: Arc::new(budget.memory.charge()),
                 budget: budget.clone(),
                 inner,
+                tap,
             })
         });
     }
@@ -216,6 +237,7 @@ impl Consumer {
 #[derive(Clone, Debug)]
 struct Guard {
     inner: Plan,
+    tap: Option<Tap>,
     consumer: Consumer,
     expressions: Arc<Expressions>,
     /// Whether the consumer must honour a reduced batch size even if its input does not.
@@ -266,15 +288,27 @@ impl Guarded {
         self.guard.budget.cancel.check().map_err(QueryError::from)?;
         let batch = match self.rest.take() {
             Some(rest) => Some(rest),
-            None => self.input.try_next().await?,
+            None => self.pull().await?,
         };
         let Some(batch) = batch else { return Ok(None) };
         Ok(Some((self.admit(batch)?, self)))
     }
 
+    async fn pull(&mut self) -> Result<Option<RecordBatch>> {
+        let Some(tap) = &self.guard.tap else { return self.input.try_next().await };
+        while let Some(batch) = self.input.try_next().await? {
+            let batch = tap.pass(batch, self.partition)?;
+            if batch.num_rows() > 0 {
+                return Ok(Some(batch));
+            }
+        }
+        tap.end(self.partition);
+        Ok(None)
+    }
+
     /// Charges for as many rows of `batch` as the consumer may have at once, and keeps the rest.
     fn admit(&mut self, mut batch: RecordBatch) -> Result<RecordBatch, QueryError> {
-        let Guard { inner, consumer, expressions, limits_rows, kept, budget } = &mut self.guard;
+        let Guard { inner, consumer, expressions, limits_rows, kept, budget, .. } = &mut self.guard;
         if let Consumer::JoinOutput(join) = consumer {
             if batch.num_rows() > 0 {
                 join.record_output(self.partition);
@@ -338,7 +372,15 @@ impl Guard {
     /// A guard that precedes no expressions.
     fn of_output(inner: Plan, consumer: Consumer, budget: &Arc<Budget>) -> Plan {
         let (expressions, kept) = (Arc::default(), Arc::new(budget.memory.charge()));
-        Arc::new(Self { inner, consumer, expressions, limits_rows: false, kept, budget: budget.clone() })
+        Arc::new(Self {
+            inner,
+            tap: None,
+            consumer,
+            expressions,
+            limits_rows: false,
+            kept,
+            budget: budget.clone(),
+        })
     }
 
     fn around(&self, inner: Plan) -> Plan {

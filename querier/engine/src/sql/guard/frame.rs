@@ -25,7 +25,7 @@ pub(super) struct Run {
     pub starts_partition: bool,
 }
 
-pub(super) fn builtin(function: &dyn WindowExpr) -> Option<&WindowUDFExpr> {
+pub(in crate::sql) fn builtin(function: &dyn WindowExpr) -> Option<&WindowUDFExpr> {
     let standard = function.as_any().downcast_ref::<StandardWindowExpr>()?;
     standard.get_standard_func_expr().as_any().downcast_ref()
 }

@@ -336,7 +336,7 @@ fn copies(expr: &Expr, i: usize, n: usize) -> usize {
         Expr::Function(function) => match last_part(&function.name).as_str() {
             "coalesce" | "nvl" | "ifnull" if i + 1 < n => 2,
             "regexp_like" if i == 0 => 4,
-            "date_part" | "datepart" => 2,
+            "date_part" | "datepart" | "max_by" | "min_by" | "arg_max" | "arg_min" => 2,
             _ => 1,
         },
         _ => 1,

@@ -1,22 +1,25 @@
 //! Derives scan conditions from a `WHERE` clause. Pushdown is inexact: DataFusion filters again.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use arrow_schema::{DataType, TimeUnit};
 use datafusion::{
     common::ScalarValue,
     logical_expr::{BinaryExpr, Expr, Operator},
-    physical_expr::{PhysicalExpr, expressions as physical},
 };
 use sextant_logql_engine::{Scan, texts_of_regex};
 use sextant_storage::{AnyText, FieldSearch, FieldSource};
 
 use super::{Column, LogColumns};
-use crate::sql::filters::map_entry;
+use crate::{sql::filters::map_entry, table::equal_to};
 
-/// Pushes a filter's conditions on time, line text and metadata into the scan.
+/// Each value costs a search of every block.
+const JSON_VALUES_MAX: usize = 16;
+
+/// Pushes a filter's conditions on time, line text, JSON values and metadata into the scan.
 pub(super) fn narrow(scan: &mut Scan, columns: &LogColumns, filter: &Expr) {
     let is_line = |e: &Expr| column(columns, e) == Some(&Column::Line);
+    scan.contains.extend(json_texts(columns, filter));
     match filter {
         Expr::BinaryExpr(BinaryExpr { left, op: Operator::And, right }) => {
             narrow(scan, columns, left);
@@ -70,26 +73,34 @@ fn compare(scan: &mut Scan, columns: &LogColumns, left: &Expr, op: Operator, rig
     }
 }
 
-/// Whether the current value of a dynamic filter may hold for a row with a timestamp in `span`.
-pub(super) fn may_hold(filter: &Arc<dyn PhysicalExpr>, columns: &[Column], mut span: (i64, i64)) -> bool {
-    let is_time = |e: &Arc<dyn PhysicalExpr>| {
-        e.downcast_ref::<physical::Column>().is_some_and(|c| columns.get(c.index()) == Some(&Column::Time))
-    };
-    if let Some(dynamic) = filter.downcast_ref::<physical::DynamicFilterPhysicalExpr>() {
-        return dynamic.current().map_or(true, |now| may_hold(&now, columns, span));
-    }
-    let Some(binary) = filter.downcast_ref::<physical::BinaryExpr>() else {
-        return !filter.downcast_ref::<physical::IsNullExpr>().is_some_and(|null| is_time(null.arg()));
-    };
-    let mut sides = [binary.left(), binary.right()].into_iter();
-    match (binary.op(), binary.right().downcast_ref::<physical::Literal>()) {
-        (Operator::And, _) => sides.all(|side| may_hold(side, columns, span)),
-        (Operator::Or, _) => sides.any(|side| may_hold(side, columns, span)),
-        (op, Some(time)) if is_time(binary.left()) => {
-            bound(&mut span, *op, time.value());
-            span.0 <= span.1
+/// Whether an expression is a line, or the JSON text of a value in it.
+fn is_json_of_line(columns: &LogColumns, expr: &Expr) -> bool {
+    match uncast(expr) {
+        Expr::ScalarFunction(call) if ["json_get", "json_get_json"].contains(&call.name()) => {
+            call.args.first().is_some_and(|json| is_json_of_line(columns, json))
         }
-        _ => true,
+        other => column(columns, other) == Some(&Column::Line),
+    }
+}
+
+/// If a filter allows only some strings for a JSON value, a line has one of these: a string, or the start of an escape in it.
+fn json_texts(columns: &LogColumns, filter: &Expr) -> Option<AnyText> {
+    let is_value = |expr: &Expr| {
+        let Expr::ScalarFunction(call) = uncast(expr) else { return false };
+        ["json_as_text", "json_get_str"].contains(&call.name())
+            && call.args.first().is_some_and(|json| is_json_of_line(columns, json))
+    };
+    let mut texts = BTreeSet::new();
+    for value in equal_to(filter, &is_value).filter(|values| (1..=JSON_VALUES_MAX).contains(&values.len()))? {
+        texts.extend(FieldSearch::new("", value, FieldSource::Text)?.texts().iter().cloned());
+    }
+    Some(AnyText { texts: texts.into_iter().collect(), ..AnyText::default() })
+}
+
+fn uncast(expr: &Expr) -> &Expr {
+    match expr {
+        Expr::Cast(cast) if cast.field.data_type().is_string() => uncast(&cast.expr),
+        other => other,
     }
 }
 

@@ -7,22 +7,27 @@ use std::{
 
 use arrow_array::RecordBatch;
 use arrow_schema::SchemaRef;
-use datafusion::{
-    common::Result,
-    execution::TaskContext,
-    physical_plan::{ExecutionPlan, PhysicalExpr},
-};
+use datafusion::{common::Result, execution::TaskContext, physical_plan::ExecutionPlan};
 use futures::{FutureExt, StreamExt, TryStreamExt, stream};
 use sextant_logql_engine::{LogView, RowCursor, RowScan, Scan, Slice};
-use sextant_storage::{ReadOrder, ReadPlan, ReadStep};
+use sextant_storage::{FieldSearch, FieldSource, ReadOrder, ReadPlan, ReadStep};
 use tokio::sync::OnceCell;
 
-use super::{BATCH, Column, LogColumns, conditions::may_hold, to_batch};
+use super::{BATCH, Column, LogColumns, to_batch};
 use crate::{
     distribute::{Runner, Views},
     error::QueryError,
     logs::{Batches, Inputs, LogExec, LogOperator},
+    sql::{
+        estimate,
+        pruning::{Hints, KeySet, matcher},
+    },
 };
+
+/// Each lookup searches every block and head, so more values are found in one pass over the metadata.
+const LOOKUPS_MAX: usize = 32;
+/// Shorter values are rarely selective.
+const ID_BYTES_MIN: usize = 16;
 
 /// Whose lines a scan reads.
 #[derive(Clone)]
@@ -43,8 +48,11 @@ pub(crate) struct LogTableScan {
     rows: Arc<OnceCell<Arc<RowScan>>>,
     /// With a step for each turn.
     reads: Arc<OnceLock<ReadPlan>>,
-    /// The dynamic filters of `ORDER BY time LIMIT n`.
-    filters: Vec<Arc<dyn PhysicalExpr>>,
+    pub hints: Hints,
+    /// The scan with the keys of joins. Its partitions divide its units, so they must all use the same keys.
+    joined: Arc<OnceLock<Arc<Self>>>,
+    /// The wanted values of some metadata.
+    metadata: Vec<(String, Arc<KeySet>)>,
     columns: Vec<Column>,
     schema: SchemaRef,
 }
@@ -60,7 +68,7 @@ impl LogTableScan {
     ) -> Result<Self> {
         let (columns, schema) = all_columns.project(Some(&projection))?;
         scan.text = columns.contains(&Column::Line);
-        let (rows, filters, partitions) = (Arc::default(), Vec::new(), partitions.max(1));
+        let (rows, partitions) = (Arc::default(), partitions.max(1));
         Ok(Self {
             data,
             scan,
@@ -70,7 +78,9 @@ impl LogTableScan {
             is_heavy: false,
             rows,
             reads: Arc::default(),
-            filters,
+            hints: Hints::default(),
+            joined: Arc::default(),
+            metadata: Vec::new(),
             columns,
             schema,
         })
@@ -108,31 +118,77 @@ impl LogTableScan {
         self: Arc<Self>,
         mut cursor: Option<RowCursor>,
     ) -> impl Iterator<Item = Result<RecordBatch, QueryError>> {
+        if let Some(cursor) = &mut cursor {
+            self.metadata
+                .iter()
+                .for_each(|(name, keys)| cursor.retain_metadata(name, &|key| keys.contains(key)));
+        }
         let rows_max = self.scan.first.map_or(BATCH.0, |(limit, _)| limit.clamp(1, BATCH.0));
         let rows = std::iter::from_fn(move || cursor.as_mut()?.read(rows_max, BATCH.1).transpose());
         rows.map(move |rows| to_batch(&rows?, &self.columns, &self.schema))
     }
 
-    /// The unit to read in a turn.
-    fn unit(&self, rows: &RowScan, turn: usize) -> usize {
-        if self.filters.is_empty() {
-            return turn;
+    /// The same scan with further conditions, before it is opened.
+    fn narrowed(&self, narrow: impl FnOnce(&mut Scan)) -> Self {
+        let mut narrowed = Self { rows: Arc::default(), reads: Arc::default(), ..self.clone() };
+        narrow(&mut narrowed.scan);
+        narrowed
+    }
+
+    /// The scan of only the lines that have the keys of the joins above it.
+    fn with_join_keys(&self) -> Self {
+        let mut scan = Self { joined: Arc::default(), ..self.clone() };
+        for (target, keys) in self.hints.keys() {
+            match (&self.columns[target.column], &target.entry) {
+                (Column::Label(label), None) | (Column::Labels, Some(label)) => {
+                    if let Some(matcher) = matcher(label, &keys) {
+                        scan = scan.narrowed(|scan| scan.matchers.push(matcher));
+                    }
+                }
+                (Column::Metadata, Some(name)) => scan.metadata.push((name.clone(), keys)),
+                _ => {}
+            }
         }
-        // The sort direction is not known here, so alternate between both ends.
-        if turn.is_multiple_of(2) { rows.units() - 1 - turn / 2 } else { turn / 2 }
+        scan
+    }
+
+    /// A search for each wanted value of some metadata, if those are a few ids.
+    fn lookups(&self) -> Option<Vec<FieldSearch>> {
+        let (name, ids) = self.metadata.iter().min_by_key(|(_, ids)| ids.len())?;
+        if ids.len() > LOOKUPS_MAX || ids.iter().any(|id| id.len() < ID_BYTES_MIN) {
+            return None;
+        }
+        ids.iter().map(|id| FieldSearch::new(name, id, FieldSource::Metadata)).collect()
+    }
+
+    /// A scan in one partition of exactly the lines with one value, so that no two lookups return the same line.
+    fn lookup(&self, search: FieldSearch) -> Arc<Self> {
+        let only = (search.name().to_owned(), Arc::new(KeySet::from_iter([search.value().to_owned()])));
+        let mut scan = Self { partitions: 1, ..self.narrowed(|scan| scan.fields.push(Arc::new(search))) };
+        scan.metadata.push(only);
+        Arc::new(scan)
+    }
+
+    fn start(self: Arc<Self>, partition: usize, context: Arc<TaskContext>) -> Batches {
+        let batches = async move {
+            let rows = self.open(&context).await?;
+            Ok::<_, QueryError>(self.read(rows, partition))
+        };
+        stream::once(batches).try_flatten().boxed()
     }
 
     fn read(self: Arc<Self>, rows: Arc<RowScan>, partition: usize) -> Batches {
-        let (this, all) = (self.clone(), rows.clone());
+        let bound = self.hints.bound().filter(|(column, _)| self.columns[*column] == Column::Time);
+        let (all, mut order) = (rows.clone(), Vec::from_iter(0..rows.units()));
+        if let Some((_, bound)) = &bound {
+            order.sort_by_cached_key(|&unit| bound.rank(rows.span(unit)));
+        }
         // A limit above a filter is not pushed down, so any scan may end early.
-        let plan = || rows.plan((0..rows.units()).map(|turn| self.unit(&rows, turn)), ReadOrder::UntilLimit);
-        let reads = self.reads.get_or_init(plan).clone();
+        let reads =
+            self.reads.get_or_init(|| rows.plan(order.iter().copied(), ReadOrder::UntilLimit)).clone();
         let units = (partition..rows.units()).step_by(self.partitions).filter_map(move |turn| {
-            let (step, unit) = (reads.step(turn), this.unit(&all, turn));
-            this.filters
-                .iter()
-                .all(|filter| may_hold(filter, &this.columns, all.span(unit)))
-                .then_some((step, unit))
+            let (step, unit) = (reads.step(turn), order[turn]);
+            bound.as_ref().is_none_or(|(_, bound)| bound.admits(all.span(unit))).then_some((step, unit))
         });
         let read = move |(step, unit): (ReadStep, usize)| {
             let (this, rows) = (self.clone(), rows.clone());
@@ -171,15 +227,22 @@ impl LogOperator for LogTableScan {
         self.partitions
     }
 
-    fn with_filters(&self, filters: Vec<Arc<dyn PhysicalExpr>>) -> Option<Arc<dyn LogOperator>> {
-        self.columns.contains(&Column::Time).then(|| Arc::new(Self { filters, ..self.clone() }) as _)
+    fn rows(&self) -> Option<usize> {
+        let (LogData::Here(view), scan) = (&self.data, &self.scan) else { return None };
+        let stored = view.all_blocks().map(|block| estimate::within(block, block.samples, scan.range)).sum();
+        // The filter above the scan counts for one.
+        let conditions = (scan.matchers.len() + scan.contains.len() + scan.fields.len()).saturating_sub(1);
+        Some(estimate::rows(view.versions(), stored, conditions))
     }
 
     fn run(self: Arc<Self>, partition: usize, _: Inputs, context: Arc<TaskContext>) -> Batches {
+        // A join has its keys only when it first polls.
         let batches = async move {
-            let rows = self.open(&context).await?;
-            Ok::<_, QueryError>(self.read(rows, partition))
+            let scan = self.joined.get_or_init(|| Arc::new(self.with_join_keys())).clone();
+            let Some(lookups) = scan.lookups() else { return scan.start(partition, context) };
+            let own = lookups.into_iter().skip(partition).step_by(self.partitions);
+            stream::iter(own).flat_map(move |search| scan.lookup(search).start(0, context.clone())).boxed()
         };
-        stream::once(batches).try_flatten().boxed()
+        batches.flatten_stream().boxed()
     }
 }

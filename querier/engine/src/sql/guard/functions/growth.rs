@@ -29,7 +29,8 @@ pub(super) fn per_row(name: &str, call: &ScalarFunctionArgs) -> Result<Option<Ve
         "to_char" | "pg_to_char" => |r| r.length(1) * 20.0,
         "encode" => |r| r.length(0),
         "digest" | "md5" | "sha224" | "sha256" | "sha384" | "sha512" => |_| 64.0,
-        "string_to_array" | "json_get_array" | "json_object_keys" => |r| r.length(0) * 2.0 * CELL,
+        "string_to_array" | "json_get_array" | "json_object_keys" | "json_elements"
+        | "json_element_texts" => |r| r.length(0) * 2.0 * CELL,
         "array_to_string" => |r| r.elements(0) * (r.length(1) + r.length(2) + 4.0 * CELL),
         "array_repeat" => |r| (r.length(0) + 2.0 * CELL) * r.number(1),
         "array_resize" => |r| (r.length(2).max(r.null_element(0)) + CELL) * r.number(1),
@@ -200,7 +201,10 @@ mod tests {
             }
         }
         let (mut called, mut exceeding) = (0, Vec::new());
-        for function in SessionStateDefaults::default_scalar_functions().into_iter().chain(json::functions())
+        for function in SessionStateDefaults::default_scalar_functions()
+            .into_iter()
+            .chain(json::functions())
+            .chain(sextant_querier_sql::functions::all())
         {
             let calls = tuples.iter().filter_map(|tuple| call(&function, tuple).ok());
             for call in calls.filter(|call| !is_fixed(call.return_type())) {

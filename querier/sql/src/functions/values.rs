@@ -9,31 +9,27 @@ use arrow_schema::{DataType, TimeUnit};
 use chrono::{DateTime, NaiveDateTime, TimeZone};
 use datafusion::{error::Result, logical_expr::ScalarUDF};
 use postgres_types::Type;
-use sextant_querier_engine::sql::times;
 
 use super::{Call, PgFunction, function, to_char};
 use crate::{
-    catalog::RESERVED_WORDS,
     cells::{Cell, Column},
     error::PgError,
-    types,
+    times, types,
 };
 
 /// DataFusion has a `to_char` too, and a worker finds a function by its name.
 pub(super) const TO_CHAR: &str = "pg_to_char";
 
-/// The functions that statements can call by name.
+/// PostgreSQL's reserved words, which need quotes as identifiers.
+pub const RESERVED_WORDS: &str = "all analyse analyze and any array as asc asymmetric authorization binary both case cast check \
+    collate collation column concurrently constraint create cross current_catalog current_date current_role current_schema \
+    current_time current_timestamp current_user default deferrable desc distinct do else end except false fetch for foreign \
+    freeze from full grant group having ilike in initially inner intersect into is isnull join lateral leading left like limit \
+    localtime localtimestamp natural not notnull null offset on only or order outer overlaps placing primary references \
+    returning right select session_user similar some symmetric table tablesample then to trailing true union unique user using \
+    variadic verbose when where window with";
+
 pub(super) fn all() -> Vec<ScalarUDF> {
-    let named = |f: ScalarUDF| if f.name() == TO_CHAR { f.with_aliases(["to_char"]) } else { f };
-    callable().into_iter().map(named).collect()
-}
-
-/// The functions that a plan may take to another querier. Those on the session and its catalog cannot go there.
-pub fn of_tasks() -> Vec<ScalarUDF> {
-    [callable(), vec![as_text(), round_ties_even(), interval_part()]].concat()
-}
-
-fn callable() -> Vec<ScalarUDF> {
     let text = |name, body: fn(&Call) -> Result<ArrayRef>| function(name, DataType::Utf8, body);
     vec![
         text("quote_ident", |call| call.map_strings(0, |name| Some(quote_ident(name)))),
@@ -44,14 +40,20 @@ fn callable() -> Vec<ScalarUDF> {
         }),
         text("format", format),
         text("like_escape", |call| zip(call.strings(0)?.iter(), &call.strings(1)?, like_escape)),
-        text(TO_CHAR, |call| {
-            let (times, is_zoned) = call.times(0)?;
-            zip(times.into_iter(), &call.strings(1)?, |time, pattern| {
-                to_char::format(time, is_zoned, pattern)
-            })
-        }),
+        time_to_char(),
+        as_text(),
+        round_ties_even(),
+        interval_part(),
         PgFunction::udf("timezone", Box::new(timezone_type), Box::new(timezone)),
     ]
+}
+
+/// `to_char` with PostgreSQL's patterns.
+pub fn time_to_char() -> ScalarUDF {
+    function(TO_CHAR, DataType::Utf8, |call| {
+        let (times, is_zoned) = call.times(0)?;
+        zip(times.into_iter(), &call.strings(1)?, |time, pattern| to_char::format(time, is_zoned, pattern))
+    })
 }
 
 /// A value in PostgreSQL's text format.
@@ -67,7 +69,7 @@ pub fn round_ties_even() -> ScalarUDF {
     })
 }
 
-/// `date_part` of an interval. The field `length` is the number of seconds by which intervals are compared.
+/// `date_part` of an interval. The field `length` is the number of seconds by which older queriers compare intervals.
 pub fn interval_part() -> ScalarUDF {
     function("interval_part", DataType::Float64, |call| {
         let (fields, spans) = (call.strings(0)?, Column::new(call.argument(1)?, &Type::INTERVAL)?);

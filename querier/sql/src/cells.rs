@@ -293,7 +293,7 @@ impl JsonArray {
                         out.push_str(", ");
                     }
                     match keys.cell(i)? {
-                        Some(Cell::Text(key)) => sextant_server::push_string(out, key),
+                        Some(Cell::Text(key)) => push_string(out, key),
                         _ => out.push_str("\"\""),
                     }
                     out.push_str(": ");
@@ -307,7 +307,7 @@ impl JsonArray {
                     if i > 0 {
                         out.push_str(", ");
                     }
-                    sextant_server::push_string(out, name);
+                    push_string(out, name);
                     out.push_str(": ");
                     member.write(out, row)?;
                 }
@@ -319,9 +319,13 @@ impl JsonArray {
                 Some(cell @ (Cell::Int(_) | Cell::Numeric(_))) => out.push_str(&cell.text()),
                 Some(cell @ Cell::Float4(v)) if v.is_finite() => out.push_str(&cell.text()),
                 Some(cell @ Cell::Float8(v)) if v.is_finite() => out.push_str(&cell.text()),
-                Some(other) => sextant_server::push_string(out, &other.text()),
+                Some(other) => push_string(out, &other.text()),
             },
         }
         Ok(())
     }
+}
+
+fn push_string(out: &mut String, text: &str) {
+    out.push_str(&serde_json::to_string(text).unwrap_or_default());
 }

@@ -15,6 +15,7 @@ use chrono::{Datelike, NaiveDate};
 use pg_interval::Interval;
 use pgwire::{
     api::results::{DataRowEncoder, FieldInfo},
+    messages::data::DataRow,
     types::{ToSqlText, format::FormatOptions},
 };
 use postgres_types::{IsNull, ToSql, Type, to_sql_checked};
@@ -22,7 +23,6 @@ use postgres_types::{IsNull, ToSql, Type, to_sql_checked};
 use super::{
     cells::{Cell, Column},
     error::PgError,
-    wire::Responses,
 };
 
 /// Days from 1970 to 2000, PostgreSQL's epoch.
@@ -32,8 +32,12 @@ pub const EPOCH_MICROS: i64 = EPOCH_DAYS as i64 * DAY_MICROS;
 
 type Encoded = Result<IsNull, Box<dyn Error + Sync + Send>>;
 
-/// Appends the rows of a batch.
-pub fn rows(out: &mut Responses, batch: &RecordBatch, fields: &Arc<Vec<FieldInfo>>) -> Result<(), PgError> {
+/// Encodes each row of a batch.
+pub fn rows(
+    batch: &RecordBatch,
+    fields: &Arc<Vec<FieldInfo>>,
+    send: &mut dyn FnMut(DataRow),
+) -> Result<(), PgError> {
     let columns = batch.columns().iter().zip(fields.iter());
     let columns: Vec<_> =
         columns.map(|(array, field)| Column::new(array, field.datatype())).collect::<Result<_, _>>()?;
@@ -42,7 +46,7 @@ pub fn rows(out: &mut Responses, batch: &RecordBatch, fields: &Arc<Vec<FieldInfo
         for column in &columns {
             encoder.encode_field(&column.cell(row)?).map_err(|e| PgError::new("22003", e.to_string()))?;
         }
-        out.push(encoder.take_row());
+        send(encoder.take_row());
     }
     Ok(())
 }

@@ -1,0 +1,215 @@
+//! Statements that DataFusion alone gets wrong. `load-tests/sql-oracle` generates many more.
+
+use std::panic::AssertUnwindSafe;
+
+use arrow_array::RecordBatch;
+use datafusion::prelude::SessionContext;
+use futures::FutureExt;
+use serde_json::json;
+use sextant_model::{Labels, Sample};
+use sextant_proto::SeriesWrite;
+
+use crate::api::Api;
+
+const TABLES: &str = r"WITH t(pod, m, code) AS (VALUES ('a', 1, '200'), ('a', 2, 'C:\temp'), ('a', 3, NULL)), busy AS (SELECT pod, count(*) n FROM t GROUP BY pod)";
+
+/// Each workaround in `sextant-querier-sql`, a statement that needs it, and the right result.
+const WORKAROUNDS: [(&str, &str, &str); 21] = [
+    (
+        "dependencies",
+        "SELECT pod, max(k) FROM (SELECT b.pod, m, count(DISTINCT code) k FROM (SELECT pod FROM t GROUP BY 1) b JOIN t USING (pod) GROUP BY 1, 2) q GROUP BY 1",
+        "a,1",
+    ),
+    ("dependencies", "SELECT DISTINCT pod FROM (SELECT pod, unnest([1, 1]) FROM busy)", "a"),
+    ("count_duplicates", "SELECT pod FROM t EXCEPT ALL SELECT 'a'", "a;a"),
+    ("count_duplicates", "SELECT pod FROM t INTERSECT ALL SELECT 'a'", "a"),
+    ("distinct_on", "SELECT DISTINCT ON (pod) pod, m FROM t ORDER BY pod, m DESC, pod DESC", "a,3"),
+    ("lateral_unnest", "SELECT sum(x) FROM t, unnest(make_array(m, 10)) u(x)", "36"),
+    ("membership", "SELECT m FROM t WHERE m = 1 OR pod NOT IN (SELECT code FROM t)", "1"),
+    (
+        "membership",
+        "SELECT m FROM t WHERE pod NOT IN (SELECT code FROM t u WHERE u.m = t.m) ORDER BY 1",
+        "1;2",
+    ),
+    ("membership", "SELECT code IN (SELECT '200') FROM t ORDER BY m", "true;false;"),
+    ("scalar_subqueries", "SELECT (SELECT count(*) FROM t u WHERE u.m / 2 = t.m) FROM t ORDER BY m", "2;0;0"),
+    (
+        "scalar_subqueries",
+        "SELECT (SELECT code FROM t WHERE t.pod = busy.pod ORDER BY m LIMIT 1) FROM busy",
+        "200",
+    ),
+    ("simplifier", r"SELECT m FROM t WHERE code ~ 'C:\\temp'", "2"),
+    ("simplifier", "SELECT code ~ '.*' FROM t ORDER BY m", "true;true;"),
+    ("simplifier", "SELECT m FROM t WHERE m IN (1, 2) AND m IN (length(pod), 7)", "1"),
+    ("names", "SELECT pod, sum(m) / 2 FROM t GROUP BY 1 ORDER BY 2", "a,3"),
+    ("names", "SELECT sum(m), sum(m::double) FROM t", "6,6.0"),
+    ("membership", "SELECT m FROM t WHERE 0 IN (SELECT count(*) FROM busy WHERE n = m) ORDER BY 1", "1;2"),
+    (
+        "using",
+        "SELECT pod FROM busy FULL JOIN (SELECT 'b' pod) z USING (pod) GROUP BY pod ORDER BY pod",
+        "a;b",
+    ),
+    ("using", "SELECT * FROM busy RIGHT JOIN (SELECT 'b' pod) z USING (pod)", "b,"),
+    (
+        "using",
+        "SELECT pod FROM busy FULL JOIN (SELECT 'b' pod) y USING (pod) JOIN (SELECT 'b' pod) z USING (pod)",
+        "b",
+    ),
+    ("semantics", "SELECT interval '25 hours' > interval '1 day'", "true"),
+];
+
+fn text(batches: &[RecordBatch]) -> String {
+    let row = |batch: &RecordBatch, row| {
+        let cells = batch
+            .columns()
+            .iter()
+            .map(|column| arrow_cast::display::array_value_to_string(column, row).unwrap());
+        cells.collect::<Vec<_>>().join(",")
+    };
+    batches
+        .iter()
+        .flat_map(|batch| (0..batch.num_rows()).map(move |i| row(batch, i)))
+        .collect::<Vec<_>>()
+        .join(";")
+}
+
+fn check(api: &Api, cases: &[(&str, &str)]) {
+    let wrong = cases.iter().filter_map(|(sql, expected)| {
+        let answer = api.runtime.block_on(api.stack.querier.sql(&api.tenants, &format!("{TABLES} {sql}")));
+        let found = answer.map_or_else(|e| e.to_string(), |answer| text(&answer.batches));
+        (found != *expected).then(|| format!("{sql}: {found}"))
+    });
+    assert_eq!(wrong.collect::<Vec<_>>(), [""; 0]);
+}
+
+#[test]
+fn each_workaround_is_right_and_still_needed() {
+    let api = Api::start("");
+    check(&api, &WORKAROUNDS.map(|(_, sql, expected)| (sql, expected)));
+    let needless = WORKAROUNDS.into_iter().filter(|&(_, sql, expected)| {
+        let plain =
+            async move { SessionContext::new().sql(&format!("{TABLES} {sql}")).await?.collect().await };
+        let result = api.runtime.block_on(api.runtime.spawn(AssertUnwindSafe(plain).catch_unwind())).unwrap();
+        matches!(result, Ok(Ok(batches)) if text(&batches) == expected)
+    });
+    assert_eq!(needless.collect::<Vec<_>>(), [], "DataFusion is now right: try the oracle without these");
+}
+
+#[test]
+fn released_statements_keep_their_results_and_names() {
+    let api = Api::start("");
+    check(
+        &api,
+        &[
+            ("SELECT busy.pod, n, max(m) FROM busy JOIN t USING (pod) GROUP BY busy.pod", "a,3,3"),
+            ("SELECT (SELECT n FROM busy WHERE busy.pod = t.pod) FROM t", "3;3;3"),
+            (
+                "SELECT count(*) FROM (VALUES ('9007199254740993'), ('9007199254740992')) v(id) WHERE id = 9007199254740993",
+                "1",
+            ),
+        ],
+    );
+    let sql = "SELECT to_char(t, '%Y'), extract(hour FROM t), extract(second FROM t), t FROM (SELECT to_timestamp(3601.5) t)";
+    let row = json!({
+        "to_char(t,Utf8(\"%Y\"))": "1970", "date_part(Utf8(\"HOUR\"),t)": 1, "date_part(Utf8(\"SECOND\"),t)": 1.5, "t": "1970-01-01T01:00:01.500",
+    });
+    assert_eq!(serde_json::from_str::<serde_json::Value>(&api.sql("", sql).1).unwrap(), json!([row]));
+}
+
+#[test]
+fn staleness_markers_are_no_samples() {
+    let api = Api::start("");
+    let samples = (1..).zip([1.0, 2.0, 3.0, f64::from_bits(0x7ff0_0000_0000_0002)]).map(|(t, v)| Sample {
+        t,
+        v,
+        start: 0,
+    });
+    let labels = Labels::from_pairs([("__name__", "up")]).unwrap();
+    api.write_series(vec![SeriesWrite { labels, samples: samples.collect(), ..SeriesWrite::default() }]);
+    for _ in ["head", "block"] {
+        check(
+            &api,
+            &[
+                ("SELECT count(*), avg(value), max(value) FROM samples", "3,2.0,3.0"),
+                ("SELECT sample_count FROM metrics", "3"),
+            ],
+        );
+        api.flush();
+    }
+}
+
+#[test]
+fn json_and_labels_have_numbers() {
+    let api = Api::start("");
+    for (time, (code, took)) in (1_700_000_000_000_000_000..).zip([
+        ("200", "9"),
+        ("500", "100"),
+        ("unknown", "25.5"),
+        ("200", "1200"),
+    ]) {
+        api.push_lines(
+            &json!({"code": code}),
+            &[(time, format!(r#"{{"took": {took}, "items": [{{"n": {took}}}]}}"#))],
+        );
+    }
+    check(
+        &api,
+        &[
+            ("SELECT x FROM (SELECT line->'took' AS x FROM logs) ORDER BY 1 DESC", "1200;100;25.5;9"),
+            ("SELECT min(line->'took'), max(line->'took') FROM logs WHERE line->'took' > 20", "25.5,1200"),
+            ("SELECT count(*) FROM logs WHERE code >= 500", "1"),
+            (
+                "SELECT sum(CASE WHEN code ~ '^[0-9]+$' THEN code::int END), approx_distinct(code) FROM logs",
+                "900,3",
+            ),
+            (
+                "SELECT string_agg(DISTINCT code, ' ' ORDER BY code), max_by(code, line->'took') FROM logs",
+                "200 500 unknown,200",
+            ),
+            (
+                r#"SELECT e->>'n' FROM logs, jsonb_array_elements(line->'items') e WHERE labels @> '{"code": "500"}'"#,
+                "100",
+            ),
+            (
+                "SELECT (SELECT count(*) FROM logs l WHERE l.labels['code'] = t.code) FROM t ORDER BY m",
+                "2;0;0",
+            ),
+        ],
+    );
+}
+
+#[test]
+fn errors_name_their_cause_without_debug_text() {
+    let api = Api::start("");
+    for (sql, cause) in [
+        ("SELECT * FROM t WHERE rank() OVER () > 1", "a window function in this clause"),
+        ("SELECT * FROM t PIVOT (count(*) FOR pod IN ('a'))", "Pivot"),
+        ("SELECT sum(pod) FROM t", "No function matches"),
+        ("SELECT (SELECT m FROM t WHERE t.pod = busy.pod) FROM busy", "more than one row"),
+        ("SELECT md5('a', 'b')", "too many arguments"),
+        ("SELECT regexp_extract('a', 'a', 1)", "no group 1"),
+        ("SELECT width_bucket(1, 2, 2, 3)", "different finite bounds"),
+        ("SELECT percentile_disc(2) WITHIN GROUP (ORDER BY m) FROM t", "between 0 and 1"),
+        ("SELECT interval '1 day' / 0", "out of range"),
+        ("SELECT to_timestamp('x', 'YYYY')", "does not match"),
+        ("SELECT '1' @> 'x'", "invalid input syntax"),
+        (
+            &crate::statements::nested(
+                "SELECT code FROM t WHERE code NOT IN (",
+                "SELECT code FROM t",
+                ")",
+                14,
+            ),
+            "exceeds the limit",
+        ),
+    ] {
+        let (status, body) = api.sql("", &format!("{TABLES} {sql}"));
+        assert!(
+            [400, 422].contains(&status)
+                && body.contains(cause)
+                && !body.contains(" { ")
+                && !body.contains("Internal"),
+            "{sql}: {body}"
+        );
+    }
+}

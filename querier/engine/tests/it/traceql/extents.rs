@@ -1,0 +1,96 @@
+//! Spans that are longer than the search margin, and spans that are stored in several versions.
+
+use std::collections::BTreeSet;
+
+use rand::{Rng, SeedableRng, rngs::StdRng};
+use sextant_traceql_eval::reader::TraceReader;
+
+use super::{
+    data::{SECOND, Span, T0, text},
+    property::{self, ALWAYS, metrics, search},
+    pruning::add_released_block,
+    tenant, write,
+};
+use crate::{
+    shared::data::now_s,
+    stack::{Stack, sharing},
+};
+
+const HOUR: i64 = 3600 * SECOND;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_long_trace_is_whole_in_every_range_that_it_overlaps() {
+    let (seed, now) = (property::seed(), now_s() * SECOND);
+    let rng = &mut StdRng::seed_from_u64(seed);
+    // A root with its first and last child, of which any one has failed.
+    let job = |trace: u128| {
+        let end = now - if trace <= 3 { 0 } else { rng.random_range(0..20 * HOUR) };
+        let (start, failed) = (end - rng.random_range(SECOND..9 * HOUR), rng.random_range(1..=4));
+        [(1, start, end), (2, start, start + SECOND), (3, end - SECOND, end)].map(|(id, start, end)| {
+            let status = if id == failed { 2 } else { 0 };
+            Span { trace, id, parent: (id > 1).into(), start, end, status, ..Span::default() }
+        })
+    };
+    let (jobs, stack) = (Vec::from_iter((1..=30).map(job)), Stack::start(2).await);
+    let third =
+        |part: usize| Vec::from_iter(jobs.iter().enumerate().map(|(n, job)| job[(n + part) % 3].clone()));
+    write(&stack, &third(0)).await;
+    stack.ingester.flush_now().await.unwrap();
+    write(&stack, &third(1)).await;
+    Box::pin(add_released_block(&stack, &third(2))).await;
+    let two = sharing(2, &stack.source, &stack.limits, &[]).await;
+    for (end, querier) in (0..12).map(|n| now - 2 * n * HOUR).zip([&stack.querier, &two].into_iter().cycle())
+    {
+        let range = end - HOUR / 4..=end;
+        let overlapping = jobs.iter().filter(|job| job[0].start <= end && *range.start() <= job[0].end);
+        for (query, first) in [("{ status = error }", 0), ("{} > { status = error }", 1)] {
+            let failed = overlapping.clone().filter(|job| job[first..].iter().any(|span| span.status == 2));
+            let expected =
+                BTreeSet::from_iter(failed.map(|job| (-job[0].start, job[0].trace.to_be_bytes(), true)));
+            for limit in [2, 100] {
+                let found = search(querier, query, range.clone(), limit, 1).await.unwrap();
+                let found = Vec::from_iter(
+                    found.iter().map(|trace| (-trace.start_ns, trace.id, trace.root.is_some())),
+                );
+                assert_eq!(
+                    found,
+                    Vec::from_iter(expected.iter().copied().take(limit)),
+                    "seed {seed}: {query}"
+                );
+            }
+        }
+        for job in overlapping {
+            let by_id = async |range| {
+                querier.lookup(&[tenant()], vec![job[0].trace.to_be_bytes()], range).await.unwrap()
+            };
+            assert_eq!(by_id(range.clone()).await, by_id(ALWAYS).await, "seed {seed}");
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn searches_and_metrics_agree_on_the_versions_of_a_span() {
+    let stack = Stack::start(1).await;
+    let root = Span { trace: 1, id: 1, start: T0 + 1, end: T0 + 2, ..Span::default() };
+    for via in ["x", "y", "y"] {
+        let child = Span { id: 2, parent: 1, attributes: vec![("via", text(via))], ..root.clone() };
+        write(&stack, &[root.clone(), child]).await;
+    }
+    for place in ["head", "block"] {
+        for (spans, expected) in [
+            ("{}", 3.0),
+            ("{} | count() > 0", 3.0),
+            (r#"{ span.via = "x" }"#, 1.0),
+            (r#"{ span.via = "y" }"#, 1.0),
+            ("{} > {}", 1.0),
+            ("{ span:childCount = 1 }", 1.0),
+        ] {
+            let query = format!("{spans} | count_over_time()");
+            let series = metrics(&stack.querier, &query, T0..=T0 + SECOND, None, 0).await.unwrap();
+            let found = search(&stack.querier, spans, ALWAYS, 9, 9).await.unwrap();
+            let counts = [series[0].samples[0].1, found[0].spansets[0].spans.len() as f64];
+            assert_eq!(counts, [expected; 2], "{place}: {spans}");
+        }
+        stack.flush_and_compact(&tenant()).await;
+    }
+}

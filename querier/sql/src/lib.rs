@@ -1,0 +1,31 @@
+//! What a SQL statement means, on every protocol. This crate reads no data (ADR 40).
+//!
+//! A statement passes these steps in order:
+//! 1. [`plan`] rewrites the syntax that DataFusion lacks, and plans the statement.
+//! 2. [`repair`] replaces the operators that DataFusion gets wrong. The plan may grow.
+//! 3. [`refine`] gives expressions PostgreSQL's meaning.
+//! 4. [`physical_plan`] optimizes it, in a session with [`optimizer_rules`] and [`functions::all`].
+
+#![forbid(unsafe_code)]
+
+pub mod cells;
+pub mod encode;
+pub mod error;
+pub mod functions;
+mod messages;
+mod names;
+mod planning;
+mod repairs;
+mod rewrite;
+mod semantics;
+pub mod syntax;
+pub mod times;
+pub mod types;
+
+pub use self::{
+    messages::readable,
+    planning::{physical_plan, plan, refine},
+    repairs::{dependencies::optimizer_rules, repair},
+    rewrite::{converts_time_zones, expands_json},
+    semantics::PostgresConventions,
+};

@@ -1,0 +1,136 @@
+//! Drives DataFusion's planners, and tries again where they reject a valid statement.
+
+use std::sync::Arc;
+
+use datafusion::{
+    common::{Column, DFSchema, Result, SchemaError, config::ConfigOptions, tree_node::Transformed},
+    error::DataFusionError,
+    execution::{FunctionRegistry, SessionState, SessionStateBuilder},
+    logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder, Projection, sqlparser::ast},
+    optimizer::{AnalyzerRule, analyzer::type_coercion::TypeCoercion},
+    physical_plan::ExecutionPlan,
+    prelude::SessionConfig,
+    sql::parser::Statement,
+};
+use sextant_compile_once::compile_once;
+
+use crate::{
+    names,
+    repairs::{dependencies::Relations, scalar_subqueries},
+    rewrite::rewrite,
+    semantics::{self, Operators},
+};
+
+/// These rules only save work, and some plans lose or duplicate a column in them.
+const FRAGILE_RULES: [&str; 3] =
+    ["common_sub_expression_eliminate", "extract_leaf_expressions", "push_down_leaf_projections"];
+
+/// Plans a statement. Its columns have DataFusion's names if DataFusion accepts it as written.
+#[compile_once]
+pub async fn plan(mut state: SessionState, statement: Statement) -> Result<LogicalPlan> {
+    let relations = Arc::new(Relations::default());
+    state.register_relation_planner(relations.clone())?;
+    state.register_expr_planner(Arc::new(Operators))?;
+    match plan_rewritten(&state, &statement).await {
+        Err(error) if is_rejection(&error) && relations.reveal_keys() => plan_rewritten(&state, &statement)
+            .await
+            .map_err(|again| if is_rejection(&again) { error } else { again }),
+        planned => planned,
+    }
+}
+
+async fn plan_rewritten(state: &SessionState, statement: &Statement) -> Result<LogicalPlan> {
+    let is_rewritten = tree_of(&mut statement.clone()).map_or(Ok(false), rewrite)?;
+    let as_written = match state.statement_to_plan(statement.clone()).await {
+        planned if is_rewritten || planned.as_ref().is_err_and(is_rejection) => {
+            planned.ok().map(|plan| plan.schema().clone())
+        }
+        planned => return planned,
+    };
+    let mut statement = statement.clone();
+    if let Some(tree) = tree_of(&mut statement) {
+        names::of_items(tree);
+        rewrite(tree)?;
+    }
+    let plan = match state.statement_to_plan(statement.clone()).await {
+        Err(error) if is_rejection(&error) && tree_of(&mut statement).is_some_and(names::of_casts) => state
+            .statement_to_plan(statement)
+            .await
+            .map_err(|again| if is_rejection(&again) { error } else { again })?,
+        planned => planned?,
+    };
+    match as_written {
+        Some(schema) if schema.columns() != plan.schema().columns() => {
+            let columns = plan.schema().columns();
+            named_as(plan.into(), columns, &schema)
+        }
+        _ => Ok(plan),
+    }
+}
+
+/// Selects columns under the names of another schema.
+pub(crate) fn named_as(
+    plan: LogicalPlanBuilder,
+    columns: Vec<Column>,
+    names: &DFSchema,
+) -> Result<LogicalPlan> {
+    let rename = |(column, name): (Column, Column)| match column == name {
+        true => Expr::Column(column),
+        false => Expr::Column(column).alias_qualified(name.relation, name.name),
+    };
+    plan.project(columns.into_iter().zip(names.columns()).map(rename))?.build()
+}
+
+pub(crate) fn tree_of(statement: &mut Statement) -> Option<&mut ast::Statement> {
+    match statement {
+        Statement::Explain(explain) => tree_of(&mut explain.statement),
+        Statement::Statement(tree) => Some(tree),
+        _ => None,
+    }
+}
+
+/// Whether another form of the statement may be accepted.
+fn is_rejection(error: &DataFusionError) -> bool {
+    error.iter().any(|error| match error.find_root() {
+        DataFusionError::SchemaError(cause, _) => !matches!(**cause, SchemaError::FieldNotFound { .. }),
+        other => matches!(other, DataFusionError::Plan(_)),
+    })
+}
+
+/// Call it before the plan is analyzed: its casts are still the explicit ones, and new calls get the engine's memory guard.
+pub fn refine(plan: LogicalPlan, config: &SessionConfig) -> Result<LogicalPlan> {
+    let mut keys = 0;
+    let step =
+        |node| scalar_subqueries::prepare(semantics::apply(node, config)?, &mut keys).map(Transformed::yes);
+    with_final_types(plan.transform_up_with_subqueries(step)?.data, config.options())
+}
+
+/// Until it is analyzed, a union or a `CASE` has the types of its first branch. Clients get the schema earlier.
+fn with_final_types(plan: LogicalPlan, options: &ConfigOptions) -> Result<LogicalPlan> {
+    let differ = |a: &LogicalPlan, b: &LogicalPlan| {
+        a.schema().fields().iter().zip(b.schema().fields()).any(|(a, b)| a.data_type() != b.data_type())
+    };
+    if let Ok(analyzed) = TypeCoercion::new().analyze(plan.clone(), options)
+        && differ(&plan, &analyzed)
+    {
+        let columns = plan.schema().columns().into_iter().map(Expr::Column).collect();
+        return Projection::try_new_with_schema(columns, Arc::new(plan), analyzed.schema().clone())
+            .map(LogicalPlan::Projection);
+    }
+    Ok(plan)
+}
+
+/// Optimizes a plan and chooses its operators.
+#[compile_once]
+pub async fn physical_plan(state: SessionState, plan: &LogicalPlan) -> Result<Arc<dyn ExecutionPlan>> {
+    use DataFusionError as D;
+    match state.create_physical_plan(plan).await {
+        Err(error) if matches!(error.find_root(), D::SchemaError(..) | D::Internal(_) | D::Plan(_)) => {
+            let mut rules = state.optimizers().to_vec();
+            rules.retain(|rule| !FRAGILE_RULES.contains(&rule.name()));
+            let state = SessionStateBuilder::new_from_existing(state).with_optimizer_rules(rules).build();
+            state.create_physical_plan(plan).await
+        }
+        planned => planned,
+    }
+}

@@ -1,0 +1,122 @@
+//! Hides functional dependencies from DataFusion.
+//!
+//! It derives false ones after joins, `unnest` and casts, and then adds or drops keys of `GROUP BY`, `ORDER BY` and `DISTINCT`.
+
+use std::sync::{
+    Arc,
+    atomic::{AtomicBool, Ordering::Relaxed},
+};
+
+use datafusion::{
+    common::{
+        DFSchema, FunctionalDependencies, Result,
+        tree_node::{Transformed, TreeNode},
+    },
+    logical_expr::{
+        LogicalPlan,
+        planner::{PlannedRelation, RelationPlanner, RelationPlannerContext, RelationPlanning},
+        sqlparser::ast::TableFactor,
+    },
+    optimizer::{ApplyOrder, Optimizer, OptimizerConfig, OptimizerRule},
+};
+
+/// The rules that read dependencies. Any rule may derive them again.
+const READERS: [&str; 4] =
+    ["replace_distinct_aggregate", "eliminate_join", "eliminate_duplicated_expr", "optimize_projections"];
+
+/// DataFusion's rules for logical plans, made sound.
+pub fn optimizer_rules() -> Vec<Arc<dyn OptimizerRule + Send + Sync>> {
+    let mut rules = Vec::<Arc<dyn OptimizerRule + Send + Sync>>::new();
+    for rule in Optimizer::new().rules {
+        if READERS.contains(&rule.name()) {
+            rules.push(Arc::new(Forget));
+        }
+        rules.push(rule);
+    }
+    rules
+}
+
+pub(super) fn forget(mut plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
+    use LogicalPlan as P;
+    if !has_dependencies(&plan) {
+        return Ok(Transformed::no(plan));
+    }
+    let schema = match &mut plan {
+        P::Aggregate(node) => &mut node.schema,
+        P::EmptyRelation(node) => &mut node.schema,
+        P::Join(node) => &mut node.schema,
+        P::Projection(node) => &mut node.schema,
+        P::SubqueryAlias(node) => &mut node.schema,
+        P::Union(node) => &mut node.schema,
+        P::Unnest(node) => &mut node.schema,
+        P::Window(node) => &mut node.schema,
+        _ => return Ok(Transformed::no(plan)),
+    };
+    *schema =
+        Arc::new(DFSchema::clone(schema).with_functional_dependencies(FunctionalDependencies::empty())?);
+    Ok(Transformed::yes(plan))
+}
+
+fn has_dependencies(plan: &LogicalPlan) -> bool {
+    !plan.schema().functional_dependencies().is_empty()
+}
+
+#[derive(Debug)]
+struct Forget;
+
+impl OptimizerRule for Forget {
+    fn name(&self) -> &str {
+        "forget_dependencies"
+    }
+
+    fn apply_order(&self) -> Option<ApplyOrder> {
+        Some(ApplyOrder::BottomUp)
+    }
+
+    fn rewrite(&self, plan: LogicalPlan, _: &dyn OptimizerConfig) -> Result<Transformed<LogicalPlan>> {
+        forget(plan)
+    }
+}
+
+/// Hides the dependencies of subqueries and CTEs while one statement is planned.
+#[derive(Debug, Default)]
+pub(crate) struct Relations {
+    /// The next call is for the relation that this planner has just passed on.
+    is_delegating: AtomicBool,
+    has_hidden: AtomicBool,
+    shows_keys: AtomicBool,
+}
+
+impl Relations {
+    /// From now on, grouping by the keys of a grouped subquery allows its other columns. Returns whether that may help.
+    pub fn reveal_keys(&self) -> bool {
+        self.shows_keys.store(true, Relaxed);
+        self.has_hidden.load(Relaxed)
+    }
+}
+
+impl RelationPlanner for Relations {
+    fn plan_relation(
+        &self,
+        relation: TableFactor,
+        context: &mut dyn RelationPlannerContext,
+    ) -> Result<RelationPlanning> {
+        if self.is_delegating.fetch_not(Relaxed) {
+            return Ok(RelationPlanning::Original(Box::new(relation)));
+        }
+        let mut plan = context.plan(relation)?;
+        if has_dependencies(&plan) && !(self.shows_keys.load(Relaxed) && has_true_keys(&plan)) {
+            self.has_hidden.store(true, Relaxed);
+            plan = plan.transform_up(forget)?.data;
+        }
+        Ok(RelationPlanning::Planned(Box::new(PlannedRelation::new(plan, None))))
+    }
+}
+
+fn has_true_keys(plan: &LogicalPlan) -> bool {
+    match plan {
+        LogicalPlan::Aggregate(groups) => !has_dependencies(&groups.input),
+        LogicalPlan::Unnest(_) => false,
+        _ => matches!(plan.inputs()[..], [input] if has_true_keys(input)),
+    }
+}

@@ -1,0 +1,273 @@
+//! Rewrites syntax that DataFusion lacks or reads differently into forms that it plans.
+
+mod using;
+
+use std::{collections::HashMap, ops::ControlFlow};
+
+use datafusion::{
+    logical_expr::sqlparser::ast::{
+        Expr, Function, FunctionArguments, Ident, LimitClause, Query, Select, SelectItem, Statement,
+        TableAlias, TableAliasColumnDef, TableFactor, VisitMut, VisitorMut, visit_expressions,
+    },
+    sql::parser,
+};
+
+use crate::{
+    error::PgError,
+    functions::json::{ELEMENT_TEXTS, ELEMENTS},
+    names,
+    planning::tree_of,
+    syntax::{folded, positional, string, take, template, text_of, unqualified},
+    times,
+};
+
+/// Returns whether anything changed.
+pub(crate) fn rewrite(statement: &mut Statement) -> Result<bool, PgError> {
+    let mut rewriter = Rewriter::default();
+    match statement.visit(&mut rewriter) {
+        Flow::Break(error) => Err(*error),
+        Flow::Continue(()) => Ok(rewriter.has_changed),
+    }
+}
+
+/// Whether a statement needs a session in which `now()` and `timestamptz` have a zone.
+pub fn converts_time_zones(statement: &mut parser::Statement) -> bool {
+    let search = |expr: &Expr| match expr {
+        Expr::AtTimeZone { .. } => ControlFlow::Break(()),
+        Expr::Function(call) if unqualified(&call.name) == "timezone" => ControlFlow::Break(()),
+        _ => ControlFlow::Continue(()),
+    };
+    tree_of(statement).is_some_and(|tree| visit_expressions(&*tree, search).is_break())
+}
+
+/// Whether a function returns a row for each element of a JSON array.
+pub fn expands_json(function: &str) -> bool {
+    json_list(function).is_some()
+}
+
+fn json_list(function: &str) -> Option<String> {
+    match function {
+        "json_array_elements" | "jsonb_array_elements" => Some(format!("{ELEMENTS}($1)")),
+        "json_array_elements_text" | "jsonb_array_elements_text" => Some(format!("{ELEMENT_TEXTS}($1)")),
+        _ => None,
+    }
+}
+
+/// The error is boxed, because a visitor's stack frames grow with the size of its result.
+type Flow = ControlFlow<Box<PgError>>;
+
+/// What names without a table stand for: merged keys of joins, and the aliases of expanded JSON arrays.
+type Meanings = HashMap<String, Expr>;
+
+#[derive(Default)]
+struct Rewriter {
+    has_changed: bool,
+    open_expressions: usize,
+    /// For each open query.
+    meanings: Vec<Meanings>,
+}
+
+impl VisitorMut for Rewriter {
+    type Break = Box<PgError>;
+
+    fn pre_visit_query(&mut self, query: &mut Query) -> Flow {
+        self.meanings.push(Meanings::new());
+        self.has_changed |= names::of_operands(&mut query.body);
+        self.note(fetch_as_limit(query))
+    }
+
+    fn post_visit_query(&mut self, _: &mut Query) -> Flow {
+        self.meanings.pop();
+        Flow::Continue(())
+    }
+
+    fn pre_visit_select(&mut self, select: &mut Select) -> Flow {
+        let mut meanings = Meanings::new();
+        self.note(using::merge(select, self.open_expressions > 0, &mut meanings))?;
+        for table in &mut select.from {
+            for factor in
+                [&mut table.relation].into_iter().chain(table.joins.iter_mut().map(|join| &mut join.relation))
+            {
+                self.note(json_in_from(factor, &mut meanings))?;
+            }
+        }
+        for item in &mut select.projection {
+            if let SelectItem::UnnamedExpr(Expr::Identifier(name)) = item
+                && meanings.contains_key(&folded(name))
+            {
+                *item =
+                    SelectItem::ExprWithAlias { expr: Expr::Identifier(name.clone()), alias: name.clone() };
+            }
+        }
+        if let Some(open) = self.meanings.last_mut() {
+            *open = meanings;
+        }
+        Flow::Continue(())
+    }
+
+    /// In `ORDER BY`, the columns of the result come first.
+    fn post_visit_select(&mut self, select: &mut Select) -> Flow {
+        let Some(meanings) = self.meanings.last_mut() else { return Flow::Continue(()) };
+        for item in &select.projection {
+            match item {
+                SelectItem::ExprWithAlias { alias, .. } => drop(meanings.remove(&folded(alias))),
+                SelectItem::Wildcard(options) if options.opt_replace.is_some() => meanings.clear(),
+                _ => {}
+            }
+        }
+        Flow::Continue(())
+    }
+
+    fn pre_visit_expr(&mut self, _: &mut Expr) -> Flow {
+        self.open_expressions += 1;
+        Flow::Continue(())
+    }
+
+    fn post_visit_expr(&mut self, expr: &mut Expr) -> Flow {
+        self.open_expressions -= 1;
+        let result = expression(expr, self.meanings.last());
+        self.note(result)
+    }
+}
+
+impl Rewriter {
+    fn note(&mut self, result: Result<bool, PgError>) -> Flow {
+        self.has_changed |= matches!(result, Ok(true));
+        result.err().map_or(Flow::Continue(()), |error| Flow::Break(Box::new(error)))
+    }
+}
+
+fn expression(expr: &mut Expr, meanings: Option<&Meanings>) -> Result<bool, PgError> {
+    match expr {
+        Expr::Identifier(name) if let Some(meaning) = meanings.and_then(|all| all.get(&folded(name))) => {
+            *expr = meaning.clone()
+        }
+        Expr::Function(call) => match function(call)? {
+            Some(replacement) => *expr = replacement,
+            None => return Ok(false),
+        },
+        Expr::Interval(interval)
+            if interval.leading_field.is_none()
+                && let Some(text) = text_of(&interval.value)
+                && text.contains(':') =>
+        {
+            *interval.value = string(times::interval_with_units(text));
+        }
+        Expr::Extract { field, expr: time, .. } if let Some(sql) = with_fraction(&field.to_string()) => {
+            *expr = template(sql, [string(""), take(time)])?;
+        }
+        // An offset keeps DataFusion's meaning, because PostgreSQL inverts its sign.
+        Expr::AtTimeZone { timestamp, time_zone }
+            if text_of(time_zone).is_none_or(|name| times::named_zone(name).is_some()) =>
+        {
+            *expr = template("timezone($1, $2)", [take(time_zone), take(timestamp)])?;
+        }
+        Expr::Like { pattern, escape_char, .. } | Expr::ILike { pattern, escape_char, .. } => {
+            let escape =
+                escape_char.take_if(|escape| escape.value.clone().into_string().as_deref() != Some("\\"));
+            let Some(escape) = escape else { return Ok(false) };
+            **pattern = template("like_escape($1, $2)", [take(pattern), Expr::Value(escape)])?;
+        }
+        // DataFusion would read the pattern as an unanchored regular expression.
+        Expr::SimilarTo { .. } => return Err(PgError::unsupported("SIMILAR TO").with_hint("Use LIKE or ~.")),
+        _ => return Ok(false),
+    }
+    Ok(true)
+}
+
+/// DataFusion's `date_part` drops the fractions of these fields.
+fn with_fraction(field: &str) -> Option<&'static str> {
+    match field.to_ascii_lowercase().trim_matches('\'').trim_end_matches('s') {
+        "second" => Some("CAST(date_part('microsecond', $2) AS DOUBLE) / 1000000"),
+        "millisecond" => Some("CAST(date_part('microsecond', $2) AS DOUBLE) / 1000"),
+        _ => None,
+    }
+}
+
+fn function(call: &mut Function) -> Result<Option<Expr>, PgError> {
+    let (FunctionArguments::List(list), None) = (&mut call.args, &call.over) else { return Ok(None) };
+    let (name, count) = (unqualified(&call.name), list.args.len());
+    let mut arguments = positional(&mut list.args);
+    if arguments.len() < count || list.duplicate_treatment.is_some() || !list.clauses.is_empty() {
+        return Ok(None);
+    }
+    let filter = || call.filter.as_deref().cloned().map_or_else(|| template("true", []), Ok);
+    let sql = match (name.as_str(), &mut arguments[..], &call.within_group[..]) {
+        ("max_by" | "min_by" | "arg_max" | "arg_min", [value, key], []) => {
+            let order = if name.contains("max") { "DESC" } else { "ASC" };
+            let sql = format!(
+                "first_value($1 ORDER BY ($2) {order}) FILTER (WHERE $3 IS NOT NULL AND $4 IS NOT NULL AND $5)"
+            );
+            return template(&sql, [value.clone(), key.clone(), take(value), take(key), filter()?]).map(Some);
+        }
+        ("percentile_disc", [fraction], [key]) => {
+            let is_descending = key.options.asc == Some(false);
+            let sql = format!("percentile_of(array_agg($1) FILTER (WHERE $2), $3, {is_descending})");
+            return template(&sql, [key.expr.clone(), filter()?, take(fraction)]).map(Some);
+        }
+        _ if call.filter.is_some() => return Ok(None),
+        ("date_part", [field, _], []) if let Some(sql) = text_of(field).and_then(with_fraction) => {
+            sql.to_owned()
+        }
+        ("mod", [_, _], []) => "$1 % $2".to_owned(),
+        // As in TimescaleDB and DuckDB, weeks start on Monday.
+        ("time_bucket", [width, _], []) => {
+            let width = width.to_string().to_ascii_lowercase();
+            let day = if width.contains("mon") || width.contains("year") { 1 } else { 3 };
+            format!("date_bin($1, $2, '2000-01-0{day}T00:00:00Z')")
+        }
+        ("time_bucket", [_, _, _], []) => "date_bin($1, $2, $3)".to_owned(),
+        (_, [_], []) if let Some(list) = json_list(&name) => format!("unnest({list})"),
+        _ => return Ok(None),
+    };
+    template(&sql, arguments.into_iter().map(take)).map(Some)
+}
+
+fn json_in_from(factor: &mut TableFactor, meanings: &mut Meanings) -> Result<bool, PgError> {
+    let (name, arguments, alias) = match factor {
+        TableFactor::Table { name, args: Some(args), alias, with_ordinality: false, .. } => {
+            (unqualified(name), &mut args.args, alias)
+        }
+        TableFactor::Function { name, args, alias, with_ordinality: false, .. } => {
+            (unqualified(name), args, alias)
+        }
+        _ => return Ok(false),
+    };
+    let (Some(list), [document]) = (json_list(&name), &mut positional(arguments)[..]) else {
+        return Ok(false);
+    };
+    let mut alias = alias.take().unwrap_or_else(|| TableAlias {
+        explicit: true,
+        name: Ident::new(name),
+        columns: Vec::new(),
+        at: None,
+    });
+    if alias.columns.is_empty() {
+        meanings
+            .insert(folded(&alias.name), Expr::CompoundIdentifier(vec![alias.name.clone(), "value".into()]));
+        alias.columns.push(TableAliasColumnDef::from_name("value"));
+    }
+    let array_exprs = vec![template(&list, [take(document)])?];
+    *factor = TableFactor::UNNEST {
+        alias: Some(alias),
+        array_exprs,
+        with_offset: false,
+        with_offset_alias: None,
+        with_ordinality: false,
+    };
+    Ok(true)
+}
+
+/// Rewrites `FETCH FIRST n ROWS ONLY` to `LIMIT n`.
+fn fetch_as_limit(query: &mut Query) -> Result<bool, PgError> {
+    let Some(fetch) = query.fetch.take_if(|fetch| !fetch.with_ties && !fetch.percent) else {
+        return Ok(false);
+    };
+    let unlimited = LimitClause::LimitOffset { limit: None, offset: None, limit_by: Vec::new() };
+    let LimitClause::LimitOffset { limit: limit @ None, .. } = query.limit_clause.get_or_insert(unlimited)
+    else {
+        return Err(PgError::new("42601", "multiple LIMIT clauses not allowed"));
+    };
+    *limit = Some(fetch.quantity.map_or_else(|| template("1", []), Ok)?);
+    Ok(true)
+}

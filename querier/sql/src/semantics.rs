@@ -1,0 +1,231 @@
+//! Gives PostgreSQL's meaning to expressions that DataFusion accepts but evaluates differently. Their types and names stay.
+
+mod comparisons;
+mod conventions;
+mod json_order;
+mod operators;
+
+use std::{mem::take, sync::Arc};
+
+use arrow_schema::{DataType, TimeUnit};
+use datafusion::{
+    common::{
+        DFSchema, Result,
+        tree_node::{Transformed, TreeNode},
+    },
+    functions::math::round,
+    logical_expr::{
+        Between, BinaryExpr, Expr, ExprSchemable, LogicalPlan, Operator, ScalarUDF, cast,
+        expr::{AggregateFunction, InList, ScalarFunction},
+        expr_rewriter::NamePreserver,
+        lit,
+        utils::merge_schema,
+    },
+    prelude::SessionConfig,
+};
+
+use self::comparisons::{Bound, compare};
+pub use self::conventions::PostgresConventions;
+pub(crate) use self::operators::Operators;
+use crate::{
+    error::PgError,
+    functions::{
+        scalars::TYPED,
+        temporal::parse_time,
+        values::{interval_part, round_ties_even, time_to_char},
+    },
+    repairs::simplifier,
+    times,
+};
+
+/// Rewrites the expressions of one node.
+pub(crate) fn apply(mut plan: LogicalPlan, config: &SessionConfig) -> Result<LogicalPlan> {
+    let inputs: Vec<LogicalPlan> = plan.inputs().into_iter().cloned().collect();
+    let inputs = Vec::from_iter(&inputs);
+    let schema = merge_schema(&inputs);
+    let mut names = Some(NamePreserver::new(&plan));
+    if let LogicalPlan::Sort(sort) = &mut plan {
+        json_order::in_keys(&mut sort.expr, &inputs);
+        names = None;
+    }
+    let is_postgres = config.get_extension::<PostgresConventions>().is_some();
+    let rewrite = |root: Expr| {
+        let name = names.as_ref().map(|names| names.save(&root));
+        let root = root.transform_up(|mut expr| {
+            json_order::in_expression(&mut expr, &inputs);
+            expression(&mut expr, &schema, config.options().execution.time_zone.is_some())?;
+            if is_postgres {
+                conventions::apply(&mut expr, &schema);
+            }
+            simplifier::protect(&mut expr);
+            Ok(Transformed::yes(expr))
+        })?;
+        Ok(match name {
+            Some(name) => root.update_data(|root| name.restore(root)),
+            None => root,
+        })
+    };
+    let plan = plan.map_expressions(|root| match root {
+        Expr::GroupingSet(_) => root.map_children(rewrite),
+        _ => rewrite(root),
+    });
+    Ok(plan?.data)
+}
+
+fn expression(expr: &mut Expr, schema: &DFSchema, knows_zones: bool) -> Result<()> {
+    use Operator as Op;
+    let compared = match expr {
+        Expr::Cast(cast) => return before_cast(&mut cast.expr, cast.field.data_type(), schema),
+        Expr::ScalarFunction(call) => {
+            if let Some(replacement) = function(call, schema) {
+                let announced = expr.get_type(schema)?;
+                *expr = if type_of(&replacement, schema) == announced {
+                    replacement
+                } else {
+                    cast(replacement, announced)
+                };
+            }
+            return Ok(());
+        }
+        Expr::AggregateFunction(call) => {
+            aggregate(call, schema);
+            return Ok(());
+        }
+        Expr::BinaryExpr(BinaryExpr { left, op, right }) => {
+            let (for_left, for_right) = match op {
+                Op::Eq | Op::NotEq => (Bound::Exact, Bound::Exact),
+                Op::Lt | Op::GtEq => (Bound::Down, Bound::Up),
+                Op::Gt | Op::LtEq => (Bound::Up, Bound::Down),
+                _ => return Ok(()),
+            };
+            vec![(&mut **left, for_left), (&mut **right, for_right)]
+        }
+        Expr::Between(Between { expr, low, high, .. }) => {
+            vec![(&mut **expr, Bound::Down), (&mut **low, Bound::Up), (&mut **high, Bound::Down)]
+        }
+        Expr::InList(InList { expr, list, .. }) => {
+            [&mut **expr].into_iter().chain(list).map(|item| (item, Bound::Exact)).collect()
+        }
+        _ => return Ok(()),
+    };
+    compare(compared, schema, knows_zones);
+    Ok(())
+}
+
+fn before_cast(value: &mut Expr, to: &DataType, schema: &DFSchema) -> Result<()> {
+    let has_fraction = |found: &DataType| found.is_floating() || found.is_decimal();
+    match (type_of(value, schema), to) {
+        (from, _) if to.is_integer() && from.is_floating() && !is_numeric_constant(value) => {
+            wrap(value, &round_ties_even())
+        }
+        (from, _) if to.is_integer() && has_fraction(&from) => wrap(value, &round()),
+        (DataType::List(from), DataType::List(to))
+            if to.data_type().is_integer() && has_fraction(from.data_type()) =>
+        {
+            return Err(PgError::unsupported("a cast that rounds the elements of an array").into());
+        }
+        (_, DataType::Timestamp(..))
+            if let Some(text) = text_of(value)
+                && arrow_cast::parse::string_to_datetime(&chrono::Utc, text).is_err()
+                && let Some(time) = times::parse(text) =>
+        {
+            *value = lit(time.to_rfc3339());
+        }
+        // Arrow casts all values of a dictionary, also those of rows that a condition has excluded.
+        _ if !to.is_string() => decode(value, schema),
+        _ => {}
+    }
+    Ok(())
+}
+
+/// Changes a call, or returns what replaces it.
+fn function(call: &mut ScalarFunction, schema: &DFSchema) -> Option<Expr> {
+    match (call.func.name(), &mut call.args[..]) {
+        (TYPED, [value, _]) => return Some(value.clone()),
+        ("date_part", [field, value]) => match type_of(value, schema) {
+            found if is_span(&found) => return Some(interval_part().call(call.args.clone())),
+            // A float cannot hold the nanoseconds since 1970 exactly.
+            DataType::Timestamp(TimeUnit::Nanosecond, zone)
+                if field.to_string().to_lowercase().contains("epoch") =>
+            {
+                *value = cast(take(value), DataType::Timestamp(TimeUnit::Microsecond, zone));
+            }
+            _ => {}
+        },
+        ("to_char", [_, pattern]) if !text_of(pattern).is_some_and(is_pattern_of_datafusion) => {
+            call.func = Arc::new(time_to_char());
+        }
+        ("to_timestamp" | "to_date", [_, pattern])
+            if text_of(pattern).is_some_and(|text| !text.contains('%')) =>
+        {
+            return Some(parse_time().call(call.args.clone()));
+        }
+        _ => {}
+    }
+    None
+}
+
+fn is_pattern_of_datafusion(pattern: &str) -> bool {
+    pattern.trim_end_matches('%').contains('%') || ["pretty", "ISO8601"].contains(&pattern)
+}
+
+fn aggregate(AggregateFunction { func, params }: &mut AggregateFunction, schema: &DFSchema) {
+    // DataFusion panics on a repeated key.
+    for key in take(&mut params.order_by) {
+        if params.order_by.iter().all(|earlier| earlier.expr != key.expr) {
+            params.order_by.push(key);
+        }
+    }
+    if matches!(func.name(), "approx_distinct" | "string_agg") {
+        for value in params.args.iter_mut().chain(params.order_by.iter_mut().map(|key| &mut key.expr)) {
+            decode(value, schema);
+        }
+    }
+    if let ("approx_distinct", [value]) = (func.name(), &mut params.args[..])
+        && type_of(value, schema).is_floating()
+    {
+        *value = cast(take(value), DataType::Utf8);
+    }
+}
+
+fn decode(value: &mut Expr, schema: &DFSchema) {
+    if let Ok(DataType::Dictionary(_, plain)) = value.get_type(schema) {
+        *value = cast(take(value), *plain);
+    }
+}
+
+/// A string literal, or a parameter that was bound to one.
+pub(crate) fn text_of(expr: &Expr) -> Option<&str> {
+    match expr {
+        Expr::Cast(cast) if cast.field.data_type().is_string() => text_of(&cast.expr),
+        _ => expr.as_literal()?.try_as_str()?,
+    }
+}
+
+/// The type without dictionary encoding, or `Null` if it is not known yet.
+fn type_of(expr: &Expr, schema: &DFSchema) -> DataType {
+    match expr.get_type(schema) {
+        Ok(DataType::Dictionary(_, values)) => *values,
+        other => other.unwrap_or(DataType::Null),
+    }
+}
+
+pub(crate) fn wrap(expr: &mut Expr, function: &ScalarUDF) {
+    *expr = function.call(vec![take(expr)]);
+}
+
+fn is_span(data_type: &DataType) -> bool {
+    matches!(data_type, DataType::Interval(_) | DataType::Duration(_))
+}
+
+/// Whether PostgreSQL computes this float as a `numeric`, which rounds ties away from zero.
+fn is_numeric_constant(expr: &Expr) -> bool {
+    match expr {
+        Expr::Literal(..) => true,
+        Expr::Negative(inner) => is_numeric_constant(inner),
+        Expr::BinaryExpr(BinaryExpr { left, right, .. }) => {
+            is_numeric_constant(right) && is_numeric_constant(left)
+        }
+        _ => false,
+    }
+}
