@@ -2859,6 +2859,8 @@ components:
           example: {status: success, data: {resultType: vector, result: [{metric: {job: shop}, value: [1767225600, '1']}]}}
     Rows:
       description: Result rows
+      headers:
+        Warning: {description: Names a column that may be misspelled, schema: {type: string}}
       content:
         application/json:
           schema: {type: array, items: {type: object}}

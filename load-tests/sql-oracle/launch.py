@@ -1,0 +1,1 @@
+../traces/launch.py

@@ -1,0 +1,1 @@
+../rules/remote_write.py
