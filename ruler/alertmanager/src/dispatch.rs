@@ -7,7 +7,8 @@
 //! 2. The notification is delivered.
 //! 3. The log is committed without the intent.
 //!
-//! A successor that finds an intent continues with step 2. Timers follow from the log and from when the alerts arrived, so a flush that
+//! A successor that finds an intent continues with step 2, unless it resolves an alert that fires again.
+//! Timers follow from the log and from when the alerts arrived, so a flush that
 //! changes nothing writes nothing. A resolved alert is deleted once the committed logs of all its channels are done with it.
 
 mod channels;

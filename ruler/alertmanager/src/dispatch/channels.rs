@@ -148,6 +148,8 @@ impl Channels {
         let channel = self.channels.get_mut(&key).filter(|c| c.due == Some(due) && !c.is_busy)?;
         let target = channel.target.as_ref()?;
         let interval = millis(target.route.group_interval);
+        // A repeat would close the incident of an alert that fires again.
+        channel.is_inherited = channel.is_inherited && !channel.log.resolves_firing(state);
         if channel.is_inherited {
             channel.due = Some(channel.log.flushed_at + interval);
         } else {

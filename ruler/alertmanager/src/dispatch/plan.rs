@@ -138,6 +138,13 @@ impl Flush<'_> {
 }
 
 impl Log {
+    /// Whether the intent reports an alert as resolved that now fires.
+    pub fn resolves_firing(&self, state: &State) -> bool {
+        let fires = |id| state.alerts.get(id).is_some_and(|alert| !alert.record.is_resolved);
+        let mut intended = self.intent.iter().flat_map(|intent| &intent.alerts);
+        intended.any(|alert| alert.ends_at.is_some() && fires(&alert.fingerprint))
+    }
+
     /// Records that the intent has arrived.
     pub fn confirm(&mut self, now: i64) {
         let Some(intent) = self.intent.take() else { return };

@@ -53,6 +53,21 @@ async fn a_successor_repeats_an_unconfirmed_notification_as_it_was() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_successor_does_not_resolve_what_fires_again() {
+    let (world, config) = (World::new(), config("", ""));
+    let first = world.member(&config);
+    first.rule(&["A/1"]).await;
+    world.until(20).await;
+    first.rule(&["-A/1"]).await;
+    world.until_arrival().await;
+    drop(first);
+    let second = world.member(&config);
+    second.rule(&["A/1"]).await;
+    world.until(100).await;
+    assert_eq!(world.summaries(), ["hook +A/1", "hook -A/1", "hook +A/1"]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn neither_a_shutdown_nor_a_failed_commit_repeats_a_notification() {
     let (world, config) = (World::new(), config("", ""));
     let first = world.member(&config);
