@@ -18,6 +18,9 @@ use crate::{role::Role, shards::Shards};
 pub const DELETIONS: &str = "/deletions/";
 /// Well below the age at which a manifest is revalidated.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
+/// Once nothing has changed for this long, shards are asked for flushes less often. A query that misses one learns of it from the shard.
+const QUIET_AFTER: Duration = Duration::from_secs(60);
+const QUIET_POLL_INTERVAL: Duration = Duration::from_secs(10);
 
 pub fn start(process: &mut Process, role: Role, manifests: Arc<Manifests>, shards: Shards) {
     let store = shards.kv(DELETIONS);
@@ -56,6 +59,7 @@ async fn publish(
 async fn run(manifests: Arc<Manifests>, shards: Shards, store: Store) {
     let client = shards.client();
     let (mut feed, mut seen) = (ChangeFeed::new(client.clone(), &manifests), 0);
+    let (mut changed_at, mut asked_at) = (Instant::now(), Instant::now());
     loop {
         let begun = Instant::now();
         // Older members publish no deletions, and nothing reports the writes of another single process.
@@ -63,7 +67,16 @@ async fn run(manifests: Arc<Manifests>, shards: Shards, store: Store) {
         {
             manifests.changes().confirm(begun, None);
         } else if store.sync().await.is_ok() {
-            let both = deleted(&store, &mut seen).zip(feed.poll().await);
+            let changed = if changed_at.elapsed() < QUIET_AFTER || asked_at.elapsed() >= QUIET_POLL_INTERVAL {
+                asked_at = begun;
+                feed.poll().await
+            } else {
+                feed.announced()
+            };
+            if changed.as_ref().is_none_or(|changed| !changed.is_empty()) {
+                changed_at = begun;
+            }
+            let both = deleted(&store, &mut seen).zip(changed);
             manifests.changes().confirm(begun, both.map(|(deleted, changed)| &deleted | &changed));
         }
         tokio::time::sleep(POLL_INTERVAL).await;

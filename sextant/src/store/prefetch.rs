@@ -10,7 +10,7 @@ use futures::future::join_all;
 use sextant_model::TenantId;
 use sextant_proto::{ShardClient, ShardId};
 use sextant_server::Process;
-use sextant_storage::{ChangeFeed, Manifests};
+use sextant_storage::{ActivityFeed, ChangeFeed, Manifests};
 use sextant_tables::Signal;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -19,11 +19,18 @@ use crate::role::Role;
 const POLL_INTERVAL: Duration = Duration::from_secs(10);
 /// A shard that does not respond must not hold up the tenants of the others.
 const SHARD_TIMEOUT: Duration = Duration::from_secs(3);
-/// How long a tenant stays after a flush has emptied its heads, since it may write again in an outage.
+/// How long a tenant stays after its last write or change, since it may write again in an outage.
 const IDLE_MAX: Duration = Duration::from_secs(6 * 3600);
 
-/// When each tenant was last active, and the signals whose manifests are current.
-type Current = BTreeMap<TenantId, (Instant, BTreeSet<String>)>;
+type Current = BTreeMap<TenantId, Tenant>;
+
+struct Tenant {
+    active_at: Instant,
+    /// The signals whose manifests are current.
+    signals: BTreeSet<String>,
+    /// Whether the others are to be loaded. Those of a silent tenant wait until it is active.
+    is_due: bool,
+}
 
 pub fn start(process: &mut Process, role: Role, manifests: Arc<Manifests>, shards: Arc<dyn ShardClient>) {
     // A single process's own commits update its cache.
@@ -44,16 +51,14 @@ async fn run(
     mut feed: Option<ChangeFeed>,
     only: Option<TenantId>,
 ) {
-    let mut current = Current::new();
+    let (mut current, mut activity) = (Current::new(), ActivityFeed::default());
     loop {
         if let Some(feed) = &mut feed {
             outdate(&mut current, feed.poll().await);
         }
-        let in_heads =
-            (0..shards.shard_count()).map(|shard| timeout(SHARD_TIMEOUT, shards.tenants(ShardId(shard))));
-        let active = join_all(in_heads).await.into_iter().flatten().flatten().flatten().chain(only.clone());
+        let active = active_tenants(&*shards, &mut activity).await.into_iter().chain(only.clone());
         keep_active(&mut current, active, Instant::now());
-        'round: for (tenant, (_, signals)) in &mut current {
+        'round: for (tenant, Tenant { signals, is_due, .. }) in current.iter_mut().filter(|(_, t)| t.is_due) {
             for signal in Signal::of(tenant) {
                 if signals.contains(signal.name()) {
                     continue;
@@ -64,25 +69,40 @@ async fn run(
                 }
                 signals.insert(signal.name().to_owned());
             }
+            *is_due = false;
         }
         sleep(POLL_INTERVAL).await;
     }
 }
 
+async fn active_tenants(shards: &dyn ShardClient, activity: &mut ActivityFeed) -> Vec<TenantId> {
+    if let Some(active) = activity.poll(shards).await {
+        return active.into_iter().map(|(tenant, _)| tenant).collect();
+    }
+    let in_heads =
+        (0..shards.shard_count()).map(|shard| timeout(SHARD_TIMEOUT, shards.tenants(ShardId(shard))));
+    join_all(in_heads).await.into_iter().flatten().flatten().flatten().collect()
+}
+
 fn touch(current: &mut Current, tenant: TenantId, now: Instant) -> &mut BTreeSet<String> {
-    &mut current.entry(tenant).and_modify(|(seen, _)| *seen = now).or_insert((now, BTreeSet::new())).1
+    let tenant =
+        current.entry(tenant).or_insert(Tenant { active_at: now, signals: BTreeSet::new(), is_due: true });
+    (tenant.active_at, tenant.is_due) = (now, true);
+    &mut tenant.signals
 }
 
 fn keep_active(current: &mut Current, active: impl IntoIterator<Item = TenantId>, now: Instant) {
     for tenant in active {
         touch(current, tenant, now);
     }
-    current.retain(|_, (seen, _)| now - *seen <= IDLE_MAX);
+    current.retain(|_, tenant| now - tenant.active_at <= IDLE_MAX);
 }
 
 /// `None` means that anything may have changed.
 fn outdate(current: &mut Current, changed: Option<BTreeSet<(TenantId, String)>>) {
-    let Some(changed) = changed else { return current.values_mut().for_each(|(_, signals)| signals.clear()) };
+    let Some(changed) = changed else {
+        return current.values_mut().for_each(|tenant| tenant.signals.clear());
+    };
     for (tenant, signal) in changed {
         touch(current, tenant, Instant::now()).remove(&signal);
     }
@@ -95,11 +115,14 @@ mod tests {
     #[test]
     fn flushed_tenants_and_missed_changes_are_loaded() {
         let [known, flushed] = ["a", "b"].map(|name| TenantId::new(name).unwrap());
-        let mut current = Current::from([(known.clone(), (Instant::now(), ["logs".to_owned()].into()))]);
+        let loaded = Tenant { active_at: Instant::now(), signals: ["logs".to_owned()].into(), is_due: false };
+        let mut current = Current::from([(known.clone(), loaded)]);
         outdate(&mut current, Some([(flushed.clone(), "logs".to_owned())].into()));
-        assert_eq!((current[&known].1.len(), current[&flushed].1.len()), (1, 0));
+        assert_eq!((current[&known].signals.len(), current[&flushed].signals.len()), (1, 0));
         outdate(&mut current, None);
-        assert!(current[&known].1.is_empty());
+        assert_eq!((current[&known].is_due, current[&flushed].is_due), (false, true));
+        keep_active(&mut current, [known.clone()], Instant::now());
+        assert!(current[&known].is_due && current[&known].signals.is_empty());
     }
 
     #[test]
