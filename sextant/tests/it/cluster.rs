@@ -4,6 +4,8 @@ mod disasters;
 mod generator;
 mod growth;
 mod links;
+mod narrow;
+mod rates;
 mod requests;
 mod runbooks;
 

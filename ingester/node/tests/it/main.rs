@@ -1,5 +1,6 @@
 //! A cluster of ingesters in one process: real gRPC on loopback, real WALs, one object store.
 
+mod activity;
 mod alerting;
 mod commits;
 mod faults;
