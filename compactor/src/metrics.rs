@@ -28,4 +28,11 @@ impl CompactorMetrics {
         m.add("failures_total", "Merges and cleanups that failed and will be retried.", &self.failures);
         m.add("passes_total", "Checks for work.", &self.passes);
     }
+
+    /// Adds the lag of a compactor to `metrics`.
+    pub fn collect_lag(metrics: &mut Metrics, seconds: f64) {
+        let help =
+            "The longest time for which a signal of one of this compactor's tenants has had work left.";
+        metrics.group("sextant_compactor").add("lag_seconds", help, seconds);
+    }
 }

@@ -103,9 +103,7 @@ impl Compactor {
     pub fn collect_metrics(&self, metrics: &mut Metrics) {
         self.metrics.collect(metrics);
         let lag = self.waiting.lock().values().min().map_or(0.0, |since| since.elapsed().as_secs_f64());
-        let help =
-            "The longest time for which a signal of one of this compactor's tenants has had work left.";
-        metrics.group("sextant_compactor").add("lag_seconds", help, lag);
+        CompactorMetrics::collect_lag(metrics, lag);
     }
 
     /// How many damaged blocks any role of this process has met that are still in their manifests.

@@ -81,7 +81,10 @@ const SECTIONS: &[(&str, &str, fn(&mut Metrics))] = &[
         RpcMetrics::default().collect_server(m);
         sextant_cluster::collect_example(m);
     }),
-    ("Compactor", "", |m| CompactorMetrics::default().collect(m)),
+    ("Compactor", "", |m| {
+        CompactorMetrics::default().collect(m);
+        CompactorMetrics::collect_lag(m, 0.0);
+    }),
     ("Span metrics", "Reported by compactors.\n", |m| GeneratorMetrics::default().collect(m)),
     ("Querier", "", |m| {
         QuerierMetrics::default().collect(m);
