@@ -186,3 +186,24 @@ test('a storm hides neither the events nor the alert history of others', async (
     expect(await (await fair).text()).toMatch(/^(?=.*Elsewhere)(?=.*Neighbour)/s);
   }
 });
+
+test('a list that is cut keeps the last cluster and namespace', async ({ page, start }) => {
+  const server = await start({ flags: ['--ruler.builtin-rules=off'] });
+  const storm = Array.from({ length: 30 }, (_, i) => ({ cluster: 'a', namespace: 'a', pod: `storm-${i}` }));
+  const all = [
+    ...storm,
+    { cluster: 'a', namespace: 'z', pod: 'neighbour' },
+    { cluster: 'z', namespace: 'a', pod: 'elsewhere' },
+  ];
+  await server.post(
+    '/alertmanager/api/v2/alerts',
+    all.map((labels, i) => ({
+      labels: { alertname: 'Down', ...labels },
+      startsAt: new Date(Date.now() - 60_000 - i * 1000),
+    })),
+  );
+  await page.goto(server.at('/ui/alerts'));
+  const rows = page.getByRole('region', { name: 'Down' }).getByRole('listitem');
+  await expect(page.getByRole('button', { name: 'Show more of 32 alerts' })).toBeVisible();
+  await expect(rows.filter({ hasText: /neighbour|elsewhere/ })).toHaveCount(2);
+});

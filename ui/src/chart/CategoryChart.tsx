@@ -69,6 +69,7 @@ export function ColorKey({ entries, more }: { entries: Props['legend']; more: nu
           <span className="truncate">{name}</span>
         </span>
       ))}
+      {entries.length > KEY_ENTRIES_MAX && <span>and {entries.length - KEY_ENTRIES_MAX} more</span>}
     </div>
   );
 }

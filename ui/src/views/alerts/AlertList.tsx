@@ -11,7 +11,8 @@ import { Tabs } from '../../components/Tabs';
 import { formatCount } from '../../lib/format';
 import { links } from '../../lib/links';
 import { useChoice, useParam } from '../../lib/router';
-import { alertLink, isAbsent, useActive, type Active, type Alert } from './active';
+import { keepFairly } from '../../lib/turns';
+import { alertLink, isAbsent, urgency, useActive, type Active, type Alert } from './active';
 import { matching, parseFilter, withLabel } from './matchers';
 import { FilterInput, Gaps, NO_RULER, Severity, StateBadge } from './parts';
 
@@ -78,7 +79,7 @@ function Groups({ alerts, groupBy }: { alerts: Alert[]; groupBy: string }) {
       {groups.slice(0, limit).map(([name, members]) => (
         <Panel key={name} title={name || `No ${groupBy}`} note={formatCount(members.length, 'alert')} flush>
           <ul className="alerts-list">
-            {members.slice(0, limit).map((alert, index) => (
+            {keepFairly(members, limit, ({ labels }) => labels, urgency).map((alert, index) => (
               <Row key={index} alert={alert} groupBy={groupBy} />
             ))}
           </ul>

@@ -9,6 +9,7 @@ import type { Series } from '../../chart/types';
 import type { Labels } from '../../lib/quote';
 import { mask } from '../../lib/syntax';
 import { parseDuration, parseTime, SECOND, stepOf, type TimeRange } from '../../lib/time';
+import { keepFairly } from '../../lib/turns';
 import { isMetricQuery } from '../logs/query';
 import { loadChart } from '../traces/metrics';
 import { separateBuckets } from './model/buckets';
@@ -102,7 +103,7 @@ async function runTarget(
     const cut = series.length > SERIES_MAX ? [`Showing ${SERIES_MAX} of ${series.length} series.`] : [];
     return {
       warnings: [...warnings, ...cut],
-      frames: series.slice(0, SERIES_MAX).map((one) => seriesFrame(refId, one)),
+      frames: keepFairly(series, SERIES_MAX, ({ labels }) => labels).map((one) => seriesFrame(refId, one)),
     };
   };
   if (language === 'traceql') {

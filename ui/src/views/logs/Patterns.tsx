@@ -8,6 +8,9 @@ import { formatCount, formatValue } from '../../lib/format';
 import { stepOf } from '../../lib/time';
 import { selectorOf, withPattern } from './query';
 
+/** The querier returns no more. */
+const PATTERNS_MAX = 300;
+
 interface Pattern {
   text: string;
   count: number;
@@ -93,6 +96,7 @@ export function Patterns({ query, onEdit }: { query: string; onEdit: (query: str
           </div>
           <div className="logs-footer">
             {formatCount(rows.length, 'pattern')} in the selected streams, before other filters
+            {rows.length >= PATTERNS_MAX && '. Rarer ones are not listed.'}
           </div>
         </>
       )}

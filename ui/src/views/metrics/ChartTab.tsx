@@ -16,6 +16,7 @@ import { seriesName, type Labels } from '../../lib/quote';
 import { useChoice, useParam } from '../../lib/router';
 import { seriesColor } from '../../lib/theme';
 import { rfc3339 } from '../../lib/time';
+import { keepFairly } from '../../lib/turns';
 import { CommonLabels, layOut, ownLabels, seriesColumn } from './labels';
 import { Options } from './Options';
 
@@ -90,7 +91,7 @@ export function ChartTab({ query, result, times, unit }: Props) {
   );
   const shown = useMemo(() => {
     const chosen = rows.filter(({ name }) => name === alone);
-    return chosen.length > 0 ? chosen : rows.slice(0, SERIES_MAX);
+    return chosen.length > 0 ? chosen : keepFairly(rows, SERIES_MAX, ({ labels }) => labels);
   }, [rows, alone]);
   const exemplars = useFetch(showExemplars === 'on' ? [query, unit] : null, (context) =>
     loadExemplars(context, query, unit),
@@ -118,8 +119,8 @@ export function ChartTab({ query, result, times, unit }: Props) {
     <>
       {rows.length > SERIES_MAX && (
         <Notice tone="warning">
-          The chart shows the first {formatCount(SERIES_MAX)} of {formatCount(rows.length)} series. Aggregate
-          them, or use topk.
+          The chart shows {formatCount(SERIES_MAX)} of {formatCount(rows.length)} series, the first of each
+          cluster and namespace. Aggregate them, or use topk.
         </Notice>
       )}
       {result.some(({ histograms }) => histograms) && (

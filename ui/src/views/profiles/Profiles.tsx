@@ -19,7 +19,7 @@ import type { Flame, Values } from './flame';
 import { FlameGraph } from './FlameGraph';
 import { Selection } from './Selection';
 import { Timelines } from './Timelines';
-import { TopTable } from './TopTable';
+import { ROWS_MAX, TopTable } from './TopTable';
 import { useFlame } from './useFlame';
 
 const TABS = { both: 'Both', flame: 'Flame graph', table: 'Top table' };
@@ -49,6 +49,11 @@ function Result({ flame, functions, isMean }: { flame: Flame; functions: Values[
     <>
       {flame.isDiff && (baseTotal === 0 || total === 0) && (
         <Notice tone="warning">The {total === 0 ? 'comparison' : 'baseline'} has no profiles.</Notice>
+      )}
+      {tab !== 'flame' && functions.length > ROWS_MAX && (
+        <Notice>
+          The table lists the {formatCount(ROWS_MAX)} largest functions. Search to find the others.
+        </Notice>
       )}
       <Panel
         title={flame.isDiff ? 'Diff' : 'Profile'}

@@ -13,7 +13,7 @@ interface Props {
 }
 
 /** Sorting more by name would block the page. Those with the largest totals are kept. */
-const ROWS_MAX = 5000;
+export const ROWS_MAX = 5000;
 
 function columnsOf(flame: Flame, narrow: boolean): Column<Values>[] {
   const name: Column<Values> = { title: 'Function', mono: true, minWidth: 140, value: (row) => row.name };

@@ -7,6 +7,7 @@ import { cx } from '../../../lib/dom';
 import { formatTime, formatValue } from '../../../lib/format';
 import { colorOf } from '../../../lib/theme';
 import { DAY } from '../../../lib/time';
+import { keepFairly } from '../../../lib/turns';
 import {
   boundsOf,
   display,
@@ -77,7 +78,7 @@ function bandsOf(props: Pick<PanelProps, 'panel' | 'scope' | 'data'>) {
     data.range.to + (data.range.to - data.range.from) / Math.max(10, (all[0]?.times.length ?? 0) - 1);
   const merges = panel.type === 'state-timeline' && panel.options.mergeValues !== false;
   let room = STATES_MAX;
-  const bands = all.slice(0, BANDS_MAX).flatMap(({ field, times }) => {
+  const bands = keepFairly(all, BANDS_MAX, ({ field }) => field.labels).flatMap(({ field, times }) => {
     if (room <= 0) return [];
     const states = statesOf(field, times, end, boundsOf(field.config, [min, max]), merges).slice(-STATES_MAX);
     room -= states.length;

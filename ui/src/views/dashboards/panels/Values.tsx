@@ -5,6 +5,7 @@ import { Sparkline } from '../../../chart/Sparkline';
 import { cx } from '../../../lib/dom';
 import { formatValue } from '../../../lib/format';
 import { seriesColor } from '../../../lib/theme';
+import { keepFairly } from '../../../lib/turns';
 import { fixedColor, schemeColor } from '../model/colors';
 import { shareOf, thresholdsOf } from '../model/config';
 import { text } from '../model/json';
@@ -22,7 +23,7 @@ interface ListProps {
 function List({ className, readings, children }: ListProps) {
   return (
     <div className={className} role="list">
-      {readings.slice(0, READINGS_MAX).map(children)}
+      {keepFairly(readings, READINGS_MAX, ({ field }) => field.labels).map(children)}
       {readings.length > READINGS_MAX && (
         <div className="muted small">and {readings.length - READINGS_MAX} more</div>
       )}
