@@ -85,6 +85,9 @@ export default function Sql() {
             onRun={(query) => setParams({ query, sort: null })}
           />
           <ErrorNotice error={saving.error} />
+          {!result.error && data?.warnings.length ? (
+            <Notice tone="warning">{data.warnings.join('\n')}</Notice>
+          ) : null}
           {data?.truncated && (
             <Notice tone="warning">Only the first rows are shown. The CSV export has all of them.</Notice>
           )}

@@ -13,6 +13,7 @@ export interface Result {
   columns: string[];
   rows: Record<string, unknown>[];
   truncated: boolean;
+  warnings: string[];
   milliseconds: number;
 }
 
@@ -34,7 +35,7 @@ async function readStart(response: Response): Promise<string> {
 }
 
 /** Parses the whole rows of an array that may be cut off. `JSON.parse` would also move a column named `200` to the front. */
-function parseRows(text: string): Omit<Result, 'milliseconds'> {
+function parseRows(text: string): Omit<Result, 'warnings' | 'milliseconds'> {
   const columns: string[] = [];
   const rows: Result['rows'] = [];
   let [depth, start] = [0, 0];
@@ -81,7 +82,8 @@ export async function run({ signal, range }: FetchContext, query: string): Promi
   const started = performance.now();
   try {
     const response = await request('api/v1/sql', { json: { query: expandMacros(query, range) }, signal });
-    return { ...parseRows(await readStart(response)), milliseconds: performance.now() - started };
+    const warnings = response.headers.get('Warning')?.match(/(?<=199 - ")[^"]+/g) ?? [];
+    return { ...parseRows(await readStart(response)), warnings, milliseconds: performance.now() - started };
   } catch (error) {
     throw error instanceof ApiError ? locate(error, query, range) : error;
   }
