@@ -74,6 +74,7 @@ const KEYS: &[Key] = &[
         "kubelet,kube-proxy,apiserver,kube-scheduler,kube-controller-manager,etcd,coredns",
         "Kubernetes components to scrape where they are reachable, separated by commas.",
     )
+    .list_of_words()
     .checked_by(check_names),
     Key::new(
         "agent.scrape.kubelet_insecure_tls",
@@ -94,13 +95,15 @@ const KEYS: &[Key] = &[
         Kind::Text,
         "",
         "Namespaces whose monitors may use the agent's files, including its token, separated by commas.",
-    ),
+    )
+    .list_of_words(),
     Key::new(
         "agent.scrape.replaced_jobs",
         Kind::Text,
         "node-exporter,kube-state-metrics",
         "Exporters that monitors and annotations do not scrape, because agents produce the same series. They are recognised by job, Service, container, image or name label.",
-    ),
+    )
+    .list_of_words(),
     switch(
         "agent.scrape.share_targets",
         "Divide the cluster's targets among all cluster agents that use the same Lease. Otherwise the leader scrapes all.",

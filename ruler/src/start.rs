@@ -51,7 +51,7 @@ const KEYS: &[Key] = &[
         "auto" | "on" | "true" | "off" | "false" => Ok(()),
         _ => Err("must be auto, on or off".to_owned()),
     }),
-    Key::new("ruler.disabled_rules", Kind::Text, "", "Built-in rules and groups to leave out, as comma-separated names."),
+    Key::new("ruler.disabled_rules", Kind::Text, "", "Built-in rules and groups to leave out, as comma-separated names.").list_of_phrases(),
     Key::new(
         backup::KEY_FILE,
         Kind::Text,

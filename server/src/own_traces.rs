@@ -40,7 +40,8 @@ pub const KEYS: &[Key] = &[
         Kind::Secret,
         "",
         "Headers of the requests to `tracing.otlp_endpoint`, as `name=value,name=value`, such as `X-Scope-OrgID=ops`.",
-    ),
+    )
+    .list_of_phrases(),
     Key::new(
         "tracing.sample_ratio",
         Kind::Text,

@@ -13,6 +13,7 @@ pub(crate) const PIDS: Key = Key::new(
     "",
     "Processes that eBPF observes, with their descendants, separated by commas. Without pids, cgroups and namespaces, it observes all.",
 )
+.list_of_words()
 .checked_by(|text| parse_pids(text).map(drop));
 
 pub(crate) const CGROUPS: Key = Key::new(
@@ -20,14 +21,16 @@ pub(crate) const CGROUPS: Key = Key::new(
     Kind::Text,
     "",
     "Cgroups that eBPF observes, with those below them, separated by commas: `/system.slice/nginx.service`, or a directory in `/sys/fs/cgroup`.",
-);
+)
+.list_of_phrases();
 
 pub(crate) const NAMESPACES: Key = Key::new(
     "agent.ebpf.namespaces",
     Kind::Text,
     "",
     "Kubernetes namespaces whose pods eBPF observes, separated by commas.",
-);
+)
+.list_of_words();
 
 /// How often a source calls [`Selection::refresh`]. A pod's cgroup exists about this long before its containers start.
 pub(crate) const REFRESH_INTERVAL: Duration = Duration::from_millis(500);

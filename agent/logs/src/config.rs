@@ -28,13 +28,14 @@ pub const KEYS: &[Key] = &[
         _ => Err("expected auto, true or false".to_owned()),
     }),
     Key::new(PODS_DIR, Kind::Text, "/var/log/pods", "The kubelet's directory of pod logs, below `agent.host_root`."),
-    Key::new(FILES, Kind::Text, "", "Comma-separated globs of log files to follow, below `agent.host_root`."),
+    Key::new(FILES, Kind::Text, "", "Comma-separated globs of log files to follow, below `agent.host_root`.").list_of_phrases(),
     Key::new(
         LABELS,
         Kind::Text,
         "",
         "Comma-separated `name=value` labels for the lines of files and the journal. A sidecar sets `namespace`, `pod` and `container`.",
     )
+    .list_of_phrases()
     .checked_by(|value| parse_labels(value).map(drop)),
     Key::new(
         CONFIG_FILE,
@@ -59,7 +60,8 @@ pub const KEYS: &[Key] = &[
         Kind::Text,
         "/var/log/journal,/run/log/journal",
         "Comma-separated directories of the journal, below `agent.host_root`.",
-    ),
+    )
+    .list_of_phrases(),
 ];
 
 pub(crate) fn parse_labels(list: &str) -> Result<BTreeMap<String, String>, String> {

@@ -18,13 +18,15 @@ pub const KEYS: &[Key] = &[
         Kind::Text,
         "",
         "Record only these kinds, separated by commas: `Pod`, `apps/Deployment`, `/Service` or `argoproj.io/*`. Empty means all. Events are the kind `Event`.",
-    ),
+    )
+    .list_of_words(),
     Key::new(
         "agent.objects.exclude",
         Kind::Text,
         "",
         "Kinds not to record, written as in `agent.objects.include`.",
-    ),
+    )
+    .list_of_words(),
     Key::new(
         "agent.objects.hash_key_file",
         Kind::Text,

@@ -60,7 +60,8 @@ pub(crate) const AUDIT_BY_FILE: &[Key] = &[Key::new(
     Kind::Text,
     "auto",
     "Comma-separated globs of the API server's audit logs on the host, or `off`. `auto` reads the usual paths on a Kubernetes node.",
-)];
+)
+.list_of_phrases()];
 
 pub(crate) const AUDIT_BY_WEBHOOK: &[Key] = &[
     Key::new(AUDIT_LISTEN, Kind::Listen, "off", "The API server's audit webhook, at any path."),

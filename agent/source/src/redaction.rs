@@ -9,6 +9,7 @@ pub const NAMES: Key = Key::new(
     "",
     "More names whose values are hashed in objects, events and audit logs: one regular expression per line, which matches any part of a name in any case.",
 )
+.list_of_lines()
 .checked_by(|patterns| RedactionRules::default().with_names(patterns).map(drop));
 
 pub const VALUES: Key = Key::new(
@@ -17,6 +18,7 @@ pub const VALUES: Key = Key::new(
     "",
     "Text that is hashed under any name: one regular expression per line. If it has a group, only that is hashed.",
 )
+.list_of_lines()
 .checked_by(|patterns| RedactionRules::default().with_values(patterns).map(drop));
 
 pub const KEEP_NAMES: Key = Key::new(
@@ -25,6 +27,7 @@ pub const KEEP_NAMES: Key = Key::new(
     "",
     "Names that do not make a value secret: one regular expression per line, which matches a whole name in any case. Secrets are always hashed.",
 )
+.list_of_lines()
 .checked_by(|patterns| RedactionRules::default().with_kept_names(patterns).map(drop));
 
 /// The built-in rules with the configured patterns.

@@ -37,6 +37,7 @@ pub(crate) const KEYS: &[Key] = &[
         "*",
         "The resources that get object metrics, such as `pods,nodes`, or `*,-secrets` for all but one.",
     )
+    .list_of_words()
     .checked_by(|text| kinds::select(text).map(drop)),
     Key::new(
         LABELS,
@@ -44,6 +45,7 @@ pub(crate) const KEYS: &[Key] = &[
         "*=[app,app.kubernetes.io/name],persistentvolumeclaims=[excluded-from-alerts,excluded_from_alerts]",
         "The object labels that `kube_*_labels` carry, such as `pods=[app,team],nodes=[*]`.",
     )
+    .list_of_phrases()
     .checked_by(|text| AllowList::parse(text).map(drop)),
     Key::new(
         ANNOTATIONS,
@@ -51,6 +53,7 @@ pub(crate) const KEYS: &[Key] = &[
         "statefulsets=[kubernetes.io/description]",
         "The annotations that `kube_*_annotations` carry, in the format of `agent.state.labels`.",
     )
+    .list_of_phrases()
     .checked_by(|text| AllowList::parse(text).map(drop)),
 ];
 

@@ -13,7 +13,7 @@ pub(crate) fn read(keys: &'static [Key], file: &str) -> Result<Vec<Setting>, Con
     let text = yaml::read(file.as_ref()).map_err(|e| unreadable(file, &e))?;
     let document = Document::parse(&text).map_err(|e| unreadable(file, &e))?;
     let mut settings = Vec::new();
-    flatten(keys, file, "", &document.root, &mut settings)?;
+    flatten(keys, (file, &text), "", &document.root, &mut settings)?;
     Ok(settings)
 }
 
@@ -23,7 +23,7 @@ fn unreadable(file: &str, error: &dyn std::error::Error) -> ConfigError {
 
 fn flatten(
     keys: &'static [Key],
-    file: &str,
+    (file, source): (&str, &str),
     section: &str,
     mapping: &Node,
     settings: &mut Vec<Setting>,
@@ -34,15 +34,14 @@ fn flatten(
         let place = format!("file {file}, line {}", name.line);
         let prefix = format!("{path}.");
         if let Some(key) = keys.iter().find(|key| key.paths().any(|known| known == path)) {
-            let Some(typed) = node.string() else {
-                let reason = "expected a single value; write a list as a,b,c".into();
-                return Err(ConfigError::BadValue { key: key.path, reason, place });
-            };
-            settings.extend(value(key, node, typed).map(|value| (key, value, place)));
+            match text(key, node, source) {
+                Ok(typed) => settings.extend(value(key, node, &typed).map(|value| (key, value, place))),
+                Err(reason) => return Err(ConfigError::BadValue { key: key.path, reason, place }),
+            }
         } else if matches!(node.value, Value::Mapping(_) | Value::Null)
             && keys.iter().flat_map(Key::paths).any(|known| known.starts_with(&prefix))
         {
-            flatten(keys, file, &path, node, settings)?;
+            flatten(keys, (file, source), &path, node, settings)?;
         } else {
             let known = keys.iter().map(|key| key.path.to_owned());
             let shown =
@@ -51,6 +50,23 @@ fn flatten(
         }
     }
     Ok(())
+}
+
+/// A scalar as typed, or the joined items of a list.
+fn text(key: &Key, node: &Node, source: &str) -> Result<String, String> {
+    match (key.list, &node.value, node.string()) {
+        (Some(list), Value::List(items), _) => list.join(items),
+        (Some(list), _, Some(_)) if list.is_folded(node, source) => {
+            Err("YAML joins these lines into one item; start each item's line with `- `".into())
+        }
+        (_, _, Some(typed)) => Ok(typed.to_owned()),
+        (Some(_), _, None) => {
+            Err("expected a list; put each item in quotes, on a line that starts with `- `".into())
+        }
+        (None, _, None) => {
+            Err("expected a single value; put it in quotes if it starts with a bracket".into())
+        }
+    }
 }
 
 /// Converts a scalar to the form that a flag would have. An empty value that the key does not allow means its default.

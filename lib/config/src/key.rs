@@ -1,5 +1,7 @@
 //! Declares a configuration key, which gives a YAML path, a flag and an environment variable.
 
+use crate::list::List;
+
 /// The type of a key's value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
@@ -47,6 +49,7 @@ pub struct Key {
     pub doc: &'static str,
     /// An older path that still works.
     pub alias: Option<&'static str>,
+    pub(crate) list: Option<List>,
     pub(crate) needs: &'static [&'static str],
     pub(crate) check: fn(&str) -> Result<(), String>,
 }
@@ -54,12 +57,27 @@ pub struct Key {
 impl Key {
     /// A key without an alias or constraints.
     pub const fn new(path: &'static str, kind: Kind, default: &'static str, doc: &'static str) -> Self {
-        Self { path, kind, default, doc, alias: None, needs: &[], check: |_| Ok(()) }
+        Self { path, kind, default, doc, alias: None, list: None, needs: &[], check: |_| Ok(()) }
     }
 
     /// Keeps the key's released path working.
     pub const fn formerly(self, path: &'static str) -> Self {
         Self { alias: Some(path), ..self }
+    }
+
+    /// Makes the key a list whose items have no spaces. Its text joins them with commas.
+    pub const fn list_of_words(self) -> Self {
+        Self { list: Some(List::Words), ..self }
+    }
+
+    /// Makes the key a list whose items may have spaces, such as paths. Its text joins them with commas.
+    pub const fn list_of_phrases(self) -> Self {
+        Self { list: Some(List::Phrases), ..self }
+    }
+
+    /// Makes the key a list whose items may have commas, such as regular expressions. Its text has one on each line.
+    pub const fn list_of_lines(self) -> Self {
+        Self { list: Some(List::Lines), ..self }
     }
 
     /// Requires other keys to be set if this one is.

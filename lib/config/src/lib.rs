@@ -5,6 +5,7 @@
 pub mod cli;
 mod file;
 mod key;
+mod list;
 pub mod logging;
 mod settings;
 pub mod sockets;

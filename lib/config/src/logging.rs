@@ -11,6 +11,7 @@ pub const LEVEL: Key = Key::new(
         "info",
         "Log filter: `error`, `warn`, `info`, `debug`, `trace`, or by module as in `sextant_ingester=debug,info`.",
     )
+    .list_of_phrases()
     .checked_by(check_level);
 
 /// The key `log.format`.

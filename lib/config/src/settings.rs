@@ -78,6 +78,7 @@ impl Config {
                 })?;
             config.values.insert(key.path, (value.clone(), Source::Flag(flag.clone())));
         }
+        config.normalise_lists()?;
         config.validate()?;
         Ok(config)
     }
@@ -96,6 +97,14 @@ impl Config {
                     self.invalid(key.path, format!("its alias {alias} has a different value; remove one"))
                 );
             }
+        }
+        Ok(())
+    }
+
+    fn normalise_lists(&mut self) -> Result<(), ConfigError> {
+        for (path, list) in self.keys.iter().filter_map(|key| Some((key.path, key.list?))) {
+            let text = list.normalise(self.text(path)).map_err(|reason| self.invalid(path, reason))?;
+            self.values.entry(path).and_modify(|(value, _)| *value = text);
         }
         Ok(())
     }

@@ -4,6 +4,7 @@
 //! around them (`settings`, `commands`).
 
 mod commands;
+mod joined;
 mod message;
 mod names;
 mod rules;

@@ -38,6 +38,7 @@ pub const KEYS: &[Key] = &[
         "",
         "Comma-separated networks, such as `10.1.0.0/16`, that receivers in uploaded configurations may reach besides public addresses.",
     )
+    .list_of_words()
     .checked_by(AddressPolicy::check_networks),
     Key::new(
         "alertmanager.blocked_networks",
@@ -45,6 +46,7 @@ pub const KEYS: &[Key] = &[
         "",
         "Comma-separated networks that receivers in uploaded configurations may not reach, even if they are public or allowed.",
     )
+    .list_of_words()
     .checked_by(AddressPolicy::check_networks),
 ];
 

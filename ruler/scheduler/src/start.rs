@@ -40,13 +40,15 @@ pub const KEYS: &[Key] = &[
         Kind::Text,
         "",
         "Rule files, as comma-separated patterns such as `rules/*.yml`. Reloaded when they change.",
-    ),
+    )
+    .list_of_phrases(),
     Key::new(
         "ruler.loki_rule_files",
         Kind::Text,
         "",
         "Like `ruler.rule_files`, for Loki's rule files: an expression that is valid in both languages is LogQL.",
-    ),
+    )
+    .list_of_phrases(),
     Key::new("ruler.tenant", Kind::Text, "", "Tenant of the rule files. Empty: `agent.tenant`."),
     Key::new(
         "ruler.evaluation_interval",
@@ -73,7 +75,8 @@ pub const KEYS: &[Key] = &[
         Kind::Secret,
         "",
         "External Alertmanagers, as comma-separated URLs. The built-in one then gets alerts only with `alertmanager.config_file`.",
-    ),
+    )
+    .list_of_phrases(),
     Key::new(
         "ruler.alertmanager_username",
         Kind::Text,

@@ -100,7 +100,8 @@ pub const CLUSTER: &[Key] = &[
         Kind::Text,
         "",
         "Comma-separated `cluster.advertise` addresses of the initial ingesters, the same in every process. The first one creates the cluster once all report that none exists; after that, any reachable one is enough.",
-    ),
+    )
+    .list_of_words(),
     Key::new(
         "cluster.node_name",
         Kind::Text,
@@ -246,5 +247,6 @@ pub const STORE: &[Key] = &[
         Kind::Secret,
         "",
         "Other settings of the object store client, as `key=value,key=value`. They override environment variables.",
-    ),
+    )
+    .list_of_phrases(),
 ];

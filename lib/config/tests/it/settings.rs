@@ -9,6 +9,9 @@ const KEYS: &[Key] = &[
     Key::new("store.cache", Kind::Bytes, "1MiB", ""),
     Key::new("store.sync", Kind::Bool, "false", ""),
     Key::new("listen", Kind::Listen, "127.0.0.1:1", ""),
+    Key::new("words", Kind::Text, "default", "").list_of_words(),
+    Key::new("phrases", Kind::Secret, "", "").list_of_phrases(),
+    Key::new("lines", Kind::Text, "", "").list_of_lines(),
 ];
 
 fn load(bytes: impl AsRef<[u8]>) -> Result<Config, ConfigError> {
@@ -51,11 +54,54 @@ fn errors_name_the_file_the_line_and_the_key() {
         ("cluster: {\n  token:hunter2}", "\"cluster.token…\""),
         ("cluster: {\n  token: a,hunter2}", "\"cluster…\""),
         ("cluster:\n  token: 'hunter2", "quote"),
+        ("cluster:\n  token: [hunter2]", "cluster.token: expected a single value"),
+        ("\nwords: {a: hunter2}", "words: expected a list"),
+        ("\nlines: [a, pin: hunter2]", "lines: item 2"),
+        ("\nlines: [hunter2, ~]", "lines: item 2"),
+        ("\nphrases: ['a=b,hunter2']", "phrases: item 1"),
+        ("\nlines:\n  a\\w+\n  hunter2", "lines: YAML joins"),
+        ("\r\nlines: a b\r\n  hunter2\r\n", "lines: YAML joins"),
+        ("\nlines: >-\n  a\n  hunter2", "lines: YAML joins"),
+        ("\nphrases: 'a=b\n  c=hunter2'", "phrases: YAML joins"),
     ] {
         let error = load(text).unwrap_err().to_string();
         assert!(["settings.yaml", "line 2", key].iter().all(|part| error.contains(part)), "{error}");
         assert!(!error.contains("hunter2"), "{error}");
     }
+}
+
+#[test]
+fn a_list_has_one_meaning_in_every_form() {
+    for (key, forms, expected) in [
+        (
+            "words",
+            &["[a, 1.10]", "\n- a\n- '1.10'", "a, 1.10,", "a;1.10", "\n  a\n  1.10", "'[a 1.10]'"][..],
+            "a,1.10",
+        ),
+        ("words", &["[]", ""], ""),
+        ("words", &["'[::1]:1, [::2]:1'"], "[::1]:1,[::2]:1"),
+        ("phrases", &["[a=b c, d=e]", "|\r\n  a=b c\r\n  d=e\r\n", "|\n  - a=b c\n  - d=e"], "a=b c,d=e"),
+        ("phrases", &["a=b,\n  d=e"], "a=b, d=e"),
+        ("phrases", &["['/a b/*.{c,d}', /e]", "/a b/*.{c,d} /e"], "/a b/*.{c,d},/e"),
+        (
+            "lines",
+            &["['a{1,2}', 'b, c']", "|\n  a{1,2}\n  b, c\n", "|\n  - a{1,2}\n  - b, c\n"],
+            "a{1,2}\nb, c\n",
+        ),
+        ("lines", &["'[a-z]{3}[0-9]'"], "[a-z]{3}[0-9]"),
+        ("lines", &["'[a-z]x [0-9]'"], "[a-z]x [0-9]"),
+        ("lines", &["a b\nwords: a"], "a b"),
+    ] {
+        for form in forms {
+            assert_eq!(load(format!("{key}: {form}")).unwrap().text(key), expected, "{form}");
+        }
+    }
+    // Helm wraps a long value.
+    let long = "a".repeat(80);
+    assert_eq!(load(format!("lines: {long}\n  b")).unwrap().text("lines"), format!("{long} b"));
+    let env = |name: &str| (name == "SEXTANT_LINES").then(|| r#"["a", "b"]"#.to_owned());
+    let config = Config::load(KEYS, None, &[("words".into(), "a b".into())], env).unwrap();
+    assert_eq!((config.text("words"), config.text("lines")), ("a,b", "a\nb\n"));
 }
 
 #[test]

@@ -5,7 +5,7 @@ use std::ops::Range;
 use regex::bytes::{Regex, RegexBuilder};
 
 use super::{
-    commands, names,
+    commands, joined, names,
     settings::{self, Syntax},
     values,
 };
@@ -23,19 +23,22 @@ pub struct RedactionRules {
 }
 
 impl RedactionRules {
-    /// Also hides the values of names that contain a match, in any case. Each line is a regular expression.
+    /// Also hides the values of names that contain a match, in any case. Line breaks, commas or spaces separate the regular expressions.
     pub fn with_names(self, patterns: &str) -> Result<Self, String> {
-        Ok(Self { names: compile(patterns, |line| format!("(?i){line}"))?, ..self })
+        Ok(Self { names: compile(&joined::names(patterns), |line| format!("(?i){line}"))?, ..self })
     }
 
     /// Makes names harmless that match as a whole, in any case.
     pub fn with_kept_names(self, patterns: &str) -> Result<Self, String> {
-        Ok(Self { kept_names: compile(patterns, |line| format!("(?i)^(?:{line})$"))?, ..self })
+        Ok(Self {
+            kept_names: compile(&joined::kept_names(patterns)?, |line| format!("(?i)^(?:{line})$"))?,
+            ..self
+        })
     }
 
     /// Also hides each match in any text, or only its first group if it has one.
     pub fn with_values(self, patterns: &str) -> Result<Self, String> {
-        Ok(Self { values: compile(patterns, str::to_owned)?, ..self })
+        Ok(Self { values: compile(&joined::values(patterns), str::to_owned)?, ..self })
     }
 
     /// Whether `name` makes its value secret.
@@ -90,8 +93,7 @@ fn has_name(patterns: &[Regex], name: &str) -> bool {
 }
 
 /// A pattern may spell out a secret, so an error gives only its number.
-fn compile(patterns: &str, complete: impl Fn(&str) -> String) -> Result<Vec<Regex>, String> {
-    let lines = patterns.lines().map(str::trim).filter(|line| !line.is_empty());
+fn compile(patterns: &[&str], complete: impl Fn(&str) -> String) -> Result<Vec<Regex>, String> {
     let compile = |(number, line): (usize, &str)| match RegexBuilder::new(&complete(line))
         .size_limit(PATTERN_BYTES_MAX)
         .build()
@@ -105,5 +107,5 @@ fn compile(patterns: &str, complete: impl Fn(&str) -> String) -> Result<Vec<Rege
             Err(format!("pattern {number} is not a valid regular expression: {cause}"))
         }
     };
-    (1..).zip(lines).map(compile).collect()
+    (1..).zip(patterns.iter().copied()).map(compile).collect()
 }

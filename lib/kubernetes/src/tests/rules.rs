@@ -300,6 +300,29 @@ fn an_operator_adds_and_exempts_patterns() {
 }
 
 #[test]
+fn patterns_that_are_joined_in_one_line_all_apply() {
+    let default = RedactionRules::default;
+    for names in
+        ["door_code,badge", "door_code badge", "door_code | badge;", r#""door ?code", '^bad{1,2}[g, ]e$'"#]
+    {
+        let rules = default().with_names(names).unwrap();
+        assert_hidden(
+            rules.clone(),
+            ["door_code", "badge"].into_iter().flat_map(|name| places_of_setting(name, "§")),
+        );
+        assert_shown(rules, places_of_setting("exit_code", "a1"));
+    }
+    let rules = default().with_values(r"acme-\w{2,32}, corp-\w+").unwrap();
+    assert_hidden(rules, ["kept acme-§", "kept corp-§"].into_iter().flat_map(places_of_command));
+    assert_shown(default().with_values(r"door,(\w+)").unwrap(), places_of_setting("color", "door"));
+    assert_shown(
+        default().with_kept_names("a_token, page_token").unwrap(),
+        places_of_setting("page_token", "a1"),
+    );
+    assert!(default().with_kept_names("a,page token").unwrap_err().starts_with("pattern 2 has a space"));
+}
+
+#[test]
 fn other_rules_are_no_change_of_a_stored_object() {
     let [lax, strict] =
         ["", "pin"].map(|names| redactor(RedactionRules::default().with_names(names).unwrap()));
