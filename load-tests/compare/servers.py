@@ -27,7 +27,7 @@ class Server:
     stored: Path
     flush_urls: list[str]
     is_peer: bool = False
-    ingesters: list[int] = dataclasses.field(default_factory=list)
+    by_role: dict[str, list[int]] = dataclasses.field(default_factory=dict)
 
     def cpu(self) -> float:
         """Seconds, from the processes' CPU clocks, since /proc counts in ticks of 10 ms."""
@@ -38,7 +38,7 @@ class Server:
 
     def received_by_ingesters(self) -> int:
         sockets = subprocess.run(['ss', '-HOtinp'], capture_output=True, text=True, check=True).stdout
-        return sum(int(size) for pid, size in re.findall(r'pid=(\d+),.*bytes_received:(\d+)', sockets) if int(pid) in self.ingesters)
+        return sum(int(size) for pid, size in re.findall(r'pid=(\d+),.*bytes_received:(\d+)', sockets) if int(pid) in self.by_role['ingester'])
 
     def stored_bytes(self) -> int:
         return int(subprocess.run(['du', '-sb', self.stored], capture_output=True, check=False).stdout.split()[0])
@@ -70,16 +70,16 @@ def sextant(binary: Path, *flags: str, data: Path | None = None) -> Iterator[Ser
 
 
 @contextlib.contextmanager
-def replicated(xtask: Path, binary: Path) -> Iterator[Server]:
+def replicated(xtask: Path, binary: Path, *options: str) -> Iterator[Server]:
     with tempfile.TemporaryDirectory(prefix='sextant-compare-') as directory:
         file = Path(directory, 'cluster.json')
-        with programs.running(xtask, 'cluster', '--store=file', '--dir', directory, '--binary', binary, '--', *FLAGS) as supervisor:
+        with programs.running(xtask, 'cluster', '--store=file', '--dir', directory, '--binary', binary, *options, '--', *FLAGS) as supervisor:
             try:
                 programs.wait_for('the cluster', 1, lambda: int(file.exists() and json.loads(file.read_text())['ready']))
                 processes = json.loads(file.read_text())['processes']
                 url = {one['role']: f'http://{one["listeners"]["http"]}' for one in processes}
                 yield Server([one['pid'] for one in processes], url['distributor'], url['querier'], Path(directory, 'objects'),
-                             [url['compactor'] + FLUSH], ingesters=[one['pid'] for one in processes if one['role'] == 'ingester'])
+                             [url['compactor'] + FLUSH], by_role={role: [one['pid'] for one in processes if one['role'] == role] for role in url})
             finally:
                 supervisor.terminate()
                 supervisor.wait()
