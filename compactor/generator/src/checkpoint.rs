@@ -84,8 +84,13 @@ struct Encoded<'a> {
 
 impl Checkpoint {
     pub(crate) fn has_totals(&self) -> bool {
-        [&self.spans, &self.edges, &self.errors, &self.probes].iter().any(|sets| !sets.is_empty())
-            || !self.waiting.is_empty()
+        self.updates_ms().next().is_some() || !self.waiting.is_empty()
+    }
+
+    /// When each label set last changed.
+    pub(crate) fn updates_ms(&self) -> impl Iterator<Item = i64> {
+        let all = [&self.spans, &self.edges, &self.errors, &self.probes];
+        all.into_iter().flat_map(|sets| &sets.live).map(|totals| totals.updated_ms)
     }
 
     pub(crate) fn note_lost_successors(&mut self) {

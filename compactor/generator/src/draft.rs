@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use futures::future::{join, join_all};
 use sextant_model::TenantId;
-use sextant_proto::ShardId;
+use sextant_proto::{ShardError, ShardId};
 use sextant_span_metrics::RoundTime;
 use sextant_storage::{TableView, readable_shards};
 use sextant_tables::{Signal, spans};
@@ -83,8 +83,10 @@ impl<'a> Draft<'a> {
         view: &mut Option<TableView>,
     ) -> Result<()> {
         let basis = Basis::of(&self.checkpoint, self.time);
-        let share =
-            |index| Vec::from_iter(shards.iter().skip(index).step_by(workers.len() + 1).map(|id| id.0));
+        let share = |index| {
+            let own = shards.iter().skip(index).step_by(workers.len() + 1);
+            Vec::from_iter(own.filter(|id| !context.silent.contains(id)).map(|id| id.0))
+        };
         let (encoded, version, mut calls) = (task::encode(&basis)?, self.checkpoint.version, Vec::new());
         for (index, worker) in workers.iter().enumerate().take(shards.len()) {
             let task = Task::new(id, version, Kind::Count { shards: share(index) });
@@ -105,6 +107,9 @@ impl<'a> Draft<'a> {
         cached: &mut Option<TableView>,
     ) -> Result<()> {
         let (source, table) = (&context.source, spans::table());
+        if context.silent.contains(&shard) {
+            return Err(ShardError::Unavailable(format!("shard {} does not respond", shard.0)).into());
+        }
         // A view keeps the error if it could not confirm the shard layout.
         cached.take_if(|view| view.shards().is_err());
         let mut attempts = 0;

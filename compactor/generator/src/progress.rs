@@ -17,7 +17,7 @@ use crate::{
 
 /// The prefix of the generator's keys in the key-value store.
 pub const PROGRESS_PREFIX: &str = "/span_metrics/";
-/// How long the bucket goes without a version. After the loss of all WALs, the spans of this time are read again.
+/// How long the bucket goes without a version while totals change. After the loss of all WALs, the spans of this time are read again.
 const COPY_INTERVAL_MS: u64 = 10 * 60_000;
 /// Replicating more between zones would cost as much as the requests to the bucket.
 const ENTRY_BYTES_MAX: usize = 128 << 10;
@@ -91,10 +91,11 @@ impl Progress {
         let continues = may_replicate && next.has_totals() && self.has_room(context, encoded.len());
         // After a restore, only the bucket can tell which routes the spans took.
         let needs_copy = next.routing != self.checkpoint.routing;
+        let is_outdated = |since_ms: i64| {
+            since_ms.abs_diff(next.time_ms) >= COPY_INTERVAL_MS && next.updates_ms().any(|ms| ms > since_ms)
+        };
         let may_copy = match continued_ms {
-            Some(since_ms)
-                if continues && !needs_copy && since_ms.abs_diff(next.time_ms) < COPY_INTERVAL_MS =>
-            {
+            Some(since_ms) if continues && !needs_copy && !is_outdated(since_ms) => {
                 let is_first = self.replace_entry(context, tenant, Some(&encoded)).await?;
                 return Ok(is_first.then_some(Self { checkpoint: next, ..self }));
             }

@@ -4,7 +4,7 @@ use std::{borrow::Cow, sync::Arc};
 
 use sextant_kv::Store;
 use sextant_model::TenantId;
-use sextant_proto::{ErrorClass, LimitsHandle, WriteSink, fault};
+use sextant_proto::{ErrorClass, LimitsHandle, ShardId, WriteSink, fault};
 use sextant_span_metrics::RoundTime;
 use sextant_storage::{TableSource, TableView};
 
@@ -15,7 +15,7 @@ use crate::{
     error::{Error, Result},
     metrics::add,
     progress::Progress,
-    samples::{self, KEEP_ALIVE_MS},
+    samples,
 };
 
 /// The least time between two warnings about one tenant.
@@ -36,6 +36,8 @@ pub(crate) struct Context {
     pub workers: Option<Arc<dyn Workers>>,
     /// Whether even the smallest rounds are divided.
     pub divides_all: bool,
+    /// The shards that did not respond at the start of this pass. Waiting for them would hold up all other tenants.
+    pub silent: Vec<ShardId>,
 }
 
 /// What is cached about a tenant, so that a round without new spans makes no request to the bucket.
@@ -48,6 +50,9 @@ pub(crate) struct Tenant {
     has_read_all: bool,
     is_unfinished: bool,
     has_failed_write: bool,
+    pub has_run: bool,
+    /// Whether a shard has reported its spans, and not only the bucket its name.
+    pub is_reported: bool,
     /// The spans of the last round that had any.
     spans: u64,
     warned_ms: Option<i64>,
@@ -82,6 +87,7 @@ impl Tenant {
     /// Returns whether another round should follow at once.
     pub(crate) async fn round(&mut self, context: &Context, id: &TenantId, now_ms: i64) -> bool {
         let mut errors = Vec::new();
+        self.has_run = true;
         let advanced = Box::pin(self.advance(context, id, now_ms, &mut errors)).await;
         let is_behind = advanced.map_err(|error| errors.push(error)).unwrap_or(false);
         self.is_unfinished = is_behind || !errors.is_empty();
@@ -136,8 +142,7 @@ impl Tenant {
             checkpoint.to_mut().count_unanswered(sets_max, time);
             checkpoint.to_mut().lost_ms = None;
         }
-        let is_due = current.has_totals() && current.time_ms.abs_diff(now_ms) >= KEEP_ALIVE_MS;
-        if matches!(checkpoint, Cow::Borrowed(_)) && !is_due {
+        if matches!(checkpoint, Cow::Borrowed(_)) && !samples::are_due(current, now_ms) {
             current.cursors.extend(cursors);
             self.progress = Some(progress);
             return Ok(false);
@@ -146,6 +151,7 @@ impl Tenant {
         let mut next = checkpoint.into_owned();
         next.cursors.extend(cursors);
         next.finish(time);
+        let skipped = samples::skipped(current, time.end_ms);
         fault::hit("generator.before_commit")?;
         let Some(committed) = progress.commit(context, id, next, may_replicate).await? else {
             return Ok(false);
@@ -154,6 +160,12 @@ impl Tenant {
         add(&context.metrics.spans, spans);
         let committed = self.progress.insert(committed);
         fault::hit("generator.after_commit")?;
+        for request in skipped {
+            if let Err(error) = context.sink.write_fenced(id, request, &committed.fence).await {
+                errors.push(error.into());
+                break;
+            }
+        }
         errors.extend(samples::write(context, id, committed).await.err());
         Ok(is_behind)
     }

@@ -22,6 +22,8 @@ use crate::{
 const SWEEP_MS: u64 = 10 * 60_000;
 /// Rounds that run at a time.
 pub(crate) const ROUNDS_MAX: usize = 4;
+/// A tenant's first round waits for the bucket several times. More of them in one pass would delay the other tenants.
+const FIRST_ROUNDS_MAX: usize = 32;
 const STEP_ROWS: u64 = 1 << 19;
 /// How long a tenant without work stays cached, so that the flush of its last spans does not load it again.
 const CACHED_MS: u64 = 3 * 3_600_000;
@@ -55,6 +57,7 @@ impl Generator {
             step_rows: STEP_ROWS,
             workers: None,
             divides_all: false,
+            silent: Vec::new(),
         };
         let (tenants, skipped, flushes, activity) = Default::default();
         let retain_own = Box::new(|_: &mut BTreeSet<TenantId>| {});
@@ -126,7 +129,8 @@ impl Generator {
     /// Runs one round for each tenant that has new spans or live series. Returns whether some tenant has more spans to catch up on.
     #[compile_once]
     pub async fn pass(&mut self, now_ms: i64) -> bool {
-        let mut found = self.discover(now_ms).await;
+        let reported = self.discover().await;
+        let mut found = &reported | &self.sweep(now_ms).await;
         for id in &found {
             self.tenants.get_mut(id).into_iter().for_each(|tenant| tenant.wake(now_ms));
         }
@@ -140,7 +144,8 @@ impl Generator {
             |tenant: &Tenant| !tenant.has_work() && tenant.current_ms.abs_diff(now_ms) < CACHED_MS;
         self.tenants.retain(|id, tenant| own.contains(id) || is_cached(tenant));
         for id in &own {
-            self.tenants.entry(id.clone()).or_insert_with(|| Tenant::new(now_ms));
+            self.tenants.entry(id.clone()).or_insert_with(|| Tenant::new(now_ms)).is_reported |=
+                reported.contains(id);
         }
         self.report_lag();
         if let Some(store) = context.store.as_ref().filter(|_| !own.is_empty())
@@ -149,15 +154,16 @@ impl Generator {
             // On an outdated copy, commits fail and report it.
             let _ = store.sync().await;
         }
-        let mut rounds = Vec::new();
-        for (id, tenant) in &mut self.tenants {
-            if tenant.has_work() {
-                rounds.push(tenant.round(context, id, now_ms));
-            }
+        let due = self.tenants.iter_mut().filter(|(_, tenant)| tenant.has_work());
+        let (known, mut new): (Vec<_>, Vec<_>) = due.partition(|(_, tenant)| tenant.has_run);
+        new.sort_by_key(|(_, tenant)| (!tenant.is_reported, tenant.current_ms));
+        let (has_more, mut rounds) = (new.len() > FIRST_ROUNDS_MAX, Vec::new());
+        for (id, tenant) in known.into_iter().chain(new.into_iter().take(FIRST_ROUNDS_MAX)) {
+            rounds.push(tenant.round(context, id, now_ms));
         }
         let are_behind: Vec<bool> = stream::iter(rounds).buffer_unordered(ROUNDS_MAX).collect().await;
         self.report_lag();
-        are_behind.contains(&true)
+        has_more || are_behind.contains(&true)
     }
 
     fn report_lag(&self) {
@@ -170,6 +176,9 @@ impl Generator {
     /// The tenants that may have spans in a shard's head, or `None` if it is unavailable.
     async fn in_head(&self, shard: ShardId) -> Option<Vec<TenantId>> {
         let (shards, mut checks) = (&self.context.source.shards, Vec::new());
+        if self.context.silent.contains(&shard) {
+            return Some(Vec::new());
+        }
         for tenant in shards.tenants(shard).await.ok()? {
             checks.push(async move {
                 // Loading an unknown tenant would list the bucket.
@@ -190,10 +199,18 @@ impl Generator {
         Some(found.into_iter().flatten().collect())
     }
 
-    /// The tenants whose spans were just written or flushed. If the shards cannot tell, also those in the heads or the bucket.
-    async fn discover(&mut self, now_ms: i64) -> BTreeSet<TenantId> {
-        let TableSource { shards, manifests, .. } = &self.context.source;
+    /// The tenants whose spans were just written or flushed. If the shards cannot tell, also those in the heads.
+    async fn discover(&mut self) -> BTreeSet<TenantId> {
+        let shards = &self.context.source.shards;
         let (written, mut found) = (self.activity.poll(&**shards).await, BTreeSet::new());
+        self.context.silent = self.activity.silent().to_vec();
+        // Their calls must keep waiting for spans that such a shard may have, and their lag must grow.
+        let is_cut_off =
+            |id: &TenantId| shards.shards_of(id).any(|shard| self.context.silent.contains(&shard));
+        if !self.context.silent.is_empty() {
+            let working = self.tenants.iter().filter(|(id, tenant)| tenant.has_work() && is_cut_off(id));
+            found.extend(working.map(|(id, _)| id.clone()));
+        }
         if written.is_none() || self.needs_heads {
             let heads = join_all((0..shards.shard_count()).map(|shard| self.in_head(ShardId(shard)))).await;
             self.needs_heads = heads.contains(&None);
@@ -207,6 +224,12 @@ impl Generator {
         for (tenant, signal) in written.into_iter().chain(flushed).flatten() {
             found.extend((signal == spans::table().name()).then_some(tenant));
         }
+        found
+    }
+
+    /// The tenants in the bucket, if flushes may have been missed.
+    async fn sweep(&mut self, now_ms: i64) -> BTreeSet<TenantId> {
+        let (TableSource { shards, manifests, .. }, mut found) = (&self.context.source, BTreeSet::new());
         if self.needs_sweep
             && shards.shard_count() > 0
             && self.swept_ms.is_none_or(|swept| swept.abs_diff(now_ms) >= SWEEP_MS)

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use futures::future::join_all;
 use sextant_compile_once::compile_once;
-use sextant_proto::{ActiveSignal, ShardClient, ShardId, WalCursor};
+use sextant_proto::{ActiveSignal, FormatVersion, ShardClient, ShardId, WalCursor};
 use tokio::time::timeout;
 
 use super::{SHARD_WAIT, TenantDirectory};
@@ -13,11 +13,13 @@ use super::{SHARD_WAIT, TenantDirectory};
 #[derive(Default)]
 pub struct ActivityFeed {
     cursors: Vec<WalCursor>,
+    silent: Vec<ShardId>,
 }
 
 impl ActivityFeed {
     /// The tenants and signals of the writes and deletions that were acknowledged before the call, and that no earlier poll has
-    /// reported. `None` if anything may have changed: at first, and if a shard is silent, older, or cannot tell.
+    /// reported. Those of a [`Self::silent`] shard follow once it responds. `None` if anything may have changed: at first, and if a
+    /// shard may be older, or cannot tell.
     #[compile_once]
     pub async fn poll(&mut self, shards: &dyn ShardClient) -> Option<BTreeSet<TenantDirectory>> {
         Some(
@@ -35,17 +37,25 @@ impl ActivityFeed {
         let ask =
             |(shard, since): (u32, &WalCursor)| timeout(SHARD_WAIT, shards.activity(ShardId(shard), *since));
         let responses = join_all(Vec::from_iter((0..).zip(&cursors).map(ask))).await;
-        let mut active = Vec::new();
-        for (cursor, response) in cursors.iter_mut().zip(responses) {
+        let (mut active, mut silent) = (Vec::new(), Vec::new());
+        for ((shard, cursor), response) in (0..).zip(&mut cursors).zip(responses) {
             let Ok(Ok(activity)) = response else {
-                is_complete = false;
+                match shards.format_version() >= FormatVersion::V4 {
+                    true => silent.push(ShardId(shard)),
+                    false => is_complete = false,
+                }
                 continue;
             };
             *cursor = activity.cursor;
             is_complete &= activity.is_complete;
             active.extend(activity.signals);
         }
-        self.cursors = cursors;
+        (self.cursors, self.silent) = (cursors, silent);
         is_complete.then_some(active)
+    }
+
+    /// The shards that did not respond to the last poll, although they know the request.
+    pub fn silent(&self) -> &[ShardId] {
+        &self.silent
     }
 }

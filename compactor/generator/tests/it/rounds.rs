@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use futures::TryStreamExt;
 use object_store::{ObjectStoreExt, path::Path};
 use opentelemetry_proto::tonic::trace::v1::span::SpanKind::{Client, Consumer, Internal, Producer, Server};
+use sextant_model::is_stale_nan;
 use sextant_proto::{FormatVersion, TenantLimits};
 use sextant_tables::attributes::{Value, pair};
 
@@ -217,7 +218,7 @@ async fn a_silent_tenant_is_not_read_and_a_dead_shard_causes_no_listing() {
     for (trace, is_down) in [(1, false), (2, true), (3, false)] {
         world.send(&[span("a", Internal, trace, 1, 0)]);
         world.run(&mut generator, 5_000).await;
-        let before = (world.requests.snapshot(), reads(&world));
+        let before = (world.requests.snapshot(), reads(&world), world.shards.0[0].lock().reads);
         world.shards.0[0].lock().is_down = is_down;
         for _ in 0..10 {
             world.send(&[]);
@@ -226,6 +227,46 @@ async fn a_silent_tenant_is_not_read_and_a_dead_shard_causes_no_listing() {
         world.shards.0[0].lock().is_down = false;
         assert_eq!((world.requests.snapshot(), world.sum(CALLS)), (before.0, trace as f64));
         assert!(is_down || reads(&world) == before.1);
+        assert_eq!(world.shards.0[0].lock().reads, before.2, "nothing waits for a dead shard");
+    }
+}
+
+#[tokio::test]
+async fn a_quiet_tenant_gets_all_its_samples_in_few_writes() {
+    let mut world = World::new(1, TenantLimits::default());
+    let (mut generator, start_ms) = (world.generator(), world.now_ms);
+    let stored = |world: &World| {
+        let all = &world.sink.0.lock().samples;
+        let samples = all.iter().find(|(labels, _)| labels.metric_name() == CALLS).unwrap().1;
+        Vec::from_iter(samples.iter().skip(1).map(|(t, v)| ((t - start_ms) / 1000, *v)))
+    };
+    let mut written = Vec::new();
+    for second in (0..=1310).step_by(5) {
+        if second == 0 || second == 410 {
+            world.send(&[span("a", Internal, 1 + second as u128, 1, 0)]);
+        }
+        world.run(&mut generator, if second == 0 { 0 } else { 5_000 }).await;
+        written.extend(stored(&world).last().map(|(t, _)| *t).filter(|t| *t == second));
+    }
+    let (first, second) = ((0..=60).step_by(10).chain([180, 300]), (410..=470).step_by(10));
+    assert_eq!(written, Vec::from_iter(first.chain(second).chain((590..=1310).step_by(120))));
+    let mut samples = stored(&world);
+    assert!(is_stale_nan(samples.pop().unwrap().1));
+    assert_eq!(samples, Vec::from_iter((0..1310).step_by(10).map(|t| (t, if t < 410 { 1.0 } else { 2.0 }))));
+}
+
+#[tokio::test]
+async fn a_pass_loads_only_some_tenants_and_those_with_new_spans_first() {
+    let world = World::new(1, TenantLimits::default());
+    for tenant in 0..100 {
+        world.manifests.store().put(&format!("tenants/a{tenant}/x").into(), "".into()).await.unwrap();
+    }
+    world.send(&[span("a", Internal, 1, 1, 0)]);
+    let mut generator = world.generator();
+    assert!(generator.pass(world.now_ms).await);
+    assert_eq!(world.sum(CALLS), 1.0);
+    for has_more in [true, true, false] {
+        assert_eq!(generator.pass(world.now_ms).await, has_more);
     }
 }
 

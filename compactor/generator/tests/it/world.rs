@@ -107,6 +107,9 @@ impl ShardClient for Shards {
         if shard.is_down {
             return Err(ShardError::Unavailable("no leader".to_owned()));
         }
+        if scan.tenant != TenantId::anonymous() {
+            return Ok(TableRows { position: shard.position, ..TableRows::default() });
+        }
         if scan.after < shard.flushed {
             return Err(ShardError::StaleManifest("flushed".to_owned()));
         }

@@ -70,7 +70,10 @@ async fn fit(
     } else if known.is_full() {
         return Err("the layout has too many changes; use `sextant shards widen`".into());
     }
-    let Some(active) = feed.poll_loads(shards).await else { return Ok(()) };
+    // Without all shards, loads are too low, and no change can complete.
+    let Some(active) = feed.poll_loads(shards).await.filter(|_| feed.silent().is_empty()) else {
+        return Ok(());
+    };
     let mut loads = BTreeMap::new();
     for signal in active {
         *loads.entry(signal.tenant).or_default() += signal.load;

@@ -38,7 +38,7 @@ async fn the_feed_names_the_writers_through_a_failover_and_a_running_cluster_nar
             written.insert((TenantId::new(&tenant).unwrap(), "metrics".to_owned()));
         }
         unreported.extend(written.clone());
-        if let Some(active) = feed.poll(&outside.shards).await {
+        if let Some(active) = feed.poll(&outside.shards).await.filter(|_| feed.silent().is_empty()) {
             assert!(active.is_superset(&written) && active.is_subset(&unreported), "{round}: {active:?}");
             exact += u32::from(active == written);
             unreported = written;
@@ -51,5 +51,9 @@ async fn the_feed_names_the_writers_through_a_failover_and_a_running_cluster_nar
         Vec::from_iter(periods.iter().map(|(_, shards)| shards.len()))
     };
     until_async("tenants are narrow", || widths() == [2, 1]).await;
+    while feed.poll(&outside.shards).await.is_none() {}
     join_all(nodes.into_iter().map(Node::kill)).await;
+    // An outage is no reason to look at every tenant.
+    assert_eq!(feed.poll(&outside.shards).await, Some(BTreeSet::new()));
+    assert_eq!(feed.silent().len(), SHARDS as usize);
 }
