@@ -5,20 +5,23 @@
 
 mod partial;
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{collections::BTreeMap, ops::RangeInclusive, sync::Arc};
 
 use futures::{
     FutureExt,
     future::{BoxFuture, try_join_all},
 };
-use sextant_model::TenantId;
-use sextant_proto::{ShardClient, ShardError, ShardId};
+use sextant_model::{TenantId, clock::now_ms};
+use sextant_proto::{Routes, ShardClient, ShardError, ShardId};
+use sextant_tables::Signal;
 
 pub use self::partial::{probe_shards, readable_manifest, readable_shards};
 use crate::{Manifest, Manifests, StorageError};
 
 /// A further attempt takes a whole flush between two calls to the shard.
 const ATTEMPTS_MAX: usize = 16;
+/// A shard may have flushed rows that were dated beyond its period. It is asked until no cached manifest can lack them.
+const HANDOVER_MS: i64 = 2 * 3_600_000;
 
 /// Why the rows after a manifest cannot be read.
 #[derive(Debug, thiserror::Error)]
@@ -60,10 +63,14 @@ impl<'a> Heads<'a> {
         Self { client, manifests, tenant, manifest }
     }
 
-    /// Leaves out the shards that the tenant got after `end_ms`.
-    pub fn shards_until(self, mut shards: Vec<ShardId>, end_ms: i64) -> Vec<ShardId> {
+    /// Leaves out the shards that cannot hold rows that are routed by these times.
+    pub fn shards_during(self, mut shards: Vec<ShardId>, range_ms: RangeInclusive<i64>) -> Vec<ShardId> {
         let routes = self.client.routes_of(self.tenant);
-        shards.retain(|shard| routes.first_ms(*shard) <= end_ms);
+        if !routes.is_fixed() {
+            // A table's rows are either all pinned or none.
+            let has_pinned = !matches!(Signal::named(&self.manifest.signal), Some(Signal::Table(_)));
+            retain_holders(&mut shards, &routes, range_ms, has_pinned, now_ms());
+        }
         shards
     }
 
@@ -119,5 +126,48 @@ impl<'a> Heads<'a> {
             after = own.map(|flush| flush.position).filter(|position| *position > after).ok_or(stale)?;
         }
         Ok((ask(shard, after).await?, after))
+    }
+}
+
+/// With `has_pinned`, the first shards may have rows of any time.
+fn retain_holders(
+    shards: &mut Vec<ShardId>,
+    routes: &Routes,
+    range_ms: RangeInclusive<i64>,
+    has_pinned: bool,
+    now_ms: i64,
+) {
+    let current = routes.during((now_ms - HANDOVER_MS).min(*range_ms.start())..=i64::MAX);
+    let mut former = routes.during(i64::MIN..=i64::MAX);
+    former.retain(|shard| !current.contains(shard) && !(has_pinned && routes.shards(0).contains(shard)));
+    // An announced change may return to a former shard.
+    let is_changing = routes.check(*range_ms.end()).is_err();
+    shards.retain(|shard| {
+        routes.first_ms(*shard) <= *range_ms.end() && (is_changing || !former.contains(shard))
+    });
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_shards_of_a_range_are_asked() {
+        const DAY: i64 = 86_400_000;
+        let routes = Routes::from_periods(&[(i64::MIN, vec![0]), (DAY, vec![1, 2]), (2 * DAY, vec![2, 3])]);
+        for (range, has_pinned, now, expected) in [
+            (0..=DAY - 1, false, 9 * DAY, &[0][..]),
+            (0..=DAY, false, 9 * DAY, &[0, 1, 2]),
+            (DAY..=DAY, false, 9 * DAY, &[1, 2]),
+            (2 * DAY - 1..=i64::MAX, false, 9 * DAY, &[1, 2, 3]),
+            (2 * DAY..=i64::MAX, false, 9 * DAY, &[2, 3]),
+            (2 * DAY..=i64::MAX, true, 9 * DAY, &[0, 2, 3]),
+            (2 * DAY..=i64::MAX, false, 2 * DAY + HANDOVER_MS - 1, &[1, 2, 3]),
+            (Routes::PINNED_MS..=Routes::PINNED_MS, false, 9 * DAY, &[0]),
+        ] {
+            let mut shards = Vec::from_iter((0..4).map(ShardId));
+            retain_holders(&mut shards, &routes, range.clone(), has_pinned, now);
+            assert_eq!(Vec::from_iter(shards.iter().map(|shard| shard.0)), expected, "{range:?}");
+        }
     }
 }

@@ -350,8 +350,8 @@ impl LogView {
         ask: impl Fn(ShardId, LogSelect) -> BoxFuture<'a, Result<Vec<T>, ShardError>> + Send + Sync + 'a,
     ) -> Result<(Vec<T>, Option<TenantView>), LogError> {
         let heads = Heads::new(&*self.source.shards, &self.source.manifests, &view.tenant, &view.manifest);
-        let shards =
-            heads.shards_until(self.shards(view, select).await?, select.end_ns.div_euclid(1_000_000));
+        let [start, end] = [select.start_ns, select.end_ns].map(|ns| ns.div_euclid(1_000_000));
+        let shards = heads.shards_during(self.shards(view, select).await?, start..=end);
         let read = heads.read(shards, move |shard, after| ask(shard, LogSelect { after, ..select.clone() }));
         let (found, flushed) = read.await.map_err(HeadError::widen::<LogError>)?;
         Ok((

@@ -8,9 +8,9 @@ use arrow_array::RecordBatch;
 use arrow_select::filter::filter_record_batch;
 use futures::{FutureExt, TryFutureExt, future};
 use sextant_compile_once::compile_once;
-use sextant_model::TenantId;
+use sextant_model::{Scope, TenantId};
 use sextant_proto::{Routes, ShardClient, ShardError, ShardId, TableRows, TableScan};
-use sextant_tables::{ArrowError, Column, Filter, Selection, Signal, Table, filter_rows};
+use sextant_tables::{ArrowError, Column, Filter, Selection, Signal, Table, alerts, filter_rows};
 
 use super::TableBlock;
 use crate::{
@@ -40,6 +40,8 @@ pub struct TableView {
     pub manifest: Arc<Manifest>,
     pub stats: Arc<ReadStats>,
     scope: Vec<Filter>,
+    /// The only rows that the reader's filters can pass.
+    wanted: Option<Scope>,
     /// Fails every use of the shards if their layout may be outdated.
     confirmed: Result<(), ShardError>,
 }
@@ -73,6 +75,7 @@ impl TableSource {
             manifest,
             stats: Arc::default(),
             scope: tenant.scope().map(|scope| Filter::scope(table, scope)).unwrap_or_default(),
+            wanted: None,
             confirmed,
         })
     }
@@ -83,6 +86,16 @@ impl TableView {
     pub fn unscoped(&self) -> Self {
         let tenant = self.tenant.with_scope(None).with_gaps(self.tenant.gaps());
         Self { tenant, scope: Vec::new(), ..self.clone() }
+    }
+
+    /// The same view for a reader whose filters pass only rows of these clusters or of none, so that shards need not send the others.
+    /// A `*` stands for any text. If a name is empty or too long, or there is none, shards send all rows.
+    #[must_use]
+    pub fn for_clusters(&self, clusters: &[impl AsRef<str>]) -> Self {
+        // Whether an alert lies in a scope also depends on its team.
+        let applies = self.table.scope_columns().is_some() && self.table != alerts::table();
+        let entries = clusters.iter().map(|name| serde_json::json!({"cluster": name.as_ref()}));
+        Self { wanted: serde_json::from_value(entries.collect()).ok().filter(|_| applies), ..self.clone() }
     }
 
     /// The blocks that overlap the selection's time range.
@@ -168,7 +181,9 @@ impl TableView {
             false => self.scan_head(shard, after, &head, selection).map_ok(Some).boxed(),
         };
         let heads = Heads::new(&*self.source.shards, &manifests, &self.tenant, &self.manifest);
-        let shards = heads.shards_until(vec![shard], Routes::time_of(self.table, *selection.time.end()));
+        let [start, end] =
+            [selection.time.start(), selection.time.end()].map(|ns| Routes::time_of(self.table, *ns));
+        let shards = heads.shards_during(vec![shard], start..=end);
         let (mut rows, flushed) = heads.read(shards, ask).await?;
         let rows = rows.pop().flatten();
         Ok(HeadRows {
@@ -187,7 +202,7 @@ impl TableView {
     ) -> Result<TableRows, ShardError> {
         let scan = TableScan {
             // The reader applies the scope like its other filters, so the shard may run any release.
-            tenant: self.tenant.with_scope(None),
+            tenant: self.tenant.with_scope(self.wanted.as_ref().or(self.tenant.scope()).cloned()),
             table: self.table,
             after,
             columns: head.columns.clone(),

@@ -24,7 +24,7 @@ impl Dataset {
             return Ok((Vec::new(), None));
         }
         let heads = Heads::new(client, &self.source.manifests, &view.tenant, &view.manifest);
-        let shards = heads.shards_until(readable_shards(client, &view.tenant).await?, end);
+        let shards = heads.shards_during(readable_shards(client, &view.tenant).await?, start..=end);
         let read = heads.read(shards, move |shard, after| {
             let (tenant, matchers) = (view.tenant.clone(), matchers.clone());
             ask(shard, SelectRequest { tenant, matchers, start, end, after, limits })
