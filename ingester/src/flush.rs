@@ -97,8 +97,9 @@ fn pending(shard: &Shard) -> Vec<Pending> {
     pending
 }
 
+/// Each shard's own task measures its read caches.
 fn memory_of(shards: &[Arc<Shard>]) -> usize {
-    shards.iter().map(|s| s.head().memory()).sum()
+    shards.iter().map(|s| s.head().memory_estimate()).sum()
 }
 
 impl Flusher {

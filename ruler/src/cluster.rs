@@ -93,14 +93,15 @@ impl ClusterWatch {
 
     /// Stores the alerts. Never returns.
     pub(crate) async fn report(&self, lease: Lease) {
-        let mut verdicts = self.verdicts.subscribe();
+        let (mut verdicts, mut has_swept) = (self.verdicts.subscribe(), false);
         while verdicts.changed().await.is_ok() {
             let stored = self.store.update(|table, transaction| {
                 let (firing, survey) = self.verdicts.borrow().clone();
                 transaction.fence(&lease);
                 transaction.during(&table.incarnation(self.operator.as_str()));
-                // `ruler.tenant` may have been another one.
-                for tenant in self.tenants(table).iter().filter(|_| survey.redundancy.is_some()) {
+                // `ruler.tenant` may have been another one under the last holder.
+                let tenants = if has_swept { [self.operator.clone()].into() } else { self.tenants(table) };
+                for tenant in tenants.iter().filter(|_| survey.redundancy.is_some()) {
                     for (_, _, trouble) in FINDINGS {
                         if *tenant != self.operator || !firing.contains(&trouble) {
                             trouble.report(table, transaction, tenant, None);
@@ -109,10 +110,11 @@ impl ClusterWatch {
                         }
                     }
                 }
-                Ok::<_, KvError>(())
+                Ok::<_, KvError>(survey.redundancy.is_some())
             });
-            if let Err(error) = stored.await {
-                tracing::debug!(%error, "cannot store the alerts about the cluster");
+            match stored.await {
+                Ok(has_reported) => has_swept |= has_reported,
+                Err(error) => tracing::debug!(%error, "cannot store the alerts about the cluster"),
             }
         }
     }

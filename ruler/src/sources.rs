@@ -65,6 +65,8 @@ struct Tenant {
     is_failing: bool,
     /// Whether the last update has left nothing to do, and nothing has happened since.
     is_settled: bool,
+    /// The same for its objects alone. Rules write metrics, which must not cause reads of objects.
+    are_objects_settled: bool,
     /// Whether its built-in rules were replaced since unused texts were last removed.
     has_new_pack: bool,
 }
@@ -84,10 +86,15 @@ impl Sources {
             }
             let mut ids = match (written, &changed, self.edited(&mut seen)) {
                 (Some(written), Some(_), Some(edited)) => {
-                    let signals = [resources().name(), Signal::Metrics.name()];
-                    let written =
-                        written.into_iter().filter(|(_, signal)| signals.contains(&signal.as_str()));
-                    written.map(|(id, _)| id).chain(edited).collect()
+                    let mut ids = BTreeSet::from_iter(edited);
+                    for (id, signal) in written {
+                        if signal == resources().name() {
+                            ids.insert(id);
+                        } else if signal == Signal::Metrics.name() {
+                            tenants.entry(id).or_default().is_settled = false;
+                        }
+                    }
+                    ids
                 }
                 _ => {
                     let (ids, is_complete) = self.tenants().await;
@@ -105,7 +112,10 @@ impl Sources {
                     ids.insert(id);
                 }
             }
-            ids.into_iter().for_each(|id| tenants.entry(id).or_default().is_settled = false);
+            for id in ids {
+                let tenant = tenants.entry(id).or_default();
+                (tenant.is_settled, tenant.are_objects_settled) = (false, false);
+            }
             let unsettled = tenants.iter_mut().filter(|(_, tenant)| !tenant.is_settled);
             let updates: Vec<_> = unsettled.map(|(id, tenant)| self.update(id, tenant, lease)).collect();
             stream::iter(updates).buffer_unordered(TENANTS_MAX).collect::<()>().await;
@@ -132,14 +142,18 @@ impl Sources {
         if tenant.incarnation.as_ref() != Some(&incarnation) {
             *tenant = Tenant { incarnation: Some(incarnation), ..Tenant::default() };
         }
-        let objects = self.store_objects(id, tenant, lease).await;
+        let objects = match tenant.are_objects_settled {
+            true => Ok(()),
+            false => self.store_objects(id, tenant, lease).await,
+        };
+        tenant.are_objects_settled = objects.is_ok() && !tenant.watch.is_behind;
         let error = objects.and(self.store_pack(id, tenant, lease).await).err();
         if let Some(error) = error.as_ref().filter(|_| !tenant.is_failing && tenant.has_objects) {
             tracing::warn!(tenant = %id, %error, "cannot read all PrometheusRule objects; the stored rules keep running");
         }
         tenant.is_failing = error.is_some();
         tenant.is_settled = !tenant.is_failing
-            && !tenant.watch.is_behind
+            && tenant.are_objects_settled
             && tenant.exporters.as_ref().is_none_or(|watch| watch.is_current);
     }
 

@@ -32,11 +32,23 @@ const LINES_SHARE_MIN: usize = 8;
 /// If no partition has this fraction of a shard's memory, sealing one would free too little.
 const PARTITION_SHARE_MIN: usize = 32;
 
+/// A check visits every partition, so each this many add an interval to the pause, up to a limit.
+const PARTITIONS_PER_INTERVAL: usize = 256;
+const INTERVALS_MAX: usize = 8;
+
 fn largest(shard: &Shard) -> Option<Arc<Partition>> {
     shard.head().active().partitions().into_iter().max_by_key(|p| p.memory())
 }
 
 impl Flusher {
+    /// The time until the next check, unless a full partition or a rejected write causes one.
+    pub(super) fn check_pause(&self, shard: &Shard) -> Duration {
+        let (shards, max) = self.memory_scope(shard);
+        let is_calm = shard.head().sealed().is_empty() && memory_of(&shards) < max / 4;
+        let partitions = if is_calm { shard.head().active().partition_count() } else { 0 };
+        self.config.flush_check_interval * INTERVALS_MAX.min(1 + partitions / PARTITIONS_PER_INTERVAL) as u32
+    }
+
     /// The seal entry that is due, if any.
     pub(super) fn due_seal(&self, shard: &Shard) -> Option<Bytes> {
         let active = shard.head().active();
@@ -71,7 +83,7 @@ impl Flusher {
     /// The partition to seal for memory: the largest that this node leads, once unsealed rows take half of the limit.
     fn memory_victim(&self, shard: &Shard) -> Option<Arc<Partition>> {
         let (shards, max) = self.memory_scope(shard);
-        let sealed: usize = shards.iter().flat_map(|s| s.head().sealed()).map(|g| g.memory()).sum();
+        let sealed: usize = shards.iter().flat_map(|s| s.head().sealed()).map(|g| g.memory_estimate()).sum();
         if memory_of(&shards).saturating_sub(sealed) <= max / 2 {
             return None;
         }
@@ -109,6 +121,7 @@ impl Flusher {
     pub(super) fn reap(&self, shard: &Shard) -> bool {
         let lines: usize = shard.head().sealed().iter().map(|g| g.log_memory()).sum();
         let (shards, max) = self.memory_scope(shard);
+        shard.head().memory();
         let memory = memory_of(&shards);
         let filling = largest(shard).map_or(0, |p| p.buffered());
         let is_overtaken = (lines + filling) / 3 * 2 > self.config.flush_log_bytes.max(OVERTAKEN_BYTES_MIN);

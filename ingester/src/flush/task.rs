@@ -136,8 +136,9 @@ impl Flusher {
         loop {
             // Lines can add a hundred megabytes a second.
             let is_busy = self.reap(shard) || !jobs.tasks.is_empty();
+            let pause = if is_busy { self.config.flush_check_interval / 8 } else { self.check_pause(shard) };
             tokio::select! {
-                () = sleep(self.config.flush_check_interval / if is_busy { 8 } else { 1 }) => {}
+                () = sleep(pause) => {}
                 () = shard.wake.notified() => {}
                 () = jobs.work_off(self, shard) => {}
                 _ = stop.wait_for(|s| *s) => break,

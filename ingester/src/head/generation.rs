@@ -178,6 +178,10 @@ impl Generation {
         self.partitions.read().values().cloned().collect()
     }
 
+    pub(crate) fn partition_count(&self) -> usize {
+        self.partitions.read().len()
+    }
+
     pub(crate) fn partition(&self, key: &str) -> Option<Arc<Partition>> {
         self.partitions.read().get(key).cloned()
     }

@@ -6,11 +6,11 @@ use std::{
     time::Duration,
 };
 
-use futures::future::join_all;
+use futures::{StreamExt, TryStreamExt, future::join_all, stream};
 use sextant_model::TenantId;
 use sextant_proto::{ShardClient, ShardId};
 use sextant_server::Process;
-use sextant_storage::{ActivityFeed, ChangeFeed, Manifests};
+use sextant_storage::{ActivityFeed, ChangeFeed, Manifests, StorageError};
 use sextant_tables::Signal;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -19,6 +19,8 @@ use crate::role::Role;
 const POLL_INTERVAL: Duration = Duration::from_secs(10);
 /// A shard that does not respond must not hold up the tenants of the others.
 const SHARD_TIMEOUT: Duration = Duration::from_secs(3);
+/// Tenants that are loaded at a time. One by one, a thousand new ones would take minutes.
+const LOADS_MAX: usize = 16;
 /// How long a tenant stays after its last write or change, since it may write again in an outage.
 const IDLE_MAX: Duration = Duration::from_secs(6 * 3600);
 
@@ -58,21 +60,27 @@ async fn run(
         }
         let active = active_tenants(&*shards, &mut activity).await.into_iter().chain(only.clone());
         keep_active(&mut current, active, Instant::now());
-        'round: for (tenant, Tenant { signals, is_due, .. }) in current.iter_mut().filter(|(_, t)| t.is_due) {
-            for signal in Signal::of(tenant) {
-                if signals.contains(signal.name()) {
-                    continue;
-                }
-                // Queries report these errors.
-                if manifests.of(signal).refresh(tenant).await.is_err_and(|error| error.is_transient()) {
-                    break 'round;
-                }
-                signals.insert(signal.name().to_owned());
-            }
-            *is_due = false;
+        let mut loads = Vec::new();
+        for (id, tenant) in current.iter_mut().filter(|(_, tenant)| tenant.is_due) {
+            loads.push(load(&manifests, id, tenant));
         }
+        // An outage ends the round. Queries report it.
+        let _ = stream::iter(loads).buffer_unordered(LOADS_MAX).try_collect::<()>().await;
         sleep(POLL_INTERVAL).await;
     }
+}
+
+async fn load(manifests: &Arc<Manifests>, id: &TenantId, tenant: &mut Tenant) -> Result<(), StorageError> {
+    for signal in Signal::of(id) {
+        if !tenant.signals.contains(signal.name()) {
+            match manifests.of(signal).refresh(id).await {
+                Err(error) if error.is_transient() => return Err(error),
+                _ => tenant.signals.insert(signal.name().to_owned()),
+            };
+        }
+    }
+    tenant.is_due = false;
+    Ok(())
 }
 
 async fn active_tenants(shards: &dyn ShardClient, activity: &mut ActivityFeed) -> Vec<TenantId> {
