@@ -3,18 +3,23 @@
 //! One ruler keeps a *plan* for each tenant, with its clusters and the time since which it is silent. A group runs under one revision
 //! of the plan, which fences its commits, and starts again from the stored alerts when the plan changes.
 
+mod census;
 mod part;
 mod planner;
 mod queries;
 mod reach;
 mod share;
+mod silence;
 pub(crate) mod texts;
 
-use std::sync::LazyLock;
+use std::{sync::LazyLock, time::Duration};
 
 use sextant_rules::{QueryLanguage, RuleGroup, parse_file};
 
 pub(crate) use self::{part::Part, queries::PartQueries, reach::Reach};
+
+/// How long a new group waits for the first plan, which may spare most of its queries.
+pub(crate) const PLAN_WAIT: Duration = Duration::from_secs(60);
 
 /// The built-in groups of this release. The ruler does not start if they are invalid.
 pub(crate) static PACK: LazyLock<Vec<RuleGroup>> = LazyLock::new(|| {

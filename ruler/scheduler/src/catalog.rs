@@ -93,7 +93,7 @@ impl Catalog {
         for (source, value) in stored {
             let hash = xxh3_64(&value).wrapping_add(source as u64);
             let Ok(definition) = Definition::decode(value) else { continue };
-            let parse = || self.parse(&definition, source);
+            let parse = || self.parse(&definition, source).ok();
             let Some(group) = before.get(&hash).cloned().or_else(parse) else { continue };
             parsed.insert(hash, group.clone());
             groups.push(StoredGroup { source, namespace: definition.namespace, group });
@@ -107,16 +107,17 @@ impl Catalog {
         groups
     }
 
-    fn parse(&self, definition: &Definition, source: Source) -> Option<Arc<RuleGroup>> {
-        let Some(hash) = definition.shared_yaml else { return definition.parse(source).ok().map(Arc::new) };
+    /// A text that tenants share is parsed once. The caller must not hold the store's view.
+    pub(crate) fn parse(&self, definition: &Definition, source: Source) -> Result<Arc<RuleGroup>, String> {
+        let Some(hash) = definition.shared_yaml else { return definition.parse(source).map(Arc::new) };
         if let Some(group) = self.shared.lock().get(&hash).and_then(Weak::upgrade) {
-            return Some(group);
+            return Ok(group);
         }
         let definition = definition.clone().resolved(&self.store.view());
-        let (group, mut shared) = (Arc::new(definition.parse(source).ok()?), self.shared.lock());
+        let (group, mut shared) = (Arc::new(definition.parse(source)?), self.shared.lock());
         shared.retain(|_, group| group.strong_count() > 0);
         shared.insert(hash, Arc::downgrade(&group));
-        Some(group)
+        Ok(group)
     }
 
     /// Like [`Self::groups`], without those that run in a team's scope.

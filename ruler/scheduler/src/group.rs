@@ -23,7 +23,7 @@ use parking_lot::Mutex;
 use sextant_alert::Annotations;
 use sextant_kv::{Incarnation, KvError, Lease, Store, Table, Transaction};
 use sextant_model::{Labels, TenantId};
-use sextant_proto::WriteSink;
+use sextant_proto::{FormatVersion, WriteSink};
 use sextant_rules::{RuleAlert, RuleId};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -33,7 +33,7 @@ pub(crate) use self::evaluate::interval;
 use crate::{
     Source,
     backoff::BACKOFF,
-    builtin::{Part, PartQueries},
+    builtin::{PLAN_WAIT, Part, PartQueries},
     delivery::Delivery,
     keys::{GROUP, GroupId},
     messages::{ActiveAlert, Status},
@@ -44,6 +44,10 @@ const PAUSE_AFTER_PANIC: Duration = Duration::from_secs(10);
 
 /// Works on the parts of a group whenever this ruler holds them, until [`Signals::end`].
 pub(crate) async fn run(ruler: Arc<Ruler>, id: GroupId, parts: Vec<Part>, signals: Signals) -> GroupId {
+    let store = &ruler.dependencies.store;
+    if store.format_version() >= FormatVersion::V4 && id.is_unplanned(&store.view()) {
+        signals.end.run_until_cancelled(tokio::time::sleep(PLAN_WAIT)).await;
+    }
     join_all(Vec::from_iter(parts.iter().map(|part| run_part(&ruler, &id, part, &signals)))).await;
     id
 }

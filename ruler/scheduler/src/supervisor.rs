@@ -66,7 +66,7 @@ struct Changed {
 
 impl Ruler {
     pub fn reach(&self) -> &Reach {
-        self.reach.get_or_init(|| Reach::new(self.lookback))
+        self.reach.get_or_init(|| Reach::new(self.lookback, self.default_interval))
     }
 
     /// Runs groups and sends their alerts until `stop`.

@@ -11,7 +11,7 @@ use super::share::Share;
 use crate::{
     Source,
     keys::{self, ACTIVE, ENDED, GROUP, GroupId, STATUS, TROUBLE},
-    messages::{ActiveAlert, Plan, Status},
+    messages::{ActiveAlert, MetricNames, Plan, Status},
 };
 
 pub(crate) struct Part {
@@ -21,6 +21,7 @@ pub(crate) struct Part {
     pub plan: u64,
     pub(super) share: Arc<Share>,
     pub(super) silent_since: Option<i64>,
+    pub(super) present: Option<MetricNames>,
 }
 
 impl Part {
@@ -50,6 +51,11 @@ impl GroupId {
         self.plan_key().and_then(|key| table.revision_of(&key)).unwrap_or(0)
     }
 
+    /// Whether it is a built-in group that has never run, of a tenant without a plan.
+    pub fn is_unplanned(&self, table: &Table) -> bool {
+        self.source == Source::Builtin && self.plan_revision(table) == 0 && !self.has(table, STATUS)
+    }
+
     fn plan(&self, table: &Table) -> (Plan, usize) {
         let plan: Plan = self.plan_key().and_then(|key| keys::read(table, &key)).unwrap_or_default();
         let parts = plan.clusters.len().min(plan.parts as usize).max(1);
@@ -57,13 +63,13 @@ impl GroupId {
     }
 
     pub fn parts(&self, table: &Table) -> Vec<Part> {
-        let ((Plan { clusters, silent_since, .. }, count), plan) =
+        let ((Plan { clusters, silent_since, present, .. }, count), plan) =
             (self.plan(table), self.plan_revision(table));
         let part = |index: usize| {
             let [start, end] = [index, index + 1].map(|index| index * clusters.len() / count);
             let excluded = (index == 0).then(|| clusters[end..].to_vec());
             let share = Arc::new(Share { listed: clusters[start..end].to_vec(), excluded });
-            Part { index, count, plan, share, silent_since }
+            Part { index, count, plan, share, silent_since, present: present.clone() }
         };
         (0..count).map(part).collect()
     }

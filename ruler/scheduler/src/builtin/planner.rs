@@ -14,40 +14,31 @@ use futures::{Stream, StreamExt, stream::FuturesUnordered};
 use prost::Message;
 use sextant_kv::{KvError, Lease};
 use sextant_model::TenantId;
-use sextant_proto::{FormatVersion, InstantQuery, QueryLanguage};
-use sextant_rules::CLUSTER_LABEL;
+use sextant_proto::FormatVersion;
 use tokio::time::{Instant, timeout};
 
+use super::census::Census;
 use crate::{Source, keys, messages::Plan, supervisor::Ruler};
 
 /// Each part repeats the fixed cost of every query, so it takes this many clusters.
 const CLUSTERS_PER_PART: usize = 25;
 const PARTS_MAX: usize = 16;
-/// The names are repeated in each selector of the first part. Clusters without room are evaluated there.
-const NAMES_BYTES_MAX: usize = 32 << 10;
-/// A new plan restarts the groups. So it waits for this, unless the clusters have grown by one in `GROWTH_DIVISOR`.
-const REPLAN_PAUSE: Duration = Duration::from_secs(600);
-const GROWTH_DIVISOR: usize = 4;
-/// A cluster stays listed while rules read its past.
-const ABSENCE_MAX: Duration = Duration::from_secs(86_400);
+/// A new tenant is taken for silent this many times, since its signals and their span metrics arrive one after the other.
+const TRIALS: u8 = 4;
 
 /// Between the checks of a tenant: with the metric `up` or after a failure, without that metric, and in silence.
 const PAUSE: Duration = Duration::from_secs(30);
 const COSTLY_PAUSE: Duration = Duration::from_secs(120);
-const SILENT_PAUSE: Duration = Duration::from_secs(7 * 86_400);
-/// A check sees the samples that are dated up to this many milliseconds ahead, which is beyond the next check.
-const FUTURE: i64 = SILENT_PAUSE.as_millis() as i64 + 86_400_000;
+pub(super) const SILENT_PAUSE: Duration = Duration::from_secs(7 * 86_400);
 /// Leaves query slots for rules. Twice as many may run if tenants wake, so that these do not wait for slow checks.
-const CHECKS_MAX: usize = 2;
-/// Checks queue behind the tenant's rules, and an overloaded ruler must still find out that it can stop them.
-const QUERY_WAIT: Duration = Duration::from_secs(60);
+const CHECKS_MAX: usize = 4;
 /// A silent tenant that has written wakes after this, even without a result.
 const WAKE_WAIT: Duration = Duration::from_secs(5);
 
 /// When to check a tenant.
 struct Schedule {
     /// `None` during a check.
-    census: Option<Census>,
+    memory: Option<Memory>,
     checked: Instant,
     pause: Duration,
     may_be_silent: bool,
@@ -56,11 +47,12 @@ struct Schedule {
     may_have_written: bool,
 }
 
-/// What is remembered about a tenant's clusters.
+/// What one check of a tenant leaves for the next.
 #[derive(Default)]
-struct Census {
-    absent_since: BTreeMap<String, Instant>,
-    planned: Option<Instant>,
+struct Memory {
+    census: Census,
+    /// What is left of [`TRIALS`].
+    trials: u8,
 }
 
 impl Ruler {
@@ -72,18 +64,18 @@ impl Ruler {
             while let Some((tenant, schedule)) = most_urgent(&mut tenants)
                 && checks.len() < if schedule.may_wake() { 2 * CHECKS_MAX } else { CHECKS_MAX }
             {
-                let (tenant, mut census) = (tenant.clone(), schedule.census.take().unwrap_or_default());
+                let (tenant, mut memory) = (tenant.clone(), schedule.memory.take().unwrap_or_default());
                 let has_written = mem::take(&mut schedule.has_written);
                 schedule.may_have_written = false;
                 checks.push(async move {
-                    let outcome = self.check(&tenant, &mut census, has_written, lease).await;
-                    (tenant, census, outcome.unwrap_or((PAUSE, true)))
+                    let outcome = self.check(&tenant, &mut memory, has_written, lease).await;
+                    (tenant, memory, outcome.unwrap_or((PAUSE, true)))
                 });
             }
             tokio::select! {
-                Some((tenant, census, (pause, may_be_silent))) = checks.next() => {
+                Some((tenant, memory, (pause, may_be_silent))) = checks.next() => {
                     tenants.entry(tenant).and_modify(|old| {
-                        *old = Schedule { census: Some(census), checked: Instant::now(), pause, may_be_silent, ..*old };
+                        *old = Schedule { memory: Some(memory), checked: Instant::now(), pause, may_be_silent, ..*old };
                     });
                 }
                 report = writers.next() => {
@@ -120,11 +112,11 @@ impl Ruler {
     async fn check(
         &self,
         tenant: &TenantId,
-        census: &mut Census,
+        memory: &mut Memory,
         has_written: bool,
         lease: &Lease,
     ) -> Result<(Duration, bool), KvError> {
-        let (store, key, now) = (&self.dependencies.store, keys::plan(tenant), self.clock.now());
+        let (store, key) = (&self.dependencies.store, keys::plan(tenant));
         // The last commit may have been applied although it failed.
         store.sync().await?;
         let (old, mut transaction) = {
@@ -134,78 +126,86 @@ impl Ruler {
             }
             let mut transaction = table.transaction();
             transaction.fence(&lease.during(&table.incarnation(tenant.as_str())));
-            (keys::read::<Plan>(&table, &key).unwrap_or_default(), transaction)
+            (keys::read::<Plan>(&table, &key), transaction)
         };
-        let mut plan = old.clone();
-        let pause = match old.silent_since {
-            None => self.survey(tenant, &mut plan, census).await,
-            Some(since) => {
-                match timeout(WAKE_WAIT, self.senders(tenant, since.max(now - self.reach().longest))).await {
-                    Ok(Some(found)) if found.is_empty() => SILENT_PAUSE,
-                    // An outage must not wake all tenants.
-                    Ok(None) | Err(_) if !has_written => PAUSE,
-                    _ => {
-                        plan.silent_since = None;
-                        PAUSE
-                    }
-                }
-            }
+        let mut plan = old.clone().unwrap_or_default();
+        if old.is_none() {
+            memory.trials = TRIALS;
+        }
+        let since = plan.silent_since;
+        let pause = match since {
+            Some(since) => self.watch(tenant, &mut plan, since, memory, has_written).await,
+            None if old.is_none() && self.try_silence(tenant, &mut plan, memory).await => SILENT_PAUSE,
+            None => self.survey(tenant, &mut plan, memory).await,
         };
-        if plan != old {
+        if old.as_ref() != Some(&plan) {
             transaction.put(key, plan.encode_to_vec());
             store.commit(transaction).await?;
         }
         Ok((pause, plan.silent_since.is_some()))
     }
 
+    /// Wakes a silent tenant that has sent something.
+    async fn watch(
+        &self,
+        tenant: &TenantId,
+        plan: &mut Plan,
+        since: i64,
+        memory: &mut Memory,
+        has_written: bool,
+    ) -> Duration {
+        let is_silent = async {
+            let senders = self.senders(tenant, since, plan.present.as_ref()).await?;
+            Some(senders.is_empty() || self.try_silence(tenant, plan, memory).await)
+        };
+        match timeout(WAKE_WAIT, is_silent).await.ok().flatten() {
+            Some(true) => return SILENT_PAUSE,
+            // An outage must not wake all tenants.
+            None if !has_written => {}
+            _ => (plan.silent_since, plan.present) = (None, None),
+        }
+        PAUSE
+    }
+
+    /// Takes a new tenant for silent from now on, unless it keeps sending. So one that sends only once runs few of its rules.
+    async fn try_silence(&self, tenant: &TenantId, plan: &mut Plan, memory: &mut Memory) -> bool {
+        let Some(left) = memory.trials.checked_sub(1) else { return false };
+        let (now, nothing) = (self.clock.now(), Some(BTreeSet::new()));
+        memory.trials = 0;
+        if self.clusters(tenant, &format!("count_over_time(up[{}ms]) > 1", self.lookback), now).await
+            != nothing
+        {
+            return false;
+        }
+        let present = self.present(tenant, now).await;
+        if present.is_none() || self.senders(tenant, now, present.as_ref()).await != nothing {
+            return false;
+        }
+        (plan.silent_since, plan.present, memory.trials) = (Some(now), present, left);
+        true
+    }
+
     /// Finds the clusters of a tenant that was sending, or that it has stopped. The cheapest queries come first.
-    async fn survey(&self, tenant: &TenantId, plan: &mut Plan, census: &mut Census) -> Duration {
+    async fn survey(&self, tenant: &TenantId, plan: &mut Plan, memory: &mut Memory) -> Duration {
         let (now, mut pause) = (self.clock.now(), PAUSE);
         let mut found = self.clusters(tenant, "up", now).await;
         if found.is_none() {
             // One series for each cluster, in case all targets exceed a limit.
             found = self.clusters(tenant, r#"up{job="kube-state-metrics"}"#, now).await;
         }
+        let since = now - self.lookback;
         if found.as_ref().is_some_and(BTreeSet::is_empty) {
-            (found, pause) = (self.senders(tenant, now - self.lookback).await, COSTLY_PAUSE);
+            (found, pause) = (self.senders(tenant, since, None).await, COSTLY_PAUSE);
         }
         let Some(found) = found else { return pause };
-        if !found.is_empty() {
-            census.update(&mut plan.clusters, &found);
-            let parts = plan.clusters.len().div_ceil(CLUSTERS_PER_PART).min(PARTS_MAX);
-            plan.parts = if self.dependencies.leases.is_shared() { parts as u32 } else { 0 };
-            return pause;
+        if found.is_empty() {
+            (plan.silent_since, plan.present) = (Some(since), self.present(tenant, since).await);
+            return SILENT_PAUSE;
         }
-        let (longest, nothing) = (self.reach().longest, Some(BTreeSet::new()));
-        let is_long_gone = self.clusters(tenant, &format!("last_over_time(up[{longest}ms])"), now).await
-            == nothing
-            && self.senders(tenant, now - longest).await == nothing;
-        plan.silent_since = Some(now - if is_long_gone { longest } else { self.lookback });
-        SILENT_PAUSE
-    }
-
-    /// The clusters with a sample after a time, of any metric that the rules read.
-    async fn senders(&self, tenant: &TenantId, after: i64) -> Option<BTreeSet<String>> {
-        let (selectors, end) =
-            (self.reach().selectors(&self.catalog.groups(tenant)), self.clock.now() + FUTURE);
-        let each = selectors
-            .map(|one| format!("group by ({CLUSTER_LABEL}) (last_over_time({one}[{}ms]))", end - after));
-        self.clusters(tenant, &each.join(" or "), end).await
-    }
-
-    /// The clusters in the result of an expression, or `None` if it fails.
-    async fn clusters(&self, tenant: &TenantId, expr: &str, time: i64) -> Option<BTreeSet<String>> {
-        let text = &format!("group by ({CLUSTER_LABEL}) ({expr})");
-        let query = InstantQuery { language: QueryLanguage::PromQl, text, time, window: 0 };
-        let found = timeout(QUERY_WAIT, self.dependencies.queries.query(tenant, query)).await.ok()?;
-        let found =
-            found.inspect_err(|error| tracing::debug!(%tenant, %error, "cannot list the clusters")).ok()?;
-        Some(
-            found
-                .iter()
-                .map(|sample| sample.labels.get(CLUSTER_LABEL).unwrap_or_default().to_owned())
-                .collect(),
-        )
+        memory.census.update(&mut plan.clusters, &found);
+        let parts = plan.clusters.len().div_ceil(CLUSTERS_PER_PART).min(PARTS_MAX);
+        plan.parts = if self.dependencies.leases.is_shared() { parts as u32 } else { 0 };
+        pause
     }
 }
 
@@ -214,7 +214,7 @@ fn most_urgent(tenants: &mut BTreeMap<TenantId, Schedule>) -> Option<(&TenantId,
     let now = Instant::now();
     let due = tenants.iter_mut().filter(|(_, one)| {
         let pause = if one.may_be_silent && one.may_have_written { one.pause.min(PAUSE) } else { one.pause };
-        one.census.is_some() && (one.may_wake() || one.checked + pause <= now)
+        one.memory.is_some() && (one.may_wake() || one.checked + pause <= now)
     });
     due.min_by_key(|(_, one)| (!one.may_wake(), one.checked))
 }
@@ -222,7 +222,7 @@ fn most_urgent(tenants: &mut BTreeMap<TenantId, Schedule>) -> Option<(&TenantId,
 impl Schedule {
     fn new() -> Self {
         Self {
-            census: Some(Census::default()),
+            memory: Some(Memory::default()),
             checked: Instant::now(),
             pause: Duration::ZERO,
             may_be_silent: true,
@@ -233,32 +233,5 @@ impl Schedule {
 
     fn may_wake(&self) -> bool {
         self.may_be_silent && self.has_written
-    }
-}
-
-impl Census {
-    fn update(&mut self, listed: &mut Vec<String>, found: &BTreeSet<String>) {
-        let before = mem::take(&mut self.absent_since);
-        for name in listed.iter().filter(|name| !found.contains(*name)) {
-            self.absent_since.insert(name.clone(), before.get(name).copied().unwrap_or_else(Instant::now));
-        }
-        let kept = listed
-            .iter()
-            .filter(|name| self.absent_since.get(*name).is_none_or(|at| at.elapsed() < ABSENCE_MAX));
-        let new = found.iter().filter(|name| !name.is_empty() && listed.binary_search(name).is_err());
-        let mut bytes = 0;
-        let fitting = kept.chain(new).take_while(|name| {
-            bytes += name.len() + 1;
-            bytes <= NAMES_BYTES_MAX
-        });
-        let mut wanted = Vec::from_iter(fitting.cloned());
-        wanted.sort();
-        if wanted.len() == 1 {
-            wanted.clear();
-        }
-        let has_grown = wanted.len() > listed.len() + listed.len() / GROWTH_DIVISOR;
-        if wanted != *listed && (has_grown || self.planned.is_none_or(|at| at.elapsed() >= REPLAN_PAUSE)) {
-            (*listed, self.planned) = (wanted, Some(Instant::now()));
-        }
     }
 }

@@ -14,13 +14,14 @@ use sextant_model::TenantId;
 use sextant_proto::{ErrorClass, InstantQuery, InstantSample, QueryClient, QueryFailure};
 
 use super::{Part, share::Share};
-use crate::supervisor::Ruler;
+use crate::{messages::MetricNames, supervisor::Ruler};
 
 /// It splits a query that exceeds a limit, and skips one that cannot have a result.
 pub(crate) struct PartQueries {
     ruler: Arc<Ruler>,
     share: Arc<Share>,
     silent_since: Option<i64>,
+    present: Option<MetricNames>,
     /// By the expression of a rule.
     prepared: Mutex<HashMap<String, Prepared>>,
     has_run: AtomicBool,
@@ -37,7 +38,8 @@ struct Prepared {
 impl PartQueries {
     pub fn new(ruler: Arc<Ruler>, part: &Part) -> Self {
         let (prepared, has_run) = Default::default();
-        Self { ruler, share: part.share.clone(), silent_since: part.silent_since, prepared, has_run }
+        let (share, present) = (part.share.clone(), part.present.clone());
+        Self { ruler, share, silent_since: part.silent_since, present, prepared, has_run }
     }
 
     /// Whether all queries since the last call were skipped.
@@ -47,9 +49,9 @@ impl PartQueries {
 
     fn prepare(&self, text: &str) -> Prepared {
         let new = || Prepared {
-            until: self
-                .silent_since
-                .map_or(i64::MAX, |since| since.saturating_add(self.ruler.reach().of(text))),
+            until: self.silent_since.map_or(i64::MAX, |since| {
+                since.saturating_add(self.ruler.reach().of(text, self.present.as_ref()))
+            }),
             pieces: vec![(self.share.clone(), self.share.restrict(text).as_deref().unwrap_or(text).into())],
         };
         self.prepared.lock().entry(text.to_owned()).or_insert_with(new).clone()

@@ -1,102 +1,142 @@
 //! Bounds how long after a tenant's last sample an expression can still have a result. Durations are milliseconds.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
-use sextant_model::{METRIC_NAME, MatchOp, Matcher, quote::quote};
-use sextant_promql::{BinaryOp, Expr, ValueType, VectorSelector, parse_expr, selectors};
+use sextant_model::{METRIC_NAME, MatchOp, Matcher};
+use sextant_promql::{AggregateOp, BinaryOp, Expr, ValueType, VectorSelector, parse_expr, selectors};
 use sextant_rules::RuleKind;
 
 use super::PACK;
-use crate::{Source, StoredGroup};
+use crate::{Source, StoredGroup, messages::MetricNames};
 
 const FOREVER: i64 = i64::MAX;
 /// Only dashboards read longer ranges. They must not keep a tenant's rules running for a month.
 const RANGE_MAX: i64 = 86_400_000;
+/// For this long after a tenant's last span, its span metrics may repeat their totals without waking it.
+pub(super) const REPEATED: i64 = 16 * 60_000;
 
 /// What the built-in rules read.
 pub(crate) struct Reach {
     lookback: i64,
     /// The matchers on metric names, except for the series of alerts.
     inputs: Vec<Matcher>,
-    /// The reach of the rules that record each name.
-    recorded: BTreeMap<&'static str, i64>,
+    /// The name, the expression and the interval of each recording rule. None depends on itself.
+    recordings: Vec<(&'static str, Expr, i64)>,
     /// Of all rules.
     pub longest: i64,
+}
+
+/// Which results of an expression matter.
+#[derive(Clone, Copy, PartialEq)]
+enum Values {
+    Any,
+    /// All but 0 and NaN.
+    Nonzero,
 }
 
 fn name_of(selector: &VectorSelector) -> Option<&Matcher> {
     selector.matchers.iter().find(|matcher| matcher.name == METRIC_NAME && !matcher.is_negative())
 }
 
+pub(super) fn is_span_metric(name: &Matcher) -> bool {
+    name.op == MatchOp::Equal && name.value.starts_with("traces_")
+}
+
+/// Whether a tenant with the metrics `present` may have an input.
+pub(super) fn may_have(present: Option<&MetricNames>, name: &Matcher) -> bool {
+    name.op != MatchOp::Equal || present.is_none_or(|all| all.names.binary_search(&name.value).is_ok())
+}
+
+fn constant(expr: &Expr) -> Option<f64> {
+    match expr.unwrap_parens() {
+        Expr::NumberLiteral(number) => Some(number.val),
+        Expr::Binary(ratio) if ratio.op == BinaryOp::Div => {
+            Some(constant(&ratio.lhs)? / constant(&ratio.rhs)?)
+        }
+        _ => None,
+    }
+}
+
 impl Reach {
-    pub fn new(lookback: i64) -> Self {
-        let rules = PACK.iter().flat_map(|group| &group.rules);
-        let rules = Vec::from_iter(rules.filter_map(|rule| Some((rule, parse_expr(&rule.expr).ok()?))));
-        let names = rules.iter().flat_map(|(_, expr)| selectors(expr)).filter_map(name_of);
+    pub fn new(lookback: i64, default_interval: i64) -> Self {
+        let rules = PACK.iter().flat_map(|group| {
+            let interval = group.interval.unwrap_or(default_interval);
+            group.rules.iter().filter_map(move |rule| Some((rule, parse_expr(&rule.expr).ok()?, interval)))
+        });
+        let rules = Vec::from_iter(rules);
+        let names = rules.iter().flat_map(|(_, expr, _)| selectors(expr)).filter_map(name_of);
         let mut inputs = Vec::from_iter(names.filter(|name| !name.value.starts_with("ALERTS")).cloned());
         inputs.sort_by(|a, b| a.value.cmp(&b.value));
         inputs.dedup();
-        let recording = || rules.iter().filter(|(rule, _)| rule.kind == RuleKind::Recording);
-        let recorded = recording().map(|(rule, _)| (rule.name.as_str(), FOREVER)).collect();
-        let mut reach = Self { lookback, inputs, recorded, longest: 0 };
-        // Each pass settles the rules that read only settled ones.
-        loop {
-            let mut recorded = BTreeMap::new();
-            for (rule, expr) in recording() {
-                let longest = recorded.entry(rule.name.as_str()).or_insert(0);
-                *longest = reach.of_expr(expr).max(*longest);
-            }
-            if std::mem::replace(&mut reach.recorded, recorded) == reach.recorded {
-                break;
-            }
-        }
-        let each = rules.iter().map(|(_, expr)| reach.of_expr(expr));
+        let recordings = rules.iter().filter(|(rule, ..)| rule.kind == RuleKind::Recording);
+        let recordings =
+            recordings.map(|(rule, expr, interval)| (rule.name.as_str(), expr.clone(), *interval));
+        let reach = Self { lookback, inputs, recordings: recordings.collect(), longest: 0 };
+        let each = rules.iter().map(|(_, expr, _)| reach.of_expr(expr, Values::Any, None));
         Self { longest: each.filter(|one| *one < FOREVER).max().unwrap_or(0), ..reach }
     }
 
-    /// The selectors that a tenant with these groups is silent without. They leave out what only its built-in rules write.
-    pub fn selectors(&self, groups: &[StoredGroup]) -> [String; 2] {
+    /// The metrics that a tenant with these groups is silent without. They leave out what only its built-in rules write.
+    pub fn inputs(&self, groups: &[StoredGroup]) -> Vec<&Matcher> {
         let [builtin, others] = [true, false].map(|is_builtin| {
             let groups = groups.iter().filter(|stored| (stored.source == Source::Builtin) == is_builtin);
             BTreeSet::from_iter(groups.flat_map(|stored| &stored.group.rules).map(|rule| &rule.name))
         });
         let own = &builtin - &others;
-        // A list of plain names needs no regular expression.
-        [MatchOp::Equal, MatchOp::Regex].map(|op| {
-            let names = self.inputs.iter().filter(|name| name.op == op && !own.contains(&name.value));
-            let pattern = Vec::from_iter(names.map(|name| name.value.as_str())).join("|");
-            format!("{{{METRIC_NAME}=~{}}}", quote(&pattern))
-        })
+        self.inputs.iter().filter(|name| !own.contains(&name.value)).collect()
     }
 
-    pub fn of(&self, text: &str) -> i64 {
-        parse_expr(text).map_or(FOREVER, |expr| self.of_expr(&expr))
+    /// Negative if the expression needs a metric that is not `present`.
+    pub fn of(&self, text: &str, present: Option<&MetricNames>) -> i64 {
+        parse_expr(text).map_or(FOREVER, |expr| self.of_expr(&expr, Values::Any, present))
     }
 
-    fn of_expr(&self, expr: &Expr) -> i64 {
+    fn of_expr(&self, expr: &Expr, values: Values, present: Option<&MetricNames>) -> i64 {
         let has_series = |expr: &&Expr| matches!(expr.value_type(), ValueType::Vector | ValueType::Matrix);
-        let operands = || expr.children().into_iter().filter(has_series).map(|child| self.of_expr(child));
+        let operands = |values| {
+            expr.children().into_iter().filter(has_series).map(move |one| self.of_expr(one, values, present))
+        };
         let reach = match expr {
             _ if !has_series(&expr) => None,
-            Expr::VectorSelector(vector) => self.of_selector(vector, self.lookback),
-            Expr::MatrixSelector(matrix) if matrix.range_expr.is_none() => self
-                .of_selector(&matrix.selector, if matrix.range_ms > RANGE_MAX { 0 } else { matrix.range_ms }),
-            Expr::Binary(binary) => match binary.op {
-                BinaryOp::Unless => operands().next(),
-                BinaryOp::Or => operands().max(),
-                _ if binary.matching.iter().any(|by| by.fill_lhs.or(by.fill_rhs).is_some()) => {
-                    operands().max()
+            Expr::VectorSelector(vector) => self.of_selector(vector, None, values, present),
+            Expr::MatrixSelector(matrix) if matrix.range_expr.is_none() => {
+                let range = if matrix.range_ms > RANGE_MAX { 0 } else { matrix.range_ms };
+                self.of_selector(&matrix.selector, Some(range), values, present)
+            }
+            Expr::Binary(binary) => {
+                match (binary.op, constant(&binary.rhs).filter(|_| !binary.return_bool)) {
+                    (BinaryOp::Unless, _) => operands(Values::Any).next(),
+                    (BinaryOp::Or, _) => operands(Values::Any).max(),
+                    (BinaryOp::Gt, Some(0.0..)) | (BinaryOp::Ge, Some(f64::MIN_POSITIVE..)) => {
+                        operands(Values::Nonzero).next()
+                    }
+                    (BinaryOp::Mul, Some(_)) => operands(values).next(),
+                    _ if binary.matching.iter().any(|by| by.fill_lhs.or(by.fill_rhs).is_some()) => {
+                        operands(Values::Any).max()
+                    }
+                    _ => operands(Values::Any).min(),
                 }
-                _ => operands().min(),
+            }
+            Expr::Call(call) => match call.func.name {
+                "absent" | "absent_over_time" => None,
+                "rate" | "label_join" | "histogram_quantile" => operands(values).max(),
+                _ => operands(Values::Any).max(),
             },
-            Expr::Call(call) if call.func.name.starts_with("absent") => None,
-            Expr::Call(_) | Expr::Aggregate(_) | Expr::Paren(_) | Expr::Unary(_) => operands().max(),
+            Expr::Aggregate(aggregate) if aggregate.op != AggregateOp::Sum => operands(Values::Any).max(),
+            Expr::Aggregate(_) | Expr::Paren(_) | Expr::Unary(_) => operands(values).max(),
             _ => None,
         };
         reach.unwrap_or(FOREVER)
     }
 
-    fn of_selector(&self, selector: &VectorSelector, window: i64) -> Option<i64> {
+    /// With a `range`, `values` are those of its rate.
+    fn of_selector(
+        &self,
+        selector: &VectorSelector,
+        range: Option<i64>,
+        values: Values,
+        present: Option<&MetricNames>,
+    ) -> Option<i64> {
         let VectorSelector {
             offset_expr: None, at: None, anchored: false, smoothed: false, offset_ms, ..
         } = selector
@@ -104,9 +144,19 @@ impl Reach {
             return None;
         };
         let name = name_of(selector).filter(|name| self.inputs.contains(name))?;
-        let written =
-            self.recorded.iter().filter(|(recorded, _)| name.matches(recorded)).map(|(_, reach)| *reach);
-        Some(written.max().unwrap_or(0).saturating_add(window).saturating_add(*offset_ms.max(&0)))
+        let last_sent = match may_have(present, name) {
+            false => -self.longest,
+            true if is_span_metric(name) && (range.is_none() || values == Values::Any) => REPEATED,
+            true => 0,
+        };
+        let recordings = self.recordings.iter().filter(|(recorded, ..)| name.matches(recorded));
+        let recorded = recordings.map(|(_, expr, interval)| match range {
+            Some(range) => self.of_expr(expr, Values::Any, present).saturating_add(range),
+            // The next evaluation ends the series, and may be late.
+            None => self.of_expr(expr, values, present).saturating_add(self.lookback.min(3 * interval)),
+        });
+        let reach = recorded.fold(last_sent + range.unwrap_or(self.lookback), i64::max);
+        Some(reach.saturating_add(*offset_ms.max(&0)))
     }
 }
 
@@ -116,12 +166,33 @@ mod tests {
 
     #[test]
     fn every_built_in_rule_ends_within_seven_hours_but_none_that_needs_no_sample() {
-        let reach = Reach::new(300_000);
+        let reach = Reach::new(300_000, 60_000);
         for rule in PACK.iter().flat_map(|group| &group.rules) {
-            assert!(reach.of(&rule.expr) < 7 * 3_600_000, "{}", rule.name);
+            assert!(reach.of(&rule.expr, None) < 7 * 3_600_000, "{}", rule.name);
         }
         for text in ["absent(up)", "up or vector(1)", "scalar(up)", "hour()", "up @ 5", "unknown", "ALERTS"] {
-            assert_eq!(reach.of(text), FOREVER, "{text}");
+            assert_eq!(reach.of(text, None), FOREVER, "{text}");
+        }
+    }
+
+    #[test]
+    fn repeated_totals_prolong_only_what_a_zero_can_satisfy() {
+        let reach = Reach::new(300_000, 60_000);
+        for (text, expected) in [
+            ("sum(rate(X[45s])) * 2 >= 3 / 45", 45_000),
+            ("rate(X[45s])", REPEATED + 45_000),
+            ("rate(X[45s]) >= 0", REPEATED + 45_000),
+            ("rate(X[45s]) > bool 0", REPEATED + 45_000),
+            ("count(rate(X[45s])) > 0", REPEATED + 45_000),
+            ("rate(X[45s]) + 1 > 0", REPEATED + 45_000),
+            ("max_over_time(X[45s]) > 0", REPEATED + 45_000),
+            ("X > 0", REPEATED + 300_000),
+        ] {
+            assert_eq!(
+                reach.of(&text.replace('X', "traces_spanmetrics_calls_total"), None),
+                expected,
+                "{text}"
+            );
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Evaluates a group on its grid, and follows changes of its definition.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use prost::Message;
 use serde_json::json;
@@ -86,15 +86,11 @@ impl Held<'_> {
     }
 
     /// Parses the stored definition, unless there is none or it has the hash `known`.
-    fn load(&self, known: Option<u64>) -> Option<Result<(RuleGroup, Loaded), String>> {
-        let table = self.store().view();
-        let value = table.get(&self.id.key(GROUP))?.clone();
+    fn load(&self, known: Option<u64>) -> Option<Result<(Arc<RuleGroup>, Loaded), String>> {
+        let value = self.store().view().get(&self.id.key(GROUP))?.clone();
         let hash = Some(xxh3_64(&value)).filter(|hash| Some(*hash) != known)?;
-        let definition =
-            Definition::decode(value).map(|stored| stored.resolved(&table)).map_err(|e| e.to_string());
-        drop(table);
-        Some(definition.and_then(|definition| {
-            let group = definition.parse(self.id.source)?;
+        Some(Definition::decode(value).map_err(|e| e.to_string()).and_then(|definition| {
+            let group = self.ruler.catalog.parse(&definition, self.id.source)?;
             let mut names = self.names.lock();
             names.group = format!("{};{}", definition.namespace, definition.name);
             names.heartbeats.clear();

@@ -2,7 +2,7 @@
 
 use futures::stream;
 use serde_json::Value;
-use sextant_rules::{Environment, GroupEvaluator, RuleGroup};
+use sextant_rules::{Environment, GroupEvaluator, Rule, RuleGroup};
 
 use super::{fleet::Series, *};
 use crate::{builtin::PACK, messages::Definition};
@@ -222,6 +222,52 @@ async fn a_silent_tenant_pages_then_costs_nothing_and_wakes_without_a_gap() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_tenant_that_sends_once_runs_only_the_rules_that_can_have_a_result() {
+    let series = || {
+        let mut series = Series::default();
+        let calls = |status| {
+            format!(
+                "traces_spanmetrics_calls_total{{service='web', span_kind='SPAN_KIND_SERVER', status_code='STATUS_CODE_{status}'}}"
+            )
+        };
+        // The totals arrive after the first plan. They are repeated, and at last change without any new series.
+        for t in (15..1000).step_by(10) {
+            series.add(&calls("OK"), t, if t == 15 { 0 } else { 3 });
+            series.add(&calls("ERROR"), t, (t - 800).max(0));
+        }
+        series.add("kube_node_spec_unschedulable{node='a'}", 0, 0);
+        // A metric that it has never had.
+        for t in (1505..1900).step_by(60) {
+            series.add("kube_node_status_condition{node='a', condition='Ready', status='true'}", t, 0);
+        }
+        series
+    };
+    let world = World::with_series(series());
+    pass(1).await;
+    let node = world.start_with_planner(None);
+    node.store_builtin(&tenant(), vec![rules(10)]).await;
+    let rules_run = || {
+        let queries = std::mem::take(&mut *world.queries.lock());
+        let is_run = |rule: &&Rule| queries.iter().any(|(text, _)| *text == rule.expr);
+        Vec::from_iter(rules(10).rules.iter().filter(is_run).map(|rule| rule.name.clone())).join(" ")
+    };
+    world.until(400).await;
+    assert!(!rules_run().contains("Node"));
+    world.until(500).await;
+    rules_run();
+    world.until(790).await;
+    assert_eq!(
+        rules_run(),
+        "sextant:service_requests:rate5m sextant:service_errors:rate5m ServiceTrafficDropped"
+    );
+    world.until(900).await;
+    world.assert_firing("ServiceOutage");
+    world.until(1905).await;
+    world.assert_firing("NodeNotReady");
+    world.assert_like_undivided(rules(10), series()).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn own_rules_run_in_silence_and_can_feed_built_in_ones() {
     let world = World::with_series(Series::default());
     let node = world.start_with_planner(None);
@@ -288,7 +334,7 @@ async fn the_lag_grows_while_an_evaluation_hangs() {
 #[tokio::test(start_paused = true)]
 async fn a_storm_that_fills_the_state_leaves_room_for_another_cluster() {
     let pod = |n: i64| {
-        let (cluster, time) = if n == 0 { ("calm", START + 30_000) } else { ("storm", START) };
+        let (cluster, time) = if n == 0 { ("calm", START + 85_000) } else { ("storm", START) };
         (Labels::from_pairs([("cluster", cluster), ("pod", &n.to_string())]).unwrap(), [(time, 0)].into())
     };
     let samples = Mutex::new([("up".to_owned(), (0..500).map(pod).collect())].into());
@@ -297,7 +343,7 @@ async fn a_storm_that_fills_the_state_leaves_room_for_another_cluster() {
     let node = world.start(None);
     node.store_builtin(&tenant(), namespace("", "{name: a, rules: [{alert: A, expr: up}]}").groups.unwrap())
         .await;
-    pass(60).await;
+    pass(115).await;
     let firing = world.firing();
     assert!(firing.len() < 400 && firing.iter().any(|alert| alert.labels.get("cluster") == Some("calm")));
 }

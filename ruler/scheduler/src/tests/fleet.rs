@@ -73,6 +73,13 @@ impl Series {
         add("traces_service_graph_request_failed_total", edge, &|t| within(&down, t));
     }
 
+    pub fn add(&mut self, series: &str, second: i64, value: i64) {
+        let (labels, time) = (parse_metric(series).unwrap(), START + second * 1000);
+        let metric = self.samples.get_mut().entry(labels.metric_name().to_owned()).or_default();
+        metric.entry(labels).or_default().insert(time, (value as f64).to_bits());
+        self.arrivals.insert(time);
+    }
+
     pub fn write(&self, request: WriteRequest) {
         self.has_recordings.store(true, SeqCst);
         let mut all = self.samples.lock();

@@ -1,0 +1,100 @@
+//! The queries that tell which metrics a tenant has, and which of its clusters still send. Each returns `None` if it fails.
+
+use std::{collections::BTreeSet, time::Duration};
+
+use sextant_model::{METRIC_NAME, MatchOp, Matcher, TenantId, quote::quote};
+use sextant_proto::{InstantQuery, QueryLanguage};
+use sextant_rules::CLUSTER_LABEL;
+use tokio::time::timeout;
+
+use super::{
+    planner::SILENT_PAUSE,
+    reach::{REPEATED, is_span_metric, may_have},
+};
+use crate::{messages::MetricNames, supervisor::Ruler};
+
+/// A check sees the samples that are dated up to this many milliseconds ahead, which is beyond the next check.
+const FUTURE: i64 = SILENT_PAUSE.as_millis() as i64 + 86_400_000;
+/// Checks queue behind the tenant's rules, and an overloaded ruler must still find out that it can stop them.
+const QUERY_WAIT: Duration = Duration::from_secs(60);
+
+/// `None` without names.
+fn selector<'a>(names: impl IntoIterator<Item = &'a Matcher>) -> Option<String> {
+    let pattern = Vec::from_iter(names.into_iter().map(|name| name.value.as_str())).join("|");
+    (!pattern.is_empty()).then(|| format!("{{{METRIC_NAME}=~{}}}", quote(&pattern)))
+}
+
+/// The clusters whose totals differ from those `range` milliseconds before.
+fn changed(totals: &str, range: i64, lookback: i64) -> String {
+    let sum = |of: String| format!("sum by ({CLUSTER_LABEL}) ({of})");
+    let after = sum(format!("last_over_time({totals}[{}ms])", range + lookback));
+    let before = sum(format!("last_over_time({totals}[{lookback}ms] offset {range}ms)"));
+    sum(format!(r#"{after} or label_replace(-{before}, "is_before", "true", "", "")"#)) + " != 0"
+}
+
+impl Ruler {
+    /// The metrics that can still matter to the rules of a tenant that is silent since a time.
+    pub(super) async fn present(&self, tenant: &TenantId, since: i64) -> Option<MetricNames> {
+        let (reach, end) = (self.reach(), self.clock.now() + FUTURE);
+        let inputs = reach.inputs(&self.catalog.groups(tenant));
+        let all = selector(inputs.into_iter().filter(|name| name.op == MatchOp::Equal))?;
+        let expr = format!("last_over_time({all}[{}ms])", end - since + reach.longest);
+        Some(MetricNames { names: self.values(tenant, METRIC_NAME, &expr, end).await?.into_iter().collect() })
+    }
+
+    /// The clusters that contradict a plan with this silence.
+    pub(super) async fn senders(
+        &self,
+        tenant: &TenantId,
+        since: i64,
+        present: Option<&MetricNames>,
+    ) -> Option<BTreeSet<String>> {
+        let (reach, now) = (self.reach(), self.clock.now());
+        let (since, end) = (since.max(now - reach.longest), now + FUTURE);
+        let [mut absent, mut totals, mut plain, mut patterns]: [Vec<_>; 4] = Default::default();
+        for name in reach.inputs(&self.catalog.groups(tenant)) {
+            let list = match name.op {
+                _ if !may_have(present, name) => &mut absent,
+                _ if is_span_metric(name) => &mut totals,
+                // A list of plain names needs no regular expression.
+                MatchOp::Equal => &mut plain,
+                _ => &mut patterns,
+            };
+            list.push(name);
+        }
+        let [absent, totals, plain, patterns] = [absent, totals, plain, patterns].map(selector);
+        let overdue = totals.clone().filter(|_| since + REPEATED < now);
+        let sent =
+            [(absent, since - reach.longest), (plain, since), (patterns, since), (overdue, since + REPEATED)];
+        let sent = sent.into_iter().filter_map(|(names, after)| {
+            Some(format!("group by ({CLUSTER_LABEL}) (last_over_time({}[{}ms]))", names?, end - after))
+        });
+        let changed = totals.map(|totals| changed(&totals, end - since, self.lookback));
+        self.clusters(tenant, &Vec::from_iter(sent.chain(changed)).join(" or "), end).await
+    }
+
+    pub(super) async fn clusters(
+        &self,
+        tenant: &TenantId,
+        expr: &str,
+        time: i64,
+    ) -> Option<BTreeSet<String>> {
+        self.values(tenant, CLUSTER_LABEL, expr, time).await
+    }
+
+    /// The values of a label in the result of an expression.
+    async fn values(
+        &self,
+        tenant: &TenantId,
+        label: &str,
+        expr: &str,
+        time: i64,
+    ) -> Option<BTreeSet<String>> {
+        let text = &format!("group by ({label}) ({expr})");
+        let query = InstantQuery { language: QueryLanguage::PromQl, text, time, window: 0 };
+        let found = timeout(QUERY_WAIT, self.dependencies.queries.query(tenant, query)).await.ok()?;
+        let found =
+            found.inspect_err(|error| tracing::debug!(%tenant, %error, "cannot check a tenant")).ok()?;
+        Some(found.iter().map(|sample| sample.labels.get(label).unwrap_or_default().to_owned()).collect())
+    }
+}
