@@ -39,7 +39,7 @@ An agent reports the metrics of the sources that it runs. It also writes them to
 ";
 
 const TENANTS: &str = "\
-Distributors count these for all write protocols. The first 1,000 tenants that write to a process get their own `tenant` value until it
+Distributors count these for all write protocols. The first 10,000 tenants that write to a process get their own `tenant` value until it
 restarts; the rest share `__other__`. A credential sees only the series of its own tenants, so scrape with one for all tenants (`\"*\"`).
 
 A series with a `reason` appears with the first rejection. Every retry counts again. A request counts as rejected if it fails as a whole,

@@ -48,7 +48,7 @@ macro_rules! limits {
 }
 
 limits! {
-    /// Samples, histograms and exemplars per second that one distributor accepts.
+    /// Samples, histograms and exemplars per second that one distributor accepts. With `distributor.global_rate_limits`, all together.
     ingestion_rate: f64 as "rate" = 0.0,
     /// Burst size for `ingestion_rate`; 0 is one second's worth.
     ingestion_burst: u64 = 0,
@@ -71,7 +71,7 @@ limits! {
     /// The label that names a replica of an HA pair. It is not stored.
     ha_replica_label: String as "label_name" = "__replica__".to_owned(),
     /// HA pairs that wrote within the last 30 minutes.
-    ha_max_clusters: usize = 100,
+    ha_max_clusters: usize = 5000,
     /// How old the recorded time of an elected replica's last write may get while it keeps writing.
     ha_tracker_update_timeout: LimitDuration as "timeout" = LimitDuration::from_secs(15),
     /// How long after that recorded time another replica is elected.
@@ -84,7 +84,7 @@ limits! {
     rollup_5m_retention: LimitDuration = LimitDuration::OFF,
     /// How long the 1-hour rollups of samples are kept; 0 keeps them as long as `retention`.
     rollup_1h_retention: LimitDuration = LimitDuration::OFF,
-    /// Bytes of log lines and their metadata per second that one distributor accepts.
+    /// Bytes of log lines and their metadata per second that one distributor accepts. With `distributor.global_rate_limits`, all together.
     log_ingestion_rate: f64 as "byte_rate" = 0.0,
     /// Burst size for `log_ingestion_rate`, in bytes; 0 is one second's worth.
     log_ingestion_burst: u64 as "bytes" = 0,
@@ -118,7 +118,7 @@ limits! {
     log_retention_streams: Vec<StreamRetention> as "list" = Vec::new(),
     /// Size of one span or other table row, including its resource, in bytes.
     max_row_size: u64 as "bytes" = 4 << 20,
-    /// Bytes of rows per second that one distributor accepts for each table.
+    /// Bytes of rows per second that one distributor accepts for each table. With `distributor.global_rate_limits`, all together.
     table_ingestion_rate: f64 as "byte_rate" = 0.0,
     /// Burst size for `table_ingestion_rate`, in bytes; 0 is one second's worth.
     table_ingestion_burst: u64 as "bytes" = 0,

@@ -1,7 +1,8 @@
 //! A token bucket that knows who has emptied it.
 //!
 //! What a place takes is its debt, and the rate repays the debts of all clusters equally. While they add up to less than the burst,
-//! this is a plain token bucket. Beyond that, only a place whose own debt is small may take more.
+//! this is a plain token bucket. Beyond that, only a place whose own debt is small may take more. A request larger than the burst
+//! has no such privilege: it needs a full bucket, and everybody waits until its excess is repaid.
 
 use crate::{Place, debts::Debts};
 
@@ -20,13 +21,22 @@ pub struct Bucket {
     burst: f64,
     /// Recent tokens that did not fit.
     unused: f64,
+    /// What remains of the excess of a request that was larger than the burst.
+    excess: f64,
     at_ms: i64,
 }
 
 impl Bucket {
     /// `rate` is in tokens per second, and above 0.
     pub fn new(rate: f64, now_ms: i64) -> Self {
-        Self { clusters: Debts::default(), rate, burst: 0.0, unused: LATE_S * rate, at_ms: now_ms }
+        Self {
+            clusters: Debts::default(),
+            rate,
+            burst: 0.0,
+            unused: LATE_S * rate,
+            excess: 0.0,
+            at_ms: now_ms,
+        }
     }
 
     pub fn rate(&self) -> f64 {
@@ -37,7 +47,7 @@ impl Bucket {
     pub fn refill(&mut self, rate: f64, now_ms: i64) {
         let tokens = now_ms.saturating_sub(self.at_ms).max(0) as f64 * rate / 1000.0;
         self.unused = (self.unused + self.clusters.repay(tokens)).min(LATE_S * rate);
-        (self.rate, self.at_ms) = (rate, now_ms);
+        (self.rate, self.excess, self.at_ms) = (rate, (self.excess - tokens).max(0.0), now_ms);
     }
 
     /// Whether it is as good as new.
@@ -55,28 +65,36 @@ impl Bucket {
             let (debt, share) = self.standing(place);
             let missing_in_share = debt - (burst * (SHARES_OWED_MAX * share).min(1.0) - amount).max(0.0);
             let overdraft = (self.clusters.total + amount - burst).min((debt + amount) / share);
-            if missing_in_share > 0.0 || overdraft > OVERDRAFT_S * self.rate {
-                let wait = (missing_in_share / share).max(overdraft - OVERDRAFT_S * self.rate);
-                return Err(wait.min(missing) / self.rate);
+            let wait = (missing_in_share / share).max(overdraft - OVERDRAFT_S * self.rate).max(self.excess);
+            let wait = if amount > burst { missing } else { wait.min(missing) };
+            if wait > 0.0 {
+                return Err(wait / self.rate);
             }
         }
         self.owe(place, amount);
         Ok(())
     }
 
-    /// Takes tokens whether there are any or not.
+    /// Takes tokens for a further part of a request, whether there are any or not.
     pub fn owe(&mut self, place: Place, amount: f64) {
+        self.add_debt(place, amount);
+        if self.clusters.total > self.burst {
+            self.excess = (self.standing(place).0 - self.burst).max(self.excess);
+        }
+    }
+
+    /// Takes tokens for what was accepted elsewhere in the last few seconds.
+    pub fn owe_late(&mut self, place: Place, amount: f64) {
+        let paid = self.unused.min(amount);
+        self.unused -= paid;
+        self.add_debt(place, amount - paid);
+    }
+
+    fn add_debt(&mut self, place: Place, amount: f64) {
         if amount > 0.0 {
             self.namespaces(place.cluster);
             self.clusters.add(place.cluster, amount).add(place.namespace, amount);
         }
-    }
-
-    /// Like [`Self::owe`], for what was accepted in the last few seconds.
-    pub fn owe_late(&mut self, place: Place, amount: f64) {
-        let paid = self.unused.min(amount);
-        self.unused -= paid;
-        self.owe(place, amount - paid);
     }
 
     /// The debt of a place, and its fraction of the rate.
@@ -114,6 +132,18 @@ mod tests {
             assert_eq!(bucket.take(Place::default(), amount as f64, 200.0), expected);
             tokens -= expected.map_or(0, |()| amount);
         }
+    }
+
+    #[test]
+    fn a_request_above_the_burst_needs_a_full_bucket_and_is_repaid_first() {
+        let (mut bucket, [large, small]) = (Bucket::new(10.0, 0), [1, 2].map(|id| Place::from_hashes(id, 0)));
+        let mut take = |now_ms, place, amount| {
+            bucket.refill(10.0, now_ms);
+            bucket.take(place, amount, 20.0)
+        };
+        assert_eq!([take(0, small, 10.0), take(0, large, 60.0)], [Ok(()), Err(1.0)]);
+        assert_eq!([take(1000, large, 60.0), take(1000, small, 1.0)], [Ok(()), Err(4.0)]);
+        assert_eq!(take(5000, small, 1.0), Ok(()));
     }
 
     #[test]

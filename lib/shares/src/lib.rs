@@ -1,17 +1,19 @@
 //! Divides a limit between clusters, and a cluster's part between its namespaces (ADR 39).
 //!
 //! Shares are max-min fair: what one does not need is divided equally among the others. [`Shares`] does this for a number of
-//! entries, and [`Bucket`] for a rate. Both leave a limit as it is if only one [`Place`] uses it.
+//! entries, [`Bucket`] for a rate, and [`Queue`] for an order. All leave a limit as it is if only one [`Place`] uses it.
 
 #![forbid(unsafe_code)]
 
 mod bucket;
 mod debts;
 mod place;
+mod queue;
 mod shares;
 
 pub use bucket::Bucket;
 pub use place::Place;
+pub use queue::Queue;
 pub use shares::Shares;
 
 /// Clusters, and namespaces of one cluster, that get a share of their own. Further ones have one together.

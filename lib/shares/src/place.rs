@@ -3,7 +3,7 @@
 use sextant_model::{CLUSTER_LABELS, LabelIter, METRIC_NAME, NAMESPACE_LABELS};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
-/// Prefixes of the metrics that most built-in alerts read. Each has a share apart from its namespace's other series.
+/// Prefixes of the metrics that most built-in alerts read.
 /// All replicas of a shard must agree on this list, so a change needs a new cluster format.
 const ALERTING_PREFIXES: [&str; 5] = ["kube_", "kubelet_", "traces_", "sextant", "ALERTS"];
 
@@ -12,8 +12,8 @@ const ALERTING_PREFIXES: [&str; 5] = ["kube_", "kubelet_", "traces_", "sextant",
 pub struct Place {
     pub cluster: u64,
     pub namespace: u64,
-    /// Whether it may use the last of the room above a limit.
-    pub(crate) is_vital: bool,
+    /// Above a limit, it leaves this many sixteenths of its share and of the room to more important entries.
+    pub(crate) sixteenths_left: u8,
 }
 
 impl Default for Place {
@@ -29,7 +29,7 @@ impl Place {
     }
 
     pub fn from_hashes(cluster: u64, namespace: u64) -> Self {
-        Self { cluster, namespace, is_vital: false }
+        Self { cluster, namespace, sixteenths_left: 0 }
     }
 
     /// The place of a stream, an alert or a series, from its canonical labels.
@@ -46,20 +46,14 @@ impl Place {
         Self::new(cluster.unwrap_or(""), namespace)
     }
 
-    /// Like [`Self::of_labels`], but a namespace's own metrics cannot crowd out those that its alerts need.
+    /// Like [`Self::of_labels`], but leaves room for the series that alerts need, and those leave room for `up`.
     pub fn of_series(labels: &[u8]) -> Self {
-        let place = Self::of_labels(labels);
-        match LabelIter::over(labels).find(|(name, _)| *name == METRIC_NAME) {
-            _ if place == Self::default() => place,
-            Some((_, "up")) => Self { is_vital: true, ..place.part(0) },
-            Some((_, metric)) => {
-                let mut prefixes = ALERTING_PREFIXES.iter().zip(1..);
-                prefixes
-                    .find(|(prefix, _)| metric.starts_with(**prefix))
-                    .map_or(place, |(_, id)| place.part(id))
-            }
-            None => place,
-        }
+        let sixteenths_left = match LabelIter::over(labels).find(|(name, _)| *name == METRIC_NAME) {
+            Some((_, "up")) => 0,
+            Some((_, metric)) if ALERTING_PREFIXES.iter().any(|prefix| metric.starts_with(prefix)) => 1,
+            _ => 2,
+        };
+        Self { sixteenths_left, ..Self::of_labels(labels) }
     }
 
     /// A part of the namespace that has a share like another namespace.

@@ -1,6 +1,7 @@
 //! Fair shares of a limit on entries that cannot be evicted, such as series and firing alerts.
 //!
 //! Whoever filled the limit keeps its entries. So a place that is below its share gets room above the limit, up to twice the limit in all.
+//! At the limit, a place can be below its share only while another is above its own.
 //!
 //! Constraint: shards decide by this, so it uses only integers and never the order of a hash table. A change needs a new cluster format.
 
@@ -10,8 +11,8 @@ use hashbrown::HashMap;
 
 use crate::{Place, bounded};
 
-/// This fraction of the room above a limit is only for `up`.
-const VITAL_DIVISOR: usize = 16;
+/// A cluster may exceed its share by this many times the room that is still free. So no number of its namespaces shuts out other clusters.
+const EXCESS_PER_FREE_MAX: usize = 4;
 
 /// The number of entries of each place.
 #[derive(Default)]
@@ -41,14 +42,19 @@ impl Shares {
     /// Whether a place gets another entry although the limit is reached.
     pub fn is_owed(&self, place: Place, limit: usize) -> bool {
         let cluster = self.clusters.get(place.cluster);
-        let of_cluster = self.clusters.share(cluster.map_or(0, |(held, _)| *held), limit);
-        let (held, share) = cluster.map_or((0, of_cluster), |(_, namespaces)| {
+        let cluster_held = cluster.map_or(0, |(held, _)| *held);
+        let cluster_share = self.clusters.share(cluster_held, limit);
+        let free = limit.saturating_mul(2).saturating_sub(self.counted);
+        if cluster_held.saturating_sub(cluster_share) / EXCESS_PER_FREE_MAX >= free {
+            return false;
+        }
+        let (held, share) = cluster.map_or((0, cluster_share), |(_, namespaces)| {
             let held = namespaces.get(place.namespace).map_or(0, |(held, ())| *held);
-            (held, namespaces.share(held, of_cluster))
+            (held, namespaces.share(held, cluster_share))
         });
-        let reserved = if place.is_vital { 0 } else { limit / VITAL_DIVISOR };
+        let left_of = |room: usize| room / 16 * usize::from(place.sixteenths_left);
         // Nobody holds more than is still free, which leaves room for those who come later.
-        held < share.min(limit.saturating_mul(2).saturating_sub(self.counted + reserved))
+        held < (share - left_of(share)).min(free.saturating_sub(left_of(limit)))
     }
 }
 
@@ -140,17 +146,49 @@ mod tests {
         }
     }
 
+    fn series(metric: &str, cluster: &str) -> Place {
+        let labels = Labels::from_pairs([("__name__", metric), ("cluster", cluster)]).unwrap();
+        Place::of_series(labels.as_bytes())
+    }
+
+    /// How many entries a place gets.
+    fn fill(shares: &mut Shares, place: Place, limit: usize) -> usize {
+        (0..).take_while(|_| admit(shares, place, limit)).count()
+    }
+
+    #[test]
+    fn the_limit_is_exact_for_one_namespace_and_for_those_at_their_shares() {
+        for clusters in [&["a"][..], &["a", "b"], &["a", "b", "c", "d", "e"]] {
+            let mut shares =
+                Shares::from_iter(clusters.iter().cycle().take(100).map(|name| series("m", name)));
+            for metric in ["m", "up", "kube_pod_info", "ALERTS"] {
+                assert!(clusters.iter().all(|name| !admit(&mut shares, series(metric, name), 100)));
+            }
+        }
+    }
+
+    #[test]
+    fn invented_namespaces_stay_bounded_and_leave_room_for_other_clusters() {
+        const LIMIT: usize = 4000;
+        for each in [1, 7, 100, 3000] {
+            let mut shares = Shares::from_iter([Place::from_hashes(1, 1); LIMIT]);
+            for place in (2..6000).map(|namespace| Place::from_hashes(1, namespace)) {
+                (0..each).take_while(|_| admit(&mut shares, place, LIMIT)).for_each(drop);
+            }
+            assert!(fill(&mut shares, Place::from_hashes(2, 1), LIMIT) >= LIMIT / 10, "{each}");
+            assert!(shares.counted() <= 2 * LIMIT);
+        }
+    }
+
     #[test]
     fn a_fleet_far_above_its_limit_stays_bounded_and_keeps_up() {
-        const LIMIT: usize = 4000;
-        let mut shares = Shares::default();
+        const LIMIT: usize = 40_000;
+        let mut shares = Shares::from_iter(vec![series("m", "first"); LIMIT]);
         for cluster in (0..200).map(|n| n.to_string()) {
-            let [ordinary, up] = ["m", "up"].map(|metric| {
-                let labels = Labels::from_pairs([("__name__", metric), ("cluster", &cluster)]).unwrap();
-                Place::of_series(labels.as_bytes())
-            });
-            while admit(&mut shares, ordinary, LIMIT) {}
-            assert!(admit(&mut shares, up, LIMIT), "{cluster}");
+            fill(&mut shares, series("m", &cluster), LIMIT);
+            for metric in ["kube_pod_info", "up"] {
+                assert!(admit(&mut shares, series(metric, &cluster), LIMIT), "{cluster} {metric}");
+            }
         }
         assert!(shares.counted() <= 2 * LIMIT);
     }

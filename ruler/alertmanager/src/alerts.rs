@@ -13,7 +13,7 @@ use sextant_alert::{
 use sextant_kv::{Incarnation, KvError, Priority, Table, Transaction};
 use sextant_model::TenantId;
 use sextant_proto::{ErrorClass, WriteError};
-use sextant_shares::{Place, Shares};
+use sextant_shares::{Place, Queue, Shares};
 
 use crate::{
     manager::{Manager, store_error},
@@ -178,6 +178,9 @@ impl Manager {
         }
         let mut shares =
             Shares::from_iter(state.alerts.values().map(|alert| Place::of_labels(&alert.record.labels)));
+        // In turns, so that a storm does not take the room that the others then need above the limit.
+        let placed = alerts.drain(..).map(|alert| (Place::of_labels(&alert.1.labels), alert));
+        *alerts = Queue::from_iter(placed).collect();
         let mut added = HashSet::default();
         alerts.retain(|alert @ Incoming(id, record)| {
             if !is_new(alert) || added.contains(id) {
@@ -191,7 +194,7 @@ impl Manager {
             }
             fits
         });
-        max.saturating_mul(2)
+        max.max(shares.counted())
     }
 }
 

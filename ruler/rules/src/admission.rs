@@ -3,7 +3,7 @@
 
 use sextant_alert::Annotations;
 use sextant_model::Labels;
-use sextant_shares::{Place, Shares};
+use sextant_shares::{Place, Queue, Shares};
 
 use crate::{
     Rule,
@@ -19,7 +19,7 @@ pub(crate) struct Admission<'a> {
     alerts_max: usize,
     free_bytes: usize,
     results: Results,
-    /// The results that have no alert yet, in order.
+    /// The results that have no alert yet. Those of a namespace are in order.
     new: Vec<Labels>,
     /// Of `new`.
     shares: Shares,
@@ -78,15 +78,35 @@ impl<'a> Admission<'a> {
             (None, None) => return Ok(()),
         }
         self.results.insert(labels, (annotations, value));
+        if self.new.len() > self.alerts_max.saturating_add(self.alerts_max / 2) {
+            self.thin_out();
+        }
         Ok(())
+    }
+
+    /// Keeps only the new results that could fit, so that the first clusters leave room for those that sort last.
+    fn thin_out(&mut self) {
+        let mut turns = self.take_in_turns();
+        self.new = turns.by_ref().take(self.alerts_max).collect();
+        self.shares = self.new.iter().map(place).collect();
+        for labels in turns {
+            self.free_bytes += self.results.remove(&labels).map_or(0, |(texts, _)| size(&labels, &texts));
+        }
+    }
+
+    fn take_in_turns(&mut self) -> Queue<Labels> {
+        self.new.drain(..).map(|labels| (place(&labels), labels)).collect()
     }
 
     pub fn finish(mut self, rule: &Rule, time: i64) -> Results {
         let excess = self.alerts.count_after(rule, &self.results, time).saturating_sub(self.alerts_max);
-        let (within, beyond) = self.new.split_at(self.new.len().saturating_sub(excess));
-        if !beyond.is_empty() {
+        if excess > 0 {
+            // In turns, so that a storm does not take the room that the others then need above the limit.
+            let new = Vec::from_iter(self.take_in_turns());
+            let (within, beyond) = new.split_at(new.len().saturating_sub(excess));
             let active = self.alerts.by_labels.values().filter(|alert| alert.resolved_at.is_none());
-            let mut shares = Shares::from_iter(active.map(|alert| &alert.labels).chain(within).map(place));
+            let held = active.map(|alert| &alert.labels).chain(within);
+            let mut shares = Shares::from_iter(held.map(place));
             for labels in beyond {
                 if shares.is_owed(place(labels), self.alerts_max) {
                     shares.add(place(labels));

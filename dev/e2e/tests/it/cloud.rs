@@ -189,8 +189,7 @@ fn a_batch_beyond_the_burst_is_stored_whole_and_then_paid_for() {
         rows(&backend, "labels['cluster'], labels['env'], metadata['a_b']", "logs"),
         ["eu prod c"; 60]
     );
-    let more = firehose(&[gzip(cloudwatch("kube-apiserver-0", &["more"]))]);
-    assert_eq!(post(&backend, "firehose", &attributes, more.to_string()).0, 429);
+    assert_eq!(post(&backend, "firehose", &[], firehose(&["more".into()]).to_string()).0, 429);
 }
 
 #[test]

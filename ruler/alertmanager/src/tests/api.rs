@@ -240,3 +240,16 @@ fn mutated_bodies_cause_no_panic() {
         sextant_testkit::mutations(seed.to_string(), 300).for_each(|input| fuzz_bodies(&input));
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn storms_in_one_request_share_exactly_the_limit() {
+    let world = World::new();
+    world.limit(TenantLimits { max_alerts: 4, ..TenantLimits::default() });
+    let ruler = world.single("");
+    let storms = Value::from_iter((0..12).map(|n| posted(&format!("A/{n} namespace={}", n / 6), json!({}))));
+    for _ in 0..2 {
+        assert_eq!(ruler.call("POST v2/alerts", &storms).await.0, 429);
+        let namespaces = each(&ruler.get("v2/alerts").await, "/labels/namespace");
+        assert_eq!(['0', '1'].map(|name| namespaces.matches(name).count()), [2, 2]);
+    }
+}

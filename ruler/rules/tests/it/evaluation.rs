@@ -131,7 +131,22 @@ async fn a_storm_hides_no_alert_of_another_cluster_or_namespace() {
     run.environment.max_alerts_per_rule = 10;
     assert!(run.at(0).await.iter().any(|change| change.contains(r#"cluster="z""#)));
     assert_eq!(run.at(60).await, [r#"Firing {alertname="A", cluster="a", namespace="z"}"#]);
-    assert_eq!(run.errors(), ["20 alerts are missing: 32 alerts exceed the limit max_alerts_per_rule of 10"]);
+    assert_eq!(run.errors(), ["21 alerts are missing: 32 alerts exceed the limit max_alerts_per_rule of 10"]);
+}
+
+#[tokio::test]
+async fn storms_that_begin_together_share_exactly_the_limit() {
+    for namespaces in [3, 30] {
+        let series = |i| format!(r#"m{{namespace="{}", pod="{i}"}} 1"#, i / 20);
+        let inputs = Vec::from_iter((0..20 * namespaces).map(series));
+        let inputs = Vec::from_iter(inputs.iter().map(String::as_str));
+        let mut run = Simulation::new(group("{name: g, rules: [{alert: A, expr: m > 0}]}"), 60, &inputs);
+        run.environment.max_alerts_per_rule = 4 * namespaces;
+        let fired = run.at(0).await;
+        for label in (0..namespaces).map(|name| format!(r#"namespace="{name}""#)) {
+            assert_eq!(fired.iter().filter(|alert| alert.contains(&label)).count(), 4, "{label}");
+        }
+    }
 }
 
 #[tokio::test]
