@@ -1,9 +1,10 @@
 //! Posts alerts to one external Alertmanager.
 //!
 //! The queue keeps the latest version of each alert, in memory. Groups add their alerts again every minute, which makes up for losses.
+//! Tenants, clusters and namespaces take turns, so a storm neither delays nor displaces the alerts of others.
 
 use std::{
-    collections::{BTreeMap, HashMap},
+    collections::{BTreeMap, BTreeSet, HashMap},
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering::Relaxed},
@@ -21,6 +22,7 @@ use sextant_model::{Labels, TenantId};
 use sextant_proto::with_causes;
 use sextant_relabel::{RelabelRule, relabel};
 use sextant_server::tenants::TENANT_HEADER;
+use sextant_shares::{Place, Queue};
 use tokio::{sync::Notify, time::Instant};
 use url::Url;
 
@@ -55,6 +57,33 @@ struct Queued {
     since: Instant,
 }
 
+/// One tenant's alerts, by the labels that they are sent with.
+#[derive(Default)]
+struct Backlog {
+    alerts: HashMap<Labels, Queued>,
+    order: Queue<Labels>,
+}
+
+impl Backlog {
+    /// Keeps the later of two versions. Returns whether an alert was dropped for lack of room.
+    fn add(&mut self, labels: Labels, queued: Queued, is_retry: bool) -> bool {
+        match self.alerts.get_mut(&labels) {
+            Some(_) if is_retry => {}
+            Some(old) => *old = queued,
+            None => {
+                self.order.push(Place::of_labels(queued.alert.labels.as_bytes()), labels.clone());
+                self.alerts.insert(labels, queued);
+            }
+        }
+        self.alerts.len() > QUEUED_ALERTS_MAX
+            && self.order.evict().is_some_and(|labels| self.alerts.remove(&labels).is_some())
+    }
+
+    fn pop(&mut self) -> Option<(Labels, Queued)> {
+        self.alerts.remove_entry(&self.order.next()?)
+    }
+}
+
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Posted<'a> {
@@ -77,7 +106,7 @@ pub(crate) struct External {
     /// The URL without anything that may be a secret.
     pub name: String,
     access: Access,
-    queue: Mutex<BTreeMap<TenantId, HashMap<Labels, Queued>>>,
+    queue: Mutex<BTreeMap<TenantId, Backlog>>,
     filled: Notify,
     sent: AtomicU64,
     failures: AtomicU64,
@@ -106,71 +135,88 @@ impl External {
 
     /// Never waits.
     pub fn enqueue(&self, tenant: &TenantId, alerts: &[Arc<Alert>], valid_until: i64) {
-        let mut queues = self.queue.lock();
-        let queue = queues.entry(tenant.clone()).or_default();
-        for alert in alerts {
-            let Some(labels) = relabelled(&self.access.relabel, &alert.labels) else { continue };
-            if queue.len() < QUEUED_ALERTS_MAX || queue.contains_key(&labels) {
-                queue.insert(labels, Queued { alert: alert.clone(), valid_until, since: Instant::now() });
-            } else {
-                self.dropped.fetch_add(1, Relaxed);
-            }
-        }
+        let queued = alerts.iter().filter_map(|alert| {
+            let labels = relabelled(&self.access.relabel, &alert.labels)?;
+            Some((labels, Queued { alert: alert.clone(), valid_until, since: Instant::now() }))
+        });
+        self.add(tenant, queued.collect(), false);
         self.filled.notify_one();
+    }
+
+    fn add(&self, tenant: &TenantId, alerts: Vec<(Labels, Queued)>, is_retry: bool) {
+        let mut queues = self.queue.lock();
+        let backlog = queues.entry(tenant.clone()).or_default();
+        for (labels, queued) in alerts {
+            self.dropped.fetch_add(backlog.add(labels, queued, is_retry).into(), Relaxed);
+        }
     }
 
     /// The alerts that were sent, the failed requests, and the alerts that were dropped and that are queued.
     pub fn counts(&self) -> [u64; 4] {
-        let queued = self.queue.lock().values().map(|queue| queue.len() as u64).sum();
+        let queued = self.queue.lock().values().map(|backlog| backlog.alerts.len() as u64).sum();
         [self.sent.load(Relaxed), self.failures.load(Relaxed), self.dropped.load(Relaxed), queued]
     }
 
-    /// Empties the queue until dropped.
+    /// Empties the queue until dropped. A tenant whose request has failed waits for the backoff, and the others continue.
     pub async fn run(&self) {
-        let mut backoff = BACKOFF;
+        let (mut backoff, mut failed, mut retry_at) = (BACKOFF, BTreeSet::new(), None);
         loop {
-            let mut failure = None;
-            let queues = std::mem::take(&mut *self.queue.lock());
-            for (tenant, queue) in queues {
-                failure = self.post_all(&tenant, queue.into_iter().collect()).await.or(failure);
+            if retry_at.take_if(|at| *at <= Instant::now()).is_some() {
+                failed.clear();
             }
-            if let Some(error) = failure {
+            let due = Vec::from_iter(self.queue.lock().keys().filter(|id| !failed.contains(*id)).cloned());
+            match retry_at {
+                _ if !due.is_empty() => {}
+                Some(at) => _ = tokio::time::timeout_at(at, self.filled.notified()).await,
+                None => {
+                    backoff = BACKOFF;
+                    self.filled.notified().await;
+                }
+            }
+            for tenant in due {
+                let Err(error) = self.post_next(&tenant).await else { continue };
                 if backoff.is_first() {
                     tracing::warn!(alertmanager = self.name, error, "cannot send alerts; retrying");
                 }
-                tokio::time::sleep(backoff.next_delay()).await;
-            } else {
-                backoff = BACKOFF;
-                self.filled.notified().await;
+                retry_at.get_or_insert_with(|| Instant::now() + backoff.next_delay());
+                failed.insert(tenant);
             }
         }
     }
 
-    /// After a failure that may pass, puts the rest back and returns the reason.
-    async fn post_all(&self, tenant: &TenantId, mut alerts: Vec<(Labels, Queued)>) -> Option<String> {
-        let queued = alerts.len();
-        alerts.retain(|(_, alert)| alert.since.elapsed() < QUEUED_AGE_MAX);
-        self.dropped.fetch_add((queued - alerts.len()) as u64, Relaxed);
-        while !alerts.is_empty() {
-            let batch = alerts.split_off(alerts.len().saturating_sub(BATCH_ALERTS));
-            let Err(Failure { reason, is_final }) = self.post(tenant, &batch).await else {
-                self.sent.fetch_add(batch.len() as u64, Relaxed);
-                continue;
-            };
-            self.failures.fetch_add(1, Relaxed);
-            if is_final {
-                tracing::warn!(alertmanager = self.name, %tenant, error = reason, "alerts were rejected");
-                self.dropped.fetch_add(batch.len() as u64, Relaxed);
-                continue;
+    fn next_batch(&self, tenant: &TenantId) -> Vec<(Labels, Queued)> {
+        let (mut queues, mut batch) = (self.queue.lock(), Vec::new());
+        while batch.len() < BATCH_ALERTS {
+            match queues.get_mut(tenant).and_then(Backlog::pop) {
+                Some(alert) if alert.1.since.elapsed() < QUEUED_AGE_MAX => batch.push(alert),
+                Some(_) => _ = self.dropped.fetch_add(1, Relaxed),
+                None => {
+                    queues.remove(tenant);
+                    break;
+                }
             }
-            let mut queues = self.queue.lock();
-            let queue = queues.entry(tenant.clone()).or_default();
-            for (labels, alert) in alerts.into_iter().chain(batch) {
-                queue.entry(labels).or_insert(alert);
-            }
-            return Some(reason);
         }
-        None
+        batch
+    }
+
+    /// Posts one batch. After a failure that may pass, puts it back and returns the reason.
+    async fn post_next(&self, tenant: &TenantId) -> Result<(), String> {
+        let batch = self.next_batch(tenant);
+        if batch.is_empty() {
+            return Ok(());
+        }
+        let Err(Failure { reason, is_final }) = self.post(tenant, &batch).await else {
+            self.sent.fetch_add(batch.len() as u64, Relaxed);
+            return Ok(());
+        };
+        self.failures.fetch_add(1, Relaxed);
+        if !is_final {
+            self.add(tenant, batch, true);
+            return Err(reason);
+        }
+        tracing::warn!(alertmanager = self.name, %tenant, error = reason, "alerts were rejected");
+        self.dropped.fetch_add(batch.len() as u64, Relaxed);
+        Ok(())
     }
 
     async fn post(&self, tenant: &TenantId, batch: &[(Labels, Queued)]) -> Result<(), Failure> {
@@ -206,4 +252,54 @@ pub(crate) fn relabelled(rules: &[RelabelRule], labels: &Labels) -> Option<Label
     }
     let mut labels = labels.to_builder();
     relabel(rules, &mut labels).then(|| labels.build()).filter(|labels| !labels.is_empty())
+}
+
+#[cfg(test)]
+mod tests {
+    use axum::{Router, http::HeaderMap};
+    use tokio::{net::TcpListener, sync::mpsc};
+
+    use super::*;
+
+    fn alerts(cluster: &str, namespace: &str, count: usize) -> Vec<Arc<Alert>> {
+        let alert = |n: usize| {
+            let pairs = [("cluster", cluster), ("n", &n.to_string()), ("namespace", namespace)];
+            Arc::new(Alert { labels: Labels::from_pairs(pairs).unwrap(), ..Alert::default() })
+        };
+        (0..count).map(alert).collect()
+    }
+
+    #[tokio::test]
+    async fn a_storm_neither_displaces_nor_delays_other_alerts_even_after_a_failure() {
+        let (sender, mut requests) = mpsc::channel(1);
+        let count = Arc::new(AtomicU64::new(0));
+        let receive = async move |headers: HeaderMap, body: String| {
+            _ = sender.send((headers[TENANT_HEADER].to_str().unwrap().to_owned(), body)).await;
+            if count.fetch_add(1, Relaxed) == 1 { StatusCode::SERVICE_UNAVAILABLE } else { StatusCode::OK }
+        };
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("http://{}", listener.local_addr().unwrap());
+        tokio::spawn(axum::serve(listener, Router::new().fallback(receive)).into_future());
+        let client = client(&Tls::default()).unwrap();
+        let access = Access { client, credentials: None, timeout: 60 * TIMEOUT, relabel: Vec::new() };
+        let external = External::new(&url, access).unwrap();
+
+        let [a, b] = ["a", "b"].map(|name| TenantId::new(name).unwrap());
+        external.enqueue(&a, &alerts("eu", "storm", QUEUED_ALERTS_MAX), 0);
+        for (tenant, cluster, namespace) in [(&a, "us", "storm"), (&a, "eu", "quiet"), (&b, "eu", "other")] {
+            external.enqueue(tenant, &alerts(cluster, namespace, 1), 0);
+        }
+        assert_eq!(external.counts(), [0, 0, 2, QUEUED_ALERTS_MAX as u64 + 1]);
+        let check = async {
+            let (_, first) = requests.recv().await.unwrap();
+            assert!(first.contains("\"us\"") && first.contains("quiet"));
+            let failed = requests.recv().await.unwrap();
+            assert_eq!(failed.0, "b");
+            while requests.recv().await.unwrap() != failed {}
+        };
+        tokio::select! {
+            () = external.run() => {}
+            () = check => {}
+        }
+    }
 }
