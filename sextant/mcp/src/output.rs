@@ -1,6 +1,8 @@
 //! Fits a tool's results into a bounded JSON text, and says what is missing.
 
 use serde_json::{Value, json};
+use sextant_changes::sort_fairly;
+use sextant_model::{CLUSTER_LABELS, NAMESPACE_LABELS};
 
 pub const BYTES_MAX: usize = 32 << 10;
 /// Kept free for the note about truncation.
@@ -17,6 +19,8 @@ pub struct Output {
     pub warnings: Vec<Value>,
     /// Whether there may be further results.
     pub is_cut: bool,
+    /// If the order means nothing, the JSON pointer of each result's labels. Clusters and namespaces then take turns in a cut list.
+    pub labels_at: Option<&'static str>,
 }
 
 impl FromIterator<Value> for Output {
@@ -27,12 +31,20 @@ impl FromIterator<Value> for Output {
 
 impl Output {
     pub fn render(self, limit: usize, narrowing: &str) -> String {
-        let Self { results, mut facts, warnings, is_cut } = self;
+        let Self { mut results, mut facts, warnings, is_cut, labels_at } = self;
         if !warnings.is_empty() {
             facts["warnings"] = warnings.into();
         }
         let (mut whole, bytes) = fit(&facts, FACTS_BYTES_MAX);
         let mut room = BYTES_MAX - NOTE_BYTES - bytes;
+        let is_long =
+            results.len() > limit || results.iter().map(|r| r.to_string().len() + 1).sum::<usize>() > room;
+        let labels_at = labels_at.filter(|_| is_long);
+        if let Some(pointer) = labels_at {
+            sort_fairly(&mut results, 0, |_, result| {
+                (0, result.pointer(pointer).map(place).unwrap_or_default())
+            });
+        }
         // One large result must not displace all others.
         let share = room / results.len().min(limit).clamp(1, 4) - 1;
         let (mut shown, mut notes) = (Vec::new(), Vec::new());
@@ -44,6 +56,11 @@ impl Output {
         if shown.len() < results.len() || is_cut {
             let bound = if shown.len() == limit { "the limit" } else { "their size" };
             notes.push(format!("Only the first {} results are shown, because of {bound}.", shown.len()));
+            if is_cut && labels_at.is_some() {
+                notes.push("Whole clusters may be missing.".to_owned());
+            } else if labels_at.is_some() {
+                notes.push(format!("There are {}, and clusters and namespaces take turns.", results.len()));
+            }
         }
         if !results.starts_with(&shown) {
             notes.push("Long values are cut at \"…\".".to_owned());
@@ -54,6 +71,12 @@ impl Output {
         whole["results"] = shown.into();
         whole.to_string()
     }
+}
+
+/// The cluster and the namespace.
+pub fn place(labels: &Value) -> [&str; 2] {
+    [CLUSTER_LABELS, NAMESPACE_LABELS]
+        .map(|names| names.iter().find_map(|name| labels[name].as_str()).unwrap_or(""))
 }
 
 /// The value, shortened as far as necessary, and its size as JSON.

@@ -194,3 +194,23 @@ async fn a_storm_does_not_displace_the_alerts_of_other_places() {
     let output = call(returning(&body), "alerts", json!({"limit": 4})).await.unwrap();
     assert_eq!(output["results"], json!([alerts[98], alerts[100], alerts[99], alerts[97]]));
 }
+
+#[tokio::test]
+async fn clusters_take_turns_in_a_cut_list_unless_the_query_orders_it() {
+    let places = (0..60).map(|_| ["a", "a"]).chain([["a", "z"], ["z", "a"]]);
+    let rows = Vec::from_iter(
+        places.map(|[cluster, namespace]| json!({"cluster": cluster, "namespace": namespace})),
+    );
+    let series = Vec::from_iter(rows.iter().map(|labels| json!({"metric": labels})));
+    let vector = json!({"data": {"resultType": "vector", "result": series}});
+    for (tool, body, arguments, all, expected) in [
+        ("promql", &vector, json!({"query": "m", "limit": 3}), &series, [0, 61, 60]),
+        ("logql", &vector, json!({"query": "m", "limit": 3}), &series, [0, 61, 60]),
+        ("promql", &vector, json!({"query": " sort_desc (m)", "limit": 3}), &series, [0, 1, 2]),
+        ("list_names", &json!(rows), json!({"kind": "workloads", "limit": 3}), &rows, [0, 61, 60]),
+    ] {
+        let output = call(returning(body), tool, arguments).await.unwrap();
+        assert_eq!(output["results"], json!(expected.map(|index| &all[index])), "{output}");
+        assert_eq!(text(&output, "/truncated").contains("There are 62"), expected[1] == 61);
+    }
+}

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use serde_json::{Value, json};
 use sextant_changes::{is_kind, sort_fairly};
 use sextant_kubernetes::text;
-use sextant_model::{CLUSTER_LABELS, NAMESPACE_LABELS};
 
 use super::{Arguments, Call, Kind, Output, Parameter, Tool, limit, take, without};
+use crate::output::place;
 
 const CLUSTER: Parameter = Parameter("cluster", Kind::Text, "Default: all.");
 const NAMESPACE: Parameter = Parameter("namespace", Kind::Text, "Default: all.");
@@ -123,8 +123,9 @@ fn finding(mut finding: Value) -> Value {
 
 fn alerts(given: &Arguments, mut body: Value) -> Output {
     let wanted = ["cluster", "namespace"].map(|name| given.text(name));
-    let is_wanted =
-        |alert: &Value| wanted.iter().zip(place(alert)).all(|(name, own)| ["", own].contains(name));
+    let is_wanted = |alert: &Value| {
+        wanted.iter().zip(place(&alert["labels"])).all(|(name, own)| ["", own].contains(name))
+    };
     // Only rules have pending alerts. Only the Alertmanager has posted ones, and causes that were found in the caller's scope.
     let of_rules = take(&mut body, "/data/alerts").map(|alert| (alert["labels"].to_string(), alert));
     let mut all = BTreeMap::from_iter(of_rules);
@@ -139,15 +140,9 @@ fn alerts(given: &Arguments, mut body: Value) -> Output {
     output.results.sort_by(|a, b| text(b, "/activeAt").cmp(text(a, "/activeAt")));
     sort_fairly(&mut output.results, 0, |_, alert| {
         let state = if alert["state"] == "firing" { u8::from(alert["suppressed"] == true) } else { 2 };
-        (2 * state + u8::from(alert["labels"]["severity"] != "critical"), place(alert))
+        (2 * state + u8::from(alert["labels"]["severity"] != "critical"), place(&alert["labels"]))
     });
     output
-}
-
-/// An alert's cluster and namespace.
-fn place(alert: &Value) -> [&str; 2] {
-    [CLUSTER_LABELS, NAMESPACE_LABELS]
-        .map(|labels| labels.iter().find_map(|label| alert["labels"][label].as_str()).unwrap_or(""))
 }
 
 fn version(given: &Arguments, version: Value) -> Value {

@@ -92,5 +92,6 @@ fn output(given: &Arguments, mut body: Value) -> Output {
     let all = take(&mut body, "/data").chain(take(&mut body, "")).chain(tags);
     let wanted =
         all.filter(|name| has_part(name) || name.as_object().is_some_and(|row| row.values().any(has_part)));
-    wanted.collect()
+    let has_places = matches!(given.text("kind"), "namespaces" | "workloads");
+    Output { labels_at: has_places.then_some(""), ..wanted.collect() }
 }

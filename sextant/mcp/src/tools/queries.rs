@@ -34,7 +34,8 @@ pub const PROMQL: Tool = Tool {
                 return Err("give either \"time\", or \"start\", \"end\" and \"step\"".to_owned());
             }
         };
-        Ok(call.pass(given, &["query"]).limit(given))
+        let call = call.pass(given, &["query"]);
+        Ok(if is_ranked(given) { call.limit(given) } else { call })
     },
     output,
 };
@@ -85,7 +86,13 @@ pub fn point(milliseconds: i64, value: &Value) -> Value {
     json!([rfc3339(milliseconds.saturating_mul(MILLISECOND)), value])
 }
 
-fn output(_: &Arguments, mut body: Value) -> Output {
+/// Whether the query itself orders its series.
+fn is_ranked(given: &Arguments) -> bool {
+    let function = given.text("query").split(['(', ' ', '\n']).find(|word| !word.is_empty()).unwrap_or("");
+    matches!(function, "topk" | "bottomk" | "sort" | "sort_desc" | "sort_by_label" | "sort_by_label_desc")
+}
+
+fn output(given: &Arguments, mut body: Value) -> Output {
     let dated = |pair: &Value| point((pair[0].as_f64().unwrap_or(0.0) * 1e3).round() as i64, &pair[1]);
     let series = |mut series: Value| {
         for (name, field) in series.as_object_mut().into_iter().flatten() {
@@ -100,7 +107,10 @@ fn output(_: &Arguments, mut body: Value) -> Output {
     match text(&body, "/data/resultType") {
         "streams" => lines(items(&body, "/data/result")),
         "scalar" | "string" => Output::from_iter([json!({"value": dated(&body["data"]["result"])})]),
-        _ => take(&mut body, "/data/result").map(series).collect(),
+        _ => Output {
+            labels_at: (!is_ranked(given)).then_some("/metric"),
+            ..take(&mut body, "/data/result").map(series).collect()
+        },
     }
 }
 
