@@ -62,12 +62,17 @@ groups:
             or rate(sextant_agent_profiling_dropped_samples_total[5m]) > 0
             or label_replace(rate(sextant_alertmanager_alerts_rejected_total[5m]) > 0, "reason", "alerts_rejected", "", "")
             or label_replace(rate(sextant_ruler_alerts_dropped_total[5m]) > 0, "reason", "alerts_dropped", "", "")
+            or label_replace(rate(sextant_ruler_history_dropped_rows_total[5m]) > 0, "reason", "alert_history", "", "")
+            or label_replace(rate(sextant_generator_rejected_samples_total[5m]) > 0, "reason", "span_metrics", "", "")
+            or label_replace(rate(sextant_distributor_syslog_dropped_messages_total[5m]) > 0, "reason", "syslog", "", "")
+            or label_replace(sextant_agent_log_files >= 10000, "reason", "log_files", "", "")
+            or rate(sextant_agent_dropped_samples_total{reason="queue_full"}[5m]) > 0
           )
         for: 15m
         labels: {severity: warning}
         annotations:
           summary: 'Sextant drops data at a limit ({{ $labels.reason }})'
-          description: 'Requests, stack samples or alerts have been dropped for 15 minutes ({{ $labels.reason }}).'
+          description: 'Data has been dropped for 15 minutes ({{ $labels.reason }}).'
           runbook_url: '{{ $externalURL }}/runbooks/SextantLimitReached'
 
       - alert: SextantShardUnavailable

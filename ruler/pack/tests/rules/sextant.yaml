@@ -251,6 +251,12 @@ tests:
       - {series: 'sextant_agent_profiling_dropped_samples_total{cluster="eu", reason="ring_buffer"}', values: 0+9x18}
       - {series: 'sextant_alertmanager_alerts_rejected_total{cluster="eu"}', values: 0+9x18}
       - {series: 'sextant_ruler_alerts_dropped_total{cluster="eu"}', values: 0+9x18}
+      - {series: 'sextant_ruler_history_dropped_rows_total{cluster="eu"}', values: 0+9x18}
+      - {series: 'sextant_generator_rejected_samples_total{cluster="eu"}', values: 0+9x18}
+      - {series: 'sextant_distributor_syslog_dropped_messages_total{cluster="eu"}', values: 0+9x18}
+      - {series: 'sextant_agent_log_files{cluster="eu"}', values: 10000x18}
+      - {series: 'sextant_agent_log_files{cluster="us"}', values: 9999x18}
+      - {series: 'sextant_agent_dropped_samples_total{cluster="eu", reason="queue_full"}', values: 0+9x18}
     alert_rule_test:
       - {eval_time: 14m, alertname: SextantLimitReached, exp_alerts: []}
       - eval_time: 18m
@@ -259,22 +265,47 @@ tests:
           - exp_labels: {cluster: eu, reason: ring_full, severity: warning}
             exp_annotations:
               summary: Sextant drops data at a limit (ring_full)
-              description: Requests, stack samples or alerts have been dropped for 15 minutes (ring_full).
+              description: Data has been dropped for 15 minutes (ring_full).
               runbook_url: http://sextant/runbooks/SextantLimitReached
           - exp_labels: {cluster: eu, reason: ring_buffer, severity: warning}
             exp_annotations:
               summary: Sextant drops data at a limit (ring_buffer)
-              description: Requests, stack samples or alerts have been dropped for 15 minutes (ring_buffer).
+              description: Data has been dropped for 15 minutes (ring_buffer).
               runbook_url: http://sextant/runbooks/SextantLimitReached
           - exp_labels: {cluster: eu, reason: alerts_rejected, severity: warning}
             exp_annotations:
               summary: Sextant drops data at a limit (alerts_rejected)
-              description: Requests, stack samples or alerts have been dropped for 15 minutes (alerts_rejected).
+              description: Data has been dropped for 15 minutes (alerts_rejected).
               runbook_url: http://sextant/runbooks/SextantLimitReached
           - exp_labels: {cluster: eu, reason: alerts_dropped, severity: warning}
             exp_annotations:
               summary: Sextant drops data at a limit (alerts_dropped)
-              description: Requests, stack samples or alerts have been dropped for 15 minutes (alerts_dropped).
+              description: Data has been dropped for 15 minutes (alerts_dropped).
+              runbook_url: http://sextant/runbooks/SextantLimitReached
+          - exp_labels: {cluster: eu, reason: alert_history, severity: warning}
+            exp_annotations:
+              summary: Sextant drops data at a limit (alert_history)
+              description: Data has been dropped for 15 minutes (alert_history).
+              runbook_url: http://sextant/runbooks/SextantLimitReached
+          - exp_labels: {cluster: eu, reason: span_metrics, severity: warning}
+            exp_annotations:
+              summary: Sextant drops data at a limit (span_metrics)
+              description: Data has been dropped for 15 minutes (span_metrics).
+              runbook_url: http://sextant/runbooks/SextantLimitReached
+          - exp_labels: {cluster: eu, reason: syslog, severity: warning}
+            exp_annotations:
+              summary: Sextant drops data at a limit (syslog)
+              description: Data has been dropped for 15 minutes (syslog).
+              runbook_url: http://sextant/runbooks/SextantLimitReached
+          - exp_labels: {cluster: eu, reason: log_files, severity: warning}
+            exp_annotations:
+              summary: Sextant drops data at a limit (log_files)
+              description: Data has been dropped for 15 minutes (log_files).
+              runbook_url: http://sextant/runbooks/SextantLimitReached
+          - exp_labels: {cluster: eu, reason: queue_full, severity: warning}
+            exp_annotations:
+              summary: Sextant drops data at a limit (queue_full)
+              description: Data has been dropped for 15 minutes (queue_full).
               runbook_url: http://sextant/runbooks/SextantLimitReached
 
   - name: the lag of compaction
