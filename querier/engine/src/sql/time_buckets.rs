@@ -59,24 +59,32 @@ fn is_simple(expr: &Expr) -> bool {
     )
 }
 
+fn clamped(time: Expr) -> Expr {
+    let bound = |nanoseconds: i64| {
+        lit(ScalarValue::TimestampMillisecond(Some(nanoseconds / 1_000_000), Some("UTC".into())))
+    };
+    let clamped = greatest().call(vec![least().call(vec![time.clone(), bound(i64::MAX)]), bound(i64::MIN)]);
+    // Both functions skip NULL.
+    Expr::Case(Case::new(None, vec![(Box::new(time.is_not_null()), Box::new(clamped))], None))
+}
+
+/// The time that an expression has [`clamped`].
+pub(super) fn unclamped(expr: &Expr) -> Option<&Expr> {
+    let Expr::Case(case) = expr else { return None };
+    let Expr::IsNotNull(time) = &*case.when_then_expr.first()?.0 else { return None };
+    (*expr == clamped(*time.clone())).then_some(time)
+}
+
 /// Clamps sample times that are compared with nanoseconds to the range of those, which keeps their order.
 fn clamp<const N: usize>(operands: [&mut Expr; N], schema: &DFSchema) -> bool {
     let types = operands.each_ref().map(|operand| variable_type(operand, schema));
     let has_nanoseconds =
         types.iter().any(|found| matches!(found, Some(DataType::Timestamp(TimeUnit::Nanosecond, _))));
-    let bound = |nanoseconds: i64| {
-        lit(ScalarValue::TimestampMillisecond(Some(nanoseconds / 1_000_000), Some("UTC".into())))
-    };
     let mut changed = false;
     for (operand, found) in operands.into_iter().zip(types) {
         // The operand is copied, so nested comparisons would grow exponentially.
         if has_nanoseconds && found == Some(time_type()) && is_simple(operand) {
-            let time = std::mem::take(operand);
-            let clamped =
-                greatest().call(vec![least().call(vec![time.clone(), bound(i64::MAX)]), bound(i64::MIN)]);
-            // Both functions skip NULL.
-            *operand =
-                Expr::Case(Case::new(None, vec![(Box::new(time.is_not_null()), Box::new(clamped))], None));
+            *operand = clamped(std::mem::take(operand));
             changed = true;
         }
     }

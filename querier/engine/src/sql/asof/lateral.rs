@@ -11,13 +11,14 @@ use datafusion::{
     },
     functions_window::expr_fn::row_number,
     logical_expr::{
-        BinaryExpr, Case, Cast, Expr, ExprFunctionExt, ExprSchemable, FetchType, Filter, Join, LogicalPlan,
+        BinaryExpr, Cast, Expr, ExprFunctionExt, ExprSchemable, FetchType, Filter, Join, LogicalPlan,
         LogicalPlanBuilder, Operator, SkipType, SortExpr, SubqueryAlias, binary_expr,
         expr_rewriter::strip_outer_reference, lit, utils::split_conjunction,
     },
 };
 
 use super::node::{AsofJoin, filtered, reads_only};
+use crate::sql::time_buckets::unclamped;
 
 const FORMS: &str = "LATERAL with LIMIT needs ON true and equalities with the outer row; \
     with LIMIT 1 it may also have one inequality, if it is ordered by that column alone, nearest first";
@@ -76,25 +77,21 @@ fn correlation(test: Expr, outer: &LogicalPlan, inner: &LogicalPlan) -> Option<(
 }
 
 /// Whether an expression is a sort key, or what a comparison has made of it: clamped, and cast to a wider type.
+/// Any other function could make rows equally near that the order tells apart.
 fn follows(expr: &Expr, key: &Expr, input: &LogicalPlan) -> bool {
-    let is_ordered = |expr: &Expr| {
-        expr.get_type(input.schema()).is_ok_and(|own| {
-            own.is_numeric()
-                || matches!(own, DataType::Timestamp(TimeUnit::Millisecond | TimeUnit::Nanosecond, _))
-        })
-    };
+    use DataType as T;
     match expr {
         _ if expr == key => true,
-        Expr::Cast(Cast { expr: inner, .. }) => {
-            is_ordered(expr) && is_ordered(inner) && follows(inner, key, input)
+        Expr::Cast(Cast { expr: inner, field }) => {
+            let is_wider = inner.get_type(input.schema()).is_ok_and(|own| match field.data_type() {
+                T::Timestamp(TimeUnit::Nanosecond, _) => matches!(own, T::Timestamp(..)),
+                T::Float64 => own.is_numeric(),
+                T::Int32 | T::Int64 | T::Decimal128(_, 0..) => own.is_integer(),
+                _ => false,
+            });
+            is_wider && follows(inner, key, input)
         }
-        Expr::Case(Case { expr: None, when_then_expr, else_expr: None }) => {
-            matches!(&when_then_expr[..], [(_, inner)] if follows(inner, key, input))
-        }
-        Expr::ScalarFunction(call) if ["least", "greatest"].contains(&call.name()) => {
-            matches!(&call.args[..], [inner, bound] if !bound.any_column_refs() && follows(inner, key, input))
-        }
-        _ => false,
+        _ => unclamped(expr).is_some_and(|inner| follows(inner, key, input)),
     }
 }
 
