@@ -106,6 +106,9 @@ impl TableProvider for Provider {
             && (!self.is_sql || pushdown::is_simple(self.data.table, filter))
         {
             true => TableProviderFilterPushDown::Exact,
+            false if pushdown::precondition(self.data.table, filter).is_some() => {
+                TableProviderFilterPushDown::Inexact
+            }
             false => TableProviderFilterPushDown::Unsupported,
         };
         Ok(filters.iter().map(support).collect())
@@ -125,7 +128,9 @@ impl Provider {
         let (table, mut selection, mut predicates) = (self.data.table, self.selection.clone(), Vec::new());
         for filter in filters {
             pushdown::narrow(table, &mut selection, filter);
-            let (filter, mut columns) = pushdown::with_columns(table, filter.clone())?;
+            let weaker = pushdown::precondition(table, filter).filter(|_| self.is_sql);
+            let (filter, mut columns) =
+                pushdown::with_columns(table, weaker.unwrap_or_else(|| filter.clone()))?;
             // A later pass may have folded the filter to a constant.
             columns.extend(columns.is_empty().then_some(Column::Stored(table.time)));
             let schema = DFSchema::try_from(schema_of(table, &columns, self.is_sql))?;

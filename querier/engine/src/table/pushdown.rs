@@ -63,6 +63,16 @@ pub(super) fn is_simple(table: Table, filter: &Expr) -> bool {
     is_simple
 }
 
+/// For a comparison of a cast attribute, which stays above the scan, the test that a row has the attribute.
+pub(super) fn precondition(table: Table, filter: &Expr) -> Option<Expr> {
+    use Operator::*;
+    let Expr::BinaryExpr(BinaryExpr { left, op: Eq | NotEq | Lt | LtEq | Gt | GtEq, .. }) = filter else {
+        return None;
+    };
+    let Expr::Cast(Cast { expr, field }) = &**left else { return None };
+    (field.data_type().is_numeric() && lookup(table, expr).is_some()).then(|| expr.clone().is_not_null())
+}
+
 /// Replaces attribute lookups by columns. Returns the filter with the columns that it reads.
 pub(super) fn with_columns(table: Table, filter: Expr) -> Result<(Expr, Vec<Column>)> {
     let mut columns = Vec::new();
