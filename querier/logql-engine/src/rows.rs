@@ -13,6 +13,9 @@ use crate::{
     scan::{Recent, Scan, Unit},
 };
 
+/// The bytes of a row besides its texts.
+const ROW_BYTES: usize = 32;
+
 /// A batch of rows.
 #[derive(Debug, Default)]
 pub struct LineRows {
@@ -57,9 +60,20 @@ impl LineRows {
         self.pair_ends.push(self.pair_bounds.len());
     }
 
+    /// Adds rows without a text or metadata.
+    fn push_times(&mut self, times: impl Iterator<Item = i64>) {
+        self.timestamp_ns.extend(times);
+        let rows = self.timestamp_ns.len();
+        let label_bytes = self.streams.last().map_or(0, |labels| labels.as_bytes().len());
+        self.label_bytes += (rows - self.stream.len()) * label_bytes;
+        self.stream.resize(rows, self.streams.len() as u32 - 1);
+        self.ends.resize(rows, self.text.len());
+        self.pair_ends.resize(rows, self.pair_bounds.len());
+    }
+
     /// Approximate bytes as a table, in which every row has its own labels.
     pub fn bytes(&self) -> usize {
-        let fixed = size_of_val(&self.pair_bounds[..]) + self.stream.len() * 32;
+        let fixed = size_of_val(&self.pair_bounds[..]) + self.stream.len() * ROW_BYTES;
         fixed + self.text.len() + self.pairs.len() + self.label_bytes
     }
 
@@ -214,6 +228,11 @@ impl RowCursor {
             && let Some((labels, rows)) = self.streams.front_mut()
         {
             out.begin(labels);
+            if let (Source::Stored(stored), false) = (&self.source, self.needs.text || self.needs.metadata) {
+                let fitting = (bytes_max - out.bytes()).div_ceil(ROW_BYTES + labels.as_bytes().len());
+                let count = rows.len().min(rows_max - out.stream.len()).min(fitting);
+                out.push_times(rows.drain(..count).map(|row| stored.timestamp(row as usize)));
+            }
             while has_room(&out)
                 && let Some(row) = rows.pop_front()
             {
