@@ -10,6 +10,7 @@ mod join;
 pub mod metered;
 pub(super) mod patterns;
 pub(super) mod plan;
+mod rerun;
 pub mod statement;
 pub mod text;
 mod wide;
@@ -81,8 +82,11 @@ pub(crate) struct Budget {
     pub has_starved_sort: AtomicBool,
     /// The same for the table of a hash join.
     pub has_starved_join: AtomicBool,
-    /// The highest estimate of the rows in the table of a hash join that could be a merge join.
+    /// The highest estimate of the rows in the table of a hash join that could be a merge join. It is the maximum if a restart
+    /// would rewrite an aggregation.
     pub hashed_rows: AtomicUsize,
+    /// Whether a restart would rewrite a `count(DISTINCT …)`.
+    pub has_distinct_sets: AtomicBool,
     /// Why an operator was last denied memory, unless for the statement's own limit. Operators spill only on
     /// `ResourcesExhausted`, which has room for nothing but text.
     pub denial: Mutex<Option<QueryError>>,
@@ -103,6 +107,7 @@ impl Budget {
             has_starved_sort: AtomicBool::new(false),
             has_starved_join: AtomicBool::new(false),
             hashed_rows: AtomicUsize::new(0),
+            has_distinct_sets: AtomicBool::new(false),
             denial: Mutex::new(None),
         }
     }
@@ -141,6 +146,11 @@ impl Budget {
     /// Whether smaller batches may help a statement that ran out of memory.
     pub fn has_wide_rows(&self) -> bool {
         self.has_wide_rows.load(Relaxed)
+    }
+
+    /// Whether an aggregation that lacks memory should fail, so that the statement restarts. Its sets would spill again and again.
+    pub fn prefers_restart(&self) -> bool {
+        self.has_distinct_sets.load(Relaxed) && self.can_restart.load(Relaxed)
     }
 
     /// Records that rows were sent, so smaller batches are no longer an option.

@@ -19,7 +19,7 @@ use datafusion::{
     },
 };
 
-use super::{asof, guard::Budget};
+use super::{asof, guard::Budget, regroup::Regroup};
 
 /// The first restart keeps the hash joins with at most this many estimated rows, and the second keeps none.
 const SMALL_ROWS: usize = 8192;
@@ -44,7 +44,8 @@ pub(super) fn set_up(
     let rules = &mut builder.physical_optimizers().get_or_insert_with(PhysicalOptimizer::new).rules;
     let place = rules.iter().position(|rule| rule.name() == "join_selection").map_or(0, |at| at + 1);
     rules.insert(place, Arc::new(MergeLargeJoins { budget: budget.clone(), hashed_rows_max }));
-    asof::set_up(builder)
+    let regroup = Regroup { budget: budget.clone(), is_restart: hashed_rows_max.is_some() };
+    asof::set_up(builder.with_optimizer_rule(Arc::new(regroup)))
 }
 
 fn rows_of(plan: &Arc<dyn ExecutionPlan>) -> Result<usize> {

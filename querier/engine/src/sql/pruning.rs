@@ -30,7 +30,7 @@ use sextant_promql_eval::QueryMemory;
 pub(crate) use self::keys::{KeySet, matcher};
 use self::{
     keys::JoinKeys,
-    leaders::Leaders,
+    leaders::{Leaders, Ranking},
     route::{Sides, keeps_rows, send},
 };
 
@@ -131,7 +131,7 @@ pub(crate) struct Tap {
     /// The number of operators between the two.
     pub depth: usize,
     keys: Vec<Arc<JoinKeys>>,
-    leaders: Option<Arc<Leaders>>,
+    ranking: Option<Arc<Ranking>>,
 }
 
 impl Tap {
@@ -140,10 +140,22 @@ impl Tap {
         Self { depth: self.depth - 1, ..self }
     }
 
-    pub fn pass(&self, batch: RecordBatch, partition: usize) -> Result<RecordBatch> {
+    pub fn open(&self) -> Result<OpenTap> {
+        Ok(OpenTap { keys: self.keys.clone(), leaders: self.ranking.clone().map(Leaders::new).transpose()? })
+    }
+}
+
+/// A tap in one execution of one partition.
+pub(crate) struct OpenTap {
+    keys: Vec<Arc<JoinKeys>>,
+    leaders: Option<Leaders>,
+}
+
+impl OpenTap {
+    pub fn pass(&mut self, batch: RecordBatch) -> Result<RecordBatch> {
         self.keys.iter().try_for_each(|keys| keys.add(&batch))?;
-        match &self.leaders {
-            Some(leaders) => leaders.filter(batch, partition),
+        match &mut self.leaders {
+            Some(leaders) => leaders.filter(batch),
             None => Ok(batch),
         }
     }
@@ -166,7 +178,7 @@ pub(crate) fn connect(plan: &Plan, memory: &QueryMemory) -> Option<Tap> {
         {
             send(filter.input(), target, &Hint::Value(subquery));
         }
-        return Leaders::tap(filter, memory);
+        return Ranking::tap(filter, memory);
     }
     let sides = Sides::of(&**plan)?;
     // Below a repartition, the keys are complete before any partition of the join reads its second input.
@@ -179,7 +191,7 @@ pub(crate) fn connect(plan: &Plan, memory: &QueryMemory) -> Option<Tap> {
             all.push(keys);
         }
     }
-    (!all.is_empty()).then_some(Tap { depth, keys: all, leaders: None })
+    (!all.is_empty()).then_some(Tap { depth, keys: all, ranking: None })
 }
 
 fn equal_to_subquery(test: &Arc<dyn PhysicalExpr>) -> Option<(Target, Arc<dyn PhysicalExpr>)> {

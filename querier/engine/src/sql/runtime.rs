@@ -107,10 +107,19 @@ impl MemoryPool for OperatorPool {
         let (consumer, name) = (reservation.consumer(), reservation.consumer().name());
         let deny = |error: QueryError| {
             self.budget.has_starved_join.fetch_or(name.starts_with("HashJoin"), Relaxed);
+            if matches!(error, QueryError::Limit(_))
+                && name.contains("Aggregate")
+                && self.budget.prefers_restart()
+            {
+                self.budget.has_starved_join.store(true, Relaxed);
+                *self.budget.denial.lock() = Some(error.clone());
+                return error.into();
+            }
             let text = error.to_string();
             *self.budget.denial.lock() = match error {
                 QueryError::Limit(_) => {
-                    (consumer.can_spill() && !self.has_disk).then(QueryError::spill_quota)
+                    let could_spill = consumer.can_spill() || name.contains("HashAggregate");
+                    (could_spill && !self.has_disk).then(QueryError::spill_quota)
                 }
                 overload => Some(overload),
             };

@@ -106,7 +106,8 @@ fn one_wide_row_is_not_charged_for_every_row() {
     }
     for window in ["min(line) over (partition by pod)", "array_agg(n) over (order by pod range current row)"]
     {
-        api.rejects(&format!("{lines} select {window} from l"), 422, "max_query_memory_bytes");
+        let sql = format!("{lines} select count(w) from (select {window} w from l)");
+        api.rejects(&sql, 422, "max_query_memory_bytes");
     }
 }
 

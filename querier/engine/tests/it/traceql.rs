@@ -5,6 +5,7 @@ mod joins;
 mod limits;
 mod pruning;
 mod scopes;
+mod spills;
 #[path = "../../../traceql-eval/tests/it"]
 mod reference {
     pub mod data;

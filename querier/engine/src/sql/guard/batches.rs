@@ -43,6 +43,7 @@ use super::{
     Budget,
     join::{Join, JoinInput},
     patterns,
+    rerun::Rerun,
     wide::WideRows,
     window::Window,
 };
@@ -51,8 +52,9 @@ use crate::{
     error::QueryError,
     sql::{
         BATCH_ROWS,
-        pruning::{self, Tap},
+        pruning::{self, OpenTap, Tap},
         size::{CELL_BYTES, bytes, fitting, scalar_bytes},
+        stand_in,
     },
 };
 
@@ -125,12 +127,13 @@ fn guard_inputs(
                 expressions: expressions.clone(),
                 kept: Arc::new(budget.memory.charge()),
                 budget: budget.clone(),
+                rerun: Rerun::of(&*plan).filter(|_| i == 0),
                 inner,
                 tap,
             })
         });
     }
-    let inner = replace_children_if_necessary(plan, inputs)?;
+    let inner = stand_in::replace(replace_children_if_necessary(plan, inputs)?);
     let Some(join) = join else { return Ok(inner) };
     Ok(Guard::of_output(inner, Consumer::JoinOutput(join), budget))
 }
@@ -238,6 +241,7 @@ impl Consumer {
 struct Guard {
     inner: Plan,
     tap: Option<Tap>,
+    rerun: Option<Rerun>,
     consumer: Consumer,
     expressions: Arc<Expressions>,
     /// Whether the consumer must honour a reduced batch size even if its input does not.
@@ -251,6 +255,7 @@ struct Guard {
 struct Guarded {
     guard: Guard,
     input: SendableRecordBatchStream,
+    tap: Option<OpenTap>,
     partition: usize,
     batch_rows: usize,
     rest: Option<RecordBatch>,
@@ -295,9 +300,9 @@ impl Guarded {
     }
 
     async fn pull(&mut self) -> Result<Option<RecordBatch>> {
-        let Some(tap) = &self.guard.tap else { return self.input.try_next().await };
+        let Some(tap) = &mut self.tap else { return self.input.try_next().await };
         while let Some(batch) = self.input.try_next().await? {
-            let batch = tap.pass(batch, self.partition)?;
+            let batch = tap.pass(batch)?;
             if batch.num_rows() > 0 {
                 return Ok(Some(batch));
             }
@@ -375,6 +380,7 @@ impl Guard {
         Arc::new(Self {
             inner,
             tap: None,
+            rerun: None,
             consumer,
             expressions,
             limits_rows: false,
@@ -384,7 +390,7 @@ impl Guard {
     }
 
     fn around(&self, inner: Plan) -> Plan {
-        Arc::new(Self { inner, ..self.clone() })
+        Arc::new(Self { inner, rerun: self.rerun.as_ref().map(Rerun::renewed), ..self.clone() })
     }
 }
 
@@ -442,11 +448,14 @@ impl ExecutionPlan for Guard {
         if self.inner.children().is_empty() {
             self.kept.grow(EXECUTION_BYTES).map_err(QueryError::from)?;
         }
+        let inner =
+            self.rerun.as_ref().map_or_else(|| Ok(self.inner.clone()), |rerun| rerun.next(&self.inner))?;
         let guarded = Guarded {
             guard: self.clone(),
             partition,
             batch_rows: context.session_config().batch_size(),
-            input: self.inner.execute(partition, context)?,
+            input: inner.execute(partition, context)?,
+            tap: self.tap.as_ref().map(Tap::open).transpose()?,
             rest: None,
             constant_bytes: None,
             buffered: (0, 0),

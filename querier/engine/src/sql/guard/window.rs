@@ -25,7 +25,8 @@ const PARTITION_BYTES: usize = 1024;
 #[derive(Clone, Debug, Default)]
 pub(super) struct Window {
     functions: Vec<Function>,
-    buffers_input: bool,
+    /// Whether no result is returned before the end of its partition.
+    buffers_partition: bool,
     is_sorted: bool,
     /// The partition key of the last row, and the rows of its partition so far.
     current: (Vec<ScalarValue>, usize),
@@ -169,13 +170,13 @@ impl Function {
 
 impl Window {
     pub fn of(plan: &dyn ExecutionPlan) -> Option<Self> {
-        let (functions, buffers_input, is_sorted) = match plan.downcast_ref::<BoundedWindowAggExec>() {
+        let (functions, buffers_partition, is_sorted) = match plan.downcast_ref::<BoundedWindowAggExec>() {
             Some(window) => (window.window_expr(), false, window.input_order_mode == InputOrderMode::Sorted),
             None => (plan.downcast_ref::<WindowAggExec>()?.window_expr(), true, true),
         };
         Some(Self {
             functions: functions.iter().map(Function::new).collect(),
-            buffers_input,
+            buffers_partition,
             is_sorted,
             ..Self::default()
         })
@@ -184,7 +185,7 @@ impl Window {
     /// Whether smaller batches lower the peak, rather than only delay it.
     pub fn depends_on_batch_size(&self) -> bool {
         let keeps_growing = |f: &Function| f.output == Output::All && f.frames.reach(&*f.expr).0 == UNBOUNDED;
-        self.is_sorted && !self.buffers_input && !self.functions.iter().any(keeps_growing)
+        self.is_sorted && !self.buffers_partition && !self.functions.iter().any(keeps_growing)
     }
 
     /// By how many bytes `batch` raises the operator's peak memory.
@@ -211,11 +212,9 @@ impl Window {
             waiting = ahead.max(waiting);
         }
         let [held, waiting] = [held, waiting].map(|reach| {
-            if self.buffers_input || !self.is_sorted {
-                self.rows
-            } else {
-                (partition.min(reach) + rows).min(self.rows)
-            }
+            let reach =
+                if self.buffers_partition || !self.is_sorted { partition } else { partition.min(reach) };
+            (reach + rows).min(self.rows)
         });
         let results = self
             .functions

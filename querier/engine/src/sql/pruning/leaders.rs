@@ -4,45 +4,46 @@ use std::{collections::BinaryHeap, sync::Arc};
 
 use arrow_array::{BooleanArray, RecordBatch};
 use arrow_buffer::BooleanBuffer;
+use arrow_schema::{DataType, Field, Schema, SchemaRef};
 use datafusion::{
     arrow::compute::filter_record_batch,
     common::{Result, ScalarValue},
     logical_expr::Operator,
     physical_expr::{
-        PhysicalSortExpr,
-        expressions::{BinaryExpr, CastExpr, Column, Literal},
+        PhysicalExprRef,
+        expressions::{BinaryExpr, CastExpr, Column, Literal, lit},
         split_conjunction,
     },
-    physical_plan::{
-        ExecutionPlanProperties, filter::FilterExec, projection::ProjectionExec,
-        windows::BoundedWindowAggExec,
-    },
+    physical_plan::{filter::FilterExec, projection::ProjectionExec, windows::BoundedWindowAggExec},
 };
-use hashbrown::HashMap;
-use parking_lot::Mutex;
 use sextant_promql_eval::{MemoryCharge, QueryMemory};
 
 use super::{Tap, origin};
-use crate::sql::{guard::builtin, sort_keys::SortKeys};
+use crate::sql::{groups::Groups, guard::builtin, sort_keys::SortKeys};
 
 /// With more leaders than this, most rows pass anyway.
 const BYTES_MAX: usize = 4 << 20;
 /// They also take at most one part in this many of the query's memory.
 const MEMORY_SHARE: usize = 32;
-/// The memory of a leader besides its keys.
+/// The memory of a leader besides its sort key.
 const LEADER_BYTES: usize = 64;
 
-/// The best sort keys of each group, with the worst of them on top.
-type Groups = HashMap<Vec<u8>, BinaryHeap<Vec<u8>>>;
-
+/// What the partitions of a window's input share.
 #[derive(Debug)]
-pub(super) struct Leaders {
+pub(super) struct Ranking {
     count: usize,
-    groups: SortKeys,
+    keys: Vec<PhysicalExprRef>,
+    key_schema: SchemaRef,
     /// Only the first sort key. Rows that tie in it are kept.
     order: SortKeys,
-    partitions: Vec<Mutex<Groups>>,
     memory: MemoryCharge,
+}
+
+pub(super) struct Leaders {
+    ranking: Arc<Ranking>,
+    groups: Groups,
+    /// The best sort keys of each group, with the worst of them on top.
+    best: Vec<BinaryHeap<Vec<u8>>>,
 }
 
 /// The highest rank that a condition on the column `rank` allows.
@@ -57,7 +58,7 @@ fn rank_max(test: &BinaryExpr, rank: usize) -> Option<usize> {
     (is_rank && matches!(test.op(), Operator::Eq | Operator::Lt | Operator::LtEq)).then_some(most)
 }
 
-impl Leaders {
+impl Ranking {
     /// The tap for a filter on the rank of a window.
     pub fn tap(filter: &FilterExec, memory: &QueryMemory) -> Option<Tap> {
         let (mut window, mut above) = origin(filter.input());
@@ -84,36 +85,45 @@ impl Leaders {
             rank = columns.position(|column| column.is_some_and(|column| column.index() == rank))?;
         }
         let tests = split_conjunction(filter.predicate()).into_iter();
-        let groups = function.partition_by().iter().cloned().map(PhysicalSortExpr::new_default);
-        let leaders = Self {
+        let mut keys = function.partition_by().to_vec();
+        keys.extend(keys.is_empty().then(|| lit(true)));
+        // Groups take -0 for 0, which a window may not.
+        let is_scalar = |kind: &DataType| !kind.is_floating() && !kind.is_nested();
+        let field = |key: &PhysicalExprRef| {
+            Some(Field::new("", key.data_type(&schema).ok().filter(is_scalar)?, true))
+        };
+        let ranking = Self {
             count: tests.filter_map(|test| rank_max(test.downcast_ref()?, rank)).min()?,
-            groups: SortKeys::new(groups.collect(), &schema).ok()?,
+            key_schema: Arc::new(Schema::new(keys.iter().map(field).collect::<Option<Vec<_>>>()?)),
+            keys,
             order: SortKeys::new(vec![order.clone()], &schema).ok()?,
-            partitions: (0..source.output_partitioning().partition_count())
-                .map(|_| Mutex::default())
-                .collect(),
             memory: memory.charge(),
         };
-        Some(Tap { depth: above + 1 + below, keys: Vec::new(), leaders: Some(Arc::new(leaders)) })
+        Some(Tap { depth: above + 1 + below, keys: Vec::new(), ranking: Some(Arc::new(ranking)) })
+    }
+}
+
+impl Leaders {
+    pub fn new(ranking: Arc<Ranking>) -> Result<Self> {
+        Ok(Self { groups: Groups::new(ranking.key_schema.clone())?, ranking, best: Vec::new() })
     }
 
-    pub fn filter(&self, batch: RecordBatch, partition: usize) -> Result<RecordBatch> {
-        let bytes_max = BYTES_MAX.min(self.memory.memory().limit() / MEMORY_SHARE);
-        let (Some(best), Some(room @ 1..)) =
-            (self.partitions.get(partition), bytes_max.checked_sub(self.memory.bytes()))
-        else {
-            return Ok(batch);
-        };
-        let (groups, order) = (self.groups.rows(&batch)?.0, self.order.rows(&batch)?.0);
-        let (mut best, mut added) = (best.lock(), 0);
+    pub fn filter(&mut self, batch: RecordBatch) -> Result<RecordBatch> {
+        let Ranking { count, keys, order, memory, .. } = &*self.ranking;
+        let bytes_max = BYTES_MAX.min(memory.memory().limit() / MEMORY_SHARE);
+        let Some(room @ 1..) = bytes_max.checked_sub(memory.bytes()) else { return Ok(batch) };
+        let keys = keys.iter().map(|key| key.evaluate(&batch)?.into_array(batch.num_rows()));
+        let before = self.groups.values.size();
+        let (groups, order) = (self.groups.of(&keys.collect::<Result<Vec<_>>>()?)?, order.rows(&batch)?.0);
+        let mut added = self.groups.values.size().saturating_sub(before);
+        self.best.resize_with(self.groups.values.len(), BinaryHeap::new);
         let kept = BooleanBuffer::collect_bool(batch.num_rows(), |row| {
             if added >= room {
                 return true;
             }
-            let (group, key) = (groups.row(row).data(), order.row(row).data());
-            let leaders = best.entry_ref(group).or_default();
-            if leaders.len() < self.count.max(1) {
-                added += LEADER_BYTES + group.len() + key.len();
+            let (leaders, key) = (&mut self.best[groups[row]], order.row(row).data());
+            if leaders.len() < 1.max(*count) {
+                added += LEADER_BYTES + key.len();
                 leaders.push(key.to_vec());
             } else if let Some(mut worst) = leaders.peek_mut() {
                 if key >= worst.as_slice() {
@@ -124,7 +134,7 @@ impl Leaders {
             }
             true
         });
-        self.memory.grow(added).map_err(crate::QueryError::from)?;
+        memory.grow(added).map_err(crate::QueryError::from)?;
         Ok(filter_record_batch(&batch, &BooleanArray::new(kept, None))?)
     }
 }

@@ -1,4 +1,4 @@
-//! SQL that joins spans with lines and samples. Pruning and spilling change its cost, and never its result.
+//! SQL that joins spans with lines and samples. Pruning changes its cost, and never its result.
 
 use arrow_cast::pretty::pretty_format_batches;
 use axum::http::{HeaderMap, HeaderValue, header::CONTENT_TYPE};
@@ -20,10 +20,10 @@ use crate::{
     stack::{Stack, sharing},
 };
 
-const SPANS: u64 = 1800;
+pub(super) const SPANS: u64 = 1800;
 
 /// Traces of six spans with a line each, in five blocks and the head. Lines are up to a minute later than their spans.
-async fn filled() -> (Stack, Vec<Span>) {
+pub(super) async fn filled() -> (Stack, Vec<Span>) {
     let (stack, rng, first) = (Stack::start(1).await, &mut StdRng::seed_from_u64(7), now_s() - 600);
     let span = |n: u64| {
         let (start, pod) = (first * SECOND + n as i64 * 100 * MS, format!("pod-{:02}", n % 20));
@@ -34,7 +34,11 @@ async fn filled() -> (Stack, Vec<Span>) {
             status: if rng.random_bool(0.3) { 2 } else { 0 },
             start,
             end: start + rng.random_range(0..1000) * MS,
-            attributes: vec![("user", text(&format!("u{}", n % 97)))],
+            attributes: [("user", format!("u{}", n % 97)), ("code", n.to_string())]
+                [..if n.is_multiple_of(7) { 2 } else { 1 }]
+                .iter()
+                .map(|(key, value)| (*key, text(value)))
+                .collect(),
             resource: vec![
                 ("k8s.pod.name", text(&pod)),
                 ("namespace", text(["shop", "bank"][n as usize % 2])),
@@ -68,7 +72,7 @@ fn line_time(span: &Span) -> i64 {
     span.start + 60 * (span.end - span.start)
 }
 
-async fn rows(querier: &Querier, sql: &str) -> String {
+pub(super) async fn rows(querier: &Querier, sql: &str) -> String {
     sql_of(querier, &[tenant()], sql).await.unwrap_or_else(|e| panic!("{sql}: {e}"))
 }
 
@@ -78,7 +82,7 @@ fn sorted(rows: &str) -> Vec<&str> {
     rows
 }
 
-fn with_threads(stack: &Stack, threads: usize, limits: LimitsHandle) -> Querier {
+pub(super) fn with_threads(stack: &Stack, threads: usize, limits: LimitsHandle) -> Querier {
     Querier::new(stack.source.clone(), limits, QuerierConfig { threads, ..QuerierConfig::default() }).unwrap()
 }
 
@@ -96,8 +100,8 @@ async fn output_rows(querier: &Querier, sql: &str, operator: &str) -> f64 {
         .sum()
 }
 
-/// Statements, with the operator whose output pruning must reduce. `$text` and `$number` become functions that prevent it.
-const PRUNED: [(&str, &str); 23] = [
+/// Statements, with the operator whose output pruning must reduce. `$text`, `$number` and `$plain` become calls that prevent it.
+const PRUNED: [(&str, &str); 27] = [
     ("TableScanExec", "SELECT span_id FROM spans WHERE $text(trace_id) = (SELECT max(trace_id) FROM slow)"),
     (
         "LogTableExec",
@@ -135,6 +139,17 @@ const PRUNED: [(&str, &str); 23] = [
     (
         "SortExec",
         "SELECT span_id FROM (SELECT *, row_number() OVER (ORDER BY pod, time DESC) n FROM spans) WHERE $number(n) = 2",
+    ),
+    ("TableScanExec", "SELECT span_id FROM spans WHERE $text(attributes['code'])::int >= 500"),
+    // Labels are grouped by their dictionary keys.
+    ("", "SELECT $plain(pod), median(duration_ns), count(DISTINCT flags), count(*) FROM spans GROUP BY 1"),
+    (
+        "",
+        "SELECT $plain(pod), $plain(status), $plain(node), count(*) FILTER (WHERE duration_ns > 5e8), max(span_id) FROM spans GROUP BY 1, 2, 3",
+    ),
+    (
+        "",
+        "SELECT $plain(s.pod), $plain(l.namespace), count(*) FROM logs l LEFT JOIN slow s USING (pod) GROUP BY 1, 2",
     ),
     // A nested-loop join stays on the coordinator.
     ("", "SELECT count(*) FROM spans a JOIN slow s ON $number(a.time) > s.time"),
@@ -175,8 +190,8 @@ async fn pruning_reads_less_for_the_same_result() {
     let (scoped, mut unpruned) = ([tenant().with_scope(Some("/shop,/yes".parse().unwrap()))], Vec::new());
     for (operator, select) in PRUNED {
         let sql = format!("WITH slow AS (SELECT * FROM spans WHERE duration_ns > 994000000) {select}");
-        let [pruned, whole] =
-            [["", ""], ["lower", "greatest"]].map(|[a, b]| sql.replace("$text", a).replace("$number", b));
+        let [pruned, whole] = [["", "", ""], ["lower", "greatest", "'' || "]]
+            .map(|[a, b, c]| sql.replace("$text", a).replace("$number", b).replace("$plain", c));
         let expected = rows(&one, &whole).await;
         assert!(!expected.is_empty(), "{select}");
         for querier in [&one, &three, &two] {
@@ -236,7 +251,7 @@ async fn the_error_lines_of_slow_traces_get_the_sample_before() {
     }
 }
 
-fn within_mib(mib: u64) -> LimitsHandle {
+pub(super) fn within_mib(mib: u64) -> LimitsHandle {
     LimitsHandle::new(Limits::new(TenantLimits {
         max_query_memory_bytes: mib << 20,
         ..TenantLimits::default()
@@ -289,35 +304,19 @@ async fn asof_joins_agree_with_a_search_of_all_rows() {
         "SELECT x.n FROM {a} a, LATERAL (SELECT n FROM {b} b WHERE b.k = a.k ORDER BY -n LIMIT 2) x WHERE a.n < 2"
     );
     assert_eq!(sorted(&rows(&querier, &first).await), ["891", "896"]);
+    // Rows that these make equally near differ in their order.
+    for near in ["least(b.t, 5)", "b.t::real"] {
+        let sql = format!(
+            "SELECT 1 FROM {a} a, LATERAL (SELECT n FROM {b} b WHERE {near} <= a.t ORDER BY b.t DESC LIMIT 1) x"
+        );
+        let error = sql_of(&querier, &[tenant()], &sql).await;
+        assert!(error.as_ref().is_err_and(|e| e.contains("nearest first")), "{near}: {error:?}");
+    }
     let sampled =
         format!("SELECT max(a.n - b.n) FROM {a} a ASOF JOIN {b} b ON a.n >= b.n WHERE random() < 0.5");
     assert_eq!(rows(&querier, &sampled).await, "0\n");
     for on in ["ON a.k = b.k", "ON a.t > b.t AND a.n > b.n", "ON a.t > b.t OR a.k = b.k", "USING (t)"] {
         let error = sql_of(&querier, &[tenant()], &format!("SELECT 1 FROM {a} a ASOF JOIN {b} b {on}")).await;
         assert!(error.as_ref().is_err_and(|e| e.contains("exactly one inequality")), "{on}: {error:?}");
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_join_that_exceeds_the_memory_spills() {
-    let ((stack, _), directory) = (filled().await, tempfile::tempdir().unwrap());
-    let [without_disk, with_disk] = [0, 1 << 30].map(|quota| {
-        let querier = with_threads(&stack, 2, within_mib(32));
-        querier.spill_to(directory.path(), quota).unwrap();
-        querier
-    });
-    let two = sharing(2, &stack.source, &within_mib(32), &[]).await;
-    // Each side takes 54 MB.
-    let with = "WITH t AS (SELECT pod, span_id || value id, repeat(span_id, 60) || value wide FROM spans, range(30))";
-    for select in [
-        "SELECT count(*) FROM t a LEFT JOIN t b USING (pod, id) WHERE coalesce(a.wide >= b.wide, false)",
-        "SELECT count(*) FROM t a WHERE EXISTS (SELECT 1 FROM t b WHERE a.pod = b.pod AND a.id = b.id AND a.wide >= b.wide)",
-    ] {
-        let sql = format!("{with} {select}");
-        let error = sql_of(&without_disk, &[tenant()], &sql).await.unwrap_err();
-        assert!(error.contains("querier.spill_max_bytes"), "{error}");
-        for querier in [&with_disk, &two] {
-            assert_eq!(rows(querier, &sql).await, format!("{}\n", 30 * SPANS));
-        }
     }
 }
