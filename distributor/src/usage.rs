@@ -7,7 +7,7 @@ use sextant_model::TenantId;
 use sextant_proto::{ErrorClass, WriteError, metrics::Metrics};
 
 /// The first this many tenants get a label value of their own. The rest share [`OTHER_TENANTS`].
-const TENANTS_MAX: usize = 1000;
+const TENANTS_MAX: usize = 10_000;
 /// Not a valid tenant id.
 const OTHER_TENANTS: &str = "__other__";
 
