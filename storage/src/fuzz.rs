@@ -11,9 +11,11 @@ use crate::{
     store::settings,
 };
 
-/// The `index` of a metric block or a span block: its directory, every value, every posting.
+/// The `index` of a metric block or a span block: its directory, every value, every posting. Or a log block's `index` or `opening`.
 pub fn sidecar(bytes: &[u8]) -> bool {
-    metrics::walk_index(bytes).is_some() | crate::table::walk_span_index(bytes).is_some()
+    metrics::walk_index(bytes).is_some()
+        | crate::table::walk_span_index(bytes).is_some()
+        | crate::logs::walk_index(bytes).is_some()
 }
 
 /// The `checksums` object, also with its trailing checksum corrected so that parsing gets past it.

@@ -47,6 +47,7 @@ pub use patterns::LinePatterns;
 pub use read::{LogBlockReader, LogCandidates, LogColumns, LogNeeds, LogRows, MetadataBuf, RunLines};
 pub use requests::LogDeletion;
 pub use search::{AnyText, FieldCandidates, FieldSearch, FieldSource, LogSearch};
+pub(crate) use sidecar::walk_index;
 pub use sidecar::{GroupRuns, Run};
 pub(crate) use split::check_lines;
 pub use values::{LogValues, ToldByColumn};

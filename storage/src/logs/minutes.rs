@@ -61,7 +61,7 @@ impl MinuteCounter {
     }
 }
 
-fn decode(mut rest: &[u8], runs: &[Run]) -> Option<Vec<Run>> {
+pub(super) fn decode(mut rest: &[u8], runs: &[Run]) -> Option<Vec<Run>> {
     let mut pieces = Vec::with_capacity(rest.len() / 3);
     for run in runs.iter().filter(|run| slot_of(run.min_ns) != slot_of(run.max_ns)) {
         let (mut left, mut slot) = (*run, slot_of(run.min_ns));

@@ -48,7 +48,7 @@ impl Opening {
         copy.map(Some).ok_or_else(|| objects.nonsense(names::OPENING, "does not have its stated sizes"))
     }
 
-    fn decode(mut rest: &[u8], object_sizes: [u64; 2]) -> Option<Self> {
+    pub fn decode(mut rest: &[u8], object_sizes: [u64; 2]) -> Option<Self> {
         let [index, footer] = object_sizes.map(|size| varint::get(&mut rest).filter(|part| *part <= size));
         let (index, total) = (index? as usize, index?.checked_add(footer?)? as usize);
         let both = Bytes::from(zstd::bulk::decompress(rest, total).ok().filter(|both| both.len() == total)?);

@@ -384,6 +384,14 @@ pub(crate) fn decode(object: &str, bytes: &[u8]) -> Result<Outline> {
     Ok(Outline { groups, templates, words: words.ok_or_else(bad)?, minutes, tokens })
 }
 
+/// Decodes a sidecar or its copy, with the counts by minute. Used by tests and as a fuzz target.
+pub(crate) fn walk_index(bytes: &[u8]) -> Option<()> {
+    let copy = super::opening::Opening::decode(bytes, [1 << 20; 2]);
+    let outline = decode("fuzz", copy.as_ref().map_or(bytes, |copy| &copy.index)).ok()?;
+    let mut counted = outline.minutes.iter().zip(&outline.groups).filter(|(counts, _)| !counts.is_empty());
+    counted.try_for_each(|(counts, group)| super::minutes::decode(counts, &group.runs).map(drop))
+}
+
 fn decode_minutes(mut r: &[u8]) -> Option<Vec<Vec<u8>>> {
     let mut groups = Vec::new();
     while !r.is_empty() {
@@ -442,15 +450,13 @@ mod tests {
     use super::*;
 
     fn encoded(entries: &[u64]) -> Vec<u8> {
-        let run = |stream, start, rows| Run { stream, start, rows, bytes: 9, min_ns: 5, max_ns: 7 };
-        let groups = [GroupRuns { rows: 3, min_ns: 5, max_ns: 7, runs: vec![run(4, 0, 1), run(2, 1, 2)] }];
+        let run = |stream, start, rows, max_ns| Run { stream, start, rows, bytes: 9, min_ns: 5, max_ns };
+        let max_ns = 61_000_000_000;
+        let groups =
+            [GroupRuns { rows: 3, min_ns: 5, max_ns, runs: vec![run(4, 0, 1, 5), run(2, 1, 2, max_ns)] }];
         let templates = [TemplatePages { rows: 3, pages: vec![0, 3, 9] }];
         let words = Words { list: WordList::All, text: b"\nab\n".to_vec() };
         encode(&groups, &templates, &words, &[vec![1, 1, 4, 2]], &encode_tokens(entries.to_vec(), 32, 250))
-    }
-
-    fn open(bytes: &[u8]) -> Result<Outline> {
-        decode("x", bytes)
     }
 
     #[test]
@@ -460,7 +466,7 @@ mod tests {
             let mut entries: Vec<u64> = (0..count).map(|i| token(hash(i), (i % 250) as u32)).collect();
             entries.sort_unstable();
             let bytes = encoded(&entries);
-            let outline = open(&bytes).unwrap();
+            let outline = decode("x", &bytes).unwrap();
             assert_eq!(outline.groups[0].runs[1].start, 1);
             let s = sections("x", &bytes).unwrap();
             let all = outline.tokens.all(&bytes[s[3].start as usize..]).unwrap();
@@ -479,14 +485,15 @@ mod tests {
     #[test]
     fn any_bytes_are_a_sidecar_or_an_error() {
         let bytes = encoded(&[1 << 32 | 1, 2 << 32 | 7]);
+        walk_index(&bytes).unwrap();
         for n in 0..bytes.len() {
-            let _ = open(&bytes[..n]);
+            let _ = walk_index(&bytes[..n]);
         }
         for i in 0..bytes.len() {
             for bit in 0..8 {
                 let mut b = bytes.clone();
                 b[i] ^= 1 << bit;
-                let _ = open(&b);
+                let _ = walk_index(&b);
             }
         }
     }
