@@ -22,8 +22,6 @@ const RUNS_MIN: usize = 4;
 const RUNS_MAX: usize = 48;
 /// The widest such gap. A request takes about as long as reading a megabyte.
 const GAP_CHUNKS_MAX: u32 = 16;
-/// Such gaps may add one part in this many to the bytes. A scan of one column would otherwise read all the others.
-const GAP_SHARE: usize = 4;
 
 /// The byte ranges that steps of a [`super::ReadPlan`] may read.
 #[derive(Default)]
@@ -90,11 +88,9 @@ impl ReadRanges {
             }
             (all, bytes)
         };
-        let ((mut all, bytes), mut wider) =
-            (merged(GAP_CHUNKS), (GAP_CHUNKS + 1..=GAP_CHUNKS_MAX).map(merged));
-        let bytes_max = budget.min(bytes + bytes / GAP_SHARE);
+        let (mut all, mut wider) = (merged(GAP_CHUNKS).0, (GAP_CHUNKS + 1..=GAP_CHUNKS_MAX).map(merged));
         while all.len() > RUNS_MAX
-            && let Some((fewer, _)) = wider.next().filter(|(_, bytes)| *bytes <= bytes_max)
+            && let Some((fewer, _)) = wider.next().filter(|(_, bytes)| *bytes <= budget)
         {
             all = fewer;
         }
