@@ -7,9 +7,22 @@ use super::{
     json::{Json, object},
     sink::{Record, Sink},
 };
+use crate::logs::time;
 
 /// Enough for a list of events, each a string with a list of records.
 const DEPTH_MAX: usize = 5;
+
+/// Where services put a record's time, the schema's name first.
+const TIME_FIELDS: [&str; 8] = [
+    "time",
+    "TimeGenerated",
+    "timeStamp",
+    "EventTimeString",
+    "EventTimestamp",
+    "EventTime",
+    "CreatedDateTime",
+    "startTime",
+];
 
 /// The fields of an audit event that the tables `AKSAudit` and `AKSAuditAdmin` have under the same name, in another case.
 const AUDIT_COLUMNS: [&str; 14] = [
@@ -30,6 +43,7 @@ const AUDIT_COLUMNS: [&str; 14] = [
 ];
 
 pub(super) fn read(body: &[u8], sink: &mut Sink<'_>) -> Result<(), WriteError> {
+    sink.identify(body);
     let text = sink.intake.body_text(body)?;
     let mut has_documents = false;
     for value in Json::sequence(&text) {
@@ -60,31 +74,19 @@ fn read_value(value: Json<'_>, depth: usize, sink: &mut Sink<'_>) {
 
 fn read_record(record: Json<'_>, sink: &mut Sink<'_>) {
     // The names in upper case are the columns of Log Analytics.
-    let [
-        time,
-        row_time,
-        resource,
-        row_resource,
-        category,
-        properties,
-        message,
-        row_log,
-        row_pod,
-        audit_id,
-        level,
-    ] = record.fields([
-        "time",
-        "TimeGenerated",
-        "resourceId",
-        "_ResourceId",
-        "category",
-        "properties",
-        "Message",
-        "log_s",
-        "PodName",
-        "AuditId",
-        "level",
-    ]);
+    let [time, resource, row_resource, category, properties, message, row_log, row_pod, audit_id, level] =
+        record.fields([
+            "time",
+            "resourceId",
+            "_ResourceId",
+            "category",
+            "properties",
+            "Message",
+            "log_s",
+            "PodName",
+            "AuditId",
+            "level",
+        ]);
     // Azure writes the same id in different cases.
     let resource = resource.or(row_resource).text().to_lowercase();
     let cluster = resource.split_once("/managedclusters/").and_then(|(_, rest)| rest.split('/').next());
@@ -97,7 +99,7 @@ fn read_record(record: Json<'_>, sink: &mut Sink<'_>) {
         cluster: cluster.unwrap_or(""),
         component: if is_control_plane { &category } else { "" },
         is_audit: audit_id.exists() || category.to_ascii_lowercase().starts_with("kube-audit"),
-        time_ns: time.or(row_time).time_ns().or_else(|| american_time_ns(&time.text())),
+        time_ns: time_ns(time).or_else(|| record.fields(TIME_FIELDS).into_iter().find_map(time_ns)),
         metadata: &[("resource_id", &resource), ("pod", &pod), ("stream", &stream), ("severity", &level)],
         ..Record::default()
     };
@@ -111,10 +113,17 @@ fn read_record(record: Json<'_>, sink: &mut Sink<'_>) {
     }
 }
 
-/// Functions and some other services write this form, in UTC, instead of the schema's.
+/// A time in 1970 or before stands for a missing one.
+fn time_ns(field: Json<'_>) -> Option<i64> {
+    field.time_ns().or_else(|| american_time_ns(&field.text())).filter(|ns| *ns >= time::UNIX_TIME_MIN_NS)
+}
+
+/// Functions, Service Bus and some other services write .NET's `1/2/2006 3:04:05 PM +00:00` instead of the schema's form. Without a zone, it is UTC.
 fn american_time_ns(text: &str) -> Option<i64> {
-    let parse = |format| chrono::NaiveDateTime::parse_from_str(text, format).ok();
-    parse("%m/%d/%Y %T%.f").or_else(|| parse("%m/%d/%Y %r"))?.and_utc().timestamp_nanos_opt()
+    let formats = ["%m/%d/%Y %I:%M:%S%.f %p", "%m/%d/%Y %T%.f", "%m/%d/%Y %I:%M %p", "%m/%d/%Y %R"];
+    let parse = |format: &str| chrono::NaiveDateTime::parse_and_remainder(text.trim(), format).ok();
+    let (local, zone) = formats.into_iter().find_map(parse)?;
+    time::of_field(&format!("{}{zone}", local.format("%FT%T%.f")))
 }
 
 fn audit_event(row: Json<'_>) -> String {
@@ -140,10 +149,58 @@ fn audit_event(row: Json<'_>) -> String {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
+    use sextant_kubernetes::{HashKey, Redactor};
+    use sextant_model::TenantId;
+    use sextant_proto::{LogBatch, Routes, ShardId};
+
+    use super::{super::Options, *};
+    use crate::logs::{Intake, identity::Identity};
+
+    const TIME_NS: i64 = 1_700_000_040_000_000_000;
+    const NOW_MS: i64 = 1_700_000_100_000;
+
+    /// The time and the metadata of each line, none of which may be rejected.
+    fn rows(body: &str, now_ms: i64) -> Vec<(i64, String)> {
+        let mut intake =
+            Intake::new(&TenantId::anonymous(), Routes::fixed([ShardId(0)]), Arc::default(), now_ms);
+        intake.identity = Identity::new(Arc::default(), intake.now_ns, true);
+        let (redactor, options) = (Redactor::new(HashKey::none(), Default::default()), Options::default());
+        let mut sink = Sink::new(&mut intake, &redactor, &options).unwrap();
+        read(body.as_bytes(), &mut sink).unwrap();
+        sink.finish();
+        intake.finish().unwrap();
+        assert_eq!(intake.summary.refused_lines, 0, "{body}");
+        let batch = LogBatch::parse(intake.parts[0].batches[0].bytes.clone()).unwrap();
+        let row = |row| (batch.timestamp(row), format!("{:?}", Vec::from_iter(batch.metadata(row))));
+        (0..batch.rows()).map(row).collect()
+    }
+
     #[test]
-    fn american_times_are_read() {
-        for text in ["11/14/2023 22:13:20", "11/14/2023 22:13:20.000", "11/14/2023 10:13:20 PM"] {
-            assert_eq!(super::american_time_ns(text), Some(1_700_000_000_000_000_000), "{text}");
+    fn a_time_is_read_in_every_field_and_form() {
+        for fields in [
+            r#""time": "11/14/2023 22:14:00""#,
+            r#""time": "11/14/2023 22:14:00.000Z""#,
+            r#""time": "11/14/2023 10:14:00 PM""#,
+            r#""time": "11/14/2023 10:14:00\u202fPM UTC""#,
+            r#""time": "11/14/2023 22:14 +00:00""#,
+            r#""EventTimeString": "11/14/2023 10:14:00 PM +00:00""#,
+            r#""EventTimeString": "11/15/2023 3:44:00 AM +05:30""#,
+            r#""time": "", "timeStamp": "2023-11-14T22:14:00+00:00""#,
+            r#""time": "1970-01-01T00:00:00Z", "TimeGenerated": "11/14/2023 2:14:00.0000000 PM -08:00""#,
+            r#""startTime": "2020-01-01T00:00:00Z", "EventTimestamp": 1700000040"#,
+        ] {
+            assert_eq!(rows(&format!("{{{fields}}}"), NOW_MS)[0].0, TIME_NS, "{fields}");
         }
+    }
+
+    #[test]
+    fn a_record_without_a_time_gets_that_of_its_arrival_and_an_id_for_retries() {
+        let body = r#"[{"a": 1}, {"a": 1}, {"time": ""}, {"time": "28/12/2023 10:00:00"}, {"time": "0001-01-01T00:00:00Z"}]"#;
+        let (times, ids): (Vec<_>, Vec<_>) = rows(body, NOW_MS).into_iter().unzip();
+        assert_eq!(times, [0, 1, 2, 3, 4].map(|ns| NOW_MS * 1_000_000 + ns));
+        assert_eq!(Vec::from_iter(rows(body, NOW_MS + 5).into_iter().map(|row| row.1)), ids);
+        assert!(ids[0] != ids[1] && ids[0] != rows(r#"{"a": 1}"#, NOW_MS)[0].1);
     }
 }

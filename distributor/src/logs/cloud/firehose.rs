@@ -67,6 +67,7 @@ impl<'a> Batch<'a> {
         bytes_max: usize,
         sink: &mut Sink<'_>,
     ) -> Result<(usize, usize), WriteError> {
+        sink.identify(format!("{}/{next}", self.id).as_bytes());
         let mut bytes = 0;
         while next < self.len() && bytes < bytes_max {
             match data(self.records[next].get("data"), sink) {

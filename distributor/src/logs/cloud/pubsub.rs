@@ -26,6 +26,7 @@ const PAYLOAD_BYTES_MAX: usize = 512 << 10;
 pub(super) fn read(body: &[u8], headers: &HeaderMap, sink: &mut Sink<'_>) -> Result<(), WriteError> {
     // The decoded data, and the copies of its payload.
     sink.intake.reserve(3 * body.len())?;
+    sink.identify(body);
     let body = decoded(body);
     let body = body.trim_start_matches('\u{feff}');
     let (message, header_id) =
