@@ -63,6 +63,24 @@ paths:
         '429': {$ref: '#/components/responses/Limited'}
         '503': {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Error'}
+  /api/v1/receive:
+    post:
+      x-permission: write
+      x-scoped: true
+      tags: [Write]
+      summary: Alias of /api/v1/push
+      requestBody:
+        content:
+          application/x-protobuf: {}
+      responses:
+        '202': {description: 'Samples of an HA replica that is not elected were dropped, and the rest stored'}
+        '204': {$ref: '#/components/responses/Done'}
+        '400': {description: 'Malformed request, or some series were rejected and the rest stored'}
+        '413': {$ref: '#/components/responses/TooLarge'}
+        '415': {description: Unsupported content type or encoding}
+        '429': {$ref: '#/components/responses/Limited'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Error'}
   /api/v1/ebpf/links:
     post:
       x-permission: write
@@ -341,7 +359,7 @@ paths:
       x-permission: write
       x-scoped: true
       tags: [Write]
-      summary: Alias of /loki/api/v1/push
+      summary: Alias of /loki/api/v1/push, or of /api/v1/push with the header X-Prometheus-Remote-Write-Version
       requestBody:
         content:
           application/x-protobuf: {}

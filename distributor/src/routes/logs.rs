@@ -159,6 +159,10 @@ async fn loki_push(
     headers: HeaderMap,
     body: Bytes,
 ) -> Response {
+    // Cortex receives samples at the path at which Loki first received lines.
+    if uri.path() == "/api/prom/push" && headers.contains_key("x-prometheus-remote-write-version") {
+        return super::remote_write(State(distributor), Extension(tenants), uri, headers, body).await;
+    }
     if let Err(e) = reject_options(uri.query().unwrap_or(""), &headers) {
         tenants.0.iter().for_each(|tenant| distributor.usage().failed(tenant, &e));
         return plain(StatusCode::BAD_REQUEST, &e.reason);

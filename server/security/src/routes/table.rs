@@ -70,7 +70,7 @@ routes! {
     }
 
     Ingest, [PROMETHEUS_API], Cors::Ingest {
-        REMOTE_WRITE: POST "/(push|write)" => WRITE, SCOPED;
+        REMOTE_WRITE: POST "/(push|write|receive)" => WRITE, SCOPED;
     }
     Ingest, [ROOT], Cors::IngestJson {
         OTLP_METRICS: POST "(|/otlp|/api/v1/otlp)/v1/metrics" => WRITE, SCOPED;

@@ -21,7 +21,11 @@ fn every_route_needs_its_right() {
         ("OPTIONS", "/api/v1/query /prometheus/api/v1/labels", Open),
         ("GET", "/", Known),
         ("GET", "/metrics", AnyTenant(Read)),
-        ("POST", "/api/v1/push /api/v1/write /prometheus/api/v1/write /v1/metrics /v1/logs", Tenants(Write)),
+        (
+            "POST",
+            "/api/v1/push /api/v1/write /api/v1/receive /prometheus/api/v1/write /v1/metrics /v1/logs",
+            Tenants(Write),
+        ),
         ("POST", "/otlp/v1/metrics /otlp/v1/traces /api/v1/otlp/v1/metrics", Tenants(Write)),
         ("POST", "/api/v1/kubernetes/upload", Tenants(Write)),
         ("GET", "/api/v1/changes /api/v1/resources /api/v1/resources/diff", Tenants(Read)),
