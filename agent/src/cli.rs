@@ -131,18 +131,22 @@ pub(crate) fn transport(config: &Config) -> Result<Arc<dyn Transport>> {
     Ok(Arc::new(transport.map_err(|e| anyhow!("credentials or certificates for the backend: {e}"))?))
 }
 
-fn has_rule_files(config: &Config) -> bool {
+/// Warns of the parts of the scrape configuration that only the backend reads.
+fn warn_of_backend_keys(config: &Config) {
     let text = config.optional("agent.scrape_config").and_then(|path| yaml::read(path.as_ref()).ok());
-    let file = text.and_then(|text| yaml::from_str::<serde_json::Value>(&text).ok());
-    file.is_some_and(|file| file.pointer("/rule_files/0").is_some())
+    let file = text.and_then(|text| yaml::from_str::<serde_json::Value>(&text).ok()).unwrap_or_default();
+    if file.pointer("/rule_files/0").is_some() {
+        tracing::warn!("an agent ignores rule_files; give the files to the backend's ruler.rule_files");
+    }
+    if file.get("otlp").is_some_and(|section| !section.is_null()) {
+        tracing::warn!("an agent ignores otlp; give that section to the backend's agent.scrape_config");
+    }
 }
 
 async fn collect(config: Config, plan: Plan, transport: Arc<dyn Transport>) -> Result<()> {
     let (mut terminate, mut interrupt) = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
     let runtime = Arc::new(Runtime::open(&config, plan, Surroundings::OwnProcess).await?);
-    if has_rule_files(&config) {
-        tracing::warn!("an agent ignores rule_files; give the files to the backend's ruler.rule_files");
-    }
+    warn_of_backend_keys(&config);
     let (stop, stopping) = watch::channel(false);
     http_server::start(&config, runtime.clone(), stopping.clone()).await?;
     tokio::spawn(async move {

@@ -1,10 +1,11 @@
 //! The OpenTelemetry receiver: OTLP over HTTP and gRPC, translated to series as Prometheus does, and to log lines as Loki does.
 //!
-//! `names`, `attributes` and `histograms` hold the rules for metrics, and `translate` applies them to a request. `logs`
+//! `names`, `attributes`, `resource` and `histograms` hold the rules for metrics, and `translate` applies them to a request. `logs`
 //! and `values` decode log records, and `crate::traces` spans. `http` and `grpc` are the two transports and do no socket I/O. A new signal needs a
 //! translation and one method per transport; decoding, compression, limits and errors are shared.
 
 mod attributes;
+mod collisions;
 mod grpc;
 mod histograms;
 mod http;
@@ -13,13 +14,16 @@ mod logs;
 mod metrics;
 mod names;
 mod payload;
+mod resource;
 mod scan;
+pub(crate) mod settings;
 mod split;
 mod times;
 mod translate;
 mod values;
 
 pub use attributes::Joined;
+pub(crate) use collisions::Writers;
 pub use grpc::{
     JaegerReceiver, LogsReceiver, MetricsReceiver, TracesReceiver, jaeger_service, logs_service,
     metrics_service, traces_service,
@@ -30,6 +34,7 @@ pub use http::{fuzz_otlp, fuzz_otlp_body, fuzz_otlp_logs};
 pub use names::{NameError, Strategy, SuffixType, label_name, metric_name, unit_name};
 pub(crate) use payload::{Payload, Signal, TRACES};
 pub(crate) use scan::ELEMENT_BYTES;
+pub use settings::NEW_INSTALLATION_FILE;
 pub(crate) use sextant_otlp::{json::MALFORMED_ID, schema};
 pub(crate) use split::Levels;
 pub use translate::{Translated, translate, translate_within};

@@ -23,6 +23,7 @@ use crate::{
     memory::IngestMemory,
     metadata::MetadataMemory,
     metrics::DistributorMetrics,
+    otlp::{Writers, settings::ResourceOptions},
     rate::Rates,
     tags::Tags,
     usage::TenantUsage,
@@ -34,8 +35,8 @@ const KEPT_BYTES_MAX: usize = 32 << 20;
 /// Maximum pooled workspaces, about the number of requests decoded concurrently. More would retain memory after peaks.
 const KEPT_WORKSPACES_MAX: usize = 16;
 
-/// Minimum interval between log messages about joined attributes, which tend to recur in every request.
-const JOINED_LOG_EVERY_MS: i64 = 60_000;
+/// Minimum interval between log messages about what tends to recur in every request.
+const LOG_EVERY_MS: i64 = 60_000;
 
 /// While the identity caches are out of memory, they are emptied this often, so that dead series make room.
 const EVICT_EVERY_MS: i64 = 300_000;
@@ -50,6 +51,7 @@ pub(crate) struct TenantState {
     /// Set if the tenant deduplicates. The cached series depend on it.
     pub ha: Option<HaState>,
     pub span_parts: crate::traces::RecentParts,
+    pub otlp_writers: Writers,
     used_ms: AtomicI64,
 }
 
@@ -73,7 +75,9 @@ pub struct Distributor {
     pub(crate) arrivals: Arc<crate::logs::Arrivals>,
     /// Where the spans of late Zipkin parts are looked up.
     pub(crate) tables: Option<sextant_storage::TableSource>,
+    pub(crate) otlp_resources: ResourceOptions,
     joined_logged_ms: AtomicI64,
+    collision_logged_ms: AtomicI64,
     evicted_ms: AtomicI64,
 }
 
@@ -101,7 +105,9 @@ impl Distributor {
             rates: Rates::default(),
             arrivals: Arc::default(),
             tables: None,
+            otlp_resources: ResourceOptions::default(),
             joined_logged_ms: AtomicI64::new(i64::MIN),
+            collision_logged_ms: AtomicI64::new(i64::MIN),
             evicted_ms: AtomicI64::new(i64::MIN),
         }
     }
@@ -110,6 +116,13 @@ impl Distributor {
     #[must_use]
     pub fn with_elections(self, store: sextant_kv::Store) -> Self {
         Self { tracker: Tracker::new(store, self.now_ms()), ..self }
+    }
+
+    /// Sets whether the attributes that tell OTLP resources apart become labels of their metrics. By default they do not.
+    #[must_use]
+    pub fn with_identified_resources(mut self, identifies: bool) -> Self {
+        self.otlp_resources.identifies = identifies;
+        self
     }
 
     /// Replaces the clock, for tests.
@@ -169,7 +182,12 @@ impl Distributor {
 
     /// Whether a log message about joined attributes is due.
     pub(crate) fn may_log_joined(&self) -> bool {
-        self.is_due(&self.joined_logged_ms, JOINED_LOG_EVERY_MS)
+        self.is_due(&self.joined_logged_ms, LOG_EVERY_MS)
+    }
+
+    /// Whether a log message about colliding OTLP points is due.
+    pub(crate) fn may_log_collision(&self) -> bool {
+        self.is_due(&self.collision_logged_ms, LOG_EVERY_MS)
     }
 
     /// Makes room in the identity caches. The caller must not hold any of their locks.

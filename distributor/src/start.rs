@@ -10,7 +10,7 @@ use sextant_proto::ShardClient;
 use sextant_server::Process;
 use sextant_storage::{BlockCache, Manifests, TableSource};
 
-use crate::{Distributor, DistributorConfig, otlp::OtlpOptions, routes};
+use crate::{Distributor, DistributorConfig, otlp::settings, routes};
 
 const HISTORY_CACHE_BYTES: usize = 8 << 20;
 
@@ -28,12 +28,8 @@ pub const KEYS: &[Key] = &[
         "false",
         "Whether a tenant's `ingestion_rate`, `log_ingestion_rate` and `table_ingestion_rate` apply to all distributors together, instead of to each.",
     ),
-    Key::new(
-        "distributor.otlp_promote_resource_attributes",
-        Kind::Text,
-        "",
-        "Comma-separated resource attributes that become labels of every OTLP metric, in addition to `job` and `instance`.",
-    ),
+    settings::PROMOTE,
+    settings::IDENTIFY,
     Key::new("otlp.grpc.listen", Kind::Listen, "127.0.0.1:4317", "OTLP over gRPC."),
     Key::new("otlp.http.listen", Kind::Listen, "127.0.0.1:4318", "OTLP over HTTP."),
     Key::new(
@@ -93,7 +89,8 @@ pub async fn start(
     let history =
         TableSource { manifests, shards: shards.clone(), cache: BlockCache::new(HISTORY_CACHE_BYTES) };
     let mut distributor = Distributor::new(DistributorConfig::default(), process.limits.clone(), shards);
-    distributor.tables = Some(history.clone());
+    let (otlp, resources) = settings::read(&process.config)?;
+    (distributor.tables, distributor.otlp_resources) = (Some(history.clone()), resources);
     let distributor = Arc::new(distributor.with_elections(elections.clone()));
     if process.config.flag("distributor.global_rate_limits") {
         let (own, stop) = (distributor.clone(), process.until_shutdown());
@@ -104,8 +101,6 @@ pub async fn start(
             }
         });
     }
-    let promote_resource_attributes = process.config.list("distributor.otlp_promote_resource_attributes");
-    let otlp = OtlpOptions { promote_resource_attributes, ..OtlpOptions::default() };
     routes::mount(process, &distributor, otlp, history).await?;
     Ok(distributor)
 }

@@ -97,6 +97,7 @@ pub(crate) struct Usage {
     pub ha_duplicates: u64,
     pub ha_failovers: u64,
     pub ha_store_errors: u64,
+    pub otlp_collisions: u64,
     tables: BTreeMap<&'static str, TableUsage>,
 }
 
@@ -161,14 +162,18 @@ impl TenantUsage {
         total("received_bytes_total", "Bytes of write requests and syslog data, as sent.", |u| u.bytes);
         total("ingested_samples_total", "Float and histogram samples stored.", |u| u.samples);
         total("ingested_lines_total", "Log lines stored.", |u| u.lines);
-        let mut of_ha = |name: &str, help: &str, value: fn(&Usage) -> u64| {
+        let mut if_any = |name: &str, help: &str, value: fn(&Usage) -> u64| {
             let series = tenants.iter().map(|(tenant, usage)| (tenant, value(usage)));
             m.add_by(name, help, "tenant", series.filter(|(_, count)| *count > 0));
         };
         let help = "Samples and exemplars of HA replicas that are not elected.";
-        of_ha("ha_deduplicated_samples_total", help, |u| u.ha_duplicates);
-        of_ha("ha_failovers_total", "HA replicas that were elected in place of another.", |u| u.ha_failovers);
-        of_ha("ha_store_errors_total", "Failures to read or update HA elections.", |u| u.ha_store_errors);
+        if_any("ha_deduplicated_samples_total", help, |u| u.ha_duplicates);
+        if_any("ha_failovers_total", "HA replicas that were elected in place of another.", |u| {
+            u.ha_failovers
+        });
+        if_any("ha_store_errors_total", "Failures to read or update HA elections.", |u| u.ha_store_errors);
+        let help = "OTLP points whose series another resource, scope or metric also writes.";
+        if_any("otlp_colliding_points_total", help, |u| u.otlp_collisions);
         let mut by_reason = |name: &str, help: &str, rejected: fn(&Usage) -> Rejected| {
             let series = tenants.iter().flat_map(|&(tenant, usage)| {
                 rejected(usage)

@@ -81,6 +81,9 @@ async fn run(role: Role, config: Config, budget: Budget, is_demo: bool) -> Resul
 
     let store_metrics = Arc::new(StoreMetrics::default());
     let manifests = store::open(&mut process, role, store_metrics.clone()).await?;
+    if role == Role::All {
+        mark_if_new(&process.config, &manifests).await?;
+    }
     let shards =
         open_shards(&process.config, role, &manifests, http, cluster_listener.as_ref(), &security).await?;
     if let Some(cluster) = shards.cluster() {
@@ -268,6 +271,20 @@ fn limits_path(config: &Config) -> Result<Option<&str>> {
         }
     }
     Ok(config.optional("limits_file"))
+}
+
+/// Marks an installation that has neither a WAL nor blocks, and so no series whose names must be kept. In doubt, it has some.
+async fn mark_if_new(config: &Config, manifests: &Manifests) -> Result<()> {
+    const LIST_WAIT: Duration = Duration::from_secs(3);
+    let dir = std::path::Path::new(config.text("data_dir"));
+    if !dir.join("log").try_exists()?
+        && let Ok(Ok(tenants)) = tokio::time::timeout(LIST_WAIT, manifests.tenants()).await
+        && tenants.is_empty()
+    {
+        let marker = dir.join(sextant_distributor::otlp::NEW_INSTALLATION_FILE);
+        std::fs::write(&marker, "").with_context(|| marker.display().to_string())?;
+    }
+    Ok(())
 }
 
 async fn open_shards(

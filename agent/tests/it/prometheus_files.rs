@@ -293,7 +293,7 @@ fn filled_sections_give_one_warning_and_empty_ones_none() {
     // Registers the log statement, which another thread could otherwise register as disabled in the meantime.
     ScrapeConfigs::from_yaml(SERVER).expect("valid");
     assert!(warnings(STARTER).is_empty());
-    let keys = "otlp, query_log_file, remote_read, remote_write, runtime, storage";
+    let keys = "query_log_file, remote_read, remote_write, runtime, storage";
     assert!(matches!(&warnings(SERVER)[..], [warning] if warning.contains(keys)));
 }
 

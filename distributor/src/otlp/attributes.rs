@@ -58,7 +58,7 @@ fn json_of(value: &Value) -> serde_json::Value {
     json(value)
 }
 
-fn find<'a>(attributes: &'a [KeyValue], key: &str) -> Option<&'a KeyValue> {
+pub(super) fn find<'a>(attributes: &'a [KeyValue], key: &str) -> Option<&'a KeyValue> {
     attributes.iter().find(|a| a.key == key)
 }
 
@@ -131,6 +131,21 @@ pub fn base_labels(
     let (job, instance) = job_and_instance(resource);
     fixed.set("job", &job).set("instance", &instance);
     BaseLabels { promoted, fixed }
+}
+
+impl BaseLabels {
+    /// Also promotes these attributes, unless `options` ignores them or their labels are taken.
+    pub(super) fn with(&self, attributes: &[&KeyValue], options: &OtlpOptions) -> Self {
+        let mut base = self.clone();
+        let wanted =
+            attributes.iter().copied().filter(|a| !options.ignore_resource_attributes.contains(&a.key));
+        for (name, value) in join(wanted, "", options, &mut Joined::default()) {
+            if base.promoted.get(&name).is_none() {
+                base.promoted.set(&name, &value);
+            }
+        }
+        base
+    }
 }
 
 /// Counts attributes that were merged because they map to the same label name.
@@ -218,18 +233,26 @@ fn join<'a>(
     joined
 }
 
-/// The labels of `target_info`: every resource attribute not already in `job` or `instance`. Returns `None` if there
-/// are none, or if there is no `job` or `instance` to join on.
-pub fn target_info(resource: &[KeyValue], options: &OtlpOptions, joins: &mut Joined) -> Option<Labels> {
+/// The labels of `target_info`: every resource attribute not already in `job` or `instance`, and with `keeps_service` those too.
+/// Returns `None` if there are no others, or if there is no `job` or `instance` to join on.
+pub fn target_info(
+    resource: &[KeyValue],
+    options: &OtlpOptions,
+    keeps_service: bool,
+    joins: &mut Joined,
+) -> Option<Labels> {
     let (job, instance) = job_and_instance(resource);
     if job.is_empty() && instance.is_empty() {
         return None;
     }
     let identifying = ["service.namespace", "service.name", "service.instance.id"];
     let is_rest = |a: &&KeyValue| !identifying.contains(&a.key.as_str()) && marked_label(a).is_none();
-    let rest: Vec<KeyValue> = resource.iter().filter(is_rest).cloned().collect();
+    let mut rest: Vec<KeyValue> = resource.iter().filter(is_rest).cloned().collect();
     if rest.is_empty() {
         return None;
+    }
+    if keeps_service {
+        rest.extend(identifying.iter().filter_map(|key| find(resource, key)).cloned());
     }
     let mut base = BaseLabels { promoted: marked_labels(resource), ..BaseLabels::default() };
     base.fixed.set("job", &job).set("instance", &instance);

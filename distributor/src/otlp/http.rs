@@ -202,11 +202,11 @@ pub fn fuzz_otlp(raw: &[u8], is_json: bool) {
         type_and_unit_labels: true,
         ..OtlpOptions::default()
     };
-    for options in [OtlpOptions::default(), all] {
+    for (options, is_on) in [(OtlpOptions::default(), false), (all, true)] {
         _ = futures::executor::block_on(metrics::check(
             &TenantId::anonymous(),
             &payload,
-            &options,
+            (&options, super::settings::ResourceOptions { identifies: is_on, keeps_service: is_on }),
             Budget::unlimited(),
         ));
     }

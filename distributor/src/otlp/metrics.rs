@@ -14,9 +14,11 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::{
     OtlpOptions, Payload, Translated,
     attributes::mark_place,
+    collisions::Collisions,
     payload::METRICS,
     scan::Measure,
     schema::METRICS_REQUEST,
+    settings::ResourceOptions,
     split::Part,
     times,
     translate::{REASONS_MAX, translate_charged},
@@ -41,6 +43,8 @@ const ELEMENT_BYTES_MIN: usize = 4;
 /// Translations are kept until a request holds this much memory.
 const KEPT_BYTES_MAX: usize = 24 << 20;
 
+type Options<'a> = (&'a OtlpOptions, ResourceOptions);
+
 /// A validated request whose memory is reserved.
 pub(super) struct Checked {
     raw: Bytes,
@@ -55,6 +59,7 @@ pub(super) async fn write(
     payload: &Payload,
     options: &OtlpOptions,
 ) -> Result<ExportMetricsServiceResponse, WriteError> {
+    let options = (options, distributor.otlp_resources);
     let result = async {
         let (checked, _budget) =
             distributor.memory().admit(|budget| check(tenant, payload, options, budget)).await?;
@@ -66,7 +71,7 @@ pub(super) async fn write(
 pub(super) async fn check(
     tenant: &TenantId,
     payload: &Payload,
-    options: &OtlpOptions,
+    options: Options<'_>,
     budget: Budget,
 ) -> Result<Checked, WriteError> {
     let (raw, bytes_max) = (payload.message(&budget)?, payload.bytes_max);
@@ -112,7 +117,7 @@ fn translate(
     tenant: &TenantId,
     raw: &[u8],
     part: &Part,
-    options: &OtlpOptions,
+    (options, resources): Options<'_>,
     label_bytes_max: usize,
     budget: &Budget,
 ) -> Result<(Translated, usize), WriteError> {
@@ -123,7 +128,7 @@ fn translate(
         resources.for_each(|resource| mark_place(&mut resource.attributes));
     }
     let misdated = times::remove_misdated(&mut request, sextant_server::params::now_ns() as u64);
-    let mut translated = translate_charged(&request, options, label_bytes_max, Some(budget));
+    let mut translated = translate_charged(&request, options, resources, label_bytes_max, Some(budget));
     if misdated > 0 {
         translated.points += misdated as u64;
         translated.reject(misdated, times::MISDATED.to_owned());
@@ -134,15 +139,15 @@ fn translate(
 async fn send(
     mut sender: Sender<'_>,
     Checked { raw, parts, items }: Checked,
-    options: &OtlpOptions,
+    options: Options<'_>,
 ) -> Result<ExportMetricsServiceResponse, WriteError> {
     let (distributor, tenant) = (sender.distributor, sender.tenant);
     let first = parts.iter().find_map(|(_, kept)| kept.as_ref());
     sender.take_rate(items, |_| first.map(|part| middle_labels(&part.request)).unwrap_or_default())?;
     let whole = (parts.len() > 1).then(|| xxh3_64(&raw));
-    let (mut rejected, mut reasons) = (0, Vec::new());
+    let (mut rejected, mut reasons, mut collisions) = (0, Vec::new(), Collisions::default());
     for (i, (part, kept)) in parts.into_iter().enumerate() {
-        let translated = match kept {
+        let mut translated = match kept {
             Some(translated) => translated,
             // The check has reserved the memory of the largest part.
             None => translate(tenant, &raw, &part, options, usize::MAX, &Budget::unlimited())?.0,
@@ -153,6 +158,8 @@ async fn send(
                 tracing::debug!(%tenant, label, "attributes whose names give the same label were joined with `;`");
             }
         }
+        let writers = &sender.state.otlp_writers;
+        writers.check(tenant, &mut translated, distributor.memory(), distributor.now_ms(), &mut collisions);
         if !translated.request.series.is_empty() {
             let id = write_id(tenant, &translated.request);
             let id = whole.map_or(id, |whole| mix(mix(id, whole), i as u64));
@@ -166,10 +173,22 @@ async fn send(
     }
     let refused = sender.finish()?.refused;
     reasons.extend(refused.iter().take(REASONS_MAX).map(|r| format!("{}: {}", r.series, r.reason)));
+    if let Some(reason) = collisions.reason {
+        distributor.usage().update(tenant, |usage| {
+            usage.otlp_collisions += collisions.points;
+            usage.rejected_samples.add(Reason::Invalid, collisions.rejected);
+        });
+        if distributor.may_log_collision() {
+            tracing::warn!(%tenant, "{reason}");
+        }
+        rejected += collisions.rejected;
+        reasons.insert(0, reason);
+    }
     // Without rejected points this is a warning, for example about `target_info`.
-    let partial_success = (rejected > 0 || !refused.is_empty()).then(|| ExportMetricsPartialSuccess {
-        rejected_data_points: rejected as i64,
-        error_message: reasons.join("; "),
-    });
+    let partial_success =
+        (rejected + collisions.points > 0 || !refused.is_empty()).then(|| ExportMetricsPartialSuccess {
+            rejected_data_points: rejected as i64,
+            error_message: reasons.join("; "),
+        });
     Ok(ExportMetricsServiceResponse { partial_success })
 }

@@ -24,6 +24,8 @@ use super::{
     },
     histograms::{NO_RECORDED_VALUE, custom_buckets, exponential},
     names::{SuffixType, metric_name, unit_name},
+    resource::identifying,
+    settings::ResourceOptions,
 };
 use crate::{decoded::working_bytes, memory::Budget};
 
@@ -60,6 +62,8 @@ pub struct Translated {
     pub(super) delta_ids: Vec<u64>,
     /// For each series the index of the first series of its point; `None` for `target_info`.
     point_of: Vec<Option<u32>>,
+    /// For each point that is no delta, the index of its first series, and a hash of its resource, scope and metric.
+    pub(super) streams: Vec<(u32, u32)>,
 }
 
 impl Translated {
@@ -83,6 +87,21 @@ impl Translated {
         self.request.series.push(series);
         self.delta_ids.push(point.delta_id);
         self.point_of.push(point.first_series);
+    }
+
+    /// Removes the points whose first series have these ascending indexes.
+    pub(super) fn remove_points(&mut self, points: &[u32]) {
+        fn retain<T>(items: &mut Vec<T>, is_kept: &[bool]) {
+            let mut is_kept = is_kept.iter();
+            items.retain(|_| is_kept.next() == Some(&true));
+        }
+        if !points.is_empty() {
+            let keeps = |point: &Option<u32>| point.is_none_or(|first| points.binary_search(&first).is_err());
+            let is_kept = Vec::from_iter(self.point_of.iter().map(keeps));
+            retain(&mut self.request.series, &is_kept);
+            retain(&mut self.delta_ids, &is_kept);
+            retain(&mut self.point_of, &is_kept);
+        }
     }
 
     /// How many data points the series at these ascending indexes come from.
@@ -111,13 +130,14 @@ pub fn translate_within(
     options: &OtlpOptions,
     label_bytes_max: usize,
 ) -> Translated {
-    translate_charged(request, options, label_bytes_max, None)
+    translate_charged(request, options, ResourceOptions::default(), label_bytes_max, None)
 }
 
 /// Like [`translate_within`], but also stops if the budget cannot hold the series and their rows.
 pub(super) fn translate_charged(
     request: &ExportMetricsServiceRequest,
     options: &OtlpOptions,
+    resources: ResourceOptions,
     label_bytes_max: usize,
     budget: Option<&Budget>,
 ) -> Translated {
@@ -128,8 +148,11 @@ pub(super) fn translate_charged(
     for resource in &request.resource_metrics {
         let attributes: &[KeyValue] = resource.resource.as_ref().map_or(&[], |r| &r.attributes);
         let (mut times, of_resource) = (BTreeSet::new(), fingerprint(0, &[], attributes));
+        let identity = if resources.identifies { identifying(attributes) } else { Vec::new() };
         for scope in resource.scope_metrics.iter().filter(|scope| !scope.metrics.is_empty()) {
             let base = base_labels(attributes, scope.scope.as_ref(), &scope.schema_url, options);
+            let identified = (!identity.is_empty()).then(|| base.with(&identity, options));
+            let identified = identified.as_ref().unwrap_or(&base);
             let of_scope = match &scope.scope {
                 Some(s) => fingerprint(of_resource, &[&s.name, &s.version], &s.attributes),
                 None => fingerprint(of_resource, &["", ""], &[]),
@@ -140,13 +163,20 @@ pub(super) fn translate_charged(
                 }
                 let (stream, point) =
                     (fingerprint(of_scope, &[&metric.name, &metric.unit], &[]), Point::default());
-                let mut writer =
-                    MetricWriter { options, base: &base, out: &mut out, times: &mut times, stream, point };
+                let mut writer = MetricWriter {
+                    options,
+                    base: &base,
+                    identified,
+                    out: &mut out,
+                    times: &mut times,
+                    stream,
+                    point,
+                };
                 families.extend(writer.metric(metric));
             }
         }
         if !times.is_empty()
-            && let Some(labels) = target_info(attributes, options, &mut out.joined)
+            && let Some(labels) = target_info(attributes, options, resources.keeps_service, &mut out.joined)
         {
             out.push(info_series(labels, &Vec::from_iter(times), &mut between_left), Point::default());
         }
@@ -187,6 +217,8 @@ fn sample(time: u64, start: u64, v: f64) -> Sample {
 struct MetricWriter<'a> {
     options: &'a OtlpOptions,
     base: &'a BaseLabels,
+    /// With the labels that keep resources apart. Deltas need none, since those of several resources add up.
+    identified: &'a BaseLabels,
     out: &'a mut Translated,
     /// The timestamps of the resource's points.
     times: &'a mut BTreeSet<i64>,
@@ -287,12 +319,17 @@ impl MetricWriter<'_> {
     /// Starts a data point; returns its labels.
     fn begin(&mut self, family: &Family, attributes: &[KeyValue], time: u64, start: u64) -> LabelsBuilder {
         self.times.insert(ms(time));
-        self.point.first_series = Some(self.out.request.series.len() as u32);
-        if family.temporality == Temporality::Delta {
+        let first_series = self.out.request.series.len() as u32;
+        self.point.first_series = Some(first_series);
+        let base = if family.temporality == Temporality::Delta {
             let interval = (u128::from(start) << 64 | u128::from(time)).to_le_bytes();
             self.point.delta_id = xxh3_64_with_seed(&interval, fingerprint(self.stream, &[], attributes));
-        }
-        let mut labels = point_labels(self.base, attributes, self.options, &mut self.out.joined);
+            self.base
+        } else {
+            self.out.streams.push((first_series, self.stream as u32));
+            self.identified
+        };
+        let mut labels = point_labels(base, attributes, self.options, &mut self.out.joined);
         if self.options.type_and_unit_labels {
             labels.set("__type__", family.metadata.metric_type.as_str());
             labels.set("__unit__", &family.metadata.unit);

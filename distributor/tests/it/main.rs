@@ -15,6 +15,7 @@ mod otlp_bad_input;
 mod otlp_grpc;
 mod otlp_input;
 mod otlp_receiver;
+mod otlp_resources;
 mod receiver;
 mod remote_write;
 mod rng;

@@ -259,3 +259,45 @@ fn a_split_request_that_is_killed_midway_counts_once_when_retried() {
     let samples: Vec<_> = labels.iter().map(|label| (&**label, 0)).collect();
     assert_eq!((s.write(&samples).0, s.value("count(m)", 0)), (204, 400));
 }
+
+#[test]
+fn only_a_new_installation_labels_series_by_their_resource() {
+    let mut s = Server::start("", None);
+    let export = |s: &Server, name: &str| {
+        let resources = [("a", 100), ("b", 20), ("c", 3)].map(|(pod, value)| {
+            let point = json!({ "timeUnixNano": s.origin_s * S, "asInt": value });
+            json!({
+                "resource": { "attributes": [attribute("k8s.pod.name", pod)] },
+                "scopeMetrics": [{ "metrics": [{ "name": name, "gauge": { "dataPoints": [point] } }] }],
+            })
+        });
+        let body = json!({ "resourceMetrics": resources }).to_string();
+        let (_, body) = s.process.post("/v1/metrics", "application/json", body.into()).unwrap();
+        (body.contains("collide"), s.value(&format!("sum({name})"), 0))
+    };
+    s.flush_and_restart("");
+    assert_eq!(export(&s, "new"), (false, 123));
+    std::fs::remove_file(
+        s.directory.path().join("data").join(sextant_distributor::otlp::NEW_INSTALLATION_FILE),
+    )
+    .unwrap();
+    s.restart("");
+    assert_eq!(export(&s, "earlier"), (true, 100));
+}
+
+#[test]
+fn the_write_paths_of_thanos_and_cortex_store_samples() {
+    let s = Server::start("", None);
+    for path in ["/api/v1/receive", "/api/prom/push"] {
+        let labels = vec![("__name__", "m".to_owned()), ("path", path.to_owned())];
+        let request = s
+            .process
+            .client
+            .post(format!("{}{path}", s.process.url))
+            .header("content-type", "application/x-protobuf")
+            .header("x-prometheus-remote-write-version", "0.1.0")
+            .body(remote_write(&[(labels, vec![(s.origin_s * 1000, 1.0)])]));
+        assert_eq!(request.send().unwrap().status(), 204, "{path}");
+    }
+    assert_eq!(s.value("count(m)", 0), 2);
+}

@@ -88,20 +88,12 @@ fn plan(top: &Location<'_>, parsed: &Section) -> Result<Plan, ConfigError> {
     Ok(Plan { external_labels: labels.collect(), jobs })
 }
 
-/// The keys that ask for something other than scraping and rules.
+/// The keys that ask for something other than scraping, rules and OTLP.
 fn ignored_keys(file: &Section) -> Vec<&'static str> {
     const FAILURE_LOG: &str = "scrape_failure_log_file";
     let global = file.nested("global");
-    let keys = [
-        "otlp",
-        "query_log_file",
-        "remote_read",
-        "remote_write",
-        "runtime",
-        FAILURE_LOG,
-        "storage",
-        "tracing",
-    ];
+    let keys =
+        ["query_log_file", "remote_read", "remote_write", "runtime", FAILURE_LOG, "storage", "tracing"];
     let is_set = |key: &&str| match *key {
         "query_log_file" => global.has(key),
         FAILURE_LOG => global.has(key) || file.sections("scrape_configs").any(|job| job.has(key)),

@@ -1,0 +1,105 @@
+//! Chooses the resource attributes that keep the series of different resources apart.
+//!
+//! The choice depends only on the resource, so all distributors name a series alike. `collisions` reports what it misses.
+
+use opentelemetry_proto::tonic::common::v1::{KeyValue, any_value::Value};
+use sextant_otlp::LABEL_PREFIX;
+
+use super::attributes::{find, value_text};
+
+/// These keep a series within the default limits on labels.
+const ATTRIBUTES_MAX: usize = 32;
+const TEXT_BYTES_MAX: usize = 512;
+
+/// The starts of attributes that are labels anyway, or only describe what others identify.
+const DESCRIPTIVE: &[&str] = &[
+    LABEL_PREFIX,
+    "service.name",
+    "service.instance.id",
+    "telemetry.",
+    "os.",
+    "host.arch",
+    "host.cpu.",
+    "host.image.",
+    "host.type",
+    "process.command",
+    "process.executable.path",
+    "process.owner",
+    "process.parent_pid",
+    "process.runtime.",
+    "container.command",
+    "container.image.",
+    "container.runtime",
+    "k8s.pod.start_time",
+    "k8s.container.restart_count",
+    "k8s.container.status.",
+];
+
+/// The starts of attributes that follow from a container's name.
+const OF_CONTAINER: &[&str] = &[
+    "k8s.namespace.",
+    "k8s.node.",
+    "k8s.pod.",
+    "k8s.container.",
+    "container.id",
+    "host.id",
+    "cloud.",
+    "service.version",
+    "deployment.",
+];
+
+/// The namespaces of a sender's own place. Names in others, such as `postgresql.database.name`, are of the things that it observes.
+const OF_SENDER: &[&str] = &[
+    "service.",
+    "deployment.",
+    "k8s.",
+    "container.",
+    "host.",
+    "process.",
+    "cloud.",
+    "faas.",
+    "aws.",
+    "gcp.",
+    "azure.",
+];
+
+/// The attributes that `job` and `instance` do not account for.
+pub(super) fn identifying(resource: &[KeyValue]) -> Vec<&KeyValue> {
+    let text = |key: &str| value_text(find(resource, key).and_then(|found| found.value.as_ref()));
+    let (instance, pod) = (text("service.instance.id"), text("k8s.pod.name"));
+    // The agent and the OpenTelemetry Operator name the instance after the container, which may hold several resources.
+    let is_container = !pod.is_empty()
+        && instance
+            .strip_prefix(&format!("{}.{pod}", text("k8s.namespace.name")))
+            .is_some_and(|rest| rest.is_empty() || rest.starts_with('.'));
+    let is_marked = ["cluster", "node", "namespace", "pod"].map(|label| {
+        (format!("k8s.{label}.name"), find(resource, &format!("{LABEL_PREFIX}{label}")).is_some())
+    });
+    let identifies = |attribute: &&KeyValue| {
+        let key = attribute.key.as_str();
+        let is_in = |starts: &[&str]| starts.iter().any(|start| key.starts_with(start));
+        let value = match attribute.value.as_ref().and_then(|any| any.value.as_ref()) {
+            Some(Value::StringValue(value)) => value.as_str(),
+            Some(Value::IntValue(_) | Value::BoolValue(_) | Value::DoubleValue(_)) => "",
+            _ => return false,
+        };
+        if key.len().max(value.len()) > TEXT_BYTES_MAX
+            || key.starts_with("__")
+            || is_in(DESCRIPTIVE)
+            || is_marked.iter().any(|(marked, is_set)| *is_set && marked == key)
+            || key.starts_with("k8s.") && key.ends_with(".uid") && (is_container || !pod.is_empty())
+        {
+            false
+        } else if is_container {
+            // A pod's name starts with those of its owners and its host.
+            let is_owner = is_in(&["k8s.", "host."]) && !value.is_empty() && pod.starts_with(value);
+            !is_in(OF_CONTAINER) && !is_owner
+        } else {
+            instance.is_empty() || key == "k8s.volume.name" || key.ends_with(".name") && !is_in(OF_SENDER)
+        }
+    };
+    let mut chosen = Vec::from_iter(resource.iter().filter(identifies));
+    chosen.sort_by_key(|attribute| &attribute.key);
+    chosen.truncate(ATTRIBUTES_MAX);
+    chosen
+}

@@ -1,0 +1,191 @@
+//! Reads how OTLP metrics are named from the process's settings, and from the section `otlp` of its `prometheus.yml`.
+
+use std::path::Path;
+
+use anyhow::{Context, Result, bail, ensure};
+use serde::{Deserialize, de::IgnoredAny};
+use sextant_config::{
+    Config, Key, Kind,
+    yaml::{self, Document},
+};
+
+use super::{OtlpOptions, Strategy};
+
+/// A file in `data_dir` that marks an installation without earlier series, whose names could change.
+pub const NEW_INSTALLATION_FILE: &str = "otlp-identify-resources";
+
+pub(crate) const PROMOTE: Key = Key::new(
+    "distributor.otlp_promote_resource_attributes",
+    Kind::Text,
+    "",
+    "Comma-separated resource attributes that become labels of every OTLP metric, in addition to `job` and `instance`.",
+)
+.list_of_phrases();
+
+pub(crate) const IDENTIFY: Key = Key::new(
+    "distributor.otlp_identify_resources",
+    Kind::Text,
+    "auto",
+    "Whether the attributes that tell OTLP resources apart become labels of their metrics: `true`, `false`, or `auto` for true in a single process that first started without data. Otherwise `auto` keeps the names of earlier releases, and ignores `otlp` in `agent.scrape_config`.",
+)
+.checked_by(|value| match value {
+    "auto" | "true" | "false" => Ok(()),
+    _ => Err("expected auto, true or false".to_owned()),
+});
+
+/// The choices that [`OtlpOptions`] cannot gain without breaking its users.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct ResourceOptions {
+    /// The attributes that `resource::identifying` chooses become labels.
+    pub identifies: bool,
+    /// `target_info` also has the attributes that give `job` and `instance`.
+    pub keeps_service: bool,
+}
+
+#[derive(Deserialize)]
+struct File<T> {
+    otlp: Option<T>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct Section {
+    promote_resource_attributes: Vec<String>,
+    promote_all_resource_attributes: bool,
+    ignore_resource_attributes: Vec<String>,
+    translation_strategy: String,
+    keep_identifying_resource_attributes: bool,
+    convert_histograms_to_nhcb: bool,
+    promote_scope_metadata: bool,
+    label_name_underscore_sanitization: bool,
+    label_name_preserve_multiple_underscores: bool,
+}
+
+pub(crate) fn read(config: &Config) -> Result<(OtlpOptions, ResourceOptions)> {
+    let is_new = Path::new(config.text("data_dir")).join(NEW_INSTALLATION_FILE).try_exists()?;
+    let identifies = config.text(IDENTIFY.path).parse().ok().or(is_new.then_some(true));
+    let mut section = Section::default();
+    // The agent reports a file that is missing or is not YAML.
+    if let Some(path) = config.optional("agent.scrape_config")
+        && let Ok(text) = yaml::read(path.as_ref())
+        && let Ok(document) = Document::parse(&text)
+        && let Ok(File { otlp: Some(IgnoredAny) }) = document.deserialize()
+    {
+        if identifies.is_some() {
+            section = document.deserialize::<File<_>>().context(path.to_owned())?.otlp.unwrap_or_default();
+        } else {
+            let key = IDENTIFY.path;
+            tracing::warn!(
+                path,
+                "the section otlp could rename stored series, and is ignored until {key} is true or false"
+            );
+        }
+    }
+    let resources = ResourceOptions {
+        identifies: identifies == Some(true),
+        keeps_service: section.keep_identifying_resource_attributes,
+    };
+    let mut options = section.options().context("the section otlp of agent.scrape_config")?;
+    for item in config.list(PROMOTE.path) {
+        // An attribute's name may have a space, but rarely does.
+        let words = item.split_whitespace().filter(|word| *word != item).chain([item.as_str()]);
+        options.promote_resource_attributes.extend(words.map(str::to_owned));
+    }
+    Ok((options, resources))
+}
+
+impl Section {
+    fn options(self) -> Result<OtlpOptions> {
+        let promotes_all = self.promote_all_resource_attributes;
+        ensure!(
+            !promotes_all || self.promote_resource_attributes.is_empty(),
+            "set only one of promote_all_resource_attributes and promote_resource_attributes"
+        );
+        ensure!(
+            promotes_all || self.ignore_resource_attributes.is_empty(),
+            "ignore_resource_attributes needs promote_all_resource_attributes"
+        );
+        let trimmed = |names: Vec<String>| names.iter().map(|name| name.trim().to_owned()).collect();
+        Ok(OtlpOptions {
+            strategy: match self.translation_strategy.as_str() {
+                "" | "UnderscoreEscapingWithSuffixes" => Strategy::UnderscoreEscapingWithSuffixes,
+                "UnderscoreEscapingWithoutSuffixes" => Strategy::UnderscoreEscapingWithoutSuffixes,
+                "NoUTF8EscapingWithSuffixes" => Strategy::NoUtf8EscapingWithSuffixes,
+                "NoTranslation" => Strategy::NoTranslation,
+                other => bail!("unknown translation_strategy {other:?}"),
+            },
+            keep_underscore_runs: self.label_name_preserve_multiple_underscores,
+            label_key_prefix: self.label_name_underscore_sanitization,
+            promote_resource_attributes: trimmed(self.promote_resource_attributes),
+            promote_all_resource_attributes: promotes_all,
+            ignore_resource_attributes: trimmed(self.ignore_resource_attributes),
+            promote_scope: self.promote_scope_metadata,
+            convert_histograms_to_nhcb: self.convert_histograms_to_nhcb,
+            type_and_unit_labels: false,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const KEYS: &[Key] = &[
+        PROMOTE,
+        IDENTIFY,
+        Key::new("data_dir", Kind::Text, "", ""),
+        Key::new("agent.scrape_config", Kind::Text, "", ""),
+    ];
+
+    fn load(is_new: bool, identify: &str, file: &str) -> Result<(OtlpOptions, ResourceOptions)> {
+        let dir = tempfile::tempdir()?;
+        let path = dir.path().join("prometheus.yml");
+        std::fs::write(&path, file)?;
+        if is_new {
+            std::fs::write(dir.path().join(NEW_INSTALLATION_FILE), "")?;
+        }
+        let flags = [
+            ("data-dir", dir.path().to_str().unwrap()),
+            ("agent.scrape-config", path.to_str().unwrap()),
+            ("distributor.otlp-identify-resources", identify),
+            ("distributor.otlp-promote-resource-attributes", "own"),
+        ];
+        read(&Config::load(KEYS, None, &flags.map(|(flag, value)| (flag.into(), value.into())), |_| None)?)
+    }
+
+    #[test]
+    fn an_earlier_installation_keeps_its_names_until_it_chooses() {
+        let file =
+            "global: {}\notlp: {promote_resource_attributes: [a], translation_strategy: NoTranslation}";
+        for (is_new, identify, identifies, is_read) in [
+            (true, "auto", true, true),
+            (true, "false", false, true),
+            (false, "auto", false, false),
+            (false, "true", true, true),
+            (false, "false", false, true),
+        ] {
+            let (options, resources) = load(is_new, identify, file).unwrap();
+            assert_eq!(
+                (resources.identifies, options.strategy == Strategy::NoTranslation),
+                (identifies, is_read)
+            );
+            assert_eq!(options.promote_resource_attributes, ["a", "own"][usize::from(!is_read)..]);
+        }
+    }
+
+    #[test]
+    fn an_invalid_section_names_its_key() {
+        for file in ["", "otlp:", "scrape_configs: []"] {
+            assert!(load(true, "auto", file).is_ok(), "{file}");
+        }
+        for (key, value) in [
+            ("promote_resource_attribute", "[a]"),
+            ("promote_resource_attributes", "a,b"),
+            ("ignore_resource_attributes", "[a]"),
+            ("translation_strategy", "None"),
+        ] {
+            let error = load(true, "auto", &format!("otlp:\n  {key}: {value}")).unwrap_err();
+            assert!(format!("{error:#}").contains(key), "{error:#}");
+        }
+    }
+}

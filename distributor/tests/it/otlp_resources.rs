@@ -1,0 +1,127 @@
+//! The series of different OTLP resources are kept apart, or their collision is reported.
+
+use std::sync::Arc;
+
+use serde_json::{Value, json};
+use sextant_distributor::{
+    Distributor, DistributorConfig,
+    otlp::{OtlpHeaders, OtlpOptions, export_metrics},
+};
+use sextant_model::TenantId;
+use sextant_proto::{LimitsHandle, metrics::append_text};
+
+use crate::{
+    fake::Fake,
+    send::{Bench, NOW_MS},
+};
+
+fn bench(identifies: bool) -> Bench {
+    let fake = Fake::new(2);
+    let distributor = Distributor::new(DistributorConfig::default(), LimitsHandle::default(), fake.clone());
+    Bench { fake, distributor: Arc::new(distributor.with_identified_resources(identifies)) }
+}
+
+/// A resource, given as `key=value key=value`, with one point of the metric `m`. Times are seconds.
+fn resource(pairs: &str, kind: &str, (start, time): (i64, i64), value: u64) -> Value {
+    let attribute = |(key, value)| json!({"key": key, "value": {"stringValue": value}});
+    let attributes = Vec::from_iter(pairs.split(' ').filter_map(|pair| pair.split_once('=')).map(attribute));
+    let [start, time] = [start, time].map(|seconds| (NOW_MS + seconds * 1000) * 1_000_000);
+    let point = json!({"startTimeUnixNano": start, "timeUnixNano": time, "asInt": value, "count": value, "zeroCount": value, "sum": value});
+    let (kind, temporality) = if kind == "delta" { ("sum", 1) } else { (kind, 2) };
+    let metric = json!({"name": "m", kind: {"aggregationTemporality": temporality, "dataPoints": [point]}});
+    json!({"resource": {"attributes": attributes}, "scopeMetrics": [{"metrics": [metric]}]})
+}
+
+/// The number of rejected points, if the response reports a collision.
+async fn export(bench: &Bench, resources: &[Value]) -> Option<u64> {
+    let headers = OtlpHeaders { content_type: Some("application/json".into()), content_encoding: None };
+    let (body, tenant) = (json!({"resourceMetrics": resources}).to_string(), TenantId::anonymous());
+    let answer =
+        export_metrics(&bench.distributor, &tenant, &headers, body.into(), &OtlpOptions::default()).await;
+    let body: Value = serde_json::from_slice(&answer.body).unwrap();
+    assert_eq!(answer.status, 200, "{body}");
+    let report = body.get("partialSuccess")?;
+    assert!(report["errorMessage"].as_str().unwrap().contains("otlp_identify_resources"), "{report}");
+    Some(report["rejectedDataPoints"].as_str().map_or(0, |count| count.parse().unwrap()))
+}
+
+#[tokio::test]
+async fn what_job_and_instance_do_not_identify_becomes_a_label() {
+    let sdk = "service.name=s telemetry.sdk.name=x process.command_line=y os.type=linux";
+    let agent = "service.instance.id=n.web-1.c k8s.namespace.name=n k8s.pod.name=web-1 k8s.pod.uid=u k8s.container.name=c \
+                 k8s.deployment.name=web host.name=web-1 sextant.label.namespace=n";
+    for (attributes, labels) in [
+        ("k8s.pod.name=a k8s.pod.uid=u", r#"{k8s_pod_name="a"}"#),
+        ("k8s.pod.uid=u", r#"{k8s_pod_uid="u"}"#),
+        (&*format!("{sdk} host.name=h shard=1"), r#"{host_name="h", job="s", shard="1"}"#),
+        (&*format!("{sdk} service.instance.id=i host.name=h zone=z"), r#"{instance="i", job="s"}"#),
+        ("service.instance.id=i rabbitmq.queue.name=q", r#"{instance="i", rabbitmq_queue_name="q"}"#),
+        (agent, r#"{instance="n.web-1.c", namespace="n"}"#),
+        (
+            &*format!("{agent} database=d process.pid=7"),
+            r#"{database="d", instance="n.web-1.c", namespace="n", process_pid="7"}"#,
+        ),
+        (&*format!("host.name=h note={}", "x".repeat(600)), r#"{host_name="h"}"#),
+    ] {
+        let bench = bench(true);
+        assert_eq!(export(&bench, &[resource(attributes, "gauge", (0, 1), 1)]).await, None);
+        assert!(bench.fake.series().contains(&format!("m{labels}")), "{:?}", bench.fake.series());
+    }
+}
+
+#[tokio::test]
+async fn a_second_value_for_one_time_is_kept_apart_or_rejected() {
+    for (kind, series_of_point) in [("gauge", 1), ("sum", 1), ("histogram", 3), ("exponentialHistogram", 1)] {
+        let pods = [("a", 100), ("b", 20), ("c", 3)]
+            .map(|(pod, value)| resource(&*format!("k8s.pod.name={pod}"), kind, (0, 1), value));
+        for (identifies, per_request) in [(true, 3), (true, 1), (false, 3), (false, 1)] {
+            let (bench, mut rejected) = (bench(identifies), 0);
+            // The second round is a retry.
+            for request in pods.chunks(per_request).chain(pods.chunks(per_request)) {
+                rejected += export(&bench, request).await.unwrap_or(0);
+            }
+            let (points, expected) = if identifies { (3, 0) } else { (1, 4) };
+            assert_eq!((bench.fake.series().len(), rejected), (points * series_of_point, expected), "{kind}");
+            if kind == "gauge" && !identifies {
+                assert!(
+                    bench
+                        .fake
+                        .lock()
+                        .stored
+                        .values()
+                        .flat_map(|s| &s.samples)
+                        .all(|s| s.1 == 100_f64.to_bits())
+                );
+                let mut text = String::new();
+                append_text(&mut text, |metrics| bench.distributor.usage().collect(metrics, None));
+                assert!(
+                    text.contains("sextant_tenant_otlp_colliding_points_total{tenant=\"anonymous\"} 4"),
+                    "{text}"
+                );
+            }
+        }
+    }
+}
+
+#[tokio::test]
+async fn interleaved_points_are_reported_but_successors_and_deltas_are_not() {
+    let bench = bench(true);
+    for (pid, kind, times, expected) in [
+        (1, "sum", (0, 10), None),
+        (1, "sum", (0, 20), None),
+        (2, "sum", (25, 30), None),
+        (3, "sum", (5, 35), Some(0)),
+        (2, "sum", (25, 40), Some(0)),
+        (3, "sum", (5, 38), Some(0)),
+        (4, "delta", (40, 50), None),
+        (5, "delta", (40, 50), None),
+    ] {
+        let attributes = format!("service.instance.id={kind} process.pid={pid}");
+        assert_eq!(
+            export(&bench, &[resource(&attributes, kind, times, 1)]).await,
+            expected,
+            "{pid} at {times:?}"
+        );
+    }
+    assert_eq!(bench.fake.lock().of(r#"m{instance="sum"}"#).samples.len(), 6);
+}
