@@ -12,6 +12,7 @@ use crate::{ShardError, memory::Reservation, messages};
 /// A read of one table in one shard's head.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TableScan {
+    /// A shard may leave out the rows that have a cluster and are outside its scope. The reader must still apply the scope.
     pub tenant: TenantId,
     pub table: Table,
     /// Only generations after this position, which the manifest in use does not cover.

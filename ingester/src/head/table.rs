@@ -12,13 +12,13 @@ use std::ops::RangeInclusive;
 use arrow_array::{BooleanArray, RecordBatch, cast::AsArray, types::TimestampNanosecondType};
 use arrow_select::{concat::concat_batches, filter::filter_record_batch};
 use bytes::Bytes;
-use sextant_model::TenantId;
+use sextant_model::{Scope, TenantId};
 use sextant_proto::{
     AppendOutcome, DeleteRequest, ShardError, TableScan, memory::Reservation, rpc::out_of_memory,
 };
 use sextant_tables::{
-    ArrowError, Column, Filter, Signal, Table, TableBatch, batch_bytes, filter_rows, new_batch, read_columns,
-    row_hashes,
+    ArrowError, Column, Filter, Signal, Table, TableBatch, batch_bytes, compacted, filter_rows, new_batch,
+    read_columns, row_hashes,
 };
 
 pub(crate) use self::seen::SeenRows;
@@ -48,6 +48,17 @@ pub(super) fn decode_delete_rows(payload: &[u8]) -> Option<(Table, DeleteRequest
 
 fn deletion_filter(table: Table, request: &DeleteRequest) -> Result<Filter, ArrowError> {
     Filter::deletion(table, &request.selectors, request.start..=request.end)
+}
+
+fn in_scope_or_no_cluster(table: Table, scope: &Scope) -> Vec<Filter> {
+    let Some([cluster, _]) = table.scope_columns() else { return Vec::new() };
+    let widened = |filter: Filter| {
+        Filter::new([&[Column::Stored(cluster)], &filter.columns[..]].concat(), move |arrays| {
+            let inside = filter.test(&arrays[1..])?;
+            Ok(arrays[0].logical_nulls().map(|valid| &inside | &!valid.inner()).unwrap_or(inside))
+        })
+    };
+    Filter::scope(table, scope).into_iter().map(widened).collect()
 }
 
 fn malformed(error: impl ToString) -> ShardError {
@@ -181,10 +192,15 @@ impl Head {
             selected.extend(tenant.table.read().held.iter().filter(is_selected).cloned());
         }
         let schema = Column::schema(*table, columns);
+        let scope =
+            scan.tenant.scope().map(|scope| in_scope_or_no_cluster(*table, scope)).unwrap_or_default();
+        let reserve = |copied: usize| {
+            memory.try_grow(copied.saturating_sub(FREE_COPY_BYTES + memory.bytes())).map_err(out_of_memory)
+        };
         let (mut batches, mut copied) = (Vec::new(), 0);
         for Held { batch, time, .. } in selected {
-            let kept = filter_rows(&selection.filters(*table, &time), |column| column.read(&batch))
-                .map_err(malformed)?;
+            let filters = [&scope[..], &selection.filters(*table, &time)].concat();
+            let kept = filter_rows(&filters, |column| column.read(&batch)).map_err(malformed)?;
             let rows @ 1.. = kept.as_ref().map_or(batch.num_rows(), BooleanArray::true_count) else {
                 continue;
             };
@@ -196,10 +212,20 @@ impl Head {
                     _ => array.get_buffer_memory_size(),
                 };
             }
-            memory
-                .try_grow(copied.saturating_sub(FREE_COPY_BYTES + memory.bytes()))
-                .map_err(out_of_memory)?;
+            reserve(copied)?;
             batches.push(new_batch(&schema, arrays, rows).map_err(malformed)?);
+        }
+        if !scope.is_empty() {
+            // Of a batch with many clusters, few rows remain.
+            let is_small =
+                |batch: &mut RecordBatch| batch.num_rows() < SMALL_ROWS && batch_bytes(batch) < SMALL_BYTES;
+            for run in Vec::from_iter(batches.extract_if(.., is_small)).chunks(SMALL_RUN) {
+                let run: Vec<_> = run.iter().map(compacted).collect::<Result<_, _>>().map_err(malformed)?;
+                let joined = concat_batches(&schema, &run).map_err(malformed)?;
+                copied += batch_bytes(&joined);
+                reserve(copied)?;
+                batches.push(joined);
+            }
         }
         Ok(batches)
     }

@@ -20,7 +20,6 @@ use std::{
 use async_trait::async_trait;
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
-use prost::Message as _;
 use sextant_model::{Labels, SeriesSet, TenantId};
 use sextant_tables::Table;
 use tokio::sync::watch;
@@ -48,7 +47,6 @@ use crate::{
     HeadSelection, LabelSlice, Layout, LogPart, LogSelect, LogStreamStats, MetadataEntry, OutlinePiece,
     Routes, SelectRequest, ShardChanges, ShardClient, ShardError, ShardId, ShardStats, TableRows, TableScan,
     TenantShards,
-    messages::ScanTableRequest,
     tenant::{HeadUsage, SignalDeletion, UsageRequest},
 };
 
@@ -344,8 +342,8 @@ impl ShardClient for RemoteShards {
     }
 
     async fn scan_table(&self, shard: ShardId, scan: TableScan) -> Result<TableRows, ShardError> {
-        let body = ScanTableRequest::from(&scan).encode_to_vec().into();
-        match self.read(Method::ScanTable, shard, body, TableRows::default).await {
+        match self.read(Method::ScanTable, shard, wire::tables::encode_scan(&scan), TableRows::default).await
+        {
             // No row of a table is written before all ingesters know tables.
             Err(call::CallError::Older(_)) => Ok(TableRows::default()),
             rows => Ok(rows?),

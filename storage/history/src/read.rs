@@ -65,6 +65,8 @@ pub struct History<'a> {
 pub(crate) struct Rows {
     pub selection: Selection,
     pub filters: Vec<Filter>,
+    /// Those that the filters pass. Empty is all.
+    clusters: Vec<String>,
     /// The heads and blocks of a slice. `None` is all.
     pub only: Option<(Vec<ShardId>, HashSet<BlockId>)>,
 }
@@ -95,6 +97,7 @@ impl Rows {
                 after_position: 0,
             },
             filters: lists.into_iter().filter(|(_, values)| !values.is_empty()).map(one_of).collect(),
+            clusters: clusters.clone(),
             only: None,
         }
     }
@@ -104,11 +107,11 @@ impl Rows {
 pub(crate) async fn scan(
     view: &TableView,
     columns: &[Column],
-    Rows { selection, filters, only }: &Rows,
+    Rows { selection, filters, clusters, only }: &Rows,
     mut each: impl FnMut(RecordBatch) -> Result<()> + Send,
 ) -> Result<()> {
     let mut each = |batch| size::pieces(batch, BATCH_BYTES, size::bytes).try_for_each(|piece| each(piece?));
-    let mut flushed = Vec::new();
+    let (view, mut flushed) = (&view.for_clusters(clusters), Vec::new());
     for shard in only.as_ref().map_or_else(|| view.shards(), |(shards, _)| Ok(shards.clone()))? {
         let head = view
             .head(shard, columns, selection, filters, None)
@@ -254,8 +257,10 @@ impl History<'_> {
         let selection =
             Selection { time, keys: Some(Keys::new(open().map(|v| &v.id.name))), after_position: 0 };
         let view = self.view(kubernetes::audit_writes()).await?;
-        let (columns, rows) =
-            (columns_except(view.table, &[]), Rows { selection, filters: Vec::new(), only: None });
+        let (columns, rows) = (
+            columns_except(view.table, &[]),
+            Rows { selection, filters: Vec::new(), clusters: Vec::new(), only: None },
+        );
         let mut writes = self.records(&view, &columns, &rows, writes_of).await?;
         writes.sort_by_key(|(_, write)| write.time);
         let mut by_name: HashMap<_, Vec<AuditedWrite>> = HashMap::new();

@@ -4,7 +4,7 @@ use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use sextant_model::{Labels, SeriesSet};
+use sextant_model::{Labels, Scope, SeriesSet};
 use tonic::Status;
 
 use super::{Answers, local_error};
@@ -111,7 +111,10 @@ impl Read {
                 self.list(async move { Ok(vec![local.stats(shard, tenant, after).await?]) })
             }
             Method::Tenants => self.list(async move { local.tenants(shard).await }),
-            Method::ScanTable => self.respond(read.rows(wire::tables::decode(body)?)),
+            Method::ScanTable => {
+                let (request, scope) = wire::tables::decode_scan(body)?;
+                self.respond(read.rows(request, scope))
+            }
             Method::Usage => {
                 let request = wire::tenants::decode_usage(body)?;
                 self.list(async move { local.usage(shard, request).await })
@@ -186,8 +189,13 @@ impl Read {
         Ok(frames(ListParts::new(pieces.map(LogPiece), PART_BYTES)))
     }
 
-    async fn rows(self: Arc<Self>, request: ScanTableRequest) -> Result<Answers, LocalError> {
-        let scan = TableScan::try_from(request)?;
+    async fn rows(
+        self: Arc<Self>,
+        request: ScanTableRequest,
+        scope: Option<Scope>,
+    ) -> Result<Answers, LocalError> {
+        let mut scan = TableScan::try_from(request)?;
+        scan.tenant = scan.tenant.with_scope(scope);
         let rows = self.local.scan_table(self.shard, scan).await?;
         let copies = rows.memory.clone();
         Ok(Box::pin(stream::iter(wire::tables::scan_parts(rows, PART_BYTES).map(move |part| {

@@ -2,13 +2,33 @@
 
 use bytes::Bytes;
 use prost::Message;
+use sextant_model::Scope;
 use sextant_tables::{Table, batch_bytes, encode_ipc};
 
 use super::Malformed;
-use crate::{DeleteOutcome, DeleteRequest, ShardError, TableRows, messages, table_scan::known_table};
+use crate::{
+    DeleteOutcome, DeleteRequest, ShardError, TableRows, TableScan, messages, table_scan::known_table,
+};
+
+/// A further field of [`messages::ScanTableRequest`].
+#[derive(Message)]
+struct ScanScope {
+    #[prost(string, optional, tag = "6")]
+    scope: Option<String>,
+}
 
 pub(crate) fn decode<M: Message + Default>(message: impl bytes::Buf) -> Result<M, Malformed> {
     M::decode(message).map_err(|_| Malformed("invalid protobuf message"))
+}
+
+pub(crate) fn encode_scan(scan: &TableScan) -> Bytes {
+    let scope = ScanScope { scope: scan.tenant.scope().map(Scope::to_string) };
+    [messages::ScanTableRequest::from(scan).encode_to_vec(), scope.encode_to_vec()].concat().into()
+}
+
+pub(crate) fn decode_scan(body: &[u8]) -> Result<(messages::ScanTableRequest, Option<Scope>), Malformed> {
+    let scope = decode::<ScanScope>(body)?.scope.map(|text| text.parse()).transpose();
+    Ok((decode(body)?, scope.map_err(|_| Malformed("invalid scope"))?))
 }
 
 pub(crate) fn encode_delete_rows(table: Table, request: &DeleteRequest) -> Bytes {
@@ -46,4 +66,24 @@ pub(crate) fn scan_parts(
         let rows = rows.map_err(|e| ShardError::Malformed(e.to_string()))?;
         Ok(messages::ScanTableResponse { rows, position }.encode_to_vec().into())
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use sextant_model::TenantId;
+    use sextant_tables::spans;
+
+    use super::*;
+
+    #[test]
+    fn the_scope_of_a_scan_reaches_only_shards_that_know_it() {
+        for scope in [None, Some("eu/,us/shop-*".parse::<Scope>().unwrap())] {
+            let tenant = TenantId::anonymous().with_scope(scope.clone());
+            let (table, selection) = (spans::table(), sextant_tables::Selection::default());
+            let scan = TableScan { tenant, table, after: 7, columns: Vec::new(), selection };
+            let (request, decoded) = decode_scan(&encode_scan(&scan)).unwrap();
+            assert_eq!((&*request.tenant, decoded), ("anonymous", scope));
+            assert_eq!(TableScan::try_from(request).unwrap(), scan);
+        }
+    }
 }

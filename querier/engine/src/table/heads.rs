@@ -33,6 +33,7 @@ impl Running {
             return Ok(self.read_flushed(index, blocks));
         }
         let (view, selection) = self.data.view(index, &self.scan.selection);
+        let view = view.for_clusters(&self.clusters);
         let head = view.head(shard, &self.scan.columns, &selection, &self.filters, seen.position).await;
         let head = head.map_err(HeadError::widen::<QueryError>)?;
         {

@@ -9,7 +9,7 @@ use datafusion::{
     logical_expr::Operator,
     physical_expr::{
         PhysicalExpr,
-        expressions::{self, BinaryExpr, CastExpr, InListExpr, IsNotNullExpr, Literal},
+        expressions::{self, BinaryExpr, CastExpr, InListExpr, IsNotNullExpr, IsNullExpr, Literal},
     },
 };
 use parquet::arrow::arrow_reader::RowSelection;
@@ -29,6 +29,8 @@ pub(crate) enum Need {
     Duration(RangeInclusive<i64>),
     /// A number of an attribute.
     Number(Column, RangeInclusive<f64>),
+    /// A pattern of the column `cluster`, or null. Only shards use it.
+    Cluster(Option<String>),
 }
 
 impl Need {
@@ -79,6 +81,10 @@ impl Need {
             let Column::Attribute(index, key) = text_column(table, columns, test.arg())? else { return None };
             return Some(Self::Term(Term::key(*index, key)));
         }
+        if let Some(test) = expr.downcast_ref::<IsNullExpr>() {
+            let cluster = Column::Stored(table.scope_columns()?[0]);
+            return (*text_column(table, columns, test.arg())? == cluster).then_some(Self::Cluster(None));
+        }
         let Some(binary) = expr.downcast_ref::<BinaryExpr>() else { return need_of_call(expr) };
         let both = || [binary.left(), binary.right()].map(|side| Self::of(table, columns, side)).into();
         let is_duration = table == spans::table()
@@ -114,12 +120,27 @@ impl Need {
         }
     }
 
+    /// Patterns, one of which the cluster of each row matches, unless it is null. `None` is any cluster.
+    pub(super) fn clusters(&self, table: Table) -> Option<Vec<&str>> {
+        match self {
+            Self::All(needs) => needs.iter().filter_map(|need| need.clusters(table)).min_by_key(Vec::len),
+            Self::Any(needs) => needs
+                .iter()
+                .map(|need| need.clusters(table))
+                .collect::<Option<Vec<_>>>()
+                .map(|all| all.concat()),
+            Self::Text(column, name) => (table.scope_columns()?[0] == *column).then(|| vec![name.as_str()]),
+            Self::Cluster(pattern) => Some(Vec::from_iter(pattern.as_deref())),
+            Self::Term(_) | Self::Duration(_) | Self::Number(..) => None,
+        }
+    }
+
     pub(super) fn terms(&self) -> Vec<Term> {
         match self {
             Self::All(needs) | Self::Any(needs) => needs.iter().flat_map(Self::terms).collect(),
             Self::Text(column, text) => vec![Term::text(*column, text)],
             Self::Term(term) => vec![*term],
-            Self::Duration(_) | Self::Number(..) => Vec::new(),
+            Self::Duration(_) | Self::Number(..) | Self::Cluster(_) => Vec::new(),
         }
     }
 
@@ -147,7 +168,7 @@ impl Need {
                 .iter()
                 .map(|page| page.duration.start() <= range.end() && range.start() <= page.duration.end())
                 .collect(),
-            Self::Number(..) => vec![true; pages.len()],
+            Self::Number(..) | Self::Cluster(_) => vec![true; pages.len()],
         }
     }
 
@@ -168,7 +189,7 @@ impl Need {
             }
             Self::Text(column, text) => block.rows_with_text(group, &Column::Stored(*column), text),
             Self::Number(attribute, range) => (!block.may_have_number(group, attribute, range)).then(none),
-            Self::Term(_) | Self::Duration(_) => None,
+            Self::Term(_) | Self::Duration(_) | Self::Cluster(_) => None,
         }
     }
 }

@@ -28,6 +28,8 @@ pub(crate) struct Running {
     /// One for each predicate, if the scan has any.
     pub(super) filters: Vec<Filter>,
     pub(super) need: Arc<Need>,
+    /// Those that the filters pass. Empty is all.
+    pub(super) clusters: Vec<String>,
     /// The selection's keys.
     pub(super) traces: Option<Arc<TraceHashes>>,
     /// The first error of a filter, which storage would blame on its block.
@@ -55,6 +57,7 @@ impl Running {
         };
         let filters = filters.into_iter().map(watched).collect();
         let traces = scan.selection.keys.as_ref().map(|keys| Arc::new(TraceHashes::new(keys.sorted())));
+        let clusters = need.clusters(scan.table).into_iter().flatten().map(str::to_owned).collect();
         // Keys already select fewer pages than a scope would.
         let need = match traces.is_none() && data.is_scoped() {
             true => Need::All(vec![need, Need::of_scopes(&data)]),
@@ -66,6 +69,7 @@ impl Running {
             data,
             filters,
             need: Arc::new(need),
+            clusters,
             traces,
             failure,
             batch_rows,

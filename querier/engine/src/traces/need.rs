@@ -1,13 +1,16 @@
 //! Derives from a TraceQL condition what the index of a block can decide.
 
 use sextant_storage::Term;
-use sextant_tables::{Column, attributes::Value, spans::column};
+use sextant_tables::{Column, IDENTITY_COLUMNS, attributes::Value, spans::column};
 use sextant_traceql::{
     Attribute, ComparisonOp, Field, FieldExpr, Intrinsic, Literal, LogicalOp, Number, Scope,
 };
 use sextant_traceql_eval::{conjuncts, durations};
 
 use crate::table::Need;
+
+/// The resource attribute that comes first in filling the column `cluster`.
+const CLUSTER_ATTRIBUTE: &str = IDENTITY_COLUMNS[0].1[0];
 
 pub(super) fn need_of(expr: &FieldExpr) -> Need {
     let least_ns = conjuncts(expr).iter().filter_map(durations).map(|range| *range.start()).max();
@@ -85,7 +88,19 @@ fn present(field: &Field) -> Need {
 
 fn equal(field: &Field, value: Value<'_>, least_ns: i64) -> Need {
     let (Field::Intrinsic(intrinsic), Value::String(text)) = (field, value) else {
-        return in_scopes(field, |column, key| Need::Term(Term::lasting(column, key, value, least_ns)));
+        return in_scopes(field, |column, key| {
+            let term = Need::Term(Term::lasting(column, key, value, least_ns));
+            match value {
+                // An element of an array is equal too, and the column `cluster` then has the array's JSON.
+                Value::String(name) if column == column::RESOURCE && key == CLUSTER_ATTRIBUTE => {
+                    Need::All(vec![
+                        term,
+                        Need::Any([name, "[*"].map(|name| Need::Cluster(Some(name.into()))).into()),
+                    ])
+                }
+                _ => term,
+            }
+        });
     };
     let column = match intrinsic {
         Intrinsic::Name => column::NAME,

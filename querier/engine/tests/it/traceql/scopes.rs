@@ -8,7 +8,7 @@ use sextant_traceql::{Attribute, Field, Scope};
 use sextant_traceql_eval::reader::{MetricsRequest, SearchRequest, TraceReader};
 
 use super::{
-    data::{SECOND, Span, T0, get, text},
+    data::{SECOND, Span, T0, Value, get, text},
     property::{self, ALWAYS},
     pruning::add_released_block,
     random::{self, LENGTH},
@@ -138,4 +138,44 @@ async fn a_scope_reads_no_more_than_its_condition() {
     let scoped = cached(within("/shop"), "true").await;
     assert_eq!(scoped, cached([tenant()], "namespace = 'shop'").await);
     assert!(scoped < cached([tenant()], "namespace != 'bank'").await);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_filter_on_the_cluster_finds_all_its_recent_spans() {
+    const KEY: &str = "k8s.cluster.name";
+    let resources = [
+        vec![(KEY, text("eu"))],
+        vec![(KEY, text("us"))],
+        vec![("cluster", text("eu"))],
+        vec![(KEY, Value::Array(vec![text("us"), text("eu")]))],
+        vec![(KEY, text(""))],
+        vec![(KEY, text("e*"))],
+        vec![],
+    ];
+    let span = |(resource, trace)| Span { trace, id: 1, start: T0, end: T0, resource, ..Span::default() };
+    let stack = Stack::start(1).await;
+    write(&stack, &Vec::from_iter(resources.into_iter().zip(1..).map(span))).await;
+    for (condition, count) in [
+        ("cluster = 'eu'", 2),
+        ("cluster = 'e*'", 1),
+        ("cluster IN ('us', '')", 2),
+        ("cluster = 'eu' OR cluster IS NULL", 3),
+        ("cluster IS NULL", 1),
+        ("cluster = 'us' OR duration_ns = 0", 7),
+        ("cluster <> 'eu'", 4),
+    ] {
+        let sql = format!("SELECT count(*) FROM spans WHERE {condition}");
+        assert_eq!(sql_of(&stack.querier, &[tenant()], &sql).await.unwrap(), format!("{count}\n"), "{sql}");
+    }
+    let foreign =
+        sql_of(&stack.querier, &within("us/"), "SELECT count(*) FROM spans WHERE cluster = 'eu'").await;
+    assert_eq!(foreign.unwrap(), "0\n");
+    for (test, count) in [(r#"= "eu""#, 2), (r#"=~ "eu|us""#, 3), (r#"= """#, 1), (r#"= "e*""#, 1)] {
+        let query = format!("{{ resource.{KEY} {test} }}");
+        assert_eq!(
+            property::search(&stack.querier, &query, ALWAYS, 9, 9).await.unwrap().len(),
+            count,
+            "{query}"
+        );
+    }
 }
