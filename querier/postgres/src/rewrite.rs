@@ -10,15 +10,15 @@ pub mod parameters;
 use std::ops::ControlFlow;
 
 use datafusion::logical_expr::sqlparser::ast::{
-    AccessExpr, Array, BinaryOperator, Expr, Function, FunctionArgumentClause, FunctionArguments, Ident,
-    ObjectName, OrderByKind, Query, SelectItem, SetExpr, Statement, TableAlias, TableAliasColumnDef,
-    TableFactor, VisitMut, VisitorMut,
+    AccessExpr, BinaryOperator, Expr, Function, FunctionArguments, Ident, ObjectName, Statement, TableAlias,
+    TableAliasColumnDef, TableFactor, VisitMut, VisitorMut,
 };
-use sextant_querier_engine::sql::guard::{NODES_MAX, at_most, statement::Shape};
+use sextant_querier_engine::sql::guard::statement::Shape;
+use sextant_querier_sql::arrays::{self, Literals, array};
 
 use super::{
     error::PgError,
-    syntax::{self, null, positional, string, take, template, text_of, unqualified},
+    syntax::{self, positional, string, take, template, unqualified},
 };
 
 /// What rewriting found out about a statement.
@@ -41,7 +41,7 @@ pub fn rewrite(statement: &mut Statement, values: &[Option<Expr>]) -> Result<Rew
     parameters::insert(statement, values)?;
     Shape::of(&*statement)?;
     let reads_catalog = catalog::is_read_by(statement);
-    finish(statement.visit(&mut Rewriter { reads_catalog, array_items: 0 }))?;
+    finish(statement.visit(&mut Rewriter { reads_catalog, arrays: Literals::default() }))?;
     if reads_catalog {
         finish(statement.visit(&mut catalog::Subqueries))?;
     }
@@ -61,8 +61,7 @@ fn finish(flow: Flow) -> Result<(), PgError> {
 
 struct Rewriter {
     reads_catalog: bool,
-    /// Elements of the array literals that were expanded so far.
-    array_items: usize,
+    arrays: Literals,
 }
 
 impl VisitorMut for Rewriter {
@@ -127,47 +126,15 @@ impl Rewriter {
             Expr::BinaryOp { left, right, .. } if self.reads_catalog => {
                 catalog::name_absent_function(left, right);
                 for side in [left, right] {
-                    if let Some(items) = self.array_literal(side)? {
+                    if let Some(items) = self.arrays.items(side)? {
                         **side = array(items);
                     }
                 }
             }
-            Expr::AnyOp { .. } | Expr::AllOp { .. } => self.quantified(expr)?,
-            _ => {}
-        }
-        Ok(())
-    }
-
-    /// The elements of a string literal like `{a,b}`.
-    fn array_literal(&mut self, expr: &Expr) -> Result<Option<Vec<Expr>>, PgError> {
-        let Some(text) = text_of(expr).filter(|text| text.trim_start().starts_with('{')) else {
-            return Ok(None);
-        };
-        self.array_items += text.matches(',').count() + 1;
-        at_most(self.array_items, NODES_MAX / 4, "array elements")?;
-        Ok(casts::array_items(text)
-            .map(|items| items.into_iter().map(|item| item.map_or_else(null, string)).collect()))
-    }
-
-    /// `ANY` and `ALL` over an array literal. In an `IN` list, its elements get the type of the left side.
-    fn quantified(&mut self, expr: &mut Expr) -> Result<(), PgError> {
-        let negated = matches!(expr, Expr::AllOp { .. });
-        let (Expr::AnyOp { left, compare_op, right, .. } | Expr::AllOp { left, compare_op, right }) = expr
-        else {
-            return Ok(());
-        };
-        if let Expr::Nested(inner) = &mut **right
-            && !matches!(**inner, Expr::Subquery(_))
-        {
-            **right = take(inner);
-        }
-        let is_membership = *compare_op == if negated { BinaryOperator::NotEq } else { BinaryOperator::Eq };
-        match self.array_literal(right)? {
-            Some(list) if is_membership && !list.is_empty() => {
-                *expr = Expr::InList { expr: Box::new(take(left)), list, negated };
+            Expr::AnyOp { .. } | Expr::AllOp { .. } => {
+                self.arrays.quantified(expr)?;
             }
-            Some(items) => **right = array(items),
-            None => {}
+            _ => {}
         }
         Ok(())
     }
@@ -183,7 +150,7 @@ impl Rewriter {
             FunctionArguments::Subquery(_) if name == "array" && self.reads_catalog => {
                 return template("CAST(NULL AS VARCHAR[])", []).map(Some);
             }
-            FunctionArguments::Subquery(query) if name == "array" => return array_of_rows(query).map(Some),
+            FunctionArguments::Subquery(query) if name == "array" => return arrays::of_rows(query).map(Some),
             _ => return Ok(None),
         };
         let replacement = match (name.as_str(), &mut arguments[..]) {
@@ -207,43 +174,9 @@ impl Rewriter {
     }
 }
 
-fn array(elem: Vec<Expr>) -> Expr {
-    Expr::Array(Array { elem, named: true })
-}
-
 /// DataFusion's `date_part` returns integers.
 fn date_part(field: Expr, time: Expr) -> Result<Expr, PgError> {
     template("CAST(date_part($1, $2) AS DOUBLE)", [field, time])
-}
-
-/// `ARRAY(SELECT …)` as an aggregate over the subquery.
-fn array_of_rows(rows: &Query) -> Result<Expr, PgError> {
-    let mut aggregate = template("array_agg(item)", [])?;
-    if let Some(order_by) = &rows.order_by {
-        let is_item = |key: &Expr| {
-            let select = rows.body.as_select().and_then(|select| select.projection.first());
-            key.to_string() == "1" || matches!(select, Some(SelectItem::UnnamedExpr(item)) if item == key)
-        };
-        let mut key = match &order_by.kind {
-            OrderByKind::Expressions(keys) if keys.len() == 1 && is_item(&keys[0].expr) => keys[0].clone(),
-            _ => {
-                return Err(PgError::unsupported("ARRAY(SELECT …) ordered by another column")
-                    .with_hint("Use array_agg(… ORDER BY …)."));
-            }
-        };
-        key.expr = Expr::Identifier("item".into());
-        if let Expr::Function(Function { args: FunctionArguments::List(list), .. }) = &mut aggregate {
-            list.clauses.push(FunctionArgumentClause::OrderBy(vec![key]));
-        }
-    }
-    let mut query =
-        syntax::query("SELECT coalesce($1, ARRAY[]) FROM (SELECT 1) AS items(item)", [aggregate])?;
-    if let SetExpr::Select(select) = &mut *query.body
-        && let TableFactor::Derived { subquery, .. } = &mut select.from[0].relation
-    {
-        **subquery = rows.clone();
-    }
-    Ok(Expr::Subquery(query))
 }
 
 /// Rewrites `f(x) AS y` in `FROM` to `(SELECT f(x)) AS y(y)`, unless DataFusion has such a table function.

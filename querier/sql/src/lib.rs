@@ -8,6 +8,7 @@
 
 #![forbid(unsafe_code)]
 
+pub mod arrays;
 pub mod cells;
 pub mod encode;
 pub mod error;

@@ -5,6 +5,7 @@ use std::sync::LazyLock;
 use regex::Regex;
 
 const UNPLANNED: &str = "Physical plan does not support logical expression ";
+const NO_COERCION: &str = "Failed to coerce arguments";
 const NO_SIGNATURE: &str = "No function matches the given name";
 
 /// The message for a client. A dumped structure is reduced to its name.
@@ -28,6 +29,14 @@ pub fn readable(message: &str) -> String {
         && internal < cause
     {
         return format!("{}{}", &message[..internal], &message[cause..]);
+    }
+    if let Some((start, _)) =
+        message.split_once(" to the signature ").filter(|(start, _)| start.contains(NO_COERCION))
+    {
+        return format!("{start} is not possible");
+    }
+    if let Some((start, _)) = message.split_once(" expression: Some(") {
+        return format!("{start} expression");
     }
     let (mut out, mut rest) = (String::new(), message);
     while let Some(name) = DUMP.captures(rest).and_then(|found| found.get(1)) {

@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
+use arrow_schema::FieldRef;
 use datafusion::{
     common::{Column, DFSchema, Result, SchemaError, config::ConfigOptions, tree_node::Transformed},
     error::DataFusionError,
     execution::{FunctionRegistry, SessionState, SessionStateBuilder},
-    logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder, Projection, sqlparser::ast},
+    logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder, Projection, cast, sqlparser::ast},
     optimizer::{AnalyzerRule, analyzer::type_coercion::TypeCoercion},
     physical_plan::ExecutionPlan,
     prelude::SessionConfig,
@@ -16,7 +17,7 @@ use sextant_compile_once::compile_once;
 
 use crate::{
     names,
-    repairs::{dependencies::Relations, scalar_subqueries},
+    repairs::{correlation, dependencies::Relations},
     rewrite::rewrite,
     semantics::{self, Operators},
 };
@@ -25,23 +26,33 @@ use crate::{
 const FRAGILE_RULES: [&str; 3] =
     ["common_sub_expression_eliminate", "extract_leaf_expressions", "push_down_leaf_projections"];
 
+/// Each plans the whole statement again.
+const DRAFTS_MAX: usize = 8;
+
 /// Plans a statement. Its columns have DataFusion's names if DataFusion accepts it as written.
 #[compile_once]
 pub async fn plan(mut state: SessionState, statement: Statement) -> Result<LogicalPlan> {
     let relations = Arc::new(Relations::default());
     state.register_relation_planner(relations.clone())?;
     state.register_expr_planner(Arc::new(Operators))?;
-    match plan_rewritten(&state, &statement).await {
-        Err(error) if is_rejection(&error) && relations.reveal_keys() => plan_rewritten(&state, &statement)
-            .await
-            .map_err(|again| if is_rejection(&again) { error } else { again }),
+    match plan_rewritten(&state, &statement, &relations).await {
+        Err(error) if is_rejection(&error) && relations.reveal_keys() => {
+            plan_rewritten(&state, &statement, &relations)
+                .await
+                .map_err(|again| if is_rejection(&again) { error } else { again })
+        }
         planned => planned,
     }
 }
 
-async fn plan_rewritten(state: &SessionState, statement: &Statement) -> Result<LogicalPlan> {
-    let is_rewritten = tree_of(&mut statement.clone()).map_or(Ok(false), rewrite)?;
-    let as_written = match state.statement_to_plan(statement.clone()).await {
+async fn plan_rewritten(
+    state: &SessionState,
+    statement: &Statement,
+    relations: &Relations,
+) -> Result<LogicalPlan> {
+    let planned = state.statement_to_plan(statement.clone()).await;
+    let is_rewritten = needs_rewriting(state, statement, relations).await?;
+    let as_written = match planned {
         planned if is_rewritten || planned.as_ref().is_err_and(is_rejection) => {
             planned.ok().map(|plan| plan.schema().clone())
         }
@@ -50,7 +61,7 @@ async fn plan_rewritten(state: &SessionState, statement: &Statement) -> Result<L
     let mut statement = statement.clone();
     if let Some(tree) = tree_of(&mut statement) {
         names::of_items(tree);
-        rewrite(tree)?;
+        rewrite(tree, &relations.schemas())?;
     }
     let plan = match state.statement_to_plan(statement.clone()).await {
         Err(error) if is_rejection(&error) && tree_of(&mut statement).is_some_and(names::of_casts) => state
@@ -59,13 +70,33 @@ async fn plan_rewritten(state: &SessionState, statement: &Statement) -> Result<L
             .map_err(|again| if is_rejection(&again) { error } else { again })?,
         planned => planned?,
     };
+    let columns = plan.schema().columns();
     match as_written {
-        Some(schema) if schema.columns() != plan.schema().columns() => {
-            let columns = plan.schema().columns();
+        // As written, `*` may repeat the key of a join.
+        Some(schema) if schema.fields().len() == columns.len() && schema.columns() != columns => {
             named_as(plan.into(), columns, &schema)
         }
         _ => Ok(plan),
     }
+}
+
+/// A join may need the columns of its tables. Each draft of the plan gets further, and notes more of them.
+async fn needs_rewriting(state: &SessionState, statement: &Statement, relations: &Relations) -> Result<bool> {
+    for drafts in 1.. {
+        let (mut draft, schemas) = (statement.clone(), relations.schemas());
+        let Some(tree) = tree_of(&mut draft) else { break };
+        let refusal = match rewrite(tree, &schemas) {
+            Ok(has_changed) => return Ok(has_changed),
+            Err(refusal) => refusal,
+        };
+        names::of_items(tree);
+        let planned = state.statement_to_plan(draft).await;
+        if drafts == DRAFTS_MAX || relations.schemas().len() == schemas.len() {
+            // A missing column may be a label that the engine has yet to look for.
+            return Err(planned.err().filter(|error| !is_rejection(error)).unwrap_or_else(|| refusal.into()));
+        }
+    }
+    Ok(false)
 }
 
 /// Selects columns under the names of another schema.
@@ -74,11 +105,15 @@ pub(crate) fn named_as(
     columns: Vec<Column>,
     names: &DFSchema,
 ) -> Result<LogicalPlan> {
-    let rename = |(column, name): (Column, Column)| match column == name {
-        true => Expr::Column(column),
-        false => Expr::Column(column).alias_qualified(name.relation, name.name),
+    plan.project(named(columns.into_iter().map(Expr::Column).collect(), &names.columns()))?.build()
+}
+
+pub(crate) fn named(items: Vec<Expr>, names: &[Column]) -> Vec<Expr> {
+    let rename = |(item, name): (Expr, &Column)| match item.try_as_col() == Some(name) {
+        true => item,
+        false => item.unalias().alias_qualified(name.relation.clone(), &name.name),
     };
-    plan.project(columns.into_iter().zip(names.columns()).map(rename))?.build()
+    items.into_iter().zip(names).map(rename).collect()
 }
 
 pub(crate) fn tree_of(statement: &mut Statement) -> Option<&mut ast::Statement> {
@@ -101,20 +136,33 @@ fn is_rejection(error: &DataFusionError) -> bool {
 pub fn refine(plan: LogicalPlan, config: &SessionConfig) -> Result<LogicalPlan> {
     let mut keys = 0;
     let step =
-        |node| scalar_subqueries::prepare(semantics::apply(node, config)?, &mut keys).map(Transformed::yes);
+        |node| correlation::with_keys(semantics::apply(node, config)?, &mut keys).map(Transformed::yes);
     with_final_types(plan.transform_up_with_subqueries(step)?.data, config.options())
 }
 
-/// Until it is analyzed, a union or a `CASE` has the types of its first branch. Clients get the schema earlier.
+/// Until it is analyzed, a union or a `CASE` has the types of its first branch, and a subquery's NULLs are unknown. Clients get the schema earlier.
 fn with_final_types(plan: LogicalPlan, options: &ConfigOptions) -> Result<LogicalPlan> {
     let differ = |a: &LogicalPlan, b: &LogicalPlan| {
-        a.schema().fields().iter().zip(b.schema().fields()).any(|(a, b)| a.data_type() != b.data_type())
+        a.schema()
+            .fields()
+            .iter()
+            .zip(b.schema().fields())
+            .any(|(a, b)| a.data_type() != b.data_type() || (!a.is_nullable() && b.is_nullable()))
     };
+    let has_decimals =
+        |plan: &LogicalPlan| plan.schema().fields().iter().any(|field| field.data_type().is_decimal());
     if let Ok(analyzed) = TypeCoercion::new().analyze(plan.clone(), options)
-        && differ(&plan, &analyzed)
+        && (differ(&plan, &analyzed) || has_decimals(&analyzed))
     {
-        let columns = plan.schema().columns().into_iter().map(Expr::Column).collect();
-        return Projection::try_new_with_schema(columns, Arc::new(plan), analyzed.schema().clone())
+        // Folding a constant may still change the scale of a decimal, and clients would misplace its point.
+        let item = |(column, field): (Column, &FieldRef)| match field.data_type() {
+            exact if exact.is_decimal() => cast(Expr::Column(column), exact.clone()),
+            _ => Expr::Column(column),
+        };
+        let columns = plan.schema().columns();
+        let items =
+            named(columns.iter().cloned().zip(analyzed.schema().fields()).map(item).collect(), &columns);
+        return Projection::try_new_with_schema(items, Arc::new(plan), analyzed.schema().clone())
             .map(LogicalPlan::Projection);
     }
     Ok(plan)

@@ -2,10 +2,12 @@
 //!
 //! The engine's test `repairs` also runs a statement for each in plain DataFusion, and fails once that is right.
 
+pub(crate) mod correlation;
 pub(crate) mod dependencies;
 mod membership;
-pub(crate) mod scalar_subqueries;
+mod per_row;
 pub(crate) mod simplifier;
+mod subqueries;
 
 use std::sync::Arc;
 
@@ -28,9 +30,9 @@ pub fn repair(plan: LogicalPlan) -> Result<LogicalPlan> {
         let node = match node {
             LogicalPlan::Distinct(Distinct::On(distinct)) => distinct_on(distinct, &mut names)?,
             LogicalPlan::Join(join) if is_multiset_operation(&join) => count_duplicates(&join, &mut names)?,
-            LogicalPlan::Join(join) => lateral_unnest(&join, &mut names)?.unwrap_or(LogicalPlan::Join(join)),
-            LogicalPlan::Filter(_) | LogicalPlan::Projection(_) => membership::with_nulls(node, &mut names)?,
-            other => other,
+            LogicalPlan::Join(join) if let Some(rows) = lateral_unnest(&join, &mut names)? => rows,
+            LogicalPlan::Join(join) if let Some(rows) = subqueries::lateral(&join, &mut names)? => rows,
+            other => subqueries::repair(other, &mut names)?,
         };
         Ok(Transformed::yes(dependencies::forget(node)?.data))
     };
@@ -47,13 +49,14 @@ impl Names {
         Column::new_unqualified(format!("__column_{}", self.0))
     }
 
-    /// The expressions under new names, and the columns of these names.
+    /// An expression under a new name, and the column of that name.
+    fn one(&mut self, expr: Expr) -> (Expr, Column) {
+        let column = self.next();
+        (expr.unalias().alias(&column.name), column)
+    }
+
     fn assign(&mut self, exprs: impl IntoIterator<Item = Expr>) -> (Vec<Expr>, Vec<Column>) {
-        let named = |expr: Expr| {
-            let column = self.next();
-            (expr.unalias().alias(&column.name), column)
-        };
-        exprs.into_iter().map(named).unzip()
+        exprs.into_iter().map(|expr| self.one(expr)).unzip()
     }
 }
 
@@ -78,7 +81,7 @@ fn distinct_on(distinct: DistinctOn, names: &mut Names) -> Result<LogicalPlan> {
         names.assign(exprs(&value_columns).into_iter().map(|value| first_value(value, of_rows.clone())));
     let rows = LogicalPlanBuilder::from(input).project([keys, ranks, values].concat())?;
     // The select list may have subqueries.
-    let rows = LogicalPlanBuilder::from(membership::with_nulls(rows.build()?, names)?);
+    let rows = LogicalPlanBuilder::from(subqueries::repair(rows.build()?, names)?);
     let groups = rows.aggregate(exprs(&key_columns), firsts)?;
     named_as(if of_groups.is_empty() { groups } else { groups.sort(of_groups)? }, columns, &schema)
 }

@@ -1,32 +1,49 @@
 //! Rewrites syntax that DataFusion lacks or reads differently into forms that it plans.
 
-mod using;
+pub(crate) mod using;
 
 use std::{collections::HashMap, ops::ControlFlow};
 
 use datafusion::{
     logical_expr::sqlparser::ast::{
-        Expr, Function, FunctionArguments, Ident, LimitClause, Query, Select, SelectItem, Statement,
-        TableAlias, TableAliasColumnDef, TableFactor, VisitMut, VisitorMut, visit_expressions,
+        BinaryOperator, DataType, Expr, Function, FunctionArgumentClause, FunctionArguments, Ident,
+        LimitClause, Query, Select, SelectItem, Statement, TableAlias, TableAliasColumnDef, TableFactor,
+        Value, VisitMut, VisitorMut, visit_expressions,
     },
     sql::parser,
 };
 
+use self::using::Schemas;
 use crate::{
+    arrays,
     error::PgError,
     functions::json::{ELEMENT_TEXTS, ELEMENTS},
     names,
     planning::tree_of,
-    syntax::{folded, positional, string, take, template, text_of, unqualified},
+    syntax::{folded, positional, query_over, string, take, template, text_of, unqualified},
     times,
 };
 
+/// Each becomes a level of an expression.
+const ROW_VALUES_MAX: usize = 32;
+
+/// PostgreSQL's names for functions, and DataFusion's.
+const SYNONYMS: [(&str, &str); 3] = [("every", "bool_and"), ("sign", "signum"), ("variance", "var_samp")];
+
 /// Returns whether anything changed.
-pub(crate) fn rewrite(statement: &mut Statement) -> Result<bool, PgError> {
-    let mut rewriter = Rewriter::default();
+pub(crate) fn rewrite(statement: &mut Statement, schemas: &Schemas) -> Result<bool, PgError> {
+    let mut rewriter = Rewriter {
+        schemas,
+        arrays: arrays::Literals::default(),
+        has_changed: false,
+        refused_join: None,
+        open_expressions: 0,
+        meanings: Vec::new(),
+        joined_order: None,
+    };
     match statement.visit(&mut rewriter) {
         Flow::Break(error) => Err(*error),
-        Flow::Continue(()) => Ok(rewriter.has_changed),
+        Flow::Continue(()) => rewriter.refused_join.map_or(Ok(rewriter.has_changed), Err),
     }
 }
 
@@ -59,15 +76,20 @@ type Flow = ControlFlow<Box<PgError>>;
 /// What names without a table stand for: merged keys of joins, and the aliases of expanded JSON arrays.
 type Meanings = HashMap<String, Expr>;
 
-#[derive(Default)]
-struct Rewriter {
+struct Rewriter<'a> {
+    schemas: &'a Schemas,
+    arrays: arrays::Literals,
     has_changed: bool,
+    /// The rest is rewritten nevertheless, so that a draft of the plan reaches the join's tables.
+    refused_join: Option<PgError>,
     open_expressions: usize,
     /// For each open query.
     meanings: Vec<Meanings>,
+    /// The order of the first `string_agg` that has one.
+    joined_order: Option<Vec<FunctionArgumentClause>>,
 }
 
-impl VisitorMut for Rewriter {
+impl VisitorMut for Rewriter<'_> {
     type Break = Box<PgError>;
 
     fn pre_visit_query(&mut self, query: &mut Query) -> Flow {
@@ -83,7 +105,10 @@ impl VisitorMut for Rewriter {
 
     fn pre_visit_select(&mut self, select: &mut Select) -> Flow {
         let mut meanings = Meanings::new();
-        self.note(using::merge(select, self.open_expressions > 0, &mut meanings))?;
+        match using::merge(select, self.open_expressions > 0, self.schemas, &mut meanings) {
+            Ok(has_keys) => self.has_changed |= has_keys,
+            Err(refusal) => self.refused_join = Some(refusal),
+        }
         for table in &mut select.from {
             for factor in
                 [&mut table.relation].into_iter().chain(table.joins.iter_mut().map(|join| &mut join.relation))
@@ -91,6 +116,7 @@ impl VisitorMut for Rewriter {
                 self.note(json_in_from(factor, &mut meanings))?;
             }
         }
+        self.note(select.selection.as_mut().map_or(Ok(false), rows_in_subqueries))?;
         for item in &mut select.projection {
             if let SelectItem::UnnamedExpr(Expr::Identifier(name)) = item
                 && meanings.contains_key(&folded(name))
@@ -111,7 +137,11 @@ impl VisitorMut for Rewriter {
         for item in &select.projection {
             match item {
                 SelectItem::ExprWithAlias { alias, .. } => drop(meanings.remove(&folded(alias))),
-                SelectItem::Wildcard(options) if options.opt_replace.is_some() => meanings.clear(),
+                SelectItem::Wildcard(options) | SelectItem::QualifiedWildcard(_, options)
+                    if options.opt_replace.is_some() =>
+                {
+                    meanings.clear()
+                }
                 _ => {}
             }
         }
@@ -126,11 +156,15 @@ impl VisitorMut for Rewriter {
     fn post_visit_expr(&mut self, expr: &mut Expr) -> Flow {
         self.open_expressions -= 1;
         let result = expression(expr, self.meanings.last());
+        self.note(result)?;
+        let result = self.arrays.quantified(expr);
+        self.note(result)?;
+        let result = in_another_order(expr, &mut self.joined_order);
         self.note(result)
     }
 }
 
-impl Rewriter {
+impl Rewriter<'_> {
     fn note(&mut self, result: Result<bool, PgError>) -> Flow {
         self.has_changed |= matches!(result, Ok(true));
         result.err().map_or(Flow::Continue(()), |error| Flow::Break(Box::new(error)))
@@ -153,6 +187,17 @@ fn expression(expr: &mut Expr, meanings: Option<&Meanings>) -> Result<bool, PgEr
         {
             *interval.value = string(times::interval_with_units(text));
         }
+        Expr::Cast { expr: value, data_type, .. }
+            if let Some(text) = text_of(value).and_then(|text| for_arrow(text, data_type)) =>
+        {
+            **value = string(text);
+        }
+        Expr::TypedString(typed)
+            if let Some(text) =
+                typed.value.clone().into_string().and_then(|text| for_arrow(&text, &typed.data_type)) =>
+        {
+            typed.value = Value::SingleQuotedString(text).into();
+        }
         Expr::Extract { field, expr: time, .. } if let Some(sql) = with_fraction(&field.to_string()) => {
             *expr = template(sql, [string(""), take(time)])?;
         }
@@ -169,9 +214,49 @@ fn expression(expr: &mut Expr, meanings: Option<&Meanings>) -> Result<bool, PgEr
             **pattern = template("like_escape($1, $2)", [take(pattern), Expr::Value(escape)])?;
         }
         // DataFusion would read the pattern as an unanchored regular expression.
-        Expr::SimilarTo { .. } => return Err(PgError::unsupported("SIMILAR TO").with_hint("Use LIKE or ~.")),
+        Expr::SimilarTo { negated, expr: text, pattern, escape_char } => {
+            let sql = format!("$1 {} similar_to_escape($2, $3)", if *negated { "!~" } else { "~" });
+            let escape = escape_char.take().map_or_else(|| string("\\"), Expr::Value);
+            *expr = template(&sql, [take(text), take(pattern), escape])?;
+        }
+        Expr::BinaryOp { op: op @ BinaryOperator::BitwiseXor, .. } => *op = BinaryOperator::PGExp,
         _ => return Ok(false),
     }
+    Ok(true)
+}
+
+/// Another spelling of a time or an interval that Arrow cannot read.
+fn for_arrow(text: &str, data_type: &DataType) -> Option<String> {
+    let time =
+        || times::parse(text).filter(|_| arrow_cast::parse::string_to_datetime(&chrono::Utc, text).is_err());
+    match data_type {
+        DataType::Timestamp(..) => Some(time()?.to_rfc3339()),
+        DataType::Date => Some(time()?.date_naive().to_string()),
+        DataType::Interval { .. } if text.contains(':') => Some(times::interval_with_units(text)),
+        _ => None,
+    }
+}
+
+/// DataFusion sorts the input of `string_agg`, so that only one order is possible. Each `array_agg` can sort its own values.
+fn in_another_order(
+    expr: &mut Expr,
+    first: &mut Option<Vec<FunctionArgumentClause>>,
+) -> Result<bool, PgError> {
+    let Expr::Function(call) = expr else { return Ok(false) };
+    let (FunctionArguments::List(list), None) = (&mut call.args, &call.over) else { return Ok(false) };
+    if unqualified(&call.name) != "string_agg"
+        || list.clauses.is_empty()
+        || *first.get_or_insert_with(|| list.clauses.clone()) == list.clauses
+    {
+        return Ok(false);
+    }
+    let [value, delimiter] = &mut positional(&mut list.args)[..] else { return Ok(false) };
+    let filter = call.filter.take().map_or_else(|| template("true", []), |filter| Ok(*filter))?;
+    call.filter = Some(Box::new(template("$1 IS NOT NULL AND $2", [value.clone(), filter])?));
+    let delimiter = take(delimiter);
+    list.args.pop();
+    call.name = vec![Ident::new("array_agg")].into();
+    *expr = template("array_to_string($1, $2)", [take(expr), delimiter])?;
     Ok(true)
 }
 
@@ -185,8 +270,15 @@ fn with_fraction(field: &str) -> Option<&'static str> {
 }
 
 fn function(call: &mut Function) -> Result<Option<Expr>, PgError> {
+    let name = unqualified(&call.name);
+    if let Some((_, own)) = SYNONYMS.iter().find(|(theirs, _)| *theirs == name) {
+        return Ok(Some(Expr::Function(Function { name: vec![Ident::new(*own)].into(), ..call.clone() })));
+    }
+    if let ("array", FunctionArguments::Subquery(rows)) = (name.as_str(), &call.args) {
+        return arrays::of_rows(rows).map(Some);
+    }
     let (FunctionArguments::List(list), None) = (&mut call.args, &call.over) else { return Ok(None) };
-    let (name, count) = (unqualified(&call.name), list.args.len());
+    let count = list.args.len();
     let mut arguments = positional(&mut list.args);
     if arguments.len() < count || list.duplicate_treatment.is_some() || !list.clauses.is_empty() {
         return Ok(None);
@@ -221,6 +313,37 @@ fn function(call: &mut Function) -> Result<Option<Expr>, PgError> {
         _ => return Ok(None),
     };
     template(&sql, arguments.into_iter().map(take)).map(Some)
+}
+
+/// Rewrites `(a, b) IN (SELECT …)` to `EXISTS` among the conditions of `WHERE`, where unknown has the effect of false.
+fn rows_in_subqueries(condition: &mut Expr) -> Result<bool, PgError> {
+    let (mut pending, mut has_changed) = (vec![condition], false);
+    while let Some(test) = pending.pop() {
+        if let Expr::InSubquery { expr, subquery, negated: false } = test
+            && let Expr::Tuple(values) = &mut **expr
+        {
+            if values.len() > ROW_VALUES_MAX {
+                return Err(PgError::new(
+                    "54001",
+                    format!("a row before IN exceeds the limit of {ROW_VALUES_MAX} values"),
+                ));
+            }
+            let names = Vec::from_iter((1..=values.len()).map(|i| format!("__value_{i}")));
+            let equalities = Vec::from_iter((1..).zip(&names).map(|(i, name)| format!("{name} = (${i})")));
+            let sql = format!(
+                "SELECT 1 FROM (SELECT 1) AS __row({}) WHERE {}",
+                names.join(", "),
+                equalities.join(" AND ")
+            );
+            let subquery = query_over(&sql, std::mem::take(values), subquery)?;
+            (*test, has_changed) = (Expr::Exists { subquery, negated: false }, true);
+        } else if let Expr::BinaryOp { left, op: BinaryOperator::And | BinaryOperator::Or, right } = test {
+            pending.extend([&mut **left, &mut **right]);
+        } else if let Expr::Nested(inner) = test {
+            pending.push(inner);
+        }
+    }
+    Ok(has_changed)
 }
 
 fn json_in_from(factor: &mut TableFactor, meanings: &mut Meanings) -> Result<bool, PgError> {

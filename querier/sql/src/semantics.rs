@@ -2,6 +2,7 @@
 
 mod comparisons;
 mod conventions;
+mod guarded_casts;
 mod json_order;
 mod operators;
 
@@ -14,8 +15,9 @@ use datafusion::{
         tree_node::{Transformed, TreeNode},
     },
     functions::math::round,
+    functions_aggregate::first_last::first_value_udaf,
     logical_expr::{
-        Between, BinaryExpr, Expr, ExprSchemable, LogicalPlan, Operator, ScalarUDF, cast,
+        Between, BinaryExpr, Expr, ExprSchemable, LogicalPlan, Operator, ScalarUDF, SortExpr, cast,
         expr::{AggregateFunction, InList, ScalarFunction},
         expr_rewriter::NamePreserver,
         lit,
@@ -31,11 +33,10 @@ use crate::{
     error::PgError,
     functions::{
         scalars::TYPED,
-        temporal::parse_time,
+        temporal::{interval_nanoseconds, parse_time},
         values::{interval_part, round_ties_even, time_to_char},
     },
     repairs::simplifier,
-    times,
 };
 
 /// Rewrites the expressions of one node.
@@ -46,20 +47,27 @@ pub(crate) fn apply(mut plan: LogicalPlan, config: &SessionConfig) -> Result<Log
     let mut names = Some(NamePreserver::new(&plan));
     if let LogicalPlan::Sort(sort) = &mut plan {
         json_order::in_keys(&mut sort.expr, &inputs);
+        by_length(&mut sort.expr, &schema);
         names = None;
     }
+    let passed = match (&plan, &inputs[..]) {
+        (LogicalPlan::Projection(_), [LogicalPlan::Filter(filter)]) => Some(&filter.predicate),
+        _ => None,
+    };
     let is_postgres = config.get_extension::<PostgresConventions>().is_some();
     let rewrite = |root: Expr| {
         let name = names.as_ref().map(|names| names.save(&root));
-        let root = root.transform_up(|mut expr| {
+        let mut root = root.transform_up(|mut expr| {
             json_order::in_expression(&mut expr, &inputs);
             expression(&mut expr, &schema, config.options().execution.time_zone.is_some())?;
-            if is_postgres {
-                conventions::apply(&mut expr, &schema);
-            }
+            conventions::apply(&mut expr, &schema, is_postgres);
+            guarded_casts::apply(&mut expr)?;
             simplifier::protect(&mut expr);
             Ok(Transformed::yes(expr))
         })?;
+        if let Some(condition) = passed {
+            guarded_casts::guard(&mut root.data, condition, Operator::And)?;
+        }
         Ok(match name {
             Some(name) => root.update_data(|root| name.restore(root)),
             None => root,
@@ -124,13 +132,6 @@ fn before_cast(value: &mut Expr, to: &DataType, schema: &DFSchema) -> Result<()>
         {
             return Err(PgError::unsupported("a cast that rounds the elements of an array").into());
         }
-        (_, DataType::Timestamp(..))
-            if let Some(text) = text_of(value)
-                && arrow_cast::parse::string_to_datetime(&chrono::Utc, text).is_err()
-                && let Some(time) = times::parse(text) =>
-        {
-            *value = lit(time.to_rfc3339());
-        }
         // Arrow casts all values of a dictionary, also those of rows that a condition has excluded.
         _ if !to.is_string() => decode(value, schema),
         _ => {}
@@ -152,6 +153,12 @@ fn function(call: &mut ScalarFunction, schema: &DFSchema) -> Option<Expr> {
             }
             _ => {}
         },
+        // Behind a cast, the places would not decide the scale until the plan is optimized, and clients get the schema earlier.
+        ("round", [value, places]) if type_of(value, schema).is_decimal() => {
+            let constant =
+                if let Expr::Cast(cast) = &*places { cast.expr.as_literal() } else { places.as_literal() };
+            *places = lit(constant?.cast_to(&DataType::Int32).ok()?);
+        }
         ("to_char", [_, pattern]) if !text_of(pattern).is_some_and(is_pattern_of_datafusion) => {
             call.func = Arc::new(time_to_char());
         }
@@ -170,6 +177,15 @@ fn is_pattern_of_datafusion(pattern: &str) -> bool {
 }
 
 fn aggregate(AggregateFunction { func, params }: &mut AggregateFunction, schema: &DFSchema) {
+    if let ("min" | "max", [value]) = (func.name(), &params.args[..])
+        && matches!(type_of(value, schema), DataType::Interval(_))
+    {
+        (params.order_by, params.distinct) = (vec![value.clone().sort(func.name() == "min", false)], false);
+        *func = first_value_udaf();
+    }
+    if !params.distinct {
+        by_length(&mut params.order_by, schema);
+    }
     // DataFusion panics on a repeated key.
     for key in take(&mut params.order_by) {
         if params.order_by.iter().all(|earlier| earlier.expr != key.expr) {
@@ -185,6 +201,13 @@ fn aggregate(AggregateFunction { func, params }: &mut AggregateFunction, schema:
         && type_of(value, schema).is_floating()
     {
         *value = cast(take(value), DataType::Utf8);
+    }
+}
+
+/// Arrow sorts intervals by months, then days, then the time.
+fn by_length(keys: &mut [SortExpr], schema: &DFSchema) {
+    for key in keys.iter_mut().filter(|key| matches!(type_of(&key.expr, schema), DataType::Interval(_))) {
+        wrap(&mut key.expr, &interval_nanoseconds());
     }
 }
 

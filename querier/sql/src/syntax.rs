@@ -4,7 +4,8 @@ use std::ops::ControlFlow;
 
 use datafusion::logical_expr::sqlparser::{
     ast::{
-        Expr, FunctionArg, FunctionArgExpr, Ident, ObjectName, Query, Value, VisitMut, visit_expressions_mut,
+        Expr, FunctionArg, FunctionArgExpr, Ident, ObjectName, Query, SetExpr, TableFactor, Value, VisitMut,
+        visit_expressions_mut,
     },
     dialect::PostgreSqlDialect,
     parser::{Parser, ParserError},
@@ -20,6 +21,21 @@ pub fn template(sql: &str, arguments: impl IntoIterator<Item = Expr>) -> Result<
 /// Like [`template`], for a query.
 pub fn query(sql: &str, arguments: impl IntoIterator<Item = Expr>) -> Result<Box<Query>, PgError> {
     filled(sql, arguments, |parser| parser.parse_query())
+}
+
+/// Like [`query`], for one that reads `FROM (SELECT 1)`, which `rows` replace.
+pub fn query_over(
+    sql: &str,
+    arguments: impl IntoIterator<Item = Expr>,
+    rows: &Query,
+) -> Result<Box<Query>, PgError> {
+    let mut query = query(sql, arguments)?;
+    if let SetExpr::Select(select) = &mut *query.body
+        && let TableFactor::Derived { subquery, .. } = &mut select.from[0].relation
+    {
+        **subquery = rows.clone();
+    }
+    Ok(query)
 }
 
 fn filled<T: VisitMut>(

@@ -31,8 +31,8 @@ pub(super) fn parse(sql: &str) -> Result<(Statement, Shape)> {
     text::check_tokens(&tokens)?;
     super::asof::mark(&mut tokens)?;
     let mut dialect = Metered::new(&GenericDialect, tokens.len());
-    if tokens.iter().any(|t| is_json_operator(&t.token)) {
-        // The generic dialect would read `a->>'b' = 'c'` as `a->>('b' = 'c')`.
+    if tokens.iter().any(|t| is_json_operator(&t.token) || t.token == Token::Caret) {
+        // The generic dialect would read `a->>'b' = 'c'` as `a->>('b' = 'c')`, and `2 * 3 ^ 2` as `(2 * 3) ^ 2`.
         dialect = dialect.with_precedence(&PostgreSqlDialect {});
     }
     let mut statements = DFParserBuilder::new(tokens).with_dialect(&dialect).build()?.parse_statements()?;

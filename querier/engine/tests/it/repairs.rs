@@ -14,7 +14,7 @@ use crate::api::Api;
 const TABLES: &str = r"WITH t(pod, m, code) AS (VALUES ('a', 1, '200'), ('a', 2, 'C:\temp'), ('a', 3, NULL)), busy AS (SELECT pod, count(*) n FROM t GROUP BY pod)";
 
 /// Each workaround in `sextant-querier-sql`, a statement that needs it, and the right result.
-const WORKAROUNDS: [(&str, &str, &str); 21] = [
+const WORKAROUNDS: [(&str, &str, &str); 35] = [
     (
         "dependencies",
         "SELECT pod, max(k) FROM (SELECT b.pod, m, count(DISTINCT code) k FROM (SELECT pod FROM t GROUP BY 1) b JOIN t USING (pod) GROUP BY 1, 2) q GROUP BY 1",
@@ -32,12 +32,40 @@ const WORKAROUNDS: [(&str, &str, &str); 21] = [
         "1;2",
     ),
     ("membership", "SELECT code IN (SELECT '200') FROM t ORDER BY m", "true;false;"),
-    ("scalar_subqueries", "SELECT (SELECT count(*) FROM t u WHERE u.m / 2 = t.m) FROM t ORDER BY m", "2;0;0"),
+    ("membership", "SELECT m FROM t WHERE m > ANY (SELECT m FROM t) ORDER BY 1", "2;3"),
     (
-        "scalar_subqueries",
-        "SELECT (SELECT code FROM t WHERE t.pod = busy.pod ORDER BY m LIMIT 1) FROM busy",
-        "200",
+        "correlation",
+        "SELECT m FROM t WHERE EXISTS (SELECT * FROM t a JOIN t b ON b.m = a.m + 1 WHERE b.m = t.m) ORDER BY 1",
+        "2;3",
     ),
+    (
+        "subqueries",
+        "SELECT m FROM t WHERE EXISTS (SELECT 1 FROM busy WHERE n = m HAVING count(*) = 0) ORDER BY 1",
+        "1;2",
+    ),
+    ("subqueries", "SELECT count(*) FILTER (WHERE m IN (SELECT n FROM busy)) FROM t", "1"),
+    (
+        "per_row",
+        "SELECT m FROM t WHERE EXISTS (SELECT 1 FROM t u WHERE u.m >= t.m OFFSET 1) ORDER BY 1",
+        "1;2",
+    ),
+    (
+        "per_row",
+        "SELECT (SELECT code FROM t u WHERE u.m < t.m ORDER BY u.m DESC LIMIT 1) FROM t ORDER BY m",
+        r";200;C:\temp",
+    ),
+    (
+        "per_row",
+        "SELECT k FROM t, LATERAL (SELECT count(*) k FROM busy WHERE n = m HAVING count(*) > 0) x",
+        "1",
+    ),
+    (
+        "per_row",
+        "SELECT m, k FROM t LEFT JOIN LATERAL (SELECT rank() OVER (ORDER BY u.m) k FROM t u WHERE u.m > t.m) x ON k > 1 ORDER BY 1",
+        "1,2;2,;3,",
+    ),
+    ("correlation", "SELECT (SELECT count(*) FROM t u WHERE u.m / 2 = t.m) FROM t ORDER BY m", "2;0;0"),
+    ("subqueries", "SELECT (SELECT code FROM t WHERE t.pod = busy.pod ORDER BY m LIMIT 1) FROM busy", "200"),
     ("simplifier", r"SELECT m FROM t WHERE code ~ 'C:\\temp'", "2"),
     ("simplifier", "SELECT code ~ '.*' FROM t ORDER BY m", "true;true;"),
     ("simplifier", "SELECT m FROM t WHERE m IN (1, 2) AND m IN (length(pod), 7)", "1"),
@@ -55,6 +83,20 @@ const WORKAROUNDS: [(&str, &str, &str); 21] = [
         "SELECT pod FROM busy FULL JOIN (SELECT 'b' pod) y USING (pod) JOIN (SELECT 'b' pod) z USING (pod)",
         "b",
     ),
+    ("using", "SELECT * FROM busy NATURAL RIGHT JOIN (SELECT 'b' pod) z", "b,"),
+    (
+        "rewrite",
+        "SELECT string_agg(m::text, '' ORDER BY m), string_agg(code, '+' ORDER BY code DESC) FROM t",
+        r"123,C:\temp+200",
+    ),
+    ("subqueries", "SELECT (SELECT n FROM busy WHERE n > 3) IS NULL", "true"),
+    ("guarded_casts", "SELECT m FROM t WHERE code ~ '^[0-9]+$' AND code::int > 100", "1"),
+    (
+        "operators",
+        "SELECT rank() OVER (ORDER BY m) - rank() OVER (ORDER BY m DESC) FROM t ORDER BY m",
+        "-2;0;2",
+    ),
+    ("semantics", "SELECT max(i) FROM (VALUES (interval '25 hours'), (interval '1 day')) v(i)", "25 hours"),
     ("semantics", "SELECT interval '25 hours' > interval '1 day'", "true"),
 ];
 
@@ -76,6 +118,15 @@ fn text(batches: &[RecordBatch]) -> String {
 fn check(api: &Api, cases: &[(&str, &str)]) {
     let wrong = cases.iter().filter_map(|(sql, expected)| {
         let answer = api.runtime.block_on(api.stack.querier.sql(&api.tenants, &format!("{TABLES} {sql}")));
+        for batch in answer.iter().flat_map(|answer| &answer.batches) {
+            let announced = answer.iter().flat_map(|answer| answer.schema.fields());
+            assert!(
+                announced
+                    .map(|field| field.data_type())
+                    .eq(batch.columns().iter().map(|column| column.data_type())),
+                "{sql}"
+            );
+        }
         let found = answer.map_or_else(|e| e.to_string(), |answer| text(&answer.batches));
         (found != *expected).then(|| format!("{sql}: {found}"))
     });
@@ -102,6 +153,11 @@ fn released_statements_keep_their_results_and_names() {
         &api,
         &[
             ("SELECT busy.pod, n, max(m) FROM busy JOIN t USING (pod) GROUP BY busy.pod", "a,3,3"),
+            ("SELECT m FROM t WHERE code SIMILAR TO '[0-9]+' OR code SIMILAR TO 'C:.*' ORDER BY 1", "1;2"),
+            (
+                "SELECT * FROM busy a FULL JOIN (SELECT 'a' pod, 4 x) b USING (pod) FULL JOIN busy c USING (pod)",
+                "a,3,4,3",
+            ),
             ("SELECT (SELECT n FROM busy WHERE busy.pod = t.pod) FROM t", "3;3;3"),
             (
                 "SELECT count(*) FROM (VALUES ('9007199254740993'), ('9007199254740992')) v(id) WHERE id = 9007199254740993",
@@ -114,6 +170,54 @@ fn released_statements_keep_their_results_and_names() {
         "to_char(t,Utf8(\"%Y\"))": "1970", "date_part(Utf8(\"HOUR\"),t)": 1, "date_part(Utf8(\"SECOND\"),t)": 1.5, "t": "1970-01-01T01:00:01.500",
     });
     assert_eq!(serde_json::from_str::<serde_json::Value>(&api.sql("", sql).1).unwrap(), json!([row]));
+}
+
+/// The results are those of PostgreSQL 15.
+#[test]
+fn statements_mean_what_they_do_in_postgresql() {
+    check(
+        &Api::start(""),
+        &[
+            (
+                "SELECT 'abc' SIMILAR TO 'b', 'abc' SIMILAR TO '_(b|c)%', 'abc' SIMILAR TO 'a.c', '5%' NOT SIMILAR TO '[%5]#%' ESCAPE '#'",
+                "false,true,false,false",
+            ),
+            ("SELECT 2 * 3 ^ 2, (extract(hour FROM to_timestamp(3600)) + 2) / 2", "18.0,1.5"),
+            (
+                "SELECT timestamp '2026-01-01 10:00:00' || ' ' || interval '90 minutes'",
+                "2026-01-01 10:00:00 01:30:00",
+            ),
+            (
+                "SELECT ARRAY(SELECT m FROM t WHERE m = ANY ('{1,3}') ORDER BY 1 DESC), sign(-2.5)",
+                "[3, 1],-1.0",
+            ),
+            (
+                "SELECT timestamp '2026-01-01 10:00' - timestamp '2026-01-01' < '10:30', '1:30'::interval",
+                "true,1 hours 30 mins",
+            ),
+            ("SELECT m FROM t WHERE (pod, m) IN (SELECT pod, max(m) FROM t GROUP BY 1)", "3"),
+            (
+                "SELECT round(sum(m)::numeric / 7, 2), round(max(m)::numeric, 1 + 0) FROM t",
+                "0.86,3.0000000000",
+            ),
+            ("SELECT (row_number() OVER (ORDER BY m) - 1) / 2 FROM t ORDER BY m", "0;0;1"),
+            ("SELECT n FROM (SELECT code::int n FROM t WHERE code ~ '^[0-9]+$') x WHERE n > 100", "200"),
+            (
+                "SELECT m FROM t WHERE EXISTS (SELECT u.code FROM t u WHERE u.m >= t.m EXCEPT SELECT NULL::text) ORDER BY 1",
+                "1;2",
+            ),
+            (
+                "SELECT * FROM (SELECT max_by(pod, m) pod FROM t) a NATURAL FULL JOIN (SELECT 'b' pod) b ORDER BY 1",
+                "a;b",
+            ),
+            ("SELECT pod, count(*) FROM t JOIN busy USING (pod) JOIN busy c USING (pod) GROUP BY 1", "a,3"),
+            ("SELECT (SELECT sum(x) FROM unnest(range(1, m)) u(x)) FROM t ORDER BY m", ";1;3"),
+            (
+                "SELECT m FROM t WHERE NOT EXISTS (SELECT 1 FROM t u WHERE NOT EXISTS (SELECT 1 FROM t v WHERE v.m = u.m AND v.m <= t.m))",
+                "3",
+            ),
+        ],
+    );
 }
 
 #[test]
@@ -186,6 +290,9 @@ fn errors_name_their_cause_without_debug_text() {
         ("SELECT * FROM t PIVOT (count(*) FOR pod IN ('a'))", "Pivot"),
         ("SELECT sum(pod) FROM t", "No function matches"),
         ("SELECT (SELECT m FROM t WHERE t.pod = busy.pod) FROM busy", "more than one row"),
+        ("SELECT (SELECT count(*) FROM t WHERE m < n GROUP BY ROLLUP (m)) FROM busy", "ROLLUP"),
+        ("SELECT date_bin(1, now())", "is not possible"),
+        ("SELECT 1 LIMIT (SELECT 1)", "LIMIT expression"),
         ("SELECT md5('a', 'b')", "too many arguments"),
         ("SELECT regexp_extract('a', 'a', 1)", "no group 1"),
         ("SELECT width_bucket(1, 2, 2, 3)", "different finite bounds"),
@@ -207,8 +314,7 @@ fn errors_name_their_cause_without_debug_text() {
         assert!(
             [400, 422].contains(&status)
                 && body.contains(cause)
-                && !body.contains(" { ")
-                && !body.contains("Internal"),
+                && ![" { ", "Internal", "Some(", "OneOf("].iter().any(|dump| body.contains(dump)),
             "{sql}: {body}"
         );
     }

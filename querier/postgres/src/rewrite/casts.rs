@@ -31,7 +31,7 @@ impl Rewriter {
             input(value, &ty)?;
         } else {
             target.push_str("[]");
-            if let Some(mut items) = self.array_literal(value)? {
+            if let Some(mut items) = self.arrays.items(value)? {
                 items.iter_mut().try_for_each(|item| input(item, scalar))?;
                 **value = array(items);
             } else if let Some(text) = text_of(value) {
@@ -162,38 +162,4 @@ fn input(value: &mut Expr, ty: &Type) -> Result<(), PgError> {
         _ => return Ok(()),
     };
     Ok(())
-}
-
-/// Parses a one-dimensional array in text format. Returns `None` if it is invalid.
-pub(super) fn array_items(text: &str) -> Option<Vec<Option<String>>> {
-    let inner = text.trim().strip_prefix('{')?.strip_suffix('}')?;
-    let mut items = Vec::new();
-    if inner.trim().is_empty() {
-        return Some(items);
-    }
-    let mut chars = inner.chars();
-    let (mut item, mut quoted, mut in_quotes) = (String::new(), false, false);
-    loop {
-        match chars.next() {
-            Some('\\') => item.push(chars.next()?),
-            Some('"') => {
-                in_quotes = !in_quotes;
-                quoted = true;
-            }
-            Some('{' | '}') if !in_quotes => return None,
-            Some(c) if in_quotes || c != ',' => item.push(c),
-            end => {
-                if in_quotes {
-                    return None;
-                }
-                let text = if quoted { std::mem::take(&mut item) } else { item.trim().to_owned() };
-                items.push((quoted || !text.eq_ignore_ascii_case("null")).then_some(text));
-                item.clear();
-                quoted = false;
-                if end.is_none() {
-                    return Some(items);
-                }
-            }
-        }
-    }
 }

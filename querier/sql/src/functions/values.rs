@@ -40,6 +40,7 @@ pub(super) fn all() -> Vec<ScalarUDF> {
         }),
         text("format", format),
         text("like_escape", |call| zip(call.strings(0)?.iter(), &call.strings(1)?, like_escape)),
+        text("similar_to_escape", |call| zip(call.strings(0)?.iter(), &call.strings(1)?, similar_to_escape)),
         time_to_char(),
         as_text(),
         round_ties_even(),
@@ -170,17 +171,47 @@ fn timezone(call: &Call) -> Result<ArrayRef> {
 
 /// Converts a `LIKE` pattern to one whose escape character is the backslash.
 fn like_escape(pattern: &str, escape: &str) -> Result<String, PgError> {
+    let mut out = String::new();
+    for (c, is_escaped) in unescaped(pattern, escape)? {
+        out.extend((is_escaped || c == '\\').then_some('\\').into_iter().chain([c]));
+    }
+    Ok(out)
+}
+
+/// Converts a pattern of `SIMILAR TO` to a regular expression. The outer group keeps DataFusion from simplifying it.
+fn similar_to_escape(pattern: &str, escape: &str) -> Result<String, PgError> {
+    let chars = unescaped(pattern, escape)?;
+    // Nobody means repeated dots. DuckDB reads every such pattern as a regular expression.
+    let is_regex = chars.windows(2).any(|pair| matches!(pair, [('.', false), ('*' | '+', false)]));
+    let (mut out, mut open_classes) = (String::new(), 0);
+    for (c, is_escaped) in chars {
+        let is_first = out.ends_with("[^") || (out.ends_with('[') && !out.ends_with("\\["));
+        match c {
+            _ if is_escaped && c.is_ascii_alphanumeric() => out.extend(['\\', c]),
+            _ if is_escaped || c == '\\' => out.push_str(&regex::escape(&c.to_string())),
+            '[' | ']' => {
+                open_classes += if c == '[' { 1 } else { -i32::from(open_classes > 0 && !is_first) };
+                out.push(c);
+            }
+            _ if open_classes > 0 || is_regex => out.push(c),
+            '%' => out.push_str(".*"),
+            '_' => out.push('.'),
+            '.' | '^' | '$' => out.extend(['\\', c]),
+            _ => out.push(c),
+        }
+    }
+    Ok(format!("(^(?s:{out})$)"))
+}
+
+/// Each character of a pattern, and whether it follows the escape character.
+fn unescaped(pattern: &str, escape: &str) -> Result<Vec<(char, bool)>, PgError> {
     if escape.chars().count() > 1 {
         return Err(PgError::new("22025", "the escape string must be empty or one character"));
     }
-    let (mut out, mut chars) = (String::new(), pattern.chars());
+    let (mut out, mut chars) = (Vec::new(), pattern.chars());
     while let Some(c) = chars.next() {
-        if escape.starts_with(c) {
-            let dangling = || PgError::new("22025", "LIKE pattern must not end with escape character");
-            out.extend(['\\', chars.next().ok_or_else(dangling)?]);
-        } else {
-            out.extend((c == '\\').then_some('\\').into_iter().chain([c]));
-        }
+        let dangling = || PgError::new("22025", "a pattern must not end with its escape character");
+        out.push(if escape.starts_with(c) { (chars.next().ok_or_else(dangling)?, true) } else { (c, false) });
     }
     Ok(out)
 }

@@ -3,7 +3,7 @@
 //! It derives false ones after joins, `unnest` and casts, and then adds or drops keys of `GROUP BY`, `ORDER BY` and `DISTINCT`.
 
 use std::sync::{
-    Arc,
+    Arc, Mutex,
     atomic::{AtomicBool, Ordering::Relaxed},
 };
 
@@ -15,10 +15,12 @@ use datafusion::{
     logical_expr::{
         LogicalPlan,
         planner::{PlannedRelation, RelationPlanner, RelationPlannerContext, RelationPlanning},
-        sqlparser::ast::TableFactor,
+        sqlparser::{ast::TableFactor, tokenizer::Span},
     },
     optimizer::{ApplyOrder, Optimizer, OptimizerConfig, OptimizerRule},
 };
+
+use crate::rewrite::using::{Schemas, name_of};
 
 /// The rules that read dependencies. Any rule may derive them again.
 const READERS: [&str; 4] =
@@ -78,16 +80,21 @@ impl OptimizerRule for Forget {
     }
 }
 
-/// Hides the dependencies of subqueries and CTEs while one statement is planned.
+/// Hides the dependencies of subqueries and CTEs while one statement is planned, and notes the columns of each relation.
 #[derive(Debug, Default)]
 pub(crate) struct Relations {
     /// The next call is for the relation that this planner has just passed on.
     is_delegating: AtomicBool,
     has_hidden: AtomicBool,
     shows_keys: AtomicBool,
+    schemas: Mutex<Schemas>,
 }
 
 impl Relations {
+    pub fn schemas(&self) -> Schemas {
+        self.schemas.lock().map(|schemas| schemas.clone()).unwrap_or_default()
+    }
+
     /// From now on, grouping by the keys of a grouped subquery allows its other columns. Returns whether that may help.
     pub fn reveal_keys(&self) -> bool {
         self.shows_keys.store(true, Relaxed);
@@ -104,7 +111,11 @@ impl RelationPlanner for Relations {
         if self.is_delegating.fetch_not(Relaxed) {
             return Ok(RelationPlanning::Original(Box::new(relation)));
         }
+        let place = name_of(&relation).map(|name| name.span).filter(|place| *place != Span::empty());
         let mut plan = context.plan(relation)?;
+        if let (Some(place), Ok(mut schemas)) = (place, self.schemas.lock()) {
+            schemas.insert(place, plan.schema().clone());
+        }
         if has_dependencies(&plan) && !(self.shows_keys.load(Relaxed) && has_true_keys(&plan)) {
             self.has_hidden.store(true, Relaxed);
             plan = plan.transform_up(forget)?.data;

@@ -1,126 +1,116 @@
-//! `IN (SELECT …)` with three-valued logic. DataFusion takes an unknown result for false, and has neither `IN` nor `EXISTS` in select lists.
+//! `IN`, `ANY` and `ALL` with three-valued logic. DataFusion takes an unknown result for false, and may compare a column with itself.
 
 use std::sync::Arc;
 
 use datafusion::{
     common::{
-        DFSchema, ExprSchema, Result, ScalarValue, not_impl_err,
+        DFSchema, Result, ScalarValue, not_impl_err,
         tree_node::{Transformed, TreeNode, TreeNodeRecursion},
     },
-    functions_aggregate::expr_fn::{bool_or, count},
+    functions_aggregate::expr_fn::{bool_or, max, min},
     logical_expr::{
-        BinaryExpr, Expr, ExprSchemable, LogicalPlan, LogicalPlanBuilder, Operator, Subquery, binary_expr,
-        exists, expr::InSubquery, expr_rewriter::NamePreserver, lit, not_exists, scalar_subquery,
+        BinaryExpr, Expr, ExprSchemable, LogicalPlan, LogicalPlanBuilder, Operator as Op, binary_expr,
+        exists, expr::SetQuantifier, lit, not_exists, scalar_subquery,
     },
 };
 
-use super::{Names, exprs};
+use super::{
+    Names,
+    correlation::{as_outer, is_joinable, outer_columns, subquery_of},
+    exprs,
+};
 
 /// Operators in a subquery that is copied. Nested copies multiply.
 const OPERATORS_MAX: usize = 1000;
 
-/// Rewrites a filter or a projection.
-pub(super) fn with_nulls(plan: LogicalPlan, names: &mut Names) -> Result<LogicalPlan> {
-    let (schema, preserver) = (plan.inputs()[0].schema().clone(), NamePreserver::new(&plan));
-    let is_filter = matches!(plan, LogicalPlan::Filter(_));
-    let plan = plan.map_expressions(|root| {
-        if !tests_rows(&root)? {
-            return Ok(Transformed::no(root));
-        }
-        let name = preserver.save(&root);
-        let root = root.transform_up(|expr| Ok(Transformed::yes(of_one_row(expr))))?.data;
-        if is_filter {
-            return Ok(Transformed::yes(in_condition(root, &schema, names)?.data));
-        }
-        let counted = everywhere(root, &schema, names)?.data.transform_up(|expr| {
-            let Expr::Exists(test) = expr else { return Ok(Transformed::no(expr)) };
-            let rows = total(test.subquery.subquery.into(), count(lit(1)), names)?;
-            Ok(Transformed::yes(if test.negated { rows.eq(lit(0i64)) } else { rows.gt(lit(0i64)) }))
-        });
-        Ok(Transformed::yes(name.restore(counted?.data)))
-    });
-    Ok(plan?.data)
-}
-
-/// A correlated aggregate has a row even if nothing matches, which a join would lose.
-fn of_one_row(expr: Expr) -> Expr {
-    let is_total = |query: &Subquery| {
-        !query.outer_ref_columns.is_empty()
-            && matches!(&*query.subquery, LogicalPlan::Projection(items)
-                if matches!(&*items.input, LogicalPlan::Aggregate(total) if total.group_expr.is_empty()))
-    };
-    match expr {
-        Expr::Exists(test) if is_total(&test.subquery) => lit(!test.negated),
-        Expr::InSubquery(test) if is_total(&test.subquery) => binary_expr(
-            *test.expr,
-            if test.negated { Operator::NotEq } else { Operator::Eq },
-            Expr::ScalarSubquery(test.subquery),
-        ),
-        other => other,
-    }
-}
-
-fn tests_rows(expr: &Expr) -> Result<bool> {
-    expr.exists(|part| Ok(matches!(part, Expr::InSubquery(_) | Expr::Exists(_))))
-}
-
-/// Below only `AND` and `OR`, unknown and false have the same effect.
-fn in_condition(root: Expr, schema: &DFSchema, names: &mut Names) -> Result<Transformed<Expr>> {
-    root.transform_down(|expr| match expr {
-        Expr::BinaryExpr(BinaryExpr { op: Operator::And | Operator::Or, .. }) => Ok(Transformed::no(expr)),
-        Expr::InSubquery(InSubquery { negated: false, .. }) => {
+/// Rewrites the tests in an expression to `EXISTS` and aggregates. In a condition below only `AND` and `OR`, unknown has the effect of false.
+pub(super) fn with_nulls(
+    root: Expr,
+    is_condition: bool,
+    outer: &DFSchema,
+    names: &mut Names,
+) -> Result<Expr> {
+    let rewritten = root.transform_down(|expr| match &expr {
+        Expr::BinaryExpr(BinaryExpr { op: Op::And | Op::Or, .. }) => Ok(Transformed::no(expr)),
+        Expr::InSubquery(test)
+            if is_condition && !test.negated && is_joinable(&test.subquery.subquery, outer, false) =>
+        {
             Ok(Transformed::new(expr, false, TreeNodeRecursion::Jump))
         }
-        _ => Ok(Transformed::new(everywhere(expr, schema, names)?.data, true, TreeNodeRecursion::Jump)),
-    })
-}
-
-fn everywhere(root: Expr, schema: &DFSchema, names: &mut Names) -> Result<Transformed<Expr>> {
-    root.transform_up(|expr| match expr {
-        Expr::InSubquery(test) => three_valued(test, schema, names).map(Transformed::yes),
-        _ => Ok(Transformed::no(expr)),
-    })
-}
-
-/// True if a row is equal. Otherwise unknown if there is a row, and it or the value is NULL.
-fn three_valued(test: InSubquery, schema: &DFSchema, names: &mut Names) -> Result<Expr> {
-    check(&test)?;
-    let (value, query) = (*test.expr, test.subquery.subquery);
-    let is_nullable = value.nullable(schema)? || query.schema().field(0).is_nullable();
-    let (item, column) = names.assign(exprs(&query.schema().columns()));
-    let (rows, item) = (LogicalPlanBuilder::from(query).project(item)?, Expr::Column(column[0].clone()));
-    let outer = value.clone().transform_up(|expr| {
-        let Expr::Column(column) = expr else { return Ok(Transformed::no(expr)) };
-        Ok(Transformed::yes(Expr::OuterReferenceColumn(schema.field_from_column(&column)?.clone(), column)))
+        _ => Ok(Transformed::new(everywhere(expr, outer, names)?, true, TreeNodeRecursion::Jump)),
     });
+    Ok(rewritten?.data)
+}
+
+fn everywhere(root: Expr, outer: &DFSchema, names: &mut Names) -> Result<Expr> {
+    let rewritten = root.transform_up(|expr| {
+        let (value, op, query, is_negated) = match expr {
+            Expr::InSubquery(test) => (test.expr, Op::Eq, test.subquery, test.negated),
+            Expr::SetComparison(test) if test.quantifier == SetQuantifier::Any => {
+                (test.expr, test.op, test.subquery, false)
+            }
+            Expr::SetComparison(test) if let Some(op) = test.op.negate() => {
+                (test.expr, op, test.subquery, true)
+            }
+            other => return Ok(Transformed::no(other)),
+        };
+        any(*value, op, query.subquery, is_negated, outer, names).map(Transformed::yes)
+    });
+    Ok(rewritten?.data)
+}
+
+/// True if the comparison with a row is. Otherwise unknown if there is a row, and it or the value is NULL.
+fn any(
+    value: Expr,
+    op: Op,
+    query: Arc<LogicalPlan>,
+    is_negated: bool,
+    outer: &DFSchema,
+    names: &mut Names,
+) -> Result<Expr> {
+    check(&value, &query)?;
+    let (field, is_correlated) = (query.schema().field(0).clone(), !outer_columns(&query).is_empty());
+    let (item, column) = names.one(Expr::from(query.schema().qualified_field(0)));
+    let (rows, item) = (LogicalPlanBuilder::from(query).project([item])?, Expr::Column(column));
     let with = |condition: Expr| rows.clone().filter(condition)?.build().map(Arc::new);
-    let equal = with(item.clone().eq(outer?.data))?;
-    let found = if test.negated { not_exists(equal) } else { exists(equal) };
-    if !is_nullable {
+    let found = match op {
+        // A join would compare each row with every other.
+        Op::Lt | Op::LtEq | Op::Gt | Op::GtEq if field.data_type().is_numeric() => {
+            let extreme = if matches!(op, Op::Lt | Op::LtEq) { max(item.clone()) } else { min(item.clone()) };
+            let holds = binary_expr(value.clone(), op, total(rows.clone(), extreme, names)?);
+            if is_negated { holds.is_not_true() } else { holds.is_true() }
+        }
+        _ => {
+            let matching = with(binary_expr(as_outer(value.clone(), outer)?, op, item.clone()))?;
+            if is_negated { not_exists(matching) } else { exists(matching) }
+        }
+    };
+    if !value.nullable(outer)? && !field.is_nullable() {
         return Ok(found);
     }
-    let is_unknown = if test.subquery.outer_ref_columns.is_empty() {
+    let is_unknown = if is_correlated {
+        exists(with(item.is_null())?).or(value.is_null().and(exists(Arc::new(rows.build()?))))
+    } else {
         // The aggregate is NULL without rows, and true is greater than false.
         total(rows, bool_or(item.is_null()), names)?.gt_eq(value.is_not_null()).is_true()
-    } else {
-        exists(with(item.is_null())?).or(value.is_null().and(exists(Arc::new(rows.build()?))))
     };
     let null = lit(ScalarValue::Boolean(None));
-    Ok(if test.negated { found.and((!is_unknown).or(null)) } else { found.or(is_unknown.and(null)) })
+    Ok(if is_negated { found.and((!is_unknown).or(null)) } else { found.or(is_unknown.and(null)) })
 }
 
-fn total(rows: LogicalPlanBuilder, aggregate: Expr, names: &mut Names) -> Result<Expr> {
+pub(super) fn total(rows: LogicalPlanBuilder, aggregate: Expr, names: &mut Names) -> Result<Expr> {
     let total = rows.aggregate(Vec::<Expr>::new(), [aggregate])?;
     let (value, _) = names.assign(exprs(&total.schema().columns()));
     Ok(scalar_subquery(Arc::new(total.project(value)?.build()?)))
 }
 
-fn check(test: &InSubquery) -> Result<()> {
-    if tests_rows(&test.expr)? || test.subquery.subquery.schema().fields().len() != 1 {
+fn check(value: &Expr, query: &LogicalPlan) -> Result<()> {
+    let is_test = |part: &Expr| Ok(subquery_of(part).is_some() && !matches!(part, Expr::ScalarSubquery(_)));
+    if value.exists(is_test)? || query.schema().fields().len() != 1 {
         return not_impl_err!("IN needs a subquery of one column, and no other IN or EXISTS on its left");
     }
     let mut operators = 0;
-    let search = test.subquery.subquery.apply_with_subqueries(|_| {
+    let search = query.apply_with_subqueries(|_| {
         operators += 1;
         if operators > OPERATORS_MAX {
             return not_impl_err!(
@@ -129,12 +119,5 @@ fn check(test: &InSubquery) -> Result<()> {
         }
         Ok(TreeNodeRecursion::Continue)
     });
-    // DataFusion drops such a limit from `EXISTS`.
-    let is_cut = |node: &LogicalPlan| {
-        Ok(matches!(node, LogicalPlan::Limit(_)) && !node.all_out_ref_exprs().is_empty())
-    };
-    if search.and_then(|_| test.subquery.subquery.exists(is_cut))? {
-        return not_impl_err!("LIMIT in a correlated subquery of IN is not supported");
-    }
-    Ok(())
+    search.map(drop)
 }

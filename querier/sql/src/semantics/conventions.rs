@@ -1,4 +1,4 @@
-//! Where databases differ and neither is wrong, each protocol keeps its released results.
+//! Values as text, and ties in `round`. Where PostgreSQL and DuckDB differ, neither is wrong, and each protocol keeps its released results.
 
 use std::sync::Arc;
 
@@ -11,11 +11,18 @@ use datafusion::{
 use super::{is_numeric_constant, type_of, wrap};
 use crate::functions::values::{as_text, round_ties_even};
 
-/// A session with this extension spells values as PostgreSQL does, and its `round` takes ties to the even number.
+/// A session with this extension spells not only times but all values as PostgreSQL does, and its `round` takes ties to the even number.
 #[derive(Debug)]
 pub struct PostgresConventions;
 
-pub(super) fn apply(expr: &mut Expr, schema: &DFSchema) {
+pub(super) fn apply(expr: &mut Expr, schema: &DFSchema, is_postgres: bool) {
+    let prints_differently = |from: &DataType| from.is_temporal() || (is_postgres && is_disputed(from));
+    let stringify = |value: &mut Expr| {
+        let from = type_of(value, schema);
+        if prints_differently(&from) && !from.is_nested() {
+            wrap(value, &as_text());
+        }
+    };
     match expr {
         Expr::Cast(cast)
             if cast.field.data_type().is_string() && prints_differently(&type_of(&cast.expr, schema)) =>
@@ -24,16 +31,18 @@ pub(super) fn apply(expr: &mut Expr, schema: &DFSchema) {
         }
         Expr::ScalarFunction(call) => match (call.func.name(), &mut call.args[..]) {
             ("round", [value])
-                if type_of(value, schema) == DataType::Float64 && !is_numeric_constant(value) =>
+                if is_postgres
+                    && type_of(value, schema) == DataType::Float64
+                    && !is_numeric_constant(value) =>
             {
                 call.func = Arc::new(round_ties_even());
             }
             ("concat" | "concat_ws", values) => {
                 for value in values {
-                    if type_of(value, schema) == DataType::Boolean {
+                    if is_postgres && type_of(value, schema) == DataType::Boolean {
                         wrap(value, &as_text());
                     }
-                    stringify(value, schema);
+                    stringify(value);
                 }
             }
             _ => {}
@@ -46,22 +55,15 @@ pub(super) fn apply(expr: &mut Expr, schema: &DFSchema) {
                 && is_scalar(left)
                 && is_scalar(right)
             {
-                stringify(left, schema);
-                stringify(right, schema);
+                stringify(left);
+                stringify(right);
             }
         }
         _ => {}
     }
 }
 
-fn stringify(value: &mut Expr, schema: &DFSchema) {
-    let from = type_of(value, schema);
-    if prints_differently(&from) && !from.is_nested() {
-        wrap(value, &as_text());
-    }
-}
-
-fn prints_differently(from: &DataType) -> bool {
+fn is_disputed(from: &DataType) -> bool {
     let is_container = from.is_nested() && !matches!(from, DataType::Union(..));
-    from.is_floating() || from.is_decimal() || from.is_temporal() || from.is_binary() || is_container
+    from.is_floating() || from.is_decimal() || from.is_binary() || is_container
 }

@@ -2,7 +2,7 @@
 
 use std::mem::take;
 
-use arrow_schema::{DataType, TimeUnit};
+use arrow_schema::{DataType, IntervalUnit, TimeUnit};
 use datafusion::{
     common::{DFSchema, Result},
     logical_expr::{
@@ -13,10 +13,16 @@ use datafusion::{
 };
 
 use super::{is_span, text_of, type_of};
-use crate::functions::{
-    json::includes,
-    temporal::{SCALE, scale_interval},
+use crate::{
+    functions::{
+        json::includes,
+        temporal::{SCALE, scale_interval},
+    },
+    times,
 };
+
+/// Searching each prefix of a long chain of operators would take quadratic time.
+const FIELD_DEPTH: usize = 8;
 
 #[derive(Debug)]
 pub(crate) struct Operators;
@@ -41,6 +47,15 @@ impl ExprPlanner for Operators {
             {
                 expr.right = cast(expr.right, DataType::Boolean);
             }
+            Op::Eq | Op::NotEq | Op::Lt | Op::LtEq | Op::Gt | Op::GtEq
+                if let Some(text) = text_of(&expr.right)
+                    && is_span(&type_of(&expr.left, schema)) =>
+            {
+                expr.right = cast(
+                    lit(times::interval_with_units(text)),
+                    DataType::Interval(IntervalUnit::MonthDayNano),
+                );
+            }
             _ => {}
         }
         Ok(PlannerResult::Original(expr))
@@ -51,7 +66,7 @@ impl ExprPlanner for Operators {
 fn arithmetic(mut expr: RawBinaryExpr, schema: &DFSchema) -> PlannerResult<RawBinaryExpr> {
     let right = type_of(&expr.right, schema);
     // Finding the type of each prefix of a long sum would take quadratic time.
-    let is_chain = (right.is_integer() || right.is_floating())
+    let is_chain = (right.is_signed_integer() || right.is_floating())
         && matches!(&expr.left, Expr::BinaryExpr(inner) if !type_of(&inner.right, schema).is_temporal());
     let left = if is_chain { DataType::Null } else { type_of(&expr.left, schema) };
     let float = |number| cast(number, DataType::Float64);
@@ -62,8 +77,15 @@ fn arithmetic(mut expr: RawBinaryExpr, schema: &DFSchema) -> PlannerResult<RawBi
             return scaled(expr.left, lit(1.0) / float(expr.right));
         }
         // In PostgreSQL, the fields of a time are no integers.
-        Op::Divide if matches!(&expr.left, Expr::ScalarFunction(call) if call.name() == "date_part") => {
-            expr.left = float(expr.left)
+        Op::Divide
+            if right.is_integer()
+                && (is_field(&expr.left, FIELD_DEPTH) || is_field(&expr.right, FIELD_DEPTH)) =>
+        {
+            expr.right = float(expr.right)
+        }
+        // Ranks and some counts are unsigned, and their difference would wrap around.
+        Op::Minus if left.is_unsigned_integer() && right.is_unsigned_integer() => {
+            (expr.left, expr.right) = (cast(expr.left, DataType::Int64), cast(expr.right, DataType::Int64));
         }
         _ => {}
     }
@@ -72,9 +94,25 @@ fn arithmetic(mut expr: RawBinaryExpr, schema: &DFSchema) -> PlannerResult<RawBi
             *operand = cast(take(operand), DataType::Timestamp(TimeUnit::Nanosecond, None));
         } else if own.is_decimal() && other.is_floating() {
             *operand = float(take(operand));
+        } else if *own == DataType::UInt64 && other.is_signed_integer() && operand.as_literal().is_none() {
+            // Both would become decimals, whose quotient has a fraction.
+            *operand = cast(take(operand), DataType::Int64);
         }
     }
     PlannerResult::Original(expr)
+}
+
+/// Whether a number is computed from a field of a time.
+fn is_field(number: &Expr, depth: usize) -> bool {
+    let within = |part: &Expr| depth > 0 && is_field(part, depth - 1);
+    match number {
+        Expr::ScalarFunction(call) => call.name() == "date_part",
+        Expr::BinaryExpr(arithmetic) => within(&arithmetic.left) || within(&arithmetic.right),
+        Expr::AggregateFunction(call) => {
+            call.func.name() != "count" && call.params.args.first().is_some_and(within)
+        }
+        _ => false,
+    }
 }
 
 /// A chain of factors makes one call, because calls take more stack than the limits assume for operators.
