@@ -43,6 +43,7 @@ CONSTANTS = {
     'format': quoted('YYYY-MM-DD HH24', 'HH24:MI', 'Dy DD Mon'),
     'like': quoted('web%', 'web_1', 'web\\_1', '%\\%', '%rror%', '%', '_', '%\\\\%', 'a_b', 'a'),
     'regex': quoted('C:\\\\temp', '^C:\\\\', '^web', '^(a|b)$', 'a|rror', '[0-9]+', '.*', '', '^$', 'b_1', '%$', '^a$', 'a\\.b', '^error$', '^a.b$'),
+    'similar': quoted('web_1', '%(rror|k)%', '[ab]', 'a.b', '%[0-9]{2}'),
     'part': quoted('{"took": 9.0}', '{"user": {"id": "a"}}', '{"tags": ["b"]}', '{"tags": "b"}', '{}', '{"user": {"id": null}}'),
     'frame': ['', '', ' RANGE BETWEEN CURRENT ROW AND UNBOUNDED FOLLOWING', ' GROUPS BETWEEN 1 PRECEDING AND CURRENT ROW'],
 }
@@ -52,7 +53,7 @@ EXPRESSIONS = {
         entry('word'), entry('trace_id'), "(<.json>->>'word')", "(<.json>->'user'->>'id')", "(<.json>->'tags'->>0)",
         'lower(<text>)', '(<text> || <text>)', 'concat(<text>, <int>)', 'coalesce(<text>, <text>)', 'nullif(<text>, <word>)',
         'substr(<text>, <small>, 2)', "split_part(<text>, '-', 1)", "replace(<text>, 'b', '')", "regexp_replace(<text>, '[0-9]+', 'N')",
-        'md5(<text>)', '<int>::text', 'CASE WHEN <bool> THEN <text> ELSE <text> END', 'CASE <text> WHEN <word> THEN <text> END',
+        'md5(<text>)', '<int>::text', '<.time>::text', 'CASE WHEN <bool> THEN <text> ELSE <text> END', 'CASE <text> WHEN <word> THEN <text> END',
         'greatest(<text>, <text>)', 'to_char(<time>, <format>)' + NOT_DUCKDB, "regexp_extract(<text>, '([a-z]+).([0-9])', 1)" + NOT_POSTGRESQL,
         "«to_char¦to_char¦strftime»(<time>, «'%d %H'¦'DD HH24'¦'%d %H'»)",
     ],
@@ -62,7 +63,7 @@ EXPRESSIONS = {
         "CASE WHEN <.text=> ~ '^[0-9]{1,3}$' THEN <.text=>::int END", 'width_bucket(<float>, 0, 100, 4)' + NOT_DUCKDB,
     ],
     'float': [
-        entry('took') + '::float8', "(<.json>->>'took')::float8", '(<float> + <int>)', '(<float> - <float>)', '(<float> / 2)', 'floor(<float>)',
+        entry('took') + '::float8', "(<.json>->>'took')::float8", '(<float> + <int>)', '(<float> - <float>)', '(<float> / 2)', 'floor(<float>)', '(<int> ^ 2)',
         'round(<float> + 0.01)', 'coalesce(<float>, <float>)', 'extract(<field> FROM <time>)::float8',
         'extract(epoch FROM <time> - <time>)::float8', '(extract(minute FROM <time>) / 4)::float8' + NOT_DUCKDB,
     ],
@@ -82,6 +83,7 @@ EXPRESSIONS = {
         "(<text> <not>LIKE <like>«¦¦ ESCAPE '\\'»)", "(<text> <not>ILIKE <like>«¦¦ ESCAPE '\\'»)",
         '«(¦(¦regexp_matches(»<text>« ~¦ ~¦,» <regex>)', '«(¦(¦(NOT regexp_matches(»<text>« !~¦ !~¦,» <regex>«¦¦)»)',
         "«(¦(¦regexp_matches(»<text>« ~*¦ ~*¦,» <regex>«¦¦, 'i'»)", 'starts_with(<text>, <word>)',
+        '(<text> <not>SIMILAR TO <similar>)' + NOT_DUCKDB, "(<.text=> ~ '^[0-9]{1,3}$' AND <.text=>::int > 300) IS TRUE",
         '(<int> <compare> <number>)', '(<float> <compare> <number>)', '(<int> <compare> <float>)', '(<int> <not>BETWEEN <small> AND <int>)',
         '(<time> <compare> <instant>)', '(<time> <compare> <time>)', '(<time> - <time> <compare> <interval>)', '(now() - <time> > <interval>)',
         "(<time> >= to_timestamp('2026-01-01 23:00:30.000000', 'YYYY-MM-DD HH24:MI:SS.US'))" + NOT_DUCKDB,
@@ -103,11 +105,28 @@ AGGREGATES = {
     'inexact': ['avg(<float>)', 'avg(<int>) / 1e6', 'percentile_cont(0.5) WITHIN GROUP (ORDER BY <float>)'],
 }
 
+# `{rows}` is a FROM clause that may be correlated. `{inner}` and `{outer}` are text of the subquery and of the enclosing query.
+TOTALS = ['(SELECT count(*) {rows})', '(SELECT max(length(<.text>)) {rows})', '(SELECT count(DISTINCT <.text>) {rows})',
+          '(SELECT min(length({inner})) {rows} HAVING count(*) <compare> <small>)', '(SELECT length({inner}) {rows} ORDER BY 1<direction> LIMIT 1)',
+          '(SELECT length({inner}) {rows} ORDER BY 1<direction> LIMIT 1 OFFSET <small>)',
+          '(SELECT max(n) FROM (SELECT {inner}, count(*) AS n {rows} GROUP BY 1) g)']
+SUBQUERIES = {
+    'int': TOTALS,
+    'bool': [*['{outer} <not>IN (SELECT {inner} {rows})'] * 5, *['<not>EXISTS (SELECT 1 {rows})'] * 2, *(f'{total} < 4' for total in TOTALS[:4]),
+             '{outer} <compare> ANY (SELECT {inner} {rows})', '{outer} <compare> ALL (SELECT {inner} {rows})',
+             'length({outer}) <compare> ALL (SELECT length({inner}) {rows})', '<not>EXISTS (SELECT 1 {rows} OFFSET <small>)',
+             '<not>EXISTS (SELECT 1 {rows} HAVING count(*) <compare> <small>)', '{outer} <not>IN (SELECT DISTINCT {inner} {rows})',
+             '{outer} <not>IN (SELECT {inner} {rows} ORDER BY 1<direction> LIMIT <small>)'],
+    'lateral': ['SELECT max({inner}), count(*) {rows}', 'SELECT {inner}, count(*) {rows} GROUP BY 1',
+                'SELECT {inner}, count(*) {rows} GROUP BY 1 ORDER BY 2 DESC, 1 LIMIT <small>', 'SELECT {inner}, rank() OVER (ORDER BY <.text>) {rows}'],
+}
+
 # Rows that tie get the same value.
 WINDOWS = {
     'int': ['rank() OVER (PARTITION BY <.text> ORDER BY <.any><direction>)::int8', 'dense_rank() OVER (ORDER BY <.any><direction>, <.any>)::int8',
             'count(*) OVER (ORDER BY <.any><direction><frame>)', 'sum(<int>) OVER (PARTITION BY <.any>)::int8',
             "count(*) OVER (ORDER BY <.time> RANGE BETWEEN interval '1 hour' PRECEDING AND CURRENT ROW)",
+            '(rank() OVER (ORDER BY <.any>) - dense_rank() OVER (ORDER BY <.any> DESC))',
             "rank() OVER (ORDER BY (<.json>->'took')«¦¦::float8»<direction>)::int8"],
     'float': ['sum(<float>) OVER (PARTITION BY <.text> ORDER BY <.any><direction><frame>)', 'max(<float>) OVER ()'],
     'text': ['first_value(<.text=>) OVER (PARTITION BY <.any> ORDER BY <.text=><direction>)', 'min(<text>) OVER (ORDER BY <.any><frame>)'],

@@ -4,7 +4,7 @@ import random
 import re
 from typing import NamedTuple
 
-from grammar import AGGREGATES, CONSTANTS, EXPRESSIONS, NOT_DUCKDB, WINDOWS
+from grammar import AGGREGATES, CONSTANTS, EXPRESSIONS, NOT_DUCKDB, SUBQUERIES, WINDOWS
 from rows import TABLES
 
 SCALARS = ['text', 'text', 'text', 'int', 'float', 'time']
@@ -68,16 +68,17 @@ class Generator:
 
     def calls(self, templates: dict[str, list[str]], scope: list[Value], *, may_be_inexact: bool = False) -> list[Value]:
         kinds = [kind for kind, some in templates.items() for _ in some if may_be_inexact or kind != 'inexact']
-        calls = [Value(self.fill(templates[kind], scope, 2), kind) for kind in self.random.choices(kinds, k=self.random.randint(1, 2))]
-        # Two orders for string_agg are a documented refusal.
-        return calls[:1] if all(call.sql.startswith('string_agg') for call in calls) else calls
+        return [Value(self.fill(templates[kind], scope, 2), kind) for kind in self.random.choices(kinds, k=self.random.randint(1, 2))]
 
     def relation(self, depth: int) -> tuple[str, list[Value]]:
         """Every relation has a text column."""
         alias = next(self.aliases)
         if depth > 0 and self.chance(0.08):
             left, right = self.random.choices(['logs', 'spans', 'metrics', 'profiles'], k=2)
-            join = f"{left} a {self.random.choice(JOINS)} (SELECT DISTINCT replace(pod, 'a', 'z') AS pod FROM {right}) b USING (pod)"
+            join = f'{left} a'
+            for name in 'bc'[:self.random.randint(1, 2)]:
+                pods = f"{self.random.choice(JOINS)} (SELECT DISTINCT replace(pod, '{name}', 'z') AS pod FROM {right}) {name}"
+                join += f' NATURAL {pods}' if self.chance(0.3) else f' {pods} USING (pod)'
             return f'(SELECT pod, a.pod AS own FROM {join}) {alias}', [Value(f'{alias}.pod', 'text'), Value(f'{alias}.own', 'text')]
         if depth > 0 and self.chance(0.7):
             query = self.query(depth - 1)
@@ -94,14 +95,13 @@ class Generator:
             return next((name for name in texts if name.endswith('.pod')), texts[0])
         return self.fill(['<.text>', 'lower(<.text>)', *EXPRESSIONS['text'][:4]], scope, 1)
 
-    def subquery(self, outer: list[Value], *, is_scalar: bool = False) -> str:
+    def subquery(self, templates: list[str], outer: list[Value]) -> str:
         source, scope = self.relation(int(self.chance(0.2)))
-        conditions = [f'{self.key(scope)} = {self.key(outer)}'] * self.chance(0.5) + [self.expression('bool', scope, 1)] * self.chance(0.5)
-        rest = f'FROM {source}' + (f' WHERE {" AND ".join(conditions)}' if conditions else '')
-        scalar = f'(SELECT {self.fill(["count(*)", "max(length(<.text>))", "count(DISTINCT <.text>)"], scope, 0)} {rest})'
-        negation = self.expression('not', [])
-        member = f'{self.key(outer)} {negation}IN (SELECT {self.key(scope)} {rest})'
-        return scalar if is_scalar else self.random.choice([member, member, f'{negation}EXISTS (SELECT 1 {rest})', f'{scalar} < 4'])
+        conditions = [f'{self.key(scope)} {operator} {self.key(outer)}' for operator, share in (('=', 0.6), ('<=', 0.2)) if self.chance(share)]
+        conditions += [self.expression('bool', scope, 1)] * self.chance(0.5)
+        rows = f'FROM {source}' + (f' WHERE {" AND ".join(conditions)}' if conditions else '')
+        parts = {'{rows}': rows, '{inner}': self.key(scope), '{outer}': self.key(outer)}
+        return re.sub('{[a-z]+}', lambda found: parts[found[0]], self.fill(templates, scope, 0))
 
     def source(self, depth: int) -> tuple[str, list[Value]]:
         sql, scope = self.relation(depth)
@@ -114,9 +114,13 @@ class Generator:
             alias = next(self.aliases)
             sql += f", jsonb_array_elements_text({self.column('json', scope)}->'tags') {alias}(tag){NOT_DUCKDB}"
             scope = [Value(f'{alias}.tag', 'text'), *scope]
+        elif self.chance(0.08):
+            alias = next(self.aliases)
+            sql += f' {self.random.choice(JOINS[:4:2])} LATERAL ({self.subquery(SUBQUERIES["lateral"], scope)}) {alias}(k, n) ON true'
+            scope = [Value(f'{alias}.k', 'text'), Value(f'{alias}.n::int8', 'int'), *scope]
         if self.chance(0.2):
             form = self.random.choice(['{0}', '{0}', '{1} OR {0}', '{1} AND {0}', 'NOT ({1} OR {0})'])
-            sql += ' WHERE ' + form.format(self.subquery(scope), self.expression('bool', scope, 1))
+            sql += ' WHERE ' + form.format(self.subquery(SUBQUERIES['bool'], scope), self.expression('bool', scope, 1))
         elif self.chance(0.45):
             sql += f' WHERE {self.expression("bool", scope)}'
         return f'FROM {sql}', scope
@@ -140,7 +144,8 @@ class Generator:
         elif form == 'window':
             items += self.calls(WINDOWS, scope)
         elif form == 'scalar':
-            items.append(Value(self.subquery(scope, is_scalar=True), 'int'))
+            kind = self.random.choice(['int', 'int', 'bool'])
+            items.append(Value(self.subquery(SUBQUERIES[kind], scope), kind))
         elif form == 'unnest':
             # Beside unnest, an alias that is also an input's name is a documented refusal.
             source = f'FROM (SELECT {", ".join(f"{item.sql} AS u{number}" for number, item in enumerate(items))} {source}) u'
