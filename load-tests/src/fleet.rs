@@ -50,7 +50,7 @@ pub struct Args {
     /// Shards of the backend.
     #[arg(long, default_value_t = 6)]
     shards: u32,
-    /// The roles that `replicas` doubles.
+    /// The roles that `replicas` doubles, all in one run.
     #[arg(long, value_delimiter = ',', default_values = ROLES, value_parser = ROLES)]
     roles: Vec<String>,
     /// The object store, as for `xtask cluster`.
@@ -155,9 +155,9 @@ impl Bench<'_> {
             Measurement::Load => drop(self.run(shared)?),
             Measurement::Incident => drop(self.run(Setup { work: Work::Incident, ..base })?),
             Measurement::Replicas => {
+                let doubled = Setup { replicas: base.replicas.doubled(&self.args.roles), ..base };
+                let runs = [self.run(shared)?, self.run(doubled)?];
                 for role in &self.args.roles {
-                    let doubled = Setup { replicas: base.replicas.doubled(role), ..base.clone() };
-                    let runs = [self.run(shared.clone())?, self.run(doubled)?];
                     self.report.compare(&format!("twice the {role}s: cores of the busiest"), &runs, |run| {
                         run.of(&[role]).map(|p| p.cores).fold(0.0, f64::max)
                     });

@@ -50,9 +50,10 @@ impl Replicas {
         [self.distributors, self.ingesters, self.queriers, self.compactors, self.rulers]
     }
 
-    pub fn doubled(self, role: &str) -> Self {
+    pub fn doubled(self, roles: &[String]) -> Self {
+        let factor = |role| if roles.iter().any(|doubled| doubled == role) { 2 } else { 1 };
         let [distributors, ingesters, queriers, compactors, rulers] =
-            std::array::from_fn(|i| self.counts()[i] * if ROLES[i] == role { 2 } else { 1 });
+            std::array::from_fn(|i| self.counts()[i] * factor(ROLES[i]));
         Self { distributors, ingesters, queriers, compactors, rulers }
     }
 }

@@ -75,7 +75,8 @@ impl Target {
                 (None, Value::Near(value)) => value + value * f64::from(random.small(100)) / 1e3,
                 (None, Value::Rate(rate)) => (rate * (now_ms - series.created_ms) as f64).round() / 1e3,
             };
-            count += 1;
+            // SQL does not count staleness markers.
+            count += usize::from(series.deleted_ms.is_none());
             series_field(&mut body, SERIES_FIELD, &mut scratch, &series.labels, value, now_ms);
         }
         self.scraped_ms = now_ms;
