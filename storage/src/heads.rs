@@ -139,7 +139,7 @@ fn retain_holders(
 ) {
     let current = routes.during((now_ms - HANDOVER_MS).min(*range_ms.start())..=i64::MAX);
     let mut former = routes.during(i64::MIN..=i64::MAX);
-    former.retain(|shard| !current.contains(shard) && !(has_pinned && routes.shards(0).contains(shard)));
+    former.retain(|shard| !(current.contains(shard) || has_pinned && routes.shards(0).contains(shard)));
     // An announced change may return to a former shard.
     let is_changing = routes.check(*range_ms.end()).is_err();
     shards.retain(|shard| {

@@ -73,7 +73,7 @@ async fn what_job_and_instance_do_not_identify_becomes_a_label() {
 async fn a_second_value_for_one_time_is_kept_apart_or_rejected() {
     for (kind, series_of_point) in [("gauge", 1), ("sum", 1), ("histogram", 3), ("exponentialHistogram", 1)] {
         let pods = [("a", 100), ("b", 20), ("c", 3)]
-            .map(|(pod, value)| resource(&*format!("k8s.pod.name={pod}"), kind, (0, 1), value));
+            .map(|(pod, value)| resource(&format!("k8s.pod.name={pod}"), kind, (0, 1), value));
         for (identifies, per_request) in [(true, 3), (true, 1), (false, 3), (false, 1)] {
             let (bench, mut rejected) = (bench(identifies), 0);
             // The second round is a retry.
