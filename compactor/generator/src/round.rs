@@ -15,7 +15,7 @@ use crate::{
     error::{Error, Result},
     metrics::add,
     progress::Progress,
-    samples,
+    samples::{self, KEEP_ALIVE_MS},
 };
 
 /// The least time between two warnings about one tenant.
@@ -142,7 +142,8 @@ impl Tenant {
             checkpoint.to_mut().count_unanswered(sets_max, time);
             checkpoint.to_mut().lost_ms = None;
         }
-        if matches!(checkpoint, Cow::Borrowed(_)) && !samples::are_due(current, now_ms) {
+        let is_due = current.has_totals() && current.time_ms.abs_diff(now_ms) >= KEEP_ALIVE_MS;
+        if matches!(checkpoint, Cow::Borrowed(_)) && !is_due {
             current.cursors.extend(cursors);
             self.progress = Some(progress);
             return Ok(false);
@@ -151,7 +152,6 @@ impl Tenant {
         let mut next = checkpoint.into_owned();
         next.cursors.extend(cursors);
         next.finish(time);
-        let skipped = samples::skipped(current, time.end_ms);
         fault::hit("generator.before_commit")?;
         let Some(committed) = progress.commit(context, id, next, may_replicate).await? else {
             return Ok(false);
@@ -160,12 +160,6 @@ impl Tenant {
         add(&context.metrics.spans, spans);
         let committed = self.progress.insert(committed);
         fault::hit("generator.after_commit")?;
-        for request in skipped {
-            if let Err(error) = context.sink.write_fenced(id, request, &committed.fence).await {
-                errors.push(error.into());
-                break;
-            }
-        }
         errors.extend(samples::write(context, id, committed).await.err());
         Ok(is_behind)
     }

@@ -6,10 +6,10 @@ use foldhash::quality::FixedState;
 use futures::future::join_all;
 use sextant_model::{LabelsBuilder, Sample, TenantId, stale_nan};
 use sextant_proto::{SeriesWrite, WriteFence, WriteRequest};
-use sextant_span_metrics::{Family, IDLE_MS, LabelSets, Totals};
+use sextant_span_metrics::{Family, LabelSets, Totals};
 
 use crate::{
-    checkpoint::{Checkpoint, FAMILIES},
+    checkpoint::FAMILIES,
     error::Result,
     metrics::add,
     progress::Progress,
@@ -18,13 +18,7 @@ use crate::{
 };
 
 /// Unchanged totals are written again after this long.
-const KEEP_ALIVE_MS: u64 = 10_000;
-/// A tenant is *quiet* after this long without a span, which is longer than the shortest window of the built-in rules.
-const QUIET_MS: i64 = 60_000;
-/// A quiet tenant's samples are written this rarely, several at a time. It is well below the lookback of queries.
-const QUIET_PAUSE_MS: u64 = 120_000;
-/// With more label sets, so many samples at once could exceed the tenant's burst.
-const QUIET_SETS_MAX: usize = 500;
+pub(crate) const KEEP_ALIVE_MS: u64 = 10_000;
 /// A process cannot know whether its predecessor wrote the zero of a series, so it repeats those of this age.
 const ZERO_AGE_MS_MAX: u64 = 5 * 60_000;
 /// Label sets per write request.
@@ -35,45 +29,6 @@ const REQUESTS_MAX: usize = 8;
 const DIVIDED_SETS_MIN: usize = 500;
 /// A worker's part of the sets. The tenant's generator has one less for each worker, since it also adds up and commits.
 const WORKER_WEIGHT: usize = 4;
-
-fn is_quiet(checkpoint: &Checkpoint) -> bool {
-    let is_old = |(index, ms)| index < QUIET_SETS_MAX && checkpoint.time_ms - ms >= QUIET_MS;
-    checkpoint.lost_ms.is_none() && checkpoint.updates_ms().enumerate().all(is_old)
-}
-
-/// Whether unchanged totals must be written again, or ended.
-pub(crate) fn are_due(checkpoint: &Checkpoint, now_ms: i64) -> bool {
-    let passed_ms = checkpoint.time_ms.abs_diff(now_ms);
-    let may_wait = || {
-        passed_ms < QUIET_PAUSE_MS
-            && is_quiet(checkpoint)
-            && checkpoint.updates_ms().all(|ms| ms.abs_diff(now_ms) < IDLE_MS)
-    };
-    checkpoint.has_totals() && passed_ms >= KEEP_ALIVE_MS && !may_wait()
-}
-
-/// The samples that a quiet tenant has skipped between a checkpoint and the next. Write them only once that is committed.
-pub(crate) fn skipped(checkpoint: &mut Checkpoint, next_ms: i64) -> Vec<WriteRequest> {
-    let step_ms = KEEP_ALIVE_MS as usize;
-    let first_ms = (checkpoint.time_ms + step_ms as i64).max(next_ms - QUIET_PAUSE_MS as i64);
-    if first_ms >= next_ms || !is_quiet(checkpoint) {
-        return Vec::new();
-    }
-    let mut requests = Vec::new();
-    for (family, sets) in FAMILIES.into_iter().zip(checkpoint.sets_mut()) {
-        for part in sets.live.chunks(REQUEST_SETS) {
-            let mut series = Vec::new();
-            for totals in part {
-                let samples = |v| {
-                    (first_ms..next_ms).step_by(step_ms).map(move |t| Sample { t, v, start: totals.start_ms })
-                };
-                add_series(family, totals, first_ms, &mut series, |v| samples(v).collect());
-            }
-            requests.push(WriteRequest { series, ..WriteRequest::default() });
-        }
-    }
-    requests
-}
 
 /// Writes the totals that are due. It is safe to repeat.
 pub(crate) async fn write(context: &Context, tenant: &TenantId, progress: &mut Progress) -> Result<()> {

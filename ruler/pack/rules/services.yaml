@@ -87,7 +87,7 @@ groups:
     rules:
       - record: sextant:service_requests:rate45s
         expr: |
-          sum by (cluster, namespace, service) (rate(traces_spanmetrics_calls_total{span_kind=~"SPAN_KIND_(SERVER|CONSUMER)"}[45s])) > 0
+          sum by (cluster, namespace, service) (rate(traces_spanmetrics_calls_total{span_kind=~"SPAN_KIND_(SERVER|CONSUMER)"}[45s]))
       # A service that is down has no spans, so its callers' count. It must have served requests before.
       - record: sextant:service_unanswered:ratio45s
         expr: |

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use futures::TryStreamExt;
 use object_store::{ObjectStoreExt, path::Path};
 use opentelemetry_proto::tonic::trace::v1::span::SpanKind::{Client, Consumer, Internal, Producer, Server};
-use sextant_model::is_stale_nan;
 use sextant_proto::{FormatVersion, TenantLimits};
 use sextant_tables::attributes::{Value, pair};
 
@@ -229,30 +228,6 @@ async fn a_silent_tenant_is_not_read_and_a_dead_shard_causes_no_listing() {
         assert!(is_down || reads(&world) == before.1);
         assert_eq!(world.shards.0[0].lock().reads, before.2, "nothing waits for a dead shard");
     }
-}
-
-#[tokio::test]
-async fn a_quiet_tenant_gets_all_its_samples_in_few_writes() {
-    let mut world = World::new(1, TenantLimits::default());
-    let (mut generator, start_ms) = (world.generator(), world.now_ms);
-    let stored = |world: &World| {
-        let all = &world.sink.0.lock().samples;
-        let samples = all.iter().find(|(labels, _)| labels.metric_name() == CALLS).unwrap().1;
-        Vec::from_iter(samples.iter().skip(1).map(|(t, v)| ((t - start_ms) / 1000, *v)))
-    };
-    let mut written = Vec::new();
-    for second in (0..=1310).step_by(5) {
-        if second == 0 || second == 410 {
-            world.send(&[span("a", Internal, 1 + second as u128, 1, 0)]);
-        }
-        world.run(&mut generator, if second == 0 { 0 } else { 5_000 }).await;
-        written.extend(stored(&world).last().map(|(t, _)| *t).filter(|t| *t == second));
-    }
-    let (first, second) = ((0..=60).step_by(10).chain([180, 300]), (410..=470).step_by(10));
-    assert_eq!(written, Vec::from_iter(first.chain(second).chain((590..=1310).step_by(120))));
-    let mut samples = stored(&world);
-    assert!(is_stale_nan(samples.pop().unwrap().1));
-    assert_eq!(samples, Vec::from_iter((0..1310).step_by(10).map(|t| (t, if t < 410 { 1.0 } else { 2.0 }))));
 }
 
 #[tokio::test]

@@ -258,7 +258,8 @@ async fn a_tenant_that_sends_once_runs_only_the_rules_that_can_have_a_result() {
     world.until(790).await;
     assert_eq!(
         rules_run(),
-        "sextant:service_requests:rate5m sextant:service_errors:rate5m ServiceTrafficDropped"
+        "sextant:service_requests:rate5m sextant:service_errors:rate5m ServiceTrafficDropped \
+         sextant:service_requests:rate45s"
     );
     world.until(900).await;
     world.assert_firing("ServiceOutage");
