@@ -185,10 +185,9 @@ fn expired_samples_are_hidden_and_extreme_times_are_shown() {
             "time::text",
         ] {
             let buckets = server.rows(&format!("select {bucket} b from samples group by 1 order by 1"));
-            assert!(
-                buckets[0]["b"].as_str().unwrap().starts_with("2100-01-01")
-                    && buckets[1] == json!({"b": null})
-            );
+            assert!(buckets[0]["b"].as_str().unwrap().starts_with("2100-01-01"), "{bucket}");
+            // Text is the same as on the PostgreSQL port.
+            assert_eq!(buckets[1], json!({"b": (bucket == "time::text").then_some("infinity")}), "{bucket}");
         }
         server.sextant.flush(false);
     }
