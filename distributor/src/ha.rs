@@ -1,19 +1,17 @@
 //! Deduplicates Prometheus HA pairs: of each cluster, only the elected replica's samples are stored (ADR 23).
 //!
 //! `origins` groups a request's rows by cluster and replica, `election` decides about each group, and `tracker` makes that decision
-//! hold for all distributors. `pairs` keeps what different pairs send under one cluster label.
-//! The replica label is removed with the other label rules, in `canonical`.
+//! hold for all distributors. The replica label is removed with the other label rules, in `canonical`.
 
 mod election;
 mod origins;
-mod pairs;
 mod status;
 mod tracker;
 
 use sextant_proto::{ErrorClass, TenantLimits, WriteError, WriteRequest};
 
 pub use self::{election::HA_PREFIX, status::serve_ha_status};
-use self::{election::Verdict, origins::OriginCache, pairs::Pairs};
+use self::{election::Verdict, origins::OriginCache};
 use crate::{
     send::{Sender, mix},
     usage::Reason,
@@ -39,7 +37,6 @@ pub(crate) struct HaState {
     cluster_label: String,
     replica_label: String,
     origins: OriginCache,
-    pairs: Pairs,
     /// One election at a time, since those of new clusters conflict with each other.
     electing: tokio::sync::Mutex<()>,
 }
@@ -50,7 +47,6 @@ impl HaState {
             cluster_label: limits.ha_cluster_label.clone(),
             replica_label: limits.ha_replica_label.clone(),
             origins: OriginCache::default(),
-            pairs: Pairs::default(),
             electing: tokio::sync::Mutex::default(),
         })
     }
@@ -76,9 +72,7 @@ impl Sender<'_> {
         if let Some(scope) = self.tenant.scope() {
             origins.iter_mut().for_each(|origin| origin.confine(scope, limits));
         }
-        let mut verdicts = d.decide(self.tenant, limits, &origins, &ha.electing).await?;
-        let prefix = election::prefix(self.tenant);
-        ha.pairs.keep_apart(&d.tracker.store.view(), &prefix, &origins, &mut verdicts, d.now_ms());
+        let verdicts = d.decide(self.tenant, limits, &origins, &ha.electing).await?;
         let rows = &mut workspace.rows;
         let verdict = |row: u32| of_row[row as usize].map_or(Verdict::Store, |at| verdicts[at as usize]);
         let (mut duplicates, mut rejected) = (0, 0);

@@ -16,7 +16,7 @@ use super::origins::Origin;
 /// The start of the keys of all HA elections in the key-value store.
 pub const HA_PREFIX: &str = "/ha/";
 /// A cluster is forgotten this long after its failover timeout.
-pub(super) const FORGET_MS: i64 = 30 * 60_000;
+const FORGET_MS: i64 = 30 * 60_000;
 /// Of a cluster or a replica.
 const NAME_BYTES_MAX: usize = 1024;
 /// Of all tenants' records, which share a store with the alerting state.

@@ -30,7 +30,7 @@ const SWEPT_MAX: usize = 1000;
 
 /// A distributor's client of the elections.
 pub(crate) struct Tracker {
-    pub(super) store: Store,
+    store: Store,
     started_ms: i64,
     /// When the store last failed.
     failed_ms: AtomicI64,

@@ -200,63 +200,6 @@ async fn mixed_requests_are_decided_per_series_whether_it_is_cached_or_not() {
 }
 
 #[tokio::test]
-async fn an_exporters_own_cluster_label_is_deduplicated_within_each_pair() {
-    let own = |site: &str, replica: &str, t| {
-        let labels =
-            [("__name__", "own"), ("__replica__", replica), ("cluster", "search"), ("instance", site)];
-        Series::new(&labels, t, 0.0)
-    };
-    for names in [["eu-0", "eu-1", "us-0", "us-1"], ["a", "b", "c", "d"]] {
-        for (per_request, distributors) in [(1, 1), (2, 1), (2, 2)] {
-            let pair = Pair::new("");
-            for second in (0..=60).step_by(10) {
-                pair.clock.store(second, SeqCst);
-                for (index, replica) in names.into_iter().enumerate() {
-                    // The first replicas stop, and the others take over at second 50.
-                    if second > 20 && index % 2 == 0 {
-                        continue;
-                    }
-                    let (site, t) = (["eu", "us"][index / 2], second + index as i64 % 2);
-                    for request in [sample(site, replica, t), own(site, replica, t)].chunks(per_request) {
-                        assert!(pair.send(index / 2 % distributors, request).await.status < 300);
-                    }
-                }
-            }
-            for site in ["eu", "us"] {
-                for series in [
-                    format!("m{{cluster=\"{site}\"}}"),
-                    format!("own{{cluster=\"search\", instance=\"{site}\"}}"),
-                ] {
-                    let times = Vec::from_iter(pair.fake.lock().of(&series).samples.iter().map(|s| s.0));
-                    assert_eq!(
-                        times,
-                        [0, 10, 20, 51, 61],
-                        "{series} of {names:?}, {per_request} per request"
-                    );
-                }
-            }
-        }
-    }
-}
-
-#[tokio::test]
-async fn leading_another_cluster_does_not_make_a_standby_count() {
-    // Sites with the same replica names, two of which have lost a replica.
-    let pair = Pair::new("");
-    for (cluster, replica, status) in
-        [("d", "p-1", 204), ("e", "p-0", 204), ("c", "p-0", 204), ("c", "p-1", 202)]
-    {
-        assert_eq!(pair.send(0, &[sample(cluster, replica, 1)]).await.status, status, "{cluster} {replica}");
-    }
-    // A standby that was the first to send an exporter's label.
-    let pair = Pair::new("");
-    assert_eq!(pair.send(0, &[sample("eu", "eu-0", 1)]).await.status, 204);
-    assert_eq!(pair.send(1, &[sample("search", "eu-1", 2), sample("eu", "eu-1", 2)]).await.status, 202);
-    assert_eq!(pair.send(0, &[sample("search", "eu-0", 3), sample("eu", "eu-0", 3)]).await.status, 202);
-    assert_eq!((pair.stored("eu"), pair.stored("search")), (vec![(1, 'e'), (3, 'e')], vec![(2, 'e')]));
-}
-
-#[tokio::test]
 async fn a_retry_after_a_failover_is_not_mistaken_for_the_first_attempt() {
     let pair = Pair::new("");
     pair.check(&[(0, 0, "a", 204)]).await;
