@@ -277,10 +277,16 @@ fn limits_path(config: &Config) -> Result<Option<&str>> {
 async fn mark_if_new(config: &Config, manifests: &Manifests) -> Result<()> {
     const LIST_WAIT: Duration = Duration::from_secs(3);
     let dir = std::path::Path::new(config.text("data_dir"));
-    if !dir.join("log").try_exists()?
-        && let Ok(Ok(tenants)) = tokio::time::timeout(LIST_WAIT, manifests.tenants()).await
-        && tenants.is_empty()
-    {
+    if dir.join("log").try_exists()? {
+        return Ok(());
+    }
+    let Ok(Ok(tenants)) = tokio::time::timeout(LIST_WAIT, manifests.tenants()).await else {
+        tracing::warn!(
+            "the object store did not say in time whether it is empty; in a new installation, set distributor.otlp_identify_resources to true"
+        );
+        return Ok(());
+    };
+    if tenants.is_empty() {
         let marker = dir.join(sextant_distributor::otlp::NEW_INSTALLATION_FILE);
         std::fs::write(&marker, "").with_context(|| marker.display().to_string())?;
     }

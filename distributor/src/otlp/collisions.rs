@@ -3,6 +3,8 @@
 //! A second value for one time is rejected. A point at another time is stored and reported, since its stream may be the successor of
 //! the other. Deltas add up, so they never collide. Each distributor knows only the points that it has received.
 
+use std::cmp::Ordering;
+
 use foldhash::fast::RandomState;
 use hashbrown::HashMap;
 use parking_lot::Mutex;
@@ -61,6 +63,8 @@ impl Writers {
         let mut state = self.0.lock();
         state.sweep(now_ms);
         let mut rejected = Vec::new();
+        // A part may have several times of a series, of which the state keeps only the last.
+        let mut earlier = HashMap::<(u64, i64), u32, RandomState>::default();
         for &(index, stream) in &part.streams {
             let Some(series) = part.request.series.get(index as usize) else { break };
             let times = series.samples.first().map(|s| (s.start, s.t));
@@ -73,15 +77,21 @@ impl Writers {
             let key = xxh3_64_with_seed(series.labels.as_bytes(), seed);
             let last = state.of_series.entry(key).or_insert(writer);
             let is_successor = (last.time_ms..time_ms).contains(&start_ms);
-            if last.stream != stream && !is_successor {
+            let holder = match time_ms.cmp(&last.time_ms) {
+                Ordering::Less => *earlier.entry((key, time_ms)).or_insert(stream),
+                Ordering::Equal => last.stream,
+                Ordering::Greater => stream,
+            };
+            if holder != stream || last.stream != stream && !is_successor {
                 found.points += 1;
                 found.reason.get_or_insert_with(|| reason(series.labels.as_bytes()));
-                if last.time_ms == time_ms {
+                if holder != stream {
                     rejected.push(index);
                     continue;
                 }
             }
             if time_ms >= last.time_ms {
+                earlier.insert((key, last.time_ms), last.stream);
                 *last = writer;
             }
         }

@@ -48,6 +48,18 @@ const OF_CONTAINER: &[&str] = &[
     "deployment.",
 ];
 
+/// The starts of attributes whose value a pod's name may start with.
+const OWNERS: &[&str] = &[
+    "k8s.cronjob.",
+    "k8s.daemonset.",
+    "k8s.deployment.",
+    "k8s.job.",
+    "k8s.replicaset.",
+    "k8s.replicationcontroller.",
+    "k8s.statefulset.",
+    "host.name",
+];
+
 /// The namespaces of a sender's own place. Names in others, such as `postgresql.database.name`, are of the things that it observes.
 const OF_SENDER: &[&str] = &[
     "service.",
@@ -91,15 +103,15 @@ pub(super) fn identifying(resource: &[KeyValue]) -> Vec<&KeyValue> {
         {
             false
         } else if is_container {
-            // A pod's name starts with those of its owners and its host.
-            let is_owner = is_in(&["k8s.", "host."]) && !value.is_empty() && pod.starts_with(value);
+            let is_owner = is_in(OWNERS) && !value.is_empty() && pod.starts_with(value);
             !is_in(OF_CONTAINER) && !is_owner
         } else {
             instance.is_empty() || key == "k8s.volume.name" || key.ends_with(".name") && !is_in(OF_SENDER)
         }
     };
     let mut chosen = Vec::from_iter(resource.iter().filter(identifies));
-    chosen.sort_by_key(|attribute| &attribute.key);
+    // Many labels of a node or a pod must not displace its name.
+    chosen.sort_by_key(|attribute| (!attribute.key.ends_with(".name"), &attribute.key));
     chosen.truncate(ATTRIBUTES_MAX);
     chosen
 }

@@ -61,6 +61,10 @@ async fn what_job_and_instance_do_not_identify_becomes_a_label() {
             &*format!("{agent} database=d process.pid=7"),
             r#"{database="d", instance="n.web-1.c", namespace="n", process_pid="7"}"#,
         ),
+        (
+            &*format!("{agent} k8s.cluster.name=we k8s.volume.name=web"),
+            r#"{instance="n.web-1.c", k8s_cluster_name="we", k8s_volume_name="web", namespace="n"}"#,
+        ),
         (&*format!("host.name=h note={}", "x".repeat(600)), r#"{host_name="h"}"#),
     ] {
         let bench = bench(true);
@@ -101,6 +105,24 @@ async fn a_second_value_for_one_time_is_kept_apart_or_rejected() {
             }
         }
     }
+}
+
+#[tokio::test]
+async fn many_attributes_do_not_displace_the_name_of_a_pod() {
+    let labels = Vec::from_iter((0..40).map(|n| format!("k8s.node.label.l{n}=x"))).join(" ");
+    let pods = ["a", "b"].map(|pod| resource(&format!("{labels} k8s.pod.name={pod}"), "gauge", (0, 1), 1));
+    let bench = bench(true);
+    assert_eq!((export(&bench, &pods).await, bench.fake.series().len()), (None, 2));
+}
+
+#[tokio::test]
+async fn no_time_of_a_batch_is_overwritten() {
+    let points = [("a", 1, 100), ("a", 2, 100), ("b", 1, 3), ("b", 2, 3)]
+        .map(|(pod, time, value)| resource(&format!("k8s.pod.name={pod}"), "gauge", (0, time), value));
+    let bench = bench(false);
+    assert_eq!(export(&bench, &points).await, Some(2));
+    let values = Vec::from_iter(bench.fake.lock().stored.values().flat_map(|s| &s.samples).map(|s| s.1));
+    assert_eq!(values, [100_f64.to_bits(); 2]);
 }
 
 #[tokio::test]
