@@ -1,7 +1,8 @@
 //! Receives the control plane and audit logs of EKS, GKE and AKS (`docs/collect/managed-control-planes.md`).
 //!
 //! Providers retry whatever is not acknowledged. So a record that can never be stored is counted and acknowledged, and a record's rows
-//! depend only on the record and its request, which lets storage drop a retry through any distributor.
+//! depend only on the record and the request's options, which lets storage drop a retry through any distributor.
+//! A record with neither a time nor an id is the exception: only the same distributor recognises its retry.
 
 mod azure;
 mod firehose;

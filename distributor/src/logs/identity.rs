@@ -126,6 +126,12 @@ impl Identity {
         (timestamp_ns, id.map_or(RowKey::Id(arrival.id), RowKey::UntimedId))
     }
 
+    /// Like [`Self::next`] without a timestamp and an id, where `request` must not identify the other rows.
+    pub(crate) fn next_untimed(&mut self, request: u64) -> (i64, RowKey) {
+        self.arrival.get_or_insert_with(|| self.arrivals.take(request, self.now_ns));
+        self.next(None, None)
+    }
+
     /// Whether every row had a timestamp.
     pub(crate) fn has_times(&self) -> bool {
         self.untimed_rows == 0

@@ -156,21 +156,28 @@ mod tests {
     use sextant_proto::{LogBatch, Routes, ShardId};
 
     use super::{super::Options, *};
-    use crate::logs::{Intake, identity::Identity};
+    use crate::logs::{
+        Intake,
+        identity::{Arrivals, Identity},
+    };
 
     const TIME_NS: i64 = 1_700_000_040_000_000_000;
     const NOW_MS: i64 = 1_700_000_100_000;
 
     /// The time and the metadata of each line, none of which may be rejected.
-    fn rows(body: &str, now_ms: i64) -> Vec<(i64, String)> {
+    fn rows(body: &str, now_ms: i64, arrivals: &Arc<Arrivals>, fails: bool) -> Vec<(i64, String)> {
         let mut intake =
             Intake::new(&TenantId::anonymous(), Routes::fixed([ShardId(0)]), Arc::default(), now_ms);
-        intake.identity = Identity::new(Arc::default(), intake.now_ns, true);
+        intake.identity = Identity::new(arrivals.clone(), intake.now_ns, true);
         let (redactor, options) = (Redactor::new(HashKey::none(), Default::default()), Options::default());
         let mut sink = Sink::new(&mut intake, &redactor, &options).unwrap();
         read(body.as_bytes(), &mut sink).unwrap();
         sink.finish();
         intake.finish().unwrap();
+        intake.identity.sending();
+        if !fails {
+            intake.identity.acknowledged();
+        }
         assert_eq!(intake.summary.refused_lines, 0, "{body}");
         let batch = LogBatch::parse(intake.parts[0].batches[0].bytes.clone()).unwrap();
         let row = |row| (batch.timestamp(row), format!("{:?}", Vec::from_iter(batch.metadata(row))));
@@ -191,16 +198,26 @@ mod tests {
             r#""time": "1970-01-01T00:00:00Z", "TimeGenerated": "11/14/2023 2:14:00.0000000 PM -08:00""#,
             r#""startTime": "2020-01-01T00:00:00Z", "EventTimestamp": 1700000040"#,
         ] {
-            assert_eq!(rows(&format!("{{{fields}}}"), NOW_MS)[0].0, TIME_NS, "{fields}");
+            assert_eq!(
+                rows(&format!("{{{fields}}}"), NOW_MS, &Arc::default(), false)[0].0,
+                TIME_NS,
+                "{fields}"
+            );
         }
     }
 
     #[test]
     fn a_record_without_a_time_gets_that_of_its_arrival_and_an_id_for_retries() {
         let body = r#"[{"a": 1}, {"a": 1}, {"time": ""}, {"time": "28/12/2023 10:00:00"}, {"time": "0001-01-01T00:00:00Z"}]"#;
-        let (times, ids): (Vec<_>, Vec<_>) = rows(body, NOW_MS).into_iter().unzip();
-        assert_eq!(times, [0, 1, 2, 3, 4].map(|ns| NOW_MS * 1_000_000 + ns));
-        assert_eq!(Vec::from_iter(rows(body, NOW_MS + 5).into_iter().map(|row| row.1)), ids);
-        assert!(ids[0] != ids[1] && ids[0] != rows(r#"{"a": 1}"#, NOW_MS)[0].1);
+        let arrivals = Arc::default();
+        let failed = rows(body, NOW_MS, &arrivals, true);
+        assert_eq!(
+            Vec::from_iter(failed.iter().map(|row| row.0)),
+            [0, 1, 2, 3, 4].map(|ns| NOW_MS * 1_000_000 + ns)
+        );
+        assert_ne!(rows(r#"{"a": 1}"#, NOW_MS, &arrivals, false)[0].1, failed[0].1);
+        assert_eq!(rows(body, NOW_MS + 5, &arrivals, false), failed);
+        // After its acknowledgement, the same body is a new event.
+        assert_ne!(rows(body, NOW_MS + 60_000, &arrivals, false)[0].1, failed[0].1);
     }
 }

@@ -41,9 +41,8 @@ pub(super) struct Sink<'a> {
     options: &'a Options,
     gather: Gather<'a>,
     writes: Writes,
-    /// The hash of the request, and how many of its records had neither a time nor an id.
+    /// The hash of the request.
     request: u64,
-    anonymous: u32,
 }
 
 impl<'a> Sink<'a> {
@@ -66,15 +65,7 @@ impl<'a> Sink<'a> {
                 return Err(invalid(format!("limit {key} ({limit}) exceeded with the common attributes")));
             }
         }
-        Ok(Self {
-            intake,
-            redactor,
-            options,
-            gather: Gather::default(),
-            writes: Writes::new(),
-            request: 0,
-            anonymous: 0,
-        })
+        Ok(Self { intake, redactor, options, gather: Gather::default(), writes: Writes::new(), request: 0 })
     }
 
     /// Takes what a retry of the request repeats, to recognise its records that have neither a time nor an id.
@@ -100,11 +91,7 @@ impl<'a> Sink<'a> {
         }
         let id = (!record.id.is_empty()).then(|| hash_all(0, [record.id]));
         let (timestamp_ns, key) = match (record.time_ns, id) {
-            (None, None) => {
-                let time_ns = self.intake.now_ns.saturating_add(self.anonymous.into());
-                self.anonymous += 1;
-                (time_ns, RowKey::UntimedId(hash_all(self.request, [self.anonymous.to_le_bytes()])))
-            }
+            (None, None) => self.intake.identity.next_untimed(self.request),
             (Some(time_ns), Some(id)) if record.has_request_time => (time_ns, RowKey::UntimedId(id)),
             // The request has no identity, so a forwarder may regroup its records when it retries.
             (time_ns, id) => self.intake.identity.next(time_ns, id),
