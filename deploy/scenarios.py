@@ -210,7 +210,7 @@ def platforms(render: Render, chart: Path, directory: Path) -> Results:
     merged = {"privileged": True, "readOnlyRootFilesystem": False, "appArmorProfile": {"type": "Unconfined"}}
     yield "the security context is merged", context == merged
     files = "".join(o.get("data", {}).get("sextant.yaml", "") for o in objects.values())
-    yield "both agents and the backend get redaction patterns", len(re.findall(r"keep_names: \|-\s+a\s+b\n", files)) == 3
+    yield "both agents and the backend get redaction patterns", len(re.findall(r"keep_names: \|\s+a\s+b\n", files)) == 3
 
     tracer = render({"ebpf": {"tracing": True}}, chart, [])["DaemonSet/sextant-node-agent"]["spec"]["template"]["spec"]["containers"][0]
     yield "TLS tracing may take leases", "LEASE" in tracer["securityContext"]["capabilities"]["add"]

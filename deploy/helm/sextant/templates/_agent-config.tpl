@@ -78,7 +78,7 @@ audit: 9013
 {{- /* The token would reject a series whose target has a label `cluster` of its own. */ -}}
 {{- if $root.Values.auth.enabled }}{{ $_ := set $keys "scrape.honor_cluster" false }}{{ end -}}
 {{- range $name, $patterns := $agents.redact -}}
-{{- with $patterns }}{{ $_ := set $keys (printf "redact.%s" (snakecase $name)) (join "\n" .) }}{{ end -}}
+{{- with $patterns }}{{ $_ := set $keys (printf "redact.%s" (snakecase $name)) (println (join "\n" .)) }}{{ end -}}
 {{- end -}}
 {{- /* An agent that is not installed replaces no exporter. */ -}}
 {{- if not (or (and $agents.node.enabled $agents.cluster.enabled) (contains "replaced_jobs" (toJson $agents))) -}}

@@ -34,7 +34,7 @@
 {{- /* Distributors redact the audit logs of managed control planes. */ -}}
 {{- range $name, $patterns := .Values.agents.redact -}}
 {{- if and $patterns (not (hasKey $.Values.config (printf "agent.redact.%s" (snakecase $name)))) -}}
-{{- $_ := mustMergeOverwrite $config (dict "agent" (dict "redact" (dict (snakecase $name) (join "\n" $patterns)))) -}}
+{{- $_ := mustMergeOverwrite $config (dict "agent" (dict "redact" (dict (snakecase $name) (println (join "\n" $patterns))))) -}}
 {{- end -}}
 {{- end -}}
 {{- if .Values.receivers.jaeger -}}

@@ -1,18 +1,16 @@
 //! Splits a line that holds several patterns. Read as one, it would match nothing, and leave secrets in clear.
 
-/// The patterns of names, which may be joined by commas, semicolons or spaces.
+/// The patterns of names, which may be joined by commas or semicolons. A lone line may also be several that YAML has joined by spaces.
 pub(super) fn names(text: &str) -> Vec<&str> {
-    let parts = text.lines().flat_map(|line| split(line, |c| c == ',' || c == ';' || c.is_whitespace()));
+    let is_lone = !text.contains('\n');
+    let parts =
+        text.lines().flat_map(|line| split(line, |c| c == ',' || c == ';' || is_lone && c.is_whitespace()));
     parts.map(|part| part.trim_matches(['"', '\'', '|'])).filter(|part| !matches!(*part, "" | "-")).collect()
 }
 
 /// The patterns of harmless names. A space is not taken for a separator, since `page token` would expose `token`.
-pub(super) fn kept_names(text: &str) -> Result<Vec<&str>, String> {
-    let parts = Vec::from_iter(text.lines().flat_map(|line| split(line, |c| c == ',' || c == ';')));
-    match parts.iter().position(|part| split(part, char::is_whitespace).len() > 1) {
-        Some(at) => Err(format!("pattern {} has a space; separate names with commas, or write \\s", at + 1)),
-        None => Ok(parts),
-    }
+pub(super) fn kept_names(text: &str) -> Vec<&str> {
+    text.lines().flat_map(|line| split(line, |c| c == ',' || c == ';')).collect()
 }
 
 /// The patterns of values, which may well contain commas. A lone line is also read as a list if no part of it is so short that it
@@ -29,7 +27,7 @@ pub(super) fn values(text: &str) -> Vec<&str> {
 }
 
 /// Splits a regular expression, except at separators that are escaped, repeated or in brackets.
-fn split(line: &str, is_separator: fn(char) -> bool) -> Vec<&str> {
+fn split(line: &str, is_separator: impl Fn(char) -> bool) -> Vec<&str> {
     let (mut parts, mut start, mut classes, mut groups) = (Vec::new(), 0, 0_usize, 0_usize);
     let mut chars = line.char_indices();
     while let Some((at, c)) = chars.next() {

@@ -23,7 +23,7 @@ pub struct RedactionRules {
 }
 
 impl RedactionRules {
-    /// Also hides the values of names that contain a match, in any case. Line breaks, commas or spaces separate the regular expressions.
+    /// Also hides the values of names that contain a match, in any case. Line breaks or commas separate the regular expressions, as do spaces in a lone line.
     pub fn with_names(self, patterns: &str) -> Result<Self, String> {
         Ok(Self { names: compile(&joined::names(patterns), |line| format!("(?i){line}"))?, ..self })
     }
@@ -31,7 +31,7 @@ impl RedactionRules {
     /// Makes names harmless that match as a whole, in any case.
     pub fn with_kept_names(self, patterns: &str) -> Result<Self, String> {
         Ok(Self {
-            kept_names: compile(&joined::kept_names(patterns)?, |line| format!("(?i)^(?:{line})$"))?,
+            kept_names: compile(&joined::kept_names(patterns), |line| format!("(?i)^(?:{line})$"))?,
             ..self
         })
     }

@@ -319,7 +319,9 @@ fn patterns_that_are_joined_in_one_line_all_apply() {
         default().with_kept_names("a_token, page_token").unwrap(),
         places_of_setting("page_token", "a1"),
     );
-    assert!(default().with_kept_names("a,page token").unwrap_err().starts_with("pattern 2 has a space"));
+    assert_hidden(default().with_kept_names("a,page token").unwrap(), places_of_setting("token", "§"));
+    // The item of a list ends with a line break.
+    assert_shown(default().with_names("user id\n").unwrap(), places_of_setting("provider", "a1"));
 }
 
 #[test]
