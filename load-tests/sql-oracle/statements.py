@@ -80,6 +80,10 @@ class Generator:
                 pods = f"{self.random.choice(JOINS)} (SELECT DISTINCT replace(pod, '{name}', 'z') AS pod FROM {right}) {name}"
                 join += f' NATURAL {pods}' if self.chance(0.3) else f' {pods} USING (pod)'
             return f'(SELECT pod, a.pod AS own FROM {join}) {alias}', [Value(f'{alias}.pod', 'text'), Value(f'{alias}.own', 'text')]
+        if depth > 0 and self.chance(0.05):
+            # The alias has the name of the column that the order reads.
+            order = self.fill(['lower(pod)<direction>', 'substr(pod, 2)<direction>'], [], 0)
+            return f'(SELECT md5(pod) AS pod FROM logs ORDER BY {order}, pod LIMIT 9) {alias}', [Value(f'{alias}.pod', 'text')]
         if depth > 0 and self.chance(0.7):
             query = self.query(depth - 1)
             return f'({query.sql}) {alias}', [Value(f'{alias}.c{number}', kind) for number, kind in enumerate(query.kinds)]

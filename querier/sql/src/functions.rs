@@ -1,5 +1,6 @@
 //! The functions that DataFusion lacks or defines differently, and the means to define more.
 
+pub(crate) mod arithmetic;
 pub(crate) mod json;
 pub(crate) mod scalars;
 pub(crate) mod temporal;
@@ -33,7 +34,7 @@ const REPEATED_BYTES_MAX: usize = 1 << 20;
 /// The functions of every session. Another querier finds those of a plan by their names.
 pub fn all() -> impl Iterator<Item = Arc<ScalarUDF>> {
     static ALL: LazyLock<Vec<Arc<ScalarUDF>>> = LazyLock::new(|| {
-        [values::all(), json::all(), scalars::all(), temporal::all()]
+        [values::all(), json::all(), scalars::all(), temporal::all(), vec![arithmetic::function()]]
             .into_iter()
             .flatten()
             .map(Arc::new)

@@ -26,7 +26,7 @@ pub mod types;
 pub use self::{
     messages::readable,
     planning::{physical_plan, plan, refine},
-    repairs::{dependencies::optimizer_rules, repair},
+    repairs::{repair, rules::optimizer_rules},
     rewrite::{converts_time_zones, expands_json},
     semantics::PostgresConventions,
 };

@@ -4,7 +4,11 @@ use std::sync::Arc;
 
 use arrow_schema::FieldRef;
 use datafusion::{
-    common::{Column, DFSchema, Result, SchemaError, config::ConfigOptions, tree_node::Transformed},
+    common::{
+        Column, DFSchema, Result, SchemaError,
+        config::ConfigOptions,
+        tree_node::{Transformed, TreeNodeRecursion},
+    },
     error::DataFusionError,
     execution::{FunctionRegistry, SessionState, SessionStateBuilder},
     logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder, Projection, cast, sqlparser::ast},
@@ -16,28 +20,66 @@ use datafusion::{
 use sextant_compile_once::compile_once;
 
 use crate::{
+    error::PgError,
     names,
-    repairs::{correlation, dependencies::Relations},
-    rewrite::rewrite,
+    repairs::{correlation, dependencies::Relations, rules},
+    rewrite::{order_keys, rewrite},
     semantics::{self, Operators},
 };
 
-/// These rules only save work, and some plans lose or duplicate a column in them.
-const FRAGILE_RULES: [&str; 3] =
-    ["common_sub_expression_eliminate", "extract_leaf_expressions", "push_down_leaf_projections"];
-
 /// Each plans the whole statement again.
 const DRAFTS_MAX: usize = 8;
+const ORDER_KEYS_MAX: usize = 32;
 
 /// Plans a statement. Its columns have DataFusion's names if DataFusion accepts it as written.
 #[compile_once]
-pub async fn plan(mut state: SessionState, statement: Statement) -> Result<LogicalPlan> {
+pub async fn plan(state: SessionState, mut statement: Statement) -> Result<LogicalPlan> {
+    let (mut planned, mut skipped) = (plan_accepted(state.clone(), &statement).await, 0);
+    for _ in 0..=ORDER_KEYS_MAX {
+        let mut draft = statement.clone();
+        if !tree_of(&mut draft).is_some_and(|tree| order_keys::hoist(tree, skipped)) {
+            return planned;
+        }
+        let width = |plan: &LogicalPlan| plan.schema().fields().len();
+        match plan_accepted(state.clone(), &draft).await {
+            // The wildcard that hides the key has merged two columns of a join.
+            Ok(plan) if planned.as_ref().is_ok_and(|before| width(before) != width(&plan)) => {
+                let refusal =
+                    PgError::unsupported("this ORDER BY with both keys of a USING join in the result");
+                return Err(refusal.with_hint("Give one of the keys an alias.").into());
+            }
+            Ok(plan) if !planned.as_ref().is_ok_and(|before| outer_reads(before) < outer_reads(&plan)) => {
+                (planned, statement) = (Ok(plan), draft)
+            }
+            // As in DuckDB, the name means the alias if the input has no such column or has not grouped by it.
+            _ => skipped += 1,
+        }
+    }
+    let message = format!(
+        "the statement exceeds the limit of {ORDER_KEYS_MAX} expressions of ORDER BY that use an alias"
+    );
+    Err(PgError::new("54001", message).into())
+}
+
+/// How many expressions read an enclosing query.
+fn outer_reads(plan: &LogicalPlan) -> usize {
+    let mut count = 0;
+    let _ = plan.apply_with_subqueries(|node| {
+        node.apply_expressions(|root| {
+            count += usize::from(root.contains_outer());
+            Ok(TreeNodeRecursion::Continue)
+        })
+    });
+    count
+}
+
+async fn plan_accepted(mut state: SessionState, statement: &Statement) -> Result<LogicalPlan> {
     let relations = Arc::new(Relations::default());
     state.register_relation_planner(relations.clone())?;
     state.register_expr_planner(Arc::new(Operators))?;
-    match plan_rewritten(&state, &statement, &relations).await {
+    match plan_rewritten(&state, statement, &relations).await {
         Err(error) if is_rejection(&error) && relations.reveal_keys() => {
-            plan_rewritten(&state, &statement, &relations)
+            plan_rewritten(&state, statement, &relations)
                 .await
                 .map_err(|again| if is_rejection(&again) { error } else { again })
         }
@@ -174,8 +216,7 @@ pub async fn physical_plan(state: SessionState, plan: &LogicalPlan) -> Result<Ar
     use DataFusionError as D;
     match state.create_physical_plan(plan).await {
         Err(error) if matches!(error.find_root(), D::SchemaError(..) | D::Internal(_) | D::Plan(_)) => {
-            let mut rules = state.optimizers().to_vec();
-            rules.retain(|rule| !FRAGILE_RULES.contains(&rule.name()));
+            let rules = rules::for_second_attempt(state.optimizers());
             let state = SessionStateBuilder::new_from_existing(state).with_optimizer_rules(rules).build();
             state.create_physical_plan(plan).await
         }

@@ -2,12 +2,17 @@
 //!
 //! The engine's test `repairs` also runs a statement for each in plain DataFusion, and fails once that is right.
 
+mod accumulators;
 pub(crate) mod correlation;
 pub(crate) mod dependencies;
 mod membership;
+mod overflow;
 mod per_row;
+pub(crate) mod rules;
 pub(crate) mod simplifier;
+mod sort_keys;
 mod subqueries;
+mod unions;
 
 use std::sync::Arc;
 

@@ -1,5 +1,6 @@
 //! Rewrites syntax that DataFusion lacks or reads differently into forms that it plans.
 
+pub(crate) mod order_keys;
 pub(crate) mod using;
 
 use std::{collections::HashMap, ops::ControlFlow};

@@ -15,10 +15,10 @@ use datafusion::{
         tree_node::{Transformed, TreeNode},
     },
     functions::math::round,
-    functions_aggregate::first_last::first_value_udaf,
     logical_expr::{
-        Between, BinaryExpr, Expr, ExprSchemable, LogicalPlan, Operator, ScalarUDF, SortExpr, cast,
-        expr::{AggregateFunction, InList, ScalarFunction},
+        Between, BinaryExpr, Expr, ExprSchemable, LogicalPlan, Operator, ScalarUDF, SortExpr,
+        WindowFrameBound, WindowFrameUnits, cast,
+        expr::{AggregateFunction, InList, ScalarFunction, WindowFunctionParams},
         expr_rewriter::NamePreserver,
         lit,
         utils::merge_schema,
@@ -32,8 +32,8 @@ pub(crate) use self::operators::Operators;
 use crate::{
     error::PgError,
     functions::{
-        scalars::TYPED,
-        temporal::{interval_nanoseconds, parse_time},
+        scalars::{TYPED, replacement},
+        temporal::{INTERVAL, interval_key, interval_nanoseconds, interval_of_key, parse_time},
         values::{interval_part, round_ties_even, time_to_char},
     },
     repairs::simplifier,
@@ -99,6 +99,7 @@ fn expression(expr: &mut Expr, schema: &DFSchema, knows_zones: bool) -> Result<(
             aggregate(call, schema);
             return Ok(());
         }
+        Expr::WindowFunction(call) => return window(&mut call.params, schema),
         Expr::BinaryExpr(BinaryExpr { left, op, right }) => {
             let (for_left, for_right) = match op {
                 Op::Eq | Op::NotEq => (Bound::Exact, Bound::Exact),
@@ -159,6 +160,20 @@ fn function(call: &mut ScalarFunction, schema: &DFSchema) -> Option<Expr> {
                 if let Expr::Cast(cast) = &*places { cast.expr.as_literal() } else { places.as_literal() };
             *places = lit(constant?.cast_to(&DataType::Int32).ok()?);
         }
+        ("greatest" | "least", values) if values.iter().any(|value| is_interval(value, schema)) => {
+            let keys = values.iter().map(|value| interval_key().call(vec![cast(value.clone(), INTERVAL)]));
+            return Some(interval_of_key().call(vec![call.func.call(keys.collect())]));
+        }
+        ("regexp_replace", [_, _, text, ..])
+            if let found = type_of(text, schema)
+                && found.is_string() =>
+        {
+            *text = cast(replacement().call(vec![take(text)]), found);
+        }
+        // The length of a label is a dictionary of numbers.
+        ("abs", [value]) if let Ok(DataType::Dictionary(_, plain)) = value.get_type(schema) => {
+            return Some(call.func.call(vec![cast(value.clone(), *plain)]));
+        }
         ("to_char", [_, pattern]) if !text_of(pattern).is_some_and(is_pattern_of_datafusion) => {
             call.func = Arc::new(time_to_char());
         }
@@ -177,12 +192,6 @@ fn is_pattern_of_datafusion(pattern: &str) -> bool {
 }
 
 fn aggregate(AggregateFunction { func, params }: &mut AggregateFunction, schema: &DFSchema) {
-    if let ("min" | "max", [value]) = (func.name(), &params.args[..])
-        && matches!(type_of(value, schema), DataType::Interval(_))
-    {
-        (params.order_by, params.distinct) = (vec![value.clone().sort(func.name() == "min", false)], false);
-        *func = first_value_udaf();
-    }
     if !params.distinct {
         by_length(&mut params.order_by, schema);
     }
@@ -204,9 +213,32 @@ fn aggregate(AggregateFunction { func, params }: &mut AggregateFunction, schema:
     }
 }
 
+/// Arrow's order of intervals is not their length, and DataFusion has no `RANGE` over durations.
+fn window(params: &mut WindowFunctionParams, schema: &DFSchema) -> Result<()> {
+    let frame = &params.window_frame;
+    let is_offset =
+        |bound: &WindowFrameBound| !bound.is_unbounded() && *bound != WindowFrameBound::CurrentRow;
+    let has_offset = frame.units == WindowFrameUnits::Range
+        && (is_offset(&frame.start_bound) || is_offset(&frame.end_bound));
+    for key in params.order_by.iter_mut().filter(|key| is_span(&type_of(&key.expr, schema))) {
+        if has_offset {
+            return Err(PgError::unsupported("RANGE with an offset over intervals").into());
+        }
+        wrap(&mut key.expr, &interval_nanoseconds());
+    }
+    for key in params.partition_by.iter_mut().filter(|key| is_interval(key, schema)) {
+        wrap(key, &interval_nanoseconds());
+    }
+    Ok(())
+}
+
+fn is_interval(value: &Expr, schema: &DFSchema) -> bool {
+    matches!(type_of(value, schema), DataType::Interval(_))
+}
+
 /// Arrow sorts intervals by months, then days, then the time.
 fn by_length(keys: &mut [SortExpr], schema: &DFSchema) {
-    for key in keys.iter_mut().filter(|key| matches!(type_of(&key.expr, schema), DataType::Interval(_))) {
+    for key in keys.iter_mut().filter(|key| is_interval(&key.expr, schema)) {
         wrap(&mut key.expr, &interval_nanoseconds());
     }
 }

@@ -198,6 +198,8 @@ impl Querier {
         let for_merges = limit / 8 / config.target_partitions().max(1);
         let execution = &mut config.options_mut().execution;
         execution.sort_spill_reservation_bytes = execution.sort_spill_reservation_bytes.min(for_merges);
+        // The logical and the physical plan disagree on whether `IS TRUE` can be NULL.
+        execution.skip_physical_aggregate_schema_check = true;
 
         builder.expr_planners().get_or_insert_default().push(Arc::new(JsonPlanner));
         *builder.type_planner() = Some(Arc::new(JsonPlanner));

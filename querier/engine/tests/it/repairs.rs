@@ -14,7 +14,7 @@ use crate::api::Api;
 const TABLES: &str = r"WITH t(pod, m, code) AS (VALUES ('a', 1, '200'), ('a', 2, 'C:\temp'), ('a', 3, NULL)), busy AS (SELECT pod, count(*) n FROM t GROUP BY pod)";
 
 /// Each workaround in `sextant-querier-sql`, a statement that needs it, and the right result.
-const WORKAROUNDS: [(&str, &str, &str); 35] = [
+const WORKAROUNDS: [(&str, &str, &str); 41] = [
     (
         "dependencies",
         "SELECT pod, max(k) FROM (SELECT b.pod, m, count(DISTINCT code) k FROM (SELECT pod FROM t GROUP BY 1) b JOIN t USING (pod) GROUP BY 1, 2) q GROUP BY 1",
@@ -96,7 +96,33 @@ const WORKAROUNDS: [(&str, &str, &str); 35] = [
         "SELECT rank() OVER (ORDER BY m) - rank() OVER (ORDER BY m DESC) FROM t ORDER BY m",
         "-2;0;2",
     ),
-    ("semantics", "SELECT max(i) FROM (VALUES (interval '25 hours'), (interval '1 day')) v(i)", "25 hours"),
+    (
+        "accumulators",
+        "SELECT avg(to_timestamp(86400 * 100000) - to_timestamp(m - m)) > interval '0' FROM t WHERE m < 3",
+        "true",
+    ),
+    (
+        "accumulators",
+        "SELECT max(i) OVER () FROM (VALUES (interval '25 hours'), (interval '1 day')) v(i)",
+        "25 hours;25 hours",
+    ),
+    ("order_keys", "SELECT -m AS m FROM t ORDER BY m + 0", "-1;-2;-3"),
+    (
+        "semantics",
+        "SELECT greatest(interval '25 hours', NULL, interval '1 day'), least(interval '-1 month', interval '-29 days')",
+        "25 hours,-1 mons",
+    ),
+    (
+        "semantics",
+        "SELECT i, rank() OVER (ORDER BY i) FROM (VALUES (interval '25 hours'), (interval '1 day')) v(i) ORDER BY 2",
+        "1 days,1;25 hours,2",
+    ),
+    ("semantics", r"SELECT regexp_replace('ab', '(b)', '$1 $\1 \10 \& \\1')", r"a$1 $b b0 b \1"),
+    (
+        "accumulators",
+        "SELECT max(i) FROM (VALUES (interval '25 hours'), (interval '1 day')) v(i)",
+        "25 hours",
+    ),
     ("semantics", "SELECT interval '25 hours' > interval '1 day'", "true"),
 ];
 
@@ -147,6 +173,33 @@ fn each_workaround_is_right_and_still_needed() {
 }
 
 #[test]
+fn an_overflow_is_an_error_where_datafusion_wraps_around() {
+    let api = Api::start("");
+    for expression in [
+        "9223372036854775807 + 1",
+        "m * 4611686018427387904",
+        "-9223372036854775807 - m",
+        "-(-9223372036854775805 - m)",
+        "(m * 30000)::int * 30000::int",
+        "(SELECT max(m + 9223372036854775806) FROM t)",
+        "sum(m + 4611686018427387904)",
+        "sum(DISTINCT m + 4611686018427387904)",
+        "sum(m + 4611686018427387904) OVER (ORDER BY m ROWS 1 PRECEDING)",
+        "sum(to_timestamp(9000000000) - to_timestamp(m))",
+    ] {
+        let sql = format!("{TABLES} SELECT {expression} FROM t");
+        let (status, body) = api.sql("", &sql);
+        assert!(
+            status == 422 && (body.contains("overflow") || body.contains("out of range")),
+            "{sql}: {body}"
+        );
+        let plain = async move { SessionContext::new().sql(&sql).await?.collect().await };
+        let result = api.runtime.block_on(api.runtime.spawn(plain)).unwrap();
+        assert!(result.is_ok(), "DataFusion now checks {expression}");
+    }
+}
+
+#[test]
 fn released_statements_keep_their_results_and_names() {
     let api = Api::start("");
     check(
@@ -158,6 +211,10 @@ fn released_statements_keep_their_results_and_names() {
                 "SELECT * FROM busy a FULL JOIN (SELECT 'a' pod, 4 x) b USING (pod) FULL JOIN busy c USING (pod)",
                 "a,3,4,3",
             ),
+            ("SELECT (SELECT -m AS n FROM t ORDER BY n + 0 LIMIT 1) FROM busy", "-3"),
+            ("SELECT -m AS x FROM t ORDER BY x + 0", "-3;-2;-1"),
+            ("SELECT sum(m) AS m FROM t GROUP BY t.m % 2 ORDER BY -m", "4;2"),
+            (&format!("SELECT m{} FROM t WHERE m = 1", " * 2 / 2".repeat(450)), "1"),
             ("SELECT (SELECT n FROM busy WHERE busy.pod = t.pod) FROM t", "3;3;3"),
             (
                 "SELECT count(*) FROM (VALUES ('9007199254740993'), ('9007199254740992')) v(id) WHERE id = 9007199254740993",
@@ -181,6 +238,22 @@ fn statements_mean_what_they_do_in_postgresql() {
             (
                 "SELECT 'abc' SIMILAR TO 'b', 'abc' SIMILAR TO '_(b|c)%', 'abc' SIMILAR TO 'a.c', '5%' NOT SIMILAR TO '[%5]#%' ESCAPE '#'",
                 "false,true,false,false",
+            ),
+            ("SELECT * FROM (SELECT -m AS m FROM t ORDER BY m % 2, m + 0 LIMIT 2) q ORDER BY 1", "-2;-1"),
+            ("SELECT DISTINCT -m AS m FROM t ORDER BY -m", "-3;-2;-1"),
+            ("SELECT m::text AS m, count(*) FROM t GROUP BY t.m ORDER BY 0 - t.m", "3,1;2,1;1,1"),
+            ("SELECT sum(x) FROM (VALUES (9223372036854775807), (1), (-2)) v(x)", "9223372036854775806"),
+            ("SELECT rank() OVER (ORDER BY now() - to_timestamp(m)) FROM t ORDER BY m", "3;2;1"),
+            ("(SELECT DISTINCT -M AS m FROM t) ORDER BY (-m)", "-3;-2;-1"),
+            ("SELECT -m AS m FROM t ORDER BY t.m", "-1;-2;-3"),
+            ("SELECT x::int FROM (SELECT 1 x UNION SELECT 2.7::float8) u ORDER BY 1", "1;3"),
+            (
+                "SELECT DISTINCT (code > '3') IS TRUE FROM (SELECT DISTINCT code FROM t) u ORDER BY 1",
+                "false;true",
+            ),
+            (
+                "SELECT k FROM busy, LATERAL (SELECT sum(r) k FROM t, LATERAL (SELECT count(*) r FROM t u WHERE u.m < t.m) x) y",
+                "3",
             ),
             ("SELECT 2 * 3 ^ 2, (extract(hour FROM to_timestamp(3600)) + 2) / 2", "18.0,1.5"),
             (
@@ -262,6 +335,12 @@ fn json_and_labels_have_numbers() {
             ("SELECT x FROM (SELECT line->'took' AS x FROM logs) ORDER BY 1 DESC", "1200;100;25.5;9"),
             ("SELECT min(line->'took'), max(line->'took') FROM logs WHERE line->'took' > 20", "25.5,1200"),
             ("SELECT count(*) FROM logs WHERE code >= 500", "1"),
+            ("SELECT code FROM logs ORDER BY code > 300 DESC NULLS LAST, code LIMIT 2", "500;200"),
+            ("SELECT max(abs(length(code))) FROM logs", "7"),
+            (
+                "SELECT rank() OVER (ORDER BY md5(CASE WHEN labels['code'] > 300 THEN 'a' ELSE 'b' END)) FROM logs ORDER BY 1",
+                "1;2;2;2",
+            ),
             (
                 "SELECT sum(CASE WHEN code ~ '^[0-9]+$' THEN code::int END), approx_distinct(code) FROM logs",
                 "900,3",

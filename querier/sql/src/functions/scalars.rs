@@ -1,6 +1,6 @@
 //! Functions on numbers and text, and those that only rewritten statements call.
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use arrow_array::{Array, ArrayRef, Int32Array, UInt32Array, builder::StringBuilder, cast::AsArray};
 use arrow_schema::{DataType, SortOptions};
@@ -10,7 +10,7 @@ use datafusion::{
     logical_expr::ScalarUDF,
 };
 use md5::{Digest, Md5};
-use regex::Regex;
+use regex::{Captures, Regex};
 
 use super::{Call, PgFunction, function};
 use crate::{error::PgError, repairs::simplifier};
@@ -31,6 +31,7 @@ pub(super) fn all() -> Vec<ScalarUDF> {
         PgFunction::udf(TYPED, Box::new(first_type), Box::new(|call| call.argument(0).cloned())),
         only_row(),
         protected_regex(),
+        replacement(),
     ]
 }
 
@@ -57,6 +58,22 @@ pub(crate) fn only_row() -> ScalarUDF {
 pub(crate) fn protected_regex() -> ScalarUDF {
     function("protected_regex", DataType::Utf8, |call| {
         call.map_strings(0, |pattern| simplifier::regex(pattern).or_else(|| Some(pattern.to_owned())))
+    })
+}
+
+/// Translates the replacement of `regexp_replace` from PostgreSQL's syntax to that of the `regex` crate.
+pub(crate) fn replacement() -> ScalarUDF {
+    static SPECIAL: LazyLock<Regex> =
+        LazyLock::new(|| Regex::new(r"\$|\\[0-9&\\]").expect("a valid pattern"));
+    let translate = |found: &Captures<'_>| match &found[0] {
+        "$" => "$$".to_owned(),
+        r"\&" => "${0}".to_owned(),
+        // DataFusion would join the backslash with a digit after it. No group has this name, so it adds nothing.
+        r"\\" => r"\${-}".to_owned(),
+        group => format!("${{{}}}", &group[1..]),
+    };
+    function("regex_replacement", DataType::Utf8, move |call| {
+        call.map_strings(0, |text| Some(SPECIAL.replace_all(text, translate).into_owned()))
     })
 }
 

@@ -2,8 +2,12 @@
 
 use std::sync::Arc;
 
-use arrow_array::{IntervalMonthDayNanoArray, TimestampMicrosecondArray, cast::AsArray, types::Float64Type};
-use arrow_buffer::IntervalMonthDayNano;
+use arrow_array::{
+    Decimal256Array, IntervalMonthDayNanoArray, TimestampMicrosecondArray,
+    cast::AsArray,
+    types::{Decimal256Type, Float64Type, IntervalMonthDayNanoType},
+};
+use arrow_buffer::{IntervalMonthDayNano, i256};
 use arrow_schema::{DataType, IntervalUnit, TimeUnit};
 use chrono::format::{Parsed, StrftimeItems};
 use datafusion::{common::Result, logical_expr::ScalarUDF};
@@ -13,7 +17,8 @@ use crate::error::PgError;
 
 pub(crate) const SCALE: &str = "scale_interval";
 
-const INTERVAL: DataType = DataType::Interval(IntervalUnit::MonthDayNano);
+pub(crate) const INTERVAL: DataType = DataType::Interval(IntervalUnit::MonthDayNano);
+const KEY: DataType = DataType::Decimal256(76, 0);
 const DAY_NS: f64 = 86_400e9;
 const MONTH_DAYS: f64 = 30.0;
 
@@ -39,7 +44,7 @@ const PATTERNS: [(&str, &str); 17] = [
 ];
 
 pub(super) fn all() -> Vec<ScalarUDF> {
-    vec![interval_nanoseconds(), scale_interval(), parse_time()]
+    vec![interval_nanoseconds(), interval_key(), interval_of_key(), scale_interval(), parse_time()]
 }
 
 impl Call {
@@ -55,6 +60,40 @@ pub(crate) fn interval_nanoseconds() -> ScalarUDF {
             (f64::from(span.months) * MONTH_DAYS + f64::from(span.days)) * DAY_NS + span.nanoseconds as f64
         })))
     })
+}
+
+/// A number that sorts as the interval does. Its high half is the length, and its low half has the months and days.
+pub(crate) fn interval_key() -> ScalarUDF {
+    function("interval_key", KEY, |call| {
+        let keys: Decimal256Array = call.intervals(0)?.unary(|span| {
+            let parts = u128::from(span.months.cast_unsigned()) << 32 | u128::from(span.days.cast_unsigned());
+            i256::from_parts(
+                parts,
+                calendar_nanoseconds(span.months, span.days) + i128::from(span.nanoseconds),
+            )
+        });
+        Ok(Arc::new(keys.with_data_type(KEY)))
+    })
+}
+
+/// The inverse of [`interval_key`].
+pub(crate) fn interval_of_key() -> ScalarUDF {
+    function("interval_of_key", INTERVAL, |call| {
+        let keys = arrow_cast::cast(call.argument(0)?, &KEY)?;
+        Ok(Arc::new(keys.as_primitive::<Decimal256Type>().unary::<_, IntervalMonthDayNanoType>(|key| {
+            let (parts, length) = key.to_parts();
+            let (months, days) = ((parts >> 32) as i32, parts as i32);
+            IntervalMonthDayNano::new(
+                months,
+                days,
+                length.wrapping_sub(calendar_nanoseconds(months, days)) as i64,
+            )
+        })))
+    })
+}
+
+fn calendar_nanoseconds(months: i32, days: i32) -> i128 {
+    (i128::from(months) * MONTH_DAYS as i128 + i128::from(days)) * DAY_NS as i128
 }
 
 /// An interval times a number. Fractions of months become days, and fractions of days become time.

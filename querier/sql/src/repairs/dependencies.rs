@@ -17,26 +17,10 @@ use datafusion::{
         planner::{PlannedRelation, RelationPlanner, RelationPlannerContext, RelationPlanning},
         sqlparser::{ast::TableFactor, tokenizer::Span},
     },
-    optimizer::{ApplyOrder, Optimizer, OptimizerConfig, OptimizerRule},
 };
 
+use super::unions::with_common_types;
 use crate::rewrite::using::{Schemas, name_of};
-
-/// The rules that read dependencies. Any rule may derive them again.
-const READERS: [&str; 4] =
-    ["replace_distinct_aggregate", "eliminate_join", "eliminate_duplicated_expr", "optimize_projections"];
-
-/// DataFusion's rules for logical plans, made sound.
-pub fn optimizer_rules() -> Vec<Arc<dyn OptimizerRule + Send + Sync>> {
-    let mut rules = Vec::<Arc<dyn OptimizerRule + Send + Sync>>::new();
-    for rule in Optimizer::new().rules {
-        if READERS.contains(&rule.name()) {
-            rules.push(Arc::new(Forget));
-        }
-        rules.push(rule);
-    }
-    rules
-}
 
 pub(super) fn forget(mut plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
     use LogicalPlan as P;
@@ -61,23 +45,6 @@ pub(super) fn forget(mut plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> 
 
 fn has_dependencies(plan: &LogicalPlan) -> bool {
     !plan.schema().functional_dependencies().is_empty()
-}
-
-#[derive(Debug)]
-struct Forget;
-
-impl OptimizerRule for Forget {
-    fn name(&self) -> &str {
-        "forget_dependencies"
-    }
-
-    fn apply_order(&self) -> Option<ApplyOrder> {
-        Some(ApplyOrder::BottomUp)
-    }
-
-    fn rewrite(&self, plan: LogicalPlan, _: &dyn OptimizerConfig) -> Result<Transformed<LogicalPlan>> {
-        forget(plan)
-    }
 }
 
 /// Hides the dependencies of subqueries and CTEs while one statement is planned, and notes the columns of each relation.
@@ -120,7 +87,7 @@ impl RelationPlanner for Relations {
             self.has_hidden.store(true, Relaxed);
             plan = plan.transform_up(forget)?.data;
         }
-        Ok(RelationPlanning::Planned(Box::new(PlannedRelation::new(plan, None))))
+        Ok(RelationPlanning::Planned(Box::new(PlannedRelation::new(with_common_types(plan)?, None))))
     }
 }
 

@@ -23,7 +23,7 @@ use super::{
     correlation::{has_subquery, is_joinable, outer_columns, subquery_of, total_of},
     exprs, membership, per_row,
 };
-use crate::functions::scalars::only_row;
+use crate::{functions::scalars::only_row, planning::named_as};
 
 /// Repairs one operator, after the operators of its subqueries.
 pub(super) fn repair(plan: LogicalPlan, names: &mut Names) -> Result<LogicalPlan> {
@@ -48,6 +48,12 @@ pub(super) fn lateral(join: &Join, names: &mut Names) -> Result<Option<LogicalPl
     else {
         return Ok(None);
     };
+    // DataFusion takes the references of a nested `LATERAL` for this one's, and then plans no join.
+    if outer_columns(&query.subquery).is_empty() {
+        let rows =
+            named_as(query.subquery.clone().into(), query.subquery.schema().columns(), join.right.schema())?;
+        return repair(P::Join(Join { right: Arc::new(rows), ..join.clone() }), names).map(Some);
+    }
     let is_first_rows = limit_of(&query.subquery).is_some_and(|(rows, mut node)| {
         while matches!(node, P::Projection(_) | P::Sort(_)) {
             node = node.inputs()[0];
