@@ -74,3 +74,23 @@ fn a_slow_step_is_left_out_only_if_it_passed_with_the_same_inputs() {
         assert_eq!(printed.trim().replace('\n', " "), unchanged, "{action}");
     }
 }
+
+#[needs(program = "bash", program = "git")]
+#[test]
+fn the_mirror_equals_each_clone_and_keeps_the_times_of_equal_files() {
+    let dir = TempDir::new().unwrap();
+    let script = r#"
+        commit() { git add .; git -c user.name=test -c user.email=test@example.org commit -qm test; }
+        git init -q first; cd first; cp -r "$0/.ci" .; echo ignored >.gitignore; touch same changed removed damaged; commit
+        .ci/mirror ../cache
+        (cd ../cache/checkout; echo x | tee damaged ignored >stray; touch -d @1000 *)
+        echo new >changed; rm removed; commit
+        git clone -q --depth 1 "file://$PWD" ../second; cd ../second
+        .ci/mirror ../cache
+        diff -r -x .git . ../cache/checkout
+        find ../cache/checkout -maxdepth 1 -type f ! -newermt @1000 -printf %f"#;
+    let mut shell = Command::new("bash");
+    shell.args(["-ec", script]).arg(repository());
+    shell.env_clear().env("PATH", std::env::var_os("PATH").unwrap()).env("HOME", dir.path());
+    assert_eq!(output(shell.current_dir(&dir), "").unwrap().trim(), "same");
+}
