@@ -145,6 +145,8 @@ class Generator:
             items += self.calls(AGGREGATES, scope, may_be_inexact=is_outermost) * self.chance(0.85)
         elif form == 'total':
             items = [Value(f'max({items[0].sql})', 'text'), *self.calls(AGGREGATES, scope, may_be_inexact=is_outermost)]
+            # A condition on this column reads none of the aggregate's.
+            items += self.values(['text'], []) * self.chance(0.5)
         elif form == 'window':
             items += self.calls(WINDOWS, scope)
         elif form == 'scalar':

@@ -93,7 +93,7 @@ async fn plan_rewritten(
     relations: &Relations,
 ) -> Result<LogicalPlan> {
     let planned = state.statement_to_plan(statement.clone()).await;
-    let is_rewritten = needs_rewriting(state, statement, relations).await?;
+    let is_rewritten = needs_rewriting(state, statement, relations, planned.is_ok()).await?;
     let as_written = match planned {
         planned if is_rewritten || planned.as_ref().is_err_and(is_rejection) => {
             planned.ok().map(|plan| plan.schema().clone())
@@ -123,17 +123,24 @@ async fn plan_rewritten(
 }
 
 /// A join may need the columns of its tables. Each draft of the plan gets further, and notes more of them.
-async fn needs_rewriting(state: &SessionState, statement: &Statement, relations: &Relations) -> Result<bool> {
+async fn needs_rewriting(
+    state: &SessionState,
+    statement: &Statement,
+    relations: &Relations,
+    mut knows_all: bool,
+) -> Result<bool> {
     for drafts in 1.. {
         let (mut draft, schemas) = (statement.clone(), relations.schemas());
         let Some(tree) = tree_of(&mut draft) else { break };
         let refusal = match rewrite(tree, &schemas) {
-            Ok(has_changed) => return Ok(has_changed),
-            Err(refusal) => refusal,
+            Ok(has_changed) if knows_all || !has_changed => return Ok(has_changed),
+            other => other.err(),
         };
         names::of_items(tree);
         let planned = state.statement_to_plan(draft).await;
+        knows_all = planned.is_ok();
         if drafts == DRAFTS_MAX || relations.schemas().len() == schemas.len() {
+            let Some(refusal) = refusal else { return Ok(true) };
             // A missing column may be a label that the engine has yet to look for.
             return Err(planned.err().filter(|error| !is_rejection(error)).unwrap_or_else(|| refusal.into()));
         }

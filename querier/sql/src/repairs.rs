@@ -8,6 +8,7 @@ pub(crate) mod dependencies;
 mod membership;
 mod overflow;
 mod per_row;
+mod pushdown;
 pub(crate) mod rules;
 pub(crate) mod simplifier;
 mod sort_keys;

@@ -14,7 +14,7 @@ use crate::api::Api;
 const TABLES: &str = r"WITH t(pod, m, code) AS (VALUES ('a', 1, '200'), ('a', 2, 'C:\temp'), ('a', 3, NULL)), busy AS (SELECT pod, count(*) n FROM t GROUP BY pod)";
 
 /// Each workaround in `sextant-querier-sql`, a statement that needs it, and the right result.
-const WORKAROUNDS: [(&str, &str, &str); 41] = [
+const WORKAROUNDS: [(&str, &str, &str); 44] = [
     (
         "dependencies",
         "SELECT pod, max(k) FROM (SELECT b.pod, m, count(DISTINCT code) k FROM (SELECT pod FROM t GROUP BY 1) b JOIN t USING (pod) GROUP BY 1, 2) q GROUP BY 1",
@@ -105,6 +105,17 @@ const WORKAROUNDS: [(&str, &str, &str); 41] = [
         "accumulators",
         "SELECT max(i) OVER () FROM (VALUES (interval '25 hours'), (interval '1 day')) v(i)",
         "25 hours;25 hours",
+    ),
+    (
+        "pushdown",
+        "SELECT * FROM (SELECT count(*), 'a' k FROM t UNION ALL SELECT count(*), 'b' FROM busy) q WHERE k = 'b'",
+        "1,b",
+    ),
+    ("pushdown", "SELECT * FROM (SELECT count(*), 'a' k FROM t GROUP BY ROLLUP (pod)) q WHERE k = 'b'", ""),
+    (
+        "pushdown",
+        "SELECT min(n) FROM (SELECT count(*) n FROM range(1000) GROUP BY value / 10 HAVING random() < 0.5) q",
+        "10",
     ),
     ("order_keys", "SELECT -m AS m FROM t ORDER BY m + 0", "-1;-2;-3"),
     (

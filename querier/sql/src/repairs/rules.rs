@@ -8,7 +8,7 @@ use datafusion::{
     optimizer::{ApplyOrder, Optimizer, OptimizerConfig, OptimizerRule},
 };
 
-use super::{accumulators, dependencies, overflow, sort_keys};
+use super::{accumulators, dependencies, overflow, pushdown::SoundPushdown, sort_keys};
 
 /// The rules that read dependencies. Any rule may derive them again.
 const READERS: [&str; 4] =
@@ -27,7 +27,8 @@ pub fn optimizer_rules() -> Vec<SharedRule> {
         if READERS.contains(&rule.name()) {
             rules.push(Arc::new(Rule("forget_dependencies", dependencies::forget)));
         }
-        rules.push(rule);
+        let pushdown = SoundPushdown::default();
+        rules.push(if rule.name() == pushdown.name() { Arc::new(pushdown) } else { rule });
     }
     // Last, because the rules for subqueries expect no projection between an aggregate and its `HAVING`.
     rules.push(Arc::new(Rule("widen_accumulators", accumulators::widen)));
