@@ -5,6 +5,7 @@
 mod accumulators;
 pub(crate) mod correlation;
 pub(crate) mod dependencies;
+pub(crate) mod grouping_sets;
 mod membership;
 mod overflow;
 mod per_row;

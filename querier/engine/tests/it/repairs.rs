@@ -14,7 +14,7 @@ use crate::api::Api;
 const TABLES: &str = r"WITH t(pod, m, code) AS (VALUES ('a', 1, '200'), ('a', 2, 'C:\temp'), ('a', 3, NULL)), busy AS (SELECT pod, count(*) n FROM t GROUP BY pod)";
 
 /// Each workaround in `sextant-querier-sql`, a statement that needs it, and the right result.
-const WORKAROUNDS: [(&str, &str, &str); 44] = [
+const WORKAROUNDS: [(&str, &str, &str); 45] = [
     (
         "dependencies",
         "SELECT pod, max(k) FROM (SELECT b.pod, m, count(DISTINCT code) k FROM (SELECT pod FROM t GROUP BY 1) b JOIN t USING (pod) GROUP BY 1, 2) q GROUP BY 1",
@@ -116,6 +116,11 @@ const WORKAROUNDS: [(&str, &str, &str); 44] = [
         "pushdown",
         "SELECT min(n) FROM (SELECT count(*) n FROM range(1000) GROUP BY value / 10 HAVING random() < 0.5) q",
         "10",
+    ),
+    (
+        "grouping_sets",
+        "SELECT a, b FROM (SELECT max(pod) a, min(m) b FROM t) q GROUP BY ROLLUP (a, b) ORDER BY 1, 2 DESC",
+        "a,;a,1;,",
     ),
     ("order_keys", "SELECT -m AS m FROM t ORDER BY m + 0", "-1;-2;-3"),
     (
@@ -347,6 +352,10 @@ fn json_and_labels_have_numbers() {
             ("SELECT min(line->'took'), max(line->'took') FROM logs WHERE line->'took' > 20", "25.5,1200"),
             ("SELECT count(*) FROM logs WHERE code >= 500", "1"),
             ("SELECT code FROM logs ORDER BY code > 300 DESC NULLS LAST, code LIMIT 2", "500;200"),
+            (
+                "SELECT code, grouping(code), count(code) FROM logs WHERE code = '200' GROUP BY ROLLUP (code) ORDER BY 1",
+                "200,0,2;,1,2",
+            ),
             ("SELECT max(abs(length(code))) FROM logs", "7"),
             (
                 "SELECT rank() OVER (ORDER BY md5(CASE WHEN labels['code'] > 300 THEN 'a' ELSE 'b' END)) FROM logs ORDER BY 1",
