@@ -251,6 +251,26 @@ int tcp_connect_exit(struct bpf_raw_tracepoint_args *context) {
     return 0;
 }
 
+#define ANCESTORS_MAX 4
+#define INIT_PID 1
+
+// Whether the process that is noted for a listener has passed it down to this task, which may exit at any moment.
+// The host's init does not count, since it opens sockets for its services.
+__noinline int has_inherited(u64 address, u64 sk) {
+    struct task_struct *task = (struct task_struct *)address;
+    struct endpoints key = {};
+    read_key(&key, (struct sock *)sk);
+    struct listener *listener = bpf_map_lookup_elem(&listeners, &key);
+    if (!listener || listener->sk != sk)
+        return false;
+    for (int i = 0; i < ANCESTORS_MAX; i++) {
+        task = BPF_CORE_READ(task, real_parent);
+        if (BPF_CORE_READ(task, tgid) > INIT_PID && visible_pid(task) == listener->pid)
+            return true;
+    }
+    return false;
+}
+
 // Visits each open file of each process, so it reports a shared socket repeatedly.
 SEC("iter/task_file")
 int tcp_scan(struct bpf_iter__task_file *context) {
@@ -266,7 +286,7 @@ int tcp_scan(struct bpf_iter__task_file *context) {
         return 0;
     }
     u8 state = BPF_CORE_READ(sk, __sk_common.skc_state);
-    if (state == TCP_LISTEN)
+    if (state == TCP_LISTEN && !has_inherited(task, (u64)sk))
         add_listener(sk, traced_pid_of(task));
     if (state == TCP_LISTEN || state == TCP_CLOSE)
         return 0;

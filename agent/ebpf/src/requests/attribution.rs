@@ -219,6 +219,11 @@ impl<'a> Attribution<'a> {
     /// For a connection without a transfer. It must be closed too.
     pub fn open_socket(&mut self, pid: u32, endpoints: Endpoints, time_ns: u64) -> Rc<Link> {
         let link = self.new_link(pid, endpoints, time_ns);
+        // A transfer has named the process that uses the socket, which may not be the one that listens.
+        if let Some(known) = self.sockets.get_mut(&comparable(endpoints)) {
+            known.links += 1;
+            return Rc::new(link);
+        }
         self.register(link)
     }
 

@@ -89,6 +89,20 @@ fn failed_and_unanswered_calls_show_on_their_edge() {
 
 #[needs(privilege = "bpf", privilege = "netns", program = "python3")]
 #[test]
+fn a_child_that_briefly_holds_a_listener_does_not_rename_its_server() {
+    let (dir, mut tracer) = (TempDir::new().unwrap(), Tracer::start(&[]));
+    let names = ["forks", "leaks"];
+    for name in names {
+        output(&mut scenario(&dir, name), "").unwrap();
+    }
+    tracer.stop();
+    let counts =
+        |name| ["request_total", "tcp_connections_opened_total"].map(|of| total(&tracer, [name; 2], of));
+    assert_eq!(names.map(counts), [[1.0; 2]; 2]);
+}
+
+#[needs(privilege = "bpf", privilege = "netns", program = "python3")]
+#[test]
 fn connections_of_any_protocol_and_age_count_once() {
     let dir = TempDir::new().unwrap();
     let mut old = Paused::start(&mut scenario(&dir, "old"));

@@ -140,6 +140,29 @@ def short() -> None:
             (server if ending == "server" else client).close()
 
 
+def serve_after(child: int, listener: socket.socket) -> None:
+    os.waitpid(child, 0)
+    with socket.create_connection(listener.getsockname()) as client, listener.accept()[0] as server:
+        send(client, server, REQUEST)
+        # The agent learns of the connection after its first bytes, and before its first response.
+        time.sleep(0.3)
+        send(server, client, RESPONSE)
+
+
+def forks() -> None:
+    with listen("127.0.0.1", 95) as listener:
+        if (child := os.fork()) == 0:
+            time.sleep(0.6)
+            os._exit(0)
+        serve_after(child, listener)
+
+
+def leaks() -> None:
+    with listen("127.0.0.1", 96) as listener:
+        listener.set_inheritable(True)
+        serve_after(os.posix_spawnp("sleep", ["sleep", "0.6"], os.environ), listener)
+
+
 def old() -> None:
     client, server = pair("::1", 94)
     send(client, server, b"\xff" * 777)
