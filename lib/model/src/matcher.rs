@@ -185,12 +185,17 @@ fn affix(pattern: &str) -> Option<Compiled> {
 }
 
 fn literal_alternation(pattern: &str) -> Option<Vec<String>> {
-    let plain =
-        |c: char| !matches!(c, '\\' | '.' | '+' | '*' | '?' | '(' | ')' | '[' | ']' | '{' | '}' | '^' | '$');
-    if !pattern.chars().all(plain) {
-        return None;
+    let mut literals = vec![String::new()];
+    let mut chars = pattern.chars();
+    while let Some(c) = chars.next() {
+        match c {
+            '|' => literals.push(String::new()),
+            // Programs escape the dots and hyphens of the names that they list.
+            '\\' => literals.last_mut()?.push(chars.next().filter(char::is_ascii_punctuation)?),
+            '.' | '+' | '*' | '?' | '(' | ')' | '[' | ']' | '{' | '}' | '^' | '$' => return None,
+            plain => literals.last_mut()?.push(plain),
+        }
     }
-    let mut literals: Vec<String> = pattern.split('|').map(str::to_owned).collect();
     literals.sort_unstable();
     literals.dedup();
     Some(literals)
@@ -252,6 +257,22 @@ mod tests {
         let m = Matcher::new("a", MatchOp::NotRegex, "x|").unwrap();
         assert!(!m.matches_empty() && m.matches("z"));
         assert!(Matcher::new("a", MatchOp::Regex, "(").is_err());
+    }
+
+    #[test]
+    fn escaped_literals_match_as_the_expression_does() {
+        for c in ' '..='~' {
+            let pattern = format!(r"a\{c}b|\{c}|");
+            let Some(literals) = literal_alternation(&pattern) else {
+                assert!(!c.is_ascii_punctuation(), "{pattern}");
+                continue;
+            };
+            let regex = anchored_regex(&pattern).unwrap();
+            for value in ["", "a", "b", "ab", "axb", r"a\", &format!("a{c}b"), &c.to_string()] {
+                assert_eq!(literals.iter().any(|l| l == value), regex.is_match(value), "{pattern} {value}");
+            }
+        }
+        assert_eq!(literal_alternation(r"a|b\"), None);
     }
 
     #[test]
