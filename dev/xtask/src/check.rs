@@ -189,8 +189,8 @@ mod tests {
     fn a_shared_file_selects_its_readers() {
         let root = sextant_testkit::repository();
         for (file, reader) in [
-            ("storage/tests/it/mock_store.rs", "sextant/tests"),
-            ("querier/traceql-eval/tests/it/deleted.rs", "querier/engine"),
+            ("dev/fuzz/seeds/cloud_logs/azure", "distributor/tests"),
+            ("proto/protos/deleted.proto", "querier/trace-api"),
             ("ruler/receivers/tests/it/peer.yml", "dev/fuzz"),
             ("docs/reference/configuration.md", "sextant/src"),
             ("docs/alert/built-in-rules.md", "ruler/pack"),

@@ -10,10 +10,10 @@ use sextant_proto::{
 };
 use sextant_tables::{Column, TableBatch, spans};
 use sextant_testkit::until_async;
+use sextant_testkit_fixtures::rows;
 
 use crate::{
     lines::batch_of,
-    rows,
     support::{Bench, batch, config, now_ms, tenant},
 };
 

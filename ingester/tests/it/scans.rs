@@ -2,11 +2,9 @@
 
 use sextant_proto::{ShardClient, ShardId, TableScan};
 use sextant_tables::{Column, Selection, TableBatch, spans, texts};
+use sextant_testkit_fixtures::rows;
 
-use crate::{
-    rows,
-    support::{Bench, config, now_ms, tenant},
-};
+use crate::support::{Bench, config, now_ms, tenant};
 
 #[tokio::test]
 async fn a_shard_sends_the_rows_of_a_scope_in_few_batches() {

@@ -10,12 +10,11 @@ use std::{
 
 use sextant_storage::{BlockId, Manifest};
 use sextant_testkit::{Process, free_port};
+use sextant_testkit_stores::{AZURITE_KEY, Fault, MINIO_SECRET, MockStore, Server, USER};
 
 use crate::{
     binary::{Sextant, binary, is_ok, remote_write},
     ledger::{Ledger, eventually, flush, metric, promql, readiness},
-    mock_store::{Fault, MockStore},
-    servers::{AZURITE_KEY, MINIO_SECRET, Server, USER},
 };
 
 /// The binary. If it ignored `env`, its requests to the cloud and to metadata services would end at a mock.

@@ -1,9 +1,6 @@
 //! `sextant import` from Prometheus and from another Sextant.
 
 mod faults;
-#[path = "../../import/tests/it/mock.rs"]
-#[allow(dead_code)]
-mod mock;
 
 use std::{fmt::Write, fs, path::Path, process::Command};
 
@@ -15,8 +12,8 @@ use sextant_proto::{
     remote_write::{self as wire, SampleV1, TimeSeriesV1, WriteRequestV1},
 };
 use sextant_testkit::{free_port, needs, program};
+use sextant_testkit_fixtures::remote_read::{BOUNDS, assert_same, expect, lines, series};
 
-use self::mock::{BOUNDS, assert_same, expect, lines, series};
 use crate::binary::{Sextant, binary};
 
 const QUIET: &str = "--agent.host-metrics=false";

@@ -33,8 +33,6 @@ mod long_ranges;
 mod manual;
 mod memory_budget;
 mod metric_writes;
-#[path = "../../../storage/tests/it/mock_store.rs"]
-mod mock_store;
 mod object_store_faults;
 mod openapi;
 mod overload;
@@ -51,9 +49,6 @@ mod result_cache;
 mod retention_rules;
 mod scope_property;
 mod security;
-#[path = "../../../storage/tests/it/servers.rs"]
-#[allow(dead_code)]
-mod servers;
 mod signals;
 mod span_metrics;
 mod sql_json;

@@ -14,6 +14,7 @@ use std::{
 use bytes::Bytes;
 use serde_json::{Value, json};
 use sextant_testkit::{Process, free_port, program};
+use sextant_testkit_stores::Server;
 
 use crate::{
     binary::{Sextant, encode},
@@ -22,7 +23,6 @@ use crate::{
     logs::now_ns,
     memory_budget::{CAP_BYTES, start_capped},
     proxy::{Mode, Proxy},
-    servers::Server,
 };
 
 /// The distinct pushes exceed the head pool, and their copies together exceed the cap.

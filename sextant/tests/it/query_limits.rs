@@ -1,15 +1,12 @@
 //! No query takes more than its memory: large results stream, and what cannot fit gets an error that names the limit.
 
-#[path = "../../../querier/engine/tests/it/statements.rs"]
-mod statements;
-
 use std::io::Read;
 
 use arrow_flight::sql::client::FlightSqlServiceClient;
 use futures::StreamExt;
 use serde_json::{Value, json};
+use sextant_testkit_fixtures::statements::{ctes, nested};
 
-use self::statements::{ctes, nested};
 use crate::binary::{Sextant, remote_write};
 
 struct Server {

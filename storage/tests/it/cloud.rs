@@ -9,12 +9,9 @@ use sextant_storage::{
     BlockFiles, METRICS, ManifestOptions, Manifests, StorageError, StoreOptions, open_store, paths,
     upload_block,
 };
+use sextant_testkit_stores::{AZURITE_KEY, MINIO_SECRET, Server, USER};
 
-use crate::{
-    manifests, merging,
-    servers::{AZURITE_KEY, MINIO_SECRET, Server, USER},
-    support::tenant,
-};
+use crate::{manifests, merging, support::tenant};
 
 pub fn s3_options(endpoint: &str) -> StoreOptions {
     StoreOptions {

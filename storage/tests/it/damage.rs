@@ -10,11 +10,11 @@ use sextant_storage::{
     StoreOptions, VerifyDepth, paths, upload_block, write_block,
 };
 use sextant_tables::Signal;
+use sextant_testkit_stores::{Fault, MockStore};
 
 use crate::{
     cloud::{probed, s3_options},
     merging::flush,
-    mock_store::{Fault, MockStore},
     support::{hard_set, memory, open_block, plain, tenant},
 };
 
@@ -115,7 +115,7 @@ async fn neither_an_outage_nor_a_compaction_is_damage() {
     }
     mock.inject("get", Fault::Status(404), 1);
     assert_eq!(verify().await.unwrap(), None);
-    mock.bucket.lock().unwrap().objects.retain(|key, _| !key.contains("/blocks/"));
+    mock.retain(|key| !key.contains("/blocks/"));
     let damaged = verify().await.unwrap().unwrap();
     compactor.commit(&tenant(), |m| m.with_merge(&[meta.id], &[], 0)).await.unwrap();
     assert_eq!(verify().await.unwrap(), None);

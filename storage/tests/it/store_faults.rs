@@ -5,11 +5,11 @@ use std::time::Duration;
 use object_store::ObjectStoreExt;
 use sextant_proto::ShardId;
 use sextant_storage::{METRICS, ManifestOptions, Manifests, Result, StoreOptions, open_store, upload_block};
+use sextant_testkit_stores::{Fault, MockStore};
 
 use crate::{
     cloud::{assert_rejected, multipart_block, probed, s3_options},
     merging,
-    mock_store::{Fault, MockStore},
     support::tenant,
 };
 
@@ -19,10 +19,6 @@ const HANG: Fault = Fault::Delay(Duration::from_secs(3600));
 
 fn without_retries(mock: &MockStore) -> Manifests {
     probed(URL, &StoreOptions { retries_max: 0, ..s3_options(&mock.endpoint) })
-}
-
-fn count(mock: &MockStore, operation: &str) -> usize {
-    mock.bucket.lock().unwrap().requests.iter().filter(|r| **r == operation).count()
 }
 
 async fn commit(manifests: &Manifests, position: u64) -> Result<u64> {
@@ -50,7 +46,7 @@ async fn unsuitable_stores_are_rejected_and_get_no_manifest() {
         let manifests = without_retries(&mock);
         assert_rejected(&manifests, reason).await;
         assert!(commit(&manifests, 1).await.is_err() && commit(manifests.logs(), 1).await.is_err());
-        assert!(!mock.bucket.lock().unwrap().objects.keys().any(|key| key.contains("manifest")), "{reason}");
+        assert!(!mock.keys().iter().any(|key| key.contains("manifest")), "{reason}");
     }
 }
 
@@ -64,7 +60,7 @@ async fn an_outage_postpones_the_probe_to_the_first_commit() {
     }
     commit(&manifests, 1).await.unwrap();
     commit(manifests.logs(), 1).await.unwrap();
-    assert_eq!(count(&mock, "bulk delete"), 1, "one probe for both signals");
+    assert_eq!(mock.count("bulk delete"), 1, "one probe for both signals");
 }
 
 #[tokio::test]
@@ -77,7 +73,7 @@ async fn requests_that_time_out_are_retried() {
             probed(URL, &StoreOptions { http_timeout: Duration::from_secs(1), ..s3_options(&mock.endpoint) });
         mock.inject(operation, fault, 1);
         manifests.verify_store().await.unwrap();
-        assert!(count(&mock, operation) >= 2, "{operation}");
+        assert!(mock.count(operation) >= 2, "{operation}");
         mock.inject(operation, fault, 1);
         assert_eq!(commit(&manifests, 1).await.unwrap(), 1, "{operation}");
     };
@@ -90,7 +86,7 @@ async fn uploads_get_time_by_their_size() {
     let options = StoreOptions { http_timeout: short, call_timeout: short, ..s3_options(&mock.endpoint) };
     mock.inject("put", Fault::Delay(5 * short), ALWAYS);
     open_store(URL, &options).unwrap().put(&"a".into(), vec![0u8; 4 << 20].into()).await.unwrap();
-    assert_eq!(count(&mock, "put"), 1);
+    assert_eq!(mock.count("put"), 1);
 }
 
 #[tokio::test]
@@ -104,9 +100,9 @@ async fn failed_and_cancelled_uploads_are_aborted() {
     mock.inject("complete", HANG, 1);
     tokio::select! {
         result = upload_block(manifests.store(), &tenant, &block) => panic!("{result:?}"),
-        () = eventually(async || count(&mock, "complete") == 2) => {}
+        () = eventually(async || mock.count("complete") == 2) => {}
     }
-    eventually(async || count(&mock, "abort") == 3).await;
+    eventually(async || mock.count("abort") == 3).await;
 }
 
 #[tokio::test]
@@ -116,7 +112,7 @@ async fn a_store_without_bulk_delete_is_cleaned_up() {
     let manifests = without_retries(&mock);
     manifests.verify_store().await.unwrap();
     merging::life_cycle(manifests.store().clone()).await;
-    assert_eq!(count(&mock, "bulk delete"), 1);
+    assert_eq!(mock.count("bulk delete"), 1);
 }
 
 #[tokio::test]
@@ -179,6 +175,7 @@ async fn reads_fail_early_during_an_outage_and_recover_on_a_slow_store() {
 #[tokio::test]
 async fn a_slow_commit_survives_a_store_that_ignores_list_offsets() {
     let mock = MockStore::start();
+    mock.inject("list", Fault::IgnoreOffset, ALWAYS);
     let options = ManifestOptions { grace: Duration::ZERO, ..Default::default() };
     let manifests = Manifests::new(without_retries(&mock).store().clone(), METRICS, options);
     for version in 1..=3 {

@@ -10,8 +10,7 @@ use sextant_tables::{
     Column, Filter, Keys, Layout, Selection, SortKeys, Table, TableBatch, as_sql, filter_rows, row_hashes,
     size, sorted_batches, texts,
 };
-
-use crate::rows::{self, time_ms};
+use sextant_testkit_fixtures::rows::{self, time_ms};
 
 fn stored(table: Table, numbers: impl IntoIterator<Item = u64>, position: u64) -> RecordBatch {
     table.stored_batch(&rows::batch(table, numbers), position).unwrap()

@@ -7,8 +7,7 @@ use opentelemetry_proto::tonic::{
 };
 use prost::Message;
 use sextant_tables::spans::{self, PART_FLAGS};
-
-use crate::data::{Event, Link, Span, T0, Value, text, to_otlp};
+use sextant_testkit_fixtures::traceql::data::{Event, Link, Span, T0, Value, text, to_otlp};
 
 fn span() -> Span {
     let attributes = vec![("a", Value::Array(vec![Value::Bool(true)])), ("b", Value::Int(-1))];

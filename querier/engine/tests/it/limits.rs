@@ -3,11 +3,9 @@
 use serde_json::{Value, json};
 use sextant_model::{Labels, Sample};
 use sextant_proto::SeriesWrite;
+use sextant_testkit_fixtures::statements::{ctes, nested};
 
-use crate::{
-    api::Api,
-    statements::{ctes, nested},
-};
+use crate::api::Api;
 
 impl Api {
     fn with_memory(mib: usize) -> Self {

@@ -13,6 +13,5 @@ mod rollups;
 mod scopes;
 mod shared;
 mod stack;
-mod statements;
 mod tables;
 mod traceql;

@@ -8,6 +8,7 @@ use futures::FutureExt;
 use serde_json::json;
 use sextant_model::{Labels, Sample};
 use sextant_proto::SeriesWrite;
+use sextant_testkit_fixtures::statements::nested;
 
 use crate::api::Api;
 
@@ -463,12 +464,7 @@ fn errors_name_their_cause_without_debug_text() {
         ("SELECT to_timestamp('x', 'YYYY')", "does not match"),
         ("SELECT '1' @> 'x'", "invalid input syntax"),
         (
-            &crate::statements::nested(
-                "SELECT code FROM t WHERE code NOT IN (",
-                "SELECT code FROM t",
-                ")",
-                14,
-            ),
+            &nested("SELECT code FROM t WHERE code NOT IN (", "SELECT code FROM t", ")", 14),
             "exceeds the limit",
         ),
     ] {

@@ -6,8 +6,6 @@ mod distribution;
 mod faults;
 mod partial;
 mod profiles;
-#[path = "../../../../lib/tables/tests/it/rows.rs"]
-pub mod rows;
 mod scopes;
 mod storage;
 mod writes;
@@ -27,6 +25,7 @@ use sextant_proto::{Limits, ShardClient, TenantLimits};
 use sextant_querier::{DataSource, Querier, QuerierConfig};
 use sextant_storage::{BlockCache, Manifest, ManifestOptions, Manifests, SeriesDeletion, delete_rows};
 use sextant_tables::{Column, Signal, Table, TableSpec, as_sql, shared_type, text_type, time_type};
+pub use sextant_testkit_fixtures::rows;
 
 use crate::stack::Stack;
 

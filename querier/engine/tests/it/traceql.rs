@@ -7,35 +7,19 @@ mod pruning;
 mod scopes;
 mod spills;
 mod stitches;
-#[path = "../../../traceql-eval/tests/it"]
-mod reference {
-    pub mod data;
-    mod naive;
-    mod naive_metrics;
-    pub mod property;
-    pub mod random;
-}
 
 use opentelemetry_proto::tonic::trace::v1::TracesData;
 use rand::{Rng, SeedableRng, rngs::StdRng, seq::SliceRandom};
-use sextant_model::TenantId;
 use sextant_proto::LimitsHandle;
 use sextant_querier::{Querier, QuerierConfig};
 use sextant_tables::spans;
-use sextant_traceql_eval::reader::{
-    FoundTrace, MetricsRequest, SearchRequest, Series, TraceError, TraceReader,
-};
-
-use self::reference::{
+use sextant_testkit_fixtures::traceql::{
     data::{self, Span},
-    property::{self, Check, Evaluator},
+    property::{self, Check, tenant},
     random,
 };
-use crate::stack::Stack;
 
-fn tenant() -> TenantId {
-    TenantId::new("traces").unwrap()
-}
+use crate::stack::Stack;
 
 async fn write(stack: &Stack, spans: &[Span]) {
     for part in spans.chunks(20_000) {
@@ -49,16 +33,6 @@ async fn write(stack: &Stack, spans: &[Span]) {
             rows.examples,
             summary.reasons
         );
-    }
-}
-
-impl Evaluator for Querier {
-    async fn find(&self, request: SearchRequest) -> Result<Vec<FoundTrace>, TraceError> {
-        Ok(self.search(&[tenant()], request).await?.value)
-    }
-
-    async fn measure(&self, request: MetricsRequest) -> Result<Vec<Series>, TraceError> {
-        Ok(TraceReader::metrics(self, &[tenant()], request).await?.value)
     }
 }
 

@@ -5,19 +5,18 @@ use std::{cmp::Reverse, collections::BTreeMap};
 use arrow_array::{BooleanArray, RecordBatch};
 use rand::{SeedableRng, rngs::StdRng, seq::SliceRandom};
 use sextant_tables::{Column, Filter, Selection, filter_rows, new_batch, spans};
+use sextant_testkit_fixtures::traceql::{
+    data::to_otlp,
+    naive::Trace,
+    property::{ALWAYS, Check, Evaluator, seed},
+    random,
+};
 use sextant_traceql::{Expr, FieldExpr, Pipeline, Scope, parse_field};
 use sextant_traceql_eval::{
     Aggregation, Aggregator, Condition, Grid, Inputs, Requirement, Search, Spans, TracePipeline, Traces,
     aggregations, combine,
     reader::{FoundTrace, MetricsRequest, SearchRequest, Series, TagValue, TimeRange, TraceError},
     span_filter, trace_ids,
-};
-
-use crate::{
-    data::to_otlp,
-    naive::Trace,
-    property::{ALWAYS, Check, Evaluator, seed},
-    random,
 };
 
 struct Batches(Vec<RecordBatch>);

@@ -1,6 +1,5 @@
 //! Imports between scripted servers. Each runs in a child process, so that it can be killed and its output can be read.
 
-mod mock;
 mod peers;
 
 use std::{
@@ -14,8 +13,9 @@ use sextant_proto::{
     remote_read::{LabelMatcherType, ReadRequest, ReadResponse, ReadResult},
     remote_write::{Label, TimeSeriesV1, WriteRequestV1},
 };
-
-use self::mock::{BOUNDS, ONE_SLICE, STREAM, Script, assert_same, expect, frame, lines, samples};
+use sextant_testkit_fixtures::remote_read::{
+    BOUNDS, ONE_SLICE, STREAM, Script, assert_same, expect, frame, lines, samples,
+};
 
 #[test]
 #[ignore = "child process entry point"]

@@ -7,12 +7,9 @@ use reqwest::Method;
 use serde_json::{Value, json};
 use sextant_proto::remote_write::{Label, WriteRequestV1};
 use sextant_testkit::{Process, eventually, free_address, kube::output, needs, program};
+use sextant_testkit_fixtures::remote_read::{assert_same, expect, lines, samples};
 
-use crate::{
-    destination, import,
-    mock::{assert_same, expect, lines, samples},
-    received,
-};
+use crate::{destination, import, received};
 
 /// A multiple of two hours.
 const OLD_MS: i64 = 1_600_005_600_000;

@@ -2,11 +2,9 @@
 
 use std::fs;
 
-use super::{
-    OLD, QUIET, dump, expect, import,
-    mock::{ONE_SLICE, STREAM, Script, frame, samples},
-    start, write,
-};
+use sextant_testkit_fixtures::remote_read::{ONE_SLICE, STREAM, Script, frame, samples};
+
+use super::{OLD, QUIET, dump, expect, import, start, write};
 use crate::{binary::Sextant, ledger::eventually, security, tls::Authority};
 
 #[test]

@@ -1,9 +1,5 @@
 //! Span blocks keep their rows, and their indexes miss none, through flushes, merges and crashes.
 
-#[path = "../../../../querier/traceql-eval/tests/it/data.rs"]
-#[allow(dead_code)]
-mod data;
-
 use std::{ops::Range, path::Path, process::Command, sync::Arc};
 
 use arrow_array::{RecordBatch, cast::AsArray};
@@ -16,8 +12,8 @@ use sextant_tables::{
     row_hashes,
     spans::{self, column},
 };
+use sextant_testkit_fixtures::traceql::data::{self, Event, MS, Span, T0, text};
 
-use self::data::{Event, MS, Span, T0, text};
 use crate::{
     block::{Keep, Objects},
     *,
