@@ -7,7 +7,7 @@ import { cssColor } from '../src/views/dashboards/model/colors';
 import { boundsOf, display, styled } from '../src/views/dashboards/model/config';
 import { readDashboard, type PanelModel } from '../src/views/dashboards/model/dashboard';
 import { withoutPanel, withPanel } from '../src/views/dashboards/model/edit';
-import { draftOf, withEditedPanel } from '../src/views/dashboards/model/editPanel';
+import { draftOf, withEditedPanel, type PanelDraft } from '../src/views/dashboards/model/editPanel';
 import { decodeFile, parseDashboard } from '../src/views/dashboards/model/file';
 import { indexesOf, seriesFrame, tableFrame, type Frame } from '../src/views/dashboards/model/frames';
 import type { Json } from '../src/views/dashboards/model/json';
@@ -279,6 +279,39 @@ test('an edited panel reads back as entered, and the others keep their row, orde
       expect(describeAll(json)).toEqual(expected);
     }
   }
+});
+
+test('an edit keeps what the dialog does not show', () => {
+  const target = { refId: 'B', legendFormat: '{{pod}}', interval: '5m', own: [1] };
+  const unknown = {
+    links: [{ url: '/a' }],
+    yAxis: { logBase: 2 },
+    options: { legend: { placement: 'right' }, reduceOptions: { calcs: ['max'] } },
+    fieldConfig: { defaults: { decimals: 3 }, overrides: [{ own: 1 }] },
+    targets: [target, { expr: 'hidden', hide: true }],
+  };
+  const edited = (stored: Json, change: (old: PanelDraft) => Partial<PanelDraft>): unknown => {
+    const json = { panels: [stored] };
+    const [panel] = readDashboard(json).rows.flatMap(({ panels }) => panels);
+    if (!panel) throw new Error('The panel was not read.');
+    const old = draftOf(json, panel);
+    return withEditedPanel(json, panel, { ...old, ...change(old) }).panels;
+  };
+  const stored = { ...unknown, targets: [{ ...target, expr: 'up', instant: true }, unknown.targets[1]] };
+  const types = ['timeseries', 'stat', 'table', 'heatmap'];
+  for (const [before, type] of types.flatMap((one) => types.map((other) => [one, other])))
+    for (const language of ['promql', 'logql', 'traceql'] as const) {
+      const change = ({ queries }: PanelDraft) => ({
+        type,
+        unit: 's',
+        width: 6,
+        queries: queries.map((one) => ({ ...one, language })),
+      });
+      expect(edited({ ...stored, type: before }, change)).toMatchObject([unknown]);
+    }
+  expect(edited({ ...stored, type: 'stat' }, () => ({ type: 'gauge' }))).toMatchObject([stored]);
+  const library = { libraryPanel: { uid: 'elsewhere' } };
+  expect(edited(library, () => ({ title: 'New' }))).toEqual([{ ...library, title: 'New' }]);
 });
 
 test('a query has its language whatever its data source is called', () => {

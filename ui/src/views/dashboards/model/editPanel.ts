@@ -39,16 +39,30 @@ export function draftOf(json: Json, panel: PanelModel): PanelDraft {
   };
 }
 
+/** These show one value of each series, so an instant query suits them. */
+const REDUCING_TYPES = ['stat', 'gauge', 'bargauge', 'piechart'];
+const NO_FORMAT = { format: undefined, instant: undefined, range: undefined, queryType: undefined };
+
 /** Hidden targets and those of unsupported sources are not in the dialog, and stay. */
 function editedTargets(panel: PanelModel, old: PanelDraft, { queries, type }: PanelDraft): Json[] {
-  const plain = { format: undefined, instant: undefined, range: undefined, queryType: undefined };
-  const format = type === old.type ? {} : { ...plain, ...formatOf(type) };
+  const keepsFormat = type === old.type || (REDUCING_TYPES.includes(type) && !formatOf(old.type));
+  const format = keepsFormat ? {} : { ...NO_FORMAT, ...formatOf(type) };
   const targets = objects(panel.json.targets).flatMap((target): Json[] => {
     const [before, after] = [old.queries, queries].map((all) => all.find(({ stored }) => stored === target));
     if (!after) return before ? [] : [target];
     // Overrides refer to it, also if it was only implied by the order.
     const refId = panel.targets.find(({ json }) => json === target)?.refId;
-    if (after.language !== before?.language) return [{ refId, ...targetJson({ ...after, type }) }];
+    if (after.language !== before?.language)
+      return [
+        {
+          ...target,
+          ...NO_FORMAT,
+          expr: undefined,
+          query: undefined,
+          refId,
+          ...targetJson({ ...after, type }),
+        },
+      ];
     const query = after.language === 'traceql' ? { query: after.query } : { ...format, expr: after.query };
     return [{ ...target, refId, ...query }];
   });
@@ -64,16 +78,20 @@ function editedContent(panel: PanelModel, old: PanelDraft, draft: PanelDraft): J
   const { title, type, unit, queries } = draft;
   const isSame = JSON.stringify([type, unit, queries]) === JSON.stringify([old.type, old.unit, old.queries]);
   if (isSame && title === old.title) return panel.source;
-  if (isSame && !panel.source.libraryPanel) return { ...panel.source, title };
-  const config = object(panel.json.fieldConfig);
-  const options = type === old.type ? panel.options : {};
+  const hasLibraryModel = panel.source.libraryPanel && panel.type !== 'library panel';
+  if (isSame && !hasLibraryModel) return { ...panel.source, title };
+  const [config, { options }] = [object(panel.json.fieldConfig), panel];
+  const withUnit =
+    type === 'heatmap'
+      ? { options: { ...options, yAxis: { ...object(options.yAxis), unit } } }
+      : { fieldConfig: { ...config, defaults: { ...object(config.defaults), unit: unit || undefined } } };
   const isMixed = queries.some(({ language }) => language !== old.queries[0]?.language);
   return {
     ...panel.json,
     // A library's model, or the settings of an older schema, would override the new ones.
     libraryPanel: undefined,
     styles: undefined,
-    yAxis: undefined,
+    yAxis: panel.json.yAxis && { ...object(panel.json.yAxis), format: unit },
     gridPos: panel.source.gridPos,
     ...(isMixed && { datasource: { type: 'datasource', uid: '-- Mixed --' } }),
     title,
@@ -81,8 +99,7 @@ function editedContent(panel: PanelModel, old: PanelDraft, draft: PanelDraft): J
     targets: editedTargets(panel, old, draft).map((target) =>
       isMixed ? { ...target, datasource: target.datasource ?? panel.json.datasource } : target,
     ),
-    fieldConfig: { ...config, defaults: { ...object(config.defaults), unit: unit || undefined } },
-    options: type === 'heatmap' ? { ...options, yAxis: { ...object(options.yAxis), unit } } : options,
+    ...withUnit,
   };
 }
 

@@ -82,7 +82,7 @@ export function modernize(panel: Json): Json {
     return { ...panel, options: { content: panel.content, mode: panel.mode, ...object(panel.options) } };
   }
   if (type === 'heatmap' && isObject(panel.yAxis)) {
-    return { ...panel, options: { yAxis: { unit: panel.yAxis.format } } };
+    return { ...panel, options: { yAxis: { unit: panel.yAxis.format }, ...object(panel.options) } };
   }
   const { fieldOptions } = object(panel.options);
   if (!isObject(fieldOptions) || panel.fieldConfig) return panel;
