@@ -1,8 +1,8 @@
 import type { Page } from '@playwright/test';
 import { marked } from 'marked';
 import { codeBlock, inlineText } from '../src/lib/markdown';
-import { expect, MARKUP, param, test, type Server } from './harness';
-import { gauge } from './objects';
+import { expect, MARKUP, param, settled, test, type Server } from './harness';
+import { gauge, pushConfigMap } from './objects';
 import { walk, type Expected } from './walk';
 
 const INCIDENT: Expected = {
@@ -142,6 +142,24 @@ test('objects and lines give an incident, whose text stays text, also without a 
   await expect(page.getByRole('status')).toContainText('for namespace "misspelled"');
   await page.goto(server.at('/ui/incident', { namespace: 'shop', at: 'soon' }));
   await expect(page.getByRole('alert')).toContainText('"soon" is not a time');
+});
+
+test('a cluster whose data has stopped does not look healthy', async ({ page, start }) => {
+  const server = await start();
+  for (const cluster of ['live', 'stopped', 'gone'])
+    await pushConfigMap(server, { cluster, namespace: 'a', name: cluster, manager: 'helm' }, [[90, {}]]);
+  await server.pushMetrics([
+    gauge('kube_node_info', { cluster: 'live', node: 'n' }),
+    { ...gauge('kube_node_info', { cluster: 'stopped', node: 'n' }), samples: [[Date.now() - 600_000, 1]] },
+  ]);
+  const notice = page.getByText('An incident may have been missed');
+  await page.goto(server.at('/ui/incident', { cluster: 'gone' }));
+  await expect(notice).toContainText('gone has no recent telemetry');
+  await page.goto(server.at('/ui/incident', { cluster: 'stopped' }));
+  await expect(notice).toContainText('stopped has sent no metrics since');
+  await page.goto(server.at('/ui/incident', { cluster: 'live' }));
+  await settled(page);
+  await expect(notice).toBeHidden();
 });
 
 test('text becomes no markup in Markdown', async () => {

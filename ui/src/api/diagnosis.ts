@@ -68,6 +68,7 @@ export interface DiagnosedCluster {
 }
 
 export interface Diagnosis {
+  at: string;
   /** Whether any signal has the requested names. */
   known: boolean;
   findings: Finding[];
@@ -95,14 +96,11 @@ async function requestDiagnosis(
   at?: number,
 ): Promise<Diagnosis> {
   const scope = { cluster, namespace, workload, measure, since };
-  const { data, warnings = [] } = await requestJson<Envelope<Diagnosis & { at: string }>>(
-    'api/v1/diagnosis',
-    {
-      // Everybody's overviews share their diagnoses. That of one workload must not wait for them.
-      params: { ...scope, at: at && rfc3339(at), max_age: scope.workload ? undefined : '15s' },
-      signal,
-    },
-  );
+  const { data, warnings = [] } = await requestJson<Envelope<Diagnosis>>('api/v1/diagnosis', {
+    // Everybody's overviews share their diagnoses. That of one workload must not wait for them.
+    params: { ...scope, at: at && rfc3339(at), max_age: scope.workload ? undefined : '15s' },
+    signal,
+  });
   const request = { ...scope, at: rfc3339(Date.parse(data.at)) };
   const complete = (finding: Finding): Finding => ({
     ...finding,

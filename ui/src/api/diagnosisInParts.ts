@@ -32,6 +32,7 @@ export async function diagnoseInParts(
       `only ${PARTS_MAX} of ${scopes.length} clusters or namespaces are checked until all queriers are upgraded`,
     );
   return {
+    at: new Date(context.range.to).toISOString(),
     known: parts.some(({ known }) => known),
     findings: parts.flatMap(({ findings }) => findings).sort((a, b) => b.confidence - a.confidence),
     checked: parts[0]?.checked ?? [],

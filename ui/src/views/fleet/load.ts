@@ -10,6 +10,9 @@ export const SIGNALS = ['Metrics', 'Logs', 'Traces', 'Profiles', 'Resources', 'E
 export type Signal = (typeof SIGNALS)[number];
 export type ByCluster<T> = Map<string, T>;
 
+/** The age of its metrics from which a cluster counts as silent. */
+export const SILENT_AFTER = 3 * MINUTE;
+
 /** Metrics that stand for all, since reading every series of a fleet would be too slow. */
 const MARKERS = ['up', 'kube_node_info', 'sextant_agent_build_info', 'target_info'];
 const NAMED = 'cluster!=""';

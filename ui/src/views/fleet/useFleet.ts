@@ -7,7 +7,15 @@ import { clusterOf } from '../../lib/place';
 import { elapsed, MINUTE } from '../../lib/time';
 import type { Alert } from '../alerts/active';
 import { useFiring } from '../overview/firing';
-import { loadLastSeen, loadNodeCounts, loadVersions, SIGNALS, type ByCluster, type Signal } from './load';
+import {
+  loadLastSeen,
+  loadNodeCounts,
+  loadVersions,
+  SIGNALS,
+  SILENT_AFTER,
+  type ByCluster,
+  type Signal,
+} from './load';
 
 /** With their tones, the worst first. */
 export const STATES = {
@@ -21,7 +29,7 @@ export const STATES = {
 
 /** A calm cluster has no new resources or events, so they are never late. */
 const LATE_AFTER: Partial<Record<Signal, number>> = {
-  Metrics: 3 * MINUTE,
+  Metrics: SILENT_AFTER,
   Logs: 15 * MINUTE,
   Traces: 15 * MINUTE,
   Profiles: 15 * MINUTE,

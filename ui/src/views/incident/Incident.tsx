@@ -24,6 +24,7 @@ import { CopyReport } from './CopyReport';
 import { coverageOf, findingId, isOutside, NO_DATA, titleOf } from './finding';
 import { IncidentList, Warnings } from './IncidentList';
 import { Signals } from './Signals';
+import { Silence } from './Silence';
 
 export default function Incident() {
   const access = useAccess('read');
@@ -93,6 +94,7 @@ export default function Incident() {
         {(diagnosis) => (
           <>
             <Warnings {...diagnosis} />
+            {!finding && <Silence {...diagnosis} />}
             {finding ? (
               <Cause finding={finding} />
             ) : (

@@ -11,6 +11,7 @@ import { placeOf } from '../changes/ChangeList';
 import { withMessage } from '../logs/structured';
 import { findingId, findingLink, nameIn, NO_DATA, sentencesOf, verdictOf } from './finding';
 import './incident.css';
+import { Silence } from './Silence';
 
 const SHOWN_FIRST = 8;
 const NAMES_MAX = 5;
@@ -108,6 +109,7 @@ export function Findings({ of, none }: { of: Diagnosis; none: string }) {
         </details>
       )}
       <Warnings {...of} />
+      {of.findings.length === 0 && <Silence {...of} />}
     </>
   );
 }
