@@ -8,9 +8,6 @@ import { inEachLook, IS_THOROUGH } from './harness/looks';
 
 const WCAG_AA = ['wcag2a', 'wcag2aa', 'wcag21a', 'wcag21aa', 'wcag22aa'];
 
-/** WCAG's minimum size exempts a target whose position is its meaning. axe cannot tell that. */
-const CHART_PIN = /class="chart-(marker|exemplar)"/;
-
 /** What fills the views that are empty without parameters. */
 const PARAMS: Record<string, Record<string, string>> = {
   search: { query: 'checkout' },
@@ -37,9 +34,7 @@ function check(page: Page): Promise<void> {
     const axe = new AxeBuilder({ page }).setLegacyMode().options({ resultTypes: ['violations'] });
     const { violations } = await axe.withTags(WCAG_AA).analyze();
     const found = violations.flatMap(({ id, nodes }) =>
-      nodes
-        .filter(({ html }) => id !== 'target-size' || !CHART_PIN.test(html))
-        .map(({ html, any }) => `${id}: ${html} ${any[0]?.message ?? ''}`),
+      nodes.map(({ html, any }) => `${id}: ${html} ${any[0]?.message ?? ''}`),
     );
     const overflows = await page
       .locator('html, main, .page')

@@ -58,6 +58,9 @@ test('filters edit the query, and a point of the plot opens its trace', async ({
   await expect(table.getByRole('link')).toHaveCount(20);
   const points = page.getByRole('figure', { name: 'Latency' }).getByRole('link');
   await expect(points).toHaveCount(50);
+  const focused = points.and(page.locator(':focus'));
+  await points.and(page.locator(':not([tabindex])')).press('ArrowLeft');
+  await expect(focused).toHaveAttribute('tabindex', '-1');
 
   await page.getByRole('combobox', { name: 'Span duration' }).selectOption('1s');
   await expect.poll(() => param(page, 'query')).toBe('{ resource.service.name = "ferry" && duration > 1s }');

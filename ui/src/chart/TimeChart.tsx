@@ -1,4 +1,4 @@
-import { useCallback, useEffect, useEffectEvent, useMemo, useRef, useState } from 'react';
+import { useCallback, useEffect, useEffectEvent, useMemo, useRef, useState, type KeyboardEvent } from 'react';
 import uPlot from 'uplot';
 import 'uplot/dist/uPlot.min.css';
 import { Link } from '../components/Link';
@@ -60,8 +60,15 @@ interface Area {
 }
 
 const TOOLTIP_ROWS = 10;
-/** Of markers, and of exemplars. With hundreds, the keyboard would hardly get past a chart. */
-const TAB_STOPS_MAX = 20;
+
+/** A chart may have hundreds of marks and points. They share one tab stop, and the arrow keys move between them. */
+function moveFocus(event: KeyboardEvent): void {
+  const step = { ArrowRight: 1, ArrowLeft: -1 }[event.key];
+  if (!step || event.altKey) return;
+  event.preventDefault();
+  const all = [...event.currentTarget.querySelectorAll('a')].sort((a, b) => a.offsetLeft - b.offsetLeft);
+  all[all.findIndex((one) => one === event.target) + step]?.focus();
+}
 
 export function TimeChart(props: TimeChartProps) {
   const { series, unit, decimals, stack, draw, min, max, exemplars, height = 180, legend = true } = props;
@@ -128,8 +135,10 @@ export function TimeChart(props: TimeChartProps) {
     const left = (time: number): number => area.left + ((time - from) / (to - from)) * area.width;
     const top = (value: number): number =>
       area.top + ((area.max - value) / (area.max - area.min)) * area.height;
-    const pin = (kind: string, { label, time, to }: Marker, key: number, style: object) => {
-      const tabIndex = key < TAB_STOPS_MAX ? undefined : -1;
+    const tabStop = [...(props.markers ?? []), ...(exemplars ?? [])].find((one) => one.to && within(one));
+    const pin = (kind: string, one: Marker, key: number, style: object) => {
+      const { label, time, to } = one;
+      const tabIndex = one === tabStop ? undefined : -1;
       const title = `${label}\n${formatTime(time)}`;
       const common = { className: kind, title, 'aria-label': label, style: { left: left(time), ...style } };
       return to ? (
@@ -139,14 +148,14 @@ export function TimeChart(props: TimeChartProps) {
       );
     };
     return (
-      <>
+      <div onKeyDown={moveFocus}>
         {props.markers
           ?.filter(within)
           .map((one, i) => pin('chart-marker', one, i, { height: area.top + area.height }))}
         {exemplars
           ?.filter(within)
           .map((one, i) => pin('chart-exemplar', one, i, { top: top(one.value), background: one.color }))}
-      </>
+      </div>
     );
   }, [area, from, to, props.markers, exemplars]);
 
