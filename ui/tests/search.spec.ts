@@ -2,6 +2,7 @@
 
 import type { Page } from '@playwright/test';
 import { isPlainText, linesWithValue, linesWithWords, spansWithWords } from '../src/lib/search';
+import { HOUR } from '../src/lib/time';
 import { expect, MARKUP, param, runQuery, test, type TestSpan } from './harness';
 import { gauge } from './objects';
 import { random } from './random';
@@ -99,6 +100,66 @@ test('every box takes words, a trace id, a pod or a value, and shows its query',
   await expect(traces(page)).toHaveText(['till pay']);
 });
 
+test('a trace has its lines however they name it, and else those of its pods', async ({ page, server }) => {
+  const [short, unlogged, start] = [hex(0x721, 16), hex(0x722), Date.now() - 3 * HOUR];
+  const resource = { 'k8s.pod.name': 'scale-0', 'k8s.cluster.name': 'market' };
+  const span = { spanId: hex(1, 16), service: 'scale', name: 'weigh', durationMs: 5, resource };
+  await server.pushSpans([
+    { ...span, traceId: short.padStart(32, '0'), start },
+    { ...span, traceId: unlogged, start: start + 10_000 },
+  ]);
+  await server.pushLogs({ cluster: 'market', pod: 'scale-0' }, [
+    [start, 'padded', { trace_id: short.padStart(32, '0') }],
+    [start + 1, `traceID=${short}`],
+    [start + 2, 'other name', { traceId: short.toUpperCase() }],
+    [start + 3, `INFO [scale,${short},1] without a name`],
+    [start + 4, 'another request'],
+    [start + 10_001, 'too heavy'],
+  ]);
+  await server.pushLogs({ cluster: 'fair', pod: 'scale-0' }, [[start + 10_001, 'too light']]);
+  for (const [id, count] of [
+    [short, 4],
+    [unlogged, 1],
+  ] as const) {
+    await page.goto(server.at('/ui/search', { query: `\u200e${id.toUpperCase()}` }));
+    await expect(lines(page)).toHaveCount(count);
+    await traces(page).click();
+    await page.getByRole('link', { name: 'Trace logs' }).click();
+    await expect(lines(page)).toHaveCount(count);
+    await expect(page.getByText('No line has the id of the trace')).toBeVisible({ visible: id === unlogged });
+  }
+  await page.goto(server.at('/ui/search', { query: 'scale-0' }));
+  await page.getByRole('button', { name: 'Search 1 day' }).click();
+  await expect(lines(page).filter({ hasText: 'too light' })).toContainText('fair');
+});
+
+test('the text that a JSON line shows finds it', async ({ page, server }) => {
+  const line = String.raw`{"msg":"refund of M\u00dcLLER \u003c\ud83d\ude42\u003e failed","error":"no \"C:\\tmp\" {orderId=17}"}`;
+  await server.pushLogs({ app: 'refunds' }, [[Date.now() - 60_000, line]]);
+  const shown = String.raw`refund of MÜLLER <🙂> failed: no "C:\tmp" {orderId=17}`;
+  for (const query of [shown, '“of müller”']) {
+    await page.goto(server.at('/ui/logs', { query }));
+    await expect(lines(page)).toContainText(shown);
+  }
+  await runQuery(page, '{orderId=17}');
+  await page.getByRole('link', { name: 'Search for this as plain text' }).click();
+  await expect(lines(page)).toContainText(shown);
+});
+
+test('a search leads to the streams that have no service name', async ({ page, start }) => {
+  const server = await start({
+    flags: ['--limits-file={dir}/limits.yaml'],
+    files: { 'limits.yaml': 'defaults: {discover_service_name: false}' },
+  });
+  for (const label of ['service_name', 'job', 'host'])
+    await server.pushLogs({ [label]: 'a' }, [[Date.now() - 1000, `lost ${label}`]]);
+  await page.goto(server.at('/ui/search', { query: 'lost' }));
+  const notice = page.getByRole('region', { name: 'Lines with these words' }).getByRole('status');
+  await expect(notice.getByRole('link')).toHaveCount(2);
+  await notice.getByRole('link', { name: 'host' }).click();
+  await expect(lines(page)).toHaveText([/lost host/]);
+});
+
 test('only what looks like a query is run as one', () => {
   const texts = [
     '#4711',
@@ -108,6 +169,8 @@ test('only what looks like a query is run as one', () => {
     'a="b"',
     'http://a/b',
     'count(*) failed',
+    "{'order': 17}",
+    '{3F2504E0-4F89-11D3-9A0C-0305E82C3301}',
   ];
   const queries = {
     logql: ['{a="b"', '# note\n({a="b"})', '2 * sum by (a) (rate({a="b"}[1m]))', 'vector(1)'],
@@ -187,7 +250,9 @@ test('awkward text finds the same rows as a naive search, in memory and in block
       find('/tempo/api/search', { q: spansWithWords(typed) }),
     ]);
     expect(found, JSON.stringify([typed, row.value])).toEqual([
-      naive((text) => words.every((one) => text.includes(one))),
+      naive((text) =>
+        words.every((one) => text.includes(one) || text.includes(one.replace(/["\\]/g, '\\$&'))),
+      ),
       naive((_, value) => value === row.value.toLowerCase()),
       naive((...texts) => words.every((one) => texts.some((text) => hasWholeWord(text, one)))),
     ]);

@@ -1,5 +1,5 @@
 import type { ReactNode } from 'react';
-import { explore, type QueryLanguage, type When } from '../lib/links';
+import { explore, links, type QueryLanguage, type When } from '../lib/links';
 import { Link } from './Link';
 
 interface Props {
@@ -18,6 +18,15 @@ export function MadeQuery({ language, query, range, children }: Props) {
         {query}
       </Link>
       {children}
+    </div>
+  );
+}
+
+/** For text that failed as a query. It may only have looked like one, as `{orderId=17}` does. */
+export function SearchInstead({ text }: { text: string }) {
+  return (
+    <div className="small">
+      <Link to={links.search({ query: text })}>Search for this as plain text</Link>
     </div>
   );
 }

@@ -47,7 +47,10 @@ export const links = {
   nodes: view<{ cluster?: string; name?: string; tab?: string }>('nodes'),
   map: view<Scope & { service?: string }>('map'),
   metrics: view<{ query?: string; tab?: 'chart' | 'table' | 'heatmap' | 'cardinality' }>('metrics'),
-  logs: view<{ query?: string; tab?: string; wrap?: boolean; line?: string }>('logs'),
+  /** With `trace`, the view chooses the query and range for its lines, or for those of its `span`. */
+  logs: view<{ query?: string; trace?: string; span?: string; tab?: string; wrap?: boolean; line?: string }>(
+    'logs',
+  ),
   /** A search; with `trace`, the waterfall of that trace. */
   traces: view<{ query?: string; trace?: string; span?: string; tab?: string }>('traces'),
   /** `query` is `<profile type>{<matchers>}`. With `baseFrom` and `baseTo`, the diff against that range. */

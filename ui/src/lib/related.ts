@@ -27,11 +27,6 @@ export function traceLogsQuery(trace: string): string {
   return `{${ANY_SERVICE}} | ${matcher('trace_id', trace)}`;
 }
 
-/** `during` is when the trace ran. Without it, the link keeps the time picker's range. */
-export function traceLogsLink(trace: string, during?: TimeRange): Target {
-  return links.logs({ query: traceLogsQuery(trace), wrap: true, ...(during && around(during, 5 * MINUTE)) });
-}
-
 /** Up to `window` after a time, and as long before it. */
 export function beforeAndAfter(time: number, window = 15 * MINUTE): { base: TimeRange; range: TimeRange } {
   const at = Math.round(time);

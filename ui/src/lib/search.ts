@@ -18,16 +18,25 @@ export function searchError(text: string): Error | undefined {
     : undefined;
 }
 
-/** Words between double quotes count as one. */
+/** Text copied from a mail or a chat may carry these marks. */
+const INVISIBLE = /[\u200b\u200e\u200f\u202a-\u202e\u2060\u2066-\u2069]/g;
+
+export const visibleText = (text: string): string => text.replace(INVISIBLE, '').trim();
+
+/**
+ * Words between double quotes count as one. A phone types curly ones.
+ * A colon between words is dropped, since a message and its error are shown with one but stored apart.
+ */
 export function wordsOf(text: string): string[] {
-  return Array.from(text.matchAll(/"([^"]+)"(?!\S)|\S+/g), ([word, phrase]) => phrase ?? word);
+  const found = visibleText(text).matchAll(/["“„]([^"“”]+)["”“](?!\S)|(\S+):(?=\s)|\S+/g);
+  return Array.from(found, ([word, phrase, beforeColon]) => phrase ?? beforeColon ?? word);
 }
 
 /** The whole text as the value of a label. */
-export const valueOf = (text: string): string => text.trim().replace(/^"([^"]+)"$/, '$1');
+export const valueOf = (text: string): string => visibleText(text).replace(/^["“„]([^"“”]+)["”“]$/, '$1');
 
-/** A selector at the start, unless it is pasted JSON. */
-const SELECTOR = /^[\s(]*\{(?!\s*"_*"\s*:)/;
+/** A selector at the start, unless it is pasted JSON, a Python dict or a GUID. */
+const SELECTOR = /^[\s(]*\{(?!\s*("_*"|'[^']*')\s*:|[\da-f-]{36}\})/i;
 const QUERY_SIGNS = {
   logql: /(\(|_over_time|rate)\s*\{\s*(\}|\w+\s*[=!])|\bvector\s*\(\s*[-\d.]/,
   traceql: /^[\s(]*(count|avg|min|max|sum|by|select)\s*\(.*\)\s*([|<>=!]|$)/s,
@@ -44,8 +53,22 @@ function regexLiteral(pattern: string): string {
   return pattern.includes('\\') && !/[`\p{C}]/u.test(pattern) ? `\`${pattern}\`` : quote(pattern);
 }
 
-/** A line filter that ignores case. */
-export const containsStage = (text: string): string => `|~ ${regexLiteral(`(?i)${escapeRegex(text)}`)}`;
+/** JSON must escape quotes and backslashes. Python also escapes all but ASCII, and Go `<`, `>` and `&`. */
+function inJson(pattern: string): string {
+  const escape = (text: string): string =>
+    text.replace(/[^]/g, (unit) => `\\\\u${unit.charCodeAt(0).toString(16).padStart(4, '0')}`);
+  return pattern.replace(/("|\\\\)|[<>&\P{ASCII}]/gu, (char, quoted?: string) => {
+    if (quoted) return `\\\\${char}`;
+    const cases = new Set([char.toLowerCase(), char.toUpperCase()].map(escape));
+    return `(${[char, ...cases].join('|')})`;
+  });
+}
+
+/** A line filter that ignores case. A JSON line is shown decoded, so the escaped text matches too. */
+export function containsStage(text: string): string {
+  const pattern = `(?i)${escapeRegex(text)}`;
+  return `|~ ${[...new Set([pattern, inJson(pattern)])].map(regexLiteral).join(' or ')}`;
+}
 
 export function linesWithWords(text: string): string {
   return [`{${ANY_SERVICE}}`, ...wordsOf(text).map(containsStage)].join(' ');
@@ -56,6 +79,13 @@ export function linesWithValue(text: string): string {
   const values = String.raw`label_format _values="{{ range . }}\n{{ . }}{{ end }}\n"`;
   const pattern = regexLiteral(String.raw`(?is).*\n${escapeRegex(valueOf(text))}\n.*`);
   return `{${ANY_SERVICE}} | ${values} | _values=~${pattern} | drop _values`;
+}
+
+/** Lines with one of these ids in their text, labels or metadata. No index helps with it either. */
+export function linesMentioning(ids: string[]): string {
+  const all = 'label_format _all="{{ __line__ }}{{ range . }} {{ . }}{{ end }}"';
+  const pattern = regexLiteral(`(?is).*(${ids.map(escapeRegex).join('|')}).*`);
+  return `{${ANY_SERVICE}} | ${all} | _all=~${pattern} | drop _all`;
 }
 
 /** Only whole words count, so that the order 17 does not find 170. */

@@ -9,7 +9,7 @@ import { escapeRegex } from '../../lib/quote';
 import { traceLink } from '../../lib/related';
 import { setParams, useParamList } from '../../lib/router';
 import { DAY } from '../../lib/time';
-import { LEVEL_COLORS, levelOf, plainText, sourceOf, traceOf } from './line';
+import { clusterOf, LEVEL_COLORS, levelOf, plainText, sourceOf, traceOf } from './line';
 import { LineDetails } from './LineDetails';
 import './logs.css';
 import { searchedTexts, type Pick } from './query';
@@ -76,8 +76,9 @@ export function LogList({ lines: latest, query, onPick, wrap, live, maxHeight }:
       ? new RegExp(`(${texts.map(escapeRegex).join('|')})`, query.includes('(?i)') ? 'iu' : '')
       : undefined;
   }, [query]);
-  const hasSources = useMemo(
-    () => lines.some((line) => sourceOf(line) !== sourceOf(lines[0] ?? line)),
+  // What all lines share is left out.
+  const origins = useMemo(
+    () => [clusterOf, sourceOf].filter((read) => lines.some((line) => read(line) !== read(lines[0] ?? line))),
     [lines],
   );
   const ends = [lines[0], lines.at(-1)].map((line) => toMillis(line?.ns ?? 0n));
@@ -119,7 +120,11 @@ export function LogList({ lines: latest, query, onPick, wrap, live, maxHeight }:
             {format(time, true)}
           </button>
           <span className={`logs-level ${level}`}>{level === 'unknown' ? '' : level}</span>
-          {hasSources && <span className="logs-source truncate">{sourceOf(line)}</span>}
+          {origins.map((read, i) => (
+            <span key={i} className="logs-source truncate" title={read(line)}>
+              {read(line)}
+            </span>
+          ))}
           {columns.map((name) => (
             <span key={name} className="logs-column truncate" title={`${name}: ${values?.get(name) ?? ''}`}>
               {values?.get(name)}

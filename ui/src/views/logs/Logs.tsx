@@ -3,12 +3,12 @@ import { logql } from '../../api/query';
 import { useFetch, type Fetched } from '../../api/useFetch';
 import { TimeChart } from '../../chart/TimeChart';
 import type { Series } from '../../chart/types';
-import { Async, Empty, NoData } from '../../components/Async';
+import { Async, Empty, NoData, Notice } from '../../components/Async';
 import { Button, LinkButton } from '../../components/Button';
 import { Checkbox, Select } from '../../components/Form';
 import { Icon } from '../../components/Icon';
 import { Link } from '../../components/Link';
-import { MadeQuery } from '../../components/MadeQuery';
+import { MadeQuery, SearchInstead } from '../../components/MadeQuery';
 import { Page } from '../../components/Page';
 import { Panel } from '../../components/Panel';
 import { Tabs } from '../../components/Tabs';
@@ -24,9 +24,11 @@ import { Facets } from './Facets';
 import { useLinkedLine } from './lineLink';
 import { Live } from './Live';
 import { LogResults } from './LogsPanel';
+import { linesOfTrace, loadTrace, NEARBY_NOTE } from './ofTrace';
 import { Patterns } from './Patterns';
 import { translate } from './plain';
 import { countQuery, filtersOf, isMetricQuery, toggleFilter, withStage, type Pick } from './query';
+import { Unsearched } from './Unsearched';
 import { LINES_MAX, useLines, type PagedLines } from './useLines';
 import { Volume } from './Volume';
 
@@ -37,7 +39,7 @@ const ORDERS = [
   ['forward', 'Oldest first'],
 ] as const;
 
-const run = (query: string): void => setParams({ query, line: null });
+const run = (query: string): void => setParams({ query, line: null, nearby: null });
 
 function Actions({ query, isMetric }: { query: string; isMetric: boolean }) {
   return (
@@ -134,6 +136,7 @@ function LogQuery({ query, lines, onPick }: { query: string; lines: PagedLines; 
   const { limit, direction, live } = useOptions();
   const [tab, setTab] = useChoice('tab', ['lines', 'patterns']);
   const wrap = useParam('wrap')[0] === 'true';
+  const isNearby = useParam('nearby')[0] === 'true';
   const controls = (
     <div className="toolbar logs-controls">
       <Contains query={query} />
@@ -167,6 +170,8 @@ function LogQuery({ query, lines, onPick }: { query: string; lines: PagedLines; 
   return (
     <div className="stack logs-main">
       <ActiveFilters query={query} />
+      <Unsearched query={query} />
+      {isNearby && <Notice>{NEARBY_NOTE}</Notice>}
       {!live && !lines.error && <Volume query={query} />}
       <Tabs label="Result" tabs={{ lines: 'Lines', patterns: 'Patterns' }} value={tab} onChange={setTab}>
         <Actions query={query} isMetric={false} />
@@ -214,7 +219,7 @@ function MetricQuery({ query, series }: { query: string; series: Fetched<Series[
   );
 }
 
-export default function Logs() {
+function QueryPage() {
   const [text] = useParam('query');
   const isPlain = isPlainText(text, 'logql');
   const translated = useFetch(isPlain ? text : null, (context) => translate(context, text));
@@ -234,6 +239,7 @@ export default function Logs() {
         error={lines.error ?? series.error}
         onRun={run}
       />
+      {!isPlain && (lines.error ?? series.error) && <SearchInstead text={text} />}
       {Boolean(lines.data?.lines.length) && (
         <Button
           className="skip"
@@ -260,4 +266,26 @@ export default function Logs() {
       <Context />
     </Page>
   );
+}
+
+/** Replaces its own URL by that of the query. */
+function OpenTraceLines({ id }: { id: string }) {
+  const [spanId] = useParam('span');
+  const opening = useFetch([id, spanId], async ({ signal }) => {
+    const trace = await loadTrace(signal, id);
+    if (!trace) throw new Error('The trace was not found.');
+    const span = trace.spans.find((one) => one.id === spanId);
+    const { query, range, isNearby } = await linesOfTrace(signal, trace, span);
+    setParams({ query, ...range, nearby: isNearby, wrap: true, trace: null, span: null }, { replace: true });
+  });
+  return (
+    <Page title="Logs">
+      <Async of={opening}>{() => null}</Async>
+    </Page>
+  );
+}
+
+export default function Logs() {
+  const [trace] = useParam('trace');
+  return trace ? <OpenTraceLines id={trace} /> : <QueryPage />;
 }

@@ -13,6 +13,7 @@ import { Context } from './Context';
 import { useLinkedLine } from './lineLink';
 import { LogList } from './LogList';
 import { withFilter } from './query';
+import { Unsearched } from './Unsearched';
 import { LINES_MAX, useLines, type PagedLines } from './useLines';
 
 type ResultsProps = Omit<ComponentProps<typeof LogList>, 'lines'> & {
@@ -92,6 +93,7 @@ export function LogsPanel({
       actions={<LinkButton to={explore} icon="explore" label={`Explore ${title}`} quiet />}
     >
       {showsQuery && <MadeQuery language="logql" query={query} range={range} />}
+      <Unsearched query={query} range={range} />
       <LogResults
         of={lines}
         query={query}

@@ -23,9 +23,12 @@ export function sourceOf({ stream }: Line): string {
   return stream.service_name ?? stream.container ?? stream.job ?? '';
 }
 
+export const clusterOf = ({ stream }: Line): string | undefined => stream.cluster ?? stream.k8s_cluster_name;
+
 /** The trace and span that a line names in a field or in its text. */
 export function traceOf({ fields, text }: Line): { trace: string; span?: string } | undefined {
-  const trace = fields.trace_id ?? /trace[_.-]?id\W{1,5}([\da-f]{32})\b/i.exec(text)?.[1];
+  const named = Object.entries(fields).find(([name]) => /^traceid$/i.test(name))?.[1];
+  const trace = fields.trace_id ?? named ?? /trace[_.-]?id\W{1,5}([\da-f]{32})\b/i.exec(text)?.[1];
   const span = fields.span_id ?? /span[_.-]?id\W{1,5}([\da-f]{16})\b/i.exec(text)?.[1];
   return trace && /^[\da-f]{16,32}$/i.test(trace) ? { trace, span } : undefined;
 }

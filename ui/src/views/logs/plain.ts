@@ -1,36 +1,38 @@
 // Chooses the LogQL query for plain text, by what the data has.
 
-import { linesBetween, toNanos } from '../../api/logs';
 import { logql } from '../../api/query';
 import type { FetchContext } from '../../api/useFetch';
 import { selector } from '../../lib/quote';
 import { traceLogsQuery } from '../../lib/related';
 import { linesWithValue, linesWithWords, searchError, valueOf } from '../../lib/search';
 import { traceIdOf } from '../traces/query';
+import { hasLines, linesOfTrace, loadTrace } from './ofTrace';
 
-/** The agent's label, and OTLP's. */
-const POD_LABELS = ['pod', 'k8s_pod_name'];
-
-/** The selector of the pod with this name, if it has lines. */
-export async function podStreams(context: FetchContext, text: string): Promise<string | undefined> {
+/** The selectors of the pod with this name that have lines, by the agent's label and by OTLP's. */
+export async function podStreams(context: FetchContext, text: string): Promise<string[]> {
   const pod = valueOf(text).toLowerCase();
-  if (!/^[a-z\d.-]+$/.test(pod)) return undefined;
-  const selectors = POD_LABELS.map((label) => selector({ [label]: pod }));
+  if (!/^[a-z\d.-]+$/.test(pod)) return [];
+  const selectors = [selector({ pod }), selector({ k8s_pod_name: pod, pod: '' })];
   const names = await Promise.all(selectors.map((streams) => logql.labelNames(context, streams)));
-  return selectors.find((_, index) => names[index]?.length);
+  return selectors.filter((_, index) => names[index]?.length);
+}
+
+/** Lines keep the id of a trace that was not sampled. */
+async function traceQuery(signal: AbortSignal, id: string): Promise<string> {
+  const trace = await loadTrace(signal, id);
+  const lines = trace && (await linesOfTrace(signal, trace));
+  return lines && !lines.isNearby ? lines.query : traceLogsQuery(id.padStart(32, '0'));
 }
 
 /** The first that has lines: a pod's name, a trace id, words of a line, or the value of a label or of metadata. */
 export async function translate(context: FetchContext, text: string): Promise<string> {
   const error = searchError(text);
   if (error) throw error;
-  const streams = await podStreams(context, text);
+  const [streams] = await podStreams(context, text);
   if (streams) return streams;
-  const [{ signal, range }, id] = [context, traceIdOf(text)];
-  const ofTrace = id ? [traceLogsQuery(id.padStart(32, '0'))] : [];
-  for (const query of [...ofTrace, linesWithWords(text), linesWithValue(text)]) {
-    const lines = await linesBetween(signal, query, [toNanos(range.from), toNanos(range.to)], 1, 'backward');
-    if (lines.length > 0) return query;
-  }
+  const id = traceIdOf(text);
+  const ofTrace = id ? [await traceQuery(context.signal, id)] : [];
+  for (const query of [...ofTrace, linesWithWords(text), linesWithValue(text)])
+    if (await hasLines(context, query)) return query;
   return linesWithWords(text);
 }

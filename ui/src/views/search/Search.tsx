@@ -1,9 +1,8 @@
 // One box for words, a trace id, a pod's name or an attribute's value.
 
 import { promql } from '../../api/query';
-import { rawTrace } from '../../api/traces';
 import { useFetch, type FetchContext } from '../../api/useFetch';
-import { Async, Empty, ErrorNotice } from '../../components/Async';
+import { Async, Empty, ErrorNotice, Notice } from '../../components/Async';
 import { Button } from '../../components/Button';
 import { Checkbox } from '../../components/Form';
 import { Link } from '../../components/Link';
@@ -11,23 +10,31 @@ import { MadeQuery } from '../../components/MadeQuery';
 import { Page } from '../../components/Page';
 import { Panel } from '../../components/Panel';
 import { Table, type Column } from '../../components/Table';
+import { formatCount } from '../../lib/format';
 import { links } from '../../lib/links';
 import { quote, type Labels } from '../../lib/quote';
 import { refresh, useRange } from '../../lib/range';
-import { around, traceLogsQuery } from '../../lib/related';
 import { setParams, useParam } from '../../lib/router';
-import { linesWithValue, linesWithWords, podsWithWords, searchError, spansWithWords } from '../../lib/search';
-import { durationText, MINUTE, withLookback, type TimeRange } from '../../lib/time';
+import {
+  linesWithValue,
+  linesWithWords,
+  podsWithWords,
+  searchError,
+  spansWithWords,
+  visibleText,
+} from '../../lib/search';
+import { DAY, durationText, withLookback, type TimeRange } from '../../lib/time';
 import { Context } from '../logs/Context';
 import { LogsPanel } from '../logs/LogsPanel';
+import { linesOfTrace, loadTrace, NEARBY_NOTE } from '../logs/ofTrace';
 import { podStreams } from '../logs/plain';
 import { traceIdOf } from '../traces/query';
-import { toTrace } from '../traces/trace';
 import { TracesPanel } from '../traces/TracesPanel';
 import { ownerOf } from '../workloads/subject';
 
 const PODS_MAX = 100;
 const LIST_HEIGHT = 264;
+const LONGER_RANGES_DAYS = [1, 7];
 
 const POD_COLUMNS: Column<Labels>[] = [
   {
@@ -69,33 +76,57 @@ interface Queries {
   logs: Record<string, string>;
   /** Replaces the time picker's. */
   range?: TimeRange;
+  isNearby?: boolean;
 }
 
 /** An order number may look like a trace id, so the data decides what the text is. */
 async function queriesFor(context: FetchContext, text: string): Promise<Queries> {
-  const id = traceIdOf(text)?.padStart(32, '0');
+  const id = traceIdOf(text);
   const [trace, streams] = await Promise.all([
-    id && rawTrace(context.signal, id).then(toTrace),
+    id && loadTrace(context.signal, id),
     podStreams(context, text),
   ]);
   if (id && trace) {
-    const logs = { 'Lines of the trace': traceLogsQuery(id) };
-    return { traces: `{ trace:id = ${quote(id)} }`, logs, range: around(trace, 5 * MINUTE) };
+    const { query, ...found } = await linesOfTrace(context.signal, trace);
+    const traces = `{ trace:id = ${quote(id.padStart(32, '0'))} }`;
+    return { traces, logs: { 'Lines of the trace': query }, ...found };
   }
-  const withWords = { 'Lines with these words': linesWithWords(text) };
-  const logs: Queries['logs'] = streams
-    ? { 'Lines of the pod': streams, ...withWords }
-    : { ...withWords, 'Lines with this label or attribute value': linesWithValue(text) };
-  return { traces: spansWithWords(text), logs };
+  // Of a `traceparent` whose trace was not sampled, lines have only the id.
+  const words = id ?? text;
+  const ofPod = streams.map((query, i) => [i ? 'Its OTLP lines' : 'Lines of the pod', query] as const);
+  const logs = {
+    ...Object.fromEntries(ofPod),
+    'Lines with these words': linesWithWords(words),
+    ...(ofPod.length === 0 && { 'Lines with this label or attribute value': linesWithValue(words) }),
+  };
+  return { traces: spansWithWords(words), logs };
+}
+
+/** A customer seldom complains within the hour. */
+function LongerRanges() {
+  const { from, to } = useRange();
+  const longer = LONGER_RANGES_DAYS.filter((days) => days * DAY > to - from);
+  if (longer.length === 0) return null;
+  return (
+    <div className="toolbar small">
+      <span className="muted">Only the time range is searched.</span>
+      {longer.map((days) => (
+        <Button key={days} quiet onClick={() => setParams({ from: `now-${days}d`, to: null })}>
+          Search {formatCount(days, 'day')}
+        </Button>
+      ))}
+    </div>
+  );
 }
 
 function Results({ text, failedOnly }: { text: string; failedOnly: boolean }) {
   const queries = useFetch(text, (context) => queriesFor(context, text));
   return (
     <>
+      {!queries.data?.range && <LongerRanges />}
       <Pods text={text} />
       <Async of={queries}>
-        {({ traces, logs, range }) => (
+        {({ traces, logs, range, isNearby }) => (
           <>
             <TracesPanel
               query={failedOnly ? `${traces} && { status = error }` : traces}
@@ -103,6 +134,7 @@ function Results({ text, failedOnly }: { text: string; failedOnly: boolean }) {
               maxHeight={LIST_HEIGHT}
               showsQuery
             />
+            {isNearby && <Notice>{NEARBY_NOTE}</Notice>}
             {Object.entries(logs).map(([title, query]) => (
               <LogsPanel
                 key={title}
@@ -123,7 +155,7 @@ function Results({ text, failedOnly }: { text: string; failedOnly: boolean }) {
 }
 
 export default function Search() {
-  const text = useParam('query')[0].trim();
+  const text = visibleText(useParam('query')[0]);
   const failedOnly = useParam('failed')[0] === 'true';
   const error = searchError(text);
   return (

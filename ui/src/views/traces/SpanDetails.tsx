@@ -65,11 +65,7 @@ export function SpanDetails({ trace, span, profile, query }: Props) {
     <Panel title={span.name || 'Span'} className="traces-details" flush actions={close}>
       <div className="scroll stack">
         <div className="toolbar">
-          <LinkButton
-            icon="logs"
-            to={spanLogs(trace, span)}
-            title="The lines of this service that name the trace"
-          >
+          <LinkButton icon="logs" to={spanLogs(span)} title="The lines of this service that name the trace">
             Span logs
           </LinkButton>
           <LinkButton icon="profiles" to={profile}>

@@ -6,7 +6,7 @@ import { Checkbox, SearchInput } from '../../components/Form';
 import { Panel } from '../../components/Panel';
 import { cx } from '../../lib/dom';
 import { formatCount, formatTime, formatValue } from '../../lib/format';
-import { traceLogsLink } from '../../lib/related';
+import { links } from '../../lib/links';
 import { setParams, useParam } from '../../lib/router';
 import { errorGroup, spanLogs, storedTraceId, useProfileLinks } from './related';
 import { SpanDetails } from './SpanDetails';
@@ -72,7 +72,7 @@ export function TraceView({ id, trace, query }: { id: string; trace: Trace; quer
 
   const actions = (span: Span) => (
     <>
-      <LinkButton quiet tabIndex={-1} icon="logs" label="Logs of this span" to={spanLogs(trace, span)} />
+      <LinkButton quiet tabIndex={-1} icon="logs" label="Logs of this span" to={spanLogs(span)} />
       <LinkButton
         quiet
         tabIndex={-1}
@@ -103,7 +103,7 @@ export function TraceView({ id, trace, query }: { id: string; trace: Trace; quer
             Since when?
           </LinkButton>
         )}
-        <LinkButton icon="logs" to={traceLogsLink(id, trace)}>
+        <LinkButton icon="logs" to={links.logs({ trace: id })}>
           Trace logs
         </LinkButton>
         <LinkButton icon="profiles" to={profiles.ofTrace}>

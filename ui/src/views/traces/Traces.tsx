@@ -3,7 +3,7 @@ import { useFetch } from '../../api/useFetch';
 import { TimeChart } from '../../chart/TimeChart';
 import { Async, Empty, NoData, Notice } from '../../components/Async';
 import { LinkButton } from '../../components/Button';
-import { MadeQuery } from '../../components/MadeQuery';
+import { MadeQuery, SearchInstead } from '../../components/MadeQuery';
 import { Page } from '../../components/Page';
 import { Panel } from '../../components/Panel';
 import { Tabs } from '../../components/Tabs';
@@ -108,6 +108,7 @@ function QueryPage() {
         error={refusal ?? found.error ?? chart.error ?? comparison.error}
         onRun={setText}
       />
+      {text && !isPlain && found.error && <SearchInstead text={text} />}
       {query !== text && <MadeQuery language="traceql" query={query} />}
       {found.data?.traces.length === 0 && traceIdOf(text) && <Notice>Trace not found. {WHY_MISSING}</Notice>}
       {!refusal && <Filters query={query} />}

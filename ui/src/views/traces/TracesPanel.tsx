@@ -1,7 +1,7 @@
 // Traces for other views to embed.
 
 import type { ReactNode } from 'react';
-import { Async, Empty } from '../../components/Async';
+import { Async, Empty, Notice } from '../../components/Async';
 import { LinkButton } from '../../components/Button';
 import { MadeQuery } from '../../components/MadeQuery';
 import { Panel } from '../../components/Panel';
@@ -48,6 +48,7 @@ export function TracesPanel({
       }
     >
       {showsQuery && <MadeQuery language="traceql" query={query} range={range} />}
+      {found.data?.warning && <Notice tone="warning">{found.data.warning}</Notice>}
       <Async
         of={found}
         empty={empty ?? <Empty title="No traces" />}

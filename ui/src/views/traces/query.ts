@@ -2,11 +2,12 @@
 
 import type { AnyValue } from '../../api/traces';
 import { quote } from '../../lib/quote';
+import { valueOf } from '../../lib/search';
 import { braces, mask, operand, split, withoutComments } from '../../lib/syntax';
 
 /** The id, if the query is one or a `traceparent` header. */
 export function traceIdOf(query: string): string | undefined {
-  const found = /^(?:([\da-f]{8,32})|00-([\da-f]{32})-[\da-f]{16}-[\da-f]{2})$/i.exec(query.trim());
+  const found = /^(?:([\da-f]{8,32})|00-([\da-f]{32})-[\da-f]{16}-[\da-f]{2})$/i.exec(valueOf(query));
   const id = (found?.[1] ?? found?.[2])?.toLowerCase();
   return id && /[^0]/.test(id) ? id : undefined;
 }

@@ -3,13 +3,13 @@
 import { profileSeries } from '../../api/profiles';
 import { useFetch } from '../../api/useFetch';
 import { links } from '../../lib/links';
-import { matcher, selector, type Labels } from '../../lib/quote';
-import { around, CPU_PROFILE, profileQuery, traceLogsQuery } from '../../lib/related';
+import { selector, type Labels } from '../../lib/quote';
+import { around, CPU_PROFILE, profileQuery } from '../../lib/related';
 import type { Target } from '../../lib/router';
 import { MINUTE, type TimeRange } from '../../lib/time';
 import { hexOf, type Span, type Trace } from './trace';
 
-const POD = 'k8s.pod.name';
+export const POD = 'k8s.pod.name';
 /** More ids or names would make a URL too long for some proxies. */
 const LISTED_MAX = 100;
 /** A profile counts only if it started in the range, and may cover a minute. */
@@ -26,16 +26,7 @@ export function storedTraceId({ raw }: Span): string {
   return stored?.value?.stringValue ?? hexOf(raw.traceId);
 }
 
-/** The lines that the span's service or pod wrote for the trace. Few lines name their span. */
-export function spanLogs(trace: Trace, span: Span): Target {
-  const pod = span.resource[POD];
-  const sources = [matcher('service_name', span.service), ...(pod ? [matcher('pod', pod)] : [])];
-  return links.logs({
-    query: `${traceLogsQuery(storedTraceId(span))} | ${sources.join(' or ')}`,
-    wrap: true,
-    ...around(trace, 5 * MINUTE),
-  });
-}
+export const spanLogs = (span: Span): Target => links.logs({ trace: hexOf(span.raw.traceId), span: span.id });
 
 /** All lines of the span's pod or service at its time, for programs that log no trace ids. */
 export function nearbyLogs(trace: Trace, span: Span): Target {
@@ -51,7 +42,7 @@ function entryOf(span: Span): Span {
   return entry;
 }
 
-const distinct = (values: (string | undefined)[]): string[] =>
+export const distinct = (values: (string | undefined)[]): string[] =>
   [...new Set(values)].filter((value) => value !== undefined).slice(0, LISTED_MAX);
 
 export interface ProfileLinks {
