@@ -1,7 +1,6 @@
 //! Matches the series of two vectors.
 
-use std::collections::HashMap;
-
+use foldhash::{HashMap, HashMapExt};
 use sextant_model::{Labels, LabelsBuilder, METRIC_NAME};
 use sextant_promql::{Cardinality, VectorMatching};
 

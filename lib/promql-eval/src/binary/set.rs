@@ -26,37 +26,38 @@ impl SetOperation {
         mut rhs: StepBlock,
         ctx: &EvalContext,
     ) -> Result<StepBlock, EvalError> {
-        let signatures = Signatures::new(&self.matching, &lhs.labels, &rhs.labels, ctx)?;
-        ctx.cancel.check()?;
-        let pace = ctx.cancel.pace();
         if self.op == BinaryOp::Or {
-            let left = present_by_signature(&lhs, &signatures.lhs, signatures.count);
-            let w = lhs.steps.words();
-            let mut keep = rhs.present.clone();
-            for (i, &s) in signatures.rhs.iter().enumerate() {
-                pace.spend(w)?;
-                let row = &mut keep[i * w..(i + 1) * w];
-                row.iter_mut().zip(&left[s * w..(s + 1) * w]).for_each(|(k, l)| *k &= !l);
-            }
-            rhs.keep_only(&keep);
-            rhs.drop_empty_rows();
+            self.filter(&mut rhs, &lhs, ctx)?;
             lhs.append(rhs);
             // A series may come from the left at one step and from the right at another.
             return if lhs.steps.count > 1 { names::merge_same_labels(lhs, ctx) } else { Ok(lhs) };
         }
-        let right = present_by_signature(&rhs, &signatures.rhs, signatures.count);
-        let w = lhs.steps.words();
-        let mut keep = lhs.present.clone();
-        for (i, &s) in signatures.lhs.iter().enumerate() {
-            pace.spend(w)?;
-            let row = &mut keep[i * w..(i + 1) * w];
-            for (k, r) in row.iter_mut().zip(&right[s * w..(s + 1) * w]) {
-                *k &= if self.op == BinaryOp::And { *r } else { !r };
-            }
-        }
-        lhs.keep_only(&keep);
-        lhs.drop_empty_rows();
+        self.filter(&mut lhs, &rhs, ctx)?;
         Ok(lhs)
+    }
+
+    /// Keeps the samples that have a match in `other` for `and`, and otherwise those that have none.
+    fn filter(&self, block: &mut StepBlock, other: &StepBlock, ctx: &EvalContext) -> Result<(), EvalError> {
+        let needs_match = self.op == BinaryOp::And;
+        // One side is often empty, such as a fallback for another exporter's metric. Then no labels need to be compared.
+        if !block.labels.is_empty() && (needs_match || !other.labels.is_empty()) {
+            let signatures = Signatures::new(&self.matching, &block.labels, &other.labels, ctx)?;
+            ctx.cancel.check()?;
+            let pace = ctx.cancel.pace();
+            let matches = present_by_signature(other, &signatures.rhs, signatures.count);
+            let w = block.steps.words();
+            let mut keep = block.present.clone();
+            for (i, &s) in signatures.lhs.iter().enumerate() {
+                pace.spend(w)?;
+                let row = &mut keep[i * w..(i + 1) * w];
+                for (k, m) in row.iter_mut().zip(&matches[s * w..(s + 1) * w]) {
+                    *k &= if needs_match { *m } else { !m };
+                }
+            }
+            block.keep_only(&keep);
+        }
+        block.drop_empty_rows();
+        Ok(())
     }
 }
 

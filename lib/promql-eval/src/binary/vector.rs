@@ -1,7 +1,6 @@
 //! Arithmetic and comparison between two vectors: matching, `group_left`/`group_right`, `fill`.
 
-use std::collections::HashMap;
-
+use foldhash::{HashMap, HashMapExt};
 use sextant_model::Labels;
 use sextant_promql::{BinaryExpr, BinaryOp, Cardinality, PosRange, VectorMatching};
 
@@ -44,6 +43,10 @@ impl VectorBinary {
 
     /// Pairs rows with the same signature and computes each pair a row at a time.
     pub fn apply(&self, lhs: StepBlock, rhs: StepBlock, ctx: &EvalContext) -> Result<StepBlock, EvalError> {
+        let active = self.active_steps(&lhs, &rhs);
+        if !bits::any(&active) {
+            return Ok(StepBlock::with_capacity(lhs.steps, 0));
+        }
         // The right side is the one with at most one series per signature and step; `group_right` swaps.
         let swapped = self.matching.card == Cardinality::OneToMany;
         let (many, one) = if swapped { (&rhs, &lhs) } else { (&lhs, &rhs) };
@@ -56,7 +59,7 @@ impl VectorBinary {
             many,
             one,
             swapped,
-            active: self.active_steps(&lhs, &rhs),
+            active,
             ctx,
             pace: ctx.cancel.pace(),
             rows: HashMap::new(),

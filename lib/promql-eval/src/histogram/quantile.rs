@@ -1,7 +1,6 @@
 //! `histogram_quantile`, `histogram_quantiles` and `histogram_fraction`.
 
-use std::collections::HashMap;
-
+use foldhash::{HashMap, HashMapExt};
 use sextant_model::{
     ClassicBucket, Histogram, Labels, METRIC_NAME, NanInfo, bucket_fraction, bucket_quantile,
 };
