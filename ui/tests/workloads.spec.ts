@@ -1,6 +1,6 @@
 import type { Page } from '@playwright/test';
-import { expect, MARKUP, param, settled, test } from './harness';
-import { gauge } from './objects';
+import { expect, MARKUP, param, samples, settled, test } from './harness';
+import { counter, gauge } from './objects';
 
 const open = (page: Page, name: string) => page.getByRole('tab', { name, exact: true }).click();
 
@@ -139,4 +139,43 @@ test('a service leads to the workload whose pods send its spans', async ({ page,
   await expect(page.getByRole('table', { name: 'Traces' })).toContainText('lift');
   await page.getByRole('main').getByRole('link', { name: 'Service map' }).click();
   expect(param(page, 'service')).toBe('hoisting');
+});
+
+test('the pods of a rollout count together, and a job keeps apart from its namesake', async ({
+  page,
+  server,
+}) => {
+  const place = { cluster: 'dock', namespace: 'rollout' };
+  const pod = (kind: string, owner: string, suffix: string, isCrashing: boolean) => {
+    const labels = { ...place, pod: `${owner}-${suffix}` };
+    const container = { ...labels, container: 'app' };
+    return [
+      gauge('kube_pod_info', { ...labels, created_by_kind: kind, created_by_name: owner }),
+      gauge('kube_pod_status_phase', { ...labels, phase: 'Running' }),
+      gauge('kube_pod_status_ready', { ...labels, condition: 'true' }, Number(!isCrashing)),
+      gauge(
+        'kube_pod_container_status_waiting_reason',
+        { ...container, reason: 'CrashLoopBackOff' },
+        Number(isCrashing),
+      ),
+      gauge('container_memory_working_set_bytes', container, 2 ** 20),
+      {
+        name: 'kube_pod_container_status_restarts_total',
+        labels: container,
+        samples: samples(15, (minute) => Number(isCrashing && minute > 7), 60_000),
+      },
+    ];
+  };
+  await server.pushMetrics([
+    ...pod('ReplicaSet', 'pay-5d78c9869d', 'x2k4p', false),
+    ...pod('ReplicaSet', 'pay-5d78c9869d', 'x2k4q', true),
+    ...pod('ReplicaSet', 'pay-6d78c9869f', 'x2k4p', true),
+    ...pod('Job', 'pay', 'x2k4p', false),
+    counter('traces_spanmetrics_calls_total', { ...place, service: 'pay', span_kind: 'SPAN_KIND_SERVER' }, 7),
+  ]);
+  await page.goto(server.at('/ui/workloads', place));
+  await expect(page.getByRole('table', { name: 'Workloads' }).locator('tbody tr')).toHaveText([
+    /rolloutCrashLoopBackOff, 1 of 3 ready, 2 recent restarts1\/37\/s.*3 MiBDeployment$/,
+    /^Healthypay.*1\/1–+1 MiBJob$/,
+  ]);
 });

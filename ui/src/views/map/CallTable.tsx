@@ -3,7 +3,17 @@
 import { Link } from '../../components/Link';
 import { Table, type Column } from '../../components/Table';
 import { errorShare, errorShareText, figureText, isEstimated } from '../workloads/traffic';
-import { nameFrom, toneOf, waitingText, type Call, type Figure, type Service, type Traffic } from './calls';
+import {
+  nameFrom,
+  toneOf,
+  waitingText,
+  type Call,
+  type Figure,
+  type Quantile,
+  type Quantiles,
+  type Service,
+  type Traffic,
+} from './calls';
 import { tracesOfCall } from './traces';
 
 export const ERRORS: Column<Traffic> = {
@@ -21,15 +31,18 @@ const figure = (title: string, name: Figure, unit: string, width = 76): Column<C
   value: ({ figures }) => figures[name],
 });
 
-const latency = (name: Figure): Column<Call> => ({
-  ...figure(name, name, 's', 84),
-  render: (call) => figureText(call, call.figures[name], 's'),
+const latency = (name: Quantile, quantiles?: Quantiles): Column<Call> => ({
+  title: name,
+  width: 84,
+  unit: 's',
+  value: (call) => quantiles?.(call, name),
+  render: (call) => figureText(call, quantiles?.(call, name), 's'),
 });
 
 const requestsOf = ({ figures: { requests = 0 }, estimated }: Call): number | undefined =>
   requests + estimated || undefined;
 
-const REQUESTS: Column<Call>[] = [
+const requestColumns = (quantiles?: Quantiles): Column<Call>[] => [
   {
     title: 'Requests',
     width: 84,
@@ -44,18 +57,18 @@ const REQUESTS: Column<Call>[] = [
     value: (call) =>
       [...call.reasons, waitingText(call), isEstimated(call) && 'only estimates'].filter(Boolean).join(', '),
   },
-  latency('p50'),
-  latency('p95'),
-  latency('p99'),
+  latency('p50', quantiles),
+  latency('p95', quantiles),
+  latency('p99', quantiles),
 ];
 
-const TCP = [
+const tcpColumns = (quantiles?: Quantiles): Column<Call>[] => [
   figure('Opened', 'opened', 'cps'),
   figure('Refused', 'refused', 'cps'),
   figure('Timed out', 'timedOut', 'cps', 88),
   figure('Reset', 'reset', 'cps'),
   figure('Retransmits', 'retransmissions', 'cps', 98),
-  figure('RTT p95', 'rtt', 's'),
+  { title: 'RTT p95', width: 76, unit: 's', value: (call) => quantiles?.(call, 'rtt') },
   figure('Sent', 'sent', 'binBps', 90),
   figure('Received', 'received', 'binBps', 90),
 ];
@@ -63,11 +76,12 @@ const TCP = [
 interface Props {
   of: Service;
   calls: Call[];
+  quantiles?: Quantiles;
   layer: 'requests' | 'tcp';
   errorsOnly: boolean;
 }
 
-export function CallTable({ of, calls, layer, errorsOnly }: Props) {
+export function CallTable({ of, calls, quantiles, layer, errorsOnly }: Props) {
   const traces: Column<Call> = {
     title: 'Traces',
     width: 66,
@@ -76,7 +90,7 @@ export function CallTable({ of, calls, layer, errorsOnly }: Props) {
   const columns: Column<Call>[] = [
     { title: 'From', value: ({ client }) => nameFrom(of, client) },
     { title: 'To', value: ({ server }) => nameFrom(of, server) },
-    ...(layer === 'tcp' ? TCP : [...REQUESTS, traces]),
+    ...(layer === 'tcp' ? tcpColumns(quantiles) : [...requestColumns(quantiles), traces]),
   ];
   return <Table label="Calls" rows={calls} columns={columns} sortParam="callSort" maxHeight={196} />;
 }

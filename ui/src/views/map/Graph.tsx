@@ -8,7 +8,7 @@ import { useSize } from '../../lib/dom';
 import { formatValue } from '../../lib/format';
 import { placeOf } from '../changes/ChangeList';
 import { errorShareText, figureText, hasUnknownErrors } from '../workloads/traffic';
-import { toneOf, waitingText, type Call, type Service, type Traffic } from './calls';
+import { toneOf, waitingText, type Call, type Quantiles, type Service, type Traffic } from './calls';
 import { tracesOfCall } from './traces';
 
 const BOX = { width: 132, height: 60 };
@@ -58,8 +58,8 @@ function errorsText(traffic: Traffic): string {
   return traffic.failures > 0 ? `${errorShareText(traffic)} errors` : '';
 }
 
-function trafficText(call: Call): string {
-  const { sent = 0, received = 0, p95 } = call.figures;
+function trafficText(call: Call, p95: number | undefined): string {
+  const { sent = 0, received = 0 } = call.figures;
   if (call.isTcpOnly) return `TCP · ${formatValue(sent + received, 'binBps')}`;
   return (
     figureText(call, call.attempts, 'cps') + (p95 === undefined ? '' : ` · p95 ${figureText(call, p95, 's')}`)
@@ -78,13 +78,14 @@ interface Props {
   /** Keep the identity of both between renders: the layout is slow. */
   services: Service[];
   calls: Call[];
+  quantiles?: Quantiles;
   expanded: string[];
   selected: string;
   errorsOnly: boolean;
   onPick: (id: string) => void;
 }
 
-export function Graph({ services, calls, expanded, selected, errorsOnly, onPick }: Props) {
+export function Graph({ services, calls, quantiles, expanded, selected, errorsOnly, onPick }: Props) {
   const host = useRef<HTMLDivElement>(null);
   const size = useSize(host);
   const { width, height, boxes, arrows } = useMemo(() => arrange(services, calls), [services, calls]);
@@ -151,7 +152,7 @@ export function Graph({ services, calls, expanded, selected, errorsOnly, onPick 
             to={tracesOfCall(call, errorsOnly)}
           >
             {[
-              trafficText(call),
+              trafficText(call, quantiles?.(call, 'p95')),
               errorsText(call) || (!call.isTcpOnly && unknownText(call)),
               call.reasons.find((reason) => reason !== 'error'),
               waitingText(call),

@@ -1,8 +1,8 @@
 // The calls around one service. A click on a neighbour adds that one's calls.
 
-import { useMemo } from 'react';
+import { useMemo, useState } from 'react';
 import { useFetch } from '../../api/useFetch';
-import { Async, Empty } from '../../components/Async';
+import { Async, Empty, ErrorNotice } from '../../components/Async';
 import { Button, LinkButton } from '../../components/Button';
 import { Checkbox, SearchInput } from '../../components/Form';
 import { Page } from '../../components/Page';
@@ -14,7 +14,7 @@ import { setParams, useChoice, useParam, useParamList } from '../../lib/router';
 import { matchesWords, ScopeFilters, useScope } from '../workloads/Filters';
 import { NoSpans } from '../workloads/Missing';
 import { FailedProbes } from '../status/FailedProbes';
-import { callsAround, isWithin, loadServices, nameFrom, type Service } from './calls';
+import { callsAround, isWithin, loadQuantiles, loadServices, nameFrom, type Service } from './calls';
 import { CallTable, ERRORS } from './CallTable';
 import { Graph } from './Graph';
 import { tracesOfService } from './traces';
@@ -30,6 +30,17 @@ function find(services: Map<string, Service>, scope: Scope, wanted: string): Ser
   const named = [...services.values()].filter(({ id, name }) => !wanted || wanted === id || wanted === name);
   const within = named.filter((service) => isWithin(scope, service));
   return within.find(({ id }) => id === wanted) ?? within[0] ?? (wanted ? named[0] : undefined);
+}
+
+/** Keeps the previous ones while it loads, so that a click does not blank the labels. */
+function useQuantiles(services: Service[]) {
+  const fetched = useFetch(
+    services.map(({ id }) => id),
+    (context) => loadQuantiles(context, services),
+  );
+  const [kept, setKept] = useState(fetched);
+  if (!fetched.loading && fetched.data !== kept.data) setKept(fetched);
+  return { quantiles: kept.data, error: fetched.error };
 }
 
 function Around({
@@ -52,6 +63,9 @@ function Around({
   }, [services, start, expand, errorsOnly]);
   const selected = services.get(selectedId) ?? start;
   const { id, cluster, namespace, name } = selected;
+  const { quantiles, error } = useQuantiles([
+    ...new Set([start, ...others.flatMap((id) => services.get(id) ?? []), selected]),
+  ]);
   const pick = (picked: string): void => {
     const added = picked === start.id || others.includes(picked) ? others : [...others, picked];
     setParams({ service: start.id, expand: added.slice(-EXPANDED_MAX), selected: picked });
@@ -92,10 +106,12 @@ function Around({
   );
   return (
     <div className="stack map-main">
+      <ErrorNotice error={error} />
       <Panel flush fill>
         <Graph
           services={shown}
           calls={calls}
+          quantiles={quantiles}
           expanded={[start.id, ...others]}
           selected={id}
           errorsOnly={errorsOnly}
@@ -104,7 +120,7 @@ function Around({
       </Panel>
       <Panel title={nameFrom({}, selected)} actions={actions} flush>
         {own.length > 0 ? (
-          <CallTable of={selected} calls={own} layer={layer} errorsOnly={errorsOnly} />
+          <CallTable of={selected} calls={own} quantiles={quantiles} layer={layer} errorsOnly={errorsOnly} />
         ) : (
           <Empty title="No failing calls" />
         )}

@@ -4,7 +4,7 @@ import type { FetchContext } from '../../api/useFetch';
 import { formatValue } from '../../lib/format';
 import type { Scope } from '../../lib/links';
 import { selector, type Labels } from '../../lib/quote';
-import { durationText, elapsed, MINUTE } from '../../lib/time';
+import { durationText, elapsed, MINUTE, type TimeRange } from '../../lib/time';
 import { instants, keyOf } from '../workloads/health';
 import { errorShare, NO_OUTCOMES, NOTABLE_SHARE, withEstimates, type Outcomes } from '../workloads/traffic';
 
@@ -15,6 +15,10 @@ export interface Traffic extends Outcomes {
 }
 
 export type Figure = Exclude<keyof ReturnType<typeof queries>, 'reasons'>;
+
+export type Quantile = keyof ReturnType<typeof quantileQueries>;
+/** In seconds. */
+export type Quantiles = (call: Call, name: Quantile) => number | undefined;
 
 export interface Call extends Traffic {
   client: Service;
@@ -60,39 +64,42 @@ const byUrgency = (a: Traffic, b: Traffic): number =>
 const EDGE = 'client, client_cluster, client_namespace, server, server_cluster, server_namespace';
 const UNCONNECTED = ['connection refused', 'connection timeout', 'unreachable'];
 
-function queries({ cluster, namespace }: Scope, window: string) {
-  const sides = [
+/** Alternative selections of calls. */
+type Sides = Parameters<typeof selector>[0][];
+
+function sidesOf({ cluster, namespace }: Scope): Sides {
+  if (!cluster && !namespace) return [{}];
+  return [
     { client_cluster: cluster, client_namespace: namespace },
     { server_cluster: cluster, server_namespace: namespace },
     // An SDK that sends past the agent may name no cluster or namespace.
     { client_cluster: '', server_cluster: '', server_namespace: namespace && [namespace, ''] },
   ];
+}
+
+function selections(sides: Sides, range: TimeRange) {
+  const { from, to } = elapsed(range);
+  const window = durationText(Math.max(2 * MINUTE, to - from));
   const series = (name: string): string[] =>
-    (cluster || namespace ? sides : [{}]).map(
-      (side) => `traces_service_graph_${name}${selector(side, 'client!=""', 'server!=""')}`,
-    );
+    sides.map((side) => `traces_service_graph_${name}${selector(side, 'client!=""', 'server!=""')}`);
   const rate = (name: string): string =>
     series(name)
       .map((one) => `rate(${one}[${window}])`)
       .join(' or ');
+  return { series, rate };
+}
+
+function queries(sides: Sides, range: TimeRange) {
+  const { series, rate } = selections(sides, range);
   const total = (name: string, more = ''): string => `sum by (${EDGE}${more}) (${rate(`${name}_total`)}) > 0`;
   const gauge = (how: string, name: string): string =>
     `${how} by (${EDGE}) (${series(name).join(' or ')}) > 0`;
-  const quantile = (share: number, buckets: string): string =>
-    `histogram_quantile(${share}, sum by (${EDGE}, le) (${buckets})) >= 0`;
-  const latency = withEstimates(
-    rate('request_client_seconds_bucket'),
-    rate('estimated_request_seconds_bucket'),
-  );
   return {
     requests: total('request', ', connection_type'),
     failures: total('request_failed'),
     unknown: total('request_unknown'),
     estimated: total('estimated_request'),
     reasons: total('request_errors', ', reason'),
-    p50: quantile(0.5, latency),
-    p95: quantile(0.95, latency),
-    p99: quantile(0.99, latency),
     waiting: gauge('sum', 'requests_waiting'),
     longestWait: gauge('max', 'request_longest_wait_seconds'),
     open: gauge('sum', 'tcp_connections_open'),
@@ -101,10 +108,46 @@ function queries({ cluster, namespace }: Scope, window: string) {
     timedOut: total('tcp_connections_timed_out'),
     reset: total('tcp_connections_reset'),
     retransmissions: total('tcp_retransmissions'),
-    rtt: quantile(0.95, rate('tcp_rtt_seconds_bucket')),
     sent: total('tcp_sent_bytes'),
     received: total('tcp_received_bytes'),
   };
+}
+
+function quantileQueries(sides: Sides, range: TimeRange) {
+  const { rate } = selections(sides, range);
+  const quantile = (share: number, buckets: string): string =>
+    `histogram_quantile(${share}, sum by (${EDGE}, le) (${buckets})) >= 0`;
+  const latency = withEstimates(
+    rate('request_client_seconds_bucket'),
+    rate('estimated_request_seconds_bucket'),
+  );
+  return {
+    p50: quantile(0.5, latency),
+    p95: quantile(0.95, latency),
+    p99: quantile(0.99, latency),
+    rtt: quantile(0.95, rate('tcp_rtt_seconds_bucket')),
+  };
+}
+
+function endOf(labels: Labels, end: string) {
+  const { [end]: name = '', [`${end}_cluster`]: cluster, [`${end}_namespace`]: namespace } = labels;
+  return { id: cluster || namespace ? [cluster, namespace, name].join('/') : name, cluster, namespace, name };
+}
+
+/** Of the calls to and from some services. The buckets of all calls would be most of the service graph's series. */
+export async function loadQuantiles(context: FetchContext, services: Service[]): Promise<Quantiles> {
+  const sides = ['client', 'server'].map((end) => ({
+    [end]: services.map(({ name }) => name),
+    [`${end}_cluster`]: services.map(({ cluster = '' }) => cluster),
+    [`${end}_namespace`]: services.map(({ namespace = '' }) => namespace),
+  }));
+  const values = new Map<string, number>();
+  for (const [name, samples] of Object.entries(
+    await instants(context, quantileQueries(sides, context.range)),
+  ))
+    for (const { labels, value } of samples)
+      values.set(keyOf(endOf(labels, 'client').id, endOf(labels, 'server').id, name), value);
+  return ({ client, server }, name) => values.get(keyOf(client.id, server.id, name));
 }
 
 function summarize(call: Call): void {
@@ -141,17 +184,12 @@ function summarize(call: Call): void {
 
 /** The ends of the calls to and from a scope, by id. Services and their calls are ordered by urgency. */
 export async function loadServices(context: FetchContext, scope: Scope): Promise<Map<string, Service>> {
-  const { from, to } = elapsed(context.range);
-  const { reasons, ...found } = await instants(
-    context,
-    queries(scope, durationText(Math.max(2 * MINUTE, to - from))),
-  );
+  const { reasons, ...found } = await instants(context, queries(sidesOf(scope), context.range));
   const calls = new Map<string, Call>();
   const services = new Map<string, Service>();
   const none = { ...NO_OUTCOMES, waiting: 0 };
   const serviceOf = (labels: Labels, end: string): Service => {
-    const { [end]: name = '', [`${end}_cluster`]: cluster, [`${end}_namespace`]: namespace } = labels;
-    const id = cluster || namespace ? [cluster, namespace, name].join('/') : name;
+    const { id, cluster, namespace, name } = endOf(labels, end);
     const service = services.get(id) ?? { id, cluster, namespace, name, callers: [], callees: [], ...none };
     services.set(id, service);
     return service;

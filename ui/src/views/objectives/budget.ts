@@ -64,19 +64,22 @@ function queries(place: Parameters<typeof selector>[0], services: (label: string
   const hour = lastHour(to);
   const recent = (events: string, ...more: string[]): string =>
     `sextant:slo_${events}:rate5m${own(...more)}[${to - hour - RATE_LAG}ms]`;
-  // The rules of a silent tenant stop, so their last sums may be old.
+  // The rules of a silent tenant stop, so their last sums may be old. Only those have a name, so `or` keeps both.
   const plus = (hourly: string, since: string): string =>
-    `sum by (${KEY}) (last_over_time(sextant:slo_${hourly}${own()}[1d] @ ${hour / 1000}) or label_replace(${since}, "recent", "true", "", ""))`;
+    `sum by (${KEY}) (last_over_time(sextant:slo_${hourly}${own()}[1d] @ ${hour / 1000}) or on (__name__) ${since})`;
   const count = (events: string): string => plus(`${events}:sum30d`, `60 * sum_over_time(${recent(events)})`);
   const targets = `max by (${KEY}) (sextant:slo_target:ratio${own()})`;
   const defaults = Object.entries(DEFAULT_TARGETS).map(
     ([slo, target]) => `label_replace(vector(${target}), "slo", "${slo}", "", "")`,
   );
-  const ratio = `${count('bad')} / (${count('total')} > 0)`;
+  // The number of events for which the bad ones would be just within the budget.
+  const needed = [
+    `${count('bad')} / (1 - ${targets})`,
+    `${count('bad')} / on (slo) group_left () (1 - (${defaults.join(' or ')}))`,
+  ];
   return {
     remaining: [
-      `1 - ${ratio} / (1 - ${targets})`,
-      `1 - ${ratio} / on (slo) group_left () (1 - (${defaults.join(' or ')}))`,
+      `1 - (${needed.join(' or ')}) / (${count('total')} > 0)`,
       `${count('total')} ^ 0`,
       `1 * slo:period_error_budget_remaining:ratio${sloth}`,
     ].join(' or '),
@@ -101,7 +104,8 @@ export async function loadObjectives(
   const serviceOf = (labels: Labels): string => labels.sloth_service ?? labels.service ?? '';
   const names = [...new Set(worst.map(({ labels }) => serviceOf(labels)))];
   const shown = (label: string): string[] => [selector({ [label]: names }).slice(1, -1)];
-  const found = await instants(context, { ...queries(place, shown, to), remaining: '' });
+  const cluster = place.cluster ?? [...new Set(['', ...worst.map(({ labels }) => labels.cluster ?? '')])];
+  const found = await instants(context, { ...queries({ ...place, cluster }, shown, to), remaining: '' });
   const lookUp = (samples: typeof worst) => {
     const byService = Map.groupBy(samples, ({ labels }) => keyOf(serviceOf(labels), labels.sloth_id));
     // The target of an objective in Sloth's format lacks the labels that its queries keep.

@@ -11,8 +11,8 @@ import { formatCount } from '../../lib/format';
 import { useParam } from '../../lib/router';
 import { NAME, PLACE } from './columns';
 import { matchesWords, ScopeFilters, useScope } from './Filters';
-import { HEALTH, isUnhealthy, keyOf, PROBLEMS, problemsText, ratio } from './health';
-import { loadWorkloads, ownersOfPods, type Workload } from './list';
+import { HEALTH, isUnhealthy, PROBLEMS, problemsText, ratio } from './health';
+import { loadWorkloads, ownersOfPods, workloadKey, type Workload } from './list';
 import { NoKubernetes } from './Missing';
 import { errorShare, errorShareText, figureText, NO_OUTCOMES } from './traffic';
 import { WorkloadPage } from './WorkloadPage';
@@ -74,7 +74,7 @@ function WorkloadList() {
           (!kind || kindOf(row) === kind) &&
           (!unhealthy || isUnhealthy(row)) &&
           (matchesWords([row.name, row.namespace, row.cluster, problemsText(row)].join(' '), search) ||
-            owners?.has(keyOf(row.cluster, row.namespace, row.kind, row.name))),
+            owners?.has(workloadKey(row))),
       ),
     [all, kind, unhealthy, search, owners],
   );

@@ -90,4 +90,4 @@ export async function instants<Name extends string>(context: FetchContext, queri
   return Object.fromEntries(await Promise.all(results)) as Results;
 }
 
-export const keyOf = (...parts: (string | undefined)[]): string => parts.map((part) => part ?? '').join('\n');
+export const keyOf = (...parts: (string | undefined)[]): string => parts.join('\n');

@@ -7,8 +7,8 @@ import type { Scope } from '../../lib/links';
 import { escapeRegex, matcher, selector, type Labels } from '../../lib/quote';
 import { durationText, withLookback } from '../../lib/time';
 import { alertProblem, FIRING, healthRank, instants, keyOf, type Judged } from './health';
-import { SCHEDULED_TIME, SERVED, TEMPLATE_HASH, type Subject } from './subject';
-import { errorShare, hasUnknownErrors, NO_OUTCOMES, withEstimates, type Outcomes } from './traffic';
+import { ownerOf, SERVED, type Subject } from './subject';
+import { errorShare, FAILED, hasUnknownErrors, NO_OUTCOMES, withEstimates, type Outcomes } from './traffic';
 
 export interface Workload extends Subject, Judged {
   desired?: number;
@@ -21,56 +21,66 @@ export interface Workload extends Subject, Judged {
 }
 
 const POD = 'cluster, namespace, pod';
+const OWNER = 'cluster, namespace, created_by_kind, created_by_name';
 const SERVICE = 'cluster, namespace, service';
 const ERRORS_MAX = 0.05;
+/** A pod with such an owner is a workload of its own. */
+const NO_CONTROLLER = ['', '<none>', 'Node'];
+/** By the label that names them. */
+const CONTROLLERS = Object.entries({
+  deployment: 'Deployment',
+  statefulset: 'StatefulSet',
+  daemonset: 'DaemonSet',
+});
 
 /** The waiting reasons of a container that will not start by itself. */
 export const STUCK = 'reason!~"ContainerCreating|PodInitializing"';
 export const CONTAINERS = 'container!~"|POD"';
 
-const set = (vector: string, label: string, value: string, from = 'pod', pattern = '.*'): string =>
-  `label_replace(${vector}, "${label}", "${value}", "${from}", "${pattern}")`;
-
-/** Gives each pod the labels `kind` and `workload`, as `ownerOf` does. It needs no recording rule. */
-function owners(infos: string): string {
-  const pods = `topk by (${POD}) (1, ${infos})`;
-  let vector = `label_join(${pods}, "owner", "/", "created_by_kind", "created_by_name", "pod")`;
-  const rules = [
-    ['$1', '$2', '(.*)/(.*)/.*'],
-    ['Pod', '$1', '(?:|<none>|Node)/.*/(.*)'],
-    ['Deployment', '$1', `ReplicaSet/(.+)${TEMPLATE_HASH}/.*`],
-    ['CronJob', '$1', `Job/(.+)${SCHEDULED_TIME}/.*`],
-  ] as const;
-  for (const [kind, name, pattern] of rules)
-    vector = set(set(vector, 'kind', kind, 'owner', pattern), 'workload', name, 'owner', pattern);
-  return vector;
+/** One series for each pod, with the labels of `OWNER`. `infos` selects `kube_pod_info` with a further matcher. */
+function owners(infos: (kinds: string) => string): string {
+  const pods = (operator: '=~' | '!~'): string =>
+    infos(matcher('created_by_kind', NO_CONTROLLER.join('|'), operator));
+  return `topk by (${POD}) (1, ${pods('!~')} or label_join(${pods('=~')}, "created_by_name", "", "pod"))`;
 }
+
+/** From the labels of `OWNER`. In PromQL, this would take several regular expressions for each pod and query. */
+function workloadOf(labels: Labels): Subject {
+  const { cluster, namespace, created_by_kind: kind = '', created_by_name: name = '' } = labels;
+  return NO_CONTROLLER.includes(kind) ? { cluster, namespace, kind: 'Pod', name } : ownerOf(labels);
+}
+
+function controllerOf(labels: Labels): Subject {
+  const [label = '', kind] = CONTROLLERS.find(([label]) => label in labels) ?? [];
+  return { cluster: labels.cluster, namespace: labels.namespace, kind, name: labels[label] ?? '' };
+}
+
+export const workloadKey = ({ cluster, namespace, kind, name }: Subject): string =>
+  keyOf(cluster, namespace, kind, name);
 
 /** The keys of the workloads that had a pod with this text in its name during the time range. */
 export async function ownersOfPods(context: FetchContext, scope: Scope, text: string): Promise<Set<string>> {
   const { from, to } = withLookback(context.range);
-  const named = selector({ ...scope }, matcher('pod', `.*${escapeRegex(text.toLowerCase())}.*`, '=~'));
-  const pods = owners(`last_over_time(kube_pod_info${named}[${durationText(to - from)}])`);
-  const found = await promql.instant(context, `group by (cluster, namespace, kind, workload) (${pods})`);
-  return new Set(
-    found.map(({ labels }) => keyOf(labels.cluster, labels.namespace, labels.kind, labels.workload)),
+  const named = matcher('pod', `.*${escapeRegex(text.toLowerCase())}.*`, '=~');
+  const pods = owners(
+    (kinds) =>
+      `last_over_time(kube_pod_info${selector({ ...scope }, named, kinds)}[${durationText(to - from)}])`,
   );
+  const found = await promql.instant(context, `group by (${OWNER}) (${pods})`);
+  return new Set(found.map(({ labels }) => workloadKey(workloadOf(labels))));
 }
 
 function queries(scope: Scope, usage: boolean) {
   const of = (...more: string[]): string => selector({ ...scope }, ...more);
-  const byWorkload = (perPod: string, more = ''): string =>
-    `sum by (cluster, namespace, kind, workload${more}) ((${perPod}) * on (${POD}) group_left (kind, workload) ${owners(`kube_pod_info${of()}`)})`;
-  const containers = (vector: string): string => byWorkload(`max by (${POD}, container) (${vector})`);
+  const infos = owners((kinds) => `kube_pod_info${of(kinds)}`);
+  const byOwner = (perPod: string, more = ''): string =>
+    `sum by (${OWNER}${more}) ((${perPod}) * on (${POD}) group_left (created_by_kind, created_by_name) ${infos})`;
+  const containers = (vector: string): string => `max by (${POD}, container) (${vector})`;
   const controllers = (...metrics: string[]): string =>
-    ['Deployment', 'StatefulSet', 'DaemonSet']
-      .map((kind, index) => {
-        const label = kind.toLowerCase();
-        const named = set(`kube_${label}_${metrics[index]}${of()}`, 'workload', '$1', label, '(.*)');
-        return `max by (cluster, namespace, kind, workload) (${set(named, 'kind', kind)})`;
-      })
-      .join(' or ');
-  const running = `max by (${POD}) (kube_pod_status_phase${of('phase=~"Pending|Running|Unknown"')})`;
+    CONTROLLERS.map(
+      ([label], index) => `max by (cluster, namespace, ${label}) (kube_${label}_${metrics[index]}${of()})`,
+    ).join(' or ');
+  const running = `kube_pod_status_phase${of('phase=~"Pending|Running|Unknown"')}`;
   const rate = (name: string, ...more: string[]): string =>
     `rate(traces_spanmetrics_${name}${of(SERVED, ...more)}[5m])`;
   const all = (name: string, ...more: string[]): string =>
@@ -80,21 +90,25 @@ function queries(scope: Scope, usage: boolean) {
   const waiting = ['', 'init_'].map(
     (init) => `kube_pod_${init}container_status_waiting_reason${of(STUCK)} == 1`,
   );
+  // Few pods have any of these, so they share one join and a small response.
+  const troubles = Object.entries({
+    unready: `max by (${POD}) (${running} == 1 unless on (${POD}) kube_pod_status_ready${of('condition="true"')} == 1)`,
+    waiting: `max by (${POD}, reason) (${waiting.join(' or ')})`,
+    restarts: containers(`round(increase(kube_pod_container_status_restarts_total${of()}[15m]) > 0)`),
+  }).map(([name, vector]) => `label_replace(${vector}, "trouble", "${name}", "", "")`);
   return {
-    pods: byWorkload(running),
-    readyPods: byWorkload(`max by (${POD}) (kube_pod_status_ready${of('condition="true"')})`),
+    pods: byOwner(`max by (${POD}) (${running})`),
+    troubles: byOwner(troubles.join(' or '), ', trouble, reason'),
     desired: controllers('spec_replicas', 'replicas', 'status_desired_number_scheduled'),
     ready: controllers('status_replicas_available', 'status_replicas_ready', 'status_number_ready'),
-    waiting: byWorkload(`max by (${POD}, reason) (${waiting.join(' or ')})`, ', reason'),
-    restarts: containers(`round(increase(kube_pod_container_status_restarts_total${of()}[15m]))`),
     alerts: `ALERTS${of(FIRING)}`,
     attempts: byService(all('calls_total')),
-    failures: byService(rate('calls_total', 'status_code="STATUS_CODE_ERROR"')),
+    failures: byService(`${rate('calls_total', FAILED)} > 0`),
     unknown: byService(all('calls_total', 'status_code="STATUS_CODE_UNKNOWN"')),
     estimated: byService(rate('estimated_calls_total')),
     latency: usage ? `histogram_quantile(0.95, ${buckets}) >= 0` : '',
-    cpu: usage ? containers(`rate(container_cpu_usage_seconds_total${of(CONTAINERS)}[5m])`) : '',
-    memory: usage ? containers(`container_memory_working_set_bytes${of(CONTAINERS)}`) : '',
+    cpu: usage ? byOwner(containers(`rate(container_cpu_usage_seconds_total${of(CONTAINERS)}[5m])`)) : '',
+    memory: usage ? byOwner(containers(`container_memory_working_set_bytes${of(CONTAINERS)}`)) : '',
   };
 }
 
@@ -118,26 +132,45 @@ export async function loadWorkloads(
   const found = await instants(context, queries(scope, usage));
   const rows = new Map<string, Workload>();
   const byName = new Map<string, Workload>();
-  const rowOf = ({ cluster, namespace, kind, workload: name = '' }: Labels): Workload => {
-    const key = keyOf(cluster, namespace, kind, name);
-    const row = rows.get(key) ?? { cluster, namespace, kind, name, problems: [] };
+  const rowOf = (subject: Subject): Workload => {
+    const key = workloadKey(subject);
+    const known = rows.get(key);
+    if (known) return known;
+    const row = { ...subject, problems: [] };
     rows.set(key, row);
-    byName.set(keyOf(cluster, namespace, name), row);
+    // A job does not get the requests of its namesake.
+    const name = keyOf(row.cluster, row.namespace, row.name);
+    if (!byName.has(name) || !row.kind?.endsWith('Job')) byName.set(name, row);
     return row;
   };
+  // A workload may have several owners of pods, such as the two ReplicaSets of a rollout.
+  for (const { labels, value } of found.pods) {
+    const row = rowOf(workloadOf(labels));
+    row.ready = row.desired = (row.desired ?? 0) + value;
+  }
+  for (const { labels, value } of found.troubles) {
+    const [row, { trouble, reason = '' }] = [rowOf(workloadOf(labels)), labels];
+    if (trouble === 'unready') row.ready = (row.ready ?? value) - value;
+    else if (trouble === 'restarts') row.restarts = (row.restarts ?? 0) + value;
+    else if (!row.problems.some(({ text }) => text === reason))
+      row.problems.push({ tone: 'danger', text: reason });
+  }
+  for (const name of ['cpu', 'memory'] as const) {
+    for (const { labels, value } of found[name]) {
+      const row = rowOf(workloadOf(labels));
+      row[name] = (row[name] ?? 0) + value;
+    }
+  }
   // A controller's own counts replace those of its pods.
-  for (const { labels, value } of [...found.pods, ...found.desired]) rowOf(labels).desired = value;
-  for (const { labels, value } of [...found.readyPods, ...found.ready]) rowOf(labels).ready = value;
-  for (const name of ['restarts', 'cpu', 'memory'] as const)
-    for (const { labels, value } of found[name]) rowOf(labels)[name] = value;
-  for (const { labels } of found.waiting)
-    rowOf(labels).problems.push({ tone: 'danger', text: labels.reason ?? '' });
+  for (const name of ['desired', 'ready'] as const)
+    for (const { labels, value } of found[name]) rowOf(controllerOf(labels))[name] = value;
   for (const name of ['attempts', 'failures', 'unknown', 'estimated', 'latency'] as const) {
     for (const { labels, value } of found[name]) {
       const { cluster, namespace, service = '' } = labels;
-      const row = byName.get(keyOf(cluster, namespace, service)) ?? rowOf({ ...labels, workload: service });
+      const row =
+        byName.get(keyOf(cluster, namespace, service)) ?? rowOf({ cluster, namespace, name: service });
       if (name === 'latency') row.latency = value;
-      else row.served = { ...NO_OUTCOMES, ...row.served, [name]: value };
+      else (row.served ??= { ...NO_OUTCOMES })[name] = value;
     }
   }
   for (const { labels } of found.alerts) {
