@@ -136,7 +136,7 @@ impl Job {
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use object_store::{
         memory::InMemory,
         throttle::{ThrottleConfig, ThrottledStore},
@@ -152,7 +152,7 @@ mod tests {
     const WINDOWS: u64 = 6;
 
     /// Flushes a block of one span. Each two share a day.
-    async fn flush(manifests: &Manifests, tenant: &TenantId, position: u64) {
+    pub(crate) async fn flush(manifests: &Manifests, tenant: &TenantId, position: u64) {
         let start_time_unix_nano = (20_000 + position.div_ceil(2)) * 86_400_000_000_000;
         let span = Span {
             trace_id: vec![position as u8; 16],

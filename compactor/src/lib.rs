@@ -12,9 +12,11 @@
 mod config;
 mod damage;
 mod failed;
+mod hold;
 mod job;
 mod metrics;
 mod notices;
+mod policy;
 mod retention;
 mod routes;
 mod schedule;

@@ -29,6 +29,13 @@ impl CompactorMetrics {
         m.add("passes_total", "Checks for work.", &self.passes);
     }
 
+    /// Adds the number of a compactor's retention holds to `metrics`.
+    pub fn collect_holds(metrics: &mut Metrics, count: usize) {
+        let help =
+            "Signals of tenants whose data is kept by a retention setting that the limits file has lost.";
+        metrics.group("sextant_compactor").add("retention_holds", help, count as f64);
+    }
+
     /// Adds the lag of a compactor to `metrics`.
     pub fn collect_lag(metrics: &mut Metrics, seconds: f64) {
         let help =

@@ -3,13 +3,10 @@
 use std::collections::HashMap;
 
 use sextant_model::{Matcher, TenantId, clock::now_ms};
-use sextant_proto::RetentionRules;
-use sextant_storage::{
-    BlockId, Manifest, Resolution, Result, RollupRetention, TombstoneId, expire_lines, oldest_line_ms,
-};
+use sextant_storage::{BlockId, Manifest, Resolution, Result, TombstoneId, expire_lines, oldest_line_ms};
 use sextant_tables::Signal;
 
-use crate::{Compactor, service::SignalStore};
+use crate::{policy::Policy, service::SignalStore};
 
 /// Expired rows are deleted once one is overdue by 1/`EXPIRY_SHARE` of its retention period, so that one rewrite
 /// covers all rows expired by then.
@@ -26,35 +23,7 @@ struct Expired<'a> {
     end_ms: i64,
 }
 
-impl Compactor {
-    /// The rules of a signal, and the period of the rows that match none.
-    pub(crate) fn retention(
-        &self,
-        tenant: &TenantId,
-        signal: Signal,
-    ) -> Result<(RetentionRules, Option<i64>), String> {
-        let (limits, keys) = self.limits.with_naming(tenant);
-        Ok(match signal {
-            Signal::Metrics => (keys.retention_series.clone(), RollupRetention::of(&limits).longest_ms()),
-            Signal::Logs => {
-                let rules = limits
-                    .log_retention_streams
-                    .iter()
-                    .map(|rule| (&rule.selector.matchers[..], rule.period));
-                (RetentionRules::new(rules)?, limits.log_retention.get_ms())
-            }
-            Signal::Table(table) => (
-                keys.table_retention_rows.get(table.name()).cloned().unwrap_or_default(),
-                limits.table_retention_ms(table.name()),
-            ),
-        })
-    }
-
-    pub(crate) fn rollup_retention(&self, tenant: &TenantId) -> RollupRetention {
-        let (limits, keys) = self.limits.with_naming(tenant);
-        RollupRetention::of(&limits).extended_by(&keys.retention_series)
-    }
-
+impl Policy {
     /// Deletes rows that are past their rule's period; with `force`, also if none is overdue. Returns when that is next due.
     #[expect(clippy::mutable_key_type, reason = "a matcher is hashed by its text")]
     pub(crate) async fn expire(
@@ -64,12 +33,8 @@ impl Compactor {
         known: &mut Oldest,
         force: bool,
     ) -> Result<i64> {
-        let (rules, default_ms) = self.retention(tenant, store.signal).unwrap_or_else(|reason| {
-            tracing::warn!(%tenant, reason, "invalid log_retention_streams; keeping all log lines");
-            Default::default()
-        });
         let mut next_ms = i64::MAX;
-        for (selectors, period_ms) in Vec::from_iter(rules.shorter(default_ms)) {
+        for (selectors, period_ms) in Vec::from_iter(self.rules.shorter(self.default_ms())) {
             let now = now_ms();
             let end_ms = now.saturating_sub(period_ms);
             let due_ms = end_ms.saturating_sub(if force { 0 } else { period_ms / EXPIRY_SHARE });

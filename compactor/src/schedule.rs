@@ -14,12 +14,13 @@ use futures::{
     stream::{self, FuturesUnordered},
 };
 use sextant_model::{TenantId, clock::now_ms};
-use sextant_proto::{TenantLimits, TenantNaming};
+use sextant_proto::Limits;
 use sextant_storage::{ChangeFeed, Result};
 use sextant_tables::Signal;
 
 use crate::{
     Compactor,
+    policy::settings,
     team::Members,
     visit::{Due, Visited},
 };
@@ -34,7 +35,7 @@ const EXTRA_VISITS: usize = 3;
 struct Entry {
     visited: Visited,
     /// The limits of the last visit.
-    limits: Option<(Arc<TenantLimits>, Arc<TenantNaming>)>,
+    limits: Option<Arc<Limits>>,
     may_have_changed: bool,
 }
 
@@ -84,17 +85,20 @@ impl<'a> Schedule<'a> {
             tracing::warn!(%error, "cannot list tenants for compaction; will retry");
         }
         compactor.waiting.lock().retain(|(tenant, _), _| self.entries.contains_key(tenant));
-        let mut visits = Vec::new();
+        compactor.held.lock().retain(|(tenant, _)| self.entries.contains_key(tenant));
+        let (mut visits, limits) = (Vec::new(), compactor.limits.current());
         for (tenant, signals) in &mut self.entries {
-            let limits = compactor.limits.with_naming(tenant);
             for (name, entry) in signals {
-                if entry.limits.as_ref().is_none_or(|old| !Arc::ptr_eq(&old.0, &limits.0) && *old != limits) {
+                let Some(signal) = Signal::named(name) else { continue };
+                let differs =
+                    |old: &Limits| settings(old, tenant, signal) != settings(&limits, tenant, signal);
+                if entry.limits.as_ref().is_none_or(|old| !Arc::ptr_eq(old, &limits) && differs(old)) {
                     entry.visited = Visited::default();
                 }
                 entry.limits = Some(limits.clone());
                 let is_wanted =
                     std::mem::take(&mut entry.may_have_changed) || entry.visited.due.is_at(now_ms());
-                if let Some(signal) = Some(*name).filter(|_| is_wanted).and_then(Signal::named) {
+                if is_wanted {
                     compactor.waiting.lock().entry((tenant.clone(), name)).or_insert_with(Instant::now);
                     visits.push(compactor.visit(tenant, signal, &mut entry.visited, self.sweep_interval));
                 }

@@ -1,7 +1,7 @@
 //! The compactor's state, its options per tenant, and compaction on request.
 
 use std::{
-    collections::HashMap,
+    collections::{HashMap, HashSet},
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -15,8 +15,8 @@ use sextant_tables::Signal;
 use tokio::sync::{Mutex, watch};
 
 use crate::{
-    config::CompactorConfig, damage::Damage, failed::Failed, job::Slots, metrics::CompactorMetrics,
-    retention::Oldest, schedule::Schedule, team::Team, work::Work,
+    config::CompactorConfig, damage::Damage, failed::Failed, hold::Caller, job::Slots,
+    metrics::CompactorMetrics, policy::Policy, retention::Oldest, schedule::Schedule, team::Team, work::Work,
 };
 
 /// By tenant and the name of the signal.
@@ -42,6 +42,8 @@ pub struct Compactor {
     failed: ByManifest<Arc<Mutex<Failed>>>,
     /// Since when each manifest has been due, until no job of it is left to start.
     pub(crate) waiting: ByManifest<Instant>,
+    /// The manifests whose rows are kept by a setting that the limits file has lost.
+    pub(crate) held: parking_lot::Mutex<HashSet<(TenantId, &'static str)>>,
 }
 
 impl Compactor {
@@ -68,6 +70,7 @@ impl Compactor {
             slots: Slots::new(1),
             failed: ByManifest::default(),
             waiting: ByManifest::default(),
+            held: Default::default(),
         }
     }
 
@@ -94,11 +97,12 @@ impl Compactor {
         &self.metrics
     }
 
-    /// Adds [`Self::metrics`] and the lag to `metrics`.
+    /// Adds [`Self::metrics`], the lag and the holds to `metrics`.
     pub fn collect_metrics(&self, metrics: &mut Metrics) {
         self.metrics.collect(metrics);
         let lag = self.waiting.lock().values().min().map_or(0.0, |since| since.elapsed().as_secs_f64());
         CompactorMetrics::collect_lag(metrics, lag);
+        CompactorMetrics::collect_holds(metrics, self.held.lock().len());
     }
 
     /// How many damaged blocks any role of this process has met that are still in their manifests.
@@ -106,15 +110,13 @@ impl Compactor {
         self.damage.count()
     }
 
-    pub(crate) fn options(&self, tenant: &TenantId, signal: Signal) -> CompactionOptions {
-        let retention_ms =
-            self.retention(tenant, signal).ok().and_then(|(rules, default_ms)| rules.longest_ms(default_ms));
+    pub(crate) fn options(&self, policy: &Policy) -> CompactionOptions {
         let options = CompactionOptions {
-            retention_ms,
+            retention_ms: policy.rules.longest_ms(policy.default_ms()),
             delete_delay_ms: self.config.delete_delay.as_millis() as i64,
             ..CompactionOptions::default().with_long_windows()
         };
-        if signal == Signal::Metrics { self.rollup_retention(tenant).limit(options) } else { options }
+        if policy.signal == Signal::Metrics { policy.rollups().limit(options) } else { options }
     }
 
     /// Lists the tenants that have blocks.
@@ -123,15 +125,17 @@ impl Compactor {
     }
 
     /// Merges a tenant's blocks until there is nothing left to merge. Waits for the jobs that other processes run.
+    /// It applies the limits file as it is, without the retention settings that the file has lost.
     pub async fn compact(&self, tenant: &TenantId) -> Result<()> {
         let mut result = Ok(());
         for signal in Signal::of(tenant) {
             let _one = self.failed(tenant, signal).lock_owned().await;
             let store = self.store(signal);
-            self.expire(store, tenant, &mut Oldest::new(), true).await?;
-            let options = &CompactionOptions { force: true, ..self.options(tenant, store.signal) };
-            result =
-                result.and(self.work_on_request(Work { store, tenant, options, plan, turn: None }).await?);
+            let (policy, _) = &self.policy(store, tenant, Caller::Admin).await?;
+            policy.expire(store, tenant, &mut Oldest::new(), true).await?;
+            let options = &CompactionOptions { force: true, ..self.options(policy) };
+            result = result
+                .and(self.work_on_request(Work { store, tenant, options, policy, plan, turn: None }).await?);
         }
         result
     }
@@ -142,9 +146,9 @@ impl Compactor {
         for signal in Signal::of(tenant) {
             let _one = self.failed(tenant, signal).lock_owned().await;
             let store = self.store(signal);
-            let options =
-                &CompactionOptions { tombstone_delay_ms: i64::MIN, ..self.options(tenant, store.signal) };
-            let work = Work { store, tenant, options, plan: plan_deletions, turn: None };
+            let (policy, _) = &self.policy(store, tenant, Caller::Helper).await?;
+            let options = &CompactionOptions { tombstone_delay_ms: i64::MIN, ..self.options(policy) };
+            let work = Work { store, tenant, options, policy, plan: plan_deletions, turn: None };
             result = result.and(self.work_on_request(work).await?);
             store.manifests.commit(tenant, |m| Ok(m.without_done_tombstones(now_ms()))).await?;
         }

@@ -11,6 +11,7 @@ use sextant_tables::Signal;
 use crate::{
     Compactor,
     failed::{FAILURE_BACKOFF, Failed, usable_parts},
+    hold::{Caller, RECHECK_MS, Record},
     retention::Oldest,
     work::{Progress, Work},
 };
@@ -46,6 +47,7 @@ pub(crate) struct Visited {
     /// When a retention rule next needs a tombstone. Finding that out reads blocks, so a sweep reuses it.
     expiry_due_ms: Option<i64>,
     oldest: Oldest,
+    record: Option<Record>,
     /// When orphans are next sought.
     listing_due_ms: Option<i64>,
 }
@@ -74,20 +76,32 @@ impl Compactor {
         horizon: Duration,
     ) -> Result<Due> {
         let mut failed = self.failed(tenant, signal).lock_owned().await;
-        let (store, options) = (self.store(signal), self.options(tenant, signal));
+        let store = self.store(signal);
         let manifest = store.manifests.refresh(tenant).await?;
         if manifest.version != visited.version {
             (visited.version, visited.due, visited.expiry_due_ms) = (manifest.version, Due::Now, None);
         } else if !visited.due.is_at(now_ms()) {
             return Ok(visited.due);
         }
+        let (policy, is_held) = &self.policy(store, tenant, Caller::Owner(&mut visited.record)).await?;
+        let (options, key) = (self.options(policy), (tenant.clone(), signal.name()));
+        let recheck_ms = if *is_held && !manifest.blocks.is_empty() {
+            self.held.lock().insert(key);
+            now_ms() + RECHECK_MS
+        } else {
+            self.held.lock().remove(&key);
+            i64::MAX
+        };
         let expiry_due_ms = match visited.expiry_due_ms.take().filter(|due_ms| now_ms() < *due_ms) {
             Some(due_ms) => Ok(due_ms),
-            None => self.expire(store, tenant, &mut visited.oldest, false).await,
+            None => policy
+                .expire(store, tenant, &mut visited.oldest, false)
+                .await
+                .map(|due_ms| due_ms.min(recheck_ms)),
         };
         visited.expiry_due_ms = expiry_due_ms.as_ref().ok().copied();
         let planned_ms = now_ms();
-        let work = Work { store, tenant, options: &options, plan, turn: Some(TURN) };
+        let work = Work { store, tenant, options: &options, policy, plan, turn: Some(TURN) };
         let progress = self.work(work, manifest.clone(), &mut failed).await;
         let cleaned =
             clean_sparingly(&store.compaction, tenant, now_ms(), &options, &mut visited.listing_due_ms).await;
@@ -95,7 +109,7 @@ impl Compactor {
         let millis = |duration: Duration| i64::try_from(duration.as_millis()).unwrap_or(i64::MAX);
         let mut until_ms = expiry_due_ms.min(clean_due_ms).min(planned_ms.saturating_add(millis(horizon)));
         if signal == Signal::Metrics {
-            let retention = self.rollup_retention(tenant);
+            let retention = policy.rollups();
             until_ms = until_ms
                 .min(next_rollup_work(&manifest, planned_ms, &options, retention).unwrap_or(i64::MAX));
         }
@@ -112,11 +126,14 @@ impl Compactor {
 
     /// Runs jobs of a manifest whose owner has a backlog.
     pub(crate) async fn help(&self, tenant: &TenantId, signal: Signal) {
-        let (store, options) = (self.store(signal), self.options(tenant, signal));
-        let work = Work { store, tenant, options: &options, plan, turn: Some(TURN) };
+        let store = self.store(signal);
         // The task that has the lock plans again after its jobs.
         let Ok(mut failed) = self.failed(tenant, signal).try_lock_owned() else { return };
-        let help = async { self.work(work, store.manifests.refresh(tenant).await?, &mut failed).await };
+        let help = async {
+            let (policy, _) = &self.policy(store, tenant, Caller::Helper).await?;
+            let work = Work { store, tenant, options: &self.options(policy), policy, plan, turn: Some(TURN) };
+            self.work(work, store.manifests.refresh(tenant).await?, &mut failed).await
+        };
         if let Err(error) = Box::pin(help).await {
             self.report(tenant, signal, &error);
         }

@@ -17,6 +17,7 @@ use crate::{
     Compactor,
     failed::{FAILURE_BACKOFF, Failed, is_skipped, usable_parts},
     job::Job,
+    policy::Policy,
     service::SignalStore,
     team::Permit,
 };
@@ -33,6 +34,7 @@ pub(crate) struct Work<'a> {
     pub store: &'a Arc<SignalStore>,
     pub tenant: &'a TenantId,
     pub options: &'a CompactionOptions,
+    pub policy: &'a Policy,
     pub plan: fn(&Manifest, i64, &CompactionOptions) -> Vec<CompactionJob>,
     /// No job starts after this long. `None` also waits for the jobs of other processes.
     pub turn: Option<Duration>,
@@ -73,12 +75,12 @@ impl Compactor {
         manifest: Arc<Manifest>,
         failed: &mut Failed,
     ) -> Result<Progress> {
-        let Work { store, tenant, options, plan, turn } = work;
+        let Work { store, tenant, options, policy, plan, turn } = work;
         failed.retain(|_, at| at.elapsed() < FAILURE_BACKOFF);
         // Use the same time for all plans. With a moving cutoff, there would always be another expired row.
         let now = now_ms();
         let has_rollups = store.signal == Signal::Metrics && store.manifests.format() >= FormatVersion::V2;
-        let retention = self.rollup_retention(tenant);
+        let retention = policy.rollups();
         let mut run = Run {
             compactor: self,
             work,

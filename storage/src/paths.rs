@@ -6,6 +6,7 @@
 //! tenants/<tenant>/logs/deletions/<ulid>.json                   deletion requests
 //! alerting/<tenant>/<20-digit version>                          uploaded rules, silences and configuration
 //! metric_reads/<tenant>/<20-digit version>                      how often each metric was read
+//! retention/<tenant>/<signal>.json                              the periods that the limits file has set
 //! deleted_tenants/<tenant>                                      the state of a tenant's last deletion
 //! probe/<ulid>                                                  exists while a writer checks the store
 //! ```
@@ -32,6 +33,11 @@ pub(crate) fn deletion_marker(tenant: &TenantId) -> Path {
 /// The directory with the versions of a tenant's read counts.
 pub fn metric_reads(tenant: &TenantId) -> Path {
     Path::from_iter(["metric_reads", tenant.as_str()])
+}
+
+/// The compactor's record of a tenant's retention settings.
+pub fn retention(tenant: &TenantId, signal: &str) -> Path {
+    Path::from_iter(["retention", tenant.as_str(), &format!("{signal}.json")])
 }
 
 /// The directory of a tenant's manifests.

@@ -93,6 +93,11 @@ impl LimitDuration {
     pub fn get_ms(self) -> Option<i64> {
         self.get().map(|d| i64::try_from(d.as_millis()).unwrap_or(i64::MAX))
     }
+
+    /// Whether it is a longer retention period than `other_ms`. 0 and `None` are forever.
+    pub fn outlasts(self, other_ms: Option<i64>) -> bool {
+        other_ms.is_some_and(|other_ms| self.get_ms().is_none_or(|ms| ms > other_ms))
+    }
 }
 
 /// Unit names and their lengths in milliseconds, largest first, which is the order they are formatted in.
@@ -271,6 +276,21 @@ impl Limits {
     pub fn of(&self, tenant: &TenantId) -> &Arc<TenantLimits> {
         self.overrides.get(tenant).unwrap_or(&self.defaults)
     }
+
+    /// The rules of tenants without an override.
+    pub fn default_naming(&self) -> &Arc<TenantNaming> {
+        &self.default_naming
+    }
+
+    /// The rules of a tenant.
+    pub fn naming(&self, tenant: &TenantId) -> &Arc<TenantNaming> {
+        self.naming.get(tenant).unwrap_or(&self.default_naming)
+    }
+
+    /// The tenants that have an override.
+    pub fn tenants(&self) -> impl Iterator<Item = &TenantId> {
+        self.overrides.keys()
+    }
 }
 
 /// The current limits. Cheap to clone and read, and replaced atomically at runtime.
@@ -290,19 +310,23 @@ impl LimitsHandle {
 
     /// A tenant's current rules for names and labels.
     pub fn naming(&self, tenant: &TenantId) -> Arc<TenantNaming> {
-        let limits = self.0.load();
-        limits.naming.get(tenant).unwrap_or(&limits.default_naming).clone()
+        self.0.load().naming(tenant).clone()
     }
 
     /// [`Self::of`] and [`Self::naming`] from one version of the file. A new period with the old exceptions would delete too much.
     pub fn with_naming(&self, tenant: &TenantId) -> (Arc<TenantLimits>, Arc<TenantNaming>) {
         let limits = self.0.load();
-        (limits.of(tenant).clone(), limits.naming.get(tenant).unwrap_or(&limits.default_naming).clone())
+        (limits.of(tenant).clone(), limits.naming(tenant).clone())
     }
 
     /// The current limits of tenants without an override.
     pub fn defaults(&self) -> Arc<TenantLimits> {
         self.0.load().defaults().clone()
+    }
+
+    /// The current version of the file.
+    pub fn current(&self) -> Arc<Limits> {
+        self.0.load_full()
     }
 
     /// Replaces the current limits.

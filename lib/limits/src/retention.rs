@@ -19,37 +19,49 @@ const SELECTORS_MAX: usize = 1000;
 pub struct RetentionRules {
     /// Selectors by their rule's period. `None` is for rows that match no rule. Unless this is empty, each row matches exactly one.
     by_period: BTreeMap<Option<LimitDuration>, Vec<Vec<Matcher>>>,
+    given: Vec<(Vec<Matcher>, LimitDuration)>,
 }
 
 impl RetentionRules {
     /// Fails if the rules expand to too many selectors.
     pub fn new<'a>(rules: impl IntoIterator<Item = (&'a [Matcher], LimitDuration)>) -> Result<Self, String> {
         let (mut by_period, mut unmatched) = (BTreeMap::<_, Vec<_>>::new(), vec![Vec::new()]);
-        for (rule, period) in rules {
-            for mut selector in std::mem::take(&mut unmatched) {
-                if rule.iter().any(|matcher| outcome(&selector, matcher) == Some(false)) {
-                    unmatched.push(selector);
-                    continue;
-                }
-                for matcher in rule {
-                    if outcome(&selector, matcher) != Some(true) {
-                        let negated = Matcher::new(&matcher.name, opposite(matcher.op), &matcher.value);
-                        unmatched.push(narrowed(selector.clone(), negated.map_err(|e| e.to_string())?));
-                        selector = narrowed(selector, matcher.clone());
-                    }
-                }
-                by_period.entry(Some(period)).or_default().push(selector);
-            }
-            if unmatched.len() > SELECTORS_MAX {
-                return Err(format!(
-                    "too many selectors with multiple labels: they expand to more than {SELECTORS_MAX}; combine them with regular expressions"
-                ));
+        let given = Vec::from_iter(rules.into_iter().map(|(rule, period)| (rule.to_vec(), period)));
+        for (rule, period) in &given {
+            for selector in take_matching(&mut unmatched, rule)? {
+                by_period.entry(Some(*period)).or_default().push(selector);
             }
         }
         if !by_period.is_empty() && !unmatched.is_empty() {
             by_period.insert(None, unmatched);
         }
-        Ok(Self { by_period })
+        Ok(Self { by_period, given })
+    }
+
+    /// The rules that [`Self::new`] was given.
+    pub fn given(&self) -> &[(Vec<Matcher>, LimitDuration)] {
+        &self.given
+    }
+
+    /// Keeps the rows that match `rule` for at least `period`, whatever the other rules say. `default_ms` is the tenant's period.
+    pub fn keeping(
+        mut self,
+        rule: &[Matcher],
+        period: LimitDuration,
+        default_ms: Option<i64>,
+    ) -> Result<Self, String> {
+        if self.by_period.is_empty() && period.outlasts(default_ms) {
+            self.by_period.insert(None, vec![Vec::new()]);
+        }
+        let mut kept = Vec::new();
+        for (own, selectors) in &mut self.by_period {
+            if period.outlasts(own.map_or(default_ms, LimitDuration::get_ms)) {
+                kept.extend(take_matching(selectors, rule)?);
+            }
+        }
+        self.by_period.entry(Some(period)).or_default().extend(kept);
+        self.by_period.retain(|_, selectors| !selectors.is_empty());
+        Ok(self)
     }
 
     /// Parses the selector of a rule for `signal`.
@@ -95,6 +107,31 @@ impl RetentionRules {
         self.periods(default_ms)
             .filter_map(move |(all, period)| Some((all, period.filter(|_| period != longest)?)))
     }
+}
+
+/// Narrows `selectors` to the rows that do not match `rule`, and returns selectors for those that do.
+fn take_matching(selectors: &mut Vec<Vec<Matcher>>, rule: &[Matcher]) -> Result<Vec<Vec<Matcher>>, String> {
+    let mut matching = Vec::new();
+    for mut selector in std::mem::take(selectors) {
+        if rule.iter().any(|matcher| outcome(&selector, matcher) == Some(false)) {
+            selectors.push(selector);
+            continue;
+        }
+        for matcher in rule {
+            if outcome(&selector, matcher) != Some(true) {
+                let negated = Matcher::new(&matcher.name, opposite(matcher.op), &matcher.value);
+                selectors.push(narrowed(selector.clone(), negated.map_err(|e| e.to_string())?));
+                selector = narrowed(selector, matcher.clone());
+            }
+        }
+        matching.push(selector);
+    }
+    if selectors.len() > SELECTORS_MAX {
+        return Err(format!(
+            "too many selectors with multiple labels: they expand to more than {SELECTORS_MAX}; combine them with regular expressions"
+        ));
+    }
+    Ok(matching)
 }
 
 /// What `matcher` says of every row that matches `selector`, if that is evident.

@@ -121,6 +121,15 @@ groups:
           description: 'A compactor has had a backlog for over two hours, so queries read more blocks and retention is late.'
           runbook_url: '{{ $externalURL }}/runbooks/SextantCompactionDelayed'
 
+      - alert: SextantRetentionHeld
+        expr: group by (cluster) (sextant_compactor_retention_holds > 0)
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: 'A retention setting is missing'
+          description: 'The limits file has lost a retention period or rule. Queries hide the data that it kept, which is deleted a week after the loss.'
+          runbook_url: '{{ $externalURL }}/runbooks/SextantRetentionHeld'
+
       - alert: SextantLinkTableFull
         expr: group by (cluster) (increase(sextant_links_evicted_total[5m]) > 0)
         for: 10m

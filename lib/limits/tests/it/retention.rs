@@ -14,14 +14,21 @@ fn every_row_gets_the_period_of_its_first_rule() {
     for n in 0..all.len().pow(2) {
         let list = [n, n / all.len(), n / 7].map(|n| &all[n % all.len()][..]);
         let rules = RetentionRules::new(list.into_iter().zip((1..).map(LimitDuration::from_secs))).unwrap();
+        let held = &all[n / 3 % all.len()];
+        let keeping = rules.clone().keeping(held, LimitDuration::from_secs(2), Some(500)).unwrap();
         for (x, y) in values.into_iter().flat_map(|x| values.map(|y| (x, y))) {
             let matches =
                 |selector: &[Matcher]| selector.iter().all(|m| m.matches(if m.name == "x" { x } else { y }));
-            let found = rules
-                .periods(None)
-                .flat_map(|(all, ms)| all.iter().filter(|one| matches(one)).map(move |_| ms));
+            let found = |rules: &RetentionRules, default_ms| {
+                let periods = rules.periods(default_ms);
+                Vec::from_iter(
+                    periods.flat_map(|(all, ms)| all.iter().filter(|one| matches(one)).map(move |_| ms)),
+                )
+            };
             let first = list.into_iter().position(matches).map(|index| 1000 * (index as i64 + 1));
-            assert_eq!(Vec::from_iter(found), [first], "{list:?} {x} {y}");
+            assert_eq!(found(&rules, None), [first], "{list:?} {x} {y}");
+            let longest = first.or(Some(500)).max(matches(held).then_some(2000));
+            assert_eq!(found(&keeping, Some(500)), [longest], "{list:?} {held:?} {x} {y}");
         }
     }
 }
