@@ -18,6 +18,8 @@ use sextant_tables::{ArrowError, Signal, Table, kubernetes};
 use crate::{
     Distributor,
     body::{EVERY_ENCODING, Encoding, decompress_within, text_of},
+    logs::put_with_service_name,
+    rules::LineRules,
     scope::rows_outside,
     table::unencodable,
     usage::Reason,
@@ -167,18 +169,34 @@ impl Receiving<'_> {
         Ok(error.or_else(|| removed.first().map(reason)))
     }
 
+    /// An event is stored as a row and as a line. What the tenant's rules mask in the line must not remain in the row.
+    fn redact(&self, events: &mut [Event], streams: &[LogStreamWrite<'_>]) {
+        let naming = self.distributor.naming_of(self.tenant);
+        if naming.log_rules.is_empty() {
+            return;
+        }
+        let mut rules = LineRules::new(naming);
+        for (event, stream) in events.iter_mut().zip(streams) {
+            let mut labels = Vec::new();
+            put_with_service_name(stream.labels.as_bytes(), &mut labels);
+            rules.select(&labels);
+            rules.redact(&mut event.message);
+        }
+    }
+
     /// The history is read in the writer's scope, so an inventory deletes nothing outside it.
     async fn store(&mut self, upload: Upload) -> Result<(), WriteError> {
-        let Upload { cluster, versions, events, writes, inventory } = upload;
+        let Upload { cluster, versions, mut events, writes, inventory } = upload;
         let now = self.distributor.now_ms().saturating_mul(1_000_000);
         let (versions, memory) =
             self.read(async |history| history.news(&cluster, versions, now).await).await?;
         self.write(kubernetes::resources(), version_rows(&cluster, &versions)).await?;
         drop((versions, memory));
         self.write(kubernetes::audit_writes(), write_rows(&cluster, &writes)).await?;
+        let streams = Vec::from_iter(events.iter().map(|event| event_stream(&cluster, event)));
+        self.redact(&mut events, &streams);
         self.write(kubernetes::events(), event_rows(&cluster, &events)).await?;
         if !events.is_empty() {
-            let streams = events.iter().map(|event| event_stream(&cluster, event)).collect();
             // The table's rate limit has admitted these, and a flood of other lines must not hold up the agent's objects.
             let summary =
                 self.distributor.write_lines(self.tenant, LogWriteRequest { streams }, false).await?;

@@ -1,4 +1,6 @@
 //! Reloads the limits file when it changes. An invalid file leaves the previous limits in place.
+//!
+//! A file that is being saved is empty or short, and yet valid. Secrets would be stored meanwhile, so masking never ends on one reading.
 
 use std::{
     path::PathBuf,
@@ -10,7 +12,7 @@ use std::{
 };
 
 use sextant_model::clock;
-use sextant_proto::{Limits, LimitsError, LimitsHandle, TenantLimits, metrics::Metrics};
+use sextant_proto::{Limits, LimitsError, LimitsHandle, TenantLimits, TenantNaming, metrics::Metrics};
 use tokio::sync::watch;
 
 /// Watches one file.
@@ -22,6 +24,8 @@ pub struct LimitsWatcher {
     /// Defaults for limits that the file does not set.
     configured: Arc<TenantLimits>,
     last: String,
+    /// The text of the last poll, if it ends a rule and must be read once more.
+    unconfirmed: Option<String>,
     metrics: Arc<LimitsFileMetrics>,
 }
 
@@ -74,10 +78,13 @@ impl LimitsWatcher {
         let configured = handle.defaults();
         let limits =
             Limits::from_yaml(&text, &configured).map_err(|e| LimitsFileError::Content(path.clone(), e))?;
+        if is_blank(&text) {
+            tracing::warn!(path = %path.display(), "the limits file is empty, so nothing is dropped or masked");
+        }
         handle.replace(limits);
         let metrics = Arc::new(LimitsFileMetrics::default());
         metrics.loaded();
-        Ok(Self { path, every, handle, configured, last: text, metrics })
+        Ok(Self { path, every, handle, configured, last: text, unconfirmed: None, metrics })
     }
 
     /// The metrics that this watcher updates.
@@ -107,11 +114,25 @@ impl LimitsWatcher {
             }
         };
         self.metrics.is_unreadable.store(false, Relaxed);
+        let is_confirmed = self.unconfirmed.take().is_some_and(|earlier| earlier == text);
         if text == self.last {
             return;
         }
-        match Limits::from_yaml(&text, &self.configured) {
+        let parsed = Limits::from_yaml(&text, &self.configured);
+        let ends_rules = parsed.as_ref().is_ok_and(|new| ends_rules(&self.handle.current(), new));
+        match parsed {
+            Ok(_) if ends_rules && !is_confirmed => {
+                self.unconfirmed = Some(text);
+                return;
+            }
+            Ok(_) if ends_rules && is_blank(&text) => {
+                self.metrics.is_invalid.store(true, Relaxed);
+                tracing::error!(%path, "the limits file is empty; keeping the previous limits and rules (write `{{}}` to remove them)");
+            }
             Ok(limits) => {
+                if ends_rules {
+                    tracing::warn!(%path, "rules that drop or mask data were changed or removed");
+                }
                 self.handle.replace(limits);
                 self.metrics.loaded();
                 tracing::info!(%path, "reloaded the limits file");
@@ -122,5 +143,56 @@ impl LimitsWatcher {
             }
         }
         self.last = text;
+    }
+}
+
+/// Whether it has nothing but comments and the names of sections.
+fn is_blank(text: &str) -> bool {
+    text.lines().all(|line| {
+        let content = line.split('#').next().unwrap_or_default().trim();
+        matches!(content, "" | "---" | "defaults:" | "overrides:")
+    })
+}
+
+/// Whether any tenant loses a rule that drops or masks.
+fn ends_rules(old: &Limits, new: &Limits) -> bool {
+    fn lacks<T: PartialEq>(old: &[T], new: &[T]) -> bool {
+        !new.starts_with(old) && old.iter().any(|rule| !new.contains(rule))
+    }
+    let loses = |old: &TenantNaming, new: &TenantNaming| {
+        lacks(&old.log_rules, &new.log_rules)
+            || lacks(&old.span_rules, &new.span_rules)
+            || lacks(&old.metric_relabel_configs, &new.metric_relabel_configs)
+            || lacks(&old.drop_labels, &new.drop_labels)
+    };
+    loses(old.default_naming(), new.default_naming())
+        || old.tenants().chain(new.tenants()).any(|tenant| loses(old.naming(tenant), new.naming(tenant)))
+}
+
+#[cfg(test)]
+mod tests {
+    use sextant_model::TenantId;
+
+    use super::*;
+
+    #[test]
+    fn neither_a_save_in_progress_nor_an_empty_file_ends_masking() {
+        const FILE: &str =
+            "# Ours\noverrides:\n  anonymous:\n    log_rules:\n    - action: redact\n      regex: a|b";
+        let (file, handle) = (tempfile::NamedTempFile::new().unwrap(), LimitsHandle::default());
+        std::fs::write(&file, FILE).unwrap();
+        let mut watcher = LimitsWatcher::open(file.path().into(), Duration::ZERO, handle.clone()).unwrap();
+        let rules = handle.naming(&TenantId::anonymous());
+        let mut poll = |text: &str| {
+            std::fs::write(&file, text).unwrap();
+            watcher.look();
+            (handle.naming(&TenantId::anonymous()) == rules, watcher.metrics.is_invalid.load(Relaxed))
+        };
+        assert!((0..=FILE.len()).all(|end| poll(&FILE[..end]).0));
+        let (masks, alerts, ended) = ((true, false), (true, true), (false, false));
+        assert_eq!(
+            ["", "", "", FILE, "{}", "{}", ""].map(poll),
+            [masks, alerts, alerts, masks, masks, ended, ended]
+        );
     }
 }

@@ -40,5 +40,5 @@ pub(crate) use document::{each_member, value_text};
 pub(crate) use fuzz::fuzz_intake;
 pub(crate) use identity::Arrivals;
 pub(crate) use intake::{Intake, PAIRS_MAX, Pair, Row};
-pub(crate) use service::canonical_labels;
+pub(crate) use service::{canonical_labels, put_with_service_name};
 pub(crate) use text::{JsonText, NoString, beginning, decoded};

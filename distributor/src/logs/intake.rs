@@ -71,6 +71,8 @@ struct Stream {
     /// Canonically encoded labels.
     labels: Vec<u8>,
     hash: u128,
+    /// The hash of the labels as they were sent, if a rule has redacted them.
+    sent_hash: Option<u64>,
     /// The period of the last line, and the stream's part in that period.
     part: Option<(usize, usize)>,
     /// Its position in the demand, if a rate limit applies.
@@ -81,6 +83,18 @@ struct Stream {
     fault: Option<Fault>,
     /// One bit for each rule already reported for the stream.
     named: u32,
+}
+
+impl Stream {
+    fn set_labels(&mut self, labels: &[u8], limits: &TenantLimits) {
+        self.labels.clear();
+        self.fault = check_labels(labels, limits).err();
+        if self.fault.is_none() && limits.discover_service_name {
+            put_with_service_name(labels, &mut self.labels);
+        } else {
+            self.labels.extend_from_slice(labels);
+        }
+    }
 }
 
 /// A request that is being decoded into batches.
@@ -175,13 +189,15 @@ impl Intake {
     /// Starts a stream with these canonical labels. The following lines belong to it.
     pub(crate) fn stream(&mut self, labels: &[u8]) {
         let stream = &mut self.stream;
-        (stream.named, stream.level) = (0, None);
-        stream.labels.clear();
-        stream.fault = check_labels(labels, &self.limits).err();
-        if stream.fault.is_none() && self.limits.discover_service_name {
-            put_with_service_name(labels, &mut stream.labels);
-        } else {
-            stream.labels.extend_from_slice(labels);
+        (stream.named, stream.level, stream.sent_hash) = (0, None, None);
+        stream.set_labels(labels, &self.limits);
+        self.rules.select(&stream.labels);
+        if let Some(redacted) = self.rules.redacted_labels(labels) {
+            stream.sent_hash = Some(xxh3_64(labels));
+            // Invalid labels stay rejected: without a service name, they may have missed a rule.
+            let fault = stream.fault;
+            stream.set_labels(&redacted, &self.limits);
+            stream.fault = fault.or(stream.fault);
         }
         if self.header.tenant.scope().is_some_and(|own| !scope::contains(own, &stream.labels)) {
             stream.fault.get_or_insert(Fault { rule: Rule::Scope, value: 0, bound: 0 });
@@ -197,7 +213,6 @@ impl Intake {
         if stream.share.is_some_and(|position| self.demand.parts[position].is_shed) {
             stream.fault = Some(Fault { rule: Rule::Flood, value: 0, bound: 0 });
         }
-        self.rules.select(&stream.labels);
     }
 
     /// The index of the part that takes a line of the current stream.

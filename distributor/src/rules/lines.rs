@@ -3,11 +3,11 @@
 use std::{borrow::Cow, sync::Arc};
 
 use hashbrown::HashMap;
-use sextant_model::{LabelIter, MatchOp, Matcher};
+use sextant_model::{CLUSTER_LABELS, LabelIter, MatchOp, Matcher, NAMESPACE_LABELS};
 use sextant_proto::{TenantNaming, volume::place_of};
-use sextant_relabel::apply_to_line;
+use sextant_relabel::{TextRule, apply_to_line};
 
-use crate::logs::Pair;
+use crate::logs::{Pair, canonical_labels};
 
 /// In a selector, these also stand for OpenTelemetry's labels, or a team's mask would miss its OTLP logs.
 const PLACE_NAMES: [&str; 2] = ["cluster", "namespace"];
@@ -58,11 +58,36 @@ impl LineRules {
 
     /// Returns whether anything was redacted, or `None` if the line is dropped.
     pub(crate) fn apply(&self, line: &mut Cow<'_, str>, metadata: &mut [Pair<'_>]) -> Option<bool> {
-        let rules = self
-            .naming
-            .iter()
-            .flat_map(|naming| self.selected.iter().map(|index| &naming.log_rules[*index].text));
-        apply_to_line(rules, line, metadata, |(_, value)| value)
+        apply_to_line(self.selected(), line, metadata, |(_, value)| value)
+    }
+
+    fn selected(&self) -> impl Iterator<Item = &TextRule> {
+        self.naming.iter().flat_map(|naming| self.selected.iter().map(|index| &naming.log_rules[*index].text))
+    }
+
+    /// Applies only the `redact` rules, and returns whether any matched.
+    pub(crate) fn redact<T: AsRef<str> + From<String>>(&self, text: &mut T) -> bool {
+        self.selected().fold(false, |has_matched, rule| rule.redact(text) | has_matched)
+    }
+
+    /// The canonical labels with redacted values, if any matches. The cluster and the namespace stay, since they say who owns a line.
+    pub(crate) fn redacted_labels(&self, labels: &[u8]) -> Option<Vec<u8>> {
+        if !self.selects_stream() {
+            return None;
+        }
+        let mut pairs: Vec<Pair<'_>> =
+            LabelIter::over(labels).map(|(name, value)| (name.into(), value.into())).collect();
+        let mut has_matched = false;
+        for (name, value) in &mut pairs {
+            if !CLUSTER_LABELS.contains(&&**name) && !NAMESPACE_LABELS.contains(&&**name) {
+                has_matched |= self.redact(value);
+            }
+        }
+        has_matched.then(|| {
+            let mut redacted = Vec::new();
+            canonical_labels(&mut pairs, &mut redacted);
+            redacted
+        })
     }
 
     /// Numbers the rows that redaction has made equal, from 0. Unlike a hash of a row as it was sent, the number reveals nothing.

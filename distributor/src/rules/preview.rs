@@ -164,6 +164,10 @@ impl RulePreview {
             sent.iter().zip(&metadata).find(|(before, after)| before != after)
         {
             self.note(place, &format!("{name}={before}"), Some(format!("{name}={after}")));
+        } else if let Some(after) =
+            rules.redacted_labels(stream.as_bytes()).filter(|after| after != stream.as_bytes())
+        {
+            self.note(place, &stream.to_string(), Some(Labels::from_trusted_bytes(&after).to_string()));
         }
     }
 

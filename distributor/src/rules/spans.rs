@@ -26,6 +26,9 @@ use crate::{
 const ATTRIBUTE_COLUMNS: [(&str, usize); 2] =
     [("attributes.", column::ATTRIBUTES), ("resource.", column::RESOURCE)];
 
+/// These attributes of a resource say who owns a span, so no rule changes them.
+const PLACE_KEYS: [&str; 4] = ["k8s.cluster.name", "cluster", "k8s.namespace.name", "namespace"];
+
 /// For each span, the indexes of the rules that redact it, or `None` if it is dropped.
 pub(super) fn verdicts(
     rules: &[IngestRule],
@@ -83,7 +86,8 @@ pub(super) fn redact(
 ) {
     let mut redactor = Redactor { rule, changed };
     for group in groups {
-        group.resource.iter_mut().for_each(|resource| redactor.attributes(&mut resource.attributes));
+        let of_resource = group.resource.iter_mut().flat_map(|resource| &mut resource.attributes);
+        redactor.attributes(of_resource.filter(|attribute| !PLACE_KEYS.contains(&attribute.key.as_str())));
         for scope in &mut group.scope_spans {
             if let Some(scope) = &mut scope.scope {
                 redactor.text("scope_name", &mut scope.name);
@@ -126,7 +130,7 @@ impl Redactor<'_> {
         }
     }
 
-    fn attributes(&mut self, attributes: &mut [KeyValue]) {
+    fn attributes<'k>(&mut self, attributes: impl IntoIterator<Item = &'k mut KeyValue>) {
         for KeyValue { key, value, .. } in attributes {
             value.iter_mut().for_each(|value| self.value(key, value));
         }

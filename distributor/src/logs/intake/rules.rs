@@ -24,13 +24,14 @@ impl Intake {
         let hash = |line: &str, metadata: &[Pair<'_>]| {
             hash_all(seed, metadata.iter().flat_map(|(n, v)| [&**n, &**v]).chain([line]))
         };
-        let (sent_hash, mut line) = (hash(sent, &metadata), Cow::Borrowed(sent));
+        let (sent_hash, mut line) =
+            (hash(sent, &metadata) ^ self.stream.sent_hash.unwrap_or(0), Cow::Borrowed(sent));
         let Some(is_redacted) = self.rules.apply(&mut line, &mut metadata) else {
             self.lost.add(place_of(&self.stream.labels), Reason::Dropped, 1);
             return Ok(());
         };
         // Lines that differed only in what was redacted are not duplicates.
-        if is_redacted && row.key == RowKey::Content {
+        if (is_redacted || self.stream.sent_hash.is_some()) && row.key == RowKey::Content {
             let redacted = hash(&line, &metadata);
             if let variant @ 1.. = self.rules.variant(sent_hash, redacted) {
                 row.key = RowKey::Id(redacted.wrapping_add(variant));

@@ -131,6 +131,44 @@ fn rules_apply_to_cloud_logs_and_find_the_namespace_of_otlp_logs() {
     }
 }
 
+#[test]
+fn labels_and_events_are_masked_but_keep_their_namespace() {
+    let rules =
+        r"{log_rules: [{action: redact, regex: 'id-\d'}], span_rules: [{action: redact, regex: 'id-\d'}]}";
+    let (dir, time) = (TempDir::new().unwrap(), now_ns());
+    let backend = Process::backend(&[&file(&dir, "limits-file", &format!("defaults: {rules}"))]);
+    let api = backend.api();
+    let stream =
+        |app| json!({"stream": {"namespace": "id-0", "app": app}, "values": [[time.to_string(), "same"]]});
+    let resource =
+        json!({"attributes": attributes(&json!({"k8s.namespace.name": "id-0", "service.name": "id-1"}))});
+    let span = json!({"traceId": "ab".repeat(16), "spanId": "ab".repeat(8), "startTimeUnixNano": time, "endTimeUnixNano": time});
+    let event = json!({"time": time, "event_uid": "e", "id": {"namespace": "id-0"}, "message": "for id-1"});
+    for (path, body) in [
+        (PUSH, json!({"streams": [stream("id-1"), stream("id-2")]})),
+        (
+            "/v1/logs",
+            json!({"resourceLogs": [{"resource": resource, "scopeLogs": [{"logRecords": [{"timeUnixNano": time}]}]}]}),
+        ),
+        ("/v1/traces", json!({"resourceSpans": [{"resource": resource, "scopeSpans": [{"spans": [span]}]}]})),
+        ("/api/v1/kubernetes/upload", json!({"cluster": "eu", "events": [event]})),
+    ] {
+        api.post(path, &body.to_string()).unwrap();
+    }
+    for (table, count) in [("logs", 4), ("spans", 1), ("events", 1)] {
+        let rows = api.sql(&format!("SELECT * FROM {table}")).unwrap();
+        assert_eq!(rows.len(), count, "{rows:?}");
+        for row in rows.iter().map(Value::to_string) {
+            assert_eq!(
+                ["id-0", "[REDACTED]", "id-1", "id-2"].map(|text| row.contains(text)),
+                [true, true, false, false],
+                "{row}"
+            );
+        }
+    }
+    assert_eq!(preview(&api, "log_rules: [{action: redact, regex: REDACTED}]")[0]["changed"], 4);
+}
+
 /// Rules of every action. None touches `n`, so no two series merge.
 fn relabel_rules(random: &mut Mutator<'_>) -> Value {
     let rule = |_| {
