@@ -1,13 +1,14 @@
 //! Prometheus remote write 1.0 and 2.0, independent of the HTTP server: takes headers and a body, and returns a status,
 //! headers and a body.
 
+mod expired;
 mod parts;
 mod reader;
 mod v1;
 mod v2;
 
 use bytes::Bytes;
-use sextant_client::RETAINED_FROM_HEADER;
+use sextant_client::{EXPIRED_SAMPLES_HEADER, RETAINED_FROM_HEADER};
 use sextant_compile_once::compile_once;
 use sextant_model::TenantId;
 use sextant_proto::{ErrorClass, LASTING_LIMIT_HEADER, TenantLimits, WriteError, WriteSummary};
@@ -132,31 +133,33 @@ impl Distributor {
         let result = async { self.write_body(tenant, version.clone()?, &body).await }.await;
         let is_v2 = version == Ok(Version::V2);
         match self.counted(tenant, result) {
-            Ok((summary, duplicates)) => {
+            Ok((summary, duplicates, expired)) => {
                 let mut answer = answer(is_v2, &summary, duplicates);
                 if let Some(period_ms) = self.limits_of(tenant).retention.get_ms() {
                     answer
                         .headers
                         .push((RETAINED_FROM_HEADER, self.now_ms().saturating_sub(period_ms).to_string()));
                 }
+                answer.headers.extend(expired.map(|count| (EXPIRED_SAMPLES_HEADER, count.to_string())));
                 answer
             }
             Err(e) => failure(is_v2, &e),
         }
     }
 
-    /// Also returns the samples, histograms and exemplars that were duplicates from an HA replica.
+    /// Also returns [`Sender::duplicates`] and [`Sender::expired`].
     async fn write_body(
         &self,
         tenant: &TenantId,
         version: Version,
         body: &[u8],
-    ) -> Result<(WriteSummary, [u64; 3]), WriteError> {
+    ) -> Result<(WriteSummary, [u64; 3], Option<usize>), WriteError> {
         let mut sender = Sender::new(self, tenant);
         self.confirm_layout().await?;
         let (checked, _budget) = self.memory().admit(|budget| sender.check(version, body, budget)).await?;
         let Checked { mut workspace, items, parts } = checked;
         sender.uncharged = items;
+        sender.expired = (!self.naming_of(tenant).retention_series.given().is_empty()).then_some(0);
         let id = xxh3_128_with_seed(body, xxh3_64(tenant.as_str().as_bytes()));
         let id = if version == Version::V1 { id } else { mix(id, self.config().type_and_unit_labels.into()) };
         if let Some(mut reader) = parts {
@@ -169,8 +172,8 @@ impl Distributor {
             sender.send(&mut workspace, None, id).await?;
         }
         self.give_workspace(workspace);
-        let duplicates = sender.duplicates;
-        Ok((sender.finish()?, duplicates))
+        let (duplicates, expired) = (sender.duplicates, sender.expired);
+        Ok((sender.finish()?, duplicates, expired))
     }
 }
 

@@ -62,6 +62,8 @@ pub(crate) struct Sender<'a> {
     pub limits: Arc<TenantLimits>,
     /// Samples, histograms and exemplars of HA replicas that are not elected.
     pub duplicates: [u64; 3],
+    /// The samples that are beyond retention, if they are counted.
+    pub expired: Option<usize>,
     /// The request's items that the rate limit has not seen yet.
     pub uncharged: u64,
     /// Whether it has admitted the first of them.
@@ -90,6 +92,7 @@ impl<'a> Sender<'a> {
             state,
             limits,
             duplicates: [0; 3],
+            expired: None,
             uncharged: 0,
             is_admitted: false,
             summary: WriteSummary::default(),
@@ -173,6 +176,7 @@ impl<'a> Sender<'a> {
             }
         }
         d.summarize(tenant, workspace, decoded, &mut self.summary);
+        self.expired = self.expired.map(|earlier| earlier + self.count_expired(workspace));
         workspace.remove_copies(&originals);
         Ok(())
     }

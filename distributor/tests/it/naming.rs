@@ -151,3 +151,21 @@ async fn otlp_config_sorts_the_attributes_of_logs() {
         assert_eq!(lines(&bench).join("\n").replace('"', ""), expected.join("\n"));
     }
 }
+
+#[tokio::test]
+async fn a_remote_write_is_told_how_many_samples_the_rules_expire() {
+    let rules =
+        "retention: 1m, retention_series: [{selector: short, period: 10s}, {selector: long, period: 0}]";
+    for (name, expected) in [("short", "2"), ("usual", "1"), ("long", "0")] {
+        let series =
+            [5_000, 30_000, 90_000].map(|age_ms| Series::new(&[("__name__", name)], NOW_MS - age_ms, 1.0));
+        let (bench, _) = start(rules);
+        for request in [v1(&series), v1(&series), v2(&series), v2(&series)] {
+            let headers = bench.send(&request).await.headers;
+            assert!(
+                headers.contains(&("X-Sextant-Expired-Samples", expected.to_owned())),
+                "{name}: {headers:?}"
+            );
+        }
+    }
+}

@@ -20,6 +20,8 @@ use crate::{Tls, builder};
 
 /// In the response to a remote write, the time in Unix milliseconds before which the tenant's samples have expired.
 pub const RETAINED_FROM_HEADER: &str = "X-Sextant-Retained-From";
+/// In the same response, how many of the request's samples have expired. It is sent if rules give series their own periods.
+pub const EXPIRED_SAMPLES_HEADER: &str = "X-Sextant-Expired-Samples";
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(8));
@@ -168,6 +170,23 @@ impl Api {
 
     /// Sends a compressed request of remote write 1.0. Returns the value of [`RETAINED_FROM_HEADER`].
     pub async fn write(&self, path: &str, body: impl Into<reqwest::Body>) -> Result<Option<i64>, ApiError> {
+        Ok(header(&self.push(path, body.into()).await?, RETAINED_FROM_HEADER).parse().ok())
+    }
+
+    /// Like [`Self::write`], but returns how many samples are beyond retention. `times` has the timestamp of each.
+    pub async fn write_counting_expired(
+        &self,
+        path: &str,
+        body: impl Into<reqwest::Body>,
+        times: &[i64],
+    ) -> Result<usize, ApiError> {
+        let response = self.push(path, body.into()).await?;
+        let retained_from = header(&response, RETAINED_FROM_HEADER).parse().unwrap_or(i64::MIN);
+        let counted = header(&response, EXPIRED_SAMPLES_HEADER).parse();
+        Ok(counted.unwrap_or_else(|_| times.iter().filter(|time| **time < retained_from).count()))
+    }
+
+    async fn push(&self, path: &str, body: reqwest::Body) -> Result<Response, ApiError> {
         let request = self
             .request(Method::POST, path)
             .header(CONTENT_TYPE, "application/x-protobuf")
@@ -175,7 +194,7 @@ impl Api {
             .header("x-prometheus-remote-write-version", "0.1.0");
         let response = self.send(request.body(body)).await?;
         match response.status() {
-            StatusCode::NO_CONTENT => Ok(header(&response, RETAINED_FROM_HEADER).parse().ok()),
+            StatusCode::NO_CONTENT => Ok(response),
             StatusCode::ACCEPTED if header(&response, CONTENT_TYPE.as_str()).starts_with("text/plain") => {
                 Err(ApiError::NotElected)
             }

@@ -9,7 +9,7 @@ mod api;
 mod tls;
 mod verify;
 
-pub use api::{Api, ApiError, Expect, RETAINED_FROM_HEADER, read_body};
+pub use api::{Api, ApiError, EXPIRED_SAMPLES_HEADER, Expect, RETAINED_FROM_HEADER, read_body};
 pub use tls::{Check, InvalidTls, Tls, Versions};
 pub use verify::ClientVerifier;
 

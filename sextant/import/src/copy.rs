@@ -70,7 +70,7 @@ pub async fn run(options: Options) -> Result<String> {
     }
     if state.expired > 0 {
         progress::note(format_args!(
-            "warning: to keep all samples, raise the limit `retention`, delete {shown} and import again"
+            "warning: to keep all samples, raise the limit `retention` or the period in `retention_series`, delete {shown} and import again"
         ));
     }
     Ok(summary(&state))

@@ -141,10 +141,8 @@ async fn write(endpoint: Arc<Endpoint>, body: Bytes, times: Vec<i64>) -> Result<
     fault::hit("import.write")?;
     let mut backoff = Backoff::default();
     loop {
-        match endpoint.classify(endpoint.api.write("", body.clone()).await) {
-            Ok(retained_from) => {
-                return Ok(times.iter().filter(|time| Some(**time) < retained_from).count() as u64);
-            }
+        match endpoint.classify(endpoint.api.write_counting_expired("", body.clone(), &times).await) {
+            Ok(expired) => return Ok(expired as u64),
             Err(failure) => backoff.wait(&endpoint, failure).await?,
         }
     }

@@ -103,14 +103,13 @@ impl Client {
                 request.timeseries.push(next);
             }
             let body = snap::raw::Encoder::new().compress_vec(&request.encode_to_vec())?;
-            let written = self.writer.write("/api/v1/write", body).await;
-            let retained_from =
-                written.with_context(|| format!("cannot store the samples at {}", self.writer.shown()))?;
-            for series in &request.timeseries {
+            let times = Vec::from_iter(request.timeseries.iter().flat_map(|series| {
                 let floats = series.samples.iter().filter(|s| !is_stale_nan(s.value)).map(|s| s.timestamp);
-                let times = floats.chain(series.histograms.iter().map(|h| h.timestamp));
-                expired += times.filter(|time| Some(*time) < retained_from).count();
-            }
+                floats.chain(series.histograms.iter().map(|h| h.timestamp))
+            }));
+            let written = self.writer.write_counting_expired("/api/v1/write", body, &times).await;
+            expired +=
+                written.with_context(|| format!("cannot store the samples at {}", self.writer.shown()))?;
         }
         Ok(expired)
     }
