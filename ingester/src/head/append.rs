@@ -11,7 +11,7 @@ use sextant_proto::{
     AppendOutcome, BatchHeader, DeltaValue, DeltaView, NEW_SERIES_BASE, Refusal, RefusalKind, SERIES_DELTA,
     ShardError, WriteBatchView,
 };
-use sextant_shares::{Entries, Place, Terms};
+use sextant_shares::{Entries, Source, Terms};
 
 use super::{
     carry::TenantCarry,
@@ -194,6 +194,7 @@ pub(crate) fn apply<'a>(
 pub(crate) fn add_series(
     batch: &WriteBatchView<'_>,
     terms: &Terms,
+    source: Source,
     rows: &mut Rows,
     buf: &AppendBuf,
 ) -> Vec<u32> {
@@ -203,7 +204,7 @@ pub(crate) fn add_series(
     };
     let mut new_refs = Vec::with_capacity(batch.new_series.len());
     let mut quota = rows.quota.take();
-    quota.iter_mut().for_each(|quota| quota.begin(terms));
+    quota.iter_mut().for_each(|quota| quota.begin(terms, source));
     let mut admit = |rows: &Rows, labels: &[u8], team| {
         let reached = (rows.table.len() as u64 >= limit).then(|| (limit - rows.volume.own_series) as usize);
         let quota = quota.as_mut().filter(|_| rows.table.len() < NEW_SERIES_BASE as usize);
@@ -232,10 +233,6 @@ impl Entries for Rows {
     fn labels(&self, series: usize) -> Option<&[u8]> {
         let series = series as SeriesRef;
         (!self.volume.is_own(series)).then(|| self.table.label_bytes(series))
-    }
-
-    fn place(labels: &[u8]) -> Place {
-        Place::of_series(labels)
     }
 }
 

@@ -12,7 +12,7 @@
 use std::{ops::Range, sync::Arc};
 
 use super::{
-    chunk::Chunk,
+    chunk::{Chunk, ChunkBuf},
     column::{Column, HINT_UNKNOWN, ROWS_MAX},
 };
 
@@ -115,6 +115,16 @@ impl Group {
             Err(_) => {
                 self.sealed.get(self.sealed.partition_point(|chunk| chunk.range().1 < t))?.at(slot, t)?
             }
+        }
+    }
+
+    /// Visits a member's cells in the last `count` rows, and maybe a few more.
+    pub(crate) fn last_cells(&self, slot: usize, count: usize, mut visit: impl FnMut(i64, Option<u64>)) {
+        for chunk in self.sealed.iter().rev().take(count.saturating_sub(self.rows.len()).div_ceil(ROWS_MAX)) {
+            chunk.rows(slot, &mut ChunkBuf::default(), &mut visit);
+        }
+        for row in &self.rows[self.rows.len().saturating_sub(count)..] {
+            visit(row.t, self.bits(row, slot));
         }
     }
 

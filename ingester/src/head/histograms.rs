@@ -86,10 +86,13 @@ impl Histograms {
     /// The histogram at a time, if it is among the [`RECENT_ENTRIES`].
     pub(crate) fn recent_at(&self, t: i64) -> Option<&[u8]> {
         self.newest.filter(|newest| t <= *newest)?;
+        self.latest_first().take(RECENT_ENTRIES).find(|(at, _)| *at == t)?.1
+    }
+
+    /// The entries in the reverse order of their writes.
+    pub(crate) fn latest_first(&self) -> impl Iterator<Item = (i64, Option<&[u8]>)> {
         let pieces = self.sealed.iter().map(Arc::as_ref).chain([&self.open]);
-        let entries = pieces.flat_map(|piece| piece.entries.iter().map(move |entry| (piece, entry)));
-        let (piece, entry) = entries.rev().take(RECENT_ENTRIES).find(|(_, entry)| entry.t == t)?;
-        piece.encoded(entry)
+        pieces.flat_map(|piece| piece.entries.iter().map(|entry| (entry.t, piece.encoded(entry)))).rev()
     }
 
     /// Appends the histograms within a range, sorted by time.

@@ -40,6 +40,8 @@ impl Head {
             writer.carry.volume.seal(tenant.id().as_str(), tenant.signal);
         }
         writer.carry.keep_lines(&tenants);
+        let now_ms = writer.carry.recent.newest_ms();
+        writer.carry.volume.keep_samples(&tenants, position, now_ms);
         if let Some(request) = deletion.filter(|d| d.lines) {
             writer.carry.lines.delete(request);
         }

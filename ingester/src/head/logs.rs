@@ -19,7 +19,7 @@ use foldhash::fast::RandomState;
 use hashbrown::HashMap;
 use sextant_model::Labels;
 use sextant_proto::{LogBatch, Refusal, RefusalKind};
-use sextant_shares::{Entries, Place, Quota, Terms};
+use sextant_shares::{Entries, Quota, Terms};
 
 pub use flush::{LogFlush, LogPlace};
 use known::{Batches, Known};
@@ -74,10 +74,6 @@ impl Entries for Streams<'_> {
 
     fn labels(&self, stream: usize) -> Option<&[u8]> {
         Some(self.0[stream].labels.as_bytes())
-    }
-
-    fn place(labels: &[u8]) -> Place {
-        Place::of_labels(labels)
     }
 }
 

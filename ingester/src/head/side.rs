@@ -83,6 +83,14 @@ impl Side {
         open.or_else(|| self.sealed.iter().rev().take(RECENT_CHUNKS).find_map(|chunk| chunk.at(0, t)))
     }
 
+    /// Visits the last `count` entries, and maybe a few more.
+    pub(crate) fn last_entries(&self, count: usize, mut visit: impl FnMut(i64, Option<u64>)) {
+        for chunk in self.sealed.iter().rev().take(count.saturating_sub(self.t.len()).div_ceil(SIDE_ROWS)) {
+            chunk.rows(0, &mut ChunkBuf::default(), &mut visit);
+        }
+        self.open().for_each(|(t, bits)| visit(t, bits));
+    }
+
     /// The entries within a range, one per timestamp, sorted by time.
     pub(crate) fn read(&self, range: (i64, i64), buf: &mut ChunkBuf, out: &mut Vec<(i64, Option<u64>)>) {
         out.clear();

@@ -6,10 +6,11 @@
 //!
 //! Format (`v` varint, `z` zigzag varint):
 //! ```text
-//! v tenants { text id; z deleted; v counters { 4 × text; z touched; 9 × v } }
+//! v tenants { text id; z deleted; v counters { 4 × text; z touched; 9 × v }; v seals { see `sealed` } }
 //! ```
 
 mod samples;
+mod sealed;
 mod survey;
 mod tally;
 
@@ -24,6 +25,7 @@ use sextant_proto::{
 };
 use sextant_tables::Signal;
 
+use self::sealed::Sealed;
 pub(crate) use self::tally::Tally;
 use super::{
     Head,
@@ -125,6 +127,8 @@ pub(crate) struct Counters {
     per_cluster: HashMap<Box<str>, usize, RandomState>,
     /// When the tenant was last deleted.
     deleted_ms: i64,
+    /// The newest first.
+    sealed: Arc<Vec<Arc<Sealed>>>,
 }
 
 impl Counters {
@@ -191,7 +195,7 @@ impl Counters {
 
     /// Forgets everything about a deleted tenant. The next checkpoint drops the keys.
     pub(crate) fn delete(&mut self, now_ms: i64) {
-        self.deleted_ms = now_ms;
+        (self.deleted_ms, self.sealed) = (now_ms, Arc::default());
         for counter in &mut self.all {
             *counter = Counter { key: counter.key.clone(), ..Counter::default() };
         }
@@ -212,7 +216,8 @@ impl Volume {
     }
 
     pub(crate) fn memory(&self) -> usize {
-        self.0.values().map(|counters| counters.all.len() * COUNTER_BYTES).sum()
+        let sealed = self.0.values().flat_map(|counters| counters.sealed.iter()).map(|sealed| sealed.memory);
+        self.0.values().map(|counters| counters.all.len() * COUNTER_BYTES).chain(sealed).sum()
     }
 
     /// Notes that a partition was sealed.
@@ -232,7 +237,11 @@ impl Volume {
             if !counters.all.iter().all(is_kept) {
                 let old = std::mem::replace(
                     counters,
-                    Counters { deleted_ms: counters.deleted_ms, ..Counters::default() },
+                    Counters {
+                        deleted_ms: counters.deleted_ms,
+                        sealed: counters.sealed.clone(),
+                        ..Counters::default()
+                    },
                 );
                 for counter in old.all.into_iter().filter(is_kept) {
                     counters.push(counter);
@@ -249,6 +258,8 @@ impl Volume {
             put_zigzag(out, counters.deleted_ms);
             put_varint(out, counters.all.len() as u64);
             counters.all.iter().for_each(|counter| counter.encode(out));
+            put_varint(out, counters.sealed.len() as u64);
+            counters.sealed.iter().for_each(|sealed| sealed.encode(out));
         }
     }
 
@@ -259,6 +270,9 @@ impl Volume {
             counters.deleted_ms = zigzag(rest)?;
             for _ in 0..varint(rest)? {
                 counters.push(Counter::decode(rest)?);
+            }
+            for _ in 0..varint(rest)? {
+                Arc::make_mut(&mut counters.sealed).push(Arc::new(Sealed::decode(rest)?));
             }
         }
         Some(volume)

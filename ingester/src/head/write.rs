@@ -8,7 +8,7 @@ use sextant_proto::{
     AppendOutcome, BatchGuard, CompressedBatch, FormatVersion, LogBatch, ShardError, WriteBatchView,
     volume::{SERIES_REPORT, SERIES_USAGE},
 };
-use sextant_shares::Terms;
+use sextant_shares::{Source, Terms};
 use sextant_tables::Signal;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_128_with_seed};
 
@@ -38,14 +38,22 @@ impl Head {
             None if batch.len() < SHARED_BYTES_MIN => Bytes::copy_from_slice(batch),
             None => payload.slice_ref(batch),
         };
+        // Only what Sextant derives passes a fence.
+        let source = if guard.epoch.is_some() { Source::Derived } else { Source::Samples };
         match signal_of(batch) {
-            Signal::Metrics => self.write(batch, &terms, position),
+            Signal::Metrics => self.write(batch, &terms, source, position),
             Signal::Logs => self.write_lines(kept(), &terms, position),
             Signal::Table(_) => self.write_rows(&kept(), position),
         }
     }
 
-    fn write(&self, batch: &[u8], terms: &Terms, position: u64) -> Result<AppendOutcome, ShardError> {
+    fn write(
+        &self,
+        batch: &[u8],
+        terms: &Terms,
+        source: Source,
+        position: u64,
+    ) -> Result<AppendOutcome, ShardError> {
         let bytes = batch.len();
         let batch = WriteBatchView::parse(batch).map_err(|e| ShardError::Malformed(e.to_string()))?;
         let header = &batch.header;
@@ -100,7 +108,7 @@ impl Head {
             // Series from before format 4 have no counter yet.
             rows.assign_counters(carry.volume.of(header.tenant));
         }
-        let new_refs = append::add_series(&batch, terms, &mut rows, buf);
+        let new_refs = append::add_series(&batch, terms, source, &mut rows, buf);
         if counts {
             rows.count_series(carry.volume.of(header.tenant), &batch, &new_refs, flags == SERIES_USAGE);
         }

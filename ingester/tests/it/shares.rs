@@ -2,7 +2,9 @@
 
 use sextant_ingester::head::{Applied, Command, Head, start_run};
 use sextant_model::{Labels, NO_START};
-use sextant_proto::{BatchHeader, FormatVersion, LogBatchBuilder, LogBatchHeader, WriteBatchBuilder};
+use sextant_proto::{
+    BatchGuard, BatchHeader, FormatVersion, LogBatchBuilder, LogBatchHeader, WriteBatchBuilder,
+};
 
 const LIMIT: u64 = 100;
 
@@ -26,6 +28,9 @@ fn write(head: &Head, index: u64, [cluster, namespace, metric]: [&str; 3], count
         ooo_window_ms: -1,
         now_ms,
     });
+    // A ruler writes through a fence.
+    let samples =
+        BatchGuard { epoch: (metric == "recorded").then(|| head.epoch()), layout: None }.wrap(&samples);
     let lines = lines.finish(&LogBatchHeader { tenant, write_id: write_id + 1, now_ms, max_streams: LIMIT });
     [(index, samples), (index + 1, lines)].map(|(index, batch)| {
         match head.apply(index, &Command::write(&batch)) {
@@ -45,8 +50,8 @@ fn a_full_limit_shuts_out_only_who_filled_it_once_the_wal_has_format_4() {
     head.apply(7, &start_run(FormatVersion::V4, 2));
     for (index, (series, stored)) in (8..).step_by(2).zip([
         (["eu", "noisy", "m"], [0, 0]),
-        (["eu", "noisy", "up"], [0, 0]),
-        (["eu", "noisy", "kube_job_info"], [0, 0]),
+        (["eu", "noisy", "up"], [5, 0]),
+        (["eu", "noisy", "job:requests"], [0, 0]),
         (["us", "", "up"], [5, 5]),
         (["eu", "quiet", "m"], [5, 5]),
     ]) {
@@ -59,4 +64,5 @@ fn a_full_limit_shuts_out_only_who_filled_it_once_the_wal_has_format_4() {
         12,
         "the reserve for pods' alerts"
     );
+    assert_eq!(write(&head, 24, ["eu", "noisy", "recorded"], 500), [12, 0]);
 }

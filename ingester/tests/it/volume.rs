@@ -81,7 +81,11 @@ async fn each_sample_counts_once_in_any_order_and_after_flushes_and_restarts() {
             let series =
                 Vec::from_iter((0..20).map(|id| batch.new_series(labels(namespace(id), id).as_bytes(), 0)));
             for n in step * 40..(step + 1) * 40 {
-                let t = round * 1000 + if random.random_bool(0.3) { random.random_range(0..=n) } else { n };
+                // Some samples repeat those of the two flushes before, or fill their gaps.
+                let flushes_ago =
+                    if random.random_bool(0.2) && round >= 2 { random.random_range(1..3) } else { 0 };
+                let t = (round - flushes_ago) * 1000
+                    + if random.random_bool(0.3) { random.random_range(0..=n) } else { n };
                 for id in 0..20 {
                     if n > 0 && !random.random_bool(density) {
                         continue;

@@ -1,13 +1,10 @@
 //! Whose share an entry or a request takes.
 
-use sextant_model::{CLUSTER_LABELS, LabelIter, METRIC_NAME, NAMESPACE_LABELS};
+use sextant_model::{CLUSTER_LABELS, LabelIter, NAMESPACE_LABELS};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use crate::teams::NO_TEAM;
 
-/// Prefixes of the metrics that most built-in alerts read.
-/// All replicas of a shard must agree on this list, so a change needs a new cluster format.
-const ALERTING_PREFIXES: [&str; 5] = ["kube_", "kubelet_", "traces_", "sextant", "ALERTS"];
 /// The bits of [`Place::cluster`] that tell a team's id from a cluster's hash.
 const TEAM_MARK: u64 = u64::MAX << 32;
 
@@ -16,8 +13,6 @@ const TEAM_MARK: u64 = u64::MAX << 32;
 pub struct Place {
     pub cluster: u64,
     pub namespace: u64,
-    /// Above a limit, it leaves this many sixteenths of its share and of the room to more important entries.
-    pub(crate) sixteenths_left: u8,
 }
 
 impl Default for Place {
@@ -33,7 +28,7 @@ impl Place {
     }
 
     pub fn from_hashes(cluster: u64, namespace: u64) -> Self {
-        Self { cluster, namespace, sixteenths_left: 0 }
+        Self { cluster, namespace }
     }
 
     /// The place of a stream, an alert or a series, from its canonical labels.
@@ -54,16 +49,6 @@ impl Place {
             }
         }
         [cluster.unwrap_or(""), namespace]
-    }
-
-    /// Like [`Self::of_labels`], but leaves room for the series that alerts need, and those leave room for `up`.
-    pub fn of_series(labels: &[u8]) -> Self {
-        let sixteenths_left = match LabelIter::over(labels).find(|(name, _)| *name == METRIC_NAME) {
-            Some((_, "up")) => 0,
-            Some((_, metric)) if ALERTING_PREFIXES.iter().any(|prefix| metric.starts_with(prefix)) => 1,
-            _ => 2,
-        };
-        Self { sixteenths_left, ..Self::of_labels(labels) }
     }
 
     /// The same place within a team from [`crate::Teams`]. A team has one share, like a cluster, for its namespaces in all clusters.

@@ -3,29 +3,27 @@
 //! Constraint: the decision depends only on the WAL. A change needs a new cluster format.
 
 use hashbrown::HashMap;
-use sextant_model::{LabelIter, METRIC_NAME};
 
-use crate::{LabelSets, Place, Shares, Terms, teams::NO_TEAM};
+use crate::{
+    LabelSets, Place, Shares, Source, Terms,
+    reserve::{RESERVE_PARTS, Reserve},
+    teams::NO_TEAM,
+};
 
 /// While a limits file is rolled out, distributors send two versions of the label sets in turn.
 const VERSIONS_MAX: usize = 2;
-/// Prefixes of the series that Sextant derives for alerts. Each has a reserve above the limit, so that a full share silences no page.
-const RESERVED_PREFIXES: [&str; 4] = ["ALERTS", "sextant:", "traces_", "kube_pod_"];
-/// A reserve is one of this many parts of a limit.
-const RESERVE_PARTS: usize = 8;
 
 /// The series or streams that a shard has, in the order of their admission.
 pub trait Entries {
     fn count(&self) -> usize;
     /// The canonical labels of one. `None` if it counts for no limit.
     fn labels(&self, position: usize) -> Option<&[u8]>;
-    fn place(labels: &[u8]) -> Place;
 }
 
 #[derive(Default)]
 pub struct Quota {
     shares: Shares,
-    reserves: [Shares; RESERVED_PREFIXES.len()],
+    reserves: HashMap<Reserve, Shares>,
     /// The entries before this position are in `shares` or in a reserve.
     shared: usize,
     /// By position. Further entries have no team.
@@ -33,6 +31,7 @@ pub struct Quota {
     /// The current version is the last.
     tallies: Vec<Tally>,
     max_series: Vec<u64>,
+    source: Source,
 }
 
 struct Tally {
@@ -43,7 +42,8 @@ struct Tally {
 
 impl Quota {
     /// Call it before the entries of each batch.
-    pub fn begin(&mut self, terms: &Terms) {
+    pub fn begin(&mut self, terms: &Terms, source: Source) {
+        self.source = source;
         self.max_series.clone_from(&terms.max_series);
         if terms.max_series.is_empty() {
             return;
@@ -63,16 +63,16 @@ impl Quota {
     }
 
     /// Whether a new entry has room. If so, the caller must add it. `reached` is the tenant's limit, if the entries have reached it.
-    pub fn admit<E: Entries>(
+    pub fn admit(
         &mut self,
-        entries: &E,
+        entries: &impl Entries,
         labels: &[u8],
         team: u32,
         reached: Option<usize>,
     ) -> bool {
         let has_room = self.fits_label_sets(entries, labels)
             && reached.is_none_or(|limit| {
-                let place = E::place(labels).in_team(team);
+                let place = Place::of_labels(labels).in_team(team);
                 self.is_owed(entries, place, limit) || self.take_reserve(labels, place, limit)
             });
         if has_room && team != NO_TEAM {
@@ -91,26 +91,28 @@ impl Quota {
             *tally.by_set.entry(set).or_default() += 1;
         }
         tally.counted = entries.count();
+        // A set has one reserve for all kinds, which a large recording must not use up.
+        let has_reserve = || Reserve::of(labels, self.source).is_some_and(|kind| kind != Reserve::Recordings);
         tally.sets.matching(labels).into_iter().all(|set| match self.max_series.get(set) {
             Some(limit @ 1..) => tally.by_set.get(&set).is_none_or(|held| {
-                held < limit || held - limit < limit / RESERVE_PARTS as u64 && reserve_of(labels).is_some()
+                held < limit || held - limit < limit / RESERVE_PARTS as u64 && has_reserve()
             }),
             _ => true,
         })
     }
 
-    fn is_owed<E: Entries>(&mut self, entries: &E, place: Place, limit: usize) -> bool {
+    fn is_owed(&mut self, entries: &impl Entries, place: Place, limit: usize) -> bool {
         for position in std::mem::replace(&mut self.shared, entries.count())..entries.count() {
             let team = self.teams.get(position).copied().unwrap_or(NO_TEAM);
-            self.shares.extend(entries.labels(position).map(|labels| E::place(labels).in_team(team)));
+            self.shares.extend(entries.labels(position).map(|labels| Place::of_labels(labels).in_team(team)));
         }
         self.shares.is_owed(place, limit)
     }
 
     /// Call it after [`Self::is_owed`], which counts the earlier entries. This one then takes no room from other places.
     fn take_reserve(&mut self, labels: &[u8], place: Place, limit: usize) -> bool {
-        let Some(index) = reserve_of(labels) else { return false };
-        let (reserve, size) = (&mut self.reserves[index], limit / RESERVE_PARTS);
+        let Some(kind) = Reserve::of(labels, self.source) else { return false };
+        let (reserve, size) = (self.reserves.entry(kind).or_default(), limit / RESERVE_PARTS);
         let has_room = reserve.counted() < size || reserve.is_owed(place, size);
         if has_room {
             reserve.add(place);
@@ -118,9 +120,4 @@ impl Quota {
         }
         has_room
     }
-}
-
-fn reserve_of(labels: &[u8]) -> Option<usize> {
-    let (_, metric) = LabelIter::over(labels).find(|(name, _)| *name == METRIC_NAME)?;
-    RESERVED_PREFIXES.iter().position(|prefix| metric.starts_with(prefix))
 }

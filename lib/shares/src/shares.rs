@@ -57,9 +57,8 @@ impl Shares {
             let held = namespaces.get(place.namespace).map_or(0, |(held, ())| *held);
             (held, namespaces.share(held, cluster_share))
         });
-        let left_of = |room: usize| room / 16 * usize::from(place.sixteenths_left);
         // Nobody holds more than is still free, which leaves room for those who come later.
-        held < (share - left_of(share)).min(free.saturating_sub(left_of(limit)))
+        held < share.min(free)
     }
 }
 
@@ -109,7 +108,6 @@ impl<T: Default> Holders<T> {
 #[cfg(test)]
 mod tests {
     use rand::{Rng, SeedableRng, rngs::StdRng, seq::SliceRandom};
-    use sextant_model::Labels;
 
     use super::*;
 
@@ -151,11 +149,6 @@ mod tests {
         }
     }
 
-    fn series(metric: &str, cluster: &str) -> Place {
-        let labels = Labels::from_pairs([("__name__", metric), ("cluster", cluster)]).unwrap();
-        Place::of_series(labels.as_bytes())
-    }
-
     /// How many entries a place gets.
     fn fill(shares: &mut Shares, place: Place, limit: usize) -> usize {
         (0..).take_while(|_| admit(shares, place, limit)).count()
@@ -164,11 +157,9 @@ mod tests {
     #[test]
     fn the_limit_is_exact_for_one_namespace_and_for_those_at_their_shares() {
         for clusters in [&["a"][..], &["a", "b"], &["a", "b", "c", "d", "e"]] {
-            let mut shares =
-                Shares::from_iter(clusters.iter().cycle().take(100).map(|name| series("m", name)));
-            for metric in ["m", "up", "kube_pod_info", "ALERTS"] {
-                assert!(clusters.iter().all(|name| !admit(&mut shares, series(metric, name), 100)));
-            }
+            let mut places = clusters.iter().map(|name| Place::new(name, ""));
+            let mut shares = Shares::from_iter(places.clone().cycle().take(100));
+            assert!(places.all(|place| !admit(&mut shares, place, 100)));
         }
     }
 
@@ -183,18 +174,5 @@ mod tests {
             assert!(fill(&mut shares, Place::from_hashes(2, 1), LIMIT) >= LIMIT / 10, "{each}");
             assert!(shares.counted() <= 2 * LIMIT);
         }
-    }
-
-    #[test]
-    fn a_fleet_far_above_its_limit_stays_bounded_and_keeps_up() {
-        const LIMIT: usize = 40_000;
-        let mut shares = Shares::from_iter(vec![series("m", "first"); LIMIT]);
-        for cluster in (0..200).map(|n| n.to_string()) {
-            fill(&mut shares, series("m", &cluster), LIMIT);
-            for metric in ["kube_pod_info", "up"] {
-                assert!(admit(&mut shares, series(metric, &cluster), LIMIT), "{cluster} {metric}");
-            }
-        }
-        assert!(shares.counted() <= 2 * LIMIT);
     }
 }

@@ -33,6 +33,8 @@ impl Rows {
             return counters.published(batch);
         }
         self.assign_counters(counters);
+        let newest = counters.sealed.iter().map(|sealed| sealed.newest).max();
+        self.volume.sealed = newest.map(|newest| (counters.sealed.clone(), newest));
         for (series, _) in batch.new_series.iter().zip(new_refs).filter(|(_, given)| **given == u32::MAX) {
             self.volume.refuse(counters, Signal::Metrics, series.labels, batch.header.now_ms);
         }
@@ -43,7 +45,11 @@ impl Rows {
     pub(crate) fn count_floats(&mut self, group: u32, slot: usize, first: SeriesRef, t: i64, values: &[u64]) {
         let group = &self.groups[group as usize].group;
         let has_marker = values.iter().fold(false, |found, bits| found | (*bits == STALE_NAN_BITS));
-        if !has_marker && !group.special && group.is_vacant(slot..slot + values.len(), t) {
+        if !has_marker
+            && !group.special
+            && group.is_vacant(slot..slot + values.len(), t)
+            && self.volume.sealed_at(t).next().is_none()
+        {
             return self.volume.add(first, values.len() as u32, 1, FLOAT_BYTES);
         }
         for (series, bits) in (first..).zip(values) {
@@ -68,11 +74,12 @@ impl Rows {
         let histogram = || self.histograms.get(&series)?.recent_at(t);
         beside.unwrap_or_else(in_group).is_some_and(|bits| bits != STALE_NAN_BITS)
             || place.has(HISTOGRAMS) && histogram().is_some_and(|encoded| !is_stale(encoded))
+            || self.volume.sealed_at(t).any(|sealed| sealed.has(self.table.id(series), t))
     }
 }
 
 /// Reads only the sum, which follows the version, the flags, the schema and the zero threshold.
-fn is_stale(histogram: &[u8]) -> bool {
+pub(super) fn is_stale(histogram: &[u8]) -> bool {
     let mut rest = histogram.get(2..).unwrap_or_default();
     varint::get(&mut rest).is_some() && rest.get(8..16) == Some(&STALE_NAN_BITS.to_le_bytes()[..])
 }

@@ -8,7 +8,7 @@ use sextant_model::Labels;
 use sextant_proto::volume::{place_of, place_runs};
 use sextant_tables::{Signal, Table, audit, batch_bytes};
 
-use super::{Counters, survey::Survey};
+use super::{Counters, Sealed, survey::Survey};
 
 /// In place of a counter, for the usage series themselves.
 const OWN: u32 = u32::MAX;
@@ -36,6 +36,8 @@ pub(crate) struct Tally {
     added: Vec<[u64; 2]>,
     /// The counters that have any.
     touched: Vec<u32>,
+    /// During a batch, the tenant's sealed samples and their newest time.
+    pub(super) sealed: Option<(Arc<Vec<Arc<Sealed>>>, i64)>,
     /// A label that grows at the limit shows only in rejected series. Not replicated.
     refused: Mutex<(Vec<Labels>, usize)>,
     pub(super) survey: Arc<Mutex<Survey>>,
@@ -104,8 +106,16 @@ impl Tally {
         }
     }
 
+    /// The seals that have a sample at this time.
+    #[inline]
+    pub(super) fn sealed_at(&self, t: i64) -> impl Iterator<Item = &Arc<Sealed>> {
+        let all = self.sealed.as_ref().filter(|(_, newest)| t <= *newest).map_or(&[][..], |(all, _)| all);
+        all.iter().filter(move |sealed| sealed.has_time(t))
+    }
+
     /// Ends a batch.
     pub(crate) fn commit(&mut self, counters: &mut Counters, now_ms: i64) {
+        self.sealed = None;
         for counter in self.touched.drain(..) {
             let [rows, bytes] = std::mem::take(&mut self.added[counter as usize]);
             counters.all[counter as usize].add(rows, bytes, now_ms);

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use rand::{Rng, SeedableRng, rngs::StdRng, seq::SliceRandom};
 use sextant_model::Labels;
-use sextant_shares::{Entries, LabelSets, Place, Quota, Terms};
+use sextant_shares::{Entries, LabelSets, Quota, Source, Terms};
 
 use crate::{deal, teams};
 
@@ -18,10 +18,6 @@ impl Entries for Head {
 
     fn labels(&self, position: usize) -> Option<&[u8]> {
         Some(self.0[position].as_bytes())
-    }
-
-    fn place(labels: &[u8]) -> Place {
-        Place::of_series(labels)
     }
 }
 
@@ -78,7 +74,7 @@ fn label_sets_admit_what_counting_all_series_would() {
             let (sets, mut terms) = (&versions[rng.random_range(0..3)], Terms::default());
             terms.label_sets = LabelSets::new(sets.keys().cloned()).encoded().to_vec();
             terms.max_series = sets.values().copied().collect();
-            quota.begin(&Terms::parse(&terms.to_bytes()).unwrap());
+            quota.begin(&Terms::parse(&terms.to_bytes()).unwrap(), Source::Samples);
 
             let has = |set: &Set, labels: &Labels| {
                 !set.is_empty() && set.iter().all(|(name, value)| labels.get(name).unwrap_or("") == value)
@@ -113,11 +109,21 @@ fn fill((head, quota): &mut (Head, Quota), namespace: &str, metric: &str) -> usi
 fn a_full_namespace_stores_what_alerts_need_at_no_cost_to_others() {
     let [mut alerting, mut plain] = <[(Head, Quota); 2]>::default();
     assert_eq!([&mut alerting, &mut plain].map(|shard| fill(shard, "shop", "m")), [LIMIT; 2]);
-    for metric in ["traces_spanmetrics_calls_total", "ALERTS_FOR_STATE", "sextant:requests", "kube_pod_info"]
-    {
-        assert_eq!(fill(&mut alerting, "shop", metric), LIMIT / 8, "{metric}");
+    for (source, metrics, room) in [
+        (Source::Lines, &["up"][..], 0),
+        (Source::Samples, &["m", "uptime", "up_seconds", "job:requests"], 0),
+        (
+            Source::Derived,
+            &["recorded", "traces_spanmetrics_calls_total", "ALERTS_FOR_STATE", "sextant:requests"],
+            LIMIT / 8,
+        ),
+        (Source::Samples, &["kube_pod_info", "up"], LIMIT / 8),
+    ] {
+        alerting.1.begin(&Terms::default(), source);
+        for metric in metrics {
+            assert_eq!(fill(&mut alerting, "shop", metric), room, "{metric}");
+        }
     }
-    assert_eq!(fill(&mut alerting, "shop", "m"), 0);
     assert_eq!(fill(&mut alerting, "bank", "m"), fill(&mut plain, "bank", "m"));
 }
 
@@ -126,6 +132,31 @@ fn a_full_label_set_stores_what_alerts_need() {
     let (mut shard, mut terms) = (<(Head, Quota)>::default(), Terms::default());
     terms.label_sets = LabelSets::new(std::iter::once(BTreeMap::new())).encoded().to_vec();
     terms.max_series = vec![80];
-    shard.1.begin(&terms);
+    shard.1.begin(&terms, Source::Samples);
     assert_eq!(["m", "ALERTS", "m"].map(|metric| fill(&mut shard, "shop", metric)), [80, 10, 0]);
+}
+
+#[test]
+fn the_limit_is_exact_for_a_sender_without_namespaces() {
+    let mut shard = <(Head, Quota)>::default();
+    shard.1.begin(&Terms::default(), Source::Samples);
+    assert_eq!(fill(&mut shard, "", "up"), LIMIT);
+}
+
+#[test]
+fn a_fleet_far_above_its_limit_stays_bounded_and_keeps_up() {
+    const CLUSTERS: usize = 200;
+    let (mut head, mut quota) = <(Head, Quota)>::default();
+    quota.begin(&Terms::default(), Source::Samples);
+    for cluster in (0..CLUSTERS).map(|n| n.to_string()) {
+        let mut add = |metric| {
+            let labels = Labels::from_pairs([("__name__", metric), ("cluster", &*cluster)]).unwrap();
+            let fits = quota.admit(&head, labels.as_bytes(), 0, (head.count() >= LIMIT).then_some(LIMIT));
+            head.0.extend(fits.then_some(labels));
+            fits
+        };
+        while add("m") {}
+        assert!(add("kube_pod_info") && add("up"), "{cluster}");
+    }
+    assert!(head.count() <= 2 * LIMIT + 2 * CLUSTERS);
 }

@@ -99,9 +99,11 @@ fn a_flood_gets_its_max_min_share_and_holds_up_nobody() {
             assert!((stored / *fair as f64 - 1.0).abs() < 0.01, "{shown}");
         }
         if load.outage_s == 0 {
-            // A request near the size of the burst needs a debt of nearly 0, so up to a tick of the rate goes unused before each.
-            let least = if load.demands[0] > 2 * RATE { 0.75 } else { 0.9 };
-            assert!((least..1.1).contains(&(outcome.stored[0] / fair[0] as f64)), "{shown}");
+            // As in any token bucket, a request above the burst needs a full one, and tokens overflow until the next tick brings it.
+            let (request, per_tick) = ((load.demands[0] / load.agents) as f64, TICK_MS as f64 / 1000.0);
+            let overflow = if request * per_tick > RATE as f64 { fair[0] as f64 } else { 0.0 };
+            let least = 0.98 * request / (request + overflow);
+            assert!((least..1.02).contains(&(outcome.stored[0] / fair[0] as f64)), "{shown}");
             assert!(!load.is_mixed || outcome.waits == 0, "{shown}");
         }
         assert!(run(&load, false).lag_ms > SECONDS * 1000 / 3, "waiting alone is enough for {load:?}");
