@@ -103,8 +103,17 @@ pub struct QueryStats {
 #[derive(Clone)]
 pub struct Querier {
     inner: Arc<Inner>,
-    /// Whether its queries use the slots, threads and memory that are reserved for rules.
-    pub(crate) is_for_rules: bool,
+    pub(crate) purpose: Purpose,
+}
+
+/// Each has its own slots and queue.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Purpose {
+    Requests,
+    /// They also have a reserve of threads and memory.
+    Rules,
+    /// A ruler's range queries. An evaluation waits for them, but they are too heavy for the rules' reserve.
+    Backfills,
 }
 
 pub(crate) struct Inner {
@@ -114,6 +123,7 @@ pub(crate) struct Inner {
     session: PromSession,
     queue: FairQueue,
     rule_queue: FairQueue,
+    backfill_queue: FairQueue,
     light: LightQuestions,
     sights: Sights,
     results: ResultCache,
@@ -141,11 +151,12 @@ impl Querier {
     ) -> std::io::Result<Self> {
         let lanes = Lanes::start(config.threads)?;
         let session = PromSession::new(config.threads);
-        let [queue, rule_queue] = [(); 2].map(|()| FairQueue::new(config.max_concurrent).watching(&source));
+        let [queue, rule_queue, backfill_queue] =
+            [(); 3].map(|()| FairQueue::new(config.max_concurrent).watching(&source));
         let metrics = QuerierMetrics::default();
         let distribution = workers.map(|w| Arc::new(Distribution::new(w, config.distribute_samples)));
         Ok(Self {
-            is_for_rules: false,
+            purpose: Purpose::Requests,
             inner: Arc::new(Inner {
                 source,
                 limits,
@@ -153,6 +164,7 @@ impl Querier {
                 session,
                 queue,
                 rule_queue,
+                backfill_queue,
                 light: LightQuestions::default(),
                 sights: Sights::default(),
                 results: ResultCache::default(),
@@ -167,13 +179,13 @@ impl Querier {
     }
 
     pub(crate) fn of(inner: Arc<Inner>) -> Self {
-        Self { inner, is_for_rules: false }
+        Self { inner, purpose: Purpose::Requests }
     }
 
     /// The same querier for the ruler, whose reads do not wait behind those of clients.
     #[must_use]
     pub fn for_rules(&self) -> Self {
-        Self { inner: self.inner.clone(), is_for_rules: true }
+        Self { inner: self.inner.clone(), purpose: Purpose::Rules }
     }
 
     pub(crate) fn downgrade(&self) -> Weak<Inner> {

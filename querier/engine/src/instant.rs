@@ -23,7 +23,7 @@ use sextant_proto::{
 use sextant_tables::attributes::text_of;
 use sextant_traceql_eval::reader::{MetricsRequest, Series, TraceReader};
 
-use crate::{PromQuery, Querier, QueryError, memory::parsing};
+use crate::{PromQuery, Querier, QueryError, engine::Purpose, memory::parsing};
 
 const MILLISECOND: i64 = 1_000_000;
 
@@ -49,9 +49,8 @@ impl QueryClient for Querier {
         let (query, kind) = (text.to_owned(), QueryKind::Range);
         let query =
             PromQuery { query, kind, start, end, step, timeout: None, lookback: None, partial: false };
-        // A range is too heavy for the rules' reserve.
         let mut querier = self.clone();
-        querier.is_for_rules = false;
+        querier.purpose = Purpose::Backfills;
         let answer = querier.promql(std::slice::from_ref(tenant), query).await?;
         let mut found = Vec::new();
         for series in answer.result.series() {

@@ -13,7 +13,11 @@ use sextant_promql_eval::{EvalError, MemoryCharge, QueryMemory, SharedBudget};
 use sextant_proto::memory::{MemoryPool, MemoryUse, Reservation, pool};
 use sextant_storage::ReadScheduler;
 
-use crate::{Holding, TeamId, TeamPool, engine::Querier, error::QueryError};
+use crate::{
+    Holding, TeamId, TeamPool,
+    engine::{Purpose, Querier},
+    error::QueryError,
+};
 
 /// The limit that an error names when other queries hold the memory. Such an error is server overload, not the query's fault.
 pub(crate) const SHARED_LIMIT: &str = "the share of --memory-limit for all queries";
@@ -126,7 +130,11 @@ pub fn holding(response: Response, charge: MemoryCharge) -> Response {
 impl Querier {
     /// A new account for one query of these tenants.
     pub fn query_memory(&self, tenants: &[TenantId]) -> QueryMemory {
-        owned_by(TeamId::of(tenants), self.is_for_rules, self.limits(tenants).max_query_memory_bytes)
+        owned_by(
+            TeamId::of(tenants),
+            self.purpose == Purpose::Rules,
+            self.limits(tenants).max_query_memory_bytes,
+        )
     }
 }
 

@@ -22,6 +22,7 @@ mod runtime;
 mod scan;
 mod size;
 mod sort_keys;
+mod spill;
 mod sqlstate;
 mod stand_in;
 mod stream;
@@ -419,7 +420,11 @@ impl Querier {
         if share_scans == Share::WithOthers {
             builder = self.with_workers_for_scans(builder, &budget, crate::TeamId::of(tenants))?;
         }
-        let context = SessionContext::new_with_state(self.bounded_session(builder, &budget)?);
+        let context = SessionContext::new_with_state(self.bounded_session(
+            builder,
+            &budget,
+            crate::TeamId::of(tenants),
+        )?);
         let mut columns = shape.columns;
         let tenants_of = |tables: &[&str]| if shape.names_any(tables) { tenants } else { &[] };
         if labels::TABLES[METRICS].iter().any(|table| shape.reads(table)) {

@@ -173,8 +173,8 @@ fn session(asked: WorkerQueryContext, runner: Runner) -> Result<SessionState, Da
     // Without the headers, as from an older coordinator, only the process budget applies.
     let number = |name| asked.headers.get(name)?.to_str().ok()?.parse::<usize>().ok();
     let [limit, calls, batch_rows] = BUDGET_HEADERS.map(number);
-    let memory =
-        owned_by(number(TEAM_HEADER).map(|team| TeamId(team as u64)), false, limit.unwrap_or(0) as u64);
+    let team = number(TEAM_HEADER).map(|team| TeamId(team as u64));
+    let memory = owned_by(team, false, limit.unwrap_or(0) as u64);
     let budget = Arc::new(Budget::of_task(memory, calls.unwrap_or(1)));
     let zone = asked.headers.get(TIME_ZONE_HEADER).and_then(|zone| zone.to_str().ok()).map(str::to_owned);
     let guard = {
@@ -200,7 +200,7 @@ fn session(asked: WorkerQueryContext, runner: Runner) -> Result<SessionState, Da
     let aggregates = builder.aggregate_functions().get_or_insert_default();
     aggregates.push(Arc::new(traces::Aggregate::default().into()));
     aggregates.push(Arc::new(crate::profiles::Aggregate::default().into()));
-    let mut state = querier.bounded_session(builder, &budget)?;
+    let mut state = querier.bounded_session(builder, &budget, team)?;
     state.register_udf(Arc::new(traces::Matches::default().into()))?;
     state.register_udf(Arc::new(crate::profiles::Matches::default().into()))?;
     Ok(state)

@@ -13,7 +13,7 @@ use sextant_proto::TenantLimits;
 use sextant_storage::probe_shards;
 
 use super::{
-    Querier,
+    Purpose, Querier,
     lanes::{Lane, Occupied},
 };
 use crate::{
@@ -153,7 +153,11 @@ impl Querier {
     }
 
     async fn wait_for_slot(&self, tenant: Option<&TenantId>, share: Share) -> Result<Place, QueryError> {
-        let queue = if self.is_for_rules { &self.inner.rule_queue } else { &self.inner.queue };
+        let queue = match self.purpose {
+            Purpose::Requests => &self.inner.queue,
+            Purpose::Rules => &self.inner.rule_queue,
+            Purpose::Backfills => &self.inner.backfill_queue,
+        };
         queue.wait(tenant.map_or("", TenantId::as_str), share).await
     }
 
@@ -187,7 +191,7 @@ impl Querier {
             let place = self.wait_for_slot(tenants.first(), share).await?;
             drop(waiting);
             let (lane, occupied) =
-                self.inner.lanes.occupy(share.team, self.is_for_rules.then_some(Lane::Rules));
+                self.inner.lanes.occupy(share.team, (self.purpose == Purpose::Rules).then_some(Lane::Rules));
             let (tenant, slot) = (tenants.first().cloned(), Mutex::new(Some((place, occupied))));
             let turn = EndOnDrop(Arc::new(Turn { querier: self.clone(), tenant, share, lane, slot }));
             work(turn.0.clone()).await.map_err(QueryError::with_limit_keys)

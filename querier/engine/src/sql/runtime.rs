@@ -31,9 +31,10 @@ use super::{
         plan::CheckSize,
     },
     json::{self, CastValues, JsonPlanner},
+    spill::share_of,
     time_buckets::NullOutOfRange,
 };
-use crate::{engine::Querier, error::QueryError};
+use crate::{TeamId, engine::Querier, error::QueryError};
 
 /// Spill files that one merge reads at once; each takes a descriptor and a buffer.
 const MERGE_FAN_IN: usize = 32;
@@ -173,6 +174,7 @@ impl Querier {
         &self,
         mut builder: SessionStateBuilder,
         budget: &Arc<Budget>,
+        team: Option<TeamId>,
     ) -> Result<SessionState> {
         let limit = (budget.memory.limit() / 4 * 3).min(self.config().sql_memory_bytes);
         let pool = OperatorPool {
@@ -185,7 +187,7 @@ impl Querier {
         };
         let mut runtime = RuntimeEnvBuilder::new().with_memory_pool(Arc::new(pool)).build()?;
         if let Some(spill) = self.spill().get() {
-            runtime.disk_manager = spill.clone();
+            runtime.disk_manager = share_of(spill, team)?;
         }
         // Statements that use files are rejected. A plan that had one nevertheless would find no store and no format.
         runtime.deregister_object_store(ObjectStoreUrl::local_filesystem().as_ref())?;

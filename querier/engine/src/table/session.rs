@@ -167,7 +167,7 @@ impl TableSession {
         if self.share == Share::WithOthers {
             builder = self.querier.with_workers_for_scans(builder, &budget, self.team)?;
         }
-        let state = self.querier.bounded_session(builder, &budget)?;
+        let state = self.querier.bounded_session(builder, &budget, self.team)?;
         Ok(self.state.get_or_init(|| state))
     }
 }

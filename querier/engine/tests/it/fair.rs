@@ -7,7 +7,7 @@ use std::sync::{
 
 use sextant_model::{Labels, Sample, TenantId};
 use sextant_promql_eval::QueryKind;
-use sextant_proto::{SeriesWrite, WriteRequest, WriteSink};
+use sextant_proto::{QueryClient, SeriesWrite, Steps, WriteRequest, WriteSink};
 use sextant_querier::{PromQuery, QueryError};
 
 use crate::stack::Stack;
@@ -76,6 +76,10 @@ async fn a_light_query_is_not_behind_a_thousand_heavy_ones() {
     // If this test's own tasks wait for a core, earlier completions are counted late and together, at most once or twice.
     between.sort_unstable();
     assert!(between[7] <= 2 * PLACES, "heavy queries that ended before light ones: {between:?}");
-    assert!(ended.load(SeqCst) < taken, "the heavy queries were over too soon to tell");
+    // A ruler's range query does not wait behind its own tenant's queries either.
+    let range =
+        stack.querier.for_rules().query_range(&heavy, "m{i=\"3\"}", Steps::new(0, 60_000, 15_000)).await;
+    assert_eq!(range.unwrap()[0].1.len(), 5);
+    assert!(ended.load(SeqCst) < taken - PLACES, "the heavy queries were over too soon to tell");
     tasks.abort_all();
 }
