@@ -12,12 +12,13 @@ use prost::Message;
 use sextant_alert::{
     fingerprint,
     history::{Transition, prefix},
-    scope::place,
+    scope::{ORIGIN_LABEL, place},
 };
 use sextant_history::Rows;
 use sextant_kv::{KvError, Lease, STORE_BYTES_MAX, Store, scope};
 use sextant_model::{Labels, TenantId};
 use sextant_proto::{ErrorClass, WriteError, WriteFence};
+use sextant_security::Authenticator;
 use sextant_tables::{ArrowError, Table, alerts};
 
 use crate::metrics::RulerMetrics;
@@ -46,6 +47,7 @@ pub(crate) struct HistoryWriter {
     pub store: Store,
     pub sink: Arc<dyn RowSink>,
     pub metrics: Arc<RulerMetrics>,
+    pub authenticator: Authenticator,
 }
 
 impl HistoryWriter {
@@ -99,7 +101,7 @@ impl HistoryWriter {
             }
             backlog += key.len() + value.len();
         }
-        let rows = rows(&records).map_err(|error| error.to_string())?;
+        let rows = rows(&records, self.authenticator.has_scopes()).map_err(|error| error.to_string())?;
         // The backlogs of many tenants must not fill the state together.
         let backlog_max =
             BACKLOG_BYTES_MAX.min((STORE_BYTES_MAX / 2).saturating_sub(self.store.view().bytes()) as usize);
@@ -127,7 +129,7 @@ impl HistoryWriter {
     }
 }
 
-fn rows(records: &[(Labels, Transition)]) -> Result<RecordBatch, ArrowError> {
+fn rows(records: &[(Labels, Transition)], has_scopes: bool) -> Result<RecordBatch, ArrowError> {
     let values: Float64Array = records.iter().map(|(_, transition)| transition.value).collect();
     let mut rows = Rows::new(records)
         .integer("time", |(_, t)| t.time.saturating_mul(1_000_000))
@@ -144,7 +146,8 @@ fn rows(records: &[(Labels, Transition)]) -> Result<RecordBatch, ArrowError> {
     for name in alerts::LABEL_COLUMNS {
         rows = rows.text(name, |(labels, _)| {
             let value = match name {
-                "cluster" => place(labels)[0],
+                // With scopes, no ruler sets the label, and a team could use it to write in another's history.
+                "cluster" => labels.get(ORIGIN_LABEL).filter(|_| !has_scopes).or(place(labels)[0]),
                 "namespace" => place(labels)[1],
                 _ => labels.get(name),
             };
@@ -187,6 +190,15 @@ mod tests {
         }
     }
 
+    #[test]
+    fn the_cluster_is_the_alerts_origin_unless_a_team_could_have_set_that() {
+        let labels = Labels::from_pairs([("cluster", "search"), (ORIGIN_LABEL, "prod")]).unwrap();
+        for (has_scopes, expected) in [(false, "prod"), (true, "search")] {
+            let rows = rows(&[(labels.clone(), Transition::default())], has_scopes).unwrap();
+            assert_eq!(sextant_tables::texts(&rows["cluster"]).unwrap().value(0), expected);
+        }
+    }
+
     #[tokio::test(start_paused = true)]
     async fn rows_wait_in_the_state_while_the_table_is_unavailable() {
         let (store, sink) =
@@ -197,7 +209,12 @@ mod tests {
             record(&mut transaction, &TenantId::anonymous(), &transition);
         }
         store.commit(transaction).await.unwrap();
-        let writer = HistoryWriter { store: store.clone(), sink: sink.clone(), metrics: Arc::default() };
+        let writer = HistoryWriter {
+            store: store.clone(),
+            sink: sink.clone(),
+            metrics: Arc::default(),
+            authenticator: Authenticator::open_to_all(),
+        };
         tokio::spawn(async move { writer.run(&Leases::alone().hold("").await).await });
         for (stored, waiting) in [(0, 3), (3, 0)] {
             tokio::time::sleep(Duration::from_secs(60)).await;

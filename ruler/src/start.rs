@@ -218,7 +218,12 @@ pub fn start_with_diagnosis(
     };
     let catalog = scheduler.catalog().clone();
     let sources = Sources { store: store.clone(), catalog, tables, history_of, pack, builtin };
-    let history = HistoryWriter { store: store.clone(), sink: rows, metrics: metrics.clone() };
+    let history = HistoryWriter {
+        authenticator: process.authenticator.clone(),
+        store: store.clone(),
+        sink: rows,
+        metrics: metrics.clone(),
+    };
     process.add_task(run(leases.clone(), known, sources, history, bucket, process.until_shutdown()));
     Ok(Ruler { store, scheduler, alertmanager, metrics, context, leases, cluster: None })
 }

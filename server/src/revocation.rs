@@ -1,4 +1,4 @@
-//! Ends HTTP and gRPC response streams whose credential was revoked.
+//! Ends HTTP and gRPC response streams whose credential was revoked. A response that has not begun becomes a 503.
 
 use std::{
     pin::Pin,
@@ -14,7 +14,8 @@ use axum::{
     response::Response,
 };
 use http_body::{Frame, SizeHint};
-use sextant_security::Grant;
+use sextant_proto::ErrorClass;
+use sextant_security::{ACCESS_CHANGED, Grant};
 
 /// Middleware inside the auth layer.
 pub async fn end_revoked(request: Request, next: Next) -> Response {
@@ -22,6 +23,9 @@ pub async fn end_revoked(request: Request, next: Next) -> Response {
     let response = next.run(request).await;
     let Some(grant) = grant else { return response };
     let is_grpc = response.headers().get(header::CONTENT_TYPE).is_some_and(|t| t == "application/grpc");
+    if !is_grpc && grant.check().is_err() {
+        return crate::error(ErrorClass::Unavailable, ACCESS_CHANGED);
+    }
     response.map(|body| Body::new(Revocable { body, grant, is_grpc }))
 }
 

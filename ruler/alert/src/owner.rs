@@ -3,7 +3,7 @@
 use sextant_kv::Store;
 use sextant_model::{Labels, Scope, TenantId};
 use sextant_proto::{ErrorClass, FormatVersion, WriteError};
-use sextant_teams::{Directory, Owner, OwnerError, Right, Teams, Wish};
+use sextant_teams::{Directory, Owner, OwnerError, Right, Teams, Wish, scopes};
 
 use crate::scope::place;
 
@@ -19,7 +19,7 @@ pub fn encode(owner: Option<&Scope>) -> String {
 
 /// The inverse of [`encode`]. Corrupt text gives a scope that has no data, never the whole tenant.
 pub fn decode(text: &str) -> Option<Scope> {
-    (!text.is_empty()).then(|| text.parse().or_else(|_| "%00/%00".parse()).expect("a valid constant"))
+    (!text.is_empty()).then(|| text.parse().unwrap_or_else(|_| scopes::empty()))
 }
 
 /// The owner of what `caller` stores: the scope that the request has `named`, or else `default`.
@@ -66,6 +66,11 @@ pub fn choose_among(
         return Err(WriteError::new(ErrorClass::Unavailable, reason));
     }
     Ok(storable(store, owner))
+}
+
+/// For a request that deletes what its caller covers. With an outdated scope it would skip some, so it must be repeated.
+pub fn confirm_access() -> Result<(), WriteError> {
+    sextant_teams::confirm_access().map_err(refusal)
 }
 
 /// Until the cluster is upgraded, an owner is only a scope. Its team adopts it afterwards.

@@ -9,6 +9,7 @@ use std::{cell::RefCell, sync::Arc};
 use bytes::Bytes;
 use foldhash::{HashMap, HashSet};
 use sextant_model::Labels;
+use sextant_teams::Teams;
 use uuid::Uuid;
 
 use self::{
@@ -78,6 +79,7 @@ impl State {
         &mut self,
         mut changes: Changes,
         default: Arc<Setup>,
+        teams: Arc<Teams>,
         now: i64,
         load: impl Fn(&Upload) -> Option<Setup>,
         load_team: impl Fn(&TeamConfig, &Setup) -> Result<Setup, String>,
@@ -102,8 +104,8 @@ impl State {
         }
         let main = self.upload.as_ref().map_or(default, |(_, setup)| setup.clone());
         let setup = self.teams.merge_into(main, load_team);
-        if !Arc::ptr_eq(&setup, &self.setup) {
-            self.sources = Sources::default();
+        if !Arc::ptr_eq(&setup, &self.setup) || !self.sources.is_for(&teams) {
+            self.sources = Sources::new(teams);
             for (id, alert) in &self.alerts {
                 self.sources.insert(&setup, *id, alert);
             }

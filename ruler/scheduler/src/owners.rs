@@ -38,6 +38,9 @@ pub fn follow_teams(directory: &Directory, key: &str, value: &Bytes) -> Option<V
         let (tenant, teams) = (&id.tenant, new.stored_owner().names());
         tracing::warn!(%tenant, namespace = new.namespace, group = new.name, ?teams, "a group stops: {}", owner::SUSPENDED);
     }
+    if new.claim != old.claim && !new.claim.is_empty() && new.stored_owner().teams().next().is_none() {
+        tracing::warn!(tenant = %id.tenant, object = new.namespace, group = new.name, "a group has lost its team, and now reads only its own namespace");
+    }
     (new != old).then(|| new.encode_to_vec())
 }
 

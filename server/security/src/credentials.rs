@@ -145,7 +145,9 @@ impl Authenticator {
 
     /// Increases after each change of [`Self::members`].
     pub fn revision(&self) -> u64 {
-        self.namespaces().map_or(0, |namespaces| namespaces.revision.load(Ordering::SeqCst))
+        self.0.as_ref().map_or(0, |inner| {
+            inner.credentials.revision() + inner.namespaces.revision.load(Ordering::SeqCst)
+        })
     }
 
     /// The labels that scopes select namespaces by, which the process must keep current. `None` without a file.
@@ -256,8 +258,6 @@ impl fmt::Debug for Authenticator {
 
 impl Reload for Inner {
     fn reload(&self) -> Result<bool, String> {
-        let reloaded = self.credentials.reload();
-        self.namespaces.revision.fetch_add(u64::from(reloaded == Ok(true)), Ordering::SeqCst);
-        self.trail.reloaded(reloaded)
+        self.trail.reloaded(self.credentials.reload())
     }
 }

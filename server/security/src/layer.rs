@@ -8,15 +8,18 @@ use std::{
     convert::Infallible,
     future::Future,
     pin::Pin,
+    sync::Arc,
     task::{Context, Poll},
 };
 
 use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, StatusCode, header, request::Parts};
-use sextant_model::TenantId;
+use serde_json::{Map, Value, json};
+use sextant_model::{ErrorClass, TenantId};
 use tonic::server::NamedService;
 use tower::{Layer, Service};
 
 use crate::{
+    admission::{ACCESS_CHANGED, Admission},
     audit,
     credentials::{Authenticator, ID_TOKEN_HEADER},
     error::AuthError,
@@ -67,7 +70,8 @@ impl Gate {
             return Ok(request);
         }
         // Without a route there is no handler, only a 404 or 405 that clients probe for.
-        let (access, applies_scope) = find(request.method(), request.uri().path()).map_or_else(
+        let route = find(request.method(), request.uri().path());
+        let (access, applies_scope) = route.map_or_else(
             |access| (access, access != Access::Tenants(Right::Admin)),
             |route| (route.access, route.applies_scope),
         );
@@ -84,6 +88,13 @@ impl Gate {
         ) {
             Ok(joined) if !joined.is_empty() => _ = request.headers_mut().insert(TENANT_HEADER, joined),
             _ => _ = request.headers_mut().remove(TENANT_HEADER),
+        }
+        if let Access::Tenants(right) = access
+            && route.is_ok_and(|route| Admission::is_needed(route, &tenants))
+        {
+            let (authenticator, identity, tenants) =
+                (self.authenticator.clone(), identity.clone(), tenants.clone());
+            request.extensions_mut().insert(Arc::new(Admission { authenticator, identity, right, tenants }));
         }
         if access == Access::Tenants(Right::Read) {
             let grant = Grant::new(self.authenticator.clone(), identity.clone(), tenants.into());
@@ -204,10 +215,23 @@ where
         let resource = if parts.uri.path() == MCP.path { gate.authenticator.resource(&parts) } else { None };
         let request = Request::from_parts(parts, body);
         Box::pin(async move {
-            match gate.admit(request, resource.as_ref()).await.inspect_err(audit::explain) {
-                Ok(request) => inner.call(request).await,
-                Err(error) => Ok(refusal(&error, gate.authenticator.offers_sign_in(), resource.as_ref())),
-            }
+            let mut request = match gate.admit(request, resource.as_ref()).await.inspect_err(audit::explain) {
+                Ok(request) => request,
+                Err(error) => {
+                    return Ok(refusal(&error, gate.authenticator.offers_sign_in(), resource.as_ref()));
+                }
+            };
+            let Some(admission) = request.extensions_mut().remove::<Arc<Admission>>() else {
+                return inner.call(request).await;
+            };
+            let response = admission.clone().around(inner.call(request)).await?;
+            let may_repeat = admission.right == Right::Read
+                || matches!(response.status(), StatusCode::FORBIDDEN | StatusCode::NOT_FOUND);
+            Ok(if may_repeat && admission.is_outdated() {
+                error_response(ErrorClass::Unavailable, ACCESS_CHANGED, Map::new())
+            } else {
+                response
+            })
         })
     }
 }
@@ -219,25 +243,37 @@ fn ready<S: Clone>(inner: &mut S) -> S {
 }
 
 /// An error response in the format of the Prometheus HTTP API.
+fn error_response<R: From<String>>(
+    class: ErrorClass,
+    message: &str,
+    more: Map<String, Value>,
+) -> Response<R> {
+    let mut body = json!({"status": "error", "errorType": class.prometheus(), "error": message});
+    more.into_iter().for_each(|(key, value)| body[key] = value);
+    let mut response = Response::new(R::from(body.to_string()));
+    *response.status_mut() = StatusCode::from_u16(class.http()).unwrap_or(StatusCode::FORBIDDEN);
+    let headers = response.headers_mut();
+    headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
+    if class == ErrorClass::Unavailable {
+        headers.insert(header::RETRY_AFTER, HeaderValue::from_static("1"));
+    }
+    response
+}
+
 fn refusal<R: From<String>>(
     error: &AuthError,
     offers_sign_in: bool,
     resource: Option<&Resource>,
 ) -> Response<R> {
-    let class = error.class();
-    let mut body = serde_json::json!({
-        "status": "error", "errorType": class.prometheus(), "error": error.to_string(),
-    });
+    let mut more = Map::new();
     if offers_sign_in && *error == AuthError::Unauthenticated {
-        body["sso"] = true.into();
+        more.insert("sso".to_owned(), true.into());
     }
     if let Some(hint) = resource.and_then(|resource| resource.hint(error)) {
-        body["hint"] = hint.into();
+        more.insert("hint".to_owned(), hint.into());
     }
-    let mut response = Response::new(R::from(body.to_string()));
-    *response.status_mut() = StatusCode::from_u16(class.http()).unwrap_or(StatusCode::FORBIDDEN);
+    let mut response = error_response(error.class(), &error.to_string(), more);
     let headers = response.headers_mut();
-    headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
     for challenge in error.challenges() {
         headers.append(header::WWW_AUTHENTICATE, HeaderValue::from_static(challenge));
     }
@@ -249,9 +285,6 @@ fn refusal<R: From<String>>(
         if let Some(basic) = basic {
             headers.append(header::WWW_AUTHENTICATE, basic);
         }
-    }
-    if *error == AuthError::Busy {
-        headers.insert(header::RETRY_AFTER, HeaderValue::from_static("1"));
     }
     response
 }

@@ -3,6 +3,7 @@
 //! **Architecture Invariant:** no secret leaves this crate, whether in an error, a log line or `Debug` output. Access
 //! is decided before a handler sees the request, and is denied unless a rule allows it.
 
+mod admission;
 pub mod audit;
 mod credentials;
 mod error;
@@ -19,6 +20,7 @@ pub mod teams;
 mod tenants;
 mod tls;
 
+pub use admission::{ACCESS_CHANGED, has_access_changed};
 pub use credentials::{Authenticator, TOKEN_BYTES_MAX, as_bearer, hash_password};
 pub use error::{AuthError, AuthFileError, TlsError};
 pub use grant::Grant;

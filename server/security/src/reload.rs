@@ -79,7 +79,8 @@ pub(crate) struct Reloading<T> {
     part: Part,
     metrics: Arc<SecurityMetrics>,
     load: Box<dyn Fn(&mut Files) -> Result<T, String> + Send + Sync>,
-    current: ArcSwap<T>,
+    /// With its revision, so that both change at once.
+    current: ArcSwap<(Arc<T>, u64)>,
     state: Mutex<State>,
 }
 
@@ -97,14 +98,19 @@ impl<T: Send + Sync> Reloading<T> {
             part,
             metrics,
             load: Box::new(move |files| load(files).map_err(|e| e.to_string())),
-            current: ArcSwap::from_pointee(first),
+            current: ArcSwap::from_pointee((Arc::new(first), 0)),
             state: Mutex::new(State { files, last_error: None }),
         })
     }
 
     /// The current value.
     pub(crate) fn current(&self) -> Arc<T> {
-        self.current.load_full()
+        self.current.load().0.clone()
+    }
+
+    /// How often the value was replaced.
+    pub(crate) fn revision(&self) -> u64 {
+        self.current.load().1
     }
 
     /// Why the current files were rejected, if they were.
@@ -125,7 +131,7 @@ impl<T: Send + Sync> Reload for Reloading<T> {
         state.files = files;
         match loaded {
             Ok(value) => {
-                self.current.store(Arc::new(value));
+                self.current.store(Arc::new((Arc::new(value), self.revision() + 1)));
                 state.last_error = None;
                 self.metrics.loaded(self.part, clock::since_epoch().as_secs());
                 tracing::info!(part, "reloaded changed files");

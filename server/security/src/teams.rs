@@ -46,7 +46,7 @@ pub struct Member {
 #[derive(Debug, Default)]
 pub struct Namespaces {
     tenants: RwLock<HashMap<TenantId, Option<Arc<LabelIndex>>>>,
-    /// Increases after each change of the labels or of the credentials.
+    /// Increases with each change, before a request can see it.
     pub(crate) revision: AtomicU64,
 }
 
@@ -57,7 +57,8 @@ impl Namespaces {
             != Some(labels)
         {
             let index = labels.cloned().map(LabelIndex::new).map(Arc::new);
-            self.tenants.write().insert(tenant.with_scope(None), index);
+            let mut tenants = self.tenants.write();
+            tenants.insert(tenant.with_scope(None), index);
             self.revision.fetch_add(1, Ordering::SeqCst);
         }
     }

@@ -1,7 +1,7 @@
 //! Chooses the owner of what a request stores.
 
 use sextant_model::{ErrorClass, Scope, TenantId};
-use sextant_security::Right;
+use sextant_security::{ACCESS_CHANGED, Right, has_access_changed};
 
 use crate::{
     Owner, Teams,
@@ -30,6 +30,8 @@ pub enum OwnerError {
     Wider(&'static str),
     #[error("the labels of namespaces are unavailable, so the team's scope is unknown; retry later")]
     Unknown,
+    #[error("{ACCESS_CHANGED}")]
+    Changed,
 }
 
 impl OwnerError {
@@ -37,9 +39,14 @@ impl OwnerError {
         match self {
             Self::InvalidScope(_) | Self::NoTeam(..) => ErrorClass::BadRequest,
             Self::Wider(_) => ErrorClass::Forbidden,
-            Self::Unknown => ErrorClass::Unavailable,
+            Self::Unknown | Self::Changed => ErrorClass::Unavailable,
         }
     }
+}
+
+/// Fails if the caller of this task's request may have an earlier scope than the [`Teams`] that it has looked up.
+pub fn confirm_access() -> Result<(), OwnerError> {
+    if has_access_changed() { Err(OwnerError::Changed) } else { Ok(()) }
 }
 
 impl Wish {
@@ -67,6 +74,7 @@ impl Teams {
         wish: &Wish,
         kept: Option<Owner>,
     ) -> Result<Owner, OwnerError> {
+        confirm_access()?;
         if wish.scope.as_ref().is_some_and(|scope| !caller.covers(Some(scope)) && !scopes::is_empty(scope)) {
             return Err(OwnerError::Wider("scope"));
         }

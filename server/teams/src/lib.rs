@@ -16,7 +16,7 @@ pub mod shares;
 #[doc(hidden)]
 pub mod testing;
 
-pub use choose::{OwnerError, Wish};
+pub use choose::{OwnerError, Wish, confirm_access};
 pub use directory::{Directory, Teams};
 pub use owner::Owner;
 pub use sextant_security::{Right, teams::NamespaceLabels};

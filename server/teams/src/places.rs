@@ -9,18 +9,26 @@ use crate::{Owner, Teams, owner::Extent, scopes};
 const PLACES_MAX: usize = 1 << 16;
 
 impl Teams {
-    /// The owner of an object. It is the whole tenant if the namespace is no team's. `stored` is its owner so far.
+    /// The owner of an object. It is the whole tenant if the object has never been a team's. `stored` is its owner so far.
     pub fn of_object(&self, cluster: &str, namespace: &str, stored: Option<Owner>) -> Owner {
-        stored.filter(|_| self.is_incomplete).unwrap_or_else(|| {
-            let (mut owner, whole) =
-                (self.of_namespace(Some(cluster), namespace), scopes::of_place(Some(cluster), None));
-            // An object can arrive before its namespace, whose labels may give it to a team.
-            if owner.scope.is_none() && !self.is_exempt(namespace) && self.awaits_labels(cluster, namespace) {
-                owner.scope = Some(scopes::of_place(Some(cluster), Some(namespace)));
+        let had_team = stored.as_ref().is_some_and(|stored| stored.claim.is_some());
+        if let Some(stored) = stored.filter(|_| self.is_incomplete) {
+            return stored;
+        }
+        let owner = self.of_namespace(Some(cluster), namespace);
+        let only_namespace = || scopes::of_place(Some(cluster), Some(namespace));
+        match &owner.scope {
+            Some(scope) => {
+                let in_cluster = scopes::intersection(scope, &scopes::of_place(Some(cluster), None));
+                Owner { scope: Some(in_cluster), ..owner }
             }
-            owner.scope = owner.scope.map(|scope| scopes::intersection(&scope, &whole));
-            owner
-        })
+            None if self.is_exempt(namespace) => owner,
+            // A team wrote these rules, so they gain nothing when it leaves. A claim without teams records that.
+            None if had_team => self.owner([], Right::Admin, Extent::Common, &only_namespace()),
+            // An object can arrive before its namespace, whose labels may give it to a team.
+            None if self.awaits_labels(cluster, namespace) => Owner::new(Some(only_namespace()), ""),
+            None => owner,
+        }
     }
 
     /// The teams with the highest permission in a namespace, and what all of them may read. Without a cluster, it is in any.

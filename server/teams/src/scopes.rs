@@ -6,7 +6,8 @@ use sextant_model::{Glob, Scope, ScopeEntry};
 
 static EMPTY: LazyLock<Scope> = LazyLock::new(sextant_security::teams::empty_scope);
 
-pub(crate) fn empty() -> Scope {
+/// A scope without data.
+pub fn empty() -> Scope {
     EMPTY.clone()
 }
 

@@ -29,7 +29,9 @@ pub enum Error {
     Fault(#[from] InjectedFault),
     #[error("the dashboard {0:?} is built in and cannot be deleted")]
     Builtin(String),
-    #[error("the dashboard {0:?} belongs to an owner outside your scope; yours needs another uid")]
+    #[error(
+        "the dashboard {0:?} belongs to an owner outside your scope; yours needs another uid, or none to have one derived for your team"
+    )]
     OtherOwner(String),
     #[error("the owner of a dashboard must be within your scope")]
     WiderOwner,

@@ -238,5 +238,6 @@ pub(super) async fn remove(
         own.filter(&is_chosen).for_each(|team| transaction.delete(team.key().of(caller)));
         Ok(())
     });
-    removed.await.map_err(store_error)
+    removed.await.map_err(store_error)?;
+    owner::confirm_access()
 }

@@ -1,18 +1,41 @@
 //! Finds the alerts that inhibit another without looking at the rest.
+//!
+//! A team can make the tenant's rules fire. So a source that a team may have caused inhibits other teams' alerts only through a rule
+//! that singles it out, and not through one such as "critical inhibits warning".
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    cell::LazyCell,
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use sextant_alert::{owner, scope};
 use sextant_alert_routing::InhibitRule;
-use sextant_model::{Labels, Scope};
+use sextant_model::{CLUSTER_LABELS, Labels, MatchOp, Scope};
+use sextant_teams::{Teams, scopes};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::StoredAlert;
 use crate::setup::Setup;
 
-/// The alerts that match the source side of a rule, by owner. Each inhibits only alerts in its owner's scope.
+/// Begins the names of Sextant's alerts about itself. Any team can raise some of them, for example by exceeding a limit.
+const OWN_ALERTS: &str = "Sextant";
+
+/// The alerts that match the source side of a rule.
 #[derive(Default)]
-pub struct Sources(BTreeMap<Option<Scope>, BTreeSet<Source>>);
+pub struct Sources {
+    teams: Arc<Teams>,
+    by_reach: BTreeMap<Reach, BTreeSet<Source>>,
+}
+
+/// The alerts that a source can inhibit.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Reach {
+    /// They lie in its owner's scope.
+    owner: Option<Scope>,
+    /// Those in a team's namespace also lie in this one.
+    among_teams: Option<Scope>,
+}
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Source {
@@ -35,28 +58,69 @@ fn bucket(position: u64, rule: &InhibitRule, labels: &Labels) -> u64 {
     values.fold(position, |hash, value| xxh3_64_with_seed(value.as_bytes(), hash))
 }
 
-fn entries(setup: &Setup, fingerprint: u64, alert: &StoredAlert) -> impl Iterator<Item = Source> {
+/// The scope of the team whose namespace an alert is in.
+fn team_scope(teams: &Teams, labels: &Labels) -> Option<Scope> {
+    let [cluster, namespace] = scope::place(labels);
+    teams.of_namespace(cluster, namespace?).scope().cloned()
+}
+
+/// Whether a rule asks more of its sources than a severity or a cluster.
+fn singles_out(rule: &InhibitRule) -> bool {
+    let mut positive =
+        rule.source.iter().filter(|matcher| matches!(matcher.op(), MatchOp::Equal | MatchOp::Regex));
+    positive.any(|matcher| matcher.name() != "severity" && !CLUSTER_LABELS.contains(&matcher.name()))
+}
+
+fn reach(teams: &Teams, rule: &InhibitRule, alert: &StoredAlert) -> Reach {
+    let is_about_sextant = alert.labels.get("alertname").is_some_and(|name| name.starts_with(OWN_ALERTS));
+    let among_teams = match singles_out(rule) {
+        true => None,
+        false => team_scope(teams, &alert.labels).or_else(|| is_about_sextant.then(scopes::empty)),
+    };
+    Reach { owner: owner::decode(&alert.record.owner), among_teams }
+}
+
+fn entries(
+    teams: &Teams,
+    setup: &Setup,
+    fingerprint: u64,
+    alert: &StoredAlert,
+) -> impl Iterator<Item = (Reach, Source)> {
     let matching = rules(setup, alert).filter(|(_, rule)| rule.source.matches(&alert.labels));
-    matching.map(move |(position, rule)| Source {
-        bucket: bucket(position, rule, &alert.labels),
-        is_resolved: alert.record.is_resolved,
-        is_also_target: rule.target.matches(&alert.labels),
-        fingerprint,
+    matching.map(move |(position, rule)| {
+        let source = Source {
+            bucket: bucket(position, rule, &alert.labels),
+            is_resolved: alert.record.is_resolved,
+            is_also_target: rule.target.matches(&alert.labels),
+            fingerprint,
+        };
+        (reach(teams, rule, alert), source)
     })
 }
 
 impl Sources {
+    pub fn new(teams: Arc<Teams>) -> Self {
+        Self { teams, by_reach: BTreeMap::new() }
+    }
+
+    pub fn is_for(&self, teams: &Arc<Teams>) -> bool {
+        Arc::ptr_eq(&self.teams, teams)
+    }
+
     pub fn insert(&mut self, setup: &Setup, fingerprint: u64, alert: &StoredAlert) {
-        for source in entries(setup, fingerprint, alert) {
-            self.0.entry(owner::decode(&alert.record.owner)).or_default().insert(source);
+        for (reach, source) in entries(&self.teams, setup, fingerprint, alert) {
+            self.by_reach.entry(reach).or_default().insert(source);
         }
     }
 
     pub fn remove(&mut self, setup: &Setup, fingerprint: u64, alert: &StoredAlert) {
-        for source in entries(setup, fingerprint, alert) {
-            let owner = owner::decode(&alert.record.owner);
-            if self.0.get_mut(&owner).is_some_and(|sources| sources.remove(&source) && sources.is_empty()) {
-                self.0.remove(&owner);
+        for (reach, source) in entries(&self.teams, setup, fingerprint, alert) {
+            if self
+                .by_reach
+                .get_mut(&reach)
+                .is_some_and(|sources| sources.remove(&source) && sources.is_empty())
+            {
+                self.by_reach.remove(&reach);
             }
         }
     }
@@ -71,8 +135,14 @@ impl Sources {
             // Alerts that match both sides do not inhibit each other.
             let last =
                 Source { is_also_target: !rule.source.matches(target), fingerprint: u64::MAX, ..first };
-            let owners = self.0.iter().filter(move |(owner, _)| scope::contains(owner.as_ref(), target));
-            owners.flat_map(move |(_, sources)| sources.range(first..=last)).map(|source| source.fingerprint)
+            let has_team = LazyCell::new(move || team_scope(&self.teams, target).is_some());
+            let reaching = self.by_reach.iter().filter(move |(Reach { owner, among_teams }, _)| {
+                scope::contains(owner.as_ref(), target)
+                    && (scope::contains(among_teams.as_ref(), target) || !*has_team)
+            });
+            reaching
+                .flat_map(move |(_, sources)| sources.range(first..=last))
+                .map(|source| source.fingerprint)
         })
     }
 }

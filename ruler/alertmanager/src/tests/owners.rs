@@ -105,3 +105,31 @@ async fn a_team_that_fills_a_limit_leaves_room_for_another() {
         }
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn what_a_team_can_cause_inhibits_another_only_through_a_rule_that_singles_it_out() {
+    let all = "bank cart ops shop";
+    for (matcher, source, expected) in [
+        ("severity=critical", "SextantAlertsDropped/0", ["ops", "ops", all]),
+        ("severity=critical", "Crash/0 namespace=bank", ["bank cart ops", "bank ops", all]),
+        ("alertname!=A", "Crash/0 namespace=bank", ["bank cart ops", "bank ops", all]),
+        ("alertname=Crash", "Crash/0 namespace=bank", [all; 3]),
+        ("severity=critical", "Crash/0 namespace=ops", [all; 3]),
+        ("severity=critical", "ClusterDown/0", [all; 3]),
+    ] {
+        let rules =
+            format!("inhibit_rules: [{{source_matchers: [{matcher}], target_matchers: [alertname=A]}}]");
+        let (_directory, file, _world, ruler) = start("", &config("", &rules));
+        ruler.rule(&[&format!("{source} severity=critical")]).await;
+        for namespace in all.split(' ') {
+            ruler.rule(&[&format!("A/1 namespace={namespace}")]).await;
+        }
+        for (teams, expected) in
+            ["shop=/shop bank=/bank,/cart", "shop=/cart,/shop bank=/bank", ""].iter().zip(expected)
+        {
+            file.set(teams);
+            let inhibited = each(&ruler.get("v2/alerts?active=false").await, "/labels/namespace");
+            assert_eq!(inhibited, expected, "{matcher}, {source}, {teams}");
+        }
+    }
+}

@@ -50,8 +50,8 @@ fn not_found(reason: &str) -> Failure {
     Failure(ErrorClass::NotFound, reason.to_owned())
 }
 
-fn foreign() -> Failure {
-    Failure(ErrorClass::Forbidden, "the rules under this name belong to another scope".to_owned())
+fn foreign(advice: &str) -> Failure {
+    Failure(ErrorClass::Forbidden, format!("the rules under this name belong to another scope; {advice}"))
 }
 
 impl From<Refusal> for Failure {
@@ -167,13 +167,16 @@ impl Api {
     /// Deletes the groups whose keys start with `prefix`.
     async fn delete(&self, caller: &TenantId, prefix: &str, missing: &str) -> Answer {
         let teams = self.catalog.teams.of(caller);
+        owner::confirm_access()?;
         let deleted = self.catalog.store.update(|table, transaction| {
             let own =
                 keys::scan::<Ownership>(table, prefix).filter(|(_, of)| of.current(&teams).is_within(caller));
             own.for_each(|(key, _)| transaction.delete(key));
             match table.scan(prefix).next() {
                 None => Err(not_found(missing)),
-                Some(_) if transaction.is_empty() => Err(foreign()),
+                Some(_) if transaction.is_empty() => {
+                    Err(foreign("ask their owner or an admin to delete them"))
+                }
                 Some(_) => Ok(accepted()),
             }
         });
@@ -279,7 +282,9 @@ async fn set_group(
         let old: Option<Ownership> = keys::read(table, &key);
         let kept = old.as_ref().map(|old| old.current(&teams));
         if kept.as_ref().is_some_and(|kept| !kept.is_within(&tenant)) {
-            return Ok(Err(foreign()));
+            return Ok(Err(foreign(
+                "rename the group, or use a rule namespace of your own, such as your team's name",
+            )));
         }
         let owned = match owner::choose_among(&teams, store, &tenant, Right::Admin, &wish, kept) {
             Ok(owner) => Definition { home: old.unwrap_or_default().home, ..definition.owned_by(&owner) },

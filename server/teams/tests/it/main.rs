@@ -1,6 +1,7 @@
 //! Owners under changes of the credentials file.
 
 mod histories;
+mod requests;
 
 use serde_json::json;
 use sextant_model::{Scope, TenantId};
@@ -130,5 +131,26 @@ fn an_object_that_arrives_before_its_namespace_reads_only_that() {
         file.label(Some(labels));
         let owner = file.directory.of(&TenantId::anonymous()).of_object("eu", "cart", None);
         assert_eq!(owner.scope().map(ToString::to_string).as_deref(), expected, "{labels}");
+    }
+}
+
+#[test]
+fn an_object_whose_team_has_left_reads_only_its_namespace_until_that_is_given_away() {
+    let (_directory, file) = file("");
+    file.label(Some("shop=nobody"));
+    let mut stored = None;
+    for (teams, platform, expected) in [
+        ("shop=/cart,/shop", "monitoring", "shop=eu/cart,eu/shop"),
+        ("bank=/cart", "monitoring", "=eu/shop"),
+        ("", "monitoring", "=eu/shop"),
+        ("bank=/bank,/shop", "monitoring", "bank=eu/bank,eu/shop"),
+        ("bank", "monitoring", "=eu/shop"),
+        ("bank", "shop", "="),
+    ] {
+        file.set(teams);
+        let directory = file.directory.clone().with_platform(&[platform.to_owned()]);
+        let owner = directory.of(&TenantId::anonymous()).of_object("eu", "shop", stored);
+        assert_eq!(show(&owner), expected, "{teams}");
+        stored = Some(Owner::new(owner.scope().cloned(), &owner.claim()));
     }
 }
