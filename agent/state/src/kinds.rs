@@ -15,6 +15,7 @@ use crate::rule::{Family, Kind, Output, Rule::*, each, text};
 pub const KINDS: &[Kind] = &[
     cluster::SIGNING_REQUEST,
     storage::CONFIG_MAP,
+    workloads::CONTROLLER_REVISION,
     batch::CRON_JOB,
     workloads::DAEMON_SET,
     workloads::DEPLOYMENT,

@@ -265,10 +265,11 @@ groups:
             kube_replicaset_created{replicaset=~".+-[4-9bcdf]{5,10}"} and kube_replicaset_spec_replicas > 0,
             "workload", "$1", "replicaset", "(.+)-.+"))
       - alert: WorkloadRolledBack
-        # A rollback reuses an older ReplicaSet or revision.
+        # A rollback reuses an older ReplicaSet, or renumbers a ControllerRevision. The last part is for kube-state-metrics, which lacks those.
         expr: |
           group by (cluster, namespace, workload) (
             sextant:workload_template_created:max < max_over_time(sextant:workload_template_created:max[15m])
+            or changes(kube_controllerrevision_number{owner_kind=~"DaemonSet|StatefulSet"}[15m]) > 0
             or label_join(
               kube_statefulset_status_update_revision and last_over_time(kube_statefulset_status_update_revision[6h] offset 15m)
               and on (cluster, namespace, statefulset) (

@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use super::{
-    ANNOTATIONS, CONDITIONS, CREATED, DELETION, GENERATION, LABELS, NAME, OBSERVED, OWNER,
+    ANNOTATIONS, CONDITIONS, CREATED, DELETION, GENERATION, LABELS, NAME, OBSERVED, OWNER, UID,
     objectives::OBJECTIVE, owners,
 };
 use crate::{
@@ -70,6 +70,23 @@ pub const DAEMON_SET: Kind = Kind {
         Family("_status_updated_number_scheduled", Count("status.updatedNumberScheduled"), "Nodes whose pod has the latest template."),
     ],
 };
+
+/// kube-state-metrics has no such kind. Nothing else shows that a DaemonSet was rolled back.
+#[rustfmt::skip]
+pub const CONTROLLER_REVISION: Kind = Kind {
+    api_version: "apps/v1", kind: "ControllerRevision", plural: "controllerrevisions", prefix: "kube_controllerrevision", identity: &[("controllerrevision", NAME), UID],
+    families: &[Family("_number", Custom(revision_number), "The place of a pod template in its workload's history. A rollback to it raises this.")],
+};
+
+fn revision_number(revision: &Value, out: &mut Output<'_>) {
+    for owner in each(revision, "metadata.ownerReferences").iter().filter(|owner| owner["controller"] == true)
+    {
+        out.add(
+            &[("owner_kind", &text(owner, "kind")), ("workload", &text(owner, "name"))],
+            revision["revision"].as_f64(),
+        );
+    }
+}
 
 #[rustfmt::skip]
 pub const REPLICA_SET: Kind = Kind {

@@ -118,6 +118,6 @@ async fn families_have_the_documented_types_and_labels() {
             assert!(listed.is_none_or(|values| values.contains(&json!(value))), "{name}: {label}={value}");
         }
     }
-    produced.retain(|name, _| !name.ends_with("_objective"));
+    produced.retain(|name, _| !name.ends_with("_objective") && name != "kube_controllerrevision_number");
     assert!(produced.is_empty(), "not in kube-state-metrics: {:?}", produced.keys());
 }

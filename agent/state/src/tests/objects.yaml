@@ -407,3 +407,6 @@
     _objective{problem="the target must be a percentage above 1 and below 100", service="a", slo="availability", workload="a"} 0
     _objective{problem="the bound must be 2ms, 4ms, 8ms and so on, up to 16384ms", service="a", slo="latency", workload="a"} 0
     _objective{problem="the objectives are availability and latency", service="a", slo="speed", workload="a"} 0
+- object: {kind: ControllerRevision, metadata: {ownerReferences: [{kind: DaemonSet, name: b, controller: true}]}, revision: 3}
+  series: |
+    _number{owner_kind="DaemonSet", workload="b"} 3

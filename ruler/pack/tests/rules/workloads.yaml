@@ -259,6 +259,10 @@ tests:
       - {series: 'kube_statefulset_status_update_revision{cluster="eu", namespace="shop", statefulset="db", revision="b"}', values: _x15 1x4 stale}
       - {series: 'kube_statefulset_status_update_revision{cluster="eu", namespace="shop", statefulset="queue", revision="a"}', values: 1x19 stale}
       - {series: 'kube_statefulset_status_update_revision{cluster="eu", namespace="shop", statefulset="queue", revision="b"}', values: _x20 1x20}
+      - {series: 'kube_controllerrevision_number{cluster="eu", namespace="shop", owner_kind="DaemonSet", workload="proxy", uid="a"}', values: 1x19 3x20}
+      - {series: 'kube_controllerrevision_number{cluster="eu", namespace="shop", owner_kind="DaemonSet", workload="proxy", uid="b"}', values: 2x40}
+      - {series: 'kube_controllerrevision_number{cluster="us", namespace="shop", owner_kind="DaemonSet", workload="proxy", uid="c"}', values: 1x40}
+      - {series: 'kube_controllerrevision_number{cluster="us", namespace="shop", owner_kind="DaemonSet", workload="proxy", uid="d"}', values: _x20 2x20}
     alert_rule_test:
       - {eval_time: 19m, alertname: WorkloadRolledBack, exp_alerts: []}
       - {eval_time: 36m, alertname: WorkloadRolledBack, exp_alerts: []}
@@ -279,4 +283,9 @@ tests:
             exp_annotations:
               summary: shop/db was rolled back
               description: 'shop/db has returned to an earlier pod template in the last 15 minutes.'
+              runbook_url: http://sextant/runbooks/WorkloadRolledBack
+          - exp_labels: {cluster: eu, namespace: shop, workload: proxy, severity: warning}
+            exp_annotations:
+              summary: shop/proxy was rolled back
+              description: 'shop/proxy has returned to an earlier pod template in the last 15 minutes.'
               runbook_url: http://sextant/runbooks/WorkloadRolledBack
