@@ -217,6 +217,9 @@ def platforms(render: Render, chart: Path, directory: Path) -> Results:
     tracer = render({"ebpf": {"tracing": True}}, chart, [])["DaemonSet/sextant-node-agent"]["spec"]["template"]["spec"]["containers"][0]
     yield "TLS tracing may take leases", "LEASE" in tracer["securityContext"]["capabilities"]["add"]
 
+    variable = {"name": "SEXTANT_AGENT_LOGS_JOURNAL_UNITS", "value": "kubelet,k3s,k3s-agent"}
+    yield "the kubelet's journal needs no key that an older agent rejects", variable in tracer["env"] and "journal_units" not in files
+
     parent = directory / "parent"
     shutil.copytree(chart, parent / "charts" / "sextant")
     dependency = {"name": "sextant", "version": "*", "condition": "sextant.enabled"}

@@ -105,7 +105,6 @@ audit: 9013
   "logs.pods" (toString $values.logs.pods)
   "logs.journal" $values.logs.journal
   "audit.files" $values.auditFiles) -}}
-{{- with $values.logs.journalUnits }}{{ $_ := set $keys "logs.journal_units" (join "," .) }}{{ end -}}
 {{- with $values.logs.podLabels }}{{ $_ := set $keys "logs.pod_labels" (join "," .) }}{{ end -}}
 {{- with $root.Values.ebpf -}}
 {{- if or .tracing .profiling -}}

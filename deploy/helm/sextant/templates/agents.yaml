@@ -92,6 +92,11 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: spec.nodeName
+            {{- /* An older agent ignores an unknown variable, but rejects an unknown key. The variable would override the user's key. */}}
+            {{- if and $values.logs.journalUnits (not (contains "journal_units" (lower (toJson (list $agents.config $values.config $agents.extraEnv))))) }}
+            - name: SEXTANT_AGENT_LOGS_JOURNAL_UNITS
+              value: {{ join "," $values.logs.journalUnits | quote }}
+            {{- end }}
             {{- if $.Values.dataDefaults.hostPodLabels }}
             - name: POD_NAME
               valueFrom:
