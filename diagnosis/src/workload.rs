@@ -4,7 +4,9 @@ mod errors;
 mod pods;
 mod releases;
 mod report;
+mod sample;
 mod signature;
+mod stack;
 
 use axum::{
     Extension, Router,
@@ -142,6 +144,11 @@ impl<'a> Workload<'a> {
             .map(|pods| format!(" AND (pod ~ {} OR pod IS NULL)", literal(&format!("^({pods})$"))));
         let (services, pods) = (literals(&self.services), pods.unwrap_or_default());
         format!("{} AND service_name IN ({services}){}{pods}", between(range), self.and_place())
+    }
+
+    /// A SQL condition for the requests that the span metrics of its services count, which other workloads may serve too.
+    fn service_requests(&self, range: &TimeRange) -> String {
+        format!("{} AND {REQUESTS}", Self { pods: None, ..self.clone() }.spans(range))
     }
 
     /// Disjoint selectors for its log streams, from agents and from OpenTelemetry SDKs.

@@ -107,7 +107,15 @@ test('budgets equal the counts of a generator, for a team too, and are divided b
   const startsAt = new Date(begin + INCIDENT * MINUTE);
   await server.post(
     '/alertmanager/api/v2/alerts',
-    [{ labels: { alertname: 'Failing', ...subject }, annotations, startsAt }],
+    [
+      { labels: { alertname: 'ServiceErrors', ...subject }, annotations, startsAt },
+      // A second fault, which fails no request.
+      {
+        labels: { alertname: 'ServiceSlow', ...subject },
+        annotations: { cause_object: 'Node a in eu' },
+        startsAt: new Date(startsAt.getTime() + MINUTE),
+      },
+    ],
     admin,
   );
 
@@ -142,6 +150,15 @@ test('budgets equal the counts of a generator, for a team too, and are divided b
   await table.getByRole('link').first().click();
   await expect(page.getByRole('region', { name: 'availability: 99.5%' })).toContainText(
     annotations.cause_object,
+  );
+  await expect(page.getByRole('region', { name: 'latency: 99%' })).toContainText('Node a in eu');
+  const ofMonth = await page
+    .getByRole('region', { name: 'availability: 99.5%' })
+    .getByText('At this traffic')
+    .innerText();
+  expect(Number(/about (\S+)%/.exec(ofMonth)?.[1])).toBeCloseTo(
+    (100 * spent.availability * MINUTES) / 43_200,
+    1,
   );
   await expect(page.getByRole('figure', { name: 'Budget of success' })).toBeVisible();
   expect(await figure(annotations.cause_object, 1)).toBeCloseTo((20 * 90) / allowed, 2);

@@ -1,7 +1,7 @@
 // A workload's endpoints, errors and releases.
 
 import { MINUTE, SECOND } from '../src/lib/time';
-import type { DatedGroup } from '../src/views/workloads/history';
+import type { DatedGroup, Release } from '../src/views/workloads/history';
 import {
   attributes,
   eventually,
@@ -45,7 +45,7 @@ test('list kinds of errors and slow endpoints', async ({ page, demo }) => {
   await page.getByRole('tab', { name: 'Errors' }).click();
   const kinds = page.locator('.workloads-error');
   await expect(kinds.first()).toContainText(
-    /db.PoolTimeoutError.*since checkout:\S+ \(restart\) · .*% of the 30-day error budget/,
+    /db.PoolTimeoutError.*since checkout:\S+ \(restart\) · about \d\d?(\.\d+)?% of the 30-day error budget \(\d+× that of/,
   );
   await expect(kinds.filter({ hasText: /Log line.*pool exhausted/ })).toHaveCount(1);
   await expect(kinds.filter({ hasText: 'Failed span' })).toContainText('Older than any release');
@@ -59,8 +59,10 @@ test('compare two releases of the demo', async ({ page, demo }) => {
   test.slow();
   await page.goto(demo.at('/ui/workloads', { ...CHECKOUT, tab: 'releases' }));
   await expect(page.getByRole('region', { name: 'What changed' })).toContainText(
-    /ErrorsHigher.*LatencyHigher.*and [2-5]\d\S*% after.*restartedAt/,
+    /ErrorsHigher.*LatencyHigher.*restartedAt/,
   );
+  // Over 80% of the stored spans have failed.
+  await expect(page.getByRole('table', { name: 'Before and after' })).toContainText(/Failed[\d.]+%[2-5]\d/);
   await expect(page.getByRole('table', { name: 'Functions that grew' })).toContainText('compileRules');
   await expect(page.getByRole('region', { name: 'New kinds of errors' })).toContainText(
     'db.PoolTimeoutError',
@@ -76,8 +78,8 @@ test('compare two releases of the demo', async ({ page, demo }) => {
   await expect(page.getByText('Higher in new pods')).toHaveCount(0);
 });
 
-/** A StatefulSet whose pod 1 is replaced after 10 minutes, and pod 0 after 15. Each serves a request every 3 seconds. */
-async function pushRollout(server: Server, begin: number): Promise<void> {
+/** A StatefulSet whose pod 1 is replaced after 10 minutes, and pod 0 after 15. */
+async function pushRollout(server: Server, cluster: string, begin: number): Promise<void> {
   const version = (kind: string, name: string, minute: number, revision: string, more: object = {}) => {
     const [time, uid] = [begin + minute * MINUTE, kind === 'Pod' ? name + revision : name];
     const metadata = {
@@ -107,13 +109,17 @@ async function pushRollout(server: Server, begin: number): Promise<void> {
     version('StatefulSet', 'ledger', 10, 'v2', { action: 'updated', diff }),
     ...[1, 0].map((pod) => version('Pod', `ledger-${pod}`, 15 - 5 * pod, 'v2')),
   ];
-  await server.post('/api/v1/kubernetes/upload', { cluster: 'rollout', versions });
-  const spans = Array.from({ length: 800 }, (_, i): TestSpan => {
+  await server.post('/api/v1/kubernetes/upload', { cluster, versions });
+}
+
+/** Each of its pods serves a request every 3 seconds. */
+function rolloutSpans(cluster: string, begin: number): TestSpan[] {
+  return Array.from({ length: 800 }, (_, i): TestSpan => {
     const [pod, tick] = [i % 2, Math.floor(i / 2)];
     const isNew = tick >= 300 - 100 * pod;
     const type = isNew && tick % 4 === 0 ? MARKUP : i === 500 ? 'OldError' : '';
     const resource = {
-      'k8s.cluster.name': 'rollout',
+      'k8s.cluster.name': cluster,
       'k8s.namespace.name': 'books',
       'k8s.pod.name': `ledger-${pod}`,
     };
@@ -129,11 +135,12 @@ async function pushRollout(server: Server, begin: number): Promise<void> {
       ...outcome,
     };
   });
-  await server.pushSpans(spans);
 }
 
 test('compare two releases whose pods run side by side and reuse their names', async ({ page, server }) => {
-  await pushRollout(server, Date.now() - 25 * MINUTE);
+  const begin = Date.now() - 25 * MINUTE;
+  await pushRollout(server, 'rollout', begin);
+  await server.pushSpans(rolloutSpans('rollout', begin));
   const subject = { cluster: 'rollout', namespace: 'books', name: 'ledger' };
   await page.goto(server.at('/ui/workloads', { ...subject, tab: 'errors', trace: hex(0x5e0000 + 401, 6) }));
   const open = page.locator('.workloads-error[open]');
@@ -159,6 +166,56 @@ test('compare two releases whose pods run side by side and reuse their names', a
   await expect(page.locator('.workloads-error')).toHaveCount(1);
 });
 
+test('a release has the true figures although a sampler prefers failures', async ({ server }) => {
+  const begin = Math.floor(Date.now() / MINUTE - 25) * MINUTE;
+  const get = async <T>(route: string, params: Record<string, string>) => {
+    const response = await fetch(server.at(`/api/v1/${route}`, { workload: 'ledger', ...params }));
+    return (await response.json()) as { data: T; warnings?: string[] };
+  };
+  // One sampler states that it keeps a quarter of the successes. Before the other, the Collector has counted all requests.
+  for (const [cluster, traceState] of Object.entries({ stated: 'ot=th:c', counted: '' })) {
+    const all = rolloutSpans(cluster, begin).map((span) => ({
+      ...span,
+      traceId: cluster.length + span.traceId.slice(1),
+    }));
+    const successes = all.filter(({ error }) => !error).toSorted((a, b) => a.durationMs - b.durationMs);
+    const kept = successes.filter((_, i) => i % 4 === 0).map((span) => ({ ...span, traceState }));
+    await pushRollout(server, cluster, begin);
+    await server.pushSpans([...all.filter(({ error }) => error), ...kept]);
+    const place = { k8s_cluster_name: cluster, k8s_namespace_name: 'books', service_name: 'ledger' };
+    const bucket = (status: string, le: string) => {
+      const own = all.filter(
+        (span) => !span.error === (status === 'UNSET') && !(span.durationMs > Number(le)),
+      );
+      const times = Array.from({ length: 90 }, (_, i) => begin + 15 * SECOND * i);
+      return {
+        name: 'traces_span_metrics_duration_milliseconds_bucket',
+        labels: {
+          ...place,
+          span_name: 'POST /entry',
+          span_kind: 'SPAN_KIND_SERVER',
+          status_code: `STATUS_CODE_${status}`,
+          le,
+        },
+        samples: times.map((time): [number, number] => [
+          time,
+          own.filter(({ start }) => start < time).length,
+        ]),
+      };
+    };
+    if (!traceState)
+      await server.pushMetrics(['200', '+Inf'].flatMap((le) => [bucket('UNSET', le), bucket('ERROR', le)]));
+    const release = (await get<Release[]>('releases', { cluster })).data[0]?.time ?? '';
+    const report = await get<{ endpoints: unknown[] }>('releases', { cluster, release });
+    expect(report.data.endpoints[0], cluster).toMatchObject({
+      before: { requests: expect.closeTo(400, -1.3), failed: 0 },
+      new: { requests: expect.closeTo(300, -1.3), failed: 75 },
+    });
+  }
+  // Both clusters have a pod of each name.
+  expect((await get('errors', {})).warnings).toEqual([expect.stringContaining('choose a cluster')]);
+});
+
 test('errors are grouped by their application frames or their message', async ({ server }) => {
   // `n` changes lines, ids and library frames, and `f` is the application's function.
   const stacks: ((f: string, n: number) => string)[] = [
@@ -170,6 +227,8 @@ test('errors are grouped by their application frames or their message', async ({
       `E\n    at g${n} (/app/node_modules/a.js:1:2)\n    at async ${f} (/app/cart.js:${n}:7)\n    at /app/main.js:${n}:1`,
     (f, n) => `goroutine ${n} [running]:\nshop.(*Cart).${f}(0xc00${n}, {0x1})\n\t/src/cart.go:${n} +0x1d`,
     (f, n) => `E\r\n   at System.Linq.G${n}()\r\n   at Shop.Cart.${f}(Int32 id) in C:\\Cart.cs:line ${n}`,
+    (f, n) =>
+      `E${'\n\tat org.apache.Filter.next(Filter.java:1)'.repeat(700)}\nCaused by: F\n\tat shop.Bank.${f}(Bank.java:${10 ** n})`,
     (f, n) => `/app/cart.rb:${n}:in '${f}': no (E)\n\tfrom /gems/rack/a.rb:1:in 'g${n}'`,
   ];
   const users = ['ann', 'bob', 'eve'];

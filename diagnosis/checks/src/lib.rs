@@ -15,6 +15,7 @@ mod grades;
 mod impact;
 mod judge;
 mod ledger;
+mod log_line;
 mod merge;
 mod rise;
 #[cfg(test)]
@@ -36,6 +37,7 @@ pub use comparison::release::{Cohorts, EndpointComparison};
 pub use directory::Directory;
 pub use finding::{Category, Evidence, Finding, LIKELY, Object};
 pub use impact::REACH_MAX;
+pub use log_line::{ERROR_FIELDS, MESSAGE_FIELDS};
 pub use snapshot::{
     Change, FunctionShare, LogPattern, Measure, Name, Queried, Query, Results, Series, Snapshot, Span,
     Statement, TROUBLE_LINES,

@@ -1,6 +1,6 @@
 //! Formats values for summaries, and matches phrases in messages.
 
-const QUOTE_CHARS_MAX: usize = 300;
+pub const QUOTE_CHARS_MAX: usize = 300;
 
 pub fn quote(message: &str) -> String {
     sextant_kubernetes::clip(message, QUOTE_CHARS_MAX)

@@ -117,8 +117,8 @@ impl<'a> Scope<'a> {
     /// A quoted regular expression for the namespaces and some more.
     pub fn namespace_pattern(&self, more: &[&str]) -> String {
         let mut names = match self.namespace {
-            "" => vec![".+".to_owned()],
-            _ => self.namespaces.iter().map(|name| regex::escape(name)).collect(),
+            "" => return quote(if more.contains(&"") { ".*" } else { ".+" }),
+            _ => Vec::from_iter(self.namespaces.iter().map(|name| regex::escape(name))),
         };
         names.extend(more.iter().map(|name| regex::escape(name)));
         quote(&names.join("|"))

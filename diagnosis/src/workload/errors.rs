@@ -11,6 +11,7 @@ use super::{
     pods::Pods,
     releases,
     signature::{Signature, Source},
+    stack::CUT,
 };
 use crate::{
     LogPatterns, MINUTE, Result,
@@ -22,7 +23,8 @@ use crate::{
 
 const VARIANTS_MAX: usize = 5000;
 const GROUPS_MAX: usize = 500;
-const STACK_CHARS_MAX: usize = 16_000;
+/// A longer stack trace loses its middle, since Java and Python print what matters most at the end.
+const STACK_END_CHARS: usize = 12_000;
 const MESSAGE_CHARS_MAX: usize = 1000;
 /// Logs are read backwards in growing pieces, until there were this many lines.
 const LINES_MAX: usize = 20_000_000;
@@ -60,7 +62,10 @@ pub(super) async fn answer(workload: &Workload<'_>, params: &Params) -> Answer {
     }
     let mut warnings = std::mem::take(&mut errors.warnings);
     let mut groups = Vec::from_iter(&errors.groups);
-    let failed_requests: i64 = groups.iter().map(|(_, group)| group.failed_requests).sum();
+    let failed_requests = match groups.iter().any(|(_, group)| group.failed_requests > 0) {
+        true => or_warn(failed_requests(workload).await, "the failed requests", &mut warnings),
+        false => 0,
+    };
     groups.sort_by_key(|(_, group)| (!group.is_match, -group.failed_requests, -group.count));
     if groups.len() > GROUPS_MAX {
         warnings.push(format!(
@@ -75,14 +80,21 @@ pub(super) async fn answer(workload: &Workload<'_>, params: &Params) -> Answer {
         false => or_warn(Pods::read(workload, &workload.range).await, "the pods", &mut warnings),
     };
     let places = BTreeSet::from_iter(releases.iter().map(|release| (&release.cluster, &release.namespace)));
+    if places.len() > 1 {
+        warnings.push(
+            "several workloads have this name; choose a cluster and namespace to date their errors"
+                .to_owned(),
+        );
+    }
+    let releases = releases.iter().filter(|_| places.len() == 1);
+    let releases = Vec::from_iter(releases.map(|release| (release, pods.of_release(release))));
     let groups = groups.into_iter().map(|(signature, group)| {
         // An old pod may fail first while a release is under way.
-        let release = match pods.get(&group.first_pod, group.first) {
-            Some(pod) => {
-                releases.iter().rfind(|release| release.time <= group.first && pods.of_release(release)(pod))
-            }
-            None => releases.iter().rfind(|release| release.time <= group.first && places.len() == 1),
-        };
+        let pod = pods.get(&group.first_pod, group.first);
+        let own = releases
+            .iter()
+            .rfind(|(release, has_pod)| release.time <= group.first && pod.is_none_or(has_pod));
+        let release = own.map(|(release, _)| *release);
         let searched_from = errors.searched_from(signature).unwrap_or(group.first);
         let mut shown = group.json(signature);
         shown["release"] = json!(release.map(releases::Release::json));
@@ -91,6 +103,18 @@ pub(super) async fn answer(workload: &Workload<'_>, params: &Params) -> Answer {
         shown
     });
     Ok((json!({"groups": Vec::from_iter(groups), "failed_requests": failed_requests}), warnings))
+}
+
+/// Of its services in all pods, so that a group's share of them is also its share of the failures in the span metrics.
+async fn failed_requests(workload: &Workload<'_>) -> Result<i64> {
+    let (requests, mut failed) = (workload.service_requests(&workload.range), 0);
+    let statement = format!("SELECT count(*) AS failed FROM spans WHERE {requests} AND status = 'error'");
+    for_each(workload.reader, &[statement], |row| {
+        failed = row.number("failed")?;
+        Ok(0)
+    })
+    .await?;
+    Ok(failed)
 }
 
 impl Group {
@@ -221,6 +245,7 @@ fn line_key(line: &str) -> Option<String> {
 /// before a status, a request's own span before its children, and then the last to end. Of the others, only different exceptions count.
 fn variants(spans: &str, trace_id: &str) -> String {
     const WORD_WITH_DIGIT: &str = "[A-Za-z0-9._-]*[0-9][A-Za-z0-9._-]*";
+    const STACK: &str = "event['attributes']['exception.stacktrace']";
     let trace_id = literal(trace_id);
     format!(
         r"WITH failed AS (
@@ -233,7 +258,9 @@ fn variants(spans: &str, trace_id: &str) -> String {
             SELECT time, duration_ns, trace_id, pod, name, served, 0 AS requests, 1 AS thrown,
                 event['attributes']['exception.type'] AS error_type,
                 left(coalesce(event['attributes']['exception.message'], ''), {MESSAGE_CHARS_MAX}) AS message,
-                left(coalesce(event['attributes']['exception.stacktrace'], ''), {STACK_CHARS_MAX}) AS stack
+                CASE WHEN length({STACK}) > 2 * {STACK_END_CHARS}
+                    THEN left({STACK}, {STACK_END_CHARS}) || '{CUT}' || right({STACK}, {STACK_END_CHARS})
+                    ELSE coalesce({STACK}, '') END AS stack
             FROM (SELECT time, duration_ns, trace_id, pod, name, served, unnest(events) AS event FROM failed)
             WHERE event['name'] = 'exception'
             UNION ALL

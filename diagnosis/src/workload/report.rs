@@ -5,14 +5,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Value, json};
 use sextant_changes::{TimeRange, params::rfc3339};
 use sextant_checks::Cohorts;
-use sextant_kubernetes::clip;
 
 use super::{
-    Answer, DAY, REQUESTS, Workload, any_of,
+    Answer, DAY, Workload, any_of,
     errors::Errors,
     or_warn,
     pods::{Pod, Pods},
     releases::Release,
+    sample::{self, Request},
 };
 use crate::{
     MINUTE, Result,
@@ -25,8 +25,6 @@ use crate::{
 
 /// What is read before the release, and after its first new pod.
 const WINDOW: i64 = 30 * MINUTE;
-const SPANS_MAX: i64 = 100_000;
-const NAME_CHARS_MAX: usize = 300;
 const ENTRY_BYTES: usize = 128;
 const ENDPOINTS_MAX: usize = 100;
 const ERRORS_MAX: usize = 50;
@@ -44,8 +42,8 @@ struct Sides<'a> {
 #[derive(Default)]
 struct Requests {
     cohorts: Cohorts,
-    /// By the step that follows them.
-    counts: BTreeMap<i64, [f64; 2]>,
+    /// Per second, over the two minutes before each step.
+    rates: BTreeMap<i64, [f64; 2]>,
     is_sampled: bool,
     without_pod: usize,
 }
@@ -69,10 +67,14 @@ pub(super) async fn answer(workload: &Workload<'_>, release: &Release) -> Answer
     let (sides, mut warnings) =
         (Sides { workload, range: start..=end, pods: &pods, is_new: &is_new }, Vec::new());
 
-    let requests = or_warn(sides.requests().await, "the spans", &mut warnings);
+    let mut sample = or_warn(sample::read(workload, &sides.range).await, "the spans", &mut warnings);
+    or_warn(sample::calibrate(workload, &mut sample).await, "the span metrics", &mut warnings);
+    let requests = sides.divide(sample);
     if requests.without_pod > 0 {
-        warnings
-            .push(format!("{} requests are left out, because they name no known pod", requests.without_pod));
+        warnings.push(format!(
+            "{} requests are left out, because they name no pod of this workload",
+            requests.without_pod
+        ));
     }
     let mut endpoints = requests.cohorts.compare();
     if endpoints.len() > ENDPOINTS_MAX + 1 {
@@ -124,36 +126,22 @@ impl Sides<'_> {
         own.map(|(name, _)| name).collect()
     }
 
-    async fn requests(&self) -> Result<Requests> {
-        let (reader, mut found) = (self.workload.reader, Requests::default());
-        let mut spans = format!("{} AND {REQUESTS}", self.workload.spans(&self.range));
-        for_each(reader, &[format!("SELECT count(*) AS spans FROM spans WHERE {spans}")], |row| {
-            let stored = row.number("spans")?;
-            if stored > SPANS_MAX {
-                spans +=
-                    &format!(" AND md5(trace_id || span_id) < '{:08x}'", (SPANS_MAX << u32::BITS) / stored);
-                found.is_sampled = true;
-            }
-            Ok(0)
-        })
-        .await?;
-        let statement = format!("SELECT time, duration_ns, pod, name, status FROM spans WHERE {spans}");
-        for_each(reader, &[statement], |row| {
-            let (time, name) = (row.number("time")?, clip(row.text("name")?, NAME_CHARS_MAX));
-            let Some(side) = self.of(row.text("pod")?, time) else {
+    fn divide(&self, sample: Vec<Request>) -> Requests {
+        let mut found = Requests::default();
+        for Request { time, seconds, pod, endpoint, has_failed, weight } in sample {
+            let Some(side) = self.of(&pod, time) else {
                 found.without_pod += 1;
-                return Ok(0);
+                continue;
             };
-            let (seconds, bytes) = (row.number("duration_ns")? as f64 / 1e9, ENTRY_BYTES + name.len());
-            found.cohorts.add(side == 1, name, time, seconds, row.text("status")? == "error");
-            // The rates of two steps include it.
+            found.is_sampled |= weight > 1.0;
+            found.cohorts.add(side == 1, endpoint, time, seconds, has_failed, weight);
             for step in [1, 2] {
-                found.counts.entry((time / MINUTE + step) * MINUTE).or_default()[side] += 1.0;
+                found.rates.entry((time / MINUTE + step) * MINUTE).or_default()[side] += weight / 120.0;
             }
-            Ok(bytes)
-        })
-        .await?;
-        Ok(found)
+        }
+        // Earlier steps lack the requests before the range.
+        found.rates.retain(|step, _| step - 2 * MINUTE >= *self.range.start());
+        found
     }
 
     /// Whole minutes.
@@ -182,25 +170,12 @@ impl Sides<'_> {
         let cpu = self.by_pod("rate(container_cpu_usage_seconds_total{}[2m])").await?;
         let memory = self.by_pod("max_over_time(container_memory_working_set_bytes{}[1m])").await?;
         let restarts = self.by_pod("kube_pod_container_status_restarts_total{}").await?;
-        let served = format!(
-            r#"sum(rate(traces_spanmetrics_calls_total{{span_kind=~"SPAN_KIND_(SERVER|CONSUMER)", service=~{}{}}}[2m]))"#,
-            any_of(self.workload.services.iter().map(String::as_str)),
-            self.workload.place_matchers(str::to_owned)
-        );
-        let served = self.workload.reader.series(&served, self.steps(), MINUTE).await?;
-        let served = BTreeMap::from_iter(served.into_iter().flat_map(|(_, points)| points));
         Ok([0, 1].map(|side| {
             let mut cores = BTreeMap::<i64, f64>::new();
             cpu[side].iter().flatten().for_each(|(time, value)| *cores.entry(*time).or_default() += value);
-            // Spans may be sampled, and span metrics have no pod. So spans only divide the metrics' rate between the sides.
-            let (used, rate) = cores.iter().fold((0.0, 0.0), |(used, rate), (time, cores)| {
-                match requests.counts.get(time).zip(served.get(time)) {
-                    Some((counts, all)) => {
-                        (used + cores, rate + all * counts[side] / (counts[0] + counts[1]))
-                    }
-                    None => (used, rate),
-                }
-            });
+            let paired =
+                cores.iter().filter_map(|(time, cores)| Some((cores, requests.rates.get(time)?[side])));
+            let (used, rate) = paired.fold((0.0, 0.0), |sums, (cores, rate)| (sums.0 + cores, sums.1 + rate));
             // An old pod's restarts before the window do not count.
             let restarted = restarts[side]
                 .iter()

@@ -5,61 +5,29 @@ use std::sync::LazyLock;
 use regex::Regex;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use sextant_checks::{ERROR_FIELDS, MESSAGE_FIELDS};
 use sextant_kubernetes::clip;
 
-use crate::load::{
-    logs::{excerpt_of, pattern},
-    profiles::{LIBRARY_PATHS, RUNTIME_PREFIXES},
-};
+use super::stack::{FRAMES_MAX, application_frames, exception_type};
+use crate::load::logs::{excerpt_of, pattern};
 
-/// Outer frames tell how the code was reached, not what broke.
-const FRAMES_MAX: usize = 3;
 const CHARS_MAX: usize = 300;
-/// Stack traces of the JVM and .NET have no paths that would tell libraries apart.
-const LIBRARY_PREFIXES: &[&str] = &[
-    "javax.",
-    "jakarta.",
-    "kotlin",
-    "scala.",
-    "com.sun.",
-    "com.zaxxer.",
-    "com.mysql.",
-    "com.fasterxml.",
-    "org.apache.",
-    "org.springframework.",
-    "org.hibernate.",
-    "org.postgresql.",
-    "org.eclipse.",
-    "io.netty.",
-    "io.grpc.",
-    "io.opentelemetry.",
-    "reactor.",
-    "Microsoft.",
-    "Npgsql.",
-    "go.opentelemetry.io/",
-    "net/http.",
-    "runtime/",
-];
-const PACKAGE_PATHS: &[&str] = &["site-packages", "/gems/", "/vendor/"];
-const LEVEL_FIELDS: [&str; 4] = ["level", "severity", "lvl", "log.level"];
-const CALM_LEVELS: [&str; 5] = ["trace", "debug", "info", "information", "notice"];
-const MESSAGE_FIELDS: [&str; 2] = ["msg", "message"];
-const ERROR_FIELDS: [&str; 4] = ["error", "err", "exception", "error.message"];
+const LEVEL_FIELDS: &[&str] =
+    &["level", "severity", "lvl", "log.level", "levelname", "LogLevel", "Level", "@l"];
+const STACK_FIELDS: &[&str] =
+    &["stack_trace", "stacktrace", "stack", "exc_info", "exception.stacktrace", "error.stack_trace"];
+const CALM_LEVELS: [&str; 6] = ["trace", "debug", "info", "information", "notice", "i"];
+/// Those of pino and Bunyan.
+const CALM_NUMBERS: [u64; 3] = [10, 20, 30];
 
-/// A frame of Python; of Ruby; of PHP; of Go; and of Java, .NET or JavaScript. The groups name it.
-static FRAME: LazyLock<Regex> = LazyLock::new(|| {
-    let frames = [
-        r#"[ \t]*File "(?:.*[/\\])?(.*)", line [0-9]+, in (.*)"#,
-        r"(?:.*[/ \t])?(.*\.rb):[0-9]+:in [`']([^'\n]*)'",
-        r"#[0-9]+ .*\([0-9]+\): ([^(\n]*)",
-        r"([^ \t\r\n]+?)(?:\([^()\n]*\))?\r?\n\t.*\.go:[0-9]+",
-        r"[ \t]+at (?:async )?([^(\r\n]*).*",
-    ];
-    Regex::new(&format!("(?m)^(?:{})", frames.join("|"))).expect("it is a valid constant")
+/// The level near the start of an unstructured line, or the letter of klog.
+static TEXT_LEVEL: LazyLock<Regex> = LazyLock::new(|| {
+    Regex::new(r"^(?:([IWEF])[0-9]{4} |[\t -~]{0,60}?(?-u:\b)(TRACE|DEBUG|INFO|WARN|WARNING|ERROR|SEVERE|FATAL|CRITICAL)(?-u:\b))")
+        .expect("it is a valid constant")
 });
-/// Positions, addresses, and the numbers that compilers give to closures and proxies.
-static UNSTABLE: LazyLock<Regex> = LazyLock::new(|| {
-    Regex::new(r"(?::|\$|__|Proxy|\.func)[0-9]+|0x[0-9a-f]+|\$\$[0-9a-f]{6,}")
+/// The names in a date of a pattern, which would make each error new every day or month.
+static DATE_NAMES: LazyLock<Regex> = LazyLock::new(|| {
+    Regex::new("(?:(?:Mon|Tue|Wed|Thu|Fri|Sat|Sun|Jan|Feb|Mar|Apr|May|Jun|Jul|Aug|Sep|Oct|Nov|Dec)[ ,/]+)+<_>|<_> [AP]M")
         .expect("it is a valid constant")
 });
 static LOGFMT_FIELD: LazyLock<Regex> = LazyLock::new(|| {
@@ -99,48 +67,55 @@ impl Signature {
         }
     }
 
-    /// Of a structured line, only the message and the error count. `None` if its fields say that it reports no error.
+    /// A line with a stack trace counts as its exception, and a structured one as its message and error. `None` if it reports no error.
     pub fn of_line(line: &str) -> Option<Self> {
-        let json = serde_json::from_str::<Value>(line).ok();
-        let field = |name: &&str| match &json {
-            Some(json) => json[*name].as_str().or(json[*name]["message"].as_str()),
-            None => {
-                let found = LOGFMT_FIELD.captures_iter(line).find(|found| found[1] == **name)?;
-                Some(found.get(2).or(found.get(3))?.as_str())
-            }
+        let fields = fields(line);
+        // An error may be an object.
+        let field = |names: &[&str], member: &str| {
+            names.iter().find_map(|name| fields[name].as_str().or(fields[name][member].as_str()))
         };
-        let [level, message, error] = [&LEVEL_FIELDS[..], &MESSAGE_FIELDS, &ERROR_FIELDS]
-            .map(|names| names.iter().find_map(field).unwrap_or(""));
-        if CALM_LEVELS.iter().any(|calm| level.eq_ignore_ascii_case(calm)) {
+        let [level, message, error] =
+            [LEVEL_FIELDS, MESSAGE_FIELDS, ERROR_FIELDS].map(|names| field(names, "message"));
+        let level = level.or_else(|| Some(TEXT_LEVEL.captures(line)?.iter().flatten().last()?.as_str()));
+        if level.is_some_and(|level| CALM_LEVELS.iter().any(|calm| level.eq_ignore_ascii_case(calm)))
+            || CALM_NUMBERS.iter().any(|calm| fields["level"] == *calm)
+        {
             return None;
         }
-        let (text, frames) = match message {
-            "" => (excerpt_of(line)?.lines().next()?.to_owned(), application_frames(line)),
-            _ => (title([message, error]), Vec::new()),
+        let stacks = [field(STACK_FIELDS, "stack"), field(ERROR_FIELDS, "stack"), message, Some(line)];
+        let stacks = stacks.into_iter().flatten().filter(|text| text.contains('\n'));
+        let (stack, frames) = stacks
+            .map(|stack| (stack, application_frames(stack)))
+            .find(|(_, frames)| !frames.is_empty())
+            .unwrap_or_default();
+        // In plain text, a pair such as `body=…` is only a detail.
+        let is_structured = line.starts_with('{') || field(&["msg", "message"], "message").is_some();
+        let text = match (exception_type(stack), message.filter(|text| is_structured && !text.is_empty())) {
+            (Some(kind), _) => kind.to_owned(),
+            (None, Some(message)) => title([&first_pattern(message), &first_pattern(error.unwrap_or(""))]),
+            (None, None) => first_pattern(excerpt_of(line)?),
         };
-        Some(Self { source: Source::Log, title: title([&pattern(&text)]), frames })
+        Some(Self { source: Source::Log, title: title([&text]), frames })
     }
+}
+
+/// Those of a line in JSON or logfmt.
+fn fields(line: &str) -> Value {
+    serde_json::from_str(line).unwrap_or_else(|_| {
+        let pairs = LOGFMT_FIELD.captures_iter(line.lines().next().unwrap_or(""));
+        pairs
+            .filter_map(|found| Some((found.get(1)?.as_str(), found.get(2).or(found.get(3))?.as_str())))
+            .collect()
+    })
+}
+
+/// The pattern of the first line of a text.
+fn first_pattern(text: &str) -> String {
+    DATE_NAMES.replace_all(&pattern(text.trim().lines().next().unwrap_or("")), "<_>").into_owned()
 }
 
 fn title<const N: usize>(parts: [&str; N]) -> String {
     clip(&Vec::from_iter(parts.into_iter().filter(|part| !part.is_empty())).join(": "), CHARS_MAX)
-}
-
-fn application_frames(stack: &str) -> Vec<String> {
-    let frames = FRAME.captures_iter(stack).filter_map(|found| {
-        let name = Vec::from_iter(found.iter().skip(1).flatten().map(|part| part.as_str().trim())).join(" ");
-        let is_library = LIBRARY_PATHS.iter().chain(PACKAGE_PATHS).any(|path| found[0].contains(path))
-            || RUNTIME_PREFIXES.iter().chain(LIBRARY_PREFIXES).any(|prefix| name.starts_with(prefix));
-        (!is_library).then(|| clip(&UNSTABLE.replace_all(&name, ""), CHARS_MAX))
-    });
-    let mut frames = Vec::from_iter(frames);
-    if stack.contains("(most recent call last)") {
-        frames.reverse();
-    }
-    // The depth of a recursion varies.
-    frames.dedup();
-    frames.truncate(FRAMES_MAX);
-    frames
 }
 
 /// Reads arbitrary bytes as a stack trace and as a log line.

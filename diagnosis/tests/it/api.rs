@@ -14,7 +14,11 @@ use tower::ServiceExt;
 use crate::fake::Fake;
 
 pub async fn get(fake: Fake, query: &str) -> (u16, Value) {
-    let request = Request::get(format!("/diagnosis?{query}")).extension(Tenants(Vec::new()));
+    get_path(fake, &format!("/diagnosis?{query}")).await
+}
+
+pub async fn get_path(fake: Fake, path: &str) -> (u16, Value) {
+    let request = Request::get(path).extension(Tenants(Vec::new()));
     let routes = sextant_diagnosis::routes(Arc::new(fake).reader_of());
     let (head, body) = routes.oneshot(request.body(Body::empty()).unwrap()).await.unwrap().into_parts();
     (head.status.as_u16(), serde_json::from_slice(&to_bytes(body, usize::MAX).await.unwrap()).unwrap())

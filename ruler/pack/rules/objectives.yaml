@@ -91,11 +91,26 @@ groups:
               rate(traces_spanmetrics_latency_bucket{span_kind=~"SPAN_KIND_(SERVER|CONSUMER)"}[5m])
             ) and on (cluster, namespace, service, le) sextant:slo_own_bound:info
           )
+      # A sampler may prefer failures. The Collector's metrics can precede it, so they replace ours if they have clearly more requests.
+      - record: sextant:collector_outcomes:rate5m
+        expr: |
+          sum by (cluster, namespace, service, status_code) (label_replace(label_join(
+            rate(traces_span_metrics_calls_total{span_kind=~"SPAN_KIND_(SERVER|CONSUMER)", cluster!=""}[5m])
+            or label_join(rate(traces_span_metrics_calls_total{span_kind=~"SPAN_KIND_(SERVER|CONSUMER)", cluster=""}[5m]),
+              "cluster", "", "k8s_cluster_name"),
+          "service", "", "service_name"), "namespace", "$1", "k8s_namespace_name", "(.+)"))
+      - record: sextant:collector_served:rate5m
+        expr: |
+          sum by (cluster, namespace, service) (sextant:collector_outcomes:rate5m)
+          > 1.2 * sum by (cluster, namespace, service) (sextant:service_outcomes:rate5m)
       - record: sextant:slo_bad:rate5m
         labels: {slo: availability}
         expr: |
-          sum by (cluster, namespace, service) (sextant:service_outcomes:rate5m{status_code="STATUS_CODE_ERROR"}
-            or sextant:service_unanswered:rate5m) > 0
+          sum by (cluster, namespace, service) (
+            sextant:collector_outcomes:rate5m{status_code="STATUS_CODE_ERROR"} and on (cluster, namespace, service) sextant:collector_served:rate5m
+            or sextant:service_outcomes:rate5m{status_code="STATUS_CODE_ERROR"}
+            or sextant:service_unanswered:rate5m
+          ) > 0
       - record: sextant:slo_bad:rate5m
         labels: {slo: latency}
         expr: |
@@ -105,8 +120,11 @@ groups:
       - record: sextant:slo_total:rate5m
         expr: |
           sum by (cluster, namespace, service, slo) (
-            label_replace(sextant:service_outcomes:rate5m{status_code!="STATUS_CODE_UNKNOWN"} or sextant:service_unanswered:rate5m,
-              "slo", "availability", "", "")
+            label_replace(
+              sextant:collector_outcomes:rate5m and on (cluster, namespace, service) sextant:collector_served:rate5m
+              or sextant:service_outcomes:rate5m{status_code!="STATUS_CODE_UNKNOWN"}
+              or sextant:service_unanswered:rate5m,
+            "slo", "availability", "", "")
             or label_replace(sextant:service_buckets:rate5m{le="+Inf"}, "slo", "latency", "", "")
           )
 
@@ -179,11 +197,25 @@ groups:
               or increase(traces_spanmetrics_latency_bucket{span_kind=~"SPAN_KIND_(SERVER|CONSUMER)"}[1h])
             ) and on (cluster, namespace, service, le) sextant:slo_own_bound:info
           )
+      - record: sextant:collector_outcomes:increase1h
+        expr: |
+          sum by (cluster, namespace, service, status_code) (label_replace(label_join(
+            increase(traces_span_metrics_calls_total{span_kind=~"SPAN_KIND_(SERVER|CONSUMER)", cluster!=""}[1h])
+            or label_join(increase(traces_span_metrics_calls_total{span_kind=~"SPAN_KIND_(SERVER|CONSUMER)", cluster=""}[1h]),
+              "cluster", "", "k8s_cluster_name"),
+          "service", "", "service_name"), "namespace", "$1", "k8s_namespace_name", "(.+)"))
+      - record: sextant:collector_served:increase1h
+        expr: |
+          sum by (cluster, namespace, service) (sextant:collector_outcomes:increase1h)
+          > 1.2 * sum by (cluster, namespace, service) (sextant:service_outcomes:increase1h)
       - record: sextant:slo_bad:increase1h
         labels: {slo: availability}
         expr: |
-          sum by (cluster, namespace, service) (sextant:service_outcomes:increase1h{status_code="STATUS_CODE_ERROR"}
-            or sextant:service_unanswered:increase1h) > 0
+          sum by (cluster, namespace, service) (
+            sextant:collector_outcomes:increase1h{status_code="STATUS_CODE_ERROR"} and on (cluster, namespace, service) sextant:collector_served:increase1h
+            or sextant:service_outcomes:increase1h{status_code="STATUS_CODE_ERROR"}
+            or sextant:service_unanswered:increase1h
+          ) > 0
       - record: sextant:slo_bad:increase1h
         labels: {slo: latency}
         expr: |
@@ -193,8 +225,11 @@ groups:
       - record: sextant:slo_total:increase1h
         expr: |
           sum by (cluster, namespace, service, slo) (
-            label_replace(sextant:service_outcomes:increase1h{status_code!="STATUS_CODE_UNKNOWN"} or sextant:service_unanswered:increase1h,
-              "slo", "availability", "", "")
+            label_replace(
+              sextant:collector_outcomes:increase1h and on (cluster, namespace, service) sextant:collector_served:increase1h
+              or sextant:service_outcomes:increase1h{status_code!="STATUS_CODE_UNKNOWN"}
+              or sextant:service_unanswered:increase1h,
+            "slo", "availability", "", "")
             or label_replace(sextant:service_buckets:increase1h{le="+Inf"}, "slo", "latency", "", "")
           )
       - record: sextant:slo_total:sum30d

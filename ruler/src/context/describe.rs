@@ -5,10 +5,7 @@ use sextant_changes::Change;
 use sextant_diagnosis::{Category, Diagnosis, Harm, LIKELY, Located};
 use sextant_model::duration::format_go;
 
-use super::{
-    Measure, SECOND, Subject,
-    quote::{one_line, without_json},
-};
+use super::{Measure, SECOND, Subject, quote::one_line};
 
 const CAUSE_NAMES: [&str; 4] = ["likely_cause", CAUSE_OBJECT, "affected", "next_step"];
 const CHANGES: usize = 3;
@@ -53,23 +50,30 @@ pub(super) fn cause(subject: &Subject, diagnosis: &Diagnosis, around: i64) -> An
         let step = open_question(subject, diagnosis, own.or_else(|| about().next())).unwrap_or_default();
         return named(CAUSE_NAMES, [String::new(), String::new(), String::new(), step]);
     };
-    let (object, summary) = (&finding.object, without_json(&finding.summary));
+    let (object, summary) = (&finding.object, &finding.summary);
     let mut text = match &finding.change {
         Some(change) => {
-            let effect =
-                summary.strip_prefix(&format!("{} changed, and ", change.object)).unwrap_or(&summary);
+            let effect = summary.strip_prefix(&format!("{} changed, and ", change.object)).unwrap_or(summary);
             format!(
                 "{}. {}",
                 change_line(&change.summary, &change.actor, change.time, around),
                 one_line(effect)
             )
         }
-        None => one_line(&summary),
+        None => one_line(summary),
     };
     if !text.contains(&object.name) {
         text = format!("{object}: {text}");
     }
-    if let Some(share) = diagnosis.explains(best) {
+    // The finding's main symptom may be another than the alert's.
+    let of_alert = match (subject.measure, share(best)) {
+        (Measure::Requests(harm), Some(share)) => {
+            let harm = format!("{harm:?}").to_lowercase();
+            Some(format!("{:.0}% of the added {harm} of {}", 100.0 * share, subject.workload))
+        }
+        _ => None,
+    };
+    if let Some(share) = of_alert.or_else(|| diagnosis.explains(best)) {
         text = format!("{}. It explains {}.", text.trim_end_matches('.'), one_line(&share));
     }
     let place = if cluster.is_empty() { String::new() } else { format!(" in {cluster}") };

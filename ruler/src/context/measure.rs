@@ -1,7 +1,7 @@
 //! Tells from an alert's expression what it measures, so that only a fault which can move that measure is given as its cause.
 
 use sextant_diagnosis::{Category, Harm, Sources};
-use sextant_model::{METRIC_NAME, Matcher};
+use sextant_model::{Labels, METRIC_NAME, Matcher};
 
 /// The words of metric and label names.
 const REQUESTS: &[&str] = &[
@@ -70,6 +70,15 @@ impl Measure {
             .into_iter()
             .find_map(|matchers| Self::of_selector(matchers, is_rate, sources))
             .unwrap_or(Self::Health)
+    }
+
+    /// One rule alerts for all built-in objectives, so only the labels tell failed requests from slow ones.
+    pub(super) fn narrowed_by(self, labels: &Labels) -> Self {
+        match (self, labels.get("slo")) {
+            (Self::Health, Some("availability")) => Self::Requests(Harm::Failures),
+            (Self::Health, Some("latency")) => Self::Requests(Harm::Latency),
+            _ => self,
+        }
     }
 
     fn of_selector(matchers: &[Matcher], is_rate: bool, sources: &Sources) -> Option<Self> {
@@ -157,5 +166,11 @@ mod tests {
             );
         }
         assert_eq!(Measure::of("", &sources), Health);
+        for (slo, expected) in
+            [("availability", Requests(Failures)), ("latency", Requests(Latency)), ("own", Health)]
+        {
+            let measure = Measure::of("/graph?g0.expr=sextant:slo_burn:rate1h", &sources);
+            assert_eq!(measure.narrowed_by(&Labels::from_pairs([("slo", slo)]).unwrap()), expected);
+        }
     }
 }

@@ -56,6 +56,7 @@ pub(super) struct Subject {
 
 impl Subject {
     pub(super) fn of(labels: &Labels, since: i64, measure: Measure) -> Option<Self> {
+        let measure = measure.narrowed_by(labels);
         let [cluster, namespace] = exact_place(labels);
         // With both labels, `cluster` is an exporter's own.
         let cluster =

@@ -22,7 +22,8 @@ struct Served {
     route: String,
     start: i64,
     seconds: f64,
-    has_failed: bool,
+    has_failed: Option<bool>,
+    weight: f64,
 }
 
 /// One endpoint, or all of them.
@@ -44,6 +45,8 @@ pub struct EndpointComparison {
 struct Figures {
     requests: usize,
     failed: usize,
+    /// Those whose outcome is unknown.
+    unknown: usize,
     p50: Option<f64>,
     p95: Option<f64>,
 }
@@ -63,9 +66,17 @@ enum Trend {
 }
 
 impl Cohorts {
-    /// `start` is in nanoseconds.
-    pub fn add(&mut self, is_new: bool, route: String, start: i64, seconds: f64, has_failed: bool) {
-        self.sides[usize::from(is_new)].push(Served { route, start, seconds, has_failed });
+    /// `start` is in nanoseconds. An outcome may be unknown, and a sampled request stands for `weight` requests.
+    pub fn add(
+        &mut self,
+        is_new: bool,
+        route: String,
+        start: i64,
+        seconds: f64,
+        has_failed: Option<bool>,
+        weight: f64,
+    ) {
+        self.sides[usize::from(is_new)].push(Served { route, start, seconds, has_failed, weight });
     }
 
     /// The first request of a new pod and the last of an old one, if they came in that order.
@@ -78,9 +89,10 @@ impl Cohorts {
     pub fn compare(&self) -> Vec<EndpointComparison> {
         let ([old, new], (first, last)) = (&self.sides, self.overlap().unwrap_or((i64::MAX, i64::MIN)));
         let earlier = || old.iter().filter(|one| one.start < first);
-        let usual: Groups<_, _> = earlier().map(|one| (&one.route, one.seconds)).collect();
-        let limits =
-            BTreeMap::from_iter(usual.0.into_iter().filter_map(|(route, all)| Some((route, limit(all)?))));
+        let usual: Groups<_, _> = earlier().map(|one| (&one.route, one)).collect();
+        let limits = BTreeMap::from_iter(
+            usual.0.into_iter().filter_map(|(route, all)| Some((route, limit(durations(&all))?))),
+        );
         let parts = (earlier().map(|one| (0, one)))
             .chain(old.iter().filter(|one| one.start >= first).map(|one| (1, one)))
             .chain(new.iter().map(|one| (2, one)))
@@ -92,12 +104,9 @@ impl Cohorts {
             }
         }
         let compared = routes.into_iter().map(|(name, parts)| {
-            let sums = |is_bad: &dyn Fn(&Served) -> Option<bool>| {
-                let each = parts.each_ref().map(|part| part.iter().filter_map(|one| is_bad(one)));
-                each.map(|part| part.fold(Sum::default(), |sum, is_bad| sum + Sum::of(is_bad)))
-            };
-            let failures = trend(Harm::Failures, sums(&|one| Some(one.has_failed)));
-            let mut latency = trend(Harm::Latency, sums(&|one| Some(one.seconds > *limits.get(&one.route)?)));
+            let failures = trend(Harm::Failures, sums(&parts, |one| one.has_failed));
+            let mut latency =
+                trend(Harm::Latency, sums(&parts, |one| Some(one.seconds > *limits.get(&one.route)?)));
             let [before, old, new, new_beside_old] = parts.each_ref().map(|part| Figures::of(part));
             // Few requests were slow by their own standard, so that share cannot show an improvement.
             if latency == Trend::Similar && new.p95.map(|seconds| PROMINENCE * seconds) < before.p50 {
@@ -114,13 +123,50 @@ impl Cohorts {
 
 impl Figures {
     fn of(requests: &[&Served]) -> Self {
-        let mut seconds = Vec::from_iter(requests.iter().map(|one| one.seconds));
-        seconds.sort_by(f64::total_cmp);
+        let seconds = durations(requests);
         let percentile =
             |percent: usize| Some(seconds[(seconds.len() * percent).div_ceil(100).checked_sub(1)?]);
-        let failed = requests.iter().filter(|one| one.has_failed).count();
-        Self { requests: requests.len(), failed, p50: percentile(50), p95: percentile(95) }
+        let count = |counts: fn(Option<bool>) -> bool| {
+            requests.iter().filter(|one| counts(one.has_failed)).map(|one| one.weight).sum::<f64>().round()
+                as usize
+        };
+        Self {
+            requests: count(|_| true),
+            failed: count(|has_failed| has_failed == Some(true)),
+            unknown: count(|has_failed| has_failed.is_none()),
+            p50: percentile(50),
+            p95: percentile(95),
+        }
     }
+}
+
+/// As many sorted durations as there are requests, each repeated or skipped according to its weight.
+fn durations(requests: &[&Served]) -> Vec<f64> {
+    let mut sorted = requests.to_vec();
+    sorted.sort_by(|a, b| a.seconds.total_cmp(&b.seconds));
+    let mean_weight = sorted.iter().map(|one| one.weight).sum::<f64>() / sorted.len() as f64;
+    let (mut durations, mut rank) = (Vec::new(), 0.0);
+    for one in sorted {
+        rank += one.weight / mean_weight;
+        durations.resize(rank.round() as usize, one.seconds);
+    }
+    durations
+}
+
+/// The weighted share of bad requests in each part. Its count is the effective sample size, so weights add no certainty.
+fn sums(parts: &[Vec<&Served>; 4], is_bad: impl Fn(&Served) -> Option<bool>) -> [Sum; 4] {
+    let weighted = parts.each_ref().map(|part| {
+        Vec::from_iter(part.iter().filter_map(|one| Some((one.weight, f64::from(is_bad(one)?)))))
+    });
+    let add = |sum: Sum, (weight, value): (f64, f64)| sum + Sum { count: weight, total: weight * value };
+    let all = || weighted.iter().flatten().copied();
+    let share = all().fold(Sum::default(), add).level().clamp(f64::EPSILON, 1.0 - f64::EPSILON);
+    // Sampling multiplies the variance of the share by this mean of the weights.
+    let deviations =
+        all().map(|(weight, bad)| (weight * (bad - share).powi(2), weight)).fold(Sum::default(), add);
+    let inflation = deviations.total / deviations.count;
+    weighted
+        .map(|part| part.into_iter().map(|(weight, bad)| (weight / inflation, bad)).fold(Sum::default(), add))
 }
 
 fn trend(harm: Harm, [before, old, new, new_beside_old]: [Sum; 4]) -> Trend {
@@ -155,13 +201,38 @@ mod tests {
         for (is_new, times) in [(false, 0..1500), (true, 1000..3000)] {
             for time in times {
                 let is_bad = has_fault(is_new, time) && time % 3 == 0 || time % 101 == 0;
-                cohorts.add(is_new, "GET /".to_owned(), time, if is_bad { 2.0 } else { 0.1 }, is_bad);
+                cohorts.add(
+                    is_new,
+                    "GET /".to_owned(),
+                    time,
+                    if is_bad { 2.0 } else { 0.1 },
+                    Some(is_bad),
+                    1.0,
+                );
             }
         }
         let all = cohorts.compare().remove(0);
         let parts = [all.before, all.old, all.new, all.new_beside_old];
         assert_eq!((all.name, parts.map(|part| part.requests)), (None, [1000, 500, 2000, 500]));
         [all.failures, all.latency]
+    }
+
+    #[test]
+    fn weights_change_shares_but_add_no_certainty() {
+        // Each side has 100 successes that stand for 100,000.
+        let compare = |failures: [i64; 2], failure_weight: f64| {
+            let mut cohorts = Cohorts::default();
+            for (is_new, failures) in [false, true].into_iter().zip(failures) {
+                for index in -failures..100 {
+                    let (seconds, weight) = if index < 0 { (9.0, failure_weight) } else { (0.1, 1000.0) };
+                    cohorts.add(is_new, String::new(), is_new.into(), seconds, Some(index < 0), weight);
+                }
+            }
+            let EndpointComparison { new, failures, .. } = cohorts.compare().remove(0);
+            (new.requests, new.failed, new.p95, failures)
+        };
+        assert_eq!(compare([500, 3000], 1.0), (103_000, 3000, Some(0.1), Trend::HigherThanBefore));
+        assert_eq!(compare([1, 3], 1000.0), (103_000, 3000, Some(0.1), Trend::Similar));
     }
 
     #[test]

@@ -10,9 +10,7 @@ use sextant_kubernetes::hosts;
 
 use super::{Cluster, EXTERNAL, Groups, Row, Trouble, rows};
 use crate::{
-    Evidence, LogPattern, Object, SECOND, Snapshot,
-    rise::FRESH,
-    words::{has_any, quote},
+    Evidence, LogPattern, Object, SECOND, Snapshot, log_line::quote_line, rise::FRESH, words::has_any,
 };
 
 /// A pattern that has been logged at one rate for this long is part of normal operation.
@@ -180,7 +178,7 @@ impl Line<'_> {
 
 impl Row<'_, LogPattern> {
     pub fn evidence(&self) -> Evidence {
-        self.query.shows(format!("Pod {} logs: {}", self.pod.name, quote(&self.sample)))
+        self.query.shows(format!("Pod {} logs: {}", self.pod.name, quote_line(&self.sample)))
     }
 }
 

@@ -27,12 +27,18 @@ tests:
       - {series: 'traces_spanmetrics_latency_bucket{cluster="eu", namespace="shop", service="strict", span_kind="SPAN_KIND_SERVER", status_code="STATUS_CODE_OK", le="0.256"}', values: 0+90x65}
       - {series: 'traces_spanmetrics_latency_bucket{cluster="eu", namespace="shop", service="strict", span_kind="SPAN_KIND_SERVER", status_code="STATUS_CODE_OK", le="0.512"}', values: 0+98x65}
       - {series: 'traces_spanmetrics_latency_bucket{cluster="eu", namespace="shop", service="strict", span_kind="SPAN_KIND_SERVER", status_code="STATUS_CODE_OK", le="+Inf"}', values: 0+100x65}
+      - {series: 'traces_spanmetrics_calls_total{cluster="eu", namespace="shop", service="sampled", span_kind="SPAN_KIND_SERVER", status_code="STATUS_CODE_OK"}', values: 0+10x65}
+      - {series: 'traces_spanmetrics_calls_total{cluster="eu", namespace="shop", service="sampled", span_kind="SPAN_KIND_SERVER", status_code="STATUS_CODE_ERROR"}', values: 0+4x65}
+      - {series: 'traces_span_metrics_calls_total{k8s_cluster_name="eu", k8s_namespace_name="shop", service_name="sampled", span_kind="SPAN_KIND_SERVER", status_code="STATUS_CODE_OK"}', values: 0+995x65}
+      - {series: 'traces_span_metrics_calls_total{k8s_cluster_name="eu", k8s_namespace_name="shop", service_name="sampled", span_kind="SPAN_KIND_SERVER", status_code="STATUS_CODE_ERROR"}', values: 0+5x65}
+      - {series: 'traces_span_metrics_calls_total{k8s_cluster_name="us", k8s_namespace_name="shop", service_name="burst", span_kind="SPAN_KIND_SERVER", status_code="STATUS_CODE_OK"}', values: 0+999x65}
       - {series: 'kube_deployment_objective{cluster="eu", namespace="shop", workload="strict-v1", service="strict", slo="latency", le="0.256"}', values: 0.9x65}
     promql_expr_test:
       - eval_time: 70m
         expr: round(sum by (service) (sextant:slo_bad:increase1h offset 5m))
         exp_samples:
           - {labels: '{service="burst"}', value: 70}
+          - {labels: '{service="sampled"}', value: 300}
           - {labels: '{service="down"}', value: 4500}
           - {labels: '{service="restarted"}', value: 59}
           - {labels: '{service="usual"}', value: 120}
@@ -41,6 +47,7 @@ tests:
         expr: round(sum by (service) (sextant:slo_total:increase1h{service!="down"} offset 5m))
         exp_samples:
           - {labels: '{service="burst"}', value: 6070}
+          - {labels: '{service="sampled"}', value: 60000}
           - {labels: '{service="misused"}', value: 6000}
           - {labels: '{service="restarted"}', value: 59}
           - {labels: '{service="usual"}', value: 6000}
@@ -49,6 +56,7 @@ tests:
         expr: round(60 * sum by (service) (sextant:slo_bad:rate5m))
         exp_samples:
           - {labels: '{service="down"}', value: 100}
+          - {labels: '{service="sampled"}', value: 5}
           - {labels: '{service="usual"}', value: 2}
           - {labels: '{service="strict"}', value: 10}
 
@@ -64,6 +72,11 @@ tests:
       - {series: 'traces_spanmetrics_calls_total{cluster="eu", namespace="shop", service="default", span_kind="SPAN_KIND_SERVER", status_code="STATUS_CODE_ERROR"}', values: 0+50x60}
       - {series: 'traces_spanmetrics_calls_total{cluster="eu", namespace="shop", service="blip", span_kind="SPAN_KIND_SERVER", status_code="STATUS_CODE_OK"}', values: 0+1000x60}
       - {series: 'traces_spanmetrics_calls_total{cluster="eu", namespace="shop", service="blip", span_kind="SPAN_KIND_SERVER", status_code="STATUS_CODE_ERROR"}', values: 0x17 150x42}
+      - {series: 'traces_spanmetrics_calls_total{cluster="eu", namespace="shop", service="sampled", span_kind="SPAN_KIND_SERVER", status_code="STATUS_CODE_OK"}', values: 0+10x65}
+      - {series: 'traces_spanmetrics_calls_total{cluster="eu", namespace="shop", service="sampled", span_kind="SPAN_KIND_SERVER", status_code="STATUS_CODE_ERROR"}', values: 0+4x65}
+      - {series: 'traces_span_metrics_calls_total{k8s_cluster_name="eu", k8s_namespace_name="shop", service_name="sampled", span_kind="SPAN_KIND_SERVER", status_code="STATUS_CODE_OK"}', values: 0+995x65}
+      - {series: 'traces_span_metrics_calls_total{k8s_cluster_name="eu", k8s_namespace_name="shop", service_name="sampled", span_kind="SPAN_KIND_SERVER", status_code="STATUS_CODE_ERROR"}', values: 0+5x65}
+      - {series: 'kube_deployment_objective{cluster="eu", namespace="shop", workload="sampled", service="sampled", slo="availability"}', values: 0.99x60}
       - {series: 'kube_deployment_objective{cluster="eu", namespace="shop", workload="fast-v1", service="fast", slo="availability"}', values: 0.99x60}
       - {series: 'kube_deployment_objective{cluster="eu", namespace="shop", workload="slow-v1", service="slow", slo="availability"}', values: 0.99x60}
       - {series: 'kube_deployment_objective{cluster="eu", namespace="shop", workload="blip-v1", service="blip", slo="availability"}', values: 0.99x60}

@@ -5,13 +5,17 @@ use sextant_promql::{BinaryOp, Expr, parse_expr};
 use super::reach::name_of;
 
 /// What those parts read and record. A recording lasts for as long as its range has samples.
-const METRICS: [&str; 7] = [
+const METRICS: [&str; 11] = [
     "traces_span_metrics_calls_total",
     "traces_spanmetrics_unsampled_total",
     "sextant:collector_calls:irate",
     "sextant:collector_calls:rate5m",
     "sextant:collector_requests:rate5m",
     "sextant:collector_latency_seconds:p95_5m",
+    "sextant:collector_outcomes:rate5m",
+    "sextant:collector_outcomes:increase1h",
+    "sextant:collector_served:rate5m",
+    "sextant:collector_served:increase1h",
     "sextant:service_unsampled:rate30m",
 ];
 

@@ -10,10 +10,10 @@ import { Panel } from '../../components/Panel';
 import { Table, type Column } from '../../components/Table';
 import { formatValue } from '../../lib/format';
 import { links } from '../../lib/links';
-import { escapeRegex, matcher, seriesName } from '../../lib/quote';
+import { escapeRegex, matcher, selector, seriesName } from '../../lib/quote';
 import { HOUR, rfc3339, type TimeRange } from '../../lib/time';
 import { placeOf } from '../changes/ChangeList';
-import { looseScope, servicesOf, type Resolved } from '../workloads/subject';
+import { looseScope, SERVED, servicesOf, type Resolved } from '../workloads/subject';
 import {
   achieved,
   goalText,
@@ -27,29 +27,42 @@ import {
 } from './budget';
 import { loadCauses, type Cause } from './causes';
 import { NoObjectives, toneOf } from './parts';
+import { leftText, loadShortHistory, shareText, spentText } from './spent';
 
 const SHOWN_MAX = 8;
 
-function burnDown(spending: Spending[], { from, to }: TimeRange): Series[] {
+/** `scale` is the size of the budget on record, as a share of the charted one. */
+function burnDown(spending: Spending[], { from, to }: TimeRange, scale: number): Series[] {
   let left = 1;
   const points = [{ time: from, bad: 0 }, ...spending, { time: to + 1, bad: 0 }];
-  const [times, values] = [points.map(({ time }) => time), points.map(({ bad }) => (left -= bad))];
+  const [times, values] = [points.map(({ time }) => time), points.map(({ bad }) => (left -= scale * bad))];
   return [{ name: 'Budget left', times, values, stepped: true }];
+}
+
+/** Selects the series of its events. */
+function eventsOf({ labels, origin, service }: Objective): string {
+  const place = { cluster: labels.cluster ?? '', namespace: labels.namespace ?? '' };
+  return origin === 'Sloth'
+    ? `slo:sli_total:rate5m${selector({ ...labels, sloth_window: undefined })}`
+    : `traces_spanmetrics_calls_total${selector({ ...place, service }, SERVED)}`;
 }
 
 function Budget({ objective }: { objective: Objective }) {
   const { labels, service, name, remaining, coverage } = objective;
   const found = useFetch([labels, remaining], async (context) => {
-    const spending = await loadSpending(context, objective);
+    const [spending, history] = await Promise.all([
+      loadSpending(context, objective),
+      loadShortHistory(context, eventsOf(objective)),
+    ]);
     const { to } = periodOf(context.range);
     // The chart of a young service would be nearly empty.
     const range = {
-      from: Math.floor(Math.min(to - (coverage ?? 1) * PERIOD, (spending[0]?.time ?? to) - HOUR / 4)),
+      from: Math.floor(Math.min(to - (history ?? PERIOD), (spending[0]?.time ?? to) - HOUR / 4)),
       to,
     };
-    return { range, series: burnDown(spending, range), spending };
+    return { range, series: burnDown(spending, range, (history ?? PERIOD) / PERIOD), spending, history };
   });
-  const spending = found.data?.spending;
+  const { spending, history } = found.data ?? {};
   const causes = useFetch(spending ? [labels, remaining] : null, (context) =>
     loadCauses(context, objective, spending ?? []),
   );
@@ -62,7 +75,13 @@ function Budget({ objective }: { objective: Objective }) {
         <Link to={links.incident({ ...subject, at: rfc3339(peak.time) })}>{title}</Link>
       ),
     },
-    { title: 'Budget', width: 84, unit: 'percentunit', value: ({ share }) => share },
+    {
+      title: 'Budget',
+      width: 84,
+      unit: 'percentunit',
+      value: ({ share }) => share,
+      render: ({ share }) => shareText(share),
+    },
   ];
   return (
     <Panel
@@ -72,13 +91,19 @@ function Budget({ objective }: { objective: Objective }) {
       <div className="stack">
         <div className="stats">
           <Stat
-            label="Budget left"
+            label={history ? 'Budget left so far' : 'Budget left'}
             tone={toneOf(objective)}
-            value={formatValue(remaining, 'percentunit', 0)}
+            value={leftText(remaining)}
           />
-          <Stat label="Achieved in 30 days" value={percentText(achieved(objective))} />
+          <Stat label="Achieved" value={percentText(achieved(objective))} />
           <Stat label="Period with data" value={formatValue(coverage, 'percentunit')} />
         </div>
+        {history && remaining < 1 && (
+          <p className="muted small">
+            At this traffic, it has spent {spentText(1 - remaining, history)}. The chart shows what is left
+            for the 30 days.
+          </p>
+        )}
         <Async of={found} minHeight={160}>
           {({ range, series }) => (
             <TimeChart

@@ -8,7 +8,7 @@ import { Link } from '../../components/Link';
 import { Page } from '../../components/Page';
 import { Panel } from '../../components/Panel';
 import { Table, type Column } from '../../components/Table';
-import { formatCount, formatValue } from '../../lib/format';
+import { formatCount } from '../../lib/format';
 import { links } from '../../lib/links';
 import { escapeRegex, matcher } from '../../lib/quote';
 import { useParam } from '../../lib/router';
@@ -16,6 +16,7 @@ import { placeOf } from '../changes/ChangeList';
 import { ScopeFilters, useScope } from '../workloads/Filters';
 import { achieved, goalText, loadObjectives, percentText, type Objective } from './budget';
 import { NoObjectives, toneOf } from './parts';
+import { leftText } from './spent';
 
 const ROWS_MAX = 200;
 
@@ -30,10 +31,10 @@ const COLUMNS: Column<Objective>[] = [
   { title: 'Objective', value: ({ name }) => name },
   {
     title: 'Budget left',
-    width: 104,
+    width: 120,
     unit: 'percentunit',
     value: ({ remaining }) => remaining,
-    render: (row) => <Badge tone={toneOf(row)}>{formatValue(row.remaining, 'percentunit', 0)}</Badge>,
+    render: (row) => <Badge tone={toneOf(row)}>{leftText(row.remaining)}</Badge>,
   },
   { title: 'Place', minWidth: 140, value: ({ labels }) => placeOf(labels) },
   { title: 'Target', minWidth: 150, value: goalText },

@@ -15,6 +15,14 @@ const MARGIN = 5 * MINUTE;
 /** Of one objective. */
 const DIAGNOSES_MAX = 3;
 const SUBJECT_LABELS = ['workload', 'service', 'sloth_service'];
+/** What the built-in objectives count, and the built-in alerts that measure the same. */
+const MEASURES = new Map([
+  [
+    'availability',
+    { measure: 'failures', alerts: /^(Service(Errors|Outage|CallersSeeErrors)$|ErrorBudget)/ },
+  ],
+  ['latency', { measure: 'latency', alerts: /^(ServiceSlow$|ErrorBudget)/ }],
+]);
 
 /** An alert from its start to its end. */
 interface Episode {
@@ -22,6 +30,8 @@ interface Episode {
   from: number;
   to: number;
   cause?: string;
+  /** Whether it measures what the objective counts. Another alert may be about another fault. */
+  isDirect: boolean;
 }
 
 export interface Cause {
@@ -43,9 +53,16 @@ async function loadEpisodes(context: FetchContext, { labels, service, name }: Ob
     `${sqlString(service)} IN (${SUBJECT_LABELS.map((label) => `labels['${label}']`).join(', ')})`,
     `coalesce(labels['sloth_slo'], labels['slo'], '') IN ('', ${sqlString(name)})`,
   ];
-  const rows = await sql<{ alertname: string; active_at: string; ended?: string; cause?: string }>(
+  const rows = await sql<{
+    alertname: string;
+    active_at: string;
+    ended?: string;
+    cause?: string;
+    slo?: string;
+  }>(
     context,
-    `SELECT alertname, active_at, max(CASE WHEN state = 'resolved' THEN time END) AS ended, max_by(annotations['cause_object'], time) AS cause
+    `SELECT alertname, active_at, max(labels['sloth_slo']) AS slo,
+       max(CASE WHEN state = 'resolved' THEN time END) AS ended, max_by(annotations['cause_object'], time) AS cause
      FROM alerts WHERE state IN ('firing', 'resolved') AND ${conditions.join(' AND ')} GROUP BY alertname, fingerprint, active_at`,
   );
   // A diagnosis usually ends after the row for `firing` is written.
@@ -59,8 +76,9 @@ async function loadEpisodes(context: FetchContext, { labels, service, name }: Ob
       (alert.labels.sloth_slo ?? alert.labels.slo ?? name) === name &&
       Object.entries(place).every(([label, value]) => !value || alert.labels[label] === value),
   );
-  return rows.map(({ alertname, active_at, ended, cause }) => ({
+  return rows.map(({ alertname, active_at, ended, cause, slo }) => ({
     name: alertname,
+    isDirect: slo === name || Boolean(MEASURES.get(name)?.alerts.test(alertname)),
     from: sqlMillis(active_at),
     to: ended ? sqlMillis(ended) : to,
     cause:
@@ -68,9 +86,12 @@ async function loadEpisodes(context: FetchContext, { labels, service, name }: Ob
   }));
 }
 
-/** The largest first. Of several alerts at one time, the latest with a cause counts, so the shares add up to what was spent. */
+/** The largest first. One alert counts at a time, so the shares add up: a direct one, then one with a cause, then the latest. */
 function divide<Key>(spending: Spending[], episodes: Episode[], keyOf: (alert?: Episode) => Key) {
-  const ranked = episodes.toSorted((a, b) => Number(!a.cause) - Number(!b.cause) || b.from - a.from);
+  const ranked = episodes.toSorted(
+    (a, b) =>
+      Number(b.isDirect) - Number(a.isDirect) || Number(!a.cause) - Number(!b.cause) || b.from - a.from,
+  );
   const keyAt = ({ time }: Spending): Key =>
     keyOf(ranked.find(({ from, to }) => from - MARGIN < time && time < to + MARGIN));
   const parts = [...Map.groupBy(spending, keyAt)].map(([key, all]) => ({
@@ -84,12 +105,17 @@ function divide<Key>(spending: Spending[], episodes: Episode[], keyOf: (alert?: 
 /** Names the likely cause at a time as `cause_object` does. */
 async function diagnosedCause(
   signal: AbortSignal,
-  { labels, service }: Objective,
+  { labels, service, name: objective }: Objective,
   time: number,
 ): Promise<string | undefined> {
   const { findings } = await diagnose(
     signal,
-    { cluster: labels.cluster, namespace: labels.namespace, workload: service },
+    {
+      cluster: labels.cluster,
+      namespace: labels.namespace,
+      workload: service,
+      measure: MEASURES.get(objective)?.measure,
+    },
     time,
   );
   const { object, cluster } = findings.find(isLikely) ?? {};

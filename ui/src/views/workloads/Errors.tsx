@@ -6,7 +6,7 @@ import { Async, Code, Empty, ErrorNotice, Notice } from '../../components/Async'
 import { Ago, Badge, Facts } from '../../components/Badge';
 import { Link } from '../../components/Link';
 import { Panel } from '../../components/Panel';
-import { formatCount, formatTime, formatValue } from '../../lib/format';
+import { formatCount, formatTime } from '../../lib/format';
 import { links } from '../../lib/links';
 import { around, traceLink } from '../../lib/related';
 import { useParam } from '../../lib/router';
@@ -31,27 +31,24 @@ export function Warnings({ warnings = [] }: { warnings?: string[] }) {
 const sinceText = ({ release, absent_before_release: isNew }: DatedGroup): string | null =>
   release && releaseTitle(release) + (isNew ? '' : ' or earlier');
 
-const budgetText = ({ budgetShare }: DatedGroup): string | undefined =>
-  budgetShare ? `${formatValue(budgetShare, 'percentunit')} of the 30-day error budget` : undefined;
-
 function factsOfPeriod(of: Resolved, past: DatedGroup): Record<string, ReactNode> {
   const from = formatTime(Date.parse(past.searched_from));
   return {
     'First seen': `${formatTime(Date.parse(past.first))}, in data from ${from} on`,
     'Since release': past.release ? (
       <Link to={subjectLink(of, { tab: 'releases', release: past.release.time })}>{sinceText(past)}</Link>
-    ) : (
+    ) : of.matches.length > 1 ? undefined : (
       'Older than any release on record in these 30 days'
     ),
     'In 30 days': formatCount(past.count, 'time'),
-    Took: past.budgetShare && <Link to={subjectLink(of, { tab: 'objectives' })}>{budgetText(past)}</Link>,
+    Took: past.took && <Link to={subjectLink(of, { tab: 'objectives' })}>{past.took}</Link>,
   };
 }
 
 export function ErrorItem({ of, group, past }: { of: Resolved; group: ErrorGroup; past?: DatedGroup }) {
   const { signature, example, count } = group;
   const last = Date.parse(group.last);
-  const notes = past ? [past.release && `since ${sinceText(past)}`, budgetText(past)] : [];
+  const notes = past ? [past.release && `since ${sinceText(past)}`, past.took] : [];
   const source = example.trace_id ? (
     <Link to={traceLink(example.trace_id)}>Open the trace</Link>
   ) : (

@@ -12,10 +12,9 @@ import { profileDiffLink, profileQuery } from '../../lib/related';
 import { FieldDiffs } from '../changes/Diff';
 import { periodOf } from '../objectives/budget';
 import { ErrorItem, Warnings } from './Errors';
-import { instants, ratio } from './health';
+import { ratio } from './health';
 import { groupId, type ErrorGroup, type Release } from './history';
-import { SERVED, serviceSelector, workloadParams, type Resolved } from './subject';
-import { FAILED } from './traffic';
+import { workloadParams, type Resolved } from './subject';
 
 type Figure = number | null | undefined;
 type Sides<T> = Record<'old' | 'new', T>;
@@ -23,6 +22,8 @@ type Sides<T> = Record<'old' | 'new', T>;
 interface Requests {
   requests: number;
   failed: number;
+  /** Those whose outcome is unknown. */
+  unknown: number;
   p50: Figure;
   p95: Figure;
 }
@@ -65,12 +66,12 @@ const USAGE = [
   ['restarts', 'Restarts', 'short'],
 ] as const;
 
-const failedShare = ({ failed, requests }: Requests): Figure => ratio(failed, requests);
+const failedShare = ({ failed, requests, unknown }: Requests): Figure => ratio(failed, requests - unknown);
 const badge = (trend: Trend) => <Badge tone={TRENDS[trend][0]}>{TRENDS[trend][1]}</Badge>;
 
 const requestRows = (old: Requests, young: Requests): Row[] => [
-  { name: 'Traced requests', unit: 'short', old: old.requests, new: young.requests },
-  { name: 'Of those, failed', unit: 'percentunit', old: failedShare(old), new: failedShare(young) },
+  { name: 'Requests', unit: 'short', old: old.requests, new: young.requests },
+  { name: 'Failed', unit: 'percentunit', old: failedShare(old), new: failedShare(young) },
   { name: 'p50', unit: 's', old: old.p50, new: young.p50 },
   { name: 'p95', unit: 's', old: old.p95, new: young.p95 },
 ];
@@ -102,32 +103,16 @@ const ENDPOINTS: Column<Endpoint>[] = [
   { title: 'Change in errors', width: 170, render: ({ failures }) => badge(failures) },
   change('p95', 's', ({ p95 }) => p95),
   { title: 'Change in latency', width: 170, render: ({ latency }) => badge(latency) },
-  change('Traced requests', 'short', ({ requests }) => requests),
+  change('Requests', 'short', ({ requests }) => requests),
 ];
 
-function Summary({ of, report }: { of: Resolved; report: Report }) {
+function Summary({ report }: { report: Report }) {
   const { endpoints, sampled, start, end, release } = report;
   const [all] = endpoints;
-  // The stored spans overstate failures if a sampler prefers those.
-  const counted = useFetch([of, start, end], (context) => {
-    const share = (from: string, to: string): string => {
-      const range = `[${Math.max(1, Date.parse(to) - Date.parse(from))}ms] @ ${Date.parse(to) / 1000}`;
-      const calls = (...more: string[]): string =>
-        `sum(increase(traces_spanmetrics_calls_total${serviceSelector(of, SERVED, ...more)}${range}))`;
-      return `(${calls(FAILED)} or vector(0)) / (${calls()} > 0)`;
-    };
-    return instants(context, { before: share(start, release.time), after: share(release.time, end) });
-  }).data;
-  const [before, after] = [counted?.before, counted?.after].map((found) =>
-    formatValue(found?.[0]?.value, 'percentunit'),
-  );
   const facts = {
-    Compared: `${formatTime(Date.parse(start))} to ${formatClock(Date.parse(end))}${sampled ? ', with a sample of the spans' : ''}`,
+    Compared: `${formatTime(Date.parse(start))} to ${formatClock(Date.parse(end))}${sampled ? ', estimated from sampled spans' : ''}`,
     Errors: all && badge(all.failures),
     Latency: all && badge(all.latency),
-    'All requests':
-      counted?.after[0] &&
-      `${before} failed before the release, and ${after} after. The tables have only traced requests, and a sampler may prefer failures.`,
   };
   return (
     <Panel title="What changed">
@@ -228,7 +213,7 @@ export function ReleaseReport({ of, time }: { of: Resolved; time: string }) {
       {({ data, warnings }) => (
         <div className="stack">
           <Warnings warnings={warnings} />
-          <Summary of={of} report={data} />
+          <Summary report={data} />
           <Details of={of} report={data} />
         </div>
       )}

@@ -3,12 +3,17 @@
 import type { FieldChange } from '../../api/changes';
 import { requestJson, type Envelope } from '../../api/client';
 import type { FetchContext } from '../../api/useFetch';
+import { selector } from '../../lib/quote';
 import type { Params } from '../../lib/router';
 import { MINUTE } from '../../lib/time';
 import { DEFAULT_TARGETS, PERIOD, periodOf } from '../objectives/budget';
+import { loadShortHistory, spentText } from '../objectives/spent';
 import { instants } from './health';
-import { SERVED, serviceSelector, workloadParams, type Resolved } from './subject';
+import { SERVED, serviceSelector, servicesOf, workloadParams, type Resolved } from './subject';
 import { FAILED } from './traffic';
+
+/** As in the rules of objectives, the Collector's span metrics count if they have this many times our requests. */
+const COLLECTOR_EXCESS = 1.2;
 
 export interface Release {
   time: string;
@@ -36,7 +41,8 @@ export interface DatedGroup extends ErrorGroup {
   release: Release | null;
   absent_before_release: boolean;
   searched_from: string;
-  budgetShare?: number;
+  /** How much of the error budget it took, in words. */
+  took?: string;
 }
 
 export const groupId = ({ signature }: ErrorGroup): string => JSON.stringify(signature);
@@ -68,19 +74,40 @@ export async function loadErrorsOfPeriod(
   const context = { signal, range: periodOf(range) };
   const { data, warnings } = await loadErrors(context, of, more);
   const oldestSpan = data.groups.find((group) => group.failed_requests > 0)?.searched_from;
-  // Span metrics have no pod.
-  if (!oldestSpan || of.pod || of.kind === 'Pod') return { data: data.groups, warnings };
-  const calls = (status: string, window: number): string =>
-    `sum(increase(traces_spanmetrics_calls_total${serviceSelector(of, SERVED, status)}[${window}ms]))`;
+  if (!oldestSpan || !data.failed_requests) return { data: data.groups, warnings };
+  const own = (status: string): string =>
+    `traces_spanmetrics_calls_total${serviceSelector(of, SERVED, status)}`;
+  const ofCollector =
+    (clusterLabel: string) =>
+    (status: string): string => {
+      const labels = {
+        [clusterLabel]: of.cluster,
+        k8s_namespace_name: of.namespace,
+        service_name: servicesOf(of),
+      };
+      return `traces_span_metrics_calls_total${selector(labels, SERVED, status)}`;
+    };
   const target = `max(sextant:slo_target:ratio${serviceSelector(of, 'slo="availability"')}) or vector(${DEFAULT_TARGETS.availability})`;
   // Spans may be sampled and expire sooner. So they only divide the failures that the metrics have counted since the oldest span.
-  const failures = calls(FAILED, Math.min(PERIOD, context.range.to - Date.parse(oldestSpan) + MINUTE));
+  const traced = Math.min(PERIOD, context.range.to - Date.parse(oldestSpan) + MINUTE);
+  const all = (source: typeof own): string =>
+    `sum(increase(${source('status_code!="STATUS_CODE_UNKNOWN"')}[${PERIOD}ms]))`;
+  const failedShare = (source: typeof own, requestsMin: number): string =>
+    `sum(increase(${source(FAILED)}[${traced}ms])) / (${all(source)} > ${requestsMin})`;
+  const { requests } = await instants(context, { requests: all(own) });
+  const shares = ['cluster', 'k8s_cluster_name'].map((label) =>
+    failedShare(ofCollector(label), COLLECTOR_EXCESS * (requests[0]?.value ?? 0)),
+  );
   const { spent } = await instants(context, {
-    spent: `${failures} / (${calls('status_code!="STATUS_CODE_UNKNOWN"', PERIOD)} > 0) / (1 - (${target}))`,
+    spent: `(${[...shares, failedShare(own, 0)].join(' or ')}) / (1 - (${target}))`,
   });
-  const each = (spent[0]?.value ?? 0) / data.failed_requests;
-  return {
-    data: data.groups.map((group) => ({ ...group, budgetShare: each * group.failed_requests || undefined })),
-    warnings,
-  };
+  const history = await loadShortHistory(
+    context,
+    `traces_spanmetrics_calls_total${serviceSelector(of, SERVED)}`,
+  );
+  const groups = data.groups.map((group) => {
+    const share = ((spent[0]?.value ?? 0) * group.failed_requests) / data.failed_requests;
+    return { ...group, took: share > 0 ? spentText(share, history) : undefined };
+  });
+  return { data: groups, warnings };
 }
