@@ -19,8 +19,6 @@ use crate::client::Client;
 /// The contents of `cluster.json`.
 #[derive(Clone, Debug, Deserialize)]
 pub struct Cluster {
-    /// The name of the cluster and of its network bridge on this machine.
-    pub name: String,
     /// Replicas per shard.
     pub replication: u32,
     /// Number of shards.
@@ -221,7 +219,6 @@ pub fn example_with(folder: &Path, roles: &[(&str, usize)]) -> Cluster {
         }
     }
     Cluster {
-        name: "x".to_owned(),
         replication: 3,
         shards: 4,
         ready: true,

@@ -1,4 +1,4 @@
-//! The logs benchmark: generator, push requests, queries and report.
+//! The generated lines and their queries, and the benchmarks that are specific to logs.
 
 mod answers;
 mod calendar;
@@ -9,11 +9,11 @@ pub mod idle_tenants;
 pub mod push;
 mod queries;
 pub mod quiet_tenants;
-mod report;
 #[cfg(test)]
 mod tests;
 
 use std::{
+    collections::BTreeMap,
     fs::{File, OpenOptions},
     io::{BufWriter, Write},
     path::{Path, PathBuf},
@@ -22,17 +22,14 @@ use std::{
 
 use anyhow::{Context, Result, bail};
 use clap::Args;
+use serde_json::json;
 
 use self::{
     facts::Facts,
     generator::{Catalogue, Lane, Shape, Stream, ZONES},
     push::Encoder,
 };
-use crate::{
-    peers::{self, NO_CACHE, Peer},
-    sender::{self, Ingest, LOKI_PUSH},
-    steps::{self, QueriesFrom, Workload},
-};
+use crate::peers::{self, Peer};
 
 /// The shape of the generated data.
 #[derive(Args, Clone)]
@@ -87,7 +84,7 @@ impl ShapeArgs {
 pub struct GenerateArgs {
     #[command(flatten)]
     shape: ShapeArgs,
-    /// Output directory for `requests-N.bin` and `queries.json`.
+    /// Output directory for `requests-N.bin`, `queries.json` and `facts.json`.
     #[arg(long)]
     out: PathBuf,
     /// Write plain log lines instead, one file per stream.
@@ -111,21 +108,6 @@ pub struct ServerArgs {
     /// Also write the table to this file.
     #[arg(long)]
     report: Option<PathBuf>,
-}
-
-/// Arguments of `logs`.
-#[derive(Args)]
-pub struct RunArgs {
-    #[command(flatten)]
-    shape: ShapeArgs,
-    #[command(flatten)]
-    servers: ServerArgs,
-    /// When to run queries: before the flush, after it, or both.
-    #[arg(long, value_enum, default_value_t = QueriesFrom::Both)]
-    queries_from: QueriesFrom,
-    /// Minimum number of runs per query, including the first. Fast queries run more often.
-    #[arg(long, default_value_t = 10)]
-    repeat: usize,
 }
 
 /// Writes the requests, or the lines.
@@ -153,8 +135,13 @@ pub fn generate(args: &GenerateArgs) -> Result<()> {
     }
     if !args.text {
         let all = queries::all(&shape, &facts);
-        let paths = all.iter().map(|q| (q.name, queries::path(q, &shape, &Peer::new("", ""))));
+        let paths = all.iter().map(|q| (q.name, queries::path(q, &shape)));
         std::fs::write(args.out.join("queries.json"), serde_json::to_vec(&Vec::from_iter(paths))?)?;
+        let known =
+            all.iter().filter_map(|q| q.expected.map(|digest| (q.name, (digest.rows, digest.checksum))));
+        let summary =
+            json!({"bytes": facts.bytes, "end": shape.end_ns(), "expected": BTreeMap::from_iter(known)});
+        std::fs::write(args.out.join("facts.json"), summary.to_string())?;
     }
     println!(
         "{} lines, {} bytes of text in {} requests, {} bytes on the wire",
@@ -189,48 +176,6 @@ fn append(folder: &Path, stream: &Stream) -> Result<()> {
         file.write_all(b"\n")?;
     }
     Ok(file.flush()?)
-}
-
-/// Runs the benchmark.
-pub fn run(args: &RunArgs) -> Result<()> {
-    let mut work = Run {
-        shape: args.shape.shape(),
-        catalogue: Arc::new(Catalogue::new()),
-        facts: Facts::default(),
-        repeat: args.repeat,
-    };
-    let mut results = Vec::new();
-    args.servers.each(|peer| {
-        let steps = steps::run(&mut work, peer, args.queries_from)?;
-        results.push(report::Measured { name: peer.name.clone(), steps });
-        Ok(())
-    })?;
-    args.servers.tell(&report::table(&work.shape, &work.facts, &results))
-}
-
-/// The workload that each server receives.
-struct Run {
-    shape: Shape,
-    catalogue: Arc<Catalogue>,
-    facts: Facts,
-    repeat: usize,
-}
-
-impl Workload for Run {
-    type Answers = queries::Outcomes;
-
-    fn send(&mut self, peer: &Peer) -> Result<Ingest> {
-        let (ingest, facts) = sender::send(peer, LOKI_PUSH, self.shape.connections, |connection, sender| {
-            each_request(Lane::new(&self.shape, &self.catalogue, connection), |body| sender.send(body))
-        })?;
-        self.facts = Facts::default();
-        facts.into_iter().for_each(|facts| self.facts.add(facts));
-        Ok(ingest)
-    }
-
-    fn ask(&mut self, peer: &Peer) -> Result<Self::Answers> {
-        queries::run(&self.shape, &self.facts, peer, self.repeat)
-    }
 }
 
 impl ServerArgs {
@@ -280,7 +225,6 @@ fn running(spec: &str) -> Result<Peer> {
         peer.api_prefix = format!("/{}", prefix.trim_end_matches('/'));
     }
     peer.write_path = format!("{}{PUSH_PATH}", peer.api_prefix);
-    peer.query_suffix = NO_CACHE;
     for part in parts {
         if part.starts_with('/') {
             peer.stores_in(Path::new(part));

@@ -3,6 +3,7 @@
 //!
 //! This crate imports only data types and wire formats from the project. It uses servers only as a client.
 
+mod alias;
 mod checker;
 mod client;
 mod cluster;
@@ -15,7 +16,6 @@ mod peers;
 mod random;
 mod s3;
 mod sender;
-mod steps;
 mod timing;
 
 use anyhow::Result;
@@ -26,24 +26,24 @@ use clap::Parser;
 enum Command {
     /// Write a deterministic stream of remote-write requests to a directory.
     Generate(metrics::GenerateArgs),
-    /// Replay the stream to servers, run queries, and print one table.
-    Metrics(Box<metrics::RunArgs>),
+    /// An alias of `load-tests/bench servers metrics`.
+    Metrics(alias::Args),
     /// Compare queries over a month and a year, and label and series lookups, with VictoriaMetrics.
     LongRange(Box<metrics::long_range::Args>),
-    /// Compare the CPU time of SQL aggregations between two builds.
-    Sql(Box<metrics::sql::Args>),
+    /// An alias of `load-tests/bench servers sql`.
+    Sql(alias::Args),
     /// Fill a sextant's head without flushing and report the memory per series.
     HeadMemory(metrics::head_memory::Args),
     /// Compare the CPU per sample of one tenant with that of many.
     ActiveTenants(metrics::active_tenants::Args),
-    /// Start clusters, send them the `metrics` stream, and compare their cost with a single process.
-    Cluster(Box<metrics::cost::Args>),
+    /// An alias of `load-tests/bench servers cluster`.
+    Cluster(alias::Args),
     /// Compare one CPU-limited querier with several, on heavy queries in each language.
     Queriers(metrics::cost::scaling::Args),
     /// Write a deterministic stream of log lines to a directory, as push requests or as text.
     GenerateLogs(logs::GenerateArgs),
-    /// Send generated log lines to servers, run queries, and print one table.
-    Logs(Box<logs::RunArgs>),
+    /// An alias of `load-tests/bench servers logs`.
+    Logs(alias::Args),
     /// Send the lines of real files to servers, read them back, and report the cost.
     LogsFiles(Box<logs::files::Args>),
     /// Measure how quiet tenants change the time and the object store requests of one heavy log tenant.
@@ -54,7 +54,7 @@ enum Command {
     Requests(metrics::cost::requests::Args),
     /// Simulate the agents of many clusters, and report what each process of a backend uses.
     Fleet(Box<fleet::Args>),
-    /// Serve an in-memory bucket that delays and counts requests, for `compare/cold` and `xtask cluster --store light`.
+    /// Serve an in-memory bucket that delays and counts requests, for `bench cold` and `xtask cluster --store light`.
     S3(s3::Args),
     /// Write to and read from a cluster while injecting faults, and check that no acknowledged data is lost or
     /// duplicated.
@@ -64,15 +64,15 @@ enum Command {
 fn main() -> Result<()> {
     match Command::parse() {
         Command::Generate(args) => metrics::generate(&args),
-        Command::Metrics(args) => metrics::run(&args),
+        Command::Metrics(args) => alias::run("metrics", &args),
         Command::LongRange(args) => metrics::long_range::run(&args),
-        Command::Sql(args) => metrics::sql::run(&args),
+        Command::Sql(args) => alias::run("sql", &args),
         Command::HeadMemory(args) => metrics::head_memory::run(&args),
         Command::ActiveTenants(args) => metrics::active_tenants::run(&args),
-        Command::Cluster(args) => metrics::cost::run(&args),
+        Command::Cluster(args) => alias::run("cluster", &args),
         Command::Queriers(args) => metrics::cost::scaling::run(&args),
         Command::GenerateLogs(args) => logs::generate(&args),
-        Command::Logs(args) => logs::run(&args),
+        Command::Logs(args) => alias::run("logs", &args),
         Command::LogsFiles(args) => logs::files::run(&args),
         Command::QuietTenants(args) => logs::quiet_tenants::run(&args),
         Command::IdleTenants(args) => logs::idle_tenants::run(&args),

@@ -5,13 +5,13 @@ use std::{
     time::{Duration, Instant},
 };
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Result, bail};
 use sextant_testkit::{
     Process, free_address,
     usage::{CpuMark, folder_bytes, memory},
 };
 
-use crate::{client::Client, cluster::Cluster};
+use crate::client::Client;
 
 /// A server.
 pub struct Peer {
@@ -19,34 +19,17 @@ pub struct Peer {
     pub name: String,
     /// `host:port` for queries.
     pub address: String,
-    /// `host:port` of the write endpoints, if they differ from `address`. Connections are spread across them.
-    pub writers: Vec<String>,
     /// The URL path for writes.
     pub write_path: String,
     /// The prefix of the query API paths.
     pub api_prefix: String,
-    /// Appended to each query to disable result caching.
-    pub query_suffix: &'static str,
-    /// Whether it stores native histograms.
-    pub native_histograms: bool,
-    /// Idle CPU usage, in seconds per second.
-    pub at_rest: f64,
-    settling: Settling,
+    /// The calls that make it flush all its data. Empty if it was started externally.
+    flushes: Vec<Call>,
+    /// The directory whose size counts as stored, if known.
+    data: Option<PathBuf>,
     /// Its process IDs. Empty if unknown.
     pids: Vec<u32>,
-    /// The peak memory of an earlier process that has exited, in bytes.
-    earlier_peak: u64,
     server: Option<Process>,
-}
-
-/// How to make a server flush all its data.
-enum Settling {
-    /// Unknown, because the server was started externally.
-    Unknown,
-    /// Through API calls, or automatically. The stored size is that of the `data` directory.
-    Calls { searchable: Option<Call>, calls: Vec<Call>, data: PathBuf },
-    /// Through a snapshot, which contains the head as a block. The server is then restarted on the snapshot alone.
-    Snapshot { program: PathBuf, folder: PathBuf },
 }
 
 type Call = (&'static str, &'static str);
@@ -70,21 +53,6 @@ pub fn sextant_flags(folder: &Path, address: &str) -> Vec<String> {
     flags
 }
 
-fn prometheus_flags(folder: &Path, data: &Path, address: &str) -> Result<Vec<String>> {
-    std::fs::create_dir_all(folder)?;
-    let config = folder.join("prometheus.yml");
-    std::fs::write(&config, "storage:\n  tsdb:\n    out_of_order_time_window: 30m\n")?;
-    Ok(vec![
-        format!("--config.file={}", config.display()),
-        format!("--storage.tsdb.path={}", data.display()),
-        format!("--web.listen-address={address}"),
-        "--web.enable-remote-write-receiver".into(),
-        "--web.enable-admin-api".into(),
-        "--enable-feature=native-histograms".into(),
-        "--storage.tsdb.retention.time=10y".into(),
-    ])
-}
-
 /// Starts a server of a known kind in a new directory, with `more` added to its default flags.
 pub fn start(kind: &str, program: &Path, folder: &Path, more: &[String]) -> Result<Peer> {
     let address = free_address();
@@ -92,23 +60,13 @@ pub fn start(kind: &str, program: &Path, folder: &Path, more: &[String]) -> Resu
     let (mut args, ready) = match kind {
         "sextant" => {
             peer.write_path = SEXTANT_WRITE_PATH.to_owned();
-            peer.query_suffix = NO_CACHE;
-            peer.settling = Settling::Calls {
-                searchable: None,
-                calls: vec![("POST", "/api/v1/admin/flush?compact=true")],
-                data: folder.join("objects"),
-            };
+            peer.flushes = vec![("POST", "/api/v1/admin/flush?compact=true")];
+            peer.data = Some(folder.join("objects"));
             (sextant_flags(folder, &address), "/ready")
         }
         "victoria-metrics" => {
-            peer.query_suffix = NO_CACHE;
-            // It converts each native histogram to one float series per bucket (14 here) and discards the histogram.
-            peer.native_histograms = false;
-            peer.settling = Settling::Calls {
-                searchable: Some(("GET", "/internal/force_flush")),
-                calls: vec![("GET", "/internal/force_flush"), ("GET", "/internal/force_merge")],
-                data: folder.to_owned(),
-            };
+            peer.flushes = vec![("GET", "/internal/force_flush"), ("GET", "/internal/force_merge")];
+            peer.stores_in(folder);
             let flags = vec![
                 format!("-storageDataPath={}", folder.display()),
                 format!("-httpListenAddr={address}"),
@@ -117,11 +75,7 @@ pub fn start(kind: &str, program: &Path, folder: &Path, more: &[String]) -> Resu
             ];
             (flags, "/health")
         }
-        "prometheus" => {
-            peer.settling = Settling::Snapshot { program: program.to_owned(), folder: folder.to_owned() };
-            (prometheus_flags(folder, &folder.join("data"), &address)?, "/-/ready")
-        }
-        other => bail!("unknown server kind {other:?}: expected sextant, victoria-metrics or prometheus"),
+        other => bail!("unknown server kind {other:?}: expected sextant or victoria-metrics"),
     };
     args.extend_from_slice(more);
     peer.run(program, &args, folder, ready)?;
@@ -135,61 +89,17 @@ const QUIET_S: u32 = 4;
 pub const NO_CACHE: &str = "&nocache=1";
 const SEXTANT_WRITE_PATH: &str = "/api/v1/push";
 
-/// Creates a peer for an externally started cluster. Queries go to its first querier, and writes to all distributors.
-pub fn cluster(name: &str, cluster: &Cluster) -> Result<Peer> {
-    let address = cluster.http_of("querier").into_iter().next().context("no querier")?;
-    Ok(Peer {
-        writers: cluster.http_of("distributor"),
-        write_path: SEXTANT_WRITE_PATH.to_owned(),
-        query_suffix: NO_CACHE,
-        pids: cluster.processes.iter().filter_map(|p| p.pid).collect(),
-        ..Peer::new(name, &address)
-    })
-}
-
-/// Parses the specification of a running server.
-///
-/// The format is `NAME=http://HOST:PORT/WRITE/PATH`, followed by comma-separated options in any order: the process ID,
-/// the path prefix before `/api/v1`, and `floats-only` if it does not store native histograms.
-pub fn running(spec: &str) -> Result<Peer> {
-    let (name, rest) = spec.split_once('=').context("--peer NAME=URL")?;
-    let mut parts = rest.split(',');
-    let url =
-        parts.next().unwrap_or("").strip_prefix("http://").context("only http:// peers are supported")?;
-    let (address, path) = url.split_once('/').context("the peer URL must include the remote write path")?;
-    let mut peer = Peer::new(name, address);
-    peer.write_path = format!("/{path}");
-    peer.query_suffix = NO_CACHE;
-    for part in parts {
-        if part == "floats-only" {
-            peer.native_histograms = false;
-        } else if part.starts_with('/') {
-            peer.api_prefix = part.trim_end_matches('/').to_owned();
-        } else {
-            let pid = part.parse().with_context(|| {
-                format!("{part:?} in --peer {name} is not a process ID, a /path or floats-only")
-            })?;
-            peer.pids.push(pid);
-        }
-    }
-    Ok(peer)
-}
-
 impl Peer {
     /// Creates a peer with only a name and an address.
     pub fn new(name: &str, address: &str) -> Self {
         Self {
             name: name.to_owned(),
             address: address.to_owned(),
-            writers: Vec::new(),
             write_path: "/api/v1/write".to_owned(),
             api_prefix: String::new(),
-            query_suffix: "",
-            native_histograms: true,
-            at_rest: 0.0,
-            settling: Settling::Unknown,
+            flushes: Vec::new(),
+            data: None,
             pids: Vec::new(),
-            earlier_peak: 0,
             server: None,
         }
     }
@@ -211,7 +121,7 @@ impl Peer {
 
     /// Registers the data directory of a server that flushes automatically.
     pub fn stores_in(&mut self, folder: &Path) {
-        self.settling = Settling::Calls { searchable: None, calls: Vec::new(), data: folder.to_owned() };
+        self.data = Some(folder.to_owned());
     }
 
     /// Returns the process ID, if exactly one is known.
@@ -235,61 +145,19 @@ impl Peer {
     /// Returns the peak memory so far in MiB, or NaN if the process is unknown.
     pub fn peak_mib(&self) -> f64 {
         let peak = self.pid().and_then(|p| memory(p).ok());
-        peak.map_or(f64::NAN, |m| m.peak.max(self.earlier_peak) as f64 / f64::from(1 << 20))
-    }
-
-    /// Makes written data visible to queries and waits for background work to finish. Returns the CPU seconds used.
-    pub fn rest(&mut self) -> Result<f64> {
-        let mark = self.cpu_mark();
-        if let Settling::Calls { searchable: Some(call), .. } = &self.settling {
-            self.call(call)?;
-        }
-        self.wait_until_idle();
-        Ok(self.cpu_since(&mark))
+        peak.map_or(f64::NAN, |m| m.peak as f64 / f64::from(1 << 20))
     }
 
     /// Makes the server flush and compact all its data.
-    pub fn settle(&mut self) -> Result<Settled> {
+    pub fn settle(&self) -> Result<Settled> {
         let (mark, begin) = (self.cpu_mark(), Instant::now());
-        let data = match &self.settling {
-            Settling::Unknown => None,
-            Settling::Calls { calls, data, .. } => {
-                for call in calls {
-                    self.call(call)?;
-                }
-                Some(data.clone())
-            }
-            Settling::Snapshot { program, folder } => {
-                let (program, folder) = (program.clone(), folder.clone());
-                let body = self.call(&("POST", "/api/v1/admin/tsdb/snapshot"))?;
-                let answer: serde_json::Value = serde_json::from_slice(&body)?;
-                let name = answer["data"]["name"].as_str().context("no snapshot name in the response")?;
-                let snapshot = folder.join("data/snapshots").join(name);
-                let settled = Settled {
-                    cpu_s: self.cpu_since(&mark),
-                    wall_s: begin.elapsed().as_secs_f64(),
-                    bytes: folder_bytes(&snapshot) as f64,
-                };
-                self.restart_on(&program, &folder, &snapshot)?;
-                return Ok(settled);
-            }
-        };
+        for call in &self.flushes {
+            self.call(call)?;
+        }
         let wall_s = begin.elapsed().as_secs_f64();
         self.wait_until_idle();
-        let bytes = data.map_or(f64::NAN, |d| folder_bytes(&d) as f64);
+        let bytes = self.data.as_ref().map_or(f64::NAN, |d| folder_bytes(d) as f64);
         Ok(Settled { cpu_s: self.cpu_since(&mark), wall_s, bytes })
-    }
-
-    fn restart_on(&mut self, program: &Path, folder: &Path, data: &Path) -> Result<()> {
-        if let Some(m) = self.pid().and_then(|p| memory(p).ok()) {
-            self.earlier_peak = self.earlier_peak.max(m.peak);
-        }
-        self.server = None;
-        self.address = free_address();
-        let args = prometheus_flags(folder, data, &self.address)?;
-        self.run(program, &args, &folder.join("again"), "/-/ready")?;
-        self.wait_until_idle();
-        Ok(())
     }
 
     fn call(&self, (method, path): &Call) -> Result<Vec<u8>> {
@@ -306,29 +174,7 @@ impl Peer {
         while !self.pids.is_empty() && quiet < QUIET_S && begin.elapsed() < Duration::from_secs(120) {
             let mark = self.cpu_mark();
             std::thread::sleep(Duration::from_secs(1));
-            quiet = if self.cpu_since(&mark) < 0.03 + 2.0 * self.at_rest { quiet + 1 } else { 0 };
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_running_peer_is_described_by_one_argument() {
-        let p = running("prometheus=http://127.0.0.1:9090/api/v1/write").unwrap();
-        assert_eq!(
-            (p.name.as_str(), p.address.as_str(), p.write_path.as_str()),
-            ("prometheus", "127.0.0.1:9090", "/api/v1/write")
-        );
-        assert_eq!((p.pid(), p.api_prefix.as_str(), p.native_histograms), (None, "", true));
-        assert!(p.peak_mib().is_nan() && p.cpu_since(&p.cpu_mark()).is_nan());
-        let p = running("vm=http://h:1/insert/0/prometheus,floats-only,/select/0/prometheus/,77").unwrap();
-        assert_eq!((p.pid(), p.api_prefix.as_str()), (Some(77), "/select/0/prometheus"));
-        assert_eq!((p.native_histograms, p.query_suffix), (false, "&nocache=1"));
-        for bad in ["x", "x=https://h/w", "x=http://h", "x=http://h/w,seven"] {
-            assert!(running(bad).is_err(), "{bad}");
+            quiet = if self.cpu_since(&mark) < 0.03 { quiet + 1 } else { 0 };
         }
     }
 }

@@ -40,8 +40,7 @@ pub fn send<T: Send>(
 ) -> Result<(Ingest, Vec<T>)> {
     let (mark, begin) = (peer.cpu_mark(), Instant::now());
     let run = |connection: usize| {
-        let address = peer.writers.get(connection % peer.writers.len().max(1)).unwrap_or(&peer.address);
-        let mut sender = Sender::new(address, &peer.write_path, headers);
+        let mut sender = Sender::new(&peer.address, &peer.write_path, headers);
         Ok((each(connection, &mut sender)?, sender.retries))
     };
     let done: Vec<(T, u64)> = std::thread::scope(|scope| {

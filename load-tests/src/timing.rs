@@ -11,12 +11,8 @@ use crate::{client::Client, peers::Peer};
 pub struct Times {
     /// Median latency in milliseconds.
     pub median_ms: f64,
-    /// 99th percentile latency in milliseconds. With few runs, this is the maximum.
-    pub p99_ms: f64,
     /// Server CPU milliseconds per query, or NaN if its process is unknown.
     pub cpu_ms: f64,
-    /// The number of runs.
-    pub asked: usize,
 }
 
 /// The outcome of a query.
@@ -50,12 +46,7 @@ pub fn ask(name: &str, path: &str, peer: &Peer, client: &mut Client, repeat: usi
     }
     let cpu_ms = peer.cpu_since(&mark) * 1e3 / times.len() as f64;
     times.sort_by(f64::total_cmp);
-    let times = Times {
-        median_ms: times[times.len() / 2],
-        p99_ms: times[(times.len() * 99).div_ceil(100) - 1],
-        cpu_ms,
-        asked: times.len(),
-    };
+    let times = Times { median_ms: times[times.len() / 2], cpu_ms };
     Ok(Reply::Answered(times, body))
 }
 

@@ -1,39 +1,37 @@
 // Compares each view's requests and time to show between two clusters and many.
 
-import { PAGES } from '../../ui/src/frame/views';
-import { expect, settled, test } from '../../ui/tests/harness';
-import { pushCluster, WORKLOADS_PER_CLUSTER } from './estate';
+import { HOUR, SECOND } from '../../ui/src/lib/time';
+import { expect, settled, test, type Server } from '../../ui/tests/harness';
+import { pushCluster } from './estate';
+import { proofs, VIEWS } from './views';
 
 type Page = Parameters<typeof settled>[0];
+type Load = Awaited<ReturnType<typeof show>>;
 
 const SIZES = [2, Number(process.env.CLUSTERS ?? 200)];
-const RUNS = Number(process.env.RUNS ?? 3);
-/** Each run has its own range, so that none gets the diagnosis that was cached for another. */
-const RUN_SHIFT_MS = 20_000;
+const RUNS = Number(process.env.RUNS ?? 5);
+const CHOSEN = new RegExp(process.env.VIEWS ?? '');
 const SLOWDOWN_MAX = 2;
-
-const QUERIES: Record<string, string> = {
-  search: 'order-0-1-2',
-  logs: '{namespace="shop"}',
-  metrics: 'sum(rate(container_cpu_usage_seconds_total[5m]))',
-};
-const VIEWS: Record<string, [string, Record<string, string>]> = {
-  ...Object.fromEntries(PAGES.map(({ name }) => [name, [name, { query: QUERIES[name] ?? '' }]])),
-  'one workload': ['workloads', { cluster: 'c-0', namespace: 'shop', name: 'app-0' }],
-  'one node': ['nodes', { cluster: 'c-0', name: 'node-0' }],
-};
+/** The data has their series already. Rules would also alert once it ends. */
+const FLAGS = ['--ruler.builtin-rules=off', '--ingester.usage-interval=0'];
 
 /** Runs in the page. Marks the frame after each change, the last of which completes the view. */
-function markChanges(): void {
+function prepare(now: number): void {
+  // Some views always show the present, which would soon have no data.
+  Date.now = () => now + Math.floor(performance.now());
   performance.setResourceTimingBufferSize(100_000);
-  const mark = (): void => void requestAnimationFrame(() => performance.mark('shown'));
+  const mark = (): void => void requestAnimationFrame(() => setTimeout(() => performance.mark('shown')));
   new MutationObserver(mark).observe(document, { childList: true, subtree: true });
 }
 
-async function show(page: Page, url: string): Promise<{ requests: number; ms: number }> {
-  await page.goto(url);
+async function show(page: Page, server: Server, view: string, to: number) {
+  const [name = '', search] = view.split('?');
+  const times = { from: to - HOUR, to, at: name === 'incident' ? new Date(to).toISOString() : '' };
+  // Discarding the previous page must not count for this one.
+  await page.goto('about:blank');
+  await page.goto(server.at(`/ui/${name}`, { ...Object.fromEntries(new URLSearchParams(search)), ...times }));
   await settled(page);
-  expect.soft(await page.getByRole('alert').allTextContents(), url).toEqual([]);
+  expect.soft(await page.getByRole('alert').allTextContents(), `errors of ${view}`).toEqual([]);
   return page.evaluate(() => ({
     requests: performance.getEntriesByType('resource').filter(({ name }) => !name.includes('/ui/assets/'))
       .length,
@@ -41,35 +39,41 @@ async function show(page: Page, url: string): Promise<{ requests: number; ms: nu
   }));
 }
 
+function report(view: string, loadsBySize: Load[][]): void {
+  const requests = loadsBySize.map((loads) => Math.max(...loads.map((load) => load.requests)));
+  const [few = NaN, many = NaN] = loadsBySize.map(
+    (loads) => loads.sort((a, b) => a.ms - b.ms)[RUNS >> 1]?.ms,
+  );
+  const slowdown = Number((many / few).toFixed(2));
+  console.log(JSON.stringify({ view, clusters: SIZES, requests, show_ms: [few, many], slowdown }));
+  expect.soft(requests[1], `requests of ${view}`).toBeLessThanOrEqual(requests[0] ?? 0);
+  expect.soft(many / few, `slowdown of ${view}`).toBeLessThanOrEqual(SLOWDOWN_MAX);
+}
+
 test('many clusters', async ({ page, start }) => {
   test.setTimeout(0);
-  await page.addInitScript(markChanges);
-  const results = new Map(
-    Object.keys(VIEWS).map((view) => [view, { requests: [] as number[], show_ms: [] as number[] }]),
-  );
+  const end = Date.now();
+  await page.addInitScript(prepare, end + 30 * SECOND);
+  const backends = [];
   for (const size of SIZES) {
-    // Rules would compete with the browser for the CPU, and alert once the data ends.
-    const server = await start({ flags: ['--ruler.builtin-rules=off'] });
-    const end = Date.now();
+    const server = await start({ flags: FLAGS });
     for (let index = 0; index < size; index++) await pushCluster(server, index, end);
-    await page.goto(server.at('/ui/workloads', { to: end }));
-    await expect(
-      page.getByText(`${(size * WORKLOADS_PER_CLUSTER).toLocaleString('en')} workloads`),
-    ).toBeVisible();
-    for (const [view, [name, params]] of Object.entries(VIEWS)) {
-      const runs = [];
-      for (let to = end - RUNS * RUN_SHIFT_MS; to < end; to += RUN_SHIFT_MS) {
-        const times = { from: to - 3_600_000, to, at: name === 'incident' ? new Date(to).toISOString() : '' };
-        runs.push(await show(page, server.at(`/ui/${name}`, { ...params, ...times })));
-      }
-      results.get(view)?.requests.push(Math.max(...runs.map(({ requests }) => requests)));
-      results.get(view)?.show_ms.push(runs.sort((a, b) => a.ms - b.ms)[RUNS >> 1]?.ms ?? NaN);
-    }
-    await page.goto('about:blank');
+    backends.push({ size, server });
   }
-  for (const [view, { requests, show_ms }] of results) {
-    console.log(JSON.stringify({ view, clusters: SIZES, requests, show_ms }));
-    expect.soft(requests[1], `requests of ${view}`).toBeLessThanOrEqual(requests[0] ?? 0);
-    expect.soft(show_ms[1], `time of ${view}`).toBeLessThanOrEqual(SLOWDOWN_MAX * (show_ms[0] ?? 0));
+  // Each load has its own time, so that none gets the diagnosis that was cached for another.
+  let to = end;
+  for (const view of VIEWS.filter((view) => CHOSEN.test(view))) {
+    // The first load fills the browser's cache of scripts, and is not counted.
+    for (const { size, server } of backends) {
+      await show(page, server, view, to++);
+      const matches = await page.locator(proofs(size)[view] ?? 'h1').count();
+      expect.soft(matches, `${view} is complete with ${size} clusters`).toBeGreaterThan(0);
+    }
+    // The sizes take turns, so that other work on the machine slows both alike.
+    const loads = backends.map((): Load[] => []);
+    for (let run = 0; run < RUNS; run++)
+      for (const [index, { server }] of backends.entries())
+        loads[index]?.push(await show(page, server, view, to++));
+    report(view, loads);
   }
 });

@@ -1,7 +1,7 @@
 //! Breaks a service in the last cluster, and observes the page and the overview.
 
 use std::{
-    io::{BufReader, Write},
+    io::{BufRead, BufReader, Write},
     net::{SocketAddr, TcpListener, TcpStream},
     sync::{OnceLock, mpsc},
     thread,
@@ -18,7 +18,6 @@ use super::{
     backend::{Backend, Reader, elements},
     run::Setup,
 };
-use crate::s3::read_request;
 
 const PAGE_WAIT: Duration = Duration::from_secs(240);
 
@@ -56,8 +55,20 @@ impl Pager {
     }
 }
 
+/// Reads an HTTP request, and returns its body.
+pub(super) fn read_body(input: &mut impl BufRead) -> Result<Vec<u8>> {
+    let mut body = Vec::new();
+    for line in input.lines().map_while(Result::ok).take_while(|line| !line.is_empty()) {
+        if let Some(length) = line.to_ascii_lowercase().strip_prefix("content-length:") {
+            body.resize(length.trim().parse()?, 0);
+        }
+    }
+    input.read_exact(&mut body)?;
+    Ok(body)
+}
+
 fn receive(mut stream: &TcpStream, pages: &mpsc::Sender<Value>) -> Result<()> {
-    let body: Value = serde_json::from_slice(&read_request(&mut BufReader::new(stream))?.body)?;
+    let body: Value = serde_json::from_slice(&read_body(&mut BufReader::new(stream))?)?;
     for alert in elements(&body["alerts"]) {
         if alert["status"] == "firing" && alert["labels"]["severity"] == "critical" {
             pages.send(alert.clone())?;

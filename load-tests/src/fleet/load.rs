@@ -264,7 +264,7 @@ mod tests {
         let server = thread::spawn(move || {
             let mut stream = BufReader::new(listener.accept().unwrap().0);
             for status in [503, 200, 400, 503] {
-                crate::s3::read_request(&mut stream).unwrap();
+                crate::fleet::incident::read_body(&mut stream).unwrap();
                 write!(stream.get_mut(), "HTTP/1.1 {status} X\r\nContent-Length: 3\r\n\r\nwhy").unwrap();
             }
         });

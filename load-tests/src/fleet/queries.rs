@@ -127,7 +127,7 @@ pub fn costs(backend: &Backend, tenant: &str, end_s: i64) -> Result<BTreeMap<&'s
             work()?;
             runs += 1.0;
         }
-        let used = meter.used(&cluster, |_| false)?;
+        let used = meter.used(&cluster)?;
         let cpu_s: f64 = used.iter().filter(|p| ROLES.contains(&p.role.as_str())).map(|p| p.cpu_s).sum();
         anyhow::Ok(Cost { cpu_ms: cpu_s * 1e3 / runs, wall_ms: begun.elapsed().as_secs_f64() * 1e3 / runs })
     };

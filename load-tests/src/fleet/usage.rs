@@ -54,7 +54,7 @@ pub fn during(cluster: &Cluster, work: impl FnOnce()) -> Result<Vec<Usage>> {
     let (meter, begun) = (Meter::now(&cluster)?, Instant::now());
     work();
     let seconds = begun.elapsed().as_secs_f64();
-    let used = meter.used(&cluster, |_| false).context("a process exited; use --dir to keep its log")?;
+    let used = meter.used(&cluster).context("a process exited; use --dir to keep its log")?;
     let mut all = Vec::new();
     for ((process, used), (then, before)) in cluster.processes.iter().zip(used).zip(before) {
         let (now, after) = scrape(process)?;

@@ -1,4 +1,4 @@
-//! Summarizes Loki API responses: row count, an order-independent checksum, and the bytes the server scanned.
+//! Order-independent checksums of lines and points. `harness/compare/answers.py` computes the same from responses.
 
 use anyhow::{Context, Result};
 use serde_json::Value;
@@ -24,17 +24,6 @@ impl Digest {
     }
 }
 
-/// A summary of one response.
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Answer {
-    /// The digest of its rows.
-    pub digest: Digest,
-    /// Bytes scanned as reported by the server, or NaN if it does not report them.
-    pub read: f64,
-    /// The size of the response in bytes.
-    pub size: usize,
-}
-
 /// FNV-1a with a final mix, so that sums of hashes are well distributed too.
 fn hash<'a>(parts: impl IntoIterator<Item = &'a [u8]>) -> u64 {
     let bytes = parts.into_iter().flat_map(|part| part.iter().chain(&[0xff]));
@@ -56,19 +45,6 @@ pub fn point_hash(labels: &[(&str, &str)], at_ms: i64, value: f64) -> u64 {
     hash(labels.chain([at.as_slice(), value.as_bytes()]))
 }
 
-/// Parses a response.
-pub fn read(body: &[u8]) -> Result<Answer> {
-    let answer: Value = serde_json::from_slice(body)?;
-    let data = &answer["data"];
-    let result = data["result"].as_array().context("data.result")?;
-    let hashes = match data["resultType"].as_str().context("data.resultType")? {
-        "streams" => lines(result).map(|lines| lines.into_iter().map(|(_, hash)| hash).collect()),
-        _ => points(result),
-    };
-    let read = data["stats"]["summary"]["totalBytesProcessed"].as_f64().unwrap_or(f64::NAN);
-    Ok(Answer { digest: Digest::of(hashes.context("unexpected response format")?), read, size: body.len() })
-}
-
 /// Returns the timestamp and hash of each line in a response.
 pub fn read_lines(body: &[u8]) -> Result<Vec<(i64, u64)>> {
     let answer: Value = serde_json::from_slice(body)?;
@@ -85,48 +61,24 @@ fn lines(streams: &[Value]) -> Option<Vec<(i64, u64)>> {
     values.into_iter().flatten().map(line).collect()
 }
 
-fn points(series: &[Value]) -> Option<Vec<u64>> {
-    let mut out = Vec::new();
-    for one in series {
-        let metric = one["metric"].as_object()?;
-        let mut labels =
-            metric.iter().map(|(name, v)| Some((name.as_str(), v.as_str()?))).collect::<Option<Vec<_>>>()?;
-        labels.sort_unstable();
-        let single = std::slice::from_ref(&one["value"]);
-        for point in one["values"].as_array().map_or(single, Vec::as_slice) {
-            let at_ms = (point[0].as_f64()? * 1000.0).round() as i64;
-            out.push(point_hash(&labels, at_ms, point[1].as_str()?.parse().ok()?));
-        }
-    }
-    Some(out)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn answers_are_the_same_in_any_order_and_form_of_numbers() {
+    fn digests_are_the_same_in_any_order_and_form_of_numbers() {
         let lines = br#"{"data":{"resultType":"streams","result":[
             {"stream":{"a":"b"},"values":[["3","x"],["2","y"]]},{"stream":{},"values":[["1","z"]]}],
             "stats":{"summary":{"totalBytesProcessed":77}}}}"#;
-        let answer = read(lines).unwrap();
         let expected = Digest::of([line_hash(1, b"z"), line_hash(2, b"y"), line_hash(3, b"x")]);
-        assert_eq!((answer.digest, answer.read, answer.size), (expected, 77.0, lines.len()));
+        assert_eq!(Digest::of(read_lines(lines).unwrap().into_iter().map(|(_, hash)| hash)), expected);
         assert_eq!(read_lines(lines).unwrap()[2], (1, line_hash(1, b"z")));
         assert_ne!(expected, Digest::of([line_hash(1, b"z"), line_hash(2, b"x"), line_hash(3, b"y")]));
-        let matrix = br#"{"data":{"resultType":"matrix","result":[
-            {"metric":{"b":"2","a":"1"},"values":[[60,"0.30000000000000004"],[120.5,"7"]]}]}}"#;
-        let labels = [("a", "1"), ("b", "2")];
-        let expected = Digest::of([point_hash(&labels, 120_500, 7.0), point_hash(&labels, 60_000, 0.3)]);
-        assert_eq!(read(matrix).unwrap().digest, expected);
-        assert!(read(matrix).unwrap().read.is_nan());
-        let vector = br#"{"data":{"resultType":"vector","result":[{"metric":{},"value":[1,"4"]}]}}"#;
-        assert_eq!(read(vector).unwrap().digest, Digest::of([point_hash(&[], 1000, 4.0)]));
+        assert_eq!(point_hash(&[], 1, 0.1 + 0.2), point_hash(&[], 1, 0.3));
     }
 
     #[test]
-    fn other_texts_are_errors() {
+    fn other_texts_have_no_lines() {
         let of =
             |kind: &str, result: &str| format!(r#"{{"data":{{"resultType":"{kind}","result":{result}}}}}"#);
         for bad in [
@@ -141,7 +93,6 @@ mod tests {
             of("matrix", r#"[{"metric":{},"values":[[1,2]]}]"#),
             of("vector", r#"[{"metric":{}}]"#),
         ] {
-            assert!(read(bad.as_bytes()).is_err(), "{bad}");
             assert!(read_lines(bad.as_bytes()).map_or(true, |lines| lines.is_empty()), "{bad}");
         }
     }

@@ -12,13 +12,12 @@ use super::{
     ServerArgs,
     answers::{line_hash, read_lines},
     push::{Encoder, Lines},
-    report,
 };
 use crate::{
     client::{Client, percent_encoded},
     peers::Peer,
     sender::{self, Ingest, LOKI_PUSH, Sender},
-    steps::{self, QueriesFrom, Steps, Workload},
+    timing::number,
 };
 
 /// Arguments of `logs-files`.
@@ -58,14 +57,20 @@ struct Found {
     differ: Vec<(String, String)>,
 }
 
+struct Measured {
+    server: String,
+    /// The name, decimal places and value of each figure.
+    figures: Vec<(&'static str, usize, f64)>,
+    found: Found,
+}
+
 /// Sends the files, and reads them back.
 pub fn run(args: &Args) -> Result<()> {
     let files = source::files(&args.paths)?;
     let mut work = Files { files, connections: args.connections.into(), sent: Vec::new() };
     let mut results = Vec::new();
     args.servers.each(|peer| {
-        let steps = steps::run(&mut work, peer, QueriesFrom::Blocks)?;
-        results.push((peer.name.clone(), steps));
+        results.push(work.measure(peer)?);
         Ok(())
     })?;
     args.servers.tell(&table(&work.sent, &results))
@@ -77,8 +82,29 @@ struct Files {
     sent: Vec<Sent>,
 }
 
-impl Workload for Files {
-    type Answers = Found;
+impl Files {
+    fn measure(&mut self, peer: &Peer) -> Result<Measured> {
+        let ingest = self.send(peer)?;
+        let sending_mib = peer.peak_mib();
+        let settled = peer.settle()?;
+        let settled_mib = peer.peak_mib();
+        let found = self.ask(peer)?;
+        let bytes = self.sent.iter().map(|s| s.bytes).sum::<u64>() as f64;
+        let (gb, gb_per_mib) = (bytes / 1e9, f64::from(1 << 20) / 1e9);
+        let figures = vec![
+            ("CPU s per GB, ingestion", 2, ingest.cpu_s / gb),
+            ("CPU s per GB, flush and compaction included", 2, (ingest.cpu_s + settled.cpu_s) / gb),
+            ("seconds per GB, ingestion", 2, ingest.wall_s / gb),
+            ("seconds per GB, flush and compaction included", 2, (ingest.wall_s + settled.wall_s) / gb),
+            ("retries", 0, ingest.retries as f64),
+            ("peak memory after sending, GB", 3, sending_mib * gb_per_mib),
+            ("peak memory after flush and compaction, GB", 3, settled_mib * gb_per_mib),
+            ("peak memory after queries from blocks, GB", 3, peer.peak_mib() * gb_per_mib),
+            ("bytes stored per byte of text", 4, settled.bytes / bytes),
+            ("files read back unchanged", 0, (self.sent.len() - found.differ.len()) as f64),
+        ];
+        Ok(Measured { server: peer.name.clone(), figures, found })
+    }
 
     fn send(&mut self, peer: &Peer) -> Result<Ingest> {
         let (ingest, sent) = sender::send(peer, LOKI_PUSH, self.connections, |connection, sender| {
@@ -98,7 +124,7 @@ impl Workload for Files {
         Ok(ingest)
     }
 
-    fn ask(&mut self, peer: &Peer) -> Result<Found> {
+    fn ask(&self, peer: &Peer) -> Result<Found> {
         let mut client = Client::new(&peer.address);
         let mut differ = Vec::new();
         for file in &self.sent {
@@ -186,19 +212,19 @@ fn read_back(file: &Sent, peer: &Peer, client: &mut Client) -> Result<Result<(us
     }
 }
 
-fn table(sent: &[Sent], results: &[(String, Steps<Found>)]) -> String {
-    let bytes = sent.iter().map(|s| s.bytes).sum();
+fn table(sent: &[Sent], results: &[Measured]) -> String {
+    let bytes: u64 = sent.iter().map(|s| s.bytes).sum();
     let lines: usize = sent.iter().map(|s| s.lines).sum();
     let mut out =
         format!("{lines} lines, {:.3} GB of text, of {} files.\n\n", bytes as f64 / 1e9, sent.len());
-    let servers: Vec<(&str, &Steps<Found>)> =
-        results.iter().map(|(name, steps)| (name.as_str(), steps)).collect();
-    report::resources(&mut out, bytes, &servers, None);
-    let found = || servers.iter().flat_map(|(name, s)| s.queries.iter().map(move |(_, found)| (name, found)));
-    out.push_str("| files read back unchanged |");
-    found().for_each(|(_, found)| out.push_str(&format!(" {} |", sent.len() - found.differ.len())));
-    out.push_str("\n\n");
-    for (name, found) in found() {
+    let servers = Vec::from_iter(results.iter().map(|r| r.server.as_str()));
+    let _ = writeln!(out, "| | {} |\n|---|{}", servers.join(" | "), "---:|".repeat(servers.len()));
+    for (row, (name, digits, _)) in results[0].figures.iter().enumerate() {
+        let cells = Vec::from_iter(results.iter().map(|r| number(r.figures[row].2, *digits)));
+        let _ = writeln!(out, "| {name} | {} |", cells.join(" | "));
+    }
+    out.push('\n');
+    for Measured { server: name, found, .. } in results {
         for (labels, what) in &found.differ {
             let _ = writeln!(out, "- {name}, `{labels}`: **{what}**");
         }

@@ -7,6 +7,7 @@ use std::{
 };
 
 use anyhow::{Result, ensure};
+use sextant_testkit_stores::MockStore;
 
 use super::{
     PUSH_PATH,
@@ -15,7 +16,6 @@ use super::{
 use crate::{
     client::Client,
     peers,
-    s3::S3,
     sender::{LOKI_PUSH, REMOTE_WRITE, Sender},
 };
 
@@ -42,7 +42,7 @@ pub struct Args {
 /// Prints the requests per tenant and hour.
 pub fn run(args: &Args) -> Result<()> {
     ensure!(args.tenants > 0, "--tenants must be at least 1");
-    let (dir, store) = (tempfile::tempdir()?, S3::start(Duration::ZERO)?);
+    let (dir, store) = (tempfile::tempdir()?, MockStore::start());
     let mut flags = store.sextant_flags();
     flags.extend(["--multi-tenancy", "--compactor.interval=1s"].map(str::to_owned));
     let peer = peers::start("sextant", &args.sextant, &dir.path().join("data"), &flags)?;

@@ -1,17 +1,11 @@
 //! The LogQL queries, with their expected results from the generator.
 
-use anyhow::Result;
-
 use super::{
-    answers::{self, Answer, Digest, point_hash},
+    answers::{Digest, point_hash},
     facts::{Facts, NEWEST},
     generator::{CARDS, NAMESPACES, RARE, Shape, WORD},
 };
-use crate::{
-    client::{Client, percent_encoded},
-    peers::Peer,
-    timing::{self, Reply, Times},
-};
+use crate::client::percent_encoded;
 
 /// A benchmark query.
 pub struct Query {
@@ -21,7 +15,7 @@ pub struct Query {
     expr: String,
     ask: Ask,
     /// The expected result, if known.
-    expected: Option<Digest>,
+    pub expected: Option<Digest>,
 }
 
 /// The type of a query.
@@ -34,23 +28,6 @@ enum Ask {
     /// A range query with this step in seconds, starting after the first full interval.
     Every(i64),
 }
-
-/// The outcome of a query on one server.
-#[derive(Clone, Debug)]
-pub enum Outcome {
-    /// The query succeeded.
-    Answered {
-        times: Times,
-        answer: Answer,
-        /// The expected result, if known.
-        expected: Option<Digest>,
-    },
-    /// The query was rejected. Holds the status and the start of the body.
-    Refused(String),
-}
-
-/// The name and outcome of each query.
-pub type Outcomes = Vec<(&'static str, Outcome)>;
 
 /// The line limit of queries that should return all matches.
 const ALL: u64 = 5000;
@@ -144,24 +121,8 @@ fn top_paths(facts: &Facts, at_ms: i64) -> Option<Digest> {
     (!tie).then(|| Digest::of(top.iter().map(|(n, path)| point_hash(&[("path", path)], at_ms, *n as f64))))
 }
 
-/// Runs every query at least `repeat` times.
-pub fn run(shape: &Shape, facts: &Facts, peer: &Peer, repeat: usize) -> Result<Outcomes> {
-    let mut client = Client::new(&peer.address);
-    let ask = |query: Query| {
-        let path = path(&query, shape, peer);
-        let outcome = match timing::ask(query.name, &path, peer, &mut client, repeat)? {
-            Reply::Answered(times, body) => {
-                Outcome::Answered { times, answer: answers::read(&body)?, expected: query.expected }
-            }
-            Reply::Refused(why) => Outcome::Refused(why),
-        };
-        Ok((query.name, outcome))
-    };
-    all(shape, facts).into_iter().map(ask).collect()
-}
-
 /// Returns the URL path of a query over all data.
-pub fn path(query: &Query, shape: &Shape, peer: &Peer) -> String {
+pub fn path(query: &Query, shape: &Shape) -> String {
     let (start, end) = (shape.start_ns(), shape.end_ns());
     let expr = percent_encoded(&query.expr);
     let (name, range) = match query.ask {
@@ -173,5 +134,5 @@ pub fn path(query: &Query, shape: &Shape, peer: &Peer) -> String {
             ("query_range", format!("start={}&end={end}&step={step}", start + step * 1_000_000_000))
         }
     };
-    format!("{}/loki/api/v1/{name}?query={expr}&{range}{}", peer.api_prefix, peer.query_suffix)
+    format!("/loki/api/v1/{name}?query={expr}&{range}")
 }

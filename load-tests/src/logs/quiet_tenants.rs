@@ -7,6 +7,7 @@ use std::{
 };
 
 use anyhow::{Result, anyhow, ensure};
+use sextant_testkit_stores::MockStore;
 
 use super::{
     PUSH_PATH, each_request,
@@ -16,7 +17,7 @@ use super::{
 use crate::{
     metrics::wire,
     peers::{self, Peer},
-    s3::{Counts, S3},
+    s3::Counts,
     sender::{self, Ingest, LOKI_PUSH, REMOTE_WRITE, Sender},
 };
 
@@ -88,7 +89,7 @@ pub fn run(args: &Args) -> Result<()> {
 }
 
 fn measure(args: &Args, tenants: usize, bodies: &[Vec<Vec<u8>>]) -> Result<Measured> {
-    let (dir, store) = (tempfile::tempdir()?, S3::start(args.latency)?);
+    let (dir, store) = (tempfile::tempdir()?, MockStore::delayed(args.latency));
     let mut flags = store.sextant_flags();
     // Compactions depend on how long a run takes, and would blur the counts.
     flags.extend(["--multi-tenancy", "--ingester.shards=1", "--compactor.interval=24h"].map(str::to_owned));
@@ -101,7 +102,7 @@ fn measure(args: &Args, tenants: usize, bodies: &[Vec<Vec<u8>>]) -> Result<Measu
         lines.tenant(&tenant).send(&quiet_lines(10)?)?;
     }
     peer.write_path = PUSH_PATH.to_owned();
-    let before = store.counts();
+    let before = Counts::of(&store);
     let (running, ended) = mpsc::channel::<()>();
     let probe = std::thread::spawn(move || {
         let mut slowest = None;
@@ -123,12 +124,12 @@ fn measure(args: &Args, tenants: usize, bodies: &[Vec<Vec<u8>>]) -> Result<Measu
     Ok(Measured { ingest, requests, slowest_quiet_write })
 }
 
-fn after_flushes(peer: &Peer, store: &S3) -> Counts {
+fn after_flushes(peer: &Peer, store: &MockStore) -> Counts {
     loop {
-        let (before, mark) = (store.counts(), peer.cpu_mark());
+        let (before, mark) = (Counts::of(store), peer.cpu_mark());
         std::thread::sleep(IDLE);
         let is_busy = peer.cpu_since(&mark) > IDLE.as_secs_f64() / 20.0;
-        if store.counts().puts == before.puts && !is_busy {
+        if Counts::of(store).puts == before.puts && !is_busy {
             return before;
         }
     }

@@ -1,9 +1,9 @@
-//! Runs the benchmarks against a tiny server that stores lines and searches them for words.
+//! Runs the benchmarks against a tiny server that stores lines.
 
-use std::{collections::BTreeMap, sync::Mutex};
+use std::sync::Mutex;
 
 use clap::Parser;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::{push::tests::read, *};
 use crate::fake::{Request, Seen, serve};
@@ -11,7 +11,6 @@ use crate::fake::{Request, Seen, serve};
 #[derive(Parser)]
 enum Cli {
     Generate(GenerateArgs),
-    Logs(RunArgs),
     Files(files::Args),
 }
 
@@ -34,69 +33,12 @@ fn argument<'a>(line: &'a str, name: &str) -> &'a str {
     all.filter_map(|a| a.split_once('=')).find(|(n, _)| *n == name).map_or("", |(_, value)| value)
 }
 
-/// Responds to the line count queries, each in its own format.
-fn counted(lines: &[Line], line: &str, query: &str) -> (u16, String) {
-    let number = |name| argument(line, name).parse::<i64>().unwrap();
-    let cards = regex::Regex::new(generator::CARDS).unwrap();
-    let group = |(labels, _, text): &Line| -> Option<Value> {
-        let json = || serde_json::from_str::<Value>(text).unwrap_or_default();
-        if query.contains("by (namespace)") {
-            return Some(json!({"namespace": labels.split('"').nth(7)}));
-        } else if query.contains("by (path)") {
-            return json()["path"].as_str().map(|path| json!({"path": path}));
-        }
-        let counts = (!query.contains("|~") || cards.is_match(text))
-            && (!query.contains("status=`503`") || labels.contains("\"shop\"") && json()["status"] == 503);
-        counts.then(|| json!({}))
-    };
-    let groups: Vec<_> = lines.iter().filter_map(|l| Some((group(l)?.to_string(), l.1))).collect();
-    let range = if query.contains("[5m]") { 300 } else { 3600 } * 1_000_000_000;
-    let (times, name) = match argument(line, "time") {
-        "" => ((number("start")..=number("end")).step_by(number("step") as usize * 1_000_000_000), "matrix"),
-        _ => ((number("time")..=number("time")).step_by(1), "vector"),
-    };
-    let mut series: BTreeMap<&str, Vec<(i64, usize)>> = BTreeMap::new();
-    for time in times {
-        let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
-        let within = groups.iter().filter(|(_, at_ns)| (time - range + 1..=time).contains(at_ns));
-        within.for_each(|(group, _)| *counts.entry(group).or_default() += 1);
-        for (group, n) in counts {
-            series.entry(group).or_default().push((time / 1_000_000_000, n));
-        }
-    }
-    let mut series: Vec<_> = series.into_iter().collect();
-    if query.contains("topk(10") {
-        series.sort_by_key(|(_, points)| std::cmp::Reverse(points[0].1));
-        series.truncate(10);
-    }
-    let result = series.iter().map(|(group, points)| {
-        let points: Vec<_> = points.iter().map(|(at, n)| json!([at, n.to_string()])).collect();
-        let metric: Value = serde_json::from_str(group).unwrap();
-        if name == "vector" {
-            json!({"metric": metric, "value": points[0]})
-        } else {
-            json!({"metric": metric, "values": points})
-        }
-    });
-    (200, json!({"data": {"resultType": name, "result": result.collect::<Vec<_>>()}}).to_string())
-}
-
-/// Responds to `{labels}` and ``{labels} |= `word` ``.
+/// Responds to `{labels}`.
 fn found(lines: &[Line], line: &str) -> (u16, String) {
     let number = |name| argument(line, name).parse::<i64>().unwrap();
     let query = unescaped(argument(line, "query"));
-    if query.starts_with("quantile") {
-        return (400, "not here".to_owned());
-    } else if !query.starts_with('{') {
-        return counted(lines, line, &query);
-    }
-    let (labels, word) = query.split_once(" |= `").unwrap_or((&query, ""));
     let (start, end) = (number("start"), number("end"));
-    let is = |(stream, at_ns, text): &&Line| {
-        (stream == labels || labels == "{cluster=\"prod-1\"}")
-            && (start..end).contains(at_ns)
-            && text.contains(word.trim_end_matches('`'))
-    };
+    let is = |(stream, at_ns, _): &&Line| *stream == query && (start..end).contains(at_ns);
     let mut found: Vec<&Line> = lines.iter().filter(is).collect();
     found.sort_by_key(|(_, at_ns, _)| if argument(line, "direction") == "forward" { *at_ns } else { -at_ns });
     let values =
@@ -127,42 +69,6 @@ fn fake() -> (String, Seen) {
         );
         (204, String::new())
     })
-}
-
-#[test]
-fn servers_get_all_lines_and_their_answers_are_checked() {
-    let dir = tempfile::tempdir().unwrap();
-    let report = dir.path().join("report.md");
-    let (address, seen) = fake();
-    let cli = Cli::parse_from([
-        "x",
-        "logs",
-        "--gigabytes=0.002",
-        "--hours=1",
-        "--batch=100000",
-        "--repeat=1",
-        &format!("--dir={}", dir.path().join("data").display()),
-        &format!("--peer=fake=http://{address}/at"),
-        &format!("--report={}", report.display()),
-    ]);
-    let Cli::Logs(args) = cli else { panic!("another command") };
-    run(&args).unwrap();
-    let text = std::fs::read_to_string(report).unwrap();
-    for part in [
-        "0.002 GB of text, of 200 streams over 1 h",
-        "Queries from the head",
-        "Queries from blocks",
-        "4.1 kB | 8.5 | 3200 | 3 rows, ",
-        "4.1 kB | 49 | – | 1000 rows, ",
-        "; – | 62 | 7000 to 8000 | 1 rows, ",
-        "- fake rejected p99 of a field per 5 min by app: `400 not here`",
-    ] {
-        assert!(text.contains(part), "{part:?} is not in\n{text}");
-    }
-    assert!(!text.contains("wrong") && !text.contains("no expected"), "{text}");
-    let posts =
-        seen.lock().unwrap().iter().filter(|r| r.line.starts_with("POST /at/loki/api/v1/push ")).count();
-    assert!(text.contains(&format!("| retries | {} |", posts / 2)), "{posts} requests, {text}");
 }
 
 #[sextant_testkit::needs(program = "gzip")]
@@ -237,6 +143,6 @@ fn a_running_peer_is_described_by_one_argument() {
     for bad in ["x", "x=https://h", "x=http://h,seven"] {
         assert!(running(bad).is_err(), "{bad}");
     }
-    let none = Cli::parse_from(["x", "logs"]);
-    assert!(matches!(none, Cli::Logs(args) if run(&args).is_err()));
+    let none = Cli::parse_from(["x", "files", "Cargo.toml"]);
+    assert!(matches!(none, Cli::Files(args) if files::run(&args).is_err()));
 }

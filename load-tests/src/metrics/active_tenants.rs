@@ -3,12 +3,12 @@
 use std::{path::PathBuf, time::Duration};
 
 use anyhow::{Result, ensure};
+use sextant_testkit_stores::MockStore;
 
 use super::wire;
 use crate::{
     client::{Client, metric},
     peers,
-    s3::S3,
     sender::{self, REMOTE_WRITE},
 };
 
@@ -57,8 +57,8 @@ pub fn run(args: &Args) -> Result<()> {
 
 /// Prints a row, and returns the CPU seconds of ingestion and of the flush.
 fn measure(args: &Args, tenants: usize) -> Result<(f64, f64)> {
-    let (dir, store) = (tempfile::tempdir()?, args.latency.map(S3::start).transpose()?);
-    let mut flags = store.as_ref().map(S3::sextant_flags).unwrap_or_default();
+    let (dir, store) = (tempfile::tempdir()?, args.latency.map(MockStore::delayed));
+    let mut flags = store.as_ref().map(MockStore::sextant_flags).unwrap_or_default();
     flags.push("--multi-tenancy".to_owned());
     flags.extend(args.flags.iter().cloned());
     let peer = peers::start("sextant", &args.sextant, &dir.path().join("data"), &flags)?;

@@ -10,13 +10,13 @@ use std::{
 
 use anyhow::{Context, Result, bail};
 use serde_json::Value;
+use sextant_testkit_stores::MockStore;
 
 use self::data::{DAY_S, Data, HOUR_S};
 use super::queries::digest_of;
 use crate::{
     client::{Client, percent_encoded},
     peers::{self, NO_CACHE, Peer},
-    s3::S3,
     timing::{self, Reply, ms, number},
 };
 
@@ -139,17 +139,13 @@ pub fn run(args: &Args) -> Result<()> {
     );
     for (i, set) in args.data.iter().enumerate() {
         let (data, dir) = (set.data(args.shrink), args.dir.join(i.to_string()));
-        let mut servers = [
+        let store = MockStore::delayed(latency);
+        let servers = [
             peers::start("sextant", &args.sextant, &dir.join("local"), &[])?,
             peers::start("victoria-metrics", &args.victoria_metrics, &dir.join("peer"), &[])?,
-            peers::start(
-                "sextant",
-                &args.sextant,
-                &dir.join("remote"),
-                &S3::start(latency)?.sextant_flags(),
-            )?,
+            peers::start("sextant", &args.sextant, &dir.join("remote"), &store.sextant_flags())?,
         ];
-        for peer in &mut servers {
+        for peer in &servers {
             let (ingest, settled) = (data.send(peer)?, peer.settle()?);
             let (cpu_s, bytes) = (settled.cpu_s, settled.bytes);
             eprintln!(

@@ -1,45 +1,9 @@
-//! The benchmark queries. Measures the median latency, tail latency and CPU time of each, and digests the results to
-//! compare servers.
+//! The PromQL queries, and a digest of their results.
 
 use anyhow::{Context, Result};
 use serde_json::Value;
 
-use super::generator::Shape;
-use crate::{
-    client::{Client, percent_encoded},
-    peers::Peer,
-    timing::{self, Reply, Times},
-};
-
-/// The measurements of one query on one server.
-#[derive(Clone, Copy, Debug)]
-pub struct QueryFigures {
-    /// The timings.
-    pub times: Times,
-    /// The number of series in the result, and the sum of its finite values.
-    pub digest: (usize, f64),
-}
-
-/// The outcome of a query on one server.
-#[derive(Clone, Debug)]
-pub enum Outcome {
-    /// The query succeeded.
-    Answered(QueryFigures),
-    /// The query was skipped because the server does not hold its data.
-    NotHeld,
-    /// The query was rejected. Holds the status and the start of the body.
-    Failed(String),
-}
-
-impl Outcome {
-    /// Returns the measurements of a successful query.
-    pub fn figures(&self) -> Option<&QueryFigures> {
-        match self {
-            Self::Answered(f) => Some(f),
-            Self::NotHeld | Self::Failed(_) => None,
-        }
-    }
-}
+use crate::client::percent_encoded;
 
 /// A query.
 pub struct Query {
@@ -105,38 +69,13 @@ pub const QUERIES: &[Query] = &[
     range("subquery", "max_over_time(sum(rate(db_queries_total[5m]))[30m:1m])", 1800, 60),
 ];
 
-/// Runs every query at least `repeat` times.
-pub fn run(shape: &Shape, peer: &Peer, repeat: usize) -> Result<Vec<Outcome>> {
-    let mut client = Client::new(&peer.address);
-    let held = |q: &Query| !q.native || (peer.native_histograms && shape.native_per_thousand > 0);
-    QUERIES
-        .iter()
-        .map(|q| if held(q) { ask(q, shape, peer, &mut client, repeat) } else { Ok(Outcome::NotHeld) })
-        .collect()
-}
-
-/// Runs one query at least `repeat` times.
-pub fn ask(q: &Query, shape: &Shape, peer: &Peer, client: &mut Client, repeat: usize) -> Result<Outcome> {
-    match timing::ask(q.name, &path(q, peer, shape.end_s()), peer, client, repeat)? {
-        Reply::Answered(times, body) => {
-            Ok(Outcome::Answered(QueryFigures { times, digest: digest_of(&body)? }))
-        }
-        Reply::Refused(why) => Ok(Outcome::Failed(why)),
-    }
-}
-
 /// Returns the URL path of a query at the end of the data.
-pub fn path(q: &Query, peer: &Peer, end: i64) -> String {
+pub fn path(q: &Query, end: i64) -> String {
     let expr = percent_encoded(q.expr);
-    let prefix = &peer.api_prefix;
-    let suffix = peer.query_suffix;
     match q.range {
-        None => format!("{prefix}/api/v1/query?query={expr}&time={end}{suffix}"),
+        None => format!("/api/v1/query?query={expr}&time={end}"),
         Some((seconds, step)) => {
-            format!(
-                "{prefix}/api/v1/query_range?query={expr}&start={}&end={end}&step={step}{suffix}",
-                end - seconds
-            )
+            format!("/api/v1/query_range?query={expr}&start={}&end={end}&step={step}", end - seconds)
         }
     }
 }

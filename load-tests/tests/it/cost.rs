@@ -4,28 +4,25 @@ use std::process::Command;
 
 use crate::{LOAD_TESTS, beside};
 
-#[sextant_testkit::needs(program = "setpriv")]
+#[sextant_testkit::needs(program = "setpriv", program = "python3", program = "ss")]
 #[test]
 fn a_cluster_answers_as_one_process_does_and_everything_is_counted() {
     beside("xtask");
     beside("sextant");
     let dir = tempfile::tempdir().unwrap();
     let output = Command::new(LOAD_TESTS)
-        .args(["cluster", "--series=1000", "--scrapes=20", "--repeat=1", "--replication=1", "--queriers=1,2"])
-        .args(["--rounds=2", "--dir"])
+        .args(["cluster", "--series=1000", "--scrapes=20", "--repeat=1", "--replication=1", "--queriers=2"])
+        .args(["--rounds=1", "--dir"])
         .arg(dir.path().join("data"))
         .output()
         .unwrap();
     let (out, error) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
     assert!(output.status.success(), "{}\n{out}\n{error}", output.status);
-    for part in [
-        "| retries | 0 | 0 |",
-        "| replication 1 | compactor | 1 |",
-        "| **total** |",
-        "| sum of rates, 10 metrics | 2 |",
-    ] {
-        assert!(out.contains(part), "{part:?} is not in\n{out}\n{error}");
+    // A differing result fails the command. Each row has both setups and their ratio.
+    for row in ["| CPU s, with flush and merge |", "| MB stored |", "| p99 latency by job, native |"] {
+        let line = out.lines().find(|line| line.starts_with(row)).unwrap_or_default();
+        let figures = line.split('|').filter(|cell| cell.trim().replace(',', "").parse::<f64>().is_ok());
+        assert_eq!(figures.count(), 3, "{row:?} in\n{out}\n{error}");
     }
-    // A differing result would be reported in this form.
-    assert!(!out.contains("replication 1: ") && !out.contains("rejected"), "{out}");
+    assert!(out.contains("| CPU s, compactors |") && out.contains("from the head"), "{out}");
 }

@@ -10,12 +10,12 @@ use std::{
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 use sextant_testkit::within;
+use sextant_testkit_stores::MockStore;
 
-use super::running::Running;
 use crate::{
     client::{Client, percent_encoded},
-    cluster::Cluster,
-    s3::S3,
+    cluster::{Cluster, running::Running},
+    s3::Counts,
     sender::Sender,
 };
 
@@ -65,7 +65,7 @@ pub fn run(args: &Args) -> Result<()> {
 }
 
 fn measure(args: &Args, xtask: &Path, binary: &Path, flags: &[&str]) -> Result<Vec<String>> {
-    let (dir, store) = (tempfile::tempdir()?, S3::start(Duration::ZERO)?);
+    let (dir, store) = (tempfile::tempdir()?, MockStore::start());
     let flags = flags.iter().chain(&["--", "--ruler.builtin-rules=on"]).map(|flag| (*flag).to_owned());
     let flags = Vec::from_iter(flags.chain(store.sextant_flags()));
     let running = Running::start(xtask, binary, &dir.path().join("cluster"), &flags)?;
@@ -83,7 +83,7 @@ fn measure(args: &Args, xtask: &Path, binary: &Path, flags: &[&str]) -> Result<V
         anyhow::Ok(())
     };
     let totals = || {
-        let (counts, bytes) = (store.counts(), received_bytes(&cluster)?);
+        let (counts, bytes) = (Counts::of(&store), received_bytes(&cluster)?);
         let requests = [counts.puts, counts.lists, counts.gets, counts.deletes].map(|count| count as f64);
         anyhow::Ok([&requests[..], &[bytes as f64 / 1e6]].concat())
     };

@@ -8,14 +8,17 @@ use std::{
 
 use anyhow::{Result, ensure};
 use serde_json::{Value, json};
+use sextant_testkit_stores::MockStore;
 
-use super::{FLUSH_TIMEOUT, beside, heavy::ACQUAINTANCE, limit::CpuLimit, running::Running};
+use super::limit::CpuLimit;
 use crate::{
     client::{Client, metric, percent_encoded},
-    cluster::flush,
+    cluster::{
+        flush,
+        running::{Running, beside},
+    },
     metrics::wire,
     random::Random,
-    s3::S3,
     sender::{Headers, REMOTE_WRITE, Sender},
 };
 
@@ -42,6 +45,10 @@ pub struct Args {
     sextant: Option<PathBuf>,
 }
 
+/// How long a flush with compaction may take.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(600);
+/// How long newly started queriers need to discover each other.
+const ACQUAINTANCE: Duration = Duration::from_secs(5);
 const JSON: Headers = &[("Content-Type", "application/json")];
 /// The data spans one hour, in this many steps of 15 s.
 const STEPS: u64 = 240;
@@ -84,12 +91,12 @@ const QUERIES: [(&str, &str, &str); 7] = [
 /// Runs the benchmark.
 pub fn run(args: &Args) -> Result<()> {
     ensure!(args.queriers > 1 && args.repeat > 0, "--queriers must be at least 2, and --repeat at least 1");
-    let (dir, store) = (tempfile::tempdir()?, args.latency.map(S3::start).transpose()?);
+    let (dir, store) = (tempfile::tempdir()?, args.latency.map(MockStore::delayed));
     let mut flags = ["--ingesters=1", "--replication=1", "--distributors=1"].map(str::to_owned).to_vec();
     flags.extend([format!("--queriers={}", args.queriers), "--".to_owned()]);
     // Smaller data is distributed as the full size is.
     flags.push(format!("--querier.distribute-samples={}", (1e7 * args.scale.min(1.0)) as u64));
-    flags.extend(store.iter().flat_map(S3::sextant_flags));
+    flags.extend(store.iter().flat_map(MockStore::sextant_flags));
     let (xtask, sextant) = (beside(None, "xtask")?, beside(args.sextant.as_deref(), "sextant")?);
     let running = Running::start(&xtask, &sextant, &dir.path().join("cluster"), &flags)?;
     let (cluster, start_s) =

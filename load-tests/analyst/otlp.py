@@ -1,1 +1,0 @@
-../traces/otlp.py

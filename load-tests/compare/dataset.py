@@ -1,1 +1,0 @@
-../traces/dataset.py

@@ -1,1 +1,0 @@
-../rules/remote_write.py

@@ -1,0 +1,138 @@
+"""One namespace with the shop: what a case can do to it, and what its users and kubectl see. Nothing here reads from Sextant."""
+import contextlib
+import http.client
+import json
+import random
+import re
+import shlex
+import threading
+import time
+from pathlib import Path
+from typing import NamedTuple
+
+import psycopg
+import redis
+
+from harness.incidents import manifests
+from harness.incidents.node import Json, run, shop_image
+
+REQUESTS_PER_SECOND = 2
+# About a minute of a noisy shop.
+RECENT_RESPONSES = 240
+
+
+class Response(NamedTuple):
+    time: float
+    seconds: float
+    ok: bool
+
+
+class Shop:
+    def __init__(self, namespace: str) -> None:
+        self.namespace = namespace
+        self.random = random.Random(namespace)
+        self.instrumented = ['orders', 'stock'][:self.random.randrange(3)]
+        self.responses: list[Response] = []
+        self.cleanup = contextlib.ExitStack()
+
+    def deploy(self, rules: dict[str, str]) -> None:
+        images = {name: shop_image(f'{self.namespace}/{name}:1.0', source) for name, source in rules.items()}
+        self.kubectl('create', 'namespace', self.namespace)
+        self.cleanup.callback(self.kubectl, 'delete', 'namespace', self.namespace, '--wait=false')
+        self.kubectl('wait', '--for=create', '--timeout=2m', 'serviceaccount/default')
+        self.apply(*manifests.objects(self.instrumented, images))
+        self.kubectl('wait', '--for=jsonpath={.status.readyReplicas}=1', '--timeout=5m', 'deployments,statefulsets', '--all')
+
+    def add_noise(self) -> None:
+        self.apply(*manifests.reviews())
+        self.patch_container('orders', env=[{'name': 'REVIEWS_URL', 'value': 'http://reviews:8080'}])
+
+    def start_traffic(self) -> None:
+        address, stopped = self.kubectl('get', 'service/web', '-o=jsonpath={.spec.clusterIP}'), threading.Event()
+
+        def request() -> None:
+            start, ok = time.time(), False
+            with contextlib.suppress(OSError, http.client.HTTPException), contextlib.closing(http.client.HTTPConnection(address, 8080, 5)) as web:
+                web.request('GET', f'/orders/{random.randint(1, 50)}')
+                response = web.getresponse()
+                ok = bool(response.read()) and response.status == 200
+            self.responses.append(Response(start, time.time() - start, ok))
+
+        def users() -> None:
+            while not stopped.wait(random.uniform(0.5, 1.5) / REQUESTS_PER_SECOND):
+                threading.Thread(target=request, daemon=True).start()
+
+        threading.Thread(target=users, daemon=True).start()
+        self.cleanup.callback(stopped.set)
+
+    def kubectl(self, *arguments: str, stdin: str = '') -> str:
+        return run('kubectl', '--namespace', self.namespace, *arguments, stdin=stdin)
+
+    def apply(self, *objects: Json) -> str:
+        return self.kubectl('create', '--validate=false', '-f-', stdin=json.dumps({'apiVersion': 'v1', 'kind': 'List', 'items': objects}))
+
+    def patch(self, target: str, **fields: object) -> str:
+        return self.kubectl('patch', target, '--patch', json.dumps(fields))
+
+    def patch_pod(self, name: str, **fields: object) -> None:
+        self.patch(f'deployment/{name}', spec={'template': {'spec': fields}})
+
+    def patch_container(self, name: str, **fields: object) -> None:
+        self.patch_pod(name, containers=[{'name': name, **fields}])
+
+    def release(self, name: str, rules: str = '') -> None:
+        self.patch_container(name, image=shop_image(f'{self.namespace}/{name}:1.{len(self.responses)}', rules) if rules else 'localhost/shop:1.1')
+
+    def scale(self, name: str, replicas: int) -> str:
+        return self.kubectl('scale', f'deployment/{name}', f'--replicas={replicas}')
+
+    def edit_banner(self, name: str) -> None:
+        self.patch(f'configmap/{name}-settings', data={'banner': f'{self.random.randrange(99)}% off'})
+
+    def run_report(self) -> None:
+        self.apply(manifests.job(f'report-{self.random.randrange(10000)}', ['sh', '-c', 'echo started; sleep 15; echo finished']))
+
+    def sql(self, *statements: str) -> None:
+        """The session stays open until the case ends."""
+        connection = psycopg.connect(host=f'db.{self.namespace}', user='postgres', autocommit=True)
+        self.cleanup.callback(connection.close)
+        for statement in statements:
+            connection.execute(statement)
+
+    def redis(self, command: str) -> None:
+        with redis.Redis(f'cache.{self.namespace}', protocol=2) as cache:
+            cache.execute_command(*shlex.split(command))
+
+    def inside(self, name: str, namespace: str, script: str, replica: str = '*') -> None:
+        """Runs a script in the `net` or `mount` namespace of a workload's containers. `kubectl exec` would leave an audit record."""
+        containers = self.kubectl('get', 'pods', f'-l=app={name}', f'-o=jsonpath={{.items[{replica}].status.containerStatuses[0].containerID}}')
+        for task, pid, _ in map(str.split, run('ctr', 'tasks', 'list').splitlines()):
+            if task in containers:
+                run('nsenter', '--target', pid, f'--{namespace}', '/bin/sh', '-c', script)
+
+    def freeze(self, component: str) -> None:
+        """Stops a process of the node until the case ends."""
+        pid = Path(f'/run/{component}.pid').read_text().strip()
+        run('busybox', 'kill', '-STOP', pid)
+        self.cleanup.callback(run, 'busybox', 'kill', '-CONT', pid)
+
+    def failing(self) -> bool:
+        return sum(not response.ok for response in self.responses[-20:]) >= 3
+
+    def slow(self) -> bool:
+        return sum(response.seconds > 0.15 for response in self.responses[-20:]) >= 8
+
+    def failing_amid_noise(self) -> bool:
+        return sum(not response.ok for response in self.responses[-RECENT_RESPONSES:]) >= 0.07 * RECENT_RESPONSES
+
+    def slower_than(self, seconds: float, share: float) -> bool:
+        return sum(response.seconds > seconds for response in self.responses[-RECENT_RESPONSES:]) >= share * RECENT_RESPONSES
+
+    def logs(self, name: str, pattern: str) -> bool:
+        files = Path('/var/log/pods').glob(f'{self.namespace}_*/{name}/*[0-9g]')
+        with contextlib.suppress(FileNotFoundError):
+            return any(re.search(pattern, file.read_text()) for file in files)
+        return False
+
+    def shows(self, kind: str, pattern: str) -> bool:
+        return bool(re.search(pattern, self.kubectl('get', kind, '-o=json')))
