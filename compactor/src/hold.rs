@@ -27,10 +27,7 @@ pub(crate) struct Record {
 
 impl Record {
     fn updated(&self, current: Vec<Setting>, now_ms: i64) -> Self {
-        // A default does not stand in for an override: it is what remains if the override is cut off.
-        let is_set = |old: &Setting| {
-            current.iter().any(|new| new.target == old.target && (new.is_override || !old.is_override))
-        };
+        let is_set = |old: &Setting| current.iter().any(|new| new.replaces(old));
         let earlier =
             self.current.iter().map(|setting| (setting.clone(), now_ms)).chain(self.missing.clone());
         let missing =

@@ -11,8 +11,24 @@ use sextant_tables::Signal;
 pub(crate) struct Setting {
     pub target: Target,
     pub period: LimitDuration,
-    /// Whether it differs from the file's defaults.
-    pub is_override: bool,
+    pub origin: Origin,
+}
+
+impl Setting {
+    /// Whether it is a deliberate change of `old`. A default or an omission is also what remains if the file is cut off.
+    pub fn replaces(&self, old: &Self) -> bool {
+        self.target == old.target && (self.origin == Origin::Override || self.origin == old.origin)
+    }
+}
+
+/// Why a tenant has a period.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Origin {
+    Default,
+    Override,
+    /// The tenant's list omits a default rule, so that rule's rows have the tenant's period.
+    Omission,
 }
 
 /// What a period is for.
@@ -49,24 +65,22 @@ fn matcher([name, operator, value]: &[String; 3]) -> Result<Matcher, String> {
 pub(crate) fn settings(file: &Limits, tenant: &TenantId, signal: Signal) -> Vec<Setting> {
     let unset = periods(&TenantLimits::default(), &TenantNaming::default(), signal);
     let defaults = periods(file.defaults(), file.default_naming(), signal);
-    let setting = |own: (Target, LimitDuration)| {
-        let is_override = !defaults.contains(&own);
-        (is_override || !unset.contains(&own)).then_some(Setting {
-            target: own.0,
-            period: own.1,
-            is_override,
-        })
-    };
-    let mut own = periods(file.of(tenant), file.naming(tenant), signal);
-    // A list that leaves out a default rule gives that rule's rows the tenant's period.
-    let general = own.iter().filter(|(target, _)| !target.is_selector()).map(|(_, period)| *period);
-    let longest = general.max_by_key(|period| period.get_ms().unwrap_or(i64::MAX)).unwrap_or_default();
-    for (rule, _) in defaults.iter().filter(|(target, _)| target.is_selector()) {
-        if own.iter().all(|(target, _)| target != rule) {
-            own.push((rule.clone(), longest));
+    let own = periods(file.of(tenant), file.naming(tenant), signal);
+    let mut all = Vec::new();
+    for stated in &own {
+        let origin = if defaults.contains(stated) { Origin::Default } else { Origin::Override };
+        if origin == Origin::Override || !unset.contains(stated) {
+            all.push(Setting { target: stated.0.clone(), period: stated.1, origin });
         }
     }
-    own.into_iter().filter_map(setting).collect()
+    let general = own.iter().filter(|(target, _)| !target.is_selector()).map(|(_, period)| *period);
+    let period = general.max_by_key(|period| period.get_ms().unwrap_or(i64::MAX)).unwrap_or_default();
+    for (target, _) in defaults {
+        if target.is_selector() && own.iter().all(|(stated, _)| *stated != target) {
+            all.push(Setting { target, period, origin: Origin::Omission });
+        }
+    }
+    all
 }
 
 fn periods(limits: &TenantLimits, keys: &TenantNaming, signal: Signal) -> Vec<(Target, LimitDuration)> {
