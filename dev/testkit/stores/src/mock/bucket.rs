@@ -134,6 +134,7 @@ fn empty(code: u16) -> (Builder, Bytes) {
     (status(code), Bytes::new())
 }
 
+/// It has no ETag, by which a client would take a listing for a download that it can resume.
 fn xml(root: &str, content: &str) -> (Builder, Bytes) {
-    (status(200), format!("<{root}>{content}</{root}>").into())
+    (Response::builder(), format!("<{root}>{content}</{root}>").into())
 }
