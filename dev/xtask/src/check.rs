@@ -210,7 +210,7 @@ mod tests {
             ("lib/traceql/src/lib.rs", false, "sextant-ruler", (true, false)),
             ("lib/traceql/src/lib.rs", false, "sextant", (true, false)),
             ("lib/traceql/src/lib.rs", true, "sextant-e2e", (true, true)),
-            ("lib/traceql/src/lib.rs", true, "sextant-storage", (false, false)),
+            ("lib/traceql/src/lib.rs", true, "sextant-logql-eval", (false, false)),
             ("lib/traceql/tests/it/main.rs", true, "sextant-traceql-eval", (false, false)),
             ("agent/logs/src/deleted.rs", false, "sextant-agent-logs", (true, true)),
             ("agent/src/lib.rs", false, "sextant-agent-logs", (false, false)),
