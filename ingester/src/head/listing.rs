@@ -8,6 +8,7 @@ use sextant_proto::{SelectRequest, ShardError};
 
 use super::{
     Head, TenantHead,
+    matching::value_of,
     read::too_many_series,
     series::SeriesRef,
     snapshot::{ReadBuf, has_any_sample, has_samples},
@@ -97,6 +98,21 @@ impl Head {
                 None => head.rows.read().postings.names().map(str::to_owned).collect(),
             };
             for name in &names {
+                // A label of series outside the selection, such as another team's, may have millions of values.
+                if series.len() < head.rows.read().postings.terms(name).len() as u64 {
+                    head.in_slices(&series, |rows, slice| {
+                        for &s in slice {
+                            let value = value_of(rows.table.label_bytes(s), name.as_bytes());
+                            let value = std::str::from_utf8(value).unwrap_or_default();
+                            let text = if label.is_some() { value } else { name };
+                            if !value.is_empty() && is_wanted(&found, text) && in_range.has(rows, s) {
+                                keep_smallest(&mut found, text.to_owned(), limit);
+                            }
+                        }
+                        label.is_some() || is_wanted(&found, name)
+                    });
+                    continue;
+                }
                 for first in (0..).step_by(TERMS) {
                     let rows = head.rows.read();
                     let terms = rows.postings.terms(name).get(first..).unwrap_or_default();

@@ -92,7 +92,7 @@ pub(crate) fn is_inside(scope: &Scope, table: &SeriesTable, series: SeriesRef) -
 
 /// A label's value in canonical label bytes, or empty if it is absent. One query checks thousands of series, so nothing
 /// else is validated or copied.
-fn value_of<'a>(mut labels: &'a [u8], wanted: &[u8]) -> &'a [u8] {
+pub(super) fn value_of<'a>(mut labels: &'a [u8], wanted: &[u8]) -> &'a [u8] {
     while let (Some(name), Some(value)) = (text(&mut labels), text(&mut labels)) {
         if name == wanted {
             return value;
