@@ -94,7 +94,8 @@ def isolation(args: argparse.Namespace, title: str, directory: Path) -> list[str
 
 def reporting(binary: Path) -> servers.Start:
     has_reports = USAGE_FLAG in subprocess.run([binary.absolute(), '--help'], capture_output=True, text=True, check=True).stdout
-    return servers.sextant(binary, *[f'{USAGE_FLAG}={TURN_MS}ms'] if has_reports else [])
+    # Usage series would be a tenant's only samples, and wake the built-in rules in one binary alone.
+    return servers.sextant(binary, '--ruler.builtin-rules=off', *[f'{USAGE_FLAG}={TURN_MS}ms'] if has_reports else [])
 
 
 def ingestion(args: argparse.Namespace, work: runner.Work) -> tuple[dict[str, float], int]:
