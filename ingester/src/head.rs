@@ -89,7 +89,7 @@ pub(crate) use generation::Partition;
 use history::History;
 pub(crate) use table::encode_delete_rows;
 pub(crate) use tenant::{partition_key, split_key};
-pub(crate) use volume::DROPPED_ROWS;
+pub(crate) use volume::{DROPPED_ROWS, KEY_LABELS};
 
 pub use carry::CarryError;
 pub use command::Command;

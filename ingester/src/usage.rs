@@ -6,14 +6,18 @@ use std::{collections::HashSet, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures::{StreamExt, stream};
-use sextant_model::{Labels, METRIC_NAME, NO_START, clock};
+use sextant_model::{Labels, LabelsBuilder, METRIC_NAME, NO_START, clock};
 use sextant_proto::{
     BatchGuard, BatchHeader, ShardClient, ShardError, WriteBatchBuilder,
-    volume::{DROPPED, SERIES_USAGE, key, place_of},
+    volume::{DROPPED, SERIES_USAGE, place_of},
 };
 use sextant_tables::Signal;
 
-use crate::{Ingester, head::DROPPED_ROWS, shard::Shard};
+use crate::{
+    Ingester,
+    head::{DROPPED_ROWS, KEY_LABELS},
+    shard::Shard,
+};
 
 const ROWS: &str = "sextant_usage_rows_total";
 const BYTES: &str = "sextant_usage_bytes_total";
@@ -87,25 +91,30 @@ type Series = (Labels, [Option<u64>; 2]);
 /// The series that are due, in groups that must be stored together.
 fn series(shard: &Shard, tenant: &str, now_ms: i64) -> Vec<Vec<Series>> {
     let (head, id) = (shard.head(), shard.id.0.to_string());
-    let named = |name, labels: &Labels| labels.to_builder().set(METRIC_NAME, name).set("shard", &id).build();
     let (counters, mut all, mut places) = (head.due_counters(tenant), Vec::new(), HashSet::new());
+    // One builder serves all counters, since each new one would allocate every name again.
+    let mut builder = LabelsBuilder::default();
+    builder.set("shard", &id);
     for counter in &counters {
         let [signal, cluster, namespace, reason] = counter.key();
         places.insert([cluster, namespace]);
-        let labels = key(signal, [cluster, namespace], if reason == DROPPED { "" } else { reason });
-        let total = |name, at: usize| {
-            (named(name, &labels), [counter.base.map(|base| base[at]), Some(counter.total[at])])
-        };
+        let values = [signal, cluster, namespace, if reason == DROPPED { "" } else { reason }];
+        for (name, value) in KEY_LABELS.into_iter().zip(values) {
+            builder.set(name, value);
+        }
+        let [rows, bytes] = [0, 1].map(|at| [counter.base.map(|base| base[at]), Some(counter.total[at])]);
+        let mut named = |name| builder.set(METRIC_NAME, name).build();
         all.push(match (reason, Signal::named(signal)) {
-            ("", Some(Signal::Table(_))) => vec![total(ROWS, 0), total(BYTES, 1)],
+            ("", Some(Signal::Table(_))) => vec![(named(ROWS), rows), (named(BYTES), bytes)],
             ("", _) => {
-                let active = (named(ACTIVE_SERIES, &labels), [None, Some(counter.active_series())]);
-                vec![total(ROWS, 0), total(BYTES, 1), active]
+                let active = (named(ACTIVE_SERIES), [None, Some(counter.active_series())]);
+                vec![(named(ROWS), rows), (named(BYTES), bytes), active]
             }
-            (DROPPED, _) => vec![total(DROPPED_ROWS, 0)],
-            _ => vec![total(REJECTED_ROWS, 0)],
+            (DROPPED, _) => vec![(named(DROPPED_ROWS), rows)],
+            _ => vec![(named(REJECTED_ROWS), rows)],
         });
     }
+    let named = |name, labels: &Labels| labels.to_builder().set(METRIC_NAME, name).set("shard", &id).build();
     for (name, gauges) in
         [(LABEL_VALUES, head.wide_labels(tenant)), (TOP_WORKLOAD_BYTES, head.top_workloads(tenant, now_ms))]
     {

@@ -18,7 +18,7 @@ use std::{collections::BTreeMap, hash::BuildHasher, sync::Arc};
 
 use foldhash::fast::RandomState;
 use hashbrown::{HashMap, HashTable};
-use sextant_model::{LabelIter, METRIC_NAME};
+use sextant_model::METRIC_NAME;
 use sextant_proto::{
     WriteBatchView,
     volume::{NAME_BYTES_MAX, OTHER},
@@ -30,6 +30,7 @@ pub(crate) use self::tally::Tally;
 use super::{
     Head,
     bits::{self, put_varint, put_zigzag, varint, zigzag},
+    matching::value_of,
 };
 
 /// Counters of a tenant in a shard. Further namespaces share one for each cluster.
@@ -43,7 +44,7 @@ const PUBLICATIONS: u64 = 5;
 const IDLE_MS_MAX: i64 = 24 * 3_600_000;
 
 /// The labels that identify a counter. Stored rows have no reason.
-const KEY_LABELS: [&str; 4] = ["signal", "cluster", "namespace", "reason"];
+pub(crate) const KEY_LABELS: [&str; 4] = ["signal", "cluster", "namespace", "reason"];
 /// The end of the name of a counter's first series.
 const ROWS_SUFFIX: &str = "_rows_total";
 /// The series of the reason [`sextant_proto::volume::DROPPED`], which has no label for it.
@@ -310,7 +311,7 @@ impl Head {
 }
 
 fn label<'a>(labels: &'a [u8], wanted: &str) -> &'a str {
-    LabelIter::over(labels).find(|(name, _)| *name == wanted).map_or("", |(_, value)| value)
+    std::str::from_utf8(value_of(labels, wanted.as_bytes())).unwrap_or_default()
 }
 
 fn put_text(out: &mut Vec<u8>, text: &str) {
