@@ -105,13 +105,17 @@ function workloadOf(index: number, number: number, end: number) {
 export async function pushCluster(server: Server, index: number, end: number): Promise<void> {
   const [cluster, { gauge, counter }] = [`c-${index}`, seriesAt(end)];
   const workloads = Array.from({ length: WORKLOADS_PER_CLUSTER }, (_, i) => workloadOf(index, i, end));
-  const nodes = workloads
-    .slice(0, NODES_PER_CLUSTER)
-    .flatMap(({ pod: { node } }) => [
-      gauge('kube_node_info', { cluster, node }),
-      gauge('kube_node_status_condition', { cluster, node, condition: 'Ready', status: 'true' }),
-      gauge('sextant_agent_build_info', { cluster, job: 'sextant-agent', instance: node, version: '1.0.0' }),
-    ]);
+  const nodes = workloads.slice(0, NODES_PER_CLUSTER).flatMap(({ pod: { node } }) => [
+    gauge('kube_node_info', { cluster, node }),
+    gauge('kube_node_status_condition', { cluster, node, condition: 'Ready', status: 'true' }),
+    gauge('sextant_agent_build_info', {
+      cluster,
+      job: 'sextant-agent',
+      instance: node,
+      mode: 'node',
+      version: '1.0.0',
+    }),
+  ]);
   const usage = SIGNALS.flatMap((signal) =>
     ['bytes', 'rows'].map((unit) =>
       counter(`sextant_usage_${unit}_total`, { cluster, namespace: 'shop', signal }, 100),

@@ -228,3 +228,18 @@ test('without logs, the view says how to send them', async ({ page, empty }) => 
   await runQuery(page, MILL);
   await expect(page.getByText('No lines match')).toBeVisible();
 });
+
+test('the row of a stack trace shows its error, or the line that was searched for', async ({
+  page,
+  start,
+}) => {
+  const server = await start();
+  const trace = 'Traceback (most recent call last):\n  File "oven.py", in bake\nValueError: too hot';
+  await server.pushLogs({ app: 'oven' }, [[Date.now() - 60_000, trace]]);
+  await page.goto(server.at('/ui/logs', { query: '{app="oven"}' }));
+  await expect(rows(page)).toContainText('last): … ValueError: too hot');
+  await page.goto(server.at('/ui/logs', { query: '{app="oven"} |= "bake"' }));
+  await expect(rows(page)).toContainText('last): … File "oven.py", in bake');
+  await page.getByLabel('Wrap').check();
+  await expect(rows(page)).toContainText(trace);
+});

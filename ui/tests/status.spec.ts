@@ -36,10 +36,13 @@ test('one process shows its agents, targets, usage and blocks', async ({ page, s
   const own = [`--agent.url=${server.url}`, '--agent.node-name=edge', '--agent.host-interval=1s'];
   await start({ role: 'agent', flags: [...flags, ...own], files: scraping('remote') });
   const gone = { job: 'sextant-agent', cluster: MARKUP, instance: 'gone', mode: 'node' };
+  const scraped = { job: 'sextant-agent', instance: '10.0.0.3:9012' };
   await server.pushMetrics([
     { name: 'sextant_agent_build_info', labels: gone, samples: [[Date.now() - 1_200_000, 1]] },
+    { name: 'sextant_agent_build_info', labels: scraped, samples: [[Date.now(), 1]] },
   ]);
   await eventually(page, page.getByRole('row', { name: /edge/ }), 'okhost');
+  await expect(page.getByRole('row', { name: scraped.instance })).toHaveCount(0);
   await expect(page.getByRole('row', { name: /gone/ })).toContainText(`${MARKUP}silent`);
 
   await open(page, 'Scrape targets');

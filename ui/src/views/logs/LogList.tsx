@@ -9,7 +9,7 @@ import { escapeRegex } from '../../lib/quote';
 import { traceLink } from '../../lib/related';
 import { setParams, useParamList } from '../../lib/router';
 import { DAY } from '../../lib/time';
-import { clusterOf, LEVEL_COLORS, levelOf, plainText, sourceOf, traceOf } from './line';
+import { clusterOf, LEVEL_COLORS, levelOf, oneLine, plainText, sourceOf, traceOf } from './line';
 import { LineDetails } from './LineDetails';
 import './logs.css';
 import { searchedTexts, type Pick } from './query';
@@ -86,9 +86,11 @@ export function LogList({ lines: latest, query, onPick, wrap, live, maxHeight }:
 
   const row = (line: Line, index: number) => {
     const [id, level, time, found] = [lineId(line), levelOf(line), toMillis(line.ns), traceOf(line)];
-    const { lead, rest } = summaryOf(line.text);
     const values = columns.length > 0 ? valuesOf(line) : undefined;
     const isOpen = opened.includes(id);
+    const isWrapped = wrap && !isOpen;
+    const { lead: whole, rest } = summaryOf(line.text);
+    const lead = isWrapped ? whole : oneLine(whole, searched);
     const toggle = (): void =>
       setParams({ line: isOpen ? opened.filter((one) => one !== id) : [...opened, id] });
     return (
@@ -130,7 +132,7 @@ export function LogList({ lines: latest, query, onPick, wrap, live, maxHeight }:
               {values?.get(name)}
             </span>
           ))}
-          <span className={cx('grow', wrap && !isOpen ? 'logs-wrapped' : 'truncate')}>
+          <span className={cx('grow', isWrapped ? 'logs-wrapped' : 'truncate')}>
             {marked(plainText(lead.slice(0, ROW_TEXT_MAX)), searched)}
             <span className="muted">
               {marked(rest.slice(0, Math.max(0, ROW_TEXT_MAX - lead.length)), searched)}

@@ -38,3 +38,10 @@ export function plainText(text: string): string {
   // eslint-disable-next-line no-control-regex -- The codes start with the escape character.
   return text.replace(/\x1b\[[\d;]*m/g, '');
 }
+
+/** Shortens an entry of several lines to its first, and the last that matches. Python ends a stack trace with the error. */
+export function oneLine(text: string, searched: RegExp | undefined): string {
+  const [first = '', ...others] = text.trimEnd().split(/\r?\n/);
+  const other = others.findLast((line) => searched?.test(line)) ?? others.at(-1);
+  return other === undefined ? text : `${first} … ${other.trim()}`;
+}

@@ -11,10 +11,10 @@ import { links } from '../../lib/links';
 import { selector, type Labels } from '../../lib/quote';
 import { root, useParam } from '../../lib/router';
 import { MINUTE } from '../../lib/time';
-import { hasStatus, NO_QUERIER, queryNow, usePresent } from './load';
+import { hasStatus, NO_QUERIER, ownSeries, queryNow, usePresent } from './load';
 
 const BY = 'cluster, instance, mode';
-const OWN = '{job="sextant-agent"}';
+const OWN = ownSeries();
 const SEEN = `timestamp(sextant_agent_build_info${OWN})`;
 const QUERIES = {
   leader: `max by (${BY}) (sextant_agent_leader${OWN})`,

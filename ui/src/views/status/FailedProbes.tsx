@@ -2,8 +2,7 @@ import { Notice } from '../../components/Async';
 import { Link } from '../../components/Link';
 import { formatCount } from '../../lib/format';
 import { links } from '../../lib/links';
-import { selector } from '../../lib/quote';
-import { queryNow, usePresent } from './load';
+import { ownSeries, queryNow, usePresent } from './load';
 
 const FEATURES = [
   { feature: 'tracing', signal: 'traces', name: 'tracing', missing: 'spans and request metrics' },
@@ -22,7 +21,7 @@ interface Props {
 
 /** Names the nodes whose eBPF probes could not load. Renders nothing if there are none, or if the query fails. */
 export function FailedProbes({ signal, cluster, node }: Props) {
-  const matchers = selector({ job: 'sextant-agent', cluster: cluster || undefined, instance: node });
+  const matchers = ownSeries({ cluster: cluster || undefined, instance: node });
   const query = `sextant_agent_ebpf_failed${matchers} == 1`;
   const { data = [] } = usePresent(query, (abort) => queryNow(abort, query));
   return FEATURES.filter((one) => !signal || one.signal === signal).map(({ feature, name, missing }) => {

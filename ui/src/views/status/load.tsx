@@ -5,6 +5,7 @@ import { promql, type Sample } from '../../api/query';
 import { useSession } from '../../api/session';
 import { useFetch, type Fetched } from '../../api/useFetch';
 import { Empty } from '../../components/Async';
+import { selector } from '../../lib/quote';
 import { HOUR } from '../../lib/time';
 
 export function hasStatus(error: unknown, ...statuses: number[]): boolean {
@@ -75,3 +76,7 @@ export function Restricted({ what }: { what: string }) {
 export const NO_QUERIER = (
   <Empty title="This process does not serve queries">Open the UI of a querier to see this.</Empty>
 );
+
+/** Selects what agents write about themselves. The chart scrapes them too, and those series have no `mode`. */
+export const ownSeries = (labels: Record<string, string | undefined> = {}): string =>
+  selector({ job: 'sextant-agent', ...labels }, 'mode!=""');
