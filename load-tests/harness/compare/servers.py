@@ -14,7 +14,6 @@ from pathlib import Path
 
 from harness import launch, programs
 
-# Blocks that a merge replaced count as stored until the compactor's next pass.
 FLAGS = ['--compactor.delete-delay=1s']
 FLUSH = '/api/v1/admin/flush?compact=true'
 IDLE_CORES_PER_PROCESS = 0.03
@@ -57,13 +56,12 @@ class Server:
         return sum(int(size) for pid, size in re.findall(r'pid=(\d+),.*bytes_received:(\d+)', sockets) if int(pid) in ingesters)
 
     def stored_bytes(self) -> float:
-        """Call it after `settle`. A further pass deletes the inputs of the last merge."""
-        if not self.stored:
-            return math.nan
-        before = size_of(self.stored)
-        if not self.is_victoria:
-            self.flush()
-        return min(before, size_of(self.stored))
+        """Call it after `settle`. Sextant's bucket keeps the inputs of a merge until the compactor's next pass, so its live blocks are counted."""
+        if self.is_victoria or not self.flush_urls:
+            return size_of(self.stored) if self.stored else math.nan
+        with urllib.request.urlopen(f'{self.read_url}/api/v1/overview', timeout=600) as reply:
+            tenants = json.load(reply)['tenants']
+        return float(sum(signal['block_bytes'] for tenant in tenants for signal in (tenant, tenant['logs'], *tenant['tables'].values())))
 
     def rest(self) -> None:
         """Makes the writes visible to queries, without a merge."""
