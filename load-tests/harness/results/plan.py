@@ -36,7 +36,7 @@ PLAN = [
     Measurement('small-metrics', 'metrics', 2, [compare(f'--only short-series one-sample {METRICS}')]),
     Measurement('one-line', 'logs', 1, [compare(f'--only one-line {LOGS}')]),
     Measurement('one-span', 'traces', 1, [compare(f'--only one-span {TRACES}')]),
-    Measurement('log-queries', 'logs', 3, [compare('--only logs --queries-from both --latency', 2), compare('--only log-filters --latency', 2, 1)]),
+    Measurement('log-filters', 'logs', 1, [compare('--only log-filters', 1, 1)]),
     Measurement('log-files', 'logs', 1, ['{tests} logs-files {pod-logs} --server sextant={sextant} --dir {scratch}/data']),
     Measurement('pprof', 'profiles', 2, [f'{{bench}} profiles run {{profiles}} {SEXTANT} [|--merge 5 --repeats 1]']),
     Measurement('analyst', 'sql', 3, ['{bench} analyst {sextant} [--rounds 2|--rounds 1 --scale 0.005]']),
