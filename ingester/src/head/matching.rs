@@ -68,12 +68,6 @@ impl<'m> TermScan<'m> {
         self.next = end;
         end == all.len()
     }
-
-    fn series(&self, postings: &Postings) -> RoaringBitmap {
-        let mut set = RoaringBitmap::new();
-        self.terms.iter().for_each(|&t| postings.union_into(t, &mut set));
-        set
-    }
 }
 
 fn matches(matcher: &Matcher, table: &SeriesTable, series: SeriesRef) -> bool {
@@ -114,8 +108,8 @@ pub(crate) fn combine(
     for scan in keep {
         match (&mut result, &scan.terms[..]) {
             (Some(r), [term]) => postings.intersect_into(*term, r),
-            (Some(r), _) => *r &= scan.series(postings),
-            (None, _) => result = Some(scan.series(postings)),
+            (Some(r), _) => *r &= postings.union(&scan.terms),
+            (None, _) => result = Some(postings.union(&scan.terms)),
         }
         if result.as_ref().is_some_and(RoaringBitmap::is_empty) {
             return RoaringBitmap::new();
@@ -127,7 +121,7 @@ pub(crate) fn combine(
         all
     });
     for scan in scans.iter().filter(|s| s.subtract && !s.terms.is_empty()) {
-        result -= scan.series(postings);
+        result -= postings.union(&scan.terms);
     }
     result.remove_range(count..);
     result

@@ -8,7 +8,7 @@ use std::{hash::BuildHasher, ops::Range};
 
 use foldhash::fast::RandomState;
 use hashbrown::{HashMap, HashTable};
-use roaring::RoaringBitmap;
+use roaring::{MultiOps, RoaringBitmap};
 
 use super::series::{SeriesRef, SeriesTable, Span};
 
@@ -158,15 +158,19 @@ impl Postings {
         self.by_bytes.find(self.hasher.hash_one(&bytes[..]), same).copied()
     }
 
-    /// Adds a term's series to a set.
-    pub(crate) fn union_into(&self, term: TermId, set: &mut RoaringBitmap) {
-        match &self.terms[term as usize].refs {
-            Refs::Run(r) => {
-                set.insert_range(r.clone());
+    /// The series of any of the terms. Adding single refs to a run container is slow, so each kind is united on its own first.
+    pub(crate) fn union(&self, terms: &[TermId]) -> RoaringBitmap {
+        let (mut runs, mut lists, mut bitmaps) = (RoaringBitmap::new(), RoaringBitmap::new(), Vec::new());
+        for &term in terms {
+            match &self.terms[term as usize].refs {
+                Refs::Run(r) => {
+                    runs.insert_range(r.clone());
+                }
+                Refs::List(l) => lists.extend(l),
+                Refs::Bitmap(b) => bitmaps.push(&**b),
             }
-            Refs::List(l) => set.extend(l.iter().copied()),
-            Refs::Bitmap(b) => *set |= &**b,
         }
+        bitmaps.union() | lists | runs
     }
 
     /// Intersects a set with a term's series.
@@ -224,6 +228,8 @@ impl Refs {
                     let mut set = RoaringBitmap::new();
                     set.insert_range(r.clone());
                     set.insert(series);
+                    // One run container would slow down every union that it is part of.
+                    set.remove_run_compression();
                     *self = Self::bitmap(set, memory);
                 }
             }
@@ -251,5 +257,38 @@ impl Refs {
     fn bitmap(set: RoaringBitmap, memory: &mut usize) -> Self {
         *memory += size_of::<RoaringBitmap>() + set.serialized_size() + 64;
         Self::Bitmap(Box::new(set))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use sextant_model::Labels;
+
+    use super::*;
+
+    #[test]
+    fn a_union_has_the_series_of_every_kind_of_term() {
+        // Runs, a long run that is resumed, lists and bitmaps, over two containers.
+        let value = |series: u32| match series {
+            ..200 | 69_000.. => "resumed".to_owned(),
+            200..1_000 => format!("run-{}", series / 100),
+            1_000..2_000 => format!("list-{}", series % 50),
+            _ => format!("bitmap-{}", series % 20),
+        };
+        let values = Vec::from_iter((0..70_000).map(value));
+        let (mut table, mut postings, mut memory) = (SeriesTable::default(), Postings::default(), 0);
+        for (index, value) in values.iter().enumerate() {
+            let labels = Labels::from_pairs([("a", value.as_str()), ("i", &index.to_string())]).unwrap();
+            let series =
+                table.insert(SeriesTable::hash(labels.as_bytes()), labels.as_bytes(), 0, &mut memory);
+            postings.add(&table, series, &mut memory);
+        }
+        for part in ["", "absent", "r", "1", "list", "e"] {
+            let mut terms = postings.terms("a").to_vec();
+            terms.retain(|&term| postings.value(&table, term).contains(part));
+            let expected =
+                (0..).zip(&values).filter(|(_, value)| value.contains(part)).map(|(series, _)| series);
+            assert!(postings.union(&terms).iter().eq(expected), "{part:?}");
+        }
     }
 }
