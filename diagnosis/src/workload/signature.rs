@@ -30,6 +30,11 @@ static DATE_NAMES: LazyLock<Regex> = LazyLock::new(|| {
     Regex::new("(?:(?:Mon|Tue|Wed|Thu|Fri|Sat|Sun|Jan|Feb|Mar|Apr|May|Jun|Jul|Aug|Sep|Oct|Nov|Dec)[ ,/]+)+<_>|<_> [AP]M")
         .expect("it is a valid constant")
 });
+/// The date and time at the start of a pattern, which would push its message out of sight, and that message's first character.
+static LEADING_TIME: LazyLock<Regex> = LazyLock::new(|| {
+    Regex::new(r"^(?:<_>|[ \[(/:,.+-])*<_>:<_>:<_>(?:<_>|[ \t\])|:,.+-])*(.)")
+        .expect("it is a valid constant")
+});
 static LOGFMT_FIELD: LazyLock<Regex> = LazyLock::new(|| {
     Regex::new(r#"([^ ="]+)=(?:"((?:[^"\\]|\\.)*)"|([^ ]*))"#).expect("it is a valid constant")
 });
@@ -111,7 +116,8 @@ fn fields(line: &str) -> Value {
 
 /// The pattern of the first line of a text.
 fn first_pattern(text: &str) -> String {
-    DATE_NAMES.replace_all(&pattern(text.trim().lines().next().unwrap_or("")), "<_>").into_owned()
+    let masked = pattern(text.trim().lines().next().unwrap_or(""));
+    LEADING_TIME.replace(&DATE_NAMES.replace_all(&masked, "<_>"), "$1").into_owned()
 }
 
 fn title<const N: usize>(parts: [&str; N]) -> String {

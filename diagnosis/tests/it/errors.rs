@@ -34,6 +34,19 @@ async fn a_stack_trace_is_named_by_its_root_cause_in_every_release_and_format() 
 }
 
 #[tokio::test]
+async fn a_title_starts_after_the_time_of_its_line() {
+    for (line, title) in [
+        ("2026-12-31 12:00:00,123 ERROR pool exhausted", "ERROR pool exhausted"),
+        ("2026-12-31T12:00:00.5+01:00 | ERROR | échec", "ERROR | échec"),
+        ("2026/12/31 12:00:00 [error] upstream 7 refused", "[error] upstream <_> refused"),
+        ("E1231 12:00:00.1    1 cache.go:1] sync failed", "cache.go:<_>] sync failed"),
+        ("3 jobs failed at 12:00:00", "<_> jobs failed at <_>:<_>:<_>"),
+    ] {
+        assert_eq!(groups([line.to_owned()]).await[0]["signature"]["title"], title);
+    }
+}
+
+#[tokio::test]
 async fn dates_make_no_new_kind_and_calm_lines_none_at_all() {
     let lines = [
         "[Thu Dec 31 23:59:59 2026] ERROR no INFO for body=a",
@@ -46,5 +59,5 @@ async fn dates_make_no_new_kind_and_calm_lines_none_at_all() {
     let found = groups(lines.map(str::to_owned)).await;
     let found =
         Vec::from_iter(found.iter().map(|group| json!([group["signature"]["title"], group["count"]])));
-    assert_eq!(found, [json!(["[<_> <_>:<_>:<_> <_>] ERROR no INFO for body=a", 2])]);
+    assert_eq!(found, [json!(["ERROR no INFO for body=a", 2])]);
 }
