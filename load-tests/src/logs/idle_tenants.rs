@@ -34,7 +34,7 @@ pub struct Args {
     /// Tenants. Each writes samples and lines, which are flushed.
     #[arg(long, default_value_t = 100)]
     tenants: usize,
-    /// How long requests are counted. The compactor checks for work, and the pages are loaded, every second.
+    /// How long requests are counted, twice. The compactor checks for work, and the pages are loaded, every second.
     #[arg(long, default_value = "60s", value_parser = humantime::parse_duration)]
     duration: Duration,
 }
@@ -69,6 +69,8 @@ pub fn run(args: &Args) -> Result<()> {
     };
     let begin = Instant::now();
     while count(QUIET)? > 0.0 && begin.elapsed() < SETTLE_MAX {}
+    // Periodic tasks read a new tenant once, within a minute.
+    let first = count(args.duration)?;
     let between = count(args.duration)? * 3600.0 / args.duration.as_secs_f64();
     drop(peer);
 
@@ -84,9 +86,13 @@ pub fn run(args: &Args) -> Result<()> {
     }
     let start = (last - before) as f64 / args.tenants as f64;
     println!(
-        "| tenants | requests an hour between sweeps | requests of a start and its sweep | an hour in all |"
+        "| tenants | requests soon after the flush | requests an hour between sweeps | requests of a start and its sweep | an hour in all |"
     );
-    println!("|---:|---:|---:|---:|");
-    println!("| {} | {between:.2} | {start:.1} | {:.2} |", args.tenants, between + start / SWEEP_HOURS);
+    println!("|---:|---:|---:|---:|---:|");
+    println!(
+        "| {} | {first:.1} | {between:.2} | {start:.1} | {:.2} |",
+        args.tenants,
+        between + start / SWEEP_HOURS
+    );
     Ok(())
 }
