@@ -56,7 +56,7 @@ PLAN = [
     Measurement('result-cache', 'scale', 1, ['{bench} cache {sextant} [|--series 20 --refreshes 2]']),
     Measurement('tenants', 'scale', 3, [f'{{tests}} active-tenants {SEXTANT} --latency 20ms [--series 1000 --scrapes 60|--tenants 3 --scrapes 2]',
                                         f'{{tests}} quiet-tenants {SEXTANT} [|--tenants 3 --megabytes 20 -- --ingester.flush-log-size=1MiB]']),
-    Measurement('queriers', 'scale', 4, ['{tests} queriers --latency 20ms [--scale 0.5|--scale 0.02 --repeat 1]']),
+    Measurement('queriers', 'scale', 9, ['{tests} queriers --latency 20ms [--scale 0.5|--scale 0.02 --repeat 1]']),
     Measurement('fleet-growth', 'fleet', 17, [f'{FLEET} [incident clusters queries replicas|load] --duration [1m|5s]']),
     Measurement('fleet-commits', 'fleet', 1, ['{tests} fleet commits --store light [--warm-up 10s --duration 20s|--warm-up 1s --duration 1s]']),
     Measurement('fleet-silent', 'fleet', 6, [f'{FLEET} silent [--duration 1m|--duration 2s --silent 3]']),
