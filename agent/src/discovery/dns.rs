@@ -3,12 +3,8 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use hickory_resolver::{
-    Name, ResolveError, TokioResolver,
-    proto::{
-        ProtoErrorKind,
-        op::ResponseCode,
-        rr::{RData, RecordType},
-    },
+    ResolverBuilder, TokioResolver,
+    proto::rr::{Name, RData, RecordType},
 };
 use sextant_model::{Labels, LabelsBuilder};
 
@@ -28,8 +24,8 @@ impl DnsSd {
         let mut known = BTreeMap::new();
         loop {
             // A new resolver has the current resolv.conf, and no cached answers.
-            let problem = match TokioResolver::builder_tokio() {
-                Ok(builder) => self.refresh(&builder.build(), &mut known).await,
+            let problem = match TokioResolver::builder_tokio().and_then(ResolverBuilder::build) {
+                Ok(resolver) => self.refresh(&resolver, &mut known).await,
                 Err(error) => Some(error.to_string()),
             };
             out.set(known.values().flatten().cloned().collect());
@@ -48,12 +44,13 @@ impl DnsSd {
         let mut problem = None;
         for (name, answer) in self.names.iter().zip(futures::future::join_all(lookups).await) {
             match answer {
-                Ok(records) => {
-                    let mut targets: Vec<_> = records.iter().filter_map(|r| self.target(name, r)).collect();
+                Ok(lookup) => {
+                    let records = lookup.answers().iter();
+                    let mut targets: Vec<_> = records.filter_map(|r| self.target(name, &r.data)).collect();
                     targets.sort();
                     known.insert(name.clone(), targets);
                 }
-                Err(error) if is_absent(&error) => drop(known.remove(name)),
+                Err(error) if error.is_no_records_found() => drop(known.remove(name)),
                 Err(error) => drop(problem.get_or_insert(format!("{name}: {error}"))),
             }
         }
@@ -75,12 +72,12 @@ impl DnsSd {
         let (host, port) = match record {
             RData::A(address) => (address.to_string(), self.port),
             RData::AAAA(address) => (address.to_string(), self.port),
-            RData::MX(mx) => (named("mx", mx.exchange()), self.port),
+            RData::MX(mx) => (named("mx", &mx.exchange), self.port),
             RData::NS(ns) => (named("ns", &ns.0), self.port),
             RData::SRV(srv) => {
-                let host = named("srv", srv.target());
-                labels.set("__meta_dns_srv_record_port", &srv.port().to_string());
-                (host, srv.port())
+                let host = named("srv", &srv.target);
+                labels.set("__meta_dns_srv_record_port", &srv.port.to_string());
+                (host, srv.port)
             }
             _ => return None,
         };
@@ -88,26 +85,15 @@ impl DnsSd {
     }
 }
 
-/// Whether the server says that there are no such records. The resolver reports a server's failure as the same kind of error.
-fn is_absent(error: &ResolveError) -> bool {
-    matches!(
-        error.proto().map(|error| error.kind()),
-        Some(ProtoErrorKind::NoRecordsFound {
-            response_code: ResponseCode::NXDomain | ResponseCode::NoError,
-            ..
-        })
-    )
-}
-
 #[cfg(test)]
 mod tests {
     use std::sync::atomic::{AtomicU16, Ordering::Relaxed};
 
     use hickory_resolver::{
-        config::{NameServerConfigGroup, ResolverConfig},
-        name_server::TokioConnectionProvider,
+        config::{NameServerConfig, ResolverConfig},
+        net::runtime::TokioRuntimeProvider,
         proto::{
-            op::{Message, MessageType},
+            op::{Message, ResponseCode},
             rr::{
                 Record,
                 rdata::{A, AAAA, MX, NS, SRV},
@@ -122,8 +108,8 @@ mod tests {
     async fn serve(socket: UdpSocket, code: Arc<AtomicU16>) {
         let mut buffer = [0; 2048];
         while let Ok((size, peer)) = socket.recv_from(&mut buffer).await {
-            let mut message = Message::from_vec(&buffer[..size]).expect("a query");
-            let query = message.queries()[0].clone();
+            let mut message = Message::from_vec(&buffer[..size]).expect("a query").into_response();
+            let query = message.queries[0].clone();
             let host = Name::from_ascii("host.test.").expect("a name");
             let data = match query.query_type() {
                 RecordType::A => RData::A(A::new(192, 0, 2, 1)),
@@ -133,7 +119,7 @@ mod tests {
                 _ => RData::SRV(SRV::new(1, 1, 81, host)),
             };
             let code: ResponseCode = code.load(Relaxed).into();
-            message.set_message_type(MessageType::Response).set_response_code(code);
+            message.metadata.response_code = code;
             if code == ResponseCode::NoError {
                 message.add_answer(Record::from_rdata(query.name().clone(), 0, data));
             }
@@ -147,10 +133,12 @@ mod tests {
         let (server, code) = (socket.local_addr().expect("bound"), Arc::new(AtomicU16::new(0)));
         tokio::spawn(serve(socket, code.clone()));
         let resolver = || {
-            let servers = NameServerConfigGroup::from_ips_clear(&[server.ip()], server.port(), true);
-            let udp: Vec<_> = servers.iter().filter(|s| s.protocol.is_datagram()).cloned().collect();
-            let config = ResolverConfig::from_parts(None, Vec::new(), udp);
-            TokioResolver::builder_with_config(config, TokioConnectionProvider::default()).build()
+            let mut udp = NameServerConfig::udp(server.ip());
+            udp.connections[0].port = server.port();
+            let config = ResolverConfig::from_name_servers(vec![udp]);
+            TokioResolver::builder_with_config(config, TokioRuntimeProvider::default())
+                .build()
+                .expect("a resolver")
         };
         for (record_type, address, meta) in [
             (RecordType::A, "192.0.2.1:80", ("name", "app.test.")),
