@@ -1,7 +1,7 @@
 //! Resolves matchers to series, using the sidecar if there is one and the label columns otherwise.
 
 use futures::TryStreamExt;
-use roaring::RoaringBitmap;
+use roaring::{MultiOps, RoaringBitmap};
 use sextant_model::Matcher;
 
 use super::{
@@ -20,6 +20,19 @@ pub struct Postings<'a> {
     pub opened: &'a Opened,
     pub stats: &'a ReadStats,
     pub fill_cache: bool,
+}
+
+/// Adding single series to a run container is slow, so the lists with runs are united on their own first.
+fn union(lists: impl Iterator<Item = Result<RoaringBitmap>>) -> Result<RoaringBitmap> {
+    let mut runs = RoaringBitmap::new();
+    let others = lists.filter(|list| match list {
+        Ok(list) if list.statistics().n_run_containers > 0 => {
+            runs |= list;
+            false
+        }
+        _ => true,
+    });
+    Ok(others.union()? | runs)
 }
 
 impl Postings<'_> {
@@ -120,24 +133,24 @@ impl Postings<'_> {
 
     /// Returns the union of the lists.
     pub async fn lists(&self, index: &IndexFooter, lists: &[ListRef]) -> Result<RoaringBitmap> {
-        let mut union = RoaringBitmap::new();
+        let mut singles = RoaringBitmap::new();
         let mut ranges = Vec::new();
         for list in lists {
             match *list {
-                ListRef::One(s) => drop(union.insert(s)),
+                ListRef::One(s) => drop(singles.insert(s)),
                 ListRef::At(at, len) => ranges.push(at..at.saturating_add(u64::from(len))),
             }
         }
         if ranges.is_empty() {
-            return Ok(union);
+            return Ok(singles);
         }
         let read =
             self.objects.ranges(names::INDEX, &self.opened.sums, &ranges, self.keep(), self.stats).await?;
-        for r in ranges {
-            let bitmap = read.get(r).and_then(|b| decode_posting(&b, index.series));
-            union |= bitmap.ok_or_else(|| self.objects.nonsense(names::INDEX, "malformed posting list"))?;
-        }
-        Ok(union)
+        let stored = ranges.into_iter().map(|range| {
+            let bitmap = read.get(range).and_then(|b| decode_posting(&b, index.series));
+            bitmap.ok_or_else(|| self.objects.nonsense(names::INDEX, "malformed posting list"))
+        });
+        union(stored.chain([Ok(singles)]))
     }
 
     /// Returns for each list whether it has one of `among`.
@@ -182,5 +195,27 @@ impl Postings<'_> {
             );
         }
         Ok(found)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_union_has_the_series_of_every_kind_of_list() {
+        // Nothing, short runs, a long run, an array and a bitmap, over two containers.
+        let kinds: [fn(&u32) -> bool; 5] =
+            [|_| false, |s| s % 500 < 40, |s| *s > 60_000, |s| s % 997 == 0, |s| s % 3 == 0];
+        for subset in 0..1 << kinds.len() {
+            let chosen = || (0..kinds.len()).filter(|kind| subset >> kind & 1 == 1).map(|kind| kinds[kind]);
+            let lists = chosen().map(|has| {
+                let mut list = RoaringBitmap::from_iter((0..70_000).filter(has));
+                list.optimize();
+                Ok(list)
+            });
+            let expected = (0..70_000).filter(|series| chosen().any(|has| has(series)));
+            assert!(union(lists).unwrap().iter().eq(expected), "{subset:05b}");
+        }
     }
 }
