@@ -43,7 +43,7 @@ def wait_until_ready(process: subprocess.Popen[bytes], url: str) -> None:
 
 
 @contextlib.contextmanager
-def start(binary: Path, *more_flags: str, data: Path | None = None, listen: str = '') -> Iterator[Sextant]:
+def start(binary: Path, *more_flags: str, data: Path | None = None, listen: str = '', role: str = '') -> Iterator[Sextant]:
     """Yields a ready server, then kills it and deletes its data, unless that is in `data`. Its warnings go to standard error."""
     http, otlp = free_addresses(2)
     http = listen or http
@@ -53,7 +53,7 @@ def start(binary: Path, *more_flags: str, data: Path | None = None, listen: str 
         directory = data or temporary
         flags = [f'--data-dir={directory}', f'--http.listen={http}', f'--otlp.http.listen={otlp}', '--otlp.grpc.listen=off',
                  '--grpc.listen=off', '--postgres.listen=off', '--agent.host-metrics=false', '--log.level=warn']
-        with subprocess.Popen([str(binary.absolute()), *flags, *more_flags], env=env, stdout=subprocess.DEVNULL) as process:
+        with subprocess.Popen([str(binary.absolute()), *role.split(), *flags, *more_flags], env=env, stdout=subprocess.DEVNULL) as process:
             try:
                 wait_until_ready(process, f'http://{http}')
                 yield Sextant(process.pid, f'http://{http}', f'http://{otlp}/v1/traces', Path(directory, 'objects'))

@@ -5,11 +5,12 @@ It prints a table per signal, and exits with 1 if a query takes too many request
 import argparse
 import concurrent.futures
 import contextlib
+import functools
 import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from urllib.parse import urlencode
 
@@ -23,10 +24,9 @@ from harness.compare.servers import Server
 IN_SEQUENCE_MAX = 10 - 3
 # Merges and rules would fill the caches, and add to the counts.
 QUIET = '--compactor.interval=24h', '--ruler.builtin-rules=off'
-# A single process has read resources into its caches before the first query.
-FLAGS = {'resources': ['--querier.cache-bytes=1', '--querier.cache-disk-bytes=0']}
 BY_NAMESPACE = 'sum by (namespace) (count_over_time({cluster="prod-1"} [1m]))'
 SIGNALS = [name for name in signals.ALL if name != 'pod-logs']
+Starter = Callable[[], servers.Start]
 
 
 class Bucket:
@@ -67,15 +67,31 @@ def further_queries(title: str) -> dict[str, Query]:
 
 
 @contextlib.contextmanager
-def started(binary: Path, bucket: Bucket, data: Path, *flags: str) -> Iterator[Server]:
+def started(binary: Path, bucket: Bucket, data: Path | None, *flags: str, role: str = '') -> Iterator[Server]:
     """A process with empty caches, whose reads in the background have ended."""
     with (tempfile.TemporaryDirectory(prefix='sextant-cold-') as cache,
-          launch.start(binary, *bucket.flags, f'--querier.cache-dir={cache}', *QUIET, *flags, data=data) as one):
+          launch.start(binary, *bucket.flags, f'--querier.cache-dir={cache}', *QUIET, *flags, data=data, role=role) as one):
         for _ in range(1000):
             time.sleep(0.4)
             if not bucket.reads()[0]:
                 break
         yield Server([one.pid], one.url, one.url, one.objects, [one.url + servers.FLUSH])
+
+
+@contextlib.contextmanager
+def deployment(args: argparse.Namespace, title: str, bucket: Bucket, data: Path) -> Iterator[tuple[Starter, Starter]]:
+    """Yields how to start the process that takes the writes, and one that answers a query."""
+    writer = functools.partial(started, args.writer or args.build, bucket)
+    reader = functools.partial(started, args.build, bucket)
+    if title != 'resources':
+        yield lambda: writer(data), lambda: reader(data)
+        return
+    # In a single process, the ruler reads resources into the caches before the first query.
+    ingester, querier = launch.free_addresses(2)
+    cluster = f'--cluster.peers={ingester}', '--cluster.replication=1'
+    with writer(data, *cluster, f'--cluster.listen={ingester}', role='ingester'):
+        yield (lambda: writer(None, *cluster, role='distributor'),
+               lambda: reader(None, *cluster, f'--cluster.listen={querier}', role='querier'))
 
 
 def timed(query: Query, server: Server) -> tuple[Digest, float]:
@@ -85,14 +101,14 @@ def timed(query: Query, server: Server) -> tuple[Digest, float]:
     return query.digest(response), elapsed_ms
 
 
-def measure(args: argparse.Namespace, title: str, work: Work, bucket: Bucket, data: Path) -> Iterator[str]:
+def measure(title: str, work: Work, bucket: Bucket, start_writer: Starter, start_reader: Starter) -> Iterator[str]:
     """Yields the problems."""
-    with started(args.writer or args.build, bucket, data) as writer, concurrent.futures.ThreadPoolExecutor() as pool:
+    with start_writer() as writer, concurrent.futures.ThreadPoolExecutor() as pool:
         list(pool.map(lambda requests: runner.send(writer, work, requests), work.connections))
         writer.settle()
     print(f'\n| {title} | cold, ms | warm, ms | requests | in sequence | MB |\n|---|--:|--:|--:|--:|--:|')
     for name, query in (work.queries | further_queries(title)).items():
-        with started(args.build, bucket, data, *FLAGS.get(title, [])) as server:
+        with start_reader() as server:
             (cold, cold_ms), (requests, in_sequence, size) = timed(query, server), bucket.reads()
             warm, warm_ms = timed(query, server)
         print(f'| {name} | {cold_ms:,.0f} | {warm_ms:,.0f} | {requests} | {in_sequence} | {size / 1e6:.1f} |', flush=True)
@@ -117,7 +133,9 @@ def main() -> None:
         with (tempfile.TemporaryDirectory(prefix='sextant-cold-') as directory,
               subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as store):
             work = signals.ALL[title](args, Path(args.data or directory, f'{title}-{args.scale:g}'))
-            problems += measure(args, title, work, Bucket(store), Path(directory, 'data'))
+            bucket = Bucket(store)
+            with deployment(args, title, bucket, Path(directory, 'data')) as starters:
+                problems += measure(title, work, bucket, *starters)
     sys.exit('\n'.join(problems) or 0)
 
 
