@@ -71,7 +71,7 @@ pub const PROCESS: &[Key] = &[
         "http.admin_api",
         Kind::Bool,
         "false",
-        "Enable the admin API: `/api/v1/admin/tsdb/delete_series`, `/api/v1/admin/tsdb/clean_tombstones`, `/api/v1/admin/tables/{table}/delete`, `/loki/api/v1/delete` and `/-/reload`.",
+        "Enable the admin API: `/api/v1/admin/tsdb/delete_series`, `/api/v1/admin/tsdb/clean_tombstones`, `/api/v1/admin/tables/{table}/delete`, `/loki/api/v1/delete` and `/-/reload`. It also allows deleting tenants, dropping blocks, and editing rules through a querier.",
     ),
 ];
 

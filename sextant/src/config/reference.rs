@@ -30,7 +30,7 @@ pub fn reference_markdown() -> String {
         );
     }
     out.push_str(
-        "\n## Per-tenant limits\n\nKeys of the file that `limits_file` names: `defaults: {key: value}` for all tenants, `overrides: {tenant: {key: value}}` for\none. 0 turns a limit off. Sizes are in bytes or as `1GiB`, durations as `30s`, `5m`, `1h30m`, `7d`.\nRates [can apply to all distributors together](limits.md#rate-limits-for-the-whole-cluster). Series, streams and alerts can reach twice their limit, so that each namespace keeps [its share](limits.md#fair-shares).\n\n| key | default | meaning |\n|---|---|---|\n",
+        "\n## Per-tenant limits\n\nKeys of the file that `limits_file` names: `defaults: {key: value}` for all tenants, `overrides: {tenant: {key: value}}` for\none. 0 turns a limit off. Sizes are in bytes or as `1GiB`, durations as `30s`, `5m`, `1h30m`, `7d`.\nRates [can apply to all distributors together](limits.md#rate-limits-for-the-whole-cluster). Series, streams and alerts can reach about twice their limit, so that each namespace keeps [its share](limits.md#fair-shares).\n\n| key | default | meaning |\n|---|---|---|\n",
     );
     let defaults = serde_json::to_value(TenantLimits::default()).unwrap_or_default();
     for (key, doc) in TenantLimits::KEYS {
