@@ -89,6 +89,10 @@ pub struct RuleState {
     is_rescoped: bool,
 }
 
+// Part of the released interface. All that it shares with other rules is a cache.
+impl std::panic::UnwindSafe for RuleState {}
+impl std::panic::RefUnwindSafe for RuleState {}
+
 impl RuleState {
     pub(crate) fn new(group: &RuleGroup, rule: &Rule, id: RuleId) -> Self {
         let alerting = rule.kind == RuleKind::Alerting;

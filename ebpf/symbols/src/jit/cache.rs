@@ -1,6 +1,6 @@
 //! What earlier samples have read. An address can be reused, so a user of an entry first checks that it still holds.
 
-use std::{cell::RefCell, sync::Arc};
+use std::sync::{Arc, Mutex, PoisonError};
 
 use quick_cache::Weighter;
 
@@ -42,7 +42,8 @@ impl Entry for Symbol {
     }
 }
 
-pub struct Cache<T>(RefCell<quick_cache::unsync::Cache<Key, Arc<T>, BySize>>);
+/// The lock is never contended. It keeps the symbolizer `Sync`, which is part of the released interface.
+pub struct Cache<T>(Mutex<quick_cache::unsync::Cache<Key, Arc<T>, BySize>>);
 
 #[derive(Clone)]
 struct BySize;
@@ -56,7 +57,7 @@ impl<T: Entry> Weighter<Key, Arc<T>> for BySize {
 
 impl<T: Entry> Cache<T> {
     fn new() -> Self {
-        Self(RefCell::new(quick_cache::unsync::Cache::with_weighter(4096, SIZE_MAX, BySize)))
+        Self(Mutex::new(quick_cache::unsync::Cache::with_weighter(4096, SIZE_MAX, BySize)))
     }
 
     /// The entry if it `holds`, and otherwise the one that `read` replaces it with.
@@ -66,10 +67,11 @@ impl<T: Entry> Cache<T> {
         holds: impl FnOnce(&T) -> bool,
         read: impl FnOnce() -> Option<T>,
     ) -> Option<Arc<T>> {
-        let known = self.0.borrow().get(&key).cloned();
+        let entries = || self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let known = entries().get(&key).cloned();
         known.filter(|entry| holds(entry)).or_else(|| {
             let entry = Arc::new(read()?);
-            self.0.borrow_mut().insert(key, entry.clone());
+            entries().insert(key, entry.clone());
             Some(entry)
         })
     }
