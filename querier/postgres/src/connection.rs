@@ -205,8 +205,7 @@ struct Connection {
 /// Serves a client until it disconnects.
 pub async fn serve(shared: Arc<Shared>, stream: TcpStream) -> Result<(), Ended> {
     stream.set_nodelay(true)?;
-    let opened = timeout(STARTUP_TIMEOUT, shared.gate.open(stream)).await.map_err(|_| Ended::Closed)?;
-    let (mut stream, mut inbox, first) = opened?;
+    let (mut stream, mut inbox, first) = startup_step(&shared, shared.gate.open(stream)).await??;
     let startup = match first {
         Frontend::Startup(startup) => startup,
         Frontend::CancelRequest(request) => {
@@ -220,8 +219,7 @@ pub async fn serve(shared: Arc<Shared>, stream: TcpStream) -> Result<(), Ended> 
     let address = stream.peer().remote.map(|remote| remote.ip());
     let caller = Caller::new(shared.gate.authenticator.trail(), "postgres", address);
     let admission = caller.observe(admit(&shared, &mut stream, &mut inbox, &startup, &caller));
-    let admitted = timeout(STARTUP_TIMEOUT, admission).await;
-    let (scope, grant, registration) = match admitted.map_err(|_| Ended::Closed)? {
+    let (scope, grant, registration) = match startup_step(&shared, admission).await? {
         Ok(admitted) => admitted,
         Err(failure) => {
             Audit::refuse(&caller, &failure);
@@ -260,6 +258,15 @@ pub async fn serve(shared: Arc<Shared>, stream: TcpStream) -> Result<(), Ended> 
     };
     connection.out.push(error.response());
     Ok(timeout(CLOSE_TIMEOUT, connection.flush()).await.map_err(|_| Ended::Closed)??)
+}
+
+/// Gives up after the timeout, or when the process stops.
+async fn startup_step<T>(shared: &Shared, step: impl Future<Output = T>) -> Result<T, Ended> {
+    let mut stopping = shared.stopping.clone();
+    tokio::select! {
+        done = timeout(STARTUP_TIMEOUT, step) => done.map_err(|_| Ended::Closed),
+        _ = stopping.wait_for(|stopping| *stopping) => Err(Ended::Closed),
+    }
 }
 
 /// Authenticates and authorizes a client.

@@ -1,6 +1,10 @@
 //! SIGTERM under load shuts down cleanly within the timeout and loses no acknowledged data.
 
-use std::{io::Write, net::TcpStream, time::Duration};
+use std::{
+    io::{Read, Write},
+    net::TcpStream,
+    time::Duration,
+};
 
 use sextant_testkit::Signal;
 
@@ -82,4 +86,22 @@ fn a_client_that_never_ends_its_request_does_not_hold_up_a_stop() {
     assert!(status.success(), "{status}");
     let sextant = Sextant::start(folder.path(), &args, None);
     ledger.check_stored(&sextant, "after the stop");
+}
+
+#[test]
+fn a_stop_does_not_wait_for_a_client_that_sent_nothing() {
+    let folder = tempfile::tempdir().unwrap();
+    let args = ["--agent.host-metrics=false", "--shutdown-timeout=10m"];
+    let mut sextant = Sextant::start(folder.path(), &args, None);
+    let _silent = [sextant.url.trim_start_matches("http://"), &sextant.postgres, &sextant.grpc]
+        .map(|to| TcpStream::connect(to).unwrap());
+    // A response to a later client shows that the silent one was accepted, and blocks nobody.
+    let mut later = TcpStream::connect(&sextant.grpc).unwrap();
+    later.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
+    later.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n").unwrap();
+    later.read_exact(&mut [0]).unwrap();
+    drop(later);
+    sextant.child.signal(Signal::TERM);
+    let status = sextant.stopped_within(60);
+    assert!(status.success(), "{status}");
 }

@@ -9,7 +9,7 @@ use std::{
 };
 
 use tokio::{
-    io::{AsyncRead, AsyncWrite, ReadBuf},
+    io::{AsyncBufReadExt, AsyncRead, AsyncWrite, ReadBuf},
     net::TcpStream,
 };
 use tokio_rustls::TlsStream;
@@ -63,6 +63,14 @@ impl Connection {
         let identity = certificate.map(|c| Arc::new(PeerIdentity::of(c)));
         let peer = Peer { is_tls: true, identity, ..Peer::at(socket) };
         Self { stream: Stream::Tls(Box::new(stream)), peer }
+    }
+
+    /// Waits until the peer has sent something or left, and consumes nothing.
+    pub(super) async fn readable(&mut self) -> io::Result<()> {
+        match &mut self.stream {
+            Stream::Plain(stream) => stream.peek(&mut [0]).await.map(drop),
+            Stream::Tls(stream) => stream.fill_buf().await.map(drop),
+        }
     }
 
     /// Information about the peer.

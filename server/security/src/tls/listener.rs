@@ -3,9 +3,9 @@
 //! Handshakes run concurrently with each other and with accepting, so a slow client does not delay others. At the
 //! handshake limit, new connections wait in the kernel's backlog, for a time bounded by the handshake timeout.
 
-use std::{io, net::SocketAddr, time::Duration};
+use std::{future::ready, io, net::SocketAddr, time::Duration};
 
-use futures::Stream;
+use futures::{Stream, StreamExt, stream};
 use tokio::{
     net::{TcpListener, TcpStream},
     task::JoinSet,
@@ -105,12 +105,13 @@ impl Listener {
         None
     }
 
-    /// A stream of connections for tonic.
+    /// A stream of connections for tonic. Each appears once its client has sent something, because tonic's graceful shutdown
+    /// would wait for a silent one. A client stays silent if the call that it connected for was cancelled.
     pub fn incoming(self) -> impl Stream<Item = io::Result<Connection>> + Send {
-        futures::stream::unfold(
-            self,
-            |mut listener| async move { Some((Ok(listener.next().await), listener)) },
-        )
+        stream::unfold(self, |mut listener| async move { Some((listener.next().await, listener)) })
+            .map(|mut connection| async move { connection.readable().await.map(|()| connection) })
+            .buffer_unordered(usize::MAX)
+            .filter(|connection| ready(connection.is_ok()))
     }
 }
 
