@@ -104,7 +104,7 @@ pub struct IngesterNode {
     /// Groups are opened and closed one at a time.
     opening: tokio::sync::Mutex<()>,
     /// Held from the check of a member's change until it is applied.
-    changing_members: tokio::sync::Mutex<()>,
+    changing_members: Arc<tokio::sync::Mutex<()>>,
     tasks: Mutex<JoinSet<()>>,
     /// Since when each open replica has seemed to be removed from its group.
     strays: Mutex<BTreeMap<GroupId, Instant>>,
@@ -157,7 +157,7 @@ impl IngesterNode {
             misses_members: Notify::new(),
             creation_error: Mutex::default(),
             opening: tokio::sync::Mutex::default(),
-            changing_members: tokio::sync::Mutex::default(),
+            changing_members: Arc::default(),
             tasks: Mutex::default(),
             strays: Mutex::default(),
             open_errors: Mutex::default(),

@@ -23,6 +23,7 @@ use sextant_replication::{
     },
 };
 use tokio::{
+    sync::Mutex,
     task::JoinSet,
     time::{Instant, sleep, timeout},
 };
@@ -182,8 +183,10 @@ impl IngesterNode {
             }
             jobs.by_subject.insert(subject, Job { text, is_running: true, copies_shard, failure });
             let (admin, metadata, state) = (self.admin(), metadata.clone(), state.clone());
-            jobs.tasks
-                .spawn(async move { (subject, Box::pin(execute(&admin, &metadata, &state, step)).await) });
+            let changing_members = self.changing_members.clone();
+            jobs.tasks.spawn(async move {
+                (subject, Box::pin(execute(&admin, &metadata, &changing_members, &state, step)).await)
+            });
         }
         jobs.by_subject.retain(|subject, job| job.is_running || planned.contains(subject));
     }
@@ -192,19 +195,28 @@ impl IngesterNode {
 async fn execute(
     admin: &RemoteAdmin,
     metadata: &MetadataGroup,
+    changing_members: &Mutex<()>,
     state: &State,
     step: Repair,
 ) -> Result<(), AdminError> {
-    let leave = |node| Command::SetMemberState { node, state: MemberState::Left };
-    let command = match step {
-        Repair::GiveUp(node) => {
-            metadata.propose(&Mark::Silent.set(node, true)).await?;
-            leave(node)
+    match step {
+        Repair::GiveUp(node) | Repair::FinishDrain(node) => {
+            // An operator's command that came after the plan must not be overwritten.
+            let _turn = changing_members.lock().await;
+            metadata.group().read_barrier().await.map_err(|e| AdminError::Failed(e.to_string()))?;
+            if metadata.state().members.get(&node) != state.members.get(&node) {
+                return Err(AdminError::Failed("the member has changed since this was planned".to_owned()));
+            }
+            if matches!(step, Repair::GiveUp(_)) {
+                metadata.propose(&Mark::Silent.set(node, true)).await?;
+            }
+            metadata.propose(&Command::SetMemberState { node, state: MemberState::Left }).await?;
+            Ok(())
         }
-        Repair::FinishDrain(node) => leave(node),
         Repair::Record { shard, replicas } => {
             let expected = state.shards.get(&shard).map(|record| record.replicas.clone()).unwrap_or_default();
-            Command::SetReplicas { shard, expected, replicas }
+            metadata.propose(&Command::SetReplicas { shard, expected, replicas }).await?;
+            Ok(())
         }
         Repair::Reconfigure { group, voters, successor } => {
             let status = admin.status(number_of(group)).await?;
@@ -214,14 +226,13 @@ async fn execute(
             if let Some(to) = successor {
                 admin.transfer_leadership(number_of(group), to).await?;
             }
-            return admin.change_voters(number_of(group), voters).await;
+            admin.change_voters(number_of(group), voters).await
         }
-        Repair::Replicate { group, node } => return replicate(admin, group, node).await,
-        Repair::DropLearner { group, node } => return admin.remove(number_of(group), node).await,
-        Repair::Transfer { group, to } => return admin.transfer_leadership(number_of(group), to).await,
-        _ => return Err(AdminError::Failed("unknown step".to_owned())),
-    };
-    Ok(metadata.propose(&command).await.map(drop)?)
+        Repair::Replicate { group, node } => replicate(admin, group, node).await,
+        Repair::DropLearner { group, node } => admin.remove(number_of(group), node).await,
+        Repair::Transfer { group, to } => admin.transfer_leadership(number_of(group), to).await,
+        _ => Err(AdminError::Failed("unknown step".to_owned())),
+    }
 }
 
 async fn replicate(admin: &RemoteAdmin, group: GroupId, node: NodeId) -> Result<(), AdminError> {

@@ -222,6 +222,30 @@ async fn a_moved_replica_frees_its_wal_and_can_move_back() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_end_of_a_drain_does_not_undo_an_activation() {
+    let cluster = Cluster::start("aaaa", 3, 1).await;
+    let spare_state = || {
+        let states = cluster.nodes.values().filter_map(|node| Some(node.node.metadata()?.state()));
+        states.max_by_key(|state| state.revision).unwrap().members[&cluster.nodes[&3].id()].state
+    };
+    cluster.set(3, MemberState::Draining).await;
+    until_async("it has no vote", || spare_state() == MemberState::Left).await;
+    // The planner ends such a drain in its next round, while a slow disk holds up the activation.
+    for attempt in 0..20 {
+        cluster.set(3, MemberState::Draining).await;
+        cluster.nodes.values().for_each(|node| node.gate.close("log.sync"));
+        tokio::join!(cluster.set(3, MemberState::Active), async {
+            tokio::time::sleep(Duration::from_millis(150)).await;
+            cluster.nodes.values().for_each(|node| node.gate.open());
+        });
+        // This changes nothing, but is applied after whatever the planner has proposed.
+        cluster.set(0, MemberState::Active).await;
+        assert_eq!(spare_state(), MemberState::Active, "attempt {attempt}");
+    }
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_lagging_survivor_recovers_every_group_and_the_old_majority_stays_out() {
     let mut cluster = Cluster::start("abc", 3, 3).await;
     assert_eq!(cluster.recover().await, Recovery::default());
