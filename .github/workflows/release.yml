@@ -12,6 +12,8 @@ permissions:
 jobs:
   release:
     runs-on: [self-hosted, linux]
+    # The default of six hours is too short for a cold run on two slow cores.
+    timeout-minutes: 720
     steps:
       - uses: actions/checkout@v4
         with:
