@@ -1,10 +1,10 @@
 //! Reaches the alerting state on the ingesters. The first write records the group's founders in the metadata, and they create it.
 
-use std::{sync::Arc, time::Duration};
+use std::{future::ready, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use futures::future::select_ok;
+use futures::{StreamExt as _, future::select_ok, stream};
 use parking_lot::Mutex;
 use prost::Message;
 use sextant_kv::{
@@ -16,7 +16,7 @@ use sextant_replication::{
     NodeId,
     metadata::{Command, State, repair},
 };
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::{ClusterClient, Discovery, format, survey::Survey};
 
@@ -27,6 +27,8 @@ const FOUNDERS: &str = "founders";
 pub const REPLICAS: usize = 3;
 const ATTEMPT: Duration = Duration::from_secs(5);
 const PROBE: Duration = Duration::from_secs(2);
+/// How often the ingesters are asked for a new leader while a response is overdue.
+const PROBE_INTERVAL: Duration = Duration::from_millis(500);
 /// No attempt begins later than this.
 const PATIENCE: Duration = Duration::from_secs(10);
 const PAUSE: Duration = Duration::from_millis(200);
@@ -41,11 +43,13 @@ pub struct RemoteAlerting {
     discovery: Arc<Discovery>,
     client: ClusterClient,
     leader: Mutex<Option<String>>,
+    /// Only one overdue call probes, so that a slow leader does not get more load from each.
+    probing: tokio::sync::Mutex<()>,
 }
 
 impl RemoteAlerting {
     pub fn new(discovery: Arc<Discovery>, client: ClusterClient) -> Self {
-        Self { discovery, client, leader: Mutex::default() }
+        Self { discovery, client, leader: Mutex::default(), probing: tokio::sync::Mutex::default() }
     }
 
     fn encode(&self, request: request::Kind) -> Bytes {
@@ -72,6 +76,21 @@ impl RemoteAlerting {
         let (leader, _) =
             select_ok(addresses.iter().map(ask)).await.map_err(|e| format!("no leader ({e})"))?;
         Ok(self.leader.lock().insert(leader).clone())
+    }
+
+    /// Completes once another ingester leads. A hung leader is replaced long before a call to it times out.
+    async fn replaced(&self, leader: &str) {
+        let _turn = self.probing.lock().await;
+        if self.leader.lock().as_ref().is_some_and(|known| known != leader) {
+            return;
+        }
+        // Probes overlap, because one that precedes the election waits for the hung ingesters.
+        stream::repeat(PROBE_INTERVAL)
+            .then(sleep)
+            .map(|()| self.find_leader())
+            .buffer_unordered(usize::MAX)
+            .any(|found| ready(found.is_ok_and(|found| found != leader)))
+            .await;
     }
 
     async fn found(&self, state: &State) -> Result<(), String> {
@@ -125,7 +144,12 @@ impl RemoteAlerting {
             Some(leader) => leader,
             None => self.find_leader().await?,
         };
-        let reply = self.send(&leader, self.encode(request.clone()), ATTEMPT).await;
+        let is_long_poll = matches!(request, request::Kind::Wait(_));
+        let reply = tokio::select! {
+            biased;
+            reply = self.send(&leader, self.encode(request.clone()), ATTEMPT) => reply,
+            () = self.replaced(&leader), if !is_long_poll => Err(format!("{leader} is no longer the leader")),
+        };
         reply.inspect_err(|_| drop(self.leader.lock().take_if(|known| *known == leader)))
     }
 }
@@ -140,7 +164,7 @@ impl Backend for RemoteAlerting {
         let deadline = Instant::now() + PATIENCE;
         loop {
             match self.attempt(&request).await {
-                Err(_) if Instant::now() < deadline => tokio::time::sleep(PAUSE).await,
+                Err(_) if Instant::now() < deadline => sleep(PAUSE).await,
                 done => return done,
             }
         }

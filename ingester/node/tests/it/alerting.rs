@@ -83,6 +83,29 @@ async fn it_survives_the_replacement_of_its_leader() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_call_leaves_a_hung_leader_before_it_times_out() {
+    const BELOW_THE_TIMEOUT: Duration = Duration::from_millis(4500);
+    let dir = TempDir::new().unwrap();
+    let (listeners, addresses) = sockets(3).await;
+    let nodes = start_all(&Setup::new(dir.path(), &addresses), dir.path(), listeners).await;
+    let outside = Outside::start(&addresses);
+    outside.ready().await;
+    let store = client(&outside);
+    put(&store, "t/first", vec![1]).await;
+    let leads = |node: &&Node| node.node.alerting_metrics().is_some_and(|m| m.leader == Some(node.id()));
+    until_async("a leader", || nodes.iter().any(|node| leads(&node))).await;
+    let frozen = nodes.iter().find(leads).unwrap_or(&nodes[0]).freeze().await;
+    // Another client waits for the election. The first one still knows the old leader.
+    put(&client(&outside), "t/second", vec![2]).await;
+    let found = tokio::time::timeout(BELOW_THE_TIMEOUT, keys(store)).await;
+    drop(frozen);
+    for node in nodes {
+        node.stop().await;
+    }
+    assert_eq!(found.unwrap(), ["t/first", "t/second"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_running_ingester_that_nothing_can_replace_is_not_removed() {
     let dir = TempDir::new().unwrap();
     let (listeners, addresses) = sockets(3).await;

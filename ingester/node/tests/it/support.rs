@@ -106,6 +106,22 @@ impl Node {
         self.runtime.spawn(work)
     }
 
+    /// Blocks the node's workers until the result is dropped. Its connections stay open, as those of a stopped process do.
+    pub async fn freeze(&self) -> Vec<std::sync::mpsc::Sender<()>> {
+        let mut guards = Vec::new();
+        for _ in 0..self.runtime.metrics().num_workers() {
+            let (guard, thawed) = std::sync::mpsc::channel();
+            let (blocks, blocked) = tokio::sync::oneshot::channel();
+            self.runtime.spawn(async move {
+                blocks.send(()).unwrap();
+                thawed.recv()
+            });
+            blocked.await.unwrap();
+            guards.push(guard);
+        }
+        guards
+    }
+
     /// Shuts the node down cleanly, but without transferring leadership.
     pub async fn stop(self) {
         let (node, ingester) = (self.node, self.ingester);
