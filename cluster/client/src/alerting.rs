@@ -18,7 +18,7 @@ use sextant_replication::{
 };
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::{ClusterClient, Discovery, format, survey::Survey};
+use crate::{ClusterClient, Discovery, discovery, format, survey::Survey};
 
 const PATH: &str = "/sextant.v1.AlertingState/Call";
 const NAMESPACE: &str = "alerting";
@@ -43,7 +43,7 @@ pub struct RemoteAlerting {
     discovery: Arc<Discovery>,
     client: ClusterClient,
     leader: Mutex<Option<String>>,
-    /// Only one overdue call probes, so that a slow leader does not get more load from each.
+    /// Pending calls take turns to probe, so that their number adds no load.
     probing: tokio::sync::Mutex<()>,
 }
 
@@ -62,10 +62,9 @@ impl RemoteAlerting {
         Reply::decode(reply).ok().and_then(|reply| reply.kind).ok_or_else(|| "unknown reply".to_owned())
     }
 
-    /// Asks all ingesters at once, so that one that hangs costs nothing. Only the leader answers.
-    async fn find_leader(&self) -> Result<String, String> {
-        let (addresses, probe) =
-            (self.discovery.addresses(), self.encode(request::Kind::Wait(Wait { after: u64::MAX })));
+    /// Asks the ingesters at once, so that one that hangs costs nothing. Only the leader answers.
+    async fn find_leader(&self, addresses: &[String]) -> Result<String, String> {
+        let probe = self.encode(request::Kind::Wait(Wait { after: u64::MAX }));
         let ask = |address: &String| {
             let (address, probe) = (address.clone(), probe.clone());
             Box::pin(async move { self.send(&address, probe, PROBE).await.map(|_| address) })
@@ -84,12 +83,15 @@ impl RemoteAlerting {
         if self.leader.lock().as_ref().is_some_and(|known| known != leader) {
             return;
         }
+        // Configured peers are left out, because one may be another name of the same leader.
+        let mut others = discovery::addresses(&[], &self.discovery.state());
+        others.retain(|address| address != leader);
         // Probes overlap, because one that precedes the election waits for the hung ingesters.
         stream::repeat(PROBE_INTERVAL)
             .then(sleep)
-            .map(|()| self.find_leader())
+            .map(|()| self.find_leader(&others))
             .buffer_unordered(usize::MAX)
-            .any(|found| ready(found.is_ok_and(|found| found != leader)))
+            .any(|found| ready(found.is_ok()))
             .await;
     }
 
@@ -142,7 +144,7 @@ impl RemoteAlerting {
         let known = self.leader.lock().clone();
         let leader = match known {
             Some(leader) => leader,
-            None => self.find_leader().await?,
+            None => self.find_leader(&self.discovery.addresses()).await?,
         };
         let is_long_poll = matches!(request, request::Kind::Wait(_));
         let reply = tokio::select! {

@@ -92,8 +92,11 @@ async fn a_call_leaves_a_hung_leader_before_it_times_out() {
     outside.ready().await;
     let store = client(&outside);
     put(&store, "t/first", vec![1]).await;
+    let has_three_voters = |node: &Node| node.node.alerting_metrics().is_some_and(|m| m.voters.len() == 3);
+    until_async("the group can lose one", || nodes.iter().all(has_three_voters)).await;
     let leads = |node: &&Node| node.node.alerting_metrics().is_some_and(|m| m.leader == Some(node.id()));
     until_async("a leader", || nodes.iter().any(|node| leads(&node))).await;
+    store.sync().await.unwrap();
     let frozen = nodes.iter().find(leads).unwrap_or(&nodes[0]).freeze().await;
     // Another client waits for the election. The first one still knows the old leader.
     put(&client(&outside), "t/second", vec![2]).await;
