@@ -72,7 +72,7 @@ def objects(url: str, now: int) -> None:
 
 
 def alerting(url: str, now: int) -> None:
-    """200 dashboards of 500 kB, 10,000 rules, 2,000 silences, and 18,000 alerts of 4 kB."""
+    """200 dashboards of 500 kB, 10,000 rules, 2,000 silences, and 16,000 alerts of 4 kB, which fit beside the reserved part of the state."""
     for n in range(200):
         post(f'{url}/api/v1/dashboards', {'uid': f'd{n}', 'title': f'd{n}', 'panels': [{'type': 'text', 'description': 'x' * 5000}] * 100})
     for n in range(100):
@@ -81,7 +81,7 @@ def alerting(url: str, now: int) -> None:
     for n in range(2000):
         post(f'{url}/alertmanager/api/v2/silences', {'matchers': [{'name': 'pod', 'value': f'p{n}', 'isRegex': False}], 'createdBy': 'bench',
                                                      'comment': 'x' * 1000, 'startsAt': rfc3339(now), 'endsAt': rfc3339(now + 86400)})
-    for batch in batches(18_000, 500):
+    for batch in batches(16_000, 500):
         alerts = [{'labels': {'alertname': 'Down', 'pod': f'p{n}'}, 'annotations': {'text': 'x' * 4000}, 'endsAt': rfc3339(now + 86400)}
                   for n in batch]
         post(f'{url}/alertmanager/api/v2/alerts', alerts)
