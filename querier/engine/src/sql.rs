@@ -138,6 +138,8 @@ pub struct SqlPlan {
     context: SessionContext,
     pub plan: LogicalPlan,
     adds_nulls: bool,
+    /// See [`labels::outer_names`].
+    outer_names: Vec<String>,
     warnings: Vec<String>,
     budget: Arc<Budget>,
 }
@@ -159,11 +161,19 @@ impl SqlSession {
         reads.verify_plan(&plan).map_err(|e| {
             SqlCause::NotARead.error(QueryError::BadRequest(format!("{READS_ONLY}: {}", e.strip_backtrace())))
         })?;
+        let outer_names = labels::outer_names(&plan)?;
         let plan = sextant_querier_sql::repair(plan)?;
         guard::plan::check(&plan, &self.budget)?;
         let adds_nulls = time_buckets::adds_nulls(&plan);
         let plan = sextant_querier_sql::refine(plan, &self.context.copied_config())?;
-        Ok(SqlPlan { context: self.context, adds_nulls, warnings: Vec::new(), plan, budget: self.budget })
+        Ok(SqlPlan {
+            context: self.context,
+            adds_nulls,
+            outer_names,
+            warnings: Vec::new(),
+            plan,
+            budget: self.budget,
+        })
     }
 }
 

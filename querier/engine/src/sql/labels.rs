@@ -3,6 +3,9 @@
 //! The ranges follow from a plan, and a plan needs the columns. So a draft is planned with the heads' labels, and with
 //! any other name that it misses taken for a label. Its ranges choose the blocks whose labels the final plan gets. While
 //! blocks remain unopened, a missing name may be one of their labels, and becomes a column of NULLs with a warning.
+//!
+//! In a subquery, an unknown label is not missed if an enclosing query has a column of its name. Such a draft means
+//! something else, so the final plan gets the labels of all blocks.
 
 mod ranges;
 
@@ -22,6 +25,7 @@ use sextant_logql_engine::LogView;
 use sextant_model::TenantId;
 
 use self::ranges::Range;
+pub(super) use self::ranges::outer_names;
 use super::{Attempt, Share, SqlPlan, SqlSession, guard::statement::Shape};
 use crate::{
     dataset::Dataset,
@@ -109,7 +113,9 @@ impl Querier {
         let ranges = match draft.as_ref().map(|draft| ranges::of(draft, shape)) {
             Ok(Ok(ranges)) => ranges,
             // Only with all labels is it certain that the statement is invalid, and why.
-            _ if has_guessed || shape.has_wildcard => ranges::everything(shape),
+            _ if has_guessed || shape.has_wildcard || !shape.inner_names.is_empty() => {
+                ranges::everything(shape)
+            }
             _ => return draft,
         };
         for signal in [METRICS, LOGS] {

@@ -392,6 +392,32 @@ fn staleness_markers_are_no_samples() {
 }
 
 #[test]
+fn a_label_hides_a_column_of_the_outer_query() {
+    let api = Api::start("");
+    let labels = Labels::from_pairs([("__name__", "up"), ("team", "a")]).unwrap();
+    let samples = vec![Sample { t: 1, v: 1.0, start: 0 }];
+    api.write_series(vec![SeriesWrite { labels, samples, ..SeriesWrite::default() }]);
+    api.push_lines(&json!({"team": "a"}), &[(1_700_000_000_000_000_000, "line".to_owned())]);
+    for _ in ["head", "block"] {
+        for table in ["logs", "samples", "metrics"] {
+            for rest in [
+                "WHERE EXISTS (SELECT 1 FROM $ WHERE team <> o.team)",
+                "WHERE EXISTS (SELECT 1 FROM $ WHERE TEAM = 'a')",
+                "WHERE EXISTS (SELECT 1 FROM (SELECT * FROM $) x WHERE team = 'a')",
+                "WHERE EXISTS (SELECT 1 FROM $ WHERE no_label = 'y')",
+                "WHERE team NOT IN (SELECT team FROM $ UNION SELECT 'b')",
+                "WHERE (SELECT max(team) FROM $) = 'a'",
+                ", LATERAL (SELECT 1 one FROM $ WHERE team = 'a') x",
+            ] {
+                let sql = format!("SELECT count(*) FROM (SELECT 'z' team, 'y' no_label) o {rest}");
+                check(&api, &[(&sql.replace('$', table), "1")]);
+            }
+        }
+        api.flush();
+    }
+}
+
+#[test]
 fn json_and_labels_have_numbers() {
     let api = Api::start("");
     for (time, (code, took)) in (1_700_000_000_000_000_000..).zip([

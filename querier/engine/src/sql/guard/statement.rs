@@ -65,6 +65,8 @@ pub struct Shape {
     pub has_wildcard: bool,
     /// Set by a protocol that has parameters.
     pub parameters: Parameters,
+    /// The column names without a table in nested queries, in lower case.
+    pub(in crate::sql) inner_names: BTreeSet<String>,
     tables: BTreeSet<String>,
     reads_catalog: bool,
 }
@@ -286,6 +288,9 @@ impl Measure {
                 if let Some(scope) = self.queries.last_mut() {
                     scope.window_uses += usize::from(names_window);
                 }
+            }
+            Expr::Identifier(name) if self.queries.len() > 1 => {
+                self.shape.inner_names.insert(name.value.to_lowercase());
             }
             Expr::Cube(sets) => at_most(sets.len(), CUBE_MAX, "elements in a CUBE")?,
             Expr::Cast { data_type, .. } => check_type(data_type)?,

@@ -1,9 +1,12 @@
 //! The time ranges whose labels a statement needs as columns.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 
 use datafusion::{
-    common::{Result, tree_node::TreeNodeRecursion},
+    common::{
+        Result,
+        tree_node::{TreeNode, TreeNodeRecursion},
+    },
     datasource::source_as_provider,
     logical_expr::{Expr, LogicalPlan, TableScan, utils::split_conjunction},
 };
@@ -34,6 +37,9 @@ pub(super) fn everything(shape: &Shape) -> Ranges {
 }
 
 pub(super) fn of(draft: &SqlPlan, shape: &Shape) -> Result<Ranges> {
+    if draft.outer_names.iter().any(|name| shape.inner_names.contains(name)) {
+        return Ok(everything(shape));
+    }
     let mut unfiltered = scanned(&draft.plan)?;
     match (&draft.plan, shape.parameters) {
         (LogicalPlan::DescribeTable(_), _) => return Ok(everything(shape)),
@@ -53,6 +59,37 @@ pub(super) fn of(draft: &SqlPlan, shape: &Shape) -> Result<Ranges> {
         }
     }
     Ok(ranges)
+}
+
+/// The columns that subqueries read from enclosing queries, and that a label of their own tables would hide. In lower case.
+pub(in crate::sql) fn outer_names(plan: &LogicalPlan) -> Result<Vec<String>> {
+    let mut found = Vec::new();
+    plan.apply_with_subqueries(|node| {
+        if let LogicalPlan::Subquery(inner) = node {
+            found.extend(outer_names_of_subquery(&inner.subquery)?);
+        }
+        Ok(TreeNodeRecursion::Continue)
+    })?;
+    Ok(found)
+}
+
+fn outer_names_of_subquery(subquery: &LogicalPlan) -> Result<Vec<String>> {
+    let (mut names, mut labelled) = (BTreeSet::new(), Vec::new());
+    subquery.apply_with_subqueries(|node| {
+        if matches!(node, LogicalPlan::TableScan(_)) && scanned(node)? != Ranges::default() {
+            labelled.push(node.schema().clone());
+        }
+        node.apply_expressions(|root| {
+            root.apply(|expr| {
+                if let Expr::OuterReferenceColumn(_, column) = expr {
+                    names.insert(column.name.clone());
+                }
+                Ok(TreeNodeRecursion::Continue)
+            })
+        })
+    })?;
+    names.retain(|name| labelled.iter().any(|table| !table.has_column_with_unqualified_name(name)));
+    Ok(names.iter().map(|name| name.to_lowercase()).collect())
 }
 
 fn scanned(plan: &LogicalPlan) -> Result<Ranges> {
