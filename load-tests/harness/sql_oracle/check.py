@@ -13,7 +13,7 @@ from decimal import Decimal
 from pathlib import Path
 from typing import NamedTuple
 
-from harness.sql_oracle import engines, rows
+from harness.sql_oracle import engines, names, rows
 from harness.sql_oracle.grammar import DUCKDB, POSTGRESQL, SEXTANT, in_dialect
 from harness.sql_oracle.statements import Generator, Query
 
@@ -43,6 +43,11 @@ def result(run: engines.Run, sql: str, query: Query) -> list[str]:
     return found if query.is_ordered else sorted(found)
 
 
+def query_of(seed: int, number: int) -> Query:
+    """Negative numbers are the statements that every seed has."""
+    return Query(names.STATEMENTS[number], []) if number < 0 else Generator(f'{seed} {number}').statement()
+
+
 def case_of(number: int, query: Query, references: dict[int, engines.Run]) -> Case:
     expected = []
     for dialect, run in references.items():
@@ -70,8 +75,8 @@ def check(stack: contextlib.ExitStack, args: argparse.Namespace) -> bool:
     ingester, distributor, alone, sharing = engines.cluster(stack, args.binary, directory)
     tables = rows.Writer(args.seed, distributor.url).write()
     references = {POSTGRESQL: engines.postgresql(stack, directory, tables), DUCKDB: engines.duck(stack, tables)}
-    numbers = args.only or range(args.statements)
-    cases = [case for number in numbers if (case := case_of(number, Generator(f'{args.seed} {number}').statement(), references)).expected]
+    numbers = args.only or range(-len(names.STATEMENTS), args.statements)
+    cases = [case for number in numbers if (case := case_of(number, query_of(args.seed, number), references)).expected]
     failed: set[int] = set()
     refused: set[int] = set()
 

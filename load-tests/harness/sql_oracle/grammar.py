@@ -25,6 +25,7 @@ def entry(key: str) -> str:
     return f"(<.map>«['{key}']¦->>'{key}'¦->>'{key}'»)"
 
 
+JOINS = ['JOIN', 'JOIN', 'LEFT JOIN', 'RIGHT JOIN', 'FULL JOIN']
 CONSTANTS = {
     'text': [f'{word}::text' for word in quoted(*PODS)],
     'int': ['1::int8', '2::int8', '20::int8'],

@@ -8,6 +8,7 @@ from harness.sql_oracle.grammar import (
     AGGREGATES,
     CONSTANTS,
     EXPRESSIONS,
+    JOINS,
     NOT_DUCKDB,
     SUBQUERIES,
     WINDOWS,
@@ -15,7 +16,6 @@ from harness.sql_oracle.grammar import (
 from harness.sql_oracle.rows import TABLES
 
 SCALARS = ['text', 'text', 'text', 'int', 'float', 'time']
-JOINS = ['JOIN', 'JOIN', 'LEFT JOIN', 'RIGHT JOIN', 'FULL JOIN']
 
 
 class Value(NamedTuple):

@@ -8,8 +8,8 @@ use std::{collections::HashMap, ops::ControlFlow};
 use datafusion::{
     logical_expr::sqlparser::ast::{
         BinaryOperator, DataType, Expr, Function, FunctionArgumentClause, FunctionArguments, Ident,
-        LimitClause, Query, Select, SelectItem, Statement, TableAlias, TableAliasColumnDef, TableFactor,
-        Value, VisitMut, VisitorMut, visit_expressions,
+        LimitClause, Query, Select, SelectItem, SetExpr, Statement, TableAlias, TableAliasColumnDef,
+        TableFactor, Value, VisitMut, VisitorMut, visit_expressions,
     },
     sql::parser,
 };
@@ -40,6 +40,7 @@ pub(crate) fn rewrite(statement: &mut Statement, schemas: &Schemas) -> Result<bo
         refused_join: None,
         outer_rows: 0,
         meanings: Vec::new(),
+        is_set_operation: Vec::new(),
         joined_order: None,
     };
     match statement.visit(&mut rewriter) {
@@ -87,6 +88,7 @@ struct Rewriter<'a> {
     outer_rows: usize,
     /// For each open query.
     meanings: Vec<Meanings>,
+    is_set_operation: Vec<bool>,
     /// The order of the first `string_agg` that has one.
     joined_order: Option<Vec<FunctionArgumentClause>>,
 }
@@ -96,19 +98,22 @@ impl VisitorMut for Rewriter<'_> {
 
     fn pre_visit_query(&mut self, query: &mut Query) -> Flow {
         self.meanings.push(Meanings::new());
+        self.is_set_operation.push(matches!(*query.body, SetExpr::SetOperation { .. }));
         self.has_changed |= names::of_operands(&mut query.body);
+        using::order_by_result(query, self.schemas);
         self.note(fetch_as_limit(query))
     }
 
     fn post_visit_query(&mut self, _: &mut Query) -> Flow {
         self.meanings.pop();
+        self.is_set_operation.pop();
         Flow::Continue(())
     }
 
     fn pre_visit_select(&mut self, select: &mut Select) -> Flow {
         let mut meanings = Meanings::new();
         match using::merge(select, self.outer_rows > 0, self.schemas, &mut meanings) {
-            Ok(has_keys) => self.has_changed |= has_keys,
+            Ok(has_changed) => self.has_changed |= has_changed,
             Err(refusal) => self.refused_join = Some(refusal),
         }
         for table in &mut select.from {
@@ -136,6 +141,9 @@ impl VisitorMut for Rewriter<'_> {
     /// In `ORDER BY`, the columns of the result come first.
     fn post_visit_select(&mut self, select: &mut Select) -> Flow {
         let Some(meanings) = self.meanings.last_mut() else { return Flow::Continue(()) };
+        if self.is_set_operation.last() == Some(&true) {
+            meanings.clear();
+        }
         for item in &select.projection {
             match item {
                 SelectItem::ExprWithAlias { alias, .. } => drop(meanings.remove(&folded(alias))),

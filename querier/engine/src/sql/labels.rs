@@ -4,8 +4,8 @@
 //! any other name that it misses taken for a label. Its ranges choose the blocks whose labels the final plan gets. While
 //! blocks remain unopened, a missing name may be one of their labels, and becomes a column of NULLs with a warning.
 //!
-//! In a subquery, an unknown label is not missed if an enclosing query has a column of its name. Such a draft means
-//! something else, so the final plan gets the labels of all blocks.
+//! An unknown label is not missed if an alias, an enclosing query or a joined table has its name. Such a draft means
+//! something else. So the final plan gets the labels of all blocks if the draft reads such an outer name, loses a scan or fails.
 
 mod ranges;
 
@@ -113,9 +113,7 @@ impl Querier {
         let ranges = match draft.as_ref().map(|draft| ranges::of(draft, shape)) {
             Ok(Ok(ranges)) => ranges,
             // Only with all labels is it certain that the statement is invalid, and why.
-            _ if has_guessed || shape.has_wildcard || !shape.inner_names.is_empty() => {
-                ranges::everything(shape)
-            }
+            _ if has_guessed || shape.has_wildcard || shape.has_other_scope => ranges::everything(shape),
             _ => return draft,
         };
         for signal in [METRICS, LOGS] {

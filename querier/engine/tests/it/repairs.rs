@@ -15,7 +15,7 @@ use crate::api::Api;
 const TABLES: &str = r"WITH t(pod, m, code) AS (VALUES ('a', 1, '200'), ('a', 2, 'C:\temp'), ('a', 3, NULL)), busy AS (SELECT pod, count(*) n FROM t GROUP BY pod)";
 
 /// Each workaround, a statement that needs it, and the right result.
-const WORKAROUNDS: [(&str, &str, &str); 59] = [
+const WORKAROUNDS: [(&str, &str, &str); 61] = [
     (
         "correlation",
         "SELECT count(k) FROM busy JOIN LATERAL (SELECT pod, count(*) FROM t WHERE t.pod = busy.pod AND 2 < 1 GROUP BY 1) x(p, k) ON true",
@@ -139,6 +139,8 @@ const WORKAROUNDS: [(&str, &str, &str); 59] = [
         "b",
     ),
     ("using", "SELECT * FROM busy NATURAL RIGHT JOIN (SELECT 'b' pod) z", "b,"),
+    ("using", "SELECT count(*) FROM busy JOIN t USING (pod) WHERE pod = 'a'", "3"),
+    ("using", "SELECT count(*) FROM t NATURAL LEFT JOIN (SELECT 1 k LIMIT 0) z", "3"),
     (
         "rewrite",
         "SELECT string_agg(m::text, '' ORDER BY m), string_agg(code, '+' ORDER BY code DESC) FROM t",
@@ -403,6 +405,7 @@ fn a_label_hides_a_column_of_the_outer_query() {
             for rest in [
                 "WHERE EXISTS (SELECT 1 FROM $ WHERE team <> o.team)",
                 "WHERE EXISTS (SELECT 1 FROM $ WHERE TEAM = 'a')",
+                "WHERE EXISTS (SELECT 1 FROM $ o WHERE o.team = 'a')",
                 "WHERE EXISTS (SELECT 1 FROM (SELECT * FROM $) x WHERE team = 'a')",
                 "WHERE EXISTS (SELECT 1 FROM $ WHERE no_label = 'y')",
                 "WHERE team NOT IN (SELECT team FROM $ UNION SELECT 'b')",

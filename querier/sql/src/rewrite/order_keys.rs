@@ -47,7 +47,7 @@ impl VisitorMut for Hoister {
     }
 }
 
-fn select_of(body: &mut SetExpr) -> Option<&mut Select> {
+pub(super) fn select_of(body: &mut SetExpr) -> Option<&mut Select> {
     match body {
         SetExpr::Select(select) => Some(select),
         SetExpr::Query(inner) if inner.order_by.is_none() && inner.limit_clause.is_none() => {
@@ -70,7 +70,7 @@ fn new_name(item: &SelectItem) -> Option<String> {
     Some(folded(alias)).filter(|name| column_name(expr).as_ref() != Some(name))
 }
 
-fn mentions(key: &Expr, aliases: &HashSet<String>) -> bool {
+pub(super) fn mentions(key: &Expr, aliases: &HashSet<String>) -> bool {
     let search = |part: &Expr| match column_name(part) {
         Some(name) if aliases.contains(&name) => ControlFlow::Break(()),
         _ => ControlFlow::Continue(()),
@@ -79,7 +79,7 @@ fn mentions(key: &Expr, aliases: &HashSet<String>) -> bool {
 }
 
 /// Without parentheses, and with one spelling of each column.
-fn normal(expr: &Expr) -> Expr {
+pub(super) fn normal(expr: &Expr) -> Expr {
     let mut expr = expr.clone();
     let _ = visit_expressions_mut(&mut expr, |part| {
         match part {

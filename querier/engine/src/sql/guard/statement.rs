@@ -67,6 +67,8 @@ pub struct Shape {
     pub parameters: Parameters,
     /// The column names without a table in nested queries, in lower case.
     pub(in crate::sql) inner_names: BTreeSet<String>,
+    /// Whether a name that the tables lack can mean an alias, or a column of an enclosing query.
+    pub(in crate::sql) has_other_scope: bool,
     tables: BTreeSet<String>,
     reads_catalog: bool,
 }
@@ -240,6 +242,7 @@ impl Measure {
             (!modifiers.is_empty(), "a modifier after GROUP BY"),
         ]);
         self.note_columns(select.projection.len())?;
+        self.shape.has_other_scope |= select.having.is_some() || select.qualify.is_some();
         let joined = select.from.iter().map(|table| 1 + table.joins.len()).sum();
         self.shape.joined = self.shape.joined.max(joined);
         at_most(joined, JOINED_MAX, "tables in a join")?;
@@ -291,6 +294,9 @@ impl Measure {
             }
             Expr::Identifier(name) if self.queries.len() > 1 => {
                 self.shape.inner_names.insert(name.value.to_lowercase());
+            }
+            Expr::Subquery(_) | Expr::Exists { .. } | Expr::InSubquery { .. } => {
+                self.shape.has_other_scope = true
             }
             Expr::Cube(sets) => at_most(sets.len(), CUBE_MAX, "elements in a CUBE")?,
             Expr::Cast { data_type, .. } => check_type(data_type)?,
@@ -403,7 +409,10 @@ impl Visitor for Measure {
                 self.read(name);
             }
             TableFactor::Function { name, .. } => self.read(name),
-            TableFactor::Derived { sample, .. } => self.reject(&[(sample.is_some(), "TABLESAMPLE")]),
+            TableFactor::Derived { sample, lateral, .. } => {
+                self.shape.has_other_scope |= lateral;
+                self.reject(&[(sample.is_some(), "TABLESAMPLE")]);
+            }
             TableFactor::NestedJoin { table_with_joins, .. } => {
                 self.shape.joined += table_with_joins.joins.len();
                 self.check(|this| at_most(this.shape.joined, JOINED_MAX, "tables in a join"))?;

@@ -3,12 +3,12 @@
 use std::collections::{BTreeSet, HashMap};
 
 use datafusion::{
-    common::{
-        Result,
-        tree_node::{TreeNode, TreeNodeRecursion},
-    },
+    common::{Result, tree_node::TreeNodeRecursion},
     datasource::source_as_provider,
-    logical_expr::{Expr, LogicalPlan, TableScan, utils::split_conjunction},
+    logical_expr::{
+        Expr, LogicalPlan, TableScan,
+        utils::{find_out_reference_exprs, split_conjunction},
+    },
 };
 
 use super::{LOGS, METRICS, TABLES};
@@ -53,10 +53,12 @@ pub(super) fn of(draft: &SqlPlan, shape: &Shape) -> Result<Ranges> {
     }
     let mut ranges = scanned(&draft.context.state().optimize(&draft.plan)?)?;
     for signal in [METRICS, LOGS] {
-        // Clients ask for a table's columns with `SELECT * … LIMIT 0`, which leaves no scan.
-        if ranges[signal].is_empty() && shape.has_wildcard && shape.names_any(TABLES[signal]) {
+        // A scan may be gone only because the draft lacks a label. Clients also ask for a table's columns with `LIMIT 0`.
+        if ranges[signal].len() < unfiltered[signal].len() && shape.names_any(TABLES[signal]) {
             ranges[signal] = std::mem::take(&mut unfiltered[signal]);
         }
+        ranges[signal].sort_unstable();
+        ranges[signal].dedup();
     }
     Ok(ranges)
 }
@@ -80,12 +82,12 @@ fn outer_names_of_subquery(subquery: &LogicalPlan) -> Result<Vec<String>> {
             labelled.push(node.schema().clone());
         }
         node.apply_expressions(|root| {
-            root.apply(|expr| {
+            for expr in find_out_reference_exprs(root) {
                 if let Expr::OuterReferenceColumn(_, column) = expr {
-                    names.insert(column.name.clone());
+                    names.insert(column.name);
                 }
-                Ok(TreeNodeRecursion::Continue)
-            })
+            }
+            Ok(TreeNodeRecursion::Continue)
         })
     })?;
     names.retain(|name| labelled.iter().any(|table| !table.has_column_with_unqualified_name(name)));
@@ -119,10 +121,6 @@ fn scanned(plan: &LogicalPlan) -> Result<Ranges> {
         }
         Ok(TreeNodeRecursion::Continue)
     })?;
-    for ranges in &mut ranges {
-        ranges.sort_unstable();
-        ranges.dedup();
-    }
     Ok(ranges)
 }
 
