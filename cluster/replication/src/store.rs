@@ -49,6 +49,7 @@ use crate::{
     GroupId, ProposeError, StoreError, StoreOptions, record,
     types::{Entry, LogId, Vote},
 };
+pub(crate) use entry::EntryRecord;
 use index::{CacheBudget, Slot};
 pub(crate) use index::{GroupLog, entry_bytes};
 pub(crate) use queue::Done;
@@ -132,7 +133,7 @@ pub(crate) enum Purpose {
     Proposal,
     /// Entries that a leader has already accepted.
     Replication,
-    /// It may use the last free space, because it lets the WAL shrink.
+    /// It may use nearly all free space, because it lets the WAL shrink.
     Seal,
 }
 
@@ -300,12 +301,14 @@ impl Wal {
         let no_space = shared.health.lock().no_space.as_ref().map(ToString::to_string);
         if let Some(reason) = no_space {
             let eighth = u64::from(options.segment_bytes / 8);
+            // Votes, purges and the other records of Raft itself cannot be rejected: one that does not fit stops its group.
+            let for_raft = eighth / 8;
             let for_essential = essential.map_or(0, |_| eighth);
             let kept = match purpose {
                 _ if essential == Some(group) => eighth / 4,
                 Purpose::Proposal => for_essential + eighth,
-                Purpose::Replication => for_essential,
-                Purpose::Seal => 0,
+                Purpose::Replication => for_essential.max(2 * for_raft),
+                Purpose::Seal => for_raft,
             };
             if reserved + kept > shared.room.load(Ordering::Relaxed) {
                 shared.health.lock().refused = true;

@@ -9,7 +9,8 @@ use crate::{
     AppendReply, AppendRequest, BallotRequest, CheckpointRequest, Group, HandOverRequest, Handler, NoAnswer,
     NodeId, ReadError, Reply, Request, StateMachine, applier,
     checkpoint::{self, Position},
-    store::{NoRoom, Purpose, entry_bytes},
+    record::record_bytes,
+    store::{EntryRecord, NoRoom, Purpose, entry_bytes},
     types::{LogId, Vote},
 };
 
@@ -41,14 +42,15 @@ impl<S: StateMachine> Group<S> {
     /// Rejects entries up front if there is no disk space for them. Openraft cannot undo an append, so the group would
     /// stop.
     async fn on_append(&self, request: AppendRequest) -> Result<Reply, NoAnswer> {
-        let bytes: usize = request.entries.iter().map(entry_bytes).sum();
-        if bytes > 0 {
+        if request.entries.iter().any(|entry| entry_bytes(entry) > 0) {
             self.wait_for_state_machine().await;
         }
         // Payloads are opaque, so a follower knows a seal only by its size.
         const SEAL_BYTES_MAX: usize = 512;
         let may_seal = request.entries.iter().all(|entry| entry_bytes(entry) <= SEAL_BYTES_MAX);
         let purpose = if may_seal { Purpose::Seal } else { Purpose::Replication };
+        let records = request.entries.iter().map(|entry| EntryRecord::new(self.inner.log.id, entry));
+        let bytes = records.map(|record| record_bytes(record.body_bytes())).sum();
         let reserved = match self.inner.store.reserve(self.inner.log.id, bytes, purpose) {
             Ok(reserved) => Some(reserved),
             Err(_) if request.entries.is_empty() => None,

@@ -15,7 +15,7 @@ use std::{
 };
 
 use futures::{StreamExt as _, stream::FuturesUnordered};
-use openraft::{Raft, RaftMetrics, ServerState, metrics::RaftServerMetrics};
+use openraft::{Raft, RaftMetrics, ServerState, error::Fatal, metrics::RaftServerMetrics};
 use parking_lot::Mutex;
 use tokio::time::{Instant, Interval, MissedTickBehavior};
 
@@ -113,7 +113,7 @@ impl Watch {
                 (now.state, now.running_state.is_err())
             };
             if has_ended {
-                return;
+                break;
             }
             let is_led = state == ServerState::Leader || self.heard.lock().elapsed() < 2 * self.heartbeat;
             missed = if is_led { 0 } else { missed + 1 };
@@ -122,6 +122,9 @@ impl Watch {
                 self.majority_has_no_leader(&now, &network).await
             };
             self.raft.runtime_config().elect(may_stand && !self.abstains());
+        }
+        if let Err(error @ (Fatal::StorageError(_) | Fatal::Panicked)) = &metrics.borrow().running_state {
+            tracing::error!(group = network.group.0, %error, "a replica has stopped until the process restarts");
         }
     }
 

@@ -9,9 +9,10 @@ use std::{
     time::Duration,
 };
 
+use openraft::{CommittedLeaderId, Entry, EntryPayload, LogId, Vote};
 use sextant_replication::{
-    CheckpointError, Group, GroupId, GroupOptions, OpenError, ProposeError, StoreError, StoreOptions,
-    SyncMode, Wal,
+    AppendReply, AppendRequest, Batch, Bootstrap, CheckpointError, Group, GroupId, GroupOptions,
+    Handler as _, NodeId, OpenError, ProposeError, Reply, Request, StoreError, StoreOptions, SyncMode, Wal,
 };
 
 use crate::support::*;
@@ -117,6 +118,41 @@ async fn a_full_disk_has_room_for_the_essential_group_and_then_for_a_seal() {
     groups[0].propose_alone(numbered(0, 10)).await.unwrap();
     for group in groups {
         group.shutdown().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn small_entries_and_elections_on_a_full_disk_leave_a_follower_alive() {
+    for count in [1, 7, 60] {
+        let (dir, full) = (tempfile::tempdir().unwrap(), Arc::new(AtomicBool::new(false)));
+        let with_fault = StoreOptions { fault_hook: failing("log.allocate", &full), ..options(dir.path()) };
+        let store = Wal::open(with_fault).unwrap();
+        let joining = GroupOptions { bootstrap: Bootstrap::Join, ..GroupOptions::default() };
+        let follower = Group::<Recorder>::open(&store, GROUP, NODE, Arc::default(), joining).await.unwrap();
+        let id = |index| LogId::new(CommittedLeaderId::new(1, NodeId(2)), index);
+        let entry =
+            |n| Entry { log_id: id(n), payload: EntryPayload::Normal(Batch(vec![numbered(n, 40)].into())) };
+        let append = |term, first: u64, count| {
+            follower.handle(Request::Append(AppendRequest {
+                vote: Vote::new_committed(term, NodeId(2)),
+                prev_log_id: first.checked_sub(1).map(id),
+                entries: (first..first + count).map(entry).collect(),
+                leader_commit: first.checked_sub(1).map(id),
+            }))
+        };
+        let (accepted, mut next) = (Ok(Reply::Append(AppendReply::Success)), 0);
+        full.store(true, Ordering::SeqCst);
+        while append(1, next, count).await == accepted {
+            next += count;
+        }
+        assert!(store.refuses().is_some(), "{count}: {:?}", follower.metrics().stopped);
+        for term in 2..6 {
+            assert_eq!(append(term, next, 0).await, accepted, "{count}");
+        }
+        full.store(false, Ordering::SeqCst);
+        sextant_testkit::until_async("disk space", || store.refuses().is_none()).await;
+        assert_eq!(append(6, next, count).await, accepted, "{count}");
+        close(store, follower).await;
     }
 }
 
