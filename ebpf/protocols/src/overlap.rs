@@ -17,16 +17,28 @@ pub(crate) struct Overlap {
     /// When the client last sent what may be a whole request, unless the server has spoken since.
     asked_ns: Option<u64>,
     score: u16,
+    /// With the signs that hold only for HTTP/2, which may be recognized after them.
+    http2_score: u16,
 }
 
 impl Overlap {
-    pub fn request(&mut self, arrived_ns: u64, length: usize, is_http2: bool) {
+    /// `record_bytes` is the size of the call's first TLS record, if that is known.
+    pub fn request(&mut self, arrived_ns: u64, length: usize, record_bytes: Option<usize>) {
         if !REQUEST_BYTES.contains(&length) {
             self.asked_ns.take_if(|_| length >= REQUEST_BYTES.end);
-        } else if let Some(asked_ns) = self.asked_ns.replace(arrived_ns)
-            && (is_http2 || arrived_ns.saturating_sub(asked_ns) >= BODY_DELAY_NS)
-        {
-            self.score = (self.score + EXCHANGES_PER_SIGN).min(SIGNS_MAX * EXCHANGES_PER_SIGN);
+            return;
+        }
+        if let Some(asked_ns) = self.asked_ns.replace(arrived_ns) {
+            add_sign(&mut self.http2_score);
+            if arrived_ns.saturating_sub(asked_ns) >= BODY_DELAY_NS {
+                add_sign(&mut self.score);
+            }
+        }
+        // A busy server reads several requests at once. Records of different sizes may be headers and their body.
+        if record_bytes.is_some_and(|first| {
+            (REQUEST_BYTES.start..length).contains(&first) && length.is_multiple_of(first)
+        }) {
+            add_sign(&mut self.http2_score);
         }
     }
 
@@ -35,8 +47,14 @@ impl Overlap {
     }
 
     /// Ends an exchange, and returns whether others may have overlapped with it.
-    pub fn finish(&mut self) -> bool {
+    pub fn finish(&mut self, is_http2: bool) -> bool {
         self.score = self.score.saturating_sub(1);
-        self.score > SIGNS_TOLERATED * EXCHANGES_PER_SIGN
+        self.http2_score = self.http2_score.saturating_sub(1);
+        let score = if is_http2 { self.http2_score } else { self.score };
+        score > SIGNS_TOLERATED * EXCHANGES_PER_SIGN
     }
+}
+
+fn add_sign(score: &mut u16) {
+    *score = (*score + EXCHANGES_PER_SIGN).min(SIGNS_MAX * EXCHANGES_PER_SIGN);
 }

@@ -64,6 +64,12 @@ enum State {
     },
 }
 
+/// How many bytes follow the header, if it is that of a data record.
+fn data_bytes(header: &[u8]) -> Option<usize> {
+    let &[DATA, _, _, high, low] = header else { return None };
+    Some(u16::from_be_bytes([high, low]).into())
+}
+
 /// The state of one connection.
 #[derive(Default)]
 pub struct Turns {
@@ -74,7 +80,7 @@ pub struct Turns {
     skipped: Option<Role>,
     /// No exchange has ended since the handshake.
     is_new: bool,
-    /// Who sent the last record, if it may be a ping.
+    /// Who sent what may be a ping, and nothing since.
     pinged: Option<Role>,
     is_http2: bool,
     overlap: Overlap,
@@ -116,15 +122,21 @@ impl Turns {
         self.skipped = is_skipped.then_some(sender);
         match sender {
             _ if is_skipped => None,
-            Role::Client => self.request(arrived_ns, time_ns, length, may_be_alert),
+            Role::Client => {
+                self.overlap.request(
+                    arrived_ns,
+                    length,
+                    data_bytes(header).map(|bytes| HEADER_BYTES + bytes),
+                );
+                self.request(arrived_ns, time_ns, length, may_be_alert)
+            }
             Role::Server => self.response(time_ns),
         }
     }
 
     /// Recognizes HTTP/2 by the acknowledgement of its settings or of a ping. From then on, tells whether a call has only control frames.
     fn is_control(&mut self, sender: Role, header: &[u8], length: usize) -> bool {
-        let &[DATA, _, _, high, low] = header else { return false };
-        let record = usize::from(u16::from_be_bytes([high, low]));
+        let Some(record) = data_bytes(header) else { return false };
         let content = record.saturating_sub(OVERHEAD_BYTES);
         // A server sends other frames with its ping. Allowing that for clients too would match short requests of other protocols.
         let is_ping = match (sender, content.checked_sub(PING)) {
@@ -134,10 +146,9 @@ impl Turns {
             }
             _ => false,
         };
-        let pinged = is_ping.then_some(sender);
-        let is_echo = std::mem::replace(&mut self.pinged, pinged)
-            .zip(pinged)
-            .is_some_and(|(first, second)| first != second);
+        let is_echo = is_ping && self.pinged.is_some_and(|first| first != sender);
+        // A busy peer sends other records before its echo.
+        self.pinged = if is_ping { Some(sender) } else { self.pinged.filter(|&first| first != sender) };
         let follows_first_response = self.is_new && matches!(self.state, State::Answered { .. });
         let is_ack =
             content == SETTINGS_ACK && (follows_first_response || (self.is_new && sender == Role::Client));
@@ -159,7 +170,6 @@ impl Turns {
     }
 
     fn request(&mut self, arrived_ns: u64, time_ns: u64, length: usize, is_short: bool) -> Option<Estimate> {
-        self.overlap.request(arrived_ns, length, self.is_http2);
         let State::Asked { start_ns, last_ns, bytes, may_be_alert } = &mut self.state else {
             let finished = self.finish();
             self.state = State::Asked {
@@ -223,7 +233,8 @@ impl Turns {
             State::Answered { start_ns, last_ns, .. } => {
                 self.is_new = false;
                 Some(Estimate {
-                    latency_ns: (!self.overlap.finish()).then(|| last_ns.saturating_sub(start_ns)),
+                    latency_ns: (!self.overlap.finish(self.is_http2))
+                        .then(|| last_ns.saturating_sub(start_ns)),
                 })
             }
             _ => None,

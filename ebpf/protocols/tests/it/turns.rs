@@ -128,6 +128,36 @@ fn only_requests_that_take_turns_have_a_latency() {
     }
 }
 
+/// A pool of workers sends a request for each response, so only its start shows that they overlap. `B` is a read of two requests.
+#[test]
+fn a_burst_is_noticed_before_http2_is_and_within_one_read() {
+    for start in
+        ["C111 C111 C111 C111 C111 C111 S17 C17", "S17 C111 C17 C111 C111 C111 C111 C111", "S17 C17 B B B"]
+    {
+        let mut wire = Wire::default();
+        for word in start.split(' ').chain(["S118", "C111"].repeat(20)) {
+            match word[1..].parse::<u16>() {
+                Ok(size) => wire.record(if word.starts_with('C') { Client } else { Server }, 23, size + 17),
+                Err(_) => assert_eq!(wire.turns.data(Client, 0, 0, &[23, 3, 3, 0, 128], 2 * 133), None),
+            }
+        }
+        assert!(wire.latencies_ms.is_empty(), "{start}");
+    }
+}
+
+#[test]
+fn headers_and_a_body_in_one_read_are_one_request() {
+    let mut wire = Wire::default();
+    [Server, Client].into_iter().for_each(|sender| wire.record(sender, 23, 34));
+    for _ in 0..20 {
+        wire.turns.data(Client, wire.now_ns, wire.now_ns, &[23, 3, 3, 0, 128], 500);
+        wire.pause(50);
+        wire.record(Server, 23, 200);
+        wire.pause(2000);
+    }
+    assert_eq!(wire.latencies_ms, [50; 20]);
+}
+
 #[test]
 fn an_alert_that_is_read_in_pieces_is_no_response() {
     for (record, is_exchange) in [(35, false), (90, true)] {
