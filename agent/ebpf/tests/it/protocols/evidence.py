@@ -157,6 +157,28 @@ def grpc_channel() -> None:
     server.stop(None)
 
 
+def grpc_large_frame() -> None:
+    """One call, whose response has a frame of 3 MB and the status in the same write."""
+
+    def frame(kind: int, flags: int, payload: bytes) -> bytes:
+        return len(payload).to_bytes(3, "big") + bytes([kind, flags, 0, 0, 0, 1]) + payload
+
+    def field(name: bytes, value: bytes) -> bytes:
+        return bytes([0, len(name), *name, len(value), *value])
+
+    content, message = field(b"content-type", b"application/grpc"), b"secret" * 500_000
+    request = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + frame(1, 5, field(b":method", b"POST") + field(b":path", b"/shop.Cart/Get") + content)
+    headers = frame(1, 4, field(b":status", b"200") + content)
+    rest = frame(0, 0, len(message).to_bytes(5, "big") + message) + frame(1, 5, field(b"grpc-status", b"0"))
+    with socket.create_server((LOCAL, PORT)) as listener, socket.create_connection((LOCAL, PORT)) as client:
+        client.sendall(request)
+        with listener.accept()[0] as server, ThreadPoolExecutor() as pool:
+            server.recv(len(request), socket.MSG_WAITALL)
+            for part in headers, rest:
+                pool.submit(server.sendall, part)
+                assert client.recv(len(part), socket.MSG_WAITALL) == part
+
+
 def prepared() -> None:
     """Executes one prepared statement for each line. A line with a table first redefines it."""
     import psycopg

@@ -77,7 +77,14 @@ def grpc_client() -> None:
         with contextlib.suppress(grpc.RpcError):
             channel.unary_unary(f"/shop.Cart/{method}")(request)
     assert len(list(channel.stream_stream("/shop.Cart/Chat")(iter([b"secret"] * 5)))) == 5
-    echo(b"secret" * 200_000)
+    # Its four copies fit in the quarter of the ring buffer in which nothing is cut.
+    echo(b"secret" * 60_000)
+
+
+def grpc_bulk_client() -> None:
+    import grpc
+
+    grpc.insecure_channel(ADDRESS, [("grpc.enable_http_proxy", 0)]).unary_unary("/shop.Cart/Echo")(b"secret" * 200_000)
 
 
 def kafka_broker() -> None:
@@ -114,6 +121,7 @@ PEERS: dict[str, Callable[[], None]] = {
     "pipeline": pipeline,
     "grpc-server": grpc_server,
     "grpc-client": grpc_client,
+    "grpc-bulk-client": grpc_bulk_client,
     "kafka-broker": kafka_broker,
     "kafka-client": kafka_client,
 }
