@@ -35,11 +35,16 @@ LABEL_USES = [
 ]
 WITHOUT_KEYS = [f'SELECT count(*) FROM (SELECT line FROM logs{left}) a NATURAL {join} (SELECT name FROM events{right}) b'
                 for join in dict.fromkeys(JOINS) for left, right in ((' LIMIT 0', ''), ('', ' LIMIT 0'))]
+# Subqueries whose key comes from another table, from the same one, or from none.
+WITHOUT_ALIASES = [f"SELECT pod, k FROM {source.format(f'spans {join} (SELECT {items}) USING (pod)')} WHERE pod >= 'b'"
+                   for source in ('{}', '(SELECT * FROM {}) x') for join in dict.fromkeys(JOINS)
+                   for items in ("pod, 1 AS k FROM logs WHERE pod <> 'b'", 'pod, count(*) AS k FROM spans GROUP BY pod', "'z' AS pod, 1 AS k")]
 
 STATEMENTS = [
     *(use.format(source) for use in KEY_USES for join in dict.fromkeys(JOINS)
       for source in (f'logs l {join} {PODS} USING (pod)', f'logs a NATURAL {join} {PODS}')),
     *(use.format(table) for use in LABEL_USES for table in ('logs', 'samples', 'metrics')),
     *WITHOUT_KEYS,
+    *WITHOUT_ALIASES,
     'SELECT k / 4 FROM (SELECT 2 AS k) a JOIN (SELECT 2::float8 AS k) b USING (k) WHERE k / 4 > 0',
 ]

@@ -11,10 +11,10 @@ use datafusion::{
         LimitClause, Query, Select, SelectItem, SetExpr, Statement, TableAlias, TableAliasColumnDef,
         TableFactor, Value, VisitMut, VisitorMut, visit_expressions,
     },
-    sql::parser,
+    sql::{parser, sqlparser::tokenizer::Span},
 };
 
-use self::using::Schemas;
+use self::using::tables::{Schemas, place_of};
 use crate::{
     arrays,
     error::PgError,
@@ -100,7 +100,7 @@ impl VisitorMut for Rewriter<'_> {
         self.meanings.push(Meanings::new());
         self.is_set_operation.push(matches!(*query.body, SetExpr::SetOperation { .. }));
         self.has_changed |= names::of_operands(&mut query.body);
-        using::order_by_result(query, self.schemas);
+        using::order_by_result(query, self.outer_rows > 0, self.schemas);
         self.note(fetch_as_limit(query))
     }
 
@@ -367,6 +367,7 @@ fn rows_in_subqueries(condition: &mut Expr) -> Result<bool, PgError> {
 }
 
 fn json_in_from(factor: &mut TableFactor, meanings: &mut Meanings) -> Result<bool, PgError> {
+    let place = place_of(factor).unwrap_or_else(Span::empty);
     let (name, arguments, alias) = match factor {
         TableFactor::Table { name, args: Some(args), alias, with_ordinality: false, .. } => {
             (unqualified(name), &mut args.args, alias)
@@ -381,7 +382,7 @@ fn json_in_from(factor: &mut TableFactor, meanings: &mut Meanings) -> Result<boo
     };
     let mut alias = alias.take().unwrap_or_else(|| TableAlias {
         explicit: true,
-        name: Ident::new(name),
+        name: Ident::with_span(place, name),
         columns: Vec::new(),
         at: None,
     });

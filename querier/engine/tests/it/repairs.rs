@@ -246,6 +246,56 @@ fn each_workaround_is_right_and_still_needed() {
 }
 
 #[test]
+fn the_tables_of_a_join_need_no_alias() {
+    check(
+        &Api::start(""),
+        &[
+            ("SELECT count(*) FROM t NATURAL LEFT JOIN (SELECT 1 k LIMIT 0)", "3"),
+            ("SELECT count(*) FROM t CROSS JOIN unnest([1]) NATURAL LEFT JOIN busy", "3"),
+            ("SELECT * FROM (SELECT 'b' pod) LEFT JOIN busy USING (pod) JOIN (SELECT 1 w) ON true", "b,,1"),
+            (
+                "SELECT m FROM t WHERE EXISTS (SELECT 1 FROM (SELECT * FROM t) JOIN busy USING (pod) WHERE n = t.m)",
+                "3",
+            ),
+            ("SELECT pod FROM (SELECT pod, 1 n FROM busy) FULL JOIN (SELECT * FROM busy) USING (pod)", "a"),
+            ("SELECT count(*) FROM (VALUES (1), (2)) NATURAL LEFT JOIN generate_series(1, 0)", "2"),
+            ("SELECT count(*) FROM t NATURAL LEFT JOIN json_array_elements('[]')", "3"),
+            (
+                "SELECT * FROM t LEFT JOIN (SELECT pod, 1 k FROM busy LIMIT 0) USING (pod) WHERE m = 1",
+                "1,200,a,",
+            ),
+            ("SELECT busy.n FROM t JOIN (SELECT * FROM busy) USING (pod) WHERE pod = 'a' AND m = 1", "3"),
+            (
+                "SELECT pod, k FROM t JOIN (SELECT pod, max(m) k FROM t GROUP BY 1) USING (pod) WHERE m = 1",
+                "a,3",
+            ),
+            (
+                "SELECT pod FROM (SELECT 'a' pod) NATURAL FULL JOIN (SELECT 'b' pod) NATURAL FULL JOIN (SELECT 'c' pod) ORDER BY 1",
+                "a;b;c",
+            ),
+        ],
+    );
+}
+
+#[test]
+fn a_wildcard_that_would_show_a_padded_key_is_refused() {
+    let sql = "SELECT * FROM (SELECT 'b' pod) z LEFT JOIN busy USING (pod) CROSS JOIN t";
+    let (status, body) = Api::start("").sql("", &format!("{TABLES} {sql}"));
+    assert!(status == 422 && body.contains("another column named pod"), "{body}");
+}
+
+#[test]
+fn a_union_by_name_has_the_labels_of_older_blocks() {
+    let api = Api::start("");
+    api.push_lines(&json!({"team": "a"}), &[(1_700_000_000_000_000_000, "line".to_owned())]);
+    api.flush();
+    let union = "SELECT * FROM logs UNION ALL BY NAME SELECT 'z' AS team, now() AS time";
+    let sql =
+        format!("SELECT team FROM ({union}) u WHERE team IS NOT NULL OR time > '2025-01-01' ORDER BY 1");
+    check(&api, &[(&sql, "a;z")]);
+}
+
+#[test]
 fn an_overflow_is_an_error_where_datafusion_wraps_around() {
     let api = Api::start("");
     for expression in [

@@ -15,12 +15,12 @@ use datafusion::{
     logical_expr::{
         LogicalPlan,
         planner::{PlannedRelation, RelationPlanner, RelationPlannerContext, RelationPlanning},
-        sqlparser::{ast::TableFactor, tokenizer::Span},
+        sqlparser::ast::TableFactor,
     },
 };
 
 use super::unions::with_common_types;
-use crate::rewrite::using::{Schemas, name_of};
+use crate::rewrite::using::tables::{Schemas, place_of};
 
 pub(super) fn forget(mut plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
     use LogicalPlan as P;
@@ -78,7 +78,7 @@ impl RelationPlanner for Relations {
         if self.is_delegating.fetch_not(Relaxed) {
             return Ok(RelationPlanning::Original(Box::new(relation)));
         }
-        let place = name_of(&relation).map(|name| name.span).filter(|place| *place != Span::empty());
+        let place = place_of(&relation);
         let mut plan = context.plan(relation)?;
         if let (Some(place), Ok(mut schemas)) = (place, self.schemas.lock()) {
             schemas.insert(place, plan.schema().clone());

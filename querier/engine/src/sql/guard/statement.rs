@@ -6,8 +6,9 @@ use std::{
 };
 
 use datafusion::logical_expr::sqlparser::ast::{
-    BinaryOperator, DataType, Expr, GroupByExpr, ObjectName, Query, Select, SelectItem, SetExpr, Statement,
-    TableFactor, Value, ValueWithSpan, Visit, Visitor, WindowType, visit_expressions,
+    BinaryOperator, DataType, Expr, GroupByExpr, ObjectName, Query, Select, SelectItem, SetExpr,
+    SetQuantifier, Statement, TableFactor, Value, ValueWithSpan, Visit, Visitor, WindowType,
+    visit_expressions,
 };
 
 use super::{DEPTH_MAX, NODES_MAX, TEXT_BYTES_PER_NODE, TooComplex, at_most};
@@ -69,6 +70,8 @@ pub struct Shape {
     pub(in crate::sql) inner_names: BTreeSet<String>,
     /// Whether a name that the tables lack can mean an alias, or a column of an enclosing query.
     pub(in crate::sql) has_other_scope: bool,
+    /// Whether a set operation has `BY NAME`, which pads a column that one side lacks.
+    pub(in crate::sql) has_padded_columns: bool,
     tables: BTreeSet<String>,
     reads_catalog: bool,
 }
@@ -202,7 +205,13 @@ impl Measure {
         let (mut relations, mut open) = (query.pipe_operators.len(), vec![&*query.body]);
         while let Some(body) = open.pop() {
             match body {
-                SetExpr::SetOperation { left, right, .. } => open.extend([&**left, &**right]),
+                SetExpr::SetOperation { left, right, set_quantifier, .. } => {
+                    self.shape.has_padded_columns |= matches!(
+                        set_quantifier,
+                        SetQuantifier::ByName | SetQuantifier::AllByName | SetQuantifier::DistinctByName
+                    );
+                    open.extend([&**left, &**right]);
+                }
                 SetExpr::Values(values) => {
                     relations += 1;
                     self.note_columns(values.rows.first().map_or(0, |row| row.len()))?;

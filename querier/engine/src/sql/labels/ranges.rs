@@ -48,6 +48,8 @@ pub(super) fn of(draft: &SqlPlan, shape: &Shape) -> Result<Ranges> {
             return Ok(everything(shape));
         }
         (_, Parameters::Unbound) if !shape.has_wildcard => return Ok(Ranges::default()),
+        // A label that the draft lacks would be NULL, and a condition on it could narrow the range.
+        _ if shape.has_wildcard && shape.has_padded_columns => return Ok(unfiltered),
         _ if unfiltered.iter().all(Vec::is_empty) => return Ok(unfiltered),
         _ => {}
     }
