@@ -79,6 +79,10 @@ pub fn run(workspace: &Workspace, args: &Args) -> Result<()> {
         Err(_) => "test --quiet --no-fail-fast",
     };
     let mut cargo = args.cargo(root, runner);
+    // A tracer observes all children of its process, and only nextest gives each test its own.
+    if tests.values().any(|needs| needs.contains("privilege bpf")) {
+        cargo.env("RUST_TEST_THREADS", "1");
+    }
     cargo.args(["--", "--include-ignored", "--exact"]).args(tests.keys());
     ensure!(cargo.status()?.success(), "tests failed");
     Ok(())
