@@ -23,7 +23,7 @@ use crate::{
     error::PgError,
     names,
     repairs::{correlation, dependencies::Relations, rules},
-    rewrite::{order_keys, rewrite},
+    rewrite::{Aliases, order_keys, rewrite, using::tables::Schemas},
     semantics::{self, Operators},
 };
 
@@ -101,18 +101,10 @@ async fn plan_rewritten(
         }
         planned => return planned,
     };
-    let mut statement = statement.clone();
-    if let Some(tree) = tree_of(&mut statement) {
-        names::of_items(tree);
-        rewrite(tree, &relations.schemas())?;
-    }
-    let plan = match state.statement_to_plan(statement.clone()).await {
-        Err(error) if is_rejection(&error) && tree_of(&mut statement).is_some_and(names::of_casts) => state
-            .statement_to_plan(statement)
-            .await
-            .map_err(|again| if is_rejection(&again) { error } else { again })?,
-        Ok(plan) if has_namesakes(&plan) && tree_of(&mut statement).is_some_and(names::of_casts) => {
-            state.statement_to_plan(statement).await.unwrap_or(plan)
+    let schemas = relations.schemas();
+    let plan = match plan_with(state, statement, &schemas, Aliases::Added).await {
+        Err(error) if as_written.is_some() => {
+            plan_with(state, statement, &schemas, Aliases::AsWritten).await.map_err(|_| error)?
         }
         planned => planned?,
     };
@@ -123,6 +115,29 @@ async fn plan_rewritten(
             named_as(plan.into(), columns, &schema)
         }
         _ => Ok(plan),
+    }
+}
+
+async fn plan_with(
+    state: &SessionState,
+    statement: &Statement,
+    schemas: &Schemas,
+    aliases: Aliases,
+) -> Result<LogicalPlan> {
+    let mut statement = statement.clone();
+    if let Some(tree) = tree_of(&mut statement) {
+        names::of_items(tree);
+        rewrite(tree, schemas, aliases)?;
+    }
+    match state.statement_to_plan(statement.clone()).await {
+        Err(error) if is_rejection(&error) && tree_of(&mut statement).is_some_and(names::of_casts) => state
+            .statement_to_plan(statement)
+            .await
+            .map_err(|again| if is_rejection(&again) { error } else { again }),
+        Ok(plan) if has_namesakes(&plan) && tree_of(&mut statement).is_some_and(names::of_casts) => {
+            state.statement_to_plan(statement).await.or(Ok(plan))
+        }
+        planned => planned,
     }
 }
 
@@ -150,7 +165,7 @@ async fn needs_rewriting(
     for drafts in 1.. {
         let (mut draft, schemas) = (statement.clone(), relations.schemas());
         let Some(tree) = tree_of(&mut draft) else { break };
-        let refusal = match rewrite(tree, &schemas) {
+        let refusal = match rewrite(tree, &schemas, Aliases::Added) {
             Ok(has_changed) if knows_all || !has_changed => return Ok(has_changed),
             other => other.err(),
         };

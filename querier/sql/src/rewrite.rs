@@ -14,7 +14,7 @@ use datafusion::{
     sql::{parser, sqlparser::tokenizer::Span},
 };
 
-use self::using::tables::{Schemas, place_of};
+use self::using::tables::{Schemas, add_aliases, place_of};
 use crate::{
     arrays,
     error::PgError,
@@ -31,10 +31,22 @@ const ROW_VALUES_MAX: usize = 32;
 /// PostgreSQL's names for functions, and DataFusion's.
 const SYNONYMS: [(&str, &str); 3] = [("every", "bool_and"), ("sign", "signum"), ("variance", "var_samp")];
 
+/// Whether the subqueries of a join with `USING` get aliases. These hide the tables inside, which DataFusion lets a statement name.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum Aliases {
+    Added,
+    AsWritten,
+}
+
 /// Returns whether anything changed.
-pub(crate) fn rewrite(statement: &mut Statement, schemas: &Schemas) -> Result<bool, PgError> {
+pub(crate) fn rewrite(
+    statement: &mut Statement,
+    schemas: &Schemas,
+    aliases: Aliases,
+) -> Result<bool, PgError> {
     let mut rewriter = Rewriter {
         schemas,
+        aliases,
         arrays: arrays::Literals::default(),
         has_changed: false,
         refused_join: None,
@@ -80,6 +92,7 @@ type Meanings = HashMap<String, Expr>;
 
 struct Rewriter<'a> {
     schemas: &'a Schemas,
+    aliases: Aliases,
     arrays: arrays::Literals,
     has_changed: bool,
     /// The rest is rewritten nevertheless, so that a draft of the plan reaches the join's tables.
@@ -100,7 +113,10 @@ impl VisitorMut for Rewriter<'_> {
         self.meanings.push(Meanings::new());
         self.is_set_operation.push(matches!(*query.body, SetExpr::SetOperation { .. }));
         self.has_changed |= names::of_operands(&mut query.body);
-        using::order_by_result(query, self.outer_rows > 0, self.schemas);
+        if let Some(select) = order_keys::select_of(&mut query.body) {
+            self.add_aliases(select);
+        }
+        using::order_by_result(query, self.schemas);
         self.note(fetch_as_limit(query))
     }
 
@@ -112,7 +128,8 @@ impl VisitorMut for Rewriter<'_> {
 
     fn pre_visit_select(&mut self, select: &mut Select) -> Flow {
         let mut meanings = Meanings::new();
-        match using::merge(select, self.outer_rows > 0, self.schemas, &mut meanings) {
+        self.add_aliases(select);
+        match using::merge(select, self.outer_rows > 0, self.aliases, self.schemas, &mut meanings) {
             Ok(has_changed) => self.has_changed |= has_changed,
             Err(refusal) => self.refused_join = Some(refusal),
         }
@@ -185,6 +202,11 @@ impl VisitorMut for Rewriter<'_> {
 }
 
 impl Rewriter<'_> {
+    fn add_aliases(&mut self, select: &mut Select) {
+        self.has_changed |=
+            self.aliases == Aliases::Added && add_aliases(select, self.outer_rows > 0, self.schemas);
+    }
+
     fn note(&mut self, result: Result<bool, PgError>) -> Flow {
         self.has_changed |= matches!(result, Ok(true));
         result.err().map_or(Flow::Continue(()), |error| Flow::Break(Box::new(error)))

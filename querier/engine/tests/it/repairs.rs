@@ -278,6 +278,28 @@ fn the_tables_of_a_join_need_no_alias() {
 }
 
 #[test]
+fn a_join_can_name_the_tables_inside_a_subquery_without_an_alias() {
+    let inner = "(SELECT y.k, z.v, 0 w FROM (VALUES (1), (2)) y(k) JOIN (VALUES (1, 7), (2, 8)) z(k, v) ON y.k = z.k)";
+    let left = format!("{inner} LEFT JOIN (SELECT 2 k) b USING (k)");
+    check(
+        &Api::start(""),
+        &[
+            (&format!("SELECT * FROM {left} WHERE z.v = 7"), "7,0,1"),
+            (&format!("SELECT k FROM {left} ORDER BY z.v DESC"), "2;1"),
+            (&format!("SELECT y.* FROM {left} WHERE v = 7"), "1"),
+            (&format!("SELECT (SELECT max(y.k + z.v) FROM {left})"), "10"),
+            (&format!("SELECT * FROM {left} JOIN (SELECT 1 k) c USING (k) WHERE z.v = 7"), "7,0,1"),
+            (
+                &format!("SELECT * FROM {inner} LEFT JOIN (SELECT 2 k, 8 v) b USING (k, v) ORDER BY k"),
+                "0,1,7;0,2,8",
+            ),
+            ("SELECT busy.* FROM (SELECT * FROM busy) JOIN (SELECT pod FROM busy) USING (pod)", "a,3"),
+            ("SELECT busy.pod FROM (SELECT * FROM busy LEFT JOIN t USING (pod)) WHERE m = 1", "a"),
+        ],
+    );
+}
+
+#[test]
 fn a_wildcard_that_would_show_a_padded_key_is_refused() {
     let sql = "SELECT * FROM (SELECT 'b' pod) z LEFT JOIN busy USING (pod) CROSS JOIN t";
     let (status, body) = Api::start("").sql("", &format!("{TABLES} {sql}"));

@@ -13,10 +13,10 @@ use datafusion::logical_expr::sqlparser::ast::{
 
 use self::{
     joins::{Joined, Key, Merger, merged, refusal},
-    tables::{Schemas, add_aliases, has_keys},
+    tables::{Schemas, columns_at, has_keys, is_mixed, wildcard_table},
 };
 use super::{
-    Meanings,
+    Aliases, Meanings,
     order_keys::{mentions, normal, select_of},
 };
 use crate::{error::PgError, syntax::folded};
@@ -47,10 +47,8 @@ impl Key {
                 [table, column] if folded(column) == name => Some(folded(table)),
                 _ => None,
             },
-            SelectItem::QualifiedWildcard(SelectItemQualifiedWildcardKind::ObjectName(table), options)
-                if options.to_string().is_empty() =>
-            {
-                table.0.last()?.as_ident().map(folded)
+            SelectItem::QualifiedWildcard(_, options) if options.to_string().is_empty() => {
+                wildcard_table(item)
             }
             _ => None,
         };
@@ -64,13 +62,13 @@ impl Key {
 pub(super) fn merge(
     select: &mut Select,
     is_subquery: bool,
+    aliases: Aliases,
     schemas: &Schemas,
     meanings: &mut Meanings,
 ) -> Result<bool, PgError> {
     if !select.from.iter().any(has_keys) {
         return Ok(false);
     }
-    let mut has_changed = add_aliases(&mut select.from, is_subquery, schemas);
     let wildcards = select.projection.iter().filter(|item| matches!(item, SelectItem::Wildcard(_)));
     let wildcards = Vec::from_iter(wildcards.map(ToString::to_string));
     let merger = Merger {
@@ -80,7 +78,7 @@ pub(super) fn merge(
     };
     let parts = select.from.iter_mut().map(|table| merger.joins(table)).collect::<Result<Vec<_>, _>>()?;
     let is_unmerged = parts.iter().any(|part| part.is_unmerged);
-    has_changed |= parts.iter().any(|part| part.has_new_condition);
+    let mut has_changed = parts.iter().any(|part| part.has_new_condition);
     if let Some(condition) = &mut select.selection {
         has_changed |= merger.qualify(condition, &Vec::from_iter(&parts))?;
     }
@@ -89,9 +87,11 @@ pub(super) fn merge(
             let mut is_padded = part.has_right_join;
             // A plain name is read from the left, but `*` may take the right.
             if key.has_left_join && merger.has_wildcard && !is_padded && !is_unmerged {
-                // `REPLACE` cannot tell columns of one name apart.
-                is_padded = !parts.iter().any(|part| merger.has_namesake(part, name, key));
-                if !is_padded && key.in_wildcard() != key.sources.first() {
+                let takes_right = key.in_wildcard() != key.sources.first();
+                // `REPLACE` cannot tell columns of one name apart, and drops the qualifier.
+                is_padded = (takes_right || aliases == Aliases::Added)
+                    && !parts.iter().any(|part| merger.has_namesake(part, name, key));
+                if !is_padded && takes_right {
                     let refusal = PgError::unsupported(format!(
                         "* over this outer join and another column named {name}"
                     ));
@@ -116,14 +116,14 @@ pub(super) fn merge(
     if is_unmerged {
         for item in take(&mut select.projection) {
             let is_wildcard = matches!(item, SelectItem::Wildcard(_));
-            select.projection.extend(if is_wildcard { expand(&parts)? } else { vec![item] });
+            select.projection.extend(if is_wildcard { expand(&parts, schemas)? } else { vec![item] });
         }
     }
     Ok(has_changed || !meanings.is_empty())
 }
 
 /// A lone name in `ORDER BY` or `DISTINCT ON` means the column of the result, which may be one side's instead of the merged key.
-pub(super) fn order_by_result(query: &mut Query, is_subquery: bool, schemas: &Schemas) {
+pub(super) fn order_by_result(query: &mut Query, schemas: &Schemas) {
     let Some(select) = select_of(&mut query.body) else { return };
     let mut order = match &mut select.distinct {
         Some(Distinct::On(groups)) => Vec::from_iter(groups),
@@ -138,7 +138,6 @@ pub(super) fn order_by_result(query: &mut Query, is_subquery: bool, schemas: &Sc
     }
     let merger = Merger { schemas, may_unmerge: true, has_wildcard: false };
     let mut from = select.from.clone();
-    add_aliases(&mut from, is_subquery, schemas);
     let parts = from.iter_mut().filter_map(|table| merger.joins(table).ok());
     for (name, key) in parts.flat_map(|part| part.keys) {
         let is_lone = |expr: &Expr| matches!(normal(expr), Expr::Identifier(own) if own.value == name);
@@ -155,24 +154,49 @@ pub(super) fn order_by_result(query: &mut Query, is_subquery: bool, schemas: &Sc
 }
 
 /// `*` as a wildcard for each table, with each key once and where DataFusion puts it.
-fn expand(parts: &[Joined]) -> Result<Vec<SelectItem>, PgError> {
-    let of_table = |part: &Joined, table: &Option<Ident>| {
-        let (table, mut options) = (table.clone().ok_or_else(refusal)?, WildcardAdditionalOptions::default());
-        let mut excluded = Vec::new();
-        for (name, key) in part.keys.iter().filter(|(_, key)| key.tables.contains(&table)) {
-            if key.in_wildcard() == Some(&table) {
-                replace(&mut options, name, merged(name, &key.sources)?);
-            } else {
-                excluded.push(ObjectName::from(vec![Ident::with_quote('"', name)]));
+fn expand(parts: &[Joined], schemas: &Schemas) -> Result<Vec<SelectItem>, PgError> {
+    let (mut items, mut listed) = (Vec::new(), HashSet::new());
+    for part in parts {
+        for table in &part.tables {
+            let table = table.as_ref().ok_or_else(refusal)?;
+            let columns = columns_at(table.span, schemas);
+            if !is_mixed(&columns) {
+                items.push(wildcard(part, table)?);
+            } else if listed.insert(table.span) {
+                for (table, name) in columns {
+                    items.extend(column(part, table, name)?);
+                }
             }
         }
-        options.opt_exclude = (!excluded.is_empty()).then_some(ExcludeSelectItem::Multiple(excluded));
-        Ok(SelectItem::QualifiedWildcard(
-            SelectItemQualifiedWildcardKind::ObjectName(vec![table].into()),
-            options,
-        ))
-    };
-    parts.iter().flat_map(|part| part.tables.iter().map(move |table| of_table(part, table))).collect()
+    }
+    Ok(items)
+}
+
+fn wildcard(part: &Joined, table: &Ident) -> Result<SelectItem, PgError> {
+    let (mut options, mut excluded) = (WildcardAdditionalOptions::default(), Vec::new());
+    for (name, key) in part.keys.iter().filter(|(_, key)| key.tables.contains(table)) {
+        if key.in_wildcard() == Some(table) {
+            replace(&mut options, name, merged(name, &key.sources)?);
+        } else {
+            excluded.push(ObjectName::from(vec![Ident::with_quote('"', name)]));
+        }
+    }
+    options.opt_exclude = (!excluded.is_empty()).then_some(ExcludeSelectItem::Multiple(excluded));
+    Ok(SelectItem::QualifiedWildcard(
+        SelectItemQualifiedWildcardKind::ObjectName(vec![table.clone()].into()),
+        options,
+    ))
+}
+
+/// What `*` shows for a column.
+fn column(part: &Joined, table: Ident, name: &str) -> Result<Option<SelectItem>, PgError> {
+    let own = Ident::with_quote('"', name);
+    Ok(Some(match part.keys.get(name).filter(|key| key.tables.contains(&table)) {
+        Some(key) if key.in_wildcard() != Some(&table) => return Ok(None),
+        Some(key) => SelectItem::ExprWithAlias { expr: merged(name, &key.sources)?, alias: own },
+        None if table.value.is_empty() => SelectItem::UnnamedExpr(Expr::Identifier(own)),
+        None => SelectItem::UnnamedExpr(Expr::CompoundIdentifier(vec![table, own])),
+    }))
 }
 
 fn replace(options: &mut WildcardAdditionalOptions, name: &str, expr: Expr) {

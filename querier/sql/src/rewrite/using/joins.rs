@@ -1,12 +1,15 @@
 //! Follows the keys through the joins of `FROM`, and rewrites their conditions.
 
-use std::{collections::BTreeMap, ops::ControlFlow};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::ControlFlow,
+};
 
 use datafusion::logical_expr::sqlparser::ast::{
     Expr, Ident, JoinConstraint, JoinOperator as Op, Query, TableFactor, TableWithJoins, VisitMut, VisitorMut,
 };
 
-use super::tables::{Schemas, listed_keys, name_of};
+use super::tables::{Schemas, columns_at, is_mixed, listed_keys, name_of, place_of};
 use crate::{
     error::PgError,
     rewrite::Meanings,
@@ -24,6 +27,7 @@ pub(super) struct Key {
 /// What a part of `FROM` consists of.
 #[derive(Default)]
 pub(super) struct Joined {
+    /// A subquery without an alias counts as the tables that it reads.
     pub tables: Vec<Option<Ident>>,
     pub keys: BTreeMap<String, Key>,
     pub has_right_join: bool,
@@ -157,7 +161,8 @@ impl Merger<'_> {
     }
 
     fn has_column(&self, table: &Ident, name: &str) -> bool {
-        self.schemas.get(&table.span).is_some_and(|schema| schema.has_column_with_unqualified_name(name))
+        let columns = columns_at(table.span, self.schemas);
+        columns.iter().any(|(own, column)| *column == name && (own == table || !is_mixed(&columns)))
     }
 
     fn factor(&self, factor: &mut TableFactor) -> Result<Joined, PgError> {
@@ -171,7 +176,14 @@ impl Merger<'_> {
                 nested => has_new_condition = nested.has_new_condition,
             }
         }
-        Ok(Joined { tables: vec![name_of(factor).cloned()], has_new_condition, ..Joined::default() })
+        let tables = match (name_of(factor), place_of(factor)) {
+            (None, Some(place)) if self.schemas.contains_key(&place) => {
+                let inner = columns_at(place, self.schemas).into_iter().map(|(table, _)| Some(table));
+                Vec::from_iter(BTreeSet::from_iter(inner))
+            }
+            (name, _) => vec![name.cloned()],
+        };
+        Ok(Joined { tables, has_new_condition, ..Joined::default() })
     }
 
     fn columns(&self, side: &Joined) -> Option<Vec<String>> {

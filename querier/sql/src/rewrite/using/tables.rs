@@ -6,8 +6,8 @@ use datafusion::{
     common::DFSchemaRef,
     logical_expr::sqlparser::{
         ast::{
-            Ident, JoinConstraint, JoinOperator as Op, SetExpr, Spanned, TableAlias, TableFactor,
-            TableWithJoins,
+            Ident, JoinConstraint, JoinOperator as Op, Select, SelectItem, SelectItemQualifiedWildcardKind,
+            SetExpr, Spanned, TableAlias, TableFactor, TableWithJoins,
         },
         tokenizer::Span,
     },
@@ -56,6 +56,30 @@ fn start_of(mut body: &SetExpr) -> Option<Span> {
     }
 }
 
+/// The table of `table.*`.
+pub(super) fn wildcard_table(item: &SelectItem) -> Option<String> {
+    let SelectItem::QualifiedWildcard(SelectItemQualifiedWildcardKind::ObjectName(table), _) = item else {
+        return None;
+    };
+    table.0.last()?.as_ident().map(folded)
+}
+
+/// A relation's columns with their qualifiers, which are empty for computed columns. The qualifiers have the relation's place.
+pub(super) fn columns_at(place: Span, schemas: &Schemas) -> Vec<(Ident, &str)> {
+    let columns = schemas.get(&place).into_iter().flat_map(|schema| schema.iter());
+    Vec::from_iter(columns.map(|(qualifier, field)| {
+        (
+            Ident::with_quote_and_span('"', place, qualifier.map_or("", |own| own.table())),
+            field.name().as_str(),
+        )
+    }))
+}
+
+/// Whether no single name qualifies all columns of a relation.
+pub(super) fn is_mixed(columns: &[(Ident, &str)]) -> bool {
+    columns.iter().any(|(table, _)| table.value.is_empty() || *table != columns[0].0)
+}
+
 /// Whether a join has `USING` or `NATURAL`.
 pub(super) fn has_keys(table: &TableWithJoins) -> bool {
     constraints_of(table).iter().any(|on| matches!(on, JoinConstraint::Using(_) | JoinConstraint::Natural))
@@ -96,13 +120,19 @@ fn factors_of(table: &mut TableWithJoins) -> Vec<&mut TableFactor> {
 }
 
 /// Without an alias, DataFusion keeps the qualifiers from inside a subquery. Statements may use them, and they decide where `*` puts a key.
-/// So the qualifier of the possible keys becomes the alias, unless it could hide another table. Returns whether another name was needed.
-pub(super) fn add_aliases(from: &mut [TableWithJoins], is_subquery: bool, schemas: &Schemas) -> bool {
+/// So the qualifier of the possible keys becomes the alias, unless it could hide another table or widen a `table.*`.
+/// Returns whether another name was needed.
+pub(crate) fn add_aliases(select: &mut Select, is_subquery: bool, schemas: &Schemas) -> bool {
+    let Select { from, projection, .. } = select;
+    if !from.iter().any(has_keys) {
+        return false;
+    }
     let constraints = Vec::from_iter(from.iter().flat_map(constraints_of));
     let is_natural = constraints.contains(&&JoinConstraint::Natural);
     let listed = Vec::from_iter(constraints.into_iter().flat_map(listed_keys));
     let factors = Vec::from_iter(from.iter_mut().flat_map(factors_of));
     let mut taken = HashSet::<_>::from_iter(factors.iter().filter_map(|factor| name_of(factor)).map(folded));
+    let expanded = Vec::from_iter(projection.iter().filter_map(wildcard_table));
     let mut counts = HashMap::<_, usize>::new();
     for schema in factors.iter().filter_map(|factor| schemas.get(&place_of(factor)?)) {
         schema.fields().iter().for_each(|field| *counts.entry(field.name()).or_default() += 1);
@@ -127,7 +157,8 @@ pub(super) fn add_aliases(from: &mut [TableWithJoins], is_subquery: bool, schema
             continue;
         }
         let mut name = qualifier.map_or("unnamed", |own| own.table()).to_owned();
-        if qualifier.is_none() || is_subquery || !taken.insert(name.clone()) {
+        let widens = expanded.contains(&name) && is_mixed(&columns_at(place, schemas));
+        if qualifier.is_none() || is_subquery || widens || !taken.insert(name.clone()) {
             // After a space, the place does not change how the name sorts.
             (name, has_new_name) = (format!("{name} {}:{}", place.start.line, place.start.column), true);
         }
