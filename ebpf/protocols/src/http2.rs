@@ -50,6 +50,8 @@ pub(crate) struct Http2 {
     knows_all_streams: bool,
     /// The stream that must come first for restored tables to be valid.
     resumes_at: Option<u32>,
+    /// The only open call when a part of its messages was lost. If its trailers come next, no headers were lost.
+    lone_call: Option<u32>,
 }
 
 impl Http2 {
@@ -86,6 +88,12 @@ impl Http2 {
     fn block(&mut self, side: Side, frame: Frame, block: &[u8], is_whole: bool, cx: &mut Context<'_>) {
         if self.resumes_at.take().is_some_and(|stream| (side, frame.stream) != (Side::Request, stream)) {
             self.tables.iter_mut().for_each(Table::doubt);
+            self.knows_all_streams = false;
+        }
+        if let Some(stream) = self.lone_call.take()
+            && !(self.knows_all_streams && (side, frame.stream) == (Side::Response, stream))
+        {
+            self.tables[Side::Response].doubt();
             self.knows_all_streams = false;
         }
         let is_first = match side {
@@ -160,6 +168,11 @@ impl Parser for Http2 {
         frame::starts(bytes)
     }
 
+    fn find(&self, side: Side, bytes: &[u8]) -> Option<usize> {
+        let is_awaited = |stream| self.exchanges.get(&stream).is_some_and(|call| call.is_grpc == Some(true));
+        (side == Side::Response).then(|| frame::find_trailers(bytes, is_awaited))?
+    }
+
     fn step(&mut self, side: Side, bytes: &[u8], is_cut: bool, cx: &mut Context<'_>) -> Step {
         match starts_with(bytes, PREFACE) {
             Some(true) => {
@@ -193,9 +206,17 @@ impl Parser for Http2 {
     }
 
     fn lose(&mut self, side: Side, now_ns: u64) {
-        self.tables[side].doubt();
-        self.blocks[side] = None;
-        self.knows_all_streams = false;
+        let is_between_blocks = self.blocks[side].take().is_none();
+        let is_alone = self.knows_all_streams && self.exchanges.len() == 1 && self.unsettled.is_none();
+        if let Some((&stream, call)) = self.exchanges.first_key_value()
+            && (side == Side::Response && is_between_blocks && is_alone)
+            && (call.is_grpc == Some(true) && call.has_response())
+        {
+            self.lone_call = Some(stream);
+        } else {
+            self.tables[side].doubt();
+            self.knows_all_streams = false;
+        }
         match side {
             Side::Request => self.has_lost_requests = true,
             Side::Response => {
@@ -228,7 +249,9 @@ impl Parser for Http2 {
 
     fn save(&self) -> Option<Knowledge> {
         // An open stream may add to the server's table unseen. Clients send no trailers in gRPC, and hardly any in HTTP.
-        let is_settled = self.knows_all_streams && self.exchanges.is_empty() && self.unsettled.is_none();
+        let is_settled = self.knows_all_streams
+            && self.exchanges.is_empty()
+            && self.unsettled.or(self.lone_call).is_none();
         let is_current = self.resumes_at.is_none() && self.blocks.iter().all(Option::is_none);
         Some(Knowledge::Http2 {
             next_stream: self.last_stream.checked_add(2).filter(|_| is_current),

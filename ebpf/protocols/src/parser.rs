@@ -12,6 +12,8 @@ use crate::{
 
 /// The memory of an open request, with room for its strings.
 pub(crate) const REQUEST_BYTES: usize = 512;
+/// The header of an HTTP/2 frame fits.
+pub(crate) const MARK_BYTES: usize = 9;
 
 /// One of a connection's two byte streams.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -65,6 +67,11 @@ pub(crate) type Requests<'a> = Box<dyn Iterator<Item = &'a Request> + 'a>;
 pub(crate) trait Parser: Send {
     /// Whether a message starts at the first byte, or `None` if more bytes are needed to tell.
     fn starts(&self, side: Side, bytes: &[u8]) -> Option<bool>;
+
+    /// Where an awaited message starts among bytes that follow a loss. It must be known by its first [`MARK_BYTES`].
+    fn find(&self, _side: Side, _bytes: &[u8]) -> Option<usize> {
+        None
+    }
 
     /// Parses one unit, such as a line or a frame. `bytes` is not empty. If `is_cut`, no more of it will be seen.
     /// A request that this step finishes ends when the whole unit has passed.

@@ -4,7 +4,7 @@ use std::mem;
 
 use crate::{
     Request,
-    parser::{Context, Ending, Next, Parser, Side, Step},
+    parser::{Context, Ending, MARK_BYTES, Next, Parser, Side, Step},
     request::OTHER,
 };
 
@@ -38,6 +38,8 @@ pub(crate) struct Stream {
     /// The start of an incomplete unit, first seen at `start_ns`.
     buffer: Vec<u8>,
     start_ns: u64,
+    /// The last bytes in which the parser found no message.
+    searched: Vec<u8>,
     /// The rest of a parsed unit, and the request that ends with it.
     skip: u64,
     held: Option<Box<Request>>,
@@ -84,12 +86,15 @@ impl Stream {
         verdict
     }
 
-    pub fn feed(&mut self, parser: &mut Box<dyn Parser>, side: Side, chunk: Chunk<'_>, cx: &mut Context<'_>) {
-        if self.position == Position::Seeking
-            && self.seek(chunk, |bytes| parser.starts(side, bytes)) == Some(false)
-        {
-            self.position = Position::Lost;
-            parser.lose(side, cx.now_ns);
+    pub fn feed(
+        &mut self,
+        parser: &mut Box<dyn Parser>,
+        side: Side,
+        mut chunk: Chunk<'_>,
+        cx: &mut Context<'_>,
+    ) {
+        if self.position == Position::Seeking {
+            chunk.bytes = &chunk.bytes[self.search(&mut **parser, side, chunk, cx.now_ns)..];
         }
         if self.position != Position::Known {
             return;
@@ -107,6 +112,36 @@ impl Stream {
         if is_valid.is_none() || self.pass(chunk.missing, cx) < chunk.missing {
             self.lose(&mut **parser, side, cx);
         }
+    }
+
+    /// Looks for a message that starts just before the chunk, with it, or inside it. Returns how much of the chunk precedes that.
+    fn search(&mut self, parser: &mut dyn Parser, side: Side, chunk: Chunk<'_>, now_ns: u64) -> usize {
+        let (earlier, edge) = (self.searched.len(), chunk.bytes.len().min(MARK_BYTES - 1));
+        let known =
+            |buffer| Self { position: Position::Known, buffer, start_ns: chunk.time_ns, ..Self::default() };
+        // This comes first, because the rest of a split header may look like another.
+        if earlier > 0
+            && let Some(start) = parser.find(side, &[&self.searched, &chunk.bytes[..edge]].concat())
+        {
+            *self = known(self.searched.split_off(start));
+            return 0;
+        }
+        match self.seek(chunk, |bytes| parser.starts(side, bytes)) {
+            Some(true) => return 0,
+            Some(false) => {
+                self.position = Position::Lost;
+                parser.lose(side, now_ns);
+            }
+            None => {}
+        }
+        if let Some(start) = parser.find(side, chunk.bytes) {
+            *self = known(Vec::new());
+            return start;
+        }
+        self.searched.extend_from_slice(&chunk.bytes[chunk.bytes.len() - edge..]);
+        let kept = if chunk.missing == 0 { MARK_BYTES - 1 } else { 0 };
+        self.searched.drain(..self.searched.len().saturating_sub(kept));
+        0
     }
 
     /// Parses whole units of bytes that end with the chunk. Returns the number of bytes used, or `None` if the position is lost.

@@ -5,6 +5,9 @@ use crate::parser::starts_with;
 
 pub(super) const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 pub(super) const HEADER_BYTES: usize = 9;
+const LENGTH_BYTES: usize = 3;
+/// The lower it is, the fewer bytes of a message can pass for trailers.
+const FOUND_TRAILERS_BYTES_MAX: usize = 4 << 10;
 
 pub(super) const DATA: u8 = 0;
 pub(super) const HEADERS: u8 = 1;
@@ -85,6 +88,14 @@ pub(super) fn starts(mut bytes: &[u8]) -> Option<bool> {
         bytes = rest.get(frame.length..).unwrap_or_default();
     }
     Some(true)
+}
+
+/// Where frames start with the trailers of an awaited stream.
+pub(super) fn find_trailers(bytes: &[u8], is_awaited: impl Fn(u32) -> bool) -> Option<usize> {
+    let fits = |(frame, _): (Frame, _)| frame.length <= FOUND_TRAILERS_BYTES_MAX && is_awaited(frame.stream);
+    memchr::memmem::find_iter(bytes.get(LENGTH_BYTES..)?, &[HEADERS, END_STREAM | END_HEADERS])
+        .find(|&start| Frame::parse(&bytes[start..]).is_some_and(fits))
+        .filter(|&start| starts(&bytes[start..]) == Some(true))
 }
 
 /// Whether the bytes are frames that start with a ping, a window update or a whole gRPC message.

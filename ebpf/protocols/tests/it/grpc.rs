@@ -5,7 +5,7 @@ use sextant_ebpf_protocols::{Request, Role};
 
 use crate::{
     http2::{END, PREFACE, frame},
-    script::{Event, MS, bytes, check, client, play, resume, server, summary},
+    script::{Event, MS, bytes, check, client, missing, play, resume, server, summary},
 };
 
 const MESSAGE: &[u8] = b"\0\0\0\0\x06secret";
@@ -182,6 +182,37 @@ fn a_table_that_turns_over_unseen_gives_no_wrong_outcome() {
         assert_eq!(found.len(), calls.len());
         for (found, (.., status)) in found.iter().zip(&calls) {
             assert_ne!(has_failed(found), Some(*status == "0"), "{missed}");
+        }
+    }
+}
+
+#[test]
+fn a_cut_response_has_its_status_unless_headers_may_have_been_lost() {
+    let mut random = StdRng::seed_from_u64(3);
+    for round in 0..200 {
+        let (mut channel, mut whole, mut cut) = (Channel::default(), Vec::new(), Vec::new());
+        let without_trailers = random.random_range(0..20);
+        for number in 0..10 {
+            let start = [channel.call("Get", "1S"), server(channel.messages(1))];
+            let status = ["0", "0", "5", "13"][random.random_range(0..4)];
+            let body = frame(0, 0, channel.stream(), &[b'x'; 100]).repeat(3);
+            let rest =
+                bytes![body, channel.server.headers(channel.stream(), END, &[], &[("grpc-status", status)])];
+            let from = random.random_range(0..100);
+            let to =
+                if number == without_trailers { rest.len() } else { random.random_range(230..=body.len()) };
+            whole.extend(start.iter().cloned().chain([server(&rest)]));
+            cut.extend(start);
+            cut.extend([server(&rest[..from]), missing(Role::Server, to - from), server(&rest[to..])]);
+        }
+        let mut found = play(Role::Client, &cut, || random.random_range(1..=[4, 30, 1000][round % 3]));
+        found.sort_by_key(Request::stream);
+        assert_eq!(found.len(), 10);
+        for (number, (found, whole)) in
+            found.iter().zip(play(Role::Client, &whole, || usize::MAX)).enumerate()
+        {
+            let may_lack = number >= without_trailers && found.is_outcome_unknown();
+            assert!(found.status == whole.status || may_lack, "{round}, {number}: {found:?}");
         }
     }
 }

@@ -157,8 +157,8 @@ def grpc_channel() -> None:
     server.stop(None)
 
 
-def grpc_large_frame() -> None:
-    """One call, whose response has a frame of 3 MB and the status in the same write."""
+def grpc_large_response() -> None:
+    """One call, whose response has 3 MB in frames of the given size, and the status in the same write."""
 
     def frame(kind: int, flags: int, payload: bytes) -> bytes:
         return len(payload).to_bytes(3, "big") + bytes([kind, flags, 0, 0, 0, 1]) + payload
@@ -169,7 +169,8 @@ def grpc_large_frame() -> None:
     content, message = field(b"content-type", b"application/grpc"), b"secret" * 500_000
     request = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + frame(1, 5, field(b":method", b"POST") + field(b":path", b"/shop.Cart/Get") + content)
     headers = frame(1, 4, field(b":status", b"200") + content)
-    rest = frame(0, 0, len(message).to_bytes(5, "big") + message) + frame(1, 5, field(b"grpc-status", b"0"))
+    body, size = len(message).to_bytes(5, "big") + message, int(sys.argv[3])
+    rest = b"".join(frame(0, 0, body[at:at + size]) for at in range(0, len(body), size)) + frame(1, 5, field(b"grpc-status", b"0"))
     with socket.create_server((LOCAL, PORT)) as listener, socket.create_connection((LOCAL, PORT)) as client:
         client.sendall(request)
         with listener.accept()[0] as server, ThreadPoolExecutor() as pool:

@@ -1,6 +1,6 @@
 //! gRPC, Kafka and DNS.
 
-use sextant_testkit::{free_port, kube::output, needs};
+use sextant_testkit::{free_port, kube::output, needs, until};
 
 use super::{Session, TRACEPARENT, check, command, compare, evidence, joined, python, summary, values};
 use crate::tracer::{Tracer, listening};
@@ -25,26 +25,24 @@ fn grpc() {
 
 #[needs(privilege = "bpf", program = "python3")]
 #[test]
-fn the_status_after_a_large_frame_is_read() {
+fn the_status_after_a_cut_response_is_read() {
     let (port, mut tracer) = (free_port(), Tracer::start(&[]));
-    output(&mut evidence(&format!("grpc_large_frame {port}")), "").unwrap();
-    check(&mut tracer, port, &[(1, "shop.Cart/Get 0")]);
+    for frame_bytes in [4 << 20, 16 << 10] {
+        output(&mut evidence(&format!("grpc_large_response {port} {frame_bytes}")), "").unwrap();
+    }
+    until("the loss is counted", || tracer.own_metric(r#"drops_total{reason="resync"}"#) > 0);
+    check(&mut tracer, port, &[(2, "shop.Cart/Get 0")]);
 }
 
 /// While the agent lags, the probes cut large calls, which may hide the header of a frame.
 #[needs(privilege = "bpf", python = "grpc")]
 #[test]
-fn a_large_grpc_call_has_its_status_or_a_counted_loss() {
+fn a_large_grpc_call_has_its_status() {
     let port = free_port();
     let _server = listening(&mut python(&format!("grpc-server {port}")), port);
     let mut tracer = Tracer::start(&[]);
     output(&mut python(&format!("grpc-bulk-client {port}")), "").unwrap();
-    tracer.stop();
-    let spans = tracer.spans(port);
-    assert!(matches!(&spans[..], [a, b] if a.is_server != b.is_server), "{spans:?}");
-    let others = Vec::from_iter(spans.iter().map(summary).filter(|call| call != "shop.Cart/Echo 0"));
-    assert!(others.iter().all(|call| call == "shop.Cart/Echo"), "{others:?}");
-    assert!(others.len() as u64 <= tracer.own_metric(r#"drops_total{reason="resync"}"#));
+    check(&mut tracer, port, &[(1, "shop.Cart/Echo 0")]);
 }
 
 /// The path of `Echo` and the status OK were first sent before the probes were attached, so they stay unknown.
