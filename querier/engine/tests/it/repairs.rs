@@ -293,6 +293,18 @@ fn a_join_can_name_the_tables_inside_a_subquery_without_an_alias() {
                 &format!("SELECT * FROM {inner} LEFT JOIN (SELECT 2 k, 8 v) b USING (k, v) ORDER BY k"),
                 "0,1,7;0,2,8",
             ),
+            (
+                &format!(
+                    "SELECT k FROM (VALUES (1), (2)) y(k) WHERE k IN (SELECT k FROM {inner} CROSS JOIN busy JOIN (SELECT 2 k) b USING (k))"
+                ),
+                "2",
+            ),
+            (
+                &format!(
+                    "SELECT (SELECT sum(k) FROM {inner} CROSS JOIN busy FULL JOIN (SELECT 4 k) b USING (k))"
+                ),
+                "7",
+            ),
             ("SELECT busy.* FROM (SELECT * FROM busy) JOIN (SELECT pod FROM busy) USING (pod)", "a,3"),
             ("SELECT busy.pod FROM (SELECT * FROM busy LEFT JOIN t USING (pod)) WHERE m = 1", "a"),
         ],

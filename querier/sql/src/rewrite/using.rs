@@ -13,7 +13,7 @@ use datafusion::logical_expr::sqlparser::ast::{
 
 use self::{
     joins::{Joined, Key, Merger, merged, refusal},
-    tables::{Schemas, columns_at, has_keys, is_mixed, wildcard_table},
+    tables::{Schemas, columns_at, has_keys, is_part, wildcard_table},
 };
 use super::{
     Aliases, Meanings,
@@ -159,11 +159,10 @@ fn expand(parts: &[Joined], schemas: &Schemas) -> Result<Vec<SelectItem>, PgErro
     for part in parts {
         for table in &part.tables {
             let table = table.as_ref().ok_or_else(refusal)?;
-            let columns = columns_at(table.span, schemas);
-            if !is_mixed(&columns) {
+            if !schemas.get(&table.span).is_some_and(|schema| is_part(&table.value, schema)) {
                 items.push(wildcard(part, table)?);
             } else if listed.insert(table.span) {
-                for (table, name) in columns {
+                for (table, name) in columns_at(table.span, schemas) {
                     items.extend(column(part, table, name)?);
                 }
             }

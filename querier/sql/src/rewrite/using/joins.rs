@@ -9,7 +9,7 @@ use datafusion::logical_expr::sqlparser::ast::{
     Expr, Ident, JoinConstraint, JoinOperator as Op, Query, TableFactor, TableWithJoins, VisitMut, VisitorMut,
 };
 
-use super::tables::{Schemas, columns_at, is_mixed, listed_keys, name_of, place_of};
+use super::tables::{Schemas, columns_at, is_part, listed_keys, name_of, place_of};
 use crate::{
     error::PgError,
     rewrite::Meanings,
@@ -161,8 +161,11 @@ impl Merger<'_> {
     }
 
     fn has_column(&self, table: &Ident, name: &str) -> bool {
-        let columns = columns_at(table.span, self.schemas);
-        columns.iter().any(|(own, column)| *column == name && (own == table || !is_mixed(&columns)))
+        let Some(schema) = self.schemas.get(&table.span) else { return false };
+        schema.iter().any(|(own, field)| {
+            field.name() == name
+                && (own.map_or("", |own| own.table()) == table.value || !is_part(&table.value, schema))
+        })
     }
 
     fn factor(&self, factor: &mut TableFactor) -> Result<Joined, PgError> {

@@ -75,9 +75,10 @@ pub(super) fn columns_at(place: Span, schemas: &Schemas) -> Vec<(Ident, &str)> {
     }))
 }
 
-/// Whether no single name qualifies all columns of a relation.
-pub(super) fn is_mixed(columns: &[(Ident, &str)]) -> bool {
-    columns.iter().any(|(table, _)| table.value.is_empty() || *table != columns[0].0)
+/// Whether a name qualifies only a part of a subquery's columns, or is the empty one. An alias stands for all of them.
+pub(super) fn is_part(table: &str, schema: &DFSchemaRef) -> bool {
+    let own = schema.iter().filter(|(qualifier, _)| qualifier.map_or("", |own| own.table()) == table);
+    table.is_empty() || (1..schema.fields().len()).contains(&own.count())
 }
 
 /// Whether a join has `USING` or `NATURAL`.
@@ -157,7 +158,7 @@ pub(crate) fn add_aliases(select: &mut Select, is_subquery: bool, schemas: &Sche
             continue;
         }
         let mut name = qualifier.map_or("unnamed", |own| own.table()).to_owned();
-        let widens = expanded.contains(&name) && is_mixed(&columns_at(place, schemas));
+        let widens = expanded.contains(&name) && is_part(&name, schema);
         if qualifier.is_none() || is_subquery || widens || !taken.insert(name.clone()) {
             // After a space, the place does not change how the name sorts.
             (name, has_new_name) = (format!("{name} {}:{}", place.start.line, place.start.column), true);
