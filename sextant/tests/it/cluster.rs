@@ -332,9 +332,12 @@ fn an_ingester_is_drained_and_another_takes_its_place() {
     ledger.check(cluster.get("querier-0"), "after the drain");
     cluster.kill("ingester-0");
     assert_eq!(cluster.write(&mut ledger, 5), 0);
-    let (_, text) = cluster.command(&["status"]);
-    let mut mentions = text.lines().filter(|line| line.contains("ingester-0"));
-    assert!(text.contains("ingester-3") && mentions.all(|line| line == "left: ingester-0"), "{text}");
+    // The planner drops a member's copy of the metadata only after the member has left.
+    eventually("the status names the drained ingester only as left", || {
+        let (_, text) = cluster.command(&["status"]);
+        let mentions: Vec<_> = text.lines().filter(|line| line.contains("ingester-0")).collect();
+        if text.contains("ingester-3") && mentions == ["left: ingester-0"] { Ok(()) } else { Err(text) }
+    });
     // After a full restart, everything is recovered from the WALs.
     for i in 1..4 {
         cluster.kill(&format!("ingester-{i}"));
