@@ -22,7 +22,10 @@ pub fn fuzz_connection(input: &[u8]) {
                 let earlier = std::mem::replace(&mut connection, Connection::new(Socket::default()));
                 earlier.save().into_iter().for_each(|saved| connection.restore(saved));
             }
-            6 => connection.gap(&mut out),
+            6 => {
+                connection.gap(&mut out);
+                turns.gap();
+            }
             7 => connection.expire(now_ns, &mut out),
             _ => connection.data(direction, now_ns, bytes, bytes.len() + usize::from(kind >> 3), &mut out),
         }

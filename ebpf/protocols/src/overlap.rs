@@ -6,6 +6,8 @@ use std::ops::Range;
 const REQUEST_BYTES: Range<usize> = 57..4096;
 /// A body follows its headers sooner. With gRPC, they are sent together.
 const BODY_DELAY_NS: u64 = 2_000_000;
+/// A busy worker sends its next request sooner after its response.
+const REST_NS: u64 = 20_000_000;
 /// For how many exchanges one sign of overlap is remembered.
 const EXCHANGES_PER_SIGN: u16 = 16;
 /// The start of a connection may give a few.
@@ -46,10 +48,17 @@ impl Overlap {
         self.asked_ns = None;
     }
 
-    /// Ends an exchange, and returns whether others may have overlapped with it.
-    pub fn finish(&mut self, is_http2: bool) -> bool {
-        self.score = self.score.saturating_sub(1);
-        self.http2_score = self.http2_score.saturating_sub(1);
+    /// Ends an exchange that `silence_ns` has followed, and returns whether others may have overlapped with it.
+    pub fn finish(&mut self, is_http2: bool, silence_ns: u64) -> bool {
+        // A pool of busy workers seems to take turns for as long as it runs, so only a client that rests shows that the overlap is over.
+        if silence_ns >= REST_NS || !self.is_likely(is_http2) {
+            self.score = self.score.saturating_sub(1);
+            self.http2_score = self.http2_score.saturating_sub(1);
+        }
+        self.is_likely(is_http2)
+    }
+
+    fn is_likely(&self, is_http2: bool) -> bool {
         let score = if is_http2 { self.http2_score } else { self.score };
         score > SIGNS_TOLERATED * EXCHANGES_PER_SIGN
     }

@@ -112,7 +112,7 @@ impl Turns {
             (Role::Server, [HANDSHAKE | CHANGE_CIPHER_SPEC, ..]) => {
                 self.is_in_handshake = true;
                 self.is_new = true;
-                return self.finish();
+                return self.finish(time_ns);
             }
             (Role::Server, _) => {
                 may_be_alert && !matches!(self.state, State::Asked { may_be_alert: false, .. })
@@ -171,7 +171,7 @@ impl Turns {
 
     fn request(&mut self, arrived_ns: u64, time_ns: u64, length: usize, is_short: bool) -> Option<Estimate> {
         let State::Asked { start_ns, last_ns, bytes, may_be_alert } = &mut self.state else {
-            let finished = self.finish();
+            let finished = self.finish(arrived_ns);
             self.state = State::Asked {
                 start_ns: arrived_ns,
                 last_ns: time_ns,
@@ -206,7 +206,7 @@ impl Turns {
             State::Answered { first_ns, last_ns, window_ns, .. } => {
                 if time_ns.saturating_sub(*first_ns) > *window_ns {
                     *last_ns = *first_ns;
-                    return self.finish();
+                    return self.finish(time_ns);
                 }
                 // The first bytes were tickets, so the response starts here.
                 if *window_ns > RESPONSE_NS_MAX && time_ns.saturating_sub(*first_ns) >= REQUEST_PAUSE_NS {
@@ -222,18 +222,28 @@ impl Turns {
     pub fn expire(&mut self, now_ns: u64) -> Option<Estimate> {
         match self.state {
             State::Answered { last_ns, window_ns, .. } if now_ns.saturating_sub(last_ns) > window_ns => {
-                self.finish()
+                self.finish(now_ns)
             }
             _ => None,
         }
     }
 
-    fn finish(&mut self) -> Option<Estimate> {
+    /// Ends the exchange because calls were missed. What is known about the connection still holds.
+    pub fn gap(&mut self) -> Option<Estimate> {
+        // The silence may have had calls, so it is no rest.
+        let finished = self.finish(0);
+        let mut overlap = std::mem::take(&mut self.overlap);
+        overlap.response();
+        *self = Self { is_http2: self.is_http2, overlap, ..Self::default() };
+        finished
+    }
+
+    fn finish(&mut self, now_ns: u64) -> Option<Estimate> {
         match std::mem::take(&mut self.state) {
             State::Answered { start_ns, last_ns, .. } => {
                 self.is_new = false;
                 Some(Estimate {
-                    latency_ns: (!self.overlap.finish(self.is_http2))
+                    latency_ns: (!self.overlap.finish(self.is_http2, now_ns.saturating_sub(last_ns)))
                         .then(|| last_ns.saturating_sub(start_ns)),
                 })
             }

@@ -1,5 +1,7 @@
 //! Estimates from generated TLS connections, whose requests are known.
 
+use std::{cmp::Reverse, collections::BinaryHeap};
+
 use rand::{Rng, SeedableRng, rngs::StdRng};
 use sextant_ebpf_protocols::{
     Role::{self, Client, Server},
@@ -143,6 +145,53 @@ fn a_burst_is_noticed_before_http2_is_and_within_one_read() {
         }
         assert!(wire.latencies_ms.is_empty(), "{start}");
     }
+}
+
+#[test]
+fn a_pool_of_workers_has_no_latency_until_it_rests() {
+    let mut random = StdRng::seed_from_u64(5);
+    for workers in 5..40 {
+        let mut wire = Wire::default();
+        [Server, Client].into_iter().for_each(|sender| wire.record(sender, 23, 34));
+        let mut call = |wire: &mut Wire| {
+            wire.record(Client, 23, random.random_range(60..999));
+            Reverse(wire.now_ns / MS + random.random_range(50..500))
+        };
+        let mut due_ms = BinaryHeap::from_iter((0..workers).map(|_| call(&mut wire)));
+        for index in 0..2000 + workers {
+            wire.pause(due_ms.pop().unwrap().0 - wire.now_ns / MS);
+            wire.record(Server, 23, 200);
+            if index > 1000 && index % 10 == 0 {
+                assert_eq!(wire.turns.gap().and_then(|estimate| estimate.latency_ns), None);
+            }
+            due_ms.extend((index < 2000).then(|| call(&mut wire)));
+        }
+        assert_eq!(wire.latencies_ms.len(), 0, "{workers} workers");
+
+        for _ in 0..500 {
+            wire.pause(30);
+            wire.record(Client, 23, 200);
+            wire.pause(50);
+            wire.record(Server, 23, 200);
+        }
+        wire.latencies_ms.dedup();
+        assert_eq!(wire.latencies_ms, [50], "{workers} workers");
+    }
+}
+
+#[test]
+fn rare_slow_bodies_leave_a_busy_client_its_latency() {
+    let mut wire = Wire::default();
+    for index in 0..2000 {
+        let body_ms = if index % 20 == 0 { 5 } else { 0 };
+        for pause_ms in [body_ms, 50 - body_ms] {
+            wire.record(Client, 23, 200);
+            wire.pause(pause_ms);
+        }
+        wire.record(Server, 23, 200);
+    }
+    wire.pause(2000);
+    assert_eq!(wire.latencies_ms, [50; 2000]);
 }
 
 #[test]

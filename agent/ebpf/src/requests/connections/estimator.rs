@@ -51,8 +51,8 @@ impl Estimator {
         self.has_written |= is_write;
         self.has_read |= !is_write;
         if transfer.is_after_loss {
-            self.expire(u64::MAX, link, report);
-            self.turns = Turns::default();
+            let estimate = self.turns.gap();
+            self.report(estimate, link, report);
         }
         // An SDK reports the requests that the probes cannot read.
         if link.is_tls && self.is_confirmed && self.has_both_directions() && !report.skips(&link.owner) {
