@@ -90,6 +90,8 @@ struct connection {
     u8 turn, opaque_turn;
     // That event was small.
     bool was_control;
+    // The client's calls in this opaque turn that may each be a request. It stops at BURST_CALLS_MAX.
+    u8 burst_calls;
     // System calls since the start, or since TLS began. After 255, it repeats its last REVIEW_CALLS values.
     u8 calls;
     // IS_ENDED_BY_PEER or IS_ENDED_BY_SELF, once an end has closed; not the latter if a write was missed.

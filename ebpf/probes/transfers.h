@@ -17,6 +17,10 @@ struct inet_connection_sock {
 #define RECORD_HEADER_BYTES 5
 // A call of this size may be a ping or a window update, which must not hide the message after it.
 #define CONTROL_BYTES_MAX 64
+// Fewer calls in a row may be headers and their body, and more would prove nothing new. A larger one may be part of an upload.
+#define BURST_CALLS_MIN 3
+#define BURST_CALLS_MAX 8
+#define BURST_CALL_BYTES_MAX 1024
 // What rarely changes is checked in each of a connection's first calls, and then once in this many. It is prime, to suit no rhythm of calls.
 #define REVIEW_CALLS 61
 
@@ -70,8 +74,18 @@ static __always_inline void describe(struct thread *thread, struct connection *c
         note_task(thread);
 }
 
-// Reports the thread's call without its payload, unless it continues a turn within a millisecond. `record` is the address of the header of
-// a TLS record, or 0.
+// Counts an opaque call, and returns whether it shows that the client sends requests without waiting.
+static __always_inline bool is_burst(struct connection *connection, u8 kind, u32 length, u64 record) {
+    if (connection->opaque_turn != 1 + kind)
+        connection->burst_calls = 0;
+    bool is_from_client = kind == (connection->event.flags & IS_SERVER ? KIND_READ : KIND_WRITE);
+    if (!is_from_client || !record || length <= CONTROL_BYTES_MAX || length > BURST_CALL_BYTES_MAX)
+        return false;
+    return connection->burst_calls < BURST_CALLS_MAX && ++connection->burst_calls >= BURST_CALLS_MIN;
+}
+
+// Reports the thread's call without its payload, unless it continues a turn within a millisecond and shows no burst. `record` is the address
+// of the header of a TLS record, or 0.
 __noinline int emit_opaque(struct thread *thread, struct connection *connection, u32 length, u64 record) {
     if (!thread || !connection)
         return 0;
@@ -79,7 +93,8 @@ __noinline int emit_opaque(struct thread *thread, struct connection *connection,
     u8 kind = thread->call.kind;
     u64 now = bpf_ktime_get_ns();
     bool is_control = length <= CONTROL_BYTES_MAX, continues = connection->opaque_turn == 1 + kind && (is_control || !connection->was_control);
-    if (continues && connection->calls > TLS_CALLS_MAX && now - connection->active < MILLISECOND_NS)
+    if (!is_burst(connection, kind, length, record) && continues && connection->calls > TLS_CALLS_MAX &&
+        now - connection->active < MILLISECOND_NS)
         return 0;
     connection->active = now;
     connection->was_control = is_control;

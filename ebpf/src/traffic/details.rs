@@ -21,7 +21,8 @@ pub struct Details {
     /// The first request of a TLS connection has also waited for the server's part of the handshake, and a client's write of it for all.
     pub arrived_ns: Option<u64>,
     /// The connection is ignored, or no probe sees its plaintext. At most the header of a TLS record is captured, and calls that continue
-    /// a turn are reported at most once in a millisecond. The first turn of TLS may be opaque although plaintext follows.
+    /// a turn are reported at most once in a millisecond, except for the start of a burst of requests.
+    /// The first turn of TLS may be opaque although plaintext follows.
     pub is_opaque: bool,
     /// The task in which CPython writes or connects.
     pub task: Option<Task>,

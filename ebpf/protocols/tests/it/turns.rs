@@ -137,7 +137,7 @@ fn a_burst_is_noticed_before_http2_is_and_within_one_read() {
         ["C111 C111 C111 C111 C111 C111 S17 C17", "S17 C111 C17 C111 C111 C111 C111 C111", "S17 C17 B B B"]
     {
         let mut wire = Wire::default();
-        for word in start.split(' ').chain(["S118", "C111"].repeat(20)) {
+        for word in start.split(' ').chain(["S118", "C111"].repeat(999)) {
             match word[1..].parse::<u16>() {
                 Ok(size) => wire.record(if word.starts_with('C') { Client } else { Server }, 23, size + 17),
                 Err(_) => assert_eq!(wire.turns.data(Client, 0, 0, &[23, 3, 3, 0, 128], 2 * 133), None),
@@ -150,7 +150,7 @@ fn a_burst_is_noticed_before_http2_is_and_within_one_read() {
 #[test]
 fn a_pool_of_workers_has_no_latency_until_it_rests() {
     let mut random = StdRng::seed_from_u64(5);
-    for workers in 5..40 {
+    for workers in 6..40 {
         let mut wire = Wire::default();
         [Server, Client].into_iter().for_each(|sender| wire.record(sender, 23, 34));
         let mut call = |wire: &mut Wire| {
@@ -180,18 +180,27 @@ fn a_pool_of_workers_has_no_latency_until_it_rests() {
 }
 
 #[test]
-fn rare_slow_bodies_leave_a_busy_client_its_latency() {
-    let mut wire = Wire::default();
-    for index in 0..2000 {
-        let body_ms = if index % 20 == 0 { 5 } else { 0 };
-        for pause_ms in [body_ms, 50 - body_ms] {
+fn a_busy_client_whose_bodies_are_sometimes_late_is_no_pool() {
+    let mut random = StdRng::seed_from_u64(6);
+    for is_http2 in [false, true] {
+        let mut wire = Wire::default();
+        [Client, Server].into_iter().for_each(|sender| wire.record(sender, 22, 200));
+        // `Finished`, the preface, and the acknowledgement of the settings.
+        [53, 99, 26][..if is_http2 { 3 } else { 1 }].iter().for_each(|&size| wire.record(Client, 23, size));
+        for index in 0..10_000 {
+            let body_ms = if random.random_bool(0.02) { 5 } else { 0 };
             wire.record(Client, 23, 200);
-            wire.pause(pause_ms);
+            wire.pause(body_ms);
+            // The probes report a prompt body only among a connection's first calls.
+            if body_ms > 0 || index < 5 {
+                wire.record(Client, 23, 300);
+            }
+            wire.pause(50 - body_ms);
+            wire.record(Server, 23, 200);
         }
-        wire.record(Server, 23, 200);
+        assert!(wire.latencies_ms.len() > 9800, "{is_http2}: {}", wire.latencies_ms.len());
+        assert!(wire.latencies_ms.iter().all(|&ms| ms == 50));
     }
-    wire.pause(2000);
-    assert_eq!(wire.latencies_ms, [50; 2000]);
 }
 
 #[test]

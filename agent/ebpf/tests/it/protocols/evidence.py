@@ -120,6 +120,17 @@ def unknown_protocol() -> None:
                     client.recv(99)
 
 
+def quick_burst() -> None:
+    """Records like those of HTTP/2 in TLS: 20 calls in turns, 12 at once, and then a call for each of 100 responses."""
+    with socket.create_server((LOCAL, PORT)) as listener, socket.create_connection((LOCAL, PORT)) as client, listener.accept()[0] as server:
+        client.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        hellos, pings = [(client, 22, 200), (server, 22, 200)], [(server, 23, 34), (client, 23, 34)]
+        call, burst = [(client, 23, 150), (server, 23, 200)], [(client, 23, size) for size in range(100, 112)]
+        for sender, kind, size in hellos + pings + call * 20 + burst + call * 100:
+            sender.sendall(bytes([kind, 3, 3, 0, size]) + bytes(size))
+            (server if sender is client else client).recv(999)
+
+
 def grpc_calls() -> None:
     """Makes the calls that each line names, and prints their statuses. With a certificate, it uses gRPC's own TLS library."""
     import grpc

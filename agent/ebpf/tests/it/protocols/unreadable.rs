@@ -43,6 +43,18 @@ fn calls_that_overlap_on_a_channel_do_not_seem_fast() {
     }
 }
 
+#[needs(privilege = "bpf", program = "python3")]
+#[test]
+fn a_burst_within_a_millisecond_is_noticed_at_both_ends() {
+    let mut tracer = Tracer::start(&[]);
+    output(&mut evidence(&format!("quick_burst {}", free_port())), "").unwrap();
+    tracer.stop();
+    for kind in [SERVED, ("span_kind", "SPAN_KIND_CLIENT")] {
+        let names = [ESTIMATED_CALLS, "traces_spanmetrics_estimated_latency_count"];
+        assert_eq!(names.map(|name| tracer.total(name, &[kind])), [120.0, 20.0], "{kind:?}");
+    }
+}
+
 #[needs(privilege = "bpf", program = "nginx", program = "openssl", python = "grpc")]
 #[test]
 fn a_server_counts_for_an_unreadable_client_on_its_node() {
