@@ -1,5 +1,5 @@
 # The defaults install a single process on a volume, and the agents. Set `objectStore` for a cluster, or `agents.url` for agents alone.
-# Set `image.repository` unless the image is available as `sextant`.
+# A published chart names its own image. With any other, set `image.repository`.
 
 image:
   repository: sextant

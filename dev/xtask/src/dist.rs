@@ -1,15 +1,30 @@
-//! `cargo xtask dist`: stages files and runs the standard packaging tool for each format.
+//! `cargo xtask dist`: builds the packages for this machine's architecture, each with its format's standard tool.
+
+pub mod chart;
+mod deb;
+mod image;
+mod licences;
+mod stage;
+pub mod tool;
 
 use std::{
     env, fs,
     path::{Path, PathBuf, absolute},
-    process::{Command, Stdio},
+    process::Command,
 };
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use clap::ValueEnum;
 
-const VERSION: &str = env!("CARGO_PKG_VERSION");
+use self::{stage::Stage, tool::output};
+
+pub const VERSION: &str = env!("CARGO_PKG_VERSION");
+const REPOSITORY: &str = env!("CARGO_PKG_REPOSITORY");
+const DESCRIPTION: &str = "Observability backend and agent for Kubernetes";
+const BACKEND: &str = "sextant";
+const AGENT: &str = "sextant-agent";
+/// Each name is that of a binary and of its crate.
+pub const PROGRAMS: [&str; 2] = [BACKEND, AGENT];
 
 #[derive(clap::Args)]
 pub struct Args {
@@ -24,10 +39,13 @@ pub struct Args {
     /// Output directory [default: target/dist].
     #[arg(long)]
     out: Option<PathBuf>,
+    /// Fail unless this Git tag and both binaries have the workspace's version.
+    #[arg(long)]
+    tag: Option<String>,
 }
 
 #[derive(Clone, Copy, PartialEq, ValueEnum)]
-enum Format {
+pub enum Format {
     /// A tarball with the binaries.
     Tar,
     /// A Debian package with systemd units.
@@ -38,46 +56,58 @@ enum Format {
     Chart,
 }
 
-pub fn run(root: &Path, args: &Args) -> Result<()> {
-    let formats = if args.formats.is_empty() { Format::value_variants() } else { &args.formats };
-    // Report a missing tool before the long build.
-    for format in formats {
-        let tool = match format {
-            Format::Tar => "tar",
-            Format::Deb => "dpkg-shlibdeps",
-            Format::Oci => "umoci",
-            Format::Chart => "helm",
-        };
-        output(Command::new(tool).arg("--help"))?;
-    }
-    let target =
-        absolute(env::var_os("CARGO_TARGET_DIR").map_or_else(|| root.join("target"), PathBuf::from))?;
-    if args.binary.is_none() && formats != [Format::Chart] {
-        // One at a time, or the agent would get the backend's features of the crates that they share.
-        for package in ["--package=sextant", "--package=sextant-agent"] {
-            let build = ["build", "--release", "--locked", package, "--target-dir"];
-            output(crate::workspace::command(root, env!("CARGO")).args(build).arg(&target))?;
+struct Binary {
+    name: &'static str,
+    path: PathBuf,
+}
+
+impl Format {
+    pub fn file_name(self, architecture: &str) -> String {
+        let stem = stem(architecture);
+        match self {
+            Self::Tar => format!("{stem}.tar.gz"),
+            Self::Deb => format!("{stem}.deb"),
+            Self::Oci => format!("{stem}.oci.tar"),
+            Self::Chart => chart::file_name(),
         }
     }
-    let binary = absolute(args.binary.clone().unwrap_or_else(|| target.join("release/sextant")))?;
-    let beside = Some(binary.with_file_name("sextant-agent")).filter(|path| path.is_file());
-    let agent = args.agent_binary.clone().or(beside).map(absolute).transpose()?;
-    if agent.is_none() && formats != [Format::Chart] {
-        eprintln!("warning: the packages will lack sextant-agent; see --agent-binary");
+
+    fn tools(self) -> &'static [&'static str] {
+        match self {
+            Self::Tar => &["tar"],
+            Self::Deb => &["dpkg-shlibdeps"],
+            Self::Oci => &["umoci", "dpkg-query"],
+            Self::Chart => &["helm"],
+        }
     }
-    let mut binaries = vec![("sextant", binary)];
-    binaries.extend(agent.map(|agent| ("sextant-agent", agent)));
-    let out = absolute(args.out.clone().unwrap_or_else(|| target.join("dist")))?;
+}
+
+pub fn run(root: &Path, args: &Args) -> Result<()> {
+    let formats = if args.formats.is_empty() { Format::value_variants() } else { &args.formats };
+    // Report a wrong tag, a missing tool or a missing licence before the long build.
+    if let Some(tag) = &args.tag {
+        check_tag(tag)?;
+    }
+    for format in formats {
+        tool::require(format.tools())?;
+    }
+    let licences = tempfile::tempdir()?;
+    let mut binaries = Vec::new();
+    if formats != [Format::Chart] {
+        licences::write(root, licences.path())?;
+        binaries = find_or_build(root, args)?;
+    }
+    let out = directory(root, args.out.as_deref())?;
     fs::create_dir_all(&out)?;
-    let name = format!("sextant-{VERSION}-{}-{}", env::consts::OS, env::consts::ARCH);
     for format in formats {
         let dir = tempfile::tempdir_in(&out)?;
-        let stage = Stage { root, binaries: &binaries, dir: dir.path(), name: &name };
-        let file = match format {
-            Format::Tar => stage.tarball(),
-            Format::Deb => stage.deb(),
-            Format::Oci => stage.image(),
-            Format::Chart => stage.chart(),
+        let stage = Stage { root, binaries: &binaries, licences: licences.path(), dir: dir.path() };
+        let file = format.file_name(env::consts::ARCH);
+        match format {
+            Format::Tar => tarball(&stage, &file),
+            Format::Deb => deb::build(&stage, &file),
+            Format::Oci => image::build(&stage, &file),
+            Format::Chart => chart::build(root, chart::UNPUBLISHED_IMAGE, dir.path()),
         }?;
         fs::rename(dir.path().join(&file), out.join(&file))?;
         println!("{}", out.join(file).display());
@@ -85,122 +115,69 @@ pub fn run(root: &Path, args: &Args) -> Result<()> {
     Ok(())
 }
 
-/// A scratch directory in which one package is built. Each builder returns the package's file name.
-struct Stage<'a> {
-    root: &'a Path,
-    binaries: &'a [(&'static str, PathBuf)],
-    dir: &'a Path,
-    name: &'a str,
+pub fn check_tag(tag: &str) -> Result<()> {
+    ensure!(
+        tag.strip_prefix('v') == Some(VERSION),
+        "the tag is {tag:?}, but the version in Cargo.toml needs the tag v{VERSION}"
+    );
+    Ok(())
 }
 
-impl Stage<'_> {
-    fn tarball(&self) -> Result<String> {
-        let name = self.name;
-        self.install_binaries(name)?;
-        for file in ["LICENSE", "README.md"] {
-            self.install(file, &format!("{name}/{file}"), "644")?;
-        }
-        self.run(&format!("tar --owner=0 --group=0 -czf {name}.tar.gz {name}"))?;
-        Ok(format!("{name}.tar.gz"))
-    }
-
-    fn deb(&self) -> Result<String> {
-        let binaries = self.install_binaries("debian/tmp/usr/bin")?;
-        self.install("LICENSE", "debian/tmp/usr/share/doc/sextant/copyright", "644")?;
-        for (file, dir, mode) in [
-            ("sextant.service", "usr/lib/systemd/system", "644"),
-            ("sextant.yaml", "etc/sextant", "644"),
-            ("sextant-agent.service", "usr/lib/systemd/system", "644"),
-            ("agent.yaml", "etc/sextant", "644"),
-            ("prerm", "DEBIAN", "755"),
-        ] {
-            self.install(format!("deploy/debian/{file}"), &format!("debian/tmp/{dir}/{file}"), mode)?;
-        }
-        // dpkg-shlibdeps requires this file, but needs nothing from it.
-        fs::write(
-            self.dir.join("debian/control"),
-            "Source: sextant\n\nPackage: sextant\nArchitecture: any\n",
-        )?;
-        let libraries = self.run(&format!("dpkg-shlibdeps -O {binaries}"))?;
-        let depends = libraries.replace("shlibs:Depends=", ", ");
-        let architecture = self.run("dpkg --print-architecture")?;
-        let control = format!(
-            "Package: sextant\nVersion: {VERSION}\nArchitecture: {architecture}\nDepends: ca-certificates{depends}\n\
-             Maintainer: The Sextant authors\nSection: net\nPriority: optional\n\
-             Description: Observability backend and agent for Kubernetes\n"
-        );
-        fs::write(self.dir.join("debian/tmp/DEBIAN/control"), control)?;
-        fs::write(
-            self.dir.join("debian/tmp/DEBIAN/conffiles"),
-            "/etc/sextant/sextant.yaml\n/etc/sextant/agent.yaml\n",
-        )?;
-        let file = format!("{}.deb", self.name);
-        self.run(&format!("dpkg-deb --root-owner-group -Zgzip -z6 --build debian/tmp {file}"))?;
-        Ok(file)
-    }
-
-    /// Uses no base image, so it needs neither a registry nor a container engine.
-    fn image(&self) -> Result<String> {
-        let binaries = self.install_binaries("rootfs/usr/bin")?;
-        self.install("LICENSE", "rootfs/usr/share/doc/sextant/LICENSE", "644")?;
-        let certificates = "/etc/ssl/certs/ca-certificates.crt";
-        self.install(certificates, &format!("rootfs{certificates}"), "644")?;
-        for library in self.run(&format!("ldd {binaries}"))?.split_whitespace().filter(|w| w.starts_with('/'))
-        {
-            self.install(library, &format!("rootfs{library}"), "755")?;
-        }
-        self.run("install -d -m 1777 rootfs/tmp rootfs/var/lib/sextant")?;
-        self.run("tar --owner=0 --group=0 -C rootfs -cf layer.tar .")?;
-        self.run("umoci init --layout image")?;
-        self.run(&format!("umoci new --image image:{VERSION}"))?;
-        self.run(&format!("umoci raw add-layer --image image:{VERSION} layer.tar"))?;
-        self.run(&format!(
-            "umoci config --image image:{VERSION} --config.entrypoint sextant --config.env PATH=/usr/bin \
-             --config.user 65532:65532 --config.workingdir /var/lib/sextant"
-        ))?;
-        self.run("umoci gc --layout image")?;
-        let file = format!("{}.oci.tar", self.name);
-        self.run(&format!("tar --owner=0 --group=0 -C image -cf {file} oci-layout index.json blobs"))?;
-        Ok(file)
-    }
-
-    fn chart(&self) -> Result<String> {
-        let chart = self.root.join("deploy/helm/sextant");
-        output(
-            Command::new("helm").args(["package", "--version", VERSION]).arg(chart).current_dir(self.dir),
-        )?;
-        Ok(format!("sextant-{VERSION}.tgz"))
-    }
-
-    /// Returns their paths, separated by spaces.
-    fn install_binaries(&self, dir: &str) -> Result<String> {
-        let install = |(name, binary): &(&str, PathBuf)| {
-            let path = format!("{dir}/{name}");
-            self.install(binary, &path, "755").map(|()| path)
-        };
-        Ok(self.binaries.iter().map(install).collect::<Result<Vec<_>>>()?.join(" "))
-    }
-
-    /// Copies a file, given as an absolute path or relative to the repository.
-    fn install(&self, from: impl AsRef<Path>, to: &str, mode: &str) -> Result<()> {
-        output(
-            Command::new("install").args(["-D", "-m", mode]).arg(self.root.join(from)).arg(self.dir.join(to)),
-        )
-        .map(drop)
-    }
-
-    /// Runs a command whose arguments contain no spaces.
-    fn run(&self, line: &str) -> Result<String> {
-        let words: Vec<&str> = line.split_whitespace().collect();
-        output(Command::new(words[0]).args(&words[1..]).current_dir(self.dir))
-    }
+/// The absolute path of the directory with the packages.
+pub fn directory(root: &Path, chosen: Option<&Path>) -> Result<PathBuf> {
+    Ok(absolute(chosen.unwrap_or(&target(root).join("dist")))?)
 }
 
-fn output(command: &mut Command) -> Result<String> {
-    let out = command.stderr(Stdio::inherit()).output();
-    let out = out.with_context(|| {
-        format!("cannot run {:?}; see Packages in deploy/README.md", command.get_program())
-    })?;
-    ensure!(out.status.success(), "{command:?} failed: {}", out.status);
-    Ok(String::from_utf8(out.stdout)?.trim().to_owned())
+fn target(root: &Path) -> PathBuf {
+    env::var_os("CARGO_TARGET_DIR").map_or_else(|| root.join("target"), PathBuf::from)
+}
+
+fn stem(architecture: &str) -> String {
+    format!("sextant-{VERSION}-{}-{architecture}", env::consts::OS)
+}
+
+fn find_or_build(root: &Path, args: &Args) -> Result<Vec<Binary>> {
+    let backend = match &args.binary {
+        Some(path) => absolute(path)?,
+        None => build(root)?.join(BACKEND),
+    };
+    let beside = Some(backend.with_file_name(AGENT)).filter(|path| path.is_file());
+    let mut binaries = vec![Binary { name: BACKEND, path: backend }];
+    if let Some(path) = args.agent_binary.clone().or(beside) {
+        binaries.push(Binary { name: AGENT, path: absolute(path)? });
+    } else {
+        ensure!(args.tag.is_none(), "a release needs {AGENT}; see --agent-binary");
+        eprintln!("warning: the packages will lack {AGENT}; see --agent-binary");
+    }
+    for Binary { name, path } in &binaries {
+        ensure!(path.is_file(), "there is no binary at {}", path.display());
+        if args.tag.is_some() {
+            let printed = output(Command::new(path).arg("--version"))?;
+            ensure!(
+                printed.split_whitespace().take(2).eq([*name, VERSION]),
+                "{} is not {name} {VERSION}: its version is {printed:?}",
+                path.display()
+            );
+        }
+    }
+    Ok(binaries)
+}
+
+/// Returns the directory of the binaries.
+fn build(root: &Path) -> Result<PathBuf> {
+    let target = absolute(target(root))?;
+    // One at a time, or the agent would get the backend's features of the crates that they share.
+    for package in PROGRAMS {
+        let build = ["build", "--release", "--locked", "--package", package, "--target-dir"];
+        output(crate::workspace::command(root, env!("CARGO")).args(build).arg(&target))?;
+    }
+    Ok(target.join("release"))
+}
+
+fn tarball(stage: &Stage<'_>, file: &str) -> Result<()> {
+    let dir = stem(env::consts::ARCH);
+    stage.install_binaries(&dir)?;
+    stage.install_licences(&dir)?;
+    stage.install("README.md", &format!("{dir}/README.md"), "644")?;
+    stage.run(&format!("tar --owner=0 --group=0 -czf {file} {dir}")).map(drop)
 }

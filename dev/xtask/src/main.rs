@@ -4,6 +4,7 @@ mod check;
 mod cluster;
 mod dist;
 mod generate;
+mod publish;
 mod store_proxy;
 mod test;
 mod tidy;
@@ -31,6 +32,8 @@ enum Task {
     Docs,
     /// Build the release packages.
     Dist(dist::Args),
+    /// Publish what `dist` built: the image, the chart, the packages and their checksums.
+    Publish(publish::Args),
     /// Run each role as its own process on this machine, restart any that exit, and stop them all on exit.
     Cluster(Box<cluster::Args>),
     /// The fault-injecting proxy in front of a cluster's object store.
@@ -51,6 +54,7 @@ fn main() -> Result<()> {
         Task::Tidy => tidy::run(&Workspace::load(root)?),
         Task::Docs => docs(root),
         Task::Dist(args) => dist::run(root, &args),
+        Task::Publish(args) => publish::run(root, &args),
         Task::Cluster(args) => cluster::run(&args),
         Task::StoreProxy(args) => store_proxy::run(&args),
     }
