@@ -11,10 +11,13 @@ use std::ops::ControlFlow;
 
 use datafusion::logical_expr::sqlparser::ast::{
     AccessExpr, BinaryOperator, Expr, Function, FunctionArguments, Ident, ObjectName, Statement, TableAlias,
-    TableAliasColumnDef, TableFactor, VisitMut, VisitorMut,
+    TableAliasColumnDef, TableFactor, VisitorMut,
 };
 use sextant_querier_engine::sql::guard::statement::Shape;
-use sextant_querier_sql::arrays::{self, Literals, array};
+use sextant_querier_sql::{
+    arrays::{self, Literals, array},
+    walk::visit_mut,
+};
 
 use super::{
     error::PgError,
@@ -41,9 +44,9 @@ pub fn rewrite(statement: &mut Statement, values: &[Option<Expr>]) -> Result<Rew
     parameters::insert(statement, values)?;
     Shape::of(&*statement)?;
     let reads_catalog = catalog::is_read_by(statement);
-    finish(statement.visit(&mut Rewriter { reads_catalog, arrays: Literals::default() }))?;
+    finish(visit_mut(statement, &mut Rewriter { reads_catalog, arrays: Literals::default() }))?;
     if reads_catalog {
-        finish(statement.visit(&mut catalog::Subqueries))?;
+        finish(visit_mut(statement, &mut catalog::Subqueries))?;
     }
     Ok(Rewritten { reads_catalog, names })
 }

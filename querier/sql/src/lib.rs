@@ -22,6 +22,8 @@ mod semantics;
 pub mod syntax;
 pub mod times;
 pub mod types;
+#[doc(hidden)]
+pub mod walk;
 
 pub use self::{
     messages::readable,

@@ -3,19 +3,20 @@
 use std::{collections::HashSet, ops::ControlFlow};
 
 use datafusion::logical_expr::sqlparser::ast::{
-    Expr, Ident, Select, SelectItem, SetExpr, Statement, VisitMut, VisitorMut, visit_expressions_mut,
+    Expr, Ident, Select, SelectItem, SetExpr, Statement, VisitorMut,
 };
 
 use crate::{
     functions::scalars::TYPED,
     syntax::{folded, string, take, template},
+    walk::{visit_expressions_mut, visit_mut},
 };
 
 const NAME_CHARS_MAX: usize = 200;
 
 /// Names each computed or repeated item of a select list by its text.
 pub(crate) fn of_items(statement: &mut Statement) {
-    let _ = statement.visit(&mut Items);
+    let _ = visit_mut(statement, &mut Items);
 }
 
 struct Items;

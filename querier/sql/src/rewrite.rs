@@ -9,7 +9,7 @@ use datafusion::{
     logical_expr::sqlparser::ast::{
         BinaryOperator, DataType, Expr, Function, FunctionArgumentClause, FunctionArguments, Ident,
         LimitClause, Query, Select, SelectItem, SetExpr, Statement, TableAlias, TableAliasColumnDef,
-        TableFactor, Value, VisitMut, VisitorMut, visit_expressions,
+        TableFactor, Value, VisitorMut,
     },
     sql::{parser, sqlparser::tokenizer::Span},
 };
@@ -23,6 +23,7 @@ use crate::{
     planning::tree_of,
     syntax::{folded, positional, query_over, string, take, template, text_of, unqualified},
     times,
+    walk::{visit_expressions, visit_mut},
 };
 
 /// Each becomes a level of an expression.
@@ -55,7 +56,7 @@ pub(crate) fn rewrite(
         is_set_operation: Vec::new(),
         joined_order: None,
     };
-    match statement.visit(&mut rewriter) {
+    match visit_mut(statement, &mut rewriter) {
         Flow::Break(error) => Err(*error),
         Flow::Continue(()) => rewriter.refused_join.map_or(Ok(rewriter.has_changed), Err),
     }

@@ -5,13 +5,12 @@ use std::ops::ControlFlow;
 use datafusion::logical_expr::sqlparser::{
     ast::{
         Expr, FunctionArg, FunctionArgExpr, Ident, ObjectName, Query, SetExpr, TableFactor, Value, VisitMut,
-        visit_expressions_mut,
     },
     dialect::PostgreSqlDialect,
     parser::{Parser, ParserError},
 };
 
-use super::error::PgError;
+use super::{error::PgError, walk::visit_expressions_mut};
 
 /// Parses an expression that is part of this crate, and moves `arguments` into `$1`, `$2`, ….
 pub fn template(sql: &str, arguments: impl IntoIterator<Item = Expr>) -> Result<Expr, PgError> {

@@ -5,13 +5,14 @@ use std::ops::ControlFlow;
 use datafusion::{
     common::Result,
     logical_expr::sqlparser::{
-        ast::{Expr, visit_expressions_mut},
+        ast::Expr,
         dialect::{GenericDialect, PostgreSqlDialect},
         parser::{Parser, ParserError},
         tokenizer::{Token, Tokenizer},
     },
     sql::parser::{DFParserBuilder, Statement},
 };
+use sextant_querier_sql::walk::visit_expressions_mut;
 
 use super::{
     READS_ONLY,

@@ -4,8 +4,9 @@ use std::ops::ControlFlow;
 
 use datafusion::logical_expr::sqlparser::ast::{
     Expr, ObjectName, ObjectNamePart, Query, SelectItem, SetExpr, Statement, TableFactor, TableWithJoins,
-    VisitorMut, visit_relations,
+    VisitorMut,
 };
+use sextant_querier_sql::walk::visit_relations;
 
 use super::{Flow, flow};
 use crate::{

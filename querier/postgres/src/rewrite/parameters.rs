@@ -7,10 +7,11 @@ use std::{
 
 use datafusion::logical_expr::sqlparser::ast::{
     BinaryOperator as Op, Expr, Function, FunctionArg, FunctionArguments, LimitClause, Query, Statement,
-    TableFactor, Value, VisitMut, VisitorMut, visit_expressions_mut,
+    TableFactor, Value, VisitorMut,
 };
 use postgres_types::Type;
 use sextant_querier_engine::sql::guard::{NODES_MAX, at_most, statement::Shape};
+use sextant_querier_sql::walk::{visit_expressions_mut, visit_mut};
 
 use super::{finish, flow};
 use crate::{
@@ -47,7 +48,7 @@ impl Parameters {
     /// Inspects a statement, and changes `x = ANY($1)` to `x = $1` unless `is_declared` is true for that parameter.
     pub fn find(statement: &mut Statement, is_declared: impl Fn(usize) -> bool) -> Self {
         let mut found = Self::default();
-        let _ = statement.visit(&mut found);
+        let _ = visit_mut(statement, &mut found);
         let _ = visit_expressions_mut(statement, |expr| {
             if let Expr::AnyOp { left, compare_op, right, .. } | Expr::AllOp { left, compare_op, right } =
                 expr

@@ -4,16 +4,18 @@ use std::{collections::HashSet, mem::replace, ops::ControlFlow};
 
 use datafusion::logical_expr::sqlparser::ast::{
     Distinct, ExcludeSelectItem, Expr, GroupByExpr, Ident, OrderBy, OrderByKind, PipeOperator, Query, Select,
-    SelectItem, SetExpr, Statement, VisitMut, VisitorMut, WildcardAdditionalOptions, visit_expressions,
-    visit_expressions_mut,
+    SelectItem, SetExpr, Statement, VisitorMut, WildcardAdditionalOptions,
 };
 
-use crate::syntax::{folded, take};
+use crate::{
+    syntax::{folded, take},
+    walk::{visit_expressions, visit_expressions_mut, visit_mut},
+};
 
 /// Moves one key that mentions an alias into a hidden item of its select list, where only the input is visible.
 /// It passes over the first `skipped` such keys. Returns whether there was another.
 pub(crate) fn hoist(statement: &mut Statement, skipped: usize) -> bool {
-    statement.visit(&mut Hoister { skipped }).is_break()
+    visit_mut(statement, &mut Hoister { skipped }).is_break()
 }
 
 struct Hoister {

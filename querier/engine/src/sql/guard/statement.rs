@@ -8,8 +8,8 @@ use std::{
 use datafusion::logical_expr::sqlparser::ast::{
     BinaryOperator, DataType, Expr, GroupByExpr, ObjectName, Query, Select, SelectItem, SetExpr,
     SetQuantifier, Statement, TableFactor, Value, ValueWithSpan, Visit, Visitor, WindowType,
-    visit_expressions,
 };
+use sextant_querier_sql::walk::{visit, visit_expressions};
 
 use super::{DEPTH_MAX, NODES_MAX, TEXT_BYTES_PER_NODE, TooComplex, at_most};
 use crate::sql::json;
@@ -80,7 +80,7 @@ impl Shape {
     /// Measures a statement or an expression.
     pub fn of(tree: &impl Visit) -> Result<Self, TooComplex> {
         let mut measure = Measure { open: vec![Vec::new()], ..Measure::default() };
-        let _ = tree.visit(&mut measure);
+        let _ = visit(tree, &mut measure);
         if let Some(error) = measure.error {
             return Err(error);
         }

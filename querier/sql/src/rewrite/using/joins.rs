@@ -6,7 +6,7 @@ use std::{
 };
 
 use datafusion::logical_expr::sqlparser::ast::{
-    Expr, Ident, JoinConstraint, JoinOperator as Op, Query, TableFactor, TableWithJoins, VisitMut, VisitorMut,
+    Expr, Ident, JoinConstraint, JoinOperator as Op, Query, TableFactor, TableWithJoins, VisitorMut,
 };
 
 use super::tables::{Schemas, columns_at, is_part, listed_keys, name_of, place_of};
@@ -14,6 +14,7 @@ use crate::{
     error::PgError,
     rewrite::Meanings,
     syntax::{folded, template},
+    walk::visit_mut,
 };
 
 pub(super) struct Key {
@@ -142,7 +143,7 @@ impl Merger<'_> {
             }
         }
         if !qualifier.keys.is_empty() {
-            let _ = condition.visit(&mut qualifier);
+            let _ = visit_mut(condition, &mut qualifier);
         }
         Ok(qualifier.has_changed)
     }
