@@ -5,6 +5,7 @@ use std::{collections::HashMap, time::Duration};
 use futures::{FutureExt, StreamExt, TryStreamExt, stream};
 use sextant_changes::sort_fairly;
 use sextant_checks::FINDINGS_MAX;
+use sextant_compile_once::compile_once;
 use sextant_proto::ErrorClass;
 use tokio::time::Instant;
 
@@ -93,6 +94,7 @@ pub async fn diagnose(reader: &dyn SignalReader, request: &Request) -> Result<Di
 }
 
 /// The same without validation, for names that come from alerts.
+#[compile_once]
 pub async fn diagnose_anywhere(reader: &dyn SignalReader, request: &Request) -> Result<Diagnosis> {
     let deadline = Instant::now() + request.timeout.saturating_sub(request.waited);
     let mut listing = Coverage::new("", "clusters");

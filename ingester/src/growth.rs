@@ -5,6 +5,7 @@
 
 use std::{io, path::Path, sync::atomic::Ordering, time::Duration};
 
+use sextant_compile_once::compile_once;
 use sextant_model::clock::now_ms;
 use sextant_proto::{ErrorClass, Layout, LayoutChange, LayoutStatus, ShardId, WriteError, rpc::LocalShards};
 
@@ -33,6 +34,7 @@ impl Ingester {
     }
 
     /// Changes the layout of a single process. After a failure, the next call or start completes the change.
+    #[compile_once]
     pub async fn change_layout(&self, change: &LayoutChange, delay: Duration) -> Result<(), WriteError> {
         let _one = self.changing_layout.lock().await;
         let requested = self.layout.read().requested(change, delay);

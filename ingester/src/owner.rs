@@ -7,6 +7,7 @@ use std::{io, os::unix::fs::MetadataExt, path::Path, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use object_store::{ObjectStore, ObjectStoreExt};
+use sextant_compile_once::compile_once;
 use tokio::{
     sync::{Notify, SetOnce},
     time::{sleep, timeout},
@@ -35,6 +36,7 @@ impl crate::Ingester {
     }
 
     /// Claims the bucket as a write does, and fails if another single process owns it.
+    #[compile_once]
     pub async fn claim_bucket(&self) -> Result<(), String> {
         self.flusher.own_bucket().await
     }

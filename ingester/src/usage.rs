@@ -6,6 +6,7 @@ use std::{collections::HashSet, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures::{StreamExt, stream};
+use sextant_compile_once::compile_once;
 use sextant_model::{Labels, LabelsBuilder, METRIC_NAME, NO_START, clock};
 use sextant_proto::{
     BatchGuard, BatchHeader, ShardClient, ShardError, WriteBatchBuilder,
@@ -48,6 +49,7 @@ impl Ingester {
 
     /// Stores the usage series of the shards that this node leads.
     #[doc(hidden)]
+    #[compile_once]
     pub async fn publish_usage(&self, now_ms: i64, interval: Duration) {
         let shards = self.flusher.shards.all();
         let placed: HashSet<_> = shards.iter().flat_map(|shard| shard.head().placed_tenants()).collect();

@@ -177,6 +177,7 @@ impl AlertingReplica {
     }
 
     /// Writes checkpoints until dropped, to bound replay and to let the WAL shrink.
+    #[compile_once]
     pub async fn run_checkpoints(&self) {
         let _ = self.group.subscribe().wait_for(Option::is_some).await;
         loop {
@@ -225,6 +226,7 @@ impl AlertingReplica {
     }
 
     /// Stops the replica. Call it before the WAL is closed.
+    #[compile_once]
     pub async fn shutdown(&self) {
         let _one = self.opening.lock().await;
         if let Some(group) = self.group() {

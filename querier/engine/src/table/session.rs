@@ -14,6 +14,7 @@ use datafusion::{
 };
 use datafusion_distributed::DistributedExec;
 use futures::{StreamExt, TryStreamExt};
+use sextant_compile_once::compile_once;
 use sextant_model::TenantId;
 use sextant_promql_eval::{CancelFlag, QueryMemory};
 use sextant_proto::TenantLimits;
@@ -123,6 +124,7 @@ impl TableSession {
     }
 
     /// Plans and runs `SELECT groups, aggregates FROM table WHERE filter GROUP BY groups`, which reads `columns`.
+    #[compile_once]
     pub async fn run_plan(
         &self,
         (selection, units): (Selection, Vec<Unit>),

@@ -8,6 +8,7 @@ use std::{cmp::Reverse, sync::Arc};
 use arrow_array::{cast::AsArray, types::Int64Type};
 use futures::{FutureExt, TryStreamExt, future::try_join};
 use hashbrown::HashMap;
+use sextant_compile_once::compile_once;
 use sextant_promql_eval::MemoryCharge;
 use sextant_tables::{
     Column, Keys, Selection,
@@ -114,6 +115,7 @@ impl Walk {
     }
 
     /// About `wanted` more traces, oldest first. Those that start before `floor` may be skipped. Returns `None` at the end.
+    #[compile_once]
     pub async fn next(&mut self, wanted: usize, floor: i64) -> Result<Option<Vec<TraceId>>, QueryError> {
         let wanted = wanted.clamp(1, TRACES_MAX);
         loop {

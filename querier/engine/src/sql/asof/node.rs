@@ -1,8 +1,12 @@
 //! The logical node of an `ASOF JOIN`, and its planning.
 
-use std::{cmp::Ordering, fmt, sync::Arc};
+use std::{
+    cmp::Ordering,
+    fmt,
+    future::ready,
+    sync::{Arc, LazyLock},
+};
 
-use async_trait::async_trait;
 use datafusion::{
     catalog::Session,
     common::{
@@ -20,6 +24,7 @@ use datafusion::{
     physical_plan::ExecutionPlan,
     physical_planner::{DefaultPhysicalPlanner, ExtensionPlanner, PhysicalPlanner},
 };
+use futures::future::BoxFuture;
 
 use super::{AsofJoinExec, FORM};
 
@@ -184,25 +189,39 @@ impl OptimizerRule for FilterLeftInput {
 #[derive(Debug)]
 pub(super) struct Planner;
 
-#[async_trait]
+type Planning<'f, T> = BoxFuture<'f, Result<T>>;
+
+// These two avoid `async_trait`, for the reason in `crate::scan`.
 impl QueryPlanner for Planner {
-    async fn create_physical_plan(
-        &self,
-        plan: &LogicalPlan,
-        session: &dyn Session,
-    ) -> Result<Arc<dyn ExecutionPlan>> {
-        let planner = DefaultPhysicalPlanner::with_extension_planners(vec![Arc::new(Self)]);
-        planner.create_physical_plan(plan, session).await
+    fn create_physical_plan<'a: 'f, 'b: 'f, 'c: 'f, 'f>(
+        &'a self,
+        plan: &'b LogicalPlan,
+        session: &'c dyn Session,
+    ) -> Planning<'f, Arc<dyn ExecutionPlan>> {
+        static PLANNER: LazyLock<DefaultPhysicalPlanner> =
+            LazyLock::new(|| DefaultPhysicalPlanner::with_extension_planners(vec![Arc::new(Planner)]));
+        PLANNER.create_physical_plan(plan, session)
     }
 }
 
-#[async_trait]
 impl ExtensionPlanner for Planner {
-    async fn plan_extension(
-        &self,
+    fn plan_extension<'a: 'f, 'b: 'f, 'c: 'f, 'd: 'f, 'e: 'f, 'g: 'f, 'h: 'f, 'i: 'f, 'f>(
+        &'a self,
+        planner: &'b dyn PhysicalPlanner,
+        node: &'c dyn datafusion::logical_expr::UserDefinedLogicalNode,
+        _: &'d [&'e LogicalPlan],
+        inputs: &'g [Arc<dyn ExecutionPlan>],
+        session: &'h dyn Session,
+        context: &'i PhysicalPlanningContext,
+    ) -> Planning<'f, Option<Arc<dyn ExecutionPlan>>> {
+        Box::pin(ready(Self::plan_join(planner, node, inputs, session, context)))
+    }
+}
+
+impl Planner {
+    fn plan_join(
         planner: &dyn PhysicalPlanner,
         node: &dyn datafusion::logical_expr::UserDefinedLogicalNode,
-        _: &[&LogicalPlan],
         inputs: &[Arc<dyn ExecutionPlan>],
         session: &dyn Session,
         context: &PhysicalPlanningContext,
