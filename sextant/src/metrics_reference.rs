@@ -159,6 +159,11 @@ mod tests {
             }
             assert!(words.all(|value| family.series.iter().any(|(values, _)| values[0] == value)), "{line}");
         }
+        for line in include_str!("../tests/releases/3bab7c0c-metrics.txt").lines() {
+            let words: Vec<_> = line.split(' ').collect();
+            let family = metrics.families().iter().find(|f| f.name == words[0]).expect(line);
+            assert_eq!((family.kind.as_str(), &family.labels[..]), (words[1], &words[2..]), "{line}");
+        }
     }
 
     #[test]

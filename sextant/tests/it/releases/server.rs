@@ -1,0 +1,195 @@
+//! Starts this build with the settings of a recording, and repeats the recorded requests.
+
+use std::{
+    collections::BTreeSet,
+    fs,
+    path::{Path, PathBuf},
+    process::Command,
+    time::Duration,
+};
+
+use reqwest::{
+    Method,
+    blocking::{Client, RequestBuilder},
+};
+use serde::Deserialize;
+use serde_json::Value;
+use sextant_testkit::{Process, eventually, free_address, repository};
+use tokio::net::TcpSocket;
+
+use crate::binary::{binary, is_ok};
+
+pub const SQL: &str = "/api/v1/sql";
+pub const RULES: &str = "/api/v1/rules";
+const TIMEOUT: Duration = Duration::from_secs(120);
+/// Stored data names the identity provider and the first ingester of its recording.
+const RECORDED_ADDRESSES: [&str; 2] = ["127.83.88.4:19443", "127.83.88.4:19011"];
+
+#[derive(Clone, Deserialize)]
+pub struct Answer {
+    /// `TENANT` or `CREDENTIAL@TENANT`.
+    pub caller: String,
+    pub path: String,
+    /// Query parameters, or SQL text.
+    arguments: Value,
+    pub result: Value,
+}
+
+pub struct Server {
+    _process: Process,
+    dir: PathBuf,
+    url: String,
+    client: Client,
+}
+
+/// These sockets refuse connections, and cannot be bound while another program listens there. Several tests can hold them.
+pub fn hold_recorded_addresses() -> [TcpSocket; 2] {
+    RECORDED_ADDRESSES.map(|address| {
+        let socket = TcpSocket::new_v4().unwrap();
+        socket.set_reuseaddr(true).unwrap();
+        socket.bind(address.parse().unwrap()).unwrap();
+        socket
+    })
+}
+
+impl Server {
+    pub fn plain(dir: &Path) -> Self {
+        Self::start(dir, backend("all", dir).args(["--ingester.shards=3", "--ruler.builtin-rules=off"]))
+    }
+
+    pub fn with_teams(dir: &Path) -> Self {
+        let flags = "--ingester.shards=3 --ruler.builtin-rules=off --cluster.node-name=node-1 \
+            --auth.file=teams/auth.yaml --limits-file=teams/limits.yaml --ruler.backup-key-file=teams/backup-key";
+        Self::start(dir, backend("all", dir).args(flags.split(' ')))
+    }
+
+    pub fn with_policies(dir: &Path) -> Self {
+        let flags = "--cluster.node-name=node-1 --ruler.external-url=http://localhost \
+            --auth.file=policies/auth.yaml --limits-file=policies/limits.yaml";
+        Self::start(dir, backend("all", dir).args(flags.split(' ')))
+    }
+
+    /// `peer` is the address of the only ingester.
+    pub fn of_cluster(dir: &Path, role: &str, peer: &str) -> Self {
+        let listen = if role == "ingester" { peer } else { "off" };
+        let flags = format!(
+            "--cluster.peers={peer} --cluster.listen={listen} --cluster.node-name={role}-1 --cluster.replication=1 \
+             --cluster.tenant-shards=5 --ingester.shards=18 --ingester.wal-segment-size=8MiB"
+        );
+        let (own, store) = (dir.join(role), format!("--object-store=file://{}/objects", dir.display()));
+        Self::start(&own, backend(role, &own).args(flags.split(' ')).arg(store))
+    }
+
+    /// An agent that sends the recorded buffer to this server.
+    pub fn agent(&self, dir: &Path) -> Self {
+        let (own, mut command) = (dir.join("agent"), Command::new(binary()));
+        command.args([
+            "agent",
+            "--agent.url",
+            &self.url,
+            "--agent.tenant=buffered",
+            "--agent.node-name=node-1",
+        ]);
+        Self::start(&own, command.arg("--data-dir").arg(&own))
+    }
+
+    fn start(dir: &Path, command: &mut Command) -> Self {
+        fs::create_dir_all(dir).unwrap();
+        let (address, client) =
+            (free_address(), Client::builder().no_proxy().timeout(TIMEOUT).build().unwrap());
+        command.args(["--http.listen", &address, "--agent.host-metrics=false", "--log.level=warn"]);
+        let mut process = Process::logged(command, &dir.join("log.txt")).unwrap();
+        let url = format!("http://{address}");
+        process.ready(|| is_ok(&client, &format!("{url}/ready"))).unwrap();
+        Self { _process: process, dir: dir.to_owned(), url, client }
+    }
+
+    pub fn post(&self, caller: &str, path: &str) -> RequestBuilder {
+        self.request(Method::POST, caller, path)
+    }
+
+    fn request(&self, method: Method, caller: &str, path: &str) -> RequestBuilder {
+        let (credential, tenant) = caller.rsplit_once('@').unwrap_or(("", caller));
+        let request =
+            self.client.request(method, format!("{}{path}", self.url)).header("X-Scope-OrgID", tenant);
+        match credential {
+            "" => request,
+            token if token.starts_with("sextant_pat_") => request.bearer_auth(token),
+            name => request.bearer_auth(format!("{name}-has-this-token-in-tests")),
+        }
+    }
+
+    pub fn compact<'a>(&self, callers: impl IntoIterator<Item = &'a str>) {
+        for caller in BTreeSet::from_iter(callers) {
+            eventually(|| send(self.post(caller, "/api/v1/admin/flush?compact=true")));
+        }
+    }
+
+    /// Stored rows must be right at once. Only the ruler starts in the background.
+    pub fn compare(&self, stage: &str, answers: &[Answer]) {
+        assert!(!answers.is_empty());
+        for answer in answers {
+            if answer.path == RULES || answer.path.starts_with("/alertmanager") {
+                eventually(|| self.check(stage, answer));
+            } else {
+                self.check(stage, answer).unwrap_or_else(|difference| panic!("{difference}"));
+            }
+        }
+    }
+
+    pub fn compare_eventually(&self, stage: &str, answers: &[Answer]) {
+        assert!(!answers.is_empty());
+        for answer in answers {
+            eventually(|| self.check(stage, answer));
+        }
+    }
+
+    fn check(
+        &self,
+        stage: &str,
+        Answer { caller, path, arguments, result: old }: &Answer,
+    ) -> Result<(), String> {
+        let place = format!("{} {stage}: {caller} {path} {arguments}", self.dir.display());
+        let mut request = match arguments {
+            Value::String(sql) => self.post(caller, path).body(sql.clone()),
+            _ => self.request(Method::GET, caller, path),
+        };
+        for (name, values) in arguments.as_object().into_iter().flatten() {
+            for value in values.as_array().map_or(std::slice::from_ref(values), Vec::as_slice) {
+                request = request.query(&[(name, value)]);
+            }
+        }
+        let text = send(request).map_err(|error| format!("{place}: {error}"))?;
+        let body: Value = serde_json::from_str(&text).expect(&text);
+        let new = body.pointer("/data/result").or(body.get("data")).unwrap_or(&body);
+        if contains(new, old) { Ok(()) } else { Err(format!("{place}\nnew: {new}\nold: {old}")) }
+    }
+}
+
+fn backend(role: &str, dir: &Path) -> Command {
+    let mut command = Command::new(binary());
+    command.current_dir(repository().join("sextant/tests/releases"));
+    command.args([role, "--multi-tenancy", "--http.admin-api", "--data-dir"]).arg(dir.join("data"));
+    command.args(["grpc", "otlp.grpc", "otlp.http", "postgres"].map(|name| format!("--{name}.listen=off")));
+    command
+}
+
+fn send(request: RequestBuilder) -> Result<String, String> {
+    let response = request.send().map_err(|error| error.to_string())?;
+    let (status, text) = (response.status(), response.text().unwrap());
+    if status.is_success() { Ok(text) } else { Err(format!("{status}: {text}")) }
+}
+
+/// Equality, except that objects may have gained fields.
+fn contains(new: &Value, old: &Value) -> bool {
+    match (new, old) {
+        (Value::Object(new), Value::Object(old)) => {
+            old.iter().all(|(key, old)| new.get(key).is_some_and(|new| contains(new, old)))
+        }
+        (Value::Array(new), Value::Array(old)) => {
+            new.len() == old.len() && new.iter().zip(old).all(|(new, old)| contains(new, old))
+        }
+        (Value::Number(new), Value::Number(old)) => new.as_f64() == old.as_f64(),
+        _ => new == old,
+    }
+}

@@ -1,0 +1,2 @@
+defaults:
+  table_retention: {audit_trail: 100y}
