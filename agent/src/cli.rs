@@ -7,7 +7,7 @@ use clap::{ArgMatches, Command};
 use sextant_agent_buffer::{Credentials, HttpTransport, TlsFiles, Transport};
 use sextant_config::{
     Config, Key,
-    cli::{Given, join_booleans, with_settings},
+    cli::{Given, join_booleans, with_common_settings, with_settings},
     logging, sockets, yaml,
 };
 use sextant_proto::with_causes;
@@ -30,6 +30,18 @@ const BLOCKING_THREADS_MAX: usize = 16;
 
 static KEYS: LazyLock<Vec<Key>> = LazyLock::new(|| [PROCESS_KEYS, &all_keys()].concat());
 
+const COMMON_SETTINGS: &[(&str, &str)] = &[
+    ("agent.url", "URL of the backend"),
+    ("agent.token_file", "File with a bearer token for the backend"),
+    ("agent.tenant", "Tenant to write to"),
+    ("agent.mode", "What to collect from: host, node or cluster"),
+    ("agent.cluster", "Value of the label `cluster`"),
+    ("agent.kubeconfig", "Kubeconfig of a cluster to watch from outside"),
+    ("agent.scrape_config", "Prometheus configuration with targets to scrape"),
+    ("agent.logs.files", "Log files to follow, such as '/var/log/*.log'"),
+    ("data_dir", "Directory for unsent data"),
+];
+
 /// What the command line asks for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Action {
@@ -49,18 +61,17 @@ pub const VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), " (", env!("BUILD_C
 
 /// The command, without the flags of its keys.
 pub fn command(name: &'static str) -> Command {
-    Command::new(name)
-        .about("Collect metrics, logs, traces, objects and events, and send them to a backend")
-        .subcommand(Command::new("check").about("Print what the agent cannot read or reach, and why"))
+    let with_help = |command| with_common_settings(command, &KEYS, COMMON_SETTINGS);
+    let check = Command::new("check").about("Print what the agent cannot read or reach, and why");
+    with_help(Command::new(name))
+        .about("Collect the signals of a host or cluster, and send them to a backend")
+        .subcommand(with_help(check))
 }
 
 /// Runs `sextant-agent` with the process's arguments and environment.
 pub fn main() -> ExitCode {
     sockets::raise_open_files_limit();
-    let command = command("sextant-agent").version(VERSION).after_help(
-        "Every flag is also a key of the YAML file (--config) and an environment variable: --agent.node-name is\n\
-         agent.node_name in the file and SEXTANT_AGENT_NODE_NAME in the environment.",
-    );
+    let command = command("sextant-agent").version(VERSION);
     let matches = with_settings(command, &KEYS).get_matches_from(join_booleans(&KEYS, std::env::args_os()));
     let Given { file, flags, print_config } = Given::of(&KEYS, &matches);
     match Config::load(&KEYS, file, &flags, |name| std::env::var(name).ok()) {

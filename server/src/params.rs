@@ -172,6 +172,16 @@ pub fn parse_time(text: &str) -> Result<i64, String> {
         .map_err(|_| format!("cannot parse {text:?} to a valid timestamp"))
 }
 
+/// Parses `now`, `now-30m` or `30m` into milliseconds before the present. A bare number is no such time, since it means Unix seconds.
+pub fn parse_ago(text: &str) -> Option<i64> {
+    match text.strip_prefix("now") {
+        Some("") => Some(0),
+        Some(offset) => parse_span(offset.strip_prefix('-')?).ok(),
+        None if text.parse::<f64>().is_ok() => None,
+        None => parse_duration(text).ok(),
+    }
+}
+
 /// Parses seconds with an optional fraction, or a Prometheus duration, into milliseconds.
 pub fn parse_span(text: &str) -> Result<i64, String> {
     if let Ok(seconds) = text.parse::<f64>() {
@@ -205,6 +215,16 @@ pub fn now_ns() -> i64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn relative_times_count_back_from_now() {
+        for (text, ms) in [("now", 0), ("now-10m", 600_000), ("now-90", 90_000), ("1h30m", 5_400_000)] {
+            assert_eq!(parse_ago(text), Some(ms), "{text}");
+        }
+        for text in ["", "0", "1790000000", "2026-01-01T00:00:00Z", "now-", "now10m", "now-1d/d", "999y"] {
+            assert_eq!(parse_ago(text), None, "{text}");
+        }
+    }
 
     #[test]
     fn times_and_durations() {

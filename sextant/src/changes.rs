@@ -3,30 +3,34 @@
 use std::fmt::Write;
 
 use anyhow::{Context, Result};
-use clap::Command;
+use clap::{ArgMatches, Command};
 use serde_json::Value;
 
-use crate::report::{Report, field_diffs, list, text};
+use crate::report::{Parameter, Report, field_diffs, list, text, times};
 
-pub const REPORT: Report = Report { route: "/api/v1/changes", parameters: &PARAMETERS, lines };
+pub const REPORT: Report = Report { route: "/api/v1/changes", parameters: PARAMETERS, lines };
 
-const PARAMETERS: [(&str, &str, &str); 6] = [
-    ("around", "TIME", "When the incident started, in RFC 3339 or Unix seconds [default: now]"),
-    ("window", "DURATION", "How far to search before and after that time [default: 1h]"),
-    ("cluster", "NAME", "Search only this cluster"),
-    ("namespace", "NAME", "The namespace of the symptom"),
-    ("workload", "[KIND/]NAME", "The workload that shows the symptom"),
-    ("limit", "N", "Maximum number of changes [default: 100]"),
+const PARAMETERS: &[Parameter] = &[
+    Parameter {
+        name: "window",
+        convert: times::elapsed,
+        ..Parameter::time("since", "Search from this time until now")
+    },
+    Parameter::time("around", "When the incident started [default: now]"),
+    Parameter::text("window", "DURATION", "How far to search before and after that time [default: 1h]"),
+    Parameter::text("cluster", "NAME", "Search only this cluster"),
+    Parameter::text("namespace", "NAME", "The namespace of the symptom"),
+    Parameter::text("workload", "[KIND/]NAME", "The workload that shows the symptom"),
+    Parameter::text("limit", "N", "Maximum number of changes [default: 100]"),
 ];
 
 pub fn command() -> Command {
-    REPORT.with_flags(
-        Command::new("changes")
-            .about("List what changed in Kubernetes around a time, the likeliest cause first"),
-    )
+    let about = "List what changed in Kubernetes around a time, the likeliest cause first";
+    let command = REPORT.with_flags(Command::new("changes").about(about));
+    command.mut_arg("since", |since| since.conflicts_with_all(["around", "window"]))
 }
 
-fn lines(data: &Value) -> Result<Vec<String>> {
+fn lines(data: &Value, _: &ArgMatches) -> Result<Vec<String>> {
     let changes = data.as_array().context("the response has no list of changes")?;
     let mut lines = Vec::from_iter(changes.is_empty().then(|| "No changes in the window.".to_owned()));
     for (index, change) in changes.iter().enumerate() {
@@ -37,9 +41,7 @@ fn lines(data: &Value) -> Result<Vec<String>> {
 
 fn describe(rank: usize, change: &Value, lines: &mut Vec<String>) {
     lines.push(format!("{rank}. {}", text(&change["summary"])));
-    let time = text(&change["time"]);
-    let mut facts =
-        time.split_once('.').map_or_else(|| time.to_owned(), |(seconds, _)| format!("{seconds}Z"));
+    let mut facts = times::in_seconds(text(&change["time"]));
     for (word, field) in [("cluster", "cluster"), ("namespace", "namespace"), ("by", "actor")] {
         if !text(&change[field]).is_empty() {
             let _ = write!(facts, ", {word} {}", text(&change[field]));

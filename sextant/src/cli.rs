@@ -1,5 +1,7 @@
 //! The command line: one flag per configuration key, a subcommand per role, and a few subcommands that print and exit.
 
+mod common;
+
 use std::{ffi::OsString, path::PathBuf, time::Duration};
 
 use clap::{
@@ -8,7 +10,7 @@ use clap::{
 };
 use sextant_config::{
     Config, ConfigError,
-    cli::{Given, join_booleans, with_settings},
+    cli::{Given, join_booleans, with_common_settings, with_settings},
 };
 use sextant_distributor::LimitsWatcher;
 use sextant_proto::{Limits, LimitsHandle, TenantLimits};
@@ -60,13 +62,17 @@ const AGENT: &str = "agent";
 const DEMO: &str = "demo";
 const HASH_PASSWORD: &str = "hash-password";
 
-const ROLES: &[(&str, &str)] = &[
-    ("all", "Run every role in one process (the default)"),
-    ("distributor", "Accept writes, apply limits, route to shards"),
-    ("ingester", "Hold recent data, replicate it, flush blocks"),
-    ("compactor", "Merge blocks, apply retention"),
-    ("querier", "Serve queries"),
-    ("ruler", "Evaluate rules, send notifications"),
+const ABOUT: &str = "\
+One backend for Kubernetes' metrics, logs, traces, profiles, resource state and events.
+Without a command, all roles run in one process, which also collects this host's metrics.";
+
+const ROLES: &[(Role, &str)] = &[
+    (Role::All, "Run every role in one process (the default)"),
+    (Role::Distributor, "Accept writes, apply limits, route to shards"),
+    (Role::Ingester, "Hold recent data, replicate it, flush blocks"),
+    (Role::Compactor, "Merge blocks, apply retention"),
+    (Role::Querier, "Serve queries"),
+    (Role::Ruler, "Evaluate rules, send notifications"),
 ];
 
 /// The package version.
@@ -75,29 +81,22 @@ pub fn version() -> &'static str {
 }
 
 fn command() -> Command {
-    let command = Command::new("sextant")
-        .version(sextant_agent::cli::VERSION)
-        .about("Metrics, logs and traces of Kubernetes clusters: one system, one binary")
-        .long_about(
-            "Metrics, logs and traces of Kubernetes clusters: one system, one binary.\n\n\
-             Without arguments, all roles run in one process, store data in ./sextant-data and collect this host's metrics.\n\
-             Every flag is also a key of the YAML file (--config) and an environment variable: --ingester.flush-age is\n\
-             ingester.flush_age in the file and SEXTANT_INGESTER_FLUSH_AGE in the environment. Flags override the environment, \
-             which overrides the file.",
-        );
-    let mut command = with_settings(command, &KEYS);
-    for (name, about) in ROLES {
-        let role = Command::new(*name).about(*about);
-        command = command.subcommand(if *name == "ingester" { operate::of_ingesters(role) } else { role });
+    let command = Command::new("sextant").version(sextant_agent::cli::VERSION).about(ABOUT);
+    let mut command = with_common_settings(with_settings(command, &KEYS), &KEYS, common::of_role(Role::All));
+    let demo =
+        Command::new(DEMO).about("Explore a simulated shop and its incidents, in a temporary directory");
+    command = command.subcommand(with_common_settings(demo, &demo::KEYS, common::OF_DEMO));
+    command = command.subcommands(operate::report_commands()).subcommand(operate::status::command());
+    for &(role, about) in ROLES {
+        let run = with_common_settings(Command::new(role.name()).about(about), &KEYS, common::of_role(role));
+        command = command.subcommand(if role == Role::Ingester { operate::of_ingesters(run) } else { run });
     }
-    let demo = "Run every role on a temporary directory, with a simulated shop and an incident to explore";
-    command = command.subcommand(Command::new(DEMO).about(demo));
     command = command.subcommand(sextant_agent::cli::command(AGENT));
     command = command.subcommand(operate::tenant::command()).subcommand(operate::blocks::command());
-    command = command.subcommand(operate::status_command()).subcommands(operate::report_commands());
     command = command.subcommand(operate::shards::command()).subcommand(operate::cluster::command());
     command = command.subcommand(sextant_rule_tools::command()).subcommand(sextant_import::command());
-    command = command.subcommand(sextant_migrate::command()).subcommand(views::command());
+    command = command.subcommand(sextant_migrate::command());
+    command = command.subcommand(with_common_settings(views::command(), &KEYS, common::OF_VIEWS));
     let reference = |name, about| Command::new(name).about(about).hide(true);
     command
         .subcommand(
@@ -262,10 +261,24 @@ mod tests {
     }
 
     #[test]
-    fn every_role_and_key_is_in_the_help() {
-        let help = command().render_long_help().to_string();
-        for key in KEYS.iter() {
-            assert!(help.contains(&format!("--{}", flag_name(key.path))), "{}", key.path);
+    fn the_short_help_of_every_command_fits_two_screens_and_the_long_one_has_every_key() {
+        const TWO_SCREENS: usize = 48;
+        const COLUMNS: usize = 100;
+        let mut pending = vec![command()];
+        pending[0].build();
+        while let Some(mut command) = pending.pop() {
+            pending.extend(command.get_subcommands().filter(|inner| inner.get_name() != "help").cloned());
+            let (short, long) = (command.render_help().to_string(), command.render_long_help().to_string());
+            let rows: usize = short.lines().map(|line| line.len().div_ceil(COLUMNS).max(1)).sum();
+            assert!(rows <= TWO_SCREENS, "{rows} rows:\n{short}");
+            for own in
+                command.get_arguments().filter(|arg| !arg.is_global_set()).filter_map(|arg| arg.get_long())
+            {
+                assert!(short.contains(&format!("--{own}")), "--{own}:\n{short}");
+            }
+            for key in KEYS.iter() {
+                assert!(long.contains(&format!("--{}", flag_name(key.path))), "{command}: {}", key.path);
+            }
         }
     }
 }

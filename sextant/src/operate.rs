@@ -3,15 +3,15 @@
 pub mod blocks;
 pub mod cluster;
 pub mod shards;
+pub mod status;
 pub mod tenant;
 
 use std::fmt::Write;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, bail};
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use reqwest::{Method, StatusCode};
 use sextant_client::{Api, ApiError, Expect};
-use sextant_cluster::status::Report;
 
 use self::cluster::retrying;
 use crate::{changes, diagnose, report::Search};
@@ -103,29 +103,26 @@ fn with_target(command: Command) -> Command {
         .arg(
             Arg::new("url")
                 .long("url")
+                .value_name("URL")
                 .default_value("http://127.0.0.1:9009")
                 .env("SEXTANT_URL")
                 .hide_env_values(true)
-                .help("HTTP listener of any process of the cluster"),
+                .help("HTTP listener of any process"),
         )
         .arg(
             Arg::new("token-file")
                 .long("token-file")
+                .value_name("FILE")
                 .env("SEXTANT_TOKEN_FILE")
                 .help("File with a bearer token"),
         )
         .arg(
             Arg::new("ca-file")
                 .long("ca-file")
+                .value_name("FILE")
                 .env("SEXTANT_CA_FILE")
                 .help("CA certificate to verify the listener with (PEM)"),
         )
-}
-
-/// `sextant status`.
-pub fn status_command() -> Command {
-    with_target(Command::new("status").about("Show members, shards, leaders, lag and shard moves"))
-        .arg(Arg::new("json").long("json").action(ArgAction::SetTrue).help("Print the full status as JSON"))
 }
 
 /// `sextant diagnose` and `sextant changes`.
@@ -134,9 +131,12 @@ pub fn report_commands() -> [Command; 2] {
 }
 
 fn with_querier(command: Command) -> Command {
-    with_target(command)
-        .mut_arg("url", |url| url.help("HTTP listener of a querier"))
-        .arg(Arg::new("tenant").long("tenant").help("Tenant to query, or several joined with `|`"))
+    with_target(command).mut_arg("url", |url| url.help("HTTP listener of a querier")).arg(
+        Arg::new("tenant")
+            .long("tenant")
+            .value_name("NAME")
+            .help("Tenant to query, or several joined with `|`"),
+    )
 }
 
 /// Adds the subcommands of the `ingester` role.
@@ -194,20 +194,7 @@ pub fn run(operation: Operation) -> Result<String> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(async {
         match operation {
-            Operation::Status { target, json } => {
-                let text = cluster_status(&target).await?;
-                let report = Report::from_json(&text).context("invalid cluster status response")?;
-                if json {
-                    return Ok(format!("{}\n", serde_json::to_string_pretty(&report)?));
-                }
-                let layout = report.layout.iter().map(shards::describe);
-                let left = report.left.iter().map(|name| format!("left: {name}\n"));
-                let format = report.format.iter().map(|format| format!("{format}\n"));
-                let problems = report.problems.iter().map(|problem| format!("problem: {problem}\n"));
-                let verdict = report.redundancy.iter().map(cluster::verdict);
-                let lines: String = layout.chain(left).chain(format).chain(verdict).chain(problems).collect();
-                Ok(table(&report) + &lines)
-            }
+            Operation::Status { target, json } => status::run(&target, json).await,
             Operation::Shards { target, change } => shards::run(&target, change.as_deref()).await,
             Operation::Report { target, search } => {
                 search.output(&ask(&target, Method::GET, &search.path()?, DATA).await?)
@@ -275,57 +262,13 @@ async fn ask_within(
         _ => None,
     };
     let api = Api::for_command(&target.url, option, timeout).map_err(anyhow::Error::msg)?;
-    api.call(api.request(method, path).timeout(timeout), expected).await.with_context(|| api.shown() + path)
-}
-
-/// Formats the status as human-readable tables.
-fn table(report: &Report) -> String {
-    let (s, mut out) = (&report.status, String::new());
-    let Some(cluster) = &s.cluster else { return "no ingester of the cluster answers\n".to_owned() };
-    let _ = writeln!(out, "cluster {cluster}, replication {}, revision {}\n", s.replication, s.revision);
-    let name_of = |node| {
-        let found = s.members.iter().find(|m| m.node == node);
-        found.map_or_else(|| format!("{node}"), |m| m.info.name.clone())
-    };
-    let mut rows =
-        vec![["INGESTER", "STATE", "ZONE", "ADDRESS", "HOLDS", "LEADS", "ANSWERS"].map(str::to_owned)];
-    for m in &s.members {
-        let leads_metadata = if s.metadata_leader == Some(m.node) { "+metadata" } else { "" };
-        rows.push([
-            m.info.name.clone(),
-            format!("{:?}", m.state).to_lowercase(),
-            m.info.zone.clone(),
-            m.info.address.clone(),
-            m.holds.to_string(),
-            format!("{}{leads_metadata}", m.leads),
-            if m.reachable { "yes" } else { "no" }.to_owned(),
-        ]);
+    match api.call(api.request(method, path).timeout(timeout), expected).await {
+        // The mistake is in the arguments, so the URL would only distract.
+        Err(ApiError::Status { status: StatusCode::BAD_REQUEST, reason, .. }) if !reason.is_empty() => {
+            bail!(reason)
+        }
+        response => response.with_context(|| api.shown() + path),
     }
-    push_rows(&rows, &mut out);
-    if let Some(redundancy) = &report.redundancy {
-        cluster::push_groups(redundancy, &mut out);
-    }
-    let mut rows = vec![["SHARD", "LEADER", "REPLICAS", "LAG"].map(str::to_owned)];
-    for shard in &s.shards {
-        let lag = shard.lag.iter().map(|(node, n)| format!("{} {n}", name_of(*node)));
-        rows.push([
-            shard.shard.to_string(),
-            shard.leader.map_or_else(|| "none".to_owned(), name_of),
-            shard.replicas.iter().map(|n| name_of(*n)).collect::<Vec<_>>().join(" "),
-            lag.collect::<Vec<_>>().join(", "),
-        ]);
-    }
-    push_rows(&rows, &mut out);
-    let mut rows = vec![["PROCESS", "ROLE", "HTTP"].map(str::to_owned)];
-    for p in &s.processes {
-        let http = p.addresses.get("http").cloned().unwrap_or_default();
-        rows.push([p.name.clone(), p.role.clone(), http]);
-    }
-    push_rows(&rows, &mut out);
-    for line in &s.moving {
-        let _ = writeln!(out, "moving: {line}");
-    }
-    out
 }
 
 fn push_rows<const N: usize>(rows: &[[String; N]], out: &mut String) {

@@ -1,5 +1,7 @@
 //! What `sextant changes` and `sextant diagnose` share: flags that are parameters of the API, and text that is safe for a terminal.
 
+pub mod times;
+
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
@@ -17,27 +19,51 @@ const PARTIAL: &str = "partial_response";
 #[derive(Debug, Clone, Copy)]
 pub struct Report {
     pub route: &'static str,
-    /// The name, value name and help of each.
-    pub parameters: &'static [(&'static str, &'static str, &'static str)],
+    pub parameters: &'static [Parameter],
     /// Formats the response's `data`.
-    pub lines: fn(&Value) -> Result<Vec<String>>,
+    pub lines: fn(&Value, &ArgMatches) -> Result<Vec<String>>,
+}
+
+/// A flag that sets a parameter of the route.
+#[derive(Debug, Clone, Copy)]
+pub struct Parameter {
+    pub flag: &'static str,
+    /// Its name in the API.
+    pub name: &'static str,
+    pub value_name: &'static str,
+    pub help: &'static str,
+    /// Turns the flag's value into the API's.
+    pub convert: fn(&str) -> Result<String, String>,
+}
+
+impl Parameter {
+    pub const fn text(name: &'static str, value_name: &'static str, help: &'static str) -> Self {
+        Self { flag: name, name, value_name, help, convert: |text| Ok(text.to_owned()) }
+    }
+
+    pub const fn time(name: &'static str, help: &'static str) -> Self {
+        Self { convert: times::absolute, ..Self::text(name, "TIME", help) }
+    }
 }
 
 /// A report with its arguments.
 #[derive(Debug, Clone)]
 pub struct Search {
     report: Report,
-    parameters: Vec<(&'static str, String)>,
-    json: bool,
+    matches: ArgMatches,
 }
 
 impl Report {
     pub fn with_flags(self, command: Command) -> Command {
-        let flags = self
-            .parameters
-            .iter()
-            .map(|&(name, value, help)| Arg::new(name).long(name).value_name(value).help(help));
+        let flags = self.parameters.iter().map(|one| {
+            Arg::new(one.flag)
+                .long(one.flag)
+                .value_name(one.value_name)
+                .help(one.help)
+                .value_parser(one.convert)
+        });
         command
+            .after_help(times::FORMS)
             .args(flags)
             .mut_arg("namespace", |flag| flag.short('n'))
             .arg(
@@ -50,19 +76,19 @@ impl Report {
     }
 
     pub fn search(self, matches: &ArgMatches) -> Search {
-        let given = self
-            .parameters
-            .iter()
-            .filter_map(|(name, ..)| Some((*name, matches.get_one::<String>(name)?.clone())));
-        let given = given.chain(matches.get_flag(PARTIAL).then(|| (PARTIAL, "true".to_owned())));
-        Search { report: self, parameters: given.collect(), json: matches.get_flag("json") }
+        Search { report: self, matches: matches.clone() }
     }
 }
 
 impl Search {
     /// The path and query of the request.
     pub fn path(&self) -> Result<String> {
-        Ok(format!("{}?{}", self.report.route, serde_urlencoded::to_string(&self.parameters)?))
+        let value = |one: &Parameter| Some((one.name, self.matches.get_one::<String>(one.flag)?.as_str()));
+        let mut given: Vec<_> = self.report.parameters.iter().filter_map(value).collect();
+        if self.matches.get_flag(PARTIAL) {
+            given.push((PARTIAL, "true"));
+        }
+        Ok(format!("{}?{}", self.report.route, serde_urlencoded::to_string(given)?))
     }
 
     /// Formats a response for standard output.
@@ -71,8 +97,8 @@ impl Search {
         let warnings: Vec<_> = list(&response["warnings"]).iter().map(text).collect();
         // A script must not take a misspelled name for a healthy one.
         ensure!(response["data"]["known"] != false, "{}", escaped(&warnings.join("; ")));
-        let mut lines = (self.report.lines)(&response["data"])?;
-        if self.json {
+        let mut lines = (self.report.lines)(&response["data"], &self.matches)?;
+        if self.matches.get_flag("json") {
             return Ok(format!("{response:#}\n"));
         }
         lines.extend(warnings.iter().map(|warning| format!("Note: {warning}")));
@@ -108,7 +134,7 @@ fn diff(old: &Value, new: &Value) -> Vec<String> {
 }
 
 /// Keeps text from the cluster from controlling the terminal or reordering the line.
-fn escaped(line: &str) -> String {
+pub fn escaped(line: &str) -> String {
     let is_bidi = |c| matches!(c, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
     line.chars().fold(String::new(), |mut out, c| {
         if c.is_control() || is_bidi(c) {

@@ -1,26 +1,34 @@
 //! Turns keys into command-line flags.
 
-use std::ffi::OsString;
+use std::{ffi::OsString, fmt::Write};
 
 use clap::{Arg, ArgAction, ArgMatches, Command};
 
 use crate::{Key, Kind, flag_name};
 
-/// Adds `--config`, `--print-config` and a flag for each key, which subcommands accept too.
+const CONFIG_HELP: &str = "YAML file with settings";
+const SOURCES_HELP: &str = "\
+Every setting is also a key of the YAML file (--config) and an environment variable:
+--agent.node-name is agent.node_name in the file and SEXTANT_AGENT_NODE_NAME in the environment.
+Flags override the environment, which overrides the file.";
+
+/// Adds `--config`, `--print-config` and a flag for each key, which subcommands accept too. Only `--help` lists them.
 pub fn with_settings(command: Command, keys: &[Key]) -> Command {
     let mut command = command
         .arg(
             Arg::new("config")
                 .long("config")
                 .global(true)
+                .hide_short_help(true)
                 .value_name("FILE")
-                .help("YAML file with settings")
+                .help(CONFIG_HELP)
                 .env("SEXTANT_CONFIG"),
         )
         .arg(
             Arg::new("print-config")
                 .long("print-config")
                 .global(true)
+                .hide_short_help(true)
                 .action(ArgAction::SetTrue)
                 .help("Print the effective settings with secrets hidden, then exit"),
         );
@@ -29,29 +37,57 @@ pub fn with_settings(command: Command, keys: &[Key]) -> Command {
             Some((role, _)) => format!("{role} settings"),
             None => "General settings".to_owned(),
         };
-        let default =
-            if key.default.is_empty() { String::new() } else { format!(" [default: {}]", key.default) };
         let mut arg = Arg::new(key.path)
             .long(flag_name(key.path))
             .visible_aliases(key.alias.map(flag_name))
             .global(true)
-            .help(format!("{}{default}", key.doc))
+            .hide_short_help(true)
+            .value_name(value_name(key.kind))
+            .help(with_default(key.doc, key))
             .help_heading(heading);
-        arg = if key.kind == Kind::Bool {
-            arg.num_args(0..=1).default_missing_value("true").require_equals(true).value_name("BOOL")
-        } else {
-            let name = match key.kind {
-                Kind::Listen => "ADDRESS",
-                Kind::Duration => "DURATION",
-                Kind::Bytes => "BYTES",
-                Kind::Integer => "N",
-                _ => "TEXT",
-            };
-            arg.value_name(name)
-        };
+        if key.kind == Kind::Bool {
+            arg = arg.num_args(0..=1).default_missing_value("true").require_equals(true);
+        }
         command = command.arg(arg);
     }
     command
+}
+
+/// Ends a command's `-h` with the settings that most of its users need. `common` has the path and a summary of each.
+pub fn with_common_settings(command: Command, keys: &[Key], common: &[(&str, &str)]) -> Command {
+    let mut rows = vec![("--config <FILE>".to_owned(), CONFIG_HELP.to_owned())];
+    for (path, summary) in common {
+        let key = keys.iter().find(|key| key.path == *path).expect("a common setting is a declared key");
+        let flag = flag_name(path);
+        rows.push(match key.kind {
+            Kind::Bool => (format!("--{flag}"), (*summary).to_owned()),
+            kind => (format!("--{flag} <{}>", value_name(kind)), with_default(summary, key)),
+        });
+    }
+    let width = rows.iter().map(|(flag, _)| flag.len()).max().unwrap_or(0);
+    let styles = command.get_styles();
+    let (header, literal) = (styles.get_header(), styles.get_literal());
+    let mut text = format!("{header}Common settings:{header:#}\n");
+    for (flag, summary) in rows {
+        let _ = writeln!(text, "  {literal}{flag:width$}{literal:#}  {summary}");
+    }
+    text.push_str("\n--help lists all settings, and --print-config prints their values.");
+    command.after_help(text).after_long_help(SOURCES_HELP)
+}
+
+fn with_default(help: &str, key: &Key) -> String {
+    if key.default.is_empty() { help.to_owned() } else { format!("{help} [default: {}]", key.default) }
+}
+
+fn value_name(kind: Kind) -> &'static str {
+    match kind {
+        Kind::Bool => "BOOL",
+        Kind::Listen => "ADDRESS",
+        Kind::Duration => "DURATION",
+        Kind::Bytes => "BYTES",
+        Kind::Integer => "N",
+        _ => "TEXT",
+    }
 }
 
 /// Rewrites `--flag true` to `--flag=true`. Boolean flags require `=` so that they do not consume a role name.

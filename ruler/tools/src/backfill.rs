@@ -34,10 +34,14 @@ pub fn command() -> Command {
     let duration = |name, default: &'static str, help| {
         option(name, "DURATION", help).default_value(default).value_parser(sextant_promql::parse_duration)
     };
-    let time = |name, help| option(name, "TIME", help).value_parser(parse_time);
+    let parse = |text: &str| match sextant_server::params::parse_ago(text) {
+        Some(ago) => Ok(Clock::System.now() - ago),
+        None => parse_time(text),
+    };
+    let time = |name, help| option(name, "TIME", help).value_parser(parse);
     Command::new("backfill").about("Evaluate recording rules over the past, and store their series").args([
         files::argument("Rule files, PrometheusRule manifests or glob patterns").required(true),
-        time("start", "The earliest sample, in RFC 3339 or Unix seconds").required(true),
+        time("start", "The earliest sample: 7d or now-7d, RFC 3339, or Unix seconds").required(true),
         time("end", "The latest sample [default: now]"),
         duration("eval-interval", "1m", "Interval of a group that has none; use the ruler's"),
         duration("query-offset", "0s", "Query offset of a group that has none; use the ruler's"),

@@ -82,6 +82,11 @@ pub fn command() -> Command {
 }
 
 fn parse_time(text: &str) -> Result<i64, String> {
+    if sextant_server::params::parse_ago(text).is_some() {
+        return Err(
+            "an import resumes only with the same times, so give a date such as 2026-01-31".to_owned()
+        );
+    }
     let time = sextant_server::parse_time(text)
         .or_else(|error| sextant_server::parse_time(&format!("{text}T00:00:00Z")).map_err(|_| error))?;
     if time.abs() < TIME_MAX { Ok(time) } else { Err("the time is beyond the year 9999".to_owned()) }

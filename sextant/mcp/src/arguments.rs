@@ -3,7 +3,10 @@
 use std::collections::HashMap;
 
 use serde_json::{Map, Value, json};
-use sextant_server::{params::now_ns, parse_span, parse_time};
+use sextant_server::{
+    params::{now_ns, parse_ago},
+    parse_time,
+};
 
 pub const MILLISECOND: i64 = 1_000_000;
 pub const SECOND: i64 = 1000 * MILLISECOND;
@@ -111,11 +114,8 @@ impl Arguments {
     }
 
     fn parse_time(&self, text: &str) -> Option<i64> {
-        match text.strip_prefix("now") {
-            Some("") => Some(self.now),
-            Some(ago) => {
-                self.now.checked_sub(parse_span(ago.strip_prefix('-')?).ok()?.checked_mul(MILLISECOND)?)
-            }
+        match parse_ago(text) {
+            Some(ago) => self.now.checked_sub(ago.checked_mul(MILLISECOND)?),
             None => sextant_kubernetes::parse_time(text)
                 .or_else(|| parse_time(text).ok()?.checked_mul(MILLISECOND)),
         }

@@ -38,7 +38,7 @@ pub fn mount(process: &mut Process, overview: &Arc<Overview>) {
 async fn summary(State(s): State<Arc<Overview>>) -> Response {
     match s.json().await {
         Ok(value) => Json(value).into_response(),
-        Err(e) => error(ErrorClass::Internal, &e.to_string()),
+        Err(e) => error(ErrorClass::Internal, &sextant_proto::with_causes(&e.to_string(), &*e)),
     }
 }
 

@@ -11,6 +11,7 @@ mod bucket;
 mod cancel;
 mod clients;
 mod cluster;
+mod commands;
 mod compactors;
 mod compliance;
 mod crash;

@@ -161,8 +161,10 @@ fn a_past_incident_is_diagnosed_from_all_signals() {
 
     let flags =
         ["diagnose", "--url", &api.0, "--cluster", CLUSTER, "--workload", "web", "--at", &at.to_string()];
-    let printed =
-        String::from_utf8(Command::new(binary("sextant")).args(flags).output().unwrap().stdout).unwrap();
+    let printed = String::from_utf8(
+        Command::new(binary("sextant")).args(flags).arg("--queries").output().unwrap().stdout,
+    )
+    .unwrap();
     for part in [&finding["summary"], &finding["next_step"], &finding["evidence"][0]["query"]] {
         assert!(printed.contains(part.as_str().unwrap()), "{printed}");
     }
