@@ -1,13 +1,12 @@
 # shellcheck shell=bash
-# What the scripts in this directory do about a missing prerequisite.
+# How the scripts in this directory select steps, and what they do about a missing prerequisite.
+
+die() { echo "$1" >&2 && exit 1; }
 
 # Usage: skip WHAT REASON
 # With CI=true nothing may be skipped, so the script ends.
 skip() {
-    if [ "${CI:-}" = true ]; then
-        echo "error: $1 $2, and CI=true allows no skipping" >&2
-        exit 1
-    fi
+    [ "${CI:-}" != true ] || die "error: $1 $2, and CI=true allows no skipping"
     echo "skipped: $1 $2" | tee -a "${SEXTANT_SKIPPED:-/dev/null}"
 }
 
@@ -20,4 +19,11 @@ can() {
         skip "$1" "needs $program"
         return 1
     done
+}
+
+# Usage: is_among WORD WORD...
+is_among() {
+    local other
+    for other in "${@:2}"; do [ "$other" != "$1" ] || return 0; done
+    return 1
 }

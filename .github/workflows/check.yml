@@ -2,17 +2,25 @@
 name: check
 on:
   pull_request:
+  push:
+    branches: [main]
 permissions:
   contents: read
 jobs:
   check:
     runs-on: ubuntu-latest
     container: rust:1.95-bookworm
+    timeout-minutes: 90
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
-          fetch-depth: 0
           persist-credentials: false
-      - run: rustup component add clippy rustfmt && git config --global --add safe.directory "$PWD"
-      # Without CI=true, checks that lack a program are skipped.
-      - run: env -u CI cargo xtask check --since "origin/$GITHUB_BASE_REF"
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 20
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          micromamba-binary-path: /usr/local/bin/micromamba
+          init-shell: none
+      - run: rustup component add clippy rustfmt && git config --global --add safe.directory '*'
+      - run: .ci/run

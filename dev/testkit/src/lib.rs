@@ -42,6 +42,11 @@ pub fn suite(path: &str) -> PathBuf {
     require("suite", path)
 }
 
+/// How much of a slow, seeded test to run: `quick` by default, and `all` if `SEXTANT_THOROUGH` is set, as it is every night.
+pub fn cases<T>(quick: T, all: T) -> T {
+    if std::env::var_os("SEXTANT_THOROUGH").is_some() { all } else { quick }
+}
+
 /// The directory of our own test scripts for a query language.
 pub fn corpus(language: &str) -> PathBuf {
     repository().join("dev/testkit/corpus").join(language)

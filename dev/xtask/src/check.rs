@@ -89,7 +89,7 @@ fn other_steps(root: &Path, file: &Path) -> &'static [&'static str] {
     let is_script = fs::read(root.join(file)).is_ok_and(|bytes| bytes.starts_with(b"#!"));
     match file.extension().and_then(|extension| extension.to_str()) {
         Some("rs" | "md" | "toml") => &[],
-        _ if file.starts_with("deploy") => &["binaries", "deploy", "lint"],
+        _ if file.starts_with("deploy") => &["deploy", "lint"],
         Some("py" | "sh") => &["lint"],
         _ if is_script || file.starts_with(".github") || file.ends_with("openapi.yaml") => &["lint"],
         _ if file.starts_with("ebpf/probes") => &["probes"],

@@ -1,4 +1,7 @@
-//! The scripts in `.ci`: honest skips, slow steps, and no change to the system unasked.
+//! The scripts in `.ci`: honest skips, fixed steps, a release that resumes, shared builds, and no change to the system unasked.
+
+mod builds;
+mod steps;
 
 use std::{
     fs,
@@ -8,6 +11,16 @@ use std::{
 
 use sextant_testkit::{kube::output, needs, program, repository};
 use tempfile::TempDir;
+
+/// Runs a script in `dir`, which is also its home. It sees the repository as `$0`, and this toolchain but none of its settings.
+fn shell(dir: &TempDir, script: &str) -> Result<String, String> {
+    let commit = "commit() { git add .; git -c user.name=test -c user.email=test@example.org commit -qm test --allow-empty; }";
+    let toolchain = std::path::Path::new(env!("CARGO")).parent().unwrap().display();
+    let mut shell = Command::new("bash");
+    shell.args(["-ec", &format!("{commit}; {script}")]).arg(repository()).env_clear().env("HOME", dir.path());
+    shell.env("PATH", format!("{toolchain}:{}", std::env::var("PATH").unwrap()));
+    output(shell.current_dir(dir), "").map(|text| text.trim().to_owned())
+}
 
 /// A script on a machine whose only programs, and whose cache, are in `dir`.
 fn on_bare_machine(script: &str, dir: &TempDir) -> Command {
@@ -30,7 +43,8 @@ fn a_missing_program_is_a_named_skip_and_in_ci_a_failure() {
         let dir = TempDir::new().unwrap();
         let out = on_bare_machine(".ci/run", &dir).arg("browser").env("CI", ci).output().unwrap();
         assert_eq!(out.status.success(), passes, "{out:?}");
-        assert!(format!("{out:?}").contains("needs npm"), "{out:?}");
+        let printed = format!("{out:?}");
+        assert!(printed.contains("needs npm") && !printed.contains("== passed"), "{printed}");
     }
 }
 
@@ -45,33 +59,19 @@ fn sudo_is_used_only_when_it_is_allowed() {
     }
 }
 
-#[needs(program = "bash", program = "git")]
+#[needs(program = "bash")]
 #[test]
-fn a_slow_step_is_left_out_only_if_it_passed_with_the_same_inputs() {
-    let (dir, cache) = (TempDir::new().unwrap(), TempDir::new().unwrap());
-    for (action, unchanged) in [
-        (r#"cp -r "$0/.ci" .; mkdir ebpf docs; touch ebpf/a.c; .ci/slow passed kernels HEAD"#, ""),
-        ("git init -q; commit", ""),
-        (".ci/slow passed kernels HEAD; .ci/slow passed compare HEAD", "compare kernels"),
-        ("touch docs/a.png ebpf/README.md; commit", "compare kernels"),
-        ("touch ebpf/untracked.c; .ci/slow passed kernels HEAD", "compare"),
-        ("commit; touch docs/b.png; commit", "compare"),
-        ("export SEXTANT_CI_BASE=HEAD~", "compare incidents kernels runtimes"),
-        ("export SEXTANT_CI_BASE=unknown", ""),
-        (".ci/slow passed kernels HEAD", "compare kernels"),
-        (".ci/slow started kernels", "compare"),
-        (".ci/slow passed kernels ''; .ci/slow passed kernels HEAD~2", "compare"),
-        (".ci/slow passed kernels HEAD", "compare kernels"),
-        ("rm ebpf/a.c", "compare"),
-        ("touch Cargo.lock", ""),
-    ] {
-        let commit =
-            "commit() { git add .; git -c user.name=test -c user.email=test@example.org commit -qm test; }";
-        let mut shell = Command::new("bash");
-        shell.args(["-ec", &format!("{commit}; {action}; .ci/slow unchanged")]).arg(repository());
-        shell.env_clear().env("PATH", std::env::var_os("PATH").unwrap()).env("HOME", cache.path());
-        let printed = output(shell.current_dir(&dir), "").unwrap();
-        assert_eq!(printed.trim().replace('\n', " "), unchanged, "{action}");
+fn a_step_installs_only_its_own_programs() {
+    let every_commit = output(Command::new(repository().join(".ci/run")).arg("--list"), "").unwrap();
+    for (steps, expected) in
+        [(&*every_commit, "promtool actionlint"), ("browser", "chromium"), ("runtimes", "jdk")]
+    {
+        let dir = TempDir::new().unwrap();
+        let mut install = on_bare_machine(".ci/install", &dir);
+        let skipped = output(install.arg(dir.path()).args(steps.lines()), "").unwrap();
+        for name in ["promtool", "actionlint", "chromium", "jdk", "minio", "kernels"] {
+            assert_eq!(skipped.contains(name), expected.contains(name), "{name} for {steps}: {skipped}");
+        }
     }
 }
 
@@ -80,7 +80,6 @@ fn a_slow_step_is_left_out_only_if_it_passed_with_the_same_inputs() {
 fn the_mirror_equals_each_clone_and_keeps_the_times_of_equal_files() {
     let dir = TempDir::new().unwrap();
     let script = r#"
-        commit() { git add .; git -c user.name=test -c user.email=test@example.org commit -qm test; }
         git init -q first; cd first; cp -r "$0/.ci" .; echo ignored >.gitignore; touch same changed removed damaged; commit
         .ci/mirror ../cache
         (cd ../cache/checkout; echo x | tee damaged ignored >stray; touch -d @1000 *)
@@ -89,8 +88,5 @@ fn the_mirror_equals_each_clone_and_keeps_the_times_of_equal_files() {
         .ci/mirror ../cache
         diff -r -x .git . ../cache/checkout
         find ../cache/checkout -maxdepth 1 -type f ! -newermt @1000 -printf %f"#;
-    let mut shell = Command::new("bash");
-    shell.args(["-ec", script]).arg(repository());
-    shell.env_clear().env("PATH", std::env::var_os("PATH").unwrap()).env("HOME", dir.path());
-    assert_eq!(output(shell.current_dir(&dir), "").unwrap().trim(), "same");
+    assert_eq!(shell(&dir, script).unwrap(), "same");
 }
