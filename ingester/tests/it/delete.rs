@@ -311,7 +311,10 @@ async fn open(
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn random_sequences_are_as_their_twin() {
-    let seeds = std::env::var("SEXTANT_DELETE_SEEDS").ok().and_then(|n| n.parse().ok()).unwrap_or(3);
+    let seeds = std::env::var("SEXTANT_DELETE_SEEDS")
+        .ok()
+        .and_then(|n| n.parse().ok())
+        .unwrap_or(sextant_testkit::cases(1, 3));
     for seed in 1..=seeds {
         let mut run = Run::new(seed).await;
         let mut history = Vec::new();
@@ -478,7 +481,7 @@ async fn compact_until(stop: Arc<AtomicBool>, manifests: Arc<Manifests>) -> usiz
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn deletions_are_exact_while_flushes_and_merges_run() {
-    for seed in 101..103 {
+    for seed in 101..101 + sextant_testkit::cases(1, 2) {
         let mut run = Run::new(seed).await;
         run.matchers = vec![Matcher::new("__name__", MatchOp::NotEqual, OTHER).unwrap()];
         let stop = Arc::new(AtomicBool::new(false));

@@ -117,7 +117,10 @@ impl Checker {
 
 /// The number of runs of each test, set by `SEXTANT_CRASH_SEEDS`.
 fn seeds() -> u64 {
-    std::env::var("SEXTANT_CRASH_SEEDS").ok().and_then(|n| n.parse().ok()).unwrap_or(3)
+    std::env::var("SEXTANT_CRASH_SEEDS")
+        .ok()
+        .and_then(|n| n.parse().ok())
+        .unwrap_or(sextant_testkit::cases(1, 3))
 }
 
 /// Runs a separate checker for each seed, on two threads.

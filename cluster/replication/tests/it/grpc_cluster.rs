@@ -398,7 +398,10 @@ async fn misfortunes(seed: u64) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn any_order_of_misfortunes_loses_and_doubles_nothing() {
-    let seeds = std::env::var("SEXTANT_RAFT_SEEDS").ok().and_then(|s| s.parse().ok()).unwrap_or(2);
+    let seeds = std::env::var("SEXTANT_RAFT_SEEDS")
+        .ok()
+        .and_then(|s| s.parse().ok())
+        .unwrap_or(sextant_testkit::cases(1, 2));
     let first = std::env::var("SEXTANT_RAFT_SEED").ok().and_then(|s| s.parse().ok()).unwrap_or(1);
     for seed in first..first + seeds {
         eprintln!("seed {seed}");

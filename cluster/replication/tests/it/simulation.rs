@@ -26,7 +26,7 @@ fn number(name: &str, otherwise: u64) -> u64 {
 fn no_order_of_faults_breaks_a_rule() {
     let first = number("SEXTANT_SIM_SEED", 1);
     let mut counts = sim::world::Counts::default();
-    let seeds = number("SEXTANT_SIM_SEEDS", 160);
+    let seeds = number("SEXTANT_SIM_SEEDS", sextant_testkit::cases(32, 160));
     for seed in first..first + seeds {
         let report = sim::run(seed, SECONDS, false);
         counts.add(&report.counts);

@@ -3,9 +3,6 @@
 use sextant_checks::Harm;
 use sextant_worlds::{Sampling, World};
 
-/// The number of worlds on which each property is checked.
-const WORLDS: usize = 8;
-
 #[test]
 fn the_fixed_worlds_are_diagnosed_exactly() {
     let mut wrong = String::new();
@@ -40,8 +37,9 @@ fn assert_invariant(vary: impl Fn(World, u64) -> Option<World>) {
         let marks = world.judge(&answer);
         (marks.first.or(marks.quiet) == Some(true), answer)
     };
+    let worlds = sextant_testkit::cases(4, 8);
     let (mut checked, mut changed) = (0, String::new());
-    for seed in 0..10 * WORLDS as u64 {
+    for seed in 0..10 * worlds {
         let world = World::draw(seed);
         let variant = vary(world.clone(), seed)
             .filter(|variant| variant.culprits().len() < 2 && variant.is_detectable());
@@ -50,11 +48,11 @@ fn assert_invariant(vary: impl Fn(World, u64) -> Option<World>) {
             changed += &format!("{seed}: {variant}{answer}");
         }
         checked += 1;
-        if checked == WORLDS {
+        if checked == worlds {
             break;
         }
     }
-    assert!(checked == WORLDS && changed.is_empty(), "of {checked} worlds, these changed:\n{changed}");
+    assert!(checked == worlds && changed.is_empty(), "of {checked} worlds, these changed:\n{changed}");
 }
 
 #[test]
