@@ -1,6 +1,13 @@
 //! The agent as a process of its own: `sextant-agent`, and `sextant agent`.
 
-use std::{path::PathBuf, process::ExitCode, sync::Arc, sync::LazyLock, time::Duration};
+use std::{
+    io::{self, Write},
+    path::PathBuf,
+    process::ExitCode,
+    sync::Arc,
+    sync::LazyLock,
+    time::Duration,
+};
 
 use anyhow::{Context as _, Result, anyhow, bail};
 use clap::{ArgMatches, Command};
@@ -75,10 +82,10 @@ pub fn main() -> ExitCode {
     let matches = with_settings(command, &KEYS).get_matches_from(join_booleans(&KEYS, std::env::args_os()));
     let Given { file, flags, print_config } = Given::of(&KEYS, &matches);
     match Config::load(&KEYS, file, &flags, |name| std::env::var(name).ok()) {
-        Ok(config) if print_config => {
-            print!("{}", config.to_yaml());
-            ExitCode::SUCCESS
-        }
+        Ok(config) if print_config => match io::stdout().write_all(config.to_yaml().as_bytes()) {
+            Err(error) if error.kind() != io::ErrorKind::BrokenPipe => fail(&error.into(), 1),
+            _ => ExitCode::SUCCESS,
+        },
         Ok(config) => run(Action::of(&matches), config),
         Err(error) => fail(&error.into(), 2),
     }

@@ -271,8 +271,10 @@ mod tests {
             let (short, long) = (command.render_help().to_string(), command.render_long_help().to_string());
             let rows: usize = short.lines().map(|line| line.len().div_ceil(COLUMNS).max(1)).sum();
             assert!(rows <= TWO_SCREENS, "{rows} rows:\n{short}");
-            for own in
-                command.get_arguments().filter(|arg| !arg.is_global_set()).filter_map(|arg| arg.get_long())
+            for own in command
+                .get_arguments()
+                .filter(|arg| !arg.is_global_set() && !arg.is_hide_set())
+                .filter_map(|arg| arg.get_long())
             {
                 assert!(short.contains(&format!("--{own}")), "--{own}:\n{short}");
             }

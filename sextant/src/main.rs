@@ -26,7 +26,10 @@ mod store;
 mod targets;
 mod views;
 
-use std::process::ExitCode;
+use std::{
+    io::{self, ErrorKind, Write},
+    process::ExitCode,
+};
 
 use sextant_config::Config;
 
@@ -44,20 +47,10 @@ fn main() -> ExitCode {
         }
     };
     match invocation {
-        Invocation::Print(text) => {
-            print!("{text}");
-            ExitCode::SUCCESS
+        Invocation::Print(text) => print(Ok(text)),
+        Invocation::HashPassword => {
+            print(security::password_hash_line(io::stdin().lock()).map(|line| line + "\n"))
         }
-        Invocation::HashPassword => match security::password_hash_line(std::io::stdin().lock()) {
-            Ok(line) => {
-                println!("{line}");
-                ExitCode::SUCCESS
-            }
-            Err(e) => {
-                eprintln!("sextant: {e:#}");
-                ExitCode::FAILURE
-            }
-        },
         Invocation::Operate(operation) => print(operate::run(operation)),
         Invocation::Views(tenant, config) => print(views::run(&tenant, &config)),
         Invocation::Agent(action, config) => sextant_agent::cli::run(action, *config),
@@ -70,11 +63,13 @@ fn main() -> ExitCode {
 }
 
 fn print(result: anyhow::Result<String>) -> ExitCode {
-    match result {
-        Ok(text) => {
-            print!("{text}");
-            ExitCode::SUCCESS
-        }
+    let written = result.and_then(|text| match io::stdout().write_all(text.as_bytes()) {
+        // A reader such as `head` has seen enough.
+        Err(e) if e.kind() == ErrorKind::BrokenPipe => Ok(()),
+        written => Ok(written?),
+    });
+    match written {
+        Ok(()) => ExitCode::SUCCESS,
         Err(e) => {
             eprintln!("sextant: {e:#}");
             ExitCode::FAILURE

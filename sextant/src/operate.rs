@@ -30,6 +30,18 @@ pub struct Target {
     tenant: Option<String>,
 }
 
+impl Target {
+    fn api(&self, timeout: std::time::Duration) -> Result<Api> {
+        let option = |name: &str| match name {
+            "tenant" => self.tenant.clone(),
+            "token-file" => self.token_file.clone(),
+            "ca-file" => self.ca_file.clone(),
+            _ => None,
+        };
+        Api::for_command(&self.url, option, timeout).map_err(anyhow::Error::msg)
+    }
+}
+
 /// An operator command.
 #[derive(Debug, Clone)]
 pub enum Operation {
@@ -255,13 +267,7 @@ async fn ask_within(
     expected: Expect,
     timeout: std::time::Duration,
 ) -> Result<String> {
-    let option = |name: &str| match name {
-        "tenant" => target.tenant.clone(),
-        "token-file" => target.token_file.clone(),
-        "ca-file" => target.ca_file.clone(),
-        _ => None,
-    };
-    let api = Api::for_command(&target.url, option, timeout).map_err(anyhow::Error::msg)?;
+    let api = target.api(timeout)?;
     match api.call(api.request(method, path).timeout(timeout), expected).await {
         // The mistake is in the arguments, so the URL would only distract.
         Err(ApiError::Status { status: StatusCode::BAD_REQUEST, reason, .. }) if !reason.is_empty() => {

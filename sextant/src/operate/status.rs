@@ -1,16 +1,19 @@
 //! `sextant status`: the state of a cluster, or of a single process.
 
-use std::{collections::BTreeMap, fmt::Write};
+use std::{collections::BTreeMap, fmt::Write, time::Duration};
 
 use anyhow::{Context, Result};
 use clap::{Arg, ArgAction, Command};
 use reqwest::{Method, StatusCode};
-use serde_json::Value;
+use serde_json::{Value, json};
 use sextant_client::{ApiError, Expect};
 use sextant_cluster::status::Report;
 
-use super::{Target, ask, cluster, cluster_status, push_rows, shards, with_target};
+use super::{Target, ask_within, cluster, cluster_status, push_rows, shards, with_target};
 use crate::report::{escaped, list, text};
+
+/// Short, because people ask during an outage.
+const OVERVIEW_TIMEOUT: Duration = Duration::from_secs(15);
 
 pub fn command() -> Command {
     with_target(Command::new("status").about("Show the state and the problems of a process or a cluster"))
@@ -22,9 +25,7 @@ pub(super) async fn run(target: &Target, json: bool) -> Result<String> {
         |error: &ApiError| matches!(error, ApiError::Status { status: StatusCode::NOT_FOUND, .. });
     match cluster_status(target).await {
         Err(error) if error.downcast_ref().is_some_and(has_no_cluster) => {
-            let body =
-                ask(target, Method::GET, "/api/v1/overview", Expect::Json(&["ready", "tenants"])).await?;
-            let overview: Value = serde_json::from_str(&body).context("invalid overview response")?;
+            let overview = overview(target).await?;
             Ok(if json { format!("{overview:#}\n") } else { of_process(&overview) })
         }
         body => {
@@ -34,12 +35,42 @@ pub(super) async fn run(target: &Target, json: bool) -> Result<String> {
     }
 }
 
+/// The overview reads the object store. If that fails, the process can still say whether it is ready.
+async fn overview(target: &Target) -> Result<Value> {
+    let expected = Expect::Json(&["ready", "tenants"]);
+    let error = match ask_within(target, Method::GET, "/api/v1/overview", expected, OVERVIEW_TIMEOUT).await {
+        Ok(body) => return serde_json::from_str(&body).context("invalid overview response"),
+        Err(error) => error,
+    };
+    let problem = match error.downcast_ref() {
+        Some(ApiError::Status { status: StatusCode::INTERNAL_SERVER_ERROR, reason, .. }) => {
+            format!("the stored data cannot be read: {reason}")
+        }
+        Some(ApiError::Request(error)) if error.is_timeout() => {
+            format!("the stored data was not listed within {OVERVIEW_TIMEOUT:?}; check the object store")
+        }
+        Some(ApiError::Status { status: StatusCode::NOT_FOUND, .. }) => {
+            return Err(error.context("this is not a Sextant backend; check the URL"));
+        }
+        _ => return Err(error),
+    };
+    let api = target.api(OVERVIEW_TIMEOUT)?;
+    let obstacle = match api.send(api.request(Method::GET, "/ready")).await {
+        Ok(_) => None,
+        Err(ApiError::Status { status: StatusCode::SERVICE_UNAVAILABLE, reason, .. }) => Some(reason),
+        Err(_) => return Err(error),
+    };
+    Ok(json!({"ready": obstacle.is_none(), "not_ready": obstacle.as_slice(), "error": problem}))
+}
+
 fn of_process(overview: &Value) -> String {
     let state = if overview["ready"] == true { "ready" } else { "not ready" };
-    let mut out =
-        format!("{state}: Sextant {} runs all roles in a single process\n", text(&overview["version"]));
+    let mut out = format!("{state}: all roles run in a single process\n");
     for obstacle in list(&overview["not_ready"]) {
         let _ = writeln!(out, "problem: {}", escaped(text(obstacle)));
+    }
+    if let Some(error) = overview["error"].as_str() {
+        return format!("{out}problem: {}\n", escaped(error));
     }
     let mut signals = BTreeMap::<&str, Stored>::new();
     for tenant in list(&overview["tenants"]) {
@@ -53,6 +84,7 @@ fn of_process(overview: &Value) -> String {
             signals.entry(name).or_default().add(table, "rows");
         }
     }
+    let _ = writeln!(out, "version: {}", text(&overview["version"]));
     let _ = writeln!(out, "tenants with data: {}\n", list(&overview["tenants"]).len());
 
     let mut rows = vec![["SIGNAL", "RECENT ROWS", "ROWS IN BLOCKS", "BYTES IN BLOCKS"].map(str::to_owned)];
@@ -155,8 +187,6 @@ fn table(report: &Report) -> String {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
 
     #[test]
@@ -167,9 +197,10 @@ mod tests {
             "listeners": [{"name": "http", "address": "127.0.0.1:1"}],
             "tenants": [tenant, {"tenant": "b", "error": "bad\nmanifest"}, tenant],
         });
-        let expected = r"not ready: Sextant 1.2.3 runs all roles in a single process
+        let expected = r"not ready: all roles run in a single process
 problem: the disk is full
 problem: tenant b: bad\nmanifest
+version: 1.2.3
 tenants with data: 3
 
 SIGNAL   RECENT ROWS  ROWS IN BLOCKS  BYTES IN BLOCKS

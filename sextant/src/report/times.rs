@@ -15,7 +15,7 @@ pub fn absolute(text: &str) -> Result<String, String> {
     }
     match parse_ago(text).and_then(|ago| DateTime::from_timestamp_millis(now_ms() - ago)) {
         Some(time) => Ok(time.to_rfc3339_opts(SecondsFormat::Millis, true)),
-        None => unix_ms(text).map(|_| text.to_owned()),
+        None => fixed(text).map(|(spelling, _)| spelling),
     }
 }
 
@@ -23,14 +23,16 @@ pub fn absolute(text: &str) -> Result<String, String> {
 pub fn elapsed(text: &str) -> Result<String, String> {
     let ago = match parse_ago(text) {
         Some(ago) => ago,
-        None => now_ms().saturating_sub(unix_ms(text)?),
+        None => now_ms().saturating_sub(fixed(text)?.1),
     };
     if ago > 0 { Ok(format!("{ago}ms")) } else { Err("it must be in the past".to_owned()) }
 }
 
-/// Like the API, this takes a space for the `+` of an offset.
-fn unix_ms(text: &str) -> Result<i64, String> {
-    parse_time(text).or_else(|_| parse_time(&text.replace(' ', "+"))).map_err(|_| FORMS.to_owned())
+/// A spelling that the API takes, and its Unix milliseconds. A space may stand for the `+` of an offset, and a date begins in UTC.
+fn fixed(text: &str) -> Result<(String, i64), String> {
+    let spellings = [text.to_owned(), text.replace(' ', "+"), format!("{text}T00:00:00Z")];
+    let parse = |spelling: String| parse_time(&spelling).ok().map(|ms| (spelling, ms));
+    spellings.into_iter().find_map(parse).ok_or_else(|| FORMS.to_owned())
 }
 
 /// Drops the fraction of a second from a time of the API.
@@ -58,6 +60,7 @@ mod tests {
         for text in ["yesterday", "30 m", "now-", "12:00"] {
             assert_eq!([absolute(text).unwrap_err(), elapsed(text).unwrap_err()], [FORMS; 2]);
         }
+        assert_eq!(absolute("2026-01-31").unwrap(), "2026-01-31T00:00:00Z");
         assert!(elapsed("2200-01-01T00:00:00Z").is_err());
     }
 }
