@@ -88,6 +88,7 @@ fn changed_files(root: &Path, since: Option<&str>) -> Result<Vec<PathBuf>> {
 fn other_steps(root: &Path, file: &Path) -> &'static [&'static str] {
     let is_script = fs::read(root.join(file)).is_ok_and(|bytes| bytes.starts_with(b"#!"));
     match file.extension().and_then(|extension| extension.to_str()) {
+        Some("md") if file.starts_with("docs") => &["manual"],
         Some("rs" | "md" | "toml") => &[],
         _ if file.starts_with("deploy") => &["deploy", "lint"],
         Some("py" | "sh") => &["lint"],

@@ -24,7 +24,10 @@ fn shell(dir: &TempDir, script: &str) -> Result<String, String> {
 
 /// A script on a machine whose only programs, and whose cache, are in `dir`.
 fn on_bare_machine(script: &str, dir: &TempDir) -> Command {
-    for name in "bash cat chmod dirname env mkdir mktemp nproc realpath rm sed tail tee touch wc".split(' ') {
+    for name in
+        "bash cat chmod cut dirname env ln mkdir mktemp nproc realpath rm sed sha256sum tail tee touch wc"
+            .split(' ')
+    {
         symlink(program(name), dir.path().join(name)).unwrap();
     }
     for (name, body) in [("id", "echo 1000"), ("sudo", r#"echo "$*" >>"$PATH/sudo.log""#)] {

@@ -43,6 +43,8 @@ fn a_planted_warning_fails_ci_in_every_kind_of_target_and_on_every_run() {
         shell(&dir, "git -C work reset -q --hard HEAD~").unwrap();
     }
     check().unwrap();
+    shell(&dir, "cd work; sed -i 's/-D warnings/& -D clippy::print_stdout/' .ci/rustc; commit").unwrap();
+    assert!(check().unwrap_err().contains("print_stdout"));
 }
 
 #[needs(program = "bash", program = "git", program = "clippy-driver")]

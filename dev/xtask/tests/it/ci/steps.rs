@@ -57,6 +57,22 @@ fn ci_runs_the_listed_steps_whatever_the_clock_and_earlier_runs_say() {
         assert!(!passed && !steps.contains(&"passed".to_owned()), "{failing}");
     }
     assert_eq!(run(&dir, "== ", ".ci/run lint tset"), (false, vec![]));
+    let (passed, steps) = run(&dir, "== ", "HOOK='[[ $call != *site/build* ]]' .ci/run manual tidy");
+    assert_eq!((passed, &*steps.join(" ")), (false, "manual tidy"));
+}
+
+#[needs(program = "bash", program = "git")]
+#[test]
+fn another_clone_cannot_replace_the_files_of_a_running_check() {
+    let script = r#"
+        git clone -q work other; (cd other; touch foreign; commit); mkfifo printed
+        start_other='HOOK= ~/other/.ci/run lint >~/printed & exec <~/printed; read -r first; ls foreign || echo "$first"; cat <&0 &'
+        HOOK="[[ \$0 != *lint ]] || { $start_other }" CI=true work/.ci/run lint"#;
+    let printed = shell(&repository(), script).unwrap();
+    assert!(
+        printed.contains("waiting for another run") && printed.matches("== passed").count() == 2,
+        "{printed}"
+    );
 }
 
 #[needs(program = "bash", program = "git")]
