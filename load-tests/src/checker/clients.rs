@@ -236,8 +236,8 @@ impl Run {
             let sequence = self.ledgers[writer].begin();
             let request = Request::new(&self.shape, writer, sequence)?;
             if random.once_in(LEAVE_ONE_IN) {
-                at += 1;
-                let distributor = self.choose(&self.distributors, at);
+                // The writer stays where it is. A return to a distributor that has just failed would look like a failed retry.
+                let distributor = self.choose(&self.distributors, at + 1);
                 let Request { path, headers, body } = &request;
                 let _ = clients.of(distributor).send_and_leave("POST", path, headers, body);
                 self.counts.left.fetch_add(1, Relaxed);
