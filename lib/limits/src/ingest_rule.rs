@@ -1,6 +1,6 @@
 //! Reads `log_rules` and `span_rules`, which have the form of the agent's rules `drop` and `redact`.
 
-use serde::{Deserialize, Deserializer, de::Error};
+use serde::{Deserialize, Deserializer, Serialize, de::Error};
 use sextant_model::Matcher;
 use sextant_promql::parse_metric_selector;
 use sextant_relabel::TextRule;
@@ -9,38 +9,60 @@ use sextant_relabel::TextRule;
 const RULES_MAX: usize = 1000;
 
 /// An item of `log_rules` or `span_rules`.
-#[derive(Clone, Debug, PartialEq, Deserialize)]
+#[derive(Clone, Debug, Deserialize)]
 #[serde(try_from = "Section")]
 #[non_exhaustive]
 pub struct IngestRule {
     /// Empty if the rule applies to all rows.
     pub selector: Vec<Matcher>,
     pub text: TextRule,
+    pub(crate) section: Section,
 }
 
-#[derive(Deserialize)]
+impl IngestRule {
+    pub(crate) fn name(&self) -> Option<&str> {
+        self.section.name.as_deref()
+    }
+}
+
+/// Rules are equal if they do the same, whatever their names.
+impl PartialEq for IngestRule {
+    fn eq(&self, other: &Self) -> bool {
+        self.selector == other.selector && self.text == other.text
+    }
+}
+
+/// A rule as it was written.
+#[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Section {
+pub(crate) struct Section {
     action: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    name: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     selector: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     regex: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     replacement: Option<String>,
 }
 
 impl TryFrom<Section> for IngestRule {
     type Error = String;
 
-    fn try_from(Section { action, selector, regex, replacement }: Section) -> Result<Self, String> {
+    fn try_from(section: Section) -> Result<Self, String> {
+        let Section { action, selector, regex, replacement, .. } = section.clone();
         let selector = selector.as_deref().map(parse_metric_selector).transpose();
         let selector = selector.map_err(|e| format!("selector: {e}"))?.unwrap_or_default();
         Ok(Self {
             text: TextRule::new(&action, &selector, &regex.unwrap_or_default(), replacement)?,
             selector,
+            section,
         })
     }
 }
 
-/// An empty value is an empty list, and replaces the inherited one.
+/// An empty value is an empty list.
 pub(super) fn ingest_rules<'de, D: Deserializer<'de>>(d: D) -> Result<Option<Vec<IngestRule>>, D::Error> {
     let rules = Vec::deserialize(d)?;
     if rules.len() > RULES_MAX {

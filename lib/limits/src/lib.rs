@@ -9,9 +9,11 @@
 //! [`LimitsHandle::replace`].
 
 mod ingest_rule;
+mod inherit;
 mod label_sets;
 mod naming;
 mod otlp_logs;
+mod preview;
 mod retention;
 mod tenant;
 mod values;
@@ -32,6 +34,7 @@ pub use ingest_rule::IngestRule;
 pub use label_sets::LabelSetLimit;
 pub use naming::{MetricRelabelRule, SpanDimension};
 pub use otlp_logs::{AttributeAction, OtlpLogs};
+pub use preview::ResultingPolicy;
 pub use retention::RetentionRules;
 use tenant::Changes;
 pub use tenant::{TenantLimits, TenantNaming};
@@ -82,6 +85,11 @@ impl LimitDuration {
     /// A duration of `s` seconds.
     pub const fn from_secs(s: u64) -> Self {
         Self(Duration::from_secs(s))
+    }
+
+    /// The inverse of [`Self::get_ms`].
+    pub fn from_ms(ms: Option<i64>) -> Self {
+        Self(Duration::from_millis(ms.unwrap_or(0).unsigned_abs()))
     }
 
     /// The duration, or `None` if the limit is disabled.
@@ -248,10 +256,17 @@ impl Limits {
         let file: File = yaml::from_str(text)?;
         let (defaults, default_naming) = file.defaults.apply(configured, &TenantNaming::default());
         let (defaults, default_naming) = (Arc::new(defaults), Arc::new(default_naming));
+        if !default_naming.disabled_masks.is_empty() {
+            let reason = "disabled_masks belongs to a tenant in overrides; to end a mask for all, remove it"
+                .to_owned();
+            return Err(LimitsError::Invalid { place: "defaults".to_owned(), reason });
+        }
         let (mut overrides, mut naming) = (HashMap::new(), HashMap::new());
         for (tenant, changes) in file.overrides {
-            let ((limits, own_naming), trail) =
+            let ((mut limits, mut own_naming), trail) =
                 (changes.apply(&defaults, &default_naming), sextant_tables::audit::NAME);
+            inherit::inherit(&mut limits, &mut own_naming, (&defaults, &default_naming))
+                .map_err(|reason| LimitsError::Invalid { place: format!("overrides.{tenant}"), reason })?;
             if limits.table_retention.contains_key(trail)
                 && limits.table_retention_ms(trail) != defaults.table_retention_ms(trail)
             {

@@ -73,7 +73,7 @@ impl TenantNaming {
 #[derive(Clone, Deserialize)]
 #[serde(try_from = "RelabelSection")]
 pub struct MetricRelabelRule {
-    section: RelabelSection,
+    pub(crate) section: RelabelSection,
     compiled: RelabelRule,
 }
 

@@ -64,6 +64,15 @@ impl RetentionRules {
         Ok(self)
     }
 
+    /// Selectors for the rows that match one of `left` and one of `right`. Fails if there would be too many.
+    pub fn intersection(left: &[Vec<Matcher>], right: &[Vec<Matcher>]) -> Result<Vec<Vec<Matcher>>, String> {
+        let (mut rest, mut both) = (left.to_vec(), Vec::new());
+        for selector in right {
+            both.extend(take_matching(&mut rest, selector)?);
+        }
+        Ok(both)
+    }
+
     /// Parses the selector of a rule for `signal`.
     pub fn parse_selector(signal: Signal, text: &str) -> Result<Vec<Matcher>, String> {
         let matchers = match signal {

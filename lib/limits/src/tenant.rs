@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
+use sextant_model::Matcher;
+use sextant_tables::Signal;
 
 use super::{
     LimitDuration, MetricRelabelRule, OtlpLogs, SpanDimension, StreamRetention,
@@ -182,7 +184,7 @@ limits! {
     trace_search_margin: LimitDuration = LimitDuration::from_secs(3600),
     /// Whether span metrics and the service graph are generated from spans.
     span_metrics: bool = true,
-    /// Label sets of the span metrics, and of the service graph. At the default, a namespace has at most 2,000 with all labels. Further spans lose detail.
+    /// Label sets of the span metrics, and of the service graph. Further spans lose detail.
     span_metrics_max_label_sets: usize = 32_000,
     /// Rule groups that the tenant may store through the ruler API, and as PrometheusRule objects.
     max_rule_groups | "ruler_max_rule_groups_per_tenant": usize = 1000,
@@ -234,6 +236,8 @@ limits! {
     log_rules: Vec<IngestRule> as "ingest_rules",
     /// The same for spans and their attributes.
     span_rules: Vec<IngestRule> as "ingest_rules",
+    /// The names of the `redact` rules in `defaults` that do not apply to this tenant. The others apply even if it has its own `log_rules` or `span_rules`.
+    disabled_masks: Vec<String> as "list",
     /// Whether the names of OTLP metrics gain suffixes such as `_bytes` and `_total`. Unlike in Mimir, they do unless this is `false`.
     otel_metric_suffixes_enabled: Option<bool>,
     /// Prometheus' `translation_strategy` for OTLP metrics. It wins over `otel_metric_suffixes_enabled`.
@@ -252,6 +256,8 @@ limits! {
     otel_label_name_preserve_multiple_underscores: Option<bool>,
     /// Which attributes of OTLP logs become labels or metadata, or are dropped, in Loki's format.
     otlp_config: OtlpLogs,
+    /// Label sets with all labels that one namespace may have; 0 is no limit. If unset, it is 2,000 while `span_metrics_max_label_sets` has its default, and otherwise 0.
+    span_metrics_max_label_sets_per_namespace: Option<usize>,
     /// Up to 16 attributes of a span or its resource that become labels of the span metrics.
     span_metrics_dimensions | "metrics_generator_processor_span_metrics_dimensions": Vec<SpanDimension> as "dimensions",
     /// Retention overrides for selected series, with their rollups and exemplars: `[{selector: '{namespace="dev"}', period: 7d}]`. The first matching selector applies.
@@ -261,6 +267,33 @@ limits! {
 }
 
 impl TenantLimits {
+    /// How long a sample that matches no rule is kept in any form; `None` is forever.
+    pub(crate) fn sample_period_ms(&self) -> Option<i64> {
+        self.retention.get_ms()?;
+        self.retention.max(self.rollup_5m_retention).max(self.rollup_1h_retention).get_ms()
+    }
+
+    /// The selector and period of each retention rule of a signal, in order. `naming` is that of the same tenant.
+    pub fn retention_rules<'a>(
+        &'a self,
+        naming: &'a TenantNaming,
+        signal: Signal,
+    ) -> Vec<(&'a [Matcher], LimitDuration)> {
+        let rules = match signal {
+            Signal::Metrics => Some(&naming.retention_series),
+            Signal::Logs => {
+                let streams = self.log_retention_streams.iter();
+                return streams.map(|rule| (&rule.selector.matchers[..], rule.period)).collect();
+            }
+            Signal::Table(table) => naming.table_retention_rows.get(table.name()),
+        };
+        rules
+            .into_iter()
+            .flat_map(RetentionRules::given)
+            .map(|(selector, period)| (&selector[..], *period))
+            .collect()
+    }
+
     /// How long the rows of a table are kept, in milliseconds; `None` is forever.
     pub fn table_retention_ms(&self, table: &str) -> Option<i64> {
         let default = (table == sextant_tables::audit::NAME).then_some(365 * 86_400_000);

@@ -3,24 +3,32 @@
 use std::sync::LazyLock;
 
 use regex::{Captures, Regex};
-use serde::{Deserialize, Deserializer};
+use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::{NameScheme, RelabelConfig, RelabelError, RelabelRule};
 
 /// An item of `relabel_configs`.
-#[derive(Clone, Default, PartialEq, Eq, Hash, Deserialize)]
+#[derive(Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct RelabelSection {
+    #[serde(skip_serializing_if = "is_default")]
     source_labels: Vec<String>,
-    #[serde(deserialize_with = "present")]
+    #[serde(deserialize_with = "present", skip_serializing_if = "is_default")]
     separator: Option<Option<String>>,
-    #[serde(deserialize_with = "present")]
+    #[serde(deserialize_with = "present", skip_serializing_if = "is_default")]
     regex: Option<Option<String>>,
+    #[serde(skip_serializing_if = "is_default")]
     modulus: u64,
+    #[serde(skip_serializing_if = "is_default")]
     target_label: String,
-    #[serde(deserialize_with = "present")]
+    #[serde(deserialize_with = "present", skip_serializing_if = "is_default")]
     replacement: Option<Option<String>>,
+    #[serde(skip_serializing_if = "is_default")]
     action: Option<String>,
+}
+
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
 }
 
 /// Distinguishes a key without a value from an absent one.

@@ -1,5 +1,6 @@
 //! Limits files that were written for Mimir and Loki.
 
+mod overrides;
 mod retention;
 
 use sextant_limits::{Limits, LimitsError, TenantLimits};
