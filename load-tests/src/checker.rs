@@ -1,6 +1,7 @@
 //! The consistency checker. Writers record every acknowledgement and readers validate their results while faults are
 //! injected on a schedule. At the end, the stored data is compared with the acknowledged writes, sample by sample.
 
+mod accidents;
 mod alerting;
 mod answers;
 mod clients;
@@ -10,6 +11,7 @@ mod healing;
 mod inject;
 mod ledger;
 mod logs;
+mod profiles;
 mod report;
 mod spans;
 #[cfg(test)]
@@ -48,6 +50,7 @@ pub struct Args {
     seed: u64,
     /// How long clients write and read while faults are injected.
     #[arg(long, default_value = "60s", value_parser = humantime::parse_duration)]
+    #[arg(default_value_if("accidents", ArgPredicate::IsPresent, "0s"))]
     duration: Duration,
     /// Keep running until this many reads have succeeded, however slow the machine is.
     #[arg(long, default_value_t = 0)]
@@ -71,7 +74,7 @@ pub struct Args {
     #[arg(long, value_enum, value_delimiter = ',', default_value = "none")]
     #[arg(default_value_if("healing", "true", "all"))]
     faults: Vec<Kind>,
-    /// Interval between flushes during the run. About half of them also compact, except with `--healing` or `--strict`. 0s disables them.
+    /// Interval between flushes during the run. About half of them also compact, except with `--healing`, `--accidents` or `--strict`. 0s disables them.
     #[arg(long, default_value = "5s", value_parser = humantime::parse_duration)]
     #[arg(default_value_if("heavy_line_bytes", ArgPredicate::IsPresent, "0s"))]
     flush_every: Duration,
@@ -109,6 +112,11 @@ pub struct Args {
     /// repairs itself after each fault. With `--duration 0s`, each of `--faults` happens once, in the given order.
     #[arg(long, conflicts_with_all = ["alerting", "heavy_line_bytes", "strict", "reads_min"])]
     healing: bool,
+    /// Instead of `--faults`, cause and undo accidents: `clock`, `retention`, `volume`, `backup`, `week`, or a longer start of a case's
+    /// name, such as `clock/ruler/+6m`. The seed draws one case for each, and further rounds until `--duration` has passed.
+    #[arg(long, value_delimiter = ',')]
+    #[arg(conflicts_with_all = ["alerting", "healing", "heavy_line_bytes", "strict", "reads_min", "while_exists", "faults"])]
+    accidents: Vec<String>,
     /// Fail if a write fails twice in a row, or if a read or a flush fails at a process without a file `excused` in its directory.
     #[arg(long, conflicts_with = "alerting")]
     strict: bool,
@@ -151,6 +159,10 @@ pub fn run(args: &Args) -> Result<()> {
         let (text, wrong) = alerting::run(args, &cluster, &injector)?;
         return conclude(args, &text, &wrong);
     }
+    if !args.accidents.is_empty() {
+        let (text, wrong) = accidents::run(args, &cluster, &injector)?;
+        return conclude(args, &text, &wrong);
+    }
     let mut schedule = Vec::new();
     if args.healing {
         healing::validate(args, &cluster)?;
@@ -170,7 +182,7 @@ pub fn run(args: &Args) -> Result<()> {
     for why in &left_out {
         eprintln!("skipped: {why}");
     }
-    let run = new_run(args, &cluster)?;
+    let run = new_run(args, &cluster, injector.now_ms())?;
     let logs = Logs::since_now(&cluster);
     let mut healing = String::new();
     let (happened, mut troubles) = under_faults(args, &run, &injector, || match args.healing {
@@ -182,15 +194,12 @@ pub fn run(args: &Args) -> Result<()> {
     }
     drop(injector);
     let mut outcome = Outcome {
-        run: &run,
-        cluster: &cluster,
-        duration: run.began.elapsed(),
         healing,
         schedule: &schedule,
         happened,
         left_out,
         troubles,
-        comparisons: Vec::new(),
+        ..Outcome::new(&run, &cluster)
     };
     if let Err(e) = cluster.wait_ready(args.settle) {
         outcome.troubles.push(format!("after the faults: {e:#}"));
@@ -233,7 +242,9 @@ fn under_faults(
         }
         if !args.flush_every.is_zero() {
             // A compaction can take as long as new blocks keep coming, which would hide how flushes fare.
-            scope.spawn(|| run.flush(args.flush_every, !args.healing && !args.strict));
+            // It also ends the grace period of a retention edit.
+            let may_compact = !args.healing && !args.strict && args.accidents.is_empty();
+            scope.spawn(move || run.flush(args.flush_every, may_compact));
         }
         let happened = scope.spawn(faults).join();
         run.stop.store(true, Relaxed);
@@ -273,17 +284,17 @@ fn on_schedule(args: &Args, run: &Run, injector: &Injector, schedule: &[Fault]) 
     happened.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
 }
 
-fn new_run(args: &Args, cluster: &Cluster) -> Result<Run> {
-    let now = sextant_model::clock::now_ms();
+fn new_run(args: &Args, cluster: &Cluster, now_ms: i64) -> Result<Run> {
     let interval_ms = (args.interval.as_millis() as i64).max(1);
     let shape = Shape {
-        run: format!("{}-{now}", args.seed),
+        run: format!("{}-{now_ms}", args.seed),
         writers: args.writers,
         series: args.series,
         interval_ms,
-        start_ms: now / interval_ms * interval_ms,
+        start_ms: now_ms / interval_ms * interval_ms,
         with_lines: !args.without_lines,
         with_spans: !args.without_spans && args.heavy_line_bytes.is_none(),
+        profile_writer: None,
         heavy_line_bytes: args.heavy_line_bytes,
     };
     let run = Run {
@@ -298,6 +309,7 @@ fn new_run(args: &Args, cluster: &Cluster) -> Result<Run> {
         seed: args.seed,
         request_timeout: args.request_timeout,
         retry_for: args.retry_for,
+        read_pause: Duration::from_millis(20),
         stop: AtomicBool::new(false),
         counts: Counts::default(),
         began: Instant::now(),

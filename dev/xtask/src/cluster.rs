@@ -65,6 +65,9 @@ pub struct Args {
     /// Start each process with libfaketime and a file that sets its clock offset.
     #[arg(long)]
     clock_steps: bool,
+    /// Give every process the limits file `limits.yaml` in the directory, which sets nothing at first.
+    #[arg(long)]
+    limits: bool,
     /// Reuse the data of an earlier cluster in the directory. Requires `--store file`.
     #[arg(long)]
     keep: bool,
@@ -94,6 +97,8 @@ enum Store {
     Minio,
     /// The `objects` directory.
     File,
+    /// No bucket: an all-in-one process keeps its blocks in its data directory.
+    None,
 }
 
 /// Runs the cluster until a signal arrives or `--then` finishes.
@@ -104,6 +109,9 @@ pub fn run(args: &Args) -> Result<()> {
     plan.file.write(&dir.join("cluster.json"))?;
     if let Some(file) = plan.alertmanager_file.as_ref().filter(|file| !file.exists()) {
         std::fs::write(file, "route: {receiver: none}\nreceivers: [{name: none}]\n")?;
+    }
+    if let Some(file) = plan.limits_file.as_ref().filter(|file| !file.exists()) {
+        std::fs::write(file, "defaults: {}\n")?;
     }
     if args.store == Store::Minio {
         // MinIO accepts only signed requests, but adopts a directory as a bucket.
@@ -125,6 +133,9 @@ pub fn run(args: &Args) -> Result<()> {
 fn prepare(args: &Args) -> Result<PathBuf> {
     if args.keep && args.store != Store::File {
         bail!("--keep needs --store file: the S3 server loses its objects when it exits");
+    }
+    if args.store == Store::None && !args.all_in_one {
+        bail!("--store none needs --all-in-one: the processes of a cluster share a bucket");
     }
     std::fs::create_dir_all(&args.dir).with_context(|| args.dir.display().to_string())?;
     let dir = args.dir.canonicalize()?;

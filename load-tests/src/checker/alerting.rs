@@ -7,6 +7,7 @@ mod outage;
 mod sink;
 #[cfg(test)]
 mod tests;
+pub mod witness;
 
 use std::{
     net::TcpStream,
@@ -168,6 +169,17 @@ impl<'a> Run<'a> {
 
     /// Starts the webhook, and gives the rulers their configuration and rules. Returns the configuration.
     fn set_up(&self) -> Result<String> {
+        let config = self.start_webhook()?;
+        for hold in HOLDS {
+            let alert = format!("For{hold}");
+            let rule = json!({"alert": alert, "for": format!("{hold}s"), "annotations": {"episode": "{{ $value }}"},
+                "expr": format!("checker_condition{{run={:?}, rule={alert:?}}} > 0", self.name)});
+            self.add_rule(&rule)?;
+        }
+        Ok(config)
+    }
+
+    fn start_webhook(&self) -> Result<String> {
         let file = self.args.cluster.with_file_name("alertmanager.yml");
         let ruler =
             self.rulers.first().filter(|_| file.exists()).context("no ruler (xtask cluster --rulers 2)")?;
@@ -188,12 +200,6 @@ impl<'a> Run<'a> {
                 answer.is_ok_and(|answer| String::from_utf8_lossy(&answer.body).contains(&self.name))
             };
             ensure!(self.wait_for(has_config), "{ruler} did not load {}", file.display());
-        }
-        for hold in HOLDS {
-            let alert = format!("For{hold}");
-            let rule = json!({"alert": alert, "for": format!("{hold}s"), "annotations": {"episode": "{{ $value }}"},
-                "expr": format!("checker_condition{{run={:?}, rule={alert:?}}} > 0", self.name)});
-            self.add_rule(&rule)?;
         }
         Ok(config.to_string())
     }

@@ -10,12 +10,12 @@ use std::{
     time::{Duration, Instant},
 };
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 
 use super::{
     answers::{self, Violation, Wrong},
     ledger::{Ledger, METRIC, Outcome, Samples, Shape},
-    spans,
+    profiles, spans,
     waits::{Service, Waits, Who},
 };
 use crate::{
@@ -48,6 +48,8 @@ pub struct Run {
     pub request_timeout: Duration,
     /// How long to retry a request before leaving its outcome unknown.
     pub retry_for: Duration,
+    /// The time between a reader's queries.
+    pub read_pause: Duration,
     /// Set to stop the threads.
     pub stop: AtomicBool,
     /// The counters.
@@ -149,37 +151,51 @@ impl Clients {
 
 /// A write request: path, headers and body.
 struct Request {
-    path: &'static str,
+    path: String,
     headers: &'static [(&'static str, &'static str)],
     body: Vec<u8>,
 }
 
 impl Request {
     fn new(shape: &Shape, writer: usize, sequence: u64) -> Result<Self> {
+        if shape.profile_writer == Some(writer) {
+            let body = profiles::body(shape, writer, sequence);
+            return Ok(Self { path: profiles::path(shape, sequence), headers: &[], body });
+        }
         if shape.writes_lines(writer) {
             let headers = &[("Content-Type", "application/json")];
-            return Ok(Self { path: "/loki/api/v1/push", headers, body: shape.lines(writer, sequence) });
+            return Ok(Self {
+                path: "/loki/api/v1/push".to_owned(),
+                headers,
+                body: shape.lines(writer, sequence),
+            });
         }
         if shape.writes_spans(writer) {
             let headers = &[("Content-Type", "application/json")];
-            return Ok(Self { path: "/v1/traces", headers, body: spans::body(shape, writer, sequence) });
+            return Ok(Self {
+                path: "/v1/traces".to_owned(),
+                headers,
+                body: spans::body(shape, writer, sequence),
+            });
         }
         let headers = &[
             ("Content-Type", "application/x-protobuf"),
             ("Content-Encoding", "snappy"),
             ("X-Prometheus-Remote-Write-Version", "0.1.0"),
         ];
-        Ok(Self { path: "/api/v1/push", headers, body: shape.body(writer, sequence)? })
+        Ok(Self { path: "/api/v1/push".to_owned(), headers, body: shape.body(writer, sequence)? })
     }
 }
 
 /// Maximum number of log lines to expect from one query. This is half the query's limit, so that duplicates are
 /// visible.
 const LINES_MAX: usize = 2500;
+/// The first writer's stream of random numbers.
+pub const WRITER_STREAM: u64 = 1000;
 /// One in this many requests is abandoned at its first failure.
-const ABANDON_ONE_IN: usize = 4;
+pub const ABANDON_ONE_IN: usize = 4;
 /// One in this many requests is sent without waiting for the response.
-const LEAVE_ONE_IN: usize = 50;
+pub const LEAVE_ONE_IN: usize = 50;
 /// One in this many acknowledged requests is resent to another distributor, as if the acknowledgement had been lost.
 const REPEAT_ONE_IN: usize = 20;
 /// A flush may take this many times as long as another request.
@@ -226,7 +242,7 @@ impl Run {
 
     /// Runs a writer thread.
     pub fn write(&self, writer: usize) -> Result<()> {
-        let mut random = Random::new(self.seed, 1000 + writer as u64);
+        let mut random = Random::new(self.seed, WRITER_STREAM + writer as u64);
         let mut clients = Clients::new(self.request_timeout);
         clients.tenant = self.shape.tenant(writer);
         let interval = self.shape.interval(writer);
@@ -258,9 +274,22 @@ impl Run {
         Ok(())
     }
 
+    /// Sends the next request of each writer, and waits for the acknowledgements.
+    pub fn write_once(&self) -> Result<()> {
+        let mut clients = Clients::new(self.request_timeout);
+        for (writer, ledger) in self.ledgers.iter().enumerate() {
+            let sequence = ledger.begin();
+            let request = Request::new(&self.shape, writer, sequence)?;
+            let is_stored = self.deliver((Service::Write, writer), &mut clients, &mut 0, &request, false);
+            ensure!(is_stored, "{} was not acknowledged", request.path);
+            ledger.acknowledge(sequence, self.began.elapsed());
+        }
+        Ok(())
+    }
+
     fn send(&self, clients: &mut Clients, at: usize, request: &Request) -> Result<Answer> {
         let distributor = self.choose(&self.distributors, at);
-        clients.of(distributor).request("POST", request.path, request.headers, &request.body)
+        clients.of(distributor).request("POST", &request.path, request.headers, &request.body)
     }
 
     /// Retries a request until it is acknowledged, switching to the next distributor after each failure.
@@ -347,7 +376,7 @@ impl Run {
                     at += 1;
                 }
             }
-            self.sleep_until(Instant::now() + Duration::from_millis(20));
+            self.sleep_until(Instant::now() + self.read_pause);
         }
     }
 
@@ -452,6 +481,9 @@ impl Run {
     /// Reads a writer's requests `from..=to` from a querier.
     pub fn stored(&self, querier: &str, writer: usize, from: u64, to: u64) -> Result<Samples> {
         let mut client = Client::with_timeout(querier, Duration::from_secs(120));
+        if self.shape.profile_writer == Some(writer) {
+            return spans::parse(&client.request("GET", &profiles::rows(&self.shape, from, to), &[], b"")?);
+        }
         if self.shape.writes_spans(writer) {
             return spans::parse(&client.request(
                 "GET",

@@ -3,10 +3,10 @@
 //! A fault stays in place until every client has been served despite it, so its end never rescues the cluster. The next one begins
 //! when the cluster is fully replicated again.
 
-mod ballast;
+pub mod ballast;
 mod model;
 mod operator;
-mod replicas;
+pub mod replicas;
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -4,7 +4,7 @@ use std::{
     io::Write,
     path::{Path, PathBuf},
     process::Command,
-    sync::atomic::{AtomicBool, Ordering::Relaxed},
+    sync::atomic::{AtomicBool, AtomicI64, Ordering::Relaxed},
     time::{Duration, Instant},
 };
 
@@ -46,13 +46,16 @@ impl Event {
 pub struct Injector {
     file: PathBuf,
     cluster: Cluster,
+    /// How far the right time is ahead of the machine's.
+    skipped_seconds: AtomicI64,
 }
 
 impl Injector {
     /// Creates an injector for the cluster in a `cluster.json`. Heals the cluster first, in case an earlier run was
     /// interrupted.
     pub fn new(file: &Path) -> Result<Self> {
-        let injector = Self { file: file.to_owned(), cluster: Cluster::read(file)? };
+        let injector =
+            Self { file: file.to_owned(), cluster: Cluster::read(file)?, skipped_seconds: AtomicI64::new(0) };
         injector.heal();
         Ok(injector)
     }
@@ -161,6 +164,25 @@ impl Injector {
         Ok(())
     }
 
+    /// Lets time pass at once, for every process and for [`Self::now_ms`]. Healing does not undo it.
+    pub fn skip(&self, seconds: i64) -> Result<()> {
+        self.skipped_seconds.fetch_add(seconds, Relaxed);
+        self.reset_clocks()
+    }
+
+    /// The right time, in Unix milliseconds.
+    pub fn now_ms(&self) -> i64 {
+        chrono::Utc::now().timestamp_millis() + self.skipped_seconds.load(Relaxed) * 1000
+    }
+
+    fn reset_clocks(&self) -> Result<()> {
+        self.cluster
+            .processes
+            .iter()
+            .filter(|p| p.clock_file.is_some())
+            .try_for_each(|p| self.clock(&p.name, 0))
+    }
+
     fn store(&self, mode: &str) -> Result<()> {
         let control = self.cluster.object_store.control.as_deref().context("no proxy")?;
         let address = control.trim_start_matches("http://");
@@ -180,7 +202,7 @@ impl Injector {
         let file = self.cluster.process(name)?.clock_file.as_deref().context("no clock")?;
         // Replace the file atomically, because the process may read it at any time.
         let new = file.with_extension("new");
-        std::fs::write(&new, format!("{seconds:+}\n"))?;
+        std::fs::write(&new, format!("{:+}\n", seconds + self.skipped_seconds.load(Relaxed)))?;
         Ok(std::fs::rename(&new, file)?)
     }
 
@@ -192,10 +214,8 @@ impl Injector {
             if let Some(disk) = &p.disk {
                 let _ = std::fs::remove_file(disk.join(FILLER));
             }
-            if p.clock_file.is_some() {
-                let _ = self.clock(&p.name, 0);
-            }
         }
+        let _ = self.reset_clocks();
         for p in Cluster::read(&self.file).iter().flat_map(|c| &c.processes).filter(|p| p.is_sextant()) {
             if let Some(pid) = p.pid.and_then(|pid| Pid::from_raw(pid as i32)) {
                 let _ = kill_process(pid, Signal::CONT);
@@ -236,7 +256,11 @@ fn mend(from: &Process, to: &Process) {
 /// Fills a file system.
 fn fill(disk: &Path) -> Result<()> {
     let path = disk.join(FILLER);
-    let mut file = std::fs::File::create(&path).with_context(|| path.display().to_string())?;
+    let mut file = std::fs::File::options()
+        .create(true)
+        .append(true)
+        .open(&path)
+        .with_context(|| path.display().to_string())?;
     let full = |e: &std::io::Error| e.kind() == std::io::ErrorKind::StorageFull;
     for size in [1 << 20, 4096, 1] {
         let block = vec![1u8; size];

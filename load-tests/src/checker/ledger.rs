@@ -34,6 +34,8 @@ pub struct Shape {
     pub with_lines: bool,
     /// Whether every fourth writer writes spans, one per sample.
     pub with_spans: bool,
+    /// The writer that writes profiles, one stack per sample. Only [`super::verify::by_query`] reads them.
+    pub profile_writer: Option<usize>,
     /// If set, each pair of writers has its own tenant, and [`HEAVY_WRITER`] pads its lines to this many bytes.
     pub heavy_line_bytes: Option<u16>,
 }
@@ -143,6 +145,13 @@ impl Ledger {
     pub fn acknowledge(&self, sequence: u64, at: Duration) {
         if let Some(o) = self.outcomes().get_mut(sequence as usize - 1) {
             *o = (Outcome::Acknowledged, at);
+        }
+    }
+
+    /// Makes the outcome of requests unknown that were acknowledged after `at`, as a restore of a backup from that time does.
+    pub fn forget_after(&self, at: Duration) {
+        for (outcome, _) in self.outcomes().iter_mut().filter(|(_, acknowledged)| *acknowledged > at) {
+            *outcome = Outcome::Unknown;
         }
     }
 
@@ -292,6 +301,7 @@ pub mod tests {
             start_ms: 1_700_000_000_000,
             with_lines: false,
             with_spans: false,
+            profile_writer: None,
             heavy_line_bytes: None,
         }
     }
@@ -369,6 +379,13 @@ pub mod tests {
         assert_eq!(Shape::sequence(1, 2, Shape::value(1, 2, 7)), Some(7));
         assert_eq!(Shape::sequence(1, 3, Shape::value(1, 2, 7)), None);
         assert_eq!(Shape::sequence(1, 2, Shape::value(1, 2, 0)), None);
+    }
+
+    #[test]
+    fn a_restore_owes_the_requests_before_its_backup() {
+        let (ledger, _) = stored();
+        ledger.forget_after(Duration::from_secs(4));
+        assert_eq!(ledger.window(4, 5), [(4, Outcome::Acknowledged), (5, Outcome::Unknown)]);
     }
 
     #[test]

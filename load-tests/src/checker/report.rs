@@ -49,7 +49,22 @@ pub struct Outcome<'a> {
     pub comparisons: Vec<Comparison>,
 }
 
-impl Outcome<'_> {
+impl<'a> Outcome<'a> {
+    /// The outcome of a run that ends now, with only what its clients have found.
+    pub fn new(run: &'a Run, cluster: &'a Cluster) -> Self {
+        Self {
+            run,
+            cluster,
+            duration: run.began.elapsed(),
+            schedule: &[],
+            happened: Vec::new(),
+            left_out: Vec::new(),
+            troubles: Vec::new(),
+            healing: String::new(),
+            comparisons: Vec::new(),
+        }
+    }
+
     /// Returns a description of every failure. Empty if the run passed.
     pub fn wrong(&self) -> Vec<String> {
         let mut wrong = self.troubles.clone();

@@ -11,7 +11,7 @@ use super::{
 };
 use crate::client::{Answer, Client, percent_encoded};
 
-fn service(shape: &Shape) -> String {
+pub fn service(shape: &Shape) -> String {
     format!("checker-{}", shape.run)
 }
 

@@ -1,13 +1,21 @@
 //! Runs the checker against a correct server, and checks that it detects servers that lose, duplicate, forget or hide
 //! samples.
 
-use std::{collections::BTreeMap, sync::Mutex};
+use std::{collections::BTreeMap, path::Path, sync::Mutex};
 
 use clap::Parser;
 use regex::Regex;
+use sextant_testkit::within;
 
-use super::*;
-use crate::fake::{self, fields};
+use super::{
+    clients::{ABANDON_ONE_IN, LEAVE_ONE_IN, WRITER_STREAM},
+    *,
+};
+use crate::{
+    cluster::example,
+    fake::{self, fields},
+    random::Random,
+};
 
 /// The server's misbehaviour.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -255,4 +263,31 @@ fn a_stale_read_is_found_and_that_it_goes_back() {
 fn a_partial_answer_is_found() {
     let wrong = checked(Fault::Partial).0.unwrap();
     assert!(wrong.contains("Partial"), "{wrong}");
+}
+
+/// The first distributor always fails, so only a writer that returns to it without a success in between fails twice in a row.
+#[test]
+fn a_writer_avoids_a_distributor_that_has_just_failed() {
+    let (failing, _) = fake::serve(|_| (503, String::new()));
+    let (working, _) = fake::serve(|_| (204, String::new()));
+    // These seeds abandon the first request, and await no response to the second.
+    let seeds = (0..).filter(|seed| {
+        let mut random = Random::new(*seed, WRITER_STREAM);
+        [LEAVE_ONE_IN, ABANDON_ONE_IN, LEAVE_ONE_IN, LEAVE_ONE_IN].map(|n| random.once_in(n))
+            == [false, true, true, false]
+    });
+    for seed in seeds.take(3) {
+        let cli = Cli::parse_from(["x", "--cluster=x", "--interval=1ms", &format!("--seed={seed}")]);
+        let mut run = new_run(&cli.args, &example(Path::new("/x")), 0).unwrap();
+        run.distributors = vec![failing.clone(), working.clone()];
+        std::thread::scope(|scope| {
+            scope.spawn(|| run.write(0).unwrap());
+            let _ =
+                within(run.retry_for, || (run.ledgers[0].latest_acknowledged() > 0).then_some(()).ok_or(()));
+            run.stop.store(true, Relaxed);
+        });
+        assert!(run.counts.abandoned.load(Relaxed) > 0 && run.counts.left.load(Relaxed) > 0);
+        assert_eq!(run.waits.take().failures().next(), None, "seed {seed}");
+        assert_eq!(run.ledgers[0].window(3, 3), [(3, ledger::Outcome::Acknowledged)]);
+    }
 }

@@ -130,7 +130,9 @@ fn read_line(line: &str, blocks: &mut Blocks) -> Result<()> {
 pub fn by_blocks(run: &Run, blocks: &Blocks) -> Findings {
     let mut found = Findings::default();
     for (writer, ledger) in run.ledgers.iter().enumerate() {
-        found.add(compare(&run.shape, writer, &ledger.window(1, ledger.latest()), &blocks.samples));
+        if run.shape.profile_writer != Some(writer) {
+            found.add(compare(&run.shape, writer, &ledger.window(1, ledger.latest()), &blocks.samples));
+        }
     }
     for (&(writer, series), rows) in blocks.samples.range((run.ledgers.len(), 0)..) {
         let foreign = rows.len() as u64;

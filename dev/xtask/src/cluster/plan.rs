@@ -22,8 +22,10 @@ pub struct Plan {
     pub prefix: String,
     /// The configuration file of the rulers, if there are any.
     pub alertmanager_file: Option<PathBuf>,
+    /// The limits file of all processes, if they have one.
+    pub limits_file: Option<PathBuf>,
     binary: PathBuf,
-    store: Store,
+    pub store: Store,
     faketime: Option<PathBuf>,
     flags: Vec<String>,
 }
@@ -62,7 +64,7 @@ impl Plan {
                 (Role::Ruler, args.rulers),
             ]
         };
-        let s3 = args.store != Store::File;
+        let s3 = !matches!(args.store, Store::File | Store::None);
         let store = [(Role::ObjectStore, usize::from(s3)), (Role::ObjectStoreProxy, usize::from(s3))];
         for &(role, count) in store.iter().chain(counts) {
             for i in 1..=count {
@@ -70,6 +72,8 @@ impl Plan {
                     if role.is_sextant() { format!("{}-{i}", word(role)) } else { word(role).to_owned() };
                 let folder = dir.join(&name);
                 let limited = matches!(role, Role::Ingester | Role::All) && args.ingester_disk.is_some();
+                let has_clock =
+                    role.is_sextant() || (role == Role::ObjectStore && args.store == Store::Light);
                 processes.push(Process {
                     // The store and its proxy share one namespace.
                     netns: args.netns.then(|| match role.is_sextant() {
@@ -80,7 +84,7 @@ impl Plan {
                     pid: None,
                     zone: char::from(b'a' + ((i - 1) % 3) as u8).to_string(),
                     disk: limited.then(|| folder.join("data")),
-                    clock_file: (faketime.is_some() && role.is_sextant()).then(|| folder.join("clock")),
+                    clock_file: (faketime.is_some() && has_clock).then(|| folder.join("clock")),
                     name,
                     role,
                     folder,
@@ -92,8 +96,9 @@ impl Plan {
             Some(format!("http://{}", p.listeners.get(name)?))
         };
         let object_store = match args.store {
-            Store::File => {
-                let objects = dir.join("objects");
+            Store::File | Store::None => {
+                let objects =
+                    dir.join(if args.store == Store::File { "objects" } else { "all-1/data/objects" });
                 ObjectStore { url: format!("file://{}", objects.display()), ..ObjectStore::default() }
             }
             Store::S3 | Store::Light | Store::Minio => ObjectStore {
@@ -120,6 +125,7 @@ impl Plan {
             file,
             prefix,
             alertmanager_file,
+            limits_file: args.limits.then(|| dir.join("limits.yaml")),
             binary,
             store: args.store,
             faketime,
@@ -190,6 +196,7 @@ impl Plan {
             file,
             prefix: "x".to_owned(),
             alertmanager_file: None,
+            limits_file: None,
             binary,
             store: Store::File,
             faketime: None,
@@ -243,12 +250,15 @@ impl Plan {
         if let (Role::Ruler | Role::All, Some(file)) = (p.role, &self.alertmanager_file) {
             flags.push(format!("{ALERTMANAGER_FILE}={}", file.display()));
         }
+        if let Some(file) = &self.limits_file {
+            flags.push(format!("--limits-file={}", file.display()));
+        }
         const SEGMENT: &str = "--ingester.log-segment-size";
         if p.disk.is_some() && !self.flags.iter().any(|f| f.starts_with(SEGMENT)) {
             // The disk is small, and a segment is allocated in full up front.
             flags.push(format!("{SEGMENT}=1MiB"));
         }
-        if self.flags.iter().any(|flag| flag.starts_with("--object-store=")) {
+        if self.store == Store::None || self.flags.iter().any(|flag| flag.starts_with("--object-store=")) {
             flags.retain(|flag| !flag.starts_with("--object-store="));
         }
         flags.extend(self.flags.iter().cloned());
@@ -442,6 +452,16 @@ mod tests {
         );
         assert_eq!(of("ingester-1").disk.as_deref(), Some(&*of("ingester-1").folder.join("data")));
         assert_eq!(of("querier-1").disk, None);
+    }
+
+    #[test]
+    fn a_process_without_a_bucket_keeps_its_blocks_on_its_disk() {
+        let dir = tempfile::tempdir().unwrap();
+        let plan = plan(dir.path(), &["--all-in-one", "--store=none", "--ingester-disk=64m", "--limits"]);
+        let all = line(&plan, "all-1");
+        assert!(!all.contains("--object-store") && all.contains("--limits-file="), "{all}");
+        let disk = plan.file.processes[0].disk.as_ref().unwrap();
+        assert_eq!(plan.file.object_store.url, format!("file://{}/objects", disk.display()));
     }
 
     #[test]

@@ -11,6 +11,7 @@ use tokio::{
 };
 
 use super::{
+    Store,
     file::{ClusterFile, Process, Role},
     plan::Plan,
 };
@@ -43,7 +44,9 @@ impl State {
                 std::fs::write(clock, "+0\n")?;
             }
         }
-        if let Some(objects) = plan.file.object_store.url.strip_prefix("file://") {
+        if plan.store == Store::File
+            && let Some(objects) = plan.file.object_store.url.strip_prefix("file://")
+        {
             std::fs::create_dir_all(objects).with_context(|| objects.to_owned())?;
         }
         let file = RefCell::new(plan.file.clone());

@@ -120,10 +120,20 @@ impl Run<'_> {
     }
 
     pub(super) fn set_condition(&self, random: &mut Random, alert: &str, value: u32) -> Result<Reply> {
+        self.set_condition_at(random, alert, value, Utc::now().timestamp_millis())
+    }
+
+    pub(super) fn set_condition_at(
+        &self,
+        random: &mut Random,
+        alert: &str,
+        value: u32,
+        time_ms: i64,
+    ) -> Result<Reply> {
         let labels = [("__name__", "checker_condition"), ("run", &self.name), ("rule", alert)];
         let labels = wire::labels(&labels.map(|(name, value)| (name.to_owned(), value.to_owned())));
         let mut raw = Vec::new();
-        wire::series(&mut raw, &mut Vec::new(), &labels, value.into(), Utc::now().timestamp_millis());
+        wire::series(&mut raw, &mut Vec::new(), &labels, value.into(), time_ms);
         let body = snap::raw::Encoder::new().compress_vec(&raw)?;
         self.send(&self.distributors, random, "POST", "/api/v1/push", "application/x-protobuf", &body)
     }

@@ -113,7 +113,7 @@ impl Run<'_> {
     }
 
     /// When an alert was first notified in a state after `since`.
-    fn page(&self, alert: &str, firing: bool, since: Instant) -> Option<Instant> {
+    pub(super) fn page(&self, alert: &str, firing: bool, since: Instant) -> Option<Instant> {
         self.history()
             .others
             .iter()
@@ -131,6 +131,6 @@ impl Run<'_> {
     }
 }
 
-fn state(firing: bool) -> &'static str {
+pub(super) fn state(firing: bool) -> &'static str {
     if firing { "firing" } else { "resolved" }
 }

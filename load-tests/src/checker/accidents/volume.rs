@@ -1,0 +1,115 @@
+//! A volume without a free byte.
+
+use std::{sync::atomic::Ordering::Relaxed, thread::sleep, time::Instant};
+
+use anyhow::{Context, Result, ensure};
+use serde_json::json;
+use sextant_testkit::within;
+
+use super::{Accidents, DAY_MS, QUIET, retention::RIGHT_PERIOD};
+use crate::{
+    checker::{
+        clients::Run,
+        faults::Action,
+        healing::{ballast, replicas},
+        verify,
+    },
+    client::Client,
+    cluster::{Process, flush},
+    random::Random,
+};
+
+/// The bulk is older than every row of the ledgers, so it goes first, by size and by [`SHORTER_PERIOD`].
+const BULK_AGE_MS: i64 = 280 * DAY_MS;
+const SHORTER_PERIOD: &str = "60d";
+const BULK_LINES: i64 = 512;
+const BULK_LINE_BYTES: i64 = 4096;
+const REFILLS: usize = 5;
+
+impl Accidents<'_> {
+    /// Removing the file must be enough. A cluster must accept writes meanwhile.
+    pub(super) fn fill_volume(&self, name: &str, load: &Run) -> Result<()> {
+        let began = Instant::now();
+        let fill = Action::DiskFull(name.to_owned());
+        let words: &[&str] = if self.is_single() { &["volume"] } else { &[name] };
+        self.leave_no_room(&fill)?;
+        self.expect_page(words, began);
+        self.expect_problem(words, began);
+        if !self.is_single() {
+            self.await_writes(load).context("meanwhile")?;
+        }
+        self.injector.end(&fill)?;
+        self.note("the file is removed");
+        if self.is_single() {
+            self.await_recovery(load)?;
+        } else {
+            replicas::await_full(self.cluster, self.args.settle)?;
+        }
+        self.expect_all_clear(words);
+        Ok(())
+    }
+
+    /// A shorter retention and a compaction on request must be enough.
+    pub(super) fn outgrow_volume(&self, load: &Run) -> Result<()> {
+        let process = self.compactor()?;
+        self.write_bulk(process)?;
+        let began = Instant::now();
+        // What a failed write leaves free is a matter of chance. This file takes it, and stays.
+        self.leave_no_room(&Action::DiskFull(process.name.clone()))?;
+        self.expect_page(&["volume"], began);
+        self.keep_for(SHORTER_PERIOD)?;
+        self.note("the retention is shortened");
+        sleep(QUIET);
+        self.expect(verify::flush_all(load, true, self.args.settle).context("compaction on request"));
+        self.await_recovery(load).context("the volume stays full")?;
+        self.keep_for(RIGHT_PERIOD)
+    }
+
+    fn leave_no_room(&self, fill: &Action) -> Result<()> {
+        self.injector.begin(fill)?;
+        ballast::send(self.cluster, self.args.request_timeout)?;
+        // Replaced blocks and the files of failed writes are deleted meanwhile.
+        for _ in 0..REFILLS {
+            sleep(QUIET);
+            self.injector.begin(fill)?;
+        }
+        Ok(())
+    }
+
+    /// A single process owes no write while its volume is full.
+    fn await_recovery(&self, load: &Run) -> Result<()> {
+        self.await_writes(load)?;
+        verify::flush_all(load, false, self.args.settle)?;
+        load.counts.gave_up.store(0, Relaxed);
+        Ok(())
+    }
+
+    /// Flushes a day of random lines at a time, until that fails or they have twice the volume's size.
+    fn write_bulk(&self, process: &Process) -> Result<()> {
+        let volume = rustix::fs::statvfs(process.disk.as_deref().context("no disk")?)?;
+        let days = 2 * (volume.f_blocks * volume.f_frsize) as i64 / (BULK_LINES * BULK_LINE_BYTES);
+        ensure!(days * DAY_MS < BULK_AGE_MS / 2, "the volume is too large to outgrow; give it 128m or less");
+        let mut random = Random::new(self.args.seed, 6);
+        let mut client = Client::with_timeout(process.http(), self.args.request_timeout);
+        for day in 0..days {
+            let start_ms = self.injector.now_ms() - BULK_AGE_MS + day * DAY_MS;
+            let lines = Vec::from_iter((0..BULK_LINES).map(|line| {
+                let text = (0..BULK_LINE_BYTES).map(|_| char::from(b'0' + random.small(64) as u8));
+                [format!("{}000000", start_ms + line), text.collect()]
+            }));
+            let body = json!({"streams": [{"stream": {"job": "bulk"}, "values": lines}]}).to_string();
+            let stored = within(self.args.request_timeout, || {
+                let headers = [("Content-Type", "application/json")];
+                let answer = client.request("POST", "/loki/api/v1/push", &headers, body.as_bytes())?;
+                ensure!(answer.status < 300, "{}", answer.summary());
+                flush(process.http(), false, self.args.request_timeout)
+            });
+            if let Err(e) = stored {
+                ensure!(day > 0, "no bulk was stored: {e:#}");
+                self.note(&format!("full after {day} of {days} days: {e:#}"));
+                break;
+            }
+        }
+        Ok(())
+    }
+}
