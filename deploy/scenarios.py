@@ -72,11 +72,17 @@ def online(server: ThreadingHTTPServer, is_upgrade: bool) -> list[str]:
     return ["--dry-run=server", f"--kube-apiserver={address}", f"--is-upgrade={is_upgrade}", "--disable-openapi-validation"]
 
 
-def discarded(objects: dict[str, Object], name: str = "limits", file: str = "limits.yaml") -> tuple[set[str], int]:
-    """The tables that expire, and the number of agents that trim."""
-    limits = objects[f"ConfigMap/sextant-{name}"]["data"][file]
+def discarded(objects: dict[str, Object]) -> list[tuple[set[str], int, bool]]:
+    """At an old and at the current compatibility level: the tables that expire, how many agents trim, and whether host metrics have a pod."""
+    text = str(objects)
+    if "upgraded_limits_file:" in text:
+        files = [objects["ConfigMap/sextant-single-limits"]["data"][name] for name in ("upgraded.yaml", "limits.yaml")]
+    else:
+        files = [objects["ConfigMap/sextant-limits"]["data"]["limits.yaml"]] * 2
+    old, current = (set(re.findall(r"^    (\w+): 15d", limits, re.MULTILINE)) for limits in files)
     trimming = sum("trim: true" in o.get("data", {}).get("sextant.yaml", "") for o in objects.values())
-    return set(re.findall(r"^    (\w+): 15d", limits, re.MULTILINE)), trimming
+    return [(old, trimming, "'SEXTANT_AGENT_HOST_POD'" in text),
+            (current, trimming + text.count("SEXTANT_AGENT_SCRAPE_TRIM_BY_LEVEL"), "SEXTANT_AGENT_HOST_POD" in text)]
 
 
 def upgrades(render: Render, chart: Path, reused: Path, tables: set[str]) -> Results:
@@ -84,34 +90,33 @@ def upgrades(render: Render, chart: Path, reused: Path, tables: set[str]) -> Res
     cluster: dict[str, Object] = {}
     server = api_server(cluster)
 
-    def apply(values: Object, source: Path = chart, is_upgrade: bool = True) -> tuple[set[str], int]:
+    def apply(values: Object, source: Path = chart, is_upgrade: bool = True) -> list[tuple[set[str], int, bool]]:
         objects = render(values, source, online(server, is_upgrade))
         cluster.clear()
         cluster.update(objects)
         return discarded(objects)
 
-    old, new = ({"spans"}, 0), (tables, 2)
-    on, off = ({"single": {"expireAllTables": value}, "agents": {"trimMetrics": value}} for value in (True, False))
-    yield "an install expires every table and trims", apply({}, is_upgrade=False) == new
-    yield "its host metrics have a pod", "SEXTANT_AGENT_HOST_POD" in str(cluster)
+    old, new = ({"spans"}, 0, False), (tables, 2, True)
+    on, off = ({"single": {"expireAllTables": value}, "agents": {"trimMetrics": value, "hostPodLabels": value}} for value in (True, False))
+    yield "an install follows the level", apply({}, is_upgrade=False) == [old, new]
+    yield "it leaves no marker", "ConfigMap/sextant-data-defaults" not in cluster
     key = cluster[KEY]["data"]
-    yield "its upgrades go on", apply({}) == apply({}) == new and cluster[KEY]["data"] == key
-    yield "opting out lasts", apply(off) == apply({}) == old
+    yield "its upgrades go on", apply({}) == apply({}) == [old, new] and cluster[KEY]["data"] == key
+    yield "an agent's own setting wins", apply({"agents": {"config": {"agent.scrape.trim": False}}})[1][1] == 0
+    yield "opting out lasts", apply(off) == apply({}) == [old, old]
     cluster.clear()
-    yield "upgrades of an older release discard nothing more", apply({}, reused) == apply({}) == apply({}) == old
-    yield "their host metrics keep their labels", "SEXTANT_AGENT_HOST_POD" not in str(cluster)
-    yield "opting in lasts", apply(on, reused) == apply({}, reused) == new
-    cluster.clear()
-    cluster["PersistentVolumeClaim/data-sextant-single-0"] = {"apiVersion": "v1", "kind": "PersistentVolumeClaim"}
-    yield "an install on an old volume discards nothing more", apply({}, is_upgrade=False) == old
+    yield "upgrades of an older release follow the level", apply({}, reused) == apply({}) == [old, new]
+    yield "opting in lasts", apply(on, reused) == apply({}, reused) == [new, new]
+    cluster["ConfigMap/sextant-data-defaults"]["data"] = {"expireAllTables": "true", "trimMetrics": "true"}
+    yield "an install of 0.3.0 keeps what it had", apply({}) == apply({}) == [(tables, 2, False), new]
     server.shutdown()
 
     offline = render({}, chart, [])
-    by_volume = [discarded(offline, "single-limits", file) for file in ("limits.yaml", "upgraded.yaml")]
-    yield "without a cluster, the volume decides", by_volume == [(tables, 0), old] and "upgraded_limits_file:" in str(offline)
+    yield "a rendering follows the level", discarded(offline) == discarded(render({}, chart, ["--is-upgrade"])) == [old, new]
     yield "an older pod does not get these limits", "ConfigMap/sextant-limits" not in offline
-    yield "a rendered upgrade discards nothing more", discarded(render({}, chart, ["--is-upgrade"])) == old
-    yield "such a rendering can opt in", discarded(render(on, chart, [])) == new
+    yield "such a rendering can opt in", discarded(render(on, chart, [])) == [new, new]
+    yield "a volume has a retention by size", "RETENTION_SIZE', 'value': 'auto'" in str(offline)
+    yield "a bucket has none", "RETENTION_SIZE" not in str(render({"backend": "single", "objectStore": "s3://b"}, chart, []))
     yield "renderings are equal", offline == render({}, chart, []) == render({}, reused, [])
     yield "the agent makes their key", "data" not in offline[KEY] and "hash_key_secret: sextant/sextant-hash-key" in str(offline)
 

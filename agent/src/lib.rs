@@ -19,6 +19,7 @@ pub mod host;
 mod http_server;
 mod keys;
 mod lease;
+mod level;
 mod metrics;
 mod own_metrics;
 mod plan;

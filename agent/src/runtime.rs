@@ -16,7 +16,7 @@ use tokio::{sync::watch, task::JoinSet, time::timeout};
 use crate::{
     Agent,
     lease::Election,
-    own_metrics,
+    level, own_metrics,
     plan::{Node, Plan, sources},
     replicas::Replicas,
     scrape_source,
@@ -96,6 +96,11 @@ impl Runtime {
         let (buffer, backend) =
             (self.buffer.clone(), Backend { transport, tenant: self.plan.tenant.clone() });
         let mut background = JoinSet::new();
+        if let Some(agent) = self.scraper().filter(|_| level::is_needed(&self.context.config)) {
+            let level = agent.placement.level.clone();
+            background
+                .spawn(level::Follower::start(level, backend.transport.clone(), &self.context).await.run());
+        }
         background.spawn(async move { buffer.deliver(&backend).await });
         if let Context { cluster: Some(cluster), pods: Some(pods), node_name, .. } = self.context.clone() {
             background.spawn(async move { pods.watch(&cluster, &node_name).await });

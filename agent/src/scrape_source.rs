@@ -17,6 +17,7 @@ use crate::{
     cluster_jobs::{CHECK_TIMEOUT, ClusterJobs, Side, check_names},
     discovery::Provider,
     host::HostPaths,
+    level,
     queue::Destination,
     service::Placement,
     target_errors,
@@ -97,11 +98,14 @@ const KEYS: &[Key] = &[
         "",
         "The node agent's own pod, as `NAMESPACE/NAME`. Host metrics then have `namespace` and `pod`, by which kube-prometheus's rules find their node.",
     )
-    .checked_by(|text| match text.split_once('/') {
-        None if text.is_empty() => Ok(()),
-        Some((namespace, name)) if !namespace.is_empty() && !name.is_empty() => Ok(()),
-        _ => Err("expected NAMESPACE/NAME".to_owned()),
-    }),
+    .checked_by(check_pod),
+    Key::new(
+        level::HOST_POD,
+        Kind::Text,
+        "",
+        "Like `agent.host_pod`, but only while the backend's compatibility level is at least 0.5.",
+    )
+    .checked_by(check_pod),
     Key::new(
         "agent.scrape.trusted_namespaces",
         Kind::Text,
@@ -137,7 +141,21 @@ const KEYS: &[Key] = &[
         "false",
         "Drop series of Kubernetes components and of pods' mounts that neither the built-in rules nor kube-prometheus read.",
     ),
+    Key::new(
+        level::TRIM,
+        Kind::Bool,
+        "false",
+        "Like `agent.scrape.trim`, but only while the backend's compatibility level is at least 0.5.",
+    ),
 ];
+
+fn check_pod(text: &str) -> Result<(), String> {
+    match text.split_once('/') {
+        None if text.is_empty() => Ok(()),
+        Some((namespace, name)) if !namespace.is_empty() && !name.is_empty() => Ok(()),
+        _ => Err("expected NAMESPACE/NAME".to_owned()),
+    }
+}
 
 /// The open agents, each identified by its configuration.
 static OPEN: Mutex<Vec<(Weak<Config>, Weak<Agent>)>> = Mutex::new(Vec::new());
@@ -166,9 +184,16 @@ fn shared(context: &Context) -> Result<Option<Arc<Agent>>> {
     config.host_metrics = false;
     config.host_instance = Some(context.node_name.clone());
     config.paths = host_paths(context);
-    let pod =
-        context.config.text("agent.host_pod").split_once('/').map(|(a, b)| (a.to_owned(), b.to_owned()));
-    let placement = Placement { cluster: context.cluster.clone(), node, pod };
+    let pod = |key| context.config.text(key).split_once('/').map(|(a, b)| (a.to_owned(), b.to_owned()));
+    let placement = Placement {
+        cluster: context.cluster.clone(),
+        node,
+        pod: pod("agent.host_pod"),
+        pod_by_level: pod(level::HOST_POD),
+        trims: context.config.flag("agent.scrape.trim"),
+        trims_by_level: context.config.flag(level::TRIM),
+        ..Placement::default()
+    };
     let buffer = SampleSink { outbox: context.outbox.clone(), cluster: context.cluster_name.clone() };
     let agent = Agent::placed(config, Destination::Buffer(buffer), placement);
     let agent = Arc::new(agent.loaded().context("agent.scrape_config")?);
@@ -185,8 +210,7 @@ fn host_paths(context: &Context) -> HostPaths {
 
 fn open_host(context: &Context) -> Result<Option<Arc<dyn Source>>> {
     let agent = shared(context)?.filter(|_| context.config.flag("agent.host_metrics"));
-    let (paths, trims) = (host_paths(context), context.config.flag("agent.scrape.trim"));
-    Ok(agent.map(|agent| Arc::new(Host { agent, paths, trims }) as _))
+    Ok(agent.map(|agent| Arc::new(Host { agent, paths: host_paths(context) }) as _))
 }
 
 fn open_jobs(context: &Context, side: Side) -> Result<Option<Arc<dyn Source>>> {
@@ -225,13 +249,12 @@ impl Source for Scraping {
 struct Host {
     agent: Arc<Agent>,
     paths: HostPaths,
-    trims: bool,
 }
 
 #[async_trait]
 impl Source for Host {
     async fn run(&self, stop: Stop) -> Result<()> {
-        self.agent.collect_host(stop, self.trims).await;
+        self.agent.collect_host(stop).await;
         Ok(())
     }
 

@@ -12,6 +12,7 @@ use std::{
 use serde::Serialize;
 use serde_json::Value;
 use sextant_agent_source::{Cluster, Finding, stopped};
+use sextant_compatibility::{Behaviour, Compatibility};
 use sextant_model::{Matcher, clock};
 use sextant_proto::WriteSink;
 use tokio::{
@@ -73,6 +74,21 @@ pub(crate) struct Placement {
     pub node: Option<String>,
     /// The namespace and the pod that host metrics are labelled with.
     pub pod: Option<(String, String)>,
+    pub pod_by_level: Option<(String, String)>,
+    pub trims: bool,
+    pub trims_by_level: bool,
+    /// The backend's compatibility level.
+    pub level: Compatibility,
+}
+
+impl Placement {
+    pub fn current_pod(&self) -> Option<&(String, String)> {
+        self.pod.as_ref().or(self.pod_by_level.as_ref().filter(|_| self.level.has(Behaviour::HostPodLabels)))
+    }
+
+    pub fn is_trimming(&self) -> bool {
+        self.trims || (self.trims_by_level && self.level.has(Behaviour::TrimmedMetrics))
+    }
 }
 
 /// The jobs that the agent finds in Kubernetes.
@@ -103,7 +119,7 @@ pub struct Agent {
     instance: String,
     metrics: Arc<AgentMetrics>,
     queue: Arc<WriteQueue>,
-    placement: Placement,
+    pub(crate) placement: Placement,
     discoverer: Discoverer,
     work: watch::Sender<Work>,
     scrapes: Option<Plan>,
@@ -283,7 +299,7 @@ impl Agent {
         let collect = async {
             let host = async {
                 if self.config.host_metrics {
-                    self.collect_host(stop.clone(), false).await;
+                    self.collect_host(stop.clone()).await;
                 }
             };
             tokio::join!(host, self.scrape(stop.clone()));

@@ -11,6 +11,7 @@ use std::{
     time::Duration,
 };
 
+use sextant_compatibility::{Behaviour, Compatibility};
 use sextant_model::clock;
 use sextant_proto::{Limits, LimitsError, LimitsHandle, TenantLimits, TenantNaming, metrics::Metrics};
 use tokio::sync::watch;
@@ -18,7 +19,7 @@ use tokio::sync::watch;
 /// Watches one file.
 #[derive(Debug)]
 pub struct LimitsWatcher {
-    path: PathBuf,
+    files: Files,
     every: Duration,
     handle: LimitsHandle,
     /// Defaults for limits that the file does not set.
@@ -27,6 +28,27 @@ pub struct LimitsWatcher {
     /// The text of the last poll, if it ends a rule and must be read once more.
     unconfirmed: Option<String>,
     metrics: Arc<LimitsFileMetrics>,
+}
+
+#[derive(Debug)]
+struct Files {
+    path: PathBuf,
+    /// What replaces `path` while the level has [`Behaviour::ExpiringTables`].
+    raised: Option<(Option<PathBuf>, Compatibility)>,
+}
+
+impl Files {
+    /// The file that applies, and its text.
+    fn read(&self) -> (PathBuf, std::io::Result<String>) {
+        let path = match &self.raised {
+            Some((raised, level)) if level.has(Behaviour::ExpiringTables) => raised.as_ref(),
+            _ => Some(&self.path),
+        };
+        match path {
+            Some(path) => (path.clone(), sextant_config::yaml::read(path)),
+            None => (PathBuf::new(), Ok("{}".to_owned())),
+        }
+    }
 }
 
 /// The result of the last reload.
@@ -74,7 +96,12 @@ impl LimitsWatcher {
     /// Loads the file into the handle. An invalid file is an error at startup. The handle's existing defaults apply to
     /// every limit that the file does not set.
     pub fn open(path: PathBuf, every: Duration, handle: LimitsHandle) -> Result<Self, LimitsFileError> {
-        let text = sextant_config::yaml::read(&path).map_err(|e| LimitsFileError::Read(path.clone(), e))?;
+        Self::load(Files { path, raised: None }, every, handle)
+    }
+
+    fn load(files: Files, every: Duration, handle: LimitsHandle) -> Result<Self, LimitsFileError> {
+        let (path, text) = files.read();
+        let text = text.map_err(|e| LimitsFileError::Read(path.clone(), e))?;
         let configured = handle.defaults();
         let limits =
             Limits::from_yaml(&text, &configured).map_err(|e| LimitsFileError::Content(path.clone(), e))?;
@@ -84,7 +111,18 @@ impl LimitsWatcher {
         handle.replace(limits);
         let metrics = Arc::new(LimitsFileMetrics::default());
         metrics.loaded();
-        Ok(Self { path, every, handle, configured, last: text, unconfirmed: None, metrics })
+        Ok(Self { files, every, handle, configured, last: text, unconfirmed: None, metrics })
+    }
+
+    /// Like [`Self::open`] with `upgraded`, but uses `current` or no file while the compatibility level lets all tables expire.
+    pub fn open_by_level(
+        upgraded: PathBuf,
+        current: Option<PathBuf>,
+        compatibility: Compatibility,
+        every: Duration,
+        handle: LimitsHandle,
+    ) -> Result<Self, LimitsFileError> {
+        Self::load(Files { path: upgraded, raised: Some((current, compatibility)) }, every, handle)
     }
 
     /// The metrics that this watcher updates.
@@ -103,8 +141,9 @@ impl LimitsWatcher {
     }
 
     fn look(&mut self) {
-        let path = self.path.display();
-        let text = match sextant_config::yaml::read(&self.path) {
+        let (path, text) = self.files.read();
+        let path = path.display();
+        let text = match text {
             Ok(text) => text,
             Err(error) => {
                 if !self.metrics.is_unreadable.swap(true, Relaxed) {

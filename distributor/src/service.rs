@@ -23,7 +23,10 @@ use crate::{
     memory::IngestMemory,
     metadata::MetadataMemory,
     metrics::DistributorMetrics,
-    otlp::{Writers, settings::ResourceOptions},
+    otlp::{
+        Writers,
+        settings::{ByLevel, ResourceOptions},
+    },
     rate::Rates,
     relabel::Relabeler,
     tags::Tags,
@@ -87,6 +90,7 @@ pub struct Distributor {
     /// Where the spans of late Zipkin parts are looked up.
     pub(crate) tables: Option<sextant_storage::TableSource>,
     pub(crate) otlp_resources: ResourceOptions,
+    pub(crate) otlp_by_level: Option<ByLevel>,
     pub(crate) is_new_cluster: OnceLock<Box<dyn Fn() -> Option<bool> + Send + Sync>>,
     joined_logged_ms: AtomicI64,
     collision_logged_ms: AtomicI64,
@@ -120,6 +124,7 @@ impl Distributor {
             arrivals: Arc::default(),
             tables: None,
             otlp_resources: ResourceOptions::default(),
+            otlp_by_level: None,
             is_new_cluster: OnceLock::new(),
             joined_logged_ms: AtomicI64::new(i64::MIN),
             collision_logged_ms: AtomicI64::new(i64::MIN),
@@ -140,7 +145,7 @@ impl Distributor {
         self
     }
 
-    /// Leaves that choice to the cluster, whose distributors must agree. `is_new` may return `None` only while there are no shards.
+    /// Leaves that choice to the caller instead of the compatibility level. `is_new` may return `None` only while there are no shards.
     pub fn identify_resources_if(&self, is_new: impl Fn() -> Option<bool> + Send + Sync + 'static) {
         let _ = self.is_new_cluster.set(Box::new(is_new));
     }

@@ -90,7 +90,8 @@ pub async fn start(
         TableSource { manifests, shards: shards.clone(), cache: BlockCache::new(HISTORY_CACHE_BYTES) };
     let mut distributor = Distributor::new(DistributorConfig::default(), process.limits.clone(), shards);
     distributor.authenticator = Some(process.authenticator.clone());
-    let (otlp, resources) = settings::read(&process.config)?;
+    let (otlp, resources, by_level) = settings::read(&process.config, &process.compatibility)?;
+    distributor.otlp_by_level = by_level;
     (distributor.tables, distributor.otlp_resources) = (Some(history.clone()), resources);
     let distributor = Arc::new(distributor.with_elections(elections.clone()));
     if process.config.flag("distributor.global_rate_limits") {

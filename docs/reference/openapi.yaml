@@ -2302,6 +2302,24 @@ paths:
         '200': {$ref: '#/components/responses/Json'}
         '404': {$ref: '#/components/responses/Error'}
         default: {$ref: '#/components/responses/Error'}
+  /api/v1/compatibility:
+    get:
+      x-permission: any credential
+      tags: [Status]
+      summary: The compatibility level, and the installation's exceptions to it
+      responses:
+        '200': {$ref: '#/components/responses/Json'}
+        default: {$ref: '#/components/responses/Error'}
+  /api/v1/admin/compatibility:
+    post:
+      x-permission: admin for all tenants
+      tags: [Admin]
+      summary: Raise the compatibility level, or take back the last raise
+      parameters:
+        - {name: action, in: query, required: true, description: The change to make, schema: {type: string, enum: [raise, undo]}, example: raise}
+      responses:
+        '200': {$ref: '#/components/responses/Json'}
+        default: {$ref: '#/components/responses/Error'}
   /api/v1/admin/shards:
     get:
       x-permission: admin for all tenants

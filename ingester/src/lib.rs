@@ -16,6 +16,8 @@
 #![forbid(unsafe_code)]
 
 mod block;
+#[doc(hidden)]
+pub mod compatibility;
 mod config;
 mod error;
 mod fencing;

@@ -52,6 +52,7 @@ pub struct Ingester {
     pub(crate) layout: RwLock<Layout>,
     pub(crate) changing_layout: tokio::sync::Mutex<()>,
     node: NodeId,
+    replayed_format: Mutex<FormatVersion>,
     /// Flush tasks by shard.
     tasks: Mutex<Vec<(ShardId, JoinHandle<()>)>>,
     owner_task: Mutex<Option<JoinHandle<()>>>,
@@ -119,6 +120,8 @@ impl Ingester {
             shards.insert(shard.clone());
             self.flusher.begin_positions(&shard).await?;
         }
+        *self.replayed_format.lock() =
+            shards.all().iter().map(|s| s.head().format()).max().unwrap_or_default();
         let deadline = tokio::time::Instant::now() + VERIFY_WAIT;
         for shard in shards.all() {
             if let Ok(Err(fenced @ (FlushError::LogSetBack { .. } | FlushError::Fault(_)))) =
@@ -130,6 +133,11 @@ impl Ingester {
         }
         shards.all().into_iter().for_each(|shard| self.start(shard));
         self.resume_growth().await
+    }
+
+    /// The format in which a single process found its WAL, which tells the release that last wrote it.
+    pub fn replayed_format(&self) -> FormatVersion {
+        *self.replayed_format.lock()
     }
 
     /// Allows a format that every member of the cluster supports. The version never decreases.
@@ -193,6 +201,7 @@ impl Ingester {
             layout,
             changing_layout,
             node,
+            replayed_format: Mutex::default(),
             tasks,
             owner_task,
         }))

@@ -12,6 +12,7 @@ use axum::{
     middleware::{from_fn, from_fn_with_state},
 };
 use futures::future::BoxFuture;
+use sextant_compatibility::Compatibility;
 use sextant_config::Config;
 use sextant_proto::LimitsHandle;
 use sextant_security::{Authenticator, GrpcAuthLayer, Listener, Protocol, ServerTls};
@@ -46,6 +47,8 @@ pub struct Process {
     pub config: Config,
     /// The current per-tenant limits.
     pub limits: LimitsHandle,
+    /// The defaults that this installation has.
+    pub compatibility: Compatibility,
     /// TLS of client listeners, if configured.
     pub tls: Option<ServerTls>,
     /// Checks credentials.
@@ -73,6 +76,7 @@ impl Process {
         Self {
             config,
             limits,
+            compatibility: Compatibility::default(),
             tls,
             authenticator,
             routes: Routes::default(),

@@ -94,6 +94,7 @@ fn command() -> Command {
     command = command.subcommand(sextant_agent::cli::command(AGENT));
     command = command.subcommand(operate::tenant::command()).subcommand(operate::blocks::command());
     command = command.subcommand(operate::shards::command()).subcommand(operate::cluster::command());
+    command = command.subcommand(operate::compatibility::command());
     command = command.subcommand(sextant_rule_tools::command()).subcommand(sextant_import::command());
     command = command.subcommand(sextant_migrate::command());
     command = command.subcommand(with_common_settings(views::command(), &KEYS, common::OF_VIEWS));

@@ -3,6 +3,7 @@
 mod browser;
 mod chain;
 mod cluster;
+pub mod compatibility;
 mod conform;
 mod connections;
 pub mod delete_tenant;

@@ -6,6 +6,7 @@ mod audit;
 mod changes;
 mod cli;
 mod cluster;
+mod compatibility;
 mod config;
 mod demo;
 mod diagnose;

@@ -2,6 +2,7 @@
 
 pub mod blocks;
 pub mod cluster;
+pub mod compatibility;
 pub mod shards;
 pub mod status;
 pub mod tenant;
@@ -95,6 +96,13 @@ pub enum Operation {
         /// An unknown name is no error.
         if_member: bool,
     },
+    /// `sextant compatibility`.
+    Compatibility {
+        /// The process to contact.
+        target: Target,
+        /// The change to request, if any.
+        action: Option<&'static str>,
+    },
     /// `sextant cluster recover`.
     Recover {
         /// The process to contact.
@@ -181,6 +189,7 @@ pub fn operation(name: &str, matches: &ArgMatches) -> Option<Operation> {
     match name {
         "status" => Some(Operation::Status { target: target(matches), json: matches.get_flag("json") }),
         "cluster" => cluster::operation(matches),
+        "compatibility" => Some(compatibility::operation(matches)),
         "shards" => shards::operation(matches),
         "changes" | "diagnose" => {
             let report = if name == "changes" { changes::REPORT } else { diagnose::REPORT };
@@ -213,6 +222,7 @@ pub fn run(operation: Operation) -> Result<String> {
             }
             Operation::Blocks { target, selection, action } => blocks::run(&target, &selection, action).await,
             Operation::Tenant { target, action } => tenant::run(&target, action).await,
+            Operation::Compatibility { target, action } => compatibility::run(&target, action).await,
             Operation::Recover { target, accept } => cluster::recover(&target, accept).await,
             Operation::Member { target, name, change, wait, if_member } => {
                 if if_member && cluster::is_absent(&retrying(|| cluster_status(&target)).await?, &name)? {

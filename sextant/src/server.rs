@@ -5,6 +5,7 @@
 
 use std::{
     net::SocketAddr,
+    path::PathBuf,
     sync::Arc,
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
@@ -12,7 +13,6 @@ use std::{
 use anyhow::{Context, Result};
 use sextant_agent::Builtin;
 use sextant_cluster::AlertingReplica;
-use sextant_cluster_client::lineage;
 use sextant_config::Config;
 use sextant_dashboards::Dashboards;
 use sextant_distributor::{Distributor, DistributorConfig, LimitsFileMetrics, LimitsWatcher};
@@ -30,7 +30,7 @@ use tokio::task::JoinSet;
 use crate::{
     cli,
     cluster::Cluster,
-    http,
+    compatibility, http,
     memory::{Budget, STACK_BYTES},
     overview::Overview,
     role::Role,
@@ -71,7 +71,8 @@ async fn run(role: Role, config: Config, budget: Budget, is_demo: bool) -> Resul
     // First, so that no port opens if a certificate or the credentials file is invalid.
     let mut security = Security::open(&config)?;
     let mut process = new_process(config, &mut security);
-    let limits_file = watch_limits(&mut process)?;
+    // Checked before the WAL is replayed, but loaded once the compatibility level is known.
+    open_limits(&process, LimitsHandle::new(Limits::new(TenantLimits::default())))?;
     let http_listener = process.bind("http.listen", "HTTP")?;
     let http = http_listener.as_ref().map(|bound| bound.address);
     process.http_listeners.extend(http_listener);
@@ -85,13 +86,16 @@ async fn run(role: Role, config: Config, budget: Budget, is_demo: bool) -> Resul
     let store_metrics = Arc::new(StoreMetrics::default());
     let manifests = store::open(&mut process, role, store_metrics.clone()).await?;
     if role == Role::All {
-        mark_if_new(&process.config, &manifests).await?;
+        compatibility::prepare_directory(&process.config, &**manifests.store()).await?;
     }
     let shards =
         open_shards(&process.config, role, &manifests, http, cluster_listener.as_ref(), &security).await?;
     if let Some(cluster) = shards.cluster() {
         manifests.follow_format(cluster.format());
     }
+    let level = compatibility::start(&mut process, &shards, manifests.store().clone())?;
+    http::compatibility::mount(&mut process, level);
+    let limits_file = watch_limits(&mut process)?;
     store::confirm::start(&mut process, role, manifests.clone(), shards.clone());
     let member = crate::cluster::name(&process.config, http.map(|address| address.to_string()).as_deref());
     crate::audit::start(&process, shards.client(), member);
@@ -101,12 +105,6 @@ async fn run(role: Role, config: Config, budget: Budget, is_demo: bool) -> Resul
         let started =
             sextant_distributor::start(&mut process, shards.client(), manifests.clone(), shards.elections());
         let started = distributor.insert(started.await?).clone();
-        if let Some(cluster) = shards.cluster()
-            && process.config.text("distributor.otlp_identify_resources") == "auto"
-        {
-            let (discovery, _) = cluster.connection();
-            started.identify_resources_if(move || lineage::began_empty(&discovery.state()));
-        }
         sextant_distributor::serve_links(&mut process, started, shards.links());
     }
     if role.distributes() || role.queries() {
@@ -271,54 +269,22 @@ fn new_process(config: Config, security: &mut Security) -> Process {
 
 /// Loads the limits file, if there is one, and adds the task that reloads it.
 fn watch_limits(process: &mut Process) -> Result<Option<Arc<LimitsFileMetrics>>> {
-    let Some(path) = limits_path(&process.config)? else { return Ok(None) };
-    let watcher = LimitsWatcher::open(path.into(), Duration::from_secs(2), process.limits.clone())?;
+    let Some(watcher) = open_limits(process, process.limits.clone())? else { return Ok(None) };
     let metrics = watcher.metrics();
     process.add_task(watcher.run(process.shutdown()));
     Ok(Some(metrics))
 }
 
-/// Marks a data directory that has no data yet, so it must run before the WAL and the store are opened.
-fn limits_path(config: &Config) -> Result<Option<&str>> {
-    if let Some(upgraded) = config.optional("upgraded_limits_file") {
-        let dir = std::path::Path::new(config.text("data_dir"));
-        let marker = dir.join("new-installation");
-        // A bucket may hold earlier data, however empty the directory is.
-        if config.optional("object_store").is_none()
-            && !dir.join("log").try_exists()?
-            && !dir.join("objects").try_exists()?
-        {
-            std::fs::write(&marker, "").with_context(|| marker.display().to_string())?;
-        }
-        if !marker.try_exists()? {
-            tracing::info!(
-                file = upgraded,
-                "the data may be that of an earlier installation; using upgraded_limits_file"
-            );
-            return Ok(Some(upgraded));
-        }
-    }
-    Ok(config.optional("limits_file"))
-}
-
-/// Marks an installation that has neither a WAL nor blocks, and so no series whose names must be kept. In doubt, it has some.
-async fn mark_if_new(config: &Config, manifests: &Manifests) -> Result<()> {
-    const LIST_WAIT: Duration = Duration::from_secs(3);
-    let dir = std::path::Path::new(config.text("data_dir"));
-    if dir.join("log").try_exists()? {
-        return Ok(());
-    }
-    let Ok(Ok(tenants)) = tokio::time::timeout(LIST_WAIT, manifests.tenants()).await else {
-        tracing::warn!(
-            "the object store did not say in time whether it is empty; in a new installation, set distributor.otlp_identify_resources to true"
-        );
-        return Ok(());
-    };
-    if tenants.is_empty() {
-        let marker = dir.join(sextant_distributor::otlp::NEW_INSTALLATION_FILE);
-        std::fs::write(&marker, "").with_context(|| marker.display().to_string())?;
-    }
-    Ok(())
+fn open_limits(process: &Process, limits: LimitsHandle) -> Result<Option<LimitsWatcher>> {
+    const POLL: Duration = Duration::from_secs(2);
+    let path = |key| process.config.optional(key).map(PathBuf::from);
+    Ok(match (path("upgraded_limits_file"), path("limits_file")) {
+        (Some(upgraded), current) if process.config.optional("object_store").is_none() => Some(
+            LimitsWatcher::open_by_level(upgraded, current, process.compatibility.clone(), POLL, limits)?,
+        ),
+        (Some(path), _) | (None, Some(path)) => Some(LimitsWatcher::open(path, POLL, limits)?),
+        (None, None) => None,
+    })
 }
 
 async fn open_shards(

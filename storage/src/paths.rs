@@ -8,6 +8,9 @@
 //! metric_reads/<tenant>/<20-digit version>                      how often each metric was read
 //! retention/<tenant>/<signal>.json                              the periods that the limits file has set
 //! deleted_tenants/<tenant>                                      the state of a tenant's last deletion
+//! backup/installation                                           the ID by which backups know their source
+//! backup/pins/<ulid>                                            the blocks that a running backup needs
+//! compatibility                                                 the release whose defaults apply
 //! probe/<ulid>                                                  exists while a writer checks the store
 //! ```
 

@@ -97,6 +97,7 @@ impl<'a> Components<'a> {
         let mut changes = self.jobs.agent.discoverer().changes();
         let mut known: BTreeMap<Site, Reach> = BTreeMap::new();
         let mut published = Vec::new();
+        let mut was_trimming = false;
         loop {
             let now = Instant::now();
             let with_reach = |site: Site| {
@@ -111,7 +112,9 @@ impl<'a> Components<'a> {
                 Some((site.clone(), address?.clone()))
             };
             let targets: Vec<_> = known.iter().filter_map(address).collect();
-            if targets != published {
+            let is_trimming = self.jobs.agent.placement.is_trimming();
+            if targets != published || is_trimming != was_trimming {
+                was_trimming = is_trimming;
                 self.jobs.publish("components", self.scrape_jobs(&targets)?);
                 published = targets;
             }
@@ -194,7 +197,7 @@ impl<'a> Components<'a> {
             Access::Verified | Access::Unverified => "https",
         };
         let mut rules = Vec::from_iter((!dropped.is_empty()).then(|| discard(&["__name__"], dropped)));
-        if self.jobs.settings.config.flag("agent.scrape.trim") {
+        if self.jobs.agent.placement.is_trimming() {
             rules.extend(trim::rules(like.job, path));
         }
         let side = format!("{:?}", self.jobs.settings.side).to_lowercase();

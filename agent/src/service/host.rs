@@ -28,8 +28,7 @@ static POD_MOUNT: LazyLock<Regex> = LazyLock::new(|| {
 });
 
 impl Agent {
-    /// With `trims`, the mounts of pods get no series.
-    pub(crate) async fn collect_host(&self, mut stop: watch::Receiver<bool>, trims: bool) {
+    pub(crate) async fn collect_host(&self, mut stop: watch::Receiver<bool>) {
         let new = || HostMetrics::new(self.config.paths.clone(), self.config.clock_status.clone());
         let _collecting = self.collecting.lock().await;
         let mut host = new();
@@ -53,7 +52,7 @@ impl Agent {
                 continue;
             };
             host = back;
-            if trims {
+            if self.placement.is_trimming() {
                 let is_of_pod =
                     |(name, value): &(&str, String)| *name == "mountpoint" && POD_MOUNT.is_match(value);
                 for family in &mut collection.families {
@@ -67,7 +66,7 @@ impl Agent {
             self.queue.push(request);
         }
         // The next pod has other series, which must not add to these.
-        if self.placement.pod.is_some() {
+        if self.placement.current_pod().is_some() {
             self.queue.push(active.abort(clock::now_ms()));
         }
     }
@@ -96,7 +95,7 @@ impl Agent {
         for (n, v) in pairs {
             labels.set(n, v);
         }
-        if let Some((namespace, pod)) = &self.placement.pod {
+        if let Some((namespace, pod)) = self.placement.current_pod() {
             labels.set("namespace", namespace).set("pod", pod);
         }
         if let Some(node) = &self.placement.node {

@@ -31,6 +31,8 @@ pub struct Content {
     pub metrics: String,
     /// The decompressed remote write requests.
     pub written: Vec<u8>,
+    /// The backend's compatibility level. Without one, it is of an earlier release.
+    pub level: Option<&'static str>,
     pub forbids_patches: bool,
     /// The plurals that RBAC denies.
     pub forbidden: Vec<&'static str>,
@@ -110,6 +112,13 @@ async fn respond(
     content.is_discovered |= uri.path() == "/apis";
     if uri.path().starts_with("/metrics") {
         return content.metrics.clone().into_response();
+    }
+    if uri.path() == "/api/v1/compatibility" {
+        return content
+            .level
+            .map(|level| Json(json!({"level": level})))
+            .ok_or(StatusCode::NOT_FOUND)
+            .into_response();
     }
     if let Ok(request) = snap::raw::Decoder::new().decompress_vec(&body) {
         content.written.extend(request);

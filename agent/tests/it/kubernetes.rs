@@ -216,8 +216,19 @@ fn series_are_trimmed_only_on_request() {
         "/data /var/lib/kubelet/pods/1/volumes/projected/token /run/k3s/containerd/cri/sandboxes/1/shm";
     let setup =
         format!("mkdir -p proc/1; printf '1 1 0:1 / %s rw - tmpfs tmpfs rw\\n' {mounts} >proc/1/mountinfo");
-    for trim in [&[][..], &["--agent.scrape.trim"]] {
+    let by_level = &["--agent.scrape.trim-by-level", "--agent.host-pod-by-level=shop/own-pod"][..];
+    let copy = r#"mkdir -p sextant-agent-data/agent; echo '{"level": "0.5"}' >sextant-agent-data/agent/compatibility"#;
+    for (trim, level, earlier, is_trimmed) in [
+        (&[][..], Some("0.5"), "", false),
+        (&["--agent.scrape.trim"], None, "", true),
+        (by_level, None, "", false),
+        (by_level, Some("0.5"), "", true),
+        (by_level, None, copy, true),
+        (by_level, Some("0.4"), copy, false),
+    ] {
         let cluster = ClusterDouble::start();
+        cluster.content.lock().level = level;
+        let setup = format!("{setup}\n{earlier}");
         add_node(&cluster, cluster.port);
         cluster.content.lock().metrics = r#"etcd_request_duration_seconds_bucket{le="1"} 1
 etcd_request_duration_seconds_count 1
@@ -226,15 +237,17 @@ apiserver_request_sli_duration_seconds_bucket{verb="LIST",le="1"} 1
 "#
         .to_owned();
         let _node = cluster.agent(&setup, &[NODE, trim].concat());
-        let _leader = cluster.agent("", &[REPLICA, &["--agent.scrape.components=apiserver"], trim].concat());
+        let _leader =
+            cluster.agent(earlier, &[REPLICA, &["--agent.scrape.components=apiserver"], trim].concat());
         wait_until(|| {
             ["/data", "LIST", "etcd_request_duration_seconds_count"]
                 .iter()
                 .all(|kept| cluster.has_written(kept))
         });
         for unused in ["/token", "/shm", "WATCH", "etcd_request_duration_seconds_bucket"] {
-            assert_eq!(cluster.has_written(unused), trim.is_empty(), "{unused}");
+            assert_eq!(cluster.has_written(unused), !is_trimmed, "{unused}");
         }
+        assert_eq!(cluster.has_written("own-pod"), is_trimmed && trim == by_level);
     }
 }
 
@@ -262,7 +275,7 @@ fn an_empty_secret_gets_a_hash_key_that_lasts() {
         let agent = cluster.agent("", &flags);
         // That is its next step after it has the key.
         wait_until(|| std::mem::take(&mut cluster.content.lock().is_discovered));
-        assert!(!agent.dir.path().join("sextant-agent-data/agent/hash-key").exists());
+        assert!(!agent.dir.path().join("sextant-agent-sextant-agent-data/agent/hash-key").exists());
         cluster.content.lock().objects[&("secrets".into(), "key".into())]["data"]["hash_key"].clone()
     });
     assert!(first.as_str().unwrap().len() > 64 && first == second);

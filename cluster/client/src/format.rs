@@ -12,6 +12,7 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
+use sextant_compatibility::Level;
 use sextant_proto::FormatVersion;
 use sextant_replication::metadata::{Command, MemberInfo, MemberState, State};
 
@@ -22,6 +23,8 @@ const REQUIRED: &str = "required";
 const ACTIVE: &str = "active";
 const SUPPORTED: &str = "format.supported";
 const PINNED: &str = "format.pinned";
+/// The newest compatibility level that a member knows.
+pub(crate) const LEVEL: &str = "format.level";
 
 fn parse(text: Option<&str>) -> FormatVersion {
     text.and_then(|text| text.parse().ok()).map_or(FormatVersion::V1, FormatVersion)
@@ -49,13 +52,14 @@ pub fn active(state: &State) -> FormatVersion {
 pub fn with_report(info: &MemberInfo, pinned: Option<FormatVersion>) -> MemberInfo {
     let mut info = info.clone();
     info.addresses.insert(SUPPORTED.to_owned(), FormatVersion::CURRENT.0.to_string());
+    info.addresses.insert(LEVEL.to_owned(), Level::CURRENT.to_string());
     info.addresses.extend(pinned.map(|version| (PINNED.to_owned(), version.0.to_string())));
     info
 }
 
 /// The record with only real listeners among its addresses.
 pub fn without_report(mut info: MemberInfo) -> MemberInfo {
-    info.addresses.retain(|key, _| key != SUPPORTED && key != PINNED);
+    info.addresses.retain(|key, _| ![SUPPORTED, PINNED, LEVEL].contains(&key.as_str()));
     info
 }
 
@@ -69,7 +73,7 @@ fn ingesters(state: &State) -> impl Iterator<Item = &MemberInfo> {
         .map(|(_, m)| &m.info)
 }
 
-fn members(state: &State) -> impl Iterator<Item = MemberInfo> {
+pub(crate) fn members(state: &State) -> impl Iterator<Item = MemberInfo> {
     ingesters(state).cloned().chain(Presence::holders(state))
 }
 

@@ -7,6 +7,8 @@
 mod admin;
 pub mod alerting;
 pub mod client;
+#[doc(hidden)]
+pub mod compatibility;
 pub mod discovery;
 pub mod format;
 pub mod layout;

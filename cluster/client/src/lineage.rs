@@ -24,7 +24,7 @@ pub struct Creation {
     pub id: u64,
     /// 0 if the bucket knew of no earlier creation.
     pub floor: u64,
-    /// Whether the first creation found a bucket without data. False in a cluster of an earlier release.
+    /// Whether distributors of 0.4.0 keep OTLP resources apart. Later ones follow the compatibility level.
     #[serde(default)]
     pub began_empty: bool,
 }

@@ -30,9 +30,12 @@ single:
     storageClassName: ""
   # How long data stays on the volume, unless `limits` say otherwise. Unused with `objectStore`.
   retention: 15d
-  # Whether that also applies to profiles, resources, events, audited writes and alert history: true, false, or auto, which is true for a
-  # new installation and unchanged by an upgrade.
+  # Whether that also applies to profiles, resources, events, audited writes and alert history: true, false, or auto, which follows the
+  # compatibility level: true for a new installation, and unchanged by an upgrade.
   expireAllTables: auto
+  # The oldest data is deleted at this size, whatever its age: a size such as 15GiB, off, or auto, which leaves room on the volume for a new
+  # installation and is off after an upgrade, until the compatibility level is raised. Unused with `objectStore`.
+  retentionSize: auto
   # Applies to both services, `-write` and `-query`.
   service:
     type: ClusterIP
@@ -66,8 +69,8 @@ agents:
   clientCertSecret: ""
   # Scrapes the pods of this release.
   ownMetrics: true
-  # Drops the series that no built-in rule or kube-prometheus dashboard reads (docs/collect/scraping.md): true, false, or auto, which is true
-  # for a new `helm install` and unchanged by an upgrade. `helm template` and Argo CD cannot tell them apart, so there auto is false.
+  # Drops the series that no built-in rule or kube-prometheus dashboard reads (docs/collect/scraping.md): true, false, or auto, which follows
+  # the backend's compatibility level: true for a new installation, and unchanged by an upgrade.
   trimMetrics: auto
   # Gives node_* the `namespace` and `pod` of their agent, by which kube-prometheus's rules find the node: true, false, or auto as above.
   hostPodLabels: auto

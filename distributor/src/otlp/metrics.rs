@@ -60,7 +60,13 @@ pub(super) async fn write(
     options: &OtlpOptions,
 ) -> Result<ExportMetricsServiceResponse, WriteError> {
     let result = async {
-        let mut resources = distributor.otlp_resources;
+        let (options, mut resources) = match &distributor.otlp_by_level {
+            Some(by_level) => {
+                distributor.confirm_layout().await?;
+                by_level.choose(options).ok_or(crate::RequestError::NoShards)?
+            }
+            None => (options, distributor.otlp_resources),
+        };
         resources.places = distributor.has_scoped_readers(tenant);
         if let Some(is_new) = distributor.is_new_cluster.get() {
             distributor.confirm_layout().await?;

@@ -1,9 +1,8 @@
 //! Reads how OTLP metrics are named from the process's settings, the section `otlp` of its `prometheus.yml`, and a tenant's limits.
 
-use std::path::Path;
-
 use anyhow::{Context, Result, ensure};
 use serde::{Deserialize, de::IgnoredAny};
+use sextant_compatibility::{Behaviour, Compatibility};
 use sextant_config::{
     Config, Key, Kind,
     yaml::{self, Document},
@@ -12,7 +11,7 @@ use sextant_proto::TenantNaming;
 
 use super::{OtlpOptions, Strategy};
 
-/// A file in `data_dir` that marks an installation without earlier series, whose names could change.
+/// The file in `data_dir` by which 0.4.0 marked a new installation. An upgrade takes it into the compatibility level.
 pub const NEW_INSTALLATION_FILE: &str = "otlp-identify-resources";
 
 pub(crate) const PROMOTE: Key = Key::new(
@@ -27,7 +26,7 @@ pub(crate) const IDENTIFY: Key = Key::new(
     "distributor.otlp_identify_resources",
     Kind::Text,
     "auto",
-    "Whether the attributes that tell OTLP resources apart become labels of their metrics: `true`, `false`, or `auto` for true in an installation that first started without data. Otherwise `auto` keeps the names of earlier releases, and ignores `otlp` in `agent.scrape_config`.",
+    "Whether the attributes that tell OTLP resources apart become labels of their metrics: `true`, `false`, or `auto` to follow the compatibility level, which then also decides whether `otlp` in `agent.scrape_config` applies.",
 )
 .checked_by(|value| match value {
     "auto" | "true" | "false" => Ok(()),
@@ -64,30 +63,70 @@ struct Section {
     label_name_preserve_multiple_underscores: bool,
 }
 
-pub(crate) fn read(config: &Config) -> Result<(OtlpOptions, ResourceOptions)> {
-    let is_new = Path::new(config.text("data_dir")).join(NEW_INSTALLATION_FILE).try_exists()?;
-    let identifies = config.text(IDENTIFY.path).parse().ok().or(is_new.then_some(true));
-    let mut section = Section::default();
-    // The agent reports a file that is missing or is not YAML.
-    if let Some(path) = config.optional("agent.scrape_config")
-        && let Ok(text) = yaml::read(path.as_ref())
-        && let Ok(document) = Document::parse(&text)
-        && let Ok(File { otlp: Some(IgnoredAny) }) = document.deserialize()
-    {
-        if identifies.is_some() {
-            section = document.deserialize::<File<_>>().context(path.to_owned())?.otlp.unwrap_or_default();
-        } else {
+/// What `auto` leaves to the compatibility level.
+pub(crate) struct ByLevel {
+    compatibility: Compatibility,
+    with_section: Option<(OtlpOptions, ResourceOptions)>,
+}
+
+impl ByLevel {
+    /// The options in force, given those without the section. `None` until the level is known.
+    pub(super) fn choose<'a>(&'a self, plain: &'a OtlpOptions) -> Option<(&'a OtlpOptions, ResourceOptions)> {
+        let record = self.compatibility.record()?;
+        let (options, resources) = match &self.with_section {
+            Some((options, resources)) if record.has(Behaviour::OtlpSection) => (options, *resources),
+            _ => (plain, ResourceOptions::default()),
+        };
+        Some((
+            options,
+            ResourceOptions { identifies: record.has(Behaviour::IdentifiedResources), ..resources },
+        ))
+    }
+}
+
+pub(crate) fn read(
+    config: &Config,
+    compatibility: &Compatibility,
+) -> Result<(OtlpOptions, ResourceOptions, Option<ByLevel>)> {
+    let with_section = section(config).map(|section| options(config, section?)).transpose();
+    let plain = options(config, Section::default())?;
+    if let Ok(identifies) = config.text(IDENTIFY.path).parse() {
+        let (options, resources) = with_section?.unwrap_or(plain);
+        return Ok((options, ResourceOptions { identifies, ..resources }, None));
+    }
+    let with_section = match with_section {
+        read if compatibility.has(Behaviour::OtlpSection) => read?,
+        Ok(None) => None,
+        Ok(read) => {
             let key = IDENTIFY.path;
             tracing::warn!(
-                path,
-                "the section otlp could rename stored series, and is ignored until {key} is true or false"
+                "the section otlp could rename stored series; below compatibility level 0.5, it is ignored until {key} is true or false"
             );
+            read
         }
-    }
+        Err(error) => {
+            tracing::warn!("the section otlp is invalid, and is ignored: {error:#}");
+            None
+        }
+    };
+    let by_level =
+        compatibility.is_followed().then(|| ByLevel { compatibility: compatibility.clone(), with_section });
+    Ok((plain.0, plain.1, by_level))
+}
+
+/// The agent reports a file that is missing or is not YAML.
+fn section(config: &Config) -> Option<Result<Section>> {
+    let path = config.optional("agent.scrape_config")?;
+    let text = yaml::read(path.as_ref()).ok()?;
+    let document = Document::parse(&text).ok()?;
+    document.deserialize::<File<IgnoredAny>>().ok()?.otlp?;
+    Some(document.deserialize::<File<_>>().context(path.to_owned()).map(|file| file.otlp.unwrap_or_default()))
+}
+
+fn options(config: &Config, section: Section) -> Result<(OtlpOptions, ResourceOptions)> {
     let resources = ResourceOptions {
-        identifies: identifies == Some(true),
         keeps_service: section.keep_identifying_resource_attributes,
-        places: false,
+        ..ResourceOptions::default()
     };
     let mut options = section.options().context("the section otlp of agent.scrape_config")?;
     for item in config.list(PROMOTE.path) {
@@ -158,29 +197,29 @@ impl Section {
 
 #[cfg(test)]
 mod tests {
+    use sextant_compatibility::{Level, Record};
+
     use super::*;
 
-    const KEYS: &[Key] = &[
-        PROMOTE,
-        IDENTIFY,
-        Key::new("data_dir", Kind::Text, "", ""),
-        Key::new("agent.scrape_config", Kind::Text, "", ""),
-    ];
+    const KEYS: &[Key] = &[PROMOTE, IDENTIFY, Key::new("agent.scrape_config", Kind::Text, "", "")];
 
     fn load(is_new: bool, identify: &str, file: &str) -> Result<(OtlpOptions, ResourceOptions)> {
         let dir = tempfile::tempdir()?;
         let path = dir.path().join("prometheus.yml");
         std::fs::write(&path, file)?;
-        if is_new {
-            std::fs::write(dir.path().join(NEW_INSTALLATION_FILE), "")?;
-        }
+        let compatibility = Compatibility::default();
+        compatibility.set(Record::at(if is_new { Level::CURRENT } else { Level::V0_3 }));
         let flags = [
-            ("data-dir", dir.path().to_str().unwrap()),
             ("agent.scrape-config", path.to_str().unwrap()),
             ("distributor.otlp-identify-resources", identify),
             ("distributor.otlp-promote-resource-attributes", "own"),
         ];
-        read(&Config::load(KEYS, None, &flags.map(|(flag, value)| (flag.into(), value.into())), |_| None)?)
+        let config =
+            Config::load(KEYS, None, &flags.map(|(flag, value)| (flag.into(), value.into())), |_| None)?;
+        let (options, resources, by_level) = read(&config, &compatibility)?;
+        let (options, resources) =
+            by_level.as_ref().map_or((&options, resources), |by| by.choose(&options).unwrap());
+        Ok((options.clone(), resources))
     }
 
     #[test]

@@ -13,9 +13,10 @@ use bytes::Bytes;
 use object_store::{ObjectStore, ObjectStoreExt};
 use serde::{Deserialize, Serialize};
 use sextant_cluster_client::{discovery, layout, lineage::Creation, recovery::BAR_LEASE};
+use sextant_compatibility::Record as LevelRecord;
+use sextant_ingester::compatibility;
 use sextant_proto::{Layout, with_causes};
 use sextant_replication::{NodeId, metadata::State};
-use sextant_storage::paths;
 use tokio::{
     sync::{Mutex, SetOnce},
     time::{Instant, timeout},
@@ -110,9 +111,12 @@ impl Bucket {
         within(PATIENCE, self.put(RECORD, serde_json::to_vec(record).map_err(|e| e.to_string())?)).await
     }
 
-    pub(crate) async fn has_tenants(&self) -> Result<bool, String> {
-        let listed = within(PATIENCE, self.store.list_with_delimiter(Some(&paths::tenants()))).await?;
-        Ok(!listed.common_prefixes.is_empty())
+    /// The compatibility level. A bucket without one gets `known`.
+    pub(crate) async fn settle_level(&self, known: Option<LevelRecord>) -> Result<LevelRecord, String> {
+        match timeout(PATIENCE, compatibility::settle(&*self.store, known)).await {
+            Ok(settled) => settled.map_err(|error| with_causes(&error.to_string(), &*error)),
+            Err(_) => Err(format!("the object store did not respond within {PATIENCE:?}")),
+        }
     }
 
     pub(crate) async fn read_heartbeat(&self) -> Result<Option<Bytes>, String> {

@@ -32,7 +32,7 @@ pub const PROCESS: &[Key] = &[
         "upgraded_limits_file",
         Kind::Text,
         "",
-        "Replaces `limits_file` if `data_dir` had data before this key was set, or with an `object_store`. So a shorter retention can apply to new installations only.",
+        "Replaces `limits_file` if the installation had data before this key was set and its compatibility level has not been raised since, or with an `object_store`. So a shorter retention can apply to new installations only.",
     )
     .needs(&["limits_file"]),
     Key::new(

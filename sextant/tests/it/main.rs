@@ -13,6 +13,7 @@ mod clients;
 mod cluster;
 mod commands;
 mod compactors;
+mod compatibility;
 mod compliance;
 mod crash;
 mod damage;

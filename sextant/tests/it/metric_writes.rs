@@ -261,31 +261,6 @@ fn a_split_request_that_is_killed_midway_counts_once_when_retried() {
 }
 
 #[test]
-fn only_a_new_installation_labels_series_by_their_resource() {
-    let mut s = Server::start("", None);
-    let export = |s: &Server, name: &str| {
-        let resources = [("a", 100), ("b", 20), ("c", 3)].map(|(pod, value)| {
-            let point = json!({ "timeUnixNano": s.origin_s * S, "asInt": value });
-            json!({
-                "resource": { "attributes": [attribute("k8s.pod.name", pod)] },
-                "scopeMetrics": [{ "metrics": [{ "name": name, "gauge": { "dataPoints": [point] } }] }],
-            })
-        });
-        let body = json!({ "resourceMetrics": resources }).to_string();
-        let (_, body) = s.process.post("/v1/metrics", "application/json", body.into()).unwrap();
-        (body.contains("collide"), s.value(&format!("sum({name})"), 0))
-    };
-    s.flush_and_restart("");
-    assert_eq!(export(&s, "new"), (false, 123));
-    std::fs::remove_file(
-        s.directory.path().join("data").join(sextant_distributor::otlp::NEW_INSTALLATION_FILE),
-    )
-    .unwrap();
-    s.restart("");
-    assert_eq!(export(&s, "earlier"), (true, 100));
-}
-
-#[test]
 fn the_write_paths_of_thanos_and_cortex_store_samples() {
     let s = Server::start("", None);
     for path in ["/api/v1/receive", "/api/prom/push"] {

@@ -75,7 +75,7 @@ audit: 9013
   "url" (default (printf "%s://%s:9009" (include "sextant.scheme" $root) (include "sextant.writeHost" $root)) $agents.url)
   "buffer_bytes" (printf "%dKiB" (div (include "sextant.bytes" $values.bufferSize | int64) 1024)) -}}
 {{- with $agents.tenant }}{{ $_ := set $keys "tenant" . }}{{ end -}}
-{{- if $root.Values.dataDefaults.trimMetrics }}{{ $_ := set $keys "scrape.trim" true }}{{ end -}}
+{{- if eq (get $root.Values.dataDefaults "trimMetrics") "true" }}{{ $_ := set $keys "scrape.trim" true }}{{ end -}}
 {{- /* The token would reject a series whose target has a label `cluster` of its own. */ -}}
 {{- if $root.Values.auth.enabled }}{{ $_ := set $keys "scrape.honor_cluster" false }}{{ end -}}
 {{- range $name, $patterns := $agents.redact -}}

@@ -48,7 +48,7 @@
 {{- if .Values.s3.allowHttp }}{{ $_ := set $s3 "allow_http" true }}{{ end -}}
 {{- if $s3 }}{{ $_ := set $config "s3" $s3 }}{{ end -}}
 {{- if include "sextant.limits" . }}{{ $_ := set $config "limits_file" "/etc/sextant/config/limits.yaml" }}{{ end -}}
-{{- if .Values.volumeDecides }}{{ $_ := set $config "upgraded_limits_file" "/etc/sextant/config/upgraded.yaml" }}{{ end -}}
+{{- if .Values.expiresByLevel }}{{ $_ := set $config "upgraded_limits_file" "/etc/sextant/config/upgraded.yaml" }}{{ end -}}
 {{- if .Values.tls.secret -}}
 {{- $tls := dict "cert_file" "/etc/sextant/tls/tls.crt" "key_file" "/etc/sextant/tls/tls.key" -}}
 {{- with .Values.tls.clientCaKey }}{{ $_ := set $tls "client_ca_file" (printf "/etc/sextant/tls/%s" .) }}{{ end -}}
@@ -104,7 +104,7 @@
 {{- if and (eq .Values.backend "single") (not .Values.objectStore) -}}
 {{- with .Values.single.retention -}}
 {{- $tables := dict "spans" . -}}
-{{- if or $.Values.dataDefaults.expireAllTables $.Values.volumeDecides -}}
+{{- if or (eq (get $.Values.dataDefaults "expireAllTables") "true") $.Values.expiresByLevel -}}
 {{- $tables = dict "spans" . "profiles" . "resources" . "events" . "audit_writes" . "alerts" . -}}
 {{- end -}}
 {{- $limits = dict "defaults" (dict "retention" . "log_retention" . "table_retention" $tables) -}}
@@ -116,15 +116,15 @@
 {{- with mustMergeOverwrite $limits (deepCopy (.Values.limits | default dict)) }}{{ toYaml . }}{{ end -}}
 {{- end -}}
 
-{{/* The end of that file's ConfigMap name. A running process of an older release must not reload the limits of a new volume. */}}
+{{/* The end of that file's ConfigMap name. A running process of an older release must not reload the limits of a higher level. */}}
 {{- define "sextant.limitsName" -}}
-{{- if .Values.volumeDecides }}single-{{ end }}limits
+{{- if .Values.expiresByLevel }}single-{{ end }}limits
 {{- end -}}
 
 {{/* A warning if some tables grow without bound on the volume of a single process, or nothing. */}}
 {{- define "sextant.retentionWarning" -}}
-{{- if and (eq .Values.backend "single") (not .Values.objectStore) .Values.single.retention (not .Values.dataDefaults.expireAllTables) (not .Values.volumeDecides) -}}
-single.retention skips profiles, resources, events, audited writes and alert history, since only a new `helm install` may start to delete them. To include them, set single.expireAllTables=true.
+{{- if and (eq .Values.backend "single") (not .Values.objectStore) .Values.single.retention (eq (get .Values.dataDefaults "expireAllTables") "false") -}}
+single.retention skips profiles, resources, events, audited writes and alert history. To include them, set single.expireAllTables=true.
 {{- end -}}
 {{- end -}}
 

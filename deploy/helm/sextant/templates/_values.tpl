@@ -38,9 +38,8 @@ Completes and validates .Values in place, and resolves each `auto`. Every templa
 {{- end -}}
 
 {{/*
-Resolves the values that discard or rename data. `auto` is true only for what is certainly a new installation, and later what the ConfigMap
-`-data-defaults` says. Without access to the cluster, as in Argo CD, every rendering claims to be an install, so the process
-decides on retention by its volume.
+Resolves the values that discard or rename data to "true" or "false". `auto` keeps the release's last such choice, which the ConfigMap
+`-data-defaults` holds. Without one it stays unset, and the processes follow the compatibility level.
 */}}
 {{- define "sextant.resolveDataDefaults" -}}
 {{- $v := .Values -}}
@@ -50,19 +49,15 @@ decides on retention by its volume.
 {{- if or (eq $v.backend "single") $v.agents.enabled -}}
 {{- /* A list from a cluster has fields even if it has no items. */ -}}
 {{- $_ := set $v "seesCluster" (not (empty (lookup "v1" "ConfigMap" $namespace ""))) -}}
-{{- /* An uninstall leaves the volume and the key. */ -}}
-{{- $isNew := and $v.seesCluster .Release.IsInstall
-  (not (lookup "v1" "PersistentVolumeClaim" $namespace (printf "data-%s-single-0" $name)))
-  (not (lookup "v1" "Secret" $namespace (printf "%s-hash-key" $name))) -}}
 {{- $before := lookup "v1" "ConfigMap" $namespace (printf "%s-data-defaults" $name) -}}
-{{- $hasRetention := and (eq $v.backend "single") (not $v.objectStore) $v.single.retention (not (hasKey $v.config "limits_file")) -}}
-{{- $_ := set $v "volumeDecides" (and $hasRetention .Release.IsInstall (not $v.seesCluster) (not (kindIs "bool" $v.single.expireAllTables))) -}}
 {{- range $key, $section := dict "expireAllTables" $v.single "trimMetrics" $v.agents "hostPodLabels" $v.agents -}}
 {{- $given := get $section $key -}}
-{{- if ternary $given (or $isNew (eq (dig "data" $key "" $before) "true")) (kindIs "bool" $given) -}}
-{{- $_ := set $v.dataDefaults $key "true" -}}
+{{- with ternary (toString $given) (dig "data" $key "" $before) (kindIs "bool" $given) -}}
+{{- $_ := set $v.dataDefaults $key . -}}
 {{- end -}}
 {{- end -}}
+{{- $hasRetention := and (eq $v.backend "single") (not $v.objectStore) $v.single.retention (not (hasKey $v.config "limits_file")) -}}
+{{- $_ := set $v "expiresByLevel" (and $hasRetention (not $v.dataDefaults.expireAllTables)) -}}
 {{- end -}}
 {{- end -}}
 

@@ -97,14 +97,18 @@ spec:
             - name: SEXTANT_AGENT_LOGS_JOURNAL_UNITS
               value: {{ join "," $values.logs.journalUnits | quote }}
             {{- end }}
-            {{- if $.Values.dataDefaults.hostPodLabels }}
+            {{- if ne (get $.Values.dataDefaults "hostPodLabels") "false" }}
             - name: POD_NAME
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.name
-            - name: SEXTANT_AGENT_HOST_POD
+            - name: SEXTANT_AGENT_HOST_POD{{ if not $.Values.dataDefaults.hostPodLabels }}_BY_LEVEL{{ end }}
               value: {{ $.Release.Namespace }}/$(POD_NAME)
             {{- end }}
+            {{- end }}
+            {{- if not (or $.Values.dataDefaults.trimMetrics (regexMatch `[._"]trim(_by_level)?"` (lower (toJson (list $agents.config $values.config $agents.extraEnv))))) }}
+            - name: SEXTANT_AGENT_SCRAPE_TRIM_BY_LEVEL
+              value: "true"
             {{- end }}
             {{- if $agents.tenantSecret.name }}
             - name: SEXTANT_AGENT_TENANT

@@ -32,15 +32,15 @@ metadata:
 data:
   limits.yaml: |
     {{- . | nindent 4 }}
-  {{- if $.Values.volumeDecides }}
+  {{- if $.Values.expiresByLevel }}
   upgraded.yaml: |
-    {{- include "sextant.limits" (dict "Values" (omit $.Values "volumeDecides")) | nindent 4 }}
+    {{- include "sextant.limits" (dict "Values" (omit $.Values "expiresByLevel")) | nindent 4 }}
   {{- end }}
 {{- end }}
 {{- end }}
 {{- with .Values.dataDefaults }}
 ---
-# Tells later upgrades what `auto` means for this installation.
+# Keeps these choices through an upgrade that omits them.
 apiVersion: v1
 kind: ConfigMap
 metadata:

@@ -5,7 +5,7 @@
 {{- if eq $.Values.backend "cluster" }}
 {{- $_ := set $paths "write" (list
   "/api/v1/push" "/api/v1/write" "/prometheus/api/v1/push" "/prometheus/api/v1/write" "/loki/api/v1/push" "/api/prom/push"
-  "/otlp" "/api/v1/otlp" "/v1" "/v1development" "/api/v1/kubernetes" "/api/v1/ebpf" "/api/v1/cloud"
+  "/otlp" "/api/v1/otlp" "/v1" "/v1development" "/api/v1/kubernetes" "/api/v1/ebpf" "/api/v1/cloud" "/api/v1/compatibility"
   "/insert" "/elasticsearch" "/_bulk" "/api/v2/spans" "/api/traces" "/ingest" "/pyroscope/ingest" "/push.v1.PusherService/Push"
   "/parca.profilestore.v1alpha1.ProfileStoreService/WriteRaw") }}
 {{- if $.Values.ruler.enabled }}

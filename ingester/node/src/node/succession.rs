@@ -3,7 +3,8 @@
 use std::{error::Error, time::Duration};
 
 use futures::future::join_all;
-use sextant_cluster_client::{CallError, Reply, Request, format, layout, lineage::Creation};
+use sextant_cluster_client::{CallError, Reply, Request, compatibility, format, layout, lineage::Creation};
+use sextant_compatibility::Behaviour;
 use sextant_proto::{FormatVersion, Layout};
 use sextant_replication::metadata::{Command, MetadataGroup};
 use tokio::time::timeout;
@@ -92,6 +93,11 @@ impl IngesterNode {
         }
         metadata.group().read_barrier().await?;
         let state = metadata.state();
+        // Before the cluster's own record, which would make the bucket look like that of 0.4.0.
+        let level = self.bucket.settle_level(compatibility::in_force(&state)).await?;
+        if compatibility::copy(&state).as_ref() != Some(&level) {
+            metadata.propose(&compatibility::replace(&state, &level)).await?;
+        }
         let known = Creation::of(&state);
         let creation = match known {
             Some(creation) => {
@@ -105,12 +111,8 @@ impl IngesterNode {
             }
             None if format::is_new(&state) => {
                 let previous = self.bucket.read_record().await?;
-                let began_empty = match &previous {
-                    Some(previous) => previous.began_empty,
-                    None => !self.bucket.has_tenants().await?,
-                };
                 let mut creation = self.succeed(metadata, previous).await?;
-                creation.began_empty = began_empty;
+                creation.began_empty = level.has(Behaviour::IdentifiedResources);
                 creation
             }
             None => Creation::after(None),

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use sextant_cluster_client::{format, presence::RENEWAL};
+use sextant_cluster_client::{compatibility, format, presence::RENEWAL};
 use sextant_proto::{FormatVersion, rpc::Placement as _};
 use sextant_replication::metadata::State;
 use tokio::time::Instant;
@@ -65,6 +65,10 @@ impl IngesterNode {
         };
         metadata.group().read_barrier().await.map_err(|e| e.to_string())?;
         let (state, group) = (metadata.state(), metadata.group().metrics());
+        // Once the format has risen, it no longer tells which release the cluster came from.
+        if let (None, Some(level)) = (compatibility::copy(&state), compatibility::in_force(&state)) {
+            metadata.propose(&compatibility::replace(&state, &level)).await.map_err(|e| e.to_string())?;
+        }
         let command = format::activate(&state).or_else(|| {
             let command = format::require(&state)?;
             let since =

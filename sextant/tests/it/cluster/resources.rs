@@ -1,11 +1,11 @@
-//! The default of `distributor.otlp_identify_resources` in a cluster.
+//! The compatibility level in a cluster, seen by the default of `distributor.otlp_identify_resources`.
 
 use std::fs;
 
 use serde_json::json;
 
 use super::Cluster;
-use crate::ledger::eventually;
+use crate::{compatibility::command, ledger::eventually};
 
 fn has_pod_label(cluster: &Cluster, distributor: &str, name: &str) -> bool {
     let now_s = sextant_model::clock::now_s();
@@ -42,17 +42,26 @@ fn only_a_cluster_that_began_empty_labels_series_by_their_resource() {
     assert!(has_pod_label(&cluster, "distributor-1", "later"));
     cluster.kill("distributor-1");
 
-    // After the loss of all disks, the record decides. An earlier release has left blocks, but no record.
+    // After the loss of all disks, the bucket decides. Release 0.4.0 has left only its record there, and 0.3.0 only blocks.
     cluster.get("querier-0").flush(false);
-    for has_record in [true, false] {
+    for lacking in 0..=2 {
         for name in ["ingester-0", "distributor-0", "querier-0"] {
             cluster.kill(name);
         }
         fs::remove_dir_all(cluster.folder.path().join("ingester-0")).unwrap();
-        if !has_record {
-            fs::remove_file(cluster.bucket().join("cluster/record")).unwrap();
+        for object in &["compatibility", "cluster/record"][..lacking] {
+            fs::remove_file(cluster.bucket().join(object)).unwrap();
         }
         cluster.start_all_but(&UNUSED);
-        assert_eq!(has_pod_label(&cluster, "distributor-0", &format!("record_{has_record}")), has_record);
+        assert_eq!(has_pod_label(&cluster, "distributor-0", &format!("lacking_{lacking}")), lacking < 2);
+    }
+
+    for (action, is_raised) in [("raise", true), ("undo", false)] {
+        command(cluster.get("querier-0"), &[&format!("--{action}")]).unwrap();
+        eventually("the distributor follows", || {
+            let shown = command(cluster.get("distributor-0"), &[])?;
+            if shown.contains("newest") == is_raised { Ok(()) } else { Err(shown) }
+        });
+        assert_eq!(has_pod_label(&cluster, "distributor-0", action), is_raised);
     }
 }

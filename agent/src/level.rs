@@ -1,0 +1,78 @@
+//! Follows the backend's compatibility level. A copy in the data directory bridges a restart during an outage.
+
+use std::{path::PathBuf, sync::Arc, time::Duration};
+
+use anyhow::{Result, ensure};
+use bytes::Bytes;
+use sextant_agent_buffer::Transport;
+use sextant_agent_source::Context;
+use sextant_compatibility::{Compatibility, Record};
+use sextant_config::Config;
+
+pub(crate) const TRIM: &str = "agent.scrape.trim_by_level";
+pub(crate) const HOST_POD: &str = "agent.host_pod_by_level";
+
+const INTERVAL: Duration = Duration::from_secs(60);
+/// Until the level is known, the agent may write series that it will not continue.
+const FIRST_RETRY: Duration = Duration::from_secs(1);
+const START_WAIT: Duration = Duration::from_secs(2);
+
+pub(crate) struct Follower {
+    level: Compatibility,
+    transport: Arc<dyn Transport>,
+    copy: PathBuf,
+}
+
+pub(crate) fn is_needed(config: &Config) -> bool {
+    config.flag(TRIM) || config.optional(HOST_POD).is_some()
+}
+
+impl Follower {
+    /// Sets `level` if the copy or a prompt backend has it.
+    pub(crate) async fn start(
+        level: Compatibility,
+        transport: Arc<dyn Transport>,
+        context: &Context,
+    ) -> Self {
+        let follower = Self { level, transport, copy: context.data_dir.join("compatibility") };
+        if let Ok(json) = std::fs::read(&follower.copy)
+            && let Ok(record) = Record::from_json(&json)
+        {
+            follower.level.set(record);
+        }
+        let _ = tokio::time::timeout(START_WAIT, follower.ask()).await;
+        follower
+    }
+
+    pub(crate) async fn run(self) {
+        let mut retry = FIRST_RETRY;
+        let mut is_reported = false;
+        loop {
+            let pause = if self.level.record().is_some() { INTERVAL } else { retry };
+            tokio::time::sleep(pause).await;
+            retry = INTERVAL.min(retry + FIRST_RETRY);
+            match self.ask().await {
+                Ok(()) => is_reported = false,
+                Err(error) if !is_reported => {
+                    tracing::warn!(%error, "cannot follow the backend's compatibility level; the defaults stay as they are");
+                    is_reported = true;
+                }
+                Err(_) => {}
+            }
+        }
+    }
+
+    async fn ask(&self) -> Result<()> {
+        const PATH: &str = "/api/v1/compatibility";
+        let request = http::Request::get(PATH).body(Bytes::new())?;
+        let response = self.transport.call(request).await.map_err(anyhow::Error::msg)?;
+        ensure!(response.status().is_success(), "{PATH}: {}", response.status());
+        let record = Record::from_json(response.body())?;
+        if self.level.record().as_ref() != Some(&record) {
+            tracing::info!(compatibility = %record.level(), "following the backend's compatibility level");
+            self.level.set(record);
+            std::fs::write(&self.copy, response.body())?;
+        }
+        Ok(())
+    }
+}

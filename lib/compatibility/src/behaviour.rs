@@ -1,0 +1,106 @@
+//! The defaults that depend on the level.
+
+use crate::Level;
+
+/// A default that an upgrade does not turn on. An explicit setting always wins over it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Behaviour {
+    IdentifiedResources,
+    PostgresDialect,
+    ConciseMcpResults,
+    StandingProblemsApart,
+    OtlpSection,
+    TrimmedMetrics,
+    HostPodLabels,
+    ExpiringTables,
+    RetentionBySize,
+}
+
+impl Behaviour {
+    pub const ALL: &[Self] = &[
+        Self::IdentifiedResources,
+        Self::PostgresDialect,
+        Self::ConciseMcpResults,
+        Self::StandingProblemsApart,
+        Self::OtlpSection,
+        Self::TrimmedMetrics,
+        Self::HostPodLabels,
+        Self::ExpiringTables,
+        Self::RetentionBySize,
+    ];
+
+    /// Its name in stored records, which never changes.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::IdentifiedResources => "identified_resources",
+            Self::PostgresDialect => "postgres_dialect",
+            Self::ConciseMcpResults => "concise_mcp_results",
+            Self::StandingProblemsApart => "standing_problems_apart",
+            Self::OtlpSection => "otlp_section",
+            Self::TrimmedMetrics => "trimmed_metrics",
+            Self::HostPodLabels => "host_pod_labels",
+            Self::ExpiringTables => "expiring_tables",
+            Self::RetentionBySize => "retention_by_size",
+        }
+    }
+
+    /// What an operator notices when it comes into force.
+    pub fn effect(self) -> &'static str {
+        match self {
+            Self::IdentifiedResources => {
+                "OTLP metrics get labels such as k8s_pod_name from their resource, and so become new series."
+            }
+            Self::PostgresDialect => {
+                "SQL follows PostgreSQL: a cast to an integer rounds, for example, and ^ is a power."
+            }
+            Self::ConciseMcpResults => "MCP's tools summarise large results.",
+            Self::StandingProblemsApart => {
+                "/api/v1/diagnosis lists standing problems apart from its findings."
+            }
+            Self::OtlpSection => "The section otlp of agent.scrape_config applies, which can rename series.",
+            Self::TrimmedMetrics => {
+                "The chart's agents drop the series of Kubernetes components that neither Sextant nor kube-prometheus reads."
+            }
+            Self::HostPodLabels => {
+                "The chart's agents label host metrics with their namespace and pod, so these become new series."
+            }
+            Self::ExpiringTables => {
+                "Without a bucket, upgraded_limits_file is ignored. The chart then also deletes old profiles, resources, events, audited writes and alert history."
+            }
+            Self::RetentionBySize => {
+                "Without a bucket, the chart deletes the oldest data before the volume fills."
+            }
+        }
+    }
+
+    /// How to keep the earlier behaviour at any level.
+    pub fn opt_out(self) -> &'static str {
+        match self {
+            Self::IdentifiedResources => "set distributor.otlp_identify_resources to false",
+            Self::PostgresDialect => "set querier.sql_dialect to datafusion",
+            Self::ConciseMcpResults => "set mcp.detail to classic",
+            Self::StandingProblemsApart => "add standing=merged to the request",
+            Self::OtlpSection => "remove that section",
+            Self::TrimmedMetrics => "set the chart's agents.trimMetrics to false",
+            Self::HostPodLabels => "set the chart's agents.hostPodLabels to false",
+            Self::ExpiringTables => "set the chart's single.expireAllTables to false",
+            Self::RetentionBySize => "set the chart's single.retentionSize to off",
+        }
+    }
+
+    /// The first level that has it.
+    pub fn since(self) -> Level {
+        match self {
+            Self::IdentifiedResources
+            | Self::PostgresDialect
+            | Self::ConciseMcpResults
+            | Self::StandingProblemsApart => Level::V0_4,
+            Self::OtlpSection
+            | Self::TrimmedMetrics
+            | Self::HostPodLabels
+            | Self::ExpiringTables
+            | Self::RetentionBySize => Level::V0_5,
+        }
+    }
+}
