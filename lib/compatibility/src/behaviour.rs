@@ -11,6 +11,7 @@ pub enum Behaviour {
     ConciseMcpResults,
     StandingProblemsApart,
     OtlpSection,
+    CappedNamespaces,
     TrimmedMetrics,
     HostPodLabels,
     ExpiringTables,
@@ -24,6 +25,7 @@ impl Behaviour {
         Self::ConciseMcpResults,
         Self::StandingProblemsApart,
         Self::OtlpSection,
+        Self::CappedNamespaces,
         Self::TrimmedMetrics,
         Self::HostPodLabels,
         Self::ExpiringTables,
@@ -38,6 +40,7 @@ impl Behaviour {
             Self::ConciseMcpResults => "concise_mcp_results",
             Self::StandingProblemsApart => "standing_problems_apart",
             Self::OtlpSection => "otlp_section",
+            Self::CappedNamespaces => "capped_namespaces",
             Self::TrimmedMetrics => "trimmed_metrics",
             Self::HostPodLabels => "host_pod_labels",
             Self::ExpiringTables => "expiring_tables",
@@ -59,6 +62,9 @@ impl Behaviour {
                 "/api/v1/diagnosis lists standing problems apart from its findings."
             }
             Self::OtlpSection => "The section otlp of agent.scrape_config applies, which can rename series.",
+            Self::CappedNamespaces => {
+                "Span metrics keep all labels for at most 2,000 label sets of a namespace, also if you have set span_metrics_max_label_sets."
+            }
             Self::TrimmedMetrics => {
                 "The chart's agents drop the series of Kubernetes components that neither Sextant nor kube-prometheus reads."
             }
@@ -82,6 +88,7 @@ impl Behaviour {
             Self::ConciseMcpResults => "set mcp.detail to classic",
             Self::StandingProblemsApart => "add standing=merged to the request",
             Self::OtlpSection => "remove that section",
+            Self::CappedNamespaces => "set the limit span_metrics_max_label_sets_per_namespace to your total",
             Self::TrimmedMetrics => "set the chart's agents.trimMetrics to false",
             Self::HostPodLabels => "set the chart's agents.hostPodLabels to false",
             Self::ExpiringTables => "set the chart's single.expireAllTables to false",
@@ -97,6 +104,7 @@ impl Behaviour {
             | Self::ConciseMcpResults
             | Self::StandingProblemsApart => Level::V0_4,
             Self::OtlpSection
+            | Self::CappedNamespaces
             | Self::TrimmedMetrics
             | Self::HostPodLabels
             | Self::ExpiringTables
