@@ -1,6 +1,6 @@
 //! Proposing, batching, multiple groups, checkpoints, and rejections.
 
-use std::{fs, sync::Arc, time::Instant};
+use std::{fs, sync::Arc};
 
 use bytes::Bytes;
 use futures::future::join_all;
@@ -37,14 +37,15 @@ async fn what_is_acknowledged_is_applied_now_and_after_a_restart() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn opening_is_fast() {
+async fn a_lone_voter_leads_without_waiting_for_a_timer() {
+    // Opening would give up long before the first heartbeat or election timeout.
+    const HOUR_MS: u64 = 3_600_000;
     let dir = tempfile::tempdir().unwrap();
     for _ in 0..3 {
-        let started = Instant::now();
         let store = Wal::open(StoreOptions::new(dir.path())).unwrap();
-        let group = open_group(&store, GROUP).await;
-        // The guarantee is 200 ms, but the test machine may be busy.
-        assert!(started.elapsed().as_millis() < 2000, "{:?}", started.elapsed());
+        let options = GroupOptions { heartbeat_interval_ms: HOUR_MS, ..GroupOptions::default() };
+        let group = Group::<Recorder>::open(&store, GROUP, NODE, Arc::default(), options).await.unwrap();
+        assert!(group.is_leader());
         group.propose("0 x".into()).await.unwrap();
         close(store, group).await;
     }
