@@ -1,6 +1,6 @@
 //! Generated sites that share `cluster` values. Whatever a site scrapes must be stored once per scrape.
 
-use std::sync::atomic::Ordering::SeqCst;
+use std::{collections::BTreeSet, sync::atomic::Ordering::SeqCst};
 
 use prost::Message;
 use sextant_kv::{KvError, testing::connect};
@@ -92,40 +92,67 @@ async fn every_scrape_is_stored_once() {
     }
 }
 
-#[tokio::test]
-async fn slow_targets_have_no_gap_and_are_stored_once_with_a_longer_failover_timeout() {
-    const LOOKBACK: i64 = 300;
-    for (way, interval) in (0..4).flat_map(|way| [60, 120].map(|interval| (way, interval))) {
-        for (seed, timeout) in (0..).zip([30, 30, 30, 30, interval + INTERVAL]) {
-            let pair = Pair::new(&format!("ha_tracker_failover_timeout: {timeout}s"));
-            let mut scraped = SITES.map(|site| scraped(site, way));
-            scraped.iter_mut().for_each(|[own, _]| own.truncate(1));
-            for second in 0..PHASE * interval {
-                pair.clock.store(second, SeqCst);
-                for step in 0..6_usize {
-                    let name = format!("{}-{}", SITES[step / 2], step % 2);
-                    let offset = i64::from(xxh3_64(&[seed, way, step as u8]) as u16);
-                    for (series, interval) in scraped[step / 2].iter().zip([INTERVAL, interval]) {
-                        if (second + offset) % interval == 0 {
-                            pair.scrape(step % 2, &name, series, second).await;
-                        }
-                    }
+/// Each way to share a `cluster`, with each scrape interval above the default failover timeout.
+fn slow_cases() -> impl Iterator<Item = (u8, i64)> {
+    (0..4).flat_map(|way| [60, 120].map(|interval| (way, interval)))
+}
+
+/// For each shared series, the seconds of its stored samples after the elections have settled.
+async fn scrape_slowly(limits: &str, way: u8, interval: i64, seed: u8) -> Vec<Vec<i64>> {
+    let pair = Pair::new(limits);
+    let mut scraped = SITES.map(|site| scraped(site, way));
+    scraped.iter_mut().for_each(|[own, _]| own.truncate(1));
+    for second in 0..PHASE * interval {
+        pair.clock.store(second, SeqCst);
+        for step in 0..6_usize {
+            let name = format!("{}-{}", SITES[step / 2], step % 2);
+            let offset = i64::from(xxh3_64(&[seed, way, step as u8]) as u16);
+            for (series, interval) in scraped[step / 2].iter().zip([INTERVAL, interval]) {
+                if (second + offset) % interval == 0 {
+                    pair.scrape(step % 2, &name, series, second).await;
                 }
-            }
-            for labels in scraped.iter().flat_map(|[_, shared]| shared) {
-                let mut rounds = pair.rounds(labels, interval);
-                rounds.retain(|round| *round >= SETTLING);
-                let mut seconds = [vec![0], pair.rounds(labels, 1), vec![PHASE * interval]].concat();
-                seconds.iter_mut().for_each(|second| *second = (SETTLING * interval).max(*second));
-                let is_right = if timeout > interval {
-                    rounds == Vec::from_iter(SETTLING..PHASE)
-                } else {
-                    seconds.windows(2).all(|two| two[1] - two[0] < LOOKBACK)
-                };
-                assert!(is_right, "way {way}, seed {seed}, every {interval} s, {labels}: {seconds:?}");
             }
         }
     }
+    let settled = |labels| {
+        Vec::from_iter(pair.rounds(labels, 1).into_iter().filter(|second| *second >= SETTLING * interval))
+    };
+    scraped.iter().flat_map(|[_, shared]| shared).map(settled).collect()
+}
+
+#[tokio::test]
+async fn slow_targets_are_stored_once_with_a_longer_failover_timeout() {
+    for (way, interval) in slow_cases() {
+        let limits = format!("ha_tracker_failover_timeout: {}s", interval + INTERVAL);
+        for seconds in scrape_slowly(&limits, way, interval, 4).await {
+            let rounds = seconds.iter().map(|second| second / interval);
+            assert!(rounds.eq(SETTLING..PHASE), "way {way}, every {interval} s: {seconds:?}");
+        }
+    }
+}
+
+/// Each scrape should be stored once. Today the replicas take turns, and only a gap in a graph is ruled out.
+#[tokio::test]
+async fn known_fault_slow_scrapes_are_doubled_or_dropped_by_default() {
+    const LOOKBACK: i64 = 300;
+    let mut copies = BTreeSet::new();
+    for (way, interval) in slow_cases() {
+        for seed in 0..4 {
+            for seconds in scrape_slowly("", way, interval, seed).await {
+                for round in SETTLING..PHASE {
+                    copies.insert(seconds.iter().filter(|second| *second / interval == round).count());
+                }
+                let seconds = [vec![SETTLING * interval], seconds, vec![PHASE * interval]].concat();
+                let has_gap = seconds.windows(2).any(|two| two[1] - two[0] >= LOOKBACK);
+                assert!(!has_gap, "way {way}, seed {seed}, every {interval} s: {seconds:?}");
+            }
+        }
+    }
+    assert_eq!(
+        Vec::from_iter(copies),
+        [0, 1, 2],
+        "if it is only 1, the fault is fixed: update docs/reference/writes.md"
+    );
 }
 
 #[tokio::test]
