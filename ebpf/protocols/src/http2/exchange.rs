@@ -155,11 +155,14 @@ impl Exchange {
         } else {
             inference.has_failed(&headers.old_entries, self.bodies[Side::Response].messages())
         };
-        if has_failed.is_some() {
-            self.request.evidence = Evidence::Inferred;
-        }
-        if has_failed == Some(true) {
-            self.request.error = SmolStr::new_static(OTHER);
+        match (has_failed, self.request.role) {
+            (None, _) => {}
+            (Some(false), _) => self.request.evidence = Evidence::Inferred,
+            (Some(true), Role::Server) => self.request.evidence = Evidence::InferredWithoutBlame,
+            (Some(true), Role::Client) => {
+                self.request.evidence = Evidence::Inferred;
+                self.request.error = SmolStr::new_static(OTHER);
+            }
         }
     }
 

@@ -2,6 +2,7 @@
 
 use smol_str::SmolStr;
 
+use super::OTHER;
 use crate::{Protocol, Request, Role, Value};
 
 /// How it is known whether a request has failed.
@@ -11,6 +12,8 @@ pub(crate) enum Evidence {
     Seen,
     /// From the shape of the response.
     Inferred,
+    /// A served call has failed by its shape. Without its code, the server's fault looks like the client's mistake.
+    InferredWithoutBlame,
     Unknown,
 }
 
@@ -25,11 +28,14 @@ pub(crate) enum Exemption {
 impl Request {
     /// Whether it is known neither to have succeeded nor to have failed.
     pub fn is_outcome_unknown(&self) -> bool {
-        self.evidence == Evidence::Unknown && !self.is_error()
+        matches!(self.evidence, Evidence::Unknown | Evidence::InferredWithoutBlame) && !self.is_error()
     }
 
     /// The `error` that the client of a served request sees, which includes its own mistakes.
     pub fn client_error(&self) -> &str {
+        if self.evidence == Evidence::InferredWithoutBlame && !self.is_error() {
+            return OTHER;
+        }
         let is_mistake = match (self.protocol, &*self.status) {
             (Protocol::Http, status) => status.starts_with('4'),
             (Protocol::Grpc, "CANCELLED") => self.first_byte_ns.is_none(),

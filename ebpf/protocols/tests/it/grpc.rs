@@ -99,7 +99,7 @@ fn unary_calls(random: &mut StdRng) -> Vec<(&'static str, usize, &'static str)> 
     let call = |_| {
         let method = ["Get", "Put", "Add", "Drop"][random.random_range(0..4)];
         if random.random_bool(failing) {
-            (method, 0, ["2", "13", "14"][random.random_range(0..3)])
+            (method, 0, ["2", "3", "5", "13", "14"][random.random_range(0..5)])
         } else {
             (method, 1, "0")
         }
@@ -117,8 +117,17 @@ fn unary_calls_have_their_outcome_wherever_the_connection_is_joined() {
     for role in [Role::Client, Role::Server].repeat(50) {
         let (calls, start) = (unary_calls(&mut random), random.random_range(0..30));
         let found = play(role, &script(&calls)[2 * start..], || usize::MAX);
-        let expected = Vec::from_iter(calls[start..].iter().map(|call| Some(call.2 != "0")));
-        assert_eq!(Vec::from_iter(found.iter().map(has_failed)), expected);
+        assert_eq!(found.len(), calls.len() - start);
+        for (found, &(.., status)) in found.iter().zip(&calls[start..]) {
+            let expected = match (role, status) {
+                (_, "0") => Some(false),
+                (Role::Server, _) if found.status.is_empty() => None,
+                (Role::Server, "3" | "5") => Some(false),
+                _ => Some(true),
+            };
+            assert_eq!(has_failed(found), expected, "{role:?} {status}");
+            assert_eq!(found.client_error().is_empty(), status == "0", "{role:?} {status}");
+        }
     }
 }
 
@@ -133,9 +142,11 @@ fn a_stream_whose_shape_contradicts_its_status_is_unknown() {
         ("A", 0, "0"),
         ("A", 0, "13"),
     ];
-    let found = play(Role::Server, &script(&calls.repeat(2))[2 * calls.len()..], || usize::MAX);
-    let expected = [None, Some(false), Some(false), None, None, None, Some(true)];
-    assert_eq!(Vec::from_iter(found.iter().map(has_failed)), expected);
+    for (role, without_message) in [(Role::Client, Some(true)), (Role::Server, None)] {
+        let found = play(role, &script(&calls.repeat(2))[2 * calls.len()..], || usize::MAX);
+        let expected = [None, Some(false), Some(false), None, None, None, without_message];
+        assert_eq!(Vec::from_iter(found.iter().map(has_failed)), expected);
+    }
 }
 
 #[test]
@@ -221,7 +232,8 @@ fn a_cut_response_has_its_status_unless_headers_may_have_been_lost() {
 fn pings_do_not_hide_a_joined_connection() {
     let pings = (0..100).flat_map(|_| [client(frame(6, 0, 0, &[0; 8])), server(frame(6, 1, 0, &[0; 8]))]);
     let script = Vec::from_iter(pings.chain(script(&[("A", 0, "13"); 2]).split_off(2)));
-    assert_eq!(summary(&play(Role::Server, &script, || usize::MAX)[0]), "grpc !_OTHER");
+    let call = &play(Role::Server, &script, || usize::MAX)[0];
+    assert_eq!((&*summary(call), call.client_error()), ("grpc", "_OTHER"));
 }
 
 #[test]

@@ -5,7 +5,7 @@ use std::process::Stdio;
 use sextant_testkit::{Signal, eventually, free_port, kube::output, needs};
 use tempfile::TempDir;
 
-use super::{CALLS, FAILED, REQUESTS, SERVED, Session, check, command, evidence, python};
+use super::{CALLS, FAILED, REQUESTS, SERVED, Session, check, command, evidence, python, summary};
 use crate::tracer::{Tracer, listening};
 
 #[needs(privilege = "bpf", python = "grpc")]
@@ -30,9 +30,17 @@ fn grpc_failures_stay_failures() {
     assert_eq!(client.send("Missing\n"), "UNIMPLEMENTED");
     let mut third = second.successor();
     client.send(&format!("Chat {}\n", "Fail Echo ".repeat(30)));
-    check(&mut third, port, &[(30, "grpc _OTHER!"), (31, "grpc")]);
+    third.stop();
+    // Without the code, only the client knows that it has failed.
+    let spans = third.spans(port);
+    for (is_server, failed) in [(false, 30), (true, 0)] {
+        let mut found = Vec::from_iter(spans.iter().filter(|span| span.is_server == is_server).map(summary));
+        found.sort();
+        assert_eq!(found, [vec!["grpc"; 61 - failed], vec!["grpc _OTHER!"; failed]].concat());
+    }
+    assert!(!format!("{spans:?}").contains("secret"));
     let served = |status| third.total(CALLS, &[SERVED, ("status_code", &format!("STATUS_CODE_{status}"))]);
-    assert_eq!(["UNSET", "ERROR", "UNKNOWN"].map(served), [30.0, 30.0, 1.0]);
+    assert_eq!(["UNSET", "ERROR", "UNKNOWN"].map(served), [30.0, 0.0, 31.0]);
     let edge =
         [REQUESTS, FAILED, "traces_service_graph_request_unknown_total"].map(|name| third.total(name, &[]));
     assert_eq!(edge, [61.0, 30.0, 1.0]);
