@@ -2823,6 +2823,7 @@ paths:
       x-scoped: true
       tags: [Rules]
       summary: Create or replace one group
+      description: '`If-Match` with the ETag of the group, or `If-None-Match: *`, makes the change conditional.'
       parameters:
         - $ref: '#/components/parameters/owner'
         - $ref: '#/components/parameters/team'
@@ -2831,6 +2832,7 @@ paths:
           application/yaml: {example: '{name: errors, rules: [{alert: Down, expr: up == 0}]}'}
       responses:
         '202': {$ref: '#/components/responses/Done'}
+        '412': {description: The group has changed}
         default: {$ref: '#/components/responses/Error'}
     delete:
       x-permission: admin
@@ -2851,7 +2853,7 @@ paths:
       tags: [Rules]
       summary: One group
       responses:
-        '200': {description: The group, content: {application/yaml: {}}}
+        '200': {description: The group, headers: {ETag: {schema: {type: string}}}, content: {application/yaml: {}}}
         '404': {description: No such group}
         default: {$ref: '#/components/responses/Error'}
     delete:
@@ -2859,9 +2861,11 @@ paths:
       x-scoped: true
       tags: [Rules]
       summary: Delete one group
+      description: '`If-Match` with the ETag of the group, or `If-None-Match: *`, makes the change conditional.'
       responses:
         '202': {$ref: '#/components/responses/Done'}
         '404': {description: No such group}
+        '412': {description: The group has changed}
         default: {$ref: '#/components/responses/Error'}
   /loki/api/v1/rules:
     get:
@@ -2890,6 +2894,7 @@ paths:
       x-scoped: true
       tags: [Rules]
       summary: Create or replace one group
+      description: '`If-Match` with the ETag of the group, or `If-None-Match: *`, makes the change conditional.'
       parameters:
         - $ref: '#/components/parameters/owner'
         - $ref: '#/components/parameters/team'
@@ -2898,6 +2903,7 @@ paths:
           application/yaml: {example: '{name: errors, rules: [{record: lines, expr: "rate({app=`shop`}[1m])"}]}'}
       responses:
         '202': {$ref: '#/components/responses/Done'}
+        '412': {description: The group has changed}
         default: {$ref: '#/components/responses/Error'}
     delete:
       x-permission: admin
@@ -2918,7 +2924,7 @@ paths:
       tags: [Rules]
       summary: One group
       responses:
-        '200': {description: The group, content: {application/yaml: {}}}
+        '200': {description: The group, headers: {ETag: {schema: {type: string}}}, content: {application/yaml: {}}}
         '404': {description: No such group}
         default: {$ref: '#/components/responses/Error'}
     delete:
@@ -2926,9 +2932,11 @@ paths:
       x-scoped: true
       tags: [Rules]
       summary: Delete one group
+      description: '`If-Match` with the ETag of the group, or `If-None-Match: *`, makes the change conditional.'
       responses:
         '202': {$ref: '#/components/responses/Done'}
         '404': {description: No such group}
+        '412': {description: The group has changed}
         default: {$ref: '#/components/responses/Error'}
   /api/v1/alertmanagers:
     get:

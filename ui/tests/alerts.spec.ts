@@ -223,6 +223,39 @@ receivers: [{name: rest}, {name: bakers, webhook_configs: [{url: '${empty.url}'}
     .toMatchObject([{ labels: { ...place, workload: 'oven' }, receivers: [{ name: 'bakers' }] }]);
 });
 
+test('a change keeps what someone else saves at the same time', async ({ page, start }) => {
+  const server = await start();
+  const save = (names: string[]) =>
+    server.post(`${RULES}/team`, { name: 'g', rules: names.map((alert) => ({ alert, expr: 'up' })) });
+  const stored = async () =>
+    (parse(await get(server, `${RULES}/team/g`)) as { rules: { alert: string }[] }).rules.map(
+      (rule) => rule.alert,
+    );
+  // Each of these is saved between the page's read and its write.
+  const rivals = [['First'], ['First', 'Second']];
+  await page.route(new RegExp(`${RULES}/team`), async (route) => {
+    const names = route.request().method() === 'GET' ? undefined : rivals.shift();
+    if (names) await save(names);
+    await route.fallback();
+  });
+  await page.goto(
+    server.at('/ui/alerts', { tab: 'rules', new: 'rule', language: 'promql', query: 'up > 0' }),
+  );
+  for (const [name, text] of Object.entries({ Name: 'Mine', Namespace: 'team', Group: 'g' }))
+    await page.getByRole('textbox', { name, exact: true }).fill(text);
+  await click(page, 'Save rule');
+  await expect.poll(() => param(page, 'new')).toBeNull();
+  expect(await stored()).toEqual(['First', 'Second', 'Mine']);
+
+  await save(['Mine']);
+  rivals.push(['Mine', 'Third']);
+  await page.goto(server.at('/ui/alerts', { tab: 'rules' }));
+  await page.getByRole('cell', { name: 'Mine', exact: true }).click();
+  await click(page.getByRole('dialog'), 'Delete');
+  await click(page.getByRole('dialog', { name: 'Delete Mine?' }), 'Delete');
+  await expect.poll(stored).toEqual(['Third']);
+});
+
 test('rules in LogQL, TraceQL and SQL fire', async ({ page, start }) => {
   const server = await start({ flags: ['--ruler.evaluation-interval=1m'] });
   await server.pushLogs({ app: 'mill' }, [[Date.now() - 1000, 'jammed']]);

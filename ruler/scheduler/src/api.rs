@@ -3,6 +3,7 @@
 mod config;
 mod filter;
 mod objects;
+mod preconditions;
 mod queries;
 mod read;
 mod visibility;

@@ -5,6 +5,7 @@ mod files;
 mod fleet;
 mod health;
 mod moves;
+mod preconditions;
 mod running;
 mod scopes;
 mod teams;

@@ -8,7 +8,7 @@ use axum::{
     Extension, Router,
     body::Bytes,
     extract::{Path, RawQuery, State},
-    http::{StatusCode, header},
+    http::{HeaderMap, StatusCode, header},
     middleware::from_fn_with_state,
     response::{IntoResponse, Response},
 };
@@ -25,6 +25,7 @@ use sextant_server::{Mount, Params, Process, Tenants, body::bound_queries, plain
 use sextant_teams::Right;
 use tokio::sync::Mutex;
 
+use super::preconditions;
 use crate::{
     Catalog, Namespace, Source,
     catalog::{Refusal, Writer},
@@ -132,16 +133,22 @@ impl Api {
         Ok(tenant)
     }
 
-    /// The groups whose keys start with `prefix`, ordered by namespace and name.
+    /// The groups whose keys start with `prefix`, if the caller may see them.
+    fn visible(&self, caller: &TenantId, prefix: &str) -> Vec<Definition> {
+        let mut stored: Vec<Definition> =
+            keys::scan(&self.catalog.store.view(), prefix).map(|(_, group)| group).collect();
+        let teams = self.catalog.teams.of(caller);
+        stored.retain(|group| teams.current(group.stored_owner(), Right::Admin).is_visible_to(caller));
+        stored
+    }
+
+    /// The visible groups, ordered by namespace and name.
     async fn groups(
         &self,
         caller: &TenantId,
         prefix: &str,
     ) -> Result<BTreeMap<String, Vec<Mapping>>, Failure> {
-        let mut stored: Vec<Definition> =
-            keys::scan(&self.catalog.store.view(), prefix).map(|(_, group)| group).collect();
-        let teams = self.catalog.teams.of(caller);
-        stored.retain(|group| teams.current(group.stored_owner(), Right::Admin).is_visible_to(caller));
+        let mut stored = self.visible(caller, prefix);
         let parse = move || {
             stored.sort_by(|a, b| a.name.cmp(&b.name));
             let mut namespaces = BTreeMap::<_, Vec<_>>::new();
@@ -164,21 +171,27 @@ impl Api {
         as_yaml(&namespaces)
     }
 
-    /// Deletes the groups whose keys start with `prefix`.
-    async fn delete(&self, caller: &TenantId, prefix: &str, missing: &str) -> Answer {
+    /// Deletes the groups whose keys start with `prefix`. With a precondition, that must be the key of one group.
+    async fn delete(&self, caller: &TenantId, prefix: &str, headers: &HeaderMap, missing: &str) -> Answer {
         let teams = self.catalog.teams.of(caller);
         owner::confirm_access()?;
         let deleted = self.catalog.store.update(|table, transaction| {
             let own =
                 keys::scan::<Ownership>(table, prefix).filter(|(_, of)| of.current(&teams).is_within(caller));
-            own.for_each(|(key, _)| transaction.delete(key));
-            match table.scan(prefix).next() {
-                None => Err(not_found(missing)),
-                Some(_) if transaction.is_empty() => {
-                    Err(foreign("ask their owner or an admin to delete them"))
-                }
-                Some(_) => Ok(accepted()),
+            let own = Vec::from_iter(own.map(|(key, _)| key));
+            if own.is_empty() {
+                return Err(match table.scan(prefix).next() {
+                    None => not_found(missing),
+                    Some(_) => foreign("ask their owner or an admin to delete them"),
+                });
             }
+            if let Some(refusal) = preconditions::refusal(headers, table, prefix) {
+                return Ok(refusal);
+            }
+            for key in own {
+                transaction.delete(key);
+            }
+            Ok(accepted())
         });
         deleted.await
     }
@@ -219,7 +232,10 @@ async fn get_group(
 ) -> Answer {
     let tenant = api.begin(tenants).await?;
     let key = GroupId::new(&tenant, api.source, &namespace, &name).key(GROUP);
-    as_yaml(api.groups(&tenant, &key).await?.values().flatten().next().ok_or_else(|| not_found(NO_GROUP))?)
+    let stored = api.visible(&tenant, &key).pop().ok_or_else(|| not_found(NO_GROUP))?;
+    let etag = preconditions::etag(&stored);
+    let group: Mapping = blocking(move || serde_yaml_ng::from_str(stored.text())).await?.map_err(internal)?;
+    Ok(([(header::ETAG, etag)], as_yaml(&group)?).into_response())
 }
 
 /// The two names of a group's offset, as they were uploaded. mimirtool compares each on its own.
@@ -248,6 +264,7 @@ async fn set_group(
     Extension(tenants): Extension<Tenants>,
     Path(name): Path<String>,
     RawQuery(query): RawQuery,
+    headers: HeaderMap,
     body: Bytes,
 ) -> Answer {
     if name.len() > NAMESPACE_BYTES_MAX {
@@ -286,32 +303,41 @@ async fn set_group(
                 "rename the group, or use a rule namespace of your own, such as your team's name",
             )));
         }
+        if let Some(refusal) = preconditions::refusal(&headers, table, &key) {
+            return Ok(Ok(refusal));
+        }
         let owned = match owner::choose_among(&teams, store, &tenant, Right::Admin, &wish, kept) {
             Ok(owner) => Definition { home: old.unwrap_or_default().home, ..definition.owned_by(&owner) },
             Err(error) => return Ok(Err(error.into())),
         };
         share =
             Some(writer.put_groups(table, transaction, &[(key.clone(), owned.encode_to_vec())].into(), 0)?);
-        Ok::<_, Refusal>(Ok(()))
+        Ok::<_, Refusal>(Ok(accepted()))
     });
-    stored.await.map_err(|refusal| refusal.of(share))?.map(|()| accepted())
+    stored.await.map_err(|refusal| refusal.of(share))?
 }
 
 async fn delete_group(
     State(api): State<Api>,
     Extension(tenants): Extension<Tenants>,
     Path((namespace, name)): Path<(String, String)>,
+    headers: HeaderMap,
 ) -> Answer {
     let tenant = api.begin(tenants).await?;
-    api.delete(&tenant, &GroupId::new(&tenant, api.source, &namespace, &name).key(GROUP), NO_GROUP).await
+    api.delete(&tenant, &GroupId::new(&tenant, api.source, &namespace, &name).key(GROUP), &headers, NO_GROUP)
+        .await
 }
 
 async fn delete_namespace(
     State(api): State<Api>,
     Extension(tenants): Extension<Tenants>,
     Path(namespace): Path<String>,
+    headers: HeaderMap,
 ) -> Answer {
+    if preconditions::are_present(&headers) {
+        return Err(invalid("If-Match and If-None-Match apply to one group, not to a namespace"));
+    }
     let tenant = api.begin(tenants).await?;
     let prefix = keys::namespace_prefix(&tenant, GROUP, api.source, &namespace);
-    api.delete(&tenant, &prefix, "group namespace does not exist").await
+    api.delete(&tenant, &prefix, &headers, "group namespace does not exist").await
 }

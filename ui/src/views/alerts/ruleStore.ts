@@ -1,7 +1,7 @@
 // Adds, changes and deletes single rules through the ruler APIs, which replace whole groups.
 
 import { Document, isSeq, parse, parseDocument } from 'yaml';
-import { request } from '../../api/client';
+import { ApiError, request } from '../../api/client';
 import { ownerParams } from '../../api/owner';
 import { hash } from '../../lib/hash';
 import type { QueryLanguage } from '../../lib/links';
@@ -11,6 +11,9 @@ import type { RuleGroup } from './rules';
 
 const MIMIR = 'prometheus/config/v1/rules';
 const LOKI = 'loki/api/v1/rules';
+const PRECONDITION_FAILED = 412;
+/** Each failed attempt means that another save has succeeded. */
+const ATTEMPTS_MAX = 10;
 
 /** A rule as a file has it. */
 export interface Written {
@@ -49,9 +52,9 @@ function pathOf(api: string, ...names: string[]): string {
   return [api, ...names.map(encodeURIComponent)].join('/');
 }
 
-async function read(path: string, signal?: AbortSignal): Promise<string | undefined> {
+async function read(path: string, signal?: AbortSignal): Promise<Response | undefined> {
   try {
-    return await (await request(path, { signal })).text();
+    return await request(path, { signal });
   } catch (error) {
     if (isAbsent(error)) return undefined;
     throw error;
@@ -60,7 +63,7 @@ async function read(path: string, signal?: AbortSignal): Promise<string | undefi
 
 /** The groups that the ruler APIs can change, or `null` if this process lacks them. */
 export async function storedGroups(signal: AbortSignal): Promise<StoredGroup[] | null> {
-  const texts = await Promise.all([MIMIR, LOKI].map((api) => read(api, signal)));
+  const texts = await Promise.all([MIMIR, LOKI].map(async (api) => (await read(api, signal))?.text()));
   if (texts[0] === undefined) return null;
   return [MIMIR, LOKI].flatMap((api, index) => {
     const all = parse(texts[index] ?? '{}', { schema: 'failsafe' }) as Record<string, StoredGroup[]>;
@@ -85,9 +88,14 @@ export function findStored(stored: StoredGroup[], { file, name, rules }: RuleGro
   );
 }
 
-/** Read just before each write. Scalars stay text, so the rest of the group is written back as it is. */
+/** Scalars stay text, so the rest of the group is written back as it is. */
 async function readGroup({ api, namespace, name }: Place) {
-  const text = await read(pathOf(api, namespace, name));
+  const response = await read(pathOf(api, namespace, name));
+  const text = await response?.text();
+  const etag = response?.headers.get('ETag');
+  const ifUnchanged: Record<string, string> = {};
+  if (!response) ifUnchanged['If-None-Match'] = '*';
+  else if (etag) ifUnchanged['If-Match'] = etag;
   const document = parseDocument(text ?? toYaml({ name, rules: [] }), { schema: 'failsafe' });
   const list = document.get('rules');
   if (document.errors.length > 0 || !isSeq(list)) throw new Error('The stored group cannot be read.');
@@ -96,9 +104,25 @@ async function readGroup({ api, namespace, name }: Place) {
     request(pathOf(api, namespace), {
       params: ownerParams(scope),
       body: document.toString({ lineWidth: 0 }),
-      headers: { 'Content-Type': 'application/yaml' },
+      headers: { 'Content-Type': 'application/yaml', ...ifUnchanged },
     });
-  return { document, list, rules: (document.toJS() as StoredGroup).rules, write };
+  const remove = () => request(pathOf(api, namespace, name), { method: 'DELETE', headers: ifUnchanged });
+  return { document, list, rules: (document.toJS() as StoredGroup).rules, write, remove };
+}
+
+type Edit = (group: Awaited<ReturnType<typeof readGroup>>) => Promise<Response>;
+
+/** Applies the edit to the stored group, and again if someone else has saved in between. */
+async function editGroup(place: Place, edit: Edit): Promise<void> {
+  for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
+    try {
+      await edit(await readGroup(place));
+      return;
+    } catch (error) {
+      if (!(error instanceof ApiError && error.status === PRECONDITION_FAILED)) throw error;
+    }
+  }
+  throw new Error('Others keep changing this group, so nothing was saved. Try again.');
 }
 
 function checkUnique(rule: Written, others: Written[]): void {
@@ -114,28 +138,31 @@ function indexOf(rule: Written, rules: Written[]): number {
 
 /** `scope` is the owner if the group is new. */
 export async function addRule(namespace: string, name: string, rule: Written, scope: string): Promise<void> {
-  const { document, list, rules, write } = await readGroup({ api: MIMIR, namespace, name });
-  checkUnique(rule, rules);
-  // Without its own language, a rule has that of its group.
-  const language = rule.language ?? (document.has('language') || document.has('type') ? 'promql' : undefined);
-  list.add(parseDocument(toYaml({ ...rule, language }), { schema: 'failsafe' }).contents);
-  await write(rules.length === 0 ? scope : undefined);
+  await editGroup({ api: MIMIR, namespace, name }, ({ document, list, rules, write }) => {
+    checkUnique(rule, rules);
+    // Without its own language, a rule has that of its group.
+    const language =
+      rule.language ?? (document.has('language') || document.has('type') ? 'promql' : undefined);
+    list.add(parseDocument(toYaml({ ...rule, language }), { schema: 'failsafe' }).contents);
+    return write(rules.length === 0 ? scope : undefined);
+  });
 }
 
 /** The rule keeps its place in the group, and the keys that `changed` lacks. */
 export async function replaceRule(group: Place, old: Written, changed: Written): Promise<void> {
-  const { list, rules, write } = await readGroup(group);
-  const index = indexOf(old, rules);
-  if (identity(changed) !== identity(old)) checkUnique(changed, rules);
-  const rule = { ...old, ...changed, language: old.language };
-  list.set(index, parseDocument(toYaml(rule), { schema: 'failsafe' }).contents);
-  await write();
+  await editGroup(group, ({ list, rules, write }) => {
+    const index = indexOf(old, rules);
+    if (identity(changed) !== identity(old)) checkUnique(changed, rules);
+    const rule = { ...old, ...changed, language: old.language };
+    list.set(index, parseDocument(toYaml(rule), { schema: 'failsafe' }).contents);
+    return write();
+  });
 }
 
 export async function deleteRule(group: Place, rule: Written): Promise<void> {
-  const { list, rules, write } = await readGroup(group);
-  list.delete(indexOf(rule, rules));
-  // The API rejects a group without rules.
-  if (rules.length > 1) await write();
-  else await request(pathOf(group.api, group.namespace, group.name), { method: 'DELETE' });
+  await editGroup(group, ({ list, rules, write, remove }) => {
+    list.delete(indexOf(rule, rules));
+    // The API rejects a group without rules.
+    return rules.length > 1 ? write() : remove();
+  });
 }
