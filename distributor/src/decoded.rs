@@ -46,6 +46,7 @@ impl Distributor {
             let bytes = request.series.iter().map(working_bytes).sum();
             let _budget = self.admit(|budget| budget.charge(bytes)).await?;
             let mut sender = Sender::new(self, tenant);
+            sender.has_own_clock = false;
             sender.conditions.fence = fence;
             let id = match request.write_id {
                 Some(id) => id,

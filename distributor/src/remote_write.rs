@@ -128,9 +128,20 @@ impl Distributor {
         headers: &RemoteWriteHeaders,
         body: Bytes,
     ) -> RemoteWriteAnswer {
+        self.remote_write_from(false, tenant, headers, body).await
+    }
+
+    /// See [`Sender::has_own_clock`].
+    pub(crate) async fn remote_write_from(
+        &self,
+        has_own_clock: bool,
+        tenant: &TenantId,
+        headers: &RemoteWriteHeaders,
+        body: Bytes,
+    ) -> RemoteWriteAnswer {
         self.usage().received(tenant, body.len());
         let version = Version::negotiate(headers);
-        let result = async { self.write_body(tenant, version.clone()?, &body).await }.await;
+        let result = async { self.write_body(tenant, version.clone()?, &body, has_own_clock).await }.await;
         let is_v2 = version == Ok(Version::V2);
         match self.counted(tenant, result) {
             Ok((summary, duplicates, expired)) => {
@@ -153,8 +164,10 @@ impl Distributor {
         tenant: &TenantId,
         version: Version,
         body: &[u8],
+        has_own_clock: bool,
     ) -> Result<(WriteSummary, [u64; 3], Option<usize>), WriteError> {
         let mut sender = Sender::new(self, tenant);
+        sender.has_own_clock = has_own_clock;
         self.confirm_layout().await?;
         let (checked, _budget) = self.memory().admit(|budget| sender.check(version, body, budget)).await?;
         let Checked { mut workspace, items, parts } = checked;

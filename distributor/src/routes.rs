@@ -136,6 +136,8 @@ async fn remote_write(
         content_encoding: text("content-encoding"),
         version: text("x-prometheus-remote-write-version"),
     };
-    let answer = distributor.remote_write(&tenant, &request, body).await;
+    // The agent within this process uses no connection, and so names no host.
+    let has_own_clock = headers.contains_key("host") || uri.authority().is_some();
+    let answer = Box::pin(distributor.remote_write_from(has_own_clock, &tenant, &request, body)).await;
     from_parts(answer.status, answer.headers, answer.body)
 }

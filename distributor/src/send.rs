@@ -6,7 +6,10 @@
 use std::{ops::Range, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use sextant_model::TenantId;
+use sextant_model::{
+    TenantId,
+    clock::{self, Witness},
+};
 use sextant_proto::{
     AppendOutcome, BatchGuard, ErrorClass, FormatVersion, NEW_SERIES_BASE, ShardError, ShardId, TenantLimits,
     WriteError, WriteFence, WriteRequest, WriteSummary, fault,
@@ -68,6 +71,8 @@ pub(crate) struct Sender<'a> {
     pub uncharged: u64,
     /// Whether it has admitted the first of them.
     pub is_admitted: bool,
+    /// Whether another program has dated the samples, so that they can vouch for this process's time.
+    pub has_own_clock: bool,
     summary: WriteSummary,
     has_begun: bool,
     /// Set if an item does not fit a WAL entry. It is reported after the rest is stored.
@@ -95,6 +100,7 @@ impl<'a> Sender<'a> {
             expired: None,
             uncharged: 0,
             is_admitted: false,
+            has_own_clock: true,
             summary: WriteSummary::default(),
             has_begun: false,
             too_large: None,
@@ -140,11 +146,16 @@ impl<'a> Sender<'a> {
         let (d, tenant, limits) = (self.distributor, self.tenant, &*self.limits.clone());
         let now_ms = d.now_ms();
         d.resolve_misses(tenant, &self.state, workspace, decoded, limits);
-        workspace.refuse_future(now_ms, decoded, limits);
+        let doubt_ms = (clock::latest_ms() - clock::now_ms()).max(0);
+        workspace.refuse_future(now_ms.saturating_add(doubt_ms), decoded, limits);
         let originals = d.reroute(tenant, workspace, decoded, limits)?;
         let rows = &workspace.rows;
         let times = rows.samples.iter().map(|s| s.t).chain(rows.histograms.iter().map(|h| h.t));
-        self.conditions.layout = workspace.routes.guard(times.fold(i64::MIN, i64::max));
+        let newest_ms = times.fold(i64::MIN, i64::max);
+        if self.has_own_clock {
+            clock::observe(Witness::Sender, newest_ms);
+        }
+        self.conditions.layout = workspace.routes.guard(newest_ms);
         let has_deltas = decoded.is_some() && workspace.rows.series.iter().any(|row| row.flags != 0);
         let sends_delta_ids = has_deltas && d.shards().format_version() >= FormatVersion::V2;
         let terms = d.terms(tenant, limits.max_active_series);

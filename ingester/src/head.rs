@@ -254,6 +254,10 @@ impl Head {
                     history.layout = history.layout.max(version);
                     Applied::Begun
                 }
+                Some(Control::Rewind(now_ms)) => {
+                    self.writer.lock().carry.recent.rewind(now_ms);
+                    Applied::Begun
+                }
                 Some(Control::SealPartition(key)) => self.seal(position, index, Some(key), None),
                 Some(Control::Release(end)) => self.release_one(end),
                 Some(Control::Recover { after, run, covered }) => self.recover(
@@ -285,6 +289,11 @@ impl Head {
     /// The format version that the WAL has switched to. Entries are applied by the rules of that version.
     pub(crate) fn format(&self) -> FormatVersion {
         self.history.read().format
+    }
+
+    /// The newest time at which a batch was sent. `None` while an entry is being applied.
+    pub(crate) fn clock_ms(&self) -> Option<i64> {
+        Some(self.writer.try_lock()?.carry.recent.newest_ms())
     }
 
     /// The newest version of the shard layout that the WAL has recorded.

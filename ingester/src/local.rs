@@ -39,6 +39,23 @@ const DELETION_WAIT: Duration = Duration::from_secs(1);
 const DELETION_POLL: Duration = Duration::from_millis(10);
 
 impl Ingester {
+    /// Sets back the clock of each shard that this node leads, if a batch has put it into the future. Otherwise every flush would
+    /// reset the totals of delta metrics as idle. Every replica must know the entry.
+    #[doc(hidden)]
+    pub async fn rewind_clocks(&self) {
+        const AHEAD_MS_MAX: i64 = 120_000;
+        for shard in self.flusher.shards.all() {
+            let limit_ms = now_ms().saturating_add(AHEAD_MS_MAX);
+            if shard.group.is_leader() && shard.head().clock_ms().is_some_and(|ms| ms > limit_ms) {
+                let entry = Control::Rewind(now_ms()).encode();
+                // After a failure, the next call tries again.
+                if self.prepare(&shard, &entry).await.is_ok() {
+                    let _ = shard.group.propose_alone(entry).await;
+                }
+            }
+        }
+    }
+
     fn shard(&self, id: ShardId) -> Result<Arc<Shard>, LocalError> {
         let shard = self.flusher.shards.get(id).ok_or(LocalError::NotHere)?;
         shard.check_fence().map_err(|e| ShardError::Unavailable(e.to_string()))?;

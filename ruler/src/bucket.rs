@@ -12,7 +12,7 @@ use sextant_storage::Manifests;
 use sextant_tables::{Signal, kubernetes::resources};
 use tokio::time::{Instant, sleep};
 
-use crate::{Backup, BackupError, kubernetes};
+use crate::{Backup, BackupError, clocks, kubernetes};
 
 /// Collects more changes per copy.
 const SAVE_PAUSE: Duration = Duration::from_secs(1);
@@ -38,7 +38,8 @@ impl Bucket {
                 sleep(RETRY_PAUSE).await;
             }
         };
-        tokio::join!(self.keep_backup(lease), self.watch_store(lease), restore_markers);
+        let clocks = clocks::report(&self.store, &self.operator, self.failure_delay, lease);
+        tokio::join!(self.keep_backup(lease), self.watch_store(lease), restore_markers, clocks);
     }
 
     /// Finds the Kubernetes history that the state has not seen arrive, so that its rules load.

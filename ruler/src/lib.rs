@@ -6,6 +6,7 @@ mod activity;
 mod backup;
 mod bucket;
 mod builtin;
+mod clocks;
 mod cluster;
 mod context;
 mod exporters;
@@ -26,6 +27,7 @@ pub use listing::alert_listing;
 pub use metrics::describe_metrics;
 pub use namespaces::follow_namespaces;
 pub use sextant_alertmanager::judge_team_config;
+pub use sextant_rule_scheduler::Trouble;
 pub use sextant_rule_scheduler::serve_ruler_apis;
 pub use sextant_rule_scheduler::{ServiceDiscovery, Targets, api_catalog, check_prometheus_file};
 pub use start::{

@@ -120,6 +120,15 @@ impl ClusterTls {
     }
 }
 
+/// This process's name among the members. `bound` is its listener for other roles.
+pub fn member_name(config: &Config, role: Role, http: Option<SocketAddr>, bound: Option<&Bound>) -> String {
+    let address = match role {
+        Role::Ingester => bound.map(|bound| advertised(config, bound)),
+        _ => http.map(|address| address.to_string()),
+    };
+    name(config, address.as_deref())
+}
+
 /// Without TLS, callers have no identity and may do everything.
 fn may(request: &tonic::Extensions, privilege: Privilege) -> bool {
     use CertificateRole::{Compactor, Distributor, Ingester, Operator, Querier, Ruler};
@@ -169,7 +178,7 @@ impl Cluster {
             .filter(|r| (1..=9).contains(r))
             .context("cluster.replication must be between 1 and 9")?;
         let info = MemberInfo {
-            name: name(config, Some(&address)),
+            name: member_name(config, Role::Ingester, http, Some(bound)),
             address,
             addresses: http.map(|a| http_address(config, a)).into_iter().collect(),
             zone: config.text("cluster.zone").to_owned(),
@@ -227,7 +236,7 @@ impl Cluster {
             RemoteOptions { connect: tls.connect(CertificateRole::Ingester), ..RemoteOptions::new(id.0) };
         let worker_address = bound.map(|b| advertised(config, b));
         let info = MemberInfo {
-            name: name(config, http.map(|a| a.to_string()).as_deref()),
+            name: member_name(config, role, http, bound),
             address: worker_address.clone().unwrap_or_default(),
             addresses: http.map(|a| http_address(config, a)).into_iter().collect(),
             zone: config.text("cluster.zone").to_owned(),

@@ -5,6 +5,7 @@ mod allocator;
 mod audit;
 mod changes;
 mod cli;
+mod clock;
 mod cluster;
 mod compatibility;
 mod config;

@@ -83,6 +83,9 @@ async fn run(role: Role, config: Config, budget: Budget, is_demo: bool) -> Resul
     };
     security.warn_of_cluster("cluster.listen", cluster_listener.as_ref());
 
+    let name = crate::cluster::member_name(&process.config, role, http, cluster_listener.as_ref());
+    let keeper = crate::clock::install(&process.config, role, &name);
+
     let store_metrics = Arc::new(StoreMetrics::default());
     let manifests = store::open(&mut process, role, store_metrics.clone()).await?;
     if role == Role::All {
@@ -96,6 +99,7 @@ async fn run(role: Role, config: Config, budget: Budget, is_demo: bool) -> Resul
     let level = compatibility::start(&mut process, &shards, manifests.store().clone())?;
     http::compatibility::mount(&mut process, level);
     let limits_file = watch_limits(&mut process)?;
+    crate::clock::start(&mut process, keeper, shards.clone(), manifests.store().clone());
     store::confirm::start(&mut process, role, manifests.clone(), shards.clone());
     let member = crate::cluster::name(&process.config, http.map(|address| address.to_string()).as_deref());
     crate::audit::start(&process, shards.client(), member);

@@ -43,7 +43,7 @@ pub struct BlockId(pub Ulid);
 impl BlockId {
     /// Generates an ID from the current time.
     pub fn generate() -> Self {
-        Self(Ulid::new())
+        Self(Ulid::from_datetime(sextant_model::clock::now()))
     }
 
     /// Creation time in milliseconds since the epoch.

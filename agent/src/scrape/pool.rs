@@ -375,6 +375,10 @@ impl TargetTask {
                 }
                 Control::Shutdown => return,
             }
+            // Scrapes must not wait for the time of a clock that was ahead.
+            if last - clock::now_ms() > self.target.interval.as_millis() as i64 {
+                last = clock::now_ms();
+            }
             let scheduled = self.target.next_scrape_ms(self.host_seed, last.max(clock::now_ms() - 1));
             let wait = u64::try_from(scheduled - clock::now_ms()).unwrap_or(0);
             tokio::select! {

@@ -1,6 +1,10 @@
 //! Sends cluster requests to one node, or to whichever of several is the leader.
 
-use std::{collections::HashMap, sync::Arc, time::Duration};
+use std::{
+    collections::{HashMap, HashSet},
+    sync::Arc,
+    time::Duration,
+};
 
 use bytes::Bytes;
 use http::uri::PathAndQuery;
@@ -15,6 +19,7 @@ use sextant_replication::{ClusterId, GroupId, metadata};
 use tonic::{client::Grpc, codec::CompressionEncoding, transport::Channel};
 
 use crate::{
+    clock,
     message::{Answer, Envelope, MESSAGE_VERSION, REPAIR_PATH, Refusal, RepairRequest, Reply, Request},
     survey::NodeReport,
 };
@@ -60,6 +65,8 @@ struct Inner {
     connect: Connect,
     /// Keyed by address. A failed channel is recreated.
     channels: Mutex<HashMap<String, Channel>>,
+    /// The addresses that have responded since their last failure.
+    in_touch: Mutex<HashSet<String>>,
     /// The address at which each group last acted on a request.
     leaders: Mutex<HashMap<GroupId, String>>,
 }
@@ -72,6 +79,7 @@ impl ClusterClient {
                 cluster,
                 connect,
                 channels: Mutex::default(),
+                in_touch: Mutex::default(),
                 leaders: Mutex::default(),
             }),
         }
@@ -158,27 +166,58 @@ impl ClusterClient {
         body: Bytes,
         within: Duration,
     ) -> Result<Bytes, CallError> {
-        let no_answer = |reason: String| {
-            self.inner.channels.lock().remove(address);
-            CallError::NoAnswer { address: address.to_owned(), reason }
+        let call = async {
+            // Clocks come first, so that a process with a wrong one gets no state, lease or shard to act on.
+            let is_first = clock::is_kept() && !self.inner.in_touch.lock().contains(address);
+            if is_first {
+                let _ = Box::pin(self.exchange_clocks(address)).await;
+            }
+            let answer = self.unary(address, path, body).await?;
+            if is_first {
+                self.inner.in_touch.lock().insert(address.to_owned());
+            }
+            Ok(answer)
         };
+        self.within(address, within, Box::pin(call)).await
+    }
+
+    pub(crate) async fn within<T>(
+        &self,
+        address: &str,
+        limit: Duration,
+        call: impl Future<Output = Result<T, CallError>>,
+    ) -> Result<T, CallError> {
+        let answer = tokio::time::timeout(limit, call).await;
+        answer.unwrap_or_else(|_| Err(self.no_answer(address, format!("timed out after {limit:?}"))))
+    }
+
+    pub(crate) async fn unary(
+        &self,
+        address: &str,
+        path: &'static str,
+        body: Bytes,
+    ) -> Result<Bytes, CallError> {
+        let no_answer = |reason: String| self.no_answer(address, reason);
         let mut grpc = Grpc::new(self.channel(address).map_err(no_answer)?)
             .accept_compressed(CompressionEncoding::Gzip)
             .max_decoding_message_size(sextant_proto::rpc::MESSAGE_BYTES_MAX);
-        let asked = async {
-            grpc.ready().await.map_err(|e| no_answer(with_causes(&e.to_string(), &e)))?;
-            let request = tonic::Request::new(Frame::whole(body));
-            match grpc.unary(request, PathAndQuery::from_static(path), FrameCodec).await {
-                Ok(answer) => Ok(answer.into_inner()),
-                Err(status) if status.code() == tonic::Code::Aborted => {
-                    let refusal = Refusal::Failed(status.message().to_owned());
-                    Err(CallError::Refused { address: address.to_owned(), refusal })
-                }
-                Err(status) => Err(no_answer(with_causes(status.message(), &status))),
+        grpc.ready().await.map_err(|e| no_answer(with_causes(&e.to_string(), &e)))?;
+        let request = tonic::Request::new(Frame::whole(body));
+        match grpc.unary(request, PathAndQuery::from_static(path), FrameCodec).await {
+            Ok(answer) => Ok(answer.into_inner()),
+            Err(status) if status.code() == tonic::Code::Aborted => {
+                let refusal = Refusal::Failed(status.message().to_owned());
+                Err(CallError::Refused { address: address.to_owned(), refusal })
             }
-        };
-        let answer = tokio::time::timeout(within, asked).await;
-        answer.unwrap_or_else(|_| Err(no_answer(format!("timed out after {within:?}"))))
+            Err(status) => Err(no_answer(with_causes(status.message(), &status))),
+        }
+    }
+
+    /// Also drops the connection.
+    fn no_answer(&self, address: &str, reason: String) -> CallError {
+        self.inner.channels.lock().remove(address);
+        self.inner.in_touch.lock().remove(address);
+        CallError::NoAnswer { address: address.to_owned(), reason }
     }
 
     /// Finds the metadata leader among `addresses` and has it apply a command. Retries if the outcome is unknown, which

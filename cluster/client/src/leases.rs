@@ -1,13 +1,8 @@
 //! Short leases in the metadata: claims on work, and notices to all processes. Later claims remove expired ones.
 
-use std::{
-    collections::HashMap,
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::{sync::Arc, time::Duration};
 
-use parking_lot::Mutex;
-use sextant_replication::metadata::{Command, Lease, State};
+use sextant_replication::metadata::{Command, State};
 use tokio::task::JoinHandle;
 
 use crate::{
@@ -30,8 +25,6 @@ pub struct Leases {
     id: String,
     discovery: Arc<Discovery>,
     client: ClusterClient,
-    /// The claims of others, and since when each is unchanged.
-    observed: Arc<Mutex<HashMap<String, (Lease, Instant)>>>,
 }
 
 /// A lease that is renewed until it is released or dropped. Its holder may lose it without noticing, so it can only save
@@ -45,13 +38,7 @@ pub struct Claim {
 impl Leases {
     /// `name` is the process's name among the members.
     pub fn new(name: String, discovery: Arc<Discovery>, client: ClusterClient) -> Self {
-        Self {
-            name,
-            id: format!("{:016x} ", rand::random::<u64>()),
-            discovery,
-            client,
-            observed: Arc::default(),
-        }
+        Self { name, id: format!("{:016x} ", rand::random::<u64>()), discovery, client }
     }
 
     /// The process's name.
@@ -68,8 +55,7 @@ impl Leases {
     /// The leases of other processes whose names have a prefix: the rest of each name, and its text. May be slightly stale.
     pub fn of_others(&self, prefix: &str) -> Vec<(String, String)> {
         let state = self.discovery.state();
-        let (now_ms, mut observed, mut live) = (presence::clock_ms(&state), self.observed.lock(), Vec::new());
-        observed.retain(|name, (lease, _)| state.leases.get(name) == Some(&*lease));
+        let (now_ms, mut live) = (presence::clock_ms(&state), Vec::new());
         for (name, lease) in
             state.leases.iter().filter(|(_, l)| l.expires_ms > now_ms && !l.holder.starts_with(&self.id))
         {
@@ -77,14 +63,6 @@ impl Leases {
             else {
                 continue;
             };
-            let (_, since) = observed.entry(name.clone()).or_insert_with(|| (lease.clone(), Instant::now()));
-            // After one clock has jumped ahead, the metadata's stands still, and nothing would expire.
-            if since.elapsed() > TTL {
-                *since = Instant::now();
-                let (leases, release) =
-                    (self.clone(), Command::Release { name: name.clone(), holder: lease.holder.clone() });
-                tokio::spawn(async move { leases.propose(&release).await });
-            }
             live.push((rest.to_owned(), text.to_owned()));
         }
         live
@@ -101,11 +79,9 @@ impl Leases {
             (self.clone(), Command::Release { name: name.clone(), holder: holder.clone() });
         // A task of its own, because the holder may compute for long.
         let renewal = tokio::spawn(async move {
-            // Each renewal differs, so that it shows even while the metadata's clock stands still.
-            for extra_ms in (1..1000).cycle() {
+            loop {
                 tokio::time::sleep(RENEWAL).await;
-                if let Err(error) = leases.renew(&name, &holder, TTL + Duration::from_millis(extra_ms)).await
-                {
+                if let Err(error) = leases.renew(&name, &holder, TTL).await {
                     tracing::debug!(name, %error, "failed to renew a lease");
                 }
             }

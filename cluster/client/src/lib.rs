@@ -8,6 +8,8 @@ mod admin;
 pub mod alerting;
 pub mod client;
 #[doc(hidden)]
+pub mod clock;
+#[doc(hidden)]
 pub mod compatibility;
 pub mod discovery;
 pub mod format;

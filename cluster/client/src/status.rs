@@ -10,9 +10,10 @@ use sextant_replication::{
 };
 
 use crate::{
-    client::ClusterClient, discovery::Discovery, format, layout, presence::Presence, survey::Survey,
+    client::ClusterClient, clock, discovery::Discovery, format, layout, presence::Presence, survey::Survey,
 };
 pub use crate::{
+    clock::WrongClock,
     format::FormatStatus,
     redundancy::{Finding, FindingKind, GroupStatus, Redundancy},
 };
@@ -148,6 +149,8 @@ pub struct Report {
     pub problems: Vec<String>,
     /// Every Raft group, and what the cluster would survive; `None` like `format`, and from older releases.
     pub redundancy: Option<Redundancy>,
+    /// The clocks that are wrong. Their summaries are among the `problems`.
+    pub clocks: Vec<WrongClock>,
 }
 
 impl Report {
@@ -155,15 +158,16 @@ impl Report {
     pub async fn collect(discovery: &Discovery, client: &ClusterClient) -> Self {
         let state = discovery.state();
         let survey = Survey::take(client, &state).await;
-        let problems =
-            ingesters(&state).filter_map(|(node, m)| problem(&survey, node, &m.info.name)).collect();
+        let clocks = clock::wrong_clocks();
+        let problems = ingesters(&state).filter_map(|(node, m)| problem(&survey, node, &m.info.name));
+        let problems = problems.chain(clocks.iter().map(|clock| clock.summary.clone())).collect();
         let redundancy = state.cluster.map(|_| Redundancy::of(&state, &survey));
         let is_gone = |name: &&String| ingesters(&state).all(|(_, m)| m.info.name != **name);
         let known = state.members.values().filter(|m| m.info.role == INGESTER).map(|m| &m.info.name);
         let left = known.filter(is_gone).cloned().collect::<BTreeSet<_>>().into_iter().collect();
         let format = state.cluster.map(|_| FormatStatus::of(&state));
         let layout = state.cluster.and_then(|_| Some(layout::of(&state).ok()?.status()));
-        Self { status: summary(&state, survey), format, layout, left, problems, redundancy }
+        Self { status: summary(&state, survey), format, layout, left, problems, redundancy, clocks }
     }
 
     /// Parses a response. A derived `Deserialize` cannot: `flatten` does not support maps with integer keys.
@@ -177,9 +181,11 @@ impl Report {
             #[serde(default)]
             problems: Vec<String>,
             redundancy: Option<Redundancy>,
+            #[serde(default)]
+            clocks: Vec<WrongClock>,
         }
-        let Rest { format, layout, left, problems, redundancy } = serde_json::from_str(text)?;
-        Ok(Self { status: serde_json::from_str(text)?, format, layout, left, problems, redundancy })
+        let Rest { format, layout, left, problems, redundancy, clocks } = serde_json::from_str(text)?;
+        Ok(Self { status: serde_json::from_str(text)?, format, layout, left, problems, redundancy, clocks })
     }
 }
 

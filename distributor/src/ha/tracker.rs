@@ -15,7 +15,7 @@ use sextant_proto::{ErrorClass, TenantLimits, WriteError};
 use tokio::{sync::Mutex, time::timeout};
 
 use super::{
-    election::{HA_PREFIX, Need, Plan, Record, Timeouts, plan, prefix},
+    election::{HA_PREFIX, Need, Plan, Record, Timeouts, age_ms, plan, prefix},
     origins::Origin,
 };
 use crate::Distributor;
@@ -47,7 +47,7 @@ impl Tracker {
     }
 
     fn sweep(&self, table: &Table, transaction: &mut Transaction, now_ms: i64) {
-        if now_ms.saturating_sub(self.swept_ms.load(Relaxed)) >= SWEEP_EVERY_MS {
+        if age_ms(self.swept_ms.load(Relaxed), now_ms) >= SWEEP_EVERY_MS {
             self.swept_ms.store(now_ms, Relaxed);
             let forgotten = table.scan(HA_PREFIX).filter(|(_, value)| Record::read(value, now_ms).is_none());
             forgotten.take(SWEPT_MAX).for_each(|(key, _)| transaction.delete(key));
@@ -63,7 +63,7 @@ impl Tracker {
         let outage_end_ms =
             self.failed_ms.load(Relaxed).max(if was_down { self.started_ms } else { i64::MIN });
         // The elected replica was turned away too, and holds samples that the other one has dropped.
-        if plan.failovers > 0 && now_ms.saturating_sub(outage_end_ms) < failover_ms {
+        if plan.failovers > 0 && age_ms(outage_end_ms, now_ms) < failover_ms {
             return Some(
                 "after an outage, the elected HA replica gets ha_tracker_failover_timeout to return",
             );

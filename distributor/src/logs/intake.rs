@@ -9,7 +9,7 @@ use std::{borrow::Cow, ops::RangeInclusive, sync::Arc};
 
 use bytes::Bytes;
 use http::{HeaderMap, header::CONTENT_ENCODING};
-use sextant_model::{LabelIter, TenantId};
+use sextant_model::{LabelIter, TenantId, clock};
 use sextant_proto::{
     ErrorClass, FormatVersion, LogBatchBuilder, LogWriteSummary, ROW_ID, RefusedLines, Routes, TenantLimits,
     WriteError, volume::place_of,
@@ -131,8 +131,13 @@ impl Intake {
     /// An empty request without a memory limit.
     pub(crate) fn new(tenant: &TenantId, routes: Routes, limits: Arc<TenantLimits>, now_ms: i64) -> Self {
         let ns = |ms: i64| ms.saturating_mul(1_000_000);
-        let oldest = limits.reject_old_lines.get_ms().map_or(i64::MIN, |ms| ns(now_ms.saturating_sub(ms)));
-        let newest = limits.reject_future_lines.get_ms().map_or(i64::MAX, |ms| ns(now_ms.saturating_add(ms)));
+        // While the time is in doubt, a line is accepted if it suits any time that it may be.
+        let earliest_ms = now_ms.saturating_sub((clock::now_ms() - clock::earliest_ms()).max(0));
+        let latest_ms = now_ms.saturating_add((clock::latest_ms() - clock::now_ms()).max(0));
+        let oldest =
+            limits.reject_old_lines.get_ms().map_or(i64::MIN, |ms| ns(earliest_ms.saturating_sub(ms)));
+        let newest =
+            limits.reject_future_lines.get_ms().map_or(i64::MAX, |ms| ns(latest_ms.saturating_add(ms)));
         let part = |shard| Part::new(shard, routes.share(limits.max_streams, shard));
         let parts = routes.during(i64::MIN..=i64::MAX).into_iter().map(part).collect();
         Self {

@@ -6,6 +6,7 @@
 mod alerting;
 mod joining;
 mod layout;
+mod lease_clock;
 mod members;
 mod metadata;
 mod planner;
@@ -89,6 +90,7 @@ pub struct IngesterNode {
     /// Whether this process is shutting down.
     leaving: watch::Sender<bool>,
     tracker: Mutex<Tracker>,
+    lease_clock: Mutex<lease_clock::LeaseClock>,
     replace_after: Mutex<Duration>,
     tenant_shards: Mutex<Option<u32>>,
     /// The planner's running and failed steps.
@@ -148,6 +150,7 @@ impl IngesterNode {
             metadata: watch::Sender::new(None),
             leaving: watch::Sender::new(false),
             tracker: Mutex::default(),
+            lease_clock: Mutex::default(),
             replace_after: Mutex::new(REPLACE_AFTER),
             tenant_shards: Mutex::default(),
             moving: Mutex::default(),

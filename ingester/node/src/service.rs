@@ -12,7 +12,7 @@ use bytes::Bytes;
 use prost::Message;
 use sextant_cluster_client::{
     client::COMMIT_PATH,
-    links,
+    clock, links,
     message::{Answer, Envelope, MESSAGE_VERSION, REPAIR_PATH, Refusal, Reply, Request},
 };
 use sextant_links::{Batch, Forwarded, LinkTable};
@@ -33,7 +33,7 @@ use crate::node::IngesterNode;
 
 /// The `sextant.v1.Cluster` gRPC service, to be added to a tonic router. Clones share the node.
 pub type ClusterService = NodeService<false>;
-/// The `sextant.v1.AlertingState` gRPC service. It is separate because fewer roles may call it. It also serves the link table, surveys, recoveries and commits.
+/// The `sextant.v1.AlertingState` gRPC service. It is separate because fewer roles may call it. It also serves the link table, surveys, recoveries, commits and clocks.
 pub type AlertingService = NodeService<true>;
 
 /// An empty link table, of a size that suits this process's memory.
@@ -143,6 +143,7 @@ impl<const IS_ALERTING: bool> UnaryService<Bytes> for Call<IS_ALERTING> {
             if IS_ALERTING {
                 let reply = match uri.path() {
                     REPAIR_PATH => service.node.answer_repair(body).await,
+                    clock::PATH => service.node.answer_clocks(&body),
                     links::PATH => service.exchange_links(body),
                     COMMIT_PATH if (service.may)(&caller, Privilege::Commit) => {
                         service.node.answer_commit(body).await

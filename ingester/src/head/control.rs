@@ -7,6 +7,7 @@
 //! 19 rebase          u64 position, u64 run id
 //! 20 recover         u64 position, u64 run id, { varint length, partition key, varint covered position } (format 4)
 //! 24 layout          u64 version of the shard layout
+//! 25 rewind          i64 Unix milliseconds (only if no member is of 0.4.0 or earlier)
 //! ```
 //! Integers are little-endian.
 
@@ -32,6 +33,7 @@ const RELEASE: u8 = 18;
 const REBASE: u8 = 19;
 const RECOVER: u8 = 20;
 const LAYOUT: u8 = 24;
+const REWIND: u8 = 25;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Control<'a> {
@@ -47,6 +49,8 @@ pub(crate) enum Control<'a> {
     Recover { after: u64, run: u64, covered: &'a [u8] },
     /// Records a version of the shard layout, by which clients find out that theirs is outdated.
     Layout(u64),
+    /// Sets the shard's clock back to this time.
+    Rewind(i64),
 }
 
 impl<'a> Control<'a> {
@@ -67,6 +71,7 @@ impl<'a> Control<'a> {
                 return decode_covered(body).map(|_| Self::Recover { after, run, covered: body });
             }
             LAYOUT => Self::Layout(number(&mut body)?),
+            REWIND => Self::Rewind(i64::from_le_bytes(array(&mut body)?)),
             _ => return None,
         };
         body.is_empty().then_some(control)
@@ -78,6 +83,7 @@ impl<'a> Control<'a> {
             Self::StartRun { format, run } => entry(START_RUN, &format.0.to_le_bytes(), &run.to_le_bytes()),
             Self::SealPartition(key) => entry(SEAL_PARTITION, key.as_bytes(), &[]),
             Self::Layout(version) => entry(LAYOUT, &version.to_le_bytes(), &[]),
+            Self::Rewind(now_ms) => entry(REWIND, &now_ms.to_le_bytes(), &[]),
             Self::Release(end) => entry(RELEASE, &end.to_le_bytes(), &[]),
             Self::Recover { after, run, covered } => {
                 entry(RECOVER, [after, run].map(u64::to_le_bytes).as_flattened(), covered)
@@ -140,6 +146,7 @@ mod tests {
             Control::SealPartition("a/logs"),
             Control::Release(9),
             Control::Layout(5),
+            Control::Rewind(6),
             Control::Rebase { after: 3, run: 4 },
             Control::Recover { after: 3, run: 4, covered: b"\x01t\x02" },
         ] {

@@ -42,6 +42,14 @@ impl RecentWrites {
         }
     }
 
+    /// Sets the clock back. Later ids count as new.
+    pub(crate) fn rewind(&mut self, now_ms: i64) {
+        self.newest_ms = self.newest_ms.min(now_ms);
+        for (at, _) in &mut self.order {
+            *at = now_ms.min(*at);
+        }
+    }
+
     /// Restores the clock from a checkpoint.
     pub(crate) fn set_newest(&mut self, newest_ms: i64) {
         self.newest_ms = newest_ms;
@@ -75,5 +83,9 @@ mod tests {
         assert!(r.contains(1) && r.contains(2));
         r.insert(3, 300_001);
         assert!(!r.contains(1) && r.contains(2));
+        r.insert(4, i64::MAX);
+        r.rewind(0);
+        r.insert(5, 300_001);
+        assert!(!r.contains(4) && r.contains(5));
     }
 }

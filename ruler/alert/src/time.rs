@@ -21,6 +21,14 @@ impl Clock {
             Self::Simulated(time, at) => time + at.elapsed().as_millis() as i64,
         }
     }
+
+    /// A time that has surely come, for what cannot be undone. See [`clock::earliest_ms`].
+    pub fn earliest(self) -> i64 {
+        match self {
+            Self::System => clock::earliest_ms(),
+            Self::Simulated(..) => self.now(),
+        }
+    }
 }
 
 /// A time as Go writes it in JSON: in UTC, without trailing zeros. `None` is Go's zero time.

@@ -54,6 +54,8 @@ const RETRY_PAUSE: Duration = Duration::from_millis(500);
 const LINGER: Duration = Duration::from_millis(10);
 /// The time of day may jump, so no sleep is longer.
 const SLEEP_MS_MAX: i64 = 60_000;
+/// If the time goes back by more, the timers are set again.
+const SETBACK_MS_MAX: i64 = 10_000;
 
 /// Dispatches whenever this process holds the tenant's lease, and otherwise keeps its state current.
 pub async fn run(manager: Arc<Manager>, tenant: Arc<Tenant>, shutdown: CancellationToken) {
@@ -93,6 +95,7 @@ struct Dispatcher<'a> {
     stop: &'a CancellationToken,
     channels: Channels,
     sweeper: Sweeper,
+    absorbed_at: i64,
     outbox: Arc<Outbox>,
     deliveries: JoinSet<(u64, Outcome)>,
     /// Ends the waits and retries of the current deliveries, but no attempt in flight.
@@ -146,6 +149,7 @@ impl<'a> Dispatcher<'a> {
             stop,
             channels: Channels::new(logs),
             sweeper: Sweeper::new(manager.clock.now()),
+            absorbed_at: manager.clock.now(),
             outbox: Arc::new(Outbox::new(manager.clone(), tenant.clone())),
             deliveries: JoinSet::new(),
             interrupt: stop.child_token(),
@@ -225,6 +229,10 @@ impl<'a> Dispatcher<'a> {
         let (mut state, now) = (manager.state(tenant), manager.clock.now());
         while let Some(Ok((id, outcome))) = self.deliveries.try_join_next() {
             self.channels.finish(id, outcome, &state, now);
+        }
+        if std::mem::replace(&mut self.absorbed_at, now) - now > SETBACK_MS_MAX {
+            self.channels.reset_timers(now);
+            self.sweeper = Sweeper::new(now);
         }
         let mut news = state.news.replace(Vec::new()).unwrap_or_default();
         if self.channels.use_setup(&state.setup, now) {

@@ -175,7 +175,14 @@ impl Manager {
                 tracing::error!(tenant = %tenant.id, team.owner, team.name, error, "cannot load a team's Alertmanager configuration");
             })
         };
-        state.apply(changes, default, self.teams.directory.of(&tenant.id), self.clock.now(), load, load_team);
+        state.apply(
+            changes,
+            default,
+            self.teams.directory.of(&tenant.id),
+            self.clock.earliest(),
+            load,
+            load_team,
+        );
         state
     }
 

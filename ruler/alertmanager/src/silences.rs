@@ -177,7 +177,7 @@ impl Manager {
         let over_limit = {
             let silences = &mut self.state(&known).silences;
             let (team, max) = (shares::holder(&silence.claim), limits.max_silences);
-            let compiled = (silences.compact(self.clock.now()) + needed) as u64;
+            let compiled = (silences.compact(self.clock.earliest()) + needed) as u64;
             let own = if team.is_empty() { 0 } else { silences.compiled_bytes_of(&team) as u64 };
             if max > 0 && silences.ids().len() >= max && !shares::has_room(silences.holders(), &team, 1, max)
             {

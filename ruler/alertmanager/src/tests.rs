@@ -88,6 +88,8 @@ type Script = Box<dyn FnMut(&Notification, i64) -> Result<(), DeliveryError> + S
 struct World {
     machine: Arc<Machine>,
     began: Instant,
+    /// How far the clocks of new rulers are ahead.
+    ahead_ms: i64,
     directory: sextant_teams::Directory,
     limits: LimitsHandle,
     /// What has arrived, and in which second.
@@ -104,6 +106,7 @@ impl World {
         Self {
             machine: Arc::default(),
             began: Instant::now(),
+            ahead_ms: 0,
             directory: Default::default(),
             limits: LimitsHandle::new(Limits::new(TenantLimits::default())),
             received: Arc::default(),
@@ -132,8 +135,10 @@ impl World {
             context: Arc::new(self.clone()),
             external_url: "http://sextant/".to_owned(),
         };
-        let (clock, policy) =
-            (Clock::Simulated(START, self.began), AddressPolicy::new(&["127.0.0.0/8"], &[""; 0]).unwrap());
+        let (clock, policy) = (
+            Clock::Simulated(START + self.ahead_ms, self.began),
+            AddressPolicy::new(&["127.0.0.0/8"], &[""; 0]).unwrap(),
+        );
         let teams = TeamLoader {
             courier: Courier::new(policy.clone()),
             policy,

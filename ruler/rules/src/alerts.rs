@@ -131,7 +131,7 @@ impl Alerts {
                 Some(resolved_at) if time - resolved_at > RESOLVED_RETENTION => ChangeKind::Forgotten,
                 Some(_) => return true,
                 None if !keeps_firing(rule, alert, time) => end(alert, time),
-                None if alert.keep_firing_since.is_some() => return true,
+                None if alert.keep_firing_since.is_some_and(|since| since <= time) => return true,
                 None => {
                     alert.keep_firing_since = Some(time);
                     ChangeKind::Updated
@@ -150,6 +150,11 @@ impl Alerts {
                 kind.get_or_insert(ChangeKind::Updated);
             }
             (alert.annotations, alert.value) = (annotations, value);
+            // A clock that was ahead must not keep it pending.
+            if alert.fired_at.is_none() && alert.active_at > time {
+                alert.active_at = time;
+                kind = Some(ChangeKind::Pending);
+            }
             if alert.fired_at.is_none() && time - alert.active_at >= rule.hold {
                 alert.fired_at = Some(time);
                 kind = Some(ChangeKind::Firing);

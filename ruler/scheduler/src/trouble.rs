@@ -34,6 +34,10 @@ pub enum Trouble {
     // Not about the cluster.
     NoAlertmanager,
     RulesSuspended,
+    ClockWrong,
+    RetentionHeld,
+    RetentionBySize,
+    VolumeFull,
 }
 
 impl Trouble {
@@ -52,6 +56,10 @@ impl Trouble {
         Self::ZoneRisk,
         Self::NoAlertmanager,
         Self::RulesSuspended,
+        Self::ClockWrong,
+        Self::RetentionHeld,
+        Self::RetentionBySize,
+        Self::VolumeFull,
     ];
 
     /// The label `alertname`.
@@ -71,6 +79,10 @@ impl Trouble {
             Self::ZoneRisk => "SextantZoneRisk",
             Self::NoAlertmanager => "SextantNoAlertmanager",
             Self::RulesSuspended => "SextantRulesSuspended",
+            Self::ClockWrong => "SextantClockWrong",
+            Self::RetentionHeld => "SextantRetentionHeld",
+            Self::RetentionBySize => "SextantRetentionBySize",
+            Self::VolumeFull => "SextantVolumeFull",
         }
     }
 
@@ -92,6 +104,10 @@ impl Trouble {
             Self::ZoneRisk => "Sextant would not survive the loss of a zone",
             Self::NoAlertmanager => "A ruler finds no Alertmanager to send alerts to",
             Self::RulesSuspended => "Rules have stopped, because their team is gone or has no namespace",
+            Self::ClockWrong => "A process of Sextant or its object store has a wrong clock",
+            Self::RetentionHeld => "A changed retention will delete data",
+            Self::RetentionBySize => "The oldest data is dropped for lack of room",
+            Self::VolumeFull => "The data volume is full or almost full",
         }
     }
 
@@ -101,6 +117,9 @@ impl Trouble {
             | Self::IngesterSick
             | Self::UnderReplicated
             | Self::ZoneRisk
+            | Self::RetentionHeld
+            | Self::RetentionBySize
+            | Self::VolumeFull
             | Self::RulesSuspended => "warning",
             _ => "critical",
         };
@@ -120,6 +139,11 @@ impl Trouble {
     /// Whether [`Self::report`] has raised it for a tenant.
     pub fn is_reported(self, table: &Table, tenant: &TenantId) -> bool {
         table.get(&self.key(tenant)).is_some()
+    }
+
+    /// The start of the keys that [`Self::report`] reads and writes.
+    pub fn key_prefix(tenant: &TenantId) -> String {
+        keys::prefix(tenant, TROUBLE)
     }
 
     fn key(self, tenant: &TenantId) -> String {

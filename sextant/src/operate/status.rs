@@ -66,8 +66,10 @@ async fn overview(target: &Target) -> Result<Value> {
 fn of_process(overview: &Value) -> String {
     let state = if overview["ready"] == true { "ready" } else { "not ready" };
     let mut out = format!("{state}: all roles run in a single process\n");
-    for obstacle in list(&overview["not_ready"]) {
-        let _ = writeln!(out, "problem: {}", escaped(text(obstacle)));
+    for (field, label) in [("not_ready", "problem"), ("problems", "problem"), ("notes", "note")] {
+        for line in list(&overview[field]) {
+            let _ = writeln!(out, "{label}: {}", escaped(text(line)));
+        }
     }
     if let Some(error) = overview["error"].as_str() {
         return format!("{out}problem: {}\n", escaped(error));

@@ -1,5 +1,6 @@
 //! A multi-process cluster under writes, kills, drains and queries.
 
+mod clocks;
 mod disasters;
 mod generator;
 mod growth;
@@ -195,7 +196,7 @@ impl Cluster {
 fn spawn(root: &Path, common: &[String], process: &Process) -> Sextant {
     let folder = root.join(&process.name);
     std::fs::create_dir_all(&folder).unwrap();
-    let mut command = Command::new(binary());
+    let mut command = clocks::command(&folder);
     command
         .arg(process.role)
         .arg("--data-dir")

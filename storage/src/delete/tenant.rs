@@ -13,7 +13,10 @@ use futures::{TryStreamExt, future::try_join_all};
 use object_store::{Error, ObjectStoreExt, path::Path};
 use serde::{Deserialize, Serialize};
 use sextant_compile_once::compile_once;
-use sextant_model::{TenantId, clock::now_ms};
+use sextant_model::{
+    TenantId,
+    clock::{earliest_ms, now_ms},
+};
 use sextant_proto::{FormatVersion, ShardClient, ShardError, ShardId, SignalDeletion};
 use sextant_tables::Signal;
 
@@ -179,8 +182,13 @@ impl TenantDeletion {
     #[compile_once]
     pub async fn remove_blocks(&self) -> Result<()> {
         for signal in Signal::all() {
-            clean_tenant(&self.compaction(signal), &self.tenant, now_ms(), &CompactionOptions::default())
-                .await?;
+            clean_tenant(
+                &self.compaction(signal),
+                &self.tenant,
+                earliest_ms(),
+                &CompactionOptions::default(),
+            )
+            .await?;
         }
         Ok(())
     }

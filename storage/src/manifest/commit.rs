@@ -19,7 +19,7 @@ use std::{
 use object_store::{Error, ObjectStore, PutMode, PutOptions, PutPayload};
 use parking_lot::Mutex;
 use sextant_compile_once::compile_once;
-use sextant_model::{Backoff, TenantId, clock::now_ms};
+use sextant_model::{Backoff, TenantId, clock};
 use sextant_proto::FormatVersion;
 use sextant_tables::{Signal, Table};
 use tokio::sync::watch;
@@ -299,7 +299,12 @@ impl Manifests {
         next.sort()?;
         let Some(mut edit) = Edit::between(&base, &next) else { return Ok(true) };
         self.verify_store().await?;
-        self.prepare(&base, &mut edit, scope, block_age_ms)?;
+        Self::prepare(&base, &mut edit, scope)?;
+        for block in edit.blocks.values().flatten() {
+            if find(&base.blocks, block.id).is_none() {
+                self.check_age(&slot.tenant, block.id, block_age_ms).await?;
+            }
+        }
         let _announced = Committing::new(self, &slot.tenant, &base, &next);
         let version = edit.version;
         let may_edit = self.format() >= FormatVersion::V2;
@@ -351,28 +356,40 @@ impl Manifests {
     }
 
     /// Makes an edit the version after `base`, and checks its blocks.
-    fn prepare(&self, base: &Manifest, edit: &mut Edit, scope: Scope<'_>, block_age_ms: i64) -> Result<()> {
+    fn prepare(base: &Manifest, edit: &mut Edit, scope: Scope<'_>) -> Result<()> {
         edit.version = base.version + 1;
-        edit.commit = with_commit_id(&edit.commit, Ulid::new());
+        edit.commit = with_commit_id(&edit.commit, Ulid::from_datetime(clock::now()));
         if let Scope::Blocks(ids) = scope
             && let Some(id) =
                 edit.blocks.keys().chain(edit.retired.keys()).find(|id| ids.binary_search(id).is_err())
         {
             return Err(StorageError::Invalid(format!("block {id} is not among the blocks of the commit")));
         }
-        let oldest = now_ms().saturating_sub(millis(self.options.block_age_max).max(block_age_ms));
         for block in edit.blocks.values_mut().flatten() {
             if block.seq == 0 {
                 (block.seq, block.seq_min) = (edit.version, edit.version);
             }
-            if block.id.created_ms() < oldest && find(&base.blocks, block.id).is_none() {
-                return Err(StorageError::Stale {
-                    tenant: base.tenant.clone(),
-                    reason: format!("block {} is too old to be committed", block.id),
-                });
-            }
         }
         Ok(())
+    }
+
+    /// Refuses a new block that a compactor may take for an orphan.
+    async fn check_age(&self, tenant: &TenantId, id: BlockId, block_age_ms: i64) -> Result<()> {
+        let age_ms_max = millis(self.options.block_age_max).max(block_age_ms);
+        let deadline_ms = id.created_ms().saturating_add(age_ms_max);
+        if clock::latest_ms() <= deadline_ms {
+            return Ok(());
+        }
+        // Either a clock is ahead, or this machine was paused for so long that the block is gone.
+        if clock::now_ms() <= deadline_ms {
+            let prefix = paths::block(tenant, &self.signal, id);
+            let listed = self.store.list_with_delimiter(Some(&prefix)).await;
+            if !listed.map_err(|e| StorageError::store("list", prefix.as_ref(), e))?.objects.is_empty() {
+                return Ok(());
+            }
+        }
+        let reason = format!("block {id} is too old to be committed");
+        Err(StorageError::Stale { tenant: tenant.to_string(), reason })
     }
 
     /// Stores a version. Returns `false` if another writer created it first.

@@ -36,7 +36,7 @@ pub struct TombstoneId(pub Ulid);
 impl TombstoneId {
     /// Generates an ID from the current time.
     pub fn generate() -> Self {
-        Self(Ulid::new())
+        Self(Ulid::from_datetime(sextant_model::clock::now()))
     }
 
     /// Creation time in milliseconds since the epoch.

@@ -11,10 +11,13 @@ use std::time::Duration;
 
 use futures::TryStreamExt;
 use object_store::{Error, ObjectMeta, ObjectStoreExt};
-use sextant_model::{TenantId, clock::now_ms};
+use sextant_model::{TenantId, clock};
 
 use super::{Manifests, cache::Slot};
 use crate::{Result, StorageError, paths};
+
+/// A smaller difference between the store's clock and ours is rounding, or a slow request.
+const SKEW_MS_MIN: i64 = 10_000;
 
 /// A listed version.
 pub(super) struct Listed {
@@ -39,11 +42,20 @@ impl Manifests {
     /// Returns the number deleted.
     pub async fn delete_old_versions(&self, tenant: &TenantId) -> Result<usize> {
         let found = self.list_versions(tenant, 0).await?;
-        let cut = now_ms().saturating_sub(millis(self.options.grace));
         let newest = self.slot(tenant).known.lock().state.manifest();
         let candidates = found.len().saturating_sub(self.versions_kept(&newest));
+        let now_ms = clock::earliest_ms().saturating_add(store_skew_ms(&found, &newest).unwrap_or(0));
+        let cut = now_ms.saturating_sub(millis(self.options.grace));
         // A version counts as replaced when its successor was written.
-        let old = found.windows(2).take(candidates).take_while(|pair| pair[1].written_ms <= cut).count();
+        let mut old = 0;
+        for (index, successor) in found.iter().enumerate().skip(1).take(candidates) {
+            let is_misdated = successor.written_ms > now_ms.saturating_add(SKEW_MS_MIN);
+            if successor.written_ms <= cut {
+                old = index;
+            } else if !is_misdated {
+                break;
+            }
+        }
         if old == 0 {
             return Ok(0);
         }
@@ -75,11 +87,9 @@ impl Manifests {
 
     /// When the last of the versions before `manifest` can be deleted, with a margin for the store's clock.
     pub(crate) fn versions_obsolete_ms(&self, manifest: &super::Manifest) -> Option<i64> {
-        let written_ms =
-            ulid::Ulid::from_string(super::history::commit_id(&manifest.commit)).ok()?.timestamp_ms();
+        let written_ms = committed_ms(manifest)?;
         let grace_ms = millis(self.options.grace.saturating_add(self.options.grace / 8));
-        (manifest.version > self.versions_kept(manifest) as u64)
-            .then(|| grace_ms.saturating_add_unsigned(written_ms))
+        (manifest.version > self.versions_kept(manifest) as u64).then(|| grace_ms.saturating_add(written_ms))
     }
 
     /// After a slow commit, checks that our version is part of the history that readers follow.
@@ -123,6 +133,18 @@ impl Manifests {
         listed.sort_unstable_by_key(|v| v.version);
         Ok(listed)
     }
+}
+
+/// When a version was committed, by its writer's clock.
+fn committed_ms(manifest: &super::Manifest) -> Option<i64> {
+    let id = ulid::Ulid::from_string(super::history::commit_id(&manifest.commit)).ok()?;
+    id.timestamp_ms().try_into().ok()
+}
+
+/// The store's time minus the writer's when `manifest` was committed, if the store's was behind. That makes versions look older.
+fn store_skew_ms(listed: &[Listed], manifest: &super::Manifest) -> Option<i64> {
+    let stored_ms = listed.iter().find(|listed| listed.version == manifest.version)?.written_ms;
+    Some(stored_ms.saturating_sub(committed_ms(manifest)?)).filter(|skew_ms| *skew_ms < -SKEW_MS_MIN)
 }
 
 pub(super) fn millis(duration: Duration) -> i64 {

@@ -10,8 +10,12 @@ use std::{
 };
 
 use async_trait::async_trait;
+use chrono::DateTime;
 use futures::stream;
-use http::{Method, StatusCode, header::ETAG};
+use http::{
+    HeaderMap, Method, StatusCode,
+    header::{AUTHORIZATION, DATE, ETAG},
+};
 use http_body_util::{BodyExt, StreamBody};
 use object_store::{
     ClientConfigKey, ClientOptions, Result,
@@ -21,7 +25,10 @@ use object_store::{
     },
 };
 use sextant_client::Tls;
-use sextant_model::Backoff;
+use sextant_model::{
+    Backoff,
+    clock::{self, Witness},
+};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{
@@ -35,6 +42,8 @@ const RETRIES_MAX: usize = 2;
 /// The upload rate that the first attempt assumes.
 const BYTES_PER_SECOND: f64 = 256.0 * 1024.0;
 const THROTTLED_BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(1));
+/// The date of a slower response says too little about the store's clock.
+const DATED_WITHIN: Duration = Duration::from_secs(2);
 
 fn transfer_time(bytes: usize) -> Duration {
     Duration::from_secs_f64(bytes as f64 / BYTES_PER_SECOND)
@@ -88,8 +97,17 @@ impl Client {
         let idle = self.timeout.saturating_mul(factor);
         let wait = idle.saturating_add(transfer_time(request.body().content_length()) * factor);
         let is_get = request.method() == Method::GET;
+        // Credentials are fetched with this client too, often from a service that shares this machine's clock.
+        let is_for_store = request.headers().contains_key(AUTHORIZATION) || request.method() == Method::HEAD;
+        let sent = Instant::now();
         let response = timeout(wait, self.inner.execute(request)).await.map_err(|_| timed_out(wait))??;
         let (head, body) = response.into_parts();
+        if is_for_store
+            && sent.elapsed() <= DATED_WITHIN
+            && let Some(time_ms) = date_ms(&head.headers)
+        {
+            clock::observe(Witness::Store, time_ms);
+        }
         let frames = stream::try_unfold(body, move |mut body| async move {
             let frame = timeout(idle, body.frame()).await.map_err(|_| timed_out(idle))?;
             Ok::<_, HttpError>(frame.transpose()?.map(|frame| (frame, body)))
@@ -152,6 +170,11 @@ impl HttpService for Client {
         }
         Err(HttpError::new(HttpErrorKind::Unknown, Throttled))
     }
+}
+
+/// The middle of the second in which the response was made.
+fn date_ms(headers: &HeaderMap) -> Option<i64> {
+    Some(DateTime::parse_from_rfc2822(headers.get(DATE)?.to_str().ok()?).ok()?.timestamp_millis() + 500)
 }
 
 fn timed_out(after: Duration) -> HttpError {

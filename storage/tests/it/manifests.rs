@@ -222,3 +222,22 @@ async fn a_confirmed_manifest_is_listed_only_after_a_change() {
         assert_eq!(options.metrics.snapshot().lists - before, lists);
     }
 }
+
+#[tokio::test]
+async fn a_wrong_clock_of_the_store_neither_hastens_nor_blocks_the_deletion_of_versions() {
+    // The days by which each version's date is off, and how many go.
+    for (days, deleted) in [([-9, -9, -9, -9], 0), ([-9, 365, -9, 0], 2), ([-9, 0, -9, 0], 0)] {
+        let folder = tempfile::tempdir().unwrap();
+        let store = open_store(&format!("file://{}", folder.path().display()), &StoreOptions::default());
+        let options = ManifestOptions { keep_versions: 1, ..Default::default() };
+        let manifests = Manifests::new(store.unwrap(), "metrics", options);
+        for (version, days) in (1..).zip(days) {
+            let b = block(0);
+            manifests.commit(&tenant(), |m| add(m, &b)).await.unwrap();
+            let path = folder.path().join(paths::manifest(&tenant(), "metrics", version).as_ref());
+            let date = Duration::from_secs((sextant_model::clock::now_s() + days * 86_400) as u64);
+            std::fs::File::open(path).unwrap().set_modified(std::time::UNIX_EPOCH + date).unwrap();
+        }
+        assert_eq!(manifests.delete_old_versions(&tenant()).await.unwrap(), deleted, "{days:?}");
+    }
+}

@@ -4,7 +4,11 @@ use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
-use sextant_cluster_client::message::{Action, Answer, Refusal, Reply, Request, group_of};
+use sextant_cluster_client::{
+    clock,
+    message::{Action, Answer, Refusal, Reply, Request, group_of},
+    presence,
+};
 use sextant_proto::ShardId;
 use sextant_replication::{
     Bootstrap, CatchUp, ClusterId, Group, GroupId, Member, MembershipError, NodeId, StateMachine,
@@ -26,6 +30,10 @@ impl IngesterNode {
 
     pub(crate) async fn answer_commit(&self, body: Bytes) -> Result<Bytes, String> {
         Ok(self.ingester.commit_flush(self.decode(&body)?).await?.to_string().into())
+    }
+
+    pub(crate) fn answer_clocks(&self, body: &[u8]) -> Result<Bytes, String> {
+        clock::answer(self.decode(body)?).map(Bytes::from)
     }
 
     pub(crate) async fn answer(self: Arc<Self>, request: Request) -> Answer {
@@ -72,6 +80,11 @@ impl IngesterNode {
                         self.change_state(&metadata, node, state).await
                     }
                     Command::Register { node, info } => self.admit(&metadata, node, info).await,
+                    Command::Claim { name, holder, ttl_ms, .. } => {
+                        let now_ms =
+                            self.lease_clock.lock().read(metadata.state().now_ms, presence::now_ms());
+                        propose(&metadata, &Command::Claim { name, holder, ttl_ms, now_ms }).await
+                    }
                     _ => propose(&metadata, &command).await,
                 }
             }

@@ -79,16 +79,16 @@ impl Channel {
         record.is_resolved && has(&self.log.done, episode(id, record.since))
     }
 
-    /// When a channel without a timer flushes for this alert.
+    /// When a channel without a timer flushes for this alert. A stored time in the future comes from a wrong clock.
     fn first_flush(&self, target: &Target, record: &AlertRecord, now: i64) -> i64 {
         let wait = millis(target.route.group_wait);
         let is_old = record.starts_at.saturating_add(wait) < record.since;
         let least = if groups_by_cause(&target.route) { CAUSE_WAIT_MS } else { 0 };
-        let waited = record.since + if is_old { least } else { wait.max(least) };
+        let waited = record.since.min(now) + if is_old { least } else { wait.max(least) };
         match &self.log {
             Log { intent: Some(_), .. } => now,
             Log { firing, muted, .. } if firing.is_empty() && muted.is_empty() => waited,
-            Log { flushed_at, .. } => waited.max(flushed_at + millis(target.route.group_interval)),
+            Log { flushed_at, .. } => waited.max(now.min(*flushed_at) + millis(target.route.group_interval)),
         }
     }
 }
@@ -117,6 +117,13 @@ impl Channels {
             channel.members.clear();
         }
         true
+    }
+
+    /// Makes the next [`Self::use_setup`] set every timer again.
+    pub fn reset_timers(&mut self, now: i64) {
+        self.setup = None;
+        self.reconfigured_at = self.reconfigured_at.min(now);
+        self.regroup_due = self.regroup_due.map(|due| due.min(now));
     }
 
     pub fn next_due(&self) -> Option<i64> {
@@ -153,7 +160,7 @@ impl Channels {
         let is_stale = channel.is_inherited && channel.log.refired(state).any(|fires| fires);
         channel.is_inherited &= !(is_stale && channel.log.refired(state).all(|fires| fires));
         if channel.is_inherited {
-            channel.due = Some(if is_stale { now } else { channel.log.flushed_at + interval });
+            channel.due = Some(if is_stale { now } else { channel.log.flushed_at.min(now) + interval });
         } else {
             let flush = Flush {
                 state,

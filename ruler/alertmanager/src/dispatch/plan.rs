@@ -128,7 +128,7 @@ impl Flush<'_> {
             Some(if log.firing.is_empty() { FIRST } else { ADDED })
         } else if has_resolved && self.target.integration.send_resolved() {
             Some(SOME_RESOLVED)
-        } else if self.now - log.notified_at > millis(self.target.route.repeat_interval) {
+        } else if (self.now - log.notified_at).abs() > millis(self.target.route.repeat_interval) {
             Some(REPEATED)
         } else {
             // The intent may have arrived, and have reported as resolved what fires again.

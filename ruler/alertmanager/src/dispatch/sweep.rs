@@ -25,11 +25,13 @@ pub struct Sweeper {
     /// `None` during an outage.
     synced_at: Option<i64>,
     scanned_at: i64,
+    /// While the time is in doubt, silences seem due that are not deleted. They get no scan before this.
+    silences_at: i64,
 }
 
 impl Sweeper {
     pub fn new(now: i64) -> Self {
-        Self { available_since: now, synced_at: None, scanned_at: 0 }
+        Self { available_since: now, synced_at: None, scanned_at: 0, silences_at: 0 }
     }
 
     pub fn note_outage(&mut self) {
@@ -42,7 +44,7 @@ impl Sweeper {
     }
 
     fn scan_due(&self, state: &State) -> Option<i64> {
-        let silences = state.silences.first_end().map(|end| end + RETENTION_MS);
+        let silences = state.silences.first_end().map(|end| self.silences_at.max(end + RETENTION_MS));
         let due = state.next_expiry.into_iter().chain(silences).min()?;
         Some(due.max(self.scanned_at + SCAN_MS))
     }
@@ -61,10 +63,12 @@ impl Sweeper {
                 return Ok(());
             }
             self.scanned_at = now;
-            state.silences.compact(now);
+            let earliest = manager.clock.earliest();
+            self.silences_at = if earliest < now { now + PROBE_MS } else { 0 };
+            state.silences.compact(earliest);
             state.next_expiry = state.alerts.values().filter_map(|alert| self.deadline(&alert.record)).min();
             let expired = state.alerts.iter().filter(|(_, alert)| self.has_expired(&alert.record, now));
-            (expired.map(|(id, _)| *id).collect::<Vec<_>>(), state.silences.ended_by(now - RETENTION_MS))
+            (expired.map(|(id, _)| *id).collect::<Vec<_>>(), state.silences.ended_by(earliest - RETENTION_MS))
         };
         let deleted = holder.commit_each(&forgotten, |id, _, transaction| {
             transaction.delete(Key::Silence(*id).of(&tenant.id));

@@ -194,3 +194,19 @@ async fn without_the_state_the_last_known_receivers_and_silences_apply() {
     assert_eq!(world.summaries(), ["other +A/running", "hook +A/new", "other -A/running"]);
     assert!(world.keys("").await.is_empty());
 }
+
+#[tokio::test(start_paused = true)]
+async fn times_from_a_clock_that_was_ahead_hold_up_no_notification() {
+    let (world, config) = (World::new(), config("repeat_interval: 1h", ""));
+    let wrong = World { ahead_ms: 365 * 86_400_000, ..world.clone() }.single(&config);
+    wrong.rule(&["A/1", "B/1"]).await;
+    world.until(20).await;
+    wrong.rule(&["C/1"]).await;
+    drop(wrong);
+    let ruler = world.single(&config);
+    ruler.rule(&["A/2"]).await;
+    world.until(200).await;
+    let mut later = world.summaries().split_off(2);
+    later.sort();
+    assert_eq!(later, ["hook +A/1 +A/2", "hook +B/1", "hook +C/1"]);
+}

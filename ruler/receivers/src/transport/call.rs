@@ -163,7 +163,9 @@ impl Response {
     /// The longest wait that the response asks for, in any service's way.
     fn retry_after(&self) -> Option<Duration> {
         let until = |date| {
-            let wait = DateTime::parse_from_rfc2822(date).ok()?.signed_duration_since(Utc::now());
+            let wait = DateTime::parse_from_rfc2822(date)
+                .ok()?
+                .signed_duration_since(DateTime::<Utc>::from(sextant_model::clock::now()));
             Some(wait.to_std().unwrap_or_default().min(RETRY_AFTER_MAX))
         };
         let header = self.header("retry-after").and_then(|text| seconds(text).or_else(|| until(text)));

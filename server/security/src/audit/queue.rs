@@ -19,6 +19,8 @@ use super::{Event, Kind};
 use crate::SecurityMetrics;
 
 const CLASS_BYTES_MAX: usize = 2 << 20;
+/// The times of events rise strictly, unless a wrong clock is set back by more than this.
+const SETBACK_NS_MAX: i64 = 60_000_000_000;
 /// How long an event that nobody waits for may wait for others.
 const BATCH_DELAY: Duration = Duration::from_millis(100);
 /// Outlasts the election of a shard's leader.
@@ -190,7 +192,9 @@ impl Trail {
         if queue.class_bytes[class] >= CLASS_BYTES_MAX / 2 {
             self.0.is_urgent.notify_one();
         }
-        queue.last_ns = clock::now_ns().max(queue.last_ns + 1);
+        let now_ns = clock::now_ns();
+        let was_ahead = queue.last_ns - now_ns > SETBACK_NS_MAX;
+        queue.last_ns = if was_ahead { now_ns } else { now_ns.max(queue.last_ns + 1) };
         self.0.metrics.audit_pending.fetch_add(event.count, Relaxed);
         queue.events.push(Event { time_ns: queue.last_ns, ..event });
         self.0.has_events.notify_one();

@@ -1,0 +1,159 @@
+//! Keeps the time of a process by comparing its system clock with those of the others and of the object store (ADR 48).
+//!
+//! The time is kept as an offset from a steady clock, which nobody can set. A step of the system clock therefore shows in the very
+//! read that it would falsify. Nothing here may log, since tracing reads the time.
+
+mod exchange;
+mod senders;
+#[cfg(test)]
+mod tests;
+mod verdict;
+mod vote;
+
+use std::{
+    ops::RangeInclusive,
+    sync::{
+        OnceLock,
+        atomic::{AtomicI64, Ordering::Relaxed},
+    },
+    time::{Duration, SystemTime, UNIX_EPOCH},
+};
+
+use parking_lot::Mutex;
+use rustix::time::{ClockId, clock_gettime};
+use sextant_model::clock::{self, Timekeeper, Witness};
+
+use self::vote::{Clocks, Owner, STEP_MS};
+pub use self::{
+    exchange::{PATH, Request, answer},
+    verdict::WrongClock,
+    vote::LastTime,
+};
+
+static KEEPER: OnceLock<Keeper> = OnceLock::new();
+
+/// It also counts while the machine is suspended.
+#[cfg(target_os = "linux")]
+const STEADY: ClockId = ClockId::Boottime;
+#[cfg(not(target_os = "linux"))]
+const STEADY: ClockId = ClockId::Monotonic;
+/// Two clocks are read again if the thread was interrupted for longer between them.
+const READ_MS_MAX: i64 = 20;
+
+/// The source of [`sextant_model::clock`] in a process of the backend.
+pub struct Keeper {
+    clocks: Mutex<Clocks>,
+    /// Copies of two offsets in `clocks`, so that reading the time takes no lock.
+    agreed: AtomicI64,
+    system: AtomicI64,
+}
+
+/// The clocks that this process knows to be wrong, its own included.
+pub fn wrong_clocks() -> Vec<WrongClock> {
+    KEEPER.get().map(|keeper| keeper.with(|clocks| clocks.wrong())).unwrap_or_default()
+}
+
+/// Says why and for how long this process deletes less by age than it should, if it does.
+pub fn postponement() -> Option<String> {
+    KEEPER.get()?.with(|clocks| clocks.postponement())
+}
+
+pub(crate) fn is_kept() -> bool {
+    KEEPER.get().is_some()
+}
+
+impl Keeper {
+    /// Takes over the time of this process. `last` is the [`Self::last_time`] of its previous run.
+    pub fn install(role: &str, name: &str, last: Option<LastTime>) -> &'static Self {
+        let keeper = KEEPER.get_or_init(|| {
+            let (steady_ms, system) = read_clocks();
+            let own = Owner { role: role.to_owned(), name: name.to_owned() };
+            let clocks = Mutex::new(Clocks::new(own, steady_ms, system, last));
+            Self { clocks, agreed: system.into(), system: system.into() }
+        });
+        clock::install(keeper);
+        keeper
+    }
+
+    /// Whether it expects another clock, and knows none.
+    pub fn awaits_witness(&self) -> bool {
+        self.with(|clocks| clocks.awaits_witness())
+    }
+
+    /// Lets the process trust its own clock without waiting for another.
+    pub fn expect_no_witness(&self) {
+        self.with(Clocks::expect_no_witness);
+    }
+
+    /// `None` until a time is trusted.
+    pub fn last_time(&self) -> Option<LastTime> {
+        self.with(|clocks| clocks.last_time())
+    }
+
+    /// Whether the object store's clock is unknown, was wrong, or has not been read for long.
+    pub fn needs_store(&self) -> bool {
+        self.with(|clocks| clocks.needs_store())
+    }
+
+    fn with<T>(&self, action: impl FnOnce(&mut Clocks) -> T) -> T {
+        let mut clocks = self.clocks.lock();
+        let (steady_ms, system) = read_clocks();
+        clocks.advance(steady_ms, system);
+        let result = action(&mut clocks);
+        self.agreed.store(clocks.agreed, Relaxed);
+        self.system.store(clocks.system, Relaxed);
+        result
+    }
+}
+
+impl Timekeeper for Keeper {
+    fn since_epoch(&self) -> Duration {
+        let (time, steady) = (system_time(), steady_time());
+        let system = millis(time) - millis(steady);
+        if (system - self.system.load(Relaxed)).abs() > STEP_MS {
+            self.with(|_| ());
+        }
+        let agreed = self.agreed.load(Relaxed);
+        if (system - agreed).abs() <= STEP_MS {
+            return time;
+        }
+        let offset = Duration::from_millis(agreed.unsigned_abs());
+        if agreed < 0 { steady.saturating_sub(offset) } else { steady + offset }
+    }
+
+    fn bounds_ms(&self) -> RangeInclusive<i64> {
+        let now_ms = millis(self.since_epoch());
+        let bounds = self.with(|clocks| clocks.bounds_ms());
+        bounds.map_or(now_ms..=now_ms, |bounds| now_ms.min(*bounds.start())..=now_ms.max(*bounds.end()))
+    }
+
+    fn observe(&self, witness: Witness, time_ms: i64) {
+        match witness {
+            Witness::Store => self.with(|clocks| clocks.hear_store(time_ms)),
+            _ => self.with(|clocks| clocks.hear_sender(time_ms)),
+        }
+    }
+}
+
+/// The steady clock, and the system clock's offset from it.
+fn read_clocks() -> (i64, i64) {
+    loop {
+        let steady_ms = millis(steady_time());
+        let system_ms = millis(system_time());
+        if millis(steady_time()) - steady_ms <= READ_MS_MAX {
+            return (steady_ms, system_ms - steady_ms);
+        }
+    }
+}
+
+fn system_time() -> Duration {
+    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
+}
+
+fn steady_time() -> Duration {
+    clock_gettime(STEADY).try_into().unwrap_or_default()
+}
+
+fn millis(time: Duration) -> i64 {
+    time.as_millis() as i64
+}

@@ -1,0 +1,83 @@
+//! Says which clocks are wrong, for the status and the alert.
+
+use serde::{Deserialize, Serialize};
+use sextant_model::duration::format_duration;
+
+use super::vote::{Clocks, Owner, PAUSE_MS_MAX, STORE};
+
+/// A smaller error is corrected without a report.
+const REPORTED_MS: i64 = 30_000;
+
+/// A clock that differs from the others, or that has jumped with none to compare it with.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct WrongClock {
+    /// The role of the process, or `store`.
+    pub role: String,
+    pub name: String,
+    /// How far it is ahead; negative if it is behind.
+    pub offset_ms: i64,
+    /// The same as a sentence, with the consequence.
+    pub summary: String,
+}
+
+impl WrongClock {
+    fn new(owner: &Owner, offset_ms: i64, reference: &str) -> Self {
+        let direction = if offset_ms > 0 { "ahead of" } else { "behind" };
+        let summary =
+            format!("the clock of {} is {} {direction} {reference}", title(owner), rounded(offset_ms));
+        Self { role: owner.role.clone(), name: owner.name.clone(), offset_ms, summary }
+    }
+}
+
+impl Clocks {
+    pub(super) fn wrong(&self) -> Vec<WrongClock> {
+        let reference = match self.supporters(self.agreed).next() {
+            _ if self.is_confirmed => "the other clocks, whose time is used instead".to_owned(),
+            Some((owner, _)) => format!("that of {}, whose time is used; check both", title(owner)),
+            None => "the time before its jump, which is still used".to_owned(),
+        };
+        let mut wrong = Vec::new();
+        for (owner, offset) in self.offsets() {
+            if (offset - self.agreed).abs() > REPORTED_MS {
+                wrong.push(WrongClock::new(owner, offset - self.agreed, &reference));
+            }
+        }
+        if wrong.is_empty()
+            && let Some(offset) = self.dissenting_senders()
+        {
+            wrong.push(WrongClock::new(&self.own, self.agreed - offset, "the samples that it receives"));
+        }
+        let jump_ms = self.trusted.map_or(0, |trusted| self.agreed - trusted);
+        let is_downtime = !self.was_trusted && (0..=PAUSE_MS_MAX).contains(&jump_ms);
+        if wrong.is_empty() && jump_ms != 0 && !is_downtime && !self.is_confirmed {
+            let reference = "its earlier time; correct it now, unless the machine was asleep or off";
+            wrong.push(WrongClock::new(&self.own, jump_ms, reference));
+        }
+        wrong
+    }
+
+    pub(super) fn postponement(&self) -> Option<String> {
+        let jump_ms = Some(self.agreed - self.trusted?).filter(|ms| *ms > 0)?;
+        let end = match self.awaits_witness() {
+            true => "until another clock confirms it".to_owned(),
+            false => format!("for another {}", rounded(self.probation_left_ms()?)),
+        };
+        let (process, jump) = (title(&self.own), rounded(jump_ms));
+        Some(format!("the time of {process} has advanced by {jump} at once, which retention ignores {end}"))
+    }
+}
+
+fn title(owner: &Owner) -> String {
+    match owner.role.as_str() {
+        STORE => format!("the {}", owner.name),
+        "all" => format!("process {}", owner.name),
+        role => format!("{role} {}", owner.name),
+    }
+}
+
+/// Coarse, so that an alert's description does not change with each reading.
+fn rounded(ms: i64) -> String {
+    let unit_ms = if ms.abs() < 120_000 { 10_000 } else { 60_000 };
+    format_duration(((ms.abs() + unit_ms / 2) / unit_ms * unit_ms).saturating_mul(1_000_000))
+}
