@@ -120,18 +120,24 @@ impl Accidents<'_> {
     fn one_case(&self, case: &Case) -> Result<Vec<Run>> {
         self.note("begins");
         let began = Instant::now();
+        // A lone process that starts with another time cannot tell that from having been off.
+        let seems_a_pause = matches!(case, Case::Clock(step) if step.course == clock::Course::Restarted)
+            && self.is_single()
+            && !self.has_bucket();
         let loads = match case {
+            Case::Clock(step) if seems_a_pause => self.start_alone_with_wrong_clock(step)?,
             Case::Clock(step) => vec![self.under_load(|_| self.step_clock(step))?],
             Case::Week(absence) => self.skip_week(*absence)?,
             Case::Retention(edit) => vec![self.under_load(|_| self.edit_retention(edit))?],
             Case::VolumeFilled { process } => vec![self.under_load(|load| self.fill_volume(process, load))?],
             Case::VolumeOutgrown => vec![self.under_load(|load| self.outgrow_volume(load))?],
+            Case::Size => vec![self.under_load(|_| self.exceed_size())?],
             Case::Backup(hitch) => self.back_up_and_restore(*hitch)?,
         };
         self.cluster.wait_ready(self.args.settle)?;
         self.expect(self.witness.probe().context("afterwards"));
-        // After a week without samples, the condition has really ended.
-        if !matches!(case, Case::Week(_)) {
+        // After a pause without samples, the condition has really ended.
+        if !seems_a_pause && !matches!(case, Case::Week(_)) {
             self.expect(self.witness.ensure_none_resolved(began));
         }
         self.ensure_rows(&loads)?;
@@ -238,6 +244,10 @@ impl Accidents<'_> {
 
     fn is_single(&self) -> bool {
         self.processes().count() == 1
+    }
+
+    fn has_bucket(&self) -> bool {
+        self.cluster.object_store.endpoint.is_some()
     }
 
     fn compactor(&self) -> Result<&Process> {

@@ -10,10 +10,14 @@ use std::{
 
 use anyhow::{Context, Result, ensure};
 use rustix::process::Signal;
+use serde_json::{Value, json};
 use sextant_testkit::{Process, within};
 
 use super::{Accidents, PASSES, bucket::Bucket};
-use crate::checker::{clients::Run, faults::Action, verify};
+use crate::{
+    checker::{clients::Run, faults::Action, verify},
+    client::Client,
+};
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Hitch {
@@ -21,6 +25,8 @@ pub enum Hitch {
     Slow,
     /// The command is killed before the merges, and repeated after them.
     Killed,
+    /// Like `Slow`, and a second backup into the same directory is restored.
+    Second,
 }
 
 impl Accidents<'_> {
@@ -30,13 +36,23 @@ impl Accidents<'_> {
         let has_command = Command::new(&self.binary).args(["help", "backup"]).output()?.status.success();
         let mut bucket = Bucket::open(&self.cluster.object_store)?;
         let mut copied = BTreeMap::new();
+        let uid = format!("checker-{}", self.injector.now_ms());
+        self.dashboards("POST", "", &json!({"uid": uid, "title": uid, "panels": []}).to_string())?;
+        let dashboard =
+            || self.dashboards("GET", &format!("/{uid}"), "").map(|found| found["dashboard"].clone());
+        let saved = dashboard()?;
         let mut began = None;
         let before = self.under_load(|load| {
             // The flushes of this time leave blocks to merge.
             sleep(PASSES);
             began = Some(load.began.elapsed());
             if has_command {
-                return self.back_up(&backup, hitch);
+                self.back_up(&backup, hitch)?;
+                if hitch != Hitch::Slow {
+                    began = Some(load.began.elapsed());
+                    self.finish(self.start("backup", &backup)?, &backup)?;
+                }
+                return Ok(());
             }
             copied = self.copy_in_two_steps(&mut bucket)?;
             Ok(())
@@ -55,6 +71,7 @@ impl Accidents<'_> {
             copied.iter().try_for_each(|(key, object)| bucket.request("PUT", key, object).map(drop))
         })?;
         self.note("restored");
+        ensure!(dashboard()? == saved, "the restored dashboard differs");
         Ok(vec![before, self.under_load(|_| Ok(()))?])
     }
 
@@ -69,15 +86,25 @@ impl Accidents<'_> {
             ensure!(command.try_wait()?.is_none(), "the backup ended without a block: {}", last_line(backup));
             sleep(Duration::from_millis(10));
         }
-        command.signal(if hitch == Hitch::Slow { Signal::STOP } else { Signal::KILL });
+        command.signal(Signal::STOP);
         self.note(&format!("interrupted at: {}", last_line(backup)));
         self.injector.end(&slow)?;
-        self.merge_and_delete()?;
-        match hitch {
-            Hitch::Slow => command.signal(Signal::CONT),
-            Hitch::Killed => command = self.start("backup", backup)?,
+        ensure!(command.try_wait()?.is_none(), "nothing was checked: the backup ended too soon");
+        if hitch == Hitch::Killed {
+            command.kill();
+            return self.merge_and_delete();
         }
+        self.merge_and_delete()?;
+        command.signal(Signal::CONT);
         self.finish(command, backup)
+    }
+
+    fn dashboards(&self, method: &str, path: &str, body: &str) -> Result<Value> {
+        let path = format!("/api/v1/dashboards{path}");
+        let headers = [("Content-Type", "application/json")];
+        let answer = Client::new(&self.past.queriers[0]).request(method, &path, &headers, body.as_bytes())?;
+        ensure!(answer.status < 300, "{method} {path}: {}", answer.summary());
+        Ok(serde_json::from_slice(&answer.body)?)
     }
 
     /// What the manual of a release without the command does with rclone: the manifests first, and then the rest.

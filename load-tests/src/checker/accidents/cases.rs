@@ -22,6 +22,8 @@ pub enum Case {
     },
     /// The blocks of a process without a bucket fill its volume.
     VolumeOutgrown,
+    /// Twice the volume is written to a process with a retention by size.
+    Size,
     Backup(Hitch),
 }
 
@@ -38,6 +40,7 @@ impl fmt::Display for Case {
             },
             Self::VolumeFilled { process } => format!("volume/filled/{process}"),
             Self::VolumeOutgrown => "volume/outgrown".to_owned(),
+            Self::Size => "size".to_owned(),
             Self::Backup(hitch) => format!("backup/{hitch:?}"),
         };
         f.write_str(&name.to_lowercase())
@@ -67,16 +70,13 @@ fn possible(cluster: &Cluster) -> Vec<Case> {
     for p in cluster.processes.iter().filter(|p| p.is_sextant() && p.clock_file.is_some()) {
         for (offset, seconds) in OFFSETS {
             for course in [Course::Brief, Course::Lasting, Course::Restarted] {
-                // A single process that starts with another time cannot tell that from having been off.
-                if course != Course::Restarted || p.role != "all" {
-                    cases.push(Case::Clock(Step {
-                        process: p.name.clone(),
-                        role: p.role.clone(),
-                        offset,
-                        seconds,
-                        course,
-                    }));
-                }
+                cases.push(Case::Clock(Step {
+                    process: p.name.clone(),
+                    role: p.role.clone(),
+                    offset,
+                    seconds,
+                    course,
+                }));
             }
         }
     }
@@ -92,11 +92,11 @@ fn possible(cluster: &Cluster) -> Vec<Case> {
         let Some(disk) = &p.disk else { continue };
         cases.push(Case::VolumeFilled { process: p.name.clone() });
         if cluster.object_store.url.starts_with(&format!("file://{}/", disk.display())) {
-            cases.push(Case::VolumeOutgrown);
+            cases.extend([Case::VolumeOutgrown, Case::Size]);
         }
     }
     if cluster.object_store.direct.is_some() {
-        cases.extend([Hitch::Slow, Hitch::Killed].map(Case::Backup));
+        cases.extend([Hitch::Slow, Hitch::Killed, Hitch::Second].map(Case::Backup));
     }
     cases
 }

@@ -83,6 +83,22 @@ impl Accidents<'_> {
         Ok(())
     }
 
+    /// Queries and rules may follow the wrong clock, but nothing may be deleted by it.
+    pub(super) fn start_alone_with_wrong_clock(&self, step: &Step) -> Result<Vec<Run>> {
+        let process = self.cluster.process(&step.process)?;
+        let wrong = Action::Clock(step.process.clone(), step.seconds);
+        let before = self.under_load(|_| Ok(()))?;
+        self.while_down(&[process], || self.injector.begin(&wrong))?;
+        let _ = flush(process.http(), true, self.args.settle);
+        sleep(PASSES);
+        self.injector.end(&wrong)?;
+        self.note("the clock is right again");
+        sleep(BRIEF);
+        self.await_hidden(&[])?;
+        self.expect_all_clear(&["clock"]);
+        Ok(vec![before, self.under_load(|_| Ok(()))?])
+    }
+
     pub(super) fn skip_week(&self, absence: Absence) -> Result<Vec<Run>> {
         // Its last rows are not flushed.
         let before = self.under_load(|_| Ok(()))?;
@@ -98,7 +114,10 @@ impl Accidents<'_> {
         self.note("a week has passed");
         let after = self.under_load(|_| {
             sleep(PASSES);
-            self.expect_all_clear(&["clock"]);
+            // Only a bucket can confirm the new time.
+            if self.has_bucket() {
+                self.expect_all_clear(&["clock"]);
+            }
             self.expect(self.await_dead_member_leaving());
             Ok(())
         })?;

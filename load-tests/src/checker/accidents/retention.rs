@@ -3,15 +3,19 @@
 use std::{thread::sleep, time::Instant};
 
 use anyhow::{Context, Result, ensure};
+use chrono::DateTime;
 use sextant_testkit::within;
 
-use super::{Accidents, PASSES, QUIET};
+use super::{Accidents, DAY_MS, PASSES, QUIET};
 use crate::checker::{ledger::compare, spans};
 
 /// It keeps every row, unless a clock is a year ahead.
 pub const RIGHT_PERIOD: &str = "300d";
 /// Each expires the past, but no row of the current case. `18m` was meant as months.
 pub const WRONG_PERIODS: [&str; 3] = ["18m", "30h", "3d"];
+/// The default of `compactor.retention_grace`.
+const GRACE_MS: i64 = 7 * DAY_MS;
+const DEADLINE_SLACK_MS: i64 = DAY_MS / 24;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Signal {
@@ -73,16 +77,31 @@ impl Accidents<'_> {
         let began = Instant::now();
         self.write_limits(&wrong)?;
         self.expect(self.await_hidden(edit.signals).context("after the edit"));
-        self.expect_page(&["retention"], began);
+        self.expect_warning(edit, began);
         sleep(PASSES);
         // The new process has never seen the right file.
         self.while_down(&[self.compactor()?], || Ok(()))?;
         sleep(PASSES);
+        self.expect_page(&["retention", &self.args.tenant], Instant::now());
         self.write_limits(&right)?;
         self.note("the edit is taken back");
         self.expect(self.await_hidden(&[]));
         self.expect_all_clear(&["retention"]);
         self.keep_for(RIGHT_PERIOD)
+    }
+
+    /// Expects alerts that say what will go, and when.
+    fn expect_warning(&self, edit: &Edit, since: Instant) {
+        let date = |ms| DateTime::from_timestamp_millis(ms).unwrap_or_default().format("%F").to_string();
+        let [early, late] =
+            [-DEADLINE_SLACK_MS, DEADLINE_SLACK_MS].map(|ms| date(self.injector.now_ms() + GRACE_MS + ms));
+        // Around midnight, either date is right.
+        let deadline =
+            String::from_iter(early.chars().zip(late.chars()).map_while(|(a, b)| (a == b).then_some(a)));
+        for signal in edit.signals {
+            let signal = format!("{signal:?}").to_lowercase();
+            self.expect_page(&["retention", &self.args.tenant, &signal, &deadline], since);
+        }
     }
 
     /// Sets the period of all signals.
@@ -114,7 +133,7 @@ impl Accidents<'_> {
     }
 
     /// Waits until every querier returns none of the past of these signals, and all of the others.
-    fn await_hidden(&self, hidden: &[Signal]) -> Result<()> {
+    pub(super) fn await_hidden(&self, hidden: &[Signal]) -> Result<()> {
         for querier in &self.past.queriers {
             for (writer, signal) in Signal::ALL.iter().enumerate() {
                 let ledger = &self.past.ledgers[writer];

@@ -1,8 +1,12 @@
 //! A volume without a free byte.
 
-use std::{sync::atomic::Ordering::Relaxed, thread::sleep, time::Instant};
+use std::{
+    sync::atomic::Ordering::Relaxed,
+    thread::sleep,
+    time::{Duration, Instant},
+};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use serde_json::json;
 use sextant_testkit::within;
 
@@ -52,7 +56,9 @@ impl Accidents<'_> {
     /// A shorter retention and a compaction on request must be enough.
     pub(super) fn outgrow_volume(&self, load: &Run) -> Result<()> {
         let process = self.compactor()?;
-        self.write_bulk(process)?;
+        if let Some(refusal) = self.write_bulk(process, self.args.request_timeout)? {
+            self.note(&refusal);
+        }
         let began = Instant::now();
         // What a failed write leaves free is a matter of chance. This file takes it, and stays.
         self.leave_no_room(&Action::DiskFull(process.name.clone()))?;
@@ -63,6 +69,15 @@ impl Accidents<'_> {
         self.expect(verify::flush_all(load, true, self.args.settle).context("compaction on request"));
         self.await_recovery(load).context("the volume stays full")?;
         self.keep_for(RIGHT_PERIOD)
+    }
+
+    /// Only the oldest rows may go, and no command is needed.
+    pub(super) fn exceed_size(&self) -> Result<()> {
+        if let Some(refusal) = self.write_bulk(self.compactor()?, self.args.retry_for)? {
+            bail!(refusal);
+        }
+        self.expect_page(&["retention", "size"], Instant::now());
+        Ok(())
     }
 
     fn leave_no_room(&self, fill: &Action) -> Result<()> {
@@ -84,8 +99,8 @@ impl Accidents<'_> {
         Ok(())
     }
 
-    /// Flushes a day of random lines at a time, until that fails or they have twice the volume's size.
-    fn write_bulk(&self, process: &Process) -> Result<()> {
+    /// Flushes a day of random lines at a time, until that fails or they have twice the volume's size. Returns the failure.
+    fn write_bulk(&self, process: &Process, patience: Duration) -> Result<Option<String>> {
         let volume = rustix::fs::statvfs(process.disk.as_deref().context("no disk")?)?;
         let days = 2 * (volume.f_blocks * volume.f_frsize) as i64 / (BULK_LINES * BULK_LINE_BYTES);
         ensure!(days * DAY_MS < BULK_AGE_MS / 2, "the volume is too large to outgrow; give it 128m or less");
@@ -98,7 +113,7 @@ impl Accidents<'_> {
                 [format!("{}000000", start_ms + line), text.collect()]
             }));
             let body = json!({"streams": [{"stream": {"job": "bulk"}, "values": lines}]}).to_string();
-            let stored = within(self.args.request_timeout, || {
+            let stored = within(patience, || {
                 let headers = [("Content-Type", "application/json")];
                 let answer = client.request("POST", "/loki/api/v1/push", &headers, body.as_bytes())?;
                 ensure!(answer.status < 300, "{}", answer.summary());
@@ -106,10 +121,9 @@ impl Accidents<'_> {
             });
             if let Err(e) = stored {
                 ensure!(day > 0, "no bulk was stored: {e:#}");
-                self.note(&format!("full after {day} of {days} days: {e:#}"));
-                break;
+                return Ok(Some(format!("full after {day} of {days} days: {e:#}")));
             }
         }
-        Ok(())
+        Ok(None)
     }
 }
