@@ -41,6 +41,8 @@ pub enum Invocation {
     Migrate(clap::ArgMatches, Box<Config>),
     /// Send a query or command to a process of a running cluster.
     Operate(Operation),
+    /// Run this command, which is `backup` or `restore`.
+    Backup(String, clap::ArgMatches, Box<Config>),
     /// Print DuckDB views of this tenant's blocks.
     Views(String, Box<Config>),
     /// Read a password from standard input and print its hash.
@@ -97,6 +99,9 @@ fn command() -> Command {
     command = command.subcommand(operate::compatibility::command());
     command = command.subcommand(sextant_rule_tools::command()).subcommand(sextant_import::command());
     command = command.subcommand(sextant_migrate::command());
+    for backup in operate::backup::commands() {
+        command = command.subcommand(with_common_settings(backup, &KEYS, common::OF_VIEWS));
+    }
     command = command.subcommand(with_common_settings(views::command(), &KEYS, common::OF_VIEWS));
     let reference = |name, about| Command::new(name).about(about).hide(true);
     command
@@ -178,6 +183,9 @@ pub fn parse(
     }
     if role == Some("migrate") {
         return Ok(Invocation::Migrate(inner.clone(), Box::new(config)));
+    }
+    if let Some(name @ (operate::backup::BACKUP | operate::backup::RESTORE)) = role {
+        return Ok(Invocation::Backup(name.to_owned(), inner.clone(), Box::new(config)));
     }
     if role == Some(views::NAME) {
         return Ok(Invocation::Views(inner.get_one("tenant").cloned().unwrap_or_default(), Box::new(config)));

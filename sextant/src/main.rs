@@ -54,6 +54,7 @@ fn main() -> ExitCode {
             print(security::password_hash_line(io::stdin().lock()).map(|line| line + "\n"))
         }
         Invocation::Operate(operation) => print(operate::run(operation)),
+        Invocation::Backup(name, matches, config) => print(operate::backup::run(&name, &matches, &config)),
         Invocation::Views(tenant, config) => print(views::run(&tenant, &config)),
         Invocation::Agent(action, config) => sextant_agent::cli::run(action, *config),
         Invocation::Rules(matches) => sextant_rule_tools::run(&matches),

@@ -1,5 +1,6 @@
 //! Operator commands for a running cluster, sent to the HTTP API of any of its processes.
 
+pub mod backup;
 pub mod blocks;
 pub mod cluster;
 pub mod compatibility;

@@ -14,6 +14,7 @@ mod inputs;
 mod lines;
 mod long;
 mod merge;
+mod pins;
 mod plan;
 mod rollups;
 mod samples;
@@ -29,6 +30,7 @@ pub use clean::{CleanOutcome, clean_and_schedule, clean_sparingly, clean_tenant}
 pub use expire::{expire_lines, oldest_line_ms};
 pub use ids::index_trace_ids;
 pub use merge::{MergeOptions, merge_blocks};
+pub use pins::BlockPin;
 pub use plan::{CompactionJob, JobKind, plan, plan_deletions};
 pub use rollups::{RollupJob, RollupRetention, apply_rollup_job, next_rollup_work, plan_rollups};
 

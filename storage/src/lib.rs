@@ -58,6 +58,7 @@ pub use block::{
     ReadRanges, ReadScheduler, ReadStats, ReadStatsSnapshot, ReadStep, SelectHints, names,
 };
 pub use changes::{ActivityFeed, ChangeFeed, Changes, FlushFeed, TenantDirectory};
+pub use compaction::BlockPin;
 pub use compaction::{
     CleanOutcome, Compaction, CompactionJob, CompactionOptions, JobKind, JobOutcome, MergeOptions, apply_job,
     clean_and_schedule, clean_sparingly, clean_tenant, expire_lines, index_trace_ids, merge_blocks,

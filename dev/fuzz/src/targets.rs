@@ -30,6 +30,7 @@ pub const TARGETS: &[Target] = targets! {
     alertmanager_matchers, "ruler/routing", sextant_alert_routing::fuzz::fuzz_matchers;
     alertmanager_receiver, "ruler/receivers", sextant_alert_receivers::fuzz::fuzz_receiver;
     alertmanager_template, "ruler/templates", sextant_alert_templates::testing::fuzz_notification_template;
+    backup_index, "storage/backup", sextant_backup::fuzz_index;
     change_text, "diagnosis/changes", sextant_changes::fuzz::fuzz_text;
     dashboard_queries, "querier/usage", sextant_querier_usage::fuzz_mentions;
     dashboard_upload, "ui/dashboards", sextant_dashboards::fuzz_upload;

@@ -64,6 +64,7 @@ PLAN = [
 
     Measurement('cold', 'cold-queries', 6, ['{bench} cold {sextant} [|--only logs --scale 0.005]'], is_timed=False),
     Measurement('requests', 'scale', 13, ['{tests} requests {sextant} [--flush|--duration 2s]'], is_timed=False),
+    Measurement('backup', 'scale', 1, ['{bench} backup {sextant} [|--pods 10]'], is_timed=False),
     Measurement('idle-tenants', 'scale', 3, [f'{{tests}} idle-tenants {SEXTANT} [|--tenants 2 --duration 2s]'], is_timed=False),
     Measurement('full-head', 'head-memory', 8, [
         f'{{tests}} head-memory {SEXTANT} --churn 0 --dir {{scratch}}/data [--series 1000000 --scrapes 480|--series 1000 --scrapes 8]'], is_timed=False),

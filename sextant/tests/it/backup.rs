@@ -1,11 +1,13 @@
 //! The procedures of `docs/operate/backup.md`.
 
-use std::path::Path;
+use std::{path::Path, process::Command};
 
 use sextant_model::TenantId;
 use sextant_storage::{BlockId, Manifest, RetiredBlock, paths};
+use sextant_testkit::{Process, Signal, free_address, until};
+use sextant_testkit_stores::MockStore;
 
-use crate::binary::{Sextant, remote_write};
+use crate::binary::{Sextant, binary, remote_write};
 
 const T: i64 = 1_790_000_000;
 
@@ -32,7 +34,109 @@ fn assert_rows(sextant: &Sextant, count: usize) {
     }
 }
 
-/// Copies either the manifests or everything else.
+fn command(root: &Path, line: &str) -> Command {
+    let mut command = Command::new(binary());
+    command.current_dir(root).args(line.split(' '));
+    command
+}
+
+#[track_caller]
+fn expect(command: &mut Command, succeeds: bool, text: &str) {
+    let output = command.output().unwrap();
+    let said = String::from_utf8([output.stderr, output.stdout].concat()).unwrap();
+    assert!(output.status.success() == succeeds && said.contains(text), "{said}");
+}
+
+/// A single process without a bucket.
+fn start_alone(root: &Path, name: &str) -> Sextant {
+    std::fs::create_dir_all(root.join(name)).unwrap();
+    let flags = ["--agent.host-metrics=false", "--compactor.interval=50ms", "--compactor.delete-delay=0s"];
+    Sextant::start(&root.join(name), &flags, None)
+}
+
+#[test]
+fn the_commands_survive_kills_and_a_pause_during_merges() {
+    let dir = tempfile::tempdir().unwrap();
+    let root = dir.path();
+    let live = start_alone(root, "live");
+    let backup = || command(root, &format!("backup backups --data-dir=live/data --url={}", live.url));
+    let restore = || command(root, "restore backups --data-dir=restored/data");
+    write(&live, 0);
+    expect(backup().env("SEXTANT_FAULT", "backup.before_commit=abort"), false, "100%");
+    expect(&mut restore(), false, "no complete backup");
+    std::fs::remove_dir_all(root.join("live/data/objects/backup/pins")).unwrap();
+
+    write(&live, 1);
+    let log = root.join("backup.txt");
+    let mut slow = Process::logged(backup().env("SEXTANT_FAULT", "backup.copy=sleep:100"), &log).unwrap();
+    until("the snapshot is taken", || std::fs::read_to_string(&log).unwrap().contains("copying"));
+    slow.signal(Signal::STOP);
+    for i in 2..5 {
+        write(&live, i);
+        live.flush(true);
+    }
+    slow.signal(Signal::CONT);
+    assert!(slow.wait().unwrap().success());
+
+    expect(restore().env("SEXTANT_FAULT", "restore.copy=abort@3"), false, "restoring backup 1");
+    assert!(Sextant::try_start(&root.join("restored"), &[], None).is_none());
+    expect(&mut restore(), true, "is restored");
+    let restored = start_alone(root, "restored");
+    assert_rows(&restored, 2);
+    write(&restored, 5);
+    restored.flush(true);
+    assert_rows(&restored, 3);
+    expect(&mut restore(), false, "is not empty");
+}
+
+#[test]
+fn mistakes_on_the_command_line_are_named() {
+    let dir = tempfile::tempdir().unwrap();
+    let root = dir.path();
+    let (live, other) = (start_alone(root, "live"), start_alone(root, "other"));
+    write(&live, 0);
+    live.flush(false);
+    let stopped = format!("http://{}", free_address());
+    for (line, url, succeeds, text) in [
+        ("backups --data-dir=typo", &live.url, false, "cannot open"),
+        ("live/data/objects/backups --data-dir=live/data", &live.url, false, "overlap"),
+        ("backups --data-dir=live/data", &other.url, false, "stores its data in"),
+        ("backups --data-dir=live/data", &stopped, false, "--no-flush"),
+        ("backups --data-dir=live/data --keep=0", &live.url, false, "--keep"),
+        ("backups --data-dir=live/data --no-flush", &stopped, true, "WARNING"),
+        ("backups --list", &stopped, true, "WITHOUT UNFLUSHED DATA"),
+        ("backups --verify", &stopped, true, "is intact"),
+        ("typo --verify", &stopped, false, "cannot open"),
+    ] {
+        expect(&mut command(root, &format!("backup {line} --url={url}")), succeeds, text);
+    }
+    assert!(!root.join("typo").exists());
+}
+
+#[test]
+fn backups_may_be_on_another_server_with_the_same_bucket_name() {
+    let dir = tempfile::tempdir().unwrap();
+    let root = dir.path();
+    let [bucket, backups, target] = [(); 3].map(|()| MockStore::start());
+    let start = |store: &MockStore, name: &str| {
+        std::fs::create_dir(root.join(name)).unwrap();
+        let mut flags = store.sextant_flags();
+        flags.push("--agent.host-metrics=false".to_owned());
+        Sextant::start(&root.join(name), &Vec::from_iter(flags.iter().map(String::as_str)), None)
+    };
+    let live = start(&bucket, "live");
+    write(&live, 0);
+    let place = format!("s3://blocks --backup-options=endpoint={}", backups.endpoint);
+    expect(
+        command(root, &format!("backup {place} --url={}", live.url)).args(bucket.sextant_flags()),
+        true,
+        "verified",
+    );
+    expect(command(root, &format!("restore {place}")).args(target.sextant_flags()), true, "verified");
+    assert_rows(&start(&target, "restored"), 1);
+}
+
+/// Copies either the manifests or everything else, as the manuals of earlier releases say. Such copies must still open.
 fn copy(from: &Path, to: &Path, manifests: bool) {
     std::fs::create_dir_all(to).unwrap();
     for entry in std::fs::read_dir(from).unwrap().map(Result::unwrap) {

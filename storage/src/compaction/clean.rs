@@ -9,7 +9,7 @@ use sextant_compile_once::compile_once;
 use sextant_model::TenantId;
 use sextant_proto::fault;
 
-use super::{Compaction, CompactionOptions};
+use super::{Compaction, CompactionOptions, pins::Pinned};
 use crate::{BlockId, Manifest, Result, StorageError, paths};
 
 /// Maximum concurrent deletions.
@@ -17,6 +17,8 @@ const DELETIONS: usize = 8;
 /// More blocks take several requests to list, so they are listed only a few times in an orphan's grace period.
 const LISTED_AT_ONCE: usize = 1000;
 const LISTINGS_PER_GRACE: i64 = 4;
+/// Nobody reports the end of a backup, so its pin is read again after this time.
+const PIN_RECHECK_MS: i64 = 15_000;
 
 /// The result of a cleanup.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -66,12 +68,12 @@ pub async fn clean_sparingly(
         *listing_due_ms = Some(now_ms.saturating_add(options.orphan_grace_ms / LISTINGS_PER_GRACE));
     }
     let manifest = c.manifests.refresh(tenant).await?;
-    let due: Vec<BlockId> = manifest
-        .retired
-        .iter()
-        .filter(|r| now_ms.saturating_sub(r.retired_ms) >= options.delete_delay_ms)
-        .map(|r| r.id)
-        .collect();
+    let mut due = manifest.retired.clone();
+    due.retain(|r| now_ms.saturating_sub(r.retired_ms) >= options.delete_delay_ms);
+    let pinned = if due.is_empty() { Pinned::default() } else { Pinned::read(&*c.store, now_ms).await? };
+    // A block that was retired without a delay, as a deleted tenant's are, does not wait for a backup either.
+    let held = due.extract_if(.., |r| r.retired_ms != 0 && pinned.holds(r.id)).count();
+    let due: Vec<BlockId> = due.iter().map(|r| r.id).collect();
     fault::hit("compact.before_delete")?;
     for id in &due {
         delete_block(c, tenant, *id).await?;
@@ -92,8 +94,16 @@ pub async fn clean_sparingly(
         manifest.retired.iter().map(|r| r.retired_ms.saturating_add(options.delete_delay_ms)).collect();
     later.extend(c.manifests.versions_obsolete_ms(&manifest));
     later.extend(postponed);
+    if held > 0 {
+        later.push(now_ms.saturating_add(PIN_RECHECK_MS));
+    }
     for id in folders.into_iter().filter(|id| !named.contains(id)) {
-        let due_ms = id.created_ms().saturating_add(options.orphan_grace_ms.max(options.delete_delay_ms));
+        let grace_ms = options.orphan_grace_ms.max(options.delete_delay_ms);
+        let mut due_ms = id.created_ms().saturating_add(grace_ms);
+        // An id also looks old if its writer's clock is behind.
+        if due_ms <= now_ms {
+            due_ms = uploaded_ms(c, tenant, id).await?.saturating_add(grace_ms);
+        }
         later.push(due_ms);
         if due_ms <= now_ms {
             tracing::info!(%tenant, block = %id, "deleting orphaned block");
@@ -111,6 +121,14 @@ pub(crate) async fn folders(c: &Compaction, tenant: &TenantId) -> Result<Vec<Blo
     let listed = c.store.list_with_delimiter(Some(&prefix)).await;
     let listed = listed.map_err(|e| StorageError::store("list", prefix.as_ref(), e))?;
     Ok(listed.common_prefixes.iter().filter_map(|p| p.filename()?.parse().ok()).collect())
+}
+
+/// When the last object of a block was written, by the store's clock.
+async fn uploaded_ms(c: &Compaction, tenant: &TenantId, id: BlockId) -> Result<i64> {
+    let prefix = paths::block(tenant, c.manifests.signal(), id);
+    let listed = c.store.list_with_delimiter(Some(&prefix)).await;
+    let objects = listed.map_err(|e| StorageError::store("list", prefix.as_ref(), e))?.objects;
+    Ok(objects.iter().map(|object| object.last_modified.timestamp_millis()).max().unwrap_or(0))
 }
 
 pub(super) async fn delete_block(c: &Compaction, tenant: &TenantId, id: BlockId) -> Result<()> {

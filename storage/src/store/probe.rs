@@ -12,6 +12,11 @@ const DIRECTORY: &str = "probe";
 const CONTENT: &str = "first";
 /// Probe objects older than this were left by a crashed process.
 const ABANDONED_MS: i64 = 24 * 3_600_000;
+/// The markers that `sextant backup` and `sextant restore` leave where a process would find too little data.
+const REFUSALS: [(&str, &str); 2] = [
+    ("probe/backups", "it holds backups; copy one to an empty bucket or prefix with `sextant restore`"),
+    ("probe/restoring", "a restore into it is incomplete; repeat `sextant restore`"),
+];
 
 /// [`StorageError::Invalid`] if the store is unsuitable, [`StorageError::Unavailable`] if that is not known yet.
 pub(crate) async fn probe(store: &dyn ObjectStore) -> Result<()> {
@@ -22,6 +27,11 @@ pub(crate) async fn probe(store: &dyn ObjectStore) -> Result<()> {
     let deleted = delete(store, &path).await;
     let listed = checked?;
     deleted?;
+    for (marker, reason) in REFUSALS {
+        if listed.iter().any(|object| object.location.as_ref() == marker) {
+            return Err(unusable(reason));
+        }
+    }
     for object in listed.iter().filter(|o| o.last_modified.timestamp_millis() < now_ms() - ABANDONED_MS) {
         if object.location.filename().is_some_and(|name| Ulid::from_string(name).is_ok()) {
             delete(store, &object.location).await?;

@@ -335,8 +335,12 @@ pub async fn life_cycle(store: Arc<dyn ObjectStore>) {
     assert!(cleaned.retired.is_empty() && cleaned.orphans.is_empty());
     assert!(plain(&answer(&store, &before).await.unwrap()) == want);
     // An orphan: uploaded, never committed.
-    let orphan = write_block(&counter("c", 0, 3), BlockOptions::default()).unwrap().unwrap();
+    let id = BlockId(ulid::Ulid::from_parts(1, 1));
+    let orphan =
+        write_block(&counter("c", 0, 3), BlockOptions { id, ..Default::default() }).unwrap().unwrap();
     upload_block(&store, &tenant(), &orphan).await.unwrap();
+    let cleaned = clean_tenant(&compaction, &tenant(), now, &options).await.unwrap();
+    assert!(cleaned.orphans.is_empty(), "only its writer's clock makes it look old");
     let cleaned = clean_tenant(&compaction, &tenant(), now + 5000, &options).await.unwrap();
     assert_eq!((cleaned.retired.len(), cleaned.orphans), (6, vec![orphan.meta.id]));
     let newest = manifests.load(&tenant()).await.unwrap();

@@ -1,0 +1,28 @@
+//! Incremental backups of a bucket, their verification and their restore (ADR 49).
+//!
+//! A backup exists once its index does, which is written last. No lock or clock decides whether a backup is complete, or whether an object
+//! may be removed. The source is only read, apart from `backup/`.
+
+#![deny(unreachable_pub)]
+
+mod create;
+mod index;
+mod inventory;
+mod location;
+mod markers;
+mod progress;
+mod prune;
+mod repository;
+mod restore;
+mod snapshot;
+mod transfer;
+mod verify;
+
+pub use self::{
+    create::{BackupOptions, back_up},
+    index::fuzz_index,
+    location::Location,
+    progress::Progress,
+    restore::{RestoreOptions, restore},
+    verify::{list, verify},
+};
