@@ -31,6 +31,11 @@ use crate::{
 /// Only the whole checkpoint knows which label sets have room, so a delta may have this many more than the tenant.
 const EXTRA_SETS: usize = 50_000;
 
+/// The limit of a delta. 0 stays no limit.
+fn widen(limit: usize) -> usize {
+    if limit == 0 { 0 } else { limit.saturating_add(EXTRA_SETS) }
+}
+
 /// What counting needs of a checkpoint, and the time of the round.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Basis {
@@ -96,9 +101,8 @@ impl Basis {
             ..Checkpoint::default()
         };
         let mut room = context.room(id);
-        if room.sets_max > 0 {
-            room.sets_max = room.sets_max.saturating_add(EXTRA_SETS);
-        }
+        room.sets_max = widen(room.sets_max);
+        room.namespace_sets_max = room.namespace_sets_max.map(widen);
         let mut draft = Draft::new(&before, RoundTime { start_ms, end_ms }, room);
         for shard in shards {
             if let Err(error) = draft.add_shard(context, id, ShardId(shard), view).await {

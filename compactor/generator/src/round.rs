@@ -5,6 +5,7 @@ use std::{
     sync::{Arc, OnceLock},
 };
 
+use sextant_compatibility::{Behaviour, Compatibility};
 use sextant_kv::Store;
 use sextant_model::TenantId;
 use sextant_proto::{ErrorClass, LimitsHandle, ShardId, WriteSink, fault};
@@ -38,6 +39,7 @@ pub(crate) struct Context {
     pub limits: LimitsHandle,
     /// Knows the teams. It is set at the start, also for the workers that exist by then.
     pub authenticator: Arc<OnceLock<Authenticator>>,
+    pub compatibility: Compatibility,
     pub metrics: Arc<GeneratorMetrics>,
     pub step_rows: u64,
     pub workers: Option<Arc<dyn Workers>>,
@@ -51,6 +53,10 @@ impl Context {
     pub(crate) fn room(&self, id: &TenantId) -> Room {
         let mut room = Room::default();
         room.sets_max = self.limits.of(id).span_metrics_max_label_sets;
+        room.namespace_sets_max = self.limits.naming(id).span_metrics_max_label_sets_per_namespace;
+        if self.compatibility.has(Behaviour::CappedNamespaces) {
+            room.namespace_sets_max.get_or_insert(Room::DEFAULT_NAMESPACE_SETS_MAX);
+        }
         if let Some(authenticator) = self.authenticator.get() {
             room.revision = authenticator.revision();
             let members = authenticator.members(id).into_iter();

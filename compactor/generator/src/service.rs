@@ -6,6 +6,7 @@ use std::{
 };
 
 use futures::{StreamExt, future::join_all, stream};
+use sextant_compatibility::Compatibility;
 use sextant_compile_once::compile_once;
 use sextant_kv::Store;
 use sextant_model::TenantId;
@@ -52,6 +53,7 @@ impl Generator {
             sink,
             store: None,
             authenticator: Arc::default(),
+            compatibility: Compatibility::default(),
             limits,
             metrics: Arc::default(),
             step_rows: STEP_ROWS,
@@ -72,6 +74,11 @@ impl Generator {
             needs_sweep: true,
             swept_ms: None,
         }
+    }
+
+    /// Gives it and its workers the defaults of an installation.
+    pub fn follow(&self, compatibility: Compatibility) {
+        self.context.compatibility.follow(move || compatibility.record());
     }
 
     /// Commits most checkpoints to `store` instead of the bucket. It must copy only [`crate::PROGRESS_PREFIX`], and all generators

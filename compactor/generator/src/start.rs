@@ -37,6 +37,7 @@ pub fn start(process: &mut Process, source: TableSource, sink: Arc<dyn WriteSink
 /// Adds the generator's task to `process`.
 pub fn start_generator(process: &mut Process, mut generator: Generator) -> Arc<GeneratorMetrics> {
     generator.context.authenticator.get_or_init(|| process.authenticator.clone());
+    generator.follow(process.compatibility.clone());
     let metrics = generator.metrics().clone();
     let (interval, shutdown) = (process.config.duration("generator.interval"), process.until_shutdown());
     let passes = async move {

@@ -349,9 +349,7 @@ impl<'a> Tally<'a> {
     /// End each round with [`LabelSets::expire`], and then set [`Totals::written_ms`] of what is written.
     pub fn fair(family: &Family, sets: &'a mut LabelSets, room: &Room, time: RoundTime) -> Self {
         let tally = Self { is_fair: true, ..Self::new(sets, room.sets_max, time) };
-        if tally.sets.shares.as_ref().is_none_or(|shares| {
-            (shares.room.sets_max, shares.room.revision) != (room.sets_max, room.revision)
-        }) {
+        if tally.sets.shares.as_ref().is_none_or(|shares| !shares.room.is_same(room)) {
             tally.sets.divide(Shares::new(family.detail, room.clone()));
         }
         tally
@@ -379,7 +377,7 @@ mod tests {
     #[test]
     fn a_team_gains_no_room_from_many_clusters_or_namespaces() {
         let team_of = |[_, namespace]: [&str; 2]| u32::from(namespace.starts_with("bank"));
-        let room = Room { sets_max: 100, team_of: Some(std::sync::Arc::new(team_of)), revision: 0 };
+        let room = Room { sets_max: 100, team_of: Some(std::sync::Arc::new(team_of)), ..Room::default() };
         let mut sets = LabelSets::default();
         let mut tally = Tally::fair(&crate::SPANS, &mut sets, &room, RoundTime::after(0, 1));
         for round in 1..3 {

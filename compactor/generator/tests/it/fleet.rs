@@ -6,8 +6,9 @@ use object_store::ObjectStoreExt;
 use opentelemetry_proto::tonic::trace::v1::span::SpanKind::{Client, Internal, Server};
 use rand::{Rng, SeedableRng, rngs::StdRng, seq::SliceRandom};
 use serde_json::json;
+use sextant_compatibility::{Compatibility, Level, Record};
 use sextant_model::is_stale_nan;
-use sextant_proto::TenantLimits;
+use sextant_proto::{Limits, TenantLimits};
 
 use crate::{
     rounds::{CALLS, REQUESTS, sums},
@@ -228,6 +229,45 @@ async fn endless_clusters_give_bounded_series_and_exact_sums() {
     world.run(&mut world.generator(), 0).await;
     check(&world, &all, OPERATION.len(), 0);
     assert_eq!(world.sink.0.lock().samples.keys().filter(|l| l.metric_name() == CALLS).count(), 2 + 1);
+}
+
+#[tokio::test]
+async fn a_namespace_has_its_stated_limit_whatever_the_total() {
+    const SETS: usize = 2100;
+    for (level, total, stated, expected) in [
+        (Level::V0_4, 32_000, "null", 2000),
+        (Level::V0_4, 31_999, "null", SETS),
+        (Level::V0_4, 31_999, "2000", 2000),
+        (Level::V0_4, 32_000, "0", SETS),
+        (Level::V0_5, 31_999, "null", 2000),
+        (Level::V0_5, 32_000, "0", SETS),
+        (Level::V0_5, 32_000, "2050", 2050),
+        (Level::V0_5, 0, "10", 10),
+    ] {
+        let (rng, mut world) = (&mut StdRng::seed_from_u64(0), world(TenantLimits::default()));
+        let mut generator = world.generator();
+        let compatibility = Compatibility::default();
+        generator.follow(compatibility.clone());
+        compatibility.set(Record::at(level));
+        // The shares exist before the limits change.
+        let quiet = requests(rng, 0, "bank", [1, 1, 2]);
+        send(&world, rng, &quiet);
+        world.run(&mut generator, 0).await;
+        let keys = format!(
+            "span_metrics_max_label_sets: {total}, span_metrics_max_label_sets_per_namespace: {stated}"
+        );
+        world
+            .limits
+            .replace(Limits::from_yaml(&format!("defaults: {{{keys}}}"), &TenantLimits::default()).unwrap());
+        let noisy = requests(rng, 0, "shop", [1, 1, SETS / 2]);
+        send(&world, rng, &noisy);
+        world.run(&mut generator, 1000).await;
+        let sets = increase(&world, CALLS, &OPERATION);
+        let named = sets.keys().filter(|key| key.contains("shop") && key.contains(" op"));
+        assert_eq!(named.count(), expected, "{level} {keys}");
+        check(&world, &quiet, 0, 0);
+        check(&world, &noisy, 1, 0);
+    }
 }
 
 #[tokio::test]
