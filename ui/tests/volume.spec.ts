@@ -4,13 +4,20 @@ import { eventually, expect, MARKUP, settled, test } from './harness';
 import { gauge } from './objects';
 
 const SHOP = { cluster: 'eu', namespace: 'shop' };
+const LIMITS = `defaults:
+  log_retention: 14d
+  log_rules: [{action: redact, name: cards, regex: 'card=[0-9]+'}]
+  log_retention_streams: [{selector: '{namespace="billing"}', period: 2y}]`;
 
 for (const width of [1440, 390]) {
   test(`find the top series and who sends them, and preview rules, at ${width} pixels`, async ({
     page,
     start,
   }) => {
-    const server = await start({ flags: ['--ingester.usage-interval=1s'] });
+    const server = await start({
+      flags: ['--ingester.usage-interval=1s', '--limits-file={dir}/limits'],
+      files: { limits: LIMITS },
+    });
     await server.pushMetrics([
       ...Array.from({ length: 40 }, (_, id) => gauge('shop_sessions', { ...SHOP, id: String(id) })),
       gauge('shop_sessions', { ...SHOP, namespace: 'other' }),
@@ -47,6 +54,9 @@ for (const width of [1440, 390]) {
     );
     await expect(preview).toContainText(/1 of 2 lines .* and 1 changed/);
     await expect(preview.locator('ins')).toContainText(`token=x ${MARKUP}`);
+    await expect(preview.getByRole('region', { name: 'The resulting policy' })).toContainText(
+      /With all rules, 1 of 2 lines.*Default.*billing.*Default.*cards.*New.*healthz.*2 weeks/,
+    );
 
     await preview.getByRole('tab', { name: 'Expire' }).click();
     await submit('Selector', '{namespace=');
@@ -58,7 +68,7 @@ for (const width of [1440, 390]) {
     await submit('Selector', '{namespace="shop"}');
     await page.reload();
     await expect(preview).toContainText(
-      /1 of 3 matching lines would expire now.*shop in eu.*log_retention_streams/,
+      /kept 1 hour.*1 of 3 matching lines would expire now.*shop in eu.*overrides.*log_retention_streams.*shop.*billing/s,
     );
 
     // Neither the page nor a preview counts as a read.

@@ -95,17 +95,22 @@ impl RulePreview {
         let mut rules = TenantNaming::default();
         (rules.metric_relabel_configs, rules.drop_labels) = (metric_relabel_configs, drop_labels);
         (rules.log_rules, rules.span_rules) = (log_rules, span_rules);
-        rules
-            .log_rules
-            .iter_mut()
-            .chain(&mut rules.span_rules)
-            .for_each(|rule| rule.text.limit_growth(GROWN_BYTES_MAX));
-        let rules = Arc::new(rules);
-        let preview = |(signal, _): (Signal, _)| {
-            let outcome = Outcome { signal: signal.name(), ..Outcome::default() };
-            Self { signal, rules: rules.clone(), relabelled: HashSet::new(), outcome, truncated: false }
-        };
-        Ok(counts.into_iter().filter(|(_, count)| *count > 0).map(preview).collect())
+        let signals = counts.into_iter().filter(|(_, count)| *count > 0);
+        Ok(signals.map(|(signal, _)| Self::new(signal, rules.clone())).collect())
+    }
+
+    /// A preview that has seen no row.
+    pub fn new(signal: Signal, mut rules: TenantNaming) -> Self {
+        for rule in rules.log_rules.iter_mut().chain(&mut rules.span_rules) {
+            rule.text.limit_growth(GROWN_BYTES_MAX);
+        }
+        let outcome = Outcome { signal: signal.name(), ..Outcome::default() };
+        Self { signal, rules: Arc::new(rules), relabelled: HashSet::new(), outcome, truncated: false }
+    }
+
+    /// The rules of all signals.
+    pub fn rules(&self) -> &TenantNaming {
+        &self.rules
     }
 
     pub fn signal(&self) -> Signal {

@@ -9,7 +9,7 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use sextant_model::TenantId;
-use sextant_proto::ErrorClass;
+use sextant_proto::{ErrorClass, LimitsHandle};
 use sextant_querier_engine::QueryError;
 use sextant_server::{
     BadParameter, Mount, Params, Process, Tenants, body::bound_queries, error, one_tenant, routes,
@@ -22,12 +22,13 @@ pub fn mount(process: &mut Process, counter: Arc<ReadCounter>, users: Users) {
     let routes = Router::new()
         .mount(routes::METRIC_NAMES_STATS, serve_stats)
         .mount(routes::RETENTION_PREVIEW, serve_preview);
-    let routes = bound_queries(routes.with_state((counter, users)), process.body_max());
+    let routes =
+        bound_queries(routes.with_state((counter, users, process.limits.clone())), process.body_max());
     process.routes.prometheus.push(routes);
 }
 
 async fn serve_stats(
-    State((counter, users)): State<(Arc<ReadCounter>, Users)>,
+    State((counter, users, _)): State<(Arc<ReadCounter>, Users, LimitsHandle)>,
     Extension(tenants): Extension<Tenants>,
     RawQuery(query): RawQuery,
     form: Bytes,
@@ -37,14 +38,16 @@ async fn serve_stats(
 }
 
 async fn serve_preview(
-    State((counter, _)): State<(Arc<ReadCounter>, Users)>,
+    State((counter, _, limits)): State<(Arc<ReadCounter>, Users, LimitsHandle)>,
     Extension(tenants): Extension<Tenants>,
     RawQuery(query): RawQuery,
     form: Bytes,
 ) -> Result<Response, Failure> {
     let tenant = only(&tenants)?;
-    Ok(Json(preview(&counter.querier, tenant, &Params::parse(query.as_deref(), &form)).await?)
-        .into_response())
+    Ok(Json(
+        preview(&counter.querier, &limits.current(), tenant, &Params::parse(query.as_deref(), &form)).await?,
+    )
+    .into_response())
 }
 
 fn only(tenants: &Tenants) -> Result<TenantId, BadParameter> {

@@ -4,7 +4,7 @@ use std::{cmp::Reverse, collections::BTreeMap};
 
 use serde_json::{Value, json};
 use sextant_model::{CLUSTER_LABELS, Labels, Matcher, NAMESPACE_LABELS, TenantId, clock::now_ms};
-use sextant_proto::{LimitDuration, RetentionRules, SelectLimits};
+use sextant_proto::{LimitDuration, Limits, RetentionRules, SelectLimits};
 use sextant_querier_engine::{LogScope, PART_SAMPLES, Querier, QueryError, Selection, memory::parsing};
 use sextant_server::{BadParameter, Params};
 use sextant_tables::Signal;
@@ -33,7 +33,12 @@ impl Tally {
     }
 }
 
-pub(crate) async fn preview(querier: &Querier, tenant: TenantId, params: &Params) -> Result<Value, Failure> {
+pub(crate) async fn preview(
+    querier: &Querier,
+    file: &Limits,
+    tenant: TenantId,
+    params: &Params,
+) -> Result<Value, Failure> {
     params.check_known(&["signal", "selector", "period", "start"])?;
     let (tenants, text) =
         (&[tenant], |name| params.get(name).ok_or_else(|| BadParameter::invalid(name, "it is required")));
@@ -51,6 +56,11 @@ pub(crate) async fn preview(querier: &Querier, tenant: TenantId, params: &Params
         params.time_or("start", i64::MIN)?,
         period.get_ms().map_or(i64::MIN, |ms| now_ms().saturating_sub(ms)),
     );
+    // The tenant's rules name the namespaces of other teams.
+    let policy = tenants[0]
+        .scope()
+        .is_none()
+        .then(|| file.preview_retention_rule(&tenants[0], signal, &matchers, period));
     let Tally { rows, examples } = match signal {
         Signal::Metrics => Box::pin(samples(querier, tenants, matchers, start, cutoff)).await?,
         Signal::Logs => Box::pin(lines(querier, tenants, matchers, start, cutoff)).await?,
@@ -65,10 +75,16 @@ pub(crate) async fn preview(querier: &Querier, tenant: TenantId, params: &Params
     let namespaces = places.iter().take(NAMESPACES_MAX).map(|([cluster, namespace], [examined, dropped])| {
         json!({"cluster": cluster, "namespace": namespace, "examined": examined, "dropped": dropped})
     });
-    Ok(json!({"status": "success", "data": [{
+    let mut item = json!({
         "signal": name, "examined": examined, "dropped": dropped, "changed": 0, "truncated": places.len() > NAMESPACES_MAX,
         "examples": examples, "namespaces": Vec::from_iter(namespaces),
-    }]}))
+    });
+    match policy {
+        Some(Ok(policy)) => item["policy"] = json!(policy),
+        Some(Err(reason)) => item["policy_error"] = reason.into(),
+        None => {}
+    }
+    Ok(json!({"status": "success", "data": [item]}))
 }
 
 async fn samples(

@@ -9,10 +9,10 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use parking_lot::Mutex;
-use serde_json::json;
+use serde_json::{Value, json};
 use sextant_distributor::RulePreview;
 use sextant_model::{TenantId, clock};
-use sextant_proto::{ErrorClass, SelectLimits};
+use sextant_proto::{ErrorClass, Limits, LimitsHandle, SelectLimits};
 use sextant_querier::{Querier, Selection, Visit};
 use sextant_server::{Mount, Process, Tenants, error, params::Params, routes};
 use sextant_tables::Signal;
@@ -26,19 +26,21 @@ type Failure = (ErrorClass, String);
 
 /// Adds the route to `process`.
 pub fn mount(process: &mut Process, querier: Querier) {
-    process
-        .routes
-        .prometheus
-        .push(Router::new().mount(routes::PREVIEW_INGEST_RULES, preview).with_state(querier));
+    process.routes.prometheus.push(
+        Router::new()
+            .mount(routes::PREVIEW_INGEST_RULES, preview)
+            .with_state((querier, process.limits.clone())),
+    );
 }
 
 async fn preview(
-    State(querier): State<Querier>,
+    State((querier, limits)): State<(Querier, LimitsHandle)>,
     Extension(tenants): Extension<Tenants>,
     RawQuery(query): RawQuery,
     body: Body,
 ) -> Response {
-    match previews(&querier, &tenants.0, &Params::parse(query.as_deref(), b""), body).await {
+    match previews(&querier, &limits.current(), &tenants.0, &Params::parse(query.as_deref(), b""), body).await
+    {
         Ok(data) => Json(json!({"status": "success", "data": data})).into_response(),
         Err((class, reason)) => error(class, &reason),
     }
@@ -50,10 +52,11 @@ fn invalid(reason: impl ToString) -> Failure {
 
 async fn previews(
     querier: &Querier,
+    file: &Limits,
     tenants: &[TenantId],
     params: &Params,
     body: Body,
-) -> Result<Vec<RulePreview>, Failure> {
+) -> Result<Vec<Value>, Failure> {
     let [tenant] = tenants else { return Err(invalid("X-Scope-OrgID must name exactly one tenant")) };
     params.check_known(&["start", "end", "match"]).map_err(|e| invalid(e.0))?;
     let end = params.time_or("end", clock::now_ms()).map_err(|e| invalid(e.0))?;
@@ -70,12 +73,38 @@ async fn previews(
     let body = to_bytes(body, BODY_BYTES_MAX).await;
     let body = body
         .map_err(|e| invalid(format!("cannot read the rules, which may have {BODY_BYTES_MAX} bytes: {e}")))?;
-    let mut done = Vec::new();
-    for empty in RulePreview::parse(std::str::from_utf8(&body).map_err(invalid)?).map_err(invalid)? {
+    let run = |empty: RulePreview| {
         let matchers =
             if empty.signal() == Signal::Metrics { series.clone() } else { empty.stream_matchers() };
         let limits = SelectLimits { series_max: ROWS_MAX + 1, ..SelectLimits::default() };
-        done.push(fill(querier, tenant, empty, Selection { matchers, start, end, limits }).await?);
+        fill(querier, tenant, empty, Selection { matchers, start, end, limits })
+    };
+    let all = RulePreview::parse(std::str::from_utf8(&body).map_err(invalid)?).map_err(invalid)?;
+    // The tenant's rules name the namespaces of other teams.
+    let policy = all.first().filter(|_| tenant.scope().is_none());
+    let policy = policy.map(|first| file.preview_ingest_rules(tenant, first.rules()));
+    let mut done = Vec::new();
+    for empty in all {
+        let own = run(empty).await?;
+        let mut item = json!(own);
+        match &policy {
+            Some(Ok(policy)) => {
+                item["policy"] = json!(policy);
+                let is_alone = policy.naming() == own.rules();
+                let whole = if is_alone {
+                    Ok(own)
+                } else {
+                    run(RulePreview::new(own.signal(), policy.naming().clone())).await
+                };
+                match whole {
+                    Ok(whole) => item["policy"]["effect"] = json!(whole),
+                    Err((_, reason)) => item["policy_error"] = reason.into(),
+                }
+            }
+            Some(Err(reason)) => item["policy_error"] = json!(reason),
+            None => {}
+        }
+        done.push(item);
     }
     Ok(done)
 }

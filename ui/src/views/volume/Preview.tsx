@@ -13,6 +13,7 @@ import { Tabs } from '../../components/Tabs';
 import { formatCount } from '../../lib/format';
 import { setParams, useChoice, useParam } from '../../lib/router';
 import { placeTitle, type Place } from './place';
+import { periodInWords, Policy, type ResultingPolicy } from './Policy';
 import { EXAMPLE, expiryRule } from './rules';
 import './volume.css';
 
@@ -28,6 +29,9 @@ interface Effect extends Counts {
   examples: { before: string; after: string | null }[];
   /** Only for expiry. */
   namespaces?: (Place & Counts)[];
+  /** Not for a reader with a scope. */
+  policy?: ResultingPolicy & { effect?: Effect };
+  policy_error?: string;
 }
 
 const COLUMNS: Column<Place & Counts>[] = [
@@ -49,8 +53,45 @@ function summary({ signal, examined, dropped, changed, merged, truncated, namesp
   ].join(' ');
 }
 
-function Result({ path, options, config }: { path: string; options: RequestOptions; config: string }) {
+function Outcome({ effects, config }: { effects: Effect[]; config: string }) {
   const scope = useAccess('read');
+  const { policy, policy_error: error } = effects[0] ?? {};
+  return (
+    <>
+      {policy && (
+        <section className="stack" aria-label="The resulting policy">
+          <h3>The resulting policy</h3>
+          {effects.map(
+            ({ signal, policy: whole }) =>
+              whole?.effect && <span key={signal}>With all rules, {summary(whole.effect)}</span>,
+          )}
+          <Policy {...policy} />
+        </section>
+      )}
+      {error && <Notice>The rule cannot be tried together with the others: {error}</Notice>}
+      <Notice>
+        Nothing was changed.
+        {policy &&
+          ' To get this policy, set these keys in the limits file, and keep the tenant’s other keys.'}
+        {scope &&
+          ' A rule applies to the whole tenant, although this preview covers only your scope. Send this page’s address to an admin, who sees the resulting policy.'}
+      </Notice>
+      <Code>{policy?.config ?? config}</Code>
+    </>
+  );
+}
+
+function Result({
+  path,
+  options,
+  config,
+  children,
+}: {
+  path: string;
+  options: RequestOptions;
+  config: string;
+  children?: ReactNode;
+}) {
   const effects = useFetch(config, ({ signal }) => requestData<Effect[]>(path, { ...options, signal }), {
     timeless: true,
   });
@@ -58,6 +99,7 @@ function Result({ path, options, config }: { path: string; options: RequestOptio
     <Async of={effects} empty={<Empty title="The text has no rules" />}>
       {(all) => (
         <div className="stack">
+          {children}
           {all.map((effect) => (
             <div key={effect.signal} className="stack">
               <strong>{summary(effect)}</strong>
@@ -78,11 +120,7 @@ function Result({ path, options, config }: { path: string; options: RequestOptio
               ))}
             </div>
           ))}
-          <Notice>
-            Nothing was changed. To apply the rule, add it to the tenant in the limits file.
-            {scope && ' It then applies to the whole tenant, although this preview covers only your scope.'}
-          </Notice>
-          <Code>{config}</Code>
+          <Outcome effects={all} config={config} />
         </div>
       )}
     </Async>
@@ -173,7 +211,9 @@ function Expire() {
           path="api/v1/retention/preview"
           options={{ form: { signal, selector, period } }}
           config={config}
-        />
+        >
+          <span>Matching rows would be kept {periodInWords(period)}.</span>
+        </Result>
       )}
     </>
   );
