@@ -76,6 +76,14 @@ impl Job {
         }
     }
 
+    /// `None` for work on rollups.
+    pub(crate) fn kind(&self) -> Option<JobKind> {
+        match self {
+            Self::Blocks(job) => Some(job.kind),
+            Self::Rollup(_) => None,
+        }
+    }
+
     pub(crate) fn is_open(&self, manifest: &Manifest) -> bool {
         self.inputs().iter().all(|id| manifest.block(*id).is_some())
     }

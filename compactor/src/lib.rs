@@ -5,29 +5,34 @@
 //! leftovers are later collected as orphans.
 //!
 //! **Architecture Invariant:** the compactor never holds a lock that a writer or reader waits for, and keeps no
-//! essential state. Everything it needs is in the manifests.
+//! essential state. Everything it needs is in the bucket.
 
 #![forbid(unsafe_code)]
 
 mod config;
 mod damage;
 mod failed;
-mod hold;
+mod grace;
+mod holds;
 mod job;
 mod metrics;
 mod notices;
 mod policy;
+mod problems;
 mod retention;
 mod routes;
 mod schedule;
 mod service;
+mod size;
 mod start;
 mod team;
 mod visit;
+mod volume;
 mod work;
 
 pub use config::CompactorConfig;
 pub use metrics::CompactorMetrics;
+pub use problems::RetentionProblems;
 pub use service::Compactor;
 pub use start::{KEYS, start};
 pub use team::{generator_addresses, share_tenants};

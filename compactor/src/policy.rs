@@ -1,189 +1,164 @@
-//! How long a tenant's rows of one signal are kept, and which settings of the limits file say so.
+//! How long a tenant's rows of one signal are kept: as one version of the limits states it, and as several together allow.
 
 use serde::{Deserialize, Serialize};
 use sextant_model::{MatchOp, Matcher, TenantId};
-use sextant_proto::{LimitDuration, Limits, RetentionRules, TenantLimits, TenantNaming};
+use sextant_proto::{LimitDuration, Limits, RetentionRules, TenantLimits};
 use sextant_storage::RollupRetention;
 use sextant_tables::Signal;
 
-/// A retention period in the limits file.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Setting {
-    pub target: Target,
-    pub period: LimitDuration,
-    pub origin: Origin,
+/// What one version of the limits says. The default keeps everything.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Periods {
+    pub rows: LimitDuration,
+    /// For a rollup, 0 is not forever but the period of the rows.
+    pub rollup_5m: LimitDuration,
+    pub rollup_1h: LimitDuration,
+    pub rules: Vec<(Selector, LimitDuration)>,
 }
 
-impl Setting {
-    /// Whether it is a deliberate change of `old`. A default or an omission is also what remains if the file is cut off.
-    pub fn replaces(&self, old: &Self) -> bool {
-        self.target == old.target && (self.origin == Origin::Override || self.origin == old.origin)
+/// Matchers on the stored names. It is recorded as it is applied, and not as it was written, so a release that reads a rule
+/// differently has another policy.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(try_from = "StoredSelector", into = "StoredSelector")]
+pub(crate) struct Selector(pub Vec<Matcher>);
+
+/// The name, the operator and the value of each matcher.
+type StoredSelector = Vec<[String; 3]>;
+
+impl PartialEq for Selector {
+    fn eq(&self, other: &Self) -> bool {
+        self.0.iter().all(|m| other.0.contains(m)) && other.0.iter().all(|m| self.0.contains(m))
     }
 }
 
-/// Why a tenant has a period.
-#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub(crate) enum Origin {
-    Default,
-    Override,
-    /// The tenant's list omits a default rule, so that rule's rows have the tenant's period.
-    Omission,
-}
-
-/// What a period is for.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub(crate) enum Target {
-    Rows,
-    Rollup5m,
-    Rollup1h,
-    /// The name, the operator and the value of each matcher.
-    Selector(Vec<[String; 3]>),
-}
-
-impl Target {
-    fn is_selector(&self) -> bool {
-        matches!(self, Self::Selector(_))
-    }
-
-    fn selector(matchers: &[Matcher]) -> Self {
-        let mut parts =
-            Vec::from_iter(matchers.iter().map(|m| [m.name.clone(), m.op.to_string(), m.value.clone()]));
-        parts.sort();
-        Self::Selector(parts)
+impl From<Selector> for StoredSelector {
+    fn from(selector: Selector) -> Self {
+        selector.0.into_iter().map(|m| [m.name, m.op.to_string(), m.value]).collect()
     }
 }
 
-fn matcher([name, operator, value]: &[String; 3]) -> Result<Matcher, String> {
-    let known = [MatchOp::Equal, MatchOp::NotEqual, MatchOp::Regex, MatchOp::NotRegex];
-    let op = known.into_iter().find(|op| op.to_string() == *operator).ok_or("unknown operator")?;
-    Matcher::new(name, op, value).map_err(|error| error.to_string())
+impl TryFrom<StoredSelector> for Selector {
+    type Error = String;
+
+    fn try_from(stored: StoredSelector) -> Result<Self, String> {
+        let matcher = |[name, operator, value]: &[String; 3]| {
+            let known = [MatchOp::Equal, MatchOp::NotEqual, MatchOp::Regex, MatchOp::NotRegex];
+            let op = known.into_iter().find(|op| op.to_string() == *operator).ok_or("unknown operator")?;
+            Matcher::new(name, op, value).map_err(|error| error.to_string())
+        };
+        stored.iter().map(matcher).collect::<Result<_, _>>().map(Self)
+    }
 }
 
-/// The periods that the file sets for a tenant.
-pub(crate) fn settings(file: &Limits, tenant: &TenantId, signal: Signal) -> Vec<Setting> {
-    let unset = periods(&TenantLimits::default(), &TenantNaming::default(), signal);
-    let defaults = periods(file.defaults(), file.default_naming(), signal);
-    let own = periods(file.of(tenant), file.naming(tenant), signal);
-    let mut all = Vec::new();
-    for stated in &own {
-        let origin = if defaults.contains(stated) { Origin::Default } else { Origin::Override };
-        if origin == Origin::Override || !unset.contains(stated) {
-            all.push(Setting { target: stated.0.clone(), period: stated.1, origin });
+impl Periods {
+    /// Those of a tenant, or else of all without an override.
+    pub fn of(file: &Limits, tenant: Option<&TenantId>, signal: Signal) -> Self {
+        let (limits, naming) = match tenant {
+            Some(tenant) => (file.of(tenant), file.naming(tenant)),
+            None => (file.defaults(), file.default_naming()),
+        };
+        let rules = limits.retention_rules(naming, signal).into_iter();
+        let rules = rules.map(|(selector, period)| (Selector(selector.to_vec()), period)).collect();
+        match signal {
+            Signal::Metrics => Self {
+                rows: limits.retention,
+                rollup_5m: limits.rollup_5m_retention,
+                rollup_1h: limits.rollup_1h_retention,
+                rules,
+            },
+            Signal::Logs => Self { rows: limits.log_retention, rules, ..Self::default() },
+            Signal::Table(table) => Self {
+                rows: LimitDuration::from_ms(limits.table_retention_ms(table.name())),
+                rules,
+                ..Self::default()
+            },
         }
     }
-    let general = own.iter().filter(|(target, _)| !target.is_selector()).map(|(_, period)| *period);
-    let period = general.max_by_key(|period| period.get_ms().unwrap_or(i64::MAX)).unwrap_or_default();
-    for (target, _) in defaults {
-        if target.is_selector() && own.iter().all(|(stated, _)| *stated != target) {
-            all.push(Setting { target, period, origin: Origin::Omission });
+
+    /// Says for an alert how they differ from `old`.
+    pub fn describe_change(&self, old: &Self) -> String {
+        let text =
+            |period: LimitDuration| period.get().map_or_else(|| "forever".to_owned(), |_| period.to_string());
+        let mut parts = Vec::new();
+        if self.rows != old.rows {
+            parts.push(format!("kept {} instead of {}", text(self.rows), text(old.rows)));
         }
+        for (name, now, before) in
+            [("5m", self.rollup_5m, old.rollup_5m), ("1h", self.rollup_1h, old.rollup_1h)]
+        {
+            if now != before {
+                parts.push(format!("rollup_{name}_retention {now} instead of {before}"));
+            }
+        }
+        for (selector, period) in self.rules.iter().filter(|rule| !old.rules.contains(rule)) {
+            parts.push(format!("{} kept {}", RetentionRules::format_selector(&selector.0), text(*period)));
+        }
+        for (selector, period) in &old.rules {
+            if self.rules.iter().all(|(own, _)| own != selector) {
+                parts.push(format!(
+                    "{} no longer kept {}",
+                    RetentionRules::format_selector(&selector.0),
+                    text(*period)
+                ));
+            }
+        }
+        if parts.is_empty() { "rules in another order".to_owned() } else { parts.join("; ") }
     }
-    all
 }
 
-fn periods(limits: &TenantLimits, keys: &TenantNaming, signal: Signal) -> Vec<(Target, LimitDuration)> {
-    let mut all = Vec::new();
-    let rules = match signal {
-        Signal::Metrics => {
-            all.push((Target::Rows, limits.retention));
-            // For a rollup, 0 is not forever but the period of the rows.
-            let rollups = [
-                (Target::Rollup5m, limits.rollup_5m_retention),
-                (Target::Rollup1h, limits.rollup_1h_retention),
-            ];
-            all.extend(rollups.into_iter().filter(|(_, period)| *period != LimitDuration::OFF));
-            keys.retention_series.given()
-        }
-        Signal::Logs => {
-            all.push((Target::Rows, limits.log_retention));
-            let streams = limits.log_retention_streams.iter();
-            all.extend(streams.map(|rule| (Target::selector(&rule.selector.matchers), rule.period)));
-            &[]
-        }
-        Signal::Table(table) => {
-            let seconds = limits.table_retention_ms(table.name()).unwrap_or(0).unsigned_abs().div_ceil(1000);
-            all.push((Target::Rows, LimitDuration::from_secs(seconds)));
-            keys.table_retention_rows.get(table.name()).map(RetentionRules::given).unwrap_or_default()
-        }
-    };
-    all.extend(rules.iter().map(|(selector, period)| (Target::selector(selector), *period)));
-    all
-}
-
+/// Periods in the form in which they are applied.
 #[derive(Clone, PartialEq)]
 pub(crate) struct Policy {
     pub signal: Signal,
     pub rules: RetentionRules,
-    limits: TenantLimits,
+    /// The period of the rows that match no rule.
+    pub default_ms: Option<i64>,
+    /// Only for metrics.
+    pub rollups: RollupRetention,
 }
 
 impl Policy {
-    /// What the file says, except that nothing expires before a setting in `held` allows it.
-    pub fn new(file: &Limits, tenant: &TenantId, signal: Signal, held: &[Setting]) -> Self {
-        Self::try_new(file, tenant, signal, held).unwrap_or_else(|reason| {
-            tracing::warn!(%tenant, signal = signal.name(), reason, "invalid retention rules; keeping all rows");
-            Self { signal, rules: RetentionRules::default(), limits: TenantLimits::default() }
-        })
-    }
-
-    fn try_new(file: &Limits, tenant: &TenantId, signal: Signal, held: &[Setting]) -> Result<Self, String> {
-        let (limits, keys) = (TenantLimits::clone(file.of(tenant)), file.naming(tenant));
-        let rules = match signal {
-            Signal::Metrics => keys.retention_series.clone(),
-            Signal::Logs => {
-                let streams = limits.log_retention_streams.iter();
-                RetentionRules::new(streams.map(|rule| (&rule.selector.matchers[..], rule.period)))?
+    pub fn new(signal: Signal, periods: &Periods) -> Self {
+        let tiers = RollupRetention::of(&TenantLimits {
+            retention: periods.rows,
+            rollup_5m_retention: periods.rollup_5m,
+            rollup_1h_retention: periods.rollup_1h,
+            ..TenantLimits::default()
+        });
+        match RetentionRules::new(periods.rules.iter().map(|(selector, period)| (&selector.0[..], *period))) {
+            Ok(rules) => {
+                Self { signal, default_ms: tiers.longest_ms(), rollups: tiers.extended_by(&rules), rules }
             }
-            Signal::Table(table) => keys.table_retention_rows.get(table.name()).cloned().unwrap_or_default(),
-        };
-        let mut policy = Self { signal, rules, limits };
-        // Rollups fall back on the period of the rows, and selectors on both.
-        for target in [Target::Rows, Target::Rollup5m, Target::Rollup1h] {
-            held.iter().filter(|setting| setting.target == target).for_each(|setting| policy.extend(setting));
-        }
-        let default_ms = policy.default_ms();
-        for setting in held {
-            if let Target::Selector(parts) = &setting.target {
-                let selector = parts.iter().map(matcher).collect::<Result<Vec<_>, _>>()?;
-                policy.rules = policy.rules.keeping(&selector, setting.period, default_ms)?;
+            Err(reason) => {
+                tracing::warn!(signal = signal.name(), reason, "invalid retention rules; keeping all rows");
+                Self::new(signal, &Periods::default())
             }
         }
-        Ok(policy)
     }
 
-    /// Raises a period that has no selector.
-    fn extend(&mut self, Setting { target, period, .. }: &Setting) {
-        let (raw_ms, limits) = (self.limits.retention.get_ms(), &mut self.limits);
-        let (own, unset_ms) = match (self.signal, target) {
-            (Signal::Metrics, Target::Rollup5m) => (&mut limits.rollup_5m_retention, raw_ms),
-            (Signal::Metrics, Target::Rollup1h) => (&mut limits.rollup_1h_retention, raw_ms),
-            (Signal::Metrics, _) => (&mut limits.retention, None),
-            (Signal::Logs, _) => (&mut limits.log_retention, None),
-            (Signal::Table(table), _) => {
-                if period.outlasts(limits.table_retention_ms(table.name())) {
-                    limits.table_retention.insert(table.name().to_owned(), *period);
-                }
-                return;
+    /// Keeps each row for the longer of its two periods.
+    pub fn or_longer(&self, other: &Self) -> Self {
+        let rollups = self.rollups.or_longer(other.rollups);
+        let rules =
+            other.groups().into_iter().try_fold(self.rules.clone(), |rules, (selectors, period_ms)| {
+                let period = LimitDuration::from_ms(period_ms);
+                selectors
+                    .iter()
+                    .try_fold(rules, |rules, selector| rules.keeping(selector, period, self.default_ms))
+            });
+        match rules {
+            Ok(rules) => Self { rules, rollups, ..*self },
+            // They are too complex together, so all rows get the longest period.
+            Err(_) => {
+                Self { rules: RetentionRules::default(), default_ms: rollups.longest_ms(), rollups, ..*self }
             }
-        };
-        if period.outlasts(own.get_ms().or(unset_ms)) {
-            *own = *period;
         }
     }
 
-    /// The period of the rows that match no rule.
-    pub fn default_ms(&self) -> Option<i64> {
-        match self.signal {
-            Signal::Metrics => RollupRetention::of(&self.limits).longest_ms(),
-            Signal::Logs => self.limits.log_retention.get_ms(),
-            Signal::Table(table) => self.limits.table_retention_ms(table.name()),
-        }
-    }
-
-    /// Only for metrics.
-    pub fn rollups(&self) -> RollupRetention {
-        RollupRetention::of(&self.limits).extended_by(&self.rules)
+    /// Selectors by their period. Each row matches exactly one.
+    pub fn groups(&self) -> Vec<(&[Vec<Matcher>], Option<i64>)> {
+        static ALL_ROWS: [Vec<Matcher>; 1] = [Vec::new()];
+        let groups = Vec::from_iter(self.rules.periods(self.default_ms));
+        if groups.is_empty() { vec![(&ALL_ROWS, self.default_ms)] } else { groups }
     }
 }

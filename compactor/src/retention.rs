@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use sextant_model::{Matcher, TenantId, clock::now_ms};
+use sextant_model::{Matcher, TenantId, clock::earliest_ms};
 use sextant_storage::{BlockId, Manifest, Resolution, Result, TombstoneId, expire_lines, oldest_line_ms};
 use sextant_tables::Signal;
 
@@ -34,8 +34,8 @@ impl Policy {
         force: bool,
     ) -> Result<i64> {
         let mut next_ms = i64::MAX;
-        for (selectors, period_ms) in Vec::from_iter(self.rules.shorter(self.default_ms())) {
-            let now = now_ms();
+        for (selectors, period_ms) in Vec::from_iter(self.rules.shorter(self.default_ms)) {
+            let now = earliest_ms();
             let end_ms = now.saturating_sub(period_ms);
             let due_ms = end_ms.saturating_sub(if force { 0 } else { period_ms / EXPIRY_SHARE });
             let expired = Expired { selectors, due_ms, end_ms };

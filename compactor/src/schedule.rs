@@ -13,14 +13,13 @@ use futures::{
     StreamExt,
     stream::{self, FuturesUnordered},
 };
-use sextant_model::{TenantId, clock::now_ms};
-use sextant_proto::Limits;
+use sextant_model::{TenantId, clock::earliest_ms};
 use sextant_storage::{ChangeFeed, Result};
 use sextant_tables::Signal;
 
 use crate::{
     Compactor,
-    policy::settings,
+    grace::Record,
     team::Members,
     visit::{Due, Visited},
 };
@@ -34,8 +33,8 @@ const EXTRA_VISITS: usize = 3;
 #[derive(Default)]
 struct Entry {
     visited: Visited,
-    /// The limits of the last visit.
-    limits: Option<Arc<Limits>>,
+    /// The policies of the last pass.
+    record: Arc<Record>,
     may_have_changed: bool,
 }
 
@@ -73,7 +72,13 @@ impl<'a> Schedule<'a> {
                 while self.pass().await {}
             }
         };
-        tokio::join!(passes, join_backlogs(compactor));
+        tokio::join!(
+            passes,
+            join_backlogs(compactor),
+            Box::pin(compactor.keep_record()),
+            Box::pin(compactor.watch_holds()),
+            Box::pin(compactor.watch_space())
+        );
     }
 
     /// Returns whether a tenant has more jobs than its turn allowed.
@@ -85,19 +90,18 @@ impl<'a> Schedule<'a> {
             tracing::warn!(%error, "cannot list tenants for compaction; will retry");
         }
         compactor.waiting.lock().retain(|(tenant, _), _| self.entries.contains_key(tenant));
-        compactor.held.lock().retain(|(tenant, _)| self.entries.contains_key(tenant));
-        let (mut visits, limits) = (Vec::new(), compactor.limits.current());
+        let (mut visits, record) = (Vec::new(), compactor.grace.known().unwrap_or_default());
         for (tenant, signals) in &mut self.entries {
             for (name, entry) in signals {
                 let Some(signal) = Signal::named(name) else { continue };
-                let differs =
-                    |old: &Limits| settings(old, tenant, signal) != settings(&limits, tenant, signal);
-                if entry.limits.as_ref().is_none_or(|old| !Arc::ptr_eq(old, &limits) && differs(old)) {
+                let old = std::mem::replace(&mut entry.record, record.clone());
+                if !Arc::ptr_eq(&old, &record)
+                    && old.history(tenant, signal) != record.history(tenant, signal)
+                {
                     entry.visited = Visited::default();
                 }
-                entry.limits = Some(limits.clone());
                 let is_wanted =
-                    std::mem::take(&mut entry.may_have_changed) || entry.visited.due.is_at(now_ms());
+                    std::mem::take(&mut entry.may_have_changed) || entry.visited.due.is_at(earliest_ms());
                 if is_wanted {
                     compactor.waiting.lock().entry((tenant.clone(), name)).or_insert_with(Instant::now);
                     visits.push(compactor.visit(tenant, signal, &mut entry.visited, self.sweep_interval));

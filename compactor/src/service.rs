@@ -1,22 +1,33 @@
 //! The compactor's state, its options per tenant, and compaction on request.
 
 use std::{
-    collections::{HashMap, HashSet},
-    sync::Arc,
+    collections::HashMap,
+    sync::{Arc, atomic::AtomicBool},
     time::{Duration, Instant},
 };
 
-use sextant_model::{TenantId, clock::now_ms};
-use sextant_proto::{LimitsHandle, metrics::Metrics};
+use sextant_model::{TenantId, clock::earliest_ms};
+use sextant_proto::{Limits, LimitsHandle, ShardClient, metrics::Metrics};
 use sextant_storage::{
-    ChangeFeed, Compaction, CompactionOptions, Manifests, ObjectStore, Result, plan, plan_deletions,
+    ChangeFeed, Compaction, CompactionOptions, Manifests, ObjectStore, Result, Volume, plan, plan_deletions,
 };
 use sextant_tables::Signal;
 use tokio::sync::{Mutex, watch};
 
 use crate::{
-    config::CompactorConfig, damage::Damage, failed::Failed, hold::Caller, job::Slots,
-    metrics::CompactorMetrics, policy::Policy, retention::Oldest, schedule::Schedule, team::Team, work::Work,
+    config::CompactorConfig,
+    damage::Damage,
+    failed::Failed,
+    grace::Grace,
+    holds::Hold,
+    job::Slots,
+    metrics::CompactorMetrics,
+    policy::{Periods, Policy},
+    retention::Oldest,
+    schedule::Schedule,
+    size::SizeRetention,
+    team::Team,
+    work::Work,
 };
 
 /// By tenant and the name of the signal.
@@ -42,8 +53,15 @@ pub struct Compactor {
     failed: ByManifest<Arc<Mutex<Failed>>>,
     /// Since when each manifest has been due, until no job of it is left to start.
     pub(crate) waiting: ByManifest<Instant>,
-    /// The manifests whose rows are kept by a setting that the limits file has lost.
-    pub(crate) held: parking_lot::Mutex<HashSet<(TenantId, &'static str)>>,
+    pub(crate) grace: Grace,
+    pub(crate) holds: ByManifest<Hold>,
+    /// Whether this compactor has searched for them.
+    pub(crate) knows_holds: AtomicBool,
+    pub(crate) size: SizeRetention,
+    /// That of a local store.
+    pub(crate) volume: Option<Volume>,
+    /// For the holds of unflushed rows.
+    pub(crate) shards: Option<Arc<dyn ShardClient>>,
 }
 
 impl Compactor {
@@ -62,6 +80,7 @@ impl Compactor {
         let signals = Signal::stored().into_iter().map(of).collect();
         Self {
             config,
+            grace: Grace::new(limits.current()),
             limits,
             team: Team::default(),
             damage: Damage::new(manifests),
@@ -70,7 +89,11 @@ impl Compactor {
             slots: Slots::new(1),
             failed: ByManifest::default(),
             waiting: ByManifest::default(),
-            held: Default::default(),
+            holds: ByManifest::default(),
+            knows_holds: AtomicBool::new(false),
+            size: SizeRetention::default(),
+            volume: None,
+            shards: None,
         }
     }
 
@@ -102,7 +125,7 @@ impl Compactor {
         self.metrics.collect(metrics);
         let lag = self.waiting.lock().values().min().map_or(0.0, |since| since.elapsed().as_secs_f64());
         CompactorMetrics::collect_lag(metrics, lag);
-        CompactorMetrics::collect_holds(metrics, self.held.lock().len());
+        crate::metrics::collect_retention(metrics, self.all_holds(), &self.size, self.space());
     }
 
     /// How many damaged blocks any role of this process has met that are still in their manifests.
@@ -111,12 +134,14 @@ impl Compactor {
     }
 
     pub(crate) fn options(&self, policy: &Policy) -> CompactionOptions {
+        let defaults = CompactionOptions::default().with_long_windows();
         let options = CompactionOptions {
-            retention_ms: policy.rules.longest_ms(policy.default_ms()),
+            retention_ms: policy.rules.longest_ms(policy.default_ms),
             delete_delay_ms: self.config.delete_delay.as_millis() as i64,
-            ..CompactionOptions::default().with_long_windows()
+            log_block_bytes_max: defaults.log_block_bytes_max.min(self.size.block_bytes_max()),
+            ..defaults
         };
-        if policy.signal == Signal::Metrics { policy.rollups().limit(options) } else { options }
+        if policy.signal == Signal::Metrics { policy.rollups.limit(options) } else { options }
     }
 
     /// Lists the tenants that have blocks.
@@ -125,19 +150,31 @@ impl Compactor {
     }
 
     /// Merges a tenant's blocks until there is nothing left to merge. Waits for the jobs that other processes run.
-    /// It applies the limits file as it is, without the retention settings that the file has lost.
+    /// It applies the limits as they are, and so ends the tenant's grace periods.
     pub async fn compact(&self, tenant: &TenantId) -> Result<()> {
-        let mut result = Ok(());
+        let (mut result, file) = (Ok(()), self.limits.current());
+        self.end_grace(tenant, &file).await;
         for signal in Signal::of(tenant) {
-            let _one = self.failed(tenant, signal).lock_owned().await;
-            let store = self.store(signal);
-            let (policy, _) = &self.policy(store, tenant, Caller::Admin).await?;
-            policy.expire(store, tenant, &mut Oldest::new(), true).await?;
-            let options = &CompactionOptions { force: true, ..self.options(policy) };
-            result = result
-                .and(self.work_on_request(Work { store, tenant, options, policy, plan, turn: None }).await?);
+            let delay_ms = CompactionOptions::default().tombstone_delay_ms;
+            result = result.and(self.compact_signal(tenant, signal, &file, delay_ms).await?);
         }
         result
+    }
+
+    /// Fails as [`Self::work_on_request`] does.
+    pub(crate) async fn compact_signal(
+        &self,
+        tenant: &TenantId,
+        signal: Signal,
+        file: &Limits,
+        tombstone_delay_ms: i64,
+    ) -> Result<Result<()>> {
+        let _one = self.failed(tenant, signal).lock_owned().await;
+        let (store, policy) =
+            (self.store(signal), &Policy::new(signal, &Periods::of(file, Some(tenant), signal)));
+        policy.expire(store, tenant, &mut Oldest::new(), true).await?;
+        let options = &CompactionOptions { force: true, tombstone_delay_ms, ..self.options(policy) };
+        self.work_on_request(Work { store, tenant, options, policy, plan, turn: None }).await
     }
 
     /// Rewrites every block of a tenant that has deleted rows, removing them.
@@ -146,11 +183,11 @@ impl Compactor {
         for signal in Signal::of(tenant) {
             let _one = self.failed(tenant, signal).lock_owned().await;
             let store = self.store(signal);
-            let (policy, _) = &self.policy(store, tenant, Caller::Helper).await?;
+            let policy = &self.policy(tenant, signal).await?;
             let options = &CompactionOptions { tombstone_delay_ms: i64::MIN, ..self.options(policy) };
             let work = Work { store, tenant, options, policy, plan: plan_deletions, turn: None };
             result = result.and(self.work_on_request(work).await?);
-            store.manifests.commit(tenant, |m| Ok(m.without_done_tombstones(now_ms()))).await?;
+            store.manifests.commit(tenant, |m| Ok(m.without_done_tombstones(earliest_ms()))).await?;
         }
         result
     }

@@ -1,14 +1,14 @@
 //! The compactor's configuration keys, and its start within a process.
 
-use std::sync::Arc;
+use std::{path::Path, sync::Arc};
 
 use sextant_cluster_client::leases::Leases;
 use sextant_config::{Config, Key, Kind};
 use sextant_proto::ShardClient;
 use sextant_server::Process;
-use sextant_storage::{ChangeFeed, Manifests};
+use sextant_storage::{ChangeFeed, Manifests, Volume};
 
-use crate::{Compactor, CompactorConfig, job::Slots, notices, routes, team::Team};
+use crate::{Compactor, CompactorConfig, job::Slots, notices, routes, size::SizeLimit, team::Team};
 
 /// The compactor's configuration keys.
 pub const KEYS: &[Key] = &[
@@ -26,6 +26,19 @@ pub const KEYS: &[Key] = &[
         "15m",
         "How long a replaced block stays in the object store for queries that started earlier.",
     ),
+    Key::new(
+        "compactor.retention_grace",
+        Kind::Duration,
+        "7d",
+        "How long rows stay stored after a change that shortens their retention, so that it can be undone.",
+    ),
+    Key::new(
+        "compactor.retention_size",
+        Kind::Text,
+        "off",
+        "The size of all blocks, such as `20GiB`, beyond which the oldest are dropped. `auto` keeps a local store and the WAL within 80% of their volume, from compatibility level 0.5 on.",
+    )
+    .checked_by(|text| SizeLimit::parse(text).map(drop)),
 ];
 
 impl From<&Config> for CompactorConfig {
@@ -53,7 +66,9 @@ pub fn start(
     // A merge occupies its thread, so some are left for leases, span metrics and the other roles.
     let threads = tokio::runtime::Handle::try_current().map_or(1, |runtime| runtime.metrics().num_workers());
     let slots = Slots::new(if periodic && leases.is_some() { threads - 1 } else { threads / 2 });
-    let compactor = Compactor::new(config, process.limits.clone(), store, manifests.clone());
+    let mut compactor = Compactor::new(config, process.limits.clone(), store, manifests.clone());
+    compactor.shards = Some(shards.clone());
+    configure_retention(&mut compactor, process, periodic);
     let (compactor, feed) =
         (Arc::new(compactor.with_team(Team(leases), slots)), ChangeFeed::new(shards.clone(), &manifests));
     routes::mount(process, shards, manifests, compactor.clone());
@@ -70,4 +85,26 @@ pub fn start(
         process.add_task(async move { compactor.follow(Some(feed), sweep_interval, shutdown).await });
     }
     compactor
+}
+
+fn configure_retention(compactor: &mut Compactor, process: &Process, periodic: bool) {
+    let config = &process.config;
+    let data_dir = Path::new(config.text("data_dir"));
+    compactor.grace.period = config.duration("compactor.retention_grace");
+    compactor.grace.compatibility = Some(process.compatibility.clone());
+    compactor.volume = match config.optional("object_store") {
+        Some(url) => Volume::of_url(url),
+        None => Some(Volume::new(&data_dir.join("objects"))),
+    };
+    if periodic {
+        compactor.size.setting =
+            SizeLimit::parse(config.text("compactor.retention_size")).unwrap_or_default();
+        compactor.size.wal_dir = data_dir.join("log");
+        compactor.size.wal_segment_bytes = config.bytes("ingester.wal_segment_size");
+        if compactor.size.setting == SizeLimit::Auto && compactor.size_limit() == Some(SizeLimit::Off) {
+            tracing::warn!(
+                "compactor.retention_size=auto has no effect with a bucket or below compatibility level 0.5; state a size, or raise the level"
+            );
+        }
+    }
 }

@@ -2,7 +2,7 @@
 
 use std::{sync::atomic::Ordering, time::Duration};
 
-use sextant_model::{TenantId, clock::now_ms};
+use sextant_model::{TenantId, clock::earliest_ms};
 use sextant_storage::{
     CompactionOptions, Manifest, Result, StorageError, clean_sparingly, next_rollup_work, plan,
 };
@@ -11,7 +11,6 @@ use sextant_tables::Signal;
 use crate::{
     Compactor,
     failed::{FAILURE_BACKOFF, Failed, usable_parts},
-    hold::{Caller, RECHECK_MS, Record},
     retention::Oldest,
     work::{Progress, Work},
 };
@@ -47,7 +46,6 @@ pub(crate) struct Visited {
     /// When a retention rule next needs a tombstone. Finding that out reads blocks, so a sweep reuses it.
     expiry_due_ms: Option<i64>,
     oldest: Oldest,
-    record: Option<Record>,
     /// When orphans are next sought.
     listing_due_ms: Option<i64>,
 }
@@ -80,36 +78,27 @@ impl Compactor {
         let manifest = store.manifests.refresh(tenant).await?;
         if manifest.version != visited.version {
             (visited.version, visited.due, visited.expiry_due_ms) = (manifest.version, Due::Now, None);
-        } else if !visited.due.is_at(now_ms()) {
+        } else if !visited.due.is_at(earliest_ms()) {
             return Ok(visited.due);
         }
-        let (policy, is_held) = &self.policy(store, tenant, Caller::Owner(&mut visited.record)).await?;
-        let (options, key) = (self.options(policy), (tenant.clone(), signal.name()));
-        let recheck_ms = if *is_held && !manifest.blocks.is_empty() {
-            self.held.lock().insert(key);
-            now_ms() + RECHECK_MS
-        } else {
-            self.held.lock().remove(&key);
-            i64::MAX
-        };
-        let expiry_due_ms = match visited.expiry_due_ms.take().filter(|due_ms| now_ms() < *due_ms) {
+        let policy = &self.policy(tenant, signal).await?;
+        let options = self.options(policy);
+        let expiry_due_ms = match visited.expiry_due_ms.take().filter(|due_ms| earliest_ms() < *due_ms) {
             Some(due_ms) => Ok(due_ms),
-            None => policy
-                .expire(store, tenant, &mut visited.oldest, false)
-                .await
-                .map(|due_ms| due_ms.min(recheck_ms)),
+            None => policy.expire(store, tenant, &mut visited.oldest, false).await,
         };
         visited.expiry_due_ms = expiry_due_ms.as_ref().ok().copied();
-        let planned_ms = now_ms();
+        let planned_ms = earliest_ms();
         let work = Work { store, tenant, options: &options, policy, plan, turn: Some(TURN) };
         let progress = self.work(work, manifest.clone(), &mut failed).await;
         let cleaned =
-            clean_sparingly(&store.compaction, tenant, now_ms(), &options, &mut visited.listing_due_ms).await;
+            clean_sparingly(&store.compaction, tenant, earliest_ms(), &options, &mut visited.listing_due_ms)
+                .await;
         let (expiry_due_ms, progress, (_, clean_due_ms)) = (expiry_due_ms?, progress?, cleaned?);
         let millis = |duration: Duration| i64::try_from(duration.as_millis()).unwrap_or(i64::MAX);
         let mut until_ms = expiry_due_ms.min(clean_due_ms).min(planned_ms.saturating_add(millis(horizon)));
         if signal == Signal::Metrics {
-            let retention = policy.rollups();
+            let retention = policy.rollups;
             until_ms = until_ms
                 .min(next_rollup_work(&manifest, planned_ms, &options, retention).unwrap_or(i64::MAX));
         }
@@ -130,7 +119,7 @@ impl Compactor {
         // The task that has the lock plans again after its jobs.
         let Ok(mut failed) = self.failed(tenant, signal).try_lock_owned() else { return };
         let help = async {
-            let (policy, _) = &self.policy(store, tenant, Caller::Helper).await?;
+            let policy = &self.policy(tenant, signal).await?;
             let work = Work { store, tenant, options: &self.options(policy), policy, plan, turn: Some(TURN) };
             self.work(work, store.manifests.refresh(tenant).await?, &mut failed).await
         };
@@ -139,7 +128,7 @@ impl Compactor {
         }
     }
 
-    fn report(&self, tenant: &TenantId, signal: Signal, error: &StorageError) {
+    pub(crate) fn report(&self, tenant: &TenantId, signal: Signal, error: &StorageError) {
         self.metrics().failures.fetch_add(1, Ordering::Relaxed);
         tracing::warn!(%tenant, signal = signal.name(), %error, "compaction failed; will retry");
     }

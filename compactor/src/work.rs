@@ -5,10 +5,10 @@ use std::{
     time::{Duration, Instant},
 };
 
-use sextant_model::{TenantId, clock::now_ms};
+use sextant_model::{TenantId, clock::earliest_ms};
 use sextant_proto::FormatVersion;
 use sextant_storage::{
-    CompactionJob, CompactionOptions, Manifest, Result, StorageError, index_trace_ids, plan_rollups,
+    CompactionJob, CompactionOptions, JobKind, Manifest, Result, StorageError, index_trace_ids, plan_rollups,
 };
 use sextant_tables::Signal;
 use tokio::task::{JoinError, JoinSet};
@@ -78,9 +78,9 @@ impl Compactor {
         let Work { store, tenant, options, policy, plan, turn } = work;
         failed.retain(|_, at| at.elapsed() < FAILURE_BACKOFF);
         // Use the same time for all plans. With a moving cutoff, there would always be another expired row.
-        let now = now_ms();
+        let now = earliest_ms();
         let has_rollups = store.signal == Signal::Metrics && store.manifests.format() >= FormatVersion::V2;
-        let retention = policy.rollups();
+        let retention = policy.rollups;
         let mut run = Run {
             compactor: self,
             work,
@@ -103,6 +103,7 @@ impl Compactor {
                 }
             }
             let planned = jobs.len();
+            let mut jobs = self.fitting(jobs, &run.manifest, work);
             jobs.retain(|job| !run.failed.contains_key(job.inputs()));
             if jobs.is_empty() {
                 has_failed |=
@@ -124,11 +125,18 @@ impl Compactor {
             if !jobs.is_empty() && run.is_over() {
                 return run.result.map(|()| Progress::Unfinished);
             }
+            // Each job needs the room that the one before has freed.
+            let is_short = self.is_short_of_room();
+            if is_short {
+                jobs.truncate(1);
+            }
             if run.run_plan(jobs).await? {
                 if turn.is_some() {
                     return run.result.map(|()| Progress::Taken);
                 }
                 tokio::time::sleep(TAKEN_INTERVAL).await;
+            } else if is_short {
+                self.reclaim(tenant, store.signal).await?;
             }
             run.refresh().await?;
         }
@@ -171,6 +179,10 @@ impl Run<'_> {
             if !job.is_open(&self.manifest) {
                 continue;
             }
+            let store = match job.kind() {
+                Some(JobKind::Rewrite { .. }) => self.compactor.store_for_rewrites(store.signal)?,
+                _ => store.clone(),
+            };
             let Permit::Granted(claim) = team.permit(tenant, store.signal, job.inputs(), i + 1 < count).await
             else {
                 taken += 1;
@@ -178,7 +190,7 @@ impl Run<'_> {
             };
             self.started.get_or_insert_with(Instant::now);
             let is_rollup = matches!(job, Job::Rollup(_));
-            let (store, tenant, options) = (store.clone(), tenant.clone(), options.clone());
+            let (tenant, options) = (tenant.clone(), options.clone());
             running.spawn(async move {
                 let applied = job.run(&room, &store, &tenant, &options).await;
                 if let Some(claim) = claim {

@@ -84,7 +84,7 @@ const SECTIONS: &[(&str, &str, fn(&mut Metrics))] = &[
     ("Compactor", "", |m| {
         CompactorMetrics::default().collect(m);
         CompactorMetrics::collect_lag(m, 0.0);
-        CompactorMetrics::collect_holds(m, 0);
+        CompactorMetrics::collect_retention_example(m);
     }),
     ("Span metrics", "Reported by compactors.\n", |m| GeneratorMetrics::default().collect(m)),
     ("Querier", "", |m| {

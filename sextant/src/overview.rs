@@ -5,6 +5,7 @@ use std::{collections::HashSet, sync::Arc};
 use anyhow::{Context, Result};
 use serde_json::{Map, Value, json};
 use sextant_agent::Builtin;
+use sextant_cluster_client::clock;
 use sextant_compactor::Compactor;
 use sextant_dashboards::Dashboards;
 use sextant_distributor::{Distributor, LimitsFileMetrics};
@@ -137,10 +138,18 @@ impl Overview {
             });
         }
         let obstacles = self.obstacles();
+        let clocks = clock::wrong_clocks();
+        let mut problems: Vec<_> = clocks.iter().map(|clock| clock.summary.clone()).collect();
+        if let Some(found) = self.compactor.problems() {
+            problems.extend([found.held, found.dropped, found.full].concat());
+        }
         Ok(json!({
             "version": cli::version(),
             "ready": obstacles.is_empty(),
             "not_ready": obstacles,
+            "problems": problems,
+            "notes": clock::postponement().as_slice(),
+            "clocks": clocks,
             "multi_tenancy": self.multi_tenancy,
             "listeners": self.listeners.iter().map(|(n, a)| json!({"name": n, "address": a})).collect::<Vec<_>>(),
             "tenants": tenants,

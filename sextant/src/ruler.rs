@@ -1,22 +1,25 @@
 //! Connects the ruler to the other roles of its process.
 
-use std::{net::SocketAddr, path::Path, sync::Arc};
+use std::{net::SocketAddr, path::Path, sync::Arc, time::Duration};
 
 use anyhow::Result;
 use arrow_array::RecordBatch;
 use async_trait::async_trait;
 use sextant_agent::{AlertmanagerDiscovery, DiscoveredTargets};
+use sextant_compactor::Compactor;
 use sextant_distributor::Distributor;
-use sextant_kv::{Leases, Store};
+use sextant_kv::{KvError, Leases, Store};
 use sextant_model::{LabelsBuilder, TenantId};
 use sextant_proto::{WriteError, WriteFence};
 use sextant_querier::Querier;
-use sextant_ruler::{Backup, Dependencies, RowSink, Ruler, ServiceDiscovery, Targets};
+use sextant_ruler::{Backup, Dependencies, RowSink, Ruler, ServiceDiscovery, Targets, Trouble};
 use sextant_server::Process;
 use sextant_storage::{Manifests, TableSource};
 use sextant_tables::Table;
 
 use crate::{cluster, shards::Shards};
+
+const PROBLEMS_INTERVAL: Duration = Duration::from_secs(3);
 
 struct Rows(Arc<Distributor>);
 
@@ -68,6 +71,57 @@ pub fn backup(process: &Process, shards: &Shards, store: Store, manifests: &Mani
         let ingester = ingester.clone();
         async move { ingester.claim_bucket().await }
     }))
+}
+
+/// Stores the compactor's problems in the alerting state, from which a ruler of any process raises them as its own alerts.
+pub fn report_retention(process: &mut Process, shards: &Shards, compactor: Arc<Compactor>) -> Result<()> {
+    let config = &process.config;
+    let operator = TenantId::new(config.optional("ruler.tenant").unwrap_or(config.text("agent.tenant")))?;
+    let is_on = !config.duration("ruler.failure_delay").is_zero();
+    let store = shards.kv(Trouble::key_prefix(&operator).leak());
+    let report = async move {
+        // Several compactors may report during an upgrade, so each resolves an alert only once.
+        let mut resolved = Vec::new();
+        loop {
+            tokio::time::sleep(PROBLEMS_INTERVAL).await;
+            let Some(found) = compactor.problems() else {
+                resolved.clear();
+                continue;
+            };
+            let troubles = [
+                (Trouble::RetentionHeld, found.held),
+                (Trouble::RetentionBySize, found.dropped),
+                (Trouble::VolumeFull, found.full),
+            ];
+            let update = async {
+                store.sync().await?;
+                let update = store.update(|table, transaction| {
+                    for (trouble, lines) in &troubles {
+                        let description = (is_on && !lines.is_empty()).then(|| lines.join("\n"));
+                        if description.is_some() || !resolved.contains(trouble) {
+                            trouble.report(table, transaction, &operator, description.as_deref());
+                        }
+                    }
+                    Ok::<_, KvError>(())
+                });
+                update.await
+            };
+            if let Err(error) = update.await {
+                tracing::debug!(%error, "cannot store the alerts about retention; will retry");
+                continue;
+            }
+            resolved =
+                troubles.iter().filter(|(_, lines)| lines.is_empty()).map(|(trouble, _)| *trouble).collect();
+        }
+    };
+    let shutdown = process.until_shutdown();
+    process.add_task(async move {
+        tokio::select! {
+            () = shutdown => {}
+            () = report => {}
+        }
+    });
+    Ok(())
 }
 
 /// What MCP's tools need of the Alertmanager in a process without a ruler.

@@ -120,6 +120,9 @@ async fn run(role: Role, config: Config, budget: Budget, is_demo: bool) -> Resul
     let leases = shards.cluster().map(|cluster| cluster.leases.clone());
     let compactor =
         sextant_compactor::start(&mut process, shards.client(), manifests.clone(), leases, role.compacts());
+    if role.compacts() {
+        crate::ruler::report_retention(&mut process, &shards, compactor.clone())?;
+    }
     if role.queries() || role.rules() {
         store::prefetch::start(&mut process, role, manifests.clone(), shards.client());
         let options = StartOptions {

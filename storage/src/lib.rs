@@ -91,6 +91,7 @@ pub use metrics::{
 pub use object_store::ObjectStore;
 pub use rollup::{Resolution, SampleRun, Stretch, fill_omitted, filled_samples_max, stretches};
 pub use store::{GuardedStore, StoreMetrics, StoreMetricsSnapshot, StoreOptions, open_store};
+pub use store::{Volume, VolumeSpace};
 pub use table::{BatchSize, HeadRows, RowGroupRead, TableBlock, TableSource, TableView, write_table_block};
 pub use table::{PageRead, PageScan, SpanIndex, SpanPage, Term, TraceHashes, TraceReach, write_span_block};
 pub use upload::upload_block;

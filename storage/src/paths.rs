@@ -6,7 +6,8 @@
 //! tenants/<tenant>/logs/deletions/<ulid>.json                   deletion requests
 //! alerting/<tenant>/<20-digit version>                          uploaded rules, silences and configuration
 //! metric_reads/<tenant>/<20-digit version>                      how often each metric was read
-//! retention/<tenant>/<signal>.json                              the periods that the limits file has set
+//! retention_policies                                            the retention policies of the grace period
+//! retention/<tenant>/<signal>.json                              the retention settings, as release 0.4.0 records them
 //! deleted_tenants/<tenant>                                      the state of a tenant's last deletion
 //! backup/installation                                           the ID by which backups know their source
 //! backup/pins/<ulid>                                            the blocks that a running backup needs
@@ -38,7 +39,12 @@ pub fn metric_reads(tenant: &TenantId) -> Path {
     Path::from_iter(["metric_reads", tenant.as_str()])
 }
 
-/// The compactor's record of a tenant's retention settings.
+/// The retention policies of the grace period.
+pub fn retention_policies() -> Path {
+    Path::from("retention_policies")
+}
+
+/// A tenant's retention settings, as release 0.4.0 records them.
 pub fn retention(tenant: &TenantId, signal: &str) -> Path {
     Path::from_iter(["retention", tenant.as_str(), &format!("{signal}.json")])
 }

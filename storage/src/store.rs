@@ -13,6 +13,7 @@ mod local;
 mod probe;
 pub(crate) mod settings;
 mod throttle;
+mod volume;
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -35,6 +36,8 @@ pub use guard::{GuardedStore, StoreMetrics, StoreMetricsSnapshot};
 pub(crate) use probe::probe;
 use settings::{Environment, is_true};
 pub(crate) use throttle::is_throttled;
+pub(crate) use volume::is_full;
+pub use volume::{Volume, VolumeSpace};
 
 use crate::{Result, StorageError};
 

@@ -9,7 +9,9 @@ use sextant_compile_once::compile_once;
 use sextant_model::TenantId;
 use sextant_proto::fault;
 
-use crate::{BlockFiles, CHUNK_BYTES, ObjectMeta, Result, StorageError, block::ObjectChecksums, paths};
+use crate::{
+    BlockFiles, CHUNK_BYTES, ObjectMeta, Result, StorageError, block::ObjectChecksums, paths, store::is_full,
+};
 
 /// Larger objects are uploaded in parts of this size, so that a failure retries only one part.
 const PART_BYTES: usize = 16 << 20;
@@ -23,19 +25,36 @@ const IN_FLIGHT: usize = 4;
 /// that leaves an orphan, which the compactor removes.
 #[compile_once]
 pub async fn upload_block(store: &Arc<dyn ObjectStore>, tenant: &TenantId, files: &BlockFiles) -> Result<()> {
+    let path = |name: &str| paths::object(tenant, files.signal, files.meta.id, name);
     // Use owned values: the compiler cannot prove that futures over borrowed ones are `Send` in a spawned task.
     let puts: Vec<_> = files
         .objects
         .iter()
-        .map(|(name, bytes)| {
-            put_object(store.clone(), paths::object(tenant, files.signal, files.meta.id, name), bytes.clone())
-        })
+        .map(|(name, bytes)| put_object(store.clone(), path(name), bytes.clone()))
         .collect();
-    stream::iter(puts).buffer_unordered(IN_FLIGHT).try_collect::<()>().await
+    let mut puts = stream::iter(puts).buffer_unordered(IN_FLIGHT);
+    while let Some((object, result)) = puts.next().await {
+        let Err(error) = result else { continue };
+        // Each retry of a flush is a new block, so their orphans would take whatever room is freed.
+        let is_flush = files.meta.seq == 0;
+        if is_flush && is_full(&error) {
+            while puts.next().await.is_some() {}
+            for (name, _) in &files.objects {
+                let _ = store.delete(&path(name)).await;
+            }
+        }
+        return Err(StorageError::store("put", object.as_ref(), error));
+    }
+    Ok(())
 }
 
-async fn put_object(store: Arc<dyn ObjectStore>, path: Path, bytes: Bytes) -> Result<()> {
-    put(&store, &path, bytes).await.map_err(|e| StorageError::store("put", path.as_ref(), e))
+async fn put_object(
+    store: Arc<dyn ObjectStore>,
+    path: Path,
+    bytes: Bytes,
+) -> (Path, object_store::Result<()>) {
+    let result = put(&store, &path, bytes).await;
+    (path, result)
 }
 
 async fn put(store: &Arc<dyn ObjectStore>, path: &Path, bytes: Bytes) -> object_store::Result<()> {

@@ -139,7 +139,7 @@ impl Dataset {
 
     /// Applies the tenants' retention and read limit, and charges reads to `memory`.
     pub(crate) fn limited(mut self, querier: &Querier, memory: QueryMemory) -> Self {
-        let now = clock::now_ms();
+        let now = clock::earliest_ms();
         for view in &mut self.tenants {
             let (limits, keys) = querier.limits_with_naming(&view.tenant);
             view.expiry =

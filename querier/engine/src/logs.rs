@@ -69,6 +69,11 @@ impl From<LogError> for QueryError {
     }
 }
 
+/// The time from which retention counts. A clock that may be ahead must hide no rows.
+pub(crate) fn expiry_time_ns() -> i64 {
+    sextant_model::clock::earliest_ms().saturating_mul(1_000_000)
+}
+
 impl Querier {
     pub(crate) fn log_source(&self) -> LogSource {
         let source = self.source();
@@ -88,7 +93,7 @@ impl Querier {
 
     /// A view without the lines that have expired.
     pub(crate) fn unexpired(&self, view: LogView) -> LogView {
-        view.with_retention(|tenant| self.limits(std::slice::from_ref(tenant)), now())
+        view.with_retention(|tenant| self.limits(std::slice::from_ref(tenant)), expiry_time_ns())
     }
 
     /// Runs a read of lines as an admitted query.

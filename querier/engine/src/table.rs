@@ -43,7 +43,7 @@ pub(crate) use self::{
     session::TableSession,
     trail::admin_of,
 };
-use crate::{engine::Querier, error::QueryError, logs::now};
+use crate::{engine::Querier, error::QueryError, logs::expiry_time_ns};
 
 /// A partition gets a part of a block only if that has about this many rows.
 const STRIPE_ROWS: u64 = 64 << 10;
@@ -109,12 +109,14 @@ impl Querier {
                 if let Some(rules) = keys.table_retention_rows.get(table.name()) {
                     longest_ms = rules.longest_ms(default_ms);
                     for (selectors, period_ms) in rules.shorter(default_ms) {
-                        view =
-                            view.without_expired(selectors, (now() / 1_000_000).saturating_sub(period_ms))?;
+                        view = view.without_expired(
+                            selectors,
+                            (expiry_time_ns() / 1_000_000).saturating_sub(period_ms),
+                        )?;
                     }
                 }
-                let expired =
-                    longest_ms.map_or(i64::MIN, |ms| now().saturating_sub(ms.saturating_mul(1_000_000)));
+                let expired = longest_ms
+                    .map_or(i64::MIN, |ms| expiry_time_ns().saturating_sub(ms.saturating_mul(1_000_000)));
                 Ok::<_, QueryError>((view, expired))
             }));
         }

@@ -121,8 +121,9 @@ groups:
           description: 'A compactor has had a backlog for over two hours, so queries read more blocks and retention is late.'
           runbook_url: '{{ $externalURL }}/runbooks/SextantCompactionDelayed'
 
+      # A compactor that reports deadlines raises this as one of the ruler's own alerts.
       - alert: SextantRetentionHeld
-        expr: group by (cluster) (sextant_compactor_retention_holds > 0)
+        expr: group by (cluster) (sextant_compactor_retention_holds > 0) unless on (cluster) sextant_compactor_retention_deadline_seconds
         for: 10m
         labels: {severity: warning}
         annotations:

@@ -101,6 +101,23 @@ struct FlushParams {
     compact: bool,
 }
 
+/// A flush fails on a full volume, so expired rows go first. The blocks that it does write may have more of them.
+async fn flush_making_room(s: &Overview, tenants: &Tenants) -> anyhow::Result<()> {
+    const ATTEMPTS_MAX: usize = 4;
+    if tenants.0.is_empty() || !s.multi_tenancy {
+        s.compactor.apply_size_limit().await;
+    }
+    let mut attempts = 0;
+    loop {
+        attempts += 1;
+        s.compactor.make_room(&tenants.0).await?;
+        match s.shards.flush().await {
+            Err(_) if attempts < ATTEMPTS_MAX && s.compactor.is_short_of_room() => {}
+            done => return done,
+        }
+    }
+}
+
 async fn flush(
     State(s): State<Arc<Overview>>,
     axum::Extension(tenants): axum::Extension<Tenants>,
@@ -110,7 +127,9 @@ async fn flush(
         Ok(p) => p,
         Err(e) => return error(ErrorClass::BadRequest, &e.to_string()),
     };
-    if let Err(e) = s.shards.flush().await {
+    let flushed =
+        if params.compact { Box::pin(flush_making_room(&s, &tenants)).await } else { s.shards.flush().await };
+    if let Err(e) = flushed {
         return error(ErrorClass::Unavailable, &format!("{e:#}"));
     }
     if params.compact

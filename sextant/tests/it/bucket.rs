@@ -234,7 +234,12 @@ fn retention_frees_old_rows_beside_one_from_a_wrong_clock() {
         std::fs::write(&limits, "defaults: {retention: 7d, log_retention: 7d}").unwrap();
         let _sextant = start(
             dir.path(),
-            &["--limits-file", limits.to_str().unwrap(), "--compactor.interval=200ms"],
+            &[
+                "--limits-file",
+                limits.to_str().unwrap(),
+                "--compactor.retention-grace=1s",
+                "--compactor.interval=200ms",
+            ],
             &[],
         )
         .unwrap();

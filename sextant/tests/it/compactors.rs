@@ -72,8 +72,13 @@ fn an_idle_tenant_costs_nothing_and_is_still_served_on_time() {
     let file = folder.path().join("limits.yaml");
     set(&file, "defaults: {}\n");
     let limits = format!("--limits-file={}", file.display());
-    let own =
-        ["--agent.host-metrics=false", "--ingester.shards=1", "--compactor.delete-delay=500ms", &limits];
+    let own = [
+        "--agent.host-metrics=false",
+        "--ingester.shards=1",
+        "--compactor.delete-delay=500ms",
+        "--compactor.retention-grace=1s",
+        &limits,
+    ];
     let args = [&FLAGS[..], &own].concat();
     // Dies between its second flush's commit and the release, by which a flush is reported.
     let sextant = Sextant::start(folder.path(), &args, Some("flush.after_manifest=abort@2"));

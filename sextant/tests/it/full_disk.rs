@@ -7,9 +7,14 @@ use std::{
     process::Command,
 };
 
+use rand::distr::{Alphanumeric, SampleString};
+use serde_json::{Value, json};
+use sextant_model::clock::now_ms;
+
 use crate::{
     binary::Sextant,
     ledger::{Ledger, Written, eventually, flush, metric, readiness},
+    limits_file::set,
 };
 
 const TAKES_WRITES: &str = "sextant_ingester_shard_takes_writes{shard=\"0\"}";
@@ -136,6 +141,93 @@ fn a_full_disk_with_the_object_store_on_it_refuses_until_there_is_space() {
     let sextant = start(folder.path(), &args(None));
     ledger.check_stored(&sextant, "after a restart");
     assert_eq!(ledger.stored(&sextant).1, 0);
+}
+
+/// Writes about 200 kB of spans of the service `noisy`, and one of `quiet`. They are `n` minutes younger than two days.
+fn write_spans(sextant: &Sextant, n: i64) -> Result<(), String> {
+    let ns = format!("{}000000", now_ms() - 2 * 86_400_000 + n * 60_000);
+    let of = |service: &str, ids: std::ops::Range<i64>| {
+        let spans = Value::from_iter(ids.map(|id| {
+            json!({"traceId": format!("{:032x}", n + 1), "spanId": format!("{id:016x}"), "name": "span", "traceState": n.to_string(),
+                "startTimeUnixNano": ns, "endTimeUnixNano": ns, "status": {"message": Alphanumeric.sample_string(&mut rand::rng(), 2600)}})
+        }));
+        json!({"resource": {"attributes": [{"key": "service.name", "value": {"stringValue": service}}]}, "scopeSpans": [{"spans": spans}]})
+    };
+    let body = json!({"resourceSpans": [of("quiet", 1..2), of("noisy", 2..102)]}).to_string();
+    let (status, reason) = sextant.post("/v1/traces", "application/json", body.into()).unwrap();
+    (status == 200).then_some(()).ok_or(reason)
+}
+
+fn quiet_spans(sextant: &Sextant) -> Vec<i64> {
+    let rows =
+        sextant.sql("SELECT trace_state::bigint AS n FROM spans WHERE service_name = 'quiet' ORDER BY n");
+    rows.as_array().unwrap().iter().map(|row| row["n"].as_i64().unwrap()).collect()
+}
+
+#[sextant_testkit::needs(privilege = "mount")]
+#[test]
+fn a_volume_without_a_free_byte_recovers_after_a_restart_with_a_shorter_retention() {
+    let by_selector = "table_retention_rows: {spans: [{selector: '{service_name=`noisy`}', period: 1d}]}";
+    let by_age = "table_retention: {spans: 1d}";
+    for (limits, has_reserve) in [(by_age, true), (by_selector, true), (by_age, false)] {
+        let folder = tempfile::tempdir().unwrap();
+        let (disk, file) = (Disk::mount(&folder.path().join("data"), "16m"), folder.path().join("limits"));
+        set(&file, "{}");
+        let args = [args(None), vec![format!("--limits-file={}", file.display())]].concat();
+        let (mut sextant, mut written) = (start(folder.path(), &args), 0);
+        let mut ledger = Ledger::new(None, "kept", 40);
+        ledger.write_all(&sextant, 3);
+        let mut can_flush = true;
+        while write_spans(&sextant, written).is_ok() {
+            written += 1;
+            can_flush = can_flush && (written % 4 != 0 || flush(&sextant, None).0 == 204);
+        }
+        sextant.kill();
+        if !has_reserve {
+            // As if it had filled up under 0.4.0.
+            std::fs::remove_file(disk.0.join("objects/staging/reserve")).unwrap();
+        }
+        disk.fill();
+        set(&file, &format!("defaults: {{{limits}}}"));
+        let sextant = start(folder.path(), &args);
+        sextant.flush(true);
+        eventually("writes go on", || write_spans(&sextant, written));
+        ledger.check(&sextant, limits);
+        if limits == by_selector {
+            assert_eq!(quiet_spans(&sextant), Vec::from_iter(0..=written));
+        }
+    }
+}
+
+#[sextant_testkit::needs(privilege = "mount")]
+#[test]
+fn retention_by_size_keeps_the_newest_rows_and_the_current_state() {
+    const WRITES: i64 = 240;
+    let folder = tempfile::tempdir().unwrap();
+    let _disk = Disk::mount(&folder.path().join("data"), "24m");
+    let sextant =
+        start(folder.path(), &[args(None), vec!["--compactor.retention-size=auto".to_owned()]].concat());
+    let versions = [1, 2].map(|n| {
+        json!({"time": (now_ms() - 3 * 86_400_000 + n) * 1_000_000, "action": "updated", "resource_version": n.to_string(),
+            "id": {"api_version": "v1", "kind": "ConfigMap", "namespace": "shop", "name": "old", "uid": "u"}, "object": "{}"})
+    });
+    let body = json!({"cluster": "eu", "versions": versions}).to_string();
+    let (status, reason) =
+        sextant.post("/api/v1/kubernetes/upload", "application/json", body.into()).unwrap();
+    assert!(status < 300, "{reason}");
+    for n in 0..WRITES {
+        eventually("a write succeeds", || write_spans(&sextant, n));
+        if n % 4 == 3 {
+            eventually("a flush succeeds", || match flush(&sextant, None) {
+                (204, _) => Ok(()),
+                (_, reason) => Err(reason),
+            });
+        }
+    }
+    let kept = quiet_spans(&sextant);
+    assert_eq!(kept, Vec::from_iter(kept[0]..WRITES));
+    assert!(kept.len() > 40 && metric(&sextant, "sextant_compactor_size_retention_bytes_total") > 0.0);
+    assert_eq!(sextant.sql("SELECT resource_version AS v FROM resources"), json!([{"v": "2"}]));
 }
 
 #[test]

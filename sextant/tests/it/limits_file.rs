@@ -102,6 +102,7 @@ fn retention_removes_old_samples_from_queries_and_from_the_store() {
         "--multi-tenancy=true",
         "--compactor.interval=1s",
         "--compactor.delete-delay=1s",
+        "--compactor.retention-grace=1s",
         &limits,
     ];
     let sextant = Sextant::start(folder.path(), &args, None);

@@ -10,6 +10,7 @@ use sextant_testkit::{Mutator, eventually};
 
 use crate::{
     binary::{Sextant, encode, remote_write},
+    ledger::metric,
     limits_file::set,
 };
 
@@ -27,6 +28,7 @@ const TESTS: [(&str, &str); 7] = [
     ("=``", "_"),
 ];
 
+#[derive(Clone)]
 struct Row {
     id: usize,
     values: [char; 3],
@@ -73,6 +75,19 @@ fn is_kept(row: &Row, days: i64) -> bool {
     days == 0 || row.age_ms < days * DAY
 }
 
+fn limits_with(rules: &[Rule], days: i64) -> Value {
+    let of = |signal| {
+        Value::from_iter(
+            rules
+                .iter()
+                .map(|rule| json!({"selector": rule.selector(signal), "period": format!("{}d", rule.days)})),
+        )
+    };
+    let period = format!("{days}d");
+    json!({"retention": period, "log_retention": period, "table_retention": {"spans": period},
+            "retention_series": of("metrics"), "log_retention_streams": of("logs"), "table_retention_rows": {"spans": of("spans")}})
+}
+
 struct Server {
     sextant: Sextant,
     dir: tempfile::TempDir,
@@ -80,17 +95,16 @@ struct Server {
 }
 
 impl Server {
-    fn start(compactor_interval: &str) -> Self {
+    fn start(more: &[&str]) -> Self {
         let dir = tempfile::tempdir().unwrap();
         set(&dir.path().join("limits"), "defaults: {span_metrics: false}");
         let flags = [
             &*format!("--limits-file={}", dir.path().join("limits").display()),
-            &format!("--compactor.interval={compactor_interval}"),
             "--agent.host-metrics=false",
             "--http.admin-api",
             "--ingester.usage-interval=0s",
         ];
-        Self { sextant: Sextant::start(dir.path(), &flags, None), dir, reloads: 0 }
+        Self { sextant: Sextant::start(dir.path(), &[&flags, more].concat(), None), dir, reloads: 0 }
     }
 
     fn reload(&mut self, mut limits: Value) {
@@ -170,6 +184,25 @@ impl Server {
         assert_eq!(self.sextant.sql("SELECT count(*) AS n FROM spans")[0]["n"], rows.len(), "{what}");
     }
 
+    /// Lets the compactor delete whatever it would.
+    fn await_passes(&self) {
+        let passes = || metric(&self.sextant, "sextant_compactor_passes_total");
+        let end = passes() + 20.0;
+        eventually(|| (passes() > end).then_some(()).ok_or("too few passes".to_owned()));
+        self.post("/api/v1/admin/tsdb/clean_tombstones", "json", Vec::new());
+    }
+
+    fn await_holds(&self, count: f64) {
+        eventually(|| {
+            let holds = metric(&self.sextant, "sextant_compactor_retention_holds");
+            let (_, alerts) = self.sextant.get("/alertmanager/api/v2/alerts");
+            let described = alerts.matches("unless it is undone").count() as f64;
+            ([holds, described] == [count; 2])
+                .then_some(())
+                .ok_or(format!("{holds} holds, not {count}: {alerts}"))
+        });
+    }
+
     fn preview(&self, signal: &str, selector: &str, period: &str) -> (u16, String) {
         self.sextant.get(&format!(
             "/api/v1/retention/preview?signal={signal}&selector={}&period={period}",
@@ -180,7 +213,7 @@ impl Server {
 
 #[test]
 fn generated_rules_preview_hide_and_delete_what_a_naive_filter_does() {
-    let (mut server, now, mut rows) = (Server::start("1h"), now_ms(), Vec::new());
+    let (mut server, now, mut rows) = (Server::start(&["--compactor.interval=1h"]), now_ms(), Vec::new());
     let first: usize = std::env::var("SEXTANT_SEED").map_or(0, |seed| seed.parse().unwrap());
     for round in 0..3 {
         let mut random = Mutator::new((first + round) as u64, &[]);
@@ -207,15 +240,7 @@ fn generated_rules_preview_hide_and_delete_what_a_naive_filter_does() {
                 "{body}"
             );
         }
-        let of =
-            |signal| {
-                Value::from_iter(rules.iter().map(
-                    |rule| json!({"selector": rule.selector(signal), "period": format!("{}d", rule.days)}),
-                ))
-            };
-        let period = format!("{days}d");
-        let limits = json!({"retention": period, "log_retention": period, "table_retention": {"spans": period},
-            "retention_series": of("metrics"), "log_retention_streams": of("logs"), "table_retention_rows": {"spans": of("spans")}});
+        let limits = limits_with(&rules, days);
         server.reload(limits.clone());
         rows.retain(|row| {
             is_kept(row, rules.iter().find(|rule| rule.matches(row)).map_or(days, |rule| rule.days))
@@ -239,7 +264,7 @@ fn generated_rules_preview_hide_and_delete_what_a_naive_filter_does() {
 
 #[test]
 fn rollups_end_with_their_rule() {
-    let (mut server, end) = (Server::start("1h"), now_ms() / HOUR * HOUR);
+    let (mut server, end) = (Server::start(&["--compactor.interval=1h"]), now_ms() / HOUR * HOUR);
     // Six hours of each day, far from any cutoff.
     let times =
         (0..12).rev().flat_map(|day| (1..=720).map(move |n| (end - day * DAY - 18 * HOUR + n * 30_000, 1.0)));
@@ -275,7 +300,8 @@ fn rollups_end_with_their_rule() {
 
 #[test]
 fn the_compactor_applies_a_new_rule_by_itself() {
-    let (mut server, now) = (Server::start("50ms"), now_ms());
+    let (mut server, now) =
+        (Server::start(&["--compactor.interval=50ms", "--compactor.retention-grace=1s"]), now_ms());
     let rows = [(1, 'a'), (2, 'b')].map(|(id, value)| Row { id, values: [value; 3], age_ms: 2 * DAY });
     server.write(&rows, now);
     server.compact();
@@ -291,4 +317,82 @@ fn the_compactor_applies_a_new_rule_by_itself() {
     });
     server.reload(json!({"log_retention_streams": rules}));
     server.expect(&rows[1..], now, "deleted");
+}
+
+#[test]
+fn undoing_generated_edits_restores_every_row() {
+    let (mut server, now) =
+        (Server::start(&["--compactor.interval=50ms", "--compactor.delete-delay=0s"]), now_ms());
+    let mut random = Mutator::new(std::env::var("SEXTANT_SEED").map_or(0, |seed| seed.parse().unwrap()), &[]);
+    let rows = Vec::from_iter((1..=60).map(|id| {
+        let age_ms = (5 - (id as i64 - 1) / 10) * DAY + 12 * HOUR - id as i64;
+        Row { id, values: [(); 3].map(|()| *random.pick(&['a', 'b', 'c', '_'])), age_ms }
+    }));
+    server.write(&rows, now);
+    for days in [2, 0, 4] {
+        let rules = Vec::from_iter((0..3).map(|_| Rule::draw(&mut random)));
+        let (limits, mut visible) = (limits_with(&rules, days), rows.clone());
+        visible.retain(|row| {
+            is_kept(row, rules.iter().find(|rule| rule.matches(row)).map_or(days, |rule| rule.days))
+        });
+        server.reload(limits.clone());
+        server.sextant.flush(false);
+        server.expect(&visible, now, &format!("hidden by {limits}"));
+        server.await_passes();
+    }
+    server.reload(json!({}));
+    server.expect(&rows, now, "restored");
+}
+
+#[test]
+fn a_hold_is_reported_only_if_rows_would_be_lost() {
+    let (mut server, now) = (Server::start(&[]), now_ms());
+    server.write(
+        &[(1, 'a', 2 * DAY), (2, 'b', HOUR)].map(|(id, value, age_ms)| Row {
+            id,
+            values: [value; 3],
+            age_ms,
+        }),
+        now,
+    );
+    let [old, recent] = [0, 1].map(|test| limits_with(&[Rule { tests: vec![(1, test)], days: 1 }], 0));
+    // First in the head, then in blocks.
+    for removed in ["", r#"; {namespace=\"b\"} no longer kept 1d"#] {
+        server.reload(old.clone());
+        server.await_holds(3.0);
+        let labels =
+            [r#"{tenant="anonymous",signal="logs",change="{namespace=\"a\"} kept 1d"#, removed, "\"}"]
+                .concat();
+        let days =
+            (metric(&server.sextant, &format!("sextant_compactor_retention_deadline_seconds{labels}")) * 1e3
+                - now as f64)
+                / DAY as f64;
+        assert_eq!(days.round(), 7.0);
+        server.reload(recent.clone());
+        server.await_holds(0.0);
+        server.sextant.flush(false);
+    }
+}
+
+#[test]
+fn an_override_keeps_the_default_masks_and_a_preview_shows_them() {
+    let dir = tempfile::tempdir().unwrap();
+    let text = r"defaults: {log_rules: [{action: redact, regex: 'token=\w+'}]}
+overrides: {anonymous: {log_rules: [{action: drop, regex: healthz}]}}";
+    set(&dir.path().join("limits"), text);
+    let sextant =
+        Sextant::start(dir.path(), &[&format!("--limits-file={}/limits", dir.path().display())], None);
+    let values = ["healthz", "token=abc"].map(|line| [format!("{}000000", now_ms() - 1000), line.to_owned()]);
+    let lines = json!({"streams": [{"stream": {"app": "a"}, "values": values}]}).to_string();
+    sextant.post("/loki/api/v1/push", "application/json", lines.into()).unwrap();
+    assert_eq!(sextant.sql("SELECT line FROM logs"), json!([{"line": "[REDACTED]"}]));
+    let rule = "log_rules: [{action: drop, regex: RED}]";
+    let (_, body) = sextant.post("/api/v1/ingest_rules/preview", "application/yaml", rule.into()).unwrap();
+    let policy = serde_json::from_str::<Value>(&body).unwrap()["data"][0]["policy"].take();
+    assert_eq!(
+        [0, 1, 2].map(|n| policy["rules"][n]["origin"].clone()),
+        ["tenant", "defaults", "new"],
+        "{body}"
+    );
+    assert_eq!(policy["effect"]["dropped"], 1, "{body}");
 }

@@ -69,6 +69,17 @@ impl RollupRetention {
         }
     }
 
+    /// Keeps each tier for the longer of its two periods.
+    #[must_use]
+    pub fn or_longer(self, other: Self) -> Self {
+        Self { periods: std::array::from_fn(|tier| Some(self.periods[tier]?.max(other.periods[tier]?))) }
+    }
+
+    /// How long samples keep the resolution that they have in `block`; `None` is forever.
+    pub fn resolution_period_ms(&self, block: &BlockMeta) -> Option<i64> {
+        self.up_to(tier(block.downsampled_to()))
+    }
+
     /// Adapts the options for [`super::plan`]. It must drop nothing that a rollup is to keep, and build no block that is long for
     /// the raw samples' period.
     pub fn limit(&self, mut options: CompactionOptions) -> CompactionOptions {

@@ -12,6 +12,13 @@ pub(super) const BASELINE_LEVEL: u8 = u8::MAX;
 /// Blocks of one job, besides the baseline.
 const INPUTS_MAX: usize = 32;
 
+impl BlockMeta {
+    /// Whether it has only states that have outlived the retention period, because they still held then.
+    pub fn is_baseline(&self) -> bool {
+        self.level == BASELINE_LEVEL
+    }
+}
+
 /// Plans a job if a block has had expired rows since before `overdue_ms`.
 pub(super) fn expiry(
     manifest: &Manifest,
@@ -20,7 +27,7 @@ pub(super) fn expiry(
     used: &mut HashSet<BlockId>,
 ) -> Option<CompactionJob> {
     let expired = manifest.blocks.iter().filter(|block| block.min_t < cutoff_ms);
-    let (baseline, mut others): (Vec<&BlockMeta>, Vec<_>) = expired.partition(|b| b.level == BASELINE_LEVEL);
+    let (baseline, mut others): (Vec<&BlockMeta>, Vec<_>) = expired.partition(|b| b.is_baseline());
     others.sort_by_key(|block| block.min_t);
     others.truncate(INPUTS_MAX.min(table_inputs_max()));
     others.first().filter(|oldest| oldest.min_t < overdue_ms)?;

@@ -25,15 +25,19 @@ use object_store::{
     path::Path,
 };
 
+use super::volume::{Priority, RESERVE, Volume};
+
 /// A local directory whose writes are synced before they return.
 #[derive(Debug)]
 pub struct DurableLocal {
     inner: LocalFileSystem,
     staging: PathBuf,
+    volume: Volume,
+    block_priority: Priority,
 }
 
 /// The directory for files being written, next to `tenants`.
-const STAGING: &str = "staging";
+pub(super) const STAGING: &str = "staging";
 /// A staged file older than this is abandoned, since no write takes that long.
 const STAGED_MAX: Duration = Duration::from_secs(3600);
 
@@ -44,7 +48,12 @@ impl DurableLocal {
         let prepared = std::fs::create_dir_all(&staging).and_then(|()| remove_old_files(&staging));
         prepared.map_err(|e| put_error(staging.display().to_string(), e))?;
         // Otherwise the empty directories of deleted blocks would be listed as blocks.
-        Ok(Self { inner: LocalFileSystem::new_with_prefix(dir)?.with_automatic_cleanup(true), staging })
+        let inner = LocalFileSystem::new_with_prefix(dir)?.with_automatic_cleanup(true);
+        Ok(Self { inner, staging, volume: Volume::new(dir), block_priority: Priority::Block })
+    }
+
+    pub(super) fn with_block_priority(self, block_priority: Priority) -> Self {
+        Self { block_priority, ..self }
     }
 }
 
@@ -52,7 +61,7 @@ fn remove_old_files(dir: &FsPath) -> io::Result<()> {
     for entry in std::fs::read_dir(dir)? {
         let entry = entry?;
         let age = entry.metadata().and_then(|m| m.modified()).ok().and_then(|t| t.elapsed().ok());
-        if age.is_some_and(|a| a > STAGED_MAX) {
+        if age.is_some_and(|a| a > STAGED_MAX) && entry.file_name() != RESERVE {
             // Another process may be doing the same.
             let _ = std::fs::remove_file(entry.path());
         }
@@ -81,10 +90,13 @@ impl ObjectStore for DurableLocal {
         };
         let target = self.inner.path_to_filesystem(location)?;
         let (staging, name) = (self.staging.clone(), location.to_string());
+        let (volume, priority) = (self.volume.clone(), Priority::of(location, self.block_priority));
         run(name, move || {
-            let staged = Staged::create(&staging)?;
-            write_at(&staged.file, &payload, 0)?;
-            staged.place(&target, create)
+            volume.write(priority, payload.content_length() as u64, || {
+                let staged = Staged::create(&staging)?;
+                write_at(&staged.file, &payload, 0)?;
+                staged.place(&target, create)
+            })
         })
         .await?;
         Ok(PutResult { e_tag: None, version: None })
@@ -98,7 +110,8 @@ impl ObjectStore for DurableLocal {
         let target = self.inner.path_to_filesystem(location)?;
         let (staging, name) = (self.staging.clone(), location.to_string());
         let staged = run(name.clone(), move || Staged::create(&staging)).await?;
-        Ok(Box::new(LocalUpload { staged: Some(staged), target, name, size: 0 }))
+        let (volume, priority) = (self.volume.clone(), Priority::of(location, self.block_priority));
+        Ok(Box::new(LocalUpload { staged: Some(staged), target, name, size: 0, volume, priority }))
     }
 
     async fn get_opts(&self, location: &Path, options: GetOptions) -> Result<GetResult> {
@@ -148,14 +161,18 @@ struct LocalUpload {
     target: PathBuf,
     name: String,
     size: u64,
+    volume: Volume,
+    priority: Priority,
 }
 
 #[async_trait]
 impl MultipartUpload for LocalUpload {
     fn put_part(&mut self, data: PutPayload) -> UploadPart {
         let (file, offset) = (self.staged.as_ref().map(|staged| staged.file.clone()), self.size);
-        self.size += data.content_length() as u64;
-        Box::pin(run(self.name.clone(), move || write_at(file.as_deref().ok_or_else(ended)?, &data, offset)))
+        let (volume, priority, bytes) = (self.volume.clone(), self.priority, data.content_length() as u64);
+        self.size += bytes;
+        let write = move || write_at(file.as_deref().ok_or_else(ended)?, &data, offset);
+        Box::pin(run(self.name.clone(), move || volume.write(priority, bytes, write)))
     }
 
     async fn complete(&mut self) -> Result<PutResult> {

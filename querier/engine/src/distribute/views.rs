@@ -8,7 +8,7 @@ use sextant_model::TenantId;
 use sextant_promql_eval::QueryMemory;
 use sextant_proto::ShardId;
 
-use crate::{dataset::Dataset, engine::Querier, error::QueryError, logs::now};
+use crate::{dataset::Dataset, engine::Querier, error::QueryError, logs::expiry_time_ns};
 
 /// The tenants of a query, in its order.
 #[derive(Clone, PartialEq, Message)]
@@ -40,7 +40,7 @@ impl Views {
             manifest,
             shards: querier.source().shards.shards_of(tenant).map(|shard| shard.0).collect(),
         };
-        Self { tenants: versions.into_iter().map(view).collect(), now_ns: now() }
+        Self { tenants: versions.into_iter().map(view).collect(), now_ns: expiry_time_ns() }
     }
 
     /// Each tenant with its manifest version and shards.

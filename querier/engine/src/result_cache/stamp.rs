@@ -122,7 +122,7 @@ impl TenantStamp {
         });
         let responses = try_join_all(asked).await?;
         let manifest = source.manifests.of(request.signal()).load(tenant).await?;
-        let ((limits, keys), now_ms) = (querier.limits_with_naming(tenant), clock::now_ms());
+        let ((limits, keys), now_ms) = (querier.limits_with_naming(tenant), clock::earliest_ms());
         let mut changed: Vec<Times> = responses.iter().flat_map(|r| &r.ranges).copied().collect();
         if let Some(old) = old {
             // Equal limits are not enough: a retention that was in force in between may have removed rows.

@@ -1,0 +1,224 @@
+//! Each step runs in a new compactor, so only the bucket remembers anything.
+
+use object_store::memory::InMemory;
+use sextant_model::Matcher;
+use sextant_proto::{LimitDuration, LimitsHandle, TenantLimits};
+use sextant_storage::{METRICS, ManifestOptions, Manifests};
+use sextant_tables::spans;
+use sextant_testkit::Mutator;
+
+use super::*;
+use crate::{CompactorConfig, holds::Searched, job::tests::flush, size::SizeLimit, visit::Visited};
+
+const FILE: &str = "defaults:
+  retention: 1d
+  log_retention: 1d
+  rollup_1h_retention: 3d
+  table_retention:
+    spans: 1d
+    audit_trail: 7y
+  retention_series:
+    - {selector: '{name=`a`}', period: 2h}
+    - {selector: '{name=~`b|c`}', period: 9d}
+  log_retention_streams:
+    - {selector: '{name=`b`}', period: 0}
+overrides:
+  anonymous:
+    retention: 5d
+    log_retention: 0
+    retention_series:
+      - {selector: '{name=`a`}', period: 2h}
+      - {selector: '{name=~`b|c`}', period: 20d}
+    table_retention_rows:
+      spans:
+        - {selector: '{name!=`a`}', period: 100y}
+  other:
+    retention_series: []
+";
+
+fn compactor(bucket: &Arc<InMemory>, file: &str) -> Option<Compactor> {
+    let limits = LimitsHandle::new(Limits::from_yaml(file, &TenantLimits::default()).ok()?);
+    let manifests = Arc::new(Manifests::new(bucket.clone(), METRICS, ManifestOptions::default()));
+    Some(Compactor::new(CompactorConfig::default(), limits, bucket.clone(), manifests))
+}
+
+const NAMES: [&str; 4] = ["a", "b", "c", "z"];
+
+/// After how long the compactor deletes a row, by a tombstone or with its block.
+fn period(policy: &Policy, name: &str) -> i64 {
+    let matches = |selector: &Vec<Matcher>| selector.iter().all(|matcher| matcher.matches(name));
+    let shorter = policy.rules.shorter(policy.default_ms).filter(|(all, _)| all.iter().any(matches));
+    let of_blocks = [policy.rules.longest_ms(policy.default_ms), policy.rollups.longest_ms()];
+    shorter.map(|(_, ms)| ms).chain(of_blocks.into_iter().flatten()).min().unwrap_or(i64::MAX)
+}
+
+/// The period of a row of each tenant, signal and name.
+async fn periods(compactor: &Compactor) -> Vec<i64> {
+    compactor.record_policies().await.unwrap();
+    let mut all = Vec::new();
+    for tenant in [TenantId::anonymous(), TenantId::new("other").unwrap(), TenantId::audit()] {
+        for signal in Signal::of(&tenant) {
+            let policy = compactor.policy(&tenant, signal).await.unwrap();
+            all.extend(NAMES.map(|name| period(&policy, name)));
+        }
+    }
+    all
+}
+
+#[tokio::test]
+async fn a_file_that_is_cut_anywhere_shortens_no_period() {
+    let (recorded, mut harmful) = (Arc::new(InMemory::new()), 0);
+    let whole = periods(&compactor(&recorded, FILE).unwrap()).await;
+    let is_safe = |found: Vec<i64>| found.iter().zip(&whole).all(|(found, whole)| found >= whole);
+    for cut in (0..FILE.len()).map(|end| &FILE[..end]) {
+        let (Some(unaware), bucket) = (compactor(&Arc::default(), cut), Arc::new(recorded.fork())) else {
+            continue;
+        };
+        harmful += usize::from(!is_safe(periods(&unaware).await));
+        for file in [cut, "", cut] {
+            assert!(is_safe(periods(&compactor(&bucket, file).unwrap()).await), "{cut}");
+        }
+    }
+    assert!(harmful > 20, "{harmful}");
+}
+
+#[test]
+fn a_row_has_the_longest_period_that_it_had_during_the_grace() {
+    const GRACE: usize = 3;
+    let tests = [("=`a`", "a"), ("=`b`", "b"), ("=~`a|c`", "ac"), ("!=`a`", "bcz"), ("!~`b|c`", "az")];
+    for seed in 0..40 {
+        let (mut random, mut record) = (Mutator::new(seed, &[]), Record::default());
+        let mut stated = vec![[i64::MAX; 4]];
+        for now_ms in 0..20 {
+            let (raw, rollup) = (random.below(9), random.below(9));
+            let rules =
+                Vec::from_iter((0..random.below(4)).map(|_| (*random.pick(&tests), random.below(12))));
+            stated.push(NAMES.map(|name| {
+                let rule = rules.iter().find(|((_, names), _)| names.contains(name));
+                let ms = rule.map_or(if raw == 0 { 0 } else { raw.max(rollup) }, |(_, ms)| *ms);
+                if ms == 0 { i64::MAX } else { ms as i64 }
+            }));
+            let list = rules
+                .iter()
+                .map(|((test, _), ms)| format!("{{selector: '{{name{test}}}', period: {ms}ms}},"));
+            let (list, section) =
+                (String::from_iter(list), random.pick(&["defaults:", "overrides:\n anonymous:"]));
+            let text = format!(
+                "{section} {{retention: {raw}ms, rollup_1h_retention: {rollup}ms, retention_series: [{list}]}}"
+            );
+            let file = Limits::from_yaml(&text, &TenantLimits::default()).unwrap();
+            let json = serde_json::to_vec(
+                &record.advanced(&file, Moment { now_ms, until_ms: now_ms + GRACE as i64 }),
+            );
+            record = serde_json::from_slice(&json.unwrap()).unwrap();
+            let policy = record.history(&TenantId::anonymous(), Signal::Metrics).policy(Signal::Metrics);
+            for (index, name) in NAMES.into_iter().enumerate() {
+                let longest = stated.iter().rev().take(GRACE + 1).map(|all| all[index]).max();
+                assert_eq!(Some(period(&policy, name)), longest, "seed {seed}, {name}: {record:?}");
+            }
+        }
+    }
+}
+
+/// Does all periodic work, and returns the numbers of span blocks and of holds.
+async fn blocks_and_holds(compactor: &Compactor) -> (usize, usize) {
+    let (tenant, signal) = (TenantId::anonymous(), Signal::Table(spans::table()));
+    compactor.help(&tenant, signal).await;
+    let record = compactor.record_policies().await.unwrap();
+    compactor.visit(&tenant, signal, &mut Visited::default(), Duration::from_secs(60)).await;
+    compactor.clean_tombstones(&tenant).await.unwrap();
+    compactor.find_holds(&record, &mut Searched::new()).await.unwrap();
+    let manifest = compactor.store(signal).manifests.refresh(&tenant).await.unwrap();
+    (manifest.blocks.len(), compactor.holds.lock().len())
+}
+
+const ONE_DAY: &str = "defaults: {table_retention: {spans: 1d}}";
+
+#[tokio::test]
+async fn blocks_outlive_their_policy_until_an_admin_compacts() {
+    let (bucket, tenant, signal) = (Arc::default(), TenantId::anonymous(), Signal::Table(spans::table()));
+    let start = |file: &str| compactor(&bucket, file).unwrap();
+    start(FILE).record_policies().await.unwrap();
+    flush(&start(FILE).store(signal).manifests, &tenant, 1).await;
+    let (typo, harmless) = (FILE.replace("100y", "100m"), FILE.replace("100y", "99y"));
+    for (file, holds) in [(FILE, 0), (&typo, 1), (FILE, 0), (&harmless, 0), (ONE_DAY, 1)] {
+        assert_eq!(blocks_and_holds(&start(file)).await, (1, holds), "{file}");
+    }
+    start(ONE_DAY).compact(&tenant).await.unwrap();
+    flush(&start(FILE).store(signal).manifests, &tenant, 2).await;
+    assert_eq!(blocks_and_holds(&start(ONE_DAY)).await, (0, 0));
+}
+
+#[tokio::test]
+async fn an_upgrade_deletes_only_what_a_record_proves_to_have_expired_before() {
+    let (tenant, signal) = (TenantId::anonymous(), Signal::Table(spans::table()));
+    let rows = |period| format!(r#"{{"target":"rows","period":"{period}","origin":"default"}}"#);
+    let old = |period, missing: String| format!(r#"{{"current":[{}],"missing":[{missing}]}}"#, rows(period));
+    let released = paths::retention(&tenant, "spans");
+    for (path, json, kept) in [
+        (&Path::from("unrelated"), String::new(), 1),
+        (&paths::retention_policies(), "{".to_owned(), 1),
+        (&released, "{".to_owned(), 1),
+        (&released, old("100y", String::new()), 1),
+        (&released, old("1d", format!("[{},{}]", rows("100y"), clock::now_ms())), 1),
+        (&released, old("1d", format!("[{},0]", rows("100y"))), 0),
+        (&released, old("1d", String::new()), 0),
+    ] {
+        let bucket = Arc::new(InMemory::new());
+        let upgraded = compactor(&bucket, ONE_DAY).unwrap();
+        flush(&upgraded.store(signal).manifests, &tenant, 1).await;
+        bucket.put(path, json.clone().into()).await.unwrap();
+        let restrained = Arc::new(bucket.fork());
+        assert_eq!(blocks_and_holds(&upgraded).await, (kept, kept), "{path}: {json}");
+        released::restrain(&*restrained, &tenant, signal, LimitDuration::OFF, i64::MAX).await.unwrap();
+        assert_eq!(blocks_and_holds(&compactor(&restrained, ONE_DAY).unwrap()).await, (1, 1));
+    }
+}
+
+#[tokio::test]
+async fn a_first_period_applies_at_once_unless_it_is_minutes() {
+    for (period, kept) in [("1d", 0), ("6m", 1)] {
+        let new = compactor(&Arc::default(), &ONE_DAY.replace("1d", period)).unwrap();
+        new.record_policies().await.unwrap();
+        flush(&new.store(Signal::Table(spans::table())).manifests, &TenantId::anonymous(), 1).await;
+        assert_eq!(blocks_and_holds(&new).await, (kept, kept));
+    }
+}
+
+#[tokio::test]
+async fn only_a_period_that_the_blocks_obey_is_inferred() {
+    let (tenant, signal) = (TenantId::anonymous(), Signal::Table(spans::table()));
+    for (period, inferred) in [("1d", "0"), ("100y", "100y")] {
+        let upgraded = compactor(&Arc::default(), &ONE_DAY.replace("1d", period)).unwrap();
+        flush(&upgraded.store(signal).manifests, &tenant, 1).await;
+        let record = released::infer(&upgraded.all_stored().await.unwrap(), &upgraded.grace.first);
+        assert_eq!(record.history(&tenant, signal).current.rows.to_string(), inferred);
+    }
+}
+
+#[tokio::test]
+async fn a_size_drops_the_oldest_blocks_of_all_tenants_after_its_grace() {
+    let (bucket, tenants) = (Arc::default(), ["a", "b"].map(|name| TenantId::new(name).unwrap()));
+    let mut compactor = compactor(&bucket, "").unwrap();
+    compactor.record_policies().await.unwrap();
+    let manifests = compactor.store(Signal::Table(spans::table())).manifests.clone();
+    for (tenant, position) in [(0, 1), (0, 7), (1, 3), (1, 5), (1, 9)] {
+        flush(&manifests, &tenants[tenant], position).await;
+    }
+    let block_bytes = manifests.refresh(&tenants[0]).await.unwrap().blocks[0].bytes();
+    let state = async |compactor: &Compactor| {
+        compactor.record_policies().await.unwrap();
+        compactor.limit_size().await.unwrap();
+        let all = compactor.all_stored().await.unwrap();
+        let mut positions =
+            Vec::from_iter(all.iter().flat_map(|s| &s.manifest.blocks).map(|block| block.log[0].to));
+        positions.sort_unstable();
+        (positions, compactor.size.hold.lock().is_some())
+    };
+    for (bytes, is_held) in [(1, true), (10 * block_bytes, false), (7 * block_bytes / 2, true)] {
+        compactor.size.setting = SizeLimit::Bytes(bytes);
+        assert_eq!(state(&compactor).await, (vec![1, 3, 5, 7, 9], is_held));
+    }
+    compactor.apply_size_limit().await;
+    assert_eq!(state(&compactor).await, (vec![5, 7, 9], false));
+}
