@@ -1903,6 +1903,7 @@ paths:
         - $ref: '#/components/parameters/sql'
         - $ref: '#/components/parameters/format'
         - $ref: '#/components/parameters/escape_formulas'
+        - $ref: '#/components/parameters/dialect'
       responses:
         '200': {$ref: '#/components/responses/Rows'}
         default: {$ref: '#/components/responses/Error'}
@@ -1914,6 +1915,7 @@ paths:
       parameters:
         - $ref: '#/components/parameters/format'
         - $ref: '#/components/parameters/escape_formulas'
+        - $ref: '#/components/parameters/dialect'
       requestBody:
         content:
           text/plain: {example: "select 1"}
@@ -3082,6 +3084,7 @@ components:
     extra_fields: {name: extra_fields, in: query, description: Comma-separated name=value pairs to add, schema: {type: string}}
     ignore_pipelines: {name: ignore_pipelines, in: query, description: Store documents unprocessed instead of rejecting their ingest pipeline, schema: {type: boolean}, example: true}
     mappingType: {name: type, in: path, required: true, description: Legacy mapping type, schema: {type: string}, example: events}
+    dialect: {name: dialect, in: query, description: 'The SQL dialect, instead of the default', schema: {type: string, enum: [postgres, datafusion]}, example: postgres}
     escape_formulas: {name: escape_formulas, in: query, description: 'In CSV, keep text cells from becoming spreadsheet formulas. Set to false for the exact bytes', schema: {type: boolean}, example: true}
     table: {name: table, in: path, required: true, description: Table name, schema: {type: string}, example: spans}
     rowMatch: {name: 'match[]', in: query, required: true, description: Selectors of rows, schema: {type: array, items: {type: string}}, example: ['{service_name="shop"}']}

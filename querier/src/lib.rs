@@ -16,4 +16,4 @@ pub use sextant_querier_engine::{
     sql::{SqlAnswer, SqlPlan, fuzz::fuzz_sql},
 };
 pub use sextant_querier_postgres as postgres;
-pub use start::{KEYS, StartOptions, diagnosis_sources, open, start};
+pub use start::{KEYS, StartOptions, diagnosis_sources, open, sql_dialect, start};

@@ -174,6 +174,7 @@ pub fn parse(
         if role != Some(AGENT) {
             check_limits_file(&config)?;
             sextant_querier::diagnosis_sources(&config)
+                .and(sextant_querier::sql_dialect(&config))
                 .map_err(|e| CliError::Usage(clap::Error::raw(ErrorKind::InvalidValue, format!("{e}\n"))))?;
         }
         return Ok(Invocation::Print(config.to_yaml()));

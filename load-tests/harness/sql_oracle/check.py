@@ -13,7 +13,7 @@ from decimal import Decimal
 from pathlib import Path
 from typing import NamedTuple
 
-from harness.sql_oracle import engines, names, rows
+from harness.sql_oracle import analysts, engines, names, rows
 from harness.sql_oracle.grammar import DUCKDB, POSTGRESQL, SEXTANT, in_dialect
 from harness.sql_oracle.statements import Generator, Query
 
@@ -22,6 +22,10 @@ UNDECIDED_MAX = 0.05
 # Nested subqueries may exceed a documented limit, but only in this share of the statements.
 TOO_COMPLEX, REFUSED_MAX = 'the statement is too complex', 0.002
 SHARED = 'sextant_querier_queries_shared_total'
+FIXED = [*names.STATEMENTS, *analysts.STATEMENTS]
+# A known fault, which released results depend on: over HTTP and Flight, a `timestamptz` literal as text lacks its `+00`, unless the
+# statement converts zones. A statement has this fault if it is right after the prefix.
+ZONELESS, WITH_ZONES = 'known fault: a time as text has no zone', "WITH zones AS (SELECT now() AT TIME ZONE 'UTC') "
 
 
 class Case(NamedTuple):
@@ -45,7 +49,7 @@ def result(run: engines.Run, sql: str, query: Query) -> list[str]:
 
 def query_of(seed: int, number: int) -> Query:
     """Negative numbers are the statements that every seed has."""
-    return Query(names.STATEMENTS[number], []) if number < 0 else Generator(f'{seed} {number}').statement()
+    return Query(FIXED[number], []) if number < 0 else Generator(f'{seed} {number}').statement()
 
 
 def case_of(number: int, query: Query, references: dict[int, engines.Run]) -> Case:
@@ -58,8 +62,11 @@ def case_of(number: int, query: Query, references: dict[int, engines.Run]) -> Ca
 
 
 def difference(case: Case, run: engines.Run) -> str | None:
+    sql = in_dialect(case.query.sql, SEXTANT) or ''
     try:
-        found = result(run, in_dialect(case.query.sql, SEXTANT) or '', case.query)
+        found = result(run, sql, case.query)
+        if found not in case.expected and '::text' in sql.lower() and result(run, WITH_ZONES + sql, case.query) in case.expected:
+            return ZONELESS
     except engines.ERRORS as error:
         if TOO_COMPLEX in str(error):
             return TOO_COMPLEX
@@ -72,20 +79,29 @@ def difference(case: Case, run: engines.Run) -> str | None:
 
 def check(stack: contextlib.ExitStack, args: argparse.Namespace) -> bool:
     directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix='sextant-sql-')))
-    ingester, distributor, alone, sharing = engines.cluster(stack, args.binary, directory)
+    ingester, distributor, alone, sharing = engines.cluster(stack, args.binary, directory, ['--ingester.usage-interval=0'])
     tables = rows.Writer(args.seed, distributor.url).write()
     references = {POSTGRESQL: engines.postgresql(stack, directory, tables), DUCKDB: engines.duck(stack, tables)}
-    numbers = args.only or range(-len(names.STATEMENTS), args.statements)
+    numbers = args.only or range(-len(FIXED), args.statements)
     cases = [case for number in numbers if (case := case_of(number, query_of(args.seed, number), references)).expected]
+    if undecided := sorted({number for number in numbers if number < 0} - {case.number for case in cases}):
+        print(f'No reference ran the fixed statements {undecided}.', flush=True)
     failed: set[int] = set()
     refused: set[int] = set()
+    zoneless: set[int] = set()
+    if engines.over_http(alone.url, "SELECT (timestamptz '2026-01-01 00:00:00+00')::text") != [('2026-01-01 00:00:00',)]:
+        raise SystemExit(f'remove the {ZONELESS}')
+    for sql in names.REFUSED:
+        with contextlib.suppress(*engines.ERRORS):
+            engines.over_http(alone.url, sql)
+            raise SystemExit(f'this known fault is gone: {sql}')
 
     def compare(place: str, querier: engines.Role, turn: int, some: list[Case]) -> None:
         protocols = engines.protocols(stack, querier)
         for case in some:
             protocol, run = protocols[(case.number + turn) % len(protocols)]
             if case.number not in failed | refused and (problem := difference(case, run)):
-                (refused if problem == TOO_COMPLEX else failed).add(case.number)
+                {TOO_COMPLEX: refused, ZONELESS: zoneless}.get(problem, failed).add(case.number)
                 print(f'statement {case.number}, on {place}, over {protocol}: {problem}\n    {in_dialect(case.query.sql, SEXTANT)}', flush=True)
 
     compare('the head', alone, 0, cases)
@@ -97,7 +113,7 @@ def check(stack: contextlib.ExitStack, args: argparse.Namespace) -> bool:
 
     panics = {line for querier in (alone, sharing) for line in querier.log.read_text().splitlines() if 'panicked' in line}
     agreed = sum(case.expected[:1] == case.expected[1:] for case in cases)
-    print(*panics, f'seed {args.seed}: {len(failed)} of {len(cases)} statements failed, and {len(refused)} exceeded a limit. '
+    print(*panics, f'seed {args.seed}: {len(failed)} of {len(cases)} statements failed, {len(zoneless)} had the known fault, and {len(refused)} exceeded a limit. '
           f'Both references agreed on {agreed}, '
           f'{sum(bool(case.expected[0]) for case in cases)} had rows, and {sharing.counter(SHARED) - 1:.0f} were distributed. '
           f'No reference ran {len(numbers) - len(cases)} more.', sep='\n')

@@ -55,7 +55,7 @@ def spawn(stack: contextlib.ExitStack, command: list[str], log: Path, stop: sign
     return process
 
 
-def cluster(stack: contextlib.ExitStack, binary: Path, directory: Path) -> list[Role]:
+def cluster(stack: contextlib.ExitStack, binary: Path, directory: Path, settings: Sequence[str]) -> list[Role]:
     """An ingester, a distributor, a querier that works alone, and one that distributes every statement."""
     commands = [['ingester'], ['distributor'], ['querier'], ['querier', '--querier.distribute-samples=0']]
     addresses, started = launch.free_addresses(4 * len(commands)), []
@@ -64,9 +64,9 @@ def cluster(stack: contextlib.ExitStack, binary: Path, directory: Path) -> list[
         flags = [f'--data-dir={directory}/{number}', f'--object-store=file://{directory}/objects', f'--cluster.peers={addresses[0]}',
                  f'--cluster.listen={peer}', f'--cluster.node-name=node-{number}', '--cluster.replication=1', '--ingester.shards=2',
                  f'--http.listen={http}', f'--grpc.listen={grpc}', f'--postgres.listen={postgres}', '--otlp.http.listen=off',
-                 '--otlp.grpc.listen=off', '--agent.host-metrics=false', '--ingester.usage-interval=0', '--memory-limit=2GiB', '--log.level=warn']
+                 '--otlp.grpc.listen=off', '--agent.host-metrics=false', '--memory-limit=2GiB', '--log.level=warn']
         role = Role(f'http://{http}', grpc, postgres, directory / f'{number}.log')
-        started.append((role, spawn(stack, [str(binary.absolute()), *command, *flags], role.log, signal.SIGKILL)))
+        started.append((role, spawn(stack, [str(binary.absolute()), *command, *flags, *settings], role.log, signal.SIGKILL)))
     for role, process in started:
         try:
             launch.wait_until_ready(process, role.url)
@@ -80,10 +80,14 @@ def rows_of(table: Any) -> list[tuple[Any, ...]]:
 
 
 def over_http(url: str, sql: str) -> list[tuple[Any, ...]]:
+    return rows_of(table_over_http(url, sql))
+
+
+def table_over_http(url: str, sql: str) -> Any:
     request = urllib.request.Request(f'{url}/api/v1/sql?format=arrow', sql.encode(), {'Content-Type': 'text/plain'})
     try:
         with urllib.request.urlopen(request, timeout=300) as reply:
-            return rows_of(pyarrow.ipc.open_stream(reply.read()).read_all())
+            return pyarrow.ipc.open_stream(reply.read()).read_all()
     except urllib.error.HTTPError as error:
         raise OSError(error.read().decode()) from None
 

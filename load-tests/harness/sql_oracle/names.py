@@ -39,6 +39,16 @@ WITHOUT_KEYS = [f'SELECT count(*) FROM (SELECT line FROM logs{left}) a NATURAL {
 WITHOUT_ALIASES = [f"SELECT pod, k FROM {source.format(f'spans {join} (SELECT {items}) USING (pod)')} WHERE pod >= 'b'"
                    for source in ('{}', '(SELECT * FROM {}) x') for join in dict.fromkeys(JOINS)
                    for items in ("pod, 1 AS k FROM logs WHERE pod <> 'b'", 'pod, count(*) AS k FROM spans GROUP BY pod', "'z' AS pod, 1 AS k")]
+# Inside an expression of `ORDER BY`, a name means the input's column.
+ORDERS = [
+    *(f'SELECT {items}, -duration_ns AS duration_ns FROM spans s {join} {PODS} USING (pod) ORDER BY duration_ns + 1, s.time, 1, 2 LIMIT 3'
+      for items in ('s.pod, b.pod', 's.pod, b.*, k + 1', 'pod') for join in dict.fromkeys(JOINS)),
+    f'SELECT -value AS value FROM samples ORDER BY {", ".join(f"value + {number}" for number in range(40))} LIMIT 3',
+    'SELECT -sum(value) AS value FROM samples GROUP BY pod ORDER BY SUM(value) LIMIT 2',
+    *(f'SELECT 0 - length(pod) AS pod FROM spans GROUP BY {key} ORDER BY 0 - (0 - LENGTH(pod)) LIMIT 1' for key in ('1', 'pod', 'ROLLUP (spans.pod)', 'length(pod)')),
+]
+# Known faults: PostgreSQL accepts these, and the manual lists them as errors.
+REFUSED = ['SELECT -length(pod) FROM spans', f'SELECT pod FROM spans s FULL JOIN {PODS} USING (pod) ORDER BY b.pod']
 
 STATEMENTS = [
     *(use.format(source) for use in KEY_USES for join in dict.fromkeys(JOINS)
@@ -47,4 +57,5 @@ STATEMENTS = [
     *WITHOUT_KEYS,
     *WITHOUT_ALIASES,
     'SELECT k / 4 FROM (SELECT 2 AS k) a JOIN (SELECT 2::float8 AS k) b USING (k) WHERE k / 4 > 0',
+    *ORDERS,
 ]

@@ -39,10 +39,16 @@ class Generator:
 
     def statement(self) -> Query:
         query = self.query(self.random.choice([0, 1, 1, 2]), is_outermost=True)
-        # A subquery's time may be a literal, which has no zone over HTTP and Flight (docs/reference/sql.md).
-        query = query._replace(sql=re.sub(r'\bt\d+\.c\d+::text', r"replace(\g<0>, '+00', '')", query.sql))
         # Without aliases, the planner has to name the columns.
-        return query._replace(sql=re.sub(r' AS r\d+', '', query.sql)) if self.chance(0.3) else query
+        sql = re.sub(r' AS r\d+', '', query.sql) if self.chance(0.3) else query.sql
+        return query._replace(sql=self.in_any_case(sql) if self.chance(0.3) else sql)
+
+    def in_any_case(self, sql: str) -> str:
+        """Changes the case of the names and keywords outside of strings."""
+        def vary(found: re.Match[str]) -> str:
+            return found[0] if found[0].startswith("'") else self.random.choice([found[0].upper(), found[0].lower(), found[0].title()])
+
+        return re.sub(r"'[^']*'|\w+", vary, sql)
 
     def chance(self, probability: float) -> bool:
         return self.random.random() < probability
@@ -99,9 +105,10 @@ class Generator:
             query = self.query(depth - 1)
             return f'({query.sql}) {alias}', [Value(f'{alias}.c{number}', kind) for number, kind in enumerate(query.kinds)]
         table = self.random.choice([*TABLES, 'logs', 'logs', 'spans', 'samples'])
-        # The references have no unsigned integers.
-        return f'{table} {alias}', [Value(f'{alias}.{name}::int8', 'int') if kind == 'count' else Value(f'{alias}.{name}', kind)
-                                    for name, kind in TABLES[table].items()]
+        columns = [Value(f'{alias}.{name}', 'int' if kind == 'count' else kind) for name, kind in TABLES[table].items()]
+        if table == 'spans' and self.chance(0.2):
+            table = "«traceql('{}')¦spans¦spans»"
+        return f'{table} {alias}', columns
 
     def predictable(self, alias: str) -> tuple[str, list[Value]]:
         """Has constant, equal or sorted columns, which a planner may rely on for longer than they stay so."""
@@ -110,7 +117,7 @@ class Generator:
         number = self.random.choice(['1', 'length(code)', 'rank() OVER (ORDER BY code)'])
         rest = self.random.choice(['', "WHERE pod = 'a'", "WHERE code = '200'", 'ORDER BY 1, 2, 3 LIMIT 30', 'ORDER BY 3, 2, 1 LIMIT 30'])
         columns = [Value(f'{alias}.pod', 'text'), Value(f'{alias}.k', 'text'), Value(f'{alias}.n', 'int')]
-        return f'(SELECT pod, {text}::text AS k, {number}::int8 AS n FROM logs {rest}) {alias}', columns
+        return f'(SELECT pod, {text}::text AS k, {number} AS n FROM logs {rest}) {alias}', columns
 
     def key(self, scope: list[Value]) -> str:
         """Mostly the first text column, which is a pod or the key of a grouped subquery."""
@@ -138,10 +145,16 @@ class Generator:
             alias = next(self.aliases)
             sql += f", jsonb_array_elements_text({self.column('json', scope)}->'tags') {alias}(tag){NOT_DUCKDB}"
             scope = [Value(f'{alias}.tag', 'text'), *scope]
+        elif self.chance(0.15) and (maps := [column for column in scope if column.sql.endswith('.attributes')]):
+            # The metadata of lines also has a detected level, which the references lack.
+            alias = next(self.aliases)
+            function, names = self.random.choice([('jsonb_object_keys', 'k'), ('jsonb_each_text', 'kv')])
+            sql += f", {function}({self.column('map', maps)}) {alias}({', '.join(names)}){NOT_DUCKDB}"
+            scope = [*(Value(f'{alias}.{name}', 'text') for name in names), *scope]
         elif self.chance(0.08):
             alias = next(self.aliases)
             sql += f' {self.random.choice(JOINS[:4:2])} LATERAL ({self.subquery(SUBQUERIES["lateral"], scope)}) {alias}(k, n) ON true'
-            scope = [Value(f'{alias}.k', 'text'), Value(f'{alias}.n::int8', 'int'), *scope]
+            scope = [Value(f'{alias}.k', 'text'), Value(f'{alias}.n', 'int'), *scope]
         if self.chance(0.2):
             form = self.random.choice(['{0}', '{0}', '{1} OR {0}', '{1} AND {0}', 'NOT ({1} OR {0})'])
             sql += ' WHERE ' + form.format(self.subquery(SUBQUERIES['bool'], scope), self.expression('bool', scope, 1))

@@ -119,9 +119,14 @@ impl FlightSql {
             .unwrap_or(tenants))
     }
 
-    async fn schema_of(&self, tenants: &[TenantId], sql: &str) -> Result<Arc<Schema>, Status> {
+    fn dialect(&self, request: &Request<impl Sync>) -> Result<sextant_querier_engine::sql::Dialect, Status> {
+        crate::dialect::of_request(None, request.metadata().as_ref(), &self.querier).map_err(status)
+    }
+
+    async fn schema_of(&self, request: &Request<impl Sync>, sql: &str) -> Result<Arc<Schema>, Status> {
+        let (tenants, dialect) = (self.tenants(request)?, self.dialect(request)?);
         audit::note_parameter("query", sql);
-        Ok(Arc::new(plain(&self.querier.sql_plan(tenants, sql).await.map_err(status)?.schema())))
+        Ok(Arc::new(plain(&self.querier.sql_plan_in(dialect, &tenants, sql).await.map_err(status)?.schema())))
     }
 
     async fn info_of(
@@ -129,7 +134,7 @@ impl FlightSql {
         request: &Request<FlightDescriptor>,
         sql: &str,
     ) -> Result<Response<FlightInfo>, Status> {
-        let schema = self.schema_of(&self.tenants(request)?, sql).await?;
+        let schema = self.schema_of(request, sql).await?;
         let ticket = TicketStatementQuery { statement_handle: sql.as_bytes().to_vec().into() };
         self.flight_info(&schema, ticket.as_any(), request.get_ref())
     }
@@ -152,7 +157,7 @@ impl FlightSql {
     async fn rows(&self, request: &Request<impl Sync>, sql: &str) -> Result<Response<DataStream>, Status> {
         let tenants = self.tenants(request)?;
         audit::note_parameter("query", sql);
-        let mut stream = self.querier.sql_stream(&tenants, sql);
+        let mut stream = self.querier.sql_stream_in(self.dialect(request)?, &tenants, sql);
         let (schema, _) = stream.start().await.map_err(status)?;
         let warnings = stream.warnings();
         // Rows stay charged until the encoder takes the next ones. An error ends the call with its status.
@@ -240,7 +245,7 @@ impl FlightSqlService for FlightSql {
         query: ActionCreatePreparedStatementRequest,
         request: Request<Action>,
     ) -> Result<ActionCreatePreparedStatementResult, Status> {
-        let schema = self.schema_of(&self.tenants(&request)?, &query.query).await?;
+        let schema = self.schema_of(&request, &query.query).await?;
         Ok(ActionCreatePreparedStatementResult {
             prepared_statement_handle: query.query.into_bytes().into(),
             dataset_schema: schema_bytes(&schema)?,
@@ -323,7 +328,7 @@ impl FlightSqlService for FlightSql {
             let mut listed = query.clone().into_builder();
             listed.append(CATALOG, DB_SCHEMA, table, "TABLE", &Schema::empty()).map_err(internal)?;
             let schema = match query.include_schema && listed.build().map_err(internal)?.num_rows() > 0 {
-                true => self.schema_of(&tenants, &format!("select * from {table}")).await?,
+                true => self.schema_of(&request, &format!("select * from {table}")).await?,
                 false => Arc::new(Schema::empty()),
             };
             builder.append(CATALOG, DB_SCHEMA, table, "TABLE", &schema).map_err(internal)?;

@@ -2,6 +2,7 @@
 
 #![forbid(unsafe_code)]
 
+mod dialect;
 pub mod flight;
 pub mod http;
 pub mod partial;

@@ -21,7 +21,7 @@ use sextant_proto::{
     InstantQuery, InstantSample, QueryClient, QueryFailure, QueryLanguage, RangeSeries, Steps,
 };
 use sextant_tables::attributes::text_of;
-use sextant_traceql_eval::reader::{MetricsRequest, Series, TraceReader};
+use sextant_traceql_eval::reader::{MetricsRequest, Series};
 
 use crate::{PromQuery, Querier, QueryError, engine::Purpose, memory::parsing};
 
@@ -129,7 +129,7 @@ impl Querier {
         let [start, end] =
             [query.time.saturating_sub(query.window), query.time].map(|ms| ms.saturating_mul(MILLISECOND));
         let request = MetricsRequest { query: parsed, range: start..=end, step: None, exemplars: 0 };
-        let answer = TraceReader::metrics(self, tenants, request).await;
+        let answer = self.trace_metrics_for_rule(tenants, request).await;
         let answer = answer.map_err(|error| QueryFailure { class: error.class, message: error.message })?;
         if let Some(warning) = answer.warning {
             return Err(QueryError::Limit(warning).into());

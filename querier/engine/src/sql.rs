@@ -55,7 +55,7 @@ use sextant_compile_once::compile_once;
 use sextant_model::{Gaps, TenantId};
 use sextant_promql_eval::CancelFlag;
 use sextant_proto::FormatVersion;
-pub use sextant_querier_sql::times;
+pub use sextant_querier_sql::{Dialect, times};
 use sextant_tables::{Table, audit};
 
 pub(crate) use self::{
@@ -125,6 +125,8 @@ const JOINED_ROW_BYTES: usize = 16 << 10;
 /// The error for any statement other than a read.
 pub const READS_ONLY: &str = "only reads are supported (SELECT, EXPLAIN, SHOW, DESCRIBE)";
 
+pub(crate) type DefaultDialect = Box<dyn Fn() -> Dialect + Send + Sync>;
+
 /// The result of a SQL query.
 pub struct SqlAnswer {
     /// The columns.
@@ -154,7 +156,7 @@ impl SqlSession {
     /// Plans the statement; anything but a read is rejected.
     #[compile_once]
     pub async fn plan(self, statement: Statement) -> Result<SqlPlan> {
-        let plan = sextant_querier_sql::plan(self.context.state(), statement).await?;
+        let plan = sextant_querier_sql::plan(state_of(&self.context), statement).await?;
         guard::plan::check(&plan, &self.budget)?;
         let reads =
             SQLOptions::new().with_allow_ddl(false).with_allow_dml(false).with_allow_statements(false);
@@ -162,10 +164,12 @@ impl SqlSession {
             SqlCause::NotARead.error(QueryError::BadRequest(format!("{READS_ONLY}: {}", e.strip_backtrace())))
         })?;
         let outer_names = labels::outer_names(&plan)?;
+        let config = self.context.copied_config();
+        let plan = sextant_querier_sql::keep_fractions(plan, &config)?;
         let plan = sextant_querier_sql::repair(plan)?;
         guard::plan::check(&plan, &self.budget)?;
         let adds_nulls = time_buckets::adds_nulls(&plan);
-        let plan = sextant_querier_sql::refine(plan, &self.context.copied_config())?;
+        let plan = sextant_querier_sql::refine(plan, &config)?;
         Ok(SqlPlan {
             context: self.context,
             adds_nulls,
@@ -235,7 +239,7 @@ impl SqlPlan {
     #[compile_once]
     async fn execute(self) -> Result<SendableRecordBatchStream> {
         let stages = self.stages().await?;
-        let state = self.context.state();
+        let state = state_of(&self.context);
         let plan = guarded(self.physical(&self.plan).await?, &self.budget)?;
         let (is_shared, budget) = (plan.exists(|node| Ok(node.is::<DistributedExec>()))?, self.budget);
         if let Some(sharing) = Sharing::of(state.config()).filter(|_| is_shared) {
@@ -255,7 +259,7 @@ impl SqlPlan {
     }
 
     async fn physical(&self, plan: &LogicalPlan) -> Result<Arc<dyn ExecutionPlan>> {
-        let plan = sextant_querier_sql::physical_plan(self.context.state(), plan).await?;
+        let plan = sextant_querier_sql::physical_plan(state_of(&self.context), plan).await?;
         if plan.is::<DistributedExec>() { merging_on_workers(plan) } else { Ok(plan) }
     }
 
@@ -300,12 +304,34 @@ impl SqlPlan {
 }
 
 impl Querier {
+    /// Sets where statements that name no dialect get theirs. Only the first call counts.
+    pub fn choose_sql_dialect(&self, choose: impl Fn() -> Dialect + Send + Sync + 'static) {
+        let _ = self.default_dialect().set(Box::new(choose));
+    }
+
+    /// The dialect of statements that name none.
+    pub fn sql_dialect(&self) -> Dialect {
+        self.default_dialect().get().map_or_else(Dialect::default, |choose| choose())
+    }
+
     /// Plans a SQL query. Anything but a read is rejected.
     #[compile_once]
     pub async fn sql_plan(&self, tenants: &[TenantId], sql: &str) -> Result<SqlPlan, QueryError> {
+        self.sql_plan_in(self.sql_dialect(), tenants, sql).await
+    }
+
+    /// Like [`Self::sql_plan`], in a dialect.
+    #[compile_once]
+    pub async fn sql_plan_in(
+        &self,
+        dialect: Dialect,
+        tenants: &[TenantId],
+        sql: &str,
+    ) -> Result<SqlPlan, QueryError> {
         let (this, owned, sql) = (self.clone(), tenants.to_vec(), sql.to_owned());
         let work = async move {
-            let plan = || async { Ok(this.plan_text(&owned, &sql, None, Attempt::default()).await?) };
+            let plan =
+                || async { Ok(this.plan_text(dialect, &owned, &sql, None, Attempt::default()).await?) };
             this.repeated(&owned, plan).await
         };
         self.bounded(tenants, Language::Sql, self.config().timeout, work).await
@@ -313,18 +339,19 @@ impl Querier {
 
     async fn plan_text(
         &self,
+        dialect: Dialect,
         tenants: &[TenantId],
         sql: &str,
         now: Option<i64>,
         attempt: Attempt,
     ) -> Result<SqlPlan> {
-        let (mut statement, shape) = parse::parse(sql)?;
+        let (mut statement, shape) = parse::parse(sql, dialect)?;
         if let Some(now) = now {
             parse::set_now(&mut statement, now)?;
         }
-        let mut config = self.sql_config();
+        let mut config = self.sql_config().with_extension(Arc::new(dialect));
         // Other statements keep their released results, in which computed times have no zone.
-        if sextant_querier_sql::converts_time_zones(&mut statement) {
+        if dialect == Dialect::Postgres && sextant_querier_sql::converts_time_zones(&mut statement) {
             config.options_mut().execution.time_zone = Some("UTC".into());
         }
         let plan = |session: SqlSession| session.plan(statement.clone()).boxed();
@@ -336,6 +363,16 @@ impl Querier {
         self.sql_stream_at(tenants, sql, None)
     }
 
+    /// Like [`Self::sql_stream`], in a dialect.
+    pub fn sql_stream_in(&self, dialect: Dialect, tenants: &[TenantId], sql: &str) -> SqlStream<SchemaRef> {
+        self.run_sql(
+            tenants,
+            self.config().timeout,
+            Share::WithOthers,
+            self.planner(dialect, tenants, sql, None),
+        )
+    }
+
     /// Like [`Self::sql_stream`]. If `now` is given, `now()` is that time in Unix milliseconds.
     pub(crate) fn sql_stream_at(
         &self,
@@ -343,10 +380,15 @@ impl Querier {
         sql: &str,
         now: Option<i64>,
     ) -> SqlStream<SchemaRef> {
-        self.run_sql(tenants, self.config().timeout, Share::WithOthers, self.planner(tenants, sql, now))
+        self.run_sql(
+            tenants,
+            self.config().timeout,
+            Share::WithOthers,
+            self.planner(self.sql_dialect(), tenants, sql, now),
+        )
     }
 
-    /// Like [`Self::sql_stream`], for a part of a request that may already be admitted.
+    /// Like [`Self::sql_stream`], for Sextant's own statements, whose dialect is fixed. Their request may already be admitted.
     pub(crate) fn sql_stream_within(
         &self,
         tenants: &[TenantId],
@@ -354,16 +396,27 @@ impl Querier {
         is_admitted: bool,
     ) -> SqlStream<SchemaRef> {
         let timeout = (!is_admitted).then_some(self.config().timeout);
-        self.start_sql(tenants, timeout, (Share::WithOthers, false), self.planner(tenants, sql, None))
+        self.start_sql(
+            tenants,
+            timeout,
+            (Share::WithOthers, false),
+            self.planner(Dialect::Postgres, tenants, sql, None),
+        )
     }
 
-    fn planner(&self, tenants: &[TenantId], sql: &str, now: Option<i64>) -> stream::Planner<SchemaRef> {
+    fn planner(
+        &self,
+        dialect: Dialect,
+        tenants: &[TenantId],
+        sql: &str,
+        now: Option<i64>,
+    ) -> stream::Planner<SchemaRef> {
         let request = Arc::new((self.clone(), tenants.to_vec(), sql.to_owned()));
         let planner = move |attempt| {
             let request = request.clone();
             FutureExt::boxed(async move {
                 let (querier, tenants, sql) = &*request;
-                let plan = querier.plan_text(tenants, sql, now, attempt).await?;
+                let plan = querier.plan_text(dialect, tenants, sql, now, attempt).await?;
                 let schema = plan.schema();
                 Ok((plan, schema))
             })
@@ -388,6 +441,7 @@ impl Querier {
     /// The session configuration for SQL.
     pub fn sql_config(&self) -> SessionConfig {
         SessionConfig::new()
+            .with_extension(Arc::new(self.sql_dialect()))
             .with_target_partitions(self.config().threads)
             .with_information_schema(true)
             .with_default_catalog_and_schema("sextant", "public")
@@ -513,4 +567,11 @@ impl Querier {
         context.register_udtf("logql", Arc::new(logql));
         Ok(columns)
     }
+}
+
+/// The state for a statement, whose `now()` is this process's time instead of the system clock's.
+fn state_of(context: &SessionContext) -> datafusion::execution::SessionState {
+    let mut state = context.state();
+    state.execution_props_mut().query_execution_start_time = Some(sextant_model::clock::now().into());
+    state
 }

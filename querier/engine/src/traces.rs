@@ -37,6 +37,7 @@ pub(crate) use self::{
     functions::{Aggregate, Matches, need_of_call},
     gather::rows_at,
     session::Session,
+    stitcher::reads_whole_traces,
     walk::Walk,
 };
 use crate::{
@@ -47,6 +48,18 @@ use crate::{
 };
 
 impl Querier {
+    /// Like [`TraceReader::metrics`], without the warning about stitching. A rule fails on any warning.
+    pub(crate) async fn trace_metrics_for_rule(
+        &self,
+        tenants: &[TenantId],
+        request: MetricsRequest,
+    ) -> Result<Answer<Vec<Series>>, TraceError> {
+        self.trace_query(tenants, |session| async move {
+            session.metrics(&request).await.map(|series| session.answer(series))
+        })
+        .await
+    }
+
     async fn trace_query<T, F>(
         &self,
         tenants: &[TenantId],
@@ -101,7 +114,13 @@ impl TraceReader for Querier {
         request: MetricsRequest,
     ) -> Result<Answer<Vec<Series>>, TraceError> {
         self.trace_query(tenants, |session| async move {
-            session.metrics(&request).await.map(|series| session.answer(series))
+            let series = session.metrics(&request).await?;
+            if reads_whole_traces(&request)
+                && let Some(warning) = session.unstitched_warning(&request.range).await?
+            {
+                session.warning.get_or_init(|| warning.to_owned());
+            }
+            Ok(session.answer(series))
         })
         .await
     }

@@ -121,6 +121,8 @@ impl Shared {
                 && !name.starts_with("_pq_.")
         };
         let settings = parameters.clone().into_iter().chain(options).filter(|(name, _)| is_setting(name));
+        let dialect = (settings::DIALECT.to_owned(), self.querier.sql_dialect().name().to_owned());
+        let settings = [dialect].into_iter().chain(settings);
         Ok(Scope {
             querier: self.querier.clone(),
             tenants: tenants.into(),

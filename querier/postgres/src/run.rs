@@ -125,6 +125,7 @@ impl Scope {
         let config = self
             .querier
             .sql_config()
+            .with_extension(Arc::new(self.settings.lock().dialect()))
             .with_extension(Arc::new(sextant_querier_sql::PostgresConventions))
             .with_information_schema(false)
             .with_default_catalog_and_schema(&self.database, "public")
@@ -224,7 +225,7 @@ pub struct Running {
 }
 
 impl Running {
-    /// What a partial result lacks, and which names may be misspelled. Both are known once the columns are.
+    /// What a partial result lacks, and the statement's own warnings. Both are known once the columns are.
     pub fn warnings(&self) -> Vec<String> {
         [Gaps::warnings_of(&self.tenants), self.stream.warnings()].concat()
     }

@@ -1,11 +1,14 @@
 //! The functions that DataFusion lacks or defines differently, and the means to define more.
 
 pub(crate) mod arithmetic;
+mod distinct_sum;
 pub(crate) mod json;
+pub(crate) mod patterns;
 pub(crate) mod scalars;
 pub(crate) mod temporal;
 mod to_char;
 pub mod values;
+mod zones;
 
 use std::{
     fmt,
@@ -26,6 +29,7 @@ use datafusion::{
     },
 };
 
+pub use self::distinct_sum::sliding_distinct_sum;
 use crate::{cells::Column, error::PgError, types};
 
 /// Constant arguments are repeated for each row, but only up to this size at once.
@@ -34,11 +38,19 @@ const REPEATED_BYTES_MAX: usize = 1 << 20;
 /// The functions of every session. Another querier finds those of a plan by their names.
 pub fn all() -> impl Iterator<Item = Arc<ScalarUDF>> {
     static ALL: LazyLock<Vec<Arc<ScalarUDF>>> = LazyLock::new(|| {
-        [values::all(), json::all(), scalars::all(), temporal::all(), vec![arithmetic::function()]]
-            .into_iter()
-            .flatten()
-            .map(Arc::new)
-            .collect()
+        [
+            values::all(),
+            json::all(),
+            patterns::all(),
+            scalars::all(),
+            zones::all(),
+            temporal::all(),
+            vec![arithmetic::function()],
+        ]
+        .into_iter()
+        .flatten()
+        .map(Arc::new)
+        .collect()
     });
     ALL.iter().cloned()
 }

@@ -2,14 +2,16 @@
 //!
 //! A statement passes these steps in order:
 //! 1. [`plan`] rewrites the syntax that DataFusion lacks, and plans the statement.
-//! 2. [`repair`] replaces the operators that DataFusion gets wrong. The plan may grow.
-//! 3. [`refine`] gives expressions PostgreSQL's meaning.
-//! 4. [`physical_plan`] optimizes it, in a session with [`optimizer_rules`] and [`functions::all`].
+//! 2. [`keep_fractions`] gives quotients their types.
+//! 3. [`repair`] replaces the operators that DataFusion gets wrong. The plan may grow.
+//! 4. [`refine`] gives expressions their meaning in the session's [`Dialect`].
+//! 5. [`physical_plan`] optimizes it, in a session with [`optimizer_rules`] and [`functions::all`].
 
 #![forbid(unsafe_code)]
 
 pub mod arrays;
 pub mod cells;
+mod dialect;
 pub mod encode;
 pub mod error;
 pub mod functions;
@@ -26,9 +28,10 @@ pub mod types;
 pub mod walk;
 
 pub use self::{
+    dialect::Dialect,
     messages::readable,
     planning::{physical_plan, plan, refine},
     repairs::{repair, rules::optimizer_rules},
     rewrite::{converts_time_zones, expands_json},
-    semantics::PostgresConventions,
+    semantics::{PostgresConventions, quotients::keep_fractions},
 };

@@ -3,7 +3,7 @@
 use std::{collections::HashSet, ops::ControlFlow};
 
 use datafusion::logical_expr::sqlparser::ast::{
-    Expr, Ident, Select, SelectItem, SetExpr, Statement, VisitorMut,
+    Expr, Ident, ObjectNamePart, Select, SelectItem, SetExpr, Statement, TableFactor, VisitorMut,
 };
 
 use crate::{
@@ -59,6 +59,15 @@ pub(crate) fn of_operands(body: &mut SetExpr) -> bool {
         }
     }
     has_renamed
+}
+
+/// DataFusion looks up a table function as it is spelled, even with its quotes.
+pub(crate) fn fold_function_name(relation: &mut TableFactor) {
+    if let TableFactor::Table { name, args: Some(_), .. } = relation
+        && let [ObjectNamePart::Identifier(name)] = &mut name.0[..]
+    {
+        *name = Ident::with_span(name.span, folded(name));
+    }
 }
 
 fn is_column(expr: &Expr) -> bool {

@@ -20,6 +20,7 @@ use datafusion::{
 use sextant_compile_once::compile_once;
 
 use crate::{
+    Dialect,
     error::PgError,
     names,
     repairs::{correlation, dependencies::Relations, rules},
@@ -29,57 +30,51 @@ use crate::{
 
 /// Each plans the whole statement again.
 const DRAFTS_MAX: usize = 8;
-const ORDER_KEYS_MAX: usize = 32;
 
 /// Plans a statement. Its columns have DataFusion's names if DataFusion accepts it as written.
 #[compile_once]
 pub async fn plan(state: SessionState, mut statement: Statement) -> Result<LogicalPlan> {
-    let (mut planned, mut skipped) = (plan_accepted(state.clone(), &statement).await, 0);
-    for _ in 0..=ORDER_KEYS_MAX {
-        let mut draft = statement.clone();
-        if !tree_of(&mut draft).is_some_and(|tree| order_keys::hoist(tree, skipped)) {
-            return planned;
-        }
-        let width = |plan: &LogicalPlan| plan.schema().fields().len();
-        match plan_accepted(state.clone(), &draft).await {
-            // The wildcard that hides the key has merged two columns of a join.
-            Ok(plan) if planned.as_ref().is_ok_and(|before| width(before) != width(&plan)) => {
-                let refusal =
-                    PgError::unsupported("this ORDER BY with both keys of a USING join in the result");
-                return Err(refusal.with_hint("Give one of the keys an alias.").into());
-            }
-            Ok(plan) if !planned.as_ref().is_ok_and(|before| outer_reads(before) < outer_reads(&plan)) => {
-                (planned, statement) = (Ok(plan), draft)
-            }
-            // As in DuckDB, the name means the alias if the input has no such column or has not grouped by it.
-            _ => skipped += 1,
-        }
+    let mut unordered = statement.clone();
+    if !tree_of(&mut unordered).is_some_and(order_keys::remove_ambiguous) {
+        return plan_accepted(state, &statement, &Arc::default()).await;
     }
-    let message = format!(
-        "the statement exceeds the limit of {ORDER_KEYS_MAX} expressions of ORDER BY that use an alias"
-    );
-    Err(PgError::new("54001", message).into())
+    if Dialect::of(state.config()) == Dialect::DataFusion
+        && let Ok(plan) = plan_accepted(state.clone(), &statement, &Arc::default()).await
+    {
+        return Ok(plan);
+    }
+    // The draft finds the columns of the inputs, and the names of the result.
+    let relations = Arc::default();
+    let draft = plan_accepted(state.clone(), &unordered, &relations).await?;
+    if let Some(tree) = tree_of(&mut statement) {
+        order_keys::hoist(tree, &relations.schemas(), &with_operators(state.clone())?);
+    }
+    let plan = plan_accepted(state, &statement, &Arc::default()).await?;
+    let (columns, wanted) = (plan.schema().columns(), draft.schema().columns());
+    if columns.len() != wanted.len() {
+        let refusal =
+            PgError::unsupported("this ORDER BY with * and both keys of a USING join in the result");
+        return Err(refusal.with_hint("List the columns.").into());
+    }
+    let has_listed_names = columns.iter().any(|column| column.name.starts_with(order_keys::UNNAMED));
+    if has_listed_names { named_as(plan.into(), columns, draft.schema()) } else { Ok(plan) }
 }
 
-/// How many expressions read an enclosing query.
-fn outer_reads(plan: &LogicalPlan) -> usize {
-    let mut count = 0;
-    let _ = plan.apply_with_subqueries(|node| {
-        node.apply_expressions(|root| {
-            count += usize::from(root.contains_outer());
-            Ok(TreeNodeRecursion::Continue)
-        })
-    });
-    count
+fn with_operators(mut state: SessionState) -> Result<SessionState> {
+    state.register_expr_planner(Arc::new(Operators::of(state.config())))?;
+    Ok(state)
 }
 
-async fn plan_accepted(mut state: SessionState, statement: &Statement) -> Result<LogicalPlan> {
-    let relations = Arc::new(Relations::default());
+async fn plan_accepted(
+    state: SessionState,
+    statement: &Statement,
+    relations: &Arc<Relations>,
+) -> Result<LogicalPlan> {
+    let mut state = with_operators(state)?;
     state.register_relation_planner(relations.clone())?;
-    state.register_expr_planner(Arc::new(Operators))?;
-    match plan_rewritten(&state, statement, &relations).await {
+    match plan_rewritten(&state, statement, relations).await {
         Err(error) if is_rejection(&error) && relations.reveal_keys() => {
-            plan_rewritten(&state, statement, &relations)
+            plan_rewritten(&state, statement, relations)
                 .await
                 .map_err(|again| if is_rejection(&again) { error } else { again })
         }
@@ -127,7 +122,7 @@ async fn plan_with(
     let mut statement = statement.clone();
     if let Some(tree) = tree_of(&mut statement) {
         names::of_items(tree);
-        rewrite(tree, schemas, aliases)?;
+        rewrite(tree, schemas, aliases, Dialect::of_values(state.config()))?;
     }
     match state.statement_to_plan(statement.clone()).await {
         Err(error) if is_rejection(&error) && tree_of(&mut statement).is_some_and(names::of_casts) => state
@@ -165,7 +160,7 @@ async fn needs_rewriting(
     for drafts in 1.. {
         let (mut draft, schemas) = (statement.clone(), relations.schemas());
         let Some(tree) = tree_of(&mut draft) else { break };
-        let refusal = match rewrite(tree, &schemas, Aliases::Added) {
+        let refusal = match rewrite(tree, &schemas, Aliases::Added, Dialect::of_values(state.config())) {
             Ok(has_changed) if knows_all || !has_changed => return Ok(has_changed),
             other => other.err(),
         };

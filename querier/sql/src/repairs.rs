@@ -14,7 +14,7 @@ pub(crate) mod rules;
 pub(crate) mod simplifier;
 mod sort_keys;
 mod subqueries;
-mod unions;
+pub(crate) mod unions;
 
 use std::sync::Arc;
 
@@ -123,22 +123,28 @@ fn count_duplicates(join: &Join, names: &mut Names) -> Result<LogicalPlan> {
 
 /// Plans `FROM t, unnest(t.list)` as `unnest` in a select list.
 fn lateral_unnest(join: &Join, names: &mut Names) -> Result<Option<LogicalPlan>> {
-    let Some(list) = unnested(&join.right).filter(|list| list.contains_outer() && join.on.is_empty()) else {
+    let Some(lists) =
+        unnested(&join.right).filter(|lists| lists.iter().any(Expr::contains_outer) && join.on.is_empty())
+    else {
         return Ok(None);
     };
-    let list = strip_outer_reference(list.clone());
+    let lists = Vec::from_iter(lists.iter().cloned().map(strip_outer_reference));
     let filter = join.filter.clone().filter(|filter| *filter != lit(true));
     let nulls = match (join.join_type, &filter) {
-        _ if !list.column_refs().iter().all(|column| join.left.schema().has_column(column)) => {
+        _ if !lists
+            .iter()
+            .flat_map(Expr::column_refs)
+            .all(|column| join.left.schema().has_column(column)) =>
+        {
             return Ok(None);
         }
         (JoinType::Inner, _) => NullHandling::Drop,
         (JoinType::Left, None) => NullHandling::PreserveAndExpandEmpty,
         _ => return Ok(None),
     };
-    let (columns, (list, element)) = (join.left.schema().columns(), names.assign([list]));
+    let (columns, (lists, element)) = (join.left.schema().columns(), names.assign(lists));
     let rows = LogicalPlanBuilder::from(join.left.clone())
-        .project([exprs(&columns), list].concat())?
+        .project([exprs(&columns), lists].concat())?
         .unnest_columns_with_options(element.clone(), UnnestOptions::new().with_null_handling(nulls))?;
     let rows = named_as(rows, [columns, element].concat(), &join.schema)?;
     Ok(Some(match filter {
@@ -147,23 +153,31 @@ fn lateral_unnest(join: &Join, names: &mut Names) -> Result<Option<LogicalPlan>>
     }))
 }
 
-/// The list, if a relation consists of nothing but its elements.
-fn unnested(plan: &LogicalPlan) -> Option<&Expr> {
+/// The lists, if a relation consists of nothing but their elements.
+fn unnested(plan: &LogicalPlan) -> Option<&[Expr]> {
     match plan {
         LogicalPlan::SubqueryAlias(alias) => unnested(&alias.input),
         LogicalPlan::Subquery(query) => unnested(&query.subquery),
         LogicalPlan::Projection(names)
-            if let [only] = &names.expr[..]
-                && matches!(only.clone().unalias_nested().data, Expr::Column(_)) =>
+            if names
+                .expr
+                .iter()
+                .map(|item| item.clone().unalias_nested().data)
+                .eq(exprs(&names.input.schema().columns())) =>
         {
             unnested(&names.input)
         }
         LogicalPlan::Unnest(unnest)
-            if matches!(&unnest.list_type_columns[..], [(_, list)] if list.depth == 1)
+            if unnest
+                .list_type_columns
+                .iter()
+                .enumerate()
+                .all(|(position, (index, list))| position == *index && list.depth == 1)
                 && let LogicalPlan::Projection(lists) = &*unnest.input
-                && let ([list], LogicalPlan::EmptyRelation(_)) = (&lists.expr[..], &*lists.input) =>
+                && lists.expr.len() == unnest.list_type_columns.len()
+                && matches!(*lists.input, LogicalPlan::EmptyRelation(_)) =>
         {
-            Some(list)
+            Some(&lists.expr)
         }
         _ => None,
     }

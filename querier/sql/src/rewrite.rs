@@ -1,24 +1,27 @@
 //! Rewrites syntax that DataFusion lacks or reads differently into forms that it plans.
 
+mod json_rows;
 pub(crate) mod order_keys;
+mod quantifiers;
 pub(crate) mod using;
 
 use std::{collections::HashMap, ops::ControlFlow};
 
 use datafusion::{
     logical_expr::sqlparser::ast::{
-        BinaryOperator, DataType, Expr, Function, FunctionArgumentClause, FunctionArguments, Ident,
-        LimitClause, Query, Select, SelectItem, SetExpr, Statement, TableAlias, TableAliasColumnDef,
-        TableFactor, Value, VisitorMut,
+        BinaryOperator, DataType, Expr, Function, FunctionArg, FunctionArgumentClause, FunctionArguments,
+        Ident, LimitClause, Query, Select, SelectItem, SetExpr, TableFactor, Value, VisitMut, VisitorMut,
     },
-    sql::{parser, sqlparser::tokenizer::Span},
+    sql::parser,
 };
 
-use self::using::tables::{Schemas, add_aliases, place_of};
+use self::{
+    quantifiers::Conditions,
+    using::tables::{Schemas, add_aliases},
+};
 use crate::{
-    arrays,
+    Dialect, arrays,
     error::PgError,
-    functions::json::{ELEMENT_TEXTS, ELEMENTS},
     names,
     planning::tree_of,
     syntax::{folded, positional, query_over, string, take, template, text_of, unqualified},
@@ -32,6 +35,10 @@ const ROW_VALUES_MAX: usize = 32;
 /// PostgreSQL's names for functions, and DataFusion's.
 const SYNONYMS: [(&str, &str); 3] = [("every", "bool_and"), ("sign", "signum"), ("variance", "var_samp")];
 
+/// The aggregate functions that become others.
+const AGGREGATES: [&str; 7] =
+    ["every", "variance", "max_by", "min_by", "arg_max", "arg_min", "percentile_disc"];
+
 /// Whether the subqueries of a join with `USING` get aliases. These hide the tables inside, which DataFusion lets a statement name.
 #[derive(Clone, Copy, PartialEq)]
 pub(crate) enum Aliases {
@@ -41,13 +48,16 @@ pub(crate) enum Aliases {
 
 /// Returns whether anything changed.
 pub(crate) fn rewrite(
-    statement: &mut Statement,
+    tree: &mut impl VisitMut,
     schemas: &Schemas,
     aliases: Aliases,
+    dialect: Dialect,
 ) -> Result<bool, PgError> {
     let mut rewriter = Rewriter {
         schemas,
         aliases,
+        dialect,
+        conditions: Conditions::default(),
         arrays: arrays::Literals::default(),
         has_changed: false,
         refused_join: None,
@@ -56,7 +66,7 @@ pub(crate) fn rewrite(
         is_set_operation: Vec::new(),
         joined_order: None,
     };
-    match visit_mut(statement, &mut rewriter) {
+    match visit_mut(tree, &mut rewriter) {
         Flow::Break(error) => Err(*error),
         Flow::Continue(()) => rewriter.refused_join.map_or(Ok(rewriter.has_changed), Err),
     }
@@ -72,17 +82,9 @@ pub fn converts_time_zones(statement: &mut parser::Statement) -> bool {
     tree_of(statement).is_some_and(|tree| visit_expressions(&*tree, search).is_break())
 }
 
-/// Whether a function returns a row for each element of a JSON array.
+/// Whether a function returns a row for each element of a JSON array or object.
 pub fn expands_json(function: &str) -> bool {
-    json_list(function).is_some()
-}
-
-fn json_list(function: &str) -> Option<String> {
-    match function {
-        "json_array_elements" | "jsonb_array_elements" => Some(format!("{ELEMENTS}($1)")),
-        "json_array_elements_text" | "jsonb_array_elements_text" => Some(format!("{ELEMENT_TEXTS}($1)")),
-        _ => None,
-    }
+    !json_rows::lists_of(function).is_empty()
 }
 
 /// The error is boxed, because a visitor's stack frames grow with the size of its result.
@@ -94,6 +96,8 @@ type Meanings = HashMap<String, Expr>;
 struct Rewriter<'a> {
     schemas: &'a Schemas,
     aliases: Aliases,
+    dialect: Dialect,
+    conditions: Conditions,
     arrays: arrays::Literals,
     has_changed: bool,
     /// The rest is rewritten nevertheless, so that a draft of the plan reaches the join's tables.
@@ -138,10 +142,11 @@ impl VisitorMut for Rewriter<'_> {
             for factor in
                 [&mut table.relation].into_iter().chain(table.joins.iter_mut().map(|join| &mut join.relation))
             {
-                self.note(json_in_from(factor, &mut meanings))?;
+                self.note(json_rows::in_from(factor, &mut meanings))?;
             }
         }
         self.note(select.selection.as_mut().map_or(Ok(false), rows_in_subqueries))?;
+        self.conditions.note(select);
         for item in &mut select.projection {
             if let SelectItem::UnnamedExpr(Expr::Identifier(name)) = item
                 && meanings.contains_key(&folded(name))
@@ -183,7 +188,12 @@ impl VisitorMut for Rewriter<'_> {
 
     fn post_visit_table_factor(&mut self, factor: &mut TableFactor) -> Flow {
         self.outer_rows -= usize::from(matches!(factor, TableFactor::Derived { lateral: true, .. }));
-        Flow::Continue(())
+        match factor {
+            TableFactor::Table { name, args: Some(call), .. } if unqualified(name) == "generate_series" => {
+                self.note(series_of_times(&mut call.args))
+            }
+            _ => Flow::Continue(()),
+        }
     }
 
     fn pre_visit_expr(&mut self, _: &mut Expr) -> Flow {
@@ -195,7 +205,12 @@ impl VisitorMut for Rewriter<'_> {
         self.outer_rows -= 1;
         let result = expression(expr, self.meanings.last());
         self.note(result)?;
+        if self.dialect == Dialect::Postgres {
+            self.note(as_in_postgres(expr))?;
+        }
         let result = self.arrays.quantified(expr);
+        self.note(result)?;
+        let result = quantifiers::rewrite(expr, &mut self.conditions, &mut self.arrays);
         self.note(result)?;
         let result = in_another_order(expr, &mut self.joined_order);
         self.note(result)
@@ -241,6 +256,42 @@ fn expression(expr: &mut Expr, meanings: Option<&Meanings>) -> Result<bool, PgEr
         {
             typed.value = Value::SingleQuotedString(text).into();
         }
+        Expr::Substring {
+            expr: text,
+            substring_from: Some(pattern),
+            substring_for: None,
+            shorthand: false,
+            ..
+        } if is_text(pattern) => {
+            *expr = template("regexp_substring($1, $2)", [take(text), take(pattern)])?;
+        }
+        Expr::Like { pattern, escape_char, any: false, .. }
+        | Expr::ILike { pattern, escape_char, any: false, .. } => {
+            let escape =
+                escape_char.take_if(|escape| escape.value.clone().into_string().as_deref() != Some("\\"));
+            let Some(escape) = escape else { return Ok(false) };
+            **pattern = template("like_escape($1, $2)", [take(pattern), Expr::Value(escape)])?;
+        }
+        _ => return Ok(false),
+    }
+    Ok(true)
+}
+
+/// The syntax that has another meaning in [`Dialect::DataFusion`].
+fn as_in_postgres(expr: &mut Expr) -> Result<bool, PgError> {
+    match expr {
+        Expr::Function(Function { name, args: FunctionArguments::List(list), .. })
+            if unqualified(name) == "date_part" =>
+        {
+            let [field, time] = &mut positional(&mut list.args)[..] else { return Ok(false) };
+            let Some(sql) = text_of(field).and_then(with_fraction) else { return Ok(false) };
+            *expr = template(sql, [take(field), take(time)])?;
+        }
+        Expr::Cast { expr: value, data_type: DataType::Interval { fields: None, .. }, .. }
+            if let Some(text) = text_of(value).filter(|text| text.trim().parse::<f64>().is_ok()) =>
+        {
+            **value = string(times::interval_with_units(text));
+        }
         Expr::Extract { field, expr: time, .. } if let Some(sql) = with_fraction(&field.to_string()) => {
             *expr = template(sql, [string(""), take(time)])?;
         }
@@ -250,12 +301,6 @@ fn expression(expr: &mut Expr, meanings: Option<&Meanings>) -> Result<bool, PgEr
         {
             *expr = template("timezone($1, $2)", [take(time_zone), take(timestamp)])?;
         }
-        Expr::Like { pattern, escape_char, .. } | Expr::ILike { pattern, escape_char, .. } => {
-            let escape =
-                escape_char.take_if(|escape| escape.value.clone().into_string().as_deref() != Some("\\"));
-            let Some(escape) = escape else { return Ok(false) };
-            **pattern = template("like_escape($1, $2)", [take(pattern), Expr::Value(escape)])?;
-        }
         // DataFusion would read the pattern as an unanchored regular expression.
         Expr::SimilarTo { negated, expr: text, pattern, escape_char } => {
             let sql = format!("$1 {} similar_to_escape($2, $3)", if *negated { "!~" } else { "~" });
@@ -264,6 +309,35 @@ fn expression(expr: &mut Expr, meanings: Option<&Meanings>) -> Result<bool, PgEr
         }
         Expr::BinaryOp { op: op @ BinaryOperator::BitwiseXor, .. } => *op = BinaryOperator::PGExp,
         _ => return Ok(false),
+    }
+    Ok(true)
+}
+
+/// Whether the syntax alone shows that a value is text.
+fn is_text(expr: &Expr) -> bool {
+    match expr {
+        Expr::Nested(inner) => is_text(inner),
+        Expr::Cast { data_type, .. } => matches!(data_type, DataType::Text | DataType::Varchar(_)),
+        Expr::BinaryOp { op, .. } => *op == BinaryOperator::StringConcat,
+        _ => text_of(expr).is_some(),
+    }
+}
+
+/// Gives the arguments of `generate_series(start, end, '1 hour')` their types. Returns whether the step is such a string.
+fn series_of_times(arguments: &mut [FunctionArg]) -> Result<bool, PgError> {
+    let [start, end, step] = &mut positional(arguments)[..] else { return Ok(false) };
+    let Some(text) = text_of(step).filter(|text| text.trim().parse::<f64>().is_err()) else {
+        return Ok(false);
+    };
+    **step = template("CAST($1 AS INTERVAL)", [string(times::interval_with_units(text))])?;
+    let is_local = |bound: &Expr| match bound {
+        Expr::Cast { data_type, .. } => data_type.to_string() == "TIMESTAMP",
+        _ => false,
+    };
+    let sql = if is_local(start) { "CAST($1 AS TIMESTAMP)" } else { "CAST($1 AS TIMESTAMPTZ)" };
+    for bound in [start, end] {
+        **bound = template(sql, [take(bound)])?;
+        expression(bound, None)?;
     }
     Ok(true)
 }
@@ -321,6 +395,9 @@ fn function(call: &mut Function) -> Result<Option<Expr>, PgError> {
         return arrays::of_rows(rows).map(Some);
     }
     let (FunctionArguments::List(list), None) = (&mut call.args, &call.over) else { return Ok(None) };
+    if name == "generate_series" && series_of_times(&mut list.args)? {
+        return Ok(Some(Expr::Function(call.clone())));
+    }
     let count = list.args.len();
     let mut arguments = positional(&mut list.args);
     if arguments.len() < count || list.duplicate_treatment.is_some() || !list.clauses.is_empty() {
@@ -341,9 +418,8 @@ fn function(call: &mut Function) -> Result<Option<Expr>, PgError> {
             return template(&sql, [key.expr.clone(), filter()?, take(fraction)]).map(Some);
         }
         _ if call.filter.is_some() => return Ok(None),
-        ("date_part", [field, _], []) if let Some(sql) = text_of(field).and_then(with_fraction) => {
-            sql.to_owned()
-        }
+        ("date", [_], []) => "CAST($1 AS DATE)".to_owned(),
+        ("date_trunc", [_, _, _], []) => "date_trunc_in_zone($1, $2, $3)".to_owned(),
         ("mod", [_, _], []) => "$1 % $2".to_owned(),
         // As in TimescaleDB and DuckDB, weeks start on Monday.
         ("time_bucket", [width, _], []) => {
@@ -352,7 +428,10 @@ fn function(call: &mut Function) -> Result<Option<Expr>, PgError> {
             format!("date_bin($1, $2, '2000-01-0{day}T00:00:00Z')")
         }
         ("time_bucket", [_, _, _], []) => "date_bin($1, $2, $3)".to_owned(),
-        (_, [_], []) if let Some(list) = json_list(&name) => format!("unnest({list})"),
+        (_, [document], []) if let [list] = json_rows::lists_of(&name) => {
+            json_rows::remove_cast(document);
+            format!("unnest({list}($1))")
+        }
         _ => return Ok(None),
     };
     template(&sql, arguments.into_iter().map(take)).map(Some)
@@ -387,42 +466,6 @@ fn rows_in_subqueries(condition: &mut Expr) -> Result<bool, PgError> {
         }
     }
     Ok(has_changed)
-}
-
-fn json_in_from(factor: &mut TableFactor, meanings: &mut Meanings) -> Result<bool, PgError> {
-    let place = place_of(factor).unwrap_or_else(Span::empty);
-    let (name, arguments, alias) = match factor {
-        TableFactor::Table { name, args: Some(args), alias, with_ordinality: false, .. } => {
-            (unqualified(name), &mut args.args, alias)
-        }
-        TableFactor::Function { name, args, alias, with_ordinality: false, .. } => {
-            (unqualified(name), args, alias)
-        }
-        _ => return Ok(false),
-    };
-    let (Some(list), [document]) = (json_list(&name), &mut positional(arguments)[..]) else {
-        return Ok(false);
-    };
-    let mut alias = alias.take().unwrap_or_else(|| TableAlias {
-        explicit: true,
-        name: Ident::with_span(place, name),
-        columns: Vec::new(),
-        at: None,
-    });
-    if alias.columns.is_empty() {
-        meanings
-            .insert(folded(&alias.name), Expr::CompoundIdentifier(vec![alias.name.clone(), "value".into()]));
-        alias.columns.push(TableAliasColumnDef::from_name("value"));
-    }
-    let array_exprs = vec![template(&list, [take(document)])?];
-    *factor = TableFactor::UNNEST {
-        alias: Some(alias),
-        array_exprs,
-        with_offset: false,
-        with_offset_alias: None,
-        with_ordinality: false,
-    };
-    Ok(true)
 }
 
 /// Rewrites `FETCH FIRST n ROWS ONLY` to `LIMIT n`.

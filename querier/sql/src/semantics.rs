@@ -5,6 +5,7 @@ mod conventions;
 mod guarded_casts;
 mod json_order;
 mod operators;
+pub(crate) mod quotients;
 
 use std::{mem::take, sync::Arc};
 
@@ -30,9 +31,11 @@ use self::comparisons::{Bound, compare};
 pub use self::conventions::PostgresConventions;
 pub(crate) use self::operators::Operators;
 use crate::{
+    Dialect,
     error::PgError,
     functions::{
-        scalars::{TYPED, replacement},
+        patterns::{replacement, replacement_with_groups},
+        scalars::TYPED,
         temporal::{INTERVAL, interval_key, interval_nanoseconds, interval_of_key, parse_time},
         values::{interval_part, round_ties_even, time_to_char},
     },
@@ -44,9 +47,12 @@ pub(crate) fn apply(mut plan: LogicalPlan, config: &SessionConfig) -> Result<Log
     let inputs: Vec<LogicalPlan> = plan.inputs().into_iter().cloned().collect();
     let inputs = Vec::from_iter(&inputs);
     let schema = merge_schema(&inputs);
+    let orders_json = Dialect::of(config) == Dialect::Postgres;
     let mut names = Some(NamePreserver::new(&plan));
     if let LogicalPlan::Sort(sort) = &mut plan {
-        json_order::in_keys(&mut sort.expr, &inputs);
+        if orders_json {
+            json_order::in_keys(&mut sort.expr, &inputs);
+        }
         by_length(&mut sort.expr, &schema);
         names = None;
     }
@@ -58,9 +64,13 @@ pub(crate) fn apply(mut plan: LogicalPlan, config: &SessionConfig) -> Result<Log
     let rewrite = |root: Expr| {
         let name = names.as_ref().map(|names| names.save(&root));
         let mut root = root.transform_up(|mut expr| {
-            json_order::in_expression(&mut expr, &inputs);
-            expression(&mut expr, &schema, config.options().execution.time_zone.is_some())?;
-            conventions::apply(&mut expr, &schema, is_postgres);
+            if orders_json {
+                json_order::in_expression(&mut expr, &inputs);
+            }
+            expression(&mut expr, &schema, config)?;
+            if Dialect::of_values(config) == Dialect::Postgres {
+                conventions::apply(&mut expr, &schema, is_postgres);
+            }
             guarded_casts::apply(&mut expr)?;
             simplifier::protect(&mut expr);
             Ok(Transformed::yes(expr))
@@ -80,12 +90,15 @@ pub(crate) fn apply(mut plan: LogicalPlan, config: &SessionConfig) -> Result<Log
     Ok(plan?.data)
 }
 
-fn expression(expr: &mut Expr, schema: &DFSchema, knows_zones: bool) -> Result<()> {
+fn expression(expr: &mut Expr, schema: &DFSchema, config: &SessionConfig) -> Result<()> {
     use Operator as Op;
     let compared = match expr {
-        Expr::Cast(cast) => return before_cast(&mut cast.expr, cast.field.data_type(), schema),
+        Expr::Cast(cast) => {
+            operators::unmark(cast);
+            return before_cast(&mut cast.expr, cast.field.data_type(), schema, Dialect::of_values(config));
+        }
         Expr::ScalarFunction(call) => {
-            if let Some(replacement) = function(call, schema) {
+            if let Some(replacement) = function(call, schema, config) {
                 let announced = expr.get_type(schema)?;
                 *expr = if type_of(&replacement, schema) == announced {
                     replacement
@@ -117,19 +130,20 @@ fn expression(expr: &mut Expr, schema: &DFSchema, knows_zones: bool) -> Result<(
         }
         _ => return Ok(()),
     };
-    compare(compared, schema, knows_zones);
+    compare(compared, schema, config.options().execution.time_zone.is_some());
     Ok(())
 }
 
-fn before_cast(value: &mut Expr, to: &DataType, schema: &DFSchema) -> Result<()> {
+fn before_cast(value: &mut Expr, to: &DataType, schema: &DFSchema, dialect: Dialect) -> Result<()> {
     let has_fraction = |found: &DataType| found.is_floating() || found.is_decimal();
+    let rounds = |to: &DataType| dialect == Dialect::Postgres && to.is_integer();
     match (type_of(value, schema), to) {
-        (from, _) if to.is_integer() && from.is_floating() && !is_numeric_constant(value) => {
+        (from, _) if rounds(to) && from.is_floating() && !is_numeric_constant(value) => {
             wrap(value, &round_ties_even())
         }
-        (from, _) if to.is_integer() && has_fraction(&from) => wrap(value, &round()),
+        (from, _) if rounds(to) && has_fraction(&from) => wrap(value, &round()),
         (DataType::List(from), DataType::List(to))
-            if to.data_type().is_integer() && has_fraction(from.data_type()) =>
+            if rounds(to.data_type()) && has_fraction(from.data_type()) =>
         {
             return Err(PgError::unsupported("a cast that rounds the elements of an array").into());
         }
@@ -141,9 +155,11 @@ fn before_cast(value: &mut Expr, to: &DataType, schema: &DFSchema) -> Result<()>
 }
 
 /// Changes a call, or returns what replaces it.
-fn function(call: &mut ScalarFunction, schema: &DFSchema) -> Option<Expr> {
+fn function(call: &mut ScalarFunction, schema: &DFSchema, config: &SessionConfig) -> Option<Expr> {
     match (call.func.name(), &mut call.args[..]) {
         (TYPED, [value, _]) => return Some(value.clone()),
+        ("date_part" | "to_char", _) if Dialect::of_values(config) == Dialect::DataFusion => {}
+        ("regexp_replace", _) if Dialect::of(config) == Dialect::DataFusion => {}
         ("date_part", [field, value]) => match type_of(value, schema) {
             found if is_span(&found) => return Some(interval_part().call(call.args.clone())),
             // A float cannot hold the nanoseconds since 1970 exactly.
@@ -164,11 +180,15 @@ fn function(call: &mut ScalarFunction, schema: &DFSchema) -> Option<Expr> {
             let keys = values.iter().map(|value| interval_key().call(vec![cast(value.clone(), INTERVAL)]));
             return Some(interval_of_key().call(vec![call.func.call(keys.collect())]));
         }
-        ("regexp_replace", [_, _, text, ..])
+        ("regexp_replace", [_, pattern, text, ..])
             if let found = type_of(text, schema)
                 && found.is_string() =>
         {
-            *text = cast(replacement().call(vec![take(text)]), found);
+            let translated = match text_of(text) {
+                Some(constant) if !constant.contains('$') => replacement().call(vec![take(text)]),
+                _ => replacement_with_groups().call(vec![take(text), pattern.clone()]),
+            };
+            *text = cast(translated, found);
         }
         // The length of a label is a dictionary of numbers.
         ("abs", [value]) if let Ok(DataType::Dictionary(_, plain)) = value.get_type(schema) => {

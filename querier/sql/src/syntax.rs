@@ -10,7 +10,10 @@ use datafusion::logical_expr::sqlparser::{
     parser::{Parser, ParserError},
 };
 
-use super::{error::PgError, walk::visit_expressions_mut};
+use super::{
+    error::PgError,
+    walk::{visit_expressions, visit_expressions_mut},
+};
 
 /// Parses an expression that is part of this crate, and moves `arguments` into `$1`, `$2`, ….
 pub fn template(sql: &str, arguments: impl IntoIterator<Item = Expr>) -> Result<Expr, PgError> {
@@ -80,6 +83,16 @@ pub fn text_of(expr: &Expr) -> Option<&str> {
         Expr::Nested(inner) => text_of(inner),
         _ => None,
     }
+}
+
+/// Whether DataFusion makes an `IN` list of `value = ANY (array)`, which is right for NULLs and is pushed down.
+#[doc(hidden)]
+pub fn becomes_list(value: &Expr, array: &Expr) -> bool {
+    let search = |part: &Expr| match part {
+        Expr::Identifier(_) | Expr::CompoundIdentifier(_) | Expr::Subquery(_) => ControlFlow::Break(()),
+        _ => ControlFlow::Continue(()),
+    };
+    visit_expressions(value, search).is_break() && visit_expressions(array, search).is_continue()
 }
 
 /// The index of a parameter, from 0. PostgreSQL allows 65,535.

@@ -36,7 +36,8 @@ pub fn named_zone(name: &str) -> Option<Tz> {
     name.parse().ok().filter(|_| name.contains('/'))
 }
 
-/// Spells out the `1:30:00` in an interval as hours, minutes and seconds, which Arrow can parse.
+/// Spells out the `1:30:00` in an interval as hours, minutes and seconds, which Arrow can parse. A lone number gets seconds,
+/// where Arrow would read months.
 pub fn interval_with_units(text: &str) -> String {
     let spell = |word: &str| {
         if !word.contains(':') || word.matches(':').count() > 2 {
@@ -55,6 +56,9 @@ pub fn interval_with_units(text: &str) -> String {
     // No valid interval is this long, and the result could be many times longer.
     if text.len() > 256 {
         return text.to_owned();
+    }
+    if text.trim().parse::<f64>().is_ok() {
+        return format!("{text} seconds");
     }
     text.split_whitespace().map(spell).collect::<Vec<_>>().join(" ")
 }

@@ -339,6 +339,13 @@ fn grafana_queries_work() {
         let columns = rows(&client, columns).await;
         assert!(columns.contains(&"\"time\"|timestamp with time zone".replace('"', "")), "{columns:?}");
         assert!(columns.contains(&"value|double precision".to_owned()) && columns.contains(&"pod|text".to_owned()));
+        for name in ["samples", "Public.samples"] {
+            let parts = format!("parse_ident('{name}')");
+            let by_name = format!("SELECT column_name FROM information_schema.columns
+                WHERE table_name = ({parts})[array_length({parts}, 1)] AND CASE array_length({parts}, 1)
+                    WHEN 1 THEN table_schema IN (SELECT unnest(current_schemas(false))) ELSE table_schema = ({parts})[1] END");
+            assert_eq!(rows(&client, &by_name).await.len(), columns.len());
+        }
         let series = r#"SELECT floor(extract(epoch from "time")/60)*60 AS "time", pod AS metric, avg(value) AS value
             FROM samples WHERE name = 'cpu_usage' AND "time" BETWEEN '2026-01-01T00:00:00Z' AND '2026-01-01T00:01:45Z'
             GROUP BY 1, 2 ORDER BY 1, 2"#;
@@ -353,6 +360,22 @@ fn grafana_queries_work() {
         let types = "SELECT t.typname, t.oid FROM pg_catalog.pg_type t JOIN pg_namespace n ON n.oid = t.typnamespace
             WHERE t.typname IN ('int8', 'timestamptz', '_text') ORDER BY t.oid";
         assert_eq!(rows(&client, types).await, ["int8|20", "_text|1009", "timestamptz|1184"]);
+    });
+}
+
+#[test]
+fn a_session_overrides_the_configured_dialect() {
+    const HALF: &str = "SELECT sum(3::int8) / 2, 1.9::int, current_setting('sql_dialect')";
+    let dir = tempfile::tempdir().unwrap();
+    let sextant =
+        Sextant::start(dir.path(), &["--agent.host-metrics=false", "--querier.sql-dialect=datafusion"], None);
+    runtime().block_on(async {
+        let client = connect(&sextant, "").await.unwrap();
+        assert_eq!(rows(&client, &format!("SET sql_dialect = postgres; {HALF}")).await, ["1.5|2|postgres"]);
+        assert_eq!(rows(&client, &format!("RESET sql_dialect; {HALF}")).await, ["1|2|datafusion"]);
+        assert_eq!(fails(&client, "SET sql_dialect = mysql").await, "22023");
+        let client = connect(&sextant, "options='-c sql_dialect=postgres'").await.unwrap();
+        assert_eq!(rows(&client, HALF).await, ["1.5|2|postgres"]);
     });
 }
 

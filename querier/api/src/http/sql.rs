@@ -23,7 +23,7 @@ use sextant_server::{Mount, audit, routes};
 
 use self::encode::Encoder;
 use super::{Tenants, answers::ApiError};
-use crate::partial;
+use crate::{dialect, partial};
 
 /// The route.
 pub fn routes(querier: Querier) -> Router {
@@ -36,6 +36,7 @@ struct Parameters {
     #[serde(alias = "sql", alias = "q")]
     query: Option<String>,
     format: Option<String>,
+    dialect: Option<String>,
     escape_formulas: Option<bool>,
     partial_response: Option<bool>,
 }
@@ -50,6 +51,7 @@ impl Parameters {
             let is_repeated = match &*name {
                 name if QUERY_NAMES.contains(&name) => found.query.replace(value.into_owned()).is_some(),
                 "format" => found.format.replace(value.into_owned()).is_some(),
+                "dialect" => found.dialect.replace(value.into_owned()).is_some(),
                 "escape_formulas" => found
                     .escape_formulas
                     .replace(value.parse().map_err(|_| invalid("expected true or false"))?)
@@ -57,7 +59,7 @@ impl Parameters {
                 partial::PARAMETER => found.partial_response.replace(partial::flag(&value)?).is_some(),
                 _ => {
                     return Err(invalid(
-                        "the parameters are query, format, escape_formulas and partial_response",
+                        "the parameters are query, format, dialect, escape_formulas and partial_response",
                     ));
                 }
             };
@@ -93,6 +95,7 @@ impl Parameters {
         Ok(Self {
             query: body.query.or(url.query),
             format: body.format.or(url.format),
+            dialect: body.dialect.or(url.dialect),
             escape_formulas: body.escape_formulas.or(url.escape_formulas),
             partial_response: body.partial_response.or(url.partial_response),
         })
@@ -161,7 +164,8 @@ async fn answer(
     let tenants = identity.map(|identity| identity.with_admin(&tenants)).unwrap_or(tenants);
     let is_partial = parameters.partial_response.map_or_else(|| partial::is_requested(&headers), Ok)?;
     let tenants = if is_partial { Gaps::allow(&tenants) } else { tenants };
-    let mut stream = querier.sql_stream(&tenants, &sql);
+    let dialect = dialect::of_request(parameters.dialect.as_deref(), &headers, &querier)?;
+    let mut stream = querier.sql_stream_in(dialect, &tenants, &sql);
     let (schema, is_complete) = stream.start().await?;
     let warnings = crate::warnings::headers(&stream.warnings());
     let mut first = Vec::new();

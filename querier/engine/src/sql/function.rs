@@ -206,8 +206,9 @@ fn usage<T>(function: &str) -> Result<T> {
 
 /// Folds an argument to a constant, evaluating arithmetic, casts and `now()`.
 fn literal(function: &str, expr: &Expr) -> Result<ScalarValue> {
-    let context =
-        SimplifyContext::builder().with_query_execution_start_time(Some(chrono::Utc::now())).build();
+    let context = SimplifyContext::builder()
+        .with_query_execution_start_time(Some(sextant_model::clock::now().into()))
+        .build();
     match ExprSimplifier::new(context).simplify(expr.clone())? {
         Expr::Literal(value, _) => Ok(value),
         other => plan_err!("{function}(): {other} is not a constant"),

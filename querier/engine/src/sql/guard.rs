@@ -90,6 +90,8 @@ pub(crate) struct Budget {
     /// Why an operator was last denied memory, unless for the statement's own limit. Operators spill only on
     /// `ResourcesExhausted`, which has room for nothing but text.
     pub denial: Mutex<Option<QueryError>>,
+    /// What a table function found while its scan was planned.
+    pub warning: std::sync::OnceLock<&'static str>,
 }
 
 impl Budget {
@@ -109,6 +111,7 @@ impl Budget {
             hashed_rows: AtomicUsize::new(0),
             has_distinct_sets: AtomicBool::new(false),
             denial: Mutex::new(None),
+            warning: Default::default(),
         }
     }
 

@@ -21,6 +21,7 @@ use datafusion::{
     },
 };
 use datafusion_functions_json::udfs;
+use sextant_querier_sql::{arrays::Literals, functions::values::as_text, syntax};
 
 use super::guard::{Budget, functions::bounded};
 
@@ -152,6 +153,11 @@ impl ExprPlanner for JsonPlanner {
             left = std::mem::take(&mut *cast.expr);
         }
         let is_nested = left.get_type(schema)?.is_nested();
+        if matches!(op, Op::HashArrow | Op::HashLongArrow)
+            && matches!(left.get_type(schema)?, DataType::Map(..))
+        {
+            return path_in_map(left, &op, right, schema).map(PlannerResult::Planned);
+        }
         let mut arguments = vec![left];
         match op {
             Op::HashArrow | Op::HashLongArrow => arguments.extend(path(right, schema)?),
@@ -176,14 +182,45 @@ impl ExprPlanner for JsonPlanner {
 /// The arguments for the right side of `#>`.
 fn path(path: Expr, schema: &DFSchema) -> Result<Vec<Expr>> {
     let text = path.as_literal().and_then(|value| value.try_as_str()?);
-    match text.and_then(|text| text.trim().strip_prefix('{')?.strip_suffix('}')) {
-        Some(keys) if !keys.contains(['"', '\\', '{', '}']) => {
-            Ok(keys.split_terminator(',').map(|key| lit(key.trim())).collect())
-        }
+    match text.map(|text| Literals::default().items(&syntax::string(text))).transpose()?.flatten() {
+        Some(keys) => Ok(keys.iter().map(|key| lit(syntax::text_of(key).unwrap_or("null"))).collect()),
         _ if matches!(path.get_type(schema)?, DataType::List(_) | DataType::Null) => Ok(vec![path]),
-        _ => plan_err!(
-            "a JSON path must be an array such as ARRAY['a', 'b'], or '{{a,b}}' without quoted keys"
-        ),
+        _ => plan_err!("a JSON path must be an array such as ARRAY['a', 'b'] or '{{a,b}}'"),
+    }
+}
+
+/// The first key chooses an entry, and the others read that entry, as a chain of `->` does.
+fn path_in_map(map: Expr, op: &BinaryOperator, keys: Expr, schema: &DFSchema) -> Result<Expr> {
+    let read = if *op == BinaryOperator::HashArrow { get() } else { function(udfs::json_as_text_udf()) };
+    let mut keys = match listed_keys(&keys) {
+        Some(keys) => keys,
+        None => path(keys, schema)?,
+    };
+    if keys.first().and_then(|key| key.as_literal()?.try_as_str()?).is_none() {
+        keys.insert(0, as_text().call(vec![map]));
+        return Ok(function(udfs::json_as_text_udf()).call(keys));
+    }
+    let entry = get_field().call(vec![map.clone(), keys[0].clone()]);
+    if keys.len() == 1 || entry.get_type(schema)?.is_nested() {
+        keys.insert(0, map);
+        return Ok(get_field().call(keys));
+    }
+    keys[0] = entry;
+    Ok(read.call(keys))
+}
+
+/// The elements of `ARRAY['a', 'b']`. Tools add casts to it, and so do parameters.
+fn listed_keys(array: &Expr) -> Option<Vec<Expr>> {
+    fn uncast(expr: &Expr) -> &Expr {
+        if let Expr::Cast(cast) = expr { uncast(&cast.expr) } else { expr }
+    }
+    match uncast(array) {
+        Expr::ScalarFunction(call) if call.name() == "make_array" => {
+            let plain = |key: &Expr| uncast(key).as_literal()?.try_as_str()?.map(lit);
+            Some(call.args.iter().map(|key| plain(key).unwrap_or_else(|| key.clone())).collect())
+        }
+        text @ Expr::Literal(..) => path(text.clone(), &DFSchema::empty()).ok(),
+        _ => None,
     }
 }
 

@@ -210,6 +210,10 @@ impl Querier {
             json::functions().chain(patterns::functions()).chain(sextant_querier_sql::functions::all()),
         );
         functions.iter_mut().for_each(|function| *function = bounded(function, budget));
+        builder
+            .aggregate_functions()
+            .get_or_insert_default()
+            .push(sextant_querier_sql::functions::sliding_distinct_sum());
         let mut rules = sextant_querier_sql::optimizer_rules();
         let pushdown = rules.iter().position(|rule| rule.name() == "push_down_filter").unwrap_or(0);
         rules.insert(pushdown, Arc::new(CheckSize(budget.clone())));

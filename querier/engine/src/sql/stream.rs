@@ -87,7 +87,7 @@ impl<H> SqlStream<H> {
         message
     }
 
-    /// The names that may be misspelled, once the first event has arrived.
+    /// The warnings, such as names that may be misspelled, once the first event has arrived.
     pub fn warnings(&self) -> Vec<String> {
         self.warnings.lock().clone()
     }
@@ -278,6 +278,9 @@ impl<H> Run<H> {
         // JSON repeats the column names in every row.
         let names: usize = plan.schema().fields().iter().map(|field| field.name().len()).sum();
         let mut batches = plan.execute().await?;
+        if let Some(&warning) = budget.warning.get() {
+            self.warnings.lock().push(warning.to_owned());
+        }
         let (mut header, mut held, mut held_bytes) = (Some(header), Vec::new(), 0);
         while let Some(batch) = batches.try_next().await? {
             let mut from = 0;

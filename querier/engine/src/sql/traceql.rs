@@ -20,15 +20,16 @@ use sextant_traceql::{Pipeline, parse_query};
 use sextant_traceql_eval::{
     Inputs, TracePipeline,
     reader::{MetricsRequest, Series, TimeRange},
+    span_filter,
 };
 
-use super::{Share, function::Arguments, map_column, map_type};
+use super::{Share, function::Arguments, guard::Budget, map_column, map_type};
 use crate::{
     engine::Querier,
     error::QueryError,
     logs::{self, Batches, LogExec, LogOperator},
     table::{schema_of, sql_columns},
-    traces::{Chunks, Session, Walk, rows_at},
+    traces::{Chunks, Session, Walk, reads_whole_traces, rows_at},
 };
 
 /// The table function.
@@ -149,11 +150,17 @@ impl TableProvider for TraceqlTable {
 impl TraceqlTable {
     async fn plan_scan(
         &self,
-        _: &dyn catalog::Session,
+        state: &dyn catalog::Session,
         projection: Option<&Vec<usize>>,
         _: &[Expr],
         _: Option<usize>,
     ) -> Result<Arc<dyn ExecutionPlan>> {
+        // Warnings are sent before the first row.
+        if let Some(budget) = state.config().get_extension::<Budget>()
+            && let Some(warning) = Box::pin(self.warning()).await?
+        {
+            budget.warning.get_or_init(|| warning);
+        }
         let projection = projection.unwrap_or(&self.projection).clone();
         let schema = Arc::new(self.schema.project(&projection)?);
         Ok(LogExec::plan(Arc::new(Self { projection, schema, ..self.clone() }), Vec::new()))
@@ -161,6 +168,17 @@ impl TraceqlTable {
 }
 
 impl TraceqlTable {
+    async fn warning(&self) -> Result<Option<&'static str>, QueryError> {
+        let range = match &self.query {
+            Query::Spans(pipeline, range) if span_filter(pipeline).is_none() => range,
+            Query::Metrics(request) if reads_whole_traces(request) => &request.range,
+            _ => return Ok(None),
+        };
+        let TraceqlFunction { querier, tenants, .. } = &self.function;
+        let session = Session::open(querier, tenants, self.memory.memory().clone(), Share::Alone).await?;
+        session.unstitched_warning(range).await
+    }
+
     async fn spans(
         self: Arc<Self>,
         session: &Arc<Session>,

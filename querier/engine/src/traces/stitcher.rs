@@ -9,9 +9,11 @@ use sextant_tables::{
     Column, Keys, Selection,
     spans::{TraceId, column},
 };
+use sextant_traceql::{Expr, Pipeline};
 use sextant_traceql_eval::{
-    End, Side, Stitches,
-    reader::{TimeRange, Trace},
+    Aggregation, End, Grid, Side, Stitches, aggregations,
+    reader::{MetricsRequest, TimeRange, Trace},
+    span_filter,
 };
 
 use super::session::Session;
@@ -24,6 +26,7 @@ const TRACE_BYTES: usize = 256;
 /// A trace is on one shard, but its fragments may be on any. One that is down must not hide the trace.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
 const INCOMPLETE: &str = "spans that are stored under other trace ids may be missing";
+const UNSTITCHED: &str = "TraceQL metrics and SQL do not stitch traces that are stored under several ids, so a search may match other spans";
 
 pub(super) struct Stitcher<'a> {
     session: &'a Session,
@@ -36,13 +39,8 @@ pub(super) struct Stitcher<'a> {
 impl<'a> Stitcher<'a> {
     /// For the traces in a range. `None` if eBPF saw no call then.
     pub async fn new(session: &'a Session, range: &TimeRange) -> Result<Option<Self>, QueryError> {
-        let selection = Selection { time: End::reach(range), ..Selection::default() };
-        let (units, window) = (session.units(&selection).await?, session.window(&selection.time));
-        let calls = session.scan(selection, vec![Column::Stored(column::TIME)], Side::Call.filter());
-        let pieces = calls.locate(&units).await?;
-        // An index that lists a page is evidence enough.
-        let has_calls = pieces.iter().any(|piece| piece.page.is_some())
-            || calls.read(&pieces).try_next().await?.is_some();
+        let window = session.window(&End::reach(range));
+        let has_calls = session.has_ends(Side::Call, range).await?;
         let (examined, stitches) = Default::default();
         Ok(has_calls.then(|| Self { session, window, examined, stitches, memory: session.memory.charge() }))
     }
@@ -138,7 +136,42 @@ impl<'a> Stitcher<'a> {
     }
 }
 
+/// Whether stitching could change the result.
+pub(crate) fn reads_whole_traces(request: &MetricsRequest) -> bool {
+    let Some(grid) = Grid::new(&request.range, None, usize::MAX) else { return false };
+    let reads = |input: &Pipeline, aggregation: Aggregation| {
+        span_filter(input).is_none() || aggregation.needs_traces()
+    };
+    match &request.query.expr {
+        Expr::Search(_) => false,
+        Expr::Compare(query) => reads(&query.input, Aggregation::Compare { query: (**query).clone(), grid }),
+        Expr::Metrics(expr) => aggregations(expr).into_iter().any(|query| {
+            reads(&query.input, Aggregation::Metrics { query: query.clone(), grid, exemplars: false })
+        }),
+    }
+}
+
 impl Session {
+    /// The warning for a query that reads whole traces as they are stored, if a search of this range might stitch some.
+    pub(crate) async fn unstitched_warning(
+        &self,
+        range: &TimeRange,
+    ) -> Result<Option<&'static str>, QueryError> {
+        let has_both = self.has_ends(Side::Call, range).boxed().await?
+            && self.has_ends(Side::Request, range).boxed().await?;
+        Ok(has_both.then_some(UNSTITCHED))
+    }
+
+    async fn has_ends(&self, side: Side, range: &TimeRange) -> Result<bool, QueryError> {
+        let selection = Selection { time: End::reach(range), ..Selection::default() };
+        let units = self.units(&selection).await?;
+        let ends = self.scan(selection, vec![Column::Stored(column::TIME)], side.filter());
+        let pieces = ends.locate(&units).await?;
+        // For calls, an index that lists a page is evidence enough.
+        let is_listed = matches!(side, Side::Call) && pieces.iter().any(|piece| piece.page.is_some());
+        Ok(is_listed || ends.read(&pieces).try_next().await?.is_some())
+    }
+
     /// The traces with these ids, each with the spans of its other fragments.
     pub(super) async fn whole_traces(
         &self,

@@ -2,6 +2,7 @@
 
 mod api;
 mod conformance;
+mod dialects;
 mod fair;
 mod flushes;
 mod limits;

@@ -1,4 +1,4 @@
-//! Statements that DataFusion alone gets wrong. `load-tests/sql-oracle` generates many more.
+//! Statements that DataFusion alone gets wrong. `load-tests/bench sql-oracle` generates many more.
 
 use std::panic::AssertUnwindSafe;
 
@@ -14,190 +14,21 @@ use crate::api::Api;
 
 const TABLES: &str = r"WITH t(pod, m, code) AS (VALUES ('a', 1, '200'), ('a', 2, 'C:\temp'), ('a', 3, NULL)), busy AS (SELECT pod, count(*) n FROM t GROUP BY pod)";
 
-/// Each workaround, a statement that needs it, and the right result.
-const WORKAROUNDS: [(&str, &str, &str); 61] = [
-    (
-        "correlation",
-        "SELECT count(k) FROM busy JOIN LATERAL (SELECT pod, count(*) FROM t WHERE t.pod = busy.pod AND 2 < 1 GROUP BY 1) x(p, k) ON true",
-        "0",
-    ),
-    ("joins", "SELECT count(*) FILTER (WHERE n > 1) FROM (SELECT count(*) n FROM t) q", "1"),
-    ("names", "SELECT m::text a, m b, sum(DISTINCT length(pod)) FROM t WHERE m = 2 GROUP BY 1, 2", "2,2,1"),
-    (
-        "guarded_casts",
-        "SELECT count(*) FROM (SELECT 'all' k FROM t) q WHERE CASE WHEN k ~ '^[0-9]+$' THEN k::int END > 1",
-        "0",
-    ),
-    (
-        "joins",
-        "SELECT a.m FROM t a RIGHT JOIN (VALUES (1), (7)) b(m) ON a.m = b.m WHERE coalesce(a.m, 0) > 0",
-        "1",
-    ),
-    (
-        "using",
-        "SELECT k FROM (SELECT 'z' pod) o, LATERAL (SELECT max(pod) k FROM t JOIN busy USING (pod)) x",
-        "a",
-    ),
-    (
-        "membership",
-        "SELECT m FROM t WHERE m = 9 OR pod IN (SELECT DISTINCT lower(u.pod) FROM t u WHERE u.m = t.m + 2)",
-        "1",
-    ),
-    (
-        "unordered",
-        "SELECT k, m FROM t LEFT JOIN (SELECT max(m) n, 'x' k FROM t) b ON n = m ORDER BY 1, 2",
-        "x,3;,1;,2",
-    ),
-    (
-        "unordered",
-        "SELECT m, n FROM t LEFT JOIN (SELECT max(m) n FROM t) b ON n <= m ORDER BY 2, 1",
-        "3,3;1,;2,",
-    ),
-    (
-        "unordered",
-        "SELECT b.m FROM (SELECT pod, m FROM t ORDER BY m LIMIT 2) b JOIN (SELECT pod FROM t ORDER BY pod LIMIT 2) a ON a.pod = b.pod ORDER BY a.pod, b.m",
-        "1;1;2;2",
-    ),
-    (
-        "interval_keys",
-        "SELECT count(*) FROM (VALUES (interval '24 hours'), (interval '1 day')) v(i) GROUP BY i",
-        "2",
-    ),
-    ("interval_keys", "SELECT interval '24 hours' INTERSECT SELECT interval '1 day'", "24 hours"),
-    (
-        "semantics",
-        "SELECT count(DISTINCT i), count(i) FROM (VALUES (interval '30 days'), (interval '1 month')) v(i)",
-        "1,2",
-    ),
-    ("unions", "SELECT x::int FROM (SELECT 1 x UNION SELECT 2.7::float8) u ORDER BY 1", "1;3"),
-    (
-        "dependencies",
-        "SELECT pod, max(k) FROM (SELECT b.pod, m, count(DISTINCT code) k FROM (SELECT pod FROM t GROUP BY 1) b JOIN t USING (pod) GROUP BY 1, 2) q GROUP BY 1",
-        "a,1",
-    ),
-    ("dependencies", "SELECT DISTINCT pod FROM (SELECT pod, unnest([1, 1]) FROM busy)", "a"),
-    ("count_duplicates", "SELECT pod FROM t EXCEPT ALL SELECT 'a'", "a;a"),
-    ("count_duplicates", "SELECT pod FROM t INTERSECT ALL SELECT 'a'", "a"),
-    ("distinct_on", "SELECT DISTINCT ON (pod) pod, m FROM t ORDER BY pod, m DESC, pod DESC", "a,3"),
-    ("lateral_unnest", "SELECT sum(x) FROM t, unnest(make_array(m, 10)) u(x)", "36"),
-    ("membership", "SELECT m FROM t WHERE m = 1 OR pod NOT IN (SELECT code FROM t)", "1"),
-    (
-        "membership",
-        "SELECT m FROM t WHERE pod NOT IN (SELECT code FROM t u WHERE u.m = t.m) ORDER BY 1",
-        "1;2",
-    ),
-    ("membership", "SELECT code IN (SELECT '200') FROM t ORDER BY m", "true;false;"),
-    ("membership", "SELECT m FROM t WHERE m > ANY (SELECT m FROM t) ORDER BY 1", "2;3"),
-    (
-        "correlation",
-        "SELECT m FROM t WHERE EXISTS (SELECT * FROM t a JOIN t b ON b.m = a.m + 1 WHERE b.m = t.m) ORDER BY 1",
-        "2;3",
-    ),
-    (
-        "subqueries",
-        "SELECT m FROM t WHERE EXISTS (SELECT 1 FROM busy WHERE n = m HAVING count(*) = 0) ORDER BY 1",
-        "1;2",
-    ),
-    ("subqueries", "SELECT count(*) FILTER (WHERE m IN (SELECT n FROM busy)) FROM t", "1"),
-    (
-        "per_row",
-        "SELECT m FROM t WHERE EXISTS (SELECT 1 FROM t u WHERE u.m >= t.m OFFSET 1) ORDER BY 1",
-        "1;2",
-    ),
-    (
-        "per_row",
-        "SELECT (SELECT code FROM t u WHERE u.m < t.m ORDER BY u.m DESC LIMIT 1) FROM t ORDER BY m",
-        r";200;C:\temp",
-    ),
-    (
-        "per_row",
-        "SELECT k FROM t, LATERAL (SELECT count(*) k FROM busy WHERE n = m HAVING count(*) > 0) x",
-        "1",
-    ),
-    (
-        "per_row",
-        "SELECT m, k FROM t LEFT JOIN LATERAL (SELECT rank() OVER (ORDER BY u.m) k FROM t u WHERE u.m > t.m) x ON k > 1 ORDER BY 1",
-        "1,2;2,;3,",
-    ),
-    ("correlation", "SELECT (SELECT count(*) FROM t u WHERE u.m / 2 = t.m) FROM t ORDER BY m", "2;0;0"),
-    ("subqueries", "SELECT (SELECT code FROM t WHERE t.pod = busy.pod ORDER BY m LIMIT 1) FROM busy", "200"),
-    ("simplifier", r"SELECT m FROM t WHERE code ~ 'C:\\temp'", "2"),
-    ("simplifier", "SELECT code ~ '.*' FROM t ORDER BY m", "true;true;"),
-    ("simplifier", "SELECT m FROM t WHERE m IN (1, 2) AND m IN (length(pod), 7)", "1"),
-    ("names", "SELECT pod, sum(m) / 2 FROM t GROUP BY 1 ORDER BY 2", "a,3"),
-    ("names", "SELECT sum(m), sum(m::double) FROM t", "6,6.0"),
-    ("membership", "SELECT m FROM t WHERE 0 IN (SELECT count(*) FROM busy WHERE n = m) ORDER BY 1", "1;2"),
-    (
-        "using",
-        "SELECT pod FROM busy FULL JOIN (SELECT 'b' pod) z USING (pod) GROUP BY pod ORDER BY pod",
-        "a;b",
-    ),
-    ("using", "SELECT * FROM busy RIGHT JOIN (SELECT 'b' pod) z USING (pod)", "b,"),
-    (
-        "using",
-        "SELECT pod FROM busy FULL JOIN (SELECT 'b' pod) y USING (pod) JOIN (SELECT 'b' pod) z USING (pod)",
-        "b",
-    ),
-    ("using", "SELECT * FROM busy NATURAL RIGHT JOIN (SELECT 'b' pod) z", "b,"),
-    ("using", "SELECT count(*) FROM busy JOIN t USING (pod) WHERE pod = 'a'", "3"),
-    ("using", "SELECT count(*) FROM t NATURAL LEFT JOIN (SELECT 1 k LIMIT 0) z", "3"),
-    (
-        "rewrite",
-        "SELECT string_agg(m::text, '' ORDER BY m), string_agg(code, '+' ORDER BY code DESC) FROM t",
-        r"123,C:\temp+200",
-    ),
-    ("subqueries", "SELECT (SELECT n FROM busy WHERE n > 3) IS NULL", "true"),
-    ("guarded_casts", "SELECT m FROM t WHERE code ~ '^[0-9]+$' AND code::int > 100", "1"),
-    (
-        "operators",
-        "SELECT rank() OVER (ORDER BY m) - rank() OVER (ORDER BY m DESC) FROM t ORDER BY m",
-        "-2;0;2",
-    ),
-    (
-        "accumulators",
-        "SELECT avg(to_timestamp(86400 * 100000) - to_timestamp(m - m)) > interval '0' FROM t WHERE m < 3",
-        "true",
-    ),
-    (
-        "accumulators",
-        "SELECT max(i) OVER () FROM (VALUES (interval '25 hours'), (interval '1 day')) v(i)",
-        "25 hours;25 hours",
-    ),
-    (
-        "pushdown",
-        "SELECT * FROM (SELECT count(*), 'a' k FROM t UNION ALL SELECT count(*), 'b' FROM busy) q WHERE k = 'b'",
-        "1,b",
-    ),
-    ("pushdown", "SELECT * FROM (SELECT count(*), 'a' k FROM t GROUP BY ROLLUP (pod)) q WHERE k = 'b'", ""),
-    (
-        "pushdown",
-        "SELECT min(n) FROM (SELECT count(*) n FROM range(1000) GROUP BY value / 10 HAVING random() < 0.5) q",
-        "10",
-    ),
-    (
-        "unordered",
-        "SELECT a, b FROM (SELECT max(pod) a, min(m) b FROM t) q GROUP BY ROLLUP (a, b) ORDER BY 1, 2 DESC",
-        "a,;a,1;,",
-    ),
-    ("order_keys", "SELECT -m AS m FROM t ORDER BY m + 0", "-1;-2;-3"),
-    (
-        "semantics",
-        "SELECT greatest(interval '25 hours', NULL, interval '1 day'), least(interval '-1 month', interval '-29 days')",
-        "25 hours,-1 mons",
-    ),
-    (
-        "semantics",
-        "SELECT i, rank() OVER (ORDER BY i) FROM (VALUES (interval '25 hours'), (interval '1 day')) v(i) ORDER BY 2",
-        "1 days,1;25 hours,2",
-    ),
-    ("semantics", r"SELECT regexp_replace('ab', '(b)', '$1 $\1 \10 \& \\1')", r"a$1 $b b0 b \1"),
-    (
-        "accumulators",
-        "SELECT max(i) FROM (VALUES (interval '25 hours'), (interval '1 day')) v(i)",
-        "25 hours",
-    ),
-    ("semantics", "SELECT interval '25 hours' > interval '1 day'", "true"),
-];
+/// The statements that need a workaround, each with the right result.
+fn workarounds() -> Vec<(&'static str, &'static str)> {
+    let page = include_str!("../../../../docs/internals/sql-repairs.md");
+    let mut code = page.lines().filter_map(|line| line.strip_prefix("    "));
+    assert_eq!(code.next(), Some(TABLES));
+    let lines = Vec::from_iter(code);
+    Vec::from_iter(
+        lines
+            .chunks(2)
+            .map(|case| (case[0], case[1].strip_prefix("-- ").unwrap().trim_start_matches("no rows"))),
+    )
+}
+
+/// The result of a statement that must report an overflow.
+const OVERFLOW: &str = "error";
 
 fn text(batches: &[RecordBatch]) -> String {
     let row = |batch: &RecordBatch, row| {
@@ -214,7 +45,7 @@ fn text(batches: &[RecordBatch]) -> String {
         .join(";")
 }
 
-fn check(api: &Api, cases: &[(&str, &str)]) {
+pub(crate) fn check(api: &Api, cases: &[(&str, &str)]) {
     let wrong = cases.iter().filter_map(|(sql, expected)| {
         let answer = api.runtime.block_on(api.stack.querier.sql(&api.tenants, &format!("{TABLES} {sql}")));
         for batch in answer.iter().flat_map(|answer| &answer.batches) {
@@ -227,7 +58,8 @@ fn check(api: &Api, cases: &[(&str, &str)]) {
             );
         }
         let found = answer.map_or_else(|e| e.to_string(), |answer| text(&answer.batches));
-        (found != *expected).then(|| format!("{sql}: {found}"))
+        let overflows = found.contains("overflow") || found.contains("out of range");
+        (found != *expected && !(overflows && *expected == OVERFLOW)).then(|| format!("{sql}: {found}"))
     });
     assert_eq!(wrong.collect::<Vec<_>>(), [""; 0]);
 }
@@ -235,12 +67,13 @@ fn check(api: &Api, cases: &[(&str, &str)]) {
 #[test]
 fn each_workaround_is_right_and_still_needed() {
     let api = Api::start("");
-    check(&api, &WORKAROUNDS.map(|(_, sql, expected)| (sql, expected)));
-    let needless = WORKAROUNDS.into_iter().filter(|&(_, sql, expected)| {
+    check(&api, &workarounds());
+    let needless = workarounds().into_iter().filter(|&(sql, expected)| {
         let plain =
             async move { SessionContext::new().sql(&format!("{TABLES} {sql}")).await?.collect().await };
         let result = api.runtime.block_on(api.runtime.spawn(AssertUnwindSafe(plain).catch_unwind())).unwrap();
-        matches!(result, Ok(Ok(batches)) if text(&batches) == expected)
+        result
+            .is_ok_and(|rows| rows.map_or_else(|_| OVERFLOW.to_owned(), |batches| text(&batches)) == expected)
     });
     assert_eq!(needless.collect::<Vec<_>>(), [], "DataFusion is now right: try the oracle without these");
 }
@@ -569,6 +402,13 @@ fn errors_name_their_cause_without_debug_text() {
         ("SELECT (SELECT count(*) FROM t WHERE m < n GROUP BY ROLLUP (m)) FROM busy", "ROLLUP"),
         ("SELECT date_bin(1, now())", "is not possible"),
         ("SELECT 1 LIMIT (SELECT 1)", "LIMIT expression"),
+        ("SELECT sum(n) / min(n - 3) FROM busy", "division by zero"),
+        ("SELECT sum(n) / 2 / 0 FROM busy", "division by zero"),
+        ("SELECT parse_ident('a.')", "not a valid identifier"),
+        ("SELECT date_trunc('day', now(), 'Mars')", "not recognized"),
+        ("SELECT 'a' LIKE ANY ('a')", "needs an array"),
+        ("SELECT 'a' LIKE ANY (array_repeat('a', 1001))", "limit of 1000 patterns"),
+        ("VALUES ((SELECT sum(n) / 2 FROM busy))", "without a cast"),
         ("SELECT md5('a', 'b')", "too many arguments"),
         ("SELECT regexp_extract('a', 'a', 1)", "no group 1"),
         ("SELECT width_bucket(1, 2, 2, 3)", "different finite bounds"),

@@ -89,6 +89,7 @@ impl Parameters {
             ("power" | "pow", _) => vec![Type::FLOAT8; 2],
             ("round" | "trunc", _) => vec![Type::FLOAT8, Type::INT4],
             ("left" | "right" | "repeat" | "lpad" | "rpad", _) => vec![Type::TEXT, Type::INT4],
+            ("all", 1) => vec![Type::TEXT_ARRAY],
             ("split_part", _) => vec![Type::TEXT, Type::TEXT, Type::INT4],
             ("lower" | "upper" | "length" | "replace" | "starts_with" | "concat", n) => vec![Type::TEXT; n],
             ("generate_series", n) if has_number => vec![Type::INT4; n],
@@ -132,6 +133,9 @@ impl VisitorMut for Parameters {
             Expr::BinaryOp { right, op: Op::Arrow | Op::LongArrow, .. }
             | Expr::AtTimeZone { time_zone: right, .. } => {
                 self.note(right, Type::TEXT);
+            }
+            Expr::Like { any: true, pattern, .. } | Expr::ILike { any: true, pattern, .. } => {
+                self.note(pattern, Type::TEXT_ARRAY)
             }
             Expr::BinaryOp { left, op: Op::And | Op::Or, right } => {
                 [left, right].into_iter().for_each(|side| self.note(side, Type::BOOL));

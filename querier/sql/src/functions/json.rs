@@ -1,6 +1,6 @@
 //! Containment, order and elements of JSON text. Text that is not JSON contains nothing.
 
-use std::sync::Arc;
+use std::{collections::HashMap, sync::Arc};
 
 use arrow_array::{
     BooleanArray, StringArray,
@@ -15,6 +15,8 @@ use crate::error::PgError;
 
 pub(crate) const ELEMENTS: &str = "json_elements";
 pub(crate) const ELEMENT_TEXTS: &str = "json_element_texts";
+pub(crate) const KEYS: &str = "json_entry_keys";
+pub(crate) const VALUE_TEXTS: &str = "json_entry_texts";
 
 /// Containment compares each element of an array with each of another, and a call cannot be interrupted.
 const COMPARISONS_MAX: usize = 1 << 26;
@@ -22,13 +24,32 @@ const COMPARISONS_MAX: usize = 1 << 26;
 const DOCUMENT_BYTES_MAX: usize = 2 << 20;
 
 pub(super) fn all() -> Vec<ScalarUDF> {
-    let unquoted = |json: &str| serde_json::from_str(json).unwrap_or_else(|_| Some(json.to_owned()));
     vec![
         includes(),
         sort_key(),
         elements(ELEMENTS, |json| Some(json.to_owned())),
         elements(ELEMENT_TEXTS, unquoted),
+        entries(KEYS, |key, _| Some(key)),
+        entries(VALUE_TEXTS, |_, json| unquoted(json)),
     ]
+}
+
+fn unquoted(json: &str) -> Option<String> {
+    serde_json::from_str(json).unwrap_or_else(|_| Some(json.to_owned()))
+}
+
+/// A list with an item for each entry of an object or a map. As in `jsonb`, shorter keys come first.
+fn entries(name: &'static str, convert: fn(String, &str) -> Option<String>) -> ScalarUDF {
+    function(name, DataType::new_list(DataType::Utf8, true), move |call| {
+        let mut lists = ListBuilder::new(StringBuilder::new());
+        for text in &call.strings(0)? {
+            let object = text.and_then(|text| serde_json::from_str::<HashMap<String, &RawValue>>(text).ok());
+            let mut entries = Vec::from_iter(object.unwrap_or_default());
+            entries.sort_unstable_by(|(a, _), (b, _)| (a.len(), a).cmp(&(b.len(), b)));
+            lists.append_value(entries.into_iter().map(|(key, value)| convert(key, value.get())));
+        }
+        Ok(Arc::new(lists.finish()))
+    })
 }
 
 fn elements(name: &'static str, convert: fn(&str) -> Option<String>) -> ScalarUDF {

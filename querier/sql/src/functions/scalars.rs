@@ -1,8 +1,8 @@
 //! Functions on numbers and text, and those that only rewritten statements call.
 
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 
-use arrow_array::{Array, ArrayRef, Int32Array, UInt32Array, builder::StringBuilder, cast::AsArray};
+use arrow_array::{Array, ArrayRef, Float64Array, Int32Array, UInt32Array, cast::AsArray};
 use arrow_schema::{DataType, SortOptions};
 use datafusion::{
     arrow::compute::{sort_to_indices, take},
@@ -10,7 +10,6 @@ use datafusion::{
     logical_expr::ScalarUDF,
 };
 use md5::{Digest, Md5};
-use regex::{Captures, Regex};
 
 use super::{Call, PgFunction, function};
 use crate::{error::PgError, repairs::simplifier};
@@ -25,13 +24,12 @@ pub(super) fn all() -> Vec<ScalarUDF> {
     };
     vec![
         function("md5", DataType::Utf8, md5),
-        function("regexp_extract", DataType::Utf8, regexp_extract),
         function("width_bucket", DataType::Int32, width_bucket),
         PgFunction::udf("percentile_of", Box::new(element_type), Box::new(percentile_of)),
         PgFunction::udf(TYPED, Box::new(first_type), Box::new(|call| call.argument(0).cloned())),
         only_row(),
+        quotient(),
         protected_regex(),
-        replacement(),
     ]
 }
 
@@ -54,26 +52,23 @@ pub(crate) fn only_row() -> ScalarUDF {
     PgFunction::udf("only_row", Box::new(first_type), Box::new(checked))
 }
 
+/// Divides floats, but fails on a zero as integers do. An infinite share could fire a rule.
+pub(crate) fn quotient() -> ScalarUDF {
+    function("checked_quotient", DataType::Float64, |call| {
+        let divide = |row: (Option<f64>, Option<f64>)| match row {
+            (Some(_), Some(0.0)) => Err(PgError::new("22012", "division by zero")),
+            (Some(dividend), Some(divisor)) => Ok(Some(dividend / divisor)),
+            _ => Ok(None),
+        };
+        let (dividends, divisors) = (call.floats(0)?, call.floats(1)?);
+        Ok(Arc::new(dividends.iter().zip(&divisors).map(divide).collect::<Result<Float64Array, _>>()?))
+    })
+}
+
 /// [`simplifier::regex`] for a computed constant.
 pub(crate) fn protected_regex() -> ScalarUDF {
     function("protected_regex", DataType::Utf8, |call| {
         call.map_strings(0, |pattern| simplifier::regex(pattern).or_else(|| Some(pattern.to_owned())))
-    })
-}
-
-/// Translates the replacement of `regexp_replace` from PostgreSQL's syntax to that of the `regex` crate.
-pub(crate) fn replacement() -> ScalarUDF {
-    static SPECIAL: LazyLock<Regex> =
-        LazyLock::new(|| Regex::new(r"\$|\\[0-9&\\]").expect("a valid pattern"));
-    let translate = |found: &Captures<'_>| match &found[0] {
-        "$" => "$$".to_owned(),
-        r"\&" => "${0}".to_owned(),
-        // DataFusion would join the backslash with a digit after it. No group has this name, so it adds nothing.
-        r"\\" => r"\${-}".to_owned(),
-        group => format!("${{{}}}", &group[1..]),
-    };
-    function("regex_replacement", DataType::Utf8, move |call| {
-        call.map_strings(0, |text| Some(SPECIAL.replace_all(text, translate).into_owned()))
     })
 }
 
@@ -86,37 +81,6 @@ fn md5(call: &Call) -> Result<ArrayRef> {
     let digests =
         bytes.as_binary::<i32>().iter().map(|bytes| bytes.map(|bytes| hex::encode(Md5::digest(bytes))));
     Ok(Arc::new(digests.collect::<arrow_array::StringArray>()))
-}
-
-/// As in DuckDB: the first match or one of its groups, or else the empty string.
-fn regexp_extract(call: &Call) -> Result<ArrayRef> {
-    call.at_most(3)?;
-    let (texts, patterns) = (call.strings(0)?, call.strings(1)?);
-    let groups = if call.arguments.len() > 2 { call.floats(2)? } else { vec![0.0; call.rows].into() };
-    let (mut out, mut last) = (StringBuilder::new(), None::<Regex>);
-    for row in texts.iter().zip(&patterns).zip(&groups) {
-        let ((Some(text), Some(pattern)), Some(group)) = row else {
-            out.append_null();
-            continue;
-        };
-        let regex =
-            last.take().filter(|regex| regex.as_str() == pattern).map_or_else(|| Regex::new(pattern), Ok);
-        let regex = last.insert(regex.map_err(|e| PgError::new("2201B", e.to_string()))?);
-        if !(0.0..regex.captures_len() as f64).contains(&group) {
-            return Err(PgError::new(
-                "22023",
-                format!("the pattern of regexp_extract() has no group {group}"),
-            )
-            .into());
-        }
-        out.append_value(
-            regex
-                .captures(text)
-                .and_then(|found| found.get(group as usize))
-                .map_or("", |found| found.as_str()),
-        );
-    }
-    Ok(Arc::new(out.finish()))
 }
 
 fn width_bucket(call: &Call) -> Result<ArrayRef> {

@@ -2,15 +2,13 @@
 
 use std::sync::Arc;
 
-use arrow_array::{
-    ArrayRef, Float64Array, StringArray, TimestampMicrosecondArray, cast::AsArray, types::Float64Type,
-};
-use arrow_schema::{DataType, TimeUnit};
-use chrono::{DateTime, NaiveDateTime, TimeZone};
+use arrow_array::{ArrayRef, Float64Array, StringArray, cast::AsArray, types::Float64Type};
+use arrow_schema::DataType;
+use chrono::{DateTime, NaiveDateTime};
 use datafusion::{error::Result, logical_expr::ScalarUDF};
 use postgres_types::Type;
 
-use super::{Call, PgFunction, function, to_char};
+use super::{Call, function, to_char};
 use crate::{
     cells::{Cell, Column},
     error::PgError,
@@ -45,7 +43,6 @@ pub(super) fn all() -> Vec<ScalarUDF> {
         as_text(),
         round_ties_even(),
         interval_part(),
-        PgFunction::udf("timezone", Box::new(timezone_type), Box::new(timezone)),
     ]
 }
 
@@ -112,7 +109,7 @@ fn zip<T>(
 
 impl Call {
     /// An argument as times in UTC, and whether its type has a zone. Dates and strings count as `timestamptz`.
-    fn times(&self, i: usize) -> Result<(Vec<Option<NaiveDateTime>>, bool)> {
+    pub(super) fn times(&self, i: usize) -> Result<(Vec<Option<NaiveDateTime>>, bool)> {
         let array = self.argument(i)?;
         let ty = types::of_data_type(array.data_type());
         if ![Type::TIMESTAMPTZ, Type::TIMESTAMP, Type::DATE, Type::TEXT].contains(&ty) {
@@ -133,40 +130,6 @@ impl Call {
         };
         Ok(((0..self.rows).map(time).collect::<Result<_, PgError>>()?, ty != Type::TIMESTAMP))
     }
-}
-
-fn timezone_type(arguments: &[DataType]) -> DataType {
-    let is_local = arguments.get(1).is_some_and(|time| types::of_data_type(time) == Type::TIMESTAMP);
-    DataType::Timestamp(TimeUnit::Microsecond, is_local.then(|| "UTC".into()))
-}
-
-/// `AT TIME ZONE` converts an instant to the local time in a zone, and a local time to an instant.
-fn timezone(call: &Call) -> Result<ArrayRef> {
-    let ((values, is_zoned), names) = (call.times(1)?, call.strings(0)?);
-    let convert = |(time, name): (Option<NaiveDateTime>, Option<&str>)| {
-        let (Some(time), Some(name)) = (time, name) else { return Ok(None) };
-        let zone = times::named_zone(name).ok_or_else(|| {
-            PgError::new("22023", format!("time zone \"{name}\" not recognized"))
-                .with_hint("Use a name such as Europe/Berlin.")
-        })?;
-        let offset = |at: NaiveDateTime| {
-            i64::from(chrono::Offset::fix(&zone.offset_from_utc_datetime(&at)).local_minus_utc())
-        };
-        let micros = time.and_utc().timestamp_micros();
-        Ok(if is_zoned {
-            Some(micros + offset(time) * 1_000_000)
-        } else {
-            // A time that daylight saving skips has the offset from before the change.
-            let skipped = || Some(micros - offset(time.checked_sub_days(chrono::Days::new(1))?) * 1_000_000);
-            zone.from_local_datetime(&time).latest().map(|time| time.timestamp_micros()).or_else(skipped)
-        })
-    };
-    let converted = values
-        .into_iter()
-        .zip(&names)
-        .map(convert)
-        .collect::<Result<TimestampMicrosecondArray, PgError>>()?;
-    Ok(Arc::new(converted.with_timezone_opt((!is_zoned).then_some("UTC"))))
 }
 
 /// Converts a `LIKE` pattern to one whose escape character is the backslash.

@@ -10,7 +10,10 @@ use datafusion::{
 
 use super::exprs;
 use crate::{
-    functions::temporal::{interval_key, interval_of_key},
+    functions::{
+        sliding_distinct_sum,
+        temporal::{interval_key, interval_of_key},
+    },
     planning::named,
 };
 
@@ -50,10 +53,16 @@ fn convert_argument(call: &mut Expr, input: &DFSchema) -> bool {
     let (name, arguments) = match call {
         Expr::Alias(alias) => return convert_argument(&mut alias.expr, input),
         Expr::AggregateFunction(call) => (call.func.name(), &mut call.params.args),
-        // DataFusion has no sliding sum of distinct decimals.
-        Expr::WindowFunction(call)
-            if !call.params.distinct || call.params.window_frame.is_ever_expanding() =>
-        {
+        Expr::WindowFunction(call) => {
+            // DataFusion has no sliding sum of distinct decimals.
+            if call.params.distinct && !call.params.window_frame.is_ever_expanding() {
+                let is_sum = call.fun.name() == "sum"
+                    && matches!(&call.params.args[..], [value] if matches!(value.get_type(input), Ok(DataType::Int64)));
+                if is_sum {
+                    call.fun = sliding_distinct_sum().into();
+                }
+                return is_sum;
+            }
             (call.fun.name(), &mut call.params.args)
         }
         _ => return false,

@@ -20,7 +20,10 @@ use datafusion::{
 };
 
 use super::unions::with_common_types;
-use crate::rewrite::using::tables::{Schemas, place_of};
+use crate::{
+    names::fold_function_name,
+    rewrite::using::tables::{Schemas, place_of},
+};
 
 pub(super) fn forget(mut plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
     use LogicalPlan as P;
@@ -72,12 +75,13 @@ impl Relations {
 impl RelationPlanner for Relations {
     fn plan_relation(
         &self,
-        relation: TableFactor,
+        mut relation: TableFactor,
         context: &mut dyn RelationPlannerContext,
     ) -> Result<RelationPlanning> {
         if self.is_delegating.fetch_not(Relaxed) {
             return Ok(RelationPlanning::Original(Box::new(relation)));
         }
+        fold_function_name(&mut relation);
         let place = place_of(&relation);
         let mut plan = context.plan(relation)?;
         if let (Some(place), Ok(mut schemas)) = (place, self.schemas.lock()) {

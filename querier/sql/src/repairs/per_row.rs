@@ -192,15 +192,19 @@ impl<'a> Rows<'a> {
                 items = exprs(&node.schema().columns());
             }
             P::Unnest(unnest)
-                if let ([(index, list)], []) =
-                    (&unnest.list_type_columns[..], &unnest.struct_type_columns[..])
-                    && list.depth == 1 =>
+                if unnest.struct_type_columns.is_empty()
+                    && unnest.list_type_columns.iter().all(|(_, list)| list.depth == 1) =>
             {
-                let element = self.compute(items[*index].clone())?;
-                self.real = self.compute(self.is_real().and(!array_empty(items[*index].clone())))?;
-                items[*index] = Expr::Column(element.clone());
+                let (mut elements, mut has_elements) = (Vec::new(), lit(false));
+                for (index, _) in &unnest.list_type_columns {
+                    let element = self.compute(items[*index].clone())?;
+                    has_elements = has_elements.or(!array_empty(items[*index].clone()));
+                    items[*index] = Expr::Column(element.clone());
+                    elements.push(element);
+                }
+                self.real = self.compute(self.is_real().and(has_elements))?;
                 let options = UnnestOptions::new().with_null_handling(NullHandling::PreserveAndExpandEmpty);
-                self.then(|plan| plan.unnest_columns_with_options(vec![element], options))?;
+                self.then(|plan| plan.unnest_columns_with_options(elements, options))?;
             }
             _ => {
                 return not_impl_err!(

@@ -21,15 +21,19 @@ pub(super) fn with_common_types(relation: LogicalPlan) -> Result<LogicalPlan> {
     let Some(Ok(common)) = (branches.len() > 1).then(|| coerce_union_schema(&branches)) else {
         return Ok(relation);
     };
-    let fields = own.iter().zip(common.fields()).map(|((table, field), common)| {
-        (table.cloned(), Arc::new(Field::clone(field).with_data_type(common.data_type().clone())))
-    });
-    let schema = DFSchema::new_with_metadata(fields.collect(), own.metadata().clone())?;
+    let schema = with_types_of(&own, &common)?;
     if schema.fields() == own.fields() {
         return Ok(relation);
     }
     Projection::try_new_with_schema(exprs(&own.columns()), relation.into(), schema.into())
         .map(LogicalPlan::Projection)
+}
+
+pub(crate) fn with_types_of(own: &DFSchema, common: &DFSchema) -> Result<DFSchema> {
+    let fields = own.iter().zip(common.fields()).map(|((table, field), common)| {
+        (table.cloned(), Arc::new(Field::clone(field).with_data_type(common.data_type().clone())))
+    });
+    DFSchema::new_with_metadata(fields.collect(), own.metadata().clone())
 }
 
 fn branches_of(rows: &LogicalPlan) -> Vec<Arc<LogicalPlan>> {

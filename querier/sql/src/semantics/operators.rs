@@ -1,22 +1,24 @@
 //! The rules for operators that change the type of an expression, and so apply while it is planned.
 
-use std::mem::take;
+use std::{mem::take, sync::Arc};
 
-use arrow_schema::{DataType, IntervalUnit, TimeUnit};
+use arrow_schema::{DataType, Field, TimeUnit};
 use datafusion::{
     common::{DFSchema, Result},
     logical_expr::{
-        Expr, cast, lit,
+        Cast, Expr, cast, lit,
         planner::{ExprPlanner, PlannerResult, RawBinaryExpr},
         sqlparser::ast::BinaryOperator as Op,
     },
+    prelude::SessionConfig,
 };
 
 use super::{is_span, text_of, type_of};
 use crate::{
+    Dialect,
     functions::{
         json::includes,
-        temporal::{SCALE, scale_interval},
+        temporal::{INTERVAL, SCALE, scale_interval},
     },
     times,
 };
@@ -24,8 +26,20 @@ use crate::{
 /// Searching each prefix of a long chain of operators would take quadratic time.
 const FIELD_DEPTH: usize = 8;
 
+/// Names the target of a cast that the statement does not have, until [`unmark`].
+pub(super) const IMPLICIT: &str = "implicit";
+
 #[derive(Debug)]
-pub(crate) struct Operators;
+pub(crate) struct Operators {
+    dialect: Dialect,
+    of_values: Dialect,
+}
+
+impl Operators {
+    pub(crate) fn of(config: &SessionConfig) -> Self {
+        Self { dialect: Dialect::of(config), of_values: Dialect::of_values(config) }
+    }
+}
 
 impl ExprPlanner for Operators {
     fn plan_binary_op(
@@ -35,7 +49,7 @@ impl ExprPlanner for Operators {
     ) -> Result<PlannerResult<RawBinaryExpr>> {
         let is_json = |side: &Expr| matches!(type_of(side, schema), found if found.is_string() || matches!(found, DataType::Map(..)));
         match expr.op {
-            Op::Plus | Op::Minus | Op::Multiply | Op::Divide => return Ok(arithmetic(expr, schema)),
+            Op::Plus | Op::Minus | Op::Multiply | Op::Divide => return Ok(arithmetic(expr, schema, self)),
             Op::AtArrow if is_json(&expr.left) => {
                 return Ok(PlannerResult::Planned(includes().call(vec![expr.left, expr.right])));
             }
@@ -51,10 +65,7 @@ impl ExprPlanner for Operators {
                 if let Some(text) = text_of(&expr.right)
                     && is_span(&type_of(&expr.left, schema)) =>
             {
-                expr.right = cast(
-                    lit(times::interval_with_units(text)),
-                    DataType::Interval(IntervalUnit::MonthDayNano),
-                );
+                expr.right = interval(text);
             }
             _ => {}
         }
@@ -63,7 +74,7 @@ impl ExprPlanner for Operators {
 }
 
 /// A date plus an interval is a timestamp, a float and a numeric give a float, and a number scales an interval.
-fn arithmetic(mut expr: RawBinaryExpr, schema: &DFSchema) -> PlannerResult<RawBinaryExpr> {
+fn arithmetic(mut expr: RawBinaryExpr, schema: &DFSchema, rules: &Operators) -> PlannerResult<RawBinaryExpr> {
     let right = type_of(&expr.right, schema);
     // Finding the type of each prefix of a long sum would take quadratic time.
     let is_chain = (right.is_signed_integer() || right.is_floating())
@@ -76,30 +87,57 @@ fn arithmetic(mut expr: RawBinaryExpr, schema: &DFSchema) -> PlannerResult<RawBi
         Op::Divide if is_span(&left) && right.is_numeric() => {
             return scaled(expr.left, lit(1.0) / float(expr.right));
         }
-        // In PostgreSQL, the fields of a time are no integers.
+        // In PostgreSQL, the fields of a time are no integers. `quotients` comes too late for `VALUES` and table functions.
         Op::Divide
-            if right.is_integer()
+            if rules.dialect == Dialect::Postgres
+                && right.is_integer()
                 && (is_field(&expr.left, FIELD_DEPTH) || is_field(&expr.right, FIELD_DEPTH)) =>
         {
             expr.right = float(expr.right)
         }
         // Ranks and some counts are unsigned, and their difference would wrap around.
         Op::Minus if left.is_unsigned_integer() && right.is_unsigned_integer() => {
-            (expr.left, expr.right) = (cast(expr.left, DataType::Int64), cast(expr.right, DataType::Int64));
+            expr.left = signed(expr.left);
+            expr.right = signed(expr.right);
         }
         _ => {}
     }
     for (operand, own, other) in [(&mut expr.left, &left, &right), (&mut expr.right, &right, &left)] {
-        if *own == DataType::Date32 && is_span(other) {
+        if matches!(expr.op, Op::Plus | Op::Minus)
+            && (is_span(other) || matches!(other, DataType::Timestamp(..)))
+            && let Some(text) = text_of(operand).filter(|text| times::parse(text).is_none())
+        {
+            *operand = interval(text);
+        } else if rules.of_values == Dialect::DataFusion {
+            continue;
+        } else if *own == DataType::Date32 && is_span(other) {
             *operand = cast(take(operand), DataType::Timestamp(TimeUnit::Nanosecond, None));
         } else if own.is_decimal() && other.is_floating() {
             *operand = float(take(operand));
-        } else if *own == DataType::UInt64 && other.is_signed_integer() && operand.as_literal().is_none() {
+        } else if rules.dialect == Dialect::Postgres
+            && *own == DataType::UInt64
+            && other.is_signed_integer()
+            && operand.as_literal().is_none()
+        {
             // Both would become decimals, whose quotient has a fraction.
-            *operand = cast(take(operand), DataType::Int64);
+            *operand = signed(take(operand));
         }
     }
     PlannerResult::Original(expr)
+}
+
+fn interval(text: &str) -> Expr {
+    cast(lit(times::interval_with_units(text)), INTERVAL)
+}
+
+fn signed(number: Expr) -> Expr {
+    Expr::Cast(Cast::new_from_field(Box::new(number), Arc::new(Field::new(IMPLICIT, DataType::Int64, true))))
+}
+
+pub(super) fn unmark(cast: &mut Cast) {
+    if cast.field.name() == IMPLICIT {
+        *cast = Cast::new(take(&mut cast.expr), DataType::Int64);
+    }
 }
 
 /// Whether a number is computed from a field of a time.

@@ -338,7 +338,14 @@ fn copies(expr: &Expr, i: usize, n: usize) -> usize {
     match expr {
         Expr::Cube(sets) => 1 << sets.len(),
         Expr::Rollup(sets) => sets.len(),
-        Expr::AnyOp { compare_op: Op::Eq, .. } | Expr::Between { .. } if i > 0 => 1,
+        Expr::AnyOp { compare_op: Op::Eq, left, right, .. }
+            if i > 0
+                && (matches!(**right, Expr::Subquery(_))
+                    || sextant_querier_sql::syntax::becomes_list(left, right)) =>
+        {
+            1
+        }
+        Expr::Between { .. } if i > 0 => 1,
         Expr::AnyOp { .. } | Expr::AllOp { .. } => 6,
         Expr::Between { .. } | Expr::Floor { .. } | Expr::Extract { .. } => 2,
         Expr::BinaryOp {
@@ -355,6 +362,7 @@ fn copies(expr: &Expr, i: usize, n: usize) -> usize {
         }
         Expr::Function(function) => match last_part(&function.name).as_str() {
             "coalesce" | "nvl" | "ifnull" if i + 1 < n => 2,
+            "regexp_replace" if i == 1 => 2,
             "regexp_like" if i == 0 => 4,
             "date_part" | "datepart" | "max_by" | "min_by" | "arg_max" | "arg_min" => 2,
             _ => 1,

@@ -53,7 +53,7 @@ pub(super) fn of(draft: &SqlPlan, shape: &Shape) -> Result<Ranges> {
         _ if unfiltered.iter().all(Vec::is_empty) => return Ok(unfiltered),
         _ => {}
     }
-    let mut ranges = scanned(&draft.context.state().optimize(&draft.plan)?)?;
+    let mut ranges = scanned(&crate::sql::state_of(&draft.context).optimize(&draft.plan)?)?;
     for signal in [METRICS, LOGS] {
         // A scan may be gone only because the draft lacks a label. Clients also ask for a table's columns with `LIMIT 0`.
         if ranges[signal].len() < unfiltered[signal].len() && shape.names_any(TABLES[signal]) {

@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 
 use rand::{Rng, SeedableRng, rngs::StdRng, seq::SliceRandom};
 use sextant_model::TenantId;
-use sextant_traceql_eval::reader::{SearchRequest, Trace, TraceReader};
+use sextant_proto::{InstantQuery, QueryClient, QueryLanguage};
+use sextant_traceql_eval::reader::{MetricsRequest, SearchRequest, Trace, TraceReader};
 
 use super::{
     data::{MS, SECOND, Span, T0, Value, text},
@@ -178,5 +179,45 @@ async fn a_trace_with_too_many_fragments_says_so() {
     write(&stack, &Vec::from_iter(wide.chain(deep).flatten())).await;
     for (id, reason) in [(1, "more than 256 ids"), (500, "more than 16 times")] {
         assert!(lookup(&stack, tenant(), id).await.truncated.unwrap().contains(reason));
+    }
+}
+
+#[tokio::test]
+async fn metrics_and_sql_warn_that_they_do_not_stitch() {
+    const DESCENDANTS: &str = r#"{ name = "front" } >> {}"#;
+    let (stack, tenants) = (Stack::start(1).await, [tenant()]);
+    let check = async |spans: &str, warns: bool| {
+        let text = format!("{spans} | count_over_time()");
+        let request = MetricsRequest {
+            query: property::parse(&text),
+            range: T0..=T0 + SECOND,
+            step: None,
+            exemplars: 0,
+        };
+        let answer = TraceReader::metrics(&stack.querier, &tenants, request).await.unwrap();
+        assert_eq!(answer.warning.is_some(), warns, "{text}");
+        let range = format!("to_timestamp_nanos({T0}), to_timestamp_nanos({})", T0 + SECOND);
+        for arguments in [format!("'{spans}'"), format!("'{text}', {range}")] {
+            let mut stream =
+                stack.querier.sql_stream(&tenants, &format!("SELECT * FROM traceql({arguments})"));
+            stream.start().await.unwrap();
+            assert_eq!(stream.warnings().concat().contains("do not stitch"), warns, "{arguments}");
+        }
+        let rule = InstantQuery {
+            language: QueryLanguage::TraceQl,
+            text: &text,
+            time: (T0 + SECOND) / MS,
+            window: 1000,
+        };
+        QueryClient::query(&stack.querier, &tenant(), rule).await.expect("the warning fails no rule");
+    };
+    write(&stack, &[call(1, span(1, 1, "front", [MS, 100 * MS]))]).await;
+    check(DESCENDANTS, false).await;
+    write(&stack, &[request(1, span(2, 2, "bank", [30 * MS, 90 * MS]))]).await;
+    for _ in ["head", "block"] {
+        check(DESCENDANTS, true).await;
+        check(r#"{ rootName = "front" }"#, true).await;
+        check(r#"{ name = "bank" }"#, false).await;
+        stack.ingester.flush_now().await.unwrap();
     }
 }

@@ -82,11 +82,11 @@ pub(super) fn is_part(table: &str, schema: &DFSchemaRef) -> bool {
 }
 
 /// Whether a join has `USING` or `NATURAL`.
-pub(super) fn has_keys(table: &TableWithJoins) -> bool {
+pub(crate) fn has_keys(table: &TableWithJoins) -> bool {
     constraints_of(table).iter().any(|on| matches!(on, JoinConstraint::Using(_) | JoinConstraint::Natural))
 }
 
-fn constraints_of(table: &TableWithJoins) -> Vec<&JoinConstraint> {
+pub(crate) fn constraints_of(table: &TableWithJoins) -> Vec<&JoinConstraint> {
     let own = table.joins.iter().filter_map(|join| match &join.join_operator {
         Op::Join(on)
         | Op::Inner(on)
@@ -111,7 +111,7 @@ pub(super) fn listed_keys(constraint: &JoinConstraint) -> Vec<String> {
     names.iter().filter_map(|name| name.0.last()?.as_ident().map(folded)).collect()
 }
 
-fn factors_of(table: &mut TableWithJoins) -> Vec<&mut TableFactor> {
+pub(crate) fn factors_of(table: &mut TableWithJoins) -> Vec<&mut TableFactor> {
     let own = [&mut table.relation].into_iter().chain(table.joins.iter_mut().map(|join| &mut join.relation));
     own.flat_map(|factor| match factor {
         TableFactor::NestedJoin { table_with_joins, .. } => factors_of(table_with_joins),

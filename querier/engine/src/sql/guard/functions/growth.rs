@@ -30,7 +30,9 @@ pub(super) fn per_row(name: &str, call: &ScalarFunctionArgs) -> Result<Option<Ve
         "encode" => |r| r.length(0),
         "digest" | "md5" | "sha224" | "sha256" | "sha384" | "sha512" => |_| 64.0,
         "string_to_array" | "json_get_array" | "json_object_keys" | "json_elements"
-        | "json_element_texts" => |r| r.length(0) * 2.0 * CELL,
+        | "json_element_texts" | "json_entry_keys" | "json_entry_texts" | "parse_ident" => {
+            |r| r.length(0) * 2.0 * CELL
+        }
         "array_to_string" => |r| r.elements(0) * (r.length(1) + r.length(2) + 4.0 * CELL),
         "array_repeat" => |r| (r.length(0) + 2.0 * CELL) * r.number(1),
         "array_resize" => |r| (r.length(2).max(r.null_element(0)) + CELL) * r.number(1),
