@@ -1708,6 +1708,7 @@ paths:
         - {name: since, in: query, description: When the symptom was first seen. Not after `at`, schema: {type: string}, example: '2026-01-01T00:50:00Z'}
         - {name: timeout, in: query, description: Time for all waits and reads. Defaults to 25s, schema: {type: string}, example: 1m}
         - {name: max_age, in: query, description: Accept the result of an equal request that is this old. At most 1m, schema: {type: string}, example: 15s}
+        - {name: standing, in: query, description: Whether standing problems are apart from the findings. The compatibility level gives the default, schema: {type: string, enum: [apart, merged]}, example: apart}
         - {name: snapshot, in: query, description: Also return the data that the checks saw, schema: {type: boolean}, example: true}
         - $ref: '#/components/parameters/partial_response'
       responses:

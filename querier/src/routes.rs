@@ -36,7 +36,8 @@ pub fn mount(process: &mut Process, querier: &Querier, around: Surroundings) -> 
     let reader_of = querier.clone();
     let changes = sextant_changes::routes(Arc::new(move |tenants| reader_of.history_reader(tenants)));
     let reader_of = querier.clone();
-    let diagnosis = sextant_diagnosis::routes(Arc::new(move |tenants| reader_of.signal_reader(tenants)));
+    let diagnosis = sextant_diagnosis::routes(Arc::new(move |tenants| reader_of.signal_reader(tenants)))
+        .layer(axum::Extension(process.compatibility.clone()));
     process.routes.prometheus.push(bound_queries(partial::accept(changes.merge(diagnosis)), body_max));
     process.routes.loki.push(bound_queries(loki_routes(querier.clone()), body_max));
     process.routes.root.push(federation(querier, process.multi_tenancy()));

@@ -22,6 +22,7 @@ pub static KEYS: LazyLock<Vec<Key>> = LazyLock::new(|| {
         sextant_compactor::KEYS,
         sextant_generator::KEYS,
         sextant_querier::KEYS,
+        sextant_mcp::KEYS,
         &sextant_ruler::keys(),
         &sextant_agent::all_keys(),
     ]

@@ -57,7 +57,7 @@ pub fn serve(process: &mut Process, overview: &Arc<Overview>, for_tools: Router)
     let routes = join(std::mem::take(&mut process.routes), &origins, multi_tenancy);
     let inner = routes.clone().layer(DefaultBodyLimit::max(process.body_max()));
     let for_tools = inner.clone().merge(for_tools);
-    let mcp = sextant_mcp::routes(for_tools, process.authenticator.is_open_to_all(), process.body_max());
+    let mcp = sextant_mcp::routes_of(process, for_tools);
     let (authenticator, latency, body_max) =
         (process.authenticator.clone(), process.latency.clone(), process.body_max());
     let serves_ruler_api = ServesRulerApi(overview.ruler.is_some() || overview.admin_api);

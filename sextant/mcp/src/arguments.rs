@@ -8,6 +8,8 @@ use sextant_server::{
     parse_time,
 };
 
+use crate::detail::Detail;
+
 pub const MILLISECOND: i64 = 1_000_000;
 pub const SECOND: i64 = 1000 * MILLISECOND;
 /// Of all arguments together. Percent-encoded, they must fit a URI.
@@ -27,6 +29,7 @@ pub enum Kind {
     OneOf(&'static [&'static str]),
     /// The number of results, with its default.
     Limit(usize),
+    Detail,
 }
 
 /// Valid arguments. Null and the empty string count as absent, since some models fill in every parameter.
@@ -34,14 +37,18 @@ pub struct Arguments {
     texts: HashMap<&'static str, String>,
     times: HashMap<&'static str, i64>,
     pub limit: usize,
+    pub detail: Detail,
     pub now: i64,
 }
 
-pub fn schema(parameters: &[Parameter]) -> Map<String, Value> {
+pub fn schema(parameters: &[Parameter], detail: Detail) -> Map<String, Value> {
     let property = |&Parameter(name, kind, description): &Parameter| {
         let mut schema = match kind {
             Kind::OneOf(choices) => json!({"type": "string", "enum": choices, "default": choices[0]}),
             Kind::Limit(n) => json!({"type": "integer", "minimum": 1, "maximum": LIMIT_MAX, "default": n}),
+            Kind::Detail => {
+                json!({"type": "string", "enum": Detail::ALL.map(Detail::name), "default": detail.name()})
+            }
             _ => json!({"type": "string"}),
         };
         schema["description"] = match kind {
@@ -60,7 +67,8 @@ pub fn schema(parameters: &[Parameter]) -> Map<String, Value> {
 }
 
 impl Arguments {
-    pub fn new(parameters: &[Parameter], given: &Value) -> Result<Self, String> {
+    /// `detail` applies unless the call has its own.
+    pub fn new(parameters: &[Parameter], given: &Value, detail: Detail) -> Result<Self, String> {
         let names = Vec::from_iter(parameters.iter().map(|parameter| parameter.0));
         if let Some(name) =
             given.as_object().into_iter().flat_map(Map::keys).find(|n| !names.contains(&n.as_str()))
@@ -68,7 +76,7 @@ impl Arguments {
             return Err(format!("unknown argument {name:?}; the arguments are {}", names.join(", ")));
         }
         let now = now_ns() / MILLISECOND * MILLISECOND + MILLISECOND;
-        let mut this = Self { texts: HashMap::new(), times: HashMap::new(), limit: LIMIT_MAX, now };
+        let mut this = Self { texts: HashMap::new(), times: HashMap::new(), limit: LIMIT_MAX, detail, now };
         for &Parameter(name, kind, _) in parameters {
             this.add(name, kind, &given[name]).map_err(|reason| format!("the argument {name:?} {reason}"))?;
         }
@@ -95,6 +103,7 @@ impl Arguments {
             (Kind::OneOf(choices), text) if !choices.contains(&text) => {
                 return Err(format!("must be one of {}", choices.join(", ")));
             }
+            (Kind::Detail, text) => self.detail = Detail::parse(text)?.unwrap_or(self.detail),
             (Kind::Limit(default), "") => self.limit = default,
             (Kind::Limit(_), text) => {
                 let limit = text.parse().ok().filter(|limit| (1..=LIMIT_MAX).contains(limit));

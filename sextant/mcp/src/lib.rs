@@ -6,6 +6,7 @@
 
 mod arguments;
 mod call;
+mod detail;
 mod output;
 mod prefix;
 #[cfg(test)]
@@ -15,6 +16,7 @@ mod tools;
 use std::sync::Arc;
 
 use axum::{Router, http::request::Parts, middleware::from_fn, routing::any_service};
+pub use detail::KEYS;
 pub use prefix::fuzz_response;
 use rmcp::{
     ErrorData, RoleServer, ServerHandler,
@@ -29,11 +31,12 @@ use rmcp::{
 };
 use serde_json::Value;
 use sextant_security::audit::Caller;
-use sextant_server::{Mount, body::bound_queries, bound_responses, routes};
+use sextant_server::{Mount, Process, body::bound_queries, bound_responses, routes};
 
 use crate::{
     arguments::Arguments,
     call::Failure,
+    detail::{DefaultDetail, Detail, SETTING},
     output::Output,
     tools::{TOOLS, Tool},
 };
@@ -49,7 +52,18 @@ const INSTRUCTIONS: &str = "Sextant stores the metrics, logs, traces, profiles, 
 ///
 /// `is_open` says that no credentials are configured. Then only local web pages are served, as any other could get here by DNS rebinding.
 pub fn routes(api: Router, is_open: bool, body_max: usize) -> Router {
-    let server = Server(api.layer(from_fn(bound_responses)));
+    serve(api, is_open, body_max, DefaultDetail::default())
+}
+
+/// Like [`routes()`], with the settings and the compatibility level of a process. Its configuration must have [`KEYS`].
+pub fn routes_of(process: &Process, api: Router) -> Router {
+    let setting = Detail::parse(process.config.text(SETTING)).expect("the key checks its value");
+    let detail = DefaultDetail { setting, compatibility: process.compatibility.clone() };
+    serve(api, process.authenticator.is_open_to_all(), process.body_max(), detail)
+}
+
+fn serve(api: Router, is_open: bool, body_max: usize, detail: DefaultDetail) -> Router {
+    let server = Server { api: api.layer(from_fn(bound_responses)), detail };
     let local = ["localhost", "127.0.0.1", "[::1]"].into_iter().filter(|_| is_open);
     let config = StreamableHttpServerConfig::default()
         .with_legacy_session_mode(false)
@@ -64,15 +78,18 @@ pub fn routes(api: Router, is_open: bool, body_max: usize) -> Router {
 }
 
 #[derive(Clone)]
-struct Server(Router);
+struct Server {
+    api: Router,
+    detail: DefaultDetail,
+}
 
 impl Server {
     async fn run(&self, tool: &Tool, given: &Value, caller: &Parts) -> Result<String, Failure> {
-        let arguments = Arguments::new(tool.parameters, given)?;
-        let reply = (tool.request)(&arguments)?.send(self.0.clone(), caller).await?;
+        let arguments = Arguments::new(tool.parameters, given, self.detail.get())?;
+        let reply = (tool.request)(&arguments)?.send(self.api.clone(), caller).await?;
         let output = (tool.output)(&arguments, reply.body);
         let output = Output { warnings: reply.warnings, is_cut: reply.is_cut, ..output };
-        Ok(output.render(arguments.limit, tool.narrowing))
+        output.render(&arguments, tool.narrowing)
     }
 }
 
@@ -88,7 +105,8 @@ impl ServerHandler for Server {
         _: Option<PaginatedRequestParams>,
         _: RequestContext<RoleServer>,
     ) -> Result<ListToolsResult, ErrorData> {
-        Ok(ListToolsResult::with_all_items(TOOLS.iter().map(Tool::declaration).collect()))
+        let detail = self.detail.get();
+        Ok(ListToolsResult::with_all_items(TOOLS.iter().map(|tool| tool.declaration(detail)).collect()))
     }
 
     async fn call_tool(

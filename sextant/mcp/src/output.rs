@@ -4,6 +4,8 @@ use serde_json::{Value, json};
 use sextant_changes::sort_fairly;
 use sextant_model::{CLUSTER_LABELS, NAMESPACE_LABELS};
 
+use crate::{arguments::Arguments, call::Failure, detail::Detail};
+
 pub const BYTES_MAX: usize = 32 << 10;
 /// Kept free for the note about truncation.
 const NOTE_BYTES: usize = 512;
@@ -32,28 +34,40 @@ impl FromIterator<Value> for Output {
 }
 
 impl Output {
-    pub fn render(self, limit: usize, narrowing: &str) -> String {
+    pub fn render(self, given: &Arguments, narrowing: &str) -> Result<String, Failure> {
+        let &Arguments { limit, detail, .. } = given;
+        let fit = |value: &Value, bytes_max| match detail {
+            Detail::Exact => (value.clone(), value.to_string().len()),
+            _ => fit(value, bytes_max),
+        };
+        let too_large = || {
+            let advice = "Or set `detail` to full, which shortens long values.";
+            Failure::new(422, format!("No whole result fits in {BYTES_MAX} bytes. {narrowing} {advice}"))
+        };
         let Self { mut results, mut facts, warnings, is_cut, mut notes, labels_at } = self;
         if !warnings.is_empty() {
             facts["warnings"] = warnings.into();
         }
         let (mut whole, bytes) = fit(&facts, FACTS_BYTES_MAX);
-        let mut room = BYTES_MAX - NOTE_BYTES - bytes;
+        let mut room = (BYTES_MAX - NOTE_BYTES).checked_sub(bytes).ok_or_else(too_large)?;
         let is_long =
             results.len() > limit || results.iter().map(|r| r.to_string().len() + 1).sum::<usize>() > room;
-        let labels_at = labels_at.filter(|_| is_long);
+        let labels_at = labels_at.filter(|_| is_long && detail.reorders_cut_lists());
         if let Some(pointer) = labels_at {
             sort_fairly(&mut results, 0, |_, result| {
                 (0, result.pointer(pointer).map(place).unwrap_or_default())
             });
         }
         // One large result must not displace all others.
-        let share = room / results.len().min(limit).clamp(1, 4) - 1;
+        let share = (room / results.len().min(limit).clamp(1, 4)).saturating_sub(1);
         let mut shown = Vec::new();
         for (result, bytes) in results.iter().take(limit).map(|result| fit(result, share)) {
             let Some(left) = room.checked_sub(bytes + 1) else { break };
             room = left;
             shown.push(result);
+        }
+        if shown.is_empty() && !results.is_empty() {
+            return Err(too_large());
         }
         if shown.len() < results.len() || is_cut {
             let bound = if shown.len() == limit { "the limit" } else { "their size" };
@@ -71,7 +85,7 @@ impl Output {
             whole["truncated"] = format!("{} {narrowing}", notes.join(" ")).into();
         }
         whole["results"] = shown.into();
-        whole.to_string()
+        Ok(whole.to_string())
     }
 }
 

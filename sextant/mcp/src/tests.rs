@@ -1,6 +1,7 @@
 //! Arguments, bounds and the transport, against canned responses. `dev/e2e` runs the official client against a real backend.
 
 mod compact;
+mod detail;
 
 use std::{convert::Infallible, future::pending, sync::Arc};
 
@@ -29,8 +30,11 @@ async fn post(routes: Router, header: (&str, &str), tool: &str, arguments: Value
 }
 
 async fn call(api: Router, tool: &str, arguments: Value) -> Result<Value, String> {
-    let response =
-        post(crate::routes(api, true, 1 << 20), ("x-scope-orgid", "a{eu/shop}"), tool, arguments).await;
+    call_server(crate::routes(api, true, 1 << 20), tool, arguments).await
+}
+
+async fn call_server(server: Router, tool: &str, arguments: Value) -> Result<Value, String> {
+    let response = post(server, ("x-scope-orgid", "a{eu/shop}"), tool, arguments).await;
     let body: Value =
         serde_json::from_slice(&to_bytes(response.into_body(), usize::MAX).await.unwrap()).unwrap();
     let content = text(&body, "/result/content/0/text");
@@ -54,6 +58,7 @@ async fn bad_arguments_are_named() {
         ("sql", json!({"query": "a", "tenant": "b"}), "unknown argument \"tenant\""),
         ("sql", json!({"query": "a", "limit": 0}), "from 1 to 1000"),
         ("sql", json!({"query": "é".repeat(20_000)}), "20480 bytes"),
+        ("alerts", json!({"detail": "all"}), "one of compact, full, exact, classic"),
         ("diagnose", json!({"time": "now-9999y"}), "RFC 3339"),
         ("logql", json!({"query": "a", "start": "now", "end": "now-1m"}), "after the end"),
         ("promql", json!({"query": "a", "start": 1, "time": 2}), "either"),

@@ -12,6 +12,7 @@ use serde_json::Value;
 use crate::{
     arguments::{Arguments, Kind, Parameter, schema},
     call::Call,
+    detail::Detail,
     output::Output,
 };
 
@@ -35,6 +36,11 @@ const STEP: Parameter = Parameter(
     Kind::Text,
     "The time between the points of a series, such as 1m. Default: about 30 points.",
 );
+const DETAIL: Parameter = Parameter(
+    "detail",
+    Kind::Detail,
+    "`compact` rounds and groups long results, and `full` does not. The others are for programs.",
+);
 
 pub struct Tool {
     pub name: &'static str,
@@ -47,10 +53,10 @@ pub struct Tool {
 }
 
 impl Tool {
-    pub fn declaration(&self) -> rmcp::model::Tool {
+    pub fn declaration(&self, detail: Detail) -> rmcp::model::Tool {
         let hints =
             ToolAnnotations::new().read_only(true).destructive(false).idempotent(true).open_world(false);
-        rmcp::model::Tool::new(self.name, self.description, schema(self.parameters)).annotate(hints)
+        rmcp::model::Tool::new(self.name, self.description, schema(self.parameters, detail)).annotate(hints)
     }
 }
 

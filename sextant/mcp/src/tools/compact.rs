@@ -6,20 +6,14 @@ mod series;
 use serde_json::{Map, Value};
 
 pub use self::{lines::lines, series::series};
-use super::{Arguments, Kind, Output, Parameter};
+use super::{Arguments, Detail, Output};
 
 /// Shorter results are left as they are.
 const PLAIN_BYTES_MAX: usize = 2 << 10;
 
-pub const DETAIL: Parameter = Parameter(
-    "detail",
-    Kind::OneOf(&["compact", "full"]),
-    "A long result has rounded values and groups of similar lines, unless this is `full`.",
-);
-
 fn applies(given: &Arguments, output: &Output) -> bool {
     let bytes = output.results.iter().take(given.limit).map(|result| result.to_string().len());
-    given.text("detail") != "full" && bytes.sum::<usize>() > PLAIN_BYTES_MAX
+    given.detail == Detail::Compact && bytes.sum::<usize>() > PLAIN_BYTES_MAX
 }
 
 /// The fields that are the same in the object `name` of all items.

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use sextant_changes::{is_kind, sort_fairly};
 use sextant_kubernetes::text;
 
-use super::{Arguments, Call, Kind, Output, Parameter, Tool, limit, take, without};
+use super::{Arguments, Call, DETAIL, Detail, Kind, Output, Parameter, Tool, limit, take, without};
 use crate::output::place;
 
 const CLUSTER: Parameter = Parameter("cluster", Kind::Text, "Default: all.");
@@ -37,10 +37,12 @@ pub const DIAGNOSE: Tool = Tool {
         Parameter("measure", Kind::Text, "What has worsened: failures, latency or backlog. Default: any."),
         Parameter("since", Kind::Time, "When the symptom or its alert began."),
         limit(10),
+        DETAIL,
     ],
     narrowing: "Name a cluster, namespace and workload.",
     request: |given| {
         let call = Call::get("/api/v1/diagnosis").pass(given, SUBJECT).pass(given, &["measure"]);
+        let call = call.with("standing", if given.detail == Detail::Classic { "merged" } else { "apart" });
         Ok(call.time("at", given.time("time")).time("since", given.time("since")))
     },
     output: |_, mut body| {
@@ -58,9 +60,9 @@ pub const DIAGNOSE: Tool = Tool {
 
 pub const ALERTS: Tool = Tool {
     name: "alerts",
-    description: "List the alerts that are firing or pending now, also `suppressed` ones, such as silenced. Firing and critical ones come first, \
-        and clusters and namespaces take turns. Their annotations may name the likely cause. For past alerts, query the SQL table `alerts`.",
-    parameters: &[CLUSTER, NAMESPACE, limit(50)],
+    description: "List the alerts that are firing or pending now, also `suppressed` ones, such as silenced. Firing ones come first. \
+        Their annotations may name the likely cause. For past alerts, query the SQL table `alerts`.",
+    parameters: &[CLUSTER, NAMESPACE, limit(50), DETAIL],
     narrowing: "Name a cluster and namespace, or count the metric ALERTS with promql.",
     request: |_| Ok(Call::get("/api/v1/alerts").also("/alertmanager/api/v2/alerts")),
     output: alerts,
@@ -77,6 +79,7 @@ pub const CHANGES: Tool = Tool {
         Parameter("time", Kind::Time, "When the trouble began. Default: now."),
         Parameter("window", Kind::Text, "How far to search before and after that time. Default: 1h."),
         limit(20),
+        DETAIL,
     ],
     narrowing: "Name a workload, or shorten `window`.",
     request: |given| {
@@ -100,6 +103,7 @@ pub const RESOURCES: Tool = Tool {
         Parameter("time", Kind::Time, "Default: now."),
         Parameter("start", Kind::Time, "Return the edits since then."),
         limit(100),
+        DETAIL,
     ],
     narrowing: "Give a namespace, kind and name, or select fields with sql from resources_at(now()).",
     request: |given| {
@@ -156,6 +160,10 @@ fn alerts(given: &Arguments, mut body: Value) -> Output {
     }
     let mut output: Output = all.into_values().filter(is_wanted).collect();
     output.results.sort_by(|a, b| text(b, "/activeAt").cmp(text(a, "/activeAt")));
+    if given.detail == Detail::Classic {
+        output.results.sort_by_key(|alert| alert["state"] != "firing");
+        return output;
+    }
     sort_fairly(&mut output.results, 0, |_, alert| {
         let state = if alert["state"] == "firing" { u8::from(alert["suppressed"] == true) } else { 2 };
         (2 * state + u8::from(alert["labels"]["severity"] != "critical"), place(&alert["labels"]))

@@ -4,7 +4,7 @@ use serde_json::Value;
 use sextant_changes::params::rfc3339;
 use sextant_kubernetes::{items, text};
 
-use super::{Arguments, Call, END, Kind, Output, Parameter, START, Tool, limit, queries::sql, take};
+use super::{Arguments, Call, DETAIL, END, Kind, Output, Parameter, START, Tool, limit, queries::sql, take};
 
 const KINDS: &[&str] = &[
     "namespaces",
@@ -38,6 +38,7 @@ pub const LIST_NAMES: Tool = Tool {
         START,
         END,
         limit(200),
+        DETAIL,
     ],
     narrowing: "Use `contains` or `selector`.",
     request,

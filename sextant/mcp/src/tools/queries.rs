@@ -7,13 +7,12 @@ use sextant_changes::params::rfc3339;
 use sextant_kubernetes::{items, text};
 
 use super::{
-    Arguments, Call, END, Kind, Output, Parameter, START, STEP, Tool,
-    compact::{self, DETAIL},
-    limit, take, without,
+    Arguments, Call, DETAIL, END, Kind, Output, Parameter, START, STEP, Tool, compact, limit, take, without,
 };
 use crate::arguments::{MILLISECOND, SECOND};
 
 const POINTS: i64 = 30;
+const SQL_PATH: &str = "/api/v1/sql";
 
 pub const PROMQL: Tool = Tool {
     name: "promql",
@@ -40,7 +39,7 @@ pub const PROMQL: Tool = Tool {
             }
         };
         let call = call.pass(given, &["query"]);
-        Ok(if is_ranked(given) { call.limit(given) } else { call })
+        Ok(if given.detail.reorders_cut_lists() && !is_ranked(given) { call } else { call.limit(given) })
     },
     output,
 };
@@ -60,21 +59,27 @@ pub const LOGQL: Tool = Tool {
 
 pub const SQL: Tool = Tool {
     name: "sql",
-    description: "Query and join all signals with read-only SQL, in DataFusion's dialect, which is close to PostgreSQL's. Always restrict the time, \
+    description: "Query and join all signals with read-only SQL, which is close to PostgreSQL's. Always restrict the time, \
         as in time > now() - INTERVAL '1 hour'. Tables, with time, cluster, namespace and among others: logs(line, labels), \
         spans(service_name, name, trace_id, duration_ns, status, attributes), events(kind, name, type, reason, message), \
         resources(kind, name, action, diff, object), alerts(alertname, state, labels), samples(name, labels, value), \
         profiles(service_name, profile_type, stack, value). Read maps as attributes['key'] and JSON as object->'spec'->>'replicas'. \
         The hottest functions: SELECT stack[-1], sum(value) FROM profiles WHERE profile_type LIKE 'process_cpu:cpu:%' \
         AND time > now() - INTERVAL '15 minutes' GROUP BY 1 ORDER BY 2 DESC LIMIT 10",
-    parameters: &[Parameter("query", Kind::Required, "One statement."), limit(100)],
+    parameters: &[
+        Parameter("query", Kind::Required, "One statement."),
+        Parameter("dialect", Kind::Text, "postgres or datafusion. Default: the installation's."),
+        limit(100),
+        DETAIL,
+    ],
     narrowing: "Select fewer columns, or use WHERE, GROUP BY or OFFSET.",
-    request: |given| Ok(sql(given.text("query"))),
+    request: |given| Ok(Call::get(SQL_PATH).pass(given, &["query", "dialect"])),
     output: |_, mut body| take(&mut body, "").collect(),
 };
 
+/// A statement that a tool has written itself.
 pub fn sql(statement: &str) -> Call {
-    Call::get("/api/v1/sql").with("query", statement)
+    Call::get(SQL_PATH).with("query", statement).with("dialect", "postgres")
 }
 
 /// Adds the range and the step.

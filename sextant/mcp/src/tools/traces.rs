@@ -7,9 +7,7 @@ use sextant_model::with_regex_budget;
 use sextant_traceql::{Attribute, Expr, Field, Intrinsic, Scope, Stage, parse_query};
 
 use super::{
-    Arguments, Call, END, Kind, Output, Parameter, START, STEP, Tool,
-    compact::{self, DETAIL},
-    limit,
+    Arguments, Call, DETAIL, Detail, END, Kind, Output, Parameter, START, STEP, Tool, compact, limit,
     queries::{point, stepped},
     take, without,
 };
@@ -41,9 +39,14 @@ pub const TRACEQL: Tool = Tool {
             let call = stepped(Call::get("/tempo/api/metrics/query_range"), given);
             return Ok(call.with("exemplars", 0).with("q", given.text("query")));
         };
+        let search = Call::get("/tempo/api/search").range(given.range()).limit(given);
+        // With further fields, fewer traces would fit.
+        if given.detail == Detail::Classic {
+            return Ok(search.with("q", given.text("query")));
+        }
         let service = Field::Attribute(Attribute { scope: Some(Scope::Resource), name: SERVICE.into() });
         pipeline.stages.push(Stage::Select(vec![Field::Intrinsic(Intrinsic::Name), service]));
-        Ok(Call::get("/tempo/api/search").range(given.range()).limit(given).with("q", query))
+        Ok(search.with("q", query))
     },
     output: |given, body| match items(&body, "/series") {
         [] => items(&body, "/traces").iter().map(found).collect(),
@@ -54,7 +57,7 @@ pub const TRACEQL: Tool = Tool {
 pub const TRACE: Tool = Tool {
     name: "trace",
     description: "Get the spans of one trace, with their parents, timing, errors and attributes.",
-    parameters: &[Parameter("trace_id", Kind::Required, "In hexadecimal.")],
+    parameters: &[Parameter("trace_id", Kind::Required, "In hexadecimal."), DETAIL],
     narrowing: "Query the SQL table spans by trace_id for the rest.",
     // Of the trace formats, only Zipkin's is a flat list that can be cut anywhere.
     request: |given| Ok(Call::get("/zipkin/api/v2/trace/{}").segment(given.text("trace_id"))),
@@ -102,8 +105,9 @@ fn spans(given: &Arguments, mut body: Value) -> Output {
     let has_failed = |span: &Value| span["tags"]["error"].is_string();
     let start = spans.first().map_or(0, |first| microseconds(first, "timestamp"));
     let mut facts = json!({"time": rfc3339(start.saturating_mul(1000))});
-    let is_large = spans.len() > DETAILED_SPANS_MAX;
-    if is_large {
+    let is_abridged =
+        spans.len() > DETAILED_SPANS_MAX && matches!(given.detail, Detail::Compact | Detail::Classic);
+    if is_abridged {
         spans.sort_by_key(|span| (!has_failed(span), -microseconds(span, "duration")));
         facts["note"] = json!(
             "Failed and long spans come first. Only failed ones show attributes; the SQL table spans has all."
@@ -115,7 +119,7 @@ fn spans(given: &Arguments, mut body: Value) -> Output {
             "name": span["name"], "kind": span["kind"], "attributes": span["tags"], "events": span["annotations"],
             "offset_ms": (microseconds(span, "timestamp") - start) as f64 / 1e3, "duration_ms": microseconds(span, "duration") as f64 / 1e3,
         });
-        without(shown, if is_large && !has_failed(span) { &["attributes", "events"] } else { &[] })
+        without(shown, if is_abridged && !has_failed(span) { &["attributes", "events"] } else { &[] })
     });
     Output { facts, ..shown.take(given.limit + 1).collect() }
 }
