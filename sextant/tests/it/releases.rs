@@ -14,7 +14,7 @@ use sextant_model::clock::now_ms;
 use sextant_testkit::{files, free_address, kube::output, needs, repository};
 use tempfile::TempDir;
 
-use self::server::{Answer, RULES, SQL, Server, hold_recorded_addresses};
+use self::server::{Answer, MCP, RULES, SQL, Server, hold_recorded_addresses};
 use crate::binary::binary;
 
 const STAGES: [&str; 2] = ["as stored", "after flush, compaction and restart"];
@@ -34,6 +34,7 @@ struct Expected {
     tokens_until: f64,
     revoked: String,
     cluster: Vec<Answer>,
+    programs: Vec<Answer>,
 }
 
 /// Unpacks the recordings that have this part.
@@ -91,6 +92,35 @@ fn released_data_results_and_flags_are_preserved() {
             server.compare(stage, &expected.answers);
             server.compact(expected.answers.iter().map(|one| &*one.caller));
         }
+    }
+}
+
+#[needs(program = "tar")]
+#[test]
+fn sql_and_mcp_answer_as_the_upgraded_release_did() {
+    for (dir, expected) in recordings(|expected| &expected.programs) {
+        for stage in STAGES {
+            let server = Server::plain(dir.path());
+            server.compare(stage, &expected.programs);
+            server.compact(["alpha"]);
+        }
+    }
+}
+
+/// Both recordings have the same rows.
+#[needs(program = "tar")]
+#[test]
+fn settings_give_the_answers_of_the_other_release() {
+    let all = recordings(|expected| &expected.programs);
+    let of = |commit| all.iter().find(|(dir, _)| dir.path().to_string_lossy().contains(commit)).unwrap();
+    let (v0_3, v0_4) = (of("7cf42529-programs"), of("3bab7c0c-programs"));
+    for ((dir, _), (_, expected), flags) in [
+        (v0_4, v0_3, ["--mcp.detail=classic", "--querier.sql-dialect=datafusion"]),
+        (v0_3, v0_4, ["--mcp.detail=compact", "--querier.sql-dialect=postgres"]),
+    ] {
+        let mut answers = expected.programs.clone();
+        answers.retain(|one| one.path == SQL || one.path == MCP);
+        Server::with_flags(dir.path(), &flags).compare(&flags.join(" "), &answers);
     }
 }
 
@@ -172,5 +202,28 @@ fn a_released_cluster_opens_and_survives_the_loss_of_its_volume() {
             drop(ingester);
             fs::remove_dir_all(dir.join("ingester")).unwrap();
         }
+    }
+}
+
+#[needs(program = "tar")]
+#[test]
+fn a_restored_backup_gives_the_released_results() {
+    for (dir, expected) in recordings(|expected| &expected.answers) {
+        let flushed = Server::plain(dir.path()).post("alpha", "/api/v1/admin/flush").send().unwrap();
+        assert!(flushed.status().is_success());
+        for line in ["backup backups --no-flush --data-dir=data", "restore backups --data-dir=copy/data"] {
+            output(Command::new(binary()).args(line.split(' ')).current_dir(&dir), "").unwrap();
+        }
+        let mut answers = expected.answers.clone();
+        answers.retain(|one| one.path != RULES && !one.path.starts_with("/alertmanager"));
+        answers.extend(restorable(&expected.answers));
+        // Alerts begin again, which adds to their history.
+        let before = format!("from alerts where time < to_timestamp_millis({}) and", now_ms());
+        for one in &mut answers {
+            if let Value::String(sql) = &mut one.arguments {
+                *sql = sql.replace("from alerts where", &before);
+            }
+        }
+        Server::plain(&dir.path().join("copy")).compare("from a backup", &answers);
     }
 }

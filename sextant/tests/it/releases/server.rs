@@ -13,13 +13,14 @@ use reqwest::{
     blocking::{Client, RequestBuilder},
 };
 use serde::Deserialize;
-use serde_json::Value;
+use serde_json::{Value, json};
 use sextant_testkit::{Process, eventually, free_address, repository};
 use tokio::net::TcpSocket;
 
 use crate::binary::{binary, is_ok};
 
 pub const SQL: &str = "/api/v1/sql";
+pub const MCP: &str = "/api/mcp";
 pub const RULES: &str = "/api/v1/rules";
 const TIMEOUT: Duration = Duration::from_secs(120);
 /// Stored data names the identity provider and the first ingester of its recording.
@@ -30,8 +31,8 @@ pub struct Answer {
     /// `TENANT` or `CREDENTIAL@TENANT`.
     pub caller: String,
     pub path: String,
-    /// Query parameters, or SQL text.
-    arguments: Value,
+    /// Query parameters, SQL text, or a tool's name and arguments.
+    pub arguments: Value,
     pub result: Value,
 }
 
@@ -54,7 +55,14 @@ pub fn hold_recorded_addresses() -> [TcpSocket; 2] {
 
 impl Server {
     pub fn plain(dir: &Path) -> Self {
-        Self::start(dir, backend("all", dir).args(["--ingester.shards=3", "--ruler.builtin-rules=off"]))
+        Self::with_flags(dir, &[])
+    }
+
+    pub fn with_flags(dir: &Path, flags: &[&str]) -> Self {
+        Self::start(
+            dir,
+            backend("all", dir).args(["--ingester.shards=3", "--ruler.builtin-rules=off"]).args(flags),
+        )
     }
 
     pub fn with_teams(dir: &Path) -> Self {
@@ -129,7 +137,10 @@ impl Server {
     pub fn compare(&self, stage: &str, answers: &[Answer]) {
         assert!(!answers.is_empty());
         for answer in answers {
-            if answer.path == RULES || answer.path.starts_with("/alertmanager") {
+            if answer.path == RULES
+                || answer.path.starts_with("/alertmanager")
+                || answer.arguments["name"] == "alerts"
+            {
                 eventually(|| self.check(stage, answer));
             } else {
                 self.check(stage, answer).unwrap_or_else(|difference| panic!("{difference}"));
@@ -150,6 +161,21 @@ impl Server {
         Answer { caller, path, arguments, result: old }: &Answer,
     ) -> Result<(), String> {
         let place = format!("{} {stage}: {caller} {path} {arguments}", self.dir.display());
+        let new =
+            if path == MCP { self.call_tool(caller, arguments) } else { self.query(caller, path, arguments) };
+        let new = new.map_err(|error| format!("{place}: {error}"))?;
+        if contains(&new, old) { Ok(()) } else { Err(format!("{place}\nnew: {new}\nold: {old}")) }
+    }
+
+    fn call_tool(&self, caller: &str, call: &Value) -> Result<Value, String> {
+        let message = json!({"jsonrpc": "2.0", "id": 1, "method": "tools/call", "params": call});
+        let request = self.post(caller, MCP).header("Accept", "application/json, text/event-stream");
+        let text = send(request.header("Content-Type", "application/json").body(message.to_string()))?;
+        let body: Value = serde_json::from_str(&text).expect(&text);
+        serde_json::from_str(body["result"]["content"][0]["text"].as_str().unwrap_or("")).map_err(|_| text)
+    }
+
+    fn query(&self, caller: &str, path: &str, arguments: &Value) -> Result<Value, String> {
         let mut request = match arguments {
             Value::String(sql) => self.post(caller, path).body(sql.clone()),
             _ => self.request(Method::GET, caller, path),
@@ -159,10 +185,9 @@ impl Server {
                 request = request.query(&[(name, value)]);
             }
         }
-        let text = send(request).map_err(|error| format!("{place}: {error}"))?;
+        let text = send(request)?;
         let body: Value = serde_json::from_str(&text).expect(&text);
-        let new = body.pointer("/data/result").or(body.get("data")).unwrap_or(&body);
-        if contains(new, old) { Ok(()) } else { Err(format!("{place}\nnew: {new}\nold: {old}")) }
+        Ok(body.pointer("/data/result").or(body.get("data")).unwrap_or(&body).clone())
     }
 }
 
