@@ -131,7 +131,11 @@ impl Accidents<'_> {
             Case::Retention(edit) => vec![self.under_load(|_| self.edit_retention(edit))?],
             Case::VolumeFilled { process } => vec![self.under_load(|load| self.fill_volume(process, load))?],
             Case::VolumeOutgrown => vec![self.under_load(|load| self.outgrow_volume(load))?],
-            Case::Size => vec![self.under_load(|_| self.exceed_size())?],
+            Case::Size => {
+                self.exceed_size()?;
+                vec![self.under_load(|_| Ok(()))?]
+            }
+            Case::SizeMixed => vec![self.under_load(|_| self.exceed_size())?],
             Case::Backup(hitch) => self.back_up_and_restore(*hitch)?,
         };
         self.cluster.wait_ready(self.args.settle)?;

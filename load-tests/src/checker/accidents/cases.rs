@@ -24,6 +24,8 @@ pub enum Case {
     VolumeOutgrown,
     /// Twice the volume is written to a process with a retention by size.
     Size,
+    /// The same beside live writes, so that a flush has both old and new lines.
+    SizeMixed,
     Backup(Hitch),
 }
 
@@ -40,7 +42,8 @@ impl fmt::Display for Case {
             },
             Self::VolumeFilled { process } => format!("volume/filled/{process}"),
             Self::VolumeOutgrown => "volume/outgrown".to_owned(),
-            Self::Size => "size".to_owned(),
+            Self::Size => "size/apart".to_owned(),
+            Self::SizeMixed => "size/mixed".to_owned(),
             Self::Backup(hitch) => format!("backup/{hitch:?}"),
         };
         f.write_str(&name.to_lowercase())
@@ -92,7 +95,7 @@ fn possible(cluster: &Cluster) -> Vec<Case> {
         let Some(disk) = &p.disk else { continue };
         cases.push(Case::VolumeFilled { process: p.name.clone() });
         if cluster.object_store.url.starts_with(&format!("file://{}/", disk.display())) {
-            cases.extend([Case::VolumeOutgrown, Case::Size]);
+            cases.extend([Case::VolumeOutgrown, Case::Size, Case::SizeMixed]);
         }
     }
     if cluster.object_store.direct.is_some() {
