@@ -19,6 +19,10 @@ use crate::{Compactor, holds::Hold, volume::Stored};
 
 /// The share of the volume for blocks and the WAL. The rest is for merges, spills and the reserve.
 const VOLUME_PERCENT: u64 = 80;
+/// The share up to which a stated size fits the volume.
+const VOLUME_PERCENT_MAX: u64 = 90;
+/// A block that spans more loses only its older half at a time. A flush may hold both a backfill and the newest rows.
+const WHOLE_SPAN_MS_MAX: i64 = 2 * 86_400_000;
 /// The share that blocks keep, however large the WAL is.
 const VOLUME_PERCENT_MIN: u64 = 5;
 /// The WAL reuses segments only once it has this many, so their room is kept free before.
@@ -95,17 +99,20 @@ impl Compactor {
     }
 
     fn limit_bytes(&self, limit: SizeLimit) -> u64 {
-        match (limit, self.volume.as_ref().zip(self.space())) {
-            (SizeLimit::Bytes(bytes), _) => bytes,
-            (SizeLimit::Auto, Some((volume, space))) => {
-                let percent = space.total_bytes / 100;
-                let wal_bytes =
-                    volume.bytes_in(&self.size.wal_dir).max(WAL_SEGMENTS_MIN * self.size.wal_segment_bytes);
-                let left = (percent * VOLUME_PERCENT).saturating_sub(wal_bytes);
-                left.max(percent * VOLUME_PERCENT_MIN)
-            }
-            _ => u64::MAX,
+        match limit {
+            SizeLimit::Bytes(bytes) => bytes,
+            SizeLimit::Auto => self.room_for_blocks(VOLUME_PERCENT),
+            SizeLimit::Off => u64::MAX,
         }
+    }
+
+    /// What the WAL leaves of a share of the volume.
+    fn room_for_blocks(&self, percent: u64) -> u64 {
+        let Some((volume, space)) = self.volume.as_ref().zip(self.space()) else { return u64::MAX };
+        let wal_bytes =
+            volume.bytes_in(&self.size.wal_dir).max(WAL_SEGMENTS_MIN * self.size.wal_segment_bytes);
+        let share = |percent| space.total_bytes / 100 * percent;
+        share(percent).saturating_sub(wal_bytes).max(share(VOLUME_PERCENT_MIN))
     }
 
     /// Ends the grace period of a lowered `compactor.retention_size`, and drops the blocks beyond it.
@@ -125,7 +132,7 @@ impl Compactor {
         let stated = self.limit_bytes(current);
         let mut limit = history.earlier.iter().map(|old| self.limit_bytes(old.policy)).fold(stated, u64::max);
         // Neither the grace period nor too large a size may fill the volume.
-        if self.is_short_of_room() {
+        if self.is_short_of_room() && limit > self.room_for_blocks(VOLUME_PERCENT_MAX) {
             limit = limit.min(self.limit_bytes(SizeLimit::Auto));
         }
         self.size.limit_bytes.store(if limit == u64::MAX { 0 } else { limit }, Relaxed);
@@ -142,39 +149,69 @@ impl Compactor {
         });
         let mut result = Ok(());
         for (stored, blocks) in all.iter().zip(oldest(&all, bytes - kept)) {
-            result = result.and(self.drop_blocks(stored, &blocks).await);
+            let mut whole = Vec::new();
+            for block in blocks {
+                if !is_wide(block) || has_states(stored.signal) {
+                    whole.push(block);
+                    continue;
+                }
+                let kind = JobKind::Rewrite { cutoff_ms: Some(age_key_ms(block)) };
+                match self.shrink(stored, &CompactionJob { inputs: vec![block.id], kind }).await {
+                    Err(_) if self.space().is_some_and(|space| space.free_bytes < block.bytes()) => {
+                        whole.push(block)
+                    }
+                    Err(error) if error.damaged_block().is_some() => whole.push(block),
+                    done => result = result.and(done),
+                }
+            }
+            result = result.and(self.drop_blocks(stored, &whole).await);
         }
         result
     }
 
     async fn drop_blocks(&self, stored: &Stored, blocks: &[&BlockMeta]) -> Result<()> {
         let Some(end_ms) = blocks.iter().map(|block| age_key_ms(block)).max() else { return Ok(()) };
-        let Stored { tenant, signal, manifest } = stored;
+        if !has_states(stored.signal) {
+            let inputs = blocks.iter().map(|block| block.id).collect();
+            return self.shrink(stored, &CompactionJob { inputs, kind: JobKind::Expire }).await;
+        }
+        // An old row may be an object's current state, so the blocks are folded as if they had expired.
         let options =
             CompactionOptions { retention_ms: Some(0), force: true, ..CompactionOptions::default() };
-        let job = match signal {
-            // An old row may be an object's current state, so the blocks are folded as if they had expired.
-            Signal::Table(table) if table.spec.state_key.is_some() => {
-                let mut jobs = plan(manifest, end_ms.saturating_add(1), &options).into_iter();
-                jobs.find(|job| matches!(job.kind, JobKind::Rewrite { cutoff_ms: Some(_) }))
-            }
-            _ => Some(CompactionJob {
-                inputs: blocks.iter().map(|block| block.id).collect(),
-                kind: JobKind::Expire,
-            }),
-        };
-        let Some(job) = job else { return Ok(()) };
-        let done = apply_job(&self.store_for_rewrites(*signal)?.compaction, tenant, &job, &options).await?;
+        let jobs = plan(&stored.manifest, end_ms.saturating_add(1), &options);
+        match jobs.iter().find(|job| matches!(job.kind, JobKind::Rewrite { cutoff_ms: Some(_) })) {
+            Some(job) => self.shrink(stored, job).await,
+            None => Ok(()),
+        }
+    }
+
+    async fn shrink(&self, Stored { tenant, signal, .. }: &Stored, job: &CompactionJob) -> Result<()> {
+        let store = self.store_for_rewrites(*signal)?;
+        let done = apply_job(&store.compaction, tenant, job, &CompactionOptions::default()).await?;
         let bytes = done.bytes_in.saturating_sub(done.outputs.iter().map(BlockMeta::bytes).sum());
         self.size.dropped_bytes.fetch_add(bytes, Relaxed);
         *self.size.dropped_at.lock() = Some(Instant::now());
-        tracing::info!(%tenant, signal = signal.name(), bytes, end_ms, "dropped the oldest blocks to stay within compactor.retention_size");
+        tracing::info!(%tenant, signal = signal.name(), bytes, "dropped the oldest blocks to stay within compactor.retention_size");
         Ok(())
     }
 }
 
-/// A row from a clock that is ahead must not keep its block for years.
+fn has_states(signal: Signal) -> bool {
+    matches!(signal, Signal::Table(table) if table.spec.state_key.is_some())
+}
+
+fn is_wide(block: &BlockMeta) -> bool {
+    let has_raw_rows = !block.is_id_index() && block.downsampled_to().is_none();
+    has_raw_rows && end_ms(block).saturating_sub(block.min_t) > WHOLE_SPAN_MS_MAX
+}
+
+/// The time up to which the block's rows would be dropped.
 fn age_key_ms(block: &BlockMeta) -> i64 {
+    if is_wide(block) { block.min_t.midpoint(end_ms(block)) } else { end_ms(block) }
+}
+
+/// A row from a clock that is ahead must not keep its block for years.
+fn end_ms(block: &BlockMeta) -> i64 {
     block.max_t.min(block.id.created_ms())
 }
 

@@ -71,6 +71,8 @@ impl Compactor {
             let space = self.space().unwrap_or_default();
             let is_due = checked.is_none_or(|(at, free_bytes)| {
                 at.elapsed() >= self.config.interval
+// Halving a block may have freed little.
+|| *self.size.dropped_at.lock() > Some(at)
                     || free_bytes.abs_diff(space.free_bytes) > space.total_bytes / CHANGE_DIVISOR
             });
             if is_due {

@@ -256,7 +256,7 @@ limits! {
     otel_label_name_preserve_multiple_underscores: Option<bool>,
     /// Which attributes of OTLP logs become labels or metadata, or are dropped, in Loki's format.
     otlp_config: OtlpLogs,
-    /// Label sets with all labels that one namespace may have; 0 is no limit. If unset, it is 2,000 while `span_metrics_max_label_sets` has its default, and otherwise 0.
+    /// Label sets with all labels that one namespace may have; 0 is no limit. If unset, it is 2,000, but 0 below the compatibility level 0.5 if you have changed `span_metrics_max_label_sets`.
     span_metrics_max_label_sets_per_namespace: Option<usize>,
     /// Up to 16 attributes of a span or its resource that become labels of the span metrics.
     span_metrics_dimensions | "metrics_generator_processor_span_metrics_dimensions": Vec<SpanDimension> as "dimensions",
