@@ -60,9 +60,7 @@ pub fn command() -> Command {
         .env("SEXTANT_URL")
         .hide_env_values(true);
     Command::new("import")
-        .about(
-            "Copy metrics from a Prometheus remote-read endpoint or VictoriaMetrics; run it again to resume",
-        )
+        .about("Copy metrics from Prometheus or VictoriaMetrics; run it again to resume")
         .args([
             repeated("match", "SELECTOR", "Series to copy; may be repeated")
                 .default_value(r#"{__name__=~".+"}"#),

@@ -27,7 +27,7 @@ pub(super) const OF_VIEWS: &[Setting] = &[DATA_DIR, STORE];
 
 pub(super) fn of_role(role: Role) -> &'static [Setting] {
     match role {
-        Role::All => &[DATA_DIR, STORE, HTTP, AUTH, TENANTS, LIMITS, SCRAPE, KUBECONFIG, RULES, RECEIVERS],
+        Role::All => &[DATA_DIR, STORE, HTTP, AUTH, LIMITS, SCRAPE, KUBECONFIG, RULES, RECEIVERS],
         Role::Distributor => &[PEERS, STORE, HTTP, OTLP_GRPC, OTLP_HTTP, AUTH, TENANTS, LIMITS],
         Role::Ingester => &[PEERS, STORE, DATA_DIR, HTTP, RPC, ZONE, TENANTS, LIMITS],
         Role::Compactor => &[PEERS, STORE, HTTP, TENANTS, LIMITS],
