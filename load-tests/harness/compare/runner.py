@@ -3,6 +3,7 @@ import concurrent.futures
 import contextlib
 import dataclasses
 import http.client
+import itertools
 import math
 import statistics
 import time
@@ -177,6 +178,23 @@ def send(server: Server, work: Work, requests: list[Request]) -> int:
             if reply.status >= 300:
                 raise SystemExit(f'{own_path or path}: {reply.status} {text[:300]!r}')
     return retries
+
+
+def ingest_in_turns(running: dict[str, Server], work: Work, turns: int, turn_seconds: float = 0) -> dict[str, float]:
+    """Returns each server's CPU seconds for the requests and a flush. They take turns, because the machine's speed varies."""
+    requests = [one for row in itertools.zip_longest(*work.connections) for one in row if one]
+    before, order = {name: server.cpu() for name, server in running.items()}, list(running.values())
+    for turn in range(turns):
+        end = time.monotonic() + turn_seconds
+        order.reverse()
+        for server in order:
+            send(server, work, requests[turn * len(requests) // turns:(turn + 1) * len(requests) // turns])
+        time.sleep(max(0, end - time.monotonic()))
+    # Work that a server does once in a turn covers the last rows too.
+    time.sleep(2 * turn_seconds)
+    for server in order:
+        server.flush()
+    return {name: server.cpu() - before[name] for name, server in running.items()}
 
 
 def check(running: dict[str, Server], row: str, query: Query, result: Result) -> dict[str, Server]:

@@ -4,6 +4,7 @@ import functools
 import itertools
 import json
 import random
+import struct
 import subprocess
 import time
 import urllib.request
@@ -29,6 +30,7 @@ LOGS_PEER = 'victoria_logs', f'/insert{LOKI_PUSH}'
 TRACES_PEER = 'victoria_traces', '/insert/opentelemetry/v1/traces'
 SMALL_REQUEST_BYTES = 25_000
 ONE_ROW_REQUESTS, ONE_ROW_CONNECTIONS = 40_000, 4
+BATCHES, PODS_PER_BATCH, ROWS_PER_POD = 2000, 20, 50
 # Each result is ordered and exact, so that the results of builds can be compared. The usage series have no pod.
 AGGREGATIONS = {
     'count by name': "select name, count(*) n from samples where pod != '' group by 1 order by 1",
@@ -194,6 +196,63 @@ def pod_logs(args: argparse.Namespace, data: Path) -> Work:
                 size=text_size(sum(file.stat().st_size for file in files)))
 
 
+def batches(args: argparse.Namespace) -> Iterator[tuple[int, list[str]]]:
+    """Unix nanoseconds and pods: each of ten nodes sends a batch every ten seconds."""
+    count, now = max(2, round(BATCHES * args.scale)), int(time.time())
+    return (((now + batch - count) * 10**9, [f'cart-{batch % 10}-{pod}' for pod in range(PODS_PER_BATCH)]) for batch in range(count))
+
+
+def from_collector(args: argparse.Namespace, path: str, row: Callable[[int, int], bytes]) -> Work:
+    """`row` encodes a metric or a log record, given its time and its number within the pod."""
+    def resource(at: int, pod: str) -> bytes:
+        attributes = otlp.key_values(1, {
+            'k8s.cluster.name': 'eu', 'k8s.namespace.name': 'shop', 'k8s.pod.name': pod, 'k8s.container.name': 'app', 'k8s.node.name': 'node-1',
+            'k8s.deployment.name': 'cart', 'service.name': 'cart', 'service.instance.id': f'shop.{pod}.app'})
+        rows = b''.join(otlp.field(2, row(at, number)) for number in range(ROWS_PER_POD))
+        return otlp.field(1, otlp.field(1, attributes) + otlp.field(2, rows))
+
+    return Work(dealt((path, b''.join(resource(at, pod) for pod in pods)) for at, pods in batches(args)), PROTOBUF, {})
+
+
+def otlp_metrics(args: argparse.Namespace, _: Path) -> Work:
+    rng = random.Random(1)
+
+    def gauge(at: int, number: int) -> bytes:
+        point = struct.pack('<BQBd', 0x19, at, 0x21, rng.randrange(1000)) + otlp.key_value(7, 'topic', 'orders')
+        return otlp.field(1, b'queue.length%d' % number) + otlp.field(5, otlp.field(1, point))
+
+    return from_collector(args, '/v1/metrics', gauge)
+
+
+def order(rng: random.Random) -> tuple[str, workload.Attributes]:
+    """A line and its fields."""
+    return (f'order {rng.getrandbits(64):x} was paid in {rng.randrange(900)} ms',
+            {'route': f'/orders/{rng.randrange(20)}', 'status': 200, 'user': f'user-{rng.randrange(5000)}'})
+
+
+def otlp_logs(args: argparse.Namespace, _: Path) -> Work:
+    rng = random.Random(1)
+
+    def record(at: int, number: int) -> bytes:
+        line, fields = order(rng)
+        return struct.pack('<BQ', 0x09, at + number) + otlp.field(3, b'INFO') + otlp.field(5, otlp.any_value(line)) + otlp.key_values(6, fields)
+
+    return from_collector(args, '/v1/logs', record)
+
+
+def bulk_logs(args: argparse.Namespace, _: Path) -> Work:
+    rng = random.Random(1)
+
+    def item(at: int, pod: str) -> str:
+        line, fields = order(rng)
+        kubernetes = {'namespace_name': 'shop', 'pod_name': pod, 'container_name': 'app', 'host': 'node-1'}
+        document = {'@timestamp': at, 'message': line, 'level': 'info', **fields, 'kubernetes': kubernetes}
+        return '{"create":{"_index":"logs"}}\n' + json.dumps(document) + '\n'
+
+    bodies = (''.join(item(at + number, pod) for pod in pods for number in range(ROWS_PER_POD)) for at, pods in batches(args))
+    return Work(dealt(('/_bulk', body.encode()) for body in bodies), {'Content-Type': 'application/x-ndjson'}, {})
+
+
 def generated_traces(data: Path) -> Work:
     facts = dataset.read_facts(data)
     # Each lookup takes another trace, so that a cache of one trace's pages does not answer them all.
@@ -283,4 +342,5 @@ ALL: dict[str, Callable[[argparse.Namespace, Path], Work]] = {
 FURTHER: dict[str, Callable[[argparse.Namespace, Path], Work]] = {
     'one-sample': one_sample, 'one-line': one_line, 'one-span': one_span, 'short-series': short_series,
     'histograms': histograms, 'sql': aggregations, 'log-filters': log_filters,
+    'otlp-metrics': otlp_metrics, 'otlp-logs': otlp_logs, 'bulk-logs': bulk_logs,
 }

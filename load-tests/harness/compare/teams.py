@@ -6,7 +6,6 @@ import argparse
 import collections
 import concurrent.futures
 import hashlib
-import itertools
 import json
 import statistics
 import subprocess
@@ -99,22 +98,9 @@ def reporting(binary: Path) -> servers.Start:
 
 
 def ingestion(args: argparse.Namespace, work: runner.Work) -> tuple[dict[str, float], int]:
-    """Returns the CPU seconds of both servers, and the build's usage reports. They take turns, because the machine's speed varies."""
-    requests = [one for row in itertools.zip_longest(*work.connections) for one in row if one]
+    """Returns the CPU seconds of both servers, and the build's usage reports."""
     with reporting(args.build) as build, reporting(args.baseline) as baseline:
-        running = {BUILD: build, str(args.baseline): baseline}
-        before, order = {name: server.cpu() for name, server in running.items()}, list(running.values())
-        for turn in range(TURNS):
-            end = time.monotonic() + TURN_MS / 1000
-            order.reverse()
-            for server in order:
-                runner.send(server, work, requests[turn * len(requests) // TURNS:(turn + 1) * len(requests) // TURNS])
-            time.sleep(max(0, end - time.monotonic()))
-        # The last rows get their report too.
-        time.sleep(2 * TURN_MS / 1000)
-        for server in order:
-            server.flush()
-        used = {name: server.cpu() - before[name] for name, server in running.items()}
+        used = runner.ingest_in_turns({BUILD: build, str(args.baseline): baseline}, work, TURNS, TURN_MS / 1000)
         return used, answers.size(REPORTS.digest(REPORTS.ask(build)))
 
 

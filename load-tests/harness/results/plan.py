@@ -41,6 +41,7 @@ PLAN = [
     Measurement('pprof', 'profiles', 2, [f'{{bench}} profiles run {{profiles}} {SEXTANT} [|--merge 5 --repeats 1]']),
     Measurement('analyst', 'sql', 3, ['{bench} analyst {sextant} [--rounds 2|--rounds 1 --scale 0.005]']),
     Measurement('release', 'releases', 4, [compare('{release}', 0.2, 3)]),
+    Measurement('ingestion', 'releases', 5, ['{bench} ingestion {sextant} {release} [|--scale 0.005 --rounds 1 --report-only]']),
     Measurement('replication', 'cluster', 6, [compare('--replicas', 0.5, 0)]),
     Measurement('cluster-queries', 'cluster', 3, [compare('--only histograms --replication 1 3 --queries-from both --latency', 0.5, 3)]),
     Measurement('idle', 'cluster', 2, ['{bench} idle {sextant} --seconds [45|1]']),
