@@ -33,7 +33,7 @@ impl Time {
 
     /// Returns the current system time.
     pub fn now() -> Self {
-        Self::utc(Utc::now().naive_utc())
+        Self::utc(DateTime::<Utc>::from(sextant_model::clock::now()).naive_utc())
     }
 
     /// Creates a time from Unix seconds and subsecond nanoseconds. Returns `None` if it is more than a few hundred

@@ -296,7 +296,8 @@ impl Dashboards {
                 None => {}
             }
             let version = versions.last().and_then(version_of).unwrap_or(0) + 1;
-            let updated = Utc::now().to_rfc3339_opts(SecondsFormat::Secs, true);
+            let updated =
+                DateTime::<Utc>::from(sextant_model::clock::now()).to_rfc3339_opts(SecondsFormat::Secs, true);
             dashboard["version"] = version.into();
             let mut summary = json!(Summary {
                 uid: uid.clone(),

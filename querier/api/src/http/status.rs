@@ -124,7 +124,7 @@ async fn flags(Extension(around): Extension<Arc<Surroundings>>) -> Response {
 }
 
 async fn runtime_info(Extension(around): Extension<Arc<Surroundings>>) -> Response {
-    let now = DateTime::<Utc>::from(SystemTime::now());
+    let now = DateTime::<Utc>::from(sextant_model::clock::now());
     let started = around.started.map_or(now, DateTime::<Utc>::from);
     let file = |path: &str| std::fs::read_to_string(path).unwrap_or_default();
     let (reloaded, configured) = around.targets.as_ref().map_or((true, None), |t| t.last_reload());

@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 
 use base64::{Engine, prelude::BASE64_STANDARD};
-use chrono::Utc;
+use chrono::{DateTime, Utc};
 use lettre::{
     address::Envelope,
     message::{
@@ -110,7 +110,7 @@ pub(super) fn render(fields: &Fields<'_>) -> Result<Message> {
     if let Some(threading) = threading(config) {
         // The id of a mail that does not exist. Clients group those that refer to it.
         let day = if threading.text("thread_by_date") == "daily" {
-            Utc::now().date_naive().to_string()
+            DateTime::<Utc>::from(sextant_model::clock::now()).date_naive().to_string()
         } else {
             String::new()
         };
