@@ -80,6 +80,7 @@ EXPRESSIONS = {
         'round(<float> + 0.01)', 'coalesce(<float>, <float>)', 'extract(<field> FROM <time>)' + NOT_DUCKDB,
         'extract(epoch FROM <time> - <time>)', '(extract(minute FROM <time>) / 4)' + NOT_DUCKDB,
         # DuckDB runs with integer division, so it would excuse a lost fraction.
+        *[f'({function}(<int>) / 2)' + NOT_DUCKDB for function in ('round', 'floor', 'trunc')],
         *['(<.total> / 4)' + NOT_DUCKDB, '((<.total> + <total>) / 2)' + NOT_DUCKDB] * 4,
     ],
     'time': [

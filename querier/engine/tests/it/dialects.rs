@@ -30,6 +30,7 @@ const DIFFERENCES: &[(&str, &str, &str)] = &[
     ("SELECT rank() OVER (ORDER BY n) / 2 FROM busy", "0.5000", "0"),
     ("SELECT max(j->0) FROM (VALUES ('[9]'), ('[10]')) v(j)", "9", "10"),
     ("SELECT s, s / 2, max(s) OVER () / 4 FROM (SELECT sum(n) s FROM busy)", "3,1,0", "3,1.5,0.75"),
+    ("SELECT round(count(*)) / 2 FROM t", "1", "1.5"),
     ("SELECT sum(n) s FROM busy HAVING s / 2 > 1", "", "3"),
 ];
 

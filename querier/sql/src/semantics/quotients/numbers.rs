@@ -21,7 +21,7 @@ pub(super) enum Number {
     Sum,
     /// A `numeric` that is a float here, because a sum was divided.
     Quotient,
-    /// A field of a time that is an integer here.
+    /// A field of a time or a rounded integer, which are integers here.
     Field,
     /// Any other value.
     Other,
@@ -72,6 +72,7 @@ impl Number {
         match function {
             "sum" if first == Self::Small => Some(Self::Big),
             "sum" => Some(first.max(Self::Sum)),
+            "round" if first < Self::Sum => Some(Self::Field),
             "date_part" => Some(Self::Field),
             "coalesce" | "nvl" | "greatest" | "least" | "make_array" | "generate_series" => {
                 parts.iter().max().copied()
