@@ -2,7 +2,7 @@
 
 pub mod data;
 mod partial;
-mod script;
+pub mod script;
 mod site;
 mod teams;
 
@@ -58,7 +58,7 @@ fn post(sextant: &Sextant, path: &str, body: &str) -> RequestBuilder {
     request.header("content-type", kind).body(body.to_owned())
 }
 
-fn grpc(base: &str, path: &str, message: &[u8]) -> RequestBuilder {
+pub fn grpc(base: &str, path: &str, message: &[u8]) -> RequestBuilder {
     let client = Client::builder().http2_prior_knowledge().build().unwrap();
     let frame = [&[0], &(message.len() as u32).to_be_bytes()[..], message].concat();
     client.post(format!("{base}{path}")).header("content-type", "application/grpc").body(frame)
