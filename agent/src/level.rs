@@ -7,9 +7,9 @@ use bytes::Bytes;
 use sextant_agent_buffer::Transport;
 use sextant_agent_source::Context;
 use sextant_compatibility::{Compatibility, Record};
-use sextant_config::Config;
 
 pub(crate) const TRIM: &str = "agent.scrape.trim_by_level";
+pub(crate) const ORIGIN: &str = "agent.scrape.origin_by_level";
 pub(crate) const HOST_POD: &str = "agent.host_pod_by_level";
 
 const INTERVAL: Duration = Duration::from_secs(60);
@@ -21,10 +21,6 @@ pub(crate) struct Follower {
     level: Compatibility,
     transport: Arc<dyn Transport>,
     copy: PathBuf,
-}
-
-pub(crate) fn is_needed(config: &Config) -> bool {
-    config.flag(TRIM) || config.optional(HOST_POD).is_some()
 }
 
 impl Follower {

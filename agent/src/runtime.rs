@@ -96,8 +96,10 @@ impl Runtime {
         let (buffer, backend) =
             (self.buffer.clone(), Backend { transport, tenant: self.plan.tenant.clone() });
         let mut background = JoinSet::new();
-        if let Some(agent) = self.scraper().filter(|_| level::is_needed(&self.context.config)) {
-            let level = agent.placement.level.clone();
+        let scraper = self.scraper().filter(|agent| agent.placement.follows_level());
+        // The rules for lines read the follower's copy.
+        if scraper.is_some() || self.context.config.optional("agent.logs.config_file").is_some() {
+            let level = scraper.map(|agent| agent.placement.level.clone()).unwrap_or_default();
             background
                 .spawn(level::Follower::start(level, backend.transport.clone(), &self.context).await.run());
         }

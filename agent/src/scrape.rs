@@ -12,6 +12,7 @@
 //! series    a target's series cache, which parses each series' labels once
 //! session   converts a body to samples, staleness markers and the target's own metrics; no I/O
 //! response  reads one body into rows
+//! origin    the agent's cluster, for series that have their own
 //! metadata  which metric metadata to send
 //! values    converts individual scraped values to the data model
 //! relabel_steps  the labels after each rule of a job, for the API
@@ -28,6 +29,7 @@ mod file;
 mod job;
 mod metadata;
 mod negotiate;
+mod origin;
 mod overlap;
 mod pool;
 mod relabel_steps;
@@ -48,6 +50,7 @@ pub use fetch::{FetchError, Fetched, Fetcher};
 pub(crate) use file::ScrapeFile;
 pub(crate) use job::{Job, JobTargets};
 pub use negotiate::{BodyFormat, ScrapeProtocol, accept_header};
+pub(crate) use origin::Origin;
 pub(crate) use overlap::{Narrow, Overlap, Precedence};
 pub(crate) use pool::{Control, Registry, ScrapePool};
 pub use relabel_steps::{RelabelStep, RelabelSteps, RelabelStepsError};

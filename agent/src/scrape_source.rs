@@ -128,6 +128,10 @@ const KEYS: &[Key] = &[
         "agent.scrape.honor_cluster",
         "Let a series of a monitor or an annotation keep a `cluster` label of its own. Otherwise it becomes `exported_cluster`, as a credential that is scoped to one cluster needs.",
     ),
+    switch(
+        level::ORIGIN,
+        "Add `sextant_cluster`, with the value of `agent.cluster`, to series that keep a `cluster` of their own, while the backend's compatibility level is at least 0.5.",
+    ),
     Key::new(
         "agent.scrape.platform_namespaces",
         Kind::Text,
@@ -185,7 +189,10 @@ fn shared(context: &Context) -> Result<Option<Arc<Agent>>> {
     config.host_instance = Some(context.node_name.clone());
     config.paths = host_paths(context);
     let pod = |key| context.config.text(key).split_once('/').map(|(a, b)| (a.to_owned(), b.to_owned()));
+    let scrapes = config.scrape_config_file.is_some() || context.cluster.is_some();
+    let records_origin = scrapes && context.config.flag(level::ORIGIN) && !context.cluster_name.is_empty();
     let placement = Placement {
+        origin_by_level: records_origin.then(|| context.cluster_name.as_str().into()),
         cluster: context.cluster.clone(),
         node,
         pod: pod("agent.host_pod"),

@@ -77,6 +77,8 @@ pub(crate) struct Placement {
     pub pod_by_level: Option<(String, String)>,
     pub trims: bool,
     pub trims_by_level: bool,
+    /// The name to record on series that have their own `cluster`, if the level has that.
+    pub origin_by_level: Option<Arc<str>>,
     /// The backend's compatibility level.
     pub level: Compatibility,
 }
@@ -84,6 +86,10 @@ pub(crate) struct Placement {
 impl Placement {
     pub fn current_pod(&self) -> Option<&(String, String)> {
         self.pod.as_ref().or(self.pod_by_level.as_ref().filter(|_| self.level.has(Behaviour::HostPodLabels)))
+    }
+
+    pub fn follows_level(&self) -> bool {
+        self.trims_by_level || self.pod_by_level.is_some() || self.origin_by_level.is_some()
     }
 
     pub fn is_trimming(&self) -> bool {
@@ -325,7 +331,17 @@ impl Agent {
 
     async fn scrape(&self, stop: watch::Receiver<bool>) {
         let (queue, metrics) = (self.queue.clone(), self.metrics.clone());
-        let pool = ScrapePool::new(queue, metrics, self.config.concurrent_scrapes_max, self.registry.clone());
+        let origin = crate::scrape::Origin {
+            cluster: self.placement.origin_by_level.clone(),
+            level: self.placement.level.clone(),
+        };
+        let pool = ScrapePool::new(
+            queue,
+            metrics,
+            self.config.concurrent_scrapes_max,
+            self.registry.clone(),
+            origin,
+        );
         let mut jobs = Jobs { pool, configured: Vec::new() };
         let (mut work, mut changes) = (self.work.subscribe(), self.discoverer.changes());
         work.mark_changed();

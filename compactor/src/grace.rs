@@ -13,7 +13,7 @@ use std::{
 
 use object_store::{Error, ObjectStore, ObjectStoreExt, path::Path};
 use serde::de::DeserializeOwned;
-use sextant_compatibility::{Behaviour, Compatibility};
+use sextant_compatibility::{Behaviour, Compatibility, Level};
 use sextant_model::{TenantId, clock};
 use sextant_proto::Limits;
 use sextant_storage::{Result, StorageError, paths};
@@ -131,14 +131,16 @@ impl Compactor {
                 Ok((Record::default(), false))
             }
             None if self.is_new_installation().await? => {
-                let mut record = Record::first(&self.grace.first, self.grace.moment());
+                // The level may have been unknown at the start.
+                let first = self.grace.first.at(self.limits.current().level());
+                let mut record = Record::first(&first, self.grace.moment());
                 record.size = History::only(self.size_limit().unwrap_or_default());
                 Ok((record, false))
             }
             None => {
                 let mut record = released::import(store).await?;
                 let level = self.grace.compatibility.as_ref().and_then(Compatibility::record);
-                let is_before_0_4 = level.is_some_and(|level| !level.has(Behaviour::PostgresDialect));
+                let is_before_0_4 = level.is_some_and(|record| record.level() < Level::V0_4);
                 if is_before_0_4 && record == Record::default() {
                     record = released::infer(&self.all_stored().await?, &self.grace.first);
                 }
@@ -184,15 +186,17 @@ impl Compactor {
         self.update_record(change).await
     }
 
-    /// Forgets a tenant's policies other than those of `file`. A failure must not stop the compaction that frees a full volume.
-    pub(crate) async fn end_grace(&self, tenant: &TenantId, file: &Limits) {
+    /// Forgets the tenants' policies other than those of `file`. A failure must not stop the compaction that frees a full volume.
+    pub(crate) async fn end_grace(&self, tenants: &[TenantId], file: &Limits) {
         let change = |record: &mut Record| {
-            for signal in Signal::of(tenant) {
-                record.set(tenant, signal, History::only(Periods::of(file, Some(tenant), signal)));
+            for tenant in tenants {
+                for signal in Signal::of(tenant) {
+                    record.set(tenant, signal, History::only(Periods::of(file, Some(tenant), signal)));
+                }
             }
         };
         if let Err(error) = self.update_record(change).await {
-            tracing::warn!(%tenant, %error, "cannot record the end of the grace period");
+            tracing::warn!(%error, "cannot record the end of the grace period");
         }
     }
 
@@ -200,8 +204,9 @@ impl Compactor {
     pub(crate) async fn keep_record(&self) {
         let mut has_failed = false;
         loop {
-            // No deadline can be set before the time is known.
-            while clock::earliest_ms() == 0 {
+            // No deadline can be set before the time is known, and the rules have no meaning before the level is.
+            let level = self.grace.compatibility.as_ref().filter(|level| level.is_followed());
+            while clock::earliest_ms() == 0 || level.is_some_and(|level| level.record().is_none()) {
                 tokio::time::sleep(POLL_INTERVAL).await;
             }
             let (file, size) = (self.limits.current(), self.size_limit());

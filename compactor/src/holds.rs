@@ -1,7 +1,7 @@
 //! Reports the *holds*: rows that only the grace period still keeps. No deletion by this release depends on this module.
 //! It only adds to the records by which compactors of 0.4.0 keep rows.
 
-mod search;
+pub(crate) mod search;
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -26,6 +26,7 @@ mod service;
 mod size;
 mod start;
 mod team;
+mod unflushed;
 mod visit;
 mod volume;
 mod work;

@@ -1,7 +1,7 @@
 //! How long a tenant's rows of one signal are kept: as one version of the limits states it, and as several together allow.
 
 use serde::{Deserialize, Serialize};
-use sextant_model::{MatchOp, Matcher, TenantId};
+use sextant_model::{MatchOp, Matcher, TenantId, duration::format_duration};
 use sextant_proto::{LimitDuration, Limits, RetentionRules, TenantLimits};
 use sextant_storage::RollupRetention;
 use sextant_tables::Signal;
@@ -14,10 +14,12 @@ pub(crate) struct Periods {
     pub rollup_5m: LimitDuration,
     pub rollup_1h: LimitDuration,
     pub rules: Vec<(Selector, LimitDuration)>,
+    /// Whether the compatibility level lets the rules expire more than they did in release 0.4.0. Raising it thus changes the policy.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_resolved: bool,
 }
 
-/// Matchers on the stored names. It is recorded as it is applied, and not as it was written, so a release that reads a rule
-/// differently has another policy.
+/// A rule's matchers as they were written.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(try_from = "StoredSelector", into = "StoredSelector")]
 pub(crate) struct Selector(pub Vec<Matcher>);
@@ -57,28 +59,35 @@ impl Periods {
             Some(tenant) => (file.of(tenant), file.naming(tenant)),
             None => (file.defaults(), file.default_naming()),
         };
-        let rules = limits.retention_rules(naming, signal).into_iter();
-        let rules = rules.map(|(selector, period)| (Selector(selector.to_vec()), period)).collect();
+        let rules = limits.retention_rules(naming, signal);
+        let mut matchers = rules.iter().flat_map(|(selector, _)| *selector);
+        let of_rules = Self {
+            is_resolved: file.level().is_resolved
+                && matchers.any(|matcher| RetentionRules::depends_on_level(signal, matcher)),
+            rules: rules.iter().map(|(selector, period)| (Selector(selector.to_vec()), *period)).collect(),
+            ..Self::default()
+        };
         match signal {
             Signal::Metrics => Self {
                 rows: limits.retention,
                 rollup_5m: limits.rollup_5m_retention,
                 rollup_1h: limits.rollup_1h_retention,
-                rules,
+                ..of_rules
             },
-            Signal::Logs => Self { rows: limits.log_retention, rules, ..Self::default() },
-            Signal::Table(table) => Self {
-                rows: LimitDuration::from_ms(limits.table_retention_ms(table.name())),
-                rules,
-                ..Self::default()
-            },
+            Signal::Logs => Self { rows: limits.log_retention, ..of_rules },
+            Signal::Table(table) => {
+                Self { rows: LimitDuration::from_ms(limits.table_retention_ms(table.name())), ..of_rules }
+            }
         }
     }
 
     /// Says for an alert how they differ from `old`.
     pub fn describe_change(&self, old: &Self) -> String {
-        let text =
-            |period: LimitDuration| period.get().map_or_else(|| "forever".to_owned(), |_| period.to_string());
+        let text = |period: LimitDuration| {
+            period
+                .get_ms()
+                .map_or_else(|| "forever".to_owned(), |ms| format_duration(ms.saturating_mul(1_000_000)))
+        };
         let mut parts = Vec::new();
         if self.rows != old.rows {
             parts.push(format!("kept {} instead of {}", text(self.rows), text(old.rows)));
@@ -101,6 +110,11 @@ impl Periods {
                     text(*period)
                 ));
             }
+        }
+        if self.is_resolved && !old.is_resolved && self.rules == old.rules {
+            parts.push(
+                "selectors resolved for every protocol, since the compatibility level was raised".to_owned(),
+            );
         }
         if parts.is_empty() { "rules in another order".to_owned() } else { parts.join("; ") }
     }
@@ -125,15 +139,9 @@ impl Policy {
             rollup_1h_retention: periods.rollup_1h,
             ..TenantLimits::default()
         });
-        match RetentionRules::new(periods.rules.iter().map(|(selector, period)| (&selector.0[..], *period))) {
-            Ok(rules) => {
-                Self { signal, default_ms: tiers.longest_ms(), rollups: tiers.extended_by(&rules), rules }
-            }
-            Err(reason) => {
-                tracing::warn!(signal = signal.name(), reason, "invalid retention rules; keeping all rows");
-                Self::new(signal, &Periods::default())
-            }
-        }
+        let given = periods.rules.iter().map(|(selector, period)| (&selector.0[..], *period));
+        let rules = RetentionRules::resolved(signal, given, tiers.longest_ms(), periods.is_resolved);
+        Self { signal, default_ms: tiers.longest_ms(), rollups: tiers.extended_by(&rules), rules }
     }
 
     /// Keeps each row for the longer of its two periods.

@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 
 use sextant_model::{Matcher, TenantId, clock::earliest_ms};
+use sextant_proto::LineDeletion;
 use sextant_storage::{BlockId, Manifest, Resolution, Result, TombstoneId, expire_lines, oldest_line_ms};
 use sextant_tables::Signal;
 
@@ -38,9 +39,13 @@ impl Policy {
             let now = earliest_ms();
             let end_ms = now.saturating_sub(period_ms);
             let due_ms = end_ms.saturating_sub(if force { 0 } else { period_ms / EXPIRY_SHARE });
+            let guarded = (store.signal == Signal::Logs).then(|| LineDeletion::guarded(selectors));
+            let selectors = guarded.as_deref().unwrap_or(selectors);
             let expired = Expired { selectors, due_ms, end_ms };
             let oldest_ms = match store.signal {
-                Signal::Logs => expired.delete_lines(store, tenant).await?,
+                Signal::Logs if !LineDeletion::any_resolved(selectors) => {
+                    expired.delete_lines(store, tenant).await?
+                }
                 _ => expired.delete_rows(store, tenant, known.entry(selectors.to_vec()).or_default()).await?,
             };
             next_ms = next_ms.min(oldest_ms.saturating_add(now.saturating_sub(due_ms)));

@@ -152,11 +152,27 @@ impl Compactor {
     /// Merges a tenant's blocks until there is nothing left to merge. Waits for the jobs that other processes run.
     /// It applies the limits as they are, and so ends the tenant's grace periods.
     pub async fn compact(&self, tenant: &TenantId) -> Result<()> {
-        let (mut result, file) = (Ok(()), self.limits.current());
-        self.end_grace(tenant, &file).await;
+        self.compact_all(std::slice::from_ref(tenant)).await.map_err(|(_, error)| error)
+    }
+
+    /// Like [`Self::compact`], with one write of the record of policies. It stops at the first tenant that fails.
+    pub async fn compact_all<'a>(
+        &self,
+        tenants: &'a [TenantId],
+    ) -> std::result::Result<(), (&'a TenantId, sextant_storage::StorageError)> {
+        let file = self.limits.current();
+        self.end_grace(tenants, &file).await;
+        for tenant in tenants {
+            self.compact_tenant(tenant, &file).await.map_err(|error| (tenant, error))?;
+        }
+        Ok(())
+    }
+
+    async fn compact_tenant(&self, tenant: &TenantId, file: &Limits) -> Result<()> {
+        let mut result = Ok(());
         for signal in Signal::of(tenant) {
             let delay_ms = CompactionOptions::default().tombstone_delay_ms;
-            result = result.and(self.compact_signal(tenant, signal, &file, delay_ms).await?);
+            result = result.and(self.compact_signal(tenant, signal, file, delay_ms).await?);
         }
         result
     }

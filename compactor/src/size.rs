@@ -76,6 +76,8 @@ pub(crate) struct SizeRetention {
     pub hold: Mutex<Option<Hold>>,
     /// Held while blocks are chosen and dropped.
     dropping: tokio::sync::Mutex<()>,
+    /// Held while the volume's reserve is refilled or lent.
+    pub reserve: tokio::sync::Mutex<()>,
 }
 
 impl SizeRetention {
@@ -196,7 +198,7 @@ impl Compactor {
     }
 }
 
-fn has_states(signal: Signal) -> bool {
+pub(crate) fn has_states(signal: Signal) -> bool {
     matches!(signal, Signal::Table(table) if table.spec.state_key.is_some())
 }
 

@@ -38,6 +38,11 @@ pub(crate) struct Stored {
     pub manifest: Arc<Manifest>,
 }
 
+/// A request that names no tenant is for all.
+pub(crate) fn is_chosen(tenant: &TenantId, named: &[TenantId]) -> bool {
+    named.is_empty() || named.iter().any(|named| named.as_str() == tenant.as_str())
+}
+
 impl Compactor {
     pub(crate) fn space(&self) -> Option<VolumeSpace> {
         self.volume.as_ref()?.space()
@@ -71,8 +76,8 @@ impl Compactor {
             let space = self.space().unwrap_or_default();
             let is_due = checked.is_none_or(|(at, free_bytes)| {
                 at.elapsed() >= self.config.interval
-// Halving a block may have freed little.
-|| *self.size.dropped_at.lock() > Some(at)
+                    // Halving a block may have freed little.
+                    || *self.size.dropped_at.lock() > Some(at)
                     || free_bytes.abs_diff(space.free_bytes) > space.total_bytes / CHANGE_DIVISOR
             });
             if is_due {
@@ -87,6 +92,7 @@ impl Compactor {
 
     async fn refill_reserve(&self) {
         if let Some(volume) = self.volume.clone()
+            && let Ok(_not_lent) = self.size.reserve.try_lock()
             && let Ok(Err(error)) = tokio::task::spawn_blocking(move || volume.refill_reserve()).await
         {
             tracing::debug!(%error, "cannot refill the volume's reserve; will retry");
@@ -135,9 +141,7 @@ impl Compactor {
             return Ok(());
         }
         let (mut all, file) = (self.all_stored().await?, self.limits.current());
-        all.retain(|stored| {
-            tenants.is_empty() || tenants.iter().any(|named| named.as_str() == stored.tenant.as_str())
-        });
+        all.retain(|stored| is_chosen(&stored.tenant, tenants));
         // Whole blocks go first, because that needs no room.
         for stored @ Stored { tenant, signal, manifest } in &all {
             let options = self.options(&Policy::new(*signal, &Periods::of(&file, Some(tenant), *signal)));
@@ -151,9 +155,8 @@ impl Compactor {
                 self.report(tenant, *signal, &error);
             }
         }
-        for tenant in BTreeSet::from_iter(all.iter().map(|stored| &stored.tenant)) {
-            self.end_grace(tenant, &file).await;
-        }
+        let chosen = BTreeSet::from_iter(all.iter().map(|stored| stored.tenant.clone()));
+        self.end_grace(&Vec::from_iter(chosen), &file).await;
         for Stored { tenant, signal, .. } in &all {
             let compacted = self.compact_signal(tenant, *signal, &file, i64::MIN).await;
             if let Err(error) = compacted.and(self.reclaim(tenant, *signal).await) {

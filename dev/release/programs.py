@@ -14,6 +14,7 @@ import time
 import urllib.error
 import urllib.parse
 import urllib.request
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
@@ -211,7 +212,14 @@ def wait_until_ready(url: str) -> None:
     sys.exit("the server has not started")
 
 
-def main(binary: str, archive: str) -> None:
+def fill(url: str, release: str) -> dict[str, Any]:
+    for write in [write_metrics, write_lines, write_spans, write_objects, write_alerts]:
+        write(url)
+    return {"programs": record(url, CORRECTED.get(release, []))}
+
+
+def main(binary: str, archive: str, run: Callable[[str, str], dict[str, Any]] = fill) -> None:
+    """`run` gets the server's URL and release, and returns the content of expected.json."""
     release = subprocess.check_output([binary, "--version"], text=True).split()[1]
     with socket.create_server(("127.0.0.1", 0)) as listener:
         address = f"127.0.0.1:{listener.getsockname()[1]}"
@@ -220,14 +228,12 @@ def main(binary: str, archive: str) -> None:
         with subprocess.Popen([binary, "all", *FLAGS, f"--data-dir={directory}/data", f"--http.listen={address}"]) as server:
             try:
                 wait_until_ready(url)
-                for write in [write_metrics, write_lines, write_spans, write_objects, write_alerts]:
-                    write(url)
-                answers = record(url, CORRECTED.get(release, []))
+                expected = run(url, release)
             finally:
                 server.kill()
         # This object names the recording machine.
         Path(directory, "data/objects/owner").unlink()
-        Path(directory, "expected.json").write_text(json.dumps({"programs": answers}))
+        Path(directory, "expected.json").write_text(json.dumps(expected))
         with tarfile.open(archive, "w:gz") as tar:
             for name in ["data", "expected.json"]:
                 tar.add(Path(directory, name), name)
@@ -236,4 +242,4 @@ def main(binary: str, archive: str) -> None:
 if __name__ == "__main__":
     if len(sys.argv) != 3:
         sys.exit(__doc__)
-    main(*sys.argv[1:])
+    main(sys.argv[1], sys.argv[2])

@@ -10,7 +10,9 @@ use std::{
 
 use serde::Deserialize;
 use sextant_checks::Harm;
-use sextant_model::{METRIC_NAME, is_valid_label_name, is_valid_legacy_metric_name, quote::quote};
+use sextant_model::{
+    METRIC_NAME, is_valid_label_name, is_valid_legacy_metric_name, place::Part, quote::quote,
+};
 
 pub use self::queries::{QUANTITY, Quantity, Selection};
 
@@ -20,15 +22,19 @@ const ROWS_MAX: usize = 32;
 const ITEMS_MAX: usize = 8;
 
 static BUILTIN: LazyLock<Sources> = LazyLock::new(|| {
-    Sources(parse(include_str!("sources/builtin.yaml")).expect("the built-in table is valid").into())
+    let mut rows = parse(include_str!("sources/builtin.yaml")).expect("the built-in table is valid");
+    for server in rows.iter_mut().filter(|row| row.name == "collector").flat_map(|row| &mut row.server) {
+        server.namespace.clone_from(&TARGET.namespace);
+    }
+    Sources(rows.into())
 });
 
 /// The labels with which scrapers and SDKs identify the process that has a metric.
 static TARGET: LazyLock<End> = LazyLock::new(|| {
     let labels = |names: &str| names.split(' ').map(str::to_owned).collect();
     End {
-        namespace: labels("k8s_namespace_name namespace"),
-        pod: labels("k8s_pod_name pod"),
+        namespace: Part::Namespace.subject_labels().map(str::to_owned).into(),
+        pod: Part::Pod.subject_labels().map(str::to_owned).into(),
         name: labels("k8s_deployment_name deployment statefulset service_name application app service job"),
         is_target: true,
         ..End::default()

@@ -20,7 +20,7 @@ use sextant_changes::{
     TimeRange, despite_gaps,
     params::{subject, time},
 };
-use sextant_model::{Gaps, TenantId, quote::quote};
+use sextant_model::{Gaps, TenantId, place::Part, quote::quote};
 use sextant_server::{BadParameter, Mount, Params, ResponseWriter, Tenants, params::now_ns, routes};
 
 pub use self::signature::fuzz_error_signature;
@@ -117,8 +117,8 @@ impl<'a> Workload<'a> {
         Ok(Self { reader, cluster, namespace, kind, name, services, pods, range: start..=end })
     }
 
-    fn place(&self) -> impl Iterator<Item = (&'static str, &str)> {
-        [("cluster", &*self.cluster), ("namespace", &*self.namespace)]
+    fn place(&self) -> impl Iterator<Item = (Part, &str)> {
+        [(Part::Cluster, &*self.cluster), (Part::Namespace, &*self.namespace)]
             .into_iter()
             .filter(|(_, name)| !name.is_empty())
     }
@@ -127,13 +127,13 @@ impl<'a> Workload<'a> {
     fn and_place(&self) -> String {
         let each = self
             .place()
-            .map(|(column, name)| format!(" AND ({column} = {} OR {column} IS NULL)", literal(name)));
+            .map(|(part, name)| format!(" AND ({0} = {1} OR {0} IS NULL)", part.label(), literal(name)));
         each.collect()
     }
 
     /// The same for a selector.
-    fn place_matchers(&self, label: fn(&str) -> String) -> String {
-        self.place().map(|(key, name)| format!(", {}=~{}", label(key), any_of([name, ""]))).collect()
+    fn place_matchers(&self) -> String {
+        self.place().map(|(part, name)| format!(", {}", part.within(&any_of([name, ""])))).collect()
     }
 
     /// A SQL condition for its spans.
@@ -153,15 +153,14 @@ impl<'a> Workload<'a> {
 
     /// Disjoint selectors for its log streams, from agents and from OpenTelemetry SDKs.
     fn streams(&self) -> Vec<String> {
-        let place =
-            self.place_matchers(str::to_owned) + &self.place_matchers(|key| format!("k8s_{key}_name"));
+        let place = self.place_matchers();
         let services = format!("service_name=~{}", any_of(self.services.iter().map(String::as_str)));
         let own = match self.pods.as_deref().map(quote) {
-            Some(pods) => vec![
-                format!("pod=~{pods}"),
-                format!(r#"pod="", k8s_pod_name=~{pods}"#),
-                format!(r#"pod="", k8s_pod_name="", {services}"#),
-            ],
+            Some(pods) => {
+                let mut own = Vec::from(Part::Pod.cases(&format!("=~{pods}")));
+                own.push(format!("{}, {services}", Part::Pod.within(&quote(""))));
+                own
+            }
             None => vec![format!("workload={}", quote(&self.name)), format!(r#"workload="", {services}"#)],
         };
         own.iter().map(|own| format!(r#"{{{own}{place}, job!="kubernetes-events"}}"#)).collect()

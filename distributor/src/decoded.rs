@@ -11,6 +11,7 @@ use xxhash_rust::xxh3::{Xxh3, xxh3_64};
 use crate::{
     identity::{Form, Identities, KeyedHash},
     metadata,
+    otlp::SeriesPlace,
     resolve::identity,
     rows::{LabelForm, REFUSED, ROW_BYTES, RowExemplar, RowHistogram, RowSample, Rows},
     send::{Sender, mix},
@@ -45,6 +46,8 @@ impl Distributor {
         let result = async {
             let bytes = request.series.iter().map(working_bytes).sum();
             let _budget = self.admit(|budget| budget.charge(bytes)).await?;
+            // The compatibility level arrives with the layout.
+            self.confirm_layout().await?;
             let mut sender = Sender::new(self, tenant);
             sender.has_own_clock = false;
             sender.conditions.fence = fence;
@@ -52,7 +55,7 @@ impl Distributor {
                 Some(id) => id,
                 None => with_series_metadata(write_id(tenant, &request), &request),
             };
-            sender.send_decoded(&request, &[], id).await?;
+            sender.send_decoded(&request, &[], Vec::new(), id).await?;
             sender.finish()
         };
         self.counted(tenant, result.await)
@@ -60,12 +63,13 @@ impl Distributor {
 }
 
 impl Sender<'_> {
-    /// Sends a decoded part; returns the indexes of the series that lost a sample or histogram. `delta_ids` is empty or has one
-    /// id per series.
+    /// Sends a decoded part; returns the indexes of the series that lost a sample or histogram. `delta_ids` and `places` are
+    /// empty or have one item per series.
     pub(crate) async fn send_decoded(
         &mut self,
         request: &WriteRequest,
         delta_ids: &[u64],
+        places: Vec<SeriesPlace>,
         write_id: u128,
     ) -> Result<Vec<usize>, WriteError> {
         let d = self.distributor;
@@ -73,6 +77,8 @@ impl Sender<'_> {
         let mut workspace = d.take_workspace();
         workspace.begin(self.tenant, d)?;
         workspace.relabeler = self.relabeler().cloned();
+        workspace.labels_places = self.labels_places();
+        workspace.places = places;
         take_apart(
             (self.tenant.as_str(), &d.author(self.tenant)),
             request,
@@ -90,6 +96,7 @@ impl Sender<'_> {
             .filter(|(i, _)| workspace.dropped.binary_search(&(*i as u32)).is_err());
         let refused =
             rows.filter(|(_, row)| row.has_refusal || row.sent == REFUSED).map(|(i, _)| i).collect();
+        workspace.places = Vec::new();
         d.give_workspace(workspace);
         Ok(refused)
     }
@@ -129,7 +136,7 @@ fn take_apart(
     cached_series_max: usize,
     workspace: &mut Workspace,
 ) {
-    let Workspace { rows, epochs, period, relabeler, .. } = workspace;
+    let Workspace { rows, epochs, period, relabeler, labels_places, .. } = workspace;
     let identities = state.cache.read(*period, epochs, cached_series_max);
     rows.generation = identities.generation();
     let hash = KeyedHash::of(Form::Canonical);
@@ -137,8 +144,13 @@ fn take_apart(
         let flags = if series.temporality == Temporality::Delta { SERIES_DELTA } else { 0 };
         let id = identity(hash.hash(series.labels.as_bytes()), flags);
         // Labels that have yet to be relabelled are a spelling, even if another series is stored under them.
-        let entry =
-            if relabeler.is_some() { identities.find_raw(id, 0) } else { identities.find_canonical(id) };
+        let entry = if relabeler.is_some() {
+            identities.find_raw(id, 0)
+        } else if *labels_places {
+            identities.find_canonical(id).or_else(|| identities.find_raw(id, 0))
+        } else {
+            identities.find_canonical(id)
+        };
         let row = push_row(i as u32, id, entry, &identities, epochs, rows);
         rows.series[row as usize].flags = flags;
         rows.samples.extend(series.samples.iter().map(|s| RowSample { row, t: s.t, v: s.v, start: s.start }));

@@ -180,7 +180,11 @@ impl Receiving<'_> {
             let mut labels = Vec::new();
             put_with_service_name(stream.labels.as_bytes(), &mut labels);
             rules.select(&labels);
-            rules.redact(&mut event.message);
+            for mask in stream.entries.iter().flat_map(|entry| rules.masks(&entry.line, &entry.metadata)) {
+                if let Some(redacted) = mask.redacted_column("message", &event.message) {
+                    event.message = redacted;
+                }
+            }
         }
     }
 

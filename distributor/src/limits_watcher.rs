@@ -5,16 +5,20 @@
 use std::{
     path::PathBuf,
     sync::{
-        Arc,
+        Arc, Mutex, MutexGuard, PoisonError,
         atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
     },
     time::Duration,
 };
 
 use sextant_compatibility::{Behaviour, Compatibility};
+use sextant_limits::{RuleLevel, RuleReport};
 use sextant_model::clock;
 use sextant_proto::{Limits, LimitsError, LimitsHandle, TenantLimits, TenantNaming, metrics::Metrics};
 use tokio::sync::watch;
+
+/// How many rules are named in the log and the overview.
+const REPORTED_MAX: usize = 20;
 
 /// Watches one file.
 #[derive(Debug)]
@@ -27,6 +31,8 @@ pub struct LimitsWatcher {
     last: String,
     /// The text of the last poll, if it ends a rule and must be read once more.
     unconfirmed: Option<String>,
+    /// The limits that the report is about.
+    reported: Arc<Limits>,
     metrics: Arc<LimitsFileMetrics>,
 }
 
@@ -58,12 +64,26 @@ pub struct LimitsFileMetrics {
     is_unreadable: AtomicBool,
     is_invalid: AtomicBool,
     loaded_at_s: AtomicU64,
+    report: Mutex<RuleReport>,
 }
 
 impl LimitsFileMetrics {
     fn loaded(&self) {
         self.is_invalid.store(false, Relaxed);
         self.loaded_at_s.store(clock::since_epoch().as_secs(), Relaxed);
+    }
+
+    fn report(&self) -> MutexGuard<'_, RuleReport> {
+        self.report.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Sentences about the first rules that do less than they say.
+    pub fn problems(&self) -> Vec<String> {
+        self.report()
+            .sentences()
+            .take(REPORTED_MAX)
+            .map(|sentence| format!("In the limits file, {sentence}"))
+            .collect()
     }
 
     /// Adds the current values to `metrics`.
@@ -78,6 +98,14 @@ impl LimitsFileMetrics {
             "Unix time at which the limits were last loaded.",
             &self.loaded_at_s,
         );
+        let (mut m, report) = (metrics.group("sextant_limits"), self.report());
+        m.add(
+            "unresolved_rules",
+            "Rules with a name that cannot be resolved.",
+            report.unresolved.len() as u64,
+        );
+        let help = "Rules that may discard more once the compatibility level is raised.";
+        m.add("waiting_rules", help, report.waiting.len() as u64);
     }
 }
 
@@ -93,6 +121,19 @@ pub enum LimitsFileError {
 }
 
 impl LimitsWatcher {
+    /// Gives the rules of `handle` their meaning at the installation's level, with or without a file.
+    pub fn follow_level(handle: &LimitsHandle, compatibility: Compatibility) {
+        handle.follow(move || {
+            let mut level = RuleLevel::default();
+            if let Some(record) = compatibility.record() {
+                level.is_known = true;
+                level.is_resolved = record.has(Behaviour::ResolvedSelectors);
+                level.inherits_relabeling = record.has(Behaviour::InheritedRelabeling);
+            }
+            level
+        });
+    }
+
     /// Loads the file into the handle. An invalid file is an error at startup. The handle's existing defaults apply to
     /// every limit that the file does not set.
     pub fn open(path: PathBuf, every: Duration, handle: LimitsHandle) -> Result<Self, LimitsFileError> {
@@ -111,7 +152,16 @@ impl LimitsWatcher {
         handle.replace(limits);
         let metrics = Arc::new(LimitsFileMetrics::default());
         metrics.loaded();
-        Ok(Self { files, every, handle, configured, last: text, unconfirmed: None, metrics })
+        Ok(Self {
+            files,
+            every,
+            handle,
+            configured,
+            last: text,
+            unconfirmed: None,
+            reported: Arc::default(),
+            metrics,
+        })
     }
 
     /// Like [`Self::open`] with `upgraded`, but uses `current` or no file while the compatibility level lets all tables expire.
@@ -133,11 +183,28 @@ impl LimitsWatcher {
     /// Polls the file until `stop` becomes true.
     pub async fn run(mut self, mut stop: watch::Receiver<bool>) {
         loop {
+            self.report();
             tokio::select! {
                 _ = stop.wait_for(|s| *s) => return,
                 () = tokio::time::sleep(self.every) => self.look(),
             }
         }
+    }
+
+    fn report(&mut self) {
+        let current = self.handle.current();
+        if Arc::ptr_eq(&current, &self.reported) {
+            return;
+        }
+        let mut report = current.report();
+        if !current.level().is_known {
+            report.waiting.clear();
+        }
+        for sentence in report.sentences().take(REPORTED_MAX) {
+            tracing::warn!("in the limits file, {sentence}");
+        }
+        *self.metrics.report() = report;
+        self.reported = current;
     }
 
     fn look(&mut self) {
@@ -158,7 +225,8 @@ impl LimitsWatcher {
             return;
         }
         let parsed = Limits::from_yaml(&text, &self.configured);
-        let ends_rules = parsed.as_ref().is_ok_and(|new| ends_rules(&self.handle.current(), new));
+        let current = self.handle.current();
+        let ends_rules = parsed.as_ref().is_ok_and(|new| ends_rules(&current, &new.at(current.level())));
         match parsed {
             Ok(_) if ends_rules && !is_confirmed => {
                 self.unconfirmed = Some(text);

@@ -35,7 +35,6 @@ pub use loki::fuzz_loki_push;
 pub use options::reject_options;
 pub use syslog::{SyslogHandle, SyslogOptions, SyslogService, fuzz_syslog};
 
-pub(crate) use answer::sole_class;
 pub(crate) use document::{each_member, value_text};
 pub(crate) use fuzz::fuzz_intake;
 pub(crate) use identity::Arrivals;

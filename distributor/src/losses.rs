@@ -9,7 +9,7 @@ use bytes::Bytes;
 use futures::{StreamExt, stream};
 use hashbrown::HashMap;
 use parking_lot::Mutex;
-use sextant_model::{CLUSTER_LABELS, Labels, NAMESPACE_LABELS, NO_START, TenantId};
+use sextant_model::{Labels, NO_START, TenantId, place::counted_pairs};
 use sextant_proto::{
     BatchHeader, FormatVersion, Routes, WriteBatchBuilder, WriteRequest,
     volume::{NAME_BYTES_MAX, OTHER, SERIES_REPORT, key, place_runs},
@@ -76,17 +76,8 @@ impl Workspace {
     /// Records lost items of a series.
     pub(crate) fn lose(&mut self, row: u32, decoded: Option<&WriteRequest>, reason: Reason, items: u64) {
         let mut lost = std::mem::take(&mut self.lost);
-        {
-            let pairs = self.pairs(row, decoded).unwrap_or_default();
-            let value =
-                |name: &str| pairs.iter().find(|pair| pair.0 == name.as_bytes() && !pair.1.is_empty());
-            let first = |names: [&str; 2]| std::str::from_utf8(names.into_iter().find_map(value)?.1).ok();
-            lost.add(
-                [CLUSTER_LABELS, NAMESPACE_LABELS].map(|names| first(names).unwrap_or("")),
-                reason,
-                items,
-            );
-        }
+        let names = counted_pairs(self.pairs(row, decoded).unwrap_or_default());
+        lost.add(self.counted(row, names), reason, items);
         self.lost = lost;
     }
 

@@ -7,9 +7,7 @@
 
 use hashbrown::HashMap;
 use parking_lot::RwLock;
-use sextant_model::{
-    CLUSTER_LABELS, MetadataTable, MetricMetadata, MetricType, NAMESPACE_LABELS, Scope, ScopeEntry, TenantId,
-};
+use sextant_model::{MetadataTable, MetricMetadata, MetricType, Scope, ScopeEntry, TenantId, place::Part};
 use sextant_proto::FormatVersion;
 use xxhash_rust::xxh3::Xxh3;
 
@@ -56,8 +54,7 @@ impl Distributor {
 
 /// The text of the scope that is a series' namespace.
 fn place<'a>(label: impl Fn(&str) -> Option<&'a str>) -> Option<String> {
-    let [cluster, namespace] =
-        [CLUSTER_LABELS, NAMESPACE_LABELS].map(|names| names.into_iter().find_map(&label));
+    let [cluster, namespace] = [Part::Cluster, Part::Namespace].map(|part| part.own(&label));
     Some(Scope::from_entries(vec![ScopeEntry::new(cluster, Some(namespace?)).ok()?])?.to_string())
 }
 

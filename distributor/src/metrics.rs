@@ -35,7 +35,7 @@ pub struct DistributorMetrics {
     pub log_bytes: AtomicU64,
     /// Log lines rejected.
     pub refused_log_lines: AtomicU64,
-    /// Log lines truncated to `max_line_size`.
+    /// Log lines whose text or metadata was truncated.
     pub truncated_log_lines: AtomicU64,
     /// Syslog messages received.
     pub syslog_messages: AtomicU64,
@@ -84,7 +84,7 @@ impl DistributorMetrics {
         m.add("refused_log_lines_total", "Log lines rejected.", &self.refused_log_lines);
         m.add(
             "truncated_log_lines_total",
-            "Log lines truncated to `max_line_size`.",
+            "Log lines whose text or metadata was truncated.",
             &self.truncated_log_lines,
         );
         m.add("syslog_messages_total", "Syslog messages received.", &self.syslog_messages);

@@ -14,6 +14,7 @@ mod logs;
 mod metrics;
 mod names;
 mod payload;
+mod place;
 mod resource;
 mod scan;
 pub(crate) mod settings;
@@ -33,12 +34,13 @@ pub use http::{OtlpAnswer, OtlpHeaders, error_answer, export_logs, export_metric
 pub use http::{fuzz_otlp, fuzz_otlp_body, fuzz_otlp_logs};
 pub use names::{NameError, Strategy, SuffixType, label_name, metric_name, unit_name};
 pub(crate) use payload::{Payload, Signal, TRACES};
+pub(crate) use place::SeriesPlace;
 pub(crate) use scan::ELEMENT_BYTES;
 pub use settings::{NEW_INSTALLATION_FILE, check_prometheus_file};
 pub(crate) use sextant_otlp::{json::MALFORMED_ID, schema};
 pub(crate) use split::Levels;
 pub use translate::{Translated, translate, translate_within};
-pub(crate) use {grpc::profiles_service, http::export_lines, http::export_profiles};
+pub(crate) use {grpc::profiles_service, http::export_profiles};
 
 /// Translation internals, exposed for tests.
 #[doc(hidden)]

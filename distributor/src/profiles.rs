@@ -1,6 +1,7 @@
 //! Receives profiles, and writes them to the table `profiles`.
 
 mod ingest;
+pub(crate) mod parca;
 mod receive;
 mod rows;
 

@@ -10,10 +10,10 @@ use hashbrown::HashMap;
 use parking_lot::Mutex;
 use sextant_model::TenantId;
 use sextant_proto::{ErrorClass, TenantLimits, WriteError};
-use sextant_shares::{Bucket, Request, Verdict};
+use sextant_shares::{Bucket, Place, Request, Verdict};
 use sextant_tables::{profiles, spans};
 
-pub(crate) use self::demand::{Demand, watch_for_flood};
+pub(crate) use self::demand::Demand;
 use self::exchange::Unreported;
 use crate::RequestError;
 
@@ -36,10 +36,17 @@ pub(crate) struct Rates(Mutex<State>);
 #[derive(Default)]
 struct State {
     /// By `TENANT/SIGNAL`.
-    buckets: HashMap<String, Bucket>,
+    buckets: HashMap<String, (Bucket, RemotePlaces)>,
     /// Set if the limits apply to all distributors together.
     unreported: Option<Unreported>,
     swept_ms: i64,
+}
+
+/// The places whose rows other processes have sent to a bucket. While there is only one, its retries hold up nobody, so it loses nothing.
+#[derive(Default)]
+struct RemotePlaces {
+    first: Option<Place>,
+    are_several: bool,
 }
 
 impl Rates {
@@ -49,12 +56,20 @@ impl Rates {
         tenant: &TenantId,
         limits: &TenantLimits,
         limit: Limit,
-        request: Request<'_>,
+        mut request: Request<'_>,
+        is_local: bool,
         now_ms: i64,
     ) -> Verdict {
         let ((_, rate, burst), key) = (limit.of(limits), format!("{}/{}", tenant.as_str(), limit.signal()));
         let mut state = self.0.lock();
-        let verdict = state.bucket(&key, rate, now_ms).admit(request, burst);
+        let (bucket, remote) = state.bucket(&key, rate, now_ms);
+        if !is_local {
+            for (place, _) in request.parts {
+                remote.are_several |= *remote.first.get_or_insert(*place) != *place;
+            }
+            request.may_shed &= remote.are_several;
+        }
+        let verdict = bucket.admit(request, burst);
         if let Some(unreported) = &mut state.unreported {
             for (index, &(place, tokens)) in request.parts.iter().enumerate() {
                 if verdict.accepts(index) {
@@ -67,10 +82,10 @@ impl Rates {
 }
 
 impl State {
-    fn bucket(&mut self, key: &str, rate: f64, now_ms: i64) -> &mut Bucket {
+    fn bucket(&mut self, key: &str, rate: f64, now_ms: i64) -> (&mut Bucket, &mut RemotePlaces) {
         if now_ms.abs_diff(self.swept_ms) >= SWEEP_EVERY_MS {
             self.swept_ms = now_ms;
-            self.buckets.retain(|_, bucket| {
+            self.buckets.retain(|_, (bucket, _)| {
                 bucket.refill(bucket.rate(), now_ms);
                 !bucket.is_idle()
             });
@@ -78,9 +93,10 @@ impl State {
                 unreported.retain(|key| self.buckets.contains_key(key));
             }
         }
-        let bucket = self.buckets.entry_ref(key).or_insert_with(|| Bucket::new(rate, now_ms));
+        let new = || (Bucket::new(rate, now_ms), RemotePlaces::default());
+        let (bucket, remote) = self.buckets.entry_ref(key).or_insert_with(new);
         bucket.refill(rate, now_ms);
-        bucket
+        (bucket, remote)
     }
 }
 

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use sextant_client::{EXPIRED_SAMPLES_HEADER, RETAINED_FROM_HEADER};
 use sextant_compile_once::compile_once;
 use sextant_model::TenantId;
-use sextant_proto::{ErrorClass, LASTING_LIMIT_HEADER, TenantLimits, WriteError, WriteSummary};
+use sextant_proto::{TenantLimits, WriteError, WriteSummary};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_128_with_seed};
 
 use crate::{
@@ -20,6 +20,7 @@ use crate::{
     identity::{Epochs, Identities},
     memory::Budget,
     metadata::{Author, MetadataMemory},
+    refusal::{REJECTED_ROWS, retry_headers},
     send::{Sender, mix},
     snappy::{declared_size, decompress},
     wire::WireError,
@@ -27,11 +28,8 @@ use crate::{
 };
 
 pub(crate) use reader::Reader;
-use reader::{PIECE_BYTES, PIECE_BYTES_MAX, SERIES_TOO_LARGE};
+use reader::{PIECE_BYTES, PIECE_BYTES_MAX};
 pub(crate) use v1::pairs as pairs_of_fields;
-
-/// Seconds that a client should wait before retrying after it hits the series limit.
-const SERIES_LIMIT_RETRY_S: u32 = 5;
 
 /// A request may hold this many series and items, or one per [`ITEM_BYTES_MIN`] bytes. Only empty ones are smaller than that.
 const ITEMS_MAX: usize = 4_000_000;
@@ -120,7 +118,7 @@ struct Checked {
 
 impl Distributor {
     /// Handles a remote write request. Valid series are stored even if others are rejected. The response is then 400,
-    /// or 429 if a limit prevented storing anything, and lists what was rejected and why.
+    /// and lists what was rejected and why.
     #[compile_once]
     pub async fn remote_write(
         &self,
@@ -166,9 +164,10 @@ impl Distributor {
         body: &[u8],
         has_own_clock: bool,
     ) -> Result<(WriteSummary, [u64; 3], Option<usize>), WriteError> {
+        // The compatibility level arrives with the layout.
+        self.confirm_layout().await?;
         let mut sender = Sender::new(self, tenant);
         sender.has_own_clock = has_own_clock;
-        self.confirm_layout().await?;
         let (checked, _budget) = self.memory().admit(|budget| sender.check(version, body, budget)).await?;
         let Checked { mut workspace, items, parts } = checked;
         sender.uncharged = items;
@@ -205,12 +204,7 @@ impl Sender<'_> {
         let (mut reader, mut parts) = (start.clone(), None);
         let (mut items, mut count, mut text_bytes, mut charged) = (0, 0, 0, 0);
         loop {
-            self.read_part(&mut reader, &mut workspace).map_err(|e| match e {
-                RequestError::Protobuf { reason: SERIES_TOO_LARGE, .. } => {
-                    WriteError::new(ErrorClass::TooLarge, SERIES_TOO_LARGE)
-                }
-                other => other.into(),
-            })?;
+            self.read_part(&mut reader, &mut workspace)?;
             let rows = &workspace.rows;
             (items, count, text_bytes) =
                 (items + rows.item_count(), count + rows.count(), text_bytes + rows.text_bytes);
@@ -255,12 +249,7 @@ impl Sender<'_> {
 
 fn failure(is_v2: bool, e: &WriteError) -> RemoteWriteAnswer {
     let mut headers = vec![("Content-Type", "text/plain; charset=utf-8".to_owned())];
-    if e.class == ErrorClass::TooManyRequests {
-        headers.push((LASTING_LIMIT_HEADER, false.to_string()));
-    }
-    if let Some(s) = e.retry_after_s {
-        headers.push(("Retry-After", s.to_string()));
-    }
+    headers.extend(retry_headers(e));
     if is_v2 {
         headers.extend(written(&WriteSummary::default(), [0; 3]));
     }
@@ -293,15 +282,6 @@ fn answer(is_v2: bool, summary: &WriteSummary, duplicates: [u64; 3]) -> RemoteWr
     if summary.refused.is_empty() {
         return RemoteWriteAnswer { status: 204, headers, body: String::new() };
     }
-    // Stored data must not be resent, so a partly stored request gets a non-retryable status.
-    let only_limits = summary.refused.iter().all(|r| r.class == ErrorClass::TooManyRequests);
-    let nothing_stored = summary.samples + summary.histograms + summary.exemplars == 0;
-    let class =
-        if only_limits && nothing_stored { ErrorClass::TooManyRequests } else { ErrorClass::BadRequest };
-    if class == ErrorClass::TooManyRequests {
-        headers.push((LASTING_LIMIT_HEADER, true.to_string()));
-        headers.push(("Retry-After", SERIES_LIMIT_RETRY_S.to_string()));
-    }
     headers.push(("Content-Type", "text/plain; charset=utf-8".to_owned()));
     let mut body = String::new();
     for refused in &summary.refused {
@@ -312,7 +292,7 @@ fn answer(is_v2: bool, summary: &WriteSummary, duplicates: [u64; 3]) -> RemoteWr
         let (n, stored) = (summary.refused_samples, summary.samples + summary.histograms + summary.exemplars);
         body.push_str(&format!("{n} samples, histograms and exemplars refused in all, {stored} stored\n"));
     }
-    RemoteWriteAnswer { status: class.http(), headers, body }
+    RemoteWriteAnswer { status: REJECTED_ROWS.http(), headers, body }
 }
 
 /// Fuzz target: parses arbitrary bytes as a decompressed 1.0 or 2.0 request and reads the labels of every series.

@@ -14,7 +14,7 @@ use crate::{
 /// The identity and route computed for a row.
 struct Placed {
     row: u32,
-    /// Hash and length of the spelling. `None` for series of a decoded request, whose labels are stored as they are.
+    /// Hash and length of the spelling. `None` for series of a decoded request whose labels are stored as they are.
     spelling: Option<(u128, usize)>,
     identity: u128,
     route: u32,
@@ -54,11 +54,14 @@ impl Distributor {
                 workspace.rows.refused.push(ErrorClass::BadRequest, || (series, reason));
                 continue;
             }
+            let identity = identity(hash.hash(&canonical), row.flags);
             placed.push(Placed {
                 row: miss.row,
-                spelling: (row.form != LabelForm::Model || workspace.relabeler.is_some())
+                spelling: (row.form != LabelForm::Model
+                    || workspace.relabeler.is_some()
+                    || workspace.labels_places && identity != miss.hash)
                     .then_some((miss.hash, row.labels.1 as usize)),
-                identity: identity(hash.hash(&canonical), row.flags),
+                identity,
                 route: route(tenant.as_str(), &canonical, self.config().target_split),
             });
             if row.form == LabelForm::Model {

@@ -8,3 +8,9 @@ mod spans;
 
 pub(crate) use lines::LineRules;
 pub use preview::RulePreview;
+use sextant_model::place::Part;
+
+/// Whether a label or a resource's attribute says who owns a row. No mask changes those.
+fn names_owner(name: &str) -> bool {
+    matches!(Part::spelled(name), Some(Part::Cluster | Part::Namespace))
+}

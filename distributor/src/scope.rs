@@ -6,7 +6,10 @@
 use arrow_array::{Array, BooleanArray, RecordBatch};
 use arrow_select::filter::filter_record_batch;
 use hashbrown::HashSet;
-use sextant_model::{CLUSTER_LABELS, LabelIter, METRIC_NAME, MetadataTable, Scope, TenantId};
+use sextant_model::{
+    LabelIter, METRIC_NAME, MetadataTable, Scope, TenantId,
+    place::{End, ORIGIN_LABEL, Part},
+};
 use sextant_proto::{ErrorClass, WriteRequest};
 use sextant_security::Right;
 use sextant_tables::{ArrowError, texts};
@@ -44,7 +47,11 @@ pub(crate) fn audit_refusal() {
 pub(crate) fn contains(scope: &Scope, labels: &[u8]) -> bool {
     let label =
         |wanted: &str| LabelIter::over(labels).find(|(name, _)| *name == wanted).map(|(_, value)| value);
-    scope.contains_labels(label) && !is_foreign_edge(scope, label)
+    // Shares, counts and a cluster's rules go by the origin, so it must be the writer's too.
+    let has_own_origin = label(ORIGIN_LABEL).is_none_or(|origin| {
+        scope.contains_labels(|name| if name == Part::Cluster.label() { Some(origin) } else { label(name) })
+    });
+    scope.contains_labels(label) && has_own_origin && !is_foreign_edge(scope, label)
 }
 
 /// Alerts and the diagnosis go by an edge's ends, even if it also has the writer's namespace. So one end must be the writer's.
@@ -54,8 +61,9 @@ fn is_foreign_edge<'a>(scope: &Scope, label: impl Fn(&str) -> Option<&'a str>) -
     {
         return false;
     }
-    let cluster = CLUSTER_LABELS.into_iter().find_map(&label).unwrap_or("");
-    let ends = [["client_cluster", "client_namespace"], ["server_cluster", "server_namespace"]]
+    let cluster = Part::Cluster.own(&label).unwrap_or("");
+    let ends = End::BOTH
+        .map(End::labels)
         .map(|[own, namespace]| Some(scope.contains(label(own).unwrap_or(cluster), label(namespace)?)));
     !scope.contains(cluster, "") && ends.contains(&Some(false)) && !ends.contains(&Some(true))
 }

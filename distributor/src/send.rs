@@ -112,6 +112,10 @@ impl<'a> Sender<'a> {
         self.state.relabeler.as_ref().filter(|_| self.conditions.fence.is_none())
     }
 
+    pub(crate) fn labels_places(&self) -> bool {
+        self.state.labels_places && self.conditions.fence.is_none()
+    }
+
     /// Removes the series that the tenant's rules drop. They count as written, or a sender would report a failure.
     fn relabel(&mut self, workspace: &mut Workspace, decoded: Option<&WriteRequest>) {
         workspace.relabeler = self.relabeler().cloned();
@@ -131,6 +135,7 @@ impl<'a> Sender<'a> {
         decoded: Option<&WriteRequest>,
         mut write_id: u128,
     ) -> Result<(), WriteError> {
+        workspace.labels_places = self.labels_places();
         if self.relabeler().is_some() {
             self.relabel(workspace, decoded);
         }

@@ -61,6 +61,8 @@ pub(crate) struct TenantState {
     pub ha: Option<HaState>,
     /// Set if the tenant relabels. The cached series depend on it too.
     pub relabeler: Option<Relabeler>,
+    /// Whether the cached series have got the labels of their place.
+    pub labels_places: bool,
     pub span_parts: crate::traces::RecentParts,
     pub otlp_writers: Writers,
     used_ms: AtomicI64,
@@ -90,6 +92,7 @@ pub struct Distributor {
     /// Where the spans of late Zipkin parts are looked up.
     pub(crate) tables: Option<sextant_storage::TableSource>,
     pub(crate) otlp_resources: ResourceOptions,
+    pub(crate) place_level: sextant_compatibility::Compatibility,
     pub(crate) otlp_by_level: Option<ByLevel>,
     pub(crate) is_new_cluster: OnceLock<Box<dyn Fn() -> Option<bool> + Send + Sync>>,
     joined_logged_ms: AtomicI64,
@@ -124,6 +127,7 @@ impl Distributor {
             arrivals: Arc::default(),
             tables: None,
             otlp_resources: ResourceOptions::default(),
+            place_level: Default::default(),
             otlp_by_level: None,
             is_new_cluster: OnceLock::new(),
             joined_logged_ms: AtomicI64::new(i64::MIN),
@@ -240,11 +244,12 @@ impl Distributor {
             state.used_ms.store(now_ms, Relaxed);
             return state.clone();
         }
+        let new = Arc::new(TenantState { labels_places: self.labels_places(), ..TenantState::default() });
         let mut tenants = self.tenants.write();
         if tenants.len() >= self.config.cached_tenants_max.max(1) && !tenants.contains_key(tenant) {
             forget_idle(&mut tenants);
         }
-        let state = tenants.entry(tenant.with_scope(None)).or_default().clone();
+        let state = tenants.entry(tenant.with_scope(None)).or_insert(new).clone();
         state.used_ms.store(now_ms, Relaxed);
         state
     }
@@ -254,14 +259,16 @@ impl Distributor {
     pub(crate) fn tenant_under(&self, tenant: &TenantId, limits: &TenantLimits) -> Arc<TenantState> {
         let state = self.tenant(tenant);
         let naming = Some(self.naming_of(tenant)).filter(|naming| naming.relabels());
-        if HaState::is_current(state.ha.as_ref(), limits)
+        let labels_places = self.labels_places();
+        if state.labels_places == labels_places
+            && HaState::is_current(state.ha.as_ref(), limits)
             && state.relabeler.as_ref().map(|relabeler| &relabeler.naming) == naming.as_ref()
         {
             return state;
         }
         let (ha, used_ms) = (HaState::new(limits), self.now_ms().into());
         let relabeler = naming.map(|naming| Relabeler { tenant: tenant.with_scope(None), naming });
-        let state = Arc::new(TenantState { ha, relabeler, used_ms, ..TenantState::default() });
+        let state = Arc::new(TenantState { ha, relabeler, labels_places, used_ms, ..TenantState::default() });
         self.tenants.write().insert(tenant.with_scope(None), state.clone());
         state
     }

@@ -30,6 +30,7 @@ pub const KEYS: &[Key] = &[
     ),
     settings::PROMOTE,
     settings::IDENTIFY,
+    crate::place::KEY,
     Key::new("otlp.grpc.listen", Kind::Listen, "127.0.0.1:4317", "OTLP over gRPC."),
     Key::new("otlp.http.listen", Kind::Listen, "127.0.0.1:4318", "OTLP over HTTP."),
     Key::new(
@@ -92,6 +93,7 @@ pub async fn start(
     distributor.authenticator = Some(process.authenticator.clone());
     let (otlp, resources, by_level) = settings::read(&process.config, &process.compatibility)?;
     distributor.otlp_by_level = by_level;
+    distributor.place_level = crate::place::level(&process.config, &process.compatibility);
     (distributor.tables, distributor.otlp_resources) = (Some(history.clone()), resources);
     let distributor = Arc::new(distributor.with_elections(elections.clone()));
     if process.config.flag("distributor.global_rate_limits") {

@@ -5,6 +5,7 @@
 
 mod shares;
 mod sizes;
+mod truncate;
 
 use std::{
     collections::BTreeMap,
@@ -159,6 +160,29 @@ impl TableWrite {
     }
 
     fn encode(&mut self, batch: &RecordBatch) -> Result<(), WriteError> {
+        let too_large = self.encode_fitting(batch)?;
+        if !too_large.is_empty() && self.table == sextant_tables::spans::table() {
+            return self.encode_truncated(batch, too_large);
+        }
+        self.reject_oversized(batch, &too_large);
+        Ok(())
+    }
+
+    fn reject_oversized(&mut self, batch: &RecordBatch, rows: &[usize]) {
+        if rows.is_empty() {
+            return;
+        }
+        let (table, limit, sizes) = (self.table, self.limits.max_row_size, RowSizes::of(batch));
+        let reasons = rows.iter().map(|&row| {
+            let (name, bytes) = (row_name(table, batch, row), sizes.whole(row));
+            format!("limit max_row_size ({limit}) exceeded by {name}, which has {bytes} bytes; raise it with limits key max_row_size")
+        });
+        self.reject(Reason::TooLarge, rows.len() as u64, reasons);
+        self.lost.add_rows(batch, Reason::TooLarge, |row| rows.binary_search(row).is_ok());
+    }
+
+    /// Encodes the rows within `max_row_size`, and returns the others in order.
+    fn encode_fitting(&mut self, batch: &RecordBatch) -> Result<Vec<usize>, WriteError> {
         let times = batch
             .column_by_name(self.table.spec.time)
             .map(|times| times.as_primitive::<TimestampNanosecondType>());
@@ -169,19 +193,9 @@ impl TableWrite {
         let fits = |row: &usize| limit == 0 || sizes.whole(*row) as u64 <= limit;
         let too_large: Vec<usize> = (0..batch.num_rows()).filter(|row| !fits(row)).collect();
         if let (true, [shard], []) = (self.routes.is_fixed(), self.routes.shards(0), &too_large[..]) {
-            return self.add_to(*shard, batch, &sizes);
+            return self.add_to(*shard, batch, &sizes).map(|()| Vec::new());
         }
-        let table = self.table;
-        let reasons = too_large.iter().map(|&row| {
-            let (name, bytes) = (row_name(table, batch, row), sizes.whole(row));
-            format!("limit max_row_size ({limit}) exceeded by {name}, which has {bytes} bytes; raise it with limits key max_row_size")
-        });
-        self.reject(Reason::TooLarge, too_large.len() as u64, reasons);
-        if !too_large.is_empty() {
-            self.lost.add_rows(batch, Reason::TooLarge, |row| !fits(row));
-        }
-
-        let (shard_of, newest_ms) = self.routes.of_rows(table, batch).map_err(unencodable)?;
+        let (shard_of, newest_ms) = self.routes.of_rows(self.table, batch).map_err(unencodable)?;
         self.routes.check(newest_ms)?;
         let mut by_shard = BTreeMap::<ShardId, Vec<u64>>::new();
         for row in (0..batch.num_rows()).filter(fits) {
@@ -194,7 +208,7 @@ impl TableWrite {
             self.add_to(shard, &rows, &RowSizes::of(&rows))?;
         }
         self.budget.release(copy_bytes);
-        Ok(())
+        Ok(too_large)
     }
 
     fn add_to(&mut self, shard: ShardId, batch: &RecordBatch, sizes: &RowSizes) -> Result<(), WriteError> {

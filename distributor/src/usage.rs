@@ -104,6 +104,7 @@ pub(crate) struct Usage {
     pub rejected_lines: Rejected,
     pub rejected_requests: Rejected,
     pub ha_duplicates: u64,
+    pub ha_ambiguous: u64,
     pub ha_failovers: u64,
     pub ha_store_errors: u64,
     pub otlp_collisions: u64,
@@ -180,6 +181,8 @@ impl TenantUsage {
         };
         let help = "Samples and exemplars of HA replicas that are not elected.";
         if_any("ha_deduplicated_samples_total", help, |u| u.ha_duplicates);
+        let help = "Dropped samples of HA replicas that may be no duplicates.";
+        if_any("ha_ambiguous_samples_total", help, |u| u.ha_ambiguous);
         if_any("ha_failovers_total", "HA replicas that were elected in place of another.", |u| {
             u.ha_failovers
         });

@@ -5,8 +5,10 @@ use sextant_proto::{Routes, ShardId, TenantLimits, WriteBatchBuilder, WriteError
 
 use crate::{
     Distributor, RequestError,
-    canonical::{Pairs, canonicalise, pairs_of, show_pairs},
+    canonical::{LabelRefusal, Pairs, canonicalise, pairs_of, show_pairs},
     memory::{Budget, CacheReservation},
+    otlp::SeriesPlace,
+    place,
     relabel::Relabeler,
     remote_write::pairs_of_fields,
     rows::{LabelForm, NEEDS_LABELS, REFUSED, Rows, slice},
@@ -37,6 +39,10 @@ pub(crate) struct Workspace {
     pub relabeler: Option<Relabeler>,
     /// The rows that it has dropped, in order.
     pub dropped: Vec<u32>,
+    /// Whether series get the plain labels of their place.
+    pub labels_places: bool,
+    /// One for each series of an OTLP request.
+    pub places: Vec<SeriesPlace>,
     pub lost: crate::losses::Lost,
     /// Accounts for the buffers while they are pooled.
     pub pooled: Option<CacheReservation>,
@@ -50,6 +56,8 @@ impl Workspace {
         self.builders.iter_mut().for_each(WriteBatchBuilder::clear);
         (self.refused, self.lost) = Default::default();
         (self.relabeler, self.dropped) = (None, Vec::new());
+        self.labels_places = false;
+        self.places = Vec::new();
         self.epochs.clear();
         self.shards.clear();
         self.routes = shards.routes_of(tenant);
@@ -91,15 +99,33 @@ impl Workspace {
             out.extend_from_slice(slice(&self.rows.spill, at.labels));
             return Ok(());
         }
-        let mut pairs = self.pairs(row, decoded).map_err(|e| {
+        let mut pairs = self.sent_pairs(row, decoded).map_err(|e| {
             let (reason, at) = (e.reason, e.at);
             (String::new(), format!("malformed labels of series {row} of the request: {reason} at byte {at}"))
         })?;
+        let mut added = self.place_of(row).map_or(0, |place| place.added);
+        let mut is_added = Default::default();
+        if self.labels_places {
+            if self.relabeler.is_some() {
+                let of_resource = self.place_of(row).and_then(|place| place.missing);
+                is_added = of_resource.unwrap_or_else(|| place::missing(pairs.iter().copied()));
+            }
+            added += place::complete(&mut pairs);
+        }
+        let mut encode = |pairs: &mut Pairs<'_>| match canonicalise(pairs, limits, out) {
+            // The limit is on what the sender chose.
+            Err(LabelRefusal::TooMany { count, limit }) if count - limit <= added => canonicalise(
+                pairs,
+                &TenantLimits { max_label_names_per_series: count, ..limits.clone() },
+                out,
+            ),
+            result => result,
+        };
         let result = match &self.relabeler {
-            None => canonicalise(&mut pairs, limits, out),
-            Some(relabeler) => relabeler.apply(&mut pairs, limits).and_then(|labels| {
-                canonicalise(&mut labels.unwrap_or_default().iter_bytes().collect(), limits, out)
-            }),
+            None => encode(&mut pairs),
+            Some(relabeler) => relabeler
+                .apply_with_copies(&mut pairs, is_added, limits)
+                .and_then(|labels| encode(&mut labels.unwrap_or_default().iter_bytes().collect())),
         };
         result.map_err(|refusal| {
             let shown = show_pairs(&pairs);
@@ -108,11 +134,30 @@ impl Workspace {
         })
     }
 
+    fn place_of(&self, row: u32) -> Option<&SeriesPlace> {
+        let at = &self.rows.series[row as usize];
+        self.places.get(at.labels.0 as usize).filter(|_| at.form == LabelForm::Model)
+    }
+
+    /// The cluster and the namespace for which a row counts, given those in its labels.
+    pub(crate) fn counted<'a>(&'a self, row: u32, names: [&'a str; 2]) -> [&'a str; 2] {
+        self.place_of(row).map_or(names, |place| place.or_resource(names))
+    }
+
+    /// A row's labels, with those of its place.
     pub(crate) fn pairs<'a>(
         &'a self,
         row: u32,
         decoded: Option<&'a WriteRequest>,
     ) -> Result<Pairs<'a>, WireError> {
+        let mut pairs = self.sent_pairs(row, decoded)?;
+        if self.labels_places && self.rows.series[row as usize].form != LabelForm::Canonical {
+            place::complete(&mut pairs);
+        }
+        Ok(pairs)
+    }
+
+    fn sent_pairs<'a>(&'a self, row: u32, decoded: Option<&'a WriteRequest>) -> Result<Pairs<'a>, WireError> {
         let at = &self.rows.series[row as usize];
         match at.form {
             LabelForm::Fields => pairs_of_fields(slice(&self.raw, at.labels)),
@@ -155,11 +200,10 @@ impl Workspace {
     ) -> usize {
         let at = &self.rows.series[row as usize];
         let (first, len) = (at.labels.0 as usize, at.labels.1 as usize);
-        match at.form {
+        let bytes = match at.form {
+            LabelForm::Canonical => return len,
             // Rules can add labels.
-            _ if at.form != LabelForm::Canonical
-                && let Some(relabeler) = &self.relabeler =>
-            {
+            _ if let Some(relabeler) = &self.relabeler => {
                 let labels = relabeler.apply(&mut self.pairs(row, decoded).unwrap_or_default(), limits);
                 labels.ok().flatten().map_or(0, |labels| labels.as_bytes().len())
             }
@@ -169,6 +213,8 @@ impl Workspace {
                 .map(|&r| self.rows.symbols[r as usize].1 as usize + 3)
                 .sum(),
             _ => len,
-        }
+        };
+        // A plain label is shorter than the one that it repeats.
+        if self.labels_places { 2 * bytes } else { bytes }
     }
 }

@@ -305,6 +305,44 @@ paths:
         '429': {$ref: '#/components/responses/Limited'}
         '503': {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Error'}
+  /parca.profilestore.v1alpha1.ProfileStoreService/WriteArrow:
+    post:
+      x-permission: write
+      x-scoped: true
+      tags: [Write]
+      summary: Samples of Parca's agent with their stacks, also as gRPC and gRPC-web
+      requestBody:
+        content:
+          application/proto: {example: ''}
+      responses:
+        '200': {description: Stored}
+        '400': {description: 'Malformed request, or some profiles were rejected and the rest stored'}
+        default: {$ref: '#/components/responses/Error'}
+  /parca.profilestore.v1alpha1.ProfileStoreService/Write:
+    post:
+      x-permission: write
+      x-scoped: true
+      tags: [Write]
+      summary: Samples of Parca's agent and then their stacks, as a gRPC stream
+      requestBody:
+        content:
+          application/grpc: {}
+      responses:
+        '200': {description: 'The ids of the stacks to send, and then the gRPC status'}
+        '415': {description: The request is not gRPC}
+        default: {$ref: '#/components/responses/Error'}
+  /parca.debuginfo.v1alpha1.DebuginfoService/ShouldInitiateUpload:
+    post:
+      x-permission: write
+      x-scoped: true
+      tags: [Write]
+      summary: Tells Parca's agent not to upload debug symbols, also as gRPC and gRPC-web
+      requestBody:
+        content:
+          application/json: {example: {}}
+      responses:
+        '200': {description: Declined}
+        default: {$ref: '#/components/responses/Error'}
   /api/v2/spans:
     post:
       x-permission: write

@@ -65,6 +65,7 @@ mod totals;
 mod usage;
 mod volume;
 mod write;
+mod writers;
 
 use std::sync::{
     Arc,
@@ -89,7 +90,8 @@ pub(crate) use generation::Partition;
 use history::History;
 pub(crate) use table::encode_delete_rows;
 pub(crate) use tenant::{partition_key, split_key};
-pub(crate) use volume::{DROPPED_ROWS, KEY_LABELS};
+pub(crate) use volume::{BYTES, DROPPED_ROWS, KEY_LABELS};
+pub(crate) use writers::DeclaredCounters;
 
 pub use carry::CarryError;
 pub use command::Command;

@@ -2,7 +2,11 @@
 //!
 //! The series are running totals, so any batch may be lost. They pass no distributor, and so no tenant's limit or rule.
 
-use std::{collections::HashSet, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeSet, HashSet},
+    sync::Arc,
+    time::Duration,
+};
 
 use bytes::Bytes;
 use futures::{StreamExt, stream};
@@ -16,16 +20,16 @@ use sextant_tables::Signal;
 
 use crate::{
     Ingester,
-    head::{DROPPED_ROWS, KEY_LABELS},
+    head::{BYTES, DROPPED_ROWS, DeclaredCounters, KEY_LABELS},
     shard::Shard,
 };
 
 const ROWS: &str = "sextant_usage_rows_total";
-const BYTES: &str = "sextant_usage_bytes_total";
 const REJECTED_ROWS: &str = "sextant_usage_rejected_rows_total";
 const ACTIVE_SERIES: &str = "sextant_usage_active_series";
 const LABEL_VALUES: &str = "sextant_usage_label_values";
 const TOP_WORKLOAD_BYTES: &str = "sextant_usage_top_workload_bytes";
+const CONFLICTING_SERIES: &str = "sextant_usage_conflicting_series";
 
 /// A batch ends at this size of labels, so that it fits the smallest WAL segment.
 const LABEL_BYTES_MAX: usize = 256 << 10;
@@ -33,6 +37,9 @@ const LABEL_BYTES_MAX: usize = 256 << 10;
 const TENANTS_MAX: usize = 8;
 /// Any tenant's flush can end the epoch.
 const ATTEMPTS: usize = 3;
+/// A conflict is reported for this much longer than an interval, since publications are not punctual.
+const CONFLICT_MARGIN_MS: i64 = 60_000;
+const LOGGED_METRICS_MAX: usize = 20;
 
 impl Ingester {
     /// Publishes at an interval, unless that is zero, until the ingester is dropped.
@@ -55,14 +62,14 @@ impl Ingester {
         let placed: HashSet<_> = shards.iter().flat_map(|shard| shard.head().placed_tenants()).collect();
         let times = [now_ms - interval.as_millis() as i64, now_ms];
         let of_shard = |shard: Arc<Shard>| {
-            let mut tenants = shard.head().due_tenants();
-            tenants.retain(|tenant| placed.contains(tenant));
+            let (tenants, placed) = (shard.head().due_tenants(), &placed);
             async move {
                 // A new leader's totals could otherwise be lower than those already stored.
                 if !tenants.is_empty() && shard.confirm().await.is_ok() {
-                    let all = Vec::from_iter(
-                        tenants.into_iter().map(|tenant| self.publish(shard.clone(), tenant, times)),
-                    );
+                    let all =
+                        Vec::from_iter(tenants.into_iter().map(|tenant| {
+                            self.publish(shard.clone(), placed.contains(&tenant), tenant, times)
+                        }));
                     stream::iter(all).buffer_unordered(TENANTS_MAX).collect::<()>().await;
                 }
             }
@@ -70,12 +77,18 @@ impl Ingester {
         futures::future::join_all(Vec::from_iter(shards.into_iter().map(of_shard))).await;
     }
 
-    async fn publish(&self, shard: Arc<Shard>, tenant: Box<str>, times: [i64; 2]) {
+    /// A tenant without clusters and namespaces gets only its conflicts.
+    async fn publish(&self, shard: Arc<Shard>, is_placed: bool, tenant: Box<str>, times: [i64; 2]) {
         'attempts: for _ in 0..ATTEMPTS {
-            let (read, id) = (shard.clone(), tenant.clone());
-            for batch in
-                tokio::task::spawn_blocking(move || encode(&read, &id, times)).await.unwrap_or_default()
-            {
+            let (read, id, all) = (shard.clone(), tenant.clone(), self.flusher.shards.all());
+            let batches = move || {
+                // A tenant's deletion clears its counters and then ends the epoch, so this is read first.
+                let epoch = read.head().epoch();
+                let mut groups = if is_placed { series(&read, &id, times[1]) } else { Vec::new() };
+                groups.extend(conflicts(&read, &all, &id, times[0] - CONFLICT_MARGIN_MS));
+                encode(groups, epoch, &id, times)
+            };
+            for batch in tokio::task::spawn_blocking(batches).await.unwrap_or_default() {
                 match self.append(shard.id, batch).await {
                     Ok(_) => {}
                     Err(ShardError::StaleEpoch { .. }) => continue 'attempts,
@@ -126,10 +139,37 @@ fn series(shard: &Shard, tenant: &str, now_ms: i64) -> Vec<Vec<Series>> {
     all
 }
 
-fn encode(shard: &Shard, tenant: &str, times @ [_, now_ms]: [i64; 2]) -> Vec<Bytes> {
-    // A tenant's deletion clears its counters and then ends the epoch, so this is read first.
-    let epoch = shard.head().epoch();
-    let (mut groups, mut batches) = (series(shard, tenant, now_ms).into_iter().peekable(), Vec::new());
+/// Logs the metrics that have several writers, and returns their gauges.
+fn conflicts(shard: &Shard, all: &[Arc<Shard>], tenant: &str, since_ms: i64) -> Vec<Vec<Series>> {
+    // Only a family's own shard has its metadata.
+    let declared = std::cell::LazyCell::new(|| {
+        let mut declared = DeclaredCounters::default();
+        all.iter().for_each(|shard| declared.add(shard.head(), tenant));
+        declared
+    });
+    let conflicts = shard.head().conflicts(tenant, since_ms, &|metric| declared.kind(metric));
+    let Some(first) = conflicts.values().next() else { return Vec::new() };
+    // A deleted tenant's rows can outlast its counters.
+    if shard.head().due_counters(tenant).is_empty() {
+        return Vec::new();
+    }
+    let metrics = BTreeSet::from_iter(conflicts.values().map(|conflict| conflict.example.metric_name()));
+    tracing::warn!(
+        %tenant,
+        metrics = ?Vec::from_iter(metrics.into_iter().take(LOGGED_METRICS_MAX)),
+        example = %first.example,
+        "series have several writers, so their values conflict; give each writer a label of its own"
+    );
+    let id = shard.id.0.to_string();
+    let gauges = conflicts.iter().map(|(labels, conflict)| {
+        let labels = labels.to_builder().set(METRIC_NAME, CONFLICTING_SERIES).set("shard", &id).build();
+        vec![(labels, [None, Some(conflict.series as u64)])]
+    });
+    gauges.collect()
+}
+
+fn encode(groups: Vec<Vec<Series>>, epoch: u64, tenant: &str, times @ [_, now_ms]: [i64; 2]) -> Vec<Bytes> {
+    let (mut groups, mut batches) = (groups.into_iter().peekable(), Vec::new());
     while groups.peek().is_some() {
         let (mut builder, mut added, mut bytes) = (WriteBatchBuilder::default(), Vec::new(), 0);
         while let Some(group) = groups.next_if(|_| bytes < LABEL_BYTES_MAX) {

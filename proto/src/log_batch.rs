@@ -416,6 +416,15 @@ impl LogBatch {
         std::iter::from_fn(move || Some((pairs.text().ok()?, pairs.text().ok()?)))
     }
 
+    /// The bytes of a set's names and values, without the row id and the level that a distributor adds.
+    pub fn sent_bytes_of_set(&self, number: u32) -> usize {
+        let mut pairs = Reader(&self.bytes[self.sets.pairs.clone()][self.set_range(number)]);
+        std::iter::from_fn(|| Some((pairs.bytes().ok()?, pairs.bytes().ok()?)))
+            .filter(|(name, _)| *name != ROW_ID.as_bytes() && *name != b"detected_level")
+            .map(|(name, value)| name.len() + value.len())
+            .sum()
+    }
+
     /// The range of a set within the encoded sets.
     #[inline]
     fn set_range(&self, number: u32) -> Range<usize> {

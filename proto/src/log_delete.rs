@@ -2,6 +2,7 @@
 //! themselves.
 
 use sextant_model::{Labels, Matcher};
+use sextant_relabel::{Hints, Line, RESOLVED_PREFIX, decide_by_stream, json_clue};
 
 /// The matcher name that refers to a line's text.
 pub const LINE_TEXT: &str = "__line__";
@@ -16,9 +17,42 @@ pub struct LineDeletion<'a> {
     range: (i64, i64),
     /// Matchers that must be evaluated per line.
     of_lines: Vec<&'a Matcher>,
+    /// The stream's labels, if there are such matchers.
+    labels: Option<Labels>,
 }
 
 impl<'a> LineDeletion<'a> {
+    /// The name as it was written, if the matcher is resolved: it then also stands for a line's level or field, as in a drop rule.
+    pub fn resolved_name(matcher: &Matcher) -> Option<&str> {
+        matcher.name.strip_prefix(RESOLVED_PREFIX)
+    }
+
+    /// Whether any matcher is resolved.
+    pub fn any_resolved(selectors: &[Vec<Matcher>]) -> bool {
+        selectors.iter().flatten().any(|matcher| Self::resolved_name(matcher).is_some())
+    }
+
+    /// Makes release 0.4.0 ignore the selectors with a resolved matcher. It would take the name for a label that every stream lacks.
+    pub fn guarded(selectors: &[Vec<Matcher>]) -> Vec<Vec<Matcher>> {
+        let mut all = selectors.to_vec();
+        for selector in &mut all {
+            if Self::any_resolved(std::slice::from_ref(selector)) {
+                selector.push(Matcher::equal(RESOLVED_PREFIX, "true"));
+            }
+        }
+        all
+    }
+
+    /// The matchers that need only a stream's labels, of a selector without line filters.
+    pub fn of_streams(selector: &[Matcher]) -> Vec<Matcher> {
+        selector.iter().filter(|matcher| Self::resolved_name(matcher).is_none()).cloned().collect()
+    }
+
+    /// Texts without any of which a line has no value for a resolved name, other than in its labels and metadata.
+    pub fn clue(name: &str) -> Option<[String; 2]> {
+        json_clue(name)
+    }
+
     /// Returns one for each selector that the stream's labels do not rule out. `range_ms` is inclusive, in
     /// milliseconds.
     pub fn of(selectors: &'a [Vec<Matcher>], range_ms: (i64, i64), labels: &Labels) -> Vec<Self> {
@@ -27,18 +61,21 @@ impl<'a> LineDeletion<'a> {
         let of_selector = |selector: &'a Vec<Matcher>| {
             let mut of_lines = Vec::new();
             for m in selector {
-                let value = match m.name.strip_prefix(LINE_FIELD) {
+                let is_met = match m.name.strip_prefix(LINE_FIELD) {
                     _ if m.name == LINE_TEXT => None,
-                    Some(field) => labels.get(field),
-                    None => Some(labels.get(&m.name).unwrap_or("")),
+                    _ if m.name == RESOLVED_PREFIX => Some(true),
+                    Some(field) => labels.get(field).map(|value| m.matches(value)),
+                    None if m.name.starts_with(RESOLVED_PREFIX) => decide_by_stream(m, labels.as_bytes()),
+                    None => Some(m.matches(labels.get(&m.name).unwrap_or(""))),
                 };
-                match value {
-                    Some(value) if !m.matches(value) => return None,
-                    Some(_) => {}
+                match is_met {
+                    Some(false) => return None,
+                    Some(true) => {}
                     None => of_lines.push(m),
                 }
             }
-            Some(Self { range: (start, end), of_lines })
+            let labels = (!of_lines.is_empty()).then(|| labels.clone());
+            Some(Self { range: (start, end), of_lines, labels })
         };
         selectors.iter().filter_map(of_selector).collect()
     }
@@ -70,7 +107,11 @@ impl<'a> LineDeletion<'a> {
                 let value = metadata.clone().find(|(name, _)| *name == field);
                 m.matches(value.map_or("", |(_, value)| value))
             }
-            None => m.matches(line),
+            None if m.name == LINE_TEXT => m.matches(line),
+            None => self.labels.as_ref().is_some_and(|labels| {
+                Line::new(labels.as_bytes(), line, &Vec::from_iter(metadata.clone()), &Hints::default())
+                    .matches(m)
+            }),
         };
         self.overlaps(timestamp_ns, timestamp_ns) && self.of_lines.iter().all(is_met)
     }
@@ -104,6 +145,8 @@ mod tests {
         assert!(row(&[vec![app(), user.clone(), env.clone()]], 1_000_000, ""));
         // A stream's selector does not see metadata.
         assert!(!row(&[vec![m("user", MatchOp::Equal, "u1")]], 1_000_000, ""));
+        let resolved = [vec![Matcher::equal("__row__.user", "u1"), Matcher::equal("__row__.a_b", "1")]];
+        assert!(row(&resolved, 1_000_000, r#"{"a": {"b": 1}}"#) && !row(&resolved, 1_000_000, r#"{"b": 1}"#));
         let stream = [vec![app(), env]];
         let whole = LineDeletion::of(&stream, (1, 2), &labels).remove(0);
         assert!(whole.covers(1_000_000, 2_000_000) && !whole.covers(0, 2_000_000) && !whole.needs_line());

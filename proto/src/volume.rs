@@ -1,6 +1,6 @@
 //! What distributors and shards share to count a tenant's rows by cluster and namespace (ADR 44). It needs format version 4.
 
-use sextant_model::{CLUSTER_LABELS, Labels, NAMESPACE_LABELS, varint::string_at};
+use sextant_model::{Labels, place};
 
 /// Flag of the new series of a batch in which a shard stores its own counts. They are not counted.
 pub const SERIES_USAGE: u8 = 2;
@@ -13,24 +13,11 @@ pub const DROPPED: &str = "dropped";
 /// Stands for the names that exceed a limit on keys.
 pub const OTHER: &str = "__other__";
 /// The longest name in Kubernetes.
-pub const NAME_BYTES_MAX: usize = 253;
+pub const NAME_BYTES_MAX: usize = place::NAME_BYTES_MAX;
 
 /// The cluster and the namespace in canonical labels. A missing one is empty.
 pub fn place_of(labels: &[u8]) -> [&str; 2] {
-    let (mut place, mut at): ([&[u8]; 2], _) = ([&[]; 2], 0);
-    // Labels are sorted, so the preferred name is the first for the cluster, and the last for the namespace.
-    while at < labels.len() {
-        let name = string_at(labels, at);
-        let value = string_at(labels, name.end);
-        at = value.end;
-        let (Some(name), Some(value)) = (labels.get(name), labels.get(value)) else { break };
-        if NAMESPACE_LABELS.iter().any(|known| known.as_bytes() == name) {
-            place[1] = value;
-        } else if place[0].is_empty() && CLUSTER_LABELS.iter().any(|known| known.as_bytes() == name) {
-            place[0] = value;
-        }
-    }
-    place.map(|name| std::str::from_utf8(name).unwrap_or(OTHER))
+    place::counted(labels)
 }
 
 /// The labels of a count. `reason` is empty for stored rows.

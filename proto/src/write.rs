@@ -14,7 +14,7 @@ pub enum Temporality {
     Delta,
 }
 
-/// Says `true` on a 429 for a limit on series or streams, which lasts for hours, and `false` on one for a rate.
+/// Says `false` on a 429 for a rate. Servers up to 0.4.0 also respond with 429 where waiting cannot help, and then say `true`.
 pub const LASTING_LIMIT_HEADER: &str = "x-sextant-lasting-limit";
 
 /// The data written to one series.

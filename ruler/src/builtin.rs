@@ -36,8 +36,8 @@ impl Pack {
     /// `disabled` has names of rules and groups.
     pub(crate) fn load(disabled: &[String]) -> Result<Self, String> {
         let (mut files, mut unknown) = (Vec::new(), BTreeSet::from_iter(disabled));
-        for (name, text) in sextant_rule_pack::FILES {
-            let mut groups = parse_file(name, text, QueryLanguage::PromQl).map_err(|e| e.to_string())?;
+        for (name, text) in sextant_rule_pack::evaluated_files() {
+            let mut groups = parse_file(name, &text, QueryLanguage::PromQl).map_err(|e| e.to_string())?;
             for group in &mut groups {
                 // Its hours must not overlap, and Prometheus' format has no key for that.
                 group.aligned |= group.name == HOURLY_OBJECTIVES;

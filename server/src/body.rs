@@ -90,6 +90,28 @@ pub async fn serve_grpc(kind: BodyKind, limit: usize, request: Request, next: Ne
     served.unwrap_or_else(|e| tonic::Status::new(e.class.grpc().into(), e.reason).into_http())
 }
 
+type AnyBody = dyn HttpBody<Data = Bytes, Error = axum::Error> + Send + Unpin;
+
+/// Buffers a body that ends after one message of a gRPC stream. Its memory stays reserved until the bytes are dropped.
+pub async fn read_grpc_message(
+    kind: BodyKind,
+    limit: usize,
+    body: &mut AnyBody,
+) -> Result<Bytes, WriteError> {
+    struct Reserved {
+        bytes: Bytes,
+        _buffer: Buffer,
+    }
+    impl AsRef<[u8]> for Reserved {
+        fn as_ref(&self) -> &[u8] {
+            &self.bytes
+        }
+    }
+    let mut buffer = Buffer::new(kind, limit, true);
+    let bytes = buffer.read(body, 0).await?;
+    Ok(Bytes::from_owner(Reserved { bytes, _buffer: buffer }))
+}
+
 /// Applies [`serve`] to query or admin routes.
 pub fn bound_queries(routes: Router, limit: usize) -> Router {
     routes.route_layer(from_fn(move |request, next| async move {
@@ -158,7 +180,7 @@ impl Buffer {
         Err(WriteError::new(ErrorClass::TooLarge, reason))
     }
 
-    async fn read(&mut self, body: &mut Body, mut declared: usize) -> Result<Bytes, WriteError> {
+    async fn read(&mut self, body: &mut AnyBody, mut declared: usize) -> Result<Bytes, WriteError> {
         self.check_size(declared)?;
         let mut size_max = if declared > 0 { declared } else { self.limit.min(self.pool_limit) };
         let started = Instant::now();

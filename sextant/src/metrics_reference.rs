@@ -57,7 +57,7 @@ while it is uploaded adds no bytes.
 | `series_limit` | samples | `max_active_series` |
 | `ha_cluster_limit` | samples | `ha_max_clusters` |
 | `stream_limit` | lines | `max_streams` |
-| `metadata_limit` | lines | `max_structured_metadata_size`, `max_structured_metadata_entries` |
+| `metadata_limit` | lines | only from distributors up to 0.4.0; later ones truncate the metadata |
 | `outside_scope` | samples, lines, rows | a cluster or namespace outside [the credential's scope](../operate/scopes.md#writing) |
 | `buffer_full` | lines | syslog messages that arrived over UDP while the buffer was full |
 | `write_failed` | lines | syslog messages whose write failed and was not retried |

@@ -140,6 +140,9 @@ impl Overview {
         let obstacles = self.obstacles();
         let clocks = clock::wrong_clocks();
         let mut problems: Vec<_> = clocks.iter().map(|clock| clock.summary.clone()).collect();
+        if let Some(file) = &self.limits_file {
+            problems.extend(file.problems());
+        }
         if let Some(found) = self.compactor.problems() {
             problems.extend([found.held, found.dropped, found.full].concat());
         }
@@ -215,10 +218,8 @@ impl Overview {
 
     /// Fully compacts the blocks of these tenants, or of all tenants if the list is empty.
     pub async fn compact(&self, tenants: &[TenantId]) -> Result<()> {
-        let all = if tenants.is_empty() { self.compactor.tenants().await? } else { Vec::new() };
-        for tenant in tenants.iter().chain(&all) {
-            self.compactor.compact(tenant).await.with_context(|| format!("compact tenant {tenant}"))?;
-        }
-        Ok(())
+        let all = if tenants.is_empty() { self.compactor.tenants().await? } else { tenants.to_vec() };
+        let result = self.compactor.compact_all(&all).await;
+        result.or_else(|(tenant, error)| Err(error).context(format!("compact tenant {tenant}")))
     }
 }

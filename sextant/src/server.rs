@@ -276,6 +276,7 @@ fn new_process(config: Config, security: &mut Security) -> Process {
 
 /// Loads the limits file, if there is one, and adds the task that reloads it.
 fn watch_limits(process: &mut Process) -> Result<Option<Arc<LimitsFileMetrics>>> {
+    LimitsWatcher::follow_level(&process.limits, process.compatibility.clone());
     let Some(watcher) = open_limits(process, process.limits.clone())? else { return Ok(None) };
     let metrics = watcher.metrics();
     process.add_task(watcher.run(process.shutdown()));

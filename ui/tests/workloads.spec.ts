@@ -179,3 +179,21 @@ test('the pods of a rollout count together, and a job keeps apart from its names
     /^Healthypay.*1\/1–+1 MiBJob$/,
   ]);
 });
+
+test("a pod's logs include the streams that lack the plain labels", async ({ page, start }) => {
+  const server = await start({ flags: ['--distributor.place-labels=false'] });
+  const place = { cluster: 'eu', namespace: 'shop' };
+  const renamed = { k8s_cluster_name: 'eu', k8s_namespace_name: 'shop', k8s_pod_name: 'cart' };
+  const streams: Record<string, Record<string, string>> = {
+    'own plain': { ...place, pod: 'cart' },
+    'own renamed': renamed,
+    'own without a cluster': { namespace: 'shop', pod: 'cart' },
+    'another pod': { ...renamed, k8s_pod_name: 'till' },
+    'another cluster': { ...renamed, k8s_cluster_name: 'us' },
+    'no pod': place,
+  };
+  for (const [line, labels] of Object.entries(streams)) await server.pushLogs(labels, [[Date.now(), line]]);
+  await page.goto(server.at('/ui/workloads', { ...place, kind: 'Pod', name: 'cart', tab: 'logs' }));
+  const lines = page.getByRole('list', { name: 'Log lines' }).getByRole('listitem');
+  await expect(lines).toHaveText([/own [prw]/, /own [prw]/, /own [prw]/]);
+});

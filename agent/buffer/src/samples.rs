@@ -8,6 +8,7 @@ use prost::Message;
 use sextant_agent_source::{Outbox, Request, Route};
 use sextant_model::{
     Labels, METRIC_NAME, MetricMetadata, NO_START, Sample, TenantId,
+    place::ORIGIN_LABEL,
     varint::{self, string_at},
 };
 use sextant_otlp::wire::end_message;
@@ -23,7 +24,7 @@ const REQUEST_BYTES: usize = 1 << 20;
 /// A series with one sample and ten labels.
 const SERIES_BYTES: usize = 48;
 const CLUSTER: &str = "cluster";
-/// Tells rules which cluster has the target of series with their own `cluster` (ADR 42).
+/// Tells rules which cluster has the target of series with their own `cluster` and no [`ORIGIN_LABEL`] (ADR 42).
 const MARKER: &str = "sextant_series_origin";
 /// The labels of such a series, and what the marker calls them. They are sorted by the latter.
 const MARKED: [[&str; 2]; 3] = [["instance", "instance"], ["job", "job"], [CLUSTER, "own_cluster"]];
@@ -305,6 +306,7 @@ impl<'a> Encoder<'a> {
         let [.., own_cluster] = marked;
         if self.has_markers
             && own_cluster != 0
+            && labels.get(ORIGIN_LABEL).is_none()
             && let Some(t) = samples.last().map(|s| s.t).or_else(|| Some(rest?.histograms.last()?.timestamp))
         {
             self.markers.entry(marked).and_modify(|latest| *latest = t.max(*latest)).or_insert(t);

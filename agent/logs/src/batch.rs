@@ -11,7 +11,7 @@ use std::{
 use prost::{Message, encoding};
 use sextant_agent_source::{Request, Route};
 use sextant_model::Labels;
-use sextant_relabel::{TextRule, apply_to_line};
+use sextant_relabel::{Fate, Hints, Line, Masked, StreamChoice};
 
 use crate::{
     Rewritten, Rules,
@@ -51,10 +51,13 @@ pub struct Batch {
     lines: u64,
 }
 
+/// The rules `drop` and `redact` that may affect a stream.
+type TextRules = Vec<(Arc<Rule>, StreamChoice)>;
+
 struct Stream {
     labels: Labels,
-    rules: Vec<Arc<Rule>>,
-    /// Whether one of them can change labels or times. Later rules then depend on the line.
+    rules: TextRules,
+    /// Whether a rule can change labels or times. Later rules then depend on the line.
     is_rewritten: bool,
     /// An encoded [`loki::Stream`], which grows by appending entries. Empty until it has one.
     encoded: Vec<u8>,
@@ -100,10 +103,13 @@ impl Batch {
         let pair = |(name, value): &(&str, &str)| loki::Pair { name: (*name).into(), value: (*value).into() };
         self.entry.metadata.clear();
         self.entry.metadata.extend(metadata.iter().map(pair));
-        let metadata = &mut self.entry.metadata;
-        let Some(text) = apply(&stream.rules, &shared.counts, text, metadata, |pair| &mut pair.value) else {
-            return time_ns;
-        };
+        let mut text = Cow::Borrowed(text);
+        if !stream.rules.is_empty() {
+            let hints = Hints::default();
+            let line = Line::new(labels.as_bytes(), &text, metadata, &hints);
+            let Some(masked) = apply(&stream.rules, &shared.counts, &line) else { return time_ns };
+            masked.apply(&mut text, self.entry.metadata.iter_mut().map(|pair| &mut pair.value));
+        }
         self.append(time_ns, text)
     }
 
@@ -163,10 +169,10 @@ impl Batch {
             return;
         }
         self.last = self.index.get(labels).copied().unwrap_or_else(|| {
-            let rules: Vec<_> =
-                self.set.get_or_insert_with(|| self.rules.current()).of(labels).cloned().collect();
+            let set = self.set.get_or_insert_with(|| self.rules.current());
+            let rules = set.text_rules(labels);
             let is_rewritten =
-                rules.iter().any(|rule| matches!(rule.action, Action::Parse(..) | Action::Relabel(_)));
+                set.of(labels).any(|rule| matches!(rule.action, Action::Parse(..) | Action::Relabel(_)));
             self.index.insert(labels.clone(), self.streams.len());
             self.streams.push(Stream {
                 labels: labels.clone(),
@@ -209,14 +215,23 @@ impl Rules {
         text: &'t str,
         metadata: &mut [(String, String)],
     ) -> Option<Cow<'t, str>> {
-        apply(self.current().of(labels), &self.0.counts, text, metadata, |(_, value)| value)
+        let hints = Hints::default();
+        let line = Line::new(labels.as_bytes(), text, metadata, &hints);
+        let masked = apply(&self.current().text_rules(labels), &self.0.counts, &line)?;
+        let mut text = Cow::Borrowed(text);
+        masked.apply(&mut text, metadata.iter_mut().map(|(_, value)| value));
+        Some(text)
     }
 
     /// The drop and redact rules of a stream, if it has any.
     pub fn of_stream(&self, labels: &Labels) -> Option<StreamRules<'_>> {
-        let set = self.current();
-        let rules: Vec<_> = set.of(labels).filter(|rule| rule.text().is_some()).cloned().collect();
-        (!rules.is_empty()).then_some(StreamRules { rules, counts: &self.0.counts })
+        let rules = self.current().text_rules(labels);
+        (!rules.is_empty()).then(|| StreamRules {
+            rules,
+            labels: labels.clone(),
+            is_of_line: false,
+            counts: &self.0.counts,
+        })
     }
 
     /// `agent.logs.max_line_size`.
@@ -227,7 +242,10 @@ impl Rules {
 
 /// For lines whose metadata is not a list of strings.
 pub struct StreamRules<'a> {
-    rules: Vec<Arc<Rule>>,
+    rules: TextRules,
+    labels: Labels,
+    /// Whether all the rules are known to select what they are applied to.
+    is_of_line: bool,
     counts: &'a Counts,
 }
 
@@ -238,34 +256,58 @@ impl std::panic::RefUnwindSafe for StreamRules<'_> {}
 impl StreamRules<'_> {
     /// A line's redacted text, or `None` if a rule drops it. The text is borrowed if it is unchanged.
     pub fn line<'t>(&self, text: &'t str) -> Option<Cow<'t, str>> {
-        apply(&self.rules, self.counts, text, &mut [], |value: &mut String| value)
+        self.record(text, &[], &Hints::default()).map(|(text, _)| text)
+    }
+
+    /// Like [`Self::line`], for one with these fields. Also returns the rules for their values.
+    pub fn record<'t>(
+        &self,
+        text: &'t str,
+        fields: &[(String, String)],
+        hints: &Hints,
+    ) -> Option<(Cow<'t, str>, Self)> {
+        let line = Line::new(self.labels.as_bytes(), text, fields, hints);
+        let mut text = Cow::Borrowed(text);
+        apply(&self.rules, self.counts, &line)?.apply::<String>(&mut text, std::iter::empty());
+        let mut rules = self.rules.clone();
+        rules.retain(|(rule, choice)| {
+            rule.text().is_some_and(|rule| rule.redacts() && line.is_selected(rule, *choice))
+        });
+        Some((text, Self { rules, labels: self.labels.clone(), is_of_line: true, counts: self.counts }))
     }
 
     /// A redacted value of metadata, or `None` if it is unchanged.
     pub fn value(&self, text: &str) -> Option<String> {
-        let redacting = self.rules.iter().filter(|rule| rule.text().is_some_and(TextRule::redacts));
-        match apply(redacting, &Counts::default(), text, &mut [], |value: &mut String| value)? {
-            Cow::Owned(redacted) => Some(redacted),
-            Cow::Borrowed(_) => None,
+        self.field("", text, &Hints::default())
+    }
+
+    /// Like [`Self::value`], with its name.
+    pub fn field(&self, name: &str, text: &str, hints: &Hints) -> Option<String> {
+        let stream = Line::<&str>::new(self.labels.as_bytes(), "", &[], hints);
+        let mut redacted = None::<String>;
+        for (rule, choice) in &self.rules {
+            if let Some(rule) =
+                rule.text().filter(|rule| self.is_of_line || stream.is_selected(rule, *choice))
+            {
+                redacted = rule.redacted_field(name, redacted.as_deref().unwrap_or(text), hints).or(redacted);
+            }
         }
+        redacted
     }
 }
 
-fn apply<'r, 't, P>(
-    rules: impl IntoIterator<Item = &'r Arc<Rule>>,
-    counts: &Counts,
-    text: &'t str,
-    metadata: &mut [P],
-    value_of: impl Fn(&mut P) -> &mut String,
-) -> Option<Cow<'t, str>> {
-    let mut text = Cow::Borrowed(text);
-    let rules = rules.into_iter().filter_map(|rule| rule.text());
-    let Some(is_redacted) = apply_to_line(rules, &mut text, metadata, value_of) else {
-        counts.dropped.fetch_add(1, Relaxed);
-        return None;
-    };
-    if is_redacted {
-        counts.redacted.fetch_add(1, Relaxed);
+/// `None` if the line is dropped.
+fn apply<T: AsRef<str>>(rules: &TextRules, counts: &Counts, line: &Line<'_, T>) -> Option<Masked> {
+    match line.fate(rules.iter().filter_map(|(rule, choice)| Some((rule.text()?, *choice))), &mut Vec::new())
+    {
+        Fate::Dropped => {
+            counts.dropped.fetch_add(1, Relaxed);
+            None
+        }
+        Fate::Masked(masked) => {
+            counts.redacted.fetch_add(1, Relaxed);
+            Some(masked)
+        }
+        _ => Some(Masked::default()),
     }
-    Some(text)
 }

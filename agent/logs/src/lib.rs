@@ -31,6 +31,7 @@ pub use handler::{LineHandler, check_files, follow};
 pub use labels::{node_labels, pod_labels, workload_of_name};
 pub use rewrite::Rewritten;
 pub use rules::Rules;
+pub use sextant_relabel::Hints;
 pub use source::SOURCES;
 
 mod loki {

@@ -5,7 +5,7 @@ use std::{borrow::Cow, sync::atomic::Ordering::Relaxed};
 use anyhow::{Context, Result, ensure};
 use parking_lot::Mutex;
 use sextant_model::{Labels, is_valid_label_name};
-use sextant_relabel::{NameScheme, RelabelRule, RelabelSection, TextRule, apply_to_line, relabel};
+use sextant_relabel::{Fate, Hints, Line, NameScheme, RelabelRule, RelabelSection, TextRule, relabel};
 
 use crate::{
     Rules,
@@ -37,14 +37,13 @@ impl<'t> Rewritten<'t> {
         self.stated_ns.map_or(self.read_ns, |ns| scattered(ns, self.read_ns))
     }
 
-    /// Covers the labels that differ from `original`, since they may be from the text. Returns whether anything matched.
-    fn redact(&mut self, rule: &TextRule, original: &Labels) -> bool {
-        let mut has_matched =
-            apply_to_line([rule], &mut self.text, &mut self.metadata, |(_, value)| value) == Some(true);
+    /// Redacts the labels that differ from `original`, since they may be from the text. Returns whether anything matched.
+    fn redact_labels(&mut self, rule: &TextRule, original: &Labels) -> bool {
+        let mut has_matched = false;
         for (name, value) in
             self.labels.clone().iter().filter(|(name, value)| original.get(name) != Some(value))
         {
-            if let Some(text) = rule.redacted(value) {
+            if let Some(text) = rule.redacted_field(name, value, &Hints::default()) {
                 has_matched = true;
                 self.labels = self.labels.to_builder().set(name, &text).build();
             }
@@ -63,18 +62,29 @@ impl Rules {
 impl RuleSet {
     pub fn rewrite<'t>(&self, mut line: Rewritten<'t>, counts: &Counts) -> Option<Rewritten<'t>> {
         let (original, mut is_redacted, mut is_unparsed) = (line.labels.clone(), false, false);
+        let (hints, mut buffer) = (Hints::default(), Vec::new());
         for rule in &self.rules {
             let mut is_dropped = false;
             match &rule.action {
-                // What a line says must not exempt it from redaction.
-                Action::Text(text)
-                    if text.redacts() && (rule.selects(&original) || rule.selects(&line.labels)) =>
-                {
-                    is_redacted |= line.redact(text, &original);
+                Action::Text(text) => {
+                    // The labels that a line has given itself must not exempt it from redaction.
+                    let streams = [Some(&line.labels), text.redacts().then_some(&original)];
+                    let fate = streams.into_iter().flatten().find_map(|labels| {
+                        let seen = Line::new(labels.as_bytes(), &line.text, &line.metadata, &hints);
+                        let choice =
+                            self.choose(rule, labels).filter(|choice| seen.is_selected(text, *choice))?;
+                        Some(seen.fate([(text, choice)], &mut buffer))
+                    });
+                    let Some(fate) = fate else { continue };
+                    is_dropped = matches!(fate, Fate::Dropped);
+                    if let Fate::Masked(masked) = fate {
+                        masked.apply(&mut line.text, line.metadata.iter_mut().map(|(_, value)| value));
+                        is_redacted = true;
+                    }
+                    is_redacted |= text.redacts() && line.redact_labels(text, &original);
                 }
                 Action::Multiline(_) => {}
                 _ if !rule.selects(&line.labels) => {}
-                Action::Text(text) => is_dropped = text.drops(&line.text),
                 Action::Parse(parser, regex) => is_unparsed |= !parser.apply(regex, &mut line),
                 Action::Relabel(relabeler) => match relabeler.apply(&line.labels) {
                     Some(labels) => line.labels = labels,

@@ -5,7 +5,7 @@ use std::{
     path::{Path, PathBuf},
     sync::{
         Arc,
-        atomic::{AtomicU64, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
     },
     time::{Duration, Instant},
 };
@@ -15,10 +15,11 @@ use parking_lot::Mutex;
 use regex::Regex;
 use serde::Deserialize;
 use sextant_agent_source::Context;
+use sextant_compatibility::{Behaviour, Record};
 use sextant_config::yaml;
 use sextant_model::{Labels, Matcher, search_regex};
 use sextant_promql::parse_metric_selector;
-use sextant_relabel::{RelabelSection, TextRule};
+use sextant_relabel::{RelabelSection, StreamChoice, TextRule, check_line_name};
 
 use crate::{
     config::{CONFIG_FILE, MAX_LINE_SIZE, check_label_name},
@@ -43,6 +44,7 @@ struct Schema {
 pub(crate) struct RuleSchema {
     action: String,
     selector: Option<String>,
+    field: Option<String>,
     pub regex: Option<String>,
     replacement: Option<String>,
     relabel_configs: Option<Vec<RelabelSection>>,
@@ -83,6 +85,8 @@ pub(crate) struct Rule {
 pub(crate) struct RuleSet {
     pub rules: Vec<Arc<Rule>>,
     pub files: Vec<FileSet>,
+    /// Whether the backend's compatibility level lets `drop` discard more than in release 0.4.0.
+    pub is_resolved: AtomicBool,
 }
 
 impl RuleSet {
@@ -95,10 +99,28 @@ impl RuleSet {
             set.validate().with_context(|| place("files", i))?;
         }
         let compile = |(i, rule)| Rule::new(rule).map(Arc::new).with_context(|| place("rules", i));
-        Ok(Self { rules: rules.into_iter().enumerate().map(compile).collect::<Result<_>>()?, files })
+        Ok(Self {
+            rules: rules.into_iter().enumerate().map(compile).collect::<Result<_>>()?,
+            files,
+            ..Self::default()
+        })
     }
 
-    /// The rules that apply to a stream, in order.
+    /// How a rule `drop` or `redact` applies to a stream, if it may.
+    pub fn choose(&self, rule: &Rule, labels: &Labels) -> Option<StreamChoice> {
+        rule.text()?
+            .choose(labels.as_bytes(), (!self.is_resolved.load(Relaxed)).then(|| rule.selects(labels)))
+    }
+
+    /// Those rules, in order.
+    pub fn text_rules(&self, labels: &Labels) -> Vec<(Arc<Rule>, StreamChoice)> {
+        self.rules
+            .iter()
+            .filter_map(|rule| self.choose(rule, labels).map(|choice| (rule.clone(), choice)))
+            .collect()
+    }
+
+    /// The rules whose selectors match a stream's labels, in order.
     pub fn of<'a>(&'a self, labels: &'a Labels) -> impl Iterator<Item = &'a Arc<Rule>> {
         self.rules.iter().filter(|rule| rule.selects(labels))
     }
@@ -136,6 +158,7 @@ impl Rule {
         );
         for (owner, key, is_set) in [
             ("redact", "a replacement", schema.replacement.is_some()),
+            ("redact", "a field", schema.field.is_some()),
             ("relabel", "relabel_configs", schema.relabel_configs.is_some()),
             ("parse", "a format", schema.format.is_some() || schema.timestamp_format.is_some()),
             ("parse", "labels and metadata", schema.labels.is_some() || schema.metadata.is_some()),
@@ -149,9 +172,22 @@ impl Rule {
         let action = match action.as_str() {
             "multiline" if !has_regex => bail!("`{action}` needs a regex"),
             "relabel" if has_regex => bail!("`relabel` takes a regex only within relabel_configs"),
-            "drop" | "redact" => Action::Text(
-                TextRule::new(&action, &selector, &pattern, schema.replacement).map_err(|e| anyhow!(e))?,
-            ),
+            "drop" | "redact" => {
+                if let Some(error) = selector.iter().find_map(|matcher| check_line_name(&matcher.name).err())
+                {
+                    let effect =
+                        if action == "drop" { "drops nothing" } else { "masks as if it lacked a matcher" };
+                    tracing::warn!("a rule in {CONFIG_FILE} {effect}, because {error}");
+                }
+                let rule = TextRule::with_field(
+                    &action,
+                    &selector,
+                    schema.field.as_deref(),
+                    &pattern,
+                    schema.replacement,
+                );
+                Action::Text(rule.map_err(|e| anyhow!(e))?)
+            }
             "multiline" => Action::Multiline(regex()?),
             "parse" => {
                 let regex = regex()?;
@@ -190,6 +226,9 @@ struct Loaded {
     /// The text last read, or why it could not be.
     text: Result<String, String>,
     read_at: Instant,
+    /// The agent's copy of the backend's compatibility level, and what it said last.
+    level_file: Option<PathBuf>,
+    is_resolved: Option<bool>,
 }
 
 impl Rules {
@@ -201,7 +240,9 @@ impl Rules {
             Some(path) => parse(path, &text)?,
             None => Arc::default(),
         };
-        Ok(Self::new(path, set, text, context.config.bytes(MAX_LINE_SIZE) as usize))
+        let rules = Self::new(path, set, text, context.config.bytes(MAX_LINE_SIZE) as usize);
+        rules.0.loaded.lock().level_file = Some(context.data_dir.join("compatibility"));
+        Ok(rules)
     }
 
     pub(crate) fn new(
@@ -210,14 +251,15 @@ impl Rules {
         text: Result<String, String>,
         line_bytes_max: usize,
     ) -> Self {
-        let loaded = Mutex::new(Loaded { set, text, read_at: Instant::now() });
+        let loaded =
+            Mutex::new(Loaded { set, text, read_at: Instant::now(), level_file: None, is_resolved: None });
         Self(Arc::new(Shared { path, loaded, line_bytes_max, counts: Counts::default() }))
     }
 
     pub(crate) fn current(&self) -> Arc<RuleSet> {
         let mut loaded = self.0.loaded.lock();
         if let Some(path) = &self.0.path
-            && loaded.read_at.elapsed() >= RELOAD_INTERVAL
+            && (loaded.read_at.elapsed() >= RELOAD_INTERVAL || loaded.is_resolved.is_none())
         {
             let text = read(path);
             // A file is empty while it is rewritten in place, and redaction must not lapse then.
@@ -235,9 +277,26 @@ impl Rules {
                 }
                 loaded.text = text;
             }
+            loaded.follow_level();
             loaded.read_at = Instant::now();
         }
         loaded.set.clone()
+    }
+}
+
+impl Loaded {
+    fn follow_level(&mut self) {
+        let record =
+            self.level_file.as_ref().and_then(|path| Record::from_json(&std::fs::read(path).ok()?).ok());
+        let is_resolved =
+            record.map(|record| record.has(Behaviour::ResolvedSelectors)).or(self.is_resolved) == Some(true);
+        let drops = self.set.rules.iter().any(|rule| rule.text().is_some_and(|text| !text.redacts()));
+        if self.is_resolved.replace(is_resolved) != Some(false) && !is_resolved && drops {
+            tracing::warn!(
+                "until the backend reports compatibility level 0.5, `drop` discards only the lines that it did in release 0.4.0"
+            );
+        }
+        self.set.is_resolved.store(is_resolved, Relaxed);
     }
 }
 

@@ -31,7 +31,7 @@ pub(crate) const OTLP: &[Key] = &[
     Key::new(
         MAX_REQUEST_BYTES,
         Kind::Bytes,
-        "10MiB",
+        "64MiB",
         "Maximum size of an OTLP request, a Fluent chunk or a batch of audit events, as sent and decompressed.",
     )
     .checked_by(|value| match parse_bytes(value) {

@@ -7,7 +7,6 @@ use std::{
 };
 
 use sextant_model::{Matcher, MetricMetadata, clock};
-use sextant_proto::WriteRequest;
 use tokio::{
     sync::{Semaphore, watch},
     task::JoinHandle,
@@ -51,6 +50,7 @@ pub(crate) enum Control {
 
 /// The running scrape tasks of a configuration.
 pub(crate) struct ScrapePool {
+    origin: super::Origin,
     queue: Arc<WriteQueue>,
     metrics: Arc<AgentMetrics>,
     bodies: Arc<Semaphore>,
@@ -165,11 +165,13 @@ impl ScrapePool {
         metrics: Arc<AgentMetrics>,
         concurrent_max: usize,
         registry: Arc<Mutex<Registry>>,
+        origin: super::Origin,
     ) -> Self {
         let bodies = Arc::new(Semaphore::new(concurrent_max.max(1)));
         let host = host_name();
         let host_seed = xxh3_64(host.as_bytes());
         Self {
+            origin,
             queue,
             metrics,
             bodies,
@@ -268,6 +270,8 @@ impl ScrapePool {
             }
             let state = Arc::new(Mutex::new(state));
             let mut session = Session::of_job(Arc::clone(&target), &job);
+            // Nothing is written yet, so no series ends.
+            session.set_origin(self.origin.current(), 0);
             if is_narrowed && shares_up(&target) {
                 session.hide_healthy_up();
             }
@@ -293,6 +297,7 @@ impl ScrapePool {
     ) -> Running {
         let (control, receiver) = watch::channel(Control::Run);
         let task = TargetTask {
+            origin: self.origin.clone(),
             session,
             target,
             fetcher,
@@ -348,6 +353,7 @@ fn first_state(target: &Target, host: &str) -> TargetState {
 }
 
 struct TargetTask {
+    origin: super::Origin,
     target: Arc<Target>,
     fetcher: Fetcher,
     /// Fails every scrape, because the job has too many targets.
@@ -409,6 +415,7 @@ impl TargetTask {
 
     /// Converts a scrape result to samples at time `t` and queues them.
     fn take(&mut self, t: i64, start: Instant, fetched: Result<Fetched, Failure>) {
+        let mut report = self.session.set_origin(self.origin.current(), t);
         let (mut batch, counts, error) = match &fetched {
             Ok(fetched) => {
                 let (batch, counts, result) = self.session.ingest_batch(&fetched.body, fetched.format, t);
@@ -417,7 +424,6 @@ impl TargetTask {
             Err(Failure(e, _)) => (self.session.fail(t).into(), ScrapeCounts::default(), Some(e.to_string())),
         };
         let seconds = start.elapsed().as_secs_f64();
-        let mut report = WriteRequest::default();
         self.session.report(t, error.is_none(), seconds, counts, &mut report);
         batch.rows.extend(report.series.into_iter().map(Into::into));
         add(&self.metrics.scraped_samples, counts.scraped);

@@ -34,6 +34,7 @@ pub(super) struct Response<'a> {
     pub target: &'a Target,
     pub external: &'a [(String, String)],
     pub exports_cluster: bool,
+    pub origin: Option<&'a str>,
     pub trusted: &'a super::Trusted,
     pub cache: &'a mut SeriesCache,
     pub active: &'a mut ActiveSeries,
@@ -166,6 +167,7 @@ impl<'a> Response<'a> {
         if self.exports_cluster {
             labels = labels.map(|labels| export_cluster(labels, &self.target.labels));
         }
+        let labels = labels.map(|labels| super::origin::record(labels, self.origin, self.external));
         Ok(labels.map(|labels| self.active.number(&self.trusted.confine(labels, &self.target.labels))))
     }
 

@@ -74,6 +74,8 @@ pub struct Session {
     target: Arc<Target>,
     external: Arc<[(String, String)]>,
     exports_cluster: bool,
+    /// The cluster that is recorded on series with their own.
+    origin: Option<Arc<str>>,
     trusted: super::Trusted,
     cache: SeriesCache,
     /// The format of the cached texts, which another may read differently.
@@ -111,6 +113,7 @@ impl Session {
             target,
             external,
             exports_cluster: false,
+            origin: None,
             trusted: super::Trusted::All,
             cache,
             format: None,
@@ -142,6 +145,25 @@ impl Session {
         if up.iter().all(|(name, _)| [METRIC_NAME, "cluster", "instance", "job", "node"].contains(&name)) {
             *up = up.to_builder().set("service", up.get("job").unwrap_or_default()).build();
         }
+    }
+
+    /// Changes the recorded cluster. Returns staleness markers for the renamed series about scrapes. The next scrape ends the others.
+    pub(super) fn set_origin(&mut self, origin: Option<Arc<str>>, t: i64) -> WriteRequest {
+        let mut ended = WriteRequest::default();
+        if self.origin != origin {
+            let before = self.reported();
+            self.origin = origin;
+            self.cache = SeriesCache::default();
+            let renamed = before.into_iter().zip(self.reported()).filter(|(old, new)| old != new);
+            ended.series.extend(renamed.map(|(old, _)| float_write(old, t, sextant_model::stale_nan())));
+        }
+        ended
+    }
+
+    fn reported(&self) -> [Labels; 5] {
+        self.report_labels
+            .clone()
+            .map(|labels| super::origin::record(labels, self.origin.as_deref(), &self.external))
     }
 
     /// The target's metric metadata, for reports.
@@ -180,6 +202,7 @@ impl Session {
             target,
             external,
             exports_cluster: self.exports_cluster,
+            origin: self.origin.as_deref(),
             trusted: &self.trusted,
             cache,
             active,
@@ -212,15 +235,15 @@ impl Session {
             counts.post_relabel as f64,
             counts.added as f64,
         ];
-        let samples = self.report_labels.iter().zip(values).skip((ends_failure == Some(false)).into());
-        out.series.extend(samples.map(|(l, v)| float_write(l.clone(), t, v)));
+        let samples = self.reported().into_iter().zip(values).skip((ends_failure == Some(false)).into());
+        out.series.extend(samples.map(|(l, v)| float_write(l, t, v)));
     }
 
     /// Returns staleness markers for a removed target's series, including those about its scrapes.
     pub fn end(&mut self, t: i64) -> WriteRequest {
         let mut request = self.fail(t);
         let stale = sextant_model::stale_nan();
-        request.series.extend(self.report_labels.iter().map(|l| float_write(l.clone(), t, stale)));
+        request.series.extend(self.reported().into_iter().map(|l| float_write(l, t, stale)));
         request
     }
 }

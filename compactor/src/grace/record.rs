@@ -84,7 +84,7 @@ impl Record {
         for history in
             record.tenants.values_mut().chain([&mut record.defaults]).flat_map(BTreeMap::values_mut)
         {
-            let Periods { rows, rollup_5m, rollup_1h, rules } = &history.current;
+            let Periods { rows, rollup_5m, rollup_1h, rules, .. } = &history.current;
             let mut periods = rules.iter().map(|(_, period)| period).chain([rows, rollup_5m, rollup_1h]);
             if !periods.any(|period| PLAUSIBLE_PERIOD_MIN.outlasts(period.get_ms())) {
                 history.earlier.clear();

@@ -4,8 +4,8 @@ use std::ops::RangeInclusive;
 
 use sextant_model::{Matcher, TenantId, clock::earliest_ms};
 use sextant_proto::{
-    LimitDuration, LogSelect, RetentionRules, SelectLimits, SelectRequest, ShardClient, ShardError, ShardId,
-    TableScan,
+    LimitDuration, LineDeletion, LogPart, LogSelect, RetentionRules, SelectLimits, SelectRequest,
+    ShardClient, ShardError, ShardId, TableScan,
 };
 use sextant_storage::{BlockMeta, Manifest, StorageError, oldest_line_ms};
 use sextant_tables::{ArrowError, Filter, Selection, Signal};
@@ -24,7 +24,7 @@ pub(crate) enum SearchError {
 
 type Found = Result<bool, SearchError>;
 
-pub(super) struct Search<'a> {
+pub(crate) struct Search<'a> {
     pub store: &'a SignalStore,
     pub shards: Option<&'a dyn ShardClient>,
     pub tenant: &'a TenantId,
@@ -40,6 +40,20 @@ fn lost_times(old_ms: Option<i64>, new_ms: Option<i64>) -> Option<RangeInclusive
 
 fn may_lose(block: &BlockMeta, times: &RangeInclusive<i64>) -> bool {
     !block.is_id_index() && !block.is_baseline() && block.overlaps(*times.start(), *times.end())
+}
+
+fn has_line(LogPart { batch, streams }: &LogPart, selectors: &[Vec<Matcher>], range_ms: (i64, i64)) -> bool {
+    streams.iter().any(|stream| {
+        LineDeletion::of(selectors, range_ms, &stream.labels).iter().any(|deletion| {
+            stream.rows.iter().cloned().flatten().any(|row| {
+                deletion.has(
+                    batch.timestamp(row),
+                    batch.line(row),
+                    Vec::from_iter(batch.metadata(row)).into_iter(),
+                )
+            })
+        })
+    })
 }
 
 impl Search<'_> {
@@ -94,7 +108,7 @@ impl Search<'_> {
         if blocks.is_empty() || selectors.iter().any(Vec::is_empty) {
             return Ok(!blocks.is_empty());
         }
-        if self.store.signal == Signal::Logs {
+        if self.store.signal == Signal::Logs && !LineDeletion::any_resolved(selectors) {
             return Ok(oldest_line_ms(compaction, self.tenant, selectors, end_ms)
                 .await?
                 .is_some_and(|ms| ms <= end_ms));
@@ -118,7 +132,7 @@ impl Search<'_> {
         Ok(false)
     }
 
-    async fn in_head(
+    pub async fn in_head(
         &self,
         shards: &dyn ShardClient,
         shard: ShardId,
@@ -148,8 +162,14 @@ impl Search<'_> {
         for selector in selectors {
             let (tenant, matchers) = (self.tenant.clone(), selector.clone());
             let count = if self.store.signal == Signal::Logs {
-                let select = LogSelect { after, ..LogSelect::new(tenant, matchers, (start_ns, end_ns)) };
-                shards.log_streams(shard, select).await?.len()
+                let select = LogSelect::new(tenant, LineDeletion::of_streams(selector), (start_ns, end_ns));
+                let select = LogSelect { after, text: true, ..select };
+                if select.matchers.len() == selector.len() {
+                    shards.log_streams(shard, select).await?.len()
+                } else {
+                    let parts = shards.log_lines(shard, select).await?;
+                    usize::from(parts.iter().any(|part| has_line(part, selectors, (start, end))))
+                }
             } else {
                 let request =
                     SelectRequest { tenant, matchers, start, end, after, limits: SelectLimits::default() };

@@ -12,9 +12,11 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use serde_json::{Value, json};
-use sextant_proto::ErrorClass;
+use sextant_model::Matcher;
+use sextant_proto::{ErrorClass, LINE_FIELD, LINE_TEXT, LineDeletion};
 use sextant_server::{LineDeletionQuery, Mount, Params, Tenants, one_tenant, plain, plain_error, routes};
 use sextant_storage::{LogDeletion, SeriesDeletion, StorageError, delete_lines};
+use sextant_tables::Signal;
 
 use super::Admin;
 
@@ -43,7 +45,11 @@ async fn delete(
         Err(reason) => return plain_error(ErrorClass::BadRequest, &reason),
     };
     let (start, end) = (asked.start, asked.end);
-    let deletion = SeriesDeletion { tenant, selectors: vec![asked.matchers], start, end };
+    let selectors = match resolve(&admin, asked.matchers) {
+        Ok(selectors) => selectors,
+        Err(reason) => return plain_error(ErrorClass::BadRequest, &reason),
+    };
+    let deletion = SeriesDeletion { tenant, selectors, start, end };
     let id = match delete_lines(&*admin.shards, &admin.manifests, &deletion).await {
         Ok(id) => id,
         Err(e) => {
@@ -57,6 +63,21 @@ async fn delete(
             plain_error(e.class(), &format!("the lines were deleted, but the request was not recorded: {e}"))
         }
     }
+}
+
+/// The filters after the braces keep their meaning in LogQL.
+fn resolve(admin: &Admin, matchers: Vec<Matcher>) -> Result<Vec<Vec<Matcher>>, String> {
+    let (filters, selector): (Vec<_>, Vec<_>) =
+        matchers.into_iter().partition(|m| m.name == LINE_TEXT || m.name.starts_with(LINE_FIELD));
+    let mut all = admin.resolve(Signal::Logs, &[selector])?;
+    for selector in &mut all {
+        // Where the label must be present, it decides. During an upgrade, members of 0.4.0 can then apply the deletion too.
+        let labels = LineDeletion::of_streams(selector);
+        let is_present = |name: &str| labels.iter().any(|m| m.name == name && !m.matches_empty());
+        selector.retain(|m| m.matches_empty() || !LineDeletion::resolved_name(m).is_some_and(is_present));
+        selector.extend_from_slice(&filters);
+    }
+    Ok(if admin.compactor.limits.current().level().is_resolved { LineDeletion::guarded(&all) } else { all })
 }
 
 async fn list(State(admin): State<Admin>, Extension(tenants): Extension<Tenants>) -> Response {

@@ -10,7 +10,7 @@ use axum::{
 use sextant_proto::ErrorClass;
 use sextant_server::{Mount, Tenants, error, routes};
 use sextant_storage::delete_rows;
-use sextant_tables::{Filter, Table};
+use sextant_tables::{Signal, Table};
 
 use super::{Admin, series::deletion_of};
 
@@ -36,13 +36,14 @@ async fn delete(
             &format!("unknown table {name:?}, expected one of {:?}", Table::all()),
         );
     };
-    let deletion = match deletion_of(&tenants, query.as_deref(), &headers, &body) {
+    let mut deletion = match deletion_of(&tenants, query.as_deref(), &headers, &body) {
         Ok(deletion) => deletion,
         Err(reason) => return error(ErrorClass::BadRequest, &reason),
     };
-    if let Err(e) = Filter::deletion(table, &deletion.selectors, deletion.start..=deletion.end) {
-        return error(ErrorClass::BadRequest, &format!("invalid parameter \"match[]\": {e}"));
-    }
+    deletion.selectors = match admin.resolve(Signal::Table(table), &deletion.selectors) {
+        Ok(selectors) => selectors,
+        Err(e) => return error(ErrorClass::BadRequest, &format!("invalid parameter \"match[]\": {e}")),
+    };
     match delete_rows(&*admin.shards, &admin.manifests, table, &deletion).await {
         Ok(()) => StatusCode::NO_CONTENT.into_response(),
         Err(e) => error(e.class(), &format!("the deletion is incomplete, retry the request: {e}")),

@@ -11,6 +11,7 @@ use sextant_model::TenantId;
 use sextant_proto::ErrorClass;
 use sextant_server::{BadParameter, Mount, Params, Tenants, error, one_tenant, routes};
 use sextant_storage::{SeriesDeletion, delete_series};
+use sextant_tables::Signal;
 
 use super::Admin;
 
@@ -40,9 +41,13 @@ async fn delete(
     if let Some(refusal) = admin.refusal() {
         return refusal;
     }
-    let deletion = match deletion_of(&tenants, query.as_deref(), &headers, &body) {
+    let mut deletion = match deletion_of(&tenants, query.as_deref(), &headers, &body) {
         Ok(deletion) => deletion,
         Err(reason) => return error(ErrorClass::BadRequest, &reason),
+    };
+    deletion.selectors = match admin.resolve(Signal::Metrics, &deletion.selectors) {
+        Ok(selectors) => selectors,
+        Err(e) => return error(ErrorClass::BadRequest, &format!("invalid parameter \"match[]\": {e}")),
     };
     match delete_series(&*admin.shards, &admin.manifests, &deletion).await {
         Ok(()) => StatusCode::NO_CONTENT.into_response(),

@@ -75,6 +75,7 @@ pub const TARGETS: &[Target] = targets! {
     profile_folded, "proto/profiles", sextant_profiles::fuzz::folded;
     profile_jfr, "proto/profiles", sextant_profiles::fuzz::jfr;
     profile_parameters, "querier/profile-api", sextant_profile_api::fuzz::fuzz_parameters;
+    profile_parca, "proto/parca", sextant_parca::fuzz_records;
     profile_pprof, "proto/profiles", sextant_profiles::fuzz::pprof;
     profile_request, "proto/profiles", sextant_profiles::fuzz::request;
     profiler_binary, "ebpf/symbols", sextant_ebpf_symbols::fuzz::fuzz_binary;

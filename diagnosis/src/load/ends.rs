@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, HashMap};
 
 use sextant_changes::{Service, ServiceCall, TimeRange};
 use sextant_checks::{Directory, Name, Snapshot};
-use sextant_model::{CLUSTER_LABELS, Labels, NAMESPACE_LABELS, quote::quote};
+use sextant_model::{Labels, place::Part, quote::quote};
 
 use super::{WINDOW, metrics::deployment_of, scope::Scope};
 use crate::{
@@ -72,7 +72,7 @@ pub async fn read(
     lookback: i64,
 ) -> Result<Vec<(Labels, Points)>> {
     let mut found = scope.reader.series_looking_back(query, range.clone(), step, lookback).await?;
-    let is_unplaced = |labels: &Labels| NAMESPACE_LABELS.iter().all(|name| labels.get(name).is_none());
+    let is_unplaced = |labels: &Labels| Part::Namespace.own(|name| labels.get(name)).is_none();
     if !source.ends().any(|end| end.is_target) {
         return Ok(found);
     }
@@ -81,21 +81,25 @@ pub async fn read(
     if jobs.is_empty() {
         return Ok(found);
     }
+    let [cluster, namespace, pod] =
+        [Part::Cluster, Part::Namespace, Part::Pod].map(|part| part.subject_labels()[0]);
     let query = format!(
-        "group by (job, instance, k8s_cluster_name, k8s_namespace_name, k8s_pod_name) (last_over_time(target_info{{job=~{}, cluster=~{}}}[{}s]))",
+        "group by (job, instance, cluster, {cluster}, {namespace}, {pod}) (last_over_time(target_info{{job=~{}}}[{}s]))",
         any_of(jobs),
-        scope.cluster_pattern(),
         (range.end() - range.start() + SCRAPE_INTERVAL_MAX) / SECOND
     );
     let mut infos = scope.reader.series(&query, *range.end()..=*range.end(), MINUTE).await?;
-    let is_local = |info: &Labels| scope.is_local(info.get(CLUSTER_LABELS[1]).unwrap_or(""));
+    let is_in = |info: &Labels, label| scope.is_local(info.get(label).unwrap_or(""));
+    // What another cluster has collected says nothing about these series, unless its label only repeats the resource's.
+    infos.retain(|(info, _)| is_in(info, "cluster") || info.get("cluster") == info.get(cluster));
+    let is_local = |info: &Labels| is_in(info, cluster);
     // If several clusters use one identity, this one's wins.
     infos.sort_by_key(|(info, _)| is_local(info));
     let target = |labels: &Labels| labels.filter(|name| matches!(name, "job" | "instance"));
     let infos: HashMap<_, _> = infos.into_iter().map(|(info, _)| (target(&info), info)).collect();
     found.retain_mut(|(labels, _)| {
         let Some(info) = infos.get(&target(labels)).filter(|_| is_unplaced(labels)) else { return true };
-        let [namespace, pod] = [NAMESPACE_LABELS[1], "k8s_pod_name"].map(|name| info.get(name).unwrap_or(""));
+        let [namespace, pod] = [namespace, pod].map(|name| info.get(name).unwrap_or(""));
         *labels = labels.to_builder().set(INFO_NAMESPACE, namespace).set(INFO_POD, pod).build();
         is_local(info)
     });

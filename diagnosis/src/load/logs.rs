@@ -9,7 +9,7 @@ use std::{
 
 use regex::bytes::{Regex, RegexBuilder};
 use sextant_checks::{LogPattern, Name, Results, TROUBLE_LINES};
-use sextant_model::{Labels, quote::quote};
+use sextant_model::{Labels, place::Part, quote::quote};
 
 pub use self::totals::excerpt_of;
 use super::{
@@ -32,10 +32,8 @@ const SAMPLE_BYTES_MAX: usize = 1000;
 const PATTERN_BYTES_MAX: usize = 400;
 const VARIABLE: &str = "<_>";
 
-/// The labels of a stream's cluster, namespace and pod: from agents and shippers, and from OpenTelemetry SDKs.
+/// The labels of a stream's cluster, namespace and pod.
 type Naming = [&'static str; 3];
-const PLAIN: Naming = ["cluster", "namespace", "pod"];
-const OPEN_TELEMETRY: Naming = ["k8s_cluster_name", "k8s_namespace_name", "k8s_pod_name"];
 
 /// The memory of a pattern with its query, and that of one of its intervals.
 const PATTERN_BYTES: usize = SAMPLE_BYTES_MAX + 4 * PATTERN_BYTES_MAX;
@@ -93,7 +91,7 @@ impl LogPatterns {
             .find_map(|name| stream.get(name))
             .unwrap_or("");
         let naming @ [_, namespace, pod] =
-            if stream.get("namespace").is_some() { PLAIN } else { OPEN_TELEMETRY };
+            [Part::Cluster, Part::Namespace, Part::Pod].map(|part| part.label_in(stream));
         let pod = Name { namespace: label(namespace), name: label(pod) };
         let known = self.pods.entry((pod, workload.to_owned(), naming)).or_default();
         let room = if self.patterns < PATTERNS_MAX { POD_PATTERNS.end } else { POD_PATTERNS.start };
@@ -186,13 +184,10 @@ pub async fn onset(scope: &Scope<'_>) -> Result<Option<i64>> {
 }
 
 fn selectors(scope: &Scope<'_>) -> [String; 2] {
-    [(PLAIN, ""), (OPEN_TELEMETRY, r#", namespace="""#)].map(|([cluster, namespace, _], more)| {
-        format!(
-            "{{{namespace}=~{}, {}{more}}}",
-            scope.namespace_pattern(&[]),
-            common_matchers(scope, cluster)
-        )
-    })
+    let namespaces = Part::Namespace.cases(&format!("=~{}", scope.namespace_pattern(&[])));
+    // A sender spells the cluster as it does the namespace.
+    let clusters = Part::Cluster.labels();
+    std::array::from_fn(|at| format!("{{{}, {}}}", namespaces[at], common_matchers(scope, clusters[at])))
 }
 
 /// Events are log lines too, but a signal of their own.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use sextant_model::CLUSTER_LABELS;
+use sextant_model::place::Part;
 
 use super::{End, Selector, Source};
 use crate::SECOND;
@@ -54,7 +54,7 @@ impl Source {
 
     /// Matchers for the series that were collected in a cluster. The argument is a quoted regular expression.
     pub fn collected_in(cluster: &str) -> String {
-        CLUSTER_LABELS.map(|label| format!("{label}=~{cluster}")).join(", ")
+        Part::Cluster.within(cluster)
     }
 
     /// Alternative matchers for the series with an end in some namespaces, or else in any. Both are quoted regular expressions.

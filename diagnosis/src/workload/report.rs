@@ -151,8 +151,7 @@ impl Sides<'_> {
 
     /// `query` has `{}` in place of its matchers.
     async fn by_pod(&self, query: &str) -> Result<Values> {
-        let (pods, place) =
-            (any_of(self.pods.0.keys().map(String::as_str)), self.workload.place_matchers(str::to_owned));
+        let (pods, place) = (any_of(self.pods.0.keys().map(String::as_str)), self.workload.place_matchers());
         let query = query.replace("{}", &format!(r#"{{pod=~{pods}, container!~"|POD"{place}}}"#));
         let query = format!("sum by (pod) (max by (pod, container) ({query}))");
         let mut values = Values::default();

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use sextant_changes::TimeRange;
 use sextant_kubernetes::clip;
-use sextant_model::quote::quote;
+use sextant_model::{place::Part, quote::quote};
 use sextant_span_metrics::Threshold;
 
 use super::{Workload, any_of};
@@ -141,10 +141,12 @@ async fn histograms(workload: &Workload<'_>, requests: &[Request]) -> Result<His
 fn sources(workload: &Workload<'_>) -> [(&'static str, String, f64); 3] {
     let services = any_of(workload.services.iter().map(String::as_str));
     let (cluster, namespace) = (quote(&workload.cluster), quote(&workload.namespace));
+    let [subject, _] = Part::Namespace.subject_labels();
     let collector = |label: &str| {
-        let matchers = format!("service_name=~{services}, {label}={cluster}, k8s_namespace_name={namespace}");
+        let matchers = format!("service_name=~{services}, {label}={cluster}, {subject}={namespace}");
         ("traces_span_metrics_duration_milliseconds_bucket", matchers, 1e3)
     };
-    let own = format!("service=~{services}{}", workload.place_matchers(str::to_owned));
-    [collector("cluster"), collector("k8s_cluster_name"), ("traces_spanmetrics_latency_bucket", own, 1.0)]
+    let own = format!("service=~{services}{}", workload.place_matchers());
+    let [plain, other] = Part::Cluster.labels().map(collector);
+    [plain, other, ("traces_spanmetrics_latency_bucket", own, 1.0)]
 }

@@ -1,85 +1,69 @@
-//! Hashes that identify a series and its target, whichever replica sends it.
+//! Hashes that identify a series, its target and its labels, whichever replica sends it. They are stored, so they never change.
 
-use parking_lot::RwLock;
-use sextant_model::METRIC_NAME;
-use sextant_proto::WriteRequest;
+use sextant_model::{METRIC_NAME, place::ORIGIN_LABEL};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
-use crate::{
-    memory::IngestMemory,
-    rows::{LabelForm, NO_ENTRY},
-    tags::{Tags, UNKNOWN},
-    workspace::Workspace,
-};
+type Pair<'a> = (&'a [u8], &'a [u8]);
 
 /// A pair may have several of these, since the Prometheus operator adds its own. They must not make a standby's series look new.
 const REPLICA_LABELS: [&[u8]; 3] = [b"__replica__", b"prometheus_replica", b"replica"];
+const SERIES_BITS: u32 = 24;
+/// This bit is set for all series but `up`, which so has the lowest number of its target.
+const NOT_UP: u32 = 1 << (SERIES_BITS - 1);
 
-/// The upper half is the hash of `job` and `instance`, and the lowest bit tells `up`. It is stored, so every process must agree on it.
+/// The hash of a target, followed by a number for one of its series.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct SeriesKey(pub u64);
+pub(super) struct SeriesKey(pub u64);
+
+fn hash(first: &[u8], second: &[u8]) -> u64 {
+    xxh3_64_with_seed(second, xxh3_64(first))
+}
+
+/// Removes the labels in which the replicas of a pair may differ.
+pub(super) fn remove_replica(pairs: &mut Vec<Pair<'_>>, replica_label: &str) {
+    pairs.retain(|(name, _)| *name != replica_label.as_bytes() && !REPLICA_LABELS.contains(name));
+}
 
 impl SeriesKey {
-    fn of(pairs: &[(&[u8], &[u8])], replica_label: &str) -> Self {
+    pub fn of(pairs: &[Pair<'_>]) -> Self {
         let value =
             |name: &str| pairs.iter().find(|(n, _)| *n == name.as_bytes()).map_or(&[][..], |pair| pair.1);
-        let hash = |first, second| xxh3_64_with_seed(second, xxh3_64(first)) as u32;
-        let stored = pairs
-            .iter()
-            .filter(|(name, _)| *name != replica_label.as_bytes() && !REPLICA_LABELS.contains(name));
-        let series = stored.fold(0, |sum, (name, value)| hash(name, value).wrapping_add(sum));
-        let target = hash(value("job"), value("instance"));
-        Self(
-            (u64::from(target) << u32::BITS)
-                | u64::from(series << 1)
-                | u64::from(value(METRIC_NAME) == b"up"),
-        )
+        let target = match (value("job"), value("instance")) {
+            // The results of one recording rule are written together, like the series of a scrape.
+            ([], []) => xxh3_64(value(METRIC_NAME)),
+            (job, instance) => hash(job, instance),
+        };
+        let target = xxh3_64_with_seed(value(ORIGIN_LABEL), target);
+        let sum = pairs.iter().fold(0, |sum, (name, value)| hash(name, value).wrapping_add(sum));
+        let rank = if value(METRIC_NAME) == b"up" { 0 } else { NOT_UP };
+        Self((target << SERIES_BITS) | u64::from(rank | (sum as u32 % NOT_UP)))
     }
 
-    pub(super) fn target(self) -> u32 {
-        (self.0 >> u32::BITS) as u32
+    pub fn target(self) -> u64 {
+        self.0 >> SERIES_BITS
     }
 
-    pub(super) fn is_up(self) -> bool {
-        self.0 & 1 == 1
+    pub fn series(self) -> u32 {
+        self.0 as u32 % (1 << SERIES_BITS)
     }
 
-    /// Its place in a random order.
-    pub(super) fn shuffled(self, seed: u64) -> u64 {
-        xxh3_64_with_seed(&self.0.to_le_bytes(), seed)
+    pub fn is_up(self) -> bool {
+        self.series() < NOT_UP
     }
 }
 
-/// The keys of one tenant's series.
-#[derive(Debug, Default)]
-pub(super) struct KeyCache(RwLock<Tags>);
+/// A hash for each label that may be an external one. Its upper half depends only on the name.
+pub(super) fn label_hashes(pairs: &[Pair<'_>]) -> Vec<u32> {
+    let labels = pairs.iter().filter(|(name, _)| *name != METRIC_NAME.as_bytes());
+    labels
+        .map(|(name, value)| ((xxh3_64(name) as u32) << u16::BITS) | u32::from(xxh3_64(value) as u16))
+        .collect()
+}
 
-impl KeyCache {
-    /// The key of each row. It is arbitrary for a row without an origin.
-    pub(super) fn keys(
-        &self,
-        workspace: &Workspace,
-        decoded: Option<&WriteRequest>,
-        origins: &[Option<u32>],
-        replica_label: &str,
-        memory: &IngestMemory,
-    ) -> Vec<SeriesKey> {
-        let (rows, tags) = (&workspace.rows, self.0.read());
-        let (mut keys, mut learned) = (Vec::with_capacity(origins.len()), Vec::new());
-        for (index, (row, origin)) in rows.series.iter().zip(origins).enumerate() {
-            let entry = if row.form == LabelForm::Model { NO_ENTRY } else { row.raw };
-            let mut key = SeriesKey(tags.get(rows.generation, entry));
-            if key.0 == UNKNOWN && origin.is_some() {
-                key =
-                    SeriesKey::of(&workspace.pairs(index as u32, decoded).unwrap_or_default(), replica_label);
-                learned.extend((entry != NO_ENTRY).then_some((entry as usize, key.0)));
-            }
-            keys.push(key);
-        }
-        drop(tags);
-        if !learned.is_empty() {
-            self.0.write().learn(rows.generation, &learned, memory);
-        }
-        keys
-    }
+/// Whether two lists of [`label_hashes`] have different values for one name.
+pub(super) fn contradict(first: &[u32], second: &[u32]) -> bool {
+    let mut own = first.iter().filter(|label| !second.contains(label));
+    own.any(|label| {
+        second.iter().any(|other| other >> u16::BITS == label >> u16::BITS && !first.contains(other))
+    })
 }

@@ -10,27 +10,28 @@ use std::{
 
 use prost::Message;
 use sextant_kv::{KvError, Store, Table, Transaction};
-use sextant_model::TenantId;
 use sextant_proto::{ErrorClass, TenantLimits, WriteError};
 use tokio::{sync::Mutex, time::timeout};
 
 use super::{
-    election::{HA_PREFIX, Need, Plan, Record, Timeouts, age_ms, plan, prefix},
-    origins::Origin,
+    election::{HA_PREFIX, Need, Record, Timeouts, age_ms, prefix},
+    notes::Notes,
+    plan::{Plan, Request, plan},
 };
 use crate::Distributor;
 
 /// How long a request waits for a renewal, which it can do without.
 const RENEWAL_WAIT: Duration = Duration::from_secs(2);
 const ELECTION_WAIT: Duration = Duration::from_secs(10);
-/// Forgotten clusters are deleted this often, with the next commit.
+/// Forgotten clusters and targets are deleted this often, with the next commit.
 const SWEEP_EVERY_MS: i64 = 60_000;
 /// Keeps that commit small.
-const SWEPT_MAX: usize = 1000;
+const SWEPT_MAX: usize = 10_000;
 
 /// A distributor's client of the elections.
 pub(crate) struct Tracker {
     store: Store,
+    notes: Arc<Notes>,
     started_ms: i64,
     /// When the store last failed.
     failed_ms: AtomicI64,
@@ -39,7 +40,13 @@ pub(crate) struct Tracker {
 
 impl Tracker {
     pub(crate) fn new(store: Store, started_ms: i64) -> Self {
-        Self { store, started_ms, failed_ms: AtomicI64::new(i64::MIN), swept_ms: AtomicI64::new(i64::MIN) }
+        Self {
+            store,
+            notes: Arc::default(),
+            started_ms,
+            failed_ms: AtomicI64::new(i64::MIN),
+            swept_ms: AtomicI64::new(i64::MIN),
+        }
     }
 
     pub(crate) fn in_memory() -> Self {
@@ -68,25 +75,35 @@ impl Tracker {
                 "after an outage, the elected HA replica gets ha_tracker_failover_timeout to return",
             );
         }
-        plan.is_full.then_some("the HA clusters of all tenants exceed 16 MiB; lower ha_max_clusters")
+        plan.is_full
+            .then_some("the HA clusters and targets of all tenants exceed 48 MiB; lower ha_max_clusters")
     }
 }
 
 impl Distributor {
-    /// One verdict per origin. If that needs the store and it fails, the client must retry.
+    /// Decides about a request. If that needs the store and it fails, the client must retry.
     pub(super) async fn decide(
         &self,
-        tenant: &TenantId,
-        limits: &TenantLimits,
-        origins: &[Origin],
+        request: Request<'_>,
         electing: &Mutex<()>,
     ) -> Result<Plan, WriteError> {
-        let from_copy = || plan(&self.tracker.store.view(), tenant, limits, origins, self.now_ms());
-        let commit = || self.commit_plan(tenant, limits, origins);
+        let mut plan = self.settle_plan(request, electing).await?;
+        self.tracker.notes.add(
+            &self.tracker.store,
+            std::mem::take(&mut plan.notes),
+            Timeouts::of(request.limits),
+        );
+        Ok(plan)
+    }
+
+    async fn settle_plan(&self, request: Request<'_>, electing: &Mutex<()>) -> Result<Plan, WriteError> {
+        let from_copy = || plan(&self.tracker.store.view(), request, self.now_ms());
+        let commit = || self.commit_plan(request);
         let cached = from_copy();
         let outcome = match cached.need {
             Need::Nothing => return Ok(cached),
             Need::Renewal => timeout(RENEWAL_WAIT, commit()).await,
+            Need::Reading => timeout(ELECTION_WAIT, commit()).await,
             Need::Confirmation => {
                 let elect = async {
                     let _one = electing.lock().await;
@@ -106,9 +123,9 @@ impl Distributor {
             Err(_) => "the ingesters did not respond in time".to_owned(),
         };
         self.tracker.failed_ms.store(self.now_ms(), Relaxed);
-        self.usage().update(tenant, |usage| usage.ha_store_errors += 1);
+        self.usage().update(request.tenant, |usage| usage.ha_store_errors += 1);
         match from_copy() {
-            Plan { need: Need::Confirmation, .. } => {
+            Plan { need: Need::Reading | Need::Confirmation, .. } => {
                 Err(WriteError::new(ErrorClass::Unavailable, format!("cannot elect an HA replica: {cause}")))
             }
             plan => Ok(plan),
@@ -116,20 +133,17 @@ impl Distributor {
     }
 
     /// Plans on the current records, and commits. The inner error is an obstacle.
-    async fn commit_plan(
-        &self,
-        tenant: &TenantId,
-        limits: &TenantLimits,
-        origins: &[Origin],
-    ) -> Result<Result<Plan, &'static str>, KvError> {
+    async fn commit_plan(&self, request: Request<'_>) -> Result<Result<Plan, &'static str>, KvError> {
+        let Request { tenant, limits, .. } = request;
         let tracker = &self.tracker;
         tracker.store.sync().await?;
         let change = |table: &Table, transaction: &mut Transaction| {
             let now_ms = self.now_ms();
-            let plan = plan(table, tenant, limits, origins, now_ms);
-            if !plan.writes.is_empty() {
-                tracker.sweep(table, transaction, now_ms);
+            let plan = plan(table, request, now_ms);
+            if !plan.must_write {
+                return Ok(Ok(plan));
             }
+            tracker.sweep(table, transaction, now_ms);
             if let Some(obstacle) = tracker.obstacle(&plan, limits, now_ms) {
                 return Ok::<_, KvError>(Err(obstacle));
             }
@@ -137,12 +151,14 @@ impl Distributor {
                 // No cluster has this key. Writing it makes concurrent additions conflict, so that the limit is exact.
                 transaction.delete(prefix(tenant));
             }
-            plan.writes.iter().for_each(|(key, record)| transaction.put(key, record.encode_to_vec()));
+            plan.elections.iter().for_each(|(key, record)| transaction.put(key, record.encode_to_vec()));
+            plan.leases.iter().for_each(|(key, lease)| transaction.put(key, lease.encode_to_vec()));
             Ok(Ok(plan))
         };
         Ok(tracker.store.update(change).await?.inspect(|plan| {
             if plan.failovers > 0 {
-                let elected = Vec::from_iter(plan.writes.iter().map(|(key, record)| (key, &record.replica)));
+                let elected =
+                    Vec::from_iter(plan.elections.iter().map(|(key, record)| (key, &record.replica)));
                 tracing::info!(%tenant, ?elected, "HA failover");
                 self.usage().update(tenant, |usage| usage.ha_failovers += plan.failovers);
             }

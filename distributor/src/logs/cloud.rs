@@ -28,6 +28,7 @@ use crate::{
     body::{EVERY_ENCODING, Encoding, decompress_within, text_of},
     memory::Budget,
     table::unencodable,
+    usage::Reason,
 };
 
 const WARNINGS_MAX: usize = 10;
@@ -63,8 +64,8 @@ pub(crate) struct Delivery<'a> {
     pub tenant: &'a TenantId,
     pub options: &'a Options,
     pub receipt: &'a mut Receipt,
-    /// Fails the request once all else is stored, because a retry can store these lines.
-    pub stream_limit: Option<WriteError>,
+    /// Fails the request once all else is stored. A provider reads no partial success, and backs up only what fails.
+    pub over_limit: Option<WriteError>,
 }
 
 impl Delivery<'_> {
@@ -88,7 +89,7 @@ impl Delivery<'_> {
             Provider::PubSub => self.store_part(true, |sink| pubsub::read(&raw, headers, sink)).await?,
             Provider::Azure => self.store_part(true, |sink| azure::read(&raw, sink)).await?,
         }
-        self.stream_limit.map_or(Ok(()), Err)
+        self.over_limit.map_or(Ok(()), Err)
     }
 
     async fn store_batch(&mut self, body: &[u8]) -> Result<(), WriteError> {
@@ -123,16 +124,17 @@ impl Delivery<'_> {
             let mut sink = Sink::new(intake, redactor, options)?;
             Ok((read(&mut sink)?, sink.finish()))
         };
-        let (sent, _intake, (value, writes)) = Box::pin(distributor.ingest_lines(tenant, decode)).await?;
+        let (sent, intake, (value, writes)) = Box::pin(distributor.ingest_lines(tenant, decode)).await?;
         self.receipt.rejected += sent.summary.refused_lines;
-        for refused in sent.summary.refused {
-            match refused.class {
-                ErrorClass::TooManyRequests => {
-                    self.stream_limit = Some(WriteError::new(refused.class, refused.reason))
-                }
-                _ => self.receipt.warnings.push(refused.reason),
+        let reasons = Vec::from_iter(sent.summary.refused.into_iter().map(|refused| refused.reason));
+        for (reason, _) in intake.rejected.with_total(sent.summary.refused_lines) {
+            let is_only_flood = reason == Reason::RateLimit && sent.summary.lines == 0;
+            if reason == Reason::StreamLimit || is_only_flood {
+                let shown = reasons[..reasons.len().min(WARNINGS_MAX)].join("; ");
+                self.over_limit = Some(WriteError::new(ErrorClass::TooManyRequests, shown));
             }
         }
+        self.receipt.warnings.extend(reasons);
         fault::hit("distributor.cloud_lines")
             .map_err(|e| WriteError::new(ErrorClass::Unavailable, e.to_string()))?;
         for (cluster, writes) in writes {

@@ -4,7 +4,7 @@ use sextant_model::{LabelIter, Labels};
 use sextant_proto::{ErrorClass, TenantLimits};
 
 use super::{text::beginning, time::Shown};
-use crate::{rate::Limit, scope::LABELS_OUTSIDE, usage::Reason};
+use crate::{rate::Limit, refusal::REJECTED_ROWS, scope::LABELS_OUTSIDE, usage::Reason};
 
 /// Streams in error messages are truncated to this many bytes.
 pub(crate) const SHOWN_BYTES_MAX: usize = 512;
@@ -21,8 +21,6 @@ pub(crate) enum Rule {
     TooOld,
     TooNew,
     LineSize,
-    MetadataSize,
-    MetadataNames,
     /// No batch can hold the line.
     BatchSize,
     /// The shard's WAL segments are too small for the line.
@@ -44,7 +42,6 @@ impl From<Rule> for Reason {
             Rule::TooOld => Self::TooOld,
             Rule::TooNew => Self::TooNew,
             Rule::LineSize | Rule::BatchSize | Rule::WalEntry => Self::TooLarge,
-            Rule::MetadataSize | Rule::MetadataNames => Self::MetadataLimit,
             Rule::Streams => Self::StreamLimit,
             Rule::Scope => Self::OutsideScope,
             Rule::Flood => Self::RateLimit,
@@ -70,12 +67,11 @@ impl Fault {
         Err(Self { rule, value: number(value), bound: number(bound) })
     }
 
-    /// The error class, which tells the client how to react.
+    /// The error class, which never asks for a retry.
     pub(crate) fn class(self) -> ErrorClass {
         match self.rule {
-            Rule::Streams => ErrorClass::TooManyRequests,
             Rule::BatchSize | Rule::WalEntry => ErrorClass::TooLarge,
-            _ => ErrorClass::BadRequest,
+            _ => REJECTED_ROWS,
         }
     }
 
@@ -119,18 +115,6 @@ impl Fault {
                      length '{value}' bytes"
                 ),
                 "max_line_size",
-            ),
-            Rule::MetadataSize => (
-                format!(
-                    "stream '{stream}' has structured metadata too large: '{value}' bytes, limit: '{bound}' bytes"
-                ),
-                "max_structured_metadata_size",
-            ),
-            Rule::MetadataNames => (
-                format!(
-                    "stream '{stream}' has too many structured metadata labels: '{value}', limit: '{bound}'"
-                ),
-                "max_structured_metadata_entries",
             ),
             Rule::Streams => (
                 format!(

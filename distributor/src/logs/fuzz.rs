@@ -1,11 +1,18 @@
 //! The check shared by the receivers' fuzz targets: any input yields valid batches.
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use sextant_model::{Labels, TenantId};
-use sextant_proto::{LimitDuration, LogBatch, ShardId, TenantLimits};
+use sextant_proto::{LimitDuration, Limits, LogBatch, ShardId, TenantLimits};
 
 use super::Intake;
+
+static RULES: LazyLock<Limits> = LazyLock::new(|| {
+    let text = r"defaults: {log_rules: [{action: drop, selector: '{level=`debug`, a_b!=`c`}', regex: 'e=\d'},
+        {action: redact, field: a}, {action: redact, regex: '(e.?[=:]).{2}|\d{4}', replacement: '$1é'}]}";
+    let limits = Limits::from_yaml(text, &TenantLimits::default()).expect("the rules are valid");
+    limits.at(sextant_limits::RuleLevel::CURRENT)
+});
 
 /// Runs `read` with the default limits and with tight ones, and checks the resulting batches.
 ///
@@ -24,6 +31,10 @@ pub(crate) fn fuzz_intake(mut read: impl FnMut(&mut Intake)) {
     for limits in [TenantLimits::default(), tight] {
         let routes = sextant_proto::Routes::fixed((0..3).map(ShardId));
         let mut intake = Intake::new(&TenantId::anonymous(), routes, Arc::new(limits), 1_700_000_000_000);
+        intake.labels_place = intake.limits.discover_service_name;
+        if intake.limits.truncate_long_lines {
+            intake.rules = crate::rules::LineRules::new(RULES.default_naming().clone());
+        }
         read(&mut intake);
         assert!(intake.finish().is_ok());
         let (mut lines, mut bytes) = (0, 0);

@@ -4,6 +4,7 @@ use std::{borrow::Cow, ops::Range};
 
 use foldhash::fast::RandomState;
 use hashbrown::HashMap;
+use sextant_model::place::Sent;
 
 use super::{Intake, Pair, Row, canonical_labels, fault::Fault, fields::sanitise};
 
@@ -21,18 +22,33 @@ struct Line<'a> {
     metadata: Range<usize>,
 }
 
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+struct Stream {
+    /// Canonically encoded.
+    labels: Vec<u8>,
+    /// What else is known about its place, encoded.
+    place: String,
+}
+
 /// A buffer of lines waiting to be grouped.
 #[derive(Debug, Default)]
 pub(crate) struct Gather<'a> {
-    /// Stream numbers by canonical labels.
-    numbers: HashMap<Vec<u8>, u32, RandomState>,
+    /// Whether the lines have not been searched for a place yet.
+    pub has_unread_lines: bool,
+    numbers: HashMap<Stream, u32, RandomState>,
     lines: Vec<Line<'a>>,
     metadata: Vec<Pair<'a>>,
-    canonical: Vec<u8>,
+    current: Stream,
     bytes: usize,
 }
 
 impl<'a> Gather<'a> {
+    /// Sets the place of the following lines.
+    pub(crate) fn set_place(&mut self, place: &Sent<'_>) {
+        self.current.place.clear();
+        place.encode(&mut self.current.place);
+    }
+
     /// Adds a line, draining `labels` and `metadata`.
     pub(crate) fn add(
         &mut self,
@@ -41,19 +57,19 @@ impl<'a> Gather<'a> {
         labels: &mut Vec<Pair<'_>>,
         metadata: &mut Vec<Pair<'a>>,
     ) {
-        self.canonical.clear();
+        self.current.labels.clear();
         sanitise(labels, usize::MAX);
-        canonical_labels(labels, &mut self.canonical);
+        canonical_labels(labels, &mut self.current.labels);
         labels.clear();
-        if self.canonical.is_empty() {
-            self.canonical.extend_from_slice(NO_LABELS);
+        if self.current.labels.is_empty() {
+            self.current.labels.extend_from_slice(NO_LABELS);
         }
         let next = self.numbers.len() as u32;
-        let stream = match self.numbers.get(&self.canonical) {
+        let stream = match self.numbers.get(&self.current) {
             Some(stream) => *stream,
             None => {
-                self.bytes += self.canonical.len();
-                *self.numbers.entry(self.canonical.clone()).or_insert(next)
+                self.bytes += self.current.labels.len() + self.current.place.len();
+                *self.numbers.entry(self.current.clone()).or_insert(next)
             }
         };
         let first = self.metadata.len();
@@ -70,16 +86,18 @@ impl<'a> Gather<'a> {
 
     /// Adds the lines to the request's batches, stream by stream.
     pub(crate) fn flush(&mut self, intake: &mut Intake, mut rejected: impl FnMut(Row, Fault)) {
-        let mut streams: Vec<&[u8]> = vec![&[]; self.numbers.len()];
-        for (labels, number) in &self.numbers {
-            streams[*number as usize] = labels;
-        }
+        let mut streams = Vec::from_iter(&self.numbers);
+        streams.sort_unstable_by_key(|(_, number)| **number);
         self.lines.sort_by_key(|line| line.stream);
         let (mut open, mut metadata) = (None, Vec::new());
         for line in &self.lines {
             if open != Some(line.stream) {
                 open = Some(line.stream);
-                intake.stream(streams[line.stream as usize]);
+                let (stream, _) = streams[line.stream as usize];
+                intake.stream_at(&stream.labels, &Sent::decode(&stream.place));
+                if !self.has_unread_lines {
+                    intake.keep_stream_whole();
+                }
             }
             metadata.clear();
             let pairs = &self.metadata[line.metadata.clone()];

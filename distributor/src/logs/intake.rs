@@ -3,7 +3,9 @@
 //! A line without metadata allocates nothing.
 
 mod memory;
+mod place;
 mod rules;
+mod truncate;
 
 use std::{borrow::Cow, ops::RangeInclusive, sync::Arc};
 
@@ -38,6 +40,7 @@ use crate::{
     usage::Rejected,
 };
 use memory::Memory;
+use truncate::SizeLimits;
 
 /// A name and its value.
 pub(crate) type Pair<'a> = (Cow<'a, str>, Cow<'a, str>);
@@ -83,12 +86,13 @@ struct Stream {
     fault: Option<Fault>,
     /// One bit for each rule already reported for the stream.
     named: u32,
+    placing: place::Placing,
 }
 
 impl Stream {
     fn set_labels(&mut self, labels: &[u8], limits: &TenantLimits) {
         self.labels.clear();
-        self.fault = check_labels(labels, limits).err();
+        self.fault = check_labels(labels, self.placing.added, limits).err();
         if self.fault.is_none() && limits.discover_service_name {
             put_with_service_name(labels, &mut self.labels);
         } else {
@@ -113,12 +117,15 @@ pub(crate) struct Intake {
     /// Bytes of lines and metadata that count toward the tenant's rate limit.
     pub demand: Demand,
     pub is_rate_limited: bool,
+    /// Whether streams get the labels of their place.
+    pub labels_place: bool,
     pub format: FormatVersion,
     pub truncated: u64,
     pub now_ns: i64,
     /// The accepted timestamps.
     times: RangeInclusive<i64>,
     rejects_1970: bool,
+    sizes: SizeLimits,
     routes: Routes,
     /// The newest time by which a line was routed.
     newest_ms: i64,
@@ -141,6 +148,7 @@ impl Intake {
         let part = |shard| Part::new(shard, routes.share(limits.max_streams, shard));
         let parts = routes.during(i64::MIN..=i64::MAX).into_iter().map(part).collect();
         Self {
+            sizes: SizeLimits::of(&limits),
             limits,
             header: Header { tenant: tenant.clone(), now_ms },
             parts,
@@ -154,6 +162,7 @@ impl Intake {
             rules: LineRules::default(),
             demand: Demand::default(),
             is_rate_limited: true,
+            labels_place: false,
             format: FormatVersion::CURRENT,
             truncated: 0,
             now_ns: ns(now_ms),
@@ -186,13 +195,14 @@ impl Intake {
 
     /// Scans the buffer that contains the next lines in one pass. The buffer must not move until they are added.
     pub(crate) fn search(&mut self, text: &[u8]) {
+        self.rules.search(text);
         if self.limits.discover_log_levels {
             self.marks.search(text);
         }
     }
 
-    /// Starts a stream with these canonical labels. The following lines belong to it.
-    pub(crate) fn stream(&mut self, labels: &[u8]) {
+    /// Starts a stream with these canonical labels, which include those of its place.
+    fn start_stream(&mut self, labels: &[u8]) {
         let stream = &mut self.stream;
         (stream.named, stream.level, stream.sent_hash) = (0, None, None);
         stream.set_labels(labels, &self.limits);
@@ -214,7 +224,8 @@ impl Intake {
         stream.part = None;
         let is_charged =
             self.is_rate_limited && self.limits.log_ingestion_rate > 0.0 && stream.fault.is_none();
-        stream.share = is_charged.then(|| self.demand.position(Place::names(&stream.labels)));
+        stream.share = is_charged
+            .then(|| self.demand.position(Place::names(stream.placing.share_labels(&stream.labels))));
         if stream.share.is_some_and(|position| self.demand.parts[position].is_shed) {
             stream.fault = Some(Fault { rule: Rule::Flood, value: 0, bound: 0 });
         }
@@ -274,8 +285,13 @@ impl Intake {
         metadata: &mut Vec<Pair<'m>>,
         defaults: usize,
     ) -> Result<(), Fault> {
-        if self.rules.selects_stream() {
-            return self.add_by_rules(row, &line, std::mem::take(metadata), defaults);
+        if self.stream.placing.reads_lines {
+            self.follow_line(&line, metadata);
+        }
+        if self.rules.selects_stream()
+            && let Some(fate) = self.rules.fate(&line, metadata, self.stream.sent_hash.is_some())
+        {
+            return self.add_by_rules(fate, row, &line, std::mem::take(metadata), defaults);
         }
         match line {
             Cow::Borrowed(line) => self.add(row, line, metadata, defaults),
@@ -291,9 +307,23 @@ impl Intake {
         metadata: &mut Vec<Pair<'m>>,
         defaults: usize,
     ) -> Result<(), Fault> {
-        let metadata_bytes: usize = metadata.iter().map(|(n, v)| n.len() + v.len()).sum();
-        match self.checked(row.timestamp_ns, line, metadata.len(), metadata_bytes) {
-            Ok(line) => {
+        let metadata_bytes = pair_bytes(metadata);
+        if !self.sizes.allow(line, metadata.len(), metadata_bytes) && self.stream.fault.is_none() {
+            return self.add_truncated(row, line, metadata, defaults);
+        }
+        self.add_fitting(row, line, metadata, metadata_bytes, defaults)
+    }
+
+    fn add_fitting<'m>(
+        &mut self,
+        row: Row,
+        line: &'m str,
+        metadata: &mut Vec<Pair<'m>>,
+        metadata_bytes: usize,
+        defaults: usize,
+    ) -> Result<(), Fault> {
+        match self.check(row.timestamp_ns, line, metadata.len(), metadata_bytes) {
+            Ok(()) => {
                 if let Some(position) = self.stream.share {
                     self.demand.add(
                         position,
@@ -326,16 +356,9 @@ impl Intake {
         }
     }
 
-    /// Checks a line against the limits and returns it as it will be stored.
+    /// Checks a line against the limits that reject it.
     #[inline]
-    fn checked<'m>(
-        &mut self,
-        time: i64,
-        line: &'m str,
-        names: usize,
-        metadata_bytes: usize,
-    ) -> Result<&'m str, Fault> {
-        let limits = &self.limits;
+    fn check(&self, time: i64, line: &str, names: usize, metadata_bytes: usize) -> Result<(), Fault> {
         if let Some(fault) = self.stream.fault {
             return Err(fault);
         }
@@ -348,21 +371,9 @@ impl Intake {
                 if is_old { (Rule::TooOld, *self.times.start()) } else { (Rule::TooNew, *self.times.end()) };
             return Err(Fault { rule, value: time, bound });
         }
-        let limit = |n: u64| usize::try_from(n).unwrap_or(usize::MAX);
-        if names > 0 {
-            Fault::above(Rule::MetadataSize, metadata_bytes, limit(limits.max_structured_metadata_size))?;
-            Fault::above(Rule::MetadataNames, names, limits.max_structured_metadata_entries)?;
-            Fault::above(Rule::MetadataNames, names, PAIRS_MAX)?;
-        }
-        let line = match Fault::above(Rule::LineSize, line.len(), limit(limits.max_line_size)) {
-            Err(_) if limits.truncate_long_lines => {
-                self.truncated += 1;
-                beginning(line, limit(limits.max_line_size))
-            }
-            other => other.map(|()| line)?,
-        };
-        Fault::above(Rule::BatchSize, line.len() + metadata_bytes + names * 8, ROW_BYTES_MAX)?;
-        Ok(line)
+        let line_bytes_max = usize::try_from(self.limits.max_line_size).unwrap_or(usize::MAX);
+        Fault::above(Rule::LineSize, line.len(), line_bytes_max)?;
+        Fault::above(Rule::BatchSize, line.len() + metadata_bytes + names * 8, ROW_BYTES_MAX)
     }
 
     fn put<'m>(&mut self, row: Row, line: &'m str, metadata: &mut Vec<Pair<'m>>, defaults: usize) {
@@ -424,6 +435,10 @@ impl Intake {
     }
 }
 
+fn pair_bytes(pairs: &[Pair<'_>]) -> usize {
+    pairs.iter().map(|(name, value)| name.len() + value.len()).sum()
+}
+
 fn borrowed<'p>(pairs: &'p [Pair<'p>]) -> impl Iterator<Item = (&'p str, &'p str)> + Clone {
     pairs.iter().map(|(name, value)| (&**name, &**value))
 }
@@ -432,8 +447,8 @@ fn is_trace_id(name: &str) -> bool {
     ["trace_id", "traceid", "trace.id"].iter().any(|known| known.eq_ignore_ascii_case(name))
 }
 
-fn check_labels(labels: &[u8], limits: &TenantLimits) -> Result<(), Fault> {
-    let mut count = 0;
+fn check_labels(labels: &[u8], added: usize, limits: &TenantLimits) -> Result<(), Fault> {
+    let mut count = 0_usize;
     for (name, value) in LabelIter::over(labels) {
         Fault::above(Rule::LabelNameLength, name.len(), limits.max_label_name_length)?;
         Fault::above(Rule::LabelValueLength, value.len(), limits.max_label_value_length)?;
@@ -443,5 +458,5 @@ fn check_labels(labels: &[u8], limits: &TenantLimits) -> Result<(), Fault> {
         return Err(Fault { rule: Rule::NoLabels, value: 0, bound: 1 });
     }
     Fault::above(Rule::BatchSize, labels.len(), LABEL_BYTES_MAX)?;
-    Fault::above(Rule::LabelNames, count, limits.max_labels_per_stream)
+    Fault::above(Rule::LabelNames, count.saturating_sub(added), limits.max_labels_per_stream)
 }

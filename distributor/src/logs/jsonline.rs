@@ -36,7 +36,7 @@ impl Distributor {
                 if !sent.summary.refused.is_empty() {
                     intake.identity.partly_rejected();
                 }
-                LogAnswer::of_summary(&sent.summary, 200, intake.identity.has_times())
+                LogAnswer::of_summary(&sent.summary, 200)
             }
             Err(e) => LogAnswer::of_error(&e),
         }
@@ -50,6 +50,7 @@ fn read(raw: &[u8], options: &Options, intake: &mut Intake) -> Result<(), WriteE
         time_fields: &["_time"],
         now_ns: intake.now_ns,
         format: intake.format,
+        labels_place: intake.labels_place,
         is_scoped: intake.header.tenant.scope().is_some(),
     };
     let (mut metadata, mut labels) = (Vec::new(), Vec::new());
@@ -61,6 +62,7 @@ fn read(raw: &[u8], options: &Options, intake: &mut Intake) -> Result<(), WriteE
         match shape.apply(json, &intake.limits, &mut metadata, &mut labels) {
             Ok(shaped) => {
                 let (timestamp_ns, key) = intake.identity.next(shaped.timestamp_ns, None);
+                gather.set_place(&shaped.place);
                 gather.add(Row { timestamp_ns, key, item: None }, shaped.line, &mut labels, &mut metadata);
             }
             Err(e) => {

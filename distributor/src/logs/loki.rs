@@ -25,7 +25,7 @@ const STREAM_BYTES: usize = 160;
 
 impl Distributor {
     /// Stores a push. Responds with 204 if everything is stored, 400 with the reasons if some lines were rejected and
-    /// the rest stored, or 429 if one of the reasons is the stream limit.
+    /// the rest stored.
     ///
     /// The body is JSON if the content type says so, otherwise protobuf. Protobuf is snappy-compressed unless the
     /// content encoding says otherwise.
@@ -39,7 +39,7 @@ impl Distributor {
             read
         };
         match self.ingest_lines(tenant, decode).await {
-            Ok((sent, ..)) => LogAnswer::of_summary(&sent.summary, 204, true),
+            Ok((sent, ..)) => LogAnswer::of_summary(&sent.summary, 204),
             Err(e) => LogAnswer::of_error(&e),
         }
     }

@@ -6,7 +6,7 @@ use super::{Pair, text::without_nul};
 use crate::canonical::put_text;
 
 /// The label that names the service.
-const SERVICE_NAME: &str = "service_name";
+pub(super) const SERVICE_NAME: &str = "service_name";
 
 /// The service name if no other label provides one.
 const UNKNOWN_SERVICE: &str = "unknown_service";
@@ -27,6 +27,12 @@ const TELLING: [&str; 13] = [
     "job",
     "k8s_job_name",
 ];
+
+/// Whether a stream has a label that names its service better than its container does.
+pub(super) fn names_application(labels: &[u8]) -> bool {
+    let better = TELLING.iter().take_while(|name| **name != "container");
+    LabelIter::over(labels).any(|(name, _)| better.clone().any(|known| *known == name))
+}
 
 /// Sorts pairs and appends their canonical encoding, skipping empty values and keeping the first of duplicate names.
 /// Returns a duplicate name, if any.

@@ -5,6 +5,7 @@
 
 use std::borrow::Cow;
 
+use sextant_model::place::{Meaning, Part, SHIPPER_OBJECT, Sent};
 use sextant_proto::{FormatVersion, TenantLimits};
 
 use super::{
@@ -31,6 +32,10 @@ const GUESSED_TIME_FIELDS: [&str; 8] = [
     "Timestamp",
     "__REALTIME_TIMESTAMP",
 ];
+/// Where shippers and container runtimes put their time.
+const SHIPPER_TIME_FIELDS: [&str; 4] = ["@timestamp", "time", "date", "timestamp"];
+/// A time without a zone that is this far from its arrival may be a local time. Zones are 1 to 14 hours from UTC.
+const ZONE_OFFSETS_NS: std::ops::Range<u64> = DAY_NS as u64 / 48..DAY_NS as u64 / 24 * 15;
 const LINE_FIELDS: [&str; 8] = ["_msg", "message", "log", "msg", "MESSAGE", "body.text", "body", "Body"];
 
 /// The default stream labels.
@@ -40,40 +45,66 @@ const CLUSTER: &str = "cluster";
 /// The label that a field maps to, as an index into [`LABELS`], and the field's rank. If several fields map to one
 /// label, the lowest rank wins.
 fn label_of(field: &str) -> Option<(usize, u8)> {
-    // Prefixes used by OpenTelemetry's Elasticsearch exporter.
-    let of_resource = ["resource.attributes.", "Resource."].into_iter().find_map(|p| field.strip_prefix(p));
-    Some(match of_resource.unwrap_or(field) {
-        "kubernetes.namespace_name" => (0, 0),
-        "kubernetes.namespace" => (0, 1),
-        "kubernetes.pod_namespace" => (0, 2),
-        "k8s.namespace.name" => (0, 3),
-        "kubernetes.pod_name" => (1, 0),
-        "kubernetes.pod.name" => (1, 1),
-        "k8s.pod.name" => (1, 2),
-        "kubernetes.container_name" => (2, 0),
-        "kubernetes.container.name" => (2, 1),
-        "k8s.container.name" => (2, 2),
-        "container.name" => (2, 3),
-        "container_name" => (2, 4),
+    Some(match field {
+        "container.name" => (2, 5),
+        "container_name" => (2, 6),
         "host.name" => (3, 0),
         "host" => (3, 1),
         "hostname" => (3, 2),
         "host.hostname" => (3, 3),
         "_HOSTNAME" => (3, 4),
         "fromhost" => (3, 5),
-        "kubernetes.host" => (3, 6),
-        "kubernetes.node.name" => (3, 7),
-        "kubernetes.pod_node_name" => (3, 8),
         "service.name" => (4, 0),
         "service_name" => (4, 1),
-        "kubernetes.labels.app.kubernetes.io/name" => (5, 0),
-        "kubernetes.labels.app_kubernetes_io/name" => (5, 1),
-        "kubernetes.labels.app" => (5, 2),
-        "SYSLOG_IDENTIFIER" => (5, 3),
-        "k8s.cluster.name" => (6, 1),
-        "orchestrator.cluster.name" => (6, 2),
-        _ => return None,
+        "SYSLOG_IDENTIFIER" => (5, 5),
+        _ => match Meaning::of_field(field)? {
+            (Meaning::Part(Part::Namespace), rank) => (0, rank),
+            (Meaning::Part(Part::Pod), rank) => (1, rank),
+            (Meaning::Part(Part::Container), rank) => (2, rank),
+            (Meaning::Part(Part::Node), rank) if field.starts_with(SHIPPER_OBJECT) => (3, 5 + rank),
+            (Meaning::App, rank) if field.starts_with("kubernetes.labels.") => (5, rank),
+            (Meaning::Part(Part::Cluster), rank) => (6, rank),
+            _ => return None,
+        },
     })
+}
+
+/// The name of a resource's attribute, without the prefix of OpenTelemetry's Elasticsearch exporter.
+fn of_resource(field: &str) -> Option<&str> {
+    ["resource.attributes.", "Resource."].into_iter().find_map(|prefix| field.strip_prefix(prefix))
+}
+
+/// Who has said which pod a document is from. Its other fields are then the application's, and may have any number of values.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Describer {
+    Nobody,
+    OpenTelemetry,
+    Shipper,
+}
+
+impl Describer {
+    /// Whether a field may become a label by default.
+    fn vouches_for(self, field: &str) -> bool {
+        match self {
+            Self::Nobody => true,
+            Self::OpenTelemetry => field.contains('.'),
+            Self::Shipper => {
+                field.starts_with(SHIPPER_OBJECT)
+                    || matches!(Meaning::of_field(field), Some((Meaning::Part(Part::Cluster), _)))
+            }
+        }
+    }
+}
+
+fn describer(fields: &[Pair<'_>]) -> Describer {
+    let describers =
+        fields.iter().map(|(name, value)| match Meaning::of_field(of_resource(name).unwrap_or(name)) {
+            Some((Meaning::Part(Part::Namespace | Part::Pod), _)) if !value.is_empty() => {
+                if name.starts_with(SHIPPER_OBJECT) { Describer::Shipper } else { Describer::OpenTelemetry }
+            }
+            _ => Describer::Nobody,
+        });
+    describers.max().unwrap_or(Describer::Nobody)
 }
 
 /// The settings for converting a request's documents to lines.
@@ -85,6 +116,8 @@ pub(crate) struct Shape<'a> {
     pub now_ns: i64,
     pub format: FormatVersion,
     pub is_scoped: bool,
+    /// See [`sextant_compatibility::Behaviour::PlaceLabels`].
+    pub labels_place: bool,
 }
 
 /// A document's timestamp, if it has one, and its line.
@@ -92,6 +125,8 @@ pub(crate) struct Shape<'a> {
 pub(crate) struct Shaped<'a> {
     pub timestamp_ns: Option<i64>,
     pub line: Cow<'a, str>,
+    /// What its labels may not say.
+    pub place: Sent<'a>,
 }
 
 /// Why a document is rejected. The message follows the document's name.
@@ -121,7 +156,8 @@ impl<'a> Shape<'a> {
         labels.clear();
         read_fields(json, options, metadata)?;
         let is_cut = metadata.len() > PAIRS_MAX;
-        let timestamp_ns = self.take_time(metadata)?;
+        let describer = describer(metadata);
+        let timestamp_ns = self.take_time(metadata, describer)?;
         if options.has_edits() {
             metadata.retain(|(name, _)| !options.drops(name));
             let coloured = metadata.iter_mut().filter(|(name, _)| options.decolorized.matches(name));
@@ -135,7 +171,9 @@ impl<'a> Shape<'a> {
             decolorize(line);
         }
         metadata.extend(options.extra.iter().map(|(n, v)| (Cow::Borrowed(&**n), Cow::Borrowed(&**v))));
-        self.take_labels(metadata, labels);
+        let describer = if self.labels_place { describer } else { Describer::Nobody };
+        let place = self.place(metadata, describer);
+        self.take_labels(metadata, labels, describer);
         metadata.retain(|(_, value)| !value.is_empty());
         let bytes: usize = metadata.iter().map(|(name, value)| name.len() + value.len()).sum();
         let (names_max, bytes_max) =
@@ -149,11 +187,26 @@ impl<'a> Shape<'a> {
                 edited(json.trim(), "", options)?
             }
         };
-        Ok(Shaped { timestamp_ns, line })
+        Ok(Shaped { timestamp_ns, line, place })
     }
 
     /// Removes the timestamp from the fields. A field that the request or the protocol names must be valid.
-    fn take_time(&self, fields: &mut [Pair<'_>]) -> Result<Option<i64>, ShapeError> {
+    fn take_time(&self, fields: &mut [Pair<'_>], describer: Describer) -> Result<Option<i64>, ShapeError> {
+        if describer == Describer::Shipper
+            && self.options.time.is_empty()
+            && position(fields, "_time").is_none()
+            && let Some(i) = position(fields, "@timestamp")
+            // Shippers write UTC, so the application's field has replaced theirs.
+            && !fields[i].1.ends_with('Z')
+            && let own @ (None | Some((_, Form::Local | Form::Date))) = parse_time(&fields[i].1)
+        {
+            let of_shipper = self.take_shipper_time(fields);
+            let is_doubtful = own
+                .is_none_or(|(t, _)| self.labels_place && ZONE_OFFSETS_NS.contains(&t.abs_diff(self.now_ns)));
+            if of_shipper.is_some() || is_doubtful {
+                return Ok(of_shipper);
+            }
+        }
         if let Some(i) = names(&self.options.time, self.time_fields).find_map(|name| position(fields, name)) {
             let value = std::mem::take(&mut fields[i].1);
             return match parse_time(&value) {
@@ -171,6 +224,22 @@ impl<'a> Shape<'a> {
             fields[i].1 = Cow::default();
             timestamp_ns
         }))
+    }
+
+    fn take_shipper_time(&self, fields: &mut [Pair<'_>]) -> Option<i64> {
+        let plausible = GUESS_MIN_NS..=self.now_ns.saturating_add(DAY_NS);
+        for wanted in SHIPPER_TIME_FIELDS {
+            for (_, value) in fields.iter_mut().filter(|(name, _)| name == wanted) {
+                if let Some((t, form)) = parse_time(value)
+                    && (form == Form::Zoned || form == Form::Number && wanted == "date")
+                    && plausible.contains(&t)
+                {
+                    *value = Cow::default();
+                    return Some(t);
+                }
+            }
+        }
+        None
     }
 
     /// The first field that is clearly a timestamp, otherwise the plausible one closest to the current time.
@@ -199,14 +268,38 @@ impl<'a> Shape<'a> {
         nearest
     }
 
+    /// The parts of the place that [`Self::take_labels`] does not take. A request that lists its labels gets only the owner besides.
+    fn place(&self, fields: &[Pair<'a>], describer: Describer) -> Sent<'a> {
+        let has_list = !self.options.labels.is_empty();
+        let mut place = Sent::default();
+        for (name, value) in fields {
+            if let Some((meaning, rank)) = Meaning::of_field(of_resource(name).unwrap_or(name))
+                && (has_list || matches!(meaning, Meaning::Part(Part::Node) | Meaning::App))
+                && describer.vouches_for(name)
+            {
+                place.offer(meaning, rank, value.clone());
+            }
+        }
+        for (name, value) in &self.options.extra {
+            if let Some(part) = Part::named(name) {
+                place.set(part, &**value);
+            }
+        }
+        if has_list {
+            place.keep_owner();
+        }
+        place
+    }
+
     /// Moves fields that become labels.
-    fn take_labels(&self, metadata: &mut [Pair<'a>], labels: &mut Vec<Pair<'a>>) {
+    fn take_labels(&self, metadata: &mut [Pair<'a>], labels: &mut Vec<Pair<'a>>, describer: Describer) {
         if !self.options.labels.is_empty() {
             let named = metadata.iter_mut().filter(|(name, _)| self.options.labels.iter().any(|l| l == name));
             return labels.extend(named.map(std::mem::take));
         }
         // An export of VictoriaLogs lists its stream fields in `_stream`.
         if let Some(i) = position(metadata, "_stream")
+            && (describer == Describer::Nobody || metadata.iter().any(|(name, _)| name == "_msg"))
             && let Ok(mut stream) = labels::parse(&metadata[i].1.clone())
         {
             stream.retain(|(name, _)| !self.options.drops(name));
@@ -226,10 +319,12 @@ impl<'a> Shape<'a> {
                 CLUSTER if self.options.is_extra(name) => Some((6, 0)),
                 // Applications use this name too, with any number of values. Only a scoped writer depends on the label.
                 CLUSTER => self.is_scoped.then_some((6, 3)),
-                name => label_of(name),
+                name => label_of(of_resource(name).unwrap_or(name))
+                    .filter(|_| describer.vouches_for(name) || self.options.is_extra(name)),
             };
             if let Some((label, rank)) = found
-                && rank < best[label].0
+                // A shipper appends its fields to the application's.
+                && (rank < best[label].0 || rank == best[label].0 && describer == Describer::Shipper)
                 && !value.is_empty()
             {
                 best[label] = (rank, i);

@@ -31,6 +31,7 @@ impl Distributor {
             let mut admitted = self.admit(|budget| attempt(budget, Demand::new(self.now_ms()))).await?;
             let ((intake, _), _) = &mut admitted;
             let mut demand = std::mem::take(&mut intake.demand);
+            demand.is_untimed = !intake.identity.has_times();
             self.ration(tenant, &intake.limits, Limit::Logs, &mut demand)?;
             if demand.has_shed() {
                 drop(admitted);
@@ -49,6 +50,7 @@ impl Distributor {
         }
         let mut intake = Box::new(Intake::new(tenant, routes, self.limits_of(tenant), self.now_ms()));
         intake.rules = crate::rules::LineRules::new(self.naming_of(tenant));
+        intake.labels_place = self.labels_places();
         intake.format = self.shards().format_version();
         let has_row_ids = intake.format >= FormatVersion::V2;
         intake.identity = Identity::new(self.arrivals.clone(), intake.now_ns, has_row_ids);

@@ -4,9 +4,7 @@ use std::collections::{BTreeMap, btree_map::Entry};
 
 use opentelemetry_proto::tonic::common::v1::{AnyValue, InstrumentationScope, KeyValue, any_value::Value};
 use prost::Message;
-use sextant_model::{
-    CLUSTER_LABELS, Labels, LabelsBuilder, METRIC_NAME, NAMESPACE_LABELS, is_valid_label_name,
-};
+use sextant_model::{Labels, LabelsBuilder, METRIC_NAME, is_valid_label_name, place::Part};
 use sextant_otlp::LABEL_PREFIX;
 use sextant_tables::IDENTITY_COLUMNS;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -182,9 +180,9 @@ pub fn point_labels(
     for (name, value) in join(attributes.iter(), "", options, joins) {
         labels.set(&name, &value);
     }
-    for (names, value) in [CLUSTER_LABELS, NAMESPACE_LABELS].iter().zip(&base.place) {
-        if !value.is_empty() && names.iter().all(|name| labels.get(name).is_none()) {
-            labels.set(names[0], value);
+    for (part, value) in [Part::Cluster, Part::Namespace].iter().zip(&base.place) {
+        if !value.is_empty() && part.own(|name| labels.get(name)).is_none() {
+            labels.set(part.label(), value);
         }
     }
     displace(&mut labels, METRIC_NAME);

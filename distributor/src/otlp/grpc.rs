@@ -132,7 +132,7 @@ impl MetricsReceiver {
 
 impl LogsReceiver {
     async fn write(&self, tenant: &TenantId, payload: Payload) -> Result<impl Message + use<>, WriteError> {
-        logs::write(&self.0.distributor, tenant, &payload).await?
+        logs::write(&self.0.distributor, tenant, &payload).await
     }
 }
 

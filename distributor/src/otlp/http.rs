@@ -107,26 +107,15 @@ pub async fn export_logs(
     headers: &OtlpHeaders,
     body: Bytes,
 ) -> OtlpAnswer {
-    export_lines(distributor, tenant, headers, body).await.0
-}
-
-/// Also returns whether the lines were rejected one by one, rather than the request as a whole.
-pub(crate) async fn export_lines(
-    distributor: &Distributor,
-    tenant: &TenantId,
-    headers: &OtlpHeaders,
-    body: Bytes,
-) -> (OtlpAnswer, bool) {
     let (encoding, payload) = receive(LOGS, distributor, tenant, headers, body);
     let result = async { logs::write(distributor, tenant, &payload?).await };
     match result.await {
-        Ok(Ok(response)) => {
+        Ok(response) => {
             let partial = response.partial_success.as_ref();
             let partial = partial.map(|p| ("rejectedLogRecords", p.rejected_log_records, &*p.error_message));
-            (success(encoding, &response, partial), false)
+            success(encoding, &response, partial)
         }
-        Ok(Err(e)) => (error(encoding, &e), true),
-        Err(e) => (error(encoding, &e), false),
+        Err(e) => error(encoding, &e),
     }
 }
 
@@ -208,7 +197,12 @@ pub fn fuzz_otlp(raw: &[u8], is_json: bool) {
             &payload,
             (
                 &options,
-                super::settings::ResourceOptions { identifies: is_on, keeps_service: is_on, places: is_on },
+                super::settings::ResourceOptions {
+                    identifies: is_on,
+                    keeps_service: is_on,
+                    places: is_on,
+                    place_bytes_max: is_on.then_some(8),
+                },
             ),
             Budget::unlimited(),
         ));

@@ -10,14 +10,14 @@
 use std::{borrow::Cow, ops::Range};
 
 use opentelemetry_proto::tonic::collector::logs::v1::{ExportLogsPartialSuccess, ExportLogsServiceResponse};
-use sextant_model::{TenantId, is_valid_label_name};
+use sextant_model::{TenantId, is_valid_label_name, place::Part};
 use sextant_otlp::LABEL_PREFIX;
 use sextant_proto::{AttributeAction, ErrorClass, OtlpLogs, WriteError};
 
-use super::values::{Value, flatten, read_attribute};
+use super::values::{Nested, Value, flatten, read_attribute};
 use crate::{
     Distributor,
-    logs::{Intake, PAIRS_MAX, Pair, Row, canonical_labels, decoded, sole_class},
+    logs::{Intake, PAIRS_MAX, Pair, Row, canonical_labels, decoded},
     wire::{Field, Wire, WireError, wire_error},
 };
 
@@ -30,14 +30,14 @@ const LABELS: [&str; 18] = [
     "container.name",
     "deployment.environment",
     "deployment.environment.name",
-    "k8s.cluster.name",
-    "k8s.container.name",
+    Part::Cluster.attribute(),
+    Part::Container.attribute(),
     "k8s.cronjob.name",
     "k8s.daemonset.name",
     "k8s.deployment.name",
     "k8s.job.name",
-    "k8s.namespace.name",
-    "k8s.pod.name",
+    Part::Namespace.attribute(),
+    Part::Pod.attribute(),
     "k8s.replicaset.name",
     "k8s.statefulset.name",
     "service.instance.id",
@@ -48,12 +48,12 @@ const LABELS: [&str; 18] = [
 /// The fallback label for records whose resource has no identifying attributes.
 const NO_LABELS: (&str, &str) = ("service_name", "unknown_service");
 
-/// Writes an encoded `ExportLogsServiceRequest`; shared by both transports. The inner error says that every line was rejected.
+/// Writes an encoded `ExportLogsServiceRequest`; shared by both transports.
 pub(super) async fn write(
     distributor: &Distributor,
     tenant: &TenantId,
     payload: &super::Payload,
-) -> std::result::Result<std::result::Result<ExportLogsServiceResponse, WriteError>, WriteError> {
+) -> std::result::Result<ExportLogsServiceResponse, WriteError> {
     let naming = distributor.naming_of(tenant);
     let decode = |intake: &mut Intake| {
         let raw = payload.message(&intake.memory.budget)?;
@@ -67,13 +67,10 @@ pub(super) async fn write(
     let summary = distributor.ingest_lines(tenant, decode).await?.0.summary;
     let reasons: Vec<&str> = summary.refused.iter().take(20).map(|r| &*r.reason).collect();
     let error_message = reasons.join("; ");
-    if let Some(class @ (ErrorClass::TooManyRequests | ErrorClass::TooLarge)) = sole_class(&summary) {
-        return Ok(Err(WriteError::new(class, error_message)));
-    }
     let rejected_log_records = summary.refused_lines as i64;
     let partial_success = (!summary.refused.is_empty())
         .then_some(ExportLogsPartialSuccess { rejected_log_records, error_message });
-    Ok(Ok(ExportLogsServiceResponse { partial_success }))
+    Ok(ExportLogsServiceResponse { partial_success })
 }
 
 /// Calls `each` with the ranges of a message's fields of one number.
@@ -110,6 +107,7 @@ fn reserve(bytes: usize, intake: &mut Intake) -> Result<()> {
 struct Attributes<'r> {
     labels: Vec<Pair<'r>>,
     metadata: Vec<Pair<'r>>,
+    nested: Nested,
 }
 
 impl<'r> Attributes<'r> {
@@ -120,6 +118,7 @@ impl<'r> Attributes<'r> {
         name: Cow<'r, str>,
         value: &Value,
     ) -> Result<()> {
+        self.nested.note(&name, value);
         match action {
             AttributeAction::Drop => {}
             AttributeAction::IndexLabel if self.labels.len() < PAIRS_MAX && !name.is_empty() => {
@@ -137,14 +136,14 @@ impl<'r> Attributes<'r> {
 }
 
 /// A record's label overrides that of its resource.
-fn start_stream(of_record: &[Pair<'_>], of_resource: &[Pair<'_>], intake: &mut Intake) {
-    let mut labels = Vec::from_iter(of_record.iter().chain(of_resource).map(borrowed));
+fn start_stream(of_record: &[Pair<'_>], of_resource: &Attributes<'_>, intake: &mut Intake) {
+    let mut labels = Vec::from_iter(of_record.iter().chain(&of_resource.labels).map(borrowed));
     if labels.is_empty() {
         labels.push((NO_LABELS.0.into(), NO_LABELS.1.into()));
     }
     let mut canonical = Vec::new();
     canonical_labels(&mut labels, &mut canonical);
-    intake.stream(&canonical);
+    intake.stream_of_resource(&canonical, &of_resource.metadata);
 }
 
 fn read_resource(raw: &[u8], message: Range<usize>, config: &OtlpLogs, intake: &mut Intake) -> Result<()> {
@@ -165,7 +164,7 @@ fn read_resource(raw: &[u8], message: Range<usize>, config: &OtlpLogs, intake: &
             }
         })
     })?;
-    start_stream(&[], &attributes.labels, intake);
+    start_stream(&[], &attributes, intake);
     each_message(raw, message, 2, |scope_logs| {
         read_scope(raw, scope_logs, &attributes, config, bytes, intake)
     })
@@ -181,6 +180,7 @@ fn read_scope(
     intake: &mut Intake,
 ) -> Result<()> {
     let mut shared: Vec<Pair<'_>> = Vec::new();
+    let mut of_scope = Nested::default();
     each_message(raw, message.clone(), 1, |scope| {
         bytes += scope.len();
         reserve(bytes, intake)?;
@@ -193,6 +193,7 @@ fn read_scope(
                 (3, Field::Bytes(attribute)) => {
                     let (name, value) = read_attribute(raw, attribute)?;
                     if config.of_scope(&name) != AttributeAction::Drop {
+                        of_scope.note(&name, &value);
                         flatten(raw, name, &value, &mut shared)?;
                     }
                 }
@@ -211,10 +212,14 @@ fn read_scope(
             attributes.labels.extend(metadata.iter().find(|(name, _)| name == "severity_text").cloned());
         }
         if attributes.labels != last_labels {
-            start_stream(&attributes.labels, &of_resource.labels, intake);
+            start_stream(&attributes.labels, of_resource, intake);
             last_labels.clone_from(&attributes.labels);
         }
         attributes.labels.clear();
+        if intake.rules.selects_stream() {
+            intake.rules.hints = Nested::hints(raw, [&attributes.nested, &of_scope, &of_resource.nested]);
+        }
+        attributes.nested.clear();
         let time = record.time.map(|t| i64::try_from(t).unwrap_or(i64::MAX));
         let (timestamp_ns, key) = intake.identity.next(time, None);
         metadata.append(&mut attributes.metadata);
@@ -226,7 +231,7 @@ fn read_scope(
         Ok(())
     })?;
     if !last_labels.is_empty() {
-        start_stream(&[], &of_resource.labels, intake);
+        start_stream(&[], of_resource, intake);
     }
     Ok(())
 }
@@ -257,7 +262,9 @@ fn read_record<'r>(
                 continue;
             }
             (5, Field::Bytes(body)) => {
-                line = Value::read(raw, body)?.text(raw)?;
+                let body = Value::read(raw, body)?;
+                attributes.nested.note("", &body);
+                line = body.text(raw)?;
                 continue;
             }
             (6, Field::Bytes(attribute)) => {

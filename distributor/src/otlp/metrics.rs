@@ -60,16 +60,17 @@ pub(super) async fn write(
     options: &OtlpOptions,
 ) -> Result<ExportMetricsServiceResponse, WriteError> {
     let result = async {
+        // The compatibility level arrives with the layout.
+        distributor.confirm_layout().await?;
         let (options, mut resources) = match &distributor.otlp_by_level {
-            Some(by_level) => {
-                distributor.confirm_layout().await?;
-                by_level.choose(options).ok_or(crate::RequestError::NoShards)?
-            }
+            Some(by_level) => by_level.choose(options).ok_or(crate::RequestError::NoShards)?,
             None => (options, distributor.otlp_resources),
         };
         resources.places = distributor.has_scoped_readers(tenant);
+        if distributor.labels_places() {
+            resources.place_bytes_max = Some(crate::place::value_bytes_max(&distributor.limits_of(tenant)));
+        }
         if let Some(is_new) = distributor.is_new_cluster.get() {
-            distributor.confirm_layout().await?;
             resources.identifies = is_new().ok_or(crate::RequestError::NoShards)?;
         }
         let (options, resources) =
@@ -180,7 +181,8 @@ async fn send(
         if !translated.request.series.is_empty() {
             let id = write_id(tenant, &translated.request);
             let id = whole.map_or(id, |whole| mix(mix(id, whole), i as u64));
-            let refused = sender.send_decoded(&translated.request, &translated.delta_ids, id).await?;
+            let places = std::mem::take(&mut translated.places);
+            let refused = sender.send_decoded(&translated.request, &translated.delta_ids, places, id).await?;
             rejected += translated.count_points(&refused);
         }
         rejected += translated.rejected_points;

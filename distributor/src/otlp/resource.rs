@@ -3,6 +3,7 @@
 //! The choice depends only on the resource, so all distributors name a series alike. `collisions` reports what it misses.
 
 use opentelemetry_proto::tonic::common::v1::{KeyValue, any_value::Value};
+use sextant_model::place::Part;
 use sextant_otlp::LABEL_PREFIX;
 
 use super::attributes::{find, value_text};
@@ -11,11 +12,13 @@ use super::attributes::{find, value_text};
 const ATTRIBUTES_MAX: usize = 32;
 const TEXT_BYTES_MAX: usize = 512;
 
+const INSTANCE: &str = "service.instance.id";
+
 /// The starts of attributes that are labels anyway, or only describe what others identify.
 const DESCRIPTIVE: &[&str] = &[
     LABEL_PREFIX,
     "service.name",
-    "service.instance.id",
+    INSTANCE,
     "telemetry.",
     "os.",
     "host.arch",
@@ -77,16 +80,10 @@ const OF_SENDER: &[&str] = &[
 
 /// The attributes that `job` and `instance` do not account for.
 pub(super) fn identifying(resource: &[KeyValue]) -> Vec<&KeyValue> {
-    let text = |key: &str| value_text(find(resource, key).and_then(|found| found.value.as_ref()));
-    let (instance, pod) = (text("service.instance.id"), text("k8s.pod.name"));
-    // The agent and the OpenTelemetry Operator name the instance after the container, which may hold several resources.
-    let is_container = !pod.is_empty()
-        && instance
-            .strip_prefix(&format!("{}.{pod}", text("k8s.namespace.name")))
-            .is_some_and(|rest| rest.is_empty() || rest.starts_with('.'));
-    let is_marked = ["cluster", "node", "namespace", "pod"].map(|label| {
-        (format!("k8s.{label}.name"), find(resource, &format!("{LABEL_PREFIX}{label}")).is_some())
-    });
+    let (instance, pod) = (text(resource, INSTANCE), text(resource, Part::Pod.attribute()));
+    let is_container = is_container(resource);
+    let is_marked = [Part::Cluster, Part::Node, Part::Namespace, Part::Pod]
+        .map(|part| (part.attribute(), is_marked(resource, part)));
     let identifies = |attribute: &&KeyValue| {
         let key = attribute.key.as_str();
         let is_in = |starts: &[&str]| starts.iter().any(|start| key.starts_with(start));
@@ -98,7 +95,7 @@ pub(super) fn identifying(resource: &[KeyValue]) -> Vec<&KeyValue> {
         if key.len().max(value.len()) > TEXT_BYTES_MAX
             || key.starts_with("__")
             || is_in(DESCRIPTIVE)
-            || is_marked.iter().any(|(marked, is_set)| *is_set && marked == key)
+            || is_marked.iter().any(|(marked, is_set)| *is_set && *marked == key)
             || key.starts_with("k8s.") && key.ends_with(".uid") && (is_container || !pod.is_empty())
         {
             false
@@ -114,4 +111,34 @@ pub(super) fn identifying(resource: &[KeyValue]) -> Vec<&KeyValue> {
     chosen.sort_by_key(|attribute| (!attribute.key.ends_with(".name"), &attribute.key));
     chosen.truncate(ATTRIBUTES_MAX);
     chosen
+}
+
+/// What [`identifying`] chooses for a pod but omits for its containers, although queries for a Collector's metrics group by it.
+pub(super) fn shared_with_pod(resource: &[KeyValue]) -> Vec<&KeyValue> {
+    if !is_container(resource) || is_marked(resource, Part::Pod) {
+        return Vec::new();
+    }
+    let is_shared = |key: &str| {
+        [Part::Namespace.attribute(), Part::Pod.attribute()].contains(&key)
+            || key.strip_suffix("name").is_some_and(|kind| OWNERS.contains(&kind))
+    };
+    resource.iter().filter(|attribute| is_shared(&attribute.key)).collect()
+}
+
+fn text(resource: &[KeyValue], key: &str) -> String {
+    value_text(find(resource, key).and_then(|found| found.value.as_ref()))
+}
+
+/// The agent and the OpenTelemetry Operator name the instance after the container, which may hold several resources.
+fn is_container(resource: &[KeyValue]) -> bool {
+    let pod = text(resource, Part::Pod.attribute());
+    !pod.is_empty()
+        && text(resource, INSTANCE)
+            .strip_prefix(&format!("{}.{pod}", text(resource, Part::Namespace.attribute())))
+            .is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
+}
+
+/// Whether the resource asks for the plain label, as the agent's do.
+fn is_marked(resource: &[KeyValue], part: Part) -> bool {
+    resource.iter().any(|attribute| attribute.key.strip_prefix(LABEL_PREFIX) == Some(part.label()))
 }

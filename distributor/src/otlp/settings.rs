@@ -42,6 +42,8 @@ pub(crate) struct ResourceOptions {
     pub keeps_service: bool,
     /// A point without a cluster or a namespace gets its resource's, so that scopes can contain it.
     pub places: bool,
+    /// If set, series get all labels of their place whose values are at most this long.
+    pub place_bytes_max: Option<usize>,
 }
 
 #[derive(Deserialize)]

@@ -1,6 +1,9 @@
 //! Translates an OTLP metrics request to series.
 
-use std::collections::{BTreeSet, HashSet};
+use std::{
+    collections::{BTreeSet, HashSet},
+    sync::Arc,
+};
 
 use opentelemetry_proto::tonic::{
     collector::metrics::v1::ExportMetricsServiceRequest,
@@ -24,10 +27,11 @@ use super::{
     },
     histograms::{NO_RECORDED_VALUE, custom_buckets, exponential},
     names::{SuffixType, metric_name, unit_name},
+    place::{ResourcePlace, SeriesPlace},
     resource::identifying,
     settings::ResourceOptions,
 };
-use crate::{decoded::working_bytes, memory::Budget};
+use crate::{decoded::working_bytes, memory::Budget, place::put_merged};
 
 /// The maximum number of reasons in a response.
 pub(super) const REASONS_MAX: usize = 20;
@@ -64,6 +68,9 @@ pub struct Translated {
     point_of: Vec<Option<u32>>,
     /// For each point that is no delta, the index of its first series, and a hash of its resource, scope and metric.
     pub(super) streams: Vec<(u32, u32)>,
+    /// The place of the current resource, and that of each series.
+    place: Option<Arc<ResourcePlace>>,
+    pub(super) places: Vec<SeriesPlace>,
 }
 
 impl Translated {
@@ -74,7 +81,8 @@ impl Translated {
         }
     }
 
-    fn push(&mut self, series: SeriesWrite, point: Point) {
+    fn push(&mut self, mut series: SeriesWrite, point: Point) {
+        let place = self.place.as_ref().map(|place| place.apply(&mut series));
         let labels = series.labels.as_bytes().len();
         self.label_bytes = self.label_bytes.saturating_add(labels);
         let bytes = 2 * size_of::<SeriesWrite>() + labels + working_bytes(&series);
@@ -85,6 +93,7 @@ impl Translated {
             return;
         }
         self.request.series.push(series);
+        self.places.push(place.unwrap_or_default());
         self.delta_ids.push(point.delta_id);
         self.point_of.push(point.first_series);
     }
@@ -99,6 +108,7 @@ impl Translated {
             let keeps = |point: &Option<u32>| point.is_none_or(|first| points.binary_search(&first).is_err());
             let is_kept = Vec::from_iter(self.point_of.iter().map(keeps));
             retain(&mut self.request.series, &is_kept);
+            retain(&mut self.places, &is_kept);
             retain(&mut self.delta_ids, &is_kept);
             retain(&mut self.point_of, &is_kept);
         }
@@ -148,10 +158,11 @@ pub(super) fn translate_charged(
     for resource in &request.resource_metrics {
         let attributes: &[KeyValue] = resource.resource.as_ref().map_or(&[], |r| &r.attributes);
         let (mut times, of_resource) = (BTreeSet::new(), fingerprint(0, &[], attributes));
+        out.place = ResourcePlace::of(attributes, options, resources);
         let identity = if resources.identifies { identifying(attributes) } else { Vec::new() };
         for scope in resource.scope_metrics.iter().filter(|scope| !scope.metrics.is_empty()) {
             let mut base = base_labels(attributes, scope.scope.as_ref(), &scope.schema_url, options);
-            if resources.places {
+            if resources.places && resources.place_bytes_max.is_none() {
                 base.place_in(attributes, options);
             }
             let identified = (!identity.is_empty()).then(|| base.with(&identity, options));
@@ -354,11 +365,14 @@ impl MetricWriter<'_> {
         sample: Sample,
         exemplars: Vec<Exemplar>,
     ) {
-        let mut labels = labels.clone();
-        labels.set(METRIC_NAME, &format!("{}{suffix}", family.name));
+        let name = [&family.name, suffix].concat();
+        let named = [(METRIC_NAME, name.as_str())];
+        let mut encoded =
+            Vec::with_capacity(labels.iter().chain(named).map(|(n, v)| n.len() + v.len() + 2).sum());
+        put_merged(labels.iter().map(|(n, v)| (n.as_bytes(), v.as_bytes())), named, &mut encoded);
         self.out.push(
             SeriesWrite {
-                labels: labels.build(),
+                labels: Labels::from_trusted(encoded.into()),
                 samples: vec![sample],
                 exemplars,
                 temporality: family.temporality,

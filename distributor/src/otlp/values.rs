@@ -3,6 +3,7 @@
 use std::{borrow::Cow, fmt::Write, ops::Range};
 
 use serde_json::json;
+use sextant_relabel::Hints;
 
 use super::attributes::{base64_text, double_text};
 use crate::{
@@ -117,6 +118,66 @@ impl Value {
     }
 }
 
+/// The values that are or may hold maps and byte strings, which rules must see as they were sent. A body has no name.
+#[derive(Default)]
+pub(super) struct Nested(Vec<(Option<String>, Value)>);
+
+impl Nested {
+    #[inline]
+    pub(super) fn note(&mut self, name: &str, value: &Value) {
+        if matches!(value, Value::List(_) | Value::Map(_) | Value::Bytes(_)) && self.0.len() <= PAIRS_MAX {
+            let is_flattened = matches!(value, Value::Map(_)) && !name.is_empty();
+            self.0.push((is_flattened.then(|| name.to_owned()), value.clone()));
+        }
+    }
+
+    pub(super) fn clear(&mut self) {
+        self.0.clear();
+    }
+
+    pub(super) fn hints(raw: &[u8], all: [&Self; 3]) -> Hints {
+        let mut hints = Hints::default();
+        for (name, value) in all.iter().flat_map(|nested| &nested.0) {
+            // Only a value that is not stored can be malformed here.
+            let _ = add_hints(raw, name.as_deref().map(|name| (name, name)), value, 0, &mut hints);
+        }
+        hints
+    }
+}
+
+/// `names` are those of a flattened value, as it is stored and with dots.
+fn add_hints(
+    raw: &[u8],
+    names: Option<(&str, &str)>,
+    value: &Value,
+    depth: usize,
+    hints: &mut Hints,
+) -> Result<(), WireError> {
+    let members = match value {
+        Value::List(members) | Value::Map(members) if depth < DEPTH_MAX => members,
+        Value::Bytes(at) if hints.texts.len() <= PAIRS_MAX => {
+            hints.texts.insert(base64_text(&raw[at.clone()]), decoded(&raw[at.clone()]).into_owned());
+            return Ok(());
+        }
+        _ => return Ok(()),
+    };
+    let mut wire = Wire::new(raw, members.clone());
+    while let Some((_, field)) = wire.next()? {
+        let Field::Bytes(at) = field else { continue };
+        if matches!(value, Value::List(_)) {
+            add_hints(raw, None, &Value::read(raw, at)?, depth + 1, hints)?;
+            continue;
+        }
+        let (key, inner) = read_attribute(raw, at)?;
+        let names =
+            names.filter(|(stored, _)| stored.len() <= NAME_BYTES_MAX && hints.paths.len() <= PAIRS_MAX);
+        let names = names.map(|(stored, path)| (format!("{stored}_{key}"), format!("{path}.{key}")));
+        add_hints(raw, names.as_ref().map(|(stored, path)| (&**stored, &**path)), &inner, depth + 1, hints)?;
+        hints.paths.extend(names);
+    }
+    Ok(())
+}
+
 /// An attribute's name and value.
 pub(super) fn read_attribute(raw: &[u8], message: Range<usize>) -> Result<(Cow<'_, str>, Value), WireError> {
     let mut wire = Wire::new(raw, message);
@@ -148,7 +209,7 @@ fn flatten_at<'r>(
     depth: usize,
     out: &mut Vec<Pair<'r>>,
 ) -> Result<(), WireError> {
-    // One pair over the limit is enough to reject the line.
+    // One pair over the limit is enough to mark the line as truncated.
     if *value == Value::None || out.len() > PAIRS_MAX {
         return Ok(());
     }

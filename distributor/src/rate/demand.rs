@@ -1,7 +1,5 @@
 //! What a request asks of a rate limit for each cluster and namespace, and what becomes of it.
 
-use std::cell::Cell;
-
 use hashbrown::HashMap;
 use sextant_model::TenantId;
 use sextant_proto::{TenantLimits, WriteError};
@@ -17,15 +15,6 @@ const AGE_MS_MAX: i64 = 3_600_000;
 const NAME_BYTES_MAX: usize = 253;
 /// Alerts need the results of rules and the span metrics, so these have a share of their own, like a team.
 const DERIVED_TEAM: u32 = 1;
-
-tokio::task_local! {
-    static IS_FLOOD: Cell<bool>;
-}
-
-/// Runs a handler whose response can tell agents not to retry. Also returns whether its whole request was rejected as a flood.
-pub(crate) async fn watch_for_flood<T>(handler: impl Future<Output = T>) -> (T, bool) {
-    IS_FLOOD.scope(Cell::new(false), async { (handler.await, IS_FLOOD.with(Cell::get)) }).await
-}
 
 /// Identifies a cluster and a namespace. It is never [`UNKNOWN`].
 pub(crate) fn key_of([cluster, namespace]: [&str; 2]) -> u64 {
@@ -46,6 +35,10 @@ pub(crate) struct Demand {
     pub has_begun: bool,
     /// Whether Sextant itself has derived the rows.
     pub is_derived: bool,
+    /// Whether the rows come from this process, so that they never wait in the queue of another sender.
+    pub is_local: bool,
+    /// Whether rows have their arrival time, with which a backlog looks like a flood.
+    pub is_untimed: bool,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -114,7 +107,7 @@ impl Distributor {
         limit: Limit,
         demand: &mut Demand,
     ) -> Result<(), WriteError> {
-        let Demand { later, newest_ms: time_ms, has_begun, is_derived, .. } = *demand;
+        let Demand { later, newest_ms: time_ms, has_begun, is_derived, is_local, .. } = *demand;
         let mut parts = Vec::from_iter(demand.parts.iter_mut().filter(|part| part.rows > 0));
         if parts.is_empty() {
             return Ok(());
@@ -125,19 +118,18 @@ impl Distributor {
             let team = if is_derived { DERIVED_TEAM } else { teams.of(names) };
             (Place::new(cluster, namespace).in_team(team), part.tokens as f64)
         }));
-        let may_shed = limit.may_shed() && !is_derived;
+        let may_be_backlog = demand.is_untimed && parts.len() == 1;
+        let may_shed = limit.may_shed() && !is_derived && !may_be_backlog;
         let (rows, tokens) = parts.iter().fold((0, 0), |sum, part| (sum.0 + part.rows, sum.1 + part.tokens));
         let period_ms = 2 * (demand.age_ms / rows as i64 - (demand.now_ms - time_ms));
         let request =
             Request { parts: &placed, later: later as f64, time_ms, period_ms, has_begun, may_shed };
-        let wait_s = match self.rates.admit(tenant, limits, limit, request, now_ms) {
+        let wait_s = match self.rates.admit(tenant, limits, limit, request, is_local, now_ms) {
             Verdict::Accept => return Ok(()),
             Verdict::Wait(seconds) => Some(seconds),
             Verdict::Shed(is_shed) => {
                 parts.iter_mut().zip(&is_shed).for_each(|(part, is_shed)| part.is_shed = *is_shed);
-                // A sender that has nothing else may as well retry.
-                let is_whole = !has_begun && later == 0 && !is_shed.contains(&false);
-                (is_whole && IS_FLOOD.try_with(|is_flood| is_flood.set(true)).is_ok()).then_some(0.0)
+                None
             }
         };
         for part in parts.iter().filter(|part| part.is_shed || wait_s.is_some()) {

@@ -22,6 +22,7 @@ impl Sender<'_> {
         let mut demand = Demand::new(self.distributor.now_ms());
         (demand.later, demand.has_begun) = (self.uncharged, self.is_admitted);
         demand.is_derived = self.conditions.fence.is_some();
+        demand.is_local = !self.has_own_clock;
         let of_row = self.positions(w, decoded, &mut demand);
         for item in w.rows.items(&w.rows.all_items()) {
             if let Some(position) = of_row[item.row as usize] {
@@ -63,7 +64,7 @@ impl Sender<'_> {
             demand.known(tag).or_else(|| {
                 labels.clear();
                 w.canonical_labels(index, decoded, &self.limits, &mut labels).ok()?;
-                let names = Place::names(&labels);
+                let names = w.counted(index, Place::names(&labels));
                 if row.entry != NO_ENTRY && tag != key_of(names) {
                     learned.push((row.entry as usize, key_of(names)));
                 }

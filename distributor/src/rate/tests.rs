@@ -10,7 +10,6 @@ use sextant_kv::{
     Machine,
     testing::{Link, connect},
 };
-use sextant_shares::Place;
 use tokio::{
     task::JoinHandle,
     time::{Instant, sleep},
@@ -69,6 +68,7 @@ impl World {
                             &limits,
                             Limit::Samples,
                             request,
+                            false,
                             now_ms,
                         ) {
                             Verdict::Shed(_) => unreachable!("the request does not allow that"),
@@ -86,6 +86,25 @@ impl World {
             }
         }
         results
+    }
+}
+
+#[test]
+fn a_flood_is_shed_only_if_another_namespace_may_wait_behind_it() {
+    let limits = TenantLimits { ingestion_rate: 10.0, ..TenantLimits::default() };
+    for is_bystander_local in [false, true] {
+        let rates = Rates::default();
+        let admit = |namespace, tokens, is_local| {
+            let parts = &[(Place::new("eu", namespace), tokens)];
+            let request = Request { parts, may_shed: true, ..Request::default() };
+            rates.admit(&TenantId::anonymous(), &limits, Limit::Samples, request, is_local, 0)
+        };
+        assert_eq!(admit("noisy", 1000.0, false), Verdict::Accept);
+        assert_eq!(admit("shop", 1.0, is_bystander_local), Verdict::Accept);
+        match admit("noisy", 1000.0, false) {
+            Verdict::Wait(_) => assert!(is_bystander_local),
+            verdict => assert_eq!((verdict, is_bystander_local), (Verdict::Shed(vec![true]), false)),
+        }
     }
 }
 

@@ -8,6 +8,8 @@ use std::ops::Range;
 use super::{Context, Version, v1, v2};
 use crate::{
     RequestError,
+    refusal::REJECTED_ROWS,
+    usage::Reason,
     wire::{Field, Wire, WireError, put_field, wire_error},
     workspace::Workspace,
 };
@@ -27,8 +29,8 @@ pub(crate) struct Reader {
 
 #[derive(Clone)]
 struct LongSeries {
-    /// The fields that every piece needs.
-    shared: Vec<u8>,
+    /// The fields that every piece needs, unless they are too large.
+    shared: Option<Vec<u8>>,
     rest: Range<usize>,
 }
 
@@ -87,8 +89,15 @@ impl Reader {
             self.rest.start = walk(&raw[..*size], self.rest.start, context, rows, false)?;
             return Ok(());
         };
-        let (at, piece) = (long.rest.start, long.next_piece(raw)?);
+        let at = long.rest.start;
+        let (piece, oversized) = long.next_piece(raw)?;
         self.long.take_if(|long| long.rest.is_empty());
+        if oversized > 0 {
+            rows.refused.items += oversized;
+            rows.refused.by_reason.add(Reason::TooLarge, oversized);
+            rows.refused.push(REJECTED_ROWS, || (format!("at byte {at}"), SERIES_TOO_LARGE.to_owned()));
+        }
+        let Some(piece) = piece else { return Ok(()) };
         raw.truncate(*size);
         put_field(raw, series_field, &Field::Bytes(0..piece.len()), &piece);
         walk(&raw[..], *size, context, rows, true).map(drop).map_err(|e| wire_error(e.reason, at))
@@ -99,37 +108,44 @@ impl LongSeries {
     fn new(raw: &[u8], message: Range<usize>) -> Result<Self, WireError> {
         let (mut wire, mut shared) = (Wire::new(raw, message.clone()), Vec::new());
         while let (start, Some((number, _))) = (wire.pos(), wire.next()?) {
-            if !is_item(number) {
-                append(&mut shared, raw, start..wire.pos())?;
+            if !is_item(number) && !append(&mut shared, &raw[start..wire.pos()]) {
+                return Ok(Self { shared: None, rest: message });
             }
         }
-        Ok(Self { shared, rest: message })
+        Ok(Self { shared: Some(shared), rest: message })
     }
 
-    fn next_piece(&mut self, raw: &[u8]) -> Result<Vec<u8>, WireError> {
+    /// Also returns how many items it skipped because they fit no piece.
+    fn next_piece(&mut self, raw: &[u8]) -> Result<(Option<Vec<u8>>, u64), WireError> {
         let (mut wire, mut piece) = (Wire::new(raw, self.rest.clone()), self.shared.clone());
+        let (mut taken, mut oversized) = (0, 0);
         while let (start, Some((number, _))) = (wire.pos(), wire.next()?) {
             if is_item(number) {
-                let taken = piece.len() - self.shared.len();
-                if taken > 0 && taken + wire.pos() - start > PIECE_BYTES {
+                let item = &raw[start..wire.pos()];
+                if taken > 0 && taken + item.len() > PIECE_BYTES {
                     break;
                 }
-                append(&mut piece, raw, start..wire.pos())?;
+                if piece.as_mut().is_some_and(|piece| append(piece, item)) {
+                    taken += item.len();
+                } else {
+                    oversized += 1;
+                }
             }
             self.rest.start = wire.pos();
         }
-        Ok(piece)
+        Ok((piece.filter(|_| taken > 0 || oversized == 0), oversized))
     }
 }
 
-fn append(piece: &mut Vec<u8>, raw: &[u8], field: Range<usize>) -> Result<(), WireError> {
-    if piece.len() + field.len() > PIECE_BYTES_MAX {
-        return Err(wire_error(SERIES_TOO_LARGE, field.start));
+/// Returns false if the field does not fit.
+fn append(piece: &mut Vec<u8>, field: &[u8]) -> bool {
+    let fits = piece.len() + field.len() <= PIECE_BYTES_MAX;
+    if fits {
+        piece.extend_from_slice(field);
     }
-    piece.extend_from_slice(&raw[field]);
-    Ok(())
+    fits
 }
 
-/// The error for a series that cannot be split small enough.
+/// Why the items of a series that cannot be split small enough are rejected.
 pub(super) const SERIES_TOO_LARGE: &str =
     "the labels of a series and one of its histograms or exemplars exceed 2 MiB";

@@ -1,22 +1,16 @@
-//! Keeps one team's flood from delaying the others: it neither occupies the threads that serve all requests, nor an agent's queue.
+//! Keeps one team's large writes off the threads that serve all requests.
 
 use std::sync::LazyLock;
 
-use axum::{
-    body::HttpBody,
-    extract::Request,
-    http::{HeaderValue, StatusCode},
-    response::Response,
-};
+use axum::{body::HttpBody, extract::Request, response::Response};
 use sextant_model::TenantId;
-use sextant_proto::LASTING_LIMIT_HEADER;
 use sextant_server::{audit, threads};
 use tokio::{
     runtime::{Builder, Runtime},
     task::JoinSet,
 };
 
-use crate::{Distributor, rate::watch_for_flood};
+use crate::Distributor;
 
 /// A smaller body takes about as long to decode as to hand over.
 const BULK_BYTES_MIN: u64 = 4 << 10;
@@ -44,8 +38,8 @@ where
     F: Future<Output = Result<Response, E>> + Send + 'static,
 {
     let is_large = request.body().size_hint().exact().is_none_or(|bytes| bytes >= BULK_BYTES_MIN);
-    let work = watch_for_flood(handler(request));
-    let (served, is_flood) = if is_large
+    let work = handler(request);
+    if is_large
         && !distributor.teams(tenant).is_empty()
         && let Some(runtime) = &*THREADS
     {
@@ -55,10 +49,5 @@ where
         task.join_all().await.swap_remove(0)
     } else {
         work.await
-    };
-    let mut response = served?;
-    if is_flood && response.status() == StatusCode::TOO_MANY_REQUESTS {
-        response.headers_mut().insert(LASTING_LIMIT_HEADER, HeaderValue::from_static("true"));
     }
-    Ok(response)
 }

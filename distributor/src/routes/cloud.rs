@@ -82,7 +82,7 @@ async fn receive(
         tenant: &tenant,
         options: &options,
         receipt: &mut receipt,
-        stream_limit: None,
+        over_limit: None,
     };
     let response = match Box::pin(delivery.store(provider, &headers, body)).await {
         Ok(()) => {

@@ -11,14 +11,14 @@ use axum::{
     response::{IntoResponse, Response},
     routing::{MethodRouter, any},
 };
-use sextant_proto::{ErrorClass, LASTING_LIMIT_HEADER, WriteError};
+use sextant_proto::{ErrorClass, WriteError};
 use sextant_server::{Mount, TenantResolver, Tenants, error, one_tenant, routes, tenants::TENANT_HEADER};
 use tonic::codegen::Service;
 
 use crate::{
     Distributor,
     otlp::{
-        OtlpAnswer, OtlpHeaders, OtlpOptions, error_answer, export_lines, export_metrics, export_profiles,
+        OtlpAnswer, OtlpHeaders, OtlpOptions, error_answer, export_logs, export_metrics, export_profiles,
         export_traces, jaeger_service, logs_service, metrics_service, profiles_service, traces_service,
     },
 };
@@ -68,11 +68,7 @@ async fn export(
     };
     response(match signal {
         Signal::Metrics => export_metrics(&distributor, &tenant, &headers, body, &options).await,
-        Signal::Logs => {
-            let (answer, is_lasting) = export_lines(&distributor, &tenant, &headers, body).await;
-            let limit = (answer.status == 429).then(|| [(LASTING_LIMIT_HEADER, is_lasting.to_string())]);
-            return (limit, response(answer)).into_response();
-        }
+        Signal::Logs => export_logs(&distributor, &tenant, &headers, body).await,
         Signal::Traces => export_traces(&distributor, &tenant, &headers, body).await,
         Signal::Profiles => export_profiles(&distributor, &tenant, &headers, body).await,
     })

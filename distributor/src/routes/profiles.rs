@@ -19,7 +19,10 @@ use sextant_proto::WriteError;
 use sextant_server::{Mount, TenantResolver, Tenants, body::BodyKind, routes};
 
 use super::traces::{failure, tenant};
-use crate::{Distributor, profiles::Decoder};
+use crate::{
+    Distributor,
+    profiles::{Decoder, parca},
+};
 
 pub fn ingest_routes(distributor: Arc<Distributor>) -> Router {
     Router::new().mount(routes::PYROSCOPE_INGEST, ingest).with_state(distributor)
@@ -51,10 +54,17 @@ pub fn rpc_routes(distributor: &Arc<Distributor>, tenants: TenantResolver) -> Ro
             tenants.iter().for_each(|tenant| for_usage.usage().failed(tenant, &error));
         }),
     };
-    let parca = method::<WriteRawResponse>(&service, distributor, decode_parca);
+    let for_stream = distributor.clone();
+    let stream = service.exchange(move |requests| Box::pin(parca::write(for_stream.clone(), requests)));
     Router::new()
         .mount(routes::PYROSCOPE_PUSH, method::<PushResponse>(&service, distributor, decode_batch))
-        .mount(routes::PARCA_WRITE, parca)
+        .mount(routes::PARCA_WRITE, method::<WriteRawResponse>(&service, distributor, decode_parca))
+        .mount(
+            routes::PARCA_WRITE_ARROW,
+            method::<WriteRawResponse>(&service, distributor, parca::decode_arrow),
+        )
+        .mount(routes::PARCA_WRITE_STREAM, stream)
+        .mount(routes::PARCA_OFFER_SYMBOLS, service.unary(parca::decline_symbols))
 }
 
 fn method<T>(service: &Service, distributor: &Arc<Distributor>, decoder: Decoder) -> MethodRouter

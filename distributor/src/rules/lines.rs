@@ -3,18 +3,20 @@
 use std::{borrow::Cow, sync::Arc};
 
 use hashbrown::HashMap;
-use sextant_model::{CLUSTER_LABELS, LabelIter, MatchOp, Matcher, NAMESPACE_LABELS};
-use sextant_proto::{TenantNaming, volume::place_of};
-use sextant_relabel::{TextRule, apply_to_line};
+use sextant_limits::IngestRule;
+use sextant_model::{LabelIter, MatchOp, Matcher, place::Part};
+use sextant_proto::TenantNaming;
+use sextant_relabel::{Fate, Hints, Line, StreamChoice, TextRule, check_line_name, is_level};
 
+use super::names_owner;
 use crate::logs::{Pair, canonical_labels};
 
-/// In a selector, these also stand for OpenTelemetry's labels, or a team's mask would miss its OTLP logs.
-const PLACE_NAMES: [&str; 2] = ["cluster", "namespace"];
-
-/// A matcher for storage that selects at least the streams that a rule's matcher does.
+/// A matcher for storage that selects at least the streams with a line that a rule's matcher does.
 pub(super) fn widened(matcher: &Matcher) -> Option<Matcher> {
-    if !PLACE_NAMES.contains(&matcher.name.as_str()) || matcher.matches_empty() {
+    if is_level(&matcher.name) || check_line_name(&matcher.name).is_err() {
+        return None;
+    }
+    if matcher.matches_empty() {
         return Some(matcher.clone());
     }
     let is_plain = matcher.value.chars().all(|c| c.is_alphanumeric() || "-_.".contains(c));
@@ -22,12 +24,31 @@ pub(super) fn widened(matcher: &Matcher) -> Option<Matcher> {
     is_pattern.then(|| Matcher::new(&matcher.name, MatchOp::Regex, format!("|{}", matcher.value)).ok())?
 }
 
+/// Whether release 0.4.0 applies the rule to the stream.
+fn was_selected(rule: &IngestRule, labels: &[u8]) -> bool {
+    let label =
+        |wanted: &str| LabelIter::over(labels).find(|(name, _)| *name == wanted).map(|(_, value)| value);
+    rule.selector.iter().all(|matcher| {
+        let part = Part::named(&matcher.name).filter(|_| names_owner(&matcher.name));
+        matcher.matches(part.map_or_else(|| label(&matcher.name), |part| part.own(label)).unwrap_or(""))
+    })
+}
+
 /// A tenant's `log_rules` during one request.
 #[derive(Debug, Default)]
 pub(crate) struct LineRules {
     naming: Option<Arc<TenantNaming>>,
-    /// The indexes of the rules that select the current stream.
-    selected: Vec<usize>,
+    /// The current stream's labels before any redaction.
+    labels: Vec<u8>,
+    /// The indexes of the rules that may affect it.
+    selected: Vec<(usize, StreamChoice)>,
+    /// Whether each rule is a mask that finds nothing in the request's lines. Empty if the request was not searched.
+    is_idle: Vec<bool>,
+    /// Whether a selected rule is not.
+    reads_lines: bool,
+    /// Those of the next line.
+    pub hints: Hints,
+    buffer: Vec<u8>,
     /// By the hash of a redacted row, how many different rows have become it.
     variants: HashMap<u64, u64>,
     /// By the hash of such a row as it was sent, its number among them.
@@ -39,16 +60,31 @@ impl LineRules {
         Self { naming: Some(naming), ..Self::default() }
     }
 
+    fn rules(&self) -> &[IngestRule] {
+        self.naming.as_ref().map_or(&[], |naming| &naming.log_rules)
+    }
+
+    /// Searches a request that has all its lines and metadata as plain text, before its first stream.
+    pub(crate) fn search(&mut self, request: &[u8]) {
+        // A mask may also match what an earlier one has written.
+        let mut are_masks_idle = true;
+        let idle = self.rules().iter().map(|rule| {
+            are_masks_idle = are_masks_idle && !(rule.text.redacts() && rule.text.may_match(request));
+            are_masks_idle && rule.text.redacts()
+        });
+        self.is_idle = idle.collect();
+    }
+
     /// Starts a stream with these canonical labels.
     pub(crate) fn select(&mut self, labels: &[u8]) {
-        let value = |wanted: &str| match PLACE_NAMES.iter().position(|name| *name == wanted) {
-            Some(index) => place_of(labels)[index],
-            None => LabelIter::over(labels).find(|(name, _)| *name == wanted).map_or("", |(_, value)| value),
+        let choose = |(index, rule): (usize, &IngestRule)| {
+            Some((index, rule.text.choose(labels, (!rule.is_resolved).then(|| was_selected(rule, labels)))?))
         };
-        let rules = self.naming.iter().flat_map(|naming| &naming.log_rules).enumerate();
-        let selected = rules
-            .filter(|(_, rule)| rule.selector.iter().all(|matcher| matcher.matches(value(&matcher.name))));
-        self.selected = selected.map(|(index, _)| index).collect();
+        self.selected = self.rules().iter().enumerate().filter_map(choose).collect();
+        self.reads_lines = self.selected.iter().any(|(index, _)| self.is_idle.get(*index) != Some(&true));
+        if self.selects_stream() {
+            labels.clone_into(&mut self.labels);
+        }
     }
 
     #[inline]
@@ -56,34 +92,48 @@ impl LineRules {
         !self.selected.is_empty()
     }
 
-    /// Returns whether anything was redacted, or `None` if the line is dropped.
-    pub(crate) fn apply(&self, line: &mut Cow<'_, str>, metadata: &mut [Pair<'_>]) -> Option<bool> {
-        apply_to_line(self.selected(), line, metadata, |(_, value)| value)
+    /// What becomes of a line of the current stream. `None` if neither it nor its labels change.
+    pub(crate) fn fate(
+        &mut self,
+        text: &str,
+        metadata: &[Pair<'_>],
+        has_redacted_labels: bool,
+    ) -> Option<Fate> {
+        let mut fate = Fate::Unchanged;
+        if let Some(naming) = self.naming.as_ref().filter(|_| self.reads_lines) {
+            let busy = self.selected.iter().filter(|(index, _)| self.is_idle.get(*index) != Some(&true));
+            let rules = busy.map(|(index, choice)| (&naming.log_rules[*index].text, *choice));
+            fate = Line::new(&self.labels, text, metadata, &self.hints).fate(rules, &mut self.buffer);
+        }
+        (has_redacted_labels || !matches!(fate, Fate::Unchanged)).then_some(fate)
     }
 
-    fn selected(&self) -> impl Iterator<Item = &TextRule> {
-        self.naming.iter().flat_map(|naming| self.selected.iter().map(|index| &naming.log_rules[*index].text))
-    }
-
-    /// Applies only the `redact` rules, and returns whether any matched.
-    pub(crate) fn redact<T: AsRef<str> + From<String>>(&self, text: &mut T) -> bool {
-        self.selected().fold(false, |has_matched, rule| rule.redact(text) | has_matched)
+    /// The masks that select a line of the current stream.
+    pub(crate) fn masks(&self, text: &str, metadata: &[Pair<'_>]) -> Vec<&TextRule> {
+        let line = Line::new(&self.labels, text, metadata, &self.hints);
+        let rules = self.selected.iter().map(|(index, choice)| (&self.rules()[*index].text, *choice));
+        rules
+            .filter(|(rule, choice)| rule.redacts() && line.is_selected(rule, *choice))
+            .map(|(rule, _)| rule)
+            .collect()
     }
 
     /// The canonical labels with redacted values, if any matches. The cluster and the namespace stay, since they say who owns a line.
     pub(crate) fn redacted_labels(&self, labels: &[u8]) -> Option<Vec<u8>> {
-        if !self.selects_stream() {
+        let masks = self.masks("", &[]);
+        if !masks.iter().any(|mask| mask.may_match(labels)) {
             return None;
         }
         let mut pairs: Vec<Pair<'_>> =
             LabelIter::over(labels).map(|(name, value)| (name.into(), value.into())).collect();
-        let mut has_matched = false;
-        for (name, value) in &mut pairs {
-            if !CLUSTER_LABELS.contains(&&**name) && !NAMESPACE_LABELS.contains(&&**name) {
-                has_matched |= self.redact(value);
+        for (name, value) in pairs.iter_mut().filter(|(name, _)| !names_owner(name)) {
+            for mask in &masks {
+                if let Some(redacted) = mask.redacted_field(name, value, &Hints::default()) {
+                    *value = redacted.into();
+                }
             }
         }
-        has_matched.then(|| {
+        pairs.iter().any(|(_, value)| matches!(value, Cow::Owned(_))).then(|| {
             let mut redacted = Vec::new();
             canonical_labels(&mut pairs, &mut redacted);
             redacted
@@ -99,6 +149,6 @@ impl LineRules {
     }
 
     pub(crate) fn memory(&self) -> usize {
-        self.variants.allocation_size() + self.numbers.allocation_size()
+        self.variants.allocation_size() + self.numbers.allocation_size() + self.buffer.capacity()
     }
 }

@@ -1,6 +1,6 @@
 //! Shows what rules would drop and change, by running the write path's code on stored rows.
 
-use std::{borrow::Cow, sync::Arc};
+use std::{borrow::Cow, collections::BTreeSet, sync::Arc};
 
 use arrow_array::RecordBatch;
 use hashbrown::HashSet;
@@ -11,6 +11,7 @@ use sextant_proto::{
     TenantNaming,
     volume::{place_of, place_runs},
 };
+use sextant_relabel::{Fate, Line};
 use sextant_tables::{
     ArrowError, Signal,
     spans::{self, column, to_otlp},
@@ -20,7 +21,7 @@ use sextant_tables::{
 use super::{
     LineRules,
     lines::widened,
-    spans::{redact, verdicts},
+    spans::{has_value, redact, verdicts},
 };
 use crate::logs::{Pair, beginning};
 
@@ -31,6 +32,10 @@ const GROWN_BYTES_MAX: usize = 128 << 10;
 /// Of dropped rows, and of changed ones.
 const EXAMPLES_MAX: u64 = 10;
 const EXAMPLE_BYTES_MAX: usize = 2048;
+/// No rule applies to the series that Sextant generates. Collectors and agents send some of the same names, but with one of these labels.
+const GENERATED_PREFIXES: [&str; 4] =
+    ["traces_spanmetrics_", "traces_service_graph_", "sextant_usage_", "sextant:"];
+const SENDER_LABELS: [&str; 4] = ["job", "instance", "source", "__metrics_gen_instance"];
 
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
@@ -49,6 +54,8 @@ struct Outcome {
     changed: u64,
     /// Series that would get the labels of another, and overwrite its samples.
     merged: u64,
+    /// Series that the rules would affect if Sextant did not generate them itself.
+    generated: u64,
     examples: Vec<Example>,
 }
 
@@ -70,6 +77,12 @@ pub struct RulePreview {
     rules: Arc<TenantNaming>,
     #[serde(skip)]
     relabelled: HashSet<sextant_model::SeriesId>,
+    /// The names in selectors that no row has had yet.
+    #[serde(skip)]
+    unseen: BTreeSet<String>,
+    /// Affected series that are named like the results of rules.
+    #[serde(skip)]
+    recorded: u64,
     #[serde(flatten)]
     outcome: Outcome,
     /// Whether there are more rows than were examined.
@@ -105,7 +118,36 @@ impl RulePreview {
             rule.text.limit_growth(GROWN_BYTES_MAX);
         }
         let outcome = Outcome { signal: signal.name(), ..Outcome::default() };
-        Self { signal, rules: Arc::new(rules), relabelled: HashSet::new(), outcome, truncated: false }
+        let own: &[IngestRule] = match signal {
+            Signal::Metrics => &[],
+            Signal::Logs => &rules.log_rules,
+            Signal::Table(_) => &rules.span_rules,
+        };
+        let unseen = own.iter().flat_map(|rule| &rule.selector).map(|matcher| matcher.name.clone()).collect();
+        Self {
+            signal,
+            rules: Arc::new(rules),
+            relabelled: HashSet::new(),
+            unseen,
+            recorded: 0,
+            outcome,
+            truncated: false,
+        }
+    }
+
+    /// Sentences about where the rules do less, or more, than their author may think.
+    pub fn warnings(&self) -> Vec<String> {
+        let mut all = Vec::from_iter(self.rules.report(self.signal).sentences().cloned());
+        if self.examined() > 0 {
+            all.extend(self.unseen.iter().map(|name| format!("no examined row has a value for {name:?}")));
+        }
+        if let count @ 1.. = self.outcome.generated {
+            all.push(format!("{count} matching series stay as they are, because Sextant generates them; use span_rules or retention_series"));
+        }
+        if let count @ 1.. = self.recorded {
+            all.push(format!("{count} of the counted series look like results of rules, and stay as they are if Sextant evaluates those"));
+        }
+        all
     }
 
     /// The rules of all signals.
@@ -141,9 +183,18 @@ impl RulePreview {
             format!("the rules may give a series more than {GROWN_BYTES_MAX} bytes of labels")
         })?;
         let after = is_kept.then(|| builder.build());
+        let name = labels.get(sextant_model::METRIC_NAME).unwrap_or("");
+        let is_affected = after.as_ref() != Some(labels);
+        if GENERATED_PREFIXES.iter().any(|prefix| name.starts_with(prefix))
+            && SENDER_LABELS.iter().all(|name| labels.get(name).is_none())
+        {
+            self.outcome.generated += u64::from(is_affected);
+            return Ok(());
+        }
+        self.recorded += u64::from(is_affected && (name.contains(':') || name.starts_with("ALERTS")));
         self.outcome.merged +=
             u64::from(after.as_ref().is_some_and(|after| !self.relabelled.insert(after.series_id())));
-        if after.as_ref() != Some(labels) {
+        if is_affected {
             self.note(place_of(labels.as_bytes()), &labels.to_string(), after.map(|after| after.to_string()));
         }
         Ok(())
@@ -161,9 +212,16 @@ impl RulePreview {
             (LineRules::new(self.rules.clone()), Cow::Borrowed(line), sent.clone());
         rules.select(stream.as_bytes());
         let place = place_of(stream.as_bytes());
-        if rules.apply(&mut text, &mut metadata).is_none() {
-            self.note(place, line, None);
-        } else if text != line {
+        let stored = Line::new(stream.as_bytes(), line, &sent, &rules.hints);
+        self.unseen.retain(|name| stored.matches(&Matcher::equal(name, "")));
+        match rules.fate(line, &sent, false) {
+            Some(Fate::Dropped) => return self.note(place, line, None),
+            Some(Fate::Masked(masked)) => {
+                masked.apply(&mut text, metadata.iter_mut().map(|(_, value)| value))
+            }
+            _ => {}
+        }
+        if text != line {
             self.note(place, line, Some(text.into_owned()));
         } else if let Some(((name, before), (_, after))) =
             sent.iter().zip(&metadata).find(|(before, after)| before != after)
@@ -180,6 +238,11 @@ impl RulePreview {
     pub fn add_spans(&mut self, batch: &RecordBatch) -> Result<(), ArrowError> {
         self.outcome.examined += batch.num_rows() as u64;
         let rules = &self.rules.clone().span_rules;
+        for resolved in rules.iter().flat_map(IngestRule::span_matchers).flatten() {
+            if self.unseen.contains(&resolved.matcher.name) && has_value(&resolved, batch)? {
+                self.unseen.remove(&resolved.matcher.name);
+            }
+        }
         let (verdicts, names) = (verdicts(rules, batch)?, texts(batch.column(column::NAME))?);
         for (place, row) in place_runs(batch).flat_map(|(place, rows)| rows.map(move |row| (place, row))) {
             let Some(redacting) = &verdicts[row] else {

@@ -1,5 +1,6 @@
 //! HA pairs, through two distributors that share shards, a store and a clock.
 
+mod scrapes;
 mod sites;
 
 use std::sync::{
@@ -63,6 +64,12 @@ impl Pair {
 
     async fn send(&self, via: usize, series: &[Series]) -> RemoteWriteAnswer {
         self.distributors[via].0.send(&v1(series)).await
+    }
+
+    /// Lets the distributors commit their notes, and sets the clock. Tokio's time must be paused.
+    async fn advance(&self, second: i64) {
+        tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+        self.clock.store(second, SeqCst);
     }
 
     /// For each step, sets the clock and sends one sample of cluster `c`.
@@ -201,7 +208,7 @@ async fn mixed_requests_are_decided_per_series_whether_it_is_cached_or_not() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_exporters_own_cluster_label_is_deduplicated_within_each_pair() {
     let own = |site: &str, replica: &str, t| {
         let labels =
@@ -212,7 +219,7 @@ async fn an_exporters_own_cluster_label_is_deduplicated_within_each_pair() {
         for (per_request, distributors) in [(1, 1), (2, 1), (2, 2)] {
             let pair = Pair::new("");
             for second in (0..=60).step_by(10) {
-                pair.clock.store(second, SeqCst);
+                pair.advance(second).await;
                 for (index, replica) in names.into_iter().enumerate() {
                     // The first replicas stop, and the others take over at second 50.
                     if second > 20 && index % 2 == 0 {
@@ -258,13 +265,13 @@ async fn leading_another_cluster_does_not_make_a_standby_count() {
     assert_eq!((pair.stored("eu"), pair.stored("search")), (vec![(1, 'e'), (3, 'e')], vec![(2, 'e')]));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_target_is_stored_once_in_any_order_of_requests() {
     let replicas = ["eu-0", "eu-1", "us-0", "us-1"];
     for seed in 0..100 {
         let pair = Pair::new("");
         for second in [0, 10, 20, 30] {
-            pair.clock.store(second, SeqCst);
+            pair.advance(second).await;
             let mut order = Vec::from_iter(0..8_usize);
             let random = |step: &usize| xxhash_rust::xxh3::xxh3_64(&[seed, second as u8, *step as u8]);
             order.sort_by_key(random);
@@ -285,20 +292,16 @@ async fn a_target_is_stored_once_in_any_order_of_requests() {
         for (cluster, site) in [("eu", "eu"), ("us", "us"), ("search", "eu"), ("search", "us")] {
             let stored = pair.fake.lock().of(&format!("m{{cluster={cluster:?}, instance={site:?}}}")).samples;
             let rounds = Vec::from_iter(stored.iter().map(|sample| sample.0 / 10));
-            // The first sample may precede the election of its replica.
-            assert!(
-                rounds == [0, 1, 2, 3] || rounds == [1, 2, 3],
-                "seed {seed}, {cluster} of {site}: {rounds:?}"
-            );
+            assert_eq!(rounds, [0, 1, 2, 3], "seed {seed}, {cluster} of {site}");
         }
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_target_fails_over_although_another_site_has_a_replica_of_the_same_name() {
     let pair = Pair::new("");
     for second in (0..=260).step_by(10) {
-        pair.clock.store(second, SeqCst);
+        pair.advance(second).await;
         let all = [("eu", "p-0"), ("eu", "p-1"), ("us", "p-0"), ("us", "p-1")];
         for (index, (site, replica)) in all.into_iter().enumerate().skip(usize::from(second > 10)) {
             let labels =
@@ -311,33 +314,14 @@ async fn a_target_fails_over_although_another_site_has_a_replica_of_the_same_nam
         let stored = pair.fake.lock().of(&format!("m{{cluster=\"search\", instance={site:?}}}")).samples;
         Vec::from_iter(stored.iter().map(|sample| sample.0))
     };
-    assert_eq!(times("eu"), [0, 10, 241, 251, 261]);
+    assert_eq!(times("eu"), Vec::from_iter([0, 10].into_iter().chain((41..=261).step_by(10))));
     assert_eq!(times("us"), Vec::from_iter((0..=260).step_by(10)));
-}
-
-#[tokio::test]
-async fn only_the_targets_of_a_small_cluster_are_claimed_at_once() {
-    let series = |name, replica, instance: usize| {
-        let instance = instance.to_string();
-        Series::new(
-            &[("__name__", name), ("__replica__", replica), ("cluster", "c"), ("instance", &instance)],
-            1,
-            0.0,
-        )
-    };
-    for (name, targets, status) in [("m", 256, 204), ("m", 257, 202), ("up", 16, 204), ("up", 17, 202)] {
-        let pair = Pair::new("");
-        pair.send(0, &Vec::from_iter((1..=targets).map(|instance| series(name, "a", instance)))).await;
-        assert_eq!(pair.send(1, &[series("m", "b", 0)]).await.status, 202);
-        pair.send(0, &[sample("d", "b", 1)]).await;
-        assert_eq!(pair.send(1, &[series("m", "b", 0)]).await.status, status, "{targets} of {name}");
-    }
 }
 
 #[tokio::test]
 async fn a_retry_after_a_failover_is_not_mistaken_for_the_first_attempt() {
     let pair = Pair::new("");
-    pair.check(&[(0, 0, "a", 204)]).await;
+    pair.check(&[(-8, 0, "a", 204), (0, 0, "a", 204)]).await;
     // Other series reach every shard.
     let request: Vec<_> = (0..20)
         .map(|i| Series::new(&[("__name__", "n"), ("i", &i.to_string())], 5, 0.0))
@@ -346,7 +330,7 @@ async fn a_retry_after_a_failover_is_not_mistaken_for_the_first_attempt() {
     assert_eq!(pair.send(0, &request).await.status, 202);
     pair.clock.store(30, SeqCst);
     assert_eq!(pair.send(1, &request).await.status, 204);
-    assert_eq!(pair.stored("c"), [(0, 'a'), (5, 'b')]);
+    assert_eq!(pair.stored("c"), [(-8, 'a'), (0, 'a'), (5, 'b')]);
 }
 
 #[tokio::test]
@@ -367,7 +351,9 @@ async fn clusters_are_limited_and_forgotten() {
     let store = connect(&pair.machine).0;
     store.sync().await.unwrap();
     let keys: Vec<_> = store.view().scan("").map(|(key, _)| key.to_owned()).collect();
-    assert_eq!(keys, ["/ha/anonymous/c", "/ha/anonymous/e"]);
+    let (leases, elections) = keys.split_at(2);
+    assert!(leases.iter().all(|key| key.starts_with("/ha//targets/anonymous/")), "{keys:?}");
+    assert_eq!(elections, ["/ha/anonymous/c", "/ha/anonymous/e"]);
 }
 
 #[tokio::test]
@@ -433,7 +419,7 @@ async fn otlp_shares_the_election_and_tenants_do_not() {
 #[tokio::test]
 async fn after_downtime_the_elected_replica_has_another_failover_timeout() {
     let mut pair = Pair::new("");
-    pair.check(&[(0, 0, "a", 204)]).await;
+    pair.check(&[(-8, 0, "a", 204), (0, 0, "a", 204)]).await;
     pair.clock.store(35, SeqCst);
     pair.distributors[0] = pair.start();
     pair.check(&[(36, 0, "b", 503), (64, 0, "a", 204), (65, 0, "b", 202)]).await;

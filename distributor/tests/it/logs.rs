@@ -15,3 +15,4 @@ mod otlp;
 pub mod push;
 pub mod stored;
 mod syslog;
+mod truncated;

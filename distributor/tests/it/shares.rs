@@ -41,6 +41,29 @@ async fn write(bench: &Bench, protocol: &str, cluster: &str, namespace: &str) ->
 }
 
 #[tokio::test]
+async fn a_limit_on_series_or_streams_asks_for_no_retry() {
+    for (protocol, status) in [("v1", 400), ("v2", 400), ("metrics", 200), ("logs", 200)] {
+        let limits = TenantLimits { max_active_series: 1, max_streams: 1, ..TenantLimits::default() };
+        let bench = Bench::with(1, Default::default(), limits);
+        assert!(write(&bench, protocol, "eu", "first").await < 300, "{protocol}");
+        assert_eq!(write(&bench, protocol, "eu", "second").await, status, "{protocol}");
+    }
+}
+
+#[tokio::test]
+async fn a_series_with_huge_labels_costs_only_itself() {
+    let huge = "x".repeat(3 << 20);
+    let series = ["a", &huge, "b"].map(|value| Series::new(&[("__name__", "m"), ("l", value)], NOW_MS, 1.0));
+    for request in [v1(&series), v2(&series)] {
+        let bench = Bench::new(1);
+        assert_eq!(bench.send(&request).await.status, 400);
+        let mut metrics = String::new();
+        bench.distributor.metrics().render(&mut metrics);
+        assert!(metrics.contains("sextant_distributor_samples_total 2\n"), "{metrics}");
+    }
+}
+
+#[tokio::test]
 async fn only_who_has_used_up_the_rate_must_wait() {
     for protocol in ["v1", "v2", "metrics", "logs", "spans"] {
         let bench = Bench::with_limits(TenantLimits {

@@ -128,6 +128,31 @@ impl Group {
         }
     }
 
+    /// For each member, whether its value fell within the last `count` open rows. If those do not reach back to `since`, a member
+    /// with gaps in them may have fallen too.
+    pub(crate) fn may_fall(&self, count: usize, since: i64) -> Vec<bool> {
+        let rows = &self.rows[self.rows.len().saturating_sub(count)..];
+        let mut highest = vec![f64::NEG_INFINITY; self.len()];
+        let (mut falls, mut rises) = (vec![0; self.len()], vec![0; self.len()]);
+        for row in rows {
+            // Markers are NaN, and fail each comparison. The loop has no branches, so that it can be vectorised.
+            for (((highest, falls), rises), bits) in
+                highest.iter_mut().zip(&mut falls).zip(&mut rises).zip(&row.bits)
+            {
+                let value = f64::from_bits(*bits);
+                *falls += usize::from(value < *highest);
+                *rises += usize::from(value >= *highest);
+                *highest = if value > *highest { value } else { *highest };
+            }
+        }
+        let is_partial = rows.first().is_some_and(|first| since < first.t);
+        falls
+            .into_iter()
+            .zip(rises)
+            .map(|(falls, rises)| falls > 0 || is_partial && rises < rows.len())
+            .collect()
+    }
+
     /// Writes the float bits of consecutive members at one timestamp, and updates `memory`.
     #[inline]
     pub(crate) fn write(&mut self, slot: usize, t: i64, values: &[u64], memory: &mut usize) -> Written {

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use sextant_model::{Histogram, HistogramSample};
+use sextant_model::{Histogram, HistogramSample, varint};
 
 /// A piece becomes immutable at this many entries or bytes, so that a reader copies only the open piece.
 const PIECE_ENTRIES: usize = 32;
@@ -34,6 +34,8 @@ pub(crate) struct Histograms {
     sealed: Vec<Arc<Piece>>,
     open: Piece,
     newest: Option<i64>,
+    /// The [`super::tenant::Rows::arrival_ms`] of the last entry.
+    pub(crate) arrival_ms: i64,
 }
 
 impl Piece {
@@ -91,8 +93,13 @@ impl Histograms {
 
     /// The entries in the reverse order of their writes.
     pub(crate) fn latest_first(&self) -> impl Iterator<Item = (i64, Option<&[u8]>)> {
+        self.latest_with_starts().map(|(t, _, encoded)| (t, encoded))
+    }
+
+    /// [`Self::latest_first`], with the start after each timestamp.
+    pub(crate) fn latest_with_starts(&self) -> impl Iterator<Item = (i64, i64, Option<&[u8]>)> {
         let pieces = self.sealed.iter().map(Arc::as_ref).chain([&self.open]);
-        pieces.flat_map(|piece| piece.entries.iter().map(|entry| (entry.t, piece.encoded(entry)))).rev()
+        pieces.flat_map(|piece| piece.entries.iter().map(|e| (e.t, e.start, piece.encoded(e)))).rev()
     }
 
     /// Appends the histograms within a range, sorted by time.
@@ -134,6 +141,13 @@ impl Histograms {
 pub(crate) fn is_valid(encoded: &[u8]) -> bool {
     let mut rest = encoded;
     Histogram::decode(&mut rest).is_ok() && rest.is_empty()
+}
+
+/// Reads only the bits of the sum, which follows the version, the flags, the schema and the zero threshold.
+pub(crate) fn sum_bits(encoded: &[u8]) -> Option<u64> {
+    let mut rest = encoded.get(2..)?;
+    varint::get(&mut rest)?;
+    Some(u64::from_le_bytes(*rest.get(8..)?.first_chunk()?))
 }
 
 /// Decodes a histogram that was validated when it was applied.

@@ -47,6 +47,8 @@ struct HeldStream {
     span: (i64, i64),
     /// Duplicate and deleted rows, sorted.
     left_out: Vec<u32>,
+    /// What the rows added to the usage counters.
+    counted_bytes: usize,
 }
 
 /// One tenant's log batches in one generation, indexed by stream.
@@ -79,7 +81,7 @@ impl Entries for Streams<'_> {
 
 impl HeldStream {
     fn new(batch: &LogBatch, stream: u32, rows: Range<u32>, left_out: Vec<u32>) -> Self {
-        let mut held = Self { stream, rows, span: (i64::MAX, i64::MIN), left_out };
+        let mut held = Self { stream, rows, span: (i64::MAX, i64::MIN), left_out, counted_bytes: 0 };
         for t in held.ranges().into_iter().flatten().map(|row| batch.timestamp(row)) {
             held.span = (held.span.0.min(t), held.span.1.max(t));
         }

@@ -27,6 +27,10 @@ pub(crate) struct Side {
     gone: u64,
     hint: Option<u8>,
     newest: Option<i64>,
+    /// The [`super::tenant::Rows::arrival_ms`] of the last entry.
+    pub(crate) arrival_ms: i64,
+    /// That of the last entry that came out of order.
+    pub(crate) late_arrival_ms: i64,
 }
 
 impl Side {
@@ -34,6 +38,9 @@ impl Side {
     pub(crate) fn push(&mut self, t: i64, bits: Option<u64>, memory: &mut usize) {
         if bits.is_none() {
             self.gone |= 1 << self.t.len();
+        }
+        if Some(t) < self.newest {
+            self.late_arrival_ms = self.arrival_ms;
         }
         let capacity = self.t.capacity();
         self.t.push(t);

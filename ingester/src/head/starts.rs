@@ -75,6 +75,12 @@ impl Starts {
         }
     }
 
+    /// Whether one of the last `count` runs has an earlier start than the run before it.
+    pub(crate) fn went_back(&self, count: usize) -> bool {
+        let runs = self.older[self.older.len().saturating_sub(count)..].iter().chain([&self.newest]);
+        !runs.map(|run| run.start).is_sorted()
+    }
+
     /// Memory use in bytes.
     pub(crate) fn memory(&self) -> usize {
         size_of::<Self>() + self.older.capacity() * size_of::<Run>()

@@ -29,6 +29,7 @@ use super::{
     starts::Starts,
     table::TableRows,
     volume::Tally,
+    writers::{Arrivals, Overwrites},
 };
 
 type Map<K, V> = HashMap<K, V, RandomState>;
@@ -120,6 +121,7 @@ pub(crate) struct GroupEntry {
     last: SeriesRef,
     /// Whether the members joined in ref order.
     ordered: bool,
+    pub(crate) arrivals: Arrivals,
 }
 
 /// One tenant's series, index, samples and metadata in one generation.
@@ -146,6 +148,9 @@ pub(crate) struct Rows {
     pub(crate) t_max: i64,
     /// The first and last timestamp that the current batch has written.
     pub(crate) written: Option<(i64, i64)>,
+    /// When the current batch reached its distributor. 0 if Sextant has derived it, since a rule may correct its own samples.
+    pub(crate) arrival_ms: i64,
+    pub(crate) overwrites: Overwrites,
     pub(crate) memory: usize,
     /// Deletions applied after the generation was sealed.
     pub(crate) deletions: Vec<Deletion>,
@@ -172,6 +177,8 @@ impl Default for Rows {
             t_min: i64::MAX,
             t_max: i64::MIN,
             written: None,
+            arrival_ms: 0,
+            overwrites: Overwrites::default(),
             memory: 4096,
             deletions: Vec::new(),
         }
@@ -295,7 +302,9 @@ impl Rows {
     }
 
     fn write_values(&mut self, group: u32, slot: usize, first: SeriesRef, t: i64, values: &[u64]) {
-        match self.groups[group as usize].group.write(slot, t, values, &mut self.memory) {
+        let entry = &mut self.groups[group as usize];
+        entry.arrivals.add(self.arrival_ms, t);
+        match entry.group.write(slot, t, values, &mut self.memory) {
             Written::Rows(new) => self.samples += new as u64,
             Written::Late => {
                 for (k, &bits) in values.iter().enumerate() {
@@ -331,6 +340,7 @@ impl Rows {
             }
         }
         let h = self.histograms.entry(series).or_default();
+        h.arrival_ms = self.arrival_ms;
         self.samples += u64::from(h.push(t, start, Some(encoded), &mut self.memory));
     }
 
@@ -411,6 +421,7 @@ impl Rows {
                 first: series,
                 last: series,
                 ordered: true,
+                arrivals: Arrivals::default(),
             });
             self.memory += (self.groups.capacity() - capacity) * size_of::<GroupEntry>() + 64;
             if self.births.len() >= BIRTHS_MAX {
@@ -429,7 +440,9 @@ impl Rows {
             self.table.set_flags(series, BESIDE);
             self.memory += size_of::<Side>() + 16;
         }
-        self.sides.entry(series).or_default().push(t, bits, &mut self.memory);
+        let side = self.sides.entry(series).or_default();
+        side.arrival_ms = self.arrival_ms;
+        side.push(t, bits, &mut self.memory);
     }
 
     fn seal_if_full(&mut self, group: u32) {

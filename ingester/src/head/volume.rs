@@ -20,7 +20,7 @@ use foldhash::fast::RandomState;
 use hashbrown::{HashMap, HashTable};
 use sextant_model::METRIC_NAME;
 use sextant_proto::{
-    WriteBatchView,
+    NEW_SERIES_BASE, WriteBatchView,
     volume::{NAME_BYTES_MAX, OTHER},
 };
 use sextant_tables::Signal;
@@ -47,6 +47,7 @@ const IDLE_MS_MAX: i64 = 24 * 3_600_000;
 pub(crate) const KEY_LABELS: [&str; 4] = ["signal", "cluster", "namespace", "reason"];
 /// The end of the name of a counter's first series.
 const ROWS_SUFFIX: &str = "_rows_total";
+pub(crate) const BYTES: &str = "sextant_usage_bytes_total";
 /// The series of the reason [`sextant_proto::volume::DROPPED`], which has no label for it.
 pub(crate) const DROPPED_ROWS: &str = "sextant_usage_dropped_rows_total";
 
@@ -176,6 +177,7 @@ impl Counters {
 
     /// Notes the counters that a batch of usage series has published.
     pub(crate) fn published(&mut self, batch: &WriteBatchView<'_>) {
+        self.catch_up(batch);
         for series in &batch.new_series {
             let metric = label(series.labels, METRIC_NAME);
             if !metric.ends_with(ROWS_SUFFIX) {
@@ -190,6 +192,21 @@ impl Counters {
             counter.base = None;
             for left in [&mut counter.publications_left, &mut counter.sealed_publications_left] {
                 *left = left.saturating_sub(1);
+            }
+        }
+    }
+
+    /// Raises the bytes to those that the leader has published. 0.4.0 does not count the metadata of lines, so a replica that was
+    /// upgraded later has less, and would cause a counter reset as the next leader.
+    fn catch_up(&mut self, batch: &WriteBatchView<'_>) {
+        let refs = batch.runs.iter().flat_map(|run| run.first..run.first + run.count);
+        for (series, bytes) in refs.zip(batch.values()) {
+            if let Some(series) = batch.new_series.get(series.wrapping_sub(NEW_SERIES_BASE) as usize)
+                && label(series.labels, METRIC_NAME) == BYTES
+                && let Some(index) = self.find(KEY_LABELS.map(|name| label(series.labels, name)))
+            {
+                let total = &mut self.all[index as usize].total[1];
+                *total = (*total).max(bytes as u64);
             }
         }
     }

@@ -13,3 +13,4 @@ mod shares;
 mod support;
 mod twin;
 mod volume;
+mod writers;

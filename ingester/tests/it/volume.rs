@@ -9,7 +9,7 @@ use rand::{Rng, SeedableRng, rngs::StdRng};
 use sextant_model::{Histogram, Labels, NO_START, STALE_NAN_BITS};
 use sextant_proto::{
     BatchHeader, ShardClient, ShardId, SignalDeletion, WriteBatchBuilder,
-    volume::{SERIES_REPORT, key},
+    volume::{SERIES_REPORT, SERIES_USAGE, key},
 };
 use sextant_tables::Signal;
 use tempfile::TempDir;
@@ -162,4 +162,20 @@ async fn usage_takes_no_part_of_a_limit_and_names_a_label_that_is_rejected() {
     assert_eq!(points(&bench, "active_series").await, [(1, 5), (2, 10), (3, 2000)]);
     let wide = "label_values{label=id,metric=m,namespace=shop,shard=0,signal=metrics,workload=web}";
     assert_eq!(points(&bench, wide).await, [(2, 490), (3, 2000)]);
+}
+
+#[tokio::test]
+async fn a_replica_that_has_counted_fewer_bytes_continues_from_those_of_the_leader() {
+    let dir = TempDir::new().unwrap();
+    let bench = open(&dir).await;
+    append(&bench, scrape("shop", 0..1, 1), 0).await;
+    let mut labels = key("metrics", ["", "shop"], "").to_builder();
+    labels.set("__name__", "sextant_usage_bytes_total").set("shard", "0");
+    let mut of_leader = WriteBatchBuilder::default();
+    let series = of_leader.new_series(labels.build().as_bytes(), SERIES_USAGE);
+    of_leader.sample(series, 1, 1000.0, NO_START);
+    append(&bench, of_leader, 0).await;
+    append(&bench, scrape("shop", 0..1, 2), 0).await;
+    publish(&bench, [5]).await;
+    assert_eq!(points(&bench, "bytes_total").await.last(), Some(&(5, 1016)));
 }

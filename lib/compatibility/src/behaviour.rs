@@ -16,6 +16,10 @@ pub enum Behaviour {
     HostPodLabels,
     ExpiringTables,
     RetentionBySize,
+    InheritedRelabeling,
+    PlaceLabels,
+    ResolvedSelectors,
+    RecordedOrigin,
 }
 
 impl Behaviour {
@@ -30,6 +34,10 @@ impl Behaviour {
         Self::HostPodLabels,
         Self::ExpiringTables,
         Self::RetentionBySize,
+        Self::InheritedRelabeling,
+        Self::PlaceLabels,
+        Self::ResolvedSelectors,
+        Self::RecordedOrigin,
     ];
 
     /// Its name in stored records, which never changes.
@@ -45,6 +53,10 @@ impl Behaviour {
             Self::HostPodLabels => "host_pod_labels",
             Self::ExpiringTables => "expiring_tables",
             Self::RetentionBySize => "retention_by_size",
+            Self::InheritedRelabeling => "inherited_relabeling",
+            Self::PlaceLabels => "place_labels",
+            Self::ResolvedSelectors => "resolved_selectors",
+            Self::RecordedOrigin => "recorded_origin",
         }
     }
 
@@ -74,8 +86,20 @@ impl Behaviour {
             Self::ExpiringTables => {
                 "Without a bucket, upgraded_limits_file is ignored. The chart then also deletes old profiles, resources, events, audited writes and alert history."
             }
+            Self::PlaceLabels => {
+                "Series and log streams get cluster, namespace, pod, container and node if their sender names them differently, and so become new ones. Relabelling rules see these labels, and may drop more. A log shipper's service_name and host come from the pod instead of the application's fields or the job, so check masks and retention rules that select them."
+            }
+            Self::InheritedRelabeling => {
+                "The default drop_labels and metric_relabel_configs also apply to tenants that have their own."
+            }
+            Self::ResolvedSelectors => {
+                "Drop rules, retention rules and deletions also discard the rows that have a selected place, level or field under another protocol's name."
+            }
             Self::RetentionBySize => {
                 "Without a bucket, the chart deletes the oldest data before the volume fills."
+            }
+            Self::RecordedOrigin => {
+                "Agents add sextant_cluster to series that have a cluster label of their own, which so become new series. A comment or annotation with exported_cluster no longer changes what a rule sees."
             }
         }
     }
@@ -92,7 +116,13 @@ impl Behaviour {
             Self::TrimmedMetrics => "set the chart's agents.trimMetrics to false",
             Self::HostPodLabels => "set the chart's agents.hostPodLabels to false",
             Self::ExpiringTables => "set the chart's single.expireAllTables to false",
+            Self::PlaceLabels => "set distributor.place_labels to false",
+            Self::InheritedRelabeling => "list those two keys in the tenant's disabled_masks",
+            Self::ResolvedSelectors => "narrow or remove the rules that the overview lists as waiting",
             Self::RetentionBySize => "set the chart's single.retentionSize to off",
+            Self::RecordedOrigin => {
+                "set agent.scrape.origin_by_level to false, and add the matcher exported_cluster=~\".*\" to such a rule"
+            }
         }
     }
 
@@ -108,7 +138,11 @@ impl Behaviour {
             | Self::TrimmedMetrics
             | Self::HostPodLabels
             | Self::ExpiringTables
-            | Self::RetentionBySize => Level::V0_5,
+            | Self::RetentionBySize
+            | Self::InheritedRelabeling
+            | Self::PlaceLabels
+            | Self::ResolvedSelectors
+            | Self::RecordedOrigin => Level::V0_5,
         }
     }
 }

@@ -4,6 +4,9 @@ use serde::{Deserialize, Deserializer, Serialize, de::Error};
 use sextant_model::Matcher;
 use sextant_promql::parse_metric_selector;
 use sextant_relabel::TextRule;
+use sextant_tables::{Signal, spans};
+
+use crate::{ResolvedMatcher, resolve::attribute_key};
 
 /// Each rule may search every row.
 const RULES_MAX: usize = 1000;
@@ -16,10 +19,22 @@ pub struct IngestRule {
     /// Empty if the rule applies to all rows.
     pub selector: Vec<Matcher>,
     pub text: TextRule,
+    /// Whether it may drop what release 0.4.0 keeps, and need not mask all that it masks.
+    pub is_resolved: bool,
     pub(crate) section: Section,
 }
 
 impl IngestRule {
+    /// Whether a matcher of spans that cannot be resolved still selects an attribute of its very name, such as `event.type`.
+    pub fn names_attribute(matcher: &Matcher) -> bool {
+        !matcher.matches_empty() && (matcher.name.contains('.') || matcher.name == "duration")
+    }
+
+    /// What each matcher means for spans, or why it means nothing.
+    pub fn span_matchers(&self) -> impl Iterator<Item = Result<ResolvedMatcher, String>> {
+        self.selector.iter().map(|matcher| ResolvedMatcher::new(Signal::Table(spans::table()), matcher))
+    }
+
     pub(crate) fn name(&self) -> Option<&str> {
         self.section.name.as_deref()
     }
@@ -42,7 +57,9 @@ pub(crate) struct Section {
     #[serde(skip_serializing_if = "Option::is_none")]
     selector: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    regex: Option<String>,
+    field: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub regex: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     replacement: Option<String>,
 }
@@ -51,14 +68,29 @@ impl TryFrom<Section> for IngestRule {
     type Error = String;
 
     fn try_from(section: Section) -> Result<Self, String> {
-        let Section { action, selector, regex, replacement, .. } = section.clone();
+        let Section { action, selector, field, regex, replacement, .. } = section.clone();
         let selector = selector.as_deref().map(parse_metric_selector).transpose();
         let selector = selector.map_err(|e| format!("selector: {e}"))?.unwrap_or_default();
         Ok(Self {
-            text: TextRule::new(&action, &selector, &regex.unwrap_or_default(), replacement)?,
+            text: TextRule::with_field(
+                &action,
+                &selector,
+                field.as_deref().map(field_name),
+                &regex.unwrap_or_default(),
+                replacement,
+            )?,
+            is_resolved: false,
             selector,
             section,
         })
+    }
+}
+
+/// A field may be written as in a selector of spans. But `resource.id` is a field of its own, and must not mask every id.
+fn field_name(written: &str) -> &str {
+    match attribute_key(written) {
+        "id" | "name" | "type" => written,
+        key => key,
     }
 }
 

@@ -2,7 +2,7 @@
 //!
 //! Losing one of those would store a secret or delete rows. Other rules discard data, so a tenant's list replaces them.
 
-use crate::{IngestRule, RetentionRules, TenantLimits, TenantNaming};
+use crate::{IngestRule, RetentionRules, TenantLimits, TenantNaming, level::RELABELING_KEYS};
 
 /// The two halves of a section of the limits file.
 pub(crate) type Section<'a> = (&'a TenantLimits, &'a TenantNaming);
@@ -15,7 +15,8 @@ pub(crate) fn inherit(
 ) -> Result<(), String> {
     let masks = defaults.log_rules.iter().chain(&defaults.span_rules).filter(|rule| rule.text.redacts());
     let names = Vec::from_iter(masks.filter_map(IngestRule::name));
-    if let Some(unknown) = naming.disabled_masks.iter().find(|name| !names.contains(&name.as_str())) {
+    let is_known = |name: &str| names.contains(&name) || RELABELING_KEYS.contains(&name);
+    if let Some(unknown) = naming.disabled_masks.iter().find(|name| !is_known(name)) {
         return Err(format!(
             "disabled_masks: no `redact` rule in defaults has the name {unknown:?}; their names are {names:?}"
         ));
@@ -59,7 +60,7 @@ fn inherit_masks(own: &mut Vec<IngestRule>, defaults: &[IngestRule], disabled: &
 /// An empty list says that the tenant has no rules. A list that is too complex for more must stay valid.
 fn inherit_periods(own: &mut RetentionRules, defaults: &RetentionRules, period_ms: Option<i64>) {
     if !own.given().is_empty()
-        && own != defaults
+        && own.given() != defaults.given()
         && let Ok(all) = with_longer(own, defaults, period_ms)
     {
         *own = all;

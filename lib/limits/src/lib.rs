@@ -8,12 +8,16 @@
 //! **Architecture Invariant:** this crate reads no files. The code that watches the file calls
 //! [`LimitsHandle::replace`].
 
+mod handle;
 mod ingest_rule;
 mod inherit;
 mod label_sets;
+mod level;
 mod naming;
 mod otlp_logs;
 mod preview;
+mod report;
+mod resolve;
 mod retention;
 mod tenant;
 mod values;
@@ -25,16 +29,19 @@ use std::{
     time::Duration,
 };
 
-use arc_swap::ArcSwap;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use sextant_config::yaml::{self, ErrorKind};
 use sextant_model::{Matcher, TenantId};
 
+pub use handle::LimitsHandle;
 pub use ingest_rule::IngestRule;
 pub use label_sets::LabelSetLimit;
+pub use level::RuleLevel;
 pub use naming::{MetricRelabelRule, SpanDimension};
 pub use otlp_logs::{AttributeAction, OtlpLogs};
 pub use preview::ResultingPolicy;
+pub use report::RuleReport;
+pub use resolve::ResolvedMatcher;
 pub use retention::RetentionRules;
 use tenant::Changes;
 pub use tenant::{TenantLimits, TenantNaming};
@@ -53,11 +60,19 @@ pub struct StreamRetention {
 }
 
 /// A stream selector in the limits file, in LogQL syntax.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug)]
 pub struct StreamSelector {
     text: String,
     /// The matchers. Never empty.
     pub matchers: Vec<Matcher>,
+    /// The first selector of a list holds [`TenantLimits::stream_retention`] and the period that it is for, since that struct cannot grow.
+    resolved: Option<Arc<(LimitDuration, RetentionRules)>>,
+}
+
+impl PartialEq for StreamSelector {
+    fn eq(&self, other: &Self) -> bool {
+        self.text == other.text && self.matchers == other.matchers
+    }
 }
 
 impl Serialize for StreamSelector {
@@ -70,7 +85,7 @@ impl<'de> Deserialize<'de> for StreamSelector {
     fn deserialize<D: Deserializer<'de>>(d: D) -> Result<Self, D::Error> {
         let text = String::deserialize(d)?;
         let matchers = sextant_selector::parse_selector(&text).map_err(serde::de::Error::custom)?;
-        Ok(Self { text, matchers })
+        Ok(Self { text, matchers, resolved: None })
     }
 }
 
@@ -236,6 +251,7 @@ pub struct Limits {
     overrides: HashMap<TenantId, Arc<TenantLimits>>,
     default_naming: Arc<TenantNaming>,
     naming: HashMap<TenantId, Arc<TenantNaming>>,
+    level: RuleLevel,
 }
 
 impl Limits {
@@ -279,7 +295,8 @@ impl Limits {
             }
             overrides.insert(tenant, Arc::new(limits));
         }
-        Ok(Self { defaults, overrides, default_naming, naming })
+        let level = RuleLevel::default();
+        Ok(Self { defaults, overrides, default_naming, naming, level }.at(level))
     }
 
     /// The limits of tenants without an override.
@@ -305,48 +322,6 @@ impl Limits {
     /// The tenants that have an override.
     pub fn tenants(&self) -> impl Iterator<Item = &TenantId> {
         self.overrides.keys()
-    }
-}
-
-/// The current limits. Cheap to clone and read, and replaced atomically at runtime.
-#[derive(Clone, Debug, Default)]
-pub struct LimitsHandle(Arc<ArcSwap<Limits>>);
-
-impl LimitsHandle {
-    /// A handle that starts with these limits.
-    pub fn new(limits: Limits) -> Self {
-        Self(Arc::new(ArcSwap::from_pointee(limits)))
-    }
-
-    /// A tenant's current limits. Call this once per request, so that the request sees one version.
-    pub fn of(&self, tenant: &TenantId) -> Arc<TenantLimits> {
-        self.0.load().of(tenant).clone()
-    }
-
-    /// A tenant's current rules for names and labels.
-    pub fn naming(&self, tenant: &TenantId) -> Arc<TenantNaming> {
-        self.0.load().naming(tenant).clone()
-    }
-
-    /// [`Self::of`] and [`Self::naming`] from one version of the file. A new period with the old exceptions would delete too much.
-    pub fn with_naming(&self, tenant: &TenantId) -> (Arc<TenantLimits>, Arc<TenantNaming>) {
-        let limits = self.0.load();
-        (limits.of(tenant).clone(), limits.naming(tenant).clone())
-    }
-
-    /// The current limits of tenants without an override.
-    pub fn defaults(&self) -> Arc<TenantLimits> {
-        self.0.load().defaults().clone()
-    }
-
-    /// The current version of the file.
-    pub fn current(&self) -> Arc<Limits> {
-        self.0.load_full()
-    }
-
-    /// Replaces the current limits.
-    pub fn replace(&self, limits: Limits) {
-        self.0.store(Arc::new(limits));
     }
 }
 
@@ -376,13 +351,13 @@ mod tests {
     fn usual_yaml_is_read() {
         let text = "\u{feff}defaults:\r\n  max_active_series: 1.5e+06\r\n  max_line_size: 2e+06\r\n  discover_log_levels:\r\n  \
                     log_retention_streams: [{selector: '{a=\"b\"}', period: 1d}]\r\noverrides:\r\n  \
-                    a: &base {truncate_long_lines: yes, max_streams: 1}\r\n  \
+                    a: &base {truncate_long_lines: no, max_streams: 1}\r\n  \
                     1.10: {<<: *base, max_streams: 2, log_retention_streams: }\r\n";
         let limits = Limits::from_yaml(text, &TenantLimits::default()).unwrap();
         let expected = TenantLimits {
             max_active_series: 1_500_000,
             max_line_size: 2_000_000,
-            truncate_long_lines: true,
+            truncate_long_lines: false,
             max_streams: 2,
             ..TenantLimits::default()
         };

@@ -105,6 +105,7 @@ impl Limits {
         let changes: Changes = yaml::from_str(&lines.join("\n")).map_err(|error| error.to_string())?;
         let (mut limits, mut naming) = changes.apply(self.of(tenant), self.naming(tenant));
         inherit(&mut limits, &mut naming, defaults)?;
+        self.level().apply(&mut limits, &mut naming, Some(defaults));
 
         let (of_defaults, mut rules) = (lists(defaults), Vec::new());
         for (key, list) in lists((&limits, &naming)) {
@@ -135,7 +136,7 @@ impl RetentionRules {
     }
 }
 
-fn rules_key(signal: Signal) -> String {
+pub(crate) fn rules_key(signal: Signal) -> String {
     match signal {
         Signal::Metrics => "retention_series".to_owned(),
         Signal::Logs => "log_retention_streams".to_owned(),

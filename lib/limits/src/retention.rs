@@ -3,13 +3,16 @@
 //! Deletions cannot negate a selector, so "none of the earlier rules" is expanded: a row does not match `{a="1", b="2"}` if `a` is not 1,
 //! or if `a` is 1 and `b` is not 2.
 
-use std::collections::BTreeMap;
+mod cases;
+
+use std::{collections::BTreeMap, sync::Arc};
 
 use serde::{Deserialize, Deserializer, de::Error};
 use sextant_model::{MatchOp, Matcher};
-use sextant_tables::{Filter, Signal, Table, audit};
+use sextant_relabel::{RESOLVED_PREFIX, is_level};
+use sextant_tables::{Signal, Table, audit};
 
-use crate::{LimitDuration, values::by_table};
+use crate::{LimitDuration, TenantLimits, resolve::check_deletable, values::by_table};
 
 /// The most selectors that "none of the earlier rules" may expand to.
 const SELECTORS_MAX: usize = 1000;
@@ -18,12 +21,14 @@ const SELECTORS_MAX: usize = 1000;
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct RetentionRules {
     /// Selectors by their rule's period. `None` is for rows that match no rule. Unless this is empty, each row matches exactly one.
-    by_period: BTreeMap<Option<LimitDuration>, Vec<Vec<Matcher>>>,
+    by_period: Arc<BTreeMap<Option<LimitDuration>, Vec<Vec<Matcher>>>>,
     given: Vec<(Vec<Matcher>, LimitDuration)>,
+    /// Whether some rows have the longest period because their own would take too many selectors.
+    pub(crate) is_coarse: bool,
 }
 
 impl RetentionRules {
-    /// Fails if the rules expand to too many selectors.
+    /// Takes the names as stored ones. Fails if the rules expand to too many selectors.
     pub fn new<'a>(rules: impl IntoIterator<Item = (&'a [Matcher], LimitDuration)>) -> Result<Self, String> {
         let (mut by_period, mut unmatched) = (BTreeMap::<_, Vec<_>>::new(), vec![Vec::new()]);
         let given = Vec::from_iter(rules.into_iter().map(|(rule, period)| (rule.to_vec(), period)));
@@ -35,7 +40,7 @@ impl RetentionRules {
         if !by_period.is_empty() && !unmatched.is_empty() {
             by_period.insert(None, unmatched);
         }
-        Ok(Self { by_period, given })
+        Ok(Self { by_period: Arc::new(by_period), given, is_coarse: false })
     }
 
     /// The rules that [`Self::new`] was given.
@@ -50,17 +55,18 @@ impl RetentionRules {
         period: LimitDuration,
         default_ms: Option<i64>,
     ) -> Result<Self, String> {
-        if self.by_period.is_empty() && period.outlasts(default_ms) {
-            self.by_period.insert(None, vec![Vec::new()]);
+        let by_period = Arc::make_mut(&mut self.by_period);
+        if by_period.is_empty() && period.outlasts(default_ms) {
+            by_period.insert(None, vec![Vec::new()]);
         }
         let mut kept = Vec::new();
-        for (own, selectors) in &mut self.by_period {
+        for (own, selectors) in by_period.iter_mut() {
             if period.outlasts(own.map_or(default_ms, LimitDuration::get_ms)) {
                 kept.extend(take_matching(selectors, rule)?);
             }
         }
-        self.by_period.entry(Some(period)).or_default().extend(kept);
-        self.by_period.retain(|_, selectors| !selectors.is_empty());
+        by_period.entry(Some(period)).or_default().extend(kept);
+        by_period.retain(|_, selectors| !selectors.is_empty());
         Ok(self)
     }
 
@@ -92,7 +98,7 @@ impl RetentionRules {
             if table.name() == audit::NAME {
                 return Err(format!("{} cannot expire by selector: all tenants share it", table.name()));
             }
-            Filter::deletion(table, std::slice::from_ref(&matchers), 0..=0).map_err(|e| e.to_string())?;
+            matchers.iter().try_for_each(|matcher| check_deletable(table, matcher))?;
         }
         Ok(matchers)
     }
@@ -115,6 +121,38 @@ impl RetentionRules {
         let longest = self.longest_ms(default_ms);
         self.periods(default_ms)
             .filter_map(move |(all, period)| Some((all, period.filter(|_| period != longest)?)))
+    }
+}
+
+impl TenantLimits {
+    /// `log_retention_streams` with resolved names.
+    pub fn stream_retention(&self) -> RetentionRules {
+        let rules = &self.log_retention_streams;
+        let given = rules.iter().map(|rule| (&rule.selector.matchers[..], rule.period));
+        let Some(first) = rules.first() else { return RetentionRules::default() };
+        // The fields are public, so they may have changed since the rules were resolved.
+        match first.selector.resolved.as_deref() {
+            Some((period, known))
+                if *period == self.log_retention
+                    && known
+                        .given
+                        .iter()
+                        .map(|(selector, period)| (&selector[..], *period))
+                        .eq(given.clone()) =>
+            {
+                known.clone()
+            }
+            _ => RetentionRules::resolved(Signal::Logs, given, self.log_retention.get_ms(), false),
+        }
+    }
+
+    /// Resolves them once for all queries.
+    pub(crate) fn resolve_streams(&mut self, is_resolved: bool) {
+        let given = self.log_retention_streams.iter().map(|rule| (&rule.selector.matchers[..], rule.period));
+        let rules = RetentionRules::resolved(Signal::Logs, given, self.log_retention.get_ms(), is_resolved);
+        if let Some(first) = self.log_retention_streams.first_mut() {
+            first.selector.resolved = Some(Arc::new((self.log_retention, rules)));
+        }
     }
 }
 
@@ -146,14 +184,20 @@ fn take_matching(selectors: &mut Vec<Vec<Matcher>>, rule: &[Matcher]) -> Result<
 /// What `matcher` says of every row that matches `selector`, if that is evident.
 fn outcome(selector: &[Matcher], matcher: &Matcher) -> Option<bool> {
     selector.iter().filter(|known| known.name == matcher.name).find_map(|known| {
-        if known.op == MatchOp::Equal {
+        let is_related = known.value == matcher.value && [known.op, opposite(known.op)].contains(&matcher.op);
+        if is_related {
+            Some(known.op == matcher.op)
+        } else if matcher.name.strip_prefix(RESOLVED_PREFIX).is_some_and(is_level) {
+            // One line matches several spellings of its level.
+            None
+        } else if known.op == MatchOp::Equal {
             Some(matcher.matches(&known.value))
         } else if matcher.op == MatchOp::Equal {
             (!known.matches(&matcher.value)).then_some(false)
         } else {
-            let is_related =
-                known.value == matcher.value && [known.op, opposite(known.op)].contains(&matcher.op);
-            is_related.then_some(known.op == matcher.op)
+            let values = known.literals().filter(|_| !known.is_negative())?;
+            let first = matcher.matches(values.first()?);
+            values.iter().all(|value| matcher.matches(value) == first).then_some(first)
         }
     })
 }

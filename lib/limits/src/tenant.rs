@@ -118,7 +118,7 @@ limits! {
     out_of_order_window | "out_of_order_time_window": LimitDuration = LimitDuration::OFF,
     /// How far in the future a sample's timestamp may be; 0 accepts any.
     reject_future_samples: LimitDuration = LimitDuration::OFF,
-    /// Whether Prometheus HA pairs are deduplicated: of each cluster, only one replica's samples are stored.
+    /// Whether Prometheus HA pairs are deduplicated: of each target, only one replica's samples are stored.
     accept_ha_samples: bool = false,
     /// The label that names an HA pair.
     ha_cluster_label: String as "label_name" = "cluster".to_owned(),
@@ -128,7 +128,7 @@ limits! {
     ha_max_clusters: usize = 5000,
     /// How old the recorded time of an elected replica's last write may get while it keeps writing.
     ha_tracker_update_timeout: LimitDuration as "timeout" = LimitDuration::from_secs(15),
-    /// How long after that recorded time another replica is elected.
+    /// How long after that recorded time another replica is elected. A slow target gets its scrape interval plus the update timeout.
     ha_tracker_failover_timeout: LimitDuration as "timeout" = LimitDuration::from_secs(30),
     /// Size of a write request after decompression, in bytes.
     max_request_bytes: u64 as "bytes" = 64 << 20,
@@ -149,10 +149,10 @@ limits! {
     /// Size of one log line, in bytes.
     max_line_size: u64 as "bytes" = 1 << 20,
     /// Whether lines longer than `max_line_size` are truncated instead of rejected.
-    truncate_long_lines | "max_line_size_truncate": bool = false,
-    /// Total size of the names and values in one line's structured metadata, in bytes.
+    truncate_long_lines | "max_line_size_truncate": bool = true,
+    /// Total size of the names and values in one line's structured metadata, in bytes. The longest values are truncated to fit.
     max_structured_metadata_size: u64 as "bytes" = 64 << 10,
-    /// Entries in one line's structured metadata.
+    /// Entries in one line's structured metadata. Further ones are dropped, and the line is kept.
     max_structured_metadata_entries | "max_structured_metadata_entries_count": usize = 128,
     /// How old a log line may be when it arrives.
     reject_old_lines | "reject_old_samples_max_age": LimitDuration = LimitDuration::OFF,
@@ -167,10 +167,10 @@ limits! {
     discover_service_name: bool = true,
     /// How long log lines are kept; 0 keeps them forever.
     log_retention | "retention_period": LimitDuration = LimitDuration::OFF,
-    /// Retention overrides for selected streams: `[{selector: '{namespace="dev"}', period: 24h}]`. The first matching
+    /// Retention overrides for selected lines: `[{selector: '{namespace="dev"}', period: 24h}]`. The first matching
     /// selector applies.
     log_retention_streams: Vec<StreamRetention> as "list" = Vec::new(),
-    /// Size of one span or other table row, including its resource, in bytes.
+    /// Size of one span or other table row, including its resource, in bytes. A larger span is truncated.
     max_row_size: u64 as "bytes" = 4 << 20,
     /// Bytes of rows per second that one distributor accepts for each table. With `distributor.global_rate_limits`, all together.
     table_ingestion_rate: f64 as "byte_rate" = 0.0,
@@ -236,7 +236,7 @@ limits! {
     log_rules: Vec<IngestRule> as "ingest_rules",
     /// The same for spans and their attributes.
     span_rules: Vec<IngestRule> as "ingest_rules",
-    /// The names of the `redact` rules in `defaults` that do not apply to this tenant. The others apply even if it has its own `log_rules` or `span_rules`.
+    /// The names of the `redact` rules in `defaults` that do not apply to this tenant. The others apply even if it has its own `log_rules` or `span_rules`. The names `drop_labels` and `metric_relabel_configs` let its own lists replace the default ones.
     disabled_masks: Vec<String> as "list",
     /// Whether the names of OTLP metrics gain suffixes such as `_bytes` and `_total`. Unlike in Mimir, they do unless this is `false`.
     otel_metric_suffixes_enabled: Option<bool>,

@@ -14,6 +14,7 @@ mod logs;
 mod matcher;
 mod metadata_table;
 mod names;
+pub mod place;
 pub mod quote;
 mod re2;
 mod sample;

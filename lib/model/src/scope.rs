@@ -10,17 +10,19 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error as _};
 use xxhash_rust::xxh3::xxh3_128;
 
 use self::sight::{Conditions, Sight};
-use crate::{MatchOp, Matcher};
+use crate::{
+    MatchOp, Matcher,
+    place::{End, Part},
+};
 
 /// The labels that name the cluster of a series or stream. The first present one applies.
-pub const CLUSTER_LABELS: [&str; 2] = ["cluster", "k8s_cluster_name"];
+pub const CLUSTER_LABELS: [&str; 2] = Part::Cluster.labels();
 /// Like [`CLUSTER_LABELS`], for the namespace.
-pub const NAMESPACE_LABELS: [&str; 2] = ["namespace", "k8s_namespace_name"];
+pub const NAMESPACE_LABELS: [&str; 2] = Part::Namespace.labels();
 /// The label with the entries that a team's aggregate comes from. It separates the aggregates of teams that share a namespace.
 pub const SCOPE_LABEL: &str = "sextant_scope";
 /// The cluster and namespace labels of the two ends of a service graph's edge.
-const END_LABELS: [[&str; 2]; 2] =
-    [["client_cluster", "client_namespace"], ["server_cluster", "server_namespace"]];
+const END_LABELS: [[&str; 2]; 2] = [End::Client.labels(), End::Server.labels()];
 
 const GLOB_BYTES_MAX: usize = 253;
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'*');
@@ -174,7 +176,7 @@ impl Scope {
     }
 
     fn contains_place<'a>(&self, label: impl Fn(&str) -> Option<&'a str>) -> bool {
-        let (cluster, namespace) = (first(&label, CLUSTER_LABELS), first(&label, NAMESPACE_LABELS));
+        let (cluster, namespace) = (Part::Cluster.own(&label), Part::Namespace.own(&label));
         let is_inside = self.contains(cluster.unwrap_or(""), namespace.unwrap_or(""));
         if is_inside || namespace.is_some() {
             return is_inside;
@@ -193,10 +195,6 @@ impl Scope {
         other.entries.iter().all(contains)
             && other.given.iter().all(|entry| contains(entry) || self.given.contains(entry))
     }
-}
-
-fn first<'a>(label: &impl Fn(&str) -> Option<&'a str>, names: [&str; 2]) -> Option<&'a str> {
-    names.into_iter().filter_map(label).find(|value| !value.is_empty())
 }
 
 fn decode(encoded: &str) -> Result<String, String> {

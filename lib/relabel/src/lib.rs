@@ -1,10 +1,16 @@
-//! Relabelling: Prometheus' rules that change, keep and drop label sets.
+//! Prometheus' rules that change, keep and drop label sets, and the rules `drop` and `redact` (ADR 51).
 //!
 //! Rules are validated on construction, so applying them cannot fail.
 
 #![forbid(unsafe_code)]
 
+mod clue;
+mod field;
 mod file;
+mod level;
+mod line;
+mod mask;
+mod name;
 mod text;
 
 use std::fmt;
@@ -15,7 +21,11 @@ use serde::{Serialize, Serializer, ser::SerializeMap};
 use sextant_model::{LabelsBuilder, anchored_regex, is_valid_label_name};
 
 pub use self::{
+    field::Hints,
     file::{RelabelSection, expand_variables},
+    level::{DETECTED_LEVEL, Level},
+    line::{Fate, Line, Masked, StreamChoice, decide_by_stream},
+    name::{RESOLVED_PREFIX, check_line_name, check_spelling, in_shipper_object, is_level, json_clue},
     text::{TextRule, apply_to_line},
 };
 

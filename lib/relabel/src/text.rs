@@ -1,24 +1,40 @@
 //! The rules `drop` and `redact` for text, which agents and distributors apply alike.
 
-use std::borrow::Cow;
+use std::{borrow::Cow, sync::Arc};
 
 use regex::Regex;
 use sextant_model::{METRIC_NAME, Matcher, search_regex};
 
-const DEFAULT_REPLACEMENT: &str = "[REDACTED]";
+use crate::{
+    Hints, check_line_name,
+    clue::{Clues, is_obscured},
+    field::{each_form, is_identity},
+    mask::NamedField,
+};
 
-/// A `drop` or `redact` rule, without its selector.
+pub(crate) const DEFAULT_REPLACEMENT: &str = "[REDACTED]";
+
+/// A `drop` or `redact` rule. Only a [`Line`](crate::Line) applies its selector.
 #[derive(Clone, Debug)]
 pub struct TextRule {
-    regex: Regex,
+    pub(crate) regex: Regex,
+    pub(crate) clues: Arc<Clues>,
     /// `None` for `drop`.
-    replacement: Option<String>,
-    bytes_max: Option<usize>,
+    pub(crate) replacement: Option<String>,
+    /// The only field that it redacts.
+    pub(crate) field: Option<Arc<NamedField>>,
+    pub(crate) bytes_max: Option<usize>,
+    /// The matchers whose names mean something for a line.
+    pub(crate) selector: Vec<Matcher>,
+    /// Whether there are others.
+    pub(crate) is_unresolved: bool,
 }
 
 impl PartialEq for TextRule {
     fn eq(&self, other: &Self) -> bool {
-        self.regex.as_str() == other.regex.as_str() && self.replacement == other.replacement
+        self.regex.as_str() == other.regex.as_str()
+            && self.replacement == other.replacement
+            && self.field.as_ref().map(|field| &field.name) == other.field.as_ref().map(|field| &field.name)
     }
 }
 
@@ -30,22 +46,71 @@ impl TextRule {
         regex: &str,
         replacement: Option<String>,
     ) -> Result<Self, String> {
+        Self::with_field(action, selector, None, regex, replacement)
+    }
+
+    /// Like [`Self::new`], with the key `field`.
+    pub fn with_field(
+        action: &str,
+        selector: &[Matcher],
+        field: Option<&str>,
+        regex: &str,
+        replacement: Option<String>,
+    ) -> Result<Self, String> {
+        let regex = if field.is_some() && regex.is_empty() { "(?s).+" } else { regex };
         let replacement = match action {
             _ if selector.iter().any(|matcher| matcher.name == METRIC_NAME) => {
                 Err("selector: expected labels in braces, such as {namespace=\"shop\"}")
             }
             "drop" if replacement.is_some() => Err("only `redact` takes a replacement"),
+            "drop" if field.is_some() => {
+                Err("only `redact` takes a field; to drop by one, name it in the selector")
+            }
             "drop" if regex.is_empty() && selector.is_empty() => Err("`drop` needs a selector or a regex"),
             "drop" => Ok(None),
-            "redact" if regex.is_empty() => Err("`redact` needs a regex"),
+            "redact" if regex.is_empty() => Err("`redact` needs a regex or a field"),
             "redact" => Ok(Some(replacement.unwrap_or_else(|| DEFAULT_REPLACEMENT.to_owned()))),
             _ => Err("action: expected drop or redact"),
         }?;
+        let regex = search_regex(regex).map_err(|e| format!("regex: {e}"))?;
+        let field = field.map(NamedField::new).transpose().map_err(|e| format!("field: {e}"))?;
+        let resolved = selector.iter().filter(|matcher| check_line_name(&matcher.name).is_ok());
+        let resolved = Vec::from_iter(resolved.cloned());
         Ok(Self {
-            regex: search_regex(regex).map_err(|e| format!("regex: {e}"))?,
+            clues: Arc::new(field.as_ref().map_or_else(|| Clues::of(regex.as_str()), NamedField::clues)),
+            regex,
             replacement,
+            field: field.map(Arc::new),
             bytes_max: None,
+            is_unresolved: resolved.len() < selector.len(),
+            selector: resolved,
         })
+    }
+
+    /// Whether it can find anything in the names and values that these bytes hold. They may be in JSON or protobuf.
+    pub fn may_match(&self, bytes: &[u8]) -> bool {
+        self.clues.are_in(bytes) || is_obscured(bytes)
+    }
+
+    /// Whether it can find a field by its name.
+    pub fn names_field(&self) -> bool {
+        self.field.is_some() || self.clues.names_field && (self.redacts() || !self.clues.is_anchored)
+    }
+
+    /// Whether it drops a row because its regex matches this name together with this value.
+    pub fn drops_field(&self, name: &str, value: &str) -> bool {
+        let mut is_found = false;
+        if !self.redacts() && self.names_field() && self.has_clue(name, value) {
+            each_form(name, value, &mut |form, value| {
+                is_found |= self.regex.find_iter(form).any(|found| joins(name, found, value.start));
+            });
+        }
+        is_found
+    }
+
+    pub(crate) fn has_clue(&self, name: &str, value: &str) -> bool {
+        self.clues.are_in(value.as_bytes())
+            || (self.clues.names_field || self.field.is_some()) && self.clues.are_in(name.as_bytes())
     }
 
     /// For rules that are not trusted, since each can multiply a text's length. A text that may grow beyond `bytes` is replaced as a whole.
@@ -65,19 +130,7 @@ impl TextRule {
 
     /// The redacted text, or `None` if nothing matches.
     pub fn redacted(&self, text: &str) -> Option<String> {
-        let replacement = self.replacement.as_deref()?;
-        if let Some(bytes_max) = self.bytes_max {
-            let groups = replacement.matches('$').count();
-            let added: usize =
-                self.regex.find_iter(text).map(|found| replacement.len() + groups * found.len()).sum();
-            if added > bytes_max.saturating_sub(text.len()) {
-                return Some(DEFAULT_REPLACEMENT.to_owned());
-            }
-        }
-        match self.regex.replace_all(text, replacement) {
-            Cow::Owned(redacted) => Some(redacted),
-            Cow::Borrowed(_) => None,
-        }
+        self.redacted_field("", text, &Hints::default())
     }
 
     /// Redacts in place, and returns whether anything matched.
@@ -86,6 +139,14 @@ impl TextRule {
     }
 }
 
+/// Whether a match in a form of the field `name` reaches from before its value into it.
+pub(crate) fn joins(name: &str, found: regex::Match<'_>, value_start: usize) -> bool {
+    // A form may begin with a quote.
+    found.start() < value_start && value_start < found.end() && (found.start() <= 1 || !is_identity(name))
+}
+
+/// Unlike [`Line::fate`](crate::Line::fate), this sees no selectors and no names of metadata.
+///
 /// Applies rules in order to a log line and the values of its metadata. Returns whether anything was redacted, or `None` if the line is dropped.
 pub fn apply_to_line<'r, P, V: AsRef<str> + From<String>>(
     rules: impl IntoIterator<Item = &'r TextRule>,

@@ -1,6 +1,5 @@
 //! Whose share an entry or a request takes.
 
-use sextant_model::{CLUSTER_LABELS, LabelIter, NAMESPACE_LABELS};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use crate::teams::NO_TEAM;
@@ -39,16 +38,7 @@ impl Place {
 
     /// The cluster and the namespace in canonical labels.
     pub fn names(labels: &[u8]) -> [&str; 2] {
-        let (mut cluster, mut namespace) = (None, "");
-        // Labels are sorted, so the preferred name is the first for the cluster, and the last for the namespace.
-        for (name, value) in LabelIter::over(labels) {
-            if CLUSTER_LABELS.contains(&name) {
-                cluster.get_or_insert(value);
-            } else if NAMESPACE_LABELS.contains(&name) {
-                namespace = value;
-            }
-        }
-        [cluster.unwrap_or(""), namespace]
+        sextant_model::place::counted(labels)
     }
 
     /// The same place within a team from [`crate::Teams`]. A team has one share, like a cluster, for its namespaces in all clusters.

@@ -9,7 +9,7 @@ use std::{
 use arrow_array::{ArrayRef, RecordBatch, UInt64Array, new_null_array};
 use arrow_schema::{ArrowError, DataType, Field, Schema, SchemaRef};
 use parking_lot::RwLock;
-use sextant_model::TenantId;
+use sextant_model::{TenantId, place::Part};
 
 use crate::{Result, alerts, audit, kubernetes, profiles, spans, time_type};
 
@@ -18,11 +18,11 @@ pub const POSITION: &str = "wal_position";
 
 /// The columns that say where a row comes from, with the resource attributes that fill them. The first present one applies.
 pub const IDENTITY_COLUMNS: [(&str, &[&str]); 6] = [
-    ("cluster", &["k8s.cluster.name", "cluster"]),
-    ("namespace", &["k8s.namespace.name", "namespace"]),
-    ("pod", &["k8s.pod.name", "pod"]),
-    ("container", &["k8s.container.name", "container"]),
-    ("node", &["k8s.node.name", "node"]),
+    ("cluster", &Part::Cluster.attributes()),
+    ("namespace", &Part::Namespace.attributes()),
+    ("pod", &Part::Pod.attributes()),
+    ("container", &Part::Container.attributes()),
+    ("node", &Part::Node.attributes()),
     ("service_name", &["service.name"]),
 ];
 

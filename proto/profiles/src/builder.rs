@@ -14,7 +14,7 @@ use crate::{
 const TRUNCATED: &str = "[truncated]";
 const UNKNOWN: &str = "[unknown]";
 
-pub(crate) struct Builder<'a> {
+pub struct Builder<'a> {
     limits: &'a Limits<'a>,
     sample_types: Vec<ValueType>,
     frames: HashMap<Frame, u32>,
@@ -95,7 +95,7 @@ pub(crate) fn cut(name: &str) -> String {
 }
 
 /// The name of code without symbols, such as `libc.so.6+0x2a1c0`.
-pub(crate) fn address_name(path: &str, offset: u64) -> String {
+pub fn address_name(path: &str, offset: u64) -> String {
     match cut(path).rsplit('/').next() {
         Some("") | None => format!("{offset:#x}"),
         Some(file) => format!("{file}+{offset:#x}"),
@@ -103,7 +103,7 @@ pub(crate) fn address_name(path: &str, offset: u64) -> String {
 }
 
 /// A sample with only these labels. Those that hold the id of a span or a trace fill its fields instead.
-pub(crate) fn labelled<N: AsRef<str>, V: AsRef<str>>(
+pub fn labelled<N: AsRef<str>, V: AsRef<str>>(
     pairs: impl IntoIterator<Item = Result<(N, V)>>,
     limits: &Limits<'_>,
 ) -> Result<Sample> {

@@ -24,7 +24,7 @@ impl Error {
     }
 }
 
-pub(crate) fn malformed(reason: impl Display) -> Error {
+pub fn malformed(reason: impl Display) -> Error {
     Error::Malformed(reason.to_string())
 }
 

@@ -26,6 +26,17 @@ pub mod push;
 mod time;
 pub mod wire;
 
+/// What `sextant-parca` shares with the decoders of this crate. It is no stable API.
+#[doc(hidden)]
+pub mod decoding {
+    pub use crate::{
+        builder::{Builder, address_name, labelled},
+        error::malformed,
+        limits::at_most,
+        names::{SERVICE_NAME, add_time, name_of},
+    };
+}
+
 pub use batch::Batch;
 pub use error::Error;
 pub use limits::Limits;

@@ -39,7 +39,8 @@ impl<'a> Limits<'a> {
     }
 
     /// Accounts for memory that is about to be allocated.
-    pub(crate) fn charge(&self, bytes: usize) -> Result<()> {
+    #[doc(hidden)]
+    pub fn charge(&self, bytes: usize) -> Result<()> {
         let used = self.used.get().saturating_add(bytes);
         if used > DECODED_BYTES_MAX {
             return Err(Error::TooLarge("the profiles take more than 1 GiB when decoded".to_owned()));
@@ -54,7 +55,8 @@ impl<'a> Limits<'a> {
         Ok(())
     }
 
-    pub(crate) fn count_frames(&self, frames: usize) -> Result<()> {
+    #[doc(hidden)]
+    pub fn count_frames(&self, frames: usize) -> Result<()> {
         self.frames.set(self.frames.get().saturating_add(frames));
         if self.frames.get() <= FRAMES_MAX {
             return Ok(());
@@ -77,12 +79,17 @@ impl<'a> Limits<'a> {
             out.reserve_exact(step);
             let read = (&mut reader).take(step as u64).read_to_end(&mut out);
             let read = read.map_err(|e| malformed(format_args!("invalid gzip: {e}")))?;
-            self.inflated.set(self.inflated.get() + read);
-            self.check_size(self.inflated.get())?;
+            self.count_inflated(read)?;
             if read < step {
                 return Ok(out.into());
             }
         }
+    }
+
+    #[doc(hidden)]
+    pub fn count_inflated(&self, bytes: usize) -> Result<()> {
+        self.inflated.set(self.inflated.get().saturating_add(bytes));
+        self.check_size(self.inflated.get())
     }
 
     fn check_size(&self, bytes: usize) -> Result<()> {
@@ -95,7 +102,7 @@ impl<'a> Limits<'a> {
 }
 
 /// Fails if there are more than `max` of `what`.
-pub(crate) fn at_most(max: usize, count: usize, what: &str) -> Result<()> {
+pub fn at_most(max: usize, count: usize, what: &str) -> Result<()> {
     if count <= max {
         Ok(())
     } else {

@@ -6,10 +6,10 @@ use crate::{
 };
 
 pub(crate) const CPU: &str = "process_cpu";
-pub(crate) const SERVICE_NAME: &str = "service_name";
+pub const SERVICE_NAME: &str = "service_name";
 
 /// Sets the name that goes with a profile's types, and a period type if there is none.
-pub(crate) fn name_of(profile: &mut Profile) {
+pub fn name_of(profile: &mut Profile) {
     let types = || profile.sample_types.iter().map(|t| t.name.as_str());
     let known = |name: &str| match name {
         "cpu" => Some(CPU),
@@ -72,7 +72,7 @@ pub(crate) fn of_suffix(suffix: &str) -> (&'static str, ValueType, ValueType) {
 }
 
 /// Adds the time that the samples stand for, if a profile only counts them. Dashboards ask for the time.
-pub(crate) fn add_time(profile: &mut Profile, limits: &Limits<'_>) -> Result<()> {
+pub fn add_time(profile: &mut Profile, limits: &Limits<'_>) -> Result<()> {
     let only_counts = matches!(&profile.sample_types[..], [only] if only.name == SAMPLES.0);
     if !only_counts || profile.period <= 0 || profile.period_type.unit != "nanoseconds" {
         return Ok(());

@@ -14,6 +14,7 @@ mod json;
 mod labels;
 mod logql;
 mod logs;
+mod named_metrics;
 mod parse;
 pub(crate) mod pruning;
 mod regroup;

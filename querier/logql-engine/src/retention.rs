@@ -1,33 +1,79 @@
 //! Which lines have expired. Queries hide them whether or not the compactor has removed them yet.
 
 use sextant_model::{Labels, Matcher};
-use sextant_proto::{LimitDuration, TenantLimits};
+use sextant_proto::{LineDeletion, LogPart, TenantLimits};
 
-use crate::view::accepts;
+const MILLISECOND: i64 = 1_000_000;
 
-/// Selectors with their cutoffs in nanoseconds: earlier lines have expired. The first match counts, and the last matches every stream.
+/// Groups of selectors with their cutoffs in nanoseconds: earlier lines have expired. Each line matches exactly one selector.
 #[derive(Clone, Debug)]
-pub(crate) struct Retention(Vec<(Vec<Matcher>, i64)>);
+pub(crate) struct Retention(Vec<(Vec<Vec<Matcher>>, i64)>);
 
 impl Default for Retention {
     fn default() -> Self {
-        Self(vec![(Vec::new(), i64::MIN)])
+        Self(vec![(vec![Vec::new()], i64::MIN)])
     }
 }
 
 impl Retention {
     pub fn new(limits: &TenantLimits, now_ns: i64) -> Self {
-        let cutoff = |period: LimitDuration| {
-            period.get_ms().map_or(i64::MIN, |ms| now_ns.saturating_sub(ms.saturating_mul(1_000_000)))
+        let cutoff = |period_ms: Option<i64>| {
+            period_ms.map_or(i64::MIN, |ms| now_ns.saturating_sub(ms.saturating_mul(MILLISECOND)))
         };
-        let streams =
-            limits.log_retention_streams.iter().map(|s| (s.selector.matchers.clone(), cutoff(s.period)));
-        Self(streams.chain([(Vec::new(), cutoff(limits.log_retention))]).collect())
+        let (rules, default_ms) = (limits.stream_retention(), limits.log_retention.get_ms());
+        let mut all =
+            Vec::from_iter(rules.periods(default_ms).map(|(selectors, ms)| (selectors.to_vec(), cutoff(ms))));
+        if all.is_empty() {
+            all.push((vec![Vec::new()], cutoff(default_ms)));
+        }
+        all.sort_by_key(|(_, cutoff)| *cutoff);
+        Self(all)
     }
 
-    /// The cutoff of a stream.
+    /// The cutoff of all lines of a stream. Some may have a later one [by their fields](Self::by_fields).
     pub fn cutoff(&self, labels: &Labels) -> i64 {
-        self.0.iter().find(|(selector, _)| accepts(selector, labels)).map_or(i64::MIN, |(_, cutoff)| *cutoff)
+        let may_match = |selectors: &[Vec<Matcher>]| !LineDeletion::of(selectors, (0, 0), labels).is_empty();
+        self.0.iter().find(|(selectors, _)| may_match(selectors)).map_or(i64::MIN, |(_, cutoff)| *cutoff)
+    }
+
+    /// The selectors that may expire single lines from `start_ns` on, with the last millisecond that they expire.
+    pub fn by_fields(&self, start_ns: i64) -> Vec<(&[Vec<Matcher>], i64)> {
+        let groups = self.0[1..]
+            .iter()
+            .filter(|(selectors, cutoff)| start_ns < *cutoff && LineDeletion::any_resolved(selectors));
+        groups.map(|(selectors, cutoff)| (&selectors[..], cutoff.div_euclid(MILLISECOND) - 1)).collect()
+    }
+
+    /// Removes the expired rows. `by_field` gets the stream and the size of each in `range` that its stream's cutoff has left.
+    pub fn remove_expired(
+        &self,
+        parts: &mut [LogPart],
+        range: (i64, i64),
+        mut by_field: impl FnMut(&Labels, u64),
+    ) {
+        let groups = self.by_fields(range.0);
+        for LogPart { batch, streams } in parts {
+            for stream in streams {
+                let labels = stream.labels.clone();
+                let cutoff = self.cutoff(&labels);
+                let deletions = groups
+                    .iter()
+                    .flat_map(|(selectors, end)| LineDeletion::of(selectors, (i64::MIN, *end), &labels));
+                let deletions = Vec::from_iter(deletions);
+                stream.retain(|row| {
+                    let t = batch.timestamp(row);
+                    if t < cutoff || !deletions.iter().any(|d| d.overlaps(t, t)) {
+                        return t >= cutoff;
+                    }
+                    let (line, metadata) = (batch.line(row), Vec::from_iter(batch.metadata(row)));
+                    let is_expired = deletions.iter().any(|d| d.has(t, line, metadata.iter().copied()));
+                    if is_expired && (range.0..=range.1).contains(&t) {
+                        by_field(&labels, line.len() as u64);
+                    }
+                    !is_expired
+                });
+            }
+        }
     }
 
     /// Every cutoff that a stream can have.

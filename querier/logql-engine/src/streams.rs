@@ -133,6 +133,31 @@ fn add_names(names: &mut BTreeSet<String>, labels: &Labels) {
     }
 }
 
+/// Subtracts rows and bytes. A stream has an entry for each generation, and one in the result unless it has no row left.
+fn without(streams: Vec<LogStreamStats>, gone: BTreeMap<Labels, (u64, u64)>) -> Vec<LogStreamStats> {
+    let (mut left, mut changed) = (Vec::new(), BTreeMap::<Labels, (u64, u64)>::new());
+    for stream in streams {
+        if gone.contains_key(&stream.labels) {
+            let (rows, bytes) = changed.entry(stream.labels).or_default();
+            *rows += stream.rows;
+            *bytes += stream.bytes;
+        } else {
+            left.push(stream);
+        }
+    }
+    for (labels, (rows, bytes)) in changed {
+        let (gone_rows, gone_bytes) = gone[&labels];
+        if rows > gone_rows {
+            left.push(LogStreamStats {
+                labels,
+                rows: rows - gone_rows,
+                bytes: bytes.saturating_sub(gone_bytes),
+            });
+        }
+    }
+    left
+}
+
 /// Rows, bytes and chunks.
 type Counts = [u64; 3];
 
@@ -228,9 +253,23 @@ impl Counter<'_> {
                     streams.retain(|s| tenant.retention.cutoff(&s.labels).max(start) == start_ns);
                     all.extend(streams);
                 }
+                let last_ms = tenant.retention.by_fields(start).last().map(|(_, end_ms)| *end_ms);
+                if let Some(last_ms) = last_ms {
+                    let end_ns = select.end_ns.min((last_ms + 1).saturating_mul(1_000_000));
+                    let mut old =
+                        shards.log_lines(shard, LogSelect { end_ns, text: true, ..select.clone() }).await?;
+                    let mut expired = BTreeMap::<Labels, (u64, u64)>::new();
+                    tenant.retention.remove_expired(&mut old, (start, end_ns), |labels, size| {
+                        let (rows, bytes) = expired.entry(labels.clone()).or_default();
+                        *rows += 1;
+                        *bytes += size;
+                    });
+                    all = without(all, expired);
+                }
+                let text = along == Along::Text || last_ms.is_some();
                 let parts = match along {
                     Along::Nothing => Vec::new(),
-                    _ => shards.log_lines(shard, LogSelect { text: along == Along::Text, ..select }).await?,
+                    _ => shards.log_lines(shard, LogSelect { text, ..select }).await?,
                 };
                 Ok(vec![(all, parts)])
             }

@@ -23,8 +23,8 @@ use sextant_storage::{Manifests, StorageError};
 use tokio::{sync::Semaphore, task::JoinSet};
 
 use crate::{
-    ledger::{BYTES_MAX, Ledger, Record},
-    pending::{Pending, Reads, Target},
+    ledger::{BYTES_MAX, Ledger, Record, UNUSED_AFTER_MS},
+    pending::{Pending, Reads, Target, selects_everything},
 };
 
 /// A metric's first read is saved after at most this long.
@@ -56,7 +56,7 @@ struct Account {
 #[derive(Default)]
 struct Counts {
     unsaved: Ledger,
-    /// The hashes of the entries that were last saved.
+    /// The hashes of the entries that were last saved, and are far from counting as unused.
     saved: HashSet<u64>,
     hasher: RandomState,
     saved_at: Option<Instant>,
@@ -89,6 +89,9 @@ impl ReadCounter {
         let weak = Arc::downgrade(&counter);
         querier.observe_reads(Arc::new(move |reader, matchers, range_ms| {
             let Some(account) = weak.upgrade().map(|counter| counter.account(reader)) else { return };
+            if selects_everything(matchers) {
+                return;
+            }
             let (target, mut all) = (Target::of(matchers), account.pending.lock());
             all.entry(reader.scope().cloned()).or_insert_with(|| Pending::new(reader)).add(
                 target,
@@ -201,7 +204,10 @@ impl ReadCounter {
             }
             let is_unchanged = counts.is_empty() && ledger.version > 0;
             if is_unchanged || ledger.store(&**self.manifests.store(), tenant).await? {
-                next.saved = ledger.entries().map(|entry| next.hasher.hash_one(entry)).collect();
+                next.saved = ledger
+                    .entries_since(now_ms() - UNUSED_AFTER_MS / 2)
+                    .map(|entry| next.hasher.hash_one(entry))
+                    .collect();
                 *counts = next;
                 return Ok(());
             }

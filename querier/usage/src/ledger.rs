@@ -10,6 +10,8 @@ use sextant_storage::{Result, StorageError, paths};
 
 /// A larger ledger is [trimmed](Ledger::trim).
 pub(crate) const BYTES_MAX: usize = 8 << 20;
+/// A monthly report reads its metrics within this time.
+pub(crate) const UNUSED_AFTER_MS: i64 = 31 * 86_400_000;
 const RECORD_BYTES: usize = 48;
 /// Older versions stay for a few saves, so that a reader or a backup that has just listed one still finds it.
 const VERSIONS_KEPT: u64 = 4;
@@ -23,6 +25,11 @@ pub(crate) struct Record {
 }
 
 impl Record {
+    /// The count, or 0 if the last read is too long ago.
+    pub fn count_at(self, now_ms: i64) -> u64 {
+        if now_ms.saturating_sub(self.last_ms) > UNUSED_AFTER_MS { 0 } else { self.count }
+    }
+
     fn add(&mut self, other: Self) {
         *self =
             Self { count: self.count.saturating_add(other.count), last_ms: self.last_ms.max(other.last_ms) };
@@ -56,7 +63,15 @@ impl Ledger {
 
     /// The key and the metric name of each record.
     pub fn entries(&self) -> impl Iterator<Item = (&str, &str)> {
-        self.reads.iter().flat_map(|(key, names)| names.keys().map(move |name| (&**key, &**name)))
+        self.entries_since(i64::MIN)
+    }
+
+    /// The entries that have been read since a time.
+    pub fn entries_since(&self, since_ms: i64) -> impl Iterator<Item = (&str, &str)> {
+        self.reads.iter().flat_map(move |(key, names)| {
+            let recent = names.iter().filter(move |(_, record)| record.last_ms >= since_ms);
+            recent.map(move |(name, _)| (&**key, &**name))
+        })
     }
 
     pub fn bytes(&self) -> usize {

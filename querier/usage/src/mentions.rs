@@ -6,7 +6,7 @@ use regex::Regex;
 use serde_json::Value;
 use sextant_model::{METRIC_NAME, MatchOp, Matcher};
 
-use crate::pending::Target;
+use crate::pending::{Target, selects_everything};
 
 /// Stands for a variable. It is valid in names, strings and regular expressions.
 const ANY: &str = "__variable__";
@@ -24,6 +24,14 @@ static VARIABLE: LazyLock<Regex> = LazyLock::new(|| regex(r"\$\{[^}]*\}|\$\w+|\[
 static TOKEN: LazyLock<Regex> = LazyLock::new(|| {
     regex(r#"[a-zA-Z_:][\w:.]*|\{(?:[^{}"'`]|"(?:[^"\\]|\\.)*"|'(?:[^'\\]|\\.)*'|`[^`]*`)*\}"#)
 });
+/// SQL that compares the column `name` with a pattern: the function, the operator or comma, and the string.
+static NAME_PATTERN: LazyLock<Regex> = LazyLock::new(|| {
+    regex(r#"(?i)(?:(\w+)\s*\(\s*(?:\w+\.)?"?)?\bname"?\s*\)?\s*(i?like|similar\s+to|~~?\*?|,)\s*'([^']*)'"#)
+});
+/// An action of a Go template, and a string in it.
+static ACTION: LazyLock<Regex> = LazyLock::new(|| regex(r#"\{\{(?:"(?:[^"\\]|\\.)*"|`[^`]*`|[^"`}])*\}\}"#));
+static STRING: LazyLock<Regex> = LazyLock::new(|| regex(r#""((?:[^"\\]|\\.)*)"|`([^`]*)`"#));
+static PRINTF_VERB: LazyLock<Regex> = LazyLock::new(|| regex(r"%[-+#.\[\]0-9]*[a-zA-Z]"));
 
 /// What some queries refer to. It may have too much, such as the names of functions.
 #[derive(Debug, Default)]
@@ -39,6 +47,7 @@ impl Mentions {
     /// Adds a query in PromQL or SQL, with or without variables.
     pub fn add_query(&mut self, text: &str) {
         let text = VARIABLE.replace_all(text, ANY);
+        self.add_sql_patterns(&text);
         let mut word_end = None;
         for token in TOKEN.find_iter(&text) {
             let (has_name, word) = (
@@ -61,6 +70,40 @@ impl Mentions {
         }
     }
 
+    fn add_sql_patterns(&mut self, text: &str) {
+        for found in NAME_PATTERN.captures_iter(text) {
+            let function = found.get(1).map_or("", |name| name.as_str()).to_ascii_lowercase();
+            let (operator, string) = (found[2].to_ascii_lowercase(), &found[3]);
+            let literal = regex::escape(string);
+            let wildcards = |pattern: &str| pattern.replace(ANY, "%").replace('%', ".*").replace('_', ".");
+            let pattern = match (&*operator, &*function) {
+                ("like" | "ilike" | "~~" | "~~*", _) => wildcards(&regex::escape(&string.replace('\\', ""))),
+                ("~" | "~*", _) | (",", "regexp_like" | "regexp_match") => format!(".*(?:{string}).*"),
+                (",", "starts_with") => format!("{literal}.*"),
+                (",", "ends_with") => format!(".*{literal}"),
+                (",", "contains" | "strpos") => format!(".*{literal}.*"),
+                (",", _) => continue,
+                _ => wildcards(string),
+            };
+            if let Ok(matcher) = Matcher::new(METRIC_NAME, MatchOp::Regex, format!("(?i:{pattern})")) {
+                self.add_selector(vec![matcher]);
+            }
+        }
+    }
+
+    /// Adds what a rule's label or annotation may pass to the function `query`, which is any string of its actions.
+    pub fn add_template(&mut self, text: &str) {
+        let actions = || ACTION.find_iter(text).map(|action| action.as_str());
+        if !actions().any(|action| action.contains("query")) {
+            return;
+        }
+        for string in actions().flat_map(|action| STRING.captures_iter(action)) {
+            let (whole, [content]) = string.extract();
+            let query = serde_json::from_str(whole).unwrap_or_else(|_| content.to_owned());
+            self.add_query(&PRINTF_VERB.replace_all(&query, ANY));
+        }
+    }
+
     /// Adds the queries of a dashboard in Grafana's JSON.
     pub fn add_dashboard(&mut self, json: &Value) {
         self.add_part(json, "");
@@ -80,7 +123,7 @@ impl Mentions {
             matchers.iter().any(|m| m.name == METRIC_NAME && !m.is_negative() && !m.matches(ANY));
         matchers.retain(|m| !is_by_name || m.name == METRIC_NAME);
         match Target::of(&matchers) {
-            _ if matchers.is_empty() => false,
+            _ if selects_everything(&matchers) => false,
             Target::Name(name) => self.names.insert(name),
             Target::Pattern(text) if is_by_name => self.name_patterns.insert(text),
             Target::Pattern(text) => self.selectors.insert(text),
@@ -114,10 +157,11 @@ fn widened(matcher: Matcher) -> Option<Matcher> {
     Matcher::new(matcher.name, MatchOp::Regex, pattern.replace(ANY, "(?:.*)")).ok()
 }
 
-/// Reads the bytes as a query and as a dashboard.
+/// Reads the bytes as a query, a template and a dashboard.
 pub fn fuzz_mentions(bytes: &[u8]) {
     let mut mentions = Mentions::default();
     mentions.add_query(&String::from_utf8_lossy(bytes));
+    mentions.add_template(&String::from_utf8_lossy(bytes));
     mentions.add_dashboard(&serde_json::from_slice(bytes).unwrap_or_default());
 }
 
@@ -137,6 +181,15 @@ mod tests {
             (r#"info({"a.b", $filters})"#, "a.b target_info", 0),
             (r#"{__name__=~".+", job="a", pod="$pod"} unless {job="b"}"#, "", 2),
             ("SELECT * FROM samples WHERE name IN ('up', 'a.b')", "a.b up", 0),
+            (
+                r"FROM samples s WHERE (s.name LIKE 'node\_r%' OR lower(name) ILIKE 'U_')",
+                "node_rx_total up",
+                0,
+            ),
+            ("FROM samples WHERE name ~ '^job:' OR starts_with(name, 'len')", "job:up:sum length", 0),
+            ("FROM samples WHERE name LIKE 'node_${x}_total'", "node_rx_total node_tx_total", 0),
+            ("FROM samples WHERE name LIKE '%' OR name LIKE '$x%' OR pod_name LIKE 'u%'", "", 0),
+            (r#"count({__name__=~".+"}) + count({__name__!="", job=~"$job"})"#, "", 0),
         ] {
             let mut mentions = Mentions::default();
             let logs =

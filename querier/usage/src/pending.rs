@@ -34,6 +34,22 @@ impl Target {
     }
 }
 
+/// Whether a selector singles out no metric, as in a count of all series. Such a query says nothing about which ones are needed.
+pub(crate) fn selects_everything(matchers: &[Matcher]) -> bool {
+    /// Nearly every series has these.
+    const COMMON_LABELS: [&str; 5] = [METRIC_NAME, "job", "instance", "cluster", "namespace"];
+    /// Only a wildcard matches all of these.
+    const PROBES: [&str; 3] = ["q", "Z7", "_xj_0_kw"];
+    matchers.iter().all(|m| {
+        let is_wildcard = match m.op {
+            MatchOp::Equal => false,
+            MatchOp::Regex => PROBES.iter().all(|probe| m.matches(probe)),
+            MatchOp::NotEqual | MatchOp::NotRegex => m.value.is_empty(),
+        };
+        is_wildcard && (COMMON_LABELS.contains(&&*m.name) || m.matches(""))
+    })
+}
+
 #[derive(Clone, Copy)]
 pub(crate) struct Reads {
     pub count: u64,

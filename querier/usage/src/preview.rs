@@ -1,11 +1,13 @@
 //! `/retention/preview`: what a rule would expire now if it came first. The response has the shape of the preview of drop rules.
 
+mod lines;
+
 use std::{cmp::Reverse, collections::BTreeMap};
 
 use serde_json::{Value, json};
-use sextant_model::{CLUSTER_LABELS, Labels, Matcher, NAMESPACE_LABELS, TenantId, clock::now_ms};
+use sextant_model::{Labels, Matcher, TenantId, clock::now_ms, place};
 use sextant_proto::{LimitDuration, Limits, RetentionRules, SelectLimits};
-use sextant_querier_engine::{LogScope, PART_SAMPLES, Querier, QueryError, Selection, memory::parsing};
+use sextant_querier_engine::{PART_SAMPLES, Querier, QueryError, Selection, memory::parsing};
 use sextant_server::{BadParameter, Params};
 use sextant_tables::Signal;
 
@@ -19,12 +21,23 @@ struct Tally {
     /// The matching and the expiring rows, by cluster and namespace.
     rows: BTreeMap<[String; 2], [u64; 2]>,
     examples: Vec<Value>,
+    /// Whether some lines were not read.
+    is_partial: bool,
+}
+
+/// A rule with selectors of stored names.
+struct Rule {
+    /// The rows that it would keep for its period.
+    kept: Vec<Vec<Matcher>>,
+    /// Those of them that it would then expire.
+    expired: Vec<Vec<Matcher>>,
+    start: i64,
+    cutoff: i64,
 }
 
 impl Tally {
     fn add(&mut self, labels: &Labels, matching: u64, expiring: u64) {
-        let place = [CLUSTER_LABELS, NAMESPACE_LABELS]
-            .map(|names| names.iter().find_map(|name| labels.get(name)).unwrap_or_default());
+        let place = place::counted(labels.as_bytes());
         let rows = self.rows.entry(place.map(str::to_owned)).or_default();
         *rows = [rows[0] + matching, rows[1] + expiring];
         if expiring > 0 && self.examples.len() < EXAMPLES_MAX {
@@ -61,14 +74,35 @@ pub(crate) async fn preview(
         .scope()
         .is_none()
         .then(|| file.preview_retention_rule(&tenants[0], signal, &matchers, period));
-    let Tally { rows, examples } = match signal {
-        Signal::Metrics => Box::pin(samples(querier, tenants, matchers, start, cutoff)).await?,
-        Signal::Logs => Box::pin(lines(querier, tenants, matchers, start, cutoff)).await?,
-        Signal::Table(table) => Tally {
-            rows: querier.count_expiring(&tenants[0], table, matchers, start, cutoff).await?,
-            ..Tally::default()
-        },
+    let is_resolved = file.level().is_resolved;
+    let kept = RetentionRules::kept_by(signal, &matchers, is_resolved);
+    let rule =
+        Rule { kept, expired: RetentionRules::expired_by(signal, &matchers, is_resolved), start, cutoff };
+    let Tally { rows, examples, is_partial } = match signal {
+        Signal::Metrics => Box::pin(samples(querier, tenants, rule)).await?,
+        Signal::Logs => Box::pin(lines::count(querier, tenants, rule)).await?,
+        Signal::Table(table) => {
+            let mut tally = Tally::default();
+            for selector in rule.expired {
+                for (place, [matching, expiring]) in
+                    querier.count_expiring(&tenants[0], table, selector, start, cutoff).await?
+                {
+                    let rows = tally.rows.entry(place).or_default();
+                    *rows = [rows[0] + matching, rows[1] + expiring];
+                }
+            }
+            tally
+        }
     };
+    let mut warnings = Vec::from_iter(file.report_retention_rule(signal, &matchers).sentences().cloned());
+    if is_partial {
+        warnings.push(
+            "not all lines were searched for the selector's fields, so more may match; add a label to it"
+                .to_owned(),
+        );
+    } else if rows.is_empty() {
+        warnings.push("the selector matches no stored row".to_owned());
+    }
     let [examined, dropped] = [0, 1].map(|index| rows.values().map(|rows| rows[index]).sum::<u64>());
     let mut places = Vec::from_iter(rows);
     places.sort_by_key(|(_, [_, expiring])| Reverse(*expiring));
@@ -77,7 +111,7 @@ pub(crate) async fn preview(
     });
     let mut item = json!({
         "signal": name, "examined": examined, "dropped": dropped, "changed": 0, "truncated": places.len() > NAMESPACES_MAX,
-        "examples": examples, "namespaces": Vec::from_iter(namespaces),
+        "examples": examples, "namespaces": Vec::from_iter(namespaces), "warnings": warnings,
     });
     match policy {
         Some(Ok(policy)) => item["policy"] = json!(policy),
@@ -87,52 +121,29 @@ pub(crate) async fn preview(
     Ok(json!({"status": "success", "data": [item]}))
 }
 
-async fn samples(
-    querier: &Querier,
-    tenants: &[TenantId],
-    matchers: Vec<Matcher>,
-    start: i64,
-    cutoff: i64,
-) -> Result<Tally, QueryError> {
+async fn samples(querier: &Querier, tenants: &[TenantId], rule: Rule) -> Result<Tally, QueryError> {
     let limits = SelectLimits { samples_max: usize::MAX, ..querier.select_limits(&querier.limits(tenants)) };
-    let selection = Selection { matchers, start, end: i64::MAX, limits };
+    let Rule { kept, expired, start, cutoff } = rule;
     let read = querier.read_metrics(tenants, move |dataset| async move {
-        let (parts, mut tally) = (dataset.select_parts(&selection, PART_SAMPLES, 1).await?, Tally::default());
-        for part in 0..parts.len() {
-            let set = parts.read(part).await?;
-            for (index, labels) in set.labels.iter().enumerate() {
-                let (floats, histograms) = (set.floats(index).0, set.histograms(index));
-                let expiring =
-                    floats.partition_point(|t| *t < cutoff) + histograms.partition_point(|h| h.t < cutoff);
-                tally.add(labels, (floats.len() + histograms.len()) as u64, expiring as u64);
+        let mut tally = Tally::default();
+        for matchers in kept {
+            let selection = Selection { matchers, start, end: i64::MAX, limits };
+            let parts = dataset.select_parts(&selection, PART_SAMPLES, 1).await?;
+            for part in 0..parts.len() {
+                let set = parts.read(part).await?;
+                for (index, labels) in set.labels.iter().enumerate() {
+                    let matches = |m: &Matcher| m.matches(labels.get(&m.name).unwrap_or(""));
+                    let cutoff =
+                        if expired.iter().any(|all| all.iter().all(matches)) { cutoff } else { i64::MIN };
+                    let (floats, histograms) = (set.floats(index).0, set.histograms(index));
+                    let expiring = floats.partition_point(|t| *t < cutoff)
+                        + histograms.partition_point(|h| h.t < cutoff);
+                    tally.add(labels, (floats.len() + histograms.len()) as u64, expiring as u64);
+                }
+                tokio::task::yield_now().await;
             }
-            tokio::task::yield_now().await;
         }
         Ok(tally)
     });
     read.await
-}
-
-async fn lines(
-    querier: &Querier,
-    tenants: &[TenantId],
-    matchers: Vec<Matcher>,
-    start: i64,
-    cutoff: i64,
-) -> Result<Tally, QueryError> {
-    let [start, cutoff] = [start, cutoff.max(start)].map(|ms| ms.saturating_mul(1_000_000));
-    let scope = LogScope::new(tenants, &querier.query_memory(tenants));
-    let read = querier.logs(&scope, move |view| {
-        let (selectors, mut tally) = ([matchers.clone()], Tally::default());
-        async move {
-            if start < cutoff {
-                let expiring = view.streams(&selectors, (start, cutoff - 1)).await?;
-                expiring.iter().for_each(|stream| tally.add(&stream.labels, stream.rows, stream.rows));
-            }
-            let kept = view.streams(&selectors, (cutoff, i64::MAX)).await?;
-            kept.iter().for_each(|stream| tally.add(&stream.labels, stream.rows, 0));
-            Ok(tally)
-        }
-    });
-    Ok(read.await?.value)
 }

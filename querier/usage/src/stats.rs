@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use serde::Serialize;
-use sextant_model::{TenantId, search_regex};
+use sextant_model::{TenantId, clock::now_ms, search_regex};
 use sextant_querier_engine::{Language, QueryError};
 use sextant_server::{BadParameter, Params};
 
@@ -92,7 +92,7 @@ async fn all(
         Metric {
             metric_name: name,
             // Clients of VictoriaMetrics take 0 for unused.
-            query_requests_count: record.count.max(u64::from(!used_by.is_empty())),
+            query_requests_count: record.count_at(now_ms()).max(u64::from(!used_by.is_empty())),
             last_query_request_timestamp: record.last_ms / 1000,
             used_by,
         }

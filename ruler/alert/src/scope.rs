@@ -3,20 +3,20 @@
 //! An aggregate may have no cluster or namespace, which would hide it from its own team. It gets the patterns of a scope entry as
 //! values: `shop-*` matches itself, and otherwise only patterns that cover it.
 
-use sextant_model::{CLUSTER_LABELS, Glob, Labels, NAMESPACE_LABELS, SCOPE_LABEL, Scope, ScopeEntry};
+use sextant_model::{Glob, Labels, SCOPE_LABEL, Scope, ScopeEntry, place::Part};
 
 /// A longer value of [`SCOPE_LABEL`] is replaced by a digest, since labels have a size limit.
 const LABEL_BYTES_MAX: usize = 2048;
 
 /// The Kubernetes cluster of an alert whose `cluster` is an exporter's or a rule's own.
-pub const ORIGIN_LABEL: &str = "sextant_cluster";
+pub const ORIGIN_LABEL: &str = sextant_model::place::ORIGIN_LABEL;
 
 /// A cluster and a namespace.
 pub type Place<'a> = [Option<&'a str>; 2];
 
 /// The cluster and the namespace in labels.
 pub fn place(labels: &Labels) -> Place<'_> {
-    [CLUSTER_LABELS, NAMESPACE_LABELS].map(|names| names.into_iter().find_map(|name| labels.get(name)))
+    [Part::Cluster, Part::Namespace].map(|part| part.own(|name| labels.get(name)))
 }
 
 /// Like [`place`], without values that stand for several names.
@@ -63,7 +63,7 @@ pub fn confine(scope: Option<&Scope>, labels: Labels) -> Labels {
         None => 2,
     });
     let (values, mut confined) = (entry.map(globs).unwrap_or_default(), labels.to_builder());
-    for (at, label) in [CLUSTER_LABELS[0], NAMESPACE_LABELS[0]].into_iter().enumerate() {
+    for (at, label) in [Part::Cluster.label(), Part::Namespace.label()].into_iter().enumerate() {
         let (None, Some(value)) = (kept[at], values[at]) else { continue };
         confined.set(label, value.as_str());
         if let Some(outside) = names[at] {

@@ -94,11 +94,9 @@ groups:
       # A sampler may prefer failures. The Collector's metrics can precede it, so they replace ours if they have clearly more requests.
       - record: sextant:collector_outcomes:rate5m
         expr: |
-          sum by (cluster, namespace, service, status_code) (label_replace(label_join(
-            rate(traces_span_metrics_calls_total{span_kind=~"SPAN_KIND_(SERVER|CONSUMER)", cluster!=""}[5m])
-            or label_join(rate(traces_span_metrics_calls_total{span_kind=~"SPAN_KIND_(SERVER|CONSUMER)", cluster=""}[5m]),
-              "cluster", "", "k8s_cluster_name"),
-          "service", "", "service_name"), "namespace", "$1", "k8s_namespace_name", "(.+)"))
+          sum by (cluster, namespace, service, status_code) (label_join(
+            rate(traces_span_metrics_calls_total{span_kind=~"SPAN_KIND_(SERVER|CONSUMER)"}[5m]),
+          "service", "", "service_name"))
       - record: sextant:collector_served:rate5m
         expr: |
           sum by (cluster, namespace, service) (sextant:collector_outcomes:rate5m)
@@ -199,11 +197,9 @@ groups:
           )
       - record: sextant:collector_outcomes:increase1h
         expr: |
-          sum by (cluster, namespace, service, status_code) (label_replace(label_join(
-            increase(traces_span_metrics_calls_total{span_kind=~"SPAN_KIND_(SERVER|CONSUMER)", cluster!=""}[1h])
-            or label_join(increase(traces_span_metrics_calls_total{span_kind=~"SPAN_KIND_(SERVER|CONSUMER)", cluster=""}[1h]),
-              "cluster", "", "k8s_cluster_name"),
-          "service", "", "service_name"), "namespace", "$1", "k8s_namespace_name", "(.+)"))
+          sum by (cluster, namespace, service, status_code) (label_join(
+            increase(traces_span_metrics_calls_total{span_kind=~"SPAN_KIND_(SERVER|CONSUMER)"}[1h]),
+          "service", "", "service_name"))
       - record: sextant:collector_served:increase1h
         expr: |
           sum by (cluster, namespace, service) (sextant:collector_outcomes:increase1h)

@@ -5,11 +5,9 @@ groups:
       # The Collector's span metrics can be taken before sampling, so they replace ours.
       - record: sextant:collector_calls:rate5m
         expr: |
-          sum by (cluster, namespace, service, status_code) (label_replace(label_join(
-            rate(traces_span_metrics_calls_total{span_kind=~"SPAN_KIND_(SERVER|CONSUMER)", cluster!=""}[5m])
-            or label_join(rate(traces_span_metrics_calls_total{span_kind=~"SPAN_KIND_(SERVER|CONSUMER)", cluster=""}[5m]),
-              "cluster", "", "k8s_cluster_name"),
-          "service", "", "service_name"), "namespace", "$1", "k8s_namespace_name", "(.+)"))
+          sum by (cluster, namespace, service, status_code) (label_join(
+            rate(traces_span_metrics_calls_total{span_kind=~"SPAN_KIND_(SERVER|CONSUMER)"}[5m]),
+          "service", "", "service_name"))
           and sextant:collector_calls:irate
       # They replace nothing if they miss most spans, or place a service elsewhere than its spans do. The last line removes `cluster`.
       - record: sextant:collector_requests:rate5m
@@ -20,11 +18,9 @@ groups:
             unless on (cluster, service) label_join(label_join(sextant:service_requests:rate45s, "of", "", "cluster"), "cluster", "", "none")
       - record: sextant:collector_latency_seconds:p95_5m
         expr: |
-          histogram_quantile(0.95, sum by (cluster, namespace, service, le) (label_replace(label_join(
-            rate(traces_span_metrics_duration_milliseconds_bucket{span_kind=~"SPAN_KIND_(SERVER|CONSUMER)", cluster!=""}[5m])
-            or label_join(rate(traces_span_metrics_duration_milliseconds_bucket{span_kind=~"SPAN_KIND_(SERVER|CONSUMER)", cluster=""}[5m]),
-              "cluster", "", "k8s_cluster_name"),
-          "service", "", "service_name"), "namespace", "$1", "k8s_namespace_name", "(.+)"))) / 1000 > 0
+          histogram_quantile(0.95, sum by (cluster, namespace, service, le) (label_join(
+            rate(traces_span_metrics_duration_milliseconds_bucket{span_kind=~"SPAN_KIND_(SERVER|CONSUMER)"}[5m]),
+          "service", "", "service_name"))) / 1000 > 0
           and sextant:collector_requests:rate5m
 
       - record: sextant:service_requests:rate5m
@@ -165,11 +161,9 @@ groups:
       # The Collector sends once a minute by default.
       - record: sextant:collector_calls:irate
         expr: |
-          sum by (cluster, namespace, service, status_code) (label_replace(label_join(
-            irate(traces_span_metrics_calls_total{span_kind=~"SPAN_KIND_(SERVER|CONSUMER)", cluster!=""}[150s])
-            or label_join(irate(traces_span_metrics_calls_total{span_kind=~"SPAN_KIND_(SERVER|CONSUMER)", cluster=""}[150s]),
-              "cluster", "", "k8s_cluster_name"),
-          "service", "", "service_name"), "namespace", "$1", "k8s_namespace_name", "(.+)"))
+          sum by (cluster, namespace, service, status_code) (label_join(
+            irate(traces_span_metrics_calls_total{span_kind=~"SPAN_KIND_(SERVER|CONSUMER)"}[150s]),
+          "service", "", "service_name"))
       - record: sextant:service_requests:rate45s
         expr: |
           sum by (cluster, namespace, service) (rate(traces_spanmetrics_calls_total{span_kind=~"SPAN_KIND_(SERVER|CONSUMER)"}[45s]))

@@ -55,6 +55,15 @@ groups:
           description: 'Writes of tenant {{ $labels.tenant }} have been rejected for 15 minutes ({{ $labels.reason }}).'
           runbook_url: '{{ $externalURL }}/runbooks/SextantRejectingData'
 
+      - alert: SextantHaPairsAmbiguous
+        expr: group by (cluster, tenant) (rate(sextant_tenant_ha_ambiguous_samples_total[6m]) > 0)
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: 'HA pairs of tenant {{ $labels.tenant }} cannot be told apart'
+          description: Samples are dropped as duplicates, but may come from another Prometheus.
+          runbook_url: '{{ $externalURL }}/runbooks/SextantHaPairsAmbiguous'
+
       - alert: SextantLimitReached
         expr: |
           group by (cluster, reason) (

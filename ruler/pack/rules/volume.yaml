@@ -66,3 +66,12 @@ groups:
           summary: 'Sextant rejects {{ $labels.signal }} of the namespace {{ $labels.namespace }}'
           description: 'The namespace has exceeded its share of a limit for 5 minutes ({{ $labels.reason }}).'
           runbook_url: '{{ $externalURL }}/runbooks/NamespaceOverLimit'
+
+      - alert: ConflictingWriters
+        expr: sum by (cluster, namespace, metric) (sextant_usage_conflicting_series) > 0
+        keep_firing_for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: 'Series of {{ $labels.metric }} get conflicting values'
+          description: 'The values of {{ printf "%.0f" $value }} series conflict. If several senders write them, their rates and sums are wrong.'
+          runbook_url: '{{ $externalURL }}/runbooks/ConflictingWriters'

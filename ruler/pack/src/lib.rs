@@ -2,6 +2,8 @@
 
 #![forbid(unsafe_code)]
 
+use sextant_model::place::with_plain_labels;
+
 /// The name and the text of each rule file, in Prometheus' format. A group's name is unique across the files.
 pub const FILES: &[(&str, &str)] = &[
     ("workloads.yaml", include_str!("../rules/workloads.yaml")),
@@ -15,6 +17,23 @@ pub const FILES: &[(&str, &str)] = &[
     ("dashboards.yaml", include_str!("../rules/dashboards.yaml")),
     ("dashboards-windows.yaml", include_str!("../rules/dashboards-windows.yaml")),
 ];
+
+/// [`FILES`] as the ruler evaluates them: they also find the Collector's series that lack the plain labels of their place.
+pub fn evaluated_files() -> impl Iterator<Item = (&'static str, String)> {
+    FILES.iter().map(|(name, text)| (*name, text.lines().map(|line| placed(line) + "\n").collect()))
+}
+
+/// Each call that reads a metric of the Collector is an argument on a line of its own.
+fn placed(line: &str) -> String {
+    let call = line.trim_start();
+    let indent = &line[..line.len() - call.len()];
+    match call.strip_suffix(',').filter(|call| call.contains("(traces_span_metrics_")) {
+        Some(call) => {
+            format!("{indent}{},", with_plain_labels(|more| call.replacen('}', &format!(", {more}}}"), 1)))
+        }
+        None => line.to_owned(),
+    }
+}
 
 /// The groups that count the events of the default objectives. The ruler backfills them.
 pub const RECENT_OBJECTIVES: &str = "objectives";

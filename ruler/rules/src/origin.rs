@@ -1,10 +1,11 @@
 //! Shows a group the labels that its own Prometheus had, and gives its results those of their origin afterwards (ADR 42).
 //!
-//! `census` finds the series whose labels do not tell their origin, `rewrite` adapts an expression to the stored labels, and `query`
-//! keeps that up to date.
+//! `rewrite` adapts an expression to the stored labels, `census` finds the metrics for which that takes more than matchers, and `query`
+//! keeps that up to date. All that is guessed about series without a recorded origin is in `rewrite::inferred`.
 
 mod census;
 mod query;
+mod reading;
 mod rewrite;
 
 use std::sync::{Arc, Mutex, PoisonError, Weak};
@@ -14,7 +15,7 @@ use sextant_alert::scope::ORIGIN_LABEL;
 use sextant_model::{Labels, LabelsBuilder, TenantId};
 
 use self::census::Census;
-pub(crate) use self::{query::Query, rewrite::any_of};
+pub(crate) use self::{query::Query, reading::NamedLabels, rewrite::any_of};
 use crate::CLUSTER_LABEL;
 
 /// A stored series' own `cluster`, while that label holds its origin.
@@ -30,6 +31,7 @@ pub struct Origin {
     kind: Kind,
     census: Option<Arc<Census>>,
     pub(crate) home: String,
+    is_recorded: bool,
 }
 
 #[derive(Clone, Default, PartialEq)]
@@ -44,14 +46,23 @@ enum Kind {
 
 /// Creates origins. Those of a tenant share what they find out about its series.
 #[derive(Default)]
-pub struct Origins(Mutex<HashMap<(TenantId, Labels, i64), Weak<Census>>>);
+pub struct Origins(Mutex<HashMap<CensusKey, Weak<Census>>>);
+
+#[derive(PartialEq, Eq, Hash)]
+struct CensusKey {
+    tenant: TenantId,
+    /// Tenants compare by their name alone.
+    scope: Option<String>,
+    added: Labels,
+    offset: i64,
+}
 
 impl Origins {
     /// For a PrometheusRule object. `tenant` has the scope of its queries, and `offset` is its query offset.
     pub fn cluster(&self, tenant: &TenantId, offset: i64, name: &str) -> Origin {
         let is_confined = tenant.scope().is_some();
-        let census = (!is_confined).then(|| self.census(tenant, offset, &Labels::empty()));
-        Origin { kind: Kind::Cluster { name: name.to_owned(), is_confined }, census, home: String::new() }
+        let census = Some(self.census(tenant, offset, &Labels::empty()));
+        Origin { kind: Kind::Cluster { name: name.to_owned(), is_confined }, census, ..Origin::default() }
     }
 
     /// For the rules of a `prometheus.yml` whose series are stored with `added`. Its alerts get `on_alerts`, which are among these.
@@ -60,12 +71,13 @@ impl Origins {
             return Origin::default();
         }
         let census = Some(self.census(tenant, offset, &added));
-        Origin { census, kind: Kind::Server { added, on_alerts }, home: String::new() }
+        Origin { census, kind: Kind::Server { added, on_alerts }, ..Origin::default() }
     }
 
     fn census(&self, tenant: &TenantId, offset: i64, added: &Labels) -> Arc<Census> {
-        let (mut all, key) =
-            (self.0.lock().unwrap_or_else(PoisonError::into_inner), (tenant.clone(), added.clone(), offset));
+        let scope = tenant.scope().map(ToString::to_string);
+        let key = CensusKey { tenant: tenant.clone(), scope, added: added.clone(), offset };
+        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         all.get(&key).and_then(Weak::upgrade).unwrap_or_else(|| {
             let census = Arc::new(Census::new(added.clone(), offset));
             all.retain(|_, census| census.strong_count() > 0);
@@ -77,7 +89,7 @@ impl Origins {
 
 impl PartialEq for Origin {
     fn eq(&self, other: &Self) -> bool {
-        (&self.kind, &self.home) == (&other.kind, &other.home)
+        (&self.kind, &self.home, self.is_recorded) == (&other.kind, &other.home, other.is_recorded)
             && self.census.as_ref().map(Arc::as_ptr) == other.census.as_ref().map(Arc::as_ptr)
     }
 }
@@ -87,6 +99,12 @@ impl Origin {
     #[must_use]
     pub fn with_home(self, namespace: &str) -> Self {
         Self { home: namespace.to_owned(), ..self }
+    }
+
+    /// For an installation whose agents record their cluster. There, annotations and comments never change what a rule sees.
+    #[must_use]
+    pub fn with_recorded(self, is_recorded: bool) -> Self {
+        Self { is_recorded, ..self }
     }
 
     pub(crate) fn is_cluster(&self) -> bool {
@@ -121,10 +139,11 @@ impl Origin {
                 labels.set(CLUSTER_LABEL, name);
             }
             Kind::Server { added, .. } => {
-                add_missing(
-                    labels,
-                    added.iter().filter(|(name, _)| omitted.iter().all(|other| other != name)),
-                );
+                // A result may be about any cluster of the tenant, so the agent's name is not its origin.
+                let is_omitted = |name: &str| {
+                    (self.is_recorded && name == ORIGIN_LABEL) || omitted.iter().any(|other| other == name)
+                };
+                add_missing(labels, added.iter().filter(|(name, _)| !is_omitted(name)));
             }
         }
     }

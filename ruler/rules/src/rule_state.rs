@@ -123,6 +123,11 @@ impl RuleState {
         self.alerts.by_labels.values()
     }
 
+    /// Where its last evaluation fell back on a hidden label, or a matcher on one missed series. Each continues "This rule".
+    pub fn remarks(&self) -> &[String] {
+        &self.query.remarks
+    }
+
     /// The most severe state of its alerts.
     pub fn state(&self) -> AlertState {
         self.alerts().map(RuleAlert::state).max().unwrap_or(AlertState::Inactive)

@@ -1,7 +1,7 @@
 //! Restricts rules to the data of some clusters.
 
 use sextant_logql::{SampleExpr, quote::write_quoted};
-use sextant_model::Matcher;
+use sextant_model::{Matcher, place::Part};
 use sextant_promql::Expr;
 use sextant_proto::QueryLanguage;
 use sextant_traceql::{FieldExpr, LogicalOp, MetricsExpr, Pipeline, SpansetExpr, Stage};
@@ -10,8 +10,6 @@ use crate::{Rule, RuleError, RuleErrors, RuleGroup};
 
 /// The label that names the cluster of a series or stream.
 pub const CLUSTER_LABEL: &str = "cluster";
-/// The attribute that names the cluster of a span.
-const CLUSTER_ATTRIBUTE: &str = "resource.k8s.cluster.name";
 
 impl RuleGroup {
     /// Makes every expression, and every `query` of a template, read only what a matcher on [`CLUSTER_LABEL`] matches.
@@ -127,9 +125,9 @@ pub(crate) fn log_selectors(expr: &mut SampleExpr, visit: &mut dyn FnMut(&mut Ve
 
 fn span_condition(matcher: &Matcher) -> Result<FieldExpr, String> {
     // In TraceQL, every comparison with a missing attribute is false.
-    let missing =
-        if matcher.matches_empty() { format!(" || {CLUSTER_ATTRIBUTE} = nil") } else { String::new() };
-    let text = format!("{{ {}{missing} }}", comparison(CLUSTER_ATTRIBUTE, matcher));
+    let attribute = format!("resource.{}", Part::Cluster.attribute());
+    let missing = if matcher.matches_empty() { format!(" || {attribute} = nil") } else { String::new() };
+    let text = format!("{{ {}{missing} }}", comparison(&attribute, matcher));
     let query = sextant_traceql::parse_query(&text).map_err(|e| e.to_string())?;
     if let sextant_traceql::Expr::Search(mut pipeline) = query.expr
         && let Some(Stage::Spanset(SpansetExpr::Filter(condition))) = pipeline.stages.pop()

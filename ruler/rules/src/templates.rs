@@ -22,7 +22,7 @@ use crate::{
     CLUSTER_LABEL, Environment, Origin, Rule, RuleGroup,
     admission::{Admission, BYTES_MAX},
     detect_language,
-    origin::Query,
+    origin::{NamedLabels, Query},
     placement::Placement,
 };
 
@@ -36,7 +36,7 @@ const TIME_SLICE: Duration = Duration::from_millis(5);
 /// The value of a label or annotation.
 pub(crate) enum Text {
     Constant(String),
-    Template(RuleTemplate),
+    Template(RuleTemplate, NamedLabels),
 }
 
 impl Text {
@@ -44,14 +44,8 @@ impl Text {
         if !text.contains("{{") {
             return Ok(Self::Constant(text.to_owned()));
         }
-        RuleTemplate::parse_alert(&format!("__alert_{alert}"), text).map(Self::Template)
-    }
-
-    fn render(&self, dot: &Value<'_>, source: &dyn Source) -> String {
-        match self {
-            Self::Constant(text) => text.clone(),
-            Self::Template(template) => template.render(dot.clone(), source).unwrap_or_else(|e| failure(&e)),
-        }
+        let template = RuleTemplate::parse_alert(&format!("__alert_{alert}"), text)?;
+        Ok(Self::Template(template, NamedLabels::of(text)))
     }
 }
 
@@ -177,11 +171,20 @@ impl Templates {
         replay: &Replay<'_>,
         admission: &Admission<'_>,
     ) -> Result<Option<(Labels, Annotations)>, Stop> {
-        let mut labels = naming.query.labels(&sample.labels);
+        let query = naming.query;
+        let mut labels = query.labels(&sample.labels);
         let seen = labels.build();
         let (dot, mut room) = (replay.dot(&seen, sample), BYTES_MAX);
         let mut render = |text: &Text| {
-            let text = text.render(&dot, replay);
+            let text = match text {
+                Text::Constant(text) => text.clone(),
+                Text::Template(template, named) => {
+                    let revealed = query.labels_for(&seen, named);
+                    let dot =
+                        revealed.as_ref().map_or_else(|| dot.clone(), |labels| replay.dot(labels, sample));
+                    template.render(dot, &Reader { replay, named }).unwrap_or_else(|e| failure(&e))
+                }
+            };
             let full =
                 || Stop::Failed(format!("an alert's labels and annotations exceed {} MiB", BYTES_MAX >> 20));
             room = room.checked_sub(text.len()).ok_or_else(full)?;
@@ -213,7 +216,7 @@ impl Templates {
     }
 }
 
-type Answer = Result<Vec<Sample>, QueryFailure>;
+type Answer = Result<(Query, Vec<InstantSample>), QueryFailure>;
 
 async fn query(
     text: &str,
@@ -227,15 +230,7 @@ async fn query(
     let language = detect_language(text, default).map_err(invalid)?;
     let mut query = Query::new(text, language, (group, rule), origin);
     let samples = query.run(environment, time, time).await?;
-    let sample = |sample: InstantSample| Sample {
-        labels: query
-            .labels(&sample.labels)
-            .iter()
-            .map(|(name, value)| (name.to_owned(), value.to_owned()))
-            .collect(),
-        value: sample.value,
-    };
-    Ok(samples.into_iter().map(sample).collect())
+    Ok((query, samples))
 }
 
 /// Answers templates from the queries that have run.
@@ -282,29 +277,52 @@ fn map<'a>(kind: MapKind, entries: impl Iterator<Item = (&'a str, Value<'a>)>) -
     Value::Map(Rc::new(Map::new(kind, entries.collect())))
 }
 
-impl Source for Replay<'_> {
+/// What one template sees of a replay.
+struct Reader<'a> {
+    replay: &'a Replay<'a>,
+    named: &'a NamedLabels,
+}
+
+impl Reader<'_> {
+    fn sample(&self, query: &Query, sample: &InstantSample) -> Sample {
+        let seen = query.labels(&sample.labels).build();
+        let labels = query.labels_for(&seen, self.named).unwrap_or(seen);
+        Sample {
+            labels: labels.iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect(),
+            value: sample.value,
+        }
+    }
+}
+
+impl Source for Reader<'_> {
     fn query(&self, text: &str) -> Result<Vec<Sample>, String> {
-        match self.answers.get(text) {
-            Some(Ok(samples)) => Ok(samples.clone()),
+        match self.replay.answers.get(text) {
+            Some(Ok((query, samples))) => {
+                Ok(samples.iter().map(|sample| self.sample(query, sample)).collect())
+            }
             Some(Err(failure)) => {
                 if failure.class != ErrorClass::BadRequest {
-                    self.stop.set(Some(Stop::Failed(format!("the query of a label failed: {failure}"))));
+                    self.replay
+                        .stop
+                        .set(Some(Stop::Failed(format!("the query of a label failed: {failure}"))));
                 }
                 Err(failure.to_string())
             }
-            None if self.exhausted => Err(format!("more than {QUERIES_PER_ALERT_MAX} queries for one alert")),
+            None if self.replay.exhausted => {
+                Err(format!("more than {QUERIES_PER_ALERT_MAX} queries for one alert"))
+            }
             None => {
-                self.stop.set(Some(Stop::Query(text.to_owned())));
+                self.replay.stop.set(Some(Stop::Query(text.to_owned())));
                 Err(String::new())
             }
         }
     }
 
     fn external_url(&self) -> &str {
-        &self.environment.external_url
+        &self.replay.environment.external_url
     }
 
     fn timestamp_ms(&self) -> i64 {
-        self.time
+        self.replay.time
     }
 }

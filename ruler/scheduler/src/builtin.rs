@@ -24,6 +24,8 @@ pub(crate) const PLAN_WAIT: Duration = Duration::from_secs(60);
 
 /// The built-in groups of this release. The ruler does not start if they are invalid.
 pub(crate) static PACK: LazyLock<Vec<RuleGroup>> = LazyLock::new(|| {
-    let files = sextant_rule_pack::FILES.iter();
-    files.flat_map(|(name, text)| parse_file(name, text, QueryLanguage::PromQl).unwrap_or_default()).collect()
+    let files = sextant_rule_pack::evaluated_files();
+    files
+        .flat_map(|(name, text)| parse_file(name, &text, QueryLanguage::PromQl).unwrap_or_default())
+        .collect()
 });

@@ -219,6 +219,7 @@ pub fn start(process: &mut Process, dependencies: Dependencies) -> Result<Arc<Sc
         reach: OnceLock::new(),
         delivery: watch::Sender::new(Arc::new(delivery(config)?)),
         origins: Default::default(),
+        compatibility: process.compatibility.clone(),
         agent_cluster: config.text("agent.cluster").to_owned(),
         backfills: Default::default(),
         evaluations: Permits::new(config.integer("ruler.max_concurrent_groups") as usize),

@@ -8,6 +8,7 @@ use std::{
 
 use futures::future::join_all;
 use sextant_alert::Clock;
+use sextant_compatibility::Compatibility;
 use sextant_model::TenantId;
 use sextant_proto::LimitsHandle;
 use sextant_rules::Origins;
@@ -43,6 +44,7 @@ pub(crate) struct Ruler {
     pub failure_delay: Duration,
     pub delivery: watch::Sender<Arc<Delivery>>,
     pub origins: Origins,
+    pub compatibility: Compatibility,
     /// The `cluster` that this process adds to what it scrapes.
     pub agent_cluster: String,
     pub evaluations: Permits,

@@ -220,6 +220,7 @@ impl World {
             reach: Default::default(),
             delivery: watch::Sender::default(),
             origins: Default::default(),
+            compatibility: Default::default(),
             agent_cluster: String::new(),
             backfills: Default::default(),
             evaluations: Permits::new(2),

@@ -130,7 +130,7 @@ impl Protocol {
     }
 }
 
-fn frame(flags: u8, payload: &[u8]) -> Result<Vec<u8>, Error> {
+pub(crate) fn frame(flags: u8, payload: &[u8]) -> Result<Vec<u8>, Error> {
     let length = u32::try_from(payload.len())
         .map_err(|_| Error::new(ErrorClass::TooLarge, "the response exceeds gRPC's limit of 4 GiB"))?;
     Ok([&[flags][..], &length.to_be_bytes(), payload].concat())

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use axum::{
     Extension,
     extract::{Request as HttpRequest, State},
+    http::HeaderMap,
     middleware::{Next, from_fn_with_state},
     response::Response,
     routing::{MethodFilter, MethodRouter, on},
@@ -74,8 +75,10 @@ impl Service {
         request.inspect_err(|error| (self.on_rejected)(&tenants, error))
     }
 
-    fn identify(&self, header: Option<&str>) -> Result<Vec<TenantId>, Error> {
-        let tenants = (self.tenants)(header).map_err(|e| Error::new(ErrorClass::Unauthenticated, e))?;
+    pub(crate) fn identify(&self, headers: &HeaderMap) -> Result<Vec<TenantId>, Error> {
+        let header = headers.get(TENANT_HEADER).map(|value| String::from_utf8_lossy(value.as_bytes()));
+        let tenants =
+            (self.tenants)(header.as_deref()).map_err(|e| Error::new(ErrorClass::Unauthenticated, e))?;
         match self.kind {
             BodyKind::Write => Ok(vec![one_tenant(&Tenants(tenants)).map_err(Error::bad)?]),
             BodyKind::Query | BodyKind::Flight => Ok(tenants),
@@ -87,8 +90,7 @@ async fn accept(State(service): State<Service>, request: HttpRequest, next: Next
     let (mut parts, body) = request.into_parts();
     let protocol = Protocol::of(&parts);
     let for_errors = protocol.as_ref().copied().unwrap_or(Protocol::CONNECT_JSON);
-    let header = parts.headers.get(TENANT_HEADER).map(|value| String::from_utf8_lossy(value.as_bytes()));
-    let tenants = match service.identify(header.as_deref()) {
+    let tenants = match service.identify(&parts.headers) {
         Ok(tenants) => tenants,
         Err(error) => return for_errors.fail(&error),
     };

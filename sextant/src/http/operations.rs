@@ -101,21 +101,20 @@ struct FlushParams {
     compact: bool,
 }
 
-/// A flush fails on a full volume, so expired rows go first. The blocks that it does write may have more of them.
+/// A flush fails on a full volume, so expired rows go first: those in blocks and, if that is not enough, those in the heads.
 async fn flush_making_room(s: &Overview, tenants: &Tenants) -> anyhow::Result<()> {
-    const ATTEMPTS_MAX: usize = 4;
+    const PLAIN_ATTEMPTS: usize = 3;
     if tenants.0.is_empty() || !s.multi_tenancy {
         s.compactor.apply_size_limit().await;
     }
-    let mut attempts = 0;
-    loop {
-        attempts += 1;
-        s.compactor.make_room(&tenants.0).await?;
+    s.compactor.make_room(&tenants.0).await?;
+    for _ in 0..PLAIN_ATTEMPTS {
         match s.shards.flush().await {
-            Err(_) if attempts < ATTEMPTS_MAX && s.compactor.is_short_of_room() => {}
+            Err(_) if s.compactor.is_short_of_room() => s.compactor.make_room(&tenants.0).await?,
             done => return done,
         }
     }
+    s.compactor.squeeze(&tenants.0, s.shards.flush()).await
 }
 
 async fn flush(

@@ -85,8 +85,11 @@ async fn previews(
     let policy = policy.map(|first| file.preview_ingest_rules(tenant, first.rules()));
     let mut done = Vec::new();
     for empty in all {
-        let own = run(empty).await?;
+        let mut rules = empty.rules().clone();
+        rules.set_level(file.level());
+        let own = run(RulePreview::new(empty.signal(), rules)).await?;
         let mut item = json!(own);
+        item["warnings"] = json!(own.warnings());
         match &policy {
             Some(Ok(policy)) => {
                 item["policy"] = json!(policy);

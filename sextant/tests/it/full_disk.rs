@@ -169,7 +169,14 @@ fn quiet_spans(sextant: &Sextant) -> Vec<i64> {
 fn a_volume_without_a_free_byte_recovers_after_a_restart_with_a_shorter_retention() {
     let by_selector = "table_retention_rows: {spans: [{selector: '{service_name=`noisy`}', period: 1d}]}";
     let by_age = "table_retention: {spans: 1d}";
-    for (limits, has_reserve) in [(by_age, true), (by_selector, true), (by_age, false)] {
+    let cases = [
+        (by_age, true, true),
+        (by_selector, true, true),
+        (by_age, false, true),
+        (by_age, true, false),
+        (by_selector, true, false),
+    ];
+    for (limits, has_reserve, mut can_flush) in cases {
         let folder = tempfile::tempdir().unwrap();
         let (disk, file) = (Disk::mount(&folder.path().join("data"), "16m"), folder.path().join("limits"));
         set(&file, "{}");
@@ -177,7 +184,10 @@ fn a_volume_without_a_free_byte_recovers_after_a_restart_with_a_shorter_retentio
         let (mut sextant, mut written) = (start(folder.path(), &args), 0);
         let mut ledger = Ledger::new(None, "kept", 40);
         ledger.write_all(&sextant, 3);
-        let mut can_flush = true;
+        if !can_flush {
+            // All rows stay in the WAL, so no block can be deleted.
+            disk.fill();
+        }
         while write_spans(&sextant, written).is_ok() {
             written += 1;
             can_flush = can_flush && (written % 4 != 0 || flush(&sextant, None).0 == 204);

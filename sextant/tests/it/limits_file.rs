@@ -69,7 +69,7 @@ fn new_limits_take_effect_while_the_process_runs() {
         (204, _) => Err("accepted".to_owned()),
         refused => Ok(refused),
     });
-    assert!(reason.0 == 429 || reason.0 == 400, "{reason:?}");
+    assert_eq!(reason.0, 400, "{reason:?}");
     for part in ["max_active_series", "10"] {
         assert!(reason.1.contains(part), "{reason:?}");
     }

@@ -103,7 +103,7 @@ fn a_push_larger_than_a_wal_segment_is_stored_once_through_a_kill() {
 
     let lines = ["before".into(), "x".repeat(900_000), "after".into()];
     let (status, body) = post(&sextant, "/loki/api/v1/push", &push("huge", &lines));
-    assert!(status == 413 && body.contains("ingester.wal_segment_size"), "{status} {body}");
+    assert!(status == 400 && body.contains("ingester.wal_segment_size"), "{status} {body}");
     assert_eq!(in_order(&sextant, r#"{app="huge"}"#), ["before", "after"]);
 }
 

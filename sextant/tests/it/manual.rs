@@ -50,7 +50,10 @@ fn prometheus_configs_deliver_samples() {
         let job = format!(
             "{{job_name: example, scrape_interval: 1s, static_configs: [{{targets: ['{address}']}}]}}"
         );
-        let config = format!("scrape_configs: [{job}]\n{}", example(&sextant, page, heading));
+        // The tests of `dev/e2e` also run the discovery of pods.
+        let example = example(&sextant, page, heading);
+        let config =
+            format!("scrape_configs: [{job}]\n{}", &example[example.find("remote_write:").unwrap()..]);
         fs::write(dir.path().join("prometheus.yml"), config).unwrap();
         let listen = format!("--web.listen-address={address}");
         let args = ["--config.file=prometheus.yml", "--storage.tsdb.path=tsdb", "--log.level=error", &listen];

@@ -274,7 +274,7 @@ fn rejections_count_by_tenant_and_reason() {
     let folder = tempfile::tempdir().unwrap();
     let limits = "
 defaults: {max_active_series: 1, out_of_order_window: 1m, reject_future_samples: 1h, max_label_value_length: 10,
-           max_streams: 1, max_line_size: 5, reject_future_lines: 1h, max_request_bytes: 1000}
+           max_streams: 1, max_line_size: 5, truncate_long_lines: false, reject_future_lines: 1h, max_request_bytes: 1000}
 overrides: {slow: {ingestion_rate: 0.001, ingestion_burst: 2, log_ingestion_rate: 0.001, log_ingestion_burst: 2}}
 ";
     let sextant = start(folder.path(), limits, &["--ingester.shards=1"]);

@@ -35,6 +35,7 @@ struct Expected {
     revoked: String,
     cluster: Vec<Answer>,
     programs: Vec<Answer>,
+    rules: Vec<Answer>,
 }
 
 /// Unpacks the recordings that have this part.
@@ -104,6 +105,18 @@ fn sql_and_mcp_answer_as_the_upgraded_release_did() {
             server.compare(stage, &expected.programs);
             server.compact(["alpha"]);
         }
+    }
+}
+
+#[needs(program = "tar")]
+#[test]
+fn rules_raise_the_alerts_of_their_release_at_every_level() {
+    for (dir, expected) in recordings(|expected| &expected.rules) {
+        let server = Server::plain(dir.path());
+        server.compare_evaluated("at its own level", &expected.rules);
+        let raised = server.post("alpha", "/api/v1/admin/compatibility?action=raise").send().unwrap();
+        assert!(raised.status().is_success());
+        server.compare_evaluated("at the current level", &expected.rules);
     }
 }
 

@@ -396,3 +396,30 @@ overrides: {anonymous: {log_rules: [{action: drop, regex: healthz}]}}";
     );
     assert_eq!(policy["effect"]["dropped"], 1, "{body}");
 }
+
+#[test]
+fn lines_expire_by_their_level_and_fields() {
+    let mut server = Server::start(&[]);
+    let time = |days: i64| ((sextant_model::clock::now_ms() - days * DAY) * 1_000_000).to_string();
+    let values = json!([
+        [time(5), "kept", {"audit": "true"}], [time(5), r#"{"audit":true,"msg":"kept"}"#], [time(5), "old"],
+        [time(2), "kept"], [time(2), "level=debug"], [time(2), "noise", {"severity_text": "DEBUG"}],
+    ]);
+    let push = json!({"streams": [{"stream": {"k8s_namespace_name": "a"}, "values": values}]});
+    server.post("/loki/api/v1/push", "json", push.to_string().into());
+    let expect = |server: &Server| {
+        assert_eq!(server.sextant.sql("SELECT count(*) AS n FROM logs")[0]["n"], 3);
+        assert_eq!(server.sextant.sql("SELECT line FROM logs").to_string().matches("kept").count(), 3);
+        let stats =
+            format!("/loki/api/v1/index/stats?query={{namespace=`a`}}&start={}&end={}", time(9), time(0));
+        assert_eq!(server.sextant.json(&stats.replace('`', "%22"))["entries"], 3);
+    };
+    let rules = json!([{"selector": "{audit=`true`}", "period": "1y"}, {"selector": "{namespace=`a`, level=`debug`}", "period": "1d"}]);
+    server.reload(json!({"log_retention": "3d", "log_retention_streams": rules}));
+    expect(&server);
+    server.sextant.flush(false);
+    expect(&server);
+    server.compact();
+    server.reload(json!({}));
+    expect(&server);
+}

@@ -252,7 +252,7 @@ fn limits_apply_per_tenant() {
         otlp(&[span(1), large])
     };
     for (tenant, bytes, status, reason) in [
-        ("small", 2000, 200, "max_row_size (1024)"),
+        ("small", 2000, 200, "{}"),
         ("small", 5000, 413, "max_request_bytes"),
         ("slow", 10, 200, "{}"),
         ("slow", 20, 429, "table_ingestion_rate"),
@@ -266,7 +266,9 @@ fn limits_apply_per_tenant() {
     let response = request.body(r#"[{"traceId":"1","id":"1"}]"#).send().unwrap();
     assert!(response.status() == 429 && response.headers().contains_key("retry-after"), "{response:?}");
     assert_eq!(post(None, "/api/v2/spans", "[]".into()).0, 401);
-    for (tenant, count) in [("small", 1), ("slow", 2), ("other", 2), ("none", 0)] {
+    let longest = "SELECT max(length(name)) AS n FROM spans";
+    assert_eq!(rows(sextant, Some("small"), longest), json!([{"n": 512}]));
+    for (tenant, count) in [("small", 2), ("slow", 2), ("other", 2), ("none", 0)] {
         assert_eq!(rows(sextant, Some(tenant), "SELECT count(*) AS n FROM spans"), json!([{"n": count}]));
     }
 }

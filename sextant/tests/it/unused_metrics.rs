@@ -105,7 +105,7 @@ fn generated_queries_count_as_in_victoria_metrics() {
 fn every_kind_of_use_counts_and_survives_a_restart() {
     let dir = tempfile::tempdir().unwrap();
     let mut sextant = Sextant::start(dir.path(), &QUIET, None);
-    let once = "m_sql m_function m_remote m_federated m_exemplar m_variable m_rule m_panel node_cpu_seconds_total target_info";
+    let once = "m_sql m_function m_remote m_federated m_exemplar m_variable m_or m_case m_join m_like m_template m_printf m_rule m_panel node_cpu_seconds_total target_info";
     write(&sextant, &format!("{once} m_cached m_unused"), "shop");
     let now = now_ms() / 1000;
     let cached =
@@ -120,25 +120,42 @@ fn every_kind_of_use_counts_and_survives_a_restart() {
         "/api/v1/query?query=info(absent_metric)",
         "/api/v1/series?match[]={namespace='shop'}",
         "/api/v1/status/tsdb",
+        "/api/v1/query?query=topk(10, count by (__name__) ({__name__=~'.%2B'}))",
+        "/api/v1/query?query=count({job=~'.*', __name__!=''})",
         "/api/v1/retention/preview?signal=metrics&selector=m_unused&period=1s",
     ] {
         assert_eq!(sextant.get(path).0, 200, "{path}");
     }
-    for from in ["samples WHERE name LIKE '%sql'", "promql('m_function', now())", "metrics"] {
+    for from in [
+        "samples WHERE name LIKE '%sql'",
+        "promql('m_function', now())",
+        "metrics",
+        "samples LIMIT 10",
+        "samples WHERE name = 'm_or' OR name ILIKE 'absent%'",
+        "(SELECT sum(CASE WHEN name ~ 'ca[s]e' THEN value END) FROM samples)",
+        "samples JOIN (VALUES ('m_join'), ('absent')) AS wanted (given) ON name = given",
+    ] {
         sextant.sql(&format!("SELECT * FROM {from}"));
     }
     let matchers = vec![LabelMatcher { name: "__name__".into(), value: "m_remote".into(), r#type: 0 }];
     let queries = vec![ReadQuery { start_timestamp_ms: 0, end_timestamp_ms: i64::MAX, matchers }];
     let read = ReadRequest { queries, ..ReadRequest::default() }.encode_to_vec();
-    let dashboard =
-        json!({"title": "d", "panels": [{"targets": [{"expr": "rate(m_panel{a=~'$a'}[$__interval])"}]}]});
+    let queries = [
+        "rate(m_panel{a=~'$a'}[$__interval])",
+        "SELECT * FROM samples WHERE name LIKE 'm_li%'",
+        "count({__name__=~'.+'})",
+    ];
+    let dashboard = json!({"title": "d", "panels": [{"targets": queries.map(|expr| json!({"expr": expr}))}]});
+    let text =
+        r#"m_unused {{ query "m_template{a=\"b\"}" }} {{ printf `m_printf{a="%s"}` $labels.a | query }}"#;
+    let rule = json!({"alert": "A", "expr": "m_rule > 1", "annotations": {"text": text}});
     for (path, kind, body) in [
         ("/api/v1/read", "x-protobuf", snap::raw::Encoder::new().compress_vec(&read).unwrap()),
         ("/api/v1/dashboards", "json", dashboard.to_string().into()),
         (
             "/config/v1/rules/n",
             "yaml",
-            "{name: g, interval: 1y, rules: [{alert: A, expr: m_rule > 1}]}".into(),
+            json!({"name": "g", "interval": "1y", "rules": [rule]}).to_string().into(),
         ),
     ] {
         let (status, body) = sextant.post(path, &format!("application/{kind}"), body).unwrap();
@@ -157,6 +174,21 @@ fn every_kind_of_use_counts_and_survives_a_restart() {
     let sextant = Sextant::start(dir.path(), &QUIET, None);
     let after = sextant.json(STATS);
     assert_eq!((counts(&after), &after["statsCollectedSince"]), (expected, &before["statsCollectedSince"]));
+}
+
+#[test]
+fn a_metric_is_unused_after_31_days_without_a_read() {
+    let dir = tempfile::tempdir().unwrap();
+    let sextant = Sextant::start(dir.path(), &QUIET, None);
+    write(&sextant, "m_30 m_32", "shop");
+    sextant.json(STATS);
+    let read = |days: i64| json!({"count": 5, "last_ms": now_ms() - days * 86_400_000});
+    let ledger = json!({"since_ms": 1, "reads": {"": {"m_30": read(30), "m_32": read(32)}}});
+    let path = dir.path().join(format!("data/objects/metric_reads/anonymous/{:020}", 100));
+    std::fs::write(path, ledger.to_string()).unwrap();
+    assert_eq!(counts(&sextant.json(STATS)), json!({"m_30": 5, "m_32": 0}));
+    sextant.query("m_32", now_ms() / 1000);
+    assert_eq!(counts(&sextant.json(STATS)), json!({"m_30": 5, "m_32": 6}));
 }
 
 #[test]

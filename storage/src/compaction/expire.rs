@@ -30,7 +30,7 @@ impl Manifest {
 }
 
 impl Compaction {
-    /// The first timestamp in a block of metrics or of a table that matches any of the selectors, or else `i64::MAX`. Tombstones are
+    /// The first timestamp in a block that matches any of the selectors, or else `i64::MAX`. Tombstones are
     /// ignored, so the result never changes.
     #[compile_once]
     pub async fn oldest_match_ms(
@@ -40,6 +40,11 @@ impl Compaction {
         selectors: &[Vec<Matcher>],
     ) -> Result<i64> {
         let (store, cache, meta) = (self.store.clone(), self.cache.clone(), Arc::new(meta.clone()));
+        if self.manifests.signal() == crate::LOGS {
+            let stats = ReadStats::default();
+            let block = LogBlockReader::open(store, tenant, meta, &[], cache, &stats).await?;
+            return block.oldest_match_ms(selectors, &stats).await;
+        }
         let Some(table) = Table::named(self.manifests.signal()) else {
             let (stats, mut oldest) = (ReadStats::default(), i64::MAX);
             let block = BlockReader::open(store, tenant, meta, &[], cache, &stats).await?;

@@ -153,6 +153,12 @@ impl Volume {
         Ok(())
     }
 
+    /// Frees the reserve for any write, except for the part that manifests need. It blocks.
+    pub fn spend_reserve(&self) -> io::Result<()> {
+        let _resizing = RESIZING.lock();
+        self.release(Priority::Other, u64::MAX).map(drop)
+    }
+
     fn reserve(&self) -> PathBuf {
         self.dir.join(STAGING).join(RESERVE)
     }

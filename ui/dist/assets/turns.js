@@ -1,2 +1,2 @@
-import{n,t}from"./place.js";function e(e,r,i=()=>0){let a=(n,...t)=>[...Map.groupBy(n,n=>[i(n),...t.map(t=>t(r(n)))].join(`
-`)).values()].flatMap(n=>n.map((n,t)=>({item:n,turn:t,rank:i(n)}))).sort((n,t)=>n.rank-t.rank||n.turn-t.turn).map(({item:n})=>n);return a(a(e,t,n),t)}function r(n,t,r,i){if(n.length<=t)return n;let a=new Set(e(n,r,i).slice(0,t));return n.filter(n=>a.has(n))}export{r as n,e as t};
+import{o as e,r}from"./place.js";function n(n,t,i=()=>0){let a=(e,...r)=>[...Map.groupBy(e,e=>[i(e),...r.map(r=>r(t(e)))].join(`
+`)).values()].flatMap(e=>e.map((e,r)=>({item:e,turn:r,rank:i(e)}))).sort((e,r)=>e.rank-r.rank||e.turn-r.turn).map(({item:e})=>e);return a(a(n,r,e),r)}function t(e,r,t,i){if(e.length<=r)return e;let a=new Set(n(e,t,i).slice(0,r));return e.filter(e=>a.has(e))}export{t as n,n as t};

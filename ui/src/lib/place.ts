@@ -1,10 +1,60 @@
-// Reads the Kubernetes cluster and namespace from labels.
+// Where a row is from. A test keeps `place.json` equal to the labels in `lib/model/src/place.rs`, and no view names them itself.
 
-import type { Labels } from './quote';
+import LABELS from './place.json';
+import { escapeRegex, matcher, selector, type Labels } from './quote';
+import { ANY_SERVICE } from './search';
+
+type Part = keyof typeof LABELS;
+
+/** The labels that may hold a part in stored rows. The first present one applies. */
+export const labelsOf = (part: Part): string[] => LABELS[part];
+
+/** The label that the Collector gives a part. */
+export const collectorLabel = (part: Part): string => LABELS[part].at(-1) ?? part;
+
+/** The resource attribute of a span. */
+export const attributeOf = (part: Part): string => collectorLabel(part).replaceAll('_', '.');
+
+export const partOf = (part: Part, labels: Labels = {}): string | undefined =>
+  LABELS[part].map((name) => labels[name]).find(Boolean);
 
 /** If an alert has `sextant_cluster`, its `cluster` is an exporter's own. */
 export const clusterOf = (labels: Labels = {}): string | undefined =>
-  labels.sextant_cluster ?? labels.cluster ?? labels.k8s_cluster_name;
+  labels.sextant_cluster ?? partOf('cluster', labels);
 
-export const namespaceOf = (labels: Labels = {}): string | undefined =>
-  labels.namespace ?? labels.k8s_namespace_name;
+export const namespaceOf = (labels: Labels = {}): string | undefined => partOf('namespace', labels);
+
+/** Disjoint selectors for the streams of a pod. */
+export const podSelectors = (pod: string): string[] => [
+  selector({ pod }),
+  selector({ [collectorLabel('pod')]: pod, pod: '' }),
+];
+
+interface Pods {
+  cluster?: string;
+  namespace?: string;
+  /** A regular expression. */
+  pods: string;
+}
+
+/** Matchers that also accept a missing label. */
+const within = (part: Part, pattern?: string): string[] =>
+  pattern ? LABELS[part].map((name) => matcher(name, `${pattern}|`, '=~')) : [];
+
+const withinScope = ({ cluster = '', namespace = '' }: Pods): string[] => [
+  ...within('cluster', escapeRegex(cluster)),
+  ...within('namespace', escapeRegex(namespace)),
+];
+
+/** Selectors for the streams of some pods that the plain labels miss: those under other names, and those without a cluster. */
+export function otherStreams(of: Pods): string[] {
+  const renamed = selector({ pod: '' }, matcher(collectorLabel('pod'), of.pods, '=~'), ...withinScope(of));
+  const unnamed = selector({ cluster: '', namespace: of.namespace }, matcher('pod', of.pods, '=~'));
+  return of.cluster ? [renamed, unnamed] : [renamed];
+}
+
+/** One LogQL query for those streams and the plain ones. It reads more than a plain selector does. */
+export function allPodLines(of: Pods): string {
+  const hasPod = LABELS.pod.map((name) => matcher(name, '', '!=')).join(' or ');
+  return `${selector({}, ANY_SERVICE, ...withinScope(of), ...within('pod', of.pods))} | ${hasPod}`;
+}

@@ -35,7 +35,7 @@ grpc = importlib.import_module("grpc")
 service = "/opentelemetry.proto.collector.trace.v1.TraceService"
 for method, message, code in [
     ("Export", b"\x0a\x09", "INVALID_ARGUMENT"),
-    ("Export", bytes(11 << 20), "RESOURCE_EXHAUSTED"),
+    ("Export", bytes(65 << 20), "RESOURCE_EXHAUSTED"),
     ("Other", b"", "UNIMPLEMENTED"),
 ]:
     error = grpc.insecure_channel(sys.argv[1]).unary_unary(f"{service}/{method}").future(message).exception()

@@ -7,7 +7,8 @@
   "/api/v1/push" "/api/v1/write" "/prometheus/api/v1/push" "/prometheus/api/v1/write" "/loki/api/v1/push" "/api/prom/push"
   "/otlp" "/api/v1/otlp" "/v1" "/v1development" "/api/v1/kubernetes" "/api/v1/ebpf" "/api/v1/cloud" "/api/v1/compatibility"
   "/insert" "/elasticsearch" "/_bulk" "/api/v2/spans" "/api/traces" "/ingest" "/pyroscope/ingest" "/push.v1.PusherService/Push"
-  "/parca.profilestore.v1alpha1.ProfileStoreService/WriteRaw") }}
+  "/parca.profilestore.v1alpha1.ProfileStoreService/WriteRaw" "/parca.profilestore.v1alpha1.ProfileStoreService/WriteArrow"
+  "/parca.profilestore.v1alpha1.ProfileStoreService/Write" "/parca.debuginfo.v1alpha1.DebuginfoService/ShouldInitiateUpload") }}
 {{- if $.Values.ruler.enabled }}
 {{- $_ := set $paths "ruler" (list
   "/alertmanager" "/api/v1/alerts" "/prometheus/api/v1/alerts" "/api/v1/rules" "/config/v1" "/prometheus/config" "/promql/config"

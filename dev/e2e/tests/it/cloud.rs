@@ -143,6 +143,24 @@ fn records_are_stored_once_across_a_crash_and_a_flush() {
 }
 
 #[test]
+fn a_containers_lines_have_its_place() {
+    let backend = Process::backend(&[]);
+    let labels =
+        json!({"cluster_name": "eu", "namespace_name": "shop", "pod_name": "p", "container_name": "c"});
+    let google = json!({"textPayload": "paid", "resource": {"labels": labels}, "labels": {"compute.googleapis.com/resource_name": "n"}});
+    let azure = json!({"_ResourceId": "/managedClusters/eu", "PodNamespace": "shop", "PodName": "p", "ContainerName": "c",
+        "Computer": "n", "LogMessage": "paid"});
+    let line = json!({"log": "paid", "kubernetes": {"namespace_name": "shop", "pod_name": "p", "container_name": "c", "host": "n"}});
+    let amazon = json!({"logGroup": "/aws/containerinsights/eu/application", "logEvents": [{"id": "1", "message": line.to_string()}]});
+    for (route, body) in
+        [("pubsub", google), ("azure", azure), ("firehose", firehose(&[amazon.to_string().into()]))]
+    {
+        assert_eq!(post(&backend, route, &[], body.to_string()).0, 200);
+    }
+    assert_eq!(rows(&backend, "cluster, namespace, pod, container, node", "logs"), ["eu shop p c n"; 3]);
+}
+
+#[test]
 fn gke_entries_name_the_object_of_a_successful_write() {
     let backend = Process::backend(&[]);
     let mut dry_run = gke_audit("core/v1/nodes/dry", 0);
@@ -192,6 +210,18 @@ fn a_batch_beyond_the_burst_is_stored_whole_and_then_paid_for() {
         ["eu prod c"; 60]
     );
     assert_eq!(post(&backend, "firehose", &[], firehose(&["more".into()]).to_string()).0, 429);
+}
+
+#[test]
+fn the_provider_keeps_lines_beyond_the_stream_limit() {
+    let dir = TempDir::new().unwrap();
+    let limits = dir.path().join("limits.yaml");
+    fs::write(&limits, "defaults: {max_streams: 1}").unwrap();
+    let backend = Process::backend(&["--limits-file", limits.to_str().unwrap(), "--ingester.shards=1"]);
+    for (stream, status) in [("kube-apiserver-1", 200), ("kube-scheduler-1", 429)] {
+        let body = firehose(&[gzip(cloudwatch(stream, &["line"]))]).to_string();
+        assert_eq!(post(&backend, "firehose", &[], body).0, status);
+    }
 }
 
 #[test]

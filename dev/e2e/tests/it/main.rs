@@ -18,6 +18,7 @@ mod profile_api;
 mod profile_ingest;
 mod profiler;
 mod scoped_writers;
+mod senders;
 mod shares;
 mod tracing;
 mod volume;

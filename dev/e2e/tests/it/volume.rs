@@ -135,7 +135,11 @@ fn expect_counts_of_sql(api: &Api) {
 #[test]
 fn counts_survive_retries_flushes_and_kills_but_not_the_tenant() {
     let dir = TempDir::new().unwrap();
-    let limits = file(&dir, "limits-file", "defaults: {span_metrics: false, max_line_size: 100}");
+    let limits = file(
+        &dir,
+        "limits-file",
+        "defaults: {span_metrics: false, max_line_size: 100, truncate_long_lines: false}",
+    );
     let mut backend = Process::backend(&[OFTEN, &limits, "--ingester.shards=2", "--ruler.builtin-rules=off"]);
     let api = backend.api();
     for flushes in [true, false] {

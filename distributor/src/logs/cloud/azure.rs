@@ -1,5 +1,6 @@
 //! Azure Monitor's diagnostic records, as a forwarder reads them from an event hub, a storage account or a Log Analytics export.
 
+use sextant_model::place::{Part, Sent};
 use sextant_proto::WriteError;
 
 use super::{
@@ -74,19 +75,35 @@ fn read_value(value: Json<'_>, depth: usize, sink: &mut Sink<'_>) {
 
 fn read_record(record: Json<'_>, sink: &mut Sink<'_>) {
     // The names in upper case are the columns of Log Analytics.
-    let [time, resource, row_resource, category, properties, message, row_log, row_pod, audit_id, level] =
-        record.fields([
-            "time",
-            "resourceId",
-            "_ResourceId",
-            "category",
-            "properties",
-            "Message",
-            "log_s",
-            "PodName",
-            "AuditId",
-            "level",
-        ]);
+    let [
+        time,
+        resource,
+        row_resource,
+        category,
+        properties,
+        message,
+        row_log,
+        row_pod,
+        audit_id,
+        level,
+        namespace,
+        container,
+        node,
+    ] = record.fields([
+        "time",
+        "resourceId",
+        "_ResourceId",
+        "category",
+        "properties",
+        "Message",
+        "log_s",
+        "PodName",
+        "AuditId",
+        "level",
+        "PodNamespace",
+        "ContainerName",
+        "Computer",
+    ]);
     // Azure writes the same id in different cases.
     let resource = resource.or(row_resource).text().to_lowercase();
     let cluster = resource.split_once("/managedclusters/").and_then(|(_, rest)| rest.split('/').next());
@@ -95,7 +112,16 @@ fn read_record(record: Json<'_>, sink: &mut Sink<'_>) {
     let [log, pod, stream] = Json::parse(&properties).fields(["log", "pod", "stream"]);
     let [category, pod, stream, level] = [category, pod.or(row_pod), stream, level].map(Json::text);
     let is_control_plane = cluster.is_some() || category.starts_with("kube-");
+    let mut place = Sent::default();
+    // Only the table `ContainerLogV2` has this column.
+    if namespace.exists() {
+        place.set(Part::Namespace, namespace.text());
+        place.set(Part::Pod, &*pod);
+        place.set(Part::Container, container.text());
+        place.set(Part::Node, node.text());
+    }
     let shared = Record {
+        place: Some(&place),
         cluster: cluster.unwrap_or(""),
         component: if is_control_plane { &category } else { "" },
         is_audit: audit_id.exists() || category.to_ascii_lowercase().starts_with("kube-audit"),

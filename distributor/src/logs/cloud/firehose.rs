@@ -2,6 +2,7 @@
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use bytes::Bytes;
+use sextant_model::place::{Part, Sent};
 use sextant_proto::{ErrorClass, WriteError};
 
 use super::{
@@ -138,7 +139,14 @@ fn read_message(message: Json<'_>, index: usize, sink: &mut Sink<'_>) {
     }
     let cluster = group.strip_prefix("/aws/eks/").and_then(|rest| rest.strip_suffix("/cluster"));
     let component = COMPONENTS.into_iter().find(|name| stream.starts_with(name));
+    let mut place = Sent::default();
+    if let Some((cluster, _)) =
+        group.strip_prefix("/aws/containerinsights/").and_then(|rest| rest.split_once('/'))
+    {
+        place.set(Part::Cluster, cluster);
+    }
     let shared = Record {
+        place: Some(&place),
         cluster: cluster.unwrap_or(""),
         component: component.or_else(|| cluster.map(|_| "other")).unwrap_or(""),
         is_audit: component == Some("kube-apiserver-audit"),

@@ -8,6 +8,7 @@ use base64::{
 };
 use http::HeaderMap;
 use serde_json::Value;
+use sextant_model::place::{Part, Sent};
 use sextant_proto::WriteError;
 
 use super::{
@@ -63,17 +64,32 @@ fn read_data(data: &str, message: Record<'_>, sink: &mut Sink<'_>) {
             sink.add(message, data)
         };
     }
-    let [id, time, received, severity, log] =
-        entry.fields(["insertId", "timestamp", "receiveTimestamp", "severity", "logName"]);
-    let names = ["cluster_name", "component_name", "project_id", "location", "namespace_name", "pod_name"];
-    let [cluster, component, project, location, namespace, pod] =
+    let [id, time, received, severity, log, labels] =
+        entry.fields(["insertId", "timestamp", "receiveTimestamp", "severity", "logName", "labels"]);
+    let names = [
+        "cluster_name",
+        "component_name",
+        "project_id",
+        "location",
+        "namespace_name",
+        "pod_name",
+        "container_name",
+    ];
+    let [cluster, component, project, location, namespace, pod, container] =
         resource.get("labels").fields(names).map(Json::text);
     let [id, severity, log] = [id, severity, log].map(Json::text);
     let component = match &*component {
         "apiserver" | "scheduler" | "controller-manager" => format!("kube-{component}").into(),
         _ => component,
     };
+    let mut place = Sent::default();
+    if !pod.is_empty() {
+        place.set(Part::Pod, &*pod);
+        place.set(Part::Container, container);
+        place.set(Part::Node, labels.get("compute.googleapis.com/resource_name").text());
+    }
     let record = Record {
+        place: Some(&place),
         cluster: &cluster,
         component: &component,
         namespace: &namespace,

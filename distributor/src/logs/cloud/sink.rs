@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use sextant_kubernetes::{AuditEvent, AuditedWrite, Redactor};
+use sextant_model::place::Sent;
 use sextant_proto::{ErrorClass, WriteError};
 
 use super::{Options, invalid};
@@ -26,6 +27,8 @@ pub(super) struct Record<'r> {
     pub component: &'r str,
     /// Of a workload's record.
     pub namespace: &'r str,
+    /// What else is known about a workload's place.
+    pub place: Option<&'r Sent<'r>>,
     pub is_audit: bool,
     pub time_ns: Option<i64>,
     /// Whether the time is that of the request, which a retry may change.
@@ -65,7 +68,9 @@ impl<'a> Sink<'a> {
                 return Err(invalid(format!("limit {key} ({limit}) exceeded with the common attributes")));
             }
         }
-        Ok(Self { intake, redactor, options, gather: Gather::default(), writes: Writes::new(), request: 0 })
+        let mut gather = Gather::default();
+        gather.has_unread_lines = true;
+        Ok(Self { intake, redactor, options, gather, writes: Writes::new(), request: 0 })
     }
 
     /// Takes what a retry of the request repeats, to recognise its records that have neither a time nor an id.
@@ -101,6 +106,7 @@ impl<'a> Sink<'a> {
             component => ("kubernetes-control-plane", ("component", component)),
         };
         let labels = [("job", job), ("cluster", record.cluster), origin];
+        self.gather.set_place(record.place.unwrap_or(&Sent::default()));
         self.put(Row { timestamp_ns, key, item: None }, text.to_owned(), labels, record.metadata);
     }
 
@@ -118,6 +124,7 @@ impl<'a> Sink<'a> {
         let row = Row { timestamp_ns: event.time_ns, key: RowKey::Content, item: None };
         let labels =
             [("job", "kubernetes-audit"), ("cluster", record.cluster), ("namespace", &event.namespace)];
+        self.gather.set_place(&Sent::default());
         self.put(row, event.line, labels, &[]);
     }
 

@@ -110,6 +110,7 @@ impl<'a> Reader<'a> {
             time_fields: &["_time", "@timestamp"],
             now_ns: intake.now_ns,
             format: intake.format,
+            labels_place: intake.labels_place,
             is_scoped: intake.header.tenant.scope().is_some(),
         };
         let (items, gather, metadata, labels) = Default::default();
@@ -187,6 +188,7 @@ impl<'a> Reader<'a> {
         labels.push(("index".into(), Cow::Owned(without_date(&action.index).into())));
         let id = (!action.id.is_empty()).then(|| hash_all(0, [&action.index, &action.id]));
         let (timestamp_ns, key) = intake.identity.next(shaped.timestamp_ns, id);
+        self.gather.set_place(&shaped.place);
         self.gather.add(Row { timestamp_ns, key, item: Some(item) }, shaped.line, labels, metadata);
         if self.gather.is_full() { self.flush() } else { Ok(()) }
     }

@@ -1,8 +1,9 @@
-//! Adds the lines of a stream that the tenant's `log_rules` select.
+//! Adds the lines that the tenant's `log_rules` drop or change.
 
 use std::borrow::Cow;
 
 use sextant_proto::volume::place_of;
+use sextant_relabel::Fate;
 
 use super::{Fault, Intake, Pair, Row, RowKey, Rule, hash_all};
 use crate::usage::Reason;
@@ -12,6 +13,7 @@ impl Intake {
     #[inline(never)]
     pub(super) fn add_by_rules<'m>(
         &mut self,
+        fate: Fate,
         mut row: Row,
         sent: &'m str,
         mut metadata: Vec<Pair<'m>>,
@@ -26,12 +28,16 @@ impl Intake {
         };
         let (sent_hash, mut line) =
             (hash(sent, &metadata) ^ self.stream.sent_hash.unwrap_or(0), Cow::Borrowed(sent));
-        let Some(is_redacted) = self.rules.apply(&mut line, &mut metadata) else {
-            self.lost.add(place_of(&self.stream.labels), Reason::Dropped, 1);
-            return Ok(());
-        };
+        match fate {
+            Fate::Dropped => {
+                self.lost.add(place_of(&self.stream.labels), Reason::Dropped, 1);
+                return Ok(());
+            }
+            Fate::Masked(masked) => masked.apply(&mut line, metadata.iter_mut().map(|(_, value)| value)),
+            _ => {}
+        }
         // Lines that differed only in what was redacted are not duplicates.
-        if (is_redacted || self.stream.sent_hash.is_some()) && row.key == RowKey::Content {
+        if row.key == RowKey::Content {
             let redacted = hash(&line, &metadata);
             if let variant @ 1.. = self.rules.variant(sent_hash, redacted) {
                 row.key = RowKey::Id(redacted.wrapping_add(variant));

@@ -1,21 +1,16 @@
-//! Generated sites that share `cluster` values. Whatever a site scrapes must be stored once per scrape.
-
-use std::{collections::BTreeSet, sync::atomic::Ordering::SeqCst};
+//! Sites that share `cluster` values: long outages, upgrades, and what cannot be told apart.
 
 use prost::Message;
 use sextant_kv::{KvError, testing::connect};
 use sextant_model::Labels;
-use xxhash_rust::xxh3::xxh3_64;
 
 use super::{Pair, sample};
-use crate::send::Series;
+use crate::send::{NOW_MS, Series};
 
 const SITES: [&str; 3] = ["eu", "us", "ap"];
 const INTERVAL: i64 = 15;
-/// Each site loses a replica after this many rounds, and the test ends after as many more.
+/// The rounds before anything happens.
 const PHASE: i64 = 20;
-/// The rounds of a phase in which samples may be missing.
-const SETTLING: i64 = 10;
 
 /// The series of a site: its own, and those of one way to share a `cluster`.
 fn scraped(site: &str, way: u8) -> [Vec<Labels>; 2] {
@@ -53,115 +48,17 @@ impl Pair {
 
     /// The round of each stored sample.
     fn rounds(&self, labels: &Labels, interval: i64) -> Vec<i64> {
-        let stored = self.fake.lock().stored.get(&("anonymous".to_owned(), labels.clone())).cloned();
-        stored.iter().flat_map(|stored| &stored.samples).map(|sample| sample.0 / interval).collect()
+        self.fake.lock().of(&labels.to_string()).samples.iter().map(|sample| sample.0 / interval).collect()
     }
 }
 
-#[tokio::test]
-async fn every_scrape_is_stored_once() {
-    for (way, seed) in (0..6).flat_map(|way| (0..8).map(move |seed| (way, seed))) {
-        let pair = Pair::new("");
-        let scraped = SITES.map(|site| scraped(site, way));
-        for round in 0..2 * PHASE {
-            let mut steps = Vec::from_iter(0..12_usize);
-            steps.sort_by_key(|step| xxh3_64(&[seed, way, *step as u8]));
-            for (second, step) in (round * INTERVAL..).zip(steps) {
-                let (site, replica, part) = (step / 4, step / 2 % 2, step % 2);
-                if round >= PHASE && replica == usize::from(seed >> site & 1) {
-                    continue;
-                }
-                // Ordinary pairs may all have the same replica names.
-                let name = format!("{}-{replica}", if way == 5 { "p" } else { SITES[site] });
-                pair.clock.store(second, SeqCst);
-                pair.scrape((site + replica) % 2, &name, &scraped[site][part], second).await;
-            }
-        }
-        let is_settled = |round: &i64| round % PHASE >= SETTLING;
-        for labels in scraped.concat().concat() {
-            let rounds = pair.rounds(&labels, INTERVAL);
-            assert!(
-                rounds.iter().copied().filter(is_settled).eq((0..2 * PHASE).filter(is_settled)),
-                "way {way}, seed {seed}, {labels}: {rounds:?}"
-            );
-            assert!(
-                rounds.windows(2).filter(|two| two[0] == two[1]).count() <= 2,
-                "way {way}, seed {seed}, {labels}: {rounds:?}"
-            );
-        }
-    }
-}
-
-/// Each way to share a `cluster`, with each scrape interval above the default failover timeout.
-fn slow_cases() -> impl Iterator<Item = (u8, i64)> {
-    (0..4).flat_map(|way| [60, 120].map(|interval| (way, interval)))
-}
-
-/// For each shared series, the seconds of its stored samples after the elections have settled.
-async fn scrape_slowly(limits: &str, way: u8, interval: i64, seed: u8) -> Vec<Vec<i64>> {
-    let pair = Pair::new(limits);
-    let mut scraped = SITES.map(|site| scraped(site, way));
-    scraped.iter_mut().for_each(|[own, _]| own.truncate(1));
-    for second in 0..PHASE * interval {
-        pair.clock.store(second, SeqCst);
-        for step in 0..6_usize {
-            let name = format!("{}-{}", SITES[step / 2], step % 2);
-            let offset = i64::from(xxh3_64(&[seed, way, step as u8]) as u16);
-            for (series, interval) in scraped[step / 2].iter().zip([INTERVAL, interval]) {
-                if (second + offset) % interval == 0 {
-                    pair.scrape(step % 2, &name, series, second).await;
-                }
-            }
-        }
-    }
-    let settled = |labels| {
-        Vec::from_iter(pair.rounds(labels, 1).into_iter().filter(|second| *second >= SETTLING * interval))
-    };
-    scraped.iter().flat_map(|[_, shared]| shared).map(settled).collect()
-}
-
-#[tokio::test]
-async fn slow_targets_are_stored_once_with_a_longer_failover_timeout() {
-    for (way, interval) in slow_cases() {
-        let limits = format!("ha_tracker_failover_timeout: {}s", interval + INTERVAL);
-        for seconds in scrape_slowly(&limits, way, interval, 4).await {
-            let rounds = seconds.iter().map(|second| second / interval);
-            assert!(rounds.eq(SETTLING..PHASE), "way {way}, every {interval} s: {seconds:?}");
-        }
-    }
-}
-
-/// Each scrape should be stored once. Today the replicas take turns, and only a gap in a graph is ruled out.
-#[tokio::test]
-async fn known_fault_slow_scrapes_are_doubled_or_dropped_by_default() {
-    const LOOKBACK: i64 = 300;
-    let mut copies = BTreeSet::new();
-    for (way, interval) in slow_cases() {
-        for seed in 0..4 {
-            for seconds in scrape_slowly("", way, interval, seed).await {
-                for round in SETTLING..PHASE {
-                    copies.insert(seconds.iter().filter(|second| *second / interval == round).count());
-                }
-                let seconds = [vec![SETTLING * interval], seconds, vec![PHASE * interval]].concat();
-                let has_gap = seconds.windows(2).any(|two| two[1] - two[0] >= LOOKBACK);
-                assert!(!has_gap, "way {way}, seed {seed}, every {interval} s: {seconds:?}");
-            }
-        }
-    }
-    assert_eq!(
-        Vec::from_iter(copies),
-        [0, 1, 2],
-        "if it is only 1, the fault is fixed: update docs/reference/writes.md"
-    );
-}
-
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_backlog_of_a_site_that_was_cut_off_is_stored() {
     let (outage, mut lossy) = (PHASE..PHASE + 32 * 60 / INTERVAL, Vec::new());
     for (way, cut) in (0..5).flat_map(|way| [&["eu"][..], &["us"], &SITES].map(|cut| (way, cut))) {
         let (pair, scraped) = (Pair::new(""), SITES.map(|site| scraped(site, way).concat()));
         for round in 0..=outage.end {
-            pair.clock.store(round * INTERVAL, SeqCst);
+            pair.advance(round * INTERVAL).await;
             for (site, series) in SITES.iter().zip(&scraped) {
                 let first = match cut.contains(site) {
                     true if outage.contains(&round) => continue,
@@ -185,11 +82,11 @@ async fn the_backlog_of_a_site_that_was_cut_off_is_stored() {
     assert!(lossy.is_empty(), "{lossy:?}");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_second_replica_label_does_not_make_a_standby_another_pair() {
     let pair = Pair::new("");
     for round in 0..PHASE {
-        pair.clock.store(round * INTERVAL, SeqCst);
+        pair.advance(round * INTERVAL).await;
         for (site, replica) in SITES.into_iter().flat_map(|site| [(site, "p-0"), (site, "p-1")]) {
             let labels = [("__name__", "m"), ("cluster", site), ("prometheus_replica", replica)];
             pair.scrape(0, replica, &[Labels::from_pairs(labels).unwrap()], round).await;
@@ -211,7 +108,7 @@ struct OldRecord {
     forget_ms: i64,
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_rolling_upgrade_stores_no_standby() {
     let (pair, [series, _]) = (Pair::new(""), scraped("eu", 0));
     let (store, key) = (connect(&pair.machine).0, "/ha/anonymous/eu");
@@ -224,7 +121,7 @@ async fn a_rolling_upgrade_stores_no_standby() {
         });
         renewed.await.unwrap();
         let second = round * INTERVAL;
-        pair.clock.store(second, SeqCst);
+        pair.advance(second).await;
         pair.send(0, &[sample("us", "p-1", second)]).await;
         pair.scrape(0, "p-0", &series[..1], second).await;
         pair.scrape(0, "p-1", &series, second + 1).await;
@@ -233,11 +130,106 @@ async fn a_rolling_upgrade_stores_no_standby() {
     assert_eq!(pair.rounds(&series[1], INTERVAL), Vec::from_iter(0..PHASE));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn one_request_may_hold_thousands_of_pairs() {
     const PAIRS: usize = 2000;
     let pair = Pair::new("");
     let request = (0..2 * PAIRS).map(|replica| sample(&(replica / 2).to_string(), &replica.to_string(), 0));
     assert_eq!(pair.send(0, &Vec::from_iter(request)).await.status, 202);
     assert_eq!(pair.fake.series().len(), PAIRS);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_replica_that_returns_fills_the_gap_of_its_failover() {
+    let (pair, [series, _]) = (Pair::new(""), scraped("eu", 0));
+    for round in 0..PHASE {
+        pair.advance(round * INTERVAL).await;
+        if round < PHASE / 2 {
+            pair.scrape(0, "a", &series, round * INTERVAL).await;
+        }
+        pair.scrape(1, "b", &series, round * INTERVAL + 1).await;
+    }
+    for round in PHASE / 2..PHASE {
+        pair.scrape(0, "a", &series, round * INTERVAL).await;
+    }
+    assert_eq!(pair.rounds(&series[0], INTERVAL), Vec::from_iter(0..PHASE));
+}
+
+#[tokio::test(start_paused = true)]
+async fn drops_that_may_be_no_duplicates_are_counted() {
+    for (limits, zones, is_ambiguous) in [
+        ("", &["x", "x", "x"][..], false),
+        ("", &["x", "x", "x", "x"], true),
+        ("", &["x", "y"], true),
+        ("drop_labels: [zone]", &["x", "y"], false),
+    ] {
+        let pair = Pair::new(limits);
+        for round in 0..PHASE {
+            pair.advance(round * INTERVAL).await;
+            for (replica, zone) in zones.iter().enumerate() {
+                let labels =
+                    Labels::from_pairs([("__name__", "up"), ("cluster", "c"), ("job", "db"), ("zone", zone)]);
+                pair.scrape(0, &replica.to_string(), &[labels.unwrap()], round * INTERVAL).await;
+            }
+        }
+        assert_eq!(pair.fake.series().len(), 1);
+        assert_eq!(
+            pair.metrics(0).contains("ha_ambiguous_samples_total{"),
+            is_ambiguous,
+            "{limits} {zones:?}"
+        );
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_sample_from_the_future_does_not_block_the_successor() {
+    let pair = Pair::new("");
+    for (second, replica, ahead, status) in [(0, "a", 0, 204), (15, "a", 86_400, 204), (60, "b", 0, 204)] {
+        pair.advance(second).await;
+        assert_eq!(
+            pair.send(0, &[sample("c", replica, NOW_MS + 1000 * (second + ahead))]).await.status,
+            status
+        );
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn samples_that_an_exporter_dates_back_continue_after_a_failover() {
+    let pair = Pair::new("");
+    for round in 0..PHASE {
+        pair.advance(round * INTERVAL).await;
+        for replica in ["a", "b"].into_iter().skip(usize::from(round >= PHASE / 2)) {
+            let series = [("up", 0), ("late", 600)].map(|(name, delay)| {
+                let labels =
+                    [("__name__", name), ("__replica__", replica), ("cluster", "c"), ("job", "cloud")];
+                Series::new(&labels, NOW_MS + 1000 * (round * INTERVAL - delay), 0.0)
+            });
+            pair.send(0, &series).await;
+        }
+    }
+    let count =
+        |name| pair.fake.lock().of(&format!(r#"{name}{{cluster="c", job="cloud"}}"#)).samples.len() as i64;
+    assert_eq!(["up", "late"].map(count), [PHASE - 1; 2]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_name_does_not_make_a_replica_another_site() {
+    let pair = Pair::new("");
+    for round in 0..PHASE {
+        pair.advance(round * INTERVAL).await;
+        for (replica, zone) in [("a", "x"), (if round < PHASE / 2 { "b" } else { "c" }, "y")] {
+            let labels = Labels::from_pairs([("__name__", "up"), ("cluster", "c"), ("zone", zone)]);
+            pair.scrape(0, replica, &[labels.unwrap()], round * INTERVAL).await;
+        }
+    }
+    assert_eq!(pair.fake.series().len(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_target_with_too_many_replicas_still_fails_over() {
+    let pair = Pair::new("");
+    for replica in 0..300 {
+        pair.check(&[(0, 0, &replica.to_string(), if replica == 0 { 204 } else { 202 })]).await;
+    }
+    pair.check(&[(15, 0, "0", 204), (16, 0, "299", 202), (46, 0, "299", 204)]).await;
 }

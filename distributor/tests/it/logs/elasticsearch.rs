@@ -102,7 +102,7 @@ async fn documents_of_every_shipper() {
 
 #[tokio::test]
 async fn each_item_has_its_own_status() {
-    let bench = Bench::with_limits(TenantLimits { max_line_size: 5, ..plain() });
+    let bench = Bench::with_limits(TenantLimits { max_line_size: 5, truncate_long_lines: false, ..plain() });
     let t = NOW_NS / 1_000_000;
     let body = format!(
         "{{\"create\":{{\"_index\":\"a\"}}}}\n{{\"time\":{t},\"message\":\"one\",\"host\":\"1\"}}\n\
@@ -157,9 +157,9 @@ async fn refused_streams_and_failures() {
     let said = parsed(&call(&bench, "POST", "/_bulk", &(document("1") + &document("2"))).await);
     assert_eq!(
         (&said["items"][0]["create"]["status"], &said["items"][1]["create"]["status"]),
-        (&json!(201), &json!(429))
+        (&json!(201), &json!(400))
     );
-    assert_eq!(said["items"][1]["create"]["error"]["type"], "es_rejected_execution_exception");
+    assert_eq!(said["items"][1]["create"]["error"]["type"], "illegal_argument_exception");
     bench.fake.fail_next(0, ShardError::Overloaded("memory bound reached".into()), false);
     let answer = call(&bench, "POST", "/_bulk", &document("1")).await;
     assert_eq!((answer.status, &parsed(&answer)["error"]["reason"]), (503, &json!("memory bound reached")));

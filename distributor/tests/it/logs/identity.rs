@@ -48,7 +48,8 @@ async fn a_partly_rejected_request_is_completed_once_the_limit_is_raised() {
             "bulk" => parsed(&call(bench, "POST", "/i/_bulk", &bulk).await)["errors"] == false,
             _ => export(bench, "application/json", &otlp).await.body == b"{}",
         };
-        let tight = Bench::with_limits(TenantLimits { max_line_size: 3, ..plain() });
+        let tight =
+            Bench::with_limits(TenantLimits { max_line_size: 3, truncate_long_lines: false, ..plain() });
         assert!(!is_stored(&tight).await && !is_stored(&tight).await, "{protocol}");
         assert_eq!(texts(&tight), ["a", "a"], "{protocol}");
         assert!(is_stored(&beside(&tight, plain())).await, "{protocol}");

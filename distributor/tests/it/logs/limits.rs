@@ -7,7 +7,7 @@ use sextant_proto::{
 
 use super::{
     push::{Entry, PushRequest, entry, snappy, stream},
-    stored::{NOW_NS, lines, loki, plain},
+    stored::{NOW_NS, jsonline, lines, loki, plain},
 };
 use crate::send::Bench;
 
@@ -46,16 +46,6 @@ fn refused_lines() -> Vec<(&'static str, Entry, &'static str)> {
             "max entry size '10' bytes exceeded for stream '{a=\"bad\"}' while adding an entry with length \
              '11' bytes; raise it with limits key max_line_size",
         ),
-        (
-            one(entry(NOW_NS, "x", &[("abc", "0123456789")])),
-            "structured metadata too large: '13' bytes, limit: '12' bytes; raise it with limits key \
-             max_structured_metadata_size",
-        ),
-        (
-            one(entry(NOW_NS, "x", &[("a", "1"), ("b", "1"), ("c", "1")])),
-            "too many structured metadata labels: '3', limit: '2'; raise it with limits key \
-             max_structured_metadata_entries",
-        ),
     ];
     table.into_iter().map(|((labels, line), reason)| (labels, line, reason)).collect()
 }
@@ -67,8 +57,7 @@ async fn each_refuses_its_lines_only() {
         max_label_value_length: 12,
         max_label_name_length: 9,
         max_line_size: 10,
-        max_structured_metadata_size: 12,
-        max_structured_metadata_entries: 2,
+        truncate_long_lines: false,
         reject_old_lines: LimitDuration::from_secs(7200),
         reject_future_lines: LimitDuration::from_secs(60),
         ..plain()
@@ -97,14 +86,6 @@ async fn each_refuses_its_lines_only() {
 }
 
 #[tokio::test]
-async fn long_lines_are_cut_where_the_tenant_wants_it() {
-    let bench = Bench::with_limits(TenantLimits { max_line_size: 4, truncate_long_lines: true, ..plain() });
-    let request = PushRequest { streams: vec![stream("{a=\"1\"}", vec![entry(NOW_NS, "abcüd", &[])])] };
-    assert_eq!(loki(&bench, &[], snappy(&request)).await.status, 204);
-    assert_eq!(lines(&bench), ["{a=\"1\"} 0|abc|"]);
-}
-
-#[tokio::test]
 async fn a_tenant_that_sends_too_fast_is_told_to_wait() {
     let bench =
         Bench::with_limits(TenantLimits { log_ingestion_rate: 10.0, log_ingestion_burst: 20, ..plain() });
@@ -125,23 +106,34 @@ async fn a_tenant_that_sends_too_fast_is_told_to_wait() {
 }
 
 #[tokio::test]
+async fn a_flood_is_final_but_lines_without_a_time_may_be_a_backlog() {
+    for (time_ns, status) in [(NOW_NS, 400), (0, 429)] {
+        let bench = Bench::with_limits(TenantLimits { log_ingestion_rate: 10.0, ..plain() });
+        for (namespace, bytes, status) in [("noisy", 1000, 200), ("shop", 1, 200), ("noisy", 1001, status)] {
+            let line =
+                serde_json::json!({"_time": time_ns, "namespace": namespace, "_msg": "x".repeat(bytes)});
+            let answer = jsonline(&bench, "_stream_fields=namespace", &[], &line.to_string()).await;
+            assert_eq!(answer.status, status, "{answer:?}");
+        }
+    }
+}
+
+#[tokio::test]
 async fn a_limit_of_streams_is_each_shards_part() {
     let bench = Bench::with(1, Default::default(), TenantLimits { max_streams: 1, ..plain() });
     let request = |names: &[&str]| {
         let streams = names.iter().map(|n| stream(&format!("{{a=\"{n}\"}}"), vec![entry(NOW_NS, "x", &[])]));
         snappy(&PushRequest { streams: streams.collect() })
     };
-    // Part of it is stored, and is recognised when the sender retries.
     let answer = loki(&bench, &[], request(&["1", "2"])).await;
-    assert_eq!((answer.status, answer.headers.last().unwrap()), (429, &("Retry-After", "5".into())));
-    assert!(answer.headers.contains(&("x-sextant-lasting-limit", "true".into())));
+    assert_eq!(answer.status, 400);
     assert_eq!(
         answer.body,
         "maximum active stream limit exceeded when trying to create stream {a=\"2\"}, reduce the number of active streams (reduce \
          labels or reduce label values); limit 1; raise it with limits key max_streams\n"
     );
     let answer = loki(&bench, &[], request(&["2"])).await;
-    assert_eq!((answer.status, answer.headers.last().unwrap()), (429, &("Retry-After", "5".into())));
+    assert_eq!(answer.status, 400);
     bench.fake.lock().lines.clear();
     assert_eq!(loki(&bench, &[], request(&["2"])).await.status, 204);
     assert_eq!(lines(&bench), ["{a=\"2\"} 0|x|"]);
@@ -152,7 +144,7 @@ async fn a_limit_of_streams_is_each_shards_part() {
 
 #[tokio::test]
 async fn lines_that_come_decoded() {
-    let bench = Bench::with_limits(TenantLimits { max_line_size: 5, ..plain() });
+    let bench = Bench::with_limits(TenantLimits { max_line_size: 5, truncate_long_lines: false, ..plain() });
     let line = |t: i64, line: &'static str| LogEntryWrite {
         timestamp_ns: NOW_NS + t,
         line: line.into(),

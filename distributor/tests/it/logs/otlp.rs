@@ -109,7 +109,7 @@ async fn text_that_is_not_utf_8_is_replaced() {
 
 #[tokio::test]
 async fn what_is_rejected_is_told() {
-    let bench = Bench::with_limits(TenantLimits { max_line_size: 6, ..plain() });
+    let bench = Bench::with_limits(TenantLimits { max_line_size: 6, truncate_long_lines: false, ..plain() });
     let answer = export(&bench, "application/json", request().to_string().as_bytes()).await;
     let body: Value = serde_json::from_slice(&answer.body).unwrap();
     assert_eq!((answer.status, &body["partialSuccess"]["rejectedLogRecords"]), (200, &json!("1")));

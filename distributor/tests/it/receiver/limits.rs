@@ -87,11 +87,10 @@ async fn active_series() {
     assert_eq!((answer.status, written(&answer)), (400, vec!["6".into(), "0".into(), "0".into()]));
     assert!(answer.body.contains("limit max_active_series (3) exceeded by new series"), "{}", answer.body);
     assert!(answer.body.contains(r#"{__name__="m", n="3"}"#), "{}", answer.body);
-    // Nothing fits, so the request may be retried.
+    // Nothing fits, and a retry would hold up the sender's other series.
     let answer = send(&d, 2, &message(7, 9, 2)).await;
-    assert_eq!((answer.status, written(&answer)), (429, vec!["0".into(); 3]));
-    assert!(header(&answer, "Retry-After").is_some());
-    assert_eq!(header(&answer, "x-sextant-lasting-limit").as_deref(), Some("true"));
+    assert_eq!((answer.status, written(&answer)), (400, vec!["0".into(); 3]));
+    assert_eq!(header(&answer, "Retry-After"), None);
     assert_eq!(send(&d, 2, &message(0, 3, 5)).await.status, 204);
     // Each goes to a different shard, and every shard has its share of the limit.
     assert_eq!(shards.0.lock().stored.len(), 3);

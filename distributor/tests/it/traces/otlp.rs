@@ -177,7 +177,8 @@ async fn bad_spans_are_rejected_alone_over_grpc() {
         span(0, "zero"),
         Span { trace_id: vec![1; 5], ..span(2, "short") },
         Span { end_time_unix_nano: u64::MAX, ..span(3, "late") },
-        Span { attributes: vec![attribute("k", &"x".repeat(2000))], ..span(4, "large") },
+        // A place is never cut.
+        Span { attributes: vec![attribute("k8s.pod.name", &"x".repeat(2000))], ..span(4, "large") },
         span(5, "last"),
     ];
     let partial = client.export(request(spans)).await.unwrap().into_inner().partial_success.unwrap();
@@ -197,6 +198,53 @@ async fn bad_spans_are_rejected_alone_over_grpc() {
     ];
     assert_eq!(usage(&bench), counts);
     assert_eq!(client.export(request(Vec::new())).await.unwrap().into_inner().partial_success, None);
+}
+
+#[tokio::test]
+async fn a_span_with_any_oversized_part_is_cut_and_marked() {
+    const LIMIT: usize = 4000;
+    let long = "€".repeat(10 * LIMIT);
+    let large = vec![attribute("k", &long)];
+    let many = Vec::from_iter((0..LIMIT).map(|n| attribute(&n.to_string(), "v")));
+    for case in 0..9 {
+        let (mut sent, mut resource) = (span(1, "large"), vec![attribute("k8s.namespace.name", "shop")]);
+        match case {
+            0 => sent.attributes.clone_from(&large),
+            1 => sent.attributes.clone_from(&many),
+            2 => sent.attributes = vec![attribute(&long, "v")],
+            3 => sent.events = vec![Event { attributes: large.clone(), ..Event::default() }],
+            4 => sent.events = vec![Event::default(); LIMIT],
+            5 => sent.links = vec![Link { attributes: many.clone(), ..Link::default() }; 2],
+            6 => sent.status = Some(Status { code: 2, message: long.clone() }),
+            7 => sent.name.push_str(&long),
+            _ => resource.extend(many.iter().chain(&large).cloned()),
+        }
+        let mut both = request(vec![sent.clone()]);
+        both.resource_spans[0].resource = Some(Resource { attributes: resource, ..Resource::default() });
+        both.resource_spans.extend(request(vec![span(2, "small")]).resource_spans);
+        let bench =
+            Bench::with_limits(TenantLimits { max_row_size: LIMIT as u64, ..TenantLimits::default() });
+        bench.fake.lock().entry_bytes_max = 10 * LIMIT;
+        assert_eq!(export(&bench, &both).await, (0, String::new()), "{case}");
+
+        let [(resource, cut), (_, small)] = &super::stored_spans(&bench)[..] else { panic!("{case}") };
+        assert_eq!(*small, span(2, "small"));
+        assert!(resource.contains(r#"k8s.namespace.name="shop""#) && resource.len() <= LIMIT, "{case}");
+        assert!(super::show(&cut.attributes).contains("sextant.truncated=true"), "{case}");
+        assert!(sent.name.starts_with(&cut.name) && cut.encoded_len() <= 2 * LIMIT, "{case}");
+        assert_eq!(cut.attributes.len() + cut.dropped_attributes_count as usize, sent.attributes.len() + 1);
+        assert_eq!(cut.events.len() + cut.dropped_events_count as usize, sent.events.len());
+    }
+}
+
+#[tokio::test]
+async fn masks_see_a_secret_that_the_cut_would_split() {
+    let (bench, _) =
+        crate::naming::start(r"max_row_size: 2000, span_rules: [{action: redact, regex: '\d{16}'}]");
+    let name = format!("{0} 4444444444444444 {0}{0}", "x".repeat(990));
+    assert_eq!(export(&bench, &request(vec![span(1, &name)])).await.0, 0);
+    let stored = &names(&bench)[0];
+    assert!(stored.len() == 1000 && !stored.contains('4'), "{stored}");
 }
 
 #[tokio::test]

@@ -1,11 +1,12 @@
-//! Decides which samples are new rows, before they are written. As in SQL, staleness markers are not rows.
+//! Decides which samples are new rows and which overwrite one, before they are written. As in SQL, staleness markers are not rows.
 
-use sextant_model::{STALE_NAN_BITS, varint};
+use sextant_model::STALE_NAN_BITS;
 use sextant_proto::WriteBatchView;
 use sextant_tables::Signal;
 
 use super::Counters;
 use crate::head::{
+    histograms::{decode, sum_bits},
     series::{BESIDE, HISTOGRAMS, SeriesRef},
     tenant::Rows,
 };
@@ -53,33 +54,56 @@ impl Rows {
             return self.volume.add(first, values.len() as u32, 1, FLOAT_BYTES);
         }
         for (series, bits) in (first..).zip(values) {
-            if *bits != STALE_NAN_BITS && !self.has_row(series, t) {
+            if *bits == STALE_NAN_BITS {
+                continue;
+            }
+            if let Some(stored) = self.float_at(series, t) {
+                if stored != *bits {
+                    self.note_overwrite(series);
+                }
+            } else if self.histogram_at(series, t).is_none() && !self.was_sealed(series, t) {
                 self.volume.add(series, 1, 1, FLOAT_BYTES);
             }
         }
     }
 
     pub(crate) fn count_histogram(&mut self, series: SeriesRef, t: i64, encoded: &[u8]) {
-        if !is_stale(encoded) && !self.has_row(series, t) {
+        if is_stale(encoded) {
+            return;
+        }
+        if let Some(stored) = self.histogram_at(series, t) {
+            // A backfill may bring the same histogram with another reset hint or layout.
+            if stored != encoded
+                && (sum_bits(stored) != sum_bits(encoded) || decode(stored).count != decode(encoded).count)
+            {
+                self.note_overwrite(series);
+            }
+        } else if self.float_at(series, t).is_none() && !self.was_sealed(series, t) {
             self.volume.add(series, 1, 1, TIME_BYTES + encoded.len() as u64);
         }
     }
 
-    fn has_row(&self, series: SeriesRef, t: i64) -> bool {
+    fn float_at(&self, series: SeriesRef, t: i64) -> Option<u64> {
         let place = self.table.place(series);
         let beside = place.has(BESIDE).then(|| self.sides.get(&series)?.recent_at(t)).flatten();
         let in_group = || {
             place.group().and_then(|(group, slot)| self.groups[group as usize].group.value_at(slot.into(), t))
         };
-        let histogram = || self.histograms.get(&series)?.recent_at(t);
-        beside.unwrap_or_else(in_group).is_some_and(|bits| bits != STALE_NAN_BITS)
-            || place.has(HISTOGRAMS) && histogram().is_some_and(|encoded| !is_stale(encoded))
-            || self.volume.sealed_at(t).any(|sealed| sealed.has(self.table.id(series), t))
+        beside.unwrap_or_else(in_group).filter(|bits| *bits != STALE_NAN_BITS)
+    }
+
+    fn histogram_at(&self, series: SeriesRef, t: i64) -> Option<&[u8]> {
+        if !self.table.place(series).has(HISTOGRAMS) {
+            return None;
+        }
+        self.histograms.get(&series)?.recent_at(t).filter(|encoded| !is_stale(encoded))
+    }
+
+    fn was_sealed(&self, series: SeriesRef, t: i64) -> bool {
+        self.volume.sealed_at(t).any(|sealed| sealed.has(self.table.id(series), t))
     }
 }
 
-/// Reads only the sum, which follows the version, the flags, the schema and the zero threshold.
 pub(super) fn is_stale(histogram: &[u8]) -> bool {
-    let mut rest = histogram.get(2..).unwrap_or_default();
-    varint::get(&mut rest).is_some() && rest.get(8..16) == Some(&STALE_NAN_BITS.to_le_bytes()[..])
+    sum_bits(histogram) == Some(STALE_NAN_BITS)
 }

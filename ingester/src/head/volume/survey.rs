@@ -7,7 +7,7 @@ use std::{cmp::Reverse, collections::BTreeMap, ops::Range};
 use foldhash::fast::RandomState;
 use hashbrown::{HashMap, HashSet};
 use sextant_kubernetes::workload_of_name;
-use sextant_model::Labels;
+use sextant_model::{Labels, place::Part};
 use sextant_proto::volume::{key, place_of};
 use sextant_tables::Signal;
 
@@ -20,7 +20,7 @@ type Map<K, V> = HashMap<K, V, RandomState>;
 const VALUES_MIN: usize = 100;
 /// It must also have this many for each pod or instance, or it may just tell containers apart.
 const VALUES_PER_SOURCE_MIN: usize = 10;
-const SOURCE_LABELS: [&str; 3] = ["pod", "k8s_pod_name", "instance"];
+const SOURCE_LABELS: [&str; 3] = [Part::Pod.labels()[0], Part::Pod.labels()[1], "instance"];
 /// Per namespace and signal.
 const WIDE_LABELS_MAX: usize = 10;
 /// A namespace is read again after it has grown by this part, and a metric's values are counted again after that one.

@@ -1,6 +1,7 @@
 //! Limits files that were written for Mimir and Loki.
 
 mod overrides;
+mod resolve;
 mod retention;
 
 use sextant_limits::{Limits, LimitsError, TenantLimits};

@@ -10,10 +10,8 @@ use std::{
 use percent_encoding::utf8_percent_encode;
 use serde::{Deserialize, Deserializer, de::Error as _};
 
-use super::{
-    CLUSTER_LABELS, END_LABELS, ESCAPED, GLOB_BYTES_MAX, Glob, NAMESPACE_LABELS, SCOPE_LABEL, Scope,
-    ScopeEntry, decode, first,
-};
+use super::{END_LABELS, ESCAPED, GLOB_BYTES_MAX, Glob, SCOPE_LABEL, Scope, ScopeEntry, decode};
+use crate::place::Part;
 
 /// Begins the text of a [`Sight`]. That has no slash, so releases without it reject the scope instead of reading less.
 pub(super) const MARK: &str = ",+";
@@ -43,7 +41,7 @@ impl ScopeEntry {
     }
 
     fn gives<'a>(&self, label: &impl Fn(&str) -> Option<&'a str>) -> bool {
-        let [cluster, namespace] = [CLUSTER_LABELS, NAMESPACE_LABELS].map(|names| first(label, names));
+        let [cluster, namespace] = [Part::Cluster, Part::Namespace].map(|part| part.own(label));
         self.allows(cluster.unwrap_or(""), namespace.unwrap_or(""))
             && self.series.iter().all(|(name, globs)| {
                 let value = label(name).unwrap_or("");
@@ -94,8 +92,8 @@ impl Scope {
 
     /// If both the edge and its end name a cluster, both count. Otherwise one cluster's writer could forge another's edges.
     fn has_end<'a>(&self, label: &impl Fn(&str) -> Option<&'a str>) -> bool {
-        let cluster = first(label, CLUSTER_LABELS);
-        first(label, NAMESPACE_LABELS).is_none()
+        let cluster = Part::Cluster.own(label);
+        Part::Namespace.own(label).is_none()
             && END_LABELS.iter().any(|end| {
                 let [own, namespace] = end.map(|name| label(name).filter(|value| !value.is_empty()));
                 [cluster.or(own), own.or(cluster)]

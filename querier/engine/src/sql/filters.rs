@@ -191,7 +191,7 @@ fn regex_escape(text: &str) -> String {
     out
 }
 
-fn like_to_regex(pattern: &str) -> String {
+pub(super) fn like_to_regex(pattern: &str) -> String {
     let mut out = String::new();
     let mut chars = pattern.chars();
     while let Some(c) = chars.next() {

@@ -263,6 +263,16 @@ impl TableProvider for SeriesTable {
 }
 
 impl SeriesTable {
+    /// The dataset and the selection of a scan of samples, if its filters exclude no value of any label.
+    pub(super) fn unfiltered(&self, filters: &[Expr]) -> Option<(Arc<Dataset>, crate::Selection)> {
+        let mut filter = ScanFilter::default();
+        let is_unfiltered = self.columns.kind == TableKind::Samples
+            && filters
+                .iter()
+                .all(|f| matches!(f, Expr::IsNotNull(_)) || filter.push(&TimeOnly(&self.columns), f));
+        is_unfiltered.then_some((self.dataset.clone(), filter.selection(None, self.limits).ok()?))
+    }
+
     async fn plan_scan(
         &self,
         session: &dyn Session,

@@ -12,8 +12,9 @@ impl TenantScan {
     pub async fn recent(
         &self,
         after: &TenantView,
-        select: LogSelect,
+        mut select: LogSelect,
     ) -> Result<(Vec<LogPart>, Option<TenantView>), LogError> {
+        select.text |= !self.of_tenant.retention.by_fields(select.start_ns).is_empty();
         let shards = &self.view.source.shards;
         let (parts, flushed) =
             self.view.each_shard(after, &select, |shard, select| shards.log_lines(shard, select)).await?;
@@ -26,12 +27,7 @@ impl TenantScan {
             .grow(parts.iter().map(|part| size_of::<Recent>() + size_of_val(&part.streams[..])).sum())?;
         let retention = &self.of_tenant.retention;
         if retention.affects(start_ns) {
-            for LogPart { batch, streams } in &mut parts {
-                for stream in streams {
-                    let cutoff = retention.cutoff(&stream.labels);
-                    stream.retain(|row| batch.timestamp(row) >= cutoff);
-                }
-            }
+            retention.remove_expired(&mut parts, (start_ns, i64::MAX), |_, _| {});
         }
         Ok(parts)
     }

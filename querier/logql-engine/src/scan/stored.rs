@@ -84,6 +84,11 @@ impl OpenBlock {
             matching.clear();
         } else if retention.affects(scan.range.0.max(block.meta().min_t.saturating_mul(1_000_000))) {
             block = block.without_expired(|labels| retention.cutoff(labels));
+            for (selectors, end_ms) in
+                retention.by_fields(scan.range.0.max(block.meta().min_t.saturating_mul(1_000_000)))
+            {
+                block = block.without_matching(selectors, end_ms, stats).await?;
+            }
         }
         let (mut by_fields, mut texts) = (Vec::new(), Vec::new());
         let mut lookups = Vec::new();

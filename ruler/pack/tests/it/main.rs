@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, fs, path::PathBuf, process::Command};
 use regex::Regex;
 use serde_json::{Value, json};
 use sextant_config::yaml;
-use sextant_rule_pack::{FILES, runbook};
+use sextant_rule_pack::{FILES, evaluated_files, runbook};
 use sextant_rule_tools::{TestOptions, test_file};
 use sextant_testkit::{files, kube::output, needs, program, repository, suite};
 
@@ -49,6 +49,30 @@ fn sextant_passes_the_rule_tests() {
     for file in pack_files("tests/rules") {
         let report = test_file(&file, &TestOptions::default());
         assert!(report.passed() && !report.tests.is_empty(), "{}: {report}", file.display());
+    }
+}
+
+#[test]
+fn the_evaluated_rules_pass_with_either_name_of_the_collectors_place() {
+    let dir = tempfile::tempdir().unwrap();
+    for (name, text) in evaluated_files() {
+        fs::write(dir.path().join(name), text).unwrap();
+    }
+    let place = Regex::new(r#"(traces_span_metrics_\w+\{)cluster=("\w+"), namespace="#).unwrap();
+    for name in ["objectives.yaml", "sampling.yaml"] {
+        let tests = fs::read_to_string(repository().join("ruler/pack/tests/rules").join(name)).unwrap();
+        let tests = tests.replace("../../rules/", "");
+        assert!(place.is_match(&tests));
+        for spelling in [
+            "$0",
+            "${1}k8s_cluster_name=$2, k8s_namespace_name=",
+            r#"${1}cluster=$2, namespace="collector", k8s_namespace_name="#,
+        ] {
+            let file = dir.path().join("test.yaml");
+            fs::write(&file, &*place.replace_all(&tests, spelling)).unwrap();
+            let report = test_file(&file, &TestOptions::default());
+            assert!(report.passed(), "{name} with {spelling}: {report}");
+        }
     }
 }
 

@@ -29,9 +29,9 @@ tests:
       - {series: 'traces_spanmetrics_latency_bucket{cluster="eu", namespace="shop", service="strict", span_kind="SPAN_KIND_SERVER", status_code="STATUS_CODE_OK", le="+Inf"}', values: 0+100x65}
       - {series: 'traces_spanmetrics_calls_total{cluster="eu", namespace="shop", service="sampled", span_kind="SPAN_KIND_SERVER", status_code="STATUS_CODE_OK"}', values: 0+10x65}
       - {series: 'traces_spanmetrics_calls_total{cluster="eu", namespace="shop", service="sampled", span_kind="SPAN_KIND_SERVER", status_code="STATUS_CODE_ERROR"}', values: 0+4x65}
-      - {series: 'traces_span_metrics_calls_total{k8s_cluster_name="eu", k8s_namespace_name="shop", service_name="sampled", span_kind="SPAN_KIND_SERVER", status_code="STATUS_CODE_OK"}', values: 0+995x65}
-      - {series: 'traces_span_metrics_calls_total{k8s_cluster_name="eu", k8s_namespace_name="shop", service_name="sampled", span_kind="SPAN_KIND_SERVER", status_code="STATUS_CODE_ERROR"}', values: 0+5x65}
-      - {series: 'traces_span_metrics_calls_total{k8s_cluster_name="us", k8s_namespace_name="shop", service_name="burst", span_kind="SPAN_KIND_SERVER", status_code="STATUS_CODE_OK"}', values: 0+999x65}
+      - {series: 'traces_span_metrics_calls_total{cluster="eu", namespace="shop", service_name="sampled", span_kind="SPAN_KIND_SERVER", status_code="STATUS_CODE_OK"}', values: 0+995x65}
+      - {series: 'traces_span_metrics_calls_total{cluster="eu", namespace="shop", service_name="sampled", span_kind="SPAN_KIND_SERVER", status_code="STATUS_CODE_ERROR"}', values: 0+5x65}
+      - {series: 'traces_span_metrics_calls_total{cluster="us", namespace="shop", service_name="burst", span_kind="SPAN_KIND_SERVER", status_code="STATUS_CODE_OK"}', values: 0+999x65}
       - {series: 'kube_deployment_objective{cluster="eu", namespace="shop", workload="strict-v1", service="strict", slo="latency", le="0.256"}', values: 0.9x65}
     promql_expr_test:
       - eval_time: 70m
@@ -74,8 +74,8 @@ tests:
       - {series: 'traces_spanmetrics_calls_total{cluster="eu", namespace="shop", service="blip", span_kind="SPAN_KIND_SERVER", status_code="STATUS_CODE_ERROR"}', values: 0x17 150x42}
       - {series: 'traces_spanmetrics_calls_total{cluster="eu", namespace="shop", service="sampled", span_kind="SPAN_KIND_SERVER", status_code="STATUS_CODE_OK"}', values: 0+10x65}
       - {series: 'traces_spanmetrics_calls_total{cluster="eu", namespace="shop", service="sampled", span_kind="SPAN_KIND_SERVER", status_code="STATUS_CODE_ERROR"}', values: 0+4x65}
-      - {series: 'traces_span_metrics_calls_total{k8s_cluster_name="eu", k8s_namespace_name="shop", service_name="sampled", span_kind="SPAN_KIND_SERVER", status_code="STATUS_CODE_OK"}', values: 0+995x65}
-      - {series: 'traces_span_metrics_calls_total{k8s_cluster_name="eu", k8s_namespace_name="shop", service_name="sampled", span_kind="SPAN_KIND_SERVER", status_code="STATUS_CODE_ERROR"}', values: 0+5x65}
+      - {series: 'traces_span_metrics_calls_total{cluster="eu", namespace="shop", service_name="sampled", span_kind="SPAN_KIND_SERVER", status_code="STATUS_CODE_OK"}', values: 0+995x65}
+      - {series: 'traces_span_metrics_calls_total{cluster="eu", namespace="shop", service_name="sampled", span_kind="SPAN_KIND_SERVER", status_code="STATUS_CODE_ERROR"}', values: 0+5x65}
       - {series: 'kube_deployment_objective{cluster="eu", namespace="shop", workload="sampled", service="sampled", slo="availability"}', values: 0.99x60}
       - {series: 'kube_deployment_objective{cluster="eu", namespace="shop", workload="fast-v1", service="fast", slo="availability"}', values: 0.99x60}
       - {series: 'kube_deployment_objective{cluster="eu", namespace="shop", workload="slow-v1", service="slow", slo="availability"}', values: 0.99x60}

@@ -369,3 +369,20 @@ tests:
               summary: The link table is full
               description: The eBPF traces of the busiest clusters may be cut between nodes.
               runbook_url: http://sextant/runbooks/SextantLinkTableFull
+
+  - name: HA pairs
+    interval: 1m
+    external_url: http://sextant
+    input_series:
+      - {series: 'sextant_tenant_ha_ambiguous_samples_total{cluster="eu", tenant="shop"}', values: 0+9x12}
+      - {series: 'sextant_tenant_ha_ambiguous_samples_total{cluster="eu", tenant="bank"}', values: 0 9x11}
+    alert_rule_test:
+      - {eval_time: 10m, alertname: SextantHaPairsAmbiguous, exp_alerts: []}
+      - eval_time: 12m
+        alertname: SextantHaPairsAmbiguous
+        exp_alerts:
+          - exp_labels: {cluster: eu, tenant: shop, severity: warning}
+            exp_annotations:
+              summary: HA pairs of tenant shop cannot be told apart
+              description: Samples are dropped as duplicates, but may come from another Prometheus.
+              runbook_url: http://sextant/runbooks/SextantHaPairsAmbiguous

@@ -95,3 +95,20 @@ tests:
               summary: silent floods the logs
               description: Its namespace logs 1MB a second, over five times as much as usual.
               runbook_url: http://sextant/runbooks/LogFlood
+  - name: two writers for five minutes
+    interval: 1m
+    external_url: http://sextant
+    input_series:
+      - {series: 'sextant_usage_conflicting_series{cluster="eu", namespace="shop", metric="orders_total", shard="0"}', values: _x5 1x4}
+      - {series: 'sextant_usage_conflicting_series{cluster="eu", namespace="shop", metric="orders_total", shard="1"}', values: _x5 2x4}
+    alert_rule_test:
+      - {eval_time: 4m, alertname: ConflictingWriters, exp_alerts: []}
+      - eval_time: 6m
+        alertname: ConflictingWriters
+        exp_alerts:
+          - exp_labels: {cluster: eu, namespace: shop, metric: orders_total, severity: warning}
+            exp_annotations:
+              summary: Series of orders_total get conflicting values
+              description: The values of 3 series conflict. If several senders write them, their rates and sums are wrong.
+              runbook_url: http://sextant/runbooks/ConflictingWriters
+      - {eval_time: 22m, alertname: ConflictingWriters, exp_alerts: []}

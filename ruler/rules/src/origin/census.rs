@@ -8,14 +8,11 @@ use std::{
 use sextant_model::{Labels, METRIC_NAME};
 use sextant_proto::{ErrorClass, InstantSample, QueryFailure};
 
-use super::rewrite::{any_of, quoted};
+use super::{
+    ORIGIN_LABEL, OWN_CLUSTER,
+    rewrite::{MARKED_CLUSTER, any_of, quoted},
+};
 use crate::{CLUSTER_LABEL, Environment, Obstacle};
-
-/// Agents write it for the targets whose series have their own `cluster`, with that value in [`MARKED_CLUSTER`].
-pub(super) const MARKER: &str = "sextant_series_origin";
-pub(super) const MARKED_CLUSTER: &str = "own_cluster";
-/// The metrics that tell the cluster of a `job` and `instance` without a marker.
-pub(super) const TARGETS: &str = "up|target_info";
 
 /// A census is repeated at the interval of the groups that use it, within these bounds.
 const PAUSE_MS_MIN: i64 = 5000;
@@ -28,8 +25,12 @@ const MEMORY_MS: i64 = 24 * 3_600_000;
 const PATTERNS_MAX: usize = 20_000;
 
 /// What the three texts of a fact are.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Topic {
+    /// A metric, a job, and the own `cluster` of series on which this origin is recorded.
+    Recorded(String),
+    /// A metric, a job, and the `exported_cluster` of series of this origin.
+    Exported(String),
     /// A cluster, and a job that it has targets of.
     Scraped,
     /// A cluster, a job, and the own `cluster` that it has a marker for.
@@ -38,13 +39,13 @@ pub(super) enum Topic {
     Own,
     /// A metric and a job that exist only without a cluster, and that nobody scrapes.
     Pushed,
-    /// A metric, and an external label in which some of its series have another value.
-    Foreign,
+    /// A metric and a job, some of whose series have another value in this external label.
+    Foreign(String),
 }
 
-type Fact = (Topic, [String; 3]);
+pub(super) type Fact = (Topic, [String; 3]);
 
-fn fact(topic: Topic, texts: [&str; 3]) -> Fact {
+pub(super) fn fact(topic: Topic, texts: [&str; 3]) -> Fact {
     (topic, texts.map(str::to_owned))
 }
 
@@ -54,7 +55,7 @@ pub(super) struct Facts(BTreeSet<Fact>);
 impl Facts {
     /// The facts of a topic, with this first text if one is given.
     pub fn about<'a>(&'a self, topic: Topic, first: Option<&'a str>) -> impl Iterator<Item = [&'a str; 3]> {
-        let from = self.0.range(fact(topic, [first.unwrap_or(""), "", ""])..);
+        let from = self.0.range(fact(topic.clone(), [first.unwrap_or(""), "", ""])..);
         let found =
             from.take_while(move |(of, texts)| *of == topic && first.is_none_or(|first| texts[0] == first));
         found.map(|(_, texts)| texts.each_ref().map(String::as_str))
@@ -169,27 +170,23 @@ impl Census {
 }
 
 /// The queries of one census.
-struct Round<'a> {
+pub(super) struct Round<'a> {
     environment: &'a Environment,
-    time: i64,
+    pub time: i64,
     patterns: &'a BTreeSet<String>,
-    seen_at: &'a mut BTreeMap<Fact, i64>,
+    pub seen_at: &'a mut BTreeMap<Fact, i64>,
     /// How many it has read.
     series: f64,
 }
 
-fn values(sample: &InstantSample) -> [&str; 4] {
-    [METRIC_NAME, CLUSTER_LABEL, "job", MARKED_CLUSTER].map(|name| sample.labels.get(name).unwrap_or(""))
-}
-
 impl Round<'_> {
-    fn note(&mut self, topic: Topic, texts: [&str; 3]) {
+    pub fn note(&mut self, topic: Topic, texts: [&str; 3]) {
         self.seen_at.insert(fact(topic, texts), self.time);
     }
 
-    async fn count(&mut self, metrics: &str, matchers: &str) -> Result<Vec<InstantSample>, QueryFailure> {
+    pub async fn count(&mut self, metrics: &str, matchers: &str) -> Result<Vec<InstantSample>, QueryFailure> {
         let text = format!(
-            "count by (__name__, cluster, job, {MARKED_CLUSTER}) ({{__name__=~{}, {matchers}}})",
+            "count by (__name__, cluster, job, {ORIGIN_LABEL}, {OWN_CLUSTER}, {MARKED_CLUSTER}) ({{__name__=~{}, {matchers}}})",
             quoted(metrics)
         );
         let counts = self.environment.promql(&text, self.time).await?;
@@ -198,7 +195,7 @@ impl Round<'_> {
     }
 
     /// Counts among the metrics that rules read. Plain names have a query of their own, which needs no scan of the index.
-    async fn count_inputs(&mut self, matchers: &str) -> Result<Vec<InstantSample>, QueryFailure> {
+    pub async fn count_inputs(&mut self, matchers: &str) -> Result<Vec<InstantSample>, QueryFailure> {
         let (names, others): (Vec<_>, Vec<_>) =
             self.patterns.iter().map(String::as_str).partition(|pattern| !pattern.contains(['(', '\\']));
         let mut counts = Vec::new();
@@ -213,54 +210,36 @@ impl Round<'_> {
             for count in
                 self.count_inputs(&format!("{}!~{}", quoted(name), quoted(&any_of([value, ""])))).await?
             {
-                self.note(Topic::Foreign, [count.labels.metric_name(), name, ""]);
+                self.note(
+                    Topic::Foreign(name.to_owned()),
+                    [count.labels.metric_name(), label(&count, "job"), ""],
+                );
             }
         }
         Ok(())
     }
 
     async fn clusters(&mut self) -> Result<(), QueryFailure> {
-        let targets = self.count(&format!("{TARGETS}|{MARKER}"), "").await?;
-        let (mut origins, mut marked, mut scraped_elsewhere) =
-            (BTreeSet::from([""]), BTreeSet::new(), Vec::new());
-        for target in &targets {
-            match values(target) {
-                ["up", "", job, _] => scraped_elsewhere.push(job),
-                [_, "", ..] => {}
-                [MARKER, cluster, job, own] => {
-                    marked.extend(Some(own).filter(|own| *own != cluster && !own.is_empty()));
-                    self.note(Topic::Marked, [cluster, job, own]);
-                }
-                [_, cluster, job, _] => {
-                    origins.insert(cluster);
-                    self.note(Topic::Scraped, [cluster, job, ""]);
-                }
+        for count in self.count_inputs(&format!(r#"{OWN_CLUSTER}!="""#)).await? {
+            let [metric, job, origin, own] =
+                [METRIC_NAME, "job", CLUSTER_LABEL, OWN_CLUSTER].map(|name| label(&count, name));
+            self.note(Topic::Exported(origin.to_owned()), [metric, job, own]);
+        }
+        // A confined group reads nothing outside its `cluster`.
+        if self.environment.tenant.scope().is_some() {
+            return Ok(());
+        }
+        for count in self.count_inputs(&format!(r#"{ORIGIN_LABEL}!="""#)).await? {
+            let [metric, job, origin, own] =
+                [METRIC_NAME, "job", ORIGIN_LABEL, CLUSTER_LABEL].map(|name| label(&count, name));
+            if own != origin {
+                self.note(Topic::Recorded(origin.to_owned()), [metric, job, own]);
             }
         }
-        for count in self.count_inputs(&format!("cluster!~{}", quoted(&any_of(&origins - &marked)))).await? {
-            let [metric, own, job, _] = values(&count);
-            self.note(Topic::Own, [metric, job, own]);
-        }
-        self.pushed(&scraped_elsewhere).await
+        self.infer().await
     }
+}
 
-    /// A copy of what a cluster has must not count twice, and another server's targets and alerts are not the cluster's.
-    async fn pushed(&mut self, scraped_jobs: &[&str]) -> Result<(), QueryFailure> {
-        let jobs = String::from_iter(scraped_jobs.iter().map(|job| format!(", job!={}", quoted(job))));
-        let counts =
-            self.count_inputs(&format!(r#"cluster="", __name__!~"ALERTS|ALERTS_FOR_STATE"{jobs}"#)).await?;
-        let pushed = |count: &InstantSample| fact(Topic::Pushed, [values(count)[0], values(count)[2], ""]);
-        let known = self.seen_at.keys().filter(|(topic, _)| *topic == Topic::Pushed).cloned();
-        let all = Vec::from_iter(known.chain(counts.iter().map(pushed)));
-        if !all.is_empty() {
-            let [metrics, jobs] = [0, 1].map(|at| any_of(all.iter().map(|(_, texts)| texts[at].as_str())));
-            let copies = self.count(&metrics, &format!(r#"cluster!="", job=~{}"#, quoted(&jobs))).await?;
-            let copies = BTreeSet::from_iter(copies.iter().map(pushed));
-            self.seen_at.extend(counts.iter().map(|count| (pushed(count), self.time)));
-            self.seen_at.retain(|fact @ (topic, [_, job, _]), _| {
-                *topic != Topic::Pushed || !(copies.contains(fact) || scraped_jobs.contains(&job.as_str()))
-            });
-        }
-        Ok(())
-    }
+pub(super) fn label<'a>(sample: &'a InstantSample, name: &str) -> &'a str {
+    sample.labels.get(name).unwrap_or("")
 }

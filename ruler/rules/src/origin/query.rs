@@ -9,10 +9,11 @@ use sextant_proto::{
 };
 
 use super::{
-    DISPLACED, Kind, OWN_CLUSTER, Origin,
+    DISPLACED, Kind, ORIGIN_LABEL, OWN_CLUSTER, Origin,
     census::Facts,
+    reading::{NamedLabels, mentions_stored, names_stored},
     rename,
-    rewrite::{self, quoted},
+    rewrite::{self, Added, Fallback, quoted},
 };
 use crate::{CLUSTER_LABEL, Environment, Inputs, Rule, RuleGroup, restrict_query};
 
@@ -38,6 +39,14 @@ pub(crate) struct Query {
     text: Option<String>,
     /// The jobs whose results have the origin's name as their own `cluster`, while `facts` hold.
     named_jobs: Vec<String>,
+    /// The hidden labels that a template gets if it names them, while `facts` hold.
+    fallbacks: Vec<Fallback>,
+    /// What the rule's label templates name.
+    in_labels: NamedLabels,
+    /// Whether only a comment or an annotation mentions the stored labels.
+    has_mention: bool,
+    /// What the author should know about the labels that it sees. Each continues "This rule".
+    pub remarks: Vec<String>,
 }
 
 impl Query {
@@ -47,7 +56,6 @@ impl Query {
         (group, rule): (&RuleGroup, &Rule),
         origin: &Origin,
     ) -> Self {
-        let mut texts = [&rule.expr].into_iter().chain(rule.labels.values()).chain(rule.annotations.values());
         let mut query = Self {
             origin: origin.clone(),
             problem: None,
@@ -61,11 +69,18 @@ impl Query {
             facts: Arc::default(),
             text: None,
             named_jobs: Vec::new(),
+            fallbacks: Vec::new(),
+            in_labels: NamedLabels::default(),
+            has_mention: false,
+            remarks: Vec::new(),
         };
         if !query.is_rewritten() {
             return query;
         }
-        query.is_literal = origin.is_cluster() && texts.any(|text| text.contains(OWN_CLUSTER));
+        let is_named = origin.is_cluster() && names_stored(expr, rule);
+        query.has_mention = origin.is_cluster() && !is_named && mentions_stored(rule);
+        query.is_literal = is_named || (query.has_mention && !origin.is_recorded);
+        query.in_labels = NamedLabels::of(&String::from_iter(group.labels_of(rule).into_values()));
         query.metrics = Inputs::of(expr, language).patterns();
         if let Kind::Cluster { name, .. } = &origin.kind {
             // The rewrite restricts it.
@@ -122,9 +137,41 @@ impl Query {
         Ok(self.text.insert(text.map_err(|message| QueryFailure { class: ErrorClass::BadRequest, message })?))
     }
 
+    /// Finds the fallbacks and remarks for the current facts.
+    fn review(&mut self) {
+        self.fallbacks.clear();
+        self.remarks.clear();
+        let Ok(expr) = parse_expr(&self.expr) else { return };
+        let labels = match &self.origin.kind {
+            Kind::Tenant => Vec::new(),
+            Kind::Cluster { name, .. } => vec![(CLUSTER_LABEL, name.as_str())],
+            Kind::Server { added, .. } => added.iter().collect(),
+        };
+        for (label, value) in labels {
+            let added = Added { label, value, facts: &self.facts };
+            self.remarks.extend(added.remarks(&expr, self.is_literal));
+            if let Some(fallback) = added.fallback(&expr).filter(|_| !self.is_literal) {
+                if self.in_labels.contains(label) && fallback.applies_to(None) {
+                    self.remarks.push(added.remark("its labels"));
+                }
+                self.fallbacks.push(fallback);
+            }
+        }
+        if self.has_mention {
+            self.remarks.push(format!(
+                r#"mentions {OWN_CLUSTER} outside its query, which shows it the stored labels only below compatibility level 0.5; the matcher {OWN_CLUSTER}=~".*" always does"#
+            ));
+        }
+        self.remarks.sort_unstable();
+        self.remarks.dedup();
+    }
+
     fn prepare(&mut self) -> Result<String, String> {
+        if self.is_rewritten() {
+            self.review();
+        }
         let text = match &self.origin.kind {
-            Kind::Cluster { name, .. } if self.is_rewritten() => {
+            Kind::Cluster { name, is_confined } if self.is_rewritten() => {
                 let jobs = parse_expr(&self.expr)
                     .map(|expr| rewrite::jobs_named_like_origin(&expr, name, &self.facts));
                 self.named_jobs = jobs.into_iter().flatten().map(str::to_owned).collect();
@@ -132,9 +179,9 @@ impl Query {
                     (!self.origin.home.is_empty()).then(|| rewrite::for_team(&self.expr)).transpose()?;
                 rewrite::for_cluster(
                     of_team.as_ref().unwrap_or(&self.expr),
-                    name,
+                    Added { label: CLUSTER_LABEL, value: name, facts: &self.facts },
                     self.is_literal,
-                    &self.facts,
+                    *is_confined,
                 )?
             }
             Kind::Server { added, .. } if self.is_rewritten() => {
@@ -148,6 +195,9 @@ impl Query {
     /// The labels of a result as the rule sees them.
     pub fn labels(&self, result: &Labels) -> LabelsBuilder {
         let mut labels = result.to_builder();
+        if matches!(&self.origin.kind, Kind::Cluster { name, .. } if result.get(ORIGIN_LABEL) == Some(name)) {
+            labels.remove(ORIGIN_LABEL);
+        }
         match &self.origin.kind {
             Kind::Cluster { name, .. } if !self.is_literal => {
                 let job = labels.get("job").unwrap_or("");
@@ -166,6 +216,25 @@ impl Query {
             _ => {}
         }
         labels
+    }
+
+    /// Adds the hidden labels that a template names to those that the rule sees. `None` if there are none.
+    pub fn labels_for(&self, seen: &Labels, named: &NamedLabels) -> Option<Labels> {
+        let is_missed = |label: &str| named.contains(label) && seen.get(label).is_none();
+        if let Kind::Cluster { name, .. } = &self.origin.kind
+            && !self.is_literal
+            && is_missed(OWN_CLUSTER)
+            && let Some(own) = seen.get(CLUSTER_LABEL).filter(|own| own != name)
+        {
+            return Some(seen.to_builder().set(OWN_CLUSTER, own).set(CLUSTER_LABEL, name).build());
+        }
+        let mut labels = None;
+        for fallback in &self.fallbacks {
+            if is_missed(&fallback.label) && fallback.applies_to(seen.get("job")) {
+                labels.get_or_insert_with(|| seen.to_builder()).set(&fallback.label, &fallback.value);
+            }
+        }
+        labels.map(|labels| labels.build())
     }
 
     /// If the origin's name is also stored as the inputs' own `cluster`, a recording needs it too, or it would not match them.

@@ -4,17 +4,21 @@
 //! operator matches or groups by it.
 
 mod cluster;
+mod fallback;
+mod inferred;
 mod server;
 mod team;
 
 use std::collections::BTreeSet;
 
 use sextant_logql::quote::write_quoted;
-use sextant_model::{METRIC_NAME, MatchOp, Matcher};
+use sextant_model::{METRIC_NAME, Matcher};
 use sextant_promql::{AggregateOp, BinaryOp, Expr, VectorSelector, parse_expr};
 
 pub(super) use self::{
-    cluster::{for_cluster, jobs_named_like_origin, sets_cluster},
+    cluster::{for_cluster, sets_cluster},
+    fallback::{Added, Fallback},
+    inferred::{MARKED_CLUSTER, jobs_named_like_origin},
     server::for_server,
     team::for_team,
 };
@@ -137,6 +141,26 @@ fn function(expr: &Expr) -> &'static str {
     if let Expr::Call(call) = expr { call.func.name } else { "" }
 }
 
+fn is_label_function(expr: &Expr) -> bool {
+    matches!(function(expr), "label_replace" | "label_join")
+}
+
+/// Whether a matcher, a list of labels or a function's argument names a label.
+pub(super) fn names_label(expr: &mut Expr, name: &str) -> bool {
+    let lists = |names: &[String]| names.iter().any(|listed| listed == name);
+    let is_named = match &*expr {
+        Expr::Aggregate(aggregate) => lists(&aggregate.grouping),
+        Expr::Binary(binary) => {
+            binary.matching.iter().any(|matching| lists(&matching.labels) || lists(&matching.include))
+        }
+        other => selector(other)
+            .is_some_and(|selector| selector.matchers.iter().any(|matcher| matcher.name == name)),
+    };
+    is_named
+        || label_arguments(expr).any(|argument| argument == name)
+        || expr.children_mut().into_iter().any(|child| names_label(child, name))
+}
+
 /// The string arguments that are names of labels.
 fn label_arguments(expr: &mut Expr) -> impl Iterator<Item = &mut String> {
     let is_name: fn(usize) -> bool = match (function(expr), &*expr) {
@@ -172,21 +196,6 @@ fn facts_of<'a>(
 /// Whether a matcher treats a value differently from any other.
 pub(super) fn singles_out(matcher: &Matcher, value: &str) -> bool {
     matcher.matches(value) != matcher.matches(ARBITRARY)
-}
-
-/// Adapts a matcher to the series that got the value `added` from their origin, and have `stored` in the matcher's label.
-///
-/// These count as having no value. But a series' own value may be the same, so a matcher that names it sees it.
-fn adapt(matcher: Matcher, added: &str, stored: &str) -> Result<Vec<Matcher>, String> {
-    let is_wanted = matcher.matches(if singles_out(&matcher, added) { added } else { "" });
-    let new = |op, value: &str| Matcher::new(&matcher.name, op, value).map_err(|e| e.to_string());
-    Ok(match matcher.op {
-        _ if matcher.matches(stored) == is_wanted => vec![matcher],
-        _ if !is_wanted => vec![new(MatchOp::NotEqual, stored)?, matcher],
-        MatchOp::Regex => vec![new(MatchOp::Regex, &format!("{}|{}", any_of([stored]), matcher.value))?],
-        // It accepts nothing else.
-        _ => vec![new(MatchOp::Regex, &any_of([stored, if matcher.matches_empty() { "" } else { added }]))?],
-    })
 }
 
 fn label_replace(input: &str, arguments: [&str; 4]) -> String {

@@ -114,11 +114,30 @@ async fn every_stored_form_gives_the_results_of_the_own_labels() {
         r#"none{job="db", instance="3", cluster="eu"} 9x9"#.to_owned(),
     ]);
 
+    let record = |series: &String, origin| {
+        series.replace(" cluster=", &format!(r#" sextant_cluster="{origin}", cluster="#))
+    };
+    let mut recorded = Vec::from_iter(honored.iter().map(|series| record(series, "eu")));
+    // Recorded series may have any address and any `cluster` in common.
+    let copies =
+        honored.iter().filter(|series| series.contains(" cluster=")).map(|series| record(series, "us"));
+    let mut recording_file = Simulation::new(rules.clone(), 60, &recorded);
+    recorded.extend(
+        copies.chain([r#"db{job="db", instance="1", cluster="eu", sextant_cluster="us"} 9x9"#.to_owned()]),
+    );
+    let added = Labels::from_pairs([("cluster", "eu"), ("sextant_cluster", "eu")]).unwrap();
+    recording_file.evaluator.set_origin(
+        Origins::default().server(&TenantId::anonymous(), 0, added, Labels::empty()).with_recorded(true),
+    );
+    // A Prometheus has both as external labels.
+    let external =
+        Vec::from_iter(honored.iter().map(|series| series.replacen('{', r#"{sextant_cluster="eu", "#, 1)));
+
     let mut file = Simulation::new(rules.clone(), 60, &honored);
     file.evaluator.set_origin(server("cluster"));
-    let objects =
-        [&honored[..], &exported, &marked].map(|own| in_eu(rules.clone(), &[own, &others].concat()));
-    for (form, run) in objects.into_iter().chain([file]).enumerate() {
+    let objects = [&honored[..], &exported, &marked, &recorded, &external]
+        .map(|own| in_eu(rules.clone(), &[own, &others].concat()));
+    for (form, run) in objects.into_iter().chain([file, recording_file]).enumerate() {
         let found = seen(run).await;
         assert!(
             found == expected,
@@ -126,6 +145,97 @@ async fn every_stored_form_gives_the_results_of_the_own_labels() {
             &expected - &found,
             &found - &expected
         );
+    }
+}
+
+fn recording_eu(tenant: &TenantId) -> Origin {
+    Origins::default().cluster(tenant, 0, "eu").with_recorded(true)
+}
+
+/// Rules for 0.3.0 saw the stored labels of their cluster.
+#[tokio::test]
+async fn a_rule_that_asks_for_the_added_label_gets_it() {
+    let selectors = r#"m; m{cluster!=""}; m{cluster=~".+"}; m{cluster!~""}; m{cluster=~".*"}; m{cluster!="us"}; m{cluster!="", cluster!="eu"}"#;
+    let uses = r#"X > 1; rate(X[3m]); sum(X); sum by (cluster) (X); sum without (job) (X); sum without (cluster) (X); topk(1, X); sum(absent(X))
+        X + on (job) m; X + on (cluster, job) m; X + ignoring (cluster) m; X / on () group_left sum(m); sum(m) / on () group_right X
+        sum by (job) (m) * on (job) group_left (cluster) X; X and on (job) m; vector(scalar(sum(X)))
+        label_replace(X, "id", "in-$1", "cluster", "(.+)"); label_join(sum by (cluster, job) (X), "id", "/", "cluster", "job")
+        label_replace(sum(X), "id", "in-$1", "cluster", "(.*)"); X * on (cluster) group_left label_replace(vector(2), "cluster", "eu", "", "")"#;
+    let mut rules =
+        showing(list(uses).flat_map(|text| list(selectors).map(move |selector| text.replace('X', selector))));
+    for rule in &mut rules.rules {
+        let text = r#"{{ $labels.cluster }} {{ $labels.job }} {{ $labels.id }} {{ $value }} {{ query "m" | first | label "cluster" }}"#;
+        rule.annotations.insert("seen".to_owned(), text.to_owned());
+    }
+    let own = [r#"m{cluster="eu", job="a"} 1+1x9"#, r#"m{cluster="eu", job="b"} 5+2x9"#];
+    let others =
+        [r#"m{cluster="us", exported_cluster="db"} 9x9"#, r#"m{cluster="db", sextant_cluster="us"} 9x9"#];
+    let expected = seen(Simulation::new(rules.clone(), 60, &own)).await;
+    let [upgraded, mut new, mut confined] = [(); 3].map(|()| in_eu(rules.clone(), &[own, others].concat()));
+    confined.environment.tenant = TenantId::from_qualified("a{eu/}").unwrap();
+    for run in [&mut new, &mut confined] {
+        run.evaluator.set_origin(recording_eu(&run.environment.tenant));
+    }
+    let mut file = Simulation::new(rules, 60, &own);
+    file.evaluator.set_origin(server("cluster"));
+    for (at, run) in [upgraded, new, confined, file].into_iter().enumerate() {
+        let found = seen(run).await;
+        assert!(
+            found == expected,
+            "run {at} lacks {:#?} and has {:#?}",
+            &expected - &found,
+            &found - &expected
+        );
+    }
+}
+
+#[tokio::test]
+async fn annotations_and_comments_change_no_result_in_a_new_installation() {
+    let inputs =
+        OWN.map(|series| with(r#"cluster="eu""#, &series.replace(" cluster=", " exported_cluster=")));
+    let mut results = BTreeSet::new();
+    for (comment, note) in [
+        ("", ""),
+        (" # exported_cluster", ""),
+        ("", "see exported_cluster"),
+        ("", "{{ $labels.exported_cluster }}"),
+    ] {
+        let mut rules = showing(list(OPERANDS).chain(list(RATIOS)));
+        for rule in &mut rules.rules {
+            rule.expr.push_str(comment);
+            rule.annotations.insert("note".to_owned(), note.to_owned());
+        }
+        let mut run = in_eu(rules, &inputs);
+        run.evaluator.set_origin(recording_eu(&run.environment.tenant));
+        let changes = run.at(540).await;
+        assert_eq!(
+            run.alerts()
+                .iter()
+                .any(|alert| alert.annotations.get("note").is_some_and(|note| note == "search")),
+            note.contains("{{")
+        );
+        results.insert((changes, seen(run).await));
+    }
+    assert_eq!(results.len(), 1);
+}
+
+#[tokio::test]
+async fn a_rule_is_told_what_its_matcher_misses() {
+    let inputs =
+        [r#"m{cluster="eu"} 1"#, r#"m{cluster="us"} 1"#, r#"db{cluster="search", sextant_cluster="eu"} 1"#];
+    for (expr, expected) in [
+        ("m + m{cluster='eu'} + m{cluster=''} + db{cluster='search'}", ""),
+        ("m{cluster='us'}", r#"selects nothing with cluster="us""#),
+        ("m{cluster!='eu'}", "selects nothing"),
+        ("db{cluster='logs'}", "selects nothing"),
+        ("m{cluster!=''}", r#"falls back on cluster="eu""#),
+        ("db{cluster!=''}", "only the series of db that have their own cluster"),
+        ("m # exported_cluster", "below compatibility level 0.5"),
+    ] {
+        let mut run = in_eu(showing([expr]), &inputs);
+        run.at(0).await;
+        let remarks = run.evaluator.rules().next().unwrap().1.remarks().concat();
+        assert!(remarks.contains(expected) && remarks.is_empty() == expected.is_empty(), "{expr}: {remarks}");
     }
 }
 
@@ -188,7 +298,10 @@ async fn a_confined_group_raises_alerts_only_in_its_cluster() {
 
 #[tokio::test]
 async fn an_alert_cannot_name_another_origin() {
-    let mut run = in_eu(showing(["m"]), &[r#"m{cluster="eu", sextant_cluster="us"} 1"#]);
+    let mut run = in_eu(
+        group("{name: g, rules: [{alert: m, expr: m, labels: {sextant_cluster: us}}]}"),
+        &[r#"m{cluster="eu"} 1"#],
+    );
     assert_eq!(run.at(0).await, [r#"Firing {alertname="m", cluster="eu", exported_sextant_cluster="us"}"#]);
 }
 

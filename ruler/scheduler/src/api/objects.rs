@@ -25,16 +25,19 @@ pub fn load_object(name: &str, object: &str, limits: &TenantLimits) -> Result<Ve
 /// The objects in the caller's scope. One with a rule that fails is partly used.
 pub(super) fn statuses(catalog: &Catalog, caller: &TenantId) -> Vec<ObjectStatus> {
     let is_shown = |source, name: &str| source == Source::Kubernetes && has_origin(caller, source, name);
-    let mut failed = HashMap::<_, Vec<_>>::new();
+    let mut reasons = HashMap::<_, Reasons>::new();
     for stored in catalog.groups(caller).iter().filter(|stored| is_shown(stored.source, &stored.namespace)) {
-        failed.entry(stored.namespace.clone()).or_default().extend(failures(catalog, caller, stored));
+        reasons.entry(stored.namespace.clone()).or_default().add(catalog, caller, stored);
     }
     let origins =
         catalog.origins(caller).into_iter().filter(|(source, origin)| is_shown(*source, &origin.name));
     let statuses = origins.filter_map(|(_, origin)| {
         let [cluster, namespace, name] = object_of(&origin.name)?;
         let verdict = match origin.error.as_str() {
-            "" => Verdict::new(true, failed.remove(&origin.name).unwrap_or_default()),
+            "" => {
+                let Reasons { failures, remarks } = reasons.remove(&origin.name).unwrap_or_default();
+                Verdict::new(true, failures).with_remarks(remarks)
+            }
             error => Verdict::rejected(error)
                 .with_remarks(origin.was_loaded.then(|| "the last good version keeps running".to_owned())),
         };
@@ -46,17 +49,31 @@ pub(super) fn statuses(catalog: &Catalog, caller: &TenantId) -> Vec<ObjectStatus
     statuses.collect()
 }
 
-fn failures(catalog: &Catalog, caller: &TenantId, stored: &StoredGroup) -> Vec<String> {
-    let (mut failed, has_errors) = {
-        let table = catalog.store.view();
-        let status = stored.id(caller).status(&table).unwrap_or_default();
-        (status.rules, Visibility::of(stored, caller, &catalog.teams.of(caller), &table).has_errors)
-    };
-    failed.retain(|status| !status.error.is_empty());
-    let reasons = stored.group.rules.iter().zip(stored.group.rule_ids()).filter_map(|(rule, id)| {
-        let error = &failed.iter().find(|status| status.id == id)?.error;
-        let error = if has_errors { error } else { "its error may quote data outside your scope" };
-        Some(format!("the rule {} fails: {error}", rule.name))
-    });
-    reasons.collect()
+/// What the last evaluations of an object's rules have found.
+#[derive(Default)]
+struct Reasons {
+    failures: Vec<String>,
+    remarks: Vec<String>,
+}
+
+impl Reasons {
+    fn add(&mut self, catalog: &Catalog, caller: &TenantId, stored: &StoredGroup) {
+        let (mut statuses, has_errors) = {
+            let table = catalog.store.view();
+            let status = stored.id(caller).status(&table).unwrap_or_default();
+            (status.rules, Visibility::of(stored, caller, &catalog.teams.of(caller), &table).has_errors)
+        };
+        statuses.retain(|status| !status.error.is_empty() || !status.remark.is_empty());
+        for (rule, id) in stored.group.rules.iter().zip(stored.group.rule_ids()) {
+            let Some(status) = statuses.iter().find(|status| status.id == id) else { continue };
+            if !status.error.is_empty() {
+                let error =
+                    if has_errors { &status.error } else { "its error may quote data outside your scope" };
+                self.failures.push(format!("the rule {} fails: {error}", rule.name));
+            }
+            if has_errors && !status.remark.is_empty() {
+                self.remarks.push(format!("the rule {} {}", rule.name, status.remark));
+            }
+        }
+    }
 }

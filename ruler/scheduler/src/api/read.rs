@@ -381,6 +381,9 @@ fn rule_view(
         true => Some(sextant_alert::owner::SUSPENDED),
         false => status.map(|status| &*status.error),
     };
+    let remark = status
+        .map(|status| &*status.remark)
+        .filter(|remark| !remark.is_empty() && state.visibility.has_errors);
     RuleView {
         name: rule.name.clone(),
         query: parsed.map_or_else(|| rule.expr.trim().to_owned(), |expr| expr.to_string()),
@@ -388,7 +391,7 @@ fn rule_view(
         labels: (alerting.is_some() || !labels.is_empty()).then_some(labels),
         health: error.map_or("unknown", |error| if error.is_empty() { "ok" } else { "err" }),
         last_error: error.unwrap_or_default().to_owned(),
-        warning: group.warning(rule).map(|warning| format!("This rule {warning}.")),
+        warning: remark.or(group.warning(rule)).map(|warning| format!("This rule {warning}.")),
         evaluation_time: number(status.map_or(0.0, |status| status.seconds)),
         last_evaluation: rfc3339(status.map(|_| state.status.time)),
         r#type: if alerting.is_some() { "alerting" } else { "recording" },

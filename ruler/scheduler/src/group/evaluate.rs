@@ -5,6 +5,8 @@ use std::{sync::Arc, time::Duration};
 use prost::Message;
 use serde_json::json;
 use sextant_alert::owner;
+use sextant_alert::scope::ORIGIN_LABEL;
+use sextant_compatibility::Behaviour;
 use sextant_model::TenantId;
 use sextant_proto::{FormatVersion, TenantLimits};
 use sextant_rules::{AlertState, CLUSTER_LABEL, Environment, GroupEvaluator, Origin, RuleGroup, RuleKind};
@@ -212,6 +214,7 @@ impl Held<'_> {
         let began = Instant::now();
         let failed_before: Vec<_> =
             evaluator.rules().map(|(_, state)| state.health.error().is_some()).collect();
+        let remarks_before = Vec::from_iter(evaluator.rules().map(|(_, state)| state.remarks().to_vec()));
         let evaluation = evaluator.evaluate(environment, time).await;
         let seconds = began.elapsed().as_secs_f64();
         self.ruler.counters.count(&self.id.tenant, |counts| {
@@ -222,13 +225,20 @@ impl Held<'_> {
             counts.samples += evaluation.samples;
             counts.seconds += seconds;
         });
+        for ((rule, state), before) in evaluator.rules().zip(remarks_before) {
+            for remark in state.remarks().iter().filter(|remark| !before.contains(remark)) {
+                let (tenant, group) = (&self.id.tenant, self.names.lock().group.clone());
+                tracing::warn!(%tenant, group, rule = rule.name, "a rule {}", shortened(remark));
+            }
+        }
         let rules = evaluator.rules().zip(failed_before).map(|((rule, state), failed_before)| {
             let error = shortened(state.health.error().unwrap_or_default());
             if !error.is_empty() && !failed_before {
                 let (tenant, group) = (&self.id.tenant, self.names.lock().group.clone());
                 tracing::warn!(%tenant, group, rule = rule.name, error, "a rule fails");
             }
-            RuleStatus { id: state.id(), seconds: state.duration.as_secs_f64(), error }
+            let remark = shortened(&state.remarks().join(", and "));
+            RuleStatus { id: state.id(), seconds: state.duration.as_secs_f64(), error, remark }
         });
         let is_final =
             self.queries.as_ref().is_some_and(|queries| queries.take_idle()) && evaluation.failures == 0;
@@ -263,16 +273,24 @@ impl Held<'_> {
     fn origin(&self, group: &RuleGroup, environment: &Environment) -> Origin {
         let Environment { tenant, external_labels, default_query_offset, .. } = environment;
         let offset = group.query_offset.unwrap_or(*default_query_offset);
+        let is_recorded = self.ruler.compatibility.has(Behaviour::RecordedOrigin);
         match (self.id.source, &group.cluster) {
-            (Source::Kubernetes, Some(name)) => self.ruler.origins.cluster(tenant, offset, name),
+            (Source::Kubernetes, Some(name)) => {
+                self.ruler.origins.cluster(tenant, offset, name).with_recorded(is_recorded)
+            }
             (Source::PrometheusFile, _) => {
                 let external = external_labels.get(CLUSTER_LABEL);
                 let cluster = external.unwrap_or(&self.ruler.agent_cluster);
-                let added = external_labels.to_builder().set(CLUSTER_LABEL, cluster).build();
+                let mut added = external_labels.to_builder();
+                let is_recorded = is_recorded && added.get(ORIGIN_LABEL).is_none();
+                if is_recorded {
+                    added.set(ORIGIN_LABEL, &self.ruler.agent_cluster);
+                }
+                let added = added.set(CLUSTER_LABEL, cluster).build();
                 // External labels are added when an alert is sent, but a team finds its alerts by their cluster.
                 let needs_cluster = external.is_none() || (self.ruler.has_scopes)();
                 let on_alerts = added.filter(|name| needs_cluster && name == CLUSTER_LABEL);
-                self.ruler.origins.server(tenant, offset, added, on_alerts)
+                self.ruler.origins.server(tenant, offset, added, on_alerts).with_recorded(is_recorded)
             }
             _ => Origin::default(),
         }

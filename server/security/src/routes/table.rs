@@ -240,6 +240,9 @@ routes! {
         PYROSCOPE_INGEST: POST "(|/pyroscope)/ingest" => WRITE, SCOPED;
         PYROSCOPE_PUSH: POST "/push.v1.PusherService/Push" => WRITE, SCOPED;
         PARCA_WRITE: POST "/parca.profilestore.v1alpha1.ProfileStoreService/WriteRaw" => WRITE, SCOPED;
+        PARCA_WRITE_ARROW: POST "/parca.profilestore.v1alpha1.ProfileStoreService/WriteArrow" => WRITE, SCOPED;
+        PARCA_WRITE_STREAM: POST "/parca.profilestore.v1alpha1.ProfileStoreService/Write" => WRITE, SCOPED;
+        PARCA_OFFER_SYMBOLS: POST "/parca.debuginfo.v1alpha1.DebuginfoService/ShouldInitiateUpload" => WRITE, SCOPED;
     }
     Profiles, [ROOT], Cors::Query {
         PYROSCOPE_RENDER: GET "/pyroscope/render" => READ, SCOPED;

@@ -6,7 +6,7 @@ use serde_json::Value;
 use sextant_kubernetes::Verdict;
 use sextant_promql::{Expr, VectorSelector};
 use sextant_proto::QueryLanguage;
-use sextant_rules::{RuleGroup, parse_file};
+use sextant_rules::{CLUSTER_LABEL, RuleGroup, parse_file};
 
 use super::Settings;
 
@@ -27,14 +27,14 @@ const EXPORTERS: &str = "agent.scrape.replaced_jobs";
 const COMPONENTS: &str = "agent.scrape.components";
 
 pub fn judge_file(settings: &Settings<'_>, name: &str, text: &str) -> Verdict {
-    judge(settings, parse_file(name, text, QueryLanguage::PromQl).map_err(|errors| errors.to_string()))
+    judge(settings, parse_file(name, text, QueryLanguage::PromQl).map_err(|errors| errors.to_string()), false)
 }
 
 pub fn judge_object(settings: &Settings<'_>, name: &str, object: &Value) -> Verdict {
-    judge(settings, sextant_rule_scheduler::load_object(name, &object.to_string(), &settings.limits))
+    judge(settings, sextant_rule_scheduler::load_object(name, &object.to_string(), &settings.limits), true)
 }
 
-fn judge(settings: &Settings<'_>, loaded: Result<Vec<RuleGroup>, String>) -> Verdict {
+fn judge(settings: &Settings<'_>, loaded: Result<Vec<RuleGroup>, String>, is_object: bool) -> Verdict {
     let groups = match loaded {
         Ok(groups) => groups,
         Err(errors) => return Verdict::new(false, errors.lines().map(str::to_owned).collect()),
@@ -43,7 +43,10 @@ fn judge(settings: &Settings<'_>, loaded: Result<Vec<RuleGroup>, String>) -> Ver
     for (group, rule) in groups.iter().flat_map(|group| std::iter::repeat(group).zip(&group.rules)) {
         let parsed = sextant_promql::parse_expr(&rule.expr).ok();
         let changes = parsed.iter().flat_map(selectors).filter_map(|selector| change(settings, selector));
-        for remark in changes.chain(group.warning(rule).map(|warning| format!("this {warning}"))) {
+        let of_cluster = parsed.iter().filter(|_| is_object).flat_map(selectors).filter_map(cluster_remark);
+        for remark in
+            changes.chain(of_cluster).chain(group.warning(rule).map(|warning| format!("this {warning}")))
+        {
             remarks.entry(remark).or_default().insert(&rule.name);
         }
     }
@@ -63,6 +66,15 @@ fn selectors(expr: &Expr) -> Vec<&VectorSelector> {
         Expr::MatrixSelector(range) => vec![&range.selector],
         other => other.children().into_iter().flat_map(selectors).collect(),
     }
+}
+
+/// An object reads only its own cluster, whose name and series are not known here.
+fn cluster_remark(selector: &VectorSelector) -> Option<String> {
+    let matcher =
+        selector.matchers.iter().find(|matcher| matcher.name == CLUSTER_LABEL && !matcher.matches_empty())?;
+    Some(format!(
+        "{matcher} selects nothing unless it matches an exporter's own label or the name of the object's cluster"
+    ))
 }
 
 /// Why a selector may find other series than it did.

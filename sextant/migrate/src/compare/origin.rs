@@ -6,14 +6,17 @@ use anyhow::{Result, bail};
 use serde::{Deserialize, de::IgnoredAny};
 use serde_json::json;
 use sextant_alert::scope::ORIGIN_LABEL;
-use sextant_model::CLUSTER_LABELS;
+use sextant_model::place::Part;
 
 use super::server::{Labels, Series, Server};
 
-const CLUSTER: &str = CLUSTER_LABELS[0];
+const CLUSTER: &str = Part::Cluster.label();
 /// Agents write this beside the series that have a `cluster` of their own, whose value it has in [`OWN_CLUSTER`].
 const MARKER: &str = "sextant_series_origin";
 const OWN_CLUSTER: &str = "own_cluster";
+/// The targets whose series record their origin, with the labels of a marker.
+const RECORDED: &str = r#"label_replace(label_replace(group by (sextant_cluster, cluster, job, instance) ({sextant_cluster!=""}),
+    "own_cluster", "$1", "cluster", "(.*)"), "cluster", "$1", "sextant_cluster", "(.*)")"#;
 /// The operator's external labels. In Sextant, only what Prometheus itself has sent has them.
 const OPERATOR_LABELS: [&str; 2] = ["prometheus", "prometheus_replica"];
 
@@ -75,7 +78,8 @@ impl Origin {
             .iter()
             .filter(|series| jobs.contains(series.label("job")))
             .map(|series| series.label(CLUSTER));
-        let markers = sextant.query(MARKER).await?;
+        let mut markers = sextant.query(MARKER).await?;
+        markers.extend(sextant.query(RECORDED).await?);
         let marked = &values(&markers, OWN_CLUSTER) - &values(&markers, CLUSTER);
         let all = BTreeSet::from_iter(clusters);
         let candidates = Vec::from_iter(
@@ -140,6 +144,9 @@ impl Origin {
 
     /// Whether an alert names no other origin.
     pub fn has_alert(&self, labels: &Labels) -> bool {
+        if labels.get(ORIGIN_LABEL).is_some_and(|origin| origin != self.cluster()) {
+            return false;
+        }
         let target = [CLUSTER, "job", "instance"].map(|name| labels.get(name).cloned().unwrap_or_default());
         self.telling().all(|(name, value)| {
             labels.get(name).is_none_or(|own| own == value)

@@ -148,6 +148,18 @@ impl Server {
         }
     }
 
+    /// Stored alerts prove nothing, and the next evaluation may already be planned. So it waits for two.
+    pub fn compare_evaluated(&self, stage: &str, answers: &[Answer]) {
+        for Answer { caller, path, arguments, .. } in answers {
+            let mut times = BTreeSet::new();
+            eventually(|| {
+                times.insert(self.query(caller, path, arguments)?["groups"][0]["lastEvaluation"].to_string());
+                if times.len() > 2 { Ok(()) } else { Err(format!("evaluated only at {times:?}")) }
+            });
+        }
+        self.compare_eventually(stage, answers);
+    }
+
     pub fn compare_eventually(&self, stage: &str, answers: &[Answer]) {
         assert!(!answers.is_empty());
         for answer in answers {

@@ -4,7 +4,8 @@ import { requestData } from '../../api/client';
 import { searchTraces, type FoundTrace } from '../../api/traces';
 import type { FetchContext } from '../../api/useFetch';
 import { links } from '../../lib/links';
-import { selector } from '../../lib/quote';
+import { attributeOf } from '../../lib/place';
+import { escapeRegex, selector } from '../../lib/quote';
 import { around, traceLogsQuery } from '../../lib/related';
 import type { Target } from '../../lib/router';
 import { MINUTE, rfc3339, SECOND, type TimeRange } from '../../lib/time';
@@ -32,7 +33,7 @@ export async function findTraces(
   of: Resolved,
 ): Promise<{ traces: FoundTrace[]; failing: boolean }> {
   const search = async (limit: number, ...conditions: string[]): Promise<FoundTrace[]> => {
-    const query = `${traceQuery(of, ...conditions)} | select(resource.k8s.pod.name)`;
+    const query = `${traceQuery(of, ...conditions)} | select(resource.${attributeOf('pod')})`;
     return (await searchTraces(context, query, limit)).traces;
   };
   const failing = await search(3, 'status = error');
@@ -56,7 +57,8 @@ export async function findLogs(
   const near = ({ start, duration }: FoundTrace, margin: number): TimeRange =>
     around({ from: start, to: start + duration }, margin);
   const ofPod = (trace: FoundTrace): string => {
-    const pod = trace.attributes['k8s.pod.name'];
+    const pod = trace.attributes[attributeOf('pod')];
+    if (pod && of.hasOtherStreams) return logQuery({ ...of, pods: escapeRegex(pod) });
     return pod ? selector({ cluster: of.cluster, namespace: of.namespace, pod }) : logQuery(of);
   };
   const candidates = [

@@ -2,6 +2,7 @@
 
 import { logql, promql, sql, sqlMillis, type Sample } from '../../api/query';
 import type { FetchContext } from '../../api/useFetch';
+import { labelsOf } from '../../lib/place';
 import { selector, sqlDuring, sqlString } from '../../lib/quote';
 import { DAY, durationText, HOUR, MINUTE } from '../../lib/time';
 import { instants } from '../workloads/health';
@@ -104,7 +105,7 @@ export async function loadLastSeen(
       return lastSamples(context, markers);
     case 'Logs': {
       const labels = await logql.labelNames(context);
-      const columns = ['cluster', 'k8s_cluster_name'].filter((name) => labels.includes(name));
+      const columns = labelsOf('cluster').filter((name) => labels.includes(name));
       // Events are log lines too.
       const lines = labels.includes('job') ? ["(job IS NULL OR job <> 'kubernetes-events')"] : [];
       return lastOfMany(context, markers, 'logs', columns, ...lines);

@@ -1,6 +1,7 @@
 // What the views read from a line: its level, its source and its trace.
 
 import type { Line } from '../../api/logs';
+import { partOf } from '../../lib/place';
 
 /** From the bottom of a stacked chart to its top. */
 export const LEVEL_COLORS = new Map([
@@ -23,7 +24,7 @@ export function sourceOf({ stream }: Line): string {
   return stream.service_name ?? stream.container ?? stream.job ?? '';
 }
 
-export const clusterOf = ({ stream }: Line): string | undefined => stream.cluster ?? stream.k8s_cluster_name;
+export const clusterOf = ({ stream }: Line): string | undefined => partOf('cluster', stream);
 
 /** The trace and span that a line names in a field or in its text. */
 export function traceOf({ fields, text }: Line): { trace: string; span?: string } | undefined {

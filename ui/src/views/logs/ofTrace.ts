@@ -3,6 +3,7 @@
 import { linesBetween, toNanos } from '../../api/logs';
 import { rawTrace } from '../../api/traces';
 import type { FetchContext } from '../../api/useFetch';
+import { attributeOf } from '../../lib/place';
 import { matcher, selector } from '../../lib/quote';
 import { around, traceLogsQuery } from '../../lib/related';
 import { linesMentioning } from '../../lib/search';
@@ -33,8 +34,8 @@ function streamsOf(spans: Span[]): string {
   const ifPresent = (key: string) => (values(key).length > 0 ? [...values(key), ''] : undefined);
   return selector({
     ...(values(POD).length > 0 ? { pod: values(POD) } : { service_name: values('service.name') }),
-    namespace: ifPresent('k8s.namespace.name'),
-    cluster: ifPresent('k8s.cluster.name'),
+    namespace: ifPresent(attributeOf('namespace')),
+    cluster: ifPresent(attributeOf('cluster')),
   });
 }
 

@@ -2,7 +2,7 @@
 
 import { logql } from '../../api/query';
 import type { FetchContext } from '../../api/useFetch';
-import { selector } from '../../lib/quote';
+import { podSelectors } from '../../lib/place';
 import { traceLogsQuery } from '../../lib/related';
 import { linesWithValue, linesWithWords, searchError, valueOf } from '../../lib/search';
 import { traceIdOf } from '../traces/query';
@@ -12,7 +12,7 @@ import { hasLines, linesOfTrace, loadTrace } from './ofTrace';
 export async function podStreams(context: FetchContext, text: string): Promise<string[]> {
   const pod = valueOf(text).toLowerCase();
   if (!/^[a-z\d.-]+$/.test(pod)) return [];
-  const selectors = [selector({ pod }), selector({ k8s_pod_name: pod, pod: '' })];
+  const selectors = podSelectors(pod);
   const names = await Promise.all(selectors.map((streams) => logql.labelNames(context, streams)));
   return selectors.filter((_, index) => names[index]?.length);
 }

@@ -6,6 +6,7 @@ import { Link } from '../../components/Link';
 import { Panel } from '../../components/Panel';
 import { formatValue } from '../../lib/format';
 import { links } from '../../lib/links';
+import { attributeOf } from '../../lib/place';
 import { traceAttribute } from '../../lib/quote';
 import { traceLink } from '../../lib/related';
 import { setParams, type Target } from '../../lib/router';
@@ -52,8 +53,8 @@ interface Props {
 
 export function SpanDetails({ trace, span, profile, query }: Props) {
   const { raw, resource } = span;
-  const [cluster, namespace, pod] = ['cluster', 'namespace', 'pod'].map(
-    (name) => resource[`k8s.${name}.name`],
+  const [cluster, namespace, pod] = (['cluster', 'namespace', 'pod'] as const).map(
+    (name) => resource[attributeOf(name)],
   );
   const workload = ['deployment', 'statefulset', 'daemonset']
     .map((kind) => resource[`k8s.${kind}.name`])

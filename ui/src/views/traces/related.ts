@@ -3,13 +3,14 @@
 import { profileSeries } from '../../api/profiles';
 import { useFetch } from '../../api/useFetch';
 import { links } from '../../lib/links';
+import { attributeOf } from '../../lib/place';
 import { selector, type Labels } from '../../lib/quote';
 import { around, CPU_PROFILE, profileQuery } from '../../lib/related';
 import type { Target } from '../../lib/router';
 import { MINUTE, type TimeRange } from '../../lib/time';
 import { hexOf, type Span, type Trace } from './trace';
 
-export const POD = 'k8s.pod.name';
+export const POD = attributeOf('pod');
 /** More ids or names would make a URL too long for some proxies. */
 const LISTED_MAX = 100;
 /** A profile counts only if it started in the range, and may cover a minute. */
@@ -30,7 +31,7 @@ export const spanLogs = (span: Span): Target => links.logs({ trace: hexOf(span.r
 
 /** All lines of the span's pod or service at its time, for programs that log no trace ids. */
 export function nearbyLogs(trace: Trace, span: Span): Target {
-  const { [POD]: pod, 'k8s.namespace.name': namespace } = span.resource;
+  const { [POD]: pod, [attributeOf('namespace')]: namespace } = span.resource;
   const query = selector(pod ? { namespace, pod } : { service_name: span.service });
   return links.logs({ query, ...around(during(trace, span), MINUTE / 2) });
 }
@@ -98,7 +99,7 @@ export function useProfileLinks(id: string, trace: Trace): ProfileLinks {
 
 /** The group of a failed span among its service's errors. */
 export function errorGroup(span: Span): Target {
-  const { 'k8s.cluster.name': cluster, 'k8s.namespace.name': namespace } = span.resource;
+  const { [attributeOf('cluster')]: cluster, [attributeOf('namespace')]: namespace } = span.resource;
   return links.workloads({
     cluster,
     namespace,

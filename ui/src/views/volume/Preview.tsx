@@ -32,6 +32,7 @@ interface Effect extends Counts {
   /** Not for a reader with a scope. */
   policy?: ResultingPolicy & { effect?: Effect };
   policy_error?: string;
+  warnings?: string[];
 }
 
 const COLUMNS: Column<Place & Counts>[] = [
@@ -103,6 +104,9 @@ function Result({
           {all.map((effect) => (
             <div key={effect.signal} className="stack">
               <strong>{summary(effect)}</strong>
+              {effect.warnings?.map((warning) => (
+                <Notice key={warning}>{warning}</Notice>
+              ))}
               {effect.namespaces?.[0] && (
                 <Table
                   label="Expiring rows"

@@ -3,6 +3,7 @@
 import type { FieldChange } from '../../api/changes';
 import { requestJson, type Envelope } from '../../api/client';
 import type { FetchContext } from '../../api/useFetch';
+import { collectorLabel, labelsOf } from '../../lib/place';
 import { selector } from '../../lib/quote';
 import type { Params } from '../../lib/router';
 import { MINUTE } from '../../lib/time';
@@ -82,7 +83,7 @@ export async function loadErrorsOfPeriod(
     (status: string): string => {
       const labels = {
         [clusterLabel]: of.cluster,
-        k8s_namespace_name: of.namespace,
+        [collectorLabel('namespace')]: of.namespace,
         service_name: servicesOf(of),
       };
       return `traces_span_metrics_calls_total${selector(labels, SERVED, status)}`;
@@ -95,7 +96,7 @@ export async function loadErrorsOfPeriod(
   const failedShare = (source: typeof own, requestsMin: number): string =>
     `sum(increase(${source(FAILED)}[${traced}ms])) / (${all(source)} > ${requestsMin})`;
   const { requests } = await instants(context, { requests: all(own) });
-  const shares = ['cluster', 'k8s_cluster_name'].map((label) =>
+  const shares = labelsOf('cluster').map((label) =>
     failedShare(ofCollector(label), COLLECTOR_EXCESS * (requests[0]?.value ?? 0)),
   );
   const { spent } = await instants(context, {

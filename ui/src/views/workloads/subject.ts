@@ -5,6 +5,7 @@ import { logql, promql } from '../../api/query';
 import { attributeValues, VALUES_MAX } from '../../api/traces';
 import type { FetchContext } from '../../api/useFetch';
 import { links, type Scope, type When } from '../../lib/links';
+import { allPodLines, attributeOf, otherStreams } from '../../lib/place';
 import { escapeRegex, matcher, quote, selector, type Labels } from '../../lib/quote';
 import { CPU_PROFILE } from '../../lib/related';
 import type { Params, Target } from '../../lib/router';
@@ -27,6 +28,8 @@ export interface Resolved extends Subject {
   services: string[];
   /** Whether it has too many pods to find all its workloads. */
   isCut?: boolean;
+  /** Whether some log streams of its pods lack a plain label of their place. */
+  hasOtherStreams?: boolean;
 }
 
 export const KINDS = [
@@ -123,7 +126,7 @@ export async function resolve({ signal, range }: FetchContext, subject: Subject)
   let pods = infos.map(({ pod = '' }) => pod);
   let isCut = false;
   if (!kind && pods.length === 0) {
-    pods = await inSpans('k8s.pod.name', { ...subject, matches: [], services: [] });
+    pods = await inSpans(attributeOf('pod'), { ...subject, matches: [], services: [] });
     const streams = selector({ cluster, namespace, workload: name });
     if (pods.length === 0) pods = await logql.labelValues(context, 'pod', streams).catch(() => []);
     const batches = Map.groupBy(pods.slice(0, VALUES_MAX).map(escapeRegex), (_, i) =>
@@ -141,10 +144,16 @@ export async function resolve({ signal, range }: FetchContext, subject: Subject)
   const only = subject.pod ?? (kind === 'Pod' && pods.length === 0 ? name : undefined);
   const pattern = only ? escapeRegex(only) : podPattern(kind ? [subject] : matches, pods);
   if (!pattern) return found;
-  const services = await inSpans('service.name', { ...found, pods: pattern, services: [name] });
+  const [services, ...others] = await Promise.all([
+    inSpans('service.name', { ...found, pods: pattern, services: [name] }),
+    ...otherStreams({ ...found, pods: pattern }).map((streams) =>
+      logql.labelNames(context, streams).catch(() => []),
+    ),
+  ]);
   return {
     ...found,
     pods: pattern,
+    hasOtherStreams: others.some((names) => names.length > 0),
     services: services.slice(0, NAMES_MAX),
     isCut: isCut || services.length > NAMES_MAX,
   };
@@ -198,6 +207,7 @@ export function serviceSelector(of: Resolved, ...more: string[]): string {
 }
 
 export function logQuery(of: Resolved): string {
+  if (of.pods && of.hasOtherStreams) return allPodLines({ ...of, pods: of.pods });
   return of.pods || of.kind === 'Node'
     ? podSelector(of)
     : selector({ service_name: of.name, ...looseScope(of) });
@@ -207,13 +217,13 @@ export function logQuery(of: Resolved): string {
 export function traceQuery(of: Resolved, ...more: string[]): string {
   const byPod = of.pods !== undefined && of.services.length > 0;
   const own = byPod
-    ? `resource.k8s.pod.name =~ ${quote(of.pods ?? '')}`
-    : `resource.${of.kind === 'Node' ? 'k8s.node.name' : 'service.name'} = ${quote(of.name)}`;
+    ? `resource.${attributeOf('pod')} =~ ${quote(of.pods ?? '')}`
+    : `resource.${of.kind === 'Node' ? attributeOf('node') : 'service.name'} = ${quote(of.name)}`;
   const within = (attribute: string, value?: string): string[] =>
     value ? [`(${attribute} = ${quote(value)} || ${attribute} = nil)`] : [];
   const scope = [
-    ...within('resource.k8s.namespace.name', of.namespace),
-    ...within('resource.k8s.cluster.name', of.cluster),
+    ...within(`resource.${attributeOf('namespace')}`, of.namespace),
+    ...within(`resource.${attributeOf('cluster')}`, of.cluster),
   ];
   return `{ ${[own, ...more, ...scope].join(' && ')} }`;
 }

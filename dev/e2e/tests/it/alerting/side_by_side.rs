@@ -36,6 +36,9 @@ const CONTEXT: [&str; 8] = [
     "changes_url",
 ];
 
+/// The agent of this site writes what one of 0.4.0 does.
+const WITH_MARKERS: &str = "us";
+
 type Lines = BTreeSet<String>;
 
 #[derive(Clone, Copy, PartialEq)]
@@ -117,7 +120,8 @@ fn cluster_agent(site: &Site, backend: &Process, honor_cluster: bool) -> Process
     let kubeconfig = json!({"current-context": "c", "contexts": [{"name": "c", "context": {"cluster": "c"}}],
         "clusters": [{"name": "c", "cluster": {"server": site.mock.url()}}]});
     let config = json!({"agent": {"mode": "cluster", "cluster": site.name, "kubeconfig": site.write("kubeconfig", &kubeconfig),
-        "state": {"enabled": false}, "scrape": {"components": "", "replaced_jobs": "", "interval": INTERVAL, "honor_cluster": honor_cluster}}});
+        "state": {"enabled": false}, "scrape": {"components": "", "replaced_jobs": "", "interval": INTERVAL, "honor_cluster": honor_cluster,
+        "origin_by_level": site.name != WITH_MARKERS}}});
     Process::agent(&backend.url, &["--config", &site.write("agent.yml", &config)])
 }
 
@@ -143,6 +147,8 @@ fn rule_objects_mean_what_they_do_in_the_prometheus_of_their_cluster() {
                 labels["exported_exported_cluster"] = displaced;
             }
             labels["exported_cluster"] = std::mem::replace(&mut labels["cluster"], json!(site.name));
+        } else if site.name != WITH_MARKERS {
+            labels["sextant_cluster"] = json!(site.name);
         }
     };
     compare(&sites, &backend, &webhook, || {

@@ -200,6 +200,7 @@ impl QueryPlanner for Planner {
     ) -> Planning<'f, Arc<dyn ExecutionPlan>> {
         static PLANNER: LazyLock<DefaultPhysicalPlanner> =
             LazyLock::new(|| DefaultPhysicalPlanner::with_extension_planners(vec![Arc::new(Planner)]));
+        crate::sql::named_metrics::note(plan);
         PLANNER.create_physical_plan(plan, session)
     }
 }

@@ -4,7 +4,7 @@ use sextant_model::Labels;
 use sextant_promql::selectors;
 
 use super::{
-    Expr, Facts, Leaf, Rewriter, Topic, adapt, any_of, facts_of, label_arguments, label_replace, parse,
+    Added, Expr, Facts, Leaf, Rewriter, Topic, any_of, facts_of, label_arguments, label_replace, parse,
     selector,
 };
 
@@ -12,8 +12,9 @@ pub(in crate::origin) fn for_server(text: &str, added: &Labels, facts: &Facts) -
     let mut expr = parse(text)?;
     let (mut hidden, mut removed) = (Vec::new(), Vec::new());
     for (name, value) in added {
+        Added { label: name, value, facts }.reveal(&mut expr)?;
         let is_foreign =
-            |selector| facts_of(selector, facts, Topic::Foreign).any(|[_, label, _]| label == name);
+            |selector| facts_of(selector, facts, Topic::Foreign(name.to_owned())).next().is_some();
         let has_other_values = selectors(&expr).into_iter().any(is_foreign);
         match usage(&mut expr, name) {
             Usage::Read => removed.push((name, value)),
@@ -25,8 +26,10 @@ pub(in crate::origin) fn for_server(text: &str, added: &Labels, facts: &Facts) -
     let leaf = |leaf: &Leaf| {
         let mut matchers = Vec::new();
         for matcher in leaf.selector.matchers.iter().cloned() {
-            match added.get(&matcher.name) {
-                Some(value) => matchers.extend(adapt(matcher, value, value)?),
+            match added.iter().find(|(name, _)| *name == matcher.name) {
+                Some((label, value)) => {
+                    matchers.extend(Added { label, value, facts }.adapt(matcher, &leaf.selector, value)?)
+                }
                 None => matchers.push(matcher),
             }
         }

@@ -2,12 +2,12 @@
 //!
 //! These labels are removed only where the other operand cannot have them. Elsewhere they keep the series of an earlier scope apart.
 
-use sextant_model::{NAMESPACE_LABELS, SCOPE_LABEL};
+use sextant_model::{SCOPE_LABEL, place::Part};
 use sextant_promql::{AggregateOp, BinaryExpr, BinaryOp, Cardinality, Expr};
 
 use super::{function, label_replace, parse};
 
-const NAMESPACE: &str = NAMESPACE_LABELS[0];
+const NAMESPACE: &str = Part::Namespace.label();
 
 pub(in crate::origin) fn for_team(text: &str) -> Result<String, String> {
     let mut expr = parse(text)?;
@@ -57,7 +57,7 @@ fn rewrite_binary(binary: &mut BinaryExpr) -> Result<bool, String> {
     Ok(keeps_added)
 }
 
-fn keeps_labels(op: AggregateOp) -> bool {
+pub(super) fn keeps_labels(op: AggregateOp) -> bool {
     matches!(op, AggregateOp::Topk | AggregateOp::Bottomk | AggregateOp::Limitk | AggregateOp::LimitRatio)
 }
 

@@ -1,0 +1,66 @@
+//! Records the agent's cluster on series whose own `cluster` label takes its place (ADR 42).
+
+use std::sync::Arc;
+
+use sextant_compatibility::{Behaviour, Compatibility};
+use sextant_model::{
+    Labels,
+    place::{ORIGIN_LABEL, Part},
+};
+
+#[derive(Clone, Default)]
+pub(crate) struct Origin {
+    /// `None` if the agent has no cluster, or must not record it.
+    pub cluster: Option<Arc<str>>,
+    pub level: Compatibility,
+}
+
+impl Origin {
+    /// The name to record now.
+    pub(super) fn current(&self) -> Option<Arc<str>> {
+        self.cluster.clone().filter(|_| self.level.has(Behaviour::RecordedOrigin))
+    }
+}
+
+pub(super) fn record(labels: Labels, origin: Option<&str>, external: &[(String, String)]) -> Labels {
+    let Some(origin) = origin else { return labels };
+    let own = |name: &str| {
+        let is_external = |value: &str| external.iter().any(|(n, v)| n == name && v == value);
+        labels.get(name).filter(|value| *value != origin && !is_external(value))
+    };
+    let (cluster, claimed) = (own(Part::Cluster.label()), own(ORIGIN_LABEL));
+    if cluster.is_none() && claimed.is_none() {
+        return labels;
+    }
+    let mut recorded = labels.to_builder();
+    // A target must not hand its series to the rules of another cluster.
+    if let Some(claimed) = claimed {
+        let mut free = format!("exported_{ORIGIN_LABEL}");
+        while labels.get(&free).is_some() {
+            free.insert_str(0, "exported_");
+        }
+        recorded.set(&free, claimed);
+    }
+    recorded.set(ORIGIN_LABEL, origin).build()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_label_of_the_target_needs_the_origin() {
+        let external = [("cluster".to_owned(), "old".to_owned())];
+        for (label, expected) in [
+            (("job", "db"), r#"{job="db"}"#),
+            (("cluster", "eu"), r#"{cluster="eu"}"#),
+            (("cluster", "old"), r#"{cluster="old"}"#),
+            (("cluster", "db"), r#"{cluster="db", sextant_cluster="eu"}"#),
+            (("sextant_cluster", "us"), r#"{exported_sextant_cluster="us", sextant_cluster="eu"}"#),
+        ] {
+            let labels = Labels::from_pairs([label]).unwrap();
+            assert_eq!(record(labels.clone(), None, &external), labels);
+            assert_eq!(record(labels, Some("eu"), &external).to_string(), expected);
+        }
+    }
+}

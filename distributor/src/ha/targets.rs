@@ -1,0 +1,68 @@
+//! Sums up what a request holds of each target.
+
+use foldhash::HashMap;
+
+use super::{keys::SeriesKey, progress::Progress};
+use crate::rows::Rows;
+
+/// A sample further ahead counts as taken now, or no successor of its replica would be stored until then.
+const AHEAD_MS_MAX: i64 = 10 * 60_000;
+
+/// The series of one origin that have the same `job` and `instance`.
+pub(super) struct Target {
+    /// The index of the origin.
+    pub origin: usize,
+    pub hash: u64,
+    /// `None` without samples.
+    pub progress: Option<Progress>,
+    pub oldest_ms: i64,
+    /// The origin of its `up`, if that is another one. Then the exporter has set the cluster label.
+    pub scraper: Option<usize>,
+    has_up: bool,
+}
+
+/// Returns the targets, and for each row the index of its target. `keys` has each row's origin and key.
+pub(super) fn group(
+    rows: &Rows,
+    keys: &[Option<(u32, SeriesKey)>],
+    now_ms: i64,
+) -> (Vec<Target>, Vec<Option<u32>>) {
+    let (mut targets, mut positions) = (Vec::new(), HashMap::default());
+    let of_row = Vec::from_iter(keys.iter().map(|key| {
+        let (origin, key) = (*key)?;
+        let at = *positions.entry((origin, key.target())).or_insert_with(|| {
+            targets.push(Target {
+                origin: origin as usize,
+                hash: key.target(),
+                progress: None,
+                oldest_ms: i64::MAX,
+                scraper: None,
+                has_up: false,
+            });
+            targets.len() - 1
+        });
+        targets[at].has_up |= key.is_up();
+        Some(at as u32)
+    }));
+    let samples = rows.samples.iter().map(|sample| (sample.row, sample.t));
+    for (row, time_ms) in samples.chain(rows.histograms.iter().map(|histogram| (histogram.row, histogram.t)))
+    {
+        let Some((at, (_, key))) = of_row[row as usize].zip(keys[row as usize]) else { continue };
+        let time_ms = if time_ms.saturating_sub(now_ms) > AHEAD_MS_MAX { now_ms } else { time_ms };
+        let target = &mut targets[at as usize];
+        target.oldest_ms = target.oldest_ms.min(time_ms);
+        match &mut target.progress {
+            Some(progress) => progress.observe(key.series(), time_ms),
+            None => target.progress = Some(Progress::new(key.series(), time_ms, now_ms)),
+        }
+    }
+    let with_up: HashMap<u64, usize> =
+        targets.iter().filter(|target| target.has_up).map(|target| (target.hash, target.origin)).collect();
+    for target in &mut targets {
+        if let Some(progress) = &mut target.progress {
+            progress.finish(target.oldest_ms);
+        }
+        target.scraper = with_up.get(&target.hash).copied().filter(|_| !target.has_up);
+    }
+    (targets, of_row)
+}

@@ -1,0 +1,214 @@
+//! Drop rules and masks do the same to a record in every form.
+
+use base64::{Engine, prelude::BASE64_STANDARD};
+use serde_json::{Value, json};
+use sextant_distributor::{
+    RulePreview,
+    otlp::{OtlpHeaders, export_logs, export_traces},
+};
+use sextant_limits::RuleLevel;
+use sextant_model::{Labels, TenantId};
+use sextant_tables::spans::to_otlp;
+
+use crate::{
+    logs::{
+        push,
+        stored::{JSON, NOW_NS, jsonline, lines, loki},
+    },
+    send::Bench,
+};
+
+const ID: &str = "0af7651916cd43dd8448eb211c80319c";
+const KEY: &str = "ffffffffffffffffffffffffffffffff";
+/// Each mask with what it must remove.
+const MASKS: [(&str, &str); 11] = [
+    (r#"regex: '(password"?\s*[=:]\s*"?)[^"\s,]+', replacement: '${1}***'"#, "hunter2"),
+    (r#"regex: '("password":\s*")[^"]*'"#, "hunter2"),
+    (r"regex: 'password=\S+'", "hunter2"),
+    (r"regex: '^hunter\d$'", "hunter2"),
+    (r"regex: '\b[0-9a-f]{32}\b'", KEY),
+    (r#"regex: '"pin":\d+'"#, "98765"),
+    ("field: Password", "hunter2"),
+    ("field: pin", "98765"),
+    ("field: card", "98765"),
+    ("field: card_pin", "98765"),
+    (r"field: password, regex: '\d', selector: '{level=~`debug|error`}'", "hunter2"),
+];
+
+fn start(list: &str, rule: &str, level: RuleLevel) -> Bench {
+    let (bench, handle) = crate::naming::start(&format!("{list}: [{{{rule}}}]"));
+    handle.follow(move || level);
+    bench
+}
+
+fn any_value(value: &Value) -> Value {
+    match value {
+        Value::Object(_) => json!({"kvlistValue": {"values": attributes(value)}}),
+        Value::Number(number) => json!({"intValue": number}),
+        text => json!({"stringValue": text}),
+    }
+}
+
+fn attributes(object: &Value) -> Value {
+    object
+        .as_object()
+        .unwrap()
+        .iter()
+        .map(|(key, value)| json!({"key": key, "value": any_value(value)}))
+        .collect()
+}
+
+fn fields(level: &str) -> Value {
+    json!({"password": "hunter2", "key": KEY, "card": {"pin": 98765}, "route": format!("/is-{level}"), "trace_id": ID})
+}
+
+fn otlp() -> (OtlpHeaders, Value) {
+    let headers = OtlpHeaders { content_type: Some("application/json".into()), content_encoding: None };
+    (headers, json!({"attributes": attributes(&json!({"k8s.namespace.name": "shop"}))}))
+}
+
+/// What is stored of one record in each of six forms.
+async fn stored_lines(rule: &str, at: RuleLevel, level: &str) -> Vec<String> {
+    let (bench, mut document) = (start("log_rules", rule, at), fields(level));
+    document["level"] = level.into();
+    document["message"] = "login".into();
+    let line = document.to_string();
+    let stream = json!({"stream": {"namespace": "shop"}, "values": [[NOW_NS.to_string(), line]]});
+    loki(&bench, JSON, json!({"streams": [stream]}).to_string()).await;
+    let entries = vec![push::entry(NOW_NS + 1, &line, &[])];
+    let streams = vec![push::Stream { labels: r#"{namespace="shop"}"#.to_owned(), entries, hash: 0 }];
+    loki(&bench, &[], push::snappy(&push::PushRequest { streams })).await;
+    let records = json!([
+        {"body": {"stringValue": "login"}, "severityText": level.to_uppercase(), "attributes": attributes(&fields(level))},
+        {"body": any_value(&document)},
+        {"body": {"bytesValue": BASE64_STANDARD.encode(&line)}},
+    ]);
+    let (headers, resource) = otlp();
+    let request = json!({"resourceLogs": [{"resource": resource, "scopeLogs": [{"logRecords": records}]}]});
+    export_logs(&bench.distributor, &TenantId::anonymous(), &headers, request.to_string().into()).await;
+    document["kubernetes"] = json!({"namespace_name": "shop"});
+    jsonline(&bench, "", &[], &document.to_string()).await;
+    lines(&bench)
+}
+
+async fn stored_span(rule: &str, at: RuleLevel, level: &str) -> Option<String> {
+    let (bench, mut fields) = (start("span_rules", rule, at), fields(level));
+    fields["level"] = level.into();
+    let status = json!({"code": if level == "error" { 2 } else { 0 }});
+    let span = json!({"traceId": ID, "spanId": ID[..16], "name": "login", "status": status, "attributes": attributes(&fields)});
+    let (headers, resource) = otlp();
+    let request = json!({"resourceSpans": [{"resource": resource, "scopeSpans": [{"spans": [span]}]}]});
+    export_traces(&bench.distributor, &TenantId::anonymous(), &headers, request.to_string().into()).await;
+    bench.fake.lock().tables.first().map(|batch| format!("{:?}", to_otlp([(&batch.rows, 0)].into_iter())))
+}
+
+#[tokio::test]
+async fn a_mask_removes_its_secret_and_nothing_else_at_every_level() {
+    for (keys, secret) in MASKS {
+        for at in [RuleLevel::default(), RuleLevel::CURRENT] {
+            let rule = format!("action: redact, {keys}");
+            let mut rows = stored_lines(&rule, at, "debug").await;
+            rows.extend(stored_span(&rule, at, "debug").await);
+            assert_eq!(rows.len(), 7, "{rule}");
+            for row in rows {
+                for text in ["hunter2", KEY, "98765", ID, "login", "/is-debug"] {
+                    assert_eq!(row.contains(text), text != secret, "{rule}: {text} in {row}");
+                }
+            }
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_drop_takes_every_form_but_below_the_level_only_those_that_it_did() {
+    // With the number of debug lines that stay at the level, and below it.
+    for (keys, left) in [
+        ("regex: level=debug", [0, 6]),
+        (r#"regex: '"level": ?"debug"'"#, [0, 3]),
+        ("regex: is-debug", [0, 3]),
+        ("selector: '{detected_level=`debug`}'", [0, 6]),
+        ("selector: '{severity_text=`DEBUG`}'", [0, 6]),
+        ("selector: '{route=`/is-debug`, card_pin=`98765`, message=`login`}'", [0, 6]),
+        ("selector: '{namespace=`shop`, level!=`error`}'", [0, 0]),
+        ("selector: '{detected_level!~`warn|error`}'", [0, 0]),
+        ("selector: '{levle!=`error`}'", [6, 6]),
+        (r"regex: '^\d+$'", [6, 6]),
+    ] {
+        for (at, left) in [RuleLevel::CURRENT, RuleLevel::default()].into_iter().zip(left) {
+            for (level, left) in [("debug", left), ("error", 6)] {
+                let rows = stored_lines(&format!("action: drop, {keys}"), at, level).await;
+                assert_eq!(rows.len(), left, "{keys} {at:?}: {rows:#?}");
+            }
+        }
+    }
+}
+
+#[tokio::test]
+async fn spans_are_dropped_by_the_spellings_of_traceql() {
+    for (keys, stays) in [
+        ("selector: '{route=`/is-debug`}'", [false, false]),
+        ("selector: '{`span.route`=`/is-debug`}'", [false, true]),
+        ("selector: '{`span.route`!=`/is-error`}'", [false, false]),
+        ("selector: '{status!=`ERROR`}'", [false, false]),
+        ("selector: '{`event.route`!=`/is-error`}'", [true, true]),
+        ("regex: level=debug", [false, true]),
+    ] {
+        for (at, stays) in [RuleLevel::CURRENT, RuleLevel::default()].into_iter().zip(stays) {
+            for (level, stays) in [("debug", stays), ("error", true)] {
+                let span = stored_span(&format!("action: drop, {keys}"), at, level).await;
+                assert_eq!(span.is_some(), stays, "{keys} {at:?} {level}");
+            }
+        }
+    }
+}
+
+#[test]
+fn a_field_is_found_in_text_and_in_broken_json() {
+    let rule =
+        sextant_relabel::TextRule::with_field("redact", &[], Some("password"), "", Some("*".into())).unwrap();
+    for (text, expected) in [
+        (r#"a=1 password="x \" y" db_password=z"#, r#"a=1 password="*" db_password=z"#),
+        (r#"{"password"=>"x"} [password] => y"#, r#"{"password"=>"*"} [password] => *"#),
+        (r#"INFO {"password":["x"],"a":"\npassword=y"}"#, r#"INFO {"password":*,"a":"\npassword=*"}"#),
+        ("GET /?password=x&b=2", "GET /?password=*&b=2"),
+        (r#"{"password": "x", "cut"#, r#"{"password": "*", "cut"#),
+        (r#"{"\u0070assword": ["é", 1]}"#, r#"{"\u0070assword": ["*", "*"]}"#),
+        (r#"{"log": "{\"password\":\"x\"}"}"#, r#"{"log": "{\"password\":\"*\"}"}"#),
+    ] {
+        assert_eq!(rule.redacted(text).as_deref(), Some(expected));
+    }
+    let regex = r#"(password"?[=:]"?)[^"\s,]+"#;
+    let by_regex = sextant_relabel::TextRule::new("redact", &[], regex, Some("$1*".into())).unwrap();
+    let masked = by_regex.redacted(r#"{"password":"x\"y","msg":"password=\"z\""}"#);
+    assert_eq!(masked.unwrap(), r#"{"password":"*","msg":"password=\"*\""}"#);
+    let deep = format!(r#"{}{{"password":"x"}}{}"#, "[".repeat(5000), "]".repeat(5000));
+    assert!(!rule.redacted(&deep).unwrap().contains('x'));
+}
+
+#[test]
+fn a_preview_does_not_promise_to_drop_generated_series() {
+    let mut preview = RulePreview::parse("metric_relabel_configs: [{action: drop}]").unwrap().remove(0);
+    for label in ["server", "job"] {
+        let labels = Labels::from_pairs([("__name__", "traces_service_graph_request_total"), (label, "a")]);
+        preview.add_series(&TenantId::anonymous(), &labels.unwrap()).unwrap();
+    }
+    assert_eq!(
+        ["examined", "dropped", "generated"].map(|name| json!(preview)[name].as_u64()),
+        [2, 1, 1].map(Some)
+    );
+    assert!(preview.warnings()[0].contains("generates"));
+}
+
+#[tokio::test]
+async fn below_the_level_a_mask_finds_the_place_in_a_shipper_s_object() {
+    let bench = start(
+        "log_rules",
+        "action: redact, selector: '{namespace=`shop`}', field: pin",
+        RuleLevel::default(),
+    );
+    let values = ["shop", "bank"].map(|name| {
+        [NOW_NS.to_string(), json!({"pin": 98765, "kubernetes": {"namespace_name": name}}).to_string()]
+    });
+    loki(&bench, JSON, json!({"streams": [{"stream": {"job": "a"}, "values": values}]}).to_string()).await;
+    assert_eq!(Vec::from_iter(lines(&bench).iter().map(|line| line.contains("98765"))), [false, true]);
+}

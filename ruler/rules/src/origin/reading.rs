@@ -1,0 +1,55 @@
+//! Which labels a rule names, and so whether it was written for the stored ones.
+
+use std::collections::BTreeSet;
+
+use sextant_promql::parse_expr;
+
+use super::{OWN_CLUSTER, rewrite::names_label};
+use crate::Rule;
+
+/// The names that a template uses as a field or a string, as in `$labels.cluster` and `label "cluster"`.
+#[derive(Default)]
+pub(crate) struct NamedLabels(BTreeSet<String>);
+
+impl NamedLabels {
+    pub fn of(template: &str) -> Self {
+        let mut names = BTreeSet::new();
+        let actions = template.split("{{").skip(1).filter_map(|rest| rest.split("}}").next());
+        for action in actions.filter(|action| !action.trim_start_matches(['-', ' ']).starts_with("/*")) {
+            for (at, mark) in action.match_indices(['.', '"', '`']) {
+                let (before, rest) = (action[..at].trim_end(), &action[at + 1..]);
+                let (name, after) = rest
+                    .split_at(rest.find(|c: char| !c.is_alphanumeric() && c != '_').unwrap_or(rest.len()));
+                let is_external = before.ends_with("$externalLabels") || before.ends_with(".ExternalLabels");
+                if !is_external && (mark == "." || after.starts_with(mark)) {
+                    names.insert(name.to_owned());
+                }
+            }
+        }
+        Self(names)
+    }
+
+    pub fn contains(&self, name: &str) -> bool {
+        self.0.contains(name)
+    }
+}
+
+/// Whether `expr`, the rule's expression or one of its label templates names [`OWN_CLUSTER`].
+pub(super) fn names_stored(expr: &str, rule: &Rule) -> bool {
+    let names = |text: &str| {
+        text.contains(OWN_CLUSTER)
+            && parse_expr(text).is_ok_and(|mut expr| names_label(&mut expr, OWN_CLUSTER))
+    };
+    names(expr)
+        || names(&rule.expr)
+        || rule.labels.values().any(|text| NamedLabels::of(text).contains(OWN_CLUSTER))
+}
+
+/// The test of 0.4.0, which also finds the word in comments and annotations.
+pub(super) fn mentions_stored(rule: &Rule) -> bool {
+    [&rule.expr]
+        .into_iter()
+        .chain(rule.labels.values())
+        .chain(rule.annotations.values())
+        .any(|text| text.contains(OWN_CLUSTER))
+}
