@@ -82,9 +82,13 @@ impl Expired<'_> {
             end_ms = Resolution::OneHour.bucket_start(end_ms).saturating_sub(1);
         }
         known.retain(|id, _| manifest.block(*id).is_some());
+        let waiting = Vec::from_iter(
+            manifest.tombstones.iter().filter(|t| t.selectors == selectors && t.start == i64::MIN),
+        );
         let mut oldest_ms = i64::MAX;
         for block in &manifest.blocks {
-            if block.is_id_index() {
+            // A block that only waits for its rewrite needs no further tombstone.
+            if block.is_id_index() || waiting.iter().any(|t| t.end >= block.max_t && t.applies_to(block)) {
                 continue;
             }
             if block.min_t <= due_ms && !known.contains_key(&block.id) {
@@ -96,8 +100,7 @@ impl Expired<'_> {
             }
             oldest_ms = oldest_ms.min(known.get(&block.id).copied().unwrap_or(block.min_t));
         }
-        let waiting = manifest.tombstones.iter().filter(|t| t.selectors == selectors && t.start == i64::MIN);
-        let oldest_ms = waiting.map(|t| t.end.saturating_add(1)).fold(oldest_ms, i64::max);
+        let oldest_ms = waiting.iter().map(|t| t.end.saturating_add(1)).fold(oldest_ms, i64::max);
         if oldest_ms <= due_ms.min(end_ms) {
             let id = TombstoneId::generate();
             let change = |manifest: &Manifest| {
