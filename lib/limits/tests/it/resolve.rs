@@ -95,7 +95,7 @@ fn a_long_list_still_expires_the_usual_series() {
 fn spans_are_deleted_by_any_spelling_that_can_be_resolved() {
     for (selector, expected) in [
         ("'span.http.route'='/'", "[[attributes.http.route=/]]"),
-        ("'a.b'='c'", "[[attributes.a.b=c], [attributes.a.b=, resource.a.b=c]]"),
+        ("'a.b'='c'", "[[attributes.a.b=, resource.a.b=c], [attributes.a.b=c]]"),
         ("'span:status'!='ERROR'", "[[status!~error]]"),
         ("kind='SPAN_KIND_SERVER'", "[[kind=~server]]"),
         ("status!='failed'", "one of unset, ok, error"),
