@@ -7,7 +7,7 @@ use arrow_array::{Array, BooleanArray, RecordBatch};
 use arrow_select::filter::filter_record_batch;
 use hashbrown::HashSet;
 use sextant_model::{
-    LabelIter, METRIC_NAME, MetadataTable, Scope, TenantId,
+    LabelIter, Labels, METRIC_NAME, MetadataTable, Scope, TenantId,
     place::{End, ORIGIN_LABEL, Part},
 };
 use sextant_proto::{ErrorClass, WriteRequest};
@@ -52,6 +52,18 @@ pub(crate) fn contains(scope: &Scope, labels: &[u8]) -> bool {
         scope.contains_labels(|name| if name == Part::Cluster.label() { Some(origin) } else { label(name) })
     });
     scope.contains_labels(label) && has_own_origin && !is_foreign_edge(scope, label)
+}
+
+/// A stream's canonical labels with its origin under another name, if it has one and is outside the scope with it. Series are
+/// rejected instead, because all writers share their cache.
+pub(crate) fn without_foreign_origin(scope: &Scope, labels: &[u8]) -> Option<Labels> {
+    let (_, origin) = LabelIter::over(labels).find(|(name, _)| *name == ORIGIN_LABEL)?;
+    if contains(scope, labels) {
+        return None;
+    }
+    let mut renamed = Labels::from_trusted_bytes(labels).to_builder();
+    renamed.remove(ORIGIN_LABEL).set(&format!("exported_{ORIGIN_LABEL}"), origin);
+    Some(renamed.build())
 }
 
 /// Alerts and the diagnosis go by an edge's ends, even if it also has the writer's namespace. So one end must be the writer's.

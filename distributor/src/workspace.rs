@@ -1,6 +1,6 @@
 //! The pooled buffers of one request, and access to its series' labels.
 
-use sextant_model::TenantId;
+use sextant_model::{TenantId, place::Sent};
 use sextant_proto::{Routes, ShardId, TenantLimits, WriteBatchBuilder, WriteError, WriteRequest};
 
 use crate::{
@@ -215,6 +215,14 @@ impl Workspace {
             _ => len,
         };
         // A plain label is shorter than the one that it repeats.
-        if self.labels_places { 2 * bytes } else { bytes }
+        if self.labels_places && self.may_gain_labels(row, decoded) { 2 * bytes } else { bytes }
+    }
+
+    fn may_gain_labels(&self, row: u32, decoded: Option<&WriteRequest>) -> bool {
+        if self.relabeler.is_none() && self.place_of(row).is_some_and(|place| place.missing.is_some()) {
+            return false;
+        }
+        let pairs = self.sent_pairs(row, decoded).unwrap_or_default();
+        pairs.iter().any(|(name, _)| Sent::is_other_label(name))
     }
 }

@@ -4,7 +4,7 @@ use std::{borrow::Cow, mem, sync::LazyLock};
 
 use memchr::memmem::Finder;
 use sextant_model::{
-    LabelIter,
+    LabelIter, Labels,
     place::{Meaning, Part, SHIPPER_OBJECT, Sent},
 };
 
@@ -16,6 +16,7 @@ use crate::{
         service::{SERVICE_NAME, names_application},
     },
     place::{put_merged, value_bytes_max},
+    scope::without_foreign_origin,
 };
 
 /// The fields of a shipper's object that mean anything are at most this deep.
@@ -74,6 +75,8 @@ impl Intake {
 
     /// Like [`Self::stream`], with what else is known about its place.
     pub(crate) fn stream_at(&mut self, labels: &[u8], known: &Sent<'_>) {
+        let renamed = self.header.tenant.scope().and_then(|scope| without_foreign_origin(scope, labels));
+        let labels = renamed.as_ref().map_or(labels, Labels::as_bytes);
         let mut place = Sent::of_stream(LabelIter::over(labels));
         fill(&mut place, known);
         self.start_placed(labels, &place);
