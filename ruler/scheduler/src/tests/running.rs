@@ -262,7 +262,7 @@ async fn a_namespace_is_scoped_limited_and_kept_apart_from_other_sources() {
     replace(Source::Builtin, "{name: a, rules: []}").await;
     replace(Source::Kubernetes, &group("a", "")).await;
     pass(1).await;
-    assert_eq!(world.queries.lock().last().unwrap().0, r#"up{cluster="eu"}"#);
+    assert_eq!(world.queries.lock().last().unwrap().0, r#"up{cluster="eu",sextant_cluster=~"|eu"}"#);
     assert_eq!(world.firing()[0].labels.get("cluster"), Some("eu"));
     let revision = catalog.store.view().revision();
     replace(Source::Kubernetes, &group("a", "")).await;

@@ -103,7 +103,9 @@ impl<'a> Added<'a> {
             is_revealed |= self.reveal(child)?;
         }
         if is_label_function(expr) && replaces(expr, self.value) && falls_back(expr.children()[0]) {
-            is_revealed |= read_with_default(expr, self.label, self.value, ".*")?;
+            // Other added labels and the markers may wrap the same function, and each clears its own copy.
+            let scratch = format!("{SCRATCH}{}", self.label);
+            is_revealed |= read_with_default(expr, &scratch, self.label, self.value, ".*")?;
         } else if let Expr::Binary(binary) = expr
             && self.label == CLUSTER_LABEL
             && binary.op != BinaryOp::Or
@@ -209,6 +211,7 @@ fn replaces(call: &Expr, value: &str) -> bool {
 /// Makes a label function read `value` where a series of these jobs lacks `label`. Returns whether it reads that label.
 pub(super) fn read_with_default(
     call: &mut Expr,
+    scratch: &str,
     label: &str,
     value: &str,
     jobs: &str,
@@ -217,12 +220,10 @@ pub(super) fn read_with_default(
     if sources.is_empty() {
         return Ok(false);
     }
-    // One function may read several added labels.
-    let scratch = format!("{SCRATCH}{label}");
-    sources.into_iter().for_each(|source| source.clone_from(&scratch));
+    sources.into_iter().for_each(|source| scratch.clone_into(source));
     let input = call.children_mut().remove(0);
-    *input = parse(&fill(input, &scratch, label, value, jobs))?;
-    *call = clear(&call.to_string(), &scratch)?;
+    *input = parse(&fill(input, scratch, label, value, jobs))?;
+    *call = clear(&call.to_string(), scratch)?;
     Ok(true)
 }
 

@@ -138,7 +138,7 @@ pub(super) fn reveal(expr: &mut Expr, name: &str, facts: &Facts) -> Result<(), S
     if is_label_function(expr) {
         let jobs = jobs_named_like_origin(expr, name, facts);
         if !jobs.is_empty() {
-            read_with_default(expr, CLUSTER_LABEL, name, &any_of(jobs))?;
+            read_with_default(expr, SCRATCH, CLUSTER_LABEL, name, &any_of(jobs))?;
         }
     } else if let Expr::Binary(binary) = expr
         && let Some(matching) = &binary.matching
