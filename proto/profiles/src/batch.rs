@@ -1,8 +1,8 @@
 //! The profiles of a request that may hold several.
 
-use crate::{Error, Profile, error::Result};
+use crate::{Error, Limits, Profile, error::Result};
 
-/// A malformed profile does not cost a request its others.
+/// A malformed or oversized profile does not cost a request its others.
 #[derive(Debug, Default)]
 pub struct Batch {
     pub profiles: Vec<Profile>,
@@ -12,11 +12,11 @@ pub struct Batch {
 }
 
 impl Batch {
-    /// Fails if a limit is exceeded, since limits apply to the whole request.
-    pub(crate) fn add(&mut self, profile: Result<Profile>) -> Result<()> {
+    /// Fails if a limit of the whole request is exceeded.
+    pub(crate) fn add(&mut self, profile: Result<Profile>, limits: &Limits<'_>) -> Result<()> {
         match profile {
             Ok(profile) => self.profiles.push(profile),
-            Err(error @ Error::TooLarge(_)) => return Err(error),
+            Err(error) if limits.is_exceeded() => return Err(error),
             Err(error) => {
                 self.rejected += 1;
                 self.reason.get_or_insert(error);

@@ -24,6 +24,7 @@ pub struct Limits<'a> {
     used: Cell<usize>,
     reserved: Cell<usize>,
     frames: Cell<usize>,
+    is_exceeded: Cell<bool>,
 }
 
 impl<'a> Limits<'a> {
@@ -35,7 +36,7 @@ impl<'a> Limits<'a> {
     /// Calls `reserve` before it allocates that many more bytes, and fails if it returns `false`.
     pub fn reserving(bytes_max: usize, reserve: &'a dyn Fn(usize) -> bool) -> Self {
         let (inflated, used, reserved, frames) = Default::default();
-        Self { bytes_max, reserve, inflated, used, reserved, frames }
+        Self { bytes_max, reserve, inflated, used, reserved, frames, is_exceeded: Cell::new(false) }
     }
 
     /// Accounts for memory that is about to be allocated.
@@ -43,11 +44,11 @@ impl<'a> Limits<'a> {
     pub fn charge(&self, bytes: usize) -> Result<()> {
         let used = self.used.get().saturating_add(bytes);
         if used > DECODED_BYTES_MAX {
-            return Err(Error::TooLarge("the profiles take more than 1 GiB when decoded".to_owned()));
+            return Err(self.exceed("the profiles take more than 1 GiB when decoded".to_owned()));
         }
         if used > self.reserved.get() {
             if !(self.reserve)(used + STEP_BYTES - self.reserved.get()) {
-                return Err(Error::TooLarge("the profiles do not fit into memory".to_owned()));
+                return Err(self.exceed("the profiles do not fit into memory".to_owned()));
             }
             self.reserved.set(used + STEP_BYTES);
         }
@@ -61,7 +62,7 @@ impl<'a> Limits<'a> {
         if self.frames.get() <= FRAMES_MAX {
             return Ok(());
         }
-        Err(Error::TooLarge(format!(
+        Err(self.exceed(format!(
             "the stacks hold more than {FRAMES_MAX} frames, counted for each sample type; send shorter profiles"
         )))
     }
@@ -92,12 +93,22 @@ impl<'a> Limits<'a> {
         self.check_size(self.inflated.get())
     }
 
+    /// Whether the request as a whole is too large.
+    pub(crate) fn is_exceeded(&self) -> bool {
+        self.is_exceeded.get()
+    }
+
+    fn exceed(&self, reason: String) -> Error {
+        self.is_exceeded.set(true);
+        Error::TooLarge(reason)
+    }
+
     fn check_size(&self, bytes: usize) -> Result<()> {
         if bytes <= self.bytes_max {
             return Ok(());
         }
         let reason = format!("limit max_request_bytes ({}) exceeded after decompression", self.bytes_max);
-        Err(Error::TooLarge(reason))
+        Err(self.exceed(reason))
     }
 }
 

@@ -32,7 +32,10 @@ pub fn decode(request: &ExportProfilesServiceRequest, limits: &Limits<'_>) -> Re
             let first = batch.profiles.len();
             for profile in &scope.profiles {
                 let place = format!("profile {}", batch.profiles.len() + batch.rejected + 1);
-                batch.add(dictionary.profile(profile, resource, limits).map_err(|e| e.within(place)))?;
+                batch.add(
+                    dictionary.profile(profile, resource, limits).map_err(|e| e.within(place)),
+                    limits,
+                )?;
             }
             // A pprof file becomes a profile for each sample type, and one of them may have the time already.
             let profiles = &mut batch.profiles[first..];

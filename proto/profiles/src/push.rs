@@ -98,7 +98,14 @@ fn read_series<'a>(
     let get = |name: &str| pairs.iter().rfind(|p| p.name == name && !p.value.is_empty()).map(|p| &*p.value);
     let service = [SERVICE_NAME, "service.name", "job"].into_iter().find_map(get);
     let all = pairs.iter().map(|pair| (&*pair.name, &*pair.value));
-    let series = labelled(all.chain(service.map(|service| (SERVICE_NAME, service))).map(Ok), limits)?;
+    let series = match labelled(all.chain(service.map(|service| (SERVICE_NAME, service))).map(Ok), limits) {
+        Ok(series) => series,
+        Err(error) => {
+            // `add` counts the first file.
+            batch.rejected += files.skip(1).count();
+            return batch.add(Err(error.within(format_args!("series {number}"))), limits);
+        }
+    };
     // The session tells processes apart that have the same labels.
     let (name, session) = (get(METRIC_NAME).map(cut), cut(get("__session_id__").unwrap_or_default()));
     for (file, id) in files {
@@ -108,7 +115,7 @@ fn read_series<'a>(
             limits.charge(name.len() + id.len())?;
             Ok(Profile { name, id, ..profile })
         });
-        batch.add(profile.map_err(|e| e.within(format_args!("series {number}"))))?;
+        batch.add(profile.map_err(|e| e.within(format_args!("series {number}"))), limits)?;
     }
     Ok(())
 }

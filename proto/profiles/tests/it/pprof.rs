@@ -125,3 +125,16 @@ fn a_small_file_cannot_expand_without_end() {
     let refused = pprof::decode(&message().encode_to_vec(), &Limits::reserving(BYTES_MAX, &|_| false));
     assert!(matches!(refused, Err(Error::TooLarge(_))));
 }
+
+#[test]
+fn a_profile_beyond_a_limit_of_its_own_costs_no_other() {
+    let good = decode(&message()).unwrap();
+    let names = Vec::from_iter((0..300).map(|n| format!("l{n}")));
+    let (mut wide, mut many) = (good.clone(), good.clone());
+    wide.labels = Labels::from_pairs(names.iter().map(|name| (name.as_str(), "v"))).unwrap();
+    many.sample_types = vec![good.sample_types[0].clone(); 33];
+    let request = push::encode(&[good.clone(), wide, many, good]);
+    let batch = push::decode_batch(request.clone().into(), false, &Limits::new(BYTES_MAX)).unwrap();
+    assert_eq!((batch.profiles.len(), batch.rejected), (2, 2));
+    assert!(matches!(push::decode_batch(request.into(), false, &Limits::new(10)), Err(Error::TooLarge(_))));
+}
