@@ -5,12 +5,15 @@ use sextant_relabel::check_line_name;
 use sextant_tables::Signal;
 
 use crate::{
-    IngestRule, LimitDuration, Limits, ResolvedMatcher, RetentionRules, TenantNaming, inherit::Section,
-    preview::rules_key,
+    IngestRule, LimitDuration, Limits, ResolvedMatcher, RetentionRules, RuleLevel, TenantNaming,
+    inherit::Section, preview::rules_key,
 };
 
 const WAITS: &str =
     "until you raise the compatibility level to 0.5, it discards only the rows that it did in release 0.4.0";
+
+/// At level 0.5, a shipper's streams take these labels from their pod.
+const CHANGING_LABELS: [&str; 2] = ["service_name", "host"];
 
 /// A sentence for each such rule.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -18,13 +21,27 @@ const WAITS: &str =
 pub struct RuleReport {
     /// The rules with a name that cannot be resolved.
     pub unresolved: Vec<String>,
-    /// The rules that may discard more once the level is raised.
+    /// The rules that may discard more, or mask less, once the level is raised.
     pub waiting: Vec<String>,
 }
 
 impl RuleReport {
     pub fn sentences(&self) -> impl Iterator<Item = &String> {
         self.unresolved.iter().chain(&self.waiting)
+    }
+
+    /// `changing` is a label of the selector whose value a raise can change.
+    fn add_waiting(&mut self, shown: &str, may_discard_more: bool, changing: Option<&str>) {
+        let mut reasons = Vec::new();
+        if may_discard_more {
+            reasons.push(WAITS.to_owned());
+        }
+        if let Some(label) = changing {
+            reasons.push(format!("at compatibility level 0.5, a log shipper's {label} comes from its pod, so the rule may select other new lines"));
+        }
+        if !reasons.is_empty() {
+            self.waiting.push(format!("{shown}: {}", reasons.join("; ")));
+        }
     }
 
     fn add_ingest_rule(&mut self, key: &str, rule: &IngestRule, error: Option<String>, may_drop_more: bool) {
@@ -46,25 +63,40 @@ impl RuleReport {
                 self.unresolved.push(format!("{shown} masks as if it lacked a matcher, because {error}"))
             }
             (Some(error), false) => self.unresolved.push(format!("{shown} drops nothing, because {error}")),
-            (None, false) if may_drop_more && !rule.is_resolved => {
-                self.waiting.push(format!("{shown}: {WAITS}"))
+            (None, redacts) if !rule.is_resolved => {
+                let changing = changing_label(&rule.selector).filter(|_| key == "log_rules");
+                self.add_waiting(&shown, may_drop_more && !redacts, changing);
             }
             (None, _) => {}
         }
     }
 
-    fn add_retention_rule(&mut self, signal: Signal, selector: &[Matcher], may_wait: bool) {
+    fn add_retention_rule(
+        &mut self,
+        signal: Signal,
+        selector: &[Matcher],
+        may_shorten: bool,
+        level: RuleLevel,
+    ) {
         let shown = format!("{} {}", rules_key(signal), RetentionRules::format_selector(selector));
         let error = selector.iter().find_map(|matcher| ResolvedMatcher::new(signal, matcher).err());
         if let Some(error) = error {
             self.unresolved.push(format!(
                 "{shown} only lengthens the period of the rows that it may mean, because {error}"
             ));
-        } else if may_wait && selector.iter().any(|matcher| RetentionRules::depends_on_level(signal, matcher))
-        {
-            self.waiting.push(format!("{shown}: {WAITS}"));
+        } else if !level.is_resolved {
+            let depends = selector.iter().any(|matcher| RetentionRules::depends_on_level(signal, matcher));
+            self.add_waiting(
+                &shown,
+                may_shorten && depends,
+                changing_label(selector).filter(|_| signal == Signal::Logs),
+            );
         }
     }
+}
+
+fn changing_label(selector: &[Matcher]) -> Option<&'static str> {
+    CHANGING_LABELS.into_iter().find(|label| selector.iter().any(|matcher| matcher.name == *label))
 }
 
 impl TenantNaming {
@@ -119,7 +151,7 @@ impl Limits {
     /// The report on a retention rule that is not in the file.
     pub fn report_retention_rule(&self, signal: Signal, selector: &[Matcher]) -> RuleReport {
         let mut report = RuleReport::default();
-        report.add_retention_rule(signal, selector, !self.level().is_resolved);
+        report.add_retention_rule(signal, selector, true, self.level());
         report
     }
 
@@ -144,7 +176,7 @@ impl Limits {
                     .chain([LimitDuration::from_ms(default_ms)])
                     .any(|other| other.outlasts(period.get_ms()))
                     || selector.iter().any(Matcher::matches_empty);
-                report.add_retention_rule(signal, selector, may_shorten && !self.level().is_resolved);
+                report.add_retention_rule(signal, selector, may_shorten, self.level());
             }
             if rules.is_coarse {
                 let key = rules_key(signal);

@@ -10,12 +10,12 @@ use std::{
 
 use sextant_model::{
     MatchOp, Matcher,
-    place::{self, Part},
+    place::{self, End, Part},
 };
 use sextant_relabel::{check_line_name, in_shipper_object, is_level};
 use sextant_tables::{Column, Signal};
 
-use super::{RetentionRules, SELECTORS_MAX, outcome, take_matching};
+use super::{RetentionRules, SELECTORS_MAX, opposite, outcome, take_matching};
 use crate::{LimitDuration, ResolvedMatcher, resolve::check_deletable};
 
 /// The five names of a place give 200 cases. Each attribute without a scope doubles them.
@@ -31,6 +31,13 @@ type Rule = (Vec<Matcher>, LimitDuration);
 type ResolvedRule = (Vec<Option<ResolvedMatcher>>, LimitDuration);
 /// Some rows with their period. `None` is the tenant's.
 type Group = (Vec<Matcher>, Option<LimitDuration>);
+
+#[derive(Clone, Copy, PartialEq)]
+enum Purpose {
+    Retention,
+    /// No guess may spare a row that a request names.
+    Deletion,
+}
 
 #[derive(Clone, Default)]
 struct Case<'a> {
@@ -64,7 +71,7 @@ impl RetentionRules {
         {
             return known.clone();
         }
-        let rules = Self::resolve(signal, given, default_ms, is_resolved);
+        let rules = Self::resolve(signal, given, default_ms, is_resolved, Purpose::Retention);
         if rules.given.len() > 1 {
             let mut recent = recent();
             recent.push_front((key, rules.clone()));
@@ -73,13 +80,21 @@ impl RetentionRules {
         rules
     }
 
-    fn resolve(signal: Signal, given: Vec<Rule>, default_ms: Option<i64>, is_resolved: bool) -> Self {
+    fn resolve(
+        signal: Signal,
+        given: Vec<Rule>,
+        default_ms: Option<i64>,
+        is_resolved: bool,
+        purpose: Purpose,
+    ) -> Self {
         let rules = if matches!(signal, Signal::Table(_)) { given.clone() } else { merged(&given) };
         let mut meanings = vec![meaning(signal, &rules, ResolvedMatcher::new)];
         if !is_resolved {
             meanings.push(meaning(signal, &rules, as_written));
         }
         let guesses = guesses(signal, &rules, default_ms);
+        let excepting = (signal == Signal::Metrics && purpose == Purpose::Retention)
+            .then(|| meaning(signal, &excepting_instances(&rules), ResolvedMatcher::new));
         let longest = given.iter().fold(None, |known, (_, period)| longer(known, Some(*period), default_ms));
         let (mut groups, mut is_coarse) = (Vec::new(), false);
         for case in cases(&meanings[0]) {
@@ -88,6 +103,9 @@ impl RetentionRules {
                 |(guess, _): &&Rule| guess.iter().all(|matcher| outcome(&case.rows, matcher) != Some(false));
             let guessed = Vec::from_iter(guesses.iter().filter(is_possible).chain(&readings[0]).cloned());
             readings.push(guessed);
+            if let Some(rules) = excepting.as_ref().filter(|_| case.may_lack_namespace()) {
+                readings.extend(case.readings(rules));
+            }
             let readings = readings.into_iter();
             match (groups.len() < ALL_SELECTORS_MAX)
                 .then(|| longest_of(&case.rows, readings, default_ms))
@@ -144,7 +162,8 @@ impl RetentionRules {
             }
         }
         let period = LimitDuration::from_secs(1);
-        let rules = Self::resolved(signal, [(selector, period)], None, is_resolved);
+        let rules =
+            Self::resolve(signal, vec![(selector.to_vec(), period)], None, is_resolved, Purpose::Deletion);
         if rules.is_coarse {
             return Err(
                 "the selector has too many matchers, or attributes without `span.` or `resource.`".to_owned()
@@ -189,6 +208,22 @@ fn guesses(signal: Signal, rules: &[Rule], default_ms: Option<i64>) -> Vec<Rule>
         guesses.extend(selectors.into_iter().map(|guess| ([&unplaced[..], &guess].concat(), *period)));
     }
     guesses
+}
+
+/// Makes a rule such as `{namespace!="prod"}` pass over the series whose `instance` suggests that namespace.
+fn excepting_instances(rules: &[Rule]) -> Vec<Rule> {
+    let negated = |matcher: &Matcher| Matcher::new(&matcher.name, opposite(matcher.op), &matcher.value).ok();
+    let exception = |matcher: &Matcher| {
+        let guess = place::by_instance(&[negated(matcher)?]).pop()?;
+        negated(guess.iter().find(|matcher| !matcher.matches_empty())?)
+    };
+    let mut rules = rules.to_vec();
+    for (selector, _) in &mut rules {
+        let excluding = selector.iter().filter(|m| m.name == Part::Namespace.label() && m.is_negative());
+        let exceptions = Vec::from_iter(excluding.filter_map(exception));
+        selector.extend(exceptions);
+    }
+    rules
 }
 
 /// The meaning in release 0.4.0. A name that it refused has only the resolved one.
@@ -262,6 +297,12 @@ fn cases(rules: &[ResolvedRule]) -> Vec<Case<'_>> {
 }
 
 impl<'a> Case<'a> {
+    fn may_lack_namespace(&self) -> bool {
+        Part::Namespace
+            .labels_at(End::Client)
+            .all(|name| outcome(&self.rows, &Matcher::equal(name, "")) != Some(false))
+    }
+
     fn divided(&self, resolved: &'a ResolvedMatcher) -> Vec<Self> {
         let names = &resolved.names[..];
         let case = |presence: &[bool], applied| {

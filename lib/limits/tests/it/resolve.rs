@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use sextant_limits::{LimitDuration, Limits, LimitsHandle, RetentionRules, RuleLevel, TenantLimits};
-use sextant_model::{Matcher, TenantId};
+use sextant_model::{Labels, Matcher, TenantId};
 use sextant_tables::{Signal, spans};
 
 fn load(text: &str) -> Limits {
@@ -131,5 +131,47 @@ overrides:
         assert_eq!(labels, [of_a, "uid"]);
         let report = handle.current().report();
         assert_eq!((report.unresolved.len(), report.waiting.len()), (1, waiting), "{report:?}");
+    }
+}
+
+#[test]
+fn rules_on_labels_that_a_raise_changes_are_listed_as_waiting() {
+    let limits = load(
+        "defaults:
+  log_retention: 7d
+  log_retention_streams: [{selector: '{service_name=`fluent-bit`}', period: 1y}]
+  log_rules: [{action: redact, selector: '{host=`a`}', field: pin}, {action: drop, selector: '{service_name=`a`}'}]
+  span_rules: [{action: drop, selector: '{service_name=`a`}'}]",
+    );
+    let waiting = limits.report().waiting;
+    assert!(waiting.len() == 3 && waiting.iter().all(|one| one.contains("from its pod")), "{waiting:?}");
+    assert_eq!(limits.at(RuleLevel::CURRENT).report(), Default::default());
+}
+
+#[test]
+fn an_instance_can_keep_a_series_but_not_expire_it() {
+    for (selector, instance, namespace, expires, is_deleted) in [
+        ("{namespace!='prod'}", "prod.cart-0.app", "", false, true),
+        ("{namespace!~'prod|shop'}", "shop.cart-0.app", "", false, true),
+        ("{namespace!='prod'}", "dev.cart-0.app", "", true, true),
+        ("{namespace!='prod'}", "prod.cart-0.app", "dev", true, true),
+        ("{namespace='dev'}", "dev.db-0.internal", "", false, false),
+    ] {
+        let matchers =
+            RetentionRules::parse_selector(Signal::Metrics, &selector.replace('}', ",a='b'}")).unwrap();
+        let labels =
+            Labels::from_pairs([("a", "b"), ("instance", instance), ("namespace", namespace)]).unwrap();
+        let selects = |all: Vec<Vec<Matcher>>| {
+            all.iter().any(|one| one.iter().all(|m| m.matches(labels.get(&m.name).unwrap_or(""))))
+        };
+        assert_eq!(
+            selects(RetentionRules::expired_by(Signal::Metrics, &matchers, true)),
+            expires,
+            "{labels}"
+        );
+        assert_eq!(
+            selects(RetentionRules::deleted_by(Signal::Metrics, &matchers, true).unwrap()),
+            is_deleted
+        );
     }
 }
