@@ -15,6 +15,7 @@ mod metrics;
 mod names;
 mod payload;
 mod place;
+mod point;
 mod resource;
 mod scan;
 pub(crate) mod settings;

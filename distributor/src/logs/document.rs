@@ -49,10 +49,11 @@ pub(crate) fn each_member<'a>(
 
 /// The decoded text of a string, or the raw JSON of any other value.
 pub(crate) fn value_text(value: &RawValue) -> Result<Cow<'_, str>> {
-    if !value.get().starts_with('"') {
-        return Ok(value.get().into());
+    let json = value.get();
+    match json.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')) {
+        Some(text) if text.contains('\\') => serde_json::from_str(json).map(|JsonText(text)| text),
+        text => Ok(text.unwrap_or(json).into()),
     }
-    serde_json::from_str(value.get()).map(|JsonText(text)| text)
 }
 
 /// Appends the fields of a document that are not null.
@@ -72,7 +73,7 @@ fn read_nested<'a>(
         if value.get() == "null" || out.len() > PAIRS_MAX {
             return Ok(());
         }
-        let name = if outer.is_empty() { key } else { Cow::Owned(format!("{outer}.{key}")) };
+        let name = if outer.is_empty() { key } else { Cow::Owned([outer, ".", &key].concat()) };
         let text = if !value.get().starts_with('{') {
             value_text(value)?
         } else if depth < DEPTH_MAX && name.len() <= NAME_BYTES_MAX && !options.keeps_whole(&name) {

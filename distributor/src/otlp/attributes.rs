@@ -1,6 +1,6 @@
 //! Converts resource, scope and data point attributes to labels.
 
-use std::collections::{BTreeMap, btree_map::Entry};
+use std::borrow::Cow;
 
 use opentelemetry_proto::tonic::common::v1::{AnyValue, InstrumentationScope, KeyValue, any_value::Value};
 use prost::Message;
@@ -9,7 +9,7 @@ use sextant_otlp::LABEL_PREFIX;
 use sextant_tables::IDENTITY_COLUMNS;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::{OtlpOptions, names::label_name};
+use super::{OtlpOptions, names::label_name, point::PointLabels};
 
 /// Formats an attribute value: lists and maps as JSON, bytes as base64.
 pub fn value_text(value: Option<&AnyValue>) -> String {
@@ -118,24 +118,48 @@ pub fn base_labels(
     for (name, value) in join(attributes, "", options, &mut Joined::default()) {
         promoted.set(&name, &value);
     }
-    let mut fixed = LabelsBuilder::default();
+    let mut fixed = PointLabels::default();
     if options.promote_scope
         && let Some(scope) = scope
         && !scope.name.is_empty()
     {
         for (name, value) in join(scope.attributes.iter(), "otel_scope_", options, &mut Joined::default()) {
-            fixed.set(&name, &value);
+            fixed.set(name, value);
         }
-        overrule(&mut fixed, "otel_scope_name", &scope.name);
-        overrule(&mut fixed, "otel_scope_version", &scope.version);
-        overrule(&mut fixed, "otel_scope_schema_url", schema_url);
+        fixed.overrule("otel_scope_name", &scope.name);
+        fixed.overrule("otel_scope_version", &scope.version);
+        fixed.overrule("otel_scope_schema_url", schema_url);
     }
     let (job, instance) = job_and_instance(resource);
-    fixed.set("job", &job).set("instance", &instance);
-    BaseLabels { promoted, fixed, place: Default::default() }
+    fixed.set("job", job);
+    fixed.set("instance", instance);
+    BaseLabels { promoted, fixed: fixed.to_builder(), place: Default::default() }
 }
 
 impl BaseLabels {
+    /// See [`point_labels`].
+    pub(super) fn of_point<'a>(
+        &'a self,
+        attributes: &'a [KeyValue],
+        options: &OtlpOptions,
+        joins: &mut Joined,
+    ) -> PointLabels<'a> {
+        let mut labels = PointLabels::over(&self.promoted, attributes.len() + self.fixed.iter().count());
+        for (name, value) in join(attributes.iter(), "", options, joins) {
+            labels.set(name, value);
+        }
+        for (part, value) in [Part::Cluster, Part::Namespace].iter().zip(&self.place) {
+            if !value.is_empty() && part.own(|name| labels.get(name)).is_none() {
+                labels.set(part.label(), value);
+            }
+        }
+        labels.displace(METRIC_NAME);
+        for (name, value) in self.fixed.iter() {
+            labels.overrule(name, value);
+        }
+        labels
+    }
+
     pub(super) fn place_in(&mut self, resource: &[KeyValue], options: &OtlpOptions) {
         for (name, (_, keys)) in self.place.iter_mut().zip(&IDENTITY_COLUMNS[..2]) {
             let mut given = keys.iter().filter_map(|key| find(resource, key));
@@ -176,38 +200,7 @@ pub fn point_labels(
     options: &OtlpOptions,
     joins: &mut Joined,
 ) -> LabelsBuilder {
-    let mut labels = base.promoted.clone();
-    for (name, value) in join(attributes.iter(), "", options, joins) {
-        labels.set(&name, &value);
-    }
-    for (part, value) in [Part::Cluster, Part::Namespace].iter().zip(&base.place) {
-        if !value.is_empty() && part.own(|name| labels.get(name)).is_none() {
-            labels.set(part.label(), value);
-        }
-    }
-    displace(&mut labels, METRIC_NAME);
-    for (name, value) in base.fixed.iter() {
-        overrule(&mut labels, name, value);
-    }
-    labels
-}
-
-/// Sets a label, moving a different existing value to a new name.
-fn overrule(labels: &mut LabelsBuilder, name: &str, value: &str) {
-    if !value.is_empty() && labels.get(name) != Some(value) {
-        displace(labels, name);
-        labels.set(name, value);
-    }
-}
-
-/// Frees a label name by prefixing `exported_`, as a scrape does. Dropping the label would merge distinct series.
-pub(super) fn displace(labels: &mut LabelsBuilder, name: &str) {
-    let Some(value) = labels.get(name).map(str::to_owned) else { return };
-    let mut free = name.to_owned();
-    while labels.get(&free).is_some() {
-        free.insert_str(0, "exported_");
-    }
-    labels.remove(name).set(&free, &value);
+    base.of_point(attributes, options, joins).to_builder()
 }
 
 /// Hashes strings, and attributes regardless of their order, into `seed`.
@@ -216,36 +209,35 @@ pub(super) fn fingerprint(seed: u64, strings: &[&str], attributes: &[KeyValue]) 
     attributes.iter().fold(seed, |sum, a| sum.wrapping_add(xxh3_64_with_seed(&a.encode_to_vec(), seed)))
 }
 
-/// Attribute values by label name.
+/// Attribute values, sorted by label name.
 fn join<'a>(
     attributes: impl Iterator<Item = &'a KeyValue>,
     prefix: &str,
     options: &OtlpOptions,
     joins: &mut Joined,
-) -> BTreeMap<String, String> {
-    let mut sorted: Vec<&KeyValue> = attributes.collect();
-    sorted.sort_by(|a, b| a.key.cmp(&b.key));
-    let mut joined = BTreeMap::<String, String>::new();
-    for attribute in sorted {
+) -> impl Iterator<Item = (String, Cow<'a, str>)> {
+    let mut labels = Vec::from_iter(attributes.map(|attribute| {
         let key = if prefix.is_empty() { &attribute.key } else { &format!("{prefix}{}", attribute.key) };
         // A name that sanitising would reduce to nothing is kept unchanged, since label names may be any UTF-8.
         let name =
             options.label(key).unwrap_or_else(|_| if key.is_empty() { "key_" } else { key }.to_owned());
-        let value = value_text(attribute.value.as_ref());
-        match joined.entry(name) {
-            Entry::Vacant(new) => {
-                new.insert(value);
-            }
-            Entry::Occupied(mut known) => {
-                joins.attributes += 1;
-                joins.label.get_or_insert_with(|| known.key().clone());
-                let text = known.get_mut();
-                text.push(';');
-                text.push_str(&value);
-            }
+        let value = match &attribute.value {
+            Some(AnyValue { value: Some(Value::StringValue(text)) }) => Cow::Borrowed(text.as_str()),
+            other => value_text(other.as_ref()).into(),
+        };
+        (name, &attribute.key, value)
+    }));
+    labels.sort_by(|a, b| (&a.0, a.1).cmp(&(&b.0, b.1)));
+    labels.dedup_by(|(name, _, value), (known, _, text)| {
+        let is_same = name == known;
+        if is_same {
+            joins.attributes += 1;
+            joins.label.get_or_insert_with(|| name.clone());
+            text.to_mut().extend([";", &**value]);
         }
-    }
-    joined
+        is_same
+    });
+    labels.into_iter().map(|(name, _, value)| (name, value))
 }
 
 /// The labels of `target_info`: every resource attribute not already in `job` or `instance`, and with `keeps_service` those too.
@@ -271,9 +263,7 @@ pub fn target_info(
     }
     let mut base = BaseLabels { promoted: marked_labels(resource), ..BaseLabels::default() };
     base.fixed.set("job", &job).set("instance", &instance);
-    let mut labels = point_labels(&base, &rest, options, joins);
-    labels.set(METRIC_NAME, "target_info");
-    Some(labels.build())
+    Some(base.of_point(&rest, options, joins).named("target_info"))
 }
 
 impl OtlpOptions {

@@ -64,7 +64,7 @@ impl Writers {
         state.sweep(now_ms);
         let mut rejected = Vec::new();
         // A part may have several times of a series, of which the state keeps only the last.
-        let mut earlier = HashMap::<(u64, i64), u32, RandomState>::default();
+        let mut earlier = HashMap::with_capacity_and_hasher(part.streams.len(), RandomState::default());
         for &(index, stream) in &part.streams {
             let Some(series) = part.request.series.get(index as usize) else { break };
             let times = series.samples.first().map(|s| (s.start, s.t));

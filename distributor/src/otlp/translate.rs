@@ -14,24 +14,23 @@ use opentelemetry_proto::tonic::{
     },
 };
 use sextant_model::{
-    Exemplar, Histogram, HistogramSample, Labels, LabelsBuilder, METRIC_NAME, MetricMetadata, MetricType,
-    NO_START, Sample, stale_nan,
+    Exemplar, Histogram, HistogramSample, Labels, LabelsBuilder, MetricMetadata, MetricType, NO_START,
+    Sample, stale_nan,
 };
 use sextant_proto::{SeriesWrite, Temporality, WriteRequest};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::{
     OtlpOptions,
-    attributes::{
-        BaseLabels, Joined, base_labels, displace, fingerprint, point_labels, target_info, value_text,
-    },
+    attributes::{BaseLabels, Joined, base_labels, fingerprint, target_info, value_text},
     histograms::{NO_RECORDED_VALUE, custom_buckets, exponential},
     names::{SuffixType, metric_name, unit_name},
     place::{ResourcePlace, SeriesPlace},
+    point::PointLabels,
     resource::identifying,
     settings::ResourceOptions,
 };
-use crate::{decoded::working_bytes, memory::Budget, place::put_merged};
+use crate::{decoded::working_bytes, memory::Budget};
 
 /// The maximum number of reasons in a response.
 pub(super) const REASONS_MAX: usize = 20;
@@ -254,7 +253,7 @@ struct Family {
     temporality: Temporality,
 }
 
-impl MetricWriter<'_> {
+impl<'a> MetricWriter<'a> {
     fn metric(&mut self, metric: &Metric) -> Option<(String, MetricMetadata)> {
         let count = point_count(metric);
         self.out.points += count as u64;
@@ -337,7 +336,16 @@ impl MetricWriter<'_> {
     }
 
     /// Starts a data point; returns its labels.
-    fn begin(&mut self, family: &Family, attributes: &[KeyValue], time: u64, start: u64) -> LabelsBuilder {
+    fn begin<'p>(
+        &mut self,
+        family: &'p Family,
+        attributes: &'p [KeyValue],
+        time: u64,
+        start: u64,
+    ) -> PointLabels<'p>
+    where
+        'a: 'p,
+    {
         self.times.insert(ms(time));
         let first_series = self.out.request.series.len() as u32;
         self.point.first_series = Some(first_series);
@@ -349,7 +357,7 @@ impl MetricWriter<'_> {
             self.out.streams.push((first_series, self.stream as u32));
             self.identified
         };
-        let mut labels = point_labels(base, attributes, self.options, &mut self.out.joined);
+        let mut labels = base.of_point(attributes, self.options, &mut self.out.joined);
         if self.options.type_and_unit_labels {
             labels.set("__type__", family.metadata.metric_type.as_str());
             labels.set("__unit__", &family.metadata.unit);
@@ -360,19 +368,15 @@ impl MetricWriter<'_> {
     fn push(
         &mut self,
         family: &Family,
-        labels: &LabelsBuilder,
+        labels: &PointLabels<'_>,
         suffix: &str,
         sample: Sample,
         exemplars: Vec<Exemplar>,
     ) {
-        let name = [&family.name, suffix].concat();
-        let named = [(METRIC_NAME, name.as_str())];
-        let mut encoded =
-            Vec::with_capacity(labels.iter().chain(named).map(|(n, v)| n.len() + v.len() + 2).sum());
-        put_merged(labels.iter().map(|(n, v)| (n.as_bytes(), v.as_bytes())), named, &mut encoded);
+        let name = if suffix.is_empty() { &family.name } else { &[&family.name, suffix].concat() };
         self.out.push(
             SeriesWrite {
-                labels: Labels::from_trusted(encoded.into()),
+                labels: labels.named(name),
                 samples: vec![sample],
                 exemplars,
                 temporality: family.temporality,
@@ -406,11 +410,11 @@ impl MetricWriter<'_> {
             return self.native(family, &p.attributes, native, times, &p.exemplars);
         }
         let mut labels = self.begin(family, &p.attributes, p.time_unix_nano, p.start_time_unix_nano);
-        displace(&mut labels, "le");
+        labels.displace("le");
         let stale = p.flags & NO_RECORDED_VALUE != 0;
         let value = |v: f64| if stale { stale_nan() } else { v };
         let emit =
-            |this: &mut Self, labels: &LabelsBuilder, suffix: &str, v: f64, exemplars: Vec<Exemplar>| {
+            |this: &mut Self, labels: &PointLabels<'_>, suffix: &str, v: f64, exemplars: Vec<Exemplar>| {
                 let sample = sample(p.time_unix_nano, p.start_time_unix_nano, value(v));
                 this.push(family, labels, suffix, sample, exemplars);
             };
@@ -424,17 +428,15 @@ impl MetricWriter<'_> {
         let mut cumulative = 0u64;
         for (bound, count) in p.explicit_bounds.iter().zip(&p.bucket_counts) {
             cumulative = cumulative.saturating_add(*count);
-            let mut with_bound = labels.clone();
-            with_bound.set("le", &plain_float(*bound));
+            labels.set("le", plain_float(*bound));
             let here = std::iter::from_fn(|| pending.next_if(|e| e.v <= *bound)).collect();
-            emit(self, &with_bound, "_bucket", cumulative as f64, here);
+            emit(self, &labels, "_bucket", cumulative as f64, here);
             if self.out.is_too_long {
                 return;
             }
         }
-        let mut with_bound = labels.clone();
-        with_bound.set("le", "+Inf");
-        emit(self, &with_bound, "_bucket", p.count as f64, pending.collect());
+        labels.set("le", "+Inf");
+        emit(self, &labels, "_bucket", p.count as f64, pending.collect());
     }
 
     fn native(
@@ -445,11 +447,10 @@ impl MetricWriter<'_> {
         (time, start): (u64, u64),
         of_point: &[OtlpExemplar],
     ) {
-        let mut labels = self.begin(family, attributes, time, start);
-        labels.set(METRIC_NAME, &family.name);
+        let labels = self.begin(family, attributes, time, start);
         self.out.push(
             SeriesWrite {
-                labels: labels.build(),
+                labels: labels.named(&family.name),
                 histograms: vec![HistogramSample { t: ms(time), start: ms(start), h }],
                 exemplars: exemplars(of_point),
                 temporality: family.temporality,
@@ -461,7 +462,7 @@ impl MetricWriter<'_> {
 
     fn summary(&mut self, family: &Family, p: &SummaryDataPoint) {
         let mut labels = self.begin(family, &p.attributes, p.time_unix_nano, p.start_time_unix_nano);
-        displace(&mut labels, "quantile");
+        labels.displace("quantile");
         let stale = p.flags & NO_RECORDED_VALUE != 0;
         let value = |v: f64| if stale { stale_nan() } else { v };
         let times = (p.time_unix_nano, p.start_time_unix_nano);
@@ -470,10 +471,9 @@ impl MetricWriter<'_> {
         let count = sample(times.0, times.1, value(p.count as f64));
         self.push(family, &labels, "_count", count, Vec::new());
         for q in &p.quantile_values {
-            let mut with_quantile = labels.clone();
-            with_quantile.set("quantile", &plain_float(q.quantile));
+            labels.set("quantile", plain_float(q.quantile));
             let sample = sample(times.0, times.1, value(q.value));
-            self.push(family, &with_quantile, "", sample, Vec::new());
+            self.push(family, &labels, "", sample, Vec::new());
             if self.out.is_too_long {
                 return;
             }
