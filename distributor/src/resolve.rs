@@ -14,7 +14,8 @@ use crate::{
 /// The identity and route computed for a row.
 struct Placed {
     row: u32,
-    /// Hash and length of the spelling. `None` for series of a decoded request whose labels are stored as they are.
+    /// Hash and length of the spelling. `None` for series of a decoded request whose labels are stored as they are, and for
+    /// those whose stored labels depend on the writer.
     spelling: Option<(u128, usize)>,
     identity: u128,
     route: u32,
@@ -60,11 +61,12 @@ impl Distributor {
                 spelling: (row.form != LabelForm::Model
                     || workspace.relabeler.is_some()
                     || workspace.labels_places && identity != miss.hash)
-                    .then_some((miss.hash, row.labels.1 as usize)),
+                    .then_some((miss.hash, row.labels.1 as usize))
+                    .filter(|_| !row.has_foreign_origin),
                 identity,
                 route: route(tenant.as_str(), &canonical, self.config().target_split),
             });
-            if row.form == LabelForm::Model {
+            if row.form == LabelForm::Model && !row.has_foreign_origin {
                 continue;
             }
             // From here on the labels need not be parsed again.

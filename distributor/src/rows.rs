@@ -60,6 +60,8 @@ pub(crate) struct Row {
     pub form: LabelForm,
     /// Whether one of its samples or histograms was rejected.
     pub has_refusal: bool,
+    /// Whether its origin is outside the writer's scope, and is stored under another name.
+    pub has_foreign_origin: bool,
     /// [`sextant_proto::SERIES_DELTA`] or 0.
     pub flags: u8,
 }
@@ -68,7 +70,17 @@ impl Row {
     /// A row whose labels the cache does not hold.
     pub(crate) fn unplaced(labels: (u32, u32), form: LabelForm) -> Self {
         let (raw, entry, sent) = (NO_ENTRY, NO_ENTRY, NEEDS_LABELS);
-        Self { raw, entry, sent, shard: 0, labels, form, has_refusal: false, flags: 0 }
+        Self {
+            raw,
+            entry,
+            sent,
+            shard: 0,
+            labels,
+            form,
+            has_refusal: false,
+            has_foreign_origin: false,
+            flags: 0,
+        }
     }
 }
 
@@ -259,7 +271,7 @@ impl Rows {
     pub(crate) fn push_placed(&mut self, raw: u32, place: Place, labels: (u32, u32), form: LabelForm) -> u32 {
         let row = self.series.len() as u32;
         let (entry, sent, shard) = (place.entry, place.sent, place.shard);
-        self.series.push(Row { raw, entry, sent, shard, labels, form, has_refusal: false, flags: 0 });
+        self.series.push(Row { raw, entry, sent, shard, ..Row::unplaced(labels, form) });
         row
     }
 
@@ -268,6 +280,18 @@ impl Rows {
         let row = self.series.len() as u32;
         self.misses.push(Miss { row, hash });
         self.series.push(Row::unplaced(labels, form));
+    }
+
+    /// Makes the row a miss, since the cache has what its labels mean for other writers.
+    pub(crate) fn mark_foreign_origin(&mut self, index: u32) {
+        let row = &mut self.series[index as usize];
+        if row.entry != NO_ENTRY {
+            self.misses.push(Miss { row: index, hash: 0 });
+        }
+        row.raw = NO_ENTRY;
+        row.entry = NO_ENTRY;
+        row.sent = NEEDS_LABELS;
+        row.has_foreign_origin = true;
     }
 
     /// Removes the last row and its cache miss, if any.

@@ -54,16 +54,20 @@ pub(crate) fn contains(scope: &Scope, labels: &[u8]) -> bool {
     scope.contains_labels(label) && has_own_origin && !is_foreign_edge(scope, label)
 }
 
-/// A stream's canonical labels with its origin under another name, if it has one and is outside the scope with it. Series are
-/// rejected instead, because all writers share their cache.
+/// Canonical labels with their origin under another name, if they have one and are outside the scope with it.
 pub(crate) fn without_foreign_origin(scope: &Scope, labels: &[u8]) -> Option<Labels> {
-    let (_, origin) = LabelIter::over(labels).find(|(name, _)| *name == ORIGIN_LABEL)?;
-    if contains(scope, labels) {
-        return None;
+    let has_origin = LabelIter::over(labels).any(|(name, _)| name == ORIGIN_LABEL);
+    (has_origin && !contains(scope, labels)).then(|| with_origin_renamed(labels))
+}
+
+/// The new name is one that the labels lack, so that no two series merge.
+pub(crate) fn with_origin_renamed(labels: &[u8]) -> Labels {
+    let labels = Labels::from_trusted_bytes(labels);
+    let mut name = ORIGIN_LABEL.to_owned();
+    while labels.get(&name).is_some() {
+        name.insert_str(0, "exported_");
     }
-    let mut renamed = Labels::from_trusted_bytes(labels).to_builder();
-    renamed.remove(ORIGIN_LABEL).set(&format!("exported_{ORIGIN_LABEL}"), origin);
-    Some(renamed.build())
+    labels.to_builder().remove(ORIGIN_LABEL).set(&name, labels.get(ORIGIN_LABEL).unwrap_or("")).build()
 }
 
 /// Alerts and the diagnosis go by an edge's ends, even if it also has the writer's namespace. So one end must be the writer's.
@@ -113,6 +117,13 @@ impl Sender<'_> {
             match w.canonical_labels(index as u32, decoded, &self.limits, &mut labels) {
                 Ok(()) if contains(scope, &labels) => {
                     learned.extend((row.entry != NO_ENTRY).then_some((row.entry as usize, tag)));
+                    continue;
+                }
+                Ok(())
+                    if without_foreign_origin(scope, &labels)
+                        .is_some_and(|renamed| contains(scope, renamed.as_bytes())) =>
+                {
+                    w.rows.mark_foreign_origin(index as u32);
                     continue;
                 }
                 Ok(()) => {

@@ -12,6 +12,7 @@ use crate::{
     relabel::Relabeler,
     remote_write::pairs_of_fields,
     rows::{LabelForm, NEEDS_LABELS, REFUSED, Rows, slice},
+    scope::with_origin_renamed,
     snappy,
     wire::WireError,
 };
@@ -112,6 +113,7 @@ impl Workspace {
             }
             added += place::complete(&mut pairs);
         }
+        let start = out.len();
         let mut encode = |pairs: &mut Pairs<'_>| match canonicalise(pairs, limits, out) {
             // The limit is on what the sender chose.
             Err(LabelRefusal::TooMany { count, limit }) if count - limit <= added => canonicalise(
@@ -127,6 +129,11 @@ impl Workspace {
                 .apply_with_copies(&mut pairs, is_added, limits)
                 .and_then(|labels| encode(&mut labels.unwrap_or_default().iter_bytes().collect())),
         };
+        if at.has_foreign_origin && result.is_ok() {
+            let renamed = with_origin_renamed(&out[start..]);
+            out.truncate(start);
+            out.extend_from_slice(renamed.as_bytes());
+        }
         result.map_err(|refusal| {
             let shown = show_pairs(&pairs);
             let reason = refusal.reason(&shown);

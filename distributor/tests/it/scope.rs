@@ -5,8 +5,10 @@ use sextant_distributor::{
     RemoteWriteAnswer, RemoteWriteHeaders,
     otlp::{OtlpHeaders, OtlpOptions, export_metrics},
 };
-use sextant_model::TenantId;
-use sextant_proto::{ErrorClass, FormatVersion, TenantLimits, metrics::append_text};
+use sextant_model::{Labels, NO_START, Sample, TenantId};
+use sextant_proto::{
+    ErrorClass, FormatVersion, SeriesWrite, TenantLimits, WriteRequest, WriteSink, metrics::append_text,
+};
 use sextant_tables::spans::merge_parts;
 
 use crate::{
@@ -62,6 +64,50 @@ async fn a_series_that_another_writer_has_cached_is_still_rejected() {
         assert_eq!(times(&bench, r#"m{cluster="eu"}"#), [0, 1, 2, 3, 7]);
         assert_eq!(times(&bench, r#"m{cluster="us"}"#), [1, 4, 5, 7]);
         assert_eq!(rejected(&bench), 17);
+    }
+}
+
+#[tokio::test]
+async fn a_foreign_origin_is_renamed_whoever_has_cached_its_series() {
+    const WRITES: i64 = 5;
+    let labels =
+        [("__name__", "m"), ("cluster", "eu"), ("exported_sextant_cluster", "x"), ("sextant_cluster", "us")];
+    let sent = r#"m{cluster="eu", exported_sextant_cluster="x", sextant_cluster="us"}"#;
+    let renamed = r#"m{cluster="eu", exported_exported_sextant_cluster="us", exported_sextant_cluster="x"}"#;
+    for protocol in ["v1", "v2", "decoded"] {
+        // Every order of a scoped and an unscoped writer.
+        for order in 1..(1 << WRITES) - 1 {
+            let bench = Bench::with(
+                2,
+                Default::default(),
+                TenantLimits { ingestion_rate: 1e6, ..TenantLimits::default() },
+            );
+            let is_scoped = |t: &i64| (order >> t) & 1_i64 == 1;
+            for t in 0..WRITES {
+                let (scope, series) =
+                    (if is_scoped(&t) { "eu/" } else { "/" }, [Series::new(&labels, t, 1.0)]);
+                if t == WRITES - 1 {
+                    bench.fake.lock().begin_epoch();
+                }
+                if protocol == "decoded" {
+                    let samples = vec![Sample { t, v: 1.0, start: NO_START }];
+                    let series = SeriesWrite {
+                        labels: Labels::from_pairs(labels).unwrap(),
+                        samples,
+                        ..Default::default()
+                    };
+                    let request = WriteRequest { series: vec![series], ..Default::default() };
+                    assert_eq!(bench.distributor.write(&writer(scope), request).await.unwrap().samples, 1);
+                } else {
+                    let encode = if protocol == "v1" { v1 } else { v2 };
+                    assert_eq!(send(&bench, scope, encode(&series)).await.status, 204);
+                    // An origin gives no access to another cluster.
+                    assert_eq!(send(&bench, "us/", encode(&series)).await.status, 400);
+                }
+            }
+            let expected: (Vec<_>, Vec<_>) = (0..WRITES).partition(is_scoped);
+            assert_eq!((times(&bench, renamed), times(&bench, sent)), expected, "{protocol} {order}");
+        }
     }
 }
 
