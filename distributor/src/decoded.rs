@@ -56,7 +56,7 @@ impl Distributor {
                 None => with_series_metadata(write_id(tenant, &request), &request),
             };
             sender.send_decoded(&request, &[], Vec::new(), id).await?;
-            sender.finish()
+            Ok(sender.finish())
         };
         self.counted(tenant, result.await)
     }

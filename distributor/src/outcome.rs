@@ -5,13 +5,14 @@ use std::ops::Range;
 use hashbrown::HashMap;
 use sextant_model::TenantId;
 use sextant_proto::{
-    AppendOutcome, ErrorClass, Refusal, RefusalKind, TenantLimits, WriteRequest, WriteSummary,
+    AppendOutcome, ErrorClass, Refusal, RefusalKind, ShardError, TenantLimits, WriteRequest, WriteSummary,
 };
 use sextant_tables::Signal;
 
 use crate::{
     batch::{Batch, Batcher, Item},
     metrics::add,
+    refusal::REJECTED_ROWS,
     rows::{REFUSED, REFUSED_NAMED_MAX},
     service::{Distributor, TenantState},
     usage::Reason,
@@ -136,6 +137,28 @@ impl Workspace {
             }
             self.rows.refused.push(class, || (shown, reason));
         }
+    }
+
+    /// Counts and reports the one item of a range, which fits no WAL entry.
+    pub(crate) fn refuse_oversized(
+        &mut self,
+        batcher: &Batcher<'_>,
+        items: &Range<usize>,
+        error: &ShardError,
+    ) {
+        let item = self.rows.items(items).next();
+        let shown = if let Some(item) = item {
+            self.refused[item.kind] += 1;
+            self.rows.series[item.row as usize].has_refusal |= item.kind != EXEMPLAR;
+            self.rows.refused.by_reason.add(Reason::TooLarge, 1);
+            self.lose(item.row, batcher.decoded, Reason::TooLarge, 1);
+            self.show(item.row, batcher.decoded)
+        } else {
+            let [.., metadata] = self.rows.sections(items);
+            format!("the metadata of {:.253}", self.rows.metadata[metadata.start].family)
+        };
+        let reason = format!("{shown} is too large: {error}");
+        self.rows.refused.push(REJECTED_ROWS, || (shown, reason));
     }
 
     /// Removes and reports the items beyond `reject_future_samples`.

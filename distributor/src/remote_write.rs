@@ -185,7 +185,7 @@ impl Distributor {
         }
         self.give_workspace(workspace);
         let (duplicates, expired) = (sender.duplicates, sender.expired);
-        Ok((sender.finish()?, duplicates, expired))
+        Ok((sender.finish(), duplicates, expired))
     }
 }
 

@@ -75,8 +75,6 @@ pub(crate) struct Sender<'a> {
     pub has_own_clock: bool,
     summary: WriteSummary,
     has_begun: bool,
-    /// Set if an item does not fit a WAL entry. It is reported after the rest is stored.
-    too_large: Option<WriteError>,
 }
 
 /// Items that some shards do not have yet.
@@ -103,7 +101,6 @@ impl<'a> Sender<'a> {
             has_own_clock: true,
             summary: WriteSummary::default(),
             has_begun: false,
-            too_large: None,
         }
     }
 
@@ -224,7 +221,9 @@ impl<'a> Sender<'a> {
                     workspace.epochs[batch.shard as usize] = current;
                     stale.push(batch.shard);
                 }
-                Err(e @ ShardError::Limit(_)) => self.too_large = Some(shard_failure(&e)),
+                Err(e @ ShardError::Limit(_)) if items.len() == 1 => {
+                    workspace.refuse_oversized(batcher, items, &e)
+                }
                 Err(e) => failure = Some(shard_failure(&e)),
             }
         }
@@ -237,8 +236,8 @@ impl<'a> Sender<'a> {
             .await
     }
 
-    pub(crate) fn finish(self) -> Result<WriteSummary, WriteError> {
-        self.too_large.map_or(Ok(self.summary), Err)
+    pub(crate) fn finish(self) -> WriteSummary {
+        self.summary
     }
 }
 

@@ -1,8 +1,10 @@
 //! The write path that all receivers share, and its entry point for lines that are already decoded.
 
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+
 use async_trait::async_trait;
 use sextant_model::TenantId;
-use sextant_proto::{FormatVersion, LogSink, LogWriteRequest, LogWriteSummary, WriteError};
+use sextant_proto::{ErrorClass, FormatVersion, LogSink, LogWriteRequest, LogWriteSummary, WriteError};
 
 use super::{Intake, Pair, identity::Identity, send::Sent};
 use crate::{
@@ -19,23 +21,36 @@ impl Distributor {
         tenant: &TenantId,
         decode: impl Fn(&mut Intake) -> Result<T, WriteError> + Sync,
     ) -> Result<(Sent, Box<Intake>, T), WriteError> {
-        let attempt = |budget: &Budget, demand: Demand| {
+        let can_shrink = AtomicBool::new(false);
+        let attempt = |budget: &Budget, demand: Demand, shrinks: bool| {
             let mut intake = self.intake(tenant, budget)?;
             intake.demand = demand;
+            intake.memory.shrinks = shrinks;
             let decoded = decode(&mut intake);
+            can_shrink.store(intake.memory.can_shrink, Relaxed);
             self.give_log_builders(intake.finish()?);
             Ok((intake, decoded?))
         };
         let result = async {
             self.confirm_layout().await?;
-            let mut admitted = self.admit(|budget| attempt(budget, Demand::new(self.now_ms()))).await?;
+            let mut shrinks = false;
+            let mut admitted = loop {
+                let result = self.admit(|budget| attempt(budget, Demand::new(self.now_ms()), shrinks)).await;
+                match result {
+                    // The copies of one large resource must not cost a batch its other lines.
+                    Err(e) if e.class == ErrorClass::TooLarge && !shrinks && can_shrink.load(Relaxed) => {
+                        shrinks = true;
+                    }
+                    result => break result?,
+                }
+            };
             let ((intake, _), _) = &mut admitted;
             let mut demand = std::mem::take(&mut intake.demand);
             demand.is_untimed = !intake.identity.has_times();
             self.ration(tenant, &intake.limits, Limit::Logs, &mut demand)?;
             if demand.has_shed() {
                 drop(admitted);
-                admitted = self.admit(|budget| attempt(budget, demand.clone())).await?;
+                admitted = self.admit(|budget| attempt(budget, demand.clone(), shrinks)).await?;
             }
             let ((mut intake, decoded), _budget) = admitted;
             Ok((self.send_lines(&mut intake).await?, intake, decoded))

@@ -203,6 +203,7 @@ fn read_scope(
         Ok(())
     })?;
     shared.retain(|(_, value)| !value.is_empty());
+    let is_cut = intake.cuts_inheritance(&shared, &of_resource.metadata);
     let (mut metadata, mut attributes, mut last_labels) = (Vec::new(), Attributes::default(), Vec::new());
     each_message(raw, message, 2, |record| {
         reserve(bytes + record.len(), intake)?;
@@ -226,8 +227,13 @@ fn read_scope(
         // A record's attribute overrides the same attribute of its scope, and that one the resource's.
         let inherited = metadata.len();
         metadata.extend(shared.iter().chain(&of_resource.metadata).map(borrowed));
+        let row = Row { timestamp_ns, key, item: None };
         // Rejections are in the summary.
-        let _ = intake.row(Row { timestamp_ns, key, item: None }, record.line, &mut metadata, inherited);
+        let _ = if is_cut {
+            intake.row_with_cut_inheritance(row, record.line, &mut metadata, inherited)
+        } else {
+            intake.row(row, record.line, &mut metadata, inherited)
+        };
         Ok(())
     })?;
     if !last_labels.is_empty() {

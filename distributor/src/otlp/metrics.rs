@@ -191,7 +191,7 @@ async fn send(
         count_unplaced(invalid);
         reasons.extend(translated.reasons.into_iter().take(REASONS_MAX - reasons.len()));
     }
-    let refused = sender.finish()?.refused;
+    let refused = sender.finish().refused;
     reasons.extend(refused.iter().take(REASONS_MAX).map(|r| format!("{}: {}", r.series, r.reason)));
     if let Some(reason) = collisions.reason {
         distributor.usage().update(tenant, |usage| {

@@ -11,7 +11,7 @@ use super::{
     json::transcode,
     scan::{Measure, repair},
     schema::{LOGS_REQUEST, METRICS_REQUEST, PROFILES_REQUEST, Schema, TRACES_REQUEST},
-    split::{Levels, Part, SplitError, split},
+    split::{Levels, Part, split},
 };
 use crate::{
     body::{Encoding, decompress_within},
@@ -31,21 +31,13 @@ pub(crate) struct Signal {
 pub(super) static METRICS: Signal = Signal {
     name: "OTLP metrics",
     schema: &METRICS_REQUEST,
-    levels: Levels {
-        children: &[&[1], &[2], &[2], &[5, 7, 9, 10, 11], &[1]],
-        part_bytes: 512 << 10,
-        header: "a resource, scope or metric exceeds 2 MiB without its data points",
-    },
+    levels: Levels { children: &[&[1], &[2], &[2], &[5, 7, 9, 10, 11], &[1]], part_bytes: 512 << 10 },
 };
 pub(super) static LOGS: Signal = Signal { name: "OTLP logs", schema: &LOGS_REQUEST, levels: Levels::FLAT };
 pub(crate) static TRACES: Signal = Signal {
     name: "OTLP traces",
     schema: &TRACES_REQUEST,
-    levels: Levels {
-        children: &[&[1], &[2], &[2]],
-        part_bytes: traces::PART_BYTES,
-        header: "a resource or scope exceeds 2 MiB without its spans",
-    },
+    levels: Levels { children: &[&[1], &[2], &[2]], part_bytes: traces::PART_BYTES },
 };
 
 pub(super) static PROFILES: Signal =
@@ -61,10 +53,7 @@ impl Signal {
     }
 
     pub(crate) fn split(self, raw: &[u8]) -> Result<Vec<Part>, WriteError> {
-        split(raw, &self.levels).map_err(|e| match e {
-            SplitError::Malformed(e) => self.unreadable(e),
-            SplitError::HeaderTooLarge => WriteError::new(ErrorClass::TooLarge, self.levels.header),
-        })
+        split(raw, &self.levels).map_err(|e| self.unreadable(e))
     }
 
     /// A part as a request of its own. Charges [`Part::bytes`].

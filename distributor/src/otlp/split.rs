@@ -6,20 +6,8 @@ use std::{ops::Range, sync::Arc};
 
 use crate::wire::{Field, Wire, WireError, begin_message, end_message, put_field};
 
-/// The maximum size of a parent, excluding its children.
+/// A parent that is larger without its children is not split, since each part would repeat it.
 const HEADER_BYTES_MAX: usize = 2 << 20;
-
-#[derive(Debug)]
-pub(super) enum SplitError {
-    Malformed(WireError),
-    HeaderTooLarge,
-}
-
-impl From<WireError> for SplitError {
-    fn from(e: WireError) -> Self {
-        Self::Malformed(e)
-    }
-}
 
 /// How the requests of a protocol are split.
 #[derive(Clone, Copy)]
@@ -28,13 +16,11 @@ pub(crate) struct Levels {
     pub children: &'static [&'static [u32]],
     /// The size at which a request is split. A larger item gets its own part.
     pub part_bytes: usize,
-    /// The error for a parent above [`HEADER_BYTES_MAX`].
-    pub header: &'static str,
 }
 
 impl Levels {
     /// Splits only the list in the first field of a request, so no part has a parent.
-    pub(crate) const FLAT: Self = Self { children: &[&[1]], part_bytes: 1 << 20, header: "" };
+    pub(crate) const FLAT: Self = Self { children: &[&[1]], part_bytes: 1 << 20 };
 }
 
 /// A message that is split: its field number, and its fields other than children.
@@ -48,7 +34,7 @@ pub(crate) struct Part {
 }
 
 /// The parts of a request, in order.
-pub(super) fn split(raw: &[u8], levels: &Levels) -> Result<Vec<Part>, SplitError> {
+pub(super) fn split(raw: &[u8], levels: &Levels) -> Result<Vec<Part>, WireError> {
     let mut parts = Vec::new();
     split_message(raw, 0..raw.len(), levels, &[], &mut parts).map(|()| parts)
 }
@@ -59,7 +45,7 @@ fn split_message(
     levels: &Levels,
     parents: &[Parent],
     parts: &mut Vec<Part>,
-) -> Result<(), SplitError> {
+) -> Result<(), WireError> {
     let (level, mut wire, mut open) = (parents.len(), Wire::new(raw, message), None::<Range<usize>>);
     let (children, part_bytes) = (levels.children[level], levels.part_bytes);
     let part = |fields| Part { children, parents: parents.to_vec(), fields };
@@ -68,30 +54,37 @@ fn split_message(
             continue;
         }
         parts.extend(open.take_if(|open| wire.pos() - open.start > part_bytes).map(part));
-        match field {
-            Field::Bytes(child) if child.len() > part_bytes && level + 1 < levels.children.len() => {
-                let parent = (number, header(raw, child.clone(), levels, level + 1)?);
-                split_message(raw, child, levels, &[parents, &[parent]].concat(), parts)?;
-            }
-            _ => open.get_or_insert(start..start).end = wire.pos(),
+        if let Field::Bytes(child) = field
+            && child.len() > part_bytes
+            && level + 1 < levels.children.len()
+            && let Some(header) = header(raw, child.clone(), levels, level + 1)?
+        {
+            split_message(raw, child, levels, &[parents, &[(number, header)]].concat(), parts)?;
+        } else {
+            open.get_or_insert(start..start).end = wire.pos();
         }
     }
     parts.extend(open.map(part));
     Ok(())
 }
 
-fn header(raw: &[u8], message: Range<usize>, levels: &Levels, level: usize) -> Result<Arc<[u8]>, SplitError> {
+fn header(
+    raw: &[u8],
+    message: Range<usize>,
+    levels: &Levels,
+    level: usize,
+) -> Result<Option<Arc<[u8]>>, WireError> {
     let (mut wire, mut out) = (Wire::new(raw, message), Vec::new());
     while let (start, Some((number, _))) = (wire.pos(), wire.next()?) {
         if levels.children[level].contains(&number) {
             continue;
         }
         if out.len() + wire.pos() - start > HEADER_BYTES_MAX {
-            return Err(SplitError::HeaderTooLarge);
+            return Ok(None);
         }
         out.extend_from_slice(&raw[start..wire.pos()]);
     }
-    Ok(out.into())
+    Ok(Some(out.into()))
 }
 
 impl Part {

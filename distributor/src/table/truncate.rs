@@ -1,7 +1,7 @@
 //! Cuts the spans above `max_row_size`, and marks them. This follows the masks, which might not match half a secret.
 
 use arrow_array::{RecordBatch, UInt64Array};
-use arrow_select::take::take_record_batch;
+use arrow_select::take::{take, take_record_batch};
 use opentelemetry_proto::tonic::{
     common::v1::{AnyValue, KeyValue, any_value::Value},
     trace::v1::{ResourceSpans, Span},
@@ -9,8 +9,8 @@ use opentelemetry_proto::tonic::{
 use sextant_model::place::Part;
 use sextant_proto::WriteError;
 use sextant_tables::{
-    batch_bytes,
-    spans::{from_otlp, otlp_bytes, to_otlp},
+    ArrowError, batch_bytes,
+    spans::{column::TRACE_ID, from_otlp, otlp_bytes, to_otlp},
 };
 
 use super::{TableWrite, unencodable};
@@ -37,7 +37,7 @@ impl TableWrite {
             self.budget.charge(copy_bytes)?;
             let indexes = UInt64Array::from_iter_values(rows.iter().map(|row| *row as u64));
             batch = take_record_batch(&batch, &indexes).map_err(unencodable)?;
-            let decoded_bytes = otlp_bytes(&batch);
+            let decoded_bytes = otlp_bytes(&as_one_trace(&batch).map_err(unencodable)?);
             self.budget.charge(decoded_bytes)?;
             let mut groups = to_otlp((0..rows.len()).map(|row| (&batch, row)));
             for group in &mut groups {
@@ -51,6 +51,13 @@ impl TableWrite {
         self.reject_oversized(&batch, &rows);
         Ok(())
     }
+}
+
+/// [`otlp_bytes`] counts a resource once for each trace, but here all traces are decoded together.
+fn as_one_trace(batch: &RecordBatch) -> Result<RecordBatch, ArrowError> {
+    let mut columns = batch.columns().to_vec();
+    columns[TRACE_ID] = take(&columns[TRACE_ID], &UInt64Array::from_value(0, batch.num_rows()), None)?;
+    RecordBatch::try_new(batch.schema(), columns)
 }
 
 /// Cuts every string and list to these sizes. What it drops is added to OTLP's counts of dropped items.

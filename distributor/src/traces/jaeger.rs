@@ -30,11 +30,7 @@ use crate::otlp::{
 pub(crate) static JAEGER: Signal = Signal {
     name: "Jaeger",
     schema: &Schema(&[one(1, "batch", Message(&BATCH))]),
-    levels: Levels {
-        children: &[&[1], &[1]],
-        part_bytes: PART_BYTES,
-        header: "the process of a batch exceeds 2 MiB",
-    },
+    levels: Levels { children: &[&[1], &[1]], part_bytes: PART_BYTES },
 };
 // The fields that take memory or hold text.
 static BATCH: Schema = Schema(&[many(1, "spans", Message(&SPAN)), one(2, "process", Message(&PROCESS))]);

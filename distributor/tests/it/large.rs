@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use prost::Message;
+use serde_json::json;
 use sextant_distributor::{
     Distributor,
     otlp::{OtlpHeaders, export_metrics, parts::metrics_request},
@@ -18,7 +19,7 @@ use crate::{
     send::{Bench, Series, v1, v2, written},
 };
 
-fn bench(mib: usize) -> (Bench, Arc<MemoryPool>) {
+pub fn bench(mib: usize) -> (Bench, Arc<MemoryPool>) {
     let (fake, pool) = (Fake::new(2), MemoryPool::new(MemoryUse::Ingest, mib << 20));
     let distributor = Distributor::new(Default::default(), Default::default(), fake.clone());
     (Bench { fake, distributor: Arc::new(distributor.with_memory_pool(pool.clone())) }, pool)
@@ -76,6 +77,35 @@ async fn what_never_fits_is_413_and_what_does_not_fit_now_is_503() {
     drop(others);
     bench.fake.fail_next(0, ShardError::Limit("too large for a WAL entry".into()), false);
     assert_eq!(bench.send(&v1(&series[..10])).await.status, 413);
+}
+
+#[tokio::test]
+async fn an_item_that_fits_no_wal_entry_costs_only_itself() {
+    let huge = "x".repeat(600_000);
+    let limits = sextant_proto::TenantLimits { max_label_value_length: 0, ..Default::default() };
+    let series = [&*huge, "a", "b"].map(|value| Series::new(&[("__name__", "m"), ("l", value)], 1, 1.0));
+    let bench = Bench::with(1, Default::default(), limits);
+    bench.fake.fail_next(0, ShardError::Limit("too large for a WAL entry".into()), false);
+    let answer = bench.send(&v2(&series)).await;
+    assert_eq!((answer.status, written(&answer)[0], sample_count(&bench)), (400, Some(2), 2));
+    assert!(answer.body.contains("WAL entry"), "{answer:?}");
+}
+
+#[tokio::test]
+async fn a_huge_resource_scope_or_description_costs_no_other_point() {
+    let huge = "x".repeat(3 << 20);
+    let group = |name: &str, [resource, scope, description]: [&str; 3]| {
+        let described = |text| json!({"attributes": [{"key": "k", "value": {"stringValue": text}}]});
+        let point = json!({"timeUnixNano": 1_700_000_000_000_000_000_u64, "asDouble": 1});
+        let metric = json!({"name": name, "description": description, "gauge": {"dataPoints": [point]}});
+        json!({"resource": described(resource), "scopeMetrics": [{"scope": described(scope), "metrics": [metric]}]})
+    };
+    for texts in [[&*huge, "", ""], ["", &*huge, ""], ["", "", &*huge]] {
+        let body = json!({"resourceMetrics": [group("a", [""; 3]), group("b", texts), group("c", [""; 3])]});
+        let (bench, _) = bench(256);
+        assert_eq!(export(&bench, "json", body.to_string().into()).await, 200);
+        assert_eq!(sample_count(&bench), 3);
+    }
 }
 
 fn gauge(points: &str) -> String {

@@ -24,6 +24,9 @@ const FIELD_BYTES_MAX: usize = 16 << 20;
 pub(crate) struct Memory {
     pub budget: Budget,
     pub request_bytes_max: usize,
+    /// Whether lines repeat much metadata of their resource or scope, and whether that is cut.
+    pub can_shrink: bool,
+    pub shrinks: bool,
     /// Bytes of all rows, each with its own copy of the metadata.
     pub(super) row_bytes: usize,
     /// The value of `row_bytes` at which the reservation is updated next.
@@ -41,6 +44,8 @@ impl Memory {
         Self {
             budget: Budget::unlimited(),
             request_bytes_max: usize::MAX,
+            can_shrink: false,
+            shrinks: false,
             row_bytes: 0,
             next_update: STEP_BYTES,
             held: 0,

@@ -13,6 +13,8 @@ use super::{
 const MARK: &str = "sextant_truncated";
 /// No value is cut below this size, so ids stay whole. Entries are dropped instead.
 const VALUE_BYTES_MIN: usize = 64;
+/// What each line keeps of its resource and scope, if a request does not fit with whole copies of them.
+const INHERITED_BYTES_MAX: usize = 4 << 10;
 
 /// The sizes beyond which a row is cut.
 #[derive(Clone, Copy)]
@@ -82,6 +84,28 @@ fn is_essential((name, value): &Pair<'_>) -> bool {
 }
 
 impl Intake {
+    /// Whether lines that inherit this metadata must be added by [`Self::row_with_cut_inheritance`].
+    pub(crate) fn cuts_inheritance(&mut self, of_scope: &[Pair<'_>], of_resource: &[Pair<'_>]) -> bool {
+        let is_large = pair_bytes(of_scope) + pair_bytes(of_resource) > INHERITED_BYTES_MAX;
+        self.memory.can_shrink |= is_large;
+        is_large && self.memory.shrinks
+    }
+
+    #[cold]
+    pub(crate) fn row_with_cut_inheritance<'m>(
+        &mut self,
+        row: Row,
+        line: Cow<'m, str>,
+        metadata: &mut Vec<Pair<'m>>,
+        defaults: usize,
+    ) -> Result<(), Fault> {
+        let usual = self.sizes.metadata_bytes;
+        self.sizes.metadata_bytes = usual.min(pair_bytes(&metadata[..defaults]) + INHERITED_BYTES_MAX);
+        let result = self.row(row, line, metadata, defaults);
+        self.sizes.metadata_bytes = usual;
+        result
+    }
+
     #[cold]
     pub(super) fn add_truncated(
         &mut self,

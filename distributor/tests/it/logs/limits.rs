@@ -180,3 +180,23 @@ async fn metadata_that_multiplies_is_refused_as_a_whole() {
     assert_eq!(answer.status, 413, "{answer:?}");
     assert!(lines(&bench).is_empty());
 }
+
+#[tokio::test]
+async fn a_large_resource_is_cut_only_if_its_copies_would_cost_the_request() {
+    let attributes = serde_json::json!([{"key": "k", "value": {"stringValue": "x".repeat(30_000)}}]);
+    for (records, expected_cut) in [(10, 0), (50, 50)] {
+        let bench = Bench::with_limits(TenantLimits { max_request_bytes: 100_000, ..plain() });
+        let record = serde_json::json!({"timeUnixNano": NOW_NS.to_string(), "body": {"stringValue": "y"}});
+        let mut other = record.clone();
+        other["attributes"] = attributes.clone();
+        other["body"]["stringValue"] = "other".into();
+        let request = serde_json::json!({"resourceLogs": [
+            {"resource": {"attributes": attributes}, "scopeLogs": [{"logRecords": vec![record; records]}]},
+            {"scopeLogs": [{"logRecords": [other]}]},
+        ]});
+        let answer = super::otlp::export(&bench, "application/json", request.to_string().as_bytes()).await;
+        let stored = lines(&bench);
+        let cut = stored.iter().filter(|line| line.contains("sextant_truncated=metadata")).count();
+        assert_eq!((answer.status, stored.len(), cut), (200, records + 1, expected_cut));
+    }
+}

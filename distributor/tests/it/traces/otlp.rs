@@ -238,6 +238,22 @@ async fn a_span_with_any_oversized_part_is_cut_and_marked() {
 }
 
 #[tokio::test]
+async fn a_huge_resource_is_cut_and_costs_no_span() {
+    let mut both =
+        request((2..30).map(|id| Span { trace_id: vec![id as u8; 16], ..span(id, "large") }).collect());
+    let attributes = vec![attribute("k", &"x".repeat(5 << 20))];
+    both.resource_spans[0].resource = Some(Resource { attributes, ..Resource::default() });
+    both.resource_spans.extend(request(vec![span(1, "small")]).resource_spans);
+    let (bench, _) = crate::large::bench(200);
+    assert_eq!(export(&bench, &both).await, (0, String::new()));
+    let stored = super::stored_spans(&bench);
+    assert_eq!(stored.len(), 29);
+    for (_, span) in stored {
+        assert_eq!(super::show(&span.attributes).contains("sextant.truncated=true"), span.name == "large");
+    }
+}
+
+#[tokio::test]
 async fn masks_see_a_secret_that_the_cut_would_split() {
     let (bench, _) =
         crate::naming::start(r"max_row_size: 2000, span_rules: [{action: redact, regex: '\d{16}'}]");
