@@ -3,6 +3,7 @@ import contextlib
 import ctypes
 import json
 import os
+import shutil
 import socket
 import subprocess
 import threading
@@ -30,6 +31,10 @@ def cpu_seconds(pid: int) -> float:
 
 def peak_mib(pid: int) -> float:
     return int(Path(f'/proc/{pid}/status').read_text().partition('VmHWM:')[2].split()[0]) / 1024
+
+
+def anonymous_mib(pid: int) -> float:
+    return int(Path(f'/proc/{pid}/status').read_text().partition('RssAnon:')[2].split()[0]) / 1024
 
 
 def query(url: str, expression: str, api: str = '/api/v1') -> int:
@@ -82,6 +87,17 @@ def vmagent(directory: Path, url: str, config: Path) -> Iterator[int]:
                  '-remoteWrite.label=cluster=vmagent', f'-remoteWrite.tmpDataPath={directory}/vmagent', '-httpListenAddr=127.0.0.1:0',
                  '-loggerLevel=ERROR') as process:
         yield process.pid
+
+
+@contextlib.contextmanager
+def minio(directory: Path, user: str, secret: str) -> Iterator[str]:
+    if not shutil.which('minio'):
+        raise SystemExit('minio is not on the PATH')
+    [address] = launch.free_addresses(1)
+    with running('env', f'MINIO_ROOT_USER={user}', f'MINIO_ROOT_PASSWORD={secret}', 'MINIO_BROWSER=off', 'MINIO_UPDATE=off', 'MINIO_CALLHOME_ENABLE=off',
+                 'minio', 'server', directory / 'data', '--quiet', '--certs-dir', directory / 'certs', '--address', address) as process:
+        launch.wait_until_ready(process, f'http://{address}/minio/health')
+        yield f'http://{address}'
 
 
 @contextlib.contextmanager

@@ -59,9 +59,17 @@ class Server:
         """Call it after `settle`. Sextant's bucket keeps the inputs of a merge until the compactor's next pass, so its live blocks are counted."""
         if self.is_victoria or not self.flush_urls:
             return size_of(self.stored) if self.stored else math.nan
+        return float(sum(self.block_bytes().values()))
+
+    def block_bytes(self) -> dict[str, int]:
+        """By signal or table."""
         with urllib.request.urlopen(f'{self.read_url}/api/v1/overview', timeout=600) as reply:
             tenants = json.load(reply)['tenants']
-        return float(sum(signal['block_bytes'] for tenant in tenants for signal in (tenant, tenant['logs'], *tenant['tables'].values())))
+        found: dict[str, int] = {}
+        for tenant in tenants:
+            for name, signal in {'metrics': tenant, 'logs': tenant['logs'], **tenant['tables']}.items():
+                found[name] = found.get(name, 0) + signal['block_bytes']
+        return found
 
     def rest(self) -> None:
         """Makes the writes visible to queries, without a merge."""
@@ -168,14 +176,19 @@ def replicated(xtask: Path, binary: Path, *options: str) -> Iterator[Server]:
 
 
 @contextlib.contextmanager
-def victoria(binary: Path) -> Iterator[Server]:
+def victoria(binary: Path, data: Path | None = None) -> Iterator[Server]:
     """VictoriaMetrics, VictoriaLogs and VictoriaTraces have these flags and routes in common."""
     [address] = launch.free_addresses(1)
     url = f'http://{address}'
     with (tempfile.TemporaryDirectory(prefix='sextant-compare-') as directory,
-          programs.running(binary, f'-storageDataPath={directory}', f'-httpListenAddr={address}', '-retentionPeriod=10y', '-loggerLevel=ERROR') as process):
+          programs.running(binary, f'-storageDataPath={data or directory}', f'-httpListenAddr={address}', '-retentionPeriod=10y',
+                           '-loggerLevel=ERROR') as process):
         launch.wait_until_ready(process, f'{url}/-')
-        yield Server([process.pid], url, url, Path(directory), [f'{url}/internal/force_flush', f'{url}/internal/force_merge'], is_victoria=True)
+        yield Server([process.pid], url, url, Path(data or directory), [f'{url}/internal/force_flush', f'{url}/internal/force_merge'], is_victoria=True)
+        if data:
+            # It has no WAL, so a kill could lose rows.
+            process.terminate()
+            process.wait()
 
 
 @contextlib.contextmanager

@@ -14,6 +14,9 @@ NAME, DIAGNOSED, BROKEN = 'eu', 'team-0', 'service-49'
 WORKLOADS = [f'service-{i}' for i in range(50)]
 REPLICAS, NODES, SECONDS = 5, 100, 1800
 LINES_PER_POD, TRACES = 1080, 9000
+# Of every object.
+AGE_SECONDS = 86_400
+REVISION = '7d4b9'
 
 Json = dict[str, Any]
 Series = tuple[dict[str, str], bytes]
@@ -27,13 +30,13 @@ def caller(index: int) -> int:
     return (index - 1) // 2
 
 
-def pods(workload: str) -> list[tuple[str, str]]:
+def pods(workload: str, revision: str = REVISION) -> list[tuple[str, str]]:
     """Their names and nodes."""
-    return [(f'{workload}-7d4b9-{i}', f'node-{(WORKLOADS.index(workload) * REPLICAS + i) % NODES}') for i in range(REPLICAS)]
+    return [(f'{workload}-{revision}-{i}', f'node-{(WORKLOADS.index(workload) * REPLICAS + i) % NODES}') for i in range(REPLICAS)]
 
 
 def version(at: int, place: tuple[str, str, str], body: Json, workload: str = '') -> Json:
-    (kind, namespace, name), created = place, at - 86_400
+    (kind, namespace, name), created = place, at - AGE_SECONDS
     identity = {'namespace': namespace, 'name': name, 'uid': '/'.join(place)}
     metadata = body.get('metadata', {}) | identity | {'creationTimestamp': time.strftime('%Y-%m-%dT%H:%M:%SZ', time.gmtime(created))}
     api_version = 'apps/v1' if kind in ('Deployment', 'ReplicaSet') else 'v1'
@@ -41,9 +44,9 @@ def version(at: int, place: tuple[str, str, str], body: Json, workload: str = ''
             'object': json.dumps(body | {'apiVersion': api_version, 'kind': kind, 'metadata': metadata})}
 
 
-def objects(at: int, namespace: str, name: str) -> Iterator[Json]:
+def objects(at: int, namespace: str, name: str, revision: str = REVISION) -> Iterator[Json]:
     def owned(kind: str, owner: str) -> Json:
-        return {'labels': labels | {'pod-template-hash': '7d4b9'}, 'ownerReferences': [{'kind': kind, 'name': owner, 'controller': True}]}
+        return {'labels': labels | {'pod-template-hash': revision}, 'ownerReferences': [{'kind': kind, 'name': owner, 'controller': True}]}
 
     labels, is_ready = {'app': name}, (namespace, name) != (DIAGNOSED, BROKEN)
     container = {'name': 'app', 'image': f'registry.example/{name}:1', 'ports': [{'containerPort': 80}], 'envFrom': [{'configMapRef': {'name': name}}],
@@ -52,14 +55,14 @@ def objects(at: int, namespace: str, name: str) -> Iterator[Json]:
     replicated = {'spec': {'replicas': REPLICAS, 'selector': {'matchLabels': labels}, 'template': template},
                   'status': {'replicas': REPLICAS, 'readyReplicas': REPLICAS * is_ready}}
     yield version(at, ('Deployment', namespace, name), replicated, name)
-    yield version(at, ('ReplicaSet', namespace, f'{name}-7d4b9'), replicated | {'metadata': owned('Deployment', name)}, name)
+    yield version(at, ('ReplicaSet', namespace, f'{name}-{revision}'), replicated | {'metadata': owned('Deployment', name)}, name)
     yield version(at, ('Service', namespace, name), {'spec': {'selector': labels, 'ports': [{'port': 80, 'targetPort': 80}]}})
     yield version(at, ('ConfigMap', namespace, name), {'data': {f'KEY_{i}': 'X' * 60 for i in range(20)}})
     state = {'running': {}} if is_ready else {'waiting': {'reason': 'ImagePullBackOff'}}
     status = {'phase': 'Running' if is_ready else 'Pending', 'conditions': [{'type': 'Ready', 'status': str(is_ready)}],
               'containerStatuses': [{'name': 'app', 'ready': is_ready, 'state': state}]}
-    for pod, node in pods(name):
-        body = {'metadata': owned('ReplicaSet', f'{name}-7d4b9'), 'spec': {'containers': [container], 'nodeName': node}, 'status': status}
+    for pod, node in pods(name, revision):
+        body = {'metadata': owned('ReplicaSet', f'{name}-{revision}'), 'spec': {'containers': [container], 'nodeName': node}, 'status': status}
         yield version(at, ('Pod', namespace, pod), body, name)
 
 
