@@ -9,6 +9,7 @@ use sextant_proto::{
 use xxhash_rust::xxh3::{Xxh3, xxh3_64};
 
 use crate::{
+    ha,
     identity::{Form, Identities, KeyedHash},
     metadata,
     otlp::SeriesPlace,
@@ -96,7 +97,12 @@ impl Sender<'_> {
             .filter(|(i, _)| workspace.dropped.binary_search(&(*i as u32)).is_err());
         let refused =
             rows.filter(|(_, row)| row.has_refusal || row.sent == REFUSED).map(|(i, _)| i).collect();
-        workspace.places = Vec::new();
+        let places = std::mem::take(&mut workspace.places);
+        self.keep_spares(|| ha::Body::Decoded {
+            request: request.clone(),
+            delta_ids: delta_ids.to_vec(),
+            places,
+        });
         d.give_workspace(workspace);
         Ok(refused)
     }

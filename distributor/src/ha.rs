@@ -1,10 +1,13 @@
 //! Deduplicates Prometheus HA pairs: of each target, only one replica's samples are stored (ADR 23).
 //!
 //! `origins` groups a request's rows by cluster and replica, and `targets` by `job` and `instance`. `plan` decides about each group by its
-//! `lease`, and `tracker` makes that decision hold for all distributors.
+//! `lease`, and `tracker` makes that decision hold for all distributors. A standby's requests are `kept` for a while, so that a `replay` can fill the
+//! `gaps` that a failover leaves in the `stored` series.
 //! The replica label is removed with the other label rules, in `canonical`.
 
 mod election;
+mod gaps;
+mod kept;
 mod keys;
 mod lease;
 mod notes;
@@ -12,20 +15,31 @@ mod origins;
 mod plan;
 mod progress;
 mod released;
+mod replay;
 mod status;
+mod stored;
 mod targets;
 mod tracker;
 
-use std::sync::atomic::{AtomicBool, AtomicI64, Ordering::Relaxed};
+use std::sync::{
+    Arc,
+    atomic::{AtomicBool, AtomicI64, Ordering::Relaxed},
+};
 
 use sextant_proto::{ErrorClass, TenantLimits, WriteError, WriteRequest};
 
 pub use self::{election::HA_PREFIX, status::serve_ha_status};
 use self::{
     election::{Rejection, age_ms},
-    lease::{Decision, Term},
-    origins::OriginCache,
+    gaps::{Fate, Standing},
+    kept::{Spare, SpareId},
+    lease::Doubt,
+    origins::{Origin, OriginCache},
     plan::{Plan, Request},
+    progress::INTERVAL_MS_MAX,
+    replay::Replay,
+    stored::{Stored, Wanted},
+    targets::{Target, sample_times},
 };
 use crate::{
     rows::Rows,
@@ -33,10 +47,12 @@ use crate::{
     usage::Reason,
     workspace::Workspace,
 };
-pub(crate) use tracker::Tracker;
+pub(crate) use {kept::Body, tracker::Tracker};
 
 /// A tenant's doubtful duplicates are logged this often.
 const WARN_EVERY_MS: i64 = 60_000;
+/// A series is read this many of its target's intervals around a sample, since it may have a longer interval itself.
+const INTERVALS_READ: i64 = 30;
 
 /// The cluster and the replica of a series, if its tenant deduplicates and it has both labels.
 pub(crate) fn origin_of<'a>(
@@ -83,6 +99,65 @@ impl HaState {
     }
 }
 
+/// The state of one request.
+#[derive(Default)]
+pub(crate) struct HaRequest {
+    spares: Vec<Spare>,
+    replay: Option<Replay>,
+}
+
+impl HaRequest {
+    pub(crate) fn is_replay(&self) -> bool {
+        self.replay.is_some()
+    }
+}
+
+/// The rows of a request by origin and target.
+struct Grouped {
+    origins: Vec<Origin>,
+    targets: Vec<Target>,
+    of_row: Vec<Option<u32>>,
+}
+
+impl Grouped {
+    fn target_of(&self, row: u32) -> Option<usize> {
+        self.of_row[row as usize].map(|at| at as usize)
+    }
+
+    /// One for each target.
+    fn ids(&self) -> impl Iterator<Item = SpareId> {
+        let origins = Vec::from_iter(self.origins.iter().map(|Origin { cluster, replica, .. }| {
+            Arc::new(Origin { cluster: cluster.clone(), replica: replica.clone(), ..Origin::default() })
+        }));
+        self.targets
+            .iter()
+            .map(move |target| SpareId { origin: origins[target.origin].clone(), target: target.hash })
+    }
+
+    /// The samples whose fate depends on their series.
+    fn wanted(&self, rows: &Rows, standings: &[Standing]) -> Vec<Wanted> {
+        let wanted = sample_times(rows).filter_map(|(row, time_ms)| {
+            let standing =
+                Some(&standings[self.target_of(row)?]).filter(|standing| standing.fate(time_ms).is_none())?;
+            let reach_ms = standing
+                .interval_ms
+                .map_or(INTERVAL_MS_MAX, |ms| (ms * INTERVALS_READ).min(2 * INTERVAL_MS_MAX));
+            Some(Wanted {
+                row,
+                start_ms: time_ms.saturating_sub(reach_ms),
+                end_ms: time_ms.saturating_add(reach_ms),
+            })
+        });
+        wanted.collect()
+    }
+}
+
+struct Sifted {
+    /// The numbers of removed samples, histograms and exemplars.
+    removed: [u64; 3],
+    write_id: u128,
+}
+
 impl Sender<'_> {
     /// Removes the items that another replica has the lease for. Returns the write id of the rest.
     pub(crate) async fn deduplicate(
@@ -90,14 +165,11 @@ impl Sender<'_> {
         ha: &HaState,
         workspace: &mut Workspace,
         decoded: Option<&WriteRequest>,
-        mut write_id: u128,
+        write_id: u128,
     ) -> Result<u128, WriteError> {
-        let (d, limits) = (self.distributor, &*self.limits);
-        let (mut origins, keys) = ha.origins.group(workspace, decoded, limits, self.relabeler(), d.memory());
-        if let Some(scope) = self.tenant.scope() {
-            origins.iter_mut().for_each(|origin| origin.confine(scope, limits));
-        }
-        let (targets, of_row) = targets::group(&workspace.rows, &keys, d.now_ms());
+        let (d, limits) = (self.distributor, &*self.limits.clone());
+        let grouped = self.group(ha, workspace, decoded);
+        let Grouped { origins, targets, of_row } = &grouped;
         if let Some(target) = targets.iter().find(|target| {
             target.scraper.is_some_and(|at| origins[at].replica == origins[target.origin].replica)
         }) && !ha.has_named_exporter.swap(true, Relaxed)
@@ -105,48 +177,96 @@ impl Sender<'_> {
             let origin = origins[target.origin].show(limits);
             tracing::warn!(tenant = %self.tenant, origin, "an exporter overrides the label that names an HA pair; prefer an ha_cluster_label that none sets");
         }
-        let request = Request { tenant: self.tenant, limits, origins: &origins, targets: &targets };
+        let request = Request { tenant: self.tenant, limits, origins, targets };
         let plan = d.decide(request, &ha.electing).await?;
-        if plan.decisions.iter().all(|decision| decision.term == Some(Term::ALL)) {
+        let standings = Vec::from_iter(plan.decisions.iter().map(|decision| decision.standing));
+        if targets
+            .iter()
+            .zip(&standings)
+            .all(|(target, standing)| standing.fate(target.oldest_ms) == Some(Fate::Stored))
+        {
             return Ok(write_id);
         }
-        let rejected = reject(&mut workspace.rows, request, &plan, &of_row);
-        let (mut doubtful, mut example) = (0, None);
-        let removed = retain_items(&mut workspace.rows, |row, time_ms| {
-            let Some(at) = of_row[row as usize] else { return true };
-            let Decision { term, doubt, .. } = plan.decisions[at as usize];
-            let is_stored = term.is_some_and(|term| term.contains(time_ms));
-            if let Some(doubt) = doubt.filter(|_| !is_stored) {
-                doubtful += 1;
-                example = Some((row, doubt));
+        let rejected = reject(&mut workspace.rows, request, &plan, of_row);
+        if plan.decisions.iter().any(|decision| decision.doubt.is_some()) {
+            let all = workspace.rows.all_items();
+            let mut doubtful = workspace
+                .rows
+                .items(&all)
+                .filter_map(|item| Some((item.row, plan.decisions[grouped.target_of(item.row)?].doubt?)));
+            if let Some((row, doubt)) = doubtful.next() {
+                self.report(ha, doubt, 1 + doubtful.count() as u64, || workspace.show(row, decoded));
             }
-            is_stored
+        }
+        let wanted = grouped.wanted(&workspace.rows, &standings);
+        // A failure must not hold up the sender's newer samples. The replay tries again, and reports it.
+        let stored = self.read_stored(workspace, decoded, &wanted).await.ok();
+        let sifted = self.sift(&mut workspace.rows, &grouped, &standings, stored, write_id);
+        let duplicates: u64 = sifted.removed.iter().sum();
+        self.duplicates.iter_mut().zip(sifted.removed).for_each(|(sum, count)| *sum += count);
+        d.usage().update(self.tenant, |usage| usage.ha_duplicates += duplicates);
+        self.uncharged = self.uncharged.saturating_sub(duplicates + rejected);
+        Ok(if duplicates + rejected == 0 { write_id } else { sifted.write_id })
+    }
+
+    fn group(&self, ha: &HaState, workspace: &Workspace, decoded: Option<&WriteRequest>) -> Grouped {
+        let (d, limits) = (self.distributor, &*self.limits);
+        let (mut origins, keys) = ha.origins.group(workspace, decoded, limits, self.relabeler(), d.memory());
+        if let Some(scope) = self.tenant.scope() {
+            origins.iter_mut().for_each(|origin| origin.confine(scope, limits));
+        }
+        let (targets, of_row) = targets::group(&workspace.rows, &keys, d.now_ms());
+        Grouped { origins, targets, of_row }
+    }
+
+    /// Removes the items that are not to be stored now, and notes the targets that have spare ones.
+    fn sift(
+        &mut self,
+        rows: &mut Rows,
+        grouped: &Grouped,
+        standings: &[Standing],
+        mut stored: Option<Stored>,
+        mut write_id: u128,
+    ) -> Sifted {
+        let mut has_spare = vec![false; standings.len()];
+        let mut is_stored = |row: u32, time_ms: i64| {
+            let Some(at) = grouped.target_of(row) else { return true };
+            let fate = standings[at].fate(time_ms).unwrap_or_else(|| match &mut stored {
+                Some(stored) => {
+                    stored.of(row).map_or(Fate::Duplicate, |times| times.offer(time_ms, &standings[at]))
+                }
+                None => Fate::Spare,
+            });
+            has_spare[at] |= fate == Fate::Spare;
+            if fate == Fate::Stored {
+                // A retry after a failover stores other items, so shards must not skip it.
+                write_id = mix(write_id ^ u128::from(row), time_ms as u64);
+            }
+            fate == Fate::Stored
+        };
+        let samples = retain(&mut rows.samples, |sample| is_stored(sample.row, sample.t));
+        let histograms = retain(&mut rows.histograms, |histogram| is_stored(histogram.row, histogram.t));
+        let exemplars = retain(&mut rows.exemplars, |exemplar| {
+            grouped
+                .target_of(exemplar.row)
+                .is_none_or(|at| standings[at].fate(exemplar.t) == Some(Fate::Stored))
         });
-        if let Some((row, doubt)) = example
-            && age_ms(ha.warned_ms.load(Relaxed), d.now_ms()) >= WARN_EVERY_MS
-        {
-            ha.warned_ms.store(d.now_ms(), Relaxed);
-            let series = workspace.show(row, decoded);
+        for ((id, target), has_spare) in grouped.ids().zip(&grouped.targets).zip(has_spare) {
+            if let Some(progress) = target.progress.filter(|_| has_spare) {
+                self.ha.spares.push(Spare { id, oldest_ms: target.oldest_ms, newest_ms: progress.newest_ms });
+            }
+        }
+        Sifted { removed: [samples, histograms, exemplars], write_id: mix(write_id, exemplars) }
+    }
+
+    fn report(&self, ha: &HaState, doubt: Doubt, samples: u64, example: impl FnOnce() -> String) {
+        let now_ms = self.distributor.now_ms();
+        self.distributor.usage().update(self.tenant, |usage| usage.ha_ambiguous += samples);
+        if age_ms(ha.warned_ms.load(Relaxed), now_ms) >= WARN_EVERY_MS {
+            ha.warned_ms.store(now_ms, Relaxed);
+            let series = example();
             tracing::warn!(tenant = %self.tenant, series, reason = doubt.reason(), "dropped samples of an HA replica that may be no duplicates");
         }
-        let duplicates: u64 = removed.iter().sum();
-        if duplicates + rejected == 0 {
-            return Ok(write_id);
-        }
-        // A retry after a failover stores other rows, so shards must not skip it.
-        write_id = mix(write_id, duplicates + rejected);
-        for (at, decision) in plan.decisions.iter().enumerate() {
-            if let Some(term) = decision.term {
-                write_id = mix(mix(write_id, at as u64), term.after_ms.unwrap_or(0) as u64);
-            }
-        }
-        self.duplicates.iter_mut().zip(removed).for_each(|(sum, count)| *sum += count);
-        d.usage().update(self.tenant, |usage| {
-            usage.ha_duplicates += duplicates;
-            usage.ha_ambiguous += doubtful;
-        });
-        self.uncharged = self.uncharged.saturating_sub(duplicates + rejected);
-        Ok(write_id)
     }
 }
 
@@ -179,16 +299,9 @@ fn reject(rows: &mut Rows, request: Request<'_>, plan: &Plan, of_row: &[Option<u
     rejected
 }
 
-/// Keeps items by their row and time. Returns how many samples, histograms and exemplars it has removed.
-fn retain_items(rows: &mut Rows, mut is_kept: impl FnMut(u32, i64) -> bool) -> [u64; 3] {
-    fn retain<T>(items: &mut Vec<T>, is_kept: impl FnMut(&T) -> bool) -> u64 {
-        let before = items.len();
-        items.retain(is_kept);
-        (before - items.len()) as u64
-    }
-    [
-        retain(&mut rows.samples, |sample| is_kept(sample.row, sample.t)),
-        retain(&mut rows.histograms, |histogram| is_kept(histogram.row, histogram.t)),
-        retain(&mut rows.exemplars, |exemplar| is_kept(exemplar.row, exemplar.t)),
-    ]
+/// Returns how many items it has removed.
+fn retain<T>(items: &mut Vec<T>, is_kept: impl FnMut(&T) -> bool) -> u64 {
+    let before = items.len();
+    items.retain(is_kept);
+    (before - items.len()) as u64
 }

@@ -2,7 +2,7 @@
 //!
 //! The listeners reserve 1/4 of the pool for wire bodies. Caches take 1/8, and decoding one request 5/8. A request never waits
 //! while it holds decoded data: it drops its attempt, queues, and starts again with a larger reservation. So the first request in
-//! the queue always gets its memory once the running ones finish.
+//! the queue always gets its memory once the running ones finish. The requests of HA standbys borrow 1/8, and return it while others queue.
 
 use std::{sync::Arc, time::Duration};
 
@@ -25,6 +25,7 @@ pub(crate) struct IngestMemory {
     pool: Arc<MemoryPool>,
     identities: Arc<MemoryPool>,
     buffers: Arc<MemoryPool>,
+    standbys: Arc<MemoryPool>,
     /// Tokio's mutex is fair, which makes this a FIFO queue.
     decode_queue: tokio::sync::Mutex<()>,
 }
@@ -44,8 +45,8 @@ fn never_fits(bytes_max: usize) -> WriteError {
 impl IngestMemory {
     pub(crate) fn new(pool: Arc<MemoryPool>) -> Self {
         let share = |parts: usize| MemoryPool::new(MemoryUse::Ingest, pool.capacity() / 32 * parts);
-        let (identities, buffers) = (share(3), share(1));
-        Self { pool, identities, buffers, decode_queue: Default::default() }
+        let (identities, buffers, standbys) = (share(3), share(1), share(4));
+        Self { pool, identities, buffers, standbys, decode_queue: Default::default() }
     }
 
     /// An empty reservation for what a request reads.
@@ -61,6 +62,16 @@ impl IngestMemory {
     /// An empty reservation for buffers that are kept between requests.
     pub(crate) fn for_buffers(&self) -> CacheReservation {
         CacheReservation { share: self.buffers.reservation(), pool: self.pool.reservation() }
+    }
+
+    /// An empty reservation for a request of an HA standby.
+    pub(crate) fn for_standbys(&self) -> CacheReservation {
+        CacheReservation { share: self.standbys.reservation(), pool: self.pool.reservation() }
+    }
+
+    /// Whether a large request waits for memory.
+    pub(crate) fn is_contended(&self) -> bool {
+        self.decode_queue.try_lock().is_err()
     }
 
     /// Runs `decode` until its charges fit. It must have no side effects.

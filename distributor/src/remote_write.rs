@@ -17,6 +17,7 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_128_with_seed};
 use crate::{
     Distributor, RequestError,
     body::LABEL_RATIO_MAX,
+    ha,
     identity::{Epochs, Identities},
     memory::Budget,
     metadata::{Author, MetadataMemory},
@@ -168,28 +169,35 @@ impl Distributor {
         self.confirm_layout().await?;
         let mut sender = Sender::new(self, tenant);
         sender.has_own_clock = has_own_clock;
-        let (checked, _budget) = self.memory().admit(|budget| sender.check(version, body, budget)).await?;
-        let Checked { mut workspace, items, parts } = checked;
-        sender.uncharged = items;
         sender.expired = (!self.naming_of(tenant).retention_series.given().is_empty()).then_some(0);
-        let id = xxh3_128_with_seed(body, xxh3_64(tenant.as_str().as_bytes()));
-        let id = if version == Version::V1 { id } else { mix(id, self.config().type_and_unit_labels.into()) };
-        if let Some(mut reader) = parts {
-            while !reader.is_done() {
-                let id = mix(id, reader.offset());
-                sender.read_part(&mut reader, &mut workspace)?;
-                sender.send(&mut workspace, None, mix(id, reader.offset())).await?;
-            }
-        } else {
-            sender.send(&mut workspace, None, id).await?;
-        }
-        self.give_workspace(workspace);
+        sender.send_body(version, body).await?;
+        sender.keep_spares(|| ha::Body::RemoteWrite { version, compressed: body.to_vec() });
         let (duplicates, expired) = (sender.duplicates, sender.expired);
         Ok((sender.finish(), duplicates, expired))
     }
 }
 
 impl Sender<'_> {
+    pub(crate) async fn send_body(&mut self, version: Version, body: &[u8]) -> Result<(), WriteError> {
+        let d = self.distributor;
+        let (checked, _budget) = d.memory().admit(|budget| self.check(version, body, budget)).await?;
+        let Checked { mut workspace, items, parts } = checked;
+        self.uncharged = items;
+        let id = xxh3_128_with_seed(body, xxh3_64(self.tenant.as_str().as_bytes()));
+        let id = if version == Version::V1 { id } else { mix(id, d.config().type_and_unit_labels.into()) };
+        if let Some(mut reader) = parts {
+            while !reader.is_done() {
+                let id = mix(id, reader.offset());
+                self.read_part(&mut reader, &mut workspace)?;
+                self.send(&mut workspace, None, mix(id, reader.offset())).await?;
+            }
+        } else {
+            self.send(&mut workspace, None, id).await?;
+        }
+        d.give_workspace(workspace);
+        Ok(())
+    }
+
     /// Decompresses and parses the whole request first, so that a malformed or oversized one stores nothing.
     async fn check(&self, version: Version, body: &[u8], budget: Budget) -> Result<Checked, WriteError> {
         let bytes_max = self.distributor.max_request_bytes(self.tenant);

@@ -65,6 +65,7 @@ pub(crate) struct Sender<'a> {
     pub limits: Arc<TenantLimits>,
     /// Samples, histograms and exemplars of HA replicas that are not elected.
     pub duplicates: [u64; 3],
+    pub ha: crate::ha::HaRequest,
     /// The samples that are beyond retention, if they are counted.
     pub expired: Option<usize>,
     /// The request's items that the rate limit has not seen yet.
@@ -95,6 +96,7 @@ impl<'a> Sender<'a> {
             state,
             limits,
             duplicates: [0; 3],
+            ha: Default::default(),
             expired: None,
             uncharged: 0,
             is_admitted: false,
@@ -133,13 +135,18 @@ impl<'a> Sender<'a> {
         mut write_id: u128,
     ) -> Result<(), WriteError> {
         workspace.labels_places = self.labels_places();
-        if self.relabeler().is_some() {
+        if self.ha.is_replay() {
+            match Box::pin(self.pick_replayed(workspace, decoded, write_id)).await? {
+                Some(picked) => write_id = picked,
+                None => return Ok(()),
+            }
+        } else if self.relabeler().is_some() {
             self.relabel(workspace, decoded);
         }
         if let Some(scope) = self.tenant.scope() {
             self.confine(scope, workspace, decoded);
         }
-        if let Some(ha) = &self.state.clone().ha {
+        if let Some(ha) = self.state.clone().ha.as_ref().filter(|_| !self.ha.is_replay()) {
             write_id = Box::pin(self.deduplicate(ha, workspace, decoded, write_id)).await?;
         }
         if self.limits.ingestion_rate > 0.0 {

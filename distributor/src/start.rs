@@ -79,7 +79,7 @@ pub const KEYS: &[Key] = &[
 ];
 
 /// Creates the distributor and adds its routes and listeners to `process`. It reads blocks only to compare listed Kubernetes
-/// objects with their history, and to complete late parts of Zipkin spans.
+/// objects with their history, to complete late parts of Zipkin spans, and to find the gaps of HA pairs.
 #[compile_once]
 pub async fn start(
     process: &mut Process,
@@ -107,6 +107,13 @@ pub async fn start(
     }
     let (own, stop) = (distributor.clone(), process.until_shutdown());
     process.add_task(async move { own.report_losses_until(stop).await });
+    let (own, stop) = (distributor.clone(), process.until_shutdown());
+    process.add_task(async move {
+        tokio::select! {
+            () = stop => {}
+            () = own.fill_ha_gaps_forever() => {}
+        }
+    });
     routes::mount(process, &distributor, otlp, history).await?;
     Ok(distributor)
 }

@@ -7,7 +7,7 @@ use prost::Message;
 use sextant_model::TenantId;
 use sextant_proto::TenantLimits;
 
-use super::origins::Origin;
+use super::{gaps::Standing, origins::Origin};
 
 /// The start of the keys of all HA elections in the key-value store.
 pub const HA_PREFIX: &str = "/ha/";
@@ -15,8 +15,6 @@ pub const HA_PREFIX: &str = "/ha/";
 pub(super) const FORGET_MS: i64 = 30 * 60_000;
 /// The longest name of a cluster or a replica.
 pub(super) const NAME_BYTES_MAX: usize = 1024;
-/// A scrape interval that is not measured yet counts as this many failover timeouts. By default, that is PromQL's lookback.
-const UNMEASURED_TIMEOUTS: i64 = 10;
 
 /// The elected replica of a cluster. Times are Unix milliseconds.
 #[derive(Clone, PartialEq, Message)]
@@ -42,12 +40,28 @@ pub(super) struct Record {
     /// From this time, any replica may hold a target.
     #[prost(int64, optional, tag = "10")]
     pub leased_from_ms: Option<i64>,
+    #[prost(bool, tag = "11")]
+    pub has_failed_over: bool,
 }
 
 impl Record {
     /// `None` if the cluster is forgotten.
     pub(super) fn read(value: &Bytes, now_ms: i64) -> Option<Self> {
         Self::decode(&value[..]).ok().filter(|record| now_ms < record.forget_ms)
+    }
+
+    pub(super) fn passed_to(&self, replica: &str, now_ms: i64) -> Self {
+        Self { replica: replica.to_owned(), elected_ms: now_ms, has_failed_over: true, ..self.clone() }
+    }
+
+    /// The standing of a replica with a target that has no lease.
+    pub(super) fn standing(&self, replica: &str) -> Standing {
+        Standing {
+            is_holder: self.replica == replica,
+            handed_over_ms: self.has_failed_over.then_some(self.elected_ms),
+            holder_newest_ms: Some(self.seen_ms),
+            ..Standing::default()
+        }
     }
 }
 
@@ -69,15 +83,6 @@ impl Timeouts {
     /// The silence that ends the lease of a replica whose requests are `pause_ms` apart.
     pub(super) fn after_pause_ms(self, pause_ms: i64) -> i64 {
         self.failover_ms.max(pause_ms.saturating_add(self.update_ms))
-    }
-
-    /// The silence that ends a lease if no replica has sent a second scrape.
-    pub(super) fn unmeasured_ms(self) -> i64 {
-        self.after_pause_ms(self.failover_ms.saturating_mul(UNMEASURED_TIMEOUTS))
-    }
-
-    pub(super) fn of_lease_ms(self, pause_ms: Option<i64>) -> i64 {
-        pause_ms.map_or(self.unmeasured_ms(), |pause_ms| self.after_pause_ms(pause_ms))
     }
 
     /// Near the end of its lease, a holder's progress cannot wait for the next commit of notes.

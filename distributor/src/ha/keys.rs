@@ -34,6 +34,7 @@ impl SeriesKey {
             (job, instance) => hash(job, instance),
         };
         let target = xxh3_64_with_seed(value(ORIGIN_LABEL), target);
+        let target = (target << 1) | u64::from(!value("instance").is_empty());
         let sum = pairs.iter().fold(0, |sum, (name, value)| hash(name, value).wrapping_add(sum));
         let rank = if value(METRIC_NAME) == b"up" { 0 } else { NOT_UP };
         Self((target << SERIES_BITS) | u64::from(rank | (sum as u32 % NOT_UP)))
@@ -50,6 +51,11 @@ impl SeriesKey {
     pub fn is_up(self) -> bool {
         self.series() < NOT_UP
     }
+}
+
+/// Whether the series of a [`SeriesKey::target`] have an `instance`, as all scraped ones do.
+pub(super) fn is_scraped(target: u64) -> bool {
+    target & 1 == 1
 }
 
 /// A hash for each label that may be an external one. Its upper half depends only on the name.

@@ -1,4 +1,4 @@
-//! Gives each moment of a target to one of the replicas that send it.
+//! Gives a target to one of the replicas that send it.
 //!
 //! `/ha//targets/TENANT/CLUSTER/TARGET`, with two hashes, holds a [`Lease`]. Its holder changes only after a silence of its timeout. So a copy that shows a shorter
 //! silence names the holder, however long ago it was read.
@@ -9,23 +9,31 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::{
     election::{FORGET_MS, HA_PREFIX, Need, Timeouts, age_ms},
-    keys::contradict,
-    progress::Progress,
+    gaps::Standing,
+    keys::{contradict, is_scraped},
+    progress::{INTERVAL_MS_MAX, Progress},
     targets::Target,
 };
 
 /// Every site may have an exporter at one address, and every request for it decodes the lease.
-const WRITERS_MAX: usize = 256;
+pub(super) const WRITERS_MAX: usize = 256;
 /// More replicas than this are probably those of several pairs.
 const REPLICAS_MAX: usize = 3;
+/// Once its interval is known, a standby is noted only so that it is not forgotten.
+const STANDBY_RENEWAL_MS: i64 = 5 * 60_000;
 
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct Lease {
-    /// It has the tag of an election's field, and `writers` does not, so the sweep of every release keeps a lease until then.
+    /// It has the tag of an election's field, and the others do not, so the sweep of every release keeps a lease until then.
     #[prost(int64, tag = "4")]
     forget_ms: i64,
     #[prost(message, repeated, tag = "16")]
     writers: Vec<Writer>,
+    /// See [`Standing`] for this field and the next.
+    #[prost(int64, optional, tag = "17")]
+    handed_over_ms: Option<i64>,
+    #[prost(int64, optional, tag = "18")]
+    resumed_ms: Option<i64>,
 }
 
 /// A replica that sends the target.
@@ -39,17 +47,8 @@ pub(super) struct Writer {
     /// The labels that all its series have had. Writers that contradict each other here have never sent the same series.
     #[prost(fixed32, repeated, tag = "3")]
     pub common_labels: Vec<u32>,
-    #[prost(message, optional, tag = "4")]
-    pub term: Option<Term>,
-}
-
-/// The sample times that are stored from a writer. The holder's term has no end.
-#[derive(Clone, Copy, PartialEq, Message)]
-pub(super) struct Term {
-    #[prost(int64, optional, tag = "1")]
-    pub after_ms: Option<i64>,
-    #[prost(int64, optional, tag = "2")]
-    pub until_ms: Option<i64>,
+    #[prost(bool, tag = "4")]
+    pub is_holder: bool,
 }
 
 /// Why samples that are dropped may be no copies.
@@ -57,13 +56,25 @@ pub(super) struct Term {
 pub(super) enum Doubt {
     OtherSeries,
     ManyReplicas,
-    NoRoom,
+    NotStored,
+}
+
+/// What the cluster's election says about a replica.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Candidacy {
+    /// Distributors of an earlier release drop its samples, so it must not hold a target.
+    Barred,
+    Ordinary,
+    /// The elected replica has sent nothing at all for the failover timeout.
+    Successor,
 }
 
 /// What happens to a request's samples of one target.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Decision {
-    pub term: Option<Term>,
+    pub standing: Standing,
+    /// Whether the request takes the target from another replica.
+    pub is_hand_over: bool,
     pub need: Need,
     pub doubt: Option<Doubt>,
 }
@@ -73,13 +84,8 @@ pub(super) fn prefix(tenant: &TenantId, cluster: &str) -> String {
     format!("{HA_PREFIX}/targets/{tenant}/{:016x}/", xxh3_64(cluster.as_bytes()))
 }
 
-impl Term {
-    pub const ALL: Self = Self { after_ms: None, until_ms: None };
-
-    pub fn contains(self, time_ms: i64) -> bool {
-        self.after_ms.is_none_or(|after| time_ms > after)
-            && self.until_ms.is_none_or(|until| time_ms <= until)
-    }
+pub(super) fn key(prefix: &str, target: u64) -> String {
+    format!("{prefix}{target:x}")
 }
 
 impl Doubt {
@@ -87,7 +93,7 @@ impl Doubt {
         match self {
             Self::OtherSeries => "the stored replica sends other series for this job and instance",
             Self::ManyReplicas => "more than three replicas send this job and instance",
-            Self::NoRoom => "the store has no room for more HA targets or replicas",
+            Self::NotStored => "the series is not stored from the replica that holds this job and instance",
         }
     }
 }
@@ -98,18 +104,12 @@ impl Writer {
         self.common_labels.retain(|label| other.common_labels.contains(label));
     }
 
-    fn is_holder(&self) -> bool {
-        self.term.is_some_and(|term| term.until_ms.is_none())
-    }
-
     fn may_copy(&self, other: &Self) -> bool {
         self.replica != other.replica && !contradict(&self.common_labels, &other.common_labels)
     }
 
-    fn end_term(&mut self, until_ms: i64) {
-        if let Some(term) = &mut self.term {
-            term.until_ms = Some(until_ms);
-        }
+    fn is_measured_standby(&self) -> bool {
+        !self.is_holder && self.progress.interval_ms.is_some()
     }
 }
 
@@ -123,59 +123,76 @@ impl Lease {
         self.writers.iter().find(|writer| writer.replica == replica)
     }
 
-    pub fn is_full(&self) -> bool {
-        self.writers.len() >= WRITERS_MAX
+    pub fn standing(&self, replica: u64) -> Standing {
+        let own = self.writer(replica);
+        let is_copy = |other: &&Writer| other.replica == replica || own.is_none_or(|own| own.may_copy(other));
+        let holders = || self.writers.iter().filter(|writer| writer.is_holder);
+        let copied = holders().find(is_copy);
+        Standing {
+            is_holder: own.is_some_and(|own| own.is_holder),
+            handed_over_ms: copied.and(self.handed_over_ms),
+            resumed_ms: copied.and(self.resumed_ms),
+            interval_ms: self.writers.iter().filter(is_copy).filter_map(|one| one.progress.interval_ms).min(),
+            holder_newest_ms: copied.or_else(|| holders().next()).map(|holder| holder.progress.newest_ms),
+        }
     }
 
-    /// Forgets the writers whose timeout has passed. Returns whether there were any.
-    pub fn make_room(&mut self, timeouts: Timeouts, now_ms: i64) -> bool {
-        let before = self.writers.len();
-        self.writers.retain(|writer| {
-            age_ms(writer.progress.seen_ms, now_ms) < timeouts.of_lease_ms(writer.progress.pause_ms())
-        });
-        self.writers.len() < before
+    /// Lets a new replica take the place of another, if possible that of a standby.
+    pub fn make_room(&mut self, replica: u64, writers_max: usize) {
+        if self.writers.len() >= writers_max && self.writer(replica).is_none() {
+            let oldest = self.writers.iter().min_by_key(|writer| (writer.is_holder, writer.progress.seen_ms));
+            let oldest = oldest.map(|writer| writer.replica);
+            self.writers.retain(|writer| Some(writer.replica) != oldest);
+        }
     }
 
     /// Whether a note is worth a commit. Several distributors get parts of each scrape, and only the first has news.
     pub fn is_news(&self, sent: &Writer, timeouts: Timeouts) -> bool {
         let Some(known) = self.writer(sent.replica) else { return false };
+        let silence_ms = sent.progress.seen_ms.saturating_sub(known.progress.seen_ms);
         let mut merged = known.clone();
         merged.merge(sent);
+        if known.is_measured_standby() {
+            return merged.common_labels != known.common_labels || silence_ms >= STANDBY_RENEWAL_MS;
+        }
         merged.progress.seen_ms = known.progress.seen_ms;
-        merged != *known
-            || sent.progress.seen_ms.saturating_sub(known.progress.seen_ms) > timeouts.update_ms / 3
-    }
-
-    /// Whether `successor` holds the target, and `former` did.
-    pub fn has_passed(&self, former: u64, successor: u64) -> bool {
-        self.writer(successor).is_some_and(Writer::is_holder)
-            && self.writer(former).is_some_and(|former| former.term.is_some() && !former.is_holder())
+        merged != *known || silence_ms > timeouts.update_ms / 3
     }
 
     /// Adds the progress of a known writer, and forgets those that have gone.
     pub fn note(&mut self, sent: &Writer, timeouts: Timeouts) {
         let (seen_ms, kept_ms) = (sent.progress.seen_ms, timeouts.failover_ms.saturating_add(FORGET_MS));
         if let Some(writer) = self.writers.iter_mut().find(|writer| writer.replica == sent.replica) {
+            if writer.is_holder {
+                self.resumed_ms = self.resumed_ms.max(writer.progress.resumed_ms(&sent.progress));
+            }
+            // Most scrapes of a standby are not noted, so the time since the last note is no interval.
+            let measured_ms = writer.progress.interval_ms.filter(|_| !writer.is_holder);
             writer.merge(sent);
+            writer.progress.interval_ms = measured_ms.or(writer.progress.interval_ms);
         }
         self.writers.retain(|writer| seen_ms.saturating_sub(writer.progress.seen_ms) < kept_ms);
         self.forget_ms = self.forget_ms.max(seen_ms.saturating_add(kept_ms));
     }
 
-    /// Adds a request's samples, and decides about them. Without `may_hold`, their writer does not become a holder.
-    pub fn decide(&mut self, sent: &Writer, target: &Target, may_hold: bool, timeouts: Timeouts) -> Decision {
+    /// Adds a request's samples, and decides about them.
+    pub fn decide(
+        &mut self,
+        sent: &Writer,
+        target: &Target,
+        candidacy: Candidacy,
+        timeouts: Timeouts,
+    ) -> Decision {
         let now_ms = sent.progress.seen_ms;
         // What a wrong clock has written would block the target.
-        self.writers
-            .retain(|writer| writer.progress.seen_ms.saturating_sub(now_ms) < timeouts.unmeasured_ms());
+        self.writers.retain(|writer| writer.progress.seen_ms.saturating_sub(now_ms) < INTERVAL_MS_MAX);
         let need = match self.writer(sent.replica) {
-            Some(own) if own.is_holder() => {
+            Some(own) if own.is_holder => {
                 timeouts.need_of_holder(age_ms(own.progress.seen_ms, now_ms), own.progress.pause_ms())
             }
             Some(_) => Need::Nothing,
             None => Need::Renewal,
         };
-        let earlier_ms = self.writer(sent.replica).map(|own| own.progress.newest_ms);
         self.note(sent, timeouts);
         let own =
             self.writers.iter().position(|writer| writer.replica == sent.replica).unwrap_or_else(|| {
@@ -183,44 +200,44 @@ impl Lease {
                 self.writers.len() - 1
             });
         let mut decision = Decision { need: Need::Confirmation, ..Decision::default() };
-        match (self.rival(own, target), self.writers[own].is_holder()) {
+        let may_hold = candidacy != Candidacy::Barred;
+        match (self.rival(own, target), self.writers[own].is_holder) {
             (None, true) => decision.need = need,
-            (None, false) if may_hold => self.writers[own].term = Some(Term::ALL),
-            (None, false) => {}
+            (None, false) => self.writers[own].is_holder = may_hold,
             // Their first series made two replicas look like different servers.
-            (Some(_), true) => self.writers[own].end_term(target.oldest_ms.saturating_sub(1)),
+            (Some(holder), true) => self.hand_over(own, holder, target.oldest_ms),
             (Some(holder), false) => {
-                let pause_ms =
-                    self.writers[holder].progress.pause_ms().or(self.writers[own].progress.pause_ms());
-                let timeout_ms = timeouts.of_lease_ms(pause_ms);
-                let silence_ms = age_ms(self.writers[holder].progress.seen_ms, now_ms);
+                let (of_holder, of_own) = (self.writers[holder].progress, self.writers[own].progress);
+                let pause_ms = of_holder.pause_ms().or(of_own.pause_ms());
+                let is_deserted = candidacy == Candidacy::Successor && of_holder.interval_ms.is_none();
+                let timeout_ms = match pause_ms {
+                    Some(pause_ms) if is_deserted => timeouts.failover_ms.max(pause_ms),
+                    Some(pause_ms) => timeouts.after_pause_ms(pause_ms),
+                    None if is_deserted && !is_scraped(target.hash) => timeouts.failover_ms,
+                    // Only a second scrape of either replica tells a slow target from a dead holder.
+                    None => timeouts.after_pause_ms(INTERVAL_MS_MAX),
+                };
+                let silence_ms = age_ms(of_holder.seen_ms, now_ms);
                 if silence_ms >= timeout_ms && may_hold {
-                    // A backlog may begin with the rest of a scrape whose first part was dropped.
-                    let skipped_ms =
-                        sent.progress.interval_ms.filter(|_| earlier_ms == Some(target.oldest_ms));
-                    self.hand_over(
-                        holder,
-                        own,
-                        target.oldest_ms.saturating_add(skipped_ms.unwrap_or(0)),
-                        earlier_ms,
-                    );
+                    self.hand_over(holder, own, target.oldest_ms);
+                    decision.is_hand_over = true;
                 } else {
                     decision.need = match (need, timeouts.need_of_standby(silence_ms, pause_ms)) {
                         (Need::Renewal, Need::Reading) => Need::Confirmation,
                         (to_join, to_drop) => to_join.max(to_drop),
                     };
-                    decision.doubt = self.doubt(own, holder, now_ms.saturating_sub(timeout_ms));
+                    decision.doubt = self.doubt(own, holder);
                 }
             }
         }
-        Decision { term: self.writers[own].term, ..decision }
+        Decision { standing: self.standing(sent.replica), ..decision }
     }
 
     /// The holder whose samples are stored instead of this writer's.
     fn rival(&self, own: usize, target: &Target) -> Option<usize> {
         let writer = &self.writers[own];
-        let copied = self.writers.iter().position(|other| other.is_holder() && other.may_copy(writer));
-        if writer.is_holder() {
+        let copied = self.writers.iter().position(|other| other.is_holder && other.may_copy(writer));
+        if writer.is_holder {
             return copied.filter(|holder| *holder < own);
         }
         // A label that differs may name the site or the replica. It names the site if two writers agree on it.
@@ -232,36 +249,30 @@ impl Lease {
         if copied.is_some() || target.scraper.is_some() || has_pair() {
             return copied;
         }
-        self.writers.iter().position(Writer::is_holder)
+        self.writers.iter().position(|other| other.is_holder)
     }
 
-    /// The boundary is half an interval after the holder's last scrape, so that scrape is not stored twice and no counter goes back.
-    /// If the successor begins later, the holder may still deliver the scrapes in between. `earlier_ms` is its newest sample before this request.
-    fn hand_over(&mut self, holder: usize, successor: usize, first_ms: i64, earlier_ms: Option<i64>) {
-        let ended = &self.writers[holder].progress;
-        let interval_ms = ended.interval_ms.or(self.writers[successor].progress.interval_ms).unwrap_or(0);
-        let margin_ms = interval_ms / 2;
-        let boundary_ms =
-            ended.newest_ms.saturating_add(margin_ms).max(first_ms.saturating_sub(margin_ms + 1));
-        // The holder may have stopped before it reached its own term.
-        let boundary_ms =
-            boundary_ms.max(self.writers[holder].term.and_then(|term| term.after_ms).unwrap_or(i64::MIN));
-        // If the successor does not lag, its samples before the boundary are those that the exporter dates back.
-        let dates_back = ended.spread_ms > interval_ms + margin_ms && earlier_ms >= Some(ended.newest_ms);
-        let after_ms = boundary_ms.saturating_sub(if dates_back { ended.spread_ms } else { 0 });
-        self.writers[holder].end_term(boundary_ms);
-        self.writers[successor].term = Some(Term { after_ms: Some(after_ms), until_ms: None });
+    /// `first_ms` is the oldest sample of the request.
+    fn hand_over(&mut self, holder: usize, successor: usize, first_ms: i64) {
+        let interval_ms = self.standing(self.writers[holder].replica).interval_ms.unwrap_or(0);
+        // The note of the holder's last scrape may have been lost with its distributor.
+        let end_ms = self.writers[holder].progress.newest_ms.saturating_add(interval_ms * 3 / 2);
+        self.handed_over_ms = self.handed_over_ms.max(Some(end_ms.max(first_ms.saturating_sub(1))));
+        self.writers[holder].is_holder = false;
+        self.writers[successor].is_holder = true;
+        self.writers[successor].progress.forget_old_witness(first_ms);
     }
 
-    fn doubt(&self, own: usize, holder: usize, alive_since_ms: i64) -> Option<Doubt> {
-        let holder = &self.writers[holder];
-        if !self.writers[own].may_copy(holder) || self.writers[own].progress.differs_from(&holder.progress) {
+    fn doubt(&self, own: usize, holder: usize) -> Option<Doubt> {
+        let (own, holder) = (&self.writers[own], &self.writers[holder]);
+        if !own.may_copy(holder) {
             return Some(Doubt::OtherSeries);
         }
-        let standbys = self
-            .writers
-            .iter()
-            .filter(|writer| writer.progress.seen_ms > alive_since_ms && writer.may_copy(holder));
+        let standbys = self.writers.iter().filter(|writer| {
+            writer.may_copy(holder)
+                && writer.progress.overlaps(&own.progress)
+                && age_ms(writer.progress.seen_ms, own.progress.seen_ms) < STANDBY_RENEWAL_MS
+        });
         (standbys.count() >= REPLICAS_MAX).then_some(Doubt::ManyReplicas)
     }
 }

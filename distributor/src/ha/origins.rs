@@ -31,7 +31,7 @@ const ORIGINS_MAX: usize = 20_000;
 const COMMON_LABELS_MAX: usize = 24;
 
 /// A replica of a cluster.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Origin {
     pub cluster: String,
     pub replica: String,

@@ -1,6 +1,6 @@
 //! Decides about one request, as a pure function of the stored elections and leases, and of the time.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use prost::Message;
 use sextant_kv::{COMMIT_BYTES_MAX, Table};
@@ -11,7 +11,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::{
     election::{FORGET_MS, NAME_BYTES_MAX, Need, Record, Rejection, Timeouts, age_ms, prefix},
-    lease::{self, Decision, Doubt, Lease, Term, Writer},
+    lease::{self, Candidacy, Decision, Lease, WRITERS_MAX, Writer},
     origins::{Origin, place_of},
     targets::Target,
 };
@@ -24,6 +24,10 @@ const BYTES_MAX_FOR_SMALL_CLUSTERS_TARGET: u64 = 36 << 20;
 const BYTES_MAX_FOR_WRITER: u64 = 42 << 20;
 const BYTES_MAX_FOR_CLUSTER: u64 = 48 << 20;
 const SMALL_CLUSTER_TARGETS: usize = 256;
+/// A full store still takes both replicas of a target.
+const WRITERS_MIN: usize = 2;
+/// An election ends after this many failover timeouts, even if no other replica sends its targets.
+const ELECTION_TIMEOUTS_MAX: i64 = 11;
 
 #[derive(Clone, Copy)]
 pub(super) struct Request<'a> {
@@ -42,6 +46,8 @@ pub(super) struct Plan {
     pub decisions: Vec<Decision>,
     pub elections: BTreeMap<String, Record>,
     pub leases: BTreeMap<String, Lease>,
+    /// The keys of the leases whose changes cannot wait for the notes.
+    pub urgent: BTreeSet<String>,
     /// The request's progress, by the key of the lease.
     pub notes: Vec<(String, Writer)>,
     pub need: Need,
@@ -114,13 +120,14 @@ impl Planner<'_> {
         if origin.cluster.len().max(origin.replica.len()) > NAME_BYTES_MAX {
             return Err(Rejection::NameTooLong);
         }
-        let mut record = match self.record(&key) {
+        let record = match self.record(&key) {
             Some(record) => record,
             None => self.add_cluster(&key, origin)?,
         };
         let silence_ms = age_ms(record.seen_ms, self.now_ms);
         let is_expired = silence_ms >= self.timeouts.failover_ms;
-        let mut may_succeed = record.is_upgrading(self.now_ms) || silence_ms >= self.timeouts.unmeasured_ms();
+        let mut may_succeed = record.is_upgrading(self.now_ms)
+            || silence_ms >= self.timeouts.failover_ms.saturating_mul(ELECTION_TIMEOUTS_MAX);
         let leases = self.leases_of(origin, &record);
         for at in targets {
             may_succeed |= self.target(*at, origin, &record, &leases);
@@ -134,9 +141,7 @@ impl Planner<'_> {
         } else if is_expired && may_succeed {
             self.plan.replaced_ms = Some(record.seen_ms.min(self.plan.replaced_ms.unwrap_or(i64::MAX)));
             self.plan.failovers += 1;
-            record.replica.clone_from(&origin.replica);
-            record.elected_ms = self.now_ms;
-            self.renew(key, record, Need::Confirmation);
+            self.renew(key, record.passed_to(&origin.replica, self.now_ms), Need::Confirmation);
         }
         Ok(())
     }
@@ -199,54 +204,66 @@ impl Planner<'_> {
     /// Decides about a target. Returns whether the origin has it in place of the elected replica, if that is silent.
     fn target(&mut self, at: usize, origin: &Origin, record: &Record, leases: &Leases) -> bool {
         let (target, replica) = (&self.request.targets[at], xxh3_64(origin.replica.as_bytes()));
-        let key = format!("{}{:x}", leases.prefix, target.hash);
-        let mut stored =
+        let key = lease::key(&leases.prefix, target.hash);
+        let stored =
             self.plan.leases.get(&key).cloned().or_else(|| Lease::read(self.table.get(&key)?, self.now_ms));
-        let Some(progress) = target.progress.clone() else {
+        let decision = |standing, need| Decision { standing, need, ..Decision::default() };
+        let Some(progress) = target.progress else {
             // Exemplars may come without their samples, and through a distributor that has not read the lease yet.
-            let term =
-                stored.as_ref().map_or((record.replica == origin.replica).then_some(Term::ALL), |lease| {
-                    lease.writer(replica)?.term
-                });
-            let need = if stored.is_some() { Need::Nothing } else { Need::Renewal };
-            self.plan.decisions[at] = Decision { term, need, doubt: None };
+            self.plan.decisions[at] = match stored {
+                Some(lease) => decision(lease.standing(replica), Need::Nothing),
+                None => decision(record.standing(&origin.replica), Need::Renewal),
+            };
             return false;
         };
-        let mut sent = Writer { replica, progress, common_labels: origin.common_labels.clone(), term: None };
+        let mut sent =
+            Writer { replica, progress, common_labels: origin.common_labels.clone(), is_holder: false };
         if let Some(scraper) = target.scraper {
             sent.common_labels.retain(|label| self.request.origins[scraper].common_labels.contains(label));
         }
         let silence_ms = age_ms(record.seen_ms, self.now_ms);
-        let wins_election = record.replica == origin.replica || silence_ms >= self.timeouts.failover_ms;
+        let candidacy = if record.replica == origin.replica {
+            Candidacy::Ordinary
+        } else if silence_ms >= self.timeouts.failover_ms {
+            Candidacy::Successor
+        } else if record.is_upgrading(self.now_ms) && !record.has_exception(&origin.replica) {
+            Candidacy::Barred
+        } else {
+            Candidacy::Ordinary
+        };
         let fits = self.written_bytes < COMMIT_BYTES_MAX / 2;
-        let may_join = stored.as_mut().is_some_and(|lease| {
-            lease.writer(replica).is_some()
-                || (!lease.is_full() && self.has_room(BYTES_MAX_FOR_WRITER))
-                || lease.make_room(self.timeouts, self.now_ms)
-        });
         let mut lease = match stored {
-            Some(lease) if fits && may_join => lease,
+            Some(lease) if fits => lease,
             None if fits && self.has_room(leases.bytes_max) => Lease::default(),
             Some(lease) => {
-                let term = lease.writer(replica).and_then(|writer| writer.term);
-                self.plan.decisions[at] = Decision { term, need: Need::Reading, doubt: Some(Doubt::NoRoom) };
+                self.plan.decisions[at] = decision(lease.standing(replica), Need::Reading);
                 self.plan.notes.push((key, sent));
                 return false;
             }
             None => {
-                let need = self.timeouts.need_of_standby(silence_ms, None);
-                self.plan.decisions[at] =
-                    Decision { term: wins_election.then_some(Term::ALL), need, doubt: Some(Doubt::NoRoom) };
+                let standing = match candidacy {
+                    Candidacy::Successor => {
+                        record.passed_to(&origin.replica, self.now_ms).standing(&origin.replica)
+                    }
+                    _ => record.standing(&origin.replica),
+                };
+                self.plan.decisions[at] = decision(standing, self.timeouts.need_of_standby(silence_ms, None));
                 return true;
             }
         };
-        let may_hold =
-            wins_election || !record.is_upgrading(self.now_ms) || record.has_exception(&origin.replica);
-        self.plan.decisions[at] = lease.decide(&sent, target, may_hold, self.timeouts);
-        let has_passed = lease.has_passed(xxh3_64(record.replica.as_bytes()), replica);
-        self.written_bytes += key.len() + lease.encoded_len();
+        lease.make_room(replica, if self.has_room(BYTES_MAX_FOR_WRITER) { WRITERS_MAX } else { WRITERS_MIN });
+        let decided = lease.decide(&sent, target, candidacy, self.timeouts);
+        let is_elected_overdue = lease
+            .writer(xxh3_64(record.replica.as_bytes()))
+            .and(decided.standing.interval_ms)
+            .is_some_and(|interval_ms| silence_ms >= self.timeouts.after_pause_ms(interval_ms));
+        if matches!(decided.need, Need::Renewal | Need::Confirmation) {
+            self.written_bytes += key.len() + lease.encoded_len();
+            self.plan.urgent.insert(key.clone());
+        }
+        self.plan.decisions[at] = decided;
         self.plan.leases.insert(key.clone(), lease);
         self.plan.notes.push((key, sent));
-        has_passed
+        decided.is_hand_over || (decided.standing.is_holder && is_elected_overdue)
     }
 }

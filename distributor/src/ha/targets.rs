@@ -21,6 +21,11 @@ pub(super) struct Target {
     has_up: bool,
 }
 
+/// The row and the time of each float and histogram.
+pub(super) fn sample_times(rows: &Rows) -> impl Iterator<Item = (u32, i64)> {
+    rows.samples.iter().map(|s| (s.row, s.t)).chain(rows.histograms.iter().map(|h| (h.row, h.t)))
+}
+
 /// Returns the targets, and for each row the index of its target. `keys` has each row's origin and key.
 pub(super) fn group(
     rows: &Rows,
@@ -44,24 +49,17 @@ pub(super) fn group(
         targets[at].has_up |= key.is_up();
         Some(at as u32)
     }));
-    let samples = rows.samples.iter().map(|sample| (sample.row, sample.t));
-    for (row, time_ms) in samples.chain(rows.histograms.iter().map(|histogram| (histogram.row, histogram.t)))
-    {
+    for (row, time_ms) in sample_times(rows) {
         let Some((at, (_, key))) = of_row[row as usize].zip(keys[row as usize]) else { continue };
         let time_ms = if time_ms.saturating_sub(now_ms) > AHEAD_MS_MAX { now_ms } else { time_ms };
         let target = &mut targets[at as usize];
         target.oldest_ms = target.oldest_ms.min(time_ms);
-        match &mut target.progress {
-            Some(progress) => progress.observe(key.series(), time_ms),
-            None => target.progress = Some(Progress::new(key.series(), time_ms, now_ms)),
-        }
+        let sample = Progress::new(key.series(), time_ms, now_ms);
+        target.progress.get_or_insert(sample).merge(&sample);
     }
     let with_up: HashMap<u64, usize> =
         targets.iter().filter(|target| target.has_up).map(|target| (target.hash, target.origin)).collect();
     for target in &mut targets {
-        if let Some(progress) = &mut target.progress {
-            progress.finish(target.oldest_ms);
-        }
         target.scraper = with_up.get(&target.hash).copied().filter(|_| !target.has_up);
     }
     (targets, of_row)

@@ -15,6 +15,7 @@ use tokio::{sync::Mutex, time::timeout};
 
 use super::{
     election::{HA_PREFIX, Need, Record, Timeouts, age_ms, prefix},
+    kept::Kept,
     notes::Notes,
     plan::{Plan, Request, plan},
 };
@@ -30,7 +31,8 @@ const SWEPT_MAX: usize = 10_000;
 
 /// A distributor's client of the elections.
 pub(crate) struct Tracker {
-    store: Store,
+    pub(super) store: Store,
+    pub(super) kept: Kept,
     notes: Arc<Notes>,
     started_ms: i64,
     /// When the store last failed.
@@ -42,6 +44,7 @@ impl Tracker {
     pub(crate) fn new(store: Store, started_ms: i64) -> Self {
         Self {
             store,
+            kept: Kept::default(),
             notes: Arc::default(),
             started_ms,
             failed_ms: AtomicI64::new(i64::MIN),
@@ -152,7 +155,7 @@ impl Distributor {
                 transaction.delete(prefix(tenant));
             }
             plan.elections.iter().for_each(|(key, record)| transaction.put(key, record.encode_to_vec()));
-            plan.leases.iter().for_each(|(key, lease)| transaction.put(key, lease.encode_to_vec()));
+            plan.urgent.iter().for_each(|key| transaction.put(key, plan.leases[key].encode_to_vec()));
             Ok(Ok(plan))
         };
         Ok(tracker.store.update(change).await?.inspect(|plan| {

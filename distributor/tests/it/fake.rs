@@ -11,7 +11,7 @@ use std::{
 use async_trait::async_trait;
 use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
-use sextant_model::{Exemplar, Histogram, Labels, MetricMetadata, SeriesSet, TenantId};
+use sextant_model::{Exemplar, Histogram, Labels, MetricMetadata, SeriesBuf, SeriesSet, TenantId};
 use sextant_proto::{
     AppendOutcome, BatchGuard, DeltaValue, ExemplarSeries, FormatVersion, LogBatch, MetadataEntry,
     NEW_SERIES_BASE, Refusal, RefusalKind, SERIES_DELTA, SelectRequest, ShardClient, ShardError, ShardId,
@@ -62,6 +62,7 @@ pub struct State {
     failures: Vec<Failure>,
     /// Only assigns refs, and stores nothing.
     is_forgetful: bool,
+    pub fails_reads: bool,
     pub stored: BTreeMap<(String, Labels), Stored>,
     /// Tenant, family and metadata, in order of arrival.
     pub metadata: Vec<(String, String, MetricMetadata)>,
@@ -459,8 +460,28 @@ impl ShardClient for Fake {
         self.lock().append(shard, &batch)
     }
 
-    async fn select(&self, _: ShardId, _: SelectRequest) -> Result<SeriesSet, ShardError> {
-        Err(not_for_reading())
+    async fn select(&self, shard: ShardId, request: SelectRequest) -> Result<SeriesSet, ShardError> {
+        let (state, mut set) = (self.lock(), SeriesSet::new());
+        if state.fails_reads {
+            return Err(not_for_reading());
+        }
+        for ((tenant, labels), stored) in &state.stored {
+            if tenant == request.tenant.as_str()
+                && request
+                    .matchers
+                    .iter()
+                    .all(|matcher| matcher.matches(labels.get(&matcher.name).unwrap_or("")))
+                && state.places[labels].contains(&shard.0)
+            {
+                let in_range =
+                    stored.samples.iter().filter(|(t, ..)| (request.start..=request.end).contains(t));
+                let (t, v) = BTreeMap::from_iter(in_range.map(|(t, bits, _)| (*t, f64::from_bits(*bits))))
+                    .into_iter()
+                    .unzip();
+                set.push(labels.clone(), &SeriesBuf { t, v, ..SeriesBuf::default() });
+            }
+        }
+        Ok(set)
     }
 
     async fn series(&self, _: ShardId, _: SelectRequest) -> Result<Vec<Labels>, ShardError> {

@@ -1,5 +1,6 @@
 //! HA pairs, through two distributors that share shards, a store and a clock.
 
+mod gaps;
 mod scrapes;
 mod sites;
 
@@ -58,6 +59,14 @@ impl Pair {
         (Bench { fake: self.fake.clone(), distributor: Arc::new(distributor) }, link)
     }
 
+    /// Starts a distributor that has been idle since a second.
+    fn start_at(&self, second: i64) -> (Bench, Arc<Link>) {
+        let now = self.clock.swap(second, SeqCst);
+        let started = self.start();
+        self.clock.store(now, SeqCst);
+        started
+    }
+
     fn cut(&self, is_cut: bool) {
         self.distributors.iter().for_each(|(_, link)| link.is_cut.store(is_cut, SeqCst));
     }
@@ -66,9 +75,12 @@ impl Pair {
         self.distributors[via].0.send(&v1(series)).await
     }
 
-    /// Lets the distributors commit their notes, and sets the clock. Tokio's time must be paused.
+    /// Lets the distributors commit their notes and fill gaps, and sets the clock. Tokio's time must be paused.
     async fn advance(&self, second: i64) {
         tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+        for (bench, _) in &self.distributors {
+            bench.distributor.fill_ha_gaps().await;
+        }
         self.clock.store(second, SeqCst);
     }
 
@@ -239,7 +251,7 @@ async fn an_exporters_own_cluster_label_is_deduplicated_within_each_pair() {
                     let times = Vec::from_iter(pair.fake.lock().of(&series).samples.iter().map(|s| s.0));
                     assert_eq!(
                         times,
-                        [0, 10, 20, 51, 61],
+                        [0, 10, 20, 31, 41, 51, 61],
                         "{series} of {names:?}, {per_request} per request"
                     );
                 }
@@ -314,14 +326,14 @@ async fn a_target_fails_over_although_another_site_has_a_replica_of_the_same_nam
         let stored = pair.fake.lock().of(&format!("m{{cluster=\"search\", instance={site:?}}}")).samples;
         Vec::from_iter(stored.iter().map(|sample| sample.0))
     };
-    assert_eq!(times("eu"), Vec::from_iter([0, 10].into_iter().chain((41..=261).step_by(10))));
+    assert_eq!(times("eu"), Vec::from_iter([0, 10].into_iter().chain((21..=261).step_by(10))));
     assert_eq!(times("us"), Vec::from_iter((0..=260).step_by(10)));
 }
 
 #[tokio::test]
 async fn a_retry_after_a_failover_is_not_mistaken_for_the_first_attempt() {
     let pair = Pair::new("");
-    pair.check(&[(-8, 0, "a", 204), (0, 0, "a", 204)]).await;
+    pair.check(&[(0, 0, "a", 204)]).await;
     // Other series reach every shard.
     let request: Vec<_> = (0..20)
         .map(|i| Series::new(&[("__name__", "n"), ("i", &i.to_string())], 5, 0.0))
@@ -330,7 +342,7 @@ async fn a_retry_after_a_failover_is_not_mistaken_for_the_first_attempt() {
     assert_eq!(pair.send(0, &request).await.status, 202);
     pair.clock.store(30, SeqCst);
     assert_eq!(pair.send(1, &request).await.status, 204);
-    assert_eq!(pair.stored("c"), [(-8, 'a'), (0, 'a'), (5, 'b')]);
+    assert_eq!(pair.stored("c"), [(0, 'a'), (5, 'b')]);
 }
 
 #[tokio::test]
@@ -419,7 +431,7 @@ async fn otlp_shares_the_election_and_tenants_do_not() {
 #[tokio::test]
 async fn after_downtime_the_elected_replica_has_another_failover_timeout() {
     let mut pair = Pair::new("");
-    pair.check(&[(-8, 0, "a", 204), (0, 0, "a", 204)]).await;
+    pair.check(&[(0, 0, "a", 204)]).await;
     pair.clock.store(35, SeqCst);
     pair.distributors[0] = pair.start();
     pair.check(&[(36, 0, "b", 503), (64, 0, "a", 204), (65, 0, "b", 202)]).await;

@@ -53,6 +53,29 @@ fn a_pair_counts_once_and_its_election_survives_a_kill() {
     wait_for_replica(&sextant, "a");
 }
 
+#[test]
+fn a_failover_continues_each_series_where_it_has_ended_in_a_block() {
+    let dir = tempfile::tempdir().unwrap();
+    let sextant =
+        Sextant::start(dir.path(), &["--agent.host-metrics=false", &set_limits(dir.path(), "1h")], None);
+    let write = |replica: &str, queue: &str, seconds: std::ops::Range<i64>| {
+        let labels = [("__name__", "ha"), ("__replica__", replica), ("cluster", "c"), ("queue", queue)];
+        let late = i64::from(replica == "b");
+        let samples = seconds.map(|second| (1000 * second + 100 * late, (10 * second - late) as f64));
+        let body = remote_write(&[(labels.map(|(n, v)| (n, v.to_owned())).into(), samples.collect())]);
+        sextant.post("/api/v1/push", "application/x-protobuf", body).unwrap().0
+    };
+    assert_eq!([write("a", "fast", 1..11), write("a", "slow", 1..7)], [204; 2]);
+    assert_eq!([write("b", "fast", 1..20), write("b", "slow", 1..21)], [202; 2]);
+    sextant.flush(false);
+    set_limits(dir.path(), "1s");
+    eventually("the failover", || (write("b", "fast", 20..21) == 204).then_some(()).ok_or(String::new()));
+    eventually("one sample a second", || {
+        let whole = sextant.query("count_over_time(ha[1m]) == 20 and resets(ha[1m]) == 0", 30);
+        whole.get(1).map(drop).ok_or_else(|| sextant.query("ha[1m]", 30).to_string())
+    });
+}
+
 /// A Prometheus that scrapes its own start time, which tells the replicas' samples apart.
 fn start_replica(dir: &Path, replica: &str, message: &str, distributor: &Sextant) -> (Process, String) {
     let port = free_port();
@@ -109,9 +132,26 @@ fn two_prometheus_servers_fail_over_across_distributors() {
     assert_eq!(exposed(&second.get("/metrics").1, "sextant_distributor_samples_total"), Some(0.0));
 
     drop(a);
+    let killed_s = std::time::UNIX_EPOCH.elapsed().unwrap().as_secs_f64();
     set_limits(dir.path(), "1s");
     wait_for_replica(first, "b");
     wait_for_changes("1");
+    // The failover has taken at least a second, and the standby's scrapes of that time are stored.
+    let path = format!("/api/v1/query?query={}", encode("process_start_time_seconds[1h]"));
+    let times = |data: &Value| {
+        Vec::from_iter(
+            data["result"][0]["values"].as_array().unwrap().iter().map(|pair| pair[0].as_f64().unwrap()),
+        )
+    };
+    let scraped = querier.client.get(format!("{url_of_b}{path}")).send().unwrap().text().unwrap();
+    let scraped = times(&serde_json::from_str::<Value>(&scraped).unwrap()["data"]);
+    eventually("every scrape", || {
+        let stored = times(&data(querier, &path));
+        let lost = scraped
+            .iter()
+            .find(|time| **time > killed_s && stored.iter().all(|other| (other - **time).abs() > 0.2));
+        lost.map_or(Ok(()), |time| Err(format!("{time} is not in {stored:?}")))
+    });
     let of_b = querier.client.get(format!("{url_of_b}/metrics")).send().unwrap().text().unwrap();
     assert_eq!(exposed(&of_b, "prometheus_remote_storage_samples_failed_total"), Some(0.0));
 }

@@ -12,6 +12,8 @@ use crate::send::{NOW_MS, Series};
 /// All times are seconds. A server spreads its series over its queues, each of which sends this often.
 const BATCH: i64 = 5;
 const QUEUES: usize = 2;
+const QUEUE_LAG_MAX: i64 = 45;
+const DISTRIBUTORS: usize = 3;
 const ROUNDS: i64 = 16;
 /// The round in which something happens to the first site.
 const EVENT: i64 = 5;
@@ -35,9 +37,14 @@ enum Layout {
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Event {
     Nothing,
-    Stop,
+    /// Either replica ends, and loses what it has queued.
+    Crash,
+    /// Before that, one queue of each replica falls behind.
+    CrashWithSlowQueues,
+    /// It comes back, after at least one scrape of each target.
+    Restart,
     /// The other replica's samples have always arrived late.
-    StopWithLag,
+    CrashWithLag,
     /// Both replicas are cut off, and then send their backlog.
     Outage,
 }
@@ -51,6 +58,7 @@ struct Target {
 
 struct Queue {
     phase: i64,
+    lag: i64,
     samples: Vec<(Labels, i64)>,
 }
 
@@ -103,7 +111,7 @@ fn servers(layout: Layout, intervals: &[i64], rng: &mut StdRng) -> [Server; 4] {
         });
         let targets = targets.collect();
         let queues =
-            std::array::from_fn(|_| Queue { phase: rng.random_range(0..BATCH), samples: Vec::new() });
+            std::array::from_fn(|_| Queue { phase: rng.random_range(0..BATCH), lag: 0, samples: Vec::new() });
         Server {
             site,
             replica,
@@ -125,15 +133,17 @@ impl Server {
         }
     }
 
-    async fn deliver(&mut self, pair: &Pair, second: i64, lag: i64, rng: &mut StdRng) {
+    async fn deliver(&mut self, pair: &Pair, second: i64, rng: &mut StdRng) {
         for queue in self.queues.iter_mut().filter(|queue| second % BATCH == queue.phase) {
-            let due = queue.samples.partition_point(|(_, time)| time + lag <= second);
+            let due = queue.samples.partition_point(|(_, time)| time + queue.lag <= second);
             let sample = |(labels, time): (Labels, i64)| {
-                Series::new(&Vec::from_iter(labels.iter()), NOW_MS + 1000 * time, 0.0)
+                // The second replica sees a counter a little later, as it does through a cache.
+                let value = time - 2 * self.replica as i64;
+                Series::new(&Vec::from_iter(labels.iter()), NOW_MS + 1000 * time, value as f64)
             };
             let request = Vec::from_iter(queue.samples.drain(..due).map(sample));
             if !request.is_empty() {
-                let answer = pair.send(rng.random_range(0..2), &request).await;
+                let answer = pair.send(rng.random_range(0..DISTRIBUTORS), &request).await;
                 assert!(answer.status < 300, "{answer:?}");
             }
         }
@@ -143,9 +153,16 @@ impl Server {
 async fn check(layout: Layout, event: Event, seed: u64, faults: &mut Vec<String>) {
     let mut rng = StdRng::seed_from_u64(seed);
     let intervals = Vec::from_iter(
-        (0..rng.random_range(1..4)).map(|_| [15, 30, 60, 60, 120, 300][rng.random_range(0..6)]),
+        (0..rng.random_range(1..4)).map(|_| [5, 15, 15, 30, 60, 60, 120, 300][rng.random_range(0..8)]),
     );
-    let (pair, round) = (Pair::new(""), *intervals.iter().max().unwrap());
+    let (mut pair, round) = (Pair::new(""), intervals.iter().copied().fold(15, i64::max));
+    pair.distributors.push(pair.start());
+    let (victim, crash) = (rng.random_range(0..2), EVENT * round + rng.random_range(0..round));
+    let down = match event {
+        Event::Nothing | Event::Outage => 0..0,
+        Event::Restart => crash..crash + rng.random_range(round..3 * round),
+        _ => crash..i64::MAX,
+    };
     let (mut servers, mut scrapes) = (servers(layout, &intervals, &mut rng), Scrapes::new());
     let mut reported_at_start = Vec::new();
     for second in 0..(ROUNDS + DELAY + 1) * round {
@@ -155,13 +172,19 @@ async fn check(layout: Layout, event: Event, seed: u64, faults: &mut Vec<String>
         }
         for server in &mut servers {
             let event = if server.site == "eu" { event } else { Event::Nothing };
-            let stops = matches!(event, Event::Stop | Event::StopWithLag) && server.replica == 0;
-            if second / round < if stops { EVENT } else { ROUNDS } {
+            let is_victim = server.site == "eu" && server.replica == victim;
+            if event == Event::CrashWithLag && !is_victim {
+                server.queues.iter_mut().for_each(|queue| queue.lag = DELAY * round);
+            } else if event == Event::CrashWithSlowQueues && second == 3 * round {
+                server.queues[0].lag = rng.random_range(0..QUEUE_LAG_MAX);
+            }
+            if is_victim && down.contains(&second) {
+                server.queues.iter_mut().for_each(|queue| queue.samples.clear());
+            } else if second / round < ROUNDS {
                 server.scrape(second, &mut scrapes);
             }
             if event != Event::Outage || !(EVENT..EVENT + DELAY).contains(&(second / round)) {
-                let lag = if event == Event::StopWithLag && !stops { DELAY * round } else { 0 };
-                server.deliver(&pair, second, lag, &mut rng).await;
+                server.deliver(&pair, second, &mut rng).await;
             }
         }
     }
@@ -169,10 +192,8 @@ async fn check(layout: Layout, event: Event, seed: u64, faults: &mut Vec<String>
         let samples = pair.fake.lock().of(&labels.to_string()).samples;
         let stored = Vec::from_iter(samples.iter().map(|sample| (sample.0 - NOW_MS) / 1000));
         let event = if labels.get("site") == Some("eu") { event } else { Event::Nothing };
-        // Until a third server has written, `site` may name the replica. What is dropped meanwhile must be reported.
-        let may_lack_first = layout == Layout::ExportersLabelAndAddress && !reported_at_start.is_empty();
-        let later = scraped.each_ref().map(|times| times[usize::from(may_lack_first)..].to_vec());
-        if !is_right(&stored, &scraped, event) && !is_right(&stored, &later, event) {
+        if !is_right(&stored, &scraped, event) || !samples.is_sorted_by_key(|sample| f64::from_bits(sample.1))
+        {
             faults.push(format!("{layout:?}, {event:?}, seed {seed}, {labels}: {stored:?} of {scraped:?}"));
         }
     }
@@ -184,29 +205,27 @@ async fn check(layout: Layout, event: Event, seed: u64, faults: &mut Vec<String>
 }
 
 fn reports(pair: &Pair, counter: &str) -> Vec<String> {
-    let (metrics, name) = (pair.metrics(0) + &pair.metrics(1), format!("sextant_tenant_ha_{counter}_total"));
+    let (metrics, name) = (
+        String::from_iter((0..DISTRIBUTORS).map(|via| pair.metrics(via))),
+        format!("sextant_tenant_ha_{counter}_total"),
+    );
     metrics.lines().filter(|line| line.starts_with(&name)).map(str::to_owned).collect()
 }
 
-/// Whether all scrapes of one replica are stored. After an event, those of the other one may follow.
+/// Whether each interval has one sample. Where the replica changes, the next sample is the one that is nearest to its due time.
 fn is_right(stored: &[i64], [first, second]: &[Vec<i64>; 2], event: Event) -> bool {
     let interval = first[1] - first[0];
-    let gap_max = match event {
+    let changes_max = match event {
         Event::Nothing => return stored == first || stored == second,
-        Event::Stop => (interval + 15).max(30) + interval + BATCH,
-        Event::StopWithLag | Event::Outage => interval * 3 / 2,
+        Event::Crash | Event::CrashWithLag => 1,
+        Event::Restart | Event::Outage | Event::CrashWithSlowQueues => 3,
     };
-    let continues = |old: &[i64], new: &[i64]| {
-        (1..stored.len()).any(|at| {
-            let gap = stored[at] - stored[at - 1];
-            old.starts_with(&stored[..at])
-                && new.ends_with(&stored[at..])
-                && (interval / 2..=gap_max).contains(&gap)
-        })
-    };
-    stored == second
-        || continues(first, second)
-        || (event == Event::Outage && (stored == first || continues(second, first)))
+    let changes = Vec::from_iter(stored.windows(2).map(|two| two[1] - two[0]).filter(|gap| *gap != interval));
+    let end = first.last().max(second.last()).unwrap();
+    stored.first().is_some_and(|time| *time < interval)
+        && stored.last().is_some_and(|time| time + interval > *end)
+        && changes.len() <= changes_max
+        && changes.iter().all(|gap| (interval..=3 * interval).contains(&(2 * gap)))
 }
 
 #[tokio::test(start_paused = true)]
@@ -222,7 +241,14 @@ async fn every_scrape_is_stored_once() {
             Layout::NameOfAPair,
             Layout::Cluster,
         ] {
-            for event in [Event::Nothing, Event::Stop, Event::StopWithLag, Event::Outage] {
+            for event in [
+                Event::Nothing,
+                Event::Crash,
+                Event::CrashWithSlowQueues,
+                Event::CrashWithLag,
+                Event::Restart,
+                Event::Outage,
+            ] {
                 seed += 1;
                 check(layout, event, seed, &mut faults).await;
             }

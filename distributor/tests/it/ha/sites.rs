@@ -141,9 +141,11 @@ async fn one_request_may_hold_thousands_of_pairs() {
 
 #[tokio::test(start_paused = true)]
 async fn a_replica_that_returns_fills_the_gap_of_its_failover() {
-    let (pair, [series, _]) = (Pair::new(""), scraped("eu", 0));
+    let (mut pair, [series, _]) = (Pair::new(""), scraped("eu", 0));
     for round in 0..PHASE {
         pair.advance(round * INTERVAL).await;
+        // The standby's earlier requests end with their distributor.
+        pair.distributors[1] = pair.start_at(0);
         if round < PHASE / 2 {
             pair.scrape(0, "a", &series, round * INTERVAL).await;
         }
@@ -209,7 +211,7 @@ async fn samples_that_an_exporter_dates_back_continue_after_a_failover() {
     }
     let count =
         |name| pair.fake.lock().of(&format!(r#"{name}{{cluster="c", job="cloud"}}"#)).samples.len() as i64;
-    assert_eq!(["up", "late"].map(count), [PHASE - 1; 2]);
+    assert_eq!(["up", "late"].map(count), [PHASE; 2]);
 }
 
 #[tokio::test(start_paused = true)]
