@@ -32,6 +32,17 @@ pub fn parse_group(file: &str, text: &str, default: QueryLanguage) -> Result<Rul
     findings.finish(group.unwrap_or_default())
 }
 
+/// Whether a text has a PrometheusRule manifest.
+pub fn has_manifest(text: &str) -> bool {
+    #[derive(serde::Deserialize)]
+    struct Manifest {
+        kind: String,
+    }
+    documents(text).any(|(_, text)| {
+        yaml::from_str::<Manifest>(text).is_ok_and(|manifest| manifest.kind == "PrometheusRule")
+    })
+}
+
 fn read_file(mut findings: Findings, text: &str) -> Result<Vec<RuleGroup>, RuleErrors> {
     let mut groups = Vec::new();
     let mut read = |document, lines_before| {

@@ -26,7 +26,7 @@ pub use alerts::{AlertState, Change, ChangeKind, RESOLVED_RETENTION, RuleAlert};
 pub use backfill::Backfill;
 pub use error::{RuleError, RuleErrors};
 pub use evaluator::{Environment, Evaluation, GroupEvaluator};
-pub use file::{fuzz_rule_file, parse_file, parse_file_ignoring_unknown_keys, parse_group};
+pub use file::{fuzz_rule_file, has_manifest, parse_file, parse_file_ignoring_unknown_keys, parse_group};
 pub use group::{Rule, RuleGroup, RuleId, RuleKind};
 pub use inputs::Inputs;
 pub use language::{detect_language, language_name};

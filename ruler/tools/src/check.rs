@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, io::IsTerminal, process::ExitCode};
 
 use anyhow::{Result, ensure};
 use clap::{ArgMatches, Command};
-use sextant_rules::{RuleGroup, RuleKind};
+use sextant_rules::{RuleGroup, RuleKind, has_manifest};
 
 use crate::{files, flag, print};
 
@@ -29,8 +29,17 @@ pub fn run(matches: &ArgMatches) -> Result<ExitCode> {
     let (mut failed, mut warned) = (false, false);
     for path in paths {
         let name = files::name(&path);
-        match files::load(&path, files::language(matches), matches.get_flag("ignore-unknown-fields")) {
-            Ok(groups) => {
+        let loaded = files::read(&path).and_then(|text| {
+            let groups = files::parse(
+                &path,
+                &text,
+                files::language(matches),
+                matches.get_flag("ignore-unknown-fields"),
+            )?;
+            Ok((groups, has_manifest(&text)))
+        });
+        match loaded {
+            Ok((groups, is_object)) => {
                 for duplicate in duplicates(&groups) {
                     eprintln!("warning: {name}: {duplicate}");
                     warned = true;
@@ -38,7 +47,8 @@ pub fn run(matches: &ArgMatches) -> Result<ExitCode> {
                 for (group, rule) in
                     groups.iter().flat_map(|group| std::iter::repeat(group).zip(&group.rules))
                 {
-                    if let Some(warning) = group.warning(rule) {
+                    let of_object = if is_object { rule.object_warnings() } else { Default::default() };
+                    for warning in of_object.iter().map(String::as_str).chain(group.warning(rule)) {
                         eprintln!("warning: {name}: {:?} {warning}", rule.name);
                     }
                 }

@@ -75,6 +75,15 @@ pub fn read(path: &Path) -> Result<String> {
 }
 
 pub fn load(path: &Path, default: QueryLanguage, ignore_unknown_keys: bool) -> Result<Vec<RuleGroup>> {
+    parse(path, &read(path)?, default, ignore_unknown_keys)
+}
+
+pub fn parse(
+    path: &Path,
+    text: &str,
+    default: QueryLanguage,
+    ignore_unknown_keys: bool,
+) -> Result<Vec<RuleGroup>> {
     let parse = if ignore_unknown_keys { parse_file_ignoring_unknown_keys } else { parse_file };
-    Ok(parse(&name(path), &read(path)?, default)?)
+    Ok(parse(&name(path), text, default)?)
 }

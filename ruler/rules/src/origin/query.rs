@@ -11,7 +11,7 @@ use sextant_proto::{
 use super::{
     DISPLACED, Kind, ORIGIN_LABEL, OWN_CLUSTER, Origin,
     census::Facts,
-    reading::{NamedLabels, mentions_stored, names_stored},
+    reading::{MENTION_REMARK, NamedLabels, mentions_stored, names_stored},
     rename,
     rewrite::{self, Added, Fallback, quoted},
 };
@@ -158,9 +158,7 @@ impl Query {
             }
         }
         if self.has_mention {
-            self.remarks.push(format!(
-                r#"mentions {OWN_CLUSTER} outside its query, which shows it the stored labels only below compatibility level 0.5; the matcher {OWN_CLUSTER}=~".*" always does"#
-            ));
+            self.remarks.push(MENTION_REMARK.to_owned());
         }
         self.remarks.sort_unstable();
         self.remarks.dedup();

@@ -2,10 +2,35 @@
 
 use std::collections::BTreeSet;
 
-use sextant_promql::parse_expr;
+use sextant_promql::{parse_expr, selectors};
+use sextant_proto::QueryLanguage;
 
 use super::{OWN_CLUSTER, rewrite::names_label};
-use crate::Rule;
+use crate::{CLUSTER_LABEL, Rule};
+
+pub(super) const MENTION_REMARK: &str = r#"mentions exported_cluster outside its query, which shows it the stored labels only below compatibility level 0.5; the matcher exported_cluster=~".*" always does"#;
+
+impl Rule {
+    /// What may surprise its author if it is in a PrometheusRule object, as far as that is known without series. Each continues "This rule".
+    pub fn object_warnings(&self) -> BTreeSet<String> {
+        let mut warnings = BTreeSet::new();
+        let Some(expr) = parse_expr(&self.expr).ok().filter(|_| self.language == QueryLanguage::PromQl)
+        else {
+            return warnings;
+        };
+        for matcher in selectors(&expr).into_iter().flat_map(|selector| &selector.matchers) {
+            if matcher.name == CLUSTER_LABEL && !matcher.matches_empty() {
+                warnings.insert(format!(
+                    "selects nothing with {matcher} unless that matches an exporter's own label or the name of the object's cluster"
+                ));
+            }
+        }
+        if mentions_stored(self) && !names_stored(&self.expr, self) {
+            warnings.insert(MENTION_REMARK.to_owned());
+        }
+        warnings
+    }
+}
 
 /// The names that a template uses as a field or a string, as in `$labels.cluster` and `label "cluster"`.
 #[derive(Default)]

@@ -379,3 +379,20 @@ async fn the_deepest_expression_is_rewritten() {
     let expr = vec!["m"; sextant_promql::MAX_DEPTH - 1].join(" + ");
     assert_eq!(seen(in_eu(showing([expr]), &[r#"m{cluster="eu"} 1x9"#])).await.len(), 1);
 }
+
+#[test]
+fn a_manifest_is_checked_without_series() {
+    for (expr, expected) in [
+        ("m + m{cluster=''} + m{exported_cluster='db'}", ""),
+        ("rate(m{cluster='us'}[5m])", r#"selects nothing with cluster="us""#),
+        ("m # exported_cluster", "below compatibility level 0.5"),
+    ] {
+        let warnings = String::from_iter(showing([expr]).rules[0].object_warnings());
+        assert!(
+            warnings.contains(expected) && warnings.is_empty() == expected.is_empty(),
+            "{expr}: {warnings}"
+        );
+    }
+    let texts = ["# A comment\n---\nkind: PrometheusRule\nspec: {}", "# kind: PrometheusRule\ngroups: []"];
+    assert_eq!(texts.map(sextant_rules::has_manifest), [true, false]);
+}

@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 use sextant_kubernetes::Verdict;
-use sextant_promql::{Expr, VectorSelector};
+use sextant_promql::{VectorSelector, selectors};
 use sextant_proto::QueryLanguage;
-use sextant_rules::{CLUSTER_LABEL, RuleGroup, parse_file};
+use sextant_rules::{RuleGroup, parse_file};
 
 use super::Settings;
 
@@ -43,10 +43,9 @@ fn judge(settings: &Settings<'_>, loaded: Result<Vec<RuleGroup>, String>, is_obj
     for (group, rule) in groups.iter().flat_map(|group| std::iter::repeat(group).zip(&group.rules)) {
         let parsed = sextant_promql::parse_expr(&rule.expr).ok();
         let changes = parsed.iter().flat_map(selectors).filter_map(|selector| change(settings, selector));
-        let of_cluster = parsed.iter().filter(|_| is_object).flat_map(selectors).filter_map(cluster_remark);
-        for remark in
-            changes.chain(of_cluster).chain(group.warning(rule).map(|warning| format!("this {warning}")))
-        {
+        let of_object = if is_object { rule.object_warnings() } else { BTreeSet::new() };
+        let warnings = of_object.iter().map(String::as_str).chain(group.warning(rule));
+        for remark in changes.chain(warnings.map(|warning| format!("this {warning}"))) {
             remarks.entry(remark).or_default().insert(&rule.name);
         }
     }
@@ -58,23 +57,6 @@ fn judge(settings: &Settings<'_>, loaded: Result<Vec<RuleGroup>, String>, is_obj
         };
         format!("{}{more}: {remark}", Vec::from_iter(names.into_iter().take(NAMES_MAX)).join(", "))
     }))
-}
-
-fn selectors(expr: &Expr) -> Vec<&VectorSelector> {
-    match expr {
-        Expr::VectorSelector(selector) => vec![selector],
-        Expr::MatrixSelector(range) => vec![&range.selector],
-        other => other.children().into_iter().flat_map(selectors).collect(),
-    }
-}
-
-/// An object reads only its own cluster, whose name and series are not known here.
-fn cluster_remark(selector: &VectorSelector) -> Option<String> {
-    let matcher =
-        selector.matchers.iter().find(|matcher| matcher.name == CLUSTER_LABEL && !matcher.matches_empty())?;
-    Some(format!(
-        "{matcher} selects nothing unless it matches an exporter's own label or the name of the object's cluster"
-    ))
 }
 
 /// Why a selector may find other series than it did.
