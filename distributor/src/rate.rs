@@ -2,6 +2,7 @@
 
 mod demand;
 mod exchange;
+mod queues;
 mod samples;
 #[cfg(test)]
 mod tests;
@@ -10,11 +11,14 @@ use hashbrown::HashMap;
 use parking_lot::Mutex;
 use sextant_model::TenantId;
 use sextant_proto::{ErrorClass, TenantLimits, WriteError};
-use sextant_shares::{Bucket, Place, Request, Verdict};
+use sextant_shares::{Bucket, Request, Verdict};
 use sextant_tables::{profiles, spans};
 
-pub(crate) use self::demand::Demand;
-use self::exchange::Unreported;
+pub(crate) use self::{demand::Demand, queues::with_sender};
+use self::{
+    exchange::Unreported,
+    queues::{Queues, Source},
+};
 use crate::RequestError;
 
 /// How often idle buckets are dropped.
@@ -36,17 +40,12 @@ pub(crate) struct Rates(Mutex<State>);
 #[derive(Default)]
 struct State {
     /// By `TENANT/SIGNAL`.
-    buckets: HashMap<String, (Bucket, RemotePlaces)>,
+    buckets: HashMap<String, Bucket>,
+    /// By the same key. They outlast an idle bucket.
+    queues: HashMap<String, Queues>,
     /// Set if the limits apply to all distributors together.
     unreported: Option<Unreported>,
     swept_ms: i64,
-}
-
-/// The places whose rows other processes have sent to a bucket. While there is only one, its retries hold up nobody, so it loses nothing.
-#[derive(Default)]
-struct RemotePlaces {
-    first: Option<Place>,
-    are_several: bool,
 }
 
 impl Rates {
@@ -57,19 +56,16 @@ impl Rates {
         limits: &TenantLimits,
         limit: Limit,
         mut request: Request<'_>,
-        is_local: bool,
+        source: Source,
         now_ms: i64,
     ) -> Verdict {
         let ((_, rate, burst), key) = (limit.of(limits), format!("{}/{}", tenant.as_str(), limit.signal()));
         let mut state = self.0.lock();
-        let (bucket, remote) = state.bucket(&key, rate, now_ms);
-        if !is_local {
-            for (place, _) in request.parts {
-                remote.are_several |= *remote.first.get_or_insert(*place) != *place;
-            }
-            request.may_shed &= remote.are_several;
+        if let Source::Remote(id) = source {
+            request.may_shed &=
+                state.queues.entry_ref(key.as_str()).or_default().is_shared(id, request.parts, now_ms);
         }
-        let verdict = bucket.admit(request, burst);
+        let verdict = state.bucket(&key, rate, now_ms).admit(request, burst);
         if let Some(unreported) = &mut state.unreported {
             for (index, &(place, tokens)) in request.parts.iter().enumerate() {
                 if verdict.accepts(index) {
@@ -82,10 +78,11 @@ impl Rates {
 }
 
 impl State {
-    fn bucket(&mut self, key: &str, rate: f64, now_ms: i64) -> (&mut Bucket, &mut RemotePlaces) {
+    fn bucket(&mut self, key: &str, rate: f64, now_ms: i64) -> &mut Bucket {
         if now_ms.abs_diff(self.swept_ms) >= SWEEP_EVERY_MS {
             self.swept_ms = now_ms;
-            self.buckets.retain(|_, (bucket, _)| {
+            self.queues.retain(|_, queues| queues.sweep(now_ms));
+            self.buckets.retain(|_, bucket| {
                 bucket.refill(bucket.rate(), now_ms);
                 !bucket.is_idle()
             });
@@ -93,10 +90,9 @@ impl State {
                 unreported.retain(|key| self.buckets.contains_key(key));
             }
         }
-        let new = || (Bucket::new(rate, now_ms), RemotePlaces::default());
-        let (bucket, remote) = self.buckets.entry_ref(key).or_insert_with(new);
+        let bucket = self.buckets.entry_ref(key).or_insert_with(|| Bucket::new(rate, now_ms));
         bucket.refill(rate, now_ms);
-        (bucket, remote)
+        bucket
     }
 }
 

@@ -35,7 +35,7 @@ pub use self::{
     logs::with_probes,
     otlp::{is_otlp_request, status_errors},
 };
-use crate::{Distributor, RemoteWriteHeaders, otlp::OtlpOptions, reject_options};
+use crate::{Distributor, RemoteWriteHeaders, otlp::OtlpOptions, rate::with_sender, reject_options};
 
 /// Adds the routes and listeners of all write protocols.
 pub async fn mount(
@@ -102,7 +102,7 @@ async fn serve_write(
 ) -> Result<Response, WriteError> {
     let handler =
         |request| body::serve(BodyKind::Write, distributor.max_request_bytes(tenant), request, next);
-    let served = bulk::serve(distributor, tenant, request, handler).await;
+    let served = bulk::serve(distributor, tenant, request, |request| with_sender(request, handler)).await;
     served.inspect_err(|e| distributor.usage().failed(tenant, e))
 }
 

@@ -5,7 +5,10 @@ use sextant_model::TenantId;
 use sextant_proto::{TenantLimits, WriteError};
 use sextant_shares::{Place, Request, Verdict};
 
-use super::Limit;
+use super::{
+    Limit,
+    queues::{QueueId, Source},
+};
 use crate::{Distributor, tags::UNKNOWN, usage::Reason};
 
 /// Of one request. Further places count as one without names.
@@ -124,7 +127,8 @@ impl Distributor {
         let period_ms = 2 * (demand.age_ms / rows as i64 - (demand.now_ms - time_ms));
         let request =
             Request { parts: &placed, later: later as f64, time_ms, period_ms, has_begun, may_shed };
-        let wait_s = match self.rates.admit(tenant, limits, limit, request, is_local, now_ms) {
+        let source = if is_local { Source::Local } else { Source::Remote(QueueId::current(tenant)) };
+        let wait_s = match self.rates.admit(tenant, limits, limit, request, source, now_ms) {
             Verdict::Accept => return Ok(()),
             Verdict::Wait(seconds) => Some(seconds),
             Verdict::Shed(is_shed) => {

@@ -172,7 +172,7 @@ impl Exchange<'_> {
             }
             for Use { key, rate, amounts } in report.uses {
                 let mut state = self.rates.0.lock();
-                let (bucket, _) = state.bucket(&key, rate, now_ms);
+                let bucket = state.bucket(&key, rate, now_ms);
                 for Amount { cluster, namespace, tokens } in amounts {
                     // With a share of its own, a namespace's load at one distributor cannot starve its senders at another.
                     let place = Place::from_hashes(cluster, namespace).part(report.distributor);

@@ -10,6 +10,7 @@ use sextant_kv::{
     Machine,
     testing::{Link, connect},
 };
+use sextant_shares::Place;
 use tokio::{
     task::JoinHandle,
     time::{Instant, sleep},
@@ -68,7 +69,7 @@ impl World {
                             &limits,
                             Limit::Samples,
                             request,
-                            false,
+                            Source::Remote(None),
                             now_ms,
                         ) {
                             Verdict::Shed(_) => unreachable!("the request does not allow that"),
@@ -92,18 +93,36 @@ impl World {
 #[test]
 fn a_flood_is_shed_only_if_another_namespace_may_wait_behind_it() {
     let limits = TenantLimits { ingestion_rate: 10.0, ..TenantLimits::default() };
-    for is_bystander_local in [false, true] {
+    let [first, second] = [1, 2].map(|id| Source::Remote(Some(queues::QueueId(id))));
+    let unknown = Source::Remote(None);
+    // The flood's sender, the other namespace's, and how long ago the flood's sender had a third one.
+    let cases = [
+        (unknown, Source::Local, None, false),
+        (unknown, unknown, None, true),
+        (unknown, second, None, true),
+        (first, first, None, true),
+        (first, second, None, false),
+        (first, unknown, None, false),
+        (first, second, Some(600_000), true),
+        (first, second, Some(7_200_000), false),
+    ];
+    for (case, (noisy, shop, earlier_ms, is_shed)) in cases.into_iter().enumerate() {
         let rates = Rates::default();
-        let admit = |namespace, tokens, is_local| {
+        let admit = |namespace, tokens, source, time_ms: i64| {
             let parts = &[(Place::new("eu", namespace), tokens)];
-            let request = Request { parts, may_shed: true, ..Request::default() };
-            rates.admit(&TenantId::anonymous(), &limits, Limit::Samples, request, is_local, 0)
+            let request = Request { parts, time_ms, may_shed: true, ..Request::default() };
+            rates.admit(&TenantId::anonymous(), &limits, Limit::Samples, request, source, time_ms)
         };
-        assert_eq!(admit("noisy", 1000.0, false), Verdict::Accept);
-        assert_eq!(admit("shop", 1.0, is_bystander_local), Verdict::Accept);
-        match admit("noisy", 1000.0, false) {
-            Verdict::Wait(_) => assert!(is_bystander_local),
-            verdict => assert_eq!((verdict, is_bystander_local), (Verdict::Shed(vec![true]), false)),
+        if earlier_ms.is_some() {
+            admit("bank", 1.0, noisy, 0);
+            admit("noisy", 1.0, noisy, 0);
+        }
+        let now_ms = earlier_ms.unwrap_or(0);
+        assert_eq!(admit("noisy", 1000.0, noisy, now_ms), Verdict::Accept);
+        assert_eq!(admit("shop", 1.0, shop, now_ms), Verdict::Accept);
+        match admit("noisy", 1000.0, noisy, now_ms) {
+            Verdict::Wait(_) => assert!(!is_shed, "{case}"),
+            verdict => assert_eq!((verdict, is_shed), (Verdict::Shed(vec![true]), true), "{case}"),
         }
     }
 }

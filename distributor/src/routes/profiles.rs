@@ -7,6 +7,7 @@ use axum::{
     body::Bytes,
     extract::State,
     http::{HeaderMap, StatusCode, Uri},
+    middleware::{Next, from_fn},
     response::{IntoResponse, Response},
     routing::MethodRouter,
 };
@@ -22,6 +23,7 @@ use super::traces::{failure, tenant};
 use crate::{
     Distributor,
     profiles::{Decoder, parca},
+    rate::with_sender,
 };
 
 pub fn ingest_routes(distributor: Arc<Distributor>) -> Router {
@@ -65,6 +67,9 @@ pub fn rpc_routes(distributor: &Arc<Distributor>, tenants: TenantResolver) -> Ro
         )
         .mount(routes::PARCA_WRITE_STREAM, stream)
         .mount(routes::PARCA_OFFER_SYMBOLS, service.unary(parca::decline_symbols))
+        .route_layer(from_fn(|request: axum::extract::Request, next: Next| {
+            with_sender(request, |request| next.run(request))
+        }))
 }
 
 fn method<T>(service: &Service, distributor: &Arc<Distributor>, decoder: Decoder) -> MethodRouter

@@ -100,6 +100,19 @@ fn a_mixed_request_loses_only_the_rows_of_the_flood() {
 }
 
 #[test]
+fn a_flood_with_a_sender_of_its_own_is_asked_to_wait() {
+    let backend = Backend::start(RATES);
+    for signal in SIGNALS {
+        send(&backend.api("bank"), signal, 0, &[("bank", 2000)]);
+        send(&backend.api("shop"), signal, 1, &[("shop", 1)]);
+        let reply = send(&backend.api("bank"), signal, 2, &[("bank", 2000)]);
+        assert!(reply.contains("ingestion_burst") && !reply.contains("partialSuccess"), "{signal}: {reply}");
+        send(&backend.api("shop"), signal, 3, &[("shop", 1)]);
+    }
+    assert_eq!(["shop", "bank"].map(|team| backend.counts(team)), [[2; 3], [2000; 3]]);
+}
+
+#[test]
 fn a_flood_does_not_block_an_agents_buffer() {
     let (backend, otlp) = (Backend::start(RATES), free_address());
     let token = format!("--agent.token-file={}/all", backend.dir.path().display());
