@@ -1,5 +1,7 @@
 //! The roles of a process, and the data that the overview page shows about them.
 
+mod conflicts;
+
 use std::{collections::HashSet, sync::Arc};
 
 use anyhow::{Context, Result};
@@ -146,6 +148,7 @@ impl Overview {
         if let Some(found) = self.compactor.problems() {
             problems.extend([found.held, found.dropped, found.full].concat());
         }
+        problems.extend(self.conflicts().await);
         Ok(json!({
             "version": cli::version(),
             "ready": obstacles.is_empty(),

@@ -45,6 +45,15 @@ pub(crate) enum Written {
     Late,
 }
 
+/// What the last rows show of a member's values.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Trend {
+    NeverFell,
+    Fell,
+    /// The member has gaps in these rows, and may have new values before them.
+    Unknown,
+}
+
 /// Series that share timestamps, stored as open rows and sealed chunks.
 #[derive(Default)]
 pub(crate) struct Group {
@@ -128,9 +137,13 @@ impl Group {
         }
     }
 
-    /// For each member, whether its value fell within the last `count` open rows. If those do not reach back to `since`, a member
-    /// with gaps in them may have fallen too.
-    pub(crate) fn may_fall(&self, count: usize, since: i64) -> Vec<bool> {
+    /// The timestamps of the last `count` open rows.
+    pub(crate) fn last_times(&self, count: usize) -> Vec<i64> {
+        self.rows[self.rows.len().saturating_sub(count)..].iter().map(|row| row.t).collect()
+    }
+
+    /// Each member's trend within the last `count` open rows. Values from the time `since` on are new.
+    pub(crate) fn trends(&self, count: usize, since: i64) -> Vec<Trend> {
         let rows = &self.rows[self.rows.len().saturating_sub(count)..];
         let mut highest = vec![f64::NEG_INFINITY; self.len()];
         let (mut falls, mut rises) = (vec![0; self.len()], vec![0; self.len()]);
@@ -149,7 +162,11 @@ impl Group {
         falls
             .into_iter()
             .zip(rises)
-            .map(|(falls, rises)| falls > 0 || is_partial && rises < rows.len())
+            .map(|(falls, rises)| match falls {
+                _ if is_partial && falls + rises < rows.len() => Trend::Unknown,
+                0 => Trend::NeverFell,
+                _ => Trend::Fell,
+            })
             .collect()
     }
 

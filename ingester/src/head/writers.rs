@@ -3,9 +3,10 @@
 //! The apply loop only notes a sample that replaces another value. Writers with timestamps of their own leave their evidence in the
 //! stored samples, which a leader reads outside that loop. Only what has arrived of late counts, so a replay reports nothing old.
 
+mod overwrites;
 mod turns;
 
-use std::{cmp::Reverse, collections::BTreeMap};
+use std::{cell::LazyCell, cmp::Reverse, collections::BTreeMap};
 
 use foldhash::fast::RandomState;
 use hashbrown::HashMap;
@@ -13,20 +14,21 @@ use sextant_model::{Labels, MetricType, NO_START, ResetHint};
 use sextant_proto::volume::{key, place_of};
 use sextant_tables::Signal;
 
-use self::turns::{Kind, Point, RECENT, take_turns};
+pub(crate) use self::overwrites::Overwrites;
+use self::{
+    overwrites::Scrapes,
+    turns::{Kind, Point, RECENT, are_uneven, may_have_rhythm, take_turns},
+};
 use super::{
     Head, TenantHead,
+    group::Trend,
     histograms::{decode, sum_bits},
     series::{BESIDE, DELTA, HISTOGRAMS, SeriesRef},
-    side::Side,
     tenant::Rows,
 };
 
 type Map<K, V> = HashMap<K, V, RandomState>;
 
-/// The overwritten series that a partition remembers. Old ones make room for others.
-const OVERWRITES_MAX: usize = 10_000;
-const OVERWRITE_KEPT_MS: i64 = 5 * MINUTE_MS;
 /// The samples of a suspect that are read. They cover eight turns of 64 writers.
 const SAMPLES_MAX: usize = 512;
 /// Samples that are stored in the order of their arrival are taken from this many times as many.
@@ -37,13 +39,6 @@ const SLICE: usize = 256;
 /// The metrics that a shard names for a namespace, and for a tenant.
 const NAMESPACE_METRICS_MAX: usize = 10;
 const METRICS_MAX: usize = 1000;
-
-/// When each series last had a value replaced by another.
-#[derive(Default)]
-pub(crate) struct Overwrites {
-    at_ms: Map<SeriesRef, i64>,
-    pruned_ms: i64,
-}
 
 /// When a group last got samples, and the oldest timestamps among those of that minute and of its previous one.
 #[derive(Default)]
@@ -109,7 +104,12 @@ impl Head {
         let mut found = Map::default();
         for partition in self.after(0).iter().filter_map(|generation| generation.tenant(tenant)) {
             // Derived samples have the arrival time 0.
-            let mut search = Search { since_ms: since_ms.max(1), kind_of, falls: Vec::new() };
+            let mut search = Search {
+                since_ms: since_ms.max(1),
+                kind_of,
+                groups: Vec::new(),
+                scrapes: Scrapes::default(),
+            };
             search.run(&partition, &mut found);
         }
         let mut places = BTreeMap::<_, BTreeMap<_, _>>::new();
@@ -131,8 +131,16 @@ impl Head {
 struct Search<'a> {
     since_ms: i64,
     kind_of: &'a dyn Fn(&str) -> Kind,
-    /// The [`super::group::Group::may_fall`] of the groups that were visited.
-    falls: Vec<Option<Vec<bool>>>,
+    /// The groups that were visited.
+    groups: Vec<Option<GroupClues>>,
+    scrapes: Scrapes,
+}
+
+#[derive(Clone)]
+struct GroupClues {
+    /// By slot.
+    trends: Vec<Trend>,
+    has_uneven_times: bool,
 }
 
 impl Search<'_> {
@@ -140,11 +148,11 @@ impl Search<'_> {
         let all = partition.rows.read().refs();
         for first in all.clone().step_by(SLICE) {
             let rows = partition.rows.read();
-            self.falls.resize(rows.groups.len(), None);
+            self.groups.resize(rows.groups.len(), None);
             for series in (first..all.end.min(rows.refs().end)).take(SLICE) {
                 // The deltas of several writers add up.
                 if !rows.table.place(series).has(DELTA)
-                    && (rows.overwrites.at_ms.get(&series).is_some_and(|at_ms| *at_ms >= self.since_ms)
+                    && (rows.has_conflicting_values(series, self.since_ms, &mut self.scrapes)
                         || self.floats_take_turns(&rows, series)
                         || self.histograms_take_turns(&rows, series))
                 {
@@ -162,19 +170,24 @@ impl Search<'_> {
             return false;
         }
         let oldest = entry.arrivals.oldest.min(entry.arrivals.oldest_before);
-        let falls = self.falls[group as usize].get_or_insert_with(|| entry.group.may_fall(RECENT, oldest));
-        let fell = falls.get(usize::from(slot)) == Some(&true);
+        let clues = self.groups[group as usize].get_or_insert_with(|| GroupClues {
+            trends: entry.group.trends(RECENT, oldest),
+            has_uneven_times: are_uneven(&entry.group.last_times(RECENT)),
+        });
+        let trend = clues.trends.get(usize::from(slot)).copied();
+        let fell = trend == Some(Trend::Fell);
+        let fell_unevenly = fell && clues.has_uneven_times;
         let side = place.has(BESIDE).then(|| rows.sides.get(&series)).flatten();
         let side = side.filter(|side| side.arrival_ms >= self.since_ms);
         let kind = || (self.kind_of)(rows.labels(series).metric_name());
-        // After a late write, the last entries of a side may not be the newest.
-        let may_fall = |side: &Side| {
-            side.late_arrival_ms >= self.since_ms
-                || !rows.last_floats(series, RECENT).is_sorted_by_key(|point| point.value)
-        };
-        let is_suspect = rows.starts(series).is_some_and(|starts| starts.went_back(RECENT))
-            || fell && kind() != Kind::Gauge
-            || side.is_some_and(|side| kind() != Kind::Gauge && may_fall(side));
+        let recent = LazyCell::new(|| rows.last_floats(series, RECENT));
+        let may_fall = || fell || side.is_some() && !recent.is_sorted_by_key(|point| point.value);
+        let is_suspect = trend == Some(Trend::Unknown)
+            || rows.starts(series).is_some_and(|starts| starts.went_back(RECENT))
+            // After a late write, the last entries of a side may not be the newest.
+            || side.is_some_and(|side| side.late_arrival_ms >= self.since_ms)
+            || may_fall()
+                && (kind() != Kind::Gauge || (fell_unevenly || side.is_some()) && may_have_rhythm(&recent));
         if !is_suspect {
             return false;
         }
@@ -211,22 +224,6 @@ impl Search<'_> {
 }
 
 impl Rows {
-    pub(crate) fn note_overwrite(&mut self, series: SeriesRef) {
-        if self.arrival_ms == 0 || self.table.place(series).has(DELTA) {
-            return;
-        }
-        let Overwrites { at_ms, pruned_ms } = &mut self.overwrites;
-        if at_ms.len() >= OVERWRITES_MAX && self.arrival_ms.saturating_sub(*pruned_ms) > MINUTE_MS {
-            *pruned_ms = self.arrival_ms;
-            at_ms.retain(|_, at_ms| self.arrival_ms.saturating_sub(*at_ms) < OVERWRITE_KEPT_MS);
-        }
-        if at_ms.len() < OVERWRITES_MAX || at_ms.contains_key(&series) {
-            let before = at_ms.allocation_size();
-            at_ms.insert(series, self.arrival_ms);
-            self.memory += at_ms.allocation_size() - before;
-        }
-    }
-
     /// About the last `count` floats of a series, without staleness markers.
     fn last_floats(&self, series: SeriesRef, count: usize) -> Vec<Point> {
         let mut points = Vec::with_capacity(count);

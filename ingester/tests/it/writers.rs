@@ -11,7 +11,7 @@ use tempfile::TempDir;
 use crate::support::{Bench, config, now_ms};
 
 /// The names of the metrics say what happens to them. Those with several writers begin with `two`.
-const STORIES: [&str; 19] = [
+const STORIES: [&str; 29] = [
     "two_pods_total",
     "two_pods_of_one_age_total",
     "two_and_more_pods_total",
@@ -20,6 +20,16 @@ const STORIES: [&str; 19] = [
     "two_pods_with_starts",
     "two_declared_counters",
     "two_values_at_one_time",
+    "two_gauges",
+    "two_and_more_gauges",
+    "two_intervals_of_gauges",
+    "two_scraped_values_at_one_time",
+    "two_scraped_with_own_times",
+    "scraped_with_repeated_times_total",
+    "scraped_gauge_with_one_time",
+    "federated_gauge",
+    "irregular_gauge",
+    "blinking_gauge",
     "steady_total",
     "restarts_total",
     "restarts_with_starts_total",
@@ -88,6 +98,51 @@ fn generate(story: &str, random: &mut StdRng) -> Vec<Point> {
             let turn = random.random_range(12..20);
             (0..points.len()).filter(|at| at / turn % 2 == 1).for_each(|at| points[at] = other[at]);
         }
+        "two_gauges" | "two_and_more_gauges" | "two_intervals_of_gauges" => {
+            let interval_ms = if story.contains("intervals") {
+                [10_000, 30_000][random.random_range(0..2)]
+            } else {
+                INTERVAL_MS
+            };
+            let others = if story.contains("more") { random.random_range(2..6) } else { 1 };
+            for pod in 1..=others {
+                let offset_ms = if story == "two_gauges" { offset_ms } else { pod * 1100 };
+                points.extend(counter(random, pod, offset_ms, interval_ms, end_ms));
+            }
+            let noise = random.random_range(0..3000);
+            for point in &mut points {
+                point.value = (random.random_range(0..=noise) - point.start) as f64;
+            }
+        }
+        "two_scraped_values_at_one_time" => {
+            points.iter_mut().for_each(|point| point.t -= point.t % INTERVAL_MS);
+            points.push(Point { value: 3.0, ..points[random.random_range(0..points.len())] });
+        }
+        "two_scraped_with_own_times" => {
+            points = other.iter().flat_map(|point| [*point, Point { value: 3.0, ..*point }]).collect();
+        }
+        "scraped_with_repeated_times_total" | "scraped_gauge_with_one_time" => {
+            let mut t = -offset_ms;
+            for point in &mut points {
+                if story.contains("repeated") && random.random() {
+                    t = point.t - random.random_range(100..10_000);
+                }
+                point.t = t;
+            }
+        }
+        "federated_gauge" | "irregular_gauge" | "blinking_gauge" => {
+            for (at, point) in points.iter_mut().enumerate() {
+                point.value = (at % 2) as f64;
+                if story == "federated_gauge" {
+                    point.t -= point.t % 10_000;
+                    point.value = random.random();
+                } else if story == "irregular_gauge" {
+                    point.t += random.random_range(0..10_000);
+                }
+            }
+        }
+        // Evenly spaced, so that only the values suggest two writers.
+        "declared_gauge_total" => points.extend(counter(random, age, INTERVAL_MS / 2, INTERVAL_MS, end_ms)),
         "gauge" | "gauge_count" | "gauge_total" => {
             let (mut level, memory, range) =
                 (0.0, f64::from(random.random_range(0..2)), random.random_range(1..50));
@@ -111,12 +166,25 @@ fn add(batch: &mut WriteBatchBuilder, story: &str, name: &str, random: &mut StdR
         _ => points.sort_by_key(|point| point.t),
     }
     let last = *points.iter().max_by_key(|point| point.t).unwrap();
-    points.extend_from_within(points.len() - random.random_range(0..20)..);
+    let is_scraped = story.contains("scraped");
+    if is_scraped {
+        let scrapes = if story.starts_with("two") { last.t / INTERVAL_MS + 1 } else { points.len() as i64 };
+        // Another target has the same job and instance, and the last `up` may still be on its way.
+        for (namespace, scrapes) in [("other", 1), (name, scrapes - random.random_range(0..2))] {
+            let labels = [("__name__", "up"), ("instance", "a"), ("job", name), ("namespace", namespace)];
+            let up = batch.new_series(Labels::from_pairs(labels).unwrap().as_bytes(), 0);
+            for scrape in 0..scrapes {
+                batch.sample(up, scrape * INTERVAL_MS, 1.0, NO_START);
+            }
+        }
+    } else {
+        points.extend_from_within(points.len() - random.random_range(0..20)..);
+    }
     if random.random_bool(0.2) {
         points.push(Point { value: f64::from_bits(STALE_NAN_BITS), ..last });
     }
     // Without a target of their own, series share groups, which then dissolve.
-    let job = if random.random() { name } else { "" };
+    let job = if is_scraped || random.random() { name } else { "" };
     let labels =
         Labels::from_pairs([("__name__", name), ("instance", "a"), ("job", job), ("namespace", name)]);
     let series =
@@ -148,7 +216,7 @@ async fn reported(bench: &Bench, tenant: &str, at_ms: i64) -> BTreeSet<String> {
 #[tokio::test]
 async fn only_series_with_several_writers_are_reported_and_only_while_they_have_them() {
     let mut wrong = Vec::new();
-    for seed in 0..cases(1, 20) {
+    for seed in 0..cases(2, 20) {
         let (dir, mut random, now_ms) = (TempDir::new().unwrap(), StdRng::seed_from_u64(seed), now_ms());
         let objects = dir.path().join("objects");
         let open = || Bench::open(config(&dir.path().join("wal")), &objects);

@@ -29,10 +29,10 @@ fn conflict(reason: &str) -> Response {
 }
 
 async fn status(State(s): State<Arc<Overview>>) -> Response {
-    match s.shards.cluster() {
-        Some(cluster) => Json(cluster.status().await).into_response(),
-        None => no_cluster(),
-    }
+    let Some(cluster) = s.shards.cluster() else { return no_cluster() };
+    let (mut report, conflicts) = tokio::join!(cluster.status(), s.conflicts());
+    report.problems.extend(conflicts);
+    Json(report).into_response()
 }
 
 #[derive(Deserialize)]

@@ -1,13 +1,13 @@
 //! What the usage series say about the writes of different senders.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, process::Command};
 
 use serde_json::{Value, json};
 use sextant_model::clock::now_ms;
 use sextant_testkit::eventually;
 
 use crate::{
-    binary::{Sextant, remote_write},
+    binary::{Sextant, binary, remote_write},
     cluster::Cluster,
 };
 
@@ -40,6 +40,7 @@ fn expect_conflicts(distributors: [&Sextant; 2], querier: &Sextant) {
             let all = [
                 series("pods_total", t, value),
                 series("one_time", start, pod as f64),
+                series("queue", t, pod as f64),
                 series("resent", start, 1.0),
             ];
             post(to, "/api/v1/write", "x-protobuf", remote_write(&all));
@@ -53,8 +54,19 @@ fn expect_conflicts(distributors: [&Sextant; 2], querier: &Sextant) {
             );
         }
     }
-    let expected = BTreeMap::from([("collectors_total", 1), ("one_time", 1), ("pods_total", 1)]);
+    let expected =
+        BTreeMap::from([("collectors_total", 1), ("one_time", 1), ("pods_total", 1), ("queue", 1)]);
     expect(querier, "conflicting_series", "metric", |found| *found == expected);
+    for process in [distributors[0], querier] {
+        eventually(|| {
+            let status = Command::new(binary()).args(["status", "--url", &process.url]).output().unwrap();
+            let status = String::from_utf8(status.stdout).unwrap();
+            status
+                .contains("collectors_total, one_time, pods_total, queue have several writers")
+                .then_some(())
+                .ok_or(status)
+        });
+    }
 }
 
 #[test]

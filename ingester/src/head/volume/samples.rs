@@ -59,7 +59,7 @@ impl Rows {
             }
             if let Some(stored) = self.float_at(series, t) {
                 if stored != *bits {
-                    self.note_overwrite(series);
+                    self.note_overwrite(series, t);
                 }
             } else if self.histogram_at(series, t).is_none() && !self.was_sealed(series, t) {
                 self.volume.add(series, 1, 1, FLOAT_BYTES);
@@ -76,7 +76,7 @@ impl Rows {
             if stored != encoded
                 && (sum_bits(stored) != sum_bits(encoded) || decode(stored).count != decode(encoded).count)
             {
-                self.note_overwrite(series);
+                self.note_overwrite(series, t);
             }
         } else if self.float_at(series, t).is_none() && !self.was_sealed(series, t) {
             self.volume.add(series, 1, 1, TIME_BYTES + encoded.len() as u64);

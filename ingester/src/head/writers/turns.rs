@@ -1,7 +1,7 @@
 //! Tells the samples of writers that take turns from those of one writer that restarts or fails over.
 //!
 //! A restarted counter begins again near zero. Interleaved counters swing at regular times between a low and a high one, and each of
-//! these continues where it was.
+//! these continues where it was. A gauge may swing by itself, so its times must also show several schedules.
 
 use sextant_model::NO_START;
 
@@ -22,6 +22,11 @@ const PERIOD_RATIO_MAX: f64 = 2.2;
 const IDLE_SAMPLES: usize = 24;
 /// One writer's intervals differ by less than this part.
 const JITTER_DIVISOR: u64 = 10;
+/// The most samples in one round of the gauges' writers. Two rounds fit into [`RECENT`].
+const ROUND_SAMPLES_MAX: usize = 7;
+const ROUNDS_MIN: usize = 8;
+/// Intervals count as equal if they differ by less than this part.
+const RHYTHM_TOLERANCE: f64 = 0.05;
 
 #[derive(Clone, Copy)]
 pub(super) struct Point {
@@ -52,7 +57,7 @@ impl Kind {
 /// Whether the samples, in the order of their times, come from several writers.
 pub(super) fn take_turns(points: &[Point], kind: Kind) -> bool {
     let last = |count: usize| &points[points.len().saturating_sub(count)..];
-    if starts_alternate(last(START_SAMPLES)) {
+    if starts_alternate(last(START_SAMPLES)) || levels_alternate(points) {
         return true;
     }
     if kind == Kind::Gauge || last(RECENT).is_sorted_by_key(|point| point.value) {
@@ -61,6 +66,59 @@ pub(super) fn take_turns(points: &[Point], kind: Kind) -> bool {
     let swings = swings(points);
     (0..swings.len().min(RECENT)).any(|skipped| both_continue(&swings[skipped..], kind))
         || points.len() >= IDLE_SAMPLES && idle_values_alternate(last(IDLE_SAMPLES))
+}
+
+/// Whether the intervals between these times differ.
+pub(super) fn are_uneven(times: &[i64]) -> bool {
+    !Band::of(times.windows(2).map(|two| two[0].abs_diff(two[1]) as f64)).is_narrow()
+}
+
+/// A cheap test on the [`RECENT`] samples, which those that [`levels_alternate`] pass.
+pub(super) fn may_have_rhythm(points: &[Point]) -> bool {
+    points.len() < RECENT
+        || (2..=ROUND_SAMPLES_MAX).any(|round| has_rhythm(&points[points.len() - RECENT..], round))
+}
+
+/// Whether the intervals are uneven, but repeat after `round` samples.
+fn has_rhythm(points: &[Point], round: usize) -> bool {
+    let spans = |samples: usize| points.iter().zip(&points[samples..]).map(|(a, b)| a.t.abs_diff(b.t) as f64);
+    Band::of(spans(round)).is_narrow() && !Band::of(spans(1)).is_narrow() && has_levels(&spans(1), round)
+}
+
+/// Whether both the intervals and the values depend on a sample's position in a round.
+fn levels_alternate(points: &[Point]) -> bool {
+    (2..=ROUND_SAMPLES_MAX).any(|round| {
+        let Some(first) = points.len().checked_sub(round * ROUNDS_MIN) else { return false };
+        let points = &points[first..];
+        has_rhythm(points, round) && has_levels(&points.iter().map(|point| point.value), round)
+    })
+}
+
+/// Whether the numbers at two positions of a round are further apart than they vary.
+fn has_levels(numbers: &(impl Iterator<Item = f64> + Clone), round: usize) -> bool {
+    let bands = Vec::from_iter((0..round).map(|at| Band::of(numbers.clone().skip(at).step_by(round))));
+    bands.iter().any(|a| bands.iter().any(|b| b.low - a.high > a.width().max(b.width())))
+}
+
+/// The range of some numbers.
+struct Band {
+    low: f64,
+    high: f64,
+}
+
+impl Band {
+    fn of(numbers: impl Iterator<Item = f64>) -> Self {
+        let empty = Self { low: f64::INFINITY, high: f64::NEG_INFINITY };
+        numbers.fold(empty, |band, number| Self { low: band.low.min(number), high: band.high.max(number) })
+    }
+
+    fn width(&self) -> f64 {
+        self.high - self.low
+    }
+
+    fn is_narrow(&self) -> bool {
+        self.width() <= self.low * RHYTHM_TOLERANCE
+    }
 }
 
 fn starts_alternate(points: &[Point]) -> bool {
