@@ -95,6 +95,21 @@ tests:
               summary: silent floods the logs
               description: Its namespace logs 1MB a second, over five times as much as usual.
               runbook_url: http://sextant/runbooks/LogFlood
+  - name: as many lines as before, but larger ones
+    interval: 1m
+    external_url: http://sextant
+    input_series:
+      - {series: 'sextant_usage_bytes_total{cluster="eu", namespace="larger", signal="logs"}', values: 0+60000x39 2400000+60000000x20}
+      - {series: 'sextant_usage_rows_total{cluster="eu", namespace="larger", signal="logs"}', values: 0+600x60}
+    alert_rule_test:
+      - eval_time: 46m
+        alertname: LogFlood
+        exp_alerts:
+          - exp_labels: {cluster: eu, namespace: larger, severity: warning}
+            exp_annotations:
+              summary: larger floods the logs
+              description: Its namespace logs 1MB a second, over five times as much as usual.
+              runbook_url: http://sextant/runbooks/LogFlood
   - name: two writers for five minutes
     interval: 1m
     external_url: http://sextant
