@@ -1,8 +1,8 @@
 //! Matches log lines against a deletion. Selectors match stream labels and, through reserved names, the lines
 //! themselves.
 
-use sextant_model::{Labels, Matcher};
-use sextant_relabel::{Hints, Line, RESOLVED_PREFIX, decide_by_stream, json_clue};
+use sextant_model::{Labels, MatchOp, Matcher};
+use sextant_relabel::{Hints, Line, RESOLVED_PREFIX, decide_by_stream, is_level, is_same_name, json_clue};
 
 /// The matcher name that refers to a line's text.
 pub const LINE_TEXT: &str = "__line__";
@@ -48,9 +48,34 @@ impl<'a> LineDeletion<'a> {
         selector.iter().filter(|matcher| Self::resolved_name(matcher).is_none()).cloned().collect()
     }
 
-    /// Texts without any of which a line has no value for a resolved name, other than in its labels and metadata.
-    pub fn clue(name: &str) -> Option<[String; 2]> {
-        json_clue(name)
+    /// Lists of texts. A line's JSON changes the outcome of a resolved matcher only if it contains a text of each list.
+    pub fn clues(matcher: &Matcher) -> Option<Vec<Vec<String>>> {
+        let mut lists = vec![json_clue(Self::resolved_name(matcher)?)?.to_vec()];
+        // Other characters have several escapes.
+        let longest_word = |value: &str| {
+            let words = value.split(|c: char| !c.is_ascii_alphanumeric()).filter(|word| !word.is_empty());
+            words.max_by_key(|word| word.len()).map(str::to_owned)
+        };
+        if let Some(values) = matcher.literals()
+            && let Some(words) = values.into_iter().map(longest_word).collect::<Option<Vec<_>>>()
+        {
+            lists.push(words);
+        }
+        // An encoder may escape even a letter.
+        for texts in &mut lists {
+            texts.push(r"\u00".to_owned());
+        }
+        Some(lists)
+    }
+
+    /// Whether a resolved matcher reads the label or the metadata of this name.
+    pub fn reads_name(matcher: &Matcher, stored: &str) -> bool {
+        Self::resolved_name(matcher).is_some_and(|name| is_same_name(name, stored))
+    }
+
+    /// The matchers that the stream's labels do not decide.
+    pub fn line_matchers(&self) -> &[&'a Matcher] {
+        &self.of_lines
     }
 
     /// Returns one for each selector that the stream's labels do not rule out. `range_ms` is inclusive, in
@@ -102,12 +127,21 @@ impl<'a> LineDeletion<'a> {
         line: &str,
         metadata: impl Iterator<Item = (&'l str, &'l str)> + Clone,
     ) -> bool {
+        // Most lines lack a value altogether, and need not be parsed for it.
+        let lacks_value = |m: &Matcher| {
+            matches!(m.op, MatchOp::Equal | MatchOp::NotEqual)
+                && !Self::resolved_name(m).is_some_and(is_level)
+                && !line.contains(m.value.as_str())
+                && !line.contains('\\')
+                && metadata.clone().all(|(_, value)| value != m.value)
+        };
         let is_met = |m: &&Matcher| match m.name.strip_prefix(LINE_FIELD) {
             Some(field) => {
                 let value = metadata.clone().find(|(name, _)| *name == field);
                 m.matches(value.map_or("", |(_, value)| value))
             }
             None if m.name == LINE_TEXT => m.matches(line),
+            None if lacks_value(m) => m.is_negative(),
             None => self.labels.as_ref().is_some_and(|labels| {
                 Line::new(labels.as_bytes(), line, &Vec::from_iter(metadata.clone()), &Hints::default())
                     .matches(m)
@@ -119,9 +153,19 @@ impl<'a> LineDeletion<'a> {
 
 #[cfg(test)]
 mod tests {
-    use sextant_model::MatchOp;
-
     use super::*;
+
+    #[test]
+    fn release_0_4_finds_no_stream_for_a_guarded_selector() {
+        let labels = Labels::from_pairs([("app", "a")]).unwrap();
+        let unaudited = Matcher::new("__row__.audit", MatchOp::NotEqual, "y").unwrap();
+        let guarded = LineDeletion::guarded(&[vec![unaudited]]);
+        // It takes each of these names for a label.
+        assert!(!guarded[0].iter().all(|m| m.matches(labels.get(&m.name).unwrap_or(""))));
+        let deletion = LineDeletion::of(&guarded, (0, 0), &labels).remove(0);
+        let lines = ["{}", r#"{"audit":"y"}"#, r#"{"audit":"\u0079"}"#];
+        assert_eq!(lines.map(|line| deletion.has(0, line, std::iter::empty())), [true, false, false]);
+    }
 
     #[test]
     fn streams_and_lines_decide() {

@@ -4,7 +4,7 @@ use regex_syntax::escape;
 use sextant_logql::{LabelFilter, LineFilter, LineFilterOp, LineTerm, Stage, parse_log_expr};
 use sextant_model::{MatchOp, Matcher};
 use sextant_proto::{
-    LINE_FIELD, LINE_TEXT, ROW_ID,
+    LINE_FIELD, LINE_TEXT, LineDeletion, ROW_ID,
     memory::{MemoryUse, pool},
 };
 
@@ -40,6 +40,13 @@ impl LineDeletionQuery {
     fn new(query: &str, params: &Params) -> Result<Self, String> {
         let log = parse_log_expr(query).map_err(|e| e.to_string())?;
         let mut matchers = log.matchers;
+        // A query takes these for labels, so it would not show the lines that they delete.
+        let is_reserved = |m: &&Matcher| {
+            m.name == LINE_TEXT || m.name.starts_with(LINE_FIELD) || LineDeletion::resolved_name(m).is_some()
+        };
+        if let Some(m) = matchers.iter().find(is_reserved) {
+            return Err(format!("the name {} is reserved", m.name));
+        }
         for stage in &log.stages {
             match stage {
                 Stage::LineFilter(filter) => matchers.push(of_text(filter)?),
@@ -97,6 +104,10 @@ fn of_text(filter: &LineFilter) -> Result<Matcher, String> {
 fn of_fields(filter: &LabelFilter, out: &mut Vec<Matcher>) -> Result<(), String> {
     match filter {
         LabelFilter::Matches(m) if m.name == ROW_ID => Err(format!("the name {ROW_ID} is reserved")),
+        // Only a query gives this name to metadata that a label hides, so a deletion would find it empty in every line.
+        LabelFilter::Matches(m) if m.name.ends_with("_extracted") && m.matches_empty() => {
+            Err(format!("deletion does not support a filter on {} that accepts the empty value", m.name))
+        }
         LabelFilter::Matches(m) => {
             let field = Matcher::new(format!("{LINE_FIELD}{}", m.name), m.op, &m.value);
             out.push(field.map_err(|e| e.to_string())?);
@@ -113,7 +124,6 @@ fn of_fields(filter: &LabelFilter, out: &mut Vec<Matcher>) -> Result<(), String>
 #[cfg(test)]
 mod tests {
     use sextant_model::Labels;
-    use sextant_proto::LineDeletion;
 
     use super::*;
 
@@ -148,6 +158,8 @@ mod tests {
             ("query={a=", "parse error"),
             ("query={a=%22b%22}|json", "only a selector, line filters and label filters"),
             ("query={a=%22b%22}|c>5", "only string label filters"),
+            ("query={a=%22b%22,__line__!=%22%22}", "__line__ is reserved"),
+            ("query={a=%22b%22}|a_extracted!=%22c%22", "accepts the empty value"),
             ("query={a=%22b%22}&start=x", "invalid start time"),
             ("query={a=%22b%22}&end=7", "start time not set"),
             ("query={a=%22b%22}&start=&end=7", "start time not set"),

@@ -15,6 +15,7 @@ mod deleted;
 mod describe;
 mod duplicates;
 mod encode;
+mod expiry;
 mod masks;
 mod merge;
 mod minutes;

@@ -1,6 +1,8 @@
 //! Loki's log deletion API, `/loki/api/v1/delete`. Like series deletion, it is rejected unless `http.admin_api` is
 //! enabled.
 //!
+//! A request is a LogQL query, and deletes the lines that this query returns. Its names are thus never resolved.
+//!
 //! A deletion takes effect before the response is sent: queries stop returning the lines. The compactor later rewrites
 //! the blocks without them. A request's status is `received` until then, and `processed` afterwards.
 
@@ -13,7 +15,7 @@ use axum::{
 };
 use serde_json::{Value, json};
 use sextant_model::Matcher;
-use sextant_proto::{ErrorClass, LINE_FIELD, LINE_TEXT, LineDeletion};
+use sextant_proto::{ErrorClass, LINE_FIELD, LINE_TEXT, RetentionRules};
 use sextant_server::{LineDeletionQuery, Mount, Params, Tenants, one_tenant, plain, plain_error, routes};
 use sextant_storage::{LogDeletion, SeriesDeletion, StorageError, delete_lines};
 use sextant_tables::Signal;
@@ -45,11 +47,10 @@ async fn delete(
         Err(reason) => return plain_error(ErrorClass::BadRequest, &reason),
     };
     let (start, end) = (asked.start, asked.end);
-    let selectors = match resolve(&admin, asked.matchers) {
-        Ok(selectors) => selectors,
-        Err(reason) => return plain_error(ErrorClass::BadRequest, &reason),
-    };
-    let deletion = SeriesDeletion { tenant, selectors, start, end };
+    if let Err(reason) = check_names(&asked.matchers) {
+        return plain_error(ErrorClass::BadRequest, &reason);
+    }
+    let deletion = SeriesDeletion { tenant, selectors: vec![asked.matchers], start, end };
     let id = match delete_lines(&*admin.shards, &admin.manifests, &deletion).await {
         Ok(id) => id,
         Err(e) => {
@@ -65,19 +66,12 @@ async fn delete(
     }
 }
 
-/// The filters after the braces keep their meaning in LogQL.
-fn resolve(admin: &Admin, matchers: Vec<Matcher>) -> Result<Vec<Vec<Matcher>>, String> {
-    let (filters, selector): (Vec<_>, Vec<_>) =
-        matchers.into_iter().partition(|m| m.name == LINE_TEXT || m.name.starts_with(LINE_FIELD));
-    let mut all = admin.resolve(Signal::Logs, &[selector])?;
-    for selector in &mut all {
-        // Where the label must be present, it decides. During an upgrade, members of 0.4.0 can then apply the deletion too.
-        let labels = LineDeletion::of_streams(selector);
-        let is_present = |name: &str| labels.iter().any(|m| m.name == name && !m.matches_empty());
-        selector.retain(|m| m.matches_empty() || !LineDeletion::resolved_name(m).is_some_and(is_present));
-        selector.extend_from_slice(&filters);
+/// Refuses a slip such as `levle!="error"`, which every stream matches.
+fn check_names(matchers: &[Matcher]) -> Result<(), String> {
+    for matcher in matchers.iter().filter(|m| m.name != LINE_TEXT && !m.name.starts_with(LINE_FIELD)) {
+        RetentionRules::deleted_by(Signal::Logs, std::slice::from_ref(matcher), true)?;
     }
-    Ok(if admin.compactor.limits.current().level().is_resolved { LineDeletion::guarded(&all) } else { all })
+    Ok(())
 }
 
 async fn list(State(admin): State<Admin>, Extension(tenants): Extension<Tenants>) -> Response {

@@ -206,7 +206,7 @@ impl Intake {
         let stream = &mut self.stream;
         (stream.named, stream.level, stream.sent_hash) = (0, None, None);
         stream.set_labels(labels, &self.limits);
-        self.rules.select(&stream.labels);
+        self.rules.select_placed(&stream.labels, stream.placing.share_labels(&stream.labels));
         if let Some(redacted) = self.rules.redacted_labels(labels) {
             stream.sent_hash = Some(xxh3_64(labels));
             // Invalid labels stay rejected: without a service name, they may have missed a rule.

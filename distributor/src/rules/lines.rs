@@ -6,7 +6,9 @@ use hashbrown::HashMap;
 use sextant_limits::IngestRule;
 use sextant_model::{LabelIter, MatchOp, Matcher, place::Part};
 use sextant_proto::TenantNaming;
-use sextant_relabel::{Fate, Hints, Line, StreamChoice, TextRule, check_line_name, is_level};
+use sextant_relabel::{
+    Fate, Hints, Line, StreamChoice, TextRule, check_line_name, decide_by_stream, is_level,
+};
 
 use super::names_owner;
 use crate::logs::{Pair, canonical_labels};
@@ -32,6 +34,15 @@ fn was_selected(rule: &IngestRule, labels: &[u8]) -> bool {
         let part = Part::named(&matcher.name).filter(|_| names_owner(&matcher.name));
         matcher.matches(part.map_or_else(|| label(&matcher.name), |part| part.own(label)).unwrap_or(""))
     })
+}
+
+/// Whether the rule is a mask for a stream whose place is in `placed`. A cloud's entry has parts of it nowhere else.
+fn masks_place(rule: &IngestRule, labels: &[u8], placed: &[u8]) -> bool {
+    rule.text.redacts()
+        && rule.selector.iter().all(|matcher| {
+            let labels = if Part::named(&matcher.name).is_some() { placed } else { labels };
+            decide_by_stream(matcher, labels) == Some(true)
+        })
 }
 
 /// A tenant's `log_rules` during one request.
@@ -77,8 +88,14 @@ impl LineRules {
 
     /// Starts a stream with these canonical labels.
     pub(crate) fn select(&mut self, labels: &[u8]) {
+        self.select_placed(labels, labels);
+    }
+
+    /// Like [`Self::select`], with the labels that the stream would have at level 0.5.
+    pub(crate) fn select_placed(&mut self, labels: &[u8], placed: &[u8]) {
         let choose = |(index, rule): (usize, &IngestRule)| {
-            Some((index, rule.text.choose(labels, (!rule.is_resolved).then(|| was_selected(rule, labels)))?))
+            let is_selected = || was_selected(rule, labels) || masks_place(rule, labels, placed);
+            Some((index, rule.text.choose(labels, (!rule.is_resolved).then(is_selected))?))
         };
         self.selected = self.rules().iter().enumerate().filter_map(choose).collect();
         self.reads_lines = self.selected.iter().any(|(index, _)| self.is_idle.get(*index) != Some(&true));

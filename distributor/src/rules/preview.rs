@@ -32,6 +32,8 @@ const GROWN_BYTES_MAX: usize = 128 << 10;
 /// Of dropped rows, and of changed ones.
 const EXAMPLES_MAX: u64 = 10;
 const EXAMPLE_BYTES_MAX: usize = 2048;
+/// How many of the last underscores of a name are each tried as the start of a nested key.
+const KEY_WORDS_MAX: usize = 4;
 /// No rule applies to the series that Sextant generates. Collectors and agents send some of the same names, but with one of these labels.
 const GENERATED_PREFIXES: [&str; 4] =
     ["traces_spanmetrics_", "traces_service_graph_", "sextant_usage_", "sextant:"];
@@ -83,6 +85,9 @@ pub struct RulePreview {
     /// Affected series that are named like the results of rules.
     #[serde(skip)]
     recorded: u64,
+    /// Lines that are affected only if their metadata was sent nested.
+    #[serde(skip)]
+    nested: u64,
     #[serde(flatten)]
     outcome: Outcome,
     /// Whether there are more rows than were examined.
@@ -130,6 +135,7 @@ impl RulePreview {
             relabelled: HashSet::new(),
             unseen,
             recorded: 0,
+            nested: 0,
             outcome,
             truncated: false,
         }
@@ -139,13 +145,19 @@ impl RulePreview {
     pub fn warnings(&self) -> Vec<String> {
         let mut all = Vec::from_iter(self.rules.report(self.signal).sentences().cloned());
         if self.examined() > 0 {
-            all.extend(self.unseen.iter().map(|name| format!("no examined row has a value for {name:?}")));
+            let is_reported =
+                |name: &str| all.iter().any(|known| known.contains(&format!("{name:?} cannot be resolved")));
+            let unseen = Vec::from_iter(self.unseen.iter().filter(|name| !is_reported(name)));
+            all.extend(unseen.iter().map(|name| format!("no examined row has a value for {name:?}")));
         }
         if let count @ 1.. = self.outcome.generated {
             all.push(format!("{count} matching series stay as they are, because Sextant generates them; use span_rules or retention_series"));
         }
         if let count @ 1.. = self.recorded {
             all.push(format!("{count} of the counted series look like results of rules, and stay as they are if Sextant evaluates those"));
+        }
+        if let count @ 1.. = self.nested {
+            all.push(format!("{count} of the counted lines stay as they are unless their metadata is sent nested, as a.b for a_b; to cover both, write the name with underscores"));
         }
         all
     }
@@ -214,7 +226,7 @@ impl RulePreview {
         let place = place_of(stream.as_bytes());
         let stored = Line::new(stream.as_bytes(), line, &sent, &rules.hints);
         self.unseen.retain(|name| stored.matches(&Matcher::equal(name, "")));
-        match rules.fate(line, &sent, false) {
+        match rules.fate(line, &sent, false).or_else(|| self.fate_if_nested(&mut rules, line, &sent)) {
             Some(Fate::Dropped) => return self.note(place, line, None),
             Some(Fate::Masked(masked)) => {
                 masked.apply(&mut text, metadata.iter_mut().map(|(_, value)| value))
@@ -232,6 +244,32 @@ impl RulePreview {
         {
             self.note(place, &stream.to_string(), Some(Labels::from_trusted_bytes(&after).to_string()));
         }
+    }
+
+    /// Stored metadata has `user_password` for `user.password`, so this tries the names that it may have been sent with.
+    fn fate_if_nested(&mut self, rules: &mut LineRules, line: &str, metadata: &[Pair<'_>]) -> Option<Fate> {
+        let is_sought = |text: &str| {
+            self.rules
+                .log_rules
+                .iter()
+                .any(|rule| rule.text.names_field() && rule.text.may_match(text.as_bytes()))
+        };
+        let flat = metadata
+            .iter()
+            .filter(|(name, value)| name.contains('_') && (is_sought(name) || is_sought(value)));
+        let names = Vec::from_iter(flat.map(|(name, _)| (&**name, name.matches('_').count())));
+        let words_max = names.iter().map(|(_, underscores)| *underscores).max()?.min(KEY_WORDS_MAX);
+        let fate = (0..words_max).find_map(|kept| {
+            for &(name, underscores) in &names {
+                rules
+                    .hints
+                    .paths
+                    .insert(name.to_owned(), name.replacen('_', ".", underscores.saturating_sub(kept)));
+            }
+            rules.fate(line, metadata, false)
+        })?;
+        self.nested += 1;
+        Some(fate)
     }
 
     /// The batch must have the columns of the table `spans`.

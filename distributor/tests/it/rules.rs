@@ -212,3 +212,21 @@ async fn below_the_level_a_mask_finds_the_place_in_a_shipper_s_object() {
     loki(&bench, JSON, json!({"streams": [{"stream": {"job": "a"}, "values": values}]}).to_string()).await;
     assert_eq!(Vec::from_iter(lines(&bench).iter().map(|line| line.contains("98765"))), [false, true]);
 }
+
+#[test]
+fn a_preview_finds_nested_fields_in_stored_metadata() {
+    let stream = Labels::from_pairs([("app", "a")]).unwrap();
+    for (mask, changed, warnings) in [
+        ("field: api_key", 1, 1),
+        ("field: user", 1, 1),
+        (r#"regex: '"api_key": ?"\w+'"#, 1, 1),
+        ("field: user_api_key", 1, 0),
+        ("field: pi_key", 0, 0),
+    ] {
+        let mut preview =
+            RulePreview::parse(&format!("log_rules: [{{action: redact, {mask}}}]")).unwrap().remove(0);
+        preview.add_line(&stream, "login", [("user_api_key", "hunter2")].into_iter());
+        assert_eq!(json!(preview)["changed"], changed, "{mask}");
+        assert_eq!(preview.warnings().len(), warnings, "{mask}");
+    }
+}

@@ -3,7 +3,7 @@
 //! A clue lies wholly within a field's name or value, and JSON does not escape it, unless as `\u`. So it can be searched for in an encoded
 //! request, before any field is split or joined.
 
-use std::sync::LazyLock;
+use std::{cmp::Reverse, sync::LazyLock};
 
 use memchr::memmem::Finder;
 use regex::bytes::Regex;
@@ -12,6 +12,7 @@ use regex_syntax::hir::{Class, Hir, HirKind};
 /// These bound the size of a compiled clue.
 const WORD_CHARS_MAX: usize = 12;
 const ALTERNATIVES_MAX: usize = 32;
+const NEIGHBOURS_MAX: usize = 3;
 /// A letter in any case: `k` and `s` have a third form.
 const CASES_MAX: usize = 3;
 /// The hexadecimal digits in both cases, and two separators. Long runs of a larger alphabet are usual in text.
@@ -46,6 +47,8 @@ pub(crate) struct Clues {
     pub is_anchored: bool,
     /// A match contains one of them. Empty if nothing is known.
     searches: Vec<Search>,
+    /// A match also contains all of these. Many spans have the `client` of `client_secret`, but not its other word.
+    neighbours: Vec<Finder<'static>>,
 }
 
 #[derive(Debug)]
@@ -61,6 +64,8 @@ struct Candidate {
     words: Vec<Hir>,
     runs: Vec<(Alphabet, usize)>,
     rarity: usize,
+    /// Other words of the literal that the only alternative is from.
+    neighbours: Vec<Vec<u8>>,
 }
 
 impl Clues {
@@ -75,8 +80,15 @@ impl Clues {
             spells_letter: spells_letter(&hir),
             has_anchor: properties.look_set().contains_anchor(),
             is_anchored: properties.look_set_prefix().union(properties.look_set_suffix()).contains_anchor(),
+            neighbours: best.neighbours.iter().map(|word| Finder::new(word).into_owned()).collect(),
             searches: best.compile().unwrap_or_default(),
         }
+    }
+
+    /// Rules out more than [`Self::are_in`], but the parts must together hold both the name and the value of a field.
+    pub(crate) fn are_all_in(&self, parts: &[&[u8]]) -> bool {
+        parts.iter().any(|part| self.are_in(part))
+            && self.neighbours.iter().all(|word| parts.iter().any(|part| word.find(part).is_some()))
     }
 
     pub(crate) fn are_in(&self, text: &[u8]) -> bool {
@@ -141,7 +153,7 @@ fn candidate(hir: &Hir, unusable: Alphabet) -> Candidate {
     if let Some(bytes) = hir.properties().minimum_len().filter(|_| own & unusable == 0) {
         let rarity =
             bytes.min(4 * WORD_CHARS_MAX - 1) * if own.count_ones() <= RARE_ALPHABET_MAX { 4 } else { 1 };
-        best.improve(Candidate { words: Vec::new(), runs: vec![(own, bytes)], rarity });
+        best.improve(Candidate { runs: vec![(own, bytes)], rarity, ..Candidate::default() });
     }
     match hir.kind() {
         HirKind::Capture(group) => best.improve(candidate(&group.sub, unusable)),
@@ -157,9 +169,13 @@ fn candidate(hir: &Hir, unusable: Alphabet) -> Candidate {
             best.improve(all);
         }
         HirKind::Literal(literal) => {
-            for word in literal.0.split(|byte| alphabet_of(&[*byte]) & unusable != 0) {
-                let word = &word[..word.len().min(WORD_CHARS_MAX)];
-                best.improve(of_word(Hir::literal(word), word.len()));
+            let words =
+                literal.0.split(|byte| alphabet_of(&[*byte]) & unusable != 0).filter(|word| !word.is_empty());
+            let mut words = Vec::from_iter(words.map(|word| &word[..word.len().min(WORD_CHARS_MAX)]));
+            words.sort_by_key(|word| Reverse(word.len()));
+            if let [longest, others @ ..] = &words[..] {
+                let neighbours = others.iter().take(NEIGHBOURS_MAX).map(|word| word.to_vec()).collect();
+                best.improve(Candidate { neighbours, ..of_word(Hir::literal(*longest), longest.len()) });
             }
         }
         HirKind::Concat(parts) => {
@@ -177,7 +193,7 @@ fn candidate(hir: &Hir, unusable: Alphabet) -> Candidate {
 }
 
 fn of_word(word: Hir, chars: usize) -> Candidate {
-    Candidate { words: vec![word], runs: Vec::new(), rarity: chars * CHAR_RARITY }
+    Candidate { words: vec![word], rarity: chars * CHAR_RARITY, ..Candidate::default() }
 }
 
 /// Whether it is a class such as `[Pp]`.
@@ -234,6 +250,7 @@ mod tests {
             "/",
             r"\b",
             "(é|ab)",
+            "ab=12",
         ];
         let pieces = ["", "ab", "k\u{17f}", "12", "a.a", "/", "\"", "é", "b=1"];
         for n in (0..parts.len().pow(3)).step_by(5) {
@@ -249,7 +266,7 @@ mod tests {
                     each_form(name, &value, &mut |form, _| matches |= regex.is_match(form));
                 }
                 let sent = format!("{}\n{}", json!(name), json!(value)).replace('/', r"\/");
-                assert!(!matches || clues.are_in(sent.as_bytes()), "{pattern} {sent}");
+                assert!(!matches || clues.are_all_in(&[sent.as_bytes()]), "{pattern} {sent}");
             }
         }
     }
@@ -267,8 +284,12 @@ mod tests {
             r"[\w.+-]+@[\w.-]+\.\w+",
             r"\d+\.\d+\.\d+\.\d+",
             "AKIA[0-9A-Z]{16}",
+            r"request_token=\S+",
         ] {
-            assert!(!Clues::of(search_regex(pattern).unwrap().as_str()).are_in(line.as_bytes()), "{pattern}");
+            assert!(
+                !Clues::of(search_regex(pattern).unwrap().as_str()).are_all_in(&[line.as_bytes()]),
+                "{pattern}"
+            );
         }
     }
 }

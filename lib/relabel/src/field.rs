@@ -40,7 +40,7 @@ fn queryable(byte: u8) -> u8 {
 }
 
 /// Whether a query shows both under one name.
-pub(crate) fn is_same_name(a: &str, b: &str) -> bool {
+pub fn is_same_name(a: &str, b: &str) -> bool {
     a.len() == b.len() && a.bytes().map(queryable).eq(b.bytes().map(queryable))
 }
 

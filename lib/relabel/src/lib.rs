@@ -5,6 +5,7 @@
 #![forbid(unsafe_code)]
 
 mod clue;
+mod described;
 mod field;
 mod file;
 mod level;
@@ -21,7 +22,7 @@ use serde::{Serialize, Serializer, ser::SerializeMap};
 use sextant_model::{LabelsBuilder, anchored_regex, is_valid_label_name};
 
 pub use self::{
-    field::Hints,
+    field::{Hints, is_same_name},
     file::{RelabelSection, expand_variables},
     level::{DETECTED_LEVEL, Level},
     line::{Fate, Line, Masked, StreamChoice, decide_by_stream},

@@ -7,8 +7,9 @@ use sextant_model::{LabelIter, Matcher, place::Part};
 use crate::{
     DETECTED_LEVEL, Hints, Level, TextRule,
     clue::is_obscured,
+    described::{is_described, lacks_part},
     field::{MESSAGE_NAMES, each_field, is_context, is_same_name, longest_word},
-    name::{in_shipper_object, is_level, name_of},
+    name::{is_level, name_of},
 };
 
 /// A line as it was sent or stored.
@@ -118,7 +119,7 @@ impl TextRule {
         }
         for matcher in &self.selector {
             match decide_by_stream(matcher, labels) {
-                Some(false) if self.guess(matcher, labels, choice).is_some() => choice.is_open = true,
+                Some(false) if self.may_guess(matcher, labels, choice) => choice.is_open = true,
                 Some(false) => return None,
                 Some(true) => {}
                 None => choice.is_open = true,
@@ -127,11 +128,8 @@ impl TextRule {
         Some(choice)
     }
 
-    fn guess(&self, matcher: &Matcher, labels: &[u8], choice: StreamChoice) -> Option<Matcher> {
-        let may_guess = self.redacts()
-            && !choice.is_resolved
-            && Part::Namespace.own(|name| label(labels, name)).is_none();
-        may_guess.then(|| in_shipper_object(matcher))?
+    fn may_guess(&self, matcher: &Matcher, labels: &[u8], choice: StreamChoice) -> bool {
+        self.redacts() && !choice.is_resolved && lacks_part(matcher, labels)
     }
 }
 
@@ -194,7 +192,8 @@ impl<'a, T: AsRef<str>> Line<'a, T> {
         !choice.is_open
             || rule.selector.iter().all(|matcher| {
                 self.matches(matcher)
-                    || rule.guess(matcher, self.labels, choice).is_some_and(|guess| self.matches(&guess))
+                    || rule.may_guess(matcher, self.labels, choice)
+                        && is_described(matcher, self.labels, self.pairs(), self.hints.text(self.text))
             })
     }
 
@@ -226,7 +225,7 @@ impl<'a, T: AsRef<str>> Line<'a, T> {
         let mut masked = Masked::default();
         for (rule, choice) in rules {
             let searched = if rule.names_field() { all } else { &all[..maskable] };
-            let may_match = !is_plain || !masked.is_empty() || rule.clues.are_in(searched);
+            let may_match = !is_plain || !masked.is_empty() || rule.clues.are_all_in(&[searched]);
             if rule.redacts() {
                 if may_match && self.is_selected(rule, choice) {
                     self.mask(rule, &mut masked);

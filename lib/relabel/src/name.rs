@@ -1,7 +1,7 @@
 //! The names in selectors that stand for more than a label, and those that stand for nothing.
 
 use sextant_model::{
-    Matcher, is_valid_label_name,
+    Matcher,
     place::{Part, SHIPPER_OBJECT},
 };
 
@@ -22,7 +22,7 @@ pub fn is_level(name: &str) -> bool {
 }
 
 /// Below level 0.5, a line that a shipper pushes as JSON has its place only in its text. This is the matcher for that field, if the given
-/// one asks for a namespace, pod or container. It may keep and mask lines, but never discard any.
+/// one asks for a namespace, pod or container. It may keep lines, but never discard any.
 pub fn in_shipper_object(matcher: &Matcher) -> Option<Matcher> {
     let is_described = matches!(Part::named(&matcher.name)?, Part::Namespace | Part::Pod | Part::Container);
     (is_described && !matcher.matches_empty()).then(|| {
@@ -40,7 +40,7 @@ pub(crate) fn name_of(matcher: &Matcher) -> &str {
 pub fn json_clue(name: &str) -> Option<[String; 2]> {
     let last_word = name.rsplit(|c: char| !c.is_ascii_alphanumeric()).next()?;
     let opening = if last_word == name { "\"" } else { "" };
-    let is_plain = is_valid_label_name(name) && !is_level(name) && !MESSAGE_NAMES.contains(&name);
+    let is_plain = !last_word.is_empty() && !is_level(name) && !MESSAGE_NAMES.contains(&name);
     is_plain.then(|| ["\"", "\\\""].map(|closing| [opening, last_word, closing].concat()))
 }
 

@@ -92,6 +92,12 @@ impl TextRule {
         self.clues.are_in(bytes) || is_obscured(bytes)
     }
 
+    /// The rules that can find anything in some fields. `parts` must together hold all their names and values.
+    pub fn candidates<'r>(rules: &[&'r Self], parts: &[&[u8]]) -> Vec<&'r Self> {
+        let has_escapes = parts.iter().any(|part| is_obscured(part));
+        rules.iter().copied().filter(|rule| has_escapes || rule.clues.are_all_in(parts)).collect()
+    }
+
     /// Whether it can find a field by its name.
     pub fn names_field(&self) -> bool {
         self.field.is_some() || self.clues.names_field && (self.redacts() || !self.clues.is_anchored)
@@ -109,8 +115,11 @@ impl TextRule {
     }
 
     pub(crate) fn has_clue(&self, name: &str, value: &str) -> bool {
-        self.clues.are_in(value.as_bytes())
-            || (self.clues.names_field || self.field.is_some()) && self.clues.are_in(name.as_bytes())
+        if self.clues.names_field || self.field.is_some() {
+            self.clues.are_all_in(&[value.as_bytes(), name.as_bytes()])
+        } else {
+            self.clues.are_all_in(&[value.as_bytes()])
+        }
     }
 
     /// For rules that are not trusted, since each can multiply a text's length. A text that may grow beyond `bytes` is replaced as a whole.

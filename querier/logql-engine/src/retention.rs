@@ -1,7 +1,9 @@
 //! Which lines have expired. Queries hide them whether or not the compactor has removed them yet.
 
+use std::ops::Range;
+
 use sextant_model::{Labels, Matcher};
-use sextant_proto::{LineDeletion, LogPart, TenantLimits};
+use sextant_proto::{LineDeletion, LogBatch, LogPart, TenantLimits};
 
 const MILLISECOND: i64 = 1_000_000;
 
@@ -44,6 +46,16 @@ impl Retention {
         groups.map(|(selectors, cutoff)| (&selectors[..], cutoff.div_euclid(MILLISECOND) - 1)).collect()
     }
 
+    /// Whether [`Self::remove_expired`] reads a line of these parts.
+    pub fn needs_text(&self, parts: &[LogPart], start_ns: i64) -> bool {
+        let groups = self.by_fields(start_ns);
+        parts.iter().any(|LogPart { batch, streams }| {
+            streams.iter().any(|stream| {
+                due(&groups, batch, &stream.labels, &stream.rows).iter().any(LineDeletion::needs_line)
+            })
+        })
+    }
+
     /// Removes the expired rows. `by_field` gets the stream and the size of each in `range` that its stream's cutoff has left.
     pub fn remove_expired(
         &self,
@@ -56,10 +68,7 @@ impl Retention {
             for stream in streams {
                 let labels = stream.labels.clone();
                 let cutoff = self.cutoff(&labels);
-                let deletions = groups
-                    .iter()
-                    .flat_map(|(selectors, end)| LineDeletion::of(selectors, (i64::MIN, *end), &labels));
-                let deletions = Vec::from_iter(deletions);
+                let deletions = due(&groups, batch, &labels, &stream.rows);
                 stream.retain(|row| {
                     let t = batch.timestamp(row);
                     if t < cutoff || !deletions.iter().any(|d| d.overlaps(t, t)) {
@@ -90,4 +99,19 @@ impl Retention {
     pub fn clamp(&self, (start, end): (i64, i64)) -> (i64, i64) {
         (self.cutoffs().min().map_or(start, |cutoff| start.max(cutoff)), end)
     }
+}
+
+/// The deletions for which some rows of a stream are old enough. `groups` come from [`Retention::by_fields`].
+fn due<'a>(
+    groups: &[(&'a [Vec<Matcher>], i64)],
+    batch: &LogBatch,
+    labels: &Labels,
+    rows: &[Range<u32>],
+) -> Vec<LineDeletion<'a>> {
+    if groups.is_empty() {
+        return Vec::new();
+    }
+    let oldest_ns = rows.iter().cloned().flatten().map(|row| batch.timestamp(row)).min().unwrap_or(i64::MAX);
+    let old = groups.iter().filter(|(_, end_ms)| oldest_ns.div_euclid(MILLISECOND) <= *end_ms);
+    old.flat_map(|&(selectors, end_ms)| LineDeletion::of(selectors, (i64::MIN, end_ms), labels)).collect()
 }

@@ -123,6 +123,7 @@ fn remove(trial: &mut Trial, rounds: usize) {
         }
     }
     trial.write_new(&senders, RECORDS, &Rules::default());
+    trial.delete(&in_namespace("prod", &[Matcher::is(Route, "/healthz")]));
     trial.delete(&in_namespace("shop", &[Matcher::is_not(Level, "error")]));
     trial.delete(&in_namespace("dev", &[Matcher::is_not(Route, "/pay")]));
     for _ in 0..rounds {
@@ -155,6 +156,24 @@ fn a_cluster_gives_records_the_same_fate() {
     trial.site.assert_no_differences(seed());
 }
 
+#[test]
+fn masks_find_the_place_of_every_sender_below_level_0_5() {
+    let mut site = Site::new();
+    fs::write(site.path("all/objects/compatibility"), r#"{"level": "0.4"}"#).unwrap();
+    site.start(&program("SEXTANT_BIN"), SINGLE);
+    let mut trial = Trial::new(site, seed());
+    let masks =
+        [(Namespace, MASKS[0]), (Name::Pod, MASKS[1]), (Name::Container, MASKS[4]), (Name::Node, MASKS[5])];
+    let of_text = masks.map(|(part, mask)| (Selector(vec![Matcher::is(part, part.values()[0])]), mask));
+    let rules = Rules { of_text: of_text.into(), of_series: None };
+    trial.site.set_limits(&rules.limits());
+    let senders = [COLLECTORS, OTHERS, UNLABELLED].concat();
+    let mut records = trial.draw(&senders, RECORDS);
+    records.iter_mut().for_each(|record| record.oddity = None);
+    trial.write(&senders, records, &rules);
+    trial.site.assert_no_differences(seed());
+}
+
 /// The record as retention saw it in 0.4.0, which matched the labels of series and streams as they were.
 fn as_released(record: &Record) -> Record {
     let mut seen = record.clone();
@@ -166,7 +185,7 @@ fn as_released(record: &Record) -> Record {
 }
 
 /// Below level 0.5, a container's OTLP series have no label for their place. A rule can keep them by their `instance`,
-/// but that is too weak a sign to expire them sooner, or to show them to a team.
+/// but a host such as `dev.db-0.internal` has the same labels, so it must not expire them sooner or show them to a team.
 fn has_lost_place(record: &Record) -> bool {
     let is_direct_otlp = ["OTLP JSON", "OTLP protobuf", "OTLP gRPC"].contains(&record.sender);
     record.signal == Signal::Metrics && is_direct_otlp && !record.get(Name::Container).is_empty()

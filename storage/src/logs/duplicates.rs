@@ -92,8 +92,11 @@ impl LogBlockReader {
             return Ok(known);
         }
         // The cached result must not depend on the retention.
-        let [this, earlier] =
-            [self, earlier].map(|block| Self { cutoffs_ns: Arc::default(), ..block.clone() });
+        let [this, earlier] = [self, earlier].map(|block| Self {
+            cutoffs_ns: Arc::default(),
+            expiries: Vec::new(),
+            ..block.clone()
+        });
         let found = Arc::new(Box::pin(this.find_duplicates(group, runs, &earlier, &others, stats)).await?);
         cache.put_parsed(key, found.clone(), size_of_val(&found[..]));
         Ok(found)

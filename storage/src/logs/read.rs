@@ -30,6 +30,7 @@ pub(super) use self::{
 use super::{
     describe::StreamRows,
     duplicates::Duplicate,
+    expiry::Expiry,
     pages::{GROUP_PAGES, PAGE_ROWS, PageSet},
     patterns::pattern_of,
     render::{Template, mark_columns},
@@ -53,6 +54,8 @@ pub struct LogBlockReader {
     pub(super) tombstones: Vec<Arc<Tombstone>>,
     /// Retention cutoff per stream. Empty if nothing has expired.
     pub(super) cutoffs_ns: Arc<[i64]>,
+    /// See [`Self::without_matching`].
+    pub(super) expiries: Vec<Arc<Expiry>>,
     /// See [`Self::without_duplicates`].
     pub(super) duplicates: Arc<[Duplicate]>,
 }
@@ -170,6 +173,7 @@ impl LogBlockReader {
             opened,
             tombstones: tombstones.to_vec(),
             cutoffs_ns,
+            expiries: Vec::new(),
             duplicates,
         })
     }
@@ -312,7 +316,11 @@ impl LogBlockReader {
         if pages == 0 || total == 0 {
             return Ok(None);
         }
-        let cuts = self.cuts(group, rows);
+        let mut cuts = self.cuts(group, rows);
+        // A search decodes only some lines, so it proves nothing about a run.
+        if candidates.is_some() {
+            cuts.iter_mut().for_each(|cut| cut.unmatched.clear());
+        }
         let is_cut_by_line = cuts.iter().any(|cut| cut.deletions.iter().any(LineDeletion::needs_line));
         let mut read = LogRows::new(self.opened.clone(), total);
         let mut used = vec![false; self.opened.columns.len()];

@@ -2,7 +2,7 @@
 
 use std::{path::Path, process::Command, sync::Arc};
 
-use sextant_model::{Labels, TenantId};
+use sextant_model::{Labels, Matcher, TenantId};
 use sextant_storage::{
     AnyText, BlockCache, BlockFiles, LogBlockOptions, LogBlockReader, LogCandidates, LogNeeds, LogRow,
     LogSearch, LogSource, MetadataBuf, ReadStats, StoreOptions, Tombstone, open_store, upload_block,
@@ -455,4 +455,54 @@ fn the_statement_in_the_block_gives_every_line_back() {
     let output = Command::new("python3").arg(script).arg(dir.path()).output().unwrap();
     let text = String::from_utf8_lossy(&output.stdout);
     assert!(output.status.success(), "{text}\n{}", String::from_utf8_lossy(&output.stderr));
+}
+
+#[tokio::test]
+async fn a_retention_rule_finds_a_field_with_escaped_letters() {
+    let selectors = [vec![Matcher::equal("__row__.audit", "yes")]];
+    for text in [r#"{"audit":"\u0079es"}"#, r#"{"\u0061udit":"yes"}"#] {
+        let rows = vec![Line { stream: 0, timestamp_ns: 1, text: text.to_owned(), metadata: Vec::new() }];
+        let lines = Lines { streams: vec![Labels::from_pairs([("env", "dev")]).unwrap()], rows };
+        let block = open(&write_log_block(&lines, &LogBlockOptions::default()).unwrap().unwrap()).await;
+        let reader = block.without_matching(&selectors, 1, &[true], &ReadStats::default()).await.unwrap();
+        assert!(all(&reader).await.is_empty(), "{text}");
+    }
+}
+
+#[tokio::test]
+async fn a_retention_rule_tests_only_the_lines_that_nothing_else_decides() {
+    let line = |n: i64| Line {
+        stream: 0,
+        timestamp_ns: n * 1_000_000,
+        text: format!(
+            r#"{{"app":"{}","level":"info","user":{{"id":{n}}}}}"#,
+            if n == 9 { "late" } else { "shop" }
+        ),
+        metadata: vec![("http.route".to_owned(), "/pay".to_owned())],
+    };
+    let streams = vec![Labels::from_pairs([("env", "dev"), ("team.name", "a")]).unwrap()];
+    let lines = Lines { streams, rows: (1..=10).map(line).collect() };
+    let block = open(&write_log_block(&lines, &LogBlockOptions::default()).unwrap().unwrap()).await;
+    for (name, value, end_ms, is_tested, left) in [
+        ("app", "shop", 0, false, 10),
+        ("env", "prod", 10, false, 10),
+        ("app", "noisy", 10, false, 10),
+        ("audit.kind", "shop", 10, false, 10),
+        // The first read shows that no line has this level.
+        ("level", "debug", 10, true, 10),
+        ("level", "debug", 10, false, 10),
+        // This one does not test the younger lines.
+        ("app", "late", 5, true, 10),
+        ("app", "late", 10, true, 9),
+        ("app", "late", 10, true, 9),
+        ("user.id", "7", 10, true, 9),
+        ("user_id", "7", 10, true, 9),
+        ("http_route", "/pay", 4, true, 6),
+        ("team_name", "a", 4, true, 6),
+    ] {
+        let selectors = [vec![Matcher::equal(format!("__row__.{name}"), value)]];
+        let reader =
+            block.without_matching(&selectors, end_ms, &[true], &ReadStats::default()).await.unwrap();
+        assert_eq!((reader.has_deletions(), all(&reader).await.len()), (is_tested, left), "{selectors:?}");
+    }
 }

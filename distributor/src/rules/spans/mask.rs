@@ -47,18 +47,17 @@ fn finds_in(masks: &[&TextRule], name: &str, array: &dyn Array) -> bool {
         let names = items.column_names().into_iter().map(|name| if name == "name" { EVENT } else { name });
         names.zip(items.columns()).any(|(name, column)| finds_in(masks, name, column))
     } else if let Some(texts) = array.as_string_opt::<i32>() {
-        let mut masks =
-            masks.iter().filter(|mask| mask.may_match(texts.value_data()) || mask.may_match(name.as_bytes()));
-        masks.any(|mask| texts.iter().flatten().any(|text| mask.redacted_column(name, text).is_some()))
+        let masks = TextRule::candidates(masks, &[texts.value_data(), name.as_bytes()]);
+        masks
+            .into_iter()
+            .any(|mask| texts.iter().flatten().any(|text| mask.redacted_column(name, text).is_some()))
     } else if let Some(sets) = array.as_binary_opt::<i32>() {
         let entries = || sets.iter().flatten().flat_map(attributes::entries);
         let mut others = Vec::new();
         for (_, encoded) in entries() {
             write_unless_string(encoded, &mut others);
         }
-        let mut masks =
-            masks.iter().filter(|mask| mask.may_match(sets.value_data()) || mask.may_match(&others));
-        masks.any(|mask| {
+        TextRule::candidates(masks, &[sets.value_data(), &others]).into_iter().any(|mask| {
             let (has_others, hints) = (mask.may_match(&others), Hints::default());
             let sets = sets.iter().flatten().filter(|set| has_others || mask.may_match(set));
             sets.flat_map(attributes::iter).any(|(key, value)| match value {

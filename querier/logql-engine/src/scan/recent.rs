@@ -14,11 +14,16 @@ impl TenantScan {
         after: &TenantView,
         mut select: LogSelect,
     ) -> Result<(Vec<LogPart>, Option<TenantView>), LogError> {
-        select.text |= !self.of_tenant.retention.by_fields(select.start_ns).is_empty();
         let shards = &self.view.source.shards;
-        let (parts, flushed) =
-            self.view.each_shard(after, &select, |shard, select| shards.log_lines(shard, select)).await?;
-        Ok((self.unexpired(parts, select.start_ns)?, flushed))
+        loop {
+            let (parts, flushed) =
+                self.view.each_shard(after, &select, |shard, select| shards.log_lines(shard, select)).await?;
+            // A head seldom has lines that are old enough to expire by their fields.
+            if select.text || !self.of_tenant.retention.needs_text(&parts, select.start_ns) {
+                return Ok((self.unexpired(parts, select.start_ns)?, flushed));
+            }
+            select.text = true;
+        }
     }
 
     /// Drops expired rows, and charges the others. A client of remote shards reserves memory for the batches itself.

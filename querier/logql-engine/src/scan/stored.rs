@@ -87,7 +87,7 @@ impl OpenBlock {
             for (selectors, end_ms) in
                 retention.by_fields(scan.range.0.max(block.meta().min_t.saturating_mul(1_000_000)))
             {
-                block = block.without_matching(selectors, end_ms, stats).await?;
+                block = block.without_matching(selectors, end_ms, &matching, stats).await?;
             }
         }
         let (mut by_fields, mut texts) = (Vec::new(), Vec::new());

@@ -6,7 +6,7 @@ use sextant_logql::{Expr, parse_expr, parse_log_expr};
 use sextant_logql_engine::{Direction, LinesOptions, LogView, Scan, Slice};
 use sextant_logql_eval::{EvalContext, EvalOptions, QueryMemory, QueryResult};
 use sextant_model::{Labels, TenantId};
-use sextant_proto::{LimitDuration, ROW_ID, TenantLimits};
+use sextant_proto::{Limits, ROW_ID, TenantLimits};
 
 use crate::{
     answers::Answers,
@@ -26,7 +26,7 @@ fn rows(mut state: u64) -> Vec<Line> {
     let row = |i| {
         let labels = Labels::from_pairs([("app", ["a", "b"][below(2) as usize])]).unwrap();
         let t = if i == 0 { i64::MAX - 1 } else { (first + below(6)) as i64 * SECOND };
-        let metadata = [(ROW_ID, "1"), (ROW_ID, "2"), ("pod", "p")].get(below(4) as usize);
+        let metadata = [(ROW_ID, "1"), (ROW_ID, "2"), ("user", "p")].get(below(4) as usize);
         let metadata = metadata.map(|(name, value)| (name.to_string(), value.to_string()));
         (
             labels,
@@ -60,7 +60,7 @@ async fn check_metrics(slices: &[LogView], expected: &[Line]) {
         ("sum(bytes_over_time({app=~`.+`}[100s]))", |l| l.2.len()),
         ("sum(count_over_time({app=~`.+`} |= `lost` [100s]))", |l| usize::from(l.2.contains("lost"))),
         ("sum(count_over_time({app=~`.+`} | logfmt | n=`22` [100s]))", |l| usize::from(l.2.contains("22"))),
-        ("sum(count_over_time({app=~`.+`} | pod=`p` [100s]))", |l| l.3.len()),
+        ("sum(count_over_time({app=~`.+`} | user=`p` [100s]))", |l| l.3.len()),
         ("sum by (__row_id__) (count_over_time({app=~`.+`} | __row_id__=`` [100s]))", |_| 1),
     ];
     for (query, value) in table {
@@ -130,16 +130,23 @@ async fn overlapping_sources_read_like_their_distinct_rows() {
             all.iter().map(|l| l.2.len()).sum::<usize>()
         );
         // The short retention comes first: what it caches must not hide duplicates from the long one.
-        for kept_s in [93, 100] {
+        for (kept_s, of_user_s) in [(93, 93), (100, 100), (90, 100), (93, 95), (97, 100)] {
+            let mut text = format!("defaults:\n  log_retention: {kept_s}s\n");
+            if of_user_s > kept_s {
+                text +=
+                    &format!("  log_retention_streams: [{{selector: '{{user=`p`}}', period: {of_user_s}s}}]");
+            }
             let limits =
-                TenantLimits { log_retention: LimitDuration::from_secs(kept_s), ..TenantLimits::default() };
+                TenantLimits::clone(Limits::from_yaml(&text, &TenantLimits::default()).unwrap().defaults());
             // Too little to keep all blocks open.
             let memory = QueryMemory::new(200 << 10);
             let limited = |view: LogView| {
                 view.with_retention(|_| limits.clone(), RANGE.1).with_memory(Arc::new(memory.charge()))
             };
             let mut expected = all.clone();
-            expected.retain(|l| (RANGE.1 - kept_s as i64 * SECOND..RANGE.1).contains(&l.1));
+            let period_s =
+                |l: &Line| if l.3.iter().any(|(name, _)| name == "user") { of_user_s } else { kept_s };
+            expected.retain(|l| (RANGE.1 - period_s(l) * SECOND..RANGE.1).contains(&l.1));
             expected.iter_mut().for_each(|l| l.3.retain(|(name, _)| name != ROW_ID));
             expected.sort_by_key(|l| l.1);
             check_rows(&limited(whole.clone()), &expected).await;

@@ -6,9 +6,7 @@ use serde_json::{Value, json};
 use sextant_testkit::{Mutator, until};
 
 use super::{
-    model::{
-        Action, DAY_MS, Matcher, Name, Oddity, Record, Retention, Rules, Secret, Selector, Signal, marked,
-    },
+    model::{DAY_MS, Matcher, Name, Oddity, Record, Retention, Rules, Secret, Selector, Signal, marked},
     senders::Sender,
     site::{ADMIN, Site, TEAM},
     wire::rfc3339,
@@ -345,21 +343,10 @@ impl Trial {
             (format!("/api/v1/ingest_rules/preview?{}", self.range()), rules.limits().to_string());
         let Some(body) = self.site.post(&path, &text) else { return };
         let body: Value = serde_json::from_str(&body).unwrap();
-        // A known fault: stored metadata has `user_password` for `user.password`, so a preview misses the masks that need the
-        // whole name. Ingestion applies them.
-        let flattened = self.site.sql(ADMIN, "SELECT line FROM logs WHERE metadata['user_password'] != ''");
-        let flattened = BTreeSet::from_iter(marked(&json!(flattened).to_string()));
-        let mut of_flattened = Rules { of_text: rules.of_text.clone(), of_series: None };
-        of_flattened.of_text.retain(|(_, action)| match action {
-            Action::MaskField(secret, _) => *secret != Secret::Password,
-            Action::MaskRegex(_, regex) => !regex.contains(r#""password""#),
-            _ => true,
-        });
-        let seen = |record: &Record| if flattened.contains(&record.id) { &of_flattened } else { rules };
         for signal in [Signal::Metrics, Signal::Logs, Signal::Spans] {
             let item =
                 body["data"].as_array().unwrap().iter().find(|item| item["signal"] == signal.name()).unwrap();
-            let changes = |record: &Record| !rules.drops(record) && !seen(record).masked(record).is_empty();
+            let changes = |record: &Record| !rules.drops(record) && !rules.masked(record).is_empty();
             self.check_figure("rules", item, "dropped", signal, |record| rules.drops(record), &text);
             self.check_figure("rules", item, "changed", signal, changes, &text);
         }
@@ -420,7 +407,11 @@ impl Trial {
         self.stored = self.check_gone(&format!("after compaction under {kind}"), &policy, is_gone);
     }
 
+    /// Loki's route takes a LogQL query, whose braces see only labels, and must delete just what that query returns.
     pub fn delete(&mut self, selector: &Selector) {
+        let text = selector.text(Signal::Logs);
+        let query = format!("/loki/api/v1/query_range?{}&limit=5000&query={}", self.range(), encode(&text));
+        let shown = BTreeSet::from_iter(marked(&self.site.get(ADMIN, &query).unwrap_or_default()));
         for signal in Signal::ALL {
             let route = match signal {
                 Signal::Metrics => "/api/v1/admin/tsdb/delete_series?match[]".to_owned(),
@@ -430,8 +421,10 @@ impl Trial {
             self.site
                 .post(&format!("{route}={}&{}", encode(&of_records(selector, signal)), self.range()), "");
         }
-        self.stored = self
-            .check_gone("after a deletion", &selector.text(Signal::Logs), |record| selector.matches(record));
+        self.stored = self.check_gone("after a deletion", &text, |record| match record.signal {
+            Signal::Logs => shown.contains(&record.id),
+            _ => selector.matches(record),
+        });
     }
 }
 

@@ -55,7 +55,7 @@ impl LogBlockReader {
     pub fn ranges(&self, group: usize, runs: &[Run], columns: &LogColumns, out: &mut ReadRanges) {
         // A deletion may have a line filter.
         if !out.trusts_cache()
-            && !self.tombstones.is_empty()
+            && (!self.tombstones.is_empty() || !self.expiries.is_empty())
             && runs.iter().any(|run| self.deleted(run) == Deleted::Some)
         {
             return self.whole_ranges(group, runs, out);
