@@ -151,7 +151,9 @@ pub(crate) mod tests {
     };
     use opentelemetry_proto::tonic::trace::v1::{ResourceSpans, ScopeSpans, Span};
     use sextant_proto::{Limits, LimitsHandle, ShardId, TenantLimits};
-    use sextant_storage::{LogRange, METRICS, ManifestOptions, Manifests, upload_block, write_table_block};
+    use sextant_storage::{
+        BlockFiles, LogRange, METRICS, ManifestOptions, Manifests, upload_block, write_table_block,
+    };
     use sextant_tables::spans;
 
     use super::*;
@@ -159,9 +161,12 @@ pub(crate) mod tests {
 
     const WINDOWS: u64 = 6;
 
-    /// Flushes a block of one span. Each two share a day.
+    /// Held by tests that use the merge pool of the process, because one of them measures it.
+    pub(crate) static MERGE_POOL: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
+
+    /// Flushes a block of one span. Each two share a month.
     pub(crate) async fn flush(manifests: &Manifests, tenant: &TenantId, position: u64) {
-        let start_time_unix_nano = (20_000 + position.div_ceil(2)) * 86_400_000_000_000;
+        let start_time_unix_nano = (19_000 + 32 * position.div_ceil(2)) * 86_400_000_000_000;
         let span = Span {
             trace_id: vec![position as u8; 16],
             span_id: vec![1; 8],
@@ -171,7 +176,15 @@ pub(crate) mod tests {
         let scope_spans = vec![ScopeSpans { spans: vec![span], ..ScopeSpans::default() }];
         let rows = spans::from_otlp(&[ResourceSpans { scope_spans, ..ResourceSpans::default() }]).unwrap();
         let rows = vec![spans::table().stored_batch(&rows.batch, position).unwrap()];
-        let mut files = write_table_block(spans::table(), rows).unwrap().unwrap();
+        commit(manifests, tenant, position, write_table_block(spans::table(), rows).unwrap().unwrap()).await;
+    }
+
+    pub(crate) async fn commit(
+        manifests: &Manifests,
+        tenant: &TenantId,
+        position: u64,
+        mut files: BlockFiles,
+    ) {
         files.meta.log = vec![LogRange { shard: 0, from: position, to: position }];
         upload_block(manifests.store(), tenant, &files).await.unwrap();
         let blocks = [files.meta];
@@ -180,6 +193,7 @@ pub(crate) mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn as_many_jobs_run_as_threads_and_memory_allow() {
+        let _alone = MERGE_POOL.lock().await;
         for (threads, gib, expected) in [(8, 1, 2), (3, 12, 3)] {
             let slow =
                 ThrottleConfig { wait_put_per_call: Duration::from_millis(100), ..ThrottleConfig::default() };

@@ -177,6 +177,11 @@ impl Compactor {
             let inputs = blocks.iter().map(|block| block.id).collect();
             return self.shrink(stored, &CompactionJob { inputs, kind: JobKind::Expire }).await;
         }
+        // Snapshots go at once, or the next pass would drop newer rows to pay for them.
+        let inputs = Vec::from_iter(blocks.iter().filter(|block| block.is_id_index()).map(|block| block.id));
+        if !inputs.is_empty() {
+            self.shrink(stored, &CompactionJob { inputs, kind: JobKind::Expire }).await?;
+        }
         // An old row may be an object's current state, so the blocks are folded as if they had expired.
         let options =
             CompactionOptions { retention_ms: Some(0), force: true, ..CompactionOptions::default() };

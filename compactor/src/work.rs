@@ -8,7 +8,8 @@ use std::{
 use sextant_model::{TenantId, clock::earliest_ms};
 use sextant_proto::FormatVersion;
 use sextant_storage::{
-    CompactionJob, CompactionOptions, JobKind, Manifest, Result, StorageError, index_trace_ids, plan_rollups,
+    CompactionJob, CompactionOptions, JobKind, Manifest, Result, StorageError, drop_invalid_snapshots,
+    index_trace_ids, plan_rollups, update_snapshots,
 };
 use sextant_tables::Signal;
 use tokio::task::{JoinError, JoinSet};
@@ -19,6 +20,7 @@ use crate::{
     job::Job,
     policy::Policy,
     service::SignalStore,
+    size::has_states,
     team::Permit,
 };
 
@@ -67,7 +69,7 @@ struct Run<'a> {
 }
 
 impl Compactor {
-    /// Runs the plan's jobs until none is left, and then those on id indexes and rollups. A job that fails permanently does
+    /// Runs the plan's jobs until none is left, and then those on id indexes, snapshots and rollups. A job that fails permanently does
     /// not block the others; its error is returned at the end.
     pub(crate) async fn work(
         &self,
@@ -108,7 +110,7 @@ impl Compactor {
             if jobs.is_empty() {
                 has_failed |=
                     planned > 0 || run.manifest.blocks.iter().any(|block| is_skipped(block, run.failed));
-                while index_trace_ids(&store.compaction, tenant, &run.manifest).await? {
+                while run.update_indexes(now).await? {
                     run.started.get_or_insert_with(Instant::now);
                     if run.is_over() {
                         return run.result.map(|()| Progress::Unfinished);
@@ -151,6 +153,18 @@ impl Run<'_> {
     async fn refresh(&mut self) -> Result<()> {
         self.manifest = self.work.store.manifests.refresh(self.work.tenant).await?;
         Ok(())
+    }
+
+    /// Takes one step on id indexes or snapshots. Returns whether one was due.
+    async fn update_indexes(&self, now_ms: i64) -> Result<bool> {
+        let Work { store, tenant, options, .. } = self.work;
+        if !has_states(store.signal) {
+            index_trace_ids(&store.compaction, tenant, &self.manifest).await
+        } else if self.compactor.is_short_of_room() {
+            drop_invalid_snapshots(&store.compaction, tenant, &self.manifest).await
+        } else {
+            update_snapshots(&store.compaction, tenant, &self.manifest, now_ms, options).await
+        }
     }
 
     /// Runs jobs until the turn is over or a new plan is needed. Returns whether other processes have taken all.

@@ -18,6 +18,8 @@ mod pins;
 mod plan;
 mod rollups;
 mod samples;
+mod small;
+mod snapshots;
 mod states;
 mod timeline;
 mod windows;
@@ -33,6 +35,7 @@ pub use merge::{MergeOptions, merge_blocks};
 pub use pins::BlockPin;
 pub use plan::{CompactionJob, JobKind, plan, plan_deletions};
 pub use rollups::{RollupJob, RollupRetention, apply_rollup_job, next_rollup_work, plan_rollups};
+pub use snapshots::{drop_invalid_snapshots, update_snapshots};
 
 use object_store::ObjectStore;
 use sextant_proto::memory::{self, MemoryPool, MemoryUse};
@@ -43,7 +46,7 @@ use crate::{BlockCache, BlockOptions, LOG_BLOCK_BYTES_MAX, Manifests};
 #[derive(Clone, Debug)]
 pub struct CompactionOptions {
     /// Time windows for levels 1, 2, …, in milliseconds. Each is a multiple of the previous one. Those above
-    /// 48 hours apply only to metrics, and only if size and retention allow.
+    /// 48 hours apply only to metrics and small table blocks, and only if size and retention allow.
     pub windows_ms: Vec<i64>,
     /// An open window is merged at level 1 once it has this many lower-level blocks.
     pub open_window_blocks: usize,

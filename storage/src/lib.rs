@@ -21,6 +21,7 @@
 //! tables      write_table_block(table, batches) -> Result<Option<BlockFiles>>
 //!             write_span_block(&batches), with a SpanIndex      index_trace_ids(&Compaction, &tenant, &Manifest).await
 //!             TableSource::view(&tenant, table, version) -> TableView      .blocks(..) .open(..) -> TableBlock      .recent(..)
+//!             update_snapshots(&Compaction, &tenant, &Manifest, now_ms, &options).await      Manifest::snapshot_until(time_ns)
 //! merge       merge_series_sets(Vec<(priority, SeriesSet)>) -> SeriesSet   (highest priority wins on equal timestamps)
 //!             a block's priority is BlockMeta::seq; a head's is u64::MAX
 //! deletions   Manifest::with_tombstone(&Tombstone) -> Result<Manifest>   .tombstones_of(&BlockMeta) -> Vec<Arc<Tombstone>>
@@ -65,6 +66,7 @@ pub use compaction::{
     oldest_line_ms, plan, plan_deletions,
 };
 pub use compaction::{RollupJob, RollupRetention, apply_rollup_job, next_rollup_work, plan_rollups};
+pub use compaction::{drop_invalid_snapshots, update_snapshots};
 pub use damage::{BlockName, DamagedBlock, VerifyDepth, take_suspects};
 pub use delete::{
     DeleteError, SeriesDeletion, TenantDeletion, TenantDeletionState, delete_lines, delete_rows,
@@ -92,6 +94,7 @@ pub use object_store::ObjectStore;
 pub use rollup::{Resolution, SampleRun, Stretch, fill_omitted, filled_samples_max, stretches};
 pub use store::{GuardedStore, StoreMetrics, StoreMetricsSnapshot, StoreOptions, open_store};
 pub use store::{Volume, VolumeSpace};
+pub use table::StateSnapshot;
 pub use table::{BatchSize, HeadRows, RowGroupRead, TableBlock, TableSource, TableView, write_table_block};
 pub use table::{PageRead, PageScan, SpanIndex, SpanPage, Term, TraceHashes, TraceReach, write_span_block};
 pub use upload::upload_block;

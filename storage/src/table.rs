@@ -12,6 +12,7 @@ mod reach;
 mod read;
 mod runs;
 mod scan;
+mod snapshot;
 mod spans;
 mod state;
 mod symbols;
@@ -25,10 +26,13 @@ pub use open::{RowGroupRead, TableBlock};
 pub use reach::TraceReach;
 pub use runs::BatchSize;
 pub use scan::{PageRead, PageScan};
+pub use snapshot::StateSnapshot;
+pub(crate) use snapshot::{covered, part_files};
 pub use spans::write_span_block;
 pub(crate) use spans::{id_index_files, merge_spans};
-pub(crate) use state::latest_rows;
+pub(crate) use state::LatestRows;
 pub use view::{HeadRows, TableSource, TableView};
+pub(crate) use write::TableWriter;
 pub use write::write_table_block;
 
 use crate::StorageError;
@@ -40,6 +44,6 @@ const ROW_BYTES_KEY: &str = "sextant.row_bytes";
 
 const VERSION: &str = "1";
 
-fn invalid(error: impl std::fmt::Display) -> StorageError {
+pub(crate) fn invalid(error: impl std::fmt::Display) -> StorageError {
     StorageError::Invalid(format!("table block: {error}"))
 }

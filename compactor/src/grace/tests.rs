@@ -3,12 +3,19 @@
 use object_store::memory::InMemory;
 use sextant_model::Matcher;
 use sextant_proto::{LimitDuration, LimitsHandle, TenantLimits};
-use sextant_storage::{METRICS, ManifestOptions, Manifests};
-use sextant_tables::spans;
+use sextant_storage::{BlockMeta, METRICS, ManifestOptions, Manifests, update_snapshots, write_table_block};
+use sextant_tables::{kubernetes::resources, spans};
 use sextant_testkit::Mutator;
+use sextant_testkit_fixtures::rows;
 
 use super::*;
-use crate::{CompactorConfig, holds::Searched, job::tests::flush, size::SizeLimit, visit::Visited};
+use crate::{
+    CompactorConfig,
+    holds::Searched,
+    job::tests::{MERGE_POOL, commit, flush},
+    size::SizeLimit,
+    visit::Visited,
+};
 
 const FILE: &str = "defaults:
   retention: 1d
@@ -221,4 +228,45 @@ async fn a_size_drops_the_oldest_blocks_of_all_tenants_after_its_grace() {
     }
     compactor.apply_size_limit().await;
     assert_eq!(state(&compactor).await, (vec![5, 7, 9], false));
+}
+
+#[tokio::test]
+async fn a_size_drops_old_snapshots_before_newer_rows() {
+    const ROWS_PER_DAY: u64 = 8_640_000;
+    const OBJECTS: u64 = 4000;
+    let _alone = MERGE_POOL.lock().await;
+    let (mut compactor, tenant) = (compactor(&Arc::default(), "").unwrap(), TenantId::anonymous());
+    let [states, traces] = [resources(), spans::table()].map(|t| compactor.store(Signal::Table(t)).clone());
+    for (day, objects) in (1..).zip([OBJECTS, 1, 1, 1, 1]) {
+        let batch =
+            rows::batch(resources(), (0..objects).map(|n| day * ROWS_PER_DAY + n * rows::ROWS_PER_KEY));
+        let files = write_table_block(resources(), vec![resources().stored_batch(&batch, day).unwrap()]);
+        commit(&states.manifests, &tenant, day, files.unwrap().unwrap()).await;
+    }
+    // This span is four months newer.
+    flush(&traces.manifests, &tenant, 50).await;
+    let manifest = async || states.manifests.refresh(&tenant).await.unwrap();
+    let update = async || {
+        update_snapshots(
+            &states.compaction,
+            &tenant,
+            &*manifest().await,
+            clock::now_ms(),
+            &Default::default(),
+        )
+        .await
+        .unwrap()
+    };
+    while update().await {}
+    let bytes = async || manifest().await.blocks.iter().map(BlockMeta::bytes).sum::<u64>();
+    let limit = bytes().await / 5 * 3;
+    compactor.size.setting = SizeLimit::Bytes(limit);
+    compactor.record_policies().await.unwrap();
+    for _ in 0..3 {
+        compactor.apply_size_limit().await;
+    }
+    while update().await {}
+    assert!(bytes().await <= limit);
+    assert_eq!(traces.manifests.refresh(&tenant).await.unwrap().blocks.len(), 1);
+    assert_eq!(manifest().await.blocks.iter().map(|block| block.samples).sum::<u64>(), OBJECTS + 4);
 }

@@ -13,6 +13,7 @@ use std::{
 use arrow_array::{RecordBatch, cast::AsArray, types::TimestampNanosecondType};
 use sextant_compile_once::compile_once;
 use sextant_kubernetes::{Action, ObjectFilter, ObjectRef, Version};
+use sextant_storage::{StateSnapshot, TableView};
 use sextant_tables::{Filter, kubernetes, texts};
 
 use crate::{
@@ -78,8 +79,12 @@ impl Bodies {
         Self { found: BTreeMap::new(), end: Arc::new(outlines.into()), bytes: 0, bytes_max }
     }
 
+    fn lacks(&self, index: usize) -> bool {
+        index < self.end.load(Relaxed) && !self.found.contains_key(&index)
+    }
+
     fn add(&mut self, index: usize, version: &Version) {
-        if index >= self.end.load(Relaxed) || self.found.contains_key(&index) {
+        if !self.lacks(index) {
             return;
         }
         self.bytes += self.found.entry(index).or_insert_with(|| version.clone()).memory();
@@ -138,15 +143,40 @@ impl History<'_> {
     /// Adds the versions of this tenant's outlines, which are keyed by their index in the list. They have no audit users.
     #[compile_once]
     pub async fn read_bodies(&self, outlines: &BTreeMap<usize, &Version>, bodies: &mut Bodies) -> Result<()> {
+        if outlines.is_empty() {
+            return Ok(());
+        }
+        let view = self.view(kubernetes::resources()).await?;
+        let mut unread = outlines.clone();
+        // Most outlines are of the current state. Those of an earlier one all held at the time of their last.
+        for is_current in [true, false] {
+            let times = || unread.values().map(|outline| outline.time);
+            let Some((first, last)) = times().min().zip(times().max()) else { return Ok(()) };
+            let snapshot = view.manifest.snapshot_until(if is_current { i64::MAX } else { last });
+            if snapshot.as_ref().is_some_and(|snapshot| first < snapshot.end_ns()) {
+                self.find_bodies(&view, snapshot, &unread, bodies).await?;
+                unread.retain(|index, _| bodies.lacks(*index));
+            }
+        }
+        self.find_bodies(&view, None, &unread, bodies).await
+    }
+
+    async fn find_bodies(
+        &self,
+        view: &TableView,
+        snapshot: Option<StateSnapshot>,
+        outlines: &BTreeMap<usize, &Version>,
+        bodies: &mut Bodies,
+    ) -> Result<()> {
         let times = || outlines.values().map(|outline| outline.time);
         let Some((first, last)) = times().min().zip(times().max()) else { return Ok(()) };
         let mut indexes = HashMap::<String, HashMap<i64, Vec<usize>>>::new();
         for (index, outline) in outlines {
             indexes.entry(outline.id.uid.clone()).or_default().entry(outline.time).or_default().push(*index);
         }
-        let view = self.view(kubernetes::resources()).await?;
         let filter = ObjectFilter { uids: indexes.keys().cloned().collect(), ..ObjectFilter::default() };
         let (mut rows, indexes) = (Rows::of(view.table, &filter, first..=last), Arc::new(indexes));
+        rows.snapshot = snapshot;
         let (wanted, end) = (indexes.clone(), bodies.end.clone());
         rows.filters.push(Filter::new(columns(view.table, &["uid", "time"]), move |arrays| {
             let (uids, times) = (texts(&arrays[0])?, arrays[1].as_primitive::<TimestampNanosecondType>());
@@ -171,7 +201,7 @@ impl History<'_> {
             }
             self.charge_up_to(&mut charged, bodies.bytes)
         };
-        scan(&view, &columns_except(view.table, &["labels", "changed_paths"]), &rows, add).await
+        scan(view, &columns_except(view.table, &["labels", "changed_paths"]), &rows, add).await
     }
 
     fn charge_up_to(&self, charged: &mut usize, bytes: usize) -> Result<()> {

@@ -16,7 +16,8 @@ use sextant_kubernetes::{
 use sextant_model::TenantId;
 use sextant_proto::{ShardError, ShardId};
 use sextant_storage::{
-    BlockId, HeadError, ReadOrder, ReadPlan, ReadScheduler, StorageError, TableBlock, TableSource, TableView,
+    BlockId, BlockMeta, HeadError, ReadOrder, ReadPlan, ReadScheduler, StateSnapshot, StorageError,
+    TableBlock, TableSource, TableView,
 };
 use sextant_tables::{
     Column, Filter, Keys, Selection, Table,
@@ -69,6 +70,8 @@ pub(crate) struct Rows {
     clusters: Vec<String>,
     /// The heads and blocks of a slice. `None` is all.
     pub only: Option<(Vec<ShardId>, HashSet<BlockId>)>,
+    /// Is read instead of the blocks' rows before its end.
+    pub snapshot: Option<StateSnapshot>,
 }
 
 pub(crate) fn columns(table: Table, names: &[&str]) -> Vec<Column> {
@@ -99,53 +102,105 @@ impl Rows {
             filters: lists.into_iter().filter(|(_, values)| !values.is_empty()).map(one_of).collect(),
             clusters: clusters.clone(),
             only: None,
+            snapshot: None,
         }
+    }
+
+    /// The selection, narrowed to a range.
+    fn during(&self, start: i64, end: i64) -> Selection {
+        let time = start.max(*self.selection.time.start())..=end.min(*self.selection.time.end());
+        Selection { time, ..self.selection.clone() }
     }
 }
 
-/// Calls `each` with the selected rows of the heads and blocks, in small batches.
+type Visit<'a> = dyn FnMut(RecordBatch) -> Result<()> + Send + 'a;
+
+/// Calls `each` with the selected rows of the heads and blocks, in small batches. A row may come twice.
 pub(crate) async fn scan(
     view: &TableView,
     columns: &[Column],
-    Rows { selection, filters, clusters, only }: &Rows,
+    rows: &Rows,
     mut each: impl FnMut(RecordBatch) -> Result<()> + Send,
 ) -> Result<()> {
-    let mut each = |batch| size::pieces(batch, BATCH_BYTES, size::bytes).try_for_each(|piece| each(piece?));
-    let (view, mut flushed) = (&view.for_clusters(clusters), Vec::new());
-    for shard in only.as_ref().map_or_else(|| view.shards(), |(shards, _)| Ok(shards.clone()))? {
-        let head = view
-            .head(shard, columns, selection, filters, None)
-            .await
-            .map_err(HeadError::widen::<HistoryError>)?;
-        for batch in head.batches {
-            each(batch?)?;
+    let scan = Scan { view, columns, rows };
+    scan.heads(&mut each).await?;
+    scan.blocks(i64::MAX, &mut each).await
+}
+
+fn in_pieces(batch: RecordBatch, each: &mut Visit<'_>) -> Result<()> {
+    size::pieces(batch, BATCH_BYTES, size::bytes).try_for_each(|piece| each(piece?))
+}
+
+#[derive(Clone, Copy)]
+struct Scan<'a> {
+    view: &'a TableView,
+    columns: &'a [Column],
+    rows: &'a Rows,
+}
+
+impl Scan<'_> {
+    /// Reads the rows that are not in the view's blocks.
+    async fn heads(&self, each: &mut Visit<'_>) -> Result<()> {
+        let Rows { selection, filters, clusters, only, .. } = self.rows;
+        let (view, mut flushed) = (self.view.for_clusters(clusters), Vec::new());
+        for shard in only.as_ref().map_or_else(|| view.shards(), |(shards, _)| Ok(shards.clone()))? {
+            let head = view
+                .head(shard, self.columns, selection, filters, None)
+                .await
+                .map_err(HeadError::widen::<HistoryError>)?;
+            for batch in head.batches {
+                in_pieces(batch?, each)?;
+            }
+            flushed.extend(head.flushed);
         }
-        flushed.extend(head.flushed);
+        for view in &flushed {
+            let blocks = Vec::from_iter(view.blocks(selection));
+            Scan { view, ..*self }.read(blocks, selection, each).await?;
+        }
+        Ok(())
     }
-    let read = Vec::from_iter(filters.iter().flat_map(|filter| &filter.columns).chain(columns).cloned());
-    let reads = ReadScheduler::current();
-    let mut wanted: Vec<_> = view.blocks(selection).map(|block| (view, block)).collect();
-    wanted.retain(|(_, block)| only.as_ref().is_none_or(|(_, ids)| ids.contains(&block.id)));
-    for view in &flushed {
-        wanted.extend(view.blocks(selection).map(|block| (view, block)));
-    }
-    for metas in wanted.chunks(OPEN_MAX) {
-        let opening = reads.overlap(Vec::from_iter(
-            metas.iter().map(|(view, meta)| (meta.opening_bytes(), view.open(meta))),
-        ));
-        let blocks: Vec<_> = opening.try_collect().await?;
-        let plan = plan(&reads, blocks.clone(), read.clone(), selection.clone());
-        for (step, block) in blocks.into_iter().enumerate() {
-            let batches = block.filtered(filters.clone()).read(columns, selection, BATCH_BYTES);
-            let mut batches = plan.step(step).stream(batches.boxed());
-            while let Some(batch) = batches.try_next().await? {
-                each(batch)?;
-                // Cached blocks never wait, and a query can only be cancelled while it does.
-                tokio::task::consume_budget().await;
+
+    /// Reads the snapshot, and the blocks' rows from its end or from `start`, whichever is earlier.
+    async fn blocks(&self, start: i64, each: &mut Visit<'_>) -> Result<()> {
+        let mut selection = self.rows.selection.clone();
+        if let Some(snapshot) = &self.rows.snapshot {
+            let copies = self.rows.during(i64::MIN, snapshot.end_ns().saturating_sub(1));
+            match self.read(Vec::from_iter(snapshot.parts()), &copies, each).await {
+                Ok(()) => selection = self.rows.during(start.min(snapshot.end_ns()), i64::MAX),
+                // The blocks have the same rows, and the failed read has reported the damage.
+                Err(HistoryError::Storage(error)) if error.damaged_block().is_some() => {}
+                Err(error) => return Err(error),
             }
         }
+        let mut blocks = Vec::from_iter(self.view.blocks(&selection));
+        blocks.retain(|block| self.rows.only.as_ref().is_none_or(|(_, ids)| ids.contains(&block.id)));
+        self.read(blocks, &selection, each).await
     }
-    Ok(())
+
+    async fn read(&self, blocks: Vec<&BlockMeta>, selection: &Selection, each: &mut Visit<'_>) -> Result<()> {
+        if selection.time.is_empty() {
+            return Ok(());
+        }
+        let Self { view, columns, rows: Rows { filters, .. } } = *self;
+        let read = Vec::from_iter(filters.iter().flat_map(|filter| &filter.columns).chain(columns).cloned());
+        let reads = ReadScheduler::current();
+        for metas in blocks.chunks(OPEN_MAX) {
+            let opening = reads
+                .overlap(Vec::from_iter(metas.iter().map(|meta| (meta.opening_bytes(), view.open(meta)))));
+            let blocks: Vec<_> = opening.try_collect().await?;
+            let plan = plan(&reads, blocks.clone(), read.clone(), selection.clone());
+            for (step, block) in blocks.into_iter().enumerate() {
+                let batches = block.filtered(filters.clone()).read(columns, selection, BATCH_BYTES);
+                let mut batches = plan.step(step).stream(batches.boxed());
+                while let Some(batch) = batches.try_next().await? {
+                    in_pieces(batch, each)?;
+                    // Cached blocks never wait, and a query can only be cancelled while it does.
+                    tokio::task::consume_budget().await;
+                }
+            }
+        }
+        Ok(())
+    }
 }
 
 /// A step for each block.
@@ -193,7 +248,11 @@ impl History<'_> {
     /// Narrows `rows` to the latest of each object. Finding them takes only four small columns.
     pub(crate) async fn latest(&self, view: &TableView, mut rows: Rows, with_deleted: bool) -> Result<Rows> {
         let (place, mut latest) = (RESOURCE_STATE.place_columns(view.table), HashMap::new());
-        let note = |batch: RecordBatch| {
+        // A snapshot has no deletions, and slices divide the blocks.
+        if !with_deleted && rows.only.is_none() {
+            rows.snapshot = view.manifest.snapshot_until(*rows.selection.time.end());
+        }
+        let note = |latest: &mut HashMap<u128, (i64, bool)>, batch: RecordBatch| {
             let before = latest.len();
             for (object, place) in RESOURCE_STATE.places(batch.columns())? {
                 let known = latest.entry(object).or_insert(place);
@@ -201,7 +260,11 @@ impl History<'_> {
             }
             self.charge((latest.len() - before) * ENTRY_BYTES)
         };
-        scan(view, &place, &rows, note).await?;
+        let scan = Scan { view, columns: &place, rows: &rows };
+        scan.heads(&mut |batch| note(&mut latest, batch)).await?;
+        // A late row may be followed by a deletion before the snapshot's end, which only the blocks have.
+        let oldest = latest.values().filter(|(_, is_deleted)| !is_deleted).map(|(time, _)| *time).min();
+        scan.blocks(oldest.unwrap_or(i64::MAX), &mut |batch| note(&mut latest, batch)).await?;
         latest.retain(|_, (_, is_deleted)| with_deleted || !*is_deleted);
         let start = latest.values().map(|(time, _)| *time).min().unwrap_or(i64::MAX);
         rows.selection.time = start..=*rows.selection.time.end();
@@ -259,7 +322,7 @@ impl History<'_> {
         let view = self.view(kubernetes::audit_writes()).await?;
         let (columns, rows) = (
             columns_except(view.table, &[]),
-            Rows { selection, filters: Vec::new(), clusters: Vec::new(), only: None },
+            Rows { selection, filters: Vec::new(), clusters: Vec::new(), only: None, snapshot: None },
         );
         let mut writes = self.records(&view, &columns, &rows, writes_of).await?;
         writes.sort_by_key(|(_, write)| write.time);

@@ -68,11 +68,7 @@ impl History<'_> {
         }
         let uids =
             versions.iter().filter(|v| is_doubtful(v) || is_deletion(v)).map(|v| v.id.uid.clone()).collect();
-        let view = self.view(kubernetes::resources()).await?;
-        let filter = ObjectFilter { clusters: vec![cluster.to_owned()], uids, ..ObjectFilter::default() };
-        let rows = self.latest(&view, Rows::of(view.table, &filter, i64::MIN..=i64::MAX), true).await?;
-        let stored = self.full_versions(&view, &rows).await?;
-        let mut latest: HashMap<_, _> = stored.into_iter().map(|v| (v.id.uid.clone(), v)).collect();
+        let mut latest = self.last_versions(cluster, uids).await?;
         let (mut news, mut follows) = (Vec::new(), Vec::new());
         for version in versions {
             let known = latest.get(&version.id.uid);
@@ -86,6 +82,26 @@ impl History<'_> {
             news.push(version);
         }
         self.with_suffixes(cluster, news, &follows).await
+    }
+
+    /// The latest version of each of these objects by UID, also if that is its deletion.
+    async fn last_versions(&self, cluster: &str, uids: Vec<String>) -> Result<HashMap<String, Version>> {
+        let view = self.view(kubernetes::resources()).await?;
+        let mut filter = ObjectFilter { clusters: vec![cluster.to_owned()], uids, ..ObjectFilter::default() };
+        let mut found = HashMap::new();
+        // A snapshot has those that exist, so only the others are sought in every block.
+        let has_snapshot = view.manifest.snapshot_until(i64::MAX).is_some();
+        for with_deleted in [false, true] {
+            if (with_deleted || has_snapshot) && !filter.uids.is_empty() {
+                let rows = Rows::of(view.table, &filter, i64::MIN..=i64::MAX);
+                let rows = self.latest(&view, rows, with_deleted).await?;
+                found.extend(
+                    self.full_versions(&view, &rows).await?.into_iter().map(|v| (v.id.uid.clone(), v)),
+                );
+                filter.uids.retain(|uid| !found.contains_key(uid));
+            }
+        }
+        Ok(found)
     }
 
     /// Marks recurrences. For each version that may be one, `follows` has the time of its predecessor.

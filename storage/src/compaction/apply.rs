@@ -96,12 +96,19 @@ pub async fn apply_job(
     for meta in &mut outputs {
         meta.applied = manifest.tombstones.iter().map(|t| t.id).collect();
     }
-    let ids: Vec<_> = job.inputs.iter().copied().chain(outputs.iter().map(|b| b.id)).collect();
+    let carried = match job.kind {
+        JobKind::Expire => Vec::new(),
+        JobKind::Merge { cutoff_ms, .. } | JobKind::Rewrite { cutoff_ms } => {
+            manifest.carried_parts(&job.inputs, &outputs, cutoff_ms)
+        }
+    };
+    let mut ids: Vec<_> = job.inputs.iter().copied().chain(outputs.iter().map(|b| b.id)).collect();
+    ids.extend(carried.iter().map(|(id, _)| *id));
     // The first output is as old as the job. Committing it is safe until it could be mistaken for an orphan.
     let committed = c
         .manifests
         .commit_with_block_age(tenant, &ids, options.orphan_grace_ms / 2, |m| {
-            m.with_merge(&job.inputs, &outputs, now_ms())
+            Ok(m.with_merge(&job.inputs, &outputs, now_ms())?.with_carried(&carried))
         })
         .await;
     discard_if_stale(c, tenant, &outputs, committed).await?;

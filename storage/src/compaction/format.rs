@@ -22,7 +22,7 @@ use crate::{
     log_merges,
     logs::LogMerge,
     names,
-    table::{TableMerge, latest_rows, merge_spans},
+    table::{LatestRows, TableMerge, covered, merge_spans},
     upload::upload_block,
 };
 
@@ -145,10 +145,15 @@ impl Inputs<'_> {
         }
         let mut merges = vec![TableMerge::new(table, &blocks, level, &kept, bytes_max)?];
         if let Some((key, cutoff)) = table.spec.state_key.zip(cutoff) {
-            let others = self.manifest.blocks.iter().filter(|b| self.blocks.iter().all(|own| own.id != b.id));
+            let others = covered(&self.manifest.blocks, i64::MAX)
+                .filter(|b| self.blocks.iter().all(|own| own.id != b.id));
             let others_start = others.map(|block| *block.time_ns().start()).min().unwrap_or(i64::MAX);
             let expired = within(i64::MIN..=cutoff.saturating_sub(1));
-            let latest = latest_rows(table, key, &blocks, &expired, others_start).await?;
+            let mut latest = LatestRows::new(table, key);
+            for block in &blocks {
+                latest.add(block, &expired).await?;
+            }
+            let latest = latest.filter(others_start);
             let blocks: Vec<_> = blocks.into_iter().map(|block| block.retaining(latest.clone())).collect();
             merges.push(TableMerge::new(table, &blocks, BASELINE_LEVEL, &expired, bytes_max)?);
         }
@@ -173,6 +178,6 @@ impl Inputs<'_> {
 }
 
 /// Inputs are read once and then retired, so there is no point in caching them.
-fn input_cache() -> Arc<BlockCache> {
+pub(super) fn input_cache() -> Arc<BlockCache> {
     BlockCache::new(1 << 20)
 }

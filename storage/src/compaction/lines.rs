@@ -26,15 +26,15 @@ const INPUTS_MAX: usize = 64;
 /// Bytes charged to the pool per stream. Streams are far larger in memory than compressed.
 const STREAM_BYTES: u64 = 96;
 /// Blocks up to this size are all in one tier.
-const TIER_BYTES_MIN: u64 = 1 << 20;
+pub(super) const TIER_BYTES_MIN: u64 = 1 << 20;
 
 /// What depends on the signal.
 #[derive(Clone, Copy)]
 pub(super) struct Rules {
     window_ms: Option<i64>,
     /// What the merge pool allows for the inputs of a job.
-    memory_max: u64,
-    inputs_max: usize,
+    pub(super) memory_max: u64,
+    pub(super) inputs_max: usize,
     keeps_arrival_order: bool,
 }
 
@@ -113,17 +113,21 @@ pub(super) fn merges(
                 is_many(&run, options)
             };
             if is_due && run.len() > 1 {
-                let level = run.iter().map(|b| b.level).max().unwrap_or(0).min(BASELINE_LEVEL - 2) + 1;
-                let inputs: Vec<BlockId> = run.iter().map(|b| b.id).collect();
-                used.extend(&inputs);
-                jobs.push(CompactionJob { inputs, kind: JobKind::Merge { level, window_ms, cutoff_ms } });
+                used.extend(run.iter().map(|b| b.id));
+                jobs.push(merge_of(&run, window_ms, cutoff_ms));
             }
         }
     }
     jobs
 }
 
-fn bytes(blocks: &[&BlockMeta]) -> u64 {
+pub(super) fn merge_of(run: &[&BlockMeta], window_ms: i64, cutoff_ms: Option<i64>) -> CompactionJob {
+    let level = run.iter().map(|b| b.level).max().unwrap_or(0).min(BASELINE_LEVEL - 2) + 1;
+    let inputs = run.iter().map(|b| b.id).collect();
+    CompactionJob { inputs, kind: JobKind::Merge { level, window_ms, cutoff_ms } }
+}
+
+pub(super) fn bytes(blocks: &[&BlockMeta]) -> u64 {
     blocks.iter().map(|b| b.bytes()).sum()
 }
 
@@ -187,7 +191,7 @@ fn is_many(run: &[&BlockMeta], options: &CompactionOptions) -> bool {
 }
 
 /// Whether a merge is worthwhile, rather than rewriting a large block for a little late data.
-fn is_worth(run: &[&BlockMeta], options: &CompactionOptions) -> bool {
+pub(super) fn is_worth(run: &[&BlockMeta], options: &CompactionOptions) -> bool {
     let largest = run.iter().map(|b| b.bytes()).max().unwrap_or(0);
     run.len() >= options.open_window_blocks || (bytes(run) - largest).saturating_mul(10) >= largest
 }

@@ -24,7 +24,7 @@ use crate::{BlockId, BlockMeta};
 pub(super) const SHORT_WINDOW_MS_MAX: i64 = 48 * 3_600_000;
 /// A long window closes this long after its end, so that it includes the flushes that span its end.
 const SETTLE_MS: i64 = 6 * 3_600_000;
-const WINDOWS_PER_RETENTION: i64 = 10;
+pub(super) const WINDOWS_PER_RETENTION: i64 = 10;
 /// A block writer's memory for a series and its labels.
 const SERIES_BYTES: usize = 640;
 

@@ -4,7 +4,7 @@
 use std::collections::HashSet;
 
 use super::{CompactionJob, JobKind, format::table_inputs_max};
-use crate::{BlockId, BlockMeta, Manifest};
+use crate::{BlockId, BlockMeta, Manifest, table::covered};
 
 /// The level that marks a baseline block.
 pub(super) const BASELINE_LEVEL: u8 = u8::MAX;
@@ -26,7 +26,7 @@ pub(super) fn expiry(
     overdue_ms: i64,
     used: &mut HashSet<BlockId>,
 ) -> Option<CompactionJob> {
-    let expired = manifest.blocks.iter().filter(|block| block.min_t < cutoff_ms);
+    let expired = covered(&manifest.blocks, cutoff_ms);
     let (baseline, mut others): (Vec<&BlockMeta>, Vec<_>) = expired.partition(|b| b.is_baseline());
     others.sort_by_key(|block| block.min_t);
     others.truncate(INPUTS_MAX.min(table_inputs_max()));

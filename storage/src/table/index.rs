@@ -166,7 +166,8 @@ impl SpanIndex {
 }
 
 impl BlockMeta {
-    /// Whether this is a block without rows that indexes the trace ids of other blocks.
+    /// Whether this is a block without rows of its own: an index of the trace ids in other blocks, or a part of a
+    /// [snapshot](super::StateSnapshot).
     pub fn is_id_index(&self) -> bool {
         self.samples == 0 && self.objects.contains_key(ROWS) && self.objects.contains_key(INDEX)
     }
@@ -176,6 +177,9 @@ impl TableBlock {
     /// The block's index, if it has one.
     #[compile_once]
     pub async fn span_index(&self) -> Result<Option<SpanIndex>> {
+        if self.table.spec.state_key.is_some() {
+            return Ok(None);
+        }
         SpanIndex::open(self.objects.clone(), Keep::of(self.keep != Keep::Nowhere), self.stats.clone()).await
     }
 }
@@ -196,7 +200,7 @@ impl TableView {
     /// [`Self::blocks`], without those that have none of the selection's keys according to an id index.
     pub async fn blocks_with(&self, selection: &Selection) -> Result<Vec<&BlockMeta>> {
         let mut blocks = Vec::from_iter(self.blocks(selection));
-        let Some(keys) = &selection.keys else { return Ok(blocks) };
+        let (Some(keys), None) = (&selection.keys, self.table.spec.state_key) else { return Ok(blocks) };
         let traces = &TraceHashes::new(keys.sorted());
         let indexes =
             self.manifest.blocks.iter().filter(|b| b.is_id_index() && selection.overlaps(&b.time_ns()));

@@ -71,7 +71,7 @@ impl TableMerge {
     /// The next output, or `None` when all rows are written.
     pub(crate) async fn next(&mut self) -> Result<Option<BlockFiles>> {
         let (table, mut writer) = (self.table, TableWriter::new(self.table, self.level));
-        while writer.size() < self.output_bytes_max
+        while writer.size() <= self.output_bytes_max
             && let Some(rows) = self.round().await?
         {
             let write = move || {

@@ -20,15 +20,16 @@ use parquet::{
 use sextant_compile_once::compile_once;
 use sextant_tables::{Filter, Keys, Layout, Selection, Table};
 
-use super::{RESIDUAL_KEYS_KEY, ROW_BYTES_KEY, VERSION, VERSION_KEY, invalid};
+use super::{RESIDUAL_KEYS_KEY, ROW_BYTES_KEY, VERSION, VERSION_KEY, invalid, snapshot::parquet_object};
 use crate::{
     BlockMeta, Checksums, ReadStats, Result, StorageError, Tombstone,
     block::{CacheKey, Keep, Objects, fetch::SparseObject, footer_with},
-    names::ROWS,
 };
 
 /// What is cached about a block.
 pub(super) struct Opened {
+    /// The object that is decoded.
+    pub(super) name: &'static str,
     sums: Checksums,
     pub(super) reader: ArrowReaderMetadata,
     layout: Arc<Layout>,
@@ -63,17 +64,18 @@ pub struct RowGroupRead {
 }
 
 async fn load(objects: &Objects, table: Table, stats: &ReadStats) -> Result<Opened> {
-    let corrupt = |reason: &dyn std::fmt::Display| objects.nonsense(ROWS, reason.to_string());
-    let _held = objects.start_footer(ROWS, stats);
+    let name = parquet_object(table, objects.meta());
+    let corrupt = |reason: &dyn std::fmt::Display| objects.nonsense(name, reason.to_string());
+    let _held = objects.start_footer(name, stats);
     let sums = objects.checksums(stats).await?;
-    let footer = footer_with(objects, &sums, ROWS, PageIndexPolicy::Optional, stats).await?;
+    let footer = footer_with(objects, &sums, name, PageIndexPolicy::Optional, stats).await?;
     let file = footer.file_metadata();
     let entry = |key| {
         let found = file.key_value_metadata().and_then(|all| all.iter().find(|entry| entry.key == key));
         found.and_then(|entry| entry.value.as_deref()).unwrap_or_default()
     };
     if entry(VERSION_KEY) != VERSION {
-        let (object, version) = (objects.path(ROWS), entry(VERSION_KEY));
+        let (object, version) = (objects.path(name), entry(VERSION_KEY));
         return Err(invalid(format!(
             "{object} has version {version:?}, this release reads version {VERSION}"
         )));
@@ -93,7 +95,7 @@ async fn load(objects: &Objects, table: Table, stats: &ReadStats) -> Result<Open
             Some(start..start + u64::try_from(group.column(leaf).bloom_filter_length()?).ok()?)
         };
         if let Some(ranges) = footer.row_groups().iter().map(range).collect::<Option<Vec<_>>>() {
-            let read = objects.ranges(ROWS, &sums, &ranges, Keep::OnDisk, stats).await?;
+            let read = objects.ranges(name, &sums, &ranges, Keep::OnDisk, stats).await?;
             let parse =
                 |range| Sbbf::from_bytes(&read.get(range).unwrap_or_default()).map_err(|e| corrupt(&e));
             blooms = Some((leaf, ranges.into_iter().map(parse).collect::<Result<_>>()?));
@@ -101,7 +103,7 @@ async fn load(objects: &Objects, table: Table, stats: &ReadStats) -> Result<Open
     }
     let options = ArrowReaderOptions::new().with_schema(layout.schema().clone());
     let reader = ArrowReaderMetadata::try_new(footer.clone(), options).map_err(|e| corrupt(&e))?;
-    Ok(Opened { sums, reader, layout, blooms, row_bytes })
+    Ok(Opened { name, sums, reader, layout, blooms, row_bytes })
 }
 
 impl BlockMeta {
@@ -192,11 +194,11 @@ impl TableBlock {
     }
 
     pub(super) async fn fetch_sparse(&self, ranges: &[Range<u64>]) -> Result<SparseObject> {
-        self.objects.ranges(ROWS, &self.opened.sums, ranges, self.keep, &self.stats).await
+        self.objects.ranges(self.opened.name, &self.opened.sums, ranges, self.keep, &self.stats).await
     }
 
     pub(super) fn corrupt(&self, reason: impl ToString) -> StorageError {
-        self.objects.nonsense(ROWS, reason.to_string())
+        self.objects.nonsense(self.opened.name, reason.to_string())
     }
 
     /// The row groups and pages that may have rows with these lookup keys; all of them for `None`.

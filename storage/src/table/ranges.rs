@@ -5,12 +5,12 @@ use std::ops::Range;
 use sextant_tables::Column;
 
 use super::{RowGroupRead, TableBlock};
-use crate::{ReadRanges, names::ROWS};
+use crate::ReadRanges;
 
 impl TableBlock {
     /// Adds the pages and dictionaries from which these columns of some rows are assembled.
     pub fn ranges(&self, read: &RowGroupRead, columns: &[Column], out: &mut ReadRanges) {
-        out.add(&self.objects, ROWS, self.page_ranges(read, &self.inputs(columns)));
+        out.add(&self.objects, self.opened.name, self.page_ranges(read, &self.inputs(columns)));
     }
 
     /// The same for columns of the file.

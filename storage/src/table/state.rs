@@ -1,38 +1,45 @@
-//! Retention for a table of states ([`StateKey`]): of its expired rows, each key keeps the latest, which still describes it.
+//! Finds the latest row of each key in a table of states ([`StateKey`]). Retention keeps those, and snapshots copy them.
 
-use std::{collections::HashMap, pin::pin, sync::Arc};
+use std::{collections::HashMap, pin::pin};
 
 use futures::TryStreamExt;
-use sextant_tables::{Filter, Selection, StateKey, Table};
+use sextant_tables::{Column, Filter, Selection, StateKey, Table};
 
 use super::{TableBlock, invalid};
 use crate::Result;
 
 const BATCH_BYTES: usize = 4 << 20;
 
-/// A filter for the latest `expired` row of each key in `blocks`. A row that ends its key goes too, unless a block outside them
-/// may hold an earlier state: those have no rows before `others_start`.
-pub(crate) async fn latest_rows(
-    table: Table,
+pub(crate) struct LatestRows {
     state: StateKey,
-    blocks: &[TableBlock],
-    expired: &Selection,
-    others_start: i64,
-) -> Result<Filter> {
-    let columns = state.place_columns(table);
-    let mut latest = HashMap::new();
-    for block in blocks {
-        let mut batches = pin!(block.read(&columns, expired, BATCH_BYTES));
+    columns: Vec<Column>,
+    places: HashMap<u128, (i64, bool)>,
+}
+
+impl LatestRows {
+    pub(crate) fn new(table: Table, state: StateKey) -> Self {
+        Self { state, columns: state.place_columns(table), places: HashMap::new() }
+    }
+
+    pub(crate) async fn add(&mut self, block: &TableBlock, selection: &Selection) -> Result<()> {
+        let mut batches = pin!(block.read(&self.columns, selection, BATCH_BYTES));
         while let Some(batch) = batches.try_next().await? {
-            for (key, place) in state.places(batch.columns()).map_err(invalid)? {
-                let known = latest.entry(key).or_insert(place);
+            for (key, place) in self.state.places(batch.columns()).map_err(invalid)? {
+                let known = self.places.entry(key).or_insert(place);
                 *known = place.max(*known);
             }
         }
+        Ok(())
     }
-    latest.retain(|_, (time, is_end)| !*is_end || *time >= others_start);
-    let latest = Arc::new(latest);
-    Ok(Filter::new(columns, move |arrays| {
-        Ok(state.places(arrays)?.iter().map(|(key, place)| latest.get(key) == Some(place)).collect())
-    }))
+
+    /// A filter for the latest added row of each key. A row that ends its key goes too, unless another block may hold an earlier
+    /// state: those have no rows before `others_start`.
+    pub(crate) fn filter(self, others_start: i64) -> Filter {
+        let Self { state, columns, mut places } = self;
+        places.retain(|_, (time, is_end)| !*is_end || *time >= others_start);
+        places.shrink_to_fit();
+        Filter::new(columns, move |arrays| {
+            Ok(state.places(arrays)?.iter().map(|(key, place)| places.get(key) == Some(place)).collect())
+        })
+    }
 }

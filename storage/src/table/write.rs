@@ -2,6 +2,7 @@
 
 use arrow_array::{RecordBatch, cast::AsArray, types::TimestampNanosecondType};
 use arrow_schema::{DataType, FieldRef};
+use bytes::Bytes;
 use parquet::{
     arrow::{ArrowWriter, arrow_writer::ArrowWriterOptions},
     basic::{Compression, Encoding, ZstdLevel},
@@ -41,7 +42,7 @@ pub fn write_table_block(table: Table, batches: Vec<RecordBatch>) -> Result<Opti
     writer.finish()
 }
 
-pub(super) struct TableWriter {
+pub(crate) struct TableWriter {
     table: Table,
     level: u8,
     /// Rows that wait for the layout.
@@ -53,12 +54,12 @@ pub(super) struct TableWriter {
 }
 
 impl TableWriter {
-    pub(super) fn new(table: Table, level: u8) -> Self {
+    pub(crate) fn new(table: Table, level: u8) -> Self {
         Self { table, level, sample: Vec::new(), file: None, time: (i64::MAX, i64::MIN), rows: 0, bytes: 0 }
     }
 
-    /// Adds rows that sort after all earlier ones.
-    pub(super) fn push(&mut self, batch: RecordBatch) -> Result<()> {
+    /// Adds rows. A block can only be merged if they sort after all earlier ones.
+    pub(crate) fn push(&mut self, batch: RecordBatch) -> Result<()> {
         let times = batch.column(self.table.time).as_primitive::<TimestampNanosecondType>().values();
         self.time = times.iter().fold(self.time, |(min, max), &time| (min.min(time), max.max(time)));
         self.rows += batch.num_rows();
@@ -86,22 +87,31 @@ impl TableWriter {
     }
 
     /// The approximate size of the block so far.
-    pub(super) fn size(&self) -> usize {
+    pub(crate) fn size(&self) -> usize {
         self.file.as_ref().map_or(0, |(layout, writer)| {
             writer.bytes_written() + writer.in_progress_size() + layout.new_symbol_bytes()
         })
     }
 
-    pub(super) fn finish(mut self) -> Result<Option<BlockFiles>> {
+    /// Ends the Parquet file. Returns it under this name, and its symbols.
+    pub(super) fn objects(&mut self, name: &'static str) -> Result<Vec<(&'static str, Bytes)>> {
         self.write_sample()?;
-        let Some((layout, mut writer)) = self.file.filter(|_| self.rows > 0) else { return Ok(None) };
-        for entry in footer_entries(layout.residual_keys(), self.bytes / self.rows)? {
+        let (layout, mut writer) = self.file.take().expect("writing the sample opens the file");
+        for entry in footer_entries(layout.residual_keys(), self.bytes / self.rows.max(1))? {
             writer.append_key_value_metadata(entry);
         }
-        let mut objects = vec![(names::ROWS, writer.into_inner().map_err(invalid)?.into())];
+        let mut objects = vec![(name, writer.into_inner().map_err(invalid)?.into())];
         if let Some(texts) = layout.new_symbols() {
             objects.push((names::SYMBOLS, symbols::encode(&texts)?));
         }
+        Ok(objects)
+    }
+
+    pub(super) fn finish(mut self) -> Result<Option<BlockFiles>> {
+        if self.rows == 0 {
+            return Ok(None);
+        }
+        let objects = self.objects(names::ROWS)?;
         let mut files = BlockFiles::new(self.table.name(), BlockId::generate(), self.level, objects);
         files.meta.min_t = self.time.0.div_euclid(1_000_000);
         files.meta.max_t = self.time.1.div_euclid(1_000_000);

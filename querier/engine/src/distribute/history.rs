@@ -80,6 +80,10 @@ impl Querier {
         let view = self.table_source().view(tenant, table, None).await?;
         let (start, end, selection) =
             (*time.start(), *time.end(), Selection { time, ..Selection::default() });
+        // Slices divide all blocks, as those of earlier releases do, and would read far more than a snapshot.
+        if kind == RecordKind::State && start == i64::MIN && view.manifest.snapshot_until(end).is_some() {
+            return Ok(None);
+        }
         let rows: u64 = view.blocks(&selection).map(|block| block.samples).sum();
         if rows * ROW_SAMPLES < distribution.samples_min {
             return Ok(None);

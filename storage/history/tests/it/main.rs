@@ -1,5 +1,6 @@
 //! The history of objects in the head of one shard and in its blocks.
 
+mod age;
 mod read;
 mod reconcile;
 
@@ -12,7 +13,7 @@ use sextant_ingester::{Ingester, IngesterConfig};
 use sextant_kubernetes::{Action, Version};
 use sextant_model::TenantId;
 use sextant_proto::ShardId;
-use sextant_storage::{BlockCache, METRICS, Manifests, TableSource, open_store};
+use sextant_storage::{BlockCache, METRICS, Manifests, ObjectStore, TableSource, open_store};
 use sextant_tables::{Table, TableBatch, kubernetes::resources};
 
 const SECOND: i64 = 1_000_000_000;
@@ -43,8 +44,11 @@ struct Store {
 
 impl Store {
     async fn new() -> Self {
-        let (dir, store) =
-            (tempfile::tempdir().unwrap(), open_store("memory://", &Default::default()).unwrap());
+        Self::on(open_store("memory://", &Default::default()).unwrap()).await
+    }
+
+    async fn on(store: Arc<dyn ObjectStore>) -> Self {
+        let dir = tempfile::tempdir().unwrap();
         let manifests = Arc::new(Manifests::new(store, METRICS, Default::default()));
         let data_dir = dir.path().to_owned();
         let config = IngesterConfig { data_dir, shards: 1, log_segment_bytes: 1 << 20, ..Default::default() };

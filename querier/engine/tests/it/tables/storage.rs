@@ -146,8 +146,8 @@ fn duckdb_reads_the_blocks() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cold_lookup_among_thirty_span_blocks_opens_one() {
-    // Two hours of rows, so that no blocks are merged.
-    const WINDOW: u64 = 720_000;
+    // 32 days of rows, so that no blocks are merged.
+    const WINDOW: u64 = 32 * 8_640_000;
     let (folder, table) = (tempfile::tempdir().unwrap(), spans::table());
     let fixture = Fixture::open(folder.path(), table).await;
     for block in 0..30 {
