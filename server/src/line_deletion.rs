@@ -1,7 +1,7 @@
 //! Parses requests to delete log lines.
 
 use regex_syntax::escape;
-use sextant_logql::{LabelFilter, LineFilter, LineFilterOp, LineTerm, Stage, parse_log_expr};
+use sextant_logql::{LabelFilter, LineFilter, LineFilterOp, LineTerm, SEARCH_LABELS, Stage, parse_log_expr};
 use sextant_model::{MatchOp, Matcher};
 use sextant_proto::{
     LINE_FIELD, LINE_TEXT, LineDeletion, ROW_ID,
@@ -104,6 +104,9 @@ fn of_text(filter: &LineFilter) -> Result<Matcher, String> {
 fn of_fields(filter: &LabelFilter, out: &mut Vec<Matcher>) -> Result<(), String> {
     match filter {
         LabelFilter::Matches(m) if m.name == ROW_ID => Err(format!("the name {ROW_ID} is reserved")),
+        LabelFilter::Matches(m) if SEARCH_LABELS.contains(&m.name.as_str()) => {
+            Err(format!("deletion does not support {}; use a line filter or name the label", m.name))
+        }
         // Only a query gives this name to metadata that a label hides, so a deletion would find it empty in every line.
         LabelFilter::Matches(m) if m.name.ends_with("_extracted") && m.matches_empty() => {
             Err(format!("deletion does not support a filter on {} that accepts the empty value", m.name))
@@ -158,6 +161,7 @@ mod tests {
             ("query={a=", "parse error"),
             ("query={a=%22b%22}|json", "only a selector, line filters and label filters"),
             ("query={a=%22b%22}|c>5", "only string label filters"),
+            ("query={a=%22b%22}|__term__!=%22c%22", "does not support __term__"),
             ("query={a=%22b%22,__line__!=%22%22}", "__line__ is reserved"),
             ("query={a=%22b%22}|a_extracted!=%22c%22", "accepts the empty value"),
             ("query={a=%22b%22}&start=x", "invalid start time"),

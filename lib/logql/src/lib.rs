@@ -12,6 +12,7 @@ pub mod line_pattern;
 mod parser;
 mod pretty;
 mod printer;
+mod search;
 mod stream_labels;
 pub mod testing;
 pub mod values;
@@ -23,6 +24,7 @@ pub use ast::{
 };
 pub use parser::{MAX_DEPTH, MAX_NESTING, MAX_PARENTHESES, parse_expr, parse_log_expr, parse_selector};
 pub use pretty::prettify;
+pub use search::{ANY_LABEL, SEARCH_LABELS, TERM_LABEL};
 pub use sextant_model::quote;
 pub use sextant_selector::{MAX_LENGTH, MAX_TOKENS, ParseError};
 pub use stream_labels::parse_stream_labels;

@@ -29,8 +29,12 @@ pub(crate) use self::{
 };
 use crate::{
     Direction, LogError, LogView,
+    fields::spellings,
     view::{TENANT_LABEL, TenantView},
 };
+
+/// A shorter part of a string is in nearly every batch.
+const SPELLED_BYTES_MIN: usize = 5;
 
 /// Describes what a scan reads.
 #[derive(Clone, Debug)]
@@ -70,10 +74,14 @@ impl Scan {
         let lists =
             self.contains.iter().filter(|any| any.texts.len() > 1 && !any.ignores_case && !any.is_unwanted);
         let lists = lists.map(|any| &any.texts[..]).chain(self.fields.iter().map(|field| field.texts()));
+        let in_any_case =
+            self.contains.iter().filter(|any| any.texts.len() == 1 && any.ignores_case && !any.is_unwanted);
+        let spelled =
+            in_any_case.map(|any| spellings(&any.texts[0])).filter(|all| all[0].len() >= SPELLED_BYTES_MIN);
         // With other kinds of strings a shard returns extra lines, and would count them towards the limit.
         let first = self.first.filter(|_| self.contains.iter().all(|any| alone(any).is_some()));
         LogHints {
-            any_of: lists.map(<[String]>::to_vec).collect(),
+            any_of: lists.map(<[String]>::to_vec).chain(spelled).collect(),
             limit: first.map_or(0, |(limit, _)| limit as u64),
             newest: matches!(first, Some((_, Direction::Backward))),
         }

@@ -3,7 +3,9 @@
 mod condition;
 mod ip;
 mod line;
+mod term;
 
+pub use self::term::SearchTerm;
 pub(crate) use self::{
     condition::Condition,
     ip::Addresses,

@@ -201,6 +201,11 @@ impl LineLabels {
         self.error = None;
     }
 
+    /// The current stream's labels, whatever the stages did to them.
+    pub(crate) fn of_stream(&self) -> &Labels {
+        &self.stream_labels
+    }
+
     /// The value of a label.
     pub(crate) fn value(&self, id: LabelId) -> Option<Span> {
         let label = self.label(id);

@@ -23,6 +23,7 @@ mod unwrap;
 mod worker;
 
 pub use error::PipelineError;
+pub use filter::SearchTerm;
 pub use parse::label_of_key;
 pub use parts::Looks;
 pub use pipeline::{LabelUse, Pipeline, PipelineOptions};

@@ -14,6 +14,7 @@ use std::fmt;
 pub(crate) use self::{
     alike::alike_objects,
     captures::{PatternFields, RegexpFields},
+    escape::unescape,
     json::JsonFields,
     json_paths::JsonPaths,
     logfmt::{Asked, Logfmt, LogfmtFields},

@@ -4,7 +4,7 @@
 //! label. Both appear verbatim unless they are escaped, so a line with a backslash is always parsed.
 
 use memchr::{memchr, memmem::Finder};
-use sextant_logql::Stage as Syntax;
+use sextant_logql::{SEARCH_LABELS, Stage as Syntax};
 use sextant_model::{Labels, MatchOp, Matcher};
 
 use crate::{labels::FIRST_NAMES, needs::EXTRACTED};
@@ -39,7 +39,8 @@ impl RequiredLabel {
     /// Returns `None` if the text cannot rule the label out.
     fn new(matcher: &Matcher) -> Option<Self> {
         let name = &matcher.name;
-        if matcher.matches("") || FIRST_NAMES.contains(&name.as_str()) || name.ends_with(EXTRACTED) {
+        let is_reserved = FIRST_NAMES.contains(&name.as_str()) || SEARCH_LABELS.contains(&name.as_str());
+        if matcher.matches("") || is_reserved || name.ends_with(EXTRACTED) {
             return None;
         }
         // A `_` in the name may replace another character or separate nested keys.

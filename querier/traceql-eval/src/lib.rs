@@ -23,6 +23,7 @@ mod stitch;
 mod trace;
 mod tree;
 mod wildcard;
+mod words;
 
 pub use aggregate::{Aggregation, Aggregator, Grid};
 pub use condition::{Condition, conjuncts};
@@ -34,3 +35,4 @@ pub use search::Search;
 pub use stitch::{End, Side, Stitches};
 pub use trace::{Trace, Traces, distinct_spans};
 pub use wildcard::is_wildcard;
+pub use words::{required_words, words_of};

@@ -68,12 +68,12 @@ fn required_text(pattern: &str) -> Option<String> {
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use sextant_model::{MatchOp, Matcher};
 
     use super::*;
 
-    fn all_of(pieces: &[&str], length: usize) -> Vec<String> {
+    pub(crate) fn all_of(pieces: &[&str], length: usize) -> Vec<String> {
         let longer = |all: Vec<String>, _| {
             all.iter().flat_map(|a| pieces.iter().map(move |b| format!("{a}{b}"))).collect()
         };

@@ -10,6 +10,7 @@ use crate::{
     Inputs,
     expr::{At, Expr, List},
     inputs::{Slot, View},
+    required_words,
     scalar::Scalar,
 };
 
@@ -22,7 +23,32 @@ pub fn is_wildcard(field: &Field) -> bool {
 enum Test {
     Compare(ComparisonOp, Expr),
     /// It also reads numbers as text, since whoever searches for an id does not know its type.
-    Matches(Pattern),
+    Matches(Pattern, Shortcut),
+}
+
+/// Rules out most values by a word that the pattern requires.
+#[derive(Clone, Debug)]
+struct Shortcut {
+    length: usize,
+    number: Option<u64>,
+    /// The word's longest run of digits, which have no case.
+    digits: String,
+}
+
+impl Shortcut {
+    fn of(pattern: &Pattern) -> Self {
+        let word = required_words(pattern.as_str()).into_iter().max_by_key(String::len).unwrap_or_default();
+        let digits = word.split(|c: char| !c.is_ascii_digit()).max_by_key(|run| run.len());
+        Self { length: word.len(), number: word.parse().ok(), digits: digits.unwrap_or_default().to_owned() }
+    }
+
+    fn allows(&self, value: Value<'_>) -> bool {
+        match value {
+            Value::String(text) => text.len() >= self.length && text.contains(self.digits.as_str()),
+            Value::Int(number) => self.length == 0 || self.number == Some(number.unsigned_abs()),
+            _ => true,
+        }
+    }
 }
 
 /// Tests all values of one column.
@@ -38,7 +64,7 @@ pub(crate) fn compile(expr: &FieldExpr, inputs: &mut Inputs) -> Option<Expr> {
     let is_any = |operand: &FieldExpr| matches!(operand, FieldExpr::Field(field) if is_wildcard(field));
     let (test, negated) = match expr {
         FieldExpr::Matches { operand, pattern, negated } if is_any(operand) => {
-            (Test::Matches((**pattern).clone()), *negated)
+            (Test::Matches((**pattern).clone(), Shortcut::of(pattern)), *negated)
         }
         FieldExpr::Comparison { op, lhs, rhs } if is_any(lhs) && matches!(**rhs, FieldExpr::Literal(_)) => {
             let negated = *op == ComparisonOp::NotEqual;
@@ -67,7 +93,8 @@ impl AnyInColumn {
     pub(crate) fn holds(&self, at: At<'_>) -> bool {
         let passes = |value: Value<'_>| match &self.test {
             Test::Compare(op, literal) => Scalar::from(value).compare(*op, literal.value(at)),
-            Test::Matches(pattern) => match value.elements() {
+            Test::Matches(_, shortcut) if !shortcut.allows(value) => false,
+            Test::Matches(pattern, _) => match value.elements() {
                 Some(mut elements) => elements.any(|element| pattern.matches(&element.text())),
                 None => pattern.matches(&value.text()),
             },

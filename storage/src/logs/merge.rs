@@ -289,6 +289,7 @@ impl Merger {
             let tokens =
                 tokens.ok_or_else(|| block.objects.nonsense(names::INDEX, "truncated hash table"))?;
             self.writer.tokens.copy(&tokens, known.hash_bits(), &block.opened.outline.words, &moved);
+            self.writer.tokens.is_folded &= block.opened.is_folded;
         }
         Ok(None)
     }

@@ -340,6 +340,8 @@ impl LogBlockReader {
                 if times {
                     leaves.extend([TIME, DISTANCE]);
                     columns.extend(self.load(group, pages, &[TIME, DISTANCE], stats).await?);
+                } else if !candidates.may_match(&seen, &columns) {
+                    return Ok(None);
                 }
                 read.take_columns(columns, &leaves, rows, pages, count);
                 read.keep_candidates(rows, candidates, &sought);

@@ -466,22 +466,30 @@ impl Needle {
         // Only a word at either end of the search string can be part of a longer word.
         let cut = (at.start == 0, at.end == self.text.len());
         let word = &self.text.as_bytes()[at];
-        if cut == (false, false) && !self.ignores_case {
-            return Some(lookup.pages_of(of_word(word)));
+        let whole = self.hashes_of(word, block);
+        if let ((false, false), Some(hashes)) = (cut, &whole) {
+            return Some(lookup.pages_of_any(hashes));
         }
         let words = words_with(block, word, cut, self.ignores_case)?;
         let mut hashes: Vec<u32> = words.into_iter().map(of_word).collect();
         for class in IdClass::listed(&block.opened.outline.words.text)
             .filter(|class| class.may_contain(word, self.ignores_case))
         {
-            let is_whole = class.is_as_long_as(word) && !self.ignores_case;
-            hashes.push(if is_whole { of_word(word) } else { of_word(&class.name()) });
+            match &whole {
+                Some(whole) if class.is_as_long_as(word) => hashes.extend(whole),
+                _ => hashes.push(of_word(&class.name())),
+            }
         }
-        let mut pages = PageSet::none(block.groups().len());
-        for hash in hashes {
-            pages.unite(&lookup.pages_of(hash));
+        Some(lookup.pages_of_any(&hashes))
+    }
+
+    /// The hashes of all spellings of a whole word, or `None` if there are too many.
+    fn hashes_of(&self, word: &[u8], block: &LogBlockReader) -> Option<Vec<u32>> {
+        if !self.ignores_case || !word.iter().any(u8::is_ascii_alphabetic) {
+            return Some(vec![of_word(word)]);
         }
-        Some(pages)
+        let cases = || vec![of_word(&word.to_ascii_lowercase()), of_word(&word.to_ascii_uppercase())];
+        block.opened.is_folded.then(cases)
     }
 
     /// Adds the pages of all templates that have string values.

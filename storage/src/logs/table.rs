@@ -32,6 +32,8 @@ pub(crate) const FORMAT_VERSION: &str = "3";
 pub(crate) const FORMAT_KEY: &str = "sextant.logs.format";
 /// Present if no two rows of the block are equal. Older merges kept equal rows in different row groups.
 pub(crate) const DISTINCT_KEY: &str = "sextant.logs.distinct";
+/// Present in the line table if the index also has every word of mixed case in lowercase.
+pub(crate) const FOLDED_KEY: &str = "sextant.logs.folded";
 
 /// Names of the columns that every block has. They precede the value columns.
 pub(crate) const FIXED: [&str; 4] = ["stream", "ts", "template", "dt"];
@@ -103,6 +105,11 @@ impl Assembly {
         let file =
             SerializedFileWriter::new(out, parquet.root_schema_ptr(), properties).map_err(write_error)?;
         Ok(Self { fields, file })
+    }
+
+    /// Sets [`FOLDED_KEY`].
+    pub fn mark_folded(&mut self) {
+        self.file.append_key_value_metadata(KeyValue::new(FOLDED_KEY.to_owned(), "true".to_owned()));
     }
 
     /// Adds a row group. `source` is the file that its copied chunks are in.

@@ -106,6 +106,8 @@ pub(crate) struct TokenCollector {
     list: WordList,
     classes: HashMap<IdClass, Ids>,
     masks: Masks,
+    /// Whether every word in mixed case also has the hash of its lowercase form. Copied row groups may lack those.
+    pub is_folded: bool,
 }
 
 /// Statistics for one ID class.
@@ -128,6 +130,7 @@ impl TokenCollector {
             list: WordList::All,
             classes: HashMap::new(),
             masks: Masks::default(),
+            is_folded: true,
         }
     }
 
@@ -191,8 +194,21 @@ impl TokenCollector {
             // Long words with the same prefix share a hash.
             if self.add(wide_hash(word), group) || word.len() >= WORD_MAX {
                 self.word_or_class(word, &[group]);
+                self.fold(word, group);
             }
             start = self.masks.word(end);
+        }
+    }
+
+    /// Indexes a word in mixed case in lowercase too, so that two lookups find a word in any case.
+    fn fold(&mut self, word: &[u8], group: u32) {
+        let word = &word[..word.len().min(WORD_MAX)];
+        if word.iter().any(u8::is_ascii_uppercase) && word.iter().any(u8::is_ascii_lowercase) {
+            let lower = &mut [0; WORD_MAX][..word.len()];
+            lower.copy_from_slice(word);
+            lower.make_ascii_lowercase();
+            // `add` would make the lowercase word itself seem listed already.
+            self.entries.push(token(of_word(lower), group));
         }
     }
 

@@ -351,7 +351,12 @@ impl Writer {
 
     /// Begins the line table. The caller adds the row groups.
     pub fn assembly(&self, options: &LogBlockOptions) -> Result<Assembly> {
-        Assembly::new(self.used_columns().1, &self.groups, table::properties(options.zstd_level)?)
+        let mut lines =
+            Assembly::new(self.used_columns().1, &self.groups, table::properties(options.zstd_level)?)?;
+        if self.tokens.is_folded {
+            lines.mark_folded();
+        }
+        Ok(lines)
     }
 
     /// Finishes a block without copied row groups.

@@ -8,6 +8,7 @@ mod group;
 mod merge;
 #[cfg(test)]
 mod tests;
+mod words;
 mod write;
 
 pub(crate) use merge::merge_spans;

@@ -20,12 +20,17 @@ use sextant_tables::{Column, Table, attributes::Value, spans, sql_type, text_typ
 use super::TableData;
 use crate::{error::QueryError, traces::need_of_call};
 
+/// Each word of a text costs a lookup in every block.
+const WORDS_MAX: usize = 8;
+
 pub(crate) enum Need {
     All(Vec<Need>),
     Any(Vec<Need>),
     /// A value of a stored text column.
     Text(usize, String),
     Term(Term),
+    /// A page whose words are not indexed.
+    UnknownWords,
     Duration(RangeInclusive<i64>),
     /// A number of an attribute.
     Number(Column, RangeInclusive<f64>),
@@ -35,6 +40,14 @@ pub(crate) enum Need {
 
 impl Need {
     pub const NOTHING: Self = Self::All(Vec::new());
+
+    /// All of these whole words, in any values of a span.
+    pub fn words(words: &[String]) -> Self {
+        let terms = Vec::from_iter(
+            words.iter().filter_map(|word| Term::word(word.as_bytes())).take(WORDS_MAX).map(Self::Term),
+        );
+        if terms.is_empty() { Self::NOTHING } else { Self::Any(vec![Self::All(terms), Self::UnknownWords]) }
+    }
 
     /// The need of a DataFusion predicate on `columns`.
     pub(super) fn of(table: Table, columns: &[Column], expr: &Arc<dyn PhysicalExpr>) -> Self {
@@ -133,7 +146,7 @@ impl Need {
                 .map(|all| all.concat()),
             Self::Text(column, name) => (table.scope_columns()?[0] == *column).then(|| vec![name.as_str()]),
             Self::Cluster(pattern) => Some(Vec::from_iter(pattern.as_deref())),
-            Self::Term(_) | Self::Duration(_) | Self::Number(..) => None,
+            Self::Term(_) | Self::UnknownWords | Self::Duration(_) | Self::Number(..) => None,
         }
     }
 
@@ -142,6 +155,7 @@ impl Need {
             Self::All(needs) | Self::Any(needs) => needs.iter().flat_map(Self::terms).collect(),
             Self::Text(column, text) => vec![Term::text(*column, text)],
             Self::Term(term) => vec![*term],
+            Self::UnknownWords => Term::word_markers().collect(),
             Self::Duration(_) | Self::Number(..) | Self::Cluster(_) => Vec::new(),
         }
     }
@@ -166,6 +180,10 @@ impl Need {
             Self::All(needs) => join(needs, true),
             Self::Any(needs) => join(needs, false),
             Self::Text(..) | Self::Term(_) => marked(pages.len(), postings.next().unwrap_or_default()),
+            Self::UnknownWords => {
+                let known = join(&Vec::from_iter(Term::word_markers().map(Self::Term)), true);
+                known.into_iter().map(|is_known| !is_known).collect()
+            }
             Self::Duration(range) => pages
                 .iter()
                 .map(|page| page.duration.start() <= range.end() && range.start() <= page.duration.end())
@@ -191,7 +209,7 @@ impl Need {
             }
             Self::Text(column, text) => block.rows_with_text(group, &Column::Stored(*column), text),
             Self::Number(attribute, range) => (!block.may_have_number(group, attribute, range)).then(none),
-            Self::Term(_) | Self::Duration(_) | Self::Cluster(_) => None,
+            Self::Term(_) | Self::UnknownWords | Self::Duration(_) | Self::Cluster(_) => None,
         }
     }
 }

@@ -5,7 +5,7 @@ use sextant_tables::{Column, IDENTITY_COLUMNS, attributes::Value, spans::column}
 use sextant_traceql::{
     Attribute, ComparisonOp, Field, FieldExpr, Intrinsic, Literal, LogicalOp, Number, Scope,
 };
-use sextant_traceql_eval::{conjuncts, durations, is_wildcard};
+use sextant_traceql_eval::{conjuncts, durations, is_wildcard, required_words, words_of};
 
 use crate::table::Need;
 
@@ -48,6 +48,9 @@ fn of_lasting(expr: &FieldExpr, least_ns: i64) -> Need {
                 Some(texts) if !negated => Need::Any(
                     texts.into_iter().map(|text| equal(field, Value::String(text), least_ns)).collect(),
                 ),
+                None if !negated && has_words(field) => {
+                    Need::All(vec![present(field), Need::words(&required_words(pattern.as_str()))])
+                }
                 _ => present(field),
             }
         }
@@ -83,11 +86,21 @@ fn in_scopes(field: &Field, need: impl Fn(usize, &str) -> Need) -> Need {
     }
 }
 
+/// Whether the index has the words of a field's values.
+fn has_words(field: &Field) -> bool {
+    matches!(field, Field::Attribute(_) | Field::Intrinsic(Intrinsic::Name | Intrinsic::StatusMessage))
+}
+
 fn present(field: &Field) -> Need {
     in_scopes(field, |column, key| Need::Term(Term::key(column, key)))
 }
 
 fn equal(field: &Field, value: Value<'_>, least_ns: i64) -> Need {
+    if is_wildcard(field)
+        && let Value::String(text) = value
+    {
+        return Need::words(&words_of(text));
+    }
     let (Field::Intrinsic(intrinsic), Value::String(text)) = (field, value) else {
         return in_scopes(field, |column, key| {
             let term = Need::Term(Term::lasting(column, key, value, least_ns));

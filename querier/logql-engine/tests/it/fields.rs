@@ -1,5 +1,7 @@
 //! Field filters: blocks skip most lines without reading them, but never one that the pipeline would keep.
 
+mod terms;
+
 use std::sync::atomic::Ordering::Relaxed;
 
 use sextant_logql::{Expr, parse_expr, parse_log_expr};

@@ -1,13 +1,14 @@
 //! Compiles filters of lines and labels.
 
 use regex::Regex;
-use sextant_logql::{LabelFilter, LineFilter, LineFilterOp, LineTerm, line_pattern};
+use sextant_logql::{LabelFilter, LineFilter, LineFilterOp, LineTerm, SEARCH_LABELS, line_pattern};
 use sextant_model::{MatchOp, Matcher, search_regex};
 
 use super::{Compiled, Compiler};
 use crate::{
     error::{ERROR, PipelineError},
-    filter::{Addresses, Condition, LineTest, LineTests},
+    filter::{Addresses, Condition, LineTest, LineTests, SearchTerm},
+    needs::Needs,
 };
 
 impl Compiler {
@@ -17,6 +18,20 @@ impl Compiler {
                 self.judge_errors();
                 self.names_error = true;
                 Condition::Error(matcher.clone())
+            }
+            LabelFilter::Matches(matcher) if SEARCH_LABELS.contains(&matcher.name.as_str()) => {
+                let term = SearchTerm::of(matcher).ok_or_else(|| PipelineError::Regex {
+                    pattern: matcher.value.clone(),
+                    reason: format!(
+                        "{} takes only = or != and at most {} bytes of text",
+                        matcher.name,
+                        SearchTerm::BYTES_MAX
+                    ),
+                })?;
+                // This also keeps `looks_at` from replacing any value of the line.
+                self.presence = Needs::all();
+                self.reads_text |= term.line_parts().is_some();
+                Condition::Search(Box::new(term))
             }
             // As in Loki, an empty regex matches every value. An empty dashboard text box produces one.
             LabelFilter::Matches(Matcher { name, op, value, .. })

@@ -8,7 +8,7 @@ use sextant_logql::{
 };
 use sextant_model::Matcher;
 
-use super::Addresses;
+use super::{Addresses, SearchTerm};
 use crate::{
     error::kind,
     labels::{LabelId, LineLabels},
@@ -22,6 +22,7 @@ pub(crate) enum Condition {
     Text(LabelId, Matcher),
     /// On `__error__`.
     Error(Matcher),
+    Search(Box<SearchTerm>),
     Number(LabelId, Comparison, f64),
     /// Nanoseconds.
     Duration(LabelId, Comparison, i64),
@@ -39,6 +40,7 @@ impl Condition {
         match self {
             Self::Text(id, matcher) => matcher.matches(text(labels, *id).unwrap_or_default()),
             Self::Error(matcher) => matcher.matches(labels.error().map_or("", |(error, _)| error)),
+            Self::Search(term) => term.keeps(labels.of_stream(), line.metadata, line.original),
             Self::Number(id, op, value) => {
                 text(labels, *id).is_some_and(|text| judge(parse_number(text), *op, value, labels))
             }
@@ -67,6 +69,7 @@ impl Condition {
         match self {
             Self::Text(id, matcher) => *id == label && !matcher.value.is_empty(),
             Self::Error(_) => false,
+            Self::Search(_) => true,
             Self::Number(id, ..) | Self::Duration(id, ..) | Self::Bytes(id, ..) | Self::Ip(id, ..) => {
                 *id == label
             }
@@ -75,7 +78,7 @@ impl Condition {
     }
 
     fn may_fail(&self) -> bool {
-        !matches!(self, Self::Text(..) | Self::Error(_) | Self::Ip(..))
+        !matches!(self, Self::Text(..) | Self::Error(_) | Self::Search(_) | Self::Ip(..))
     }
 }
 

@@ -3,7 +3,7 @@
 use memchr::memchr;
 
 /// Appends the unescaped text. Invalid escapes are kept verbatim, and a lone surrogate becomes U+FFFD.
-pub(super) fn unescape(mut text: &str, out: &mut String) {
+pub(crate) fn unescape(mut text: &str, out: &mut String) {
     while let Some(at) = memchr(b'\\', text.as_bytes()) {
         let (before, rest) = text.split_at(at);
         out.push_str(before);

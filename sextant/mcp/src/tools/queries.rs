@@ -47,7 +47,8 @@ pub const PROMQL: Tool = Tool {
 pub const LOGQL: Tool = Tool {
     name: "logql",
     description: "Query logs with LogQL. It returns the newest lines first, or the series of a metric query. Streams usually have the labels \
-        cluster, namespace, workload, pod and container. Examples: {namespace=\"shop\"} |~ \"(?i)error\" and \
+        cluster, namespace, workload, pod and container. Examples: {namespace=\"shop\"} |~ \"(?i)error\", \
+        {namespace=\"shop\"} | __term__=\"order=17\" (a word or a field in any format) and \
         sum by (pod) (count_over_time({namespace=\"shop\"} | json | status >= 500 [5m]))",
     parameters: &[Parameter("query", Kind::Required, "A LogQL query."), START, END, STEP, limit(50), DETAIL],
     narrowing: "Add filters, aggregate, or set `end` to the time of the last line to get older ones.",

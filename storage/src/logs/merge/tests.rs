@@ -90,6 +90,17 @@ async fn duplicates_within_a_block_of_an_older_release_are_dropped() {
 }
 
 #[tokio::test]
+async fn a_merge_that_copies_unfolded_words_says_so() {
+    for is_folded in [true, false] {
+        let mut block = block(&[rows(0..1000, "")]).await;
+        Arc::get_mut(&mut block.opened).unwrap().is_folded &= is_folded;
+        let (pool, blocks) = (MemoryPool::new(MemoryUse::Merge, 256 << 10), [&block]);
+        let mut merge = LogMerge::within(&pool, &blocks, 1, None).await.unwrap();
+        assert_eq!(open(merge.next(None).await.unwrap().unwrap()).await.opened.is_folded, is_folded);
+    }
+}
+
+#[tokio::test]
 async fn a_block_larger_than_the_pool_is_rewritten_in_parts() {
     let block = block(&[rows(0..205, ""), rows(205..405, ""), rows(405..600, "")]).await;
     let (outputs, found) = merged(&[&block], 8 << 10, Some(1)).await;

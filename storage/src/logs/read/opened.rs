@@ -16,7 +16,7 @@ use crate::{
         render::Template,
         search::TemplateIndex,
         sidecar::{self, HEADER_BYTES, Outline},
-        table::{DISTINCT_KEY, FIXED, FORMAT_KEY, FORMAT_VERSION},
+        table::{DISTINCT_KEY, FIXED, FOLDED_KEY, FORMAT_KEY, FORMAT_VERSION},
         template::Piece,
     },
     names,
@@ -29,6 +29,8 @@ pub(crate) struct OpenedLines {
     pub is_current: bool,
     /// Whether the block is known to have no duplicate rows.
     pub is_distinct: bool,
+    /// Whether the block has [`FOLDED_KEY`].
+    pub is_folded: bool,
     /// Approximate size in bytes.
     pub memory: usize,
     pub layout: Layout,
@@ -80,6 +82,7 @@ impl OpenedLines {
         let kinds = kinds.ok_or_else(|| objects.nonsense(names::LINES, "unsupported column type"))?;
         let mut pairs = lines.file_metadata().key_value_metadata().into_iter().flatten();
         let is_distinct = objects.meta().level == 0 || pairs.clone().any(|p| p.key == DISTINCT_KEY);
+        let is_folded = pairs.clone().any(|p| p.key == FOLDED_KEY);
         let is_current = pairs.any(|p| p.key == FORMAT_KEY && p.value.as_deref() == Some(FORMAT_VERSION));
         let holds = |(kind, name): (&Kind, &String)| match kind.holds(name) {
             // In format version 2, words may contain tabs.
@@ -105,6 +108,7 @@ impl OpenedLines {
             memory + streams.iter().map(|s| size_of_val(s) + s.labels.as_bytes().len()).sum::<usize>();
         let opened = Arc::new(Self {
             is_distinct,
+            is_folded,
             memory,
             sums,
             is_current,

@@ -91,8 +91,8 @@ impl Typed {
             (Self::Shorts(all), _, Some(numbers)) => {
                 numbers.iter().any(|n| u32::try_from(*n).is_ok_and(|n| all.contains(&n)))
             }
-            (Self::Ints(all), _, None) => all.iter().any(|n| *n >= sought.least),
-            (Self::Shorts(all), _, None) => all.iter().any(|n| i64::from(*n) >= sought.least),
+            (Self::Ints(all), _, None) => all.iter().any(|n| sought.may_be_in_number(*n)),
+            (Self::Shorts(all), _, None) => all.iter().any(|n| sought.may_be_in_number(i64::from(*n))),
         }
     }
 

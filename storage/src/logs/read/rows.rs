@@ -47,6 +47,21 @@ pub struct LogRows {
     gone: Arc<Vec<bool>>,
 }
 
+impl LogCandidates {
+    /// Whether lines of the templates in `seen` may match, if no other values than those of `columns` have a search string.
+    pub(super) fn may_match(&self, seen: &[bool], columns: &[Column]) -> bool {
+        self.texts.iter().all(|text| {
+            text.is_unwanted
+                || text
+                    .templates
+                    .iter()
+                    .zip(seen)
+                    .any(|(matched, seen)| *seen && *matched > TemplateMatch::Within)
+                || text.values.iter().any(|value| columns.iter().any(|column| column.may_have(value)))
+        })
+    }
+}
+
 impl LogRows {
     /// Creates an empty result for a group of `total` rows.
     pub(super) fn new(opened: Arc<OpenedLines>, total: usize) -> Self {
@@ -271,7 +286,7 @@ impl LogRows {
                 return false;
             };
             let mut find = || {
-                if values.int(i).is_some_and(|stored| stored < sought[n].least) {
+                if values.int(i).is_some_and(|stored| !sought[n].may_be_in_number(stored)) {
                     return false;
                 }
                 value.clear();

@@ -6,6 +6,8 @@
 //!
 //! There are no false negatives. False positives are possible, so the caller must check each returned row.
 
+mod mention;
+
 use std::{
     fmt,
     ops::Range,
@@ -16,6 +18,7 @@ use memchr::memmem::Finder;
 use sextant_compile_once::compile_once;
 use sextant_model::{LinePart, SoughtInLines, may_have_date};
 
+use self::mention::{Mention, Mentions};
 use super::{AnyText, LogSearch, Lookup, TemplateMatch, find_any};
 use crate::{
     ReadStats, Result,
@@ -57,6 +60,8 @@ pub struct FieldSearch {
     sought: SoughtInLines,
     /// A line search for any of `texts`. `None` if the sidecar would not help.
     in_lines: Option<LogSearch>,
+    /// Set if the field may have any name.
+    mention: Option<Mention>,
 }
 
 /// The pages and columns of a block in which a field may have the value.
@@ -68,6 +73,8 @@ pub struct FieldCandidates {
     in_lines: Vec<TemplateMatch>,
     /// By template, computed on demand.
     places: OnceLock<Vec<OnceLock<Place>>>,
+    /// The candidates of a [`Mention`] outside of the metadata.
+    mentions: Option<Mentions>,
 }
 
 /// Where a template's lines may have the value.
@@ -102,6 +109,7 @@ impl FieldSearch {
             texts,
             sought: SoughtInLines::new(value),
             in_lines: (is_parsed && is_indexed).then(|| LogSearch::new([any])),
+            mention: None,
         })
     }
 
@@ -121,6 +129,9 @@ impl FieldSearch {
     }
 
     fn is_in(&self, text: &str) -> bool {
+        if let Some(mention) = &self.mention {
+            return mention.may_be_in(text);
+        }
         self.finders.iter().any(|finder| finder.find(text.as_bytes()).is_some())
     }
 
@@ -168,6 +179,9 @@ impl FieldSearch {
 
     /// Where a template's metadata may have the value.
     fn in_metadata(&self, template: &Template, block: &LogBlockReader) -> Place {
+        if let Some(mention) = &self.mention {
+            return mention.in_metadata(template, block);
+        }
         let pieces = template.metadata.iter().find(|(name, _)| *name == self.name);
         let column = match pieces.map(|(_, pieces)| &pieces[..]) {
             None => block.opened.more.filter(|_| template.more),
@@ -224,11 +238,12 @@ impl FieldSearch {
         let templates = opened.templates.iter().zip(&opened.outline.templates);
         for (template, at) in templates.filter(|(t, _)| t.more || !t.metadata.is_empty()) {
             if let Place::Columns(columns) = self.in_metadata(template, block) {
-                match columns.first().filter(|c| fits.get(**c) == Some(&true)).map(|c| opened.kinds[*c]) {
-                    Some(Kind::Text) => in_texts = true,
-                    Some(Kind::Hex | Kind::Uuid) => in_ids = true,
-                    Some(_) => at.pages.iter().for_each(|page| pages.insert(*page)),
-                    None => {}
+                for column in columns.into_iter().filter(|c| fits.get(*c) == Some(&true)) {
+                    match opened.kinds[column] {
+                        Kind::Text => in_texts = true,
+                        Kind::Hex | Kind::Uuid => in_ids = true,
+                        _ => at.pages.iter().for_each(|page| pages.insert(*page)),
+                    }
                 }
             } else {
                 at.pages.iter().for_each(|page| pages.insert(*page));
@@ -237,7 +252,9 @@ impl FieldSearch {
         if let Some(id) = self.id().filter(|_| in_ids) {
             pages.unite(&lookup.pages_of(of_id(&id)));
         }
-        if in_texts {
+        if in_texts && let Some(mention) = &self.mention {
+            pages.unite(&mention.pages_of_texts(block, lookup));
+        } else if in_texts {
             let mut with_all = PageSet::all(block.groups().len());
             let middle = address_middles(self.value.as_bytes()).next().filter(|_| opened.is_current);
             for word in words(self.value.as_bytes()).chain(middle) {
@@ -258,7 +275,7 @@ impl fmt::Debug for FieldSearch {
 impl FieldCandidates {
     /// Whether a row group may have the value.
     pub fn has_group(&self, group: usize) -> bool {
-        self.pages.of_group(group) != 0
+        self.pages.of_group(group) != 0 || self.mentions.as_ref().is_some_and(|m| m.has_group(group))
     }
 
     /// Returns an equivalent line search, if the value is not in any metadata and may be any substring of a line.
@@ -305,7 +322,11 @@ impl LogBlockReader {
         search: &Arc<FieldSearch>,
         stats: &ReadStats,
     ) -> Result<FieldCandidates> {
-        Lookup::run(self, stats, |lookup| self.find_field(search, lookup)).await
+        let mut found = Lookup::run(self, stats, |lookup| self.find_field(search, lookup)).await?;
+        if let Some(mention) = &search.mention {
+            found.mentions = Some(Mentions::find(mention, self, stats).await?);
+        }
+        Ok(found)
     }
 
     fn find_field(&self, search: &Arc<FieldSearch>, lookup: &mut Lookup<'_>) -> FieldCandidates {
@@ -320,7 +341,14 @@ impl LogBlockReader {
             (None, FieldSource::Metadata) => {}
             (None, _) => pages = PageSet::all(self.groups().len()),
         }
-        FieldCandidates { search: search.clone(), pages, may_be_metadata, in_lines, places: OnceLock::new() }
+        FieldCandidates {
+            search: search.clone(),
+            pages,
+            may_be_metadata,
+            in_lines,
+            places: OnceLock::new(),
+            mentions: None,
+        }
     }
 
     /// Returns the sorted candidate rows within `rows`, which must be sorted. Returns `None` if there are too many
@@ -363,6 +391,9 @@ impl LogBlockReader {
         for (column, leaf) in self.load(group, pages, &leaves, stats).await?.iter().zip(&leaves) {
             let kind = self.opened.kinds[leaf - FIXED.len()];
             column.rows_with(|values| field.search.positions(values, kind), &mut found);
+        }
+        if let Some(mentions) = &field.mentions {
+            found.extend(mentions.rows(self, group, rows, stats).await?);
         }
         // The stable sort benefits from each column's rows being sorted already.
         found.sort();

@@ -54,6 +54,15 @@ impl<'a> Lookup<'a> {
         pages
     }
 
+    /// Returns the pages that may contain any of some tokens.
+    pub fn pages_of_any(&mut self, hashes: &[u32]) -> PageSet {
+        let mut pages = PageSet::none(self.block.groups().len());
+        for hash in hashes {
+            pages.unite(&self.pages_of(*hash));
+        }
+        pages
+    }
+
     async fn fetch(&mut self) -> Result<()> {
         let (objects, opened) = (&self.block.objects, &self.block.opened);
         let (tokens, bad) = (&opened.outline.tokens, || objects.nonsense(INDEX, "truncated hash table"));

@@ -71,7 +71,55 @@ pub(crate) struct SoughtValue {
     /// an IPv4 address, the addresses that contain it.
     pub numbers: Option<Vec<i64>>,
     /// No smaller number contains these digits in any format.
-    pub least: i64,
+    least: i64,
+    digits: Option<Digits>,
+}
+
+/// A string of digits, to find in numbers without printing them.
+#[derive(Clone, Copy, Debug)]
+struct Digits {
+    decimal: u64,
+    /// Ten to the power of the length.
+    modulus: u64,
+    hexadecimal: u64,
+    mask: u64,
+}
+
+impl Digits {
+    /// Fewer digits also fit in an address, and more do not fit in the mask.
+    const LENGTHS: Range<usize> = 4..16;
+
+    fn new(text: &str) -> Option<Self> {
+        // Zeros alone may be padding.
+        let (decimal, _) =
+            int(text.as_bytes()).filter(|(n, _)| *n > 0 && Self::LENGTHS.contains(&text.len()))?;
+        Some(Self {
+            decimal: decimal.cast_unsigned(),
+            modulus: 10_u64.pow(text.len() as u32),
+            hexadecimal: u64::from_str_radix(text, 16).ok()?,
+            mask: (1 << (4 * text.len())) - 1,
+        })
+    }
+
+    #[inline]
+    fn are_in(self, number: u64) -> bool {
+        let mut rest = number;
+        // Leading zeros may be padding, as for `0012` in `0.001234`, so a shorter rest can still match.
+        while rest > self.decimal {
+            if rest >= self.modulus && rest % self.modulus == self.decimal {
+                return true;
+            }
+            rest /= 10;
+        }
+        let mut bits = number;
+        while bits > self.hexadecimal {
+            if bits & self.mask == self.hexadecimal {
+                return true;
+            }
+            bits >>= 4;
+        }
+        rest == self.decimal || bits == self.hexadecimal
+    }
 }
 
 impl SoughtValue {
@@ -86,6 +134,7 @@ impl SoughtValue {
             finder: TextFinder::new(part, ignores_case),
             id_bytes: id_bytes(part),
             least: int(part.as_bytes()).map_or(0, |(n, _)| n),
+            digits: Digits::new(part),
             is_first: share.start > 0,
             is_last: share.end < text.len(),
             id: hex(part.as_bytes()).or_else(|| uuid(part.as_bytes())),
@@ -100,6 +149,15 @@ impl SoughtValue {
             (true, false) => self.finder.is(value.get(..length)),
             (false, true) => self.finder.is(value.len().checked_sub(length).map(|from| &value[from..])),
             (true, true) => self.finder.is(Some(value)),
+        }
+    }
+
+    /// Whether it may be part of a stored number, in any format.
+    #[inline]
+    pub fn may_be_in_number(&self, stored: i64) -> bool {
+        match self.digits {
+            Some(digits) => digits.are_in(stored.cast_unsigned()),
+            None => stored >= self.least,
         }
     }
 
@@ -138,6 +196,20 @@ fn stored_numbers(digits: &str) -> Option<Vec<i64>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn every_part_of_a_printed_number_is_in_the_number() {
+        let has = |part: &str, n| SoughtValue::new(part, 0..part.len(), false).may_be_in_number(n);
+        for n in (0..37).map(|power| 3_i64.pow(power)).chain([0, 7000, 0x1234_5678_9012]) {
+            let decimal = format!("{}.{:06}", n / 1_000_000, n % 1_000_000);
+            for text in [format!("{n:018}"), format!("{n:015x}"), decimal] {
+                let mut parts =
+                    (0..text.len()).flat_map(|from| (from + 1..=text.len()).map(move |to| from..to));
+                assert!(parts.all(|part| has(&text[part], n)), "{text}");
+            }
+        }
+        assert!(!has("81212786", 81_212_787) && !has("2127", 81_213_786));
+    }
 
     #[test]
     fn every_part_of_an_id_is_in_its_bytes() {

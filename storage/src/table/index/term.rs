@@ -11,6 +11,13 @@ pub(super) const TERM_BITS: u32 = 24;
 /// Among a billion traces, one lookup in 70 finds a wrong block too.
 pub(super) const TRACE_BITS: u32 = 36;
 
+/// Shorter words are in most pages.
+const WORD_MIN: usize = 4;
+/// A longer word is indexed by its start.
+const WORD_MAX: usize = 64;
+/// A page without words has each marker by chance, about once in 3,000 times, but not this many.
+const WORD_MARKERS: u64 = 8;
+
 /// The attribute of resources that is also indexed with the classes of its spans' durations.
 const SERVICE_KEY: &str = "service.name";
 /// Where the classes after the first begin. Searches mostly name such round numbers.
@@ -30,6 +37,25 @@ impl Term {
     /// A value of a text column. For the column of events, the name of an event.
     pub fn text(column: usize, text: &str) -> Self {
         Self(column as u64).and(b't', text.as_bytes())
+    }
+
+    /// A whole word in any value, in any case. A word consists of ASCII letters, digits and `_`. Returns `None` if it is too short.
+    ///
+    /// Only the pages that have all [`Self::word_markers`] have these terms.
+    pub fn word(word: &[u8]) -> Option<Self> {
+        if word.len() < WORD_MIN {
+            return None;
+        }
+        let length = word.len().min(WORD_MAX);
+        let lower = &mut [0; WORD_MAX][..length];
+        lower.copy_from_slice(&word[..length]);
+        lower.make_ascii_lowercase();
+        Some(Self(0).and(b'w', lower))
+    }
+
+    /// The terms of a page whose words are indexed. As terms, they survive the merges of every release. They share a bucket.
+    pub fn word_markers() -> impl Iterator<Item = Self> {
+        (0..WORD_MARKERS).map(|number| Self(number << (u64::BITS - TERM_BITS)))
     }
 
     /// An attribute with any value. Those of events and links belong to these columns.

@@ -15,7 +15,7 @@ use sextant_tables::{
     spans::{self, column, event, link},
 };
 
-use super::{PageSet, dictionary::DictionaryColumn};
+use super::{PageSet, dictionary::DictionaryColumn, words::Words};
 use crate::table::{
     index::{DURATION_CLASSES_MS, IndexBuilder, Pair, SpanPage, Term, duration_class, trace_hash},
     write::PAGE_ROWS,
@@ -34,6 +34,7 @@ pub(super) struct Group<'a> {
     /// The batch and row of each row, in order.
     places: &'a [(usize, usize)],
     terms: HashMap<Term, PageSet>,
+    words: Words,
 }
 
 fn page_of(row: usize) -> PageSet {
@@ -42,7 +43,7 @@ fn page_of(row: usize) -> PageSet {
 
 impl<'a> Group<'a> {
     pub fn new(batches: &'a [RecordBatch], places: &'a [(usize, usize)]) -> Self {
-        Self { batches, places, terms: HashMap::with_capacity(places.len()) }
+        Self { batches, places, terms: HashMap::with_capacity(places.len()), words: Words::default() }
     }
 
     /// A column of each batch.
@@ -52,6 +53,16 @@ impl<'a> Group<'a> {
 
     fn note(&mut self, term: Term, pages: PageSet) {
         *self.terms.entry(term).or_default() |= pages;
+    }
+
+    fn note_text(&mut self, column: usize, text: &str, pages: PageSet) {
+        self.note(Term::text(column, text), pages);
+        self.words.text(text, pages);
+    }
+
+    fn note_set(&mut self, column: usize, set: &[u8], pages: PageSet) {
+        Term::of_set(column, set, |term| self.note(term, pages));
+        self.words.set(set, pages);
     }
 
     /// Gathers a column of texts or shared attributes.
@@ -89,8 +100,8 @@ impl<'a> Group<'a> {
         }
         for (text, set, pages) in distinct {
             match text {
-                Some(text) => self.note(Term::text(column, text), pages),
-                None => Term::of_set(column, set, |term| self.note(term, pages)),
+                Some(text) => self.note_text(column, text, pages),
+                None => self.note_set(column, set, pages),
             }
         }
         out
@@ -145,7 +156,7 @@ impl<'a> Group<'a> {
             rest.clear();
         }
         for (entry, Attribute { pages, is_residual, .. }) in distinct {
-            Term::of_set(column::ATTRIBUTES, entry, |term| self.note(term, pages));
+            self.note_set(column::ATTRIBUTES, entry, pages);
             if is_residual {
                 attributes::iter(entry).for_each(|(key, _)| residual_key(key));
             }
@@ -156,16 +167,23 @@ impl<'a> Group<'a> {
     /// Notes the terms of events or links, given the indexes of their fields.
     fn items(&mut self, column: usize, attributes: usize, name: Option<usize>) {
         let sources = self.sources(column, |array| array.as_list::<i32>());
+        // Stack traces are long, and repeat.
+        let mut distinct = HashMap::<&[u8], PageSet>::new();
         for (row, &(batch, at)) in self.places.iter().enumerate() {
             let ends = sources[batch].value_offsets();
             for item in ends[at] as usize..ends[at + 1] as usize {
                 let fields = sources[batch].values().as_struct().columns();
                 let set = fields[attributes].as_binary::<i32>().value(item);
-                Term::of_set(column, set, |term| self.note(term, page_of(row)));
+                for entry in attributes::singletons(set) {
+                    *distinct.entry(entry).or_default() |= page_of(row);
+                }
                 if let Some(name) = name {
-                    self.note(Term::text(column, fields[name].as_string::<i32>().value(item)), page_of(row));
+                    self.note_text(column, fields[name].as_string::<i32>().value(item), page_of(row));
                 }
             }
+        }
+        for (entry, pages) in distinct {
+            self.note_set(column, entry, pages);
         }
     }
 
@@ -201,7 +219,8 @@ impl<'a> Group<'a> {
             });
         }
         let mut terms = Vec::with_capacity(2 * self.terms.len());
-        for (term, mut pages) in self.terms {
+        let all = (0..self.places.len()).step_by(PAGE_ROWS).fold(0, |all, row| all | page_of(row));
+        for (term, mut pages) in self.terms.into_iter().chain(self.words.finish(all)) {
             while pages != 0 {
                 terms.push(Pair::new(term.stored(), pages.trailing_zeros()));
                 pages &= pages - 1;

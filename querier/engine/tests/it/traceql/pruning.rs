@@ -121,9 +121,28 @@ fn steady(number: u64) -> Span {
         status: if is_odd { 2 } else { 0 },
         start,
         end: start + if is_odd { SECOND } else { MS },
-        attributes: vec![("user", Value::Int(is_odd.into()))],
+        attributes: vec![
+            ("user", Value::Int(is_odd.into())),
+            ("order", Value::Int(if is_odd { 81_212_786 } else { 0 })),
+            ("path", text(if is_odd { "/carts/Ab12x" } else { "/carts" })),
+        ],
         resource: vec![("service.name", text(if is_odd { "odd" } else { "web" }))],
         ..Span::default()
+    }
+}
+
+#[tokio::test]
+async fn pages_without_indexed_words_are_searched() {
+    let stack = Stack::start(1).await;
+    let span = |number, value| Span { attributes: vec![("note", text(value))], ..steady(number) };
+    // The Kelvin sign keeps the words of its page out of the index.
+    for (number, value) in [(0, "a Kiosk"), (20, "\u{212a}iosk"), (40, "kiosks")] {
+        write(&stack, &[span(number, value)]).await;
+        stack.ingester.flush_now().await.unwrap();
+    }
+    Box::pin(add_released_block(&stack, &[span(60, "kiosk")])).await;
+    for query in [r"{ .* =~ `(?is).*\bkiosk\b.*` }", "{ .* =~ `(?i)kiosk` }"] {
+        assert_eq!(search(&stack.querier, query, ALWAYS, 9, 1).await.unwrap().len(), 2, "{query}");
     }
 }
 
@@ -164,6 +183,14 @@ async fn selective_queries_read_few_pages_in_few_rounds() {
     for (query, opaque) in [
         (r#"{ resource.service.name = "odd" }"#, r#"{ resource.service.name =~ "o.d" }"#),
         (r#"{ name = "odd" }"#, r#"{ name != "work" }"#),
+        // The columns of `.*` are not cached, so the durations show its pages.
+        (
+            r"{ .* =~ `(?is).*\b81212786\b.*` && duration != 1ms }",
+            "{ .* =~ `.*81212786.*` && duration != 1ms }",
+        ),
+        (r"{ .* =~ `(?is).*\baB12X\b.*` && duration != 1ms }", "{ .* =~ `.*Ab12x` && duration != 1ms }"),
+        ("{ .* = `/carts/Ab12x` && duration != 1ms }", "{ .* =~ `.*Ab12x` && duration != 1ms }"),
+        (r"{ .path =~ `(?is)/carts/ab12x(:?\s.*)?` }", "{ .path =~ `.*Ab12x` }"),
         ("{ status = error }", "{ status != unset }"),
         ("{ duration > 1ms }", "{ duration != 1ms }"),
         ("{ .user = 1.0 }", "{ .user != 0 }"),
