@@ -198,11 +198,11 @@ test('awkward text finds the same rows as a naive search, in memory and in block
   const [next, time] = [random(Number(process.env.SEED ?? 1)), Date.now() - 60_000];
   const some = (most: number, make: () => string): string[] => Array.from({ length: 1 + next(most) }, make);
   const pick = (all: string[]): string => all[next(all.length)] ?? '';
-  // A quote at the start of a word would open a phrase.
+  // A quote at the start of a word would open a phrase, and a minus an exclusion. `search-terms.spec.ts` has those.
   const word = (): string =>
     some(3, () => pick(PIECES))
       .join('')
-      .replace(/^"/, 'q"');
+      .replace(/^["-]/, 'q$&');
   const rows = Array.from({ length: 80 }, (_, n) => ({
     n,
     text: some(5, word).join(pick([' ', ' ', '\n'])),
@@ -244,14 +244,18 @@ test('awkward text finds the same rows as a naive search, in memory and in block
     ];
     const words = some(2, () => pick(own).toLowerCase());
     const typed = words.map((one) => (/\s/.test(one) ? `"${one}"` : one.toUpperCase())).join('  ');
+    const hasField = words.some((one) => /^[^\s=]+=\S*$/.test(one));
     const found = await Promise.all([
       find('/loki/api/v1/query_range', { query: linesWithWords(typed) }),
       find('/loki/api/v1/query_range', { query: linesWithValue(row.value.toUpperCase()) }),
       find('/tempo/api/search', { q: spansWithWords(typed) }),
     ]);
     expect(found, JSON.stringify([typed, row.value])).toEqual([
-      naive((text) =>
-        words.every((one) => text.includes(one) || text.includes(one.replace(/["\\]/g, '\\$&'))),
+      naive((text, value) =>
+        words.every(
+          (one) =>
+            (hasField && value === one) || text.includes(one) || text.includes(one.replace(/["\\]/g, '\\$&')),
+        ),
       ),
       naive((_, value) => value === row.value.toLowerCase()),
       naive((...texts) => words.every((one) => texts.some((text) => hasWholeWord(text, one)))),

@@ -83,6 +83,23 @@ for (const width of [1440, 390]) {
   });
 }
 
+test('a preview warns of a rule that does less than it says', async ({ page, start }) => {
+  const server = await start();
+  await server.pushLogs(SHOP, [[Date.now() - 1000, 'line']]);
+  const rules = `log_rules:
+  - {action: drop, selector: '{__meta_kubernetes_pod_label_app_kubernetes_io_component="web"}'}
+  - {action: redact, selector: '{tier="web"}', regex: abc}`;
+  const preview = page.getByRole('region', { name: 'Preview a rule' });
+  for (const width of [1440, 390]) {
+    await page.setViewportSize({ width, height: 900 });
+    await page.goto(server.at('/ui/volume', { rules }));
+    await expect(preview).toContainText(/log_rules .* drops nothing, because.*No examined row .* "tier"\./);
+    expect(await preview.evaluate((element) => element.scrollWidth)).toBeLessThanOrEqual(width);
+  }
+  await page.goto(server.at('/ui/volume', { rule: 'expire', of: 'logs', selector: '{namespace="none"}' }));
+  await expect(preview).toContainText('The selector matches no stored row.');
+});
+
 test('a team sees its own volume, unused metrics and previews', async ({ page, start }) => {
   const tokens = { team: 'token-of-the-team-0000001', agent: 'token-of-the-agent-000001' };
   const auth = `credentials:

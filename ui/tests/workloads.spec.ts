@@ -192,8 +192,18 @@ test("a pod's logs include the streams that lack the plain labels", async ({ pag
     'another cluster': { ...renamed, k8s_cluster_name: 'us' },
     'no pod': place,
   };
-  for (const [line, labels] of Object.entries(streams)) await server.pushLogs(labels, [[Date.now(), line]]);
+  const now = Date.now();
+  for (const [line, labels] of Object.entries(streams)) await server.pushLogs(labels, [[now, line]]);
   await page.goto(server.at('/ui/workloads', { ...place, kind: 'Pod', name: 'cart', tab: 'logs' }));
   const lines = page.getByRole('list', { name: 'Log lines' }).getByRole('listitem');
+  await expect(lines).toHaveText([/own [prw]/, /own [prw]/, /own [prw]/]);
+
+  const [traceId, spanId] = ['7'.repeat(32), '1'.repeat(16)];
+  const resource = { 'k8s.cluster.name': 'eu', 'k8s.namespace.name': 'shop', 'k8s.pod.name': 'cart' };
+  await server.pushSpans([
+    { traceId, spanId, service: 'cart', name: 'pay', start: now, durationMs: 5, resource },
+  ]);
+  await page.goto(server.at('/ui/traces', { trace: traceId, span: spanId }));
+  await page.getByRole('link', { name: 'All logs of the pod' }).click();
   await expect(lines).toHaveText([/own [prw]/, /own [prw]/, /own [prw]/]);
 });

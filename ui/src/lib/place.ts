@@ -1,6 +1,6 @@
 // Where a row is from. A test keeps `place.json` equal to the labels in `lib/model/src/place.rs`, and no view names them itself.
 
-import LABELS from './place.json';
+import LABELS from './place.json' with { type: 'json' };
 import { escapeRegex, matcher, selector, type Labels } from './quote';
 import { ANY_SERVICE } from './search';
 
@@ -53,8 +53,17 @@ export function otherStreams(of: Pods): string[] {
   return of.cluster ? [renamed, unnamed] : [renamed];
 }
 
-/** One LogQL query for those streams and the plain ones. It reads more than a plain selector does. */
-export function allPodLines(of: Pods): string {
+function linesOf(pods: string, scope: string[]): string {
   const hasPod = LABELS.pod.map((name) => matcher(name, '', '!=')).join(' or ');
-  return `${selector({}, ANY_SERVICE, ...withinScope(of), ...within('pod', of.pods))} | ${hasPod}`;
+  return `${selector({}, ANY_SERVICE, ...scope, ...within('pod', pods))} | ${hasPod}`;
+}
+
+/** One LogQL query for those streams and the plain ones. It reads more than a plain selector does. */
+export const allPodLines = (of: Pods): string => linesOf(of.pods, withinScope(of));
+
+/** Like `allPodLines`, given the values of each resource attribute. */
+export function resourceLines(values: (attribute: string) => string[]): string {
+  const pattern = (part: Part): string => values(attributeOf(part)).map(escapeRegex).join('|');
+  const scope = [...within('cluster', pattern('cluster')), ...within('namespace', pattern('namespace'))];
+  return linesOf(pattern('pod'), scope);
 }

@@ -1,6 +1,8 @@
 // Translates plain text into LogQL, TraceQL and PromQL.
 
-import { escapeRegex, quote } from './quote';
+import PLACE_LABELS from './place.json' with { type: 'json' };
+import { escapeRegex, matcher, quote, traceAttribute } from './quote';
+import { termsOf, valueOf, type Term } from './searchTerms';
 import { mask } from './syntax';
 
 /** A trace search is sent in a URL, and each word costs a pass over the data. */
@@ -12,28 +14,11 @@ export const ANY_SERVICE = 'service_name=~".+"';
 
 /** Why the text cannot be searched for. */
 export function searchError(text: string): Error | undefined {
-  const isLong = text.length > LENGTH_MAX || wordsOf(text).length > WORDS_MAX;
+  const isLong = text.length > LENGTH_MAX || termsOf(text).length > WORDS_MAX;
   return isLong
     ? new Error(`Search for at most ${WORDS_MAX} words and ${LENGTH_MAX} characters.`)
     : undefined;
 }
-
-/** Text copied from a mail or a chat may carry these marks. */
-const INVISIBLE = /[\u200b\u200e\u200f\u202a-\u202e\u2060\u2066-\u2069]/g;
-
-export const visibleText = (text: string): string => text.replace(INVISIBLE, '').trim();
-
-/**
- * Words between double quotes count as one. A phone types curly ones.
- * A colon between words is dropped, since a message and its error are shown with one but stored apart.
- */
-export function wordsOf(text: string): string[] {
-  const found = visibleText(text).matchAll(/["“„]([^"“”]+)["”“](?!\S)|(\S+):(?=\s)|\S+/g);
-  return Array.from(found, ([word, phrase, beforeColon]) => phrase ?? beforeColon ?? word);
-}
-
-/** The whole text as the value of a label. */
-export const valueOf = (text: string): string => visibleText(text).replace(/^["“„]([^"“”]+)["”“]$/, '$1');
 
 /** A selector at the start, unless it is pasted JSON, a Python dict or a GUID. */
 const SELECTOR = /^[\s(]*\{(?!\s*("_*"|'[^']*')\s*:|[\da-f-]{36}\})/i;
@@ -65,39 +50,100 @@ function inJson(pattern: string): string {
 }
 
 /** A line filter that ignores case. A JSON line is shown decoded, so the escaped text matches too. */
-export function containsStage(text: string): string {
+export function containsStage(text: string, operator: '|~' | '!~' = '|~'): string {
   const pattern = `(?i)${escapeRegex(text)}`;
-  return `|~ ${[...new Set([pattern, inJson(pattern)])].map(regexLiteral).join(' or ')}`;
+  const escaped = inJson(pattern);
+  // PHP also escapes slashes.
+  const forms = new Set([pattern, escaped, escaped.replaceAll('/', '\\\\/')]);
+  return `${operator} ${[...forms].map(regexLiteral).join(' or ')}`;
 }
 
 export function linesWithWords(text: string): string {
-  return [`{${ANY_SERVICE}}`, ...wordsOf(text).map(containsStage)].join(' ');
+  const terms = termsOf(text);
+  // `linesWithValue` takes the whole text, so beside an operator a word has to find values itself.
+  const hasOperator = terms.some((term) => term.field ?? term.isExcluded);
+  const stages = terms.map((term) =>
+    hasOperator && !term.isPhrase
+      ? `| ${matcher('__term__', term.text, term.isExcluded ? '!=' : '=')}`
+      : containsStage(term.text, term.isExcluded ? '!~' : '|~'),
+  );
+  return [`{${ANY_SERVICE}}`, ...stages].join(' ');
 }
 
-/** Lines with this value in any label or metadata, which is where OTLP's attributes are. No index helps with it. */
+/** Whether `linesWithWords` has the lines of `linesWithValue`. */
+export function wordsFindValue(text: string): boolean {
+  const [first, ...others] = termsOf(text);
+  return first?.field !== undefined && !first.isExcluded && others.length === 0;
+}
+
+/** Lines with this value in any label or metadata, which is where OTLP's attributes are. */
 export function linesWithValue(text: string): string {
-  const values = String.raw`label_format _values="{{ range . }}\n{{ . }}{{ end }}\n"`;
-  const pattern = regexLiteral(String.raw`(?is).*\n${escapeRegex(valueOf(text))}\n.*`);
-  return `{${ANY_SERVICE}} | ${values} | _values=~${pattern} | drop _values`;
+  return `{${ANY_SERVICE}} | ${matcher('__any__', valueOf(text))}`;
 }
 
-/** Lines with one of these ids in their text, labels or metadata. No index helps with it either. */
+/** Lines with one of these ids in their text, labels or metadata. No index helps with it. */
 export function linesMentioning(ids: string[]): string {
   const all = 'label_format _all="{{ __line__ }}{{ range . }} {{ . }}{{ end }}"';
   const pattern = regexLiteral(`(?is).*(${ids.map(escapeRegex).join('|')}).*`);
   return `{${ANY_SERVICE}} | ${all} | _all=~${pattern} | drop _all`;
 }
 
+/** The fields of a span that a key stands for, besides the attribute of that name. */
+const SPAN_FIELDS = new Map([
+  ['service', 'resource.service.name'],
+  ['name', 'name'],
+  ['trace_id', 'trace:id'],
+  ['span_id', 'span:id'],
+  ...Object.keys(PLACE_LABELS).map((part) => [part, `resource.k8s.${part}.name`] as const),
+]);
+const SPAN_KEYWORD =
+  /^(status=(error|ok|unset)|kind=(server|client|producer|consumer|internal|unspecified))$/;
+/** It fits in 64 bits. */
+const TYPED_VALUE = /^(true|false|-?(0|[1-9]\d{0,17})(\.\d+)?)$/;
+
+/** The conditions of which one holds if a span has the field. */
+function spanField(key: string, value: string): string[] {
+  const [name, lower] = [key.toLowerCase(), value.toLowerCase()];
+  // A pasted `user=Ann Lee` is two terms, so the first word of a value counts.
+  const test = `=~ ${regexLiteral(String.raw`(?is)${escapeRegex(value)}(:?\s.*)?`)}`;
+  const tests = TYPED_VALUE.test(lower) ? [test, `= ${lower}`] : [test];
+  const alias = SPAN_FIELDS.get(name);
+  // Log lines show `order.id` as `order_id`.
+  const attributes = Array.from(new Set([key, name, key.replaceAll('_', '.')]), (one) =>
+    traceAttribute('', one),
+  );
+  if (!alias) attributes.push(traceAttribute('event', key));
+  const conditions = attributes.flatMap((attribute) => tests.map((one) => `${attribute} ${one}`));
+  if (alias?.endsWith(':id')) {
+    if (/^([\da-f]{16}){1,2}$/.test(lower)) conditions.push(`${alias} = ${quote(lower)}`);
+  } else if (alias) conditions.push(`${alias} ${test}`);
+  const keyword = `${name === 'level' ? 'status' : name}=${lower}`;
+  if (SPAN_KEYWORD.test(keyword)) conditions.push(keyword.replace('=', ' = '));
+  return conditions;
+}
+
 /** Only whole words count, so that the order 17 does not find 170. */
+function spanCondition({ text, field, isExcluded, isPhrase }: Term): string {
+  const [before = '', after = ''] = [/^\w/, /\w$/].map((edge) => (edge.test(text) ? '\\b' : ''));
+  const hasText = (start: string): string =>
+    `.* =~ ${regexLiteral(`(?is).*${start}${escapeRegex(text)}${after}.*`)}`;
+  const any = [...(field ? spanField(field.key, field.value) : []), hasText(before)].join(' || ');
+  if (!isExcluded) return field ? `(${any})` : any;
+  // Whoever pastes `ls -la` wants that span.
+  return isPhrase ? `!(${any})` : `(!(${any}) || ${hasText('\\B-')})`;
+}
+
 export function spansWithWords(text: string): string {
-  const conditions = wordsOf(text).map((word) => {
-    const [before, after] = [/^\w/, /\w$/].map((edge) => (edge.test(word) ? '\\b' : ''));
-    return `.* =~ ${regexLiteral(`(?is).*${before}${escapeRegex(word)}${after}.*`)}`;
-  });
-  return `{ ${conditions.join(' && ')} }`;
+  return `{ ${termsOf(text).map(spanCondition).join(' && ')} }`;
 }
 
 export function podsWithWords(text: string): string {
-  const matchers = wordsOf(text).map((word) => `pod=~${regexLiteral(`(?i).*${escapeRegex(word)}.*`)}`);
+  const matchers = termsOf(text).map(({ text: word, field, isExcluded }) => {
+    const operator = isExcluded ? '!~' : '=~';
+    const label = field?.key.toLowerCase() ?? '';
+    return field && Object.hasOwn(PLACE_LABELS, label)
+      ? `${label}${operator}${regexLiteral(`(?i)${escapeRegex(field.value)}`)}`
+      : `pod${operator}${regexLiteral(`(?i).*${escapeRegex(word)}.*`)}`;
+  });
   return `kube_pod_info{${matchers.join(', ')}}`;
 }

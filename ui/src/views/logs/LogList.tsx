@@ -73,7 +73,7 @@ export function LogList({ lines: latest, query, onPick, wrap, live, maxHeight }:
   const searched = useMemo(() => {
     const texts = searchedTexts(query);
     return texts.length > 0
-      ? new RegExp(`(${texts.map(escapeRegex).join('|')})`, query.includes('(?i)') ? 'iu' : '')
+      ? new RegExp(`(${texts.map(escapeRegex).join('|')})`, /\(\?i\)|__term__/.test(query) ? 'iu' : '')
       : undefined;
   }, [query]);
   // What all lines share is left out.

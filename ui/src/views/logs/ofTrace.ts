@@ -3,7 +3,7 @@
 import { linesBetween, toNanos } from '../../api/logs';
 import { rawTrace } from '../../api/traces';
 import type { FetchContext } from '../../api/useFetch';
-import { attributeOf } from '../../lib/place';
+import { attributeOf, labelsOf, resourceLines } from '../../lib/place';
 import { matcher, selector } from '../../lib/quote';
 import { around, traceLogsQuery } from '../../lib/related';
 import { linesMentioning } from '../../lib/search';
@@ -30,10 +30,11 @@ export const loadTrace = (signal: AbortSignal, id: string) => rawTrace(signal, i
 
 function streamsOf(spans: Span[]): string {
   const values = (key: string): string[] => distinct(spans.map(({ resource }) => resource[key]));
+  if (values(POD).length > 0) return resourceLines(values);
   // A stream may lack these labels.
   const ifPresent = (key: string) => (values(key).length > 0 ? [...values(key), ''] : undefined);
   return selector({
-    ...(values(POD).length > 0 ? { pod: values(POD) } : { service_name: values('service.name') }),
+    service_name: values('service.name'),
     namespace: ifPresent(attributeOf('namespace')),
     cluster: ifPresent(attributeOf('cluster')),
   });
@@ -41,7 +42,8 @@ function streamsOf(spans: Span[]): string {
 
 /** Few lines name their span, so this keeps those of its service or pod. */
 function sourceFilter({ service, resource: { [POD]: pod } }: Span): string {
-  return ` | ${matcher('service_name', service)}${pod ? ` or ${matcher('pod', pod)}` : ''}`;
+  const ofPod = pod ? labelsOf('pod').map((name) => matcher(name, pod)) : [];
+  return ` | ${[matcher('service_name', service), ...ofPod].join(' or ')}`;
 }
 
 export async function linesOfTrace(signal: AbortSignal, trace: Trace, span?: Span): Promise<TraceLines> {

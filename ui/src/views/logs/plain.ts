@@ -4,7 +4,8 @@ import { logql } from '../../api/query';
 import type { FetchContext } from '../../api/useFetch';
 import { podSelectors } from '../../lib/place';
 import { traceLogsQuery } from '../../lib/related';
-import { linesWithValue, linesWithWords, searchError, valueOf } from '../../lib/search';
+import { linesWithValue, linesWithWords, searchError } from '../../lib/search';
+import { valueOf } from '../../lib/searchTerms';
 import { traceIdOf } from '../traces/query';
 import { hasLines, linesOfTrace, loadTrace } from './ofTrace';
 

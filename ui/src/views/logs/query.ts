@@ -104,13 +104,15 @@ export function countQuery(query: string, window: string, by?: string): string {
   return `sum${by ? ` by (${by}) ` : ''}(count_over_time(${lines} [${window}]))`;
 }
 
-/** The texts that the query's line filters look for, except for regular expressions with operators. */
+/** The texts that the query's line filters and search terms look for, except for regular expressions with operators. */
 export function searchedTexts(query: string): string[] {
-  return [...mask(query).matchAll(/(\|[=~]\s*)("_+")/g)].flatMap(({ index, 0: whole, 1: operator = '' }) => {
-    const text = unquote(query.slice(index + operator.length, index + whole.length));
-    if (operator.startsWith('|=')) return text;
-    const pattern = text.replace(/^\(\?i\)/, '');
-    const literal = pattern.replace(/\\(.)/g, '$1');
-    return literal && escapeRegex(literal) === pattern ? literal : [];
-  });
+  return [...mask(query).matchAll(/(\|[=~]\s*|__term__=)("_+")/g)].flatMap(
+    ({ index, 0: whole, 1: operator = '' }) => {
+      const text = unquote(query.slice(index + operator.length, index + whole.length));
+      if (!operator.startsWith('|~')) return text;
+      const pattern = text.replace(/^\(\?i\)/, '');
+      const literal = pattern.replace(/\\(.)/g, '$1');
+      return literal && escapeRegex(literal) === pattern ? literal : [];
+    },
+  );
 }

@@ -21,8 +21,9 @@ import {
   podsWithWords,
   searchError,
   spansWithWords,
-  visibleText,
+  wordsFindValue,
 } from '../../lib/search';
+import { termsOf, visibleText } from '../../lib/searchTerms';
 import { DAY, durationText, withLookback, type TimeRange } from '../../lib/time';
 import { Context } from '../logs/Context';
 import { LogsPanel } from '../logs/LogsPanel';
@@ -97,7 +98,8 @@ async function queriesFor(context: FetchContext, text: string): Promise<Queries>
   const logs = {
     ...Object.fromEntries(ofPod),
     'Lines with these words': linesWithWords(words),
-    ...(ofPod.length === 0 && { 'Lines with this label or attribute value': linesWithValue(words) }),
+    ...(ofPod.length === 0 &&
+      !wordsFindValue(words) && { 'Lines with this label or attribute value': linesWithValue(words) }),
   };
   return { traces: spansWithWords(words), logs };
 }
@@ -119,11 +121,26 @@ function LongerRanges() {
   );
 }
 
+/** A pasted option of a command looks the same. */
+function Exclusions({ text }: { text: string }) {
+  const word = termsOf(text).find(
+    ({ isExcluded, isPhrase, field }) => isExcluded && !isPhrase && !field,
+  )?.text;
+  if (!word) return null;
+  return (
+    <div className="small muted">
+      Results with <code>{word}</code> are excluded. To search for the minus too, write{' '}
+      <code>{`"-${word}"`}</code>.
+    </div>
+  );
+}
+
 function Results({ text, failedOnly }: { text: string; failedOnly: boolean }) {
   const queries = useFetch(text, (context) => queriesFor(context, text));
   return (
     <>
       {!queries.data?.range && <LongerRanges />}
+      <Exclusions text={text} />
       <Pods text={text} />
       <Async of={queries}>
         {({ traces, logs, range, isNearby }) => (
@@ -176,7 +193,7 @@ export default function Search() {
           type="search"
           className="search-all"
           aria-label="Search everything"
-          placeholder="Words, a trace id, a pod or an order number"
+          placeholder="Words, an id, a pod, key:value or -word"
           defaultValue={text}
           autoFocus
         />
@@ -194,7 +211,8 @@ export default function Search() {
         !error && <Results text={text} failedOnly={failedOnly} />
       ) : (
         <Empty title="Search traces, logs and pods">
-          A result has all your words, in any case. Put a phrase in double quotes.
+          A result has all your words, in any case. Put a phrase in double quotes. Name a field as in{' '}
+          <code>level:error</code> or <code>order=17</code>, and exclude a word as in <code>-health</code>.
         </Empty>
       )}
     </Page>

@@ -2,7 +2,7 @@
 
 import type { AnyValue } from '../../api/traces';
 import { quote } from '../../lib/quote';
-import { valueOf } from '../../lib/search';
+import { valueOf } from '../../lib/searchTerms';
 import { braces, mask, operand, split, withoutComments } from '../../lib/syntax';
 
 /** The id, if the query is one or a `traceparent` header. */

@@ -3,7 +3,7 @@
 import { profileSeries } from '../../api/profiles';
 import { useFetch } from '../../api/useFetch';
 import { links } from '../../lib/links';
-import { attributeOf } from '../../lib/place';
+import { attributeOf, resourceLines } from '../../lib/place';
 import { selector, type Labels } from '../../lib/quote';
 import { around, CPU_PROFILE, profileQuery } from '../../lib/related';
 import type { Target } from '../../lib/router';
@@ -31,8 +31,9 @@ export const spanLogs = (span: Span): Target => links.logs({ trace: hexOf(span.r
 
 /** All lines of the span's pod or service at its time, for programs that log no trace ids. */
 export function nearbyLogs(trace: Trace, span: Span): Target {
-  const { [POD]: pod, [attributeOf('namespace')]: namespace } = span.resource;
-  const query = selector(pod ? { namespace, pod } : { service_name: span.service });
+  const query = span.resource[POD]
+    ? resourceLines((key) => distinct([span.resource[key]]))
+    : selector({ service_name: span.service });
   return links.logs({ query, ...around(during(trace, span), MINUTE / 2) });
 }
 

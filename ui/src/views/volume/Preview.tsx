@@ -54,6 +54,12 @@ function summary({ signal, examined, dropped, changed, merged, truncated, namesp
   ].join(' ');
 }
 
+/** A warning may begin with a key of the limits file, which keeps its case. */
+function sentence(warning: string): string {
+  const text = warning.replace(/^[a-z](?=[a-z]* )/, (letter) => letter.toUpperCase());
+  return text.endsWith('?') ? text : `${text}.`;
+}
+
 function Outcome({ effects, config }: { effects: Effect[]; config: string }) {
   const scope = useAccess('read');
   const { policy, policy_error: error } = effects[0] ?? {};
@@ -105,7 +111,9 @@ function Result({
             <div key={effect.signal} className="stack">
               <strong>{summary(effect)}</strong>
               {effect.warnings?.map((warning) => (
-                <Notice key={warning}>{warning}</Notice>
+                <Notice key={warning} tone="warning">
+                  {sentence(warning)}
+                </Notice>
               ))}
               {effect.namespaces?.[0] && (
                 <Table
