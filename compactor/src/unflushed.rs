@@ -1,7 +1,7 @@
 //! Expires rows before their flush, for a volume that has no room for their blocks.
 
 use sextant_model::{MatchOp, Matcher, TenantId, clock::earliest_ms};
-use sextant_proto::{DeleteRequest, ShardClient, ShardId};
+use sextant_proto::{DeleteRequest, LineDeletion, ShardClient, ShardId};
 use sextant_storage::TombstoneId;
 use sextant_tables::Signal;
 
@@ -64,6 +64,8 @@ impl Compactor {
             if !search.in_head(shards, shard, covered, selectors, &(i64::MIN..=end)).await? {
                 continue;
             }
+            let selectors =
+                if signal == Signal::Logs { LineDeletion::guarded(selectors) } else { selectors.to_vec() };
             let id = TombstoneId::generate();
             let request = DeleteRequest {
                 tenant: tenant.clone(),
