@@ -210,8 +210,10 @@ async fn a_crash_at_any_step_of_taking_up_a_checkpoint_recovers() {
                 if at != point {
                     return Ok(());
                 }
-                if !hit.swap(true, Ordering::SeqCst) {
+                // The test removes the folder once it sees the flag.
+                if !hit.load(Ordering::SeqCst) {
                     copy_dir(&from, &to);
+                    hit.store(true, Ordering::SeqCst);
                 }
                 Err(std::io::Error::other("asked to fail"))
             })
