@@ -22,6 +22,7 @@ use datafusion::{
         expr::{AggregateFunction, InList, ScalarFunction, WindowFunctionParams},
         expr_rewriter::NamePreserver,
         lit,
+        type_coercion::binary::binary_numeric_coercion,
         utils::merge_schema,
     },
     prelude::SessionConfig,
@@ -189,6 +190,14 @@ fn function(call: &mut ScalarFunction, schema: &DFSchema, config: &SessionConfig
                 _ => replacement_with_groups().call(vec![take(text), pattern.clone()]),
             };
             *text = cast(translated, found);
+        }
+        // DataFusion coerces no argument of these to a decimal.
+        ("array_has" | "array_position", [array, value, ..])
+            if let DataType::List(item) = type_of(array, schema)
+                && let Some(common) = binary_numeric_coercion(item.data_type(), &type_of(value, schema))
+                && common.is_decimal() =>
+        {
+            *value = cast(take(value), common);
         }
         // The length of a label is a dictionary of numbers.
         ("abs", [value]) if let Ok(DataType::Dictionary(_, plain)) = value.get_type(schema) => {

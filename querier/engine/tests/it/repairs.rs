@@ -250,6 +250,14 @@ fn statements_mean_what_they_do_in_postgresql() {
                 "SELECT k FROM busy, LATERAL (SELECT sum(r) k FROM t, LATERAL (SELECT count(*) r FROM t u WHERE u.m < t.m) x) y",
                 "3",
             ),
+            (
+                "SELECT r FROM (SELECT rank() OVER (ORDER BY k) r, k FROM (VALUES (5), (6)) v (k)) x WHERE r = ANY (ARRAY[k, nullif(r, 2)])",
+                "1",
+            ),
+            (
+                "SELECT k FROM (VALUES (5), (6)) v (k) WHERE k = ANY (ARRAY[5.0, k + 0.5]::decimal(4, 1)[])",
+                "5",
+            ),
             ("SELECT 2 * 3 ^ 2, (extract(hour FROM to_timestamp(3600)) + 2) / 2", "18.0,1.5"),
             (
                 "SELECT timestamp '2026-01-01 10:00:00' || ' ' || interval '90 minutes'",
