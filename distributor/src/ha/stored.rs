@@ -126,8 +126,6 @@ fn matchers_of(series: &[&Labels]) -> Result<Vec<Matcher>> {
 }
 
 fn one_of(name: &str, values: BTreeSet<&str>) -> Result<Matcher> {
-    let escape = |c: char| r"\.+*?()|[]{}^$".contains(c).then_some('\\').into_iter().chain([c]);
-    let values =
-        Vec::from_iter(values.into_iter().map(|value| String::from_iter(value.chars().flat_map(escape))));
+    let values = Vec::from_iter(values.into_iter().map(regex::escape));
     Ok(Matcher::new(name, MatchOp::Regex, values.join("|"))?)
 }
