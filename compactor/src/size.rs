@@ -1,6 +1,6 @@
 //! Retention by size: drops the oldest blocks of all tenants and signals while the rest exceed a limit.
 //!
-//! Only live blocks and the WAL count. Another program's files or a backup's pins must never be a reason to delete rows.
+//! Only live blocks, manifests and the WAL count. Another program's files or a backup's pins must never be a reason to delete rows.
 
 use std::{
     fmt,
@@ -12,12 +12,12 @@ use std::{
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use sextant_model::TenantId;
-use sextant_storage::{BlockMeta, CompactionJob, CompactionOptions, JobKind, Result, apply_job, plan};
+use sextant_storage::{BlockMeta, CompactionJob, CompactionOptions, JobKind, Result, apply_job, paths, plan};
 use sextant_tables::Signal;
 
 use crate::{Compactor, holds::Hold, volume::Stored};
 
-/// The share of the volume for blocks and the WAL. The rest is for merges, spills and the reserve.
+/// The share of the volume for blocks, manifests and the WAL. The rest is for merges, spills and the reserve.
 const VOLUME_PERCENT: u64 = 80;
 /// The share up to which a stated size fits the volume.
 const VOLUME_PERCENT_MAX: u64 = 90;
@@ -71,6 +71,8 @@ pub(crate) struct SizeRetention {
     pub wal_segment_bytes: u64,
     /// The limit that was last applied, or 0.
     pub limit_bytes: AtomicU64,
+    /// The room of all versions of manifests at the last pass. Replaced ones cannot be deleted early.
+    manifest_bytes: AtomicU64,
     pub dropped_bytes: AtomicU64,
     pub dropped_at: Mutex<Option<Instant>>,
     pub hold: Mutex<Option<Hold>>,
@@ -108,13 +110,15 @@ impl Compactor {
         }
     }
 
-    /// What the WAL leaves of a share of the volume.
+    /// What the WAL and the manifests leave of a share of the volume.
     fn room_for_blocks(&self, percent: u64) -> u64 {
         let Some((volume, space)) = self.volume.as_ref().zip(self.space()) else { return u64::MAX };
         let wal_bytes =
             volume.bytes_in(&self.size.wal_dir).max(WAL_SEGMENTS_MIN * self.size.wal_segment_bytes);
         let share = |percent| space.total_bytes / 100 * percent;
-        share(percent).saturating_sub(wal_bytes).max(share(VOLUME_PERCENT_MIN))
+        share(percent)
+            .saturating_sub(wal_bytes + self.size.manifest_bytes.load(Relaxed))
+            .max(share(VOLUME_PERCENT_MIN))
     }
 
     /// Ends the grace period of a lowered `compactor.retention_size`, and drops the blocks beyond it.
@@ -141,6 +145,11 @@ impl Compactor {
         let used = self.space().map_or(u64::MAX, |space| space.total_bytes.saturating_sub(space.free_bytes));
         let is_needed = used > limit.min(stated) && self.is_first();
         let all = if is_needed { self.all_stored().await? } else { Vec::new() };
+        if let Some(volume) = &self.volume {
+            let room =
+                |stored: &Stored| volume.room_of(&paths::manifests(&stored.tenant, stored.signal.name()));
+            self.size.manifest_bytes.store(all.iter().map(room).sum(), Relaxed);
+        }
         let bytes: u64 = all.iter().flat_map(|stored| &stored.manifest.blocks).map(BlockMeta::bytes).sum();
         let kept = bytes.min(limit);
         let holding =

@@ -6,7 +6,7 @@
 use std::{
     fs::File,
     io,
-    os::unix::fs::FileExt,
+    os::unix::fs::{FileExt, MetadataExt},
     path::{Path as FsPath, PathBuf},
     sync::Arc,
 };
@@ -37,6 +37,8 @@ const OVERHEAD_BYTES: u64 = 32 << 10;
 const SHORT_BYTES_MIN: u64 = 128 << 20;
 const SHORT_BYTES_MAX: u64 = 2 << 30;
 const SHORT_DIVISOR: u64 = 10;
+/// The unit of `st_blocks`.
+const STAT_BLOCK_BYTES: u64 = 512;
 
 /// Keeps a refill from taking back what a write has just been given.
 static RESIZING: Mutex<()> = Mutex::new(());
@@ -121,6 +123,12 @@ impl Volume {
         }
         let entries = std::fs::read_dir(dir).into_iter().flatten();
         entries.filter_map(|entry| Some(entry.ok()?.metadata().ok()?.len())).sum()
+    }
+
+    /// The room that the objects directly below a prefix take. Small ones take a whole page each.
+    pub fn room_of(&self, prefix: &Path) -> u64 {
+        let entries = std::fs::read_dir(self.dir.join(prefix.as_ref())).into_iter().flatten();
+        entries.filter_map(|entry| Some(entry.ok()?.metadata().ok()?.blocks() * STAT_BLOCK_BYTES)).sum()
     }
 
     /// A handle of the store whose blocks may use the reserve. It is for jobs that free more than they write.
