@@ -11,6 +11,7 @@ mod expire;
 mod format;
 mod ids;
 mod inputs;
+mod layout;
 mod lines;
 mod long;
 mod merge;

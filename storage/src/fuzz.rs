@@ -11,7 +11,7 @@ use crate::{
     store::settings,
 };
 
-/// The `index` of a metric block or a span block: its directory, every value, every posting. Or a log block's `index` or `opening`.
+/// The `index` of a metric block or a span block: its directory, every value, every posting. Or a log block's `index`, `outline` or `opening`.
 pub fn sidecar(bytes: &[u8]) -> bool {
     metrics::walk_index(bytes).is_some()
         | crate::table::walk_span_index(bytes).is_some()

@@ -47,6 +47,7 @@ mod manifest;
 mod merge_sets;
 mod metrics;
 pub mod paths;
+mod places;
 mod rollup;
 mod stall;
 mod store;
@@ -91,6 +92,7 @@ pub use metrics::{
     write_block,
 };
 pub use object_store::ObjectStore;
+pub use places::WantedPlaces;
 pub use rollup::{Resolution, SampleRun, Stretch, fill_omitted, filled_samples_max, stretches};
 pub use store::{GuardedStore, StoreMetrics, StoreMetricsSnapshot, StoreOptions, open_store};
 pub use store::{Volume, VolumeSpace};

@@ -20,7 +20,7 @@ use sextant_model::{Labels, Matcher, TenantId};
 use sextant_proto::{LogSelect, ShardClient, ShardError, ShardId, TenantLimits};
 use sextant_storage::{
     BlockCache, BlockMeta, HeadError, Heads, LogBlockReader, Manifest, Manifests, ObjectStore, ReadScheduler,
-    ReadStats, ReadStatsSnapshot, readable_manifest, readable_shards,
+    ReadStats, ReadStatsSnapshot, WantedPlaces, readable_manifest, readable_shards,
 };
 
 use crate::{LogError, read_memory, retention::Retention};
@@ -122,10 +122,11 @@ impl TenantView {
             && self.tenant.scope().is_none_or(|scope| scope.contains_labels(|name| labels.get(name)))
     }
 
-    /// The blocks with lines in an inclusive range of nanoseconds, in order of arrival.
-    pub fn blocks(&self, range: (i64, i64)) -> Vec<Arc<BlockMeta>> {
-        let mut metas: Vec<_> =
-            self.manifest.blocks.iter().filter(|b| overlaps(b, range)).cloned().map(Arc::new).collect();
+    /// The blocks that may have lines of a selector in an inclusive range of nanoseconds, in order of arrival.
+    pub fn blocks(&self, matchers: &[Matcher], range: (i64, i64)) -> Vec<Arc<BlockMeta>> {
+        let places = WantedPlaces::of(matchers);
+        let wanted = self.manifest.blocks.iter().filter(|b| overlaps(b, range) && places.may_be_in(b));
+        let mut metas: Vec<_> = wanted.cloned().map(Arc::new).collect();
         metas.sort_by_key(|meta| LogBlockReader::arrival(meta));
         metas
     }
@@ -271,8 +272,10 @@ impl LogView {
         let (views, mut lines) = (self.views(matchers), 0.0);
         // All tenants have the same remaining matchers.
         let Some((_, matchers)) = views.first() else { return Ok(0) };
-        let mut blocks =
-            self.open_blocks(views.iter().map(|(view, _)| (*view, view.retention.clamp(range))).collect());
+        let mut blocks = self.open_blocks(
+            matchers,
+            views.iter().map(|(view, _)| (*view, view.retention.clamp(range))).collect(),
+        );
         while lines < enough as f64
             && let Some((view, block)) = blocks.try_next().await?
         {
@@ -309,10 +312,11 @@ impl LogView {
     /// Opens the [`TenantView::blocks`] of tenants in their time ranges, in order.
     pub(crate) fn open_blocks<'a>(
         &'a self,
+        matchers: &'a [Matcher],
         tenants: Vec<(&'a TenantView, (i64, i64))>,
     ) -> BoxStream<'a, Result<(&'a TenantView, LogBlockReader), LogError>> {
         self.reads().overlap(tenants.into_iter().flat_map(move |(view, range)| {
-            view.blocks(range).into_iter().map(move |meta| {
+            view.blocks(matchers, range).into_iter().map(move |meta| {
                 (meta.opening_bytes(), self.open_block(view, meta).map_ok(move |block| (view, block)))
             })
         }))

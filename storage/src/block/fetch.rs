@@ -148,7 +148,9 @@ impl Objects {
     }
 
     pub(super) fn key(&self, name: &str, chunk: u32) -> ChunkKey {
-        let object = names::ALL.iter().chain([&names::OPENING]).position(|n| *n == name).unwrap_or(0) as u8;
+        let object =
+            names::ALL.iter().chain([&names::OPENING, &names::OUTLINE]).position(|n| *n == name).unwrap_or(0)
+                as u8;
         ChunkKey { block: self.meta.id, object, chunk }
     }
 

@@ -28,6 +28,8 @@ pub const STREAMS: &str = "streams.parquet";
 /// The SQL statement that reconstructs the text of the lines.
 pub const LINES_SQL: &str = "lines.sql";
 /// A copy of the metadata of a large log block.
+pub(crate) const OUTLINE: &str = "outline";
+/// That copy as 0.4.0 wrote it, with the whole footer.
 pub(crate) const OPENING: &str = "opening";
 
 /// The rows of a table.

@@ -11,6 +11,7 @@ use sextant_tables::{Selection, Signal, Table, spans};
 
 use super::{
     Compaction, CompactionOptions, MergeOptions,
+    layout::{LAID_OUT_LEVEL, is_laid_out},
     merge::merge_log,
     samples::{merge_samples, reserve_memory},
     states::BASELINE_LEVEL,
@@ -20,7 +21,7 @@ use crate::{
     StorageError, TableBlock,
     block::{Keep, Objects},
     log_merges,
-    logs::LogMerge,
+    logs::{Arrangement, LogMerge},
     names,
     table::{LatestRows, TableMerge, covered, merge_spans},
     upload::upload_block,
@@ -60,7 +61,7 @@ impl Inputs<'_> {
         let Self { compaction, tenant, manifest, blocks } = *self;
         match self.signal()? {
             Signal::Metrics => merge_samples(compaction, tenant, manifest, blocks, merge, boundaries).await,
-            Signal::Logs => self.merge_lines(merge).await,
+            Signal::Logs => self.merge_lines(merge, options).await,
             Signal::Table(table) => self.merge_rows(table, merge, options).await,
         }
     }
@@ -87,7 +88,7 @@ impl Inputs<'_> {
         })
     }
 
-    async fn merge_lines(&self, merge: &MergeOptions) -> Result<Vec<BlockMeta>> {
+    async fn merge_lines(&self, merge: &MergeOptions, options: &CompactionOptions) -> Result<Vec<BlockMeta>> {
         let (stats, cache, mut readers) = (ReadStats::default(), input_cache(), Vec::new());
         for meta in self.blocks {
             let (store, tombstones) = (self.compaction.store.clone(), self.manifest.tombstones_of(meta));
@@ -98,8 +99,18 @@ impl Inputs<'_> {
         }
         let cutoff_ns = merge.cutoff_ms.map(|ms| ms.saturating_mul(1_000_000));
         let mut outputs = Vec::new();
-        for blocks in log_merges(&readers) {
-            let mut merge = LogMerge::new(&blocks, merge.level, cutoff_ns).await?;
+        readers.sort_by_key(|reader| LogBlockReader::arrival(reader.meta()));
+        let (merges, arrangement) =
+            if merge.level == LAID_OUT_LEVEL && !self.blocks.iter().any(|b| is_laid_out(b)) {
+                (
+                    vec![readers.iter().collect()],
+                    Arrangement::ByPlace { block_bytes: options.log_block_bytes_max },
+                )
+            } else {
+                (log_merges(&readers), Arrangement::InOrder)
+            };
+        for blocks in merges {
+            let mut merge = LogMerge::new(&blocks, merge.level, cutoff_ns, arrangement).await?;
             while let Some(files) = merge.next(Some((&self.compaction.store, self.tenant))).await? {
                 outputs.push(self.upload(files).await?);
             }

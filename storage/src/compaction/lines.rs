@@ -7,7 +7,7 @@
 //! - While a window is open, only blocks of the same level are merged, and only when there are many or they make a full
 //!   block. Each byte is rewritten once per level, which usually means once.
 //! - While late blocks of a table still arrive in a closed window, only those of similar size are merged.
-//! - A block of at least half the maximum size is full and is not merged again.
+//! - A block of at least half the maximum size is full and is not merged again. Neither is one that has only some of the places.
 //! - Merges stay within a window, so that retention can drop whole blocks.
 
 use std::collections::HashSet;
@@ -19,12 +19,12 @@ use super::{
     format::{table_block_bytes_max, table_inputs_max},
     states::BASELINE_LEVEL,
 };
-use crate::{BlockId, BlockMeta, LogBlockReader, Manifest, logs::merged_bytes_max};
+use crate::{BlockId, BlockMeta, LogBlockReader, Manifest, logs::merged_bytes_max, places::PlaceRange};
 
 /// Maximum inputs per job. Each is checked against the earlier ones for duplicates.
 const INPUTS_MAX: usize = 64;
 /// Bytes charged to the pool per stream. Streams are far larger in memory than compressed.
-const STREAM_BYTES: u64 = 96;
+pub(super) const STREAM_BYTES: u64 = 96;
 /// Blocks up to this size are all in one tier.
 pub(super) const TIER_BYTES_MIN: u64 = 1 << 20;
 
@@ -82,6 +82,7 @@ pub(super) fn merges(
     let is_full = |b: &BlockMeta| {
         (!keeps_arrival_order && (b.level == BASELINE_LEVEL || b.is_id_index()))
             || b.bytes().saturating_mul(2) >= log_block_bytes_max
+            || PlaceRange::of(b).is_some()
     };
     let is_over = |b: &BlockMeta| {
         let end = window(b).saturating_add(1).saturating_mul(window_ms);
@@ -133,7 +134,7 @@ pub(super) fn bytes(blocks: &[&BlockMeta]) -> u64 {
 
 /// Takes the first candidate and as many more as fit, plus the blocks they would overtake. Candidates are indexes into
 /// `all`, which is in arrival order.
-fn take_run<'m>(
+pub(super) fn take_run<'m>(
     all: &[&'m BlockMeta],
     candidates: &mut &[usize],
     keeps_arrival_order: bool,

@@ -15,7 +15,8 @@
 //! A flushed block with samples from skewed clocks is split first. Otherwise the outliers' windows would determine
 //! when, and to which level, the other samples are merged.
 //!
-//! Windows above 48 hours are planned in `long`, and log and table blocks in `lines`. Old table blocks go on to `small`.
+//! Windows above 48 hours are planned in `long`, and log and table blocks in `lines`. Log blocks also pass through `layout`, and old table
+//! blocks go on to `small`.
 
 use std::collections::HashSet;
 
@@ -24,7 +25,7 @@ use sextant_tables::{Signal, Table};
 use super::{
     CompactionOptions,
     inputs::{self, REWRITE_RATIO, samples},
-    lines, long, small, states,
+    layout, lines, long, small, states,
     timeline::Timeline,
     windows::outlier_boundaries,
 };
@@ -92,7 +93,11 @@ pub fn plan(manifest: &Manifest, now_ms: i64, options: &CompactionOptions) -> Ve
     used.extend(manifest.blocks.iter().filter(|b| b.is_id_index()).map(|b| b.id));
     let buffered = match Signal::named(&manifest.signal) {
         Some(Signal::Metrics) | None => None,
-        Some(Signal::Logs) => Some(lines::Rules::of_logs(options)),
+        Some(Signal::Logs) => {
+            let rules = lines::Rules::of_logs(options);
+            jobs.extend(layout::merges(manifest, now_ms, cutoff_ms, options, rules, &mut used));
+            Some(rules)
+        }
         Some(Signal::Table(_)) => {
             let rules = lines::Rules::of_tables(options);
             jobs.extend(small::merges(manifest, now_ms, cutoff_ms, options, rules, &mut used));

@@ -2,13 +2,19 @@
 //!
 //! The manifest has the sizes of objects only, so a reader otherwise guesses those ranges, and fetches five times the bytes.
 //! ```text
-//! varint bytes of the sidecar's start | varint bytes of the table's end | zstd frame of both
+//! varint bytes of the sidecar's start | varint bytes of the table's part | zstd frame of both
 //! ```
+//! The table's part is its [packed footer](super::read::pack_footer) in the object `outline`, and the end of the file in `opening`.
 
 use bytes::Bytes;
 use sextant_model::varint;
 
-use crate::{ReadStats, Result, block::Objects, names};
+use super::{read::pack_footer, table::LineTable};
+use crate::{
+    ReadStats, Result,
+    block::{Objects, footer_in},
+    names,
+};
 
 /// For a smaller table, the guesses waste too little to pay for another object.
 const TABLE_BYTES_MIN: usize = 8 << 20;
@@ -19,16 +25,21 @@ const ZSTD_LEVEL: i32 = 3;
 pub(super) struct Opening {
     /// The chunks of the sidecar that hold all but the entries of its hash table.
     pub index: Bytes,
-    /// The page index and footer of the line table.
+    /// The page index and footer of the line table, in the form of the object.
     pub footer: Bytes,
 }
 
 impl Opening {
-    /// Returns `None` if the block is better off without the copy.
-    pub fn encode(&self, table_bytes: usize) -> Option<Bytes> {
-        if table_bytes < TABLE_BYTES_MIN {
+    /// The object `outline`. Returns `None` if the block is better off without it.
+    pub fn outline(index: Bytes, lines: &LineTable) -> Option<Bytes> {
+        if lines.column_bytes < TABLE_BYTES_MIN {
             return None;
         }
+        let footer = footer_in(lines.footer.clone(), (lines.column_bytes + lines.footer.len()) as u64)?;
+        Self { index, footer: pack_footer(&footer)?.into() }.encode(lines.column_bytes)
+    }
+
+    fn encode(&self, table_bytes: usize) -> Option<Bytes> {
         let (mut out, parts) = (Vec::new(), [&self.index[..], &self.footer]);
         parts.iter().for_each(|part| varint::put(&mut out, part.len() as u64));
         // This fails as soon as the buffer is full.
@@ -38,14 +49,18 @@ impl Opening {
         Some(out.into())
     }
 
+    /// The name of a block's copy, if it has one.
+    pub fn name(objects: &Objects) -> Option<&'static str> {
+        [names::OUTLINE, names::OPENING].into_iter().find(|name| objects.has(name))
+    }
+
     /// Returns `None` if the block has no copy.
-    pub async fn read(objects: &Objects, stats: &ReadStats) -> Result<Option<Self>> {
-        if !objects.has(names::OPENING) {
-            return Ok(None);
-        }
+    pub async fn read(objects: &Objects, stats: &ReadStats) -> Result<Option<(&'static str, Self)>> {
+        let Some(name) = Self::name(objects) else { return Ok(None) };
         let sizes = [objects.size(names::INDEX)?, objects.size(names::LINES)?];
-        let copy = Self::decode(&objects.whole(names::OPENING, stats).await?, sizes);
-        copy.map(Some).ok_or_else(|| objects.nonsense(names::OPENING, "does not have its stated sizes"))
+        let copy = Self::decode(&objects.whole(name, stats).await?, sizes);
+        copy.map(|copy| Some((name, copy)))
+            .ok_or_else(|| objects.nonsense(name, "does not have its stated sizes"))
     }
 
     pub fn decode(mut rest: &[u8], object_sizes: [u64; 2]) -> Option<Self> {

@@ -25,6 +25,7 @@ pub use self::{
 };
 pub(super) use self::{
     column::{Column, write_value},
+    layout::{pack_footer, unpack_footer},
     page::Typed,
 };
 use super::{
@@ -188,7 +189,7 @@ impl LogBlockReader {
         self.objects.meta()
     }
 
-    /// Sort key for arrival order. Parts of a split block share a sequence number and sort by time.
+    /// Sort key for arrival order. The outputs of one merge share a sequence number, and sort by their first time and id.
     pub fn arrival(meta: &BlockMeta) -> impl Ord + use<> {
         (meta.seq, meta.min_t, meta.id)
     }
@@ -198,7 +199,7 @@ impl LogBlockReader {
         &self.opened.streams
     }
 
-    /// Returns the row groups in time order, each with the row ranges of its streams.
+    /// Returns the row groups, each with the row ranges of its streams.
     pub fn groups(&self) -> &[GroupRuns] {
         &self.opened.outline.groups
     }

@@ -387,6 +387,7 @@ pub(crate) fn decode(object: &str, bytes: &[u8]) -> Result<Outline> {
 /// Decodes a sidecar or its copy, with the counts by minute. Used by tests and as a fuzz target.
 pub(crate) fn walk_index(bytes: &[u8]) -> Option<()> {
     let copy = super::opening::Opening::decode(bytes, [1 << 20; 2]);
+    drop(super::read::unpack_footer(copy.as_ref().map_or(bytes, |copy| &copy.footer)));
     let outline = decode("fuzz", copy.as_ref().map_or(bytes, |copy| &copy.index)).ok()?;
     let mut counted = outline.minutes.iter().zip(&outline.groups).filter(|(counts, _)| !counts.is_empty());
     counted.try_for_each(|(counts, group)| super::minutes::decode(counts, &group.runs).map(drop))

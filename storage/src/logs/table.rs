@@ -19,6 +19,7 @@ use parquet::{
     file::{
         metadata::KeyValue,
         properties::{EnabledStatistics, WriterProperties, WriterPropertiesPtr, WriterVersion},
+        reader::ChunkReader,
         writer::SerializedFileWriter,
     },
 };
@@ -113,15 +114,22 @@ impl Assembly {
     }
 
     /// Adds a row group. `source` is the file that its copied chunks are in.
-    pub fn push(&mut self, group: Group, source: &Bytes, encoder: &mut ColumnEncoder) -> Result<()> {
+    pub fn push(
+        &mut self,
+        group: Group,
+        source: &impl ChunkReader,
+        encoder: &mut ColumnEncoder,
+    ) -> Result<()> {
         let mut writer = self.file.next_row_group().map_err(write_error)?;
         let mut chunks: hashbrown::HashMap<String, Chunk> =
             group.chunks.into_iter().map(|(f, c)| (f.name().clone(), c)).collect();
         for field in &self.fields {
             let chunk = chunks.remove(field.name()).map_or_else(|| encoder.none(field, group.rows), Ok)?;
-            writer
-                .append_column(chunk.bytes.as_ref().unwrap_or(source), *chunk.close)
-                .map_err(write_error)?;
+            match &chunk.bytes {
+                Some(bytes) => writer.append_column(bytes, *chunk.close),
+                None => writer.append_column(source, *chunk.close),
+            }
+            .map_err(write_error)?;
         }
         writer.close().map(drop).map_err(write_error)
     }

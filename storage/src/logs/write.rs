@@ -1,6 +1,6 @@
 //! Writes a log block.
 //!
-//! Rows are partitioned into row groups by time. Within a group they are sorted by (stream, time), so that adjacent
+//! Rows are partitioned into row groups by place, and by time within a place. Within a group they are sorted by (stream, time), so that adjacent
 //! rows are similar and a few minutes of a stream form one run. Rows with equal stream, time, text and metadata are
 //! deduplicated.
 //!
@@ -19,12 +19,16 @@ use super::{
     minutes::MinuteCounter,
     opening::Opening,
     pages::{GROUP_PAGES, GROUP_ROWS, PAGE_ROWS},
+    place::{StreamPlace, by_place},
     sidecar::{self, GroupRuns, Run, TemplatePages},
     split::{Guard, Splitter},
     table::{self, Assembly, Chunk, Group, LineTable, fixed_fields},
     tokens::TokenCollector,
 };
-use crate::{BlockFiles, BlockId, CHUNK_BYTES, LOGS, Result, names};
+use crate::{
+    BlockFiles, BlockId, CHUNK_BYTES, LOGS, Result, names,
+    places::{PlaceKey, PlaceRange},
+};
 
 /// Maximum bytes of line text per row group.
 pub(super) const GROUP_BYTES: usize = 64 << 20;
@@ -84,17 +88,14 @@ pub fn write_log_block<S: LogSource>(source: &S, options: &LogBlockOptions) -> R
     let (numbers, streams) = number_streams(source.streams());
     let mut rows = source.rows();
     rows.iter_mut().for_each(|r| r.stream = numbers[r.stream as usize]);
-    let mut in_order = Vec::new();
-    by_stream(&rows, &mut in_order);
+    let mut in_order = by_stream_and_time(&rows);
     drop(rows);
-    // Usually sorted already, because streams write lines in time order.
-    in_order.chunk_by_mut(|a, b| a.stream == b.stream).filter(|s| !s.is_sorted()).for_each(<[_]>::sort);
     remove_repeated(source, &mut in_order);
     if in_order.is_empty() {
         return Ok(None);
     }
     let mut writer = Writer::new(streams, options)?;
-    writer.groups_of(source, &in_order, 1)?;
+    writer.groups_by_place(source, &in_order)?;
     writer.finish(options).map(Some)
 }
 
@@ -146,19 +147,21 @@ fn find_cuts(
     find_cuts(behind, from + at, end_of, first + middle + 1, &mut cuts_behind[1..]);
 }
 
-/// Groups rows by stream with a stable counting sort.
-pub(super) fn by_stream(rows: &[LogRow], out: &mut Vec<LogRow>) {
+/// Groups rows by stream with a counting sort, and sorts each stream.
+pub(super) fn by_stream_and_time(rows: &[LogRow]) -> Vec<LogRow> {
     let streams = rows.iter().map(|r| r.stream as usize + 1).max().unwrap_or(0);
     let mut next = vec![0u32; streams + 1];
     rows.iter().for_each(|r| next[r.stream as usize + 1] += 1);
     (1..next.len()).for_each(|i| next[i] += next[i - 1]);
-    out.clear();
-    out.resize(rows.len(), LogRow { timestamp_ns: 0, stream: 0, batch: 0, row: 0 });
+    let mut out = vec![LogRow { timestamp_ns: 0, stream: 0, batch: 0, row: 0 }; rows.len()];
     for row in rows {
         let next = &mut next[row.stream as usize];
         out[*next as usize] = *row;
         *next += 1;
     }
+    // Usually sorted already, because streams write lines in time order.
+    out.chunk_by_mut(|a, b| a.stream == b.stream).filter(|s| !s.is_sorted()).for_each(<[_]>::sort);
+    out
 }
 
 /// Returns the block's stream ID for each input label set, and the sorted, deduplicated streams.
@@ -221,6 +224,8 @@ pub(super) struct Writer {
     pub tokens: TokenCollector,
     /// Which columns have at least one value.
     pub used: Vec<bool>,
+    /// Whether the manifest gets the block's range of places.
+    pub records_places: bool,
 }
 
 impl Writer {
@@ -236,10 +241,23 @@ impl Writer {
             templates: Vec::new(),
             tokens: TokenCollector::new(),
             used: Vec::new(),
+            records_places: false,
         })
     }
 
-    /// Writes rows sorted by (stream, time) as at least `groups_min` row groups.
+    /// Writes rows sorted by (stream, time) as row groups that keep each place together.
+    pub fn groups_by_place<S: LogSource>(&mut self, source: &S, rows: &[LogRow]) -> Result<()> {
+        if rows.len() <= GROUP_ROWS {
+            return self.groups_of(source, rows, 1);
+        }
+        let sets = by_place(rows, |stream| StreamPlace::of(&self.streams[stream as usize].labels));
+        if sets.len() == 1 {
+            return self.groups_of(source, rows, 1);
+        }
+        sets.into_iter().try_for_each(|set| self.groups_of(source, &set.concat(), 1))
+    }
+
+    /// Writes rows sorted by (stream, time) as at least `groups_min` row groups, cut by time.
     pub fn groups_of<S: LogSource>(&mut self, source: &S, rows: &[LogRow], groups_min: usize) -> Result<()> {
         // Make the groups equal in size: a merge copies full groups, but would have to rewrite a small last one.
         let groups = rows.len().div_ceil(GROUP_ROWS).max(groups_min);
@@ -378,14 +396,21 @@ impl Writer {
         let index = Bytes::from(sidecar::encode(&self.runs, &self.templates, &words, &self.minutes, &tokens));
         let opened =
             (index.len() - sidecar::entry_bytes(&tokens)).next_multiple_of(CHUNK_BYTES).min(index.len());
-        let copy = Opening { index: index.slice(..opened), footer: lines.footer.clone() };
+        let copy = Opening::outline(index.slice(..opened), &lines);
         let mut objects = vec![
             (names::TEMPLATES, write_templates(&templates, &self.templates, &properties)?),
             (names::STREAMS, write_streams(&self.streams, &properties)?),
             (names::LINES_SQL, Bytes::from(lines_sql(&fields))),
             (names::INDEX, index),
         ];
-        objects.extend(copy.encode(lines.column_bytes).map(|copy| (names::OPENING, copy)));
+        objects.extend(copy.map(|copy| (names::OUTLINE, copy)));
+        let places = self
+            .streams
+            .iter()
+            .filter(|s| self.records_places && s.rows > 0)
+            .map(|s| PlaceKey::of(&s.labels));
+        let range = PlaceRange::covering(places).map(PlaceRange::object);
+        objects.extend(range.iter().map(|(name, bytes)| (name.as_str(), bytes.clone())));
         Ok(finish_block(lines, objects, options, &self.streams, &self.runs))
     }
 }
@@ -393,7 +418,7 @@ impl Writer {
 /// Adds the checksums and builds the manifest entry.
 fn finish_block(
     lines: LineTable,
-    mut objects: Vec<(&'static str, Bytes)>,
+    mut objects: Vec<(&str, Bytes)>,
     options: &LogBlockOptions,
     streams: &[StreamRows],
     groups: &[GroupRuns],

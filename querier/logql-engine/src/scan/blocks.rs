@@ -48,7 +48,7 @@ pub(crate) struct StoredUnit {
 }
 
 impl Blocks {
-    /// Searches the index of every block in the scan's range.
+    /// Searches the index of every block in the scan's range and places.
     pub async fn find(of: &Arc<TenantScan>) -> Result<Arc<Self>, LogError> {
         Self::of_manifest(of).await.map(Arc::new)
     }
@@ -76,7 +76,8 @@ impl Blocks {
             let bytes = meta.opening_bytes();
             (bytes, async move { OpenBlock::new(of.view.open_block(tenant, meta).await?, of).await }.boxed())
         };
-        let mut searched = of.view.reads().overlap(tenant.blocks(of.scan.range).into_iter().map(search));
+        let metas = tenant.blocks(&of.scan.matchers, of.scan.range);
+        let mut searched = of.view.reads().overlap(metas.into_iter().map(search));
         while let Some(block) = searched.try_next().await? {
             let mut span = |group| {
                 let runs = block.runs(group, of.scan.range);

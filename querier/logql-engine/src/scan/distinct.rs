@@ -26,7 +26,7 @@ impl Blocks {
     pub async fn recent_again(&self, select: LogSelect) -> Result<Option<Vec<LogPart>>, LogError> {
         let range = (select.start_ns, select.end_ns);
         let (parts, flushed) = self.of.recent(&self.tenant, select).await?;
-        Ok(flushed.is_none_or(|flushed| flushed.blocks(range).is_empty()).then_some(parts))
+        Ok(flushed.is_none_or(|flushed| flushed.blocks(&[], range).is_empty()).then_some(parts))
     }
 
     /// Removes the duplicates from recent parts. Returns their number and bytes by stream, or `None` if that takes text which the parts

@@ -42,7 +42,7 @@ fn options(limit: usize, direction: Direction) -> LinesOptions {
 
 #[tokio::test]
 async fn the_newest_or_the_oldest_lines_are_found_wherever_they_lie() {
-    for place in [Place::Head, Place::Block, Place::Mixed] {
+    for place in [Place::Head, Place::Block, Place::Mixed, Place::LaidOut] {
         let newest = found(place, r#"{app=~".+"} |= "error""#, options(3, Direction::Backward)).await;
         assert_eq!(newest.iter().map(|l| l.0).collect::<Vec<_>>(), [370, 380, 390], "{place:?}");
         assert_eq!(newest[2].2, "level=error took 390ms id=req390");
@@ -78,7 +78,7 @@ async fn labels_are_told_apart_and_near_lines_left_out_on_request() {
 
 #[tokio::test]
 async fn streams_and_patterns_are_counted() {
-    for place in [Place::Head, Place::Block, Place::Mixed] {
+    for place in [Place::Head, Place::Block, Place::Mixed, Place::LaidOut] {
         let view = view(lines(), place).await;
         let streams = view.streams(&[], (0, 500 * SECOND)).await.unwrap();
         let rows: Vec<_> = streams.iter().map(|s| (s.labels.get("app").unwrap(), s.rows)).collect();

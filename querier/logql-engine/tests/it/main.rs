@@ -6,6 +6,7 @@ mod columns;
 mod distinct;
 mod fields;
 mod latency;
+mod layouts;
 mod lines;
 mod memory;
 mod remote;

@@ -12,9 +12,9 @@ use sextant_proto::{
     LogSelect, LogStreamStats, MetadataEntry, SelectRequest, ShardClient, ShardError, ShardId, ShardStats,
 };
 use sextant_storage::{
-    BlockCache, LogBlockOptions, LogBlockReader, LogRow, LogSource as Rows, METRICS, ManifestOptions,
-    Manifests, ReadStats, StoreOptions, log_merges, merge_log_blocks, open_store, upload_block,
-    write_log_block,
+    BlockCache, Compaction, CompactionJob, CompactionOptions, JobKind, LogBlockOptions, LogBlockReader,
+    LogRow, LogSource as Rows, METRICS, ManifestOptions, Manifests, ReadStats, StoreOptions, apply_job,
+    log_merges, merge_log_blocks, open_store, upload_block, write_log_block,
 };
 
 /// A line: stream, time, text, metadata.
@@ -152,6 +152,8 @@ pub enum Place {
     Block,
     /// In a block merged from three, with the last lines still in the head of another process.
     Mixed,
+    /// In a block for each place, followed by a flushed one.
+    LaidOut,
 }
 
 fn part(lines: &[Line]) -> LogPart {
@@ -183,9 +185,34 @@ pub async fn placed(mut lines: Vec<Line>, place: Place) -> LogSource {
         Place::Head => (0, 1),
         Place::Block => (lines.len(), 1),
         Place::Mixed => (lines.len() * 2 / 3, 3),
+        Place::LaidOut => (lines.len(), 4),
     };
     let blocks: Vec<_> = lines[..stored].chunks(stored.div_ceil(pieces).max(1)).collect();
-    source(&blocks, &lines[stored..], place == Place::Mixed).await
+    let source = source(&blocks, &lines[stored..], place == Place::Mixed).await;
+    if place == Place::LaidOut && blocks.len() > 1 {
+        merge(&source, 0..blocks.len() - 1, LAID_OUT_LEVEL, 2 << 10).await;
+    }
+    source
+}
+
+/// The level of the merge that lays out lines by place.
+pub const LAID_OUT_LEVEL: u8 = 64;
+
+/// Merges the blocks at some positions in the order of arrival.
+pub async fn merge(
+    source: &LogSource,
+    positions: std::ops::Range<usize>,
+    level: u8,
+    log_block_bytes_max: u64,
+) {
+    let tenant = TenantId::anonymous();
+    let mut blocks = source.manifests.refresh(&tenant).await.unwrap().blocks.clone();
+    blocks.sort_by_key(LogBlockReader::arrival);
+    let kind = JobKind::Merge { level, window_ms: i64::MAX, cutoff_ms: None };
+    let job = CompactionJob { inputs: blocks[positions].iter().map(|block| block.id).collect(), kind };
+    let options = CompactionOptions { log_block_bytes_max, ..CompactionOptions::default() };
+    let compaction = Compaction::new(source.store.clone(), source.manifests.clone());
+    apply_job(&compaction, &tenant, &job, &options).await.unwrap();
 }
 
 /// Blocks in order of arrival, and a head. With `is_mixed` the blocks are merged and the head is remote.

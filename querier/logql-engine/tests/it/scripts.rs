@@ -20,7 +20,7 @@ async fn conformance_scripts() {
     for file in &sextant_testkit::files(&sextant_testkit::suite("logql"), "logqltest") {
         let script = Script::parse(&std::fs::read_to_string(file).unwrap()).unwrap();
         let name = file.file_name().unwrap().to_string_lossy();
-        for place in [Place::Head, Place::Block, Place::Mixed] {
+        for place in [Place::Head, Place::Block, Place::Mixed, Place::LaidOut] {
             let (passed, failed) = run(&name, &script, place).await;
             println!("{name}, {place:?}: {passed} passed, {failed} failed");
             failures += failed;

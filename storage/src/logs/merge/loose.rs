@@ -4,50 +4,63 @@ use sextant_model::Labels;
 
 use crate::logs::{LogRow, LogSource, MetadataBuf, Run};
 
-/// Bytes of a `String` and its allocation, without the text.
-const STRING_BYTES: usize = 40;
+/// Bytes of a row besides its texts: its reference, the copies of that while it is sorted, and the end of its line.
+pub(super) const ROW_BYTES: usize = 3 * size_of::<LogRow>() + size_of::<usize>();
 
-/// Buffered rows. For equal stream and timestamp, [`LogRow::row`] gives the arrival order.
+/// Buffered rows. [`LogRow::batch`] is the position of a row's line in `ends`, which also gives the arrival order, and
+/// [`LogRow::row`] is the number of its metadata pairs.
 pub(super) struct Loose {
     streams: Vec<Labels>,
     pub rows: Vec<LogRow>,
-    /// Lines, and metadata as name, value, name …
-    texts: Vec<(String, Vec<String>)>,
-    /// Memory used by `texts`.
-    pub bytes: usize,
+    /// For each row its line, then its metadata as name, value, name …
+    text: String,
+    ends: Vec<usize>,
+    /// The first and the last time of each stream's rows.
+    times: Vec<Option<(i64, i64)>>,
 }
 
 impl Loose {
     pub fn new(streams: Vec<Labels>) -> Self {
-        Self { streams, rows: Vec::new(), texts: Vec::new(), bytes: 0 }
+        let times = vec![None; streams.len()];
+        Self { streams, rows: Vec::new(), text: String::new(), ends: Vec::new(), times }
     }
 
-    /// Keeps only `rows`, which were taken from this buffer, and drops the rest.
-    pub fn keep(&mut self, rows: Vec<LogRow>) {
-        let mut texts = std::mem::take(&mut self.texts);
-        self.bytes = 0;
-        for row in rows {
-            self.push(row, std::mem::take(&mut texts[row.row as usize]));
+    pub fn bytes(&self) -> usize {
+        self.text.len()
+            + self.rows.len() * ROW_BYTES
+            + (self.ends.len() - self.rows.len()) * size_of::<usize>()
+    }
+
+    pub fn clear(&mut self) {
+        for row in self.rows.drain(..) {
+            self.times[row.stream as usize] = None;
         }
-    }
-
-    fn push(&mut self, row: LogRow, (line, metadata): (String, Vec<String>)) {
-        self.rows.push(LogRow { row: self.texts.len() as u32, ..row });
-        self.bytes += metadata.iter().chain([&line]).map(|text| text.len() + STRING_BYTES).sum::<usize>();
-        self.texts.push((line, metadata));
+        self.text.clear();
+        self.ends.clear();
     }
 
     pub fn add(&mut self, stream: u32, timestamp_ns: i64, line: &str, metadata: &MetadataBuf) {
-        let metadata = metadata.stored_pairs().flat_map(|(k, v)| [k.to_owned(), v.to_owned()]).collect();
-        self.push(LogRow { timestamp_ns, stream, batch: 0, row: 0 }, (line.to_owned(), metadata));
+        let first = self.ends.len();
+        for text in [line].into_iter().chain(metadata.stored_pairs().flat_map(<[&str; 2]>::from)) {
+            self.text.push_str(text);
+            self.ends.push(self.text.len());
+        }
+        let pairs = (self.ends.len() - first) / 2;
+        self.rows.push(LogRow { timestamp_ns, stream, batch: first as u32, row: pairs as u32 });
+        let (min_ns, max_ns) = self.times[stream as usize].unwrap_or((timestamp_ns, timestamp_ns));
+        self.times[stream as usize] = Some((min_ns.min(timestamp_ns), max_ns.max(timestamp_ns)));
     }
 
-    /// Whether a row is within the time range of its stream's run. `streams` maps the runs' stream numbers to those used here.
+    /// Whether a run overlaps the time range of its stream's rows. `streams` maps the runs' stream numbers to those used here.
     pub fn overlaps(&self, runs: &[Run], streams: &[u32]) -> bool {
-        self.rows.iter().any(|row| {
-            let at = runs.binary_search_by_key(&row.stream, |run| streams[run.stream as usize]);
-            at.is_ok_and(|at| (runs[at].min_ns..=runs[at].max_ns).contains(&row.timestamp_ns))
+        runs.iter().any(|run| {
+            let times = self.times[streams[run.stream as usize] as usize];
+            times.is_some_and(|(min_ns, max_ns)| min_ns <= run.max_ns && run.min_ns <= max_ns)
         })
+    }
+
+    fn piece(&self, at: usize) -> &str {
+        &self.text[at.checked_sub(1).map_or(0, |before| self.ends[before])..self.ends[at]]
     }
 }
 
@@ -61,10 +74,11 @@ impl LogSource for Loose {
     }
 
     fn line(&self, row: &LogRow) -> &str {
-        &self.texts[row.row as usize].0
+        self.piece(row.batch as usize)
     }
 
     fn metadata(&self, row: &LogRow) -> impl Iterator<Item = (&str, &str)> {
-        self.texts[row.row as usize].1.chunks_exact(2).map(|p| (p[0].as_str(), p[1].as_str()))
+        let names = (row.batch as usize + 1..).step_by(2).take(row.row as usize);
+        names.map(|name| (self.piece(name), self.piece(name + 1)))
     }
 }

@@ -1,7 +1,17 @@
 //! Merges of blocks with duplicate, tied and expired rows, in a small pool.
 
-use super::*;
-use crate::{BlockCache, StoreOptions, open_store, upload_block};
+use std::collections::{BTreeMap, HashSet};
+
+use rand::{Rng, SeedableRng, rngs::StdRng};
+use sextant_model::Labels;
+use sextant_proto::ROW_ID;
+
+use super::{loose::Loose, *};
+use crate::{
+    BlockCache, MetadataBuf, ReadStats, StoreOptions,
+    logs::write::{Writer, by_stream_and_time, number_streams},
+    names, open_store, upload_block,
+};
 
 /// Time, text and row id.
 type Row = (i64, String, String);
@@ -37,7 +47,7 @@ async fn block(groups: &[Vec<Row>]) -> LogBlockReader {
 /// The number of outputs, and their rows in the order of a query.
 async fn merged(blocks: &[&LogBlockReader], pool_bytes: usize, cutoff_ns: Option<i64>) -> (usize, Vec<Row>) {
     let pool = MemoryPool::new(MemoryUse::Merge, pool_bytes);
-    let mut merge = LogMerge::within(&pool, blocks, 1, cutoff_ns).await.unwrap();
+    let mut merge = LogMerge::within(&pool, blocks, 1, cutoff_ns, Arrangement::InOrder).await.unwrap();
     let (mut outputs, mut all) = (0, Vec::new());
     while let Some(files) = merge.next(None).await.unwrap() {
         assert!(pool.used() > 0);
@@ -95,7 +105,7 @@ async fn a_merge_that_copies_unfolded_words_says_so() {
         let mut block = block(&[rows(0..1000, "")]).await;
         Arc::get_mut(&mut block.opened).unwrap().is_folded &= is_folded;
         let (pool, blocks) = (MemoryPool::new(MemoryUse::Merge, 256 << 10), [&block]);
-        let mut merge = LogMerge::within(&pool, &blocks, 1, None).await.unwrap();
+        let mut merge = LogMerge::within(&pool, &blocks, 1, None, Arrangement::InOrder).await.unwrap();
         assert_eq!(open(merge.next(None).await.unwrap().unwrap()).await.opened.is_folded, is_folded);
     }
 }
@@ -112,4 +122,95 @@ async fn row_ids_add_nothing_to_the_index() {
     let with_ids: Vec<Row> = (0..500).flat_map(|i| rows(i..i + 1, &format!("id{i:x}"))).collect();
     let index = |block: LogBlockReader| block.meta().objects[names::INDEX].size;
     assert_eq!(index(block(&[with_ids]).await), index(block(&[rows(0..500, "")]).await));
+}
+
+/// The lines of each stream with their times, in the order of a query.
+type Lines = BTreeMap<Labels, Vec<(i64, String)>>;
+
+/// A block with ties, whose row groups have one busy place, a few places, or all of them as in earlier releases.
+async fn block_of_places(rng: &mut StdRng, is_mostly_busy: bool, lines: &mut Lines) -> LogBlockReader {
+    let labels = |n| {
+        [
+            ("cluster", format!("c{}", n / 8)),
+            ("namespace", format!("n{}", n / 2 % 4)),
+            ("pod", format!("p{n}")),
+        ]
+    };
+    let (numbers, streams) =
+        number_streams(&Vec::from_iter((0..80).map(|n| Labels::from_pairs(labels(n)).unwrap())));
+    let (options, mut seen) = (LogBlockOptions::default(), HashSet::new());
+    let mut writer = Writer::new(streams.clone(), &options).unwrap();
+    for _ in 0..rng.random_range(1..6) {
+        let first = rng.random_range(0..70);
+        let chosen = [0..2, first..first + 6, 0..80][rng.random_range(0..3)].clone();
+        let chosen = if is_mostly_busy && rng.random_bool(0.8) { 0..2 } else { chosen };
+        let mut loose = Loose::new(streams.clone());
+        for _ in 0..rng.random_range(1..1500) {
+            let (stream, time) = (numbers[rng.random_range(chosen.clone())], rng.random_range(0..20));
+            let line =
+                format!("order {} was paid", rng.random_range(0..1 << 20) * rng.random_range(0..20).min(1));
+            if seen.insert((stream, time, line.clone())) {
+                loose.add(stream, time, &line, &MetadataBuf::default());
+                lines.entry(streams[stream as usize].clone()).or_default().push((time, line));
+            }
+        }
+        if !loose.rows.is_empty() {
+            writer.groups_of(&loose, &by_stream_and_time(&loose.rows), 1).unwrap();
+        }
+    }
+    open(writer.finish(&options).unwrap()).await
+}
+
+#[tokio::test]
+async fn a_merge_by_place_keeps_rows_and_their_order_within_any_limits() {
+    let (mut divided, mut continued) = (0, 0);
+    for seed in 0..sextant_testkit::cases(15, 200) {
+        let (mut rng, mut expected, mut blocks) = (StdRng::seed_from_u64(seed), Lines::new(), Vec::new());
+        for _ in 0..rng.random_range(1..6) {
+            blocks.push(block_of_places(&mut rng, seed % 3 == 0, &mut expected).await);
+        }
+        let cutoff_ns = [None, Some(3)][rng.random_range(0..2)];
+        for lines in expected.values_mut() {
+            let mut seen = HashSet::new();
+            lines.retain(|line| Some(line.0) >= cutoff_ns && seen.insert(line.clone()));
+            lines.sort_by_key(|line| line.0);
+        }
+        expected.retain(|_, lines| !lines.is_empty());
+
+        let pool = MemoryPool::new(MemoryUse::Merge, 1 << rng.random_range(18..24));
+        let (blocks, block_bytes) = (Vec::from_iter(&blocks), 1 << rng.random_range(12..18));
+        let merge = LogMerge::within(&pool, &blocks, 1, cutoff_ns, Arrangement::ByPlace { block_bytes });
+        let (mut merge, mut outputs) = (merge.await.unwrap(), Vec::new());
+        while let Some(files) = merge.next(None).await.unwrap() {
+            outputs.push(open(files).await);
+        }
+        outputs.sort_by_key(|block| LogBlockReader::arrival(block.meta()));
+        let (mut found, stats) = (Lines::new(), ReadStats::default());
+        for block in &outputs {
+            divided += usize::from(PlaceRange::of(block.meta()).is_some());
+            continued +=
+                usize::from(block.streams().iter().any(|s| s.rows > 0 && found.contains_key(&s.labels)));
+            for (g, run) in block
+                .groups()
+                .iter()
+                .enumerate()
+                .flat_map(|(g, group)| group.runs.iter().map(move |run| (g, run)))
+            {
+                let labels = &block.streams()[run.stream as usize].labels;
+                let matchers = Vec::from_iter(
+                    labels.iter().map(|(name, value)| sextant_model::Matcher::equal(name, value)),
+                );
+                assert!(crate::WantedPlaces::of(&matchers).may_be_in(block.meta()), "seed {seed}");
+                let rows = block.read_whole(g, &[run.span()], &stats).await.unwrap().unwrap();
+                for i in rows.positions(&run.span()) {
+                    let mut line = String::new();
+                    rows.line(i, &mut line);
+                    found.entry(labels.clone()).or_default().push((rows.timestamp(i), line));
+                }
+            }
+        }
+        found.values_mut().for_each(|lines| lines.sort_by_key(|line| line.0));
+        assert!(found == expected, "seed {seed}");
+    }
+    assert!(divided > 0 && continued > 0, "{divided} {continued}");
 }

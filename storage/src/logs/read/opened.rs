@@ -2,10 +2,11 @@
 
 use std::{ops::Range, sync::Arc};
 
+use futures::TryFutureExt;
 use parquet::{arrow::parquet_to_arrow_schema, file::metadata::ParquetMetaData};
 use sextant_model::{Holds, LinePart};
 
-use super::layout::Layout;
+use super::layout::{Layout, unpack_footer};
 use crate::{
     Checksums, ReadStats, Result,
     block::{CacheKey, Keep, Objects, footer, footer_in},
@@ -56,7 +57,8 @@ impl OpenedLines {
             return Ok(opened);
         }
         let guess = [outline_guess(objects)?];
-        let _held = (!objects.has(names::OPENING))
+        let _held = Opening::name(objects)
+            .is_none()
             .then(|| (objects.start_footer(names::LINES, stats), objects.start(names::INDEX, &guess, stats)));
         let (sums, streams, templates, copy) = futures::try_join!(
             objects.checksums(stats),
@@ -64,16 +66,16 @@ impl OpenedLines {
             objects.whole(names::TEMPLATES, stats),
             Opening::read(objects, stats),
         )?;
-        let (lines, outline) = match copy {
-            Some(copy) => from_copy(objects, &sums, copy, stats)?,
+        let (table, outline) = match copy {
+            Some((name, copy)) => from_copy(objects, &sums, name, copy, stats)?,
             None => futures::try_join!(
-                footer(objects, &sums, names::LINES, stats),
+                footer(objects, &sums, names::LINES, stats).map_ok(with_layout),
                 outline(objects, &sums, stats)
             )?,
         };
         let bad = |e: parquet::errors::ParquetError| objects.nonsense(names::LINES, e.to_string());
-        let layout =
-            Layout::new(&lines).ok_or_else(|| objects.nonsense(names::LINES, "table has no page index"))?;
+        let (lines, layout) =
+            table.ok_or_else(|| objects.nonsense(names::LINES, "table has no page index"))?;
         let schema = parquet_to_arrow_schema(&layout.schema, None).map_err(bad)?;
         let columns: Vec<String> =
             schema.fields().iter().skip(FIXED.len()).map(|f| f.name().clone()).collect();
@@ -158,16 +160,27 @@ async fn outline(objects: &Objects, sums: &Checksums, stats: &ReadStats) -> Resu
     sidecar::decode(path.as_ref(), &all)
 }
 
+/// A footer with at least the first row group, and the pages of all.
+type Footer = (Arc<ParquetMetaData>, Layout);
+
+fn with_layout(footer: Arc<ParquetMetaData>) -> Option<Footer> {
+    Layout::new(&footer).map(|layout| (footer, layout))
+}
+
 fn from_copy(
     objects: &Objects,
     sums: &Checksums,
+    name: &'static str,
     copy: Opening,
     stats: &ReadStats,
-) -> Result<(Arc<ParquetMetaData>, Outline)> {
+) -> Result<(Option<Footer>, Outline)> {
     // A search then finds the buckets of the hash table in the cache.
     let expected = sums.objects.get(names::INDEX).map_or(&[][..], |sums| &sums.chunks);
     objects.verify_and_keep(names::INDEX, expected, 0, &copy.index, Keep::Everywhere, stats)?;
-    let footer = footer_in(copy.footer, objects.size(names::LINES)?);
-    let footer = footer.ok_or_else(|| objects.nonsense(names::OPENING, "has no valid footer"))?;
-    Ok((footer, sidecar::decode(objects.path(names::OPENING).as_ref(), &copy.index)?))
+    let footer = match name {
+        names::OUTLINE => unpack_footer(&copy.footer).map(|(footer, layout)| (Arc::new(footer), layout)),
+        _ => footer_in(copy.footer, objects.size(names::LINES)?).and_then(with_layout),
+    };
+    let footer = footer.ok_or_else(|| objects.nonsense(name, "has no valid footer"))?;
+    Ok((Some(footer), sidecar::decode(objects.path(name).as_ref(), &copy.index)?))
 }
