@@ -14,6 +14,7 @@
 mod batch;
 mod body;
 mod canonical;
+mod coalesce;
 mod config;
 mod decoded;
 mod error;
@@ -54,6 +55,7 @@ mod traces;
 mod usage;
 mod workspace;
 
+pub use coalesce::CoalesceMetrics;
 pub use config::DistributorConfig;
 pub use error::RequestError;
 pub use ha::{HA_PREFIX, serve_ha_status};

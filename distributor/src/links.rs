@@ -15,13 +15,16 @@ use sextant_links::{Exchange, Links};
 use sextant_proto::ErrorClass;
 use sextant_server::{Mount, Process, Tenants, one_tenant, plain_error, routes, tenants};
 
-use crate::Distributor;
+use crate::{
+    Distributor,
+    routes::{Start, bounded},
+};
 
 /// Adds the route of the link table to `process`.
 pub fn serve_links(process: &mut Process, distributor: Arc<Distributor>, links: Arc<dyn Links>) {
     let router = Router::new()
         .mount(routes::TRACE_LINKS, exchange)
-        .layer(from_fn_with_state(distributor, crate::routes::bounded))
+        .layer(from_fn_with_state((distributor, Start::AtOnce), bounded))
         .layer(from_fn_with_state(process.multi_tenancy(), tenants::identify));
     process.routes.root.push(router.with_state(links));
 }

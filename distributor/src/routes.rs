@@ -14,16 +14,17 @@ use std::sync::Arc;
 use anyhow::Result;
 use axum::{
     Extension, Router,
-    body::{Body, Bytes},
+    body::{Body, Bytes, HttpBody as _},
     extract::{DefaultBodyLimit, Request, State},
     http::{HeaderMap, Uri},
     middleware::{Next, from_fn_with_state},
     response::Response,
 };
+use futures::FutureExt as _;
 use sextant_model::TenantId;
 use sextant_proto::{ErrorClass, WriteError};
 use sextant_server::{
-    Mount, Process, Tenants,
+    Mount, Process, Tenants, audit,
     body::{self, BodyKind},
     error, from_parts, one_tenant, plain_error, routes, tenants,
 };
@@ -59,7 +60,7 @@ pub async fn mount(
         process.http_listeners.extend(bound);
     }
 
-    let bounded = from_fn_with_state(distributor.clone(), bounded);
+    let bounded = from_fn_with_state((distributor.clone(), Start::Coalesced), bounded);
     let write = Router::new().mount(routes::REMOTE_WRITE, remote_write);
     let write = write.route_layer((DefaultBodyLimit::disable(), bounded.clone()));
     process.routes.prometheus.push(write.with_state(distributor.clone()));
@@ -78,9 +79,16 @@ pub async fn mount(
     syslog::start(process, distributor.clone()).await
 }
 
+/// Whether a route's small requests may wait for others.
+#[derive(Clone, Copy)]
+pub(crate) enum Start {
+    Coalesced,
+    AtOnce,
+}
+
 /// Reads a write's body, up to its tenant's limit.
 pub(crate) async fn bounded(
-    State(distributor): State<Arc<Distributor>>,
+    State((distributor, start)): State<(Arc<Distributor>, Start)>,
     Extension(tenants): Extension<Tenants>,
     request: Request,
     next: Next,
@@ -89,7 +97,7 @@ pub(crate) async fn bounded(
         Ok(tenant) => tenant,
         Err(reason) => return error(ErrorClass::BadRequest, &reason),
     };
-    let served = serve_write(&distributor, &tenant, request, next).await;
+    let served = serve_write(&distributor, &tenant, start, request, next).await;
     served.unwrap_or_else(|e| plain_error(e.class, &e.reason))
 }
 
@@ -97,12 +105,23 @@ pub(crate) async fn bounded(
 async fn serve_write(
     distributor: &Distributor,
     tenant: &TenantId,
+    start: Start,
     request: Request,
     next: Next,
 ) -> Result<Response, WriteError> {
-    let handler =
-        |request| body::serve(BodyKind::Write, distributor.max_request_bytes(tenant), request, next);
-    let served = bulk::serve(distributor, tenant, request, |request| with_sender(request, handler)).await;
+    let (coalescer, own_tenant) = (distributor.coalescer.clone(), tenant.clone());
+    let handle = move |request: Request| async move {
+        let body_bytes = request.body().size_hint().lower();
+        let handler = with_sender(request, |request| next.run(request));
+        match start {
+            Start::Coalesced => coalescer.run(&own_tenant, body_bytes, audit::carry(handler)).await,
+            Start::AtOnce => Ok(handler.await),
+        }
+    };
+    let limit = distributor.max_request_bytes(tenant);
+    let buffer =
+        move |request| body::serve_with(BodyKind::Write, limit, request, handle).map(Result::flatten);
+    let served = bulk::serve(distributor, tenant, request, buffer).await;
     served.inspect_err(|e| distributor.usage().failed(tenant, e))
 }
 

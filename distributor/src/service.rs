@@ -17,6 +17,7 @@ use sextant_proto::{
 };
 
 use crate::{
+    coalesce::{CoalesceMetrics, Coalescer},
     config::DistributorConfig,
     ha::{HaState, Tracker},
     identity::SeriesCache,
@@ -85,6 +86,7 @@ pub struct Distributor {
     clock: Clock,
     pub(crate) tracker: Tracker,
     pub(crate) rates: Rates,
+    pub(crate) coalescer: Arc<Coalescer>,
     /// Knows the teams.
     pub(crate) authenticator: Option<sextant_security::Authenticator>,
     pub(crate) losses: crate::losses::Losses,
@@ -122,6 +124,7 @@ impl Distributor {
             clock: Arc::new(sextant_model::clock::now_ms),
             tracker: Tracker::in_memory(),
             rates: Rates::default(),
+            coalescer: Arc::default(),
             authenticator: None,
             losses: Default::default(),
             arrivals: Arc::default(),
@@ -173,6 +176,11 @@ impl Distributor {
     /// The distributor's own metrics.
     pub fn metrics(&self) -> &DistributorMetrics {
         &self.metrics
+    }
+
+    /// The counters of small requests that waited for each other.
+    pub fn coalesce_metrics(&self) -> &CoalesceMetrics {
+        &self.coalescer.metrics
     }
 
     /// The distributor's counters by tenant.

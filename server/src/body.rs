@@ -60,8 +60,18 @@ pub async fn serve(
     request: Request,
     next: Next,
 ) -> Result<Response, WriteError> {
+    serve_with(kind, limit, request, |request| next.run(request)).await
+}
+
+/// Like [`serve`], for any handler. The body that it gets knows its exact size.
+pub async fn serve_with<F: Future>(
+    kind: BodyKind,
+    limit: usize,
+    request: Request,
+    handler: impl FnOnce(Request) -> F,
+) -> Result<F::Output, WriteError> {
     if request.body().is_end_stream() {
-        return Ok(next.run(request).await);
+        return Ok(handler(request).await);
     }
     let (parts, mut body) = request.into_parts();
     let is_grpc = parts
@@ -75,7 +85,7 @@ pub async fn serve(
         buffer.check_size(declared)?;
     }
     match buffer.read(&mut body, declared).await {
-        Ok(bytes) => Ok(next.run(Request::from_parts(parts, Body::from(bytes))).await),
+        Ok(bytes) => Ok(handler(Request::from_parts(parts, Body::from(bytes))).await),
         Err(error) => {
             drop(buffer);
             discard(body).await;

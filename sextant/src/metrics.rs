@@ -17,6 +17,7 @@ pub fn collect(roles: &Overview, only: Option<&[TenantId]>) -> Metrics {
     }
     if let Some(distributor) = &roles.distributor {
         distributor.metrics().collect(m);
+        distributor.coalesce_metrics().collect(m);
         distributor.usage().collect(m, only);
     }
     roles.shards.collect_metrics(m);

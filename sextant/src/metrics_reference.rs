@@ -3,7 +3,7 @@
 use std::fmt::Write;
 
 use sextant_compactor::CompactorMetrics;
-use sextant_distributor::{DistributorMetrics, LimitsFileMetrics, TenantUsage};
+use sextant_distributor::{CoalesceMetrics, DistributorMetrics, LimitsFileMetrics, TenantUsage};
 use sextant_generator::GeneratorMetrics;
 use sextant_ingester::IngesterMetrics;
 use sextant_proto::{
@@ -71,7 +71,10 @@ const SECTIONS: &[(&str, &str, fn(&mut Metrics))] = &[
     ("Tenants", TENANTS, |m| TenantUsage::default().collect(m, None)),
     ("Limits file", "Reported if `limits_file` is set.\n", |m| LimitsFileMetrics::default().collect(m)),
     ("Agent", AGENT, sextant_agent::describe_metrics),
-    ("Distributor", "", |m| DistributorMetrics::default().collect(m)),
+    ("Distributor", "", |m| {
+        DistributorMetrics::default().collect(m);
+        CoalesceMetrics::default().collect(m);
+    }),
     ("Ingester", "", |m| {
         IngesterMetrics::default().collect(m);
         IngesterMetrics::collect_shards(std::iter::empty(), m);

@@ -15,6 +15,7 @@ use sextant_proto::{ErrorClass, WriteError};
 use sextant_server::{Mount, TenantResolver, Tenants, error, one_tenant, routes, tenants::TENANT_HEADER};
 use tonic::codegen::Service;
 
+use super::{Start, serve_write};
 use crate::{
     Distributor,
     otlp::{
@@ -150,7 +151,7 @@ pub fn grpc_services(otlp: &Otlp, resolver: TenantResolver) -> tonic::service::R
         let (tenant, distributor) = (tenant(header), distributor.clone());
         async move {
             let served = match tenant {
-                Ok(tenant) => super::serve_write(&distributor, &tenant, request, next).await,
+                Ok(tenant) => serve_write(&distributor, &tenant, Start::Coalesced, request, next).await,
                 Err(reason) => Err(WriteError::new(ErrorClass::Unauthenticated, reason)),
             };
             served.unwrap_or_else(|e| tonic::Status::new(e.class.grpc().into(), e.reason).into_http())

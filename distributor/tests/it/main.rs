@@ -1,6 +1,7 @@
 //! Tests the distributor against in-memory shards and the published conformance cases.
 
 mod cases;
+mod coalesce;
 mod equality;
 // Shared with the benchmark, which uses other parts of it.
 #[allow(dead_code)]
