@@ -246,7 +246,9 @@ impl Run {
         let mut clients = Clients::new(self.request_timeout);
         clients.tenant = self.shape.tenant(writer);
         let interval = self.shape.interval(writer);
-        let mut next = Instant::now();
+        // Writers that send at the same instant would not make the distributors coalesce their requests.
+        let phase = interval.mul_f64(writer as f64 / self.shape.writers as f64);
+        let mut next = Instant::now() + phase;
         let mut at = writer;
         while self.goes_on() {
             let sequence = self.ledgers[writer].begin();
@@ -268,7 +270,9 @@ impl Run {
                     self.counts.repeated.fetch_add(1, Relaxed);
                 }
             }
-            next = (next + interval).max(Instant::now());
+            let now = Instant::now();
+            // A fault releases all writers together.
+            next = if now > next + 2 * interval { now + phase } else { (next + interval).max(now) };
             self.sleep_until(next);
         }
         Ok(())
