@@ -92,7 +92,7 @@ impl Drop for InFlight<'_> {
 }
 
 impl Coalescer {
-    /// Runs the handler of a request whose body is buffered, perhaps later and on another task. Dropping the future cancels it.
+    /// Runs the handler of a request whose body is buffered, perhaps later and on another task. Dropping the future cancels it after its first poll.
     pub(crate) async fn run<T: Send + 'static>(
         self: &Arc<Self>,
         tenant: &TenantId,
@@ -109,11 +109,11 @@ impl Coalescer {
         }
         let (mut reply, replied) = oneshot::channel();
         let handler = async move {
-            // A panic must fail only its own request.
             tokio::select! {
                 biased;
-                () = reply.closed() => {}
+                // It begins even if its sender has left meanwhile, as it would have without the wait. A panic fails only this request.
                 result = AssertUnwindSafe(handler).catch_unwind() => drop(reply.send(result)),
+                () = reply.closed() => {}
             }
         };
         self.join(tenant, handler.boxed());

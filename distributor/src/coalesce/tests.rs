@@ -167,7 +167,7 @@ async fn a_request_that_hangs_panics_or_is_cancelled_does_not_affect_its_group()
     leaves.abort();
     assert_eq!(succeeds.await.unwrap().waited, SILENCE);
     assert!(panics.await.unwrap_err().is_panic());
-    assert_eq!(has_run.load(Relaxed), 0);
+    assert_eq!(has_run.load(Relaxed), 1, "the wait must not lose the rows of a sender that leaves");
     assert_eq!(Arc::strong_count(&held), 2);
     hangs.abort();
     sleep(COMMIT).await;
