@@ -1,8 +1,8 @@
 //! Which shards hold a tenant's rows.
 //!
 //! Each shard that a request touches costs a WAL entry, a round of messages between its ingesters, and a sync of their
-//! disks. For a few hundred samples, that far exceeds the cost of the samples. A tenant's series are therefore spread
-//! over at most a third of the shards, which at three replicas each reaches as many ingesters as there are shards. The
+//! disks. For a few hundred samples, that far exceeds the cost of the samples. Unless its load is heavy, a tenant therefore
+//! uses at most a third of the shards, which at three replicas each reaches as many ingesters as there are shards. The
 //! replication factor is not an input, so what is flushed does not depend on it. [`crate::Routes`] describes later changes.
 
 use sextant_model::TenantId;
