@@ -124,7 +124,8 @@ impl Machine {
     }
 }
 
-fn refusal(table: &Table, commit: &Commit) -> Option<Outcome> {
+/// Why a commit cannot be applied.
+pub(crate) fn refusal(table: &Table, commit: &Commit) -> Option<Outcome> {
     if commit.fences.iter().any(|fence| table.revision_of(text(&fence.key)).unwrap_or(0) != fence.revision) {
         return Some(Outcome::Fenced);
     }

@@ -1,5 +1,7 @@
 //! A client's copy of the store.
 
+mod batch;
+
 use std::{
     ops::Deref,
     sync::{
@@ -17,7 +19,7 @@ use tokio::sync::{Mutex, watch};
 
 use crate::{
     COMMIT_BYTES_MAX, Machine, Table, Transaction,
-    messages::{Changes, Outcome, Read, Wait, reply, request},
+    messages::{Changes, Commit, Outcome, Read, Wait, reply, request},
     room,
 };
 
@@ -94,6 +96,7 @@ struct Inner {
     synced: Mutex<(u64, Result<(), KvError>)>,
     /// Held from the check for room until the copy shows the commit.
     growing: Mutex<()>,
+    batch: batch::Queue,
 }
 
 fn unexpected() -> KvError {
@@ -116,6 +119,7 @@ impl Store {
             syncs_begun: AtomicU64::new(0),
             synced: Mutex::new((0, Ok(()))),
             growing: Mutex::default(),
+            batch: batch::Queue::default(),
         }))
     }
 
@@ -186,7 +190,7 @@ impl Store {
                 *table = Table::default();
                 (table.forgotten, table.resets) = (revision, resets);
             }
-            entries.into_iter().for_each(|entry| table.set(entry));
+            entries.iter().for_each(|entry| table.set(entry.detached()));
             table.revision = revision;
             self.0.revision.send_replace(revision);
         }
@@ -219,6 +223,7 @@ impl Store {
         if transaction.is_empty() {
             return Ok(());
         }
+        let is_batchable = transaction.is_batchable;
         let (commit, claim) = transaction.finish();
         let (bytes, scope_max) = (commit.encoded_len(), commit.scope_bytes_max);
         if bytes > COMMIT_BYTES_MAX {
@@ -229,18 +234,25 @@ impl Store {
         let is_contended = room::is_contended(&self.view(), &commit);
         let _one = if is_contended { Some(self.0.growing.lock().await) } else { None };
         room::check(&self.view(), &commit, claim.as_ref())?;
-        let reply::Kind::Outcome(outcome) = self.call(request::Kind::Commit(commit)).await? else {
-            return Err(unexpected());
-        };
-        // If this fails, a transaction on the stale copy conflicts.
-        let _ = self.sync().await;
-        match Outcome::try_from(outcome).map_err(|_| unexpected())? {
+        if is_batchable && self.try_in_batch(commit.clone()).await? {
+            return Ok(());
+        }
+        match self.send(commit).await? {
             Outcome::Applied => Ok(()),
             Outcome::Conflict => Err(KvError::Conflict),
             Outcome::Fenced => Err(KvError::Fenced),
             Outcome::ScopeFull => Err(room::scope_full(scope_max)),
             Outcome::StoreFull => Err(room::store_full()),
         }
+    }
+
+    async fn send(&self, commit: Commit) -> Result<Outcome, KvError> {
+        let reply::Kind::Outcome(outcome) = self.call(request::Kind::Commit(commit)).await? else {
+            return Err(unexpected());
+        };
+        // If this fails, a transaction on the stale copy conflicts.
+        let _ = self.sync().await;
+        Outcome::try_from(outcome).map_err(|_| unexpected())
     }
 
     /// Commits what `change` writes, and runs it again after a conflict. Call [`Self::sync`] first if it may decide to write nothing.

@@ -20,13 +20,14 @@ pub struct Transaction {
     writes: BTreeMap<String, Option<Bytes>>,
     bytes: usize,
     claim: Option<Claim>,
+    pub(crate) is_batchable: bool,
 }
 
 impl Table {
     /// Begins a transaction on this state.
     pub fn transaction(&self) -> Transaction {
         let commit = Commit { id: rand::random(), base: self.revision(), ..Commit::default() };
-        Transaction { commit, writes: BTreeMap::new(), bytes: 0, claim: None }
+        Transaction { commit, writes: BTreeMap::new(), bytes: 0, claim: None, is_batchable: false }
     }
 }
 
@@ -69,6 +70,11 @@ impl Transaction {
     pub fn limit_growth(&mut self, scope_bytes: u64, priority: Priority, prefix: String) {
         self.limit_scope(scope_bytes);
         self.claim = Some((priority, prefix));
+    }
+
+    /// Lets it wait for the commit in flight, and share the next one with other such transactions. Its outcome is still its own.
+    pub fn allow_batching(&mut self) {
+        self.is_batchable = true;
     }
 
     pub fn is_empty(&self) -> bool {

@@ -152,6 +152,7 @@ impl Progress {
                 Some(encoded) => encode_entry(self.checkpoint.version, encoded),
                 None => encode_entry(0, &table.revision().to_le_bytes()),
             };
+            transaction.allow_batching();
             transaction.put(&key, entry.clone());
             Ok(Some(entry))
         });

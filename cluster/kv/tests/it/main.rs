@@ -1,4 +1,5 @@
 //! The store and its leases, in memory.
 
+mod batches;
 mod leases;
 mod transactions;
