@@ -1,9 +1,11 @@
 //! What the ruler asks of a query engine.
 
-use async_trait::async_trait;
-use sextant_model::{Histogram, Labels, TenantId};
+use std::ops::RangeInclusive;
 
-use crate::ErrorClass;
+use async_trait::async_trait;
+use sextant_model::{Histogram, Labels, Matcher, SeriesSet, TenantId};
+
+use crate::{ErrorClass, SelectLimits};
 
 /// The language of a rule's expression.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -83,6 +85,19 @@ pub trait QueryClient: Send + Sync + 'static {
     /// Runs a PromQL range query. By default, it is unavailable.
     async fn query_range(&self, _: &TenantId, _: &str, _: Steps) -> Result<Vec<RangeSeries>, QueryFailure> {
         let message = "this client has no range queries".to_owned();
+        Err(QueryFailure { class: ErrorClass::Unavailable, message })
+    }
+
+    /// Reads the stored samples of the matching series, with staleness markers, in a range of Unix milliseconds. It fails beyond the
+    /// given limits or the tenant's. By default, it is unavailable.
+    async fn select(
+        &self,
+        _: &TenantId,
+        _: Vec<Matcher>,
+        _: RangeInclusive<i64>,
+        _: SelectLimits,
+    ) -> Result<SeriesSet, QueryFailure> {
+        let message = "this client reads no samples".to_owned();
         Err(QueryFailure { class: ErrorClass::Unavailable, message })
     }
 }

@@ -1,6 +1,6 @@
 //! Evaluates a rule's expression, in any language, to a list of series.
 
-use std::collections::HashSet;
+use std::{collections::HashSet, ops::RangeInclusive};
 
 use arrow_array::{
     Array, ArrayRef, Float64Array, RecordBatch,
@@ -15,15 +15,15 @@ use arrow_schema::{ArrowError, DataType, IntervalUnit, Schema, TimeUnit};
 use async_trait::async_trait;
 use futures::{TryFutureExt, future::BoxFuture};
 use sextant_logql_eval::EvalOptions;
-use sextant_model::{EscapingScheme, Labels, TenantId, escape_name};
+use sextant_model::{EscapingScheme, Labels, Matcher, SeriesSet, TenantId, escape_name};
 use sextant_promql_eval::{Cell, QueryKind, QueryResult};
 use sextant_proto::{
-    InstantQuery, InstantSample, QueryClient, QueryFailure, QueryLanguage, RangeSeries, Steps,
+    InstantQuery, InstantSample, QueryClient, QueryFailure, QueryLanguage, RangeSeries, SelectLimits, Steps,
 };
 use sextant_tables::attributes::text_of;
 use sextant_traceql_eval::reader::{MetricsRequest, Series};
 
-use crate::{PromQuery, Querier, QueryError, engine::Purpose, memory::parsing};
+use crate::{Language, PromQuery, Querier, QueryError, Selection, engine::Purpose, memory::parsing};
 
 const MILLISECOND: i64 = 1_000_000;
 
@@ -61,6 +61,28 @@ impl QueryClient for Querier {
             found.push((series.labels, floats.collect()));
         }
         Ok(found)
+    }
+
+    async fn select(
+        &self,
+        tenant: &TenantId,
+        matchers: Vec<Matcher>,
+        range: RangeInclusive<i64>,
+        limits: SelectLimits,
+    ) -> Result<SeriesSet, QueryFailure> {
+        let asking = std::slice::from_ref(tenant);
+        let allowed = self.select_limits(&self.limits(asking));
+        let limits = SelectLimits {
+            series_max: limits.series_max.min(allowed.series_max),
+            samples_max: limits.samples_max.min(allowed.samples_max),
+        };
+        let selection = Selection { matchers, start: *range.start(), end: *range.end(), limits };
+        let (this, tenants) = (self.clone(), [tenant.clone()]);
+        let work = async move {
+            let read = || async { this.dataset(&tenants).await?.select(&selection).await };
+            this.repeated(&tenants, read).await
+        };
+        Ok(self.bounded(asking, Language::PromQl, self.config().timeout, work).await?)
     }
 }
 

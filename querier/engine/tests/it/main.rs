@@ -12,6 +12,7 @@ mod repairs;
 mod result_cache;
 mod rollups;
 mod scopes;
+mod selects;
 mod shared;
 mod stack;
 mod tables;
