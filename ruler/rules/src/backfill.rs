@@ -1,5 +1,7 @@
 //! Records what the rules of a group would have recorded at past times, with the labels that they give today.
 
+use std::sync::Arc;
+
 use sextant_model::{Labels, NO_START, Sample, stale_nan};
 use sextant_proto::{ErrorClass, QueryFailure, QueryLanguage, SeriesWrite, Steps, WriteRequest};
 
@@ -38,7 +40,7 @@ impl<'a> Backfill<'a> {
         state.prepare((self.group, rule), self.origin, environment.tenant.scope());
         // The step before tells which series end at the first one.
         let wider = Steps::new(steps.first - steps.interval, steps.last, steps.interval);
-        let found = state.query.run_range(environment, self.now, wider).await?;
+        let found = Arc::make_mut(&mut state.query).run_range(environment, self.now, wider).await?;
         if found.is_empty() {
             return Ok(());
         }

@@ -92,6 +92,15 @@ impl GroupEvaluator {
         let group = group.into();
         let rules = group.rules.iter().zip(group.rule_ids());
         let rules = rules.map(|(rule, id)| RuleState::new(&group, rule, id)).collect();
+        Self::with_rules(group, rules)
+    }
+
+    /// Another evaluator of the same group, without any alerts or series. It shares the parsed rules, so it is much cheaper than a new one.
+    pub fn fresh(&self) -> Self {
+        Self::with_rules(self.group.clone(), self.rules.iter().map(RuleState::fresh).collect())
+    }
+
+    fn with_rules(group: Arc<RuleGroup>, rules: Vec<RuleState>) -> Self {
         Self {
             group,
             origin: Origin::default(),

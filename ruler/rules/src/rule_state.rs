@@ -1,6 +1,9 @@
 //! One rule of a running group.
 
-use std::time::{Duration, Instant};
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use foldhash::{HashMap, HashMapExt};
 use sextant_model::{Histogram, Labels, METRIC_NAME, Scope};
@@ -77,16 +80,21 @@ pub struct RuleState {
     pub(crate) alerts: Alerts,
     /// The series that need a staleness marker when they end.
     pub(crate) series: foldhash::HashSet<Labels>,
-    inputs: Inputs,
-    pub(crate) query: Query,
+    parsed: Arc<Parsed>,
+    pub(crate) query: Arc<Query>,
     /// The external labels that its recording does not get. `None` until its first result.
     pub(crate) omitted_labels: Option<Vec<String>>,
     /// Whether an alert may show its origin in another way than a new one would.
     has_inherited: bool,
-    templates: Templates,
-    placement: Placement,
+    placement: Arc<Placement>,
     /// Whether its alerts may have been raised in another scope.
     is_rescoped: bool,
+}
+
+/// What follows from a rule's text alone.
+struct Parsed {
+    inputs: Inputs,
+    templates: Templates,
 }
 
 // Part of the released interface. All that it shares with other rules is a cache.
@@ -97,6 +105,17 @@ impl RuleState {
     pub(crate) fn new(group: &RuleGroup, rule: &Rule, id: RuleId) -> Self {
         let alerting = rule.kind == RuleKind::Alerting;
         let templates = if alerting { Templates::new(group, rule) } else { Templates::default() };
+        let inputs = if templates.may_query { Inputs::all() } else { Inputs::of(&rule.expr, rule.language) };
+        let query = Query::new(&rule.expr, rule.language, (group, rule), &Origin::default());
+        Self::unevaluated(id, Arc::new(Parsed { inputs, templates }), Arc::new(query), Arc::default())
+    }
+
+    /// The state of the same rule before its first evaluation. It shares what is parsed.
+    pub(crate) fn fresh(&self) -> Self {
+        Self::unevaluated(self.id(), self.parsed.clone(), self.query.clone(), self.placement.clone())
+    }
+
+    fn unevaluated(id: RuleId, parsed: Arc<Parsed>, query: Arc<Query>, placement: Arc<Placement>) -> Self {
         Self {
             health: Health::Unknown,
             obstacle: None,
@@ -104,12 +123,11 @@ impl RuleState {
             duration: Duration::ZERO,
             alerts: Alerts { rule: id, by_labels: HashMap::new() },
             series: Default::default(),
-            inputs: if templates.may_query { Inputs::all() } else { Inputs::of(&rule.expr, rule.language) },
-            query: Query::new(&rule.expr, rule.language, (group, rule), &Origin::default()),
+            parsed,
+            query,
             omitted_labels: None,
             has_inherited: false,
-            templates,
-            placement: Placement::default(),
+            placement,
             is_rescoped: false,
         }
     }
@@ -153,10 +171,11 @@ impl RuleState {
         scope: Option<&Scope>,
     ) {
         if !self.placement.is_for(scope, &origin.home) {
-            (self.placement, self.is_rescoped) = (Placement::new(rule, scope, origin), true);
+            self.placement = Arc::new(Placement::new(rule, scope, origin));
+            self.is_rescoped = true;
         }
         if self.query.origin != *origin {
-            self.query = Query::new(&rule.expr, rule.language, (group, rule), origin);
+            self.query = Arc::new(Query::new(&rule.expr, rule.language, (group, rule), origin));
             (self.omitted_labels, self.has_inherited) = (None, true);
             self.query.announce();
         }
@@ -176,9 +195,10 @@ impl RuleState {
 
     /// Whether it may read what another rule writes.
     pub(crate) fn reads(&self, other: &Rule) -> bool {
+        let inputs = &self.parsed.inputs;
         match other.kind {
-            RuleKind::Recording => self.inputs.includes(&other.name),
-            RuleKind::Alerting => self.inputs.includes(ALERTS) || self.inputs.includes(ALERTS_FOR_STATE),
+            RuleKind::Recording => inputs.includes(&other.name),
+            RuleKind::Alerting => inputs.includes(ALERTS) || inputs.includes(ALERTS_FOR_STATE),
         }
     }
 
@@ -206,7 +226,7 @@ impl RuleState {
     ) -> Result<Output, String> {
         let samples = self.query.run(environment, time, environment.query_time(group, time)).await;
         let samples = samples.map_err(|failure| self.failure(failure))?;
-        if let Some(problem) = self.query.problem.take() {
+        if let Some(problem) = self.query.problem.clone() {
             self.fail(&problem, None);
         }
         if rule.kind == RuleKind::Recording {
@@ -216,7 +236,7 @@ impl RuleState {
             }
             return self.record(group, rule, samples);
         }
-        let has_fixed_cluster = self.templates.has_fixed_cluster() && !self.query.is_literal;
+        let has_fixed_cluster = self.parsed.templates.has_fixed_cluster() && !self.query.is_literal;
         let mut naming = Naming {
             query: &self.query,
             placement: &self.placement,
@@ -231,7 +251,8 @@ impl RuleState {
             }
         }
         let mut admission = Admission::new(&self.alerts, environment.max_alerts_per_rule);
-        self.templates
+        self.parsed
+            .templates
             .expand((group, rule), (&samples, &mut naming), environment, time, &mut admission)
             .await?;
         self.has_inherited = naming.has_kept;

@@ -6,6 +6,7 @@ use std::{
     cell::Cell,
     collections::BTreeMap,
     rc::Rc,
+    sync::Arc,
     time::{Duration, Instant},
 };
 
@@ -216,7 +217,7 @@ impl Templates {
     }
 }
 
-type Answer = Result<(Query, Vec<InstantSample>), QueryFailure>;
+type Answer = Result<(Arc<Query>, Vec<InstantSample>), QueryFailure>;
 
 async fn query(
     text: &str,
@@ -228,7 +229,7 @@ async fn query(
     let invalid = |message| QueryFailure { class: ErrorClass::BadRequest, message };
     let default = if rule.language == QueryLanguage::LogQl { rule.language } else { QueryLanguage::PromQl };
     let language = detect_language(text, default).map_err(invalid)?;
-    let mut query = Query::new(text, language, (group, rule), origin);
+    let mut query = Arc::new(Query::new(text, language, (group, rule), origin));
     let samples = query.run(environment, time, time).await?;
     Ok((query, samples))
 }

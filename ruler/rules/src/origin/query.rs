@@ -20,6 +20,7 @@ use crate::{CLUSTER_LABEL, Environment, Inputs, Rule, RuleGroup, restrict_query}
 /// A recording that has paused for longer counts as new.
 const HISTORY: &str = "1d";
 
+#[derive(Clone)]
 pub(crate) struct Query {
     pub origin: Origin,
     /// Why the last result may lack series.
@@ -75,6 +76,7 @@ impl Query {
             remarks: Vec::new(),
         };
         if !query.is_rewritten() {
+            query.text = group.scope.is_empty().then(|| expr.to_owned());
             return query;
         }
         let is_named = origin.is_cluster() && names_stored(expr, rule);
@@ -107,12 +109,17 @@ impl Query {
 
     /// Queries at `time`, in the evaluation for `now`. The labels of the result are to be read through [`Self::labels`].
     pub async fn run(
-        &mut self,
+        self: &mut Arc<Self>,
         environment: &Environment,
         now: i64,
         time: i64,
     ) -> Result<Vec<InstantSample>, QueryFailure> {
-        let (language, text) = (self.language, self.text(environment, now).await?);
+        let language = self.language;
+        // Without a census the text never changes, so the query can stay shared.
+        let text = match &self.text {
+            Some(text) if self.origin.census.is_none() => text,
+            _ => Arc::make_mut(self).text(environment, now).await?,
+        };
         let query = InstantQuery { language, text, time, window: environment.interval };
         environment.queries.query(&environment.tenant, query).await
     }

@@ -33,7 +33,7 @@ impl Rule {
 }
 
 /// The names that a template uses as a field or a string, as in `$labels.cluster` and `label "cluster"`.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct NamedLabels(BTreeSet<String>);
 
 impl NamedLabels {

@@ -27,6 +27,7 @@ pub(in crate::origin) struct Added<'a> {
 }
 
 /// An added label that an expression would pass on to its results.
+#[derive(Clone)]
 pub(in crate::origin) struct Fallback {
     pub label: String,
     pub value: String,
