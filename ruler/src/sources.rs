@@ -17,7 +17,10 @@ use sextant_rule_scheduler::{Catalog, Namespace, OBJECTIVES_SUFFIX, Source};
 use sextant_rules::{QueryLanguage, parse_file};
 use sextant_storage::{ActivityFeed, ChangeFeed, TableSource};
 use sextant_tables::{Signal, kubernetes::resources};
-use tokio::{task::JoinSet, time::timeout};
+use tokio::{
+    task::JoinSet,
+    time::{Instant, timeout},
+};
 
 use crate::{
     HistoryOf,
@@ -30,6 +33,8 @@ const POLL_INTERVAL: Duration = Duration::from_secs(3);
 /// How long a round waits for a tenant's objects, and for its manifest.
 const READ_WAIT: Duration = Duration::from_secs(3);
 const POLL_WAIT: Duration = Duration::from_secs(20);
+/// How often a tenant that has written only metrics is checked for new exporters. Its rules alone write every few seconds.
+const EXPORTERS_PAUSE: Duration = Duration::from_secs(10);
 /// Tenants that are updated at a time.
 const TENANTS_MAX: usize = 8;
 
@@ -69,6 +74,15 @@ struct Tenant {
     are_objects_settled: bool,
     /// Whether its built-in rules were replaced since unused texts were last removed.
     has_new_pack: bool,
+    /// When it was last updated only because of its metrics.
+    metrics_checked: Option<Instant>,
+}
+
+impl Tenant {
+    fn needs_update(&self) -> bool {
+        let is_paused = self.metrics_checked.is_some_and(|at| at.elapsed() < EXPORTERS_PAUSE);
+        !(self.is_settled || (self.are_objects_settled && is_paused))
+    }
 }
 
 impl Sources {
@@ -116,7 +130,7 @@ impl Sources {
                 let tenant = tenants.entry(id).or_default();
                 (tenant.is_settled, tenant.are_objects_settled) = (false, false);
             }
-            let unsettled = tenants.iter_mut().filter(|(_, tenant)| !tenant.is_settled);
+            let unsettled = tenants.iter_mut().filter(|(_, tenant)| tenant.needs_update());
             let updates: Vec<_> = unsettled.map(|(id, tenant)| self.update(id, tenant, lease)).collect();
             stream::iter(updates).buffer_unordered(TENANTS_MAX).collect::<()>().await;
             if tenants.values().any(|tenant| tenant.has_new_pack)
@@ -141,6 +155,9 @@ impl Sources {
         let lease = &lease.during(&incarnation);
         if tenant.incarnation.as_ref() != Some(&incarnation) {
             *tenant = Tenant { incarnation: Some(incarnation), ..Tenant::default() };
+        }
+        if tenant.are_objects_settled {
+            tenant.metrics_checked = Some(Instant::now());
         }
         let objects = match tenant.are_objects_settled {
             true => Ok(()),

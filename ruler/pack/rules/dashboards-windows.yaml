@@ -25,7 +25,8 @@ groups:
           / on (cluster) group_left () sum by (cluster) (sextant:windows_memory_bytes:max)
       - record: node:windows_node_memory_totalCached_bytes:sum
         expr: |
-          sum by (cluster, instance) ({__name__=~"windows_memory_(cache|modified_page_list|standby_cache_(core|normal_priority|reserve))_bytes",
+          sum by (cluster, instance) ({
+            __name__=~"windows_memory_cache_bytes|windows_memory_modified_page_list_bytes|windows_memory_standby_cache_core_bytes|windows_memory_standby_cache_normal_priority_bytes|windows_memory_standby_cache_reserve_bytes",
             job="kubernetes-windows-exporter"})
       - record: node:windows_node_memory_swap_io_pages:irate
         expr: sum by (cluster, instance) (irate(windows_memory_swap_page_operations_total{job="kubernetes-windows-exporter"}[5m]))

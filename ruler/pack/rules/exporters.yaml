@@ -106,7 +106,10 @@ groups:
           runbook_url: '{{ $externalURL }}/runbooks/MySQLConnectionsExhausted'
 
       - alert: MySQLReplicationBroken
-        expr: min by (cluster, namespace, pod, job, instance) ({__name__=~"mysql_slave_status_(slave|replica)_(io|sql)_running"}) == 0
+        expr: |
+          min by (cluster, namespace, pod, job, instance) ({
+            __name__=~"mysql_slave_status_slave_io_running|mysql_slave_status_slave_sql_running|mysql_slave_status_replica_io_running|mysql_slave_status_replica_sql_running"
+          }) == 0
         for: 5m
         labels: {severity: warning}
         annotations:

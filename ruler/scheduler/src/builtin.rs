@@ -1,11 +1,14 @@
-//! Makes the built-in rules scale with a fleet: they are stored once, divided by cluster, and stopped for silent tenants (ADR 37).
+//! Makes the built-in rules scale with a fleet: they are stored once, divided by cluster, and stopped for silent tenants (ADRs 37 and 55).
 //!
 //! One ruler keeps a *plan* for each tenant, with its clusters and the time since which it is silent. A group runs under one revision
 //! of the plan, which fences its commits, and starts again from the stored alerts when the plan changes.
 
 mod census;
+mod parsed;
 mod part;
 mod planner;
+mod preload;
+mod prune;
 mod queries;
 mod reach;
 pub(crate) mod sampling;
@@ -17,7 +20,7 @@ use std::{sync::LazyLock, time::Duration};
 
 use sextant_rules::{QueryLanguage, RuleGroup, parse_file};
 
-pub(crate) use self::{part::Part, queries::PartQueries, reach::Reach};
+pub(crate) use self::{parsed::Parsed, part::Part, queries::PartQueries, reach::Reach};
 
 /// How long a new group waits for the first plan, which may spare most of its queries.
 pub(crate) const PLAN_WAIT: Duration = Duration::from_secs(60);

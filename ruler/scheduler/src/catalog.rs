@@ -225,6 +225,9 @@ impl Catalog {
                     }
                     let mut share = None;
                     let put = self.store.update(|table, transaction| {
+                        if source == Source::Builtin {
+                            transaction.allow_batching();
+                        }
                         texts.iter().for_each(|text| text.put(table, transaction, &groups));
                         writer.put(table, transaction, name, &groups).map(|used| share = Some(used))
                     });

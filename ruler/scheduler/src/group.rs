@@ -2,6 +2,8 @@
 //!
 //! Evaluating, adding context and sending are separate loops that meet only in the store. So a slow query delays no alert, a slow
 //! Alertmanager no evaluation, and the next holder finds all that is left to do. The first part sends the alerts of all.
+//!
+//! A future is as large as its largest step, and thousands of groups wait at any time. So the loops box the steps that do work.
 
 mod backfill;
 mod context;
@@ -26,7 +28,7 @@ use sextant_alert::Annotations;
 use sextant_kv::{Incarnation, KvError, Lease, Store, Table, Transaction};
 use sextant_model::{Labels, TenantId};
 use sextant_proto::{FormatVersion, WriteSink};
-use sextant_rules::{RuleAlert, RuleId};
+use sextant_rules::{RuleAlert, RuleGroup, RuleId};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -59,14 +61,19 @@ async fn run_part(ruler: &Arc<Ruler>, id: &GroupId, part: &Part, signals: &Signa
     while let Some(lease) = end.run_until_cancelled(ruler.dependencies.leases.hold(&unit)).await {
         let store = &ruler.dependencies.store;
         let incarnation = store.view().incarnation(id.tenant.as_str());
+        let queries = (part.plan > 0).then(|| Arc::new(PartQueries::new(ruler.clone(), part)));
+        let samples: Arc<dyn WriteSink> = match &queries {
+            Some(queries) => queries.clone(),
+            None => ruler.dependencies.samples.clone(),
+        };
         let held = Held {
             ruler,
             id,
             part,
             signals,
-            queries: (part.plan > 0).then(|| Arc::new(PartQueries::new(ruler.clone(), part))),
+            queries,
             lease: lease.during(&incarnation),
-            samples: store.write_fence(incarnation.clone()).around(ruler.dependencies.samples.clone()),
+            samples: store.write_fence(incarnation.clone()).around(samples),
             incarnation,
             stop: end.child_token(),
             owner: Mutex::new(id.tenant.clone()),
@@ -110,22 +117,17 @@ struct Held<'a> {
 struct Names {
     /// `NAMESPACE;NAME`, as in Prometheus' metrics.
     group: String,
-    generator_urls: HashMap<RuleId, String>,
+    /// Where each alerting rule is defined. One that was removed stays until its alerts have ended.
+    rules: HashMap<RuleId, (Arc<RuleGroup>, usize)>,
     /// The rules whose alerts stop while rules cannot be evaluated.
     heartbeats: HashSet<RuleId>,
     /// The groups that have rules which this one has just lost.
     heirs: Vec<GroupId>,
 }
 
-impl Names {
-    fn generator_url(&self, rule: RuleId) -> String {
-        self.generator_urls.get(&rule).cloned().unwrap_or_default()
-    }
-}
-
 impl Held<'_> {
     async fn work(&self) {
-        let (evaluator, is_health) = (self.restore(), self.id.source == Source::Health);
+        let (evaluator, is_health) = (Box::new(self.restore()), self.id.source == Source::Health);
         self.restore_failures();
         let sends = self.part.index == 0;
         let droppable = async {
@@ -177,9 +179,12 @@ impl Held<'_> {
                 transaction.depend_on(key);
             }
             transaction.fence(&self.lease);
+            if self.part.silent_since.is_some() {
+                transaction.allow_batching();
+            }
             Ok::<_, KvError>(change(table, transaction))
         };
-        let result = self.store().update(fenced).await;
+        let result = Box::pin(self.store().update(fenced)).await;
         if matches!(result, Err(KvError::Fenced)) {
             self.stop.cancel();
         }

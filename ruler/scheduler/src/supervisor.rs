@@ -17,7 +17,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     Catalog, Dependencies, Source,
-    builtin::Reach,
+    builtin::{Parsed, Reach},
     delivery::Delivery,
     group,
     keys::{self, ACTIVE, ENDED, GROUP, GROUP_KINDS, GroupId, PLAN_SUFFIX, TROUBLE},
@@ -38,8 +38,11 @@ pub(crate) struct Ruler {
     /// In milliseconds.
     pub default_interval: i64,
     /// For how many milliseconds queries see a sample.
+    pub query_lookback: i64,
+    /// The same, but at least the time without a sample after which a tenant is silent.
     pub lookback: i64,
     pub reach: OnceLock<Reach>,
+    pub parsed: Parsed,
     /// How long rules fail before that raises an alert. Zero: never.
     pub failure_delay: Duration,
     pub delivery: watch::Sender<Arc<Delivery>>,

@@ -8,10 +8,12 @@ mod moves;
 mod preconditions;
 mod running;
 mod scopes;
+mod silence;
 mod teams;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    ops::RangeInclusive,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering::SeqCst},
@@ -27,10 +29,11 @@ use sextant_kv::{
     messages::{reply, request},
     testing::{Link, connect},
 };
-use sextant_model::{Labels, TenantId};
+use sextant_model::{Labels, Matcher, SeriesSet, TenantId};
 use sextant_proto::{
     ErrorClass, FormatVersion, InstantQuery, InstantSample, Limits, LimitsHandle, QueryClient, QueryFailure,
-    QueryLanguage, TenantLimits, WriteError, WriteRequest, WriteSink, WriteSummary,
+    QueryLanguage, RangeSeries, SelectLimits, Steps, TenantLimits, WriteError, WriteRequest, WriteSink,
+    WriteSummary,
 };
 use tokio::{sync::watch, task::JoinSet, time::Instant};
 
@@ -39,6 +42,9 @@ use crate::{
 };
 
 const START: i64 = 1_800_000_000_000;
+/// What [`World::queries`] has as the text of a read of samples, and of a range query.
+const SELECT: &str = "select";
+const RANGE: &str = "range";
 
 fn tenant() -> TenantId {
     TenantId::anonymous()
@@ -111,9 +117,7 @@ impl QueryClient for World {
         match script {
             Script::Empty => {}
             Script::Series(count) => return Ok((0..count).map(sample).collect()),
-            Script::Fail => {
-                return Err(QueryFailure { class: ErrorClass::Unavailable, message: "down".into() });
-            }
+            Script::Fail => return Err(unavailable()),
             Script::Invalid => {
                 return Err(QueryFailure { class: ErrorClass::Unprocessable, message: "bad".into() });
             }
@@ -121,6 +125,36 @@ impl QueryClient for World {
         }
         Ok(Vec::new())
     }
+
+    async fn query_range(
+        &self,
+        _: &TenantId,
+        text: &str,
+        steps: Steps,
+    ) -> Result<Vec<RangeSeries>, QueryFailure> {
+        let series = self.series.as_ref().ok_or_else(unavailable)?;
+        self.queries.lock().push((RANGE.to_owned(), steps.last));
+        Ok(series.query_range(text, steps, self.clock.now()))
+    }
+
+    async fn select(
+        &self,
+        _: &TenantId,
+        matchers: Vec<Matcher>,
+        range: RangeInclusive<i64>,
+        limits: SelectLimits,
+    ) -> Result<SeriesSet, QueryFailure> {
+        let series = self.series.as_ref().ok_or_else(unavailable)?;
+        self.queries.lock().push((SELECT.to_owned(), *range.end()));
+        let found = series.select(&matchers, &range, self.clock.now().min(*range.end()));
+        let series_max = limits.series_max.min(series.series_max.unwrap_or(usize::MAX));
+        let fits = found.len() <= series_max && found.sample_count() <= limits.samples_max;
+        (fits && !series.refuses_selects).then_some(found).ok_or_else(unavailable)
+    }
+}
+
+fn unavailable() -> QueryFailure {
+    QueryFailure { class: ErrorClass::Unavailable, message: "down".into() }
 }
 
 #[async_trait]
@@ -216,7 +250,9 @@ impl World {
             catalog: catalog.clone(),
             failure_delay: Duration::from_secs(120),
             default_interval: 10_000,
+            query_lookback: 300_000,
             lookback: 300_000,
+            parsed: Default::default(),
             reach: Default::default(),
             delivery: watch::Sender::default(),
             origins: Default::default(),
@@ -272,6 +308,10 @@ impl World {
     #[track_caller]
     fn assert_firing(&self, names: &str) {
         assert_eq!(Vec::from_iter(self.firing_names()).join(" "), names);
+    }
+
+    fn selects(&self) -> usize {
+        self.queries.lock().iter().filter(|(text, _)| text == SELECT).count()
     }
 
     fn sends(&self) -> usize {

@@ -11,7 +11,7 @@ use super::share::Share;
 use crate::{
     Source,
     keys::{self, ACTIVE, ENDED, GROUP, GroupId, STATUS, TROUBLE},
-    messages::{ActiveAlert, MetricNames, Plan, Status},
+    messages::{ActiveAlert, Plan, Status},
 };
 
 pub(crate) struct Part {
@@ -20,8 +20,7 @@ pub(crate) struct Part {
     /// The revision of the plan.
     pub plan: u64,
     pub(super) share: Arc<Share>,
-    pub(super) silent_since: Option<i64>,
-    pub(super) present: Option<MetricNames>,
+    pub silent_since: Option<i64>,
 }
 
 impl Part {
@@ -63,13 +62,13 @@ impl GroupId {
     }
 
     pub fn parts(&self, table: &Table) -> Vec<Part> {
-        let ((Plan { clusters, silent_since, present, .. }, count), plan) =
+        let ((Plan { clusters, silent_since, .. }, count), plan) =
             (self.plan(table), self.plan_revision(table));
         let part = |index: usize| {
             let [start, end] = [index, index + 1].map(|index| index * clusters.len() / count);
             let excluded = (index == 0).then(|| clusters[end..].to_vec());
             let share = Arc::new(Share { listed: clusters[start..end].to_vec(), excluded });
-            Part { index, count, plan, share, silent_since, present: present.clone() }
+            Part { index, count, plan, share, silent_since }
         };
         (0..count).map(part).collect()
     }

@@ -30,6 +30,9 @@ const TRIALS: u8 = 4;
 const PAUSE: Duration = Duration::from_secs(30);
 const COSTLY_PAUSE: Duration = Duration::from_secs(120);
 pub(super) const SILENT_PAUSE: Duration = Duration::from_secs(7 * 86_400);
+/// The writes of a silent tenant's own rules are reported too, so its checks are this far apart. With the delay of a report, that is
+/// less than the shortest interval of a built-in group, and a group that wakes repeats its last evaluation.
+const WAKE_PAUSE: Duration = Duration::from_secs(6);
 /// Leaves query slots for rules. Twice as many may run if tenants wake, so that these do not wait for slow checks.
 const CHECKS_MAX: usize = 4;
 /// A silent tenant that has written wakes after this, even without a result.
@@ -102,7 +105,9 @@ impl Ruler {
         if has_changed {
             let mut before = mem::take(tenants);
             for tenant in self.catalog.tenants(Source::Builtin) {
-                let schedule = before.remove(&tenant).unwrap_or_else(Schedule::new);
+                // The groups of a tenant without a plan wait for it, so that check is as urgent as a wake.
+                let new = || Schedule::new(store.view().get(&keys::plan(&tenant)).is_none());
+                let schedule = before.remove(&tenant).unwrap_or_else(new);
                 tenants.insert(tenant, schedule);
             }
         }
@@ -139,6 +144,7 @@ impl Ruler {
             None => self.survey(tenant, &mut plan, memory).await,
         };
         if old.as_ref() != Some(&plan) {
+            transaction.allow_batching();
             transaction.put(key, plan.encode_to_vec());
             store.commit(transaction).await?;
         }
@@ -213,20 +219,24 @@ impl Ruler {
 fn most_urgent(tenants: &mut BTreeMap<TenantId, Schedule>) -> Option<(&TenantId, &mut Schedule)> {
     let now = Instant::now();
     let due = tenants.iter_mut().filter(|(_, one)| {
-        let pause = if one.may_be_silent && one.may_have_written { one.pause.min(PAUSE) } else { one.pause };
-        one.memory.is_some() && (one.may_wake() || one.checked + pause <= now)
+        let pause = match one.may_be_silent {
+            true if one.has_written => one.pause.min(WAKE_PAUSE),
+            true if one.may_have_written => one.pause.min(PAUSE),
+            _ => one.pause,
+        };
+        one.memory.is_some() && one.checked + pause <= now
     });
     due.min_by_key(|(_, one)| (!one.may_wake(), one.checked))
 }
 
 impl Schedule {
-    fn new() -> Self {
+    fn new(has_written: bool) -> Self {
         Self {
             memory: Some(Memory::default()),
             checked: Instant::now(),
             pause: Duration::ZERO,
             may_be_silent: true,
-            has_written: false,
+            has_written,
             may_have_written: false,
         }
     }

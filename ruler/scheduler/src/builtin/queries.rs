@@ -1,38 +1,47 @@
 //! Runs the queries of a built-in group for the clusters of one part.
 
-use std::{
-    collections::HashMap,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering::Relaxed},
-    },
+use std::sync::{
+    Arc,
+    atomic::{AtomicBool, Ordering::Relaxed},
 };
 
 use async_trait::async_trait;
 use parking_lot::Mutex;
 use sextant_model::TenantId;
 use sextant_proto::{
-    ErrorClass, InstantQuery, InstantSample, QueryClient, QueryFailure, QueryLanguage, RangeSeries, Steps,
+    ErrorClass, InstantQuery, InstantSample, QueryClient, QueryFailure, QueryLanguage, RangeSeries,
+    SelectLimits, Steps, WriteError, WriteFence, WriteRequest, WriteSink, WriteSummary,
 };
+use sextant_rules::{Rule, RuleGroup};
 
 use super::{
     Part,
+    parsed::{Expression, Reads},
+    preload::{self, Preloaded},
+    reach::RANGE_MAX,
     sampling::{self, Remainder},
     share::Share,
 };
-use crate::{messages::MetricNames, supervisor::Ruler};
+use crate::{keys, messages::Plan, supervisor::Ruler};
 
 /// For this many milliseconds, a tenant with sampled traces is not probed again.
 const SAMPLED_PAUSE: i64 = 600_000;
+/// For this many milliseconds after a preload has failed, each rule makes its own query.
+const PRELOAD_PAUSE: i64 = 600_000;
 
-/// It splits a query that exceeds a limit, and skips one that cannot have a result.
+/// The queries that make up a result, each with its clusters.
+type Pieces = Vec<(Arc<Share>, Arc<str>)>;
+
+/// It splits a query that exceeds a limit, and skips one that cannot have a result. The rules of a silent tenant share one read,
+/// so their samples must be written through it too.
 pub(crate) struct PartQueries {
     ruler: Arc<Ruler>,
     share: Arc<Share>,
+    /// The revision of the plan.
+    plan: u64,
     silent_since: Option<i64>,
-    present: Option<MetricNames>,
-    /// By the expression of a rule.
-    prepared: Mutex<HashMap<String, Prepared>>,
+    prepared: Mutex<Vec<Prepared>>,
+    preload: Mutex<Preload>,
     has_run: AtomicBool,
     /// The time of the last [`sampling::probe`], and whether it had a result.
     probed: tokio::sync::Mutex<(i64, bool)>,
@@ -40,34 +49,123 @@ pub(crate) struct PartQueries {
 
 #[derive(Clone)]
 struct Prepared {
+    expression: Arc<Expression>,
     /// The result is empty after this time.
     until: i64,
-    unsampled: Remainder,
-    /// The queries that last succeeded.
-    pieces: Vec<(Arc<Share>, Arc<str>)>,
+    /// The queries that last succeeded, if any have.
+    pieces: Pieces,
+}
+
+#[derive(Default)]
+struct Preload {
+    /// The group that is being evaluated.
+    group: Option<Arc<RuleGroup>>,
+    /// Kept until the group writes or its evaluation ends.
+    samples: Option<Arc<Preloaded>>,
+    failed_at: Option<i64>,
+}
+
+impl Prepared {
+    /// What to preload for it at a time. A longer range would be read for all metrics of the group.
+    fn reads(&self, time: i64) -> Option<&Reads> {
+        self.expression.reads.as_ref().filter(|reads| time <= self.until && reads.age_max <= RANGE_MAX)
+    }
 }
 
 impl PartQueries {
     pub fn new(ruler: Arc<Ruler>, part: &Part) -> Self {
-        let (prepared, has_run, probed) = Default::default();
-        let (share, present) = (part.share.clone(), part.present.clone());
-        Self { ruler, share, silent_since: part.silent_since, present, prepared, has_run, probed }
+        let (prepared, preload, has_run, probed) = Default::default();
+        let (share, plan, silent_since) = (part.share.clone(), part.plan, part.silent_since);
+        Self { ruler, share, plan, silent_since, prepared, preload, has_run, probed }
     }
 
-    /// Whether all queries since the last call were skipped.
-    pub fn take_idle(&self) -> bool {
+    /// Announces the queries of a group's rules, in their order.
+    pub fn begin_evaluation(&self, group: &Arc<RuleGroup>) {
+        self.preload.lock().group = self.silent_since.map(|_| group.clone());
+    }
+
+    /// Returns whether all queries since the last call were skipped.
+    pub fn end_evaluation(&self) -> bool {
+        let mut preload = self.preload.lock();
+        *preload = Preload { failed_at: preload.failed_at, ..Preload::default() };
         !self.has_run.swap(false, Relaxed)
     }
 
-    fn prepare(&self, text: &str) -> Prepared {
-        let new = || Prepared {
-            until: self.silent_since.map_or(i64::MAX, |since| {
-                since.saturating_add(self.ruler.reach().of(text, self.present.as_ref()))
-            }),
-            unsampled: sampling::remainder(text),
-            pieces: vec![(self.share.clone(), self.share.restrict(text).as_deref().unwrap_or(text).into())],
+    /// Whether a silent tenant lacks the samples that any of these rules would need at these steps. False in doubt.
+    pub async fn lacks_inputs(&self, tenant: &TenantId, rules: &[Rule], steps: Steps) -> bool {
+        if self.silent_since.is_none() {
+            return false;
+        }
+        let mut running = Vec::from_iter(rules.iter().map(|rule| self.prepare(tenant, &rule.expr)));
+        running.retain(|rule| !self.is_over(rule, steps));
+        let reads = running.iter().map(|rule| rule.expression.reads.as_ref());
+        let Some(reads) = Option::<Vec<_>>::from_iter(reads) else { return false };
+        // A tenant that has the inputs must not pay for reading them twice.
+        let limits = SelectLimits { series_max: 1, samples_max: 1 };
+        let client = &*self.ruler.dependencies.queries;
+        // A series of the step before needs a staleness marker at the first one.
+        let times = steps.first - steps.interval..=steps.last;
+        let found = Preloaded::read(client, tenant, &reads, times, limits).await;
+        found.is_some_and(|found| running.iter().all(|rule| found.rules_out(&rule.expression)))
+    }
+
+    /// Whether a range query can be skipped.
+    fn is_over(&self, rule: &Prepared, steps: Steps) -> bool {
+        steps.first > rule.until || self.silent_since > Some(rule.until)
+    }
+
+    fn prepare(&self, tenant: &TenantId, text: &str) -> Prepared {
+        let mut all = self.prepared.lock();
+        if let Some(known) = all.iter().find(|known| *known.expression.text == *text) {
+            return known.clone();
+        }
+        let expression = self.ruler.parsed.expression(text, self.ruler.query_lookback);
+        let new = Prepared { until: self.last_result(tenant, &expression), expression, pieces: Vec::new() };
+        all.reserve_exact(1);
+        all.push(new.clone());
+        new
+    }
+
+    /// The last time at which an expression can have a result under the plan.
+    fn last_result(&self, tenant: &TenantId, expression: &Expression) -> i64 {
+        let (Some(since), Some(tree)) = (self.silent_since, &expression.tree) else { return i64::MAX };
+        // A copy of the tenant's metrics in each group would take more memory than the rest of the group.
+        let present = {
+            let (table, key) = (self.ruler.dependencies.store.view(), keys::plan(tenant));
+            let plan =
+                keys::read::<Plan>(&table, &key).filter(|_| table.revision_of(&key) == Some(self.plan));
+            plan.and_then(|plan| plan.present)
         };
-        self.prepared.lock().entry(text.to_owned()).or_insert_with(new).clone()
+        since.saturating_add(self.ruler.reach().of(tree, present.as_ref()))
+    }
+
+    fn pieces(&self, rule: Prepared) -> Pieces {
+        if !rule.pieces.is_empty() {
+            return rule.pieces;
+        }
+        let text = &rule.expression.text;
+        vec![(self.share.clone(), self.share.restrict(text).map_or_else(|| text.clone(), Arc::from))]
+    }
+
+    /// The samples of a rule, which are read together with those of the later rules of its group.
+    async fn preloaded(&self, tenant: &TenantId, rule: &Prepared, time: i64) -> Option<Arc<Preloaded>> {
+        let group = {
+            let (preload, reads) = (self.preload.lock(), rule.reads(time)?);
+            if let Some(samples) = preload.samples.as_ref().filter(|samples| samples.covers(reads, time)) {
+                return Some(samples.clone());
+            }
+            preload.group.clone().filter(|_| preload.failed_at.is_none_or(|at| time >= at + PRELOAD_PAUSE))?
+        };
+        let first = group.rules.iter().position(|one| one.expr == *rule.expression.text)?;
+        let rest = Vec::from_iter(group.rules[first..].iter().map(|one| self.prepare(tenant, &one.expr)));
+        let reads = Vec::from_iter(rest.iter().filter_map(|one| one.reads(time)));
+        let client = &*self.ruler.dependencies.queries;
+        let samples =
+            Preloaded::read(client, tenant, &reads, time..=time, preload::LIMITS).await.map(Arc::new);
+        let mut preload = self.preload.lock();
+        preload.failed_at = samples.is_none().then_some(time);
+        preload.samples.clone_from(&samples);
+        samples
     }
 
     /// True in doubt.
@@ -89,16 +187,23 @@ impl QueryClient for PartQueries {
         tenant: &TenantId,
         query: InstantQuery<'_>,
     ) -> Result<Vec<InstantSample>, QueryFailure> {
-        let Prepared { until, unsampled, pieces: mut open } = self.prepare(query.text);
-        if query.time > until {
+        let rule = self.prepare(tenant, query.text);
+        if query.time > rule.until {
             return Ok(Vec::new());
         }
         self.has_run.store(true, Relaxed);
-        if unsampled != Remainder::All && !self.is_sampled(tenant, query).await {
-            let Remainder::Part(text) = &unsampled else { return Ok(Vec::new()) };
+        let expression = rule.expression.clone();
+        if let Some(preloaded) = self.preloaded(tenant, &rule, query.time).await
+            && let Some(mut samples) = preloaded.evaluate(&expression, query.time, self.ruler.query_lookback)
+        {
+            samples.retain(|sample| self.share.contains(&sample.labels));
+            return Ok(samples);
+        }
+        if expression.unsampled != Remainder::All && !self.is_sampled(tenant, query).await {
+            let Remainder::Part(text) = &expression.unsampled else { return Ok(Vec::new()) };
             return self.query(tenant, InstantQuery { text, ..query }).await;
         }
-        let (mut samples, mut pieces) = (Vec::new(), Vec::new());
+        let (mut open, mut samples, mut pieces) = (self.pieces(rule), Vec::new(), Vec::new());
         while let Some((share, text)) = open.pop() {
             match self.ruler.dependencies.queries.query(tenant, InstantQuery { text: &text, ..query }).await {
                 Ok(found) => {
@@ -114,7 +219,13 @@ impl QueryClient for PartQueries {
                 }
             }
         }
-        self.prepared.lock().insert(query.text.to_owned(), Prepared { until, unsampled, pieces });
+        // The text for all clusters is shared with other tenants.
+        pieces.retain(|(share, _)| !share.is_all());
+        if let Some(rule) =
+            self.prepared.lock().iter_mut().find(|one| Arc::ptr_eq(&one.expression, &expression))
+        {
+            rule.pieces = pieces;
+        }
         Ok(samples)
     }
 
@@ -124,12 +235,11 @@ impl QueryClient for PartQueries {
         text: &str,
         steps: Steps,
     ) -> Result<Vec<RangeSeries>, QueryFailure> {
-        let Prepared { until, pieces, .. } = self.prepare(text);
-        let mut series = Vec::new();
-        if steps.first > until || self.silent_since > Some(until) {
+        let (rule, mut series) = (self.prepare(tenant, text), Vec::new());
+        if self.is_over(&rule, steps) {
             return Ok(series);
         }
-        for (share, piece) in pieces {
+        for (share, piece) in self.pieces(rule) {
             let found = self.ruler.dependencies.queries.query_range(tenant, &piece, steps).await;
             if found.as_ref().is_err_and(|failure| failure.class == ErrorClass::Unprocessable) {
                 // This finds the pieces that fit, for the retry.
@@ -140,5 +250,24 @@ impl QueryClient for PartQueries {
             series.extend(found?.into_iter().filter(|(labels, _)| share.contains(labels)));
         }
         Ok(series)
+    }
+}
+
+#[async_trait]
+#[deny(clippy::missing_trait_methods)]
+impl WriteSink for PartQueries {
+    async fn write(&self, tenant: &TenantId, request: WriteRequest) -> Result<WriteSummary, WriteError> {
+        self.preload.lock().samples = None;
+        self.ruler.dependencies.samples.write(tenant, request).await
+    }
+
+    async fn write_fenced(
+        &self,
+        tenant: &TenantId,
+        request: WriteRequest,
+        fence: &WriteFence,
+    ) -> Result<WriteSummary, WriteError> {
+        self.preload.lock().samples = None;
+        self.ruler.dependencies.samples.write_fenced(tenant, request, fence).await
     }
 }

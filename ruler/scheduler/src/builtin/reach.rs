@@ -11,14 +11,21 @@ use crate::{Source, StoredGroup, messages::MetricNames};
 
 const FOREVER: i64 = i64::MAX;
 /// Only dashboards read longer ranges. They must not keep a tenant's rules running for a month.
-const RANGE_MAX: i64 = 86_400_000;
-/// For this long after a tenant's last span, its span metrics may repeat their totals without waking it.
+pub(super) const RANGE_MAX: i64 = 86_400_000;
+/// For this long after a tenant's last span or line, the backend may repeat their totals without waking it.
 pub(super) const REPEATED: i64 = 16 * 60_000;
+
+// Shards count what rules write as usage too (ADR 44). If those counts were taken for a sender, a tenant's rules would keep it awake.
+/// Only their series of [`LOGS`] are inputs.
+const USAGE_TOTALS: [&str; 2] = ["sextant_usage_bytes_total", "sextant_usage_rows_total"];
+pub(super) const LOGS: (&str, &str) = ("signal", "logs");
+/// It is no input, so it must not be all that a rule needs.
+const ACTIVE_SERIES: &str = "sextant_usage_active_series";
 
 /// What the built-in rules read.
 pub(crate) struct Reach {
     lookback: i64,
-    /// The matchers on metric names, except for the series of alerts.
+    /// The matchers on metric names, ordered by value. The series of alerts and [`ACTIVE_SERIES`] are left out.
     inputs: Vec<Matcher>,
     /// The name, the expression and the interval of each recording rule. None depends on itself.
     recordings: Vec<(&'static str, Expr, i64)>,
@@ -38,8 +45,13 @@ pub(super) fn name_of(selector: &VectorSelector) -> Option<&Matcher> {
     selector.matchers.iter().find(|matcher| matcher.name == METRIC_NAME && !matcher.is_negative())
 }
 
-pub(super) fn is_span_metric(name: &Matcher) -> bool {
-    name.op == MatchOp::Equal && name.value.starts_with("traces_")
+pub(super) fn is_usage_total(name: &Matcher) -> bool {
+    name.op == MatchOp::Equal && USAGE_TOTALS.contains(&name.value.as_str())
+}
+
+/// Whether the backend repeats a metric's totals; see [`REPEATED`].
+pub(super) fn is_repeated(name: &Matcher) -> bool {
+    is_usage_total(name) || (name.op == MatchOp::Equal && name.value.starts_with("traces_"))
 }
 
 /// Whether a tenant with the metrics `present` may have an input.
@@ -65,7 +77,8 @@ impl Reach {
         });
         let rules = Vec::from_iter(rules);
         let names = rules.iter().flat_map(|(_, expr, _)| selectors(expr)).filter_map(name_of);
-        let mut inputs = Vec::from_iter(names.filter(|name| !name.value.starts_with("ALERTS")).cloned());
+        let names = names.filter(|name| !name.value.starts_with("ALERTS") && name.value != ACTIVE_SERIES);
+        let mut inputs = Vec::from_iter(names.cloned());
         inputs.sort_by(|a, b| a.value.cmp(&b.value));
         inputs.dedup();
         let recordings = rules.iter().filter(|(rule, ..)| rule.kind == RuleKind::Recording);
@@ -87,8 +100,8 @@ impl Reach {
     }
 
     /// Negative if the expression needs a metric that is not `present`.
-    pub fn of(&self, text: &str, present: Option<&MetricNames>) -> i64 {
-        parse_expr(text).map_or(FOREVER, |expr| self.of_expr(&expr, Values::Any, present))
+    pub fn of(&self, expr: &Expr, present: Option<&MetricNames>) -> i64 {
+        self.of_expr(expr, Values::Any, present)
     }
 
     fn of_expr(&self, expr: &Expr, values: Values, present: Option<&MetricNames>) -> i64 {
@@ -143,10 +156,16 @@ impl Reach {
         else {
             return None;
         };
-        let name = name_of(selector).filter(|name| self.inputs.contains(name))?;
+        let name = name_of(selector)?;
+        let input = &self.inputs[self.inputs.binary_search_by(|input| input.value.cmp(&name.value)).ok()?];
+        if input != name
+            || (is_usage_total(name) && !selector.matchers.contains(&Matcher::equal(LOGS.0, LOGS.1)))
+        {
+            return None;
+        }
         let last_sent = match may_have(present, name) {
             false => -self.longest,
-            true if is_span_metric(name) && (range.is_none() || values == Values::Any) => REPEATED,
+            true if is_repeated(name) && (range.is_none() || values == Values::Any) => REPEATED,
             true => 0,
         };
         let recordings = self.recordings.iter().filter(|(recorded, ..)| name.matches(recorded));
@@ -164,14 +183,29 @@ impl Reach {
 mod tests {
     use super::*;
 
+    fn of(reach: &Reach, text: &str) -> i64 {
+        reach.of(&parse_expr(text).unwrap(), None)
+    }
+
     #[test]
     fn every_built_in_rule_ends_within_seven_hours_but_none_that_needs_no_sample() {
         let reach = Reach::new(300_000, 60_000);
         for rule in PACK.iter().flat_map(|group| &group.rules) {
-            assert!(reach.of(&rule.expr, None) < 7 * 3_600_000, "{}", rule.name);
+            assert!(of(&reach, &rule.expr) < 7 * 3_600_000, "{}", rule.name);
         }
         for text in ["absent(up)", "up or vector(1)", "scalar(up)", "hour()", "up @ 5", "unknown", "ALERTS"] {
-            assert_eq!(reach.of(text, None), FOREVER, "{text}");
+            assert_eq!(of(&reach, text), FOREVER, "{text}");
+        }
+        for written_because_of_rules in [ACTIVE_SERIES, USAGE_TOTALS[0], USAGE_TOTALS[1]] {
+            assert_eq!(of(&reach, written_because_of_rules), FOREVER);
+        }
+    }
+
+    /// Otherwise each check of a silent tenant would compile a regular expression, in the ruler and in an ingester.
+    #[test]
+    fn built_in_rules_list_the_names_of_their_metrics() {
+        for name in Reach::new(300_000, 60_000).inputs {
+            assert!(name.literals().is_some(), "{}", name.value);
         }
     }
 
@@ -188,11 +222,7 @@ mod tests {
             ("max_over_time(X[45s]) > 0", REPEATED + 45_000),
             ("X > 0", REPEATED + 300_000),
         ] {
-            assert_eq!(
-                reach.of(&text.replace('X', "traces_spanmetrics_calls_total"), None),
-                expected,
-                "{text}"
-            );
+            assert_eq!(of(&reach, &text.replace('X', "traces_spanmetrics_calls_total")), expected, "{text}");
         }
     }
 }

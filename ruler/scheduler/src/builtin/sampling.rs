@@ -1,8 +1,8 @@
 //! Leaves out what the service rules do about sampled traces, for the many tenants that have none.
 
-use sextant_promql::{BinaryOp, Expr, parse_expr};
+use sextant_promql::{VectorSelector, parse_expr};
 
-use super::reach::name_of;
+use super::{prune::prune, reach::name_of};
 
 /// What those parts read and record. A recording lasts for as long as its range has samples.
 const METRICS: [&str; 11] = [
@@ -36,30 +36,13 @@ pub(crate) fn remainder(text: &str) -> Remainder {
     let Some(Ok(mut expr)) = METRICS.iter().any(|name| text.contains(name)).then(|| parse_expr(text)) else {
         return Remainder::All;
     };
-    match prune(&mut expr).then(|| expr.to_string()) {
+    let is_listed =
+        |selector: &VectorSelector| name_of(selector).is_some_and(|name| METRICS.contains(&&*name.value));
+    match prune(&mut expr, &is_listed).then(|| expr.to_string()) {
         Some(part) if part == text => Remainder::All,
         Some(part) => Remainder::Part(part),
         None => Remainder::Nothing,
     }
-}
-
-/// Returns whether a result is possible. No built-in rule makes one from an empty operand, as `absent` would.
-fn prune(expr: &mut Expr) -> bool {
-    let selector = match expr {
-        Expr::VectorSelector(vector) => &*vector,
-        Expr::MatrixSelector(matrix) => &matrix.selector,
-        Expr::Binary(binary) if matches!(binary.op, BinaryOp::Or | BinaryOp::Unless) => {
-            match (prune(&mut binary.lhs), prune(&mut binary.rhs)) {
-                (true, true) => {}
-                (true, false) => *expr = Expr::clone(&binary.lhs),
-                (false, true) if binary.op == BinaryOp::Or => *expr = Expr::clone(&binary.rhs),
-                (false, _) => return false,
-            }
-            return true;
-        }
-        _ => return expr.children_mut().into_iter().all(prune),
-    };
-    name_of(selector).is_none_or(|name| !METRICS.contains(&&*name.value))
 }
 
 #[cfg(test)]

@@ -9,7 +9,7 @@ use tokio::time::timeout;
 
 use super::{
     planner::SILENT_PAUSE,
-    reach::{REPEATED, is_span_metric, may_have},
+    reach::{LOGS, REPEATED, is_repeated, is_usage_total, may_have},
 };
 use crate::{messages::MetricNames, supervisor::Ruler};
 
@@ -18,10 +18,17 @@ const FUTURE: i64 = SILENT_PAUSE.as_millis() as i64 + 86_400_000;
 /// Checks queue behind the tenant's rules, and an overloaded ruler must still find out that it can stop them.
 const QUERY_WAIT: Duration = Duration::from_secs(60);
 
-/// `None` without names.
-fn selector<'a>(names: impl IntoIterator<Item = &'a Matcher>) -> Option<String> {
+/// `None` without names. `more` is added after their matcher.
+fn selector<'a>(names: impl IntoIterator<Item = &'a Matcher>, more: &str) -> Option<String> {
     let pattern = Vec::from_iter(names.into_iter().map(|name| name.value.as_str())).join("|");
-    (!pattern.is_empty()).then(|| format!("{{{METRIC_NAME}=~{}}}", quote(&pattern)))
+    (!pattern.is_empty()).then(|| format!("{{{METRIC_NAME}=~{}{more}}}", quote(&pattern)))
+}
+
+/// Selects the series of these inputs that show a sender.
+fn selectors(names: Vec<&Matcher>) -> Vec<String> {
+    let (usage, others): (Vec<_>, Vec<_>) = names.into_iter().partition(|name| is_usage_total(name));
+    let of_logs = format!(", {}={}", LOGS.0, quote(LOGS.1));
+    [selector(others, ""), selector(usage, &of_logs)].into_iter().flatten().collect()
 }
 
 /// The clusters whose totals differ from those `range` milliseconds before.
@@ -37,7 +44,7 @@ impl Ruler {
     pub(super) async fn present(&self, tenant: &TenantId, since: i64) -> Option<MetricNames> {
         let (reach, end) = (self.reach(), self.clock.now() + FUTURE);
         let inputs = reach.inputs(&self.catalog.groups(tenant));
-        let all = selector(inputs.into_iter().filter(|name| name.op == MatchOp::Equal))?;
+        let all = selector(inputs.into_iter().filter(|name| name.op == MatchOp::Equal), "")?;
         let expr = format!("last_over_time({all}[{}ms])", end - since + reach.longest);
         Some(MetricNames { names: self.values(tenant, METRIC_NAME, &expr, end).await?.into_iter().collect() })
     }
@@ -51,25 +58,24 @@ impl Ruler {
     ) -> Option<BTreeSet<String>> {
         let (reach, now) = (self.reach(), self.clock.now());
         let (since, end) = (since.max(now - reach.longest), now + FUTURE);
-        let [mut absent, mut totals, mut plain, mut patterns]: [Vec<_>; 4] = Default::default();
+        let [mut absent, mut totals, mut plain]: [Vec<_>; 3] = Default::default();
         for name in reach.inputs(&self.catalog.groups(tenant)) {
-            let list = match name.op {
-                _ if !may_have(present, name) => &mut absent,
-                _ if is_span_metric(name) => &mut totals,
-                // A list of plain names needs no regular expression.
-                MatchOp::Equal => &mut plain,
-                _ => &mut patterns,
+            let list = match may_have(present, name) {
+                false => &mut absent,
+                true if is_repeated(name) => &mut totals,
+                true => &mut plain,
             };
             list.push(name);
         }
-        let [absent, totals, plain, patterns] = [absent, totals, plain, patterns].map(selector);
-        let overdue = totals.clone().filter(|_| since + REPEATED < now);
-        let sent =
-            [(absent, since - reach.longest), (plain, since), (patterns, since), (overdue, since + REPEATED)];
-        let sent = sent.into_iter().filter_map(|(names, after)| {
-            Some(format!("group by ({CLUSTER_LABEL}) (last_over_time({}[{}ms]))", names?, end - after))
+        let [absent, totals, plain] = [absent, totals, plain].map(selectors);
+        let overdue = if since + REPEATED < now { totals.clone() } else { Vec::new() };
+        let sent = [(absent, since - reach.longest), (plain, since), (overdue, since + REPEATED)];
+        let sent = sent.into_iter().flat_map(|(selectors, after)| {
+            let any =
+                move |one| format!("group by ({CLUSTER_LABEL}) (last_over_time({one}[{}ms]))", end - after);
+            selectors.into_iter().map(any)
         });
-        let changed = totals.map(|totals| changed(&totals, end - since, self.lookback));
+        let changed = totals.iter().map(|totals| changed(totals, end - since, self.lookback));
         self.clusters(tenant, &Vec::from_iter(sent.chain(changed)).join(" or "), end).await
     }
 

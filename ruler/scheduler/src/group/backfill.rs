@@ -115,7 +115,15 @@ impl Held<'_> {
             let count = progress.steps_max.unwrap_or(job.chunk / interval).clamp(1, STEPS_MAX);
             let end = last.min(progress.next + (count - 1) * interval);
             let steps = Steps::new(progress.next - offset, end - offset, interval);
-            let Err(error) = job.fill(&Backfill::new(group, origin, environment, now), steps).await else {
+            let fill = async {
+                match &self.queries {
+                    Some(queries) if queries.lacks_inputs(&environment.tenant, job.rules, steps).await => {
+                        Ok(())
+                    }
+                    _ => job.fill(&Backfill::new(group, origin, environment, now), steps).await,
+                }
+            };
+            let Err(error) = fill.await else {
                 progress.next = end + interval;
                 continue;
             };

@@ -51,7 +51,7 @@ impl Held<'_> {
             tokio::select! {
                 _ = changes.changed() => waiting = self.waiting(held_since),
                 () = sleep_until(next_poll), if !waiting.is_empty() => {
-                    self.poll(&mut waiting).await;
+                    Box::pin(self.poll(&mut waiting)).await;
                     next_poll = Instant::now() + POLL;
                 }
             }
@@ -67,7 +67,7 @@ impl Held<'_> {
         since: i64,
     ) -> Option<Arc<Annotations>> {
         // Right after a takeover, the rule is not loaded yet, so what its alerts measure is unknown.
-        let url = self.names.lock().generator_urls.get(&rule)?.clone();
+        let url = self.generator_url(&self.names.lock(), rule)?;
         let context = &self.ruler.dependencies.context;
         // Starts the search in its team's scope, so that the first notification can have the result.
         if let Some(team) = self.audience(labels) {

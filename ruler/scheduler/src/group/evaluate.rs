@@ -28,6 +28,8 @@ const SOON: i64 = 2000;
 const WAIT_MAX: Duration = Duration::from_secs(60);
 /// Lets the ends of one owner's alerts and series precede the results of the next.
 const OWNER_PAUSE: Duration = Duration::from_secs(1);
+/// A group with a longer interval yields to others for only this many milliseconds, because a longer wait would be reported as a failure.
+const DEADLINE_MAX: i64 = 60_000;
 
 /// The interval of a group, in milliseconds.
 pub(crate) fn interval(group: &RuleGroup, source: Source, default: i64, limits: &TenantLimits) -> i64 {
@@ -70,7 +72,11 @@ impl Held<'_> {
     /// Continues from the stored state.
     pub(super) fn restore(&self) -> Running {
         let (group, loaded) = self.load(None).and_then(Result::ok).unzip();
-        let mut evaluator = GroupEvaluator::new(group.unwrap_or_default());
+        let is_shared = loaded.as_ref().is_some_and(|(definition, _)| definition.shared_yaml.is_some());
+        let mut evaluator = match group {
+            Some(group) if is_shared => self.ruler.parsed.evaluator(&group),
+            group => GroupEvaluator::new(group.unwrap_or_default()),
+        };
         let (table, prefix) = (self.store().view(), self.id.key(ACTIVE));
         let teams = self.id.ownership(&table).unwrap_or_default().stored().names();
         *self.owner.lock() = self.id.tenant.with_scope(self.id.state_owner(&table)).with_teams(teams);
@@ -97,10 +103,10 @@ impl Held<'_> {
             let mut names = self.names.lock();
             names.group = format!("{};{}", definition.namespace, definition.name);
             names.heartbeats.clear();
-            let rules = group.rule_ids().into_iter().zip(&group.rules);
-            for (id, rule) in rules.filter(|(_, rule)| rule.kind == RuleKind::Alerting) {
+            let rules = group.rule_ids().into_iter().zip(&group.rules).enumerate();
+            for (index, (id, rule)) in rules.filter(|(_, (_, rule))| rule.kind == RuleKind::Alerting) {
                 names.heartbeats.extend(is_heartbeat(rule).then_some(id));
-                names.generator_urls.insert(id, self.generator_url(rule));
+                names.rules.insert(id, (group.clone(), index));
             }
             Ok((group, (Definition { yaml: String::new(), owned_yaml: String::new(), ..definition }, hash)))
         }))
@@ -131,12 +137,12 @@ impl Held<'_> {
     }
 
     /// Never returns.
-    pub(super) async fn evaluate(&self, mut running: Running) {
+    pub(super) async fn evaluate(&self, mut running: Box<Running>) {
         let (mut changes, mut seen) = (self.signals.definition.subscribe(), None);
         let mut filled = Progress::default();
         loop {
             changes.mark_unchanged();
-            self.follow_definition(&mut running, &mut seen).await;
+            Box::pin(self.follow_definition(&mut running, &mut seen)).await;
             let Some((definition, hash)) = &running.loaded else {
                 let _ = changes.changed().await;
                 continue;
@@ -144,7 +150,7 @@ impl Held<'_> {
             let owner = definition.stored_owner();
             let continues = self.id.source == Source::Kubernetes || owner.teams().next().is_some();
             if owner.scope() != self.owner().scope() && (!continues || owner.is_suspended()) {
-                self.retire(&mut running).await;
+                Box::pin(self.retire(&mut running)).await;
                 sleep(OWNER_PAUSE).await;
                 continue;
             }
@@ -153,7 +159,7 @@ impl Held<'_> {
                 let _ = changes.changed().await;
                 continue;
             }
-            self.follow_owner(&owner).await;
+            Box::pin(self.follow_owner(&owner)).await;
             let (group, hash) = (running.evaluator.group().clone(), *hash);
             let environment = self.environment(&group, definition);
             let origin = self.origin(&group, &environment).with_home(&definition.home);
@@ -185,21 +191,25 @@ impl Held<'_> {
             }
             let healthy = running.evaluator.rules().filter(|(_, state)| state.obstacle.is_none());
             self.expect_result(healthy.map(|(_, state)| state.duration).sum());
-            let permit = self.ruler.evaluations.acquire(&self.owner()).await;
+            let deadline = self.part.silent_since.map(|_| slot + interval.min(DEADLINE_MAX));
+            let permit = Box::pin(self.ruler.evaluations.acquire(&self.owner(), deadline)).await;
+            if let Some(queries) = &self.queries {
+                queries.begin_evaluation(&group);
+            }
             let time = due.max(latest_slot(&group, interval, self.ruler.clock.now()));
             let missed = if is_first { 0 } else { (time - due) / interval };
             let before =
                 running.inherited.take().map(|last| if last < time { last } else { time - interval });
             if let Some(before) = before.filter(|before| time - before < self.ruler.lookback) {
-                running.evaluator.recall_series(&environment, before).await;
+                Box::pin(running.evaluator.recall_series(&environment, before)).await;
             }
-            let status = self.iterate(&mut running.evaluator, &environment, time, missed).await;
+            let status = Box::pin(self.iterate(&mut running.evaluator, &environment, time, missed)).await;
             drop(permit);
             if status.rules.iter().all(|rule| rule.error.is_empty()) {
                 filled.advance(time, interval);
             }
             let status = Status { definition: hash, owner: owner::encode(self.owner().scope()), ..status };
-            self.save(&running.evaluator, Some(status), time).await;
+            Box::pin(self.save(&running.evaluator, Some(status), time)).await;
             (running.last, running.repeats) = (Some((time, hash)), false);
         }
     }
@@ -241,7 +251,7 @@ impl Held<'_> {
             RuleStatus { id: state.id(), seconds: state.duration.as_secs_f64(), error, remark }
         });
         let is_final =
-            self.queries.as_ref().is_some_and(|queries| queries.take_idle()) && evaluation.failures == 0;
+            self.queries.as_ref().is_some_and(|queries| queries.end_evaluation()) && evaluation.failures == 0;
         let (interval, plan) = (environment.interval, self.part.plan);
         Status { time, seconds, interval, rules: rules.collect(), plan, is_final, ..Status::default() }
     }

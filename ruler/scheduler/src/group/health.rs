@@ -145,7 +145,7 @@ impl Held<'_> {
             let alerts: Vec<_> =
                 Trouble::ALL.iter().filter_map(|t| Some((t.rule_id(), self.alert(*t, now)?))).collect();
             let wanted = self.wanted(alerts.iter().map(|(rule, alert)| (*rule, alert)));
-            let is_stored = self.save_alerts(wanted, None, now).await.is_none();
+            let is_stored = Box::pin(self.save_alerts(wanted, None, now)).await.is_none();
             // Many groups fail at once.
             tokio::time::sleep(Duration::from_secs(1)).await;
             if is_stored {

@@ -1,12 +1,14 @@
 //! The links from an alert to its queries.
 
 use sextant_alert::{Annotations, link_query};
-use sextant_rules::{QueryLanguage, Rule, language_name};
+use sextant_rules::{QueryLanguage, RuleId, language_name};
 
-use super::Held;
+use super::{Held, Names};
 
 impl Held<'_> {
-    pub(super) fn generator_url(&self, rule: &Rule) -> String {
+    /// `None` if the rule is not loaded.
+    pub(super) fn generator_url(&self, names: &Names, rule: RuleId) -> Option<String> {
+        let rule = names.rules.get(&rule).map(|(group, index)| &group.rules[*index])?;
         let expr: String = form_urlencoded::byte_serialize(rule.expr.trim().as_bytes()).collect();
         let mut url = format!("{}/graph?g0.expr={expr}&g0.tab=1", self.ruler.dependencies.external_url);
         if rule.language != QueryLanguage::PromQl {
@@ -15,7 +17,7 @@ impl Held<'_> {
         if self.ruler.multi_tenancy {
             url.extend(["&", &link_query(&self.id.tenant)]);
         }
-        url
+        Some(url)
     }
 
     /// Adds the tenant to the links of `graphLink` and `tableLink`. It is idempotent, as restored alerts need.

@@ -46,12 +46,10 @@ impl Held<'_> {
         if is_evaluated(&self.store().view(), self.id) {
             return Vec::new();
         }
-        let definition = {
-            let table = self.store().view();
-            keys::read(&table, &self.id.key(GROUP)).map(|stored: Definition| stored.resolved(&table))
-        };
+        let definition: Option<Definition> = keys::read(&self.store().view(), &self.id.key(GROUP));
         let scope = definition.as_ref().and_then(Definition::scope);
-        let Ok(group) = definition.map(|d| d.parse(self.id.source)).transpose() else { return Vec::new() };
+        let group = definition.map(|definition| self.ruler.catalog.parse(&definition, self.id.source));
+        let Ok(group) = group.transpose() else { return Vec::new() };
         let group = group.unwrap_or_default();
         let adopted = self.adoptable(&group, scope.as_ref());
         let copy = || {

@@ -47,7 +47,7 @@ impl Held<'_> {
         self.note_result(evaluator, unstored);
         let rules: BTreeSet<_> = evaluator.rules().map(|(_, state)| state.id()).collect();
         let mut names = self.names.lock();
-        names.generator_urls.retain(|rule, _| rules.contains(rule));
+        names.rules.retain(|rule, _| rules.contains(rule));
         names.heirs.clear();
     }
 
@@ -62,6 +62,7 @@ impl Held<'_> {
         let (owner, limit) = (self.owner(), self.ruler.limits.of(&self.id.tenant).max_alerting_state_bytes);
         let team = owner.teams().first().filter(|_| !alerts.is_empty()).map_or("", |name| name);
         let mut save = Save {
+            held: self,
             id: self.id,
             part: self.part,
             names,
@@ -128,6 +129,7 @@ impl Held<'_> {
 }
 
 struct Save<'a> {
+    held: &'a Held<'a>,
     id: &'a GroupId,
     part: &'a Part,
     names: Names,
@@ -255,7 +257,7 @@ impl Save<'_> {
             annotations: old.all_annotations(),
             starts_at,
             ends_at: self.time.max(starts_at),
-            generator_url: self.names.generator_url(old.rule),
+            generator_url: self.held.generator_url(&self.names, old.rule).unwrap_or_default(),
         };
         transaction.put(self.id.alert_key(ENDED, xxh3_64(&old.sent_labels)), ended.encode_to_vec());
     }
@@ -281,7 +283,7 @@ impl Save<'_> {
             annotations: alert.all_annotations(),
             value: None,
             rule_group: self.names.group.clone(),
-            generator_url: self.names.generator_url(alert.rule),
+            generator_url: self.held.generator_url(&self.names, alert.rule).unwrap_or_default(),
         }
     }
 

@@ -91,7 +91,8 @@ impl Held<'_> {
         let failing_since = if names.heartbeats.is_empty() { None } else { self.failing_since(table) };
         let notices = keys::scan(table, &prefix).filter_map(|(key, stored): (_, ActiveAlert)| {
             let labels = Labels::from_canonical(stored.sent_labels.clone()).ok().filter(|l| !l.is_empty())?;
-            let (starts_at, generator_url) = (stored.fired_at?, names.generator_url(stored.rule));
+            let starts_at = stored.fired_at?;
+            let generator_url = self.generator_url(&names, stored.rule).unwrap_or_default();
             let annotations = follows_annotations.then_some(&stored.annotations);
             let ends_at =
                 failing_since.filter(|_| names.heartbeats.contains(&stored.rule)).map(|at| at.max(starts_at));
@@ -194,7 +195,7 @@ impl Held<'_> {
         let (mut sent, mut backoff) = (Sent::default(), BACKOFF);
         while !self.stop.is_cancelled() {
             changes.mark_unchanged();
-            let result = self.round(&mut sent).await;
+            let result = Box::pin(self.round(&mut sent)).await;
             let wait = async {
                 if let Err(error) = result {
                     if backoff.is_first() {

@@ -16,7 +16,7 @@ use crate::{
 const HOUR: i64 = 3600;
 
 /// The rules that the generated clusters trigger. In one aligned group, their results do not depend on when a ruler runs them.
-fn rules(seconds: i64) -> RuleGroup {
+pub(super) fn rules(seconds: i64) -> RuleGroup {
     let rules = PACK.iter().flat_map(|group| {
         group.rules.iter().filter(|rule| {
             ["crash-loops", "nodes", "services", "outages"].contains(&&*group.name)
@@ -34,14 +34,14 @@ fn rules(seconds: i64) -> RuleGroup {
 }
 
 impl Node {
-    async fn store_builtin(&self, tenant: &TenantId, groups: Vec<RuleGroup>) {
+    pub(super) async fn store_builtin(&self, tenant: &TenantId, groups: Vec<RuleGroup>) {
         let namespace = Namespace { name: "builtin/all".into(), cluster: None, groups: Ok(groups) };
         self.catalog.replace(tenant, Source::Builtin, &[namespace], None).await.unwrap();
     }
 }
 
 impl World {
-    fn with_series(series: Series) -> Arc<Self> {
+    pub(super) fn with_series(series: Series) -> Arc<Self> {
         Arc::new(Self {
             clock: Clock::Simulated(START, Instant::now()),
             series: Some(series),
@@ -49,12 +49,12 @@ impl World {
         })
     }
 
-    async fn until(&self, second: i64) {
+    pub(super) async fn until(&self, second: i64) {
         tokio::time::sleep(Duration::from_millis((START + second * 1000 - self.clock.now()) as u64)).await;
     }
 
     /// As in a cluster, the planner cannot tell the writes of rules from others.
-    fn start_with_planner(self: &Arc<Self>, name: Option<&str>) -> Node {
+    pub(super) fn start_with_planner(self: &Arc<Self>, name: Option<&str>) -> Node {
         let mut node = self.start(name);
         let (world, ruler) = (self.clone(), node.ruler.clone());
         node.tasks.spawn(async move {
@@ -79,7 +79,7 @@ impl World {
     }
 
     /// Compares all samples, the history, the sent alerts and the API with a plain evaluation of `series`.
-    async fn assert_like_undivided(&self, group: RuleGroup, series: Series) {
+    pub(super) async fn assert_like_undivided(&self, group: RuleGroup, series: Series) {
         let (now, interval) = (self.clock.now(), group.interval.unwrap());
         let plain = Arc::new(Self { clock: self.clock, series: Some(series), ..Self::default() });
         let environment = Environment {
@@ -127,8 +127,8 @@ impl World {
                 .map(|alert| alert["value"].as_str().unwrap());
             assert!(
                 values
-                    .map(|value| value.parse::<f64>().unwrap())
-                    .eq(active.values().map(|alert| alert.value)),
+                    .map(|value| value.parse::<f64>().unwrap().to_string())
+                    .eq(active.values().map(|alert| alert.value.to_string())),
                 "{shown}"
             );
             firing.extend(active.values().filter_map(|alert| Some((alert.labels.clone(), alert.fired_at?))));
@@ -256,7 +256,8 @@ async fn a_tenant_that_sends_once_runs_only_the_rules_that_can_have_a_result() {
         }
         series
     };
-    let world = World::with_series(series());
+    // Each rule then makes its own query, which shows that it runs.
+    let world = World::with_series(Series { refuses_selects: true, ..series() });
     pass(1).await;
     let node = world.start_with_planner(None);
     node.store_builtin(&tenant(), vec![rules(10)]).await;

@@ -22,9 +22,13 @@ pub struct Series {
     pub has_recordings: AtomicBool,
     /// Of one selector.
     pub series_max: Option<usize>,
+    /// As for a tenant that is too large to be preloaded.
+    pub refuses_selects: bool,
+    /// When the series arrive that do so after their timestamps.
+    pub late: BTreeMap<Labels, i64>,
 }
 
-/// The samples that have arrived by a time.
+/// The samples that have arrived by a time. That is never after the time of a query, so that its result does not depend on when it runs.
 struct Arrived<'a>(&'a Series, i64);
 
 impl Series {
@@ -80,6 +84,12 @@ impl Series {
         self.arrivals.insert(time);
     }
 
+    pub fn add_late(&mut self, series: &str, second: i64, arrival: i64) {
+        self.add(series, second, 0);
+        self.late.insert(parse_metric(series).unwrap(), START + arrival * 1000);
+        self.arrivals.insert(START + arrival * 1000);
+    }
+
     pub fn write(&self, request: WriteRequest) {
         self.has_recordings.store(true, SeqCst);
         let mut all = self.samples.lock();
@@ -94,7 +104,7 @@ impl Series {
 
     pub fn query(&self, query: InstantQuery<'_>, now: i64) -> Result<Vec<InstantSample>, QueryFailure> {
         let plan = plan(&parse_expr(query.text).unwrap(), &EvalParams::instant(query.time)).unwrap();
-        let result = evaluate(&plan, &Arrived(self, now), &EvalContext::new(1 << 24))
+        let result = evaluate(&plan, &Arrived(self, now.min(query.time)), &EvalContext::new(1 << 24))
             .map_err(|error| QueryFailure { class: ErrorClass::Unprocessable, message: error.to_string() })?;
         let samples = result.series().into_iter().map(|series| {
             let Cell::Float(value) = series.points[0].1 else { panic!("a histogram") };
@@ -102,17 +112,28 @@ impl Series {
         });
         Ok(samples.collect())
     }
-}
 
-impl SeriesProvider for Arrived<'_> {
-    fn select(&self, select: &Select) -> Result<SeriesSet, EvalError> {
-        let (all, mut set) = (self.0.samples.lock(), SeriesSet::new());
-        let (names, others): (Vec<_>, Vec<_>) = select.matchers.iter().partition(|m| m.name == METRIC_NAME);
+    pub fn query_range(&self, text: &str, steps: Steps, now: i64) -> Vec<RangeSeries> {
+        let params = EvalParams::range(steps.first, steps.last, steps.interval);
+        let plan = plan(&parse_expr(text).unwrap(), &params).unwrap();
+        let result = evaluate(&plan, &Arrived(self, now), &EvalContext::new(1 << 24)).unwrap();
+        let float =
+            |(time, cell)| if let Cell::Float(value) = cell { (time, value) } else { panic!("a histogram") };
+        let all = result.series().into_iter();
+        all.map(|series| (series.labels, series.points.into_iter().map(float).collect())).collect()
+    }
+
+    /// The samples in a range that have arrived by a time.
+    pub fn select(&self, matchers: &[Matcher], range: &RangeInclusive<i64>, arrived_by: i64) -> SeriesSet {
+        let (all, mut set) = (self.samples.lock(), SeriesSet::new());
+        let (names, others): (Vec<_>, Vec<_>) = matchers.iter().partition(|m| m.name == METRIC_NAME);
         let metrics = all.iter().filter(|(name, _)| names.iter().all(|m| m.matches(name)));
         for (labels, samples) in metrics.flat_map(|(_, series)| series) {
-            if others.iter().rev().all(|m| m.matches(labels.get(&m.name).unwrap_or(""))) {
+            if others.iter().rev().all(|m| m.matches(labels.get(&m.name).unwrap_or("")))
+                && self.late.get(labels).is_none_or(|arrival| *arrival <= arrived_by)
+            {
                 let inside =
-                    samples.range(select.start_ms..).take_while(|(t, _)| **t <= select.end_ms.min(self.1));
+                    samples.range(range.start()..).take_while(|(t, _)| **t <= arrived_by.min(*range.end()));
                 let (t, v) = inside.map(|(t, bits)| (*t, f64::from_bits(*bits))).unzip();
                 let part = SeriesBuf { t, v, ..SeriesBuf::default() };
                 if !part.is_empty() {
@@ -120,6 +141,13 @@ impl SeriesProvider for Arrived<'_> {
                 }
             }
         }
+        set
+    }
+}
+
+impl SeriesProvider for Arrived<'_> {
+    fn select(&self, select: &Select) -> Result<SeriesSet, EvalError> {
+        let set = self.0.select(&select.matchers, &(select.start_ms..=select.end_ms), self.1);
         match self.0.series_max {
             Some(max) if set.len() > max => Err(EvalError::Source("too many series".to_owned())),
             _ => Ok(set),
