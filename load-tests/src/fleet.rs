@@ -68,7 +68,7 @@ pub struct Args {
     /// The sextant binary. Defaults to the one next to this executable.
     #[arg(long)]
     sextant: Option<PathBuf>,
-    /// The sextant binary with which `commits` compares.
+    /// The sextant binary with which `commits` and `silent` compare.
     #[arg(long)]
     baseline: Option<PathBuf>,
     /// The xtask binary. Defaults to the one next to this executable.
@@ -99,7 +99,7 @@ enum Measurement {
     Queries,
     /// One tenant's block commits on six ingesters, against `--baseline`.
     Commits,
-    /// An idle backend with silent tenants, against one without.
+    /// An idle backend with silent tenants, against one without, or against `--baseline`.
     Silent,
 }
 
@@ -114,7 +114,10 @@ pub fn run(args: &Args) -> Result<()> {
         !wants(Measurement::Clusters) || args.clusters.is_multiple_of(10),
         "`clusters` needs --clusters to be a multiple of 10"
     );
-    ensure!(wants(Measurement::Commits) || args.baseline.is_none(), "only `commits` uses --baseline");
+    ensure!(
+        wants(Measurement::Commits) || wants(Measurement::Silent) || args.baseline.is_none(),
+        "only `commits` and `silent` use --baseline"
+    );
     let baseline = args.baseline.as_deref().map(|path| beside(Some(path), "sextant")).transpose()?;
     let base = Setup {
         binary: beside(args.sextant.as_deref(), "sextant")?,
@@ -161,6 +164,8 @@ impl Bench<'_> {
                     self.report.compare(&format!("twice the {role}s: cores of the busiest"), &runs, |run| {
                         run.of(&[role]).map(|p| p.cores).fold(0.0, f64::max)
                     });
+                    let name = format!("twice the {role}s: cores of all");
+                    self.report.compare(&name, &runs, |run| run.sum(&[role], |p| p.cores));
                 }
             }
             Measurement::Clusters => {
@@ -197,9 +202,21 @@ impl Bench<'_> {
             Measurement::Silent => {
                 let silent = self.args.silent.unwrap_or(SILENT_DEFAULT);
                 let idle = |silent| Setup { clusters: 0, tenants: 0, silent, ..base.clone() };
-                let runs = [self.run(idle(0))?, self.run(idle(silent))?];
-                let name = |figure| format!("{silent} silent tenants: {figure}");
+                let (reference, against) = match self.baseline.clone() {
+                    Some(binary) => (Setup { binary, ..idle(silent) }, "the baseline"),
+                    None => (idle(0), "none"),
+                };
+                let runs = [self.run(reference)?, self.run(idle(silent))?];
+                let name = |figure| format!("{silent} silent tenants against {against}: {figure}");
                 self.report.compare(&name("cores"), &runs, |run| run.sum(&ROLES, |p| p.cores));
+                self.report
+                    .compare(&name("the rulers' peak MiB"), &runs, |run| run.sum(&["ruler"], |p| p.peak_mib));
+                self.report.compare(&name("the rulers' anonymous MiB"), &runs, |run| {
+                    run.sum(&["ruler"], |p| p.anonymous_mib)
+                });
+                self.report.compare(&name("missed evaluations a second"), &runs, |run| {
+                    run.sum(&["ruler"], |p| p.rate("ruler_iterations_missed_total"))
+                });
                 self.report.compare(&name("store requests a second"), &runs, |run| {
                     run.sum(&ROLES, |p| p.store_requests().iter().sum())
                 });
