@@ -6,6 +6,7 @@ mod index;
 mod mask;
 mod merge;
 mod open;
+mod opening;
 mod packed;
 mod ranges;
 mod reach;

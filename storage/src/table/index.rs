@@ -34,6 +34,8 @@ use crate::{
 const HEADER_SHARE: u64 = 64;
 /// The first read takes at least this much, which saves a round trip for the traces of about two million spans.
 const FIRST_BYTES: u64 = 512 << 10;
+/// If traces have about 20 spans, this many spans take a byte of their postings.
+const SPANS_PER_TRACE_BYTE: u64 = 4;
 /// How many id indexes a lookup reads at once.
 const ID_INDEXES_AT_ONCE: usize = 64;
 
@@ -51,9 +53,9 @@ pub struct SpanIndex {
     stats: Arc<ReadStats>,
 }
 
-async fn load(objects: &Objects, keep: Keep, stats: &ReadStats) -> Result<Opened> {
+async fn load(objects: &Objects, first_bytes: u64, keep: Keep, stats: &ReadStats) -> Result<Opened> {
     let size = objects.size(INDEX)?;
-    let guess = 0..(size / HEADER_SHARE).next_multiple_of(CHUNK_BYTES as u64).max(FIRST_BYTES).min(size);
+    let guess = 0..(size / HEADER_SHARE).max(first_bytes).next_multiple_of(CHUNK_BYTES as u64).min(size);
     let _held = objects.start(INDEX, std::slice::from_ref(&guess), stats);
     let sums = objects.checksums(stats).await?;
     let mut start = objects.range(INDEX, &sums, guess, keep, stats).await?;
@@ -70,6 +72,15 @@ async fn load(objects: &Objects, keep: Keep, stats: &ReadStats) -> Result<Opened
 impl SpanIndex {
     /// Returns `None` if the block has no index.
     pub(crate) async fn open(objects: Objects, keep: Keep, stats: Arc<ReadStats>) -> Result<Option<Self>> {
+        Self::open_reading(objects, FIRST_BYTES, keep, stats).await
+    }
+
+    async fn open_reading(
+        objects: Objects,
+        first_bytes: u64,
+        keep: Keep,
+        stats: Arc<ReadStats>,
+    ) -> Result<Option<Self>> {
         if !objects.has(INDEX) {
             return Ok(None);
         }
@@ -77,7 +88,7 @@ impl SpanIndex {
         let opened: Arc<Opened> = match objects.cache().parsed(&key) {
             Some(opened) => opened,
             None => {
-                let opened = Arc::new(Box::pin(load(&objects, keep, &stats)).await?);
+                let opened = Arc::new(Box::pin(load(&objects, first_bytes, keep, &stats)).await?);
                 let sums: usize = opened.sums.objects.values().map(|sums| size_of_val(&*sums.chunks)).sum();
                 objects.cache().put_parsed(key, opened.clone(), opened.header.memory() + sums);
                 opened
@@ -189,6 +200,16 @@ impl TableView {
     #[compile_once]
     pub async fn span_index(&self, block: &BlockMeta) -> Result<Option<SpanIndex>> {
         SpanIndex::open(self.objects(block), Keep::Everywhere, self.stats.clone()).await
+    }
+
+    /// Like [`Self::span_index`], for a scan that starts with terms or times. Of a large index, it reads ahead only what the
+    /// traces probably take, since the scan may never look up any.
+    #[compile_once]
+    pub async fn span_index_for_scan(&self, block: &BlockMeta) -> Result<Option<SpanIndex>> {
+        let is_large = block.objects.get(INDEX).is_some_and(|index| index.size > FIRST_BYTES);
+        let first_bytes =
+            if is_large { FIRST_BYTES.min(block.samples / SPANS_PER_TRACE_BYTE) } else { FIRST_BYTES };
+        SpanIndex::open_reading(self.objects(block), first_bytes, Keep::Everywhere, self.stats.clone()).await
     }
 
     /// Whether the cache has what a lookup reads first of a block.

@@ -20,10 +20,13 @@ use parquet::{
 use sextant_compile_once::compile_once;
 use sextant_tables::{Filter, Keys, Layout, Selection, Table};
 
-use super::{RESIDUAL_KEYS_KEY, ROW_BYTES_KEY, VERSION, VERSION_KEY, invalid, snapshot::parquet_object};
+use super::{
+    RESIDUAL_KEYS_KEY, ROW_BYTES_KEY, VERSION, VERSION_KEY, invalid, opening, snapshot::parquet_object,
+};
 use crate::{
     BlockMeta, Checksums, ReadStats, Result, StorageError, Tombstone,
     block::{CacheKey, Keep, Objects, fetch::SparseObject, footer_with},
+    names::OPENING,
 };
 
 /// What is cached about a block.
@@ -66,9 +69,14 @@ pub struct RowGroupRead {
 async fn load(objects: &Objects, table: Table, stats: &ReadStats) -> Result<Opened> {
     let name = parquet_object(table, objects.meta());
     let corrupt = |reason: &dyn std::fmt::Display| objects.nonsense(name, reason.to_string());
-    let _held = objects.start_footer(name, stats);
-    let sums = objects.checksums(stats).await?;
-    let footer = footer_with(objects, &sums, name, PageIndexPolicy::Optional, stats).await?;
+    let _held = (!objects.has(OPENING)).then(|| objects.start_footer(name, stats));
+    let (sums, footer) = if objects.has(OPENING) {
+        futures::try_join!(objects.checksums(stats), opening::read(objects, stats))?
+    } else {
+        let sums = objects.checksums(stats).await?;
+        let footer = footer_with(objects, &sums, name, PageIndexPolicy::Optional, stats).await?;
+        (sums, footer)
+    };
     let file = footer.file_metadata();
     let entry = |key| {
         let found = file.key_value_metadata().and_then(|all| all.iter().find(|entry| entry.key == key));

@@ -2,10 +2,12 @@
 //!
 //! Each row group is sorted and indexed on its own, so a merge can copy it. No two rows of a block are equal.
 
+mod clusters;
 mod dictionary;
 mod duplicates;
 mod group;
 mod merge;
+mod rewrite;
 #[cfg(test)]
 mod tests;
 mod words;

@@ -87,7 +87,11 @@ impl Running {
         tokio::task::consume_budget().await;
         let (view, selection) = self.data.view(unit.view, &self.scan.selection);
         let Some(block) = self.data.block(unit) else { return Ok(vec![unit.into()]) };
-        let Some(index) = view.span_index(block).await? else { return Ok(vec![unit.into()]) };
+        let index = match self.traces {
+            Some(_) => view.span_index(block).await?,
+            None => view.span_index_for_scan(block).await?,
+        };
+        let Some(index) = index else { return Ok(vec![unit.into()]) };
         let is_selected = |page: &SpanPage| unit.has_group(page.group) && selection.overlaps(&page.start);
         if !index.pages().iter().any(is_selected) {
             return Ok(Vec::new());

@@ -2,6 +2,7 @@
 
 mod extents;
 mod joins;
+mod layouts;
 mod limits;
 mod pruning;
 mod scopes;

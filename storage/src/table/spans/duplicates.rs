@@ -8,7 +8,7 @@ use futures::TryStreamExt;
 use hashbrown::HashSet;
 use sextant_tables::{ArrowError, Column, Selection, row_hashes, spans};
 
-use super::merge::InputGroup;
+use super::merge::{BATCH_BYTES, InputGroup};
 use crate::{Result, table::invalid};
 
 /// The keys that are compared at once, which take 24 MB. More take several passes.
@@ -38,7 +38,7 @@ impl Duplicates {
             // Keys as bytes, so that no padding follows their group.
             let mut keys = Vec::<([u8; 8], u32)>::with_capacity(rows / passes + rows / 64);
             for &group in &compared {
-                let mut batches = pin!(groups[group].read(&columns, selection));
+                let mut batches = pin!(groups[group].read(&columns, selection, BATCH_BYTES));
                 while let Some(batch) = batches.try_next().await? {
                     let hashes =
                         row_hashes(&batch, &all).map_err(invalid)?.into_iter().map(|hash| hash as u64);

@@ -1,20 +1,29 @@
-//! Merges span blocks. A row group is copied with its index entries, unless it is small, has no index, or may have rows to drop.
+//! Merges span blocks. A row group is copied with its index entries, unless it is small, is shared by quiet clusters, has no index,
+//! or may have rows to drop.
 //!
-//! The output is uploaded while it is written, so only its index and the rows of one group are in memory.
+//! The output is uploaded while it is written, so only its index, one of its row groups and one of each input are in memory.
 
 use std::{ops::RangeInclusive, sync::Arc};
 
 use arrow_array::RecordBatch;
-use futures::{StreamExt, TryStreamExt, stream::BoxStream};
+use futures::{
+    StreamExt, TryStreamExt,
+    stream::{self, BoxStream},
+};
 use object_store::ObjectStore;
 use sextant_model::TenantId;
 use sextant_proto::fault;
-use sextant_tables::{Column, Selection, batch_bytes, spans};
+use sextant_tables::{
+    Column, Selection,
+    spans::{self, column},
+};
 
 use super::{
     GROUP_BYTES, GROUP_ROWS,
+    clusters::{ClusterKey, cluster_keys, key_runs},
     duplicates::Duplicates,
-    write::{Promoted, SpanWriter, promoted},
+    rewrite::{plan_sections, rewrite},
+    write::{Promoted, promoted},
 };
 use crate::{
     BlockFiles, BlockId, Result, RowGroupRead, SpanIndex, TableBlock, names, paths, table::invalid,
@@ -23,9 +32,11 @@ use crate::{
 
 /// A group below this fraction of a full one is joined with others.
 const SMALL_SHARE: usize = 4;
-/// The promoted columns that the copied groups may have together.
+/// The promoted columns that an output takes from its inputs.
 const COPIED_COLUMNS_MAX: usize = 256;
-const BATCH_BYTES: usize = 4 << 20;
+pub(super) const BATCH_BYTES: usize = 4 << 20;
+/// How many groups have their column `cluster` read at once.
+const SURVEYS_AT_ONCE: usize = 8;
 
 /// A row group of an input.
 pub(super) struct InputGroup<'a> {
@@ -35,13 +46,25 @@ pub(super) struct InputGroup<'a> {
     index: usize,
     pub rows: usize,
     pub time: RangeInclusive<i64>,
+    /// The kept rows of each cluster, if the group is sorted by cluster. Those of earlier releases may not be.
+    pub clusters: Option<Vec<(ClusterKey, usize)>>,
     pub is_copied: bool,
 }
 
 impl InputGroup<'_> {
-    pub fn read(&self, columns: &[Column], selection: &Selection) -> BoxStream<'static, Result<RecordBatch>> {
+    pub fn read(
+        &self,
+        columns: &[Column],
+        selection: &Selection,
+        batch_bytes: usize,
+    ) -> BoxStream<'static, Result<RecordBatch>> {
         let group = RowGroupRead { index: self.index, rows: None };
-        self.block.read_groups(vec![group], columns, selection, BATCH_BYTES).boxed()
+        self.block.read_groups(vec![group], columns, selection, batch_bytes).boxed()
+    }
+
+    /// Whether it has several clusters, one after the other.
+    pub fn is_shared(&self) -> bool {
+        self.clusters.as_ref().is_some_and(|clusters| clusters.len() > 1)
     }
 }
 
@@ -62,14 +85,25 @@ pub(crate) async fn merge_spans(
         groups.extend(groups_of(input, block, index.as_ref(), kept));
         indexes.push(index);
     }
+    survey_clusters(&mut groups, kept).await?;
     let duplicates = Duplicates::find(&mut groups, kept).await?;
-    let columns = copied_columns(&mut groups);
+    let mut columns = copied_columns(&mut groups);
     let (copied, rest): (Vec<_>, Vec<_>) = groups.into_iter().partition(|group| group.is_copied);
+    // The planner allows memory for one open group of each input.
+    let section_ends = plan_sections(&rest, blocks.len());
+    if section_ends.len() > 1 {
+        // The first rows would only show the attributes of their own clusters.
+        for (name, field) in blocks.iter().flat_map(|block| promoted(block.layout())) {
+            if columns.len() < COPIED_COLUMNS_MAX {
+                columns.insert(name, field);
+            }
+        }
+    }
 
     let id = BlockId::generate();
     let mut upload =
         StreamingUpload::new(store.clone(), paths::object(tenant, spans::table().name(), id, names::ROWS));
-    let mut writer = Box::pin(rewrite(&rest, kept, duplicates, columns, &mut upload)).await?;
+    let mut writer = Box::pin(rewrite(&rest, &section_ends, kept, duplicates, columns, &mut upload)).await?;
     for own in Vec::from_iter(copied.chunk_by(|a, b| a.input == b.input)) {
         let index = indexes[own[0].input].as_ref().ok_or_else(|| invalid("a copied block has no index"))?;
         let mut numbers = vec![None; index.pages().len()];
@@ -115,10 +149,33 @@ fn groups_of<'a>(
             index: group,
             rows,
             time: time.unwrap_or_else(|| block.meta().time_ns()),
+            clusters: None,
             is_copied,
         }
     };
     (0..block.footer().num_row_groups()).map(describe).filter(|group| kept.overlaps(&group.time)).collect()
+}
+
+/// Finds the clusters of each group. Shared groups are not copied, so that the rows of each cluster come together.
+async fn survey_clusters(groups: &mut [InputGroup<'_>], kept: &Selection) -> Result<()> {
+    let read = |group: &InputGroup<'_>| group.read(&[Column::Stored(column::CLUSTER)], kept, BATCH_BYTES);
+    let surveys = Vec::from_iter(groups.iter().map(read).map(sorted_clusters));
+    let found: Vec<_> = stream::iter(surveys).buffered(SURVEYS_AT_ONCE).try_collect().await?;
+    for (group, clusters) in groups.iter_mut().zip(found) {
+        group.clusters = clusters;
+        group.is_copied &= !group.is_shared();
+    }
+    Ok(())
+}
+
+async fn sorted_clusters(
+    mut batches: BoxStream<'static, Result<RecordBatch>>,
+) -> Result<Option<Vec<(ClusterKey, usize)>>> {
+    let mut keys = Vec::new();
+    while let Some(batch) = batches.try_next().await? {
+        keys.extend(cluster_keys(batch.column(0)));
+    }
+    Ok(keys.is_sorted().then(|| key_runs(&keys).collect()))
 }
 
 /// The promoted columns of the groups that are copied. Those of a block that would add too many are rewritten instead.
@@ -135,37 +192,4 @@ fn copied_columns(groups: &mut [InputGroup<'_>]) -> Promoted {
         }
     }
     columns
-}
-
-/// Starts the output with the rows of `groups`, the first of which may add to its promoted columns.
-async fn rewrite(
-    groups: &[InputGroup<'_>],
-    kept: &Selection,
-    mut duplicates: Duplicates,
-    columns: Promoted,
-    upload: &mut StreamingUpload,
-) -> Result<SpanWriter> {
-    let write = |writer: Option<SpanWriter>, batches: Vec<RecordBatch>| {
-        let columns = columns.clone();
-        tokio::task::spawn_blocking(move || {
-            let mut writer = writer.map_or_else(|| SpanWriter::new(columns, &batches), Ok)?;
-            writer.write(&batches).map(|()| writer)
-        })
-    };
-    let stored = Vec::from_iter((0..spans::table().stored.fields().len()).map(Column::Stored));
-    let (mut writer, mut pending, mut rows, mut bytes) = (None, Vec::new(), 0, 0);
-    for group in groups {
-        let mut batches = group.read(&stored, kept);
-        while let Some(batch) = batches.try_next().await? {
-            let batch = duplicates.remove(batch).map_err(invalid)?;
-            if rows + batch.num_rows() > GROUP_ROWS || bytes >= GROUP_BYTES {
-                let written = write(writer.take(), std::mem::take(&mut pending)).await.map_err(invalid)??;
-                writer.insert(written).drain(upload).await?;
-                (rows, bytes) = (0, 0);
-            }
-            (rows, bytes) = (rows + batch.num_rows(), bytes + batch_bytes(&batch));
-            pending.push(batch);
-        }
-    }
-    write(writer, pending).await.map_err(invalid)?
 }

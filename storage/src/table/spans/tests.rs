@@ -1,5 +1,7 @@
 //! Span blocks keep their rows, and their indexes miss none, through flushes, merges and crashes.
 
+mod layout;
+
 use std::{ops::Range, path::Path, process::Command, sync::Arc};
 
 use arrow_array::{RecordBatch, cast::AsArray};
@@ -68,7 +70,10 @@ impl Bucket {
         let batches = vec![rows.clone()];
         let files =
             if has_index { write_span_block(&batches) } else { write_table_block(spans::table(), batches) };
-        let files = files.unwrap().unwrap();
+        self.commit(files.unwrap().unwrap()).await;
+    }
+
+    async fn commit(&self, files: BlockFiles) {
         upload_block(self.manifests.store(), &self.tenant, &files).await.unwrap();
         let add = |m: &Manifest| m.with_flush(ShardId(0), m.version + 1, std::slice::from_ref(&files.meta));
         self.manifests.commit(&self.tenant, add).await.unwrap();

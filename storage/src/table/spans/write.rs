@@ -29,6 +29,7 @@ use zstd::bulk::Compressor;
 
 use super::{
     GROUP_BYTES, GROUP_ROWS,
+    clusters::{cluster_keys, key_runs, section_ends},
     dictionary::{Chunk, DictionaryColumn},
     group::Group,
 };
@@ -36,14 +37,14 @@ use crate::{
     BlockFiles, BlockId, Result, TableBlock, names,
     table::{
         index::IndexBuilder,
-        invalid,
+        invalid, opening,
         packed::interleave,
         write::{PAGE_ROWS, SAMPLE_ROWS, ZSTD_LEVEL, encodings, footer_entries},
     },
     upload::StreamingUpload,
 };
 
-/// Spans are first sorted by their start without this many bits, which is 4.3 s. Few traces cross such a boundary.
+/// A cluster's spans are first sorted by their start without this many bits, which is 4.3 s. Few traces cross such a boundary.
 const TIME_BUCKET_BITS: u32 = 32;
 /// The sample that chooses the promoted attributes consists of slices of this many rows.
 const SLICE_ROWS: usize = 64;
@@ -59,15 +60,16 @@ pub fn write_span_block(batches: &[RecordBatch]) -> Result<Option<BlockFiles>> {
     if writer.index.pages.is_empty() {
         return Ok(None);
     }
-    let (rows, index) = writer.close()?;
+    let Closed { rows, opening, index } = writer.close()?;
     Ok(Some(files(index, |index| {
-        BlockFiles::new(spans::table().name(), BlockId::generate(), 0, vec![(names::ROWS, rows), index])
+        let objects = [(names::ROWS, rows), index].into_iter().chain(opening).collect();
+        BlockFiles::new(spans::table().name(), BlockId::generate(), 0, objects)
     })))
 }
 
 /// The block of an id index. Its empty table makes it a block like any other to those who read the bucket.
 pub(crate) fn id_index_files(index: IndexBuilder) -> Result<BlockFiles> {
-    let (rows, _) = SpanWriter::new(Promoted::new(), &[])?.close()?;
+    let rows = SpanWriter::new(Promoted::new(), &[])?.close()?.rows;
     let objects = vec![(names::ROWS, rows), (names::INDEX, index.finish())];
     Ok(BlockFiles::new(spans::table().name(), BlockId::generate(), 0, objects))
 }
@@ -117,6 +119,14 @@ pub(super) struct SpanWriter {
     zstd: Compressor<'static>,
 }
 
+/// What a [`SpanWriter`] leaves.
+struct Closed {
+    /// The part of the file that is not uploaded yet.
+    rows: Bytes,
+    opening: Option<(&'static str, Bytes)>,
+    index: IndexBuilder,
+}
+
 impl SpanWriter {
     /// The block has the given columns, and also promotes the attributes that are frequent in `batches`.
     pub fn new(mut columns: Promoted, batches: &[RecordBatch]) -> Result<Self> {
@@ -141,19 +151,40 @@ impl SpanWriter {
         })
     }
 
-    /// Sorts rows, drops their duplicates, and adds them as row groups of about equal size.
+    /// Sorts rows, drops their duplicates, and adds them as row groups.
     pub fn write(&mut self, batches: &[RecordBatch]) -> Result<()> {
         let mut places = sorted_rows(spans::table(), batches).map_err(invalid)?;
         let times =
             batches.iter().map(|batch| batch.column(column::TIME).as_primitive::<TimestampNanosecondType>());
         let times = Vec::from_iter(times);
-        places.sort_by_cached_key(|&(batch, row)| (times[batch].value(row) >> TIME_BUCKET_BITS) as i32);
+        let clusters =
+            Vec::from_iter(batches.iter().map(|batch| cluster_keys(batch.column(column::CLUSTER))));
+        places.sort_by_cached_key(|&(batch, row)| {
+            (clusters[batch][row], (times[batch].value(row) >> TIME_BUCKET_BITS) as i32)
+        });
+        let keys = Vec::from_iter(places.iter().map(|&(batch, row)| clusters[batch][row]));
         let sizes = Vec::from_iter(batches.iter().map(row_sizes));
         let sizes = Vec::from_iter(places.iter().map(|&(batch, row)| sizes[batch][row]));
+        let mut start = 0;
+        for last in section_ends(key_runs(&keys)) {
+            let end = keys.partition_point(|key| *key <= last);
+            self.write_section(batches, &places[start..end], &sizes[start..end])?;
+            start = end;
+        }
+        Ok(())
+    }
+
+    /// Adds sorted rows as row groups of about equal size.
+    pub fn write_section(
+        &mut self,
+        batches: &[RecordBatch],
+        places: &[(usize, usize)],
+        sizes: &[usize],
+    ) -> Result<()> {
         let bytes: usize = sizes.iter().sum();
         self.decoded_bytes += bytes;
         let groups = places.len().div_ceil(GROUP_ROWS).max(bytes / GROUP_BYTES).max(1);
-        for rows in cut(&sizes, places.len().div_ceil(groups).next_multiple_of(PAGE_ROWS), 2 * GROUP_BYTES) {
+        for rows in cut(sizes, places.len().div_ceil(groups).next_multiple_of(PAGE_ROWS), 2 * GROUP_BYTES) {
             self.write_group(batches, &places[rows.clone()], &sizes[rows]).map_err(invalid)?;
         }
         Ok(())
@@ -220,17 +251,17 @@ impl SpanWriter {
 
     /// Completes the block whose rows go to `upload`.
     pub async fn finish(self, id: BlockId, level: u8, upload: StreamingUpload) -> Result<BlockFiles> {
-        let (rest, index) = self.close()?;
+        let Closed { rows: rest, opening, index } = self.close()?;
         let uploaded = upload.finish(rest.clone()).await?.map(|object| (names::ROWS, object));
         let rows = uploaded.is_none().then_some((names::ROWS, rest));
         let assemble = move |index| {
-            let objects = rows.into_iter().chain([index]).collect();
+            let objects = rows.into_iter().chain([index]).chain(opening).collect();
             BlockFiles::with_uploaded(spans::table().name(), id, level, objects, uploaded)
         };
         tokio::task::spawn_blocking(|| files(index, assemble)).await.map_err(invalid)
     }
 
-    fn close(mut self) -> Result<(Bytes, IndexBuilder)> {
+    fn close(mut self) -> Result<Closed> {
         let name = spans::table().stored.field(column::ATTRIBUTES).name().clone();
         let keys =
             ResidualKeys::from_iter(self.residual_keys.is_complete().then_some((name, self.residual_keys.0)));
@@ -238,7 +269,11 @@ impl SpanWriter {
         for entry in footer_entries(&keys, self.decoded_bytes / rows.max(1))? {
             self.file.append_key_value_metadata(entry);
         }
-        Ok((self.file.into_inner().map_err(invalid)?.into(), self.index))
+        let footer_start = self.file.bytes_written();
+        self.file.finish().map_err(invalid)?;
+        let footer_bytes = self.file.bytes_written() - footer_start;
+        let rows = Bytes::from(std::mem::take(self.file.inner_mut()));
+        Ok(Closed { opening: opening::encode(&rows[rows.len() - footer_bytes..])?, rows, index: self.index })
     }
 }
 
