@@ -102,7 +102,7 @@ impl ProfileQuery {
         .collect()
     }
 
-    /// The columns by which blocks are sorted that can have only one value, with that value.
+    /// The columns by which blocks are pruned that can have only one value, with that value.
     pub fn fixed_columns(&self) -> Vec<(usize, &str)> {
         let [selector, others @ ..] = &self.selectors[..] else { return Vec::new() };
         let is_in_all = |a: &Matcher| {
@@ -114,6 +114,11 @@ impl ProfileQuery {
         let columns = fixed.filter_map(|matcher| match matcher.name.as_str() {
             PROFILE_TYPE => Some((column::PROFILE_TYPE, matcher.value.as_str())),
             "service_name" => Some((column::SERVICE_NAME, matcher.value.as_str())),
+            // A row without the plain label may have its place under another name.
+            _ if matcher.value.is_empty() => None,
+            "cluster" => Some((column::CLUSTER, matcher.value.as_str())),
+            "namespace" => Some((column::NAMESPACE, matcher.value.as_str())),
+            "pod" => Some((column::POD, matcher.value.as_str())),
             _ => None,
         });
         columns.collect()

@@ -1,4 +1,4 @@
-//! What Parquet's statistics say about the values of a row group.
+//! What Parquet's statistics and Bloom filters say about the values of a row group.
 
 use std::ops::RangeInclusive;
 
@@ -17,14 +17,18 @@ impl TableBlock {
         (input..schema.num_columns()).find(|&leaf| schema.get_column_root_idx(leaf) == input)
     }
 
-    /// The pages in which a column may have a text. `None` if they have no bounds.
+    /// The pages in which a column may have a text. `None` is all.
     pub fn rows_with_text(&self, group: usize, column: &Column, text: &str) -> Option<RowSelection> {
         let (footer, leaf) = (self.footer(), self.leaf(self.layout.plain(column)?)?);
+        let rows = footer.row_group(group).num_rows();
+        let blooms = self.opened.place_blooms.iter().find(|(own, _)| *own == leaf);
+        if blooms.is_some_and(|(_, blooms)| !blooms[group].check(text.as_bytes())) {
+            return Some(RowSelection::from_consecutive_ranges(std::iter::empty(), rows as usize));
+        }
         let ColumnIndexMetaData::BYTE_ARRAY(bounds) = footer.column_index()?.get(group)?.get(leaf)? else {
             return None;
         };
         let pages = footer.offset_index()?.get(group)?.get(leaf)?.page_locations();
-        let rows = footer.row_group(group).num_rows();
         let wanted = (0..pages.len()).filter_map(|page| {
             let end = pages.get(page + 1).map_or(rows, |next| next.first_row_index);
             (bounds.min_value(page)?..=bounds.max_value(page)?)

@@ -13,7 +13,7 @@ use parquet::{
     },
     bloom_filter::Sbbf,
     file::{
-        metadata::{PageIndexPolicy, ParquetMetaData},
+        metadata::{PageIndexPolicy, ParquetMetaData, RowGroupMetaData},
         page_index::column_index::ColumnIndexMetaData,
     },
 };
@@ -22,6 +22,7 @@ use sextant_tables::{Filter, Keys, Layout, Selection, Table};
 
 use super::{
     RESIDUAL_KEYS_KEY, ROW_BYTES_KEY, VERSION, VERSION_KEY, invalid, opening, snapshot::parquet_object,
+    write::filtered_places,
 };
 use crate::{
     BlockMeta, Checksums, ReadStats, Result, StorageError, Tombstone,
@@ -38,6 +39,8 @@ pub(super) struct Opened {
     layout: Arc<Layout>,
     /// The lookup key's index among the Parquet leaves, and its filter for each row group.
     blooms: Option<(usize, Vec<Sbbf>)>,
+    /// The same for each of the [`filtered_places`].
+    pub(super) place_blooms: Vec<(usize, Vec<Sbbf>)>,
     /// The average size of a decoded row.
     row_bytes: usize,
 }
@@ -93,25 +96,44 @@ async fn load(objects: &Objects, table: Table, stats: &ReadStats) -> Result<Open
     let layout = Arc::new(Layout::of_file(table, &schema, residual_keys));
     let row_bytes = entry(ROW_BYTES_KEY).parse().map_err(|e| corrupt(&e))?;
 
-    let is_key = |leaf: &Arc<parquet::schema::types::ColumnDescriptor>| {
-        table.spec.lookup_key.is_some_and(|key| leaf.path().parts() == [key])
+    let blooms = match table.spec.lookup_key {
+        Some(key) => load_blooms(objects, name, &sums, &footer, key, stats).await?,
+        None => None,
     };
-    let mut blooms = None;
-    if let Some(leaf) = file.schema_descr().columns().iter().position(is_key) {
-        let range = |group: &parquet::file::metadata::RowGroupMetaData| {
-            let start = u64::try_from(group.column(leaf).bloom_filter_offset()?).ok()?;
-            Some(start..start + u64::try_from(group.column(leaf).bloom_filter_length()?).ok()?)
-        };
-        if let Some(ranges) = footer.row_groups().iter().map(range).collect::<Option<Vec<_>>>() {
-            let read = objects.ranges(name, &sums, &ranges, Keep::OnDisk, stats).await?;
-            let parse =
-                |range| Sbbf::from_bytes(&read.get(range).unwrap_or_default()).map_err(|e| corrupt(&e));
-            blooms = Some((leaf, ranges.into_iter().map(parse).collect::<Result<_>>()?));
-        }
+    let mut place_blooms = Vec::new();
+    for &index in filtered_places(table) {
+        let column = table.stored.field(index).name();
+        place_blooms.extend(load_blooms(objects, name, &sums, &footer, column, stats).await?);
     }
     let options = ArrowReaderOptions::new().with_schema(layout.schema().clone());
     let reader = ArrowReaderMetadata::try_new(footer.clone(), options).map_err(|e| corrupt(&e))?;
-    Ok(Opened { name, sums, reader, layout, blooms, row_bytes })
+    Ok(Opened { name, sums, reader, layout, blooms, place_blooms, row_bytes })
+}
+
+/// A column's index among the Parquet leaves, and its Bloom filter for each row group. `None` if a group lacks one.
+async fn load_blooms(
+    objects: &Objects,
+    name: &'static str,
+    sums: &Checksums,
+    footer: &ParquetMetaData,
+    column: &str,
+    stats: &ReadStats,
+) -> Result<Option<(usize, Vec<Sbbf>)>> {
+    let leaves = footer.file_metadata().schema_descr().columns();
+    let Some(leaf) = leaves.iter().position(|leaf| leaf.path().parts() == [column]) else { return Ok(None) };
+    let range = |group: &RowGroupMetaData| {
+        let start = u64::try_from(group.column(leaf).bloom_filter_offset()?).ok()?;
+        Some(start..start + u64::try_from(group.column(leaf).bloom_filter_length()?).ok()?)
+    };
+    let Some(ranges) = footer.row_groups().iter().map(range).collect::<Option<Vec<_>>>() else {
+        return Ok(None);
+    };
+    let read = objects.ranges(name, sums, &ranges, Keep::OnDisk, stats).await?;
+    let parse = |range| {
+        Sbbf::from_bytes(&read.get(range).unwrap_or_default())
+            .map_err(|e| objects.nonsense(name, e.to_string()))
+    };
+    Ok(Some((leaf, ranges.into_iter().map(parse).collect::<Result<_>>()?)))
 }
 
 impl BlockMeta {
@@ -134,8 +156,8 @@ impl TableBlock {
             Some(opened) => opened,
             None => {
                 let opened = Arc::new(Box::pin(load(&objects, table, &stats)).await?);
-                let blooms =
-                    opened.blooms.iter().flat_map(|(_, blooms)| blooms).map(|bloom| 32 * bloom.num_blocks());
+                let blooms = opened.blooms.iter().chain(&opened.place_blooms).flat_map(|(_, blooms)| blooms);
+                let blooms = blooms.map(|bloom| 32 * bloom.num_blocks());
                 let fields = 512 * opened.layout.schema().fields().len();
                 let bytes = opened.reader.metadata().memory_size() + blooms.sum::<usize>() + fields;
                 objects.cache().put_parsed(key, opened.clone(), bytes);

@@ -8,11 +8,11 @@ use parquet::{
     basic::{Compression, Encoding, ZstdLevel},
     file::{
         metadata::KeyValue,
-        properties::{EnabledStatistics, WriterProperties, WriterPropertiesBuilder},
+        properties::{BloomFilterPosition, EnabledStatistics, WriterProperties, WriterPropertiesBuilder},
     },
     schema::types::ColumnPath,
 };
-use sextant_tables::{Layout, ResidualKeys, Table, batch_bytes, sorted_batches};
+use sextant_tables::{Layout, ResidualKeys, Table, batch_bytes, profiles, sorted_batches};
 
 use super::{RESIDUAL_KEYS_KEY, ROW_BYTES_KEY, VERSION, VERSION_KEY, invalid, symbols};
 use crate::{BlockFiles, BlockId, Result, names};
@@ -28,6 +28,8 @@ pub(super) const SHARED_DICTIONARY_BYTES: usize = 16 << 20;
 const DICTIONARY_BYTES: usize = 256 << 10;
 /// Searches look up thousands of keys at once, so a false positive must be rare.
 const BLOOM_FALSE_POSITIVES: f64 = 1e-4;
+/// The filter of a place's column is sized for this many names, and shrinks if its row group has fewer.
+const PLACE_NAMES: u64 = 4096;
 pub(super) const ZSTD_LEVEL: i32 = 3;
 /// The first rows of a block choose its promoted attributes.
 pub(super) const SAMPLE_ROWS: usize = 16 << 10;
@@ -157,6 +159,12 @@ pub(super) fn encodings(
     Ok(properties)
 }
 
+/// The columns of places that have a Bloom filter. Profiles are sorted by service and pod, so a row group has few places, but
+/// their names are in no order. A new sort key would break the merges of earlier releases.
+pub(super) fn filtered_places(table: Table) -> &'static [usize] {
+    if table == profiles::table() { &[profiles::column::CLUSTER, profiles::column::NAMESPACE] } else { &[] }
+}
+
 fn properties(table: Table, layout: &Layout) -> Result<WriterProperties> {
     let fields = &layout.schema().fields()[..table.stored.fields().len()];
     let mut properties =
@@ -174,6 +182,13 @@ fn properties(table: Table, layout: &Layout) -> Result<WriterProperties> {
             properties = properties
                 .set_column_bloom_filter_fpp(path(), BLOOM_FALSE_POSITIVES)
                 .set_column_bloom_filter_max_ndv(path(), ROW_GROUP_ROWS as u64);
+        }
+        if filtered_places(table).contains(&index) {
+            // At the end of the file, the read of the footer brings them along.
+            properties = properties
+                .set_bloom_filter_position(BloomFilterPosition::End)
+                .set_column_bloom_filter_fpp(path(), BLOOM_FALSE_POSITIVES)
+                .set_column_bloom_filter_max_ndv(path(), PLACE_NAMES);
         }
     }
     Ok(properties.build())

@@ -2,12 +2,18 @@
 
 use std::{collections::BTreeMap, process::Command};
 
+use futures::TryStreamExt;
 use rand::{Rng, SeedableRng, rngs::StdRng};
 use sextant_model::Labels;
 use sextant_profile_eval::{CallTree, Grouping, ProfileQuery, ProfileReader, Steps};
 use sextant_profiles::{Frame, Profile, Sample, ValueType};
-use sextant_querier::Querier;
-use sextant_tables::profiles::table;
+use sextant_querier::{DataSource, Querier};
+use sextant_storage::TableSource;
+use sextant_tables::{
+    Column, Selection,
+    profiles::{column, table},
+    texts,
+};
 
 use super::Fixture;
 use crate::stack::sharing;
@@ -200,6 +206,59 @@ async fn a_scope_has_the_profiles_with_any_spelling_of_its_namespace() {
     }
     fixture.tenant = fixture.tenant.with_scope("/shop".parse().ok());
     fixture.expect_profiles(&fixture.stack.querier, "scoped", &own).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_place_skips_other_row_groups_and_none_of_its_samples() {
+    let folder = tempfile::tempdir().unwrap();
+    let fixture = Fixture::open(folder.path(), table()).await;
+    let blocks: [&[(&str, &str)]; 3] = [
+        &[("cluster", "a"), ("cluster", "c"), ("namespace", "a"), ("namespace", "c")],
+        &[("cluster", "b"), ("namespace", "b")],
+        &[("k8s_cluster_name", "b"), ("k8s.namespace.name", "c"), ("other", "a")],
+    ];
+    let mut profiles = Vec::new();
+    for places in blocks {
+        for place in places {
+            let plain = profile(profiles.len() as i64);
+            let labels = Labels::from_pairs(plain.labels.iter().chain([*place])).unwrap();
+            profiles.push(Profile { labels, ..plain });
+        }
+        fixture.write_profiles(&profiles[profiles.len() - places.len()..]).await;
+        fixture.flush().await;
+    }
+    let tenants = std::slice::from_ref(&fixture.tenant);
+    for name in ["cluster", "namespace", "pod"] {
+        for value in ["", "a", "b", "c", "p0", "p2"] {
+            let selected = query(&format!("{name}={value:?}"));
+            let found = fixture.stack.querier.merge(tenants, selected, false).await.unwrap();
+            // A matcher with several values prunes nothing.
+            let scanned = query(&format!(r#"{name}=~"{value}|absent""#));
+            let expected = fixture.stack.querier.merge(tenants, scanned, false).await.unwrap();
+            assert_eq!(stacks_of(&found.tree), stacks_of(&expected.tree), "{name}={value}");
+        }
+    }
+    let own = fixture.stack.querier.merge(tenants, query(r#"cluster="a""#), false).await.unwrap();
+    let sum = profiles[0].samples.iter().map(|sample| sample.values[1]).sum::<i64>();
+    assert_eq!(stacks_of(&own.tree).values().sum::<i64>(), sum);
+
+    let DataSource { manifests, shards, cache, .. } = fixture.cold_source();
+    let view = TableSource { manifests, shards, cache }.view(&fixture.tenant, table(), None).await.unwrap();
+    assert!(view.manifest.blocks.len() >= blocks.len());
+    for meta in &view.manifest.blocks {
+        let block = view.open(meta).await.unwrap();
+        for column in [column::CLUSTER, column::NAMESPACE].map(Column::Stored) {
+            let rows = block.read(std::slice::from_ref(&column), &Selection::default(), 4 << 20);
+            let rows: Vec<_> = rows.try_collect().await.unwrap();
+            for name in ["a", "b", "c"] {
+                let has_name = rows
+                    .iter()
+                    .any(|batch| texts(batch.column(0)).unwrap().iter().any(|own| own == Some(name)));
+                let is_read = block.rows_with_text(0, &column, name).is_none_or(|rows| rows.selects_any());
+                assert_eq!(is_read, has_name, "{column:?} {name}");
+            }
+        }
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
