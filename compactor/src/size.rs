@@ -71,8 +71,8 @@ pub(crate) struct SizeRetention {
     pub wal_segment_bytes: u64,
     /// The limit that was last applied, or 0.
     pub limit_bytes: AtomicU64,
-    /// The room of all versions of manifests at the last pass. Replaced ones cannot be deleted early.
-    manifest_bytes: AtomicU64,
+    /// The room of all versions of manifests, and when it was measured. Replaced ones cannot be deleted early.
+    manifests: Mutex<Option<(Instant, u64)>>,
     pub dropped_bytes: AtomicU64,
     pub dropped_at: Mutex<Option<Instant>>,
     pub hold: Mutex<Option<Hold>>,
@@ -116,9 +116,8 @@ impl Compactor {
         let wal_bytes =
             volume.bytes_in(&self.size.wal_dir).max(WAL_SEGMENTS_MIN * self.size.wal_segment_bytes);
         let share = |percent| space.total_bytes / 100 * percent;
-        share(percent)
-            .saturating_sub(wal_bytes + self.size.manifest_bytes.load(Relaxed))
-            .max(share(VOLUME_PERCENT_MIN))
+        let manifest_bytes = self.size.manifests.lock().map_or(0, |(_, bytes)| bytes);
+        share(percent).saturating_sub(wal_bytes + manifest_bytes).max(share(VOLUME_PERCENT_MIN))
     }
 
     /// Ends the grace period of a lowered `compactor.retention_size`, and drops the blocks beyond it.
@@ -145,11 +144,7 @@ impl Compactor {
         let used = self.space().map_or(u64::MAX, |space| space.total_bytes.saturating_sub(space.free_bytes));
         let is_needed = used > limit.min(stated) && self.is_first();
         let all = if is_needed { self.all_stored().await? } else { Vec::new() };
-        if let Some(volume) = &self.volume {
-            let room =
-                |stored: &Stored| volume.room_of(&paths::manifests(&stored.tenant, stored.signal.name()));
-            self.size.manifest_bytes.store(all.iter().map(room).sum(), Relaxed);
-        }
+        self.measure_manifests(&all);
         let bytes: u64 = all.iter().flat_map(|stored| &stored.manifest.blocks).map(BlockMeta::bytes).sum();
         let kept = bytes.min(limit);
         let holding =
@@ -178,6 +173,18 @@ impl Compactor {
             result = result.and(self.drop_blocks(stored, &whole).await);
         }
         result
+    }
+
+    /// Each drop writes a version too, so measuring at every pass would let drops cause each other.
+    fn measure_manifests(&self, all: &[Stored]) {
+        let mut known = self.size.manifests.lock();
+        if let Some(volume) = &self.volume
+            && known.is_none_or(|(at, _)| at.elapsed() >= self.config.interval)
+        {
+            let room =
+                |stored: &Stored| volume.room_of(&paths::manifests(&stored.tenant, stored.signal.name()));
+            *known = Some((Instant::now(), all.iter().map(room).sum()));
+        }
     }
 
     async fn drop_blocks(&self, stored: &Stored, blocks: &[&BlockMeta]) -> Result<()> {

@@ -14,7 +14,10 @@ use sextant_tables::{Signal, spans};
 
 pub(crate) use self::name::suspect;
 pub use self::name::{BlockName, take_suspects};
-use crate::{BlockMeta, Manifest, Manifests, ObjectMeta, Result, StorageError, names, paths, rollup};
+use crate::{
+    BlockMeta, Manifest, Manifests, ObjectMeta, Result, StorageError, names, paths, places::PlaceRange,
+    rollup,
+};
 
 /// How much of each object a verification reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,6 +55,11 @@ impl DamagedBlock {
             match of_rollup {
                 Some(prefix) => rest.objects.retain(|name, _| !name.starts_with(prefix)),
                 None if is_index_optional && object == names::INDEX => _ = rest.objects.remove(object),
+                None if [names::OPENING, names::OUTLINE].contains(&object.as_str())
+                    || PlaceRange::parse(object).is_some() =>
+                {
+                    rest.objects.remove(object);
+                }
                 None => return None,
             }
         }
@@ -102,7 +110,7 @@ impl Manifests {
         self.store().head(&path).await.map(drop).map_err(|e| StorageError::store("get", path.as_ref(), e))
     }
 
-    /// Removes a damaged index or rollup from its block's entry, or else retires the block. Returns [`StorageError::Stale`] if the
+    /// Removes a damaged index, rollup or copy from its block's entry, or else retires the block. Returns [`StorageError::Stale`] if the
     /// block has changed since it was verified.
     #[compile_once]
     pub async fn drop_damaged(&self, block: &DamagedBlock) -> Result<()> {

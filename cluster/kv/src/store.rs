@@ -234,7 +234,7 @@ impl Store {
         let is_contended = room::is_contended(&self.view(), &commit);
         let _one = if is_contended { Some(self.0.growing.lock().await) } else { None };
         room::check(&self.view(), &commit, claim.as_ref())?;
-        if is_batchable && self.try_in_batch(commit.clone()).await? {
+        if is_batchable && !is_contended && self.try_in_batch(commit.clone()).await? {
             return Ok(());
         }
         match self.send(commit).await? {

@@ -5,6 +5,7 @@
 
 mod alerting;
 mod joining;
+mod lasting;
 mod layout;
 mod lease_clock;
 mod members;

@@ -37,6 +37,11 @@ impl Layout {
         self.default_width(count, usize::MAX) < count || self.narrowing(tenant_shards).is_some()
     }
 
+    /// The highest load for which [`Self::fitted`] gives a tenant at most a third of the shards.
+    pub fn load_within_a_third(&self) -> u64 {
+        u64::from(TenantShards::default_width(self.requested_shards())) * WIDE_SHARD_LOAD / HEADROOM
+    }
+
     /// The switch to `tenant_shards`, if tenants still start on a third of the shards and that is more.
     fn narrowing(&self, tenant_shards: Option<u32>) -> Option<Narrow> {
         let third = TenantShards::default_width(self.requested_shards());

@@ -29,7 +29,7 @@ pub const STREAMS: &str = "streams.parquet";
 pub const LINES_SQL: &str = "lines.sql";
 /// A copy of the metadata of a large log block.
 pub(crate) const OUTLINE: &str = "outline";
-/// That copy as 0.4.0 wrote it, with the whole footer.
+/// A copy of the whole footer: of a large span block, or of a large log block of 0.4.0.
 pub(crate) const OPENING: &str = "opening";
 
 /// The rows of a table.

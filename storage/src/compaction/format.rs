@@ -11,6 +11,7 @@ use sextant_tables::{Selection, Signal, Table, spans};
 
 use super::{
     Compaction, CompactionOptions, MergeOptions,
+    clean::delete_block,
     layout::{LAID_OUT_LEVEL, is_laid_out},
     merge::merge_log,
     samples::{merge_samples, reserve_memory},
@@ -109,11 +110,21 @@ impl Inputs<'_> {
             } else {
                 (log_merges(&readers), Arrangement::InOrder)
             };
-        for blocks in merges {
-            let mut merge = LogMerge::new(&blocks, merge.level, cutoff_ns, arrangement).await?;
-            while let Some(files) = merge.next(Some((&self.compaction.store, self.tenant))).await? {
-                outputs.push(self.upload(files).await?);
+        let written = async {
+            for blocks in merges {
+                let mut merge = LogMerge::new(&blocks, merge.level, cutoff_ns, arrangement).await?;
+                while let Some(files) = merge.next(Some((&self.compaction.store, self.tenant))).await? {
+                    outputs.push(self.upload(files).await?);
+                }
             }
+            Ok(())
+        };
+        if let Err(error) = Box::pin(written).await {
+            // Each retry writes new outputs, so these would fill a volume before they count as orphans.
+            for output in &outputs {
+                let _ = delete_block(self.compaction, self.tenant, output.id).await;
+            }
+            return Err(error);
         }
         Ok(outputs)
     }

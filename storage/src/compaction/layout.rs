@@ -39,11 +39,7 @@ pub(super) fn merges(
     // A block's last time says when it was flushed, unless a sender's clock is ahead.
     let window = |b: &BlockMeta| b.max_t.min(b.id.created_ms()).div_euclid(window_ms);
     let age_ms = |b: &BlockMeta| now_ms.saturating_sub(b.id.created_ms());
-    let is_candidate = |b: &BlockMeta| {
-        // Rewriting a merged block of many windows would lose its order by time.
-        let is_short = b.level == 0 || b.max_t.saturating_sub(b.min_t) <= window_ms.saturating_mul(2);
-        is_short && !is_laid_out(b) && age_ms(b) < AGE_MS_MAX
-    };
+    let is_candidate = |b: &BlockMeta| !is_laid_out(b) && age_ms(b) < AGE_MS_MAX;
     if !manifest.blocks.iter().any(is_candidate) {
         return Vec::new();
     }
@@ -124,6 +120,15 @@ mod tests {
         let two_windows = flushes(12, 20, 7 * MB);
         assert_eq!([240, 271].map(|minute| planned(&two_windows, minute)), [vec![6], vec![6, 6]]);
         assert_eq!(planned(&flushes(10, 1, 90 * MB), 10), [8]);
+    }
+
+    #[test]
+    fn wrong_clocks_do_not_prevent_the_layout() {
+        let mut manifest = flushes(2, 50, 70 * MB);
+        for block in &mut manifest.blocks {
+            (block.level, block.min_t, block.max_t) = (1, i64::MIN, i64::MAX);
+        }
+        assert_eq!(planned(&manifest, 300), [2]);
     }
 
     #[test]

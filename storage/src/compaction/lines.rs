@@ -7,7 +7,7 @@
 //! - While a window is open, only blocks of the same level are merged, and only when there are many or they make a full
 //!   block. Each byte is rewritten once per level, which usually means once.
 //! - While late blocks of a table still arrive in a closed window, only those of similar size are merged.
-//! - A block of at least half the maximum size is full and is not merged again. Neither is one that has only some of the places.
+//! - A block of at least half the maximum size is full and is not merged again. One with only some of the places needs less.
 //! - Merges stay within a window, so that retention can drop whole blocks.
 
 use std::collections::HashSet;
@@ -25,6 +25,8 @@ use crate::{BlockId, BlockMeta, LogBlockReader, Manifest, logs::merged_bytes_max
 const INPUTS_MAX: usize = 64;
 /// Bytes charged to the pool per stream. Streams are far larger in memory than compressed.
 pub(super) const STREAM_BYTES: u64 = 96;
+/// A block with only some of the places is full from the maximum size divided by this. Deletions can leave far less.
+const PART_DIVISOR: u64 = 8;
 /// Blocks up to this size are all in one tier.
 pub(super) const TIER_BYTES_MIN: u64 = 1 << 20;
 
@@ -82,7 +84,7 @@ pub(super) fn merges(
     let is_full = |b: &BlockMeta| {
         (!keeps_arrival_order && (b.level == BASELINE_LEVEL || b.is_id_index()))
             || b.bytes().saturating_mul(2) >= log_block_bytes_max
-            || PlaceRange::of(b).is_some()
+            || (PlaceRange::of(b).is_some() && b.bytes().saturating_mul(PART_DIVISOR) >= log_block_bytes_max)
     };
     let is_over = |b: &BlockMeta| {
         let end = window(b).saturating_add(1).saturating_mul(window_ms);

@@ -36,7 +36,7 @@ use crate::{BlockFiles, BlockId, Result, StorageError, places::PlaceRange};
 /// Approximate maximum input size for one output block.
 pub const LOG_BLOCK_BYTES_MAX: u64 = 96 << 20;
 
-/// Memory for each byte of an output: its row groups, its unpacked index, and the metadata of the inputs.
+/// Memory for each byte of an output: its row groups, and its unpacked index and those of its inputs.
 const MEMORY_PER_BYTE: usize = 4;
 /// Copies of a row group's text while it is rewritten: decoded pages, rows, columns and encoder buffers.
 const GROUP_COPIES: usize = 4;
@@ -130,7 +130,10 @@ impl<'a> LogMerge<'a> {
         let share = (pool.capacity() / 3 / GROUP_COPIES).max(1);
         let group_bytes = share.min(match arrangement {
             Arrangement::InOrder => GROUP_BYTES,
-            Arrangement::ByPlace { .. } => SECTION_BYTES_MAX,
+            Arrangement::ByPlace { .. } => {
+                let runs = blocks.iter().flat_map(|block| block.groups()).flat_map(|group| &group.runs);
+                (2 * runs.map(sweep::memory).sum::<u64>() as usize).clamp(GROUP_BYTES, SECTION_BYTES_MAX)
+            }
         });
         let (sweep, split_bytes) = match arrangement {
             Arrangement::InOrder => {
@@ -145,7 +148,8 @@ impl<'a> LogMerge<'a> {
         };
         let may_copy = split_bytes.is_none() || blocks.iter().all(|b| b.meta().bytes() <= bytes_max);
         let output_bytes = bytes.min(split_bytes.unwrap_or(u64::MAX));
-        let needed = output_bytes as usize * MEMORY_PER_BYTE + group_bytes * GROUP_COPIES;
+        let opened: usize = blocks.iter().map(|block| block.memory()).sum();
+        let needed = opened + output_bytes as usize * MEMORY_PER_BYTE + group_bytes * GROUP_COPIES;
         let memory = pool.reservation();
         memory.grow(needed.min(pool.capacity()), MEMORY_WAIT).await.map_err(|e| {
             StorageError::Unavailable {

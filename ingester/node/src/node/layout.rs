@@ -16,7 +16,7 @@ use sextant_replication::metadata::{Command, MetadataGroup};
 use sextant_storage::ActivityFeed;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::IngesterNode;
+use super::{IngesterNode, lasting::LastingLoads};
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// Long enough that a tenant with any load has written since the last time.
@@ -35,12 +35,14 @@ impl IngesterNode {
         };
         let (shards, mut changes) = (RemoteShards::new(&*self.discovery, options), self.discovery.watch());
         let (mut feed, mut fitted) = (ActivityFeed::default(), Instant::now());
+        let mut lasting = LastingLoads::default();
         loop {
             if let Some(metadata) = self.metadata().filter(|m| m.group().is_leader()) {
                 if fitted.elapsed() >= LOAD_INTERVAL {
                     fitted = Instant::now();
                     let tenant_shards = *self.tenant_shards.lock();
-                    if let Err(error) = fit(&metadata, &shards, &mut feed, tenant_shards).await {
+                    if let Err(error) = fit(&metadata, &shards, &mut feed, &mut lasting, tenant_shards).await
+                    {
                         tracing::warn!(%error, "cannot fit the shards of tenants to their load");
                     }
                 }
@@ -50,6 +52,7 @@ impl IngesterNode {
             } else {
                 // An old cursor would report the loads of tenants that have long been silent.
                 feed = ActivityFeed::default();
+                lasting = LastingLoads::default();
             }
             let _ = timeout(CHECK_INTERVAL, changes.changed()).await;
         }
@@ -61,6 +64,7 @@ async fn fit(
     metadata: &MetadataGroup,
     shards: &RemoteShards,
     feed: &mut ActivityFeed,
+    lasting: &mut LastingLoads,
     tenant_shards: Option<u32>,
 ) -> Result<(), Box<dyn Error + Send + Sync>> {
     let state = metadata.state();
@@ -78,6 +82,7 @@ async fn fit(
     for signal in active {
         *loads.entry(signal.tenant).or_default() += signal.load;
     }
+    lasting.cap(&mut loads, known.load_within_a_third(), Instant::now());
     if let Some(next) = known.fitted(tenant_shards, &loads, now_ms()) {
         metadata.propose(&layout::replace(layout::revision(&state), &next)?).await?;
     }

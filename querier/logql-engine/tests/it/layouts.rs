@@ -2,12 +2,13 @@
 
 use std::collections::{BTreeMap, HashSet};
 
+use object_store::ObjectStoreExt;
 use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use sextant_logql::{Expr, parse_expr, parse_log_expr};
 use sextant_logql_engine::{Direction, LinesOptions, LogSource, LogView, Scan};
 use sextant_logql_eval::{EvalContext, EvalOptions, QueryResult};
 use sextant_model::{Labels, TenantId};
-use sextant_storage::BlockCache;
+use sextant_storage::{BlockCache, BlockName, LOGS, VerifyDepth, paths};
 
 use crate::{
     answers::Answers,
@@ -136,4 +137,20 @@ async fn a_namespace_opens_one_of_the_blocks_of_its_window() {
     }
     let blocks = cold(&source).await.blocks() as u64;
     assert!(blocks > 3 && requests[1] * blocks <= requests[0], "{requests:?} of {blocks} blocks");
+}
+
+#[tokio::test]
+async fn a_lost_range_of_places_costs_no_row() {
+    let (lines, tenant) = (flush(&mut StdRng::seed_from_u64(2)), TenantId::anonymous());
+    let source = source(&[&lines], &[], false).await;
+    merge(&source, 0..1, LAID_OUT_LEVEL, 8 << 10).await;
+    let block = source.manifests.refresh(&tenant).await.unwrap().blocks[0].clone();
+    let range = block.objects.keys().find(|name| name.starts_with("places-")).unwrap();
+    let path = paths::object(&tenant, LOGS, block.id, range);
+    source.store.delete(&path).await.unwrap();
+    let name = BlockName::of_path(path.as_ref()).unwrap();
+    let damaged = source.manifests.verify_block(&name, &block, VerifyDepth::Sizes).await.unwrap().unwrap();
+    assert_eq!(damaged.lost_rows(), 0);
+    source.manifests.drop_damaged(&damaged).await.unwrap();
+    check(&cold(&source).await, r#"{pod=~".+"}"#, &lines).await;
 }

@@ -30,6 +30,8 @@ const WAIT_MAX: Duration = Duration::from_secs(60);
 const OWNER_PAUSE: Duration = Duration::from_secs(1);
 /// A group with a longer interval yields to others for only this many milliseconds, because a longer wait would be reported as a failure.
 const DEADLINE_MAX: i64 = 60_000;
+/// The built-in group that reports a silent cluster. It must not wait behind the other groups of silent tenants.
+const SILENCE_GROUP: &str = "sextant";
 
 /// The interval of a group, in milliseconds.
 pub(crate) fn interval(group: &RuleGroup, source: Source, default: i64, limits: &TenantLimits) -> i64 {
@@ -191,7 +193,8 @@ impl Held<'_> {
             }
             let healthy = running.evaluator.rules().filter(|(_, state)| state.obstacle.is_none());
             self.expect_result(healthy.map(|(_, state)| state.duration).sum());
-            let deadline = self.part.silent_since.map(|_| slot + interval.min(DEADLINE_MAX));
+            let may_wait = self.part.silent_since.is_some() && group.name != SILENCE_GROUP;
+            let deadline = may_wait.then(|| slot + interval.min(DEADLINE_MAX));
             let permit = Box::pin(self.ruler.evaluations.acquire(&self.owner(), deadline)).await;
             if let Some(queries) = &self.queries {
                 queries.begin_evaluation(&group);

@@ -16,6 +16,8 @@ use crate::{
 
 /// With more places, the average one has under a quarter of a page, so a query mostly decodes its neighbours' rows.
 const GROUP_PLACES_MAX: usize = 16;
+/// A query needs few row groups that each cover this long, and joining them would lose their order by time.
+const LONG_RUN_NS: u64 = 3600 * 1_000_000_000;
 /// How often the average row group may be decoded. One that is cut by time has rows for every section.
 const DECODES_MAX: usize = 8;
 
@@ -95,13 +97,15 @@ impl Sweep {
         let bytes: u64 = group.runs.iter().map(|run| run.bytes).sum();
         let is_full =
             group.rows as usize >= FULL_ROWS || bytes as usize >= self.group_bytes.min(GROUP_BYTES) / 4;
-        is_full && distinct(group.runs.iter().map(|run| self.position(block, run))) <= GROUP_PLACES_MAX
+        let is_crowded = distinct(group.runs.iter().map(|run| self.position(block, run))) > GROUP_PLACES_MAX;
+        // Most runs decide, because some senders have wrong clocks.
+        let long = group.runs.iter().filter(|run| run.min_ns.abs_diff(run.max_ns) >= LONG_RUN_NS);
+        is_full && (!is_crowded || long.count() * 2 > group.runs.len())
     }
 
     /// For each place, its share of the inputs' bytes, and the memory of its rows that are rewritten.
     fn sizes(&self, blocks: &[&LogBlockReader], places: usize) -> (Vec<u64>, Vec<u64>) {
         let (mut stored, mut rewritten) = (vec![0; places], vec![0; places]);
-        let memory = |run: &Run| run.bytes + u64::from(run.rows) * ROW_BYTES as u64;
         for (number, block) in blocks.iter().enumerate() {
             let all: u64 = block.groups().iter().flat_map(|group| &group.runs).map(memory).sum();
             let share = block.meta().bytes() as f64 / all.max(1) as f64;
@@ -127,6 +131,11 @@ impl Sweep {
         };
         blocks.iter().enumerate().map(of_block).sum()
     }
+}
+
+/// What a run takes while it is rewritten, without its metadata.
+pub(super) fn memory(run: &Run) -> u64 {
+    run.bytes + u64::from(run.rows) * ROW_BYTES as u64
 }
 
 fn distinct(numbers: impl Iterator<Item = usize>) -> usize {
