@@ -521,15 +521,41 @@ impl Length for SparseObject {
     }
 }
 
+/// Reads a [`SparseObject`] from some position up to the first byte that was not fetched.
+pub struct SparseReader {
+    object: SparseObject,
+    /// The unread bytes of the current part, and the position after them.
+    rest: Bytes,
+    end: u64,
+}
+
+impl SparseReader {
+    /// Returns `None` if the byte at `start` was not fetched.
+    fn at(object: &SparseObject, start: u64) -> Option<Self> {
+        let before = object.parts.partition_point(|(at, _)| *at <= start);
+        let end = (0..before).rev().map(|i| object.end(i)).find(|end| *end > start)?;
+        Some(Self { object: object.clone(), rest: object.get(start..end)?, end })
+    }
+}
+
+impl std::io::Read for SparseReader {
+    fn read(&mut self, out: &mut [u8]) -> std::io::Result<usize> {
+        if self.rest.is_empty()
+            && let Some(next) = Self::at(&self.object, self.end)
+        {
+            *self = next;
+        }
+        let length = self.rest.len().min(out.len());
+        bytes::Buf::copy_to_slice(&mut self.rest, &mut out[..length]);
+        Ok(length)
+    }
+}
+
 impl ChunkReader for SparseObject {
-    type T = bytes::buf::Reader<Bytes>;
+    type T = SparseReader;
 
     fn get_read(&self, start: u64) -> Result<Self::T, ParquetError> {
-        let part =
-            self.parts.iter().enumerate().rev().find(|(i, (at, _))| *at <= start && self.end(*i) > start);
-        let (i, _) = part.ok_or_else(|| ParquetError::EOF(format!("byte {start} was not read")))?;
-        let bytes = self.get(start..self.end(i)).unwrap_or_default();
-        Ok(bytes::Buf::reader(bytes))
+        SparseReader::at(self, start).ok_or_else(|| ParquetError::EOF(format!("byte {start} was not read")))
     }
 
     fn get_bytes(&self, start: u64, length: usize) -> Result<Bytes, ParquetError> {
@@ -551,6 +577,9 @@ mod tests {
         let object = SparseObject { size: 100, parts: parts.into() };
         for (a, b) in [(25, 40), (20, 60), (75, 99), (0, 100), (55, 65)] {
             assert_eq!(object.get(a..b).as_deref(), Some(&bytes[a as usize..b as usize]), "{a}..{b}");
+            let mut read = Vec::new();
+            std::io::Read::read_to_end(&mut object.get_read(a).unwrap(), &mut read).unwrap();
+            assert_eq!(read, bytes[a as usize..], "from {a}");
         }
     }
 }
