@@ -364,6 +364,27 @@ impl Stored {
         Ok(Spans::single(kept))
     }
 
+    /// Tells a visitor the times of `spans`, and returns the rows that it still takes. Row groups of different places cover the same
+    /// time, so each has only a few of the last lines.
+    async fn within_limit(&self, spans: Spans, visitor: &mut impl Visitor) -> Result<Spans, LogError> {
+        let stats = &self.of.view.stats.read;
+        let Some(rows) = self.block.read(self.group, &spans.0, None, LogNeeds::default(), stats).await?
+        else {
+            return Ok(Spans(Vec::new()));
+        };
+        let covered = |span| {
+            rows.positions(span).map(|i| (i as u32, rows.timestamp(i))).filter(|(_, t)| self.of.covers(*t))
+        };
+        visitor.times(spans.0.iter().flat_map(covered).map(|(_, t)| t).collect());
+        // A run is sorted by time, so its taken rows are adjacent.
+        let taken = spans.0.iter().filter_map(|span| {
+            let mut taken = covered(span).filter(|(_, t)| visitor.takes(*t)).map(|(row, _)| row);
+            let first = taken.next()?;
+            Some(first..taken.last().unwrap_or(first) + 1)
+        });
+        Ok(Spans(taken.collect()))
+    }
+
     /// Passes the distinct values of one column and their counts to a visitor, if that is sufficient. Returns whether
     /// it was.
     async fn by_values(
@@ -401,15 +422,14 @@ impl Stored {
         if let Some(sieve) = visitor.sieve() {
             spans = self.sieved(wanted, spans, sieve).await?;
         }
+        if visitor.counts_times() {
+            spans = self.within_limit(spans, visitor).await?;
+        }
         let (candidates, stats) = (self.candidates(), &self.of.view.stats);
         let Some(rows) = self.block.read(self.group, &spans.0, candidates, needs, &stats.read).await? else {
             return Ok(());
         };
         let _memory = self.found.memory.memory().reserve(rows.memory())?;
-        if visitor.counts_times() {
-            let all = spans.0.iter().flat_map(|span| rows.positions(span)).map(|i| rows.timestamp(i));
-            visitor.times(all.filter(|t| self.of.covers(*t)).collect());
-        }
         let (mut line, mut metadata) = (String::new(), MetadataBuf::default());
         let (mut lines, mut bytes) = (0u64, 0u64);
         for (run, labels) in wanted {
