@@ -64,6 +64,7 @@ PLAN = [
     Measurement('views', 'ui', 8, [f'{{load-tests}}/ui/bench {SEXTANT} [|--list]']),
 
     Measurement('cold', 'cold-queries', 6, ['{bench} cold {sextant} [|--only logs --scale 0.005]'], is_timed=False),
+    Measurement('neighbours', 'growth', 12, ['{bench} neighbours {sextant} {release} --pod-logs {pod-logs} --clusters 1 [100|2] --rounds 3'], is_timed=False),
     Measurement('requests', 'scale', 13, ['{tests} requests {sextant} [--flush|--duration 2s]'], is_timed=False),
     Measurement('backup', 'scale', 1, ['{bench} backup {sextant} [|--pods 10]'], is_timed=False),
     Measurement('idle-tenants', 'scale', 3, [f'{{tests}} idle-tenants {SEXTANT} [|--tenants 2 --duration 2s]'], is_timed=False),
@@ -79,6 +80,7 @@ FURTHER = [
     Measurement('ten-gb', 'logs', 7, [compare('--only log-filters --latency', 10, 1)]),
     Measurement('analyst-large', 'sql', 25, ['{bench} analyst {sextant} --scale [10|0.005] --rounds 1 -- --memory-limit=1GiB']),
     Measurement('cluster-agent', 'agent', 8, [f'{{bench}} agent cluster {BOTH} [--seconds 45|--seconds 2 --sizes 10]']),
+    Measurement('churn', 'growth', 121, ['{bench} churn {sextant} --pod-logs {pod-logs} --minutes [120|4]']),
     Measurement('manifests', 'scale', 10, ['{cargo} run [--release|] -p sextant-storage --example manifest_bench']),
     Measurement('simulated', 'worlds', 10, ['{cargo} run -p sextant-worlds -- 31310000..[31310800|31310002]']),
     Measurement('incidents', 'diagnosis', 35, [f'{{bench}} incidents record {BOTH} [--held-out|--minute 20 --only jobs] {{scratch}}/data',
