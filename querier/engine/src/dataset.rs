@@ -93,8 +93,6 @@ pub struct Dataset {
     slice: Option<LabelSlice>,
     budget: Arc<ReadBudget>,
     rollups: rollups::RollupUse,
-    /// Whether the series of silent agents are completed. Readers of stored samples leave it off.
-    completes_silent: bool,
     observer: Option<ReadObserver>,
     /// Statistics of block reads.
     pub stats: Arc<ReadStats>,
@@ -138,7 +136,6 @@ impl Dataset {
             slice: None,
             budget: Arc::default(),
             rollups: rollups::RollupUse::default(),
-            completes_silent: false,
             observer: None,
             stats: Arc::default(),
         }

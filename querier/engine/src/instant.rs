@@ -80,7 +80,7 @@ impl QueryClient for Querier {
         let selection = Selection { matchers, start: *range.start(), end: *range.end(), limits };
         let (this, tenants) = (self.clone(), [tenant.clone()]);
         let work = async move {
-            let read = || async { this.dataset(&tenants).await?.completing().select(&selection).await };
+            let read = || async { this.dataset(&tenants).await?.select(&selection).await };
             match this.repeated(&tenants, read).await {
                 // Callers ask whether samples fit their limits, so that answer does not count as a failed query.
                 Err(error) if error.class() == ErrorClass::Unprocessable => Ok(Err(error)),

@@ -16,6 +16,7 @@ use super::{
 
 pub(super) const HEARTBEAT: &str = "sextant_agent_leader";
 const OWN_TARGETS: &str = "sextant_agent_target_interval_seconds";
+const SCRAPE_DURATION: &str = "scrape_duration_seconds";
 const LOOKBACK: i64 = 300_000;
 /// A heartbeat from a clock that is further ahead counts once its time has come, so it cannot hide the ones that follow it.
 const AHEAD_MAX: i64 = 60_000;
@@ -176,6 +177,7 @@ impl Round<'_> {
             owners.entry(["kube-state-metrics"; 2]).or_default().push((position, None));
         }
 
+        let scraped = self.select(SCRAPE_DURATION, vec![of_cluster.clone()], since - LOOKBACK).await?.labels;
         let ups = self.select("up", vec![of_cluster], since - LOOKBACK).await?;
         let mut targets = vec![Vec::new(); agents.len()];
         for (labels, times, _) in current(&ups) {
@@ -192,7 +194,9 @@ impl Round<'_> {
                 if (agent.last.time - 2 * interval..=ended + agent.interval() / 2).contains(&last) {
                     let (up, until) =
                         (Bytes::copy_from_slice(labels.as_bytes()), agent.stopped.map(|_| last));
-                    targets[position].push(Target { up, last, interval, until });
+                    let duration = labels.to_builder().set(METRIC_NAME, SCRAPE_DURATION).build();
+                    let is_scraped = scraped.binary_search(&duration).is_ok();
+                    targets[position].push(Target { up, last, interval, until, is_scraped });
                     break;
                 }
             }

@@ -105,6 +105,9 @@ pub(super) struct Target {
     /// When it ceased to be down.
     #[prost(int64, optional, tag = "4")]
     pub until: Option<i64>,
+    /// Whether it has the `scrape_*` series.
+    #[prost(bool, tag = "5")]
+    pub is_scraped: bool,
 }
 
 impl Silence {

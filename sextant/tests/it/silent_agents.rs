@@ -4,6 +4,7 @@ use std::{fs, path::Path, process::Command};
 
 use serde_json::{Value, json};
 use sextant_model::clock::{now_ms, now_ns, now_s};
+use sextant_proto::remote_read::{LabelMatcher, ReadQuery};
 use sextant_testkit::{Process, cases, eventually, free_address};
 
 use crate::{
@@ -81,10 +82,29 @@ fn the_targets_of_a_killed_agent_go_down() {
     assert_eq!(sextant.json("/api/v1/clusters")["data"][0]["silentAgents"][0]["name"], "node-2");
     let rules = sextant.json("/api/v1/rules").to_string();
     assert!(rules.contains("NodeSilent") && !rules.contains("NodeNotReady"), "{rules}");
-    assert_eq!(
-        sextant.sql("SELECT count(*) AS n FROM samples WHERE name = 'up' AND value = 0"),
-        json!([{"n": 0}])
-    );
+    until_value(&sextant, r#"count({__name__=~"scrape_.+", job="shop"} == 0)"#, Some("4"));
+
+    // Every other reader agrees, also in a range without stored samples.
+    let (start, selector) = (now_s(), encode(r#"{job="shop"}"#));
+    until_value(&sextant, &format!("count(timestamp({up}) >= {start})"), Some("1"));
+    let federated = sextant.get(&format!("/federate?match[]={selector}")).1;
+    let values = federated.lines().filter(|line| !line.starts_with('#')).map(|line| line.rsplit(' ').nth(1));
+    assert_eq!(Vec::from_iter(values), [Some("0"); 5], "{federated}");
+    for route in ["series", "label/__name__/values"] {
+        let listed = sextant.json(&format!("/api/v1/{route}?match[]={selector}&start={start}"));
+        assert_eq!(listed["data"].as_array().unwrap().len(), 5, "{listed}");
+    }
+    let matchers = vec![LabelMatcher { r#type: 0, name: "job".into(), value: "shop".into() }];
+    let query = ReadQuery { start_timestamp_ms: start * 1000, end_timestamp_ms: i64::MAX, matchers };
+    let mut request = Vec::new();
+    prost::encoding::message::encode(1, &query, &mut request);
+    let request = snap::raw::Encoder::new().compress_vec(&request).unwrap();
+    let read = sextant.client.post(format!("{}/api/v1/read", sextant.url)).body(request).send().unwrap();
+    let read = snap::raw::Decoder::new().decompress_vec(&read.bytes().unwrap()).unwrap();
+    assert_eq!(String::from_utf8_lossy(&read).matches("__name__").count(), 5);
+    let rows = format!("samples WHERE job = 'shop' AND time >= to_timestamp({start})");
+    let statement = format!("SELECT count(DISTINCT name) AS n, max(value) = 0 AS is_down FROM {rows}");
+    assert_eq!(sextant.sql(&statement), json!([{"n": 5, "is_down": true}]));
 }
 
 fn upload(sextant: &Sextant, cluster: &str, action: &str, names: &[&str]) {

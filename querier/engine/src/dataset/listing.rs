@@ -103,7 +103,7 @@ impl Dataset {
                     let selection = Selection { matchers, ..*selection };
                     let recent = self.recent(view, &selection, ask, list);
                     let ((heads, _), _) = futures::try_join!(recent, self.in_blocks(view, &selection, list))?;
-                    for batch in heads {
+                    for batch in heads.into_iter().chain([self.silent_series(view, &selection)]) {
                         add(batch)?;
                     }
                     Ok::<_, QueryError>(())
@@ -161,6 +161,12 @@ impl Dataset {
                     let ((heads, _), _) = futures::try_join!(recent, self.in_blocks(view, &selection, list))?;
                     for values in heads {
                         add(values)?;
+                    }
+                    for series in self.silent_series(view, &selection) {
+                        add(match label {
+                            Some(label) => Vec::from_iter(series.get(label).map(str::to_owned)),
+                            None => series.iter().map(|(name, _)| name.to_owned()).collect(),
+                        })?;
                     }
                     Ok::<_, QueryError>(())
                 };

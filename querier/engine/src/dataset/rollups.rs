@@ -29,7 +29,7 @@ struct Choice {
 impl Dataset {
     /// The same view for a PromQL selector.
     pub(crate) fn needing(&self, needs: SampleNeeds) -> Self {
-        Self { rollups: RollupUse { needs: Some(needs), ..self.rollups.clone() }, ..self.completing() }
+        Self { rollups: RollupUse { needs: Some(needs), ..self.rollups.clone() }, ..self.clone() }
     }
 
     /// One line for each resolution that this querier has read.

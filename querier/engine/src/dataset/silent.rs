@@ -1,4 +1,4 @@
-//! Completes the series of silent agents as a central Prometheus would: `up` becomes 0, and the target's other series end (ADR 60).
+//! Completes the series of silent agents as a central Prometheus would: `up` and `scrape_*` become 0, and the target's other series end (ADR 60).
 //!
 //! Nothing is stored, and a stored sample always wins over an added one. So an agent's buffer can still fill the gap.
 
@@ -24,7 +24,14 @@ use crate::{engine::Querier, error::QueryError};
 const PLACEHOLDER_MS: i64 = i64::MIN + 1;
 /// A cached result that is older than this many changes of the record is evaluated again.
 const CHANGES_MAX: usize = 4096;
-const UP: &str = "up";
+/// The series about a scrape, which a failed one writes too. They differ only in their names.
+const REPORTS: [&str; 5] = [
+    "up",
+    "scrape_duration_seconds",
+    "scrape_samples_scraped",
+    "scrape_samples_post_metric_relabeling",
+    "scrape_series_added",
+];
 
 /// An inclusive range of milliseconds.
 type Times = (i64, i64);
@@ -36,13 +43,24 @@ pub struct SilentTarget {
     last_ms: i64,
     interval_ms: i64,
     until_ms: Option<i64>,
+    is_scraped: bool,
 }
 
 impl SilentTarget {
     /// `up` is the target's series of that name, and `last_ms` its last sample. From two intervals later, it is 0 at each interval
     /// before `until_ms`, and then it ends.
     pub fn new(up: Labels, last_ms: i64, interval_ms: i64, until_ms: Option<i64>) -> Self {
-        Self { up, last_ms, interval_ms: interval_ms.max(1), until_ms }
+        Self { up, last_ms, interval_ms: interval_ms.max(1), until_ms, is_scraped: false }
+    }
+
+    /// Sets whether it has the `scrape_*` series, which then follow `up`. What an agent collects by itself has none.
+    pub fn scraped(self, is_scraped: bool) -> Self {
+        Self { is_scraped, ..self }
+    }
+
+    /// The names of its series that get zeros.
+    fn reports(&self) -> &'static [&'static str] {
+        if self.is_scraped { &REPORTS } else { &REPORTS[..1] }
     }
 
     /// The time of the first added sample.
@@ -62,7 +80,7 @@ impl SilentTarget {
         self.until_ms.map_or(i64::MAX, |until| self.next_ms(until))
     }
 
-    /// Whether the stored samples of `up` leave room for an added one at a time. `start` is where they were cut off.
+    /// Whether the stored samples of a series leave room for an added one at a time. `start` is where they were cut off.
     fn is_missing(&self, time: i64, (t, v): (&[i64], &[f64]), start: i64) -> bool {
         let (after, patience) = (t.partition_point(|t| *t <= time), 2 * self.interval_ms);
         match after.checked_sub(1).filter(|before| t[*before] > self.last_ms) {
@@ -171,23 +189,23 @@ impl SilentTenants {
 }
 
 impl Querier {
-    /// Replaces the targets whose series PromQL completes for a tenant.
+    /// Replaces the targets whose series are completed for a tenant.
     pub fn set_silent_targets(&self, tenant: &TenantId, targets: Vec<SilentTarget>) {
         self.silent_tenants().replace(tenant, targets);
     }
 }
 
 impl Dataset {
-    /// The same view, with the series of silent agents completed.
-    pub(crate) fn completing(&self) -> Self {
-        Self { completes_silent: true, ..self.clone() }
+    /// The selected series that get zeros, and so exist even without a stored sample in the range.
+    pub(super) fn silent_series(&self, view: &TenantView, selection: &Selection) -> Vec<Labels> {
+        self.completion(view, selection).into_iter().flat_map(|found| found.reports.into_keys()).collect()
     }
 
     pub(super) fn completion(&self, view: &TenantView, selection: &Selection) -> Option<Completion> {
-        let silent = view.silent.as_ref().filter(|_| self.completes_silent)?;
-        let is_visible = |up: &Labels| {
-            self.slice.as_ref().is_none_or(|slice| slice.contains(up))
-                && view.tenant.scope().is_none_or(|scope| scope.shows_series(|name| up.get(name)))
+        let silent = view.silent.as_ref()?;
+        let is_visible = |series: &Labels| {
+            self.slice.as_ref().is_none_or(|slice| slice.contains(series))
+                && view.tenant.scope().is_none_or(|scope| scope.shows_series(|name| series.get(name)))
         };
         let times = (selection.start.max(view.retained_from), selection.end.min(clock::now_ms()));
         Completion::new(silent, &selection.matchers, times, selection.limits.samples_max, &is_visible)
@@ -197,8 +215,8 @@ impl Dataset {
 /// What one selection gains.
 pub(super) struct Completion {
     silent: Arc<SilentTargets>,
-    /// The selected `up` series, each with its positions in the targets.
-    ups: BTreeMap<Labels, Vec<usize>>,
+    /// The selected series that get zeros, each with its positions in the targets.
+    reports: BTreeMap<Labels, Vec<usize>>,
     times: Times,
     samples_max: usize,
 }
@@ -216,32 +234,46 @@ impl Completion {
         if start > end {
             return None;
         }
-        let mut ups = BTreeMap::<_, Vec<_>>::new();
-        if matchers.iter().all(|matcher| matcher.name != METRIC_NAME || matcher.matches(UP)) {
+        let mut reports = BTreeMap::<_, Vec<_>>::new();
+        let (on_name, others): (Vec<_>, Vec<_>) = matchers.iter().partition(|m| m.name == METRIC_NAME);
+        let names =
+            Vec::from_iter(REPORTS.into_iter().filter(|name| on_name.iter().all(|m| m.matches(name))));
+        if !names.is_empty() {
             let reached = silent.targets.iter().take_while(|target| target.end_ms() >= start);
             for (position, target) in reached.enumerate() {
                 let accepts = |matcher: &Matcher| matcher.matches(target.up.get(&matcher.name).unwrap_or(""));
-                if target.first_ms() <= end && matchers.iter().all(accepts) && is_visible(&target.up) {
-                    ups.entry(target.up.clone()).or_default().push(position);
+                if target.first_ms() > end || !others.iter().copied().all(accepts) {
+                    continue;
+                }
+                for name in target.reports().iter().filter(|name| names.contains(name)) {
+                    let series = target.up.to_builder().set(METRIC_NAME, name).build();
+                    if is_visible(&series) {
+                        reports.entry(series).or_default().push(position);
+                    }
                 }
             }
         }
         let has_markers = silent.marker_times.range(start..=end).next().is_some();
-        (has_markers || !ups.is_empty()).then(|| Self { silent: silent.clone(), ups, times, samples_max })
+        (has_markers || !reports.is_empty()).then(|| Self {
+            silent: silent.clone(),
+            reports,
+            times,
+            samples_max,
+        })
     }
 
-    /// A source that makes each `up` series part of the selection.
+    /// A source that makes each series that gets zeros part of the selection.
     pub fn placeholders(&self) -> SeriesSet {
         let sample = SeriesBuf { t: vec![PLACEHOLDER_MS], v: vec![0.0], ..SeriesBuf::default() };
         let mut set = SeriesSet::new();
-        self.ups.keys().for_each(|up| set.push(up.clone(), &sample));
+        self.reports.keys().for_each(|series| set.push(series.clone(), &sample));
         set
     }
 
     /// Completes a part of the selection, and removes its placeholders.
     pub fn apply(&self, set: SeriesSet, charge: &MemoryCharge) -> Result<SeriesSet, QueryError> {
         let is_affected =
-            |i: usize| self.ups.contains_key(&set.labels[i]) || !self.markers(&set, i).is_empty();
+            |i: usize| self.reports.contains_key(&set.labels[i]) || !self.markers(&set, i).is_empty();
         if !(0..set.len()).any(is_affected) {
             return Ok(set);
         }
@@ -253,7 +285,7 @@ impl Completion {
             let (t, v, starts) = (&t[skipped..], &v[skipped..], starts.get(skipped..).unwrap_or_default());
             series.clear();
             series.h.extend_from_slice(set.histograms(i));
-            let mut added = match self.ups.get(labels) {
+            let mut added = match self.reports.get(labels) {
                 Some(targets) => self.zeros(targets, (t, v), out.sample_count(), charge)?,
                 None => self.markers(&set, i),
             };
@@ -288,7 +320,7 @@ impl Completion {
         Ok(out)
     }
 
-    /// The markers that a series other than `up` gains, in order.
+    /// The markers that a series without zeros gains, in order.
     fn markers(&self, set: &SeriesSet, i: usize) -> Vec<(i64, f64)> {
         let label = |name: &str| set.labels[i].get(name).unwrap_or("");
         let (t, histograms, mut markers) = (set.floats(i).0, set.histograms(i), Vec::new());
@@ -307,7 +339,7 @@ impl Completion {
         markers
     }
 
-    /// The samples that an `up` series gains, in order. The part has `held` samples so far.
+    /// The samples that one of [`REPORTS`] gains, in order. The part has `held` samples so far.
     fn zeros(
         &self,
         targets: &[usize],

@@ -6,6 +6,7 @@ use sextant_storage::merge_series_sets;
 use super::*;
 
 const LOOKBACK: i64 = 300_000;
+const UP: &str = "up";
 const NOW: i64 = 3_000_000;
 
 fn labels(name: &str, instance: &str) -> Labels {
@@ -45,8 +46,9 @@ fn a_gap_looks_like_failed_scrapes_and_a_delivered_buffer_like_no_gap() {
         let (returns, has_buffer) = (until.is_some() && random.random_bool(0.5), random.random_bool(0.3));
         let is_stored = |t: &i64| *t <= last || has_buffer || returns && Some(*t) >= until;
         let stored = Vec::from_iter(all.iter().copied().filter(is_stored));
-        let silent =
-            Arc::new(SilentTargets::new(vec![SilentTarget::new(labels(UP, "a"), last, interval, until)]));
+        let (is_scraped, report) = (random.random_bool(0.7), REPORTS[random.random_range(1..REPORTS.len())]);
+        let target = SilentTarget::new(labels(UP, "a"), last, interval, until).scraped(is_scraped);
+        let silent = Arc::new(SilentTargets::new(vec![target]));
         for at in (all[0]..NOW).step_by(7_001) {
             // The last scrape that was due, of which the first missed one is forgiven.
             let due = *all.iter().rfind(|t| **t <= at).unwrap();
@@ -56,6 +58,8 @@ fn a_gap_looks_like_failed_scrapes_and_a_delivered_buffer_like_no_gap() {
             assert_eq!(instant(&silent, &labels(UP, "a"), &stored, at), up, "seed {seed} at {at}");
             let other = instant(&silent, &labels("requests", "a"), &stored, at);
             assert_eq!(other, is_fine.then_some(1.0), "seed {seed} at {at}");
+            let reported = instant(&silent, &labels(report, "a"), &stored, at);
+            assert_eq!(reported, if is_scraped { up } else { other }, "seed {seed} at {at}");
             let lingers = stored.iter().any(|t| *t <= at && at - t < LOOKBACK);
             assert_eq!(instant(&silent, &labels(UP, "b"), &stored, at), lingers.then_some(1.0));
         }
