@@ -7,6 +7,8 @@ use crate::Convention;
 pub const CLUSTER: &str = "eu";
 /// The usual interval of scrapes and exports.
 pub(crate) const INTERVAL: f64 = 30.0;
+/// Prometheus' remote write and the SDKs' span processors wait up to this long for a batch.
+const DELIVERY: f64 = 5.0;
 
 /// The services of one namespace, and what measures their requests.
 #[derive(Clone, Debug)]
@@ -22,8 +24,22 @@ pub struct App {
     pub proxy: Option<Workload>,
     /// The second of the interval at which all processes report. Without it, each has its own.
     pub phase: Option<f64>,
-    /// The seconds until its samples can be read.
+    pub timing: Timing,
+}
+
+/// When the samples of an application are taken and stored.
+#[derive(Clone, Copy, Debug)]
+pub struct Timing {
+    /// The seconds between scrapes or exports.
+    pub interval: f64,
+    /// The seconds until a sample can be read.
     pub delivery: f64,
+}
+
+impl Default for Timing {
+    fn default() -> Self {
+        Self { interval: INTERVAL, delivery: DELIVERY }
+    }
 }
 
 /// A Deployment.
@@ -96,7 +112,7 @@ impl App {
             namespace: namespace.to_owned(),
             conventions: conventions.to_vec(),
             services: Vec::new(),
-            delivery: crate::simulation::DELIVERY,
+            timing: Timing::default(),
             caller: has_caller.then(|| Workload::new(namespace, "web", "web", 1)),
             // Nothing else would count the requests of the namespace.
             caller_serves: has(Convention::Database),

@@ -3,9 +3,8 @@
 use anyhow::Result;
 
 use crate::{
-    App, Convention, Effect, Outcome, Page, Rules, Service, Workload,
-    app::INTERVAL,
-    simulation::{DELIVERY, START, simulate},
+    App, Convention, Effect, Outcome, Page, Rules, Service, Timing, Workload,
+    simulation::{START, simulate},
 };
 
 const RATE: f64 = 10.0;
@@ -50,15 +49,15 @@ pub struct Trial {
 
 impl Incident {
     pub fn play(&self, rules: &Rules, sets: &[(&'static str, &[Convention])]) -> Result<Vec<Trial>> {
-        self.play_late(rules, sets, DELIVERY)
+        self.play_timed(rules, sets, Timing::default())
     }
 
-    /// The same with senders whose samples take this many seconds to arrive.
-    pub fn play_late(
+    /// The same with senders that report less often or later.
+    pub fn play_timed(
         &self,
         rules: &Rules,
         sets: &[(&'static str, &[Convention])],
-        delivery: f64,
+        timing: Timing,
     ) -> Result<Vec<Trial>> {
         let mut all = Vec::new();
         // A set is played alone, because the rules of a tenant depend on its metrics.
@@ -68,7 +67,7 @@ impl Incident {
                 let second = CYCLE * f64::from(index / 2 / self.delays) / f64::from(self.onsets);
                 // The first scrape that sees the fault is worst if it comes at the end of the interval, or sees almost nothing.
                 let delay = 0.1
-                    + (INTERVAL - 0.2) * f64::from(index / 2 % self.delays)
+                    + (timing.interval - 0.2) * f64::from(index / 2 % self.delays)
                         / f64::from((self.delays - 1).max(1));
                 let (onset, is_release) = (self.onset(second), index % 2 == 1);
                 let mut app = App::new(&format!("{set}-{index}"), conventions);
@@ -86,7 +85,7 @@ impl Incident {
                     .name
                     .clone();
                 (app.services, app.phase) = (vec![service], Some(onset + delay));
-                app.delivery = delivery;
+                app.timing = timing;
                 trials.push(Trial { set, is_release, second, delay, pages: Vec::new(), workload });
                 apps.push(app);
             }

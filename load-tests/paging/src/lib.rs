@@ -19,7 +19,7 @@ mod simulation;
 mod store;
 mod week;
 
-pub use app::{App, CLUSTER, Effect, Event, Pod, Service, Workload};
+pub use app::{App, CLUSTER, Effect, Event, Pod, Service, Timing, Workload};
 pub use incidents::{Incident, Trial, lone_failures};
 pub use player::{Counts, Observer, Player, Reading};
 pub use requests::Request;

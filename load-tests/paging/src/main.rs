@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, fs, path::PathBuf, time::Duration};
 use anyhow::{Context, Result, ensure};
 use clap::{Parser, ValueEnum, builder::PossibleValuesParser, value_parser};
 use humantime::parse_duration;
-use sextant_paging::{Convention, Effect, Incident, Outcome, Rules, Trial, Week, lone_failures};
+use sextant_paging::{Convention, Effect, Incident, Outcome, Rules, Timing, Trial, Week, lone_failures};
 
 /// A fault that has not paged after this many seconds counts as missed.
 const PATIENCE: f64 = 900.0;
@@ -32,6 +32,9 @@ struct Args {
     /// How long samples take to arrive, in `errors` and `latency`.
     #[arg(long, default_value = "5s", value_parser = parse_duration)]
     delivery: Duration,
+    /// The time between scrapes in those two, at least 1s.
+    #[arg(long, default_value = "30s", value_parser = parse_duration)]
+    interval: Duration,
     /// How long a service is healthy before its fault.
     #[arg(long, default_value = "30m", value_parser = parse_duration)]
     history: Duration,
@@ -70,6 +73,7 @@ struct Bench {
 fn main() -> Result<()> {
     let args = Args::parse();
     ensure!(args.day >= Duration::from_secs(600), "--day must be at least 10m");
+    ensure!(args.interval >= Duration::from_secs(1), "--interval must be at least 1s");
     let read = |path: &PathBuf| {
         let name = path.display().to_string();
         fs::read_to_string(path).context(name.clone()).map(|text| (name, text))
@@ -104,8 +108,10 @@ impl Bench {
         );
         println!("|---|--:|--:|--:|--:|--:|--:|---|");
         let (incident, mut wrong) = (self.incident(effect, 1.5 * allowed), Vec::new());
+        let timing =
+            Timing { interval: self.args.interval.as_secs_f64(), delivery: self.args.delivery.as_secs_f64() };
         for set in self.sets.chunks(1) {
-            let trials = incident.play_late(&self.rules, set, self.args.delivery.as_secs_f64())?;
+            let trials = incident.play_timed(&self.rules, set, timing)?;
             let [least, median, most] = spread(trials.iter());
             let [.., in_release] = spread(trials.iter().filter(|trial| trial.is_release));
             let late = Vec::from_iter(

@@ -1,11 +1,6 @@
 //! Counts the requests of an application in its senders' metrics, and reads those when they are scraped or exported.
 
-use crate::{
-    App, Kind, Metric, Reporter, Request, Transport,
-    app::{INTERVAL, hash},
-    requests::Requests,
-    senders::Hop,
-};
+use crate::{App, Kind, Metric, Reporter, Request, Transport, app::hash, requests::Requests, senders::Hop};
 
 /// The kubelet's default period.
 const PROBE_PERIOD: f64 = 10.0;
@@ -54,6 +49,7 @@ pub struct Player {
 struct Target {
     reporter: Reporter,
     cells: Vec<usize>,
+    interval: f64,
     due: f64,
 }
 
@@ -144,10 +140,12 @@ impl Player {
         let known = self.targets.iter().position(|target| target.reporter == reporter);
         let index = known.unwrap_or(self.targets.len());
         if known.is_none() {
-            let own = (hash(&format!("{}{}", self.app.namespace, reporter.labels)) % 30_000) as f64 / 1e3;
+            let is_derived = reporter.transport == Transport::Derived;
+            let interval = if is_derived { DERIVED_INTERVAL } else { self.app.timing.interval };
+            let own = (hash(&format!("{}{}", self.app.namespace, reporter.labels)) % 60_000) as f64 / 1e3;
             let (phase, earliest) = (self.app.phase.unwrap_or(own), start.max(reporter.life.start));
-            let due = earliest + (phase - earliest).rem_euclid(interval(&reporter));
-            self.targets.push(Target { reporter, cells: Vec::new(), due });
+            let due = earliest + (phase - earliest).rem_euclid(interval);
+            self.targets.push(Target { reporter, cells: Vec::new(), interval, due });
         }
         let own = &mut self.targets[index].cells;
         if let Some(&cell) = own.iter().find(|cell| self.cells[**cell].metric == metric) {
@@ -165,15 +163,11 @@ impl Player {
     }
 }
 
-fn interval(reporter: &Reporter) -> f64 {
-    if reporter.transport == Transport::Derived { DERIVED_INTERVAL } else { INTERVAL }
-}
-
 impl Target {
     fn read(&mut self, cells: &mut [Cell], observer: &mut impl Observer) {
         let (time, reporter) = (self.due, &self.reporter);
         let has_ended = time >= reporter.life.end;
-        self.due = if has_ended { f64::INFINITY } else { time + interval(reporter) };
+        self.due = if has_ended { f64::INFINITY } else { time + self.interval };
         // An SDK exports once more when it shuts down.
         if reporter.transport == Transport::Otlp && !has_ended {
             self.due = self.due.min(reporter.life.end);

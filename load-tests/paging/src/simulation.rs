@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, ops::Range, sync::Arc};
 use anyhow::{Result, bail};
 use sextant_model::{Labels, TenantId, stale_nan};
 use sextant_proto::LATE_DATA_ALLOWANCE_MS;
-use sextant_rules::{ChangeKind, Environment, GroupEvaluator};
+use sextant_rules::{AlertState, ChangeKind, Environment, GroupEvaluator};
 
 use crate::{
     App, CLUSTER, Observer, Player, Reading, Request, Rules,
@@ -16,8 +16,6 @@ use crate::{
 
 /// A whole hour, at which simulations start.
 pub(crate) const START: f64 = 1_800_000_000.0;
-/// The seconds until a sample can be read. Prometheus' remote write and the SDKs' span processors wait up to this long for a batch.
-pub(crate) const DELIVERY: f64 = 5.0;
 /// The default of `ruler.evaluation_interval`.
 const EVALUATION_MS: i64 = 60_000;
 const HOUR_MS: i64 = 3_600_000;
@@ -30,6 +28,8 @@ pub struct Page {
     pub time: f64,
     pub labels: Labels,
     pub description: String,
+    /// The value of a critical alert after each evaluation, for as long as it fired.
+    pub values: Vec<f64>,
 }
 
 #[derive(Debug, Default)]
@@ -103,7 +103,7 @@ pub(crate) fn simulate(rules: &Rules, apps: Vec<App>, seed: u64, end: f64) -> Re
     {
         let (time, mut samples) = (*due as f64 / 1e3, store.samples.lock());
         for sender in &mut senders {
-            sender.advance(time - sender.player.app().delivery, &mut samples, &mut outcome.requests);
+            sender.advance(time - sender.player.app().timing.delivery, &mut samples, &mut outcome.requests);
         }
         if *due >= trim_at {
             samples.trim(*due);
@@ -119,11 +119,18 @@ pub(crate) fn simulate(rules: &Rules, apps: Vec<App>, seed: u64, end: f64) -> Re
         outcome.queries += evaluator.group().rules.len() as u64;
         for change in evaluation.changes.into_iter().filter(|change| change.kind == ChangeKind::Firing) {
             let description = change.alert.annotations.get("description").cloned().unwrap_or_default();
-            let page = Page { time, labels: change.alert.labels, description };
+            let page = Page { time, labels: change.alert.labels, description, values: Vec::new() };
             if page.label("severity") == "critical" {
                 outcome.pages.push(page)
             } else {
                 outcome.warnings.push(page)
+            }
+        }
+        for alert in evaluator.rules().flat_map(|(_, state)| state.alerts()) {
+            if alert.state() == AlertState::Firing
+                && let Some(page) = outcome.pages.iter_mut().rfind(|page| page.labels == alert.labels)
+            {
+                page.values.push(alert.value);
             }
         }
         *due += environment.interval;

@@ -197,12 +197,15 @@ groups:
 
       - alert: ServiceFailing
         # Three half minutes must add up to more than a total outage of 20 seconds can cause, and the outer two must have failures.
+        # Five minutes understate a new fault, so the value is that of the last half minute with samples, if it had enough failures.
         expr: |
           (
             sextant:request_failures:ratio30s
             and (sextant:request_failures:ratio30s * (1 - max by (cluster, namespace, environment, workload, service) (sextant:request_failures:increase30s) ^ -0.5) > 0.03)
               + (sextant:request_failures:ratio30s offset 1m * (1 - max by (cluster, namespace, environment, workload, service) (sextant:request_failures:increase30s offset 1m) ^ -0.5) > 0.03)
               + fill_right (0) sextant:request_failures:ratio30s offset 30s * (1 - max by (cluster, namespace, environment, workload, service) (sextant:request_failures:increase30s offset 30s) ^ -0.5) > 0.7
+            or last_over_time(sextant:request_failures:ratio30s[90s]) and sextant:request_failures_lasting:ratio5m
+              and max by (cluster, namespace, environment, workload, service) (last_over_time(sextant:request_failures:increase30s[90s])) >= 20
             or sextant:request_failures_lasting:ratio5m
           )
           unless on (cluster, namespace, workload) sextant:workload_crash_loop:cause

@@ -1,6 +1,6 @@
 //! When the rules page for simulated services. `sextant-paging` measures the same with more phases and a whole week.
 
-use sextant_paging::{Convention, Effect, Incident, Rules, Trial, Week, lone_failures};
+use sextant_paging::{Convention, Effect, Incident, Rules, Timing, Trial, Week, lone_failures};
 use sextant_testkit::cases;
 
 type Set = (&'static str, &'static [Convention]);
@@ -31,8 +31,26 @@ fn a_large_fault_pages_once_and_in_time() {
 fn senders_that_use_the_whole_allowance_page_in_time() {
     let (effect, onsets, delays) = (Effect::Failing(0.4), cases(1, 4), cases(2, 4));
     let incident = Incident { effect, history: 60.0, duration: 120.0, onsets, delays, seed: 1 };
-    for trial in incident.play_late(&Rules::Builtin, &sets(), 15.0).unwrap() {
+    for trial in
+        incident.play_timed(&Rules::Builtin, &sets(), Timing { delivery: 15.0, ..Timing::default() }).unwrap()
+    {
         assert!((0.0..=120.0).contains(&trial.wait()), "{trial:?}");
+    }
+}
+
+/// OpenTelemetry's SDKs export once a minute, and a late sample leaves a half minute empty too.
+#[test]
+fn a_page_keeps_stating_the_true_share_between_samples() {
+    let (effect, onsets, delays) = (Effect::Failing(0.4), cases(1, 2), cases(2, 3));
+    let incident = Incident { effect, history: 240.0, duration: 240.0, onsets, delays, seed: 1 };
+    for timing in [Timing { interval: 60.0, delivery: 5.0 }, Timing { interval: 30.0, delivery: 15.0 }] {
+        for trial in incident.play_timed(&Rules::Builtin, &sets(), timing).unwrap() {
+            let mut shares = trial.pages.iter().flat_map(|(_, page)| &page.values);
+            assert!(
+                trial.wait().is_finite() && shares.all(|share| (share - 0.4).abs() < 0.12),
+                "{timing:?}: {trial:?}"
+            );
+        }
     }
 }
 
