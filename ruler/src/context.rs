@@ -11,6 +11,7 @@ mod measure;
 mod queue;
 mod quote;
 pub(crate) mod record;
+mod recordings;
 mod rollout;
 mod subject;
 #[cfg(test)]
@@ -27,16 +28,20 @@ use std::{
 use parking_lot::Mutex;
 use sextant_alert::{AlertContext, Annotations, link_query};
 use sextant_changes::sort_fairly;
-use sextant_diagnosis::{Claim, QueryError, ReadSlots, ReaderOf, SignalReader, Turns};
+use sextant_diagnosis::{Claim, QueryError, ReadSlots, ReaderOf, SignalReader, Sources, Turns};
 use sextant_incidents::accepted;
 use sextant_model::{Labels, TenantId};
+use sextant_rule_scheduler::Catalog;
 use tokio::{
     sync::{Notify, mpsc},
     task::JoinSet,
     time::{Instant, sleep},
 };
 
-use self::{measure::Measure, subject::Subject};
+use self::{
+    measure::{ByName, Measure},
+    subject::Subject,
+};
 use crate::{HistoryOf, kubernetes::KnownTenants, metrics::RulerMetrics};
 
 /// How the names of the built-in rules' series begin, as a URL has it.
@@ -62,9 +67,10 @@ pub(crate) struct ChangeContext {
     shared: Arc<Shared>,
     clusters: Mutex<Clusters>,
     /// By the hash of a generator URL, so that not every call parses an expression.
-    measures: Mutex<HashMap<u64, Measure>>,
+    measures: Mutex<HashMap<u64, ByName>>,
     /// The tenants with Kubernetes history.
     tenants: KnownTenants,
+    catalog: Option<Catalog>,
     runtime: tokio::runtime::Handle,
 }
 
@@ -160,8 +166,14 @@ impl ChangeContext {
             clusters: Mutex::default(),
             measures: Mutex::default(),
             tenants,
+            catalog: None,
             runtime: tokio::runtime::Handle::current(),
         }
+    }
+
+    /// Lets it follow the tenants' recording rules.
+    pub(crate) fn with_catalog(self, catalog: Catalog) -> Self {
+        Self { catalog: Some(catalog), ..self }
     }
 
     /// For how long the oldest active alert has been waiting for its first diagnosis.
@@ -176,27 +188,26 @@ impl ChangeContext {
         each.max().unwrap_or_default()
     }
 
-    fn measure(&self, tenant: &TenantId, generator_url: &str) -> Measure {
+    fn measure(&self, tenant: &TenantId, generator_url: &str) -> ByName {
         if generator_url.is_empty() {
-            return Measure::Health;
+            return (Measure::Health, None);
         }
         let mut measures = self.measures.lock();
         if measures.len() >= MEASURES_MAX {
             measures.clear();
         }
         let key = measures.hasher().hash_one(generator_url);
-        *measures.entry(key).or_insert_with(|| {
-            let sources =
-                self.shared.reader_of.as_ref().map(|reader_of| reader_of(vec![tenant.clone()]).sources());
-            Measure::of(generator_url, &sources.unwrap_or_default())
-        })
+        measures
+            .entry(key)
+            .or_insert_with(|| Measure::of(generator_url, &self.shared.sources(tenant)))
+            .clone()
     }
 
     fn serve(&self, tenant: TenantId, name: Option<String>) -> Served {
         let (shared, (entries, needs_causes, needs_changes)) = (self.shared.clone(), Default::default());
         let cluster = Arc::new(Cluster { shared, tenant, name, entries, needs_causes, needs_changes });
         let mut tasks = JoinSet::new();
-        tasks.spawn_on(causes::run(cluster.clone()), &self.runtime);
+        tasks.spawn_on(causes::run(cluster.clone(), self.catalog.clone()), &self.runtime);
         tasks.spawn_on(changes::run(cluster.clone()), &self.runtime);
         (cluster, tasks)
     }
@@ -227,10 +238,10 @@ impl AlertContext for ChangeContext {
         let known = clusters.by_name.entry((tenant.qualified(), subject.cluster.clone()));
         let (cluster, _) = known.or_insert_with_key(|(_, name)| self.serve(tenant.clone(), name.clone()));
         let mut entries = cluster.entries.lock();
-        let entry = entries.entry(subject).or_insert_with(|| {
+        let entry = entries.entry(subject).or_insert_with_key(|subject| {
             clusters.entries += 1;
             let mut entry = Entry::new(since.saturating_mul(1_000_000), now);
-            if measure == Measure::Volume {
+            if subject.measure == Measure::Volume {
                 entry.cause = Search { tried_at: Some(Duration::MAX), has_failed: false, due: None };
             }
             entry
@@ -245,6 +256,12 @@ impl AlertContext for ChangeContext {
             }
         }
         (!entry.annotations.is_empty()).then(|| entry.annotations.clone())
+    }
+}
+
+impl Shared {
+    fn sources(&self, tenant: &TenantId) -> Sources {
+        self.reader_of.as_ref().map(|reader_of| reader_of(vec![tenant.clone()]).sources()).unwrap_or_default()
     }
 }
 

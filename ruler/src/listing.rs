@@ -18,7 +18,7 @@ pub fn alert_listing(
 ) -> Router {
     let external_url = process.config.text("ruler.external_url").trim_end_matches('/').to_owned();
     let known = KnownTenants::default();
-    let context = Arc::new(ChangeContext::new(
+    let context = ChangeContext::new(
         history_of,
         Some(reader_of),
         known.clone(),
@@ -26,7 +26,8 @@ pub fn alert_listing(
         process.multi_tenancy(),
         Arc::default(),
         None,
-    ));
+    );
+    let context = Arc::new(context.with_catalog(sextant_rule_scheduler::api_catalog(store.clone(), process)));
     let (followed, shutdown) = (store.clone(), process.until_shutdown());
     process.add_task(async move {
         tokio::select! {

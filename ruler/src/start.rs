@@ -225,7 +225,7 @@ pub fn start_with_diagnosis(
     };
     let (metrics, known) = (Arc::<RulerMetrics>::default(), KnownTenants::default());
     let (given, causes) = record::channel();
-    let context = Arc::new(ChangeContext::new(
+    let context = ChangeContext::new(
         history_of.clone(),
         reader_of,
         known.clone(),
@@ -233,7 +233,8 @@ pub fn start_with_diagnosis(
         process.multi_tenancy(),
         metrics.clone(),
         Some(given),
-    ));
+    );
+    let context = Arc::new(context.with_catalog(sextant_rule_scheduler::api_catalog(store.clone(), process)));
 
     let dependencies = sextant_alertmanager::Dependencies {
         store: store.clone(),

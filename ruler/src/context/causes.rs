@@ -10,11 +10,13 @@ use std::{
 use sextant_alert::{Annotations, CAUSE_OBJECT};
 use sextant_diagnosis::{Diagnosis, Name, Request, SymptomQuery, diagnose_anywhere};
 use sextant_incidents::Grade;
+use sextant_rule_scheduler::Catalog;
 use sextant_server::params::now_ns;
 use tokio::{task::coop::consume_budget, time::Instant};
 
 use super::{
     Cluster, ENDED, Entry, Measure, Search, Subject, budget::Budget, describe, describe::Described, idle,
+    recordings::Recordings,
 };
 
 const INCIDENT_URL: &str = "incident_url";
@@ -31,6 +33,7 @@ const KEPT: Duration = Duration::from_secs(300);
 
 struct Causes {
     cluster: Arc<Cluster>,
+    catalog: Option<Catalog>,
     /// By namespace, with the time when each ended.
     kept: HashMap<String, (Instant, Diagnosis)>,
     /// They are separate, so that a storm leaves something for an unrelated incident.
@@ -40,10 +43,19 @@ struct Causes {
     for_nodes: Budget,
 }
 
+/// The alerts of one entry.
+struct Selected {
+    key: Subject,
+    /// The same with the measure of its recording rules.
+    subject: Subject,
+    since: i64,
+}
+
 /// Never returns.
-pub(super) async fn run(cluster: Arc<Cluster>) {
+pub(super) async fn run(cluster: Arc<Cluster>, catalog: Option<Catalog>) {
     let [for_cluster, for_namespaces, for_nodes] = std::array::from_fn(|_| Budget::new());
-    let mut causes = Causes { cluster, kept: HashMap::new(), for_cluster, for_namespaces, for_nodes };
+    let mut causes =
+        Causes { cluster, catalog, kept: HashMap::new(), for_cluster, for_namespaces, for_nodes };
     loop {
         let has_backlog = !causes.kept.is_empty() || causes.cluster.has_waiting(|entry| entry.cause);
         idle(&causes.cluster.needs_causes, has_backlog).await;
@@ -63,10 +75,11 @@ impl Causes {
         self.kept.retain(|_, (ended, _)| ended.elapsed() < KEPT);
         let is_short = !self.for_cluster.allows(false) || !self.for_namespaces.allows(false);
         let lasting = if is_short { self.lasting() } else { HashSet::new() };
-        for (subject, since) in self.select(|_, entry| entry.cause.tried_at.is_none()) {
+        for alert in self.select(|_, entry| entry.cause.tried_at.is_none()) {
+            let Selected { ref subject, since, .. } = alert;
             let covering = [subject.scope(), ALL].into_iter().filter_map(|scope| self.kept.get(scope));
             if let Some((ended, diagnosis)) = covering.max_by_key(|(ended, _)| *ended) {
-                let (mut found, age) = (describe::cause(&subject, diagnosis, since), ended.elapsed());
+                let (mut found, age) = (describe::cause(subject, diagnosis, since), ended.elapsed());
                 // It has not seen the alert's fault if that is a new one, so it must give way to a diagnosis that has.
                 if let Some(grade) = &mut found.grade {
                     grade.is_complete &= age < FRESH || since <= diagnosis.at;
@@ -75,7 +88,7 @@ impl Causes {
                     || found.grade.is_some()
                         && (age < RECENT || lasting.contains(&found.annotations[CAUSE_OBJECT]))
                 {
-                    self.note(&subject, *ended, Some((diagnosis, found)));
+                    self.note(&alert, *ended, Some((diagnosis, found)));
                 }
             }
             consume_budget().await;
@@ -148,10 +161,11 @@ impl Causes {
             _ => &mut self.for_namespaces,
         };
         budget.spend(diagnosis.as_ref().map_or(0, Diagnosis::pods), started);
-        for (subject, since) in self.select(|subject, _| [ALL, subject.scope()].contains(&&*namespace)) {
-            let result =
-                diagnosis.as_ref().map(|diagnosis| (diagnosis, describe::cause(&subject, diagnosis, since)));
-            self.note(&subject, started, result);
+        for alert in self.select(|subject, _| [ALL, subject.scope()].contains(&&*namespace)) {
+            let result = diagnosis
+                .as_ref()
+                .map(|diagnosis| (diagnosis, describe::cause(&alert.subject, diagnosis, alert.since)));
+            self.note(&alert, started, result);
             consume_budget().await;
         }
         self.kept.extend(diagnosis.map(|diagnosis| (namespace, (Instant::now(), diagnosis))));
@@ -163,36 +177,51 @@ impl Causes {
         let mut alerts = self.select(|subject, entry| {
             [ALL, subject.scope()].contains(&&*request.namespace) && entry.used.elapsed() < ENDED
         });
-        alerts.sort_by_key(|(_, since)| Reverse(*since));
+        alerts.sort_by_key(|alert| Reverse(alert.since));
         let at = request.at;
-        let symptom_query = |(subject, since): &(Subject, i64)| match subject.measure {
+        let symptom_query = |Selected { subject, since, .. }: &Selected| match subject.measure {
             Measure::Requests(harm) => SymptomQuery::new(Some(harm), Some((*since).clamp(0, at))),
             _ => SymptomQuery::default(),
         };
-        let agreed = alerts.last().filter(|(oldest, first)| {
-            alerts.iter().all(|(other, since)| {
-                other.measure == oldest.measure && since.saturating_sub(*first) <= describe::SLACK
+        let agreed = alerts.last().filter(|oldest| {
+            alerts.iter().all(|other| {
+                other.subject.measure == oldest.subject.measure
+                    && other.since.saturating_sub(oldest.since) <= describe::SLACK
             })
         });
         request.symptom_query = agreed.map(symptom_query).unwrap_or_default();
-        for alert @ (subject, _) in alerts.iter().take(ALERTS_MAX) {
+        for alert @ Selected { subject, .. } in alerts.iter().take(ALERTS_MAX) {
             let name = Name { namespace: subject.scope().to_owned(), name: subject.workload.clone() };
             request.alerts.push((name, symptom_query(alert)));
         }
     }
 
     /// Copies them, so that rules do not wait for the lock while findings are searched.
-    fn select(&self, is_wanted: impl Fn(&Subject, &Entry) -> bool) -> Vec<(Subject, i64)> {
+    fn select(&self, is_wanted: impl Fn(&Subject, &Entry) -> bool) -> Vec<Selected> {
         let entries = self.cluster.entries.lock();
         let wanted = entries
             .iter()
             .filter(|(subject, entry)| subject.measure != Measure::Volume && is_wanted(subject, entry));
-        wanted.map(|(subject, entry)| (subject.clone(), entry.since)).collect()
+        let wanted = Vec::from_iter(wanted.map(|(subject, entry)| (subject.clone(), entry.since)));
+        // Rules hold the store's view while they wait for this lock.
+        drop(entries);
+        let Cluster { shared, tenant, .. } = &*self.cluster;
+        let mut recordings = None;
+        Vec::from_iter(wanted.into_iter().map(|(key, since)| {
+            let measure = self.catalog.as_ref().zip(key.recording.as_ref()).and_then(|(catalog, metric)| {
+                recordings
+                    .get_or_insert_with(|| Recordings::read(catalog, tenant, shared.sources(tenant)))
+                    .measure(metric)
+            });
+            let subject = measure.map_or_else(|| key.clone(), |measure| key.with_measure(measure));
+            Selected { key, subject, since }
+        }))
     }
 
-    fn note(&self, subject: &Subject, at: Instant, result: Option<(&Diagnosis, Described)>) {
+    fn note(&self, alert: &Selected, at: Instant, result: Option<(&Diagnosis, Described)>) {
+        let Selected { key, subject, .. } = alert;
         let mut entries = self.cluster.entries.lock();
-        let Some(entry) = entries.get_mut(subject) else { return };
+        let Some(entry) = entries.get_mut(key) else { return };
         let is_explained = result.as_ref().is_some_and(|(_, found)| found.grade.is_some());
         // A diagnosis for other alerts may be that of the cluster, which sees less of each namespace.
         if !is_explained && has_cause(&entry.annotations) && !entry.waits_for(entry.cause) {

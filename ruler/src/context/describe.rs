@@ -202,7 +202,7 @@ mod tests {
             }
             let labels = Labels::from_pairs([("namespace", "shop"), label]).unwrap();
             let mut found =
-                cause(&Subject::of(&labels, 0, Measure::Health).unwrap(), &diagnosis, 0).annotations;
+                cause(&Subject::of(&labels, 0, (Measure::Health, None)).unwrap(), &diagnosis, 0).annotations;
             found.retain(|_, text| !text.is_empty());
             json!(found)
         };

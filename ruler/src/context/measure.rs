@@ -1,5 +1,7 @@
 //! Tells from an alert's expression what it measures, so that only a fault which can move that measure is given as its cause.
 
+use std::sync::Arc;
+
 use sextant_diagnosis::{Category, Harm, Sources};
 use sextant_model::{Labels, METRIC_NAME, Matcher};
 
@@ -33,7 +35,7 @@ const USAGES: [(Category, &[&str]); 4] = [
 const RESOURCE_EXPORTERS: &[&str] =
     &["container", "node", "kubelet", "machine", "process", "go", "jvm", "instance", "namespace", "cluster"];
 /// The label with which a rule states what it measures.
-const MEASURE_LABEL: &str = "sextant_measure";
+pub(super) const MEASURE_LABEL: &str = "sextant_measure";
 /// The functions that take a counter or a histogram.
 const RATES: &[&str] = &["rate(", "increase(", "histogram_quantile("];
 /// The first words of metrics that say whether something works at all.
@@ -54,6 +56,9 @@ pub(super) enum Measure {
     Unknown,
 }
 
+/// The measure that a metric's name suggests, with that name if a rule of the tenant may record it.
+pub(super) type ByName = (Measure, Option<Arc<str>>);
+
 impl std::hash::Hash for Measure {
     fn hash<H: std::hash::Hasher>(&self, state: &mut H) {
         std::mem::discriminant(self).hash(state);
@@ -62,19 +67,24 @@ impl std::hash::Hash for Measure {
 
 impl Measure {
     /// Sextant and Prometheus put the expression into an alert's generator URL.
-    pub(super) fn of(generator_url: &str, sources: &Sources) -> Self {
+    pub(super) fn of(generator_url: &str, sources: &Sources) -> ByName {
         let query = generator_url.split_once('?').map_or("", |(_, query)| query);
         let text = form_urlencoded::parse(query.as_bytes()).find(|(name, _)| name == "g0.expr");
-        let Some(Ok(expression)) = text.map(|(_, text)| sextant_promql::parse_expr(&text)) else {
-            return Self::Health;
-        };
+        Self::of_expression(&text.unwrap_or_default().1, sources)
+    }
+
+    pub(super) fn of_expression(text: &str, sources: &Sources) -> ByName {
+        let Ok(expression) = sextant_promql::parse_expr(text) else { return (Self::Health, None) };
         let is_rate = RATES.iter().any(|function| expression.to_string().contains(function));
-        let selectors = sextant_promql::extract_selectors(&expression);
         // Later metrics are usually denominators, thresholds and exceptions.
-        selectors
-            .into_iter()
-            .find_map(|matchers| Self::of_selector(matchers, is_rate, sources))
-            .unwrap_or(Self::Health)
+        let first = sextant_promql::extract_selectors(&expression).into_iter().find_map(|matchers| {
+            let metric = &*matchers.iter().find(|matcher| matcher.name == METRIC_NAME)?.value;
+            let measure = Self::of_selector(metric, matchers, is_rate, sources)?;
+            let may_be_recorded =
+                measure == Self::Unknown || metric.contains(':') && !metric.starts_with("sextant:");
+            Some((measure, may_be_recorded.then(|| metric.into())))
+        });
+        first.unwrap_or((Self::Health, None))
     }
 
     /// A rule may state its measure. One rule alerts for all built-in objectives, so only their labels tell failed requests from slow ones.
@@ -89,8 +99,7 @@ impl Measure {
         }
     }
 
-    fn of_selector(matchers: &[Matcher], is_rate: bool, sources: &Sources) -> Option<Self> {
-        let metric = &matchers.iter().find(|matcher| matcher.name == METRIC_NAME)?.value;
+    fn of_selector(metric: &str, matchers: &[Matcher], is_rate: bool, sources: &Sources) -> Option<Self> {
         let words: Vec<_> = metric.split(['_', ':']).collect();
         let has = |wanted: &[&str]| words.iter().any(|word| wanted.contains(word));
         let (first, last, known) = (*words.first()?, *words.last()?, sources.harm_of(metric));
@@ -173,18 +182,18 @@ mod tests {
         ] {
             let text: String = form_urlencoded::byte_serialize(expression.as_bytes()).collect();
             assert_eq!(
-                Measure::of(&format!("/graph?g0.expr={text}&g0.tab=1"), &sources),
+                Measure::of(&format!("/graph?g0.expr={text}&g0.tab=1"), &sources).0,
                 expected,
                 "{expression}"
             );
         }
-        assert_eq!(Measure::of("", &sources), Health);
+        assert_eq!(Measure::of("", &sources).0, Health);
         let stated = Labels::from_pairs([(MEASURE_LABEL, "latency")]).unwrap();
         assert_eq!(Unknown.narrowed_by(&stated), Requests(Latency));
         for (slo, expected) in
             [("availability", Requests(Failures)), ("latency", Requests(Latency)), ("own", Health)]
         {
-            let measure = Measure::of("/graph?g0.expr=sextant:slo_burn:rate1h", &sources);
+            let (measure, _) = Measure::of("/graph?g0.expr=sextant:slo_burn:rate1h", &sources);
             assert_eq!(measure.narrowed_by(&Labels::from_pairs([("slo", slo)]).unwrap()), expected);
         }
     }

@@ -1,5 +1,7 @@
 //! The workload that an alert is about.
 
+use std::sync::Arc;
+
 use sextant_alert::{
     rfc3339,
     scope::{ORIGIN_LABEL, exact_place},
@@ -7,7 +9,10 @@ use sextant_alert::{
 use sextant_diagnosis::Harm;
 use sextant_model::Labels;
 
-use super::Measure;
+use super::{
+    Measure,
+    measure::{ByName, MEASURE_LABEL},
+};
 
 /// Alerts about one workload that begin in the same span of this many milliseconds share a search.
 const SHARED_MS: i64 = 10_000;
@@ -51,11 +56,14 @@ pub(super) struct Subject {
     /// The alert is about requests, which can fail because of another workload.
     pub is_service: bool,
     pub measure: Measure,
+    /// The metric whose recording rules, if it has any, decide the measure instead.
+    pub recording: Option<Arc<str>>,
     period: i64,
 }
 
 impl Subject {
-    pub(super) fn of(labels: &Labels, since: i64, measure: Measure) -> Option<Self> {
+    pub(super) fn of(labels: &Labels, since: i64, (measure, recording): ByName) -> Option<Self> {
+        let recording = recording.filter(|_| labels.get(MEASURE_LABEL).is_none());
         let measure = measure.narrowed_by(labels);
         let [cluster, namespace] = exact_place(labels);
         // With both labels, `cluster` is an exporter's own.
@@ -65,7 +73,11 @@ impl Subject {
         let is_service = matches!(measure, Measure::Requests(_) | Measure::Unknown)
             || labels.get("service").or(labels.get("service_name")) == Some(&*workload);
         let [cluster, namespace] = [cluster, namespace].map(|name| name.map(str::to_owned));
-        Some(Self { cluster, namespace, workload, is_service, measure, period: since / SHARED_MS })
+        Some(Self { cluster, namespace, workload, is_service, measure, recording, period: since / SHARED_MS })
+    }
+
+    pub(super) fn with_measure(&self, measure: Measure) -> Self {
+        Self { measure, is_service: matches!(measure, Measure::Requests(_)), ..self.clone() }
     }
 
     /// The parameters that tell a diagnosis about its symptom, each after an ampersand. `since` is in milliseconds.

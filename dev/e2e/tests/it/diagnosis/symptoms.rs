@@ -103,8 +103,12 @@ fn an_alert_gets_only_a_cause_of_its_own_subject_measure_and_time() {
     let by_workload = format!(
         r#"sum by (cluster, destination_workload, destination_workload_namespace) ({slow}{{destination_workload="front"}})"#
     );
-    let rules =
-        json!([{"alert": "mesh", "expr": by_workload}, {"alert": "gauge", "expr": "budget_burn > 0"}]);
+    let rules = json!([
+        {"alert": "mesh", "expr": by_workload},
+        {"alert": "gauge", "expr": "budget_burn > 0"},
+        {"record": "team:error_burn", "expr": by_workload},
+        {"alert": "recorded", "expr": "team:error_burn > 0"},
+    ]);
     fs::write(&file, json!({"groups": [{"name": "g", "interval": "1s", "rules": rules}]}).to_string())
         .unwrap();
     let posted = [
@@ -130,7 +134,7 @@ fn an_alert_gets_only_a_cause_of_its_own_subject_measure_and_time() {
         })
     };
     assert_eq!(annotations("gauge", "likely_cause")["cause_object"], "Deployment shop/back in eu");
-    for name in ["mesh", "job", "app", "ingress"] {
+    for name in ["mesh", "recorded", "job", "app", "ingress"] {
         let found = annotations(name, "likely_cause");
         assert_eq!(found["cause_object"], "Deployment shop/back in eu");
         assert!(found["likely_cause"].to_string().contains("% of the added latency"), "{found}");
