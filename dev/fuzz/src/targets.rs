@@ -91,6 +91,7 @@ pub const TARGETS: &[Target] = targets! {
     remote_write_body, "distributor", sextant_distributor::fuzz::fuzz_body;
     remote_write_v1, "distributor", |data| sextant_distributor::fuzz::fuzz_walk(data, false);
     remote_write_v2, "distributor", |data| sextant_distributor::fuzz::fuzz_walk(data, true);
+    request_filters, "querier/api", sextant_querier::narrowing::fuzz_filters;
     rpc_message, "proto", sextant_proto::fuzz::fuzz_rpc_message;
     error_signature, "diagnosis", sextant_diagnosis::fuzz_error_signature;
     rule_file, "ruler/rules", sextant_rules::fuzz_rule_file;

@@ -5,6 +5,7 @@
 //!
 //! **Architecture Invariant:** a filter that no handler reads is [refused](refused) or [turned into matchers](matchers) here.
 
+mod fuzz;
 mod matchers;
 mod refused;
 
@@ -23,7 +24,8 @@ use sextant_server::{
     routes::{self, Route},
 };
 
-const FORM: &[u8] = b"application/x-www-form-urlencoded";
+pub use self::fuzz::fuzz_filters;
+use crate::http::is_form;
 
 /// Whether a request has anything for [`check_head`] to refuse.
 pub fn may_narrow(request: &Request) -> bool {
@@ -49,36 +51,36 @@ pub fn accept(routes: Router) -> Router {
 
 async fn serve(request: Request, next: Next) -> Response {
     let Some(route) = route_of(&request) else { return next.run(request).await };
-    let kind = request.headers().get(header::CONTENT_TYPE).and_then(|kind| kind.as_bytes().get(..FORM.len()));
-    let is_form = kind.is_some_and(|kind| kind.eq_ignore_ascii_case(FORM)) && route != routes::FEDERATE;
     let (mut parts, mut body) = request.into_parts();
     let mut form = Bytes::new();
-    if is_form {
+    if reads_form(route, &parts) {
         form = match Bytes::from_request(Request::from_parts(parts.clone(), body), &()).await {
             Ok(form) => form,
             Err(rejection) => return rejection.into_response(),
         };
         body = Body::from(form.clone());
     }
-    let narrowed = refused::check_parameters(route, &form)
-        .map_err(QueryError::BadRequest)
-        .and_then(|()| matchers::apply(route, parts.uri.query().unwrap_or_default().as_bytes(), &form));
-    let outcome = narrowed.and_then(|parameters| match parameters {
-        None => Ok(()),
-        Some(parameters) if is_form && parts.method == Method::POST => {
-            body = Body::from(parameters);
-            set_query(&mut parts, "")
-        }
-        Some(parameters) => {
-            body = Body::empty();
-            set_query(&mut parts, &parameters)
-        }
-    });
-    let request = Request::from_parts(parts, body);
-    match outcome {
-        Ok(()) => next.run(request).await,
-        Err(error) => refusal(route, &request, &error),
+    match narrow(route, &mut parts, &form) {
+        Ok(narrowed) => next.run(Request::from_parts(parts, narrowed.map_or(body, Body::from))).await,
+        Err(error) => refusal(route, &Request::from_parts(parts, body), &error),
     }
+}
+
+/// This must agree with the handlers, or filters that move into the body are lost.
+fn reads_form(route: &Route, parts: &Parts) -> bool {
+    is_form(&parts.headers) && route != routes::FEDERATE
+}
+
+/// Applies the filters to the URL. Returns the new body, unless the request stays as it is.
+fn narrow(route: &Route, parts: &mut Parts, form: &[u8]) -> Result<Option<String>, QueryError> {
+    refused::check_parameters(route, form).map_err(QueryError::BadRequest)?;
+    let url = parts.uri.query().unwrap_or_default().as_bytes();
+    let Some(parameters) = matchers::apply(route, url, form)? else { return Ok(None) };
+    let (query, body) = match reads_form(route, parts) && parts.method == Method::POST {
+        true => (String::new(), parameters),
+        false => (parameters, String::new()),
+    };
+    set_query(parts, &query).map(|()| Some(body))
 }
 
 fn set_query(parts: &mut Parts, query: &str) -> Result<(), QueryError> {

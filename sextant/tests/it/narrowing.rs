@@ -196,6 +196,7 @@ const REFUSED: &[(&[&str], &[&str])] = &[
         &[
             "shards=0_of_2",
             "regexp=a",
+            "hidden_fields_filters=pin",
             "namespace=a",
             "extra_filters={a='b'}",
             "extra_stream_filters={a='b'}",
@@ -235,6 +236,8 @@ const READS: &[&str] = &[
 const REFUSED_HEADERS: &[(&str, &str)] = &[
     ("x-prom-label-policy", "anonymous:%7Ba%3D%22b%22%7D"),
     ("m3-restrict-by-tags-json", "{}"),
+    ("m3-storage-policy", "1m:14d"),
+    ("m3-limit-max-series", "1"),
     ("x-loki-query-limits", "{}"),
     ("thanos-tenant", "shop"),
     ("accountid", "1"),
@@ -322,6 +325,11 @@ fn a_filter_changes_the_response_or_is_refused() {
     ] {
         let (_, body) = site.text(ADMIN, &request.replace('\'', "%22"), &[FORM], form);
         assert!(body.contains("shop") && !body.contains("bank"), "{request} {form}: {body}");
+    }
+    for kind in [format!("{}x", FORM.1), format!("{}; a=é", FORM.1), FORM.1.to_uppercase()] {
+        let headers = [(FORM.0, &*kind)];
+        let (status, body) = site.text(ADMIN, "POST /api/v1/labels?extra_label=a=b", &headers, "");
+        assert!(status == 200 && !body.contains("pod"), "{kind}: {body}");
     }
     for request in ["POST /api/v1/query", "POST /loki/api/v1/labels"] {
         let (status, body) = site.text(ADMIN, request, &[FORM], "storeMatch[]=a");

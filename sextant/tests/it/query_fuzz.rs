@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
-use sextant_querier::{fuzz, fuzz_sql};
+use sextant_querier::{fuzz, fuzz_sql, narrowing::fuzz_filters};
 
 use crate::{ledger::eventually, memory_budget::capped};
 
@@ -46,6 +46,7 @@ fn child() {
     let (name, target): (_, fn(&[u8]) -> bool) =
         match &*std::env::var("SEXTANT_FUZZ_TARGET").expect("a target") {
             "http" => ("http_parameters", |data| fuzz::http_parameters(data) == Some(200)),
+            "filters" => ("request_filters", |data| fuzz_filters(data).is_some()),
             "postgres" => ("postgres_messages", |data| {
                 String::from_utf8_lossy(&fuzz::postgres_messages(data)).contains("SELECT 1")
             }),
@@ -110,4 +111,10 @@ fn postgres_messages() {
 #[test]
 fn http_parameters() {
     run_capped("http");
+}
+
+#[sextant_testkit::needs(program = "prlimit")]
+#[test]
+fn request_filters() {
+    run_capped("filters");
 }

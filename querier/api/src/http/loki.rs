@@ -15,7 +15,7 @@ use axum::{
     Extension, Json, Router,
     body::Bytes,
     extract::{Path, RawQuery, State},
-    http::{HeaderMap, StatusCode, header},
+    http::{HeaderMap, StatusCode},
     response::{IntoResponse, Response},
     routing::{MethodRouter, any},
 };
@@ -115,9 +115,7 @@ where
                      RawQuery(query): RawQuery,
                      headers: HeaderMap,
                      body: Bytes| {
-        let kind = headers.get(header::CONTENT_TYPE).and_then(|v| v.to_str().ok()).unwrap_or("");
-        let is_form = kind.starts_with("application/x-www-form-urlencoded");
-        let params = Params::parse(query.as_deref(), if is_form { &body } else { &[] });
+        let params = Params::parse(query.as_deref(), if super::is_form(&headers) { &body } else { &[] });
         let scope = querier.log_scope(&tenants);
         handler(querier, Ask { scope, params, headers, name: path.map_or_else(String::new, |p| p.0) })
     };

@@ -78,7 +78,7 @@ where
 }
 
 pub fn is_form(headers: &HeaderMap) -> bool {
-    let kind = headers.get(header::CONTENT_TYPE).and_then(|v| v.to_str().ok()).unwrap_or("");
+    let kind = String::from_utf8_lossy(headers.get(header::CONTENT_TYPE).map_or(&[], |v| v.as_bytes()));
     kind.split(';').next().unwrap_or("").trim().eq_ignore_ascii_case("application/x-www-form-urlencoded")
 }
 

@@ -72,12 +72,17 @@ const fn refuse(names: &'static [&'static str], refused: Where, advice: &'static
 const USE_SCOPE: &str = "use a credential with a scope";
 const USE_QUERY: &str = "put the condition in the query";
 const USE_SELECTOR: &str = "select by labels instead";
+const USE_LIMITS: &str = "use the parameter limit, or set the tenant's limits";
 const FILTER_RESULT: &str = "filter the result instead";
 
 const PARAMETERS: &[Parameter] = &[
     // VictoriaMetrics, VictoriaLogs and vmalert.
     refuse(&[EXTRA_LABEL, EXTRA_FILTERS[0], EXTRA_FILTERS[1]], Where::Except(SELECTING), USE_SCOPE),
-    refuse(&["extra_stream_filters", "extra_stream_filters[]"], Where::Everywhere, USE_SCOPE),
+    refuse(
+        &["extra_stream_filters", "extra_stream_filters[]", "hidden_fields_filters"],
+        Where::Everywhere,
+        USE_SCOPE,
+    ),
     refuse(&["max_lookback"], Where::On(&[PROMQL]), "use lookback_delta"),
     refuse(&["max_lookback", "start", "end"], Where::On(&[&[FEDERATE]]), "use /api/v1/query for other times"),
     refuse(
@@ -125,11 +130,20 @@ const PARAMETERS: &[Parameter] = &[
     },
 ];
 
-/// Headers that hold a filter.
-const FILTER_HEADERS: [(&str, &str); 3] = [
+/// Headers that hold a filter or cut the result short.
+const FILTER_HEADERS: &[(&str, &str)] = &[
     ("x-prom-label-policy", USE_SCOPE),
+    ("x-loki-query-limits", USE_LIMITS),
     ("m3-restrict-by-tags-json", USE_SCOPE),
-    ("x-loki-query-limits", "set the tenant's limits"),
+    ("m3-restrict-by-storage-policies", USE_SELECTOR),
+    ("m3-storage-policy", USE_SELECTOR),
+    ("m3-metrics-type", USE_SELECTOR),
+    ("m3-limit-max-series", USE_LIMITS),
+    ("m3-limit-max-docs", USE_LIMITS),
+    ("m3-limit-max-range", USE_LIMITS),
+    ("m3-limit-max-returned-datapoints", USE_LIMITS),
+    ("m3-limit-max-returned-series", USE_LIMITS),
+    ("m3-limit-max-returned-seriesmetadata", USE_LIMITS),
 ];
 
 /// Headers that name a tenant in Thanos, VictoriaMetrics and Jaeger, and the value that names none.
@@ -137,7 +151,9 @@ const TENANT_HEADERS: [(&str, &str); 4] =
     [("thanos-tenant", "default-tenant"), ("accountid", "0"), ("projectid", "0"), ("x-tenant", "")];
 
 pub(super) fn has_header(headers: &HeaderMap) -> bool {
-    FILTER_HEADERS.iter().chain(&TENANT_HEADERS).any(|(name, _)| headers.contains_key(*name))
+    headers
+        .keys()
+        .any(|key| FILTER_HEADERS.iter().chain(&TENANT_HEADERS).any(|(name, _)| key.as_str() == *name))
 }
 
 pub(super) fn check_headers(route: &Route, headers: &HeaderMap) -> Result<(), String> {
@@ -146,7 +162,7 @@ pub(super) fn check_headers(route: &Route, headers: &HeaderMap) -> Result<(), St
     };
     let refusal =
         |name, advice| format!("the header {name} would narrow this request, and is not supported; {advice}");
-    if let Some((name, advice)) = FILTER_HEADERS.into_iter().find(|(name, _)| values(name).next().is_some()) {
+    if let Some(&(name, advice)) = FILTER_HEADERS.iter().find(|(name, _)| values(name).next().is_some()) {
         return Err(refusal(name, advice));
     }
     // Authentication appends the scope in braces.
