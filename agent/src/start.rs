@@ -39,10 +39,7 @@ pub const KEYS: &[Key] = &[
         "auto",
         "Whether agents leave node-exporter, kube-state-metrics and Kubernetes' components to the monitors and annotations that cover them: `true`, `false`, or `auto` to follow the compatibility level.",
     )
-    .checked_by(|value| match value {
-        "auto" | "true" | "false" => Ok(()),
-        _ => Err("expected auto, true or false".to_owned()),
-    }),
+    .checked_by(sextant_agent_source::check_auto_flag),
     Key::new(
         START_TIMESTAMPS,
         Kind::Bool,

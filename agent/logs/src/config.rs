@@ -31,10 +31,7 @@ pub const KEYS: &[Key] = &[
         "auto",
         "Collect the logs of this node's pods: `true`, `false`, or `auto` for whenever the agent does a node's work in a cluster.",
     )
-    .checked_by(|value| match value {
-        "auto" | "true" | "false" => Ok(()),
-        _ => Err("expected auto, true or false".to_owned()),
-    }),
+    .checked_by(sextant_agent_source::check_auto_flag),
     Key::new(PODS_DIR, Kind::Text, "/var/log/pods", "The kubelet's directory of pod logs, below `agent.host_root`."),
     Key::new(
         POD_LABELS,
