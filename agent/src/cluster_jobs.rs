@@ -11,6 +11,7 @@
 //! credentials  resolves a monitor's references to Secrets, ConfigMaps and files
 //! operator     selects and labels targets, as the Prometheus operator does
 //! coverage     finds what monitors and annotations collect in place of the agents
+//! unusable     tells node agents which monitors lack their Secrets
 //! delegation   leaves a monitor's secured components to the agents that have them
 //! duplicates   recognises the monitors of components, and drops their targets where agents win
 //! exporters    recognises exporters, and drops the families that agents write where agents win
@@ -35,6 +36,7 @@ mod operator;
 mod rules;
 mod settings;
 mod translate;
+mod unusable;
 
 use std::{sync::Arc, time::Duration};
 
@@ -50,6 +52,7 @@ pub(crate) use self::{
     coverage::Covered,
     credentials::{Credentials, Origin, Unresolved, data},
     translate::judge,
+    unusable::UnusableJobs,
 };
 use crate::{
     Agent,

@@ -24,11 +24,12 @@ use kube::{
     api::{ObjectMeta, PostParams},
 };
 use parking_lot::Mutex;
-use sextant_agent_source::{Context, Finding};
+use sextant_agent_source::{Cluster, Context, Finding};
+use sextant_config::Config;
 use sextant_proto::with_causes;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::{host::host_name, plan::Plan};
+use crate::{cluster_jobs::UnusableJobs, host::host_name, plan::Plan};
 
 /// In Lease durations: the longest wait for a request, and the shortest time that a holder works without an answer.
 const PATIENCE_MAX: u32 = 4;
@@ -42,6 +43,7 @@ pub(crate) struct Election {
     pub identity: String,
     identity_file: PathBuf,
     pub duration: Duration,
+    pub unusable: UnusableJobs,
     state: Mutex<State>,
 }
 
@@ -68,13 +70,17 @@ enum Attempt {
     Failed,
 }
 
+/// The namespace and name of the cluster agents' Lease.
+pub(crate) fn name<'a>(config: &'a Config, cluster: &'a Cluster) -> Option<(&'a str, &'a str)> {
+    let default = cluster.is_inside.then_some((cluster.config.default_namespace.as_str(), "sextant-agent"));
+    config.text("agent.lease").split_once('/').or(default)
+}
+
 impl Election {
     /// The election that the agent takes part in, if any.
     pub fn of(plan: &Plan, context: &Context) -> Option<Self> {
         let cluster = context.cluster.as_ref().filter(|_| plan.does_cluster)?;
-        let default =
-            cluster.is_inside.then_some((cluster.config.default_namespace.as_str(), "sextant-agent"));
-        let (namespace, name) = context.config.text("agent.lease").split_once('/').or(default)?;
+        let (namespace, name) = name(&context.config, cluster)?;
         Some(Self {
             api: Api::namespaced(cluster.client.clone(), namespace),
             namespace: namespace.to_owned(),
@@ -82,6 +88,7 @@ impl Election {
             identity: host_name(),
             identity_file: context.data_dir.join("identity"),
             duration: context.config.duration("agent.lease_duration"),
+            unusable: UnusableJobs::default(),
             state: Mutex::default(),
         })
     }
@@ -271,6 +278,7 @@ impl Election {
         let metadata = ObjectMeta { name: Some(self.name.clone()), ..ObjectMeta::default() };
         let mut lease = found.unwrap_or(Lease { metadata, spec: None });
         change(lease.spec.get_or_insert_default());
+        self.unusable.write_to(&mut lease);
         match exists {
             true => self.api.replace(&self.name, params, &lease).await,
             false => self.api.create(params, &lease).await,

@@ -14,6 +14,7 @@ pub(crate) const ORIGIN: &str = "agent.scrape.origin_by_level";
 pub(crate) const HOST_POD: &str = "agent.host_pod_by_level";
 pub(crate) const PREFER_MONITORS: &str = "agent.scrape.prefer_monitors";
 
+const PATH: &str = "/api/v1/compatibility";
 const INTERVAL: Duration = Duration::from_secs(60);
 /// Until the level is known, the agent may write series that it will not continue.
 const FIRST_RETRY: Duration = Duration::from_secs(1);
@@ -35,6 +36,11 @@ impl Preference {
     pub fn is_on(&self) -> bool {
         self.choice.unwrap_or_else(|| self.level.has(Behaviour::PreferredMonitors))
     }
+}
+
+/// Asks for the level. It fails only if the backend does not answer.
+pub(crate) async fn request(backend: &dyn Transport) -> Result<http::Response<Bytes>> {
+    backend.call(http::Request::get(PATH).body(Bytes::new())?).await.map_err(anyhow::Error::msg)
 }
 
 pub(crate) struct Follower {
@@ -79,9 +85,7 @@ impl Follower {
     }
 
     async fn ask(&self) -> Result<()> {
-        const PATH: &str = "/api/v1/compatibility";
-        let request = http::Request::get(PATH).body(Bytes::new())?;
-        let response = self.transport.call(request).await.map_err(anyhow::Error::msg)?;
+        let response = request(&*self.transport).await?;
         ensure!(response.status().is_success(), "{PATH}: {}", response.status());
         let record = Record::from_json(response.body())?;
         if self.level.record().as_ref() != Some(&record) {

@@ -5,16 +5,21 @@
 //!
 //! A replica counts another's silence in its own successful heartbeats. So clocks need not agree, and a slow or absent API server
 //! evicts nobody. One that is cut off keeps its targets, which are then scraped twice rather than not at all.
+//! It does not record that they are out of its reach, since its buffer would later replace what the others have measured.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, pin::pin, time::Duration};
 
 use k8s_openapi::{api::coordination::v1::Lease, jiff::Timestamp};
 use kube::api::{ObjectMeta, Patch};
 use serde_json::{Value, json};
+use sextant_agent_buffer::Transport;
 use tokio::time::{sleep, timeout};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
-use crate::lease::{Election, explain};
+use crate::{
+    lease::{Election, explain},
+    level,
+};
 
 /// Resource history ignores an annotation that is named like a heartbeat and holds a time.
 const PREFIX: &str = "sextant/heartbeat-";
@@ -26,6 +31,8 @@ const BEATS: u32 = 5;
 pub(crate) struct Share {
     own: u64,
     members: Vec<u64>,
+    /// Whether neither the API server nor the backend answers, so that the others have probably taken over.
+    pub is_cut_off: bool,
 }
 
 impl Share {
@@ -61,13 +68,29 @@ impl<'a> Replicas<'a> {
     }
 
     /// Reports this replica's share, or `None` while the leader must scrape everything. It never returns.
-    pub async fn follow(&mut self, report: impl Fn(Option<Share>)) {
+    pub async fn follow(&mut self, backend: &dyn Transport, report: impl Fn(Option<Share>)) {
         let (duration, mut refusals) = (self.election.duration, 0_u32);
+        let (pause, mut share) = (duration / BEATS, None::<Share>);
         loop {
-            match timeout(duration, self.beat()).await {
+            let result = {
+                let mut beat = pin!(timeout(duration, self.beat()));
+                // It must know before the first scrape times out.
+                let prompt = timeout(pause, &mut beat).await.ok();
+                if let Some(share) = share.as_mut().filter(|share| share.members.len() > 1) {
+                    share.is_cut_off = !matches!(prompt, Some(Ok(Ok(()) | Err(kube::Error::Api(_)))))
+                        && !matches!(timeout(pause, level::request(backend)).await, Ok(Ok(_)));
+                    report(Some(share.clone()));
+                }
+                match prompt {
+                    Some(result) => result,
+                    None => beat.await,
+                }
+            };
+            match result {
                 Ok(Ok(())) => {
                     refusals = 0;
-                    report(self.share());
+                    share = self.share();
+                    report(share.clone());
                 }
                 // A starting API server may deny everything for a moment.
                 Ok(Err(kube::Error::Api(status))) if matches!(status.code, 400 | 403 | 422) => {
@@ -75,6 +98,7 @@ impl<'a> Replicas<'a> {
                     if refusals == BEATS {
                         let (reason, name) = (&status.message, &self.name);
                         tracing::warn!(reason, "only the leader scrapes; allow `patch` on the Lease {name}");
+                        share = None;
                         report(None);
                     }
                 }
@@ -82,7 +106,7 @@ impl<'a> Replicas<'a> {
                 Ok(Err(error)) => tracing::debug!(error = explain(&error), "cannot write a heartbeat"),
                 Err(_) => tracing::debug!("a heartbeat timed out"),
             }
-            sleep(duration / BEATS).await;
+            sleep(pause).await;
         }
     }
 
@@ -128,6 +152,6 @@ impl<'a> Replicas<'a> {
             }
             self.sharing_leader = Some(leader);
         }
-        Some(Share { own: self.own, members: self.seen.keys().copied().collect() })
+        Some(Share { own: self.own, members: self.seen.keys().copied().collect(), is_cut_off: false })
     }
 }

@@ -62,7 +62,10 @@ impl Runtime {
         {
             opened.extend((spec.open)(&context).context(spec.name)?.map(|source| (spec, source)));
         }
-        let election = Election::of(&plan, &context).map(Election::with_lasting_identity).transpose()?;
+        let mut election = Election::of(&plan, &context).map(Election::with_lasting_identity).transpose()?;
+        if let (Some(election), Some(agent)) = (&mut election, scrape_source::agent(&context)) {
+            election.unusable = agent.unusable.clone();
+        }
         Ok(Self {
             plan,
             context,
@@ -119,7 +122,7 @@ impl Runtime {
         let names: Vec<_> = self.sources.iter().map(|(spec, _)| spec.name).collect();
         tracing::info!(sources = names.join(","), buffered = self.buffer.pending(), "the agent has started");
         let (buffer, backend) =
-            (self.buffer.clone(), Backend { transport, tenant: self.plan.tenant.clone() });
+            (self.buffer.clone(), Backend { transport: transport.clone(), tenant: self.plan.tenant.clone() });
         let mut background = JoinSet::new();
         let scraper = self.scraper().filter(|agent| agent.placement.follows_level());
         // The rules for lines and the tracing read the follower's copy.
@@ -143,7 +146,7 @@ impl Runtime {
             own_metrics::collect_targets(metrics, self.own_targets());
         };
         let result = tokio::select! {
-            result = self.collect(stop, patience) => result,
+            result = self.collect(&*transport, stop, patience) => result,
             () = reporter.run(report) => Ok(()),
             ended = background.join_next() => Err(anyhow!("a task of the agent has ended: {ended:?}")),
         };
@@ -164,7 +167,7 @@ impl Runtime {
         result.and(closed)
     }
 
-    async fn collect(&self, stop: Stop, patience: Duration) -> Result<()> {
+    async fn collect(&self, backend: &dyn Transport, stop: Stop, patience: Duration) -> Result<()> {
         // A follower may have a share of the targets, so their source decides by itself when to work.
         let is_elected = |(spec, _): &&Opened| {
             self.election.is_some() && spec.scope == Scope::Cluster && !is_scraping(spec)
@@ -197,7 +200,7 @@ impl Runtime {
                 Box::pin(run_sources(&elected, term, patience.min(election.time_to_stop()), &failed)).await?;
             }
         };
-        let share = Box::pin(self.share_targets(end(), patience / 2));
+        let share = Box::pin(self.share_targets(backend, end(), patience / 2));
         let (first, second, ()) = tokio::join!(run_sources(&others, end(), patience, &failed), lead, share);
         first.and(second)
     }
@@ -209,7 +212,12 @@ impl Runtime {
     }
 
     /// Takes a share of the cluster's targets until `end`. Other kinds of agents have targets or storage that their peers lack.
-    async fn share_targets(&self, end: impl Future<Output = ()>, patience: Duration) {
+    async fn share_targets(
+        &self,
+        backend: &dyn Transport,
+        end: impl Future<Output = ()>,
+        patience: Duration,
+    ) {
         let is_replica = self.surroundings == Surroundings::OwnProcess
             && !self.plan.does_node
             && self.context.config.text("agent.mode") == "cluster"
@@ -222,7 +230,7 @@ impl Runtime {
             agent.work().send_if_modified(|work| std::mem::replace(&mut work.share, share) != work.share);
         };
         tokio::select! {
-            () = replicas.follow(report) => {}
+            () = replicas.follow(backend, report) => {}
             () = end => {}
         }
         replicas.leave(patience).await;

@@ -22,7 +22,7 @@ use tokio::{
 };
 
 use crate::{
-    cluster_jobs::{Covered, Side},
+    cluster_jobs::{Covered, Side, UnusableJobs},
     config::AgentConfig,
     discovery::{
         Discoverer, Discovery,
@@ -149,6 +149,7 @@ pub struct Agent {
     queue: Arc<WriteQueue>,
     pub(crate) placement: Placement,
     pub(crate) covered: Covered,
+    pub(crate) unusable: UnusableJobs,
     discoverer: Discoverer,
     work: watch::Sender<Work>,
     scrapes: Option<Plan>,
@@ -202,6 +203,7 @@ impl Agent {
             queue,
             placement,
             covered: Covered::default(),
+            unusable: UnusableJobs::default(),
             discoverer,
             work,
             scrapes: None,

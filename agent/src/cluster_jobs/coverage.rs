@@ -16,6 +16,7 @@ use super::{
     delegation::Delegation,
     exporters::{self, NODE_EXPORTER, STATE_METRICS},
     operator::Monitor,
+    unusable::LeadersList,
 };
 use crate::{
     discovery::{
@@ -123,6 +124,7 @@ pub(super) struct Survey<'a> {
     service_monitors: Option<Store>,
     /// Kept so that their watches last until the next round.
     providers: Vec<Provider>,
+    unusable: LeadersList,
 }
 
 impl<'a> Survey<'a> {
@@ -140,6 +142,7 @@ impl<'a> Survey<'a> {
             kubelet_services: has_monitors.then(|| discoverer.watch(kubelet_services)),
             service_monitors: has_monitors.then(|| discoverer.watch(Watch::all(Kind::ServiceMonitor))),
             providers: Vec::new(),
+            unusable: LeadersList::default(),
         })
     }
 
@@ -182,10 +185,11 @@ impl<'a> Survey<'a> {
         namespaces
     }
 
-    /// What the targets of `jobs` in these namespaces cover.
+    /// What the targets of `jobs` in these namespaces cover. This side cannot read the credentials of those in `assumed`.
     pub async fn coverage(
         &mut self,
         jobs: &[Arc<Job>],
+        assumed: &[&Arc<Job>],
         namespaces: &BTreeSet<String>,
         delegation: &Delegation,
     ) -> Coverage {
@@ -193,6 +197,7 @@ impl<'a> Survey<'a> {
         self.jobs.settled(|| providers.iter().flatten().flat_map(Provider::statuses).collect()).await;
         let mut coverage = Coverage::default();
         for (job, providers) in jobs.iter().zip(&providers) {
+            let had_host = coverage.has_host;
             let mut add = |labels: LabelsBuilder, is_discovered: bool| {
                 if (!is_discovered || self.is_relevant(&labels))
                     && let Ok(Discovered::Kept(target)) = Target::discover(&job.config, labels)
@@ -206,6 +211,9 @@ impl<'a> Survey<'a> {
             };
             job.static_targets().for_each(|labels| add(labels, false));
             providers.iter().for_each(|provider| provider.targets(&mut |labels| add(labels, true)));
+            if coverage.has_host && !had_host && assumed.iter().any(|other| Arc::ptr_eq(other, job)) {
+                coverage.has_host = !self.unusable.has(self.jobs, job).await;
+            }
         }
         self.providers = providers.into_iter().flatten().collect();
         coverage

@@ -167,12 +167,21 @@ impl<'a> Monitors<'a> {
             jobs.extend(stand_in.iter().map(|stand_in| stand_in.job.clone()));
             self.jobs.publish("monitors", jobs);
             self.report(pods.as_ref());
+            if settings.side == Side::Cluster {
+                agent.unusable.set(
+                    self.known.values().flat_map(|known| known.unserved.values()).map(|(_, job)| &**job),
+                );
+            }
             let start = Instant::now();
             if let Some(survey) = &mut survey {
                 let preferred = self
                     .known
                     .iter()
                     .filter(|((kind, namespace, _), _)| *kind != Kind::Probe && settings.prefers(namespace));
+                let assumed = preferred.clone().filter(|((kind, ..), known)| {
+                    !settings.scrapes(*kind) && !known.translation.references.is_empty()
+                });
+                let assumed = Vec::from_iter(assumed.flat_map(|(_, known)| known.jobs()));
                 let built = preferred.flat_map(|(_, known)| known.translation.jobs.values());
                 let mut jobs = Vec::from_iter(built.map(|(_, job)| job.clone()));
                 jobs.extend(
@@ -188,7 +197,7 @@ impl<'a> Monitors<'a> {
                     )?;
                     jobs.extend(others_annotations.iter().map(|found| found.job.clone()));
                 }
-                let coverage = survey.coverage(&jobs, &surveyed, &self.delegation).await;
+                let coverage = survey.coverage(&jobs, &assumed, &surveyed, &self.delegation).await;
                 agent.covered.set(settings.side, Some(coverage));
             }
             // In a large, busy cluster, surveys take about a tenth of a core.

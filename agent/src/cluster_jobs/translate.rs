@@ -34,7 +34,7 @@ pub(super) struct Translation<T> {
     pub jobs: Built<T>,
     pub verdict: Verdict,
     /// The kind and name of each Secret and ConfigMap that the monitor refers to, and whether it was found.
-    references: BTreeMap<(&'static str, String), bool>,
+    pub references: BTreeMap<(&'static str, String), bool>,
 }
 
 impl Monitor<'_> {

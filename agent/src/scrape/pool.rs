@@ -2,7 +2,10 @@
 
 use std::{
     collections::{BTreeMap, HashMap},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
     time::{Duration, Instant},
 };
 
@@ -59,6 +62,8 @@ pub(crate) struct ScrapePool {
     host_seed: u64,
     jobs: Vec<JobTargets>,
     share: Option<Share>,
+    /// That of the share, for the tasks.
+    is_cut_off: Arc<AtomicBool>,
     targets: HashMap<u64, Running>,
     /// Whether a monitor has yet to find its targets. New annotated ones wait, since it may override them.
     is_pending: bool,
@@ -182,6 +187,7 @@ impl ScrapePool {
             host_seed,
             jobs: Vec::new(),
             share: None,
+            is_cut_off: Arc::default(),
             is_pending: false,
             targets: HashMap::new(),
             registry,
@@ -196,6 +202,10 @@ impl ScrapePool {
         discoverer: &Discoverer,
         removed: Control,
     ) {
+        let is_cut_off = share.as_ref().is_some_and(|share| share.is_cut_off);
+        if !self.is_cut_off.swap(is_cut_off, Relaxed) && is_cut_off {
+            tracing::warn!("this agent is cut off, so it leaves unreachable targets to the other replicas");
+        }
         self.share = share;
         let name = |job: &Job| job.config.job_name.clone();
         let mut before: HashMap<_, _> = self.jobs.drain(..).map(|job| (name(&job.job), job)).collect();
@@ -309,6 +319,7 @@ impl ScrapePool {
             queue: Arc::clone(&self.queue),
             metrics: Arc::clone(&self.metrics),
             bodies: Arc::clone(&self.bodies),
+            is_cut_off: Arc::clone(&self.is_cut_off),
             // A target keeps its schedule when it moves to another replica.
             host_seed: if self.share.is_some() { 0 } else { self.host_seed },
         };
@@ -366,6 +377,7 @@ struct TargetTask {
     queue: Arc<WriteQueue>,
     metrics: Arc<AgentMetrics>,
     bodies: Arc<Semaphore>,
+    is_cut_off: Arc<AtomicBool>,
     host_seed: u64,
 }
 
@@ -400,17 +412,27 @@ impl TargetTask {
             } else {
                 now
             };
-            let start = Instant::now();
+            let (start, was_cut_off) = (Instant::now(), self.is_cut_off.load(Relaxed));
             let fetch = async {
                 match &self.excess {
                     Some(error) => Err(FetchError::Request(error.clone()).into()),
                     None => self.fetcher.fetch_or_explain(&self.target, &self.bodies).await,
                 }
             };
-            tokio::select! {
-                fetched = fetch => self.take(t, start, fetched),
+            let fetched = tokio::select! {
+                fetched = fetch => fetched,
                 // A hanging target must not delay a reload or shutdown.
                 _ = control.changed() => continue,
+            };
+            match fetched {
+                Err(Failure(error @ (FetchError::Request(_) | FetchError::Timeout), _))
+                    if was_cut_off || self.is_cut_off.load(Relaxed) =>
+                {
+                    add(&self.metrics.scrapes_failed, 1);
+                    let error = format!("{error}; not recorded, because this agent is cut off");
+                    self.note(t, start.elapsed().as_secs_f64(), Some(error), None);
+                }
+                fetched => self.take(t, start, fetched),
             }
             last = t;
         }

@@ -43,6 +43,8 @@ pub struct Content {
     /// The backend's compatibility level. Without one, it is of an earlier release.
     pub level: Option<&'static str>,
     pub forbids_patches: bool,
+    /// Requests whose paths start with one of these get no response meanwhile.
+    pub unreachable: Vec<&'static str>,
     /// The plurals that RBAC denies.
     pub forbidden: Vec<&'static str>,
     /// Whether an agent has requested the API groups.
@@ -127,6 +129,9 @@ async fn respond(
     uri: Uri,
     body: Bytes,
 ) -> Response {
+    while content.lock().unreachable.iter().any(|prefix| uri.path().starts_with(prefix)) {
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
     let path = uri.path().replace("/v1alpha1/", "/v1/");
     let path = path.split_once("/v1/").unwrap_or_default().1;
     let (namespace, path) =

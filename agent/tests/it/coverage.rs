@@ -143,6 +143,31 @@ fn host_metrics_go_on_beside_an_exporter_that_does_not_replace_them() {
 }
 
 #[test]
+fn host_metrics_go_on_while_the_monitor_of_their_exporter_lacks_its_secret() {
+    let cluster = new_installation();
+    add_node(&cluster, cluster.port);
+    cluster.content.lock().metrics = "node_load1 1\n".to_owned();
+    let monitor = |secret: &str| {
+        let spec =
+            format!("spec: {{endpoints: [{{authorization: {{credentials: {{name: {secret}, key: a}}}}}}]}}");
+        add(&cluster, "servicemonitors", "node-exporter", &spec);
+    };
+    apply(
+        &cluster,
+        &[
+            ("services", "node-exporter", "{}"),
+            ("endpoints", "node-exporter", &endpoints("")),
+            ("secrets", "present", "data: {a: YQ==}"),
+        ],
+    );
+    monitor("missing");
+    let _agents = start(&cluster, &["--agent.state.enabled=false", "--agent.lease=shop/agents"]);
+    expect(&cluster, "node_load1", &["instance"], &["node"]);
+    monitor("present");
+    expect(&cluster, "node_load1", &["instance"], &["127.0.0.1:PORT"]);
+}
+
+#[test]
 fn object_metrics_yield_to_a_ready_exporter_once_the_level_is_raised() {
     let exporter = |arguments, ready| pod("kube-state-metrics", "node", "", arguments, ready);
     for level in [None, Some("0.5")] {

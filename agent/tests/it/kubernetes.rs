@@ -72,6 +72,29 @@ fn replicas_divide_the_targets_and_take_over_without_ending_series() {
 }
 
 #[test]
+fn a_replica_that_is_cut_off_does_not_report_its_targets_as_down() {
+    let cluster = with_services();
+    let agents = [(); 2].map(|()| cluster.agent("", REPLICA));
+    divided(&agents.each_ref());
+    // Writes still pass, which shows what the buffers would deliver later.
+    cluster.content.lock().unreachable = vec!["/apis", "/api/v1/compatibility"];
+    wait_until(|| agents.iter().all(|agent| agent.log().contains("this agent is cut off")));
+    cluster.content.lock().metrics = "a 1\n".to_owned();
+    wait_until(|| {
+        cluster.content.lock().current.iter().filter(|labels| labels["__name__"] == "a").count() == SERVICES
+    });
+    cluster.content.lock().unreachable.push("/metrics");
+    let unrecorded = |agent: &AgentProcess| {
+        agent.get("/api/v1/targets").unwrap_or_default().matches("not recorded").count()
+    };
+    wait_until(|| agents.iter().map(unrecorded).sum::<usize>() == SERVICES);
+    assert!(!cluster.has_ended_series());
+    // With only the API server away, failures count.
+    cluster.content.lock().unreachable = vec!["/apis", "/metrics"];
+    wait_until(|| cluster.has_ended_series());
+}
+
+#[test]
 fn the_leader_scrapes_everything_unless_all_can_share() {
     let cluster = with_services();
     let older = cluster

@@ -74,6 +74,9 @@ audit: 9013
   "cluster" (default "default" $agents.clusterName)
   "url" (default (printf "%s://%s:9009" (include "sextant.scheme" $root) (include "sextant.writeHost" $root)) $agents.url)
   "buffer_bytes" (printf "%dKiB" (div (include "sextant.bytes" $values.bufferSize | int64) 1024)) -}}
+{{- if $agents.cluster.enabled -}}
+{{- $_ := set $keys "lease" (printf "%s/%s-cluster-agent" $root.Release.Namespace (include "sextant.fullname" $root)) -}}
+{{- end -}}
 {{- with $agents.tenant }}{{ $_ := set $keys "tenant" . }}{{ end -}}
 {{- if eq (get $root.Values.dataDefaults "trimMetrics") "true" }}{{ $_ := set $keys "scrape.trim" true }}{{ end -}}
 {{- /* The token would reject a series whose target has a label `cluster` of its own. */ -}}
@@ -124,7 +127,6 @@ audit: 9013
 {{- $_ := set $keys "logs.config_file" "/etc/sextant/config/logs.yaml" -}}
 {{- end -}}
 {{- else -}}
-{{- $_ := set $keys "lease" (printf "%s/%s-cluster-agent" $root.Release.Namespace (include "sextant.fullname" $root)) -}}
 {{- with include "sextant.emptyHashKey" $root }}{{ $_ := set $keys "objects.hash_key_secret" (printf "%s/%s" $root.Release.Namespace .) }}{{ end -}}
 {{- with $values.alertmanagerConfigs -}}
 {{- if .enabled -}}

@@ -41,13 +41,17 @@ metadata:
     {{- include "sextant.labels" (list $ $role) | nindent 4 }}
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: {{ $global | quote }}}
 subjects: [{kind: ServiceAccount, name: {{ $name }}, namespace: {{ $.Release.Namespace | quote }}}]
-{{- if eq $role "cluster-agent" }}
+{{- if $.Values.agents.cluster.enabled }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
   {{- include "sextant.metadata" (list $ $role $role) | nindent 2 }}
 rules:
+  {{- if eq $role "node-agent" }}
+  # The leader lists there which monitors lack their Secrets.
+  - {apiGroups: [coordination.k8s.io], resources: [leases], resourceNames: [{{ include "sextant.fullname" $ }}-cluster-agent], verbs: [get]}
+  {{- else }}
   - {apiGroups: [coordination.k8s.io], resources: [leases], resourceNames: [{{ $name }}], verbs: [get, update]}
   - {apiGroups: [coordination.k8s.io], resources: [leases], resourceNames: [{{ $name }}-replicas], verbs: [patch]}
   {{- with include "sextant.emptyHashKey" $ }}
@@ -55,6 +59,7 @@ rules:
   {{- end }}
   # RBAC cannot limit `create` to a name.
   - {apiGroups: [coordination.k8s.io], resources: [leases], verbs: [create]}
+  {{- end }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
