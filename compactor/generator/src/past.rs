@@ -97,7 +97,8 @@ impl Past {
 
     /// Ends a round. The timestamps are committed with the counts, so a repeated write replaces the same samples.
     pub(crate) fn finish(&mut self, time: RoundTime) {
-        let (slot_ms, mut has_counts) = (2 * i64::from(self.rounds % SLOTS), false);
+        // A range excludes its start, so a zero on a whole second could be parted from its count.
+        let (slot_ms, mut has_counts) = (2 * i64::from(self.rounds % SLOTS) + 1, false);
         for sets in self.sets_mut() {
             for mut totals in sets.take_steps() {
                 totals.start_ms += slot_ms;

@@ -133,6 +133,18 @@ fn old_spans_count_at_their_own_time_and_once_through_a_death() {
         expect(&sextant, past, &[("", f64::from(4 * first))]);
     }
     expect(&sextant, "count_over_time(traces_spanmetrics_calls_total[20m])", &[]);
+
+    // Plain ranges of any length add up too, also if they start on the steps of the counts.
+    for seconds in [15, 60, 300] {
+        for increase in [
+            format!("increase(traces_spanmetrics_calls_total[{seconds}s])"),
+            format!("{seconds} * rate(traces_spanmetrics_latency_count[{seconds}s])"),
+            format!("histogram_count(increase(traces_spanmetrics_latency[{seconds}s]))"),
+        ] {
+            let total = format!("round(sum_over_time(sum({increase})[1h:{seconds}s]), 0.001)");
+            expect(&sextant, &total, &[("", 12.0)]);
+        }
+    }
 }
 
 #[test]

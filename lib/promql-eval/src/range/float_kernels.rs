@@ -42,8 +42,7 @@ pub fn series(
     let Buffers { bounds, extents, edges, kernel, omitted, .. } = b;
     match run.op.kind {
         kind if kind.is_extrapolated() && !run.op.window.is_extended() => {
-            let name = || labels.get(METRIC_NAME).unwrap_or("").to_owned();
-            rate::series(run, f, bounds, extents, omitted, edges, &mut kernel.rate, name, values, present);
+            rate::series(run, f, bounds, extents, omitted, edges, &mut kernel.rate, labels, values, present);
         }
         K::CountOverTime => each(bounds, values, present, |_, lo, hi| window_count(omitted, lo, hi) as f64),
         K::PresentOverTime => each(bounds, values, present, |_, _, _| 1.0),

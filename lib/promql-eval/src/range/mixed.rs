@@ -1,7 +1,7 @@
 //! Evaluates a range function one series at a time. Float series use the kernels of [`super::float_kernels`]. Series
 //! with histograms are evaluated window by window.
 
-use sextant_model::{HistogramSample, METRIC_NAME, SeriesSet, is_stale_nan};
+use sextant_model::{HistogramSample, Labels, METRIC_NAME, SeriesSet, is_stale_nan};
 
 use super::{
     RangeFunction, RangeKind, counters, extended, float_kernels,
@@ -193,8 +193,7 @@ impl<'a> Run<'a> {
             self.account(b.longest, last, out.held_in_row(row));
             done
         } else {
-            let name = set.labels[i].get(METRIC_NAME).unwrap_or("").to_owned();
-            self.series_with_histograms(floats, &h, (t, set.starts(i)), b, &name, row, out)
+            self.series_with_histograms(floats, &h, (t, set.starts(i)), b, &set.labels[i], row, out)
         };
         (b.t, b.v, b.st) = (ft, fv, fst);
         result
@@ -206,10 +205,13 @@ impl<'a> Run<'a> {
         h: &Histograms<'_>,
         (marker_times, starts): (&[i64], &[i64]),
         b: &mut Buffers,
-        name: &str,
+        labels: &Labels,
         row: usize,
         out: &mut StepBlock,
     ) -> Result<(), EvalError> {
+        let name = labels.get(METRIC_NAME).unwrap_or("");
+        let is_late =
+            self.op.kind.is_counter() && !self.op.window.is_extended() && super::rate::is_late(labels);
         let times: Vec<i64> = h.iter().map(|h| h.t).collect();
         bounds_of(&times, &b.extents, &mut b.h_bounds);
         let omitted = omitted_before(&times, marker_times, starts);
@@ -249,7 +251,10 @@ impl<'a> Run<'a> {
             let known =
                 if counter { b.h_known.window(hlo as usize, hhi as usize) } else { Default::default() };
             let all = if hlo < hhi { window_count(&omitted, hlo as usize, hhi as usize) } else { 0 };
-            let at = At { omitted: all - window.len(), ..self.at(step) };
+            let mut at = At { omitted: all - window.len(), ..self.at(step) };
+            if is_late && let Some(last) = window.last() {
+                at.end = last.t;
+            }
             if let Some(cell) = self.window(f, window, known, at, name)? {
                 out.set(row, step, cell);
             }

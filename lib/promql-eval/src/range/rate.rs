@@ -4,11 +4,18 @@
 //! the window's boundary, the slope is extrapolated to that boundary, otherwise by half a mean interval. A counter is
 //! not extrapolated below zero. A start timestamp inside the window counts as a sample with value zero.
 
+use sextant_model::Labels;
+
 use super::{
     RangeFunction, RangeKind,
     mixed::{At, Floats, Run},
 };
 use crate::{annotations::Annotations, bits, rollup::window_count};
+
+/// Whether a series counts late spans (ADR 64). It has samples only where something happened, so it has no slope to extrapolate.
+pub fn is_late(labels: &Labels) -> bool {
+    labels.get("sextant_late") == Some("true")
+}
 
 /// The extrapolation terms of each step's window that depend only on timestamps, and the factor from the sampled increase to the
 /// result unless the counter is near zero.
@@ -159,7 +166,7 @@ pub fn series(
     omitted: &[u32],
     edges: &mut Edges,
     resets: &mut Resets,
-    name: impl Fn() -> String,
+    labels: &Labels,
     values: &mut [f64],
     present: &mut [u64],
 ) {
@@ -189,9 +196,9 @@ pub fn series(
         resets.at.clear();
     }
     if is_counter && !f.st.is_empty() {
-        with_starts(run, f, bounds, edges, resets, seconds, values, present);
+        with_starts(run, f, bounds, edges, resets, seconds, is_late(labels), values, present);
         if overlaps(f, bounds) {
-            run.ctx.annotations.start_time_overlap(&name(), op.pos);
+            run.ctx.annotations.start_time_overlap(labels.metric_name(), op.pos);
         }
         return;
     }
@@ -238,6 +245,7 @@ fn with_starts(
     edges: &Edges,
     resets: &Resets,
     seconds: f64,
+    is_late: bool,
     values: &mut [f64],
     present: &mut [u64],
 ) {
@@ -250,7 +258,8 @@ fn with_starts(
         let (l, h) = (lo as usize, hi as usize);
         (from, to) = resets_between(&resets.at, from, to, lo, hi);
         let increase = resets.correct(f.v[h - 1] - f.v[l], from, to, f.v);
-        if let Some(v) = finish(f, l, h, increase, edges[step].0, start, seconds) {
+        let edge = if is_late { Edge::default() } else { edges[step].0 };
+        if let Some(v) = finish(f, l, h, increase, edge, start, seconds) {
             values[step] = v;
             bits::set(present, step);
         }
