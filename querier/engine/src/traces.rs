@@ -54,8 +54,10 @@ impl Querier {
         tenants: &[TenantId],
         request: MetricsRequest,
     ) -> Result<Answer<Vec<Series>>, TraceError> {
-        self.trace_query(tenants, |session| async move {
-            session.metrics(&request).await.map(|series| session.answer(series))
+        // A span is sent when it ends, so the interval of a long one's start has been evaluated by then.
+        let is_by_end = tenants.iter().any(|tenant| self.allows_late_data(tenant));
+        self.trace_query(tenants, move |session| async move {
+            session.metrics_by(&request, is_by_end).await.map(|series| session.answer(series))
         })
         .await
     }

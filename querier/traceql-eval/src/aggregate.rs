@@ -81,6 +81,8 @@ pub struct Aggregator {
     kind: Kind,
     /// The slot of the start time, and the steps.
     steps: Option<(Slot, Grid)>,
+    /// The slot of the duration, if spans count at their end.
+    duration: Option<Slot>,
     cells: Cells,
 }
 
@@ -169,7 +171,8 @@ impl Aggregator {
             }
         };
         let steps = grid.map(|grid| (inputs.stored(column::TIME), grid));
-        Self { aggregation: aggregation.clone(), kind, steps, cells: Cells::default() }
+        let duration = aggregation.is_by_end().then(|| inputs.stored(column::DURATION));
+        Self { aggregation: aggregation.clone(), kind, steps, duration, cells: Cells::default() }
     }
 
     /// For a comparison, an aggregator of the root's name and service, which [`Self::add_batch`] cannot see. It needs whole traces,
@@ -178,7 +181,8 @@ impl Aggregator {
         let Aggregation::Compare { query, grid } = aggregation else { return None };
         let (kind, steps) =
             (comparison(query, &ROOT, &[], inputs), Some((inputs.stored(column::TIME), *grid)));
-        Some(Self { aggregation: aggregation.clone(), kind, steps, cells: Cells::default() })
+        let duration = aggregation.is_by_end().then(|| inputs.stored(column::DURATION));
+        Some(Self { aggregation: aggregation.clone(), kind, steps, duration, cells: Cells::default() })
     }
 
     /// Adds every span of a batch.
@@ -186,7 +190,8 @@ impl Aggregator {
         let (rows, memo) = ((0..spans.rows).map(|row| At::row(spans, row)), |slot: Slot| &spans.views[slot]);
         match &self.kind {
             Kind::Metrics(metrics)
-                if let Some(dense) = self.steps.and_then(|steps| Dense::of(metrics, spans, steps)) =>
+                if self.duration.is_none()
+                    && let Some(dense) = self.steps.and_then(|steps| Dense::of(metrics, spans, steps)) =>
             {
                 dense.add_to(&mut self.cells);
             }
@@ -209,22 +214,23 @@ impl Aggregator {
         Ok(())
     }
 
-    /// Adds those of `spans` that start in `range`.
+    /// Adds those of `spans` that start in `range`, or that end on the grid if they count at their end.
     pub fn add_spans<'a>(
         &mut self,
         trace: &'a Trace<'a>,
         spans: &[u32],
         range: &crate::reader::TimeRange,
     ) -> Result<()> {
-        let spans = spans.iter().map(|&span| span as usize);
+        let (spans, is_by_end) = (spans.iter().map(|&span| span as usize), self.duration.is_some());
         spans
-            .filter(|&span| range.contains(&trace.start_of(span)))
+            .filter(|&span| is_by_end || range.contains(&trace.start_of(span)))
             .try_for_each(|span| self.add(trace.at(span)))
     }
 
     fn add(&mut self, at: At<'_>) -> Result<()> {
         let cells = &mut self.cells;
-        let timed = self.steps.map(|(time, grid)| (at.view(time).int(at.row), grid));
+        let duration = self.duration.map_or(0, |slot| at.view(slot).int(at.row).max(0));
+        let timed = self.steps.map(|(time, grid)| (at.view(time).int(at.row).saturating_add(duration), grid));
         match (&self.kind, timed) {
             (Kind::Metrics(metrics), Some((time, grid))) => {
                 let at =

@@ -22,6 +22,10 @@ impl Querier {
         self.inner.limits.with_naming(tenant)
     }
 
+    pub(crate) fn allows_late_data(&self, tenant: &TenantId) -> bool {
+        self.inner.limits.late_data_allowance_ms(tenant) > 0
+    }
+
     /// The read limits that follow from a tenant's limits.
     pub fn select_limits(&self, limits: &TenantLimits) -> SelectLimits {
         let bound = |n: usize| if n == 0 { usize::MAX } else { n };

@@ -73,7 +73,7 @@ fn hides_late_errors(filter: &FieldExpr) -> bool {
 }
 
 impl Session {
-    /// Aggregates the spans of a pipeline's result that start in `range`.
+    /// Aggregates the spans of a pipeline's result that start in `range`, or that end in it.
     pub(super) async fn aggregate(
         self: &Arc<Self>,
         pipeline: &Pipeline,
@@ -84,10 +84,15 @@ impl Session {
         if let Some(filter) = span_filter(pipeline).filter(|_| !aggregation.needs_traces()) {
             let mut result = self.aggregator(aggregation);
             let selection = Selection { time: range.clone(), keys: trace_ids(&filter), after_position: 0 };
-            let units = self.units(&selection).await?;
-            let counts_spans = counts_spans(aggregation);
-            let has_parts = counts_spans && hides_late_errors(&filter) && self.has_parts(&selection).await?
-                || self.add_scan(&mut result, aggregation, (selection, units), &filter).await?;
+            let earlier =
+                if aggregation.is_by_end() { self.started_earlier(&range).boxed().await? } else { None };
+            let (counts_spans, mut has_parts) = (counts_spans(aggregation), false);
+            for selection in [selection].into_iter().chain(earlier) {
+                let units = self.units(&selection).await?;
+                has_parts = has_parts
+                    || counts_spans && hides_late_errors(&filter) && self.has_parts(&selection).await?
+                    || self.add_scan(&mut result, aggregation, (selection, units), &filter).await?;
+            }
             // Only in a whole trace do a span and its parts count as one.
             if !has_parts || !counts_spans {
                 if matches!(aggregation, Aggregation::Compare { .. }) {
@@ -116,7 +121,7 @@ impl Session {
     ) -> Result<(), QueryError> {
         let mut walk = Walk::new(self, work.pipeline, work.range.clone()).boxed().await?;
         while let Some(ids) = walk.next(usize::MAX, i64::MIN).await? {
-            if !self.aggregate_on_others(result, work, &ids).boxed().await? {
+            if work.aggregation.is_by_end() || !self.aggregate_on_others(result, work, &ids).boxed().await? {
                 merge(result, self.aggregate_traces(work, &ids).await?)?;
             }
         }
@@ -163,7 +168,7 @@ impl Session {
         (selection, units): (Selection, Vec<Unit>),
         filter: &FieldExpr,
     ) -> Result<bool, QueryError> {
-        if self.is_heavy(units.iter().map(|&unit| self.data.rows(unit)).sum()) {
+        if !aggregation.is_by_end() && self.is_heavy(units.iter().map(|&unit| self.data.rows(unit)).sum()) {
             return self.add_plan(result, aggregation, (selection, units), filter).boxed().await;
         }
         let (mut inputs, mut parts) = (Inputs::default(), Vec::new());
@@ -216,12 +221,22 @@ impl Session {
         self: &Arc<Self>,
         request: &MetricsRequest,
     ) -> Result<Vec<Series>, QueryError> {
+        self.metrics_by(request, false).await
+    }
+
+    /// With `is_by_end`, a span counts at its end. Other queriers cannot share that work.
+    pub(super) async fn metrics_by(
+        self: &Arc<Self>,
+        request: &MetricsRequest,
+        is_by_end: bool,
+    ) -> Result<Vec<Series>, QueryError> {
         let steps_max = self.querier.config().max_steps + 1;
         let grid = Grid::new(&request.range, request.step, steps_max).ok_or_else(|| {
             QueryError::BadRequest(format!(
                 "the query has more than {steps_max} steps; use a longer step or a shorter range"
             ))
         })?;
+        let grid = grid.by_end(is_by_end);
         let exemplars = request.query.hints.exemplars.map_or(request.exemplars, |hint| hint as usize);
         match &request.query.expr {
             Expr::Search(_) => Err(QueryError::BadRequest(

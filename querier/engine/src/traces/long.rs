@@ -52,9 +52,27 @@ impl Session {
         range: &TimeRange,
         keys: Option<Keys>,
     ) -> Result<LongTraces, QueryError> {
+        self.find_beyond(range, self.window(range), keys).await
+    }
+
+    /// A selection with all spans that started before a range and reach it. `None` if there are none.
+    pub(super) async fn started_earlier(&self, range: &TimeRange) -> Result<Option<Selection>, QueryError> {
+        let found = self.find_beyond(range, *range.start()..=i64::MAX, None).await?;
+        let ids = Vec::from_iter(found.extents.keys().copied());
+        let time = *found.range_of(&ids).start()..=range.start().saturating_sub(1);
+        Ok((!ids.is_empty()).then(|| Selection { time, keys: Some(Keys::new(&ids)), after_position: 0 }))
+    }
+
+    /// The traces with a span that overlaps `range` and extends beyond `window`.
+    async fn find_beyond(
+        &self,
+        range: &TimeRange,
+        window: TimeRange,
+        keys: Option<Keys>,
+    ) -> Result<LongTraces, QueryError> {
         let mut long =
             LongTraces { range: range.clone(), extents: HashMap::new(), memory: self.memory.charge() };
-        let (from, to) = self.window(range).into_inner();
+        let (from, to) = window.into_inner();
         // No span ends after a window that reaches the present, so the heads need not send their recent spans.
         let last_start = if to < now() { *range.end() } else { from.saturating_sub(1) };
         if last_start < 0 {
@@ -63,11 +81,11 @@ impl Session {
         let is_long = |start: i64, end: i64| end >= *range.start() && (start < from || end > to);
         let selection = Selection { time: i64::MIN..=last_start, keys, after_position: 0 };
         // Manifests know only the starts of spans. But a block is written after its spans have ended.
-        let mut units = self.data.units(&selection)?;
-        units.retain(|&unit| self.data.block(unit).is_none_or(|b| b.id.created_ms() >= from / 1_000_000));
+        let (mut units, written_ms) = (self.data.units(&selection)?, self.window(range).start() / 1_000_000);
+        units.retain(|&unit| self.data.block(unit).is_none_or(|b| b.id.created_ms() >= written_ms));
         let columns = [column::TRACE_ID, column::TIME, column::DURATION].map(Column::Stored);
         let scan = self.scan(selection, columns.into(), &FieldExpr::TRUE);
-        let (mut pieces, margin) = (scan.locate(&units).await?, self.margin());
+        let (mut pieces, margin) = (scan.locate(&units).await?, range.start() - from);
         pieces.retain(|piece| {
             piece.page.as_ref().is_none_or(|(_, page)| {
                 *page.duration.end() > margin && is_long(*page.start.start(), page.end_max)

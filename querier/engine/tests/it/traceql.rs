@@ -5,6 +5,7 @@ mod joins;
 mod layouts;
 mod limits;
 mod pruning;
+mod rules;
 mod scopes;
 mod spills;
 mod stitches;

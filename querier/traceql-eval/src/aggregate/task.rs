@@ -14,6 +14,7 @@ pub struct Grid {
     first: i64,
     step: i64,
     count: u32,
+    is_by_end: bool,
 }
 
 impl Grid {
@@ -21,15 +22,25 @@ impl Grid {
     pub fn new(range: &TimeRange, step: Option<i64>, steps_max: usize) -> Option<Self> {
         let (start, end) = (*range.start(), *range.end().max(range.start()));
         let Some(step) = step.map(|step| step.max(1)) else {
-            return Some(Self { first: end, step: end.saturating_sub(start).max(1), count: 1 });
+            return Some(Self {
+                first: end,
+                step: end.saturating_sub(start).max(1),
+                count: 1,
+                is_by_end: false,
+            });
         };
         let first = start.div_euclid(step).checked_mul(step)?;
         let count = u32::try_from(end.abs_diff(first).div_ceil(step as u64).checked_add(1)?).ok()?;
         first.checked_add(step.checked_mul(i64::from(count) - 1)?)?;
-        (count as usize <= steps_max).then_some(Self { first, step, count })
+        (count as usize <= steps_max).then_some(Self { first, step, count, is_by_end: false })
     }
 
-    /// The start times of the spans that count.
+    /// Sets whether a span counts at its end instead of its start. [`Aggregation::encode`] does not keep this.
+    pub fn by_end(self, is_by_end: bool) -> Self {
+        Self { is_by_end, ..self }
+    }
+
+    /// The times of the spans that count.
     pub fn range(self) -> TimeRange {
         self.first.saturating_sub(self.step - 1)..=self.time(self.count - 1)
     }
@@ -72,6 +83,11 @@ pub enum Aggregation {
 }
 
 impl Aggregation {
+    /// See [`Grid::by_end`].
+    pub fn is_by_end(&self) -> bool {
+        matches!(self, Self::Metrics { grid, .. } | Self::Compare { grid, .. } if grid.is_by_end)
+    }
+
     pub fn encode(&self) -> Vec<u8> {
         let (kind, grid, exemplars) = match self {
             Self::Metrics { query, grid, exemplars } => {
@@ -91,7 +107,7 @@ impl Aggregation {
 
     pub fn decode(bytes: &[u8]) -> Option<Self> {
         let TraceAggregation { kind, first, step, steps, exemplars } = Message::decode(bytes).ok()?;
-        let grid = Grid { first, step: step.max(1), count: steps.max(1) };
+        let grid = Grid { first, step: step.max(1), count: steps.max(1), is_by_end: false };
         Some(match kind? {
             Kind::Query(text) => match parse_query(&text).ok()?.expr {
                 Expr::Metrics(MetricsExpr::Aggregation(query)) => {
