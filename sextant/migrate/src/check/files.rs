@@ -114,6 +114,13 @@ impl File {
     }
 }
 
+/// Whether a text that does not parse was meant as a rule file.
+fn is_broken_rule_file(name: &str, text: &str) -> bool {
+    ["yaml", "yml", "rules"].iter().any(|end| name.ends_with(end))
+        && text.lines().any(|line| line.starts_with("groups:"))
+        && text.contains("expr:")
+}
+
 /// The configuration files in a Secret or a ConfigMap.
 pub fn embedded(object: &Value) -> Vec<File> {
     let [kind @ ("Secret" | "ConfigMap"), namespace, name] = id(object) else { return Vec::new() };
@@ -139,6 +146,7 @@ pub fn embedded(object: &Value) -> Vec<File> {
             ("prometheus", None) if key.contains('.') && value.is_null() => Format::Prometheus,
             (_, Some(Format::Alertmanager)) if value["receivers"].is_array() => Format::Alertmanager,
             (_, Some(format @ (Format::Prometheus | Format::Jobs | Format::Rules))) => format,
+            _ if value.is_null() && is_broken_rule_file(&key, &text) => Format::Rules,
             _ => return None,
         };
         let file = File::new(format, format!("{key} in the {kind} {namespace}/{name}"), text, value);

@@ -111,7 +111,7 @@ impl Format {
 pub fn mentions_monitoring(text: &str) -> bool {
     static KEY: LazyLock<Regex> = LazyLock::new(|| {
         regex(
-            r#"\b(expr|job_name|rule_files|slos|limits_config|grafana_dashboard|panels|group_by|receiver|(scrape|webhook|slack|email|pagerduty)_configs)"?\s*:"#,
+            r#"\b(expr|job_name|rule_files|slos|limits_config|grafana_dashboard|panels|group_by|contactPoints|receiver|(scrape|webhook|slack|email|pagerduty)_configs)"?\s*:"#,
         )
     });
     KEY.is_match(text)

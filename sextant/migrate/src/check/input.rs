@@ -17,6 +17,7 @@ use super::{
     files::File,
     formats::{Format, is_template, mentions_monitoring},
     kinds::Kind,
+    objects::id,
     report::Report,
 };
 
@@ -126,7 +127,7 @@ impl Input {
             match value_of(&text) {
                 Ok(value) => match format_of(&value) {
                     Some(format) => self.files.push(File::new(format, place(), text, value)),
-                    None => objects(value).into_iter().for_each(|object| self.add_object(object)),
+                    None => manifests(value).into_iter().for_each(|object| self.add_object(object)),
                 },
                 Err(error) if is_template(&text, &error) => has_template = true,
                 Err(error) if is_expected || mentions_monitoring(&text) => {
@@ -147,7 +148,7 @@ impl Input {
                     kubeconfig as --kubeconfig";
                 self.report.add("file", "", name, Verdict::rejected(reason));
             }
-            (false, false) => self.report.skip_other_file(name),
+            (false, false) => self.report.skip_other_file(name, mentions_monitoring(text)),
         }
     }
 
@@ -158,8 +159,32 @@ impl Input {
             if text(&object, "/metadata/namespace").is_empty() {
                 object["metadata"]["namespace"] = "default".into();
             }
-            self.objects.push(object);
+            match Kind::meant_by(&object) {
+                Some(Kind { group, version, .. }) => {
+                    let [kind, namespace, name] = id(&object);
+                    self.report.add(
+                        kind,
+                        namespace,
+                        name,
+                        Verdict::rejected(format!("its apiVersion must be {group}/{version}")),
+                    );
+                }
+                None => self.objects.push(object),
+            }
         }
+    }
+}
+
+/// The objects of a document. `jq` and Jsonnet print arrays of them, and OpenShift has Templates.
+fn manifests(mut document: Value) -> Vec<Value> {
+    if document["kind"] == "Template" && document["objects"].is_array() {
+        document = document["objects"].take();
+    }
+    match document {
+        Value::Array(items) => {
+            items.into_iter().filter(|item| item["apiVersion"].is_string()).flat_map(objects).collect()
+        }
+        document => objects(document),
     }
 }
 

@@ -100,7 +100,15 @@ pub const KINDS: &[Kind] = &[
     row(
         "monitoring.googleapis.com",
         "v1",
-        &["PodMonitoring", "ClusterPodMonitoring", "Rules", "ClusterRules", "GlobalRules", ANY],
+        &[
+            "PodMonitoring",
+            "ClusterPodMonitoring",
+            "ClusterNodeMonitoring",
+            "Rules",
+            "ClusterRules",
+            "GlobalRules",
+            ANY,
+        ],
         FOREIGN,
     ),
     row("azmonitoring.coreos.com", "v1", &["ServiceMonitor", "PodMonitor", ANY], FOREIGN),
@@ -118,6 +126,13 @@ pub const KINDS: &[Kind] = &[
         &["PodLogs"],
         Lost("agents read the logs of all pods; move its relabelings to agents.node.logs.rules"),
     ),
+    row("monitoring.grafana.com", "v1alpha1", &["GrafanaAgent", "MetricsInstance", "Integration"], FOREIGN),
+    row(
+        "perses.dev",
+        "v1alpha1",
+        &["PersesDashboard"],
+        Lost("only Grafana's format is read; keep Perses, with Sextant as its data source"),
+    ),
     row("pyrra.dev", "v1alpha1", &["ServiceLevelObjective"], OBJECTIVES),
     row("openslo", "v1", &["SLO"], OBJECTIVES),
     row("openslo.com", "v1", &["SLO"], OBJECTIVES),
@@ -126,7 +141,14 @@ pub const KINDS: &[Kind] = &[
     row(
         "grafana.integreatly.org",
         "v1beta1",
-        &["GrafanaAlertRuleGroup", "GrafanaContactPoint", "GrafanaNotificationPolicy", "GrafanaMuteTiming"],
+        &[
+            "GrafanaAlertRuleGroup",
+            "GrafanaContactPoint",
+            "GrafanaNotificationPolicy",
+            "GrafanaNotificationPolicyRoute",
+            "GrafanaNotificationTemplate",
+            "GrafanaMuteTiming",
+        ],
         Lost("Grafana-managed alerts are not converted; keep Grafana, with Sextant as its data source"),
     ),
     row("observability.giantswarm.io", "v1alpha2", &["Silence"], SILENCES),
@@ -149,6 +171,14 @@ impl Kind {
 
     pub fn of(object: &Value) -> Option<&'static Self> {
         Self::find(api_group(text(object, "/apiVersion")), text(object, "/kind"))
+    }
+
+    /// The row of a monitoring object whose `apiVersion` lacks its group.
+    pub fn meant_by(object: &Value) -> Option<&'static Self> {
+        let has_name = |row: &&Self| {
+            matches!(row.fate, Monitor | Rules | Routes) && row.names().any(|name| object["kind"] == name)
+        };
+        KINDS.iter().find(has_name).filter(|_| api_group(text(object, "/apiVersion")).is_empty())
     }
 
     /// The kinds that the row names.

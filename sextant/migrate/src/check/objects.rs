@@ -1,5 +1,7 @@
 //! Passes each Kubernetes object to its loader.
 
+use std::collections::BTreeSet;
+
 use anyhow::Result;
 use serde_json::Value;
 use sextant_agent::preview::{self, Objects};
@@ -50,6 +52,12 @@ pub async fn judge_all(
     };
     let main = files.iter().find(is_main).map(|file| file.text.as_str());
     let (config, mut groups) = (settings.config, 0);
+    let labelled = BTreeSet::from_iter(objects.all.iter().filter(|object| is_labelled(object)).map(id));
+    // Each monitor and rule object is held against these.
+    let selects = |object: &&Value| {
+        ["Prometheus", "PrometheusAgent", "ThanosRuler", "Alertmanager", "Namespace"].contains(&id(object)[0])
+    };
+    let selecting = Vec::from_iter(objects.all.iter().filter(selects).cloned());
     for object in &objects.all {
         let (Some(row), [kind, namespace, name]) = (Kind::of(object), id(object)) else { continue };
         let verdict = match row.fate {
@@ -71,7 +79,7 @@ pub async fn judge_all(
             Fate::Workload => workload(settings, object, &mut report.values),
             // Their triggers and providers have this type, or this key.
             Fate::Reader if object["spec"].to_string().contains("\"prometheus\"") => Some(remark(READER)),
-            Fate::Dashboard => Some(dashboard(object, &objects.all)),
+            Fate::Dashboard => Some(dashboard(object, &labelled)),
             Fate::Kept(step) => Some(remark(step)),
             Fate::Lost(advice) => Some(Verdict::rejected(advice)),
             Fate::Installer => {
@@ -97,7 +105,7 @@ pub async fn judge_all(
             verdict.reasons.push("if its ${VARIABLES} are the cause, substitute them first".to_owned());
         }
         if row.group == OPERATOR {
-            verdict.reasons.extend(unselected(object, &objects.all));
+            verdict.reasons.extend(unselected(object, &selecting));
             NOTES.into_iter().for_each(|note| report.note(note.to_owned()));
             // With these, the series and alerts are those of the operator's Prometheus, and a dead node still pages.
             report.values.set("agents.preferMonitors", true);
@@ -149,13 +157,13 @@ fn holds_dashboard(config_map: &Value) -> bool {
 }
 
 /// A ConfigMap that a GrafanaDashboard refers to has its own verdict.
-fn dashboard(object: &Value, all: &[Value]) -> Verdict {
+fn dashboard(object: &Value, labelled: &BTreeSet<[&str; 3]>) -> Verdict {
     let wanted = ["ConfigMap", id(object)[1], text(object, "/spec/configMapRef/name")];
     if wanted[2].is_empty() {
         Verdict::rejected(format!(
             "put its JSON in a ConfigMap labelled {DASHBOARD_LABEL}, or keep Grafana with Sextant as its data source"
         ))
-    } else if all.iter().any(|other| id(other) == wanted && is_labelled(other)) {
+    } else if labelled.contains(&wanted) {
         Verdict::default()
     } else {
         Verdict::rejected(format!("give the ConfigMap that it refers to the label {DASHBOARD_LABEL}"))
@@ -167,7 +175,7 @@ fn workload(settings: &Settings<'_>, workload: &Value, values: &mut Values) -> O
     let (config, containers) = (settings.config, items(workload, "/spec/template/spec/containers"));
     let of_containers = |field| containers.iter().flat_map(move |container| items(container, field));
     let (mut problems, mut is_reader) = (Vec::new(), false);
-    for argument in of_containers("/args").filter_map(Value::as_str) {
+    for argument in of_containers("/command").chain(of_containers("/args")).filter_map(Value::as_str) {
         // prometheus-adapter and KRR.
         is_reader |= argument.starts_with("--prometheus-url");
         let flag = STATE_FLAGS.iter().find_map(|(flag, key)| Some((argument.strip_prefix(flag)?, *key)));

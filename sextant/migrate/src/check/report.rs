@@ -23,6 +23,8 @@ pub struct Report {
 #[derive(Default, Serialize)]
 pub struct Skipped {
     pub other_files: Vec<String>,
+    /// The other files that seem to configure monitoring.
+    pub monitoring_files: Vec<String>,
     pub templates: Vec<String>,
     /// The templates that seem to configure monitoring.
     pub monitoring_templates: Vec<String>,
@@ -54,9 +56,10 @@ impl Report {
         }
     }
 
-    pub fn skip_other_file(&mut self, name: &str) {
+    pub fn skip_other_file(&mut self, name: &str, has_monitoring: bool) {
         self.notes.push(format!("{name} has no known format, and was skipped."));
         self.skipped.other_files.push(name.to_owned());
+        self.skipped.monitoring_files.extend(has_monitoring.then(|| name.to_owned()));
     }
 
     pub fn skip_template(&mut self, name: &str, has_monitoring: bool) {

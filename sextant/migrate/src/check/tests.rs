@@ -103,9 +103,12 @@ async fn report_of_cluster(all: Vec<Value>, has_discovery: bool) -> Report {
         let served = all.iter().filter(|object| path == base(object));
         let resources =
             Vec::from_iter(served.map(|object| json!({"name": plural(object), "kind": object["kind"]})));
-        let groups = all
-            .iter()
-            .map(|object| json!({"name": group(object), "versions": [{"groupVersion": version(object)}]}));
+        let groups = all.iter().map(|object| {
+            let versions =
+                BTreeSet::from_iter(all.iter().filter(|other| group(other) == group(object)).map(version));
+            let versions = Vec::from_iter(versions.iter().map(|version| json!({"groupVersion": version})));
+            json!({"name": group(object), "versions": versions})
+        });
         let is_installed = path.starts_with("/api/")
             || ["apps", kinds::OPERATOR].iter().any(|group| path.starts_with(&format!("/apis/{group}/")));
         std::future::ready(match all.iter().find(|object| path == own_path(object)) {
@@ -280,4 +283,32 @@ async fn templates_and_the_files_of_other_programs_are_only_counted() {
     for name in ["helm.yaml", "users.yaml", "broken.yaml"] {
         assert!(report(&[&format!("{path}{name}")]).await.has_problems(), "{name}");
     }
+}
+
+#[tokio::test]
+async fn no_rule_passes_unseen_in_an_unusual_wrapping() {
+    let spec = json!({"groups": [{"name": "g", "rules": [{"alert": "A", "expr": "up =="}]}]});
+    let rule = |name: &str, version: &str| json!({"apiVersion": version, "kind": "PrometheusRule", "metadata": {"name": name}, "spec": spec});
+    let version = "monitoring.coreos.com/v1";
+    let broken = json!({"broken.yml": "groups:\n- name: a\n rules:\n  - expr: up"});
+    let pod = json!({"spec": {"containers": [{"command": ["adapter", "--prometheus-url=a"]}]}});
+    let files = [
+        ("a.json", json!([rule("in-array", version)])),
+        ("b.json", json!({"kind": "Template", "metadata": {}, "objects": [rule("in-template", version)]})),
+        ("c.json", rule("no-group", "v1")),
+        ("d.json", json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "a"}, "data": broken})),
+        ("e.json", json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "adapter"}, "spec": {"template": pod}})),
+        ("values.json", json!({"additionalPrometheusRulesMap": {"a": spec}})),
+    ].map(|(name, value)| (name, value.to_string()));
+    let (_directory, path) = directory(&files.each_ref().map(|(name, text)| (*name, text.as_str())));
+    let found = report(&[&path]).await;
+    let expected = [
+        ["in-array", "rejected", "invalid PromQL"],
+        ["in-template", "rejected", "invalid PromQL"],
+        ["no-group", "rejected", version],
+        ["broken.yml", "rejected", "line"],
+        ["adapter", "used", "queries Prometheus"],
+    ];
+    assert_verdicts(&found, "", &expected);
+    assert!(found.summary().contains("values.json"));
 }

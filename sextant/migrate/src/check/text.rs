@@ -178,7 +178,8 @@ impl Report {
 
     /// Appends what was skipped, the totals and the values.
     fn finish(&self, mut lines: Vec<String>) -> String {
-        let Skipped { other_files, templates, monitoring_templates, installers } = &self.skipped;
+        let Skipped { other_files, monitoring_files, templates, monitoring_templates, installers } =
+            &self.skipped;
         let counts =
             [(templates, "unrendered template"), (installers, "Helm release or Argo CD application")];
         for (names, noun) in counts.into_iter().filter(|(names, _)| !names.is_empty()) {
@@ -193,7 +194,14 @@ impl Report {
             lines.push(format!("Templates that configure monitoring: {names}."));
         }
         if !other_files.is_empty() {
-            lines.push(format!("Skipped: {} of other programs.", count(other_files.len(), "file")));
+            let mut line = format!("Skipped: {} of other programs.", count(other_files.len(), "file"));
+            if !monitoring_files.is_empty() {
+                line += &format!(
+                    " These seem to configure monitoring: {}.",
+                    first(monitoring_files.iter().cloned(), NAMES_MAX)
+                );
+            }
+            lines.push(line);
         }
         let [used, partly, rejected] =
             [Usage::Used, Usage::PartlyUsed, Usage::Rejected].map(|status| self.count(status));
