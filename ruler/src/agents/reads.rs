@@ -180,20 +180,28 @@ impl Round<'_> {
         let scraped = self.select(SCRAPE_DURATION, vec![of_cluster.clone()], since - LOOKBACK).await?.labels;
         let ups = self.select("up", vec![of_cluster], since - LOOKBACK).await?;
         let mut targets = vec![Vec::new(); agents.len()];
-        for (labels, times, _) in current(&ups) {
+        for (i, labels) in ups.labels.iter().enumerate() {
             let [job, instance, node] = ["job", "instance", "node"].map(|name| label(labels, name));
             let by_node = nodes.get(node).or(nodes.get(instance)).map(|position| (*position, None));
-            let (last, before) = (times[times.len() - 1], times.len().checked_sub(2).map(|i| times[i]));
+            let (times, values) = ups.floats(i);
             for (position, interval) in
                 owners.get(&[job, instance]).into_iter().flatten().copied().chain(by_node)
             {
-                let agent = agents[position].1;
-                let interval = interval.or(before.map(|before| last - before)).unwrap_or(SCRAPE_INTERVAL);
-                // One that ended earlier was not its target, and one that went on has another scraper.
-                let ended = agent.stopped.unwrap_or(agent.last.time + agent.interval());
-                if (agent.last.time - 2 * interval..=ended + agent.interval() / 2).contains(&last) {
-                    let (up, until) =
-                        (Bytes::copy_from_slice(labels.as_bytes()), agent.stopped.map(|_| last));
+                let (id, agent) = agents[position];
+                let ended =
+                    agent.stopped.unwrap_or(agent.last.time + agent.interval()) + agent.interval() / 2;
+                let own = &values[..times.partition_point(|time| *time <= ended)];
+                let Some(at) = own.iter().rposition(|value| !is_stale_nan(*value)) else { continue };
+                let (last, has_moved) = (times[at], at + 1 < times.len());
+                let interval =
+                    interval.or(times[..at].last().map(|before| last - before)).unwrap_or(SCRAPE_INTERVAL);
+                // A replica that takes a target over does not know its series, so it cannot end those that were lost meanwhile.
+                let may_have_lost_series =
+                    id.is_replica() && (agent.stopped.is_none() || values.last() != Some(&1.0));
+                // One that ended earlier was not its target.
+                if last >= agent.last.time - 2 * interval && (!has_moved || may_have_lost_series) {
+                    let up = Bytes::copy_from_slice(labels.as_bytes());
+                    let until = (has_moved || agent.stopped.is_some()).then_some(last);
                     let duration = labels.to_builder().set(METRIC_NAME, SCRAPE_DURATION).build();
                     let is_scraped = scraped.binary_search(&duration).is_ok();
                     targets[position].push(Target { up, last, interval, until, is_scraped });

@@ -400,3 +400,36 @@ async fn a_silent_cluster_pauses_its_rules_and_leaves_unless_a_prometheus_sends(
         assert_eq!(world.down().is_empty(), !has_prometheus);
     }
 }
+
+#[tokio::test]
+async fn series_end_that_a_replica_had_and_its_successor_never_saw() {
+    for (is_clean, later, ends) in [
+        (false, 0.0, true),
+        (false, 1.0, true),
+        (true, 0.0, true),
+        (true, stale_nan(), true),
+        (true, 1.0, false),
+    ] {
+        let mut world = World::new(0);
+        world.run(120).await;
+        let (replica, last) = (&world.agents[NODES], (world.now - 5) * 1000);
+        let listed = replica
+            .own("sextant_agent_target_interval_seconds", &[("scrape_job", "web"), ("scrape_instance", "a")]);
+        world.backend.0.lock().extend([
+            (listed, (EPOCH..=world.now).map(|time| (time * 1000, 30.0)).collect()),
+            (
+                series("up", &[("job", "web"), ("instance", "a")]),
+                [(last, 1.0), (last + 30_000, later)].into(),
+            ),
+        ]);
+        world.stop(NODES, is_clean);
+        world.run(90).await;
+        let silences = record::silences(&world.store.view(), &TenantId::anonymous()).into_values();
+        let ended = silences.flat_map(|silence| silence.targets).map(|target| (target.last, target.until));
+        assert_eq!(
+            Vec::from_iter(ended),
+            Vec::from_iter(ends.then_some((last, Some(last)))),
+            "{is_clean} {later}"
+        );
+    }
+}
