@@ -5,7 +5,9 @@
 
 mod api;
 mod departure;
+mod details;
 mod follow;
+mod pause;
 mod reads;
 mod record;
 mod roster;
@@ -13,6 +15,7 @@ mod round;
 #[cfg(test)]
 mod tests;
 mod verdict;
+mod watch;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -32,11 +35,13 @@ use tokio::time::timeout;
 pub use self::follow::{SILENCES_PREFIX, SilentUp, follow_silent_targets};
 pub(crate) use self::{
     api::routes,
+    pause::pause,
     record::{has_agents, is_cluster_key, paused_clusters},
 };
 use self::{
     departure::Departures,
-    round::{Round, Settings, Watch},
+    round::{Round, Settings},
+    watch::Watch,
 };
 use crate::{RowSink, activity::metric_writers, exporters::ExporterWatch, kubernetes::marked_tenants};
 

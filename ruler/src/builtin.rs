@@ -135,6 +135,14 @@ impl Pack {
         Ok(variants.entry(key).or_insert(Arc::new(files)).clone())
     }
 
+    /// Whether none of the rules about silent agents is disabled.
+    pub(crate) fn has_agent_rules(&self) -> bool {
+        self.outline.iter().all(|group| {
+            let mut rules = group.rules.iter().filter(|rule| AGENT_RULES.contains(&&*rule.name));
+            rules.all(|rule| !self.disabled.contains(&rule.name) && !self.disabled.contains(&group.name))
+        })
+    }
+
     pub(crate) fn overrides(&self, stored: &[StoredGroup]) -> Overrides {
         let rules = self.outline.iter().flat_map(|group| &group.rules);
         let names: BTreeSet<_> = rules.map(|rule| &rule.name).collect();

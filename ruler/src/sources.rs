@@ -26,7 +26,7 @@ use tokio::{
 
 use crate::{
     HistoryOf,
-    agents::{Agents, has_agents, is_cluster_key, paused_clusters},
+    agents::{Agents, has_agents, is_cluster_key, pause, paused_clusters},
     builtin::{Overrides, Pack, Wanted},
     exporters::ExporterWatch,
     kubernetes::{News, ResourceWatch, mark, marked_tenants, marker},
@@ -250,11 +250,10 @@ impl Sources {
             Ok(Some(read)) => {
                 tenant.is_current = false;
                 match read? {
-                    Ok(mut objects) => {
-                        objects.retain(|version| !tenant.paused.contains(&version.id.cluster));
-                        self.catalog
-                            .replace(id, Source::Kubernetes, &namespaces(objects).0, Some(lease))
-                            .await?;
+                    Ok(objects) => {
+                        let mut running = namespaces(objects).0;
+                        pause(&mut running, &tenant.paused, &self.builtin, &self.pack);
+                        self.catalog.replace(id, Source::Kubernetes, &running, Some(lease)).await?;
                         tenant.is_current = true;
                         tenant.watch.changed_uids.clear();
                         return Ok(());
@@ -266,9 +265,9 @@ impl Sources {
         };
         // The heads have the latest edits, so these take effect without the bucket.
         if !tenant.watch.changed_uids.is_empty() {
-            let mut versions = tenant.watch.changed(&self.tables, id, &RULE_KINDS).await?;
-            versions.retain(|v| v.action == Action::Deleted || !tenant.paused.contains(&v.id.cluster));
-            let (changed, removed) = namespaces(versions);
+            let versions = tenant.watch.changed(&self.tables, id, &RULE_KINDS).await?;
+            let (mut changed, removed) = namespaces(versions);
+            pause(&mut changed, &tenant.paused, &self.builtin, &self.pack);
             self.catalog.amend(id, Source::Kubernetes, &changed, &removed, Some(lease)).await?;
             tenant.watch.changed_uids.clear();
         }

@@ -43,7 +43,7 @@ pub use metrics::describe_metrics;
 pub use owners::follow_teams;
 pub use prometheus_file::{check_prometheus_file, fuzz_prometheus_file};
 pub use start::{Dependencies, KEYS, Scheduler, api_catalog, read_routes, serve_ruler_apis, start};
-pub use trouble::Trouble;
+pub use trouble::{Trouble, is_heartbeat};
 
 /// Ends the [`Namespace::name`] of a PrometheusServiceLevel, since a PrometheusRule may have the same name.
 pub const OBJECTIVES_SUFFIX: &str = ":objectives";

@@ -184,7 +184,7 @@ pub(crate) fn store<'a>(
 }
 
 /// Whether an alert exists only to show that alerting works: it has a customary name for that, or a constant expression.
-pub(crate) fn is_heartbeat(rule: &Rule) -> bool {
+pub fn is_heartbeat(rule: &Rule) -> bool {
     let has_names = rule.expr.replace("vector(", "(").contains(char::is_alphabetic);
     ["Watchdog", "DeadMansSwitch"].iter().any(|name| rule.name.eq_ignore_ascii_case(name))
         || (rule.language == QueryLanguage::PromQl && !has_names)

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use prost::{Enumeration, Message};
 use sextant_kv::Table;
-use sextant_model::TenantId;
+use sextant_model::{Labels, TenantId};
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::{SILENCES_PREFIX, roster::AgentId};
@@ -91,6 +91,9 @@ pub(super) struct Silence {
     pub was_unready: bool,
     #[prost(message, repeated, tag = "7")]
     pub targets: Vec<Target>,
+    /// Whether its targets have yet to be read.
+    #[prost(bool, tag = "8")]
+    pub lacks_targets: bool,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -108,6 +111,14 @@ pub(super) struct Target {
     /// Whether it has the `scrape_*` series.
     #[prost(bool, tag = "5")]
     pub is_scraped: bool,
+}
+
+impl Target {
+    /// The namespace and name of its pod.
+    pub fn pod(&self) -> Option<[String; 2]> {
+        let up = Labels::from_canonical(self.up.clone()).ok()?;
+        Some([up.get("namespace")?, up.get("pod")?].map(str::to_owned))
+    }
 }
 
 impl Silence {

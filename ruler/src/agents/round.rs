@@ -10,30 +10,37 @@ use prost::Message;
 use sextant_kv::{KvError, Lease, STORE_BYTES_MAX, Store};
 use sextant_model::{Labels, NO_START, Sample, SeriesSet, TenantId, stale_nan};
 use sextant_proto::{QueryClient, SeriesWrite, WriteFence, WriteRequest, WriteSink};
+use tokio::time::Instant;
 
 use super::{
-    Uploaded,
-    reads::{Node, agent_of, label},
+    details::{Details, Question},
+    reads::Node,
     record::{self, Cluster, Presence, Silence},
     roster::{Agent, AgentId, Beat, GRACE},
     verdict::{self, EXPECTED_FOR},
+    watch::Watch,
 };
 
-const EARLIER_WAIT: Duration = Duration::from_secs(5);
+/// How long a round waits for older heartbeats, and for all of its reads.
+const EARLIER_WAIT: Duration = Duration::from_secs(8);
+const READS_WAIT: Duration = Duration::from_secs(15);
 const MINUTE: i64 = 60_000;
 /// The heartbeats of all agents are read for this long. An agent without one in that time is read from where it stopped.
 const WINDOW: i64 = 90_000;
+/// How often older heartbeats are searched for new agents that are always later than that, as with a slow clock.
+const SEARCH_PAUSE: i64 = 5 * MINUTE;
 /// After a longer time without a round, agents may have been unable to deliver.
 const BLIND: i64 = 45_000;
 /// How often the time of a cluster that is heard is stored.
 const HEARD_PRECISION: i64 = 10 * MINUTE;
 /// How long a silence that has ended still completes its targets' series.
 const KEPT_FOR: i64 = 24 * 60 * MINUTE;
+/// How often the details of a cluster are read while its rules are paused.
+const PAUSED_READ_PAUSE: i64 = MINUTE;
+/// Later in a silence, a node may have long been unready only because of it.
+const ONSET: i64 = 2 * MINUTE;
 const PUBLISH_PAUSE: i64 = 15_000;
-const PAUSE_MIN: i64 = 1_000;
-const PAUSE_MAX: i64 = 10_000;
-/// Of one tenant. Further agents and clusters are not followed, and further silences lack their targets.
-const AGENTS_MAX: usize = 50_000;
+/// Of one tenant. Further clusters are not followed, and further silences lack their targets.
 const CLUSTERS_MAX: usize = 10_000;
 const SILENCES_BYTES_MAX: usize = 4 << 20;
 
@@ -42,89 +49,6 @@ pub(super) struct Settings {
     pub is_on: bool,
     /// 0 for never.
     pub stale_after_ms: i64,
-}
-
-/// What is known of a tenant between rounds.
-#[derive(Default)]
-pub(super) struct Watch {
-    /// Whether heartbeats are read.
-    pub has_agents: bool,
-    /// The objects that the record does not reflect yet.
-    pub uploaded: Uploaded,
-    /// Whether there is nothing to watch.
-    pub is_idle: bool,
-    agents: BTreeMap<AgentId, Agent>,
-    /// By key. Only the holder of the lease writes them.
-    silences: BTreeMap<String, Silence>,
-    /// The keys of the silences that differ from the stored ones.
-    unsaved: BTreeSet<String>,
-    is_loaded: bool,
-    listening_since: i64,
-    /// When heartbeats were last read.
-    read_at: i64,
-    published: BTreeSet<Labels>,
-    published_at: i64,
-}
-
-impl Watch {
-    pub fn pause_ms(&self) -> i64 {
-        let shortest = self.agents.values().map(Agent::interval).min();
-        shortest.map_or(PAUSE_MAX, |interval| (interval / 2).clamp(PAUSE_MIN, PAUSE_MAX))
-    }
-
-    fn of_cluster<'a>(&'a self, cluster: &'a str) -> impl Iterator<Item = (&'a AgentId, &'a Agent)> {
-        let first = AgentId { cluster: cluster.to_owned(), ..AgentId::default() };
-        self.agents.range(first..).take_while(move |(id, _)| id.cluster == cluster)
-    }
-
-    /// Ends a silence. The agent is gone, unless it has returned.
-    fn close(&mut self, key: &str, until: i64, has_returned: bool) {
-        let Some(silence) = self.silences.get_mut(key) else { return };
-        silence.until = Some(until);
-        for target in &mut silence.targets {
-            // A new agent takes up to an interval to scrape it.
-            target.until.get_or_insert(if has_returned { until + target.interval } else { until });
-        }
-        if let Some(agent) = self.agents.get_mut(&silence.agent) {
-            agent.silence = None;
-            agent.is_gone = !has_returned;
-        }
-        if silence.targets.is_empty() {
-            self.silences.remove(key);
-        }
-        self.unsaved.insert(key.to_owned());
-    }
-
-    /// With `is_old`, the heartbeats of unknown agents may have arrived long ago.
-    fn hear(&mut self, heartbeats: &SeriesSet, clusters: &BTreeMap<String, Cluster>, is_old: bool, now: i64) {
-        for (i, labels) in heartbeats.labels.iter().enumerate() {
-            let (id, (times, values)) = (agent_of(labels), heartbeats.floats(i));
-            let left = clusters.get(&id.cluster).map_or(i64::MIN, |cluster| cluster.left);
-            let skipped = times.partition_point(|time| *time <= left);
-            let (times, values, is_new) =
-                (&times[skipped..], &values[skipped..], !self.agents.contains_key(&id));
-            let Some(&latest) = times.last() else { continue };
-            if is_new && (self.agents.len() >= AGENTS_MAX || values.iter().all(|value| value.is_nan())) {
-                continue;
-            }
-            // A cluster that is cut off has a silence for each agent, so this one was gone before.
-            if is_new && clusters.get(&id.cluster).is_some_and(|of| of.is_cut_off && latest <= of.heard) {
-                continue;
-            }
-            let agent = self.agents.entry(id).or_default();
-            let (since, heard) = (agent.last.time, if is_new && is_old { latest.min(now) } else { now });
-            let Some(first) = agent.hear((times, values), heard) else { continue };
-            agent.is_gone = false;
-            let Some(key) = agent.silence.take() else { continue };
-            if first - since <= agent.patience() {
-                // It was only cut off, and its buffer has what it measured.
-                self.silences.remove(&key);
-                self.unsaved.insert(key);
-            } else {
-                self.close(&key, first, true);
-            }
-        }
-    }
 }
 
 pub(super) struct Round<'a> {
@@ -141,7 +65,7 @@ pub(super) struct Round<'a> {
 impl Round<'_> {
     pub async fn run(&self, watch: &mut Watch) -> Result<()> {
         let stored = record::clusters(&self.store.view(), self.tenant);
-        let mut clusters = stored.clone();
+        let (mut clusters, deadline) = (stored.clone(), Instant::now() + READS_WAIT);
         self.listen(watch, &clusters).await?;
         let names = watch.agents.keys().map(|id| &id.cluster).chain(watch.uploaded.keys());
         for name in BTreeSet::from_iter(names) {
@@ -149,9 +73,22 @@ impl Round<'_> {
                 clusters.insert(name.clone(), Cluster { heard: self.now, ..Cluster::default() });
             }
         }
+        self.open_silences(watch, &clusters);
+        let mut questions =
+            Vec::from_iter(clusters.iter().filter_map(|(name, cluster)| self.question(watch, name, cluster)));
+        questions.sort_by_key(|question| watch.asked_at.get(question.cluster));
+        let mut details = self.details(&questions, deadline).await;
+        watch.asked_at.retain(|name, _| clusters.contains_key(name));
+        watch.asked_at.extend(details.keys().map(|name| (name.clone(), self.now)));
+        let is_store_full = self.store.view().bytes() > STORE_BYTES_MAX / 2;
+        let mut room =
+            if is_store_full { 0 } else { SILENCES_BYTES_MAX.saturating_sub(watch.silences_bytes()) };
         for (name, cluster) in &mut clusters {
-            self.follow_agents(watch, name, cluster).await?;
-            self.follow_cluster(watch, name, cluster).await?;
+            let mut details = details.remove(name).unwrap_or_default();
+            for key in Vec::from_iter(watch.of_cluster(name).filter_map(|(_, agent)| agent.silence.clone())) {
+                self.follow_silence(watch, &key, cluster, &mut details, &mut room);
+            }
+            self.follow_cluster(watch, name, cluster, details.has_senders);
         }
         let open = Vec::from_iter(watch.silences.values().filter(|silence| silence.until.is_none()));
         let heard =
@@ -161,7 +98,7 @@ impl Round<'_> {
         // Pages must not depend on room in the alerting state.
         let (published, saved) =
             (self.publish(watch, series).await, self.save(watch, &stored, &clusters).await);
-        watch.has_agents = !watch.agents.is_empty();
+        watch.has_agents = !watch.agents.is_empty() || watch.unread_since.is_some();
         let can_go_stale = |(name, cluster): (&String, &Cluster)| !name.is_empty() && !cluster.is_away();
         watch.is_idle = !watch.has_agents
             && watch.silences.is_empty()
@@ -173,7 +110,7 @@ impl Round<'_> {
     /// Reads the heartbeats.
     async fn listen(&self, watch: &mut Watch, clusters: &BTreeMap<String, Cluster>) -> Result<()> {
         if !watch.is_loaded {
-            self.load(watch, clusters).await?;
+            self.load(watch, clusters);
         }
         if self.now - watch.read_at > BLIND {
             watch.listening_since = self.now;
@@ -182,34 +119,41 @@ impl Round<'_> {
                 // An agent may have died while nobody listened.
                 let heard = clusters.values().filter(|cluster| cluster.has_agents && !cluster.is_cut_off);
                 let unread = heard.map(|cluster| cluster.heard.max(watch.read_at)).min().unwrap_or(self.now);
-                let backlog = self.earlier_heartbeats(None, unread - HEARD_PRECISION).await?;
-                watch.hear(&backlog, clusters, true, self.now);
+                watch.unread_since.get_or_insert(unread - HEARD_PRECISION);
             }
         }
-        if watch.has_agents {
-            let recent = self.heartbeats(self.now - WINDOW).await?;
-            let is_behind = |agent: &Agent| !agent.is_gone && agent.last.time < self.now - WINDOW;
-            let behind = watch.agents.iter().filter(|(_, agent)| is_behind(agent));
-            let (ids, times): (Vec<_>, Vec<_>) = behind.map(|(id, agent)| (id, agent.last.time)).unzip();
-            // A buffer arrives in order. So these, which are read later, leave no gap before the recent ones.
-            // They may need the bucket, whose outage must not end the pages about nodes.
-            if let Some(oldest) = times.into_iter().min()
-                && let Ok(Ok(earlier)) =
-                    tokio::time::timeout(EARLIER_WAIT, self.earlier_heartbeats(Some(&ids), oldest)).await
-            {
-                watch.hear(&earlier, clusters, true, self.now);
-            }
-            watch.hear(&recent, clusters, false, self.now);
+        if watch.has_agents && self.now - watch.searched_at >= SEARCH_PAUSE {
+            watch.unread_since.get_or_insert(self.now - HEARD_PRECISION);
+            watch.searched_at = self.now;
         }
+        let recent =
+            if watch.has_agents { self.heartbeats(self.now - WINDOW).await? } else { SeriesSet::new() };
+        let is_behind = |agent: &Agent| !agent.is_gone && agent.last.time < self.now - WINDOW;
+        let behind = watch.agents.iter().filter(|(_, agent)| is_behind(agent));
+        let (ids, times): (Vec<_>, Vec<_>) = behind.map(|(id, agent)| (id, agent.last.time)).unzip();
+        let (oldest, deadline) = (times.into_iter().min(), Instant::now() + EARLIER_WAIT);
+        // A buffer arrives in order. So these, which are read later, leave no gap before the recent ones.
+        // They may need the bucket, whose outage must not end the pages about nodes.
+        let (earlier, missed, published) = tokio::join!(
+            self.optional(deadline, oldest.map(|start| self.earlier_heartbeats(Some(&ids), start))),
+            self.optional(deadline, watch.unread_since.map(|start| self.earlier_heartbeats(None, start))),
+            self.optional(deadline, watch.lacks_published.then(|| self.published())),
+        );
+        watch.unread_since.take_if(|_| missed.is_some());
+        watch.lacks_published &= published.is_none();
+        watch.published.extend(published.into_iter().flatten());
+        for heartbeats in earlier.iter().chain(&missed) {
+            watch.hear(heartbeats, clusters, true, self.now);
+        }
+        // After a pause, these too may have arrived some time ago.
+        watch.hear(&recent, clusters, watch.listening_since == self.now, self.now);
         watch.read_at = self.now;
         Ok(())
     }
 
     /// Continues where the last holder of the lease has stopped.
-    async fn load(&self, watch: &mut Watch, clusters: &BTreeMap<String, Cluster>) -> Result<()> {
-        if clusters.values().any(|cluster| cluster.has_agents || cluster.is_away()) {
-            watch.published = self.published().await?;
-        }
+    fn load(&self, watch: &mut Watch, clusters: &BTreeMap<String, Cluster>) {
+        watch.lacks_published = clusters.values().any(|cluster| cluster.has_agents || cluster.is_away());
         for (key, silence) in record::silences(&self.store.view(), self.tenant) {
             // The deletion of a tenant removes only its clusters.
             if !clusters.contains_key(&silence.agent.cluster) {
@@ -224,76 +168,88 @@ impl Round<'_> {
             watch.silences.insert(key, silence);
         }
         watch.is_loaded = true;
-        Ok(())
     }
 
-    /// Opens the silences of a cluster's overdue agents, and closes those of agents that are gone.
-    async fn follow_agents(&self, watch: &mut Watch, name: &str, cluster: &Cluster) -> Result<()> {
-        let is_overdue = |agent: &Agent| {
-            agent.is_heard() && agent.last.is_overdue(agent.patience(), watch.listening_since, self.now)
-        };
-        let overdue = Vec::from_iter(watch.of_cluster(name).filter(|(_, agent)| is_overdue(agent)));
-        let is_of_node = |(id, agent): (&AgentId, &Agent)| {
-            id.is_on_kubernetes_node() && (agent.silence.is_some() || is_overdue(agent))
-        };
-        let asks = !cluster.is_away() && watch.of_cluster(name).any(is_of_node);
-        let nodes = if asks { self.nodes(name).await? } else { BTreeMap::new() };
-        let mut targets = Vec::new();
-        if self.settings.is_on && !overdue.is_empty() {
-            targets = self.targets(name, &overdue).await?;
-        }
-        let mut targets = targets.into_iter();
-        let silence = |(id, agent): (&AgentId, &Agent)| Silence {
-            agent: id.clone(),
-            since: agent.last.time,
-            until: None,
-            is_stopped: agent.stopped.is_some(),
-            was_leader: agent.is_leader(),
-            was_unready: nodes.get(&id.instance).is_some_and(|node| node.was_unready),
-            targets: targets.next().unwrap_or_default(),
-        };
-        let opened = Vec::from_iter(overdue.into_iter().map(silence));
-        let opened = self.open(watch, opened);
-
-        for key in Vec::from_iter(watch.of_cluster(name).filter_map(|(_, agent)| agent.silence.clone())) {
-            let Some(silence) = watch.silences.get(&key) else { continue };
-            if self.is_gone(watch, silence, cluster, &nodes) {
-                // The targets of an agent that nobody has missed were never down.
-                watch.close(&key, if opened.contains(&key) { silence.since } else { self.now }, false);
-            }
-        }
-        if !nodes.is_empty() {
-            self.end_deleted_pods(watch, name).await?;
-        }
-        Ok(())
-    }
-
-    /// Returns the keys of the silences that are new.
-    fn open(&self, watch: &mut Watch, silences: Vec<Silence>) -> BTreeSet<String> {
-        let mut opened = BTreeSet::new();
-        if silences.is_empty() {
-            return opened;
-        }
-        let mut bytes: usize = watch.silences.values().map(Message::encoded_len).sum();
-        let is_store_full = self.store.view().bytes() > STORE_BYTES_MAX / 2;
-        for mut silence in silences {
-            let key = silence.key(self.tenant);
-            let Some(agent) = watch.agents.get_mut(&silence.agent) else { continue };
-            // An earlier holder of the lease has already closed it.
-            agent.is_gone = watch.silences.contains_key(&key);
-            if agent.is_gone {
+    fn open_silences(&self, watch: &mut Watch, clusters: &BTreeMap<String, Cluster>) {
+        for (id, agent) in watch.agents.iter_mut().filter(|(id, _)| clusters.contains_key(&id.cluster)) {
+            if !agent.is_heard() || !agent.last.is_overdue(agent.patience(), watch.listening_since, self.now)
+            {
                 continue;
             }
-            if is_store_full || bytes + silence.encoded_len() > SILENCES_BYTES_MAX {
-                silence.targets.clear();
+            let silence = Silence {
+                agent: id.clone(),
+                since: agent.last.time,
+                is_stopped: agent.stopped.is_some(),
+                was_leader: agent.is_leader(),
+                lacks_targets: true,
+                ..Silence::default()
+            };
+            let key = silence.key(self.tenant);
+            // An earlier holder of the lease has already closed it.
+            agent.is_gone = watch.silences.contains_key(&key);
+            if !agent.is_gone {
+                agent.silence = Some(key.clone());
+                watch.silences.insert(key.clone(), silence);
+                watch.unsaved.insert(key);
             }
-            bytes += silence.encoded_len();
-            agent.silence = Some(key.clone());
-            watch.silences.insert(key.clone(), silence);
-            watch.unsaved.insert(key.clone());
-            opened.insert(key);
         }
-        opened
+    }
+
+    /// `None` if nothing needs to be read about a cluster.
+    fn question<'w>(&self, watch: &'w Watch, name: &'w str, cluster: &Cluster) -> Option<Question<'w>> {
+        let (is_on, mut nodes, mut agents) = (self.settings.is_on, Vec::new(), Vec::new());
+        for (id, agent) in watch.of_cluster(name) {
+            let Some(silence) = watch.silence_of(agent) else { continue };
+            nodes.extend(id.is_on_kubernetes_node().then_some(&*id.instance));
+            agents.extend((is_on && silence.lacks_targets).then_some((id, agent)));
+        }
+        let may_pause = is_on && (cluster.is_cut_off || self.is_stale(watch, name, cluster));
+        let can_wait =
+            cluster.is_paused && watch.asked_at.get(name).is_some_and(|at| self.now - at < PAUSED_READ_PAUSE);
+        let is_due = !agents.is_empty() || !can_wait && (may_pause || !nodes.is_empty());
+        let senders_since = may_pause.then(|| watch.ended(name));
+        (is_due && !cluster.is_away()).then_some(Question { cluster: name, nodes, agents, senders_since })
+    }
+
+    /// Adds the details to an open silence, and closes it if its agent is gone. Its targets take from `room`, in bytes.
+    fn follow_silence(
+        &self,
+        watch: &mut Watch,
+        key: &str,
+        cluster: &Cluster,
+        details: &mut Details,
+        room: &mut usize,
+    ) {
+        let Some(silence) = watch.silences.get_mut(key) else { return };
+        let (node, lacked_targets) = (&silence.agent.instance, silence.lacks_targets);
+        let mut has_changed = false;
+        if let Some(targets) = details.targets.remove(&silence.agent) {
+            if let Some(rest) = room.checked_sub(targets.iter().map(Message::encoded_len).sum()) {
+                (silence.targets, *room) = (targets, rest);
+            }
+            for target in &mut silence.targets {
+                target.until = target.until.or(silence.is_stopped.then_some(target.last));
+            }
+            let known = details.nodes.as_ref().and_then(|nodes| nodes.get(node));
+            silence.was_unready =
+                self.now - silence.since <= ONSET && known.is_some_and(|node| node.was_unready);
+            (silence.lacks_targets, has_changed) = (false, true);
+        }
+        // A target is down only while its pod exists.
+        if let Some(pods) = details.pods.as_ref().and_then(|pods| pods.get(node)) {
+            for target in silence.targets.iter_mut().filter(|target| target.until.is_none()) {
+                if target.pod().is_some_and(|pod| !pods.contains(&pod)) {
+                    let until = if lacked_targets { silence.since } else { self.now };
+                    (target.until, has_changed) = (Some(until), true);
+                }
+            }
+        }
+        watch.unsaved.extend(has_changed.then(|| key.to_owned()));
+        let silence = &watch.silences[key];
+        if self.is_gone(watch, silence, cluster, details.nodes.as_ref()) {
+            // Targets that nobody has missed were never down.
+            watch.close(key, if lacked_targets { silence.since } else { self.now }, false);
+        }
     }
 
     fn is_gone(
@@ -301,7 +257,7 @@ impl Round<'_> {
         watch: &Watch,
         silence: &Silence,
         cluster: &Cluster,
-        nodes: &BTreeMap<String, Node>,
+        nodes: Option<&BTreeMap<String, Node>>,
     ) -> bool {
         let (id, is_old) = (&silence.agent, self.now - silence.since > EXPECTED_FOR);
         if cluster.is_away() || id.cluster.is_empty() && (silence.is_stopped || is_old) {
@@ -316,47 +272,27 @@ impl Round<'_> {
         if id.is_replica() && watch.of_cluster(&id.cluster).any(takes_over) {
             return true;
         }
-        match nodes.get(&id.instance).filter(|_| id.is_on_kubernetes_node()) {
-            // After so long, a ready node is meant to have no agent.
-            Some(node) => is_old && node.is_ready,
-            None if id.is_on_kubernetes_node() && !nodes.is_empty() => true,
-            // A cluster that is cut off stays so until it leaves.
-            None => is_old && !(cluster.is_cut_off && self.settings.is_on),
-        }
-    }
-
-    /// A target is down only while its pod exists.
-    async fn end_deleted_pods(&self, watch: &mut Watch, cluster: &str) -> Result<()> {
-        let is_down = |silence: &Silence| {
-            silence.agent.cluster == cluster
-                && silence.agent.is_on_kubernetes_node()
-                && silence.targets.iter().any(|target| target.until.is_none())
-        };
-        let nodes =
-            Vec::from_iter(watch.silences.values().filter(|s| is_down(s)).map(|s| &*s.agent.instance));
-        if nodes.is_empty() {
-            return Ok(());
-        }
-        let pods = self.pods(cluster, &nodes).await?;
-        for (key, silence) in watch.silences.iter_mut().filter(|(_, silence)| is_down(silence)) {
-            let Some(pods) = pods.get(&silence.agent.instance) else { continue };
-            for target in silence.targets.iter_mut().filter(|target| target.until.is_none()) {
-                let Ok(up) = Labels::from_canonical(target.up.clone()) else { continue };
-                let pod = ["namespace", "pod"].map(|name| label(&up, name).to_owned());
-                if pod.iter().all(|part| !part.is_empty()) && !pods.contains(&pod) {
-                    target.until = Some(self.now);
-                    watch.unsaved.insert(key.clone());
-                }
+        if id.is_on_kubernetes_node() {
+            let Some(nodes) = nodes else { return false };
+            if !nodes.is_empty() {
+                // After so long, a ready node is meant to have no agent.
+                return nodes.get(&id.instance).is_none_or(|node| is_old && node.is_ready);
             }
         }
-        Ok(())
+        // A cluster that is cut off stays so until it leaves.
+        is_old && !(cluster.is_cut_off && self.settings.is_on)
     }
 
     /// Updates what is known of a cluster as a whole, and lets it leave or return.
-    async fn follow_cluster(&self, watch: &mut Watch, name: &str, cluster: &mut Cluster) -> Result<()> {
-        let uploaded = watch.uploaded.get(name).copied().unwrap_or(0);
+    fn follow_cluster(
+        &self,
+        watch: &mut Watch,
+        name: &str,
+        cluster: &mut Cluster,
+        has_senders: Option<bool>,
+    ) {
         if cluster.is_away() {
-            let left = cluster.left;
+            let (left, uploaded) = (cluster.left, watch.uploaded.get(name).copied().unwrap_or(0));
             let latest = watch.of_cluster(name).map(|(_, agent)| agent.last.time).max().unwrap_or(0);
             cluster.heard = cluster.heard.max(latest.min(left));
             watch.agents.retain(|id, agent| id.cluster != name || agent.last.time > left);
@@ -364,40 +300,49 @@ impl Round<'_> {
                 *cluster = Cluster { heard: self.now, is_paused: false, ..*cluster };
                 cluster.set_presence(Presence::Returning);
             }
-            return Ok(());
+            return;
         }
         let agents = Vec::from_iter(watch.of_cluster(name).map(|(_, agent)| agent));
         let is_heard = agents.iter().any(|agent| agent.is_heard());
         let was_cut_off = cluster.is_cut_off;
-        cluster.has_agents = agents.iter().any(|agent| !agent.is_gone);
-        cluster.is_cut_off = cluster.has_agents && !is_heard && !name.is_empty();
-        let latest = agents.iter().map(|agent| agent.last.heard).fold(uploaded.min(self.now), i64::max);
+        let expects_agents = agents.iter().any(|agent| !agent.is_gone);
+        cluster.has_agents = expects_agents || cluster.has_agents && watch.unread_since.is_some();
+        cluster.is_cut_off = expects_agents && !is_heard && !name.is_empty();
+        let latest = self.last_heard(watch, name);
         if cluster.is_cut_off != was_cut_off || latest - cluster.heard >= self.precision() {
             cluster.heard = cluster.heard.max(latest);
         }
         self.follow_leader(watch.listening_since, &agents, cluster);
 
-        let Settings { is_on, stale_after_ms } = self.settings;
-        let is_stale = !is_heard
-            && cluster.presence() == Presence::Present
-            && !name.is_empty()
-            && stale_after_ms > 0
-            && self.now - cluster.heard.max(latest) > stale_after_ms
-            && self.now - watch.listening_since > GRACE.min(stale_after_ms);
-        if !is_on || !(cluster.is_cut_off || is_stale) {
+        let is_stale = self.is_stale(watch, name, cluster);
+        if !self.settings.is_on || !(cluster.is_cut_off || is_stale) {
             cluster.is_paused = false;
-            return Ok(());
+            return;
         }
         // Its rules still have data if a Prometheus sends for it.
-        let ended = agents.iter().map(|agent| agent.last.time + agent.patience()).max().unwrap_or(0);
-        let has_senders = self.has_senders(name, ended).await?;
-        cluster.is_paused = !has_senders && (cluster.is_paused || self.now - ended > MINUTE);
+        let Some(has_senders) = has_senders else { return };
+        cluster.is_paused = !has_senders && (cluster.is_paused || self.now - watch.ended(name) > MINUTE);
         match (is_stale, has_senders) {
             (true, true) => cluster.heard = self.now,
             (true, false) => cluster.leave(self.now, false),
             (false, _) => {}
         }
-        Ok(())
+    }
+
+    /// The latest heartbeat or object of a cluster that this ruler knows of.
+    fn last_heard(&self, watch: &Watch, name: &str) -> i64 {
+        let uploaded = watch.uploaded.get(name).map_or(0, |time| self.now.min(*time));
+        watch.of_cluster(name).map(|(_, agent)| agent.last.heard).fold(uploaded, i64::max)
+    }
+
+    fn is_stale(&self, watch: &Watch, name: &str, cluster: &Cluster) -> bool {
+        let stale_after = self.settings.stale_after_ms;
+        !watch.of_cluster(name).any(|(_, agent)| agent.is_heard())
+            && cluster.presence() == Presence::Present
+            && !name.is_empty()
+            && stale_after > 0
+            && self.now - cluster.heard.max(self.last_heard(watch, name)) > stale_after
+            && self.now - watch.listening_since > GRACE.min(stale_after)
     }
 
     fn precision(&self) -> i64 {
@@ -428,8 +373,7 @@ impl Round<'_> {
     fn forget(&self, watch: &mut Watch) {
         watch.agents.retain(|_, agent| !agent.is_gone || self.now - agent.last.time <= 2 * HEARD_PRECISION);
         // Those that have ended give way to new ones.
-        let bytes: usize = watch.silences.values().map(Message::encoded_len).sum();
-        let kept_for = if bytes > SILENCES_BYTES_MAX / 2 { 5 * MINUTE } else { KEPT_FOR };
+        let kept_for = if watch.silences_bytes() > SILENCES_BYTES_MAX / 2 { 5 * MINUTE } else { KEPT_FOR };
         let is_over = |silence: &Silence| silence.until.is_some_and(|until| self.now - until > kept_for);
         watch
             .unsaved

@@ -3,7 +3,11 @@
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
     ops::RangeInclusive,
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering::Relaxed},
+    },
+    time::Duration,
 };
 
 use async_trait::async_trait;
@@ -12,24 +16,32 @@ use rand::{Rng, SeedableRng, rngs::StdRng};
 use sextant_kv::{Leases, Machine, Store};
 use sextant_model::{Labels, Matcher, SeriesBuf, SeriesSet, TenantId, is_stale_nan, stale_nan};
 use sextant_proto::{
-    InstantQuery, InstantSample, QueryClient, QueryFailure, SelectLimits, WriteError, WriteRequest,
-    WriteSink, WriteSummary,
+    ErrorClass, InstantQuery, InstantSample, QueryClient, QueryFailure, SelectLimits, WriteError,
+    WriteRequest, WriteSink, WriteSummary,
 };
+use tokio::time::{sleep, timeout};
 
 use super::{
+    ROUND_WAIT,
     reads::label,
     record::{self, Presence},
-    round::{Round, Settings, Watch},
+    round::{Round, Settings},
     verdict::SILENT_SINCE,
+    watch::Watch,
 };
 
 const EPOCH: i64 = 1_800_000_000;
 const NODES: usize = 4;
 const STALE_AFTER: i64 = 1_500;
 
-/// The stored samples.
 #[derive(Default)]
-struct Backend(Mutex<BTreeMap<Labels, BTreeMap<i64, f64>>>);
+struct Backend {
+    samples: Mutex<BTreeMap<Labels, BTreeMap<i64, f64>>>,
+    latency: Duration,
+    /// Samples before this time are in a bucket that is down. Reading them fails after the duration.
+    outage: Option<(i64, Duration)>,
+    reads: AtomicUsize,
+}
 
 #[async_trait]
 impl QueryClient for Backend {
@@ -44,8 +56,14 @@ impl QueryClient for Backend {
         range: RangeInclusive<i64>,
         _: SelectLimits,
     ) -> Result<SeriesSet, QueryFailure> {
+        self.reads.fetch_add(1, Relaxed);
+        sleep(self.latency).await;
+        if let Some((_, wait)) = self.outage.filter(|(flushed, _)| range.start() < flushed) {
+            sleep(wait).await;
+            return Err(QueryFailure { class: ErrorClass::Unavailable, message: "no bucket".to_owned() });
+        }
         let mut set = SeriesSet::new();
-        for (labels, samples) in self.0.lock().iter() {
+        for (labels, samples) in self.samples.lock().iter() {
             if matchers.iter().rev().all(|matcher| matcher.matches(label(labels, &matcher.name))) {
                 let (t, v): (Vec<i64>, Vec<f64>) = samples.range(range.clone()).unzip();
                 if !t.is_empty() {
@@ -61,7 +79,11 @@ impl QueryClient for Backend {
 impl WriteSink for Backend {
     async fn write(&self, _: &TenantId, request: WriteRequest) -> Result<WriteSummary, WriteError> {
         for series in request.series {
-            self.0.lock().entry(series.labels).or_default().extend(series.samples.iter().map(|s| (s.t, s.v)));
+            self.samples
+                .lock()
+                .entry(series.labels)
+                .or_default()
+                .extend(series.samples.iter().map(|s| (s.t, s.v)));
         }
         Ok(WriteSummary::default())
     }
@@ -88,6 +110,7 @@ struct World {
     cut_off: BTreeSet<usize>,
     lateness: i64,
     deleted: BTreeSet<usize>,
+    unready: Option<usize>,
     is_backend_down: bool,
     backend: Backend,
     store: Store,
@@ -137,6 +160,7 @@ impl World {
             cut_off: BTreeSet::new(),
             lateness: 0,
             deleted: BTreeSet::new(),
+            unready: None,
             is_backend_down: false,
             backend: Backend::default(),
             store: Store::new(Arc::new(Machine::default())),
@@ -165,7 +189,11 @@ impl World {
             }
             for node in (0..NODES).filter(|_| leader == Some(i) && self.now % 30 == 0) {
                 let labels = [("node", &*node_name(node)), ("condition", "Ready"), ("status", "true")];
-                let ready = if self.deleted.contains(&node) { stale_nan() } else { 1.0 };
+                let ready = if self.deleted.contains(&node) {
+                    stale_nan()
+                } else {
+                    f64::from(self.unready != Some(node))
+                };
                 samples.push((series("kube_node_status_condition", &labels), ready));
             }
             agent.buffer.extend(samples.into_iter().map(|(labels, value)| (labels, self.now, value)));
@@ -173,7 +201,7 @@ impl World {
     }
 
     fn deliver(&mut self) {
-        let mut stored = self.backend.0.lock();
+        let mut stored = self.backend.samples.lock();
         for agent in self.agents.iter_mut().filter(|agent| !self.cut_off.contains(&agent.node)) {
             // A long buffer takes minutes to drain.
             let until = agent.buffer.front().map_or(0, |first| first.1 + 4).min(self.now - self.lateness);
@@ -209,14 +237,14 @@ impl World {
                 };
                 // The heads' index has their heartbeats.
                 self.watch.has_agents = true;
-                round.run(&mut self.watch).await.unwrap();
+                timeout(ROUND_WAIT, round.run(&mut self.watch)).await.unwrap().unwrap();
                 self.alert();
             }
         }
     }
 
     fn published(&self) -> Vec<Labels> {
-        let stored = self.backend.0.lock();
+        let stored = self.backend.samples.lock();
         let is_current =
             |samples: &BTreeMap<i64, f64>| samples.values().next_back().is_some_and(|v| !is_stale_nan(*v));
         let current =
@@ -364,7 +392,7 @@ impl World {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn each_incident_pages_once_or_not_at_all() {
     for seed in 0..sextant_testkit::cases(4, 100) {
         println!("seed {seed}");
@@ -377,7 +405,7 @@ async fn each_incident_pages_once_or_not_at_all() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_silent_cluster_pauses_its_rules_and_leaves_unless_a_prometheus_sends() {
     for has_prometheus in [false, true] {
         let mut world = World::new(1);
@@ -386,7 +414,7 @@ async fn a_silent_cluster_pauses_its_rules_and_leaves_unless_a_prometheus_sends(
         for second in (0..STALE_AFTER + 120).step_by(60) {
             if has_prometheus {
                 let up = series("up", &[("job", "shop")]);
-                world.backend.0.lock().entry(up).or_default().insert(world.now * 1000, 1.0);
+                world.backend.samples.lock().entry(up).or_default().insert(world.now * 1000, 1.0);
             }
             world.run(60).await;
             assert!(second < 120 || world.cluster().is_paused != has_prometheus, "after {second} s");
@@ -401,7 +429,7 @@ async fn a_silent_cluster_pauses_its_rules_and_leaves_unless_a_prometheus_sends(
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn series_end_that_a_replica_had_and_its_successor_never_saw() {
     for (is_clean, later, ends) in [
         (false, 0.0, true),
@@ -415,7 +443,7 @@ async fn series_end_that_a_replica_had_and_its_successor_never_saw() {
         let (replica, last) = (&world.agents[NODES], (world.now - 5) * 1000);
         let listed = replica
             .own("sextant_agent_target_interval_seconds", &[("scrape_job", "web"), ("scrape_instance", "a")]);
-        world.backend.0.lock().extend([
+        world.backend.samples.lock().extend([
             (listed, (EPOCH..=world.now).map(|time| (time * 1000, 30.0)).collect()),
             (
                 series("up", &[("job", "web"), ("instance", "a")]),
@@ -432,4 +460,69 @@ async fn series_end_that_a_replica_had_and_its_successor_never_saw() {
             "{is_clean} {later}"
         );
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_pages_during_an_outage_of_the_bucket_and_its_targets_follow() {
+    for (wait, has_new_ruler) in [(0, false), (0, true), (120, false), (120, true)] {
+        let mut world = World::new(1);
+        world.run(400).await;
+        world.backend.outage = Some(((world.now - 100) * 1000, Duration::from_secs(wait)));
+        world.stop_node(3);
+        if has_new_ruler {
+            world.watch = Watch::default();
+        }
+        world.run(130).await;
+        assert_eq!(world.pages.len(), 1, "{wait} s, {has_new_ruler}");
+        (world.watch, world.backend.outage) = Default::default();
+        world.run(130).await;
+        assert_eq!(Vec::from_iter(world.pages.iter().map(|(name, _)| name)), ["node-3"]);
+        assert_eq!(world.down(), [node_name(3)].into());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_fleet_that_is_cut_off_is_noticed_at_once_and_then_costs_few_reads() {
+    let (mut world, count) = (World::new(1), sextant_testkit::cases(50, 200));
+    world.backend.latency = Duration::from_secs(20) / count as u32;
+    for _ in 0..8 {
+        for name in (0..count).map(|i| format!("edge-{i}")) {
+            for labels in [world.agents[0].own("sextant_agent_leader", &[]), series("up", &[])] {
+                let labels = labels.to_builder().set("cluster", &name).set("instance", &name).build();
+                world.backend.samples.lock().entry(labels).or_default().insert(world.now * 1000, 1.0);
+            }
+        }
+        world.run(15).await;
+    }
+    world.run(45).await;
+    assert_eq!(world.named.len(), count);
+    world.run(120).await;
+    assert_eq!(world.down().len(), count);
+    assert_eq!(record::paused_clusters(&world.store.view(), &TenantId::anonymous()).len(), count);
+    world.backend.reads.store(0, Relaxed);
+    world.run(60).await;
+    assert!(world.backend.reads.load(Relaxed) < 4 * count);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_that_died_while_the_backend_was_down_pages() {
+    let mut world = World::new(1);
+    world.run(120).await;
+    world.is_backend_down = true;
+    world.stop_node(3);
+    world.unready = Some(3);
+    world.run(400).await;
+    (world.is_backend_down, world.watch) = Default::default();
+    world.run(130).await;
+    assert_eq!(Vec::from_iter(world.pages.iter().map(|(name, _)| name)), ["node-3"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_agent_that_was_always_late_pages_only_when_it_dies() {
+    let mut world = World::new(1);
+    world.lateness = 150;
+    world.run(600).await;
+    world.stop_node(3);
+    world.run(300).await;
+    assert_eq!(Vec::from_iter(world.pages.iter().map(|(name, _)| name)), ["node-3"]);
 }
