@@ -348,8 +348,9 @@ impl Source {
                     .map(|label| format!(", {label}"));
                 let target = format!("{cluster}, job, instance{}", String::from_iter(pods));
                 let [first, later] = [requests(&first_value), requests(&growth)];
+                // A separate counter of failures may be the only new series of its target.
                 query += &format!(
-                    " and on ({target}) sum by ({target}) ({first}) <= {FIRST_SAMPLES_FACTOR} * sum by ({target}) ({later}) + {FIRST_SAMPLES_SLACK}"
+                    " unless on ({target}) sum by ({target}) ({first}) > fill_right (0) {FIRST_SAMPLES_FACTOR} * sum by ({target}) ({later}) + {FIRST_SAMPLES_SLACK}"
                 );
             }
         }

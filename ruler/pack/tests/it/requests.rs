@@ -141,6 +141,19 @@ async fn counts_are_exact_through_restarts_and_rollouts_at_any_scrape_interval()
 }
 
 #[tokio::test]
+async fn a_separate_counter_of_failures_counts_from_zero() {
+    let world = Arc::<World>::default();
+    let labels = "{cluster='eu', namespace='shop', job='api', instance='1'}";
+    let scrapes = |from: i64| (from..END).step_by(30);
+    world
+        .add(&format!("served_total{labels}"), scrapes(5).map(|second| (second, Some(10.0 * second as f64))));
+    world.add(&format!("failed_total{labels}"), scrapes(605).map(|second| (second, Some(120.0))));
+    let row = "[{name: own, side: service, count: served_total, failures: [failed_total]}]";
+    world.run(&Table::with_yaml(row).unwrap(), Alerts::AllSources, END..END + 1).await;
+    assert_near(&world.values("300 * sextant:request_failures:rate5m", END, NAMES), "shop/api", 120.0);
+}
+
+#[tokio::test]
 async fn a_request_that_several_sources_saw_counts_once() {
     let (world, failing) = (Arc::<World>::default(), during(ONSET..END, FAILING));
     play(&world, &pod("all", "api", END, &failing), &[SPANS, ISTIO, ISTIO_CALLER, MICROMETER, NGINX]);

@@ -15,6 +15,8 @@ use super::{
 
 /// A range's ends lie between scrapes, and what a pod serves after its last scrape is lost.
 const TOLERANCE: f64 = 0.12;
+/// The rates of span metrics are extrapolated by a few seconds.
+const EXTRAPOLATION: f64 = 0.02;
 /// A percentile is known only by its bucket. The senders' bounds are up to five times apart, and Sextant's own 9%.
 const BUCKET: f64 = 2.5;
 const OWN_BUCKET: f64 = 1.15;
@@ -131,8 +133,13 @@ impl Views<'_> {
     /// `figures` has `rate`, `failures` and `p95`.
     fn compare(&mut self, view: &str, workload: &str, figures: &Value) {
         let truth = self.scene.truth(workload, self.range.clone());
+        // Failures begin within the range, and only those after its last scrape may be missing.
+        let Range { start, end } = self.range;
+        let scraped = end - self.scene.app.timing.interval;
+        let certain = self.scene.truth(workload, start..scraped).failures * (scraped - start) / (end - start);
+        let possible = certain * (1.0 - EXTRAPOLATION)..=truth.failures * (1.0 + EXTRAPOLATION);
         let is_true = is_near(number(&figures["rate"]), truth.rate, TOLERANCE)
-            && is_near(number(&figures["failures"]), truth.failures, TOLERANCE);
+            && possible.contains(&number(&figures["failures"]));
         let p95 = figures["p95"].as_f64();
         match (is_true, self.is_percentile(p95, &truth)) {
             (true, true) => {}
