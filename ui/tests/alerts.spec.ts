@@ -258,7 +258,8 @@ test('a change keeps what someone else saves at the same time', async ({ page, s
 
 test('rules in LogQL, TraceQL and SQL fire', async ({ page, start }) => {
   const server = await start({ flags: ['--ruler.evaluation-interval=1m'] });
-  await server.pushLogs({ app: 'mill' }, [[Date.now() - 1000, 'jammed']]);
+  // A rule's first run is for a time before the allowance for late data.
+  await server.pushLogs({ app: 'mill' }, [[Date.now() - 120_000, 'jammed']]);
   // A TraceQL rule sees only one interval, so there are spans on both sides of its first run.
   await server.pushSpans(
     Array.from({ length: 12 }, (_, i) => ({

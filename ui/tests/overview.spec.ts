@@ -3,7 +3,11 @@ import { gauge } from './objects';
 
 test('it shows the incidents and what changed in all clusters, or in one', async ({ page, demo }) => {
   await page.goto(demo.at('/', { from: 'now-3h' }));
-  const incidents = page.getByRole('region', { name: 'Incidents' }).getByRole('listitem');
+  // The demo's dead exporter adds a warning once it has run for ten minutes.
+  const incidents = page
+    .getByRole('region', { name: 'Incidents' })
+    .getByRole('listitem')
+    .filter({ hasNotText: 'Targets of redis-exporter are down' });
   // Until the ruler has recorded the cause with its author, the finding of a new diagnosis stands in.
   await eventually(page, page.getByRole('region', { name: 'Incidents' }), /Likely cause: ConfigMap.*admin@/);
   // Requests fail at random in both clusters, so either can be the more troubled one.

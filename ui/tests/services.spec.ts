@@ -306,7 +306,7 @@ test('the demo’s budget went to its incident, also if the stored cause is hidd
     const response = await route.fetch();
     await route.fulfill({
       response,
-      body: (await response.text()).replace(/"cause(_object)?":/g, '"hidden":'),
+      body: (await response.text()).replace(/"(likely_cause|cause_object)":/g, '"hidden":'),
     });
   });
   await page.goto(demo.at('/ui/workloads', { ...CHECKOUT, tab: 'objectives' }));

@@ -32,8 +32,8 @@ test('views say what is unknown instead of healthy', async ({ page, start }) => 
 
   await open('/ui/nodes');
   await expect(rows('Nodes')).toHaveText([
-    /Unknown.*cut-a.*Nothing is known since \d/,
-    /Unknown.*eu-b.*Nothing is known since \d/,
+    /Unknown.*cut-a.*Silent since \d/,
+    /Unknown.*eu-b.*Silent since \d/,
     /Unknown.*frozen-a.*Not watched since \d/,
     /Unknown.*frozen-b.*Not watched since \d/,
     /Healthy.*eu-a/,
@@ -42,9 +42,9 @@ test('views say what is unknown instead of healthy', async ({ page, start }) => 
   await expect(page.getByRole('group', { name: 'Unhealthy nodes' })).toContainText('4 unknown');
   await open('/ui/fleet');
   for (const row of [
-    /Silent.*cut.*nothing is known since/,
-    /eu.*nothing is known of eu-b since.*1 of 2/,
-    /frozen.*objects are not watched since/,
+    /Silent.*cut.*silent since/,
+    /eu.*eu-b silent since.*1 of 2/,
+    /frozen.*not watched since.*0 of 2/,
     /Left.*blue.*last heard at/,
   ])
     await expect(rows('Clusters').filter({ hasText: row })).toHaveCount(1);

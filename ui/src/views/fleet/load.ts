@@ -139,10 +139,13 @@ export interface NodeCounts {
 export async function loadNodeCounts(context: FetchContext): Promise<ByCluster<NodeCounts>> {
   const count = (nodes: string): string => `count by (cluster) (group by (cluster, node) (${nodes}))`;
   const unready = 'kube_node_status_condition{condition="Ready", status="true"} == 0';
+  const unwatched = 'kube_node_info and on (cluster) sextant_silent_since_seconds{scope=~"objects|cluster"}';
   const found = await instants(context, {
     all: count(`kube_node_info{${NAMED}}`),
     down: count(unready),
-    silent: count(`sextant_silent_since_seconds{scope="node"} unless on (cluster, node) (${unready})`),
+    silent: count(
+      `(sextant_silent_since_seconds{scope="node"} or ${unwatched}) unless on (cluster, node) (${unready})`,
+    ),
   });
   const [down, silent] = [byCluster(found.down), byCluster(found.silent)];
   return new Map(

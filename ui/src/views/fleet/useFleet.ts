@@ -92,13 +92,13 @@ function useParts() {
 function unknowns(silences: Silence[]): string[] {
   const of = (wanted: string) => silences.filter(({ scope }) => scope === wanted);
   const [whole] = of('cluster');
-  if (whole) return [`nothing is known since ${whole.since}`];
+  if (whole) return [`silent since ${whole.since}`];
   const nodes = of('node');
   return [
     ...(nodes.length > 1
-      ? [`nothing is known of ${nodes.length} nodes`]
-      : nodes.map(({ node, since }) => `nothing is known of ${node} since ${since}`)),
-    ...of('objects').map(({ since }) => `objects are not watched since ${since}`),
+      ? [`${nodes.length} silent nodes`]
+      : nodes.map(({ node, since }) => `${node} silent since ${since}`)),
+    ...of('objects').map(({ since }) => `not watched since ${since}`),
   ];
 }
 

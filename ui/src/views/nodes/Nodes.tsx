@@ -18,7 +18,7 @@ import { NodePage } from './NodePage';
 const COLUMNS: Column<Node>[] = [
   HEALTH,
   NODE,
-  CLUSTER,
+  { ...CLUSTER, width: 88 },
   PROBLEMS,
   meterColumn('CPU', ({ cpu }) => cpu),
   {

@@ -84,7 +84,7 @@ function queries(cluster: string | undefined, name: string | undefined) {
 function applySilence(nodes: Map<string, Node>, { cluster, scope, node, since }: Silence): void {
   const own = node ? nodes.get(keyOf(cluster, node)) : undefined;
   if (own) {
-    own.unknown = scope === 'stopped' ? `Agent stopped at ${since}` : `Nothing is known since ${since}`;
+    own.unknown = scope === 'stopped' ? `Agent stopped at ${since}` : `Silent since ${since}`;
     // Rates would go on showing its last minutes.
     own.cpu = own.memory = own.disk = undefined;
     if (own.problems.length > 0) own.problems.push({ severity: 'warning', text: own.unknown });

@@ -25,7 +25,7 @@ const keyOf = (row: Workload): string => JSON.stringify(identityOf(row));
 const COLUMNS: Column<Workload>[] = [
   HEALTH,
   NAME,
-  { ...PLACE, width: 168 },
+  { ...PLACE, width: 144 },
   PROBLEMS,
   {
     title: 'Ready',
