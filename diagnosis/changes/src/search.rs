@@ -1,13 +1,13 @@
 //! Finds and ranks the changes around a time. The steps, each a module: `load` the history into a `graph`, read `entries` and
 //! `symptoms` from it, `fold` consequences into their causes, choose the `focus`, and `rank`.
 
-use std::{mem, slice};
+use std::{collections::BTreeSet, mem, slice};
 
 use sextant_kubernetes::FieldChange;
 use tokio::task::coop::consume_budget;
 
 use crate::{
-    HistoryReader, Pages, QueryError, SECOND, ServiceCall, TimeRange,
+    HistoryReader, Pages, QueryError, SECOND, Service, ServiceCall, TimeRange,
     differences::parse,
     entries::{Entries, Entry},
     focus::is_scoped,
@@ -93,8 +93,33 @@ pub async fn survey(
     request: &ChangesRequest,
     calls: Vec<ServiceCall>,
 ) -> Result<Survey, QueryError> {
-    rank_history(reader, request, load(reader, request, slice::from_ref(request), calls, SURVEY_HOPS).await?)
-        .await
+    let called = called_namespaces(request, &calls);
+    let history = load(reader, request, slice::from_ref(request), calls, SURVEY_HOPS).await?;
+    let mut survey = rank_history(reader, request, history).await?;
+    let mut known = BTreeSet::from_iter(survey.namespaces.clone());
+    survey.namespaces.extend(called.into_iter().filter(|name| known.insert(name.clone())));
+    Ok(survey)
+}
+
+/// Where the calls of the request's namespace lead, nearest first. The graph lacks those of a service that is named like no object.
+fn called_namespaces(request: &ChangesRequest, calls: &[ServiceCall]) -> Vec<String> {
+    let is_inside = |end: &Service| {
+        let is_in_cluster =
+            end.cluster.is_empty() || request.cluster.as_ref().is_none_or(|name| *name == end.cluster);
+        is_in_cluster && !end.namespace.is_empty()
+    };
+    let mut rest =
+        Vec::from_iter(calls.iter().filter(|call| is_inside(&call.client) && is_inside(&call.server)));
+    let clients = rest.iter().map(|call| &call.client);
+    let mut callers =
+        BTreeSet::from_iter(clients.filter(|client| Some(&client.namespace) == request.namespace.as_ref()));
+    let mut namespaces = Vec::new();
+    for _ in 0..SURVEY_HOPS {
+        callers =
+            rest.extract_if(.., |call| callers.contains(&call.client)).map(|call| &call.server).collect();
+        namespaces.extend(callers.iter().map(|server| server.namespace.clone()));
+    }
+    namespaces
 }
 
 /// Like [`changes`] for several requests about one cluster and similar times, but it reads their history once and omits diffs.

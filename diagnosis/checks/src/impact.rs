@@ -135,6 +135,7 @@ pub fn feels(view: &View<'_>, client: &Object, server: &Object, is_broken: bool)
     is_named
         || (!is_unused
             && !traffic.is_healthy(client)
-            && !view.cluster.pods_of(client).is_empty()
+            // Its requests show that a client runs, even if its pods are unknown.
+            && (!view.cluster.pods_of(client).is_empty() || (traffic.is_degraded(client) && view.cluster.is_down(server)))
             && (is_down || view.suffers(client) || has_errors(client)))
 }

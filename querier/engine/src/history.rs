@@ -27,6 +27,8 @@ use crate::{
 
 /// Span metrics follow their spans by up to a round of the generator, and a quiet service's calls may precede the range.
 const CALLS_MARGIN_MS: i64 = 900_000;
+/// The generator repeats an idle series for this long, but not one of late spans.
+const IDLE_SERIES_MS: i64 = 15 * 60_000;
 
 /// Reads a tenant's history. What it returns is charged to `memory`.
 pub(crate) async fn read_history<T>(
@@ -179,9 +181,11 @@ impl Reader {
         let start = (range.start() / 1_000_000).clamp(end - 86_400_000, end) - CALLS_MARGIN_MS;
         let series =
             async |metric: &str, filters: &[String], labels: &str| -> Result<Vec<Labels>, QueryError> {
-                let each = filters
-                    .iter()
-                    .map(|filter| format!("present_over_time({metric}{{{filter}}}[{}ms])", end - start));
+                let present = |filter: &str, ms| format!("present_over_time({metric}{{{filter}}}[{ms}ms])");
+                let each = filters.iter().flat_map(|filter| {
+                    let late = format!("{}=\"true\", {filter}", sextant_proto::LATE_LABEL);
+                    [present(filter, end - start), present(&late, end - start + IDLE_SERIES_MS)]
+                });
                 let query = format!("group by ({labels}) ({})", Vec::from_iter(each).join(" or "));
                 let kind = QueryKind::Instant;
                 let query = PromQuery {

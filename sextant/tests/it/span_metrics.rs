@@ -148,6 +148,50 @@ fn old_spans_count_at_their_own_time_and_once_through_a_death() {
 }
 
 #[test]
+fn a_backlog_of_spans_leads_the_diagnosis_to_a_crash_in_another_namespace() {
+    const SECOND: i64 = 1_000_000_000;
+    let (folder, now) = (tempfile::tempdir().unwrap(), now_s());
+    let sextant = start(folder.path(), None);
+    let post = |path, body: Value| {
+        assert!(sextant.post(path, "application/json", body.to_string().into()).unwrap().0 < 300);
+    };
+    for (cluster, crash_age) in [("eu", 300), ("us", 1020)] {
+        let state = json!({"waiting": {"reason": "CrashLoopBackOff"}});
+        let container = json!({"name": "app", "restartCount": 5, "state": state, "lastState": {"terminated": {"exitCode": 1}}});
+        let pod = json!({
+            "kind": "Pod", "metadata": {"namespace": "bank", "name": "pay", "uid": "a"}, "spec": {"nodeName": "a", "containers": [{"name": "app"}]},
+            "status": {"phase": "Running", "conditions": [{"type": "Ready", "status": "False"}], "containerStatuses": [container]},
+        });
+        let id = json!({"api_version": "v1", "kind": "Pod", "namespace": "bank", "name": "pay", "uid": "a"});
+        let version = json!({"time": (now - crash_age) * SECOND, "id": id, "resource_version": "1", "action": "listed", "object": pod.to_string()});
+        post("/api/v1/kubernetes/upload", json!({"cluster": cluster, "versions": [version]}));
+
+        let hops = [(1, "shop", "web", SERVER), (2, "shop", "web", CLIENT), (3, "bank", "pay", SERVER)];
+        let resources = hops.map(|(id, namespace, name, kind)| {
+            let ages = (1..1200).step_by(2).filter(|age| name == "web" || *age > crash_age);
+            let spans = Vec::from_iter(ages.map(|age| {
+                let [start, end] = [0, SECOND / 50].map(|ns| ((now - age) * SECOND + ns).to_string());
+                json!({
+                    "traceId": format!("{crash_age:016x}{age:016x}"), "spanId": format!("{id:016x}"), "name": "checkout", "kind": kind,
+                    "parentSpanId": if id > 1 { format!("{:016x}", id - 1) } else { String::new() },
+                    "startTimeUnixNano": start, "endTimeUnixNano": end, "status": {"code": if age > crash_age { 0 } else { 2 }},
+                })
+            }));
+            let place = [("service.name", name), ("k8s.pod.name", name), ("k8s.namespace.name", namespace), ("k8s.cluster.name", cluster)];
+            let attributes = place.map(|(key, value)| json!({"key": key, "value": {"stringValue": value}}));
+            json!({"resource": {"attributes": attributes}, "scopeSpans": [{"spans": spans}]})
+        });
+        post("/v1/traces", json!({"resourceSpans": resources}));
+        eventually("the crash is the first finding", || {
+            let found = sextant.json(&format!("/api/v1/diagnosis?cluster={cluster}&namespace=shop"));
+            let first = &found["data"]["findings"][0];
+            let is_right = first["object"]["name"] == "pay" && first.to_string().contains("crashes");
+            is_right.then_some(()).ok_or(format!("{cluster}: {first}"))
+        });
+    }
+}
+
+#[test]
 fn an_exemplar_leads_to_its_trace() {
     let folder = tempfile::tempdir().unwrap();
     let sextant = start(folder.path(), None);
