@@ -129,7 +129,9 @@ pub fn report_retention(process: &mut Process, shards: &Shards, compactor: Arc<C
 /// Tells the querier which targets have a silent agent.
 pub fn follow_silent_targets(process: &mut Process, shards: &Shards, querier: Querier) {
     let target = |up: SilentUp| {
-        SilentTarget::new(up.labels, up.last_ms, up.interval_ms, up.until_ms).scraped(up.is_scraped)
+        SilentTarget::new(up.labels, up.last_ms, up.interval_ms, up.until_ms)
+            .scraped(up.is_scraped)
+            .moved(up.has_moved)
     };
     let follow = sextant_ruler::follow_silent_targets(shards.kv(SILENCES_PREFIX), move |tenant, ups| {
         querier.set_silent_targets(tenant, ups.into_iter().map(target).collect());

@@ -9,7 +9,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-use sextant_model::{Matcher, MetricMetadata, clock};
+use sextant_model::{Matcher, MetricMetadata, clock, is_stale_nan};
+use sextant_proto::WriteRequest;
 use tokio::{
     sync::{Semaphore, watch},
     task::JoinHandle,
@@ -49,6 +50,8 @@ pub(crate) enum Control {
     Removed,
     /// Another task or process will take over, so the series get no staleness markers.
     Shutdown,
+    /// Another replica takes over, which does not know the series. One more scrape ends those that have vanished meanwhile.
+    Moved,
 }
 
 /// The running scrape tasks of a configuration.
@@ -65,6 +68,8 @@ pub(crate) struct ScrapePool {
     /// That of the share, for the tasks.
     is_cut_off: Arc<AtomicBool>,
     targets: HashMap<u64, Running>,
+    /// The targets that have moved to another replica, until their last scrape.
+    moved: Vec<(u64, Running)>,
     /// Whether a monitor has yet to find its targets. New annotated ones wait, since it may override them.
     is_pending: bool,
     registry: Arc<Mutex<Registry>>,
@@ -190,6 +195,7 @@ impl ScrapePool {
             is_cut_off: Arc::default(),
             is_pending: false,
             targets: HashMap::new(),
+            moved: Vec::new(),
             registry,
         }
     }
@@ -263,9 +269,18 @@ impl ScrapePool {
                 wanted.insert(key, (target, job.clone(), generation, is_narrowed));
             }
         }
+        // The other replica may never see a target that is removed now.
+        for (_, running) in self.moved.iter().filter(|(key, _)| !wanted.contains_key(key)) {
+            running.control.send_replace(removed);
+        }
         self.end(|key, _| !wanted.contains_key(key), removed).await;
         wanted.retain(|key, _| self.share.as_ref().is_none_or(|share| share.has(*key)));
-        // Targets continue under their changed job or on another replica, so their series get no staleness markers.
+        self.moved.retain(|(_, running)| !running.task.is_finished());
+        for (key, running) in self.targets.extract_if(|key, _| !wanted.contains_key(key)) {
+            running.control.send_replace(Control::Moved);
+            self.moved.push((key, running));
+        }
+        // Targets continue under their changed job, so their series get no staleness markers.
         let changed =
             |key: &u64, running: &Running| wanted.get(key).is_none_or(|w| w.2 != running.generation);
         self.end(changed, Control::Shutdown).await;
@@ -328,6 +343,7 @@ impl ScrapePool {
 
     /// Stops all scrapes without emitting staleness markers.
     pub(crate) async fn shutdown(&mut self) {
+        self.moved.clear();
         self.end(|_, _| true, Control::Shutdown).await;
     }
 
@@ -388,7 +404,8 @@ impl TargetTask {
             // The pool holds the sender. If it is gone, shut down.
             let state = if control.has_changed().is_err() { Control::Shutdown } else { *control.borrow() };
             match state {
-                Control::Run => {}
+                Control::Moved if !self.session.has_series() => return,
+                Control::Run | Control::Moved => {}
                 Control::Removed => {
                     let request = self.session.end(clock::now_ms().max(last));
                     self.queue.push(request.into());
@@ -432,9 +449,33 @@ impl TargetTask {
                     let error = format!("{error}; not recorded, because this agent is cut off");
                     self.note(t, start.elapsed().as_secs_f64(), Some(error), None);
                 }
+                // The markers must not replace the other replica's samples.
+                fetched if state == Control::Moved => self.end_vanished(scheduled - 1, fetched),
                 fetched => self.take(t, start, fetched),
             }
+            if state == Control::Moved {
+                return;
+            }
             last = t;
+        }
+    }
+
+    /// Queues only the staleness markers of a scrape.
+    fn end_vanished(&mut self, t: i64, fetched: Result<Fetched, Failure>) {
+        let WriteRequest { mut series, .. } = match fetched {
+            Ok(fetched) => self.session.ingest(&fetched.body, fetched.format, t).0,
+            Err(_) => self.session.fail(t),
+        };
+        series.retain(|series| {
+            series
+                .samples
+                .iter()
+                .map(|s| s.v)
+                .chain(series.histograms.iter().map(|s| s.h.sum))
+                .any(is_stale_nan)
+        });
+        if !series.is_empty() {
+            self.queue.push(WriteRequest { series, ..WriteRequest::default() }.into());
         }
     }
 

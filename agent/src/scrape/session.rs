@@ -170,6 +170,10 @@ impl Session {
             .map(|labels| super::origin::record(labels, self.origin.as_deref(), &self.external))
     }
 
+    pub(super) fn has_series(&self) -> bool {
+        !self.active.labels().is_empty()
+    }
+
     /// The target's metric metadata, for reports.
     pub(crate) fn metadata(&self) -> SharedMetadata {
         Arc::clone(&self.metadata.known)

@@ -72,6 +72,21 @@ fn replicas_divide_the_targets_and_take_over_without_ending_series() {
 }
 
 #[test]
+fn a_series_that_vanishes_while_its_target_moves_ends() {
+    let cluster = with_services();
+    cluster.content.lock().metrics = "a 1\n".to_owned();
+    let count = || cluster.content.lock().current.iter().filter(|labels| labels["__name__"] == "a").count();
+    let _agent = cluster.agent("", REPLICA);
+    wait_until(|| count() == SERVICES);
+    cluster.content.lock().unreachable = vec!["/metrics"];
+    // A member that scrapes nothing leaves all markers to this agent.
+    let lease = ("leases".to_owned(), "agents-replicas".to_owned());
+    cluster.content.lock().objects.get_mut(&lease).unwrap()["metadata"]["annotations"]["sextant/heartbeat-1"] =
+        "now".into();
+    wait_until(|| count() == 0);
+}
+
+#[test]
 fn a_replica_that_is_cut_off_does_not_report_its_targets_as_down() {
     let cluster = with_services();
     let agents = [(); 2].map(|()| cluster.agent("", REPLICA));

@@ -23,6 +23,8 @@ pub struct SilentUp {
     pub until_ms: Option<i64>,
     /// Whether it has the `scrape_*` series.
     pub is_scraped: bool,
+    /// Whether another agent has continued it.
+    pub has_moved: bool,
 }
 
 /// Calls `replace` with all silent targets of each tenant for which they change. It never returns.
@@ -56,12 +58,13 @@ pub async fn follow_silent_targets(store: Store, replace: impl Fn(&TenantId, Vec
     }
 }
 
-fn silent_up(Target { up, last, interval, until, is_scraped }: Target) -> Option<SilentUp> {
+fn silent_up(Target { up, last, interval, until, is_scraped, has_moved }: Target) -> Option<SilentUp> {
     Some(SilentUp {
         labels: Labels::from_canonical(up).ok()?,
         last_ms: last,
         interval_ms: interval,
         until_ms: until,
         is_scraped,
+        has_moved,
     })
 }

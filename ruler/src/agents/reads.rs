@@ -59,6 +59,18 @@ fn current(set: &SeriesSet) -> impl Iterator<Item = (&Labels, &[i64], &[f64])> {
     all.filter(|(.., values)| values.last().is_some_and(|value| !is_stale_nan(*value)))
 }
 
+/// The current series of objects, without those that their exporter's last two scrapes lack. An object that is deleted while its
+/// exporter changes agents, as in a drain, gets no marker.
+fn existing(set: &SeriesSet) -> impl Iterator<Item = (&Labels, &[i64], &[f64])> {
+    let exporter = |labels| ["job", "instance"].map(|name| label(labels, name));
+    let mut previous_scrapes = HashMap::new();
+    for (labels, times, _) in current(set) {
+        let previous = previous_scrapes.entry(exporter(labels)).or_insert(None);
+        *previous = times.iter().nth_back(1).max(*previous);
+    }
+    current(set).filter(move |(labels, times, _)| times.last() >= previous_scrapes[&exporter(labels)])
+}
+
 impl Round<'_> {
     async fn try_select(
         &self,
@@ -115,7 +127,7 @@ impl Round<'_> {
             let was_unready = !values.contains(&1.0) && self.now - times[0] > LOOKBACK * 3 / 4;
             (label(labels, "node").to_owned(), Node { is_ready: values.last() == Some(&1.0), was_unready })
         };
-        Ok(current(&found).map(node).collect())
+        Ok(existing(&found).map(node).collect())
     }
 
     /// For each of these nodes, the namespaces and names of its pods.
@@ -126,7 +138,7 @@ impl Round<'_> {
     ) -> Result<HashMap<String, BTreeSet<[String; 2]>>> {
         let matchers = vec![Matcher::equal("cluster", cluster), one_of("node", nodes.iter().copied())?];
         let mut pods = HashMap::<_, BTreeSet<_>>::new();
-        for (labels, ..) in current(&self.select("kube_pod_info", matchers, self.now - LOOKBACK).await?) {
+        for (labels, ..) in existing(&self.select("kube_pod_info", matchers, self.now - LOOKBACK).await?) {
             let pod = ["namespace", "pod"].map(|name| label(labels, name).to_owned());
             pods.entry(label(labels, "node").to_owned()).or_default().insert(pod);
         }
@@ -188,23 +200,28 @@ impl Round<'_> {
                 owners.get(&[job, instance]).into_iter().flatten().copied().chain(by_node)
             {
                 let (id, agent) = agents[position];
-                let ended =
-                    agent.stopped.unwrap_or(agent.last.time + agent.interval()) + agent.interval() / 2;
-                let own = &values[..times.partition_point(|time| *time <= ended)];
-                let Some(at) = own.iter().rposition(|value| !is_stale_nan(*value)) else { continue };
-                let (last, has_moved) = (times[at], at + 1 < times.len());
+                let ended = agent.stopped.unwrap_or(agent.last.time + agent.interval());
+                let mut at = times.len() - 1;
+                let has_moved = times[at] > ended + agent.interval() / 2 || is_stale_nan(values[at]);
+                if has_moved {
+                    // A replica that takes a target over does not know its series, so it cannot end those that vanished meanwhile.
+                    let own = &values[..times.partition_point(|time| *time <= ended)];
+                    let Some(scraped) = own.iter().rposition(|up| *up == 1.0).filter(|_| id.is_replica())
+                    else {
+                        continue;
+                    };
+                    at = scraped;
+                }
+                let last = times[at];
                 let interval =
                     interval.or(times[..at].last().map(|before| last - before)).unwrap_or(SCRAPE_INTERVAL);
-                // A replica that takes a target over does not know its series, so it cannot end those that were lost meanwhile.
-                let may_have_lost_series =
-                    id.is_replica() && (agent.stopped.is_none() || values.last() != Some(&1.0));
                 // One that ended earlier was not its target.
-                if last >= agent.last.time - 2 * interval && (!has_moved || may_have_lost_series) {
+                if last >= agent.last.time - 2 * interval {
                     let up = Bytes::copy_from_slice(labels.as_bytes());
                     let until = (has_moved || agent.stopped.is_some()).then_some(last);
                     let duration = labels.to_builder().set(METRIC_NAME, SCRAPE_DURATION).build();
                     let is_scraped = scraped.binary_search(&duration).is_ok();
-                    targets[position].push(Target { up, last, interval, until, is_scraped });
+                    targets[position].push(Target { up, last, interval, until, is_scraped, has_moved });
                     break;
                 }
             }

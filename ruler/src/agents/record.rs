@@ -111,6 +111,9 @@ pub(super) struct Target {
     /// Whether it has the `scrape_*` series.
     #[prost(bool, tag = "5")]
     pub is_scraped: bool,
+    /// Whether another agent has continued it.
+    #[prost(bool, tag = "6")]
+    pub has_moved: bool,
 }
 
 impl Target {

@@ -111,6 +111,7 @@ struct World {
     lateness: i64,
     deleted: BTreeSet<usize>,
     unready: Option<usize>,
+    omits_markers: bool,
     is_backend_down: bool,
     backend: Backend,
     store: Store,
@@ -161,6 +162,7 @@ impl World {
             lateness: 0,
             deleted: BTreeSet::new(),
             unready: None,
+            omits_markers: false,
             is_backend_down: false,
             backend: Backend::default(),
             store: Store::new(Arc::new(Machine::default())),
@@ -189,6 +191,10 @@ impl World {
             }
             for node in (0..NODES).filter(|_| leader == Some(i) && self.now % 30 == 0) {
                 let labels = [("node", &*node_name(node)), ("condition", "Ready"), ("status", "true")];
+                // A leader that has taken over meanwhile writes no marker.
+                if self.deleted.contains(&node) && self.omits_markers {
+                    continue;
+                }
                 let ready = if self.deleted.contains(&node) {
                     stale_nan()
                 } else {
@@ -431,13 +437,7 @@ async fn a_silent_cluster_pauses_its_rules_and_leaves_unless_a_prometheus_sends(
 
 #[tokio::test(start_paused = true)]
 async fn series_end_that_a_replica_had_and_its_successor_never_saw() {
-    for (is_clean, later, ends) in [
-        (false, 0.0, true),
-        (false, 1.0, true),
-        (true, 0.0, true),
-        (true, stale_nan(), true),
-        (true, 1.0, false),
-    ] {
+    for (is_clean, later) in [(false, 0.0), (false, 1.0), (true, 0.0), (true, stale_nan()), (true, 1.0)] {
         let mut world = World::new(0);
         world.run(120).await;
         let (replica, last) = (&world.agents[NODES], (world.now - 5) * 1000);
@@ -454,11 +454,7 @@ async fn series_end_that_a_replica_had_and_its_successor_never_saw() {
         world.run(90).await;
         let silences = record::silences(&world.store.view(), &TenantId::anonymous()).into_values();
         let ended = silences.flat_map(|silence| silence.targets).map(|target| (target.last, target.until));
-        assert_eq!(
-            Vec::from_iter(ended),
-            Vec::from_iter(ends.then_some((last, Some(last)))),
-            "{is_clean} {later}"
-        );
+        assert_eq!(Vec::from_iter(ended), [(last, Some(last))], "{is_clean} {later}");
     }
 }
 
@@ -525,4 +521,14 @@ async fn an_agent_that_was_always_late_pages_only_when_it_dies() {
     world.stop_node(3);
     world.run(300).await;
     assert_eq!(Vec::from_iter(world.pages.iter().map(|(name, _)| name)), ["node-3"]);
+}
+
+#[tokio::test]
+async fn a_node_that_is_deleted_without_a_marker_pages_nobody() {
+    let mut world = World::new(0);
+    world.run(120).await;
+    world.stop_node(NODES - 1);
+    (world.deleted, world.omits_markers) = ([NODES - 1].into(), true);
+    world.run(200).await;
+    assert_eq!((world.down(), world.pages), Default::default());
 }

@@ -44,18 +44,24 @@ pub struct SilentTarget {
     interval_ms: i64,
     until_ms: Option<i64>,
     is_scraped: bool,
+    has_moved: bool,
 }
 
 impl SilentTarget {
     /// `up` is the target's series of that name, and `last_ms` its last sample. From two intervals later, it is 0 at each interval
     /// before `until_ms`, and then it ends.
     pub fn new(up: Labels, last_ms: i64, interval_ms: i64, until_ms: Option<i64>) -> Self {
-        Self { up, last_ms, interval_ms: interval_ms.max(1), until_ms, is_scraped: false }
+        Self { up, last_ms, interval_ms: interval_ms.max(1), until_ms, is_scraped: false, has_moved: false }
     }
 
     /// Sets whether it has the `scrape_*` series, which then follow `up`. What an agent collects by itself has none.
     pub fn scraped(self, is_scraped: bool) -> Self {
         Self { is_scraped, ..self }
+    }
+
+    /// Sets whether another agent has continued it. Only the series of its last scrape then end, if that agent never saw them.
+    pub fn moved(self, has_moved: bool) -> Self {
+        Self { has_moved, ..self }
     }
 
     /// The names of its series that get zeros.
@@ -97,6 +103,8 @@ struct Ending {
     job: String,
     last_ms: i64,
     marker_ms: i64,
+    /// Recordings and slower endpoints have the same labels, and go on after a move.
+    has_moved: bool,
 }
 
 /// One tenant's silent targets.
@@ -118,13 +126,14 @@ impl SilentTargets {
             let (known, last_ms, marker_ms) =
                 (endings.entry(instance).or_default(), target.last_ms, target.first_ms());
             // The endpoints of a kubelet share these labels, so their series end together.
-            match known.iter_mut().find(|of| of.cluster == cluster && of.job == job && last_ms < of.marker_ms)
-            {
+            let has_moved = target.has_moved;
+            let mut unmoved = known.iter_mut().filter(|of| !has_moved && !of.has_moved);
+            match unmoved.find(|of| of.cluster == cluster && of.job == job && last_ms < of.marker_ms) {
                 Some(same) => {
                     same.last_ms = same.last_ms.max(last_ms);
                     same.marker_ms = marker_ms;
                 }
-                None => known.push(Ending { cluster, job, last_ms, marker_ms }),
+                None => known.push(Ending { cluster, job, last_ms, marker_ms, has_moved }),
             }
         }
         targets.sort_by_key(|target| std::cmp::Reverse(target.end_ms()));
@@ -329,7 +338,9 @@ impl Completion {
             let float = t[..t.partition_point(|t| *t <= time)].last().copied();
             let histogram = histograms[..histograms.partition_point(|h| h.t <= time)].last().map(|h| h.t);
             if (self.times.0..=self.times.1).contains(&time)
-                && float.max(histogram).is_some_and(|last| last <= ending.last_ms)
+                && float
+                    .max(histogram)
+                    .is_some_and(|last| last == ending.last_ms || last < ending.last_ms && !ending.has_moved)
                 && ending.job == label("job")
                 && ending.cluster == label("cluster")
             {

@@ -67,6 +67,15 @@ fn a_gap_looks_like_failed_scrapes_and_a_delivered_buffer_like_no_gap() {
 }
 
 #[test]
+fn a_move_ends_only_what_the_last_scrape_had_and_the_next_one_lacks() {
+    let target = SilentTarget::new(labels(UP, "a"), 30_000, 30_000, Some(30_000)).moved(true);
+    let silent = Arc::new(SilentTargets::new(vec![target]));
+    for (stored, value) in [(&[30_000][..], None), (&[30_000, 60_000], Some(1.0)), (&[20_000], Some(1.0))] {
+        assert_eq!(instant(&silent, &labels("requests", "a"), stored, 100_000), value, "{stored:?}");
+    }
+}
+
+#[test]
 fn added_samples_respect_the_scope_and_the_limit() {
     let silent = Arc::new(SilentTargets::new(vec![SilentTarget::new(labels(UP, "a"), 0, 1_000, None)]));
     let completion = |is_visible| Completion::new(&silent, &[], (60_000, 120_000), 60, &|_| is_visible);
