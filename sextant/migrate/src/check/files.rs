@@ -124,10 +124,11 @@ fn is_broken_rule_file(name: &str, text: &str) -> bool {
 /// The configuration files in a Secret or a ConfigMap.
 pub fn embedded(object: &Value) -> Vec<File> {
     let [kind @ ("Secret" | "ConfigMap"), namespace, name] = id(object) else { return Vec::new() };
-    // The operator generates these from the objects that are checked.
-    if ["managed-by", "app.kubernetes.io/managed-by"]
-        .iter()
-        .any(|key| object["metadata"]["labels"][key] == "prometheus-operator")
+    // The operator generates these from the objects that are checked. Sextant's own need no migration.
+    if object["metadata"]["labels"]["app.kubernetes.io/name"] == "sextant"
+        || ["managed-by", "app.kubernetes.io/managed-by"]
+            .iter()
+            .any(|key| object["metadata"]["labels"][key] == "prometheus-operator")
     {
         return Vec::new();
     }

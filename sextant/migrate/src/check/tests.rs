@@ -298,6 +298,7 @@ async fn no_rule_passes_unseen_in_an_unusual_wrapping() {
         ("c.json", rule("no-group", "v1")),
         ("d.json", json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "a"}, "data": broken})),
         ("e.json", json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "adapter"}, "spec": {"template": pod}})),
+        ("own.json", json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"labels": {"app.kubernetes.io/name": "sextant"}}, "data": broken})),
         ("values.json", json!({"additionalPrometheusRulesMap": {"a": spec}})),
     ].map(|(name, value)| (name, value.to_string()));
     let (_directory, path) = directory(&files.each_ref().map(|(name, text)| (*name, text.as_str())));
