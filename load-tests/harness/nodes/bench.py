@@ -37,10 +37,12 @@ if cluster.nodes() != ['node-1', 'node-2', 'node-3']:
     parser.error('start the test cluster with KUBE_NODES=3')
 directory.mkdir(parents=True)
 with stack.running(cluster, directory, args.objects) as prometheus, release.receiving(directory / 'notifications.jsonl') as inbox:
+    since = time.time()
     release.install(cluster, [args.sextant, args.agent], inbox, directory, args.set)
     judge = Judge(args.sextant, prometheus, inbox, args.patience)
-    # The guide adds the receivers only after the comparison. Before the first scrapes, a rule with `absent` may fire.
     settle(cluster, judge)
+    judge.review(since, excused=judge.firing_at_start())
+    judge.fail(*(f'the installation paged: {page["commonLabels"]}' for page in judge.pages(since)))
     since = time.time()
     for name in args.only:
         failures, began = len(judge.failures), time.time()

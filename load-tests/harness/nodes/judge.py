@@ -4,7 +4,7 @@ import subprocess
 import time
 import urllib.parse
 import urllib.request
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from pathlib import Path
 from typing import Any
 
@@ -19,7 +19,11 @@ OWN_JOBS = {'sextant', 'sextant-agent'}
 OWN_FAMILIES = 'kube_controllerrevision_number|kube_.+_objective'
 # The scrapes are at other moments, so a shorter alert may be missing on either side.
 LASTING_EVALUATIONS = 5
+# A target may be down for fewer scrapes on only one side, as when its pod starts.
+LASTING_SCRAPES = 3
 POLL_SECONDS = 15
+# A scrape, an evaluation and the allowance for late data.
+RULES_LAG_SECONDS = 75
 SHOWN_MAX = 8
 
 
@@ -79,7 +83,18 @@ class Judge:
         # The cheapest come first.
         self.eventually(unmet, self.notified, self.series, self.compared)
 
+    def wait_for_rules(self) -> None:
+        """`migrate compare` spends minutes on a recording that differs, even if one side is only an evaluation behind."""
+        def results(url: str) -> dict[Labels, float]:
+            found = query(url, '{__name__=~".*:.*", __name__!~"sextant.*"}')
+            return {identity(series['metric']): float(series['value'][1]) for series in found}
+
+        deadline = time.monotonic() + RULES_LAG_SECONDS
+        while results(self.prometheus) != results(URL) and time.monotonic() < deadline:
+            time.sleep(2)
+
     def compared(self) -> list[str]:
+        self.wait_for_rules()
         done = subprocess.run([str(self.sextant), 'migrate', 'compare', f'--source={self.prometheus}', f'--url={URL}', '--json'],
                               capture_output=True, text=True, check=False)
         if not done.stdout:
@@ -96,8 +111,7 @@ class Judge:
     def series(self) -> list[str]:
         """Every series of Prometheus' jobs, which `migrate compare` sees only through rules."""
         jobs = '|'.join({series['metric']['job'] for series in query(self.prometheus, 'up')})
-        # A silent agent's targets have only `up`, while Prometheus also describes each failed scrape.
-        selector = f'{{job=~"{jobs}", __name__!~"ALERTS.*|scrape_.+|{OWN_FAMILIES}"}}'
+        selector = f'{{job=~"{jobs}", __name__!~"ALERTS.*|{OWN_FAMILIES}"}}'
         theirs, ours = ({identity(series['metric']) for series in query(url, selector)} for url in (self.prometheus, URL))
         self.equal['series'] = len(theirs & ours)
         problems = []
@@ -106,6 +120,12 @@ class Judge:
             if extra:
                 problems += some(f'a series only in {side}', extra & {identity(series['metric']) for series in query(url, f'{selector} offset 45s')})
         return problems
+
+    def outliving(self) -> list[str]:
+        """A target that is down has no series. `series` would wait until the lookback hides them."""
+        down = 'max by (job, instance) (max_over_time(up[90s])) == 0'
+        found = query(URL, f'count by (job, instance) ({{__name__=~"shop_workers|node_load1|kubelet_running_pods"}}) and {down}')
+        return some('a target is down, but its series go on', {identity(series['metric']) for series in found})
 
     def alerts(self, expression: str) -> set[Labels]:
         return {identity(series['metric'], '__name__', 'alertstate') for series in query(self.prometheus, expression)}
@@ -125,16 +145,24 @@ class Judge:
         self.equal['notified'] = len(firing & told)
         return some('not notified', firing - told) + some('notified, but not firing in Prometheus', told - firing)
 
-    def review(self, since: float) -> None:
-        """What was notified between the comparisons."""
+    def review(self, since: float, excused: Collection[str] = ()) -> None:
+        """What was notified and stored between the comparisons."""
         seconds = round(time.time() - since) + 1
         told = {labels for labels, status in self.received() if status == 'firing'}
         lasting = self.alerts(f'count_over_time(ALERTS{{alertstate="firing"}}[{seconds}s]) >= {LASTING_EVALUATIONS}')
         self.fail(*some('never notified', lasting - told))
-        lately = {labels for labels, status in self.received(since) if status == 'firing'}
+        lately = {labels for labels, status in self.received(since) if status == 'firing' and dict(labels)['alertname'] not in excused}
         self.fail(*some('never an alert in Prometheus', lately - self.alerts('count_over_time(ALERTS[1d])')))
         unbroken = self.alerts(f'ALERTS_FOR_STATE < {since - 120}')
         self.fail(*some('resolved, but never in Prometheus', unbroken & {labels for labels, status in self.received(since) if status == 'resolved'}))
+        failed = f'count_over_time(up[{seconds}s]) - sum_over_time(up[{seconds}s])'
+        down = {identity(series['metric']) for series in query(URL, f'{failed} >= {LASTING_SCRAPES}')}
+        self.fail(*some('down, but never in Prometheus', down & self.alerts(f'{failed} == 0')))
+
+    def firing_at_start(self) -> set[str]:
+        """The alerts that a new Prometheus also sends before its first scrapes, although its `ALERTS` never has them."""
+        rules = [rule for group in get(f'{self.prometheus}/api/v1/rules', type='alert')['groups'] for rule in group['rules']]
+        return {rule['name'] for rule in rules if not rule['duration'] and get(f'{self.prometheus}/api/v1/query', query=rule['query'], time=0)['result']}
 
     def pages(self, since: float) -> list[Json]:
         """The notifications to the pager that have a new alert."""

@@ -67,11 +67,15 @@ def notice_loss(judge: Judge, node: str, since: float) -> Json:
         figures['diagnosis_seconds'] = round(time.time() - since)
     if judge.eventually(lambda: [] if judge.pages(since) else [f'no page about {node}']):
         figures['page_seconds'] = round(judge.pages(since)[0]['time'] - since)
+    judge.fail(*judge.outliving())
     judge.agree(*(f'ALERTS{{alertname="{name}", alertstate="firing", node="{node}"}}' for name in ('KubeNodeNotReady', 'InstanceDown')))
     return figures
 
 
 def cut(cluster: Cluster, judge: Judge) -> Json:
+    """The node has the leading cluster agent, which then reaches none of its targets on other nodes."""
+    cluster.lead_from(VICTIM)
+    settle(cluster, judge)
     since = time.time()
     cluster.power('cut', VICTIM)
     figures = notice_loss(judge, VICTIM, since)
