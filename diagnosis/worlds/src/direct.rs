@@ -79,14 +79,12 @@ fn load(world: &World, subject: &Service, names_workload: bool, symptom_query: S
     case.snapshot.objects = objects.map(|rows| queried("sql", rows)).collect();
     flows::add(&mut case, &cluster, &[]);
 
-    let mut onsets: Vec<_> =
-        case.onsets().into_iter().map(|onset| (onset - case.snapshot.at) as f64 / 1e9).collect();
-    onsets.retain(|onset| *onset < -SPANS_WINDOW / 2.0);
-    onsets.dedup_by(|next, kept| *next - *kept <= 2.0 * MINUTE);
-    let onsets = &onsets[onsets.len().saturating_sub(ONSETS_MAX)..];
+    let mut onsets = long_incidents(&case);
     if onsets.iter().any(|onset| onset + AROUND_ONSET.start < -WINDOW) {
-        flows::add(&mut case, &cluster, onsets);
+        flows::add(&mut case, &cluster, &onsets);
+        onsets = long_incidents(&case);
     }
+    let onsets = &onsets;
     if world.source == Source::Spans {
         let mut read = |stretch| {
             (case.snapshot.spans, case.span_details) = Default::default();
@@ -113,6 +111,15 @@ fn load(world: &World, subject: &Service, names_workload: bool, symptom_query: S
         case.silences.push(queried("promql", vec![silence]));
     }
     case
+}
+
+/// The onsets around which all signals are read.
+fn long_incidents(case: &Case) -> Vec<f64> {
+    let mut onsets: Vec<_> =
+        case.onsets().into_iter().map(|onset| (onset - case.snapshot.at) as f64 / 1e9).collect();
+    onsets.retain(|onset| *onset < -SPANS_WINDOW / 2.0);
+    onsets.dedup_by(|next, kept| *next - *kept <= 2.0 * MINUTE);
+    onsets.split_off(onsets.len().saturating_sub(ONSETS_MAX))
 }
 
 /// The times around the onsets, and the window.
