@@ -1,13 +1,16 @@
 //! Compares the bad requests of a service with its good ones, by each value of each dimension. It reads spans, and flows with dimensions.
 
+mod difference;
 pub mod exposure;
+pub mod links;
 pub mod release;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use self::difference::{CONCENTRATION, COVERED, Difference, PROMINENCE};
 use crate::{
     Evidence, Harm, Object, Query,
-    rise::median,
+    curve::median,
     shift::{CERTAIN, CLEAR, Scale, Sum, Track, Window, sum},
     tally::Tally,
     view::{Call, Groups, Request, View},
@@ -28,11 +31,6 @@ const CALLER_WORKLOAD: &str = "caller_workload";
 const BASELINE_MIN: usize = 10;
 /// Pods differ a little even if their durations are steady.
 const UNIT_VARIANCE_MIN: f64 = 0.3;
-/// A fault is confined to a group that has this share of what was added, at this multiple of the others' rise.
-const COVERED: f64 = 0.6;
-const CONCENTRATION: f64 = 4.0;
-/// A group stands out from this multiple on. With enough requests, any small difference is significant.
-const PROMINENCE: f64 = 1.5;
 
 /// A dimension and a value.
 pub type Key<'v> = (&'v str, &'v str);
@@ -59,20 +57,6 @@ pub struct Group<'v> {
     period: Option<(i64, i64)>,
     /// That of a bad request.
     trace_id: Option<&'v str>,
-}
-
-/// How a group differs. Scores are standard deviations.
-pub struct Difference {
-    /// What it has added to each request, and the score of that.
-    pub added: f64,
-    pub rise: f64,
-    /// The score by which the other requests have stayed below the same rise. `None` if there are none.
-    pub lead: Option<f64>,
-    /// The score of the other requests' own rise.
-    pub rise_elsewhere: f64,
-    /// Whether it has clearly risen, and clearly more than the others.
-    pub stands_out: bool,
-    is_confined: bool,
 }
 
 impl<'v> Comparison<'v> {
@@ -235,20 +219,7 @@ impl<'v> Comparison<'v> {
             baseline(if is_new { self.all.before - group.before } else { group.before }),
             baseline(self.all.before - group.before),
         );
-        let (added, others_added) =
-            (group.now.level() - before.level(), (others.level() - others_before.level()).max(0.0));
-        let if_alike = group.now.at(others_before.level() + added);
-        let rise = self.scale.score(before, group.now, self.unit_variance);
-        let lead = (others.count >= 1.0).then(|| self.scale.score(others, if_alike, self.unit_variance));
-        Difference {
-            added,
-            rise,
-            lead,
-            rise_elsewhere: self.scale.score(others_before, others, self.unit_variance),
-            stands_out: rise >= CLEAR && lead >= Some(CLEAR) && added >= PROMINENCE * others_added,
-            is_confined: added >= CONCENTRATION * others_added
-                && (1.0 - COVERED) * added * group.now.count >= COVERED * others_added * others.count,
-        }
+        Difference::of(self.scale, self.unit_variance, [before, group.now], [others_before, others])
     }
 
     /// Whether a group has clearly risen by less than a quarter of what another has.
@@ -301,9 +272,9 @@ impl<'v> Comparison<'v> {
                 })
         };
         let confined = self.groups.iter().filter_map(|(key, group)| {
-            let Difference { rise, lead, is_confined, .. } = self.difference(group);
-            (is_confined && rise >= CLEAR && lead? >= CERTAIN && is_candidate(key, group) && has_peers(key))
-                .then_some((*key, self.fit(group)))
+            let difference = self.difference(group);
+            (difference.is_confined(CERTAIN) && is_candidate(key, group) && has_peers(key))
+                .then_some((*key, difference.fit))
         });
         let confined: Vec<_> = confined.collect();
         let best = confined.iter().map(|(_, fit)| *fit).reduce(f64::max)?;
@@ -311,9 +282,9 @@ impl<'v> Comparison<'v> {
         equals.min_by_key(|key| PREFERENCE.iter().position(|name| *name == key.0).unwrap_or(usize::MAX))
     }
 
-    /// How well a group separates bad from good requests.
-    pub fn fit(&self, group: &Group<'_>) -> f64 {
-        self.difference(group).lead.map_or(0.0, |lead| lead * lead.abs())
+    /// How the requests with a value differ. It must be among the groups.
+    pub fn of(&self, key: Key<'v>) -> Difference {
+        self.difference(&self.groups[&key])
     }
 
     pub fn evidence(&self, key: Key<'v>) -> Evidence {

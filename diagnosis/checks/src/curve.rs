@@ -1,11 +1,16 @@
-//! Detects that a gauge, such as CPU usage, has risen and is still high. The history may be one minute long, and may hold earlier incidents.
+//! A series of single values, such as a container's CPU usage, and the claim that something has risen.
 
 use std::{collections::BTreeMap, ops::Range};
 
-use crate::{Evidence, Query, SECOND};
+use crate::{
+    Evidence, Query, SECOND,
+    shift::{CLEAR, Cell, Floor, Scale, Sum, Track},
+};
 
-/// A shorter rise is a blip, such as a rollout causes.
-const POINTS_MIN: usize = 3;
+/// The current level is the median of this many points.
+const LATEST: usize = 3;
+/// A point is an average, so it varies as little as the mean of this many requests.
+const POINT_COUNT: f64 = 15.0;
 /// A series that ended before this says nothing about the present.
 pub const FRESH: i64 = 90 * SECOND;
 
@@ -44,34 +49,45 @@ impl<'a> Curve<'a> {
     /// The current level.
     pub fn now(&self, at: i64) -> Option<f64> {
         self.points.range(at - FRESH..).next()?;
-        median(self.points.values().rev().take(POINTS_MIN).copied())
+        median(self.points.values().rev().take(LATEST).copied())
     }
 
+    /// The latest rise that still lasts, if it has reached the threshold.
     pub fn rise(&self, at: i64, Threshold { factor, margin }: Threshold) -> Option<Rise<'a>> {
-        let now = self.now(at).filter(|now| *now >= margin)?;
-        let exceeds = |high: f64, low: f64| high >= factor * low + margin;
-        let values: Vec<f64> = self.points.values().copied().collect();
-        let earlier = &values[..onset(&values, |value| !exceeds(now, value))];
-        let before =
-            median(earlier.iter().copied()).filter(|_| earlier.len() >= (values.len() / 4).clamp(2, 3))?;
-        let deviation = median(earlier.iter().map(|value| (value - before).abs()))?;
-        let is_high = |value: f64| exceeds(value, before) && value > before + 4.0 * deviation;
-        let start = onset(&values, is_high);
-        let lasts = values[start..].iter().filter(|value| is_high(**value)).count() >= POINTS_MIN;
-        let since = *self.points.keys().nth(start)?;
-        (lasts && is_high(now)).then_some(Rise { since, before, now, query: self.query })
+        let now = self.now(at)?;
+        let exceeds = |low: &f64| now >= factor * low + margin;
+        self.points.values().find(|low| exceeds(low))?;
+        // The threshold is high, so less certainty is needed than for a symptom.
+        let floor = Floor { relative: (factor - 1.0) / 2.0, absolute: margin / 2.0, score: CLEAR };
+        let window = self.track(POINT_COUNT, margin / 4.0).shift(at, floor)?.window;
+        let before = median(self.points.range(window.from..=window.onset).map(|(_, value)| *value))?;
+        exceeds(&before).then_some(Rise { since: window.since, before, now, query: self.query })
     }
 
-    /// A level of at least `floor`, whatever came before.
-    pub fn plateau(&self, at: i64, floor: f64) -> Option<Rise<'a>> {
-        let high = self.points.values().rev().take(POINTS_MIN + 1).filter(|value| **value >= floor).count();
-        let now = self.now(at).filter(|_| high >= POINTS_MIN)?;
-        Some(Rise { since: self.start()?, before: now, now, query: self.query })
+    /// Each point stands for `count` measurements. Zero has no logarithm, so all are raised by `offset`.
+    pub fn track(&self, count: f64, offset: f64) -> Track<'a> {
+        let (length, mut previous) = (self.step().max(STEP), i64::MIN);
+        let cells = self.points.range(0..).map(|(&end, value)| Cell {
+            start: (end - length).max(std::mem::replace(&mut previous, end)),
+            end,
+            sum: Sum { count, total: count * (value.max(0.0) + offset) },
+        });
+        Track { scale: Scale::Mean, cells: cells.collect(), query: self.query }
     }
 
-    /// Steady growth until `at`, and its rate per second.
+    /// Growth by a quarter or more that has not slowed in the last three steps before `at`, and its rate per second.
     pub fn growth(&self, at: i64) -> Option<(Rise<'a>, f64)> {
-        [30, 60, 180].into_iter().find_map(|step| growth(self, at, step))
+        [30, 60, 180].into_iter().find_map(|step| {
+            let marks = (0..).map_while(|back| {
+                self.points.range(at - (back + 1) * step * SECOND..=at - back * step * SECOND).next_back()
+            });
+            let marks: Vec<_> = marks.collect();
+            let (now, rate) = (*marks.first()?.1, (marks.first()?.1 - marks.get(3)?.1) / 3.0);
+            let steps = marks.windows(2).take_while(|pair| pair[0].1 - pair[1].1 > 0.4 * rate).count();
+            let (since, before) = (marks[steps].0 + STEP, *marks[steps].1);
+            (steps >= 3 && now >= 1.25 * before)
+                .then_some((Rise { since, before, now, query: self.query }, rate / step as f64))
+        })
     }
 
     /// The shortest time between two points.
@@ -114,33 +130,6 @@ impl Rise<'_> {
     }
 }
 
-/// Growth by a quarter or more that has not slowed in the last three steps of `step` seconds, and its bytes per second.
-fn growth<'a>(curve: &Curve<'a>, at: i64, step: i64) -> Option<(Rise<'a>, f64)> {
-    let marks = (0..).map_while(|back| {
-        curve.points.range(at - (back + 1) * step * SECOND..=at - back * step * SECOND).next_back()
-    });
-    let marks: Vec<_> = marks.collect();
-    let (now, rate) = (*marks.first()?.1, (marks.first()?.1 - marks.get(3)?.1) / 3.0);
-    let steps = marks.windows(2).take_while(|pair| pair[0].1 - pair[1].1 > 0.4 * rate).count();
-    let (since, before) = (marks[steps].0 + 15 * SECOND, *marks[steps].1);
-    (steps >= 3 && now >= 1.25 * before)
-        .then_some((Rise { since, before, now, query: curve.query }, rate / step as f64))
-}
-
-/// The start of the final run of high values. The run may have short gaps, but does not reach into an earlier incident.
-fn onset(values: &[f64], is_high: impl Fn(f64) -> bool) -> usize {
-    let (mut score, mut best) = (0, (0, values.len()));
-    for (index, value) in values.iter().enumerate().rev() {
-        score += if is_high(*value) { 2 } else { -3 };
-        if score > best.0 {
-            best = (score, index);
-        } else if score <= best.0 - 12 {
-            break;
-        }
-    }
-    best.1
-}
-
 /// The lower median.
 pub fn median(values: impl IntoIterator<Item = f64>) -> Option<f64> {
     let mut values: Vec<_> = values.into_iter().collect();
@@ -159,16 +148,19 @@ mod tests {
             ("1111111199", None),
             ("1119999911", None),
             ("1119999999999919999", Some(3)),
-            ("11111999991111999", Some(14)),
+            ("1111111111119999911111111111111111999", Some(34)),
             ("111113579999", Some(5)),
             ("191919191919", None),
             ("99999", None),
             ("", None),
         ] {
-            let points = (0..).zip(digits.bytes().map(|digit| f64::from(digit - b'0'))).collect();
-            let curve = Curve { points, query: &Query::default() };
-            let rise = curve.rise(20, Threshold { factor: 2.0, margin: 1.0 });
-            assert_eq!(rise.map(|rise| rise.since), onset, "{digits}");
+            let values = digits.bytes().map(|digit| f64::from(digit - b'0'));
+            let curve = Curve {
+                points: (1..).map(|step| step * STEP).zip(values).collect(),
+                query: &Query::default(),
+            };
+            let rise = curve.rise(digits.len() as i64 * STEP, Threshold { factor: 2.0, margin: 1.0 });
+            assert_eq!(rise.map(|rise| rise.since / STEP - 1), onset, "{digits}");
         }
     }
 }

@@ -1,16 +1,18 @@
 //! Lists the symptoms, and accounts for each: which services its added failures or seconds arise in, and in what shares.
 
 mod descent;
+mod reach;
 mod split;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 
 use self::descent::{Descent, Place, Shares};
+pub use self::reach::{REACH_MAX, Reach};
 use crate::{
     Evidence, Harm, Object, Symptom,
-    rise::Rise,
+    curve::Rise,
     shift::{CERTAIN, Window},
-    view::{Health, View, claim},
+    view::{Groups, Health, View, claim},
 };
 
 /// Shares of a symptom: one that is worth following, one that is worth naming, and one that makes a cause.
@@ -65,19 +67,11 @@ impl Ledger {
             callers
                 .filter(move |caller| traffic.services.contains_key(caller) && !traffic.is_queue(caller, id))
         };
-        // Each is a service, a measure, an onset, and whether it is a symptom by itself.
-        let mut queue = VecDeque::new();
+        // Each is a service, an onset, and whether it is a symptom by itself.
+        let mut starts = Groups::default();
         for (id, health) in &traffic.services {
-            queue.extend(health.shifts.iter().map(|(harm, shift)| (id, *harm, shift.window, true)));
+            health.shifts.iter().for_each(|(harm, shift)| starts.add(*harm, (id, (shift.window, true))));
         }
-        let mut seen: BTreeSet<_> = queue.iter().map(|(id, harm, ..)| (*id, *harm)).collect();
-        // A caller may feel a symptom without reaching the floor itself.
-        let mut spread = |queue: &mut VecDeque<_>, client, server: &Object, harm, window| {
-            if !seen.contains(&(client, harm)) && split::passes(view, client, server, harm, window) {
-                seen.insert((client, harm));
-                queue.push_back((client, harm, window, false));
-            }
-        };
         for ((client, server), edge) in traffic.edges.iter().filter(|(_, edge)| edge.blames_server()) {
             let own = traffic.services.get(server);
             for (harm, window, rise) in edge.signs() {
@@ -93,10 +87,20 @@ impl Ledger {
                 let shares = descent.edge(client, server, harm, window);
                 this.add_origins(&shares);
                 this.add(symptom(server, harm, rise, evidence), reach, true, &shares);
-                spread(&mut queue, client, server, harm, window);
+                if split::passes(view, client, server, harm, window) {
+                    starts.add(harm, (client, (window, false)));
+                }
             }
         }
-        while let Some((id, harm, window, is_primary)) = queue.pop_front() {
+        // A caller may feel a symptom without reaching the floor itself.
+        let felt = starts.0.into_iter().flat_map(|(harm, starts)| {
+            let reached = reach::ascend(view, starts, usize::MAX, |client, server, &(window, _)| {
+                (harm != Harm::Backlog && split::passes(view, client, server, harm, window))
+                    .then_some((window, false))
+            });
+            reached.into_iter().map(move |(id, onset)| (id, harm, onset))
+        });
+        for (id, harm, (window, is_primary)) in felt {
             let health = &traffic.services[id];
             let claimed = |rise: Option<_>| {
                 let rise = rise.or_else(|| health.rise(harm, window))?;
@@ -116,9 +120,6 @@ impl Ledger {
                 harm != Harm::Backlog && waiting(id).any(|caller| caller.namespace == id.namespace);
             let is_certain = health.shifts.get(&harm).is_some_and(|shift| shift.contrast.score >= CERTAIN);
             this.add(symptom(id, harm, rise, evidence), reach(health, is_inner), is_certain, &shares);
-            for caller in waiting(id).filter(|_| harm != Harm::Backlog) {
-                spread(&mut queue, caller, id, harm, window);
-            }
         }
         Self { carriers: descent.carriers, ..this }
     }

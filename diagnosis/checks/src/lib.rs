@@ -1,5 +1,5 @@
 //! Finds what is broken in a [`Case`]. The steps, each a module: index it as a `view`, account for its symptoms in the `ledger`, run the
-//! `checks`, follow the `impact` of each `suspect`, `merge` those that others explain, seek the `attribution` to a change, and `judge` the rest.
+//! `checks`, `merge` each `suspect` that another reaches, seek the `attribution` to a change, and `judge` the rest.
 //!
 //! **Architecture Invariant:** no I/O, no training, and no rule that knows an application's names.
 
@@ -9,15 +9,14 @@ mod attribution;
 mod case;
 mod checks;
 mod comparison;
+mod curve;
 mod directory;
 mod finding;
 mod grades;
-mod impact;
 mod judge;
 mod ledger;
 mod log_line;
 mod merge;
-mod rise;
 #[cfg(test)]
 mod scene;
 mod shift;
@@ -36,7 +35,7 @@ pub use case::{Backlog, Case, Flow, Harm, Interval, Side, Silence, SilenceScope,
 pub use comparison::release::{Cohorts, EndpointComparison};
 pub use directory::Directory;
 pub use finding::{Category, Evidence, Finding, LIKELY, Object};
-pub use impact::REACH_MAX;
+pub use ledger::REACH_MAX;
 pub use log_line::{ERROR_FIELDS, MESSAGE_FIELDS};
 pub use snapshot::{
     Change, FunctionShare, LogPattern, Measure, Name, Queried, Query, Results, Series, Snapshot, Span,

@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::{
     Harm, LIKELY, MINUTE, Object,
     attribution::{attach_change, touches},
+    curve::FRESH,
     grades,
-    impact::Impact,
-    rise::FRESH,
+    ledger::Reach,
     suspect::{Role, Suspect},
     view::{Groups, View},
 };
@@ -18,13 +18,13 @@ const SURVIVED: i64 = 10 * MINUTE;
 
 pub fn merge(view: &View<'_>, suspects: Vec<Suspect>) -> Vec<Suspect> {
     let mut suspects = join(suspects);
-    let mut impacts: Vec<_> = suspects.iter().map(|suspect| Impact::of(view, suspect)).collect();
-    for (suspect, impact) in suspects.iter_mut().zip(&impacts) {
-        suspect.is_stale = is_stale(view, suspect, impact);
+    let mut reaches: Vec<_> = suspects.iter().map(|suspect| Reach::of(view, suspect)).collect();
+    for (suspect, reach) in suspects.iter_mut().zip(&reaches) {
+        suspect.is_stale = is_stale(view, suspect, reach);
     }
-    let reached = impacts.iter().enumerate().flat_map(|(index, impact)| {
+    let reached = reaches.iter().enumerate().flat_map(|(index, reach)| {
         let node = Some(&suspects[index].finding.object).filter(|id| id.kind == "Node");
-        impact.workloads().chain(node).map(move |id| (id.clone(), index))
+        reach.workloads().chain(node).map(move |id| (id.clone(), index))
     });
     let reached: Groups<_, _> = reached.collect();
     let explains = |a: usize, b: usize, workload: &Object| {
@@ -45,7 +45,7 @@ pub fn merge(view: &View<'_>, suspects: Vec<Suspect>) -> Vec<Suspect> {
                 && (!effect.victims.contains(workload) || a < b)
         } else if cause.workloads.contains(workload) {
             let is_apart =
-                impacts[a].is_contained && !impacts[b].is_contained && view.traffic.is_degraded(workload);
+                reaches[a].is_contained && !reaches[b].is_contained && view.traffic.is_degraded(workload);
             let is_deeper = effect.role == Role::Symptom
                 && view.dependencies.callees.of(&effect.finding.object).contains(&cause.finding.object);
             (a < b || is_deeper) && !is_apart && !effect.victims.contains(workload)
@@ -90,15 +90,15 @@ pub fn merge(view: &View<'_>, suspects: Vec<Suspect>) -> Vec<Suspect> {
         }
         cause.account_for(effect.origins);
         cause.finding.evidence.extend(effect.finding.evidence);
-        let impact = std::mem::take(&mut impacts[index]);
-        impacts[holder].include(impact);
+        let reach = std::mem::take(&mut reaches[index]);
+        reaches[holder].include(reach);
     }
-    let kept = suspects.into_iter().zip(impacts).enumerate().filter(|(index, _)| holders[*index] == *index);
-    distinct(kept.map(|(_, (mut suspect, impact))| {
+    let kept = suspects.into_iter().zip(reaches).enumerate().filter(|(index, _)| holders[*index] == *index);
+    distinct(kept.map(|(_, (mut suspect, reach))| {
         attach_change(view, &mut suspect);
         suspect.admit_unknown_reason();
-        impact.describe(view, &mut suspect.finding);
-        if !suspect.is_stale && !impact.is_contained {
+        reach.describe(view, &mut suspect.finding);
+        if !suspect.is_stale && !reach.is_contained {
             add_minor_shares(view, &mut suspect);
         }
         suspect
@@ -128,9 +128,9 @@ fn add_minor_shares(view: &View<'_>, suspect: &mut Suspect) {
 }
 
 /// Whether a fault, or the setting that it is about, was already there while the requests that now suffer were fine.
-fn is_stale(view: &View<'_>, suspect: &Suspect, impact: &Impact) -> bool {
+fn is_stale(view: &View<'_>, suspect: &Suspect, reach: &Reach) -> bool {
     let workloads = || suspect.workloads.union(&suspect.victims);
-    let measured = impact
+    let measured = reach
         .workloads()
         .flat_map(|id| view.traffic.services.get(id).into_iter().chain(view.calls_to(id).map(|call| call.1)));
     let shifts =
@@ -147,7 +147,7 @@ fn is_stale(view: &View<'_>, suspect: &Suspect, impact: &Impact) -> bool {
     let onset = window.onset - window.slack;
     if !suspect.is_inferred {
         return suspect.finding.since.is_some_and(|since| since < onset - SURVIVED)
-            && (suspect.pods.is_empty() || impact.is_contained);
+            && (suspect.pods.is_empty() || reach.is_contained);
     }
     // A setting does no harm until a call depends on it.
     let mut calls =

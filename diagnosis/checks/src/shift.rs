@@ -8,7 +8,7 @@ pub use search::{BLIP, Floor, Shift};
 
 use crate::{
     MINUTE, Query, SECOND,
-    rise::{Curve, FRESH, Rise, STEP, median},
+    curve::{Curve, FRESH, Rise, STEP, median},
 };
 
 /// Standard deviations: for a difference that was searched for, and for one in a given place and time.

@@ -2,7 +2,7 @@
 
 use crate::{
     Flow, Harm, Interval, Query, SECOND, Span,
-    rise::Curve,
+    curve::Curve,
     shift::{Cell, Scale, Sum, Track},
     view::{Groups, Row},
 };
@@ -81,7 +81,7 @@ impl<'a> Tally<'a> {
     /// Each span comes with its seconds. `weight` says how many requests it stands for.
     pub fn of_spans(spans: &[(Row<'a, Span>, f64)], at: i64, weight: impl Fn(&Span) -> f64) -> Option<Self> {
         // Weights correct the proportions, but add no evidence.
-        let usual = crate::rise::median(spans.iter().map(|(span, _)| weight(span)))?;
+        let usual = crate::curve::median(spans.iter().map(|(span, _)| weight(span)))?;
         let steps: Groups<_, _> = spans.iter().map(|one| ((at - one.0.start) / SPAN_STEP, one)).collect();
         let intervals = steps.0.into_iter().map(|(age, spans)| {
             let end = at - age * SPAN_STEP;

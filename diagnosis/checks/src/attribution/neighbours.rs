@@ -7,14 +7,15 @@ use sextant_kubernetes::containers;
 
 use super::{
     Candidate, PROMPT, SKEW, Support,
-    releases::{is_canary, is_prompt, is_rollout, of_workload, symptoms},
+    releases::{is_canary, is_prompt, is_rollout, of_workload, symptoms, took_effect},
 };
 use crate::{
     Change, Cohort, EXTERNAL, Harm, MINUTE, Object,
     comparison::{
-        NODE, POD, ZONE,
+        Comparison, NODE, POD, ZONE,
         exposure::{Division, ROUNDING, Rollout},
     },
+    curve::STEP,
     shift::{CLEAR, Window},
     suspect::Suspect,
     view::{Pod, Row, View, Workload, amount},
@@ -59,6 +60,10 @@ pub(super) fn all<'a>(view: &View<'a>, suspect: &Suspect) -> Vec<Candidate<'a>> 
             let is_compared = !candidate.evidence.is_empty();
             match candidate.support {
                 _ if is_compared => found.push(candidate),
+                // Only its requests suffer, so the fault shows in it too.
+                _ if suspect.confined_to.as_ref().is_some_and(|cohort| is_caller(cohort, workload)) => {
+                    found.push(Candidate { support: Support::Place, is_own: true, ..candidate });
+                }
                 // The time of a change does not explain why only some pods or callers suffer.
                 _ if suspect.confined_to.as_ref().is_some_and(|cohort| excludes(cohort, workload)) => {}
                 Support::Timing if is_direct => {
@@ -82,6 +87,10 @@ pub(super) fn all<'a>(view: &View<'a>, suspect: &Suspect) -> Vec<Candidate<'a>> 
 
 fn kin<'v>(view: &'v View<'_>, id: &'v Object) -> impl Iterator<Item = &'v Object> + Clone {
     view.cluster.variants(id).chain([id])
+}
+
+fn is_caller(Cohort { dimension, value }: &Cohort, changed: &Workload<'_>) -> bool {
+    dimension == "caller" && changed.id.name == *value
 }
 
 fn excludes(Cohort { dimension, value }: &Cohort, changed: &Workload<'_>) -> bool {
@@ -208,6 +217,14 @@ fn newcomers<'a, 'v>(
     suspect: &'v Suspect,
     since: i64,
 ) -> impl Iterator<Item = Candidate<'a>> {
+    let node = &*suspect.finding.object.name;
+    // A service's onset is vague if few of its pods are there, so the node's own requests say which time divides them better.
+    let fit = move |time: i64| {
+        let all =
+            suspect.origins.keys().flat_map(|(id, harm)| Comparison::all(view, id, *harm, Window::at(time)));
+        let differences = all.filter_map(|one| Some(one.difference(one.groups.get(&(NODE, node))?)));
+        differences.map(|one| one.rise.max(0.0).powi(2)).sum::<f64>()
+    };
     let others = view
         .cluster
         .workloads
@@ -215,8 +232,9 @@ fn newcomers<'a, 'v>(
         .filter(|one| !suspect.victims.contains(&one.id) && one.id.kind != "DaemonSet");
     others.filter_map(move |workload| {
         let change = growths(view, workload, since + suspect.slack + SKEW).find(|change| {
-            started(workload, change).any(|pod| pod.node() == suspect.finding.object.name)
-                && is_prompt(view, suspect, workload, change, None)
+            started(workload, change).any(|pod| pod.node() == node)
+                && (is_prompt(view, suspect, workload, change, None)
+                    || fit(took_effect(workload, change) + STEP) > fit(since))
         })?;
         Some(Candidate::new(change, Support::Sign(0.0), "Its pod came to the node as the symptom began"))
     })

@@ -1,8 +1,9 @@
 //! An operation after which its callers give up. This finds failures that spans do not mark as such.
 
 use crate::{
-    Category, grades,
-    rise::Threshold,
+    Category,
+    curve::Threshold,
+    grades,
     shift::{CERTAIN, Scale, Sum},
     suspect::{Role, Suspect},
     view::View,

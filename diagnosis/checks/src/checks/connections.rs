@@ -2,7 +2,7 @@
 
 use crate::{
     Category, Measure,
-    rise::Threshold,
+    curve::Threshold,
     suspect::{Role, Suspect},
     view::{EXTERNAL, Trouble, View},
     words::{has_any, number},

@@ -1,8 +1,9 @@
 //! Containers that reach their CPU limit or slow down as they compute more, and those that starve their node.
 
 use crate::{
-    Category, Measure, Object, SECOND, grades,
-    rise::Threshold,
+    Category, Measure, Object, SECOND,
+    curve::Threshold,
+    grades,
     suspect::{Role, Suspect},
     view::{Groups, View, amount},
     words::{number, percent},

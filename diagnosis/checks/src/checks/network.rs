@@ -1,17 +1,16 @@
 //! Delay and loss between workloads. The fault is placed at the end or on the node whose other edges have it too, and else on the link.
 
-use std::{
-    cmp::Reverse,
-    collections::{BTreeMap, BTreeSet},
-};
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::{
-    Category, Evidence, Harm, Measure, Object, Side, grades,
+    Category, Evidence, Harm, Measure, Object, Side,
+    comparison::links,
+    curve::{Rise, Threshold},
+    grades,
     ledger::{MOST, PART},
-    rise::{Rise, Threshold},
     shift::Window,
     suspect::{Role, Suspect},
-    view::{EXTERNAL, Groups, Health, View},
+    view::{Groups, Health, View},
     words::{number, seconds},
 };
 
@@ -32,32 +31,17 @@ pub fn check(view: &View<'_>) -> Vec<Suspect> {
     let links: Vec<_> =
         view.traffic.edges.iter().filter_map(|(ends, health)| bad_link(view, ends, health)).collect();
     let bad: Groups<_, _> = links.iter().flat_map(|link| link.ends.map(|end| (end, link))).collect();
-    let all: Groups<_, _> =
-        view.traffic.edges.keys().flat_map(|ends| [(&ends.0, ends), (&ends.1, ends)]).collect();
-    // The edges of an end that have the link's delay, and those that are known to be spared.
-    let compare = |end: &Object, link: &Link<'_>| {
-        let (mut hit, mut spared) = (0, 0);
-        for &ends in all.of(&end).iter().filter(|ends| ends.0.kind != EXTERNAL) {
-            let added = transit(view, ends, Window::at(link.since)).map(|rise| rise.added());
-            if bad.of(&end).iter().any(|other| other.ends == [&ends.0, &ends.1])
-                || link.seconds.zip(added).is_some_and(|(own, added)| added >= PART * own)
-            {
-                hit += 1;
-            } else if added.is_some() || (link.is_certain && view.traffic.edges[ends].is_measured) {
-                spared += 1;
-            }
-        }
-        let is_inside = end.kind != EXTERNAL || view.dependencies.callees.of(end).is_empty();
-        (is_inside, hit, Reverse(spared))
-    };
     let placed = Vec::from_iter(links.iter().map(|link| {
-        let mut ends = link.ends.map(|end| (compare(end, link), end));
-        ends.sort_by_key(|(score, _)| *score);
-        let [((is_inside, other_hit, Reverse(other_spared)), other), ((_, hit, Reverse(spared)), end)] = ends;
+        let [end, other] = links::compare(view, link.ends, |ends| {
+            let added = transit(view, ends, Window::at(link.since)).map(|rise| rise.added());
+            let is_hit = bad.of(&&ends.0).iter().any(|other| other.ends == [&ends.0, &ends.1])
+                || link.seconds.zip(added).is_some_and(|(own, added)| added >= PART * own);
+            let is_known = added.is_some() || (link.is_certain && view.traffic.edges[ends].is_measured);
+            (is_hit || is_known).then_some(is_hit)
+        });
         // TCP on a server's only edge is as much as can be known about it.
-        let is_shown =
-            (hit > other_hit && hit > spared) || (link.is_certain && spared == 0 && other_spared > 0);
-        (link, end, Some(other).filter(|_| is_inside && !is_shown))
+        let is_shown = end.beats(other) || (link.is_certain && end.spared == 0 && other.spared > 0);
+        (link, end.id, Some(other.id).filter(|_| other.is_inside && !is_shown))
     }));
     let blamed = BTreeSet::from_iter(placed.iter().map(|(_, end, _)| end));
     let node = shared_node(view, &links).filter(|_| blamed.len() > 1);

@@ -5,8 +5,9 @@ use std::collections::BTreeSet;
 use sextant_kubernetes::hosts;
 
 use crate::{
-    Category, Measure, Object, grades,
-    rise::Threshold,
+    Category, Measure, Object,
+    curve::Threshold,
+    grades,
     suspect::{Role, Suspect},
     view::{Groups, Trouble, View},
     words::{has_any, number},

@@ -131,24 +131,24 @@ impl<'v> Place<'v> {
             (BTreeMap::new(), BTreeSet::new(), BTreeMap::<_, f64>::new());
         let mut witnesses = BTreeSet::new();
         for &tenant in tenants {
-            let (id, difference) = (tenant.service, tenant.difference(&tenant.groups[&key]));
+            let (id, difference) = (tenant.service, tenant.of(key));
             // A service without pods elsewhere has nothing to compare with, so the trouble must at least be its own.
             let is_lone = difference.lead.is_none() && difference.rise >= CLEAR && is_origin(id);
             // The new pods of a bad release are bad wherever they run, so only other new pods can show that it is the place.
             let is_release = is_origin(id)
                 && view.is_rolled_out(id, window)
                 && !tenant.spares_new_pods(view, key, difference.added);
-            if (is_lone || difference.stands_out) && !is_release {
+            if (is_lone || difference.stands_out()) && !is_release {
                 hit.entry(id).or_insert(tenant);
                 contrasts.extend(difference.lead.map(|_| id));
                 witnesses.extend((is_origin(id) || difference.lead >= Some(CERTAIN)).then_some(id));
                 let fit = fits.entry(id).or_default();
-                *fit = fit.max(difference.lead.map_or(LONE_FIT, |lead| lead * lead));
+                *fit = fit.max(difference.lead.map_or(LONE_FIT, |_| difference.fit));
             }
         }
         let is_spared = |tenant: &&&Comparison<'_>| {
             let alike = hit.values().filter(|other| other.is_like(tenant));
-            let least = alike.map(|other| other.difference(&other.groups[&key]).added).reduce(f64::min);
+            let least = alike.map(|other| other.of(key).added).reduce(f64::min);
             !hit.contains_key(tenant.service)
                 && least.is_some_and(|added| tenant.is_spared(&tenant.groups[&key], added))
         };
@@ -199,7 +199,7 @@ impl<'v> Place<'v> {
         let what = if harm == Harm::Failures { "fail requests" } else { "are slow" };
         let what = format!("has pods of several services that {what}, unlike pods elsewhere");
         let mut hit = Vec::from_iter(self.hit.values());
-        hit.sort_by(|a, b| b.fit(&b.groups[&self.key]).total_cmp(&a.fit(&a.groups[&self.key])));
+        hit.sort_by(|a, b| b.of(self.key).fit.total_cmp(&a.of(self.key).fit));
         let mut evidence = hit.iter().map(|comparison| comparison.evidence(self.key));
         let suspect = Suspect::new(Role::Place, Category::Node, grades::BAD_PLACE, &self.object(), what);
         let suspect = Suspect { confined_to: Some(Cohort::new(self.key)), ..suspect };
@@ -262,7 +262,7 @@ impl<'v> Place<'v> {
             let difference = comparison.difference(comparison.groups.get(&self.key)?);
             // What callees add is spread over all pods.
             let is_everywhere = comparison.is_own && difference.rise_elsewhere >= CERTAIN;
-            (difference.stands_out || is_everywhere).then_some(difference.stands_out)
+            (difference.stands_out() || is_everywhere).then_some(difference.stands_out())
         })
     }
 }

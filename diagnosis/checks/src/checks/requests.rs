@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 
 use crate::{
     Category, Cohort, Evidence, Harm, Measure, Object,
-    comparison::{Comparison, NODE, POD, VERSION, WORKLOAD, ZONE},
+    comparison::{Comparison, NODE, POD, VERSION, WORKLOAD, ZONE, links},
+    curve::FRESH,
     grades,
     ledger::{MOST, Origin, PART},
-    rise::FRESH,
     shift::{CLEAR, Window},
     suspect::{Role, Suspect},
     view::{EXTERNAL, Health, Trouble, View},
@@ -35,7 +35,7 @@ pub fn check(view: &View<'_>) -> Vec<Suspect> {
         let suspect = Suspect { origins, slack: window.slack, ..suspect };
         Some(match origin.is_confirmed {
             true => confine(view, id, origin, suspect),
-            false => choose_end(view, id, origin, window, suspect),
+            false => unconfirmed(view, id, origin, window, suspect),
         })
     });
     suspects.collect()
@@ -170,15 +170,16 @@ fn confine(view: &View<'_>, id: &Object, origin: &Origin, mut suspect: Suspect) 
             suspect = suspect.moved_to(owner).within([owner]).explains([id]);
         }
     }
-    if let Some(node) = view.cluster.get("Pod", &id.namespace, key.1).map(|pod| pod.node())
-        && key.0 == POD
-        && harms_neighbour(view, id, origin, node)
-    {
-        suspect = suspect.or(
-            &Object::new("Node", "", node),
-            "may harm its other pods too",
-            "Move the pod to another node.",
-        );
+    let node = view.cluster.get("Pod", &id.namespace, key.1).map(|pod| pod.node());
+    let place = match key.0 {
+        POD => node.filter(|node| harms_neighbour(view, id, origin, node)).map(|node| ("Node", node)),
+        NODE => Some(("Node", key.1)),
+        ZONE => Some(("Zone", key.1)),
+        _ => None,
+    };
+    if let Some((kind, name)) = place {
+        suspect =
+            suspect.or(&Object::new(kind, "", name), "may harm its other pods too", "Move a pod elsewhere.");
     }
     suspect.confined_to = Some(Cohort::new(key));
     suspect.decided_by(comparison.evidence(key))
@@ -191,32 +192,33 @@ fn harms_neighbour(view: &View<'_>, id: &Object, origin: &Origin, node: &str) ->
             .harms
             .iter()
             .flat_map(|(harm, window)| Comparison::all(view, &pod.workload, *harm, *window));
-        all.any(|one| one.groups.get(&(NODE, node)).is_some_and(|group| one.difference(group).stands_out))
+        all.any(|one| one.groups.get(&(NODE, node)).is_some_and(|group| one.difference(group).stands_out()))
     })
 }
 
 /// Only clients see the fault, so it lies at either end of their calls, or between them.
-fn choose_end(view: &View<'_>, id: &Object, origin: &Origin, window: Window, suspect: Suspect) -> Suspect {
+fn unconfirmed(view: &View<'_>, id: &Object, origin: &Origin, window: Window, suspect: Suspect) -> Suspect {
     let own = view.traffic.services.get(id).filter(|own| own.is_measured);
     let [client] = Vec::from_iter(&origin.clients)[..] else { return suspect };
     let Some(edge) = view.traffic.edge(client, id).filter(|_| client.kind != EXTERNAL) else {
         return suspect;
     };
     let test = format!("Call {} from another pod. If that works, the fault is in {}.", id.name, client.name);
-    let is_alike = |other: &&Origin| {
-        !other.is_confirmed
-            && other.clients == origin.clients
-            && other.harms.values().any(|began| began.is_with(window))
-    };
+    let [end, other] = links::compare(view, [client, id], |(from, to)| {
+        let is_alike = view.ledger.origins.get(to).is_some_and(|own| {
+            !own.is_confirmed
+                && own.clients.contains(from)
+                && own.harms.values().any(|began| began.is_with(window))
+        });
+        (is_alike || view.traffic.edge(from, to)?.is_measured).then_some(is_alike)
+    });
     let at_client =
         confine(view, client, origin, suspect.clone().moved_to(client).within([client]).explains([id]));
     let is_placed = at_client
         .confined_to
         .as_ref()
         .is_some_and(|cohort| [WORKLOAD, VERSION, POD, NODE, ZONE].contains(&&*cohort.dimension));
-    let servers =
-        view.dependencies.callees.of(client).iter().filter_map(|server| view.ledger.origins.get(server));
-    if is_placed || servers.filter(is_alike).count() >= 2 {
+    if is_placed || end.hit > other.hit && end.id == client {
         let suspect = at_client.restated("has bad calls, which its servers do not account for").next(&test);
         return if is_placed {
             suspect

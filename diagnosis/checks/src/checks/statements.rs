@@ -1,8 +1,9 @@
 //! Database statements that became slow, and waits for locks.
 
 use crate::{
-    Category, SECOND, grades,
-    rise::{Curve, FRESH, Rise, Threshold, median},
+    Category, SECOND,
+    curve::{Curve, FRESH, Rise, Threshold, median},
+    grades,
     suspect::{Role, Suspect},
     view::{Health, Trouble, View, rows},
     words::{quote, seconds},

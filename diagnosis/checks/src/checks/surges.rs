@@ -1,9 +1,10 @@
 //! A caller whose traffic overloads the services below it.
 
 use crate::{
-    Category, Harm, Object, grades,
+    Category, Harm, Object,
+    curve::Rise,
+    grades,
     ledger::MOST,
-    rise::Rise,
     shift::{CERTAIN, Window},
     suspect::{Role, Suspect},
     view::{EXTERNAL, Health, Trouble, View},

@@ -1,8 +1,9 @@
 //! Jobs and background workers that run, but no longer work. They serve no requests, so no caller notices.
 
 use crate::{
-    Category, Evidence, Measure, Object, SECOND, grades,
-    rise::Curve,
+    Category, Evidence, Measure, Object, SECOND,
+    curve::Curve,
+    grades,
     suspect::{Role, Suspect},
     view::{View, Workload},
 };

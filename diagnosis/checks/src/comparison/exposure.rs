@@ -5,12 +5,12 @@ use std::{collections::BTreeSet, ops::RangeInclusive};
 use foldhash::HashMap;
 
 use super::{
-    BASELINE_MIN, CALLER_POD, CALLER_WORKLOAD, CONCENTRATION, COVERED, Comparison, POD, PROMINENCE,
+    BASELINE_MIN, CALLER_POD, CALLER_WORKLOAD, CONCENTRATION, Comparison, Difference, POD, PROMINENCE,
     UNIT_VARIANCE_MIN, VERSION, WORKLOAD, measure,
 };
 use crate::{
     Change, Evidence, Flow, Harm, MINUTE, Object, Query, SECOND,
-    rise::median,
+    curve::median,
     shift::{CERTAIN, CLEAR, Cell, Scale, Sum, Track, Window, sum},
     tally::Tally,
     view::{Row, View},
@@ -256,10 +256,6 @@ impl<'v> Division<'v> {
         cells.fold(Sum::default(), |all, cell| all + cell.sum)
     }
 
-    fn score(&self, low: Sum, high: Sum) -> f64 {
-        self.scale.score(low, high, self.unit_variance)
-    }
-
     /// `builds_up` says that the fault takes time to do harm.
     pub fn weigh(&self, window: Window, builds_up: bool) -> Outcome {
         let [new, old, _] = &self.cells;
@@ -270,24 +266,17 @@ impl<'v> Division<'v> {
         let Some(usual) = baselines.into_iter().find(|sum| sum.count >= BASELINE_MIN as f64) else {
             return Outcome::Open(new.first().copied());
         };
-        let added = |sum: Sum| (sum.level() - usual.level()).max(0.0);
+        let compare = |own, others| Difference::of(self.scale, self.unit_variance, [usual, own], others);
         // The first counts of a series may be incomplete, and a rollout's harm grows with its pods.
         let early =
             new.first().map_or_else(Sum::default, |first| self.during(Met::New, first.end + 1, window.onset));
-        let was_fine = !builds_up
-            && self.score(early, exposed) >= CLEAR
-            && CONCENTRATION * added(early) < added(exposed);
-        let (neither, untouched) = (since(Met::Neither), before(Met::Neither));
-        let elsewhere = match self.score(untouched, neither) >= CLEAR {
-            true => (neither.level() - untouched.level()) * neither.count,
-            false => 0.0,
-        };
-        let is_covered = (1.0 - COVERED) * added(exposed) * exposed.count >= COVERED * elsewhere;
-        let has_spread =
-            self.score(usual, control) >= CLEAR && CONCENTRATION * added(control) >= added(exposed);
+        let (over_time, overall) = (compare(exposed, [usual, early]), compare(exposed, [usual, control]));
+        let was_fine = !builds_up && over_time.leads(CONCENTRATION, CLEAR);
+        let beyond = compare(exposed, [before(Met::Neither), since(Met::Neither)]);
+        let is_covered = beyond.rise_elsewhere < CLEAR || beyond.covers;
 
         // Only requests of the same time are compared. Counts do not say when in its last interval an old pod went.
-        let overlap = new.first().zip(old.last()).filter(|_| self.score(usual, exposed) >= CLEAR);
+        let overlap = new.first().zip(old.last()).filter(|_| overall.rise >= CLEAR);
         let periods = overlap.into_iter().flat_map(|(first, last)| {
             let margin = if self.is_traced && last.start < first.start + SWITCH { SWITCH } else { 0 };
             let from_first = Some((first.start, margin)).filter(|_| !was_fine);
@@ -296,26 +285,27 @@ impl<'v> Division<'v> {
             from_first.into_iter().chain(from_onset).map(move |(start, margin)| {
                 let own = self.during(Met::New, start, last.start + margin);
                 let other = self.during(Met::Old, start - margin, last.start);
-                (self.score(other, own), own, other, start - margin..=last.start + margin)
+                let difference = compare(own, [usual, other]);
+                (difference.lead.unwrap_or(0.0), difference, own, other, start - margin..=last.start + margin)
             })
         });
-        if let Some((score, own, other, period)) =
+        if let Some((score, difference, own, other, period)) =
             periods.max_by(|a, b| a.0.total_cmp(&b.0)).filter(|_| is_covered)
         {
             let compared = Compared { score, period, evidence: self.evidence(own, other) };
-            if score >= CLEAR && added(own) >= CONCENTRATION * added(other) && !has_spread {
+            if difference.leads(CONCENTRATION, CLEAR) && !overall.has_spread() {
                 return Outcome::Separates(compared);
-            } else if score >= CERTAIN && added(own) >= 2.0 * added(other) {
+            } else if difference.leads(2.0, CERTAIN) {
                 return Outcome::Leans(compared);
             }
         }
-        if was_fine || has_spread || !is_covered {
+        if was_fine || overall.has_spread() || !is_covered {
             return Outcome::Refutes;
         }
-        let has_begun = self.score(usual, early) >= CLEAR;
+        let has_begun = over_time.rise_elsewhere >= CLEAR;
         let first =
             new.first().map(|first| Cell { end: if has_begun { window.onset } else { first.end }, ..*first });
-        let is_whole = self.score(usual, exposed) >= CERTAIN && CONCENTRATION * control.count < exposed.count;
+        let is_whole = overall.rise >= CERTAIN && CONCENTRATION * control.count < exposed.count;
         first.filter(|_| is_whole).map_or(Outcome::Open(first), Outcome::Succeeds)
     }
 
@@ -328,7 +318,8 @@ impl<'v> Division<'v> {
         let factor = (high.level() / low.level()).min(CONCENTRATION * CONCENTRATION);
         // A release is often meant to be faster.
         let least = if own.level() < other.level() { PROMINENCE * PROMINENCE } else { PROMINENCE };
-        (self.score(low, high) >= CERTAIN && factor >= least).then(|| (factor, self.evidence(own, other)))
+        (self.scale.score(low, high, self.unit_variance) >= CERTAIN && factor >= least)
+            .then(|| (factor, self.evidence(own, other)))
     }
 
     /// How many requests the new pods have had since a time.

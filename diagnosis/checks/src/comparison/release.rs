@@ -4,9 +4,8 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
-use super::{BASELINE_MIN, Comparison, Group, PROMINENCE, limit};
+use super::{BASELINE_MIN, Difference, PROMINENCE, limit};
 use crate::{
-    Harm, Object, Query,
     shift::{CERTAIN, CLEAR, Scale, Sum},
     view::Groups,
 };
@@ -104,9 +103,8 @@ impl Cohorts {
             }
         }
         let compared = routes.into_iter().map(|(name, parts)| {
-            let failures = trend(Harm::Failures, sums(&parts, |one| one.has_failed));
-            let mut latency =
-                trend(Harm::Latency, sums(&parts, |one| Some(one.seconds > *limits.get(&one.route)?)));
+            let failures = trend(sums(&parts, |one| one.has_failed));
+            let mut latency = trend(sums(&parts, |one| Some(one.seconds > *limits.get(&one.route)?)));
             let [before, old, new, new_beside_old] = parts.each_ref().map(|part| Figures::of(part));
             // Few requests were slow by their own standard, so that share cannot show an improvement.
             if latency == Trend::Similar && new.p95.map(|seconds| PROMINENCE * seconds) < before.p50 {
@@ -169,21 +167,19 @@ fn sums(parts: &[Vec<&Served>; 4], is_bad: impl Fn(&Served) -> Option<bool>) -> 
         .map(|part| part.into_iter().map(|(weight, bad)| (weight / inflation, bad)).fold(Sum::default(), add))
 }
 
-fn trend(harm: Harm, [before, old, new, new_beside_old]: [Sum; 4]) -> Trend {
-    let (service, query) = (Object::default(), Query::default());
-    let all = Group { before, now: old + new_beside_old, ..Group::default() };
-    let comparison = Comparison { all, ..Comparison::new(&service, harm, Scale::Share, &query) };
-    let together = comparison.difference(&Group { now: new_beside_old, ..Group::default() });
+fn trend([before, old, new, new_beside_old]: [Sum; 4]) -> Trend {
     // Each endpoint is a search of its own, so the bar is high.
     let exceeds = |high: Sum, low: Sum| {
         Scale::Share.score(low, high, 1.0) >= CERTAIN && high.level() >= PROMINENCE * low.level()
     };
     let is_few = |sum: Sum| sum.count < BASELINE_MIN as f64;
     let baseline = if is_few(before) { before + old } else { before };
+    let usual = if is_few(before) { old } else { before };
+    let together = Difference::of(Scale::Share, 1.0, [usual, new_beside_old], [usual, old]);
     match exceeds(new, baseline) {
         _ if is_few(baseline) || is_few(new) => Trend::TooFewRequests,
-        true if together.stands_out && together.is_confined => Trend::HigherInNewPods,
-        true if together.stands_out && together.lead >= Some(CERTAIN) => Trend::HigherInNewPods,
+        true if together.is_confined(CLEAR) => Trend::HigherInNewPods,
+        true if together.stands_out() && together.lead >= Some(CERTAIN) => Trend::HigherInNewPods,
         true if together.rise_elsewhere >= CLEAR => Trend::HigherInBoth,
         true => Trend::HigherThanBefore,
         false if exceeds(baseline, new) => Trend::Lower,
@@ -242,6 +238,6 @@ mod tests {
         assert_eq!(check(|_, time| time > 1100), [Trend::HigherInBoth, Trend::HigherInBoth]);
         assert_eq!(check(|_, time| time > 2000), [Trend::HigherThanBefore, Trend::HigherThanBefore]);
         assert_eq!(check(|is_new, _| !is_new)[0], Trend::Lower);
-        assert_eq!(trend(Harm::Failures, [Sum::of(true); 4]), Trend::TooFewRequests);
+        assert_eq!(trend([Sum::of(true); 4]), Trend::TooFewRequests);
     }
 }

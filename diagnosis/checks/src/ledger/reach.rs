@@ -1,6 +1,6 @@
-//! Follows a fault up the call graph, along the calls that show it.
+//! Follows trouble from servers to their callers: a symptom while the ledger is drawn up, and later the fault of each suspect.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::{
     Finding, Object, SECOND,
@@ -11,15 +11,41 @@ use crate::{
 /// Callers are followed until a fault has reached this many workloads, which bounds the work if everything fails at once.
 pub const REACH_MAX: usize = 200;
 
+/// The starts and the callers that trouble reaches from them, nearest first, until there are `limit`.
+/// `passes` takes a client, its server and what has reached that, and returns what reaches the client.
+pub fn ascend<'v, T>(
+    view: &'v View<'_>,
+    starts: impl IntoIterator<Item = (&'v Object, T)>,
+    limit: usize,
+    passes: impl Fn(&Object, &'v Object, &T) -> Option<T>,
+) -> Vec<(&'v Object, T)> {
+    let mut seen = BTreeSet::new();
+    let mut reached = Vec::from_iter(starts.into_iter().filter(|(id, _)| seen.insert(*id)));
+    let mut next = 0;
+    while next < reached.len() && reached.len() < limit {
+        let server = reached[next].0;
+        for client in view.dependencies.callers.of(server) {
+            if !seen.contains(client)
+                && let Some(trouble) = passes(client, server, &reached[next].1)
+            {
+                seen.insert(client);
+                reached.push((client, trouble));
+            }
+        }
+        next += 1;
+    }
+    reached
+}
+
 #[derive(Default)]
-pub struct Impact {
+pub struct Reach {
     /// Each workload that the fault reaches, with its distance and the next workload towards the fault.
     reached: BTreeMap<Object, (usize, Option<Object>)>,
     /// Whether enough other pods do the work, as in a stuck rollout.
     pub is_contained: bool,
 }
 
-impl Impact {
+impl Reach {
     pub fn of(view: &View<'_>, suspect: &Suspect) -> Self {
         let has_enough = |id| {
             let broken = |pod: &crate::view::Pod<'_>| suspect.pods.contains(pod.name());
@@ -29,19 +55,15 @@ impl Impact {
             })
         };
         let is_contained = !suspect.pods.is_empty() && suspect.workloads.iter().all(has_enough);
-        let mut queue: VecDeque<_> = suspect.workloads.union(&suspect.victims).map(|id| (id, 0)).collect();
-        let mut reached: BTreeMap<_, _> = queue.iter().map(|(id, _)| ((*id).clone(), (0, None))).collect();
-        while let Some((server, distance)) =
-            queue.pop_front().filter(|_| !is_contained && reached.len() < REACH_MAX)
-        {
+        let starts = suspect.workloads.union(&suspect.victims).map(|id| (id, (0, None)));
+        let limit = if is_contained { 0 } else { REACH_MAX };
+        let reached = ascend(view, starts, limit, |client, server, &(distance, _)| {
             let is_broken = distance == 0 && suspect.role != Role::Symptom;
-            for client in view.dependencies.callers.of(server) {
-                if !reached.contains_key(client) && feels(view, client, server, is_broken) {
-                    reached.insert(client.clone(), (distance + 1, Some(server.clone())));
-                    queue.push_back((client, distance + 1));
-                }
-            }
-        }
+            let is_felt =
+                view.ledger.passes(client, server) || is_unaccounted(view, client, server, is_broken);
+            is_felt.then(|| (distance + 1, Some(server.clone())))
+        });
+        let mut reached = BTreeMap::from_iter(reached.into_iter().map(|(id, step)| (id.clone(), step)));
         // Without a call graph, new errors of running neighbours more likely come from an outage than from faults of their own.
         let is_down = |id: &&Object| !view.cluster.is_up(id) && !view.cluster.services.of(id).is_empty();
         // So do those that began together with the errors of a database.
@@ -97,16 +119,13 @@ impl Impact {
     }
 }
 
-/// Whether the trouble of a server reaches a client.
-pub fn feels(view: &View<'_>, client: &Object, server: &Object, is_broken: bool) -> bool {
+/// Whether the trouble of a server reaches a client in a way that no count of requests shows.
+fn is_unaccounted(view: &View<'_>, client: &Object, server: &Object, is_broken: bool) -> bool {
     let traffic = &view.traffic;
     let edge = traffic.edge(client, server);
     let seen = edge.filter(|edge| edge.is_measured || edge.is_abnormal());
     let has_errors = |id| view.logs.errors(id).next().is_some();
     let is_named = view.logs.of(client).iter().any(|line| line.is_error && line.peers.contains(server));
-    if view.ledger.passes(client, server) {
-        return true;
-    }
     let is_behind = traffic.is_queue(client, server) && traffic.is_degraded(server);
     if is_behind || seen.or(edge.and(traffic.services.get(server))).is_some_and(Health::blames_server) {
         // A client's own symptom has been accounted for without this call, unless the calls that find no server are not measured.

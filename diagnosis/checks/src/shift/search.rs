@@ -5,7 +5,7 @@ use std::ops::Range;
 use super::{CERTAIN, CLEAR, Cell, Contrast, HISTORY, Scale, Sum, Track, Window, length, sum};
 use crate::{
     MINUTE, SECOND,
-    rise::{STEP, median},
+    curve::{STEP, median},
 };
 
 /// The lengths of history that are searched. Long ones show drifts and rare requests, and short ones are free of earlier incidents.
@@ -78,7 +78,8 @@ impl Search<'_> {
         let (cells, scale) = (self.cells, self.track.scale);
         let step = start + best_step(&cells[start..])?;
         let (before, now) = (sum(&cells[start..step]), sum(&cells[step..]));
-        if now.level() - before.level() < self.floor.above(scale, before.level(), LONG) {
+        // A step through a drift has a part of it on either side.
+        if now.level() - before.level() < self.floor.above(scale, before.level(), LONG) / 2.0 {
             return None;
         }
         let unit = scale.unit_variance_for(&cells[..step], &cells[step..]);

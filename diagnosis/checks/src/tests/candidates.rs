@@ -64,6 +64,22 @@ fn a_change_with_only_its_time_to_go_on_is_a_rival() {
 }
 
 #[test]
+fn a_release_is_blamed_if_only_its_own_calls_fail() {
+    let flows = || {
+        [("api", 50), ("api>db", 50), ("mail>db", 0), ("db", 25)]
+            .map(|(of, percent)| failed(of, 300, percent))
+    };
+    let scene = |app| shop().workload("mail", "db").release(app, 305);
+    assert_eq!(["api", "mail"].map(|app| listed(&case(scene(app), flows()))), ["api!*", "db!"]);
+}
+
+#[test]
+fn a_canary_that_fails_as_its_elder_always_has_is_nothing_new() {
+    let scene = with_next("api").born("Deployment/next", 300).change("Deployment/next", "", 300);
+    assert_eq!(listed(&case(scene, [failed("api", 3000, 90), since(300, failed("next", 300, 90))])), "");
+}
+
+#[test]
 fn a_canary_is_compared_with_its_elder_however_late_it_is_counted() {
     for (step, wait) in [(15, 40), (30, 5), (60, 5), (120, 200)] {
         let scene =

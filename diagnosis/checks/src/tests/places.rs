@@ -46,6 +46,28 @@ fn two_bad_nodes_divide_the_symptom() {
 }
 
 #[test]
+fn a_slow_node_is_not_taken_for_its_zone() {
+    let scene = (1..=NODES).fold(shop(), |scene, node| {
+        let labels = json!({"topology.kubernetes.io/zone": format!("z{}", node % 3)});
+        scene.set(&format!("Node/n{node}"), json!({"metadata": {"labels": labels}}))
+    });
+    for (nodes, expected) in [(&[2][..], "n2!"), (&[2, 5], "z2!")] {
+        let outcome = |_: &str, node, age| (if nodes.contains(&node) && age < 600 { 3.0 } else { 0.01 }, 0);
+        assert_eq!(brief(&findings(Scene(scene.0.clone()), outcome)), expected);
+    }
+}
+
+#[test]
+fn a_newcomer_is_blamed_only_if_the_node_turned_bad_with_it() {
+    for (age, expected) in [(605, "hog*"), (1200, "n2!")] {
+        let scene = shop().workload("hog", "").change("Deployment/hog", "", age).born("Pod/hog-1", age);
+        let scene = scene.set("Pod/hog-1", json!({"spec": {"nodeName": "n2"}}));
+        let found = findings(scene, |_, node, age| (if node == 2 && age < 600 { 3.0 } else { 0.1 }, 0));
+        assert_eq!(brief(&found), expected);
+    }
+}
+
+#[test]
 fn the_workload_that_starves_a_node_is_blamed_instead_of_the_node() {
     let scene = shop()
         .workload("hog", "")

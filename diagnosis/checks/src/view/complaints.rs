@@ -148,7 +148,7 @@ impl View<'_> {
                     .services
                     .get(client)
                     .and_then(Health::since)
-                    .is_some_and(|since| since <= line.since + crate::rise::FRESH)
+                    .is_some_and(|since| since <= line.since + crate::curve::FRESH)
             };
             let is_denied_by_api = line.latest.sample.contains("system:serviceaccount:") && !pods.is_empty();
             line.trouble == Some(trouble)

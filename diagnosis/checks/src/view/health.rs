@@ -7,8 +7,8 @@ use crate::{
     Evidence, Harm, MINUTE,
     Measure::*,
     Object, SymptomQuery,
-    rise::{Rise, Threshold},
-    shift::{BLIP, CERTAIN, CLEAR, Contrast, Floor, Scale, Shift, Window, sum},
+    curve::{Rise, Threshold},
+    shift::{BLIP, CERTAIN, CLEAR, Cell, Contrast, Floor, Scale, Shift, Window, sum},
     tally::Tally,
     words::{number, percent, seconds},
 };
@@ -80,7 +80,9 @@ impl<'a> Health<'a> {
         };
         let mut failing = failures.shift(at, BAD);
         if let Some(plateau) = plateau(&tally, at) {
-            if tally.load().history(at).first().is_some_and(|first| first.start > observed_from) {
+            // A canary that fails as its elder always has is nothing new.
+            let is_new = |first: &Cell| first.start.min(plateau.window.onset) > observed_from;
+            if tally.load().history(at).first().is_some_and(is_new) {
                 failing = failing.or(Some(plateau));
             } else if failing.is_none_or(|shift| shift.contrast.before.level() >= BROKEN) {
                 this.standing = Some(plateau);

@@ -10,7 +10,7 @@ use sextant_kubernetes::hosts;
 
 use super::{Cluster, EXTERNAL, Groups, Row, Trouble, rows};
 use crate::{
-    Evidence, LogPattern, Object, SECOND, Snapshot, log_line::quote_line, rise::FRESH, words::has_any,
+    Evidence, LogPattern, Object, SECOND, Snapshot, curve::FRESH, log_line::quote_line, words::has_any,
 };
 
 /// A pattern that has been logged at one rate for this long is part of normal operation.

@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, BTreeSet, btree_map::Entry};
 use super::{Cluster, Groups, Row, rows};
 use crate::{
     Case, Evidence, Flow, MINUTE, Measure, Object, Side,
-    rise::{Curve, Rise, STEP, Threshold},
+    curve::{Curve, Rise, STEP, Threshold},
+    shift::BLIP,
     tally::Tally,
     words::percent,
 };
@@ -106,9 +107,12 @@ impl<'a> Metrics<'a> {
                 let limit = cluster.workloads.get(id)?.limit(container, "cpu");
                 let throttling = throttling.and_then(|curve| {
                     curve.rise(snapshot.at, THROTTLED).or_else(|| {
-                        let is_pinned =
-                            cpu.now(snapshot.at)? >= PINNED * limit? && !cluster.services.of(id).is_empty();
-                        curve.plateau(snapshot.at, PINNED).filter(|_| is_pinned)
+                        let (since, now) = (curve.start()?, curve.now(snapshot.at)?);
+                        let is_pinned = now >= PINNED
+                            && cpu.now(snapshot.at)? >= PINNED * limit?
+                            && snapshot.at - since >= BLIP
+                            && !cluster.services.of(id).is_empty();
+                        is_pinned.then_some(Rise { since, before: now, now, query: curve.query })
                     })
                 });
                 let since = usage.or(throttling)?.since;

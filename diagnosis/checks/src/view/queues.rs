@@ -3,8 +3,8 @@
 use super::{Cluster, metrics::Metrics, rows, traces::Traces, traffic::Traffic};
 use crate::{
     Backlog, Case, Evidence, Harm, Object, Side,
-    rise::{Curve, FRESH, Rise},
-    shift::{CERTAIN, Cell, Contrast, Floor, Scale, Shift, Sum, Track, Window},
+    curve::{Curve, FRESH, Rise},
+    shift::{CERTAIN, Contrast, Floor, Shift, Sum, Window},
     words::{number, quote, seconds},
 };
 
@@ -42,13 +42,9 @@ pub fn mark<'a>(
         let points =
             backlog.points.iter().filter(|(time, depth)| (0..=at).contains(time) && depth.is_finite());
         let curve = Curve { points: points.copied().collect(), query: backlog.query };
-        // An empty queue has no logarithm, and a few messages more mean nothing.
+        // A few messages more mean nothing.
         let offset = floor.absolute / floor.relative;
-        let cells = curve.points.keys().zip(curve.points.iter().skip(1)).map(|(&start, (&end, depth))| {
-            Cell { start, end, sum: Sum { count: 1.0, total: depth.max(0.0) + offset } }
-        });
-        let track = Track { scale: Scale::Mean, cells: cells.collect(), query: backlog.query };
-        let shift = track.shift(at, floor)?;
+        let shift = curve.track(1.0, offset).shift(at, floor)?;
         let (before, now) = (shift.contrast.before.level() - offset, *curve.points.values().next_back()?);
         let rise = Rise { since: shift.window.since, before: before.round(), now, query: backlog.query };
         let evidence =

@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{
     Case, Evidence, Object, SECOND, Span,
-    rise::{Curve, FRESH, Rise, Threshold, median},
+    curve::{Curve, FRESH, Rise, Threshold, median},
     tally::Tally,
     words::{has_any, quote},
 };

@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{
     Case, Harm, MINUTE, Measure, Object, Side, SymptomQuery,
-    rise::{Rise, median},
+    curve::{Rise, median},
     shift::CLEAR,
     words::has_any,
 };

@@ -32,11 +32,6 @@ fn a_slow_node_explains_the_added_latency_with_and_without_an_alert() {
 
 /// If a world's first finding is right, so is that of its variant, provided that the incident can still be detected.
 fn assert_invariant(vary: impl Fn(World, u64) -> Option<World>) {
-    assert_invariant_but(&[], vary);
-}
-
-/// The variants of the seeds in `known_faults` must still be wrong, so that a fix is noticed.
-fn assert_invariant_but(known_faults: &[u64], vary: impl Fn(World, u64) -> Option<World>) {
     let diagnose = |world: &World| {
         let answer = world.answer(false);
         let marks = world.judge(&answer);
@@ -50,7 +45,7 @@ fn assert_invariant_but(known_faults: &[u64], vary: impl Fn(World, u64) -> Optio
             .filter(|variant| variant.culprits().len() < 2 && variant.is_detectable());
         let Some(variant) = variant.filter(|_| diagnose(&world).0) else { continue };
         let (is_right, answer) = diagnose(&variant);
-        if is_right == known_faults.contains(&seed) {
+        if !is_right {
             changed += &format!("{seed}: {variant}{answer}");
         }
         checked += 1;
@@ -68,8 +63,8 @@ fn unrelated_faults_do_not_change_the_first_finding() {
 
 #[test]
 fn ten_times_the_traffic_does_not_change_the_first_finding() {
-    // A busy world would take seconds. The drift of seed 6 is at the floor of symptoms, and is missed with more traffic.
-    assert_invariant_but(&[6], |world, _| {
+    // A busy world would take seconds.
+    assert_invariant(|world, _| {
         (!world.kinds().contains(&"traffic: high".to_owned())).then(|| world.with_traffic(10.0))
     });
 }
