@@ -7,6 +7,7 @@ mod api;
 mod departure;
 mod details;
 mod follow;
+mod missing;
 mod pause;
 mod reads;
 mod record;

@@ -29,6 +29,10 @@ pub(super) struct Question<'a> {
     pub cluster: &'a str,
     /// The Kubernetes nodes whose agents are silent.
     pub nodes: Vec<&'a str>,
+    /// When the first of those agents fell silent.
+    pub silent_since: i64,
+    /// The namespaces and names of the pods whose targets are down with them.
+    pub pods: Vec<[String; 2]>,
     /// The silent agents whose targets are not recorded yet.
     pub agents: Vec<(&'a AgentId, &'a Agent)>,
     /// The time from which samples must have another sender, if that matters.
@@ -70,10 +74,10 @@ impl Round<'_> {
     }
 
     async fn answer(&self, question: &Question<'_>, deadline: Instant) -> (String, Details) {
-        let Question { cluster, nodes, agents, senders_since } = question;
+        let Question { cluster, nodes, agents, senders_since, .. } = question;
         let (nodes, pods, targets, has_senders) = tokio::join!(
-            self.optional(deadline, (!nodes.is_empty()).then(|| self.nodes(cluster))),
-            self.optional(deadline, (!nodes.is_empty()).then(|| self.pods(cluster, nodes))),
+            self.optional(deadline, (!nodes.is_empty()).then(|| self.nodes(question))),
+            self.optional(deadline, (!nodes.is_empty()).then(|| self.pods(question))),
             self.optional(deadline, (!agents.is_empty()).then(|| self.targets(cluster, agents))),
             self.optional(deadline, senders_since.map(|since| self.has_senders(cluster, since))),
         );

@@ -8,6 +8,8 @@ use sextant_model::{Labels, METRIC_NAME, MatchOp, Matcher, SeriesSet, is_stale_n
 use sextant_proto::{ErrorClass, QueryFailure, SelectLimits};
 
 use super::{
+    details::Question,
+    missing::Objects,
     record::Target,
     roster::{Agent, AgentId},
     round::Round,
@@ -17,7 +19,7 @@ use super::{
 pub(super) const HEARTBEAT: &str = "sextant_agent_leader";
 const OWN_TARGETS: &str = "sextant_agent_target_interval_seconds";
 const SCRAPE_DURATION: &str = "scrape_duration_seconds";
-const LOOKBACK: i64 = 300_000;
+pub(super) const LOOKBACK: i64 = 300_000;
 /// A heartbeat from a clock that is further ahead counts once its time has come, so it cannot hide the ones that follow it.
 const AHEAD_MAX: i64 = 60_000;
 /// For a target of an earlier release's agent that has been scraped only once.
@@ -47,7 +49,7 @@ fn own_series() -> Result<Vec<Matcher>> {
     Ok(vec![Matcher::equal("job", "sextant-agent"), Matcher::new("mode", MatchOp::NotEqual, "")?])
 }
 
-fn one_of<'a>(name: &str, values: impl Iterator<Item = &'a str>) -> Result<Matcher> {
+pub(super) fn one_of<'a>(name: &str, values: impl Iterator<Item = &'a str>) -> Result<Matcher> {
     let values = Vec::from_iter(BTreeSet::from_iter(values).into_iter().map(regex::escape));
     let pattern = if values.len() > NAMES_MAX { ".*".to_owned() } else { values.join("|") };
     Ok(Matcher::new(name, MatchOp::Regex, pattern)?)
@@ -59,10 +61,13 @@ fn current(set: &SeriesSet) -> impl Iterator<Item = (&Labels, &[i64], &[f64])> {
     all.filter(|(.., values)| values.last().is_some_and(|value| !is_stale_nan(*value)))
 }
 
+pub(super) fn exporter(labels: &Labels) -> [&str; 2] {
+    ["job", "instance"].map(|name| label(labels, name))
+}
+
 /// The current series of objects, without those that their exporter's last two scrapes lack. An object that is deleted while its
 /// exporter changes agents, as in a drain, gets no marker.
-fn existing(set: &SeriesSet) -> impl Iterator<Item = (&Labels, &[i64], &[f64])> {
-    let exporter = |labels| ["job", "instance"].map(|name| label(labels, name));
+pub(super) fn existing(set: &SeriesSet) -> impl Iterator<Item = (&Labels, &[i64], &[f64])> {
     let mut previous_scrapes = HashMap::new();
     for (labels, times, _) in current(set) {
         let previous = previous_scrapes.entry(exporter(labels)).or_insert(None);
@@ -85,7 +90,7 @@ impl Round<'_> {
     }
 
     /// Finds nothing beyond the tenant's limits, since a silent agent must be noticed even without the details.
-    async fn select(&self, metric: &str, matchers: Vec<Matcher>, start: i64) -> Result<SeriesSet> {
+    pub(super) async fn select(&self, metric: &str, matchers: Vec<Matcher>, start: i64) -> Result<SeriesSet> {
         match self.try_select(metric, matchers, start).await {
             Err(error) if error.class == ErrorClass::Unprocessable => Ok(SeriesSet::new()),
             found => found.map_err(|error| anyhow!("cannot read {metric}: {}", error.message)),
@@ -118,29 +123,47 @@ impl Round<'_> {
         Ok(current(&found).map(|(labels, ..)| labels.clone()).collect())
     }
 
-    /// A cluster's nodes by name. There are none if its objects are unknown.
-    pub(super) async fn nodes(&self, cluster: &str) -> Result<BTreeMap<String, Node>> {
+    /// A cluster's nodes by name. There are none if its objects are unknown. A silent one whose exporter is lost is not ready.
+    pub(super) async fn nodes(&self, question: &Question<'_>) -> Result<BTreeMap<String, Node>> {
+        let cluster = question.cluster;
         let matchers = [("cluster", cluster), ("condition", "Ready"), ("status", "true")];
         let matchers = matchers.map(|(name, value)| Matcher::equal(name, value)).to_vec();
-        let found = self.select("kube_node_status_condition", matchers, self.now - LOOKBACK).await?;
+        let objects =
+            Objects { metric: "kube_node_status_condition", matchers, identity: ["cluster", "node"] };
+        let found = self.select(objects.metric, objects.matchers.clone(), self.now - LOOKBACK).await?;
         let node = |(labels, times, values): (&Labels, &[i64], &[f64])| {
             let was_unready = !values.contains(&1.0) && self.now - times[0] > LOOKBACK * 3 / 4;
             (label(labels, "node").to_owned(), Node { is_ready: values.last() == Some(&1.0), was_unready })
         };
-        Ok(existing(&found).map(node).collect())
+        let mut nodes = BTreeMap::from_iter(existing(&found).map(node));
+        let silent = question.nodes.iter().map(|node| [cluster, *node]).collect();
+        for labels in self.unreported(question, &objects, &found, silent).await? {
+            nodes.insert(label(&labels, "node").to_owned(), Node { is_ready: false, was_unready: false });
+        }
+        Ok(nodes)
     }
 
-    /// For each of these nodes, the namespaces and names of its pods.
+    /// For each silent node, the namespaces and names of its pods, including those whose exporter is lost.
     pub(super) async fn pods(
         &self,
-        cluster: &str,
-        nodes: &[&str],
+        question: &Question<'_>,
     ) -> Result<HashMap<String, BTreeSet<[String; 2]>>> {
-        let matchers = vec![Matcher::equal("cluster", cluster), one_of("node", nodes.iter().copied())?];
+        let Question { cluster, nodes, .. } = question;
+        let matchers = vec![Matcher::equal("cluster", *cluster), one_of("node", nodes.iter().copied())?];
+        let objects = Objects { metric: "kube_pod_info", matchers, identity: ["namespace", "pod"] };
+        let found = self.select(objects.metric, objects.matchers.clone(), self.now - LOOKBACK).await?;
         let mut pods = HashMap::<_, BTreeSet<_>>::new();
-        for (labels, ..) in existing(&self.select("kube_pod_info", matchers, self.now - LOOKBACK).await?) {
-            let pod = ["namespace", "pod"].map(|name| label(labels, name).to_owned());
+        for (labels, ..) in existing(&found) {
+            let pod = objects.key(labels).map(str::to_owned);
             pods.entry(label(labels, "node").to_owned()).or_default().insert(pod);
+        }
+        // The targets of a new silence are not known yet, so all recent pods are checked too.
+        let mut wanted = BTreeSet::from_iter(found.labels.iter().map(|labels| objects.key(labels)));
+        wanted.extend(question.pods.iter().map(|pod| pod.each_ref().map(String::as_str)));
+        for labels in self.unreported(question, &objects, &found, wanted).await? {
+            if let Some(of_node) = pods.get_mut(label(&labels, "node")) {
+                of_node.insert(objects.key(&labels).map(str::to_owned));
+            }
         }
         Ok(pods)
     }

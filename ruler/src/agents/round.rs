@@ -15,7 +15,7 @@ use tokio::time::Instant;
 use super::{
     details::{Details, Question},
     reads::Node,
-    record::{self, Cluster, Presence, Silence},
+    record::{self, Cluster, Presence, Silence, Target},
     roster::{Agent, AgentId, Beat, GRACE},
     verdict::{self, EXPECTED_FOR},
     watch::Watch,
@@ -198,9 +198,16 @@ impl Round<'_> {
     /// `None` if nothing needs to be read about a cluster.
     fn question<'w>(&self, watch: &'w Watch, name: &'w str, cluster: &Cluster) -> Option<Question<'w>> {
         let (is_on, mut nodes, mut agents) = (self.settings.is_on, Vec::new(), Vec::new());
+        let (mut silent_since, mut pods) = (self.now, Vec::new());
         for (id, agent) in watch.of_cluster(name) {
             let Some(silence) = watch.silence_of(agent) else { continue };
-            nodes.extend(id.is_on_kubernetes_node().then_some(&*id.instance));
+            if id.is_on_kubernetes_node() {
+                nodes.push(&*id.instance);
+                silent_since = silent_since.min(silence.since);
+                pods.extend(
+                    silence.targets.iter().filter(|target| target.until.is_none()).filter_map(Target::pod),
+                );
+            }
             agents.extend((is_on && silence.lacks_targets).then_some((id, agent)));
         }
         let may_pause = is_on && (cluster.is_cut_off || self.is_stale(watch, name, cluster));
@@ -208,7 +215,8 @@ impl Round<'_> {
             cluster.is_paused && watch.asked_at.get(name).is_some_and(|at| self.now - at < PAUSED_READ_PAUSE);
         let is_due = !agents.is_empty() || !can_wait && (may_pause || !nodes.is_empty());
         let senders_since = may_pause.then(|| watch.ended(name));
-        (is_due && !cluster.is_away()).then_some(Question { cluster: name, nodes, agents, senders_since })
+        let question = Question { cluster: name, nodes, silent_since, pods, agents, senders_since };
+        (is_due && !cluster.is_away()).then_some(question)
     }
 
     /// Adds the details to an open silence, and closes it if its agent is gone. Its targets take from `room`, in bytes.

@@ -112,6 +112,8 @@ struct World {
     deleted: BTreeSet<usize>,
     unready: Option<usize>,
     omits_markers: bool,
+    /// Whether the test writes the series of objects, instead of the leader.
+    has_exporters: bool,
     is_backend_down: bool,
     backend: Backend,
     store: Store,
@@ -163,6 +165,7 @@ impl World {
             deleted: BTreeSet::new(),
             unready: None,
             omits_markers: false,
+            has_exporters: false,
             is_backend_down: false,
             backend: Backend::default(),
             store: Store::new(Arc::new(Machine::default())),
@@ -189,7 +192,8 @@ impl World {
             if (self.now + agent.phase) % 30 == 7 && !agent.is_replica {
                 samples.push((series("up", &[("job", "kubelet"), ("instance", name), ("node", name)]), 1.0));
             }
-            for node in (0..NODES).filter(|_| leader == Some(i) && self.now % 30 == 0) {
+            for node in (0..NODES).filter(|_| leader == Some(i) && self.now % 30 == 0 && !self.has_exporters)
+            {
                 let labels = [("node", &*node_name(node)), ("condition", "Ready"), ("status", "true")];
                 // A leader that has taken over meanwhile writes no marker.
                 if self.deleted.contains(&node) && self.omits_markers {
@@ -393,6 +397,28 @@ impl World {
         self.named.clear();
     }
 
+    /// Stores a scrape of an exporter with some nodes, each of which has a pod on the last node. Its other series get a marker.
+    fn scrape(&self, instance: &str, up: f64, nodes: &[usize]) {
+        let target = [("job", "state"), ("instance", instance)];
+        let of = |metric, more: &[(&str, &str)]| series(metric, &[&target[..], more].concat());
+        let mut samples = BTreeMap::from([(of("up", &[]), up)]);
+        for name in nodes.iter().copied().map(node_name) {
+            let ready = [("node", &*name), ("condition", "Ready"), ("status", "true")];
+            samples.insert(of("kube_node_status_condition", &ready), 1.0);
+            let pod = [("node", "node-3"), ("namespace", "shop"), ("pod", &*name)];
+            samples.insert(of("kube_pod_info", &pod), 1.0);
+        }
+        let mut stored = self.backend.samples.lock();
+        for (labels, old) in stored.iter().filter(|(labels, _)| label(labels, "instance") == instance) {
+            if old.values().next_back().is_some_and(|value| !is_stale_nan(*value)) {
+                samples.entry(labels.clone()).or_insert(stale_nan());
+            }
+        }
+        for (labels, value) in samples {
+            stored.entry(labels).or_default().insert(self.now * 1000, value);
+        }
+    }
+
     fn cluster(&self) -> record::Cluster {
         record::cluster(&self.store.view(), &TenantId::anonymous(), "eu").unwrap()
     }
@@ -531,4 +557,53 @@ async fn a_node_that_is_deleted_without_a_marker_pages_nobody() {
     (world.deleted, world.omits_markers) = ([NODES - 1].into(), true);
     world.run(200).await;
     assert_eq!((world.down(), world.pages), Default::default());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_or_pod_is_deleted_only_if_its_shard_is_not_lost() {
+    /// The instance, its `up`, and its nodes.
+    type Scrape = (&'static str, f64, &'static [usize]);
+    let cases: [(&str, &[usize], &[Scrape], bool); 8] = [
+        ("down", &[2, 3], &[("b", 0.0, &[])], true),
+        ("down with its only node", &[3], &[("b", 0.0, &[])], true),
+        ("silent", &[2, 3], &[], true),
+        ("deleted", &[2, 3], &[("b", 1.0, &[2])], false),
+        ("its only node is deleted", &[3], &[("b", 1.0, &[])], false),
+        ("down, and another lacks the node", &[2, 3], &[("b", 0.0, &[]), ("c", 1.0, &[2])], false),
+        ("drained", &[2, 3], &[("b", stale_nan(), &[]), ("c", 1.0, &[2])], false),
+        ("drained with its only node", &[3], &[("b", stale_nan(), &[]), ("c", 1.0, &[])], false),
+    ];
+    for (case, before, after, is_dead) in cases {
+        let mut world = World::new(0);
+        world.has_exporters = true;
+        let up =
+            series("up", &[("job", "web"), ("instance", "web"), ("namespace", "shop"), ("pod", "node-3")]);
+        let listed = world.agents[3].own(
+            "sextant_agent_target_interval_seconds",
+            &[("scrape_job", "web"), ("scrape_instance", "web")],
+        );
+        let always = |value| BTreeMap::from_iter((EPOCH..=EPOCH + 120).map(|time| (time * 1000, value)));
+        world.backend.samples.lock().extend([(up, always(1.0)), (listed, always(30.0))]);
+        for _ in 0..4 {
+            world.run(30).await;
+            world.scrape("a", 1.0, &[0, 1]);
+            world.scrape("b", 1.0, before);
+        }
+        world.stop_node(3);
+        // This outlasts the lookback.
+        for _ in 0..14 {
+            world.run(30).await;
+            world.scrape("a", 1.0, &[0, 1]);
+            for (instance, up, nodes) in after {
+                world.scrape(instance, *up, nodes);
+            }
+        }
+        let in_time = Vec::from_iter(world.pages.iter().map(|(name, at)| (&**name, at - EPOCH - 120 <= 300)));
+        assert_eq!(in_time, Vec::from_iter(is_dead.then_some(("node-3", true))), "{case}");
+        assert_eq!(
+            Vec::from_iter(world.down()),
+            if is_dead { vec!["node-3", "web"] } else { vec![] },
+            "{case}"
+        );
+    }
 }
