@@ -6,6 +6,7 @@ use crate::rule::{Family, Kind};
 const OWN_RESOURCE: &str = "controllerrevisions";
 /// Nor has it the families with this suffix.
 const OWN_FAMILY: &str = "_objective";
+const NODES: &str = "nodes";
 
 /// The instances of kube-state-metrics that are scraped.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -13,6 +14,8 @@ pub struct Exported {
     /// Whether there is one, ready or not. Its `up` and its metrics about itself then take the place of the agent's.
     has_exporter: bool,
     ready: Vec<Selection>,
+    /// Whether an automatic shard with Nodes is not ready.
+    lacks_automatic_shard: bool,
 }
 
 /// What the flags of one instance select. An empty list stands for the default.
@@ -21,6 +24,37 @@ struct Selection {
     resources: Vec<String>,
     namespaces: Vec<String>,
     denied_namespaces: Vec<String>,
+    shard: Option<Shard>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Shard {
+    Fixed {
+        index: u32,
+        total: u32,
+    },
+    /// The numbers come from a StatefulSet or from variables.
+    Automatic,
+}
+
+impl Shard {
+    /// `None` for an instance that is not sharded.
+    fn of(arguments: &[String]) -> Option<Self> {
+        if ["--pod", "--pod-namespace"].iter().all(|flag| !list(arguments, flag).is_empty()) {
+            return Some(Self::Automatic);
+        }
+        let number =
+            |flag, default| list(arguments, flag).last().map_or(Some(default), |text| text.parse().ok());
+        match (number("--shard", 0), number("--total-shards", 1)) {
+            (_, Some(0 | 1)) => None,
+            (Some(index), Some(total)) => Some(Self::Fixed { index, total }),
+            _ => Some(Self::Automatic),
+        }
+    }
+}
+
+fn allows(list: &[String], name: &str) -> bool {
+    list.is_empty() || list.iter().any(|one| one == name)
 }
 
 impl Exported {
@@ -37,7 +71,10 @@ impl Exported {
             resources: list(arguments, "--resources"),
             namespaces: list(arguments, "--namespaces"),
             denied_namespaces: list(arguments, "--namespaces-denylist"),
+            shard: Shard::of(arguments),
         };
+        self.lacks_automatic_shard |=
+            !is_ready && selection.shard == Some(Shard::Automatic) && allows(&selection.resources, NODES);
         if is_ready && !self.ready.contains(&selection) {
             self.ready.push(selection);
         }
@@ -49,13 +86,28 @@ impl Exported {
 
     /// `namespace` is empty for a cluster-scoped object.
     pub(crate) fn has_object(&self, kind: &Kind, namespace: &str) -> bool {
-        let allows = |list: &[String], name: &str| list.is_empty() || list.iter().any(|one| one == name);
         let is_selected = |selection: &Selection| {
             let is_denied = selection.denied_namespaces.iter().any(|denied| denied == namespace);
             allows(&selection.resources, kind.plural)
                 && (namespace.is_empty() || (allows(&selection.namespaces, namespace) && !is_denied))
+                && (kind.plural != NODES || self.has_all_nodes(selection.shard))
         };
         kind.plural != OWN_RESOURCE && self.ready.iter().any(is_selected)
+    }
+
+    /// Whether a ready instance and its fellow shards report every Node. A shard may have died with a Node that only it reported.
+    ///
+    /// The agent cannot tell which objects a shard had. It repeats the other shards' Nodes, but no further kinds, whose sums would double.
+    fn has_all_nodes(&self, shard: Option<Shard>) -> bool {
+        let is_ready =
+            |shard| self.ready.iter().any(|one| one.shard == Some(shard) && allows(&one.resources, NODES));
+        match shard {
+            None => true,
+            Some(Shard::Fixed { total, .. }) => {
+                (0..total).all(|index| is_ready(Shard::Fixed { index, total }))
+            }
+            Some(Shard::Automatic) => !self.lacks_automatic_shard,
+        }
     }
 }
 
@@ -95,6 +147,39 @@ mod tests {
             exported.add(&Vec::from_iter(flags.split(' ').map(str::to_owned)), true);
             let has = |(plural, namespace)| exported.has_object(kinds::select(plural).unwrap()[0], namespace);
             assert_eq!(objects.map(has), expected, "{flags}");
+        }
+    }
+
+    #[test]
+    fn nodes_are_exported_only_while_all_shards_are_ready() {
+        let (first, second) = ("--total-shards=2", "--shard 1 --total-shards 2");
+        let automatic = "--pod=$(POD_NAME) --pod-namespace=$(POD_NAMESPACE)";
+        let variable = "--shard=$(SHARD) --total-shards=2";
+        let cases: [(&[&str], &[&str], bool); 10] = [
+            (&[first, second], &[first], true),
+            (&[first], &[second], false),
+            (&[second], &[], false),
+            (&[first, "--shard=1 --total-shards=2 --resources=pods"], &[], false),
+            (&[automatic, automatic], &[], true),
+            (&[automatic], &[automatic], false),
+            (&[variable], &[variable], false),
+            (&[first, "--port=8080"], &[second, automatic], true),
+            (&["--total-shards=1"], &["--total-shards=1"], true),
+            (&["--port=8080"], &["--port=8080"], true),
+        ];
+        for (ready, unready, has_nodes) in cases {
+            let mut exported = Exported::default();
+            for (instances, is_ready) in [(ready, true), (unready, false)] {
+                for flags in instances {
+                    exported.add(&Vec::from_iter(flags.split(' ').map(str::to_owned)), is_ready);
+                }
+            }
+            let has = |(plural, namespace)| exported.has_object(kinds::select(plural).unwrap()[0], namespace);
+            assert_eq!(
+                [("nodes", ""), ("pods", "shop")].map(has),
+                [has_nodes, true],
+                "{ready:?} {unready:?}"
+            );
         }
     }
 }

@@ -222,6 +222,28 @@ fn object_metrics_yield_to_a_ready_exporter_once_the_level_is_raised() {
 }
 
 #[test]
+fn nodes_are_written_while_a_shard_of_the_exporter_is_missing() {
+    let exporter = |arguments| pod("kube-state-metrics", "node", "", arguments, "True");
+    let cluster = new_installation();
+    add_node(&cluster, cluster.port);
+    cluster.content.lock().metrics = "kube_node_info 1\n".to_owned();
+    apply(
+        &cluster,
+        &[
+            ("pods", "x", &exporter("--total-shards=2")),
+            ("services", "x", "{}"),
+            ("endpoints", "x", &endpoints("targetRef: {kind: Pod, namespace: shop, name: x}")),
+            ("servicemonitors", "x", "spec: {endpoints: [{honorLabels: true}]}"),
+        ],
+    );
+    let flags = ["--agent.mode=cluster", "--agent.state.resources=nodes"];
+    let _agent = cluster.agent("", &[&flags, FAST].concat());
+    expect(&cluster, "kube_node_info", &["job"], &["kube-state-metrics", "x"]);
+    add(&cluster, "pods", "x", &exporter("--total-shards=1"));
+    expect(&cluster, "kube_node_info", &["job"], &["x"]);
+}
+
+#[test]
 fn agents_scrape_components_with_the_labels_of_their_monitors() {
     let cluster = new_installation();
     let [kubelet, scheduler] =

@@ -12,8 +12,14 @@ const NODE_ADDRESSES: [&str; 6] =
     ["InternalIP", "InternalDNS", "ExternalIP", "ExternalDNS", "LegacyHostIP", "Hostname"];
 
 /// The starts of the flags that choose what node-exporter and kube-state-metrics report.
-const EXPORTER_FLAGS: [&str; 4] =
-    ["--collector.", "--resources", "--namespaces", "--custom-resource-state-only"];
+const EXPORTER_FLAGS: [&str; 6] = [
+    "--collector.",
+    "--resources",
+    "--namespaces",
+    "--custom-resource-state-only",
+    "--total-shards",
+    "--pod-namespace",
+];
 
 #[derive(Debug, PartialEq)]
 pub(crate) struct Object {
