@@ -84,8 +84,11 @@ impl Session {
         if let Some(filter) = span_filter(pipeline).filter(|_| !aggregation.needs_traces()) {
             let mut result = self.aggregator(aggregation);
             let selection = Selection { time: range.clone(), keys: trace_ids(&filter), after_position: 0 };
-            let earlier =
-                if aggregation.is_by_end() { self.started_earlier(&range).boxed().await? } else { None };
+            let earlier = if aggregation.is_by_end() {
+                self.started_earlier(&range, &filter).boxed().await?
+            } else {
+                None
+            };
             let (counts_spans, mut has_parts) = (counts_spans(aggregation), false);
             for selection in [selection].into_iter().chain(earlier) {
                 let units = self.units(&selection).await?;

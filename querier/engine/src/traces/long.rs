@@ -13,9 +13,10 @@ use sextant_tables::{
     spans::{TraceId, column},
 };
 use sextant_traceql::FieldExpr;
-use sextant_traceql_eval::reader::TimeRange;
+use sextant_traceql_eval::{reader::TimeRange, trace_ids};
 
 use super::{
+    need::about_cluster,
     session::Session,
     tally::{runs, times},
 };
@@ -52,23 +53,30 @@ impl Session {
         range: &TimeRange,
         keys: Option<Keys>,
     ) -> Result<LongTraces, QueryError> {
-        self.find_beyond(range, self.window(range), keys).await
+        self.find_beyond(range, self.window(range), keys, &FieldExpr::TRUE).await
     }
 
-    /// A selection with all spans that started before a range and reach it. `None` if there are none.
-    pub(super) async fn started_earlier(&self, range: &TimeRange) -> Result<Option<Selection>, QueryError> {
-        let found = self.find_beyond(range, *range.start()..=i64::MAX, None).await?;
+    /// A selection with all spans that pass a filter, started before a range and reach it. `None` if there are none.
+    pub(super) async fn started_earlier(
+        &self,
+        range: &TimeRange,
+        filter: &FieldExpr,
+    ) -> Result<Option<Selection>, QueryError> {
+        // A head selects only by start, trace and cluster. For any other condition, it would send more columns of all older spans.
+        let (keys, filter) = (trace_ids(filter), about_cluster(filter));
+        let found = self.find_beyond(range, *range.start()..=i64::MAX, keys, &filter).await?;
         let ids = Vec::from_iter(found.extents.keys().copied());
         let time = *found.range_of(&ids).start()..=range.start().saturating_sub(1);
         Ok((!ids.is_empty()).then(|| Selection { time, keys: Some(Keys::new(&ids)), after_position: 0 }))
     }
 
-    /// The traces with a span that overlaps `range` and extends beyond `window`.
+    /// The traces with a span that passes `filter`, overlaps `range` and extends beyond `window`.
     async fn find_beyond(
         &self,
         range: &TimeRange,
         window: TimeRange,
         keys: Option<Keys>,
+        filter: &FieldExpr,
     ) -> Result<LongTraces, QueryError> {
         let mut long =
             LongTraces { range: range.clone(), extents: HashMap::new(), memory: self.memory.charge() };
@@ -84,7 +92,7 @@ impl Session {
         let (mut units, written_ms) = (self.data.units(&selection)?, self.window(range).start() / 1_000_000);
         units.retain(|&unit| self.data.block(unit).is_none_or(|b| b.id.created_ms() >= written_ms));
         let columns = [column::TRACE_ID, column::TIME, column::DURATION].map(Column::Stored);
-        let scan = self.scan(selection, columns.into(), &FieldExpr::TRUE);
+        let scan = self.scan(selection, columns.into(), filter);
         let (mut pieces, margin) = (scan.locate(&units).await?, range.start() - from);
         pieces.retain(|piece| {
             piece.page.as_ref().is_none_or(|(_, page)| {

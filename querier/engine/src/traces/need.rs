@@ -17,6 +17,17 @@ pub(super) fn need_of(expr: &FieldExpr) -> Need {
     of_lasting(expr, least_ns.unwrap_or(0))
 }
 
+/// The conditions of a filter that are only about the cluster.
+pub(super) fn about_cluster(filter: &FieldExpr) -> FieldExpr {
+    let is_cluster = |field: &Field| match field {
+        Field::Attribute(Attribute { scope: Some(Scope::Resource), name }) => name == CLUSTER_ATTRIBUTE,
+        _ => false,
+    };
+    let mut operands = conjuncts(filter);
+    operands.retain(|part| part.fields().into_iter().all(is_cluster));
+    if operands.is_empty() { FieldExpr::TRUE } else { FieldExpr::Logical { op: LogicalOp::And, operands } }
+}
+
 /// The need of a condition on spans that last at least `least_ns`.
 fn of_lasting(expr: &FieldExpr, least_ns: i64) -> Need {
     use FieldExpr as E;

@@ -1,10 +1,22 @@
 //! Rules count each span once, however long it is.
 
+use std::sync::{
+    Arc,
+    atomic::{AtomicUsize, Ordering::Relaxed},
+};
+
+use async_trait::async_trait;
+use bytes::Bytes;
 use rand::{Rng, SeedableRng, rngs::StdRng};
-use sextant_proto::{InstantQuery, Limits, QueryClient, QueryLanguage, TenantLimits};
+use sextant_model::{Labels, SeriesSet, TenantId};
+use sextant_proto::{
+    AppendOutcome, ExemplarSeries, InstantQuery, Limits, MetadataEntry, QueryClient, QueryLanguage,
+    SelectRequest, ShardClient, ShardError, ShardId, ShardStats, TableRows, TableScan, TenantLimits,
+};
+use sextant_querier::{DataSource, Querier, QuerierConfig};
 
 use super::{
-    data::{MS, SECOND, Span, T0},
+    data::{MS, SECOND, Span, T0, text},
     tenant, write,
 };
 use crate::stack::Stack;
@@ -49,5 +61,91 @@ async fn a_span_counts_in_the_interval_of_its_end() {
                 assert_eq!(found[0].value, expected as f64, "{text} at {time}, allowing {allowance} s");
             }
         }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn heads_send_a_rule_no_older_spans_of_other_clusters() {
+    let stack = Stack::start(1).await;
+    // Only the first two last into the rule's interval.
+    let spans = Vec::from_iter((1..=200).map(|id| {
+        let resource = vec![("k8s.cluster.name", text(if id == 1 { "eu" } else { "us" }))];
+        let end = if id <= 2 { T0 + 10 * MINUTE } else { T0 + SECOND };
+        Span { trace: id.into(), id, name: "job", start: T0, end, resource, ..Span::default() }
+    }));
+    write(&stack, &spans).await;
+    let limits = Limits::from_yaml("defaults: {late_data_allowance: 15s}", &TenantLimits::default());
+    stack.limits.replace(limits.unwrap());
+    let heads = Arc::new(CountedHeads { shards: stack.source.shards.clone(), rows: AtomicUsize::new(0) });
+    let source = DataSource { shards: heads.clone(), ..stack.source.clone() };
+    let querier = Querier::new(source, stack.limits.clone(), QuerierConfig::default()).unwrap();
+    for (filter, expected, rows_max) in [
+        (r#"name = "job" && resource.k8s.cluster.name = "eu""#, 1.0, 2),
+        (r#"trace:id = "00000000000000000000000000000002""#, 1.0, 2),
+        (r#"name = "job" || resource.k8s.cluster.name = "eu""#, 2.0, 202),
+    ] {
+        let (text, time) = (&format!("{{ {filter} }} | count_over_time()"), (T0 + 10 * MINUTE) / MS);
+        let rule = InstantQuery { language: QueryLanguage::TraceQl, text, time, window: MINUTE / MS };
+        let found = QueryClient::query(&querier, &tenant(), rule).await.unwrap();
+        let rows = heads.rows.swap(0, Relaxed);
+        assert_eq!(found[0].value, expected, "{filter}");
+        assert!(rows <= rows_max, "{filter}: {rows} rows");
+    }
+}
+
+/// Counts the rows of tables that shards send.
+struct CountedHeads {
+    shards: Arc<dyn ShardClient>,
+    rows: AtomicUsize,
+}
+
+type Found<T> = Result<Vec<T>, ShardError>;
+
+#[async_trait]
+impl ShardClient for CountedHeads {
+    fn shard_count(&self) -> u32 {
+        self.shards.shard_count()
+    }
+
+    fn epoch(&self, shard: ShardId) -> u64 {
+        self.shards.epoch(shard)
+    }
+
+    async fn scan_table(&self, shard: ShardId, scan: TableScan) -> Result<TableRows, ShardError> {
+        let found = self.shards.scan_table(shard, scan).await?;
+        self.rows.fetch_add(found.batches.iter().map(|batch| batch.num_rows()).sum(), Relaxed);
+        Ok(found)
+    }
+
+    async fn append(&self, _: ShardId, _: Bytes) -> Result<AppendOutcome, ShardError> {
+        unreachable!()
+    }
+
+    async fn select(&self, _: ShardId, _: SelectRequest) -> Result<SeriesSet, ShardError> {
+        unreachable!()
+    }
+
+    async fn series(&self, _: ShardId, _: SelectRequest) -> Found<Labels> {
+        unreachable!()
+    }
+
+    async fn label_values(&self, _: ShardId, _: SelectRequest, _: Option<String>) -> Found<String> {
+        unreachable!()
+    }
+
+    async fn exemplars(&self, _: ShardId, _: SelectRequest) -> Found<ExemplarSeries> {
+        unreachable!()
+    }
+
+    async fn metadata(&self, _: ShardId, _: TenantId, _: u64) -> Found<MetadataEntry> {
+        unreachable!()
+    }
+
+    async fn stats(&self, _: ShardId, _: TenantId, _: u64) -> Result<ShardStats, ShardError> {
+        unreachable!()
+    }
+
+    async fn tenants(&self, _: ShardId) -> Found<TenantId> {
+        unreachable!()
     }
 }
