@@ -57,7 +57,8 @@ const LABELS: [(&str, Named, &str); 20] = [
 pub(super) struct Cause {
     /// `KIND [NAMESPACE/]NAME[ in CLUSTER]`.
     object: String,
-    alert: [String; 2],
+    /// The worst of the incident's alerts that were active at the end of the range.
+    alert: Labels,
 }
 
 /// The incidents at the end of the range.
@@ -75,8 +76,7 @@ pub(super) async fn of_rules(filter: &Filter<'_>) -> Result<Vec<Labels>> {
 
 pub(super) async fn incidents(filter: &Filter<'_>) -> Result<Incidents> {
     let time = rfc3339(filter.end);
-    let statement =
-        format!("SELECT cause_object, alertname, severity, alerts FROM incidents_during('{time}', '{time}')");
+    let statement = format!("SELECT cause_object, alerts FROM incidents_during('{time}', '{time}')");
     let mut found = Incidents::default();
     for_each(filter.reader, &[statement], |row| {
         let (listed, known) = (row.text("alerts")?, found.alerts.len());
@@ -88,9 +88,12 @@ pub(super) async fn incidents(filter: &Filter<'_>) -> Result<Incidents> {
                 found.alerts.push(Labels::from_pairs(pairs).map_err(internal)?);
             }
         }
-        let (object, alert) = (row.text("cause_object")?, [row.text("alertname")?, row.text("severity")?]);
-        if found.alerts.len() > known && !object.is_empty() {
-            found.causes.push(Cause { object: object.to_owned(), alert: alert.map(str::to_owned) });
+        let object = row.text("cause_object")?;
+        // An incident lists its worst alert first.
+        if let Some(worst) = found.alerts.get(known)
+            && !object.is_empty()
+        {
+            found.causes.push(Cause { object: object.to_owned(), alert: worst.clone() });
         }
         Ok(listed.len())
     })

@@ -1,6 +1,8 @@
 //! Judges a workload. No data means unknown, not healthy.
 
 use serde::Serialize;
+use sextant_incidents::{makes_incident, severity};
+use sextant_model::Labels;
 
 use super::{filter::label, inventory::Entry, owners::Id, traffic};
 use crate::sources::{Requests, combined};
@@ -55,13 +57,14 @@ impl Verdict {
             let severity = if is_critical { Severity::Critical } else { Severity::Warning };
             problems.push(Problem { severity, text });
         };
-        for alert in entry.alerts.iter().filter(|alert| !matches!(label(alert, "severity"), "info" | "none"))
-        {
-            add(label(alert, "severity") == "critical", label(alert, "alertname").to_owned());
+        let is_problem = |alert: &&Labels| makes_incident(|name| alert.get(name));
+        for alert in entry.alerts.iter().filter(is_problem) {
+            add(is_critical(alert), label(alert, "alertname").to_owned());
         }
-        for [name, severity] in &entry.caused {
+        for worst in entry.caused.iter().filter(is_problem) {
+            let name = label(worst, "alertname");
             if entry.alerts.iter().all(|alert| label(alert, "alertname") != name) {
-                add(severity == "critical", format!("likely cause of {name}"));
+                add(is_critical(worst), format!("likely cause of {name}"));
             }
         }
         for reason in &state.reasons {
@@ -127,4 +130,9 @@ impl Verdict {
         };
         Self { health, problems, unknown: unknown.filter(|_| health == Health::Unknown) }
     }
+}
+
+fn is_critical(alert: &Labels) -> bool {
+    let (rank, _) = severity(|name| alert.get(name));
+    rank == 0
 }

@@ -42,8 +42,8 @@ pub(super) struct Entry {
     pub requests: Vec<Requests>,
     /// The firing alerts about it.
     pub alerts: Vec<Labels>,
-    /// The incidents that it has caused, each as the name and the severity of its worst alert.
-    pub caused: BTreeSet<[String; 2]>,
+    /// The incidents that it has caused, each as its worst active alert.
+    pub caused: BTreeSet<Labels>,
 }
 
 #[derive(Default)]

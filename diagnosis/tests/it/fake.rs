@@ -38,6 +38,7 @@ pub struct Fake {
     /// If set, the metrics of Kubernetes have the pod `web`.
     pub has_running_pod: bool,
     pub profiles: Option<RecordBatch>,
+    pub incidents: Option<RecordBatch>,
     pub reads: Mutex<Vec<&'static str>>,
 }
 
@@ -165,8 +166,9 @@ impl SignalReader for Fake {
     fn rows(&self, statement: &str) -> BoxStream<'static, Result<RecordBatch>> {
         let error = QueryError { class: ErrorClass::Unprocessable, message: "too many rows".to_owned() };
         let profiles = self.profiles.clone().filter(|_| statement.contains("FROM profiles"));
-        futures::stream::iter(self.failing.contains(&"rows").then_some(Err(error)).or(profiles.map(Ok)))
-            .boxed()
+        let incidents = self.incidents.clone().filter(|_| statement.contains("FROM incidents_during"));
+        let batch = profiles.or(incidents).map(Ok);
+        futures::stream::iter(self.failing.contains(&"rows").then_some(Err(error)).or(batch)).boxed()
     }
 
     fn origin(&self) -> Option<(Vec<TenantId>, ReaderOf)> {

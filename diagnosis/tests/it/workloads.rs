@@ -1,5 +1,8 @@
 //! The routes about workloads, when requests are invalid and reads fail. The tests of the binary compare them with a model.
 
+use std::sync::Arc;
+
+use arrow_array::{ArrayRef, RecordBatch, StringArray};
 use serde_json::{Value, json};
 use sextant_kubernetes::{Action, FieldChange, Version, text};
 
@@ -23,6 +26,52 @@ async fn a_failed_read_is_reported_and_never_looks_healthy() {
             assert!(text(&partial, "/warnings/0").contains("too many"), "{partial}");
         }
         assert_eq!(get_path(running(&["series"]), path).await.0, 422);
+    }
+}
+
+/// The health of `web` and its first problem at a second, during an incident with these alerts.
+async fn during_incident(cause: &str, alerts: &Value, second: i64) -> [String; 2] {
+    let column = |text: &str| Arc::new(StringArray::from(vec![text])) as ArrayRef;
+    let columns = [
+        ("cause_object", column(cause)),
+        ("alertname", column(text(alerts, "/0/labels/alertname"))),
+        ("severity", column(text(alerts, "/0/labels/severity"))),
+        ("alerts", column(&alerts.to_string())),
+    ];
+    let fake = Fake { incidents: Some(RecordBatch::try_from_iter(columns).unwrap()), ..running(&[]) };
+    let (_, body) = get_path(fake, &format!("/workloads?start=0&end={second}")).await;
+    ["health", "problems/0/text"].map(|field| text(&body, &format!("/data/workloads/0/{field}")).to_owned())
+}
+
+#[tokio::test]
+async fn a_cause_is_as_bad_as_the_worst_alert_that_is_still_active() {
+    let start = "1970-01-01T00:10:00Z";
+    let alerts = json!([
+        {"labels": {"alertname": "Down", "severity": "critical"}, "start": start, "end": "1970-01-01T00:20:00Z"},
+        {"labels": {"alertname": "Slow", "severity": "warning"}, "start": start},
+    ]);
+    assert_eq!(during_incident("Pod n0/web", &alerts, 900).await, ["critical", "likely cause of Down"]);
+    assert_eq!(during_incident("Pod n0/web", &alerts, 1500).await, ["degraded", "likely cause of Slow"]);
+}
+
+#[tokio::test]
+async fn severities_mean_what_they_do_in_incidents() {
+    for (name, value, expected) in [
+        ("severity", "page", "critical"),
+        ("severity", "Critical", "critical"),
+        ("severity", "p1", "critical"),
+        ("sloth_severity", "page", "critical"),
+        ("severity", "error", "degraded"),
+        ("severity", "unheard-of", "degraded"),
+        ("severity", "Info", "healthy"),
+        ("alertname", "Watchdog", "healthy"),
+    ] {
+        for (cause, pod) in [("", "web"), ("Pod n0/web", "other")] {
+            let mut labels = json!({"alertname": "Down", "namespace": "n0", "pod": pod});
+            labels[name] = json!(value);
+            let alerts = json!([{"labels": labels, "start": "1970-01-01T00:10:00Z"}]);
+            assert_eq!(during_incident(cause, &alerts, 900).await[0], expected, "{labels}");
+        }
     }
 }
 
