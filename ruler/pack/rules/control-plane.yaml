@@ -27,8 +27,8 @@ groups:
 
       - alert: APIServerErrors
         expr: |
-          (sum by (cluster) (rate(apiserver_request_total{job="apiserver", code=~"5.."}[5m])) > 0.1)
-          / sum by (cluster) (rate(apiserver_request_total{job="apiserver"}[5m])) > 0.05
+          (sum by (cluster) (rate(apiserver_request_total{job=~"apiserver|kubernetes", code=~"5.."}[5m])) > 0.1)
+          / sum by (cluster) (rate(apiserver_request_total{job=~"apiserver|kubernetes"}[5m])) > 0.05
         for: 10m
         labels: {severity: critical}
         annotations:
@@ -40,9 +40,9 @@ groups:
         # Requests for single objects, which should take less than a second.
         expr: |
           1 - sum by (cluster) (rate(apiserver_request_sli_duration_seconds_bucket{
-                job="apiserver", verb=~"GET|POST|PUT|PATCH|APPLY|DELETE", scope="resource", subresource=~"|status", le=~"1([.]0)?"}[5m]))
+                job=~"apiserver|kubernetes", verb=~"GET|POST|PUT|PATCH|APPLY|DELETE", scope="resource", subresource=~"|status", le=~"1([.]0)?"}[5m]))
             / sum by (cluster) (rate(apiserver_request_sli_duration_seconds_count{
-                job="apiserver", verb=~"GET|POST|PUT|PATCH|APPLY|DELETE", scope="resource", subresource=~"|status"}[5m]))
+                job=~"apiserver|kubernetes", verb=~"GET|POST|PUT|PATCH|APPLY|DELETE", scope="resource", subresource=~"|status"}[5m]))
           > 0.05
         for: 10m
         labels: {severity: warning}

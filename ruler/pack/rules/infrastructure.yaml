@@ -203,7 +203,7 @@ groups:
 
       - alert: APIClientCertificateExpiring
         # An hour of constant use tells a component from a person with a short-lived certificate.
-        expr: sum by (cluster) (rate(apiserver_client_certificate_expiration_seconds_bucket{job="apiserver", le=~"345600([.]0)?"}[5m])) > 0
+        expr: sum by (cluster) (rate(apiserver_client_certificate_expiration_seconds_bucket{job=~"apiserver|kubernetes", le=~"345600([.]0)?"}[5m])) > 0
         for: 1h
         labels: {severity: warning}
         annotations:

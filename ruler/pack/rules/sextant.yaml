@@ -2,10 +2,12 @@
 groups:
   - name: sextant
     rules:
+      # The agent ends its own `up` when a monitor has kube-state-metrics, whose `job` may have any name.
       - record: sextant:cluster_silent:info
         expr: |
           group by (cluster) (max_over_time(up{job="kube-state-metrics", instance="kube-state-metrics"}[6h]) == 1)
           unless on (cluster) up{job="kube-state-metrics"} == 1
+          unless on (cluster) kube_node_info
           unless on (cluster) sextant_silent_since_seconds{scope="objects", alert=~"NodeSilent|SextantIsolated"}
           unless on (cluster) sextant_silent_since_seconds{scope="left"}
           or group by (cluster) (sextant_silent_since_seconds{alert="SextantClusterSilent"})

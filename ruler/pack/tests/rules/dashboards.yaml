@@ -52,3 +52,42 @@ tests:
         expr: sum by (cluster, pod) (namespace_pod_container:windows_container_cpu_usage_seconds_total:sum_rate)
         exp_samples:
           - {labels: '{cluster="eu", pod="web"}', value: 0.25}
+
+  - name: monitors choose other jobs, and totals omit second scrapes and hosts outside the cluster
+    interval: 1m
+    input_series:
+      - {series: 'node_memory_MemAvailable_bytes{cluster="eu", job="node-exporter", instance="a", node="a"}', values: 1x5}
+      - {series: 'node_cpu_seconds_total{cluster="eu", job="node-exporter", instance="a", node="a", mode="idle"}', values: 0+30x5}
+      - {series: 'node_cpu_seconds_total{cluster="eu", job="node-exporter", instance="a", node="a", mode="user"}', values: 0+30x5}
+      - {series: 'node_memory_MemAvailable_bytes{cluster="eu", job="hosts", namespace="monitoring", instance="10.0.0.1:9100", node="a"}', values: 1x5}
+      - {series: 'node_cpu_seconds_total{cluster="eu", job="hosts", namespace="monitoring", instance="10.0.0.1:9100", node="a", mode="idle"}', values: 0+30x5}
+      - {series: 'node_cpu_seconds_total{cluster="eu", job="hosts", namespace="monitoring", instance="10.0.0.1:9100", node="a", mode="user"}', values: 0+30x5}
+      - {series: 'node_memory_MemAvailable_bytes{cluster="eu", job="hosts", namespace="monitoring", instance="10.0.0.2:9100"}', values: 2x5}
+      - {series: 'node_cpu_seconds_total{cluster="eu", job="hosts", namespace="monitoring", instance="10.0.0.2:9100", mode="idle"}', values: 0+60x5}
+      - {series: 'node_cpu_seconds_total{cluster="eu", job="hosts", namespace="monitoring", instance="10.0.0.2:9100", mode="user"}', values: 0+0x5}
+      - {series: 'node_memory_MemAvailable_bytes{cluster="eu", job="outside", instance="db:9100"}', values: 4x5}
+      - {series: 'node_cpu_seconds_total{cluster="eu", job="outside", instance="db:9100", mode="idle"}', values: 0+0x5}
+      - {series: 'node_cpu_seconds_total{cluster="eu", job="outside", instance="db:9100", mode="user"}', values: 0+60x5}
+      - {series: 'node_memory_MemAvailable_bytes{cluster="us", job="static", instance="10.0.0.3:9100"}', values: 8x5}
+      - {series: 'node_cpu_seconds_total{cluster="us", job="static", instance="10.0.0.3:9100", mode="idle"}', values: 0+30x5}
+      - {series: 'node_cpu_seconds_total{cluster="us", job="static", instance="10.0.0.3:9100", mode="user"}', values: 0+30x5}
+      - {series: 'container_memory_rss{cluster="eu", job="kubelet", metrics_path="/metrics/cadvisor", node="a", pod="web", container="app"}', values: 1x5}
+      - {series: 'container_memory_rss{cluster="eu", job="cadvisor", pod="web", container="app"}', values: 1x5}
+      - {series: 'container_memory_rss{cluster="eu", job="cadvisor", pod="db", container="app"}', values: 2x5}
+      - {series: 'apiserver_request_total{cluster="eu", job="kubernetes", verb="GET", code="200"}', values: 0+60x5}
+    promql_expr_test:
+      - eval_time: 5m
+        expr: count by (job) (instance:node_cpu_utilisation:rate5m{cluster="eu"})
+        exp_samples: [{labels: '{job="node-exporter"}', value: 1}, {labels: '{job="hosts"}', value: 2}, {labels: '{job="outside"}', value: 1}]
+      - eval_time: 5m
+        expr: sum by (cluster) (:node_memory_MemAvailable_bytes:sum)
+        exp_samples: [{labels: '{cluster="eu"}', value: 3}, {labels: '{cluster="us"}', value: 8}]
+      - eval_time: 5m
+        expr: sum by (cluster) (cluster:node_cpu:ratio_rate5m)
+        exp_samples: [{labels: '{cluster="eu"}', value: 0.25}, {labels: '{cluster="us"}', value: 0.5}]
+      - eval_time: 5m
+        expr: sum by (pod) (node_namespace_pod_container:container_memory_rss)
+        exp_samples: [{labels: '{pod="web"}', value: 1}, {labels: '{pod="db"}', value: 2}]
+      - eval_time: 5m
+        expr: sum by (cluster) (code_resource:apiserver_request_total:rate5m)
+        exp_samples: [{labels: '{cluster="eu"}', value: 1}]

@@ -386,3 +386,15 @@ tests:
               summary: HA pairs of tenant shop cannot be told apart
               description: Samples are dropped as duplicates, but may come from another Prometheus.
               runbook_url: http://sextant/runbooks/SextantHaPairsAmbiguous
+
+  - name: a monitor of kube-state-metrics takes over under another job, and in us it then fails
+    interval: 1m
+    input_series:
+      - {series: 'up{cluster="eu", job="kube-state-metrics", instance="kube-state-metrics"}', values: 1 stale}
+      - {series: 'up{cluster="us", job="kube-state-metrics", instance="kube-state-metrics"}', values: 1 stale}
+      - {series: 'kube_node_info{cluster="eu", job="monitoring/objects", node="a"}', values: _ 1x10}
+      - {series: 'kube_node_info{cluster="us", job="monitoring/objects", node="a"}', values: _ 1 1 stale}
+    promql_expr_test:
+      - eval_time: 10m
+        expr: count by (cluster) (ALERTS{alertname="SextantClusterSilent", alertstate="firing"})
+        exp_samples: [{labels: '{cluster="us"}', value: 1}]
