@@ -148,6 +148,16 @@ fn all_files_are_embedded_and_groups_have_unique_names() {
 }
 
 #[test]
+fn the_names_of_release_0_4_0_exist_at_level_0_5() {
+    let table = Table::default();
+    let files = sextant_rule_pack::files(&table, &table.markers(), Alerts::AllSources);
+    let groups = files.iter().flat_map(|(name, text)| parse_file(name, text, QueryLanguage::PromQl).unwrap());
+    let names = BTreeSet::from_iter(groups.flat_map(|group| group.rules).map(|rule| rule.name));
+    let released = include_str!("../names-0.4.0.txt").lines();
+    assert_eq!(Vec::from_iter(released.filter(|name| !names.contains(*name))), [""; 0]);
+}
+
+#[test]
 fn aggregations_and_joins_keep_clusters_apart() {
     let expressions = Vec::from_iter(all("expr")).join("\n");
     assert_eq!(
