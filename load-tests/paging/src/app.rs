@@ -76,6 +76,8 @@ pub struct Service {
     pub events: Vec<Event>,
     /// The times of single further requests, which fail.
     pub failures: Vec<f64>,
+    /// Single further requests, such as streams, each from its start to its end.
+    pub long_requests: Vec<Range<f64>>,
     /// The target of its annotation `sextant.io/objective-availability`.
     pub objective: Option<f64>,
 }
@@ -195,8 +197,17 @@ impl Pod {
 
 impl Service {
     pub fn new(workload: Workload, rate: f64, median: f64) -> Self {
-        let (events, failures) = (Vec::new(), Vec::new());
-        Self { workload, rate, failing: 0.0, median, day: None, events, failures, objective: None }
+        Self {
+            workload,
+            rate,
+            failing: 0.0,
+            median,
+            day: None,
+            events: Vec::new(),
+            failures: Vec::new(),
+            long_requests: Vec::new(),
+            objective: None,
+        }
     }
 
     /// Adds an event that affects all pods.

@@ -57,6 +57,9 @@ impl Requests {
             for &time in service.failures.iter().filter(|time| (start..end).contains(time)) {
                 each(Request { failed: true, ..self.draw(&conditions, time) });
             }
+            for long in service.long_requests.iter().filter(|long| (start..end).contains(&long.end)) {
+                each(Request { seconds: long.end - long.start, ..self.draw(&conditions, long.end) });
+            }
             // The process has no memory, so the wait that crosses the end can be dropped.
             loop {
                 self.now -= self.uniform().ln() / conditions.rate;

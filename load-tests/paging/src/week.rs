@@ -1,4 +1,4 @@
-//! Healthy services, with all that must not page: rollouts, thin traffic and brief spikes.
+//! Healthy services, with all that must not page: rollouts, thin traffic, long requests and brief spikes.
 
 use anyhow::Result;
 use rand::{Rng, SeedableRng, rngs::SmallRng};
@@ -14,6 +14,8 @@ const ROLLOUT_STEP: f64 = 20.0;
 const SHUTDOWN: f64 = 1.0;
 /// A new pod is slower for this long, by this factor.
 const WARM_UP: (f64, f64) = (60.0, 3.0);
+/// Two streams end this many seconds after a rollout begins, so that the mean latency rises twice.
+const STREAM_ENDS: [f64; 2] = [0.0, 60.0];
 
 #[derive(Clone, Copy, Debug)]
 pub struct Week {
@@ -54,7 +56,11 @@ impl Week {
         for day in 0..self.days {
             let start = START + self.day * day as f64;
             // It ends within its day, so that rollouts do not overlap.
-            roll_out(&mut service, start + random.random_range(0.0..self.day - 4.0 * ROLLOUT_STEP));
+            let rollout = start + random.random_range(0.0..self.day - 4.0 * ROLLOUT_STEP);
+            roll_out(&mut service, rollout);
+            for end in STREAM_ENDS.map(|seconds| rollout + seconds) {
+                service.long_requests.push(end - scale(random, 120.0, 3600.0)..end);
+            }
             let brief = [
                 (2.0..20.0, Effect::Failing(random.random_range(0.1..1.0))),
                 (5.0..30.0, Effect::Slower(random.random_range(3.0..10.0))),

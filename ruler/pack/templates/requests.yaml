@@ -28,7 +28,7 @@ groups:
       - record: sextant:request_failures_high:ratio5m
         expr: |
           sextant:request_failures:ratio5m > 0.05 and sextant:request_failures:rate5m * 300 > 4.99
-          unless sextant:request_failures:rate5m < on (cluster, namespace, service) group_left () 0.025 * sextant:service_unsampled:rate30m
+          unless sextant:request_failures:rate5m < on (cluster, namespace, environment, service) group_left () 0.025 * sextant:service_unsampled:rate30m
           # if collector
           unless on (cluster, service) (
             sum by (cluster, service) (sextant:collector_outcomes:rate5m) > 1.5 * sum by (cluster, service) (sextant:requests:rate5m)
@@ -53,6 +53,9 @@ groups:
         # The mean, since many frameworks have no buckets. It must have risen in the last minute and before the last two, so that one burst
         # does not fire. That rise also tells the present latency before it fills the window.
         # A far greater rise needs a minute less, since a stall of 20 seconds cannot raise the mean of five minutes to 2 seconds.
+        # A few long requests raise the mean too. So the 95th percentile must reach the mean, or rise half as much, unless it is at the last bound.
+        # Without a percentile of 60 requests, it takes more than two requests can cause: three rises, or 13 minutes. The last two rises
+        # are of the total time, since fewer requests also raise the mean, and the first one must not be tiny beside them.
         # The lower quartile of an hour soon includes the incident, so the last lines keep the alert.
         expr: |
           (
@@ -70,6 +73,25 @@ groups:
                 and sextant:request_latency_seconds:mean5m offset 1m > 1.5 * quantile_over_time(0.25, sextant:request_latency_seconds:mean5m[1h])
               or sextant:request_latency_seconds:mean5m offset 6m > 4.5 * quantile_over_time(0.25, sextant:request_latency_seconds:mean5m[1h])
                 and (sextant:request_latency_seconds:mean5m > 1 or sextant:service_latency_seconds:p95_5m > 1)
+            )
+            and (
+              sextant:service_latency_seconds:p95_5m and sextant:requests:rate5m * 300 >= 60
+              or sextant:request_latency_seconds:mean5m * sextant:requests:rate5m
+                  > 1.1 * sextant:request_latency_seconds:mean5m offset 1m * sextant:requests:rate5m offset 1m
+                and sextant:request_latency_seconds:mean5m offset 1m * sextant:requests:rate5m offset 1m
+                  > 1.1 * sextant:request_latency_seconds:mean5m offset 2m * sextant:requests:rate5m offset 2m
+                and sextant:request_latency_seconds:mean5m offset 2m > 0.05 * sextant:request_latency_seconds:mean5m
+                  > 1.5 * quantile_over_time(0.25, sextant:request_latency_seconds:mean5m[1h])
+              or min_over_time(sextant:request_latency_seconds:mean5m[13m]) > 4.5 * quantile_over_time(0.25, sextant:request_latency_seconds:mean5m[1h])
+            )
+            unless (
+              sextant:service_latency_seconds:p95_5m < 16 < sextant:request_latency_seconds:mean5m
+              and sextant:service_latency_seconds:p95_5m / quantile_over_time(0.25, sextant:service_latency_seconds:p95_5m[1h])
+                < 0.5 * sextant:request_latency_seconds:mean5m / quantile_over_time(0.25, sextant:request_latency_seconds:mean5m[1h])
+              # if scraped
+              unless sextant:service_latency_seconds:p95_5m >= histogram_quantile(1,
+                sum by (cluster, namespace, environment, workload, service, le) (sextant:request_latency_bucket:rate5m))
+              # end
             )
             or sextant:request_latency_seconds:mean5m > 0.5 * max_over_time(sextant:request_latency_seconds:mean5m[1h])
               and on (cluster, namespace, environment, workload, service) ALERTS_FOR_STATE{alertname="ServiceVerySlow"} > time() - 6 * 3600

@@ -18,7 +18,7 @@ groups:
       # The spans that samplers have dropped. Failures must reach a share of them.
       - record: sextant:service_unsampled:rate30m
         expr: |
-          sum by (cluster, namespace, service) (rate(traces_spanmetrics_unsampled_total{span_kind=~"SPAN_KIND_(SERVER|CONSUMER)"}[30m])) > 0
+          sum by (cluster, namespace, environment, service) (rate(traces_spanmetrics_unsampled_total{span_kind=~"SPAN_KIND_(SERVER|CONSUMER)"}[30m])) > 0
       # Only users' rules read the following series.
       - record: sextant:service_unanswered:ratio45s
         expr: |
@@ -171,7 +171,7 @@ groups:
           max by (cluster, namespace, environment, workload, service) (clamp_max(
             (
               sextant:request_failures:increase30s
-              unless sextant:request_failures:increase30s < on (cluster, namespace, service) group_left () 0.1 * 30 * sextant:service_unsampled:rate30m
+              unless sextant:request_failures:increase30s < on (cluster, namespace, environment, service) group_left () 0.1 * 30 * sextant:service_unsampled:rate30m
             )
             / (sum by (cluster, namespace, environment, workload, service, source, side) (sextant:source_requests:increase30s{quantity="requests"} or -sextant:source_requests:increase30s{quantity="unknown"}) > 0),
           1))

@@ -87,3 +87,22 @@ tests:
       - eval_time: 4m
         expr: count by (namespace) (ALERTS{alertname="ServiceOutage", alertstate="firing"})
         exp_samples: [{labels: '{namespace="shop"}', value: 1}]
+
+  - name: what is sampled in one environment does not excuse the failures of another
+    interval: 30s
+    input_series:
+      - {series: 'traces_spanmetrics_calls_total{environment="production", service="api", span_kind="SPAN_KIND_SERVER", status_code="STATUS_CODE_UNSET"}', values: 0+30000x10}
+      - {series: 'traces_spanmetrics_unsampled_total{environment="production", service="api", span_kind="SPAN_KIND_SERVER", status_code="STATUS_CODE_UNSET"}', values: 0+29700x10}
+      - {series: 'traces_spanmetrics_calls_total{environment="production", service="api", span_kind="SPAN_KIND_SERVER", status_code="STATUS_CODE_ERROR"}', values: 0+30x10}
+      - {series: 'traces_spanmetrics_calls_total{environment="staging", service="api", span_kind="SPAN_KIND_SERVER", status_code="STATUS_CODE_ERROR"}', values: 0+30x10}
+    promql_expr_test:
+      - eval_time: 5m
+        expr: count by (environment) (ALERTS{alertname="ServiceOutage", alertstate="firing"})
+        exp_samples: [{labels: '{environment="staging"}', value: 1}]
+      - eval_time: 5m
+        expr: count by (environment) (sextant:request_failures_high:ratio5m)
+        exp_samples: [{labels: '{environment="staging"}', value: 1}]
+      # The rules of release 0.4.0 join the series like this, and so may users' copies of them.
+      - eval_time: 5m
+        expr: count by (environment) (sextant:service_errors:rate5m < ignoring (workload) group_left 0.025 * sextant:service_unsampled:rate30m)
+        exp_samples: [{labels: '{environment="production"}', value: 1}]

@@ -75,7 +75,7 @@ fn one_failed_request_does_not_page() {
 }
 
 #[test]
-fn rollouts_thin_traffic_and_brief_spikes_do_not_page() {
+fn rollouts_thin_traffic_long_requests_and_brief_spikes_do_not_page() {
     let week = Week { services: cases(10, 100), days: 1, day: cases(900.0, 3600.0), seed: 1 };
     let outcome = week.play(&Rules::Builtin, &sets()).unwrap();
     assert!(outcome.requests > 0 && outcome.pages.is_empty(), "{outcome:?}");

@@ -97,6 +97,39 @@ async fn in_each_convention_harm_pages_once_and_soon_and_a_spike_does_not() {
 }
 
 #[tokio::test]
+async fn one_or_two_long_requests_do_not_page() {
+    let (world, end) = (Arc::<World>::default(), ONSET + 480);
+    // The requests come this many seconds apart, and those at the given seconds after the onset are long.
+    let traffic = |apart: i64, long: &'static [i64], latency: f64| {
+        move |second: i64| Second {
+            successes: f64::from(second % apart == 0),
+            latency: if long.contains(&(second - ONSET)) { latency } else { 0.05 },
+            ..HEALTHY
+        }
+    };
+    // Each of these makes the mean rise or stay high in another way.
+    let (streams, apart) = (traffic(1, &[0, 60], 3600.0), traffic(1, &[0, 300], 3600.0));
+    let (thin, spread) = (traffic(10, &[0, 60], 120.0), traffic(1, &[0, 120], 3600.0));
+    let ebbing = |second: i64| traffic(if second < ONSET { 3 } else { 10 }, &[0], 120.0)(second);
+    let apps: [(_, &dyn Fn(i64) -> Second); 5] =
+        [("streams", &streams), ("apart", &apart), ("thin", &thin), ("spread", &spread), ("ebbing", &ebbing)];
+    for convention in [SPANS, OPENTELEMETRY, MICROMETER] {
+        for (app, traffic) in apps {
+            play(&world, &pod(convention.name, app, end, traffic), std::slice::from_ref(&convention));
+        }
+    }
+    // With buckets, it may be any number below a twentieth of the requests.
+    let many = traffic(1, &[0, 60, 120, 180, 240], 3600.0);
+    play(&world, &pod("many", "api", end, &many), &[OPENTELEMETRY]);
+    // A percentile cannot rise beyond the last bound, and then must not hold back the page.
+    let slow = during(ONSET..end, SLOW);
+    play(&world, &pod("bounded", "api", end, &slow), &[Convention { bounds: "0.1 0.2", ..MICROMETER }]);
+    world.run(&Table::default(), Alerts::AllSources, 120..end).await;
+
+    assert_fired(&world, end, &[("bounded/api-server/ServiceVerySlow", 250)]);
+}
+
+#[tokio::test]
 async fn counts_are_exact_through_restarts_and_rollouts_at_any_scrape_interval() {
     const HOUR: i64 = 3600;
     let (world, mut expected) = (Arc::<World>::default(), BTreeMap::new());
