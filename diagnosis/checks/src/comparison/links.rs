@@ -1,7 +1,5 @@
 //! Compares the two ends of a bad link by their other edges.
 
-use std::cmp::Reverse;
-
 use crate::{EXTERNAL, Object, view::View};
 
 /// One end, and how many of its edges have the fault or are known to be spared. The link itself has it.
@@ -34,7 +32,8 @@ pub fn compare<'v>(
             spared: known.len() - hit,
         }
     });
-    ends.sort_by_key(|end| (end.is_inside, end.hit, Reverse(end.spared)));
+    // One spared edge speaks against an end as much as many do. In a tie, the server comes first.
+    ends.sort_by_key(|end| (end.is_inside, end.hit, end.spared == 0));
     ends.reverse();
     ends
 }
