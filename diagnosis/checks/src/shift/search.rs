@@ -218,14 +218,14 @@ fn best_step(cells: &[Cell]) -> Option<usize> {
     best.1
 }
 
-/// The foot of a straight ramp, if that fits clearly better than the step, by least squares.
+/// The foot of a straight ramp, if that fits clearly better than any step, by least squares.
 fn ramp(cells: &[Cell], step: usize) -> Option<usize> {
     let (all, end) = (sum(cells), cells.last()?.end);
     let time = |time: i64| (time - end) as f64 / MINUTE as f64;
     let deviation = |sum: Sum| sum.total - sum.count * all.level();
     // The moments of the cells from the foot on.
     let [mut count, mut times, mut squares, mut deviations, mut products] = [0.0; 5];
-    let (mut gain, mut best) = (0.0, step);
+    let (mut gain, mut best, mut of_step) = (0.0, step, 0.0_f64);
     for (index, cell) in cells.iter().enumerate().skip(1).rev() {
         let (middle, foot) = (time(cell.middle()), time(cell.start));
         count += cell.sum.count;
@@ -236,12 +236,11 @@ fn ramp(cells: &[Cell], step: usize) -> Option<usize> {
         let spread =
             squares - 2.0 * foot * times + foot * foot * count - (times - foot * count).powi(2) / all.count;
         let explained = (products - foot * deviations).max(0.0).powi(2) / spread;
+        of_step = of_step.max(deviations.max(0.0).powi(2) * all.count / (count * (all.count - count)));
         if index < step && explained > gain {
             (gain, best) = (explained, index);
         }
     }
-    let now = sum(&cells[step..]);
-    let of_step = deviation(now).powi(2) * all.count / (now.count * (all.count - now.count));
     let total: f64 = cells.iter().map(|cell| deviation(cell.sum).powi(2) / cell.sum.count).sum();
     let is_better = gain - of_step > (total - gain) / (cells.len() - best) as f64;
     (is_better && length(&cells[best..]) >= 2 * SHORT).then_some(best)

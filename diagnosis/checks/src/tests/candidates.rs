@@ -64,6 +64,18 @@ fn a_change_with_only_its_time_to_go_on_is_a_rival() {
 }
 
 #[test]
+fn a_release_is_blamed_wherever_in_an_interval_it_takes_over() {
+    for age in [150, 210, 270] {
+        for first in [3, 10, 25] {
+            let percent = move |time| if time == age { first } else { 40 * u64::from(time < age) };
+            let flows =
+                ["web", "web>api", "api"].map(|of| flow(of, 30, 300, |time, die| (0.1, die < percent(time))));
+            assert_eq!(listed(&case(shop().release("api", age + 7), flows)), "api!*", "{age} {first}");
+        }
+    }
+}
+
+#[test]
 fn a_release_is_blamed_if_only_its_own_calls_fail() {
     let flows = || {
         [("api", 50), ("api>db", 50), ("mail>db", 0), ("db", 25)]
