@@ -123,8 +123,7 @@ fn with_signs<'a>(
 ) -> Option<Candidate<'a>> {
     let (rollout, &(origin, harm, window)) =
         (Rollout { workload: &workload.id, change: candidate.change.value }, symptoms.first()?);
-    let mut kin = kin(view, &workload.id);
-    let service = kin.clone().find(|id| view.traffic.services.contains_key(id)).unwrap_or(&workload.id);
+    let (mut kin, service) = (kin(view, &workload.id), rollout.service(view));
     if candidate.change.object != workload.id {
         return Some(candidate);
     }

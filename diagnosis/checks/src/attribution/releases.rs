@@ -184,7 +184,9 @@ fn weigh<'a>(
         Some(true) if suspect.slack <= 2 * PROMPT => Support::Sign(1.0),
         _ => Support::Timing,
     };
-    (!is_refuted && is_prompt(view, suspect, workload, &change, first))
+    let is_prompt = |first| is_prompt(view, suspect, workload, &change, first);
+    let is_late_start = || first.is_none() && !is_everywhere && is_prompt(rollout.first_requests(view));
+    (!is_refuted && (is_prompt(first) || is_late_start()))
         .then(|| new(support, "The symptom began when it took effect"))
 }
 

@@ -84,6 +84,18 @@ impl<'v> Rollout<'v> {
         pods
     }
 
+    /// The service under which its requests are counted. A canary may have the name of its elder.
+    pub fn service(self, view: &'v View<'_>) -> &'v Object {
+        let mut kin = view.cluster.variants(self.workload).chain([self.workload]);
+        kin.find(|id| view.traffic.services.contains_key(id)).unwrap_or(self.workload)
+    }
+
+    /// The first requests of its pods, which may come long after they have started.
+    pub fn first_requests(self, view: &'v View<'_>) -> Option<Cell> {
+        let all = Division::all(view, self.service(view), Harm::Failures, Window::at(self.change.time), self);
+        all.iter().filter_map(|one| one.cells[Met::New as usize].first().copied()).min_by_key(|cell| cell.end)
+    }
+
     fn is_kin(self, view: &View<'_>, id: &Object) -> bool {
         id == self.workload || view.cluster.variants(self.workload).any(|other| other == id)
     }

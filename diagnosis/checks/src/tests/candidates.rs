@@ -114,6 +114,16 @@ fn the_time_before_a_canary_gets_requests_does_not_clear_it() {
 }
 
 #[test]
+fn a_neighbours_canary_is_dated_by_its_first_requests() {
+    for (age, expected) in [(300, "web|next"), (900, "web")] {
+        let scene = with_next("api").born("Deployment/next", 905).change("Deployment/next", "", 905);
+        let canary = ["web>next", "next"].map(|of| since(age, failed(of, 0, 0)));
+        let flows = ["web>api", "api"].map(|of| failed(of, 0, 0)).into_iter().chain(canary);
+        assert_eq!(listed(&case(scene, flows.chain([failed("web", 300, 30)]))), expected);
+    }
+}
+
+#[test]
 fn of_several_canaries_the_one_that_works_differently_is_first() {
     for (seconds, expected) in [(0.1, "web|next|other"), (0.01, "next*|web")] {
         let labels = json!({"metadata": {"labels": {"app": "db"}}});
