@@ -126,6 +126,11 @@ impl Ruler {
         self.scheduler.discover_with(service);
     }
 
+    /// Gives the built-in rules a client of their own.
+    pub fn query_builtin_with(&self, client: Arc<dyn QueryClient>) {
+        self.scheduler.query_builtin_with(client);
+    }
+
     /// Adds the alerts and metrics about the cluster that this ruler belongs to.
     pub fn watch_cluster(
         &mut self,

@@ -181,7 +181,7 @@ pub async fn start(
         }
         Shards::Cluster(_) => Leases::shared(store.clone(), &cluster::name(&process.config, Some(&address))),
     };
-    let signals = querier.clone();
+    let (signals, lazy) = (querier.clone(), querier.for_rules().lazy());
     let dependencies = Dependencies {
         store,
         leases,
@@ -194,6 +194,7 @@ pub async fn start(
     };
     let reader_of = Arc::new(move |tenants| signals.signal_reader(tenants));
     let mut ruler = sextant_ruler::start_with_diagnosis(process, dependencies, backup, Some(reader_of))?;
+    ruler.query_builtin_with(Arc::new(lazy));
     ruler.discover_with(Box::new(OfAgent(AlertmanagerDiscovery::new(&process.config).await)));
     if let Some((discovery, client)) = shards.cluster().map(|cluster| cluster.connection()) {
         ruler.watch_cluster(process, discovery, client)?;

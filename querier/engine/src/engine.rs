@@ -104,6 +104,7 @@ pub struct QueryStats {
 pub struct Querier {
     inner: Arc<Inner>,
     pub(crate) purpose: Purpose,
+    is_lazy: bool,
 }
 
 /// Each has its own slots and queue.
@@ -159,6 +160,7 @@ impl Querier {
         let distribution = workers.map(|w| Arc::new(Distribution::new(w, config.distribute_samples)));
         Ok(Self {
             purpose: Purpose::Requests,
+            is_lazy: false,
             inner: Arc::new(Inner {
                 source,
                 limits,
@@ -183,13 +185,20 @@ impl Querier {
     }
 
     pub(crate) fn of(inner: Arc<Inner>) -> Self {
-        Self { inner, purpose: Purpose::Requests }
+        Self { inner, purpose: Purpose::Requests, is_lazy: false }
     }
 
     /// The same querier for the ruler, whose reads do not wait behind those of clients.
     #[must_use]
     pub fn for_rules(&self) -> Self {
-        Self { inner: self.inner.clone(), purpose: Purpose::Rules }
+        Self { purpose: Purpose::Rules, ..self.clone() }
+    }
+
+    /// The same querier, in which PromQL skips the right side of a binary operator if the left one is empty and so decides the result.
+    /// That saves most reads of an alert that does not fire. But unlike in Prometheus, an error of that side then goes unseen.
+    #[must_use]
+    pub fn lazy(self) -> Self {
+        Self { is_lazy: true, ..self }
     }
 
     pub(crate) fn downgrade(&self) -> Weak<Inner> {
@@ -442,7 +451,9 @@ impl Querier {
         if per_step {
             context = context.with_step_counts(params.steps());
         }
-        let state = Arc::new(QueryState::new(dataset, context, select_limits, &plan.root));
+        let mut state = QueryState::new(dataset, context, select_limits, &plan.root);
+        state.is_lazy = self.is_lazy;
+        let state = Arc::new(state);
         let plan_bytes = parsed.bytes();
         drop(parsed);
         state.held.grow(plan_bytes)?;

@@ -80,7 +80,8 @@ impl PromSession {
                 found.insert(id, parts);
             }
         }
-        let partitions = |s: &Select| found.get(&s.id).map_or(self.partitions, |n| (*n).min(self.partitions));
+        let unknown = if state.is_lazy { 1 } else { self.partitions };
+        let partitions = |s: &Select| found.get(&s.id).map_or(unknown, |n| (*n).min(self.partitions));
         Ok(physical_plan(root, state, &partitions))
     }
 
@@ -199,10 +200,11 @@ async fn send(results: &mpsc::Sender<Part>, part: Part) -> Result<(), QueryError
     results.send(part).await.map_err(|_| QueryError::Cancelled)
 }
 
-/// The selectors that are read in parts.
+/// The selectors that are certain to be read in parts.
 fn collect_leaves(node: &Node, state: &QueryState, into: &mut HashMap<usize, Select>) {
     if let Some(select) = node.as_select().filter(|s| !state.is_kept(s)) {
         into.insert(select.id, select.clone());
     }
-    node.children.iter().for_each(|c| collect_leaves(c, state, into));
+    let needed = if state.defers(node) { &node.children[..1] } else { &node.children };
+    needed.iter().for_each(|c| collect_leaves(c, state, into));
 }

@@ -151,6 +151,11 @@ impl Scheduler {
         _ = self.files.discovery.service.set(service);
     }
 
+    /// Gives the built-in rules a client of their own. Only the first call counts.
+    pub fn query_builtin_with(&self, client: Arc<dyn QueryClient>) {
+        _ = self.ruler.builtin_queries.set(client);
+    }
+
     /// Reads the files again, and stores the good ones. The error names the others.
     pub async fn reload(&self) -> Result<(), String> {
         self.files.reload().await
@@ -244,6 +249,7 @@ pub fn start(process: &mut Process, dependencies: Dependencies) -> Result<Arc<Sc
         lookback: config.duration("querier.lookback_delta").max(LOOKBACK_MIN).as_millis() as i64,
         reach: OnceLock::new(),
         outline: OnceLock::new(),
+        builtin_queries: OnceLock::new(),
         parsed: Default::default(),
         delivery: watch::Sender::new(Arc::new(delivery(config)?)),
         origins: Default::default(),

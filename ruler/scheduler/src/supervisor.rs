@@ -44,6 +44,8 @@ pub(crate) struct Ruler {
     pub reach: OnceLock<Reach>,
     /// See [`crate::Scheduler::outline_builtin_rules`].
     pub outline: OnceLock<Vec<sextant_rules::RuleGroup>>,
+    /// See [`crate::Scheduler::query_builtin_with`].
+    pub builtin_queries: OnceLock<Arc<dyn sextant_proto::QueryClient>>,
     pub parsed: Parsed,
     /// How long rules fail before that raises an alert. Zero: never.
     pub failure_delay: Duration,

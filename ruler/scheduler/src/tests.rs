@@ -274,6 +274,7 @@ impl World {
             parsed: Default::default(),
             reach: Default::default(),
             outline: Default::default(),
+            builtin_queries: Default::default(),
             delivery: watch::Sender::default(),
             origins: Default::default(),
             compatibility: Default::default(),

@@ -107,10 +107,7 @@ impl PromExec {
     }
 
     fn input(&self, i: usize, context: &Arc<TaskContext>) -> Result<Input> {
-        let streams = (0..partition_count(&self.children[i]))
-            .map(|p| self.input_partition(i, p, context))
-            .collect::<Result<Vec<_>>>()?;
-        Ok(Input { streams, node: self.node.children[i].clone(), state: self.state.clone() })
+        Input::of(&self.children[i], &self.node.children[i], &self.state, context)
     }
 
     fn input_partition(&self, i: usize, p: usize, context: &Arc<TaskContext>) -> Result<ValueStream> {
@@ -145,14 +142,25 @@ impl PromExec {
                 let input = self.input(0, context)?;
                 stream::once(aggregate(node, state, input, time.clone())).boxed()
             }
+            Split::Whole if state.defers(&node) => {
+                let (left, right, context) =
+                    (self.input(0, context)?, self.children[1].clone(), context.clone());
+                stream::once(async move {
+                    let left = left.gather().await?;
+                    if rows(&left) == 0 {
+                        return Ok(left);
+                    }
+                    let right = Input::of(&right, &node.children[1], &state, &context)?.gather().await?;
+                    apply_to_whole(&node, &state, vec![left, right])
+                })
+                .boxed()
+            }
             Split::Whole => {
                 let inputs =
                     (0..self.children.len()).map(|i| self.input(i, context)).collect::<Result<Vec<_>>>()?;
                 stream::once(async move {
                     let values = futures::future::try_join_all(inputs.into_iter().map(Input::gather)).await?;
-                    let released =
-                        node.children.iter().zip(&values).map(|(n, v)| Held::by(n, &state, v)).sum();
-                    apply(&node, &state, values, released)
+                    apply_to_whole(&node, &state, values)
                 })
                 .boxed()
             }
@@ -209,6 +217,16 @@ struct Input {
 }
 
 impl Input {
+    fn of(
+        plan: &Arc<dyn ExecutionPlan>,
+        node: &Arc<Node>,
+        state: &Arc<QueryState>,
+        context: &Arc<TaskContext>,
+    ) -> Result<Self> {
+        let streams = (0..partition_count(plan)).map(|p| values_of(plan, node, state, p, context));
+        Ok(Self { streams: streams.collect::<Result<_>>()?, node: node.clone(), state: state.clone() })
+    }
+
     /// The whole input as one value. Partitions are read concurrently and concatenated in order.
     async fn gather(self) -> Result<Value, QueryError> {
         gather(self.streams, &self.node, &self.state).await
@@ -282,6 +300,11 @@ impl Held {
 fn apply(node: &Node, state: &QueryState, inputs: Vec<Value>, released: Held) -> Result<Value, QueryError> {
     let value = node.apply(inputs, &state.context)?;
     emit(state, value, released)
+}
+
+fn apply_to_whole(node: &Node, state: &QueryState, inputs: Vec<Value>) -> Result<Value, QueryError> {
+    let released = node.children.iter().zip(&inputs).map(|(n, v)| Held::by(n, state, v)).sum();
+    apply(node, state, inputs, released)
 }
 
 fn emit(state: &QueryState, value: Value, released: Held) -> Result<Value, QueryError> {

@@ -7,7 +7,8 @@ use std::{
 
 use parking_lot::Mutex;
 use sextant_model::SeriesSet;
-use sextant_promql_eval::{EvalContext, MemoryCharge, Node, RawSeries, SampleNeeds, Select, Value};
+use sextant_promql::BinaryOp;
+use sextant_promql_eval::{EvalContext, MemoryCharge, Node, Operator, RawSeries, SampleNeeds, Select, Value};
 use sextant_proto::SelectLimits;
 use tokio::sync::OnceCell;
 
@@ -29,6 +30,8 @@ pub struct QueryState {
     pub labels: LabelTable,
     /// Limits on what is read.
     pub limits: SelectLimits,
+    /// See [`Querier::lazy`](crate::Querier::lazy).
+    pub is_lazy: bool,
     /// Leaves that several operators use: read once and kept.
     leaves: Mutex<HashMap<usize, Arc<OnceCell<RawSeries>>>>,
     /// Leaves that one operator uses: read part by part.
@@ -60,6 +63,7 @@ impl QueryState {
             held: dataset.memory().charge(),
             dataset,
             limits,
+            is_lazy: false,
             labels: LabelTable::default(),
             leaves: Mutex::default(),
             parts: Mutex::default(),
@@ -76,6 +80,18 @@ impl QueryState {
     /// Whether a leaf's samples are kept until the query ends.
     pub fn is_kept(&self, select: &Select) -> bool {
         self.shared.contains(&select.id)
+    }
+
+    /// Whether an operator's second input waits for the first, and is skipped if that is empty.
+    pub fn defers(&self, node: &Node) -> bool {
+        self.is_lazy
+            && match &node.operator {
+                Operator::SetOperation(set) => set.op != BinaryOp::Or,
+                Operator::VectorBinary(binary) => {
+                    binary.matching.fill_lhs.or(binary.matching.fill_rhs).is_none()
+                }
+                _ => false,
+            }
     }
 
     /// The selection that a leaf reads.

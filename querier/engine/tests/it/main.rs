@@ -5,6 +5,7 @@ mod conformance;
 mod dialects;
 mod fair;
 mod flushes;
+mod lazy;
 mod limits;
 mod log_plans;
 mod log_scripts;

@@ -260,8 +260,9 @@ impl PartQueries {
             return Ok(samples);
         }
         let (mut open, mut samples, mut pieces) = (self.pieces(rule), Vec::new(), Vec::new());
+        let client = self.ruler.builtin_queries.get().unwrap_or(&self.ruler.dependencies.queries);
         while let Some((share, text)) = open.pop() {
-            match self.ruler.dependencies.queries.query(tenant, InstantQuery { text: &text, ..query }).await {
+            match client.query(tenant, InstantQuery { text: &text, ..query }).await {
                 Ok(found) => {
                     samples.extend(found.into_iter().filter(|sample| share.contains(&sample.labels)));
                     pieces.push((share, text));
