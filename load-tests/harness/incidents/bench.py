@@ -5,7 +5,7 @@ import sys
 from dataclasses import replace
 from pathlib import Path
 
-from harness.incidents import held_out, node, record, score, seen
+from harness.incidents import held_out, neighbours, node, record, score, seen
 
 parser = argparse.ArgumentParser(description=__doc__)
 commands = parser.add_subparsers(dest='command', required=True)
@@ -26,7 +26,7 @@ if args.command == 'score':
     passed = score.score(args.sextant, args.directories, args.only, args.responses)
     sys.exit(args.check and not passed)
 
-cases = seen.CASES
+cases = seen.CASES + neighbours.CASES
 if args.held_out:
     controls = [replace(each, name=f'noisy-{each.name}') for each in seen.CASES if not each.faults]
     cases = [replace(each, noisy=True) for each in held_out.CASES + controls]

@@ -1,23 +1,13 @@
 """The newest faults, which run in noisy shops. Whoever works on the checks must not read them before their first score is published."""
-import json
 import threading
 
 from harness.incidents.case import Case, Fault
-from harness.incidents.manifests import NGINX, resource
-from harness.incidents.node import shop_image
+from harness.incidents.manifests import NGINX
 from harness.incidents.shop import Shop
 
 
 def rule(statement: str) -> str:
     return f'import __main__, os, pathlib, random, re, time\ndef validate(title):\n  {statement}'
-
-
-def add_canary(shop: Shop) -> None:
-    template = json.loads(shop.kubectl('get', 'deployment/stock', '-o=json'))['spec']['template']
-    labels = template['metadata']['labels'] = {'app': 'stock', 'track': 'next'}
-    source = rule('if random.random() < 0.5: raise ValueError("unknown unit of measure")')
-    template['spec']['containers'][0]['image'] = shop_image(f'{shop.namespace}/stock:2.0', source)
-    shop.apply(resource('apps/v1', 'Deployment', 'stock-next', spec={'selector': {'matchLabels': labels}, 'template': template}))
 
 
 def pause_cache_repeatedly(shop: Shop) -> None:
@@ -44,7 +34,10 @@ CASES = [
     Case('release-with-slow-tail', [Fault(
         '', 'Deployment/orders', 'errors cpu',
         lambda s: s.release('orders', rule('if random.random() < 0.06: time.sleep(1.5)')), lambda s: s.slower_than(1.5, 0.03), 'Deployment/orders')]),
-    Case('failing-canary', [Fault('', 'Deployment/stock-next', 'errors', add_canary, Shop.failing_amid_noise, 'Deployment/stock-next')],
+    Case('failing-canary', [Fault(
+        '', 'Deployment/stock-next', 'errors',
+        lambda s: s.add_canary('stock', rule('if random.random() < 0.5: raise ValueError("unknown unit of measure")')),
+        Shop.failing_amid_noise, 'Deployment/stock-next')],
          prepare=lambda s: s.scale('stock', 3)),
     # A migration rejects a tenth of the rows.
     Case('new-constraint', [Fault(

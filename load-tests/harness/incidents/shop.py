@@ -83,6 +83,12 @@ class Shop:
     def release(self, name: str, rules: str = '') -> None:
         self.patch_container(name, image=shop_image(f'{self.namespace}/{name}:1.{len(self.responses)}', rules) if rules else 'localhost/shop:1.1')
 
+    def add_canary(self, name: str, rules: str) -> None:
+        template = json.loads(self.kubectl('get', f'deployment/{name}', '-o=json'))['spec']['template']
+        labels = template['metadata']['labels'] = {'app': name, 'track': 'next'}
+        template['spec']['containers'][0]['image'] = shop_image(f'{self.namespace}/{name}:2.0', rules)
+        self.apply(manifests.resource('apps/v1', 'Deployment', f'{name}-next', spec={'selector': {'matchLabels': labels}, 'template': template}))
+
     def scale(self, name: str, replicas: int) -> str:
         return self.kubectl('scale', f'deployment/{name}', f'--replicas={replicas}')
 
