@@ -38,9 +38,11 @@ pub fn check(view: &View<'_>) -> Vec<Suspect> {
             &server,
             "has been failing or slow since it was altered",
         );
-        if client.kind == "Job" {
-            suspect = suspect.setting(&client, "");
-        }
+        suspect = match &*client.kind {
+            "Job" => suspect.setting(&client, ""),
+            // A new version migrates as it starts.
+            _ => suspect.setting(&client, "template.spec").or_release(),
+        };
         Some(suspect.since(since).detail(Some(evidence)).next("End its transaction, or undo it."))
     });
     suspects.collect()
@@ -49,6 +51,20 @@ pub fn check(view: &View<'_>) -> Vec<Suspect> {
 #[cfg(test)]
 mod tests {
     use crate::{Statement, scene::*};
+
+    #[test]
+    fn a_release_is_blamed_for_what_it_altered_as_it_started() {
+        for (age, expected) in [(100, "errors Deployment/web changed"), (900, "errors Deployment/db")] {
+            let mut scene = shop().traffic().failing("db").release("web", age);
+            let (client, server, intervals) = (name("web"), name("db"), vec![(ago(90), 1.0, 0.001)]);
+            let text = "ALTER TABLE a RENAME TO b".into();
+            push(
+                &mut scene.0.statements,
+                Statement { client, server, text, intervals, ..Default::default() },
+            );
+            scene.finds(expected);
+        }
+    }
 
     #[test]
     fn a_job_is_blamed_only_if_it_altered_the_database_then() {
