@@ -25,7 +25,7 @@ const CLUSTERS_MAX: usize = 4;
 const START_WAIT: Duration = Duration::from_secs(3);
 
 /// What a round needs to know of one cluster.
-pub(super) struct Question<'a> {
+pub(super) struct DetailsRequest<'a> {
     pub cluster: &'a str,
     /// The Kubernetes nodes whose agents are silent.
     pub nodes: Vec<&'a str>,
@@ -62,22 +62,22 @@ impl Round<'_> {
             .ok()
     }
 
-    /// Answers as many of the first questions as time allows, by cluster.
+    /// Answers as many of the first requests as time allows, by cluster.
     pub(super) async fn details(
         &self,
-        questions: &[Question<'_>],
+        requests: &[DetailsRequest<'_>],
         deadline: Instant,
     ) -> BTreeMap<String, Details> {
         let last_start = Instant::now() + START_WAIT;
-        let started = stream::iter(0..questions.len()).take_while(|_| ready(Instant::now() < last_start));
-        started.map(|i| self.answer(&questions[i], deadline)).buffer_unordered(CLUSTERS_MAX).collect().await
+        let started = stream::iter(0..requests.len()).take_while(|_| ready(Instant::now() < last_start));
+        started.map(|i| self.answer(&requests[i], deadline)).buffer_unordered(CLUSTERS_MAX).collect().await
     }
 
-    async fn answer(&self, question: &Question<'_>, deadline: Instant) -> (String, Details) {
-        let Question { cluster, nodes, agents, senders_since, .. } = question;
+    async fn answer(&self, request: &DetailsRequest<'_>, deadline: Instant) -> (String, Details) {
+        let DetailsRequest { cluster, nodes, agents, senders_since, .. } = request;
         let (nodes, pods, targets, has_senders) = tokio::join!(
-            self.optional(deadline, (!nodes.is_empty()).then(|| self.nodes(question))),
-            self.optional(deadline, (!nodes.is_empty()).then(|| self.pods(question))),
+            self.optional(deadline, (!nodes.is_empty()).then(|| self.nodes(request))),
+            self.optional(deadline, (!nodes.is_empty()).then(|| self.pods(request))),
             self.optional(deadline, (!agents.is_empty()).then(|| self.targets(cluster, agents))),
             self.optional(deadline, senders_since.map(|since| self.has_senders(cluster, since))),
         );

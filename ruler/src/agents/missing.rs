@@ -8,7 +8,7 @@ use anyhow::Result;
 use sextant_model::{Labels, Matcher, SeriesSet, is_stale_nan};
 
 use super::{
-    details::Question,
+    details::DetailsRequest,
     reads::{LOOKBACK, existing, exporter, label, one_of},
     round::Round,
     verdict::EXPECTED_FOR,
@@ -53,7 +53,7 @@ impl Round<'_> {
     /// The last series of those `wanted` objects that are missing from the `recent` series only because their exporter is lost.
     pub(super) async fn unreported(
         &self,
-        question: &Question<'_>,
+        request: &DetailsRequest<'_>,
         objects: &Objects,
         recent: &SeriesSet,
         mut wanted: BTreeSet<[&str; 2]>,
@@ -63,7 +63,7 @@ impl Round<'_> {
         if present.is_empty() || wanted.is_empty() {
             return Ok(Vec::new());
         }
-        let start = (question.silent_since - LOOKBACK).max(self.now - EXPECTED_FOR);
+        let start = (request.silent_since - LOOKBACK).max(self.now - EXPECTED_FOR);
         let names = one_of(objects.identity[1], wanted.iter().map(|key| key[1]))?;
         let history = self.select(objects.metric, objects.matchers_with(names), start).await?;
         let mut missing = objects.last_reports(&history);
@@ -74,7 +74,7 @@ impl Round<'_> {
         let instances = one_of("instance", missing.values().map(|(_, labels)| label(labels, "instance")))?;
         let (exported, ups) = tokio::try_join!(
             self.select(objects.metric, objects.matchers_with(instances.clone()), start),
-            self.select("up", vec![Matcher::equal("cluster", question.cluster), instances], start),
+            self.select("up", vec![Matcher::equal("cluster", request.cluster), instances], start),
         )?;
         // When any of an exporter's objects was last reported, by itself or by another that has taken its place.
         let (reports, mut continued) = (objects.last_reports(recent), BTreeMap::new());

@@ -8,7 +8,7 @@ use sextant_model::{Labels, METRIC_NAME, MatchOp, Matcher, SeriesSet, is_stale_n
 use sextant_proto::{ErrorClass, QueryFailure, SelectLimits};
 
 use super::{
-    details::Question,
+    details::DetailsRequest,
     missing::Objects,
     record::Target,
     roster::{Agent, AgentId},
@@ -124,8 +124,8 @@ impl Round<'_> {
     }
 
     /// A cluster's nodes by name. There are none if its objects are unknown. A silent one whose exporter is lost is not ready.
-    pub(super) async fn nodes(&self, question: &Question<'_>) -> Result<BTreeMap<String, Node>> {
-        let cluster = question.cluster;
+    pub(super) async fn nodes(&self, request: &DetailsRequest<'_>) -> Result<BTreeMap<String, Node>> {
+        let cluster = request.cluster;
         let matchers = [("cluster", cluster), ("condition", "Ready"), ("status", "true")];
         let matchers = matchers.map(|(name, value)| Matcher::equal(name, value)).to_vec();
         let objects =
@@ -136,8 +136,8 @@ impl Round<'_> {
             (label(labels, "node").to_owned(), Node { is_ready: values.last() == Some(&1.0), was_unready })
         };
         let mut nodes = BTreeMap::from_iter(existing(&found).map(node));
-        let silent = question.nodes.iter().map(|node| [cluster, *node]).collect();
-        for labels in self.unreported(question, &objects, &found, silent).await? {
+        let silent = request.nodes.iter().map(|node| [cluster, *node]).collect();
+        for labels in self.unreported(request, &objects, &found, silent).await? {
             nodes.insert(label(&labels, "node").to_owned(), Node { is_ready: false, was_unready: false });
         }
         Ok(nodes)
@@ -146,9 +146,9 @@ impl Round<'_> {
     /// For each silent node, the namespaces and names of its pods, including those whose exporter is lost.
     pub(super) async fn pods(
         &self,
-        question: &Question<'_>,
+        request: &DetailsRequest<'_>,
     ) -> Result<HashMap<String, BTreeSet<[String; 2]>>> {
-        let Question { cluster, nodes, .. } = question;
+        let DetailsRequest { cluster, nodes, .. } = request;
         let matchers = vec![Matcher::equal("cluster", *cluster), one_of("node", nodes.iter().copied())?];
         let objects = Objects { metric: "kube_pod_info", matchers, identity: ["namespace", "pod"] };
         let found = self.select(objects.metric, objects.matchers.clone(), self.now - LOOKBACK).await?;
@@ -159,8 +159,8 @@ impl Round<'_> {
         }
         // The targets of a new silence are not known yet, so all recent pods are checked too.
         let mut wanted = BTreeSet::from_iter(found.labels.iter().map(|labels| objects.key(labels)));
-        wanted.extend(question.pods.iter().map(|pod| pod.each_ref().map(String::as_str)));
-        for labels in self.unreported(question, &objects, &found, wanted).await? {
+        wanted.extend(request.pods.iter().map(|pod| pod.each_ref().map(String::as_str)));
+        for labels in self.unreported(request, &objects, &found, wanted).await? {
             if let Some(of_node) = pods.get_mut(label(&labels, "node")) {
                 of_node.insert(objects.key(&labels).map(str::to_owned));
             }

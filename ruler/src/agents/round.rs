@@ -13,7 +13,7 @@ use sextant_proto::{QueryClient, SeriesWrite, WriteFence, WriteRequest, WriteSin
 use tokio::time::Instant;
 
 use super::{
-    details::{Details, Question},
+    details::{Details, DetailsRequest},
     reads::Node,
     record::{self, Cluster, Presence, Silence, Target},
     roster::{Agent, AgentId, Beat, GRACE},
@@ -74,12 +74,12 @@ impl Round<'_> {
             }
         }
         self.open_silences(watch, &clusters);
-        let mut questions =
-            Vec::from_iter(clusters.iter().filter_map(|(name, cluster)| self.question(watch, name, cluster)));
-        questions.sort_by_key(|question| watch.asked_at.get(question.cluster));
-        let mut details = self.details(&questions, deadline).await;
-        watch.asked_at.retain(|name, _| clusters.contains_key(name));
-        watch.asked_at.extend(details.keys().map(|name| (name.clone(), self.now)));
+        let mut requests =
+            Vec::from_iter(clusters.iter().filter_map(|(name, cluster)| self.request(watch, name, cluster)));
+        requests.sort_by_key(|request| watch.requested_at.get(request.cluster));
+        let mut details = self.details(&requests, deadline).await;
+        watch.requested_at.retain(|name, _| clusters.contains_key(name));
+        watch.requested_at.extend(details.keys().map(|name| (name.clone(), self.now)));
         let is_store_full = self.store.view().bytes() > STORE_BYTES_MAX / 2;
         let mut room =
             if is_store_full { 0 } else { SILENCES_BYTES_MAX.saturating_sub(watch.silences_bytes()) };
@@ -196,7 +196,7 @@ impl Round<'_> {
     }
 
     /// `None` if nothing needs to be read about a cluster.
-    fn question<'w>(&self, watch: &'w Watch, name: &'w str, cluster: &Cluster) -> Option<Question<'w>> {
+    fn request<'w>(&self, watch: &'w Watch, name: &'w str, cluster: &Cluster) -> Option<DetailsRequest<'w>> {
         let (is_on, mut nodes, mut agents) = (self.settings.is_on, Vec::new(), Vec::new());
         let (mut silent_since, mut pods) = (self.now, Vec::new());
         for (id, agent) in watch.of_cluster(name) {
@@ -211,12 +211,12 @@ impl Round<'_> {
             agents.extend((is_on && silence.lacks_targets).then_some((id, agent)));
         }
         let may_pause = is_on && (cluster.is_cut_off || self.is_stale(watch, name, cluster));
-        let can_wait =
-            cluster.is_paused && watch.asked_at.get(name).is_some_and(|at| self.now - at < PAUSED_READ_PAUSE);
+        let can_wait = cluster.is_paused
+            && watch.requested_at.get(name).is_some_and(|at| self.now - at < PAUSED_READ_PAUSE);
         let is_due = !agents.is_empty() || !can_wait && (may_pause || !nodes.is_empty());
         let senders_since = may_pause.then(|| watch.ended(name));
-        let question = Question { cluster: name, nodes, silent_since, pods, agents, senders_since };
-        (is_due && !cluster.is_away()).then_some(question)
+        let request = DetailsRequest { cluster: name, nodes, silent_since, pods, agents, senders_since };
+        (is_due && !cluster.is_away()).then_some(request)
     }
 
     /// Adds the details to an open silence, and closes it if its agent is gone. Its targets take from `room`, in bytes.

@@ -39,7 +39,7 @@ pub(super) struct Watch {
     /// When older heartbeats were last searched for unknown agents.
     pub searched_at: i64,
     /// When the details of each cluster were last requested.
-    pub asked_at: BTreeMap<String, i64>,
+    pub requested_at: BTreeMap<String, i64>,
     /// Whether `published` lacks the series of the last holder of the lease.
     pub lacks_published: bool,
     pub published: BTreeSet<Labels>,
