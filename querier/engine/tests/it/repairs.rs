@@ -172,6 +172,8 @@ fn an_overflow_is_an_error_where_datafusion_wraps_around() {
         "-(-9223372036854775805 - m)",
         "(m * 30000)::int * 30000::int",
         "(SELECT max(m + 9223372036854775806) FROM t)",
+        "(SELECT count(*) FROM generate_series(1, 4611686018427387904 * 4 + 3))",
+        "(SELECT count(*) FROM range(1, greatest(2, 9223372036854775807 + 1)))",
         "sum(m + 4611686018427387904)",
         "sum(DISTINCT m + 4611686018427387904)",
         "sum(m + 4611686018427387904) OVER (ORDER BY m ROWS 1 PRECEDING)",

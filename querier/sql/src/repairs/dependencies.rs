@@ -19,7 +19,7 @@ use datafusion::{
     },
 };
 
-use super::unions::with_common_types;
+use super::{overflow::check_argument, unions::with_common_types};
 use crate::{
     names::fold_function_name,
     rewrite::using::tables::{Schemas, place_of},
@@ -83,7 +83,12 @@ impl RelationPlanner for Relations {
         }
         fold_function_name(&mut relation);
         let place = place_of(&relation);
+        let arguments = match &relation {
+            TableFactor::Table { args: Some(call), .. } => call.args.clone(),
+            _ => Vec::new(),
+        };
         let mut plan = context.plan(relation)?;
+        arguments.into_iter().try_for_each(|argument| check_argument(argument, context))?;
         if let (Some(place), Ok(mut schemas)) = (place, self.schemas.lock()) {
             schemas.insert(place, plan.schema().clone());
         }

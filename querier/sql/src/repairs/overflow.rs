@@ -1,14 +1,27 @@
 //! Makes integer operators fail on overflow, where DataFusion's wrap around.
 
+use std::sync::Arc;
+
+use arrow_schema::{ArrowError, Schema};
 use datafusion::{
+    arrow::array::{RecordBatch, RecordBatchOptions},
     common::{
-        DFSchema, Result, ScalarValue,
+        DFSchema, DataFusionError, Result, ScalarValue,
         tree_node::{Transformed, TreeNode},
     },
     logical_expr::{
-        BinaryExpr, Expr, ExprSchemable, LogicalPlan, Operator as Op, expr_rewriter::NamePreserver, lit,
+        BinaryExpr, Expr, ExprSchemable, LogicalPlan, Operator as Op,
+        execution_props::ExecutionProps,
+        expr_rewriter::NamePreserver,
+        lit,
+        physical_planning_context::PhysicalPlanningContext,
+        planner::RelationPlannerContext,
+        simplify::SimplifyContext,
+        sqlparser::ast::{FunctionArg, FunctionArgExpr},
         utils::merge_schema,
     },
+    optimizer::simplify_expressions::ExprSimplifier,
+    physical_expr::create_physical_expr,
 };
 
 use crate::functions::arithmetic::{self, checked};
@@ -24,6 +37,33 @@ pub(super) fn check(plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
         Expr::GroupingSet(_) => root.map_children(rewrite),
         _ => rewrite(root),
     })
+}
+
+/// DataFusion folds the argument of a table function while it plans, so [`check`] never sees it. Other errors are left to that function.
+pub(super) fn check_argument(argument: FunctionArg, context: &mut dyn RelationPlannerContext) -> Result<()> {
+    let FunctionArg::Unnamed(FunctionArgExpr::Expr(argument)) = argument else { return Ok(()) };
+    match context.sql_to_expr(argument, &DFSchema::empty()).and_then(evaluate_checked) {
+        Err(error) if is_overflow(&error) => Err(error),
+        _ => Ok(()),
+    }
+}
+
+fn evaluate_checked(constant: Expr) -> Result<()> {
+    let schema = DFSchema::empty();
+    let simplifier = ExprSimplifier::new(SimplifyContext::builder().with_current_time().build());
+    let checked = simplifier.coerce(constant, &schema)?.transform_up(|expr| operator(expr, &schema))?;
+    if checked.transformed {
+        let one_row = RecordBatchOptions::new().with_row_count(Some(1));
+        let row = RecordBatch::try_new_with_options(Arc::new(Schema::empty()), Vec::new(), &one_row)?;
+        let folded = simplifier.simplify(checked.data)?;
+        create_physical_expr(&folded, &schema, &ExecutionProps::new(), &PhysicalPlanningContext::default())?
+            .evaluate(&row)?;
+    }
+    Ok(())
+}
+
+fn is_overflow(error: &DataFusionError) -> bool {
+    matches!(error.find_root(), DataFusionError::ArrowError(cause, _) if matches!(**cause, ArrowError::ArithmeticOverflow(_)))
 }
 
 /// DataFusion checks divisions itself, but one that continues a chain must not split its call.
