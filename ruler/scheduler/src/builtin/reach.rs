@@ -26,8 +26,10 @@ pub(crate) struct Reach {
     lookback: i64,
     /// The matchers on metric names, ordered by value. The series of alerts and [`ACTIVE_SERIES`] are left out.
     inputs: Vec<Matcher>,
-    /// The name, the expression and the interval of each recording rule. None depends on itself.
-    recordings: Vec<(String, Expr, i64)>,
+    /// The expression and the interval of each recording rule. None depends on itself.
+    recordings: Vec<(Expr, i64)>,
+    /// For each input, the positions of the recordings that write it.
+    writers: Vec<Vec<usize>>,
     /// Of all rules.
     pub longest: i64,
 }
@@ -111,9 +113,12 @@ impl Reach {
         inputs.sort_by(|a, b| a.value.cmp(&b.value));
         inputs.dedup();
         let recordings = rules.iter().filter(|(rule, ..)| rule.kind == RuleKind::Recording);
-        let recordings =
-            recordings.map(|(rule, expr, interval)| (rule.name.clone(), expr.clone(), *interval));
-        let reach = Self { lookback, inputs, recordings: recordings.collect(), longest: 0 };
+        let writers = Vec::from_iter(inputs.iter().map(|input| {
+            let named = recordings.clone().enumerate().filter(|(_, (rule, ..))| input.matches(&rule.name));
+            named.map(|(position, _)| position).collect()
+        }));
+        let recordings = recordings.map(|(_, expr, interval)| (expr.clone(), *interval)).collect();
+        let reach = Self { lookback, inputs, recordings, writers, longest: 0 };
         let walk = reach.walk(None);
         let each = rules.iter().map(|(_, expr, _)| reach.of_expr(expr, Values::Any, &walk));
         let longest = each.filter(|one| *one < FOREVER).max().unwrap_or(0);
@@ -146,7 +151,7 @@ impl Reach {
 
     fn of_recording(&self, position: usize, values: Values, walk: &Walk<'_>) -> i64 {
         let known = &walk.recordings[position][values as usize];
-        let reach = known.get().unwrap_or_else(|| self.of_expr(&self.recordings[position].1, values, walk));
+        let reach = known.get().unwrap_or_else(|| self.of_expr(&self.recordings[position].0, values, walk));
         known.set(Some(reach));
         reach
     }
@@ -211,8 +216,8 @@ impl Reach {
             return None;
         };
         let name = name_of(selector)?;
-        let input = &self.inputs[self.inputs.binary_search_by(|input| input.value.cmp(&name.value)).ok()?];
-        if input != name || reads_usage_of_rules(selector) {
+        let input = self.inputs.binary_search_by(|input| input.value.cmp(&name.value)).ok()?;
+        if self.inputs[input] != *name || reads_usage_of_rules(selector) {
             return None;
         }
         let last_sent = match may_have(walk.present, name) {
@@ -220,9 +225,8 @@ impl Reach {
             true if is_repeated(name) && (range.is_none() || values == Values::Any) => REPEATED,
             true => 0,
         };
-        let recordings =
-            self.recordings.iter().enumerate().filter(|(_, (recorded, ..))| name.matches(recorded));
-        let recorded = recordings.map(|(position, (.., interval))| match range {
+        let recordings = self.writers[input].iter().map(|&position| (position, self.recordings[position].1));
+        let recorded = recordings.map(|(position, interval)| match range {
             Some(range) => self.of_recording(position, Values::Any, walk).saturating_add(range),
             // The next evaluation ends the series, and may be late.
             None => self.of_recording(position, values, walk).saturating_add(self.lookback.min(3 * interval)),
