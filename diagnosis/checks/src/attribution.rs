@@ -38,6 +38,9 @@ enum Support {
     Setting,
 }
 
+/// A sign that needs no measuring: calls that were not there before, or pods that serve none.
+const PLAIN_SIGN: Support = Support::Sign(f64::MAX);
+
 struct Candidate<'a> {
     change: Row<'a, Change>,
     /// The workload that it was made to, or that reads it.

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use sextant_kubernetes::containers;
 
 use super::{
-    Candidate, PROMPT, SKEW, Support,
+    Candidate, PLAIN_SIGN, PROMPT, SKEW, Support,
     releases::{began_with, is_canary, is_prompt, is_rollout, of_workload, symptoms, took_effect},
 };
 use crate::{
@@ -18,7 +18,7 @@ use crate::{
     curve::STEP,
     shift::{CLEAR, Window},
     suspect::Suspect,
-    view::{Pod, Row, Trouble, View, Workload, amount},
+    view::{Pod, Row, View, Workload, amount},
     words::has_any,
 };
 
@@ -34,13 +34,15 @@ pub(super) fn all<'a>(view: &View<'a>, suspect: &Suspect) -> Vec<Candidate<'a>> 
     }
     let (symptoms, mut found) = (symptoms(view, suspect), Vec::new());
     let origins = BTreeSet::from_iter(symptoms.iter().map(|(id, ..)| *id));
-    let ends = origins.iter().copied().chain(suspect.workloads.iter().filter(|_| loses_calls(suspect)));
-    let around = BTreeSet::from_iter(ends).into_iter().flat_map(|id| surroundings(view, suspect, id, since));
     // A check that knows the reason yields only to a comparison, or to a change that brings that reason about.
     let is_open = suspect.finding.check == "requests";
-    let around = Vec::from_iter(
-        around.filter(|one| is_open || (loses_calls(suspect) && one.support > Support::Timing)),
-    );
+    let ends = match loses_calls(suspect) {
+        true => origins.iter().copied().chain(&suspect.workloads).collect(),
+        false if is_open => origins.clone(),
+        false => BTreeSet::new(),
+    };
+    let around = ends.into_iter().flat_map(|id| surroundings(view, suspect, id, since));
+    let around = Vec::from_iter(around.filter(|one| is_open || one.support > Support::Timing));
     if origins.is_empty() {
         return around;
     }
@@ -74,18 +76,13 @@ pub(super) fn all<'a>(view: &View<'a>, suspect: &Suspect) -> Vec<Candidate<'a>> 
                 }
                 // The time of a change does not explain why only some pods or callers suffer.
                 _ if suspect.confined_to.as_ref().is_some_and(|cohort| excludes(cohort, workload)) => {}
-                Support::Timing if is_stray(view, suspect, workload, &candidate) => found.push(Candidate {
-                    support: Support::Sign(f64::MAX),
-                    why: "Its pods joined the Service as connections began to be refused, and have served no request",
-                    ..candidate
-                }),
                 Support::Timing if is_direct => {
-                    found.extend(with_signs(view, &symptoms, workload, candidate))
+                    found.extend(with_signs(view, suspect, &symptoms, workload, candidate))
                 }
                 _ if is_direct => found.push(candidate),
                 support if support > Support::Timing || (is_unseen && near.contains(&workload.id)) => {
                     let distant = Candidate { support: Support::Distant, ..candidate };
-                    found.extend(with_signs(view, &symptoms, workload, distant));
+                    found.extend(with_signs(view, suspect, &symptoms, workload, distant));
                 }
                 _ => {}
             }
@@ -105,18 +102,6 @@ fn loses_calls(suspect: &Suspect) -> bool {
 
 fn kin<'v>(view: &'v View<'_>, id: &'v Object) -> impl Iterator<Item = &'v Object> + Clone {
     view.cluster.variants(id).chain([id])
-}
-
-/// Whether a new workload takes calls from a Service that it does not serve.
-fn is_stray(view: &View<'_>, suspect: &Suspect, workload: &Workload<'_>, candidate: &Candidate<'_>) -> bool {
-    let is_refused = |server| view.calls_to(server).any(|(_, edge)| edge.trouble() == Some(Trouble::Refused));
-    let rollout = Rollout { workload: &workload.id, change: candidate.change.value };
-    rollout.change.diff.is_empty()
-        && view
-            .cluster
-            .variants(&workload.id)
-            .any(|server| *server == suspect.finding.object && is_refused(server))
-        && rollout.first_requests(view).is_none()
 }
 
 fn is_caller(Cohort { dimension, value }: &Cohort, changed: &Workload<'_>) -> bool {
@@ -144,9 +129,10 @@ fn within(view: &View<'_>, origins: &BTreeSet<&Object>, hops: usize) -> BTreeSet
 }
 
 /// Labels may not say which requests met a neighbour's new pods. But those of a callee may have had too few requests to account for
-/// the failures, and any may work differently from the old ones.
+/// the failures, and any may work differently from the old ones. Behind a Service whose calls are lost, serving none is such a difference.
 fn with_signs<'a>(
     view: &View<'_>,
+    suspect: &Suspect,
     symptoms: &[(&Object, Harm, Window)],
     workload: &Workload<'_>,
     candidate: Candidate<'a>,
@@ -156,6 +142,13 @@ fn with_signs<'a>(
     let (mut kin, service) = (kin(view, &workload.id), rollout.service(view));
     if candidate.change.object != workload.id {
         return Some(candidate);
+    }
+    if loses_calls(suspect)
+        && view.cluster.variants(&workload.id).any(|server| *server == suspect.finding.object)
+        && rollout.first_requests(view).is_none()
+    {
+        let why = "Its pods joined the Service as calls began to be lost, and show no request of their own";
+        return Some(Candidate { support: PLAIN_SIGN, why, ..candidate });
     }
     let divisions =
         [Harm::Failures, Harm::Latency].map(|harm| Division::all(view, service, harm, window, rollout));
@@ -235,13 +228,8 @@ fn intruder<'a>(
     let has_grown = change.diff.is_empty()
         || (load.score >= CLEAR && load.growth() >= 2.0)
         || suspect.confined_to.as_ref().is_some_and(|cohort| is_caller(cohort, workload));
-    has_grown.then(|| {
-        Candidate::new(
-            change,
-            Support::Sign(f64::MAX),
-            "Its calls to the server began or grew with the symptom",
-        )
-    })
+    has_grown
+        .then(|| Candidate::new(change, PLAIN_SIGN, "Its calls to the server began or grew with the symptom"))
 }
 
 /// The workloads that came to a node as its pods began to suffer.

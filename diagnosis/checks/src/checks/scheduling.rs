@@ -24,8 +24,7 @@ pub fn check(view: &View<'_>) -> Vec<Suspect> {
                 .filter(|condition| condition["reason"] == "Unschedulable");
             let message =
                 condition.and_then(|c| c["message"].as_str()).or(event.map(|e| e.value.message.as_str()))?;
-            let message =
-                message.split(" preemption:").next()?.trim_end_matches(" no new claims to deallocate,");
+            let message = reasons(message);
             let expects_room = leaving.contains(&pod.workload)
                 || view.cluster.event(pod, &["TriggeredScaleUp", "Nominated"]).is_some();
             if view.age(pod.created()) < if expects_room { 300 } else { PATIENCE } {
@@ -73,6 +72,12 @@ pub fn check(view: &View<'_>) -> Vec<Suspect> {
             )
         })
         .collect()
+}
+
+/// Leaves out the scheduler's sentence on preemption, which lists why each plugin could make no room.
+fn reasons(message: &str) -> &str {
+    let Some(preemption) = message.find("preemption:") else { return message };
+    message[..preemption].rfind(". ").map_or(message, |end| &message[..=end])
 }
 
 #[cfg(test)]
