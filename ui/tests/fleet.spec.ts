@@ -21,7 +21,10 @@ for (const size of [200, 1000]) {
 
     await page.goto(server.at('/', range));
     await settled(page);
-    await expect(page.getByRole('region', { name: 'Incidents' }).getByRole('listitem')).toHaveText([
+    const incidents = page.getByRole('region', { name: 'Incidents' });
+    // The history is written in the background.
+    await eventually(page, incidents, 'Full');
+    await expect(incidents.getByRole('listitem')).toHaveText([
       new RegExp(`checkout.*${failing}`),
       new RegExp(`image.*${stuck}`),
       new RegExp(`Full.*${alerting}`),
