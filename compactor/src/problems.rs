@@ -8,6 +8,7 @@ use std::{
 };
 
 use sextant_model::TenantId;
+use sextant_storage::{Volume, VolumeSpace};
 
 use crate::{Compactor, holds::Hold};
 
@@ -31,6 +32,10 @@ pub struct RetentionProblems {
     pub dropped: Vec<String>,
     /// A volume that is almost full.
     pub full: Vec<String>,
+}
+
+fn is_almost_full(space: VolumeSpace) -> bool {
+    space.is_short() && space.free_bytes < FULL_BELOW_BYTES.max(space.total_bytes / 100 * FULL_BELOW_PERCENT)
 }
 
 impl Compactor {
@@ -75,11 +80,13 @@ impl Compactor {
                 self.size.setting
             ));
         }
-        if self.space().is_some_and(|space| {
-            space.is_short()
-                && space.free_bytes < FULL_BELOW_BYTES.max(space.total_bytes / 100 * FULL_BELOW_PERCENT)
-        }) {
+        if self.space().is_some_and(is_almost_full) {
             problems.full.push("the volume of the object store is full or almost full; enlarge it, or expire rows and POST /api/v1/admin/flush?compact=true".to_owned());
+        } else if self.data_volume.as_ref().and_then(Volume::space).is_some_and(is_almost_full) {
+            problems.full.push(
+                "the volume of data_dir is full or almost full; enlarge it, or remove other files from it"
+                    .to_owned(),
+            );
         }
         Some(problems)
     }

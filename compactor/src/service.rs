@@ -60,6 +60,8 @@ pub struct Compactor {
     pub(crate) size: SizeRetention,
     /// That of a local store.
     pub(crate) volume: Option<Volume>,
+    /// That of the WAL, in a single process. A cluster's ingesters report their own.
+    pub(crate) data_volume: Option<Volume>,
     /// For the holds of unflushed rows.
     pub(crate) shards: Option<Arc<dyn ShardClient>>,
 }
@@ -93,6 +95,7 @@ impl Compactor {
             knows_holds: AtomicBool::new(false),
             size: SizeRetention::default(),
             volume: None,
+            data_volume: None,
             shards: None,
         }
     }

@@ -68,6 +68,7 @@ pub fn start(
     let slots = Slots::new(if periodic && leases.is_some() { threads - 1 } else { threads / 2 });
     let mut compactor = Compactor::new(config, process.limits.clone(), store, manifests.clone());
     compactor.shards = Some(shards.clone());
+    compactor.data_volume = leases.is_none().then(|| Volume::new(Path::new(process.config.text("data_dir"))));
     configure_retention(&mut compactor, process, periodic);
     let (compactor, feed) =
         (Arc::new(compactor.with_team(Team(leases), slots)), ChangeFeed::new(shards.clone(), &manifests));

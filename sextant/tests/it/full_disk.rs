@@ -108,6 +108,26 @@ fn a_full_disk_refuses_writes_until_a_flush_frees_the_log() {
 
 #[sextant_testkit::needs(privilege = "mount")]
 #[test]
+fn a_full_disk_is_reported_although_the_object_store_has_room() {
+    let folder = tempfile::tempdir().unwrap();
+    let disk = Disk::mount(&folder.path().join("data"), "32m");
+    let sextant = start(folder.path(), &args(Some(&folder.path().join("objects"))));
+    let report = |is_expected: bool| {
+        let problems = sextant.json("/api/v1/overview").to_string();
+        let alerts = sextant.get("/alertmanager/api/v2/alerts").1;
+        let found =
+            [problems.contains("the volume of data_dir is full"), alerts.contains("SextantVolumeFull")];
+        if found == [is_expected; 2] { Ok(()) } else { Err(format!("{problems}\n{alerts}")) }
+    };
+    eventually("no report", || report(false));
+    let filler = disk.fill();
+    eventually("the status and an alert name the volume", || report(true));
+    std::fs::remove_file(filler).unwrap();
+    eventually("the reports end", || report(false));
+}
+
+#[sextant_testkit::needs(privilege = "mount")]
+#[test]
 fn a_full_disk_with_the_object_store_on_it_refuses_until_there_is_space() {
     let folder = tempfile::tempdir().unwrap();
     let disk = Disk::mount(&folder.path().join("data"), "8m");
