@@ -54,7 +54,8 @@ test('only failed traces and spans have the color of failure, and they have no o
   page,
   server,
 }) => {
-  await page.goto(server.at('/ui/traces'));
+  // Other specs store failed traces on this server.
+  await page.goto(server.at('/ui/traces', { query: '{ resource.service.name =~ "harbor|ferry" }' }));
   const links = page.getByRole('table', { name: 'Traces' }).getByRole('link');
   await expect(links.filter({ has: page.locator('.tone-danger .icon') })).toHaveText([/harbor/]);
   await expect(links.locator('.swatch')).toHaveCount(0);
