@@ -72,7 +72,12 @@ groups:
   - {alert: SQL, expr: "SELECT name, count(*) AS value FROM spans GROUP BY name"}
 "#;
     let dir = TempDir::new().unwrap();
-    let backend = Process::backend(&["--ruler.rule-files", &write(&dir, "rules.yml", rules)]);
+    // The spans would start the built-in rules about requests.
+    let backend = Process::backend(&[
+        "--ruler.builtin-rules=off",
+        "--ruler.rule-files",
+        &write(&dir, "rules.yml", rules),
+    ]);
     let api = backend.api();
     let start = (now() * 1e9) as u64;
     let lines = json!({"streams": [{"stream": {"app": "shop"}, "values": [[start.to_string(), "failed"]]}]});
