@@ -90,6 +90,10 @@ fn the_mirror_equals_each_clone_and_keeps_the_times_of_equal_files() {
         git clone -q --depth 1 "file://$PWD" ../second; cd ../second
         .ci/mirror ../cache
         diff -r -x .git . ../cache/checkout
-        find ../cache/checkout -maxdepth 1 -type f ! -newermt @1000 -printf %f"#;
-    assert_eq!(shell(&dir, script).unwrap(), "same");
+        find ../cache/checkout -maxdepth 1 -type f ! -newermt @1000 -printf %f
+        rm ../cache/checkout/changed; touch -d @1000 ../cache/checkout/.git/refs/heads
+        .ci/mirror ../cache
+        diff -r -x .git . ../cache/checkout
+        find ../cache/checkout/.git/refs/heads -maxdepth 0 ! -newermt @1000 -printf ,%f"#;
+    assert_eq!(shell(&dir, script).unwrap(), "same,heads");
 }
