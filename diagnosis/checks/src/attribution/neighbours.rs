@@ -18,7 +18,7 @@ use crate::{
     curve::STEP,
     shift::{CLEAR, Window},
     suspect::Suspect,
-    view::{Pod, Row, View, Workload, amount},
+    view::{Pod, Row, Trouble, View, Workload, amount},
     words::has_any,
 };
 
@@ -129,7 +129,7 @@ fn within(view: &View<'_>, origins: &BTreeSet<&Object>, hops: usize) -> BTreeSet
 }
 
 /// Labels may not say which requests met a neighbour's new pods. But those of a callee may have had too few requests to account for
-/// the failures, and any may work differently from the old ones. Behind a Service whose calls are lost, serving none is such a difference.
+/// the failures, and any may work differently from the old ones. Behind a Service that refuses connections, serving none is such a difference.
 fn with_signs<'a>(
     view: &View<'_>,
     suspect: &Suspect,
@@ -143,11 +143,13 @@ fn with_signs<'a>(
     if candidate.change.object != workload.id {
         return Some(candidate);
     }
-    if loses_calls(suspect)
-        && view.cluster.variants(&workload.id).any(|server| *server == suspect.finding.object)
+    // Without the refusals, pods that show no request may just not be measured.
+    let server = &suspect.finding.object;
+    if view.cluster.variants(&workload.id).any(|id| id == server)
+        && view.calls_to(server).any(|(_, edge)| edge.trouble() == Some(Trouble::Refused))
         && rollout.first_requests(view).is_none()
     {
-        let why = "Its pods joined the Service as calls began to be lost, and show no request of their own";
+        let why = "Its pods joined the Service as refusals began, and show no request of their own";
         return Some(Candidate { support: PLAIN_SIGN, why, ..candidate });
     }
     let divisions =

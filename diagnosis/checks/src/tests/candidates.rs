@@ -245,9 +245,13 @@ fn a_victim_that_grew_earlier_still_loses_its_room_to_another() {
     assert_eq!(crate::diagnose(&scene(1200).0)[0].object.name, "api");
 }
 
-/// Some of the calls from `api` to `db` are refused.
 fn refused(scene: Scene) -> Scene {
-    let scene = scene.traffic().failing_call("api>db", "connection_refused");
+    lost(scene, "connection_refused")
+}
+
+/// Some of the calls from `api` to `db` fail to connect.
+fn lost(scene: Scene, reason: &str) -> Scene {
+    let scene = scene.traffic().failing_call("api>db", reason);
     scene.series(Measure::FailedCalls, "api>db", 0.0, 3.0).series(Measure::FailedRequests, "api", 0.0, 3.0)
 }
 
@@ -264,6 +268,13 @@ fn a_service_that_was_edited_or_replaced_is_blamed_for_lost_calls() {
 fn a_new_workload_that_joins_a_service_and_refuses_its_calls_is_blamed() {
     let scene = |app| refused(with_next(app)).born("Deployment/next", 95).change("Deployment/next", "", 95);
     assert_eq!(["db", "next"].map(|app| listed(&case(scene(app), []))), ["next*|db", "db|n1"]);
+}
+
+#[test]
+fn new_pods_without_requests_are_blamed_only_for_refusals() {
+    let scene = |reason| lost(with_next("db"), reason).release("next", 95).born("Pod/next-1", 93);
+    let found = ["connection_refused", "connection_timeout"].map(|reason| listed(&case(scene(reason), [])));
+    assert_eq!(found, ["next*|db", "db|next|n1"]);
 }
 
 #[test]
