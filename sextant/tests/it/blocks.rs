@@ -34,7 +34,9 @@ fn start(dir: &Path, limits: &str) -> Sextant {
     let limits = format!("--limits-file={}", file.display());
     // The ruler reads blocks of resources at its own times, and a cached block would hide its damage.
     let more = [&*limits, "--compactor.interval=1h", "--generator.interval=100ms", "--querier.cache-bytes=0"];
-    Sextant::start(dir, &[&ARGS[..], &more].concat(), None)
+    // Its own samples would add blocks, at times that depend on the clock.
+    let silent = ["--ingester.usage-interval=0s", "--ruler.builtin-rules=off"];
+    Sextant::start(dir, &[&ARGS[..], &more, &silent].concat(), None)
 }
 
 /// Whether `sextant blocks …` succeeds, and its output.
