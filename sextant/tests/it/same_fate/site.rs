@@ -34,6 +34,8 @@ const FLAGS: [&str; 6] = [
     "--ingester.usage-interval=500ms",
     "--security.reload-interval=200ms",
 ];
+/// A head with expired samples is read once for each selector that the retention rules expand to, which is slow in the dev build.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The binary that this environment variable names, or else the one under test.
 pub fn program(variable: &str) -> PathBuf {
@@ -71,7 +73,8 @@ pub struct Site {
 impl Site {
     /// Writes the files, and starts nothing.
     pub fn new() -> Self {
-        let site = Self { dir: Some(TempDir::new().unwrap()), ..Self::default() };
+        let client = Client::builder().timeout(REQUEST_TIMEOUT).build().unwrap();
+        let site = Self { client, dir: Some(TempDir::new().unwrap()), ..Self::default() };
         fs::create_dir_all(site.path("all/objects")).unwrap();
         for (name, text) in [("admin", ADMIN), ("team", TEAM), ("limits", "{}")] {
             set(&site.path(name), text);
