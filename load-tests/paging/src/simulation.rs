@@ -8,7 +8,7 @@ use sextant_proto::LATE_DATA_ALLOWANCE_MS;
 use sextant_rules::{AlertState, ChangeKind, Environment, GroupEvaluator};
 
 use crate::{
-    App, CLUSTER, Observer, Player, Reading, Request, Rules,
+    App, CLUSTER, Observer, Player, Reading, Request, Rules, Timing, Transport,
     app::{INTERVAL, hash},
     pairs,
     store::{Samples, Store},
@@ -64,6 +64,8 @@ struct Writer<'a> {
     samples: &'a mut Samples,
     ids: &'a mut Vec<Option<(Vec<usize>, Option<usize>)>>,
     requests: &'a mut u64,
+    /// The seconds by which spans are later than usual.
+    span_delay: f64,
 }
 
 impl Page {
@@ -196,7 +198,8 @@ impl Sender {
             }
             self.objects_due += INTERVAL;
         }
-        self.player.advance(until, &mut Writer { samples, ids: &mut self.ids, requests });
+        let span_delay = (self.player.app().timing.delivery - Timing::default().delivery).max(0.0);
+        self.player.advance(until, &mut Writer { samples, ids: &mut self.ids, requests, span_delay });
     }
 }
 
@@ -213,7 +216,9 @@ impl Observer for Writer<'_> {
             let series = reading.series().into_iter().map(|labels| self.samples.id(labels)).collect();
             (series, reading.info().map(|labels| self.samples.id(labels)))
         });
-        let t = ms(reading.time);
+        // A late sample keeps its time, but Sextant counts a late span at the time of its arrival.
+        let is_derived = reading.reporter.transport == Transport::Derived;
+        let t = ms(reading.time + if is_derived { self.span_delay } else { 0.0 });
         for (id, value) in series.iter().zip(reading.values()) {
             self.samples.append(*id, t, value);
         }
