@@ -128,12 +128,16 @@ impl Lease {
         let is_copy = |other: &&Writer| other.replica == replica || own.is_none_or(|own| own.may_copy(other));
         let holders = || self.writers.iter().filter(|writer| writer.is_holder);
         let copied = holders().find(is_copy);
+        let interval_ms =
+            self.writers.iter().filter(is_copy).filter_map(|one| one.progress.interval_ms).min();
+        // The holder may be another site's, which only the replica's next scrape shows. Its first must be kept until then.
+        let awaited = copied.or_else(|| holders().next().filter(|_| interval_ms.is_some()));
         Standing {
             is_holder: own.is_some_and(|own| own.is_holder),
             handed_over_ms: copied.and(self.handed_over_ms),
             resumed_ms: copied.and(self.resumed_ms),
-            interval_ms: self.writers.iter().filter(is_copy).filter_map(|one| one.progress.interval_ms).min(),
-            holder_newest_ms: copied.or_else(|| holders().next()).map(|holder| holder.progress.newest_ms),
+            interval_ms,
+            holder_newest_ms: awaited.map(|holder| holder.progress.newest_ms),
         }
     }
 

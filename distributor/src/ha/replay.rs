@@ -102,7 +102,11 @@ impl Distributor {
                     standings.insert(id.clone(), Standing { handed_over_ms, ..standing });
                     return true;
                 }
-                if may_audit && standing.has_passed(*newest_ms, AUDIT_MARGIN_MS) {
+                // Without an interval, the holder's next scrape may have arrived only in part.
+                if may_audit
+                    && standing.interval_ms.is_some()
+                    && standing.has_passed(*newest_ms, AUDIT_MARGIN_MS)
+                {
                     // Each origin has the same chance, or large ones would hide an exporter's `cluster`.
                     let ticket = (lottery.hash_one(&id.origin), lottery.hash_one((at, id.target)));
                     if ticket > best_ticket {

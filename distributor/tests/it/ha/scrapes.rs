@@ -192,7 +192,10 @@ async fn check(layout: Layout, event: Event, seed: u64, faults: &mut Vec<String>
         let samples = pair.fake.lock().of(&labels.to_string()).samples;
         let stored = Vec::from_iter(samples.iter().map(|sample| (sample.0 - NOW_MS) / 1000));
         let event = if labels.get("site") == Some("eu") { event } else { Event::Nothing };
-        if !is_right(&stored, &scraped, event) || !samples.is_sorted_by_key(|sample| f64::from_bits(sample.1))
+        // Until the sites are told apart, a first scrape is spare, and the other replica may become the holder.
+        let may_change_at_start = layout == Layout::ExportersLabelAndAddress;
+        if !is_right(&stored, &scraped, event, may_change_at_start)
+            || !samples.is_sorted_by_key(|sample| f64::from_bits(sample.1))
         {
             faults.push(format!("{layout:?}, {event:?}, seed {seed}, {labels}: {stored:?} of {scraped:?}"));
         }
@@ -213,7 +216,12 @@ fn reports(pair: &Pair, counter: &str) -> Vec<String> {
 }
 
 /// Whether each interval has one sample. Where the replica changes, the next sample is the one that is nearest to its due time.
-fn is_right(stored: &[i64], [first, second]: &[Vec<i64>; 2], event: Event) -> bool {
+fn is_right(
+    stored: &[i64],
+    [first, second]: &[Vec<i64>; 2],
+    event: Event,
+    may_change_at_start: bool,
+) -> bool {
     let interval = first[1] - first[0];
     let changes_max = match event {
         Event::Nothing => return stored == first || stored == second,
@@ -221,10 +229,11 @@ fn is_right(stored: &[i64], [first, second]: &[Vec<i64>; 2], event: Event) -> bo
         Event::Restart | Event::Outage | Event::CrashWithSlowQueues => 3,
     };
     let changes = Vec::from_iter(stored.windows(2).map(|two| two[1] - two[0]).filter(|gap| *gap != interval));
+    let at_start = may_change_at_start && stored.len() > 1 && stored[1] - stored[0] != interval;
     let end = first.last().max(second.last()).unwrap();
     stored.first().is_some_and(|time| *time < interval)
         && stored.last().is_some_and(|time| time + interval > *end)
-        && changes.len() <= changes_max
+        && changes.len() <= changes_max + usize::from(at_start)
         && changes.iter().all(|gap| (interval..=3 * interval).contains(&(2 * gap)))
 }
 
@@ -254,5 +263,14 @@ async fn every_scrape_is_stored_once() {
             }
         }
     }
+    assert!(faults.is_empty(), "{}", faults.join("\n"));
+}
+
+/// These seeds have targets that are scraped every five minutes, so their interval is unknown for long.
+#[tokio::test(start_paused = true)]
+async fn the_first_scrape_of_a_slow_target_is_neither_lost_nor_reported() {
+    let mut faults = Vec::new();
+    check(Layout::ExportersLabelAndAddress, Event::CrashWithLag, 106, &mut faults).await;
+    check(Layout::Cluster, Event::Restart, 125, &mut faults).await;
     assert!(faults.is_empty(), "{}", faults.join("\n"));
 }
