@@ -112,8 +112,7 @@ class Generator:
 
     def predictable(self, alias: str) -> tuple[str, list[Value]]:
         """Has constant, equal or sorted columns, which a planner may rely on for longer than they stay so."""
-        # PostgreSQL 15 misorders a ROLLUP over one column under two names.
-        text = self.random.choice(["'k'", '«pod¦trim(pod)¦pod»', 'code'])
+        text = self.random.choice(["'k'", 'pod', 'code'])
         number = self.random.choice(['1', 'length(code)', 'rank() OVER (ORDER BY code)'])
         rest = self.random.choice(['', "WHERE pod = 'a'", "WHERE code = '200'", 'ORDER BY 1, 2, 3 LIMIT 30', 'ORDER BY 3, 2, 1 LIMIT 30'])
         columns = [Value(f'{alias}.pod', 'text'), Value(f'{alias}.k', 'text'), Value(f'{alias}.n', 'int')]
@@ -170,7 +169,7 @@ class Generator:
         kinds = self.random.choices([*SCALARS, 'bool'], k=self.random.randrange(3))
         items = list(dict.fromkeys([Value(self.key(scope), 'text'), *self.values(kinds, scope)]))
         form = self.random.choice(['plain', 'group', 'group', 'group', 'total', 'distinct', 'first', 'window', 'set', 'scalar', 'unnest'])
-        prefix = 'DISTINCT ' * (form == 'distinct')
+        prefix, is_rollup = 'DISTINCT ' * (form == 'distinct'), False
         if form == 'group':
             is_rollup = self.chance(0.15) and all(item in scope for item in items)
             keys = ', '.join(item.sql if is_rollup else str(number) for number, item in enumerate(items, 1))
@@ -196,9 +195,13 @@ class Generator:
             other, columns = self.source(0)
             others = [Value(self.key(columns), 'text'), *self.values([item.kind for item in items[1:]], columns)]
             source += f' {self.random.choice(["UNION", "INTERSECT", "EXCEPT"])}{" ALL" * self.chance(0.5)} SELECT {select(others)} {other}'
+        sql = f'SELECT {prefix}{select(items)} {source}'
         is_sorted = form != 'first' and self.chance(0.5 if is_outermost else 0.15)
         if is_sorted:
+            if is_rollup:
+                # PostgreSQL 15 omits a sort key that equalled another before ROLLUP added its NULLs.
+                sql = f'«¦WITH rolled AS MATERIALIZED (¦»{sql}«¦) SELECT * FROM rolled¦»'
             positions = list(range(1, len(items) + 1))[::self.random.choice([1, 1, -1])]
-            source += ' ORDER BY ' + ', '.join(f'{position}{self.expression("direction", [])}' for position in positions)
-            source += self.random.choice(['', '', ' LIMIT 5', ' LIMIT 7 OFFSET 2'])
-        return Query(f'SELECT {prefix}{select(items)} {source}', [item.kind for item in items], is_sorted or form == 'first')
+            sql += ' ORDER BY ' + ', '.join(f'{position}{self.expression("direction", [])}' for position in positions)
+            sql += self.random.choice(['', '', ' LIMIT 5', ' LIMIT 7 OFFSET 2'])
+        return Query(sql, [item.kind for item in items], is_sorted or form == 'first')
