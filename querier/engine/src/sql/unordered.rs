@@ -1,7 +1,7 @@
-//! Hides what DataFusion wrongly derives about the rows of joins and grouping sets, since it would omit sorts and split groups.
+//! Hides what DataFusion wrongly derives about the rows of joins, unions and grouping sets, since it would omit sorts and split groups.
 //!
 //! It believes that a constant stays one where an outer join or `ROLLUP` adds NULLs, and that a join of two sorted inputs is sorted by
-//! the keys of both.
+//! the keys of both. It sorts each input of a union without the keys that are constant or repeated there, and then misses the order.
 
 use std::{fmt, sync::Arc};
 
@@ -27,6 +27,7 @@ use datafusion::{
         joins::{HashJoinExec, NestedLoopJoinExec},
         projection::ProjectionExec,
         statistics::ChildStats,
+        union::UnionExec,
     },
 };
 
@@ -58,6 +59,7 @@ fn is_misjudged(node: &dyn ExecutionPlan) -> bool {
     let hashed = node.downcast_ref().map(HashJoinExec::join_type);
     let join = hashed.or(node.downcast_ref().map(NestedLoopJoinExec::join_type));
     join.is_some_and(|kind| kind.is_outer() || *kind == JoinType::Inner)
+        || node.is::<UnionExec>()
         || node.downcast_ref::<AggregateExec>().is_some_and(|groups| groups.group_expr().has_grouping_set())
         || node
             .downcast_ref::<FilterExec>()
