@@ -15,6 +15,7 @@ QUOTIENTS = [
     'SELECT n / 8, count(*) FROM logs LEFT JOIN ({rows}) a USING (pod) GROUP BY ROLLUP (n)',
 ]
 ARRAYS = '(VALUES (ARRAY[2, NULL]), (ARRAY[1, 3]), (ARRAY[NULL::int8]), (ARRAY[]::int8[]), (NULL)) a(a), (VALUES (1), (2), (3), (NULL)) x(x)'
+BRANCHES = ["pod, 'x'", "'x', pod", 'pod, pod AS same', 'pod, upper(pod)']
 # Clocks change in Berlin at 01:00 UTC.
 HOURS = "GENERATE_SERIES(timestamptz '2026-10-24 21:45:01.5+00', '2026-10-25 03:00+00', '1 hour') g(t)"
 
@@ -26,6 +27,14 @@ STATEMENTS = [sql + NOT_DUCKDB for sql in (
     "SELECT time + '10', time + '1.5'::interval, time - timestamptz '2026-01-01' > '10' FROM events",
     'SELECT sum(n) / 4, sum(n::int8) / 4 FROM generate_series(1, 5) g(n)',
     'SELECT sum(r) / 7, max(coalesce(r, 0) / 7), max((r + r) / 7) FROM (SELECT rank() OVER (ORDER BY pod) AS r FROM spans) a',
+    # Unsigned integers and the lengths of labels have types of their own.
+    *(f'SELECT avg({number}), avg(avg({number})) OVER () FROM (SELECT sample_count AS n FROM metrics UNION ALL SELECT sum(sample_count) FROM metrics) a'
+      for number in ('coalesce(n, 0)', 'nullif(n, 2)', 'greatest(n, 2)', 'CASE WHEN n < 2 THEN 0 ELSE n END')),
+    *(f'SELECT code FROM metrics WHERE {number} = ANY (ARRAY[length(code), {other}])'
+      for number in ('3', '3::numeric', 'length(pod)', 'sample_count') for other in ('2', 'nullif(sample_count, 2)')),
+    # The keys of a sort are constant or equal in one branch of a union.
+    *(f'SELECT a, b, rank() OVER (ORDER BY a DESC, b) FROM (SELECT {one} FROM logs UNION ALL SELECT {other} FROM spans) u(a, b)'
+      for one in BRANCHES for other in BRANCHES),
     *(f'SELECT x, x {op} ANY (a), x {op} ALL (a), x {op} ANY (ARRAY[2, NULL]) FROM {ARRAYS}' for op in CONSTANTS['compare']),
     f'SELECT x FROM {ARRAYS} WHERE NOT x = ANY (a)',
     "SELECT name, name ILIKE ANY (SELECT pod FROM profiles), name LIKE ANY (ARRAY[pod, 'o%']), pod LIKE ANY ('{}') FROM spans",

@@ -194,9 +194,11 @@ fn function(call: &mut ScalarFunction, schema: &DFSchema, config: &SessionConfig
         // DataFusion coerces no argument of these to a decimal.
         ("array_has" | "array_position", [array, value, ..])
             if let DataType::List(item) = type_of(array, schema)
-                && let Some(common) = binary_numeric_coercion(item.data_type(), &type_of(value, schema))
+                && let Some(common) =
+                    binary_numeric_coercion(&plain(item.data_type().clone()), &type_of(value, schema))
                 && common.is_decimal() =>
         {
+            *array = cast(take(array), DataType::new_list(common.clone(), true));
             *value = cast(take(value), common);
         }
         // The length of a label is a dictionary of numbers.
@@ -293,9 +295,13 @@ pub(crate) fn text_of(expr: &Expr) -> Option<&str> {
 
 /// The type without dictionary encoding, or `Null` if it is not known yet.
 fn type_of(expr: &Expr, schema: &DFSchema) -> DataType {
-    match expr.get_type(schema) {
-        Ok(DataType::Dictionary(_, values)) => *values,
-        other => other.unwrap_or(DataType::Null),
+    expr.get_type(schema).map_or(DataType::Null, plain)
+}
+
+fn plain(data_type: DataType) -> DataType {
+    match data_type {
+        DataType::Dictionary(_, values) => *values,
+        other => other,
     }
 }
 

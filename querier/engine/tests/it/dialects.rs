@@ -28,6 +28,16 @@ const DIFFERENCES: &[(&str, &str, &str)] = &[
     ("SELECT 'abc' SIMILAR TO 'b', regexp_replace('a', 'a', '$0$$')", "true,a$", "false,$0$$"),
     ("SELECT -m AS m FROM t ORDER BY m + 0", "-3;-2;-1", "-1;-2;-3"),
     ("SELECT rank() OVER (ORDER BY n) / 2 FROM busy", "0.5000", "0"),
+    (
+        "SELECT avg(coalesce(r, 0)) FROM (SELECT rank() OVER (ORDER BY m / 3) r FROM t) q",
+        "1.6666",
+        "1.6666666666666667",
+    ),
+    (
+        "SELECT DISTINCT median(nullif(r, 3)) OVER () FROM (SELECT rank() OVER (ORDER BY m) r FROM t) q",
+        "1",
+        "1.5",
+    ),
     ("SELECT max(j->0) FROM (VALUES ('[9]'), ('[10]')) v(j)", "9", "10"),
     ("SELECT s, s / 2, max(s) OVER () / 4 FROM (SELECT sum(n) s FROM busy)", "3,1,0", "3,1.5,0.75"),
     ("SELECT round(count(*)) / 2 FROM t", "1", "1.5"),

@@ -378,6 +378,14 @@ fn json_and_labels_have_numbers() {
             ),
             ("SELECT max(abs(length(code))) FROM logs", "7"),
             (
+                "SELECT count(*) FROM logs WHERE 7::numeric = ANY (ARRAY[length(code), 1]) OR array_position(ARRAY[length(code)], 2::numeric) = 1",
+                "1",
+            ),
+            (
+                "SELECT r FROM (SELECT code, row_number() OVER (ORDER BY code) r FROM logs) x WHERE 3 = ANY (ARRAY[length(code), r]) ORDER BY 1",
+                "1;2;3",
+            ),
+            (
                 "SELECT rank() OVER (ORDER BY md5(CASE WHEN labels['code'] > 300 THEN 'a' ELSE 'b' END)) FROM logs ORDER BY 1",
                 "1;2;2;2",
             ),

@@ -1,7 +1,7 @@
 //! Keeps the fraction when a sum of `bigint`s or a field of a time is divided. In PostgreSQL, both are `numeric`.
 //!
 //! Here they stay integers, which is their released type. One pass follows them up the plan, makes their quotients floats, and
-//! updates the schemas above those.
+//! updates the schemas above those. It also makes floats of averages, where DataFusion would cut the fraction of a decimal.
 
 mod numbers;
 
@@ -33,6 +33,7 @@ const CHECKED_DIVISIONS_MAX: usize = 32;
 pub fn keep_fractions(plan: LogicalPlan, config: &SessionConfig) -> Result<LogicalPlan> {
     let find_division = |expr: &Expr| match expr {
         Expr::BinaryExpr(BinaryExpr { op: Operator::Divide, .. }) => Ok(TreeNodeRecursion::Stop),
+        _ if is_average(expr) => Ok(TreeNodeRecursion::Stop),
         _ => Ok(TreeNodeRecursion::Continue),
     };
     let search =
@@ -41,6 +42,15 @@ pub fn keep_fractions(plan: LogicalPlan, config: &SessionConfig) -> Result<Logic
         return Ok(plan);
     }
     Ok(follow(plan, &[])?.0)
+}
+
+fn is_average(expr: &Expr) -> bool {
+    let name = match expr {
+        Expr::AggregateFunction(call) => call.func.name(),
+        Expr::WindowFunction(call) => call.fun.name(),
+        _ => return false,
+    };
+    matches!(name, "avg" | "median")
 }
 
 /// The result of a node.
@@ -174,6 +184,9 @@ impl Node<'_> {
         if parts.contains(&Number::Quotient) {
             self.read_quotients(expr, parts)?;
         }
+        if is_average(expr) && matches!(parts.first(), Some(Number::Unsigned | Number::Sum)) {
+            self.average_floats(expr);
+        }
         let number = match expr {
             Expr::Column(column) => self.of_column(column),
             Expr::OuterReferenceColumn(field, column) => {
@@ -220,6 +233,19 @@ impl Node<'_> {
         }
         self.has_new_types = true;
         Ok(quotient)
+    }
+
+    /// An unsigned integer and a signed one combine to a decimal, as in `coalesce(sample_count, 0)`.
+    fn average_floats(&mut self, average: &mut Expr) {
+        let arguments = match average {
+            Expr::AggregateFunction(call) => &mut call.params.args,
+            Expr::WindowFunction(call) => &mut call.params.args,
+            _ => return,
+        };
+        if let [value] = &mut arguments[..] {
+            *value = cast(take(value), DataType::Float64);
+            self.has_new_types = true;
+        }
     }
 
     /// Adapts an expression that was planned for integers. A `numeric` rounds ties away from zero, unlike a float.
