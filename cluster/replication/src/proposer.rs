@@ -338,7 +338,7 @@ impl<S: StateMachine> Proposer<S> {
             return refuse(waiting, &ProposeError::NotLeader { leader });
         }
         let purpose = if alone { Purpose::Seal } else { Purpose::Proposal };
-        let space = match self.store.reserve(self.group, bytes, purpose) {
+        let space = match self.store.reserve(self.group, bytes, purpose).await {
             Ok(space) => space,
             Err(NoRoom::Disk(reason)) => return refuse(waiting, &ProposeError::DiskFull(reason)),
             Err(NoRoom::Log { bytes, max, pinned_by }) => {

@@ -123,7 +123,7 @@ pub(crate) struct Reservation {
 
 impl Drop for Reservation {
     fn drop(&mut self) {
-        self.shared.reserved.fetch_sub(self.bytes, Ordering::Relaxed);
+        self.shared.reserved.fetch_sub(self.bytes, Ordering::Release);
     }
 }
 
@@ -278,8 +278,9 @@ impl Wal {
         self.shared().health.lock().poisoned.clone()
     }
 
-    /// Reserves space for an entry of `bytes`, or reports which limit was hit.
-    pub(crate) fn reserve(
+    /// Reserves space for an entry of `bytes`, or reports which limit was hit. It waits only if all reserved entries together need
+    /// more segments than are allocated.
+    pub(crate) async fn reserve(
         &self,
         group: GroupId,
         bytes: usize,
@@ -296,27 +297,38 @@ impl Wal {
             return Err(NoRoom::Log { bytes, max, pinned_by: self.pinned_by() });
         }
         let bytes = record::record_bytes(bytes) as u64;
-        let reserved = shared.reserved.fetch_add(bytes, Ordering::Relaxed) + bytes;
+        shared.reserved.fetch_add(bytes, Ordering::Relaxed);
         let reservation = Reservation { shared: Arc::clone(shared), bytes };
-        let no_space = shared.health.lock().no_space.as_ref().map(ToString::to_string);
-        if let Some(reason) = no_space {
-            let eighth = u64::from(options.segment_bytes / 8);
-            // Votes, purges and the other records of Raft itself cannot be rejected: one that does not fit stops its group.
-            let for_raft = eighth / 8;
-            let for_essential = essential.map_or(0, |_| eighth);
-            let kept = match purpose {
-                _ if essential == Some(group) => eighth / 4,
-                Purpose::Proposal => for_essential + eighth,
-                Purpose::Replication => for_essential.max(2 * for_raft),
-                Purpose::Seal => for_raft,
-            };
-            if reserved + kept > shared.room.load(Ordering::Relaxed) {
-                shared.health.lock().refused = true;
-                shared.submit(Op::Retry);
-                return Err(NoRoom::Disk(reason));
+        let eighth = u64::from(options.segment_bytes / 8);
+        // Votes, purges and the other records of Raft itself cannot be rejected: one that does not fit stops its group.
+        let for_raft = eighth / 8;
+        let for_essential = essential.map_or(0, |_| eighth);
+        let kept = match purpose {
+            _ if essential == Some(group) => eighth / 4,
+            Purpose::Proposal => for_essential + eighth,
+            Purpose::Replication => for_essential.max(2 * for_raft),
+            Purpose::Seal => for_raft,
+        };
+        loop {
+            // The writer publishes what an entry has taken before its reservation ends, so the room is read last.
+            let needed = shared.reserved.load(Ordering::Acquire) + kept;
+            if needed <= shared.room.load(Ordering::Relaxed) {
+                return Ok(reservation);
             }
+            let no_space = shared.health.lock().no_space.clone();
+            let cause = match no_space {
+                Some(cause) => cause,
+                None => match self.wait(|done| Op::Allocate { room: needed, done }).await {
+                    Ok(()) => continue,
+                    Err(StoreError::DiskFull { source, .. }) => source,
+                    // The append will report it.
+                    Err(_) => return Ok(reservation),
+                },
+            };
+            shared.health.lock().refused = true;
+            shared.submit(Op::Retry);
+            return Err(NoRoom::Disk(cause.to_string()));
         }
-        Ok(reservation)
     }
 
     /// Appends entries; `done` is called when they are durable.

@@ -51,11 +51,14 @@ impl<S: StateMachine> Group<S> {
         let purpose = if may_seal { Purpose::Seal } else { Purpose::Replication };
         let records = request.entries.iter().map(|entry| EntryRecord::new(self.inner.log.id, entry));
         let bytes = records.map(|record| record_bytes(record.body_bytes())).sum();
-        let reserved = match self.inner.store.reserve(self.inner.log.id, bytes, purpose) {
-            Ok(reserved) => Some(reserved),
-            Err(_) if request.entries.is_empty() => None,
-            Err(NoRoom::Disk(reason)) => return Err(refused(format!("no disk space: {reason}"))),
-            Err(NoRoom::Log { .. }) => return Err(refused("the WAL is full")),
+        // A heartbeat must neither wait for space nor be rejected.
+        let reserved = match request.entries.is_empty() {
+            true => None,
+            false => match self.inner.store.reserve(self.inner.log.id, bytes, purpose).await {
+                Ok(reserved) => Some(reserved),
+                Err(NoRoom::Disk(reason)) => return Err(refused(format!("no disk space: {reason}"))),
+                Err(NoRoom::Log { .. }) => return Err(refused("the WAL is full")),
+            },
         };
         let reply = self.inner.raft.append_entries(request).await.map_err(refused);
         drop(reserved);

@@ -68,6 +68,11 @@ pub(crate) enum Op {
     Sync {
         done: Done,
     },
+    /// Allocates spare segments until records of `room` bytes fit into them.
+    Allocate {
+        room: u64,
+        done: Done,
+    },
     /// Retries allocating disk space.
     Retry,
     /// Syncs, writes a `Close` record, and stops the thread.
@@ -84,6 +89,7 @@ impl Op {
             | Self::Truncate { done, .. }
             | Self::Purge { done, .. }
             | Self::Sync { done }
+            | Self::Allocate { done, .. }
             | Self::Close { done } => done.complete(Err(error)),
             Self::Retry => {}
         }
@@ -186,7 +192,7 @@ pub(crate) struct Shared {
     pub(crate) counters: Counters,
     pub(crate) health: Mutex<Health>,
     pub(crate) sync_times: Mutex<SyncTimes>,
-    /// Free bytes in the current segment and the spares.
+    /// The bytes of records that surely fit into the current segment or the spares.
     pub(crate) room: AtomicU64,
     /// Bytes of `room` reserved for entries that are passing through Raft.
     pub(crate) reserved: AtomicU64,

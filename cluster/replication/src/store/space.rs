@@ -1,10 +1,9 @@
 //! Spare segments: released files kept for reuse, and preallocated ones.
 //!
-//! Constraint: while there is disk space, a spare is allocated *before* it is needed. A full disk is therefore detected
-//! while proposals can still be rejected, not during an append that Raft cannot undo.
+//! Constraint: an entry is passed to Raft only once its space is allocated. A full disk is therefore detected while the
+//! entry can still be rejected, not during an append that Raft cannot undo. One spare is kept ready, so that entries rarely wait.
 
 use std::{
-    io,
     path::PathBuf,
     sync::{Arc, atomic::Ordering},
     time::Duration,
@@ -40,7 +39,7 @@ impl Space {
     fn free_path(&mut self, shared: &Shared) -> PathBuf {
         loop {
             let path = files::spare_path(&shared.options.dir, self.next_name);
-            self.next_name = (self.next_name + 1) % 1024;
+            self.next_name = (self.next_name + 1) % (1024 + self.spares.len() as u64);
             if !self.spares.iter().any(|s| s.path == path) {
                 return path;
             }
@@ -48,45 +47,61 @@ impl Space {
     }
 
     pub(crate) fn take(&mut self, shared: &Shared) -> Result<Spare, StoreError> {
-        self.failed_at = None;
-        self.replenish(shared);
-        self.spares.pop().ok_or_else(|| {
-            let source = shared.health.lock().no_space.clone();
-            let source = source.unwrap_or_else(|| Arc::new(io::ErrorKind::StorageFull.into()));
-            StoreError::DiskFull { dir: shared.options.dir.clone(), source }
-        })
+        self.spares.pop().map_or_else(|| self.allocate(shared), Ok)
     }
 
-    /// Allocates a spare if there is none, and records whether that succeeded.
+    /// Allocates a spare if there is none.
     pub(crate) fn replenish(&mut self, shared: &Shared) {
-        if !self.spares.is_empty() || self.failed_at.is_some_and(|at| at.elapsed() < RETRY_PAUSE) {
-            return;
+        if self.spares.is_empty() && self.failed_at.is_none_or(|at| at.elapsed() >= RETRY_PAUSE) {
+            let spare = self.allocate(shared);
+            self.spares.extend(spare);
         }
+    }
+
+    /// Allocates spares until records of `room` bytes fit into them.
+    pub(crate) fn provide(&mut self, shared: &Shared, room: u64) -> Result<(), StoreError> {
+        while self.room() < room {
+            let spare = self.allocate(shared)?;
+            self.spares.push(spare);
+        }
+        Ok(())
+    }
+
+    /// If there is no other spare, this also records whether the disk is full.
+    fn allocate(&mut self, shared: &Shared) -> Result<Spare, StoreError> {
         let path = self.free_path(shared);
         let bytes = shared.options.segment_bytes;
         let file =
             shared.hook("log.allocate").and_then(|()| shared.options.disk.allocate(&path, bytes.into()));
         let mut health = shared.health.lock();
-        match file {
+        match file.map_err(Arc::new) {
             Ok(file) => {
                 if health.found_space() {
                     tracing::info!(dir = %shared.options.dir.display(), "the WAL has disk space again");
                 }
                 count(&shared.counters.allocated, 1);
                 self.failed_at = None;
-                self.spares.push(Spare { path, file, bytes });
+                Ok(Spare { path, file, bytes })
             }
-            Err(e) => {
-                if health.no_space.is_none() {
+            Err(source) => {
+                if self.spares.is_empty() && health.no_space.replace(Arc::clone(&source)).is_none() {
                     tracing::error!(
-                        dir = %shared.options.dir.display(), error = %e,
+                        dir = %shared.options.dir.display(), error = %source,
                         "no disk space for the next WAL segment; writes will be rejected once the current one is full"
                     );
                 }
-                health.no_space = Some(Arc::new(e));
                 self.failed_at = Some(Instant::now());
+                Err(StoreError::DiskFull { dir: shared.options.dir.clone(), source })
             }
         }
+    }
+
+    /// The bytes of records that surely fit into the spares. A record may take half a segment and cannot span two, so only the
+    /// spare that is used last counts in full.
+    fn room(&self) -> u64 {
+        let mut sizes =
+            self.spares.iter().map(|s| u64::from(s.bytes).saturating_sub(SEGMENT_HEAD_BYTES as u64));
+        sizes.next().unwrap_or(0) + sizes.sum::<u64>() / 2
     }
 
     pub(crate) fn promote(
@@ -126,15 +141,13 @@ impl Space {
         }
     }
 
-    /// Publishes the free space: `room` bytes in the current segment, plus the spares.
+    /// Publishes the free space. The `room` in the current segment is not added to that of the spares, because a large record skips it.
     pub(crate) fn publish(&self, shared: &Shared, room: u64, segments: u64) {
-        let spare_bytes: u64 =
-            self.spares.iter().map(|s| u64::from(s.bytes).saturating_sub(SEGMENT_HEAD_BYTES as u64)).sum();
-        if spare_bytes > 0 {
+        if !self.spares.is_empty() {
             // A recycled segment also clears the out-of-space state.
             shared.health.lock().found_space();
         }
-        shared.room.store(room + spare_bytes, Ordering::Relaxed);
+        shared.room.store(room.max(self.room()), Ordering::Relaxed);
         shared.segments.store(segments, Ordering::Relaxed);
         shared.spares.store(self.spares.len() as u64, Ordering::Relaxed);
     }

@@ -214,6 +214,7 @@ impl Writer {
                 self.chunk.must_sync = true;
                 (Ok(()), done)
             }
+            Op::Allocate { room, done } => (self.space.provide(&self.shared, room), done),
             Op::Retry | Op::Close { .. } => return,
         };
         match result {

@@ -156,6 +156,64 @@ async fn small_entries_and_elections_on_a_full_disk_leave_a_follower_alive() {
     }
 }
 
+/// The WAL has a spare segment, so it has not yet noticed that the disk is full.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_burst_that_exceeds_the_spare_segment_leaves_a_follower_alive() {
+    // With 2/5 of a segment each, five entries need three segments.
+    for (count, fifths) in [(5, 2), (11, 1), (40, 2)] {
+        let (dir, full) = (tempfile::tempdir().unwrap(), Arc::new(AtomicBool::new(false)));
+        let with_fault = StoreOptions { fault_hook: failing("log.allocate", &full), ..options(dir.path()) };
+        let bytes = with_fault.segment_bytes as usize / 5 * fifths;
+        let store = Wal::open(with_fault).unwrap();
+        let joining = GroupOptions { bootstrap: Bootstrap::Join, ..GroupOptions::default() };
+        let follower = Group::<Recorder>::open(&store, GROUP, NODE, Arc::default(), joining).await.unwrap();
+        let entry = |n| Entry {
+            log_id: LogId::new(CommittedLeaderId::new(1, NodeId(2)), n),
+            payload: EntryPayload::Normal(Batch(vec![numbered(n, bytes)].into())),
+        };
+        let append = || {
+            follower.handle(Request::Append(AppendRequest {
+                vote: Vote::new_committed(1, NodeId(2)),
+                prev_log_id: None,
+                entries: (0..count).map(entry).collect(),
+                leader_commit: None,
+            }))
+        };
+        sextant_testkit::until_async("a spare segment", || store.stats().spare_segments > 0).await;
+        full.store(true, Ordering::SeqCst);
+        let refusal = append().await.unwrap_err();
+        full.store(false, Ordering::SeqCst);
+        assert!(refusal.to_string().contains("no disk space: "), "{count}: {refusal}");
+        assert_eq!(append().await, Ok(Reply::Append(AppendReply::Success)), "{count}");
+        close(store, follower).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_burst_that_exceeds_the_spare_segment_leaves_the_leaders_alive() {
+    let (dir, full) = (tempfile::tempdir().unwrap(), Arc::new(AtomicBool::new(false)));
+    let with_fault = StoreOptions { fault_hook: failing("log.allocate", &full), ..options(dir.path()) };
+    let bytes = with_fault.segment_bytes as usize / 5 * 2;
+    let store = Wal::open(with_fault).unwrap();
+    let groups = futures::future::join_all((1..=16).map(|id| open_group(&store, GroupId(id)))).await;
+    let burst =
+        |n| futures::future::join_all(groups.iter().map(move |group| group.propose(numbered(n, bytes))));
+    full.store(true, Ordering::SeqCst);
+    let refusals = Vec::from_iter(burst(0).await.into_iter().filter_map(Result::err));
+    assert!(!refusals.is_empty());
+    assert!(refusals.iter().all(|error| matches!(error, ProposeError::DiskFull(_))), "{refusals:?}");
+    full.store(false, Ordering::SeqCst);
+    // The WAL looks for space after a write.
+    for attempt in 1.. {
+        let Some(error) = burst(attempt).await.into_iter().find_map(Result::err) else { break };
+        assert!(matches!(error, ProposeError::DiskFull(_)) && attempt < 99, "{error}");
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+    for group in groups {
+        group.shutdown().await;
+    }
+}
+
 /// Fills the disk, checks that the WAL is readable and the group alive, then frees space and continues.
 async fn fill_up(store: &Wal, group: &Group<Recorder>, full: &Arc<AtomicBool>) {
     group.propose(numbered(0, 1000)).await.unwrap();
