@@ -43,6 +43,8 @@ const PAST_INTERVAL_MS: i64 = 4 * DAY_MS;
 const PASSES: Duration = Duration::from_secs(10);
 /// Longer than the repeats of a firing alert take.
 const QUIET: Duration = Duration::from_secs(5);
+/// A process trusts a jump of all clocks after a minute, and records its time every 30 seconds.
+const JUMP_RECORDED: Duration = Duration::from_secs(95);
 
 struct Accidents<'a> {
     args: &'a Args,
@@ -101,12 +103,19 @@ impl Accidents<'_> {
         }
         self.ensure_rows(&[])?;
         self.witness.probe()?;
-        let mut loads = Vec::new();
+        let (mut loads, mut recorded_at) = (Vec::new(), Instant::now());
         for (round, cases) in rounds.iter().enumerate() {
             for case in cases {
                 if round == 0 || self.past.began.elapsed() < self.args.duration {
                     self.during = case.to_string();
+                    // Only that record tells a lone process whether its own clock or the bucket's is wrong.
+                    if self.starts_alone(case) && self.has_bucket() {
+                        std::thread::sleep(recorded_at.saturating_duration_since(Instant::now()));
+                    }
                     loads.extend(self.one_case(case)?);
+                    if matches!(case, Case::Week(_)) {
+                        recorded_at = Instant::now() + JUMP_RECORDED;
+                    }
                 }
             }
         }
@@ -117,13 +126,16 @@ impl Accidents<'_> {
         self.ensure_rows(&loads)
     }
 
+    /// Whether a single process starts with a wrong clock.
+    fn starts_alone(&self, case: &Case) -> bool {
+        matches!(case, Case::Clock(step) if step.course == clock::Course::Restarted) && self.is_single()
+    }
+
     fn one_case(&self, case: &Case) -> Result<Vec<Run>> {
         self.note("begins");
         let began = Instant::now();
         // A lone process that starts with another time cannot tell that from having been off.
-        let seems_a_pause = matches!(case, Case::Clock(step) if step.course == clock::Course::Restarted)
-            && self.is_single()
-            && !self.has_bucket();
+        let seems_a_pause = self.starts_alone(case) && !self.has_bucket();
         let loads = match case {
             Case::Clock(step) if seems_a_pause => self.start_alone_with_wrong_clock(step)?,
             Case::Clock(step) => vec![self.under_load(|_| self.step_clock(step))?],
