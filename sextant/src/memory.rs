@@ -19,6 +19,8 @@ pub const STACK_BYTES: usize = 8 << 20;
 const QUERY_STACKS_BYTES: usize = 64 << 20;
 const BLOCKING_THREADS_PER_WORKER: usize = 3;
 const BLOCKING_THREADS_MAX: usize = 512;
+/// Under overload, the allocator keeps about this share of a resource limit mapped but unused.
+const UNUSED_MAPPED_PERCENT: usize = 25;
 const LIMIT_MIN: u64 = 64 << 20;
 /// For systems that report no limit.
 const LIMIT_FALLBACK: u64 = 4 << 30;
@@ -30,7 +32,7 @@ static LIMIT: OnceLock<usize> = OnceLock::new();
 pub struct Budget {
     role: Role,
     limit: usize,
-    /// The limit without thread stacks, if those count in full.
+    /// The limit without thread stacks and unused mappings, if those count in full.
     heap: usize,
     /// Worker threads of each runtime, if there is no room for one per core.
     pub workers: Option<usize>,
@@ -68,10 +70,11 @@ impl Budget {
         let per_worker = (1 + BLOCKING_THREADS_PER_WORKER) * STACK_BYTES
             + if role.queries() || role.rules() { QUERY_STACKS_BYTES } else { 0 };
         let workers = (mapped / 5 / per_worker).clamp(1, cores);
+        let without_stacks = mapped - (workers * per_worker).min(mapped / 2);
         Self {
             role,
             limit,
-            heap: limit.min(mapped - (workers * per_worker).min(mapped / 2)),
+            heap: limit.min(without_stacks / 100 * (100 - UNUSED_MAPPED_PERCENT)),
             workers: (workers < cores).then_some(workers),
             blocking_threads: workers * BLOCKING_THREADS_PER_WORKER,
         }
@@ -123,15 +126,29 @@ pub fn collect_metrics(metrics: &mut Metrics) {
 mod tests {
     use super::*;
 
+    const ROLES: [Role; 6] =
+        [Role::All, Role::Distributor, Role::Ingester, Role::Querier, Role::Compactor, Role::Ruler];
+
+    fn pools_mib(role: Role, mapped: Option<usize>, cores: usize) -> usize {
+        let budget = Budget::new(role, 1 << 30, mapped, cores);
+        MemoryUse::ALL.iter().map(|&usage| budget.capacity(usage)).sum::<usize>() >> 20
+    }
+
     #[test]
     fn pools_leave_headroom() {
-        for role in
-            [Role::All, Role::Distributor, Role::Ingester, Role::Querier, Role::Compactor, Role::Ruler]
-        {
-            for (mapped, cores) in [(None, 2), (Some(1 << 30), 2), (Some(1 << 30), 128)] {
-                let budget = Budget::new(role, 1 << 30, mapped, cores);
-                let pools: usize = MemoryUse::ALL.iter().map(|&usage| budget.capacity(usage)).sum();
-                assert!(pools >= 1 << 29 && pools + (100 << 20) <= budget.heap, "{budget:?}: {pools}");
+        for role in ROLES {
+            let pools = pools_mib(role, None, 2);
+            assert!((512..=924).contains(&pools), "{role:?}: {pools}");
+        }
+    }
+
+    /// In the overload test, about a third of the limit is mapped but not resident.
+    #[test]
+    fn pools_leave_a_third_of_a_resource_limit() {
+        for role in ROLES {
+            for cores in [2, 128] {
+                let pools = pools_mib(role, Some(1 << 30), cores);
+                assert!((400..=682).contains(&pools), "{role:?} on {cores} cores: {pools}");
             }
         }
     }
