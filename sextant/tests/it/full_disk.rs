@@ -252,6 +252,11 @@ fn retention_by_size_keeps_the_newest_rows_and_the_current_state() {
                 (204, _) => Ok(()),
                 (_, reason) => Err(reason),
             });
+            // The WAL takes its room from the blocks, and the test could fill the volume in the two seconds until a checkpoint.
+            eventually("the WAL shrinks", || match metric(&sextant, "sextant_ingester_wal_bytes") {
+                bytes if bytes <= f64::from(4 << 20) => Ok(()),
+                bytes => Err(bytes.to_string()),
+            });
         }
     }
     let kept = quiet_spans(&sextant);
