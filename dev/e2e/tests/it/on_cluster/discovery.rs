@@ -95,7 +95,8 @@ fn start_server(program: &str, args: &[&str]) -> sextant_testkit::Process {
 fn each_component_is_scraped_once_and_check_explains_refusals() {
     let backend = Process::backend(&[]);
     let agent = agent(&backend, &["--agent.node-name", NODE]);
-    let query = r#"max_over_time(up{job=~"kube.+|apiserver|etcd|coredns|node-exporter", job!~"kubernetes-.*"}[10m]) == 1"#;
+    // The job `kube-dns` comes from the monitor that the test below installs for the whole cluster.
+    let query = r#"max_over_time(up{job=~"kube.+|apiserver|etcd|coredns|node-exporter", job!~"kubernetes-.*|kube-dns"}[10m]) == 1"#;
     let expected = [
         "apiserver 10.244.0.1:6443",
         "coredns 10.244.0.1:9153 node-1",
