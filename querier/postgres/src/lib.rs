@@ -15,6 +15,7 @@ mod failure;
 mod functions;
 mod gate;
 mod params;
+mod result_types;
 mod rewrite;
 mod run;
 mod settings;

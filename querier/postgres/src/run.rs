@@ -26,7 +26,7 @@ use sextant_querier_engine::{
 use super::{
     catalog::Catalog,
     error::PgError,
-    failure, functions, params,
+    failure, functions, params, result_types,
     rewrite::{self, parameters::Parameters},
     settings::Settings,
     types,
@@ -144,11 +144,10 @@ impl Scope {
         let attempt = attempt.unwrap_or_default();
         let plan = self.querier.plan_statement(&self.tenants, &shape, config, attempt, &plan_in).await?;
         let names = rewritten.names.into_iter().chain(std::iter::repeat(None));
-        let schema = plan.schema();
-        let columns = schema.fields().iter().zip(names);
-        let columns = columns
-            .map(|(field, name)| (name.unwrap_or_else(|| field.name().clone()), types::of_field(field)));
-        Ok((plan, columns.collect()))
+        let names = plan.plan.schema().fields().iter().zip(names);
+        let names = names.map(|(field, name)| name.unwrap_or_else(|| field.name().clone()));
+        let columns = names.zip(result_types::of(&plan.plan)).collect();
+        Ok((plan, columns))
     }
 
     async fn register(&self, context: &SessionContext, reads_catalog: bool) -> Result<()> {

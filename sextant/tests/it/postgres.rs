@@ -409,6 +409,31 @@ fn promql_joins_and_windows_in_sql() {
 }
 
 #[test]
+fn a_cast_changes_the_type_of_a_catalog_column() {
+    let dir = tempfile::tempdir().unwrap();
+    let sextant = filled(dir.path());
+    runtime().block_on(async {
+        let client = connect(&sextant, "").await.unwrap();
+        let select = "select attgenerated a, attgenerated::text b, attrelid::oid c, attrelid::text d, attrelid::int8 e, attname::name f, \
+            attname::text g from pg_attribute where attname = 'pod'";
+        for sql in [
+            select.to_owned(),
+            format!("select * from ({select}) t order by f limit 1"),
+            format!("{select} union {select}"),
+            format!("with t as ({select}) select t.* from t join pg_class on c = oid group by a, b, c, d, e, f, g"),
+        ] {
+            let row = client.query(&sql, &[]).await.unwrap().remove(0);
+            let types = Vec::from_iter(row.columns().iter().map(|column| column.type_().name()));
+            assert_eq!(types, ["char", "text", "oid", "text", "int8", "name", "text"], "{sql}");
+            assert_eq!(row.get::<_, &str>("b"), "", "{sql}");
+            assert_eq!(row.get::<_, &str>("d"), row.get::<_, u32>("c").to_string(), "{sql}");
+        }
+        let coerced = "select relname, unnest(a) from (select relname, null a from pg_class union all select relname, array[1] from pg_class) t";
+        assert!(!client.query(coerced, &[]).await.unwrap().is_empty());
+    });
+}
+
+#[test]
 fn the_extended_protocol_describes_and_suspends() {
     let dir = tempfile::tempdir().unwrap();
     let sextant = filled(dir.path());

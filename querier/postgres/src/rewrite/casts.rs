@@ -17,7 +17,7 @@ impl Rewriter {
             let (value, data_type) = (Box::new(Expr::Value(typed.value.clone())), typed.data_type.clone());
             *expr = Expr::Cast { kind: CastKind::Cast, expr: value, data_type, array: false, format: None };
         }
-        let Expr::Cast { expr: value, data_type, .. } = expr else { return Ok(()) };
+        let Expr::Cast { kind, expr: value, data_type, .. } = expr else { return Ok(()) };
         let name = data_type.to_string().to_lowercase();
         if let Some(replacement) = catalog_cast(value, name.trim_start_matches("pg_catalog."))? {
             *expr = replacement;
@@ -40,6 +40,13 @@ impl Rewriter {
         }
         if let Expr::Cast { data_type: known, .. } = template(&format!("CAST(NULL AS {target})"), [])? {
             *data_type = known;
+        }
+        // The planner lacks these types. With this kind of cast, a column keeps its declared one; see `result_types`.
+        if self.reads_catalog
+            && [Type::OID, Type::NAME, Type::CHAR].contains(&ty)
+            && matches!(**value, Expr::Identifier(_) | Expr::CompoundIdentifier(_))
+        {
+            *kind = CastKind::TryCast;
         }
         let is_char = ty == Type::BPCHAR && name.starts_with("char");
         if is_char || (ty == Type::VARCHAR && modifier.is_some()) {
