@@ -213,7 +213,7 @@ impl Flusher {
 
     /// Checkpoints a shard that has no recent rows, to release the WAL that it pins. Such a shard is never sealed, and
     /// even one entry, such as the end of its last flush, pins all later segments of every shard.
-    async fn checkpoint_idle(&self, shard: &Shard) -> Result<(), FlushError> {
+    pub(crate) async fn checkpoint_idle(&self, shard: &Shard) -> Result<(), FlushError> {
         if self.pinned_wal_bytes(shard).is_none() {
             return Ok(());
         }

@@ -293,6 +293,16 @@ impl Ingester {
         futures::future::join_all(flushes).await.into_iter().collect()
     }
 
+    /// Checkpoints the shards that pin the WAL although all their rows are in blocks, without waiting for their tasks to do so.
+    #[compile_once]
+    pub async fn checkpoint_idle_shards(&self) -> Result<(), FlushError> {
+        for shard in self.flusher.shards.all() {
+            let _exclusive = shard.flushing.write().await;
+            self.flusher.checkpoint_idle(&shard).await?;
+        }
+        Ok(())
+    }
+
     /// Stops the flush tasks and closes the WAL. Other Raft groups that share the WAL must be shut down first.
     /// Unflushed rows are replayed at the next start.
     #[compile_once]

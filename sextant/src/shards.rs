@@ -138,6 +138,13 @@ impl Shards {
         }
     }
 
+    /// Checkpoints whatever still pins the WAL of a single process after a flush.
+    pub(crate) async fn release_wal(&self) -> Result<()> {
+        let Self::Here(ingester, alerting) = self else { return Ok(()) };
+        ingester.checkpoint_idle_shards().await.map_err(|e| anyhow!("flush: {e}"))?;
+        alerting.checkpoint_if_due().await.map_err(|e| anyhow!("checkpoint of the alerting state: {e}"))
+    }
+
     /// Human-readable reasons why writes or reads are currently impossible.
     pub fn obstacles(&self) -> Vec<String> {
         let mut all = match self {

@@ -109,6 +109,14 @@ pub struct StoreStats {
     pub no_space: Option<String>,
 }
 
+impl StoreStats {
+    /// The group that should checkpoint now. Two segments are normal, unless the disk has no room for a third.
+    pub fn checkpoint_due(&self) -> Option<GroupId> {
+        let segments_max = if self.no_space.is_some() { 1 } else { 2 };
+        self.pinned_by.filter(|_| self.segments > segments_max)
+    }
+}
+
 /// Where an entry is read from.
 enum Source {
     Memory(Entry),

@@ -182,18 +182,26 @@ impl AlertingReplica {
         let _ = self.group.subscribe().wait_for(Option::is_some).await;
         loop {
             tokio::time::sleep(CHECK_INTERVAL).await;
-            let Some(group) = self.group().filter(Group::is_running) else { continue };
-            match self.checkpoint(&group).await {
-                // The leader's checkpoint was installed in the meantime.
-                Ok(()) | Err(CheckpointError::Backwards { .. }) => {}
-                Err(error) => tracing::warn!(%error, "failed to checkpoint the alerting state"),
+            if let Err(error) = self.checkpoint_if_due().await {
+                tracing::warn!(%error, "failed to checkpoint the alerting state");
             }
         }
     }
 
+    /// Writes a checkpoint if the replica pins the WAL, or has many entries to replay.
+    #[compile_once]
+    pub async fn checkpoint_if_due(&self) -> Result<(), CheckpointError> {
+        let Some(group) = self.group().filter(Group::is_running) else { return Ok(()) };
+        match self.checkpoint(&group).await {
+            // A later checkpoint was written or installed in the meantime.
+            Err(CheckpointError::Backwards { .. }) => Ok(()),
+            made => made,
+        }
+    }
+
     async fn checkpoint(&self, group: &Group<AlertingMachine>) -> Result<(), CheckpointError> {
-        let (machine, stats) = (group.state_machine(), self.wal.stats());
-        let is_pinning = stats.segments > 2 && stats.pinned_by == Some(ALERTING_GROUP);
+        let machine = group.state_machine();
+        let is_pinning = self.wal.stats().checkpoint_due() == Some(ALERTING_GROUP);
         let (index, state) = {
             let mut applied = machine.applied.lock();
             let index = group.last_applied();

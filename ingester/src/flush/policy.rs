@@ -97,8 +97,8 @@ impl Flusher {
     /// The size of the WAL, if a checkpoint of this shard would let it shrink.
     pub(super) fn pinned_wal_bytes(&self, shard: &Shard) -> Option<u64> {
         let stats = self.log.stats();
-        let least = (2 * u64::from(self.config.log_segment_bytes)).min(self.config.log_bytes_max / 2);
-        (stats.pinned_by == Some(shard.group.id()) && stats.log_bytes > least).then_some(stats.log_bytes)
+        let is_due = stats.checkpoint_due().is_some() || stats.log_bytes > self.config.log_bytes_max / 2;
+        (is_due && stats.pinned_by == Some(shard.group.id())).then_some(stats.log_bytes)
     }
 
     /// Whether the shard pins half of the WAL's limit, or half of the disk space that the WAL could have.

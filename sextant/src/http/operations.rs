@@ -108,13 +108,18 @@ async fn flush_making_room(s: &Overview, tenants: &Tenants) -> anyhow::Result<()
         s.compactor.apply_size_limit().await;
     }
     s.compactor.make_room(&tenants.0).await?;
+    let flush = || async {
+        s.shards.flush().await?;
+        // These checkpoints may fit only while the reserve is lent.
+        if s.compactor.is_short_of_room() { s.shards.release_wal().await } else { Ok(()) }
+    };
     for _ in 0..PLAIN_ATTEMPTS {
-        match s.shards.flush().await {
+        match flush().await {
             Err(_) if s.compactor.is_short_of_room() => s.compactor.make_room(&tenants.0).await?,
             done => return done,
         }
     }
-    s.compactor.squeeze(&tenants.0, s.shards.flush()).await
+    s.compactor.squeeze(&tenants.0, flush()).await
 }
 
 async fn flush(

@@ -178,6 +178,16 @@ fn write_spans(sextant: &Sextant, n: i64) -> Result<(), String> {
     (status == 200).then_some(()).ok_or(reason)
 }
 
+/// The alerting state shares the WAL, so this entry pins the current segment.
+fn write_alerting_state(sextant: &Sextant) {
+    let silence = json!({"matchers": [{"name": "a", "value": "b", "isRegex": false}], "createdBy": "test", "comment": "test",
+        "startsAt": "2020-01-01T00:00:00Z", "endsAt": "2099-01-01T00:00:00Z"});
+    let (status, reason) = sextant
+        .post("/alertmanager/api/v2/silences", "application/json", silence.to_string().into())
+        .unwrap();
+    assert_eq!(status, 200, "{reason}");
+}
+
 fn quiet_spans(sextant: &Sextant) -> Vec<i64> {
     let rows =
         sextant.sql("SELECT trace_state::bigint AS n FROM spans WHERE service_name = 'quiet' ORDER BY n");
@@ -190,20 +200,23 @@ fn a_volume_without_a_free_byte_recovers_after_a_restart_with_a_shorter_retentio
     let by_selector = "table_retention_rows: {spans: [{selector: '{service_name=`noisy`}', period: 1d}]}";
     let by_age = "table_retention: {spans: 1d}";
     let cases = [
-        (by_age, true, true),
-        (by_selector, true, true),
-        (by_age, false, true),
-        (by_age, true, false),
-        (by_selector, true, false),
+        (by_age, true, true, 1),
+        (by_selector, true, true, 1),
+        (by_age, false, true, 1),
+        (by_age, true, false, 1),
+        (by_selector, true, false, 1),
+        (by_age, true, false, 8),
     ];
-    for (limits, has_reserve, mut can_flush) in cases {
+    for (limits, has_reserve, mut can_flush, shards) in cases {
         let folder = tempfile::tempdir().unwrap();
         let (disk, file) = (Disk::mount(&folder.path().join("data"), "16m"), folder.path().join("limits"));
         set(&file, "{}");
-        let args = [args(None), vec![format!("--limits-file={}", file.display())]].concat();
+        let own = vec![format!("--limits-file={}", file.display()), format!("--ingester.shards={shards}")];
+        let args = [args(None), own].concat();
         let (mut sextant, mut written) = (start(folder.path(), &args), 0);
         let mut ledger = Ledger::new(None, "kept", 40);
         ledger.write_all(&sextant, 3);
+        write_alerting_state(&sextant);
         if !can_flush {
             // All rows stay in the WAL, so no block can be deleted.
             disk.fill();
@@ -227,6 +240,23 @@ fn a_volume_without_a_free_byte_recovers_after_a_restart_with_a_shorter_retentio
             assert_eq!(quiet_spans(&sextant), Vec::from_iter(0..=written));
         }
     }
+}
+
+#[sextant_testkit::needs(privilege = "mount")]
+#[test]
+fn two_segments_of_the_wal_take_turns_if_no_third_fits() {
+    let folder = tempfile::tempdir().unwrap();
+    let disk = Disk::mount(&folder.path().join("data"), "16m");
+    let sextant = start(folder.path(), &args(Some(&folder.path().join("objects"))));
+    write_alerting_state(&sextant);
+    // Half a segment stays free, for checkpoints.
+    let filler = std::fs::File::options().write(true).open(disk.fill()).unwrap();
+    filler.set_len(filler.metadata().unwrap().len() - (512 << 10)).unwrap();
+    let writes = 0..20;
+    for n in writes.clone() {
+        eventually("writes go on", || write_spans(&sextant, n));
+    }
+    assert_eq!(quiet_spans(&sextant), Vec::from_iter(writes));
 }
 
 #[sextant_testkit::needs(privilege = "mount")]

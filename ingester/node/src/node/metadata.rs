@@ -43,9 +43,7 @@ impl IngesterNode {
     /// Checkpoints the metadata if it pins the WAL. It rarely changes, and its few entries since the last checkpoint
     /// pin all later segments of every shard.
     pub(super) async fn shorten_log(&self, metadata: &MetadataGroup) {
-        let stats = self.ingester.wal().stats();
-        if stats.segments > 2
-            && stats.pinned_by == Some(METADATA_GROUP)
+        if self.ingester.wal().stats().checkpoint_due() == Some(METADATA_GROUP)
             && let Err(error) = metadata.checkpoint().await
         {
             tracing::warn!(%error, "failed to checkpoint the metadata, which pins the WAL");

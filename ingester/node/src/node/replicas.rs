@@ -90,13 +90,10 @@ impl IngesterNode {
 
     /// A closed replica never checkpoints again, so its entries would pin the WAL until that is full.
     pub(super) async fn discard_pinning_replica(&self, state: &State) {
-        let stats = self.ingester.wal().stats();
-        let is_due =
-            |group: &GroupId| stats.segments > 2 && *group != METADATA_GROUP && !self.is_open(*group);
+        let due = self.ingester.wal().stats().checkpoint_due();
+        let closed = due.filter(|group| *group != METADATA_GROUP && !self.is_open(*group));
         // An older release would vote without the entries.
-        let Some(group) =
-            stats.pinned_by.filter(is_due).filter(|_| format::active(state) >= FormatVersion::V4)
-        else {
+        let Some(group) = closed.filter(|_| format::active(state) >= FormatVersion::V4) else {
             return;
         };
         // While it stays closed, no leader can come to rely on it.
