@@ -105,9 +105,11 @@ impl MetadataGroup {
         let Some((index, app)) = self.group.state_machine().checkpoint() else { return Ok(()) };
         match self.group.checkpoint(index, app).await {
             // The leader's checkpoint was installed in the meantime.
-            Err(CheckpointError::Backwards { .. }) => Ok(()),
-            result => result,
+            Ok(()) | Err(CheckpointError::Backwards { .. }) => {}
+            Err(error) => return Err(error),
         }
+        self.group.state_machine().set_checkpointed(index);
+        Ok(())
     }
 
     /// Writes a checkpoint whenever the count or size of new commands reaches its threshold, until the group stops.

@@ -76,11 +76,10 @@ impl MetadataMachine {
     /// The serialized state and its index. `None` if nothing is new, or if this member has stopped applying commands.
     pub(crate) fn checkpoint(&self) -> Option<(u64, Bytes)> {
         let (state, index) = {
-            let mut inner = self.inner.lock();
+            let inner = self.inner.lock();
             if inner.payloads == 0 || inner.stopped_at.is_some() {
                 return None;
             }
-            (inner.payloads, inner.bytes) = (0, 0);
             (inner.state.clone(), inner.index)
         };
         match serde_json::to_vec(&Written { format: FORMAT, state: &state }) {
@@ -89,6 +88,14 @@ impl MetadataMachine {
                 tracing::error!(%error, "cannot serialize the metadata checkpoint");
                 None
             }
+        }
+    }
+
+    /// Records that the checkpoint at `index` is durable. If a payload has arrived since, another one stays due.
+    pub(crate) fn set_checkpointed(&self, index: u64) {
+        let mut inner = self.inner.lock();
+        if inner.index <= index {
+            (inner.payloads, inner.bytes) = (0, 0);
         }
     }
 }

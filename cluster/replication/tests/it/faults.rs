@@ -11,8 +11,9 @@ use std::{
 
 use openraft::{CommittedLeaderId, Entry, EntryPayload, LogId, Vote};
 use sextant_replication::{
-    AppendReply, AppendRequest, Batch, Bootstrap, CheckpointError, Group, GroupId, GroupOptions,
+    AppendReply, AppendRequest, Batch, Bootstrap, CheckpointError, ClusterId, Group, GroupId, GroupOptions,
     Handler as _, NodeId, OpenError, ProposeError, Reply, Request, StoreError, StoreOptions, SyncMode, Wal,
+    metadata::{Command, MetadataGroup, MetadataOptions},
 };
 
 use crate::support::*;
@@ -300,6 +301,23 @@ async fn no_space_at_the_start_is_an_error_of_opening() {
     let store = Wal::open(with_fault).unwrap();
     let group = open_group(&store, GROUP).await;
     close(store, group).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_failed_checkpoint_of_the_metadata_stays_due() {
+    let (dir, armed) = (tempfile::tempdir().unwrap(), Arc::new(AtomicBool::new(true)));
+    let fault_hook = failing("checkpoint.before_rename", &armed);
+    let store =
+        Wal::open(StoreOptions { fault_hook, segment_bytes: 8 << 20, ..options(dir.path()) }).unwrap();
+    let metadata = MetadataGroup::open(&store, NODE, MetadataOptions::default()).await.unwrap();
+    metadata.propose(&Command::Init { cluster: ClusterId(9), shards: 1, replication: 1 }).await.unwrap();
+    assert!(matches!(metadata.checkpoint().await, Err(CheckpointError::Io { .. })));
+    armed.store(false, Ordering::SeqCst);
+    metadata.checkpoint().await.unwrap();
+    assert_eq!(metadata.group().metrics().checkpoint, Some(metadata.group().last_applied()));
+    assert_eq!(metadata.group().state_machine().since_checkpoint(), (0, 0));
+    metadata.group().shutdown().await;
+    store.close().unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
