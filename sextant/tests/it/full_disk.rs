@@ -209,7 +209,9 @@ fn a_volume_without_a_free_byte_recovers_after_a_restart_with_a_shorter_retentio
     ];
     for (limits, has_reserve, mut can_flush, shards) in cases {
         let folder = tempfile::tempdir().unwrap();
-        let (disk, file) = (Disk::mount(&folder.path().join("data"), "16m"), folder.path().join("limits"));
+        // A flush may use 1/32 of the volume. That must hold the blocks of all shards, but not a segment of the WAL.
+        let size = if shards == 1 { "16m" } else { "24m" };
+        let (disk, file) = (Disk::mount(&folder.path().join("data"), size), folder.path().join("limits"));
         set(&file, "{}");
         let own = vec![format!("--limits-file={}", file.display()), format!("--ingester.shards={shards}")];
         let args = [args(None), own].concat();
@@ -233,7 +235,11 @@ fn a_volume_without_a_free_byte_recovers_after_a_restart_with_a_shorter_retentio
         disk.fill();
         set(&file, &format!("defaults: {{{limits}}}"));
         let sextant = start(folder.path(), &args);
-        sextant.flush(true);
+        let (status, reason) =
+            sextant.post("/api/v1/admin/flush?compact=true", "text/plain", Vec::new()).unwrap();
+        // After the flush, the merge of the shards' blocks may find no room.
+        let is_unmerged = shards > 1 && reason.contains("compaction: ") && reason.contains("No space left");
+        assert!(status == 204 || is_unmerged, "{reason}");
         eventually("writes go on", || write_spans(&sextant, written));
         ledger.check(&sextant, limits);
         if limits == by_selector {
