@@ -16,7 +16,7 @@ use foyer::{
 };
 use scopeguard::ScopeGuard;
 
-use crate::{BlockId, Result, StorageError};
+use crate::{BlockId, Result, StorageError, Volume};
 
 /// Number of cache files, and the bounds on their size. Eviction drops the whole oldest file.
 const FILES: usize = 64;
@@ -64,6 +64,7 @@ pub struct DiskCache {
     cache: HybridCache<ChunkKey, Bytes>,
     buffer_bytes: usize,
     index_bytes: usize,
+    volume: Volume,
     _lock: ScopeGuard<File, fn(File)>,
 }
 
@@ -116,7 +117,8 @@ impl DiskCache {
             .build()
             .await
             .map_err(|e| bad(e.to_string()))?;
-        Ok(Self { cache, buffer_bytes, index_bytes: bytes / DISK_BYTES_PER_INDEX_BYTE, _lock: lock })
+        let index_bytes = bytes / DISK_BYTES_PER_INDEX_BYTE;
+        Ok(Self { cache, buffer_bytes, index_bytes, volume: Volume::new(dir), _lock: lock })
     }
 
     /// Memory used by the buffers and the index when full, in bytes.
@@ -142,11 +144,16 @@ impl DiskCache {
         self.cache.storage().may_contains(&key)
     }
 
-    /// Caches a chunk, unless the disk is too far behind on writes.
+    /// Caches a chunk, unless the disk is too far behind on writes, or nearly full.
     pub fn put(&self, key: ChunkKey, bytes: Bytes) {
-        if bytes.len() < self.buffer_bytes {
+        if bytes.len() < self.buffer_bytes && self.has_room() {
             self.cache.storage_writer(key).insert(bytes);
         }
+    }
+
+    /// Whether all buffers would fit on the volume. A failed write can end foyer's writer for good.
+    fn has_room(&self) -> bool {
+        self.volume.space().is_none_or(|space| space.free_bytes >= (BUFFERS * self.buffer_bytes) as u64)
     }
 
     /// Removes a corrupt chunk.
@@ -165,5 +172,37 @@ impl DiskCache {
         if let Err(error) = self.cache.close().await {
             tracing::warn!(%error, "disk cache did not shut down cleanly; some chunks will be fetched from the object store again");
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{process::Command, time::Duration};
+
+    use super::*;
+
+    #[sextant_testkit::needs(privilege = "mount")]
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn chunks_are_cached_again_after_the_volume_was_full() {
+        let dir = tempfile::tempdir().unwrap();
+        let mounted =
+            Command::new("mount").args(["-t", "tmpfs", "-o", "size=1m", "tmpfs"]).arg(dir.path()).status();
+        assert!(mounted.unwrap().success());
+        let _unmount =
+            scopeguard::guard((), |()| _ = Command::new("umount").arg("-l").arg(dir.path()).status());
+        let (cache, block) = (DiskCache::open(dir.path(), 16 << 20).await.unwrap(), BlockId::generate());
+        let (key, bytes) = (|chunk| ChunkKey { block, object: 0, chunk }, Bytes::from(vec![7; 64 << 10]));
+        for chunk in 1..=1000 {
+            cache.put(key(chunk), bytes.clone());
+            if chunk % 50 == 0 {
+                tokio::time::sleep(Duration::from_millis(20)).await;
+            }
+        }
+        let grown = Command::new("mount").args(["-o", "remount,size=256m"]).arg(dir.path()).status();
+        assert!(grown.unwrap().success());
+        cache.put(key(0), bytes.clone());
+        cache.close().await;
+        drop(cache);
+        assert_eq!(DiskCache::open(dir.path(), 16 << 20).await.unwrap().get(key(0)).await, Some(bytes));
     }
 }
