@@ -2,7 +2,6 @@
 
 use futures::TryStreamExt;
 use object_store::{Error, ObjectMeta, ObjectStore, ObjectStoreExt, PutMode, path::Path};
-use sextant_model::clock::now_ms;
 use ulid::Ulid;
 
 use super::errors::{describe, is_rejection};
@@ -32,12 +31,21 @@ pub(crate) async fn probe(store: &dyn ObjectStore) -> Result<()> {
             return Err(unusable(reason));
         }
     }
-    for object in listed.iter().filter(|o| o.last_modified.timestamp_millis() < now_ms() - ABANDONED_MS) {
-        if object.location.filename().is_some_and(|name| Ulid::from_string(name).is_ok()) {
-            delete(store, &object.location).await?;
-        }
+    for object in abandoned(&listed, &path) {
+        delete(store, object).await?;
     }
     Ok(())
+}
+
+/// The time of our own probe stands for now. A clock that is ahead of the store's would delete the probes of other starting processes.
+fn abandoned<'a>(listed: &'a [ObjectMeta], own: &Path) -> Vec<&'a Path> {
+    let Some(own) = listed.iter().find(|object| object.location == *own) else { return Vec::new() };
+    listed
+        .iter()
+        .filter(|object| (own.last_modified - object.last_modified).num_milliseconds() > ABANDONED_MS)
+        .map(|object| &object.location)
+        .filter(|path| path.filename().is_some_and(|name| Ulid::from_string(name).is_ok()))
+        .collect()
 }
 
 /// Returns all probe objects.
@@ -95,4 +103,25 @@ fn unusable(reason: &str) -> StorageError {
     StorageError::Invalid(format!(
         "the object store cannot be used: {reason} (see docs/operate/object-storage.md)"
     ))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::{Duration, UNIX_EPOCH};
+
+    use super::*;
+
+    #[test]
+    fn probes_age_by_the_clock_of_the_store() {
+        let object = |name: String, hours: u64| ObjectMeta {
+            location: Path::from(DIRECTORY).join(name),
+            last_modified: (UNIX_EPOCH + Duration::from_secs(hours * 3600)).into(),
+            size: 0,
+            e_tag: None,
+            version: None,
+        };
+        let [own, concurrent, old] = [30, 29, 1].map(|hours| object(Ulid::new().to_string(), hours));
+        let listed = [own.clone(), concurrent, old.clone(), object("ruler".to_owned(), 1)];
+        assert_eq!(abandoned(&listed, &own.location), [&old.location]);
+    }
 }
