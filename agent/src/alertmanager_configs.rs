@@ -28,7 +28,7 @@ use sextant_agent_source::{
 };
 use sextant_config::{Key, Kind};
 use sextant_kubernetes::{Verdict, text};
-use sextant_proto::metrics::Metrics;
+use sextant_runtime::metrics::Metrics;
 use tokio::{
     sync::watch,
     time::{sleep, timeout},

@@ -9,7 +9,8 @@ use sextant_compatibility::Compatibility;
 use sextant_compile_once::compile_once;
 use sextant_config::Config;
 use sextant_model::TenantId;
-use sextant_proto::{WriteSink, metrics::Metrics};
+use sextant_proto::WriteSink;
+use sextant_runtime::metrics::Metrics;
 
 use crate::{
     Agent, AgentConfig,

@@ -17,7 +17,7 @@ use sextant_config::{
     cli::{Given, join_booleans, with_common_settings, with_settings},
     logging, sockets, yaml,
 };
-use sextant_proto::with_causes;
+use sextant_model::with_causes;
 use tokio::{
     signal::unix::{SignalKind, signal},
     sync::watch,

@@ -44,7 +44,7 @@ use anyhow::Result;
 use async_trait::async_trait;
 use sextant_agent_source::{Cluster, Context, Finding, Permission, Source, Stop, stopped};
 use sextant_kubernetes::api_group;
-use sextant_proto::metrics::Metrics;
+use sextant_runtime::metrics::Metrics;
 
 use self::{components::Components, monitors::Monitors, settings::Settings};
 pub(crate) use self::{

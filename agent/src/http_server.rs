@@ -22,7 +22,7 @@ use hyper_util::{
 use serde_json::{Value, json};
 use sextant_agent_source::Stop;
 use sextant_config::{Config, Listen, sockets::listen_tcp};
-use sextant_proto::metrics::{Format, append_text};
+use sextant_runtime::metrics::{Format, append_text};
 use tokio::{net::TcpListener, task::JoinHandle};
 
 use crate::{TargetStates, runtime::Runtime};

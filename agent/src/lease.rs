@@ -26,7 +26,7 @@ use kube::{
 use parking_lot::Mutex;
 use sextant_agent_source::{Cluster, Context, Finding};
 use sextant_config::Config;
-use sextant_proto::with_causes;
+use sextant_model::with_causes;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::{cluster_jobs::UnusableJobs, host::host_name, plan::Plan};

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-use sextant_proto::metrics::{Metrics, append_text};
+use sextant_runtime::metrics::{Metrics, append_text};
 
 use crate::verdicts::Verdicts;
 

@@ -10,10 +10,8 @@ use std::{
 use sextant_agent_buffer::Buffer;
 use sextant_agent_source::Context;
 use sextant_model::{Labels, LabelsBuilder, METRIC_NAME, TenantId, clock, stale_nan};
-use sextant_proto::{
-    WriteRequest,
-    metrics::{Metrics, append_text},
-};
+use sextant_proto::WriteRequest;
+use sextant_runtime::metrics::{Metrics, append_text};
 use tokio::time::{MissedTickBehavior, interval};
 
 use crate::{

@@ -18,7 +18,7 @@ use anyhow::Result;
 use async_trait::async_trait;
 use sextant_agent_source::{Context, Finding, Permission, Scope, Source, SourceSpec, Stop, stopped};
 use sextant_config::{Key, Kind, above_zero};
-use sextant_proto::metrics::Metrics;
+use sextant_runtime::metrics::Metrics;
 
 use self::scraper::{Counts, Scraper};
 

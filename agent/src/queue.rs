@@ -10,8 +10,8 @@ use std::{
 };
 
 use sextant_agent_buffer::{SampleBatch, SampleSink};
-use sextant_model::{Backoff, TenantId};
-use sextant_proto::{ErrorClass, WriteError, WriteSink, WriteSummary};
+use sextant_model::{Backoff, ErrorClass, TenantId};
+use sextant_proto::{WriteError, WriteSink, WriteSummary};
 use tokio::{sync::Notify, time::Instant};
 
 use crate::metrics::{AgentMetrics, add, set};

@@ -10,7 +10,7 @@ use sextant_agent_buffer::{Backend, Buffer, Transport};
 use sextant_agent_source::{Context, Scope, Source, SourceSpec, Stop, stopped};
 use sextant_config::Config;
 use sextant_model::{clock, duration::parse_prometheus};
-use sextant_proto::metrics::Metrics;
+use sextant_runtime::metrics::Metrics;
 use tokio::{sync::watch, task::JoinSet, time::timeout};
 
 use crate::{

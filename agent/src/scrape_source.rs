@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use sextant_agent_buffer::SampleSink;
 use sextant_agent_source::{Context, Finding, Scope, Source, SourceSpec, Stop};
 use sextant_config::{Config, Key, Kind, above_zero};
-use sextant_proto::metrics::Metrics;
+use sextant_runtime::metrics::Metrics;
 
 use crate::{
     Agent, AgentConfig, AgentMetrics,

@@ -6,7 +6,7 @@ use std::{
     io,
 };
 
-use sextant_proto::metrics::Metrics;
+use sextant_runtime::metrics::Metrics;
 use tokio_rustls::rustls;
 
 use crate::scrape::{Target, TargetState};

@@ -14,8 +14,8 @@ use std::{
 use object_store::{Error, ObjectStore, ObjectStoreExt, path::Path};
 use serde::de::DeserializeOwned;
 use sextant_compatibility::{Behaviour, Compatibility, Level};
+use sextant_limits::Limits;
 use sextant_model::{TenantId, clock};
-use sextant_proto::Limits;
 use sextant_storage::{Result, StorageError, paths};
 use sextant_tables::Signal;
 

@@ -9,8 +9,9 @@ use std::{
     time::{Duration, Instant},
 };
 
+use sextant_limits::LimitDuration;
 use sextant_model::TenantId;
-use sextant_proto::{LimitDuration, ShardId};
+use sextant_proto::ShardId;
 use sextant_tables::Signal;
 
 use self::search::{Search, SearchError};

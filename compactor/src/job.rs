@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use sextant_model::TenantId;
-use sextant_proto::memory::{MemoryPool, MemoryUse, pool};
+use sextant_runtime::memory::{MemoryPool, MemoryUse, pool};
 use sextant_storage::{
     BlockId, Compaction, CompactionJob, CompactionOptions, JobKind, Manifest, Result, RollupJob,
     StorageError, apply_job, apply_rollup_job,
@@ -150,7 +150,8 @@ pub(crate) mod tests {
         throttle::{ThrottleConfig, ThrottledStore},
     };
     use opentelemetry_proto::tonic::trace::v1::{ResourceSpans, ScopeSpans, Span};
-    use sextant_proto::{Limits, LimitsHandle, ShardId, TenantLimits};
+    use sextant_limits::{Limits, LimitsHandle, TenantLimits};
+    use sextant_proto::ShardId;
     use sextant_storage::{
         BlockFiles, LogRange, METRICS, ManifestOptions, Manifests, upload_block, write_table_block,
     };

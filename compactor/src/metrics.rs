@@ -2,7 +2,7 @@
 
 use std::sync::atomic::AtomicU64;
 
-use sextant_proto::metrics::{Metrics, append_text};
+use sextant_runtime::metrics::{Metrics, append_text};
 use sextant_storage::VolumeSpace;
 
 use crate::{holds::Hold, size::SizeRetention};

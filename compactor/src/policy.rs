@@ -1,8 +1,8 @@
 //! How long a tenant's rows of one signal are kept: as one version of the limits states it, and as several together allow.
 
 use serde::{Deserialize, Serialize};
+use sextant_limits::{LimitDuration, Limits, RetentionRules, TenantLimits};
 use sextant_model::{MatchOp, Matcher, TenantId, duration::format_duration};
-use sextant_proto::{LimitDuration, Limits, RetentionRules, TenantLimits};
 use sextant_storage::RollupRetention;
 use sextant_tables::Signal;
 

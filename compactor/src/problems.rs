@@ -24,7 +24,6 @@ const SECONDS_MAX: i64 = 253_402_300_799;
 
 /// Each field has a sentence for each problem.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct RetentionProblems {
     /// Rows that only the grace period still keeps.
     pub held: Vec<String>,

@@ -7,8 +7,9 @@ mod series;
 
 use std::sync::Arc;
 
+use sextant_limits::RetentionRules;
 use sextant_model::Matcher;
-use sextant_proto::{RetentionRules, ShardClient};
+use sextant_proto::ShardClient;
 use sextant_server::{Process, body::bound_queries};
 use sextant_storage::Manifests;
 use sextant_tables::Signal;

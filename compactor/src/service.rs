@@ -6,8 +6,10 @@ use std::{
     time::{Duration, Instant},
 };
 
+use sextant_limits::{Limits, LimitsHandle};
 use sextant_model::{TenantId, clock::earliest_ms};
-use sextant_proto::{Limits, LimitsHandle, ShardClient, metrics::Metrics};
+use sextant_proto::ShardClient;
+use sextant_runtime::metrics::Metrics;
 use sextant_storage::{
     ChangeFeed, Compaction, CompactionOptions, Manifests, ObjectStore, Result, Volume, plan, plan_deletions,
 };

@@ -1,7 +1,7 @@
 //! Records how much of each signal a diagnosis saw, so that "no findings" is never mistaken for "could not check".
 
 use serde::Serialize;
-use sextant_proto::ErrorClass;
+use sextant_model::ErrorClass;
 use tokio::time::{Instant, timeout_at};
 
 use crate::{QueryError, Result};

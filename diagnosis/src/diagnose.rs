@@ -6,7 +6,7 @@ use futures::{FutureExt, StreamExt, TryStreamExt, stream};
 use sextant_changes::sort_fairly;
 use sextant_checks::FINDINGS_MAX;
 use sextant_compile_once::compile_once;
-use sextant_proto::ErrorClass;
+use sextant_model::ErrorClass;
 use tokio::time::Instant;
 
 use crate::{
@@ -31,7 +31,6 @@ const NAME_BYTES_MAX: usize = 512;
 
 /// What to diagnose. An empty name stands for all.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Request {
     /// Unix nanoseconds.
     pub at: i64,

@@ -14,7 +14,8 @@ use sextant_changes::params::{rfc3339, subject, time};
 use sextant_checks::{Case, Harm, SymptomQuery, check_names};
 use sextant_compatibility::{Behaviour, Compatibility};
 use sextant_model::{Gaps, TenantId};
-use sextant_server::{BadParameter, Lazy, Mount, Params, ResponseWriter, Tenants, params::now_ns, routes};
+use sextant_security::routes::{self, Mount};
+use sextant_server::{BadParameter, Lazy, Params, ResponseWriter, Tenants, params::now_ns};
 
 use crate::{
     Diagnosis, ReaderOf, Request, Result, SignalReader, diagnose,

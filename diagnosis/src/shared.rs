@@ -3,8 +3,7 @@
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
-use sextant_model::TenantId;
-use sextant_proto::ErrorClass;
+use sextant_model::{ErrorClass, TenantId};
 use sextant_server::params::now_ns;
 use tokio::time::{Instant, timeout_at};
 

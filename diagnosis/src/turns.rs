@@ -17,7 +17,6 @@ pub struct Turns(Arc<Mutex<State>>);
 
 /// Who wants a slot.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Claim {
     tenant: Option<TenantId>,
     team: Option<Arc<str>>,

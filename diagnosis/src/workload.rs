@@ -36,7 +36,8 @@ use sextant_changes::{
     params::{subject, time},
 };
 use sextant_model::{Gaps, TenantId, place::Part, quote::quote};
-use sextant_server::{BadParameter, Mount, Params, ResponseWriter, Tenants, params::now_ns, routes};
+use sextant_security::routes::{self, Mount};
+use sextant_server::{BadParameter, Params, ResponseWriter, Tenants, params::now_ns};
 
 pub(crate) use self::health::is_critical;
 pub use self::signature::fuzz_error_signature;

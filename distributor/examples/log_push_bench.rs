@@ -10,8 +10,8 @@ use std::{sync::LazyLock, time::Instant};
 use bytes::Bytes;
 use http::HeaderMap;
 use sextant_distributor::{Distributor, DistributorConfig};
+use sextant_limits::{Limits, LimitsHandle, TenantLimits};
 use sextant_model::TenantId;
-use sextant_proto::{Limits, LimitsHandle, TenantLimits};
 
 #[allow(dead_code)]
 #[path = "../tests/it/fake.rs"]

@@ -10,10 +10,10 @@ use std::{sync::LazyLock, time::Instant};
 use bytes::Bytes;
 use prost::Message;
 use sextant_distributor::{Distributor, DistributorConfig, RemoteWriteHeaders, stages::Stages};
+use sextant_limits::LimitsHandle;
 use sextant_model::TenantId;
-use sextant_proto::{
-    LimitsHandle,
-    remote_write::{Label, RequestV2, SampleV1, SampleV2, TimeSeriesV1, TimeSeriesV2, WriteRequestV1},
+use sextant_proto::remote_write::{
+    Label, RequestV2, SampleV1, SampleV2, TimeSeriesV1, TimeSeriesV2, WriteRequestV1,
 };
 
 #[allow(dead_code)]

@@ -7,8 +7,9 @@ use std::ops::Range;
 use bytes::Bytes;
 use foldhash::fast::RandomState;
 use hashbrown::HashMap;
-use sextant_model::TenantId;
-use sextant_proto::{BatchHeader, DeltaValue, DeltaView, ErrorClass, TenantLimits, WriteRequest};
+use sextant_limits::TenantLimits;
+use sextant_model::{ErrorClass, TenantId};
+use sextant_proto::{BatchHeader, DeltaValue, DeltaView, WriteRequest};
 use xxhash_rust::xxh3::Xxh3;
 
 use crate::{

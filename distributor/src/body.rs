@@ -4,7 +4,8 @@ use std::{cell::Cell, io::Read};
 
 use bytes::Bytes;
 use http::{HeaderMap, header::AsHeaderName};
-use sextant_proto::{ErrorClass, WriteError};
+use sextant_model::ErrorClass;
+use sextant_proto::WriteError;
 use zstd::zstd_safe::DCtx;
 
 use crate::{

@@ -3,8 +3,8 @@
 //! All label validation happens here. As in Prometheus, labels with an empty value are dropped and pairs are sorted. A
 //! missing metric name and empty or duplicate label names are rejected. The replica label of an HA pair is removed.
 
+use sextant_limits::TenantLimits;
 use sextant_model::METRIC_NAME;
-use sextant_proto::TenantLimits;
 use xxhash_rust::xxh3::{Xxh3, xxh3_64};
 
 use crate::{

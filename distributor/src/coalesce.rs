@@ -20,8 +20,9 @@ use std::{
 
 use futures::{FutureExt as _, StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
 use parking_lot::Mutex;
-use sextant_model::TenantId;
-use sextant_proto::{ErrorClass, WriteError, metrics::Metrics};
+use sextant_model::{ErrorClass, TenantId};
+use sextant_proto::WriteError;
+use sextant_runtime::metrics::Metrics;
 use tokio::{
     runtime::Handle,
     sync::oneshot,

@@ -1,10 +1,9 @@
 //! Converts already decoded requests (from the agent and OTLP) to rows and computes their write id.
 
 use async_trait::async_trait;
-use sextant_model::TenantId;
+use sextant_model::{ErrorClass, TenantId};
 use sextant_proto::{
-    ErrorClass, SERIES_DELTA, SeriesWrite, Temporality, WriteError, WriteFence, WriteRequest, WriteSink,
-    WriteSummary,
+    SERIES_DELTA, SeriesWrite, Temporality, WriteError, WriteFence, WriteRequest, WriteSink, WriteSummary,
 };
 use xxhash_rust::xxh3::{Xxh3, xxh3_64};
 

@@ -1,6 +1,7 @@
 //! Errors that reject a whole request, classified by how the client should react.
 
-use sextant_proto::{ErrorClass, WriteError};
+use sextant_model::ErrorClass;
+use sextant_proto::WriteError;
 
 /// Why a request was rejected before any of it was sent to a shard.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]

@@ -26,7 +26,9 @@ use std::sync::{
     atomic::{AtomicBool, AtomicI64, Ordering::Relaxed},
 };
 
-use sextant_proto::{ErrorClass, TenantLimits, WriteError, WriteRequest};
+use sextant_limits::TenantLimits;
+use sextant_model::ErrorClass;
+use sextant_proto::{WriteError, WriteRequest};
 
 pub use self::{election::HA_PREFIX, status::serve_ha_status};
 use self::{

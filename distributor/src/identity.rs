@@ -424,7 +424,7 @@ impl SeriesCache {
 mod tests {
     use std::collections::HashMap;
 
-    use sextant_proto::memory::{MemoryPool, MemoryUse};
+    use sextant_runtime::memory::{MemoryPool, MemoryUse};
 
     use super::*;
 

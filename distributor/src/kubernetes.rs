@@ -8,10 +8,9 @@ use http::{HeaderMap, header::CONTENT_ENCODING};
 use serde::de::IgnoredAny;
 use sextant_history::{History, HistoryError, Pick, event_rows, version_rows, write_rows};
 use sextant_kubernetes::{Event, ObjectFilter, Upload, Version};
-use sextant_model::{LabelsBuilder, Scope, TenantId};
-use sextant_proto::{
-    ErrorClass, LogEntryWrite, LogStreamWrite, LogWriteRequest, WriteError, memory::Reservation,
-};
+use sextant_model::{ErrorClass, LabelsBuilder, Scope, TenantId};
+use sextant_proto::{LogEntryWrite, LogStreamWrite, LogWriteRequest, WriteError};
+use sextant_runtime::memory::Reservation;
 use sextant_storage::TableSource;
 use sextant_tables::{ArrowError, Signal, Table, kubernetes};
 

@@ -12,9 +12,9 @@ use std::{
 };
 
 use sextant_compatibility::{Behaviour, Compatibility};
-use sextant_limits::{RuleLevel, RuleReport};
+use sextant_limits::{Limits, LimitsError, LimitsHandle, RuleLevel, RuleReport, TenantLimits, TenantNaming};
 use sextant_model::clock;
-use sextant_proto::{Limits, LimitsError, LimitsHandle, TenantLimits, TenantNaming, metrics::Metrics};
+use sextant_runtime::metrics::Metrics;
 use tokio::sync::watch;
 
 /// How many rules are named in the log and the overview.

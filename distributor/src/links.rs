@@ -12,8 +12,9 @@ use axum::{
 };
 use prost::Message;
 use sextant_links::{Exchange, Links};
-use sextant_proto::ErrorClass;
-use sextant_server::{Mount, Process, Tenants, one_tenant, plain_error, routes, tenants};
+use sextant_model::ErrorClass;
+use sextant_security::routes::{self, Mount};
+use sextant_server::{Process, Tenants, one_tenant, plain_error, tenants};
 
 use crate::{
     Distributor,

@@ -8,10 +8,9 @@ use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use sextant_proto::{
-    ErrorClass, WriteError,
-    memory::{MemoryPool, MemoryUse, Reservation},
-};
+use sextant_model::ErrorClass;
+use sextant_proto::WriteError;
+use sextant_runtime::memory::{MemoryPool, MemoryUse, Reservation};
 use tokio::time::{Instant, timeout_at};
 
 use crate::Distributor;

@@ -3,10 +3,9 @@
 use std::ops::Range;
 
 use hashbrown::HashMap;
-use sextant_model::TenantId;
-use sextant_proto::{
-    AppendOutcome, ErrorClass, Refusal, RefusalKind, ShardError, TenantLimits, WriteRequest, WriteSummary,
-};
+use sextant_limits::TenantLimits;
+use sextant_model::{ErrorClass, TenantId};
+use sextant_proto::{AppendOutcome, Refusal, RefusalKind, ShardError, WriteRequest, WriteSummary};
 use sextant_tables::Signal;
 
 use crate::{

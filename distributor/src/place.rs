@@ -5,11 +5,11 @@ use std::borrow::Cow;
 
 use sextant_compatibility::{Behaviour, Compatibility, Level, Record};
 use sextant_config::{Config, Key, Kind};
+use sextant_limits::TenantLimits;
 use sextant_model::{
     Labels,
     place::{NAME_BYTES_MAX, Part, Sent},
 };
-use sextant_proto::TenantLimits;
 
 use crate::{
     Distributor,

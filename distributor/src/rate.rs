@@ -9,8 +9,9 @@ mod tests;
 
 use hashbrown::HashMap;
 use parking_lot::Mutex;
-use sextant_model::TenantId;
-use sextant_proto::{ErrorClass, TenantLimits, WriteError};
+use sextant_limits::TenantLimits;
+use sextant_model::{ErrorClass, TenantId};
+use sextant_proto::WriteError;
 use sextant_shares::{Bucket, Request, Verdict};
 use sextant_tables::{profiles, spans};
 

@@ -4,7 +4,8 @@
 //! never retried, even if they are all that the request had: the sender's other data would wait behind them. Only the cloud
 //! receivers differ, because their senders have no final response that keeps a backup.
 
-use sextant_proto::{ErrorClass, LASTING_LIMIT_HEADER, WriteError};
+use sextant_model::ErrorClass;
+use sextant_proto::{LASTING_LIMIT_HEADER, WriteError};
 
 /// How a protocol without a partial success reports rejected rows. Not 413, which vmagent retries.
 pub(crate) const REJECTED_ROWS: ErrorClass = ErrorClass::BadRequest;

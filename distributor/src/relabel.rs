@@ -5,8 +5,9 @@
 
 use std::sync::Arc;
 
+use sextant_limits::{TenantLimits, TenantNaming};
 use sextant_model::{Labels, LabelsBuilder, TenantId};
-use sextant_proto::{TenantLimits, TenantNaming, WriteRequest};
+use sextant_proto::WriteRequest;
 
 use crate::{
     canonical::{LabelRefusal, Pairs, prepare},

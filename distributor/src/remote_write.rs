@@ -10,8 +10,9 @@ mod v2;
 use bytes::Bytes;
 use sextant_client::{EXPIRED_SAMPLES_HEADER, RETAINED_FROM_HEADER};
 use sextant_compile_once::compile_once;
+use sextant_limits::TenantLimits;
 use sextant_model::TenantId;
-use sextant_proto::{TenantLimits, WriteError, WriteSummary};
+use sextant_proto::{WriteError, WriteSummary};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_128_with_seed};
 
 use crate::{

@@ -5,8 +5,9 @@
 
 use foldhash::fast::RandomState;
 use hashbrown::HashMap;
-use sextant_model::TenantId;
-use sextant_proto::{ErrorClass, Routes, TenantLimits, WriteError, WriteRequest};
+use sextant_limits::TenantLimits;
+use sextant_model::{ErrorClass, TenantId};
+use sextant_proto::{Routes, WriteError, WriteRequest};
 
 use crate::{
     canonical::{route, shard_at},

@@ -1,7 +1,8 @@
 //! Resolves cache misses: parses, validates and sorts new label sets once, and assigns them to shards.
 
-use sextant_model::TenantId;
-use sextant_proto::{ErrorClass, TenantLimits, WriteRequest};
+use sextant_limits::TenantLimits;
+use sextant_model::{ErrorClass, TenantId};
+use sextant_proto::WriteRequest;
 
 use crate::{
     canonical::{route, shard_at},

@@ -21,12 +21,16 @@ use axum::{
     response::Response,
 };
 use futures::FutureExt as _;
-use sextant_model::TenantId;
-use sextant_proto::{ErrorClass, WriteError};
+use sextant_model::{ErrorClass, TenantId};
+use sextant_proto::WriteError;
+use sextant_security::{
+    audit,
+    routes::{self, Mount},
+};
 use sextant_server::{
-    Mount, Process, Tenants, audit,
+    Process, Tenants,
     body::{self, BodyKind},
-    error, from_parts, one_tenant, plain_error, routes, tenants,
+    error, from_parts, one_tenant, plain_error, tenants,
 };
 use sextant_storage::TableSource;
 

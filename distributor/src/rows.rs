@@ -4,8 +4,8 @@
 //! be rebuilt with labels after its shard's epoch has ended.
 
 use hashbrown::HashSet;
-use sextant_model::MetricMetadata;
-use sextant_proto::{ErrorClass, RefusedSeries};
+use sextant_model::{ErrorClass, MetricMetadata};
+use sextant_proto::RefusedSeries;
 
 use crate::{identity::Place, usage::Rejected};
 

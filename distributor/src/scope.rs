@@ -7,10 +7,10 @@ use arrow_array::{Array, BooleanArray, RecordBatch};
 use arrow_select::filter::filter_record_batch;
 use hashbrown::HashSet;
 use sextant_model::{
-    LabelIter, Labels, METRIC_NAME, MetadataTable, Scope, TenantId,
+    ErrorClass, LabelIter, Labels, METRIC_NAME, MetadataTable, Scope, TenantId,
     place::{End, ORIGIN_LABEL, Part},
 };
-use sextant_proto::{ErrorClass, WriteRequest};
+use sextant_proto::WriteRequest;
 use sextant_security::Right;
 use sextant_tables::{ArrowError, texts};
 
@@ -40,7 +40,7 @@ pub(crate) fn rows_outside(cluster: &str, namespace: &str) -> String {
 
 /// Records the current request as a refusal. It must be called on the request's task.
 pub(crate) fn audit_refusal() {
-    sextant_server::audit::explain("rows are outside the credential's scope");
+    sextant_security::audit::explain("rows are outside the credential's scope");
 }
 
 /// Whether canonical labels are inside a scope.

@@ -6,14 +6,16 @@
 use std::{ops::Range, sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use sextant_limits::TenantLimits;
 use sextant_model::{
-    TenantId,
+    ErrorClass, TenantId,
     clock::{self, Witness},
 };
 use sextant_proto::{
-    AppendOutcome, BatchGuard, ErrorClass, FormatVersion, NEW_SERIES_BASE, ShardError, ShardId, TenantLimits,
-    WriteError, WriteFence, WriteRequest, WriteSummary, fault,
+    AppendOutcome, BatchGuard, FormatVersion, NEW_SERIES_BASE, ShardError, ShardId, WriteError, WriteFence,
+    WriteRequest, WriteSummary,
 };
+use sextant_runtime::fault;
 use tokio::time::{Instant, sleep};
 use xxhash_rust::xxh3::xxh3_128_with_seed;
 

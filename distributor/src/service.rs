@@ -11,11 +11,10 @@ use std::{
 
 use hashbrown::HashMap;
 use parking_lot::{Mutex, RwLock};
+use sextant_limits::{LimitsHandle, TenantLimits, TenantNaming};
 use sextant_model::TenantId;
-use sextant_proto::{
-    LimitsHandle, LogBatchBuilder, ShardClient, TenantLimits, TenantNaming,
-    memory::{self, MemoryPool, MemoryUse},
-};
+use sextant_proto::{LogBatchBuilder, ShardClient};
+use sextant_runtime::memory::{self, MemoryPool, MemoryUse};
 
 use crate::{
     coalesce::{CoalesceMetrics, Coalescer},

@@ -24,11 +24,9 @@ use arrow_select::take::take_record_batch;
 use bytes::Bytes;
 use futures::{StreamExt, stream};
 use sextant_compile_once::compile_once;
-use sextant_model::TenantId;
-use sextant_proto::{
-    ErrorClass, FormatVersion, Routes, ShardError, ShardId, TenantLimits, TenantNaming, WriteError,
-    WriteFence,
-};
+use sextant_limits::{TenantLimits, TenantNaming};
+use sextant_model::{ErrorClass, TenantId};
+use sextant_proto::{FormatVersion, Routes, ShardError, ShardId, WriteError, WriteFence};
 use sextant_tables::{ArrowError, Table, TableBatch, batch_bytes};
 
 use self::sizes::RowSizes;
@@ -50,7 +48,6 @@ const FRAMING_BYTES: usize = 32 << 10;
 
 /// The result of a write to a table.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct TableWriteSummary {
     /// Rows that are durable.
     pub rows: u64,

@@ -4,8 +4,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use sextant_limits::{TenantLimits, TenantNaming};
 use sextant_model::TenantId;
-use sextant_proto::{BatchGuard, FormatVersion, LogBatch, TenantLimits, TenantNaming, WriteBatchView};
+use sextant_proto::{BatchGuard, FormatVersion, LogBatch, WriteBatchView};
 use sextant_shares::{LabelSets, Place, Teams, Terms};
 
 use crate::Distributor;

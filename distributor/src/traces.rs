@@ -17,8 +17,8 @@ use arrow_array::RecordBatch;
 use opentelemetry_proto::tonic::trace::v1::ResourceSpans;
 use parking_lot::Mutex;
 use prost::Message;
-use sextant_model::TenantId;
-use sextant_proto::{ErrorClass, WriteError};
+use sextant_model::{ErrorClass, TenantId};
+use sextant_proto::WriteError;
 use sextant_tables::spans::{self, from_otlp};
 
 pub use self::fuzz::{fuzz_jaeger_grpc, fuzz_jaeger_thrift, fuzz_otlp_traces, fuzz_zipkin};

@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 
 use parking_lot::Mutex;
-use sextant_model::TenantId;
-use sextant_proto::{ErrorClass, WriteError, metrics::Metrics};
+use sextant_model::{ErrorClass, TenantId};
+use sextant_proto::WriteError;
+use sextant_runtime::metrics::Metrics;
 
 /// The first this many tenants get a label value of their own. The rest share [`OTHER_TENANTS`].
 const TENANTS_MAX: usize = 10_000;
@@ -252,7 +253,7 @@ impl TenantUsage {
 
 #[cfg(test)]
 mod tests {
-    use sextant_proto::metrics::append_text;
+    use sextant_runtime::metrics::append_text;
 
     use super::*;
 

@@ -1,7 +1,8 @@
 //! The pooled buffers of one request, and access to its series' labels.
 
+use sextant_limits::TenantLimits;
 use sextant_model::{TenantId, place::Sent};
-use sextant_proto::{Routes, ShardId, TenantLimits, WriteBatchBuilder, WriteError, WriteRequest};
+use sextant_proto::{Routes, ShardId, WriteBatchBuilder, WriteError, WriteRequest};
 
 use crate::{
     Distributor, RequestError,

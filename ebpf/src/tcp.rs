@@ -23,7 +23,6 @@ const RECORD_BYTES: usize = 104;
 
 /// A socket at one time. Times are on `CLOCK_MONOTONIC`, and totals count from the start of the connection.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub struct Record {
     /// Identifies the connection together with `since_ns`.
     pub socket: u64,

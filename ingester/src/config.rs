@@ -47,7 +47,7 @@ pub struct IngesterConfig {
     /// Settings of the shards' Raft groups.
     pub group: GroupOptions,
     /// Called at every fault point of this node, in flushes (`flush.…`) and in the WAL (see [`FaultHook`]). Defaults to
-    /// the process-wide points of `sextant_proto::fault`. Tests that run several nodes in one process can give one node
+    /// the process-wide points of `sextant_runtime::fault`. Tests that run several nodes in one process can give one node
     /// its own hook.
     pub fault_hook: FaultHook,
 }

@@ -2,8 +2,9 @@
 
 use std::{io, path::PathBuf};
 
+use sextant_model::ErrorClass;
 use sextant_proto::{
-    ErrorClass, ShardError,
+    ShardError,
     rpc::{Leader, LocalError},
 };
 use sextant_replication::{

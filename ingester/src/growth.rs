@@ -6,8 +6,8 @@
 use std::{io, path::Path, sync::atomic::Ordering, time::Duration};
 
 use sextant_compile_once::compile_once;
-use sextant_model::clock::now_ms;
-use sextant_proto::{ErrorClass, Layout, LayoutChange, LayoutStatus, ShardId, WriteError, rpc::LocalShards};
+use sextant_model::{ErrorClass, clock::now_ms};
+use sextant_proto::{Layout, LayoutChange, LayoutStatus, ShardId, WriteError, rpc::LocalShards};
 
 use crate::{Ingester, OpenError, shard::replace_file};
 

@@ -40,5 +40,4 @@ pub use machine::ShardStateMachine;
 pub use member::FlushRequest;
 pub use metrics::IngesterMetrics;
 pub use service::Ingester;
-pub use sextant_storage::{DeleteError, SeriesDeletion, delete_lines, delete_series};
 pub use start::{KEYS, start, start_node};

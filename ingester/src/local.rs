@@ -16,12 +16,12 @@ use sextant_proto::{
     OutlinePiece, Routes, RowsAhead, SelectRequest, ShardActivity, ShardChanges, ShardClient, ShardError,
     ShardId, ShardStats, SignalDeletion, TableRows, TableScan, TenantShards, UsageRequest, WalCursor,
     chunk::ChunkSet,
-    memory::{MemoryUse, pool},
     outline_found,
     rpc::{LocalError, LocalShards},
     slice_selection,
 };
 use sextant_replication::ProposeError;
+use sextant_runtime::memory::{MemoryUse, pool};
 use sextant_tables::Table;
 
 use crate::{

@@ -2,10 +2,8 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use sextant_proto::{
-    AppendOutcome, RefusalKind, ShardError, ShardId,
-    metrics::{Metrics, append_text},
-};
+use sextant_proto::{AppendOutcome, RefusalKind, ShardError, ShardId};
+use sextant_runtime::metrics::{Metrics, append_text};
 
 /// Counters and gauges, all process-wide.
 #[derive(Debug, Default)]

@@ -6,7 +6,6 @@ use crate::WalCursor;
 
 /// The tenants whose rows were written or deleted between two cursors.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct ShardActivity {
     /// Where the next request continues.
     pub cursor: WalCursor,
@@ -17,7 +16,6 @@ pub struct ShardActivity {
 
 /// One tenant's signal in one shard.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct ActiveSignal {
     pub tenant: TenantId,
     /// The signal, as it appears in the bucket's paths.

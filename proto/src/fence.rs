@@ -9,9 +9,8 @@ use async_trait::async_trait;
 use sextant_model::TenantId;
 use tokio::sync::Mutex;
 
-use crate::{
-    ErrorClass, ShardClient, ShardError, ShardId, WriteError, WriteRequest, WriteSink, WriteSummary,
-};
+use crate::{ShardClient, ShardError, ShardId, WriteError, WriteRequest, WriteSink, WriteSummary};
+use sextant_model::ErrorClass;
 
 type Check = Arc<dyn Fn() -> Pin<Box<dyn Future<Output = Result<(), String>> + Send>> + Send + Sync>;
 

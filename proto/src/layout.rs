@@ -70,7 +70,6 @@ pub type RowsAhead = (TenantId, i64);
 
 /// What an operator sees of a layout.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct LayoutStatus {
     /// The shard count.
     pub shards: u32,

@@ -1,7 +1,7 @@
 //! Contracts: the traits through which roles call each other, their messages, and the rules that map rows to shards.
 //!
 //! **Architecture Invariant:** no role logic and no file access. Only [`rpc`], which holds both ends of the shard protocol, uses
-//! the network. Limits, error classes, [`fault`], [`memory`] and [`metrics`] are re-exported from crates in `lib/`.
+//! the network.
 
 mod activity;
 mod changes;
@@ -11,7 +11,7 @@ mod compressed;
 mod fence;
 mod flushed;
 mod format;
-#[cfg(all(feature = "limits", feature = "rpc"))]
+#[cfg(feature = "rpc")]
 #[doc(hidden)]
 pub mod fuzz;
 mod guard;
@@ -66,13 +66,6 @@ pub use roles::{
     ShardId, ShardStats, WriteSink, outline_found, outline_of, slice_selection,
 };
 pub use routes::Routes;
-#[cfg(feature = "limits")]
-pub use sextant_limits::{
-    AttributeAction, LATE_DATA_ALLOWANCE_MS, LimitDuration, Limits, LimitsError, LimitsHandle, OtlpLogs,
-    RetentionRules, SpanDimension, StreamRetention, StreamSelector, TenantLimits, TenantNaming,
-};
-pub use sextant_model::{ErrorClass, with_causes};
-pub use sextant_runtime::{fault, memory, metrics};
 #[cfg(feature = "tables")]
 pub use table_scan::{TableRows, TableScan};
 #[cfg(feature = "tables")]

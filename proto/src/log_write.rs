@@ -5,7 +5,8 @@ use std::borrow::Cow;
 use async_trait::async_trait;
 use sextant_model::{Labels, TenantId};
 
-use crate::{ErrorClass, WriteError};
+use crate::WriteError;
+use sextant_model::ErrorClass;
 
 /// One request's lines. Strings borrow from the request body unless they had to be modified.
 #[derive(Clone, Debug, Default, PartialEq)]

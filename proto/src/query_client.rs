@@ -5,11 +5,11 @@ use std::ops::RangeInclusive;
 use async_trait::async_trait;
 use sextant_model::{Histogram, Labels, Matcher, SeriesSet, TenantId};
 
-use crate::{ErrorClass, SelectLimits};
+use crate::SelectLimits;
+use sextant_model::ErrorClass;
 
 /// The language of a rule's expression.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-#[non_exhaustive]
 pub enum QueryLanguage {
     #[default]
     PromQl,
@@ -44,7 +44,6 @@ pub struct InstantSample {
 
 /// The times of a range query, in Unix milliseconds. Both ends are included.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Steps {
     pub first: i64,
     pub last: i64,

@@ -7,9 +7,10 @@ use bytes::Bytes;
 use sextant_model::{Exemplar, Labels, Matcher, MetricMetadata, SeriesSet, TenantId};
 
 use crate::{
-    ErrorClass, FormatVersion, LogPart, LogSelect, LogStreamStats, Routes, TenantShards, WriteError,
-    WriteFence, WriteRequest, WriteSummary, chunk::ChunkSet,
+    FormatVersion, LogPart, LogSelect, LogStreamStats, Routes, TenantShards, WriteError, WriteFence,
+    WriteRequest, WriteSummary, chunk::ChunkSet,
 };
+use sextant_model::ErrorClass;
 
 /// A shard: one Raft group of ingesters.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Debug)]

@@ -2,7 +2,8 @@
 
 use std::ops::RangeInclusive;
 
-use crate::{ErrorClass, ShardId, WriteError};
+use crate::{ShardId, WriteError};
+use sextant_model::ErrorClass;
 
 /// A tenant's shards for each period of time. Periods are only ever appended, so an index keeps its meaning.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -36,7 +36,8 @@ pub use metrics::RpcMetrics;
 pub use server::ShardServer;
 pub use share::{AdmittedBody, Share, SharePermit, admit};
 
-use crate::{FormatVersion, ShardError, memory::MemoryExhausted};
+use crate::{FormatVersion, ShardError};
+use sextant_runtime::memory::MemoryExhausted;
 
 /// The request header with the newest format version that the caller supports. The first release sends none.
 const FORMAT_HEADER: &str = "sextant-format";

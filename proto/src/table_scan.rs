@@ -7,7 +7,8 @@ use bytes::Bytes;
 use sextant_model::TenantId;
 use sextant_tables::{Column, Keys, Selection, Table};
 
-use crate::{ShardError, memory::Reservation, messages};
+use crate::{ShardError, messages};
+use sextant_runtime::memory::Reservation;
 
 /// A read of one table in one shard's head.
 #[derive(Clone, Debug, PartialEq, Eq)]

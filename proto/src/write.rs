@@ -2,7 +2,7 @@
 
 use sextant_model::{Exemplar, HistogramSample, Labels, MetricMetadata, Sample};
 
-use crate::ErrorClass;
+use sextant_model::ErrorClass;
 
 /// Whether a series' samples are running totals or increments.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default, Hash)]

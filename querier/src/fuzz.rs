@@ -11,8 +11,8 @@ use std::{
 use axum::{Extension, Router, body::Body};
 pub use sextant_diagnosis::fuzz_sources;
 use sextant_model::TenantId;
-use sextant_proto::memory;
 use sextant_querier_engine::sql::fuzz::empty_querier;
+use sextant_runtime::memory;
 use sextant_security::Authenticator;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},

@@ -12,12 +12,13 @@ use axum::{
 use sextant_model::TenantId;
 use sextant_profile_api::ProfileApi;
 use sextant_querier_api::{narrowing, partial};
+use sextant_security::routes::{self, Mount};
 use sextant_server::{
-    CorsOrigin, Mount, Process,
+    CorsOrigin, Process,
     body::{self, BodyKind, bound_queries},
     end_revoked,
     latency::name_route,
-    methods, routes, tenants,
+    methods, tenants,
 };
 use sextant_trace_api::TraceApi;
 use tonic::service::Routes;

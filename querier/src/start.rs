@@ -6,11 +6,9 @@ use anyhow::{Result, anyhow};
 use sextant_compatibility::Behaviour;
 use sextant_config::{Config, Key, Kind, yaml};
 use sextant_diagnosis::Sources;
-use sextant_proto::{
-    ShardClient,
-    memory::{MemoryUse, pool},
-};
+use sextant_proto::ShardClient;
 use sextant_querier_engine::sql::Dialect;
+use sextant_runtime::memory::{MemoryUse, pool};
 use sextant_server::Process;
 use sextant_storage::{BlockCache, Manifests};
 

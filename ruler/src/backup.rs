@@ -24,7 +24,7 @@ use prost::Message;
 use sextant_config::{Config, yaml};
 use sextant_kv::{COMMIT_BYTES_MAX, KvError, Store, Table, messages::Entry, scope};
 use sextant_model::TenantId;
-use sextant_proto::fault::{self, InjectedFault};
+use sextant_runtime::fault::{self, InjectedFault};
 use sextant_storage::{StorageError, paths};
 use tokio::{sync::Mutex, time::timeout};
 use xxhash_rust::xxh3::Xxh3;
@@ -49,7 +49,6 @@ type Claim = Box<dyn Fn() -> BoxFuture<'static, Result<(), String>> + Send + Syn
 
 /// Why a copy was not saved or loaded.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum BackupError {
     #[error(transparent)]
     State(#[from] KvError),

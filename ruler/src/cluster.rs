@@ -16,8 +16,9 @@ use sextant_cluster_client::{
 };
 use sextant_kv::{KvError, Lease, Store, Table};
 use sextant_model::TenantId;
-use sextant_proto::{FormatVersion, metrics::Metrics};
+use sextant_proto::FormatVersion;
 use sextant_rule_scheduler::{Scheduler, Trouble};
+use sextant_runtime::metrics::Metrics;
 use tokio::{
     sync::watch,
     time::{Instant, sleep},

@@ -18,8 +18,8 @@ use sextant_alert::{
 };
 use sextant_history::Rows;
 use sextant_kv::{KvError, Lease, STORE_BYTES_MAX, Store, scope};
-use sextant_model::{Labels, TenantId};
-use sextant_proto::{ErrorClass, WriteError, WriteFence};
+use sextant_model::{ErrorClass, Labels, TenantId};
+use sextant_proto::{WriteError, WriteFence};
 use sextant_security::Authenticator;
 use sextant_tables::{ArrowError, Table, alerts};
 

@@ -3,7 +3,7 @@
 use std::{sync::atomic::AtomicU64, time::Duration};
 
 use sextant_cluster_client::status::{GroupStatus, Redundancy};
-use sextant_proto::metrics::Metrics;
+use sextant_runtime::metrics::Metrics;
 
 use crate::cluster::FINDINGS;
 

@@ -8,7 +8,8 @@ use axum::{
     http::StatusCode,
     response::{Redirect, Response},
 };
-use sextant_server::{Mount, plain, routes};
+use sextant_security::routes::{self, Mount};
+use sextant_server::plain;
 
 pub(crate) fn routes() -> Router {
     Router::new()

@@ -5,7 +5,6 @@ use sextant_model::TenantId;
 
 /// Each field is counted as its limit counts it.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct AlertingUsage {
     pub rule_groups: usize,
     pub alerts: usize,

@@ -17,10 +17,9 @@ use axum::{
     response::Response,
 };
 use http_body_util::BodyExt;
-use sextant_proto::{
-    ErrorClass, WriteError,
-    memory::{MemoryExhausted, MemoryPool, MemoryUse, Reservation, pool},
-};
+use sextant_model::ErrorClass;
+use sextant_proto::WriteError;
+use sextant_runtime::memory::{MemoryExhausted, MemoryPool, MemoryUse, Reservation, pool};
 use tokio::time::{Instant, timeout, timeout_at};
 
 /// How long a request waits for memory.

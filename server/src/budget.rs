@@ -26,10 +26,9 @@ use axum::{
 };
 use http_body::{Frame, SizeHint};
 use serde::{Serialize, Serializer};
-use sextant_proto::{
-    ErrorClass, WriteError,
-    memory::{MemoryExhausted, MemoryPool, MemoryUse, Reservation, pool},
-};
+use sextant_model::ErrorClass;
+use sextant_proto::WriteError;
+use sextant_runtime::memory::{MemoryExhausted, MemoryPool, MemoryUse, Reservation, pool};
 use tokio::sync::Semaphore;
 
 /// About what a socket buffers. This much of a response is not counted, so that errors and health checks always pass.
@@ -53,7 +52,8 @@ pub fn keep_for_response(charge: impl Send + Sync + 'static) {
 /// Middleware around all routes, inside compression.
 pub async fn bound_responses(request: Request, next: Next) -> Response {
     // Other methods may have changed something, and a full pool is when the process's own metrics matter most.
-    let may_fail = request.method() == Method::GET && !crate::routes::METRICS.matches(request.uri().path());
+    let may_fail =
+        request.method() == Method::GET && !sextant_security::routes::METRICS.matches(request.uri().path());
     bound(pool(MemoryUse::Query), may_fail, next.run(request)).await
 }
 

@@ -15,10 +15,8 @@ use axum::{
     response::Response,
 };
 use http_body_util::BodyExt;
-use sextant_proto::{
-    ErrorClass,
-    metrics::{Durations, Metrics},
-};
+use sextant_model::ErrorClass;
+use sextant_runtime::metrics::{Durations, Metrics};
 use tonic::Code;
 
 use crate::{
@@ -159,8 +157,10 @@ pub async fn name_route(request: Request, next: Next) -> Response {
 
 /// Middleware around the gRPC services of a listener.
 pub(crate) async fn time_grpc(State(latency): State<Arc<Latency>>, request: Request, next: Next) -> Response {
-    let path =
-        request.extensions().get::<MatchedPath>().and_then(|path| crate::routes::declared(path.as_str()));
+    let path = request
+        .extensions()
+        .get::<MatchedPath>()
+        .and_then(|path| sextant_security::routes::declared(path.as_str()));
     let method = path.and_then(|path| path.rsplit('/').next());
     let mut timer = Timer::start(latency, &request, method, Outcome::Grpc(Code::Cancelled));
     timer.route.set_tenant(&request);

@@ -27,9 +27,5 @@ pub use params::{BadParameter, Params, parse_span, parse_time};
 pub use process::{Process, Routes, Shutdown};
 pub use response::{error, from_parts, not_found, plain, plain_error, push_string};
 pub use revocation::end_revoked;
-pub use sextant_security::{
-    audit,
-    routes::{self, Mount},
-};
 pub use stalls::{SEND_TIMEOUT, drop_stalled};
 pub use tenants::{TenantResolver, Tenants, full_path, one_tenant};

@@ -3,10 +3,8 @@
 use regex_syntax::escape;
 use sextant_logql::{LabelFilter, LineFilter, LineFilterOp, LineTerm, SEARCH_LABELS, Stage, parse_log_expr};
 use sextant_model::{MatchOp, Matcher};
-use sextant_proto::{
-    LINE_FIELD, LINE_TEXT, LineDeletion, ROW_ID,
-    memory::{MemoryUse, pool},
-};
+use sextant_proto::{LINE_FIELD, LINE_TEXT, LineDeletion, ROW_ID};
+use sextant_runtime::memory::{MemoryUse, pool};
 
 use crate::params::{Params, now_ns, parse_loki_time};
 

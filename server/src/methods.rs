@@ -11,7 +11,8 @@ use axum::{
 };
 use sextant_model::{MatchOp, Matcher};
 
-use crate::{not_found, plain, routes};
+use crate::{not_found, plain};
+use sextant_security::routes;
 
 /// The origins allowed by CORS: a regex that must match the whole `Origin` header. The default allows none.
 #[derive(Clone, Debug, Default)]
@@ -102,7 +103,7 @@ mod tests {
     use tonic::codegen::Service;
 
     use super::*;
-    use crate::Mount;
+    use sextant_security::routes::Mount;
 
     #[tokio::test]
     #[expect(clippy::disallowed_methods, reason = "the mistake under test")]

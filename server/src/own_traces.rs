@@ -14,7 +14,7 @@ use anyhow::Result;
 use axum::middleware::from_fn;
 use opentelemetry_proto::tonic::trace::v1::Span;
 use sextant_config::{Key, Kind};
-use sextant_proto::metrics::Metrics;
+use sextant_runtime::metrics::Metrics;
 use tokio::sync::mpsc;
 
 use self::export::Exporter;

@@ -39,7 +39,7 @@ impl Params {
             keep
         });
         for (name, value) in sound.flat_map(form_urlencoded::parse) {
-            crate::audit::note_parameter(&name, &value);
+            sextant_security::audit::note_parameter(&name, &value);
             text.extend([&*name, &*value]);
             ends.push((text.len() - value.len(), text.len()));
         }

@@ -14,7 +14,7 @@ use axum::{
 use futures::future::BoxFuture;
 use sextant_compatibility::Compatibility;
 use sextant_config::Config;
-use sextant_proto::LimitsHandle;
+use sextant_limits::LimitsHandle;
 use sextant_security::{Authenticator, GrpcAuthLayer, Listener, Protocol, ServerTls};
 use tokio::{sync::watch, task::JoinSet};
 
@@ -135,7 +135,7 @@ impl Process {
             .layer(from_fn(crate::drop_stalled))
             .layer(from_fn_with_state(self.latency.clone(), time_grpc))
             .layer(GrpcAuthLayer::new(self.authenticator.clone(), self.multi_tenancy()))
-            .layer(from_fn_with_state(self.authenticator.trail(), crate::audit::record_requests));
+            .layer(from_fn_with_state(self.authenticator.trail(), sextant_security::audit::record_requests));
         let mut server = tonic::transport::Server::builder()
             .initial_stream_window_size(GRPC_WINDOW_BYTES)
             .http2_max_header_list_size(2 * sextant_security::TOKEN_BYTES_MAX as u32);

@@ -14,7 +14,7 @@ use axum::{
     response::Response,
 };
 use http_body::{Frame, SizeHint};
-use sextant_proto::ErrorClass;
+use sextant_model::ErrorClass;
 use sextant_security::{ACCESS_CHANGED, Grant};
 
 /// Middleware inside the auth layer.

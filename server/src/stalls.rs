@@ -106,7 +106,7 @@ impl HttpBody for Watched {
 mod tests {
     use futures::StreamExt;
     use sextant_config::{Config, Key, Kind};
-    use sextant_proto::{Limits, LimitsHandle};
+    use sextant_limits::{Limits, LimitsHandle};
     use sextant_security::Authenticator;
     use tonic::{client::GrpcService, transport::Channel};
 

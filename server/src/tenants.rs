@@ -7,8 +7,7 @@ use axum::{
     middleware::Next,
     response::Response,
 };
-use sextant_model::TenantId;
-use sextant_proto::ErrorClass;
+use sextant_model::{ErrorClass, TenantId};
 use sextant_security::{Access, access};
 
 use crate::{error, plain_error};

@@ -6,11 +6,10 @@ use arrow_array::{ArrayRef, Int64Array, RecordBatch, StringArray};
 use sextant_config::{Key, Kind};
 use sextant_distributor::{Distributor, DistributorConfig};
 use sextant_kubernetes::{ObjectRef, redact_message};
-use sextant_model::TenantId;
-use sextant_proto::{
-    ErrorClass, FormatVersion, Limits, LimitsHandle, ShardClient, TenantLimits,
-    memory::{MemoryPool, MemoryUse},
-};
+use sextant_limits::{Limits, LimitsHandle, TenantLimits};
+use sextant_model::{ErrorClass, TenantId};
+use sextant_proto::{FormatVersion, ShardClient};
+use sextant_runtime::memory::{MemoryPool, MemoryUse};
 use sextant_security::audit::{Event, Settings};
 use sextant_server::Process;
 use sextant_tables::{ArrowError, audit};

@@ -13,7 +13,7 @@ use sextant_config::{
     cli::{Given, join_booleans, with_common_settings, with_settings},
 };
 use sextant_distributor::LimitsWatcher;
-use sextant_proto::{Limits, LimitsHandle, TenantLimits};
+use sextant_limits::{Limits, LimitsHandle, TenantLimits};
 use tempfile::TempDir;
 
 use crate::{

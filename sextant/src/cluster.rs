@@ -8,23 +8,26 @@ use std::{net::SocketAddr, path::Path, sync::Arc, time::Duration};
 
 use anyhow::{Context, Result, bail};
 use sextant_cluster::{
-    ClusterClient, ClusterLinks, ClusterService, Discovery, Identity, IngesterNode, Leases, NodeOptions,
-    Presence, Privilege, RemoteAlerting, cluster_id, layout, status,
+    ClusterLinks, ClusterService, Identity, IngesterNode, NodeOptions, Privilege, cluster_id,
 };
-use sextant_cluster_client::restart;
+use sextant_cluster_client::{
+    ClusterClient, Discovery, Presence, alerting::RemoteAlerting, layout, leases::Leases, restart, status,
+};
 use sextant_config::Config;
 use sextant_ingester::Ingester;
 use sextant_proto::{
     LayoutChange, LayoutStatus, WriteError,
-    memory::{self, MemoryUse},
-    metrics::Metrics,
     rpc::{self, Connect, FRAME_BYTES, RemoteOptions, RemoteShards, ShardServer},
 };
-use sextant_querier::Workers;
+use sextant_querier_engine::Workers;
 use sextant_replication::{
     GroupOptions, Member,
     metadata::{DriverOptions, INGESTER, MemberInfo},
     transport::{self, GrpcNetwork, GrpcNetworkOptions, RaftService},
+};
+use sextant_runtime::{
+    memory::{self, MemoryUse},
+    metrics::Metrics,
 };
 use sextant_security::{
     ClientTls, ClientTlsFiles, Connector, Listener, Part, Protocol, Role as CertificateRole, RoleLayer,
@@ -280,7 +283,7 @@ impl Cluster {
         self: Arc<Self>,
         bound: Bound,
         tls: Option<ServerTls>,
-        querier: Option<sextant_querier::Querier>,
+        querier: Option<sextant_querier_engine::Querier>,
         mut stopped: watch::Receiver<bool>,
     ) -> Result<()> {
         use CertificateRole::{Agent, Compactor, Distributor, Ingester, Operator, Querier, Ruler};

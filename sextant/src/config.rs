@@ -53,9 +53,9 @@ pub fn load(
 pub fn limit_hint(given: &str) -> Option<String> {
     let given = given.replace('-', "_");
     let limits = || {
-        sextant_proto::TenantLimits::KEYS
+        sextant_limits::TenantLimits::KEYS
             .iter()
-            .chain(sextant_proto::TenantNaming::KEYS)
+            .chain(sextant_limits::TenantNaming::KEYS)
             .map(|(name, _)| *name)
     };
     let exact = limits().find(|name| given.replace('.', "_") == *name);

@@ -30,12 +30,12 @@ use axum::{
     middleware::{Next, from_fn, from_fn_with_state},
     routing::{Route, any},
 };
-use sextant_querier::{http::ServesRulerApi, narrowing};
-use sextant_security::{Grant, HttpAuthLayer, Listener, Protocol};
+use sextant_querier_api::{http::ServesRulerApi, narrowing};
+use sextant_security::{Grant, HttpAuthLayer, Listener, Protocol, audit, routes};
 use sextant_server::{
-    Process, Routes, audit, bound_responses, end_revoked,
+    Process, Routes, bound_responses, end_revoked,
     latency::{name_route, time_http},
-    methods, not_found, only_declared, routes, tenants,
+    methods, not_found, only_declared, tenants,
 };
 use tower::layer::layer_fn;
 

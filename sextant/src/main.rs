@@ -90,7 +90,7 @@ fn serve(role: Role, config: Config, is_demo: bool) -> ExitCode {
         Ok(()) => ExitCode::SUCCESS,
         Err(e) => {
             // Many errors already quote their cause, which `{e:#}` would repeat.
-            eprintln!("sextant: {}", sextant_proto::with_causes(&e.to_string(), &*e));
+            eprintln!("sextant: {}", sextant_model::with_causes(&e.to_string(), &*e));
             ExitCode::FAILURE
         }
     }

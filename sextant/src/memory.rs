@@ -5,7 +5,7 @@ mod detect;
 use std::sync::OnceLock;
 
 use anyhow::{Result, ensure};
-use sextant_proto::{
+use sextant_runtime::{
     memory::{self, MemoryUse, pool},
     metrics::Metrics,
 };

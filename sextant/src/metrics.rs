@@ -1,7 +1,7 @@
 //! Collects `/metrics` from the roles of this process, and adds the metrics that no role owns.
 
 use sextant_model::TenantId;
-use sextant_proto::metrics::Metrics;
+use sextant_runtime::metrics::Metrics;
 use sextant_storage::{BlockCacheSnapshot, StoreMetrics};
 
 use crate::{cli, memory, overview::Overview};

@@ -6,11 +6,9 @@ use sextant_compactor::CompactorMetrics;
 use sextant_distributor::{CoalesceMetrics, DistributorMetrics, LimitsFileMetrics, TenantUsage};
 use sextant_generator::GeneratorMetrics;
 use sextant_ingester::IngesterMetrics;
-use sextant_proto::{
-    metrics::{Family, Metrics},
-    rpc::RpcMetrics,
-};
-use sextant_querier::QuerierMetrics;
+use sextant_proto::rpc::RpcMetrics;
+use sextant_querier_engine::QuerierMetrics;
+use sextant_runtime::metrics::{Family, Metrics};
 use sextant_security::SecurityMetrics;
 use sextant_server::latency::Latency;
 use sextant_storage::{BlockCacheSnapshot, StoreMetrics};

@@ -14,7 +14,7 @@ use sextant_distributor::{Distributor, LimitsFileMetrics};
 use sextant_generator::GeneratorMetrics;
 use sextant_model::TenantId;
 use sextant_proto::{ShardId, TableScan};
-use sextant_querier::Querier;
+use sextant_querier_engine::Querier;
 use sextant_security::{Identity, Right, SecurityMetrics, TenantScope};
 use sextant_server::latency::Latency;
 use sextant_storage::{Heads, Manifests, StoreMetrics};

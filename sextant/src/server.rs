@@ -16,12 +16,10 @@ use sextant_cluster::AlertingReplica;
 use sextant_config::Config;
 use sextant_dashboards::Dashboards;
 use sextant_distributor::{Distributor, DistributorConfig, LimitsFileMetrics, LimitsWatcher};
-use sextant_proto::{
-    Limits, LimitsHandle, TenantLimits,
-    memory::{self, MemoryUse},
-};
+use sextant_limits::{Limits, LimitsHandle, TenantLimits};
 use sextant_querier::StartOptions;
 use sextant_querier_usage::ReadCounter;
+use sextant_runtime::memory::{self, MemoryUse};
 use sextant_server::{Bound, Process, own_traces};
 use sextant_storage::{BlockCache, Manifests, StoreMetrics, TableSource};
 use sextant_teams::Directory;

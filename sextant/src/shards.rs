@@ -11,7 +11,8 @@ use sextant_kv::{
 };
 use sextant_links::{LinkTable, Links};
 use sextant_model::TenantId;
-use sextant_proto::{LogSelect, LogStreamStats, ShardClient, ShardStats, metrics::Metrics};
+use sextant_proto::{LogSelect, LogStreamStats, ShardClient, ShardStats};
+use sextant_runtime::metrics::Metrics;
 use sextant_storage::{Heads, Manifest, Manifests, distinct_series};
 use sextant_tables::Signal;
 

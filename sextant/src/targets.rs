@@ -4,7 +4,7 @@ use std::{sync::Arc, time::SystemTime};
 
 use sextant_agent::Agent;
 use sextant_model::Matcher;
-use sextant_querier::http::{TargetStates, TargetsSource};
+use sextant_querier_api::http::{TargetStates, TargetsSource};
 
 /// The agent of this process.
 pub struct AgentTargets(pub Arc<Agent>);

@@ -49,9 +49,6 @@ struct Log {
     unsent: BTreeSet<TenantDirectory>,
 }
 
-// Part of the released interface. A panic can at worst leave a change to the next sweep.
-impl std::panic::UnwindSafe for Changes {}
-
 impl Changes {
     /// Records a change by this process. Commits to manifests do this themselves.
     pub fn announce(&self, tenant: &TenantId, directory: &str) {

@@ -40,7 +40,7 @@ pub use rollups::{RollupJob, RollupRetention, apply_rollup_job, next_rollup_work
 pub use snapshots::{drop_invalid_snapshots, update_snapshots};
 
 use object_store::ObjectStore;
-use sextant_proto::memory::{self, MemoryPool, MemoryUse};
+use sextant_runtime::memory::{self, MemoryPool, MemoryUse};
 
 use crate::{BlockCache, BlockOptions, LOG_BLOCK_BYTES_MAX, Manifests};
 

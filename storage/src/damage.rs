@@ -21,7 +21,6 @@ use crate::{
 
 /// How much of each object a verification reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum VerifyDepth {
     /// Finds missing and truncated objects.
     Sizes,
@@ -31,7 +30,6 @@ pub enum VerifyDepth {
 
 /// A block of the latest manifest with missing or corrupt objects.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct DamagedBlock {
     pub name: BlockName,
     pub meta: BlockMeta,

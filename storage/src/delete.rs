@@ -19,11 +19,9 @@ mod tenant;
 use std::{collections::BTreeMap, sync::Arc};
 
 use sextant_compile_once::compile_once;
-use sextant_model::{Matcher, TenantId};
-use sextant_proto::{
-    DeleteRequest, ErrorClass, FormatVersion, ShardClient, ShardError,
-    fault::{self, InjectedFault},
-};
+use sextant_model::{ErrorClass, Matcher, TenantId};
+use sextant_proto::{DeleteRequest, FormatVersion, ShardClient, ShardError};
+use sextant_runtime::fault::{self, InjectedFault};
 use sextant_tables::{Signal, Table};
 
 pub use self::tenant::{TenantDeletion, TenantDeletionState};

@@ -1,6 +1,7 @@
 //! Storage errors, classified by how the caller should respond.
 
-use sextant_proto::{ErrorClass, fault::InjectedFault};
+use sextant_model::ErrorClass;
+use sextant_runtime::fault::InjectedFault;
 
 use crate::BlockName;
 

@@ -25,7 +25,6 @@ const HANDOVER_MS: i64 = 2 * 3_600_000;
 
 /// Why the rows after a manifest cannot be read.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum HeadError {
     #[error(transparent)]
     Shard(#[from] ShardError),

@@ -25,7 +25,6 @@ pub(crate) const PREFIX: &str = "rollup-";
 
 /// The width of a rollup's buckets. They are left-open and end at multiples of the width.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 pub enum Resolution {
     FiveMinutes,
     OneHour,

@@ -7,7 +7,7 @@ use futures::{StreamExt, TryStreamExt, stream};
 use object_store::{MultipartUpload, ObjectStore, ObjectStoreExt, PutPayload, path::Path};
 use sextant_compile_once::compile_once;
 use sextant_model::TenantId;
-use sextant_proto::fault;
+use sextant_runtime::fault;
 
 use crate::{
     BlockFiles, CHUNK_BYTES, ObjectMeta, Result, StorageError, block::ObjectChecksums, paths, store::is_full,

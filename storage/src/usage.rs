@@ -19,7 +19,6 @@ const LISTED_SERIES_MAX: u64 = 1_000_000;
 
 /// A tenant's rows of one signal. Each is counted either as stored or as unflushed.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct SignalUsage {
     pub signal: Signal,
     pub blocks: u64,

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use futures::future::join_all;
 use parking_lot::Mutex;
 use sextant_agent_source::{Checkpoint, Outbox, Request, Route};
-use sextant_proto::metrics::Metrics;
+use sextant_runtime::metrics::Metrics;
 use tokio::sync::Notify;
 
 use crate::{

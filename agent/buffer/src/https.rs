@@ -10,7 +10,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use reqwest::Url;
 use sextant_client::{Api, Tls, read_body};
-use sextant_proto::with_causes;
+use sextant_model::with_causes;
 
 use crate::{Transport, stats::Throttle};
 

@@ -7,13 +7,13 @@ use foldhash::HashMap;
 use prost::Message;
 use sextant_agent_source::{Outbox, Request, Route};
 use sextant_model::{
-    Labels, METRIC_NAME, MetricMetadata, NO_START, Sample, TenantId,
+    ErrorClass, Labels, METRIC_NAME, MetricMetadata, NO_START, Sample, TenantId,
     place::ORIGIN_LABEL,
     varint::{self, string_at},
 };
 use sextant_otlp::wire::end_message;
 use sextant_proto::{
-    ErrorClass, SeriesWrite, Temporality, WriteError, WriteFence, WriteRequest, WriteSink, WriteSummary,
+    SeriesWrite, Temporality, WriteError, WriteFence, WriteRequest, WriteSink, WriteSummary,
     remote_write::{ExemplarV2, Histogram, MetadataV2, TimeSeriesV2},
 };
 

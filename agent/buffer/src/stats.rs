@@ -7,7 +7,7 @@ use std::{
 
 use parking_lot::Mutex;
 use sextant_agent_source::Route;
-use sextant_proto::metrics::Metrics;
+use sextant_runtime::metrics::Metrics;
 
 use crate::{queue::QUEUES, record::ROUTES};
 

@@ -15,7 +15,7 @@ use std::{
 use rustix::fs::Access;
 use scopeguard::ScopeGuard;
 use sextant_agent_source::{Checkpoint, Request, Route};
-use sextant_proto::fault;
+use sextant_runtime::fault;
 
 use crate::{
     checkpoints::Checkpoints,

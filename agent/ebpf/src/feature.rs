@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use sextant_ebpf::Error;
-use sextant_proto::metrics::Metrics;
+use sextant_runtime::metrics::Metrics;
 
 /// A feature that the configuration enables.
 pub(crate) struct Feature {

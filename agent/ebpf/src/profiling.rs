@@ -16,7 +16,7 @@ use async_trait::async_trait;
 use sextant_agent_source::{Context, Finding, Request, Scope, Source, SourceSpec, Stop, stopped};
 use sextant_config::{Key, Kind, parse_duration};
 use sextant_ebpf::Error;
-use sextant_proto::metrics::Metrics;
+use sextant_runtime::metrics::Metrics;
 use tokio::{sync::mpsc, task::spawn_blocking};
 
 use self::{

@@ -31,7 +31,7 @@ use sextant_compatibility::{Behaviour, Record};
 use sextant_config::{Key, Kind, above_zero};
 use sextant_ebpf_protocols::Patterns;
 use sextant_model::TenantId;
-use sextant_proto::metrics::Metrics;
+use sextant_runtime::metrics::Metrics;
 use tokio::{sync::mpsc, task::spawn_blocking};
 
 use self::{

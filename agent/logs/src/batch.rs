@@ -249,10 +249,6 @@ pub struct StreamRules<'a> {
     counts: &'a Counts,
 }
 
-// Part of the released interface. Applying a rule does not change it.
-impl std::panic::UnwindSafe for StreamRules<'_> {}
-impl std::panic::RefUnwindSafe for StreamRules<'_> {}
-
 impl StreamRules<'_> {
     /// A line's redacted text, or `None` if a rule drops it. The text is borrowed if it is unchanged.
     pub fn line<'t>(&self, text: &'t str) -> Option<Cow<'t, str>> {

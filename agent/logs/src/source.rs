@@ -9,7 +9,7 @@ use std::{
 use anyhow::Result;
 use async_trait::async_trait;
 use sextant_agent_source::{Context, Finding, Scope, Source, SourceSpec, Stop};
-use sextant_proto::metrics::Metrics;
+use sextant_runtime::metrics::Metrics;
 
 use crate::{
     KEYS, Rules,

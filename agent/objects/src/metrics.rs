@@ -2,7 +2,7 @@
 
 use std::sync::atomic::AtomicU64;
 
-use sextant_proto::metrics::Metrics;
+use sextant_runtime::metrics::Metrics;
 
 #[derive(Default)]
 pub struct Counters {

@@ -7,7 +7,7 @@ use async_trait::async_trait;
 use futures::{StreamExt, stream};
 use sextant_agent_source::{Cluster, Context, Finding, Permission, Resource, Source, Stop, redaction};
 use sextant_kubernetes::{Redactor, api_group};
-use sextant_proto::metrics::Metrics;
+use sextant_runtime::metrics::Metrics;
 
 use crate::{config::Options, discovery::discover, hash_key, metrics::Counters, session::Session};
 

@@ -12,7 +12,7 @@ use sextant_agent_source::{
 };
 use sextant_kubernetes::{AuditEvent, HashKey, Redactor, Upload};
 use sextant_model::LabelsBuilder;
-use sextant_proto::metrics::Metrics;
+use sextant_runtime::metrics::Metrics;
 
 pub(crate) use self::webhook::BY_WEBHOOK;
 use crate::{

@@ -7,7 +7,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use sextant_proto::metrics::Metrics;
+use sextant_runtime::metrics::Metrics;
 
 /// A sender must not be able to flood the log.
 const WARNING_INTERVAL: Duration = Duration::from_secs(10);

@@ -25,7 +25,7 @@ use sextant_agent_logs::Rules;
 use sextant_agent_source::{
     Checkpoint, Context, Finding, Request, Route, Scope, Source, SourceSpec, Stop, stopped,
 };
-use sextant_proto::metrics::Metrics;
+use sextant_runtime::metrics::Metrics;
 use tokio::{
     io::AsyncWriteExt,
     net::TcpStream,

@@ -5,7 +5,8 @@
 
 use std::{borrow::Cow, io::Read};
 
-use sextant_proto::{ErrorClass, WriteError};
+use sextant_model::ErrorClass;
+use sextant_proto::WriteError;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 use crate::keys::MAX_REQUEST_BYTES;

@@ -18,8 +18,9 @@ use prost::encoding;
 use serde_json::json;
 use sextant_agent_logs::Rules;
 use sextant_agent_source::{Context, Finding, Scope, Source, SourceSpec, Stop};
-use sextant_model::{MatchOp, Matcher};
-use sextant_proto::{ErrorClass, WriteError, metrics::Metrics};
+use sextant_model::{ErrorClass, MatchOp, Matcher};
+use sextant_proto::WriteError;
+use sextant_runtime::metrics::Metrics;
 use sextant_security::pages;
 use tonic::{Code, Status, body::Body};
 

@@ -10,7 +10,7 @@ use kube::{
     Api, Client, Config,
     config::{KubeConfigOptions, Kubeconfig},
 };
-use sextant_proto::with_causes;
+use sextant_model::with_causes;
 use tokio::sync::Semaphore;
 
 use crate::{Finding, client::api_client};

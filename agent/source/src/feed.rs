@@ -12,8 +12,7 @@ use kube::{
 };
 use serde::Deserialize;
 use serde_json::value::RawValue;
-use sextant_model::Backoff;
-use sextant_proto::with_causes;
+use sextant_model::{Backoff, with_causes};
 use tokio::{
     sync::{Semaphore, mpsc},
     time::{Instant, sleep, timeout},

@@ -5,7 +5,8 @@ use std::{path::PathBuf, sync::Arc};
 use anyhow::Result;
 use async_trait::async_trait;
 use sextant_config::{Config, Key};
-use sextant_proto::{WriteSink, metrics::Metrics};
+use sextant_proto::WriteSink;
+use sextant_runtime::metrics::Metrics;
 use tokio::sync::watch;
 
 use crate::{Cluster, Outbox, Pods};

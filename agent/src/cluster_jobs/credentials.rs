@@ -10,7 +10,7 @@ use kube::Client;
 use serde_json::Value;
 use sextant_config::Config;
 use sextant_kubernetes::text;
-use sextant_proto::with_causes;
+use sextant_model::with_causes;
 
 /// The files with which Prometheus reaches Kubernetes' components.
 const ACCOUNT_FILES: [&str; 2] = [

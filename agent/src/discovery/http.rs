@@ -11,8 +11,7 @@ use http::{
     header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE},
 };
 use sextant_client_config::{Authorization, HttpOptions, TlsConfig};
-use sextant_model::Labels;
-use sextant_proto::with_causes;
+use sextant_model::{Labels, with_causes};
 use url::Url;
 
 use super::{feed::Output, groups};

@@ -11,7 +11,7 @@ use std::{
 
 use parking_lot::Mutex;
 use sextant_agent_source::{Outbox, Request, now_ns};
-use sextant_proto::metrics::Metrics;
+use sextant_runtime::metrics::Metrics;
 use tokio::{
     sync::Semaphore,
     task::{AbortHandle, JoinSet},

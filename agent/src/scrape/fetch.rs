@@ -15,7 +15,7 @@ use reqwest::{
     },
 };
 use sextant_client_config::HttpOptions;
-use sextant_proto::with_causes;
+use sextant_model::with_causes;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use xxhash_rust::xxh3::Xxh3Builder;
 

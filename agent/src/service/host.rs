@@ -5,7 +5,7 @@ use std::{collections::HashMap, sync::LazyLock, time::Duration};
 use regex::Regex;
 use sextant_agent_buffer::{SampleBatch, SampleRow};
 use sextant_model::{Labels, LabelsBuilder, METRIC_NAME, MetricMetadata, NO_START, Sample, TenantId, clock};
-use sextant_proto::metrics::{Format, Metrics};
+use sextant_runtime::metrics::{Format, Metrics};
 use tokio::{sync::watch, time::MissedTickBehavior};
 
 use super::Agent;

@@ -10,7 +10,8 @@ use sextant_agent_source::{
 };
 use sextant_config::{Config, Key, Kind, above_zero};
 use sextant_kubernetes::api_group;
-use sextant_proto::{WriteSink, metrics::Metrics};
+use sextant_proto::WriteSink;
+use sextant_runtime::metrics::Metrics;
 use tokio::{
     sync::watch,
     time::{MissedTickBehavior, interval, timeout},

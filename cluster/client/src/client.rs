@@ -10,10 +10,10 @@ use bytes::Bytes;
 use http::uri::PathAndQuery;
 use parking_lot::Mutex;
 use serde::{Serialize, de::DeserializeOwned};
+use sextant_model::with_causes;
 use sextant_proto::{
     FormatVersion,
     rpc::{Connect, Frame, FrameCodec},
-    with_causes,
 };
 use sextant_replication::{ClusterId, GroupId, metadata};
 use tonic::{client::Grpc, codec::CompressionEncoding, transport::Channel};

@@ -116,7 +116,6 @@ pub fn may_place(state: &State) -> bool {
 
 /// The format versions of a cluster and its members.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct FormatStatus {
     /// The version that is written.
     pub version: u32,

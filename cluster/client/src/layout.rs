@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use sextant_proto::{ErrorClass, FormatVersion, Layout, LayoutChange, WriteError};
+use sextant_model::ErrorClass;
+use sextant_proto::{FormatVersion, Layout, LayoutChange, WriteError};
 use sextant_replication::metadata::{Command, State};
 use tokio::time::{Instant, timeout, timeout_at};
 

@@ -18,7 +18,6 @@ const FLOOR_STEP: u64 = 1 << 20;
 
 /// One creation of a cluster from empty data directories.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Creation {
     /// Greater than that of every earlier creation.
     pub id: u64,
@@ -72,7 +71,6 @@ pub(crate) fn order(state: &State) -> (Option<u64>, u64) {
 
 /// Why a member was made to leave.
 #[derive(Debug, Clone, Copy)]
-#[non_exhaustive]
 pub enum Mark {
     /// It was silent for too long, and joins again when it returns.
     Silent,

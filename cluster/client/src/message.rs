@@ -161,7 +161,6 @@ pub const REPAIR_PATH: &str = "/sextant.v1.AlertingState/Repair";
 /// Sent after the cluster's id, as a JSON array. The response is always the node's [`crate::survey::NodeReport`].
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum RepairRequest {
     Report,
     /// Also starts a test of the bucket, whose result a later report has.

@@ -36,7 +36,6 @@ const REBUILD_PATIENCE: Duration = Duration::from_secs(600);
 
 /// What a recovery gives up.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Recovery {
     pub groups: Vec<Rebuild>,
     /// The names of the members whose data directories can never be used again, by node id.
@@ -47,7 +46,6 @@ pub struct Recovery {
 
 /// A group without a majority.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Rebuild {
     pub name: String,
     /// The ingester whose replica is kept. `None` if only the bucket remains.
@@ -61,7 +59,6 @@ pub struct Rebuild {
 
 /// Why a recovery did not start or finish.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum RecoveryError {
     /// Nothing was changed.
     #[error("{0}")]

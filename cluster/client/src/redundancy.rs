@@ -20,7 +20,6 @@ const ZONES_MIN: usize = 3;
 
 /// The redundancy of all Raft groups at one moment.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Redundancy {
     pub groups: Vec<GroupStatus>,
     /// Whether every group has a leader and all its voters, working and active.
@@ -33,7 +32,6 @@ pub struct Redundancy {
 
 /// A Raft group. Its members are given by name.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct GroupStatus {
     pub name: String,
     pub leader: Option<String>,
@@ -47,7 +45,6 @@ pub struct GroupStatus {
 
 /// Something that needs attention.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Finding {
     pub kind: FindingKind,
     pub summary: String,
@@ -58,7 +55,6 @@ pub struct Finding {
 /// Worst first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum FindingKind {
     MajorityLost,
     ZoneLost,

@@ -134,7 +134,6 @@ pub struct ClusterStatus {
 
 /// The response of `/api/v1/cluster/status`.
 #[derive(Debug, Clone, Serialize)]
-#[non_exhaustive]
 pub struct Report {
     /// Members, shards and moves.
     #[serde(flatten)]

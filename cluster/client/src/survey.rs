@@ -27,7 +27,6 @@ const PATIENCE: Duration = Duration::from_secs(2);
 
 /// What an ingester says about itself. Before format version 4, it says only `node` and `status`.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct NodeReport {
     pub node: NodeId,
     pub status: NodeStatus,
@@ -62,7 +61,6 @@ impl NodeReport {
 
 /// The answers of the members, and of those that have left but still vote.
 #[derive(Debug, Clone, Default)]
-#[non_exhaustive]
 pub struct Survey {
     pub reports: BTreeMap<NodeId, NodeReport>,
     /// Why each of the others gave none.

@@ -14,7 +14,8 @@ use std::{
 use async_trait::async_trait;
 use parking_lot::RwLock;
 use prost::Message;
-use sextant_proto::{ErrorClass, FormatVersion};
+use sextant_model::ErrorClass;
+use sextant_proto::FormatVersion;
 use tokio::sync::{Mutex, watch};
 
 use crate::{

@@ -48,7 +48,7 @@ pub struct StoreOptions {
     pub log_bytes_max: u64,
     /// The disk that holds the directory. Default: the operating system's file system.
     pub disk: Arc<dyn Disk>,
-    /// Called at the fault points. Defaults to the process-wide points of `sextant_proto::fault`.
+    /// Called at the fault points. Defaults to the process-wide points of `sextant_runtime::fault`.
     pub fault_hook: FaultHook,
 }
 
@@ -64,7 +64,7 @@ impl StoreOptions {
             spare_segments_max: 4,
             log_bytes_max: 8 << 30,
             disk: Arc::new(OsDisk),
-            fault_hook: Arc::new(|point| sextant_proto::fault::hit(point).map_err(io::Error::other)),
+            fault_hook: Arc::new(|point| sextant_runtime::fault::hit(point).map_err(io::Error::other)),
         }
     }
 

@@ -2,7 +2,7 @@
 
 use arrow_array::{Array, ArrayAccessor};
 use sextant_kubernetes::workload_of_name;
-use sextant_proto::SpanDimension;
+use sextant_limits::SpanDimension;
 use sextant_span_metrics::{Node, push_dimension};
 use sextant_tables::{Column, attributes::Value, spans::column};
 

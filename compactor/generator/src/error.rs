@@ -1,6 +1,7 @@
 //! Why a round failed.
 
-use sextant_proto::{ShardError, WriteError, fault::InjectedFault};
+use sextant_proto::{ShardError, WriteError};
+use sextant_runtime::fault::InjectedFault;
 use sextant_storage::StorageError;
 use sextant_tables::ArrowError;
 

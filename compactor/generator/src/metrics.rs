@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering::Relaxed};
 
 use sextant_model::clock;
-use sextant_proto::metrics::Metrics;
+use sextant_runtime::metrics::Metrics;
 
 /// The generator's counters.
 #[derive(Debug, Default)]

@@ -7,7 +7,8 @@
 use bytes::Bytes;
 use sextant_kv::{KvError, STORE_BYTES_MAX, Store};
 use sextant_model::TenantId;
-use sextant_proto::{FormatVersion, WriteFence, fault};
+use sextant_proto::{FormatVersion, WriteFence};
+use sextant_runtime::fault;
 
 use crate::{
     checkpoint::{Checkpoint, Checkpoints},

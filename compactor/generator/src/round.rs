@@ -7,8 +7,10 @@ use std::{
 
 use sextant_compatibility::{Behaviour, Compatibility};
 use sextant_kv::Store;
-use sextant_model::TenantId;
-use sextant_proto::{ErrorClass, LimitsHandle, ShardId, WriteSink, fault};
+use sextant_limits::LimitsHandle;
+use sextant_model::{ErrorClass, TenantId};
+use sextant_proto::{ShardId, WriteSink};
+use sextant_runtime::fault;
 use sextant_security::Authenticator;
 use sextant_shares::Teams;
 use sextant_span_metrics::{Room, RoundTime};

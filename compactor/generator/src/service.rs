@@ -9,8 +9,9 @@ use futures::{StreamExt, future::join_all, stream};
 use sextant_compatibility::Compatibility;
 use sextant_compile_once::compile_once;
 use sextant_kv::Store;
+use sextant_limits::LimitsHandle;
 use sextant_model::TenantId;
-use sextant_proto::{FormatVersion, LimitsHandle, ShardId, UsageRequest, WriteSink};
+use sextant_proto::{FormatVersion, ShardId, UsageRequest, WriteSink};
 use sextant_storage::{ActivityFeed, FlushFeed, TableSource};
 use sextant_tables::{Signal, spans};
 

@@ -7,7 +7,8 @@ use std::{collections::BTreeMap, ops::RangeInclusive, pin::pin, time::Duration};
 use arrow_array::{BooleanArray, RecordBatch, cast::AsArray, types::UInt64Type};
 use arrow_select::filter::filter_record_batch;
 use futures::TryStreamExt;
-use sextant_proto::{LimitDuration, ShardId, TableRows};
+use sextant_limits::LimitDuration;
+use sextant_proto::{ShardId, TableRows};
 use sextant_storage::{BlockMeta, LogRange, TableView, TraceHashes};
 use sextant_tables::{Column, Keys, Selection, origin};
 

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
+use sextant_limits::{LimitDuration, Limits};
 use sextant_model::TenantId;
-use sextant_proto::{LimitDuration, Limits};
 use sextant_tables::Signal;
 
 use crate::{

@@ -4,8 +4,8 @@ use futures::TryStreamExt;
 use object_store::{ObjectStore, ObjectStoreExt, path::Path};
 use serde::Deserialize;
 use serde_json::{Value, json};
+use sextant_limits::{LimitDuration, Limits};
 use sextant_model::{TenantId, clock::latest_ms};
-use sextant_proto::{LimitDuration, Limits};
 use sextant_storage::{Result, StorageError, paths};
 use sextant_tables::Signal;
 

@@ -1,8 +1,8 @@
 //! Each step runs in a new compactor, so only the bucket remembers anything.
 
 use object_store::memory::InMemory;
+use sextant_limits::{LimitDuration, LimitsHandle, TenantLimits};
 use sextant_model::Matcher;
-use sextant_proto::{LimitDuration, LimitsHandle, TenantLimits};
 use sextant_storage::{BlockMeta, METRICS, ManifestOptions, Manifests, update_snapshots, write_table_block};
 use sextant_tables::{kubernetes::resources, spans};
 use sextant_testkit::Mutator;

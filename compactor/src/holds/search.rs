@@ -2,10 +2,11 @@
 
 use std::ops::RangeInclusive;
 
+use sextant_limits::{LimitDuration, RetentionRules};
 use sextant_model::{Matcher, TenantId, clock::earliest_ms};
 use sextant_proto::{
-    LimitDuration, LineDeletion, LogPart, LogSelect, RetentionRules, SelectLimits, SelectRequest,
-    ShardClient, ShardError, ShardId, TableScan,
+    LineDeletion, LogPart, LogSelect, SelectLimits, SelectRequest, ShardClient, ShardError, ShardId,
+    TableScan,
 };
 use sextant_storage::{BlockMeta, Manifest, StorageError, oldest_line_ms};
 use sextant_tables::{ArrowError, Filter, Selection, Signal};

@@ -10,9 +10,9 @@ use axum::{
 };
 use futures::future::try_join_all;
 use serde_json::{Value, json};
-use sextant_model::TenantId;
-use sextant_proto::ErrorClass;
-use sextant_server::{Mount, Params, error, routes};
+use sextant_model::{ErrorClass, TenantId};
+use sextant_security::routes::{self, Mount};
+use sextant_server::{Params, error};
 use sextant_storage::{BlockId, BlockMeta, BlockName, DamagedBlock, StorageError, VerifyDepth, paths};
 use sextant_tables::Signal;
 

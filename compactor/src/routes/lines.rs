@@ -14,9 +14,11 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use serde_json::{Value, json};
-use sextant_model::Matcher;
-use sextant_proto::{ErrorClass, LINE_FIELD, LINE_TEXT, RetentionRules};
-use sextant_server::{LineDeletionQuery, Mount, Params, Tenants, one_tenant, plain, plain_error, routes};
+use sextant_limits::RetentionRules;
+use sextant_model::{ErrorClass, Matcher};
+use sextant_proto::{LINE_FIELD, LINE_TEXT};
+use sextant_security::routes::{self, Mount};
+use sextant_server::{LineDeletionQuery, Params, Tenants, one_tenant, plain, plain_error};
 use sextant_storage::{LogDeletion, SeriesDeletion, StorageError, delete_lines};
 use sextant_tables::Signal;
 

@@ -7,8 +7,9 @@ use axum::{
     http::{HeaderMap, StatusCode},
     response::{IntoResponse, Response},
 };
-use sextant_proto::ErrorClass;
-use sextant_server::{Mount, Tenants, error, routes};
+use sextant_model::ErrorClass;
+use sextant_security::routes::{self, Mount};
+use sextant_server::{Tenants, error};
 use sextant_storage::delete_rows;
 use sextant_tables::{Signal, Table};
 

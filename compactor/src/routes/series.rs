@@ -7,9 +7,9 @@ use axum::{
     http::{HeaderMap, StatusCode, header},
     response::{IntoResponse, Response},
 };
-use sextant_model::TenantId;
-use sextant_proto::ErrorClass;
-use sextant_server::{BadParameter, Mount, Params, Tenants, error, one_tenant, routes};
+use sextant_model::{ErrorClass, TenantId};
+use sextant_security::routes::{self, Mount};
+use sextant_server::{BadParameter, Params, Tenants, error, one_tenant};
 use sextant_storage::{SeriesDeletion, delete_series};
 use sextant_tables::Signal;
 

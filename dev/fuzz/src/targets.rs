@@ -91,7 +91,7 @@ pub const TARGETS: &[Target] = targets! {
     remote_write_body, "distributor", sextant_distributor::fuzz::fuzz_body;
     remote_write_v1, "distributor", |data| sextant_distributor::fuzz::fuzz_walk(data, false);
     remote_write_v2, "distributor", |data| sextant_distributor::fuzz::fuzz_walk(data, true);
-    request_filters, "querier/api", sextant_querier::narrowing::fuzz_filters;
+    request_filters, "querier/api", sextant_querier_api::narrowing::fuzz_filters;
     rpc_message, "proto", sextant_proto::fuzz::fuzz_rpc_message;
     error_signature, "diagnosis", sextant_diagnosis::fuzz_error_signature;
     rule_file, "ruler/rules", sextant_rules::fuzz_rule_file;
@@ -100,7 +100,7 @@ pub const TARGETS: &[Target] = targets! {
     scope, "lib/model", stored::scope;
     scrape_config, "agent/src/scrape", |data| std::str::from_utf8(data).map(sextant_agent::ScrapeConfigs::from_yaml);
     sign_in, "server/security", sextant_security::sso::fuzz_sign_in;
-    sql_text, "querier/engine/src/sql", sextant_querier::fuzz_sql;
+    sql_text, "querier/engine/src/sql", sextant_querier_engine::sql::fuzz::fuzz_sql;
     storage_checksums, "storage", sextant_storage::fuzz::checksums;
     storage_log_lines, "storage/src/logs", sextant_storage::fuzz::log_lines;
     storage_manifest, "storage/src/manifest", sextant_storage::fuzz::manifest;

@@ -11,9 +11,10 @@ use axum::{
 use serde::Serialize;
 use serde_json::{Value, json, value::RawValue};
 use sextant_kubernetes::{FieldChange, ObjectFilter, ObjectRef, Version};
-use sextant_model::{Gaps, TenantId};
-use sextant_proto::{ErrorClass, WriteError};
-use sextant_server::{BadParameter, Lazy, Mount, Params, ResponseWriter, Tenants, params::now_ns, routes};
+use sextant_model::{ErrorClass, Gaps, TenantId};
+use sextant_proto::WriteError;
+use sextant_security::routes::{self, Mount};
+use sextant_server::{BadParameter, Lazy, Params, ResponseWriter, Tenants, params::now_ns};
 
 use crate::{
     Change, ChangesRequest, HistoryReader, Outline, Pages, QueryError, TimeRange, Wanted, changes,

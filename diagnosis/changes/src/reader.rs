@@ -4,7 +4,7 @@ use std::ops::RangeInclusive;
 
 use async_trait::async_trait;
 use sextant_kubernetes::{Event, ObjectFilter, Version};
-use sextant_proto::ErrorClass;
+use sextant_model::ErrorClass;
 
 use crate::{Outline, Page, Wanted};
 

@@ -66,7 +66,6 @@ pub struct Change {
 }
 
 /// The ranked changes, and where they were sought.
-#[non_exhaustive]
 pub struct Survey {
     pub changes: Vec<Change>,
     /// The request's namespace and the related ones, nearest first. Without a scope, those with the latest warnings and changes.

@@ -9,7 +9,6 @@ use crate::{Name, Query, Results, Snapshot};
 /// Its JSON is that of the snapshot with further fields, so each can be read as the other.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Case {
     #[serde(flatten)]
     pub snapshot: Snapshot,
@@ -28,7 +27,6 @@ pub struct Case {
 /// A period of which nothing was known at the time.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Silence {
     pub scope: SilenceScope,
     /// Empty unless the scope is that of a node.
@@ -41,7 +39,6 @@ pub struct Silence {
 /// What has fallen silent.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum SilenceScope {
     /// The agent of a node.
     #[default]
@@ -58,7 +55,6 @@ pub enum SilenceScope {
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct SymptomQuery {
     pub harm: Option<Harm>,
     /// When the alert's condition began to hold, which may be some time after the onset.
@@ -68,7 +64,6 @@ pub struct SymptomQuery {
 /// The measure of a symptom.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum Harm {
     /// The share of requests that fail.
     Failures,
@@ -81,7 +76,6 @@ pub enum Harm {
 /// The requests of one service, or the calls on one edge, as one source counts them.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Flow {
     pub side: Side,
     /// Empty for [`Side::Service`].
@@ -102,7 +96,6 @@ pub struct Flow {
 /// Where a flow is measured.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum Side {
     /// All requests that a service handles.
     #[default]
@@ -118,7 +111,6 @@ pub enum Side {
 /// What happened after `start` and until `end`. These are counts, not rates.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Interval {
     pub start: i64,
     pub end: i64,
@@ -135,7 +127,6 @@ pub struct Interval {
 /// The messages that wait for one consumer.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Backlog {
     /// The consuming service, or else its consumer group. Empty if only the queue is known.
     pub consumer: Name,
@@ -147,7 +138,6 @@ pub struct Backlog {
 /// More about a span through which a request enters a service.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct SpanDetail {
     pub trace_id: String,
     pub span_id: String,

@@ -7,7 +7,6 @@ use serde::{Deserialize, Serialize};
 use crate::{Change, Evidence, Finding, Harm, Object};
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Verdict {
     /// Best first.
     pub findings: Vec<Explained>,
@@ -16,7 +15,6 @@ pub struct Verdict {
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Explained {
     #[serde(flatten)]
     pub finding: Finding,
@@ -27,7 +25,6 @@ pub struct Explained {
 /// How a finding relates to what users feel.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Account {
     /// The symptom that it explains best. None if no measured request suffers from it.
     pub symptom: Option<Symptom>,
@@ -56,7 +53,6 @@ pub struct Account {
 
 /// What a loader needs to write the query for a comparison of traced requests.
 #[derive(Clone, Debug, PartialEq)]
-#[non_exhaustive]
 pub struct Exposure {
     pub claim: String,
     pub period: RangeInclusive<i64>,
@@ -68,7 +64,6 @@ pub struct Exposure {
 
 /// A measure of one subject that has worsened.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Symptom {
     pub subject: Object,
     #[serde(rename = "measure")]
@@ -82,14 +77,12 @@ pub struct Symptom {
 
 /// The requests with one value of a dimension, such as a node or a route.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Cohort {
     pub dimension: String,
     pub value: String,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Rival {
     pub object: Object,
     pub summary: String,

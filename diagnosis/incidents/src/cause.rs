@@ -19,7 +19,6 @@ const ORIGIN: &str = "origin";
 
 /// How good a cause is. Greater is better, and earlier fields count more.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-#[non_exhaustive]
 pub struct Grade {
     /// Whether every read of its diagnosis succeeded.
     pub is_complete: bool,

@@ -16,7 +16,6 @@ pub struct History {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 pub enum State {
     Resolved,
     /// Its end was never written.
@@ -26,7 +25,6 @@ pub enum State {
 
 /// One alert from its start to its end.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Episode {
     /// Its earliest row that was read, usually the one with which it fired.
     pub row: Row,
@@ -39,7 +37,6 @@ pub struct Episode {
 }
 
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Cause {
     pub grade: Grade,
     /// Those of [`CAUSE_NAMES`].

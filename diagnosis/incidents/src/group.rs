@@ -19,7 +19,6 @@ const WORKLOAD_LABELS: [&str; 6] =
 
 /// The alerts of one fault.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Incident {
     /// The fingerprint of its first alert, and its start in milliseconds.
     pub id: String,

@@ -20,7 +20,6 @@ const ENDS_WITHIN: i64 = 31 * 24 * HOUR;
 
 /// In the order in which rows of one time describe an alert best.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 pub enum RowKind {
     #[default]
     Firing,
@@ -31,7 +30,6 @@ pub enum RowKind {
 
 /// A row of `alerts`, without the findings that its reader may not see.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Row {
     pub kind: RowKind,
     pub time: i64,
@@ -50,7 +48,6 @@ pub struct Row {
 
 /// A selection of rows.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Read {
     pub time: RangeInclusive<i64>,
     active_at_max: i64,

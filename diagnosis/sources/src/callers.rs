@@ -2,7 +2,6 @@
 
 /// The requests of a server, as it or its callers have counted them.
 #[derive(Clone, Copy, Debug, Default)]
-#[non_exhaustive]
 pub struct Outcomes {
     pub requests: f64,
     /// It includes `mistakes` and `unreachable`.

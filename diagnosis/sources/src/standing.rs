@@ -2,7 +2,6 @@
 
 /// What speaks against a source. The one with the lowest [penalty](Self::penalty) is used. The built-in rules add up the same constants.
 #[derive(Clone, Copy, Debug, Default)]
-#[non_exhaustive]
 pub struct Standing {
     /// It is what callers see, rather than the server itself.
     pub is_of_callers: bool,

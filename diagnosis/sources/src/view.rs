@@ -28,7 +28,6 @@ const NATIVE_EXPONENTS: std::ops::RangeInclusive<i32> = -9..=4;
 
 /// How a counter's samples become one value.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub enum Window<'a> {
     /// A function such as `rate`, over a range such as `5m`.
     Plain { function: &'a str, range: &'a str },
@@ -41,7 +40,6 @@ pub enum Window<'a> {
 
 /// What tells results apart besides the server's [identity](crate::IDENTITY).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Split {
     #[default]
     Workload,
@@ -62,7 +60,6 @@ pub struct Filter<'a> {
 
 /// What to read of a row.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub struct View<'a> {
     pub window: Window<'a>,
     pub split: Split,

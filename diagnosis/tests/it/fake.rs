@@ -10,8 +10,7 @@ use serde_json::{Value, json};
 use sextant_changes::{HistoryReader, Service, ServiceCall, TimeRange};
 use sextant_diagnosis::{LogPatterns, Points, QueryError, ReaderOf, SignalReader};
 use sextant_kubernetes::{Event, ObjectFilter, ObjectRef, Version, text};
-use sextant_model::{Labels, TenantId};
-use sextant_proto::ErrorClass;
+use sextant_model::{ErrorClass, Labels, TenantId};
 
 type Result<T> = std::result::Result<T, QueryError>;
 

@@ -13,7 +13,6 @@ const ALERT_DELAY: f64 = 1.5 * MINUTE;
 
 /// The `data` of the API's response.
 #[derive(Clone, Debug, Deserialize)]
-#[non_exhaustive]
 pub struct Answer {
     pub findings: Vec<Claim>,
     #[serde(default)]
@@ -22,7 +21,6 @@ pub struct Answer {
 
 /// What is judged of a finding.
 #[derive(Clone, Debug, Deserialize)]
-#[non_exhaustive]
 pub struct Claim {
     pub object: Object,
     pub category: Category,
@@ -37,7 +35,6 @@ pub struct Claim {
 
 /// Each field is `None` if it does not apply.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Marks {
     /// The first finding names an incident's object.
     pub first: Option<bool>,

@@ -76,7 +76,6 @@ pub enum Source {
 
 /// Which traces are kept. A sampler that is `stated` writes its threshold into the `tracestate`.
 #[derive(Clone, Copy, Debug, PartialEq)]
-#[non_exhaustive]
 pub enum Sampling {
     All,
     Head {

@@ -4,8 +4,8 @@
 
 use bytes::Bytes;
 use prost::Message;
+use sextant_limits::TenantLimits;
 use sextant_model::TenantId;
-use sextant_proto::TenantLimits;
 
 use super::{gaps::Standing, origins::Origin};
 

@@ -4,8 +4,9 @@
 
 use foldhash::HashMap;
 use parking_lot::RwLock;
+use sextant_limits::TenantLimits;
 use sextant_model::{Scope, place::Part};
-use sextant_proto::{TenantLimits, WriteRequest};
+use sextant_proto::WriteRequest;
 use sextant_shares::Place;
 use xxhash_rust::xxh3::xxh3_64;
 

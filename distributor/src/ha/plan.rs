@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use prost::Message;
 use sextant_kv::{COMMIT_BYTES_MAX, Table};
+use sextant_limits::TenantLimits;
 use sextant_model::TenantId;
-use sextant_proto::TenantLimits;
 use sextant_shares::Shares;
 use xxhash_rust::xxh3::xxh3_64;
 

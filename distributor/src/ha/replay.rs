@@ -7,8 +7,8 @@ use std::{
 };
 
 use foldhash::{HashMap, fast::FixedState};
-use sextant_model::TenantId;
-use sextant_proto::{ErrorClass, WriteError, WriteRequest};
+use sextant_model::{ErrorClass, TenantId};
+use sextant_proto::{WriteError, WriteRequest};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{

@@ -9,7 +9,8 @@ use chrono::{DateTime, SecondsFormat};
 use serde_json::json;
 use sextant_kv::Store;
 use sextant_model::clock;
-use sextant_server::{Mount, Process, Tenants, error, routes};
+use sextant_security::routes::{self, Mount};
+use sextant_server::{Process, Tenants, error};
 
 use super::election::{Record, prefix};
 

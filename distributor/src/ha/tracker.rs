@@ -10,7 +10,9 @@ use std::{
 
 use prost::Message;
 use sextant_kv::{KvError, Store, Table, Transaction};
-use sextant_proto::{ErrorClass, TenantLimits, WriteError};
+use sextant_limits::TenantLimits;
+use sextant_model::ErrorClass;
+use sextant_proto::WriteError;
 use tokio::{sync::Mutex, time::timeout};
 
 use super::{

@@ -16,8 +16,9 @@ use bytes::Bytes;
 use http::{HeaderMap, header::CONTENT_ENCODING};
 use sextant_history::write_rows;
 use sextant_kubernetes::{HashKey, Redactor};
-use sextant_model::TenantId;
-use sextant_proto::{ErrorClass, WriteError, fault};
+use sextant_model::{ErrorClass, TenantId};
+use sextant_proto::WriteError;
+use sextant_runtime::fault;
 use sextant_tables::kubernetes::audit_writes;
 
 pub(crate) use self::options::Options;

@@ -8,8 +8,8 @@ use bytes::Bytes;
 use http::{HeaderMap, Method};
 use percent_encoding::percent_decode_str;
 use serde_json::json;
-use sextant_model::TenantId;
-use sextant_proto::{ErrorClass, WriteError};
+use sextant_model::{ErrorClass, TenantId};
+use sextant_proto::WriteError;
 
 use super::{Intake, LogAnswer, fuzz::fuzz_intake, options::Options, send::Sent, text::decoded};
 use crate::Distributor;

@@ -1,7 +1,7 @@
 //! Reasons for rejecting individual lines. Messages use Loki's wording and add the key of the limit.
 
-use sextant_model::{LabelIter, Labels};
-use sextant_proto::{ErrorClass, TenantLimits};
+use sextant_limits::TenantLimits;
+use sextant_model::{ErrorClass, LabelIter, Labels};
 
 use super::{text::beginning, time::Shown};
 use crate::{rate::Limit, refusal::REJECTED_ROWS, scope::LABELS_OUTSIDE, usage::Reason};

@@ -2,8 +2,9 @@
 
 use std::sync::{Arc, LazyLock};
 
+use sextant_limits::{LimitDuration, Limits, TenantLimits};
 use sextant_model::{Labels, TenantId};
-use sextant_proto::{LimitDuration, Limits, LogBatch, ShardId, TenantLimits};
+use sextant_proto::{LogBatch, ShardId};
 
 use super::Intake;
 

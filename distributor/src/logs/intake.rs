@@ -11,10 +11,11 @@ use std::{borrow::Cow, ops::RangeInclusive, sync::Arc};
 
 use bytes::Bytes;
 use http::{HeaderMap, header::CONTENT_ENCODING};
-use sextant_model::{LabelIter, TenantId, clock};
+use sextant_limits::TenantLimits;
+use sextant_model::{ErrorClass, LabelIter, TenantId, clock};
 use sextant_proto::{
-    ErrorClass, FormatVersion, LogBatchBuilder, LogWriteSummary, ROW_ID, RefusedLines, Routes, TenantLimits,
-    WriteError, volume::place_of,
+    FormatVersion, LogBatchBuilder, LogWriteSummary, ROW_ID, RefusedLines, Routes, WriteError,
+    volume::place_of,
 };
 use sextant_shares::Place;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_128_with_seed};

@@ -8,8 +8,8 @@ use bytes::Bytes;
 use hashbrown::HashMap;
 use http::{HeaderMap, header};
 use sextant_compile_once::compile_once;
-use sextant_model::TenantId;
-use sextant_proto::{ErrorClass, WriteError};
+use sextant_model::{ErrorClass, TenantId};
+use sextant_proto::WriteError;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{Intake, LogAnswer, Pair, canonical_labels, fuzz::fuzz_intake};

@@ -1,7 +1,8 @@
 //! The URL parameters and headers of VictoriaLogs' ingestion API. Unsupported ones are rejected.
 
 use http::HeaderMap;
-use sextant_proto::{ErrorClass, WriteError};
+use sextant_model::ErrorClass;
+use sextant_proto::WriteError;
 
 use super::{
     document::EDIT_DEPTH_MAX,

@@ -9,7 +9,8 @@ use std::{
 };
 
 use hashbrown::{HashMap, HashSet};
-use sextant_proto::{ErrorClass, LogBatch, LogWriteSummary, Refusal, WriteError};
+use sextant_model::ErrorClass;
+use sextant_proto::{LogBatch, LogWriteSummary, Refusal, WriteError};
 
 use super::{
     Intake,

@@ -5,8 +5,9 @@
 
 use std::borrow::Cow;
 
+use sextant_limits::TenantLimits;
 use sextant_model::place::{Meaning, Part, SHIPPER_OBJECT, Sent};
-use sextant_proto::{FormatVersion, TenantLimits};
+use sextant_proto::FormatVersion;
 
 use super::{
     Pair,

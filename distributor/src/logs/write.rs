@@ -3,8 +3,8 @@
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use async_trait::async_trait;
-use sextant_model::TenantId;
-use sextant_proto::{ErrorClass, FormatVersion, LogSink, LogWriteRequest, LogWriteSummary, WriteError};
+use sextant_model::{ErrorClass, TenantId};
+use sextant_proto::{FormatVersion, LogSink, LogWriteRequest, LogWriteSummary, WriteError};
 
 use super::{Intake, Pair, identity::Identity, send::Sent};
 use crate::{

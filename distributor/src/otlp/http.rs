@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use prost::Message;
-use sextant_model::TenantId;
-use sextant_proto::{ErrorClass, WriteError};
+use sextant_model::{ErrorClass, TenantId};
+use sextant_proto::WriteError;
 
 use super::{
     OtlpOptions, Payload, logs, metrics,
@@ -213,7 +213,7 @@ pub fn fuzz_otlp(raw: &[u8], is_json: bool) {
 #[doc(hidden)]
 pub fn fuzz_otlp_logs(raw: &[u8], is_json: bool) {
     if let Ok(message) = fuzz_payload(LOGS, raw, is_json).message(&Budget::unlimited()) {
-        fuzz_intake(|intake| _ = logs::read(&message, &sextant_proto::OtlpLogs::default(), intake));
+        fuzz_intake(|intake| _ = logs::read(&message, &sextant_limits::OtlpLogs::default(), intake));
     }
 }
 

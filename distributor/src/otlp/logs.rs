@@ -10,9 +10,10 @@
 use std::{borrow::Cow, ops::Range};
 
 use opentelemetry_proto::tonic::collector::logs::v1::{ExportLogsPartialSuccess, ExportLogsServiceResponse};
-use sextant_model::{TenantId, is_valid_label_name, place::Part};
+use sextant_limits::{AttributeAction, OtlpLogs};
+use sextant_model::{ErrorClass, TenantId, is_valid_label_name, place::Part};
 use sextant_otlp::LABEL_PREFIX;
-use sextant_proto::{AttributeAction, ErrorClass, OtlpLogs, WriteError};
+use sextant_proto::WriteError;
 
 use super::values::{Nested, Value, flatten, read_attribute};
 use crate::{

@@ -4,8 +4,9 @@ use std::fmt::Display;
 
 use bytes::Bytes;
 use prost::Message;
+use sextant_model::ErrorClass;
 use sextant_otlp::legacy;
-use sextant_proto::{ErrorClass, WriteError};
+use sextant_proto::WriteError;
 
 use super::{
     json::transcode,

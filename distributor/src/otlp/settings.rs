@@ -7,7 +7,7 @@ use sextant_config::{
     Config, Key, Kind,
     yaml::{self, Document},
 };
-use sextant_proto::TenantNaming;
+use sextant_limits::TenantNaming;
 
 use super::{OtlpOptions, Strategy};
 

@@ -8,12 +8,12 @@ use http::{
     HeaderMap,
     header::{CONTENT_ENCODING, CONTENT_TYPE},
 };
-use sextant_model::TenantId;
+use sextant_model::{ErrorClass, TenantId};
 use sextant_profiles::{
     Limits,
     ingest::{self, Options, Upload},
 };
-use sextant_proto::{ErrorClass, WriteError};
+use sextant_proto::WriteError;
 
 use super::receive::undecodable;
 use crate::{

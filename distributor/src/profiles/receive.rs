@@ -9,9 +9,9 @@ use bytes::Bytes;
 use opentelemetry_proto::tonic::collector::profiles::v1development::{
     ExportProfilesPartialSuccess, ExportProfilesServiceRequest, ExportProfilesServiceResponse,
 };
-use sextant_model::TenantId;
+use sextant_model::{ErrorClass, TenantId};
 use sextant_profiles::{Batch, Error, Limits, otlp};
-use sextant_proto::{ErrorClass, WriteError};
+use sextant_proto::WriteError;
 use sextant_tables::profiles::table;
 
 use crate::{Distributor, memory::Budget, otlp::Payload, table::TableWrite, usage::Reason};

@@ -8,9 +8,9 @@ use arrow_array::{
 };
 use arrow_buffer::OffsetBuffer;
 use hashbrown::HashMap;
+use sextant_limits::TenantLimits;
 use sextant_model::Labels;
 use sextant_profiles::{Frame, Part, Profile};
-use sextant_proto::TenantLimits;
 use sextant_tables::{
     ArrowError, Dictionary, IDENTITY_COLUMNS,
     attributes::{self, Value},

@@ -1,8 +1,9 @@
 //! What a request asks of a rate limit for each cluster and namespace, and what becomes of it.
 
 use hashbrown::HashMap;
+use sextant_limits::TenantLimits;
 use sextant_model::TenantId;
-use sextant_proto::{TenantLimits, WriteError};
+use sextant_proto::WriteError;
 use sextant_shares::{Place, Request, Verdict};
 
 use super::{

@@ -1,6 +1,7 @@
 //! Charges the series of a request to `ingestion_rate`. A known series has its place in a tag, so its labels are not parsed again.
 
-use sextant_proto::{ErrorClass, WriteError, WriteRequest};
+use sextant_model::ErrorClass;
+use sextant_proto::{WriteError, WriteRequest};
 use sextant_shares::Place;
 
 use super::{Demand, Limit, demand::key_of};

@@ -1,10 +1,10 @@
 //! Histogram and exemplar handling shared by both versions of remote write.
 
 use prost::Message;
-use sextant_model::{Histogram, ResetHint, Span, deltas_to_counts, stale_nan};
+use sextant_model::{ErrorClass, Histogram, ResetHint, Span, deltas_to_counts, stale_nan};
 use sextant_proto::{
-    ErrorClass,
-    remote_write::{self as wire_format, HistogramCount, HistogramZeroCount},
+    remote_write as wire_format,
+    remote_write::{HistogramCount, HistogramZeroCount},
 };
 
 use crate::{

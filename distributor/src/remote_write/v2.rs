@@ -6,8 +6,7 @@
 
 use std::ops::Range;
 
-use sextant_model::{METRIC_NAME, MetricType};
-use sextant_proto::ErrorClass;
+use sextant_model::{ErrorClass, METRIC_NAME, MetricType};
 
 use super::{
     Context,

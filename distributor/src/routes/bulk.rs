@@ -4,7 +4,8 @@ use std::sync::LazyLock;
 
 use axum::{body::HttpBody, extract::Request, response::Response};
 use sextant_model::TenantId;
-use sextant_server::{audit, threads};
+use sextant_security::audit;
+use sextant_server::threads;
 use tokio::{
     runtime::{Builder, Runtime},
     task::JoinSet,

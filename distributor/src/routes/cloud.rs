@@ -19,10 +19,13 @@ use parking_lot::Mutex;
 use serde_json::json;
 use sextant_config::Config;
 use sextant_kubernetes::{HashKey, RedactionRules, Redactor};
-use sextant_model::clock;
-use sextant_proto::{ErrorClass, WriteError};
-use sextant_security::{FallbackCredential, TENANT_HEADER};
-use sextant_server::{Mount, Tenants, routes};
+use sextant_model::{ErrorClass, clock};
+use sextant_proto::WriteError;
+use sextant_security::{
+    FallbackCredential, TENANT_HEADER,
+    routes::{self, Mount},
+};
+use sextant_server::Tenants;
 
 use super::{
     error_text,

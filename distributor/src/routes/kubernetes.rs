@@ -9,7 +9,8 @@ use axum::{
     http::{HeaderMap, StatusCode, Uri},
     response::{IntoResponse, Response},
 };
-use sextant_server::{Mount, Tenants, routes};
+use sextant_security::routes::{self, Mount};
+use sextant_server::Tenants;
 use sextant_storage::TableSource;
 
 use super::traces::{failure, tenant};

@@ -10,9 +10,9 @@ use axum::{
     middleware::{self, Next},
     response::Response,
 };
-use sextant_model::TenantId;
-use sextant_proto::ErrorClass;
-use sextant_server::{Mount, Tenants, error, from_parts, not_found, one_tenant, plain, routes};
+use sextant_model::{ErrorClass, TenantId};
+use sextant_security::routes::{self, Mount};
+use sextant_server::{Tenants, error, from_parts, not_found, one_tenant, plain};
 
 use crate::{Distributor, LogAnswer, reject_options};
 

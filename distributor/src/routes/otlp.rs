@@ -11,8 +11,10 @@ use axum::{
     response::{IntoResponse, Response},
     routing::{MethodRouter, any},
 };
-use sextant_proto::{ErrorClass, WriteError};
-use sextant_server::{Mount, TenantResolver, Tenants, error, one_tenant, routes, tenants::TENANT_HEADER};
+use sextant_model::ErrorClass;
+use sextant_proto::WriteError;
+use sextant_security::routes::{self, Mount};
+use sextant_server::{TenantResolver, Tenants, error, one_tenant, tenants::TENANT_HEADER};
 use tonic::codegen::Service;
 
 use super::{Start, serve_write};

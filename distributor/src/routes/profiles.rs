@@ -17,7 +17,8 @@ use sextant_profiles::{
     wire::{parca::WriteRawResponse, push::PushResponse},
 };
 use sextant_proto::WriteError;
-use sextant_server::{Mount, TenantResolver, Tenants, body::BodyKind, routes};
+use sextant_security::routes::{self, Mount};
+use sextant_server::{TenantResolver, Tenants, body::BodyKind};
 
 use super::traces::{failure, tenant};
 use crate::{

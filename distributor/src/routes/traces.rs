@@ -9,9 +9,10 @@ use axum::{
     http::{HeaderMap, StatusCode, Uri, header},
     response::{IntoResponse, Response},
 };
-use sextant_model::TenantId;
-use sextant_proto::{ErrorClass, WriteError};
-use sextant_server::{Mount, Tenants, one_tenant, plain_error, routes};
+use sextant_model::{ErrorClass, TenantId};
+use sextant_proto::WriteError;
+use sextant_security::routes::{self, Mount};
+use sextant_server::{Tenants, one_tenant, plain_error};
 
 use crate::{Distributor, reject_options};
 

@@ -3,9 +3,8 @@
 use std::{borrow::Cow, sync::Arc};
 
 use hashbrown::HashMap;
-use sextant_limits::IngestRule;
+use sextant_limits::{IngestRule, TenantNaming};
 use sextant_model::{LabelIter, MatchOp, Matcher, place::Part};
-use sextant_proto::TenantNaming;
 use sextant_relabel::{
     Fate, Hints, Line, StreamChoice, TextRule, check_line_name, decide_by_stream, is_level,
 };

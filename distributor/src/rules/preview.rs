@@ -5,12 +5,9 @@ use std::{borrow::Cow, collections::BTreeSet, sync::Arc};
 use arrow_array::RecordBatch;
 use hashbrown::HashSet;
 use serde::{Deserialize, Serialize};
-use sextant_limits::{IngestRule, MetricRelabelRule};
+use sextant_limits::{IngestRule, MetricRelabelRule, TenantNaming};
 use sextant_model::{Labels, Matcher, TenantId, with_regex_budget};
-use sextant_proto::{
-    TenantNaming,
-    volume::{place_of, place_runs},
-};
+use sextant_proto::volume::{place_of, place_runs};
 use sextant_relabel::{Fate, Line};
 use sextant_tables::{
     ArrowError, Signal,

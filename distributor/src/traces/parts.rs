@@ -18,8 +18,9 @@ use arrow_array::{
 use arrow_select::filter::filter_record_batch;
 use futures::TryStreamExt;
 use parking_lot::Mutex;
-use sextant_model::TenantId;
-use sextant_proto::{ErrorClass, ShardError, WriteError, fault};
+use sextant_model::{ErrorClass, TenantId};
+use sextant_proto::{ShardError, WriteError};
+use sextant_runtime::fault;
 use sextant_storage::{StorageError, TableSource};
 use sextant_tables::{
     ArrowError, Column, Keys, Selection, Signal, batch_bytes,

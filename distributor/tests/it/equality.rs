@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 
 use prost::Message;
 use sextant_distributor::DistributorConfig;
+use sextant_limits::TenantLimits;
 use sextant_model::{Exemplar, HistogramSample, Labels, Sample, TenantId, stale_nan};
 use sextant_proto::{
-    SeriesWrite, ShardError, Temporality, TenantLimits, WriteRequest, WriteSink,
+    SeriesWrite, ShardError, Temporality, WriteRequest, WriteSink,
     remote_write::{Histogram, HistogramCount, HistogramZeroCount, Label, SampleV1},
 };
 

@@ -18,8 +18,10 @@ use sextant_kv::{
     Machine, Store,
     testing::{Link, connect},
 };
+use sextant_limits::{Limits, LimitsHandle, TenantLimits};
 use sextant_model::{Labels, TenantId};
-use sextant_proto::{Limits, LimitsHandle, ShardError, TenantLimits, metrics::append_text};
+use sextant_proto::ShardError;
+use sextant_runtime::metrics::append_text;
 
 use crate::{
     fake::Fake,

@@ -9,10 +9,8 @@ use sextant_distributor::{
     otlp::{OtlpHeaders, export_metrics, parts::metrics_request},
 };
 use sextant_model::TenantId;
-use sextant_proto::{
-    ShardError,
-    memory::{MemoryPool, MemoryUse},
-};
+use sextant_proto::ShardError;
+use sextant_runtime::memory::{MemoryPool, MemoryUse};
 
 use crate::{
     fake::Fake,
@@ -82,7 +80,7 @@ async fn what_never_fits_is_413_and_what_does_not_fit_now_is_503() {
 #[tokio::test]
 async fn an_item_that_fits_no_wal_entry_costs_only_itself() {
     let huge = "x".repeat(600_000);
-    let limits = sextant_proto::TenantLimits { max_label_value_length: 0, ..Default::default() };
+    let limits = sextant_limits::TenantLimits { max_label_value_length: 0, ..Default::default() };
     let series = [&*huge, "a", "b"].map(|value| Series::new(&[("__name__", "m"), ("l", value)], 1, 1.0));
     let bench = Bench::with(1, Default::default(), limits);
     bench.fake.fail_next(0, ShardError::Limit("too large for a WAL entry".into()), false);

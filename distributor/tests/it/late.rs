@@ -3,7 +3,8 @@
 use serde_json::json;
 use sextant_distributor::otlp::{OtlpHeaders, export_metrics, export_traces};
 use sextant_model::{Labels, NO_START, Sample, TenantId};
-use sextant_proto::{SeriesWrite, WriteRequest, WriteSink, metrics::append_text};
+use sextant_proto::{SeriesWrite, WriteRequest, WriteSink};
+use sextant_runtime::metrics::append_text;
 
 use crate::{
     logs::stored::{JSON, NOW_NS, lines, loki},

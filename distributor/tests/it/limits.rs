@@ -1,6 +1,6 @@
 //! Limits across both protocol versions and the shards. Individual limits are tested in `receiver/limits`.
 
-use sextant_proto::{LimitDuration, TenantLimits};
+use sextant_limits::{LimitDuration, TenantLimits};
 
 use crate::send::{Bench, NOW_MS, Series, labels, v1, v2, written};
 

@@ -7,8 +7,9 @@ use sextant_distributor::{
     Distributor, DistributorConfig, RemoteWriteHeaders,
     otlp::{OtlpHeaders, OtlpOptions, export_logs, export_metrics},
 };
+use sextant_limits::{Limits, LimitsHandle};
 use sextant_model::{Labels, NO_START, Sample, TenantId};
-use sextant_proto::{Limits, LimitsHandle, SeriesWrite, WriteFence, WriteRequest, WriteSink};
+use sextant_proto::{SeriesWrite, WriteFence, WriteRequest, WriteSink};
 
 use crate::{
     fake::Fake,

@@ -14,8 +14,8 @@ use serde_json::{Value, json};
 use sextant_distributor::otlp::{
     OtlpAnswer, OtlpHeaders, OtlpOptions, export_metrics, parts::metrics_request, translate,
 };
+use sextant_limits::TenantLimits;
 use sextant_model::TenantId;
-use sextant_proto::TenantLimits;
 
 use crate::{
     otlp_input::{attribute, request},

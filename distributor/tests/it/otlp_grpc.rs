@@ -12,8 +12,9 @@ use sextant_distributor::{
     Distributor, DistributorConfig,
     otlp::{MetricsReceiver, OtlpOptions, metrics_service},
 };
+use sextant_limits::{Limits, LimitsHandle, TenantLimits};
 use sextant_model::TenantId;
-use sextant_proto::{Limits, LimitsHandle, ShardError, TenantLimits};
+use sextant_proto::ShardError;
 use tonic::{
     Code, Request, Status,
     body::Body,

@@ -14,8 +14,9 @@ use serde_json::{Value, json};
 use sextant_distributor::otlp::{
     OtlpAnswer, OtlpHeaders, OtlpOptions, export_metrics, parts::metrics_request,
 };
+use sextant_limits::TenantLimits;
 use sextant_model::TenantId;
-use sextant_proto::{ShardError, TenantLimits};
+use sextant_proto::ShardError;
 
 use crate::send::Bench;
 

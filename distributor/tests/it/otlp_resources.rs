@@ -7,8 +7,9 @@ use sextant_distributor::{
     Distributor, DistributorConfig,
     otlp::{OtlpHeaders, OtlpOptions, export_metrics},
 };
+use sextant_limits::LimitsHandle;
 use sextant_model::TenantId;
-use sextant_proto::{LimitsHandle, metrics::append_text};
+use sextant_runtime::metrics::append_text;
 
 use crate::{
     fake::Fake,

@@ -8,8 +8,9 @@ use sextant_distributor::{
     Distributor, DistributorConfig,
     otlp::{OtlpHeaders, OtlpOptions, export_logs, export_metrics},
 };
+use sextant_limits::{Limits, LimitsHandle, TenantLimits};
 use sextant_model::{Labels, Sample, TenantId};
-use sextant_proto::{Limits, LimitsHandle, SeriesWrite, TenantLimits, WriteRequest, WriteSink};
+use sextant_proto::{SeriesWrite, WriteRequest, WriteSink};
 
 use crate::{
     fake::Fake,

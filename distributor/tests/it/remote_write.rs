@@ -3,9 +3,10 @@
 use prost::Message;
 use serde_json::Value;
 use sextant_distributor::{DistributorConfig, RemoteWriteAnswer, RemoteWriteHeaders};
+use sextant_limits::TenantLimits;
 use sextant_model::{CUSTOM_BUCKETS_SCHEMA, TenantId};
 use sextant_proto::{
-    ShardError, TenantLimits,
+    ShardError,
     remote_write::{
         BucketSpan, ExemplarV2, Histogram, HistogramCount, HistogramZeroCount, MetadataV2, RequestV2,
         SampleV2, TimeSeriesV2,

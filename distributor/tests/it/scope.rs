@@ -5,10 +5,10 @@ use sextant_distributor::{
     RemoteWriteAnswer, RemoteWriteHeaders,
     otlp::{OtlpHeaders, OtlpOptions, export_metrics},
 };
-use sextant_model::{Labels, NO_START, Sample, TenantId};
-use sextant_proto::{
-    ErrorClass, FormatVersion, SeriesWrite, TenantLimits, WriteRequest, WriteSink, metrics::append_text,
-};
+use sextant_limits::TenantLimits;
+use sextant_model::{ErrorClass, Labels, NO_START, Sample, TenantId};
+use sextant_proto::{FormatVersion, SeriesWrite, WriteRequest, WriteSink};
+use sextant_runtime::metrics::append_text;
 use sextant_tables::spans::merge_parts;
 
 use crate::{

@@ -5,13 +5,11 @@ use std::{collections::HashMap, sync::Arc};
 use bytes::Bytes;
 use prost::Message;
 use sextant_distributor::{Distributor, DistributorConfig, RemoteWriteAnswer, RemoteWriteHeaders};
+use sextant_limits::{Limits, LimitsHandle, TenantLimits};
 use sextant_model::TenantId;
-use sextant_proto::{
-    Limits, LimitsHandle, TenantLimits,
-    remote_write::{
-        ExemplarV1, ExemplarV2, Histogram, Label, MetadataV2, RequestV2, SampleV1, SampleV2, TimeSeriesV1,
-        TimeSeriesV2, WriteRequestV1,
-    },
+use sextant_proto::remote_write::{
+    ExemplarV1, ExemplarV2, Histogram, Label, MetadataV2, RequestV2, SampleV1, SampleV2, TimeSeriesV1,
+    TimeSeriesV2, WriteRequestV1,
 };
 
 use crate::fake::Fake;

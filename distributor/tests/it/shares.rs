@@ -2,8 +2,8 @@
 
 use serde_json::json;
 use sextant_distributor::otlp::{OtlpHeaders, OtlpOptions, export_logs, export_metrics, export_traces};
+use sextant_limits::TenantLimits;
 use sextant_model::TenantId;
-use sextant_proto::TenantLimits;
 
 use crate::send::{Bench, NOW_MS, Series, v1, v2};
 

@@ -8,8 +8,10 @@ use std::{
 use arrow_array::{RecordBatch, StringArray, TimestampNanosecondArray, cast::AsArray};
 use arrow_schema::{DataType, Field, Schema};
 use sextant_distributor::{DistributorConfig, TableWriteSummary};
-use sextant_model::TenantId;
-use sextant_proto::{ErrorClass, FormatVersion, ShardError, TenantLimits, WriteError, metrics::append_text};
+use sextant_limits::TenantLimits;
+use sextant_model::{ErrorClass, TenantId};
+use sextant_proto::{FormatVersion, ShardError, WriteError};
+use sextant_runtime::metrics::append_text;
 use sextant_tables::{Table, TableSpec, spans, time_type};
 
 use crate::send::Bench;

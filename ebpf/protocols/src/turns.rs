@@ -39,7 +39,6 @@ const SERVER_CONTROLS: &[usize] =
 
 /// One exchange. Whether it failed is unknown.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-#[non_exhaustive]
 pub struct Estimate {
     /// Unknown if requests overlap.
     pub latency_ns: Option<u64>,

@@ -15,7 +15,6 @@ const THREADS_MAX: usize = 4096;
 
 /// What else is known about a transfer.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Details {
     /// When the newest bytes of a server's read reached its socket, if they have waited. It may be two ticks of the kernel too late.
     /// The first request of a TLS connection has also waited for the server's part of the handshake, and a client's write of it for all.
@@ -30,7 +29,6 @@ pub struct Details {
 
 /// A task of asyncio, or other work with a `contextvars.Context` of its own.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Task {
     /// Its own id, then those of its ancestors, then zeros. An id is the time of birth. It is odd if that was not seen.
     pub ids: [u64; 8],

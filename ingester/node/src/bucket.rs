@@ -15,7 +15,8 @@ use serde::{Deserialize, Serialize};
 use sextant_cluster_client::{discovery, layout, lineage::Creation, recovery::BAR_LEASE};
 use sextant_compatibility::Record as LevelRecord;
 use sextant_ingester::compatibility;
-use sextant_proto::{Layout, with_causes};
+use sextant_model::with_causes;
+use sextant_proto::Layout;
 use sextant_replication::{NodeId, metadata::State};
 use tokio::{
     sync::{Mutex, SetOnce},

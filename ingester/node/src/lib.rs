@@ -36,7 +36,3 @@ pub use links::{ClusterLinks, collect_links};
 pub use metrics::{Obstacle, collect_example, render_example};
 pub use node::{IngesterNode, NodeOptions};
 pub use service::{AlertingService, ClusterService, NodeService, Privilege, link_table};
-pub use sextant_cluster_client::{
-    Action, CallError, ClusterClient, Discovery, MESSAGE_VERSION, Presence, Refusal, RemoteAdmin, Reply,
-    Request, alerting::RemoteAlerting, layout, leases::Leases, links::RemoteLinks, recovery, status,
-};

@@ -12,8 +12,9 @@ use sextant_cluster_client::{
     links::{PATH, RemoteLinks},
 };
 use sextant_links::{Batch, Exchange, Found, LinkTable, Links, Replicas, Replies, ShardedLinks};
-use sextant_proto::{FormatVersion, metrics::Metrics, rpc::Placement};
+use sextant_proto::{FormatVersion, rpc::Placement};
 use sextant_replication::metadata::{INGESTER, MemberInfo, MemberState, State};
+use sextant_runtime::metrics::Metrics;
 use tokio::sync::watch;
 
 /// Ends a call before its batch is cancelled, because only a failed call makes the client reconnect.

@@ -1,10 +1,8 @@
 //! Metrics of an ingester's Raft groups, and the reasons why it is not ready.
 
-use sextant_proto::{
-    ShardId,
-    metrics::{Metrics, append_text},
-};
+use sextant_proto::ShardId;
 use sextant_replication::GroupMetrics;
+use sextant_runtime::metrics::{Metrics, append_text};
 
 use crate::IngesterNode;
 

@@ -18,9 +18,9 @@ use sextant_cluster_client::{
 use sextant_links::{Batch, Forwarded, LinkTable};
 use sextant_proto::{
     FormatVersion,
-    memory::{self, MemoryUse},
     rpc::{Frame, FrameCodec, MESSAGE_BYTES_MAX, check_format},
 };
+use sextant_runtime::memory::{self, MemoryUse};
 use tonic::{
     Status,
     body::Body,
@@ -51,7 +51,6 @@ pub struct NodeService<const IS_ALERTING: bool> {
 
 /// What not every caller of a service may do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Privilege {
     /// Changing the metadata or a group.
     Change,

@@ -6,8 +6,8 @@
 
 use std::{collections::BTreeMap, path::Path, process::Command};
 
-use sextant_ingester::{DeleteError, SeriesDeletion, delete_series};
 use sextant_model::Matcher;
+use sextant_storage::{DeleteError, SeriesDeletion, delete_series};
 
 use crate::support::{Bench, config, tenant};
 

@@ -11,18 +11,19 @@ use std::{
 
 use bytes::Bytes;
 use sextant_ingester::{
-    DeleteError, Ingester, IngesterConfig, SeriesDeletion, delete_series,
+    Ingester, IngesterConfig,
     head::{Applied, Command, Head, TenantFlush, encode_delete},
 };
-use sextant_model::{Histogram, Labels, MatchOp, Matcher, SeriesBuf, SeriesSet, TenantId};
+use sextant_model::{ErrorClass, Histogram, Labels, MatchOp, Matcher, SeriesBuf, SeriesSet, TenantId};
 use sextant_proto::{
-    AppendOutcome, BatchHeader, DeleteOutcome, DeleteRequest, ErrorClass, ExemplarSeries, FormatVersion,
-    MetadataEntry, Routes, SelectLimits, SelectRequest, ShardClient, ShardError, ShardId, ShardStats,
-    TenantShards, WriteBatchBuilder,
+    AppendOutcome, BatchHeader, DeleteOutcome, DeleteRequest, ExemplarSeries, FormatVersion, MetadataEntry,
+    Routes, SelectLimits, SelectRequest, ShardClient, ShardError, ShardId, ShardStats, TenantShards,
+    WriteBatchBuilder,
 };
 use sextant_storage::{
-    BlockCache, BlockReader, BlockSelect, Compaction, CompactionOptions, Manifest, Manifests, ReadStats,
-    StorageError, apply_job, clean_tenant, merge_series_sets, plan, plan_deletions,
+    BlockCache, BlockReader, BlockSelect, Compaction, CompactionOptions, DeleteError, Manifest, Manifests,
+    ReadStats, SeriesDeletion, StorageError, apply_job, clean_tenant, delete_series, merge_series_sets, plan,
+    plan_deletions,
 };
 
 use crate::support::{ALL, Bench, config, now_ms, tenant};

@@ -3,7 +3,8 @@
 use std::{ops::Range, path::Path, process::Command};
 
 use sextant_ingester::Ingester;
-use sextant_proto::{ErrorClass, ShardId};
+use sextant_model::ErrorClass;
+use sextant_proto::ShardId;
 use sextant_testkit::until_async;
 
 use crate::support::{Bench, config};

@@ -6,7 +6,8 @@ use std::{
 };
 
 use sextant_ingester::{IngesterConfig, OpenError};
-use sextant_proto::{ErrorClass, ShardClient, ShardError, ShardId, rpc};
+use sextant_model::ErrorClass;
+use sextant_proto::{ShardClient, ShardError, ShardId, rpc};
 use sextant_testkit::{eventually_async, until_async};
 
 use crate::support::{Bench, batch, config, tenant};

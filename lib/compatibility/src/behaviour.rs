@@ -4,7 +4,6 @@ use crate::Level;
 
 /// A default that an upgrade does not turn on. An explicit setting always wins over it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Behaviour {
     IdentifiedResources,
     PostgresDialect,

@@ -49,7 +49,3 @@ impl fmt::Debug for Compatibility {
         self.record().fmt(f)
     }
 }
-
-// A panic cannot leave the source half replaced. Types that hold a handle thus keep these traits.
-impl std::panic::UnwindSafe for Compatibility {}
-impl std::panic::RefUnwindSafe for Compatibility {}

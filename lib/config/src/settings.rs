@@ -35,7 +35,6 @@ pub struct Config {
 
 /// Why a configuration is rejected.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum ConfigError {
     #[error("{place}: unknown key {key:?}; {hint}")]
     UnknownKey { place: String, key: String, hint: String },

@@ -14,7 +14,6 @@ pub enum Usage {
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
-#[non_exhaustive]
 pub struct Verdict {
     pub status: Usage,
     /// What is not used, and what helps. For a used object they are remarks. Its whole team reads them, so they quote no secret.
@@ -23,7 +22,6 @@ pub struct Verdict {
 
 /// A row of the status page.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-#[non_exhaustive]
 pub struct ObjectStatus {
     pub cluster: String,
     pub kind: String,

@@ -14,7 +14,6 @@ const RULES_MAX: usize = 1000;
 /// An item of `log_rules` or `span_rules`.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(try_from = "Section")]
-#[non_exhaustive]
 pub struct IngestRule {
     /// Empty if the rule applies to all rows.
     pub selector: Vec<Matcher>,

@@ -11,7 +11,6 @@ const SETS_MAX: usize = 1000;
 /// The limit of the series that have some labels.
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct LabelSetLimit {
     /// If empty, it stands for the series that match no other set.
     #[serde(default)]

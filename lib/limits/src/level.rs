@@ -11,7 +11,6 @@ pub(crate) const RELABELING_KEYS: [&str; 2] = ["metric_relabel_configs", "drop_l
 
 /// What the compatibility level says about rules. The default discards nothing that release 0.4.0 keeps.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct RuleLevel {
     /// Whether a rule may discard a row that only its resolved selector matches.
     pub is_resolved: bool,

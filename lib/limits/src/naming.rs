@@ -99,7 +99,6 @@ impl fmt::Debug for MetricRelabelRule {
 
 /// An item of `span_metrics_dimensions`.
 #[derive(Clone, Debug, PartialEq)]
-#[non_exhaustive]
 pub struct SpanDimension {
     pub attribute: String,
     pub label: String,

@@ -18,7 +18,6 @@ pub struct OtlpLogs {
 /// What becomes of an attribute.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum AttributeAction {
     IndexLabel,
     StructuredMetadata,

@@ -17,7 +17,6 @@ const CHANGING_LABELS: [&str; 2] = ["service_name", "host"];
 
 /// A sentence for each such rule.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct RuleReport {
     /// The rules with a name that cannot be resolved.
     pub unresolved: Vec<String>,

@@ -15,7 +15,6 @@ pub(crate) use self::tables::{attribute_key, check_deletable};
 
 /// A matcher with the stored names that it tests.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct ResolvedMatcher {
     /// Labels, columns, or `column.key`. The first that a row has applies.
     pub names: Vec<String>,

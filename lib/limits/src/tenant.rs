@@ -45,7 +45,6 @@ macro_rules! limits {
 
         /// The keys of the limits file that decide a tenant's names and labels. `None` keeps the process's setting.
         #[derive(Clone, Debug, Default, PartialEq)]
-        #[non_exhaustive]
         pub struct TenantNaming {
             $($(#[doc = $naming_doc])+ pub $naming: $naming_type,)+
         }

@@ -22,7 +22,6 @@ pub trait Timekeeper: Sync {
 
 /// A clock outside the backend.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Witness {
     /// The object store, by the date of a response.
     Store,

@@ -16,7 +16,6 @@ const WARNINGS_MAX: usize = 32;
 
 /// Data that cannot be read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 pub enum Gap {
     /// The unflushed rows of shards that this process does not know.
     UnknownShards,

@@ -16,7 +16,6 @@ pub const ORIGIN_LABEL: &str = "sextant_cluster";
 
 /// One of the five names of a place.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-#[non_exhaustive]
 pub enum Part {
     Cluster,
     Namespace,
@@ -27,7 +26,6 @@ pub enum Part {
 
 /// An end of an edge of the service graph.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum End {
     Client,
     Server,

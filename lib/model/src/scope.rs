@@ -70,7 +70,6 @@ impl Glob {
 /// One alternative of a [`Scope`]. A missing key matches any name, and also rows that have none.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct ScopeEntry {
     /// The clusters.
     #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]

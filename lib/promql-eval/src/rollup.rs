@@ -24,7 +24,6 @@ struct Windows {
 
 /// What all users of a leaf need. The default needs every sample.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct SampleNeeds {
     /// Windows begin and end, and instant selectors are evaluated, only at `origin_ms` plus multiples of `period_ms`.
     pub origin_ms: i64,

@@ -17,7 +17,6 @@ pub(crate) const MESSAGE_NAMES: [&str; 5] = ["message", "msg", "_msg", "log", "b
 
 /// What a record of OTLP has lost by becoming a line with metadata.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Hints {
     /// The text of each byte string, by its base64.
     pub texts: HashMap<String, String>,

@@ -16,7 +16,6 @@ const WORDS_SEARCHED_BYTES: usize = 128;
 
 /// A log level.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Level {
     Trace,
     Debug,

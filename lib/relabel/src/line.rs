@@ -31,7 +31,6 @@ pub struct StreamChoice {
 
 /// What rules do to a line.
 #[derive(Debug)]
-#[non_exhaustive]
 pub enum Fate {
     Unchanged,
     Dropped,

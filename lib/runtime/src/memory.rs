@@ -19,7 +19,6 @@ use tokio::{
 
 /// What memory is used for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum MemoryUse {
     /// Request bodies and decoded batches.
     Ingest,

@@ -19,7 +19,6 @@ type Metric = (&'static str, &'static str);
 
 /// Where a series is in its life.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Phase {
     /// It begins with a zero, so that `increase` sees its first requests.
     New,

@@ -24,7 +24,6 @@ const LEVELS_MAX: usize = 6;
 
 /// How many label sets there may be, and which teams share them.
 #[derive(Clone, Default)]
-#[non_exhaustive]
 pub struct Room {
     /// 0 is no limit.
     pub sets_max: usize,

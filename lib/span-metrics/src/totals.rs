@@ -102,7 +102,6 @@ impl Histogram {
 
 /// The totals of one label set.
 #[derive(Clone, Default, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Totals {
     /// The label values. Empty for the overflow set.
     pub labels: Vec<String>,

@@ -39,7 +39,6 @@ impl Sub for Weight {
 
 /// A field of [`Totals`].
 #[derive(Clone, Copy)]
-#[non_exhaustive]
 pub enum Counter {
     Count,
     Failed,

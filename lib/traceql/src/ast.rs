@@ -62,7 +62,6 @@ pub enum Expr {
 
 /// The hints in `with(…)`. Unknown hints are dropped, and the last of a repeated hint wins.
 #[derive(Debug, Clone, Copy, PartialEq, Default)]
-#[non_exhaustive]
 pub struct Hints {
     /// Return the newest matching traces instead of the first ones found.
     pub most_recent: bool,

@@ -3,8 +3,8 @@
 use std::{collections::BTreeSet, ops::Range, sync::Arc};
 
 use anyhow::{Result, bail};
+use sextant_limits::LATE_DATA_ALLOWANCE_MS;
 use sextant_model::{Labels, TenantId, stale_nan};
-use sextant_proto::LATE_DATA_ALLOWANCE_MS;
 use sextant_rules::{AlertState, ChangeKind, Environment, GroupEvaluator};
 
 use crate::{

@@ -4,12 +4,12 @@ use std::{collections::HashMap, sync::Arc};
 
 use async_trait::async_trait;
 use parking_lot::Mutex;
-use sextant_model::{Labels, METRIC_NAME, MatchOp, Matcher, SeriesBuf, SeriesSet, TenantId};
+use sextant_model::{ErrorClass, Labels, METRIC_NAME, MatchOp, Matcher, SeriesBuf, SeriesSet, TenantId};
 use sextant_promql::{Expr, parse_expr};
 use sextant_promql_eval::{Cell, EvalContext, EvalError, EvalParams, Select, SeriesProvider, evaluate, plan};
 use sextant_proto::{
-    ErrorClass, InstantQuery, InstantSample, QueryClient, QueryFailure, WriteError, WriteFence, WriteRequest,
-    WriteSink, WriteSummary,
+    InstantQuery, InstantSample, QueryClient, QueryFailure, WriteError, WriteFence, WriteRequest, WriteSink,
+    WriteSummary,
 };
 
 /// Milliseconds that are kept beyond the reach of queries, for those of groups that have not run yet.

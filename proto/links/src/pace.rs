@@ -9,7 +9,6 @@ const SILENT_NS: u64 = 120_000_000_000;
 
 /// What an agent must send now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Due {
     /// Its calls and lookups, or else an empty exchange, which tells it from an agent that is behind.
     Exchange,

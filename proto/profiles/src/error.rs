@@ -3,7 +3,6 @@
 use std::fmt::Display;
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum Error {
     #[error("{0}")]
     Malformed(String),

@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::Method;
-use crate::metrics::{Metrics, append_text};
+use sextant_runtime::metrics::{Metrics, append_text};
 
 /// Counters of [`super::RemoteShards`] or [`super::ShardServer`], by method.
 #[derive(Debug, Default)]

@@ -32,10 +32,8 @@ use super::{
         refusal::{Refused, cut, encode_refused},
     },
 };
-use crate::{
-    FormatVersion, ShardError, ShardId,
-    memory::{self, MemoryPool, MemoryUse},
-};
+use crate::{FormatVersion, ShardError, ShardId};
+use sextant_runtime::memory::{self, MemoryPool, MemoryUse};
 
 /// Requests up to this size have a share of their own, which a heavy tenant's waiting batches cannot fill.
 const SMALL_REQUEST_BYTES: usize = 128 << 10;

@@ -14,7 +14,7 @@ use http_body::{Body, Frame};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tonic::{Status, codegen::StdError};
 
-use crate::memory::{MemoryPool, Reservation};
+use sextant_runtime::memory::{MemoryPool, Reservation};
 
 /// A gRPC message starts with a compression flag and a big-endian `u32` length.
 const PREFIX_BYTES: usize = 5;

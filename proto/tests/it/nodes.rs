@@ -18,12 +18,12 @@ use sextant_proto::{
     AppendOutcome, BatchHeader, DeleteOutcome, DeleteRequest, ExemplarSeries, HeadSelection, LogHints,
     LogPart, LogSelect, MetadataEntry, SelectLimits, SelectRequest, ShardError, ShardId, ShardStats,
     WriteBatchBuilder, WriteBatchView,
-    memory::{MemoryPool, MemoryUse, pool},
     rpc::{
         FixedPlacement, Leader, LocalError, LocalShards, PlacementView, RemoteOptions, RemoteShards, Replica,
         ShardPlacement, ShardServer,
     },
 };
+use sextant_runtime::memory::{MemoryPool, MemoryUse, pool};
 use tokio::net::TcpListener;
 use tokio_stream::wrappers::TcpListenerStream;
 use tonic::{body::Body, codegen::Service, server::NamedService, transport::Server};

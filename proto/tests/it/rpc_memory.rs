@@ -5,9 +5,9 @@ use std::{sync::Arc, time::Duration};
 use bytes::Bytes;
 use sextant_proto::{
     LogBatchBuilder, LogBatchHeader, LogPart, LogSelect, ShardClient as _, ShardError, ShardId,
-    memory::{MemoryPool, MemoryUse},
     rpc::{FixedPlacement, RemoteOptions, RemoteShards},
 };
+use sextant_runtime::memory::{MemoryPool, MemoryUse};
 
 use crate::nodes::*;
 

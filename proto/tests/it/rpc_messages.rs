@@ -2,10 +2,10 @@
 
 use bytes::{Buf as _, BufMut as _, Bytes};
 use http::uri::PathAndQuery;
-use sextant_model::{MatchOp, Matcher};
+use sextant_model::{ErrorClass, MatchOp, Matcher};
 use sextant_proto::{
-    DeleteOutcome, DeleteRequest, ErrorClass, LabelSlice, SelectLimits, ShardClient as _, ShardError,
-    ShardId, ShardStats, WriteBatchBuilder,
+    DeleteOutcome, DeleteRequest, LabelSlice, SelectLimits, ShardClient as _, ShardError, ShardId,
+    ShardStats, WriteBatchBuilder,
     rpc::{FixedPlacement, RemoteOptions, RemoteShards, endpoint},
 };
 use tonic::{

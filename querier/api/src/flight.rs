@@ -23,8 +23,7 @@ use arrow_flight::{
 use arrow_schema::{DataType, Field, Schema};
 use futures::{Stream, StreamExt, TryStreamExt};
 use prost::Message;
-use sextant_model::{Gaps, TenantId};
-use sextant_proto::ErrorClass;
+use sextant_model::{ErrorClass, Gaps, TenantId};
 use sextant_querier_engine::{Querier, QueryError, sql::compacted};
 use sextant_security::{Identity, audit};
 pub use sextant_server::TenantResolver;

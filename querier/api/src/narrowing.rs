@@ -18,11 +18,11 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use sextant_querier_engine::QueryError;
-use sextant_security::{Access, Right};
-use sextant_server::{
-    full_path,
+use sextant_security::{
+    Access, Right,
     routes::{self, Route},
 };
+use sextant_server::full_path;
 
 pub use self::fuzz::fuzz_filters;
 use crate::http::is_form;

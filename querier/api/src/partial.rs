@@ -10,8 +10,7 @@ use axum::{
     middleware::{Next, from_fn},
     response::{IntoResponse, Response},
 };
-use sextant_model::Gaps;
-use sextant_proto::ErrorClass;
+use sextant_model::{ErrorClass, Gaps};
 use sextant_server::{BadParameter, TenantResolver, Tenants};
 
 use crate::http::is_form;

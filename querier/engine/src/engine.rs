@@ -32,10 +32,10 @@ use crate::{
 };
 use datafusion::execution::DiskManager;
 use sextant_compile_once::compile_once;
+use sextant_limits::LimitsHandle;
 use sextant_model::{Gaps, TenantId};
 use sextant_promql::{Expr, ValueType};
 use sextant_promql_eval::{CancelFlag, EvalContext, EvalParams, QueryKind, QueryResult, plan};
-use sextant_proto::LimitsHandle;
 use sextant_storage::{BlockCache, ReadStatsSnapshot};
 
 /// A PromQL query.

@@ -3,8 +3,9 @@
 use std::{error::Error, io};
 
 use datafusion::{common::SchemaError, error::DataFusionError, logical_expr::sqlparser::parser::ParserError};
+use sextant_model::ErrorClass;
 use sextant_promql_eval::EvalError;
-use sextant_proto::{ErrorClass, ShardError};
+use sextant_proto::ShardError;
 use sextant_querier_sql::error::PgError;
 use sextant_storage::StorageError;
 
@@ -51,7 +52,6 @@ pub enum QueryError {
 
 /// What SQL protocols tell apart beyond the variants of [`QueryError`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum SqlCause {
     NotARead,
     OutOfMemory,

@@ -15,11 +15,10 @@ use arrow_schema::{ArrowError, DataType, IntervalUnit, Schema, TimeUnit};
 use async_trait::async_trait;
 use futures::{TryFutureExt, future::BoxFuture};
 use sextant_logql_eval::EvalOptions;
-use sextant_model::{EscapingScheme, Labels, Matcher, SeriesSet, TenantId, escape_name};
+use sextant_model::{ErrorClass, EscapingScheme, Labels, Matcher, SeriesSet, TenantId, escape_name};
 use sextant_promql_eval::{Cell, QueryKind, QueryResult};
 use sextant_proto::{
-    ErrorClass, InstantQuery, InstantSample, QueryClient, QueryFailure, QueryLanguage, RangeSeries,
-    SelectLimits, Steps,
+    InstantQuery, InstantSample, QueryClient, QueryFailure, QueryLanguage, RangeSeries, SelectLimits, Steps,
 };
 use sextant_tables::attributes::text_of;
 use sextant_traceql_eval::reader::{MetricsRequest, Series};

@@ -10,7 +10,7 @@ use datafusion::prelude::SessionConfig;
 use futures::StreamExt;
 use sextant_model::TenantId;
 use sextant_promql_eval::{EvalError, MemoryCharge, QueryMemory, SharedBudget};
-use sextant_proto::memory::{MemoryPool, MemoryUse, Reservation, pool};
+use sextant_runtime::memory::{MemoryPool, MemoryUse, Reservation, pool};
 use sextant_storage::ReadScheduler;
 
 use crate::{

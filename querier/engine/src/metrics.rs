@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use sextant_proto::metrics::{Durations, Metrics, append_text};
+use sextant_runtime::metrics::{Durations, Metrics, append_text};
 
 use crate::result_cache::ResultCacheMetrics;
 

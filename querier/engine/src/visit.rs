@@ -19,7 +19,6 @@ const BATCH_ROWS: usize = 256;
 const BATCH_BYTES: usize = 256 << 10;
 
 /// What a visitor gets.
-#[non_exhaustive]
 pub enum Visit<'a> {
     /// An attempt begins. The rows of earlier attempts will come again.
     Start,

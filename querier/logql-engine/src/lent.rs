@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use sextant_logql_eval::QueryMemory;
-use sextant_proto::memory::{MemoryUse, pool};
+use sextant_runtime::memory::{MemoryUse, pool};
 use sextant_storage::ReadMemory;
 
 /// Borrowed memory only saves time, so it leaves most of the limit to what the query cannot do without.

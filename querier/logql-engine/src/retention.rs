@@ -2,8 +2,9 @@
 
 use std::ops::Range;
 
+use sextant_limits::TenantLimits;
 use sextant_model::{Labels, Matcher};
-use sextant_proto::{LineDeletion, LogBatch, LogPart, TenantLimits};
+use sextant_proto::{LineDeletion, LogBatch, LogPart};
 
 const MILLISECOND: i64 = 1_000_000;
 

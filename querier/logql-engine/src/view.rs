@@ -15,9 +15,10 @@ use futures::{
     stream::BoxStream,
 };
 use sextant_compile_once::compile_once;
+use sextant_limits::TenantLimits;
 use sextant_logql_eval::MemoryCharge;
 use sextant_model::{Labels, Matcher, TenantId};
-use sextant_proto::{LogSelect, ShardClient, ShardError, ShardId, TenantLimits};
+use sextant_proto::{LogSelect, ShardClient, ShardError, ShardId};
 use sextant_storage::{
     BlockCache, BlockMeta, HeadError, Heads, LogBlockReader, Manifest, Manifests, ObjectStore, ReadScheduler,
     ReadStats, ReadStatsSnapshot, WantedPlaces, readable_manifest, readable_shards,

@@ -5,8 +5,8 @@ use std::{
     sync::{Arc, LazyLock},
 };
 
-use sextant_proto::memory::{MemoryPool, MemoryUse, Reservation, pool};
 use sextant_querier_engine::{Holding, TeamId, TeamPool};
+use sextant_runtime::memory::{MemoryPool, MemoryUse, Reservation, pool};
 
 use super::error::PgError;
 

@@ -2,8 +2,8 @@
 
 use std::{collections::HashMap, fmt::Write};
 
+use sextant_model::ErrorClass;
 use sextant_profiles::{Frame, Profile, Sample};
-use sextant_proto::ErrorClass;
 
 use crate::{
     call::{Error, Result},

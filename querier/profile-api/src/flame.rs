@@ -10,7 +10,7 @@ use std::{
 };
 
 use sextant_profile_eval::{CallTree, NodeId, Place};
-use sextant_proto::memory::{MemoryUse, Reservation, pool};
+use sextant_runtime::memory::{MemoryUse, Reservation, pool};
 
 use crate::call::{Error, Result};
 

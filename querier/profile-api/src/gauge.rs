@@ -5,9 +5,8 @@ use std::{
     ops::Range,
 };
 
-use sextant_model::Labels;
+use sextant_model::{ErrorClass, Labels};
 use sextant_profile_eval::{Point, ProfileQuery, Series};
-use sextant_proto::ErrorClass;
 
 use crate::{
     call::{Call, Result, blocking},

@@ -11,12 +11,11 @@ use axum::{
     http::{header, request::Parts},
     response::{IntoResponse, Response},
 };
+use sextant_model::ErrorClass;
 use sextant_profile_eval::ProfileQuery;
 use sextant_profiles::pprof;
-use sextant_proto::ErrorClass;
-use sextant_server::{
-    BadParameter, Mount, Params, params::now_ns, plain_error, routes, tenants::TENANT_HEADER,
-};
+use sextant_security::routes::{self, Mount};
+use sextant_server::{BadParameter, Params, params::now_ns, plain_error, tenants::TENANT_HEADER};
 
 use self::flamebearer::Flamebearer;
 use crate::{

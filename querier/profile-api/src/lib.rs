@@ -21,9 +21,9 @@ mod time;
 use std::sync::Arc;
 
 use axum::Router;
+use sextant_limits::LimitsHandle;
 use sextant_model::TenantId;
 use sextant_profile_eval::ProfileReader;
-use sextant_proto::LimitsHandle;
 use sextant_server::TenantResolver;
 
 /// The messages of `querier.v1`, without the fields that Pyroscope 2.2 added.

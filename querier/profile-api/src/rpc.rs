@@ -11,7 +11,8 @@ use sextant_profiles::{
     pprof::to_message,
     wire::{pprof, types},
 };
-use sextant_server::{Mount, body::BodyKind, routes};
+use sextant_security::routes::{self, Mount};
+use sextant_server::body::BodyKind;
 
 use crate::{
     ProfileApi,
@@ -71,7 +72,7 @@ impl Methods<'_> {
             let call = Call::new(&api, request.tenants.clone());
             async move {
                 let query: Q = request.decode()?;
-                sextant_server::audit::note_query(|| serde_json::to_string(&query).unwrap_or_default());
+                sextant_security::audit::note_query(|| serde_json::to_string(&query).unwrap_or_default());
                 handler(call, query).await
             }
         });

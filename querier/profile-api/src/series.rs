@@ -2,9 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use sextant_model::Labels;
+use sextant_model::{ErrorClass, Labels};
 use sextant_profile_eval::{Point, ProfileQuery, Steps};
-use sextant_proto::ErrorClass;
 
 use crate::{
     call::{Call, Error, Result, blocking},

@@ -4,8 +4,7 @@ use std::ops::RangeInclusive;
 
 use async_trait::async_trait;
 use serde::{Deserialize, Serialize};
-use sextant_model::{Labels, Matcher, TenantId};
-use sextant_proto::ErrorClass;
+use sextant_model::{ErrorClass, Labels, Matcher, TenantId};
 
 use crate::CallTree;
 

@@ -8,7 +8,6 @@ use crate::{PostgresConventions, error::PgError};
 
 /// Decides the expressions that PostgreSQL and DataFusion define differently. A session has it as an extension.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Dialect {
     /// That of release 0.4.0 and later.
     #[default]

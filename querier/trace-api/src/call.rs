@@ -7,8 +7,7 @@ use axum::{
     http::{HeaderMap, request::Parts},
     response::{IntoResponse, Response},
 };
-use sextant_model::{TenantId, with_regex_budget};
-use sextant_proto::ErrorClass;
+use sextant_model::{ErrorClass, TenantId, with_regex_budget};
 use sextant_server::{BadParameter, plain_error, tenants::TENANT_HEADER};
 use sextant_traceql_eval::reader::{TraceError, TraceReader};
 

@@ -12,7 +12,7 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use serde::Serialize;
-use sextant_server::{Mount, routes};
+use sextant_security::routes::{self, Mount};
 use sextant_traceql::{Field, FieldExpr, Intrinsic, Query, Scope, SpanKind};
 use sextant_traceql_eval::reader::{Answer, Dependency, TimeRange};
 

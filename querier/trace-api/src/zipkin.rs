@@ -7,7 +7,7 @@ use axum::{
     extract::Path,
     response::{IntoResponse, Response},
 };
-use sextant_server::{Mount, routes};
+use sextant_security::routes::{self, Mount};
 use sextant_traceql::{Field, FieldExpr, Intrinsic, Query, Scope};
 use sextant_traceql_eval::reader::{Dependency, Trace};
 

@@ -4,8 +4,7 @@ use std::{collections::BTreeMap, ops::RangeInclusive};
 
 use async_trait::async_trait;
 use opentelemetry_proto::tonic::{common::v1::AnyValue, trace::v1::ResourceSpans};
-use sextant_model::TenantId;
-use sextant_proto::ErrorClass;
+use sextant_model::{ErrorClass, TenantId};
 use sextant_tables::spans::{SpanId, TraceId};
 use sextant_traceql::{Field, FieldExpr, Query, Scope};
 

@@ -8,12 +8,11 @@ use axum::{
     extract::{RawQuery, State},
     response::{IntoResponse, Response},
 };
-use sextant_model::TenantId;
-use sextant_proto::{ErrorClass, LimitsHandle};
+use sextant_limits::LimitsHandle;
+use sextant_model::{ErrorClass, TenantId};
 use sextant_querier_engine::QueryError;
-use sextant_server::{
-    BadParameter, Mount, Params, Process, Tenants, body::bound_queries, error, one_tenant, routes,
-};
+use sextant_security::routes::{self, Mount};
+use sextant_server::{BadParameter, Params, Process, Tenants, body::bound_queries, error, one_tenant};
 
 use crate::{ReadCounter, Users, preview::preview, stats::stats};
 

@@ -5,8 +5,9 @@ mod lines;
 use std::{cmp::Reverse, collections::BTreeMap};
 
 use serde_json::{Value, json};
+use sextant_limits::{LimitDuration, Limits, RetentionRules};
 use sextant_model::{Labels, Matcher, TenantId, clock::now_ms, place};
-use sextant_proto::{LimitDuration, Limits, RetentionRules, SelectLimits};
+use sextant_proto::SelectLimits;
 use sextant_querier_engine::{PART_SAMPLES, Querier, QueryError, Selection, memory::parsing};
 use sextant_server::{BadParameter, Params};
 use sextant_tables::Signal;

@@ -1,8 +1,8 @@
 //! The owner of a rule group, silence or alert: the scope in which it has an effect. `None` is the whole tenant.
 
 use sextant_kv::Store;
-use sextant_model::{Labels, Scope, TenantId};
-use sextant_proto::{ErrorClass, FormatVersion, WriteError};
+use sextant_model::{ErrorClass, Labels, Scope, TenantId};
+use sextant_proto::{FormatVersion, WriteError};
 use sextant_teams::{Directory, Owner, OwnerError, Right, Teams, Wish, scopes};
 
 use crate::scope::place;

@@ -9,7 +9,6 @@ const USABLE_BYTES: u64 = STORE_BYTES_MAX / 4 * 3;
 
 /// The limit for one write.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub struct ByteShare {
     /// For [`sextant_kv::Transaction::limit_growth`].
     pub max: u64,

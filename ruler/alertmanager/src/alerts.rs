@@ -11,8 +11,8 @@ use sextant_alert::{
     owner,
 };
 use sextant_kv::{Incarnation, KvError, Priority, Table, Transaction};
-use sextant_model::TenantId;
-use sextant_proto::{ErrorClass, WriteError};
+use sextant_model::{ErrorClass, TenantId};
+use sextant_proto::WriteError;
 use sextant_shares::{Place, Queue, Shares};
 use sextant_teams::{Right, shares};
 

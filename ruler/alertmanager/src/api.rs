@@ -23,12 +23,13 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::json;
 use sextant_alert::scope;
 use sextant_alert_routing::{Matcher, Matchers};
-use sextant_model::TenantId;
-use sextant_proto::{ErrorClass, WriteError};
+use sextant_model::{ErrorClass, TenantId};
+use sextant_proto::WriteError;
+use sextant_security::routes::{self, Mount};
 use sextant_server::{
-    Mount, Params, Tenants,
+    Params, Tenants,
     body::{self, BodyKind},
-    plain_error, routes, tenants,
+    plain_error, tenants,
 };
 
 use crate::{manager::Manager, setup::SILENT};

@@ -11,8 +11,9 @@ use sextant_alert::{AlertContext, Annotations, Clock, NoContext, owner, remove_f
 use sextant_alert_receivers::Courier;
 use sextant_incidents::merged;
 use sextant_kv::{KvError, Leases, Machine, Store};
+use sextant_limits::LimitsHandle;
 use sextant_model::{Labels, TenantId};
-use sextant_proto::{LimitsHandle, WriteError};
+use sextant_proto::WriteError;
 use tokio::{sync::Notify, task::JoinSet};
 use tokio_util::sync::CancellationToken;
 

@@ -6,7 +6,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use sextant_proto::metrics::Metrics;
+use sextant_runtime::metrics::Metrics;
 
 #[derive(Default)]
 pub struct Counters {

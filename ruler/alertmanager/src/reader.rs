@@ -16,8 +16,10 @@ use serde_json::Value;
 use sextant_alert::Clock;
 use sextant_config::yaml;
 use sextant_kv::KvError;
-use sextant_proto::{ErrorClass, FormatVersion, WriteError};
-use sextant_server::{Mount, Process, routes, tenants};
+use sextant_model::ErrorClass;
+use sextant_proto::{FormatVersion, WriteError};
+use sextant_security::routes::{self, Mount};
+use sextant_server::{Process, tenants};
 
 use crate::{
     Dependencies,

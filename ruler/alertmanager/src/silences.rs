@@ -4,8 +4,8 @@ use prost::Message;
 use sextant_alert::{owner, scope};
 use sextant_alert_routing::{MatchOp, Matcher, MatcherError, Matchers};
 use sextant_kv::{KvError, Priority};
-use sextant_model::{CLUSTER_LABELS, NAMESPACE_LABELS, SCOPE_LABEL, Scope, TenantId};
-use sextant_proto::{ErrorClass, WriteError};
+use sextant_model::{CLUSTER_LABELS, ErrorClass, NAMESPACE_LABELS, SCOPE_LABEL, Scope, TenantId};
+use sextant_proto::WriteError;
 use sextant_teams::{Owner, Right, Teams, Wish, scopes, shares};
 use uuid::Uuid;
 

@@ -24,8 +24,8 @@ use sextant_kv::{
     Leases, Machine, Store,
     testing::{Link, connect},
 };
+use sextant_limits::{Limits, LimitsHandle, TenantLimits};
 use sextant_model::{Labels, TenantId};
-use sextant_proto::{Limits, LimitsHandle, TenantLimits};
 use tokio::{
     task::JoinSet,
     time::{Instant, sleep, sleep_until},

@@ -17,7 +17,6 @@ pub use self::rules::{BAD_EVENTS, ID_LABEL, PERIOD_DAYS, TOTAL_EVENTS};
 
 /// Why a document cannot be compiled.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Error {
     /// From 1, within the document.
     pub line: Option<u64>,

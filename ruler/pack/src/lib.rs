@@ -15,7 +15,6 @@ use self::{period::Period, render::render, rows::Rows};
 
 /// Which rules about services a tenant gets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-#[non_exhaustive]
 pub enum Alerts {
     AllSources,
     /// Those of [`FILES`], which are the rules of release 0.4.0. They read only span metrics, and record no request series.

@@ -34,7 +34,6 @@ pub struct Config {
 }
 
 /// What a child configuration inherits, and what sets its routes apart from those of other children.
-#[non_exhaustive]
 pub struct Parent<'a> {
     pub route: &'a Route,
     /// It applies if the child has no `global`.

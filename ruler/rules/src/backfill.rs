@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use sextant_model::{Labels, NO_START, Sample, stale_nan};
-use sextant_proto::{ErrorClass, QueryFailure, QueryLanguage, SeriesWrite, Steps, WriteRequest};
+use sextant_model::{ErrorClass, Labels, NO_START, Sample, stale_nan};
+use sextant_proto::{QueryFailure, QueryLanguage, SeriesWrite, Steps, WriteRequest};
 
 use crate::{Environment, Origin, Rule, RuleGroup, RuleState, origin::Query};
 

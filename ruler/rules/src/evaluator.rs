@@ -72,10 +72,6 @@ pub struct GroupEvaluator {
     added_offset: i64,
 }
 
-// Part of the released interface. All that it shares with other groups is a cache.
-impl std::panic::UnwindSafe for GroupEvaluator {}
-impl std::panic::RefUnwindSafe for GroupEvaluator {}
-
 /// Samples of one time that are not written yet. Of two for the same series, the later one counts.
 struct Batch {
     time: i64,

@@ -6,8 +6,8 @@ use std::{
 };
 
 use foldhash::{HashMap, HashMapExt};
-use sextant_model::{Histogram, Labels, METRIC_NAME, Scope};
-use sextant_proto::{ErrorClass, InstantSample, QueryFailure};
+use sextant_model::{ErrorClass, Histogram, Labels, METRIC_NAME, Scope};
+use sextant_proto::{InstantSample, QueryFailure};
 
 use crate::{
     AlertState, Change, Environment, Inputs, Origin, Rule, RuleAlert, RuleGroup, RuleId, RuleKind,
@@ -96,10 +96,6 @@ struct Parsed {
     inputs: Inputs,
     templates: Templates,
 }
-
-// Part of the released interface. All that it shares with other rules is a cache.
-impl std::panic::UnwindSafe for RuleState {}
-impl std::panic::RefUnwindSafe for RuleState {}
 
 impl RuleState {
     pub(crate) fn new(group: &RuleGroup, rule: &Rule, id: RuleId) -> Self {

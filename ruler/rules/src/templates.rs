@@ -12,8 +12,8 @@ use std::{
 
 use foldhash::HashMap;
 use sextant_alert::Annotations;
-use sextant_model::{Labels, LabelsBuilder, METRIC_NAME};
-use sextant_proto::{ErrorClass, InstantSample, QueryFailure, QueryLanguage};
+use sextant_model::{ErrorClass, Labels, LabelsBuilder, METRIC_NAME};
+use sextant_proto::{InstantSample, QueryFailure, QueryLanguage};
 use sextant_template::{
     Map, MapKind, TemplateError, Value,
     rules::{RuleTemplate, Sample, Source},

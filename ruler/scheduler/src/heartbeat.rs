@@ -10,8 +10,8 @@ use reqwest::{Client, header};
 use sextant_client::Tls;
 use sextant_client_config::{HttpOptions, Secret};
 use sextant_config::Config;
-use sextant_model::TenantId;
-use sextant_proto::{InstantQuery, QueryLanguage, with_causes};
+use sextant_model::{TenantId, with_causes};
+use sextant_proto::{InstantQuery, QueryLanguage};
 use tokio::time::{MissedTickBehavior, interval, timeout};
 use url::Url;
 

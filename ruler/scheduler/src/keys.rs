@@ -38,7 +38,6 @@ pub(crate) const GROUP_KINDS: [&str; 5] = [GROUP, STATUS, ACTIVE, ENDED, TROUBLE
 
 /// Where groups come from. Each source has its own namespaces.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-#[non_exhaustive]
 pub enum Source {
     /// `ruler.rule_files`.
     File,

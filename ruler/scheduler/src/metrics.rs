@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 
 use parking_lot::Mutex;
 use sextant_model::TenantId;
-use sextant_proto::metrics::{Metrics, Value};
+use sextant_runtime::metrics::{Metrics, Value};
 
 use crate::{Catalog, Source, delivery::Delivery, keys, keys::GroupId};
 

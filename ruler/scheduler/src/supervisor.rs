@@ -9,8 +9,8 @@ use std::{
 use futures::future::join_all;
 use sextant_alert::Clock;
 use sextant_compatibility::Compatibility;
+use sextant_limits::LimitsHandle;
 use sextant_model::TenantId;
-use sextant_proto::LimitsHandle;
 use sextant_rules::Origins;
 use tokio::{sync::watch, task::JoinSet};
 use tokio_util::sync::CancellationToken;

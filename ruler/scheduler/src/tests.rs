@@ -32,11 +32,11 @@ use sextant_kv::{
     messages::{reply, request},
     testing::{Link, connect},
 };
-use sextant_model::{Labels, Matcher, SeriesSet, TenantId};
+use sextant_limits::{Limits, LimitsHandle, TenantLimits};
+use sextant_model::{ErrorClass, Labels, Matcher, SeriesSet, TenantId};
 use sextant_proto::{
-    ErrorClass, FormatVersion, InstantQuery, InstantSample, Limits, LimitsHandle, QueryClient, QueryFailure,
-    QueryLanguage, RangeSeries, SelectLimits, Steps, TenantLimits, WriteError, WriteRequest, WriteSink,
-    WriteSummary,
+    FormatVersion, InstantQuery, InstantSample, QueryClient, QueryFailure, QueryLanguage, RangeSeries,
+    SelectLimits, Steps, WriteError, WriteRequest, WriteSink, WriteSummary,
 };
 use tokio::{sync::watch, task::JoinSet, time::Instant};
 
@@ -347,7 +347,7 @@ impl World {
 impl Node {
     fn metrics(&self) -> String {
         let (mut text, delivery) = (String::new(), self.ruler.delivery.borrow().clone());
-        sextant_proto::metrics::append_text(&mut text, |m| {
+        sextant_runtime::metrics::append_text(&mut text, |m| {
             self.ruler.counters.collect(&self.catalog, &delivery, self.ruler.clock.now(), m, None)
         });
         text

@@ -16,7 +16,6 @@ use crate::{
 
 /// One of the ruler's own alerts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 pub enum Trouble {
     RulesNotEvaluated,
     ResultsNotStored,

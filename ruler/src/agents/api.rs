@@ -12,9 +12,9 @@ use prost::Message;
 use serde_json::{Value, json};
 use sextant_changes::params::rfc3339;
 use sextant_kv::{KvError, Store};
-use sextant_model::{TenantId, clock};
-use sextant_proto::ErrorClass;
-use sextant_server::{Mount, Params, Tenants, error, routes};
+use sextant_model::{ErrorClass, TenantId, clock};
+use sextant_security::routes::{self, Mount};
+use sextant_server::{Params, Tenants, error};
 use tokio::time::{Instant, sleep};
 
 use super::record::{self, Cluster, Presence, Silence};

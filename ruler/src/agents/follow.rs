@@ -13,7 +13,6 @@ const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The series `up` of a target whose agent has fallen silent. Times are in milliseconds.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct SilentUp {
     pub labels: Labels,
     /// The time of its last sample.

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use anyhow::{Result, anyhow};
 use bytes::Bytes;
-use sextant_model::{Labels, METRIC_NAME, MatchOp, Matcher, SeriesSet, is_stale_nan};
-use sextant_proto::{ErrorClass, QueryFailure, SelectLimits};
+use sextant_model::{ErrorClass, Labels, METRIC_NAME, MatchOp, Matcher, SeriesSet, is_stale_nan};
+use sextant_proto::{QueryFailure, SelectLimits};
 
 use super::{
     details::DetailsRequest,

@@ -14,10 +14,10 @@ use async_trait::async_trait;
 use parking_lot::Mutex;
 use rand::{Rng, SeedableRng, rngs::StdRng};
 use sextant_kv::{Leases, Machine, Store};
-use sextant_model::{Labels, Matcher, SeriesBuf, SeriesSet, TenantId, is_stale_nan, stale_nan};
+use sextant_model::{ErrorClass, Labels, Matcher, SeriesBuf, SeriesSet, TenantId, is_stale_nan, stale_nan};
 use sextant_proto::{
-    ErrorClass, InstantQuery, InstantSample, QueryClient, QueryFailure, SelectLimits, WriteError,
-    WriteRequest, WriteSink, WriteSummary,
+    InstantQuery, InstantSample, QueryClient, QueryFailure, SelectLimits, WriteError, WriteRequest,
+    WriteSink, WriteSummary,
 };
 use tokio::time::{sleep, timeout};
 

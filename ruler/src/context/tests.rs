@@ -125,7 +125,7 @@ impl HistoryReader for Querier {
 
     async fn events(&self, _: &ObjectFilter, _: TimeRange) -> Result<Vec<Event>> {
         if self.is_starved.load(Relaxed) {
-            return Err(QueryError { class: sextant_proto::ErrorClass::Timeout, message: "slow".to_owned() });
+            return Err(QueryError { class: sextant_model::ErrorClass::Timeout, message: "slow".to_owned() });
         }
         self.history(Vec::new()).await
     }

@@ -34,7 +34,6 @@ struct Token {
 }
 
 /// A form to post to the token server.
-#[non_exhaustive]
 pub struct TokenRequest {
     pub url: Url,
     pub form: String,

@@ -15,7 +15,6 @@ use crate::verify::{ServerVerifier, public_key};
 
 /// By default, a server needs a certificate for its host from one of the system's CAs.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Tls {
     /// CAs, or servers' own certificates. They replace the system's CAs, unless `keeps_system_cas` is set.
     pub cas: Option<Vec<CertificateDer<'static>>>,

@@ -1,6 +1,7 @@
 //! A failed call.
 
-use sextant_proto::{ErrorClass, WriteError};
+use sextant_model::ErrorClass;
+use sextant_proto::WriteError;
 use sextant_server::BadParameter;
 
 /// A failed call. The message is meant for the user.

@@ -16,8 +16,7 @@ use axum::{
 use futures::{StreamExt, future::BoxFuture, stream};
 use http_body::Frame;
 use http_body_util::StreamBody;
-use sextant_model::TenantId;
-use sextant_proto::ErrorClass;
+use sextant_model::{ErrorClass, TenantId};
 use sextant_server::{body::read_grpc_message, from_parts};
 
 use crate::{

@@ -10,7 +10,7 @@ use axum::{
 use http_body::Frame;
 use http_body_util::StreamBody;
 use serde::Serialize;
-use sextant_proto::ErrorClass;
+use sextant_model::ErrorClass;
 use sextant_server::{Params, from_parts};
 
 use crate::Error;

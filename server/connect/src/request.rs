@@ -10,11 +10,8 @@ use base64::{Engine, prelude::BASE64_URL_SAFE_NO_PAD};
 use flate2::bufread::MultiGzDecoder;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
-use sextant_model::TenantId;
-use sextant_proto::{
-    ErrorClass,
-    memory::{MemoryUse, Reservation, pool},
-};
+use sextant_model::{ErrorClass, TenantId};
+use sextant_runtime::memory::{MemoryUse, Reservation, pool};
 use sextant_server::{BadParameter, Params, body::BodyKind};
 
 use crate::{

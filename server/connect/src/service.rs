@@ -11,8 +11,7 @@ use axum::{
     routing::{MethodFilter, MethodRouter, on},
 };
 use serde::Serialize;
-use sextant_model::TenantId;
-use sextant_proto::ErrorClass;
+use sextant_model::{ErrorClass, TenantId};
 use sextant_server::{
     TenantResolver, Tenants,
     body::{self, BodyKind},

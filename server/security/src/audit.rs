@@ -60,7 +60,6 @@ pub fn carry<F: Future>(work: F) -> impl Future<Output = F::Output> {
 
 /// What happened.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Kind {
     SignIn,
     SignOut,
@@ -84,7 +83,6 @@ impl Kind {
 
 /// An entry of the trail. `docs/reference/audit-trail.md` describes the fields.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Event {
     pub time_ns: i64,
     /// Whose admins may read it.

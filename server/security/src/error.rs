@@ -2,8 +2,7 @@
 
 use std::path::PathBuf;
 
-use sextant_model::{TenantError, TenantId};
-use sextant_proto::ErrorClass;
+use sextant_model::{ErrorClass, TenantError, TenantId};
 
 use crate::{identity::Right, tls::Role};
 

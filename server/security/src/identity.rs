@@ -123,10 +123,6 @@ struct Inner {
 #[derive(Clone)]
 pub struct Identity(Arc<Inner>, Proof);
 
-// Part of the released interface. Only its cached scopes change, and each is replaced whole.
-impl std::panic::UnwindSafe for Identity {}
-impl std::panic::RefUnwindSafe for Identity {}
-
 /// How an identity was established, so that it can be checked again.
 #[derive(Clone, Default)]
 struct Proof {

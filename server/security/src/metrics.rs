@@ -5,10 +5,8 @@ use std::{
     sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering::Relaxed},
 };
 
-use sextant_proto::{
-    ErrorClass,
-    metrics::{Metrics, append_text},
-};
+use sextant_model::ErrorClass;
+use sextant_runtime::metrics::{Metrics, append_text};
 
 /// A set of files that is reloaded at run time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

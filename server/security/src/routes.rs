@@ -55,7 +55,6 @@ pub(crate) enum Api {
 
 /// What web pages of other origins may do with a route.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Cors {
     /// The configured origins may read it if it is nested below [`PROMETHEUS_API`] or [`LOKI_API`].
     Default,

@@ -32,7 +32,6 @@ pub fn empty_scope() -> Scope {
 
 /// What one credential or group has in a tenant.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Member {
     /// Its key `team`, or else its name.
     pub team: Arc<str>,

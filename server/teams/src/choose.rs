@@ -20,7 +20,6 @@ pub struct Wish {
 }
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum OwnerError {
     #[error("invalid parameter \"scope\": {0}")]
     InvalidScope(String),

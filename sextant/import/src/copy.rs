@@ -6,7 +6,7 @@ use std::ops::RangeInclusive;
 
 use anyhow::{Context, Result};
 use sextant_model::Matcher;
-use sextant_proto::fault;
+use sextant_runtime::fault;
 
 use crate::{
     chunk::UnknownEncoding,

@@ -11,7 +11,8 @@ use prost::{
     Message,
     encoding::{bytes as bytes_field, double, int64, message},
 };
-use sextant_proto::{fault, remote_write::Label};
+use sextant_proto::remote_write::Label;
+use sextant_runtime::fault;
 use tokio::task::JoinHandle;
 
 use crate::{

@@ -10,9 +10,9 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 use sextant_changes::params::rfc3339;
 use sextant_kubernetes::items;
-use sextant_proto::memory::{MemoryUse, Reservation, pool};
-use sextant_security::{Access, Identity, Right, access};
-use sextant_server::{routes, tenants::TENANT_HEADER};
+use sextant_runtime::memory::{MemoryUse, Reservation, pool};
+use sextant_security::{Access, Identity, Right, access, routes};
+use sextant_server::tenants::TENANT_HEADER;
 use tower::ServiceExt;
 
 use crate::{arguments::Arguments, output::shorten_text, prefix::Prefix};

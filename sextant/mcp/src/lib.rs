@@ -30,8 +30,11 @@ use rmcp::{
     },
 };
 use serde_json::Value;
-use sextant_security::audit::Caller;
-use sextant_server::{Mount, Process, body::bound_queries, bound_responses, routes};
+use sextant_security::{
+    audit::Caller,
+    routes::{self, Mount},
+};
+use sextant_server::{Process, body::bound_queries, bound_responses};
 
 use crate::{
     arguments::Arguments,

@@ -40,8 +40,8 @@ use anyhow::{Context as _, Result, ensure};
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 use sextant_agent::preview::Objects;
 use sextant_config::{Config, yaml};
+use sextant_limits::{Limits, TenantLimits};
 use sextant_model::TenantId;
-use sextant_proto::{Limits, TenantLimits};
 
 pub use self::input::fuzz_manifests;
 use self::{input::Input, report::Report};

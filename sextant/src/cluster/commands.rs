@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use futures::TryFutureExt as _;
-use sextant_cluster::{
+use sextant_cluster_client::{
     CallError, RemoteAdmin,
     recovery::{Recovery, RecoveryError},
 };

@@ -3,7 +3,7 @@
 use std::fmt::Write;
 
 use sextant_config::{Kind, env_name, flag_name};
-use sextant_proto::TenantLimits;
+use sextant_limits::TenantLimits;
 
 use super::KEYS;
 
@@ -40,7 +40,7 @@ pub fn reference_markdown() -> String {
         };
         let _ = writeln!(out, "| `{key}` | `{default}` | {} |", doc.trim().replace('|', "\\|"));
     }
-    for (key, doc) in sextant_proto::TenantNaming::KEYS {
+    for (key, doc) in sextant_limits::TenantNaming::KEYS {
         let _ = writeln!(out, "| `{key}` | (empty) | {} |", doc.trim());
     }
     out

@@ -9,10 +9,11 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use serde::Deserialize;
-use sextant_cluster::{CallError, Refusal, recovery::RecoveryError};
-use sextant_proto::ErrorClass;
+use sextant_cluster_client::{CallError, Refusal, recovery::RecoveryError};
+use sextant_model::ErrorClass;
 use sextant_replication::metadata::MemberState;
-use sextant_server::{Mount, error, not_found, routes};
+use sextant_security::routes::{self, Mount};
+use sextant_server::{error, not_found};
 
 use crate::{cluster::Cluster, overview::Overview};
 

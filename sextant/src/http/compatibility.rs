@@ -8,8 +8,9 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use serde::Deserialize;
-use sextant_proto::ErrorClass;
-use sextant_server::{Mount, Process, error, routes};
+use sextant_model::ErrorClass;
+use sextant_security::routes::{self, Mount};
+use sextant_server::{Process, error};
 
 use crate::compatibility::{Change, Keeper, Refused};
 

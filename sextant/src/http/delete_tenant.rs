@@ -13,9 +13,9 @@ use axum::{
 use serde_json::json;
 use sextant_dashboards::Dashboards;
 use sextant_kv::Store;
-use sextant_model::TenantId;
-use sextant_proto::ErrorClass;
-use sextant_server::{Mount, Process, Tenants, error, routes, tenants};
+use sextant_model::{ErrorClass, TenantId};
+use sextant_security::routes::{self, Mount};
+use sextant_server::{Process, Tenants, error, tenants};
 use sextant_storage::{TenantDeletion, TenantDeletionState};
 use sextant_tables::{Signal, spans};
 
@@ -96,7 +96,7 @@ async fn delete(
     match tokio::spawn(delete_tenant(deletion, api)).await.unwrap_or_else(|e| Err(e.into())) {
         Ok(()) => StatusCode::OK.into_response(),
         Err(e) => {
-            let reason = sextant_proto::with_causes(&e.to_string(), &*e);
+            let reason = sextant_model::with_causes(&e.to_string(), &*e);
             error(
                 ErrorClass::Unavailable,
                 &format!("the deletion is incomplete, retry the request: {reason}"),

@@ -10,9 +10,13 @@ use axum::{
 };
 use serde::Deserialize;
 use sextant_agent::{AgentError, Builtin};
-use sextant_proto::{ErrorClass, metrics::Format};
-use sextant_security::{Identity, TenantScope};
-use sextant_server::{Mount, Process, Tenants, body::bound_queries, error, plain, routes};
+use sextant_model::ErrorClass;
+use sextant_runtime::metrics::Format;
+use sextant_security::{
+    Identity, TenantScope,
+    routes::{self, Mount},
+};
+use sextant_server::{Process, Tenants, body::bound_queries, error, plain};
 
 use super::conform::quality;
 use crate::overview::Overview;
@@ -38,7 +42,7 @@ pub fn mount(process: &mut Process, overview: &Arc<Overview>) {
 async fn summary(State(s): State<Arc<Overview>>) -> Response {
     match s.json().await {
         Ok(value) => Json(value).into_response(),
-        Err(e) => error(ErrorClass::Internal, &sextant_proto::with_causes(&e.to_string(), &*e)),
+        Err(e) => error(ErrorClass::Internal, &sextant_model::with_causes(&e.to_string(), &*e)),
     }
 }
 

@@ -6,7 +6,7 @@ use axum::{
     middleware::Next,
     response::{IntoResponse, Response},
 };
-use sextant_proto::ErrorClass;
+use sextant_model::ErrorClass;
 use sextant_security::{
     Access, Right, access, pages,
     routes::{self, Cors},

@@ -11,10 +11,12 @@ use axum::{
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use sextant_distributor::RulePreview;
-use sextant_model::{TenantId, clock};
-use sextant_proto::{ErrorClass, Limits, LimitsHandle, SelectLimits};
-use sextant_querier::{Querier, Selection, Visit};
-use sextant_server::{Mount, Process, Tenants, error, params::Params, routes};
+use sextant_limits::{Limits, LimitsHandle};
+use sextant_model::{ErrorClass, TenantId, clock};
+use sextant_proto::SelectLimits;
+use sextant_querier_engine::{Querier, Selection, Visit};
+use sextant_security::routes::{self, Mount};
+use sextant_server::{Process, Tenants, error, params::Params};
 use sextant_tables::Signal;
 
 const BODY_BYTES_MAX: usize = 64 << 10;

@@ -5,8 +5,12 @@ use std::{sync::Arc, time::Duration};
 use axum::{Extension, Json, Router, extract::State};
 use serde_json::{Map, Value, json};
 use sextant_model::TenantId;
-use sextant_security::{Authenticator, Identity, Right, TenantScope, sso};
-use sextant_server::{Mount, Process, routes};
+use sextant_security::{
+    Authenticator, Identity, Right, TenantScope,
+    routes::{self, Mount},
+    sso,
+};
+use sextant_server::Process;
 use sextant_teams::Directory;
 
 use crate::overview::Overview;

@@ -9,8 +9,10 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use serde::Deserialize;
-use sextant_proto::{ErrorClass, Layout, LayoutChange};
-use sextant_server::{Mount, error, routes};
+use sextant_model::ErrorClass;
+use sextant_proto::{Layout, LayoutChange};
+use sextant_security::routes::{self, Mount};
+use sextant_server::error;
 
 use crate::{overview::Overview, shards::Shards};
 

@@ -13,11 +13,15 @@ use serde::Serialize;
 use serde_json::{Value, json};
 use sextant_dashboards::DASHBOARDS_MAX;
 use sextant_kv::Store;
-use sextant_model::{TenantId, clock};
-use sextant_proto::{ErrorClass, LimitsHandle, TenantLimits, WriteError};
+use sextant_limits::{LimitsHandle, TenantLimits};
+use sextant_model::{ErrorClass, TenantId, clock};
+use sextant_proto::WriteError;
 use sextant_ruler::AlertingUsage;
-use sextant_security::Identity;
-use sextant_server::{Mount, Process, ResponseWriter, error, routes};
+use sextant_security::{
+    Identity,
+    routes::{self, Mount},
+};
+use sextant_server::{Process, ResponseWriter, error};
 use sextant_storage::{SignalUsage, tenant_usage};
 use sextant_tables::Signal;
 

@@ -9,7 +9,7 @@ use anyhow::{Context, Result, bail, ensure};
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use reqwest::Method;
 use sextant_client::{ApiError, Expect};
-use sextant_cluster::{
+use sextant_cluster_client::{
     recovery::Recovery,
     status::{Redundancy, Report},
 };

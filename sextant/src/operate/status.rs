@@ -7,7 +7,7 @@ use clap::{Arg, ArgAction, Command};
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 use sextant_client::{ApiError, Expect};
-use sextant_cluster::status::Report;
+use sextant_cluster_client::status::Report;
 
 use super::{Target, ask_within, cluster, cluster_status, push_rows, shards, with_target};
 use crate::report::{escaped, list, text};

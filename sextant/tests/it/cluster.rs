@@ -20,7 +20,8 @@ use std::{
 };
 
 use serde_json::Value;
-use sextant_cluster::{ClusterClient, Discovery, cluster_id};
+use sextant_cluster::cluster_id;
+use sextant_cluster_client::{ClusterClient, Discovery};
 use sextant_model::TenantId;
 use sextant_proto::{TenantShards, rpc::plain_connect};
 use sextant_security::Role;

@@ -3,7 +3,8 @@
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
-use sextant_querier::{fuzz, fuzz_sql, narrowing::fuzz_filters};
+use sextant_querier::{fuzz, fuzz_sql};
+use sextant_querier_api::narrowing::fuzz_filters;
 
 use crate::{ledger::eventually, memory_budget::capped};
 

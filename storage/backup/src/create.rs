@@ -13,7 +13,7 @@ use std::{
 use anyhow::{Result, bail, ensure};
 use futures::{FutureExt, TryStreamExt, future::LocalBoxFuture};
 use sextant_model::clock::now_ms;
-use sextant_proto::fault;
+use sextant_runtime::fault;
 use sextant_storage::BlockPin;
 
 use crate::{
@@ -34,7 +34,6 @@ const KEEP_DEFAULT: NonZeroUsize = NonZeroUsize::new(7).unwrap();
 const SNAPSHOTS_MAX: usize = 20;
 
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct BackupOptions {
     /// Whether the installation has just been flushed.
     pub is_flushed: bool,

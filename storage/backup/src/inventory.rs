@@ -9,7 +9,7 @@ use anyhow::Result;
 use futures::{StreamExt, TryStreamExt};
 use object_store::path::Path;
 use parking_lot::Mutex;
-use sextant_proto::fault;
+use sextant_runtime::fault;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::{

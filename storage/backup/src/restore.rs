@@ -6,7 +6,7 @@ use anyhow::{Result, bail, ensure};
 use futures::{FutureExt, StreamExt, TryStreamExt, future::LocalBoxFuture, stream};
 use object_store::path::Path;
 use sextant_model::clock::now_ms;
-use sextant_proto::fault;
+use sextant_runtime::fault;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::{
@@ -28,7 +28,6 @@ const RETENTION_POLICIES: &str = "retention_policies";
 const GRACE_CONTINUES_MS: u64 = 3_600_000;
 
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct RestoreOptions {
     /// The newest backup by default.
     pub number: Option<u64>,

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use sextant_compile_once::compile_once;
 use sextant_model::{TenantId, clock::now_ms};
-use sextant_proto::fault;
+use sextant_runtime::fault;
 
 use super::{
     Compaction, CompactionJob, CompactionOptions, JobKind, MergeOptions,

@@ -7,7 +7,7 @@ use futures::{StreamExt, TryStreamExt};
 use object_store::{Error, ObjectStore, ObjectStoreExt};
 use sextant_compile_once::compile_once;
 use sextant_model::TenantId;
-use sextant_proto::fault;
+use sextant_runtime::fault;
 
 use super::{Compaction, CompactionOptions, pins::Pinned};
 use crate::{BlockId, Manifest, Result, StorageError, paths};

@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use sextant_model::TenantId;
-use sextant_proto::{
-    FormatVersion, fault,
+use sextant_proto::FormatVersion;
+use sextant_runtime::{
+    fault,
     memory::{MemoryPool, MemoryUse, pool},
 };
 use sextant_tables::{Selection, Signal, Table, spans};

@@ -9,7 +9,8 @@ use arrow_array::cast::AsArray;
 use futures::TryStreamExt;
 use sextant_compile_once::compile_once;
 use sextant_model::{TenantId, clock::now_ms};
-use sextant_proto::{FormatVersion, fault};
+use sextant_proto::FormatVersion;
+use sextant_runtime::fault;
 use sextant_tables::{Column, Selection, spans};
 
 use super::{Compaction, apply::discard_if_stale, samples::reserve_memory};

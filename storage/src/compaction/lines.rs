@@ -12,7 +12,7 @@
 
 use std::collections::HashSet;
 
-use sextant_proto::memory::{MemoryUse, pool};
+use sextant_runtime::memory::{MemoryUse, pool};
 
 use super::{
     CompactionJob, CompactionOptions, JobKind,

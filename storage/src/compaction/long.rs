@@ -9,7 +9,7 @@
 
 use std::{collections::HashSet, iter::successors};
 
-use sextant_proto::memory::{MemoryUse, pool};
+use sextant_runtime::memory::{MemoryUse, pool};
 
 use super::{
     CompactionJob, CompactionOptions, JobKind,

@@ -8,7 +8,7 @@ mod pass;
 use std::collections::BTreeMap;
 
 pub use apply::apply_rollup_job;
-use sextant_proto::{RetentionRules, TenantLimits};
+use sextant_limits::{RetentionRules, TenantLimits};
 
 use super::CompactionOptions;
 use crate::{BlockId, BlockMeta, Manifest, Resolution};

@@ -11,7 +11,7 @@ use std::{sync::Arc, time::Duration};
 
 use futures::{StreamExt, stream};
 use sextant_model::{MetadataTable, TenantId};
-use sextant_proto::{fault, memory::Reservation};
+use sextant_runtime::{fault, memory::Reservation};
 
 use super::{
     Compaction, MergeOptions,

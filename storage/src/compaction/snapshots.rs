@@ -7,7 +7,8 @@ use arrow_array::RecordBatch;
 use futures::TryStreamExt;
 use sextant_compile_once::compile_once;
 use sextant_model::{TenantId, clock};
-use sextant_proto::{FormatVersion, fault};
+use sextant_proto::FormatVersion;
+use sextant_runtime::fault;
 use sextant_tables::{Column, Selection, StateKey, Table, batch_bytes, compacted, sorted_batches};
 use tokio::task::spawn_blocking;
 

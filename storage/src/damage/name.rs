@@ -17,7 +17,6 @@ static SUSPECTS: Mutex<Vec<BlockName>> = Mutex::new(Vec::new());
 
 /// Identifies a block in the bucket. It is displayed as the arguments of `sextant blocks`, quoted for a shell.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct BlockName {
     pub tenant: TenantId,
     pub signal: Signal,

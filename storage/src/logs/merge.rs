@@ -24,7 +24,7 @@ use std::{sync::Arc, time::Duration};
 use object_store::ObjectStore;
 use sextant_compile_once::compile_once;
 use sextant_model::TenantId;
-use sextant_proto::memory::{MemoryPool, MemoryUse, Reservation, pool};
+use sextant_runtime::memory::{MemoryPool, MemoryUse, Reservation, pool};
 
 use self::{output::Output, sweep::Sweep};
 use super::{

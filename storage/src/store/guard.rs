@@ -17,7 +17,7 @@ use object_store::{
     CopyOptions, Error, GetOptions, GetResult, ListResult, MultipartUpload, ObjectMeta, ObjectStore,
     ObjectStoreExt, PutMultipartOptions, PutOptions, PutPayload, PutResult, Result, path::Path,
 };
-use sextant_proto::fault;
+use sextant_runtime::fault;
 
 use super::{delete::S3Delete, errors::generic, http::upload_allowance, is_throttled};
 

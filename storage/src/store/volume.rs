@@ -51,7 +51,6 @@ pub struct Volume {
 
 /// The size of a [`Volume`], and how much of it is free.
 #[derive(Clone, Copy, Debug, Default)]
-#[non_exhaustive]
 pub struct VolumeSpace {
     pub total_bytes: u64,
     /// Without the reserve.

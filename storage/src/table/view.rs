@@ -49,7 +49,6 @@ pub struct TableView {
 }
 
 /// A shard's rows that are not in a view's blocks.
-#[non_exhaustive]
 pub struct HeadRows {
     /// Those in its memory. They are copied one batch at a time, and a batch may be empty.
     pub batches: Box<dyn Iterator<Item = Result<RecordBatch, ArrowError>> + Send>,

@@ -10,7 +10,7 @@ use std::{
 use object_store::ObjectStore;
 use rand::{Rng, SeedableRng, rngs::StdRng};
 use sextant_model::{Exemplar, Histogram, HistogramSample, Labels, SeriesBuf};
-use sextant_proto::memory::{MemoryPool, MemoryUse};
+use sextant_runtime::memory::{MemoryPool, MemoryUse};
 use sextant_storage::{
     BlockCache, BlockReader, BlockSelect, BlockWriter, Compaction, CompactionOptions, METRICS, Manifest,
     Manifests, ReadStats, apply_job, open_store, paths, plan,

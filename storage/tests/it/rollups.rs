@@ -4,10 +4,10 @@ use std::{collections::BTreeMap, process::Command, sync::Arc};
 
 use futures::TryStreamExt;
 use rand::{Rng, SeedableRng, rngs::StdRng};
+use sextant_limits::{LimitDuration, TenantLimits};
 use sextant_model::{
     Histogram, HistogramSample, Labels, MatchOp, Matcher, SeriesBuf, is_stale_nan, stale_nan,
 };
-use sextant_proto::{LimitDuration, TenantLimits};
 use sextant_storage::{
     BlockCache, BlockMeta, BlockReader, BlockSelect, Compaction, CompactionOptions, Manifest,
     ManifestOptions, Manifests, ReadStats, Resolution, RollupRetention, SampleRun, StorageError,

@@ -11,7 +11,8 @@ use bytes::Bytes;
 use serde::Serialize;
 use serde_json::json;
 use sextant_model::TenantId;
-use sextant_server::{Mount, Params, Tenants, body::bound_queries, error, routes, tenants::identify};
+use sextant_security::routes::{self, Mount};
+use sextant_server::{Params, Tenants, body::bound_queries, error, tenants::identify};
 use sextant_teams::Wish;
 
 use crate::{
@@ -111,7 +112,7 @@ async fn save(
         dashboards.derive_uid(tenant, &mut upload).await?;
     }
     let (uid, warnings) = (upload.uid.clone(), upload.warnings());
-    sextant_server::audit::note("uid", &uid);
+    sextant_security::audit::note("uid", &uid);
     let version = dashboards.save(tenant, upload).await?;
     success(json!({"uid": uid, "version": version}), warnings)
 }

@@ -17,8 +17,7 @@ use parking_lot::Mutex;
 use serde_json::{Value, value::to_raw_value};
 use sextant_changes::{HistoryReader, Outline, QueryError, Wanted};
 use sextant_kubernetes::{ObjectFilter, ObjectRef, Version};
-use sextant_model::TenantId;
-use sextant_proto::ErrorClass;
+use sextant_model::{ErrorClass, TenantId};
 
 pub use self::contents::judge_config_map;
 use self::{

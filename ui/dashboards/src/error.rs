@@ -1,11 +1,11 @@
 //! Why a request about dashboards failed.
 
-use sextant_proto::{ErrorClass, fault::InjectedFault};
+use sextant_model::ErrorClass;
+use sextant_runtime::fault::InjectedFault;
 
 use crate::DASHBOARDS_MAX;
 
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum Error {
     #[error("invalid dashboard: {0}")]
     Invalid(String),

@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use sextant_agent_buffer::{Backend, Buffer, Transport};
 use sextant_agent_source::{Checkpoint, Outbox, Request, Route};
 use sextant_model::TenantId;
-use sextant_proto::metrics::append_text;
+use sextant_runtime::metrics::append_text;
 use sextant_testkit::eventually;
 use tokio::runtime::Runtime;
 

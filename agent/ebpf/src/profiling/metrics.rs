@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
-use sextant_proto::metrics::Metrics;
+use sextant_runtime::metrics::Metrics;
 
 #[derive(Default)]
 pub(super) struct Counters {

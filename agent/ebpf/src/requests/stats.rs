@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use sextant_ebpf::{tcp, traffic::DROP_REASONS};
-use sextant_proto::metrics::Metrics;
+use sextant_runtime::metrics::Metrics;
 
 /// What user space can lose, in the order of [`LOSSES`].
 #[derive(Clone, Copy)]

@@ -21,7 +21,7 @@ use rustix::thread::{CapabilitySet, CapabilitySets, capabilities, set_capabiliti
 use sextant_agent_ebpf::SOURCES;
 use sextant_agent_source::{Pods, Source, testing::Recorder};
 use sextant_profiles::Profile;
-use sextant_proto::metrics::append_text;
+use sextant_runtime::metrics::append_text;
 use sextant_testkit::{Process, eventually, needs};
 use tempfile::TempDir;
 use tokio::sync::watch;

@@ -13,7 +13,7 @@ use prost::Message;
 use sextant_agent_source::{Checkpoint, Context, Outbox, Pods, Route, Source, testing::Recorder};
 use sextant_links::LinkTable;
 use sextant_model::METRIC_NAME;
-use sextant_proto::metrics::append_text;
+use sextant_runtime::metrics::append_text;
 use sextant_testkit::{Process, eventually};
 use tokio::sync::watch;
 

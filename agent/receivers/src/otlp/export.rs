@@ -5,12 +5,13 @@ use std::{borrow::Cow, io::Write, net::IpAddr, ops::Range, sync::Arc};
 
 use sextant_agent_logs::Rules;
 use sextant_agent_source::{Context, PodInfo, Request, Route};
+use sextant_model::ErrorClass;
 use sextant_otlp::{
     json, legacy,
     schema::{LOGS_REQUEST, METRICS_REQUEST, PROFILES_REQUEST, Schema, TRACES_REQUEST},
     wire::{Field, Wire, WireError, put_varint},
 };
-use sextant_proto::{ErrorClass, WriteError};
+use sextant_proto::WriteError;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use super::{

@@ -10,7 +10,7 @@ use std::{collections::BTreeMap, net::TcpStream, sync::Arc};
 use opentelemetry_proto::tonic::common::v1::{AnyValue, KeyValue, any_value::Value};
 use sextant_agent_receivers::{SOURCES, fuzz::KEYS};
 use sextant_agent_source::{PodInfo, Pods, Route, Source, testing::Recorder};
-use sextant_proto::metrics::append_text;
+use sextant_runtime::metrics::append_text;
 use sextant_testkit::eventually;
 use tempfile::TempDir;
 use tokio::{runtime::Runtime, sync::watch};

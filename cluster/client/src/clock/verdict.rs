@@ -10,7 +10,6 @@ const REPORTED_MS: i64 = 30_000;
 
 /// A clock that differs from the others, or that has jumped with none to compare it with.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct WrongClock {
     /// The role of the process, or `store`.
     pub role: String,

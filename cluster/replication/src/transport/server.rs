@@ -10,10 +10,8 @@ use std::{
 
 use bytes::Bytes;
 use parking_lot::RwLock;
-use sextant_proto::{
-    memory::{self, MemoryUse},
-    rpc::{LinkService, Share, admit},
-};
+use sextant_proto::rpc::{LinkService, Share, admit};
+use sextant_runtime::memory::{self, MemoryUse};
 use tokio::sync::watch;
 use tonic::{
     Status,

@@ -2,7 +2,7 @@
 
 use opentelemetry_proto::tonic::trace::v1::span::SpanKind::{Internal, Server};
 use sextant_compatibility::{Compatibility, Level, Record};
-use sextant_proto::{Limits, TenantLimits};
+use sextant_limits::{Limits, TenantLimits};
 use sextant_tables::{attributes::Value, spans::PART_FLAGS};
 
 use crate::{

@@ -7,8 +7,8 @@ use opentelemetry_proto::tonic::trace::v1::span::SpanKind::{Client, Internal, Se
 use rand::{Rng, SeedableRng, rngs::StdRng, seq::SliceRandom};
 use serde_json::json;
 use sextant_compatibility::{Compatibility, Level, Record};
+use sextant_limits::{Limits, TenantLimits};
 use sextant_model::is_stale_nan;
-use sextant_proto::{Limits, TenantLimits};
 
 use crate::{
     rounds::{CALLS, REQUESTS, sums},

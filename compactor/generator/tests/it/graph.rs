@@ -5,7 +5,7 @@ use opentelemetry_proto::tonic::trace::v1::{
     Status,
     span::SpanKind::{Client, Server},
 };
-use sextant_proto::TenantLimits;
+use sextant_limits::TenantLimits;
 use sextant_tables::{attributes::Value, spans::PART_FLAGS};
 
 use crate::{

@@ -10,8 +10,10 @@ use opentelemetry_proto::tonic::trace::v1::span::SpanKind::{Client, Internal, Se
 use rand::{Rng, SeedableRng, rngs::StdRng};
 use sextant_generator::{Generator, reset_progress, reset_tenant};
 use sextant_kv::{KvError, Priority, STORE_BYTES_MAX, Store};
+use sextant_limits::TenantLimits;
 use sextant_model::{TenantId, clock};
-use sextant_proto::{FormatVersion, TenantLimits, metrics::append_text};
+use sextant_proto::FormatVersion;
+use sextant_runtime::metrics::append_text;
 use sextant_tables::attributes::Value;
 
 use crate::{

@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use futures::TryStreamExt;
 use object_store::{ObjectStoreExt, path::Path};
 use opentelemetry_proto::tonic::trace::v1::span::SpanKind::{Client, Consumer, Internal, Producer, Server};
-use sextant_proto::{FormatVersion, TenantLimits};
+use sextant_limits::TenantLimits;
+use sextant_proto::FormatVersion;
 use sextant_tables::attributes::{Value, pair};
 
 use crate::world::{START_NS, Sent, World, span};

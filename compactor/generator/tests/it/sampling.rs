@@ -8,7 +8,7 @@ use rand::{
     rngs::StdRng,
     seq::{IndexedRandom, SliceRandom},
 };
-use sextant_proto::TenantLimits;
+use sextant_limits::TenantLimits;
 use sextant_tables::attributes::Value;
 
 use crate::{

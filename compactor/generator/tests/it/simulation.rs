@@ -4,7 +4,8 @@ use std::{collections::BTreeMap, sync::atomic::Ordering::SeqCst};
 
 use opentelemetry_proto::tonic::trace::v1::{Status, span::SpanKind};
 use rand::{Rng, SeedableRng, rngs::StdRng, seq::SliceRandom};
-use sextant_proto::{FormatVersion, TenantLimits};
+use sextant_limits::TenantLimits;
+use sextant_proto::FormatVersion;
 
 use crate::{
     workers::Team,

@@ -8,8 +8,8 @@ use opentelemetry_proto::tonic::trace::v1::span::SpanKind::{Client, Internal, Se
 use parking_lot::Mutex;
 use rand::{Rng, SeedableRng, rngs::StdRng, seq::SliceRandom};
 use sextant_generator::{Generator, Worker, Workers, reset_tenant};
+use sextant_limits::TenantLimits;
 use sextant_model::TenantId;
-use sextant_proto::TenantLimits;
 use sextant_tables::{attributes::Value, spans::PART_FLAGS};
 
 use crate::{

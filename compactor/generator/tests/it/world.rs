@@ -13,12 +13,12 @@ use opentelemetry_proto::tonic::{
 use parking_lot::Mutex;
 use sextant_generator::{Generator, PROGRESS_PREFIX};
 use sextant_kv::{Store, testing::Link};
-use sextant_model::{Exemplar, Labels, SeriesSet, TenantId, is_stale_nan};
+use sextant_limits::{Limits, LimitsHandle, TenantLimits};
+use sextant_model::{ErrorClass, Exemplar, Labels, SeriesSet, TenantId, is_stale_nan};
 use sextant_proto::{
-    ActiveSignal, AppendOutcome, ErrorClass, ExemplarSeries, FormatVersion, Limits, LimitsHandle,
-    MetadataEntry, Routes, SelectRequest, ShardActivity, ShardClient, ShardError, ShardId, ShardStats,
-    TableRows, TableScan, TenantLimits, WalCursor, WriteError, WriteFence, WriteRequest, WriteSink,
-    WriteSummary,
+    ActiveSignal, AppendOutcome, ExemplarSeries, FormatVersion, MetadataEntry, Routes, SelectRequest,
+    ShardActivity, ShardClient, ShardError, ShardId, ShardStats, TableRows, TableScan, WalCursor, WriteError,
+    WriteFence, WriteRequest, WriteSink, WriteSummary,
 };
 use sextant_storage::{
     BlockCache, Compaction, CompactionJob, CompactionOptions, JobKind, LogRange, METRICS, Manifest,

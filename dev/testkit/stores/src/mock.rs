@@ -24,7 +24,6 @@ use tokio::runtime::Runtime;
 use self::bucket::{Bucket, Request};
 
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub enum Fault {
     Status(u16),
     /// Handles the request and responds this much later.
@@ -40,7 +39,6 @@ pub enum Fault {
 
 /// Reads of tenants' objects.
 #[derive(Default)]
-#[non_exhaustive]
 pub struct Reads {
     pub requests: u64,
     /// The longest chain of requests in which each arrived after the response to the one before.

@@ -8,8 +8,7 @@ use axum::{
     http::Request,
 };
 use serde_json::{Value, json};
-use sextant_model::TenantId;
-use sextant_proto::ErrorClass;
+use sextant_model::{ErrorClass, TenantId};
 use sextant_server::Tenants;
 use tower::ServiceExt;
 

@@ -27,7 +27,6 @@ struct Served {
 
 /// One endpoint, or all of them.
 #[derive(Serialize)]
-#[non_exhaustive]
 pub struct EndpointComparison {
     name: Option<String>,
     /// Old pods before the first request of a new one, old pods since, and new pods.

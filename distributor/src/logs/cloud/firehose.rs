@@ -2,8 +2,11 @@
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use bytes::Bytes;
-use sextant_model::place::{Part, Sent};
-use sextant_proto::{ErrorClass, WriteError};
+use sextant_model::{
+    ErrorClass,
+    place::{Part, Sent},
+};
+use sextant_proto::WriteError;
 
 use super::{
     invalid,

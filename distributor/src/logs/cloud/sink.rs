@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use sextant_kubernetes::{AuditEvent, AuditedWrite, Redactor};
-use sextant_model::place::Sent;
-use sextant_proto::{ErrorClass, WriteError};
+use sextant_model::{ErrorClass, place::Sent};
+use sextant_proto::WriteError;
 
 use super::{Options, invalid};
 use crate::logs::{

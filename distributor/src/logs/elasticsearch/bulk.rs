@@ -4,7 +4,9 @@ use std::{borrow::Cow, fmt::Write, sync::Arc};
 
 use hashbrown::HashMap;
 use serde_json::{Value, json};
-use sextant_proto::{ErrorClass, TenantLimits, WriteError};
+use sextant_limits::TenantLimits;
+use sextant_model::ErrorClass;
+use sextant_proto::WriteError;
 
 use super::{action::Action, error_type};
 use crate::logs::{

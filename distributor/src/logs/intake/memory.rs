@@ -2,7 +2,8 @@
 
 use std::borrow::Cow;
 
-use sextant_proto::{ErrorClass, WriteError};
+use sextant_model::ErrorClass;
+use sextant_proto::WriteError;
 
 use super::Intake;
 use crate::{logs::part::Part, memory::Budget};

@@ -2,8 +2,8 @@
 
 use std::borrow::Cow;
 
+use sextant_limits::TenantLimits;
 use sextant_model::place::Part;
-use sextant_proto::TenantLimits;
 
 use super::{
     Fault, Intake, Level, PAIRS_MAX, Pair, Row, RowKey, beginning, hash_all, is_trace_id, pair_bytes,

@@ -11,8 +11,8 @@ use serde::{
     de::{DeserializeSeed, Error, IgnoredAny, MapAccess, SeqAccess, Visitor},
 };
 use serde_json::value::RawValue;
-use sextant_model::is_valid_label_name;
-use sextant_proto::{ErrorClass, WriteError};
+use sextant_model::{ErrorClass, is_valid_label_name};
+use sextant_proto::WriteError;
 
 use super::{begin_stream, group, labels, reserve_stream};
 use crate::logs::{

@@ -6,7 +6,7 @@
 
 use std::{ops::Range, sync::Arc, time::Duration};
 
-use sextant_proto::memory::{MemoryUse, Reservation, pool};
+use sextant_runtime::memory::{MemoryUse, Reservation, pool};
 use tokio::sync::{
     OwnedSemaphorePermit, Semaphore,
     mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel},

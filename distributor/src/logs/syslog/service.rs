@@ -10,8 +10,7 @@ use std::{
     time::Duration,
 };
 
-use sextant_model::{Backoff, TenantId};
-use sextant_proto::ErrorClass;
+use sextant_model::{Backoff, ErrorClass, TenantId};
 use tokio::{
     io::{AsyncRead, AsyncReadExt},
     net::{TcpListener, UdpSocket},

@@ -5,7 +5,7 @@ use super::{
     stored::{JSON, NOW_NS, lines, loki, plain},
 };
 use crate::send::{Bench, snappy as block};
-use sextant_proto::TenantLimits;
+use sextant_limits::TenantLimits;
 
 #[tokio::test]
 async fn whole_requests() {

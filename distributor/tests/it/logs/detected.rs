@@ -1,6 +1,6 @@
 //! Detection of log level, trace id and service name.
 
-use sextant_proto::TenantLimits;
+use sextant_limits::TenantLimits;
 
 use super::{
     push::{PushRequest, entry, snappy, stream},

@@ -3,8 +3,9 @@
 use http::Method;
 use serde_json::{Value, json};
 use sextant_distributor::LogAnswer;
+use sextant_limits::TenantLimits;
 use sextant_model::TenantId;
-use sextant_proto::{ShardError, TenantLimits};
+use sextant_proto::ShardError;
 
 use super::stored::{NOW_NS, headers, lines, plain};
 use crate::send::Bench;

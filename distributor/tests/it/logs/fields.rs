@@ -1,7 +1,7 @@
 //! Timestamps and fields arrive intact, and parameters are applied or rejected.
 
 use serde_json::json;
-use sextant_proto::TenantLimits;
+use sextant_limits::TenantLimits;
 
 use super::{
     elasticsearch::{call, parsed},

@@ -4,11 +4,10 @@ use std::sync::Arc;
 
 use serde_json::{Value, json};
 use sextant_distributor::{Distributor, SyslogOptions, SyslogService};
+use sextant_limits::{Limits, LimitsHandle, TenantLimits};
 use sextant_model::TenantId;
-use sextant_proto::{
-    FormatVersion, Limits, LimitsHandle, ROW_ID, ShardError, TenantLimits,
-    memory::{MemoryPool, MemoryUse},
-};
+use sextant_proto::{FormatVersion, ROW_ID, ShardError};
+use sextant_runtime::memory::{MemoryPool, MemoryUse};
 
 use super::{
     elasticsearch::{call, parsed},

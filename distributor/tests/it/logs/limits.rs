@@ -1,9 +1,8 @@
 //! Log limits: what is rejected, what is still stored, and what the response says.
 
-use sextant_model::{Labels, TenantId};
-use sextant_proto::{
-    ErrorClass, LimitDuration, LogEntryWrite, LogSink, LogStreamWrite, LogWriteRequest, TenantLimits,
-};
+use sextant_limits::{LimitDuration, TenantLimits};
+use sextant_model::{ErrorClass, Labels, TenantId};
+use sextant_proto::{LogEntryWrite, LogSink, LogStreamWrite, LogWriteRequest};
 
 use super::{
     push::{Entry, PushRequest, entry, snappy, stream},

@@ -125,7 +125,7 @@ async fn a_repetition_is_applied_once() {
 
 #[tokio::test]
 async fn a_shards_part_of_a_large_request_is_cut_alike_each_time() {
-    let limits = sextant_proto::TenantLimits { max_line_size: 0, max_request_bytes: 0, ..plain() };
+    let limits = sextant_limits::TenantLimits { max_line_size: 0, max_request_bytes: 0, ..plain() };
     let bench = Bench::with(1, Default::default(), limits);
     let line = "x".repeat(120 << 10);
     let entries = (0..6).map(|i| entry(NOW_NS + i, &line, &[])).collect();

@@ -11,8 +11,9 @@ use serde_json::{Value, json};
 use sextant_distributor::otlp::{
     LogsReceiver, OtlpAnswer, OtlpHeaders, export_logs, logs_service, parts::logs_request,
 };
+use sextant_limits::TenantLimits;
 use sextant_model::TenantId;
-use sextant_proto::{ShardError, TenantLimits};
+use sextant_proto::ShardError;
 use tonic::{
     Code, Status,
     body::Body,

@@ -3,8 +3,9 @@
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName};
 use sextant_distributor::LogAnswer;
+use sextant_limits::TenantLimits;
 use sextant_model::TenantId;
-use sextant_proto::{ROW_ID, TenantLimits};
+use sextant_proto::ROW_ID;
 
 use crate::send::{Bench, NOW_MS};
 

@@ -3,8 +3,9 @@
 use std::{net::IpAddr, time::Duration};
 
 use sextant_distributor::{SyslogOptions, SyslogService};
+use sextant_limits::TenantLimits;
 use sextant_model::TenantId;
-use sextant_proto::{ShardError, TenantLimits};
+use sextant_proto::ShardError;
 use sextant_testkit::until_async;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},

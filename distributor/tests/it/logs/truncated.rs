@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use serde_json::json;
-use sextant_proto::{ROW_ID, TenantLimits};
+use sextant_limits::TenantLimits;
+use sextant_proto::ROW_ID;
 
 use super::{
     otlp::export,

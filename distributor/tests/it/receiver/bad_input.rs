@@ -1,8 +1,9 @@
 //! Invalid requests: what is rejected, how much of it, and what the response says.
 
 use sextant_distributor::{RemoteWriteHeaders, fuzz};
+use sextant_limits::TenantLimits;
 use sextant_model::TenantId;
-use sextant_proto::{ShardError, TenantLimits};
+use sextant_proto::ShardError;
 
 use super::{
     encode::{V2, bytes, double, exemplar_v2, label, metadata_v2, number, sample, sample_v2, series},

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use sextant_limits::TenantLimits;
 use sextant_model::{Labels, STALE_NAN_BITS, TenantId};
-use sextant_proto::{ShardError, TenantLimits};
+use sextant_proto::ShardError;
 
 use super::{
     encode::{V2, bytes, double, label, label_fields, number, sample, sample_v2, series},

@@ -3,8 +3,8 @@
 use std::{sync::Arc, time::Duration};
 
 use sextant_distributor::{DistributorConfig, LimitsWatcher};
+use sextant_limits::{LimitDuration, Limits, LimitsHandle, TenantLimits};
 use sextant_model::TenantId;
-use sextant_proto::{LimitDuration, Limits, LimitsHandle, TenantLimits};
 
 use super::{
     encode::{V2, sample_v2, series},

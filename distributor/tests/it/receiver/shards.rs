@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use sextant_distributor::{Distributor, DistributorConfig, RemoteWriteAnswer, RemoteWriteHeaders};
+use sextant_limits::{Limits, LimitsHandle, TenantLimits};
 use sextant_model::TenantId;
-use sextant_proto::{Limits, LimitsHandle, TenantLimits};
 
 use crate::fake::Fake;
 

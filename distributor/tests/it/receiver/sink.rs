@@ -1,9 +1,10 @@
 //! Decoded requests, the entry point for the agent and OTLP.
 
 use sextant_model::{
-    Exemplar, Histogram, HistogramSample, Labels, MetricMetadata, MetricType, Sample, Span, TenantId,
+    ErrorClass, Exemplar, Histogram, HistogramSample, Labels, MetricMetadata, MetricType, Sample, Span,
+    TenantId,
 };
-use sextant_proto::{ErrorClass, SeriesWrite, Temporality, WriteRequest, WriteSink};
+use sextant_proto::{SeriesWrite, Temporality, WriteRequest, WriteSink};
 
 use super::{
     encode::series,

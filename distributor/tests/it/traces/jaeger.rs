@@ -7,8 +7,8 @@ use http_body_util::Full;
 use prost::{Message, encoding};
 use prost_types::{Duration, Timestamp};
 use sextant_distributor::otlp::jaeger_service;
-use sextant_model::TenantId;
-use sextant_proto::{ErrorClass, WriteError};
+use sextant_model::{ErrorClass, TenantId};
+use sextant_proto::WriteError;
 use tonic::{Code, Status, body::Body};
 use tower::Service;
 

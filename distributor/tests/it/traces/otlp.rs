@@ -21,11 +21,9 @@ use sextant_distributor::{
     Distributor, DistributorConfig,
     otlp::{OtlpAnswer, OtlpHeaders, export_traces, traces_service},
 };
+use sextant_limits::{Limits, LimitsHandle, TenantLimits};
 use sextant_model::TenantId;
-use sextant_proto::{
-    Limits, LimitsHandle, TenantLimits,
-    memory::{MemoryPool, MemoryUse},
-};
+use sextant_runtime::memory::{MemoryPool, MemoryUse};
 use tonic::{
     codec::CompressionEncoding,
     transport::{Server, server::TcpIncoming},

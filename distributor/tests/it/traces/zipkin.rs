@@ -2,8 +2,8 @@
 
 use prost::encoding;
 use serde_json::{Value, json};
-use sextant_model::TenantId;
-use sextant_proto::{ErrorClass, WriteError};
+use sextant_model::{ErrorClass, TenantId};
+use sextant_proto::WriteError;
 
 use super::{headers, jaeger::message, names, show, status, stored_spans};
 use crate::{send::Bench, table::stored_rows};

@@ -9,10 +9,11 @@ use futures::future::try_join_all;
 use sextant_cluster_client::{format, layout};
 use sextant_model::clock::now_ms;
 use sextant_proto::{
-    FormatVersion, Layout, RowsAhead, ShardError, ShardId, fault,
+    FormatVersion, Layout, RowsAhead, ShardError, ShardId,
     rpc::{LAYOUT_LEASE, RemoteOptions, RemoteShards},
 };
 use sextant_replication::metadata::{Command, MetadataGroup};
+use sextant_runtime::fault;
 use sextant_storage::ActivityFeed;
 use tokio::time::{Instant, sleep, timeout};
 

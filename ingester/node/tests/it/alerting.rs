@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use futures::future::join_all;
-use sextant_cluster::{AlertingReplica, LocalAlerting, RemoteAlerting};
+use sextant_cluster::{AlertingReplica, LocalAlerting};
+use sextant_cluster_client::alerting::RemoteAlerting;
 use sextant_kv::{KvError, Store};
 use sextant_replication::{
     StoreOptions, Wal,

@@ -14,8 +14,8 @@ use std::{
 };
 
 use sextant_ingester::FlushError;
-use sextant_model::{SeriesSet, TenantId};
-use sextant_proto::{ErrorClass, SelectLimits, SelectRequest, ShardClient, ShardError, ShardId};
+use sextant_model::{ErrorClass, SeriesSet, TenantId};
+use sextant_proto::{SelectLimits, SelectRequest, ShardClient, ShardError, ShardId};
 use sextant_replication::metadata::{Command, MemberState};
 use sextant_storage::{BlockCache, BlockId, BlockReader, BlockSelect, Manifest, Manifests, ReadStats};
 use sextant_testkit::until_async;

@@ -2,8 +2,9 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use sextant_cluster::{RemoteAdmin, layout, recovery::Recovery, status::FindingKind};
-use sextant_cluster_client::message::RepairRequest;
+use sextant_cluster_client::{
+    RemoteAdmin, layout, message::RepairRequest, recovery::Recovery, status::FindingKind,
+};
 use sextant_model::TenantId;
 use sextant_proto::{LayoutChange, ShardClient, ShardId};
 use sextant_replication::{
@@ -74,7 +75,8 @@ impl Cluster {
     }
 
     async fn until_found(&self, kind: FindingKind) -> String {
-        let worst = |r: &sextant_cluster::status::Report| r.redundancy.as_ref()?.findings.first().cloned();
+        let worst =
+            |r: &sextant_cluster_client::status::Report| r.redundancy.as_ref()?.findings.first().cloned();
         worst(&report(&self.outside, |r| worst(r).is_some_and(|f| f.kind == kind)).await).unwrap().summary
     }
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use sextant_cluster::{RemoteAdmin, status::Report};
+use sextant_cluster_client::{RemoteAdmin, status::Report};
 use sextant_proto::{ShardClient, ShardId};
 use sextant_replication::{Group, ProposeError, StateMachine, metadata::ShardAdmin};
 use sextant_testkit::until_async;

@@ -1,6 +1,6 @@
 //! Creating a cluster, losing a node, and replacing one.
 
-use sextant_cluster::{Action, RemoteAdmin, Request, status};
+use sextant_cluster_client::{Action, RemoteAdmin, Request, status};
 use sextant_replication::metadata::{Command, MemberState, ShardAdmin};
 use sextant_testkit::until_async;
 use tokio::net::TcpListener;

@@ -7,7 +7,8 @@ use std::{
 };
 
 use bytes::Bytes;
-use sextant_cluster::{ClusterClient, Discovery, Identity, IngesterNode, NodeOptions, cluster_id};
+use sextant_cluster::{Identity, IngesterNode, NodeOptions, cluster_id};
+use sextant_cluster_client::{ClusterClient, Discovery};
 use sextant_ingester::{Ingester, IngesterConfig};
 use sextant_model::{Labels, TenantId};
 use sextant_proto::{

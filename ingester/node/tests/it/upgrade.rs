@@ -4,10 +4,8 @@ use std::{path::Path, time::Duration};
 
 use bytes::Bytes;
 use serde_json::json;
-use sextant_cluster::{
-    cluster_id,
-    status::{FormatStatus, Report},
-};
+use sextant_cluster::cluster_id;
+use sextant_cluster_client::status::{FormatStatus, Report};
 use sextant_proto::{
     FormatVersion, ShardClient, ShardId,
     rpc::{Frame, FrameCodec, Placement, PlacementView, RemoteOptions, RemoteShards, plain_connect},

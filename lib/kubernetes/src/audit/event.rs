@@ -44,7 +44,6 @@ const HARMLESS_ANNOTATIONS: [&str; 4] =
     ["apiserver.latency.k8s.io/", "authentication.k8s.io/", "authorization.k8s.io/", TRUNCATED];
 
 /// An `audit.k8s.io/v1` event, ready to be stored.
-#[non_exhaustive]
 pub struct AuditEvent {
     pub time_ns: i64,
     pub namespace: String,

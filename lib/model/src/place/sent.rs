@@ -11,7 +11,6 @@ pub const SHIPPER_OBJECT: &str = "kubernetes";
 
 /// What a sender's field or label names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Meaning {
     Part(Part),
     /// The pod's label for its application.

@@ -9,7 +9,6 @@ use sextant_tables::decode_ipc;
 
 use crate::{
     HeadSelection, MalformedBatch, SelectLimits, ShardError, TableRows,
-    memory::Reservation,
     messages::ScanTableResponse,
     rpc::wire::{
         list::{Item, decode_list},
@@ -17,6 +16,7 @@ use crate::{
         tables,
     },
 };
+use sextant_runtime::memory::Reservation;
 
 /// Collects the parts of one response. Each attempt starts a new one, so parts from a failed attempt are discarded.
 pub(super) trait Answer: Send {

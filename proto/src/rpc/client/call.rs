@@ -12,7 +12,6 @@ use tonic::{Code, Status, client::Grpc, metadata::MetadataMap, transport::Channe
 use super::{PlacementView, RemoteShards, ShardState, answers::Answer, channels::Line};
 use crate::{
     FormatVersion, ShardError, ShardId,
-    memory::{self, MemoryUse},
     rpc::{
         ACTIVE_FORMAT_HEADER, CHUNKS_HEADER, CHUNKS_VERSION, Ending, FORMAT_HEADER, Leader, Link, LocalError,
         MESSAGE_BYTES_MAX, Method, NO_SUCH_METHOD, append_link,
@@ -27,6 +26,7 @@ use crate::{
     },
     with_causes,
 };
+use sextant_runtime::memory::{self, MemoryUse};
 
 /// Consecutive redirects followed without backoff. Nodes with stale views may redirect in a loop.
 const REDIRECTS_MAX: u32 = 2;

@@ -9,7 +9,6 @@ use sextant_model::{Labels, TenantId};
 use super::{RemoteShards, answers::Answer, call::CallError};
 use crate::{
     LogHints, LogSelect, SelectLimits, SelectRequest, ShardClient, ShardError, ShardId, ShardStats,
-    memory::Reservation,
     rpc::{
         Method,
         wire::{
@@ -19,6 +18,7 @@ use crate::{
         },
     },
 };
+use sextant_runtime::memory::Reservation;
 
 impl CallError {
     pub(super) fn rejects_scope(&self, tenant: &TenantId) -> bool {

@@ -11,7 +11,6 @@ use super::{Answers, local_error};
 use crate::{
     HeadSelection, LabelSlice, LogSelect, SelectRequest, ShardError, ShardId, TableScan,
     chunk::ROWS_MAX,
-    memory::{MemoryPool, Reservation},
     messages::ScanTableRequest,
     roles::outline_found,
     rpc::{
@@ -24,6 +23,7 @@ use crate::{
     },
     slice_selection,
 };
+use sextant_runtime::memory::{MemoryPool, Reservation};
 
 /// The approximate number of a selection's samples decoded at a time.
 const READ_SAMPLES: usize = 1 << 16;

@@ -8,9 +8,9 @@ use sextant_model::{Exemplar, Labels, MetricMetadata, MetricType, TenantId};
 use super::{Malformed, answer, end, open_answer, put_text, take_tenant};
 use crate::{
     ExemplarSeries, Flushed, LogStreamStats, MetadataEntry, OutlinePiece, ShardStats,
-    memory::Reservation,
     write_batch::{Reader, put_bytes, put_varint},
 };
+use sextant_runtime::memory::Reservation;
 
 /// An element of a list.
 pub(crate) trait Item: Sized + Send + 'static {

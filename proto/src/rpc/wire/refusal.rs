@@ -11,10 +11,11 @@
 
 use super::{Malformed, end, put_text, take_flag};
 use crate::{
-    ErrorClass, ShardError,
+    ShardError,
     rpc::{Leader, LocalError, VERSION},
     write_batch::{Reader, put_varint},
 };
+use sextant_model::ErrorClass;
 
 /// Maximum length of an error message in bytes, because statuses are sent in headers.
 pub(crate) const TEXT_BYTES_MAX: usize = 2048;

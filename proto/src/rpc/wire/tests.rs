@@ -12,10 +12,11 @@ use super::{
     *,
 };
 use crate::{
-    ErrorClass, ExemplarSeries, MetadataEntry, OutlinePiece, ShardError, ShardStats,
+    ExemplarSeries, MetadataEntry, OutlinePiece, ShardError, ShardStats,
     chunk::{Chunk, ChunkBuf, ChunkSet, Column, HINT_UNKNOWN},
     rpc::{Leader, LocalError},
 };
+use sextant_model::ErrorClass;
 
 fn select() -> SelectRequest {
     SelectRequest {

@@ -9,7 +9,8 @@ use axum::{
     http::{StatusCode, header},
     response::{IntoResponse, Response},
 };
-use sextant_proto::{ErrorClass, ExemplarSeries};
+use sextant_model::ErrorClass;
+use sextant_proto::ExemplarSeries;
 use sextant_querier_engine::{PromAnswer, QueryError, QueryStats};
 
 use self::stream::ResultWriter;

@@ -13,7 +13,7 @@ use sextant_querier_engine::{
     Dataset, Querier, Scanned, Scope, Selection,
     memory::{limited_to, parsing},
 };
-use sextant_server::{Mount, routes};
+use sextant_security::routes::{self, Mount};
 
 use super::{
     answers::{ApiError, streamed, success},

@@ -16,7 +16,7 @@ use sextant_querier_engine::{
     PART_SAMPLES, Querier, QueryError, Selection,
     memory::{holding, parsing},
 };
-use sextant_server::{Mount, routes};
+use sextant_security::routes::{self, Mount};
 
 use super::{Tenants, params::Params, plain, prometheus::now_ms};
 

@@ -21,9 +21,9 @@ use axum::{
 };
 use sextant_logql::ParseError;
 use sextant_logql_eval::EvalError;
-use sextant_proto::ErrorClass;
+use sextant_model::ErrorClass;
 use sextant_querier_engine::{LogScope, Querier, QueryError};
-use sextant_server::{Mount, routes};
+use sextant_security::routes::{self, Mount};
 
 use super::{BadParameter, Params, Tenants, plain};
 
@@ -156,7 +156,7 @@ async fn build_info() -> Response {
 /// Returns the tenant limits that Grafana's Logs Drilldown requests.
 async fn drilldown_limits(querier: Querier, ask: Ask) -> Answer {
     let limits = querier.limits(&ask.scope.tenants);
-    let seconds = |d: sextant_proto::LimitDuration| d.get().map_or(0, |d| d.as_secs());
+    let seconds = |d: sextant_limits::LimitDuration| d.get().map_or(0, |d| d.as_secs());
     Ok(Json(serde_json::json!({
         "limits": {
             "discover_log_levels": limits.discover_log_levels,

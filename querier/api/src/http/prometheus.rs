@@ -10,15 +10,15 @@ use axum::{
     response::{IntoResponse, Response},
     routing::{MethodRouter, any, get},
 };
-use sextant_model::{Gaps, Matcher, MetricMetadata, TenantId, quote::quote_bytes};
+use sextant_model::{ErrorClass, Gaps, Matcher, MetricMetadata, TenantId, quote::quote_bytes};
 use sextant_promql_eval::{MemoryCharge, QueryKind, QueryResult};
-use sextant_proto::{ErrorClass, SelectLimits};
+use sextant_proto::SelectLimits;
 use sextant_querier_engine::{
     PromQuery, Querier, QueryError, Selection, exemplar_bytes,
     memory::{holding, limited_to, parsing},
     set_bytes,
 };
-use sextant_server::{Mount, routes};
+use sextant_security::routes::{self, Mount};
 
 use super::{
     Tenants,

@@ -14,10 +14,10 @@ use axum::{
 };
 use futures::StreamExt;
 use prost::Message;
-use sextant_model::{Gaps, Labels, MatchOp, Matcher, SeriesSet, TenantId};
+use sextant_model::{ErrorClass, Gaps, Labels, MatchOp, Matcher, SeriesSet, TenantId};
 use sextant_promql_eval::MemoryCharge;
 use sextant_proto::{
-    ErrorClass, SelectLimits,
+    SelectLimits,
     remote_read::{
         Chunk, ChunkedReadResponse, ChunkedSeries, LabelMatcherType, ReadQuery, ReadRequest, ResponseType,
     },
@@ -28,7 +28,10 @@ use sextant_querier_engine::{
     memory::{holding, parsing},
     set_bytes,
 };
-use sextant_server::{Mount, audit, routes};
+use sextant_security::{
+    audit,
+    routes::{self, Mount},
+};
 
 use super::{Tenants, plain};
 

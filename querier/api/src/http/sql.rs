@@ -18,8 +18,10 @@ use serde::Deserialize;
 use sextant_model::Gaps;
 use sextant_promql_eval::MemoryCharge;
 use sextant_querier_engine::{Querier, QueryError, memory::holding, sql::SqlStream};
-use sextant_security::Identity;
-use sextant_server::{Mount, audit, routes};
+use sextant_security::{
+    Identity, audit,
+    routes::{self, Mount},
+};
 
 use self::encode::Encoder;
 use super::{Tenants, answers::ApiError};

@@ -5,11 +5,12 @@ use std::{collections::BTreeMap, sync::Arc, time::SystemTime};
 use axum::{Extension, Router, response::Response};
 use chrono::{DateTime, SecondsFormat, Utc};
 use serde_json::json;
+use sextant_limits::LimitsHandle;
 use sextant_model::Matcher;
 use sextant_promql::FUNCTIONS;
-use sextant_proto::LimitsHandle;
 use sextant_querier_engine::Querier;
-use sextant_server::{Mount, Tenants, routes};
+use sextant_security::routes::{self, Mount};
+use sextant_server::Tenants;
 
 use super::{
     answers::{ApiError, success},

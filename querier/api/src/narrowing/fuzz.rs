@@ -3,7 +3,8 @@
 use axum::{body::Body, extract::Request, http::header};
 use sextant_model::Matcher;
 use sextant_promql::{Expr, parse_expr, parse_metric_selector};
-use sextant_server::{Params, routes::*};
+use sextant_security::routes::*;
+use sextant_server::Params;
 
 use super::{matchers::SELECTING, narrow, reads_form, refused, route_of};
 

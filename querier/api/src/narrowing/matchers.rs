@@ -6,7 +6,8 @@ use sextant_querier_engine::{
     QueryError,
     memory::{limited_to, parsing},
 };
-use sextant_server::{BadParameter, routes::*};
+use sextant_security::routes::*;
+use sextant_server::BadParameter;
 
 pub(super) const EXTRA_LABEL: &str = "extra_label";
 pub(super) const EXTRA_FILTERS: [&str; 2] = ["extra_filters[]", "extra_filters"];

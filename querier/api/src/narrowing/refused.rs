@@ -1,7 +1,8 @@
 //! The filters of other systems that Sextant cannot apply, with what to use instead.
 
 use axum::http::HeaderMap;
-use sextant_server::{routes::*, tenants::TENANT_HEADER};
+use sextant_security::routes::*;
+use sextant_server::tenants::TENANT_HEADER;
 
 use super::matchers::{EXTRA_FILTERS, EXTRA_LABEL, NAMESPACE, SELECTING};
 

@@ -5,8 +5,9 @@ use std::{
     sync::{Arc, LazyLock},
 };
 
+use sextant_limits::{RetentionRules, TenantNaming};
 use sextant_model::Matcher;
-use sextant_proto::{RetentionRules, SelectRequest, TenantNaming};
+use sextant_proto::SelectRequest;
 use sextant_storage::{BlockMeta, Tombstone, TombstoneId};
 
 static HASHER: LazyLock<RandomState> = LazyLock::new(RandomState::new);

@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
+use sextant_limits::{TenantLimits, TenantNaming};
 use sextant_model::TenantId;
-use sextant_proto::{SelectLimits, TenantLimits, TenantNaming};
+use sextant_proto::SelectLimits;
 
 use super::{Querier, turn::memory_in_samples};
 

@@ -7,9 +7,9 @@ use std::{
 };
 
 use parking_lot::Mutex;
+use sextant_limits::TenantLimits;
 use sextant_model::{Gaps, TenantId};
 use sextant_promql_eval::CancelFlag;
-use sextant_proto::TenantLimits;
 use sextant_storage::probe_shards;
 
 use super::{

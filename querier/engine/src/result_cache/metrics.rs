@@ -5,7 +5,7 @@ use std::{
     sync::atomic::{AtomicU64, Ordering::Relaxed},
 };
 
-use sextant_proto::metrics::Metrics;
+use sextant_runtime::metrics::Metrics;
 
 /// How the cache served a query.
 #[derive(Clone, Copy)]

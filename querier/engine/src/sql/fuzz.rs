@@ -4,10 +4,10 @@ use std::sync::{Arc, LazyLock};
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use sextant_limits::{Limits, LimitsHandle, TenantLimits};
 use sextant_model::{Labels, SeriesSet, TenantId};
 use sextant_proto::{
-    AppendOutcome, ExemplarSeries, Limits, LimitsHandle, MetadataEntry, SelectRequest, ShardClient,
-    ShardError, ShardId, ShardStats, TenantLimits,
+    AppendOutcome, ExemplarSeries, MetadataEntry, SelectRequest, ShardClient, ShardError, ShardId, ShardStats,
 };
 use sextant_storage::{BlockCache, METRICS, ManifestOptions, Manifests, StoreOptions, open_store};
 

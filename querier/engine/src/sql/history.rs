@@ -25,7 +25,8 @@ use sextant_changes::{
 use sextant_diagnosis::{Diagnosis, Request};
 use sextant_history::version_rows;
 use sextant_kubernetes::{FieldChange, ObjectFilter, Version};
-use sextant_proto::{ErrorClass, ShardError};
+use sextant_model::ErrorClass;
+use sextant_proto::ShardError;
 use sextant_tables::{ArrowError, Column, Selection, as_sql, kubernetes};
 
 use super::{function::Arguments, guard::statement::Shape};

@@ -71,10 +71,6 @@ pub struct SqlStream<H> {
     _cancel: CancelOnDrop,
 }
 
-// Part of the released interface. A panic can at worst leave the warnings of an earlier plan.
-impl<H> std::panic::UnwindSafe for SqlStream<H> {}
-impl<H> std::panic::RefUnwindSafe for SqlStream<H> {}
-
 impl<H> SqlStream<H> {
     /// The next event; `None` only after a complete result. Cancel safe.
     pub async fn next(&mut self) -> Message<H> {

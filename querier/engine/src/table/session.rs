@@ -15,9 +15,9 @@ use datafusion::{
 use datafusion_distributed::DistributedExec;
 use futures::{StreamExt, TryStreamExt};
 use sextant_compile_once::compile_once;
+use sextant_limits::TenantLimits;
 use sextant_model::TenantId;
 use sextant_promql_eval::{CancelFlag, QueryMemory};
-use sextant_proto::TenantLimits;
 use sextant_tables::{Column, Selection, Table};
 
 use super::{Footprint, Provider, TableData, Unit};

@@ -8,9 +8,10 @@ use axum::{
     http::{HeaderMap, HeaderValue, Request, header::CONTENT_TYPE},
 };
 use serde_json::{Value, json};
+use sextant_limits::{Limits, TenantLimits};
 use sextant_model::TenantId;
-use sextant_proto::{Limits, SeriesWrite, TenantLimits, WriteRequest, WriteSink};
-use sextant_querier::http::{Tenants, loki_routes, query_routes};
+use sextant_proto::{SeriesWrite, WriteRequest, WriteSink};
+use sextant_querier_api::http::{Tenants, loki_routes, query_routes};
 use tokio::runtime::{Builder, Runtime};
 use tower::ServiceExt;
 

@@ -8,7 +8,7 @@ use sextant_promql_eval::{
     testing::{Answer, EvalTime, Target, TargetQuery, answer_value, parse_script, run_script},
 };
 use sextant_proto::{SeriesWrite, WriteRequest, WriteSink};
-use sextant_querier::PromQuery;
+use sextant_querier_engine::PromQuery;
 
 use crate::stack::Stack;
 

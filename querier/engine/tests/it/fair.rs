@@ -8,7 +8,7 @@ use std::sync::{
 use sextant_model::{Labels, Sample, TenantId};
 use sextant_promql_eval::QueryKind;
 use sextant_proto::{QueryClient, SeriesWrite, Steps, WriteRequest, WriteSink};
-use sextant_querier::{PromQuery, QueryError};
+use sextant_querier_engine::{PromQuery, QueryError};
 
 use crate::stack::Stack;
 

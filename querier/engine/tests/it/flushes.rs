@@ -12,10 +12,8 @@ use serde_json::Value;
 use sextant_ingester::IngesterConfig;
 use sextant_model::TenantId;
 use sextant_proto::{ShardClient, UsageRequest};
-use sextant_querier::{
-    DataSource, Querier, QuerierConfig,
-    http::{Tenants, loki_routes, query_routes},
-};
+use sextant_querier_api::http::{Tenants, loki_routes, query_routes};
+use sextant_querier_engine::{DataSource, Querier, QuerierConfig};
 use sextant_storage::{BlockCache, METRICS, ManifestOptions, Manifests};
 use sextant_tables::{Signal, Table};
 use tower::ServiceExt;

@@ -3,14 +3,14 @@
 use axum::http::{HeaderMap, HeaderValue, header::CONTENT_TYPE};
 use serde_json::{Value, json};
 use sextant_distributor::{Distributor, DistributorConfig};
+use sextant_limits::{LimitDuration, Limits, LimitsHandle, TenantLimits};
 use sextant_logql::{
     parse_expr,
     testing::{Command, Entry, EvalKind, Expect, Script},
 };
 use sextant_logql_eval::{EvalOptions, QueryResult, testing::check_answer};
 use sextant_model::TenantId;
-use sextant_proto::{LimitDuration, Limits, LimitsHandle, TenantLimits};
-use sextant_querier::Querier;
+use sextant_querier_engine::Querier;
 
 use crate::stack::{Stack, sharing};
 

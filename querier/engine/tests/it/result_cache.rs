@@ -5,7 +5,7 @@ mod model;
 use sextant_model::{Labels, Matcher, Sample, TenantId};
 use sextant_promql_eval::QueryKind;
 use sextant_proto::{SeriesWrite, WriteRequest, WriteSink};
-use sextant_querier::PromQuery;
+use sextant_querier_engine::PromQuery;
 use sextant_storage::{Manifest, Tombstone, TombstoneId};
 
 use crate::stack::Stack;

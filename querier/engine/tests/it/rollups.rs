@@ -1,12 +1,11 @@
 //! PromQL on rollups, compared with a tenant that has the same writes and is never compacted.
 
 use rand::{Rng, SeedableRng, rngs::StdRng};
+use sextant_limits::{Limits, TenantLimits};
 use sextant_model::{Histogram, HistogramSample, Labels, MatchOp, Matcher, Sample, TenantId, stale_nan};
 use sextant_promql_eval::{Cell, QueryKind};
-use sextant_proto::{
-    FormatVersion, Limits, SelectLimits, SeriesWrite, TenantLimits, WriteRequest, WriteSink,
-};
-use sextant_querier::{PromAnswer, PromQuery, Selection};
+use sextant_proto::{FormatVersion, SelectLimits, SeriesWrite, WriteRequest, WriteSink};
+use sextant_querier_engine::{PromAnswer, PromQuery, Selection};
 use sextant_storage::{Resolution, SeriesDeletion, delete_series};
 
 use crate::stack::Stack;

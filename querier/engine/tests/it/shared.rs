@@ -9,10 +9,11 @@ mod planning;
 
 use std::fmt::Write;
 
+use sextant_limits::{Limits, LimitsHandle, TenantLimits};
 use sextant_model::{Labels, Sample, TenantId};
 use sextant_promql_eval::QueryKind;
-use sextant_proto::{Limits, LimitsHandle, SeriesWrite, TenantLimits, WriteRequest, WriteSink};
-use sextant_querier::{PromQuery, Querier, QuerierConfig};
+use sextant_proto::{SeriesWrite, WriteRequest, WriteSink};
+use sextant_querier_engine::{PromQuery, Querier, QuerierConfig};
 
 use crate::stack::{Stack, sharing};
 

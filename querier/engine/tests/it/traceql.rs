@@ -12,8 +12,8 @@ mod stitches;
 
 use opentelemetry_proto::tonic::trace::v1::TracesData;
 use rand::{Rng, SeedableRng, rngs::StdRng, seq::SliceRandom};
-use sextant_proto::LimitsHandle;
-use sextant_querier::{Querier, QuerierConfig};
+use sextant_limits::LimitsHandle;
+use sextant_querier_engine::{Querier, QuerierConfig};
 use sextant_tables::spans;
 use sextant_testkit_fixtures::traceql::{
     data::{self, Span},

@@ -8,7 +8,8 @@ use axum::{
 };
 use serde::Serialize;
 use serde_json::{Value, json};
-use sextant_server::{Lazy, Mount, routes};
+use sextant_security::routes::{self, Mount};
+use sextant_server::Lazy;
 use sextant_tables::attributes;
 use sextant_traceql::{
     Expr, Field, FieldExpr, Intrinsic, Literal, LogicalOp, Number, Query, SpansetExpr, Stage,

@@ -2,8 +2,10 @@
 
 use axum::Router;
 use futures::stream::{BoxStream, iter};
-use sextant_server::audit::note_parameter;
-use sextant_server::{Mount, routes};
+use sextant_security::{
+    audit::note_parameter,
+    routes::{self, Mount},
+};
 use tonic::{Request, Response, Status};
 
 use super::{

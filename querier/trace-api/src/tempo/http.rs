@@ -9,7 +9,8 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use percent_encoding::percent_decode_str;
-use sextant_server::{Mount, not_found, routes};
+use sextant_security::routes::{self, Mount};
+use sextant_server::not_found;
 
 use super::{
     json::ToJson,

@@ -47,7 +47,6 @@ pub(super) const CALL_KEYS: [[&str; 2]; 1] = [["sextant.edge.source", "network.l
 
 /// Which end of a connection a span describes.
 #[derive(Clone, Copy)]
-#[non_exhaustive]
 pub enum Side {
     /// A client span of eBPF.
     Call,

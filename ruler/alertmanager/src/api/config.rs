@@ -17,7 +17,8 @@ use sextant_alert_routing::Config;
 use sextant_alert_templates::Templates;
 use sextant_config::yaml::{self, Document};
 use sextant_kv::Priority;
-use sextant_proto::{ErrorClass, WriteError};
+use sextant_model::ErrorClass;
+use sextant_proto::WriteError;
 
 use super::{
     Answer, Failure, Shared, blocking,

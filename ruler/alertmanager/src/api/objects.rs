@@ -7,8 +7,8 @@ use serde::Deserialize;
 use serde_json::json;
 use sextant_alert::owner;
 use sextant_kubernetes::Verdict;
-use sextant_model::{Scope, TenantId};
-use sextant_proto::{ErrorClass, WriteError};
+use sextant_model::{ErrorClass, Scope, TenantId};
+use sextant_proto::WriteError;
 
 use super::{Answer, Caller, Failure, Shared, parse_json, teams};
 use crate::{manager::Manager, records::TeamConfig, teams::OBJECT_PREFIX};

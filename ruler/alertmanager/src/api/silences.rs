@@ -112,11 +112,11 @@ pub async fn post(
     require_json(&headers)?;
     let (replaces, silence) = parse(&body)?;
     if let Some(id) = replaces {
-        sextant_server::audit::note("id", &id.to_string());
+        sextant_security::audit::note("id", &id.to_string());
     }
     let wish = owner::wish(params.get("team"), params.get("scope"))?;
     let id = manager.set_silence(&tenant, replaces, silence, &wish).await?;
-    sextant_server::audit::note("id", &id.to_string());
+    sextant_security::audit::note("id", &id.to_string());
     Ok(Json(serde_json::json!({"silenceID": id.to_string()})).into_response())
 }
 

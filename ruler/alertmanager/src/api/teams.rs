@@ -15,8 +15,8 @@ use sextant_alert::owner;
 use sextant_alert_receivers::{Receiver, Trust};
 use sextant_kubernetes::Verdict;
 use sextant_kv::{KvError, Priority};
-use sextant_model::TenantId;
-use sextant_proto::{ErrorClass, WriteError};
+use sextant_model::{ErrorClass, TenantId};
+use sextant_proto::WriteError;
 use sextant_teams::{Owner, Right, shares};
 
 use super::{Answer, Caller, Failure, Query, Shared, blocking, config::read_upload};

@@ -7,8 +7,8 @@ use futures::future::join_all;
 use serde_json::{Value, json};
 use sextant_alert::{Alert, Notification, scope};
 use sextant_alert_receivers::Memo;
-use sextant_model::{Labels, TenantId};
-use sextant_proto::{ErrorClass, WriteError};
+use sextant_model::{ErrorClass, Labels, TenantId};
+use sextant_proto::WriteError;
 use uuid::Uuid;
 
 use super::{

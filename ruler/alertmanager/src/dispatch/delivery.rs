@@ -8,7 +8,7 @@ use sextant_alert::{Alert, Notification, link_query};
 use sextant_alert_receivers::{DeliveryError, Memo};
 use sextant_alert_templates::Templates;
 use sextant_model::Backoff;
-use sextant_proto::fault;
+use sextant_runtime::fault;
 use sextant_shares::Place;
 use tokio::{
     sync::Mutex,

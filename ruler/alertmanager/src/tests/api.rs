@@ -224,7 +224,7 @@ async fn a_bad_file_is_fatal_at_first_and_ignored_later() {
         assert!(handle.reload().await.unwrap_err().contains("a.tmpl"));
     }
     let mut text = String::new();
-    sextant_proto::metrics::append_text(&mut text, |metrics| handle.collect_metrics(metrics));
+    sextant_runtime::metrics::append_text(&mut text, |metrics| handle.collect_metrics(metrics));
     assert!(text.contains("config_failures_total 1\n") && text.contains("reload_successful 0\n"), "{text}");
     assert_eq!(each(&ruler.get("v2/receivers").await, "/name"), "first");
     fs::write(&template, "").unwrap();

@@ -164,7 +164,7 @@ impl SeriesProvider for Stored<'_> {
 #[async_trait]
 impl QueryClient for World {
     async fn query(&self, _: &TenantId, query: InstantQuery<'_>) -> Result<Vec<InstantSample>, QueryFailure> {
-        let class = sextant_proto::ErrorClass::BadRequest;
+        let class = sextant_model::ErrorClass::BadRequest;
         self.evaluate(query.text, query.time)
             .map_err(|error| QueryFailure { class, message: error.to_string() })
     }

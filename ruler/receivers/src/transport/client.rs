@@ -12,7 +12,7 @@ use reqwest::{
 use serde::Serialize;
 use serde_json::Value as Json;
 use sextant_client_config::{Authorization, Proxy, secret_header};
-use sextant_proto::with_causes;
+use sextant_model::with_causes;
 use tokio::time::{Instant, timeout_at};
 use url::{Position, Url};
 

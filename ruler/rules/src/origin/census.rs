@@ -5,8 +5,8 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
-use sextant_model::{Labels, METRIC_NAME};
-use sextant_proto::{ErrorClass, InstantSample, QueryFailure};
+use sextant_model::{ErrorClass, Labels, METRIC_NAME};
+use sextant_proto::{InstantSample, QueryFailure};
 
 use super::{
     ORIGIN_LABEL, OWN_CLUSTER,

@@ -2,11 +2,9 @@
 
 use std::sync::Arc;
 
-use sextant_model::{Labels, LabelsBuilder, Matcher};
+use sextant_model::{ErrorClass, Labels, LabelsBuilder, Matcher};
 use sextant_promql::{extract_selectors, parse_expr};
-use sextant_proto::{
-    ErrorClass, InstantQuery, InstantSample, QueryFailure, QueryLanguage, RangeSeries, Steps,
-};
+use sextant_proto::{InstantQuery, InstantSample, QueryFailure, QueryLanguage, RangeSeries, Steps};
 
 use super::{
     DISPLACED, Kind, ORIGIN_LABEL, OWN_CLUSTER, Origin,

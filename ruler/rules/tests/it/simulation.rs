@@ -4,12 +4,11 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use parking_lot::Mutex;
-use sextant_model::{HistogramSample, Labels, SeriesBuf, TenantId, is_stale_nan};
+use sextant_model::{ErrorClass, HistogramSample, Labels, SeriesBuf, TenantId, is_stale_nan};
 use sextant_promql::{SequenceValue, parse_expr, parse_series};
 use sextant_promql_eval::{Cell, EvalContext, EvalParams, evaluate, plan, testing::MemorySource};
 use sextant_proto::{
-    ErrorClass, InstantQuery, InstantSample, QueryClient, QueryFailure, WriteError, WriteRequest, WriteSink,
-    WriteSummary,
+    InstantQuery, InstantSample, QueryClient, QueryFailure, WriteError, WriteRequest, WriteSink, WriteSummary,
 };
 use sextant_rules::{Environment, GroupEvaluator, QueryLanguage, RuleAlert, RuleGroup, parse_group};
 

@@ -18,10 +18,11 @@ use serde_yaml_ng::Mapping;
 use sextant_alert::owner;
 use sextant_config::yaml;
 use sextant_kv::KvError;
-use sextant_model::TenantId;
-use sextant_proto::{ErrorClass, WriteError};
+use sextant_model::{ErrorClass, TenantId};
+use sextant_proto::WriteError;
 use sextant_rules::parse_group;
-use sextant_server::{Mount, Params, Process, Tenants, body::bound_queries, plain_error, routes, tenants};
+use sextant_security::routes::{self, Mount};
+use sextant_server::{Params, Process, Tenants, body::bound_queries, plain_error, tenants};
 use sextant_teams::Right;
 use tokio::sync::Mutex;
 
@@ -279,7 +280,7 @@ async fn set_group(
         Ok::<_, Failure>((group, yaml::from_str::<Offsets>(&text).unwrap_or_default()))
     };
     let (group, offsets) = blocking(parse).await??;
-    sextant_server::audit::note("group", &group.name);
+    sextant_security::audit::note("group", &group.name);
     if group.rules.is_empty() {
         return Err(invalid(format!("group {:?} has no rules", group.name)));
     }

@@ -3,8 +3,8 @@
 use std::collections::HashMap;
 
 use sextant_kubernetes::{ObjectStatus, RULE_KINDS, Verdict};
+use sextant_limits::TenantLimits;
 use sextant_model::TenantId;
-use sextant_proto::TenantLimits;
 use sextant_rules::{RuleGroup, parse_file};
 
 use super::visibility::{Visibility, has_origin};

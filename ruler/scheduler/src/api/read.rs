@@ -13,10 +13,11 @@ use prost::Message;
 use serde::{Serialize, Serializer, ser::Error};
 use serde_json::{Number, json};
 use sextant_alert::{Annotations, history, remove_findings, rfc3339, scope};
-use sextant_model::{Scope, TenantId};
-use sextant_proto::{ErrorClass, QueryLanguage};
+use sextant_model::{ErrorClass, Scope, TenantId};
+use sextant_proto::QueryLanguage;
 use sextant_rules::{Rule, RuleGroup, RuleId, RuleKind, language_name};
-use sextant_server::{BadParameter, Mount, Params, Tenants, error, listing_permit, routes};
+use sextant_security::routes::{self, Mount};
+use sextant_server::{BadParameter, Params, Tenants, error, listing_permit};
 use sextant_teams::Owner;
 
 use super::{

@@ -7,10 +7,10 @@ use std::sync::{
 
 use async_trait::async_trait;
 use parking_lot::Mutex;
-use sextant_model::TenantId;
+use sextant_model::{ErrorClass, TenantId};
 use sextant_proto::{
-    ErrorClass, InstantQuery, InstantSample, QueryClient, QueryFailure, QueryLanguage, RangeSeries, Steps,
-    WriteError, WriteFence, WriteRequest, WriteSink, WriteSummary,
+    InstantQuery, InstantSample, QueryClient, QueryFailure, QueryLanguage, RangeSeries, Steps, WriteError,
+    WriteFence, WriteRequest, WriteSink, WriteSummary,
 };
 use sextant_rules::{GroupEvaluator, Rule, RuleGroup};
 

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use sextant_compatibility::Level;
-use sextant_model::{SeriesSet, TenantId};
-use sextant_proto::{ErrorClass, SelectLimits};
+use sextant_model::{ErrorClass, SeriesSet, TenantId};
+use sextant_proto::SelectLimits;
 use sextant_rules::RuleKind;
 use tokio::time::timeout;
 

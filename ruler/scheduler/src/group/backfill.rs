@@ -4,9 +4,9 @@
 
 use std::time::Duration;
 
-use sextant_model::quote::quote;
+use sextant_model::{ErrorClass, quote::quote};
 use sextant_objectives::{BAD_EVENTS, ID_LABEL, PERIOD_DAYS, TOTAL_EVENTS};
-use sextant_proto::{ErrorClass, QueryFailure, Steps};
+use sextant_proto::{QueryFailure, Steps};
 use sextant_rule_pack::{HOURLY_OBJECTIVES, RECENT_OBJECTIVES, REQUESTS_GROUP};
 use sextant_rules::{Backfill, Environment, Origin, Rule, RuleGroup, RuleKind};
 use tokio::time::{Instant, timeout_at};

@@ -11,8 +11,7 @@ use bytes::Bytes;
 use prost::Message;
 use sextant_alert::Alert;
 use sextant_kv::Table;
-use sextant_model::Labels;
-use sextant_proto::ErrorClass;
+use sextant_model::{ErrorClass, Labels};
 use sextant_rules::RESOLVED_RETENTION;
 use tokio::time::{Instant, sleep_until};
 

@@ -88,7 +88,7 @@ async fn a_bad_file_stops_the_start_only_if_it_was_never_good() {
     assert_eq!((loaded(&node), node.metric("load_error")), (vec!["a.yml".into(), "b.yml".into()], 1));
     let (delivery, mut visible) = (node.ruler.delivery.borrow().clone(), String::new());
     let only = [TenantId::new("other").unwrap()];
-    sextant_proto::metrics::append_text(&mut visible, |m| {
+    sextant_runtime::metrics::append_text(&mut visible, |m| {
         node.ruler.counters.collect(&node.catalog, &delivery, START, m, Some(&only))
     });
     assert!(visible.contains("sextant_ruler_") && !visible.contains("tenant="), "{visible}");

@@ -13,7 +13,6 @@ const MAIL_END: &str = "\n</body>\n</html>\n";
 
 /// The markup of a field.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Syntax {
     /// That of a template's format. With [`Format::Html`], a body is a whole mail.
     Format(Format),

@@ -8,16 +8,16 @@ use std::{
 use async_trait::async_trait;
 use parking_lot::Mutex;
 use sextant_model::{
-    Histogram, HistogramSample, Labels, METRIC_NAME, MatchOp, NO_START, ResetHint, SeriesBuf, SeriesSet,
-    TenantId,
+    ErrorClass, Histogram, HistogramSample, Labels, METRIC_NAME, MatchOp, NO_START, ResetHint, SeriesBuf,
+    SeriesSet, TenantId,
 };
 use sextant_promql::{Expr, SequenceValue};
 use sextant_promql_eval::{
     Cell, EvalContext, EvalError, EvalParams, QueryResult, Select, SeriesProvider, evaluate, plan,
 };
 use sextant_proto::{
-    ErrorClass, InstantQuery, InstantSample, QueryClient, QueryFailure, QueryLanguage, WriteError,
-    WriteFence, WriteRequest, WriteSink, WriteSummary,
+    InstantQuery, InstantSample, QueryClient, QueryFailure, QueryLanguage, WriteError, WriteFence,
+    WriteRequest, WriteSink, WriteSummary,
 };
 
 use super::TestOptions;

@@ -18,7 +18,7 @@ use prost::Message;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use sextant_connect::{Error, Service};
-use sextant_proto::ErrorClass;
+use sextant_model::ErrorClass;
 use sextant_server::{body::BodyKind, tenants::resolve_tenants};
 use tonic::{Code, codec::CompressionEncoding};
 use tower::ServiceExt;

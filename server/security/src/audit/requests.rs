@@ -8,7 +8,7 @@ use axum::{
     response::Response,
 };
 use http::{Method, Uri, header::CONTENT_TYPE};
-use sextant_proto::ErrorClass::{self, *};
+use sextant_model::ErrorClass::{self, *};
 
 use super::{CALLER, Caller, Event, Kind, TEXT_BYTES_MAX, Trail, cut, is_refusal};
 use crate::{

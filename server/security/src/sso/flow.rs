@@ -4,7 +4,7 @@ use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD as BASE64};
 use http::Method;
 use ring::{digest, hmac};
 use serde_json::Value;
-use sextant_proto::ErrorClass;
+use sextant_model::ErrorClass;
 use url::{Url, form_urlencoded::byte_serialize};
 
 use super::{

@@ -12,7 +12,7 @@ use axum::{
 };
 use http::{StatusCode, header, request::Parts};
 use serde_json::json;
-use sextant_proto::ErrorClass;
+use sextant_model::ErrorClass;
 
 use super::{
     Address, Provider, Sessions,

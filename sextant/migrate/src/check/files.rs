@@ -7,7 +7,7 @@ use sextant_agent::{AlertmanagerDiscovery, preview};
 use sextant_alert_templates::Templates;
 use sextant_config::yaml;
 use sextant_kubernetes::{Usage, Verdict, items};
-use sextant_proto::{Limits, TenantLimits};
+use sextant_limits::{Limits, TenantLimits};
 use sextant_rule_tools::manifests::value_of;
 
 use super::{

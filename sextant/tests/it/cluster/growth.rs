@@ -3,7 +3,7 @@
 use std::{process::Command, sync::Arc};
 
 use serde_json::{Value, json};
-use sextant_cluster::Discovery;
+use sextant_cluster_client::Discovery;
 use sextant_model::clock::now_ms;
 use sextant_proto::{
     Layout, ShardClient,

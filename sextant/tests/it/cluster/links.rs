@@ -1,7 +1,7 @@
 //! Trace links between agents with and without a cluster name, through two distributors.
 
 use prost::Message;
-use sextant_cluster::RemoteLinks;
+use sextant_cluster_client::links::RemoteLinks;
 use sextant_links::{Exchange, Found, Link, Links, PATH, Trace};
 
 use super::Cluster;

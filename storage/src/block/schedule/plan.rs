@@ -30,7 +30,6 @@ tokio::task_local! {
 
 /// The order in which a scan runs its steps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum ReadOrder {
     /// All steps, as this many equal ranges that advance side by side.
     Lanes(usize),

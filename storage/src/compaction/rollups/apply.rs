@@ -7,7 +7,7 @@ use futures::{StreamExt, TryStreamExt, stream};
 use object_store::{ObjectStoreExt, path::Path};
 use sextant_compile_once::compile_once;
 use sextant_model::{MetadataTable, TenantId, clock::now_ms};
-use sextant_proto::fault;
+use sextant_runtime::fault;
 
 use super::{
     CLOSED_WINDOW_MS, MERGED_LEVEL, NEW_LEVEL, RollupJob, TIERS, WINDOW_MS, Work, pass::Pass, tier,

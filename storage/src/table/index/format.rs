@@ -24,7 +24,6 @@ const PREFIX_BYTES: usize = 8;
 
 /// Up to 4,096 consecutive rows of a span block.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct SpanPage {
     pub group: usize,
     /// Within the row group.

@@ -12,7 +12,7 @@ use futures::{
 };
 use object_store::ObjectStore;
 use sextant_model::TenantId;
-use sextant_proto::fault;
+use sextant_runtime::fault;
 use sextant_tables::{
     Column, Selection,
     spans::{self, column},

@@ -21,7 +21,6 @@ const CONTROL_VOTERS_MAX: usize = 5;
 
 /// What an ingester can do, best first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum Health {
     Healthy,
     /// It has only just recovered or fallen ill. It keeps what it leads, but is not preferred.
@@ -37,7 +36,6 @@ pub enum Health {
 
 /// A group as its leader reports it.
 #[derive(Debug, Clone, Default)]
-#[non_exhaustive]
 pub struct GroupView {
     pub leader: NodeId,
     /// Both sets during a change.
@@ -54,7 +52,6 @@ pub struct GroupView {
 
 /// What is known beside the metadata.
 #[derive(Debug, Clone, Default)]
-#[non_exhaustive]
 pub struct Observation {
     /// Missing members are silent.
     pub health: BTreeMap<NodeId, Health>,
@@ -80,7 +77,6 @@ impl Observation {
 
 /// One step. Each can be repeated.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Repair {
     /// Treats a silent member as having left, until it returns.
     GiveUp(NodeId),

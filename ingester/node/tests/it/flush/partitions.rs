@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
-use sextant_model::Labels;
-use sextant_proto::{ErrorClass, LogBatchBuilder, LogBatchHeader, LogSelect, ShardClient, ShardError};
+use sextant_model::{ErrorClass, Labels};
+use sextant_proto::{LogBatchBuilder, LogBatchHeader, LogSelect, ShardClient, ShardError};
 use sextant_testkit::until_async;
 use tokio::net::TcpListener;
 

@@ -6,7 +6,7 @@ use arrow_array::{
     ArrayRef, BooleanArray, Float64Array, Int64Array, RecordBatch, StringArray, TimestampNanosecondArray,
 };
 use sextant_diagnosis::{Diagnosis, Request, diagnose};
-use sextant_proto::ErrorClass;
+use sextant_model::ErrorClass;
 use sextant_tables::ArrowError;
 
 use super::{failure, lists, texts};

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use sextant_model::TenantId;
-use sextant_querier::{DataSource, Querier, QuerierConfig};
+use sextant_querier_engine::{DataSource, Querier, QuerierConfig};
 use sextant_storage::{BlockCache, METRICS, Manifests};
 
 use super::{

@@ -3,15 +3,14 @@
 use std::fmt::Debug;
 
 use futures::TryStreamExt;
+use sextant_limits::{Limits, LimitsHandle, TenantLimits};
 use sextant_logql::parse_expr;
 use sextant_logql_engine::{Direction, LinesOptions};
 use sextant_logql_eval::EvalOptions;
 use sextant_model::TenantId;
 use sextant_profile_eval::{Grouping, ProfileQuery, ProfileReader, Steps};
 use sextant_promql_eval::QueryKind;
-use sextant_proto::{Limits, LimitsHandle, TenantLimits};
-use sextant_querier::{PromQuery, Querier};
-use sextant_querier_engine::LogQuery;
+use sextant_querier_engine::{LogQuery, PromQuery, Querier};
 
 use super::{data::*, sql_of};
 use crate::stack::{Stack, all_sharing, sharing};

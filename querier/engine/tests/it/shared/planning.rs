@@ -5,7 +5,7 @@ use std::{path::Path, sync::Arc};
 
 use arrow_flight::sql::CommandGetTables;
 use futures::TryStreamExt;
-use sextant_querier::{DataSource, Querier, QuerierConfig};
+use sextant_querier_engine::{DataSource, Querier, QuerierConfig};
 use sextant_storage::{BlockCache, METRICS, ManifestOptions, Manifests, StoreOptions, open_store};
 
 use super::{data::*, sql_of};

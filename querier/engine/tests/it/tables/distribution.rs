@@ -7,7 +7,7 @@ use sextant_proto::{
     FormatVersion,
     rpc::{Placement, PlacementView, RemoteOptions, RemoteShards, Replica, ShardPlacement, ShardServer},
 };
-use sextant_querier::DataSource;
+use sextant_querier_engine::DataSource;
 use tokio::sync::watch;
 
 use super::{Fixture, SHARDS, rows, tables};

@@ -10,7 +10,7 @@ use rand::{Rng, SeedableRng, rngs::StdRng};
 use sextant_changes::Wanted;
 use sextant_history::{event_rows, version_rows};
 use sextant_kubernetes::{Action, Event, ObjectFilter, ObjectRef, Version};
-use sextant_querier::DataSource;
+use sextant_querier_engine::DataSource;
 use sextant_storage::{BlockCache, GuardedStore, METRICS, ManifestOptions, Manifests, StoreMetrics};
 use sextant_tables::{kubernetes, spans};
 use sextant_testkit_fixtures::traceql::data::{self, MS, Span, T0, text};

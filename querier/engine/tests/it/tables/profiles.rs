@@ -7,7 +7,7 @@ use rand::{Rng, SeedableRng, rngs::StdRng};
 use sextant_model::Labels;
 use sextant_profile_eval::{CallTree, Grouping, ProfileQuery, ProfileReader, Steps};
 use sextant_profiles::{Frame, Profile, Sample, ValueType};
-use sextant_querier::{DataSource, Querier};
+use sextant_querier_engine::{DataSource, Querier};
 use sextant_storage::TableSource;
 use sextant_tables::{
     Column, Selection,

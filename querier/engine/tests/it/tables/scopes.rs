@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use arrow_array::{BinaryArray, RecordBatch};
 use sextant_kubernetes::{Action, ObjectRef, Version};
-use sextant_querier::Querier;
+use sextant_querier_engine::Querier;
 use sextant_tables::{
     alerts,
     attributes::{self, Value},

@@ -3,7 +3,7 @@
 use std::process::Command;
 
 use arrow_schema::DataType;
-use sextant_proto::{LimitDuration, TenantLimits};
+use sextant_limits::{LimitDuration, TenantLimits};
 use sextant_tables::spans;
 
 use super::{Fixture, rows, tables};

@@ -1,7 +1,7 @@
 //! Retries, limits and tenants.
 
-use sextant_model::TenantId;
-use sextant_proto::{ErrorClass, TenantLimits};
+use sextant_limits::TenantLimits;
+use sextant_model::{ErrorClass, TenantId};
 
 use super::{Fixture, rows, tables};
 

@@ -5,8 +5,8 @@ use axum::http::{HeaderMap, HeaderValue, header::CONTENT_TYPE};
 use futures::TryStreamExt;
 use rand::{Rng, SeedableRng, rngs::StdRng};
 use serde_json::{Value, json};
-use sextant_proto::{Limits, LimitsHandle, TenantLimits};
-use sextant_querier::{Querier, QuerierConfig};
+use sextant_limits::{Limits, LimitsHandle, TenantLimits};
+use sextant_querier_engine::{Querier, QuerierConfig};
 
 use super::{
     data::{MS, SECOND, Span, text},

@@ -7,7 +7,7 @@ use rand::{
     rngs::StdRng,
     seq::{IndexedRandom, SliceRandom},
 };
-use sextant_querier::DataSource;
+use sextant_querier_engine::DataSource;
 use sextant_storage::{SeriesDeletion, TableSource, delete_rows};
 use sextant_tables::spans;
 use sextant_traceql_eval::reader::TraceReader;

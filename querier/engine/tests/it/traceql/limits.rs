@@ -1,7 +1,7 @@
 //! Huge and malformed traces get correct answers or a clear error.
 
-use sextant_proto::{Limits, LimitsHandle, TenantLimits};
-use sextant_querier::{Querier, QuerierConfig};
+use sextant_limits::{Limits, LimitsHandle, TenantLimits};
+use sextant_querier_engine::{Querier, QuerierConfig};
 use sextant_traceql::parse_query;
 use sextant_traceql_eval::reader::{SearchRequest, TraceReader};
 

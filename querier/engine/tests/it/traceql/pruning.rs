@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use rand::{Rng, SeedableRng, rngs::StdRng};
-use sextant_proto::{LimitsHandle, ShardClient};
-use sextant_querier::{DataSource, Querier, QuerierConfig};
+use sextant_limits::LimitsHandle;
+use sextant_proto::ShardClient;
+use sextant_querier_engine::{DataSource, Querier, QuerierConfig};
 use sextant_storage::{
     BlockCache, METRICS, Manifest, Manifests, TableSource, upload_block, write_table_block,
 };

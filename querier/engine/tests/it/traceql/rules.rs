@@ -8,12 +8,13 @@ use std::sync::{
 use async_trait::async_trait;
 use bytes::Bytes;
 use rand::{Rng, SeedableRng, rngs::StdRng};
+use sextant_limits::{Limits, TenantLimits};
 use sextant_model::{Labels, SeriesSet, TenantId};
 use sextant_proto::{
-    AppendOutcome, ExemplarSeries, InstantQuery, Limits, MetadataEntry, QueryClient, QueryLanguage,
-    SelectRequest, ShardClient, ShardError, ShardId, ShardStats, TableRows, TableScan, TenantLimits,
+    AppendOutcome, ExemplarSeries, InstantQuery, MetadataEntry, QueryClient, QueryLanguage, SelectRequest,
+    ShardClient, ShardError, ShardId, ShardStats, TableRows, TableScan,
 };
-use sextant_querier::{DataSource, Querier, QuerierConfig};
+use sextant_querier_engine::{DataSource, Querier, QuerierConfig};
 
 use super::{
     data::{MS, SECOND, Span, T0, text},

@@ -2,7 +2,7 @@
 
 use rand::{Rng, SeedableRng, rngs::StdRng};
 use sextant_model::TenantId;
-use sextant_querier::{DataSource, Querier, QuerierConfig};
+use sextant_querier_engine::{DataSource, Querier, QuerierConfig};
 use sextant_storage::BlockCache;
 use sextant_traceql::{Attribute, Field, Scope};
 use sextant_traceql_eval::reader::{MetricsRequest, SearchRequest, TraceReader};

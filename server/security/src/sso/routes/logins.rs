@@ -10,7 +10,7 @@ use axum::{
 use http::request::Parts;
 use serde_json::{Value, json};
 use sextant_config::parse_duration;
-use sextant_proto::ErrorClass;
+use sextant_model::ErrorClass;
 
 use super::{Failure, Service, invalid, not_configured, parameter};
 use crate::{
