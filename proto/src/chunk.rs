@@ -3,7 +3,7 @@
 //!
 //! Format: `bytes` holds the packed timestamps (deltas minus the minimum delta), then each member's [`Column`], then
 //! padding. `ends[i]` is the end offset of member i's column. An empty column means that the member has no value in
-//! these rows. Other releases decode timestamps and columns, so a change to either needs a new `CHUNKS_VERSION` in `rpc`.
+//! these rows. Other processes decode timestamps and columns, so a change to either needs a new [`crate::FormatVersion`].
 
 mod bits;
 mod column;

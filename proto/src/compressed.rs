@@ -1,4 +1,4 @@
-//! The form in which a batch of any signal is sent, logged and replicated from format version 3 on.
+//! The form in which a batch of any signal is sent, logged and replicated.
 //!
 //! ```text
 //! u8 26 | v length, header | v size of the body | u8 columns { v offset, v size, u8 width } | zstd frame of the body

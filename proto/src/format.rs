@@ -5,7 +5,7 @@
 pub struct FormatVersion(pub u32);
 
 impl FormatVersion {
-    /// The first release, whose members report no version.
+    /// The first format. It also stands for a version that is not known yet.
     pub const V1: Self = Self(1);
     /// Adds WAL history, seals of one tenant and signal, delta intervals, log row ids, tables, shard growth and the alerting state.
     pub const V2: Self = Self(2);
@@ -13,8 +13,12 @@ impl FormatVersion {
     pub const V3: Self = Self(3);
     /// Adds a copy of the metadata on every ingester, narrow tenants, the terms of batches, and the entries with which a group continues after lost history.
     pub const V4: Self = Self(4);
+    /// Adds retention tombstones with ordered rules.
+    pub const V5: Self = Self(5);
+    /// The oldest version that this build writes. Earlier ones are only read.
+    pub const OLDEST_WRITTEN: Self = Self::V4;
     /// The newest version that this build supports.
-    pub const CURRENT: Self = Self::V4;
+    pub const CURRENT: Self = Self::V5;
 }
 
 impl Default for FormatVersion {

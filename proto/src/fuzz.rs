@@ -3,9 +3,7 @@
 use prost::Message;
 use sextant_tables::{TABLE_BATCH_TAG, TableBatch, row_hashes};
 
-use crate::{
-    CompressedBatch, Limits, LogBatch, LogBatchBuilder, TenantLimits, WriteBatchBuilder, WriteBatchView,
-};
+use crate::{CompressedBatch, LogBatch, LogBatchBuilder, WriteBatchBuilder, WriteBatchView};
 
 /// Decodes a remote read request, and checks that it round-trips.
 pub fn fuzz_remote_read(bytes: &[u8]) {
@@ -111,12 +109,4 @@ fn is_same(a: &WriteBatchView<'_>, b: &WriteBatchView<'_>) -> bool {
         && a.deltas == b.deltas
         && exemplars(a) == exemplars(b)
         && a.metadata == b.metadata
-}
-
-/// Parses a limits file, and checks that the accepted values are usable.
-pub fn fuzz_limits(bytes: &[u8]) {
-    let Ok(text) = std::str::from_utf8(bytes) else { return };
-    if let Ok(limits) = Limits::from_yaml(text, &TenantLimits::default()) {
-        assert!(limits.defaults().ingestion_rate >= 0.0);
-    }
 }

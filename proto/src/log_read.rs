@@ -29,7 +29,7 @@ pub struct LogSelect {
     pub hints: LogHints,
 }
 
-/// Hints about lines that the reader does not need. A shard may ignore them, as older releases do.
+/// Hints about lines that the reader does not need. A shard may ignore them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LogHints {
     /// A needed line contains at least one string from each list, in its text or in a metadata or label value.

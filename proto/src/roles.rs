@@ -421,9 +421,6 @@ pub trait ShardClient: Send + Sync + 'static {
     /// Describes how the matching series and their samples are distributed in label order, as pieces of about
     /// `piece_samples` samples. No samples are transferred. Each selection (see [`Self::find`]) yields its own pieces,
     /// with no order between selections.
-    ///
-    /// An ingester of an older release fails immediately with [`ShardError::Unavailable`], and the caller proceeds
-    /// without an outline.
     async fn outline(
         &self,
         shard: ShardId,
@@ -434,8 +431,7 @@ pub trait ShardClient: Send + Sync + 'static {
         outline_found(&self.find(shard, request).await?, limits, piece_samples)
     }
 
-    /// Like [`Self::find`], restricted to the series in a slice. Contiguous slices together yield the full result. An
-    /// ingester of an older release fails as for [`Self::outline`].
+    /// Like [`Self::find`], restricted to the series in a slice. Contiguous slices together yield the full result.
     async fn find_slice(
         &self,
         shard: ShardId,
@@ -446,8 +442,7 @@ pub trait ShardClient: Send + Sync + 'static {
         Ok(found.into_iter().map(|selection| slice_selection(selection, &slice)).collect())
     }
 
-    /// The log lines of matching streams, oldest generation first. An ingester of an older release fails with
-    /// [`ShardError::Unavailable`].
+    /// The log lines of matching streams, oldest generation first.
     async fn log_lines(&self, shard: ShardId, select: LogSelect) -> Result<Vec<LogPart>, ShardError> {
         let _ = select;
         Err(ShardError::Unavailable(format!("shard {} has no log lines", shard.0)))
@@ -486,7 +481,7 @@ pub trait ShardClient: Send + Sync + 'static {
     }
 
     /// Deletes all of a tenant's rows of a signal: those in the head, and every block of the manifest. Returns `false` after a few
-    /// seconds if the manifest is not empty yet; call it again with the same id. Needs format version 2.
+    /// seconds if the manifest is not empty yet; call it again with the same id.
     #[cfg(feature = "tables")]
     async fn delete_signal(
         &self,
@@ -508,8 +503,7 @@ pub trait ShardClient: Send + Sync + 'static {
         Err(ShardError::Unavailable(format!("shard {} does not report usage", shard.0)))
     }
 
-    /// The times at which a tenant's rows were written or deleted since a cursor. An ingester of an older release fails
-    /// immediately with [`ShardError::Unavailable`].
+    /// The times at which a tenant's rows were written or deleted since a cursor.
     async fn changes(
         &self,
         shard: ShardId,
@@ -519,7 +513,7 @@ pub trait ShardClient: Send + Sync + 'static {
         Err(ShardError::Unavailable(format!("shard {} does not report changes", shard.0)))
     }
 
-    /// The tenants that have written or deleted since a cursor. An ingester of an older release fails as for [`Self::changes`].
+    /// The tenants that have written or deleted since a cursor.
     async fn activity(
         &self,
         shard: ShardId,

@@ -25,8 +25,8 @@ mod share;
 pub(crate) mod wire;
 
 pub use client::{
-    CONNECTION_WINDOW_BYTES, Connect, FRAME_BYTES, FixedPlacement, LAYOUT_LEASE, Placement, PlacementView,
-    RemoteOptions, RemoteShards, Replica, STREAM_WINDOW_BYTES, ShardPlacement, endpoint, plain_connect,
+    CONNECTION_WINDOW_BYTES, Connect, FRAME_BYTES, LAYOUT_LEASE, Placement, PlacementView, RemoteOptions,
+    RemoteShards, Replica, STREAM_WINDOW_BYTES, ShardPlacement, endpoint, plain_connect,
 };
 pub use ending::Ending;
 pub use frame::{Frame, FrameCodec};
@@ -39,14 +39,12 @@ pub use share::{AdmittedBody, Share, SharePermit, admit};
 use crate::{FormatVersion, ShardError};
 use sextant_runtime::memory::MemoryExhausted;
 
-/// The request header with the newest format version that the caller supports. The first release sends none.
+/// The request header with the newest format version that the caller supports.
 const FORMAT_HEADER: &str = "sextant-format";
 /// The request header with the cluster's format version as the caller knows it.
 const ACTIVE_FORMAT_HEADER: &str = "sextant-format-active";
-/// The request header with the newest encoding of chunks that the caller reads. Without it, a response has no chunks.
+/// The request header without which an ingester of 0.5.0 decodes its chunks before it sends them.
 const CHUNKS_HEADER: &str = "sextant-chunks";
-/// The encoding of [`crate::chunk`].
-const CHUNKS_VERSION: u32 = 1;
 
 /// Rejects a caller whose format version is below the one the cluster requires. The error is meant for its operator.
 pub fn check_format(supported: FormatVersion, required: FormatVersion) -> Result<(), String> {
@@ -68,7 +66,7 @@ pub fn out_of_memory(error: MemoryExhausted) -> ShardError {
     }
 }
 
-/// The protocol version that this release writes, and the highest it reads. The first byte of every message.
+/// The protocol version that this build writes, and the highest it reads. The first byte of every message.
 pub const VERSION: u8 = 1;
 
 /// Maximum message size in either direction, in bytes. A larger batch is rejected, and a larger response is split into
@@ -80,10 +78,6 @@ pub(crate) const PART_BYTES: usize = 1 << 20;
 
 /// Maximum length of status details and error messages, to stay within HTTP/2 header limits.
 pub(crate) const STATUS_TEXT_MAX: usize = 256;
-
-/// A node's response to an unknown method. Older releases send exactly this string, which is how a caller recognizes
-/// them. A server without the service, such as another process at the same address, sends something else.
-pub(crate) const NO_SUCH_METHOD: &str = "no such method";
 
 /// The service's methods.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -105,7 +99,6 @@ pub(crate) enum Method {
     Flushed,
     Outline,
     FindSlice,
-    LogLines,
     LogStreams,
     LogSearch,
     ScanTable,
@@ -116,7 +109,7 @@ pub(crate) enum Method {
 }
 
 impl Method {
-    pub(crate) const ALL: [Self; 25] = [
+    pub(crate) const ALL: [Self; 24] = [
         Self::Append,
         Self::Delete,
         Self::Layout,
@@ -134,7 +127,6 @@ impl Method {
         Self::Flushed,
         Self::Outline,
         Self::FindSlice,
-        Self::LogLines,
         Self::LogStreams,
         Self::LogSearch,
         Self::ScanTable,
@@ -164,7 +156,6 @@ impl Method {
             Self::Flushed => ("/sextant.v1.Shards/Flushed", "flushed"),
             Self::Outline => ("/sextant.v1.Shards/Outline", "outline"),
             Self::FindSlice => ("/sextant.v1.Shards/FindSlice", "find_slice"),
-            Self::LogLines => ("/sextant.v1.Shards/LogLines", "log_lines"),
             Self::LogStreams => ("/sextant.v1.Shards/LogStreams", "log_streams"),
             Self::LogSearch => ("/sextant.v1.Shards/LogSearch", "log_search"),
             Self::ScanTable => ("/sextant.v1.Shards/ScanTable", "scan_table"),

@@ -14,7 +14,7 @@ pub enum Temporality {
     Delta,
 }
 
-/// Says `false` on a 429 for a rate. Servers up to 0.4.0 also respond with 429 where waiting cannot help, and then say `true`.
+/// Says `false` on every 429, which tells agents of 0.5.0 that a retry can succeed.
 pub const LASTING_LIMIT_HEADER: &str = "x-sextant-lasting-limit";
 
 /// The data written to one series.

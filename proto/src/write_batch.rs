@@ -18,7 +18,7 @@
 //! v metadata      { v length, family name; u8 type; v length, help; v length, unit }
 //! v deltas        { v ref, z timestamp, z start, u64 id, u8 0 and f64 | u8 1, v length and encoded histogram }
 //! ```
-//! The version is 3 if there are deltas, which needs [`crate::FormatVersion::V2`]. Otherwise it is 1 and that section is absent.
+//! The version is 3 if there are deltas. Otherwise it is 1 and that section is absent.
 //!
 //! Recovery: the WAL's checksum covers the batch. A batch that fails to parse is rejected as a whole.
 
@@ -124,7 +124,7 @@ impl WriteBatchBuilder {
         self.histogram_count += 1;
     }
 
-    /// Adds a delta. Only shards at [`crate::FormatVersion::V2`] can read the batch.
+    /// Adds a delta.
     pub fn delta(&mut self, delta: &DeltaView<'_>) {
         self.uses_refs |= delta.series < NEW_SERIES_BASE;
         let out = &mut self.deltas;

@@ -6,7 +6,6 @@ mod channels;
 mod layout;
 mod placement;
 mod successor;
-mod unscoped;
 
 use std::{
     fmt,
@@ -28,12 +27,11 @@ pub use channels::{
     CONNECTION_WINDOW_BYTES, Connect, FRAME_BYTES, STREAM_WINDOW_BYTES, endpoint, plain_connect,
 };
 pub use layout::LAYOUT_LEASE;
-pub use placement::{FixedPlacement, Placement, PlacementView, Replica, ShardPlacement};
+pub use placement::{Placement, PlacementView, Replica, ShardPlacement};
 
 use self::{
     answers::{FoundAnswer, ListAnswer, SetAnswer},
     channels::Channels,
-    unscoped::{all_lines, is_inside},
 };
 use super::{
     Leader, Method, RpcMetrics,
@@ -172,12 +170,7 @@ impl RemoteShards {
         shards.get(i).cloned()
     }
 
-    async fn list<T: Item>(
-        &self,
-        method: Method,
-        shard: ShardId,
-        body: Bytes,
-    ) -> Result<Vec<T>, call::CallError> {
+    async fn list<T: Item>(&self, method: Method, shard: ShardId, body: Bytes) -> Result<Vec<T>, ShardError> {
         self.read(method, shard, body, ListAnswer::default).await
     }
 }
@@ -220,14 +213,8 @@ impl ShardClient for RemoteShards {
     }
 
     async fn append(&self, shard: ShardId, batch: Bytes) -> Result<AppendOutcome, ShardError> {
-        let batch = match self.format_version() >= FormatVersion::V3 {
-            true => crate::CompressedBatch::encode(&batch).unwrap_or(batch),
-            false => batch,
-        };
-        let done = self
-            .write(Method::Append, shard, batch, wire::decode_append_outcome)
-            .await
-            .map_err(ShardError::from);
+        let batch = crate::CompressedBatch::encode(&batch).unwrap_or(batch);
+        let done = self.write(Method::Append, shard, batch, wire::decode_append_outcome).await;
         if let Some(state) = self.state(shard) {
             match &done {
                 // Responses may arrive out of order.
@@ -242,13 +229,11 @@ impl ShardClient for RemoteShards {
     }
 
     async fn delete(&self, shard: ShardId, request: DeleteRequest) -> Result<DeleteOutcome, ShardError> {
-        Ok(self
-            .write(Method::Delete, shard, wire::encode_delete(&request), wire::decode_delete_outcome)
-            .await?)
+        self.write(Method::Delete, shard, wire::encode_delete(&request), wire::decode_delete_outcome).await
     }
 
     async fn select(&self, shard: ShardId, request: SelectRequest) -> Result<SeriesSet, ShardError> {
-        self.samples(Method::Select, shard, &request, wire::encode_select, (SetAnswer::new, SetAnswer::add))
+        self.read(Method::Select, shard, wire::encode_select(&request), || SetAnswer::new(request.limits))
             .await
     }
 
@@ -259,7 +244,7 @@ impl ShardClient for RemoteShards {
         shard: ShardId,
         request: SelectRequest,
     ) -> Result<Vec<Arc<dyn HeadSelection>>, ShardError> {
-        self.samples(Method::Find, shard, &request, wire::encode_select, (FoundAnswer::new, FoundAnswer::add))
+        self.read(Method::Find, shard, wire::encode_select(&request), || FoundAnswer::new(request.limits))
             .await
     }
 
@@ -269,13 +254,7 @@ impl ShardClient for RemoteShards {
         request: SelectRequest,
         piece_samples: usize,
     ) -> Result<Vec<OutlinePiece>, ShardError> {
-        match self.list(Method::Outline, shard, wire::encode_outline(&request, piece_samples)).await {
-            Err(e) if e.rejects_scope(&request.tenant) => {
-                let limits = request.limits;
-                crate::roles::outline_found(&self.find(shard, request).await?, limits, piece_samples)
-            }
-            answer => Ok(answer?),
-        }
+        self.list(Method::Outline, shard, wire::encode_outline(&request, piece_samples)).await
     }
 
     /// Like [`Self::find`]. The limits apply to the slice.
@@ -285,8 +264,8 @@ impl ShardClient for RemoteShards {
         request: SelectRequest,
         slice: LabelSlice,
     ) -> Result<Vec<Arc<dyn HeadSelection>>, ShardError> {
-        let encode = |request: &SelectRequest| wire::encode_find_slice(request, &slice);
-        self.samples(Method::FindSlice, shard, &request, encode, (FoundAnswer::new, FoundAnswer::add)).await
+        let body = wire::encode_find_slice(&request, &slice);
+        self.read(Method::FindSlice, shard, body, || FoundAnswer::new(request.limits)).await
     }
 
     async fn changes(&self, shard: ShardId, request: ChangesRequest) -> Result<ShardChanges, ShardError> {
@@ -307,21 +286,7 @@ impl ShardClient for RemoteShards {
 
     async fn log_lines(&self, shard: ShardId, select: LogSelect) -> Result<Vec<LogPart>, ShardError> {
         let pieces: Vec<LogPiece> =
-            match self.list(Method::LogSearch, shard, wire::encode_log_select(&select)).await {
-                Err(e) if e.rejects_scope(&select.tenant) => {
-                    let mut parts = self.log_lines(shard, all_lines(&select)).await?;
-                    parts.retain_mut(|part| {
-                        part.streams.retain(|stream| is_inside(&select.tenant, &stream.labels));
-                        !part.streams.is_empty()
-                    });
-                    return Ok(parts);
-                }
-                Err(call::CallError::Older(_)) => {
-                    let select = LogSelect { hints: Default::default(), ..select };
-                    self.list(Method::LogLines, shard, wire::encode_log_select(&select)).await?
-                }
-                answer => answer?,
-            };
+            self.list(Method::LogSearch, shard, wire::encode_log_select(&select)).await?;
         let malformed = |e| ShardError::Unavailable(format!("cannot decode a shard's response: {e}"));
         pieces.into_iter().map(|piece| LogPart::of_piece(piece.0).map_err(malformed)).collect()
     }
@@ -331,23 +296,11 @@ impl ShardClient for RemoteShards {
         shard: ShardId,
         select: LogSelect,
     ) -> Result<Vec<LogStreamStats>, ShardError> {
-        match self.list(Method::LogStreams, shard, wire::encode_log_select(&select)).await {
-            Err(e) if e.rejects_scope(&select.tenant) => {
-                let mut streams = self.log_streams(shard, all_lines(&select)).await?;
-                streams.retain(|stream| is_inside(&select.tenant, &stream.labels));
-                Ok(streams)
-            }
-            answer => Ok(answer?),
-        }
+        self.list(Method::LogStreams, shard, wire::encode_log_select(&select)).await
     }
 
     async fn scan_table(&self, shard: ShardId, scan: TableScan) -> Result<TableRows, ShardError> {
-        match self.read(Method::ScanTable, shard, wire::tables::encode_scan(&scan), TableRows::default).await
-        {
-            // No row of a table is written before all ingesters know tables.
-            Err(call::CallError::Older(_)) => Ok(TableRows::default()),
-            rows => Ok(rows?),
-        }
+        self.read(Method::ScanTable, shard, wire::tables::encode_scan(&scan), TableRows::default).await
     }
 
     async fn delete_rows(
@@ -357,20 +310,20 @@ impl ShardClient for RemoteShards {
         request: DeleteRequest,
     ) -> Result<DeleteOutcome, ShardError> {
         let body = wire::tables::encode_delete_rows(table, &request);
-        Ok(self.write(Method::DeleteRows, shard, body, wire::tables::decode_rows_deleted).await?)
+        self.write(Method::DeleteRows, shard, body, wire::tables::decode_rows_deleted).await
     }
 
     async fn delete_signal(&self, shard: ShardId, deletion: SignalDeletion) -> Result<bool, ShardError> {
         let body = wire::tenants::encode_delete_signal(&deletion);
-        Ok(self.write(Method::DeleteSignal, shard, body, wire::tenants::decode_signal_deleted).await?)
+        self.write(Method::DeleteSignal, shard, body, wire::tenants::decode_signal_deleted).await
     }
 
     async fn usage(&self, shard: ShardId, request: UsageRequest) -> Result<Vec<HeadUsage>, ShardError> {
-        Ok(self.list(Method::Usage, shard, wire::tenants::encode_usage(&request)).await?)
+        self.list(Method::Usage, shard, wire::tenants::encode_usage(&request)).await
     }
 
     async fn series(&self, shard: ShardId, request: SelectRequest) -> Result<Vec<Labels>, ShardError> {
-        self.per_series(Method::Series, shard, &request, |labels| labels).await
+        self.list(Method::Series, shard, wire::encode_select(&request)).await
     }
 
     async fn first_series(
@@ -383,11 +336,7 @@ impl ShardClient for RemoteShards {
             return self.series(shard, request).await;
         }
         let body = wire::encode_limit(limit, &wire::encode_select(&request));
-        match self.list(Method::FirstSeries, shard, body).await {
-            Err(e) if e.rejects_scope(&request.tenant) => self.series(shard, request).await,
-            Err(call::CallError::Older(_)) => self.series(shard, request).await,
-            answer => Ok(answer?),
-        }
+        self.list(Method::FirstSeries, shard, body).await
     }
 
     async fn first_label_values(
@@ -401,11 +350,7 @@ impl ShardClient for RemoteShards {
             return self.label_values(shard, request, label).await;
         }
         let body = wire::encode_limit(limit, &wire::encode_label_values(&request, label.as_deref()));
-        match self.list(Method::FirstLabelValues, shard, body).await {
-            Err(e) if e.rejects_scope(&request.tenant) => self.label_values(shard, request, label).await,
-            Err(call::CallError::Older(_)) => self.label_values(shard, request, label).await,
-            answer => Ok(answer?),
-        }
+        self.list(Method::FirstLabelValues, shard, body).await
     }
 
     async fn label_values(
@@ -414,13 +359,7 @@ impl ShardClient for RemoteShards {
         request: SelectRequest,
         label: Option<String>,
     ) -> Result<Vec<String>, ShardError> {
-        let label = label.as_deref();
-        match self.list(Method::LabelValues, shard, wire::encode_label_values(&request, label)).await {
-            Err(e) if e.rejects_scope(&request.tenant) => {
-                self.values_from_series(shard, request, label).await
-            }
-            answer => Ok(answer?),
-        }
+        self.list(Method::LabelValues, shard, wire::encode_label_values(&request, label.as_deref())).await
     }
 
     async fn exemplars(
@@ -428,7 +367,7 @@ impl ShardClient for RemoteShards {
         shard: ShardId,
         request: SelectRequest,
     ) -> Result<Vec<ExemplarSeries>, ShardError> {
-        self.per_series(Method::Exemplars, shard, &request, |series: &ExemplarSeries| &series.labels).await
+        self.list(Method::Exemplars, shard, wire::encode_select(&request)).await
     }
 
     async fn metadata(
@@ -437,26 +376,20 @@ impl ShardClient for RemoteShards {
         tenant: TenantId,
         after: u64,
     ) -> Result<Vec<MetadataEntry>, ShardError> {
-        Ok(self.list(Method::Metadata, shard, wire::encode_tenant(&tenant.with_scope(None), after)).await?)
+        self.list(Method::Metadata, shard, wire::encode_tenant(&tenant.with_scope(None), after)).await
     }
 
     async fn flushed(&self, shard: ShardId, after: u64) -> Result<Option<Vec<crate::Flushed>>, ShardError> {
-        match self.list(Method::Flushed, shard, wire::encode_position(after)).await {
-            Err(call::CallError::Older(_)) => Ok(None),
-            flushed => Ok(Some(flushed?)),
-        }
+        self.list(Method::Flushed, shard, wire::encode_position(after)).await.map(Some)
     }
 
     async fn stats(&self, shard: ShardId, tenant: TenantId, after: u64) -> Result<ShardStats, ShardError> {
-        let found = match self.list(Method::Stats, shard, wire::encode_tenant(&tenant, after)).await {
-            Err(e) if e.rejects_scope(&tenant) => return self.stats_from_samples(shard, tenant, after).await,
-            answer => answer?,
-        };
+        let found = self.list(Method::Stats, shard, wire::encode_tenant(&tenant, after)).await?;
         let none = || ShardError::Unavailable(format!("shard {} returned no statistics", shard.0));
         found.into_iter().next().ok_or_else(none)
     }
 
     async fn tenants(&self, shard: ShardId) -> Result<Vec<TenantId>, ShardError> {
-        Ok(self.list(Method::Tenants, shard, Bytes::new()).await?)
+        self.list(Method::Tenants, shard, Bytes::new()).await
     }
 }

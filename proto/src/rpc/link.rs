@@ -4,7 +4,7 @@
 //! message. On a link, a message is at most one write. Each starts with a request number (`u64`, little endian) that its reply
 //! echoes, because replies are sent in completion order.
 //!
-//! A node advertises link support in its responses to unary requests, so no link is opened to an older release.
+//! A link is opened once a node has offered it in its response to a unary request.
 //! When a link closes, its pending requests fail with an unknown outcome, as on a broken connection.
 
 use std::{

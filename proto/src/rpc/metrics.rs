@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::Method;
-use sextant_runtime::metrics::{Metrics, append_text};
+use sextant_runtime::metrics::Metrics;
 
 /// Counters of [`super::RemoteShards`] or [`super::ShardServer`], by method.
 #[derive(Debug, Default)]
@@ -55,16 +55,6 @@ impl RpcMetrics {
     /// Failed calls, across all methods. For a server, this includes redirects to the leader.
     pub fn errors(&self) -> u64 {
         self.sum(|c| &c.errors)
-    }
-
-    /// Appends a client's counters in the Prometheus text format.
-    pub fn render_client(&self, out: &mut String) {
-        append_text(out, |metrics| self.collect_client(metrics));
-    }
-
-    /// Appends a server's counters in the Prometheus text format.
-    pub fn render_server(&self, out: &mut String) {
-        append_text(out, |metrics| self.collect_server(metrics));
     }
 
     /// Adds a client's counters to `metrics`.

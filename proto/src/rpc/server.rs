@@ -22,9 +22,8 @@ use tonic::{
 
 use self::read::Read;
 use super::{
-    ACTIVE_FORMAT_HEADER, CHUNKS_HEADER, CHUNKS_VERSION, FORMAT_HEADER, LinkService, LocalError, LocalShards,
-    MESSAGE_BYTES_MAX, Method, NO_SUCH_METHOD, Placement, RpcMetrics, STATUS_TEXT_MAX, Share, SharePermit,
-    VERSION, admit, append_link, check_format,
+    ACTIVE_FORMAT_HEADER, FORMAT_HEADER, LinkService, LocalError, LocalShards, MESSAGE_BYTES_MAX, Method,
+    Placement, RpcMetrics, STATUS_TEXT_MAX, Share, SharePermit, VERSION, admit, append_link, check_format,
     frame::{Frame, FrameCodec},
     metrics::add,
     wire::{
@@ -81,7 +80,7 @@ impl Inner {
         let (timeout, format) = append_link::decode_request(&mut message)?;
         let _memory = self.reserve(method, message.len())?;
         let deadline = Instant::now().checked_add(timeout);
-        let call = Call { inner: self, method, deadline, format, accepts_chunks: false };
+        let call = Call { inner: self, method, deadline, format };
         call.in_time(call.write(message)).await
     }
 
@@ -102,12 +101,9 @@ impl Inner {
     }
 }
 
-fn version_header(headers: &http::HeaderMap, name: &str) -> Option<u32> {
-    headers.get(name)?.to_str().ok()?.parse().ok()
-}
-
 fn format_header(headers: &http::HeaderMap, name: &str) -> FormatVersion {
-    version_header(headers, name).map_or(FormatVersion::V1, FormatVersion)
+    let version = headers.get(name).and_then(|value| value.to_str().ok()?.parse().ok());
+    version.map_or(FormatVersion::V1, FormatVersion)
 }
 
 impl ShardServer {
@@ -195,7 +191,7 @@ where
                 return Ok(grpc.streaming(LinkService { handle, closed }, request).await);
             }
             let Some(method) = Method::of_path(request.uri().path()) else {
-                return Ok(Status::unimplemented(NO_SUCH_METHOD).into_http());
+                return Ok(Status::unimplemented("no such method").into_http());
             };
             let timeout = request.headers().get("grpc-timeout").and_then(|v| parse_timeout(v.to_str().ok()?));
             let deadline = timeout.and_then(|t| Instant::now().checked_add(t));
@@ -203,8 +199,7 @@ where
                 return Ok(status.into_http());
             }
             let format = format_header(request.headers(), ACTIVE_FORMAT_HEADER);
-            let accepts_chunks = version_header(request.headers(), CHUNKS_HEADER) >= Some(CHUNKS_VERSION);
-            let call = Call { inner: inner.clone(), method, deadline, format, accepts_chunks };
+            let call = Call { inner: inner.clone(), method, deadline, format };
             let (request, _memory) = admit(request, move |bytes| inner.reserve(method, bytes));
             let max =
                 if matches!(method, Method::Append) { MESSAGE_BYTES_MAX } else { wire::REQUEST_BYTES_MAX };
@@ -266,8 +261,6 @@ struct Call {
     deadline: Option<Instant>,
     /// The version that the caller may have encoded a write in.
     format: FormatVersion,
-    /// Whether the response may hold chunks.
-    accepts_chunks: bool,
 }
 
 impl Call {
@@ -341,8 +334,7 @@ impl Call {
     /// Returns once the read barrier is passed. The read itself runs while its response is streamed.
     async fn read(&self, message: Bytes) -> Result<Answers, Status> {
         let (shard, body) = self.open(message)?;
-        let read =
-            Read::new(self.inner.local.clone(), shard, self.inner.responses.clone(), self.accepts_chunks);
+        let read = Read::new(self.inner.local.clone(), shard, self.inner.responses.clone());
         let read = read.prepare(self.method, &body).map_err(malformed)?;
         drop(body);
         self.inner.local.ready_to_read(shard).await.map_err(local_error)?;

@@ -13,7 +13,7 @@
 //!   Tenants        nothing
 //!   Changes, Activity, Layout    see `changes`, `layout`
 //!   Flushed        v after
-//!   LogLines, LogStreams    text tenant | z start | z end | v after | u8 with text | v count { text } | matchers
+//!   LogStreams     text tenant | z start | z end | v after | u8 with text | v count { text } | matchers
 //!   LogSearch      the same | v limit | u8 newest | v lists { v count { text } }
 //! select     text tenant | z start | z end | v after | v series max | v samples max | matchers
 //! matchers   v count { u8 operator: 0 = 1 != 2 =~ 3 !~ | text name | text value }
@@ -31,7 +31,7 @@
 //!     Flushed      text tenant | text signal | v position | u8 settled
 //!     Stats        v series | v samples | i64 earliest | i64 latest
 //! ```
-//! Reads of series, lines and statistics send [`TenantId::qualified`], which a release without scopes rejects as malformed.
+//! Reads of series, lines and statistics send [`TenantId::qualified`], which includes the scope.
 //!
 //! Errors are described in `refusal`. A reader accepts every version up to its own, and names the version when it
 //! rejects one. A writer uses the lowest version that can express the message, so that two releases interoperate during
@@ -354,7 +354,6 @@ pub(crate) fn encode_delete(request: &DeleteRequest) -> Bytes {
     [request.now_ms, request.start, request.end].iter().for_each(|&t| put_zigzag(&mut out, t));
     put_varint(&mut out, request.selectors.len() as u64);
     request.selectors.iter().for_each(|matchers| put_matchers(&mut out, matchers));
-    // Written only if set, so that a release without log support rejects this message but still reads all others.
     if request.lines {
         out.push(1);
     }

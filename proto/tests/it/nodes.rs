@@ -15,20 +15,39 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use sextant_model::{Exemplar, Labels, MetricMetadata, MetricType, SeriesBuf, SeriesSet, TenantId};
 use sextant_proto::{
-    AppendOutcome, BatchHeader, DeleteOutcome, DeleteRequest, ExemplarSeries, HeadSelection, LogHints,
+    AppendOutcome, BatchHeader, CompressedBatch, DeleteOutcome, DeleteRequest, ExemplarSeries, HeadSelection,
     LogPart, LogSelect, MetadataEntry, SelectLimits, SelectRequest, ShardError, ShardId, ShardStats,
     WriteBatchBuilder, WriteBatchView,
     rpc::{
-        FixedPlacement, Leader, LocalError, LocalShards, PlacementView, RemoteOptions, RemoteShards, Replica,
+        Leader, LocalError, LocalShards, Placement, PlacementView, RemoteOptions, RemoteShards, Replica,
         ShardPlacement, ShardServer,
     },
 };
 use sextant_runtime::memory::{MemoryPool, MemoryUse, pool};
-use tokio::net::TcpListener;
+use tokio::{net::TcpListener, sync::watch};
 use tokio_stream::wrappers::TcpListenerStream;
 use tonic::{body::Body, codegen::Service, server::NamedService, transport::Server};
 
 pub const CLUSTER: u128 = 0xc1u128 << 64 | 7;
+
+/// A placement that changes only through [`Self::set`].
+pub struct FixedPlacement(watch::Sender<Arc<PlacementView>>);
+
+impl FixedPlacement {
+    pub fn new(view: PlacementView) -> Self {
+        Self(watch::Sender::new(Arc::new(view)))
+    }
+
+    pub fn set(&self, view: PlacementView) {
+        self.0.send_replace(Arc::new(view));
+    }
+}
+
+impl Placement for FixedPlacement {
+    fn shards(&self) -> watch::Receiver<Arc<PlacementView>> {
+        self.0.subscribe()
+    }
+}
 
 /// How a node handles requests.
 #[derive(Clone)]
@@ -63,19 +82,14 @@ pub struct State {
     pub selection: Option<Arc<dyn HeadSelection>>,
     pub lines: Vec<LogPart>,
     pub seen: Vec<SelectRequest>,
-    pub seen_hints: Vec<LogHints>,
+    pub seen_lines: Vec<LogSelect>,
     pub after_apply: Option<Hook>,
     pub addresses: Vec<String>,
     pub moods: HashMap<u64, Mood>,
     /// Reads never end once they have passed the barrier.
     pub reads_hang: bool,
-    /// The nodes run a release without outlines, slices or hints.
-    pub are_older: bool,
-    /// The nodes run a release that sends no chunks.
-    pub ignore_chunks: bool,
-    pub reject_scopes: bool,
     pub http_requests: u64,
-    pub links_closed: tokio::sync::watch::Sender<bool>,
+    pub links_closed: watch::Sender<bool>,
 }
 
 /// Three nodes, 1 to 3, with one shared state.
@@ -88,18 +102,18 @@ pub struct Cluster {
     pub begun: Arc<AtomicU64>,
 }
 
-/// A node's service, as its release implements it.
+/// A node's service, which counts its HTTP requests.
 #[derive(Clone)]
-struct Release {
+struct Counting {
     server: ShardServer,
     state: Arc<Mutex<State>>,
 }
 
-impl NamedService for Release {
+impl NamedService for Counting {
     const NAME: &'static str = ShardServer::NAME;
 }
 
-impl Service<http::Request<Body>> for Release {
+impl Service<http::Request<Body>> for Counting {
     type Response = http::Response<Body>;
     type Error = Infallible;
     type Future = <ShardServer as Service<http::Request<Body>>>::Future;
@@ -108,18 +122,8 @@ impl Service<http::Request<Body>> for Release {
         Poll::Ready(Ok(()))
     }
 
-    fn call(&mut self, mut request: http::Request<Body>) -> Self::Future {
+    fn call(&mut self, request: http::Request<Body>) -> Self::Future {
         self.state.lock().http_requests += 1;
-        let path = request.uri().path();
-        if self.state.lock().are_older
-            && ["/Outline", "/FindSlice", "/LogSearch"].iter().any(|new| path.ends_with(new))
-        {
-            // An older release treats these as unknown paths.
-            *request.uri_mut() = http::Uri::from_static("/sextant.v1.Shards/Nothing");
-        }
-        if self.state.lock().ignore_chunks {
-            request.headers_mut().remove("sextant-chunks");
-        }
         self.server.call(request)
     }
 }
@@ -151,7 +155,7 @@ impl Cluster {
             let node = Arc::new(Node { id, cluster: cluster.clone() });
             let server = ShardServer::with_pools(CLUSTER, node, ingest, query)
                 .with_links_until(cluster.state.lock().links_closed.subscribe());
-            let address = serve(Release { server, state: cluster.state.clone() }).await;
+            let address = serve(Counting { server, state: cluster.state.clone() }).await;
             cluster.state.lock().addresses.push(address);
         }
         cluster
@@ -193,7 +197,7 @@ impl Cluster {
 }
 
 /// Serves on a free port; returns the address.
-async fn serve(server: Release) -> String {
+async fn serve(server: Counting) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
     let incoming = TcpListenerStream::new(listener);
@@ -222,13 +226,6 @@ impl Node {
         Err(LocalError::NotLeader { leader, term })
     }
 
-    fn accept(&self, tenant: &TenantId) -> Result<(), ShardError> {
-        match self.cluster.state.lock().reject_scopes && tenant.scope().is_some() {
-            true => Err(ShardError::Malformed("invalid tenant id".to_owned())),
-            false => Ok(()),
-        }
-    }
-
     async fn read(&self) {
         if self.cluster.state.lock().reads_hang {
             self.cluster.hang().await;
@@ -239,8 +236,7 @@ impl Node {
 #[async_trait]
 impl LocalShards for Node {
     async fn log_lines(&self, _: ShardId, select: LogSelect) -> Result<Vec<LogPart>, LocalError> {
-        self.accept(&select.tenant)?;
-        self.cluster.state.lock().seen_hints.push(select.hints);
+        self.cluster.state.lock().seen_lines.push(select);
         Ok(self.cluster.state.lock().lines.clone())
     }
 
@@ -248,6 +244,7 @@ impl LocalShards for Node {
         self.cluster.state.lock().appends += 1;
         self.lead().await?;
         assert_eq!(shard, ShardId(0));
+        let batch = CompressedBatch::parse(&batch).map_or_else(|| batch.clone(), |c| c.decompress().unwrap());
         let view = WriteBatchView::parse(&batch).map_err(|e| ShardError::Malformed(e.to_string()))?;
         let (outcome, hook) = {
             let mut s = self.cluster.state.lock();
@@ -281,7 +278,6 @@ impl LocalShards for Node {
     }
 
     async fn select(&self, _: ShardId, request: SelectRequest) -> Result<SeriesSet, LocalError> {
-        self.accept(&request.tenant)?;
         self.read().await;
         let mut s = self.cluster.state.lock();
         s.seen.push(request);
@@ -308,7 +304,6 @@ impl LocalShards for Node {
     }
 
     async fn series(&self, _: ShardId, request: SelectRequest) -> Result<Vec<Labels>, LocalError> {
-        self.accept(&request.tenant)?;
         self.read().await;
         let mut s = self.cluster.state.lock();
         s.seen.push(request);
@@ -318,15 +313,13 @@ impl LocalShards for Node {
     async fn label_values(
         &self,
         _: ShardId,
-        request: SelectRequest,
+        _: SelectRequest,
         label: Option<String>,
     ) -> Result<Vec<String>, LocalError> {
-        self.accept(&request.tenant)?;
         Ok(vec![format!("{label:?}"), "b".repeat(2 << 20), String::new()])
     }
 
-    async fn exemplars(&self, _: ShardId, request: SelectRequest) -> Result<Vec<ExemplarSeries>, LocalError> {
-        self.accept(&request.tenant)?;
+    async fn exemplars(&self, _: ShardId, _: SelectRequest) -> Result<Vec<ExemplarSeries>, LocalError> {
         Ok(exemplars())
     }
 
@@ -344,8 +337,7 @@ impl LocalShards for Node {
         Ok(vec![MetadataEntry { name: "up".to_owned(), metadata }])
     }
 
-    async fn stats(&self, _: ShardId, tenant: TenantId, after: u64) -> Result<ShardStats, LocalError> {
-        self.accept(&tenant)?;
+    async fn stats(&self, _: ShardId, _: TenantId, after: u64) -> Result<ShardStats, LocalError> {
         Ok(ShardStats { series: after, samples: 2, min_t: i64::MAX, max_t: i64::MIN })
     }
 

@@ -1,4 +1,4 @@
-//! A find returns the same samples with and without chunks, so that the releases of querier and ingester may differ.
+//! A find sends the head's chunks, from which the caller decodes the same samples.
 
 use std::{ops::Range, sync::Arc};
 
@@ -141,7 +141,7 @@ async fn read_all(found: &[Arc<dyn HeadSelection>]) -> SeriesSet {
 }
 
 #[tokio::test]
-async fn a_find_has_the_same_samples_and_limits_from_an_ingester_of_either_release() {
+async fn a_find_has_the_same_samples_and_limits_as_the_head() {
     let cluster = Cluster::start().await;
     let client = cluster.client(Some(1));
     let chunk_end = (ROWS_MAX as i64 - 1) * STEP + 2;
@@ -159,40 +159,34 @@ async fn a_find_has_the_same_samples_and_limits_from_an_ingester_of_either_relea
         let expected = selection.read(0..SERIES).await.unwrap();
         assert_identical(&selection.read_chunks(0..SERIES).await.unwrap().decode().unwrap(), &expected);
         cluster.state.lock().selection = Some(selection.clone());
-        for ignore_chunks in [false, true] {
-            cluster.state.lock().ignore_chunks = ignore_chunks;
-            let find = |series_max, samples_max| {
-                client.find(
-                    SHARD,
-                    SelectRequest { limits: SelectLimits { series_max, samples_max }, ..everything() },
-                )
-            };
-            let (series, samples) = (expected.len(), expected.sample_count());
-            let found = find(series, samples).await.unwrap();
-            assert_identical(&read_all(&found).await, &expected);
-            assert!((0..series).all(|i| found[0].estimate(i) == expected.estimate(i)));
-            if samples > 0 {
-                assert!(matches!(find(series - 1, samples).await, Err(ShardError::Limit(_))));
-                assert!(matches!(find(series, samples - 1).await, Err(ShardError::Limit(_))));
-            }
-            let slice = LabelSlice { from: Some(labels(3)), to: Some(labels(25)) };
-            let sliced = read_all(&client.find_slice(SHARD, everything(), slice).await.unwrap()).await;
-            let expected = selection.read(3..25).await.unwrap();
-            assert_identical(&sliced, &expected);
+        let find = |series_max, samples_max| {
+            client.find(
+                SHARD,
+                SelectRequest { limits: SelectLimits { series_max, samples_max }, ..everything() },
+            )
+        };
+        let (series, samples) = (expected.len(), expected.sample_count());
+        let found = find(series, samples).await.unwrap();
+        assert_identical(&read_all(&found).await, &expected);
+        assert!((0..series).all(|i| found[0].estimate(i) == expected.estimate(i)));
+        if samples > 0 {
+            assert!(matches!(find(series - 1, samples).await, Err(ShardError::Limit(_))));
+            assert!(matches!(find(series, samples - 1).await, Err(ShardError::Limit(_))));
         }
+        let slice = LabelSlice { from: Some(labels(3)), to: Some(labels(25)) };
+        let sliced = read_all(&client.find_slice(SHARD, everything(), slice).await.unwrap()).await;
+        let expected = selection.read(3..25).await.unwrap();
+        assert_identical(&sliced, &expected);
     }
 }
 
-/// The response to a request for all series, with the header for chunks if there is a version.
-async fn response(cluster: &Cluster, path: &'static str, version: Option<u32>) -> Vec<u8> {
+/// The response to a request for all series.
+async fn response(cluster: &Cluster, path: &'static str) -> Vec<u8> {
     let address = cluster.state.lock().addresses[0].clone();
     let mut grpc = tonic::client::Grpc::new(endpoint("http", &address).unwrap().connect().await.unwrap());
     // The shard, the tenant `t`, and zeros for the range, the position, the limits and the matchers. The nodes ignore them.
     let message = [&[VERSION][..], &CLUSTER.to_le_bytes(), &[0; 4], b"\x01t", &[0; 6]].concat();
-    let mut request = tonic::Request::new(Frame::whole(Bytes::from(message)));
-    if let Some(version) = version {
-        request.metadata_mut().insert("sextant-chunks", version.into());
-    }
+    let request = tonic::Request::new(Frame::whole(Bytes::from(message)));
     grpc.ready().await.unwrap();
     let parts = grpc.server_streaming(request, PathAndQuery::from_static(path), FrameCodec).await;
     let (mut parts, mut all) = (parts.unwrap().into_inner(), Vec::new());
@@ -203,24 +197,14 @@ async fn response(cluster: &Cluster, path: &'static str, version: Option<u32>) -
 }
 
 #[tokio::test]
-async fn only_a_querier_that_accepts_chunks_gets_them() {
+async fn chunks_halve_a_response() {
     const FIND: &str = "/sextant.v1.Shards/Find";
     let cluster = Cluster::start().await;
     let selection = Generated::new(0, (i64::MIN, i64::MAX));
     let plain = selection.read(0..SERIES).await.unwrap();
+    cluster.state.lock().set = plain;
+    let without = response(&cluster, "/sextant.v1.Shards/Select").await.len();
     cluster.state.lock().selection = Some(selection);
-    let [without, with, newer] = [
-        response(&cluster, FIND, None).await,
-        response(&cluster, FIND, Some(1)).await,
-        response(&cluster, FIND, Some(2)).await,
-    ];
-    // A released querier rejects any flag but that of a continued series.
-    assert_eq!([without[1], with[1]], [0, 2]);
-    assert!(
-        without.len() > plain.t.len() * 9 && with.len() * 2 < without.len(),
-        "{} {}",
-        with.len(),
-        without.len()
-    );
-    assert!(newer == with);
+    let with = response(&cluster, FIND).await.len();
+    assert!(with * 2 < without, "{with} {without}");
 }

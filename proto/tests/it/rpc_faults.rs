@@ -6,8 +6,8 @@ use std::{
 };
 
 use sextant_proto::{
-    LabelSlice, LogHints, LogSelect, ShardClient as _, ShardError, ShardId,
-    rpc::{FixedPlacement, PlacementView, RemoteOptions, RemoteShards, Replica, ShardPlacement},
+    ShardClient as _, ShardError, ShardId,
+    rpc::{PlacementView, RemoteOptions, RemoteShards, Replica, ShardPlacement},
 };
 
 use crate::{nodes::*, proxy::Proxy};
@@ -301,37 +301,6 @@ async fn an_answer_that_breaks_off_is_read_again_from_the_beginning() {
     proxy.cut_after(2 << 20);
     let found = client.find(SHARD, everything()).await.unwrap();
     assert_same(&found[1].read(0..50_000).await.unwrap(), &set);
-}
-
-#[tokio::test]
-async fn an_older_node_is_told_from_one_that_does_not_answer() {
-    let cluster = Cluster::start().await;
-    cluster.state.lock().set = set_of(4, 1);
-    cluster.state.lock().are_older = true;
-    let client = cluster.client(Some(1));
-    let outline = client.outline(SHARD, everything(), 1).await.unwrap_err();
-    let slice = client.find_slice(SHARD, everything(), LabelSlice::default()).await.map(drop).unwrap_err();
-    for (e, method) in [(outline, "outline"), (slice, "find_slice")] {
-        let says = format!("is of an older release that does not know {method}");
-        assert!(matches!(&e, ShardError::Unavailable(text) if text.ends_with(&says)), "{e}");
-    }
-    assert_eq!((client.metrics().requests(), client.metrics().retries()), (2, 0));
-    // It serves the calls that it knows, and the rest after its upgrade.
-    assert_eq!(client.find(SHARD, everything()).await.unwrap().len(), 2);
-    cluster.state.lock().are_older = false;
-    assert_eq!(client.outline(SHARD, everything(), 1).await.unwrap().len(), 6);
-}
-
-#[tokio::test]
-async fn an_older_node_is_asked_for_lines_without_hints() {
-    let cluster = Cluster::start().await;
-    let hints = LogHints { any_of: vec![vec!["a".to_owned(), "b".to_owned()]], limit: 7, newest: true };
-    let select = LogSelect { hints: hints.clone(), ..LogSelect::new(everything().tenant, vec![], (0, 9)) };
-    for are_older in [true, false] {
-        cluster.state.lock().are_older = are_older;
-        cluster.client(Some(1)).log_lines(SHARD, select.clone()).await.unwrap();
-    }
-    assert_eq!(cluster.state.lock().seen_hints, [LogHints::default(), hints]);
 }
 
 #[tokio::test]

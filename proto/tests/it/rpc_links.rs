@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures::future::try_join_all;
 use sextant_proto::{
     ShardClient as _, ShardError, ShardId,
-    rpc::{FixedPlacement, RemoteOptions, RemoteShards},
+    rpc::{RemoteOptions, RemoteShards},
 };
 
 use crate::{nodes::*, proxy::Proxy};

@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use bytes::Bytes;
 use sextant_proto::{
     LogBatchBuilder, LogBatchHeader, LogPart, LogSelect, ShardClient as _, ShardError, ShardId,
-    rpc::{FixedPlacement, RemoteOptions, RemoteShards},
+    rpc::{RemoteOptions, RemoteShards},
 };
 use sextant_runtime::memory::{MemoryPool, MemoryUse};
 

@@ -6,7 +6,7 @@ use sextant_model::{ErrorClass, MatchOp, Matcher};
 use sextant_proto::{
     DeleteOutcome, DeleteRequest, LabelSlice, SelectLimits, ShardClient as _, ShardError, ShardId,
     ShardStats, WriteBatchBuilder,
-    rpc::{FixedPlacement, RemoteOptions, RemoteShards, endpoint},
+    rpc::{RemoteOptions, RemoteShards, endpoint},
 };
 use tonic::{
     Status,
@@ -79,7 +79,7 @@ async fn every_method_comes_back_whole() {
     let metrics = client.metrics();
     assert_eq!((metrics.requests(), metrics.retries(), metrics.errors()), (13, 0, 0));
     let mut text = String::new();
-    metrics.render_client(&mut text);
+    sextant_runtime::metrics::append_text(&mut text, |all| metrics.collect_client(all));
     assert!(text.contains("sextant_shard_client_requests_total{method=\"label_values\"} 2\n"), "{text}");
 }
 

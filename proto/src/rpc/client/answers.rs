@@ -79,8 +79,13 @@ impl FoundAnswer {
     pub(super) fn new(limits: SelectLimits) -> Self {
         Self { limits, samples: 0, selections: Vec::new() }
     }
+}
 
-    pub(super) fn add(&mut self, part: Part) -> Result<(), NotTaken> {
+impl Answer for FoundAnswer {
+    type Done = Vec<Arc<dyn HeadSelection>>;
+
+    fn take(&mut self, message: Bytes) -> Result<(), NotTaken> {
+        let part = Part::decode(message)?;
         let malformed = |reason| NotTaken::Malformed(MalformedBatch(reason));
         match self.selections.last() {
             Some((last, parts)) if *last < part.selection => {
@@ -96,14 +101,6 @@ impl FoundAnswer {
             Some((_, parts)) => parts.push(part, self.limits.series_max, samples_max),
             None => Err(malformed("no selection")),
         }
-    }
-}
-
-impl Answer for FoundAnswer {
-    type Done = Vec<Arc<dyn HeadSelection>>;
-
-    fn take(&mut self, message: Bytes) -> Result<(), NotTaken> {
-        self.add(Part::decode(message)?)
     }
 
     fn done(self, memory: Arc<Reservation>) -> Result<Self::Done, NotTaken> {
@@ -126,17 +123,13 @@ impl SetAnswer {
     pub(super) fn new(limits: SelectLimits) -> Self {
         Self { limits, parts: Parts::default() }
     }
-
-    pub(super) fn add(&mut self, part: Part) -> Result<(), NotTaken> {
-        self.parts.push(part, self.limits.series_max, self.limits.samples_max)
-    }
 }
 
 impl Answer for SetAnswer {
     type Done = SeriesSet;
 
     fn take(&mut self, message: Bytes) -> Result<(), NotTaken> {
-        self.add(Part::decode(message)?)
+        self.parts.push(Part::decode(message)?, self.limits.series_max, self.limits.samples_max)
     }
 
     fn done(self, _: Arc<Reservation>) -> Result<SeriesSet, NotTaken> {

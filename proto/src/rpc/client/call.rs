@@ -5,7 +5,7 @@ use std::{sync::atomic::Ordering, time::Duration};
 use bytes::Bytes;
 use http::uri::PathAndQuery;
 use rand::Rng as _;
-use sextant_model::Backoff;
+use sextant_model::{Backoff, with_causes};
 use tokio::time::Instant;
 use tonic::{Code, Status, client::Grpc, metadata::MetadataMap, transport::Channel};
 
@@ -13,8 +13,8 @@ use super::{PlacementView, RemoteShards, ShardState, answers::Answer, channels::
 use crate::{
     FormatVersion, ShardError, ShardId,
     rpc::{
-        ACTIVE_FORMAT_HEADER, CHUNKS_HEADER, CHUNKS_VERSION, Ending, FORMAT_HEADER, Leader, Link, LocalError,
-        MESSAGE_BYTES_MAX, Method, NO_SUCH_METHOD, append_link,
+        ACTIVE_FORMAT_HEADER, CHUNKS_HEADER, Ending, FORMAT_HEADER, Leader, Link, LocalError,
+        MESSAGE_BYTES_MAX, Method, append_link,
         frame::{Frame, FrameCodec},
         metrics::add,
         out_of_memory,
@@ -24,7 +24,6 @@ use crate::{
             series::NotTaken,
         },
     },
-    with_causes,
 };
 use sextant_runtime::memory::{self, MemoryUse};
 
@@ -43,34 +42,6 @@ enum Failed {
     Again(String),
     /// No response before the call's deadline.
     Late(Duration),
-    /// The node's release predates the method. Final, because it fails until it is upgraded.
-    Older,
-}
-
-/// Why a call failed. Some callers have a fallback for an older node.
-pub(super) enum CallError {
-    Older(String),
-    Shard(ShardError),
-}
-
-impl From<ShardError> for CallError {
-    fn from(e: ShardError) -> Self {
-        Self::Shard(e)
-    }
-}
-
-impl From<CallError> for ShardError {
-    fn from(e: CallError) -> Self {
-        match e {
-            CallError::Older(text) => Self::Unavailable(text),
-            CallError::Shard(e) => e,
-        }
-    }
-}
-
-/// A proxy or another service has the same code, and released ingesters differ from those only by the message.
-fn is_older_ingester(status: &Status) -> bool {
-    status.code() == Code::Unimplemented && status.message() == NO_SUCH_METHOD
 }
 
 impl From<LocalError> for Failed {
@@ -110,7 +81,6 @@ fn failed(status: &Status) -> (Failed, bool) {
         Code::PermissionDenied | Code::Unauthenticated => {
             (Failed::Final(ShardError::Unavailable(describe(status))), false)
         }
-        _ if is_older_ingester(status) => (Failed::Older, false),
         Code::Unavailable | Code::Unknown | Code::Internal => (Failed::Again(describe(status)), true),
         _ => (Failed::Again(describe(status)), false),
     }
@@ -196,7 +166,7 @@ impl Attempts<'_> {
         state: &ShardState,
         asked: &Leader,
         why: Failed,
-    ) -> Result<Option<Leader>, CallError> {
+    ) -> Result<Option<Leader>, ShardError> {
         let counters = self.shards.inner.metrics.of(self.method);
         let forget = || {
             let mut known = state.leader.lock();
@@ -205,16 +175,7 @@ impl Attempts<'_> {
             }
         };
         match why {
-            Failed::Final(e) => return Err(e.into()),
-            Failed::Older => {
-                return Err(CallError::Older(format!(
-                    "shard {}'s ingester, node {} at {}, is of an older release that does not know {}",
-                    self.shard.0,
-                    asked.node,
-                    asked.address,
-                    self.method.label()
-                )));
-            }
+            Failed::Final(e) => return Err(e),
             Failed::NotLeader(Some(leader), term)
                 if leader != *asked && self.silent.as_ref() != Some(&leader) =>
             {
@@ -348,7 +309,7 @@ impl<A: Answer, B: Fn() -> A + Sync> Attempt for Read<'_, B> {
         let left = deadline.saturating_duration_since(Instant::now());
         let time = left.min(self.shards.inner.options.attempt_timeout);
         let mut request = self.shards.request(self.shard, &self.body, left);
-        request.metadata_mut().insert(CHUNKS_HEADER, CHUNKS_VERSION.into());
+        request.metadata_mut().insert(CHUNKS_HEADER, 1u32.into());
         let line = self.shards.line(leader)?;
         let mut grpc = client(&line);
         // The response starts once the read barrier is passed.
@@ -435,7 +396,7 @@ impl RemoteShards {
         shard: ShardId,
         timeout: Duration,
         attempt: A,
-    ) -> Result<A::Done, CallError> {
+    ) -> Result<A::Done, ShardError> {
         let counters = self.inner.metrics.of(method);
         add(&counters.requests);
         let done = self.try_until(method, shard, timeout, attempt).await;
@@ -451,7 +412,7 @@ impl RemoteShards {
         shard: ShardId,
         timeout: Duration,
         attempt: A,
-    ) -> Result<A::Done, CallError> {
+    ) -> Result<A::Done, ShardError> {
         let inner = &self.inner;
         let deadline = Instant::now() + timeout;
         let mut attempts = Attempts {
@@ -472,9 +433,7 @@ impl RemoteShards {
             let Some(state) = self.state(shard) else {
                 // Until it receives the placement, a client knows no shards.
                 if view.shard_count > 0 {
-                    return Err(
-                        ShardError::Unavailable(format!("the cluster has no shard {}", shard.0)).into()
-                    );
+                    return Err(ShardError::Unavailable(format!("the cluster has no shard {}", shard.0)));
                 }
                 "the placement is not known yet".clone_into(&mut attempts.last);
                 attempts.pause().await?;
@@ -504,14 +463,13 @@ impl RemoteShards {
         shard: ShardId,
         body: Bytes,
         decode: fn(&[u8]) -> Result<T, Malformed>,
-    ) -> Result<T, CallError> {
+    ) -> Result<T, ShardError> {
         // Leave room for the request header.
         if body.len() > MESSAGE_BYTES_MAX - 64 {
             return Err(ShardError::Limit(format!(
                 "a write of {} bytes for one shard is over the limit of {MESSAGE_BYTES_MAX}",
                 body.len()
-            ))
-            .into());
+            )));
         }
         let write = Write { shards: self, method, shard, body, decode };
         self.call(method, shard, self.inner.options.write_timeout, write).await
@@ -524,7 +482,7 @@ impl RemoteShards {
         shard: ShardId,
         body: Bytes,
         begin: impl Fn() -> A + Sync + Send,
-    ) -> Result<A::Done, CallError> {
+    ) -> Result<A::Done, ShardError> {
         let read = Read { shards: self, method, shard, body, begin };
         self.call(method, shard, self.inner.options.read_timeout, read).await
     }

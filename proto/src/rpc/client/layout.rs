@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use sextant_model::clock;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::{RemoteShards, call::CallError};
+use super::RemoteShards;
 use crate::{
     RowsAhead, ShardClient as _, ShardError, ShardId,
     rpc::{Method, wire},
@@ -50,11 +50,7 @@ impl RemoteShards {
         from_ms: i64,
     ) -> Result<(u64, Vec<RowsAhead>), ShardError> {
         let body = wire::layout::encode_request(version, from_ms);
-        match self.write(Method::Layout, shard, body, wire::layout::decode_recorded).await {
-            // No layout changes before all ingesters know the method.
-            Err(CallError::Older(_)) if version == 0 => Ok((0, Vec::new())),
-            recorded => Ok(recorded?),
-        }
+        self.write(Method::Layout, shard, body, wire::layout::decode_recorded).await
     }
 
     pub(super) async fn renew_layout_lease(&self) -> Result<(), ShardError> {

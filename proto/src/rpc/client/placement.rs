@@ -48,37 +48,3 @@ pub trait Placement: Send + Sync {
         None
     }
 }
-
-/// A manually set placement, for tests and for clusters whose ingesters never move.
-#[derive(Debug)]
-pub struct FixedPlacement {
-    sender: watch::Sender<Arc<PlacementView>>,
-}
-
-impl FixedPlacement {
-    /// Creates a placement that changes only through [`Self::set`].
-    pub fn new(view: PlacementView) -> Self {
-        Self { sender: watch::Sender::new(Arc::new(view)) }
-    }
-
-    /// Replaces the placement.
-    pub fn set(&self, view: PlacementView) {
-        self.sender.send_replace(Arc::new(view));
-    }
-}
-
-#[deny(clippy::missing_trait_methods)]
-impl Placement for FixedPlacement {
-    fn shards(&self) -> watch::Receiver<Arc<PlacementView>> {
-        self.sender.subscribe()
-    }
-
-    /// No member announces its format, so only the oldest is safe.
-    fn format(&self) -> watch::Receiver<FormatVersion> {
-        watch::channel(FormatVersion::V1).1
-    }
-
-    fn layout(&self) -> Option<watch::Receiver<Arc<Layout>>> {
-        None
-    }
-}

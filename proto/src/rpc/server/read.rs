@@ -40,17 +40,11 @@ pub(super) struct Read {
     shard: ShardId,
     pool: Arc<MemoryPool>,
     memory: Reservation,
-    accepts_chunks: bool,
 }
 
 impl Read {
-    pub(super) fn new(
-        local: Arc<dyn LocalShards>,
-        shard: ShardId,
-        pool: Arc<MemoryPool>,
-        accepts_chunks: bool,
-    ) -> Arc<Self> {
-        Arc::new(Self { local, shard, memory: pool.reservation(), pool, accepts_chunks })
+    pub(super) fn new(local: Arc<dyn LocalShards>, shard: ShardId, pool: Arc<MemoryPool>) -> Arc<Self> {
+        Arc::new(Self { local, shard, memory: pool.reservation(), pool })
     }
 
     /// Decodes the request. The read does not start until the stream is polled.
@@ -78,7 +72,7 @@ impl Read {
                 let since = wire::changes::decode_cursor(body)?;
                 self.list(async move { Ok(vec![local.activity(shard, since).await?]) })
             }
-            Method::LogLines | Method::LogSearch => self.respond(read.lines(wire::decode_log_select(body)?)),
+            Method::LogSearch => self.respond(read.lines(wire::decode_log_select(body)?)),
             Method::LogStreams => {
                 let select = wire::decode_log_select(body)?;
                 self.list(async move { local.log_streams(shard, select).await })
@@ -218,7 +212,7 @@ impl Read {
         let sending = Sending {
             selections: selections.into_iter().map(|s| slice_selection(s, &slice)).collect(),
             next: 0,
-            encoder: PartEncoder::new(PART_BYTES, self.accepts_chunks),
+            encoder: PartEncoder::new(PART_BYTES, true),
             ready: VecDeque::new(),
         };
         Ok(Box::pin(stream::try_unfold(sending, |mut sending| async move {
@@ -258,10 +252,7 @@ impl Sending {
                 samples = samples.saturating_add(selection.estimate(to).max(ROWS_MAX));
                 to += 1;
             }
-            let set = match self.encoder.has_chunks() {
-                true => selection.read_chunks(from..to).await?,
-                false => selection.read(from..to).await?.into(),
-            };
+            let set = selection.read_chunks(from..to).await?;
             self.encoder.push_all(&set, &mut self.ready);
             self.next = to;
         }

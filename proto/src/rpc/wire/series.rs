@@ -3,7 +3,7 @@
 //! ```text
 //! u8 version=1 | u8 flags | v selection | v pieces { index } | labels of all pieces | columns of each piece
 //! flags       bit 0: the first piece continues the last series of the previous part
-//!             bit 1: pieces have the fields in brackets; only for a caller that accepts chunks
+//!             bit 1: pieces have the fields in brackets
 //! selection   index of the selection that the part belongs to; ascending, 0 if there is only one
 //! index       v label bytes | v floats | v bytes of timestamps | v bytes of starts, 0 if there are none
 //!             | v histograms | v bytes of histograms | [ v floats in chunks | v bytes of chunks ]
@@ -59,11 +59,6 @@ impl PartEncoder {
             labels: Vec::new(),
             columns: Vec::new(),
         }
-    }
-
-    /// Whether the parts can hold chunks.
-    pub(crate) fn has_chunks(&self) -> bool {
-        self.has_chunks
     }
 
     /// Starts the next selection.
@@ -289,13 +284,6 @@ impl Part {
             piece.at = piece.at.checked_add(base).ok_or(Malformed("part too large"))?;
         }
         Ok(Self { continues: flags & FLAG_CONTINUES != 0, selection, labels, pieces, message })
-    }
-
-    /// Drops the series that `keep` rejects.
-    pub(crate) fn retain(&mut self, keep: impl Fn(&Labels) -> bool) {
-        self.continues &= self.labels.first().is_some_and(&keep);
-        (self.labels, self.pieces) =
-            self.labels.drain(..).zip(self.pieces.drain(..)).filter(|(labels, _)| keep(labels)).unzip();
     }
 
     /// The part's size in bytes.

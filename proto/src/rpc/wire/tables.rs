@@ -15,7 +15,7 @@ use crate::{
 struct ScanScope {
     #[prost(string, optional, tag = "6")]
     scope: Option<String>,
-    /// Replaces `scope`, which then has more rows than the reader keeps, in a form that earlier releases can parse.
+    /// Replaces `scope`. Only 0.5.0 sends it, beside a wider `scope`.
     #[prost(string, optional, tag = "7")]
     reading: Option<String>,
 }
@@ -25,10 +25,11 @@ pub(crate) fn decode<M: Message + Default>(message: impl bytes::Buf) -> Result<M
 }
 
 pub(crate) fn encode_scan(scan: &TableScan) -> Bytes {
-    let reading = scan.tenant.scope().filter(|scope| scope.is_for_reading() && scan.table.has_objects());
-    let plain = reading.map(Scope::whole_clusters).or_else(|| scan.tenant.scope().map(Scope::owned));
-    let scope =
-        ScanScope { scope: plain.as_ref().map(Scope::to_string), reading: reading.map(Scope::to_string) };
+    let text = |scope: &Scope| match scope.is_for_reading() && scan.table.has_objects() {
+        true => scope.to_string(),
+        false => scope.owned().to_string(),
+    };
+    let scope = ScanScope { scope: scan.tenant.scope().map(text), reading: None };
     [messages::ScanTableRequest::from(scan).encode_to_vec(), scope.encode_to_vec()].concat().into()
 }
 
@@ -83,7 +84,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_scope_of_a_scan_reaches_only_shards_that_know_it() {
+    fn the_scope_of_a_scan_reaches_the_shard() {
         for scope in [None, Some("eu/,us/shop-*".parse::<Scope>().unwrap())] {
             let tenant = TenantId::anonymous().with_scope(scope.clone());
             let (table, selection) = (spans::table(), sextant_tables::Selection::default());
