@@ -29,6 +29,7 @@ GROUPS = {
 OF_CLUSTER = {"ClusterRole", "ClusterRoleBinding", "PriorityClass"}
 KINDS = {f"{kind.lower()}s": kind for kind in GROUPS[""] + GROUPS["apps"]}
 KEY = "Secret/sextant-hash-key"
+LIMITS = "ConfigMap/sextant-single-limits"
 DRAIN = "Job/sextant-drain"
 
 
@@ -76,49 +77,68 @@ def online(server: ThreadingHTTPServer, is_upgrade: bool) -> list[str]:
     return ["--dry-run=server", f"--kube-apiserver={address}", f"--is-upgrade={is_upgrade}", "--disable-openapi-validation"]
 
 
-def discarded(objects: dict[str, Object]) -> list[tuple[set[str], int, bool]]:
-    """At an old and at the current compatibility level: the tables that expire, how many agents trim, and whether host metrics have a pod."""
-    text = str(objects)
-    if "upgraded_limits_file:" in text:
-        files = [objects["ConfigMap/sextant-single-limits"]["data"][name] for name in ("upgraded.yaml", "limits.yaml")]
-    else:
-        files = [objects["ConfigMap/sextant-limits"]["data"]["limits.yaml"]] * 2
-    old, current = (set(re.findall(r"^    (\w+): 15d", limits, re.MULTILINE)) for limits in files)
-    trimming = sum("trim: true" in o.get("data", {}).get("sextant.yaml", "") for o in objects.values())
-    return [(old, trimming, "'SEXTANT_AGENT_HOST_POD'" in text),
-            (current, trimming + text.count("SEXTANT_AGENT_SCRAPE_TRIM_BY_LEVEL"), "SEXTANT_AGENT_HOST_POD" in text)]
+def discarded(objects: dict[str, Object]) -> tuple[set[str], int, bool]:
+    """The tables that expire, how many agents trim, and whether host metrics have a pod."""
+    limits = yaml.safe_load(objects[LIMITS]["data"]["limits.yaml"])
+    tables = {table for table, period in limits["defaults"]["table_retention"].items() if period == "15d"}
+    return tables, str(objects).count("'SEXTANT_AGENT_SCRAPE_TRIM'"), "'SEXTANT_AGENT_HOST_POD'" in str(objects)
 
 
 def upgrades(render: Render, chart: Path, reused: Path, tables: set[str]) -> Results:
-    """`reused` is the chart with the defaults of the last release, as `--reuse-values` renders it."""
+    """`reused` is the chart with the defaults of an earlier release, as `--reuse-values` renders it."""
     cluster: dict[str, Object] = {}
     server = api_server(cluster)
 
-    def apply(values: Object, source: Path = chart, is_upgrade: bool = True) -> list[tuple[set[str], int, bool]]:
+    def apply(values: Object, source: Path = chart, is_upgrade: bool = True) -> tuple[set[str], int, bool]:
         objects = render(values, source, online(server, is_upgrade))
         cluster.clear()
         cluster.update(objects)
         return discarded(objects)
 
-    old, new = ({"spans"}, 0, False), (tables, 2, True)
-    on, off = ({"single": {"expireAllTables": value}, "agents": {"trimMetrics": value, "hostPodLabels": value}} for value in (True, False))
-    yield "an install follows the level", apply({}, is_upgrade=False) == [old, new]
-    yield "it leaves no marker", "ConfigMap/sextant-data-defaults" not in cluster
+    def refusal(remembered: Object, values: Object) -> str:
+        """Why the upgrade of a release whose ConfigMap remembers these choices fails, or nothing."""
+        metadata = {"name": "sextant-data-defaults"}
+        cluster["ConfigMap/sextant-data-defaults"] = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": remembered}
+        try:
+            apply(values)
+        except Refused as error:
+            return str(error)
+        return ""
+
+    default = (tables, 2, True)
+    yield "an install expires every table, trims, and labels host metrics", apply({}, is_upgrade=False) == default
     key = cluster[KEY]["data"]
-    yield "its upgrades go on", apply({}) == apply({}) == [old, new] and cluster[KEY]["data"] == key
-    yield "an agent's own setting wins", apply({"agents": {"config": {"agent.scrape.trim": False}}})[1][1] == 0
-    yield "opting out lasts", apply(off) == apply({}) == [old, old]
-    cluster.clear()
-    yield "upgrades of an older release follow the level", apply({}, reused) == apply({}) == [old, new]
-    yield "opting in lasts", apply(on, reused) == apply({}, reused) == [new, new]
-    cluster["ConfigMap/sextant-data-defaults"]["data"] = {"expireAllTables": "true", "trimMetrics": "true"}
-    yield "an install of 0.3.0 keeps what it had", apply({}) == apply({}) == [(tables, 2, False), new]
+    yield "an upgrade does the same", apply({}) == apply({}, reused) == default and cluster[KEY]["data"] == key
+    for value in ("auto", True):
+        values = {"single": {"expireAllTables": value}, "agents": {"trimMetrics": value, "hostPodLabels": value}}
+        yield f"{value} is the default, also for the removed values", apply(values) == default
+    yield "an agent's own setting wins", apply({"agents": {"config": {"agent.scrape.trim": False}}}) == (tables, 0, True)
+    kept = {
+        "limits": {"defaults": {"table_retention": {table: "0s" for table in tables - {"spans"}}}},
+        "agents": {"trimMetrics": False, "node": {"config": {"agent": {"host_pod": ""}}}},
+    }
+    yield "what the refusals advise turns each off", apply(kept) == ({"spans"}, 0, False)
+
+    advice = {"expireAllTables": "table_retention", "trimMetrics": "set agents.trimMetrics=false", "hostPodLabels": "agent.host_pod"}
+    for name, replacement in advice.items():
+        error = refusal({name: "false"}, {})
+        yield f"a remembered {name}=false stops the upgrade", replacement in error and "delete configmap sextant-data-defaults" in error
+    yield "remembered defaults do not", refusal(dict.fromkeys(advice, "true"), {}) == ""
+    yield "nor does a choice that the values repeat", refusal({"trimMetrics": "false"}, {"agents": {"trimMetrics": False}}) == ""
+
+    apply({})
+    cluster[LIMITS]["metadata"]["annotations"] = {"meta.helm.sh/release-name": "sextant"}
+    cluster["Pod/single"] = {"apiVersion": "v1", "kind": "Pod", "spec": cluster["StatefulSet/sextant-single"]["spec"]["template"]["spec"]}
+    yield "limits change while a pod mounts them", apply({"single": {"retention": "30d"}})[0] == set()
     server.shutdown()
 
     offline = render({}, chart, [])
-    yield "a rendering follows the level", discarded(offline) == discarded(render({}, chart, ["--is-upgrade"])) == [old, new]
+    yield "a rendering has the same defaults", discarded(offline) == discarded(render({}, chart, ["--is-upgrade"])) == default
     yield "an older pod does not get these limits", "ConfigMap/sextant-limits" not in offline
-    yield "such a rendering can opt in", discarded(render(on, chart, [])) == [new, new]
+    confirmed = render({"objectStore": "s3://b", "agents": {"enabled": True}, "upgrade": {"confirmRules": True}}, reused, [])
+    roles = {name.rpartition("-")[2] for name, o in confirmed.items() if "SEXTANT_UPGRADE_CONFIRM_RULES" in str(o)}
+    yield "each role of the backend gets a confirmation", roles == {"ingester", "distributor", "querier", "ruler", "compactor"}
+    yield "there is none by default", "CONFIRM_RULES" not in str(offline)
     yield "a volume has a retention by size", "RETENTION_SIZE', 'value': 'auto'" in str(offline)
     yield "a bucket has none", "RETENTION_SIZE" not in str(render({"backend": "single", "objectStore": "s3://b"}, chart, []))
     yield "renderings are equal", offline == render({}, chart, []) == render({}, reused, [])
@@ -292,7 +312,7 @@ def platforms(render: Render, chart: Path, directory: Path) -> Results:
     yield "TLS tracing may take leases", "LEASE" in tracer["securityContext"]["capabilities"]["add"]
 
     variable = {"name": "SEXTANT_AGENT_LOGS_JOURNAL_UNITS", "value": "kubelet,k3s,k3s-agent"}
-    yield "the kubelet's journal needs no key that an older agent rejects", variable in tracer["env"] and "journal_units" not in files
+    yield "agents collect the kubelet's journal", variable in tracer["env"]
 
     parent = directory / "parent"
     shutil.copytree(chart, parent / "charts" / "sextant")

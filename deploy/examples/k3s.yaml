@@ -6,7 +6,6 @@ agents:
   enabled: true
   clusterName: k3s
   # All components share a process, so each endpoint repeats the series of the others.
-  trimMetrics: true
   config:
     agent:
       scrape: {components: "kubelet,apiserver,etcd,coredns"}

@@ -28,13 +28,10 @@ single:
   persistence:
     size: 20Gi
     storageClassName: ""
-  # How long data stays on the volume, unless `limits` say otherwise. Unused with `objectStore`.
+  # How long data of every kind stays on the volume, unless `limits` say otherwise. Unused with `objectStore`.
   retention: 15d
-  # Whether that also applies to profiles, resources, events, audited writes and alert history: true, false, or auto, which follows the
-  # compatibility level: true for a new installation, and unchanged by an upgrade.
-  expireAllTables: auto
-  # The oldest data is deleted at this size, whatever its age: a size such as 15GiB, off, or auto, which leaves room on the volume for a new
-  # installation and is off after an upgrade, until the compatibility level is raised. Unused with `objectStore`.
+  # The oldest data is deleted at this size, whatever its age: a size such as 15GiB, off, or auto, which leaves room on the volume.
+  # Unused with `objectStore`.
   retentionSize: auto
   # Applies to both services, `-write` and `-query`.
   service:
@@ -69,13 +66,10 @@ agents:
   clientCertSecret: ""
   # Scrapes the pods of this release.
   ownMetrics: true
-  # Drops the series that no built-in rule or kube-prometheus dashboard reads (docs/collect/scraping.md): true, false, or auto, which follows
-  # the backend's compatibility level: true for a new installation, and unchanged by an upgrade.
+  # Drops the series that no built-in rule or kube-prometheus dashboard reads (docs/collect/scraping.md): true, false, or auto, which is true.
   trimMetrics: auto
-  # Gives node_* the `namespace` and `pod` of their agent, by which kube-prometheus's rules find the node: true, false, or auto as above.
-  hostPodLabels: auto
   # Leaves node-exporter, kube-state-metrics and Kubernetes' components to the monitors and annotations that cover them, with their labels
-  # (docs/collect/scraping.md#your-monitors-win): true, false, or auto as above.
+  # (docs/collect/scraping.md#your-monitors-win): true, false, or auto, which is true if both kinds of agent run.
   preferMonitors: auto
   # Regular expressions that extend the redaction of objects and audit records (docs/collect/resource-history.md#secrets).
   redact:
@@ -295,6 +289,10 @@ config: {}
 
 # The limits file (`defaults` and `overrides` by tenant). Reloaded without a restart.
 limits: {}
+
+upgrade:
+  # Accepts the rules that a new pod lists in its log when it stops an upgrade (docs/operate/upgrades.md#confirm-your-rules).
+  confirmRules: false
 
 # Sets `shutdown_timeout`. The pods' termination grace period is derived from it.
 shutdownTimeoutSeconds: 30

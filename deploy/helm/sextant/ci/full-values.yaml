@@ -78,6 +78,7 @@ extraEnv: [{name: SSL_CERT_FILE, value: /etc/ca/ca.crt}]
 extraVolumes: [{name: ca, configMap: {name: company-ca}}]
 extraVolumeMounts: [{name: ca, mountPath: /etc/ca, readOnly: true}]
 receivers: {jaeger: true, zipkin: true}
+upgrade: {confirmRules: true}
 ebpf: {tracing: true, profiling: true, namespaces: [shop, bank], sampleRatio: 0.1}
 agents:
   enabled: true
@@ -89,7 +90,6 @@ agents:
     scrape_configs: [{job_name: router, static_configs: [{targets: ["router.example.org:9100"]}]}]
   config: {log: {format: json}}
   trimMetrics: true
-  hostPodLabels: true
   preferMonitors: true
   redact: {names: [^pin$, ^otp$], values: ['acme_[0-9a-f]{16,32}'], keepNames: [^cacheKey$]}
   node:

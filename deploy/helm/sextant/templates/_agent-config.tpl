@@ -78,7 +78,6 @@ audit: 9013
 {{- $_ := set $keys "lease" (printf "%s/%s-cluster-agent" $root.Release.Namespace (include "sextant.fullname" $root)) -}}
 {{- end -}}
 {{- with $agents.tenant }}{{ $_ := set $keys "tenant" . }}{{ end -}}
-{{- if eq (get $root.Values.dataDefaults "trimMetrics") "true" }}{{ $_ := set $keys "scrape.trim" true }}{{ end -}}
 {{- /* The token would reject a series whose target has a label `cluster` of its own. */ -}}
 {{- if $root.Values.auth.enabled }}{{ $_ := set $keys "scrape.honor_cluster" false }}{{ end -}}
 {{- range $name, $patterns := $agents.redact -}}

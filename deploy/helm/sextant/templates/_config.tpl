@@ -48,7 +48,6 @@
 {{- if .Values.s3.allowHttp }}{{ $_ := set $s3 "allow_http" true }}{{ end -}}
 {{- if $s3 }}{{ $_ := set $config "s3" $s3 }}{{ end -}}
 {{- if include "sextant.limits" . }}{{ $_ := set $config "limits_file" "/etc/sextant/config/limits.yaml" }}{{ end -}}
-{{- if .Values.expiresByLevel }}{{ $_ := set $config "upgraded_limits_file" "/etc/sextant/config/upgraded.yaml" }}{{ end -}}
 {{- if .Values.tls.secret -}}
 {{- $tls := dict "cert_file" "/etc/sextant/tls/tls.crt" "key_file" "/etc/sextant/tls/tls.key" -}}
 {{- with .Values.tls.clientCaKey }}{{ $_ := set $tls "client_ca_file" (printf "/etc/sextant/tls/%s" .) }}{{ end -}}
@@ -103,10 +102,7 @@
 {{- $limits := dict -}}
 {{- if and (eq .Values.backend "single") (not .Values.objectStore) -}}
 {{- with .Values.single.retention -}}
-{{- $tables := dict "spans" . -}}
-{{- if or (eq (get $.Values.dataDefaults "expireAllTables") "true") $.Values.expiresByLevel -}}
-{{- $tables = dict "spans" . "profiles" . "resources" . "events" . "audit_writes" . "alerts" . -}}
-{{- end -}}
+{{- $tables := dict "spans" . "profiles" . "resources" . "events" . "audit_writes" . "alerts" . -}}
 {{- $limits = dict "defaults" (dict "retention" . "log_retention" . "table_retention" $tables) -}}
 {{- range $ours, $theirs := dict "retention" "compactor_blocks_retention_period" "log_retention" "retention_period" -}}
 {{- if hasKey (($.Values.limits).defaults | default dict) $theirs }}{{ $_ := unset $limits.defaults $ours }}{{ end -}}
@@ -116,16 +112,12 @@
 {{- with mustMergeOverwrite $limits (deepCopy (.Values.limits | default dict)) }}{{ toYaml . }}{{ end -}}
 {{- end -}}
 
-{{/* The end of that file's ConfigMap name. A running process of an older release must not reload the limits of a higher level. */}}
+{{/*
+The end of that file's ConfigMap name. Charts before 0.5.0 used `limits` for a shorter list of tables. Their pod would reload this one
+during the upgrade, and delete rows without a grace period.
+*/}}
 {{- define "sextant.limitsName" -}}
-{{- if .Values.expiresByLevel }}single-{{ end }}limits
-{{- end -}}
-
-{{/* A warning if some tables grow without bound on the volume of a single process, or nothing. */}}
-{{- define "sextant.retentionWarning" -}}
-{{- if and (eq .Values.backend "single") (not .Values.objectStore) .Values.single.retention (eq (get .Values.dataDefaults "expireAllTables") "false") -}}
-single.retention skips profiles, resources, events, audited writes and alert history. To include them, set single.expireAllTables=true.
-{{- end -}}
+{{- if and (eq .Values.backend "single") (not .Values.objectStore) }}single-{{ end }}limits
 {{- end -}}
 
 {{/* The files in the ConfigMap of "backend" or of an agent, by name. Arguments: root, that role. */}}

@@ -42,10 +42,14 @@ postgres: 9432
 - name: SEXTANT_CLUSTER_ADVERTISE
   value: $(POD_IP):9011
 {{- end }}
-{{- /* An older image ignores an unknown variable, but rejects an unknown key. The variable would override the user's key. */}}
+{{- /* The variable would override the user's own setting. */}}
 {{- if and (eq $role "single") (not $root.Values.objectStore) (not (contains "retention_size" (lower (toJson (list $root.Values.config $root.Values.extraEnv $root.Values.single))))) }}
 - name: SEXTANT_COMPACTOR_RETENTION_SIZE
   value: {{ dig "retentionSize" "auto" $root.Values.single | default "off" | quote }}
+{{- end }}
+{{- if $root.Values.upgrade.confirmRules }}
+- name: SEXTANT_UPGRADE_CONFIRM_RULES
+  value: "true"
 {{- end }}
 {{- if eq $role "compactor" }}
 - name: SEXTANT_GENERATOR_LISTEN

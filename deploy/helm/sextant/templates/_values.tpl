@@ -12,7 +12,7 @@ Completes and validates .Values in place, and resolves each `auto`. Every templa
 {{- if not (and (default dict $v.ruler).enabled (default dict $v.ruler).scratchSize (default dict $v.ruler).service) -}}
 {{- include "sextant.addDefaults" (list $v (pick $defaults "alerting" "ruler" "clusterTls")) -}}
 {{- end -}}
-{{- include "sextant.addDefaults" (list $v (pick $defaults "ebpf" "auth" "ingress")) -}}
+{{- include "sextant.addDefaults" (list $v (pick $defaults "ebpf" "auth" "ingress" "upgrade")) -}}
 {{- include "sextant.addDefaults" (list $v.alerting (pick $defaults.alerting "heartbeatUrl" "heartbeatSecret")) -}}
 {{- include "sextant.addDefaults" (list $v.agents (pick $defaults.agents "createPriorityClass")) -}}
 {{- include "sextant.addDefaults" (list $v.agents.cluster (pick $defaults.agents.cluster "alertmanagerConfigs")) -}}
@@ -35,32 +35,12 @@ Completes and validates .Values in place, and resolves each `auto`. Every templa
 {{- $_ := set $v "formerClusterNames" (include "sextant.formerClusterNames" . | fromYamlArray) -}}
 {{- include "sextant.resolveAuth" . -}}
 {{- include "sextant.validate" . -}}
-{{- include "sextant.resolveDataDefaults" . -}}
-{{- $_ := set $v "isPrepared" true -}}
-{{- end -}}
-{{- end -}}
-
-{{/*
-Resolves the values that discard or rename data to "true" or "false". `auto` keeps the release's last such choice, which the ConfigMap
-`-data-defaults` holds. Without one it stays unset, and the processes follow the compatibility level.
-*/}}
-{{- define "sextant.resolveDataDefaults" -}}
-{{- $v := .Values -}}
-{{- $name := include "sextant.fullname" . -}}
-{{- $namespace := .Release.Namespace -}}
-{{- $_ := set $v "dataDefaults" dict -}}
 {{- if or (eq $v.backend "single") $v.agents.enabled -}}
 {{- /* A list from a cluster has fields even if it has no items. */ -}}
-{{- $_ := set $v "seesCluster" (not (empty (lookup "v1" "ConfigMap" $namespace ""))) -}}
-{{- $before := lookup "v1" "ConfigMap" $namespace (printf "%s-data-defaults" $name) -}}
-{{- range $key, $section := dict "expireAllTables" $v.single "trimMetrics" $v.agents "hostPodLabels" $v.agents -}}
-{{- $given := get $section $key -}}
-{{- with ternary (toString $given) (dig "data" $key "" $before) (kindIs "bool" $given) -}}
-{{- $_ := set $v.dataDefaults $key . -}}
+{{- $_ := set $v "seesCluster" (not (empty (lookup "v1" "ConfigMap" .Release.Namespace ""))) -}}
 {{- end -}}
-{{- end -}}
-{{- $hasRetention := and (eq $v.backend "single") (not $v.objectStore) $v.single.retention (not (hasKey $v.config "limits_file")) -}}
-{{- $_ := set $v "expiresByLevel" (and $hasRetention (not $v.dataDefaults.expireAllTables)) -}}
+{{- include "sextant.refuseRemoved" . -}}
+{{- $_ := set $v "isPrepared" true -}}
 {{- end -}}
 {{- end -}}
 

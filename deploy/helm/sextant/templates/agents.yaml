@@ -90,30 +90,31 @@ spec:
             # A variable, so that `kubectl exec … sextant-agent check` has the same settings.
             - name: SEXTANT_CONFIG
               value: /etc/sextant/config/sextant.yaml
+            {{- /* A variable would override the user's own setting. */}}
+            {{- $own := lower (toJson (list $agents.config $values.config $agents.extraEnv)) }}
             {{- if $isNode }}
             - name: SEXTANT_AGENT_NODE_NAME
               valueFrom:
                 fieldRef:
                   fieldPath: spec.nodeName
-            {{- /* An older agent ignores an unknown variable, but rejects an unknown key. The variable would override the user's key. */}}
-            {{- if and $values.logs.journalUnits (not (contains "journal_units" (lower (toJson (list $agents.config $values.config $agents.extraEnv))))) }}
+            {{- if and $values.logs.journalUnits (not (contains "journal_units" $own)) }}
             - name: SEXTANT_AGENT_LOGS_JOURNAL_UNITS
               value: {{ join "," $values.logs.journalUnits | quote }}
             {{- end }}
-            {{- if ne (get $.Values.dataDefaults "hostPodLabels") "false" }}
+            {{- if not (regexMatch `[._"]host_pod"` $own) }}
             - name: POD_NAME
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.name
-            - name: SEXTANT_AGENT_HOST_POD{{ if not $.Values.dataDefaults.hostPodLabels }}_BY_LEVEL{{ end }}
+            - name: SEXTANT_AGENT_HOST_POD
               value: {{ $.Release.Namespace }}/$(POD_NAME)
             {{- end }}
             {{- end }}
-            {{- if not (or $.Values.dataDefaults.trimMetrics (regexMatch `[._"]trim(_by_level)?"` (lower (toJson (list $agents.config $values.config $agents.extraEnv))))) }}
-            - name: SEXTANT_AGENT_SCRAPE_TRIM_BY_LEVEL
+            {{- if not (or (eq (toString $agents.trimMetrics) "false") (regexMatch `[._"]trim"` $own)) }}
+            - name: SEXTANT_AGENT_SCRAPE_TRIM
               value: "true"
             {{- end }}
-            {{- if and (kindIs "bool" $agents.preferMonitors) (not (contains "prefer_monitors" (lower (toJson (list $agents.config $values.config $agents.extraEnv))))) }}
+            {{- if and (kindIs "bool" $agents.preferMonitors) (not (contains "prefer_monitors" $own)) }}
             - name: SEXTANT_AGENT_SCRAPE_PREFER_MONITORS
               value: {{ $agents.preferMonitors | quote }}
             {{- end }}

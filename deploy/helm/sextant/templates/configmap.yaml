@@ -22,12 +22,9 @@ data:
 {{- end }}
 {{- if ne .Values.backend "none" }}
 {{- with include "sextant.limits" . }}
-{{- $current = append $current (printf "%s-limits" (include "sextant.fullname" $)) }}
+{{- $current = append $current (printf "%s-%s" (include "sextant.fullname" $) (include "sextant.limitsName" $)) }}
 ---
 # Changed in place, because limits are reloaded without a restart.
-{{- with include "sextant.retentionWarning" $ }}
-# {{ . }}
-{{- end }}
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -35,21 +32,7 @@ metadata:
 data:
   limits.yaml: |
     {{- . | nindent 4 }}
-  {{- if $.Values.expiresByLevel }}
-  upgraded.yaml: |
-    {{- include "sextant.limits" (dict "Values" (omit $.Values "expiresByLevel")) | nindent 4 }}
-  {{- end }}
 {{- end }}
-{{- end }}
-{{- with .Values.dataDefaults }}
----
-# Keeps these choices through an upgrade that omits them.
-apiVersion: v1
-kind: ConfigMap
-metadata:
-  {{- include "sextant.metadata" (list $ "data-defaults" "") | nindent 2 }}
-data:
-  {{- toYaml . | nindent 2 }}
 {{- end }}
 {{- with .Values.alerting.ruleFiles }}
 {{- $current = append $current (printf "%s-rule-files" (include "sextant.fullname" $)) }}
