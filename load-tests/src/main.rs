@@ -3,7 +3,6 @@
 //!
 //! This crate imports only data types and wire formats from the project. It uses servers only as a client.
 
-mod alias;
 mod checker;
 mod client;
 mod cluster;
@@ -26,24 +25,16 @@ use clap::Parser;
 enum Command {
     /// Write a deterministic stream of remote-write requests to a directory.
     Generate(metrics::GenerateArgs),
-    /// An alias of `load-tests/bench servers metrics`.
-    Metrics(alias::Args),
     /// Compare queries over a month and a year, and label and series lookups, with VictoriaMetrics.
     LongRange(Box<metrics::long_range::Args>),
-    /// An alias of `load-tests/bench servers sql`.
-    Sql(alias::Args),
     /// Fill a sextant's head without flushing and report the memory per series.
     HeadMemory(metrics::head_memory::Args),
     /// Compare the CPU per sample of one tenant with that of many.
     ActiveTenants(metrics::active_tenants::Args),
-    /// An alias of `load-tests/bench servers cluster`.
-    Cluster(alias::Args),
     /// Compare one CPU-limited querier with several, on heavy queries in each language.
     Queriers(metrics::cost::scaling::Args),
     /// Write a deterministic stream of log lines to a directory, as push requests or as text.
     GenerateLogs(logs::GenerateArgs),
-    /// An alias of `load-tests/bench servers logs`.
-    Logs(alias::Args),
     /// Send the lines of real files to servers, read them back, and report the cost.
     LogsFiles(Box<logs::files::Args>),
     /// Measure how quiet tenants change the time and the object store requests of one heavy log tenant.
@@ -64,15 +55,11 @@ enum Command {
 fn main() -> Result<()> {
     match Command::parse() {
         Command::Generate(args) => metrics::generate(&args),
-        Command::Metrics(args) => alias::run("metrics", &args),
         Command::LongRange(args) => metrics::long_range::run(&args),
-        Command::Sql(args) => alias::run("sql", &args),
         Command::HeadMemory(args) => metrics::head_memory::run(&args),
         Command::ActiveTenants(args) => metrics::active_tenants::run(&args),
-        Command::Cluster(args) => alias::run("cluster", &args),
         Command::Queriers(args) => metrics::cost::scaling::run(&args),
         Command::GenerateLogs(args) => logs::generate(&args),
-        Command::Logs(args) => alias::run("logs", &args),
         Command::LogsFiles(args) => logs::files::run(&args),
         Command::QuietTenants(args) => logs::quiet_tenants::run(&args),
         Command::IdleTenants(args) => logs::idle_tenants::run(&args),

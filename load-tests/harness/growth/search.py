@@ -9,7 +9,7 @@ import sys
 import uuid
 from typing import NamedTuple
 
-from harness.compare import answers, report
+from harness.compare import report
 from harness.compare.runner import Query
 from harness.growth import measure, queries, rows, sites
 from harness.growth.cluster import HOUR, MINUTE, Writes, periods
@@ -34,7 +34,6 @@ PANELS = {
     VALUE: Panel(STREAMS + ' | order="ID"', STREAMS + ' | __any__="ID"'),
     TRACES: Panel('{ span.order.id = "ID" }', r'{ .* =~ `(?is).*\bID\b.*` }'),
 }
-RELEASED_VALUE_SEARCH = STREAMS + r' | label_format _values="{{ range . }}\n{{ . }}{{ end }}\n" | _values=~`(?is).*\nID\n.*` | drop _values'
 WITH_VALUE = 'the order was shipped'
 
 
@@ -72,13 +71,6 @@ def writes(seconds: range, scale: float) -> Writes:
         yield rows.spans(rng, minute, workloads, {one: {'order.id': order} for one, order in traced.items()})
 
 
-def has_any_label(workshop: sites.Workshop, site: sites.Site, seconds: range) -> bool:
-    """Up to 0.4.0, `__any__` is a label like any other, which no line has."""
-    probe = query(VALUE, STREAMS + ' | __any__="ID"', WANTED['a UUID'], seconds)
-    with workshop.reader(site) as server:
-        return bool(answers.size(probe.digest(probe.ask(server))))
-
-
 def query(panel: str, text: str, order: str, seconds: range) -> Query:
     text = text.replace('ID', order)
     if panel == TRACES:
@@ -109,13 +101,9 @@ def main() -> None:
         workshop = sites.Workshop(args, stack)
         seconds = range(workshop.end - HOUR, workshop.end)
         for program, site in workshop.sites('orders', args.scale, writes(seconds, args.scale)).items():
-            panels = dict(PANELS)
-            if program != report.BUILD and not has_any_label(workshop, site, seconds):
-                panels[VALUE] = panels[VALUE]._replace(search=RELEASED_VALUE_SEARCH)
-                print(f'\n{program} finds nothing by `__any__`, so it gets the query of release 0.4.0.')
             run = measure.Run(workshop, {'orders': {program: site}})
             run.measure({f'{kind}, {name}, {way}': query(name, text, order, seconds)
-                         for kind, order in WANTED.items() for name, panel in panels.items() for way, text in panel._asdict().items()})
+                         for kind, order in WANTED.items() for name, panel in PANELS.items() for way, text in panel._asdict().items()})
             print_ratios(run)
             problems += run.problems
     sys.exit('\n'.join(dict.fromkeys(problems)) or 0)

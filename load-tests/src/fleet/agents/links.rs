@@ -1,5 +1,6 @@
 //! The trace-link exchanges of a cluster's eBPF agents.
 
+use prost::Message;
 use sextant_links::{Due, Exchange, Link, Pace, Trace};
 
 use super::{OPERATIONS, Shape, TICKS_PER_SECOND, cluster_name};
@@ -57,7 +58,8 @@ impl Links {
                 pace.poll((tick * TICK_MS) as u64 * 1_000_000, unsent.calls.len() + unsent.lookups.len())
             {
                 let (agent, lag_ms) = (self.seed.wrapping_add(node as u64), (due != Due::Leave).then_some(0));
-                let body = Exchange { agent, lag_ms, ..std::mem::take(unsent) }.encode_from(&self.cluster);
+                let cluster = Some(self.cluster.clone());
+                let body = Exchange { agent, lag_ms, cluster, ..std::mem::take(unsent) }.encode_to_vec();
                 requests.push(Request { route: Route::Links, body, items: Vec::new() });
             }
         }
