@@ -4,7 +4,7 @@ use std::{ffi::OsString, fmt::Write};
 
 use clap::{Arg, ArgAction, ArgMatches, Command};
 
-use crate::{Key, Kind, flag_name};
+use crate::{Key, Kind, flag_name, removed::REMOVED};
 
 const CONFIG_HELP: &str = "YAML file with settings";
 const SOURCES_HELP: &str = "\
@@ -39,7 +39,6 @@ pub fn with_settings(command: Command, keys: &[Key]) -> Command {
         };
         let mut arg = Arg::new(key.path)
             .long(flag_name(key.path))
-            .visible_aliases(key.alias.map(flag_name))
             .global(true)
             .hide_short_help(true)
             .value_name(value_name(key.kind))
@@ -50,7 +49,11 @@ pub fn with_settings(command: Command, keys: &[Key]) -> Command {
         }
         command = command.arg(arg);
     }
-    command
+    // They are accepted here, so that `Config::load` can name their replacement.
+    command.args(REMOVED.iter().map(|removed| {
+        let arg = Arg::new(removed.path).long(flag_name(removed.path)).global(true).hide(true);
+        arg.num_args(0..=1).default_missing_value("true")
+    }))
 }
 
 /// Ends a command's `-h` with the settings that most of its users need. `common` has the path and a summary of each.
@@ -118,10 +121,11 @@ pub struct Given<'a> {
 impl<'a> Given<'a> {
     /// Reads what [`with_settings`] declared.
     pub fn of(keys: &[Key], matches: &'a ArgMatches) -> Self {
-        let flag = |key: &Key| Some((flag_name(key.path), matches.get_one::<String>(key.path)?.clone()));
+        let flag = |path: &str| Some((flag_name(path), matches.get_one::<String>(path)?.clone()));
+        let paths = keys.iter().map(|key| key.path).chain(REMOVED.iter().map(|removed| removed.path));
         Self {
             file: matches.get_one::<String>("config").map(String::as_str),
-            flags: keys.iter().filter_map(flag).collect(),
+            flags: paths.filter_map(flag).collect(),
             print_config: matches.get_flag("print-config"),
         }
     }

@@ -1,7 +1,9 @@
 //! Reads the file that `--config` names.
 
 use crate::{
-    ConfigError, Key, Kind, values,
+    ConfigError, Key, Kind,
+    removed::REMOVED,
+    text, values,
     yaml::{self, Document, Node, Value},
 };
 
@@ -10,7 +12,7 @@ pub(crate) type Setting = (&'static Key, String, String);
 
 /// Flattens the file's mappings. Dotted keys and nested mappings may be mixed.
 pub(crate) fn read(keys: &'static [Key], file: &str) -> Result<Vec<Setting>, ConfigError> {
-    let text = yaml::read(file.as_ref()).map_err(|e| unreadable(file, &e))?;
+    let text = text::read(file.as_ref()).map_err(|e| unreadable(file, &e))?;
     let document = Document::parse(&text).map_err(|e| unreadable(file, &e))?;
     let mut settings = Vec::new();
     flatten(keys, (file, &text), "", &document.root, &mut settings)?;
@@ -33,13 +35,15 @@ fn flatten(
         let path = if section.is_empty() { name.text.clone() } else { format!("{section}.{}", name.text) };
         let place = format!("file {file}, line {}", name.line);
         let prefix = format!("{path}.");
-        if let Some(key) = keys.iter().find(|key| key.paths().any(|known| known == path)) {
+        if let Some(key) = keys.iter().find(|key| key.path == path) {
             match text(key, node, source) {
                 Ok(typed) => settings.extend(value(key, node, &typed).map(|value| (key, value, place))),
                 Err(reason) => return Err(ConfigError::BadValue { key: key.path, reason, place }),
             }
+        } else if let Some(removed) = REMOVED.iter().find(|removed| removed.path == path) {
+            return Err(removed.error(place));
         } else if matches!(node.value, Value::Mapping(_) | Value::Null)
-            && keys.iter().flat_map(Key::paths).any(|known| known.starts_with(&prefix))
+            && keys.iter().any(|key| key.path.starts_with(&prefix))
         {
             flatten(keys, (file, source), &path, node, settings)?;
         } else {

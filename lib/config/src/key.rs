@@ -47,22 +47,15 @@ pub struct Key {
     pub default: &'static str,
     /// The text of `--help` and the reference.
     pub doc: &'static str,
-    /// An older path that still works.
-    pub alias: Option<&'static str>,
     pub(crate) list: Option<List>,
     pub(crate) needs: &'static [&'static str],
     pub(crate) check: fn(&str) -> Result<(), String>,
 }
 
 impl Key {
-    /// A key without an alias or constraints.
+    /// A key without constraints.
     pub const fn new(path: &'static str, kind: Kind, default: &'static str, doc: &'static str) -> Self {
-        Self { path, kind, default, doc, alias: None, list: None, needs: &[], check: |_| Ok(()) }
-    }
-
-    /// Keeps the key's released path working.
-    pub const fn formerly(self, path: &'static str) -> Self {
-        Self { alias: Some(path), ..self }
+        Self { path, kind, default, doc, list: None, needs: &[], check: |_| Ok(()) }
     }
 
     /// Makes the key a list whose items have no spaces. Its text joins them with commas.
@@ -88,11 +81,6 @@ impl Key {
     /// Validates the value further than its type does.
     pub const fn checked_by(self, check: fn(&str) -> Result<(), String>) -> Self {
         Self { check, ..self }
-    }
-
-    /// The path, then the alias.
-    pub fn paths(&self) -> impl Iterator<Item = &'static str> + use<> {
-        [self.path].into_iter().chain(self.alias)
     }
 }
 

@@ -7,8 +7,10 @@ mod file;
 mod key;
 mod list;
 pub mod logging;
+mod removed;
 mod settings;
 pub mod sockets;
+pub mod text;
 mod values;
 pub mod yaml;
 

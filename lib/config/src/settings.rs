@@ -4,7 +4,9 @@
 
 use std::collections::BTreeMap;
 
-use crate::{Key, Kind, Listen, env_name, file, flag_name, parse_bytes, parse_duration, values};
+use crate::{
+    Key, Kind, Listen, env_name, file, flag_name, parse_bytes, parse_duration, removed::REMOVED, values,
+};
 
 /// The source of a value, for error messages.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -38,6 +40,8 @@ pub struct Config {
 pub enum ConfigError {
     #[error("{place}: unknown key {key:?}; {hint}")]
     UnknownKey { place: String, key: String, hint: String },
+    #[error("{key} was removed: {advice} (from {place})")]
+    Removed { key: &'static str, advice: &'static str, place: String },
     #[error("{key}: {reason} (from {place})")]
     BadValue { key: &'static str, reason: String, place: String },
     #[error("{missing} is missing: {given} needs it (from {place})")]
@@ -64,40 +68,35 @@ impl Config {
     ) -> Result<Self, ConfigError> {
         let values = keys.iter().map(|k| (k.path, (k.default.to_owned(), Source::Default))).collect();
         let mut config = Self { keys, values };
-        if let Some(path) = file {
-            let given = file::read(keys, path)?;
-            config.set(given.into_iter().map(|(key, value, place)| (key, value, Source::File(place))))?;
+        for removed in REMOVED {
+            let (variable, flag) = (env_name(removed.path), flag_name(removed.path));
+            if env(&variable).is_some() {
+                return Err(removed.error(Source::Env(variable)));
+            }
+            if flags.iter().any(|(given, _)| *given == flag) {
+                return Err(removed.error(Source::Flag(flag)));
+            }
         }
-        let variables = keys.iter().flat_map(|key| key.paths().map(move |path| (key, env_name(path))));
-        config.set(variables.filter_map(|(key, name)| Some((key, env(&name)?, Source::Env(name)))))?;
+        if let Some(path) = file {
+            for (key, value, place) in file::read(keys, path)? {
+                config.values.insert(key.path, (value, Source::File(place)));
+            }
+        }
+        for key in keys {
+            let variable = env_name(key.path);
+            if let Some(value) = env(&variable) {
+                config.values.insert(key.path, (value, Source::Env(variable)));
+            }
+        }
         for (flag, value) in flags {
-            let key =
-                keys.iter().find(|k| k.paths().any(|path| flag_name(path) == *flag)).ok_or_else(|| {
-                    ConfigError::unknown("command line".into(), flag, keys.iter().map(|k| flag_name(k.path)))
-                })?;
+            let key = keys.iter().find(|key| flag_name(key.path) == *flag).ok_or_else(|| {
+                ConfigError::unknown("command line".into(), flag, keys.iter().map(|k| flag_name(k.path)))
+            })?;
             config.values.insert(key.path, (value.clone(), Source::Flag(flag.clone())));
         }
         config.normalise_lists()?;
         config.validate()?;
         Ok(config)
-    }
-
-    /// Applies one source, in which a key and its alias must not disagree.
-    fn set(
-        &mut self,
-        given: impl Iterator<Item = (&'static Key, String, Source)>,
-    ) -> Result<(), ConfigError> {
-        let mut seen = BTreeMap::new();
-        for (key, value, source) in given {
-            let differs = seen.insert(key.path, value.clone()).is_some_and(|earlier| earlier != value);
-            self.values.insert(key.path, (value, source));
-            if let Some(alias) = key.alias.filter(|_| differs) {
-                return Err(
-                    self.invalid(key.path, format!("its alias {alias} has a different value; remove one"))
-                );
-            }
-        }
-        Ok(())
     }
 
     fn normalise_lists(&mut self) -> Result<(), ConfigError> {
@@ -188,14 +187,10 @@ impl Config {
         self.shown().map(|(path, value)| (flag_name(path), value.to_owned()))
     }
 
-    /// Includes aliases, which programs may read from the output.
     fn shown(&self) -> impl Iterator<Item = (&'static str, &str)> {
-        self.keys.iter().flat_map(|key| {
-            let value = match self.text(key.path) {
-                text if key.kind == Kind::Secret && !text.is_empty() => "<secret>",
-                text => text,
-            };
-            key.paths().map(move |path| (path, value))
+        self.keys.iter().map(|key| match self.text(key.path) {
+            text if key.kind == Kind::Secret && !text.is_empty() => (key.path, "<secret>"),
+            text => (key.path, text),
         })
     }
 }

@@ -47,30 +47,17 @@ pub fn parse_duration(text: &str) -> Result<Duration, String> {
     humantime::parse_duration(text).map_err(|e| format!("{text:?} is not a duration: {e}"))
 }
 
-/// Parses a size: a number with an optional unit, `KB` to `TB` (powers of 1000) or `KiB` to `TiB`. Only a number with
-/// a unit may have a fraction.
+/// Parses a size: an integer, or a number with a unit, `KB` to `TB` (powers of 1000) or `KiB` to `TiB`.
 pub fn parse_bytes(text: &str) -> Result<u64, String> {
-    let (number, unit) =
-        text.split_at(text.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(text.len()));
-    let not_bytes = || format!("{text:?} is not a number of bytes");
-    let amount: f64 = number.parse().map_err(|_| not_bytes())?;
-    let unit: u64 = match unit.trim() {
-        "" | "B" => return number.parse().map_err(|_| not_bytes()),
-        "KB" | "kB" => 1_000,
-        "MB" => 1_000_000,
-        "GB" => 1_000_000_000,
-        "TB" => 1_000_000_000_000,
-        "KiB" | "Ki" => 1 << 10,
-        "MiB" | "Mi" => 1 << 20,
-        "GiB" | "Gi" => 1 << 30,
-        "TiB" | "Ti" => 1 << 40,
-        other => {
-            return Err(format!(
-                "{text:?}: unknown unit {other:?}; units are KB, MB, GB, TB, KiB, MiB, GiB, TiB"
-            ));
+    // `0.8` and `30m` are meant as a share and a duration, and so small a size could delete data.
+    let is_size = text.ends_with(['B', 'i']) || text.bytes().all(|byte| byte.is_ascii_digit());
+    match byte_unit::Byte::parse_str(text, true) {
+        Ok(bytes) if is_size => Ok(bytes.as_u64()),
+        Err(byte_unit::ParseError::Value(byte_unit::ValueParseError::ExceededBounds(_))) => {
+            Err(format!("{text:?} is too large"))
         }
-    };
-    u64::try_from((amount * unit as f64).round() as u128).map_err(|_| format!("{text:?} is too large"))
+        _ => Err(format!("{text:?} is not a number of bytes; units are KB, MB, GB, TB, KiB, MiB, GiB, TiB")),
+    }
 }
 
 /// A check for [`crate::Key::checked_by`] that rejects a duration of zero.

@@ -9,7 +9,6 @@
 //! **Architecture Invariant:** the loader's errors never quote a value or a source line, as either may hold a secret.
 
 mod deserializer;
-mod encoding;
 mod error;
 mod node;
 mod parse;
@@ -17,15 +16,13 @@ mod repair;
 
 use serde::de::DeserializeOwned;
 
-pub use encoding::{decode, read};
+pub use crate::text::read;
 pub use error::{Error, ErrorKind, Place, UnknownKey};
 pub(crate) use {
     error::quotable,
     node::{Node, Value},
 };
 
-/// The maximum size of a file, and of its text once aliases are expanded.
-const BYTES_MAX: usize = 64 << 20;
 /// The maximum nesting of lists and mappings.
 const DEPTH_MAX: usize = 32;
 /// The maximum number of keys and values once aliases are expanded.
@@ -53,6 +50,11 @@ impl Document {
     pub fn place(&self, path: &str) -> Place {
         Place { line: self.root.line_of(path), path: path.to_owned() }
     }
+}
+
+/// Converts a file's bytes to text.
+pub fn decode(bytes: &[u8]) -> Result<String, Error> {
+    Ok(crate::text::decode(bytes)?.into_owned())
 }
 
 /// Parses a text as a `T`.

@@ -191,13 +191,6 @@ impl Group<'_> {
         self.push(name, help, MetricType::Histogram, &labels, series);
     }
 
-    /// Repeats the last metric under its former name.
-    pub fn alias(&mut self, former: &str) {
-        if let Some(Family { name, kind, labels, series, .. }) = self.families.last().cloned() {
-            self.push(former, &format!("Former name of {name}."), kind, &labels, series);
-        }
-    }
-
     fn push(
         &mut self,
         name: &str,
@@ -239,7 +232,6 @@ mod tests {
     fn collect(metrics: &mut Metrics) {
         let mut m = metrics.group("s");
         m.add_by("wal_total", "Syncs.", "k", [("a\"\\\n", 3)]);
-        m.alias("log_total");
         m.add("load", "Load.", 0.5);
     }
 
@@ -251,9 +243,6 @@ mod tests {
 # HELP s_wal_total Syncs.
 # TYPE s_wal_total counter
 s_wal_total{k="a\"\\\n"} 3
-# HELP s_log_total Former name of s_wal_total.
-# TYPE s_log_total counter
-s_log_total{k="a\"\\\n"} 3
 # HELP s_load Load.
 # TYPE s_load gauge
 s_load 0.5

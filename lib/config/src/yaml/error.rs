@@ -4,6 +4,8 @@ use std::fmt;
 
 use serde::de::{Expected, Unexpected};
 
+use crate::text;
+
 /// The Jaro-Winkler similarity above which a known key is suggested.
 const SIMILAR: f64 = 0.8;
 
@@ -66,6 +68,12 @@ impl UnknownKey {
     /// The most similar known key, if this one looks like a misspelling of it.
     pub fn suggestion(&self) -> Option<&'static str> {
         self.nearest().filter(|known| strsim::jaro_winkler(known, &self.key) > SIMILAR)
+    }
+}
+
+impl From<text::Error> for Error {
+    fn from(error: text::Error) -> Self {
+        Self::syntax(None, error.to_string())
     }
 }
 

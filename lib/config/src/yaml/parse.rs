@@ -10,17 +10,19 @@ use serde_saphyr::{
 };
 
 use super::{
-    BYTES_MAX, DEPTH_MAX, Error, NODES_MAX, NODES_PER_BYTE_MAX, Node, Value,
-    encoding::check_size,
+    DEPTH_MAX, Error, NODES_MAX, NODES_PER_BYTE_MAX, Node, Value,
     repair::{misplaced_tab, repaired},
 };
+use crate::text::{self, BYTES_MAX};
 
 /// The maximum number of bytes that are parsed again after repairs.
 const REPARSED_BYTES_MAX: usize = 16 << 20;
 
 /// Parses the only document that is not empty.
 pub(super) fn root(text: &str) -> Result<Node, Error> {
-    check_size(text.as_bytes())?;
+    if text.len() > BYTES_MAX {
+        return Err(text::Error::TooLarge.into());
+    }
     let nodes_max = (NODES_PER_BYTE_MAX * (text.len() + 1)).min(NODES_MAX);
     let mut text = Cow::Borrowed(text);
     let mut reparsed = 0;

@@ -115,7 +115,24 @@ fn sizes() {
     ] {
         assert_eq!(parse_bytes(text), Ok(bytes), "{text}");
     }
-    for text in ["", "1.5", "-1", "GiB", "1.2.3MB", "1XB", "99999999TiB"] {
+    for text in ["", "1.5", "-1", "GiB", "1.2.3MB", "1XB", "30m", "1Mb", "99999999TiB"] {
         assert!(parse_bytes(text).is_err(), "{text}");
+    }
+}
+
+#[test]
+fn a_removed_setting_names_its_replacement_wherever_it_is_set() {
+    let command = sextant_config::cli::with_settings(clap::Command::new("sextant"), KEYS);
+    let matches = command.get_matches_from(["sextant", "--upgraded-limits-file", "old.yaml"]);
+    let flags = sextant_config::cli::Given::of(KEYS, &matches).flags;
+    let variable = |name: &str| (name == "SEXTANT_UPGRADED_LIMITS_FILE").then(|| "old.yaml".to_owned());
+    for (result, place) in [
+        (load("\nupgraded_limits_file: old.yaml"), "line 2"),
+        (Config::load(KEYS, None, &flags, |_| None), "flag --upgraded-limits-file"),
+        (Config::load(KEYS, None, &[], variable), "environment variable SEXTANT_UPGRADED_LIMITS_FILE"),
+    ] {
+        let error = result.unwrap_err().to_string();
+        assert!(error.starts_with("upgraded_limits_file was removed: "), "{error}");
+        assert!(error.contains("make it limits_file") && error.contains(place), "{error}");
     }
 }

@@ -121,12 +121,13 @@ fn usual_syntax() {
 #[test]
 fn encodings() {
     let text = "a: é😀\r\n";
-    for marked in [text.to_owned(), format!("\u{feff}{text}")] {
-        let utf16 = |unit: fn(u16) -> [u8; 2]| marked.encode_utf16().flat_map(unit).collect::<Vec<u8>>();
-        for bytes in [marked.clone().into_bytes(), utf16(u16::to_le_bytes), utf16(u16::to_be_bytes)] {
-            assert_eq!(decode(&bytes).as_deref(), Ok(text));
-        }
+    let marked = format!("\u{feff}{text}");
+    let utf16 = |unit: fn(u16) -> [u8; 2]| marked.encode_utf16().flat_map(unit).collect::<Vec<u8>>();
+    for bytes in [text.into(), marked.clone().into_bytes(), utf16(u16::to_le_bytes), utf16(u16::to_be_bytes)]
+    {
+        assert_eq!(decode(&bytes).as_deref(), Ok(text));
     }
+    assert!(decode(b"\0a\0:\0 \0b").unwrap_err().to_string().ends_with("save the file as UTF-8"));
     for bytes in [&b"a:\n  b: \xe9"[..], b"\xff\xfe\n\0\0\xd8", b"\xff\xfe\n\0a"] {
         assert!(decode(bytes).unwrap_err().to_string().starts_with("line 2: the text is neither UTF-8"));
     }
