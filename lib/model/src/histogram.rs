@@ -6,7 +6,6 @@
 //! buckets     uses_custom_buckets() -> bool            is_stale() -> bool
 //!             positive_buckets_iter() / negative_buckets_iter() -> impl Iterator<Item = Bucket>
 //!             all_buckets() / all_buckets_reverse()    -> impl Iterator<Item = Bucket>   (value order, zero bucket in)
-//!             cumulative_buckets()                     -> impl Iterator<Item = Bucket>   (positive only)
 //!             zero_bucket() -> Bucket                  bucket_bound(index, schema, custom_values) -> f64  (free fn)
 //! validate    validate() -> Result<(), HistogramError>
 //! compact     compact(max_empty_buckets: usize)

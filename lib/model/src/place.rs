@@ -6,7 +6,7 @@
 mod selector;
 mod sent;
 
-pub use selector::{by_instance, with_plain_labels};
+pub use selector::by_instance;
 pub use sent::{Meaning, NAME_BYTES_MAX, SHIPPER_OBJECT, Sent};
 
 use crate::{Labels, varint::string_at};

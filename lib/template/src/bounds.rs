@@ -89,11 +89,6 @@ impl<'o> Sink<'o> {
         self.text.get_mut(from..).unwrap_or_default()
     }
 
-    /// Removes and returns the contents from byte offset `from` on.
-    pub(crate) fn split_off(&mut self, from: usize) -> String {
-        self.text.split_off(from)
-    }
-
     #[inline]
     fn reserve(&self, more: usize) -> Result<(), Full> {
         if more > self.longest - self.text.len() { Err(Full) } else { Ok(()) }

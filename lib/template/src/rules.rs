@@ -7,11 +7,8 @@ mod address;
 pub(crate) mod functions;
 pub(crate) mod humanize;
 
-use std::rc::Rc;
-
 use crate::{
-    Args, Host, Map, MapKind, Missing, Options, Template, TemplateError, Text, Value, notifications::Mode,
-    render::render_in,
+    Args, Host, Missing, Options, Template, TemplateError, Value, notifications::Mode, render::render_in,
 };
 
 /// Provides external data to rule templates during rendering.
@@ -33,41 +30,22 @@ pub struct Sample {
     pub value: f64,
 }
 
-/// The data behind `$labels`, `$externalLabels` and `$value` in alert templates.
-#[derive(Clone, Copy, Debug)]
-pub struct Alert<'a> {
-    /// The labels of the series that triggered the alert.
-    pub labels: &'a [(String, String)],
-    /// The external labels, which the system adds to all outgoing data.
-    pub external_labels: &'a [(String, String)],
-    /// The value of the expression.
-    pub value: f64,
-}
-
 /// The variables of an alert's templates.
 const ALERT_VARIABLES: &str = "{{$labels := .Labels}}{{$externalLabels := .ExternalLabels}}\
                                {{$externalURL := .ExternalURL}}{{$value := .Value}}";
 
 /// A rule template.
 #[derive(Debug)]
-pub struct RuleTemplate(Template, Mode);
+pub struct RuleTemplate(Template);
 
 impl RuleTemplate {
     /// Parses a template. `name` appears in error messages.
     pub fn parse(name: &str, text: &str, missing: Missing) -> Result<Self, TemplateError> {
         let options = Options { missing, ..Options::default() };
-        Template::parse(name, text, &[functions::FUNCTIONS], options)
-            .map(|template| Self(template, Mode::Text))
+        Template::parse(name, text, &[functions::FUNCTIONS], options).map(Self)
     }
 
-    /// Parses a template whose values are escaped for HTML, like one of Prometheus' console pages. It may also call `tmpl`.
-    pub fn parse_html(name: &str, text: &str, missing: Missing) -> Result<Self, TemplateError> {
-        let options = Options { missing, ..Options::default() };
-        let functions = [functions::FUNCTIONS, functions::HTML_FUNCTIONS];
-        Template::parse(name, text, &functions, options).map(|template| Self(template, Mode::Html))
-    }
-
-    /// Parses the template of an alert label or annotation, with variables for the fields of [`Alert`].
+    /// Parses the template of an alert label or annotation, with variables for the fields `Labels`, `ExternalLabels`, `ExternalURL` and `Value` of dot.
     pub fn parse_alert(name: &str, text: &str) -> Result<Self, TemplateError> {
         Self::parse(name, &format!("{ALERT_VARIABLES}{text}"), Missing::Empty)
     }
@@ -76,25 +54,9 @@ impl RuleTemplate {
     pub fn render(&self, dot: Value<'_>, source: &dyn Source) -> Result<String, TemplateError> {
         let answers = Answers(source);
         let mut out = String::new();
-        render_in(&self.0, None, self.1, dot, &answers, &mut out)?;
+        render_in(&self.0, None, Mode::Text, dot, &answers, &mut out)?;
         Ok(out)
     }
-
-    /// Renders the template for an alert.
-    pub fn render_alert(&self, alert: Alert<'_>, source: &dyn Source) -> Result<String, TemplateError> {
-        let fields = vec![
-            (Text::Borrowed("Labels"), labels(alert.labels)),
-            (Text::Borrowed("ExternalLabels"), labels(alert.external_labels)),
-            (Text::Borrowed("ExternalURL"), Value::from(source.external_url())),
-            (Text::Borrowed("Value"), Value::Float(alert.value)),
-        ];
-        self.render(Value::Map(Rc::new(Map::new(MapKind::Struct("struct"), fields))), source)
-    }
-}
-
-fn labels(labels: &[(String, String)]) -> Value<'_> {
-    let entries = labels.iter().map(|(name, value)| (Text::Borrowed(name), Value::from(&**value)));
-    Value::Map(Rc::new(Map::new(MapKind::Texts, entries.collect())))
 }
 
 /// Adapts a [`Source`] to a template host.

@@ -101,39 +101,6 @@ impl Histogram {
             .chain(self.side(false).outward().map(cut))
     }
 
-    /// Returns cumulative counts as in a classic histogram, ignoring negative buckets. Yields the zero bucket if
-    /// populated (with index −1), then every positive index from the first to the last, including those in gaps between
-    /// spans.
-    pub fn cumulative_buckets(&self) -> impl Iterator<Item = Bucket> + '_ {
-        let mut total = 0.0;
-        let cumulative = |index: i32, upper: f64, count: f64| Bucket {
-            lower: f64::NEG_INFINITY,
-            upper,
-            lower_inclusive: true,
-            upper_inclusive: true,
-            count,
-            index,
-        };
-        let zero = self.populated_zero_bucket();
-        if let Some(zero) = &zero {
-            total = zero.count;
-        }
-        let zero = zero.map(|bucket| cumulative(-1, bucket.upper, bucket.count));
-        let mut next: Option<i64> = None;
-        let positive = cells(&self.positive_spans, &self.positive_buckets).flat_map(move |(index, count)| {
-            let before = total;
-            total += count;
-            let first = next.unwrap_or(index).min(index);
-            next = Some(index + 1);
-            let after = total;
-            (first..=index).map(move |i| (i, if i == index { after } else { before }))
-        });
-        zero.into_iter().chain(positive.map(move |(index, count)| {
-            let index = narrow(index);
-            cumulative(index, bucket_bound(index, self.schema, &self.custom_values), count)
-        }))
-    }
-
     fn side(&self, positive: bool) -> Side<'_> {
         let (spans, buckets) = match positive {
             true => (&self.positive_spans, &self.positive_buckets),
@@ -186,12 +153,6 @@ mod tests {
     }
 
     #[test]
-    fn cumulative_starts_with_the_zero_bucket() {
-        let buckets: Vec<_> = sample().cumulative_buckets().map(|b| (b.upper, b.count, b.index)).collect();
-        assert_eq!(buckets, [(0.6, 3.0, -1), (1.0, 4.0, 0), (2.0, 6.0, 1)]);
-    }
-
-    #[test]
     fn spans_that_claim_too_much_end_with_the_buckets() {
         let h = Histogram {
             positive_spans: vec![Span { offset: i32::MAX, length: u32::MAX }; 3],
@@ -200,6 +161,5 @@ mod tests {
         };
         assert_eq!(h.all_buckets().count(), 2);
         assert_eq!(h.all_buckets_reverse().count(), 2);
-        assert_eq!(h.cumulative_buckets().count(), 2);
     }
 }

@@ -294,11 +294,6 @@ impl SoughtInLines {
         })
     }
 
-    /// Whether the string can start in part `i` and end in a later part.
-    pub fn can_cross(&self, line: &[LinePart<'_>], i: usize) -> bool {
-        self.ways(line, i, &mut |_| true)
-    }
-
     /// Enumerates the ways in which the string can start in part `i` and end in a later part. Calls `found` with each
     /// value's fragment until it returns `true`, and returns its last result. `found` receives `None` if there are too
     /// many ways to enumerate.
@@ -330,7 +325,7 @@ impl SoughtInLines {
         }
     }
 
-    /// Whether the string may cross a boundary, judging only by its two sides. If so, [`Self::can_cross`] is more
+    /// Whether the string may cross a boundary, judging only by its two sides. If so, [`Self::ways`] is more
     /// precise.
     pub fn may_pass(&self, before: Beside, after: Beside) -> bool {
         let fits = |beside: Beside, at: usize| match beside {
@@ -391,6 +386,13 @@ impl SoughtInLines {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    impl SoughtInLines {
+        /// Whether the string can start in part `i` and end in a later part.
+        fn can_cross(&self, line: &[LinePart<'_>], i: usize) -> bool {
+            self.ways(line, i, &mut |_| true)
+        }
+    }
 
     #[test]
     fn kinds_are_numbered_in_order() {

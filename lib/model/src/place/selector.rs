@@ -18,8 +18,8 @@ fn expand(selector: &[Matcher]) -> Vec<Vec<Matcher>> {
     all
 }
 
-/// Selectors for the series that a selector may mean although they lack its labels. Below level 0.5, a container's OTLP metrics have
-/// their place only in `instance`, as `NAMESPACE.POD.CONTAINER`. That is a guess, so it may keep series, but never show or delete any.
+/// Selectors for the series that a selector may mean although they lack its labels. Older blocks have the place of a container's
+/// OTLP metrics only in `instance`, as `NAMESPACE.POD.CONTAINER`. That is a guess, so it may keep series, but never show or delete any.
 pub fn by_instance(selector: &[Matcher]) -> Vec<Vec<Matcher>> {
     let required = |part: Part| selector.iter().find(|m| m.name == part.label() && !m.matches_empty());
     let parts = [Part::Namespace, Part::Pod, Part::Container].map(required);
@@ -40,16 +40,6 @@ pub fn by_instance(selector: &[Matcher]) -> Vec<Vec<Matcher>> {
     let is_stored = |m: &&Matcher| Part::named(&m.name).is_none_or(|part| part == Part::Cluster);
     let stored = expand(&Vec::from_iter(selector.iter().filter(is_stored).cloned()));
     stored.into_iter().map(|more| [guess.clone(), more].concat()).collect()
-}
-
-/// Wraps PromQL so that its result has the plain labels of its cluster and of its [subject's](Part::subject_labels) namespace.
-/// `query` writes it with one more matcher.
-pub fn with_plain_labels(query: impl Fn(&str) -> String) -> String {
-    let [cluster, other_cluster] = Part::Cluster.labels();
-    let [namespace, other_namespace] = Part::Namespace.labels();
-    let [named, unnamed] = ["!=", "="].map(|op| query(&format!(r#"{cluster}{op}"""#)));
-    let clustered = format!(r#"{named} or label_join({unnamed}, "{cluster}", "", "{other_cluster}")"#);
-    format!(r#"label_replace({clustered}, "{namespace}", "$1", "{other_namespace}", "(.+)")"#)
 }
 
 /// For each label, the matchers for the rows in which it is the first present one. Rows with none belong to the last.

@@ -195,12 +195,6 @@ fn bucket_iterators() {
         expect_buckets(h.positive_buckets_iter(), &case["expectedPositiveBuckets"])?;
         expect_buckets(h.negative_buckets_iter(), &case["expectedNegativeBuckets"])
     });
-    run("native-histograms/int_cumulativebucketiterator.json", &[], |case| {
-        expect_buckets(
-            histogram(&case["histogram"], Counts::Deltas).cumulative_buckets(),
-            &case["expectedBuckets"],
-        )
-    });
 }
 
 #[sextant_testkit::needs(suite = "native-histograms")]

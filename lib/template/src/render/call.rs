@@ -44,9 +44,6 @@ impl<'a> Renderer<'a, '_> {
         let result = self.with_arguments(scope, dot, function, args, last, |renderer, args| {
             let longest = renderer.options.limits.output;
             let result = match function.run {
-                Run::Host if function.name == "tmpl" && renderer.is_html() => {
-                    return renderer.fragment(args.text(0), args.value(1)).map(Ok);
-                }
                 Run::Host => return Ok(renderer.host.call(function.name, args)),
                 _ => run(function, args, longest),
             };

@@ -103,20 +103,6 @@ impl<'a> Renderer<'a, '_> {
         }
     }
 
-    /// Renders a template as a fragment of HTML, for the function `tmpl`.
-    pub(super) fn fragment(&mut self, name: &str, dot: &Value<'a>) -> Done<Value<'a>> {
-        let Some(tracker) = &mut self.tracker else { return Ok(Value::Nil) };
-        let (outer, marks) = (tracker.html.replace(Context::default()), std::mem::take(&mut tracker.data));
-        let start = self.out.len();
-        let part = self.find(name)?;
-        self.invoke(part, dot)?;
-        self.finish_html()?;
-        let text = self.out.split_off(start);
-        let Some(tracker) = &mut self.tracker else { return Ok(Value::Nil) };
-        (tracker.html, tracker.data) = (outer, marks);
-        Ok(tracker.origins.copy(&text, Origin::Html))
-    }
-
     pub(super) fn finish_html(&self) -> Done<()> {
         let html = self.tracker.as_ref().and_then(|tracker| tracker.html.as_ref());
         html.map_or(Ok(()), Context::finish).map_err(|message| self.fail(message))

@@ -63,9 +63,6 @@ pub(super) static FUNCTIONS: &[Function] = &[
     }),
 ];
 
-/// The functions that only HTML templates have. The renderer implements `tmpl`.
-pub(super) static HTML_FUNCTIONS: &[Function] = &[Function::host("tmpl", &[TEXT, ANY])];
-
 /// Converts a sample to a template value with `.Labels` and `.Value`.
 pub(super) fn sample<'a>(sample: Sample) -> Value<'a> {
     let labels =

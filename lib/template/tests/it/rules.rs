@@ -3,7 +3,7 @@
 use serde_json::Value as Json;
 use sextant_template::{
     Map, MapKind, Missing, Text, Value,
-    rules::{Alert, RuleTemplate, Sample, Source},
+    rules::{RuleTemplate, Sample, Source},
 };
 
 /// Returns the same result for every query.
@@ -28,7 +28,8 @@ impl Source for Server {
 fn expansion_suite() {
     let text = std::fs::read_to_string(sextant_testkit::suite("rule-templates/expansion.json")).unwrap();
     let suite: Json = serde_json::from_str(&text).expect("a suite is JSON");
-    let cases = suite["cases"].as_array().expect("cases").iter();
+    // The cases in HTML are of console pages, which Sextant does not serve.
+    let cases = suite["cases"].as_array().expect("cases").iter().filter(|case| case["html"] != true);
     let results: Vec<_> = cases.map(|case| run(case).map_err(|e| format!("{case}: {e}"))).collect();
     let failures: Vec<String> = results.iter().filter_map(|result| result.clone().err()).collect();
     println!("{} passed, {} failed", results.len() - failures.len(), failures.len());
@@ -42,8 +43,7 @@ fn run(case: &Json) -> Result<(), String> {
     });
     let missing = if case["options"][0] == "missingkey=error" { Missing::Error } else { Missing::Empty };
     let text = case["text"].as_str().unwrap_or_default();
-    let parse = if case["html"] == true { RuleTemplate::parse_html } else { RuleTemplate::parse };
-    let got = parse("test", text, missing)
+    let got = RuleTemplate::parse("test", text, missing)
         .and_then(|template| template.render(value(&case["input"]), &Server(samples)))
         .map_err(|e| e.to_string());
     match (got, case["shouldFail"] == true) {
@@ -68,12 +68,22 @@ fn value(json: &Json) -> Value<'static> {
 
 #[test]
 fn alerts() {
-    let labels = [("instance".to_owned(), "db.example.com:9100".to_owned())];
-    let external = [("cluster".to_owned(), "eu".to_owned())];
-    let alert = Alert { labels: &labels, external_labels: &external, value: 0.1234 };
+    let map = |kind, entries: Vec<(&'static str, Value<'static>)>| {
+        let entries = entries.into_iter().map(|(name, value)| (Text::Borrowed(name), value));
+        Value::Map(Map::new(kind, entries.collect()).into())
+    };
+    let alert = || {
+        let fields = vec![
+            ("Labels", map(MapKind::Texts, vec![("instance", Value::from("db.example.com:9100"))])),
+            ("ExternalLabels", map(MapKind::Texts, vec![("cluster", Value::from("eu"))])),
+            ("ExternalURL", Value::from("http://testhost:9090/path/prefix")),
+            ("Value", Value::Float(0.1234)),
+        ];
+        map(MapKind::Struct("struct"), fields)
+    };
     let expand = |text: &str| {
         let template = RuleTemplate::parse_alert("__alert_Down", text).map_err(|e| e.to_string())?;
-        template.render_alert(alert, &Server(Vec::new())).map_err(|e| e.to_string())
+        template.render(alert(), &Server(Vec::new())).map_err(|e| e.to_string())
     };
     for (text, want) in [
         (
