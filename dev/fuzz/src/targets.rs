@@ -52,7 +52,7 @@ pub const TARGETS: &[Target] = targets! {
     cloud_logs, "distributor", sextant_distributor::fuzz::fuzz_cloud;
     jsonline, "distributor", sextant_distributor::fuzz::fuzz_jsonline;
     labels, "lib/model", stored::labels;
-    limits_file, "lib/limits", sextant_proto::fuzz::fuzz_limits;
+    limits_file, "lib/limits", sextant_limits::fuzz_limits_file;
     compressed_batch, "proto/src/compressed.rs", sextant_proto::fuzz::fuzz_compressed_batch;
     log_batch, "proto/src/log_batch", sextant_proto::fuzz::fuzz_log_batch;
     log_checkpoint, "cluster/replication", sextant_replication::fuzz_decode_checkpoint;

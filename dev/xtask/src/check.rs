@@ -15,15 +15,20 @@ use crate::{
 
 /// Their tests link or run a whole backend, so they depend on nearly everything and take minutes.
 const END_TO_END: &[&str] =
-    &["sextant", "sextant-e2e", "sextant-fuzz", "sextant-load-tests", "sextant-querier-engine"];
+    &["sextant", "sextant-e2e", "sextant-fuzz", "sextant-load-tests", "sextant-querier-tests"];
+/// Their tests run programs that Cargo does not build for them.
+const RUN_BINARIES: &[&str] = &["sextant-e2e", "sextant-load-tests"];
 
 #[derive(clap::Args)]
 pub struct Args {
     /// Check what differs from this commit [default: the upstream branch, or else `main`].
     #[arg(long)]
     since: Option<String>,
-    /// Also test indirect dependents, and run the end-to-end tests.
+    /// Also lint all dependents, and test the direct ones.
     #[arg(long)]
+    push: bool,
+    /// Also lint and test all dependents, and run the end-to-end tests.
+    #[arg(long, conflicts_with = "push")]
     thorough: bool,
     /// Only print what would be checked.
     #[arg(long)]
@@ -32,13 +37,36 @@ pub struct Args {
 
 type Names<'a> = BTreeSet<&'a str>;
 
+/// How far a check goes beyond the changed crates.
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Depth {
+    Edit,
+    Push,
+    Thorough,
+}
+
+/// What is done to each crate. Every set contains the next one.
+struct Affected<'a> {
+    /// Their libraries and programs are type-checked.
+    checked: Names<'a>,
+    /// Their tests and examples are linted too.
+    linted: Names<'a>,
+    tested: Names<'a>,
+}
+
 pub fn run(workspace: &Workspace, args: &Args) -> Result<()> {
     let root = &workspace.workspace_root;
     let mut changed = changed_files(root, args.since.as_deref())?;
     let mut steps = BTreeSet::from_iter(changed.iter().flat_map(|file| other_steps(root, file)).copied());
     changed.extend(readers(root, &changed)?);
-    let (linted, tested) = affected(workspace, &changed, args.thorough);
-    if !tested.is_disjoint(&END_TO_END.iter().copied().collect()) {
+    let depth = match args {
+        Args { thorough: true, .. } => Depth::Thorough,
+        Args { push: true, .. } => Depth::Push,
+        _ => Depth::Edit,
+    };
+    let Affected { checked, linted, tested } = affected(workspace, &changed, depth);
+    let need_binaries = if depth == Depth::Edit { RUN_BINARIES } else { END_TO_END };
+    if need_binaries.iter().any(|name| tested.contains(name)) {
         steps.insert("binaries");
     }
     let list = |names: &Names<'_>| {
@@ -46,6 +74,7 @@ pub fn run(workspace: &Workspace, args: &Args) -> Result<()> {
     };
     println!("lint and test: {}", list(&tested));
     println!("lint only (--thorough tests them): {}", list(&(&linted - &tested)));
+    println!("check only (--push lints their tests): {}", list(&(&checked - &linted)));
     println!("steps of .ci/run: {}", list(&steps));
     if args.dry_run {
         return Ok(());
@@ -63,6 +92,8 @@ pub fn run(workspace: &Workspace, args: &Args) -> Result<()> {
     crate::tidy::run(workspace)?;
     cargo("fmt", &tested, "--check")?;
     cargo("clippy --all-targets", &linted, "-D warnings")?;
+    // `cargo check` would not share the results above, and would check the changed crates again.
+    cargo("clippy", &(&checked - &linted), "-D warnings")?;
     ensure!(
         steps.is_empty() || command(root, root.join(".ci/run")).args(steps).status()?.success(),
         ".ci/run failed"
@@ -128,8 +159,7 @@ fn readers(root: &Path, changed: &[PathBuf]) -> Result<Vec<PathBuf>> {
     Ok(files)
 }
 
-/// The crates to lint, and those of them to test: the changed ones and their direct dependents.
-fn affected<'a>(workspace: &'a Workspace, changed: &[PathBuf], thorough: bool) -> (Names<'a>, Names<'a>) {
+fn affected<'a>(workspace: &'a Workspace, changed: &[PathBuf], depth: Depth) -> Affected<'a> {
     let names = |keep: &dyn Fn(&Package) -> bool| -> Names<'a> {
         workspace.packages.iter().filter(|package| keep(package)).map(|package| &*package.name).collect()
     };
@@ -173,12 +203,18 @@ fn affected<'a>(workspace: &'a Workspace, changed: &[PathBuf], thorough: bool) -
     while !users(&libraries, false).is_subset(&libraries) {
         libraries.extend(users(&libraries, false));
     }
-    let mut linted = &(&edited | &libraries) | &users(&libraries, true);
-    if thorough && libraries.contains("sextant") {
-        linted.extend(end_to_end);
+    let checked = &edited | &libraries;
+    let mut linted = &checked | &users(&libraries, true);
+    match depth {
+        Depth::Edit => Affected { checked, linted: edited.clone(), tested: edited },
+        Depth::Push => Affected { checked: linted.clone(), linted, tested: &edited | &direct },
+        Depth::Thorough => {
+            if libraries.contains("sextant") {
+                linted.extend(end_to_end);
+            }
+            Affected { checked: linted.clone(), linted: linted.clone(), tested: linted }
+        }
     }
-    let tested = if thorough { linted.clone() } else { &edited | &direct };
-    (linted, tested)
 }
 
 #[cfg(test)]
@@ -205,23 +241,31 @@ mod tests {
     #[test]
     fn a_change_selects_its_crate_and_its_dependents() {
         let workspace = Workspace::load(Path::new(env!("CARGO_MANIFEST_DIR"))).unwrap();
-        for (file, thorough, name, expected) in [
-            ("lib/traceql/src/lib.rs", false, "sextant-traceql", (true, true)),
-            ("lib/traceql/src/lib.rs", false, "sextant-traceql-eval", (true, true)),
-            ("lib/traceql/src/lib.rs", false, "sextant-ruler", (true, false)),
-            ("lib/traceql/src/lib.rs", false, "sextant", (true, false)),
-            ("lib/traceql/src/lib.rs", true, "sextant-e2e", (true, true)),
-            ("lib/traceql/src/lib.rs", true, "sextant-logql-eval", (false, false)),
-            ("lib/traceql/tests/it/main.rs", true, "sextant-traceql-eval", (false, false)),
-            ("agent/logs/src/deleted.rs", false, "sextant-agent-logs", (true, true)),
-            ("agent/src/lib.rs", false, "sextant-agent-logs", (false, false)),
-            ("agent/README.md", false, "sextant-agent", (false, false)),
-            ("sextant/src/main.rs", false, "sextant", (true, true)),
-            ("clippy.toml", false, "sextant-model", (true, true)),
-            ("Cargo.lock", false, "sextant-model", (true, true)),
+        for (file, depth, name, expected) in [
+            ("lib/traceql/src/lib.rs", Depth::Push, "sextant-traceql", (true, true)),
+            ("lib/traceql/src/lib.rs", Depth::Push, "sextant-traceql-eval", (true, true)),
+            ("lib/traceql/src/lib.rs", Depth::Push, "sextant-ruler", (true, false)),
+            ("lib/traceql/src/lib.rs", Depth::Push, "sextant", (true, false)),
+            ("lib/traceql/src/lib.rs", Depth::Thorough, "sextant-e2e", (true, true)),
+            ("lib/traceql/src/lib.rs", Depth::Thorough, "sextant-logql-eval", (false, false)),
+            ("lib/traceql/tests/it/main.rs", Depth::Thorough, "sextant-traceql-eval", (false, false)),
+            ("agent/logs/src/deleted.rs", Depth::Push, "sextant-agent-logs", (true, true)),
+            ("agent/src/lib.rs", Depth::Push, "sextant-agent-logs", (false, false)),
+            ("agent/README.md", Depth::Push, "sextant-agent", (false, false)),
+            ("sextant/src/main.rs", Depth::Push, "sextant", (true, true)),
+            ("clippy.toml", Depth::Push, "sextant-model", (true, true)),
+            ("Cargo.lock", Depth::Push, "sextant-model", (true, true)),
         ] {
-            let (linted, tested) = affected(&workspace, &[file.into()], thorough);
+            let Affected { linted, tested, .. } = affected(&workspace, &[file.into()], depth);
             assert_eq!((linted.contains(name), tested.contains(name)), expected, "{file}: {name}");
         }
+    }
+
+    #[test]
+    fn after_an_edit_dependents_are_only_checked() {
+        let workspace = Workspace::load(Path::new(env!("CARGO_MANIFEST_DIR"))).unwrap();
+        let found = affected(&workspace, &["lib/traceql/src/lib.rs".into()], Depth::Edit);
+        assert_eq!([found.linted, found.tested], [["sextant-traceql"].into(), ["sextant-traceql"].into()]);
+        assert!(found.checked.contains("sextant") && !found.checked.contains("sextant-model"));
     }
 }

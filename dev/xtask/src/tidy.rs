@@ -1,8 +1,10 @@
 //! The checks of `cargo xtask tidy`, one function each.
 
+mod absent_edges;
 mod crate_order;
 mod explicit_guards;
 mod one_client;
+mod reexports;
 
 use std::path::{Path, PathBuf};
 
@@ -28,12 +30,13 @@ pub fn run(workspace: &Workspace) -> Result<()> {
     let root = &workspace.workspace_root;
     let files = workspace::files(root)?;
     let mut findings = crate_order::check(workspace)?;
+    findings.extend(absent_edges::check(workspace));
     if std::fs::read_to_string(root.join(generate::FILE))? != generate::features(workspace) {
         findings.push(format!("{} is out of date: run `cargo xtask generate`", generate::FILE));
     }
     unit_tests_are_built(workspace, &files, &mut findings)?;
     markdown_links(root, &files, &mut findings)?;
-    module_docs_and_sizes(root, &files, &mut findings)?;
+    rust_files(workspace, &files, &mut findings)?;
     indexes(root, &files, &mut findings)?;
     for f in &findings {
         eprintln!("tidy: {f}");
@@ -74,14 +77,15 @@ fn markdown_links(root: &Path, files: &[PathBuf], findings: &mut Vec<String>) ->
     Ok(())
 }
 
-fn module_docs_and_sizes(root: &Path, files: &[PathBuf], findings: &mut Vec<String>) -> Result<()> {
+fn rust_files(workspace: &Workspace, files: &[PathBuf], findings: &mut Vec<String>) -> Result<()> {
     for file in files.iter().filter(|f| f.extension().is_some_and(|e| e == "rs")) {
-        let text = std::fs::read_to_string(root.join(file))?;
+        let text = std::fs::read_to_string(workspace.workspace_root.join(file))?;
         if !text.lines().any(|l| l.starts_with("//!")) {
             findings.push(format!("{}: the module does not open with `//!`", file.display()));
         }
         findings.extend(one_client::check(&file.to_string_lossy(), &text));
         findings.extend(explicit_guards::check(&file.to_string_lossy(), &text));
+        findings.extend(reexports::check(workspace, file, &text));
         let lines = text.lines().count();
         if lines > LINES_MAX {
             findings.push(format!("{}: {lines} lines, above the limit of {LINES_MAX}", file.display()));

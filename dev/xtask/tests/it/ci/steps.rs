@@ -12,7 +12,7 @@ fn repository() -> TempDir {
     let dir = TempDir::new().unwrap();
     let script = r#"
         git init -q work; cd work; cp -r "$0/.ci" "$0/.cargo" .; touch Cargo.{toml,lock}; mkdir -p ../shared/conformance
-        for program in .ci/{install,lint} {ui,deploy}/check docs/site/{build,test} dev/fuzz/run dev/release/{agents,scopes,semver} \
+        for program in .ci/{install,lint} {ui,deploy}/check docs/site/{build,test} dev/fuzz/run dev/release/{agents,scopes} \
             load-tests/{accidents,bench,healing,upgrade} lib/workspace-hack/any ~/bin/{cargo,npm,sphinx-build,kubernetes-validate} \
             ~/.cache/sextant/{venv/bin/python3,target/debug/xtask,released/old/sextant-agent}; do
             mkdir -p "${program%/*}"; printf '#!/bin/bash\ncall="$0 $*"; eval "$HOOK"\n' >"$program"; chmod +x "$program"
