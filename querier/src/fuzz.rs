@@ -9,11 +9,11 @@ use std::{
 };
 
 use axum::{Extension, Router, body::Body};
-pub use sextant_diagnosis::fuzz_sources;
 use sextant_model::TenantId;
 use sextant_querier_engine::sql::fuzz::empty_querier;
 use sextant_runtime::memory;
 use sextant_security::Authenticator;
+use sextant_server::Tenants;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::{TcpListener, TcpStream},
@@ -23,7 +23,7 @@ use tokio::{
 use tower::Service;
 
 use crate::{
-    http::{Tenants, federation_routes, loki_routes, prometheus_routes},
+    http::{federation_routes, loki_routes, prometheus_routes},
     postgres::{self, Gate},
 };
 

@@ -9,4 +9,4 @@ pub mod fuzz;
 mod routes;
 mod start;
 
-pub use start::{KEYS, StartOptions, diagnosis_sources, open, sql_dialect, start};
+pub use start::{KEYS, StartOptions, diagnosis_sources, open, start};

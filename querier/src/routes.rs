@@ -39,8 +39,7 @@ pub fn mount(process: &mut Process, querier: &Querier, around: Surroundings) -> 
     let reader_of = querier.clone();
     let changes = sextant_changes::routes(Arc::new(move |tenants| reader_of.history_reader(tenants)));
     let reader_of = querier.clone();
-    let diagnosis = sextant_diagnosis::routes(Arc::new(move |tenants| reader_of.signal_reader(tenants)))
-        .layer(axum::Extension(process.compatibility.clone()));
+    let diagnosis = sextant_diagnosis::routes(Arc::new(move |tenants| reader_of.signal_reader(tenants)));
     process.routes.prometheus.push(bound_queries(partial::accept(changes.merge(diagnosis)), body_max));
     process.routes.loki.push(bound_queries(narrowing::accept(loki_routes(querier.clone())), body_max));
     process.routes.root.push(federation(querier, process.multi_tenancy()));

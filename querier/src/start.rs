@@ -3,11 +3,9 @@
 use std::{collections::BTreeMap, path::Path, sync::Arc, time::SystemTime};
 
 use anyhow::{Result, anyhow};
-use sextant_compatibility::Behaviour;
 use sextant_config::{Config, Key, Kind, yaml};
 use sextant_diagnosis::Sources;
 use sextant_proto::ShardClient;
-use sextant_querier_engine::sql::Dialect;
 use sextant_runtime::memory::{MemoryUse, pool};
 use sextant_server::Process;
 use sextant_storage::{BlockCache, Manifests};
@@ -93,12 +91,6 @@ pub const KEYS: &[Key] = &[
         "",
         "Further metrics from which the diagnosis learns about requests and queues, as the text of a YAML list. Rulers need it too.",
     ),
-    Key::new(
-        "querier.sql_dialect",
-        Kind::Text,
-        "",
-        "The dialect of SQL rules, and of requests that name none: `postgres`, or `datafusion` for the results of release 0.3.0. By default, the compatibility level decides. Rulers need it too.",
-    ),
     Key::new("grpc.listen", Kind::Listen, "127.0.0.1:9010", "gRPC listener for Flight SQL."),
     Key::new(
         "postgres.listen",
@@ -167,12 +159,6 @@ pub async fn open(process: &Process, options: StartOptions) -> Result<(Querier, 
     let querier =
         Querier::with_workers(source, process.limits.clone(), querier_config(config, threads), workers)?;
     querier.diagnose_with(diagnosis_sources(config)?);
-    let (configured, compatibility) = (sql_dialect(config)?, process.compatibility.clone());
-    querier.choose_sql_dialect(move || match configured {
-        Some(dialect) => dialect,
-        None if compatibility.has(Behaviour::PostgresDialect) => Dialect::Postgres,
-        None => Dialect::DataFusion,
-    });
     let platform = config.list("ruler.platform_namespaces");
     let teams = sextant_teams::Directory::new(process.authenticator.clone()).with_platform(&platform);
     querier.know_teams(move |tenant, cluster, namespace| {
@@ -191,12 +177,6 @@ pub async fn open(process: &Process, options: StartOptions) -> Result<(Querier, 
 pub fn diagnosis_sources(config: &Config) -> Result<Sources> {
     let sources = config.optional("querier.diagnosis_sources").map(Sources::with_yaml).transpose();
     Ok(sources.map_err(|error| anyhow!("invalid querier.diagnosis_sources: {error}"))?.unwrap_or_default())
-}
-
-/// Reads `querier.sql_dialect`.
-pub fn sql_dialect(config: &Config) -> Result<Option<Dialect>> {
-    let dialect = config.optional("querier.sql_dialect").map(str::parse::<Dialect>).transpose();
-    dialect.map_err(|error| anyhow!("invalid querier.sql_dialect: {}", error.message))
 }
 
 fn querier_config(config: &Config, threads: Option<usize>) -> QuerierConfig {

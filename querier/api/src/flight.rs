@@ -26,7 +26,7 @@ use prost::Message;
 use sextant_model::{ErrorClass, Gaps, TenantId};
 use sextant_querier_engine::{Querier, QueryError, sql::compacted};
 use sextant_security::{Identity, audit};
-pub use sextant_server::TenantResolver;
+use sextant_server::TenantResolver;
 use tonic::{Request, Response, Status, Streaming, metadata::MetadataMap};
 
 use crate::partial;
@@ -118,14 +118,11 @@ impl FlightSql {
             .unwrap_or(tenants))
     }
 
-    fn dialect(&self, request: &Request<impl Sync>) -> Result<sextant_querier_engine::sql::Dialect, Status> {
-        crate::dialect::of_request(None, request.metadata().as_ref(), &self.querier).map_err(status)
-    }
-
     async fn schema_of(&self, request: &Request<impl Sync>, sql: &str) -> Result<Arc<Schema>, Status> {
-        let (tenants, dialect) = (self.tenants(request)?, self.dialect(request)?);
+        let tenants = self.tenants(request)?;
+        check_dialect(request)?;
         audit::note_parameter("query", sql);
-        Ok(Arc::new(plain(&self.querier.sql_plan_in(dialect, &tenants, sql).await.map_err(status)?.schema())))
+        Ok(Arc::new(plain(&self.querier.sql_plan(&tenants, sql).await.map_err(status)?.schema())))
     }
 
     async fn info_of(
@@ -156,7 +153,8 @@ impl FlightSql {
     async fn rows(&self, request: &Request<impl Sync>, sql: &str) -> Result<Response<DataStream>, Status> {
         let tenants = self.tenants(request)?;
         audit::note_parameter("query", sql);
-        let mut stream = self.querier.sql_stream_in(self.dialect(request)?, &tenants, sql);
+        check_dialect(request)?;
+        let mut stream = self.querier.sql_stream(&tenants, sql);
         let (schema, _) = stream.start().await.map_err(status)?;
         let warnings = stream.warnings();
         // Rows stay charged until the encoder takes the next ones. An error ends the call with its status.
@@ -372,4 +370,8 @@ impl FlightSqlService for FlightSql {
     }
 
     async fn register_sql_info(&self, _: i32, _: &SqlInfo) {}
+}
+
+fn check_dialect(request: &Request<impl Sync>) -> Result<(), Status> {
+    crate::dialect::check(None, request.metadata().as_ref()).map_err(status)
 }

@@ -19,7 +19,7 @@ use std::sync::Arc;
 use axum::Router;
 use sextant_querier_engine::Querier;
 use sextant_server::params;
-pub use sextant_server::{
+use sextant_server::{
     BadParameter, CorsOrigin, LineDeletionQuery, Params, Tenants, methods, parse_span, parse_time, plain,
     push_string,
 };

@@ -166,14 +166,6 @@ impl Dataset {
         self.budget.count(samples)
     }
 
-    /// Allows partial results: unavailable shards are recorded in `missing`, and their recent data is skipped.
-    pub fn tolerating(mut self, missing: Arc<Gaps>) -> Self {
-        for view in &mut self.tenants {
-            view.tenant = missing.attach(std::slice::from_ref(&view.tenant)).remove(0);
-        }
-        self
-    }
-
     /// Reads the samples of matching series, sorted by labels and deduplicated by timestamp.
     #[compile_once]
     pub async fn select(&self, selection: &Selection) -> Result<SeriesSet, QueryError> {

@@ -42,7 +42,6 @@ use std::{
     time::{Duration, Instant},
 };
 
-use datafusion::logical_expr::ScalarUDF;
 use datafusion_distributed::Worker;
 use futures::FutureExt;
 use parking_lot::Mutex;
@@ -97,8 +96,6 @@ pub struct Distribution {
     worker: OnceLock<Worker>,
     channels: Mutex<HashMap<String, Channel>>,
     sizes: Mutex<HashMap<Vec<(TenantId, u64)>, (Instant, u64)>>,
-    /// Those that the tasks of other protocols' statements call.
-    functions: Mutex<Vec<Arc<ScalarUDF>>>,
 }
 
 impl Querier {
@@ -114,13 +111,6 @@ impl Querier {
     ) -> Option<Arc<Distribution>> {
         self.others().filter(|_| Gaps::of(tenants).is_none())
     }
-
-    /// Lets SQL tasks on this querier call further functions. Their names must differ from DataFusion's.
-    pub fn add_task_functions(&self, functions: Vec<ScalarUDF>) {
-        if let Some(distribution) = self.distribution() {
-            distribution.functions.lock().extend(functions.into_iter().map(Arc::new));
-        }
-    }
 }
 
 impl Distribution {
@@ -132,7 +122,6 @@ impl Distribution {
             worker: OnceLock::new(),
             channels: Mutex::default(),
             sizes: Mutex::default(),
-            functions: Mutex::default(),
         }
     }
 

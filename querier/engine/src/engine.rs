@@ -133,7 +133,6 @@ pub(crate) struct Inner {
     distribution: Option<Arc<Distribution>>,
     metrics: QuerierMetrics,
     spill: OnceLock<Arc<DiskManager>>,
-    default_dialect: OnceLock<crate::sql::DefaultDialect>,
     diagnosis_sources: OnceLock<sextant_diagnosis::Sources>,
     read_observer: OnceLock<ReadObserver>,
     lanes: Lanes,
@@ -176,7 +175,6 @@ impl Querier {
                 distribution,
                 metrics,
                 spill: OnceLock::new(),
-                default_dialect: OnceLock::new(),
                 diagnosis_sources: OnceLock::new(),
                 read_observer: OnceLock::new(),
                 lanes,
@@ -207,10 +205,6 @@ impl Querier {
 
     pub(crate) fn source(&self) -> &DataSource {
         &self.inner.source
-    }
-
-    pub(crate) fn default_dialect(&self) -> &OnceLock<crate::sql::DefaultDialect> {
-        &self.inner.default_dialect
     }
 
     pub(crate) fn spill(&self) -> &OnceLock<Arc<DiskManager>> {

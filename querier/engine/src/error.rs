@@ -15,6 +15,9 @@ pub enum QueryError {
     /// The request is invalid.
     #[error("{0}")]
     BadRequest(String),
+    /// The caller may not read something that the query names.
+    #[error("permission denied: {0}")]
+    Forbidden(String),
     /// The request is well-formed but cannot be executed.
     #[error("{0}")]
     Execution(String),
@@ -73,9 +76,6 @@ impl SqlCause {
     }
 }
 
-/// Stands in for a variant, which the released enum cannot gain.
-const FORBIDDEN: &str = "permission denied: ";
-
 const PARTIAL_HINT: &str = "; a query with partial_response=true returns the remaining data";
 
 const SAMPLE_KEYS: &str = "max_query_samples, querier.max_samples";
@@ -118,11 +118,6 @@ impl QueryError {
         Self::following_from(self, keys)
     }
 
-    /// The caller may not read something that the query names.
-    pub(crate) fn forbidden(reason: &str) -> Self {
-        Self::BadRequest(format!("{FORBIDDEN}{reason}"))
-    }
-
     pub(crate) fn spill_quota() -> Self {
         Self::Limit(
             "the query fits neither in memory nor in the spill quota; narrow it, or raise querier.spill_max_bytes or max_query_memory_bytes".to_owned(),
@@ -132,7 +127,7 @@ impl QueryError {
     /// The error class, which tells the caller how to react.
     pub fn class(&self) -> ErrorClass {
         match self {
-            Self::BadRequest(text) if text.starts_with(FORBIDDEN) => ErrorClass::Forbidden,
+            Self::Forbidden(_) => ErrorClass::Forbidden,
             Self::BadRequest(_) => ErrorClass::BadRequest,
             Self::Execution(_) | Self::Limit(_) => ErrorClass::Unprocessable,
             Self::Overloaded(_) => ErrorClass::TooManyRequests,
@@ -187,7 +182,7 @@ impl QueryError {
             D::Plan(reason) if is_unknown_table_in_library_text(reason) => Self::BadRequest(format!(
                 "{text}; the tables are {}, and the table functions {}()",
                 crate::sql::tables().join(", "),
-                crate::sql::table_functions().join("(), ")
+                crate::sql::TABLE_FUNCTIONS.join("(), ")
             )),
             D::SchemaError(error, _) if matches!(**error, SchemaError::FieldNotFound { .. }) => {
                 Self::BadRequest(format!(
@@ -259,7 +254,7 @@ mod tests {
             "max_temp_directory_size",
             "DiskManager is disabled",
             "(samples_max)",
-            "a task exceeds a limit: x",
+            "task_limit",
             crate::memory::SHARED_LIMIT,
         ] {
             let classify = |error: fn(String) -> D| QueryError::from(error(text.into())).with_limit_keys();

@@ -168,17 +168,7 @@ impl Querier {
         self.logs_inner(scope, read).await
     }
 
-    /// The value of a metric query.
-    pub async fn log_samples(
-        &self,
-        tenants: &[TenantId],
-        expr: Expr,
-        options: EvalOptions,
-    ) -> Result<LogAnswer<QueryResult>, QueryError> {
-        self.log_samples_in(&self.log_scope(tenants), expr, options).await
-    }
-
-    /// Like [`Self::log_samples`], but charges the result to `scope`.
+    /// The value of a metric query, which is charged to `scope`.
     #[compile_once]
     pub async fn log_samples_in(
         &self,

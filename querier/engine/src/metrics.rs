@@ -10,7 +10,7 @@ use sextant_runtime::metrics::{Durations, Metrics, append_text};
 
 use crate::result_cache::ResultCacheMetrics;
 
-/// The label values of [`QueryKind`].
+/// The label values of [`Language`], in its order.
 const LANGUAGES: [&str; 5] = ["promql", "sql", "logql", "traceql", "profiles"];
 
 /// A query language.
@@ -22,21 +22,10 @@ pub enum Language {
     Sql,
     /// LogQL.
     LogQl,
-}
-
-/// What a query is counted as: a [`Language`], or a language that was added after that enum was released.
-#[derive(Clone, Copy, Debug)]
-pub struct QueryKind(usize);
-
-impl QueryKind {
-    pub(crate) const TRACEQL: Self = Self(3);
-    pub(crate) const PROFILES: Self = Self(4);
-}
-
-impl From<Language> for QueryKind {
-    fn from(language: Language) -> Self {
-        Self(language as usize)
-    }
+    /// TraceQL.
+    TraceQl,
+    /// Queries of profiles.
+    Profiles,
 }
 
 /// The querier's counters and gauges.
@@ -107,8 +96,8 @@ impl QuerierMetrics {
     }
 
     /// Counts a query that has finished.
-    pub fn end(&self, language: impl Into<QueryKind>, took: Duration, ok: bool) {
-        let QueryKind(i) = language.into();
+    pub fn end(&self, language: Language, took: Duration, ok: bool) {
+        let i = language as usize;
         self.running.fetch_sub(1, Ordering::Relaxed);
         self.queries[i].fetch_add(1, Ordering::Relaxed);
         self.seconds_micros[i].fetch_add(took.as_micros() as u64, Ordering::Relaxed);

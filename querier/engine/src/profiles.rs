@@ -17,7 +17,7 @@ pub(crate) use self::functions::{Aggregate, Matches};
 use crate::{
     engine::Querier,
     error::QueryError,
-    metrics::QueryKind,
+    metrics::Language,
     table::{Footprint, TableSession},
 };
 
@@ -79,7 +79,7 @@ impl Querier {
         let run = move |session: TableSession| async move {
             aggregate(&session, &query, &aggregation).await.map(|result| finish(result, &session))
         };
-        let done = self.table_query(tenants, (profiles::table(), QueryKind::PROFILES), run).await;
+        let done = self.table_query(tenants, (profiles::table(), Language::Profiles), run).await;
         done.map_err(|error| ProfileError { class: error.class(), message: error.to_string() })
     }
 }

@@ -55,8 +55,7 @@ use futures::{FutureExt, StreamExt, TryStreamExt};
 use sextant_compile_once::compile_once;
 use sextant_model::{Gaps, TenantId};
 use sextant_promql_eval::CancelFlag;
-use sextant_proto::FormatVersion;
-pub use sextant_querier_sql::{Dialect, times};
+pub use sextant_querier_sql::times;
 use sextant_tables::{Table, audit};
 
 pub(crate) use self::{
@@ -110,13 +109,16 @@ pub fn tables_of(tenants: &[TenantId]) -> Vec<&'static str> {
 }
 
 /// The functions that stand for a table and read Sextant's data.
-pub fn table_functions() -> Vec<&'static str> {
-    [&TABLE_FUNCTIONS[..], &["diagnosis", "incidents_during"]].concat()
-}
-
-/// The first of [`table_functions`]. Its length is part of a released type.
-pub const TABLE_FUNCTIONS: [&str; 6] =
-    ["promql", "logql", "traceql", "changes_around", "resources_at", "resources_diff"];
+pub const TABLE_FUNCTIONS: [&str; 8] = [
+    "promql",
+    "logql",
+    "traceql",
+    "changes_around",
+    "resources_at",
+    "resources_diff",
+    "diagnosis",
+    "incidents_during",
+];
 
 /// Rows of a batch, unless they are too wide.
 const BATCH_ROWS: usize = 8192;
@@ -129,8 +131,6 @@ const JOINED_ROW_BYTES: usize = 16 << 10;
 
 /// The error for any statement other than a read.
 pub const READS_ONLY: &str = "only reads are supported (SELECT, EXPLAIN, SHOW, DESCRIBE)";
-
-pub(crate) type DefaultDialect = Box<dyn Fn() -> Dialect + Send + Sync>;
 
 /// The result of a SQL query.
 pub struct SqlAnswer {
@@ -170,7 +170,7 @@ impl SqlSession {
         })?;
         let outer_names = labels::outer_names(&plan)?;
         let config = self.context.copied_config();
-        let plan = sextant_querier_sql::keep_fractions(plan, &config)?;
+        let plan = sextant_querier_sql::keep_fractions(plan)?;
         let plan = sextant_querier_sql::repair(plan)?;
         guard::plan::check(&plan, &self.budget)?;
         let adds_nulls = time_buckets::adds_nulls(&plan);
@@ -309,34 +309,12 @@ impl SqlPlan {
 }
 
 impl Querier {
-    /// Sets where statements that name no dialect get theirs. Only the first call counts.
-    pub fn choose_sql_dialect(&self, choose: impl Fn() -> Dialect + Send + Sync + 'static) {
-        let _ = self.default_dialect().set(Box::new(choose));
-    }
-
-    /// The dialect of statements that name none.
-    pub fn sql_dialect(&self) -> Dialect {
-        self.default_dialect().get().map_or_else(Dialect::default, |choose| choose())
-    }
-
     /// Plans a SQL query. Anything but a read is rejected.
     #[compile_once]
     pub async fn sql_plan(&self, tenants: &[TenantId], sql: &str) -> Result<SqlPlan, QueryError> {
-        self.sql_plan_in(self.sql_dialect(), tenants, sql).await
-    }
-
-    /// Like [`Self::sql_plan`], in a dialect.
-    #[compile_once]
-    pub async fn sql_plan_in(
-        &self,
-        dialect: Dialect,
-        tenants: &[TenantId],
-        sql: &str,
-    ) -> Result<SqlPlan, QueryError> {
         let (this, owned, sql) = (self.clone(), tenants.to_vec(), sql.to_owned());
         let work = async move {
-            let plan =
-                || async { Ok(this.plan_text(dialect, &owned, &sql, None, Attempt::default()).await?) };
+            let plan = || async { Ok(this.plan_text(&owned, &sql, None, Attempt::default()).await?) };
             this.repeated(&owned, plan).await
         };
         self.bounded(tenants, Language::Sql, self.config().timeout, work).await
@@ -344,19 +322,18 @@ impl Querier {
 
     async fn plan_text(
         &self,
-        dialect: Dialect,
         tenants: &[TenantId],
         sql: &str,
         now: Option<i64>,
         attempt: Attempt,
     ) -> Result<SqlPlan> {
-        let (mut statement, shape) = parse::parse(sql, dialect)?;
+        let (mut statement, shape) = parse::parse(sql)?;
         if let Some(now) = now {
             parse::set_now(&mut statement, now)?;
         }
-        let mut config = self.sql_config().with_extension(Arc::new(dialect));
-        // Other statements keep their released results, in which computed times have no zone.
-        if dialect == Dialect::Postgres && sextant_querier_sql::converts_time_zones(&mut statement) {
+        let mut config = self.sql_config();
+        // In other statements, computed times have no zone.
+        if sextant_querier_sql::converts_time_zones(&mut statement) {
             config.options_mut().execution.time_zone = Some("UTC".into());
         }
         let plan = |session: SqlSession| session.plan(statement.clone()).boxed();
@@ -368,16 +345,6 @@ impl Querier {
         self.sql_stream_at(tenants, sql, None)
     }
 
-    /// Like [`Self::sql_stream`], in a dialect.
-    pub fn sql_stream_in(&self, dialect: Dialect, tenants: &[TenantId], sql: &str) -> SqlStream<SchemaRef> {
-        self.run_sql(
-            tenants,
-            self.config().timeout,
-            Share::WithOthers,
-            self.planner(dialect, tenants, sql, None),
-        )
-    }
-
     /// Like [`Self::sql_stream`]. If `now` is given, `now()` is that time in Unix milliseconds.
     pub(crate) fn sql_stream_at(
         &self,
@@ -385,15 +352,10 @@ impl Querier {
         sql: &str,
         now: Option<i64>,
     ) -> SqlStream<SchemaRef> {
-        self.run_sql(
-            tenants,
-            self.config().timeout,
-            Share::WithOthers,
-            self.planner(self.sql_dialect(), tenants, sql, now),
-        )
+        self.run_sql(tenants, self.config().timeout, Share::WithOthers, self.planner(tenants, sql, now))
     }
 
-    /// Like [`Self::sql_stream`], for Sextant's own statements, whose dialect is fixed. Their request may already be admitted.
+    /// Like [`Self::sql_stream`], for Sextant's own statements. Their request may already be admitted.
     pub(crate) fn sql_stream_within(
         &self,
         tenants: &[TenantId],
@@ -401,27 +363,16 @@ impl Querier {
         is_admitted: bool,
     ) -> SqlStream<SchemaRef> {
         let timeout = (!is_admitted).then_some(self.config().timeout);
-        self.start_sql(
-            tenants,
-            timeout,
-            (Share::WithOthers, false),
-            self.planner(Dialect::Postgres, tenants, sql, None),
-        )
+        self.start_sql(tenants, timeout, (Share::WithOthers, false), self.planner(tenants, sql, None))
     }
 
-    fn planner(
-        &self,
-        dialect: Dialect,
-        tenants: &[TenantId],
-        sql: &str,
-        now: Option<i64>,
-    ) -> stream::Planner<SchemaRef> {
+    fn planner(&self, tenants: &[TenantId], sql: &str, now: Option<i64>) -> stream::Planner<SchemaRef> {
         let request = Arc::new((self.clone(), tenants.to_vec(), sql.to_owned()));
         let planner = move |attempt| {
             let request = request.clone();
             FutureExt::boxed(async move {
                 let (querier, tenants, sql) = &*request;
-                let plan = querier.plan_text(dialect, tenants, sql, now, attempt).await?;
+                let plan = querier.plan_text(tenants, sql, now, attempt).await?;
                 let schema = plan.schema();
                 Ok((plan, schema))
             })
@@ -446,7 +397,6 @@ impl Querier {
     /// The session configuration for SQL.
     pub fn sql_config(&self) -> SessionConfig {
         SessionConfig::new()
-            .with_extension(Arc::new(self.sql_dialect()))
             .with_target_partitions(self.config().threads)
             .with_information_schema(true)
             .with_default_catalog_and_schema("sextant", "public")
@@ -473,10 +423,7 @@ impl Querier {
         batch_rows = batch_rows.min((memory.limit() / 8 / row_bytes).max(256));
         let stored = Vec::from_iter(Table::all().into_iter().map(Table::name));
         let has_scans = shape.names_any(&["logs", "metrics", "samples"]) || shape.names_any(&stored);
-        // An older worker rejects a scope, maybe after rows were sent and the statement cannot restart.
-        let may_be_rejected = self.source().shards.format_version() < FormatVersion::V4
-            && tenants.iter().any(|tenant| tenant.scope().is_some());
-        let share_scans = if has_scans && !may_be_rejected { share } else { Share::Alone };
+        let share_scans = if has_scans { share } else { Share::Alone };
         let partitions = self
             .partitions_for(share_scans, config.target_partitions())
             .min(memory.limit() / PARTITION_BYTES)

@@ -43,7 +43,7 @@ pub(crate) use self::{
 use crate::{
     engine::Querier,
     error::QueryError,
-    metrics::QueryKind,
+    metrics::Language,
     table::{Footprint, TableSession},
 };
 
@@ -72,7 +72,7 @@ impl Querier {
         F: Future<Output = Result<T, QueryError>> + Send,
     {
         let run = move |table: TableSession| query(Session::new(table));
-        let done = self.table_query(tenants, (spans::table(), QueryKind::TRACEQL), run).await;
+        let done = self.table_query(tenants, (spans::table(), Language::TraceQl), run).await;
         done.map_err(|error| TraceError { class: error.class(), message: error.to_string() })
     }
 }

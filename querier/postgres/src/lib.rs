@@ -51,9 +51,6 @@ const CONNECTIONS_MAX: usize = 1000;
 /// Time for the TLS handshake and the startup message, and again for the password.
 const STARTUP_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Has no effect: every querier has the functions that tasks call.
-pub fn accept_tasks(_querier: &Querier) {}
-
 /// State that all connections share.
 struct Shared {
     querier: Querier,
@@ -122,8 +119,6 @@ impl Shared {
                 && !name.starts_with("_pq_.")
         };
         let settings = parameters.clone().into_iter().chain(options).filter(|(name, _)| is_setting(name));
-        let dialect = (settings::DIALECT.to_owned(), self.querier.sql_dialect().name().to_owned());
-        let settings = [dialect].into_iter().chain(settings);
         Ok(Scope {
             querier: self.querier.clone(),
             tenants: tenants.into(),

@@ -202,7 +202,7 @@ fn function_in_from(factor: &mut TableFactor) -> Result<(), PgError> {
         _ => return Ok(()),
     };
     let function = unqualified(name);
-    if sextant_querier_engine::sql::table_functions().contains(&function.as_str())
+    if sextant_querier_engine::sql::TABLE_FUNCTIONS.contains(&function.as_str())
         || sextant_querier_sql::expands_json(&function)
     {
         return Ok(());

@@ -125,7 +125,6 @@ impl Scope {
         let config = self
             .querier
             .sql_config()
-            .with_extension(Arc::new(self.settings.lock().dialect()))
             .with_extension(Arc::new(sextant_querier_sql::PostgresConventions))
             .with_information_schema(false)
             .with_default_catalog_and_schema(&self.database, "public")

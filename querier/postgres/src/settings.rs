@@ -2,14 +2,12 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use sextant_querier_sql::Dialect;
+use sextant_querier_sql::check_dialect;
 
 use super::error::PgError;
 
 /// The PostgreSQL version whose protocol and catalog are implemented.
 pub const SERVER_VERSION: &str = "16.0";
-/// The setting that names the [`Dialect`]. A session starts with the querier's.
-pub const DIALECT: &str = "sql_dialect";
 const SETTINGS_BYTES_MAX: usize = 32 << 10;
 
 const DEFAULTS: &[(&str, &str)] = &[
@@ -38,6 +36,7 @@ const DEFAULTS: &[(&str, &str)] = &[
     ("server_encoding", "UTF8"),
     ("server_version", SERVER_VERSION),
     ("server_version_num", "160000"),
+    ("sql_dialect", "postgres"),
     ("standard_conforming_strings", "on"),
     ("statement_timeout", "0"),
     ("TimeZone", "UTC"),
@@ -127,7 +126,7 @@ impl Settings {
         match key.as_str() {
             "statement_timeout" if duration(&value).is_none() => return Err(invalid()),
             "partial_response" if boolean(&value).is_none() => return Err(invalid()),
-            DIALECT if let Err(error) = value.parse::<Dialect>() => return Err(error),
+            "sql_dialect" => check_dialect(&value)?,
             "client_encoding" if !is_supported_encoding(&value) => {
                 return Err(invalid().with_hint("Use UTF8."));
             }
@@ -192,10 +191,6 @@ impl Settings {
     /// Whether statements may return partial results.
     pub fn allows_partial(&self) -> bool {
         self.get("partial_response").ok().and_then(boolean).unwrap_or(false)
-    }
-
-    pub fn dialect(&self) -> Dialect {
-        self.get(DIALECT).and_then(str::parse).unwrap_or_default()
     }
 
     /// The value of `statement_timeout`, unless it is off.

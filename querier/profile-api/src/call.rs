@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, ops::RangeInclusive, sync::Arc};
 
-pub use sextant_connect::Error;
+pub(crate) use sextant_connect::Error;
 use sextant_model::{ErrorClass, Matcher, TenantId, with_regex_budget};
 use sextant_profile_eval::{Grouping, Merged, ProfileError, ProfileQuery, ProfileReader, Series, Steps};
 use sextant_server::params::now_ns;

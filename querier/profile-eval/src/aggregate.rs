@@ -76,12 +76,7 @@ impl Aggregator {
         if let Partial::Series(sums) = &self.0 { sums.size() } else { (0, 0) }
     }
 
-    /// Empty unless the aggregation is a merge.
-    pub fn into_merged(self) -> Merged {
-        self.into_pruned(usize::MAX)
-    }
-
-    /// Like [`Self::into_merged`], with only the `nodes_max` largest nodes. The other callees of each become one named `other`.
+    /// The `nodes_max` largest nodes of a merge; empty for any other aggregation. The other callees of each become one named `other`.
     pub fn into_pruned(self, nodes_max: usize) -> Merged {
         if let Partial::Merge(sums) = self.0 { sums.finish(nodes_max) } else { Merged::default() }
     }

@@ -1,55 +1,13 @@
-//! The two meanings that released statements can have (ADR 40). Only planning reads the dialect, so a worker needs none.
+//! Checks the name of the SQL dialect, which a client may state.
 
-use std::str::FromStr;
+use crate::error::PgError;
 
-use datafusion::prelude::SessionConfig;
-
-use crate::{PostgresConventions, error::PgError};
-
-/// Decides the expressions that PostgreSQL and DataFusion define differently. A session has it as an extension.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Dialect {
-    /// That of release 0.4.0 and later.
-    #[default]
-    Postgres,
-    /// That of release 0.3.0 and earlier.
-    DataFusion,
-}
-
-impl Dialect {
-    /// The name in settings and requests.
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Postgres => "postgres",
-            Self::DataFusion => "datafusion",
-        }
-    }
-
-    pub(crate) fn of(config: &SessionConfig) -> Self {
-        config.get_extension::<Self>().map_or_else(Self::default, |dialect| *dialect)
-    }
-
-    /// The dialect of casts, times and operators. On PostgreSQL's protocol, they have always had PostgreSQL's meaning.
-    pub(crate) fn of_values(config: &SessionConfig) -> Self {
-        if config.get_extension::<PostgresConventions>().is_some() {
-            Self::Postgres
-        } else {
-            Self::of(config)
-        }
-    }
-}
-
-impl FromStr for Dialect {
-    type Err = PgError;
-
-    fn from_str(name: &str) -> Result<Self, PgError> {
-        let found =
-            [Self::Postgres, Self::DataFusion].into_iter().find(|own| own.name().eq_ignore_ascii_case(name));
-        found.ok_or_else(|| {
-            PgError::new(
-                "22023",
-                format!("unknown SQL dialect \"{name:.64}\": expected postgres or datafusion"),
-            )
-        })
-    }
+/// Accepts only `postgres`. A statement that was written for another dialect could silently have other results.
+pub fn check_dialect(name: &str) -> Result<(), PgError> {
+    let message = match &*name.to_ascii_lowercase() {
+        "postgres" => return Ok(()),
+        "datafusion" => "the SQL dialect datafusion was removed: stop choosing a dialect, and check that the statement means the same in PostgreSQL".to_owned(),
+        _ => format!("unknown SQL dialect \"{name:.64}\": expected postgres"),
+    };
+    Err(PgError::new("22023", message))
 }

@@ -4,7 +4,7 @@
 //! 1. [`plan`] rewrites the syntax that DataFusion lacks, and plans the statement.
 //! 2. [`keep_fractions`] gives quotients their types.
 //! 3. [`repair`] replaces the operators that DataFusion gets wrong. The plan may grow.
-//! 4. [`refine`] gives expressions their meaning in the session's [`Dialect`].
+//! 4. [`refine`] gives expressions the meaning that they have in PostgreSQL.
 //! 5. [`physical_plan`] optimizes it, in a session with [`optimizer_rules`] and [`functions::all`].
 
 #![forbid(unsafe_code)]
@@ -28,7 +28,7 @@ pub mod types;
 pub mod walk;
 
 pub use self::{
-    dialect::Dialect,
+    dialect::check_dialect,
     messages::readable,
     planning::{physical_plan, plan, refine},
     repairs::{repair, rules::optimizer_rules},

@@ -20,7 +20,6 @@ use datafusion::{
 use sextant_compile_once::compile_once;
 
 use crate::{
-    Dialect,
     error::PgError,
     names,
     repairs::{correlation, dependencies::Relations, rules},
@@ -37,11 +36,6 @@ pub async fn plan(state: SessionState, mut statement: Statement) -> Result<Logic
     let mut unordered = statement.clone();
     if !tree_of(&mut unordered).is_some_and(order_keys::remove_ambiguous) {
         return plan_accepted(state, &statement, &Arc::default()).await;
-    }
-    if Dialect::of(state.config()) == Dialect::DataFusion
-        && let Ok(plan) = plan_accepted(state.clone(), &statement, &Arc::default()).await
-    {
-        return Ok(plan);
     }
     // The draft finds the columns of the inputs, and the names of the result.
     let relations = Arc::default();
@@ -61,7 +55,7 @@ pub async fn plan(state: SessionState, mut statement: Statement) -> Result<Logic
 }
 
 fn with_operators(mut state: SessionState) -> Result<SessionState> {
-    state.register_expr_planner(Arc::new(Operators::of(state.config())))?;
+    state.register_expr_planner(Arc::new(Operators))?;
     Ok(state)
 }
 
@@ -122,7 +116,7 @@ async fn plan_with(
     let mut statement = statement.clone();
     if let Some(tree) = tree_of(&mut statement) {
         names::of_items(tree);
-        rewrite(tree, schemas, aliases, Dialect::of_values(state.config()))?;
+        rewrite(tree, schemas, aliases)?;
     }
     match state.statement_to_plan(statement.clone()).await {
         Err(error) if is_rejection(&error) && tree_of(&mut statement).is_some_and(names::of_casts) => state
@@ -160,7 +154,7 @@ async fn needs_rewriting(
     for drafts in 1.. {
         let (mut draft, schemas) = (statement.clone(), relations.schemas());
         let Some(tree) = tree_of(&mut draft) else { break };
-        let refusal = match rewrite(tree, &schemas, Aliases::Added, Dialect::of_values(state.config())) {
+        let refusal = match rewrite(tree, &schemas, Aliases::Added) {
             Ok(has_changed) if knows_all || !has_changed => return Ok(has_changed),
             other => other.err(),
         };

@@ -20,7 +20,7 @@ use self::{
     using::tables::{Schemas, add_aliases},
 };
 use crate::{
-    Dialect, arrays,
+    arrays,
     error::PgError,
     names,
     planning::tree_of,
@@ -51,12 +51,10 @@ pub(crate) fn rewrite(
     tree: &mut impl VisitMut,
     schemas: &Schemas,
     aliases: Aliases,
-    dialect: Dialect,
 ) -> Result<bool, PgError> {
     let mut rewriter = Rewriter {
         schemas,
         aliases,
-        dialect,
         conditions: Conditions::default(),
         arrays: arrays::Literals::default(),
         has_changed: false,
@@ -96,7 +94,6 @@ type Meanings = HashMap<String, Expr>;
 struct Rewriter<'a> {
     schemas: &'a Schemas,
     aliases: Aliases,
-    dialect: Dialect,
     conditions: Conditions,
     arrays: arrays::Literals,
     has_changed: bool,
@@ -205,9 +202,7 @@ impl VisitorMut for Rewriter<'_> {
         self.outer_rows -= 1;
         let result = expression(expr, self.meanings.last());
         self.note(result)?;
-        if self.dialect == Dialect::Postgres {
-            self.note(as_in_postgres(expr))?;
-        }
+        self.note(as_in_postgres(expr))?;
         let result = self.arrays.quantified(expr);
         self.note(result)?;
         let result = quantifiers::rewrite(expr, &mut self.conditions, &mut self.arrays);
@@ -277,7 +272,7 @@ fn expression(expr: &mut Expr, meanings: Option<&Meanings>) -> Result<bool, PgEr
     Ok(true)
 }
 
-/// The syntax that has another meaning in [`Dialect::DataFusion`].
+/// The syntax that DataFusion accepts with another meaning.
 fn as_in_postgres(expr: &mut Expr) -> Result<bool, PgError> {
     match expr {
         Expr::Function(Function { name, args: FunctionArguments::List(list), .. })

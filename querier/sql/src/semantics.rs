@@ -32,7 +32,6 @@ use self::comparisons::{Bound, compare};
 pub use self::conventions::PostgresConventions;
 pub(crate) use self::operators::Operators;
 use crate::{
-    Dialect,
     error::PgError,
     functions::{
         patterns::{replacement, replacement_with_groups},
@@ -48,12 +47,9 @@ pub(crate) fn apply(mut plan: LogicalPlan, config: &SessionConfig) -> Result<Log
     let inputs: Vec<LogicalPlan> = plan.inputs().into_iter().cloned().collect();
     let inputs = Vec::from_iter(&inputs);
     let schema = merge_schema(&inputs);
-    let orders_json = Dialect::of(config) == Dialect::Postgres;
     let mut names = Some(NamePreserver::new(&plan));
     if let LogicalPlan::Sort(sort) = &mut plan {
-        if orders_json {
-            json_order::in_keys(&mut sort.expr, &inputs);
-        }
+        json_order::in_keys(&mut sort.expr, &inputs);
         by_length(&mut sort.expr, &schema);
         names = None;
     }
@@ -65,13 +61,9 @@ pub(crate) fn apply(mut plan: LogicalPlan, config: &SessionConfig) -> Result<Log
     let rewrite = |root: Expr| {
         let name = names.as_ref().map(|names| names.save(&root));
         let mut root = root.transform_up(|mut expr| {
-            if orders_json {
-                json_order::in_expression(&mut expr, &inputs);
-            }
+            json_order::in_expression(&mut expr, &inputs);
             expression(&mut expr, &schema, config)?;
-            if Dialect::of_values(config) == Dialect::Postgres {
-                conventions::apply(&mut expr, &schema, is_postgres);
-            }
+            conventions::apply(&mut expr, &schema, is_postgres);
             guarded_casts::apply(&mut expr)?;
             simplifier::protect(&mut expr);
             Ok(Transformed::yes(expr))
@@ -96,10 +88,10 @@ fn expression(expr: &mut Expr, schema: &DFSchema, config: &SessionConfig) -> Res
     let compared = match expr {
         Expr::Cast(cast) => {
             operators::unmark(cast);
-            return before_cast(&mut cast.expr, cast.field.data_type(), schema, Dialect::of_values(config));
+            return before_cast(&mut cast.expr, cast.field.data_type(), schema);
         }
         Expr::ScalarFunction(call) => {
-            if let Some(replacement) = function(call, schema, config) {
+            if let Some(replacement) = function(call, schema) {
                 let announced = expr.get_type(schema)?;
                 *expr = if type_of(&replacement, schema) == announced {
                     replacement
@@ -135,16 +127,15 @@ fn expression(expr: &mut Expr, schema: &DFSchema, config: &SessionConfig) -> Res
     Ok(())
 }
 
-fn before_cast(value: &mut Expr, to: &DataType, schema: &DFSchema, dialect: Dialect) -> Result<()> {
+fn before_cast(value: &mut Expr, to: &DataType, schema: &DFSchema) -> Result<()> {
     let has_fraction = |found: &DataType| found.is_floating() || found.is_decimal();
-    let rounds = |to: &DataType| dialect == Dialect::Postgres && to.is_integer();
     match (type_of(value, schema), to) {
-        (from, _) if rounds(to) && from.is_floating() && !is_numeric_constant(value) => {
+        (from, _) if to.is_integer() && from.is_floating() && !is_numeric_constant(value) => {
             wrap(value, &round_ties_even())
         }
-        (from, _) if rounds(to) && has_fraction(&from) => wrap(value, &round()),
+        (from, _) if to.is_integer() && has_fraction(&from) => wrap(value, &round()),
         (DataType::List(from), DataType::List(to))
-            if rounds(to.data_type()) && has_fraction(from.data_type()) =>
+            if to.data_type().is_integer() && has_fraction(from.data_type()) =>
         {
             return Err(PgError::unsupported("a cast that rounds the elements of an array").into());
         }
@@ -156,11 +147,9 @@ fn before_cast(value: &mut Expr, to: &DataType, schema: &DFSchema, dialect: Dial
 }
 
 /// Changes a call, or returns what replaces it.
-fn function(call: &mut ScalarFunction, schema: &DFSchema, config: &SessionConfig) -> Option<Expr> {
+fn function(call: &mut ScalarFunction, schema: &DFSchema) -> Option<Expr> {
     match (call.func.name(), &mut call.args[..]) {
         (TYPED, [value, _]) => return Some(value.clone()),
-        ("date_part" | "to_char", _) if Dialect::of_values(config) == Dialect::DataFusion => {}
-        ("regexp_replace", _) if Dialect::of(config) == Dialect::DataFusion => {}
         ("date_part", [field, value]) => match type_of(value, schema) {
             found if is_span(&found) => return Some(interval_part().call(call.args.clone())),
             // A float cannot hold the nanoseconds since 1970 exactly.

@@ -1,6 +1,5 @@
-//! The form of a tool's result. A call chooses it, or else the setting, or else the compatibility level.
+//! The form of a tool's result. A call chooses it, or else the setting.
 
-use sextant_compatibility::{Behaviour, Compatibility};
 use sextant_config::{Key, Kind};
 
 pub(crate) const SETTING: &str = "mcp.detail";
@@ -9,8 +8,8 @@ pub(crate) const SETTING: &str = "mcp.detail";
 pub const KEYS: &[Key] = &[Key::new(
     SETTING,
     Kind::Text,
-    "",
-    "Form of the results of MCP calls that have no `detail`: `compact`, `full`, `exact` or `classic`. Empty: `compact`, or `classic` at the compatibility level 0.3.",
+    "compact",
+    "Form of the results of MCP calls that have no `detail`: `compact`, `full` or `exact`.",
 )
 .checked_by(|text| Detail::parse(text).map(drop))];
 
@@ -22,19 +21,16 @@ pub(crate) enum Detail {
     Full,
     /// Size decides only how many results are shown, never their shape or order.
     Exact,
-    /// As release 0.3.0 answered.
-    Classic,
 }
 
 impl Detail {
-    pub(crate) const ALL: [Self; 4] = [Self::Compact, Self::Full, Self::Exact, Self::Classic];
+    pub(crate) const ALL: [Self; 3] = [Self::Compact, Self::Full, Self::Exact];
 
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Compact => "compact",
             Self::Full => "full",
             Self::Exact => "exact",
-            Self::Classic => "classic",
         }
     }
 
@@ -50,22 +46,5 @@ impl Detail {
     /// Whether clusters and namespaces take turns in a list that is cut.
     pub(crate) fn reorders_cut_lists(self) -> bool {
         matches!(self, Self::Compact | Self::Full)
-    }
-}
-
-/// Chooses for the calls that have no `detail`.
-#[derive(Clone, Default)]
-pub(crate) struct DefaultDetail {
-    pub setting: Option<Detail>,
-    pub compatibility: Compatibility,
-}
-
-impl DefaultDetail {
-    pub(crate) fn get(&self) -> Detail {
-        match self.setting {
-            Some(detail) => detail,
-            None if self.compatibility.has(Behaviour::ConciseMcpResults) => Detail::Compact,
-            None => Detail::Classic,
-        }
     }
 }

@@ -39,7 +39,7 @@ use sextant_server::{Process, body::bound_queries, bound_responses};
 use crate::{
     arguments::Arguments,
     call::Failure,
-    detail::{DefaultDetail, Detail, SETTING},
+    detail::{Detail, SETTING},
     output::Output,
     tools::{TOOLS, Tool},
 };
@@ -55,17 +55,17 @@ const INSTRUCTIONS: &str = "Sextant stores the metrics, logs, traces, profiles, 
 ///
 /// `is_open` says that no credentials are configured. Then only local web pages are served, as any other could get here by DNS rebinding.
 pub fn routes(api: Router, is_open: bool, body_max: usize) -> Router {
-    serve(api, is_open, body_max, DefaultDetail::default())
+    serve(api, is_open, body_max, Detail::Compact)
 }
 
-/// Like [`routes()`], with the settings and the compatibility level of a process. Its configuration must have [`KEYS`].
+/// Like [`routes()`], with the settings of a process. Its configuration must have [`KEYS`].
 pub fn routes_of(process: &Process, api: Router) -> Router {
     let setting = Detail::parse(process.config.text(SETTING)).expect("the key checks its value");
-    let detail = DefaultDetail { setting, compatibility: process.compatibility.clone() };
+    let detail = setting.unwrap_or(Detail::Compact);
     serve(api, process.authenticator.is_open_to_all(), process.body_max(), detail)
 }
 
-fn serve(api: Router, is_open: bool, body_max: usize, detail: DefaultDetail) -> Router {
+fn serve(api: Router, is_open: bool, body_max: usize, detail: Detail) -> Router {
     let server = Server { api: api.layer(from_fn(bound_responses)), detail };
     let local = ["localhost", "127.0.0.1", "[::1]"].into_iter().filter(|_| is_open);
     let config = StreamableHttpServerConfig::default()
@@ -83,12 +83,12 @@ fn serve(api: Router, is_open: bool, body_max: usize, detail: DefaultDetail) -> 
 #[derive(Clone)]
 struct Server {
     api: Router,
-    detail: DefaultDetail,
+    detail: Detail,
 }
 
 impl Server {
     async fn run(&self, tool: &Tool, given: &Value, caller: &Parts) -> Result<String, Failure> {
-        let arguments = Arguments::new(tool.parameters, given, self.detail.get())?;
+        let arguments = Arguments::new(tool.parameters, given, self.detail)?;
         let reply = (tool.request)(&arguments)?.send(self.api.clone(), caller).await?;
         let output = (tool.output)(&arguments, reply.body);
         let output = Output { warnings: reply.warnings, is_cut: reply.is_cut, ..output };
@@ -108,7 +108,7 @@ impl ServerHandler for Server {
         _: Option<PaginatedRequestParams>,
         _: RequestContext<RoleServer>,
     ) -> Result<ListToolsResult, ErrorData> {
-        let detail = self.detail.get();
+        let detail = self.detail;
         Ok(ListToolsResult::with_all_items(TOOLS.iter().map(|tool| tool.declaration(detail)).collect()))
     }
 

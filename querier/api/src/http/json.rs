@@ -3,7 +3,7 @@
 use std::fmt::Write;
 
 use sextant_model::{Histogram, Labels};
-pub use sextant_server::push_string;
+pub(crate) use sextant_server::push_string;
 
 /// Appends a float as Go's `strconv.FormatFloat(v, 'f', -1, 64)`, with an exponent for very large and very small values.
 pub fn push_float(out: &mut String, v: f64) {

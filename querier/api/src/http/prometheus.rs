@@ -311,7 +311,7 @@ async fn values_of_path(
     uri: Uri,
 ) -> Answer {
     let segment = uri.path().rsplit('/').nth(1).unwrap_or("");
-    let bytes: Vec<u8> = percent_decode(segment.as_bytes());
+    let bytes = Vec::from_iter(percent_encoding::percent_decode_str(segment));
     let name = String::from_utf8(bytes).map_err(|e| bad_name(&quote_bytes(e.as_bytes())))?;
     let name = unescape_name(&name);
     if name.is_empty() {
@@ -323,25 +323,6 @@ async fn values_of_path(
 
 fn bad_name(quoted: &str) -> ApiError {
     ApiError::bad_data(format!("invalid label name: {quoted}"))
-}
-
-fn percent_decode(text: &[u8]) -> Vec<u8> {
-    let digit = |at: usize| text.get(at).and_then(|&b| (b as char).to_digit(16));
-    let mut out = Vec::with_capacity(text.len());
-    let mut at = 0;
-    while at < text.len() {
-        match (text[at], digit(at + 1), digit(at + 2)) {
-            (b'%', Some(high), Some(low)) => {
-                out.push((high * 16 + low) as u8);
-                at += 3;
-            }
-            (byte, ..) => {
-                out.push(byte);
-                at += 1;
-            }
-        }
-    }
-    out
 }
 
 /// Undoes the `U__` escaping of UTF-8 names in paths: `_xx_` is a code point in hexadecimal, `__` an underscore.

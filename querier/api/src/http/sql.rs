@@ -166,8 +166,8 @@ async fn answer(
     let tenants = identity.map(|identity| identity.with_admin(&tenants)).unwrap_or(tenants);
     let is_partial = parameters.partial_response.map_or_else(|| partial::is_requested(&headers), Ok)?;
     let tenants = if is_partial { Gaps::allow(&tenants) } else { tenants };
-    let dialect = dialect::of_request(parameters.dialect.as_deref(), &headers, &querier)?;
-    let mut stream = querier.sql_stream_in(dialect, &tenants, &sql);
+    dialect::check(parameters.dialect.as_deref(), &headers)?;
+    let mut stream = querier.sql_stream(&tenants, &sql);
     let (schema, is_complete) = stream.start().await?;
     let warnings = crate::warnings::headers(&stream.warnings());
     let mut first = Vec::new();

@@ -53,16 +53,6 @@ impl Outline {
 }
 
 impl Dataset {
-    /// Opens a slice of another querier's view of one tenant, identified by its manifest version.
-    pub async fn open_at(
-        source: &DataSource,
-        tenant: &TenantId,
-        version: u64,
-        slice: LabelSlice,
-    ) -> Result<Self, QueryError> {
-        Ok(Self::open_versions(source, vec![(tenant.clone(), version)]).await?.sliced(slice))
-    }
-
     /// Opens another querier's view, identified by its [`Self::versions`].
     pub(crate) async fn open_versions(
         source: &DataSource,

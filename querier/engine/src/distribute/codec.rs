@@ -30,7 +30,7 @@ struct Operator {
     kind: Option<Kind>,
 }
 
-/// The first release used tag 2.
+/// Tag 2 is reserved.
 #[derive(Clone, PartialEq, Oneof)]
 enum Kind {
     #[prost(message, tag = "1")]

@@ -56,7 +56,7 @@ pub struct HistoryTask {
     namespaces: Vec<String>,
     #[prost(string, repeated, tag = "9")]
     names: Vec<String>,
-    /// Versions may lack their object and diff, and a state may ignore versions before `start`. Older workers do neither.
+    /// Versions may lack their object and diff, and a state may ignore versions before `start`.
     #[prost(bool, tag = "10")]
     is_outline: bool,
 }
@@ -80,7 +80,7 @@ impl Querier {
         let view = self.table_source().view(tenant, table, None).await?;
         let (start, end, selection) =
             (*time.start(), *time.end(), Selection { time, ..Selection::default() });
-        // Slices divide all blocks, as those of earlier releases do, and would read far more than a snapshot.
+        // Slices divide all blocks, and would read far more than a snapshot.
         if kind == RecordKind::State && start == i64::MIN && view.manifest.snapshot_until(end).is_some() {
             return Ok(None);
         }

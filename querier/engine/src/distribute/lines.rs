@@ -7,7 +7,7 @@ use datafusion::{execution::SendableRecordBatchStream, physical_plan::ExecutionP
 use datafusion_distributed::NetworkCoalesceExec;
 use futures::FutureExt;
 use prost::Message;
-use sextant_logql::{Expr, SEARCH_LABELS, SampleExpr, parse_expr};
+use sextant_logql::{Expr, SampleExpr, parse_expr};
 use sextant_logql_engine::{LogView, Slice};
 use sextant_logql_eval::{Accumulator, EvalError, EvalOptions, Leaf, plan};
 use tokio::sync::mpsc;
@@ -25,12 +25,6 @@ const VERSION: u32 = 3;
 
 /// Running a line through a pipeline costs as much as this many samples.
 pub(super) const LINE_WORK: u64 = 8;
-
-/// Extends a text that workers compare with their own, if `query` may have a search label. Release 0.4 would take that for a
-/// missing label, and refuses the task instead.
-pub(super) fn marked(text: String, query: &str) -> String {
-    if SEARCH_LABELS.iter().any(|name| query.contains(name)) { text + " " } else { text }
-}
 
 /// A leaf of a metric query, identified by the query text and the leaf's number.
 #[derive(Clone, PartialEq, Message)]
@@ -79,7 +73,7 @@ impl Querier {
             version: VERSION,
             query: expr.to_string(),
             number: number as u64,
-            leaf: marked(leaf.describe(), &expr.to_string()),
+            leaf: leaf.describe(),
             views: Views::new(self, view.versions()),
             slices: slices as u32,
             times: vec![options.start_ns, options.end_ns, options.step_ns],
@@ -100,7 +94,7 @@ impl LeafTask {
             EvalOptions { max_series, max_samples, max_steps, ..EvalOptions::range(start, end, step) };
         let Expr::Sample(expr) = parse_expr(&self.query).ok()? else { return None };
         let leaf = plan(&expr, &options).ok()?.leaves().get(self.number as usize)?.clone();
-        (self.version == VERSION && marked(leaf.describe(), &self.query) == self.leaf).then_some(leaf)
+        (self.version == VERSION && leaf.describe() == self.leaf).then_some(leaf)
     }
 
     /// Aggregates one slice.

@@ -124,6 +124,8 @@ impl From<QueryError> for Failure {
         let (kind, text) = match e {
             QueryError::Execution(text) => (1, text),
             QueryError::BadRequest(text) => (9, text),
+            // The coordinator checks permissions before it sends a task.
+            QueryError::Forbidden(_) => (9, e.to_string()),
             QueryError::Limit(text) | QueryError::Overloaded(text) => (2, text),
             QueryError::Cancelled => (3, String::new()),
             QueryError::Storage(StorageError::Missing { object }) => (4, object),

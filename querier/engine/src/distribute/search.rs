@@ -17,7 +17,7 @@ use super::{
     Distribution,
     fragment::{FragmentExec, Task},
     gather::{Done, charged_answer_of, unexpected},
-    lines::{LINE_WORK, marked},
+    lines::LINE_WORK,
     report::{Part, Report},
     views::Views,
 };
@@ -124,9 +124,8 @@ impl Querier {
             return Ok(None);
         }
         let slices = distribution.slices();
-        let query = expr.to_string();
         let task = SearchTask {
-            query: marked(query.clone(), &query),
+            query: expr.to_string(),
             views: Views::new(self, view.versions()),
             slices: slices as u32,
             start_ns: options.start_ns,
@@ -148,9 +147,7 @@ impl SearchTask {
         index: usize,
         results: &mpsc::Sender<Part>,
     ) -> Result<Report, QueryError> {
-        let expr = parse_log_expr(&self.query)
-            .ok()
-            .filter(|expr| marked(expr.to_string(), &self.query) == self.query);
+        let expr = parse_log_expr(&self.query).ok().filter(|expr| expr.to_string() == self.query);
         let expr = expr.ok_or_else(|| {
             QueryError::Worker("task query differs: the queriers run different releases".to_owned())
         })?;

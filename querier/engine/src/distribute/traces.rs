@@ -9,7 +9,6 @@ use std::{
 use futures::TryStreamExt;
 use hashbrown::HashSet;
 use prost::Message;
-use sextant_proto::FormatVersion;
 use sextant_tables::spans::{self, TraceId};
 use sextant_traceql::{Expr, Pipeline, parse_query};
 use sextant_traceql_eval::{
@@ -114,10 +113,7 @@ impl Session {
     }
 
     fn task(&self, pipeline: &Pipeline, range: &TimeRange, ids: &[TraceId]) -> Option<TracesTask> {
-        // Earlier releases do not know this task.
-        if !self.is_heavy(ids.len() as u64 * TRACE_ROWS)
-            || self.querier.source().shards.format_version() < FormatVersion::V3
-        {
+        if !self.is_heavy(ids.len() as u64 * TRACE_ROWS) {
             return None;
         }
         Some(TracesTask {

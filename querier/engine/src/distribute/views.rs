@@ -22,7 +22,7 @@ pub struct Views {
 
 #[derive(Clone, PartialEq, Message)]
 struct TenantView {
-    /// With its scope, which a release without scopes rejects.
+    /// With its scope.
     #[prost(string, tag = "1")]
     tenant: String,
     #[prost(uint64, tag = "2")]

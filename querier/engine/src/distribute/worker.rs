@@ -170,7 +170,7 @@ impl Querier {
 fn session(asked: WorkerQueryContext, runner: Runner) -> Result<SessionState, DataFusionError> {
     let querier = runner.querier()?;
     querier.metrics().take_task();
-    // Without the headers, as from an older coordinator, only the process budget applies.
+    // Only SQL statements have these headers. Without them, only the process budget applies.
     let number = |name| asked.headers.get(name)?.to_str().ok()?.parse::<usize>().ok();
     let [limit, calls, batch_rows] = BUDGET_HEADERS.map(number);
     let team = number(TEAM_HEADER).map(|team| TeamId(team as u64));
@@ -193,7 +193,6 @@ fn session(asked: WorkerQueryContext, runner: Runner) -> Result<SessionState, Da
     builder.config().get_or_insert_default().options_mut().execution.time_zone = zone;
     // A task may read the output of the previous stage's tasks on other queriers.
     if let Some(distribution) = querier.distribution() {
-        builder.scalar_functions().get_or_insert_default().extend(distribution.functions.lock().clone());
         builder = builder.with_distributed_channel_resolver(Addresses(distribution));
     }
     builder.config().get_or_insert_default().set_extension(Arc::new(runner));

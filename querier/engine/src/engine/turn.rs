@@ -20,7 +20,7 @@ use crate::{
     TeamId,
     dataset::Dataset,
     error::QueryError,
-    metrics::{Language, QuerierMetrics, QueryKind},
+    metrics::{Language, QuerierMetrics},
     queue::{Place, Share},
 };
 
@@ -121,7 +121,7 @@ impl Querier {
     pub async fn bounded<T: Send + 'static>(
         &self,
         tenants: &[TenantId],
-        language: impl Into<QueryKind>,
+        language: Language,
         timeout: Duration,
         work: impl Future<Output = Result<T, QueryError>> + Send + 'static,
     ) -> Result<T, QueryError> {
@@ -130,7 +130,7 @@ impl Querier {
         let work = |turn: Arc<Turn>| {
             AbortOnDrop(self.inner.lanes.handle(turn.lane).spawn(TURN.scope(turn, work))).join()
         };
-        self.in_turn(tenants, language.into(), timeout, work).await
+        self.in_turn(tenants, language, timeout, work).await
     }
 
     /// Like [`Self::bounded`], but on the caller's thread, for work that is faster than waking another thread. Tasks
@@ -149,7 +149,7 @@ impl Querier {
                 work.as_mut().poll(context)
             })
         };
-        self.in_turn(tenants, language.into(), timeout, entered).await
+        self.in_turn(tenants, language, timeout, entered).await
     }
 
     async fn wait_for_slot(&self, tenant: Option<&TenantId>, share: Share) -> Result<Place, QueryError> {
@@ -164,7 +164,7 @@ impl Querier {
     async fn in_turn<T, F: Future<Output = Result<T, QueryError>>>(
         &self,
         tenants: &[TenantId],
-        language: QueryKind,
+        language: Language,
         timeout: Duration,
         work: impl FnOnce(Arc<Turn>) -> F,
     ) -> Result<T, QueryError> {
@@ -214,7 +214,7 @@ const SAMPLE_BYTES: u64 = 16;
 /// Counts a query when it ends. One that is dropped, as when its client disconnects, has failed.
 struct Running<'a> {
     metrics: &'a QuerierMetrics,
-    language: QueryKind,
+    language: Language,
     started: Instant,
     has_succeeded: bool,
 }

@@ -24,9 +24,7 @@ fn plan(sql: &str) -> Result<(), QueryError> {
     let sql = sql.to_owned();
     let task = QUERIER.spawn(async move {
         let tenant = TenantId::new("fuzz").expect("a valid tenant id");
-        let planned = QUERIER
-            .plan_text(QUERIER.sql_dialect(), &[tenant], &sql, None, super::Attempt::default())
-            .await?;
+        let planned = QUERIER.plan_text(&[tenant], &sql, None, super::Attempt::default()).await?;
         planned.context.state().create_physical_plan(&planned.plan).await?;
         Ok(())
     });

@@ -15,13 +15,13 @@ use datafusion::{
 use sextant_querier_sql::walk::visit_expressions_mut;
 
 use super::{
-    Dialect, READS_ONLY,
+    READS_ONLY,
     guard::{metered::Metered, statement::Shape, text},
 };
 use crate::error::{QueryError, SqlCause};
 
 /// The one statement of `sql`.
-pub(super) fn parse(sql: &str, meaning: Dialect) -> Result<(Statement, Shape)> {
+pub(super) fn parse(sql: &str) -> Result<(Statement, Shape)> {
     text::check_size(sql, &GenericDialect)?;
     let mut tokens =
         Tokenizer::new(&GenericDialect, sql).tokenize_with_location().map_err(ParserError::from)?;
@@ -33,10 +33,7 @@ pub(super) fn parse(sql: &str, meaning: Dialect) -> Result<(Statement, Shape)> {
     text::check_tokens(&tokens)?;
     super::asof::mark(&mut tokens)?;
     let mut dialect = Metered::new(&GenericDialect, tokens.len());
-    if tokens
-        .iter()
-        .any(|t| is_json_operator(&t.token) || (t.token == Token::Caret && meaning == Dialect::Postgres))
-    {
+    if tokens.iter().any(|t| is_json_operator(&t.token) || t.token == Token::Caret) {
         // The generic dialect would read `a->>'b' = 'c'` as `a->>('b' = 'c')`, and `2 * 3 ^ 2` as `(2 * 3) ^ 2`.
         dialect = dialect.with_precedence(&PostgreSqlDialect {});
     }

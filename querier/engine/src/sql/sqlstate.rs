@@ -8,7 +8,7 @@ use crate::error::QueryError;
 impl From<QueryError> for PgError {
     fn from(error: QueryError) -> Self {
         let code = match &error {
-            _ if error.class() == sextant_model::ErrorClass::Forbidden => "42501",
+            QueryError::Forbidden(_) => "42501",
             QueryError::BadRequest(_) => "42000",
             QueryError::Execution(_) => "22000",
             QueryError::Limit(_) | QueryError::Overloaded(_) => "53400",

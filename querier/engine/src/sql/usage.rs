@@ -107,8 +107,8 @@ impl UsageTable {
         _: Option<usize>,
     ) -> Result<Arc<dyn ExecutionPlan>> {
         if self.tenants.iter().any(|tenant| tenant.scope().is_some()) {
-            return Err(QueryError::forbidden(
-                "the table usage covers whole tenants, and your access has a scope",
+            return Err(QueryError::Forbidden(
+                "the table usage covers whole tenants, and your access has a scope".to_owned(),
             )
             .into());
         }

@@ -26,7 +26,7 @@ use crate::{
     engine::Querier,
     error::QueryError,
     logs::Batches,
-    metrics::QueryKind,
+    metrics::Language,
     sql::{Share, guard::Budget},
 };
 
@@ -52,7 +52,7 @@ impl Querier {
     pub(crate) async fn table_query<T, F>(
         &self,
         tenants: &[TenantId],
-        (table, kind): (Table, QueryKind),
+        (table, kind): (Table, Language),
         query: impl FnOnce(TableSession) -> F + Clone + Send + Sync + 'static,
     ) -> Result<T, QueryError>
     where

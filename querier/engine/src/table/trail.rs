@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use datafusion::catalog::TableProvider;
 use sextant_model::{AdminOf, Gaps, TenantId};
-use sextant_proto::FormatVersion;
 use sextant_tables::{Keys, Selection, audit};
 
 use super::Provider;
@@ -27,12 +26,13 @@ impl Querier {
             Some(AdminOf::AllTenants) => None,
             Some(AdminOf::Tenant) => Some(Keys::new(tenants.iter().map(TenantId::as_str))),
             None if needs_rows => {
-                return Err(QueryError::forbidden("audit_trail needs the admin permission, without a scope"));
+                return Err(QueryError::Forbidden(
+                    "audit_trail needs the admin permission, without a scope".to_owned(),
+                ));
             }
             None => return Ok(None),
         };
-        let has_rows = needs_rows && self.source().shards.format_version() >= FormatVersion::V3;
-        let owner = has_rows.then(|| TenantId::audit().with_gaps(Gaps::of(tenants)));
+        let owner = needs_rows.then(|| TenantId::audit().with_gaps(Gaps::of(tenants)));
         let data = self.table_data(owner.as_slice(), audit::table(), None).await?;
         Ok(Some(Provider::sql(data, Selection { keys, ..Selection::default() })))
     }

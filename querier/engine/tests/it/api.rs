@@ -11,7 +11,8 @@ use serde_json::{Value, json};
 use sextant_limits::{Limits, TenantLimits};
 use sextant_model::TenantId;
 use sextant_proto::{SeriesWrite, WriteRequest, WriteSink};
-use sextant_querier_api::http::{Tenants, loki_routes, query_routes};
+use sextant_querier_api::http::{loki_routes, query_routes};
+use sextant_server::Tenants;
 use tokio::runtime::{Builder, Runtime};
 use tower::ServiceExt;
 

@@ -41,7 +41,8 @@ async fn ask(
         EvalKind::Range { start_ns, end_ns, step_ns } => EvalOptions::range(start_ns, end_ns, step_ns),
         EvalKind::Instant { at_ns } => EvalOptions::instant(at_ns),
     };
-    let answer = querier.log_samples(std::slice::from_ref(tenant), expr, options).await;
+    let answer =
+        querier.log_samples_in(&querier.log_scope(std::slice::from_ref(tenant)), expr, options).await;
     answer.map(|answer| answer.value).map_err(|e| e.to_string())
 }
 

@@ -4,7 +4,7 @@ use rand::{Rng, SeedableRng, rngs::StdRng};
 use sextant_limits::{Limits, TenantLimits};
 use sextant_model::{Histogram, HistogramSample, Labels, MatchOp, Matcher, Sample, TenantId, stale_nan};
 use sextant_promql_eval::{Cell, QueryKind};
-use sextant_proto::{FormatVersion, SelectLimits, SeriesWrite, WriteRequest, WriteSink};
+use sextant_proto::{SelectLimits, SeriesWrite, WriteRequest, WriteSink};
 use sextant_querier_engine::{PromAnswer, PromQuery, Selection};
 use sextant_storage::{Resolution, SeriesDeletion, delete_series};
 
@@ -205,11 +205,6 @@ async fn explain_shows_the_coarsest_rollup_that_is_exact() {
     let twins = Twins::start(3, 1, true).await;
     let stack = &twins.stack;
     stack.ingester.flush_now().await.unwrap();
-    let (format, followed) = tokio::sync::watch::channel(FormatVersion::V1);
-    stack.source.manifests.follow_format(followed);
-    stack.compactor.compact(&twins.rolled).await.unwrap();
-    assert_eq!(twins.rollups_read("x_total", 0, HOUR).await, "", "older readers would reject rollups");
-    format.send_replace(FormatVersion::V2);
     stack.compactor.compact(&twins.rolled).await.unwrap();
     let cases = [
         ("rate(x_total[1h])", 0, "1h"),

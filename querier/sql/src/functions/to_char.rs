@@ -151,7 +151,7 @@ pub(super) fn format(time: NaiveDateTime, is_zoned: bool, mut pattern: &str) -> 
     Ok(out)
 }
 
-/// Formats a pattern such as `%Y-%m-%d`, which the first release read as DataFusion does. `None` for any other pattern.
+/// Formats a pattern such as `%Y-%m-%d`, as DataFusion does. `None` for any other pattern.
 fn strftime(time: NaiveDateTime, pattern: &str) -> Option<String> {
     pattern.as_bytes().windows(2).find(|pair| pair[0] == b'%' && pair[1].is_ascii_alphabetic())?;
     let mut out = String::new();

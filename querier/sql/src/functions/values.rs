@@ -67,7 +67,7 @@ pub fn round_ties_even() -> ScalarUDF {
     })
 }
 
-/// `date_part` of an interval. The field `length` is the number of seconds by which older queriers compare intervals.
+/// `date_part` of an interval.
 pub fn interval_part() -> ScalarUDF {
     function("interval_part", DataType::Float64, |call| {
         let (fields, spans) = (call.strings(0)?, Column::new(call.argument(1)?, &Type::INTERVAL)?);
@@ -77,11 +77,8 @@ pub fn interval_part() -> ScalarUDF {
             };
             let (years, micros) = (f64::from(span.months / 12), span.microseconds);
             let days = f64::from(span.months % 12) * 30.0 + f64::from(span.days);
-            let seconds =
-                |days_per_year: f64| (years * days_per_year + days) * 86_400.0 + micros as f64 / 1e6;
             Ok(Some(match field.to_ascii_lowercase().trim_end_matches('s') {
-                "epoch" => seconds(365.25),
-                "length" => seconds(360.0),
+                "epoch" => (years * 365.25 + days) * 86_400.0 + micros as f64 / 1e6,
                 "year" => years,
                 "month" => (span.months % 12).into(),
                 "day" => span.days.into(),

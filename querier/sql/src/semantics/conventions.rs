@@ -1,4 +1,4 @@
-//! Values as text, and ties in `round`. Where PostgreSQL and DuckDB differ, neither is wrong, and each protocol keeps its released results.
+//! Values as text, and ties in `round`. Where PostgreSQL and DuckDB differ, neither is wrong, and each protocol has its own results.
 
 use std::sync::Arc;
 

@@ -10,12 +10,10 @@ use datafusion::{
         planner::{ExprPlanner, PlannerResult, RawBinaryExpr},
         sqlparser::ast::BinaryOperator as Op,
     },
-    prelude::SessionConfig,
 };
 
 use super::{is_span, text_of, type_of};
 use crate::{
-    Dialect,
     functions::{
         json::includes,
         temporal::{INTERVAL, SCALE, scale_interval},
@@ -30,16 +28,7 @@ const FIELD_DEPTH: usize = 8;
 pub(super) const IMPLICIT: &str = "implicit";
 
 #[derive(Debug)]
-pub(crate) struct Operators {
-    dialect: Dialect,
-    of_values: Dialect,
-}
-
-impl Operators {
-    pub(crate) fn of(config: &SessionConfig) -> Self {
-        Self { dialect: Dialect::of(config), of_values: Dialect::of_values(config) }
-    }
-}
+pub(crate) struct Operators;
 
 impl ExprPlanner for Operators {
     fn plan_binary_op(
@@ -49,7 +38,7 @@ impl ExprPlanner for Operators {
     ) -> Result<PlannerResult<RawBinaryExpr>> {
         let is_json = |side: &Expr| matches!(type_of(side, schema), found if found.is_string() || matches!(found, DataType::Map(..)));
         match expr.op {
-            Op::Plus | Op::Minus | Op::Multiply | Op::Divide => return Ok(arithmetic(expr, schema, self)),
+            Op::Plus | Op::Minus | Op::Multiply | Op::Divide => return Ok(arithmetic(expr, schema)),
             Op::AtArrow if is_json(&expr.left) => {
                 return Ok(PlannerResult::Planned(includes().call(vec![expr.left, expr.right])));
             }
@@ -74,7 +63,7 @@ impl ExprPlanner for Operators {
 }
 
 /// A date plus an interval is a timestamp, a float and a numeric give a float, and a number scales an interval.
-fn arithmetic(mut expr: RawBinaryExpr, schema: &DFSchema, rules: &Operators) -> PlannerResult<RawBinaryExpr> {
+fn arithmetic(mut expr: RawBinaryExpr, schema: &DFSchema) -> PlannerResult<RawBinaryExpr> {
     let right = type_of(&expr.right, schema);
     // Finding the type of each prefix of a long sum would take quadratic time.
     let is_chain = (right.is_signed_integer() || right.is_floating())
@@ -89,8 +78,7 @@ fn arithmetic(mut expr: RawBinaryExpr, schema: &DFSchema, rules: &Operators) -> 
         }
         // In PostgreSQL, the fields of a time are no integers. `quotients` comes too late for `VALUES` and table functions.
         Op::Divide
-            if rules.dialect == Dialect::Postgres
-                && right.is_integer()
+            if right.is_integer()
                 && (is_field(&expr.left, FIELD_DEPTH) || is_field(&expr.right, FIELD_DEPTH)) =>
         {
             expr.right = float(expr.right)
@@ -108,17 +96,11 @@ fn arithmetic(mut expr: RawBinaryExpr, schema: &DFSchema, rules: &Operators) -> 
             && let Some(text) = text_of(operand).filter(|text| times::parse(text).is_none())
         {
             *operand = interval(text);
-        } else if rules.of_values == Dialect::DataFusion {
-            continue;
         } else if *own == DataType::Date32 && is_span(other) {
             *operand = cast(take(operand), DataType::Timestamp(TimeUnit::Nanosecond, None));
         } else if own.is_decimal() && other.is_floating() {
             *operand = float(take(operand));
-        } else if rules.dialect == Dialect::Postgres
-            && *own == DataType::UInt64
-            && other.is_signed_integer()
-            && operand.as_literal().is_none()
-        {
+        } else if *own == DataType::UInt64 && other.is_signed_integer() && operand.as_literal().is_none() {
             // Both would become decimals, whose quotient has a fraction.
             *operand = signed(take(operand));
         }

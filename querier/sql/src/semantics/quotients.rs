@@ -1,6 +1,6 @@
 //! Keeps the fraction when a sum of `bigint`s or a field of a time is divided. In PostgreSQL, both are `numeric`.
 //!
-//! Here they stay integers, which is their released type. One pass follows them up the plan, makes their quotients floats, and
+//! Here they stay integers, which is their documented type. One pass follows them up the plan, makes their quotients floats, and
 //! updates the schemas above those. It also makes floats of averages, where DataFusion would cut the fraction of a decimal.
 
 mod numbers;
@@ -19,18 +19,17 @@ use datafusion::{
         expr_rewriter::NamePreserver, lit, utils::merge_schema,
     },
     optimizer::analyzer::type_coercion::coerce_union_schema,
-    prelude::SessionConfig,
 };
 
 use self::numbers::Number;
 use super::{type_of, wrap};
-use crate::{Dialect, error::PgError, functions::scalars, repairs::unions::with_types_of};
+use crate::{error::PgError, functions::scalars, repairs::unions::with_types_of};
 
 /// Nested calls take more stack than the limits assume for operators, so further divisions of one expression are those of floats.
 const CHECKED_DIVISIONS_MAX: usize = 32;
 
 /// Call it before the plan is repaired. The names of its columns stay.
-pub fn keep_fractions(plan: LogicalPlan, config: &SessionConfig) -> Result<LogicalPlan> {
+pub fn keep_fractions(plan: LogicalPlan) -> Result<LogicalPlan> {
     let find_division = |expr: &Expr| match expr {
         Expr::BinaryExpr(BinaryExpr { op: Operator::Divide, .. }) => Ok(TreeNodeRecursion::Stop),
         _ if is_average(expr) => Ok(TreeNodeRecursion::Stop),
@@ -38,7 +37,7 @@ pub fn keep_fractions(plan: LogicalPlan, config: &SessionConfig) -> Result<Logic
     };
     let search =
         plan.apply_with_subqueries(|node| node.apply_expressions(|root| root.apply(find_division)))?;
-    if search != TreeNodeRecursion::Stop || Dialect::of(config) == Dialect::DataFusion {
+    if search != TreeNodeRecursion::Stop {
         return Ok(plan);
     }
     Ok(follow(plan, &[])?.0)
@@ -261,7 +260,7 @@ impl Node<'_> {
             Expr::ScalarFunction(call) if call.name() == "round" && parts.len() == 1 => {
                 call.args.push(lit(0))
             }
-            // PostgreSQL would reject `repeat('#', sum(n) / 10)`, which has a released result.
+            // PostgreSQL would reject `repeat('#', sum(n) / 10)`, which Sextant accepts.
             Expr::ScalarFunction(call) if needs_integers => {
                 for (value, _) in
                     call.args.iter_mut().zip(parts).filter(|(_, part)| **part == Number::Quotient)

@@ -1,9 +1,7 @@
-//! Who chooses the form of a result, and the form that is independent of size. The releases' recordings check the other forms.
-
-use sextant_compatibility::{Compatibility, Level, Record};
+//! Who chooses the form of a result, and the form that is independent of size.
 
 use super::*;
-use crate::detail::{DefaultDetail, Detail};
+use crate::detail::Detail;
 
 const VALUE: &str = "1234.56789";
 
@@ -18,23 +16,17 @@ fn matrix(series: usize, points: usize) -> Router {
 }
 
 #[tokio::test]
-async fn a_call_overrides_the_setting_which_overrides_the_current_level() {
+async fn a_call_overrides_the_setting() {
     for (setting, asked, is_rounded) in [
-        (None, "", [false, true]),
-        (None, "compact", [true, true]),
-        (Some(Detail::Compact), "", [true, true]),
-        (Some(Detail::Classic), "", [false, false]),
-        (Some(Detail::Compact), "classic", [false, false]),
+        (Detail::Compact, "", true),
+        (Detail::Exact, "", false),
+        (Detail::Exact, "compact", true),
+        (Detail::Compact, "exact", false),
     ] {
-        let compatibility = Compatibility::default();
-        let detail = DefaultDetail { setting, compatibility: compatibility.clone() };
-        let server = crate::serve(matrix(40, 2), true, 1 << 20, detail);
-        for (level, is_rounded) in [Level::V0_3, Level::V0_4].into_iter().zip(is_rounded) {
-            compatibility.set(Record::at(level));
-            let output = call_server(server.clone(), "promql", json!({"query": "m", "detail": asked})).await;
-            let expected = if is_rounded { json!(1235) } else { json!(["1970-01-01T00:00:00Z", VALUE]) };
-            assert_eq!(output.unwrap()["results"][0]["values"][0], expected, "{level} {setting:?} {asked}");
-        }
+        let server = crate::serve(matrix(40, 2), true, 1 << 20, setting);
+        let output = call_server(server, "promql", json!({"query": "m", "detail": asked})).await;
+        let expected = if is_rounded { json!(1235) } else { json!(["1970-01-01T00:00:00Z", VALUE]) };
+        assert_eq!(output.unwrap()["results"][0]["values"][0], expected, "{setting:?} {asked}");
     }
 }
 

@@ -7,7 +7,7 @@ use sextant_changes::{is_kind, sort_fairly};
 use sextant_incidents::severity;
 use sextant_kubernetes::text;
 
-use super::{Arguments, Call, DETAIL, Detail, Kind, Output, Parameter, Tool, limit, take, without};
+use super::{Arguments, Call, DETAIL, Kind, Output, Parameter, Tool, limit, take, without};
 use crate::output::place;
 
 const CLUSTER: Parameter = Parameter("cluster", Kind::Text, "Default: all.");
@@ -43,7 +43,6 @@ pub const DIAGNOSE: Tool = Tool {
     narrowing: "Name a cluster, namespace and workload.",
     request: |given| {
         let call = Call::get("/api/v1/diagnosis").pass(given, SUBJECT).pass(given, &["measure"]);
-        let call = call.with("standing", if given.detail == Detail::Classic { "merged" } else { "apart" });
         Ok(call.time("at", given.time("time")).time("since", given.time("since")))
     },
     output: |_, mut body| {
@@ -161,10 +160,6 @@ fn alerts(given: &Arguments, mut body: Value) -> Output {
     }
     let mut output: Output = all.into_values().filter(is_wanted).collect();
     output.results.sort_by(|a, b| text(b, "/activeAt").cmp(text(a, "/activeAt")));
-    if given.detail == Detail::Classic {
-        output.results.sort_by_key(|alert| alert["state"] != "firing");
-        return output;
-    }
     sort_fairly(&mut output.results, 0, |_, alert| {
         let state = if alert["state"] == "firing" { u8::from(alert["suppressed"] == true) } else { 2 };
         let (rank, _) = severity(|name| alert["labels"][name].as_str());

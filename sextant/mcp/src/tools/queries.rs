@@ -67,20 +67,15 @@ pub const SQL: Tool = Tool {
         profiles(service_name, profile_type, stack, value). incidents_during(start, end) has past incidents with their likely_cause. Read maps as attributes['key'] and JSON as object->'spec'->>'replicas'. \
         The hottest functions: SELECT stack[-1], sum(value) FROM profiles WHERE profile_type LIKE 'process_cpu:cpu:%' \
         AND time > now() - INTERVAL '15 minutes' GROUP BY 1 ORDER BY 2 DESC LIMIT 10",
-    parameters: &[
-        Parameter("query", Kind::Required, "One statement."),
-        Parameter("dialect", Kind::Text, "postgres or datafusion. Default: the installation's."),
-        limit(100),
-        DETAIL,
-    ],
+    parameters: &[Parameter("query", Kind::Required, "One statement."), limit(100), DETAIL],
     narrowing: "Select fewer columns, or use WHERE, GROUP BY or OFFSET.",
-    request: |given| Ok(Call::get(SQL_PATH).pass(given, &["query", "dialect"])),
+    request: |given| Ok(Call::get(SQL_PATH).pass(given, &["query"])),
     output: |_, mut body| take(&mut body, "").collect(),
 };
 
 /// A statement that a tool has written itself.
 pub fn sql(statement: &str) -> Call {
-    Call::get(SQL_PATH).with("query", statement).with("dialect", "postgres")
+    Call::get(SQL_PATH).with("query", statement)
 }
 
 /// Adds the range and the step.

@@ -40,10 +40,6 @@ pub const TRACEQL: Tool = Tool {
             return Ok(call.with("exemplars", 0).with("q", given.text("query")));
         };
         let search = Call::get("/tempo/api/search").range(given.range()).limit(given);
-        // With further fields, fewer traces would fit.
-        if given.detail == Detail::Classic {
-            return Ok(search.with("q", given.text("query")));
-        }
         let service = Field::Attribute(Attribute { scope: Some(Scope::Resource), name: SERVICE.into() });
         pipeline.stages.push(Stage::Select(vec![Field::Intrinsic(Intrinsic::Name), service]));
         Ok(search.with("q", query))
@@ -105,8 +101,7 @@ fn spans(given: &Arguments, mut body: Value) -> Output {
     let has_failed = |span: &Value| span["tags"]["error"].is_string();
     let start = spans.first().map_or(0, |first| microseconds(first, "timestamp"));
     let mut facts = json!({"time": rfc3339(start.saturating_mul(1000))});
-    let is_abridged =
-        spans.len() > DETAILED_SPANS_MAX && matches!(given.detail, Detail::Compact | Detail::Classic);
+    let is_abridged = spans.len() > DETAILED_SPANS_MAX && given.detail == Detail::Compact;
     if is_abridged {
         spans.sort_by_key(|span| (!has_failed(span), -microseconds(span, "duration")));
         facts["note"] = json!(

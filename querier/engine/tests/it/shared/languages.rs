@@ -98,7 +98,7 @@ async fn promql_and_logql() {
     let query = r#"sum by (__tenant_id__, n) (count_over_time({shop="yes"} | json [5m]))"#;
     let count = async |q: &Querier, tenants: &[TenantId]| {
         let at = EvalOptions::instant(end * 1_000_000);
-        q.log_samples(tenants, parse_expr(query).unwrap(), at).await.unwrap().value
+        q.log_samples_in(&q.log_scope(tenants), parse_expr(query).unwrap(), at).await.unwrap().value
     };
     fixture.compare(query, count).await;
 

@@ -50,7 +50,7 @@ async fn three_queriers_return_what_one_does() {
 }
 
 /// One node that holds all shards.
-struct OneNode(Replica, FormatVersion);
+struct OneNode(Replica);
 
 impl Placement for OneNode {
     fn shards(&self) -> watch::Receiver<Arc<PlacementView>> {
@@ -60,7 +60,7 @@ impl Placement for OneNode {
     }
 
     fn format(&self) -> watch::Receiver<FormatVersion> {
-        watch::channel(self.1).1
+        watch::channel(FormatVersion::CURRENT).1
     }
 }
 
@@ -76,19 +76,13 @@ async fn remote_shards_write_scan_and_delete_rows() {
         let incoming = tonic::transport::server::TcpIncoming::from(socket).with_nodelay(Some(true));
         let server = tonic::transport::Server::builder().add_service(ShardServer::new(CLUSTER, ingester));
         tokio::spawn(server.serve_with_incoming(incoming));
-        let remote = |format| {
-            Arc::new(RemoteShards::new(&OneNode(replica.clone(), format), RemoteOptions::new(CLUSTER)))
-        };
         let write = async |shards: Arc<RemoteShards>, numbers: std::ops::Range<u64>| {
             let distributor =
                 Distributor::new(DistributorConfig::default(), fixture.stack.limits.clone(), shards);
             distributor.write_table(&fixture.tenant, table, rows::batch(table, numbers)).await
         };
 
-        let error = write(remote(FormatVersion::V1), 0..10).await.unwrap_err();
-        assert!(error.to_string().contains("upgraded"), "{error}");
-
-        let shards = remote(FormatVersion::V2);
+        let shards = Arc::new(RemoteShards::new(&OneNode(replica), RemoteOptions::new(CLUSTER)));
         let querier = fixture.querier_of(DataSource { shards: shards.clone(), ..fixture.cold_source() });
         fixture.expect_from(&querier, "empty", "true", 0..0).await;
         write(shards.clone(), 0..100).await.unwrap();

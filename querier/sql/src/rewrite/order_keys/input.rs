@@ -16,7 +16,6 @@ use datafusion::{
 
 use super::{column_name, new_name, normal};
 use crate::{
-    Dialect,
     rewrite::{
         AGGREGATES, Aliases, rewrite,
         using::tables::{Schemas, factors_of, has_keys, place_of},
@@ -97,8 +96,7 @@ impl<'a> Input<'a> {
     fn has_types_for(&self, key: &Expr) -> bool {
         let mut expr = key.clone();
         // The statement itself reports such an error.
-        let _ =
-            rewrite(&mut expr, &Schemas::new(), Aliases::AsWritten, Dialect::of_values(self.state.config()));
+        let _ = rewrite(&mut expr, &Schemas::new(), Aliases::AsWritten);
         let planned =
             self.state.create_logical_expr_from_sql_expr(ExprWithAlias { expr, alias: None }, &self.schema);
         match planned.and_then(|expr| expr.to_field(&self.schema)) {
