@@ -35,8 +35,6 @@ pub enum Error {
     OtherOwner(String),
     #[error("the owner of a dashboard must be within your scope")]
     WiderOwner,
-    #[error("a dashboard can have a scope only once the upgrade of the cluster is complete")]
-    Upgrading,
     #[error("the dashboard comes from the ConfigMap {0}; change it there, or save a copy under another uid")]
     ReadOnly(String),
     #[error("cannot read the dashboards in ConfigMaps: {0}")]
@@ -57,9 +55,7 @@ impl Error {
             Self::UnknownOwner(error) => error.class(),
             Self::TooMany => ErrorClass::Unprocessable,
             Self::Corrupt(_) => ErrorClass::Internal,
-            Self::Contended | Self::Upgrading | Self::Store(_) | Self::Storage(_) | Self::Fault(_) => {
-                ErrorClass::Unavailable
-            }
+            Self::Contended | Self::Store(_) | Self::Storage(_) | Self::Fault(_) => ErrorClass::Unavailable,
         }
     }
 }

@@ -19,7 +19,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json, value::RawValue};
 use sextant_changes::HistoryReader;
 use sextant_model::{Scope, TenantId};
-use sextant_proto::{FormatVersion, QueryClient};
+use sextant_proto::QueryClient;
 use sextant_runtime::fault;
 use sextant_storage::{Manifests, paths};
 use sextant_teams::{Directory, Owner, Right};
@@ -278,12 +278,6 @@ impl Dashboards {
             let (versions, last) = self.changeable(tenant, &uid).await?;
             let (kept, current) = last.map_or((None, 0), |(owner, version)| (Some(owner), version));
             let owner = self.teams.of(tenant).choose(tenant, Right::Write, &wish, kept)?;
-            // An older member would drop the scope or the teams with its next save.
-            let owner = match self.manifests.format() {
-                format if format >= FormatVersion::V4 || owner.scope().is_none() => owner,
-                format if format >= FormatVersion::V3 && !owner.is_suspended() => owner.unnamed(),
-                _ => return Err(Error::Upgrading),
-            };
             if current == 0 {
                 self.config_maps.check_changeable(tenant, &uid).await?;
             }

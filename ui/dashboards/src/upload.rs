@@ -42,7 +42,7 @@ impl Upload {
     }
 
     pub(crate) fn parse_for(body: &[u8], caller: &TenantId, wish: Wish) -> Result<Self> {
-        let text = sextant_config::yaml::decode(body).or_else(|e| invalid(e.to_string()))?;
+        let text = sextant_config::text::decode(body).or_else(|e| invalid(e.to_string()))?;
         let mut outer: Value =
             serde_json::from_str(&text).or_else(|e| invalid(format!("not valid JSON: {e}")))?;
         let (mut dashboard, replaces) = if outer.get("title").is_none() && outer.get("dashboard").is_some() {

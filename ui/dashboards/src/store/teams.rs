@@ -6,7 +6,6 @@ use futures::{StreamExt, TryStreamExt, stream};
 use object_store::ObjectMeta;
 use serde_json::json;
 use sextant_model::TenantId;
-use sextant_proto::FormatVersion;
 use sextant_teams::{Directory, Owner, Right, Teams, shares};
 
 use super::{CONCURRENT_READS, DASHBOARDS_MAX, DIRECTORY, Dashboards, Summary, is_gone, path_of, version_of};
@@ -31,7 +30,7 @@ impl Dashboards {
     pub async fn follow_teams(self) {
         let (mut done, mut known) = (None, HashMap::new());
         while let Some(revision) = self.teams.revision() {
-            if done != Some(revision) && self.manifests.format() >= FormatVersion::V4 {
+            if done != Some(revision) {
                 match self.rename_all(&mut known).await {
                     Ok(()) => done = Some(revision),
                     Err(error) => {

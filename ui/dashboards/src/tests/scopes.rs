@@ -4,7 +4,6 @@ use std::{fs, sync::Arc};
 
 use serde_json::json;
 use sextant_model::TenantId;
-use sextant_proto::FormatVersion;
 use sextant_storage::{METRICS, ManifestOptions, Manifests};
 use sextant_teams::{Wish, testing::TeamFile};
 
@@ -89,19 +88,6 @@ async fn released_and_corrupt_dashboards_belong_to_the_whole_tenant() {
         assert_eq!(listed(&all, &shop).await.len(), count);
         assert!(matches!(save(&all, &shop, "a", None).await, Err(Error::OtherOwner(_))));
     }
-}
-
-#[tokio::test]
-async fn no_owner_is_stored_while_older_members_would_drop_it() {
-    let store = Arc::new(object_store::memory::InMemory::new());
-    let manifests = Arc::new(Manifests::new(store, METRICS, ManifestOptions::default()));
-    let (format, formats) = tokio::sync::watch::channel(FormatVersion::V2);
-    manifests.follow_format(formats);
-    let (all, shop) = (Dashboards::new(manifests), caller("/shop"));
-    assert!(matches!(save(&all, &shop, "a", None).await, Err(Error::Upgrading)));
-    save(&all, &TenantId::anonymous(), "b", None).await.unwrap();
-    format.send_replace(FormatVersion::V3);
-    save(&all, &shop, "a", None).await.unwrap();
 }
 
 #[tokio::test]
