@@ -45,7 +45,7 @@ fn start() -> std::io::Result<Server> {
     memory::install(|_| POOL_BYTES);
     let runtime =
         Builder::new_multi_thread().worker_threads(2).thread_stack_size(8 << 20).enable_all().build()?;
-    let querier = empty_querier();
+    let querier = crate::diagnosis::with_sql_function(empty_querier(), Default::default());
     let router = federation_routes(querier.clone())
         .merge(prometheus_routes(querier.clone(), Arc::default()))
         .nest("/loki", loki_routes(querier.clone()))

@@ -24,10 +24,11 @@ use sextant_trace_api::TraceApi;
 use tonic::service::Routes;
 
 use crate::{
-    Querier,
+    Querier, diagnosis_sources,
     flight::flight_service,
     http::{Surroundings, federation_routes, loki_routes, query_routes},
     postgres::{self, Gate},
+    signal_readers,
 };
 
 /// Adds the HTTP routes and the gRPC and PostgreSQL listeners.
@@ -38,8 +39,8 @@ pub fn mount(process: &mut Process, querier: &Querier, around: Surroundings) -> 
     process.routes.prometheus.push(bound_queries(narrowing::accept(queries), body_max));
     let reader_of = querier.clone();
     let changes = sextant_changes::routes(Arc::new(move |tenants| reader_of.history_reader(tenants)));
-    let reader_of = querier.clone();
-    let diagnosis = sextant_diagnosis::routes(Arc::new(move |tenants| reader_of.signal_reader(tenants)));
+    let diagnosis =
+        sextant_diagnosis::routes(signal_readers(querier.clone(), diagnosis_sources(&process.config)?));
     process.routes.prometheus.push(bound_queries(partial::accept(changes.merge(diagnosis)), body_max));
     process.routes.loki.push(bound_queries(narrowing::accept(loki_routes(querier.clone())), body_max));
     process.routes.root.push(federation(querier, process.multi_tenancy()));

@@ -11,7 +11,7 @@ use sextant_server::Process;
 use sextant_storage::{BlockCache, Manifests};
 
 use crate::{
-    DataSource, Querier, QuerierConfig, Workers,
+    DataSource, Querier, QuerierConfig, Workers, diagnosis,
     http::{Surroundings, TargetsSource},
     routes,
 };
@@ -158,7 +158,7 @@ pub async fn open(process: &Process, options: StartOptions) -> Result<(Querier, 
     let config = &process.config;
     let querier =
         Querier::with_workers(source, process.limits.clone(), querier_config(config, threads), workers)?;
-    querier.diagnose_with(diagnosis_sources(config)?);
+    let querier = diagnosis::with_sql_function(querier, diagnosis_sources(config)?);
     let platform = config.list("ruler.platform_namespaces");
     let teams = sextant_teams::Directory::new(process.authenticator.clone()).with_platform(&platform);
     querier.know_teams(move |tenant, cluster, namespace| {

@@ -105,6 +105,7 @@ pub struct Querier {
     inner: Arc<Inner>,
     pub(crate) purpose: Purpose,
     is_lazy: bool,
+    pub(crate) functions: crate::sql::TableFunctions,
 }
 
 /// Each has its own slots and queue.
@@ -133,7 +134,6 @@ pub(crate) struct Inner {
     distribution: Option<Arc<Distribution>>,
     metrics: QuerierMetrics,
     spill: OnceLock<Arc<DiskManager>>,
-    diagnosis_sources: OnceLock<sextant_diagnosis::Sources>,
     read_observer: OnceLock<ReadObserver>,
     lanes: Lanes,
 }
@@ -160,6 +160,7 @@ impl Querier {
         Ok(Self {
             purpose: Purpose::Requests,
             is_lazy: false,
+            functions: Default::default(),
             inner: Arc::new(Inner {
                 source,
                 limits,
@@ -175,7 +176,6 @@ impl Querier {
                 distribution,
                 metrics,
                 spill: OnceLock::new(),
-                diagnosis_sources: OnceLock::new(),
                 read_observer: OnceLock::new(),
                 lanes,
             }),
@@ -183,7 +183,7 @@ impl Querier {
     }
 
     pub(crate) fn of(inner: Arc<Inner>) -> Self {
-        Self { inner, purpose: Purpose::Requests, is_lazy: false }
+        Self { inner, purpose: Purpose::Requests, is_lazy: false, functions: Default::default() }
     }
 
     /// The same querier for the ruler, whose reads do not wait behind those of clients.
@@ -209,10 +209,6 @@ impl Querier {
 
     pub(crate) fn spill(&self) -> &OnceLock<Arc<DiskManager>> {
         &self.inner.spill
-    }
-
-    pub(crate) fn diagnosis_sources(&self) -> &OnceLock<sextant_diagnosis::Sources> {
-        &self.inner.diagnosis_sources
     }
 
     pub(crate) fn read_observer(&self) -> &OnceLock<ReadObserver> {

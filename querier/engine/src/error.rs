@@ -242,6 +242,23 @@ impl From<QueryError> for DataFusionError {
     }
 }
 
+impl From<QueryError> for sextant_changes::QueryError {
+    fn from(error: QueryError) -> Self {
+        Self { class: error.class(), message: error.to_string() }
+    }
+}
+
+impl From<sextant_changes::QueryError> for QueryError {
+    fn from(sextant_changes::QueryError { class, message }: sextant_changes::QueryError) -> Self {
+        match class {
+            ErrorClass::BadRequest => Self::BadRequest(message),
+            ErrorClass::Unprocessable => Self::Limit(message),
+            ErrorClass::Internal => Self::Internal(message),
+            _ => Self::Shard(ShardError::Overloaded(message)),
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -2,27 +2,28 @@
 
 mod incidents;
 mod outlines;
-mod signals;
 
 use std::{collections::BTreeSet, sync::Arc};
 
+use arrow_schema::SchemaRef;
 use async_trait::async_trait;
 use futures::{FutureExt, future::BoxFuture};
 use parking_lot::Mutex;
 use sextant_changes::{HistoryReader, Outline, Page, Service, ServiceCall, TimeRange, Wanted};
 use sextant_history::{History, HistoryError, merge_events, merge_states};
 use sextant_kubernetes::{Event, ObjectFilter, Version};
+use sextant_logql_engine::LogView;
 use sextant_model::{Labels, TenantId, quote::quote};
 use sextant_promql_eval::{CancelFlag, MemoryCharge, QueryKind};
 use sextant_storage::TableSource;
 
 use crate::{
     distribute::RecordKind,
-    engine::{PromQuery, Querier},
+    engine::{CancelOnDrop, PromAnswer, PromQuery, Querier},
     error::QueryError,
     metrics::Language,
     sight::{Nodes, redact_node},
-    sql::series_set,
+    sql::{SqlStream, series_set},
 };
 
 /// Span metrics follow their spans by up to a round of the generator, and a quiet service's calls may precede the range.
@@ -63,34 +64,78 @@ struct Records {
     calls: BTreeSet<ServiceCall>,
 }
 
-/// The history of one request's tenants. All its results count towards one memory limit until it is dropped.
+/// Reads for one request's tenants. All its results count towards one memory limit until it is dropped.
 #[derive(Clone)]
-pub(crate) struct Reader {
-    pub querier: Querier,
-    pub tenants: Vec<TenantId>,
-    pub memory: Arc<MemoryCharge>,
+pub struct RequestReader {
+    pub(crate) querier: Querier,
+    pub(crate) tenants: Vec<TenantId>,
+    pub(crate) memory: Arc<MemoryCharge>,
     /// Whether it is part of a query that already has its turn.
-    pub is_admitted: bool,
+    pub(crate) is_admitted: bool,
 }
 
 impl Querier {
     /// A reader for one request. Each read waits for its turn and counts as a SQL query.
+    pub fn request_reader(&self, tenants: Vec<TenantId>) -> RequestReader {
+        let memory = Arc::new(self.query_memory(&tenants).charge());
+        RequestReader { querier: self.clone(), tenants, memory, is_admitted: false }
+    }
+
+    /// Like [`Self::request_reader`], for the history of objects alone.
     pub fn history_reader(&self, tenants: Vec<TenantId>) -> Arc<dyn HistoryReader> {
-        self.signal_reader(tenants)
+        Arc::new(self.request_reader(tenants))
     }
 }
 
-fn failure(error: impl Into<QueryError>) -> sextant_changes::QueryError {
-    let error = error.into();
-    sextant_changes::QueryError { class: error.class(), message: error.to_string() }
-}
+impl RequestReader {
+    /// The tenants that it reads.
+    pub fn tenants(&self) -> &[TenantId] {
+        &self.tenants
+    }
 
-impl Reader {
+    /// The charge for its results.
+    pub fn memory(&self) -> &MemoryCharge {
+        &self.memory
+    }
+
+    /// A reader in the same request for other tenants, with a memory account of its own.
+    #[must_use]
+    pub fn for_tenants(&self, tenants: Vec<TenantId>) -> Self {
+        let memory = Arc::new(self.querier.query_memory(&tenants).charge());
+        Self { tenants, memory, ..self.clone() }
+    }
+
+    /// Runs a PromQL query, and converts its result on the query threads. It is canceled if the future is dropped.
+    pub async fn promql<T: Send + 'static>(
+        &self,
+        query: PromQuery,
+        convert: fn(&Self, PromAnswer) -> Result<T, QueryError>,
+    ) -> Result<T, sextant_changes::QueryError> {
+        let cancel = CancelFlag::default();
+        let _guard = CancelOnDrop(cancel.clone());
+        let read = move |this: Self| {
+            async move { convert(&this, this.querier.promql_inner(&this.tenants, &query, cancel, false).await?) }.boxed()
+        };
+        self.run(read).await
+    }
+
+    /// One consistent view of the lines, for an attempt of [`Self::run`].
+    pub async fn log_view(&self) -> Result<LogView, QueryError> {
+        let view = Arc::unwrap_or_clone(self.querier.log_view(&self.tenants).await?);
+        Ok(view.with_memory(Arc::new(self.memory.memory().charge())))
+    }
+
+    /// Starts one of Sextant's own statements.
+    pub fn sql(&self, statement: &str) -> SqlStream<SchemaRef> {
+        self.querier.sql_stream_within(&self.tenants, statement, self.is_admitted)
+    }
+
     async fn read(&self, read: Read) -> Result<Records, sextant_changes::QueryError> {
         self.run(|this| async move { this.attempt(&read).await }.boxed()).await
     }
 
-    async fn run<T: Send + 'static>(
+    /// Admits a read unless its query is admitted already, and retries it if its view of the data is stale.
+    pub async fn run<T: Send + 'static>(
         &self,
         attempt: impl FnOnce(Self) -> BoxFuture<'static, Result<T, QueryError>> + Clone + Send + Sync + 'static,
     ) -> Result<T, sextant_changes::QueryError> {
@@ -105,7 +150,7 @@ impl Reader {
                 self.querier.bounded(&self.tenants, Language::Sql, self.querier.config().timeout, work).await
             }
         };
-        done.map_err(failure)
+        Ok(done?)
     }
 
     async fn attempt(&self, read: &Read) -> Result<Records, QueryError> {
@@ -277,7 +322,7 @@ fn edge_filters(cluster: &str) -> Vec<String> {
 }
 
 #[async_trait]
-impl HistoryReader for Reader {
+impl HistoryReader for RequestReader {
     async fn state(
         &self,
         filter: &ObjectFilter,
@@ -334,6 +379,6 @@ impl HistoryReader for Reader {
     }
 
     fn reserve(&self, bytes: usize) -> Result<(), sextant_changes::QueryError> {
-        self.memory.grow(bytes).map_err(failure)
+        self.memory.grow(bytes).map_err(|error| QueryError::from(error).into())
     }
 }

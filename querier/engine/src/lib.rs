@@ -35,6 +35,7 @@ pub use dataset::{
 pub use distribute::{GrpcService, Workers};
 pub use engine::{PromAnswer, PromQuery, Querier, QueryStats};
 pub use error::{QueryError, SqlCause};
+pub use history::RequestReader;
 pub use logs::{LogAnswer, LogQuery, LogScope};
 pub use metrics::{Language, QuerierMetrics};
 pub use team_pool::{Holding, TeamId, TeamPool};

@@ -17,6 +17,7 @@ mod logs;
 mod named_metrics;
 mod parse;
 pub(crate) mod pruning;
+mod registered;
 mod regroup;
 mod rows;
 mod runtime;
@@ -63,9 +64,16 @@ pub(crate) use self::{
     function::series_set,
     interrupt::Watched,
     logs::{LogColumns, LogData, LogTableScan, map_column, map_type},
+    registered::TableFunctions,
     scan::{SeriesTableExec, View},
-    stream::Rows,
     tables::{TableColumns, TableKind},
+};
+pub use self::{
+    function::Arguments,
+    labels::PlanIn,
+    registered::{TableCall, TableFunction},
+    rows::compacted,
+    stream::{Event, Rows, SqlStream},
 };
 use self::{
     function::PromqlFunction,
@@ -77,17 +85,12 @@ use self::{
     tables::SeriesTable,
     traceql::TraceqlFunction,
 };
-pub use self::{
-    labels::PlanIn,
-    rows::compacted,
-    stream::{Event, SqlStream},
-};
 use crate::{
     dataset::Dataset,
     distribute::{Sharing, merging_on_workers},
     engine::Querier,
     error::{QueryError, SqlCause},
-    history::Reader,
+    history::RequestReader,
     metrics::Language,
     sight::Nodes,
     table::{admin_of, sql_table},
@@ -108,7 +111,7 @@ pub fn tables_of(tenants: &[TenantId]) -> Vec<&'static str> {
     tables().into_iter().chain(admin_of(tenants).map(|_| audit::NAME)).collect()
 }
 
-/// The functions that stand for a table and read Sextant's data.
+/// The functions that stand for a table and read Sextant's data. The querier role registers `diagnosis`.
 pub const TABLE_FUNCTIONS: [&str; 8] = [
     "promql",
     "logql",
@@ -309,6 +312,13 @@ impl SqlPlan {
 }
 
 impl Querier {
+    /// The same querier with a further table function. Its name must be among [`TABLE_FUNCTIONS`].
+    #[must_use]
+    pub fn with_table_function(mut self, name: &'static str, function: Arc<dyn TableFunction>) -> Self {
+        Arc::make_mut(&mut self.functions).insert(name, function);
+        self
+    }
+
     /// Plans a SQL query. Anything but a read is rejected.
     #[compile_once]
     pub async fn sql_plan(&self, tenants: &[TenantId], sql: &str) -> Result<SqlPlan, QueryError> {
@@ -463,13 +473,13 @@ impl Querier {
             context.register_table(audit::NAME, trail)?;
         }
         let charge = Arc::new(memory.charge());
-        let reader = || Reader {
+        let reader = || RequestReader {
             querier: self.clone(),
             tenants: tenants.to_vec(),
             memory: charge.clone(),
             is_admitted: true,
         };
-        columns += history::register(&context, shape, reader)?;
+        columns += history::register(&context, shape, &self.functions, reader)?;
         columns += usage::register(&context, shape, self, tenants)?;
         if shape.reads("traceql") {
             context.register_udtf(

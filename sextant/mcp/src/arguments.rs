@@ -8,6 +8,7 @@ use sextant_server::{
     parse_time,
 };
 
+use crate::PatternOf;
 use crate::detail::Detail;
 
 pub const MILLISECOND: i64 = 1_000_000;
@@ -39,6 +40,7 @@ pub struct Arguments {
     pub limit: usize,
     pub detail: Detail,
     pub now: i64,
+    pub pattern_of: PatternOf,
 }
 
 pub fn schema(parameters: &[Parameter], detail: Detail) -> Map<String, Value> {
@@ -68,7 +70,12 @@ pub fn schema(parameters: &[Parameter], detail: Detail) -> Map<String, Value> {
 
 impl Arguments {
     /// `detail` applies unless the call has its own.
-    pub fn new(parameters: &[Parameter], given: &Value, detail: Detail) -> Result<Self, String> {
+    pub fn new(
+        parameters: &[Parameter],
+        given: &Value,
+        detail: Detail,
+        pattern_of: PatternOf,
+    ) -> Result<Self, String> {
         let names = Vec::from_iter(parameters.iter().map(|parameter| parameter.0));
         if let Some(name) =
             given.as_object().into_iter().flat_map(Map::keys).find(|n| !names.contains(&n.as_str()))
@@ -76,7 +83,8 @@ impl Arguments {
             return Err(format!("unknown argument {name:?}; the arguments are {}", names.join(", ")));
         }
         let now = now_ns() / MILLISECOND * MILLISECOND + MILLISECOND;
-        let mut this = Self { texts: HashMap::new(), times: HashMap::new(), limit: LIMIT_MAX, detail, now };
+        let mut this =
+            Self { texts: HashMap::new(), times: HashMap::new(), limit: LIMIT_MAX, detail, now, pattern_of };
         for &Parameter(name, kind, _) in parameters {
             this.add(name, kind, &given[name]).map_err(|reason| format!("the argument {name:?} {reason}"))?;
         }

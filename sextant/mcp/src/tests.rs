@@ -15,9 +15,16 @@ use axum::{
 use futures::{StreamExt, stream};
 use serde_json::{Value, json};
 use sextant_kubernetes::{items, text};
+use sextant_model::Labels;
+use sextant_storage::LinePatterns;
 use tower::ServiceExt;
 
-use crate::{call::Call, fuzz_response, output::BYTES_MAX};
+use crate::{call::Call, detail::Detail, fuzz_response, output::BYTES_MAX};
+
+fn routes(api: Router, is_open: bool, detail: Detail) -> Router {
+    let pattern_of = |line: &str| LinePatterns::default().of(&Labels::empty(), 0, line).to_owned();
+    crate::serve(api, is_open, 1 << 20, detail, pattern_of)
+}
 
 async fn post(routes: Router, header: (&str, &str), tool: &str, arguments: Value) -> Response {
     let body = json!({"jsonrpc": "2.0", "id": 1, "method": "tools/call", "params": {"name": tool, "arguments": arguments}});
@@ -30,7 +37,7 @@ async fn post(routes: Router, header: (&str, &str), tool: &str, arguments: Value
 }
 
 async fn call(api: Router, tool: &str, arguments: Value) -> Result<Value, String> {
-    call_server(crate::routes(api, true, 1 << 20), tool, arguments).await
+    call_server(routes(api, true, Detail::Compact), tool, arguments).await
 }
 
 async fn call_server(server: Router, tool: &str, arguments: Value) -> Result<Value, String> {
@@ -168,7 +175,7 @@ async fn without_credentials_only_local_pages_are_served() {
     for (is_open, origin, status) in
         [(true, remote, 403), (true, "http://localhost:9009", 200), (false, remote, 200)]
     {
-        let routes = crate::routes(returning(&json!({})), is_open, 1 << 20);
+        let routes = routes(returning(&json!({})), is_open, Detail::Compact);
         assert_eq!(post(routes, ("origin", origin), "alerts", json!({})).await.status(), status);
     }
 }

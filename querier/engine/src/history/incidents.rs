@@ -14,7 +14,7 @@ use sextant_tables::{
     attribute_sets, attributes, texts,
 };
 
-use super::Reader;
+use super::RequestReader;
 use crate::{
     error::QueryError,
     logs::Batches,
@@ -36,7 +36,7 @@ const COLUMNS: [&str; 10] = [
     "annotations",
 ];
 
-impl Reader {
+impl RequestReader {
     /// The incidents that overlap a range, the newest of each tenant first. They stay charged to the reader.
     pub(crate) async fn incidents(
         &self,

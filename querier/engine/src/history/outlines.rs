@@ -8,7 +8,7 @@ use sextant_history::{Bodies, Pick};
 use sextant_kubernetes::ObjectFilter;
 use sextant_proto::ShardError;
 
-use super::{Reader, read_history};
+use super::{RequestReader, read_history};
 use crate::{
     distribute::RecordKind,
     error::QueryError,
@@ -18,7 +18,7 @@ use crate::{
 /// A page takes a sixteenth of a query's memory, and no more than this.
 const PAGE_BYTES_MAX: usize = 64 << 20;
 
-impl Reader {
+impl RequestReader {
     pub(super) async fn read_outlines(
         &self,
         filter: &ObjectFilter,

@@ -82,7 +82,7 @@ impl PromqlFunction {
 }
 
 /// The constant arguments of a table function that runs a query.
-pub(super) struct Arguments {
+pub struct Arguments {
     function: &'static str,
     /// The first argument.
     pub query: String,

@@ -1,6 +1,6 @@
-//! The tables `changes` and `incidents`, and the functions `changes_around`, `incidents_during`, `resources_at`, `resources_diff` and `diagnosis`.
+//! The tables `changes` and `incidents`, and the functions `changes_around`, `incidents_during`, `resources_at` and `resources_diff`.
+//! Registered functions run in the same operator.
 
-mod findings;
 mod incidents;
 
 use std::{fmt, sync::Arc};
@@ -22,17 +22,14 @@ use futures::{StreamExt, TryStreamExt, stream};
 use sextant_changes::{
     Change, ChangesRequest, Difference, HistoryReader, Page, Pages, TimeRange, Wanted, changes, differences,
 };
-use sextant_diagnosis::{Diagnosis, Request};
 use sextant_history::version_rows;
 use sextant_kubernetes::{FieldChange, ObjectFilter, Version};
-use sextant_model::ErrorClass;
-use sextant_proto::ShardError;
 use sextant_tables::{ArrowError, Column, Selection, as_sql, kubernetes};
 
-use super::{function::Arguments, guard::statement::Shape};
+use super::{TableCall, TableFunction, TableFunctions, function::Arguments, guard::statement::Shape};
 use crate::{
     error::QueryError,
-    history::Reader,
+    history::RequestReader,
     logs::{self, Batches, LogExec, LogOperator},
     table::{equal_to, narrow},
 };
@@ -53,13 +50,13 @@ enum Query {
     IncidentsDuring(Option<TimeRange>),
     ResourcesAt(Option<i64>),
     ResourcesDiff(Option<(i64, i64)>),
-    Diagnosis(Option<Request>),
+    Registered(Arc<dyn TableCall>),
 }
 
 /// A query, and later the filters and columns of its plan. The query lacks its arguments while one is NULL or an unbound parameter.
 #[derive(Clone)]
 struct HistoryTable {
-    reader: Reader,
+    reader: RequestReader,
     query: Query,
     filter: ObjectFilter,
     selection: Selection,
@@ -68,13 +65,18 @@ struct HistoryTable {
 }
 
 #[derive(Clone)]
-struct Function(&'static str, Reader);
+struct Function {
+    name: &'static str,
+    reader: RequestReader,
+    registered: Option<Arc<dyn TableFunction>>,
+}
 
 /// Adds those that the statement uses. Returns the number of their columns.
 pub(super) fn register(
     context: &SessionContext,
     shape: &Shape,
-    reader: impl Fn() -> Reader,
+    functions: &TableFunctions,
+    reader: impl Fn() -> RequestReader,
 ) -> Result<usize> {
     let mut columns = 0;
     for (name, query) in [(CHANGES, Query::Changes), (INCIDENTS, Query::Incidents)] {
@@ -84,18 +86,24 @@ pub(super) fn register(
             context.register_table(name, Arc::new(table))?;
         }
     }
-    for name in ["changes_around", "incidents_during", "resources_at", "resources_diff", "diagnosis"]
+    for name in ["changes_around", "incidents_during", "resources_at", "resources_diff"]
         .into_iter()
+        .chain(functions.keys().copied())
         .filter(|name| shape.reads(name))
     {
-        context.register_udtf(name, Arc::new(Function(name, reader())));
+        let function = Function { name, reader: reader(), registered: functions.get(name).cloned() };
+        context.register_udtf(name, Arc::new(function));
     }
     Ok(columns)
 }
 
 impl TableFunctionImpl for Function {
     fn call_with_args(&self, call: TableFunctionArgs<'_, '_>) -> Result<Arc<dyn TableProvider>> {
-        let (name, arguments) = (self.0, Arguments::constants(self.0, call.exprs())?);
+        let (name, arguments) = (self.name, Arguments::constants(self.name, call.exprs())?);
+        if let Some(function) = &self.registered {
+            let query = Query::Registered(function.call(call.exprs().len(), arguments)?);
+            return Ok(Arc::new(HistoryTable::new(self.reader.clone(), query)?));
+        }
         let time = |arguments: &Arguments, index| -> Result<i64> {
             Ok(arguments.time_at(index)?.saturating_mul(MILLISECOND).saturating_add(MILLISECOND - 1))
         };
@@ -104,16 +112,6 @@ impl TableFunctionImpl for Function {
             let [cluster, namespace, workload] = [2, 3, 4].map(|index| arguments.text_at(index));
             let range = around.saturating_sub(window)..=around.saturating_add(window);
             Ok(ChangesRequest { around, range, cluster, namespace, workload, limit: usize::MAX })
-        };
-        let diagnosis = |arguments: Arguments| -> Result<_> {
-            let [cluster, namespace, workload] =
-                [1, 2, 3].map(|index| arguments.text_at(index).unwrap_or_default());
-            Ok(Request::new(
-                arguments.time_at(0)?.saturating_mul(MILLISECOND),
-                &cluster,
-                &namespace,
-                &workload,
-            ))
         };
         let range = |arguments: Arguments| -> Result<_> {
             match arguments.time_at(0)?.saturating_mul(MILLISECOND)..=time(&arguments, 1)? {
@@ -126,8 +124,6 @@ impl TableFunctionImpl for Function {
             ("changes_around", _) => {
                 return plan_err!("use {name}(time, window [, cluster [, namespace [, workload]]])");
             }
-            ("diagnosis", 2..=4) => Query::Diagnosis(arguments.map(diagnosis).transpose()?),
-            ("diagnosis", _) => return plan_err!("use {name}(time, cluster [, namespace [, workload]])"),
             ("incidents_during", 2) => Query::IncidentsDuring(arguments.map(range).transpose()?),
             ("resources_at", 1) => Query::ResourcesAt(arguments.map(|a| time(&a, 0)).transpose()?),
             ("resources_at", _) => return plan_err!("use {name}(time)"),
@@ -136,7 +132,7 @@ impl TableFunctionImpl for Function {
             ),
             _ => return plan_err!("use {name}(start, end)"),
         };
-        Ok(Arc::new(HistoryTable::new(self.1.clone(), query)?))
+        Ok(Arc::new(HistoryTable::new(self.reader.clone(), query)?))
     }
 }
 
@@ -200,23 +196,14 @@ fn state_rows(versions: &[Version]) -> Result<RecordBatch, ArrowError> {
     RecordBatch::try_from_iter(columns.collect::<Result<Vec<_>, ArrowError>>()?)
 }
 
-fn failure(sextant_changes::QueryError { class, message }: sextant_changes::QueryError) -> QueryError {
-    match class {
-        ErrorClass::BadRequest => QueryError::BadRequest(message),
-        ErrorClass::Unprocessable => QueryError::Limit(message),
-        ErrorClass::Internal => QueryError::Internal(message),
-        _ => QueryError::Shard(ShardError::Overloaded(message)),
-    }
-}
-
 impl HistoryTable {
-    fn new(reader: Reader, query: Query) -> Result<Self> {
-        let empty = match query {
+    fn new(reader: RequestReader, query: Query) -> Result<Self> {
+        let empty = match &query {
             Query::Changes | Query::ChangesAround(_) => change_rows(&[], 1)?,
             Query::Incidents | Query::IncidentsDuring(_) => incidents::rows(&[])?,
             Query::ResourcesAt(_) => state_rows(&[])?,
             Query::ResourcesDiff(_) => difference_rows(&[])?,
-            Query::Diagnosis(_) => findings::rows(&Diagnosis::default())?,
+            Query::Registered(call) => RecordBatch::new_empty(call.schema()?),
         };
         let (filter, selection, projection) =
             (Default::default(), Default::default(), (0..empty.num_columns()).collect());
@@ -225,12 +212,11 @@ impl HistoryTable {
 
     /// Streams the state at a time. Objects are read only if a column needs them.
     async fn state(&self, at: i64) -> Result<Batches, QueryError> {
-        let outlines =
-            self.reader.outlines(&self.filter, Wanted::State(at), usize::MAX).await.map_err(failure)?;
+        let outlines = self.reader.outlines(&self.filter, Wanted::State(at), usize::MAX).await?;
         let pages = if ["object", "labels"].iter().any(|name| self.schema.index_of(name).is_ok()) {
             let start = (self.reader.clone(), outlines, Pages::default());
             stream::try_unfold(start, |(reader, outlines, mut pages)| async move {
-                let page = pages.next(&reader, &outlines).await.map_err(failure)?;
+                let page = pages.next(&reader, &outlines).await?;
                 Ok::<_, QueryError>(page.map(|page| (page, (reader, outlines, pages))))
             })
             .boxed()
@@ -252,14 +238,14 @@ impl HistoryTable {
 
     /// Streams the incidents that overlap a range.
     async fn incidents(&self, range: &TimeRange) -> Result<Batches, QueryError> {
-        let found = self.reader.incidents(range.clone()).await.map_err(failure)?;
+        let found = self.reader.incidents(range.clone()).await?;
         Ok(stream::iter(found).chunks(BATCH_ROWS).map(|chunk| Ok(incidents::rows(&chunk)?)).boxed())
     }
 
     /// The rows, with all columns.
     async fn batches(&self) -> Result<Batches, QueryError> {
         let ranked = async |request: &ChangesRequest| {
-            let found = changes(&self.reader, request).await.map_err(failure)?;
+            let found = changes(&self.reader, request).await?;
             let batches = found.chunks(BATCH_ROWS).zip((1..).step_by(BATCH_ROWS));
             Ok::<_, QueryError>(batches.map(|(changes, first)| change_rows(changes, first)).collect())
         };
@@ -287,12 +273,12 @@ impl HistoryTable {
                 }
             }
             Query::ChangesAround(Some(request)) => ranked(request).await?,
-            Query::Diagnosis(request) => Ok(vec![findings::read(&self.reader, request.as_ref()).await?]),
+            Query::Registered(call) => Ok(vec![call.rows(self.reader.clone()).await?]),
             Query::Incidents => return self.incidents(&self.selection.time).await,
             Query::IncidentsDuring(Some(range)) => return self.incidents(range).await,
             Query::ResourcesAt(Some(at)) => return self.state(*at).await,
             Query::ResourcesDiff(Some((start, end))) => {
-                let found = differences(&self.reader, &self.filter, *start, *end).await.map_err(failure)?;
+                let found = differences(&self.reader, &self.filter, *start, *end).await?;
                 found.chunks(BATCH_ROWS).map(difference_rows).collect()
             }
             _ => Ok(Vec::new()),
@@ -386,6 +372,6 @@ impl fmt::Debug for HistoryTable {
 
 impl fmt::Debug for Function {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}()", self.0)
+        write!(f, "{}()", self.name)
     }
 }

@@ -1,7 +1,6 @@
 //! Who chooses the form of a result, and the form that is independent of size.
 
 use super::*;
-use crate::detail::Detail;
 
 const VALUE: &str = "1234.56789";
 
@@ -23,7 +22,7 @@ async fn a_call_overrides_the_setting() {
         (Detail::Exact, "compact", true),
         (Detail::Compact, "exact", false),
     ] {
-        let server = crate::serve(matrix(40, 2), true, 1 << 20, setting);
+        let server = routes(matrix(40, 2), true, setting);
         let output = call_server(server, "promql", json!({"query": "m", "detail": asked})).await;
         let expected = if is_rounded { json!(1235) } else { json!(["1970-01-01T00:00:00Z", VALUE]) };
         assert_eq!(output.unwrap()["results"][0]["values"][0], expected, "{setting:?} {asked}");

@@ -4,8 +4,6 @@ use std::collections::{BTreeMap, HashMap};
 
 use serde_json::Value;
 use sextant_kubernetes::text;
-use sextant_model::Labels;
-use sextant_storage::LinePatterns;
 
 use super::{Arguments, Output, applies};
 use crate::{
@@ -28,8 +26,7 @@ pub fn lines(given: &Arguments, mut output: Output) -> Output {
     let read = &output.results[..output.results.len().min(given.limit)];
     let (mut groups, mut index) = (Vec::<(String, Vec<&Value>)>::new(), HashMap::new());
     for line in read {
-        // A miner that has seen a few different lines makes coarser patterns.
-        let pattern = LinePatterns::default().of(&Labels::empty(), 0, text(line, "/line")).to_owned();
+        let pattern = (given.pattern_of)(text(line, "/line"));
         let level = text(line, "/metadata/detected_level");
         let key = (pattern.clone(), wording(&pattern, line), place(&line["labels"]), level);
         let at = *index.entry(key).or_insert_with(|| {
