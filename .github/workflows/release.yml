@@ -17,7 +17,7 @@ jobs:
         runner: [ubuntu-24.04, ubuntu-24.04-arm]
     runs-on: ${{ matrix.runner }}
     # This image decides which glibc the packages need, and supplies the libraries of ours.
-    container: rust:1.95-bookworm
+    container: rust:1.100-bookworm
     permissions:
       contents: read
     steps:
