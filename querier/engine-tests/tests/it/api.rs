@@ -55,8 +55,11 @@ impl Api {
         let values: Value = lines.iter().map(|(t, line)| json!([t.to_string(), line])).collect();
         let body = json!({"streams": [{"stream": labels, "values": values}]}).to_string();
         let headers = HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_static("application/json"))]);
-        let answer =
-            self.runtime.block_on(self.stack.distributor.loki_push(&self.tenants[0], &headers, body.into()));
+        let answer = self.runtime.block_on(self.stack.distributor.loki_push(
+            (&self.tenants[0]).into(),
+            &headers,
+            body.into(),
+        ));
         assert_eq!(answer.status, 204, "{answer:?}");
     }
 

@@ -26,7 +26,7 @@ async fn push(stack: &Stack, tenant: &TenantId, entries: &[Entry]) {
     let limits = LimitsHandle::new(Limits::new(limits));
     let distributor = Distributor::new(DistributorConfig::default(), limits, stack.ingester.clone());
     let headers = HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_static("application/json"))]);
-    let answer = distributor.loki_push(tenant, &headers, body.into()).await;
+    let answer = distributor.loki_push(tenant.into(), &headers, body.into()).await;
     assert_eq!(answer.status, 204, "{answer:?}");
 }
 

@@ -59,7 +59,7 @@ pub async fn write_lines(stack: &Stack, tenant: &TenantId, seconds: Range<i64>, 
     };
     let body = json!({"streams": (0..4).map(stream).collect::<Value>()}).to_string();
     let headers = HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_static("application/json"))]);
-    let answer = stack.distributor.loki_push(tenant, &headers, body.into()).await;
+    let answer = stack.distributor.loki_push(tenant.into(), &headers, body.into()).await;
     assert_eq!(answer.status, 204, "{answer:?}");
 }
 

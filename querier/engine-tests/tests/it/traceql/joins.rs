@@ -63,7 +63,7 @@ pub(super) async fn filled() -> (Stack, Vec<Span>) {
         };
         let body = json!({"streams": part.iter().map(stream).collect::<Value>()}).to_string();
         let headers = HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_static("application/json"))]);
-        assert_eq!(stack.distributor.loki_push(&tenant(), &headers, body.into()).await.status, 204);
+        assert_eq!(stack.distributor.loki_push(tenant().into(), &headers, body.into()).await.status, 204);
     }
     (stack, spans)
 }
