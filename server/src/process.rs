@@ -11,8 +11,7 @@ use axum::{
     Router,
     middleware::{from_fn, from_fn_with_state},
 };
-use futures::future::BoxFuture;
-use sextant_compatibility::Compatibility;
+use futures::{FutureExt, future::BoxFuture};
 use sextant_config::Config;
 use sextant_limits::LimitsHandle;
 use sextant_security::{Authenticator, GrpcAuthLayer, Listener, Protocol, ServerTls};
@@ -47,8 +46,6 @@ pub struct Process {
     pub config: Config,
     /// The current per-tenant limits.
     pub limits: LimitsHandle,
-    /// The defaults that this installation has.
-    pub compatibility: Compatibility,
     /// TLS of client listeners, if configured.
     pub tls: Option<ServerTls>,
     /// Checks credentials.
@@ -76,7 +73,6 @@ impl Process {
         Self {
             config,
             limits,
-            compatibility: Compatibility::default(),
             tls,
             authenticator,
             routes: Routes::default(),
@@ -168,7 +164,29 @@ impl Process {
 
     /// Adds a task that cannot fail.
     pub fn add_task(&mut self, task: impl Future<Output = ()> + Send + 'static) {
-        self.add_service(futures::FutureExt::map(task, Ok));
+        self.add_service(task.map(Ok));
+    }
+
+    /// Calls `start`. The tasks that it adds begin only once `ready` completes.
+    pub fn delaying<T>(&mut self, ready: BoxFuture<'static, ()>, start: impl FnOnce(&mut Self) -> T) -> T {
+        let first = self.tasks.len();
+        let started = start(self);
+        self.delay_from(first, ready);
+        started
+    }
+
+    fn delay_from(&mut self, first: usize, ready: BoxFuture<'static, ()>) {
+        let ready = ready.shared();
+        for task in self.tasks.split_off(first) {
+            let (ready, shutdown) = (ready.clone(), self.until_shutdown());
+            self.add_service(async move {
+                tokio::select! {
+                    biased;
+                    () = ready => task.await,
+                    () = shutdown => Ok(()),
+                }
+            });
+        }
     }
 
     /// Spawns all tasks. Returns them with the sender of the shutdown signal.
@@ -197,6 +215,33 @@ fn exposure(ip: IpAddr, has_tls: bool, is_open_to_all: bool) -> Option<&'static 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn a_delayed_task_waits_until_it_is_ready_or_the_process_stops() {
+        for is_ready in [true, false] {
+            let config = Config::load(&[], None, &[], |_| None).unwrap();
+            let mut process =
+                Process::new(config, LimitsHandle::default(), None, Authenticator::open_to_all());
+            let (ready, waiting) = tokio::sync::oneshot::channel::<()>();
+            let has_run = watch::Sender::new(false);
+            let runs = has_run.clone();
+            process.add_task(async {});
+            process.delaying(waiting.map(drop).boxed(), |process| {
+                process.add_task(async move { runs.send_modify(|has_run| *has_run = true) });
+            });
+            let (mut tasks, shutdown) = process.spawn();
+            tasks.join_next().await.unwrap().unwrap().unwrap();
+            tokio::task::yield_now().await;
+            assert!(!*has_run.borrow());
+            if is_ready {
+                ready.send(()).unwrap();
+            } else {
+                shutdown.send_replace(true);
+            }
+            tasks.join_next().await.unwrap().unwrap().unwrap();
+            assert_eq!(*has_run.borrow(), is_ready);
+        }
+    }
 
     #[test]
     fn unprotected_listeners_get_a_warning() {

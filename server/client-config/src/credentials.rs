@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use base64::{Engine, prelude::BASE64_STANDARD};
 use http::{HeaderName, HeaderValue};
 use percent_encoding::percent_decode_str;
-use sextant_config::yaml;
+use sextant_config::text;
 use sextant_schema::Section;
 use url::Url;
 
@@ -31,7 +31,7 @@ impl Secret {
     pub fn read(&self) -> Result<String, String> {
         match self {
             Self::Text(text) => Ok(text.clone()),
-            Self::File(path) => match yaml::read(path) {
+            Self::File(path) => match text::read(path) {
                 Ok(text) => Ok(text.trim().to_owned()),
                 Err(error) => Err(format!("{}: {error}", path.display())),
             },

@@ -3,7 +3,6 @@
 use std::{fs::File, io::Read, path::PathBuf};
 
 use sextant_client::{InvalidTls, Tls};
-use sextant_config::yaml;
 use sextant_schema::{ConfigError, Section};
 
 use crate::Secret;
@@ -106,6 +105,5 @@ fn read_pem(secret: &Secret) -> Result<Vec<u8>, String> {
     if read.map_err(|error| format!("{}: {error}", path.display()))? as u64 > PEM_BYTES_MAX {
         return Err(format!("{} is larger than {PEM_BYTES_MAX} bytes", path.display()));
     }
-    // The comments between certificates may have any encoding.
-    Ok(yaml::decode(&bytes).map_or(bytes, Vec::from))
+    Ok(bytes)
 }

@@ -112,7 +112,7 @@ impl Api {
         let url = Url::parse(url).ok().filter(|url| matches!(url.scheme(), "http" | "https"));
         let url = url.ok_or("the URL must start with http:// or https://")?;
         let read = |path: &str| {
-            sextant_config::yaml::read(path.as_ref()).map_err(|error| format!("{path}: {error}"))
+            sextant_config::text::read(path.as_ref()).map_err(|error| format!("{path}: {error}"))
         };
         let file = |name| option(name).as_deref().map(read).transpose();
         let mut tls = Tls { keeps_system_cas: true, ..Tls::default() };

@@ -1,6 +1,6 @@
 //! The settings of a TLS client.
 
-use std::{path::PathBuf, sync::Arc};
+use std::{borrow::Cow, path::PathBuf, sync::Arc};
 
 use tokio_rustls::rustls::{
     ALL_VERSIONS, ClientConfig, RootCertStore,
@@ -94,7 +94,7 @@ impl Tls {
     pub fn identify(&mut self, certificate: &[u8], key: &[u8]) -> Result<(), InvalidTls> {
         let chain =
             certificates(certificate).ok_or(InvalidTls("the client certificate is not a PEM certificate"))?;
-        let key = PrivateKeyDer::from_pem_slice(without_bom(key))
+        let key = PrivateKeyDer::from_pem_slice(decoded(key).as_bytes())
             .map_err(|_| InvalidTls("the client key is not an unencrypted PEM key"))?;
         self.identify_der(chain, &key)
     }
@@ -139,10 +139,11 @@ impl Tls {
 
 /// `None` unless there is at least one.
 pub(crate) fn certificates(pem: &[u8]) -> Option<Vec<CertificateDer<'static>>> {
-    let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(without_bom(pem)).collect();
+    let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(decoded(pem).as_bytes()).collect();
     found.ok().filter(|found| !found.is_empty())
 }
 
-fn without_bom(pem: &[u8]) -> &[u8] {
-    pem.strip_prefix("\u{feff}".as_bytes()).unwrap_or(pem)
+/// Malformed text is accepted, because the comments between certificates may have any encoding.
+fn decoded(pem: &[u8]) -> Cow<'_, str> {
+    encoding_rs::UTF_8.decode(pem).0
 }

@@ -4,7 +4,7 @@ use std::{io::Read, time::Duration};
 
 use axum::{
     body::Bytes,
-    http::{HeaderMap, Method, request::Parts},
+    http::{Extensions, HeaderMap, Method, request::Parts},
 };
 use base64::{Engine, prelude::BASE64_URL_SAFE_NO_PAD};
 use flate2::bufread::MultiGzDecoder;
@@ -30,6 +30,7 @@ pub struct Request {
     /// Exactly one for a write.
     pub tenants: Vec<TenantId>,
     pub headers: HeaderMap,
+    pub extensions: Extensions,
     /// Decompressed, and within the service's limit.
     pub message: Bytes,
     /// Whether `message` is JSON and not protobuf.
@@ -45,9 +46,11 @@ impl Request {
             let message = T::decode(self.message.clone());
             return message.map_err(|e| Error::bad(format!("invalid protobuf message: {e}")));
         }
-        match self.message.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&self.message).trim_ascii() {
-            [] => Ok(T::default()),
-            json => serde_json::from_slice(json)
+        let (text, _, is_malformed) = encoding_rs::UTF_8.decode(&self.message);
+        match text.trim_ascii() {
+            _ if is_malformed => Err(Error::bad("invalid JSON message: it is not valid UTF-8")),
+            "" => Ok(T::default()),
+            json => serde_json::from_str(json)
                 .and_then(|value| serde_json::from_value(without_nulls(value)))
                 .map_err(|e| Error::bad(format!("invalid JSON message: {e}"))),
         }
@@ -93,7 +96,14 @@ impl Request {
                 return Err(Error::new(ErrorClass::UnsupportedMediaType, message));
             }
         };
-        Ok(Self { tenants, headers: parts.headers, message, is_json: protocol.is_json, _memory: memory })
+        Ok(Self {
+            tenants,
+            headers: parts.headers,
+            extensions: parts.extensions,
+            message,
+            is_json: protocol.is_json,
+            _memory: memory,
+        })
     }
 }
 

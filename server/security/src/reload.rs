@@ -40,7 +40,7 @@ impl Files {
     pub(crate) fn read_text(&mut self, path: &Path) -> Result<String, String> {
         let bytes = self.read(path).map_err(|error| format!("{}: {error}", path.display()))?;
         let text =
-            sextant_config::yaml::decode(&bytes).map_err(|_| format!("{} is not text", path.display()))?;
+            sextant_config::text::decode(&bytes).map_err(|_| format!("{} is not text", path.display()))?;
         Ok(text.trim().to_owned())
     }
 

@@ -37,7 +37,10 @@ use serde::{
     Deserialize, Deserializer,
     de::{self, SeqAccess, Visitor},
 };
-use sextant_config::yaml::{self, Document, ErrorKind};
+use sextant_config::{
+    text,
+    yaml::{self, Document, ErrorKind},
+};
 use sextant_model::TenantId;
 use subtle::ConstantTimeEq;
 
@@ -232,7 +235,7 @@ impl<'a> Builder<'a> {
 }
 
 fn token_of(bytes: &[u8]) -> Result<[u8; 32], String> {
-    let text = yaml::decode(bytes).map_err(|_| "the token is not valid UTF-8")?;
+    let text = text::decode(bytes).map_err(|_| "the token is not valid UTF-8")?;
     let token = text.trim();
     if token.len() < TOKEN_BYTES_MIN {
         return Err(format!("the token is shorter than {TOKEN_BYTES_MIN} characters"));
@@ -310,7 +313,8 @@ struct Parsed {
 }
 
 fn parse(bytes: &[u8], namespaces: &Arc<Namespaces>) -> Result<Parsed, Wrong> {
-    let document = yaml::decode(bytes).and_then(|text| Document::parse(&text)).map_err(wrong)?;
+    let text = text::decode(bytes).map_err(|error| wrong(error.into()))?;
+    let document = Document::parse(&text).map_err(wrong)?;
     let file: File = document.deserialize().map_err(wrong)?;
     let place = |path: &str| document.place(path).describe("");
     // An empty list would lock everyone out, and most likely means that the file was truncated.

@@ -178,7 +178,6 @@ routes! {
         CHANGE_SHARDS: POST "/api/v1/admin/shards" => ADMIN_ALL;
         // Agents follow it, and it says nothing about a tenant.
         COMPATIBILITY: GET "/api/v1/compatibility" => Access::Known;
-        CHANGE_COMPATIBILITY: POST "/api/v1/admin/compatibility" => ADMIN_ALL;
     }
     Prometheus, [ROOT, "/prometheus"], Cors::Default {
         FEDERATE: GET "/federate" => READ, SCOPED;

@@ -1,4 +1,4 @@
-//! The permissions of released routes and of odd paths, and the OpenAPI file.
+//! The permissions of routes and of odd paths, and the OpenAPI file.
 
 use serde_json::Value;
 
