@@ -6,7 +6,6 @@
 use std::{
     collections::{HashMap, HashSet},
     num::NonZeroUsize,
-    path::PathBuf,
     sync::atomic::Ordering::Relaxed,
 };
 
@@ -20,7 +19,6 @@ use crate::{
     Location, Progress,
     index::{Entry, FORMAT, Index},
     inventory::{Inventory, PathHash},
-    markers,
     progress::size,
     prune::prune,
     repository::{DAMAGED, DATA, Listed, Repository, index_path},
@@ -39,8 +37,6 @@ pub struct BackupOptions {
     pub is_flushed: bool,
     /// How many backups remain. By default, the number that was given last.
     pub keep: Option<NonZeroUsize>,
-    /// The data directory of a single process.
-    pub data_dir: Option<PathBuf>,
 }
 
 /// Adds a backup of `source` to `destination`, and returns a line about it.
@@ -141,7 +137,7 @@ impl Backup<'_> {
             is_flushed: self.options.is_flushed,
             keep: self.options.keep.or(previous.as_ref().map(|index| index.keep)).unwrap_or(KEEP_DEFAULT),
             bytes: block_bytes + manifests.iter().chain(&others).map(|entry| entry.size).sum::<u64>(),
-            markers: markers::find(&others, self.options.data_dir.as_deref(), self.progress),
+            markers: Vec::new(),
             manifests,
             others,
         };

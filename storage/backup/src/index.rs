@@ -30,7 +30,7 @@ pub(crate) struct Index {
     pub(crate) is_flushed: bool,
     pub(crate) keep: NonZeroUsize,
     pub(crate) bytes: u64,
-    /// The [`crate::markers`] that were in force.
+    /// Part of this format, but unused. Release 0.5.0 lists the marker files of a data directory of 0.4.0 here.
     pub(crate) markers: Vec<String>,
     /// Compressed checkpoints.
     pub(crate) manifests: Vec<Entry>,

@@ -9,7 +9,6 @@ mod create;
 mod index;
 mod inventory;
 mod location;
-mod markers;
 mod progress;
 mod prune;
 mod repository;

@@ -1,19 +1,19 @@
 //! Copies a backup to an empty bucket. It deletes no data, and until it is complete, a marker keeps servers from starting there.
 
-use std::{cell::Cell, collections::HashSet, path::PathBuf};
+use std::{cell::Cell, collections::HashSet};
 
 use anyhow::{Result, bail, ensure};
 use futures::{FutureExt, StreamExt, TryStreamExt, future::LocalBoxFuture, stream};
 use object_store::path::Path;
 use sextant_model::clock::now_ms;
 use sextant_runtime::fault;
+use sextant_storage::paths;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::{
     Location, Progress,
     index::{Content, Entry, Index},
     inventory::PathHash,
-    markers,
     repository::{INSTALLATION, Repository},
     transfer::{Damage, OBJECTS_AT_ONCE, Origin, Transfers},
     verify::note_damage,
@@ -23,7 +23,6 @@ use crate::{
 pub(crate) const RESTORING: &str = "probe/restoring";
 /// A process that fails to start may leave objects here.
 const PROBES: &str = "probe";
-const RETENTION_POLICIES: &str = "retention_policies";
 /// A backup of at most this age continues the grace periods of its retention. An older one begins a new one.
 const GRACE_CONTINUES_MS: u64 = 3_600_000;
 
@@ -35,8 +34,6 @@ pub struct RestoreOptions {
     pub without_alerting: bool,
     /// Completes the restore without the objects that are damaged.
     pub skip_damaged: bool,
-    /// The data directory of the single process that will use the bucket.
-    pub data_dir: Option<PathBuf>,
 }
 
 /// Restores a backup, or continues to, and returns a line about it.
@@ -124,7 +121,6 @@ async fn restore_index(
     }
     progress.show();
 
-    markers::restore(&index.markers, target, options.data_dir.as_deref(), progress).await?;
     renew_grace(&index, target, progress).await?;
     target.delete(&RESTORING.into()).await?;
     if has_skipped.get() {
@@ -135,18 +131,14 @@ async fn restore_index(
     Ok(format!("{index} is restored to {target} and verified\n"))
 }
 
-/// With its old records, a compactor would at once delete what has expired since the backup. Without any, it waits for a grace period.
+/// With its old record, a compactor would at once delete what has expired since the backup. Without one, it waits for a grace period.
 async fn renew_grace(index: &Index, target: &Location, progress: &Progress) -> Result<()> {
-    let paths = || index.others.iter().map(|entry| &entry.path);
+    let record = paths::retention_policies();
     if now_ms().abs_diff(index.taken_ms) > GRACE_CONTINUES_MS
-        && paths().any(|path| path.as_ref() == RETENTION_POLICIES)
+        && index.others.iter().any(|entry| entry.path == record)
     {
         progress.begin("beginning a new grace period for rows that have expired since the backup", 0);
-        for path in paths()
-            .filter(|path| path.as_ref() == RETENTION_POLICIES || path.as_ref().starts_with("retention/"))
-        {
-            target.delete(path).await?;
-        }
+        target.delete(&record).await?;
     }
     Ok(())
 }
@@ -166,7 +158,7 @@ async fn already_restored(
         }
         return Ok(present);
     };
-    let mut own = HashSet::from([PathHash::of(&markers::LEVEL.into())]);
+    let mut own = HashSet::new();
     let mut entries = repository.entries(index);
     while let Some(entry) = entries.next().await {
         // The copy reports a damaged manifest.

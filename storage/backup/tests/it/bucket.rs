@@ -35,9 +35,7 @@ pub fn quiet() -> Progress {
 }
 
 pub fn keeping(count: usize) -> BackupOptions {
-    let mut options = BackupOptions::default();
-    options.keep = NonZeroUsize::new(count);
-    options
+    BackupOptions { keep: NonZeroUsize::new(count), ..BackupOptions::default() }
 }
 
 #[track_caller]
@@ -164,8 +162,7 @@ impl Bucket {
     }
 
     pub async fn restore_to(&self, target: &Self, number: Option<u64>) -> Result<String> {
-        let mut options = RestoreOptions::default();
-        options.number = number;
+        let options = RestoreOptions { number, ..RestoreOptions::default() };
         restore(&self.location(), &target.location(), &options, &quiet()).await
     }
 

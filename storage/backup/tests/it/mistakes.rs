@@ -4,7 +4,6 @@ use std::{sync::Arc, time::SystemTime};
 
 use object_store::prefix::PrefixStore;
 use sextant_backup::{Location, RestoreOptions, back_up, list, restore, verify};
-use sextant_compatibility::{Behaviour, Record};
 use sextant_storage::{LOGS, ManifestOptions, Manifests, StoreOptions, open_store};
 use sextant_testkit::needs;
 use sextant_testkit_stores::{Fault, MINIO_SECRET, MockStore, Server, USER};
@@ -82,8 +81,7 @@ async fn a_manifest_with_edits_is_restored_and_a_trial_has_no_receivers() {
     let (source, backups, target) = (Bucket::with_rows(270).await, Bucket::new(), Bucket::new());
     source.put("alerting/a/1", "").await;
     source.back_up_to(&backups).await.unwrap();
-    let mut options = RestoreOptions::default();
-    options.without_alerting = true;
+    let options = RestoreOptions { without_alerting: true, ..RestoreOptions::default() };
     restore(&backups.location(), &target.location(), &options, &quiet()).await.unwrap();
     assert_eq!(
         target.manifests.refresh(&tenant()).await.unwrap(),
@@ -210,8 +208,7 @@ async fn the_rest_of_a_damaged_backup_is_restored_on_request() {
         source.back_up_to(&backups).await.unwrap();
         backups.remove(lost).await;
         assert_fails(backups.restore_to(&target, None).await, "--skip-damaged");
-        let mut options = RestoreOptions::default();
-        options.skip_damaged = true;
+        let options = RestoreOptions { skip_damaged: true, ..RestoreOptions::default() };
         let line = restore(&backups.location(), &target.location(), &options, &quiet()).await.unwrap();
         assert!(line.contains("WITHOUT ITS DAMAGED OBJECTS"), "{line}");
         if lost != "/manifest/" {
@@ -224,9 +221,8 @@ async fn the_rest_of_a_damaged_backup_is_restored_on_request() {
 async fn only_a_recent_backup_continues_its_grace_periods() {
     let (source, backups) = (Bucket::with_rows(1).await, Bucket::new());
     source.put("retention_policies", "{}").await;
-    source.put("retention/a/logs.json", "{}").await;
     source.back_up_to(&backups).await.unwrap();
-    assert_eq!(backups.restored(None).await.unwrap().paths("retention").await.len(), 2);
+    assert_eq!(backups.restored(None).await.unwrap().paths("retention").await.len(), 1);
 
     let path = backups.paths("index/").await.remove(0);
     let text = zstd::decode_all(&backups.get(&path).await[..]).unwrap();
@@ -237,18 +233,14 @@ async fn only_a_recent_backup_continues_its_grace_periods() {
 }
 
 #[tokio::test]
-async fn the_defaults_in_an_earlier_releases_directory_are_restored() {
-    const MARKER: &str = "otlp-identify-resources";
-    let (source, backups, target) = (Bucket::with_rows(1).await, Bucket::new(), Bucket::new());
-    let directory = tempfile::tempdir().unwrap();
-    std::fs::write(directory.path().join(MARKER), "").unwrap();
-    let mut options = keeping(1);
-    options.data_dir = Some(directory.path().into());
-    back_up(&source.location(), &backups.location(), &options, &quiet()).await.unwrap();
-    let mut options = RestoreOptions::default();
-    options.data_dir = Some(directory.path().join("new"));
-    restore(&backups.location(), &target.location(), &options, &quiet()).await.unwrap();
-    assert!(directory.path().join("new").join(MARKER).exists());
-    let level = Record::from_json(&target.get(&"compatibility".into()).await).unwrap();
-    assert!(level.has(Behaviour::IdentifiedResources) && !level.has(Behaviour::ExpiringTables));
+async fn a_backup_with_the_markers_of_an_earlier_release_is_restored() {
+    let (source, backups) = (Bucket::with_rows(1).await, Bucket::new());
+    source.back_up_to(&backups).await.unwrap();
+    let path = backups.paths("index/").await.remove(0);
+    let text = zstd::decode_all(&backups.get(&path).await[..]).unwrap();
+    let mut index: serde_json::Value = serde_json::from_slice(&text).unwrap();
+    index["markers"] = serde_json::json!(["new-installation", "otlp-identify-resources"]);
+    backups.put(path.as_ref(), zstd::encode_all(index.to_string().as_bytes(), 0).unwrap()).await;
+    let restored = backups.restored(None).await.unwrap();
+    assert_eq!(restored.rows_of(&restored.blocks().await).await, [0]);
 }
