@@ -4,25 +4,28 @@
 //! The object is overwritten without a condition: both of two racing writers keep what they have read, and the loser adds its policy again.
 
 mod record;
-pub(crate) mod released;
+mod upgrade;
 
 use std::{
     sync::Arc,
     time::{Duration, Instant},
 };
 
-use object_store::{Error, ObjectStore, ObjectStoreExt, path::Path};
-use serde::de::DeserializeOwned;
-use sextant_compatibility::{Behaviour, Compatibility, Level};
+use object_store::{ObjectStore, ObjectStoreExt, PutMode};
 use sextant_limits::Limits;
 use sextant_model::{TenantId, clock};
+use sextant_proto::ShardId;
 use sextant_storage::{Result, StorageError, paths};
 use sextant_tables::Signal;
 
-use self::record::Moment;
 pub(crate) use self::record::{History, Record};
+use self::{
+    record::Moment,
+    upgrade::{Version, upgraded},
+};
 use crate::{
     Compactor,
+    object::read,
     policy::{Periods, Policy},
 };
 
@@ -32,11 +35,11 @@ const COPY_AGE_MAX: Duration = Duration::from_secs(30);
 /// How often a process checks its own state for a change.
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
+/// The content of the object in a new installation, until a compactor records its first policies.
+const NO_POLICY_YET: &str = r#"{"is_new":true}"#;
 
 pub(crate) struct Grace {
     pub period: Duration,
-    /// `None` outside a server.
-    pub compatibility: Option<Compatibility>,
     /// The limits at the start.
     first: Arc<Limits>,
     /// The record and when it was read. The `Arc` is replaced only if the record changes.
@@ -47,13 +50,7 @@ pub(crate) struct Grace {
 
 impl Grace {
     pub fn new(first: Arc<Limits>) -> Self {
-        Self {
-            period: DEFAULT_PERIOD,
-            compatibility: None,
-            first,
-            copy: Default::default(),
-            updating: Default::default(),
-        }
+        Self { period: DEFAULT_PERIOD, first, copy: Default::default(), updating: Default::default() }
     }
 
     pub fn moment(&self) -> Moment {
@@ -63,14 +60,6 @@ impl Grace {
             period_ms => clock::latest_ms().saturating_add(period_ms),
         };
         Moment { now_ms, until_ms }
-    }
-
-    /// Whether the installation has the defaults of a release with this record. `None` while that is unknown.
-    pub fn has_current_defaults(&self) -> Option<bool> {
-        match &self.compatibility {
-            Some(compatibility) => Some(compatibility.record()?.has(Behaviour::RetentionBySize)),
-            None => Some(true),
-        }
     }
 
     /// The last copy of the record, however old.
@@ -89,15 +78,12 @@ impl Grace {
     }
 }
 
-/// `None` if there is no such object.
-async fn read<T: DeserializeOwned>(
-    store: &dyn ObjectStore,
-    path: &Path,
-) -> Result<Option<serde_json::Result<T>>> {
-    match async { store.get(path).await?.bytes().await }.await {
-        Ok(json) => Ok(Some(serde_json::from_slice(&json))),
-        Err(Error::NotFound { .. }) => Ok(None),
-        Err(error) => Err(StorageError::store("get", path.as_ref(), error)),
+/// Notes that an installation without rows has had no policy. Call this before it accepts a write: rows without a record get a grace period.
+pub async fn mark_new_installation(store: &dyn ObjectStore) -> Result<()> {
+    let path = paths::retention_policies();
+    match store.put_opts(&path, NO_POLICY_YET.into(), PutMode::Create.into()).await {
+        Ok(_) | Err(object_store::Error::AlreadyExists { .. }) => Ok(()),
+        Err(error) => Err(StorageError::store("put", path.as_ref(), error)),
     }
 }
 
@@ -121,44 +107,62 @@ impl Compactor {
         }
     }
 
-    /// Also returns whether the bucket has it.
+    /// Also returns whether the bucket has it in this form.
     async fn load_record(&self) -> Result<(Record, bool)> {
         let (store, path) = (&**self.manifests().store(), paths::retention_policies());
-        match read(store, &path).await? {
-            Some(Ok(record)) => Ok((record, true)),
-            Some(Err(error)) => {
+        let mut json = read(store, &path).await?;
+        if json.is_none() {
+            if self.is_empty().await? {
+                return Ok((self.first_record(), false));
+            }
+            // A new installation may have been marked, and have accepted its first rows, in the meantime.
+            json = read(store, &path).await?;
+        }
+        let Some(json) = json else { return Ok((Record::default(), false)) };
+        if json == NO_POLICY_YET.as_bytes() {
+            // Blocks may have been written under other limits, which no compactor has recorded.
+            let has_blocks = !self.tenants().await?.is_empty();
+            return Ok((if has_blocks { Record::default() } else { self.first_record() }, false));
+        }
+        match serde_json::from_slice::<Record>(&json) {
+            Ok(record) if record.version == Version::missing() => Ok((upgraded(record, store).await?, false)),
+            Ok(record) => Ok((record, true)),
+            Err(error) => {
                 tracing::warn!(%path, %error, "the record of retention policies is corrupt; keeping all rows for a grace period");
                 Ok((Record::default(), false))
-            }
-            None if self.is_new_installation().await? => {
-                // The level may have been unknown at the start.
-                let first = self.grace.first.at(self.limits.current().level());
-                let mut record = Record::first(&first, self.grace.moment());
-                record.size = History::only(self.size_limit().unwrap_or_default());
-                Ok((record, false))
-            }
-            None => {
-                let mut record = released::import(store).await?;
-                let level = self.grace.compatibility.as_ref().and_then(Compatibility::record);
-                let is_before_0_4 = level.is_some_and(|record| record.level() < Level::V0_4);
-                if is_before_0_4 && record == Record::default() {
-                    record = released::infer(&self.all_stored().await?, &self.grace.first);
-                }
-                Ok((record, false))
             }
         }
     }
 
-    /// An upgraded one may have rows in its WAL, however empty the bucket is.
-    async fn is_new_installation(&self) -> Result<bool> {
-        if !self.tenants().await?.is_empty() {
-            return Ok(false);
-        }
-        self.grace.has_current_defaults().ok_or_else(|| StorageError::Unavailable {
+    fn first_record(&self) -> Record {
+        let mut record = Record::first(&self.grace.first, self.grace.moment());
+        record.size = History::only(self.size_limit());
+        record
+    }
+
+    /// Whether neither the bucket nor a WAL has rows. The bucket is listed again, because a flush moves rows there.
+    async fn is_empty(&self) -> Result<bool> {
+        Ok(self.tenants().await?.is_empty()
+            && !self.has_unflushed_rows().await?
+            && self.tenants().await?.is_empty())
+    }
+
+    async fn has_unflushed_rows(&self) -> Result<bool> {
+        let Some(shards) = &self.shards else { return Ok(false) };
+        let unknown = |reason: String| StorageError::Unavailable {
             action: "create",
             object: paths::retention_policies().to_string(),
-            reason: "the compatibility level is not known yet".to_owned(),
-        })
+            reason,
+        };
+        if shards.shard_count() == 0 {
+            return Err(unknown("the shards are not known yet".to_owned()));
+        }
+        for shard in (0..shards.shard_count()).map(ShardId) {
+            if !shards.tenants(shard).await.map_err(|error| unknown(error.to_string()))?.is_empty() {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     pub(crate) async fn update_record(&self, change: impl FnOnce(&mut Record)) -> Result<Arc<Record>> {
@@ -181,7 +185,7 @@ impl Compactor {
         let change = |record: &mut Record| {
             let at = self.grace.moment();
             *record = record.advanced(&self.limits.current(), at);
-            record.size.advance(self.size_limit().unwrap_or(record.size.current), at);
+            record.size.advance(self.size_limit(), at);
         };
         self.update_record(change).await
     }
@@ -204,12 +208,11 @@ impl Compactor {
     pub(crate) async fn keep_record(&self) {
         let mut has_failed = false;
         loop {
-            // No deadline can be set before the time is known, and the rules have no meaning before the level is.
-            let level = self.grace.compatibility.as_ref().filter(|level| level.is_followed());
-            while clock::earliest_ms() == 0 || level.is_some_and(|level| level.record().is_none()) {
+            // No deadline can be set before the time is known.
+            while clock::earliest_ms() == 0 {
                 tokio::time::sleep(POLL_INTERVAL).await;
             }
-            let (file, size) = (self.limits.current(), self.size_limit());
+            let file = self.limits.current();
             let record = match self.record_policies().await {
                 Ok(record) => record,
                 Err(error) => {
@@ -229,7 +232,6 @@ impl Compactor {
             loop {
                 tokio::time::sleep(POLL_INTERVAL).await;
                 let has_changed = !Arc::ptr_eq(&file, &self.limits.current())
-                    || size != self.size_limit()
                     || self.grace.known().is_none_or(|known| !Arc::ptr_eq(&known, &record));
                 if has_changed
                     || end_ms.is_some_and(|ms| ms <= clock::earliest_ms() || self.grace.fresh().is_none())

@@ -102,7 +102,9 @@ impl Job {
     fn bytes(&self, signal: Signal, manifest: &Manifest) -> usize {
         let Self::Blocks(CompactionJob {
             inputs,
-            kind: JobKind::Merge { window_ms: ..=SHORT_WINDOW_MS_MAX, .. },
+            kind:
+                JobKind::Merge { window_ms: ..=SHORT_WINDOW_MS_MAX, .. }
+                | JobKind::Layout { window_ms: ..=SHORT_WINDOW_MS_MAX, .. },
         }) = self
         else {
             return JOB_BYTES_MAX;

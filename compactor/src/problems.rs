@@ -43,11 +43,6 @@ impl Compactor {
         self.team.members().owns(&TenantId::audit())
     }
 
-    /// Whether the cluster may have compactors of 0.4.0.
-    pub(crate) fn may_be_mixed(&self) -> bool {
-        self.team.0.is_some() && self.grace.has_current_defaults() != Some(true)
-    }
-
     /// Those of the whole installation. `None` if another compactor reports them, or they are not known yet.
     pub fn problems(&self) -> Option<RetentionProblems> {
         if !self.knows_holds.load(Relaxed) {

@@ -141,7 +141,7 @@ impl Compactor {
     pub(crate) fn options(&self, policy: &Policy) -> CompactionOptions {
         let defaults = CompactionOptions::default().with_long_windows();
         let options = CompactionOptions {
-            retention_ms: policy.rules.longest_ms(policy.default_ms),
+            retention_ms: policy.retention.longest_ms(),
             delete_delay_ms: self.config.delete_delay.as_millis() as i64,
             log_block_bytes_max: defaults.log_block_bytes_max.min(self.size.block_bytes_max()),
             ..defaults

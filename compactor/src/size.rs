@@ -15,7 +15,7 @@ use sextant_model::TenantId;
 use sextant_storage::{BlockMeta, CompactionJob, CompactionOptions, JobKind, Result, apply_job, paths, plan};
 use sextant_tables::Signal;
 
-use crate::{Compactor, holds::Hold, volume::Stored};
+use crate::{Compactor, grace::History, holds::Hold, volume::Stored};
 
 /// The share of the volume for blocks, manifests and the WAL. The rest is for merges, spills and the reserve.
 const VOLUME_PERCENT: u64 = 80;
@@ -92,13 +92,11 @@ impl SizeRetention {
 }
 
 impl Compactor {
-    /// `None` while it depends on a compatibility level that is unknown.
-    pub(crate) fn size_limit(&self) -> Option<SizeLimit> {
+    /// The setting as it applies to this store.
+    pub(crate) fn size_limit(&self) -> SizeLimit {
         match self.size.setting {
-            SizeLimit::Auto if self.volume.is_none() || !self.grace.has_current_defaults()? => {
-                Some(SizeLimit::Off)
-            }
-            setting => Some(setting),
+            SizeLimit::Auto if self.volume.is_none() => SizeLimit::Off,
+            setting => setting,
         }
     }
 
@@ -120,6 +118,18 @@ impl Compactor {
         share(percent).saturating_sub(wal_bytes + manifest_bytes).max(share(VOLUME_PERCENT_MIN))
     }
 
+    /// The largest size of the grace period.
+    pub(crate) fn limit_in_grace(&self, history: &History<SizeLimit>, is_short_of_room: bool) -> u64 {
+        let earlier = history.earlier.iter().map(|old| self.limit_bytes(old.policy));
+        let limit = earlier.fold(self.limit_bytes(history.current), u64::max);
+        // Too large a size must not fill the volume. But `off` promised to drop nothing, so writes fail until an operator decides.
+        let was_off = history.earlier.iter().any(|old| old.policy == SizeLimit::Off);
+        if is_short_of_room && !was_off && limit > self.room_for_blocks(VOLUME_PERCENT_MAX) {
+            return limit.min(self.limit_bytes(SizeLimit::Auto));
+        }
+        limit
+    }
+
     /// Ends the grace period of a lowered `compactor.retention_size`, and drops the blocks beyond it.
     /// A failure is logged, since it must not stop the compaction that frees a full volume.
     pub async fn apply_size_limit(&self) {
@@ -130,16 +140,15 @@ impl Compactor {
     }
 
     pub(crate) async fn limit_size(&self) -> Result<()> {
-        let Some(current) = self.size_limit().filter(|limit| *limit != SizeLimit::Off) else { return Ok(()) };
+        let current = self.size_limit();
+        if current == SizeLimit::Off {
+            return Ok(());
+        }
         let _one = self.size.dropping.lock().await;
         let mut history = self.record().await?.size.clone();
         history.advance(current, self.grace.moment());
         let stated = self.limit_bytes(current);
-        let mut limit = history.earlier.iter().map(|old| self.limit_bytes(old.policy)).fold(stated, u64::max);
-        // Neither the grace period nor too large a size may fill the volume.
-        if self.is_short_of_room() && limit > self.room_for_blocks(VOLUME_PERCENT_MAX) {
-            limit = limit.min(self.limit_bytes(SizeLimit::Auto));
-        }
+        let limit = self.limit_in_grace(&history, self.is_short_of_room());
         self.size.limit_bytes.store(if limit == u64::MAX { 0 } else { limit }, Relaxed);
         let used = self.space().map_or(u64::MAX, |space| space.total_bytes.saturating_sub(space.free_bytes));
         let is_needed = used > limit.min(stated) && self.is_first();

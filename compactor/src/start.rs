@@ -36,7 +36,7 @@ pub const KEYS: &[Key] = &[
         "compactor.retention_size",
         Kind::Text,
         "off",
-        "The size of all blocks, such as `20GiB`, beyond which the oldest are dropped. `auto` keeps a local store and the WAL within 80% of their volume, from compatibility level 0.5 on.",
+        "The size of all blocks, such as `20GiB`, beyond which the oldest are dropped. `auto` keeps a local store and the WAL within 80% of their volume.",
     )
     .checked_by(|text| SizeLimit::parse(text).map(drop)),
 ];
@@ -92,7 +92,6 @@ fn configure_retention(compactor: &mut Compactor, process: &Process, periodic: b
     let config = &process.config;
     let data_dir = Path::new(config.text("data_dir"));
     compactor.grace.period = config.duration("compactor.retention_grace");
-    compactor.grace.compatibility = Some(process.compatibility.clone());
     compactor.volume = match config.optional("object_store") {
         Some(url) => Volume::of_url(url),
         None => Some(Volume::new(&data_dir.join("objects"))),
@@ -102,10 +101,8 @@ fn configure_retention(compactor: &mut Compactor, process: &Process, periodic: b
             SizeLimit::parse(config.text("compactor.retention_size")).unwrap_or_default();
         compactor.size.wal_dir = data_dir.join("log");
         compactor.size.wal_segment_bytes = config.bytes("ingester.wal_segment_size");
-        if compactor.size.setting == SizeLimit::Auto && compactor.size_limit() == Some(SizeLimit::Off) {
-            tracing::warn!(
-                "compactor.retention_size=auto has no effect with a bucket or below compatibility level 0.5; state a size, or raise the level"
-            );
+        if compactor.size.setting == SizeLimit::Auto && compactor.size_limit() == SizeLimit::Off {
+            tracing::warn!("compactor.retention_size=auto has no effect with a bucket; state a size");
         }
     }
 }

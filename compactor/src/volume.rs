@@ -233,7 +233,9 @@ impl Compactor {
         let (mut fitting, too_large): (Vec<_>, Vec<_>) = jobs.into_iter().partition(fits);
         for job in too_large {
             let Job::Blocks(job) = job else { continue };
-            let JobKind::Merge { cutoff_ms, .. } = job.kind else { continue };
+            let (JobKind::Merge { cutoff_ms, .. } | JobKind::Layout { cutoff_ms, .. }) = job.kind else {
+                continue;
+            };
             let smaller = plan_smaller(manifest, &job, now_ms, work.options, room);
             let left = job.inputs.iter().filter(|id| smaller.iter().all(|job| !job.inputs.contains(id)));
             let blocks = left.filter_map(|id| manifest.block(*id)).filter(|block| {

@@ -6,7 +6,6 @@ use std::{
 };
 
 use sextant_model::{TenantId, clock::earliest_ms};
-use sextant_proto::FormatVersion;
 use sextant_storage::{
     CompactionJob, CompactionOptions, JobKind, Manifest, Result, StorageError, drop_invalid_snapshots,
     index_trace_ids, plan_rollups, update_snapshots,
@@ -81,7 +80,7 @@ impl Compactor {
         failed.retain(|_, at| at.elapsed() < FAILURE_BACKOFF);
         // Use the same time for all plans. With a moving cutoff, there would always be another expired row.
         let now = earliest_ms();
-        let has_rollups = store.signal == Signal::Metrics && store.manifests.format() >= FormatVersion::V2;
+        let has_rollups = store.signal == Signal::Metrics;
         let retention = policy.rollups;
         let mut run = Run {
             compactor: self,

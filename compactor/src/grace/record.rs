@@ -7,6 +7,7 @@ use sextant_limits::{LimitDuration, Limits};
 use sextant_model::TenantId;
 use sextant_tables::Signal;
 
+use super::upgrade::Version;
 use crate::{
     policy::{Periods, Policy},
     size::SizeLimit,
@@ -70,6 +71,8 @@ type Histories = BTreeMap<String, History<Periods>>;
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Record {
+    #[serde(default = "Version::missing")]
+    pub(super) version: Version,
     /// They also protect tenants that have no blocks yet.
     defaults: Histories,
     /// Those that differ from the defaults.
@@ -81,9 +84,7 @@ impl Record {
     /// That of a new installation. Its first periods replace no policy, so only an implausible one gets a grace period.
     pub fn first(file: &Limits, at: Moment) -> Self {
         let mut record = Self::default().advanced(file, at);
-        for history in
-            record.tenants.values_mut().chain([&mut record.defaults]).flat_map(BTreeMap::values_mut)
-        {
+        for history in record.histories_mut() {
             let Periods { rows, rollup_5m, rollup_1h, rules, .. } = &history.current;
             let mut periods = rules.iter().map(|(_, period)| period).chain([rows, rollup_5m, rollup_1h]);
             if !periods.any(|period| PLAUSIBLE_PERIOD_MIN.outlasts(period.get_ms())) {
@@ -128,6 +129,10 @@ impl Record {
             }
         }
         next
+    }
+
+    pub(super) fn histories_mut(&mut self) -> impl Iterator<Item = &mut History<Periods>> {
+        self.tenants.values_mut().chain([&mut self.defaults]).flat_map(BTreeMap::values_mut)
     }
 
     /// When the next grace period ends, if any is running.

@@ -1,8 +1,9 @@
 //! Each step runs in a new compactor, so only the bucket remembers anything.
 
+mod upgrade;
+
 use object_store::memory::InMemory;
 use sextant_limits::{LimitDuration, LimitsHandle, TenantLimits};
-use sextant_model::Matcher;
 use sextant_storage::{BlockMeta, METRICS, ManifestOptions, Manifests, update_snapshots, write_table_block};
 use sextant_tables::{kubernetes::resources, spans};
 use sextant_testkit::Mutator;
@@ -53,10 +54,8 @@ const NAMES: [&str; 4] = ["a", "b", "c", "z"];
 
 /// After how long the compactor deletes a row, by a tombstone or with its block.
 fn period(policy: &Policy, name: &str) -> i64 {
-    let matches = |selector: &Vec<Matcher>| selector.iter().all(|matcher| matcher.matches(name));
-    let shorter = policy.rules.shorter(policy.default_ms).filter(|(all, _)| all.iter().any(matches));
-    let of_blocks = [policy.rules.longest_ms(policy.default_ms), policy.rollups.longest_ms()];
-    shorter.map(|(_, ms)| ms).chain(of_blocks.into_iter().flatten()).min().unwrap_or(i64::MAX)
+    let of_row = policy.retention.period_ms(|matcher| matcher.matches(name));
+    [of_row, policy.rollups.longest_ms()].into_iter().flatten().min().unwrap_or(i64::MAX)
 }
 
 /// The period of a row of each tenant, signal and name.
@@ -157,49 +156,12 @@ async fn blocks_outlive_their_policy_until_an_admin_compacts() {
 }
 
 #[tokio::test]
-async fn an_upgrade_deletes_only_what_a_record_proves_to_have_expired_before() {
-    let (tenant, signal) = (TenantId::anonymous(), Signal::Table(spans::table()));
-    let rows = |period| format!(r#"{{"target":"rows","period":"{period}","origin":"default"}}"#);
-    let old = |period, missing: String| format!(r#"{{"current":[{}],"missing":[{missing}]}}"#, rows(period));
-    let released = paths::retention(&tenant, "spans");
-    for (path, json, kept) in [
-        (&Path::from("unrelated"), String::new(), 1),
-        (&paths::retention_policies(), "{".to_owned(), 1),
-        (&released, "{".to_owned(), 1),
-        (&released, old("100y", String::new()), 1),
-        (&released, old("1d", format!("[{},{}]", rows("100y"), clock::now_ms())), 1),
-        (&released, old("1d", format!("[{},0]", rows("100y"))), 0),
-        (&released, old("1d", String::new()), 0),
-    ] {
-        let bucket = Arc::new(InMemory::new());
-        let upgraded = compactor(&bucket, ONE_DAY).unwrap();
-        flush(&upgraded.store(signal).manifests, &tenant, 1).await;
-        bucket.put(path, json.clone().into()).await.unwrap();
-        let restrained = Arc::new(bucket.fork());
-        assert_eq!(blocks_and_holds(&upgraded).await, (kept, kept), "{path}: {json}");
-        released::restrain(&*restrained, &tenant, signal, LimitDuration::OFF, i64::MAX).await.unwrap();
-        assert_eq!(blocks_and_holds(&compactor(&restrained, ONE_DAY).unwrap()).await, (1, 1));
-    }
-}
-
-#[tokio::test]
 async fn a_first_period_applies_at_once_unless_it_is_minutes() {
     for (period, kept) in [("1d", 0), ("6m", 1)] {
         let new = compactor(&Arc::default(), &ONE_DAY.replace("1d", period)).unwrap();
         new.record_policies().await.unwrap();
         flush(&new.store(Signal::Table(spans::table())).manifests, &TenantId::anonymous(), 1).await;
         assert_eq!(blocks_and_holds(&new).await, (kept, kept));
-    }
-}
-
-#[tokio::test]
-async fn only_a_period_that_the_blocks_obey_is_inferred() {
-    let (tenant, signal) = (TenantId::anonymous(), Signal::Table(spans::table()));
-    for (period, inferred) in [("1d", "0"), ("100y", "100y")] {
-        let upgraded = compactor(&Arc::default(), &ONE_DAY.replace("1d", period)).unwrap();
-        flush(&upgraded.store(signal).manifests, &tenant, 1).await;
-        let record = released::infer(&upgraded.all_stored().await.unwrap(), &upgraded.grace.first);
-        assert_eq!(record.history(&tenant, signal).current.rows.to_string(), inferred);
     }
 }
 
