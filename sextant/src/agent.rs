@@ -9,7 +9,8 @@ use axum::{
     body::{Body, Bytes, to_bytes},
     http::{Request, Response},
 };
-use sextant_agent::{Builtin, Transport};
+use sextant_agent::Builtin;
+use sextant_agent_buffer::Transport;
 use sextant_server::Process;
 use tower::ServiceExt;
 

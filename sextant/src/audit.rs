@@ -8,7 +8,7 @@ use sextant_distributor::{Distributor, DistributorConfig};
 use sextant_kubernetes::{ObjectRef, redact_message};
 use sextant_limits::{Limits, LimitsHandle, TenantLimits};
 use sextant_model::{ErrorClass, TenantId};
-use sextant_proto::{FormatVersion, ShardClient};
+use sextant_proto::ShardClient;
 use sextant_runtime::memory::{MemoryPool, MemoryUse};
 use sextant_security::audit::{Event, Settings};
 use sextant_server::Process;
@@ -51,10 +51,6 @@ pub fn start(process: &Process, shards: Arc<dyn ShardClient>, member: String) {
     tokio::spawn(async move {
         loop {
             let batch = trail.next_batch().await;
-            // An older ingester would stop at these rows.
-            while shards.format_version() < FormatVersion::V3 {
-                tokio::time::sleep(RETRY_PAUSE).await;
-            }
             let stored = store(&writer, &batch.0, &member).await;
             if let Err(error) = &stored {
                 tracing::error!(%error, events = batch.0.len(), "dropped events of the audit trail");

@@ -94,7 +94,7 @@ fn command() -> Command {
     command = command.subcommand(sextant_agent::cli::command(AGENT));
     command = command.subcommand(operate::tenant::command()).subcommand(operate::blocks::command());
     command = command.subcommand(operate::shards::command()).subcommand(operate::cluster::command());
-    command = command.subcommand(operate::clusters::command()).subcommand(operate::compatibility::command());
+    command = command.subcommand(operate::clusters::command());
     command = command.subcommand(sextant_rule_tools::command()).subcommand(sextant_import::command());
     command = command.subcommand(sextant_migrate::command());
     for backup in operate::backup::commands() {
@@ -172,7 +172,6 @@ pub fn parse(
         if role != Some(AGENT) {
             check_limits_file(&config)?;
             sextant_querier::diagnosis_sources(&config)
-                .and(sextant_querier::sql_dialect(&config))
                 .map_err(|e| CliError::Usage(clap::Error::raw(ErrorKind::InvalidValue, format!("{e}\n"))))?;
         }
         return Ok(Invocation::Print(config.to_yaml()));

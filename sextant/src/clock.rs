@@ -8,10 +8,7 @@ use std::{
 };
 
 use object_store::{Error, ObjectStore, ObjectStoreExt};
-use sextant_cluster_client::{
-    clock::{Keeper, LastTime, wrong_clocks},
-    compatibility::older_members,
-};
+use sextant_cluster_client::clock::{Keeper, LastTime, wrong_clocks};
 use sextant_config::Config;
 use sextant_server::Process;
 use tokio::time::{sleep, timeout};
@@ -73,15 +70,15 @@ fn last_time(data_dir: &Path) -> Option<LastTime> {
 }
 
 async fn save_time(keeper: &Keeper, file: PathBuf) {
-    let staged = file.with_extension("new");
     loop {
         let Some(last) = keeper.last_time() else {
             sleep(TICK).await;
             continue;
         };
+        let file = file.clone();
         let save = async {
-            tokio::fs::write(&staged, serde_json::to_vec(&last)?).await?;
-            tokio::fs::rename(&staged, &file).await
+            let json = serde_json::to_vec(&last)?;
+            tokio::task::spawn_blocking(move || sextant_runtime::file::replace(&file, &json)).await?
         };
         // An old record only delays retention after the next start.
         if let Err(error) = save.await {
@@ -131,10 +128,7 @@ async fn ask_store(keeper: &Keeper, store: &dyn ObjectStore, shards: &Shards) {
 async fn rewind_shards(shards: &Shards) {
     let Some(ingester) = shards.ingester() else { return std::future::pending().await };
     loop {
-        let state = shards.cluster().map(|cluster| cluster.connection().0.state());
-        if state.is_none_or(|state| state.cluster.is_some() && older_members(&state).is_empty()) {
-            ingester.rewind_clocks().await;
-        }
+        ingester.rewind_clocks().await;
         sleep(TICK).await;
     }
 }

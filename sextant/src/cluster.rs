@@ -7,14 +7,14 @@ mod generator;
 use std::{net::SocketAddr, path::Path, sync::Arc, time::Duration};
 
 use anyhow::{Context, Result, bail};
-use sextant_cluster::{
-    ClusterLinks, ClusterService, Identity, IngesterNode, NodeOptions, Privilege, cluster_id,
-};
+use sextant_cluster::{ClusterService, Identity, IngesterNode, NodeOptions, Privilege, cluster_id};
 use sextant_cluster_client::{
-    ClusterClient, Discovery, Presence, alerting::RemoteAlerting, layout, leases::Leases, restart, status,
+    ClusterClient, Discovery, Presence, alerting::RemoteAlerting, layout, leases::Leases, links, restart,
+    status,
 };
 use sextant_config::Config;
 use sextant_ingester::Ingester;
+use sextant_links::ShardedLinks;
 use sextant_proto::{
     LayoutChange, LayoutStatus, WriteError,
     rpc::{self, Connect, FRAME_BYTES, RemoteOptions, RemoteShards, ShardServer},
@@ -22,7 +22,7 @@ use sextant_proto::{
 use sextant_querier_engine::Workers;
 use sextant_replication::{
     GroupOptions, Member,
-    metadata::{DriverOptions, INGESTER, MemberInfo},
+    metadata::{INGESTER, MemberInfo},
     transport::{self, GrpcNetwork, GrpcNetworkOptions, RaftService},
 };
 use sextant_runtime::{
@@ -142,6 +142,13 @@ fn may(request: &tonic::Extensions, privilege: Privilege) -> bool {
     })
 }
 
+/// Follows the cluster's metadata without becoming a member.
+pub fn observe(config: &Config, tls: &ClusterTls) -> Result<Arc<Discovery>> {
+    let client =
+        ClusterClient::new(cluster_id(config.text("cluster.name")), tls.connect(CertificateRole::Ingester));
+    Ok(Discovery::start(peers(config)?, client))
+}
+
 impl Cluster {
     /// Opens an ingester's WAL and prepares it to join the cluster. `bound` is its listener for other roles.
     pub async fn open_ingester(
@@ -195,7 +202,7 @@ impl Cluster {
             shards,
             replication,
             group,
-            driver: DriverOptions::default(),
+            planner_pause: sextant_cluster::PLANNER_PAUSE,
             version: cli::version().to_owned(),
         };
         let raft = RaftService::new(identity.cluster, identity.node);
@@ -401,8 +408,8 @@ impl Cluster {
     }
 
     /// A client of the link tables.
-    pub fn links(&self) -> ClusterLinks {
-        ClusterLinks::new(self.discovery.clone(), self.client.clone())
+    pub fn links(&self) -> ShardedLinks {
+        links::connect(self.discovery.clone(), self.client.clone())
     }
 
     /// Why this process's replica of the metadata or of the alerting state has stopped.

@@ -12,6 +12,7 @@ use sextant_config::{Config, ConfigError, Key};
 pub static KEYS: LazyLock<Vec<Key>> = LazyLock::new(|| {
     [
         keys::PROCESS,
+        crate::upgrade::KEYS,
         keys::CLUSTER,
         keys::SECURITY,
         crate::audit::KEYS,
@@ -93,21 +94,6 @@ mod tests {
         assert_eq!(c.text("http.listen"), "127.0.0.1:2");
         assert_eq!(c.duration("ingester.flush_age").as_secs(), 3600);
         assert_eq!(c.bytes("distributor.max_request_bytes"), 64 << 20);
-    }
-
-    #[test]
-    fn released_names_are_aliases() {
-        let env = |name: &str| (name == "SEXTANT_INGESTER_LOG_SYNC_INTERVAL").then(|| "7s".to_owned());
-        let c = load(None, &[("ingester.log-sync".into(), "relaxed".into())], env).unwrap();
-        assert_eq!((c.text("ingester.wal_sync"), c.text("ingester.wal_sync_interval")), ("relaxed", "7s"));
-        assert!(c.flags().any(|flag| flag == ("ingester.log-sync".to_owned(), "relaxed".to_owned())));
-        assert_eq!(yaml(&c.to_yaml()).unwrap().text("ingester.wal_sync"), "relaxed");
-        assert_eq!(
-            yaml("ingester: {log_segment_size: 2MiB}").unwrap().bytes("ingester.wal_segment_size"),
-            2 << 20
-        );
-        let e = yaml("ingester: {log_sync: relaxed, wal_sync: always}").unwrap_err().to_string();
-        assert!(e.contains("ingester.log_sync has a different value"), "{e}");
     }
 
     #[test]

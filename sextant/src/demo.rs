@@ -64,7 +64,7 @@ pub fn start(process: &mut Process, http: Option<SocketAddr>) -> Result<()> {
         });
     }
     let config = &process.config;
-    let token = config.optional("agent.token_file").map(|path| sextant_config::yaml::read(path.as_ref()));
+    let token = config.optional("agent.token_file").map(|path| sextant_config::text::read(path.as_ref()));
     let token = token.transpose().context("agent.token_file")?.map(|token| token.trim().to_owned());
     let url = format!("http://{address}");
     let server = Server { url: url.clone(), tenant: config.text("agent.tenant").to_owned(), token };

@@ -58,7 +58,7 @@ pub fn serve(process: &mut Process, overview: &Arc<Overview>, for_tools: Router)
     let routes = join(std::mem::take(&mut process.routes), &origins, multi_tenancy);
     let inner = routes.clone().layer(DefaultBodyLimit::max(process.body_max()));
     let for_tools = inner.clone().merge(for_tools);
-    let mcp = sextant_mcp::routes_of(process, for_tools);
+    let mcp = sextant_mcp::routes_of(process, for_tools, line_pattern);
     let (authenticator, latency, body_max) =
         (process.authenticator.clone(), process.latency.clone(), process.body_max());
     let serves_ruler_api = ServesRulerApi(overview.ruler.is_some() || overview.admin_api);
@@ -139,4 +139,9 @@ fn join(routes: Routes, origins: &Origins, multi_tenancy: bool) -> Router {
         .fold(root, |root, base| root.nest_service(base, prometheus.clone()))
         .nest_service(routes::LOKI_API, loki)
         .fallback(any(not_found))
+}
+
+/// A miner that has seen a few different lines makes coarser patterns, so each line gets a new one.
+fn line_pattern(line: &str) -> String {
+    sextant_storage::LinePatterns::default().of(&sextant_model::Labels::empty(), 0, line).to_owned()
 }

@@ -7,7 +7,6 @@ mod changes;
 mod cli;
 mod clock;
 mod cluster;
-mod compatibility;
 mod config;
 mod demo;
 mod diagnose;
@@ -26,6 +25,7 @@ mod shards;
 mod statistics;
 mod store;
 mod targets;
+mod upgrade;
 mod views;
 mod workloads;
 

@@ -4,7 +4,6 @@ pub mod backup;
 pub mod blocks;
 pub mod cluster;
 pub mod clusters;
-pub mod compatibility;
 pub mod shards;
 pub mod status;
 pub mod tenant;
@@ -13,6 +12,7 @@ use std::fmt::Write;
 
 use anyhow::{Context, Result, bail};
 use clap::{Arg, ArgAction, ArgMatches, Command};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use reqwest::{Method, StatusCode};
 use sextant_client::{Api, ApiError, Expect};
 
@@ -105,13 +105,6 @@ pub enum Operation {
         /// An unknown name is no error.
         if_member: bool,
     },
-    /// `sextant compatibility`.
-    Compatibility {
-        /// The process to contact.
-        target: Target,
-        /// The change to request, if any.
-        action: Option<&'static str>,
-    },
     /// `sextant cluster recover`.
     Recover {
         /// The process to contact.
@@ -199,7 +192,6 @@ pub fn operation(name: &str, matches: &ArgMatches) -> Option<Operation> {
         "status" => Some(Operation::Status { target: target(matches), json: matches.get_flag("json") }),
         "cluster" => cluster::operation(matches),
         "clusters" => clusters::operation(matches),
-        "compatibility" => Some(compatibility::operation(matches)),
         "shards" => shards::operation(matches),
         "changes" | "diagnose" | "workloads" => {
             let report = match name {
@@ -237,7 +229,6 @@ pub fn run(operation: Operation) -> Result<String> {
             Operation::Blocks { target, selection, action } => blocks::run(&target, &selection, action).await,
             Operation::Tenant { target, action } => tenant::run(&target, action).await,
             Operation::Clusters { target, retire } => clusters::run(&target, retire.as_deref()).await,
-            Operation::Compatibility { target, action } => compatibility::run(&target, action).await,
             Operation::Recover { target, accept } => cluster::recover(&target, accept).await,
             Operation::Member { target, name, change, wait, if_member } => {
                 if if_member && cluster::is_absent(&retrying(|| cluster_status(&target)).await?, &name)? {
@@ -266,15 +257,8 @@ pub fn run(operation: Operation) -> Result<String> {
 }
 
 fn encoded(name: &str) -> String {
-    let plain = |b: u8| b.is_ascii_alphanumeric() || b"-_.~".contains(&b);
-    name.bytes().fold(String::new(), |mut out, b| {
-        if plain(b) {
-            out.push(char::from(b));
-        } else {
-            let _ = write!(out, "%{b:02X}");
-        }
-        out
-    })
+    const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
+    utf8_percent_encode(name, RESERVED).to_string()
 }
 
 async fn cluster_status(target: &Target) -> Result<String> {

@@ -42,6 +42,11 @@ impl Role {
         matches!(self, Self::All | Self::Distributor)
     }
 
+    /// Whether it has a WAL in its data directory.
+    pub fn keeps_wal(self) -> bool {
+        matches!(self, Self::All | Self::Ingester)
+    }
+
     /// Whether it serves queries.
     pub fn queries(self) -> bool {
         matches!(self, Self::All | Self::Querier)

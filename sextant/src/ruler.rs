@@ -11,7 +11,7 @@ use sextant_distributor::Distributor;
 use sextant_kv::{KvError, Leases, Store};
 use sextant_model::{LabelsBuilder, TenantId};
 use sextant_proto::{WriteError, WriteFence};
-use sextant_querier_engine::{Querier, SilentTarget};
+use sextant_querier_engine::{Querier, SilentTarget, diagnosis_sources, signal_readers};
 use sextant_ruler::{
     Backup, Dependencies, RowSink, Ruler, SILENCES_PREFIX, ServiceDiscovery, SilentUp, Targets, Trouble,
 };
@@ -146,11 +146,10 @@ pub fn follow_silent_targets(process: &mut Process, shards: &Shards, querier: Qu
 }
 
 /// What MCP's tools need of the Alertmanager in a process without a ruler.
-pub fn alert_listing(process: &mut Process, store: Store, querier: Querier) -> axum::Router {
-    let signals = querier.clone();
+pub fn alert_listing(process: &mut Process, store: Store, querier: Querier) -> Result<axum::Router> {
+    let reader_of = signal_readers(querier.clone(), diagnosis_sources(&process.config)?);
     let history_of = Arc::new(move |tenants| querier.history_reader(tenants));
-    let reader_of = Arc::new(move |tenants| signals.signal_reader(tenants));
-    sextant_ruler::alert_listing(process, store, history_of, reader_of)
+    Ok(sextant_ruler::alert_listing(process, store, history_of, reader_of))
 }
 
 /// Starts the ruler. `http` is the address of the process's HTTP listener.
@@ -181,10 +180,13 @@ pub async fn start(
         }
         Shards::Cluster(_) => Leases::shared(store.clone(), &cluster::name(&process.config, Some(&address))),
     };
-    let (signals, lazy) = (querier.clone(), querier.for_rules().lazy());
+    let lazy = querier.for_rules().lazy();
+    let reader_of = signal_readers(querier.clone(), diagnosis_sources(&process.config)?);
     let dependencies = Dependencies {
         store,
+        backup,
         leases,
+        reader_of,
         queries: Arc::new(querier.for_rules()),
         history_of: Arc::new(move |tenants| querier.for_rules().history_reader(tenants)),
         tables,
@@ -192,8 +194,7 @@ pub async fn start(
         rows: Arc::new(Rows(distributor)),
         own_url: format!("{}://{address}", if process.tls.is_some() { "https" } else { "http" }),
     };
-    let reader_of = Arc::new(move |tenants| signals.signal_reader(tenants));
-    let mut ruler = sextant_ruler::start_with_diagnosis(process, dependencies, backup, Some(reader_of))?;
+    let mut ruler = sextant_ruler::start(process, dependencies)?;
     ruler.query_builtin_with(Arc::new(lazy));
     ruler.discover_with(Box::new(OfAgent(AlertmanagerDiscovery::new(&process.config).await)));
     if let Some((discovery, client)) = shards.cluster().map(|cluster| cluster.connection()) {

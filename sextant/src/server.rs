@@ -5,12 +5,12 @@
 
 use std::{
     net::SocketAddr,
-    path::PathBuf,
     sync::Arc,
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
 use anyhow::{Context, Result};
+use futures::FutureExt;
 use sextant_agent::Builtin;
 use sextant_cluster::AlertingReplica;
 use sextant_config::Config;
@@ -28,7 +28,7 @@ use tokio::task::JoinSet;
 use crate::{
     cli,
     cluster::Cluster,
-    compatibility, http,
+    http,
     memory::{Budget, STACK_BYTES},
     overview::Overview,
     role::Role,
@@ -37,6 +37,7 @@ use crate::{
     statistics::Statistics,
     store,
     targets::AgentTargets,
+    upgrade,
 };
 
 /// The generator opens every span block, so it would fill a querier's cache with blocks that merges have replaced. This holds the
@@ -69,8 +70,7 @@ async fn run(role: Role, config: Config, budget: Budget, is_demo: bool) -> Resul
     // First, so that no port opens if a certificate or the credentials file is invalid.
     let mut security = Security::open(&config)?;
     let mut process = new_process(config, &mut security);
-    // Checked before the WAL is replayed, but loaded once the compatibility level is known.
-    open_limits(&process, LimitsHandle::new(Limits::new(TenantLimits::default())))?;
+    let limits_file = watch_limits(&mut process)?;
     let http_listener = process.bind("http.listen", "HTTP")?;
     let http = http_listener.as_ref().map(|bound| bound.address);
     process.http_listeners.extend(http_listener);
@@ -85,18 +85,24 @@ async fn run(role: Role, config: Config, budget: Budget, is_demo: bool) -> Resul
     let keeper = crate::clock::install(&process.config, role, &name);
 
     let store_metrics = Arc::new(StoreMetrics::default());
-    let manifests = store::open(&mut process, role, store_metrics.clone()).await?;
-    if role == Role::All {
-        compatibility::prepare_directory(&process.config, &**manifests.store()).await?;
-    }
+    let manifests = store::open(&process.config, role, store_metrics.clone())?;
+    // Nothing above may write or join the cluster, so that the previous release still starts if a check fails.
+    let outcome = Box::pin(upgrade::check(
+        &process.config,
+        &process.limits.current(),
+        role,
+        &manifests,
+        &security.cluster,
+    ))
+    .await?;
+    store::verify(&mut process, role, &manifests).await?;
+    Box::pin(upgrade::record(&mut process, role, manifests.clone(), outcome)).await;
     let shards =
         open_shards(&process.config, role, &manifests, http, cluster_listener.as_ref(), &security).await?;
     if let Some(cluster) = shards.cluster() {
         manifests.follow_format(cluster.format());
     }
-    let level = compatibility::start(&mut process, &shards, manifests.store().clone())?;
-    http::compatibility::mount(&mut process, level);
-    let limits_file = watch_limits(&mut process)?;
+    http::compatibility::mount(&mut process);
     crate::clock::start(&mut process, keeper, shards.clone(), manifests.store().clone());
     store::confirm::start(&mut process, role, manifests.clone(), shards.clone());
     let member = crate::cluster::name(&process.config, http.map(|address| address.to_string()).as_deref());
@@ -113,13 +119,12 @@ async fn run(role: Role, config: Config, budget: Budget, is_demo: bool) -> Resul
         sextant_distributor::serve_ha_status(&mut process, shards.elections());
     }
     if let (Role::All, Some(sink)) = (role, distributor.clone()) {
-        let builtin = Builtin::open(&process.config, sink).await?;
-        builtin.follow(process.compatibility.clone());
-        agent = Some(Arc::new(builtin));
+        agent = Some(Arc::new(Builtin::open(&process.config, sink).await?));
     }
     let leases = shards.cluster().map(|cluster| cluster.leases.clone());
-    let compactor =
-        sextant_compactor::start(&mut process, shards.client(), manifests.clone(), leases, role.compacts());
+    let compactor = process.delaying(shards.until_admitted(), |process| {
+        sextant_compactor::start(process, shards.client(), manifests.clone(), leases, role.compacts())
+    });
     if role.compacts() {
         crate::ruler::report_retention(&mut process, &shards, compactor.clone())?;
     }
@@ -143,7 +148,11 @@ async fn run(role: Role, config: Config, budget: Budget, is_demo: bool) -> Resul
         crate::ruler::follow_silent_targets(&mut process, &shards, opened.0.clone());
         (querier, cache) = Some(opened).unzip();
     }
-    let reads = querier.as_ref().map(|querier| ReadCounter::start(&mut process, querier, manifests.clone()));
+    let reads = querier.as_ref().map(|querier| {
+        process.delaying(shards.until_admitted(), |process| {
+            ReadCounter::start(process, querier, manifests.clone())
+        })
+    });
     let limits = process.limits.clone();
     let sink = || {
         let new =
@@ -175,7 +184,7 @@ async fn run(role: Role, config: Config, budget: Budget, is_demo: bool) -> Resul
             .await?,
         );
     } else if let Some(querier) = querier.clone().filter(|_| role.queries()) {
-        for_tools = crate::ruler::alert_listing(&mut process, alerting.clone(), querier);
+        for_tools = crate::ruler::alert_listing(&mut process, alerting.clone(), querier)?;
         sextant_ruler::serve_reads(&mut process, alerting.clone());
         // Grafana edits rules at the address that it queries.
         if process.config.flag("http.admin_api") {
@@ -190,13 +199,15 @@ async fn run(role: Role, config: Config, budget: Budget, is_demo: bool) -> Resul
                 BlockCache::new(GENERATOR_CACHE_BYTES.min(memory::pool(MemoryUse::Cache).capacity() / 8));
         }
         let mut generator = sextant_generator::Generator::new(source, sink(), limits.clone());
-        if let Some(cluster) = shards.cluster() {
-            generator = cluster.share_generator(&mut process, generator, &security)?;
-        }
-        anyhow::Ok(sextant_generator::start_generator(
-            &mut process,
-            generator.with_store(shards.span_progress()),
-        ))
+        process.delaying(shards.until_admitted(), |process| {
+            if let Some(cluster) = shards.cluster() {
+                generator = cluster.share_generator(process, generator, &security)?;
+            }
+            anyhow::Ok(sextant_generator::start_generator(
+                process,
+                generator.with_store(shards.span_progress()),
+            ))
+        })
     });
     let generator = generator.transpose()?;
     own_traces::start(&mut process, role.name(), cli::version())?;
@@ -240,11 +251,12 @@ async fn run(role: Role, config: Config, budget: Budget, is_demo: bool) -> Resul
             .with_teams(Directory::new(process.authenticator.clone()))
             .with_builtin(Arc::new(querier.clone()))
             .with_config_maps(move |tenant| querier.history_reader(vec![tenant]));
-        let (following, shutdown) = (Box::pin(dashboards.clone().follow_teams()), process.until_shutdown());
+        let following = Box::pin(dashboards.clone().follow_teams());
+        let (admitted, shutdown) = (shards.until_admitted(), process.until_shutdown());
         process.add_task(async move {
             tokio::select! {
                 () = shutdown => {}
-                () = following => {}
+                () = admitted.then(|()| following) => {}
             }
         });
         let users = http::metric_users::users(&process, alerting.clone(), dashboards.clone())?;
@@ -277,23 +289,12 @@ fn new_process(config: Config, security: &mut Security) -> Process {
 
 /// Loads the limits file, if there is one, and adds the task that reloads it.
 fn watch_limits(process: &mut Process) -> Result<Option<Arc<LimitsFileMetrics>>> {
-    LimitsWatcher::follow_level(&process.limits, process.compatibility.clone());
-    let Some(watcher) = open_limits(process, process.limits.clone())? else { return Ok(None) };
+    const POLL: Duration = Duration::from_secs(2);
+    let Some(path) = process.config.optional("limits_file") else { return Ok(None) };
+    let watcher = LimitsWatcher::open(path.into(), POLL, process.limits.clone())?;
     let metrics = watcher.metrics();
     process.add_task(watcher.run(process.shutdown()));
     Ok(Some(metrics))
-}
-
-fn open_limits(process: &Process, limits: LimitsHandle) -> Result<Option<LimitsWatcher>> {
-    const POLL: Duration = Duration::from_secs(2);
-    let path = |key| process.config.optional(key).map(PathBuf::from);
-    Ok(match (path("upgraded_limits_file"), path("limits_file")) {
-        (Some(upgraded), current) if process.config.optional("object_store").is_none() => Some(
-            LimitsWatcher::open_by_level(upgraded, current, process.compatibility.clone(), POLL, limits)?,
-        ),
-        (Some(path), _) | (None, Some(path)) => Some(LimitsWatcher::open(path, POLL, limits)?),
-        (None, None) => None,
-    })
 }
 
 async fn open_shards(
@@ -367,11 +368,11 @@ async fn wait_for_signal(tasks: &mut JoinSet<Result<()>>) -> Result<()> {
     }
 }
 
-/// Scripts read addresses from the banner by position, so released listeners keep their order and others follow.
+/// Scripts read addresses from the banner by position, so these listeners keep their order and others follow.
 fn banner_position(name: &str) -> usize {
-    let released =
+    let first =
         ["HTTP", "gRPC (Flight SQL)", "OTLP over gRPC", "OTLP over HTTP", "PostgreSQL", "other roles"];
-    released.iter().position(|known| *known == name).unwrap_or(released.len())
+    first.iter().position(|known| *known == name).unwrap_or(first.len())
 }
 
 fn banner(role: Role, process: &Process, http: Option<SocketAddr>) {

@@ -3,6 +3,7 @@
 use std::sync::{Arc, LazyLock};
 
 use anyhow::{Result, anyhow};
+use futures::future::BoxFuture;
 use sextant_cluster::{AlertingReplica, LocalAlerting};
 use sextant_ingester::Ingester;
 use sextant_kv::{
@@ -84,6 +85,16 @@ impl Shards {
             Self::Here(..) => None,
             Self::Cluster(cluster) => Some(cluster),
         }
+    }
+
+    /// Completes once this process may change the installation. In a cluster, no member of a release before 0.5.0 may run then.
+    pub fn until_admitted(&self) -> BoxFuture<'static, ()> {
+        let discovery = self.cluster().map(|cluster| cluster.connection().0);
+        Box::pin(async move {
+            if let Some(discovery) = discovery {
+                discovery.until_admitted().await;
+            }
+        })
     }
 
     /// The shards that this process holds.

@@ -17,15 +17,19 @@ use crate::role::Role;
 const STARTUP_WAIT: Duration = Duration::from_secs(10);
 const PROBE_BACKOFF: Duration = Duration::from_secs(2);
 
-/// Opens the object store and its manifests. A role that writes blocks verifies the store first.
-pub async fn open(process: &mut Process, role: Role, metrics: Arc<StoreMetrics>) -> Result<Arc<Manifests>> {
-    let store = open_store(&url(&process.config, role)?, &options(&process.config, metrics)?)?;
-    let manifests = Arc::new(Manifests::with_probe(store, METRICS, ManifestOptions::default()));
+/// Opens the object store and its manifests, without a request.
+pub fn open(config: &Config, role: Role, metrics: Arc<StoreMetrics>) -> Result<Arc<Manifests>> {
+    let store = open_store(&url(config, role)?, &options(config, metrics)?)?;
+    Ok(Arc::new(Manifests::with_probe(store, METRICS, ManifestOptions::default())))
+}
+
+/// Verifies the store if the role writes blocks. This writes a probe.
+pub async fn verify(process: &mut Process, role: Role, manifests: &Arc<Manifests>) -> Result<()> {
     if role == Role::Ingester || role.compacts() {
-        verify_at_startup(&manifests).await?;
+        verify_at_startup(manifests).await?;
         process.add_service(verify_when_reachable(manifests.clone(), process.shutdown()));
     }
-    Ok(manifests)
+    Ok(())
 }
 
 /// Why the store keeps the process from being ready. A querier can serve nothing before it has read manifests, but serves recent

@@ -29,13 +29,6 @@ pub const PROCESS: &[Key] = &[
         "YAML file of per-tenant limits: `defaults` and `overrides`. Reloaded when it changes.",
     ),
     Key::new(
-        "upgraded_limits_file",
-        Kind::Text,
-        "",
-        "Replaces `limits_file` if the installation had data before this key was set and its compatibility level has not been raised since, or with an `object_store`. So a shorter retention can apply to new installations only.",
-    )
-    .needs(&["limits_file"]),
-    Key::new(
         "memory_limit",
         Kind::Bytes,
         "0",

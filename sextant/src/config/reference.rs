@@ -17,11 +17,10 @@ pub fn reference_markdown() -> String {
             ("", _) => "(empty)".to_owned(),
             (d, _) => format!("`{d}`"),
         };
-        let alias = key.alias.map(|alias| format!(" Alias: `{alias}`.")).unwrap_or_default();
         let value = if key.kind == Kind::Bool { "[=true]" } else { " …" };
         let _ = writeln!(
             out,
-            "| `{}` | `--{}{value}` | `{}` | {} | {default} | {}{alias} |",
+            "| `{}` | `--{}{value}` | `{}` | {} | {default} | {} |",
             key.path,
             flag_name(key.path),
             env_name(key.path),

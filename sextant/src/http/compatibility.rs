@@ -1,47 +1,13 @@
-//! The routes that show and change the compatibility level.
+//! The route that agents of release 0.5.0 poll. Without this response, a new one falls back to the defaults of release 0.3.0.
 
-use std::sync::Arc;
-
-use axum::{
-    Json, Router,
-    extract::{RawQuery, State},
-    response::{IntoResponse, Response},
-};
-use serde::Deserialize;
-use sextant_model::ErrorClass;
+use axum::{Json, Router};
+use serde_json::json;
 use sextant_security::routes::{self, Mount};
-use sextant_server::{Process, error};
+use sextant_server::Process;
 
-use crate::compatibility::{Change, Keeper, Refused};
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Params {
-    action: Change,
-}
-
-pub fn mount(process: &mut Process, keeper: Arc<Keeper>) {
-    let router = Router::new().mount(routes::COMPATIBILITY, show).mount(routes::CHANGE_COMPATIBILITY, change);
-    process.routes.root.push(router.with_state(keeper));
-}
-
-async fn show(State(keeper): State<Arc<Keeper>>) -> Response {
-    match keeper.handle.record() {
-        Some(record) => Json(record).into_response(),
-        None => error(ErrorClass::Unavailable, "no ingester of the cluster responds"),
-    }
-}
-
-async fn change(State(keeper): State<Arc<Keeper>>, RawQuery(query): RawQuery) -> Response {
-    let action = match serde_urlencoded::from_str(query.as_deref().unwrap_or_default()) {
-        Ok(Params { action }) => action,
-        Err(e) => return error(ErrorClass::BadRequest, &e.to_string()),
-    };
-    // Spawned, so that a client that disconnects does not cancel it halfway.
-    match tokio::spawn(async move { keeper.change(action).await }).await {
-        Ok(Ok(record)) => Json(record).into_response(),
-        Ok(Err(e)) if e.is::<Refused>() => error(ErrorClass::BadRequest, &e.to_string()),
-        Ok(Err(e)) => error(ErrorClass::Unavailable, &format!("{e:#}")),
-        Err(e) => error(ErrorClass::Internal, &e.to_string()),
-    }
+pub fn mount(process: &mut Process) {
+    process
+        .routes
+        .root
+        .push(Router::new().mount(routes::COMPATIBILITY, async || Json(json!({"level": "0.5"}))));
 }

@@ -81,15 +81,13 @@ async fn previews(
         let limits = SelectLimits { series_max: ROWS_MAX + 1, ..SelectLimits::default() };
         fill(querier, tenant, empty, Selection { matchers, start, end, limits })
     };
-    let all = RulePreview::parse(std::str::from_utf8(&body).map_err(invalid)?).map_err(invalid)?;
+    let all = RulePreview::parse(&sextant_config::text::decode(&body).map_err(invalid)?).map_err(invalid)?;
     // The tenant's rules name the namespaces of other teams.
     let policy = all.first().filter(|_| tenant.scope().is_none());
     let policy = policy.map(|first| file.preview_ingest_rules(tenant, first.rules()));
     let mut done = Vec::new();
     for empty in all {
-        let mut rules = empty.rules().clone();
-        rules.set_level(file.level());
-        let own = run(RulePreview::new(empty.signal(), rules)).await?;
+        let own = run(empty).await?;
         let mut item = json!(own);
         item["warnings"] = json!(own.warnings());
         match &policy {

@@ -1,12 +1,6 @@
 //! `sextant backup` and `sextant restore`. They open the bucket with a server's settings, and call a running process only to flush it.
 
-use std::{
-    io::Write,
-    num::NonZeroUsize,
-    path::{Path, PathBuf},
-    sync::Arc,
-    time::Duration,
-};
+use std::{io::Write, num::NonZeroUsize, path::Path, sync::Arc, time::Duration};
 
 use anyhow::{Context, Result, ensure};
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
@@ -76,7 +70,7 @@ pub fn run(name: &str, matches: &ArgMatches, config: &Config) -> Result<String> 
         } else if matches.get_flag("verify") {
             sextant_backup::verify(&stores.existing_backups()?, &progress).await
         } else {
-            back_up(&stores, matches, config, &progress).await
+            back_up(&stores, matches, &progress).await
         }
     })
 }
@@ -140,20 +134,13 @@ fn bucket_url(object_store: &str, data_dir: &str) -> Result<Url> {
     }
 }
 
-async fn back_up(
-    stores: &Stores,
-    matches: &ArgMatches,
-    config: &Config,
-    progress: &Progress,
-) -> Result<String> {
+async fn back_up(stores: &Stores, matches: &ArgMatches, progress: &Progress) -> Result<String> {
     let source = Location::open_existing(&stores.bucket, &stores.bucket_options)
         .context("give the command the server's --config, --object-store or --data-dir")?;
     stores.check_apart()?;
     let destination = Location::open(&stores.backups, &stores.backup_options)?;
-    let mut options = BackupOptions::default();
-    options.is_flushed = !matches.get_flag("no-flush");
-    options.keep = matches.get_one("keep").copied();
-    options.data_dir = Some(config.text("data_dir").into());
+    let options =
+        BackupOptions { is_flushed: !matches.get_flag("no-flush"), keep: matches.get_one("keep").copied() };
     if options.is_flushed {
         flush(&target(matches), &stores.bucket, progress).await?;
     } else {
@@ -205,8 +192,7 @@ async fn restore(
 ) -> Result<String> {
     let backups = stores.existing_backups()?;
     stores.check_apart()?;
-    let data_dir = PathBuf::from(config.text("data_dir"));
-    let mut options = RestoreOptions::default();
+    let data_dir = Path::new(config.text("data_dir"));
     if data_dir.join("log").exists() {
         let reason = format!(
             "{} is not empty, but a restored installation needs empty data directories",
@@ -214,12 +200,12 @@ async fn restore(
         );
         ensure!(config.optional("object_store").is_some(), reason);
         progress.warn(&reason);
-    } else {
-        options.data_dir = Some(data_dir);
     }
-    options.number = matches.get_one("number").copied();
-    options.skip_damaged = matches.get_flag("skip-damaged");
-    options.without_alerting = matches.get_flag("without-alerting");
+    let options = RestoreOptions {
+        number: matches.get_one("number").copied(),
+        skip_damaged: matches.get_flag("skip-damaged"),
+        without_alerting: matches.get_flag("without-alerting"),
+    };
     let target = Location::open(&stores.bucket, &stores.bucket_options)?;
     sextant_backup::restore(&backups, &target, &options, progress).await
 }

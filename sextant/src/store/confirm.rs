@@ -8,7 +8,6 @@ use std::{
 
 use sextant_kv::{KvError, Store};
 use sextant_model::TenantId;
-use sextant_proto::FormatVersion;
 use sextant_server::Process;
 use sextant_storage::{ChangeFeed, Manifests, TenantDirectory};
 
@@ -25,10 +24,8 @@ const QUIET_POLL_INTERVAL: Duration = Duration::from_secs(10);
 pub fn start(process: &mut Process, role: Role, manifests: Arc<Manifests>, shards: Shards) {
     let store = shards.kv(DELETIONS);
     if shards.cluster().is_some() {
-        let (store, client) = (store.clone(), shards.client());
-        manifests.changes().publish_deletions_with(move |directory| {
-            publish(store.clone(), client.format_version(), directory)
-        });
+        let store = store.clone();
+        manifests.changes().publish_deletions_with(move |directory| publish(store.clone(), directory));
     }
     if role.queries() || role.rules() || role.distributes() {
         let shutdown = process.until_shutdown();
@@ -41,14 +38,7 @@ pub fn start(process: &mut Process, role: Role, manifests: Arc<Manifests>, shard
     }
 }
 
-async fn publish(
-    store: Store,
-    format: FormatVersion,
-    (tenant, signal): TenantDirectory,
-) -> Result<(), String> {
-    if format < FormatVersion::V3 {
-        return Ok(());
-    }
+async fn publish(store: Store, (tenant, signal): TenantDirectory) -> Result<(), String> {
     let published = store.update(|_, transaction| {
         transaction.put(format!("{DELETIONS}{tenant}/{signal}"), "");
         Ok::<_, KvError>(())
@@ -57,14 +47,12 @@ async fn publish(
 }
 
 async fn run(manifests: Arc<Manifests>, shards: Shards, store: Store) {
-    let client = shards.client();
-    let (mut feed, mut seen) = (ChangeFeed::new(client.clone(), &manifests), 0);
+    let (mut feed, mut seen) = (ChangeFeed::new(shards.client(), &manifests), 0);
     let (mut changed_at, mut asked_at) = (Instant::now(), Instant::now());
     loop {
         let begun = Instant::now();
-        // Older members publish no deletions, and nothing reports the writes of another single process.
-        if client.format_version() < FormatVersion::V3 || shards.ingester().is_some_and(|own| own.is_guest())
-        {
+        // Nothing reports the writes of another single process.
+        if shards.ingester().is_some_and(|own| own.is_guest()) {
             manifests.changes().confirm(begun, None);
         } else if store.sync().await.is_ok() {
             let changed = if changed_at.elapsed() < QUIET_AFTER || asked_at.elapsed() >= QUIET_POLL_INTERVAL {
