@@ -51,9 +51,6 @@ pub use store::fuzz_decode_segment;
 pub use store::{StoreStats, Wal};
 pub use types::{Batch, GroupId, Member, NodeId, Outputs, TypeConfig};
 
-/// The released name of [`Wal`].
-pub type LogStore = Wal;
-
 #[doc(hidden)]
 pub use transport::fuzz_decode_message;
 

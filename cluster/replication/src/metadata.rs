@@ -3,23 +3,21 @@
 //!
 //! Constraints: the state is a pure function of the commands ([`State::apply`]); the proposer supplies time and
 //! randomness in them. The state's size is bounded, and it is checkpointed whole. The placement of every group is a pure
-//! function of the state and of what the ingesters report ([`repair`]). [`plan`] and [`Driver`] are its released form, for shards alone.
+//! function of the state and of what the ingesters report ([`repair`]).
 //!
 //! Format: commands and checkpoints are JSON with a version. A replica stops at a command that it does not know, because skipping
 //! it would make its state diverge. A new kind of command must therefore wait for the cluster's format version (`docs/operate/upgrades.md`).
 
 mod command;
-mod driver;
 mod group;
 mod machine;
 mod placement;
 mod state;
 
 pub use command::{Command, CommandError, MemberInfo};
-pub use driver::{AdminError, Driver, DriverOptions, Moving, ShardAdmin, ShardStatus};
 pub use group::{MetadataError, MetadataGroup, MetadataOptions};
 pub use machine::MetadataMachine;
-pub use placement::{Move, PlanOptions, plan, repair};
+pub use placement::{PlanOptions, repair};
 pub use state::{ClusterInfo, Lease, MemberRecord, MemberState, ShardRecord, State, Value};
 
 use crate::GroupId;

@@ -173,13 +173,13 @@ pub(super) const SHARD_COUNT: (&str, &str) = ("shards", "count");
 pub(super) const REVISION: (&str, &str) = ("cluster", "revision");
 
 impl Command {
-    /// Skips the revisions of lost history, so that processes prefer this state to any that they know. Needs format version 4.
+    /// Skips the revisions of lost history, so that processes prefer this state to any that they know.
     pub fn skip_to(revision: u64) -> Self {
         let (namespace, key) = (REVISION.0.to_owned(), REVISION.1.to_owned());
         Self::Put { namespace, key, expected: None, value: Some(revision.to_string()) }
     }
 
-    /// Adds shards until there are `count`. Needs format version 2: older replicas only store the number.
+    /// Adds shards until there are `count`.
     pub fn grow(count: u32) -> Self {
         let (namespace, key) = (SHARD_COUNT.0.to_owned(), SHARD_COUNT.1.to_owned());
         Self::Put { namespace, key, expected: None, value: Some(count.to_string()) }

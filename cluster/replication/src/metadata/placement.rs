@@ -1,19 +1,8 @@
-//! Plans shard placement, one step at a time. Pure and deterministic: every metadata leader derives the same steps from
-//! the same state, so a new leader continues where the previous one stopped.
+//! Chooses the members that hold and lead shards, by zone and load. Pure and deterministic, so a new metadata leader continues where
+//! the previous one stopped. [`repair`] turns these choices into steps.
 //!
-//! A replica is *good* if its member is an active ingester. A shard moves by gaining an extra replica and then losing
-//! one, so its number of good replicas never drops. Steps are considered in this order:
-//!
-//! 1. Create a shard that has no replicas, once there are as many active ingesters as the replication factor.
-//! 2. Remove an extra replica: one that is not good (if enough good ones remain), else one that shares a zone, else the
-//!    one on the most loaded member.
-//! 3. Add a replica that is missing, or that replaces one that is not good.
-//! 4. Add a replica in an unused zone, if two share a zone.
-//! 5. Add a replica on a less loaded member, if a more loaded one has the shard and the zone spread gets no worse.
-//! 6. Change the preferred leader, away from members that are not good or that lead more shards than others.
-//!
-//! Steps 4 to 6 terminate, because each reduces a sum that no step increases: first shared zones, then the members'
-//! squared loads divided by their capacities.
+//! A replica is *good* if its member is an active ingester. Improvements terminate, because each reduces a sum that none increases:
+//! first shared zones, then the members' squared loads divided by their capacities.
 
 pub mod repair;
 
@@ -23,51 +12,6 @@ use crate::{
     NodeId,
     metadata::{INGESTER, MemberRecord, MemberState, ShardRecord, State},
 };
-
-/// One step towards the target placement.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Move {
-    /// Create the group of a shard that has no replicas. The first replica is the preferred leader.
-    Create {
-        /// The shard.
-        shard: u32,
-        /// Its initial members.
-        replicas: Vec<NodeId>,
-    },
-    /// Add a replica, first as a learner and then as a voter.
-    Add {
-        /// The shard.
-        shard: u32,
-        /// The node that gains the replica.
-        node: NodeId,
-    },
-    /// Remove a replica.
-    Remove {
-        /// The shard.
-        shard: u32,
-        /// The node that loses the replica.
-        node: NodeId,
-    },
-    /// Change the preferred leader.
-    Prefer {
-        /// The shard.
-        shard: u32,
-        /// One of its replicas.
-        node: NodeId,
-    },
-}
-
-impl Move {
-    /// The shard that moves.
-    pub fn shard(&self) -> u32 {
-        match self {
-            Self::Create { shard, .. }
-            | Self::Add { shard, .. }
-            | Self::Remove { shard, .. }
-            | Self::Prefer { shard, .. } => *shard,
-        }
-    }
-}
 
 /// Limits of a plan.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -82,19 +26,6 @@ impl Default for PlanOptions {
     fn default() -> Self {
         Self { moving_max: 2, leaders_max: 4 }
     }
-}
-
-/// The next steps, at most one per shard, most urgent first. Empty if the placement is complete, or if there are not
-/// enough members.
-pub fn plan(state: &State, options: &PlanOptions) -> Vec<Move> {
-    let Some(cluster) = state.cluster else { return Vec::new() };
-    let mut planner = Planner::new(state, cluster.replication as usize);
-    let mut moves = Vec::new();
-    planner.create(&mut moves);
-    let waiting = planner.remove(options.moving_max, &mut moves);
-    planner.add(options.moving_max.saturating_sub(waiting), &mut moves);
-    planner.prefer(options.leaders_max, &mut moves);
-    moves
 }
 
 /// A member's load and capacity. The planner minimizes the sum of count² / capacity.
@@ -169,10 +100,6 @@ impl<'a> Planner<'a> {
         replicas.iter().filter(|r| **r != node && self.zone(**r) == zone).count()
     }
 
-    fn good_of(&self, replicas: &[NodeId]) -> Vec<NodeId> {
-        replicas.iter().copied().filter(|r| self.good.contains(r)).collect()
-    }
-
     fn load(&self, node: NodeId) -> Load {
         self.replicas.get(&node).copied().unwrap_or(Load { count: 0, capacity: 1 })
     }
@@ -185,8 +112,8 @@ impl<'a> Planner<'a> {
 
     /// The best member for a replica in addition to `beside`: fewest replicas in its zone, then least loaded, then
     /// lowest id.
-    fn candidate(&self, beside: &[NodeId], not: &[NodeId]) -> Option<NodeId> {
-        let free = self.good.iter().copied().filter(|n| !not.contains(n) && !beside.contains(n));
+    fn candidate(&self, beside: &[NodeId]) -> Option<NodeId> {
+        let free = self.good.iter().copied().filter(|n| !beside.contains(n));
         free.min_by(|a, b| {
             let zones = self.neighbours(*a, beside).cmp(&self.neighbours(*b, beside));
             let loads = || fraction(self.load(*a).cost_of_more(), self.load(*b).cost_of_more());
@@ -194,15 +121,17 @@ impl<'a> Planner<'a> {
         })
     }
 
-    fn create(&mut self, moves: &mut Vec<Move>) {
+    /// Chooses the replicas of each shard that has none, once there are enough good members. The first is the preferred leader.
+    fn create(&mut self) -> Vec<(u32, Vec<NodeId>)> {
+        let mut created = Vec::new();
         if self.good.len() < self.replication {
-            return;
+            return created;
         }
         let empty: Vec<u32> = self.shards.iter().filter(|(_, r)| r.is_empty()).map(|(id, _)| *id).collect();
         for shard in empty {
             let mut replicas = Vec::new();
             while replicas.len() < self.replication
-                && let Some(node) = self.candidate(&replicas, &[])
+                && let Some(node) = self.candidate(&replicas)
             {
                 replicas.push(node);
             }
@@ -215,79 +144,14 @@ impl<'a> Planner<'a> {
             replicas.first().iter().for_each(|n| Self::count(&mut self.leaders, **n, true));
             self.busy.insert(shard);
             self.shards.insert(shard, replicas.clone());
-            moves.push(Move::Create { shard, replicas });
+            created.push((shard, replicas));
         }
-    }
-
-    /// Plans removals, and returns the number of shards that need one. A shard with extra replicas but too few good
-    /// ones is not counted, because it needs another replica first.
-    fn remove(&mut self, room: usize, moves: &mut Vec<Move>) -> usize {
-        let surplus: Vec<u32> =
-            self.shards.iter().filter(|(_, r)| r.len() > self.replication).map(|(id, _)| *id).collect();
-        let mut waiting = 0;
-        for shard in surplus {
-            let Some(node) = self.victim(&self.shards[&shard]) else { continue };
-            self.busy.insert(shard);
-            waiting += 1;
-            if waiting > room {
-                continue;
-            }
-            Self::count(&mut self.replicas, node, false);
-            if self.shards[&shard].first() == Some(&node) {
-                Self::count(&mut self.leaders, node, false);
-            }
-            moves.push(Move::Remove { shard, node });
-        }
-        waiting
-    }
-
-    fn victim(&self, replicas: &[NodeId]) -> Option<NodeId> {
-        let good = self.good_of(replicas);
-        if good.len() < self.replication {
-            return None;
-        }
-        if let Some(bad) = replicas.iter().copied().filter(|r| !self.good.contains(r)).min() {
-            return Some(bad);
-        }
-        good.iter().copied().max_by(|a, b| {
-            let zones = self.neighbours(*a, &good).cmp(&self.neighbours(*b, &good));
-            let less = |l: Load| ((2 * l.count).saturating_sub(1), l.capacity);
-            let loads = || fraction(less(self.load(*a)), less(self.load(*b)));
-            // On a tie, the older replica stays.
-            let position = |n: &NodeId| replicas.iter().position(|r| r == n);
-            zones.then_with(loads).then_with(|| position(a).cmp(&position(b)))
-        })
-    }
-
-    fn add(&mut self, mut room: usize, moves: &mut Vec<Move>) {
-        let steps: [fn(&Self, &[NodeId]) -> Option<NodeId>; 3] =
-            [Self::missing, Self::better_zone, Self::emptier];
-        for step in steps {
-            let shards: Vec<u32> = self.shards.keys().copied().filter(|s| !self.busy.contains(s)).collect();
-            for shard in shards {
-                if room == 0 {
-                    return;
-                }
-                let Some(node) = step(self, &self.shards[&shard]) else { continue };
-                Self::count(&mut self.replicas, node, true);
-                self.busy.insert(shard);
-                moves.push(Move::Add { shard, node });
-                room -= 1;
-            }
-        }
-    }
-
-    fn missing(&self, replicas: &[NodeId]) -> Option<NodeId> {
-        let good = self.good_of(replicas);
-        if replicas.is_empty() || good.len() >= self.replication {
-            return None;
-        }
-        self.candidate(&good, replicas)
+        created
     }
 
     fn better_zone(&self, replicas: &[NodeId]) -> Option<NodeId> {
         let is_shared = replicas.iter().any(|r| self.neighbours(*r, replicas) > 0);
-        let found = is_shared.then(|| self.candidate(replicas, &[]))??;
+        let found = is_shared.then(|| self.candidate(replicas))??;
         // The new replica must share its zone with fewer replicas than the worst placed one does.
         let worst = replicas.iter().map(|r| self.neighbours(*r, replicas)).max()?;
         (self.neighbours(found, replicas) < worst).then_some(found)
@@ -316,7 +180,9 @@ impl<'a> Planner<'a> {
         best.map(|(_, to)| to)
     }
 
-    fn prefer(&mut self, mut room: usize, moves: &mut Vec<Move>) {
+    /// Chooses new preferred leaders, away from members that are not good or that lead more shards than others.
+    fn prefer(&mut self, mut room: usize) -> Vec<(u32, NodeId)> {
+        let mut preferred = Vec::new();
         let shards: Vec<u32> = self.shards.keys().copied().filter(|s| !self.busy.contains(s)).collect();
         for shard in shards {
             let replicas = &self.shards[&shard];
@@ -333,9 +199,10 @@ impl<'a> Planner<'a> {
             }
             Self::count(&mut self.leaders, first, false);
             Self::count(&mut self.leaders, best, true);
-            moves.push(Move::Prefer { shard, node: best });
+            preferred.push((shard, best));
             room -= 1;
         }
+        preferred
     }
 }
 

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::{Load, Move, PlanOptions, Planner, fraction};
+use super::{Load, PlanOptions, Planner, fraction};
 use crate::{
     GroupId, NodeId,
     metadata::{ALERTING_GROUP, INGESTER, METADATA_GROUP, MemberState, State},
@@ -61,8 +61,6 @@ pub struct Observation {
     pub groups: BTreeMap<GroupId, GroupView>,
     /// Whether the alerting group has been founded.
     pub has_alerting: bool,
-    /// Before format version 4, an older leader would undo any optional change of the metadata and alerting groups.
-    pub is_upgraded: bool,
 }
 
 impl Observation {
@@ -146,7 +144,7 @@ pub fn plan(state: &State, seen: &Observation, options: &PlanOptions) -> Vec<Rep
 impl Planner<'_> {
     fn filled(&self, mut voters: Vec<NodeId>, count: usize) -> Vec<NodeId> {
         while voters.len() < count
-            && let Some(node) = self.candidate(&voters, &[])
+            && let Some(node) = self.candidate(&voters)
         {
             voters.push(node);
         }
@@ -182,8 +180,7 @@ impl<'a> Round<'a> {
     fn end_memberships(&mut self) {
         let Self { state, seen, .. } = *self;
         let is_known = |group| seen.groups.contains_key(&group);
-        let knows_voters =
-            is_known(METADATA_GROUP) && (is_known(ALERTING_GROUP) || !seen.has_alerting || !seen.is_upgraded);
+        let knows_voters = is_known(METADATA_GROUP) && (is_known(ALERTING_GROUP) || !seen.has_alerting);
         for (node, member) in state.members.iter().filter(|(_, m)| m.info.role == INGESTER) {
             let votes = || {
                 state.shards.values().any(|shard| shard.replicas.contains(node))
@@ -227,15 +224,12 @@ impl<'a> Round<'a> {
         if self.state.members.keys().any(is_arriving) {
             return;
         }
-        let mut moves = Vec::new();
-        self.planner.create(&mut moves);
+        let mut created = self.planner.create();
         let usable = std::mem::replace(&mut self.planner.good, self.active.clone());
-        self.planner.create(&mut moves);
+        created.extend(self.planner.create());
         self.planner.good = usable;
-        for step in moves {
-            if let Move::Create { shard, replicas } = step {
-                self.steps.push(Repair::Record { shard, replicas });
-            }
+        for (shard, replicas) in created {
+            self.steps.push(Repair::Record { shard, replicas });
         }
     }
 
@@ -309,12 +303,7 @@ impl<'a> Round<'a> {
                 };
                 voters.len() == CONTROL_VOTERS_MAX && voters.iter().all(fits)
             };
-            let wanted = match self.seen.is_upgraded {
-                true => Some(best(CONTROL_VOTERS_MAX)).filter(is_spread).unwrap_or_else(|| best(fewest)),
-                false => {
-                    self.repaired(view, view.voters.iter().filter(|n| self.stays(**n)).count().max(fewest))
-                }
-            };
+            let wanted = Some(best(CONTROL_VOTERS_MAX)).filter(is_spread).unwrap_or_else(|| best(fewest));
             self.reconfigure(group, view, &wanted);
         }
     }
@@ -345,11 +334,8 @@ impl<'a> Round<'a> {
     /// Every member follows the metadata, so that any survivor can restore it. Other groups have learners only during a change.
     fn tend_learners(&mut self) {
         for (&group, view) in &self.seen.groups {
-            let is_wanted = |node: &NodeId| {
-                group == METADATA_GROUP
-                    && self.seen.is_upgraded
-                    && self.member_state(*node) != MemberState::Left
-            };
+            let is_wanted =
+                |node: &NodeId| group == METADATA_GROUP && self.member_state(*node) != MemberState::Left;
             let is_outside = |node: &NodeId| !view.voters.contains(node) && !view.learners.contains(node);
             let missing = self.planner.good.iter().find(|node| is_wanted(node) && is_outside(node));
             let unwanted = view.learners.iter().find(|node| !is_wanted(node));
@@ -365,16 +351,12 @@ impl<'a> Round<'a> {
 
     /// Only moves for balance count against `room`.
     fn move_leaders(&mut self, mut room: usize) {
-        let mut preferences = Vec::new();
         self.planner.good.clone_from(&self.active);
-        self.planner.prefer(room, &mut preferences);
-        for step in preferences {
-            if let Move::Prefer { shard, node } = step {
-                let mut replicas = self.planner.shards[&shard].clone();
-                replicas.sort_by_key(|replica| *replica != node);
-                self.changing.insert(GroupId(shard.into()));
-                self.steps.push(Repair::Record { shard, replicas });
-            }
+        for (shard, node) in self.planner.prefer(room) {
+            let mut replicas = self.planner.shards[&shard].clone();
+            replicas.sort_by_key(|replica| *replica != node);
+            self.changing.insert(GroupId(shard.into()));
+            self.steps.push(Repair::Record { shard, replicas });
         }
         for (&group, view) in &self.seen.groups {
             let record = u32::try_from(group.0).ok().and_then(|shard| self.state.shards.get(&shard));

@@ -2,9 +2,12 @@
 
 use proptest::prelude::*;
 
-use super::*;
+use super::{
+    repair::{GroupView, Health, Observation, Repair},
+    *,
+};
 use crate::{
-    ClusterId,
+    ClusterId, GroupId,
     metadata::{Command, MemberInfo},
 };
 
@@ -37,20 +40,42 @@ fn leave(state: &mut State, node: u64, how: MemberState) {
     do_it(state, Command::SetMemberState { node: NodeId(node), state: how });
 }
 
-/// Executes a step.
-fn make(state: &mut State, step: &Move) {
-    let shard = step.shard();
-    let expected = state.shards[&shard].replicas.clone();
-    let mut replicas = expected.clone();
-    match step {
-        Move::Create { replicas: first, .. } => replicas = first.clone(),
-        Move::Add { node, .. } => replicas.push(*node),
-        Move::Remove { node, .. } => replicas.retain(|r| r != node),
-        Move::Prefer { node, .. } => {
-            replicas.retain(|r| r != node);
-            replicas.insert(0, *node);
+/// The steps that change records or voters, if all members are healthy and every group is as its record says.
+fn plan(state: &State, options: &PlanOptions) -> Vec<Repair> {
+    let health = state.members.keys().map(|node| (*node, Health::Healthy)).collect();
+    let mut seen = Observation { health, ..Observation::default() };
+    for (&shard, record) in state.shards.iter() {
+        if let Some(&leader) = record.replicas.first() {
+            let voters = record.replicas.iter().copied().collect();
+            seen.groups.insert(GroupId(shard.into()), GroupView { leader, voters, ..GroupView::default() });
         }
     }
+    let mut steps = repair::plan(state, &seen, options);
+    steps.retain(|step| matches!(step, Repair::Record { .. } | Repair::Reconfigure { .. }));
+    steps
+}
+
+fn shard_of(step: &Repair) -> u32 {
+    match step {
+        Repair::Record { shard, .. } => *shard,
+        Repair::Reconfigure { group, .. } => group.0 as u32,
+        _ => unreachable!("{step:?}"),
+    }
+}
+
+/// Executes a step.
+fn make(state: &mut State, step: &Repair) {
+    let shard = shard_of(step);
+    let expected = state.shards[&shard].replicas.clone();
+    let replicas = match step {
+        Repair::Record { replicas, .. } => replicas.clone(),
+        Repair::Reconfigure { voters, successor, .. } => {
+            let mut replicas: Vec<_> = voters.iter().copied().collect();
+            replicas.sort_by_key(|node| *node != successor.unwrap_or(expected[0]));
+            replicas
+        }
+        _ => unreachable!("{step:?}"),
+    };
     do_it(state, Command::SetReplicas { shard, expected, replicas });
 }
 
@@ -58,7 +83,7 @@ fn good(state: &State, shard: u32) -> usize {
     state.shards[&shard].replicas.iter().filter(|r| is_good(&state.members[r])).count()
 }
 
-/// Executes plans until none is left, and checks every step. Returns the steps other than leader changes.
+/// Executes plans until none is left, and checks every step. Returns the number of changes of voters.
 fn settle(state: &mut State) -> usize {
     let options = PlanOptions::default();
     let mut moved = 0;
@@ -68,25 +93,18 @@ fn settle(state: &mut State) -> usize {
         if steps.is_empty() {
             return moved;
         }
-        let shards: BTreeSet<u32> = steps.iter().map(Move::shard).collect();
+        let shards: BTreeSet<u32> = steps.iter().map(shard_of).collect();
         assert_eq!(shards.len(), steps.len(), "two steps for one shard");
         let replication = state.cluster.unwrap().replication as usize;
-        let moving = steps.iter().filter(|s| matches!(s, Move::Add { .. } | Move::Remove { .. })).count();
+        let moving = steps.iter().filter(|s| matches!(s, Repair::Reconfigure { .. })).count();
         assert!(moving <= options.moving_max, "{moving} shards move at once");
         for step in &steps {
-            let (shard, before) = (step.shard(), state.shards[&step.shard()].replicas.len());
+            let shard = shard_of(step);
             let good_before = good(state, shard);
             make(state, step);
-            let after = state.shards[&shard].replicas.len();
-            let created = matches!(step, Move::Create { .. });
-            assert!(created || after.abs_diff(before) <= 1, "{step:?}");
-            if matches!(step, Move::Remove { .. }) {
-                assert!(good(state, shard) >= replication, "{step:?} leaves too few");
-            } else {
-                assert!(good(state, shard) >= good_before);
-            }
-            moved += usize::from(!created && after != before);
+            assert!(good(state, shard) >= good_before.min(replication), "{step:?} leaves too few");
         }
+        moved += moving;
     }
     panic!("no end: {:?}", plan(state, &options));
 }
@@ -146,8 +164,8 @@ fn a_new_member_gets_its_share_and_no_more_moves_than_that() {
     }
     settle(&mut state);
     join(&mut state, 4, "", 1);
-    // 36 replicas on 4 members are 9 each: 9 replicas move, each in two steps.
-    assert_eq!(settle(&mut state), 18);
+    // 36 replicas on 4 members are 9 each: 9 replicas move.
+    assert_eq!(settle(&mut state), 9);
     check_end(&state, true);
 }
 
@@ -164,7 +182,7 @@ fn who_drains_keeps_its_shards_until_there_is_somebody_else() {
     assert_eq!(held(&state), SHARDS as usize);
     assert!(state.shards.values().all(|s| s.replicas[0] != NodeId(2)), "it leads none");
     join(&mut state, 4, "", 1);
-    assert_eq!(settle(&mut state), 2 * SHARDS as usize);
+    assert_eq!(settle(&mut state), SHARDS as usize);
     assert_eq!(held(&state), 0);
     check_end(&state, true);
 }
@@ -189,7 +207,7 @@ fn the_number_of_moves_at_once_is_bounded() {
     leave(&mut state, 1, MemberState::Left);
     let moves = plan(&state, &PlanOptions { moving_max: 3, leaders_max: 0 });
     assert_eq!(moves.len(), 3);
-    assert!(moves.iter().all(|m| matches!(m, Move::Add { .. })), "{moves:?}");
+    assert!(moves.iter().all(|m| matches!(m, Repair::Reconfigure { .. })), "{moves:?}");
 }
 
 #[derive(Debug, Clone)]
