@@ -94,7 +94,7 @@ async fn main() {
     ingester.flush_now().await.expect("flushes");
     report("flush", cpu, begin);
     let mut text = String::new();
-    ingester.render_metrics(&mut text);
+    sextant_runtime::metrics::append_text(&mut text, |all| ingester.collect_metrics(all));
     for line in
         text.lines().filter(|l| l.contains("block_") || l.contains("head_")).filter(|l| !l.starts_with('#'))
     {

@@ -17,7 +17,7 @@ use std::{
 
 use futures::{StreamExt, stream};
 use sextant_model::TenantId;
-use sextant_proto::{FormatVersion, ShardId};
+use sextant_proto::ShardId;
 use sextant_replication::ProposeError;
 use sextant_storage::{Manifest, StorageError};
 use sextant_tables::Signal;
@@ -95,11 +95,12 @@ impl Shard {
 }
 
 impl Flusher {
-    /// Starts this process's run, and switches the WAL to the cluster's format. Must precede every write and seal.
+    /// Starts this process's run, and switches the WAL to the cluster's format. Must precede every write, seal and release, so that
+    /// none of them is applied by the rules of an old format.
     pub(crate) async fn start_run(&self, shard: &Shard) -> Result<(), ProposeError> {
         let format = self.format().max(shard.head().format());
         let is_started = || shard.fence.run_after.get().is_some() && shard.head().format() >= format;
-        if format < FormatVersion::V2 || is_started() {
+        if is_started() {
             return Ok(());
         }
         let _one = shard.fence.starting_run.lock().await;
@@ -176,7 +177,7 @@ impl Flusher {
         let mut missing = self.find_missing(shard, released, &manifests).await;
         let lacks_rows = missing.is_some();
         let has_diverged = || lacks_rows || !manifests.iter().all(|m| shard.has_history_of(m));
-        if may_adopt && self.format() >= FormatVersion::V2 && has_diverged() {
+        if may_adopt && has_diverged() {
             let _no_flush = shard.flushing.write().await;
             shard.confirm().await?;
             if has_diverged() {

@@ -179,17 +179,11 @@ impl Flusher {
 
     /// Tells all members which generations are in blocks, and writes a checkpoint.
     async fn release_flushed(&self, shard: &Shard) -> Result<(), FlushError> {
-        // Format 1 can only release all generations up to a position.
-        let in_order = shard.head().format() < FormatVersion::V2;
         for generation in shard.head().unreleased() {
             let is_flushed = generation.partitions().iter().all(|p| p.is_flushed());
-            let entry = match (generation.end().filter(|_| is_flushed), in_order) {
-                (Some(end), true) => Command::Flushed(end).encode(),
-                (Some(end), false) => Control::Release(end).encode(),
-                (None, true) => break,
-                (None, false) => continue,
-            };
-            shard.propose(entry).await?;
+            let Some(end) = generation.end().filter(|_| is_flushed) else { continue };
+            self.start_run(shard).await.map_err(|source| FlushError::Log { shard: shard.id.0, source })?;
+            shard.propose(Control::Release(end).encode()).await?;
             self.hit("flush.after_flushed").await?;
             add(&self.metrics.flushes, 1);
         }

@@ -9,7 +9,7 @@ use sextant_compile_once::compile_once;
 use sextant_model::{ErrorClass, clock::now_ms};
 use sextant_proto::{Layout, LayoutChange, LayoutStatus, ShardId, WriteError, rpc::LocalShards};
 
-use crate::{Ingester, OpenError, shard::replace_file};
+use crate::{Ingester, OpenError};
 
 const FILE: &str = "layout.json";
 
@@ -98,7 +98,8 @@ impl Ingester {
     async fn store(&self, layout: &Layout, point: &'static str) -> Result<(), OpenError> {
         let (dir, hook) = (self.flusher.config.data_dir.clone(), self.flusher.config.fault_hook.clone());
         let (file, bytes) = (dir.join(FILE), serde_json::to_vec(layout));
-        let write = move || replace_file(&dir, FILE, &bytes?).and_then(|()| hook(point));
+        let write =
+            move || sextant_runtime::file::replace(&dir.join(FILE), &bytes?).and_then(|()| hook(point));
         tokio::task::spawn_blocking(write).await?.map_err(|source| OpenError::Io { file, source })?;
         *self.layout.write() = layout.clone();
         Ok(())

@@ -46,6 +46,7 @@ mod load;
 mod logs;
 mod matching;
 mod merge;
+mod old_formats;
 mod order;
 mod postings;
 mod proposed;
@@ -287,8 +288,8 @@ impl Head {
         self.replay_bytes.load(Ordering::Relaxed)
     }
 
-    /// The format version that the WAL has switched to. Entries are applied by the rules of that version.
-    pub(crate) fn format(&self) -> FormatVersion {
+    /// The format version that the WAL has switched to. Entries are applied by the rules of that version; see `old_formats`.
+    pub fn format(&self) -> FormatVersion {
         self.history.read().format
     }
 
@@ -374,13 +375,6 @@ impl Head {
     /// The part of [`Head::memory`] that no flush frees.
     pub(crate) fn state_memory(&self) -> usize {
         self.carry_memory.load(Ordering::Relaxed)
-    }
-
-    /// Memory used by unflushed log lines, in bytes.
-    pub fn unflushed_log_memory(&self) -> usize {
-        let generations = self.generations.read();
-        let sealed = generations.sealed.iter().filter(|g| g.released().is_none());
-        sealed.chain([&generations.active]).map(|g| g.log_memory()).sum()
     }
 
     /// The generations after a position, oldest first.

@@ -9,15 +9,13 @@
 //! Ingester::open_node(IngesterConfig, node, manifests)                   impl sextant_proto::rpc::LocalShards
 //!     .open_shard(id, GroupOptions)   .close_shard(id)
 //!     .flush_now()    seal, write and commit all recent rows             .shutdown()
-//!     .metrics() / .render_metrics(&mut String)
+//!     .metrics() / .collect_metrics(&mut Metrics)
 //! head::Head          the state machine alone: apply, restore, select …; no I/O, no tokio
 //! ```
 
 #![forbid(unsafe_code)]
 
 mod block;
-#[doc(hidden)]
-pub mod compatibility;
 mod config;
 mod error;
 mod fencing;

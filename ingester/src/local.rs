@@ -41,8 +41,7 @@ const DELETION_POLL: Duration = Duration::from_millis(10);
 
 impl Ingester {
     /// Sets back the clock of each shard that this node leads, if a batch has put it into the future. Otherwise every flush would
-    /// reset the totals of delta metrics as idle. Every replica must know the entry.
-    #[doc(hidden)]
+    /// reset the totals of delta metrics as idle.
     pub async fn rewind_clocks(&self) {
         const AHEAD_MS_MAX: i64 = 120_000;
         for shard in self.flusher.shards.all() {
@@ -110,9 +109,6 @@ impl Ingester {
         let admitted = self.flusher.admit(&shard, &key, start, bytes).await?;
         let payload = Command::write(batch);
         self.prepare(&shard, &payload).await?;
-        if compressed.is_some() && shard.head().format() < FormatVersion::V3 {
-            return Err(malformed("a compressed batch needs format version 3").into());
-        }
         // Here requests decompress in parallel, and a corrupt one stays out of the WAL.
         let plain = compressed.map(|compressed| plain.map_or_else(|| compressed.decompress(), Ok));
         let plain = plain.transpose().map_err(|e| malformed(&e.to_string()))?;
@@ -227,9 +223,6 @@ impl LocalShards for Ingester {
         let (shard, entry) = (self.shard(shard)?, encode_delete_signal(&deletion));
         let deadline = Instant::now() + DELETION_WAIT;
         self.prepare(&shard, &entry).await?;
-        if shard.head().format() < FormatVersion::V2 {
-            return unavailable("tenants cannot be deleted until all members are upgraded");
-        }
         shard.group.propose_alone(entry).await.map_err(|e| refused(&shard, e))?;
         shard.wake.notify_one();
         let key = partition_key(deletion.tenant.as_str(), deletion.signal);
@@ -426,9 +419,7 @@ impl ShardClient for Ingester {
     }
 
     async fn append(&self, shard: ShardId, batch: Bytes) -> Result<AppendOutcome, ShardError> {
-        let compressed =
-            (self.format_version() >= FormatVersion::V3).then(|| CompressedBatch::encode(&batch));
-        let (batch, plain) = match compressed.flatten() {
+        let (batch, plain) = match CompressedBatch::encode(&batch) {
             Some(compressed) => (compressed, Some(batch)),
             None => (batch, None),
         };

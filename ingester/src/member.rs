@@ -69,7 +69,7 @@ impl Ingester {
             .map_err(|e| e.to_string())
     }
 
-    /// Starts new WALs after a position and epoch that no lost WAL has reached. Needs format version 4.
+    /// Starts new WALs after a position and epoch that no lost WAL has reached.
     pub fn set_position_floor(&self, floor: u64) {
         self.flusher.position_floor.store(floor, Ordering::Release);
     }

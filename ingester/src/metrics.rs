@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use sextant_proto::{AppendOutcome, RefusalKind, ShardError, ShardId};
-use sextant_runtime::metrics::{Metrics, append_text};
+use sextant_runtime::metrics::Metrics;
 
 /// Counters and gauges, all process-wide.
 #[derive(Debug, Default)]
@@ -136,14 +136,7 @@ impl IngesterMetrics {
         m.add("head_samples", "Samples in heads.", &self.head_samples);
         m.add("sealed_generations", "Sealed generations in memory.", &self.sealed_generations);
         m.add("wal_bytes", "Size of the WAL segments in use.", &self.log_bytes);
-        m.alias("log_bytes");
         m.add("wal_syncs_total", "Syncs of the WAL to disk.", &self.log_syncs);
-        m.alias("log_syncs_total");
-    }
-
-    /// Appends whether each shard accepts writes, in the Prometheus text format.
-    pub fn render_shards(shards: impl Iterator<Item = (ShardId, bool)>, out: &mut String) {
-        append_text(out, |metrics| Self::collect_shards(shards, metrics));
     }
 
     /// Adds whether each shard accepts writes to `metrics`.

@@ -15,7 +15,7 @@ use sextant_proto::{FormatVersion, Layout, ShardId};
 use sextant_replication::{Group, GroupOptions, NodeId, StoreOptions, Wal};
 use sextant_runtime::{
     memory::{self, MemoryUse},
-    metrics::{Metrics, append_text},
+    metrics::Metrics,
 };
 use sextant_storage::Manifests;
 use tokio::{
@@ -52,7 +52,6 @@ pub struct Ingester {
     pub(crate) layout: RwLock<Layout>,
     pub(crate) changing_layout: tokio::sync::Mutex<()>,
     node: NodeId,
-    replayed_format: Mutex<FormatVersion>,
     /// Flush tasks by shard.
     tasks: Mutex<Vec<(ShardId, JoinHandle<()>)>>,
     owner_task: Mutex<Option<JoinHandle<()>>>,
@@ -120,8 +119,6 @@ impl Ingester {
             shards.insert(shard.clone());
             self.flusher.begin_positions(&shard).await?;
         }
-        *self.replayed_format.lock() =
-            shards.all().iter().map(|s| s.head().format()).max().unwrap_or_default();
         let deadline = tokio::time::Instant::now() + VERIFY_WAIT;
         for shard in shards.all() {
             if let Ok(Err(fenced @ (FlushError::LogSetBack { .. } | FlushError::Fault(_)))) =
@@ -135,9 +132,9 @@ impl Ingester {
         self.resume_growth().await
     }
 
-    /// The format in which a single process found its WAL, which tells the release that last wrote it.
-    pub fn replayed_format(&self) -> FormatVersion {
-        *self.replayed_format.lock()
+    /// Whether the WAL of an open shard has ever held a row.
+    pub fn has_rows(&self) -> bool {
+        self.flusher.shards.all().iter().any(|shard| !shard.head().is_unused())
     }
 
     /// Allows a format that every member of the cluster supports. The version never decreases.
@@ -183,7 +180,7 @@ impl Ingester {
             // Half of the cores are left to writers and readers.
             writers: Semaphore::new((cores / 2).max(1)),
             progress: Notify::new(),
-            format: FormatVersion::V1.0.into(),
+            format: FormatVersion::OLDEST_WRITTEN.0.into(),
             shard_count: shards.into(),
             adopt_bucket: false.into(),
             owner: Default::default(),
@@ -201,7 +198,6 @@ impl Ingester {
             layout,
             changing_layout,
             node,
-            replayed_format: Mutex::default(),
             tasks,
             owner_task,
         }))
@@ -250,11 +246,6 @@ impl Ingester {
     /// The node's WAL, which other Raft groups may share.
     pub fn wal(&self) -> &Wal {
         &self.log
-    }
-
-    /// The released name of [`Self::wal`].
-    pub fn log(&self) -> &Wal {
-        self.wal()
     }
 
     /// The node's id.
@@ -353,11 +344,6 @@ impl Ingester {
     /// The counters.
     pub fn metrics(&self) -> &IngesterMetrics {
         &self.metrics
-    }
-
-    /// Appends all metrics in Prometheus' text format.
-    pub fn render_metrics(&self, out: &mut String) {
-        append_text(out, |metrics| self.collect_metrics(metrics));
     }
 
     /// Adds the current values of all metrics to `metrics`.

@@ -153,16 +153,7 @@ pub(crate) fn initial_shard_count(data_dir: &Path, shards: u32) -> Result<u32, O
     // The first release skips unknown WAL entries. It compares this text with its shard count, so the note makes it refuse to start.
     let content = format!("{initial} (WAL format 2: needs a newer Sextant)\n");
     if text != content {
-        replace_file(data_dir, FILE, content.as_bytes()).map_err(io)?;
+        sextant_runtime::file::replace(&file, content.as_bytes()).map_err(io)?;
     }
     Ok(initial)
-}
-
-/// Writes a temporary file and renames it, so that a crash leaves no partial file.
-pub(crate) fn replace_file(dir: &Path, name: &str, content: &[u8]) -> std::io::Result<()> {
-    let aside = dir.join(format!("{name}.new"));
-    std::fs::write(&aside, content)?;
-    std::fs::File::open(&aside)?.sync_all()?;
-    std::fs::rename(&aside, dir.join(name))?;
-    std::fs::File::open(dir)?.sync_all()
 }

@@ -25,22 +25,14 @@ pub const KEYS: &[Key] = &[
         Kind::Text,
         "always",
         "`always`: acknowledge a write once the WAL is synced to disk. `relaxed`: once it is written; a machine failure may lose the last `ingester.wal_sync_interval`.",
-    )
-    .formerly("ingester.log_sync"),
+    ),
     Key::new(
         "ingester.wal_sync_interval",
         Kind::Duration,
         "100ms",
         "How often the WAL is synced in `relaxed` mode.",
-    )
-    .formerly("ingester.log_sync_interval"),
-    Key::new(
-        "ingester.wal_segment_size",
-        Kind::Bytes,
-        "64MiB",
-        "Size of a WAL segment file.",
-    )
-    .formerly("ingester.log_segment_size"),
+    ),
+    Key::new("ingester.wal_segment_size", Kind::Bytes, "64MiB", "Size of a WAL segment file."),
     Key::new(
         "ingester.head_memory_max",
         Kind::Bytes,

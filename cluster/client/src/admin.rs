@@ -2,10 +2,9 @@
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
-use async_trait::async_trait;
 use sextant_replication::{
     CatchUp, NodeId,
-    metadata::{ALERTING_GROUP, AdminError, METADATA_GROUP, ShardAdmin, ShardStatus},
+    metadata::{ALERTING_GROUP, METADATA_GROUP, MetadataError},
 };
 use tokio::time::{Instant, sleep};
 
@@ -24,7 +23,29 @@ const FAILING_MAX: Duration = Duration::from_secs(30);
 const FAILURE_COST_MAX: Duration = Duration::from_secs(6);
 const FLUSH_PAUSE: Duration = Duration::from_millis(500);
 
-/// A [`ShardAdmin`] that sends each action to the responsible node.
+/// A Raft group as its leader sees it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct GroupStatus {
+    pub leader: Option<NodeId>,
+    pub voters: BTreeSet<NodeId>,
+    pub learners: BTreeSet<NodeId>,
+}
+
+/// An action on a group failed, and can be retried.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum AdminError {
+    /// The group was unreachable, or rejected the request.
+    #[error("{0}")]
+    Failed(String),
+    /// A learner has not caught up yet.
+    #[error("node {node} lacks {lag} entries")]
+    Lagging { node: NodeId, lag: u64 },
+    /// The result could not be recorded in the metadata.
+    #[error(transparent)]
+    Metadata(#[from] MetadataError),
+}
+
+/// Sends each action to the responsible node. Every action is idempotent.
 pub struct RemoteAdmin {
     pub discovery: Arc<Discovery>,
     pub client: ClusterClient,
@@ -86,18 +107,17 @@ impl RemoteAdmin {
     pub fn new(discovery: Arc<Discovery>, client: ClusterClient) -> Self {
         Self { discovery, client }
     }
-}
 
-#[async_trait]
-impl ShardAdmin for RemoteAdmin {
-    async fn status(&self, shard: u32) -> Result<ShardStatus, AdminError> {
+    /// The group as its leader sees it.
+    pub async fn status(&self, shard: u32) -> Result<GroupStatus, AdminError> {
         match self.at_leader(shard, Action::Status).await? {
-            Reply::Shard { leader, voters, learners } => Ok(ShardStatus { leader, voters, learners }),
+            Reply::Shard { leader, voters, learners } => Ok(GroupStatus { leader, voters, learners }),
             other => Err(failed(format!("unexpected response: {other:?}"))),
         }
     }
 
-    async fn open(&self, shard: u32, node: NodeId) -> Result<(), AdminError> {
+    /// Tells a node to open an empty replica, so that it can be added.
+    pub async fn open(&self, shard: u32, node: NodeId) -> Result<(), AdminError> {
         let request = match group_of(shard) {
             METADATA_GROUP => Request::OpenMetadata,
             ALERTING_GROUP => Request::OpenAlerting,
@@ -106,7 +126,8 @@ impl ShardAdmin for RemoteAdmin {
         self.at(node, request).await
     }
 
-    async fn add_learner(&self, shard: u32, node: NodeId) -> Result<CatchUp, AdminError> {
+    /// Adds a learner and waits a bounded time for it to catch up.
+    pub async fn add_learner(&self, shard: u32, node: NodeId) -> Result<CatchUp, AdminError> {
         let address = self.address(node)?;
         match self.at_leader(shard, Action::AddLearner { node, address }).await? {
             Reply::Learner { lag: 0 } => Ok(CatchUp::Done),
@@ -115,19 +136,18 @@ impl ShardAdmin for RemoteAdmin {
         }
     }
 
-    async fn change_voters(&self, shard: u32, voters: BTreeSet<NodeId>) -> Result<(), AdminError> {
+    /// Replaces the set of voters.
+    pub async fn change_voters(&self, shard: u32, voters: BTreeSet<NodeId>) -> Result<(), AdminError> {
         self.at_leader(shard, Action::ChangeVoters(voters)).await.map(|_| ())
     }
 
-    async fn remove(&self, shard: u32, node: NodeId) -> Result<(), AdminError> {
+    /// Removes a voter or learner from the group.
+    pub async fn remove(&self, shard: u32, node: NodeId) -> Result<(), AdminError> {
         self.at_leader(shard, Action::Remove(node)).await.map(|_| ())
     }
 
-    async fn transfer_leadership(&self, shard: u32, to: NodeId) -> Result<(), AdminError> {
+    /// Makes a voter the leader.
+    pub async fn transfer_leadership(&self, shard: u32, to: NodeId) -> Result<(), AdminError> {
         self.at_leader(shard, Action::Transfer(to)).await.map(|_| ())
-    }
-
-    async fn close(&self, shard: u32, node: NodeId) -> Result<(), AdminError> {
-        self.at(node, Request::Shard { shard, action: Action::Close }).await
     }
 }

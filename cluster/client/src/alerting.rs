@@ -11,14 +11,13 @@ use sextant_kv::{
     Backend,
     messages::{Changes, Reply, Request, Wait, reply, request},
 };
-use sextant_proto::FormatVersion;
 use sextant_replication::{
     NodeId,
     metadata::{Command, State, repair},
 };
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::{ClusterClient, Discovery, compatibility, discovery, format, survey::Survey};
+use crate::{ClusterClient, Discovery, discovery, survey::Survey};
 
 const PATH: &str = "/sextant.v1.AlertingState/Call";
 const NAMESPACE: &str = "alerting";
@@ -96,9 +95,6 @@ impl RemoteAlerting {
     }
 
     async fn found(&self, state: &State) -> Result<(), String> {
-        if format::active(state) < FormatVersion::V2 {
-            return Err("the cluster is not upgraded yet (docs/operate/upgrades.md)".to_owned());
-        }
         if let Some(obstacle) = self.discovery.obstacle() {
             return Err(obstacle);
         }
@@ -124,10 +120,8 @@ impl RemoteAlerting {
     }
 
     async fn attempt(&self, request: &request::Kind) -> Result<reply::Kind, String> {
+        self.discovery.check_admitted()?;
         let state = self.discovery.state();
-        if state.cluster.is_none() {
-            return Err(self.discovery.obstacle().unwrap_or_default());
-        }
         if state.value(NAMESPACE, FOUNDERS).is_none() {
             match request {
                 request::Kind::Read(read) if read.since == 0 => {
@@ -158,14 +152,6 @@ impl RemoteAlerting {
 
 #[async_trait]
 impl Backend for RemoteAlerting {
-    fn format_version(&self) -> FormatVersion {
-        format::active(&self.discovery.state())
-    }
-
-    fn has_older_members(&self) -> bool {
-        !compatibility::older_members(&self.discovery.state()).is_empty()
-    }
-
     async fn call(&self, request: request::Kind) -> Result<reply::Kind, String> {
         let deadline = Instant::now() + PATIENCE;
         loop {

@@ -121,7 +121,7 @@ impl ClusterClient {
         answer.map_err(|refusal| CallError::Refused { address: address.to_owned(), refusal })
     }
 
-    /// Sends a request that ingesters know from format version 4 on.
+    /// Asks an ingester for its report, or for a step of a recovery.
     pub async fn repair(
         &self,
         address: &str,
@@ -131,7 +131,7 @@ impl ClusterClient {
         self.send_json(address, REPAIR_PATH, request, within).await
     }
 
-    /// Has an ingester commit a flush, and returns whether it did. Needs format version 4.
+    /// Has an ingester commit a flush, and returns whether it did.
     pub async fn commit(
         &self,
         address: &str,

@@ -13,6 +13,7 @@ use tokio::{sync::watch, task::JoinHandle};
 use tracing::warn;
 
 use crate::{
+    admission::{self, Admission},
     client::{CallError, ClusterClient},
     format, layout, lineage,
     message::{Reply, Request},
@@ -25,12 +26,15 @@ const PATIENCE: Duration = Duration::from_secs(7);
 const PAUSE: Duration = Duration::from_millis(200);
 
 /// Tracks the latest known state until dropped. The state never goes back to an older revision, or to an earlier creation of the cluster.
+///
+/// Until the process is admitted, its placement is empty and its format is unknown, so it can reach no shard.
 pub struct Discovery {
     peers: Arc<Mutex<Vec<String>>>,
     state: watch::Receiver<Arc<State>>,
     placement: watch::Receiver<Arc<PlacementView>>,
     format: watch::Receiver<FormatVersion>,
     layout: watch::Receiver<Arc<Layout>>,
+    admission: watch::Receiver<Admission>,
     /// Why no ingester can be reached or, before the first state, why there is none.
     failure: watch::Receiver<Option<CallError>>,
     task: JoinHandle<()>,
@@ -51,9 +55,14 @@ impl Discovery {
         let (failures, failure) = watch::channel(None);
         let (formats, format) = watch::channel(FormatVersion::V1);
         let (layouts, layout) = watch::channel(Arc::default());
-        let task =
-            tokio::spawn(follow(peers.clone(), client, states, placements, formats, layouts, failures));
-        Arc::new(Self { peers, state, placement, format, layout, failure, task })
+        let (admissions, admission) = watch::channel(Admission::Unknown);
+        let senders = Senders { states, placements, formats, layouts, admissions, failures };
+        let known_peers = peers.clone();
+        // One task runs both, so that the placement is never published from two states at once.
+        let task = tokio::spawn(async move {
+            tokio::join!(follow(&known_peers, &client, &senders), senders.admit(&known_peers, &client));
+        });
+        Arc::new(Self { peers, state, placement, format, layout, admission, failure, task })
     }
 
     /// The latest state. Its revision is 0 until one has been received.
@@ -64,6 +73,29 @@ impl Discovery {
     /// Watches the latest state.
     pub fn watch(&self) -> watch::Receiver<Arc<State>> {
         self.state.clone()
+    }
+
+    /// Watches whether this process may work.
+    pub fn admission(&self) -> watch::Receiver<Admission> {
+        self.admission.clone()
+    }
+
+    /// Returns once this process may work. Before that, it must change neither the bucket nor the cluster.
+    pub async fn until_admitted(&self) {
+        let mut admission = self.admission();
+        if admission.wait_for(|admission| *admission == Admission::Granted).await.is_err() {
+            std::future::pending().await
+        }
+    }
+
+    /// Fails with the reason if this process may not work yet.
+    pub fn check_admitted(&self) -> Result<(), String> {
+        let admission = self.admission.borrow().clone();
+        match admission {
+            Admission::Granted => Ok(()),
+            Admission::Unknown => Err(self.obstacle().unwrap_or_else(|| admission.to_string())),
+            _ => Err(admission.to_string()),
+        }
     }
 
     /// The addresses of the ingesters: the peers and the members.
@@ -88,7 +120,11 @@ impl Discovery {
         // Shards that are still being added hold up nothing.
         let in_use = self.layout.borrow().status().shards;
         let bare = state.shards.range(..in_use).find(|(_, record)| record.replicas.is_empty());
-        bare.map(|(shard, _)| format!("shard {shard} has no ingesters yet"))
+        if let Some((shard, _)) = bare {
+            return Some(format!("shard {shard} has no ingesters yet"));
+        }
+        let admission = self.admission.borrow();
+        (*admission != Admission::Granted).then(|| admission.to_string())
     }
 }
 
@@ -120,15 +156,53 @@ pub fn addresses(peers: &[String], state: &State) -> Vec<String> {
     all
 }
 
-async fn follow(
-    peers: Arc<Mutex<Vec<String>>>,
-    client: ClusterClient,
+struct Senders {
     states: watch::Sender<Arc<State>>,
     placements: watch::Sender<Arc<PlacementView>>,
     formats: watch::Sender<FormatVersion>,
     layouts: watch::Sender<Arc<Layout>>,
+    admissions: watch::Sender<Admission>,
     failures: watch::Sender<Option<CallError>>,
-) {
+}
+
+impl Senders {
+    async fn admit(&self, peers: &Mutex<Vec<String>>, client: &ClusterClient) {
+        admission::wait(client, peers, self.states.subscribe(), &self.admissions).await;
+        let state = self.states.borrow().clone();
+        self.publish_placement(&state);
+        self.admissions.send_replace(Admission::Granted);
+    }
+
+    fn publish(&self, state: State) {
+        match layout::of(&state) {
+            Ok(layout) => drop(self.layouts.send_replace(Arc::new(layout))),
+            Err(error) => tracing::error!(%error, "cannot read the shard layout"),
+        }
+        if *self.admissions.borrow() == Admission::Granted {
+            self.publish_placement(&state);
+        }
+        self.states.send_replace(Arc::new(state));
+    }
+
+    fn publish_placement(&self, state: &State) {
+        // Before the placement, so that the first write to a new cluster has its version.
+        let active = format::active(state).min(FormatVersion::CURRENT);
+        if active > *self.formats.borrow() {
+            self.formats.send_replace(active);
+        }
+        self.placements.send_if_modified(|view| {
+            let new = view_of(state);
+            let is_new = new != **view;
+            if is_new {
+                *view = Arc::new(new);
+            }
+            is_new
+        });
+    }
+}
+
+async fn follow(peers: &Mutex<Vec<String>>, client: &ClusterClient, senders: &Senders) {
+    let Senders { states, failures, .. } = senders;
     let mut turn = 0;
     loop {
         let known = states.borrow().clone();
@@ -138,7 +212,8 @@ async fn follow(
         let wait_ms = if failures.borrow().is_some() { 0 } else { WAIT.as_millis() as u64 };
         let reply = client.call(address, Request::State { after: known.revision, wait_ms }, PATIENCE).await;
         let failure = match &reply {
-            Err(error) if known.cluster.is_none() || !any_responds(&client, &all).await => {
+            // Shards work without a metadata leader, so any ingester that accepts this process counts.
+            Err(error) if known.cluster.is_none() || !any_accepts(client, &all, &Request::Hello).await => {
                 Some(error.clone())
             }
             _ => None,
@@ -148,24 +223,7 @@ async fn follow(
         }
         match reply {
             Ok(Reply::State(state)) if lineage::order(&state) > lineage::order(&known) => {
-                // Before the placement, so that the first write to a new cluster has its version.
-                let active = format::active(&state).min(FormatVersion::CURRENT);
-                if active > *formats.borrow() {
-                    formats.send_replace(active);
-                }
-                match layout::of(&state) {
-                    Ok(layout) => drop(layouts.send_replace(Arc::new(layout))),
-                    Err(error) => tracing::error!(%error, "cannot read the shard layout"),
-                }
-                placements.send_if_modified(|view| {
-                    let new = view_of(&state);
-                    let is_new = new != **view;
-                    if is_new {
-                        *view = Arc::new(new);
-                    }
-                    is_new
-                });
-                states.send_replace(Arc::new(*state));
+                senders.publish(*state);
             }
             // No change. Move on to the next node anyway, because one that was removed or partitioned from the metadata
             // group never sees changes.
@@ -179,10 +237,9 @@ async fn follow(
     }
 }
 
-/// Shards work without a metadata leader, so any ingester that accepts this process counts.
-async fn any_responds(client: &ClusterClient, addresses: &[String]) -> bool {
+pub(crate) async fn any_accepts(client: &ClusterClient, addresses: &[String], request: &Request) -> bool {
     let mut calls: FuturesUnordered<_> =
-        addresses.iter().map(|a| client.call(a, Request::Hello, WAIT)).collect();
+        addresses.iter().map(|a| client.call(a, request.clone(), WAIT)).collect();
     while let Some(reply) = calls.next().await {
         if reply.is_ok() {
             return true;

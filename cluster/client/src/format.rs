@@ -6,15 +6,20 @@
 //!    its data directory, which an older binary then refuses to open.
 //! 2. When every ingester has reported its pin, the version becomes *active* and is written.
 //!
-//! All of it is stored with commands that the first release applies identically. Members report in [`MemberInfo::addresses`], the
-//! only open map of their record; an older binary that registers replaces the record and so withdraws the report.
+//! Members report in [`MemberInfo::addresses`], the only open map of their record; an older binary that registers replaces the record
+//! and so withdraws the report.
+//!
+//! [`FormatVersion::OLDEST_WRITTEN`] waits for no report. A leader raises the version only once no member runs that lacks it
+//! ([`crate::Admission`]), and the record of an ingester that never returns must not keep the cluster from working.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use sextant_compatibility::Level;
 use sextant_proto::FormatVersion;
-use sextant_replication::metadata::{Command, MemberInfo, MemberState, State};
+use sextant_replication::{
+    NodeId,
+    metadata::{Command, MemberInfo, MemberState, State},
+};
 
 use crate::Presence;
 
@@ -23,8 +28,9 @@ const REQUIRED: &str = "required";
 const ACTIVE: &str = "active";
 const SUPPORTED: &str = "format.supported";
 const PINNED: &str = "format.pinned";
-/// The newest compatibility level that a member knows.
-pub(crate) const LEVEL: &str = "format.level";
+/// Members from 0.5.0 on report [`LEVEL_VALUE`] here. A ruler of 0.5.0 records no incidents while any member does not.
+const LEVEL: &str = "format.level";
+const LEVEL_VALUE: &str = "0.5";
 
 fn parse(text: Option<&str>) -> FormatVersion {
     text.and_then(|text| text.parse().ok()).map_or(FormatVersion::V1, FormatVersion)
@@ -36,6 +42,14 @@ fn stored(state: &State, key: &str) -> FormatVersion {
 
 fn reported(info: &MemberInfo, key: &str) -> FormatVersion {
     parse(info.addresses.get(key).map(String::as_str))
+}
+
+pub(crate) fn reports_level(info: &MemberInfo) -> bool {
+    info.addresses.contains_key(LEVEL)
+}
+
+pub(crate) fn member_name(info: &MemberInfo) -> String {
+    format!("{}/{}", info.role, info.name)
 }
 
 /// The version that a process must support to take part.
@@ -52,7 +66,7 @@ pub fn active(state: &State) -> FormatVersion {
 pub fn with_report(info: &MemberInfo, pinned: Option<FormatVersion>) -> MemberInfo {
     let mut info = info.clone();
     info.addresses.insert(SUPPORTED.to_owned(), FormatVersion::CURRENT.0.to_string());
-    info.addresses.insert(LEVEL.to_owned(), Level::CURRENT.to_string());
+    info.addresses.insert(LEVEL.to_owned(), LEVEL_VALUE.to_owned());
     info.addresses.extend(pinned.map(|version| (PINNED.to_owned(), version.0.to_string())));
     info
 }
@@ -64,23 +78,24 @@ pub fn without_report(mut info: MemberInfo) -> MemberInfo {
 }
 
 /// Ingesters that may receive WAL entries, whether they are up or not. A removed one does until its shards are replaced.
-fn ingesters(state: &State) -> impl Iterator<Item = &MemberInfo> {
+pub(crate) fn ingesters(state: &State) -> impl Iterator<Item = (NodeId, &MemberInfo)> {
     let holds = |node| state.shards.values().any(|shard| shard.replicas.contains(node));
     state
         .members
         .iter()
         .filter(move |(node, m)| m.state != MemberState::Left || holds(*node))
-        .map(|(_, m)| &m.info)
+        .map(|(node, m)| (*node, &m.info))
 }
 
-pub(crate) fn members(state: &State) -> impl Iterator<Item = MemberInfo> {
-    ingesters(state).cloned().chain(Presence::holders(state))
+fn members(state: &State) -> impl Iterator<Item = MemberInfo> {
+    ingesters(state).map(|(_, info)| info.clone()).chain(Presence::holders(state))
 }
 
 /// The newest version that all members and this build support; `None` before the first ingester has registered.
 fn common(state: &State) -> Option<FormatVersion> {
     ingesters(state).next()?;
-    Some(members(state).map(|m| reported(&m, SUPPORTED)).fold(FormatVersion::CURRENT, Ord::min))
+    let oldest = members(state).map(|m| reported(&m, SUPPORTED)).min()?;
+    Some(oldest.clamp(FormatVersion::OLDEST_WRITTEN, FormatVersion::CURRENT))
 }
 
 /// A compare-and-swap, so that a deposed leader cannot lower the version.
@@ -100,8 +115,13 @@ pub fn require(state: &State) -> Option<Command> {
 
 /// Step 2, if it is due.
 pub fn activate(state: &State) -> Option<Command> {
-    let pinned = ingesters(state).map(|m| reported(m, PINNED)).min()?;
-    raise(state, ACTIVE, pinned.min(common(state)?).min(required(state)))
+    let pinned = ingesters(state).map(|(_, m)| reported(m, PINNED)).min()?.max(FormatVersion::OLDEST_WRITTEN);
+    let version = pinned.min(common(state)?).min(required(state));
+    // An earlier release may have stopped between its two steps.
+    if version < FormatVersion::OLDEST_WRITTEN {
+        return None;
+    }
+    raise(state, ACTIVE, version)
 }
 
 /// Whether no shard is placed yet, so that nothing was ever written.
@@ -130,17 +150,18 @@ pub struct FormatStatus {
 impl FormatStatus {
     /// Reads the status from the metadata.
     pub fn of(state: &State) -> Self {
-        let name = |m: &MemberInfo| format!("{}/{}", m.role, m.name);
         let mut supported = BTreeMap::new();
         for member in members(state) {
             // A restarted process has two leases until the first one expires.
-            let known = supported.entry(name(&member)).or_insert(u32::MAX);
+            let known = supported.entry(member_name(&member)).or_insert(u32::MAX);
             *known = reported(&member, SUPPORTED).0.min(*known);
         }
         let newest = supported.values().max();
         let older =
             supported.iter().filter(|(_, version)| Some(*version) < newest).map(|(name, _)| name.clone());
-        let unpinned = ingesters(state).filter(|m| reported(m, PINNED) < required(state)).map(name);
+        let unpinned = ingesters(state)
+            .filter(|(_, m)| reported(m, PINNED) < required(state))
+            .map(|(_, m)| member_name(m));
         let mut waiting_for: Vec<_> = older.chain(unpinned).collect();
         waiting_for.sort();
         waiting_for.dedup();
@@ -160,11 +181,12 @@ impl std::fmt::Display for FormatStatus {
 
 #[cfg(test)]
 mod tests {
-    use sextant_replication::{ClusterId, NodeId};
+    use sextant_replication::ClusterId;
 
     use super::*;
 
     const V1: FormatVersion = FormatVersion::V1;
+    const V4: FormatVersion = FormatVersion::V4;
     const NEW: FormatVersion = FormatVersion::CURRENT;
 
     /// Without a pin, as the first release does.
@@ -183,6 +205,27 @@ mod tests {
         state
     }
 
+    /// Takes every step that is due, and returns the active version.
+    fn settle(state: &mut State) -> FormatVersion {
+        while let Some(command) = activate(state).or_else(|| require(state)) {
+            state.apply(&command).unwrap();
+        }
+        active(state)
+    }
+
+    #[test]
+    fn members_report_the_level_that_0_5_0_expects() {
+        assert_eq!(with_report(&MemberInfo::default(), None).addresses["format.level"], "0.5");
+    }
+
+    #[test]
+    fn only_the_oldest_written_version_does_not_wait_for_an_old_record() {
+        let mut state = cluster([Some(V1), None]);
+        assert_eq!((settle(&mut state), required(&state)), (V4, V4));
+        register(&mut state, 1, Some(V4));
+        assert_eq!(FormatStatus::of(&state).waiting_for, ["ingester/2"]);
+    }
+
     #[test]
     fn the_version_is_active_only_after_every_ingester_has_pinned_it() {
         let mut state = cluster([Some(V1); 2]);
@@ -190,7 +233,7 @@ mod tests {
         state.apply(&first).unwrap();
         assert!(state.apply(&first).is_err(), "a stale proposal changes nothing");
         register(&mut state, 1, Some(NEW));
-        assert!(activate(&state).is_none() && !may_place(&state));
+        assert!(settle(&mut state) == V4 && !may_place(&state));
         assert_eq!(FormatStatus::of(&state).waiting_for, ["ingester/2"]);
         register(&mut state, 2, Some(NEW));
         state.apply(&activate(&state).unwrap()).unwrap();
@@ -203,7 +246,7 @@ mod tests {
     fn a_rolled_back_ingester_withdraws_its_support() {
         let mut state = cluster([Some(V1); 2]);
         register(&mut state, 2, None);
-        assert!(require(&state).is_none() && may_place(&state));
+        assert!(settle(&mut state) == V4 && required(&state) == V4 && may_place(&state));
     }
 
     #[test]
@@ -212,7 +255,8 @@ mod tests {
         let both = vec![NodeId(1), NodeId(2)];
         state.apply(&Command::SetReplicas { shard: 0, expected: vec![], replicas: both.clone() }).unwrap();
         state.apply(&Command::SetMemberState { node: NodeId(2), state: MemberState::Left }).unwrap();
-        assert!(require(&state).is_none());
+        settle(&mut state);
+        assert_eq!(required(&state), V4);
         state.apply(&Command::SetReplicas { shard: 0, expected: both, replicas: vec![NodeId(1)] }).unwrap();
         assert!(require(&state).is_some());
     }
@@ -224,7 +268,9 @@ mod tests {
             let info = MemberInfo { name: "old".to_owned(), role: role.to_owned(), ..MemberInfo::default() };
             let (name, holder) = (format!("process/{role}/old/1"), serde_json::to_string(&info).unwrap());
             state.apply(&Command::Claim { name, holder, ttl_ms: 10, now_ms: u64::MAX / 2 }).unwrap();
-            assert!(require(&state).is_none());
+            (1..=2).for_each(|node| register(&mut state, node, Some(V4)));
+            settle(&mut state);
+            assert_eq!(required(&state), V4);
             assert_eq!(FormatStatus::of(&state).waiting_for, [format!("{role}/old")]);
             state.now_ms += 10;
             assert!(require(&state).is_some());

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use sextant_model::ErrorClass;
-use sextant_proto::{FormatVersion, Layout, LayoutChange, WriteError};
+use sextant_proto::{Layout, LayoutChange, WriteError};
 use sextant_replication::metadata::{Command, State};
 use tokio::time::{Instant, timeout, timeout_at};
 
-use crate::{ClusterClient, Discovery, format};
+use crate::{ClusterClient, Discovery};
 
 const NAMESPACE: &str = "shards";
 const KEY: &str = "layout";
@@ -47,16 +47,10 @@ pub async fn request(
     change: &LayoutChange,
     delay: Duration,
 ) -> Result<(), WriteError> {
+    discovery.check_admitted().map_err(unavailable)?;
     let (deadline, mut states) = (Instant::now() + PATIENCE, discovery.watch());
     loop {
         let state = states.borrow_and_update().clone();
-        if state.cluster.is_none() {
-            return Err(unavailable("no ingester of the cluster responds"));
-        } else if format::active(&state) < FormatVersion::V2 {
-            return Err(unavailable(
-                "shards cannot be changed until all members are upgraded; see `sextant status`",
-            ));
-        }
         let known = of(&state).map_err(unavailable)?;
         let next =
             known.requested(change, delay).map_err(|why| WriteError::new(ErrorClass::BadRequest, why))?;

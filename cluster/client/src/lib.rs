@@ -5,12 +5,11 @@
 #![forbid(unsafe_code)]
 
 mod admin;
+mod admission;
 pub mod alerting;
 pub mod client;
 #[doc(hidden)]
 pub mod clock;
-#[doc(hidden)]
-pub mod compatibility;
 pub mod discovery;
 pub mod format;
 pub mod layout;
@@ -26,7 +25,8 @@ pub mod restart;
 pub mod status;
 pub mod survey;
 
-pub use admin::RemoteAdmin;
+pub use admin::{AdminError, GroupStatus, RemoteAdmin};
+pub use admission::Admission;
 pub use client::{CallError, ClusterClient};
 pub use discovery::Discovery;
 pub use message::{Action, MESSAGE_VERSION, Refusal, Reply, Request};

@@ -9,8 +9,6 @@ use sextant_replication::{
     metadata::{Command, State},
 };
 
-use crate::format;
-
 const NAMESPACE: &str = "cluster";
 const CREATION: &str = "creation";
 /// Keeps floors rising if a clock was set back: about a second.
@@ -23,19 +21,16 @@ pub struct Creation {
     pub id: u64,
     /// 0 if the bucket knew of no earlier creation.
     pub floor: u64,
-    /// Whether distributors of 0.4.0 keep OTLP resources apart. Later ones follow the compatibility level.
-    #[serde(default)]
-    pub began_empty: bool,
 }
 
 impl Creation {
     /// `predecessor` is the id or the last known revision of the previous creation, whichever is greater.
     pub fn after(predecessor: Option<u64>) -> Self {
         let id = floor_after(predecessor.unwrap_or(0));
-        Self { id, floor: predecessor.map_or(0, |_| id), began_empty: false }
+        Self { id, floor: predecessor.map_or(0, |_| id) }
     }
 
-    /// `None` until shortly after format version 4 is active.
+    /// `None` until an admitted leader has recorded it in the bucket.
     pub fn of(state: &State) -> Option<Self> {
         serde_json::from_str(&state.value(NAMESPACE, CREATION)?.text).ok()
     }
@@ -45,13 +40,6 @@ impl Creation {
         let (namespace, key) = (NAMESPACE.to_owned(), CREATION.to_owned());
         Ok(Command::Put { namespace, key, expected: Some(0), value: Some(serde_json::to_string(self)?) })
     }
-}
-
-/// [`Creation::began_empty`]. It is known before the first shard is placed, and never changes.
-pub fn began_empty(state: &State) -> Option<bool> {
-    Creation::of(state)
-        .map(|creation| creation.began_empty)
-        .or_else(|| (!format::is_new(state)).then_some(false))
 }
 
 /// The time in Unix microseconds, which rises faster than any revision, or else a number well above `known`.

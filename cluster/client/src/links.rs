@@ -1,49 +1,47 @@
-//! Reaches a tenant's link table (ADR 25). Every distributor tries the ingesters in the same order.
+//! Reaches the link tables of a cluster's ingesters (ADR 25).
 
 use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
-use bytes::Bytes;
 use prost::Message;
-use sextant_links::{Exchange, Forwarded, Found, Links};
-use sextant_replication::metadata::{INGESTER, MemberState};
-use xxhash_rust::xxh3::xxh3_64;
+use sextant_links::{Batch, Replicas, Replies, ShardedLinks};
+use sextant_replication::metadata::{INGESTER, MemberInfo, MemberState, State};
 
-use crate::{CallError, ClusterClient, Discovery};
+use crate::{ClusterClient, Discovery};
 
-/// A method of the service that only distributors, queriers and rulers may call. Older ingesters reject its messages.
+/// A method of the service that only the data roles may call.
 pub const PATH: &str = "/sextant.v1.AlertingState/Links";
-const ATTEMPT: Duration = Duration::from_secs(1);
-const ATTEMPTS: usize = 3;
 
-/// The link tables of a cluster.
-pub struct RemoteLinks {
+/// Ends a call before its batch is cancelled, because only a failed call makes the client reconnect.
+const PATIENCE: Duration = Duration::from_millis(950);
+
+/// The link tables of a cluster, which divide the links by key.
+pub fn connect(discovery: Arc<Discovery>, client: ClusterClient) -> ShardedLinks {
+    ShardedLinks::new(Arc::new(Ingesters { discovery, client }))
+}
+
+struct Ingesters {
     discovery: Arc<Discovery>,
     client: ClusterClient,
 }
 
-impl RemoteLinks {
-    pub fn new(discovery: Arc<Discovery>, client: ClusterClient) -> Self {
-        Self { discovery, client }
-    }
+fn active(state: &State) -> impl Iterator<Item = &MemberInfo> {
+    let members = state.members.values().filter(|member| member.state == MemberState::Active);
+    members.map(|member| &member.info).filter(|info| info.role == INGESTER)
 }
 
 #[async_trait]
-impl Links for RemoteLinks {
-    async fn exchange(&self, tenant: &str, exchange: Exchange) -> Result<Found, String> {
+impl Replicas for Ingesters {
+    fn names(&self) -> Vec<String> {
+        active(&self.discovery.state()).map(|info| info.name.clone()).collect()
+    }
+
+    async fn send(&self, name: &str, mut batch: Batch) -> Result<Replies, String> {
         let state = self.discovery.state();
-        let mut ingesters: Vec<_> = state.members.values().collect();
-        ingesters.retain(|member| member.info.role == INGESTER && member.state == MemberState::Active);
-        ingesters.sort_by_cached_key(|member| xxh3_64([tenant, &member.info.name].concat().as_bytes()));
-        let cluster = self.client.cluster().0.to_be_bytes().into();
-        let body = Bytes::from(Forwarded { cluster, tenant: tenant.to_owned(), exchange }.encode_to_vec());
-        let mut failure = CallError::Nobody;
-        for member in ingesters.into_iter().take(ATTEMPTS) {
-            match self.client.send(&member.info.address, PATH, body.clone(), ATTEMPT).await {
-                Ok(reply) => return Found::decode(reply).map_err(|error| error.to_string()),
-                Err(error) => failure = error,
-            }
-        }
-        Err(failure.to_string())
+        let address = &active(&state).find(|info| info.name == name).ok_or("it is not active")?.address;
+        batch.cluster = self.client.cluster().0.to_be_bytes().into();
+        let reply = self.client.send(address, PATH, batch.encode_to_vec().into(), PATIENCE).await;
+        let body = reply.map_err(|error| error.to_string())?;
+        Replies::decode(body).map_err(|error| error.to_string())
     }
 }

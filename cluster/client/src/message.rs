@@ -8,8 +8,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 use sextant_replication::{ClusterId, GroupId, NodeId, metadata};
 
-use crate::status::NodeStatus;
-
 /// Version of the messages.
 pub const MESSAGE_VERSION: u32 = 1;
 
@@ -47,13 +45,11 @@ pub enum Request {
     },
     /// Opens an empty metadata replica, for the leader to replicate to.
     OpenMetadata,
-    /// Returns the node's replicas and their health.
-    Status,
     /// Opens an empty replica of the alerting state.
     OpenAlerting,
 }
 
-/// An action on a shard's Raft group. See `sextant_replication::metadata::ShardAdmin`.
+/// An action on a Raft group. See [`crate::RemoteAdmin`].
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Action {
@@ -74,8 +70,6 @@ pub enum Action {
     Remove(NodeId),
     /// Makes a voter the leader.
     Transfer(NodeId),
-    /// Closes the group on this node.
-    Close,
     /// On the leader, flushes everything acknowledged so far to blocks.
     Flush,
 }
@@ -92,6 +86,8 @@ pub enum Reply {
         is_made: bool,
         /// The members of that replica's group.
         members: Vec<NodeId>,
+        /// The newest format version that it supports. Releases up to 0.5.0 send none.
+        format: Option<u32>,
     },
     /// Reply to [`Request::State`].
     State(Box<metadata::State>),
@@ -111,8 +107,6 @@ pub enum Reply {
         /// The number of entries the learner is missing. 0 if it has caught up.
         lag: u64,
     },
-    /// Reply to [`Request::Status`].
-    Status(Box<NodeStatus>),
     /// The request succeeded.
     Done,
 }

@@ -8,7 +8,9 @@ use crate::{client::ClusterClient, discovery::Discovery, format};
 
 pub(crate) const PREFIX: &str = "process/";
 const TTL: Duration = Duration::from_secs(30);
-pub const RENEWAL: Duration = Duration::from_secs(10);
+const RENEWAL: Duration = Duration::from_secs(10);
+/// Leases lapse while the metadata is unavailable. Once it has had a leader for this long, every running process has renewed its own.
+pub const SETTLE: Duration = RENEWAL.saturating_add(Duration::from_secs(5));
 
 /// Renews a process's lease while it runs.
 pub struct Presence {
@@ -38,6 +40,8 @@ impl Presence {
 
     /// Renews the lease until dropped. Errors are retried.
     pub async fn run(&self) {
+        // Other processes would send work to one that is present.
+        self.discovery.until_admitted().await;
         loop {
             let claim = Command::Claim {
                 name: self.name.clone(),

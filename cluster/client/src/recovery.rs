@@ -9,7 +9,6 @@ use std::{
 };
 
 use serde::{Deserialize, Serialize};
-use sextant_proto::FormatVersion;
 use sextant_replication::{
     GroupId, NodeId,
     metadata::{ALERTING_GROUP, Command, METADATA_GROUP, MemberState, State},
@@ -18,7 +17,7 @@ use tokio::time::{sleep, timeout};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::{
-    CallError, ClusterClient, Discovery, format,
+    CallError, ClusterClient, Discovery,
     lineage::{Mark, floor_after},
     message::RepairRequest,
     survey::{NodeReport, Survey, group_name, groups, member_name},
@@ -40,8 +39,6 @@ pub struct Recovery {
     pub groups: Vec<Rebuild>,
     /// The names of the members whose data directories can never be used again, by node id.
     pub barred: BTreeMap<NodeId, String>,
-    /// Whether those may run a release that does not know of bars.
-    pub may_ignore_bar: bool,
 }
 
 /// A group without a majority.
@@ -91,12 +88,6 @@ impl Recovery {
     /// Pure. It has no groups if all have a majority.
     pub fn plan(state: &State, survey: &Survey) -> Result<Self, RecoveryError> {
         let refused = |reason: String| Err(RecoveryError::Refused(reason));
-        if let Some(older) = survey.reports.values().find(|report| report.is_older) {
-            return refused(format!(
-                "{} runs an older release; upgrade it first",
-                member_name(state, older.node)
-            ));
-        }
         let mut recovery = Self::default();
         for group in groups(state).filter(|group| survey.has_lost_majority(state, *group)) {
             let last = |report: &NodeReport| report.last_entries.get(&group.0).copied();
@@ -127,7 +118,6 @@ impl Recovery {
             let (source, loses) = (last(best).map(|_| name), loss(group, last(best).is_some()).to_owned());
             recovery.groups.push(Rebuild { name: group_name(group), source, loses, group, node: best.node });
         }
-        recovery.may_ignore_bar = !recovery.barred.is_empty() && format::active(state) < FormatVersion::V4;
         Ok(recovery)
     }
 
@@ -208,12 +198,6 @@ impl std::fmt::Display for Recovery {
                 f,
                 "{name}: is rebuilt from {}, and loses {loses}",
                 source.as_deref().unwrap_or("the bucket")
-            )?;
-        }
-        if self.may_ignore_bar {
-            writeln!(
-                f,
-                "warning: the upgrade is incomplete, and an older release cannot be barred. Never start one on the directories below"
             )?;
         }
         self.barred.values().try_for_each(|name| {

@@ -81,10 +81,7 @@ impl Redundancy {
             }
         }
         let mut judge = Judge { state, survey, zones, weak: Vec::new(), fatal_zones: BTreeSet::new() };
-        // Older ingesters do not report the alerting group.
-        let is_mixed = survey.reports.values().any(|report| report.is_older);
-        let known = groups(state).filter(|group| *group != ALERTING_GROUP || !is_mixed);
-        let groups: Vec<_> = known.map(|group| judge.group(group)).collect();
+        let groups: Vec<_> = groups(state).map(|group| judge.group(group)).collect();
         let unplaced = state.shards.iter().filter(|(_, record)| record.replicas.is_empty());
         judge.weak.extend(unplaced.map(|(shard, _)| group_name(GroupId((*shard).into()))));
         let findings = [

@@ -138,7 +138,7 @@ pub struct Report {
     /// Members, shards and moves.
     #[serde(flatten)]
     pub status: ClusterStatus,
-    /// Format versions; `None` if no ingester has responded, or in a response of the first release.
+    /// Format versions; `None` if no ingester has responded.
     pub format: Option<FormatStatus>,
     /// The shard count and tenants' shares; `None` like `format`.
     pub layout: Option<LayoutStatus>,
@@ -146,7 +146,7 @@ pub struct Report {
     pub left: Vec<String>,
     /// What is wrong with members, and what helps.
     pub problems: Vec<String>,
-    /// Every Raft group, and what the cluster would survive; `None` like `format`, and from older releases.
+    /// Every Raft group, and what the cluster would survive; `None` like `format`.
     pub redundancy: Option<Redundancy>,
     /// The clocks that are wrong. Their summaries are among the `problems`.
     pub clocks: Vec<WrongClock>,
@@ -188,16 +188,11 @@ impl Report {
     }
 }
 
-/// Collects the status from every ingester.
-pub async fn collect(discovery: &Discovery, client: &ClusterClient) -> ClusterStatus {
-    Report::collect(discovery, client).await.status
-}
-
 /// Says that an ingester has restarted with an empty data directory, and what helps.
 pub fn lost_disk(name: &str) -> String {
     format!(
         "{name} has lost its data directory: a new node with an empty one runs at its address. It takes over as soon as the metadata has a \
-         leader of this release. If `sextant status` shows no majority, restore the directory or run `sextant cluster recover`"
+         leader. If `sextant status` shows no majority, restore the directory or run `sextant cluster recover`"
     )
 }
 

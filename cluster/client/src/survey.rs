@@ -5,10 +5,7 @@ use std::{
     time::Duration,
 };
 
-use futures::{
-    TryFutureExt as _,
-    future::{join_all, try_join},
-};
+use futures::{TryFutureExt as _, future::join_all};
 use serde::{Deserialize, Serialize};
 use sextant_replication::{
     GroupId, NodeId,
@@ -16,16 +13,16 @@ use sextant_replication::{
 };
 
 use crate::{
-    CallError, ClusterClient,
+    ClusterClient,
     alerting::founders,
-    message::{RepairRequest, Reply, Request},
+    message::RepairRequest,
     status::{NodeStatus, ReplicaStatus},
 };
 
 /// A node that does not respond within this time counts as silent.
 const PATIENCE: Duration = Duration::from_secs(2);
 
-/// What an ingester says about itself. Before format version 4, it says only `node` and `status`.
+/// What an ingester says about itself.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct NodeReport {
     pub node: NodeId,
@@ -37,8 +34,6 @@ pub struct NodeReport {
     pub last_entries: BTreeMap<u64, (u64, NodeId, u64)>,
     /// What it cannot do, and why.
     pub illness: Option<(Health, String)>,
-    #[serde(skip)]
-    pub is_older: bool,
 }
 
 impl NodeReport {
@@ -129,11 +124,10 @@ impl Survey {
         let replicas = self.reports.values().filter_map(|report| Some((report, report.replica(group)?)));
         let leaders = replicas.filter(|(report, replica)| replica.leader == Some(report.node));
         let (report, replica) = leaders.max_by_key(|(_, replica)| replica.term)?;
-        let follows = |node: NodeId| match self.reports.get(&node) {
-            Some(other) if other.is_older && group == ALERTING_GROUP => true,
-            other => other.and_then(|other| other.replica(group)).is_some_and(|other| {
+        let follows = |node: NodeId| {
+            self.reports.get(&node).and_then(|other| other.replica(group)).is_some_and(|other| {
                 (other.term, other.leader) == (replica.term, replica.leader) && other.stopped.is_none()
-            }),
+            })
         };
         has_majority(&sets_of(group, report, replica), follows).then_some((report, replica))
     }
@@ -200,18 +194,9 @@ pub fn member_name(state: &State, node: NodeId) -> String {
 }
 
 async fn ask(client: &ClusterClient, address: &str, request: &RepairRequest) -> Result<NodeReport, String> {
-    let current = || client.repair(address, request, PATIENCE);
-    let older = |_: CallError| async {
-        let call = |request| client.call(address, request, PATIENCE);
-        match try_join(call(Request::Hello), call(Request::Status)).await.map_err(|e| e.to_string())? {
-            (Reply::Hello { node, .. }, Reply::Status(status)) => {
-                Ok(NodeReport { node, status: *status, is_older: true, ..NodeReport::default() })
-            }
-            _ => Err("unexpected response".to_owned()),
-        }
-    };
+    let attempt = || client.repair(address, request, PATIENCE).map_err(|error| error.to_string());
     // The first attempt may use a connection from before a restart.
-    let attempts = Box::pin(current().or_else(|_| current()).or_else(older));
+    let attempts = Box::pin(attempt().or_else(|_| attempt()));
     // The margin lets the first attempt time out by itself, which drops its connection.
     let answer = tokio::time::timeout(PATIENCE + PATIENCE / 20, attempts).await;
     answer.unwrap_or_else(|_| Err(format!("{address}: timed out after {PATIENCE:?}")))

@@ -15,7 +15,6 @@ use async_trait::async_trait;
 use parking_lot::RwLock;
 use prost::Message;
 use sextant_model::ErrorClass;
-use sextant_proto::FormatVersion;
 use tokio::sync::{Mutex, watch};
 
 use crate::{
@@ -63,16 +62,6 @@ pub trait Backend: Send + Sync + 'static {
     /// The client's source of randomness, which a simulation seeds.
     fn random(&self) -> u32 {
         rand::random()
-    }
-
-    /// The newest format that every client can read.
-    fn format_version(&self) -> FormatVersion {
-        FormatVersion::CURRENT
-    }
-
-    /// Whether a process of an earlier release is still a member of the cluster.
-    fn has_older_members(&self) -> bool {
-        false
     }
 }
 
@@ -132,16 +121,6 @@ impl Store {
     /// The copy, which never shows part of a transaction. Updates wait for the guard, so drop it soon, and before taking another.
     pub fn view(&self) -> impl Deref<Target = Table> {
         self.0.table.read()
-    }
-
-    /// The newest format that every client can read.
-    pub fn format_version(&self) -> FormatVersion {
-        self.0.backend.format_version()
-    }
-
-    /// See [`Backend::has_older_members`].
-    pub fn has_older_members(&self) -> bool {
-        self.0.backend.has_older_members()
     }
 
     pub(crate) fn random(&self) -> u32 {

@@ -1,7 +1,7 @@
 //! A replica of the alerting state: one more Raft group on an ingester's WAL (ADR 15).
 //!
 //! The group exists only once something is written. A payload is a version byte and a `Commit`; a checkpoint is a `Checkpoint`.
-//! From format version 4 on, a payload may also be the byte 2 and a little-endian revision to skip to.
+//! A payload may also be the byte 2 and a little-endian revision to skip to.
 
 use std::{
     sync::{

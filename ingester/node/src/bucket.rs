@@ -13,8 +13,6 @@ use bytes::Bytes;
 use object_store::{ObjectStore, ObjectStoreExt};
 use serde::{Deserialize, Serialize};
 use sextant_cluster_client::{discovery, layout, lineage::Creation, recovery::BAR_LEASE};
-use sextant_compatibility::Record as LevelRecord;
-use sextant_ingester::compatibility;
 use sextant_model::with_causes;
 use sextant_proto::Layout;
 use sextant_replication::{NodeId, metadata::State};
@@ -33,8 +31,6 @@ pub(crate) const RECOVERED_WITHOUT: &str = "`sextant cluster recover` has rebuil
 #[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Record {
     pub(crate) creation: u64,
-    #[serde(default)]
-    pub(crate) began_empty: bool,
     /// The shard count that it was created with.
     pub(crate) shards: u32,
     pub(crate) layout: Layout,
@@ -47,7 +43,6 @@ impl Record {
     pub(crate) fn of(state: &State, creation: Creation, peers: &[String]) -> serde_json::Result<Self> {
         Ok(Self {
             creation: creation.id,
-            began_empty: creation.began_empty,
             shards: state.cluster.map_or(0, |cluster| cluster.shards),
             layout: layout::of(state)?,
             peers: peers.to_vec(),
@@ -112,12 +107,10 @@ impl Bucket {
         within(PATIENCE, self.put(RECORD, serde_json::to_vec(record).map_err(|e| e.to_string())?)).await
     }
 
-    /// The compatibility level. A bucket without one gets `known`.
-    pub(crate) async fn settle_level(&self, known: Option<LevelRecord>) -> Result<LevelRecord, String> {
-        match timeout(PATIENCE, compatibility::settle(&*self.store, known)).await {
-            Ok(settled) => settled.map_err(|error| with_causes(&error.to_string(), &*error)),
-            Err(_) => Err(format!("the object store did not respond within {PATIENCE:?}")),
-        }
+    /// The level that 0.5.0 has stored, as JSON.
+    pub(crate) async fn read_level(&self) -> Result<Option<String>, String> {
+        let found = within(PATIENCE, self.get("compatibility")).await?;
+        Ok(found.map(|json| String::from_utf8_lossy(&json).into_owned()))
     }
 
     pub(crate) async fn read_heartbeat(&self) -> Result<Option<Bytes>, String> {

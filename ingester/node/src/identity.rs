@@ -1,7 +1,7 @@
 //! A process's identity: a node id stored in its data directory.
 
 use std::{
-    io::{self, Write},
+    io,
     path::{Path, PathBuf},
 };
 
@@ -95,11 +95,7 @@ impl Identity {
             if !is_written {
                 let written = Written { version: version.0, cluster: self.cluster, node: self.node };
                 std::fs::create_dir_all(dir)?;
-                let aside = dir.join("node.json.new");
-                let mut new = std::fs::File::create(&aside)?;
-                new.write_all(&serde_json::to_vec(&written)?)?;
-                new.sync_all()?;
-                std::fs::rename(&aside, &file)?;
+                return sextant_runtime::file::replace(&file, &serde_json::to_vec(&written)?);
             }
             // An earlier attempt may have failed after its rename.
             std::fs::File::open(dir)?.sync_all()

@@ -1,8 +1,11 @@
 //! Metrics of an ingester's Raft groups, and the reasons why it is not ready.
 
+use std::time::Instant;
+
+use sextant_links::LinkTable;
 use sextant_proto::ShardId;
 use sextant_replication::GroupMetrics;
-use sextant_runtime::metrics::{Metrics, append_text};
+use sextant_runtime::metrics::Metrics;
 
 use crate::IngesterNode;
 
@@ -23,17 +26,16 @@ pub enum Obstacle {
     /// A group commits nothing although writes are waiting.
     Stalled,
     /// Its WAL is slow.
-    SlowLog,
+    SlowWal,
 }
 
 impl Obstacle {
-    const LABELS: [(&'static str, Self); 6] = [
+    const LABELS: [(&'static str, Self); 5] = [
         ("membership", Self::Membership),
         ("shard_not_open", Self::ShardNotOpen),
         ("no_leader", Self::NoLeader),
         ("stalled", Self::Stalled),
-        ("slow_wal", Self::SlowLog),
-        ("slow_log", Self::SlowLog),
+        ("slow_wal", Self::SlowWal),
     ];
 }
 
@@ -50,16 +52,11 @@ pub(crate) fn of_group(name: &str, m: &GroupMetrics, into: &mut Vec<(Obstacle, S
 pub(crate) fn of_log(sync_us_max: u64, into: &mut Vec<(Obstacle, String)>) {
     if sync_us_max > SYNC_US_MAX {
         let text = format!("the WAL is slow: a sync took {} ms within the last 10 s", sync_us_max / 1000);
-        into.push((Obstacle::SlowLog, text));
+        into.push((Obstacle::SlowWal, text));
     }
 }
 
 impl IngesterNode {
-    /// Appends the metrics of the node and its groups in the Prometheus text format.
-    pub fn render_metrics(&self, out: &mut String) {
-        append_text(out, |metrics| self.collect_metrics(metrics));
-    }
-
     /// Adds the metrics of the node and its groups to `metrics`.
     pub fn collect_metrics(&self, metrics: &mut Metrics) {
         let metadata = self.metadata_metrics().map(|m| ("metadata".to_owned(), m));
@@ -68,13 +65,8 @@ impl IngesterNode {
         let groups: Vec<_> = metadata.into_iter().chain(alerting).chain(shards).collect();
         let me = self.identity().node;
         collect(&groups, |m| m.leader == Some(me), &self.obstacles(), metrics);
-        crate::collect_links(&self.links, metrics);
+        collect_links(&self.links, metrics);
     }
-}
-
-/// Appends the metrics of an idle node with one group in the Prometheus text format.
-pub fn render_example(out: &mut String) {
-    append_text(out, collect_example);
 }
 
 /// Adds the metrics of an idle node with one group to `metrics`, for the reference.
@@ -95,7 +87,19 @@ pub fn collect_example(metrics: &mut Metrics) {
         stopped: None,
     };
     collect(&[("metadata".to_owned(), idle)], |_| false, &[], metrics);
-    crate::collect_links(&sextant_links::LinkTable::new(0), metrics);
+    collect_links(&LinkTable::new(0), metrics);
+}
+
+/// Adds the metrics of a link table to `metrics`.
+pub fn collect_links(table: &LinkTable, metrics: &mut Metrics) {
+    let mut m = metrics.group("sextant_links");
+    let help = "How far the slowest agent that trace linking waits for is behind, up to 8 s.";
+    m.add("lag_seconds", help, table.lag(Instant::now()).as_secs_f64());
+    m.add(
+        "evicted_total",
+        "Recent calls that the full link table dropped, which may cut eBPF traces.",
+        table.evicted(),
+    );
 }
 
 fn collect(
@@ -117,10 +121,9 @@ fn collect(
     add("queued_bytes", "Bytes of queued and in-flight writes.", &|g| g.queued_bytes);
     add("stalled_milliseconds", "How long writes have waited without a commit.", &|g| g.stalled_ms);
     add("last_wal_index", "Index of the group's last WAL entry.", &|g| g.last_log.unwrap_or(0));
-    m.alias("last_log_index");
 
     let count = |kind| obstacles.iter().filter(|(k, _)| *k == kind).count() as u64;
-    let help = "Reasons why the ingester is not ready. `slow_log` is the former name of `slow_wal`.";
+    let help = "Reasons why the ingester is not ready.";
     let counts = Obstacle::LABELS.map(|(label, kind)| (label, count(kind)));
     metrics.group("sextant_node").add_by("obstacles", help, "reason", counts);
 }

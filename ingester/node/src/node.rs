@@ -32,7 +32,7 @@ use sextant_ingester::{Ingester, ShardStateMachine};
 use sextant_proto::ShardId;
 use sextant_replication::{
     Group, GroupId, GroupMetrics, GroupOptions, StateMachine,
-    metadata::{ALERTING_GROUP, DriverOptions, METADATA_GROUP, MemberInfo, MemberState, MetadataGroup},
+    metadata::{ALERTING_GROUP, METADATA_GROUP, MemberInfo, MemberState, MetadataGroup},
     transport::RaftService,
 };
 use tokio::{
@@ -49,6 +49,8 @@ use crate::{
     tracker::{REPLACE_AFTER, Tracker},
 };
 
+/// The planner's pause outside tests.
+pub const PLANNER_PAUSE: Duration = Duration::from_secs(2);
 /// Timeout for a peer's response to a hello request.
 const HELLO_PATIENCE: Duration = Duration::from_secs(2);
 /// How often the node reconciles its groups if nothing changes.
@@ -71,8 +73,8 @@ pub struct NodeOptions {
     pub replication: u32,
     /// Settings of every Raft group, including the network to the other nodes.
     pub group: GroupOptions,
-    /// Settings of the planner. Every round surveys all groups, so it needs no `sweep_interval`.
-    pub driver: DriverOptions,
+    /// The planner's delay between rounds if nothing changes, and after a failed step. See [`PLANNER_PAUSE`].
+    pub planner_pause: Duration,
     /// The program's version, for display.
     pub version: String,
 }
@@ -219,6 +221,11 @@ impl IngesterNode {
     }
 
     async fn take_part(&self) {
+        tokio::join!(Box::pin(self.stay_registered()), Box::pin(self.raise_format()), Box::pin(self.work()));
+    }
+
+    async fn work(&self) {
+        self.discovery.until_admitted().await;
         let tend = async {
             let mut changes = self.discovery.watch();
             loop {
@@ -234,8 +241,6 @@ impl IngesterNode {
             Box::pin(self.watch_bucket()),
             Box::pin(self.alerting.run_checkpoints()),
             self.follow_format(),
-            Box::pin(self.stay_registered()),
-            self.raise_format(),
             Box::pin(self.complete_layout_changes()),
             Box::pin(tend)
         );
@@ -244,7 +249,7 @@ impl IngesterNode {
     async fn tend(&self) {
         let state = self.discovery.state();
         self.tend_shards(&state).await;
-        self.discard_pinning_replica(&state).await;
+        self.discard_pinning_replica().await;
         let Some(metadata) = self.metadata() else { return };
         if self.failure().is_some() {
             // A replica that applies nothing must not lead or vote.

@@ -15,7 +15,7 @@ use sextant_cluster_client::{
     clock, links,
     message::{Answer, Envelope, MESSAGE_VERSION, REPAIR_PATH, Refusal, Reply, Request},
 };
-use sextant_links::{Batch, Forwarded, LinkTable};
+use sextant_links::{Batch, LinkTable};
 use sextant_proto::{
     FormatVersion,
     rpc::{Frame, FrameCodec, MESSAGE_BYTES_MAX, check_format},
@@ -61,13 +61,8 @@ pub enum Privilege {
 type KeyPrefixes = dyn Fn(&http::Extensions) -> Vec<&'static str> + Send + Sync;
 
 impl AlertingService {
-    /// Restricts each caller to the keys with the prefix that follows from its request's extensions.
-    #[must_use]
-    pub fn with_key_prefix(self, key_prefix: fn(&http::Extensions) -> &'static str) -> Self {
-        self.with_key_prefixes(move |extensions| vec![key_prefix(extensions)])
-    }
-
-    /// Like [`Self::with_key_prefix`]. All keys of a request must have the same one of the prefixes.
+    /// Restricts each caller to the keys with the prefixes that follow from its request's extensions. All keys of a request must have
+    /// the same one.
     #[must_use]
     pub fn with_key_prefixes(
         self,
@@ -88,17 +83,13 @@ impl<const IS_ALERTING: bool> NodeService<IS_ALERTING> {
         Self { may, ..self }
     }
 
-    fn exchange_links(&self, body: Bytes) -> Result<Bytes, String> {
-        let batch = Batch::decode(&*body).map_err(|e| e.to_string())?;
+    fn exchange_links(&self, body: &[u8]) -> Result<Bytes, String> {
+        let batch = Batch::decode(body).map_err(|e| e.to_string())?;
         let own = self.node.identity().cluster;
         if batch.cluster != own.0.to_be_bytes() {
             return Err(Refusal::OtherCluster(own).to_string());
         }
-        if !batch.is_empty() {
-            return Ok(self.node.links.serve(&batch, Instant::now()).encode_to_vec().into());
-        }
-        let Forwarded { tenant, exchange, .. } = Forwarded::decode(body).map_err(|e| e.to_string())?;
-        Ok(self.node.links.apply(&tenant, &exchange, Instant::now()).encode_to_vec().into())
+        Ok(self.node.links.serve(&batch, Instant::now()).encode_to_vec().into())
     }
 
     async fn answer(&self, body: &[u8], may_change: bool) -> Answer {
@@ -113,9 +104,7 @@ impl<const IS_ALERTING: bool> NodeService<IS_ALERTING> {
         }
         let supported = envelope.format.map_or(FormatVersion::V1, FormatVersion);
         check_format(supported, self.node.required_format()).map_err(Refusal::Refused)?;
-        if !may_change
-            && !matches!(envelope.request, Request::Hello | Request::State { .. } | Request::Status)
-        {
+        if !may_change && !matches!(envelope.request, Request::Hello | Request::State { .. }) {
             return Err(Refusal::Refused(
                 "the role of this certificate may only read the cluster's state".to_owned(),
             ));
@@ -143,7 +132,7 @@ impl<const IS_ALERTING: bool> UnaryService<Bytes> for Call<IS_ALERTING> {
                 let reply = match uri.path() {
                     REPAIR_PATH => service.node.answer_repair(body).await,
                     clock::PATH => service.node.answer_clocks(&body),
-                    links::PATH => service.exchange_links(body),
+                    links::PATH => service.exchange_links(&body),
                     COMMIT_PATH if (service.may)(&caller, Privilege::Commit) => {
                         service.node.answer_commit(body).await
                     }

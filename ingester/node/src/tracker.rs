@@ -4,10 +4,8 @@ use std::{collections::BTreeMap, time::Duration};
 
 use sextant_cluster_client::{
     alerting::founders,
-    format,
     survey::{Survey, groups},
 };
-use sextant_proto::FormatVersion;
 use sextant_replication::{
     GroupId, NodeId,
     metadata::{
@@ -67,9 +65,7 @@ impl Tracker {
         replace_after: Duration,
         now: Instant,
     ) -> Observation {
-        let mut seen = Observation::default();
-        seen.has_alerting = founders(state).is_some();
-        seen.is_upgraded = format::active(state) >= FormatVersion::V4;
+        let mut seen = Observation { has_alerting: founders(state).is_some(), ..Observation::default() };
         for (&node, member) in state.members.iter() {
             let health = survey.reports.get(&node).map_or(Health::Silent, |report| report.health());
             let first = History { health, since: now, was_ill: false, is_superseded: false, answered: None };
@@ -103,11 +99,9 @@ impl Tracker {
         if term.0 != replica.term {
             *term = (replica.term, now);
         }
-        let lacks_it = |node: &&NodeId| {
-            survey.reports.get(node).is_some_and(|other| !other.is_older && other.replica(group).is_none())
-        };
-        let mut view = GroupView::default();
-        view.leader = report.node;
+        let lacks_it =
+            |node: &&NodeId| survey.reports.get(node).is_some_and(|other| other.replica(group).is_none());
+        let mut view = GroupView { leader: report.node, ..GroupView::default() };
         view.voters.extend(&replica.voters);
         view.is_joint = report.joint.contains_key(&group.0);
         view.learners.extend(&replica.learners);

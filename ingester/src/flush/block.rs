@@ -2,7 +2,6 @@
 
 use std::{panic::resume_unwind, sync::atomic::Ordering, thread};
 
-use sextant_proto::FormatVersion;
 use sextant_storage::{
     BlockFiles, BlockOptions, Coverage, Flush, LogBlockOptions, LogRange, Manifest, StorageError,
     TombstoneId, upload_block, write_block, write_log_block, write_span_block, write_table_block,
@@ -57,9 +56,7 @@ impl Flusher {
         let deletes = partition.deletes.load(Ordering::Acquire);
         if deletes {
             self.hit("delete_tenant.before_manifest").await?;
-        } else if let Some(mut files) =
-            self.encode(partition, shard.head().format(), shard.id.0).await?.map_err(failed)?
-        {
+        } else if let Some(mut files) = self.encode(partition, shard.id.0).await?.map_err(failed)? {
             // A rebase moves rows after the base.
             let from = rows.first().max(shard.head().base() + 1);
             files.meta.log = vec![LogRange { shard: shard.id.0, from, to: end }];
@@ -117,7 +114,7 @@ impl Flusher {
         partition: &Partition,
         flush: Flush,
     ) -> Result<Result<bool, StorageError>, FlushError> {
-        let Some(forward) = self.forward.get().filter(|_| self.format() >= FormatVersion::V4) else {
+        let Some(forward) = self.forward.get() else {
             return Ok(Ok(false));
         };
         let (rows, coverage) = (&partition.head, flush.coverage());
@@ -139,7 +136,6 @@ impl Flusher {
     async fn encode(
         &self,
         partition: &Partition,
-        format: FormatVersion,
         shard: u32,
     ) -> Result<Result<Option<BlockFiles>, StorageError>, FlushError> {
         // The semaphore is never closed.
@@ -153,7 +149,7 @@ impl Flusher {
             }
             Signal::Table(table) => {
                 let batches = rows.table.read().batches();
-                if table != spans::table() || format < FormatVersion::V3 {
+                if table != spans::table() {
                     return write_table_block(table, batches);
                 }
                 let batches: Result<Vec<_>, _> =

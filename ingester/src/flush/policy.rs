@@ -9,7 +9,6 @@ use std::{
 };
 
 use bytes::Bytes;
-use sextant_proto::FormatVersion;
 
 use super::{Flusher, memory_of, pending};
 use crate::{
@@ -71,8 +70,7 @@ impl Flusher {
                 large => large,
             },
         };
-        let is_supported = shard.head().format() >= FormatVersion::V2;
-        Some(if is_supported { Control::SealPartition(&partition.key).encode() } else { all })
+        Some(Control::SealPartition(&partition.key).encode())
     }
 
     pub(super) fn is_full(&self, partition: &Partition) -> bool {

@@ -72,7 +72,7 @@ impl TenantCarry {
 
     /// Applies a deletion to the state of the series.
     pub(crate) fn delete_series(&mut self, request: &DeleteRequest, format: FormatVersion) {
-        if format >= FormatVersion::V2 {
+        if !super::old_formats::lacks_series_state(format) {
             self.upgrade();
         }
         self.series.delete(request);

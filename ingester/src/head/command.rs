@@ -33,7 +33,7 @@ pub enum Command<'a> {
     /// Seal the active generation at this entry's position. Must be the only payload in its entry, because positions
     /// identify entries.
     Seal,
-    /// Everything up to this position is in blocks listed in the manifests.
+    /// Everything up to this position is in blocks listed in the manifests. Only format 1 wrote it.
     Flushed(u64),
     /// The first payload of a new WAL. Positions continue after this one, up to which the manifests cover an earlier
     /// WAL whose disk is gone.

@@ -7,7 +7,7 @@
 //! 19 rebase          u64 position, u64 run id
 //! 20 recover         u64 position, u64 run id, { varint length, partition key, varint covered position } (format 4)
 //! 24 layout          u64 version of the shard layout
-//! 25 rewind          i64 Unix milliseconds (only if no member is of 0.4.0 or earlier)
+//! 25 rewind          i64 Unix milliseconds
 //! ```
 //! Integers are little-endian.
 

@@ -31,7 +31,7 @@ use foldhash::fast::RandomState;
 use hashbrown::HashSet;
 use roaring::RoaringBitmap;
 use sextant_model::{Exemplar, Labels, MatchOp, Matcher, SeriesBuf, TenantId};
-use sextant_proto::{DeleteOutcome, DeleteRequest, FormatVersion, ShardError, ShardStats};
+use sextant_proto::{DeleteOutcome, DeleteRequest, ShardError, ShardStats};
 use sextant_tables::Signal;
 
 use super::{
@@ -225,7 +225,7 @@ impl Head {
         }
         self.journal.lock().record(tenant, position, (request.start, request.end));
         if self.active().tenant(tenant).is_some() {
-            let only = (self.format() >= FormatVersion::V2).then_some(tenant);
+            let only = (!super::old_formats::deletion_seals_all_tenants(self.format())).then_some(tenant);
             self.seal(position, index, only, Some(request));
         } else if request.lines {
             self.writer.lock().carry.lines.delete(request);

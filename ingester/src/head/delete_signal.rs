@@ -12,7 +12,7 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use sextant_model::{Matcher, TenantId};
-use sextant_proto::{DeleteOutcome, DeleteRequest, FormatVersion, SignalDeletion};
+use sextant_proto::{DeleteOutcome, DeleteRequest, SignalDeletion};
 use sextant_tables::Signal;
 
 use super::{Applied, Generation, Head, bits::array, carry::TenantCarry, partition_key, split_key};
@@ -46,7 +46,7 @@ impl Head {
             if let Signal::Table(_) = signal {
                 carry.rows.forget(&key, id);
             }
-            if self.format() >= FormatVersion::V4 {
+            if !super::old_formats::lacks_volume(self.format()) {
                 carry.volume.of(tenant.as_str()).delete(now_ms);
             }
             *carry.tenant(&key) = TenantCarry { salt: id, touched_ms: now_ms, ..TenantCarry::default() };

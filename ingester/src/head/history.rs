@@ -12,6 +12,7 @@ use sextant_proto::FormatVersion;
 use super::{
     CarryError,
     bits::{array, put_varint, varint},
+    old_formats,
 };
 
 /// Differs from every version of the state that follows.
@@ -47,7 +48,7 @@ impl History {
     }
 
     pub(super) fn encode(&self) -> Vec<u8> {
-        if self.format < FormatVersion::V2 {
+        if old_formats::lacks_history(self.format) {
             return Vec::new();
         }
         let mut out = vec![MARKER];

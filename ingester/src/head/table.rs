@@ -13,7 +13,7 @@ use arrow_array::{BooleanArray, RecordBatch, cast::AsArray, types::TimestampNano
 use arrow_select::{concat::concat_batches, filter::filter_record_batch};
 use bytes::Bytes;
 use sextant_model::{Scope, TenantId};
-use sextant_proto::{AppendOutcome, DeleteRequest, FormatVersion, ShardError, TableScan, rpc::out_of_memory};
+use sextant_proto::{AppendOutcome, DeleteRequest, ShardError, TableScan, rpc::out_of_memory};
 use sextant_runtime::memory::Reservation;
 use sextant_tables::{
     ArrowError, Column, Filter, Signal, Table, TableBatch, batch_bytes, compacted, filter_rows, new_batch,
@@ -153,7 +153,7 @@ impl Head {
         if is_new.false_count() > 0 {
             batch = filter_record_batch(&batch, &is_new).map_err(malformed)?;
         }
-        if self.format() >= FormatVersion::V4 {
+        if !super::old_formats::lacks_volume(self.format()) {
             writer.carry.volume.of(header.tenant).add_rows(table, &batch, header.now_ms);
         }
         // The partition exists even if no row is new, so that all replicas have the same partitions.

@@ -1,4 +1,4 @@
-//! Delta totals by the rules of format 1, for replay and rolling upgrades. Format 2 uses `accumulator`.
+//! Delta totals by the rules of format 1, for the replay of its entries. Format 2 uses `accumulator`.
 //!
 //! Rules: increments are added in WAL order. A second increment for the newest timestamp replaces the first (last write
 //! wins). An increment for an earlier timestamp is rejected, because the totals after it may already be flushed. NaN,

@@ -5,14 +5,14 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 use sextant_model::TenantId;
 use sextant_proto::{
-    AppendOutcome, BatchGuard, CompressedBatch, FormatVersion, LogBatch, ShardError, WriteBatchView,
+    AppendOutcome, BatchGuard, CompressedBatch, LogBatch, ShardError, WriteBatchView,
     volume::{SERIES_REPORT, SERIES_USAGE},
 };
 use sextant_shares::{Source, Terms};
 use sextant_tables::Signal;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_128_with_seed};
 
-use super::{Head, Writer, append, logs::seed_of, partition_key, signal_of};
+use super::{Head, Writer, append, logs::seed_of, old_formats, partition_key, signal_of};
 
 /// Smaller batches of lines and rows are copied. A payload shares its buffer with the rest of its Raft entry, and a quiet tenant's few lines
 /// must not pin megabytes that were flushed long ago.
@@ -62,8 +62,8 @@ impl Head {
         let active = self.active();
         let epoch = active.epoch();
         let tenant = active.tenant(header.tenant);
-        // Delta ids are sent only once all members support them, which can be just before this WAL switches.
-        let is_v2 = self.format() >= FormatVersion::V2
+        // Delta ids were sent once all members supported them, which could be just before a WAL left format 1.
+        let is_v2 = !old_formats::lacks_series_state(self.format())
             || !batch.deltas.is_empty()
             || carry.tenants.get(header.tenant).is_some_and(|t| !t.series.is_empty());
         let write_id = {
@@ -83,8 +83,8 @@ impl Head {
             return Err(ShardError::StaleEpoch { current: epoch });
         }
         append::check(&batch, tenant.as_ref().map(|t| t.rows.read()).as_deref(), buf)?;
-        let (counts, flags) =
-            (self.format() >= FormatVersion::V4, batch.new_series.first().map_or(0, |series| series.flags));
+        let counts = !old_formats::lacks_volume(self.format());
+        let flags = batch.new_series.first().map_or(0, |series| series.flags);
         if flags == SERIES_REPORT {
             if counts {
                 carry.volume.of(header.tenant).add_report(&batch);
@@ -101,7 +101,7 @@ impl Head {
         };
         let mut rows = tenant.rows.write();
         let (memory, samples) = (rows.memory, rows.samples);
-        if self.format() >= FormatVersion::V4 {
+        if !old_formats::lacks_fair_shares(self.format()) {
             rows.quota.get_or_insert_default();
         }
         if counts && flags == SERIES_USAGE {
@@ -159,12 +159,12 @@ impl Head {
         };
         let mut rows = tenant.logs.write();
         let (memory, before) = (rows.memory, rows.rows);
-        if self.format() >= FormatVersion::V4 {
+        if !old_formats::lacks_fair_shares(self.format()) {
             rows.quota.get_or_insert_default();
         }
         let refused = rows.apply(batch, terms, &writer.carry.lines, seed_of(&key));
         let refused_streams = std::mem::take(&mut rows.refused);
-        if self.format() >= FormatVersion::V4 {
+        if !old_formats::lacks_volume(self.format()) {
             let counters = writer.carry.volume.of(tenant.id().as_str());
             refused_streams
                 .iter()

@@ -177,7 +177,7 @@ async fn writers_of_lines_wait_for_flushes_unless_these_fail() {
     let bench = Bench::open(small, &objects).await;
     let head_memory = || {
         let mut text = String::new();
-        bench.ingester.render_metrics(&mut text);
+        sextant_runtime::metrics::append_text(&mut text, |all| bench.ingester.collect_metrics(all));
         let value = text.lines().find_map(|l| l.strip_prefix("sextant_ingester_head_memory_bytes "));
         value.unwrap().parse::<f64>().unwrap()
     };

@@ -7,6 +7,7 @@ mod fencing;
 mod head;
 mod lines;
 mod memory;
+mod old_wal;
 mod partitions;
 mod scans;
 mod service;

@@ -43,7 +43,7 @@ async fn rows_survive_restarts_and_flushes_and_are_found_once() {
     bench.check("a", times.iter().copied(), 0..10).await;
     bench.check("b", times.iter().copied(), 0..3).await;
     let mut text = String::new();
-    bench.ingester.render_metrics(&mut text);
+    sextant_runtime::metrics::append_text(&mut text, |all| bench.ingester.collect_metrics(all));
     assert!(text.contains("sextant_ingester_flushes_total 1\n"), "{text}");
     bench.ingester.shutdown().await;
 }

@@ -14,7 +14,7 @@ use super::{
 };
 use crate::{CallError, ClusterClient};
 
-/// The method, in the service that only the data roles may call. Ingesters of 0.4.0 refuse it.
+/// The method, in the service that only the data roles may call.
 pub const PATH: &str = "/sextant.v1.AlertingState/Clocks";
 const ROUND_TRIP_MS_MAX: i64 = 2_000;
 const PATIENCE: Duration = Duration::from_secs(4);
@@ -60,24 +60,16 @@ impl ClusterClient {
     #[doc(hidden)]
     pub async fn compare_clocks(&self, mut addresses: Vec<String>) {
         addresses.sort();
-        let (mut answers, mut refusals) = (0, 0);
+        let mut answers = 0;
         for chunk in addresses.chunks(ASKED_AT_ONCE) {
             let calls =
                 chunk.iter().map(|address| self.within(address, PATIENCE, self.exchange_clocks(address)));
             for result in join_all(Vec::from_iter(calls)).await {
                 answers += usize::from(result.is_ok());
-                refusals += usize::from(matches!(result, Err(CallError::Refused { .. })));
             }
             if answers >= ANSWERS_MIN {
                 return;
             }
-        }
-        // No ingester has been upgraded yet.
-        if answers == 0
-            && refusals > 0
-            && let Some(keeper) = KEEPER.get()
-        {
-            keeper.expect_no_witness();
         }
     }
 

@@ -127,6 +127,7 @@ impl IngesterNode {
             self.client.propose(&addresses, &command, within).await.map_err(|e| e.to_string())
         };
         propose(init).await?;
+        self.until_no_older_member_runs().await;
         let mut reported = None;
         // A node gets shards only after it has pinned what was required when it joined. Later versions wait for its report.
         let pinned = loop {

@@ -6,10 +6,10 @@
 use std::{collections::BTreeMap, error::Error, time::Duration};
 
 use futures::future::try_join_all;
-use sextant_cluster_client::{format, layout};
+use sextant_cluster_client::layout;
 use sextant_model::clock::now_ms;
 use sextant_proto::{
-    FormatVersion, Layout, RowsAhead, ShardError, ShardId,
+    Layout, RowsAhead, ShardError, ShardId,
     rpc::{LAYOUT_LEASE, RemoteOptions, RemoteShards},
 };
 use sextant_replication::metadata::{Command, MetadataGroup};
@@ -70,7 +70,7 @@ async fn fit(
 ) -> Result<(), Box<dyn Error + Send + Sync>> {
     let state = metadata.state();
     let known = layout::of(&state)?;
-    if format::active(&state) < FormatVersion::V4 || !known.follows_load(tenant_shards) {
+    if !known.follows_load(tenant_shards) {
         return Ok(());
     } else if known.is_full() {
         return Err("the layout has too many changes; use `sextant shards widen`".into());

@@ -9,16 +9,15 @@ use std::{
 };
 
 use sextant_cluster_client::{
-    RemoteAdmin, format,
+    AdminError, RemoteAdmin, format,
     lineage::{Creation, Mark},
     message::{RepairRequest, number_of},
     survey::{Survey, group_name, member_name},
 };
-use sextant_proto::FormatVersion;
 use sextant_replication::{
     CatchUp, GroupId, NodeId,
     metadata::{
-        ALERTING_GROUP, AdminError, Command, MemberState, MetadataGroup, ShardAdmin as _, State,
+        ALERTING_GROUP, Command, MemberState, MetadataGroup, PlanOptions, State,
         repair::{Repair, plan},
     },
 };
@@ -46,11 +45,11 @@ enum Subject {
 }
 
 /// A step's subject, and its line in `sextant status`.
-fn describe(state: &State, step: &Repair) -> Option<(Subject, String)> {
+fn describe(state: &State, step: &Repair) -> (Subject, String) {
     let name = |node: &NodeId| member_name(state, *node);
     let of =
         |group: &GroupId, text: String| (Subject::Members(*group), format!("{}: {text}", group_name(*group)));
-    Some(match step {
+    match step {
         Repair::GiveUp(node) => {
             (Subject::Member(*node), format!("{} is silent, and is replaced", name(node)))
         }
@@ -66,8 +65,7 @@ fn describe(state: &State, step: &Repair) -> Option<(Subject, String)> {
         Repair::Transfer { group, to } => {
             (Subject::Leader(*group), of(group, format!("{} takes the lead", name(to))).1)
         }
-        _ => return None,
-    })
+    }
 }
 
 struct Job {
@@ -108,7 +106,7 @@ impl Jobs {
 
 impl IngesterNode {
     pub(super) async fn run_planner(&self) {
-        let (mut jobs, pause) = (Jobs::default(), self.options.driver.pause);
+        let (mut jobs, pause) = (Jobs::default(), self.options.planner_pause);
         loop {
             sleep(ROUND_MIN).await;
             // Only before a survey, which then shows what they did.
@@ -137,10 +135,8 @@ impl IngesterNode {
     }
 
     async fn round(&self, metadata: &MetadataGroup, jobs: &mut Jobs) {
-        let (state, mut options) = (metadata.state(), self.options.driver);
-        let awaits_creation = format::is_new(&state)
-            && format::active(&state) >= FormatVersion::V4
-            && Creation::of(&state).is_none();
+        let (state, mut options) = (metadata.state(), PlanOptions::default());
+        let awaits_creation = format::is_new(&state) && Creation::of(&state).is_none();
         if awaits_creation || !format::may_place(&state) {
             return;
         }
@@ -156,7 +152,7 @@ impl IngesterNode {
         if state.members.keys().any(is_missed) {
             self.misses_members.notify_one();
         }
-        options.plan.moving_max = options.plan.moving_max.max(survey.reports.len() / INGESTERS_PER_COPY);
+        options.moving_max = options.moving_max.max(survey.reports.len() / INGESTERS_PER_COPY);
         let mut seen =
             self.tracker.lock().observe(&state, &survey, *self.replace_after.lock(), Instant::now());
         if metadata.state().members != state.members {
@@ -167,8 +163,8 @@ impl IngesterNode {
             view.is_settled &= !jobs.by_subject.contains_key(&Subject::Members(*group));
         }
         let mut planned = BTreeSet::new();
-        for step in plan(&state, &seen, &options.plan) {
-            let Some((subject, text)) = describe(&state, &step) else { continue };
+        for step in plan(&state, &seen, &options) {
+            let (subject, text) = describe(&state, &step);
             planned.insert(subject);
             let copies_shard = matches!(step, Repair::Reconfigure { group, .. } if group < ALERTING_GROUP);
             let copying =
@@ -176,8 +172,8 @@ impl IngesterNode {
             let last = jobs.by_subject.get(&subject);
             let failure = last.and_then(|job| job.failure.clone());
             if last.is_some_and(|job| job.is_running)
-                || failure.as_ref().is_some_and(|(_, at)| at.elapsed() < options.pause)
-                || (copies_shard && copying() >= options.plan.moving_max)
+                || failure.as_ref().is_some_and(|(_, at)| at.elapsed() < self.options.planner_pause)
+                || (copies_shard && copying() >= options.moving_max)
             {
                 continue;
             }
@@ -231,7 +227,6 @@ async fn execute(
         Repair::Replicate { group, node } => replicate(admin, group, node).await,
         Repair::DropLearner { group, node } => admin.remove(number_of(group), node).await,
         Repair::Transfer { group, to } => admin.transfer_leadership(number_of(group), to).await,
-        _ => Err(AdminError::Failed("unknown step".to_owned())),
     }
 }
 

@@ -44,7 +44,6 @@ impl IngesterNode {
                 });
                 rebuilt.await.map_err(|e| e.to_string())??;
             }
-            _ => return Err("unknown request".to_owned()),
         }
         serde_json::to_vec(&self.report()).map(Bytes::from).map_err(|e| e.to_string())
     }

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use sextant_cluster_client::{format, message::number_of};
-use sextant_proto::{FormatVersion, ShardId, rpc::Placement as _};
+use sextant_cluster_client::message::number_of;
+use sextant_proto::{ShardId, rpc::Placement as _};
 use sextant_replication::{
     Bootstrap, GroupId, GroupOptions,
-    metadata::{ALERTING_GROUP, METADATA_GROUP, ShardAdmin as _, State},
+    metadata::{ALERTING_GROUP, METADATA_GROUP},
 };
 use tokio::{
     sync::MutexGuard,
@@ -30,6 +30,10 @@ impl IngesterNode {
             return Err(reason.clone());
         } else if self.is_open(group) {
             return Ok(());
+        }
+        // Only the metadata can tell whether the other groups may be written.
+        if group != METADATA_GROUP {
+            self.discovery.check_admitted()?;
         }
         let options = GroupOptions { bootstrap, ..self.options.group.clone() };
         match group {
@@ -89,11 +93,9 @@ impl IngesterNode {
     }
 
     /// A closed replica never checkpoints again, so its entries would pin the WAL until that is full.
-    pub(super) async fn discard_pinning_replica(&self, state: &State) {
+    pub(super) async fn discard_pinning_replica(&self) {
         let due = self.ingester.wal().stats().checkpoint_due();
-        let closed = due.filter(|group| *group != METADATA_GROUP && !self.is_open(*group));
-        // An older release would vote without the entries.
-        let Some(group) = closed.filter(|_| format::active(state) >= FormatVersion::V4) else {
+        let Some(group) = due.filter(|group| *group != METADATA_GROUP && !self.is_open(*group)) else {
             return;
         };
         // While it stays closed, no leader can come to rely on it.

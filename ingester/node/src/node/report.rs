@@ -25,23 +25,26 @@ impl IngesterNode {
             Some(format!("shard {}: {why}", shard.0))
         };
         let (moving, creation_error) = (self.moving.lock().clone(), self.creation_error.lock().clone());
+        let refusal = self.ingester.wal().refuses().or_else(shard_refusal);
         NodeStatus {
             version: self.options.version.clone(),
             metadata: self.metadata().map(|m| ReplicaStatus::of(m.group())),
             shards: self.ingester.held().into_iter().filter_map(replica).collect(),
             moving,
             log_bytes: self.ingester.wal().stats().log_bytes,
-            refuses: self.ingester.wal().refuses().or_else(shard_refusal).or(creation_error),
+            refuses: refusal.or(creation_error).or_else(|| self.older_members_obstacle()),
         }
     }
 
     pub(super) fn report(&self) -> NodeReport {
         let (wal, alerting) = (self.ingester.wal(), self.alerting.group());
-        let mut report = NodeReport::default();
-        report.node = self.identity.node;
-        report.status = self.status();
-        report.alerting = alerting.as_ref().map(ReplicaStatus::of);
-        report.illness = self.illness();
+        let mut report = NodeReport {
+            node: self.identity.node,
+            status: self.status(),
+            alerting: alerting.as_ref().map(ReplicaStatus::of),
+            illness: self.illness(),
+            ..NodeReport::default()
+        };
         for group in wal.groups() {
             let sets = match group {
                 METADATA_GROUP => self.metadata().map(|metadata| metadata.group().voter_sets()),
@@ -61,6 +64,7 @@ impl IngesterNode {
         };
         let failed =
             wal.refuses().or_else(stopped).or_else(|| self.failure()).or_else(|| self.alerting_failure());
+        let failed = failed.or_else(|| self.older_members_obstacle());
         let low =
             || wal.stats().no_space.map(|why| (Health::LowDisk, format!("the disk is nearly full: {why}")));
         let cut_off = || self.bucket_error.lock().clone().map(|why| (Health::NoBucket, why));

@@ -9,7 +9,7 @@ use sextant_cluster_client::{
     message::{Action, Answer, Refusal, Reply, Request, group_of},
     presence,
 };
-use sextant_proto::ShardId;
+use sextant_proto::{FormatVersion, ShardId};
 use sextant_replication::{
     Bootstrap, CatchUp, ClusterId, Group, GroupId, Member, MembershipError, NodeId, StateMachine,
     TransferError,
@@ -54,7 +54,12 @@ impl IngesterNode {
                     None => self.ingester.wal().groups().contains(&METADATA_GROUP),
                 };
                 let members = group.iter().flat_map(|g| g.members()).map(|(node, _)| node).collect();
-                Ok(Reply::Hello { node: self.identity.node, is_made, members })
+                Ok(Reply::Hello {
+                    node: self.identity.node,
+                    is_made,
+                    members,
+                    format: Some(FormatVersion::CURRENT.0),
+                })
             }
             Request::State { after, wait_ms } => {
                 let metadata = self.metadata().ok_or(Refusal::NotHere)?;
@@ -90,7 +95,6 @@ impl IngesterNode {
             }
             Request::OpenMetadata => self.act(METADATA_GROUP, Action::Open).await,
             Request::OpenAlerting => self.act(ALERTING_GROUP, Action::Open).await,
-            Request::Status => Ok(Reply::Status(Box::new(self.status()))),
             Request::Shard { shard, action } => self.act(group_of(shard), action).await,
         }
     }
@@ -106,10 +110,6 @@ impl IngesterNode {
                     self.lead(self.metadata().map(|m| m.group().clone()), action).await
                 }
                 (ALERTING_GROUP, action) => self.lead(self.alerting.group(), action).await,
-                (_, Action::Close) => {
-                    self.close(group, &self.opening.lock().await).await;
-                    Ok(Reply::Done)
-                }
                 (_, action) => self.lead(self.ingester.group(ShardId(group.0 as u32)), action).await,
             }
         });
@@ -157,7 +157,7 @@ impl IngesterNode {
                 let flushed = flushed.map_err(|e| Refusal::Unknown(e.to_string()))?;
                 flushed.map(|()| Reply::Done).map_err(|e| Refusal::Failed(e.to_string()))
             }
-            Action::Open | Action::Close => Err(Refusal::NotHere),
+            Action::Open => Err(Refusal::NotHere),
         }
     }
 }

@@ -79,7 +79,7 @@ impl Drop for World {
 }
 
 impl World {
-    /// A cluster as the last release leaves it: the metadata and the alerting state ignore zones.
+    /// A cluster whose metadata and alerting state were placed without regard to zones.
     fn new(seed: u64, replications: &[u32]) -> Self {
         let mut random = StdRng::seed_from_u64(seed);
         let (shards, ingesters) = (random.random_range(1..=4), random.random_range(3..=9));

@@ -3,8 +3,7 @@
 use std::{error::Error, time::Duration};
 
 use futures::future::join_all;
-use sextant_cluster_client::{CallError, Reply, Request, compatibility, format, layout, lineage::Creation};
-use sextant_compatibility::Behaviour;
+use sextant_cluster_client::{CallError, Reply, Request, format, layout, lineage::Creation};
 use sextant_proto::{FormatVersion, Layout};
 use sextant_replication::metadata::{Command, MetadataGroup};
 use tokio::time::timeout;
@@ -60,9 +59,7 @@ impl IngesterNode {
     pub(super) async fn keep_record(&self) {
         let (mut changes, mut written) = (self.discovery.watch(), None);
         loop {
-            let is_due =
-                |m: &MetadataGroup| m.group().is_leader() && format::active(&m.state()) >= FormatVersion::V4;
-            let done = match self.metadata().filter(is_due) {
+            let done = match self.metadata().filter(|metadata| metadata.group().is_leader()) {
                 Some(metadata) => self.update_record(&metadata, &mut written).await,
                 None => {
                     written = None;
@@ -93,11 +90,7 @@ impl IngesterNode {
         }
         metadata.group().read_barrier().await?;
         let state = metadata.state();
-        // Before the cluster's own record, which would make the bucket look like that of 0.4.0.
-        let level = self.bucket.settle_level(compatibility::in_force(&state)).await?;
-        if compatibility::copy(&state).as_ref() != Some(&level) {
-            metadata.propose(&compatibility::replace(&state, &level)).await?;
-        }
+        self.leave_level_for_0_5(metadata).await?;
         let known = Creation::of(&state);
         let creation = match known {
             Some(creation) => {
@@ -111,9 +104,7 @@ impl IngesterNode {
             }
             None if format::is_new(&state) => {
                 let previous = self.bucket.read_record().await?;
-                let mut creation = self.succeed(metadata, previous).await?;
-                creation.began_empty = level.has(Behaviour::IdentifiedResources);
-                creation
+                self.succeed(metadata, previous).await?
             }
             None => Creation::after(None),
         };
@@ -124,6 +115,22 @@ impl IngesterNode {
             metadata.propose(&creation.command()?).await?;
         }
         *written = Some(record);
+        Ok(())
+    }
+
+    /// A process of 0.5.0 takes its defaults from a key of the metadata, and uses those of 0.4.0 without it. A cluster that is created
+    /// while such a process runs gets the bucket's level, or that of a new installation.
+    async fn leave_level_for_0_5(&self, metadata: &MetadataGroup) -> Result<(), Failure> {
+        let (state, namespace, key) = (metadata.state(), "cluster".to_owned(), "compatibility".to_owned());
+        if format::required(&state) >= FormatVersion::V5 || state.value(&namespace, &key).is_some() {
+            return Ok(());
+        }
+        let level = match self.bucket.read_level().await? {
+            Some(stored) => stored,
+            None if format::is_new(&state) => r#"{"level":"0.5"}"#.to_owned(),
+            None => return Ok(()),
+        };
+        metadata.propose(&Command::Put { namespace, key, expected: Some(0), value: Some(level) }).await?;
         Ok(())
     }
 

@@ -2,16 +2,13 @@
 
 use std::time::Duration;
 
-use sextant_cluster_client::{compatibility, format, presence::RENEWAL};
+use sextant_cluster_client::{Admission, format, presence::SETTLE};
 use sextant_proto::{FormatVersion, rpc::Placement as _};
 use sextant_replication::metadata::State;
 use tokio::time::Instant;
 
 use super::IngesterNode;
 
-/// How long one leader must see only new members before older ones are locked out. Leases lapse while the metadata is unavailable;
-/// within this time every running process has renewed its own.
-const SETTLE: Duration = RENEWAL.saturating_add(Duration::from_secs(5));
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 impl IngesterNode {
@@ -20,6 +17,19 @@ impl IngesterNode {
         // The node's own replica learns of a change before its discovery does.
         let own = self.metadata().map(|m| format::required(&m.state())).unwrap_or_default();
         format::required(&self.discovery.state()).max(own)
+    }
+
+    /// An ingester that registers or raises the version before this would change a cluster that it may have to leave again.
+    pub(super) async fn until_no_older_member_runs(&self) {
+        if self.discovery.admission().wait_for(Admission::may_register).await.is_err() {
+            std::future::pending().await
+        }
+    }
+
+    /// Why this node stores nothing, if it waits beside older members. Their planner must not count on it.
+    pub(super) fn older_members_obstacle(&self) -> Option<String> {
+        let admission = self.discovery.admission().borrow().clone();
+        matches!(admission, Admission::OlderMembers(_)).then(|| admission.to_string())
     }
 
     /// Passes the active version on to the shards.
@@ -45,6 +55,7 @@ impl IngesterNode {
 
     /// Raises the version whenever this node leads the metadata and the members allow it.
     pub(super) async fn raise_format(&self) {
+        self.until_no_older_member_runs().await;
         let mut changes = self.discovery.watch();
         let mut unanimous = None;
         loop {
@@ -65,18 +76,17 @@ impl IngesterNode {
         };
         metadata.group().read_barrier().await.map_err(|e| e.to_string())?;
         let (state, group) = (metadata.state(), metadata.group().metrics());
-        // Once the format has risen, it no longer tells which release the cluster came from.
-        if let (None, Some(level)) = (compatibility::copy(&state), compatibility::in_force(&state)) {
-            metadata.propose(&compatibility::replace(&state, &level)).await.map_err(|e| e.to_string())?;
-        }
         let command = format::activate(&state).or_else(|| {
             let command = format::require(&state)?;
             let since =
                 before.filter(|(term, _)| *term == group.term).map_or_else(Instant::now, |(_, at)| at);
             *unanimous = Some((group.term, since));
-            let is_founded =
-                format::is_new(&state) && group.voters.iter().all(|n| state.members.contains_key(n));
-            (is_founded || since.elapsed() >= SETTLE).then_some(command)
+            let is_urgent = match format::is_new(&state) {
+                true => group.voters.iter().all(|n| state.members.contains_key(n)),
+                // No process can work until then.
+                false => format::active(&state) < FormatVersion::OLDEST_WRITTEN,
+            };
+            (is_urgent || since.elapsed() >= SETTLE).then_some(command)
         });
         if let Some(command) = command {
             metadata.propose(&command).await.map_err(|e| e.to_string())?;

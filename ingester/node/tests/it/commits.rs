@@ -8,8 +8,8 @@ use object_store::{
     throttle::{ThrottleConfig, ThrottledStore},
 };
 use sextant_model::TenantId;
-use sextant_proto::{FormatVersion, ShardClient, ShardId};
-use sextant_testkit::{eventually_async, until_async};
+use sextant_proto::{ShardClient, ShardId};
+use sextant_testkit::eventually_async;
 
 use crate::support::{Node, Outside, Setup, batch, sockets, start_all};
 
@@ -67,7 +67,6 @@ async fn flushes_share_versions_and_outlive_their_committer() {
     let setup = Setup { shards: SHARDS, store: Some(store), ..Setup::new(dir.path(), &peers) };
     let (mut nodes, outside) = (start_all(&setup, dir.path(), sockets).await, Outside::start(&peers));
     outside.ready().await;
-    until_async("the format", || outside.shards.format_version() >= FormatVersion::V4).await;
     let mut rounds = 1..50;
     while !round(&setup, &outside, &nodes, rounds.next().expect("no version has flushes of two leaders"))
         .await

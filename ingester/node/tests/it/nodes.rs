@@ -1,7 +1,7 @@
 //! Creating a cluster, losing a node, and replacing one.
 
 use sextant_cluster_client::{Action, RemoteAdmin, Request, status};
-use sextant_replication::metadata::{Command, MemberState, ShardAdmin};
+use sextant_replication::metadata::{Command, MemberState};
 use sextant_testkit::until_async;
 use tokio::net::TcpListener;
 
@@ -25,7 +25,7 @@ async fn three_nodes_make_one_cluster_and_outlive_each_other() {
         outside.write(t as u32 % 2, t as u128 + 1, t, t as usize).await;
     }
     assert_eq!(outside.read(0, 0).await, (0..20).step_by(2).collect::<Vec<i64>>());
-    let seen = status::collect(&outside.discovery, &outside.client).await;
+    let seen = status::Report::collect(&outside.discovery, &outside.client).await.status;
     assert_eq!((seen.members.len(), seen.shards.len(), seen.replication), (3, 2, 3));
     assert!(seen.members.iter().all(|m| m.reachable && m.state == MemberState::Active && m.holds == 2));
     assert!(seen.metadata_leader.is_some());

@@ -17,7 +17,7 @@ use sextant_proto::{
 };
 use sextant_replication::{
     Disk, GroupOptions, NodeId, OsDisk,
-    metadata::{DriverOptions, INGESTER, MemberInfo},
+    metadata::{INGESTER, MemberInfo},
     transport::{GrpcNetwork, GrpcNetworkOptions, RaftService},
 };
 use sextant_storage::{METRICS, ManifestOptions, Manifests, StoreOptions, open_store};
@@ -177,7 +177,7 @@ async fn open(
         shards: setup.shards,
         replication: setup.replication,
         group,
-        driver: DriverOptions { pause: Duration::from_millis(200), ..DriverOptions::default() },
+        planner_pause: Duration::from_millis(200),
         version: "test".to_owned(),
     };
     let raft = RaftService::new(identity.cluster, identity.node);
