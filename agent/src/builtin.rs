@@ -5,7 +5,6 @@ use std::sync::Arc;
 use anyhow::Result;
 use sextant_agent_buffer::Transport;
 use sextant_agent_source::Stop;
-use sextant_compatibility::Compatibility;
 use sextant_compile_once::compile_once;
 use sextant_config::Config;
 use sextant_model::TenantId;
@@ -47,13 +46,6 @@ impl Builtin {
             false => None,
         };
         Ok(Self { direct, runtime, has_scrape_file: config.optional("agent.scrape_config").is_some() })
-    }
-
-    /// Gives the level to the agent that writes straight to the distributor. The sources request it from the backend.
-    pub fn follow(&self, compatibility: Compatibility) {
-        if let Some(direct) = &self.direct {
-            direct.placement.level.follow(move || compatibility.record());
-        }
     }
 
     /// What scrapes, for the targets API and for reloads.

@@ -161,7 +161,9 @@ pub(crate) fn transport_to(
 
 /// Warns of the parts of the scrape configuration that only the backend reads.
 fn warn_of_backend_keys(config: &Config) {
-    let text = config.optional("agent.scrape_config").and_then(|path| yaml::read(path.as_ref()).ok());
+    let text = config
+        .optional("agent.scrape_config")
+        .and_then(|path| sextant_config::text::read(path.as_ref()).ok());
     let file = text.and_then(|text| yaml::from_str::<serde_json::Value>(&text).ok()).unwrap_or_default();
     if file.pointer("/rule_files/0").is_some() {
         tracing::warn!("an agent ignores rule_files; give the files to the backend's ruler.rule_files");

@@ -63,8 +63,6 @@ use crate::{
 
 /// The pause after a change, in which further ones accumulate.
 const PAUSE: Duration = Duration::from_millis(300);
-/// How often the compatibility level is checked for a change.
-const LEVEL_POLL: Duration = Duration::from_secs(1);
 /// How long `check` waits for the API server.
 pub(crate) const CHECK_TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -89,8 +87,7 @@ impl ClusterJobs {
         agent.work().send_modify(|work| work.is_elected |= side == Side::Cluster);
         let node = context.pods.as_ref().map(|_| context.node_name.clone());
         let is_alone = !cluster.is_inside && context.config.text("agent.mode") == "host";
-        let preference = agent.placement.preference();
-        let settings = Settings { config: context.config.clone(), side, node, is_alone, preference };
+        let settings = Settings { config: context.config.clone(), side, node, is_alone };
         Some(Self { agent, cluster, settings })
     }
 
@@ -107,21 +104,9 @@ impl ClusterJobs {
     async fn follow(&self) -> Result<()> {
         let _term = Term(self);
         self.agent.work().send_modify(|work| work.is_active |= self.settings.side == Side::Cluster);
-        let monitors = async {
-            loop {
-                let preferred = self.settings.preference.is_on();
-                let changed = async {
-                    while self.settings.preference.is_on() == preferred {
-                        tokio::time::sleep(LEVEL_POLL).await;
-                    }
-                };
-                tokio::select! {
-                    result = Monitors::new(self).run() => return result,
-                    () = changed => {}
-                }
-            }
-        };
-        tokio::try_join!(Components::new(self).run(), monitors).map(drop).map_err(anyhow::Error::msg)
+        tokio::try_join!(Components::new(self).run(), Monitors::new(self).run())
+            .map(drop)
+            .map_err(anyhow::Error::msg)
     }
 
     /// Waits until this side has targets to scrape, or until it has none.

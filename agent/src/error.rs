@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use crate::relabel::RelabelError;
+use sextant_relabel::RelabelError;
 
 /// Why the agent cannot start or a configuration cannot be applied.
 #[derive(Debug, thiserror::Error)]

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-use sextant_runtime::metrics::{Metrics, append_text};
+use sextant_runtime::metrics::Metrics;
 
 use crate::verdicts::Verdicts;
 
@@ -46,11 +46,6 @@ pub struct AgentMetrics {
 }
 
 impl AgentMetrics {
-    /// Appends the metrics in the Prometheus text format.
-    pub fn render(&self, out: &mut String) {
-        append_text(out, |metrics| self.collect(metrics));
-    }
-
     /// Adds the current values to `metrics`.
     pub fn collect(&self, metrics: &mut Metrics) {
         let mut m = metrics.group("sextant_agent");

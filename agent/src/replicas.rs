@@ -16,10 +16,7 @@ use sextant_agent_buffer::Transport;
 use tokio::time::{sleep, timeout};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
-use crate::{
-    lease::{Election, explain},
-    level,
-};
+use crate::lease::{Election, explain};
 
 /// Resource history ignores an annotation that is named like a heartbeat and holds a time.
 const PREFIX: &str = "sextant/heartbeat-";
@@ -78,7 +75,7 @@ impl<'a> Replicas<'a> {
                 let prompt = timeout(pause, &mut beat).await.ok();
                 if let Some(share) = share.as_mut().filter(|share| share.members.len() > 1) {
                     share.is_cut_off = !matches!(prompt, Some(Ok(Ok(()) | Err(kube::Error::Api(_)))))
-                        && !matches!(timeout(pause, level::request(backend)).await, Ok(Ok(_)));
+                        && timeout(pause, responds(backend)).await != Ok(true);
                     report(Some(share.clone()));
                 }
                 match prompt {
@@ -145,7 +142,7 @@ impl<'a> Replicas<'a> {
     }
 
     fn share(&mut self) -> Option<Share> {
-        // A leader that was never a member, such as one of an older release, scrapes everything.
+        // A leader that was never a member, such as one with `share_targets` off, scrapes everything.
         if let Some(leader) = self.election.last_other_holder().map(|holder| xxh3_64(holder.as_bytes())) {
             if !self.seen.contains_key(&leader) && self.sharing_leader != Some(leader) {
                 return None;
@@ -154,4 +151,11 @@ impl<'a> Replicas<'a> {
         }
         Some(Share { own: self.own, members: self.seen.keys().copied().collect(), is_cut_off: false })
     }
+}
+
+/// Whether the backend can be reached. The status does not matter.
+async fn responds(backend: &dyn Transport) -> bool {
+    let mut request = http::Request::default();
+    *request.uri_mut() = http::Uri::from_static("/ready");
+    backend.call(request).await.is_ok()
 }

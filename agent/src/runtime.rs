@@ -16,7 +16,7 @@ use tokio::{sync::watch, task::JoinSet, time::timeout};
 use crate::{
     Agent,
     lease::Election,
-    level, own_metrics,
+    own_metrics,
     plan::{Node, Plan, sources},
     replicas::Replicas,
     scrape_source,
@@ -124,16 +124,6 @@ impl Runtime {
         let (buffer, backend) =
             (self.buffer.clone(), Backend { transport: transport.clone(), tenant: self.plan.tenant.clone() });
         let mut background = JoinSet::new();
-        let scraper = self.scraper().filter(|agent| agent.placement.follows_level());
-        // The rules for lines and the tracing read the follower's copy.
-        if scraper.is_some()
-            || names.contains(&"tracing")
-            || self.context.config.optional("agent.logs.config_file").is_some()
-        {
-            let level = scraper.map(|agent| agent.placement.level.clone()).unwrap_or_default();
-            background
-                .spawn(level::Follower::start(level, backend.transport.clone(), &self.context).await.run());
-        }
         background.spawn(async move { buffer.deliver(&backend).await });
         if let Context { cluster: Some(cluster), pods: Some(pods), node_name, .. } = self.context.clone() {
             background.spawn(async move { pods.watch(&cluster, &node_name).await });

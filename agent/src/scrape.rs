@@ -43,17 +43,16 @@ mod target;
 mod trust;
 mod values;
 
-pub use config::{Authorization, JobConfig, ScrapeConfigs, Secret, StaticGroup, TlsConfig, TlsVersion};
+pub use config::{JobConfig, ScrapeConfigs, StaticGroup};
 pub(crate) use config::{
     JobSpec, Plan, alertmanager_discoveries, format_duration, generated, included_patterns, load,
 };
-pub(crate) use created::CreatedPolicy;
+pub(crate) use created::Created;
 pub(crate) use direct::{Direct, tls_settings};
 pub use fetch::{FetchError, Fetched, Fetcher};
 pub(crate) use file::ScrapeFile;
 pub(crate) use job::{Job, JobTargets};
 pub use negotiate::{BodyFormat, ScrapeProtocol, accept_header};
-pub(crate) use origin::Origin;
 pub(crate) use overlap::{Narrow, Overlap, Precedence};
 pub(crate) use pool::{Control, Registry, ScrapePool};
 pub use relabel_steps::{RelabelStep, RelabelSteps, RelabelStepsError};

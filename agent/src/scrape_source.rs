@@ -17,7 +17,6 @@ use crate::{
     cluster_jobs::{CHECK_TIMEOUT, ClusterJobs, Side, check_names},
     discovery::Provider,
     host::HostPaths,
-    level,
     queue::Destination,
     service::Placement,
     target_errors,
@@ -109,13 +108,6 @@ const KEYS: &[Key] = &[
     )
     .checked_by(check_pod),
     Key::new(
-        level::HOST_POD,
-        Kind::Text,
-        "",
-        "Like `agent.host_pod`, but only while the backend's compatibility level is at least 0.5.",
-    )
-    .checked_by(check_pod),
-    Key::new(
         "agent.scrape.trusted_namespaces",
         Kind::Text,
         "",
@@ -137,10 +129,6 @@ const KEYS: &[Key] = &[
         "agent.scrape.honor_cluster",
         "Let a series of a monitor or an annotation keep a `cluster` label of its own. Otherwise it becomes `exported_cluster`, as a credential that is scoped to one cluster needs.",
     ),
-    switch(
-        level::ORIGIN,
-        "Add `sextant_cluster`, with the value of `agent.cluster`, to series that keep a `cluster` of their own, while the backend's compatibility level is at least 0.5.",
-    ),
     Key::new(
         "agent.scrape.platform_namespaces",
         Kind::Text,
@@ -153,12 +141,6 @@ const KEYS: &[Key] = &[
         Kind::Bool,
         "false",
         "Drop series of Kubernetes components and of pods' mounts that neither the built-in rules nor kube-prometheus read.",
-    ),
-    Key::new(
-        level::TRIM,
-        Kind::Bool,
-        "false",
-        "Like `agent.scrape.trim`, but only while the backend's compatibility level is at least 0.5.",
     ),
 ];
 
@@ -197,20 +179,17 @@ fn shared(context: &Context) -> Result<Option<Arc<Agent>>> {
     config.host_metrics = false;
     config.host_instance = Some(context.node_name.clone());
     config.paths = host_paths(context);
-    let pod = |key| context.config.text(key).split_once('/').map(|(a, b)| (a.to_owned(), b.to_owned()));
+    let pod =
+        context.config.text("agent.host_pod").split_once('/').map(|(a, b)| (a.to_owned(), b.to_owned()));
     let scrapes = config.scrape_config_file.is_some() || context.cluster.is_some();
-    let records_origin = scrapes && context.config.flag(level::ORIGIN) && !context.cluster_name.is_empty();
-    let given = Placement::of(&context.config);
+    let records_origin = scrapes && !context.cluster_name.is_empty();
     let placement = Placement {
-        origin_by_level: records_origin.then(|| context.cluster_name.as_str().into()),
+        origin: records_origin.then(|| context.cluster_name.as_str().into()),
         cluster: context.cluster.clone(),
         node,
-        pod: pod("agent.host_pod"),
-        pod_by_level: pod(level::HOST_POD),
+        pod,
         trims: context.config.flag("agent.scrape.trim"),
-        trims_by_level: context.config.flag(level::TRIM),
-        prefers_monitors: if scrapes { given.prefers_monitors } else { Some(false) },
-        ..given
+        ..Placement::of(&context.config)
     };
     let buffer = SampleSink { outbox: context.outbox.clone(), cluster: context.cluster_name.clone() };
     let agent = Agent::placed(config, Destination::Buffer(buffer), placement);

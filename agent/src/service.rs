@@ -12,7 +12,6 @@ use std::{
 use serde::Serialize;
 use serde_json::Value;
 use sextant_agent_source::{Cluster, Finding, stopped};
-use sextant_compatibility::{Behaviour, Compatibility};
 use sextant_config::Config;
 use sextant_model::{Matcher, clock};
 use sextant_proto::WriteSink;
@@ -30,13 +29,12 @@ use crate::{
     },
     error::AgentError,
     host::host_name,
-    level::Preference,
     metrics::{AgentMetrics, get, set},
     queue::{Destination, WriteQueue},
     replicas::Share,
     scrape::{
-        Control, CreatedPolicy, Job, Plan, Registry, RelabelSteps, RelabelStepsError, ScrapeConfigs,
-        ScrapeFile, ScrapePool, TargetReport, TargetStates,
+        Control, Created, Job, Plan, Registry, RelabelSteps, RelabelStepsError, ScrapeConfigs, ScrapeFile,
+        ScrapePool, TargetReport, TargetStates,
     },
     verdicts,
 };
@@ -76,46 +74,16 @@ pub(crate) struct Placement {
     pub node: Option<String>,
     /// The namespace and the pod that host metrics are labelled with.
     pub pod: Option<(String, String)>,
-    pub pod_by_level: Option<(String, String)>,
     pub trims: bool,
-    pub trims_by_level: bool,
-    /// The name to record on series that have their own `cluster`, if the level has that.
-    pub origin_by_level: Option<Arc<str>>,
-    /// Whether monitors win, unless the level decides.
-    pub prefers_monitors: Option<bool>,
-    /// Whether scraped counters get no start timestamps.
-    pub drops_starts: bool,
-    /// The backend's compatibility level.
-    pub level: Compatibility,
+    /// The name to record on series that have their own `cluster`.
+    pub origin: Option<Arc<str>>,
+    pub created: Created,
 }
 
 impl Placement {
     /// With the settings that also apply outside Kubernetes.
     pub fn of(config: &Config) -> Self {
-        Self {
-            prefers_monitors: Preference::choice_in(config),
-            drops_starts: !config.flag(crate::start::START_TIMESTAMPS),
-            ..Self::default()
-        }
-    }
-
-    pub fn preference(&self) -> Preference {
-        Preference { choice: self.prefers_monitors, level: self.level.clone() }
-    }
-
-    pub fn current_pod(&self) -> Option<&(String, String)> {
-        self.pod.as_ref().or(self.pod_by_level.as_ref().filter(|_| self.level.has(Behaviour::HostPodLabels)))
-    }
-
-    pub fn follows_level(&self) -> bool {
-        self.trims_by_level
-            || self.pod_by_level.is_some()
-            || self.origin_by_level.is_some()
-            || self.prefers_monitors.is_none()
-    }
-
-    pub fn is_trimming(&self) -> bool {
-        self.trims || (self.trims_by_level && self.level.has(Behaviour::TrimmedMetrics))
+        Self { created: Created::of(config), ..Self::default() }
     }
 }
 
@@ -315,11 +283,6 @@ impl Agent {
         self.registry.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Appends the agent's own metrics in the Prometheus text format.
-    pub fn render_metrics(&self, out: &mut String) {
-        self.metrics.render(out);
-    }
-
     /// The agent's own metrics.
     pub fn metrics(&self) -> &AgentMetrics {
         &self.metrics
@@ -357,20 +320,13 @@ impl Agent {
 
     async fn scrape(&self, stop: watch::Receiver<bool>) {
         let (queue, metrics) = (self.queue.clone(), self.metrics.clone());
-        let origin = crate::scrape::Origin {
-            cluster: self.placement.origin_by_level.clone(),
-            level: self.placement.level.clone(),
-        };
         let pool = ScrapePool::new(
             queue,
             metrics,
             self.config.concurrent_scrapes_max,
             self.registry.clone(),
-            origin,
-            CreatedPolicy {
-                drops_starts: self.placement.drops_starts,
-                preference: self.placement.preference(),
-            },
+            self.placement.origin.clone(),
+            self.placement.created,
         );
         let mut jobs = Jobs { pool, configured: Vec::new() };
         let (mut work, mut changes) = (self.work.subscribe(), self.discoverer.changes());

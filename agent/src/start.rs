@@ -8,8 +8,9 @@ use sextant_config::{Config, ConfigError, Key, Kind};
 use sextant_model::TenantId;
 use sextant_proto::WriteSink;
 
-use crate::{Agent, AgentConfig, level::PREFER_MONITORS, queue::Destination, service::Placement};
+use crate::{Agent, AgentConfig, queue::Destination, service::Placement};
 
+const PREFER_MONITORS: &str = "agent.scrape.prefer_monitors";
 pub(crate) const START_TIMESTAMPS: &str = "agent.scrape.start_timestamps";
 
 /// The agent's configuration keys.
@@ -37,7 +38,7 @@ pub const KEYS: &[Key] = &[
         PREFER_MONITORS,
         Kind::Text,
         "auto",
-        "Whether agents leave node-exporter, kube-state-metrics and Kubernetes' components to the monitors and annotations that cover them: `true`, `false`, or `auto` to follow the compatibility level.",
+        "Whether agents leave node-exporter, kube-state-metrics and Kubernetes' components to the monitors and annotations that cover them: `true` or `false`. `auto` means `true`.",
     )
     .checked_by(sextant_agent_source::check_auto_flag),
     Key::new(
@@ -47,6 +48,11 @@ pub const KEYS: &[Key] = &[
         "Store the time at which a target created a counter as its start timestamp, so that `rate` and `increase` count its first value. Prometheus does not.",
     ),
 ];
+
+/// Whether monitors win over the agent's own collection.
+pub(crate) fn prefers_monitors(config: &Config) -> bool {
+    config.text(PREFER_MONITORS) != "false"
+}
 
 impl TryFrom<&Config> for AgentConfig {
     type Error = ConfigError;

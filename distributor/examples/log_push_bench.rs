@@ -95,7 +95,7 @@ fn measure(name: &str, line: fn(usize) -> String, limits: TenantLimits) {
     for _ in 0..ROUNDS {
         for (body, best) in bodies.iter().zip(&mut best) {
             let begun = now_ns();
-            let answer = runtime.block_on(distributor.loki_push(&tenant, &headers, body.clone()));
+            let answer = runtime.block_on(distributor.loki_push((&tenant).into(), &headers, body.clone()));
             let pushed = now_ns();
             assert_eq!(answer.status, 204, "{}", answer.body);
             raw.resize(snap::raw::decompress_len(body).expect("a block"), 0);

@@ -125,7 +125,7 @@ fn measure(shards: usize, is_v2: bool) {
     let send = |scrape: &[Bytes]| {
         let begun = now_ns();
         for body in scrape {
-            let answer = runtime.block_on(d.remote_write(&tenant, &headers, body.clone()));
+            let answer = runtime.block_on(d.remote_write((&tenant).into(), &headers, body.clone()));
             assert_eq!(answer.status, 204, "{}", answer.body);
         }
         now_ns() - begun

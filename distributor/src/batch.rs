@@ -84,8 +84,6 @@ pub(crate) struct Batcher<'a> {
     /// Whether the part has deltas. If so, a retry must be split the same way, whichever series its distributor has
     /// cached.
     pub has_deltas: bool,
-    /// Whether the shards support delta ids.
-    pub sends_delta_ids: bool,
 }
 
 /// The series that the batches under construction send with full labels.
@@ -218,7 +216,7 @@ impl Batcher<'_> {
 
     #[inline]
     fn delta_id(&self, rows: &Rows, row: u32, start: i64) -> Option<u64> {
-        let is_delta = self.sends_delta_ids && rows.series[row as usize].flags != 0;
+        let is_delta = self.has_deltas && rows.series[row as usize].flags != 0;
         is_delta.then(|| rows.delta_ids.get(row as usize).copied().unwrap_or(start as u64))
     }
 
@@ -255,8 +253,8 @@ impl Batcher<'_> {
         }
         // A batch lists each series once. Cache entries identify series, unless they are stale or differ only in the
         // delta flag.
-        let flags = if self.sends_delta_ids { 0 } else { at.flags };
-        let key = if w.rows.is_void || at.entry == NO_ENTRY || self.sends_delta_ids {
+        let flags = if self.has_deltas { 0 } else { at.flags };
+        let key = if w.rows.is_void || at.entry == NO_ENTRY || self.has_deltas {
             identity(KeyedHash::of(Form::Canonical).hash(canonical), flags)
         } else {
             u128::from(at.entry)

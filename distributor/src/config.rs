@@ -1,12 +1,7 @@
 //! Distributor configuration.
 
-use std::{path::PathBuf, time::Duration};
-
-use serde::{Deserialize, Serialize};
-
 /// Options of the distributor.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[serde(default, deny_unknown_fields)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct DistributorConfig {
     /// Number of parts that the series of one target (`job`, `instance`) are split into for sharding. 1 keeps a target
     /// in one shard. All distributors must use the same value, because it determines the shard.
@@ -20,10 +15,6 @@ pub struct DistributorConfig {
     pub stale_epoch_retries: u32,
     /// Add the labels `__type__` and `__unit__` from remote write 2.0 metadata.
     pub type_and_unit_labels: bool,
-    /// Path of the limits file. Without one, every tenant has the built-in defaults.
-    pub limits_file: Option<PathBuf>,
-    /// Polling interval of the limits file, in seconds.
-    pub limits_poll_s: u64,
 }
 
 impl Default for DistributorConfig {
@@ -34,15 +25,6 @@ impl Default for DistributorConfig {
             cached_tenants_max: 10_000,
             stale_epoch_retries: 4,
             type_and_unit_labels: false,
-            limits_file: None,
-            limits_poll_s: 5,
         }
-    }
-}
-
-impl DistributorConfig {
-    /// Polling interval of the limits file.
-    pub fn limits_poll(&self) -> Duration {
-        Duration::from_secs(self.limits_poll_s.max(1))
     }
 }

@@ -46,8 +46,6 @@ impl Distributor {
         let result = async {
             let bytes = request.series.iter().map(working_bytes).sum();
             let _budget = self.admit(|budget| budget.charge(bytes)).await?;
-            // The compatibility level arrives with the layout.
-            self.confirm_layout().await?;
             let mut sender = Sender::new(self, tenant);
             sender.has_own_clock = false;
             sender.conditions.fence = fence;

@@ -14,7 +14,6 @@ mod notes;
 mod origins;
 mod plan;
 mod progress;
-mod released;
 mod replay;
 mod status;
 mod stored;

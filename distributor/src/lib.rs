@@ -13,6 +13,7 @@
 
 mod batch;
 mod body;
+mod caller;
 mod canonical;
 mod coalesce;
 mod config;
@@ -55,6 +56,7 @@ mod traces;
 mod usage;
 mod workspace;
 
+pub use caller::Caller;
 pub use coalesce::CoalesceMetrics;
 pub use config::DistributorConfig;
 pub use error::RequestError;

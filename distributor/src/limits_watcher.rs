@@ -11,8 +11,8 @@ use std::{
     time::Duration,
 };
 
-use sextant_compatibility::{Behaviour, Compatibility};
-use sextant_limits::{Limits, LimitsError, LimitsHandle, RuleLevel, RuleReport, TenantLimits, TenantNaming};
+use sextant_config::text;
+use sextant_limits::{Limits, LimitsError, LimitsHandle, RuleReport, TenantLimits, TenantNaming};
 use sextant_model::clock;
 use sextant_runtime::metrics::Metrics;
 use tokio::sync::watch;
@@ -23,7 +23,7 @@ const REPORTED_MAX: usize = 20;
 /// Watches one file.
 #[derive(Debug)]
 pub struct LimitsWatcher {
-    files: Files,
+    path: PathBuf,
     every: Duration,
     handle: LimitsHandle,
     /// Defaults for limits that the file does not set.
@@ -34,27 +34,6 @@ pub struct LimitsWatcher {
     /// The limits that the report is about.
     reported: Arc<Limits>,
     metrics: Arc<LimitsFileMetrics>,
-}
-
-#[derive(Debug)]
-struct Files {
-    path: PathBuf,
-    /// What replaces `path` while the level has [`Behaviour::ExpiringTables`].
-    raised: Option<(Option<PathBuf>, Compatibility)>,
-}
-
-impl Files {
-    /// The file that applies, and its text.
-    fn read(&self) -> (PathBuf, std::io::Result<String>) {
-        let path = match &self.raised {
-            Some((raised, level)) if level.has(Behaviour::ExpiringTables) => raised.as_ref(),
-            _ => Some(&self.path),
-        };
-        match path {
-            Some(path) => (path.clone(), sextant_config::yaml::read(path)),
-            None => (PathBuf::new(), Ok("{}".to_owned())),
-        }
-    }
 }
 
 /// The result of the last reload.
@@ -80,7 +59,8 @@ impl LimitsFileMetrics {
     /// Sentences about the first rules that do less than they say.
     pub fn problems(&self) -> Vec<String> {
         self.report()
-            .sentences()
+            .unresolved
+            .iter()
             .take(REPORTED_MAX)
             .map(|sentence| format!("In the limits file, {sentence}"))
             .collect()
@@ -104,8 +84,6 @@ impl LimitsFileMetrics {
             "Rules with a name that cannot be resolved.",
             report.unresolved.len() as u64,
         );
-        let help = "Rules that may discard more once the compatibility level is raised.";
-        m.add("waiting_rules", help, report.waiting.len() as u64);
     }
 }
 
@@ -121,29 +99,10 @@ pub enum LimitsFileError {
 }
 
 impl LimitsWatcher {
-    /// Gives the rules of `handle` their meaning at the installation's level, with or without a file.
-    pub fn follow_level(handle: &LimitsHandle, compatibility: Compatibility) {
-        handle.follow(move || {
-            let mut level = RuleLevel::default();
-            if let Some(record) = compatibility.record() {
-                level.is_known = true;
-                level.is_resolved = record.has(Behaviour::ResolvedSelectors);
-                level.inherits_relabeling = record.has(Behaviour::InheritedRelabeling);
-                level.allows_late_data = record.has(Behaviour::LateDataAllowance);
-            }
-            level
-        });
-    }
-
     /// Loads the file into the handle. An invalid file is an error at startup. The handle's existing defaults apply to
     /// every limit that the file does not set.
     pub fn open(path: PathBuf, every: Duration, handle: LimitsHandle) -> Result<Self, LimitsFileError> {
-        Self::load(Files { path, raised: None }, every, handle)
-    }
-
-    fn load(files: Files, every: Duration, handle: LimitsHandle) -> Result<Self, LimitsFileError> {
-        let (path, text) = files.read();
-        let text = text.map_err(|e| LimitsFileError::Read(path.clone(), e))?;
+        let text = text::read(&path).map_err(|e| LimitsFileError::Read(path.clone(), e))?;
         let configured = handle.defaults();
         let limits =
             Limits::from_yaml(&text, &configured).map_err(|e| LimitsFileError::Content(path.clone(), e))?;
@@ -154,7 +113,7 @@ impl LimitsWatcher {
         let metrics = Arc::new(LimitsFileMetrics::default());
         metrics.loaded();
         Ok(Self {
-            files,
+            path,
             every,
             handle,
             configured,
@@ -163,17 +122,6 @@ impl LimitsWatcher {
             reported: Arc::default(),
             metrics,
         })
-    }
-
-    /// Like [`Self::open`] with `upgraded`, but uses `current` or no file while the compatibility level lets all tables expire.
-    pub fn open_by_level(
-        upgraded: PathBuf,
-        current: Option<PathBuf>,
-        compatibility: Compatibility,
-        every: Duration,
-        handle: LimitsHandle,
-    ) -> Result<Self, LimitsFileError> {
-        Self::load(Files { path: upgraded, raised: Some((current, compatibility)) }, every, handle)
     }
 
     /// The metrics that this watcher updates.
@@ -197,11 +145,8 @@ impl LimitsWatcher {
         if Arc::ptr_eq(&current, &self.reported) {
             return;
         }
-        let mut report = current.report();
-        if !current.level().is_known {
-            report.waiting.clear();
-        }
-        for sentence in report.sentences().take(REPORTED_MAX) {
+        let report = current.report();
+        for sentence in report.unresolved.iter().take(REPORTED_MAX) {
             tracing::warn!("in the limits file, {sentence}");
         }
         *self.metrics.report() = report;
@@ -209,9 +154,8 @@ impl LimitsWatcher {
     }
 
     fn look(&mut self) {
-        let (path, text) = self.files.read();
-        let path = path.display();
-        let text = match text {
+        let path = self.path.display();
+        let text = match text::read(&self.path) {
             Ok(text) => text,
             Err(error) => {
                 if !self.metrics.is_unreadable.swap(true, Relaxed) {
@@ -227,7 +171,7 @@ impl LimitsWatcher {
         }
         let parsed = Limits::from_yaml(&text, &self.configured);
         let current = self.handle.current();
-        let ends_rules = parsed.as_ref().is_ok_and(|new| ends_rules(&current, &new.at(current.level())));
+        let ends_rules = parsed.as_ref().is_ok_and(|new| ends_rules(&current, new));
         match parsed {
             Ok(_) if ends_rules && !is_confirmed => {
                 self.unconfirmed = Some(text);

@@ -35,7 +35,7 @@ async fn exchange(
     Extension(tenants): Extension<Tenants>,
     body: Bytes,
 ) -> Response {
-    let (tenant, (cluster, exchange)) = match (one_tenant(&tenants), Exchange::parse_from(&body)) {
+    let (tenant, exchange) = match (one_tenant(&tenants), Exchange::parse(&body)) {
         (Ok(tenant), Ok(exchange)) => (tenant, exchange),
         (Err(reason), _) | (_, Err(reason)) => return plain_error(ErrorClass::BadRequest, &reason),
     };
@@ -43,7 +43,7 @@ async fn exchange(
     // because calls cross clusters. A team's are apart.
     let is_team = tenant.scope().is_some_and(|scope| scope.entries().iter().all(|e| e.namespace.is_some()));
     let table = if is_team { tenant.clone() } else { tenant.with_scope(None) };
-    match links.exchange_from(&table.qualified(), cluster.as_deref(), exchange).await {
+    match links.exchange(&table.qualified(), exchange).await {
         Ok(found) => ([(CONTENT_TYPE, "application/x-protobuf")], found.encode_to_vec()).into_response(),
         Err(reason) => plain_error(ErrorClass::Unavailable, &reason),
     }

@@ -11,7 +11,7 @@ use hashbrown::HashMap;
 use parking_lot::Mutex;
 use sextant_model::{Labels, NO_START, TenantId, place::counted_pairs};
 use sextant_proto::{
-    BatchHeader, FormatVersion, Routes, WriteBatchBuilder, WriteRequest,
+    BatchHeader, Routes, WriteBatchBuilder, WriteRequest,
     volume::{NAME_BYTES_MAX, OTHER, SERIES_REPORT, key, place_runs},
 };
 
@@ -171,10 +171,6 @@ impl Distributor {
     /// Sends the counts of rejected and dropped rows to the shards.
     #[doc(hidden)]
     pub async fn report_losses(&self) {
-        // An older shard would store a report as samples.
-        if self.shards().format_version() < FormatVersion::V4 {
-            return self.losses.0.lock().clear();
-        }
         let reports = Vec::from_iter(self.losses.0.lock().keys().map(|tenant| self.report(tenant.clone())));
         stream::iter(reports).buffer_unordered(CONCURRENT_TENANTS).collect::<()>().await;
         self.losses

@@ -8,7 +8,6 @@
 use hashbrown::HashMap;
 use parking_lot::RwLock;
 use sextant_model::{MetadataTable, MetricMetadata, MetricType, Scope, ScopeEntry, TenantId, place::Part};
-use sextant_proto::FormatVersion;
 use xxhash_rust::xxh3::Xxh3;
 
 use crate::{
@@ -44,7 +43,7 @@ pub(crate) enum Author {
 
 impl Distributor {
     pub(crate) fn author(&self, tenant: &TenantId) -> Author {
-        if !self.has_scoped_readers(tenant) || self.shards().format_version() < FormatVersion::V4 {
+        if !self.has_scoped_readers(tenant) {
             return Author::Tenant;
         }
         let team = tenant.scope().filter(|scope| scope.entries().iter().all(|e| e.namespace.is_some()));

@@ -33,11 +33,11 @@ pub use grpc::{
 pub use http::{OtlpAnswer, OtlpHeaders, error_answer, export_logs, export_metrics, export_traces};
 #[doc(hidden)]
 pub use http::{fuzz_otlp, fuzz_otlp_body, fuzz_otlp_logs};
-pub use names::{NameError, Strategy, SuffixType, label_name, metric_name, unit_name};
+pub use names::{NameError, SuffixType, label_name, metric_name, unit_name};
 pub(crate) use payload::{Payload, Signal, TRACES};
 pub(crate) use place::SeriesPlace;
 pub(crate) use scan::ELEMENT_BYTES;
-pub use settings::{NEW_INSTALLATION_FILE, check_prometheus_file};
+use sextant_otlp::config::Strategy;
 pub(crate) use sextant_otlp::{json::MALFORMED_ID, schema};
 pub(crate) use split::Levels;
 pub use translate::{Translated, translate, translate_within};
@@ -74,4 +74,12 @@ pub struct OtlpOptions {
     pub convert_histograms_to_nhcb: bool,
     /// Add the labels `__type__` and `__unit__`.
     pub type_and_unit_labels: bool,
+    /// The attributes that tell resources apart become labels.
+    pub identify_resources: bool,
+    /// `target_info` also has the attributes that give `job` and `instance`.
+    pub keep_identifying_resource_attributes: bool,
+    /// A family's description goes with its first series, whose namespace decides who may read it. It is set for each request.
+    pub has_scoped_readers: bool,
+    /// The longest value that a series gets as a label of its place. It is set for each request.
+    pub place_bytes_max: usize,
 }

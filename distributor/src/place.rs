@@ -3,8 +3,6 @@
 
 use std::borrow::Cow;
 
-use sextant_compatibility::{Behaviour, Compatibility, Level, Record};
-use sextant_config::{Config, Key, Kind};
 use sextant_limits::TenantLimits;
 use sextant_model::{
     Labels,
@@ -12,42 +10,9 @@ use sextant_model::{
 };
 
 use crate::{
-    Distributor,
     canonical::{LabelRefusal, Pairs, put_text},
     relabel::Relabeler,
 };
-
-pub(crate) const KEY: Key = Key::new(
-    "distributor.place_labels",
-    Kind::Text,
-    "auto",
-    "Whether series and log streams get `cluster`, `namespace`, `pod`, `container` and `node` if their sender names them differently: `true`, `false`, or `auto` to follow the compatibility level.",
-)
-.checked_by(|value| match value {
-    "auto" | "true" | "false" => Ok(()),
-    _ => Err("expected auto, true or false".to_owned()),
-});
-
-/// The level that decides: the installation's, or a fixed one if [`KEY`] is set.
-pub(crate) fn level(config: &Config, installation: &Compatibility) -> Compatibility {
-    let Ok(is_on) = config.text(KEY.path).parse() else { return installation.clone() };
-    let fixed = Compatibility::default();
-    fixed.set(Record::at(Level::V0_5).with(Behaviour::PlaceLabels, is_on));
-    fixed
-}
-
-impl Distributor {
-    /// Gives rows the labels of their place while `level` has [`Behaviour::PlaceLabels`]. By default they get none.
-    #[must_use]
-    pub fn with_place_labels(mut self, level: Compatibility) -> Self {
-        self.place_level = level;
-        self
-    }
-
-    pub(crate) fn labels_places(&self) -> bool {
-        self.place_level.has(Behaviour::PlaceLabels)
-    }
-}
 
 /// The longest value that is added as a label. A longer one is left out, so that its row is still accepted.
 pub(crate) fn value_bytes_max(limits: &TenantLimits) -> usize {

@@ -24,7 +24,7 @@ impl Distributor {
         tenant: &TenantId,
         profiles: Vec<Profile>,
     ) -> Result<TableWriteSummary, WriteError> {
-        self.ingest_rows(tenant, table(), move |write| write.add_profiles(&profiles)).await
+        self.ingest_rows(tenant.into(), table(), move |write| write.add_profiles(&profiles)).await
     }
 }
 

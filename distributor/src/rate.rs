@@ -17,7 +17,7 @@ use sextant_tables::{profiles, spans};
 
 pub(crate) use self::{
     demand::Demand,
-    queues::{remote_address, with_sender},
+    queues::{QueueId, remote_address},
 };
 use self::{
     exchange::Unreported,

@@ -14,7 +14,7 @@ pub(crate) const REJECTED_ROWS: ErrorClass = ErrorClass::BadRequest;
 pub(crate) fn retry_headers(error: &WriteError) -> Vec<(&'static str, String)> {
     let mut headers = Vec::new();
     if error.class == ErrorClass::TooManyRequests {
-        // Without it, an agent assumes a server before 0.3.0, and searches the message for the name of a limit.
+        // Without it, an agent of 0.5.0 searches the message for the name of a limit.
         headers.push((LASTING_LIMIT_HEADER, false.to_string()));
     }
     if let Some(seconds) = error.retry_after_s {

@@ -11,12 +11,11 @@ use bytes::Bytes;
 use sextant_client::{EXPIRED_SAMPLES_HEADER, RETAINED_FROM_HEADER};
 use sextant_compile_once::compile_once;
 use sextant_limits::TenantLimits;
-use sextant_model::TenantId;
 use sextant_proto::{WriteError, WriteSummary};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_128_with_seed};
 
 use crate::{
-    Distributor, RequestError,
+    Caller, Distributor, RequestError,
     body::LABEL_RATIO_MAX,
     ha,
     identity::{Epochs, Identities},
@@ -124,24 +123,25 @@ impl Distributor {
     #[compile_once]
     pub async fn remote_write(
         &self,
-        tenant: &TenantId,
+        caller: Caller<'_>,
         headers: &RemoteWriteHeaders,
         body: Bytes,
     ) -> RemoteWriteAnswer {
-        self.remote_write_from(false, tenant, headers, body).await
+        self.remote_write_from(false, caller, headers, body).await
     }
 
     /// See [`Sender::has_own_clock`].
     pub(crate) async fn remote_write_from(
         &self,
         has_own_clock: bool,
-        tenant: &TenantId,
+        caller: Caller<'_>,
         headers: &RemoteWriteHeaders,
         body: Bytes,
     ) -> RemoteWriteAnswer {
+        let tenant = caller.tenant;
         self.usage().received(tenant, body.len());
         let version = Version::negotiate(headers);
-        let result = async { self.write_body(tenant, version.clone()?, &body, has_own_clock).await }.await;
+        let result = async { self.write_body(caller, version.clone()?, &body, has_own_clock).await }.await;
         let is_v2 = version == Ok(Version::V2);
         match self.counted(tenant, result) {
             Ok((summary, duplicates, expired)) => {
@@ -161,14 +161,15 @@ impl Distributor {
     /// Also returns [`Sender::duplicates`] and [`Sender::expired`].
     async fn write_body(
         &self,
-        tenant: &TenantId,
+        caller: Caller<'_>,
         version: Version,
         body: &[u8],
         has_own_clock: bool,
     ) -> Result<(WriteSummary, [u64; 3], Option<usize>), WriteError> {
-        // The compatibility level arrives with the layout.
+        let tenant = caller.tenant;
         self.confirm_layout().await?;
         let mut sender = Sender::new(self, tenant);
+        sender.queue = caller.queue;
         sender.has_own_clock = has_own_clock;
         sender.expired = self.naming_of(tenant).retention_series.periods(None).next().map(|_| 0);
         sender.send_body(version, body).await?;

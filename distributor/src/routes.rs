@@ -41,7 +41,8 @@ pub use self::{
     otlp::{is_otlp_request, status_errors},
 };
 use crate::{
-    Distributor, RemoteWriteHeaders, coalesce::SenderId, otlp::OtlpOptions, rate::with_sender, reject_options,
+    Caller, Distributor, RemoteWriteHeaders, coalesce::SenderId, otlp::OtlpOptions, rate::QueueId,
+    reject_options,
 };
 
 /// Adds the routes and listeners of all write protocols.
@@ -119,7 +120,7 @@ async fn serve_write(
     let handle = move |request: Request| async move {
         let body_bytes = request.body().size_hint().lower();
         let sender = SenderId::of(&request);
-        let handler = with_sender(request, |request| next.run(request));
+        let handler = next.run(request);
         match start {
             Start::Coalesced => coalescer.run(&own_tenant, sender, body_bytes, audit::carry(handler)).await,
             Start::AtOnce => Ok(handler.await),
@@ -144,6 +145,7 @@ async fn error_text(body: Body) -> String {
 async fn remote_write(
     State(distributor): State<Arc<Distributor>>,
     Extension(tenants): Extension<Tenants>,
+    queue: Option<QueueId>,
     uri: Uri,
     headers: HeaderMap,
     body: Bytes,
@@ -164,6 +166,7 @@ async fn remote_write(
     };
     // The agent within this process uses no connection, and so names no host.
     let has_own_clock = headers.contains_key("host") || uri.authority().is_some();
-    let answer = Box::pin(distributor.remote_write_from(has_own_clock, &tenant, &request, body)).await;
+    let caller = Caller { tenant: &tenant, queue };
+    let answer = Box::pin(distributor.remote_write_from(has_own_clock, caller, &request, body)).await;
     from_parts(answer.status, answer.headers, answer.body)
 }

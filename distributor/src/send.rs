@@ -12,8 +12,8 @@ use sextant_model::{
     clock::{self, Witness},
 };
 use sextant_proto::{
-    AppendOutcome, BatchGuard, FormatVersion, NEW_SERIES_BASE, ShardError, ShardId, WriteError, WriteFence,
-    WriteRequest, WriteSummary,
+    AppendOutcome, BatchGuard, NEW_SERIES_BASE, ShardError, ShardId, WriteError, WriteFence, WriteRequest,
+    WriteSummary,
 };
 use sextant_runtime::fault;
 use tokio::time::{Instant, sleep};
@@ -22,6 +22,7 @@ use xxhash_rust::xxh3::xxh3_128_with_seed;
 use crate::{
     batch::{Batch, Batcher},
     metrics::add,
+    rate::QueueId,
     relabel::Relabeler,
     rows::NEEDS_LABELS,
     service::{Distributor, TenantState},
@@ -63,6 +64,7 @@ pub(crate) struct Sender<'a> {
     pub distributor: &'a Distributor,
     pub conditions: Conditions<'a>,
     pub tenant: &'a TenantId,
+    pub queue: Option<QueueId>,
     pub state: Arc<TenantState>,
     pub limits: Arc<TenantLimits>,
     /// Samples, histograms and exemplars of HA replicas that are not elected.
@@ -95,6 +97,7 @@ impl<'a> Sender<'a> {
             distributor,
             conditions: Conditions { tenant, fence: None, layout: None },
             tenant,
+            queue: None,
             state,
             limits,
             duplicates: [0; 3],
@@ -114,7 +117,7 @@ impl<'a> Sender<'a> {
     }
 
     pub(crate) fn labels_places(&self) -> bool {
-        self.state.labels_places && self.conditions.fence.is_none()
+        self.conditions.fence.is_none()
     }
 
     /// Removes the series that the tenant's rules drop. They count as written, or a sender would report a failure.
@@ -174,10 +177,8 @@ impl<'a> Sender<'a> {
         }
         self.conditions.layout = workspace.routes.guard(newest_ms);
         let has_deltas = decoded.is_some() && workspace.rows.series.iter().any(|row| row.flags != 0);
-        let sends_delta_ids = has_deltas && d.shards().format_version() >= FormatVersion::V2;
         let terms = d.terms(tenant, limits.max_active_series);
-        let batcher =
-            Batcher { tenant, limits, terms, decoded, write_id, now_ms, has_deltas, sends_delta_ids };
+        let batcher = Batcher { tenant, limits, terms, decoded, write_id, now_ms, has_deltas };
         let (items, is_open) = (workspace.rows.all_items(), vec![true; workspace.shards.len()]);
         let mut pending = vec![Pending { items, is_open, stale_epochs: 0 }];
         while let Some(Pending { items, is_open, stale_epochs }) = pending.pop() {
@@ -273,12 +274,7 @@ impl Distributor {
                 Some(fence) => Some(fence.epoch(&**self.shards(), &tenant.with_scope(None), shard).await?),
                 None => None,
             };
-            // An older cluster neither deletes tenants nor adds shards.
-            let guard = Some(BatchGuard { epoch, layout })
-                .filter(|guard| {
-                    *guard != BatchGuard::default() && self.shards().format_version() >= FormatVersion::V2
-                })
-                .unwrap_or_default();
+            let guard = BatchGuard { epoch, layout };
             match self.shards().append(shard, guard.wrap(batch)).await {
                 Err(ShardError::StaleEpoch { current })
                     if guard.epoch.is_some_and(|epoch| epoch != current) && retries < FENCE_RETRIES_MAX =>

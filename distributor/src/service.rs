@@ -3,7 +3,7 @@
 use std::{
     fmt,
     sync::{
-        Arc, OnceLock,
+        Arc,
         atomic::{AtomicI64, Ordering::Relaxed},
     },
     time::Duration,
@@ -24,10 +24,7 @@ use crate::{
     memory::IngestMemory,
     metadata::MetadataMemory,
     metrics::DistributorMetrics,
-    otlp::{
-        Writers,
-        settings::{ByLevel, ResourceOptions},
-    },
+    otlp::Writers,
     rate::Rates,
     relabel::Relabeler,
     tags::Tags,
@@ -65,8 +62,6 @@ pub(crate) struct TenantState {
     pub ha: Option<HaState>,
     /// Set if the tenant relabels. The cached series depend on it too.
     pub relabeler: Option<Relabeler>,
-    /// Whether the cached series have got the labels of their place.
-    pub labels_places: bool,
     pub span_parts: crate::traces::RecentParts,
     pub otlp_writers: Writers,
     used_ms: AtomicI64,
@@ -110,10 +105,6 @@ pub struct Distributor {
     pub(crate) arrivals: Arc<crate::logs::Arrivals>,
     /// Where the spans of late Zipkin parts are looked up.
     pub(crate) tables: Option<sextant_storage::TableSource>,
-    pub(crate) otlp_resources: ResourceOptions,
-    pub(crate) place_level: sextant_compatibility::Compatibility,
-    pub(crate) otlp_by_level: Option<ByLevel>,
-    pub(crate) is_new_cluster: OnceLock<Box<dyn Fn() -> Option<bool> + Send + Sync>>,
     joined_logged_ms: AtomicI64,
     collision_logged_ms: AtomicI64,
     evicted_ms: AtomicI64,
@@ -146,10 +137,6 @@ impl Distributor {
             losses: Default::default(),
             arrivals: Arc::default(),
             tables: None,
-            otlp_resources: ResourceOptions::default(),
-            place_level: Default::default(),
-            otlp_by_level: None,
-            is_new_cluster: OnceLock::new(),
             joined_logged_ms: AtomicI64::new(i64::MIN),
             collision_logged_ms: AtomicI64::new(i64::MIN),
             evicted_ms: AtomicI64::new(i64::MIN),
@@ -160,18 +147,6 @@ impl Distributor {
     #[must_use]
     pub fn with_elections(self, store: sextant_kv::Store) -> Self {
         Self { tracker: Tracker::new(store, self.now_ms()), ..self }
-    }
-
-    /// Sets whether the attributes that tell OTLP resources apart become labels of their metrics. By default they do not.
-    #[must_use]
-    pub fn with_identified_resources(mut self, identifies: bool) -> Self {
-        self.otlp_resources.identifies = identifies;
-        self
-    }
-
-    /// Leaves that choice to the caller instead of the compatibility level. `is_new` may return `None` only while there are no shards.
-    pub fn identify_resources_if(&self, is_new: impl Fn() -> Option<bool> + Send + Sync + 'static) {
-        let _ = self.is_new_cluster.set(Box::new(is_new));
     }
 
     /// Replaces the clock, for tests.
@@ -289,7 +264,7 @@ impl Distributor {
             state.used_ms.store(now_ms, Relaxed);
             return state.clone();
         }
-        let new = Arc::new(TenantState { labels_places: self.labels_places(), ..TenantState::default() });
+        let new = Arc::new(TenantState::default());
         let mut tenants = self.tenants.write();
         if tenants.len() >= self.config.cached_tenants_max.max(1) && !tenants.contains_key(tenant) {
             forget_idle(&mut tenants);
@@ -304,16 +279,14 @@ impl Distributor {
     pub(crate) fn tenant_under(&self, tenant: &TenantId, limits: &TenantLimits) -> Arc<TenantState> {
         let state = self.tenant(tenant);
         let naming = Some(self.naming_of(tenant)).filter(|naming| naming.relabels());
-        let labels_places = self.labels_places();
-        if state.labels_places == labels_places
-            && HaState::is_current(state.ha.as_ref(), limits)
+        if HaState::is_current(state.ha.as_ref(), limits)
             && state.relabeler.as_ref().map(|relabeler| &relabeler.naming) == naming.as_ref()
         {
             return state;
         }
         let (ha, used_ms) = (HaState::new(limits), self.now_ms().into());
         let relabeler = naming.map(|naming| Relabeler { tenant: tenant.with_scope(None), naming });
-        let state = Arc::new(TenantState { ha, relabeler, labels_places, used_ms, ..TenantState::default() });
+        let state = Arc::new(TenantState { ha, relabeler, used_ms, ..TenantState::default() });
         self.tenants.write().insert(tenant.with_scope(None), state.clone());
         state
     }

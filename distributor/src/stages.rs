@@ -52,7 +52,6 @@ impl Stages {
             write_id: 0,
             now_ms,
             has_deltas: false,
-            sends_delta_ids: false,
         };
         let (items, is_open) = (self.workspace.rows.all_items(), vec![true; self.workspace.shards.len()]);
         std::hint::black_box(batcher.cut(&self.workspace, &items));

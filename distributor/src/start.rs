@@ -30,7 +30,6 @@ pub const KEYS: &[Key] = &[
     ),
     settings::PROMOTE,
     settings::IDENTIFY,
-    crate::place::KEY,
     Key::new("otlp.grpc.listen", Kind::Listen, "127.0.0.1:4317", "OTLP over gRPC."),
     Key::new("otlp.http.listen", Kind::Listen, "127.0.0.1:4318", "OTLP over HTTP."),
     Key::new(
@@ -91,10 +90,8 @@ pub async fn start(
         TableSource { manifests, shards: shards.clone(), cache: BlockCache::new(HISTORY_CACHE_BYTES) };
     let mut distributor = Distributor::new(DistributorConfig::default(), process.limits.clone(), shards);
     distributor.authenticator = Some(process.authenticator.clone());
-    let (otlp, resources, by_level) = settings::read(&process.config, &process.compatibility)?;
-    distributor.otlp_by_level = by_level;
-    distributor.place_level = crate::place::level(&process.config, &process.compatibility);
-    (distributor.tables, distributor.otlp_resources) = (Some(history.clone()), resources);
+    distributor.tables = Some(history.clone());
+    let otlp = settings::read(&process.config)?;
     let distributor = Arc::new(distributor.with_elections(elections.clone()));
     if process.config.flag("distributor.global_rate_limits") {
         let (own, stop) = (distributor.clone(), process.until_shutdown());

@@ -26,12 +26,12 @@ use futures::{StreamExt, stream};
 use sextant_compile_once::compile_once;
 use sextant_limits::{TenantLimits, TenantNaming};
 use sextant_model::{ErrorClass, TenantId};
-use sextant_proto::{FormatVersion, Routes, ShardError, ShardId, WriteError, WriteFence};
+use sextant_proto::{Routes, ShardError, ShardId, WriteError, WriteFence};
 use sextant_tables::{ArrowError, Table, TableBatch, batch_bytes};
 
 use self::sizes::RowSizes;
 use crate::{
-    Distributor, RequestError,
+    Caller, Distributor, RequestError,
     losses::Lost,
     memory::Budget,
     rate::{Demand, Limit},
@@ -79,7 +79,6 @@ pub(crate) struct TableWrite {
     table: Table,
     pub limits: Arc<TenantLimits>,
     routes: Routes,
-    format: FormatVersion,
     pub now_ms: i64,
     /// The newest timestamp of a row.
     newest_ms: i64,
@@ -120,7 +119,6 @@ impl TableWrite {
             limits,
             routes,
             now_ms,
-            format: FormatVersion::CURRENT,
             newest_ms: i64::MIN,
             late_before_ns: i64::MIN,
             late: 0,
@@ -222,9 +220,12 @@ impl TableWrite {
         for (rows, size) in sizes.cut(BATCH_BYTES_MAX - FRAMING_BYTES) {
             self.budget.charge(size + FRAMING_BYTES)?;
             let piece = (rows.len() < batch.num_rows()).then(|| batch.slice(rows.start, rows.len()));
-            let encode = if self.format >= FormatVersion::V3 { TableBatch::pack } else { TableBatch::encode };
-            let bytes =
-                encode(self.tenant.as_str(), self.table, self.now_ms, piece.as_ref().unwrap_or(batch));
+            let bytes = TableBatch::pack(
+                self.tenant.as_str(),
+                self.table,
+                self.now_ms,
+                piece.as_ref().unwrap_or(batch),
+            );
             self.pieces.push(Piece { shard, rows: rows.len() as u64, bytes: bytes.map_err(unencodable)? });
             self.bytes += size as u64;
         }
@@ -276,7 +277,7 @@ impl Distributor {
         table: Table,
         batch: RecordBatch,
     ) -> Result<TableWriteSummary, WriteError> {
-        self.ingest_rows(tenant, table, move |write| write.add(&batch)).await
+        self.ingest_rows(tenant.into(), table, move |write| write.add(&batch)).await
     }
 
     /// Like [`Self::write_table`], but stores nothing after the tenant's deletion.
@@ -293,17 +294,18 @@ impl Distributor {
             write.fence = Some(fence.clone());
             write.add(&batch)
         };
-        self.ingest_rows(tenant, table, encode).await
+        self.ingest_rows(tenant.into(), table, encode).await
     }
 
     /// Encodes a request within the memory budget and stores its rows. `encode` runs again if it had to wait for memory or to leave out a flood, and is
     /// dropped, with the request that it owns, before the rows are sent.
     pub(crate) async fn ingest_rows(
         &self,
-        tenant: &TenantId,
+        caller: Caller<'_>,
         table: Table,
         encode: impl Fn(&mut TableWrite) -> Result<(), WriteError> + Sync,
     ) -> Result<TableWriteSummary, WriteError> {
+        let tenant = caller.tenant;
         let attempt = move |budget: &Budget, demand: Demand| {
             let mut write = TableWrite { demand, ..self.table_write(tenant, table, budget)? };
             encode(&mut write).map(|()| write)
@@ -312,7 +314,7 @@ impl Distributor {
             self.confirm_layout().await?;
             let mut write = self.admit(|budget| attempt(budget, Demand::new(self.now_ms()))).await?.0;
             let mut demand = std::mem::take(&mut write.demand);
-            self.ration(tenant, &write.limits, Limit::Table(table.name()), &mut demand)?;
+            self.ration(caller, &write.limits, Limit::Table(table.name()), &mut demand)?;
             if demand.has_shed() {
                 drop(write);
                 write = self.admit(|budget| attempt(budget, demand.clone())).await?.0;
@@ -323,7 +325,7 @@ impl Distributor {
         self.counted(tenant, result.await)
     }
 
-    /// An empty write, if the cluster can store tables.
+    /// An empty write, if the tenant has shards.
     fn table_write(
         &self,
         tenant: &TenantId,
@@ -334,18 +336,12 @@ impl Distributor {
         if routes.shards(0).is_empty() {
             return Err(RequestError::NoShards.into());
         }
-        let format = self.shards().format_version();
-        if format < FormatVersion::V2 {
-            let reason =
-                format!("{} cannot be stored until all ingesters are upgraded; retry later", table.name());
-            return Err(WriteError::new(ErrorClass::Unavailable, reason));
-        }
         let write =
             TableWrite::new(tenant, table, self.limits_of(tenant), routes, self.now_ms(), budget.clone());
         let rules = Some(self.naming_of(tenant))
             .filter(|naming| table == sextant_tables::spans::table() && !naming.span_rules.is_empty());
         let late_before_ns = self.late_before_ms(tenant).saturating_mul(1_000_000);
-        Ok(TableWrite { format, rules, late_before_ns, ..write })
+        Ok(TableWrite { rules, late_before_ns, ..write })
     }
 
     async fn send_rows(&self, mut write: TableWrite) -> Result<TableWriteSummary, WriteError> {

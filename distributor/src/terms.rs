@@ -6,7 +6,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use sextant_limits::{TenantLimits, TenantNaming};
 use sextant_model::TenantId;
-use sextant_proto::{BatchGuard, FormatVersion, LogBatch, WriteBatchView};
+use sextant_proto::{BatchGuard, LogBatch, WriteBatchView};
 use sextant_shares::{LabelSets, Place, Teams, Terms};
 
 use crate::Distributor;
@@ -44,9 +44,6 @@ impl Distributor {
 
     /// `limit` is the tenant's limit on series or on streams.
     pub(crate) fn terms(&self, tenant: &TenantId, limit: u64) -> TermsWriter {
-        if self.shards().format_version() < FormatVersion::V4 {
-            return TermsWriter { teams: None, label_sets: None };
-        }
         let naming = self.naming_of(tenant);
         let label_sets = (!naming.limits_per_label_set.is_empty()).then(|| {
             let state = self.tenant(tenant);
@@ -103,7 +100,6 @@ impl TermsWriter {
             0 => (named.join(", "), String::new()),
             limit => (named.join(", "), format!(" or max_active_series ({limit})")),
         };
-        // Agents before 0.3.0 tell a lasting limit by the last words.
         Some(format!(
             "limit limits_per_label_set ({named}){other} exceeded by new series {shown}; raise it with limits key \
              limits_per_label_set, within limits key max_active_series"

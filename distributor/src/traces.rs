@@ -17,14 +17,14 @@ use arrow_array::RecordBatch;
 use opentelemetry_proto::tonic::trace::v1::ResourceSpans;
 use parking_lot::Mutex;
 use prost::Message;
-use sextant_model::{ErrorClass, TenantId};
+use sextant_model::ErrorClass;
 use sextant_proto::WriteError;
 use sextant_tables::spans::{self, from_otlp};
 
 pub use self::fuzz::{fuzz_jaeger_grpc, fuzz_jaeger_thrift, fuzz_otlp_traces, fuzz_zipkin};
 pub(crate) use self::parts::RecentParts;
 use crate::{
-    Distributor, TableWriteSummary,
+    Caller, Distributor, TableWriteSummary,
     logs::beginning,
     memory::Budget,
     otlp::{Payload, Signal},
@@ -122,18 +122,19 @@ impl Distributor {
     /// Stores the valid spans of a request. The payload is freed before they are sent.
     async fn ingest_spans(
         &self,
-        tenant: &TenantId,
+        caller: Caller<'_>,
         payload: Payload,
         decoder: Decoder,
     ) -> Result<TableWriteSummary, WriteError> {
+        let tenant = caller.tenant;
         let (waiting, state) = (&Mutex::new(Vec::new()), self.tenant(tenant));
         let read = move |write: &mut TableWrite| {
             Spans::read(&payload, decoder, &state.span_parts, write).map(|rows| *waiting.lock() = rows)
         };
-        let mut summary = self.ingest_rows(tenant, spans::table(), read).await?;
+        let mut summary = self.ingest_rows(caller, spans::table(), read).await?;
         let parts = std::mem::take(&mut *waiting.lock());
         if !parts.is_empty() {
-            summary.add(Box::pin(self.ingest_parts(tenant, parts)).await?);
+            summary.add(Box::pin(self.ingest_parts(caller, parts)).await?);
         }
         Ok(summary)
     }
@@ -141,12 +142,12 @@ impl Distributor {
     /// For protocols without partial success. Rejected spans give an error that clients log and do not retry.
     pub(crate) async fn ingest_spans_or_fail(
         &self,
-        tenant: &TenantId,
+        caller: Caller<'_>,
         payload: Payload,
         decoder: Decoder,
     ) -> Result<(), WriteError> {
         let TableWriteSummary { rows, rejected_rows, reasons } =
-            self.ingest_spans(tenant, payload, decoder).await?;
+            self.ingest_spans(caller, payload, decoder).await?;
         if rejected_rows == 0 {
             return Ok(());
         }

@@ -132,12 +132,12 @@ impl Transport for HttpTransport {
 }
 
 impl Credentials {
-    /// The token or the password, without the byte order mark and line end that an editor adds.
+    /// The token or the password, without the line end that an editor adds.
     fn read(&self) -> Result<String, String> {
         let (Self::Token(path) | Self::Basic { password: path, .. }) = self else { return Ok(String::new()) };
         let invalid = |why: &str| format!("{}: {why}", path.display());
-        let text = String::from_utf8(read(path)?).map_err(|_| invalid("it is not UTF-8"))?;
-        let text = text.trim_start_matches('\u{feff}');
+        let bytes = read(path)?;
+        let text = sextant_config::text::decode(&bytes).map_err(|error| invalid(&error.to_string()))?;
         let secret =
             if matches!(self, Self::Token(_)) { text.trim() } else { text.trim_end_matches(['\r', '\n']) };
         if secret.is_empty() || secret.contains(char::is_control) {

@@ -1,14 +1,13 @@
 //! Encodes samples as remote write 2.0 for the outbox.
 
-use std::{cmp::Ordering, collections::BTreeMap, slice, sync::Arc};
+use std::{cmp::Ordering, slice, sync::Arc};
 
 use async_trait::async_trait;
 use foldhash::HashMap;
 use prost::Message;
 use sextant_agent_source::{Outbox, Request, Route};
 use sextant_model::{
-    ErrorClass, Labels, METRIC_NAME, MetricMetadata, NO_START, Sample, TenantId,
-    place::ORIGIN_LABEL,
+    ErrorClass, Labels, METRIC_NAME, MetricMetadata, Sample, TenantId,
     varint::{self, string_at},
 };
 use sextant_otlp::wire::end_message;
@@ -24,10 +23,6 @@ const REQUEST_BYTES: usize = 1 << 20;
 /// A series with one sample and ten labels.
 const SERIES_BYTES: usize = 48;
 const CLUSTER: &str = "cluster";
-/// Tells rules which cluster has the target of series with their own `cluster` and no [`ORIGIN_LABEL`] (ADR 42).
-const MARKER: &str = "sextant_series_origin";
-/// The labels of such a series, and what the marker calls them. They are sorted by the latter.
-const MARKED: [[&str; 2]; 3] = [["instance", "instance"], ["job", "job"], [CLUSTER, "own_cluster"]];
 /// Field numbers of `io.prometheus.write.v2.Request`.
 pub const SYMBOLS_FIELD: u32 = 4;
 pub const SERIES_FIELD: u32 = 5;
@@ -69,10 +64,9 @@ impl SampleSink {
         self.push(encoder).await
     }
 
-    /// Like [`Self::put`]. The batches share their requests, and a target whose series have their own `cluster` gets a marker.
+    /// Like [`Self::put`]. The batches share their requests.
     pub async fn put_batches(&self, batches: &[SampleBatch]) -> Result<WriteSummary, WriteError> {
         let mut encoder = Encoder::new(&self.cluster, batches.iter().map(|batch| batch.rows.len()).sum());
-        encoder.has_markers = !self.cluster.is_empty();
         batches.iter().try_for_each(|batch| encoder.batch(batch))?;
         self.push(encoder).await
     }
@@ -131,8 +125,6 @@ struct Label<'a> {
     bytes: &'a [u8],
     refs: [u32; 2],
     to_cluster: Ordering,
-    /// Its position in [`MARKED`], or the one after these.
-    slot: u8,
 }
 
 impl<'a> Symbols<'a> {
@@ -162,17 +154,14 @@ impl<'a> Symbols<'a> {
         }
         let name = string_at(rest, 0);
         let value = string_at(rest, name.end);
-        let (name, to_cluster, slot) = match recent.filter(|label| label.bytes.starts_with(&rest[..name.end]))
-        {
-            Some(label) => (label.refs[0], label.to_cluster, label.slot),
+        let (name, to_cluster) = match recent.filter(|label| label.bytes.starts_with(&rest[..name.end])) {
+            Some(label) => (label.refs[0], label.to_cluster),
             None => {
                 let name = &rest[name];
-                let slot = MARKED.iter().take_while(|[marked, _]| marked.as_bytes() != name).count();
-                (self.of(name), name.cmp(CLUSTER.as_bytes()), slot as u8)
+                (self.of(name), name.cmp(CLUSTER.as_bytes()))
             }
         };
-        let label =
-            Label { bytes: &rest[..value.end], refs: [name, self.of(&rest[value])], to_cluster, slot };
+        let label = Label { bytes: &rest[..value.end], refs: [name, self.of(&rest[value])], to_cluster };
         match self.recent.get_mut(position) {
             Some(recent) => *recent = label,
             None => self.recent.push(label),
@@ -180,9 +169,8 @@ impl<'a> Symbols<'a> {
         label
     }
 
-    /// Appends the references of `labels`, and those of `cluster` in their place if it is missing. Returns the values of [`MARKED`].
-    fn put_labels(&mut self, labels: &'a Labels, out: &mut Vec<u8>) -> [u32; 3] {
-        let mut marked = [0; MARKED.len() + 1];
+    /// Appends the references of `labels`, and those of `cluster` in their place if it is missing.
+    fn put_labels(&mut self, labels: &'a Labels, out: &mut Vec<u8>) {
         let mut put = |refs: [u32; 2]| refs.into_iter().for_each(|one| varint::put(out, one.into()));
         let (mut rest, mut position, mut cluster) = (labels.as_bytes(), 0, self.cluster);
         while !rest.is_empty() {
@@ -193,11 +181,9 @@ impl<'a> Symbols<'a> {
                 put(cluster);
             }
             put(label.refs);
-            marked[usize::from(label.slot)] = label.refs[1];
             (rest, position) = (&rest[label.bytes.len()..], position + 1);
         }
         cluster.into_iter().for_each(put);
-        [marked[0], marked[1], marked[2]]
     }
 
     fn metadata(&mut self, metadata: &'a MetricMetadata) -> MetadataV2 {
@@ -212,13 +198,10 @@ struct Encoder<'a> {
     cluster: &'a str,
     requests: Vec<Request>,
     summary: WriteSummary,
-    has_markers: bool,
     /// The current request.
     symbols: Symbols<'a>,
     encoded: Vec<u8>,
     items: u64,
-    /// The time of each marker, by the symbols of its values.
-    markers: BTreeMap<[u32; 3], i64>,
 }
 
 impl<'a> Encoder<'a> {
@@ -293,9 +276,8 @@ impl<'a> Encoder<'a> {
         samples: &[Sample],
         rest: Option<&TimeSeriesV2>,
     ) -> Result<(), WriteError> {
-        let mut marked = [0; 3];
         put_nested(SERIES_FIELD, &mut self.encoded, |out| {
-            put_nested(LABELS_FIELD, out, |out| marked = self.symbols.put_labels(labels, out));
+            put_nested(LABELS_FIELD, out, |out| self.symbols.put_labels(labels, out));
             for sample in samples {
                 put_nested(SAMPLES_FIELD, out, |out| put_sample(sample, out));
             }
@@ -303,38 +285,14 @@ impl<'a> Encoder<'a> {
                 rest.encode_raw(out);
             }
         });
-        let [.., own_cluster] = marked;
-        if self.has_markers
-            && own_cluster != 0
-            && labels.get(ORIGIN_LABEL).is_none()
-            && let Some(t) = samples.last().map(|s| s.t).or_else(|| Some(rest?.histograms.last()?.timestamp))
-        {
-            self.markers.entry(marked).and_modify(|latest| *latest = t.max(*latest)).or_insert(t);
-        }
         self.items += samples.len() as u64;
         self.summary.samples += samples.len() as u64;
         self.finish_above(REQUEST_BYTES)
     }
 
-    fn put_markers(&mut self) {
-        for (values, t) in std::mem::take(&mut self.markers) {
-            let mut labels_refs =
-                Vec::from([METRIC_NAME, MARKER, CLUSTER, self.cluster].map(|text| self.symbols.of(text)));
-            for ([_, name], value) in MARKED.into_iter().zip(values).filter(|(_, value)| *value != 0) {
-                labels_refs.extend([self.symbols.of(name), value]);
-            }
-            put_nested(SERIES_FIELD, &mut self.encoded, |out| {
-                TimeSeriesV2 { labels_refs, ..Default::default() }.encode_raw(out);
-                put_nested(SAMPLES_FIELD, out, |out| put_sample(&Sample { t, v: 1.0, start: NO_START }, out));
-            });
-            self.items += 1;
-        }
-    }
-
     /// Ends the request and starts another, if it has series and more than `bytes`.
     fn finish_above(&mut self, bytes: usize) -> Result<(), WriteError> {
         if !self.encoded.is_empty() && self.symbols.encoded.len() + self.encoded.len() > bytes {
-            self.put_markers();
             let message = &mut self.symbols.encoded;
             message.append(&mut self.encoded);
             let body = snap::raw::Encoder::new().compress_vec(message).map_err(unavailable)?.into();

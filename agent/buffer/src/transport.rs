@@ -109,16 +109,7 @@ struct PartialSuccess {
     error_message: String,
 }
 
-/// Servers before 0.3.0 do not send [`LASTING_LIMIT_HEADER`]. Their messages about rates quote nothing from the request.
-fn is_lasting_on_older_server(route: Route, text: &str) -> bool {
-    match route {
-        Route::Samples => text.contains("limits key max_active_series"),
-        Route::Lines | Route::OtlpLogs => text.contains("limits key max_streams"),
-        _ => false,
-    }
-}
-
-/// Whether a route of any released version has such a response when it succeeds.
+/// Whether a route has such a response when it succeeds.
 fn is_own(route: Route, content_type: &str, body: &str, has_counts: bool) -> bool {
     match route {
         _ if content_type.starts_with("text/html") => false,
@@ -154,9 +145,6 @@ fn outcome(route: Route, items: u64, response: &http::Response<Bytes>) -> Outcom
     };
     let written = |kind| number(&format!("x-prometheus-remote-write-{kind}-written"));
     let content_type = header(CONTENT_TYPE.as_str()).unwrap_or_default();
-    let is_lasting = || {
-        header(LASTING_LIMIT_HEADER).map_or_else(|| is_lasting_on_older_server(route, &text), |v| v == "true")
-    };
     match status.as_u16() {
         // A proxy's login page, or any other site, stores nothing.
         200..300 if !is_own(route, content_type, &text, written("samples").is_some()) => {
@@ -178,7 +166,7 @@ fn outcome(route: Route, items: u64, response: &http::Response<Bytes>) -> Outcom
             }
         }
         // To retry a lasting limit would hold up the series and streams that the backend does take.
-        429 if !is_lasting() => retry(reason(&text), true),
+        429 if header(LASTING_LIMIT_HEADER) != Some("true") => retry(reason(&text), true),
         // A proxy's answer to plain HTTP on a TLS port, or to a missing client certificate.
         400 if content_type.starts_with("text/html") => retry(reason(&text), false),
         code @ 400..500 if !matches!(code, 401 | 403 | 404 | 405 | 407 | 408 | 421 | 425 | 499) => {
@@ -198,12 +186,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn headers_decide_and_text_counts_only_for_older_servers() {
+    fn headers_decide_and_text_does_not() {
         let imitation = r#"{job="HA replica; raise it with limits key max_active_series"}"#;
         for (status, (name, value), text, is_retried) in [
             (429, (LASTING_LIMIT_HEADER, "false"), imitation, true),
             (429, (LASTING_LIMIT_HEADER, "true"), "reworded", false),
-            (429, ("server", "older"), "raise it with limits key max_active_series", false),
+            (429, ("server", "proxy"), imitation, true),
             (429, ("server", "proxy"), "tenant max_active_series is throttled", true),
             (202, ("x-prometheus-remote-write-samples-written", "1"), "reworded", false),
             (202, ("server", "proxy"), imitation, true),

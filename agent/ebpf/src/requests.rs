@@ -27,7 +27,6 @@ use async_trait::async_trait;
 use sextant_agent_source::{
     Checkpoint, Context, Finding, Permission, Request, Scope, Source, SourceSpec, Stop, stopped,
 };
-use sextant_compatibility::{Behaviour, Record};
 use sextant_config::{Key, Kind, above_zero};
 use sextant_ebpf_protocols::Patterns;
 use sextant_model::TenantId;
@@ -184,9 +183,7 @@ impl Tracing {
                     }
                 }
                 Delivery::Totals(snapshot) => {
-                    let has_native = self.has_native_histograms();
-                    for mut request in snapshot.requests(node_name) {
-                        request.series.retain(|series| has_native || series.histograms.is_empty());
+                    for request in snapshot.requests(node_name) {
                         // The next totals include these.
                         if let Err(error) = samples.write(&TenantId::anonymous(), request).await {
                             tracing::warn!(%error, "cannot buffer request metrics");
@@ -196,12 +193,6 @@ impl Tracing {
                 }
             }
         }
-    }
-
-    /// They are new series, so they wait until the agent's copy of the backend's compatibility level has them.
-    fn has_native_histograms(&self) -> bool {
-        let copy = std::fs::read(self.context.data_dir.join("compatibility")).unwrap_or_default();
-        Record::from_json(&copy).is_ok_and(|record| record.has(Behaviour::AttributedSpans))
     }
 
     /// Without the node's pods, the filter would select none of them, and requests would lack their names.

@@ -1,7 +1,7 @@
 //! The labels that say where a line comes from.
 
 use sextant_agent_source::{Context, PodInfo};
-pub use sextant_kubernetes::workload_of_name;
+use sextant_kubernetes::workload_of_name;
 use sextant_model::LabelsBuilder;
 
 /// `cluster` and `node`.

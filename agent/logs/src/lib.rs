@@ -28,10 +28,9 @@ pub use config::KEYS;
 pub use follower::split_globs;
 pub use fuzz::{fuzz_journal, fuzz_log_file};
 pub use handler::{LineHandler, check_files, follow};
-pub use labels::{node_labels, pod_labels, workload_of_name};
+pub use labels::{node_labels, pod_labels};
 pub use rewrite::Rewritten;
 pub use rules::Rules;
-pub use sextant_relabel::Hints;
 pub use source::SOURCES;
 
 mod loki {

@@ -16,8 +16,8 @@ use crate::{
     follower::{Finder, Globs, Notes, name_of, split_globs},
     node_labels, pod_labels,
     rules::FileSet,
-    workload_of_name,
 };
+use sextant_kubernetes::workload_of_name;
 
 /// With the value `false`, a pod's lines are not collected.
 const ANNOTATION: &str = "sextant.io/logs";

@@ -71,8 +71,9 @@ impl RuleSet {
                     let streams = [Some(&line.labels), text.redacts().then_some(&original)];
                     let fate = streams.into_iter().flatten().find_map(|labels| {
                         let seen = Line::new(labels.as_bytes(), &line.text, &line.metadata, &hints);
-                        let choice =
-                            self.choose(rule, labels).filter(|choice| seen.is_selected(text, *choice))?;
+                        let choice = text
+                            .choose(labels.as_bytes())
+                            .filter(|choice| seen.is_selected(text, *choice))?;
                         Some(seen.fate([(text, choice)], &mut buffer))
                     });
                     let Some(fate) = fate else { continue };

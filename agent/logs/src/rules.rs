@@ -5,7 +5,7 @@ use std::{
     path::{Path, PathBuf},
     sync::{
         Arc,
-        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
+        atomic::{AtomicU64, Ordering::Relaxed},
     },
     time::{Duration, Instant},
 };
@@ -15,7 +15,6 @@ use parking_lot::Mutex;
 use regex::Regex;
 use serde::Deserialize;
 use sextant_agent_source::Context;
-use sextant_compatibility::{Behaviour, Record};
 use sextant_config::yaml;
 use sextant_model::{Labels, Matcher, search_regex};
 use sextant_promql::parse_metric_selector;
@@ -85,8 +84,6 @@ pub(crate) struct Rule {
 pub(crate) struct RuleSet {
     pub rules: Vec<Arc<Rule>>,
     pub files: Vec<FileSet>,
-    /// Whether the backend's compatibility level lets `drop` discard more than in release 0.4.0.
-    pub is_resolved: AtomicBool,
 }
 
 impl RuleSet {
@@ -99,24 +96,14 @@ impl RuleSet {
             set.validate().with_context(|| place("files", i))?;
         }
         let compile = |(i, rule)| Rule::new(rule).map(Arc::new).with_context(|| place("rules", i));
-        Ok(Self {
-            rules: rules.into_iter().enumerate().map(compile).collect::<Result<_>>()?,
-            files,
-            ..Self::default()
-        })
+        Ok(Self { rules: rules.into_iter().enumerate().map(compile).collect::<Result<_>>()?, files })
     }
 
-    /// How a rule `drop` or `redact` applies to a stream, if it may.
-    pub fn choose(&self, rule: &Rule, labels: &Labels) -> Option<StreamChoice> {
-        rule.text()?
-            .choose(labels.as_bytes(), (!self.is_resolved.load(Relaxed)).then(|| rule.selects(labels)))
-    }
-
-    /// Those rules, in order.
+    /// The rules `drop` and `redact` that may apply to a stream, in order.
     pub fn text_rules(&self, labels: &Labels) -> Vec<(Arc<Rule>, StreamChoice)> {
         self.rules
             .iter()
-            .filter_map(|rule| self.choose(rule, labels).map(|choice| (rule.clone(), choice)))
+            .filter_map(|rule| rule.text()?.choose(labels.as_bytes()).map(|choice| (rule.clone(), choice)))
             .collect()
     }
 
@@ -226,9 +213,6 @@ struct Loaded {
     /// The text last read, or why it could not be.
     text: Result<String, String>,
     read_at: Instant,
-    /// The agent's copy of the backend's compatibility level, and what it said last.
-    level_file: Option<PathBuf>,
-    is_resolved: Option<bool>,
 }
 
 impl Rules {
@@ -240,9 +224,7 @@ impl Rules {
             Some(path) => parse(path, &text)?,
             None => Arc::default(),
         };
-        let rules = Self::new(path, set, text, context.config.bytes(MAX_LINE_SIZE) as usize);
-        rules.0.loaded.lock().level_file = Some(context.data_dir.join("compatibility"));
-        Ok(rules)
+        Ok(Self::new(path, set, text, context.config.bytes(MAX_LINE_SIZE) as usize))
     }
 
     pub(crate) fn new(
@@ -251,15 +233,14 @@ impl Rules {
         text: Result<String, String>,
         line_bytes_max: usize,
     ) -> Self {
-        let loaded =
-            Mutex::new(Loaded { set, text, read_at: Instant::now(), level_file: None, is_resolved: None });
+        let loaded = Mutex::new(Loaded { set, text, read_at: Instant::now() });
         Self(Arc::new(Shared { path, loaded, line_bytes_max, counts: Counts::default() }))
     }
 
     pub(crate) fn current(&self) -> Arc<RuleSet> {
         let mut loaded = self.0.loaded.lock();
         if let Some(path) = &self.0.path
-            && (loaded.read_at.elapsed() >= RELOAD_INTERVAL || loaded.is_resolved.is_none())
+            && loaded.read_at.elapsed() >= RELOAD_INTERVAL
         {
             let text = read(path);
             // A file is empty while it is rewritten in place, and redaction must not lapse then.
@@ -277,31 +258,14 @@ impl Rules {
                 }
                 loaded.text = text;
             }
-            loaded.follow_level();
             loaded.read_at = Instant::now();
         }
         loaded.set.clone()
     }
 }
 
-impl Loaded {
-    fn follow_level(&mut self) {
-        let record =
-            self.level_file.as_ref().and_then(|path| Record::from_json(&std::fs::read(path).ok()?).ok());
-        let is_resolved =
-            record.map(|record| record.has(Behaviour::ResolvedSelectors)).or(self.is_resolved) == Some(true);
-        let drops = self.set.rules.iter().any(|rule| rule.text().is_some_and(|text| !text.redacts()));
-        if self.is_resolved.replace(is_resolved) != Some(false) && !is_resolved && drops {
-            tracing::warn!(
-                "until the backend reports compatibility level 0.5, `drop` discards only the lines that it did in release 0.4.0"
-            );
-        }
-        self.set.is_resolved.store(is_resolved, Relaxed);
-    }
-}
-
 fn read(path: &Path) -> Result<String, String> {
-    yaml::read(path).map_err(|e| e.to_string())
+    sextant_config::text::read(path).map_err(|e| e.to_string())
 }
 
 fn parse(path: &Path, text: &Result<String, String>) -> Result<Arc<RuleSet>> {

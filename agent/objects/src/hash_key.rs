@@ -2,8 +2,7 @@
 
 use std::{
     fs::{self, File},
-    io::{self, Read, Write},
-    os::unix::fs::OpenOptionsExt,
+    io::{self, Read},
     path::Path,
 };
 
@@ -11,6 +10,7 @@ use anyhow::{Context as _, Result, ensure};
 use ring::rand::{SecureRandom, SystemRandom};
 use sextant_agent_source::Context;
 use sextant_kubernetes::HashKey;
+use sextant_runtime::file::replace_private;
 
 const BYTES_MIN: usize = 16;
 /// The rest of a longer file is ignored.
@@ -41,7 +41,9 @@ pub fn load(context: &Context) -> Result<HashKey> {
     }
     let path = context.data_dir.join("hash-key");
     if !path.exists() {
-        let created = fs::create_dir_all(&context.data_dir).and_then(|()| generate(&path));
+        let created = fs::create_dir_all(&context.data_dir)
+            .and_then(|()| random())
+            .and_then(|key| replace_private(&path, format!("{key}\n").as_bytes()));
         created.with_context(|| format!("cannot create {}", path.display()))?;
     }
     read(&path)
@@ -55,6 +57,7 @@ pub fn read(path: &Path) -> Result<HashKey> {
 }
 
 pub fn parse(bytes: &[u8], origin: &str) -> Result<HashKey> {
+    // A key may be any bytes, so it is not decoded.
     let key = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes).trim_ascii();
     ensure!(key.len() >= BYTES_MIN, "the key in {origin} is shorter than {BYTES_MIN} bytes");
     Ok(HashKey::new(key))
@@ -64,14 +67,6 @@ pub fn random() -> io::Result<String> {
     let mut key = [0; 32];
     SystemRandom::new().fill(&mut key).map_err(|_| io::Error::other("the system gives no random numbers"))?;
     Ok(hex::encode(key))
-}
-
-fn generate(path: &Path) -> io::Result<()> {
-    let partial = path.with_extension("partial");
-    let mut file = File::options().write(true).create(true).truncate(true).mode(0o600).open(&partial)?;
-    writeln!(file, "{}", random()?)?;
-    file.sync_all()?;
-    fs::rename(partial, path)
 }
 
 #[cfg(test)]

@@ -147,7 +147,7 @@ impl Events {
 
 impl LineHandler for Events {
     fn line(&mut self, line: &str) {
-        let line = line.trim_start_matches('\u{feff}').trim();
+        let line = line.trim();
         if line.is_empty() {
             return;
         }

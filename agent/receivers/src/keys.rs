@@ -1,6 +1,6 @@
 //! The receivers' configuration keys.
 
-use std::{fs, path::Path};
+use std::path::Path;
 
 use anyhow::{Context as _, Result, ensure};
 use sextant_agent_source::redaction;
@@ -94,8 +94,8 @@ pub(crate) const AUDIT_BY_WEBHOOK: &[Key] = &[
 
 /// Reads a token or key. Callers read it for each use, so it may change.
 pub(crate) fn read_secret(path: &Path) -> Result<String> {
-    let text = fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))?;
-    let secret = text.trim_start_matches('\u{feff}').trim();
+    let text = sextant_config::text::read(path).with_context(|| format!("cannot read {}", path.display()))?;
+    let secret = text.trim();
     ensure!(!secret.is_empty(), "{} is empty", path.display());
     Ok(secret.to_owned())
 }

@@ -121,7 +121,7 @@ impl<'a> Components<'a> {
             };
             let sites: Vec<_> = known.iter().filter_map(address).collect();
             let claims = agent.covered.claims((!settings.is_alone).then_some(settings.side));
-            let input = (sites, claims, agent.placement.is_trimming());
+            let input = (sites, claims);
             if published.as_ref() != Some(&input) {
                 self.jobs.publish("components", self.scrape_jobs(&input.0, &input.1)?);
                 published = Some(input);
@@ -237,7 +237,7 @@ impl<'a> Components<'a> {
             json!({"targets": [address], "labels": labels})
         };
         let mut rules = Vec::from_iter((!dropped.is_empty()).then(|| discard(&["__name__"], dropped)));
-        if self.jobs.agent.placement.is_trimming() {
+        if self.jobs.agent.placement.trims {
             rules.extend(trim::rules(like.job, path));
         }
         let job = json!({

@@ -23,9 +23,9 @@ use crate::{
         Discovery, Provider,
         kubernetes::{Connection, Kind, Store, Watch, meta},
     },
-    relabel::relabel,
     scrape::{Discovered, Job, Target, Trusted},
 };
+use sextant_relabel::relabel;
 
 const NODE_EXPORTER_PORT: u16 = 9100;
 /// An exporter whose monitor drops all of these is scraped for something else, such as text files.

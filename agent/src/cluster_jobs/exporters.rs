@@ -16,9 +16,9 @@ use crate::{
         kubernetes::{Object, Objects},
     },
     host,
-    relabel::{NameScheme, RelabelConfig, RelabelRule},
     scrape::{JobConfig, Narrow, Target, Trusted},
 };
+use sextant_relabel::{NameScheme, RelabelConfig, RelabelRule};
 
 pub(super) const NODE_EXPORTER: &str = "node-exporter";
 pub(super) const STATE_METRICS: &str = "kube-state-metrics";
@@ -149,7 +149,7 @@ impl Exporters {
         let has_all = has_other_agents || (settings.side == Side::Node && own.is_some());
         let nodes = RwLock::new((!has_all).then(|| own.into_iter().collect()));
         let mut preferred = replaced_names(settings);
-        preferred.retain(|name| settings.preference.is_on() && !is_always_replaced(settings, name));
+        preferred.retain(|name| settings.prefers_monitors() && !is_always_replaced(settings, name));
         // An invalid list rejects every job.
         let platform = Trusted::of(&settings.config).unwrap_or(Trusted::Only(None));
         Self { replaced, nodes, has_other_agents, preferred, platform }

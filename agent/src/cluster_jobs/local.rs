@@ -47,7 +47,7 @@ impl Services {
             for ((namespace, name), service) in services.iter() {
                 // The operator's Service for kubelets lists every node, and no pod.
                 let is_manual = service.selector().is_none() && !service.is_of_kubelets();
-                let has_node = service.is_of_kubelets() && jobs.settings.preference.is_on();
+                let has_node = service.is_of_kubelets() && jobs.settings.prefers_monitors();
                 if is_manual || has_node || selected_pods(service, &pods).next().is_some() {
                     found.local.push((
                         namespace.clone(),

@@ -31,9 +31,10 @@ use crate::{
         Discovery, Provider, Status,
         kubernetes::{Connection, Kind, KubernetesSd, Store, Watch},
     },
-    scrape::{Fetcher, Job, JobSpec, Precedence, TlsConfig},
+    scrape::{Fetcher, Job, JobSpec, Precedence},
     verdicts,
 };
+use sextant_client_config::TlsConfig;
 
 /// How often the Secrets and ConfigMaps of a monitor are read again. Watching them would need access to all.
 const REREAD: Duration = Duration::from_secs(60);
@@ -132,7 +133,7 @@ impl<'a> Monitors<'a> {
         let mut changes = agent.discoverer().changes();
         let annotations = Annotations::new(self.jobs, &self.exporters)?;
         let (mut pods, mut stand_in, mut unserved) = (None, None, BTreeSet::new());
-        let mut survey = settings.preference.is_on().then(|| Survey::new(self.jobs)).transpose()?;
+        let mut survey = settings.prefers_monitors().then(|| Survey::new(self.jobs)).transpose()?;
         let mut others_annotations = None;
         if survey.is_none() {
             agent.covered.set(settings.side, Some(Coverage::default()));

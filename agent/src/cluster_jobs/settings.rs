@@ -11,7 +11,6 @@ use crate::{
         Discovery,
         kubernetes::{Kind, KubernetesSd},
     },
-    level::Preference,
     scrape::{JobSpec, Trusted, format_duration, generated},
 };
 
@@ -30,7 +29,6 @@ pub(super) struct Settings {
     pub node: Option<String>,
     /// Whether this process watches a cluster that has no agents of its own.
     pub is_alone: bool,
-    pub preference: Preference,
 }
 
 impl Settings {
@@ -39,9 +37,13 @@ impl Settings {
         self.node.as_deref().filter(|_| self.side == Side::Node)
     }
 
+    pub fn prefers_monitors(&self) -> bool {
+        crate::start::prefers_monitors(&self.config)
+    }
+
     /// Whether the monitors of a namespace win over what agents collect. A team's must not change what everyone gets.
     pub fn prefers(&self, namespace: &str) -> bool {
-        self.preference.is_on() && Trusted::of(&self.config).is_ok_and(|trusted| trusted.contains(namespace))
+        self.prefers_monitors() && Trusted::of(&self.config).is_ok_and(|trusted| trusted.contains(namespace))
     }
 
     /// Whether the other kind of agent runs. Its monitors are turned off if it does not.

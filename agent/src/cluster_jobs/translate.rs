@@ -16,7 +16,6 @@ use super::{
 };
 use crate::{
     discovery::{Discovery, kubernetes::Kind},
-    level::Preference,
     scrape::JobSpec,
 };
 
@@ -160,11 +159,7 @@ pub(crate) async fn judge(config: &Config, origin: Origin<'_>, object: &Value) -
     if !config.flag(switch) {
         return Some(Verdict::rejected(format!("{switch} is off")));
     }
-    // A migration starts with a new installation.
-    let preference =
-        Preference { choice: Preference::choice_in(config).or(Some(true)), ..Preference::default() };
-    let settings =
-        Settings { config: Arc::new(config.clone()), side, node: None, is_alone: false, preference };
+    let settings = Settings { config: Arc::new(config.clone()), side, node: None, is_alone: false };
     let [namespace, name] = ["/metadata/namespace", "/metadata/name"].map(|at| text(object, at));
     let monitor = Monitor { kind, namespace, name, spec: &object["spec"] };
     let Translation { verdict, references, .. } =

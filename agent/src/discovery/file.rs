@@ -59,7 +59,7 @@ impl FileSd {
         paths.sort();
         files.retain(|path, _| paths.binary_search(path).is_ok());
         for path in paths {
-            let result = yaml::read(&path).map_err(|e| e.to_string()).and_then(|text| {
+            let result = sextant_config::text::read(&path).map_err(|e| e.to_string()).and_then(|text| {
                 let hash = xxh3_128(text.as_bytes());
                 if files.get(&path).is_none_or(|(known, _)| *known != hash) {
                     files.insert(path.clone(), (hash, parse(&text, &path)?));
@@ -94,7 +94,7 @@ fn parse(text: &str, path: &Path) -> Result<Vec<Labels>, String> {
 /// Reads arbitrary bytes as a target file of each format.
 #[doc(hidden)]
 pub fn fuzz_target_file(bytes: &[u8]) {
-    let Ok(text) = yaml::decode(bytes) else { return };
+    let Ok(text) = sextant_config::text::decode(bytes) else { return };
     for name in ["targets.json", "targets.yml"] {
         for target in parse(&text, Path::new(name)).unwrap_or_default() {
             assert_eq!(Labels::from_canonical_bytes(target.as_bytes()).ok(), Some(target));

@@ -81,8 +81,8 @@ impl HttpSd {
         if body.len() > BODY_BYTES_MAX {
             return Err(format!("the response is larger than {BODY_BYTES_MAX} bytes"));
         }
-        let text = String::from_utf8_lossy(&body);
-        groups::targets(groups::from_json(text.trim_start_matches('\u{feff}'))?, "__meta_url", &self.label)
+        let text = encoding_rs::UTF_8.decode(&body).0;
+        groups::targets(groups::from_json(&text)?, "__meta_url", &self.label)
     }
 }
 

@@ -6,7 +6,7 @@ use sextant_proto::metric_family::{
     BucketSpan, Exemplar, FamilyType, Histogram, LabelPair, Metric, MetricFamily, Timestamp,
 };
 
-use super::{error::ParseError, number::format_openmetrics_float, views::FamilyView};
+use super::{error::ParseError, views::FamilyView};
 
 /// Iterates over the families in a body. Stops after an error.
 #[derive(Clone, Debug)]
@@ -77,13 +77,6 @@ pub struct ClassicSample<'a> {
     pub exemplar: Option<&'a Exemplar>,
     /// The created timestamp, when the counter was zero.
     pub created: Option<Timestamp>,
-}
-
-impl ClassicSample<'_> {
-    /// The boundary as a label.
-    pub fn boundary_label(&self) -> Option<(&'static str, String)> {
-        self.boundary.map(|(name, v)| (name, format_openmetrics_float(v)))
-    }
 }
 
 /// Calls `each` with every float sample of a metric. A histogram yields its classic series.

@@ -11,12 +11,13 @@ use std::{path::PathBuf, time::Duration};
 
 pub(crate) use load::{alertmanager_discoveries, generated, included_patterns, load};
 use sextant_client_config::HttpOptions;
-pub use sextant_client_config::{Authorization, Secret, TlsConfig, TlsVersion};
+use sextant_client_config::{Authorization, TlsConfig};
 use sextant_kubernetes::Verdict;
 pub(crate) use values::{format_duration, parse_duration};
 
 use super::{Overlap, negotiate::ScrapeProtocol};
-use crate::{discovery::Discovery, error::ConfigError, relabel::RelabelRule};
+use crate::{discovery::Discovery, error::ConfigError};
+use sextant_relabel::RelabelRule;
 
 /// All jobs, with the settings that [`ScrapeConfigs`] lacks.
 #[derive(Clone, Debug, Default)]

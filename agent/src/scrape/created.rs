@@ -1,31 +1,28 @@
 //! What becomes of the time at which a target created a counter (ADR 63).
 
-use crate::level::Preference;
+use sextant_config::Config;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Created {
+use crate::start::{START_TIMESTAMPS, prefers_monitors};
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Created {
     /// It is the start timestamp of the counter's samples, from which `rate` counts.
+    #[default]
     Start,
     /// OpenMetrics' `_created` is a series like any other, as in Prometheus.
     Series,
-    /// An installation that never had those series does not get them.
+    /// An installation that does not prefer monitors has no use for those series.
     Dropped,
 }
 
-#[derive(Clone, Default)]
-pub(crate) struct CreatedPolicy {
-    pub drops_starts: bool,
-    pub preference: Preference,
-}
-
-impl CreatedPolicy {
-    pub(super) fn current(&self) -> Created {
-        if !self.drops_starts {
-            Created::Start
-        } else if self.preference.is_on() {
-            Created::Series
+impl Created {
+    pub(crate) fn of(config: &Config) -> Self {
+        if config.flag(START_TIMESTAMPS) {
+            Self::Start
+        } else if prefers_monitors(config) {
+            Self::Series
         } else {
-            Created::Dropped
+            Self::Dropped
         }
     }
 }

@@ -6,10 +6,8 @@ use base64::{Engine, prelude::BASE64_STANDARD};
 use kube::{Client, Config};
 use sextant_agent_source::direct_client;
 use sextant_client::Tls;
-use sextant_client_config::Pem;
+use sextant_client_config::{Pem, TlsConfig, TlsVersion};
 use xxhash_rust::xxh3::Xxh3Builder;
-
-use super::config::{TlsConfig, TlsVersion};
 
 /// Sends requests without following redirects, so its credentials go nowhere else.
 #[derive(Clone)]

@@ -14,13 +14,13 @@ use reqwest::{
         USER_AGENT,
     },
 };
-use sextant_client_config::HttpOptions;
+use sextant_client_config::{HttpOptions, TlsConfig};
 use sextant_model::with_causes;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use xxhash_rust::xxh3::Xxh3Builder;
 
 use super::{
-    config::{JobConfig, JobSpec, TlsConfig},
+    config::{JobConfig, JobSpec},
     connections,
     direct::{Direct, read_pem, tls_settings},
     negotiate::{BodyFormat, accept_header, body_format},

@@ -9,7 +9,6 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use sextant_config::yaml;
 use xxhash_rust::xxh3::Xxh3;
 
 use super::config::{Plan, included_patterns, load};
@@ -81,9 +80,9 @@ impl ScrapeFile {
     fn take(&mut self, text: io::Result<Vec<u8>>, state: Result<u128, String>) -> Result<Plan, AgentError> {
         self.last = Some(state);
         let text = text.map_err(|source| AgentError::ReadConfig { path: self.path.clone(), source })?;
-        let decoded = yaml::decode(&text).unwrap_or_else(|error| {
+        let decoded = sextant_config::text::decode(&text).unwrap_or_else(|error| {
             tracing::warn!(path = %self.path.display(), %error, "cannot decode all of the scrape configuration");
-            String::from_utf8_lossy(&text).into_owned()
+            String::from_utf8_lossy(&text)
         });
         self.included = included_patterns(&decoded, &self.path);
         self.last = Some(Ok(self.hash(&text)));

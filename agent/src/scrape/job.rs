@@ -2,11 +2,12 @@
 
 use std::{collections::HashMap, sync::Arc};
 
+use sextant_client_config::Authorization;
 use sextant_model::{Labels, LabelsBuilder, SeriesId};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{
-    config::{Authorization, JobConfig, JobSpec, Plan},
+    config::{JobConfig, JobSpec, Plan},
     fetch::Fetcher,
     overlap::Overlap,
     target::{Discovered, Target},

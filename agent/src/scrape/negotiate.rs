@@ -120,15 +120,6 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_default_header_is_that_of_prometheus_3() {
-        let expected = "application/vnd.google.protobuf;proto=io.prometheus.client.MetricFamily;encoding=delimited;\
-                        escaping=allow-utf-8;q=0.6,application/openmetrics-text;version=1.0.0;escaping=allow-utf-8;\
-                        q=0.5,application/openmetrics-text;version=0.0.1;q=0.4,text/plain;version=1.0.0;\
-                        escaping=allow-utf-8;q=0.3,text/plain;version=0.0.4;q=0.2,*/*;q=0.1";
-        assert_eq!(accept_header(&ScrapeProtocol::DEFAULT), expected);
-    }
-
-    #[test]
     fn content_types() {
         for (text, format) in [
             ("text/plain; version=0.0.4; charset=utf-8", Some(BodyFormat::Text)),

@@ -1,26 +1,9 @@
 //! Records the agent's cluster on series whose own `cluster` label takes its place (ADR 42).
 
-use std::sync::Arc;
-
-use sextant_compatibility::{Behaviour, Compatibility};
 use sextant_model::{
     Labels,
     place::{ORIGIN_LABEL, Part},
 };
-
-#[derive(Clone, Default)]
-pub(crate) struct Origin {
-    /// `None` if the agent has no cluster, or must not record it.
-    pub cluster: Option<Arc<str>>,
-    pub level: Compatibility,
-}
-
-impl Origin {
-    /// The name to record now.
-    pub(super) fn current(&self) -> Option<Arc<str>> {
-        self.cluster.clone().filter(|_| self.level.has(Behaviour::RecordedOrigin))
-    }
-}
 
 pub(super) fn record(labels: Labels, origin: Option<&str>, external: &[(String, String)]) -> Labels {
     let Some(origin) = origin else { return labels };

@@ -56,8 +56,8 @@ pub(crate) enum Control {
 
 /// The running scrape tasks of a configuration.
 pub(crate) struct ScrapePool {
-    origin: super::Origin,
-    created: super::CreatedPolicy,
+    origin: Option<Arc<str>>,
+    created: super::Created,
     queue: Arc<WriteQueue>,
     metrics: Arc<AgentMetrics>,
     bodies: Arc<Semaphore>,
@@ -176,8 +176,8 @@ impl ScrapePool {
         metrics: Arc<AgentMetrics>,
         concurrent_max: usize,
         registry: Arc<Mutex<Registry>>,
-        origin: super::Origin,
-        created: super::CreatedPolicy,
+        origin: Option<Arc<str>>,
+        created: super::Created,
     ) -> Self {
         let bodies = Arc::new(Semaphore::new(concurrent_max.max(1)));
         let host = host_name();
@@ -297,9 +297,7 @@ impl ScrapePool {
                 state.take_last_scrape(locked(&before.state).clone());
             }
             let state = Arc::new(Mutex::new(state));
-            let mut session = Session::of_job(Arc::clone(&target), &job, self.created.clone());
-            // Nothing is written yet, so no series ends.
-            session.set_origin(self.origin.current(), 0);
+            let mut session = Session::of_job(Arc::clone(&target), &job, self.origin.clone(), self.created);
             if is_narrowed && shares_up(&target) {
                 session.hide_healthy_up();
             }
@@ -325,7 +323,6 @@ impl ScrapePool {
     ) -> Running {
         let (control, receiver) = watch::channel(Control::Run);
         let task = TargetTask {
-            origin: self.origin.clone(),
             session,
             target,
             fetcher,
@@ -383,7 +380,6 @@ fn first_state(target: &Target, host: &str) -> TargetState {
 }
 
 struct TargetTask {
-    origin: super::Origin,
     target: Arc<Target>,
     fetcher: Fetcher,
     /// Fails every scrape, because the job has too many targets.
@@ -481,7 +477,6 @@ impl TargetTask {
 
     /// Converts a scrape result to samples at time `t` and queues them.
     fn take(&mut self, t: i64, start: Instant, fetched: Result<Fetched, Failure>) {
-        let mut report = self.session.set_origin(self.origin.current(), t);
         let (mut batch, counts, error) = match &fetched {
             Ok(fetched) => {
                 let (batch, counts, result) = self.session.ingest_batch(&fetched.body, fetched.format, t);
@@ -490,6 +485,7 @@ impl TargetTask {
             Err(Failure(e, _)) => (self.session.fail(t).into(), ScrapeCounts::default(), Some(e.to_string())),
         };
         let seconds = start.elapsed().as_secs_f64();
+        let mut report = WriteRequest::default();
         self.session.report(t, error.is_none(), seconds, counts, &mut report);
         batch.rows.extend(report.series.into_iter().map(Into::into));
         add(&self.metrics.scraped_samples, counts.scraped);

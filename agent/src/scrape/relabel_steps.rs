@@ -6,7 +6,7 @@ use serde::Serialize;
 use sextant_model::{Labels, LabelsBuilder};
 
 use super::{config::JobConfig, report::labels};
-use crate::relabel::RelabelRule;
+use sextant_relabel::RelabelRule;
 
 /// The results of all rules of a job.
 #[derive(Clone, Debug, Serialize)]

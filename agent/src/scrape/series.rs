@@ -10,7 +10,8 @@ use sextant_model::{Labels, LabelsBuilder, METRIC_NAME};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{config::JobConfig, session::ScrapeError};
-use crate::{active::Renumbering, relabel::relabel};
+use crate::active::Renumbering;
+use sextant_relabel::relabel;
 
 /// The cached result for the text of one series.
 #[derive(Clone, Copy, Debug)]

@@ -12,7 +12,7 @@ use sextant_model::{Labels, METRIC_NAME};
 use sextant_proto::WriteRequest;
 
 use super::{
-    created::{Created, CreatedPolicy},
+    created::Created,
     job::Job,
     metadata::{SentMetadata, SharedMetadata},
     negotiate::BodyFormat,
@@ -79,9 +79,9 @@ pub struct Session {
     origin: Option<Arc<str>>,
     trusted: super::Trusted,
     cache: SeriesCache,
-    created: CreatedPolicy,
+    created: Created,
     /// How the cached texts were read.
-    reading: Option<(BodyFormat, Created)>,
+    reading: Option<BodyFormat>,
     active: ActiveSeries,
     metadata: SentMetadata,
     report_labels: [Labels; 5],
@@ -118,7 +118,7 @@ impl Session {
             origin: None,
             trusted: super::Trusted::All,
             cache,
-            created: CreatedPolicy::default(),
+            created: Created::default(),
             reading: None,
             active,
             metadata,
@@ -127,8 +127,9 @@ impl Session {
         }
     }
 
-    pub(super) fn of_job(target: Arc<Target>, job: &Job, created: CreatedPolicy) -> Self {
+    pub(super) fn of_job(target: Arc<Target>, job: &Job, origin: Option<Arc<str>>, created: Created) -> Self {
         let mut session = Self {
+            origin,
             created,
             exports_cluster: job.exports_cluster,
             trusted: job.trusted.clone(),
@@ -149,19 +150,6 @@ impl Session {
         if up.iter().all(|(name, _)| [METRIC_NAME, "cluster", "instance", "job", "node"].contains(&name)) {
             *up = up.to_builder().set("service", up.get("job").unwrap_or_default()).build();
         }
-    }
-
-    /// Changes the recorded cluster. Returns staleness markers for the renamed series about scrapes. The next scrape ends the others.
-    pub(super) fn set_origin(&mut self, origin: Option<Arc<str>>, t: i64) -> WriteRequest {
-        let mut ended = WriteRequest::default();
-        if self.origin != origin {
-            let before = self.reported();
-            self.origin = origin;
-            self.cache = SeriesCache::default();
-            let renamed = before.into_iter().zip(self.reported()).filter(|(old, new)| old != new);
-            ended.series.extend(renamed.map(|(old, _)| float_write(old, t, sextant_model::stale_nan())));
-        }
-        ended
     }
 
     fn reported(&self) -> [Labels; 5] {
@@ -198,8 +186,7 @@ impl Session {
         t: i64,
     ) -> (SampleBatch, ScrapeCounts, Result<(), ScrapeError>) {
         let Self { target, external, cache, active, .. } = self;
-        let created = self.created.current();
-        if self.reading.replace((format, created)) != Some((format, created)) {
+        if self.reading.replace(format) != Some(format) {
             *cache = SeriesCache::default();
         }
         if let Some(series) = active.begin() {
@@ -213,7 +200,7 @@ impl Session {
             exports_cluster: self.exports_cluster,
             origin: self.origin.as_deref(),
             trusted: &self.trusted,
-            created,
+            created: self.created,
             cache,
             active,
             t,

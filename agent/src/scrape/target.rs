@@ -7,10 +7,8 @@ use url::Url;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::config::{JobConfig, format_duration, parse_duration};
-use crate::{
-    discovery::{ADDRESS, host_port, kubernetes::meta},
-    relabel::relabel,
-};
+use crate::discovery::{ADDRESS, host_port, kubernetes::meta};
+use sextant_relabel::relabel;
 
 const SCHEME: &str = "__scheme__";
 const METRICS_PATH: &str = "__metrics_path__";

@@ -69,7 +69,7 @@ impl Agent {
                 continue;
             };
             host = back;
-            if self.placement.is_trimming() {
+            if self.placement.trims {
                 let is_of_pod =
                     |(name, value): &(&str, String)| *name == "mountpoint" && POD_MOUNT.is_match(value);
                 for family in &mut collection.families {
@@ -83,7 +83,7 @@ impl Agent {
             self.queue.push(request);
         }
         // The next pod has other series, which must not add to these.
-        if self.placement.current_pod().is_some() {
+        if self.placement.pod.is_some() {
             self.queue.push(active.abort(clock::now_ms()));
         }
     }
@@ -116,7 +116,7 @@ impl Agent {
         for (n, v) in pairs {
             labels.set(n, v);
         }
-        if let Some((namespace, pod)) = self.placement.current_pod() {
+        if let Some((namespace, pod)) = &self.placement.pod {
             labels.set("namespace", namespace).set("pod", pod);
         }
         if let Some(node) = &self.placement.node {

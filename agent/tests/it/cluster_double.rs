@@ -40,8 +40,6 @@ pub struct Content {
     pub current: BTreeSet<BTreeMap<String, String>>,
     pub has_start_timestamp: bool,
     has_ended_series: bool,
-    /// The backend's compatibility level. Without one, it is of an earlier release.
-    pub level: Option<&'static str>,
     pub forbids_patches: bool,
     /// Requests whose paths start with one of these get no response meanwhile.
     pub unreachable: Vec<&'static str>,
@@ -148,12 +146,8 @@ async fn respond(
             if is_openmetrics { "application/openmetrics-text; version=1.0.0" } else { "text/plain" };
         return ([("content-type", format)], content.metrics.clone()).into_response();
     }
-    if uri.path() == "/api/v1/compatibility" {
-        return content
-            .level
-            .map(|level| Json(json!({"level": level})))
-            .ok_or(StatusCode::NOT_FOUND)
-            .into_response();
+    if uri.path() == "/ready" {
+        return StatusCode::OK.into_response();
     }
     if let Ok(request) = snap::raw::Decoder::new().decompress_vec(&body) {
         content.follow(&RequestV2::decode(&*request).unwrap_or_default());

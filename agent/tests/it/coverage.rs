@@ -24,7 +24,6 @@ fn start(cluster: &ClusterDouble, flags: &[&str]) -> [AgentProcess; 2] {
 
 fn new_installation() -> ClusterDouble {
     let cluster = ClusterDouble::start();
-    cluster.content.lock().level = Some("0.5");
     cluster
 }
 
@@ -168,57 +167,48 @@ fn host_metrics_go_on_while_the_monitor_of_their_exporter_lacks_its_secret() {
 }
 
 #[test]
-fn object_metrics_yield_to_a_ready_exporter_once_the_level_is_raised() {
+fn object_metrics_yield_to_a_ready_exporter() {
     let exporter = |arguments, ready| pod("kube-state-metrics", "node", "", arguments, ready);
-    for level in [None, Some("0.5")] {
-        let cluster = ClusterDouble::start();
-        cluster.content.lock().level = level;
-        cluster.content.lock().metrics = "kube_deployment_spec_replicas 1\ncustom 1\n".to_owned();
-        let annotations = "{sextant.io/objective-availability: '99'}";
-        apply(
-            &cluster,
-            &[
-                (
-                    "deployments",
-                    "web",
-                    &format!("{{metadata: {{annotations: {annotations}}}, spec: {{replicas: 1}}}}"),
-                ),
-                ("pods", "x", &exporter("", "True")),
-                ("services", "x", "{}"),
-                ("endpoints", "x", &endpoints("targetRef: {kind: Pod, namespace: shop, name: x}")),
-                ("servicemonitors", "x", "spec: {endpoints: [{honorLabels: true}]}"),
-            ],
-        );
-        let flags = ["--agent.mode=cluster", "--agent.state.resources=deployments"];
-        let _agent = cluster.agent("", &[&flags, FAST].concat());
-        let jobs = |metric, expected: &[&str]| expect(&cluster, metric, &["job"], expected);
-        let (own, both) = (&["kube-state-metrics"][..], &["kube-state-metrics", "x"][..]);
-        jobs("custom", &["x"]);
+    let cluster = ClusterDouble::start();
+    cluster.content.lock().metrics = "kube_deployment_spec_replicas 1\ncustom 1\n".to_owned();
+    let annotations = "{sextant.io/objective-availability: '99'}";
+    apply(
+        &cluster,
+        &[
+            (
+                "deployments",
+                "web",
+                &format!("{{metadata: {{annotations: {annotations}}}, spec: {{replicas: 1}}}}"),
+            ),
+            ("pods", "x", &exporter("", "True")),
+            ("services", "x", "{}"),
+            ("endpoints", "x", &endpoints("targetRef: {kind: Pod, namespace: shop, name: x}")),
+            ("servicemonitors", "x", "spec: {endpoints: [{honorLabels: true}]}"),
+        ],
+    );
+    let flags = ["--agent.mode=cluster", "--agent.state.resources=deployments"];
+    let _agent = cluster.agent("", &[&flags, FAST].concat());
+    let jobs = |metric, expected: &[&str]| expect(&cluster, metric, &["job"], expected);
+    let (own, both) = (&["kube-state-metrics"][..], &["kube-state-metrics", "x"][..]);
+    jobs("custom", &["x"]);
+    jobs("kube_deployment_objective", own);
+    assert!(!cluster.has_written("kube_state_metrics_total_shards"), "the agent has not waited");
+    // The double serves the same metrics, whatever the pod says.
+    for (arguments, ready, replicas, up) in [
+        ("", "True", &["x"][..], &["x"][..]),
+        ("", "False", both, &["x"]),
+        ("--resources=deployments", "True", &["x"], &["x"]),
+        ("--custom-resource-state-only", "True", both, both),
+        ("--namespaces=shop", "True", &["x"], &["x"]),
+    ] {
+        add(&cluster, "pods", "x", &exporter(arguments, ready));
+        jobs("kube_deployment_spec_replicas", replicas);
+        jobs("up", up);
         jobs("kube_deployment_objective", own);
-        if level.is_none() {
-            jobs("kube_deployment_spec_replicas", own);
-            cluster.content.lock().level = Some("0.5");
-            jobs("kube_deployment_spec_replicas", &["x"]);
-            continue;
-        }
-        assert!(!cluster.has_written("kube_state_metrics_total_shards"), "the agent has not waited");
-        // The double serves the same metrics, whatever the pod says.
-        for (arguments, ready, replicas, up) in [
-            ("", "True", &["x"][..], &["x"][..]),
-            ("", "False", both, &["x"]),
-            ("--resources=deployments", "True", &["x"], &["x"]),
-            ("--custom-resource-state-only", "True", both, both),
-            ("--namespaces=shop", "True", &["x"], &["x"]),
-        ] {
-            add(&cluster, "pods", "x", &exporter(arguments, ready));
-            jobs("kube_deployment_spec_replicas", replicas);
-            jobs("up", up);
-            jobs("kube_deployment_objective", own);
-        }
-        cluster.remove("servicemonitors", "x");
-        jobs("kube_deployment_spec_replicas", own);
-        jobs("up", own);
     }
+    cluster.remove("servicemonitors", "x");
+    jobs("kube_deployment_spec_replicas", own);
+    jobs("up", own);
 }
 
 #[test]
@@ -407,19 +397,18 @@ fn a_monitor_cannot_send_an_agents_token_elsewhere() {
 
 #[test]
 fn counters_get_start_timestamps_only_on_request() {
-    for (level, flags, has_start, has_series) in [
-        ("0.5", &[][..], false, true),
-        ("0.4", &[], false, false),
-        ("0.5", &["--agent.scrape.start-timestamps"], true, false),
+    for (flags, has_start, has_series) in [
+        (&[][..], false, true),
+        (&["--agent.scrape.prefer-monitors=false"], false, false),
+        (&["--agent.scrape.start-timestamps"], true, false),
     ] {
         let cluster = ClusterDouble::start();
-        cluster.content.lock().level = Some(level);
         cluster.content.lock().metrics =
             "# TYPE errors counter\nerrors_total 95\nerrors_created 123\n# EOF\n".to_owned();
         add(&cluster, "scrapeconfigs", "x", "spec: {staticConfigs: [{targets: ['127.0.0.1:PORT']}]}");
         let _agent = cluster.agent("", &[&["--agent.mode=cluster"], FAST, flags].concat());
         expect(&cluster, "errors_total", &[], &[""]);
-        assert_eq!(cluster.content.lock().has_start_timestamp, has_start, "{level} {flags:?}");
-        assert_eq!(cluster.has_written("errors_created"), has_series, "{level} {flags:?}");
+        assert_eq!(cluster.content.lock().has_start_timestamp, has_start, "{flags:?}");
+        assert_eq!(cluster.has_written("errors_created"), has_series, "{flags:?}");
     }
 }

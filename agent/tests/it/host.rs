@@ -50,6 +50,6 @@ async fn host_metrics_are_written_and_end_with_their_source() {
     assert_eq!(sink.values(success).last(), Some(&0.0));
     assert!(sink.values("up{instance=\"n1\", job=\"node\"}").iter().all(|v| *v == 1.0));
     let mut text = String::new();
-    agent.render_metrics(&mut text);
+    sextant_runtime::metrics::append_text(&mut text, |metrics| agent.metrics().collect(metrics));
     assert!(text.contains("sextant_agent_host_collections_total "), "{text}");
 }

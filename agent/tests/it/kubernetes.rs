@@ -92,7 +92,7 @@ fn a_replica_that_is_cut_off_does_not_report_its_targets_as_down() {
     let agents = [(); 2].map(|()| cluster.agent("", REPLICA));
     divided(&agents.each_ref());
     // Writes still pass, which shows what the buffers would deliver later.
-    cluster.content.lock().unreachable = vec!["/apis", "/api/v1/compatibility"];
+    cluster.content.lock().unreachable = vec!["/apis", "/ready"];
     wait_until(|| agents.iter().all(|agent| agent.log().contains("this agent is cut off")));
     cluster.content.lock().metrics = "a 1\n".to_owned();
     wait_until(|| {
@@ -253,19 +253,9 @@ fn series_are_trimmed_only_on_request() {
         "/data /var/lib/kubelet/pods/1/volumes/projected/token /run/k3s/containerd/cri/sandboxes/1/shm";
     let setup =
         format!("mkdir -p proc/1; printf '1 1 0:1 / %s rw - tmpfs tmpfs rw\\n' {mounts} >proc/1/mountinfo");
-    let by_level = &["--agent.scrape.trim-by-level", "--agent.host-pod-by-level=shop/own-pod"][..];
-    let copy = r#"mkdir -p sextant-agent-data/agent; echo '{"level": "0.5"}' >sextant-agent-data/agent/compatibility"#;
-    for (trim, level, earlier, is_trimmed) in [
-        (&[][..], Some("0.5"), "", false),
-        (&["--agent.scrape.trim"], None, "", true),
-        (by_level, None, "", false),
-        (by_level, Some("0.5"), "", true),
-        (by_level, None, copy, true),
-        (by_level, Some("0.4"), copy, false),
-    ] {
+    let with_pod = &["--agent.scrape.trim", "--agent.host-pod=shop/own-pod"][..];
+    for (trim, is_trimmed) in [(&[][..], false), (&["--agent.scrape.trim"], true), (with_pod, true)] {
         let cluster = ClusterDouble::start();
-        cluster.content.lock().level = level;
-        let setup = format!("{setup}\n{earlier}");
         add_node(&cluster, cluster.port);
         cluster.content.lock().metrics = r#"etcd_request_duration_seconds_bucket{le="1"} 1
 etcd_request_duration_seconds_count 1
@@ -274,8 +264,7 @@ apiserver_request_sli_duration_seconds_bucket{verb="LIST",le="1"} 1
 "#
         .to_owned();
         let _node = cluster.agent(&setup, &[NODE, trim].concat());
-        let _leader =
-            cluster.agent(earlier, &[REPLICA, &["--agent.scrape.components=apiserver"], trim].concat());
+        let _leader = cluster.agent("", &[REPLICA, &["--agent.scrape.components=apiserver"], trim].concat());
         wait_until(|| {
             ["/data", "LIST", "etcd_request_duration_seconds_count"]
                 .iter()
@@ -284,7 +273,7 @@ apiserver_request_sli_duration_seconds_bucket{verb="LIST",le="1"} 1
         for unused in ["/token", "/shm", "WATCH", "etcd_request_duration_seconds_bucket"] {
             assert_eq!(cluster.has_written(unused), !is_trimmed, "{unused}");
         }
-        assert_eq!(cluster.has_written("own-pod"), is_trimmed && trim == by_level);
+        assert_eq!(cluster.has_written("own-pod"), trim == with_pod);
     }
 }
 

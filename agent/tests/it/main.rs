@@ -1,5 +1,6 @@
 //! Integration tests of the agent's public interface.
 
+mod alertmanager_configs;
 mod bad_input;
 mod cluster_double;
 mod conformance;

@@ -126,7 +126,8 @@ async fn compare(text: &str, encode: fn(&str) -> Vec<u8>) {
     let running = open(&prometheus.file).await;
 
     let loaded = eventually("Prometheus", async || prometheus.loaded().await).await;
-    let ours = ScrapeConfigs::from_yaml(&yaml::read(&prometheus.file).expect("a file")).expect("valid");
+    let ours = ScrapeConfigs::from_yaml(&sextant_config::text::read(&prometheus.file).expect("a file"))
+        .expect("valid");
     assert_same_configuration(&ours, &yaml::from_str(&loaded).expect("YAML"));
     let reread = ScrapeConfigs::from_yaml(&loaded).expect("what Prometheus prints is valid");
     assert_eq!(reread.jobs.len(), ours.jobs.len());

@@ -1,8 +1,8 @@
 //! Relabelling against Prometheus' own cases.
 
 use serde_json::Value;
-use sextant_agent::relabel::{NameScheme, RelabelConfig, RelabelRule, relabel};
 use sextant_model::LabelsBuilder;
+use sextant_relabel::{NameScheme, RelabelConfig, RelabelRule, relabel};
 
 use crate::conformance::run;
 

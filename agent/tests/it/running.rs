@@ -45,7 +45,7 @@ impl Running {
     /// The value of one of the agent's own metrics.
     pub fn metric(&self, name: &str) -> f64 {
         let mut text = String::new();
-        self.agent.render_metrics(&mut text);
+        sextant_runtime::metrics::append_text(&mut text, |metrics| self.agent.metrics().collect(metrics));
         let line = text.lines().find_map(|l| l.strip_prefix(name)?.strip_prefix(' '));
         line.and_then(|v| v.parse().ok()).unwrap_or_else(|| panic!("no metric {name}"))
     }

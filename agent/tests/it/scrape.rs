@@ -3,7 +3,10 @@
 use std::{io::Write, sync::Arc, time::Duration};
 
 use prost::Message;
-use sextant_agent::{Agent, AgentConfig, ScrapeConfigs};
+use sextant_agent::{
+    Agent, AgentConfig, ScrapeConfigs,
+    scrape::{ScrapeProtocol, accept_header},
+};
 use sextant_model::{TenantId, is_stale_nan};
 use sextant_proto::{
     WriteError, WriteRequest, WriteSink, WriteSummary,
@@ -264,4 +267,13 @@ fn refused_configurations() {
         let error = ScrapeConfigs::from_yaml(yaml).expect_err(yaml).to_string();
         assert!(error.contains(message), "{yaml}: {error}");
     }
+}
+
+#[test]
+fn the_default_header_is_that_of_prometheus_3() {
+    let expected = "application/vnd.google.protobuf;proto=io.prometheus.client.MetricFamily;encoding=delimited;\
+                    escaping=allow-utf-8;q=0.6,application/openmetrics-text;version=1.0.0;escaping=allow-utf-8;\
+                    q=0.5,application/openmetrics-text;version=0.0.1;q=0.4,text/plain;version=1.0.0;\
+                    escaping=allow-utf-8;q=0.3,text/plain;version=0.0.4;q=0.2,*/*;q=0.1";
+    assert_eq!(accept_header(&ScrapeProtocol::DEFAULT), expected);
 }

@@ -13,9 +13,7 @@ use object_store::{ObjectStoreExt, PutMode, path::Path};
 use serde::{Deserialize, Serialize};
 use sextant_model::TenantId;
 use sextant_proto::WriteFence;
-use sextant_span_metrics::{
-    EDGE_ERRORS, EDGES, Family, LabelSets, PROBES, RoundTime, SPAN_LABELS, SPANS, Totals,
-};
+use sextant_span_metrics::{EDGE_ERRORS, EDGES, Family, LabelSets, PROBES, RoundTime, SPANS, Totals};
 use sextant_storage::{Manifests, StorageError, paths};
 
 use crate::{
@@ -52,14 +50,12 @@ pub(crate) struct Checkpoint {
     pub cursors: BTreeMap<u32, u64>,
     #[serde(default, skip_serializing_if = "Routing::is_empty")]
     pub routing: Routing,
-    #[serde(skip_serializing)]
     pub spans: LabelSets,
-    /// Empty except while decoding. See [`Encoded`].
+    /// Checkpoints up to 0.5.0 store these spans separately. Decoding moves them to `spans`.
     #[serde(default, skip_serializing)]
     pub spans_with_dimensions: Vec<Totals>,
-    #[serde(skip_serializing)]
     pub edges: LabelSets,
-    /// Empty except while decoding. See [`Encoded`].
+    /// Likewise for the edges that have a cluster or a namespace.
     #[serde(default, skip_serializing)]
     pub placed_edges: Vec<Totals>,
     #[serde(default, skip_serializing_if = "LabelSets::is_empty")]
@@ -78,20 +74,6 @@ pub(crate) struct Checkpoint {
     /// Set if the totals are only a [`crate::delta::Delta`]: the [`crate::places::Places`] of the whole.
     #[serde(skip)]
     pub delta_of: Option<Arc<[[String; 3]]>>,
-}
-
-/// Earlier releases read only three labels of an edge, and would write the edges of two namespaces to one series.
-/// So edges with a cluster or a namespace are stored in a field that those releases ignore. So are spans with extra dimensions.
-#[derive(Serialize)]
-struct Encoded<'a> {
-    /// With exactly those three, or such a release would start a second set for the same series.
-    edges: Vec<Totals>,
-    placed_edges: Vec<&'a Totals>,
-    spans: Vec<&'a Totals>,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    spans_with_dimensions: Vec<&'a Totals>,
-    #[serde(flatten)]
-    rest: &'a Checkpoint,
 }
 
 impl Checkpoint {
@@ -153,14 +135,7 @@ impl Checkpoint {
     pub(crate) fn encode(&self) -> io::Result<Vec<u8>> {
         let mut compressor = zstd::bulk::Compressor::new(1)?;
         compressor.include_checksum(true)?;
-        let (edges, placed_edges): (Vec<_>, _) =
-            self.edges.live.iter().partition(|edge| edge.labels.iter().skip(3).all(String::is_empty));
-        let mut edges: Vec<_> = edges.into_iter().cloned().collect();
-        edges.iter_mut().for_each(|edge| edge.labels.truncate(3));
-        let (spans, spans_with_dimensions) =
-            self.spans.live.iter().partition(|set| set.labels.len() <= SPAN_LABELS.len());
-        let encoded = Encoded { edges, placed_edges, spans, spans_with_dimensions, rest: self };
-        compressor.compress(&serde_json::to_vec(&encoded)?)
+        compressor.compress(&serde_json::to_vec(self)?)
     }
 
     pub(crate) fn decode(bytes: &[u8], version: u64) -> io::Result<Self> {

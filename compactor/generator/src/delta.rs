@@ -117,7 +117,7 @@ impl Basis {
         };
         let mut room = context.room(id);
         room.sets_max = widen(room.sets_max);
-        room.namespace_sets_max = room.namespace_sets_max.map(widen);
+        room.namespace_sets_max = widen(room.namespace_sets_max);
         let mut draft =
             Draft::new(&before, Counting { room, time: RoundTime { start_ms, end_ms }, late_before_ms });
         for shard in shards {

@@ -18,7 +18,6 @@ const ENVIRONMENT_KEYS: [&str; 2] = ["deployment.environment.name", "deployment.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Dimensions<'a> {
     pub configured: &'a [SpanDimension],
-    pub has_workload_labels: bool,
 }
 
 /// Their columns in one batch.
@@ -47,17 +46,13 @@ impl<'a> Dimensions<'a> {
 
     /// A configured label replaces ours, or two label sets could write to one series.
     fn own(self, label: &str, keys: &'static [&'static str]) -> impl Iterator<Item = Column> + use<> {
-        let is_added = self.has_workload_labels && self.configured.iter().all(|one| one.label != label);
+        let is_added = self.configured.iter().all(|one| one.label != label);
         let keys = if is_added { keys } else { &[] };
         keys.iter().map(|key| Column::Attribute(column::RESOURCE, (*key).into()))
     }
 }
 
 impl DimensionColumns<'_> {
-    pub(crate) fn is_empty(&self) -> bool {
-        self.configured.is_empty() && self.workloads.is_empty() && self.environments.is_empty()
-    }
-
     /// The labels of a row, as one value of a label set. Most services are named after their workload, and keep their series.
     pub(crate) fn joined(&self, row: usize, service: Node<'_>, pod: &str) -> Option<String> {
         let mut joined = None;

@@ -137,7 +137,7 @@ impl<'a> Draft<'a> {
         }
         let margin = context.limits.of(&view.tenant).trace_search_margin;
         let configured = &context.limits.naming(&view.tenant).span_metrics_dimensions;
-        let dimensions = Dimensions { configured, has_workload_labels: context.has_workload_labels() };
+        let dimensions = Dimensions { configured };
         let step = Step::plan(view, &routing, shard, cursor, context.step_rows, margin, dimensions).await?;
         if step.to < cursor {
             let (tenant, shard, position) = (&view.tenant, shard.0, step.to);

@@ -7,7 +7,7 @@
 use bytes::Bytes;
 use sextant_kv::{KvError, STORE_BYTES_MAX, Store};
 use sextant_model::TenantId;
-use sextant_proto::{FormatVersion, WriteFence};
+use sextant_proto::WriteFence;
 use sextant_runtime::fault;
 
 use crate::{
@@ -130,8 +130,7 @@ impl Progress {
     fn has_room(&self, context: &Context, bytes: usize) -> bool {
         // Entering takes more room than staying, so that no tenant moves in every round.
         let quarters = if self.checkpoint.continued_ms.is_some() { 4 } else { 3 };
-        context.source.shards.format_version() >= FormatVersion::V3
-            && bytes <= ENTRY_BYTES_MAX / 4 * quarters as usize
+        bytes <= ENTRY_BYTES_MAX / 4 * quarters as usize
             && context
                 .store
                 .as_ref()

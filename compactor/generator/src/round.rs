@@ -5,7 +5,6 @@ use std::{
     sync::{Arc, OnceLock},
 };
 
-use sextant_compatibility::{Behaviour, Compatibility};
 use sextant_kv::Store;
 use sextant_limits::LimitsHandle;
 use sextant_model::{ErrorClass, TenantId};
@@ -42,9 +41,6 @@ pub(crate) struct Context {
     pub limits: LimitsHandle,
     /// Knows the teams. It is set at the start, also for the workers that exist by then.
     pub authenticator: Arc<OnceLock<Authenticator>>,
-    pub compatibility: Compatibility,
-    /// `generator.workload_labels`, unless it follows the compatibility level. It is set like the authenticator.
-    pub workload_labels: Arc<OnceLock<bool>>,
     pub metrics: Arc<GeneratorMetrics>,
     pub step_rows: u64,
     pub workers: Option<Arc<dyn Workers>>,
@@ -55,18 +51,13 @@ pub(crate) struct Context {
 }
 
 impl Context {
-    pub(crate) fn has_workload_labels(&self) -> bool {
-        let setting = self.workload_labels.get().copied();
-        setting.unwrap_or_else(|| self.compatibility.has(Behaviour::AttributedSpans))
-    }
-
     pub(crate) fn room(&self, id: &TenantId) -> Room {
-        let mut room = Room::default();
-        room.sets_max = self.limits.of(id).span_metrics_max_label_sets;
-        room.namespace_sets_max = self.limits.naming(id).span_metrics_max_label_sets_per_namespace;
-        if self.compatibility.has(Behaviour::CappedNamespaces) {
-            room.namespace_sets_max.get_or_insert(Room::DEFAULT_NAMESPACE_SETS_MAX);
-        }
+        let stated = self.limits.naming(id).span_metrics_max_label_sets_per_namespace;
+        let mut room = Room {
+            sets_max: self.limits.of(id).span_metrics_max_label_sets,
+            namespace_sets_max: stated.unwrap_or(Room::DEFAULT_NAMESPACE_SETS_MAX),
+            ..Room::default()
+        };
         if let Some(authenticator) = self.authenticator.get() {
             room.revision = authenticator.revision();
             let members = authenticator.members(id).into_iter();

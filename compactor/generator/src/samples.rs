@@ -103,7 +103,7 @@ impl Writer<'_> {
         for part in unwritten.chunks(REQUEST_SETS) {
             let mut series = Vec::new();
             for totals in part {
-                add_series(self.context, family, totals, &late, totals.start_ms + 1, Phase::New, &mut series);
+                add_series(family, totals, &late, totals.start_ms + 1, Phase::New, &mut series);
             }
             result = self.send(family, series).await;
             if result.is_err() {
@@ -152,7 +152,7 @@ impl Writer<'_> {
         for totals in part.iter() {
             let is_new = totals.written_ms.is_none() && totals.start_ms.abs_diff(t) <= ZERO_AGE_MS_MAX;
             let phase = if is_new { Phase::New } else { Phase::Running };
-            add_series(self.context, family, totals, &LabelsBuilder::default(), t, phase, &mut series);
+            add_series(family, totals, &LabelsBuilder::default(), t, phase, &mut series);
         }
         self.send(family, series).await?;
         self.note_written(part);
@@ -176,7 +176,6 @@ impl Writer<'_> {
 
 /// Appends the series of a label set, with some `more` labels.
 fn add_series(
-    context: &Context,
     family: &Family,
     totals: &Totals,
     more: &LabelsBuilder,
@@ -191,10 +190,6 @@ fn add_series(
         let samples = zero.into_iter().chain([Sample { t, v, start }]).collect();
         out.push(SeriesWrite { labels, samples, exemplars, ..SeriesWrite::default() });
     });
-    // These are new series, which must not take a tenant's room after an upgrade.
-    if !context.has_workload_labels() {
-        return;
-    }
     family.native_series(totals, more.clone(), t, phase, |labels, histograms| {
         out.push(SeriesWrite { labels, histograms, ..SeriesWrite::default() });
     });

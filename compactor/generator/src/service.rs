@@ -6,12 +6,11 @@ use std::{
 };
 
 use futures::{StreamExt, future::join_all, stream};
-use sextant_compatibility::Compatibility;
 use sextant_compile_once::compile_once;
 use sextant_kv::Store;
 use sextant_limits::LimitsHandle;
 use sextant_model::TenantId;
-use sextant_proto::{FormatVersion, ShardId, UsageRequest, WriteSink};
+use sextant_proto::{ShardId, UsageRequest, WriteSink};
 use sextant_storage::{ActivityFeed, FlushFeed, TableSource};
 use sextant_tables::{Signal, spans};
 
@@ -54,8 +53,6 @@ impl Generator {
             sink,
             store: None,
             authenticator: Arc::default(),
-            compatibility: Compatibility::default(),
-            workload_labels: Arc::default(),
             limits,
             metrics: Arc::default(),
             step_rows: STEP_ROWS,
@@ -76,11 +73,6 @@ impl Generator {
             needs_sweep: true,
             swept_ms: None,
         }
-    }
-
-    /// Gives it and its workers the defaults of an installation.
-    pub fn follow(&self, compatibility: Compatibility) {
-        self.context.compatibility.follow(move || compatibility.record());
     }
 
     /// Commits most checkpoints to `store` instead of the bucket. It must copy only [`crate::PROGRESS_PREFIX`], and all generators
@@ -157,9 +149,7 @@ impl Generator {
                 reported.contains(id);
         }
         self.report_lag();
-        if let Some(store) = context.store.as_ref().filter(|_| !own.is_empty())
-            && context.source.shards.format_version() >= FormatVersion::V3
-        {
+        if let Some(store) = context.store.as_ref().filter(|_| !own.is_empty()) {
             // On an outdated copy, commits fail and report it.
             let _ = store.sync().await;
         }

@@ -351,9 +351,6 @@ impl<'a> Spans<'a> {
 
     /// The labels beyond the fixed ones, as one value of a label set.
     pub(crate) fn dimensions(&self, row: usize) -> Option<String> {
-        if self.dimensions.is_empty() {
-            return None;
-        }
         self.dimensions.joined(row, self.service(row), self.pod(row))
     }
 

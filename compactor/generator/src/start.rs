@@ -4,9 +4,7 @@ use std::sync::Arc;
 
 use sextant_config::{Key, Kind};
 use sextant_model::clock;
-use sextant_proto::WriteSink;
 use sextant_server::Process;
-use sextant_storage::TableSource;
 use tokio::time::MissedTickBehavior;
 
 use crate::{Generator, GeneratorMetrics};
@@ -26,31 +24,11 @@ pub const KEYS: &[Key] = &[
         "off",
         "gRPC listener at which a compactor takes a share of the span metrics of other compactors' large tenants. It uses `cluster_tls`.",
     ),
-    Key::new(
-        "generator.workload_labels",
-        Kind::Text,
-        "auto",
-        "Whether span metrics get the label `workload` if it differs from `service`, `environment` outside Kubernetes, and native histograms: `true`, `false`, or `auto` to follow the compatibility level.",
-    )
-    .checked_by(|value| match value {
-        "auto" | "true" | "false" => Ok(()),
-        _ => Err("expected auto, true or false".to_owned()),
-    }),
 ];
-
-/// Adds the task of a generator that commits every round to the bucket.
-pub fn start(process: &mut Process, source: TableSource, sink: Arc<dyn WriteSink>) -> Arc<GeneratorMetrics> {
-    let generator = Generator::new(source, sink, process.limits.clone());
-    start_generator(process, generator)
-}
 
 /// Adds the generator's task to `process`.
 pub fn start_generator(process: &mut Process, mut generator: Generator) -> Arc<GeneratorMetrics> {
     generator.context.authenticator.get_or_init(|| process.authenticator.clone());
-    generator.follow(process.compatibility.clone());
-    if let Some(Ok(setting)) = process.config.optional("generator.workload_labels").map(str::parse) {
-        generator.context.workload_labels.get_or_init(|| setting);
-    }
     let metrics = generator.metrics().clone();
     let (interval, shutdown) = (process.config.duration("generator.interval"), process.until_shutdown());
     let passes = async move {

@@ -22,7 +22,7 @@ pub(crate) struct SenderId(pub(super) u64);
 impl SenderId {
     pub(crate) fn of(request: &Request) -> Self {
         // A proxy reuses the connection that it has freed last, for whichever client comes next.
-        Self(match (request.headers().get("x-forwarded-for"), remote_address(request)) {
+        Self(match (request.headers().get("x-forwarded-for"), remote_address(request.extensions())) {
             (Some(client), _) => xxh3_64(client.as_bytes()),
             (None, Some(SocketAddr::V4(peer))) => xxh3_64_with_seed(&peer.ip().octets(), peer.port().into()),
             (None, Some(SocketAddr::V6(peer))) => xxh3_64_with_seed(&peer.ip().octets(), peer.port().into()),

@@ -28,16 +28,8 @@ pub(super) struct Record {
     pub seen_ms: i64,
     #[prost(int64, tag = "4")]
     pub forget_ms: i64,
-    /// This field and the next three belong to 0.4.0, and are kept for it during an upgrade.
-    #[prost(bool, tag = "5")]
-    pub is_large: bool,
-    #[prost(bytes = "vec", repeated, tag = "7")]
-    pub claims: Vec<Vec<u8>>,
-    #[prost(bytes = "vec", repeated, tag = "8")]
-    pub guests: Vec<Vec<u8>>,
-    #[prost(int64, optional, tag = "9")]
-    pub upgraded_ms: Option<i64>,
-    /// From this time, any replica may hold a target.
+    /// Always written as 0, and never read. Without it, a distributor of 0.5.0 would give no lease to a standby during a rolling
+    /// upgrade. Stored records may also have the tags 5 to 9, which must not be reused.
     #[prost(int64, optional, tag = "10")]
     pub leased_from_ms: Option<i64>,
     #[prost(bool, tag = "11")]

@@ -24,7 +24,7 @@ const STANDBY_RENEWAL_MS: i64 = 5 * 60_000;
 
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct Lease {
-    /// It has the tag of an election's field, and the others do not, so the sweep of every release keeps a lease until then.
+    /// It has the tag of an election's field, and the others do not, so the sweep keeps a lease until then.
     #[prost(int64, tag = "4")]
     forget_ms: i64,
     #[prost(message, repeated, tag = "16")]
@@ -62,8 +62,6 @@ pub(super) enum Doubt {
 /// What the cluster's election says about a replica.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Candidacy {
-    /// Distributors of an earlier release drop its samples, so it must not hold a target.
-    Barred,
     Ordinary,
     /// The elected replica has sent nothing at all for the failover timeout.
     Successor,
@@ -204,10 +202,9 @@ impl Lease {
                 self.writers.len() - 1
             });
         let mut decision = Decision { need: Need::Confirmation, ..Decision::default() };
-        let may_hold = candidacy != Candidacy::Barred;
         match (self.rival(own, target), self.writers[own].is_holder) {
             (None, true) => decision.need = need,
-            (None, false) => self.writers[own].is_holder = may_hold,
+            (None, false) => self.writers[own].is_holder = true,
             // Their first series made two replicas look like different servers.
             (Some(holder), true) => self.hand_over(own, holder, target.oldest_ms),
             (Some(holder), false) => {
@@ -222,7 +219,7 @@ impl Lease {
                     None => timeouts.after_pause_ms(INTERVAL_MS_MAX),
                 };
                 let silence_ms = age_ms(of_holder.seen_ms, now_ms);
-                if silence_ms >= timeout_ms && may_hold {
+                if silence_ms >= timeout_ms {
                     self.hand_over(holder, own, target.oldest_ms);
                     decision.is_hand_over = true;
                 } else {

@@ -126,8 +126,7 @@ impl Planner<'_> {
         };
         let silence_ms = age_ms(record.seen_ms, self.now_ms);
         let is_expired = silence_ms >= self.timeouts.failover_ms;
-        let mut may_succeed = record.is_upgrading(self.now_ms)
-            || silence_ms >= self.timeouts.failover_ms.saturating_mul(ELECTION_TIMEOUTS_MAX);
+        let mut may_succeed = silence_ms >= self.timeouts.failover_ms.saturating_mul(ELECTION_TIMEOUTS_MAX);
         let leases = self.leases_of(origin, &record);
         for at in targets {
             may_succeed |= self.target(*at, origin, &record, &leases);
@@ -161,7 +160,6 @@ impl Planner<'_> {
             replica: origin.replica.clone(),
             elected_ms: now_ms,
             seen_ms: now_ms,
-            leased_from_ms: Some(0),
             ..Record::default()
         };
         self.renew(key.to_owned(), record.clone(), Need::Confirmation);
@@ -173,7 +171,7 @@ impl Planner<'_> {
     fn renew(&mut self, key: String, mut record: Record, need: Need) {
         record.seen_ms = self.now_ms;
         record.forget_ms = self.now_ms.saturating_add(self.timeouts.failover_ms).saturating_add(FORGET_MS);
-        record.continue_upgrade(self.now_ms);
+        record.leased_from_ms = Some(0);
         self.written_bytes += key.len() + record.encoded_len();
         self.plan.elections.insert(key, record);
         self.require(need);
@@ -222,12 +220,8 @@ impl Planner<'_> {
             sent.common_labels.retain(|label| self.request.origins[scraper].common_labels.contains(label));
         }
         let silence_ms = age_ms(record.seen_ms, self.now_ms);
-        let candidacy = if record.replica == origin.replica {
-            Candidacy::Ordinary
-        } else if silence_ms >= self.timeouts.failover_ms {
+        let candidacy = if record.replica != origin.replica && silence_ms >= self.timeouts.failover_ms {
             Candidacy::Successor
-        } else if record.is_upgrading(self.now_ms) && !record.has_exception(&origin.replica) {
-            Candidacy::Barred
         } else {
             Candidacy::Ordinary
         };
@@ -245,7 +239,7 @@ impl Planner<'_> {
                     Candidacy::Successor => {
                         record.passed_to(&origin.replica, self.now_ms).standing(&origin.replica)
                     }
-                    _ => record.standing(&origin.replica),
+                    Candidacy::Ordinary => record.standing(&origin.replica),
                 };
                 self.plan.decisions[at] = decision(standing, self.timeouts.need_of_standby(silence_ms, None));
                 return true;

@@ -16,7 +16,7 @@ use bytes::Bytes;
 use http::{HeaderMap, header::CONTENT_ENCODING};
 use sextant_history::write_rows;
 use sextant_kubernetes::{HashKey, Redactor};
-use sextant_model::{ErrorClass, TenantId};
+use sextant_model::ErrorClass;
 use sextant_proto::WriteError;
 use sextant_runtime::fault;
 use sextant_tables::kubernetes::audit_writes;
@@ -25,7 +25,7 @@ pub(crate) use self::options::Options;
 use self::sink::{Sink, Writes};
 use super::{Intake, decoded, fuzz_intake};
 use crate::{
-    Distributor,
+    Caller, Distributor,
     body::{EVERY_ENCODING, Encoding, decompress_within, text_of},
     memory::Budget,
     table::unencodable,
@@ -62,7 +62,7 @@ fn invalid(reason: impl Into<String>) -> WriteError {
 pub(crate) struct Delivery<'a> {
     pub distributor: &'a Distributor,
     pub redactor: &'a Redactor,
-    pub tenant: &'a TenantId,
+    pub caller: Caller<'a>,
     pub options: &'a Options,
     pub receipt: &'a mut Receipt,
     /// Fails the request once all else is stored. A provider reads no partial success, and backs up only what fails.
@@ -77,7 +77,7 @@ impl Delivery<'_> {
         headers: &HeaderMap,
         body: Bytes,
     ) -> Result<(), WriteError> {
-        let Self { distributor, tenant, .. } = self;
+        let (distributor, tenant) = (self.distributor, self.caller.tenant);
         distributor.usage().received(tenant, body.len());
         let decode = |budget: &Budget| {
             let encoding = Encoding::of(text_of(headers, CONTENT_ENCODING), EVERY_ENCODING)?;
@@ -94,7 +94,7 @@ impl Delivery<'_> {
     }
 
     async fn store_batch(&mut self, body: &[u8]) -> Result<(), WriteError> {
-        let (distributor, tenant) = (self.distributor, self.tenant);
+        let (distributor, tenant) = (self.distributor, self.caller.tenant);
         let batch = firehose::Batch::parse(body, &mut self.receipt.request_id);
         let batch = batch.inspect_err(|e| distributor.usage().failed(tenant, e))?;
         let (mut next, mut total_bytes) = (0, 0);
@@ -119,13 +119,13 @@ impl Delivery<'_> {
         is_first: bool,
         read: impl Fn(&mut Sink<'_>) -> Result<T, WriteError> + Sync,
     ) -> Result<T, WriteError> {
-        let Self { distributor, redactor, tenant, options, .. } = *self;
+        let Self { distributor, redactor, caller, options, .. } = *self;
         let decode = |intake: &mut Intake| -> Result<(T, Writes), WriteError> {
             intake.demand.has_begun = !is_first;
             let mut sink = Sink::new(intake, redactor, options)?;
             Ok((read(&mut sink)?, sink.finish()))
         };
-        let (sent, intake, (value, writes)) = Box::pin(distributor.ingest_lines(tenant, decode)).await?;
+        let (sent, intake, (value, writes)) = Box::pin(distributor.ingest_lines(caller, decode)).await?;
         self.receipt.rejected += sent.summary.refused_lines;
         let reasons = Vec::from_iter(sent.summary.refused.into_iter().map(|refused| refused.reason));
         for (reason, _) in intake.rejected.with_total(sent.summary.refused_lines) {
@@ -149,7 +149,7 @@ impl Delivery<'_> {
             let rows = write_rows(&cluster, &writes).map_err(unencodable)?;
             self.receipt
                 .warnings
-                .extend(distributor.write_table(tenant, audit_writes(), rows).await?.reasons);
+                .extend(distributor.write_table(caller.tenant, audit_writes(), rows).await?.reasons);
         }
         self.receipt.warnings.truncate(WARNINGS_MAX);
         Ok(value)

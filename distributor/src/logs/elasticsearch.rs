@@ -8,11 +8,11 @@ use bytes::Bytes;
 use http::{HeaderMap, Method};
 use percent_encoding::percent_decode_str;
 use serde_json::json;
-use sextant_model::{ErrorClass, TenantId};
+use sextant_model::ErrorClass;
 use sextant_proto::WriteError;
 
 use super::{Intake, LogAnswer, fuzz::fuzz_intake, options::Options, send::Sent, text::decoded};
-use crate::Distributor;
+use crate::{Caller, Distributor};
 use action::{Action, check_parameter};
 use bulk::Reader;
 
@@ -53,7 +53,7 @@ impl Distributor {
     /// string. The parameters of [`Distributor::jsonline`] apply here too.
     pub async fn elasticsearch(
         &self,
-        tenant: &TenantId,
+        caller: Caller<'_>,
         method: &Method,
         path: &str,
         query: &str,
@@ -65,7 +65,7 @@ impl Distributor {
         let segments: Vec<&str> = segments.iter().map(|s| &**s).collect();
         let mut answer = match Target::of(&segments) {
             Some(target) if *method == Method::POST || *method == Method::PUT => self
-                .write_documents(tenant, target, query, headers, &body)
+                .write_documents(caller, target, query, headers, &body)
                 .await
                 .unwrap_or_else(|e| failed(&e)),
             _ => probes::answer(method, &segments),
@@ -77,12 +77,13 @@ impl Distributor {
 
     async fn write_documents(
         &self,
-        tenant: &TenantId,
+        caller: Caller<'_>,
         target: Target<'_>,
         query: &str,
         headers: &HeaderMap,
         body: &Bytes,
     ) -> Result<LogAnswer, WriteError> {
+        let tenant = caller.tenant;
         self.usage().received(tenant, body.len());
         let decode = |intake: &mut Intake| {
             let ignores_pipelines = query.split('&').any(|p| p == "ignore_pipelines=true");
@@ -99,7 +100,7 @@ impl Distributor {
                 .map_err(|e| WriteError::new(ErrorClass::BadRequest, e))?;
             Reader::new(intake, &options).single(&text, action)
         };
-        let (sent, intake, items) = self.ingest_lines(tenant, decode).await?;
+        let (sent, intake, items) = self.ingest_lines(caller, decode).await?;
         if target.id.is_some() {
             return Ok(LogAnswer::json(201, items.single_response(&sent, &intake.limits)?));
         }

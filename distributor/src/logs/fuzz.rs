@@ -11,8 +11,7 @@ use super::Intake;
 static RULES: LazyLock<Limits> = LazyLock::new(|| {
     let text = r"defaults: {log_rules: [{action: drop, selector: '{level=`debug`, a_b!=`c`}', regex: 'e=\d'},
         {action: redact, field: a}, {action: redact, regex: '(e.?[=:]).{2}|\d{4}', replacement: '$1é'}]}";
-    let limits = Limits::from_yaml(text, &TenantLimits::default()).expect("the rules are valid");
-    limits.at(sextant_limits::RuleLevel::CURRENT)
+    Limits::from_yaml(text, &TenantLimits::default()).expect("the rules are valid")
 });
 
 /// Runs `read` with the default limits and with tight ones, and checks the resulting batches.
@@ -32,7 +31,6 @@ pub(crate) fn fuzz_intake(mut read: impl FnMut(&mut Intake)) {
     for limits in [TenantLimits::default(), tight] {
         let routes = sextant_proto::Routes::fixed((0..3).map(ShardId));
         let mut intake = Intake::new(&TenantId::anonymous(), routes, Arc::new(limits), 1_700_000_000_000);
-        intake.labels_place = intake.limits.discover_service_name;
         if intake.limits.truncate_long_lines {
             intake.rules = crate::rules::LineRules::new(RULES.default_naming().clone());
         }

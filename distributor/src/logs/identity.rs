@@ -88,8 +88,6 @@ impl Arrivals {
 pub(crate) struct Identity {
     arrivals: Arc<Arrivals>,
     now_ns: i64,
-    /// Whether all members of the cluster hide row ids from queries.
-    pub has_row_ids: bool,
     pub request: u64,
     arrival: Option<Arrival>,
     untimed_rows: i64,
@@ -99,9 +97,10 @@ pub(crate) struct Identity {
 }
 
 impl Identity {
-    pub(crate) fn new(arrivals: Arc<Arrivals>, now_ns: i64, has_row_ids: bool) -> Self {
+    pub(crate) fn new(arrivals: Arc<Arrivals>, now_ns: i64) -> Self {
         let mut identity = Self::default();
-        (identity.arrivals, identity.now_ns, identity.has_row_ids) = (arrivals, now_ns, has_row_ids);
+        identity.arrivals = arrivals;
+        identity.now_ns = now_ns;
         identity
     }
 
@@ -117,7 +116,6 @@ impl Identity {
     /// The timestamp and key of the next row, given the client's timestamp and id, if any.
     pub(crate) fn next(&mut self, timestamp_ns: Option<i64>, id: Option<u64>) -> (i64, RowKey) {
         if let Some(timestamp_ns) = timestamp_ns {
-            let id = id.filter(|_| self.has_row_ids);
             return (timestamp_ns, id.map_or(RowKey::Request(self.request), RowKey::Id));
         }
         let arrival = self.arrival();
@@ -137,29 +135,20 @@ impl Identity {
         self.untimed_rows == 0
     }
 
-    /// The timestamp and row id to store. `content` hashes the row. Format 1 has no row ids, so each duplicate row is
-    /// shifted by a nanosecond instead.
-    pub(crate) fn stored(
-        &mut self,
-        key: RowKey,
-        timestamp_ns: i64,
-        content: impl FnOnce() -> u64,
-    ) -> (i64, Option<&str>) {
+    /// The row id to store. `content` hashes the row.
+    pub(crate) fn stored(&mut self, key: RowKey, content: impl FnOnce() -> u64) -> Option<&str> {
         let (prefix, id, repeat) = match key {
-            RowKey::Content => return (timestamp_ns, None),
+            RowKey::Content => return None,
             RowKey::Request(id) => ("", id, self.repeat(content())),
             RowKey::Id(id) => ("", id, 0),
             RowKey::UntimedId(id) => ("@", id, 0),
         };
-        if !self.has_row_ids {
-            return (timestamp_ns.saturating_add(repeat.into()), None);
-        }
         self.row_id.clear();
         let _ = write!(self.row_id, "{prefix}{id:016x}");
         if repeat > 0 {
             let _ = write!(self.row_id, "-{repeat}");
         }
-        (timestamp_ns, Some(&self.row_id))
+        Some(&self.row_id)
     }
 
     /// Counts the identical rows before this one.

@@ -14,8 +14,7 @@ use http::{HeaderMap, header::CONTENT_ENCODING};
 use sextant_limits::TenantLimits;
 use sextant_model::{ErrorClass, LabelIter, TenantId, clock};
 use sextant_proto::{
-    FormatVersion, LogBatchBuilder, LogWriteSummary, ROW_ID, RefusedLines, Routes, WriteError,
-    volume::place_of,
+    LogBatchBuilder, LogWriteSummary, ROW_ID, RefusedLines, Routes, WriteError, volume::place_of,
 };
 use sextant_shares::Place;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_128_with_seed};
@@ -118,9 +117,6 @@ pub(crate) struct Intake {
     /// Bytes of lines and metadata that count toward the tenant's rate limit.
     pub demand: Demand,
     pub is_rate_limited: bool,
-    /// Whether streams get the labels of their place.
-    pub labels_place: bool,
-    pub format: FormatVersion,
     pub truncated: u64,
     pub now_ns: i64,
     /// The lines from before this time are counted as late.
@@ -158,7 +154,7 @@ impl Intake {
             parts,
             routes,
             newest_ms: Routes::PINNED_MS,
-            identity: Identity::new(Arc::default(), ns(now_ms), true),
+            identity: Identity::new(Arc::default(), ns(now_ms)),
             memory: Memory::unlimited(),
             summary: LogWriteSummary::default(),
             rejected: Rejected::default(),
@@ -166,8 +162,6 @@ impl Intake {
             rules: LineRules::default(),
             demand: Demand::default(),
             is_rate_limited: true,
-            labels_place: false,
-            format: FormatVersion::CURRENT,
             truncated: 0,
             now_ns: ns(now_ms),
             late_before_ns: i64::MIN,
@@ -212,7 +206,7 @@ impl Intake {
         let stream = &mut self.stream;
         (stream.named, stream.level, stream.sent_hash) = (0, None, None);
         stream.set_labels(labels, &self.limits);
-        self.rules.select_placed(&stream.labels, stream.placing.share_labels(&stream.labels));
+        self.rules.select(&stream.labels);
         if let Some(redacted) = self.rules.redacted_labels(labels) {
             stream.sent_hash = Some(xxh3_64(labels));
             // Invalid labels stay rejected: without a service name, they may have missed a rule.
@@ -230,8 +224,7 @@ impl Intake {
         stream.part = None;
         let is_charged =
             self.is_rate_limited && self.limits.log_ingestion_rate > 0.0 && stream.fault.is_none();
-        stream.share = is_charged
-            .then(|| self.demand.position(Place::names(stream.placing.share_labels(&stream.labels))));
+        stream.share = is_charged.then(|| self.demand.position(Place::names(&stream.labels)));
         if stream.share.is_some_and(|position| self.demand.parts[position].is_shed) {
             stream.fault = Some(Fault { rule: Rule::Flood, value: 0, bound: 0 });
         }
@@ -410,7 +403,7 @@ impl Intake {
             add_level(metadata, level);
         }
         sanitise(metadata, defaults);
-        let (timestamp_ns, row_id) = self.identity.stored(row.key, row.timestamp_ns, || {
+        let row_id = self.identity.stored(row.key, || {
             let strings = metadata.iter().flat_map(|(n, v)| [&**n, &**v]).chain([&*text]);
             hash_all(stream.hash as u64 ^ row.timestamp_ns as u64, strings)
         });
@@ -421,7 +414,7 @@ impl Intake {
         // Few lines share a trace id, so a lookup is not worth the cost.
         let set = (set_bytes > 0)
             .then(|| if trace_id.is_some() { part.builder.set(pairs) } else { part.shared_set(pairs) });
-        part.builder.row(timestamp_ns, &text, set);
+        part.builder.row(row.timestamp_ns, &text, set);
         part.items.extend(row.item);
         part.untimed_rows += u32::from(row_id.is_some() && matches!(row.key, RowKey::UntimedId(_)));
     }

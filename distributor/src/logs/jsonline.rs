@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use http::HeaderMap;
-use sextant_model::{ErrorClass, TenantId};
+use sextant_model::ErrorClass;
 use sextant_proto::WriteError;
 
 use super::{
@@ -12,18 +12,19 @@ use super::{
     options::{Options, unsupported},
     shape::Shape,
 };
-use crate::Distributor;
+use crate::{Caller, Distributor};
 
 impl Distributor {
     /// Stores documents. Responds with 200 if all are stored, or 400 with the reasons if some were rejected and the
     /// rest stored. `query` is the URL's query string.
     pub async fn jsonline(
         &self,
-        tenant: &TenantId,
+        caller: Caller<'_>,
         query: &str,
         headers: &HeaderMap,
         body: Bytes,
     ) -> LogAnswer {
+        let tenant = caller.tenant;
         self.usage().received(tenant, body.len());
         let decode = |intake: &mut Intake| {
             let options = Options::parse(query, headers, |name, _| Err(unsupported(name)))?;
@@ -31,7 +32,7 @@ impl Distributor {
             intake.identify(&[b"jsonline", &options.hash.to_le_bytes(), &raw]);
             read(&raw, &options, intake)
         };
-        match self.ingest_lines(tenant, decode).await {
+        match self.ingest_lines(caller, decode).await {
             Ok((sent, mut intake, ())) => {
                 if !sent.summary.refused.is_empty() {
                     intake.identity.partly_rejected();
@@ -49,8 +50,6 @@ fn read(raw: &[u8], options: &Options, intake: &mut Intake) -> Result<(), WriteE
         options,
         time_fields: &["_time"],
         now_ns: intake.now_ns,
-        format: intake.format,
-        labels_place: intake.labels_place,
         is_scoped: intake.header.tenant.scope().is_some(),
     };
     let (mut metadata, mut labels) = (Vec::new(), Vec::new());

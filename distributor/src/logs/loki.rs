@@ -8,13 +8,13 @@ use bytes::Bytes;
 use hashbrown::HashMap;
 use http::{HeaderMap, header};
 use sextant_compile_once::compile_once;
-use sextant_model::{ErrorClass, TenantId};
+use sextant_model::ErrorClass;
 use sextant_proto::WriteError;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{Intake, LogAnswer, Pair, canonical_labels, fuzz::fuzz_intake};
 use crate::{
-    Distributor, RequestError,
+    Caller, Distributor, RequestError,
     body::{EVERY_ENCODING, Encoding, text_of},
     workspace::Workspace,
 };
@@ -30,7 +30,8 @@ impl Distributor {
     /// The body is JSON if the content type says so, otherwise protobuf. Protobuf is snappy-compressed unless the
     /// content encoding says otherwise.
     #[compile_once]
-    pub async fn loki_push(&self, tenant: &TenantId, headers: &HeaderMap, body: Bytes) -> LogAnswer {
+    pub async fn loki_push(&self, caller: Caller<'_>, headers: &HeaderMap, body: Bytes) -> LogAnswer {
+        let tenant = caller.tenant;
         self.usage().received(tenant, body.len());
         let decode = |intake: &mut Intake| {
             let mut workspace = self.take_workspace();
@@ -38,7 +39,7 @@ impl Distributor {
             self.give_workspace(workspace);
             read
         };
-        match self.ingest_lines(tenant, decode).await {
+        match self.ingest_lines(caller, decode).await {
             Ok((sent, ..)) => LogAnswer::of_summary(&sent.summary, 204),
             Err(e) => LogAnswer::of_error(&e),
         }

@@ -7,7 +7,6 @@ use std::borrow::Cow;
 
 use sextant_limits::TenantLimits;
 use sextant_model::place::{Meaning, Part, SHIPPER_OBJECT, Sent};
-use sextant_proto::FormatVersion;
 
 use super::{
     Pair,
@@ -115,10 +114,7 @@ pub(crate) struct Shape<'a> {
     /// The protocol's own timestamp fields.
     pub time_fields: &'static [&'static str],
     pub now_ns: i64,
-    pub format: FormatVersion,
     pub is_scoped: bool,
-    /// See [`sextant_compatibility::Behaviour::PlaceLabels`].
-    pub labels_place: bool,
 }
 
 /// A document's timestamp, if it has one, and its line.
@@ -172,7 +168,6 @@ impl<'a> Shape<'a> {
             decolorize(line);
         }
         metadata.extend(options.extra.iter().map(|(n, v)| (Cow::Borrowed(&**n), Cow::Borrowed(&**v))));
-        let describer = if self.labels_place { describer } else { Describer::Nobody };
         let place = self.place(metadata, describer);
         self.take_labels(metadata, labels, describer);
         metadata.retain(|(_, value)| !value.is_empty());
@@ -202,8 +197,7 @@ impl<'a> Shape<'a> {
             && let own @ (None | Some((_, Form::Local | Form::Date))) = parse_time(&fields[i].1)
         {
             let of_shipper = self.take_shipper_time(fields);
-            let is_doubtful = own
-                .is_none_or(|(t, _)| self.labels_place && ZONE_OFFSETS_NS.contains(&t.abs_diff(self.now_ns)));
+            let is_doubtful = own.is_none_or(|(t, _)| ZONE_OFFSETS_NS.contains(&t.abs_diff(self.now_ns)));
             if of_shipper.is_some() || is_doubtful {
                 return Ok(of_shipper);
             }
@@ -332,8 +326,7 @@ impl<'a> Shape<'a> {
             }
         }
         for (label, (rank, i)) in LABELS.iter().zip(best) {
-            // An older distributor would store a retry in a stream without the cluster.
-            if rank == u8::MAX || *label == CLUSTER && self.format < FormatVersion::V3 {
+            if rank == u8::MAX {
                 continue;
             }
             let (name, value) = &mut metadata[i];

@@ -4,11 +4,11 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use async_trait::async_trait;
 use sextant_model::{ErrorClass, TenantId};
-use sextant_proto::{FormatVersion, LogSink, LogWriteRequest, LogWriteSummary, WriteError};
+use sextant_proto::{LogSink, LogWriteRequest, LogWriteSummary, WriteError};
 
 use super::{Intake, Pair, identity::Identity, send::Sent};
 use crate::{
-    Distributor, RequestError,
+    Caller, Distributor, RequestError,
     memory::Budget,
     rate::{Demand, Limit},
 };
@@ -18,9 +18,10 @@ impl Distributor {
     /// returned intake holds the reservation.
     pub(crate) async fn ingest_lines<T: Send>(
         &self,
-        tenant: &TenantId,
+        caller: Caller<'_>,
         decode: impl Fn(&mut Intake) -> Result<T, WriteError> + Sync,
     ) -> Result<(Sent, Box<Intake>, T), WriteError> {
+        let tenant = caller.tenant;
         let can_shrink = AtomicBool::new(false);
         let attempt = |budget: &Budget, demand: Demand, shrinks: bool| {
             let mut intake = self.intake(tenant, budget)?;
@@ -47,7 +48,7 @@ impl Distributor {
             let ((intake, _), _) = &mut admitted;
             let mut demand = std::mem::take(&mut intake.demand);
             demand.is_untimed = !intake.identity.has_times();
-            self.ration(tenant, &intake.limits, Limit::Logs, &mut demand)?;
+            self.ration(caller, &intake.limits, Limit::Logs, &mut demand)?;
             if demand.has_shed() {
                 drop(admitted);
                 admitted = self.admit(|budget| attempt(budget, demand.clone(), shrinks)).await?;
@@ -66,10 +67,7 @@ impl Distributor {
         let mut intake = Box::new(Intake::new(tenant, routes, self.limits_of(tenant), self.now_ms()));
         intake.rules = crate::rules::LineRules::new(self.naming_of(tenant));
         intake.late_before_ns = self.late_before_ms(tenant).saturating_mul(1_000_000);
-        intake.labels_place = self.labels_places();
-        intake.format = self.shards().format_version();
-        let has_row_ids = intake.format >= FormatVersion::V2;
-        intake.identity = Identity::new(self.arrivals.clone(), intake.now_ns, has_row_ids);
+        intake.identity = Identity::new(self.arrivals.clone(), intake.now_ns);
         intake.memory.budget = budget.clone();
         intake.memory.request_bytes_max = self.max_request_bytes(tenant);
         let builders = self.take_log_builders(intake.parts.len());
@@ -100,7 +98,7 @@ impl Distributor {
             }
             Ok(())
         };
-        self.ingest_lines(tenant, decode).await.map(|(sent, ..)| sent.summary)
+        self.ingest_lines(tenant.into(), decode).await.map(|(sent, ..)| sent.summary)
     }
 }
 

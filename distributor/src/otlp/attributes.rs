@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use opentelemetry_proto::tonic::common::v1::{AnyValue, InstrumentationScope, KeyValue, any_value::Value};
 use prost::Message;
-use sextant_model::{Labels, LabelsBuilder, METRIC_NAME, is_valid_label_name, place::Part};
+use sextant_model::{Labels, LabelsBuilder, METRIC_NAME, is_valid_label_name};
 use sextant_otlp::LABEL_PREFIX;
 use sextant_tables::IDENTITY_COLUMNS;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -102,8 +102,6 @@ pub struct BaseLabels {
     promoted: LabelsBuilder,
     /// Scope labels, `job` and `instance`: they win over a point's attributes.
     fixed: LabelsBuilder,
-    /// The cluster and the namespace of points that have none under either name.
-    place: [String; 2],
 }
 
 /// The labels that every point of a scope has.
@@ -133,7 +131,7 @@ pub fn base_labels(
     let (job, instance) = job_and_instance(resource);
     fixed.set("job", job);
     fixed.set("instance", instance);
-    BaseLabels { promoted, fixed: fixed.to_builder(), place: Default::default() }
+    BaseLabels { promoted, fixed: fixed.to_builder() }
 }
 
 impl BaseLabels {
@@ -148,24 +146,11 @@ impl BaseLabels {
         for (name, value) in join(attributes.iter(), "", options, joins) {
             labels.set(name, value);
         }
-        for (part, value) in [Part::Cluster, Part::Namespace].iter().zip(&self.place) {
-            if !value.is_empty() && part.own(|name| labels.get(name)).is_none() {
-                labels.set(part.label(), value);
-            }
-        }
         labels.displace(METRIC_NAME);
         for (name, value) in self.fixed.iter() {
             labels.overrule(name, value);
         }
         labels
-    }
-
-    pub(super) fn place_in(&mut self, resource: &[KeyValue], options: &OtlpOptions) {
-        for (name, (_, keys)) in self.place.iter_mut().zip(&IDENTITY_COLUMNS[..2]) {
-            let mut given = keys.iter().filter_map(|key| find(resource, key));
-            let wanted = given.find(|a| !options.ignore_resource_attributes.contains(&a.key));
-            *name = value_text(wanted.and_then(|a| a.value.as_ref()));
-        }
     }
 
     /// Also promotes these attributes, unless `options` ignores them or their labels are taken.
@@ -240,14 +225,9 @@ fn join<'a>(
     labels.into_iter().map(|(name, _, value)| (name, value))
 }
 
-/// The labels of `target_info`: every resource attribute not already in `job` or `instance`, and with `keeps_service` those too.
+/// The labels of `target_info`: every resource attribute not already in `job` or `instance`, and with `options.keep_identifying_resource_attributes` those too.
 /// Returns `None` if there are no others, or if there is no `job` or `instance` to join on.
-pub fn target_info(
-    resource: &[KeyValue],
-    options: &OtlpOptions,
-    keeps_service: bool,
-    joins: &mut Joined,
-) -> Option<Labels> {
+pub fn target_info(resource: &[KeyValue], options: &OtlpOptions, joins: &mut Joined) -> Option<Labels> {
     let (job, instance) = job_and_instance(resource);
     if job.is_empty() && instance.is_empty() {
         return None;
@@ -258,7 +238,7 @@ pub fn target_info(
     if rest.is_empty() {
         return None;
     }
-    if keeps_service {
+    if options.keep_identifying_resource_attributes {
         rest.extend(identifying.iter().filter_map(|key| find(resource, key)).cloned());
     }
     let mut base = BaseLabels { promoted: marked_labels(resource), ..BaseLabels::default() };

@@ -23,8 +23,9 @@ use super::{
     payload::{LOGS, METRICS, PROFILES, Signal, TRACES},
 };
 use crate::{
-    Distributor,
+    Caller, Distributor,
     body::{EVERY_ENCODING, Encoding, text_of, too_large},
+    rate::QueueId,
     traces::{
         self,
         jaeger::{self, JAEGER, model::PostSpansResponse},
@@ -105,8 +106,9 @@ macro_rules! service {
             fn call(&mut self, request: Request<Body>) -> Self::Future {
                 let service = self.clone();
                 Box::pin(respond(async move {
+                    let queue = QueueId::of(request.headers(), request.extensions());
                     let (tenant, payload) = service.0.read($method, $signal, request).await?;
-                    service.write(&tenant, payload).await.map_err(|e| status(&e))
+                    service.write(Caller { tenant: &tenant, queue }, payload).await.map_err(|e| status(&e))
                 }))
             }
         }
@@ -125,32 +127,32 @@ service!(
 service!(JaegerReceiver, "jaeger.api_v2.CollectorService", "PostSpans", JAEGER);
 
 impl MetricsReceiver {
-    async fn write(&self, tenant: &TenantId, payload: Payload) -> Result<impl Message + use<>, WriteError> {
-        metrics::write(&self.0.distributor, tenant, &payload, &self.1).await
+    async fn write(&self, caller: Caller<'_>, payload: Payload) -> Result<impl Message + use<>, WriteError> {
+        metrics::write(&self.0.distributor, caller, &payload, &self.1).await
     }
 }
 
 impl LogsReceiver {
-    async fn write(&self, tenant: &TenantId, payload: Payload) -> Result<impl Message + use<>, WriteError> {
-        logs::write(&self.0.distributor, tenant, &payload).await
+    async fn write(&self, caller: Caller<'_>, payload: Payload) -> Result<impl Message + use<>, WriteError> {
+        logs::write(&self.0.distributor, caller, &payload).await
     }
 }
 
 impl TracesReceiver {
-    async fn write(&self, tenant: &TenantId, payload: Payload) -> Result<impl Message + use<>, WriteError> {
-        traces::otlp::write(&self.0.distributor, tenant, payload).await
+    async fn write(&self, caller: Caller<'_>, payload: Payload) -> Result<impl Message + use<>, WriteError> {
+        traces::otlp::write(&self.0.distributor, caller, payload).await
     }
 }
 
 impl ProfilesReceiver {
-    async fn write(&self, tenant: &TenantId, payload: Payload) -> Result<impl Message + use<>, WriteError> {
-        self.0.distributor.export_profiles(tenant, payload).await
+    async fn write(&self, caller: Caller<'_>, payload: Payload) -> Result<impl Message + use<>, WriteError> {
+        self.0.distributor.export_profiles(caller, payload).await
     }
 }
 
 impl JaegerReceiver {
-    async fn write(&self, tenant: &TenantId, payload: Payload) -> Result<PostSpansResponse, WriteError> {
-        self.0.distributor.ingest_spans_or_fail(tenant, payload, jaeger::read_protobuf).await?;
+    async fn write(&self, caller: Caller<'_>, payload: Payload) -> Result<PostSpansResponse, WriteError> {
+        self.0.distributor.ingest_spans_or_fail(caller, payload, jaeger::read_protobuf).await?;
         Ok(PostSpansResponse {})
     }
 }

@@ -10,7 +10,7 @@ use super::{
     payload::{LOGS, METRICS, PROFILES, Signal, TRACES},
 };
 use crate::{
-    Distributor,
+    Caller, Distributor,
     body::{EVERY_ENCODING, Encoding as Compression, decompress_within, media_type},
     logs::fuzz_intake,
     memory::Budget,
@@ -83,13 +83,14 @@ pub(super) struct RpcAny {
 /// limits the body both as sent and decompressed.
 pub async fn export_metrics(
     distributor: &Distributor,
-    tenant: &TenantId,
+    caller: Caller<'_>,
     headers: &OtlpHeaders,
     body: Bytes,
     options: &OtlpOptions,
 ) -> OtlpAnswer {
+    let tenant = caller.tenant;
     let (encoding, payload) = receive(METRICS, distributor, tenant, headers, body);
-    let result = async { metrics::write(distributor, tenant, &payload?, options).await };
+    let result = async { metrics::write(distributor, caller, &payload?, options).await };
     match result.await {
         Ok(response) => {
             let partial = response.partial_success.as_ref();
@@ -103,12 +104,13 @@ pub async fn export_metrics(
 /// Handles a logs export, with the same guarantee and limit as [`export_metrics`].
 pub async fn export_logs(
     distributor: &Distributor,
-    tenant: &TenantId,
+    caller: Caller<'_>,
     headers: &OtlpHeaders,
     body: Bytes,
 ) -> OtlpAnswer {
+    let tenant = caller.tenant;
     let (encoding, payload) = receive(LOGS, distributor, tenant, headers, body);
-    let result = async { logs::write(distributor, tenant, &payload?).await };
+    let result = async { logs::write(distributor, caller, &payload?).await };
     match result.await {
         Ok(response) => {
             let partial = response.partial_success.as_ref();
@@ -122,12 +124,13 @@ pub async fn export_logs(
 /// Handles a traces export, with the same guarantee and limit as [`export_metrics`].
 pub async fn export_traces(
     distributor: &Distributor,
-    tenant: &TenantId,
+    caller: Caller<'_>,
     headers: &OtlpHeaders,
     body: Bytes,
 ) -> OtlpAnswer {
+    let tenant = caller.tenant;
     let (encoding, payload) = receive(TRACES, distributor, tenant, headers, body);
-    let result = async { traces::otlp::write(distributor, tenant, payload?).await };
+    let result = async { traces::otlp::write(distributor, caller, payload?).await };
     match result.await {
         Ok(response) => {
             let partial = response.partial_success.as_ref();
@@ -141,12 +144,13 @@ pub async fn export_traces(
 /// Handles a profiles export, with the same guarantee and limit as [`export_metrics`].
 pub(crate) async fn export_profiles(
     distributor: &Distributor,
-    tenant: &TenantId,
+    caller: Caller<'_>,
     headers: &OtlpHeaders,
     body: Bytes,
 ) -> OtlpAnswer {
+    let tenant = caller.tenant;
     let (encoding, payload) = receive(PROFILES, distributor, tenant, headers, body);
-    let result = async { distributor.export_profiles(tenant, payload?).await };
+    let result = async { distributor.export_profiles(caller, payload?).await };
     match result.await {
         Ok(response) => {
             let partial = response.partial_success.as_ref();
@@ -189,21 +193,17 @@ pub fn fuzz_otlp(raw: &[u8], is_json: bool) {
         promote_scope: true,
         convert_histograms_to_nhcb: true,
         type_and_unit_labels: true,
+        identify_resources: true,
+        keep_identifying_resource_attributes: true,
+        has_scoped_readers: true,
+        place_bytes_max: 8,
         ..OtlpOptions::default()
     };
-    for (options, is_on) in [(OtlpOptions::default(), false), (all, true)] {
+    for options in [OtlpOptions::default(), all] {
         _ = futures::executor::block_on(metrics::check(
             &TenantId::anonymous(),
             &payload,
-            (
-                &options,
-                super::settings::ResourceOptions {
-                    identifies: is_on,
-                    keeps_service: is_on,
-                    places: is_on,
-                    place_bytes_max: is_on.then_some(8),
-                },
-            ),
+            &options,
             Budget::unlimited(),
         ));
     }

@@ -11,13 +11,13 @@ use std::{borrow::Cow, ops::Range};
 
 use opentelemetry_proto::tonic::collector::logs::v1::{ExportLogsPartialSuccess, ExportLogsServiceResponse};
 use sextant_limits::{AttributeAction, OtlpLogs};
-use sextant_model::{ErrorClass, TenantId, is_valid_label_name, place::Part};
+use sextant_model::{ErrorClass, is_valid_label_name, place::Part};
 use sextant_otlp::LABEL_PREFIX;
 use sextant_proto::WriteError;
 
 use super::values::{Nested, Value, flatten, read_attribute};
 use crate::{
-    Distributor,
+    Caller, Distributor,
     logs::{Intake, PAIRS_MAX, Pair, Row, canonical_labels, decoded},
     wire::{Field, Wire, WireError, wire_error},
 };
@@ -52,9 +52,10 @@ const NO_LABELS: (&str, &str) = ("service_name", "unknown_service");
 /// Writes an encoded `ExportLogsServiceRequest`; shared by both transports.
 pub(super) async fn write(
     distributor: &Distributor,
-    tenant: &TenantId,
+    caller: Caller<'_>,
     payload: &super::Payload,
 ) -> std::result::Result<ExportLogsServiceResponse, WriteError> {
+    let tenant = caller.tenant;
     let naming = distributor.naming_of(tenant);
     let decode = |intake: &mut Intake| {
         let raw = payload.message(&intake.memory.budget)?;
@@ -65,7 +66,7 @@ pub(super) async fn write(
             WriteError::new(ErrorClass::BadRequest, reason)
         })
     };
-    let summary = distributor.ingest_lines(tenant, decode).await?.0.summary;
+    let summary = distributor.ingest_lines(caller, decode).await?.0.summary;
     let reasons: Vec<&str> = summary.refused.iter().take(20).map(|r| &*r.reason).collect();
     let error_message = reasons.join("; ");
     let rejected_log_records = summary.refused_lines as i64;

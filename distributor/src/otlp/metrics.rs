@@ -18,13 +18,13 @@ use super::{
     payload::METRICS,
     scan::Measure,
     schema::METRICS_REQUEST,
-    settings::{self, ResourceOptions},
+    settings,
     split::Part,
     times,
     translate::{REASONS_MAX, translate_charged},
 };
 use crate::{
-    Distributor,
+    Caller, Distributor,
     body::LABEL_RATIO_MAX,
     decoded::{item_count, write_id},
     memory::Budget,
@@ -43,8 +43,6 @@ const ELEMENT_BYTES_MIN: usize = 4;
 /// Translations are kept until a request holds this much memory.
 const KEPT_BYTES_MAX: usize = 24 << 20;
 
-type Options<'a> = (&'a OtlpOptions, ResourceOptions);
-
 /// A validated request whose memory is reserved.
 pub(super) struct Checked {
     raw: Bytes,
@@ -55,30 +53,21 @@ pub(super) struct Checked {
 /// Translates and writes a request; shared by both transports.
 pub(super) async fn write(
     distributor: &Distributor,
-    tenant: &TenantId,
+    caller: Caller<'_>,
     payload: &Payload,
     options: &OtlpOptions,
 ) -> Result<ExportMetricsServiceResponse, WriteError> {
+    let tenant = caller.tenant;
     let result = async {
-        // The compatibility level arrives with the layout.
-        distributor.confirm_layout().await?;
-        let (options, mut resources) = match &distributor.otlp_by_level {
-            Some(by_level) => by_level.choose(options).ok_or(crate::RequestError::NoShards)?,
-            None => (options, distributor.otlp_resources),
-        };
-        resources.places = distributor.has_scoped_readers(tenant);
-        if distributor.labels_places() {
-            resources.place_bytes_max = Some(crate::place::value_bytes_max(&distributor.limits_of(tenant)));
-        }
-        if let Some(is_new) = distributor.is_new_cluster.get() {
-            resources.identifies = is_new().ok_or(crate::RequestError::NoShards)?;
-        }
-        let (options, resources) =
-            settings::of_tenant(options.clone(), resources, &distributor.naming_of(tenant));
-        let options = (&options, resources);
+        let mut options = settings::of_tenant(options.clone(), &distributor.naming_of(tenant));
+        options.has_scoped_readers = distributor.has_scoped_readers(tenant);
+        options.place_bytes_max = crate::place::value_bytes_max(&distributor.limits_of(tenant));
+        let options = &options;
         let (checked, _budget) =
             distributor.memory().admit(|budget| check(tenant, payload, options, budget)).await?;
-        send(Sender::new(distributor, tenant), checked, options).await
+        let mut sender = Sender::new(distributor, tenant);
+        sender.queue = caller.queue;
+        send(sender, checked, options).await
     };
     distributor.counted(tenant, result.await)
 }
@@ -86,7 +75,7 @@ pub(super) async fn write(
 pub(super) async fn check(
     tenant: &TenantId,
     payload: &Payload,
-    options: Options<'_>,
+    options: &OtlpOptions,
     budget: Budget,
 ) -> Result<Checked, WriteError> {
     let (raw, bytes_max) = (payload.message(&budget)?, payload.bytes_max);
@@ -132,7 +121,7 @@ fn translate(
     tenant: &TenantId,
     raw: &[u8],
     part: &Part,
-    (options, resources): Options<'_>,
+    options: &OtlpOptions,
     label_bytes_max: usize,
     budget: &Budget,
 ) -> Result<(Translated, usize), WriteError> {
@@ -143,7 +132,7 @@ fn translate(
         resources.for_each(|resource| mark_place(&mut resource.attributes));
     }
     let misdated = times::remove_misdated(&mut request, sextant_server::params::now_ns() as u64);
-    let mut translated = translate_charged(&request, options, resources, label_bytes_max, Some(budget));
+    let mut translated = translate_charged(&request, options, label_bytes_max, Some(budget));
     if misdated > 0 {
         translated.points += misdated as u64;
         translated.reject(misdated, times::MISDATED.to_owned());
@@ -154,7 +143,7 @@ fn translate(
 async fn send(
     mut sender: Sender<'_>,
     Checked { raw, parts, items }: Checked,
-    options: Options<'_>,
+    options: &OtlpOptions,
 ) -> Result<ExportMetricsServiceResponse, WriteError> {
     let (distributor, tenant) = (sender.distributor, sender.tenant);
     sender.uncharged = items;

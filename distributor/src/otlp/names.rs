@@ -3,49 +3,7 @@
 //! The rules are those of OpenTelemetry's "Prometheus and OpenMetrics compatibility" and of Prometheus' `otlptranslator`:
 //! characters, unit suffixes, `_total` for monotonic counters, `_ratio` for gauges of unit `1`.
 
-/// How names are translated.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
-pub enum Strategy {
-    /// Invalid characters become `_`; unit and type suffixes are added. Prometheus' default.
-    #[default]
-    UnderscoreEscapingWithSuffixes,
-    /// Invalid characters become `_`; no suffixes.
-    UnderscoreEscapingWithoutSuffixes,
-    /// Names are not escaped; suffixes are added.
-    NoUtf8EscapingWithSuffixes,
-    /// Names are unchanged.
-    NoTranslation,
-}
-
-impl Strategy {
-    /// Parses Prometheus' name of a strategy.
-    pub(super) fn named(name: &str) -> Option<Self> {
-        match name {
-            "UnderscoreEscapingWithSuffixes" => Some(Self::UnderscoreEscapingWithSuffixes),
-            "UnderscoreEscapingWithoutSuffixes" => Some(Self::UnderscoreEscapingWithoutSuffixes),
-            "NoUTF8EscapingWithSuffixes" => Some(Self::NoUtf8EscapingWithSuffixes),
-            "NoTranslation" => Some(Self::NoTranslation),
-            _ => None,
-        }
-    }
-
-    pub(super) fn with_suffixes(self, adds_suffixes: bool) -> Self {
-        match (self.keeps_utf8(), adds_suffixes) {
-            (false, true) => Self::UnderscoreEscapingWithSuffixes,
-            (false, false) => Self::UnderscoreEscapingWithoutSuffixes,
-            (true, true) => Self::NoUtf8EscapingWithSuffixes,
-            (true, false) => Self::NoTranslation,
-        }
-    }
-
-    fn keeps_utf8(self) -> bool {
-        matches!(self, Self::NoUtf8EscapingWithSuffixes | Self::NoTranslation)
-    }
-
-    fn adds_suffixes(self) -> bool {
-        matches!(self, Self::UnderscoreEscapingWithSuffixes | Self::NoUtf8EscapingWithSuffixes)
-    }
-}
+use sextant_otlp::config::Strategy;
 
 /// The kind of metric, which determines its suffix.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

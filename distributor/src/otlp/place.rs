@@ -13,7 +13,6 @@ use super::{
     OtlpOptions,
     attributes::{find, value_text},
     resource::shared_with_pod,
-    settings::ResourceOptions,
 };
 use crate::place::{missing, put_merged};
 
@@ -46,11 +45,7 @@ pub(crate) struct SeriesPlace {
 
 impl ResourcePlace {
     /// `None` if the resource names no place.
-    pub(super) fn of(
-        resource: &[KeyValue],
-        options: &OtlpOptions,
-        resources: ResourceOptions,
-    ) -> Option<Arc<Self>> {
+    pub(super) fn of(resource: &[KeyValue], options: &OtlpOptions) -> Option<Arc<Self>> {
         let is_wanted = |attribute: &&KeyValue| !options.ignore_resource_attributes.contains(&attribute.key);
         let mut sent = Sent::default();
         for part in Part::ALL {
@@ -58,31 +53,25 @@ impl ResourcePlace {
             let mut values = given.map(|attribute| value_text(attribute.value.as_ref()));
             sent.set(part, values.find(|value| !value.is_empty()).unwrap_or_default());
         }
-        if !resources.identifies {
+        if !options.identify_resources {
             sent.keep_owner();
         }
         if sent.is_empty() {
             return None;
         }
         let mut labels = Vec::new();
-        if let Some(bytes_max) = resources.place_bytes_max {
-            for part in Part::ALL {
-                labels.push(Label {
-                    name: part.label().into(),
-                    value: sent.get(part).into(),
-                    part: Some(part),
-                });
-            }
-            if resources.identifies {
-                for attribute in shared_with_pod(resource).into_iter().filter(is_wanted) {
-                    let Ok(name) = options.label(&attribute.key) else { continue };
-                    labels.push(Label { name, value: value_text(attribute.value.as_ref()), part: None });
-                }
-            }
-            labels.retain(|label| label.value.len() <= bytes_max);
-            labels.sort_by(|a, b| a.name.cmp(&b.name));
-            labels.dedup_by(|a, b| a.name == b.name);
+        for part in Part::ALL {
+            labels.push(Label { name: part.label().into(), value: sent.get(part).into(), part: Some(part) });
         }
+        if options.identify_resources {
+            for attribute in shared_with_pod(resource).into_iter().filter(is_wanted) {
+                let Ok(name) = options.label(&attribute.key) else { continue };
+                labels.push(Label { name, value: value_text(attribute.value.as_ref()), part: None });
+            }
+        }
+        labels.retain(|label| label.value.len() <= options.place_bytes_max);
+        labels.sort_by(|a, b| a.name.cmp(&b.name));
+        labels.dedup_by(|a, b| a.name == b.name);
         let label_bytes = labels.iter().map(|label| label.name.len() + label.value.len() + 3).sum();
         Some(Arc::new(Self { sent, labels, label_bytes }))
     }
@@ -118,7 +107,7 @@ impl ResourcePlace {
 }
 
 impl SeriesPlace {
-    /// Fills in the cluster and the namespace that the labels lack, as they may below level 0.5.
+    /// Fills in the cluster and the namespace that the labels lack, for example because their values are too long.
     pub(crate) fn or_resource<'a>(&'a self, [cluster, namespace]: [&'a str; 2]) -> [&'a str; 2] {
         [(cluster, Part::Cluster), (namespace, Part::Namespace)].map(|(name, part)| match &self.resource {
             Some(resource) if name.is_empty() => resource.sent.get(part),

@@ -28,7 +28,6 @@ use super::{
     place::{ResourcePlace, SeriesPlace},
     point::PointLabels,
     resource::identifying,
-    settings::ResourceOptions,
 };
 use crate::{decoded::working_bytes, memory::Budget};
 
@@ -139,14 +138,13 @@ pub fn translate_within(
     options: &OtlpOptions,
     label_bytes_max: usize,
 ) -> Translated {
-    translate_charged(request, options, ResourceOptions::default(), label_bytes_max, None)
+    translate_charged(request, options, label_bytes_max, None)
 }
 
 /// Like [`translate_within`], but also stops if the budget cannot hold the series and their rows.
 pub(super) fn translate_charged(
     request: &ExportMetricsServiceRequest,
     options: &OtlpOptions,
-    resources: ResourceOptions,
     label_bytes_max: usize,
     budget: Option<&Budget>,
 ) -> Translated {
@@ -157,13 +155,10 @@ pub(super) fn translate_charged(
     for resource in &request.resource_metrics {
         let attributes: &[KeyValue] = resource.resource.as_ref().map_or(&[], |r| &r.attributes);
         let (mut times, of_resource) = (BTreeSet::new(), fingerprint(0, &[], attributes));
-        out.place = ResourcePlace::of(attributes, options, resources);
-        let identity = if resources.identifies { identifying(attributes) } else { Vec::new() };
+        out.place = ResourcePlace::of(attributes, options);
+        let identity = if options.identify_resources { identifying(attributes) } else { Vec::new() };
         for scope in resource.scope_metrics.iter().filter(|scope| !scope.metrics.is_empty()) {
-            let mut base = base_labels(attributes, scope.scope.as_ref(), &scope.schema_url, options);
-            if resources.places && resources.place_bytes_max.is_none() {
-                base.place_in(attributes, options);
-            }
+            let base = base_labels(attributes, scope.scope.as_ref(), &scope.schema_url, options);
             let identified = (!identity.is_empty()).then(|| base.with(&identity, options));
             let identified = identified.as_ref().unwrap_or(&base);
             let of_scope = match &scope.scope {
@@ -188,14 +183,14 @@ pub(super) fn translate_charged(
                 };
                 let family = writer.metric(metric);
                 // On a series, a description has a namespace.
-                match out.request.series.get_mut(first).filter(|_| resources.places) {
+                match out.request.series.get_mut(first).filter(|_| options.has_scoped_readers) {
                     Some(series) => series.metadata = family.map(|(_, metadata)| metadata),
                     None => families.extend(family),
                 }
             }
         }
         if !times.is_empty()
-            && let Some(labels) = target_info(attributes, options, resources.keeps_service, &mut out.joined)
+            && let Some(labels) = target_info(attributes, options, &mut out.joined)
         {
             out.push(info_series(labels, &Vec::from_iter(times), &mut between_left), Point::default());
         }

@@ -8,7 +8,7 @@ use http::{
     HeaderMap,
     header::{CONTENT_ENCODING, CONTENT_TYPE},
 };
-use sextant_model::{ErrorClass, TenantId};
+use sextant_model::ErrorClass;
 use sextant_profiles::{
     Limits,
     ingest::{self, Options, Upload},
@@ -17,7 +17,7 @@ use sextant_proto::WriteError;
 
 use super::receive::undecodable;
 use crate::{
-    Distributor,
+    Caller, Distributor,
     body::{EVERY_ENCODING, Encoding, decompress_within, media_type, text_of},
     memory::Budget,
 };
@@ -27,11 +27,12 @@ const PARTS_MAX: usize = 16;
 impl Distributor {
     pub(crate) async fn ingest_profile(
         &self,
-        tenant: &TenantId,
+        caller: Caller<'_>,
         query: &str,
         headers: &HeaderMap,
         body: Bytes,
     ) -> Result<(), WriteError> {
+        let tenant = caller.tenant;
         self.usage().received(tenant, body.len());
         let bytes_max = self.max_request_bytes(tenant);
         let decode = move |limits: &Limits<'_>, budget: &Budget| {
@@ -56,7 +57,7 @@ impl Distributor {
             let upload = Upload { profile, prev_profile, sample_type_config, labels };
             Ok(ingest::decode(&options, upload, limits).map_err(undecodable)?.into())
         };
-        self.receive_profiles(tenant, decode).await?.into_error()
+        self.receive_profiles(caller, decode).await?.into_error()
     }
 }
 

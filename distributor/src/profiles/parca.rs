@@ -9,7 +9,7 @@ use sextant_connect::{Error, Reply, Request, Requests};
 use sextant_profiles::{Batch, Limits};
 
 use super::receive::undecodable;
-use crate::{Distributor, memory::Budget};
+use crate::{Caller, Distributor, memory::Budget, rate::QueueId};
 
 /// `WriteRequest`, `WriteResponse` and `WriteArrowRequest`.
 #[derive(Message)]
@@ -70,7 +70,8 @@ pub(crate) async fn write(distributor: Arc<Distributor>, mut requests: Requests)
         let profiles = |limits: &Limits<'_>, _: &Budget| {
             decode(samples.message.clone(), stacks.clone(), limits).map_err(undecodable)
         };
-        distributor.receive_profiles(&tenant, profiles).await?.into_error().map_err(Error::from)
+        let caller = Caller { tenant: &tenant, queue: QueueId::of(&samples.headers, &samples.extensions) };
+        distributor.receive_profiles(caller, profiles).await?.into_error().map_err(Error::from)
     });
     if needs_stacks {
         return Ok((Record { stream: wanted.into() }.encode_to_vec(), store));

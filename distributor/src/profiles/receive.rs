@@ -9,12 +9,12 @@ use bytes::Bytes;
 use opentelemetry_proto::tonic::collector::profiles::v1development::{
     ExportProfilesPartialSuccess, ExportProfilesServiceRequest, ExportProfilesServiceResponse,
 };
-use sextant_model::{ErrorClass, TenantId};
+use sextant_model::ErrorClass;
 use sextant_profiles::{Batch, Error, Limits, otlp};
 use sextant_proto::WriteError;
 use sextant_tables::profiles::table;
 
-use crate::{Distributor, memory::Budget, otlp::Payload, table::TableWrite, usage::Reason};
+use crate::{Caller, Distributor, memory::Budget, otlp::Payload, table::TableWrite, usage::Reason};
 
 /// Decodes a request of `push.v1` or Parca, in JSON if the flag is set.
 pub(crate) type Decoder = fn(Bytes, bool, &Limits<'_>) -> Result<Batch, Error>;
@@ -62,22 +62,23 @@ impl Distributor {
     /// Handles a decompressed message of `push.v1` or Parca.
     pub(crate) async fn push_profiles(
         &self,
-        tenant: &TenantId,
+        caller: Caller<'_>,
         message: Bytes,
         is_json: bool,
         decoder: Decoder,
     ) -> Result<(), WriteError> {
+        let tenant = caller.tenant;
         self.usage().received(tenant, message.len());
         let decode = move |limits: &Limits<'_>, _: &Budget| {
             decoder(message.clone(), is_json, limits).map_err(undecodable)
         };
-        self.receive_profiles(tenant, decode).await?.into_error()
+        self.receive_profiles(caller, decode).await?.into_error()
     }
 
     /// Handles an OTLP request of either transport.
     pub(crate) async fn export_profiles(
         &self,
-        tenant: &TenantId,
+        caller: Caller<'_>,
         payload: Payload,
     ) -> Result<ExportProfilesServiceResponse, WriteError> {
         let decode = move |limits: &Limits<'_>, budget: &Budget| {
@@ -87,7 +88,7 @@ impl Distributor {
             budget.release(charged);
             batch
         };
-        let Rejected { count, reasons } = self.receive_profiles(tenant, decode).await?;
+        let Rejected { count, reasons } = self.receive_profiles(caller, decode).await?;
         let partial_success = (count > 0).then_some(ExportProfilesPartialSuccess {
             rejected_profiles: count as i64,
             error_message: reasons,
@@ -98,9 +99,10 @@ impl Distributor {
     /// Stores the valid profiles of a request. `decode` runs again if it had to wait for memory.
     pub(super) async fn receive_profiles(
         &self,
-        tenant: &TenantId,
+        caller: Caller<'_>,
         decode: impl Fn(&Limits<'_>, &Budget) -> Result<Batch, WriteError> + Sync,
     ) -> Result<Rejected, WriteError> {
+        let tenant = caller.tenant;
         let (bytes_max, now_ns) = (self.max_request_bytes(tenant), self.now_ms().saturating_mul(1_000_000));
         let malformed = &AtomicUsize::new(0);
         let encode = move |write: &mut TableWrite| {
@@ -115,7 +117,7 @@ impl Distributor {
             budget.release(charged.get());
             Ok(())
         };
-        let reasons = self.ingest_rows(tenant, table(), encode).await?.reasons;
+        let reasons = self.ingest_rows(caller, table(), encode).await?.reasons;
         // The malformed profiles share one reason.
         let count = reasons.len() + malformed.load(Relaxed).saturating_sub(1);
         Ok(Rejected { count, reasons: reasons.join("; ") })

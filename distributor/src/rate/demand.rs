@@ -2,15 +2,11 @@
 
 use hashbrown::HashMap;
 use sextant_limits::TenantLimits;
-use sextant_model::TenantId;
 use sextant_proto::WriteError;
 use sextant_shares::{Place, Request, Verdict};
 
-use super::{
-    Limit,
-    queues::{QueueId, Source},
-};
-use crate::{Distributor, tags::UNKNOWN, usage::Reason};
+use super::{Limit, queues::Source};
+use crate::{Caller, Distributor, tags::UNKNOWN, usage::Reason};
 
 /// Of one request. Further places count as one without names.
 const PLACES_MAX: usize = 8192;
@@ -106,7 +102,7 @@ impl Distributor {
     /// Charges a request to a rate limit, and marks the parts that the caller must drop and report. After an error, nothing may be stored.
     pub(crate) fn ration(
         &self,
-        tenant: &TenantId,
+        Caller { tenant, queue }: Caller<'_>,
         limits: &TenantLimits,
         limit: Limit,
         demand: &mut Demand,
@@ -128,7 +124,8 @@ impl Distributor {
         let period_ms = 2 * (demand.age_ms / rows as i64 - (demand.now_ms - time_ms));
         let request =
             Request { parts: &placed, later: later as f64, time_ms, period_ms, has_begun, may_shed };
-        let source = if is_local { Source::Local } else { Source::Remote(QueueId::current(tenant)) };
+        let source =
+            if is_local { Source::Local } else { Source::Remote(queue.map(|queue| queue.within(tenant))) };
         let wait_s = match self.rates.admit(tenant, limits, limit, request, source, now_ms) {
             Verdict::Accept => return Ok(()),
             Verdict::Wait(seconds) => Some(seconds),

@@ -3,14 +3,15 @@
 //! Senders that cannot be told apart count as one, which errs on the side of the namespaces that did nothing wrong.
 
 use std::{
+    convert::Infallible,
     hash::{BuildHasher, RandomState},
     net::SocketAddr,
     sync::LazyLock,
 };
 
-use axum::extract::{ConnectInfo, Request};
+use axum::extract::{ConnectInfo, OptionalFromRequestParts};
 use hashbrown::HashMap;
-use http::header::USER_AGENT;
+use http::{Extensions, HeaderMap, header::USER_AGENT, request::Parts};
 use sextant_model::TenantId;
 use sextant_security::Peer;
 use sextant_shares::Place;
@@ -24,49 +25,41 @@ const AGENT_PREFIX: &[u8] = b"sextant-agent/";
 
 static HASHER: LazyLock<RandomState> = LazyLock::new(RandomState::new);
 
-tokio::task_local! {
-    // The receivers' public functions have no parameter for it.
-    static CURRENT: Option<QueueId>;
-}
-
-/// Identifies a sender by its address, its program and its scope.
+/// Identifies a sender by its address and its program.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) struct QueueId(pub(super) u64);
 
 impl QueueId {
-    fn of(request: &Request) -> Option<Self> {
-        let headers = request.headers();
+    pub(crate) fn of(headers: &HeaderMap, extensions: &Extensions) -> Option<Self> {
         let program = headers.get(USER_AGENT);
         if program.is_some_and(|name| name.as_bytes().starts_with(AGENT_PREFIX)) {
             return None;
         }
-        let peer = remote_address(request)?;
+        let peer = remote_address(extensions)?;
         // The first entry is the same through every chain of proxies.
         let proxied = headers.get("x-forwarded-for");
         let proxied = proxied.and_then(|list| list.to_str().ok()?.split(',').next()?.trim().parse().ok());
         Some(Self(HASHER.hash_one((proxied.unwrap_or_else(|| peer.ip()), program))))
     }
 
-    /// The sender of this task's request, if it is known.
-    pub(super) fn current(tenant: &TenantId) -> Option<Self> {
-        let id = CURRENT.try_with(|id| *id).ok()??;
-        Some(Self(HASHER.hash_one((id, tenant.scope()))))
+    /// Requests with different scopes come from different senders.
+    pub(super) fn within(self, tenant: &TenantId) -> Self {
+        Self(HASHER.hash_one((self, tenant.scope())))
+    }
+}
+
+impl<S: Sync> OptionalFromRequestParts<S> for QueueId {
+    type Rejection = Infallible;
+
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Option<Self>, Infallible> {
+        Ok(Self::of(&parts.headers, &parts.extensions))
     }
 }
 
 /// The other end of a request's connection, over HTTP or gRPC.
-pub(crate) fn remote_address(request: &Request) -> Option<SocketAddr> {
-    let extensions = request.extensions();
+pub(crate) fn remote_address(extensions: &Extensions) -> Option<SocketAddr> {
     let peer = extensions.get::<ConnectInfo<SocketAddr>>().map(|info| info.0);
     peer.or_else(|| extensions.get::<Peer>()?.remote)
-}
-
-/// Runs a write's handler so that the rate limits know its sender.
-pub(crate) fn with_sender<F: Future>(
-    request: Request,
-    handler: impl FnOnce(Request) -> F,
-) -> tokio::task::futures::TaskLocalFuture<Option<QueueId>, F> {
-    CURRENT.scope(QueueId::of(&request), handler(request))
 }
 
 /// Where a request has waited.

@@ -6,6 +6,7 @@ use sextant_shares::Place;
 
 use super::{Demand, Limit, demand::key_of};
 use crate::{
+    Caller,
     rows::{NO_ENTRY, REFUSED},
     send::Sender,
     usage::Reason,
@@ -31,7 +32,8 @@ impl Sender<'_> {
                 self.is_admitted = true;
             }
         }
-        self.distributor.ration(self.tenant, &self.limits, Limit::Samples, &mut demand)?;
+        let caller = Caller { tenant: self.tenant, queue: self.queue };
+        self.distributor.ration(caller, &self.limits, Limit::Samples, &mut demand)?;
         if !demand.has_shed() {
             return Ok(());
         }

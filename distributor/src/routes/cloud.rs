@@ -32,12 +32,13 @@ use super::{
     traces::{failure, tenant},
 };
 use crate::{
-    Distributor,
+    Caller, Distributor,
     body::text_of,
     logs::{
         beginning,
         cloud::{Delivery, Options, Provider, Receipt},
     },
+    rate::QueueId,
 };
 
 /// Firehose's limit.
@@ -69,6 +70,7 @@ pub fn routes(distributor: Arc<Distributor>, config: &Config) -> Result<Router> 
 async fn receive(
     State((receiver, provider)): State<(Arc<Receiver>, Provider)>,
     Extension(tenants): Extension<Tenants>,
+    queue: Option<QueueId>,
     Extension(options): Extension<Options>,
     headers: HeaderMap,
     body: Bytes,
@@ -82,7 +84,7 @@ async fn receive(
     let delivery = Delivery {
         distributor,
         redactor,
-        tenant: &tenant,
+        caller: Caller { tenant: &tenant, queue },
         options: &options,
         receipt: &mut receipt,
         over_limit: None,

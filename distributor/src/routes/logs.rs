@@ -14,7 +14,7 @@ use sextant_model::{ErrorClass, TenantId};
 use sextant_security::routes::{self, Mount};
 use sextant_server::{Tenants, error, from_parts, not_found, one_tenant, plain};
 
-use crate::{Distributor, LogAnswer, reject_options};
+use crate::{Caller, Distributor, LogAnswer, rate::QueueId, reject_options};
 
 /// Mount points of the Elasticsearch API, in addition to the root.
 const ELASTICSEARCH: [&str; 2] = ["/insert/elasticsearch", "/elasticsearch"];
@@ -128,7 +128,18 @@ async fn probed(
         Some(distributor) => {
             let (method, headers) = (request.method().clone(), request.headers().clone());
             let tenant = TenantId::anonymous();
-            response(distributor.elasticsearch(&tenant, &method, "/", "", &headers, Bytes::new()).await)
+            response(
+                distributor
+                    .elasticsearch(
+                        Caller { tenant: &tenant, queue },
+                        &method,
+                        "/",
+                        "",
+                        &headers,
+                        Bytes::new(),
+                    )
+                    .await,
+            )
         }
         None if is_from_rsyslog(&request) => break_off_if_retryable(next.run(request).await),
         None => next.run(request).await,
@@ -155,6 +166,7 @@ fn response(answer: LogAnswer) -> Response {
 async fn loki_push(
     State(distributor): State<Arc<Distributor>>,
     Extension(tenants): Extension<Tenants>,
+    queue: Option<QueueId>,
     uri: Uri,
     headers: HeaderMap,
     body: Bytes,
@@ -168,7 +180,9 @@ async fn loki_push(
         return plain(StatusCode::BAD_REQUEST, &e.reason);
     }
     match one_tenant(&tenants) {
-        Ok(tenant) => response(distributor.loki_push(&tenant, &headers, body).await),
+        Ok(tenant) => {
+            response(distributor.loki_push(Caller { tenant: &tenant, queue }, &headers, body).await)
+        }
         Err(reason) => error(ErrorClass::BadRequest, &reason),
     }
 }
@@ -176,14 +190,17 @@ async fn loki_push(
 async fn jsonline(
     State(distributor): State<Arc<Distributor>>,
     Extension(tenants): Extension<Tenants>,
+    queue: Option<QueueId>,
     uri: Uri,
     headers: HeaderMap,
     body: Bytes,
 ) -> Response {
     match one_tenant(&tenants) {
-        Ok(tenant) => {
-            response(distributor.jsonline(&tenant, uri.query().unwrap_or(""), &headers, body).await)
-        }
+        Ok(tenant) => response(
+            distributor
+                .jsonline(Caller { tenant: &tenant, queue }, uri.query().unwrap_or(""), &headers, body)
+                .await,
+        ),
         Err(reason) => error(ErrorClass::BadRequest, &reason),
     }
 }
@@ -191,6 +208,7 @@ async fn jsonline(
 async fn elasticsearch(
     State(distributor): State<Arc<Distributor>>,
     Extension(tenants): Extension<Tenants>,
+    queue: Option<QueueId>,
     method: Method,
     uri: Uri,
     headers: HeaderMap,
@@ -202,5 +220,9 @@ async fn elasticsearch(
     };
     let path = below_mount(uri.path()).unwrap_or(uri.path());
     let query = uri.query().unwrap_or("");
-    response(distributor.elasticsearch(&tenant, &method, path, query, &headers, body).await)
+    response(
+        distributor
+            .elasticsearch(Caller { tenant: &tenant, queue }, &method, path, query, &headers, body)
+            .await,
+    )
 }

@@ -19,11 +19,12 @@ use tonic::codegen::Service;
 
 use super::{Start, serve_write};
 use crate::{
-    Distributor,
+    Caller, Distributor,
     otlp::{
         OtlpAnswer, OtlpHeaders, OtlpOptions, error_answer, export_logs, export_metrics, export_profiles,
         export_traces, jaeger_service, logs_service, metrics_service, profiles_service, traces_service,
     },
+    rate::QueueId,
 };
 
 /// The state shared by the routes.
@@ -56,6 +57,7 @@ enum Signal {
 async fn export(
     State((otlp, signal)): State<(Otlp, Signal)>,
     Extension(tenants): Extension<Tenants>,
+    queue: Option<QueueId>,
     uri: Uri,
     headers: HeaderMap,
     body: Bytes,
@@ -69,11 +71,12 @@ async fn export(
         Ok(tenant) => (tenant, otlp_headers(&headers)),
         Err(reason) => return error(ErrorClass::BadRequest, &reason),
     };
+    let caller = Caller { tenant: &tenant, queue };
     response(match signal {
-        Signal::Metrics => export_metrics(&distributor, &tenant, &headers, body, &options).await,
-        Signal::Logs => export_logs(&distributor, &tenant, &headers, body).await,
-        Signal::Traces => export_traces(&distributor, &tenant, &headers, body).await,
-        Signal::Profiles => export_profiles(&distributor, &tenant, &headers, body).await,
+        Signal::Metrics => export_metrics(&distributor, caller, &headers, body, &options).await,
+        Signal::Logs => export_logs(&distributor, caller, &headers, body).await,
+        Signal::Traces => export_traces(&distributor, caller, &headers, body).await,
+        Signal::Profiles => export_profiles(&distributor, caller, &headers, body).await,
     })
 }
 

@@ -7,7 +7,6 @@ use axum::{
     body::Bytes,
     extract::State,
     http::{HeaderMap, StatusCode, Uri},
-    middleware::{Next, from_fn},
     response::{IntoResponse, Response},
     routing::MethodRouter,
 };
@@ -22,9 +21,9 @@ use sextant_server::{TenantResolver, Tenants, body::BodyKind};
 
 use super::traces::{failure, tenant};
 use crate::{
-    Distributor,
+    Caller, Distributor,
     profiles::{Decoder, parca},
-    rate::with_sender,
+    rate::QueueId,
 };
 
 pub fn ingest_routes(distributor: Arc<Distributor>) -> Router {
@@ -34,12 +33,14 @@ pub fn ingest_routes(distributor: Arc<Distributor>) -> Router {
 async fn ingest(
     State(distributor): State<Arc<Distributor>>,
     Extension(tenants): Extension<Tenants>,
+    queue: Option<QueueId>,
     uri: Uri,
     headers: HeaderMap,
     body: Bytes,
 ) -> Response {
     let (tenant, query) = (tenant(&distributor, &tenants, "", &headers), uri.query().unwrap_or(""));
-    let result = async { distributor.ingest_profile(&tenant?, query, &headers, body).await };
+    let result =
+        async { distributor.ingest_profile(Caller { tenant: &tenant?, queue }, query, &headers, body).await };
     result.await.map_or_else(|e| failure(&e), |()| StatusCode::OK.into_response())
 }
 
@@ -68,9 +69,6 @@ pub fn rpc_routes(distributor: &Arc<Distributor>, tenants: TenantResolver) -> Ro
         )
         .mount(routes::PARCA_WRITE_STREAM, stream)
         .mount(routes::PARCA_OFFER_SYMBOLS, service.unary(parca::decline_symbols))
-        .route_layer(from_fn(|request: axum::extract::Request, next: Next| {
-            with_sender(request, |request| next.run(request))
-        }))
 }
 
 fn method<T>(service: &Service, distributor: &Arc<Distributor>, decoder: Decoder) -> MethodRouter
@@ -84,7 +82,8 @@ where
             // All of it, so that its memory stays reserved.
             let request = request;
             let tenant = request.tenants.first().ok_or_else(|| Error::bad("the request names no tenant"))?;
-            distributor.push_profiles(tenant, request.message.clone(), request.is_json, decoder).await?;
+            let caller = Caller { tenant, queue: QueueId::of(&request.headers, &request.extensions) };
+            distributor.push_profiles(caller, request.message.clone(), request.is_json, decoder).await?;
             Ok(T::default())
         }
     })

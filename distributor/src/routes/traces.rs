@@ -14,7 +14,7 @@ use sextant_proto::WriteError;
 use sextant_security::routes::{self, Mount};
 use sextant_server::{Tenants, one_tenant, plain_error};
 
-use crate::{Distributor, reject_options};
+use crate::{Caller, Distributor, rate::QueueId, reject_options};
 
 /// The write routes, at the paths that each protocol's clients expect.
 pub fn routes(distributor: Arc<Distributor>) -> Router {
@@ -27,17 +27,21 @@ pub fn routes(distributor: Arc<Distributor>) -> Router {
 async fn zipkin(
     State(distributor): State<Arc<Distributor>>,
     Extension(tenants): Extension<Tenants>,
+    queue: Option<QueueId>,
     uri: Uri,
     headers: HeaderMap,
     body: Bytes,
 ) -> Response {
     let tenant = tenant(&distributor, &tenants, uri.query().unwrap_or(""), &headers);
-    response(async { distributor.zipkin_spans(&tenant?, &headers, body).await }.await)
+    response(
+        async { distributor.zipkin_spans(Caller { tenant: &tenant?, queue }, &headers, body).await }.await,
+    )
 }
 
 async fn jaeger(
     State(distributor): State<Arc<Distributor>>,
     Extension(tenants): Extension<Tenants>,
+    queue: Option<QueueId>,
     uri: Uri,
     headers: HeaderMap,
     body: Bytes,
@@ -45,7 +49,9 @@ async fn jaeger(
     let mut parameters = uri.query().unwrap_or("").split('&');
     let unknown = parameters.find(|parameter| *parameter != "format=jaeger.thrift");
     let tenant = tenant(&distributor, &tenants, unknown.unwrap_or(""), &headers);
-    response(async { distributor.jaeger_thrift(&tenant?, &headers, body).await }.await)
+    response(
+        async { distributor.jaeger_thrift(Caller { tenant: &tenant?, queue }, &headers, body).await }.await,
+    )
 }
 
 /// The tenant of a request without unsupported options.

@@ -4,10 +4,8 @@ use std::{borrow::Cow, sync::Arc};
 
 use hashbrown::HashMap;
 use sextant_limits::{IngestRule, TenantNaming};
-use sextant_model::{LabelIter, MatchOp, Matcher, place::Part};
-use sextant_relabel::{
-    Fate, Hints, Line, StreamChoice, TextRule, check_line_name, decide_by_stream, is_level,
-};
+use sextant_model::{MatchOp, Matcher};
+use sextant_relabel::{Fate, Hints, Line, StreamChoice, TextRule, check_line_name, is_level};
 
 use super::names_owner;
 use crate::logs::{Pair, canonical_labels};
@@ -23,25 +21,6 @@ pub(super) fn widened(matcher: &Matcher) -> Option<Matcher> {
     let is_plain = matcher.value.chars().all(|c| c.is_alphanumeric() || "-_.".contains(c));
     let is_pattern = matcher.op == MatchOp::Regex || matcher.op == MatchOp::Equal && is_plain;
     is_pattern.then(|| Matcher::new(&matcher.name, MatchOp::Regex, format!("|{}", matcher.value)).ok())?
-}
-
-/// Whether release 0.4.0 applies the rule to the stream.
-fn was_selected(rule: &IngestRule, labels: &[u8]) -> bool {
-    let label =
-        |wanted: &str| LabelIter::over(labels).find(|(name, _)| *name == wanted).map(|(_, value)| value);
-    rule.selector.iter().all(|matcher| {
-        let part = Part::named(&matcher.name).filter(|_| names_owner(&matcher.name));
-        matcher.matches(part.map_or_else(|| label(&matcher.name), |part| part.own(label)).unwrap_or(""))
-    })
-}
-
-/// Whether the rule is a mask for a stream whose place is in `placed`. A cloud's entry has parts of it nowhere else.
-fn masks_place(rule: &IngestRule, labels: &[u8], placed: &[u8]) -> bool {
-    rule.text.redacts()
-        && rule.selector.iter().all(|matcher| {
-            let labels = if Part::named(&matcher.name).is_some() { placed } else { labels };
-            decide_by_stream(matcher, labels) == Some(true)
-        })
 }
 
 /// A tenant's `log_rules` during one request.
@@ -87,15 +66,7 @@ impl LineRules {
 
     /// Starts a stream with these canonical labels.
     pub(crate) fn select(&mut self, labels: &[u8]) {
-        self.select_placed(labels, labels);
-    }
-
-    /// Like [`Self::select`], with the labels that the stream would have at level 0.5.
-    pub(crate) fn select_placed(&mut self, labels: &[u8], placed: &[u8]) {
-        let choose = |(index, rule): (usize, &IngestRule)| {
-            let is_selected = || was_selected(rule, labels) || masks_place(rule, labels, placed);
-            Some((index, rule.text.choose(labels, (!rule.is_resolved).then(is_selected))?))
-        };
+        let choose = |(index, rule): (usize, &IngestRule)| Some((index, rule.text.choose(labels)?));
         self.selected = self.rules().iter().enumerate().filter_map(choose).collect();
         self.reads_lines = self.selected.iter().any(|(index, _)| self.is_idle.get(*index) != Some(&true));
         if self.selects_stream() {

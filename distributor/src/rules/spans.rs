@@ -39,9 +39,7 @@ pub(super) fn verdicts(
             let Some(redacting) = verdict else { continue };
             if rule.text.redacts() {
                 redacting.push(index);
-            } else if rule.text.drops(names.value(row))
-                || rule.is_resolved && rule.text.names_field() && has_field(row)
-            {
+            } else if rule.text.drops(names.value(row)) || rule.text.names_field() && has_field(row) {
                 *verdict = None;
             }
         }

@@ -7,23 +7,22 @@ use opentelemetry_proto::tonic::{
     trace::v1::{ResourceSpans, Span},
 };
 use prost::Message;
-use sextant_model::TenantId;
 use sextant_proto::WriteError;
 use sextant_tables::spans::from_protobuf;
 
 use super::{PART_BYTES, Spans};
 use crate::{
-    Distributor,
+    Caller, Distributor,
     otlp::{MALFORMED_ID, Payload, TRACES},
 };
 
 /// Shared by both transports.
 pub(crate) async fn write(
     distributor: &Distributor,
-    tenant: &TenantId,
+    caller: Caller<'_>,
     payload: Payload,
 ) -> Result<ExportTraceServiceResponse, WriteError> {
-    let summary = distributor.ingest_spans(tenant, payload, read).await?;
+    let summary = distributor.ingest_spans(caller, payload, read).await?;
     let partial_success = (summary.rejected_rows > 0).then(|| ExportTracePartialSuccess {
         rejected_spans: summary.rejected_rows as i64,
         error_message: summary.reasons.join("; "),

@@ -30,7 +30,7 @@ use tokio::sync::Semaphore;
 
 use super::Spans;
 use crate::{
-    Distributor, TableWriteSummary,
+    Caller, Distributor, TableWriteSummary,
     table::{TableWrite, unencodable},
 };
 
@@ -99,9 +99,10 @@ impl Spans<'_> {
 impl Distributor {
     pub(super) async fn ingest_parts(
         &self,
-        tenant: &TenantId,
+        caller: Caller<'_>,
         parts: Vec<RecordBatch>,
     ) -> Result<TableWriteSummary, WriteError> {
+        let tenant = caller.tenant;
         fault::hit("distributor.span_parts")
             .map_err(|e| WriteError::new(ErrorClass::Unavailable, e.to_string()))?;
         let mut found = Found::default();
@@ -131,7 +132,7 @@ impl Distributor {
                 tracing::debug!(%tenant, ?outcome, "cannot look up the spans of late Zipkin parts");
             }
         }
-        self.ingest_rows(tenant, spans::table(), move |write| found.write(&parts, write)).await
+        self.ingest_rows(caller, spans::table(), move |write| found.write(&parts, write)).await
     }
 }
 

@@ -15,7 +15,6 @@ use prost::Message as _;
 use sextant_config::{Config, Key, Kind, flag_name};
 use sextant_distributor::Distributor;
 use sextant_limits::{Limits, LimitsHandle};
-use sextant_proto::FormatVersion;
 use sextant_runtime::metrics::append_text;
 use sextant_security::Authenticator;
 use sextant_server::{Process, tenants::TENANT_HEADER};
@@ -62,7 +61,6 @@ impl Server {
         let limits = LimitsHandle::new(Limits::new(Default::default()));
         let mut process = Process::new(config, limits, None, Authenticator::open_to_all());
         let fake = Fake::new(3);
-        fake.lock().format = FormatVersion::CURRENT;
         let store = open_store("memory://", &Default::default()).unwrap();
         let manifests = Arc::new(Manifests::new(store, "metrics", Default::default()));
         let (elections, _) = sextant_kv::testing::connect(&Arc::default());

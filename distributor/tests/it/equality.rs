@@ -205,7 +205,7 @@ async fn the_same_request_twice_is_stored_once() {
     sent.check(&bench);
     let other = TenantId::new("other").unwrap();
     let body = crate::send::snappy(&message.bytes);
-    assert_eq!(bench.distributor.remote_write(&other, &Default::default(), body).await.status, 204);
+    assert_eq!(bench.distributor.remote_write((&other).into(), &Default::default(), body).await.status, 204);
     assert_ne!(bench.fake.lock().write_ids[4], ids[0], "the id is the tenant's too");
 }
 

@@ -13,9 +13,8 @@ use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
 use sextant_model::{Exemplar, Histogram, Labels, MetricMetadata, SeriesBuf, SeriesSet, TenantId};
 use sextant_proto::{
-    AppendOutcome, BatchGuard, DeltaValue, ExemplarSeries, FormatVersion, LogBatch, MetadataEntry,
-    NEW_SERIES_BASE, Refusal, RefusalKind, SERIES_DELTA, SelectRequest, ShardClient, ShardError, ShardId,
-    ShardStats, WriteBatchView,
+    AppendOutcome, BatchGuard, DeltaValue, ExemplarSeries, LogBatch, MetadataEntry, NEW_SERIES_BASE, Refusal,
+    RefusalKind, SERIES_DELTA, SelectRequest, ShardClient, ShardError, ShardId, ShardStats, WriteBatchView,
 };
 use sextant_tables::TableBatch;
 
@@ -81,7 +80,6 @@ pub struct State {
     pub lines: BTreeMap<(String, String), Vec<Line>>,
     /// Stream limit of the last batch of lines.
     pub last_max_streams: u64,
-    pub format: FormatVersion,
     /// Batches that were valid in one epoch only.
     pub fenced_appends: usize,
     /// The batches of tables, in order of arrival.
@@ -374,7 +372,7 @@ pub struct Fake(Mutex<State>);
 
 impl Fake {
     pub fn new(shards: usize) -> Arc<Self> {
-        let mut state = State { format: FormatVersion::CURRENT, ..State::default() };
+        let mut state = State::default();
         state.set_shard_count(shards);
         Arc::new(Self(Mutex::new(state)))
     }
@@ -444,10 +442,6 @@ impl Fake {
 impl ShardClient for Fake {
     fn shard_count(&self) -> u32 {
         self.lock().shards.len() as u32
-    }
-
-    fn format_version(&self) -> FormatVersion {
-        self.lock().format
     }
 
     fn epoch(&self, shard: ShardId) -> u64 {

@@ -416,7 +416,8 @@ async fn otlp_shares_the_election_and_tenants_do_not() {
         let headers = OtlpHeaders { content_type: Some("application/json".into()), content_encoding: None };
         let (distributor, tenant) = (&pair.distributors[0].0.distributor, TenantId::new(tenant).unwrap());
         let answer =
-            export_metrics(distributor, &tenant, &headers, body.into(), &OtlpOptions::default()).await;
+            export_metrics(distributor, (&tenant).into(), &headers, body.into(), &OtlpOptions::default())
+                .await;
         assert!(answer.status == 200 && !String::from_utf8_lossy(&answer.body).contains("rejected"));
     }
     let stored = pair.fake.lock().stored.clone();

@@ -115,9 +115,15 @@ fn gauge(points: &str) -> String {
 async fn export(bench: &Bench, subtype: &str, body: Vec<u8>) -> u16 {
     let headers =
         OtlpHeaders { content_type: Some(format!("application/{subtype}")), content_encoding: None };
-    export_metrics(&bench.distributor, &TenantId::anonymous(), &headers, body.into(), &Default::default())
-        .await
-        .status
+    export_metrics(
+        &bench.distributor,
+        (&TenantId::anonymous()).into(),
+        &headers,
+        body.into(),
+        &Default::default(),
+    )
+    .await
+    .status
 }
 
 #[tokio::test]

@@ -29,11 +29,12 @@ async fn each_signal_counts_the_rows_that_ended_before_the_allowance() {
             json!({"traceId": "1".repeat(32), "spanId": end[..16], "startTimeUnixNano": start, "endTimeUnixNano": end})
         });
         let request = json!({"resourceSpans": [{"scopeSpans": [{"spans": spans}]}]});
-        export_traces(distributor, tenant, &headers, request.to_string().into()).await;
+        export_traces(distributor, tenant.into(), &headers, request.to_string().into()).await;
         let points = times.each_ref().map(|time| json!({"timeUnixNano": time, "asDouble": 1.0}));
         let metrics = json!([{"name": "sent", "gauge": {"dataPoints": points}}]);
         let request = json!({"resourceMetrics": [{"scopeMetrics": [{"metrics": metrics}]}]});
-        export_metrics(distributor, tenant, &headers, request.to_string().into(), &Default::default()).await;
+        export_metrics(distributor, tenant.into(), &headers, request.to_string().into(), &Default::default())
+            .await;
         // As a rule's backfill does.
         let samples = vec![Sample { t: NOW_MS - 3_600_000, v: 1.0, start: NO_START }];
         let labels = Labels::from_pairs([("__name__", "recorded")]).unwrap();

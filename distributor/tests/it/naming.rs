@@ -95,7 +95,7 @@ async fn elections_see_the_labels_as_sent_and_scopes_see_the_result() {
     let scoped = TenantId::anonymous().with_scope(Some("eu/*".parse().unwrap()));
     let answer = bench
         .distributor
-        .remote_write(&scoped, &RemoteWriteHeaders::default(), snappy(&sample("a", 9).bytes))
+        .remote_write((&scoped).into(), &RemoteWriteHeaders::default(), snappy(&sample("a", 9).bytes))
         .await;
     assert_eq!((answer.status, counts(&bench)), (400, json!({"m": 2})));
 }
@@ -117,7 +117,7 @@ async fn a_tenant_names_its_own_otlp_metrics() {
         let ((bench, _), tenant) = (start(keys), TenantId::new(tenant).unwrap());
         let answer = export_metrics(
             &bench.distributor,
-            &tenant,
+            (&tenant).into(),
             &json_headers(),
             body.to_string().into(),
             &OtlpOptions::default(),
@@ -148,7 +148,7 @@ async fn otlp_config_sorts_the_attributes_of_logs() {
         ),
     ] {
         let (bench, _) = start(&format!("otlp_config: {{{config}}}"));
-        export_logs(&bench.distributor, &TenantId::anonymous(), &json_headers(), body.to_string().into()).await;
+        export_logs(&bench.distributor,(&TenantId::anonymous()).into(), &json_headers(), body.to_string().into()).await;
         assert_eq!(lines(&bench).join("\n").replace('"', ""), expected.join("\n"));
     }
 }

@@ -3,9 +3,10 @@
 use opentelemetry_proto::tonic::common::v1::InstrumentationScope;
 use serde_json::Value;
 use sextant_distributor::otlp::{
-    Joined, OtlpOptions, Strategy, SuffixType, label_name, metric_name, parts, translate, unit_name,
+    Joined, OtlpOptions, SuffixType, label_name, metric_name, parts, translate, unit_name,
 };
 use sextant_model::{CUSTOM_BUCKETS_SCHEMA, Histogram, Span, deltas_to_counts};
+use sextant_otlp::config::Strategy;
 
 use crate::{
     cases::{Outcome, run, same, text},

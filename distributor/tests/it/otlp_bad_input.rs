@@ -29,7 +29,7 @@ async fn export(bench: &Bench, content_type: &str, encoding: &str, body: &[u8]) 
     };
     let (tenant, body, options) =
         (TenantId::anonymous(), Bytes::copy_from_slice(body), OtlpOptions::default());
-    export_metrics(&bench.distributor, &tenant, &headers, body, &options).await
+    export_metrics(&bench.distributor, (&tenant).into(), &headers, body, &options).await
 }
 
 /// A distributor that accepts requests of up to one MiB.
@@ -173,7 +173,7 @@ async fn extreme_histograms_neither_panic_nor_vanish() {
             let headers =
                 OtlpHeaders { content_type: Some("application/x-protobuf".into()), content_encoding: None };
             let (d, tenant) = (bench.distributor.as_ref(), TenantId::anonymous());
-            let answer = export_metrics(d, &tenant, &headers, message.into(), &options).await;
+            let answer = export_metrics(d, (&tenant).into(), &headers, message.into(), &options).await;
             assert_eq!(answer.status, 200);
             let response =
                 opentelemetry_proto::tonic::collector::metrics::v1::ExportMetricsServiceResponse::decode(

@@ -25,7 +25,7 @@ async fn export(bench: &Bench, content_type: &str, encoding: &str, body: &[u8]) 
     let headers = OtlpHeaders { content_type: some(content_type), content_encoding: some(encoding) };
     let (tenant, body) = (TenantId::anonymous(), Bytes::copy_from_slice(body));
     let options = OtlpOptions::default();
-    export_metrics(&bench.distributor, &tenant, &headers, body, &options).await
+    export_metrics(&bench.distributor, (&tenant).into(), &headers, body, &options).await
 }
 
 fn gauge(point: &Value) -> Value {
@@ -256,7 +256,7 @@ async fn target_info_says_what_job_and_instance_are() {
     assert_eq!(answer.status, 200);
     let expected = [
         r#"m{instance="i1", job="shop/api"}"#,
-        r#"target_info{instance="i1", job="shop/api", k8s_pod_name="p1"}"#,
+        r#"target_info{instance="i1", job="shop/api", k8s_pod_name="p1", pod="p1"}"#,
     ];
     assert_eq!(bench.fake.series(), expected);
 }

@@ -11,15 +11,18 @@ use sextant_limits::LimitsHandle;
 use sextant_model::TenantId;
 use sextant_runtime::metrics::append_text;
 
-use crate::{
-    fake::Fake,
-    send::{Bench, NOW_MS},
-};
+use crate::{fake::Fake, send::NOW_MS};
 
-fn bench(identifies: bool) -> Bench {
+struct Bench {
+    fake: Arc<Fake>,
+    distributor: Distributor,
+    options: OtlpOptions,
+}
+
+fn bench(identify_resources: bool) -> Bench {
     let fake = Fake::new(2);
     let distributor = Distributor::new(DistributorConfig::default(), LimitsHandle::default(), fake.clone());
-    Bench { fake, distributor: Arc::new(distributor.with_identified_resources(identifies)) }
+    Bench { fake, distributor, options: OtlpOptions { identify_resources, ..OtlpOptions::default() } }
 }
 
 /// A resource, given as `key=value key=value`, with one point of the metric `m`. Times are seconds.
@@ -38,7 +41,7 @@ async fn export(bench: &Bench, resources: &[Value]) -> Option<u64> {
     let headers = OtlpHeaders { content_type: Some("application/json".into()), content_encoding: None };
     let (body, tenant) = (json!({"resourceMetrics": resources}).to_string(), TenantId::anonymous());
     let answer =
-        export_metrics(&bench.distributor, &tenant, &headers, body.into(), &OtlpOptions::default()).await;
+        export_metrics(&bench.distributor, (&tenant).into(), &headers, body.into(), &bench.options).await;
     let body: Value = serde_json::from_slice(&answer.body).unwrap();
     assert_eq!(answer.status, 200, "{body}");
     let report = body.get("partialSuccess")?;
@@ -50,21 +53,21 @@ async fn export(bench: &Bench, resources: &[Value]) -> Option<u64> {
 async fn what_job_and_instance_do_not_identify_becomes_a_label() {
     let sdk = "service.name=s telemetry.sdk.name=x process.command_line=y os.type=linux";
     let agent = "service.instance.id=n.web-1.c k8s.namespace.name=n k8s.pod.name=web-1 k8s.pod.uid=u k8s.container.name=c \
-                 k8s.deployment.name=web host.name=web-1 sextant.label.namespace=n";
+                 k8s.deployment.name=web host.name=web-1 sextant.label.namespace=n sextant.label.pod=web-1";
     for (attributes, labels) in [
-        ("k8s.pod.name=a k8s.pod.uid=u", r#"{k8s_pod_name="a"}"#),
+        ("k8s.pod.name=a k8s.pod.uid=u", r#"{k8s_pod_name="a", pod="a"}"#),
         ("k8s.pod.uid=u", r#"{k8s_pod_uid="u"}"#),
         (&*format!("{sdk} host.name=h shard=1"), r#"{host_name="h", job="s", shard="1"}"#),
         (&*format!("{sdk} service.instance.id=i host.name=h zone=z"), r#"{instance="i", job="s"}"#),
         ("service.instance.id=i rabbitmq.queue.name=q", r#"{instance="i", rabbitmq_queue_name="q"}"#),
-        (agent, r#"{instance="n.web-1.c", namespace="n"}"#),
+        (agent, r#"{container="c", instance="n.web-1.c", namespace="n", pod="web-1"}"#),
         (
             &*format!("{agent} database=d process.pid=7"),
-            r#"{database="d", instance="n.web-1.c", namespace="n", process_pid="7"}"#,
+            r#"{container="c", database="d", instance="n.web-1.c", namespace="n", pod="web-1", process_pid="7"}"#,
         ),
         (
             &*format!("{agent} k8s.cluster.name=we k8s.volume.name=web"),
-            r#"{instance="n.web-1.c", k8s_cluster_name="we", k8s_volume_name="web", namespace="n"}"#,
+            r#"{cluster="we", container="c", instance="n.web-1.c", k8s_cluster_name="we", k8s_volume_name="web", namespace="n", pod="web-1"}"#,
         ),
         (&*format!("host.name=h note={}", "x".repeat(600)), r#"{host_name="h"}"#),
     ] {

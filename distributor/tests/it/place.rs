@@ -1,9 +1,8 @@
-//! The plain labels select a pod's rows, whoever sends them, and the released labels stay.
+//! The plain labels select a pod's rows, whoever sends them, and the sent labels stay.
 
 use std::{collections::BTreeSet, sync::Arc};
 
 use serde_json::{Value, json};
-use sextant_compatibility::{Compatibility, Level, Record};
 use sextant_distributor::{
     Distributor, DistributorConfig,
     otlp::{OtlpHeaders, OtlpOptions, export_logs, export_metrics},
@@ -34,18 +33,15 @@ const SENDERS: [&str; 11] = [
     "scrape",
 ];
 
-fn bench(level: Level, limits: TenantLimits) -> (Bench, Compatibility) {
-    bench_under(level, Limits::new(limits))
+fn bench(limits: TenantLimits) -> Bench {
+    bench_under(Limits::new(limits))
 }
 
-fn bench_under(level: Level, limits: Limits) -> (Bench, Compatibility) {
-    let (fake, compatibility) = (Fake::new(2), Compatibility::default());
-    compatibility.set(Record::at(level));
+fn bench_under(limits: Limits) -> Bench {
+    let fake = Fake::new(2);
     let distributor = Distributor::new(DistributorConfig::default(), LimitsHandle::new(limits), fake.clone())
-        .with_clock(Arc::new(|| NOW_MS))
-        .with_identified_resources(true)
-        .with_place_labels(compatibility.clone());
-    (Bench { fake, distributor: Arc::new(distributor) }, compatibility)
+        .with_clock(Arc::new(|| NOW_MS));
+    Bench { fake, distributor: Arc::new(distributor) }
 }
 
 /// Another one for each request, so that none is taken for a retry.
@@ -67,13 +63,12 @@ async fn otlp(bench: &Bench, is_metric: bool, resource: Value, own: Value) -> u1
         let metric = json!({"name": "m", "gauge": {"dataPoints": [{"timeUnixNano": NOW_NS, "asDouble": value(bench), "attributes": own}]}});
         let body =
             json!({"resourceMetrics": [{"resource": resource, "scopeMetrics": [{"metrics": [metric]}]}]});
-        return export_metrics(d, &tenant, &headers, body.to_string().into(), &OtlpOptions::default())
-            .await
-            .status;
+        let options = OtlpOptions { identify_resources: true, ..OtlpOptions::default() };
+        return export_metrics(d, (&tenant).into(), &headers, body.to_string().into(), &options).await.status;
     }
     let record = json!({"timeUnixNano": NOW_NS, "body": {"stringValue": "paid"}, "attributes": own});
     let body = json!({"resourceLogs": [{"resource": resource, "scopeLogs": [{"logRecords": [record]}]}]});
-    export_logs(d, &tenant, &headers, body.to_string().into()).await.status
+    export_logs(d, (&tenant).into(), &headers, body.to_string().into()).await.status
 }
 
 async fn push(bench: &Bench, labels: Value, lines: &[String]) -> u16 {
@@ -84,7 +79,11 @@ async fn push(bench: &Bench, labels: Value, lines: &[String]) -> u16 {
 async fn bulk(bench: &Bench, query: &str, document: &Value) -> u16 {
     let body = format!("{}\n{document}\n", json!({"create": {"_index": "i"}})).into();
     let (tenant, method) = (TenantId::anonymous(), http::Method::POST);
-    bench.distributor.elasticsearch(&tenant, &method, "/_bulk", query, &headers(JSON), body).await.status
+    bench
+        .distributor
+        .elasticsearch((&tenant).into(), &method, "/_bulk", query, &headers(JSON), body)
+        .await
+        .status
 }
 
 fn fluent([_, namespace, pod, container, node]: [&str; 5]) -> Value {
@@ -159,7 +158,7 @@ fn plain(place: [&str; 5]) -> BTreeSet<String> {
 }
 
 #[tokio::test]
-async fn a_row_gets_its_place_and_is_accepted_as_before() {
+async fn a_row_gets_its_place_whose_labels_do_not_count_toward_the_limit() {
     for seed in 0..sextant_testkit::cases(24, 500) {
         let mut rng = Rng::new(seed);
         let names = PARTS.map(|part| format!("{part}-{}", "x".repeat(rng.below(130) as usize)));
@@ -171,21 +170,20 @@ async fn a_row_gets_its_place_and_is_accepted_as_before() {
             ..TenantLimits::default()
         };
         for sender in SENDERS {
-            let [(old, _), (new, _)] = [Level::V0_4, Level::V0_5].map(|level| bench(level, limits.clone()));
-            send(&old, sender, place).await;
-            send(&new, sender, place).await;
-            let (before, after) = (stored(&old), stored(&new));
-            let case = format!("seed {seed}, {sender}: {before:?} became {after:?}");
-            // The application's field in Vector's document is no longer a label, so that row may fit now.
-            assert!(before.len() == after.len() || sender == "vector" && before.is_empty(), "{case}");
-            assert!(most > 0 || after.len() == 1, "{case}");
+            let bench = bench(limits.clone());
+            send(&bench, sender, place).await;
+            let after = stored(&bench);
+            let case = format!("seed {seed}, {sender}: {after:?}");
+            let is_series = ["v1", "v2", "scrape"].contains(&sender);
+            // They send six labels.
+            assert!(!is_series || after.len() == usize::from(most == 0 || most >= 6), "{case}");
+            let fits = most == 0 || sender == "loki lines" && most >= 3;
+            assert!(!fits || after.len() == 1, "{case}");
             for labels in &after {
                 assert!(labels.is_superset(&plain(place)), "{case}");
+                let sent = labels.iter().filter(|label| label.starts_with("k8s_"));
+                assert!(!is_series || sent.count() == PARTS.len(), "{case}");
                 let is_service = |label: &&String| label.starts_with("service_name=");
-                assert!(
-                    before.iter().flatten().all(|label| labels.contains(label) || is_service(&label)),
-                    "{case}"
-                );
                 assert!(
                     labels.iter().filter(is_service).all(|label| label == r#"service_name="cart""#),
                     "{case}"
@@ -196,40 +194,22 @@ async fn a_row_gets_its_place_and_is_accepted_as_before() {
 }
 
 #[tokio::test]
-async fn the_level_applies_to_known_series_at_once() {
-    let place = ["eu", "shop", "cart-1", "app", "n1"];
-    for sender in ["v1", "v2", "scrape", "otlp metrics"] {
-        let (bench, compatibility) = bench(Level::V0_4, TenantLimits::default());
-        for level in [Level::V0_4, Level::V0_5, Level::V0_4] {
-            compatibility.set(Record::at(level));
-            let known = bench.fake.lock().new_series;
-            send(&bench, sender, place).await;
-            assert!(bench.fake.lock().new_series > known, "{sender}");
-        }
-        let placed = stored(&bench).into_iter().map(|labels| labels.is_superset(&plain(place)));
-        assert_eq!(BTreeSet::from_iter(placed).len(), 2, "{sender}");
-    }
-}
-
-#[tokio::test]
-async fn a_row_takes_its_namespaces_share_of_the_rate_at_any_level() {
+async fn a_row_takes_its_namespaces_share_of_the_rate() {
     let limits = TenantLimits { ingestion_rate: 10.0, log_ingestion_rate: 1000.0, ..TenantLimits::default() };
-    for level in [Level::V0_4, Level::V0_5] {
-        for sender in ["otlp metrics", "loki lines"] {
-            let (bench, _) = bench(level, limits.clone());
-            let noisy = ["eu", "noisy", "p", "c", "n"];
-            for _ in 0..100 {
-                send(&bench, sender, noisy).await;
-            }
-            assert!(send(&bench, sender, ["eu", "quiet", "p", "c", "n"]).await < 300, "{sender} {level}");
-            assert_eq!(send(&bench, sender, noisy).await, 429, "{sender} {level}");
+    for sender in ["otlp metrics", "loki lines"] {
+        let bench = bench(limits.clone());
+        let noisy = ["eu", "noisy", "p", "c", "n"];
+        for _ in 0..100 {
+            send(&bench, sender, noisy).await;
         }
+        assert!(send(&bench, sender, ["eu", "quiet", "p", "c", "n"]).await < 300, "{sender}");
+        assert_eq!(send(&bench, sender, noisy).await, 429, "{sender}");
     }
 }
 
 #[tokio::test]
 async fn a_point_about_another_pod_keeps_its_own_place() {
-    let (bench, _) = bench(Level::V0_5, TenantLimits::default());
+    let bench = bench(TenantLimits::default());
     let resource = PARTS
         .map(|part| (format!("k8s.{part}.name"), "x"))
         .into_iter()
@@ -244,7 +224,7 @@ async fn a_point_about_another_pod_keeps_its_own_place() {
 
 #[tokio::test]
 async fn each_line_of_a_shared_stream_goes_to_its_pod() {
-    let (bench, _) = bench(Level::V0_5, TenantLimits::default());
+    let bench = bench(TenantLimits::default());
     let mut rng = Rng::new(1);
     let mut sent = Vec::new();
     for number in 0..300 {
@@ -280,7 +260,7 @@ async fn each_line_of_a_shared_stream_goes_to_its_pod() {
 
 #[tokio::test]
 async fn no_field_of_the_application_makes_a_stream() {
-    let (bench, _) = bench(Level::V0_5, TenantLimits::default());
+    let bench = bench(TenantLimits::default());
     let fields = "host hostname host.name _HOSTNAME fromhost service.name service_name container_name SYSLOG_IDENTIFIER _stream \
                   cluster node namespace k8s.node.name Resource.service.name";
     for field in fields.split(' ') {
@@ -304,7 +284,7 @@ async fn an_applications_local_time_does_not_replace_the_shippers() {
         ("2023-11-14 17:13:18", "", 0),
         ("2023-11-14T22:13:18", "", -2),
     ] {
-        let (bench, _) = bench(Level::V0_5, TenantLimits::default());
+        let bench = bench(TenantLimits::default());
         let mut document = fluent(["", "shop", "p", "c", "n"]);
         document["@timestamp"] = own.into();
         document["time"] = of_runtime.into();
@@ -326,7 +306,7 @@ async fn an_added_label_follows_the_relabelling_of_its_source() {
         for sender in ["v1", "scrape", "otlp metrics"] {
             let limits =
                 Limits::from_yaml(&format!("defaults: {{{rules}}}"), &TenantLimits::default()).unwrap();
-            let (bench, _) = bench_under(Level::V0_5, limits);
+            let bench = bench_under(limits);
             send(&bench, sender, ["eu", "shop", "p", "c", "n"]).await;
             let found = stored(&bench).remove(0).into_iter().find(|label| label.starts_with("pod="));
             assert_eq!(found.as_deref(), pod, "{sender}: {rules}");

@@ -129,9 +129,9 @@ fn check_compliance(case: &Value) -> Outcome {
         let (d, tenant) = (&bench.distributor, TenantId::anonymous());
         match text(case, "id") {
             "TestBadContentTypes" => {
-                d.remote_write(&tenant, &headers("application/json", "snappy"), body).await
+                d.remote_write((&tenant).into(), &headers("application/json", "snappy"), body).await
             }
-            "TestBadContentEncodings" => d.remote_write(&tenant, &headers(V2, "gzip"), body).await,
+            "TestBadContentEncodings" => d.remote_write((&tenant).into(), &headers(V2, "gzip"), body).await,
             "TestCorruptRequestBody" => bench.send_body(true, corrupt).await,
             "TestRW1BasicCompatibility" => bench.send(&v1(&compliance_series(&request))).await,
             "TestRW1ErrorHandling" => bench.send_body(false, corrupt).await,
@@ -219,7 +219,7 @@ fn check_headers(case: &Value, message: &Wire) -> Outcome {
         version: of("X-Prometheus-Remote-Write-Version"),
     };
     let tenant = TenantId::anonymous();
-    let answer = wait(bench.distributor.remote_write(&tenant, &headers, snappy(&message.bytes)));
+    let answer = wait(bench.distributor.remote_write((&tenant).into(), &headers, snappy(&message.bytes)));
     same("status", &Some(u64::from(answer.status)), &case["expectedCode"].as_u64())?;
     let wanted = text(case, "expectedError");
     if answer.body.contains(wanted) { Ok(()) } else { same("body", &answer.body.as_str(), &wanted) }

@@ -6,7 +6,6 @@ use sextant_distributor::{
     RulePreview,
     otlp::{OtlpHeaders, export_logs, export_traces},
 };
-use sextant_limits::RuleLevel;
 use sextant_model::{Labels, TenantId};
 use sextant_tables::spans::to_otlp;
 
@@ -35,10 +34,8 @@ const MASKS: [(&str, &str); 11] = [
     (r"field: password, regex: '\d', selector: '{level=~`debug|error`}'", "hunter2"),
 ];
 
-fn start(list: &str, rule: &str, level: RuleLevel) -> Bench {
-    let (bench, handle) = crate::naming::start(&format!("{list}: [{{{rule}}}]"));
-    handle.follow(move || level);
-    bench
+fn start(list: &str, rule: &str) -> Bench {
+    crate::naming::start(&format!("{list}: [{{{rule}}}]")).0
 }
 
 fn any_value(value: &Value) -> Value {
@@ -68,8 +65,8 @@ fn otlp() -> (OtlpHeaders, Value) {
 }
 
 /// What is stored of one record in each of six forms.
-async fn stored_lines(rule: &str, at: RuleLevel, level: &str) -> Vec<String> {
-    let (bench, mut document) = (start("log_rules", rule, at), fields(level));
+async fn stored_lines(rule: &str, level: &str) -> Vec<String> {
+    let (bench, mut document) = (start("log_rules", rule), fields(level));
     document["level"] = level.into();
     document["message"] = "login".into();
     let line = document.to_string();
@@ -85,60 +82,58 @@ async fn stored_lines(rule: &str, at: RuleLevel, level: &str) -> Vec<String> {
     ]);
     let (headers, resource) = otlp();
     let request = json!({"resourceLogs": [{"resource": resource, "scopeLogs": [{"logRecords": records}]}]});
-    export_logs(&bench.distributor, &TenantId::anonymous(), &headers, request.to_string().into()).await;
+    export_logs(&bench.distributor, (&TenantId::anonymous()).into(), &headers, request.to_string().into())
+        .await;
     document["kubernetes"] = json!({"namespace_name": "shop"});
     jsonline(&bench, "", &[], &document.to_string()).await;
     lines(&bench)
 }
 
-async fn stored_span(rule: &str, at: RuleLevel, level: &str) -> Option<String> {
-    let (bench, mut fields) = (start("span_rules", rule, at), fields(level));
+async fn stored_span(rule: &str, level: &str) -> Option<String> {
+    let (bench, mut fields) = (start("span_rules", rule), fields(level));
     fields["level"] = level.into();
     let status = json!({"code": if level == "error" { 2 } else { 0 }});
     let span = json!({"traceId": ID, "spanId": ID[..16], "name": "login", "status": status, "attributes": attributes(&fields)});
     let (headers, resource) = otlp();
     let request = json!({"resourceSpans": [{"resource": resource, "scopeSpans": [{"spans": [span]}]}]});
-    export_traces(&bench.distributor, &TenantId::anonymous(), &headers, request.to_string().into()).await;
+    export_traces(&bench.distributor, (&TenantId::anonymous()).into(), &headers, request.to_string().into())
+        .await;
     bench.fake.lock().tables.first().map(|batch| format!("{:?}", to_otlp([(&batch.rows, 0)].into_iter())))
 }
 
 #[tokio::test]
-async fn a_mask_removes_its_secret_and_nothing_else_at_every_level() {
+async fn a_mask_removes_its_secret_and_nothing_else() {
     for (keys, secret) in MASKS {
-        for at in [RuleLevel::default(), RuleLevel::CURRENT] {
-            let rule = format!("action: redact, {keys}");
-            let mut rows = stored_lines(&rule, at, "debug").await;
-            rows.extend(stored_span(&rule, at, "debug").await);
-            assert_eq!(rows.len(), 7, "{rule}");
-            for row in rows {
-                for text in ["hunter2", KEY, "98765", ID, "login", "/is-debug"] {
-                    assert_eq!(row.contains(text), text != secret, "{rule}: {text} in {row}");
-                }
+        let rule = format!("action: redact, {keys}");
+        let mut rows = stored_lines(&rule, "debug").await;
+        rows.extend(stored_span(&rule, "debug").await);
+        assert_eq!(rows.len(), 7, "{rule}");
+        for row in rows {
+            for text in ["hunter2", KEY, "98765", ID, "login", "/is-debug"] {
+                assert_eq!(row.contains(text), text != secret, "{rule}: {text} in {row}");
             }
         }
     }
 }
 
 #[tokio::test]
-async fn a_drop_takes_every_form_but_below_the_level_only_those_that_it_did() {
-    // With the number of debug lines that stay at the level, and below it.
+async fn a_drop_takes_every_form() {
+    // With the number of debug lines that stay.
     for (keys, left) in [
-        ("regex: level=debug", [0, 6]),
-        (r#"regex: '"level": ?"debug"'"#, [0, 3]),
-        ("regex: is-debug", [0, 3]),
-        ("selector: '{detected_level=`debug`}'", [0, 6]),
-        ("selector: '{severity_text=`DEBUG`}'", [0, 6]),
-        ("selector: '{route=`/is-debug`, card_pin=`98765`, message=`login`}'", [0, 6]),
-        ("selector: '{namespace=`shop`, level!=`error`}'", [0, 0]),
-        ("selector: '{detected_level!~`warn|error`}'", [0, 0]),
-        ("selector: '{levle!=`error`}'", [6, 6]),
-        (r"regex: '^\d+$'", [6, 6]),
+        ("regex: level=debug", 0),
+        (r#"regex: '"level": ?"debug"'"#, 0),
+        ("regex: is-debug", 0),
+        ("selector: '{detected_level=`debug`}'", 0),
+        ("selector: '{severity_text=`DEBUG`}'", 0),
+        ("selector: '{route=`/is-debug`, card_pin=`98765`, message=`login`}'", 0),
+        ("selector: '{namespace=`shop`, level!=`error`}'", 0),
+        ("selector: '{detected_level!~`warn|error`}'", 0),
+        ("selector: '{levle!=`error`}'", 6),
+        (r"regex: '^\d+$'", 6),
     ] {
-        for (at, left) in [RuleLevel::CURRENT, RuleLevel::default()].into_iter().zip(left) {
-            for (level, left) in [("debug", left), ("error", 6)] {
-                let rows = stored_lines(&format!("action: drop, {keys}"), at, level).await;
-                assert_eq!(rows.len(), left, "{keys} {at:?}: {rows:#?}");
-            }
+        for (level, left) in [("debug", left), ("error", 6)] {
+            let rows = stored_lines(&format!("action: drop, {keys}"), level).await;
+            assert_eq!(rows.len(), left, "{keys}: {rows:#?}");
         }
     }
 }
@@ -146,18 +141,16 @@ async fn a_drop_takes_every_form_but_below_the_level_only_those_that_it_did() {
 #[tokio::test]
 async fn spans_are_dropped_by_the_spellings_of_traceql() {
     for (keys, stays) in [
-        ("selector: '{route=`/is-debug`}'", [false, false]),
-        ("selector: '{`span.route`=`/is-debug`}'", [false, true]),
-        ("selector: '{`span.route`!=`/is-error`}'", [false, false]),
-        ("selector: '{status!=`ERROR`}'", [false, false]),
-        ("selector: '{`event.route`!=`/is-error`}'", [true, true]),
-        ("regex: level=debug", [false, true]),
+        ("selector: '{route=`/is-debug`}'", false),
+        ("selector: '{`span.route`=`/is-debug`}'", false),
+        ("selector: '{`span.route`!=`/is-error`}'", false),
+        ("selector: '{status!=`ERROR`}'", false),
+        ("selector: '{`event.route`!=`/is-error`}'", true),
+        ("regex: level=debug", false),
     ] {
-        for (at, stays) in [RuleLevel::CURRENT, RuleLevel::default()].into_iter().zip(stays) {
-            for (level, stays) in [("debug", stays), ("error", true)] {
-                let span = stored_span(&format!("action: drop, {keys}"), at, level).await;
-                assert_eq!(span.is_some(), stays, "{keys} {at:?} {level}");
-            }
+        for (level, stays) in [("debug", stays), ("error", true)] {
+            let span = stored_span(&format!("action: drop, {keys}"), level).await;
+            assert_eq!(span.is_some(), stays, "{keys} {level}");
         }
     }
 }
@@ -200,12 +193,8 @@ fn a_preview_does_not_promise_to_drop_generated_series() {
 }
 
 #[tokio::test]
-async fn below_the_level_a_mask_finds_the_place_in_a_shipper_s_object() {
-    let bench = start(
-        "log_rules",
-        "action: redact, selector: '{namespace=`shop`}', field: pin",
-        RuleLevel::default(),
-    );
+async fn a_mask_finds_the_place_in_a_shipper_s_object() {
+    let bench = start("log_rules", "action: redact, selector: '{namespace=`shop`}', field: pin");
     let values = ["shop", "bank"].map(|name| {
         [NOW_NS.to_string(), json!({"pin": 98765, "kubernetes": {"namespace_name": name}}).to_string()]
     });

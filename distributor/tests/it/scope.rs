@@ -7,7 +7,7 @@ use sextant_distributor::{
 };
 use sextant_limits::TenantLimits;
 use sextant_model::{ErrorClass, Labels, NO_START, Sample, TenantId};
-use sextant_proto::{FormatVersion, SeriesWrite, WriteRequest, WriteSink};
+use sextant_proto::{SeriesWrite, WriteRequest, WriteSink};
 use sextant_runtime::metrics::append_text;
 use sextant_tables::spans::merge_parts;
 
@@ -26,7 +26,7 @@ fn writer(scope: &str) -> TenantId {
 async fn send(bench: &Bench, scope: &str, wire: Wire) -> RemoteWriteAnswer {
     let headers =
         RemoteWriteHeaders { content_type: wire.is_v2.then(|| V2.to_owned()), ..Default::default() };
-    bench.distributor.remote_write(&writer(scope), &headers, snappy(&wire.bytes)).await
+    bench.distributor.remote_write((&writer(scope)).into(), &headers, snappy(&wire.bytes)).await
 }
 
 fn times(bench: &Bench, series: &str) -> Vec<i64> {
@@ -143,7 +143,7 @@ async fn otlp_series_are_placed_by_their_resource_and_judged_by_their_labels() {
     let headers = OtlpHeaders { content_type: Some("application/json".into()), content_encoding: None };
     let answer = export_metrics(
         &bench.distributor,
-        &writer("eu/shop"),
+        (&writer("eu/shop")).into(),
         &headers,
         body.into(),
         &OtlpOptions::default(),
@@ -164,28 +164,25 @@ async fn only_stream_labels_place_a_line() {
     let body = json!({"streams": streams}).to_string();
     bench.fake.lock().lose_answer();
     for status in [503, 400] {
-        let answer = bench.distributor.loki_push(&writer("eu/"), &headers(JSON), body.clone().into()).await;
+        let answer =
+            bench.distributor.loki_push((&writer("eu/")).into(), &headers(JSON), body.clone().into()).await;
         assert_eq!((answer.status, answer.body.contains(OUTSIDE)), (status, status == 400));
     }
-    assert_eq!(texts(&bench), ["cluster", "k8s_cluster_name"]);
+    let mut stored = texts(&bench);
+    stored.sort();
+    assert_eq!(stored, ["cluster", "k8s_cluster_name"]);
     assert_eq!(rejected(&bench), 2);
 }
 
 #[tokio::test]
-async fn documents_name_their_cluster_once_all_members_agree() {
-    for (format, field, expected) in [
-        (FormatVersion::V3, "cluster", r#"{cluster="eu", namespace="shop"} 0|a|"#),
-        (
-            FormatVersion::V3,
-            "k8s.cluster.name",
-            r#"{cluster="eu", namespace="shop"} 0|a|k8s_cluster_name=eu"#,
-        ),
-        (FormatVersion::V2, "cluster", r#"{namespace="shop"} 0|a|cluster=eu"#),
+async fn documents_name_their_cluster() {
+    for (field, expected) in [
+        ("cluster", r#"{cluster="eu", namespace="shop"} 0|a|"#),
+        ("k8s.cluster.name", r#"{cluster="eu", namespace="shop"} 0|a|k8s_cluster_name=eu"#),
     ] {
         let bench = Bench::with_limits(plain());
-        bench.fake.lock().format = format;
         let body = json!({"log": "a", field: "eu", "kubernetes": {"namespace_name": "shop"}}).to_string();
-        bench.distributor.jsonline(&writer("/shop"), "", &headers(&[]), body.into()).await;
+        bench.distributor.jsonline((&writer("/shop")).into(), "", &headers(&[]), body.into()).await;
         assert_eq!(lines(&bench), [expected]);
     }
 }
@@ -201,9 +198,8 @@ async fn an_application_neither_adds_a_cluster_label_nor_replaces_the_shippers()
         ),
     ] {
         let bench = Bench::with_limits(plain());
-        bench.fake.lock().format = FormatVersion::V3;
         let body = json!({"log": "a", field: "db", "kubernetes": {"namespace_name": "shop"}}).to_string();
-        bench.distributor.jsonline(&TenantId::anonymous(), query, &headers(&[]), body.into()).await;
+        bench.distributor.jsonline((&TenantId::anonymous()).into(), query, &headers(&[]), body.into()).await;
         assert_eq!(lines(&bench), [expected]);
     }
 }
@@ -216,7 +212,10 @@ async fn spans_outside_are_neither_stored_nor_changed() {
             "tags": {"k8s.cluster.name": cluster}})
     };
     let post = async |scope, spans: &serde_json::Value| {
-        bench.distributor.zipkin_spans(&writer(scope), &headers(JSON), spans.to_string().into()).await
+        bench
+            .distributor
+            .zipkin_spans((&writer(scope)).into(), &headers(JSON), spans.to_string().into())
+            .await
     };
     let spans = json!([span(1, "us"), span(2, "eu"), span(3, ""), span(4, "eu")]);
     bench.fake.lock().lose_answer();

@@ -26,16 +26,16 @@ async fn write(bench: &Bench, protocol: &str, cluster: &str, namespace: &str) ->
         "metrics" => {
             let point = json!({"timeUnixNano": time, "asDouble": 1, "attributes": attributes});
             let body = body("Metrics", "metrics", json!({"name": "m", "gauge": {"dataPoints": [point]}}));
-            export_metrics(d, tenant, headers, body, &OtlpOptions::default()).await.status
+            export_metrics(d, tenant.into(), headers, body, &OtlpOptions::default()).await.status
         }
         "logs" => {
             let record = json!({"timeUnixNano": time, "body": {"stringValue": "line"}});
-            export_logs(d, tenant, headers, body("Logs", "logRecords", record)).await.status
+            export_logs(d, tenant.into(), headers, body("Logs", "logRecords", record)).await.status
         }
         _ => {
             let span =
                 json!({"traceId": "1".repeat(32), "spanId": "1".repeat(16), "startTimeUnixNano": time});
-            export_traces(d, tenant, headers, body("Spans", "spans", span)).await.status
+            export_traces(d, tenant.into(), headers, body("Spans", "spans", span)).await.status
         }
     }
 }

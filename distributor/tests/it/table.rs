@@ -10,7 +10,7 @@ use arrow_schema::{DataType, Field, Schema};
 use sextant_distributor::{DistributorConfig, TableWriteSummary};
 use sextant_limits::TenantLimits;
 use sextant_model::{ErrorClass, TenantId};
-use sextant_proto::{FormatVersion, ShardError, WriteError};
+use sextant_proto::{ShardError, WriteError};
 use sextant_runtime::metrics::append_text;
 use sextant_tables::{Table, TableSpec, spans, time_type};
 
@@ -135,20 +135,6 @@ async fn nothing_is_sent_with_another_schema_or_to_a_cluster_without_tables() {
         assert!(e.class == ErrorClass::BadRequest && e.reason.contains(reason), "{e}");
     }
     assert_eq!(write(&bench, "a", &[]).await.unwrap(), TableWriteSummary::default());
-    bench.fake.lock().format = FormatVersion::V1;
-    let e = write(&bench, "a", &[1]).await.unwrap_err();
-    assert!(e.class == ErrorClass::Unavailable && e.reason.contains("all ingesters are upgraded"), "{e}");
     assert_eq!(bench.fake.lock().appends, 0);
     assert_eq!(write(&Bench::new(0), "a", &[1]).await.unwrap_err().class, ErrorClass::Unavailable);
-}
-
-#[tokio::test]
-async fn columns_are_packed_only_from_format_3_on() {
-    let bench = Bench::new(1);
-    for format in [FormatVersion::V2, FormatVersion::V3] {
-        bench.fake.lock().format = format;
-        write(&bench, "a", &[1]).await.unwrap();
-    }
-    let [old, new] = &bench.fake.lock().tables[..] else { panic!("not two batches") };
-    assert!(old.rows == new.rows && new.bytes * 4 < old.bytes);
 }

@@ -12,7 +12,7 @@ use std::{
 };
 
 use hashbrown::HashMap;
-use sextant_ebpf_protocols::{Protocol, Request};
+use sextant_ebpf_protocols::Request;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::{
@@ -236,7 +236,7 @@ impl Parents {
         let habit = || Habit::Calls(io.remote, call.map_or(0, |call| xxh3_64(call.name().as_bytes())));
         let Some(load) = self.loads.get(&thread).filter(|load| load.open.get() > 0) else {
             let is_new = self.note(thread, habit(), now_ns);
-            if is_new && call.is_some_and(|call| call.protocol == Protocol::Http) {
+            if is_new && call.is_some_and(|call| call.protocol.has_http_semantics()) {
                 self.note(thread, Habit::CallsNewPath(io.remote), now_ns);
             }
             return None;

@@ -6,7 +6,7 @@ use crate::{
     Protocol, Request, TraceParent, http1,
     parser::{Context, Ending, Parser, REQUEST_BYTES, Requests, Side, Step, decimal, prefix},
     reader::Reader,
-    request::{Dialect, Evidence, OTHER, UserAgent, hash_of},
+    request::{Evidence, OTHER, UserAgent, hash_of},
     streaming::{Pacing, is_stream_type},
 };
 
@@ -152,7 +152,7 @@ impl Parser for FastCgi {
                 }
                 self.open.push_back(Call {
                     id,
-                    request: Request { dialect: Some(Dialect::FastCgi), ..cx.begin(Protocol::Http, OTHER) },
+                    request: cx.begin(Protocol::FastCgi, OTHER),
                     heads: [Some(Vec::new()), Some(Vec::new())],
                     has_location: false,
                     pacing: Pacing::default(),

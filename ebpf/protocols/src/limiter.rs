@@ -23,11 +23,11 @@ impl Limiter {
     /// Replaces the values of `request` that exceed the limits. Call it before reading the name, attributes or labels.
     pub fn apply(&mut self, request: &mut Request) {
         match request.protocol {
-            Protocol::Http => {
+            Protocol::Http | Protocol::FastCgi => {
                 request.target = self.routes.add(&request.target, request.status != "404", request.end_ns);
             }
             Protocol::Grpc => self.name(&mut request.operation),
-            Protocol::Postgres | Protocol::Mysql | Protocol::Kafka => {
+            Protocol::Postgres | Protocol::Mysql | Protocol::MongoDb | Protocol::Kafka => {
                 self.name(if request.protocol == Protocol::Kafka {
                     &mut request.target
                 } else {

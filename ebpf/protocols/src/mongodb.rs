@@ -11,7 +11,7 @@ use crate::{
     Protocol, Request,
     parser::{Context, Ending, Parser, REQUEST_BYTES, Requests, Side, Step, name, prefix},
     reader::Reader,
-    request::{Dialect, Evidence, Exemption, OTHER},
+    request::{Evidence, Exemption, OTHER},
 };
 
 const OP_REPLY: u32 = 1;
@@ -166,7 +166,7 @@ pub(crate) struct MongoDb {
 
 impl MongoDb {
     fn request(&mut self, header: &Header, body: &[u8], cx: &mut Context<'_>) {
-        let mut request = Request { dialect: Some(Dialect::MongoDb), ..cx.begin(Protocol::Postgres, OTHER) };
+        let mut request = cx.begin(Protocol::MongoDb, OTHER);
         if let Some(command) = header.document(body) {
             describe(&mut request, command);
         }

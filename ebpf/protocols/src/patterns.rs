@@ -2,7 +2,7 @@
 
 use smol_str::SmolStr;
 
-use crate::{Protocol, Request, path};
+use crate::{Request, path};
 
 const PATTERNS_MAX: usize = 500;
 const PATTERN_BYTES_MAX: usize = 200;
@@ -33,7 +33,7 @@ impl Patterns {
 
     /// Replaces the route and the path of an HTTP request by the pattern that matches. Returns whether one does.
     pub fn apply(&self, request: &mut Request) -> bool {
-        if self.0.is_empty() || request.protocol != Protocol::Http || request.target.is_empty() {
+        if self.0.is_empty() || !request.protocol.has_http_semantics() || request.target.is_empty() {
             return false;
         }
         let path: Vec<_> = segments(&request.target).collect();

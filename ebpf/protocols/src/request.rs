@@ -11,15 +11,16 @@ use std::{
 pub(crate) use counting::{Evidence, Exemption};
 use smol_str::{SmolStr, ToSmolStr};
 
-/// An application protocol, or the one that describes its requests in the same way. [`Request::protocol_name`] tells those apart.
+/// An application protocol.
 #[derive(Clone, Copy, Debug, Eq, Hash, PartialEq)]
 pub enum Protocol {
-    /// HTTP/1.x, HTTP/2 and FastCGI.
+    /// HTTP/1.x and HTTP/2.
     Http,
+    FastCgi,
     Grpc,
-    /// Also MongoDB.
     Postgres,
     Mysql,
+    MongoDb,
     Redis,
     Kafka,
     Dns,
@@ -30,21 +31,25 @@ impl Protocol {
     pub fn name(self) -> &'static str {
         match self {
             Self::Http => "http",
+            Self::FastCgi => "fastcgi",
             Self::Grpc => "grpc",
             Self::Postgres => "postgresql",
             Self::Mysql => "mysql",
+            Self::MongoDb => "mongodb",
             Self::Redis => "redis",
             Self::Kafka => "kafka",
             Self::Dns => "dns",
         }
     }
-}
 
-/// A protocol without a variant in [`Protocol`], which callers match exhaustively.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(crate) enum Dialect {
-    FastCgi,
-    MongoDb,
+    /// Whether its requests have an HTTP method, path and status. gRPC has its own names for these.
+    pub fn has_http_semantics(self) -> bool {
+        matches!(self, Self::Http | Self::FastCgi)
+    }
+
+    pub fn is_database(self) -> bool {
+        matches!(self, Self::Postgres | Self::Mysql | Self::MongoDb | Self::Redis)
+    }
 }
 
 /// The side of a connection that the observed process is on.
@@ -147,7 +152,6 @@ pub struct Request {
     pub(crate) offset: Option<u64>,
     pub(crate) stream: Option<u32>,
     pub(crate) id: Option<NonZeroU64>,
-    pub(crate) dialect: Option<Dialect>,
     pub(crate) evidence: Evidence,
     pub(crate) exemption: Option<Exemption>,
     /// It is no sign of trouble if it stays open for long.
@@ -179,7 +183,6 @@ impl Request {
             offset: None,
             stream: None,
             id: None,
-            dialect: None,
             evidence: Evidence::Seen,
             exemption: None,
             may_stay_open: false,
@@ -207,15 +210,6 @@ impl Request {
         self.id.map(NonZeroU64::get)
     }
 
-    /// Like [`Protocol::name`], or `fastcgi` or `mongodb`.
-    pub fn protocol_name(&self) -> &'static str {
-        match self.dialect {
-            Some(Dialect::FastCgi) => "fastcgi",
-            Some(Dialect::MongoDb) => "mongodb",
-            None => self.protocol.name(),
-        }
-    }
-
     /// An estimate of its size with its strings.
     pub fn memory_bytes(&self) -> usize {
         size_of::<Self>() + self.text.len() + self.detail.len() + size_of_val(&*self.addresses)
@@ -228,7 +222,7 @@ impl Request {
 
     /// Whether it is an HTTP `GET` with this user agent, and the route of this path.
     pub fn is_get(&self, path: &str, user_agent: &str) -> bool {
-        self.protocol == Protocol::Http
+        self.protocol.has_http_semantics()
             && self.operation == "GET"
             && self.agent == UserAgent::of(user_agent.trim().as_bytes())
             && self.text == crate::path::template(path.as_bytes())
@@ -242,10 +236,12 @@ impl Request {
     /// The span's name.
     pub fn name(&self) -> String {
         let (first, second) = match (self.protocol, &*self.operation) {
-            (Protocol::Http, "" | OTHER) => ("HTTP", &*self.target),
+            (Protocol::Http | Protocol::FastCgi, "" | OTHER) => ("HTTP", &*self.target),
             (Protocol::Dns, kind) => ("DNS", kind),
-            (_, "" | OTHER) => (self.protocol_name(), ""),
-            (Protocol::Postgres | Protocol::Mysql, operation) => (operation, &*self.detail),
+            (_, "" | OTHER) => (self.protocol.name(), ""),
+            (Protocol::Postgres | Protocol::Mysql | Protocol::MongoDb, operation) => {
+                (operation, &*self.detail)
+            }
             (_, operation) => (operation, &*self.target),
         };
         if second.is_empty() { first.to_owned() } else { [first, " ", second].concat() }
@@ -253,7 +249,7 @@ impl Request {
 
     /// Calls `visit` with each attribute of the span. Addresses, ports and `url.scheme` are the caller's to add.
     pub fn attributes(&self, mut visit: impl FnMut(&'static str, Value<'_>)) {
-        if let (Protocol::Http, Ok(code)) = (self.protocol, self.status.parse()) {
+        if let (Protocol::Http | Protocol::FastCgi, Ok(code)) = (self.protocol, self.status.parse()) {
             visit("http.response.status_code", Value::Integer(code));
         }
         if let (Protocol::Grpc, Some(code)) =
@@ -269,11 +265,13 @@ impl Request {
         };
         text("error.type", &self.error);
         match self.protocol {
-            Protocol::Http => {
+            Protocol::Http | Protocol::FastCgi => {
                 text("http.request.method", &self.operation);
                 text(if self.role == Role::Server { "http.route" } else { "url.template" }, &self.target);
                 text("url.path", &self.text);
-                text("network.protocol.name", self.dialect.map_or("", |_| self.protocol_name()));
+                if self.protocol == Protocol::FastCgi {
+                    text("network.protocol.name", self.protocol.name());
+                }
                 text("network.protocol.version", &self.detail);
             }
             Protocol::Grpc => {
@@ -282,8 +280,8 @@ impl Request {
                 text("rpc.service", service);
                 text("rpc.method", method);
             }
-            Protocol::Postgres | Protocol::Mysql | Protocol::Redis => {
-                text("db.system.name", self.protocol_name());
+            Protocol::Postgres | Protocol::Mysql | Protocol::MongoDb | Protocol::Redis => {
+                text("db.system.name", self.protocol.name());
                 text("db.namespace", &self.namespace);
                 text("db.operation.name", &self.operation);
                 text("db.collection.name", &self.detail);

@@ -30,7 +30,7 @@ struct Entry {
 
 /// The start and the end of the code, and where its name starts in the line.
 fn parse(line: &[u8]) -> Option<(u64, u64, usize)> {
-    let mut rest = line.strip_prefix("\u{feff}".as_bytes()).unwrap_or(line);
+    let mut rest = line;
     let mut number = || {
         let (text, after) = rest.split_at(rest.iter().position(u8::is_ascii_whitespace)?);
         rest = after.trim_ascii_start();
@@ -120,7 +120,7 @@ mod tests {
     #[test]
     fn follows_a_file_that_grows_and_is_rewritten() {
         let map = &mut PerfMap::default();
-        let mut text = String::from("\u{feff}100 20 JS:*a x.js:1\r\nnot a line\n\n0x200 0x8 ha");
+        let mut text = String::from("100 20 JS:*a x.js:1\r\nnot a line\n\n0x200 0x8 ha");
         assert_eq!(update(map, &text), names(["JS:*a x.js:1", "JS:*a x.js:1", ""]));
         text += "lf\n110 10 later\n";
         assert_eq!(update(map, &text), names(["", "later", "half"]));

@@ -1,6 +1,6 @@
 //! The label values of an edge of the service graph.
 
-/// The names of the values of [`edge_labels`]. Earlier releases had only the first three.
+/// The names of the values of [`edge_labels`]. Stored sets may have only the first three.
 pub const EDGE_LABELS: [&str; 7] = *ERROR_LABELS.first_chunk().unwrap();
 
 pub(crate) const ERROR_LABELS: [&str; 8] = [

@@ -8,7 +8,6 @@
 use std::{
     collections::BTreeSet,
     hash::{DefaultHasher, Hash, Hasher},
-    panic::RefUnwindSafe,
     sync::Arc,
 };
 
@@ -16,8 +15,6 @@ use hashbrown::HashMap;
 
 /// Replaces a label value that was dropped.
 const OTHER: &str = "_OTHER";
-/// The default of `span_metrics_max_label_sets`. It is meant for a fleet, and would let one noisy service overwhelm a small backend.
-const DEFAULT_SETS_MAX: usize = 32_000;
 /// Every level needs a set for each kind and status, so a cluster with fewer gains nothing from less detail.
 const CLUSTER_SETS_MIN: usize = 4;
 const LEVELS_MAX: usize = 6;
@@ -27,10 +24,10 @@ const LEVELS_MAX: usize = 6;
 pub struct Room {
     /// 0 is no limit.
     pub sets_max: usize,
-    /// Of one namespace in each level. 0 is no limit. `None` is 2,000 if `sets_max` is 32,000, and otherwise no limit.
-    pub namespace_sets_max: Option<usize>,
+    /// Of one namespace in each level. 0 is no limit.
+    pub namespace_sets_max: usize,
     /// The team of a cluster and a namespace, or 0.
-    pub team_of: Option<Arc<dyn Fn([&str; 2]) -> u32 + Send + Sync + RefUnwindSafe>>,
+    pub team_of: Option<Arc<dyn Fn([&str; 2]) -> u32 + Send + Sync>>,
     /// Changes whenever the teams do.
     pub revision: u64,
 }
@@ -39,19 +36,10 @@ impl Room {
     /// The default of `span_metrics_max_label_sets_per_namespace`.
     pub const DEFAULT_NAMESPACE_SETS_MAX: usize = 2_000;
 
-    fn namespace_limit(&self) -> usize {
-        match self.namespace_sets_max {
-            // Released limits files rely on any other total lifting the limit.
-            None if self.sets_max == DEFAULT_SETS_MAX => Self::DEFAULT_NAMESPACE_SETS_MAX,
-            None | Some(0) => usize::MAX,
-            Some(stated) => stated,
-        }
-    }
-
     /// Whether shares that were divided for `other` still hold.
     pub(crate) fn is_same(&self, other: &Self) -> bool {
         self.sets_max == other.sets_max
-            && self.namespace_limit() == other.namespace_limit()
+            && self.namespace_sets_max == other.namespace_sets_max
             && self.revision == other.revision
     }
 }
@@ -156,7 +144,7 @@ impl Shares {
         let level = self.detail.level(labels);
         let [cluster, namespace] = self.holders(labels);
         let own = self.clusters.get(cluster).and_then(|namespaces| namespaces.get(namespace));
-        if own.is_some_and(|own| own[level].len() >= self.room.namespace_limit()) {
+        if own.is_some_and(|own| (1..=own[level].len()).contains(&self.room.namespace_sets_max)) {
             return Admission::Denied;
         }
         let mut displaced = None;

@@ -73,7 +73,7 @@ impl Buckets {
 
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub struct Histogram {
-    /// Not cumulative. The parts of the first bucket follow `+Inf`, where earlier releases stored zeros and read nothing.
+    /// Not cumulative. The parts of the first bucket follow `+Inf`, where old checkpoints have zeros.
     pub counts: [u64; BUCKETS_MAX],
     pub sum_ns: u128,
     /// The longest observation since the last write.
@@ -120,7 +120,7 @@ pub struct Totals {
     #[serde(default, skip_serializing_if = "is_zero")]
     pub(crate) unsampled: u64,
     pub histograms: Vec<Histogram>,
-    /// The same observations in finer buckets. Earlier releases drop them, which is a counter reset.
+    /// The same observations in finer buckets.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) native: Vec<NativeHistogram>,
     /// By how much each [`Counter`] is rounded up.

@@ -85,48 +85,22 @@ pub struct Exchange {
     /// The agent has published all calls up to this long ago. `None` if it publishes no more.
     #[prost(uint32, optional, tag = "5")]
     pub lag_ms: Option<u32>,
-}
-
-/// An [`Exchange`] with a further field, which earlier releases neither send nor read.
-#[derive(Message)]
-struct Body {
-    #[prost(message, repeated, tag = "1")]
-    calls: Vec<Link>,
-    #[prost(fixed64, repeated, tag = "2")]
-    lookups: Vec<u64>,
-    #[prost(uint32, repeated, tag = "3")]
-    waited_ms: Vec<u32>,
-    #[prost(fixed64, tag = "4")]
-    agent: u64,
-    #[prost(uint32, optional, tag = "5")]
-    lag_ms: Option<u32>,
+    /// An agent that names its cluster takes that cluster's share of the table.
     #[prost(string, optional, tag = "6")]
-    cluster: Option<String>,
+    pub cluster: Option<String>,
 }
 
 impl Exchange {
-    /// The request body of an agent in `cluster`.
-    pub fn encode_from(&self, cluster: &str) -> Vec<u8> {
-        let origin = Body { cluster: Some(cluster.to_owned()), ..Body::default() };
-        [self.encode_to_vec(), origin.encode_to_vec()].concat()
-    }
-
-    /// Like [`Self::parse`], and with the agent's cluster if the body names it.
-    pub fn parse_from(body: &[u8]) -> Result<(Option<String>, Self), String> {
+    /// Decodes a request body, within the size limit.
+    pub fn parse(body: &[u8]) -> Result<Self, String> {
         if body.len() > EXCHANGE_BYTES_MAX {
             return Err(format!("{} bytes of links exceed the limit of {EXCHANGE_BYTES_MAX}", body.len()));
         }
-        let Body { calls, lookups, waited_ms, agent, lag_ms, cluster } =
-            Body::decode(body).map_err(|error| format!("malformed links: {error}"))?;
-        if calls.len().max(lookups.len()) > KEYS_MAX {
+        let exchange = Self::decode(body).map_err(|error| format!("malformed links: {error}"))?;
+        if exchange.calls.len().max(exchange.lookups.len()) > KEYS_MAX {
             return Err(format!("a request may have at most {KEYS_MAX} calls and {KEYS_MAX} lookups"));
         }
-        Ok((cluster, Self { calls, lookups, waited_ms, agent, lag_ms }))
-    }
-
-    /// Decodes a request body, within the size limit.
-    pub fn parse(body: &[u8]) -> Result<Self, String> {
-        Self::parse_from(body).map(|(_, exchange)| exchange)
+        Ok(exchange)
     }
 }
 
@@ -140,47 +114,17 @@ pub struct Found {
     pub deferred: Vec<u64>,
 }
 
-/// An [`Exchange`] on its way from a distributor to an ingester, before format version 4.
-#[derive(Clone, PartialEq, Message)]
-pub struct Forwarded {
-    #[prost(bytes = "vec", tag = "1")]
-    pub cluster: Vec<u8>,
-    #[prost(string, tag = "2")]
-    pub tenant: String,
-    #[prost(message, required, tag = "3")]
-    pub exchange: Exchange,
-}
-
 /// The link table, in this process or in another.
 #[async_trait]
 pub trait Links: Send + Sync {
     /// It is idempotent, and nothing is durable. An error says why the table is unavailable.
     async fn exchange(&self, tenant: &str, exchange: Exchange) -> Result<Found, String>;
-
-    /// Like [`Self::exchange`]. An agent that names its cluster takes that cluster's room.
-    async fn exchange_from(
-        &self,
-        tenant: &str,
-        _cluster: Option<&str>,
-        exchange: Exchange,
-    ) -> Result<Found, String> {
-        self.exchange(tenant, exchange).await
-    }
 }
 
 #[async_trait]
 impl Links for LinkTable {
     async fn exchange(&self, tenant: &str, exchange: Exchange) -> Result<Found, String> {
         Ok(self.apply(tenant, &exchange, Instant::now()))
-    }
-
-    async fn exchange_from(
-        &self,
-        tenant: &str,
-        cluster: Option<&str>,
-        exchange: Exchange,
-    ) -> Result<Found, String> {
-        Ok(self.apply_from(tenant, cluster, &exchange, Instant::now()))
     }
 }
 
@@ -194,8 +138,8 @@ pub fn fuzz_exchange(body: &[u8]) {
     if let Ok(batch) = Batch::decode(body) {
         LinkTable::new(1 << 10).serve(&batch, Instant::now());
     }
-    if let Ok((cluster, exchange)) = Exchange::parse_from(body) {
-        let found = LinkTable::new(1 << 10).apply_from("a", cluster.as_deref(), &exchange, Instant::now());
+    if let Ok(exchange) = Exchange::parse(body) {
+        let found = LinkTable::new(1 << 10).apply("a", &exchange, Instant::now());
         assert!(found.links.iter().all(|link| !link.trace.is_provisional));
     }
 }

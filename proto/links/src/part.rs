@@ -4,7 +4,7 @@ use prost::Message;
 
 use crate::Link;
 
-/// Parts of many exchanges. It shares a method with [`Forwarded`](crate::Forwarded), which decodes as a batch without parts.
+/// Parts of many exchanges.
 #[derive(Clone, Message)]
 pub struct Batch {
     #[prost(bytes = "vec", tag = "1")]

@@ -58,16 +58,8 @@ impl ShardedLinks {
 #[async_trait]
 impl Links for ShardedLinks {
     async fn exchange(&self, tenant: &str, exchange: Exchange) -> Result<Found, String> {
-        self.exchange_from(tenant, None, exchange).await
-    }
-
-    async fn exchange_from(
-        &self,
-        tenant: &str,
-        cluster: Option<&str>,
-        exchange: Exchange,
-    ) -> Result<Found, String> {
-        let empty = Part { tenant: tenant.to_owned(), cluster: cluster.map(hash), ..Part::default() };
+        let cluster = exchange.cluster.as_deref().map(hash);
+        let empty = Part { tenant: tenant.to_owned(), cluster, ..Part::default() };
         let (steps, started) = (Steps { lanes: self.current_lanes(), empty }, Instant::now());
         let keys = Vec::from_iter(exchange.calls.iter().map(|call| call.key));
         steps.run(&keys, |part, index| part.calls.push(exchange.calls[index])).await?;

@@ -32,18 +32,7 @@ impl LinkTable {
 
     /// Adds the calls, then resolves the lookups.
     pub fn apply(&self, tenant: &str, exchange: &Exchange, now: Instant) -> Found {
-        self.apply_from(tenant, None, exchange, now)
-    }
-
-    /// Like [`Self::apply`], for an agent that may have named its cluster.
-    pub fn apply_from(
-        &self,
-        tenant: &str,
-        cluster: Option<&str>,
-        exchange: &Exchange,
-        now: Instant,
-    ) -> Found {
-        let (cluster, now_ns) = (cluster.map(hash), self.clock_ns(now));
+        let (cluster, now_ns) = (exchange.cluster.as_deref().map(hash), self.clock_ns(now));
         let owner = self.publish(tenant, cluster, &exchange.calls, now_ns);
         let report = Report { agent: exchange.agent, lag_ms: exchange.lag_ms };
         let mut lookups = Lookups::new(exchange, self.progress.lead_ms(owner.tenant, report, now_ns));
@@ -101,6 +90,7 @@ mod tests {
         entries::{ENTRY_BYTES, KEPT_NS},
         progress::LAG_NS_MAX,
     };
+    use prost::Message;
 
     const KEPT: Duration = Duration::from_nanos(KEPT_NS as u64);
     const LAG_MAX: Duration = Duration::from_nanos(LAG_NS_MAX as u64);
@@ -170,8 +160,9 @@ mod tests {
                 waited_ms: vec![u32::MAX; keys],
                 agent: 1,
                 lag_ms: Some(1),
+                cluster: Some("eu".into()),
             }
-            .encode_from("eu")
+            .encode_to_vec()
         };
         assert!(Exchange::parse(&body(KEYS_MAX)).is_ok());
         for (body, fault) in

@@ -1,9 +1,10 @@
-//! What the distributor and the agent share to read OTLP: the protobuf wire format, the messages' fields, and JSON.
+//! What the distributor and the agent share to read OTLP: the protobuf wire format, the messages' fields, JSON, and the settings for metric names.
 //!
 //! **Architecture Invariant:** no I/O.
 
 #![forbid(unsafe_code)]
 
+pub mod config;
 pub mod json;
 pub mod legacy;
 pub mod profiles;

@@ -34,8 +34,7 @@ pub(crate) fn decode(
     limits.charge(3 * text.lines().map(str::len).max().unwrap_or(0))?;
     let (mut builder, mut total, mut lost) = (Builder::new(types, limits)?, 0.0, 0.0);
     for (line, number) in text.lines().zip(1..).flat_map(|(line, n)| line.split('\r').map(move |l| (l, n))) {
-        // Files that were joined have a byte order mark each.
-        let line = line.trim_start_matches('\u{feff}').trim();
+        let line = line.trim();
         let (stack, count) = match has_counts {
             true => line.rsplit_once([' ', '\t']).unwrap_or(("", line)),
             false => (line, "1"),
@@ -86,20 +85,10 @@ fn count_of(text: &str) -> Option<(i64, f64)> {
     text.parse().ok().filter(|count| *count >= 0).map(|count| (count, 0.0)).or_else(fraction)
 }
 
-/// PowerShell redirects output to UTF-16.
-pub(crate) fn is_utf16(file: &[u8]) -> bool {
-    matches!(file, [0xff, 0xfe, ..] | [0xfe, 0xff, ..])
-}
-
+/// UTF-8, or the encoding that a byte-order mark names, since PowerShell redirects output to UTF-16.
 pub(crate) fn text_of<'a>(file: &'a [u8], limits: &Limits<'_>) -> Result<Cow<'a, str>> {
-    if let Ok(text) = str::from_utf8(file) {
-        return Ok(text.into());
+    if str::from_utf8(file).is_err() {
+        limits.charge(6 * file.len())?;
     }
-    limits.charge(6 * file.len())?;
-    if !is_utf16(file) {
-        return Ok(String::from_utf8_lossy(file));
-    }
-    let unit = if file[0] == 0xff { u16::from_le_bytes } else { u16::from_be_bytes };
-    let units = file.as_chunks().0.iter().map(|pair| unit(*pair));
-    Ok(char::decode_utf16(units).map(|c| c.unwrap_or(char::REPLACEMENT_CHARACTER)).collect())
+    Ok(encoding_rs::UTF_8.decode(file).0)
 }

@@ -47,7 +47,7 @@ pub fn decode(options: &Options, upload: Upload<'_>, limits: &Limits<'_>) -> Res
     let format = options.format.unwrap_or_else(|| match &*file {
         file if file.starts_with(jfr::MAGIC) => Format::Jfr,
         // The first string of every pprof file has the length 0.
-        file if file.contains(&0) && !folded::is_utf16(file) => Format::Pprof,
+        file if file.contains(&0) && encoding_rs::Encoding::for_bom(file).is_none() => Format::Pprof,
         file if json::is_json(file) => Format::Json,
         _ => Format::Folded,
     });

@@ -29,8 +29,7 @@ pub(crate) fn is_json(file: &[u8]) -> bool {
 
 /// `suffix` is the kind of profile that the sender names. It and `period_ns` apply unless the file's unit contradicts them.
 pub(crate) fn decode(file: &[u8], suffix: &str, period_ns: i64, limits: &Limits<'_>) -> Result<Vec<Profile>> {
-    let text = folded::text_of(file, limits)?;
-    let text = text.trim_start_matches('\u{feff}');
+    let text = &*folded::text_of(file, limits)?;
     // What an object, a list and a number take in a vector that has just doubled.
     let parsed_bytes = |byte| match byte {
         b'{' => 256,

@@ -80,8 +80,7 @@ fn parse<M: Message + Default + DeserializeOwned>(
     if is_json {
         let objects = message.iter().filter(|byte| **byte == b'{').count();
         limits.charge(2 * message.len() + objects * ELEMENT_BYTES)?;
-        let text = message.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&message);
-        return serde_json::from_slice(text).map_err(malformed);
+        return serde_json::from_str(&crate::folded::text_of(&message, limits)?).map_err(malformed);
     }
     limits.charge(message.len() + fields::count(&message, path)? * ELEMENT_BYTES)?;
     Ok(M::decode(message)?)

@@ -2,14 +2,14 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    fs::{self, File},
-    io::{ErrorKind, Write},
+    io::ErrorKind,
     path::Path,
 };
 
 use anyhow::{Context, Result, bail, ensure};
 use serde::{Deserialize, Serialize};
 use sextant_model::clock;
+use sextant_runtime::file;
 use xxhash_rust::xxh3::xxh3_64;
 
 const VERSION: u32 = 1;
@@ -57,7 +57,7 @@ pub struct State {
 impl State {
     /// Reads the state of `job`. `None` if there is no file.
     pub fn load(path: &Path, job: &Job) -> Result<Option<Self>> {
-        let text = match sextant_config::yaml::read(path) {
+        let text = match sextant_config::text::read(path) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
             text => text?,
         };
@@ -93,16 +93,9 @@ impl State {
         })
     }
 
-    /// Replaces the file atomically. If a crash undoes that, a slice is copied again.
+    /// Replaces the file atomically.
     pub fn save(&self, path: &Path) -> Result<()> {
-        let mut temporary = path.as_os_str().to_owned();
-        temporary.push(".tmp");
-        let write = || -> Result<()> {
-            let mut file = File::create(&temporary)?;
-            file.write_all(&serde_json::to_vec_pretty(self)?)?;
-            file.sync_all()?;
-            Ok(fs::rename(&temporary, path)?)
-        };
-        write().with_context(|| format!("cannot write the state file {}", path.display()))
+        file::replace(path, &serde_json::to_vec_pretty(self)?)
+            .with_context(|| format!("cannot write the state file {}", path.display()))
     }
 }

@@ -122,6 +122,8 @@ async fn check(matches: &ArgMatches, config: &Config) -> Result<Report> {
 
 fn limits(config: &Config) -> Result<Arc<TenantLimits>> {
     let Some(path) = config.optional("limits_file") else { return Ok(Arc::default()) };
-    let load = || anyhow::Ok(Limits::from_yaml(&yaml::read(path.as_ref())?, &TenantLimits::default())?);
+    let load = || {
+        anyhow::Ok(Limits::from_yaml(&sextant_config::text::read(path.as_ref())?, &TenantLimits::default())?)
+    };
     Ok(load().with_context(|| path.to_owned())?.of(&TenantId::new(config.text("agent.tenant"))?).clone())
 }

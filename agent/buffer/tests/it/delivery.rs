@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use sextant_agent_source::{Outbox, Route};
 
-use crate::rig::{Double, LOGS, Rig};
+use crate::rig::{Double, LASTING, LOGS, Rig};
 
 #[test]
 fn outages_and_wrong_set_ups_are_retried_and_bad_data_is_dropped() {
     let kept = [0, 200, 302, 401, 403, 404, 408, 429, 500, 503].map(|status| (status, "no"));
-    let dropped = [(400, "malformed"), (413, "too large"), (429, "raise it with limits key max_streams")];
+    let dropped = [(400, "malformed"), (413, "too large"), (429, LASTING)];
     let (dir, backend) = (tempfile::tempdir().unwrap(), Arc::new(Double::default()));
     backend.answers.lock().extend(kept.into_iter().flat_map(|answer| [answer, (204, "")]).chain(dropped));
     let rig = Rig::open(dir.path(), 1 << 20);

@@ -8,10 +8,13 @@ use parking_lot::Mutex;
 use sextant_agent_buffer::{Backend, Buffer, Transport};
 use sextant_agent_source::{Checkpoint, Outbox, Request, Route};
 use sextant_model::TenantId;
+use sextant_proto::LASTING_LIMIT_HEADER;
 use sextant_runtime::metrics::append_text;
 use sextant_testkit::eventually;
 use tokio::runtime::Runtime;
 
+/// The text of a response whose header says that the limit lasts.
+pub const LASTING: &str = "lasting";
 pub const LOGS: &str = "/v1/logs";
 pub const METRICS: &str = "/v1/metrics";
 
@@ -36,7 +39,8 @@ impl Transport for Double {
             204 => self.stored.lock().push((request.uri().to_string(), request.into_body())),
             _ => {}
         }
-        Ok(http::Response::builder().status(status).body(text.into()).unwrap())
+        let response = http::Response::builder().header(LASTING_LIMIT_HEADER, (text == LASTING).to_string());
+        Ok(response.status(status).body(text.into()).unwrap())
     }
 }
 

@@ -26,7 +26,9 @@ impl Exports {
 
     pub fn note(&self, request: &Request) {
         let is_export = match request.protocol {
-            Protocol::Http => request.target.ends_with("/v1/traces") && request.operation == "POST",
+            Protocol::Http | Protocol::FastCgi => {
+                request.target.ends_with("/v1/traces") && request.operation == "POST"
+            }
             Protocol::Grpc => {
                 request.operation == "opentelemetry.proto.collector.trace.v1.TraceService/Export"
             }

@@ -93,8 +93,8 @@ impl<'a> Exchanges<'a> {
         tokio::spawn(async move {
             // An agent that leaves passes `u64::MAX`, which gives `None`.
             let lag_ms = monotonic_ns().checked_sub(now_ns).map(|lag_ns| (lag_ns / 1_000_000) as u32);
-            let exchange = Exchange { agent, lag_ms, ..exchange };
-            let result = call(outbox, &cluster, &exchange).await;
+            let exchange = Exchange { agent, lag_ms, cluster: Some(cluster), ..exchange };
+            let result = call(outbox, &exchange).await;
             let _ = sender.send((exchange, result));
         });
     }
@@ -110,8 +110,8 @@ impl<'a> Exchanges<'a> {
     }
 }
 
-async fn call(outbox: Arc<dyn Outbox>, cluster: &str, exchange: &Exchange) -> Result<Found, String> {
-    let response = outbox.call(sextant_links::PATH, exchange.encode_from(cluster).into());
+async fn call(outbox: Arc<dyn Outbox>, exchange: &Exchange) -> Result<Found, String> {
+    let response = outbox.call(sextant_links::PATH, exchange.encode_to_vec().into());
     let body =
         tokio::time::timeout(EXCHANGE_TIMEOUT, response).await.map_err(|error| error.to_string())??;
     Found::decode(body).map_err(|error| error.to_string())

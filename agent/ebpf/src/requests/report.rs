@@ -100,7 +100,7 @@ impl<'a> Report<'a> {
     }
 
     pub fn add(&mut self, link: &Rc<Link>, request: Request, place: Place) {
-        link.is_http.set(matches!(request.protocol, Protocol::Http | Protocol::Grpc));
+        link.is_http.set(matches!(request.protocol, Protocol::Http | Protocol::FastCgi | Protocol::Grpc));
         if let Some((name, addresses)) = request.resolved() {
             self.attribution.resolved.insert(link.endpoints.network, link.owner.process.pid, name, addresses);
         }
@@ -348,8 +348,7 @@ impl<'a> Report<'a> {
     ) {
         let is_server = request.role == Role::Server;
         let mut labels = self.edges.labels(link, names, is_server, self.now_ns);
-        let is_database = matches!(request.protocol, Protocol::Postgres | Protocol::Mysql | Protocol::Redis);
-        if is_database && (names.peer.is_some() || !is_server) {
+        if request.protocol.is_database() && (names.peer.is_some() || !is_server) {
             labels[2] = "database";
         }
         self.totals.add_edge(labels, error, &Observation { is_error: !error.is_empty(), ..*observation });

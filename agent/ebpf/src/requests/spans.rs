@@ -11,7 +11,7 @@ use opentelemetry_proto::tonic::{
 use prost::Message;
 use sextant_agent_source::{Context, Route, now_ns};
 use sextant_ebpf_linking::{Dropped, Place, SpanIds};
-use sextant_ebpf_protocols::{Protocol, Request, Role, Value};
+use sextant_ebpf_protocols::{Request, Role, Value};
 
 use super::{
     Tracing,
@@ -161,7 +161,7 @@ fn attributes(link: &Link, names: &Names, request: &Request, counted: Counted<'_
     add("network.peer.port", Value::Integer(endpoints.remote.port().into()));
     add("network.transport", Value::Text(if endpoints.is_datagram { "udp" } else { "tcp" }));
     // A failed connection has no method.
-    if request.protocol == Protocol::Http && !request.operation.is_empty() {
+    if request.protocol.has_http_semantics() && !request.operation.is_empty() {
         add("url.scheme", Value::Text(if link.is_tls { "https" } else { "http" }));
     }
     if link.is_tls {

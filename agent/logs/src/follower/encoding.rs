@@ -2,34 +2,29 @@
 
 use std::borrow::Cow;
 
-use super::zeros::trimmed;
+use encoding_rs::{UTF_16BE, UTF_16LE};
 
-/// A file is UTF-16 if it starts with a byte-order mark, or with many ASCII characters in that encoding.
+/// A file is UTF-16 if it starts with a byte-order mark.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub enum Encoding {
     #[default]
     Utf8,
-    /// Unknown, because the file starts with a hole. Truncation leaves one if the writer does not append.
-    Sparse,
     Utf16Le,
     Utf16Be,
 }
 
 impl Encoding {
     pub fn of(head: &[u8]) -> Self {
-        match head {
-            [0xff, 0xfe, ..] => Self::Utf16Le,
-            [0xfe, 0xff, ..] => Self::Utf16Be,
-            [0, ..] if trimmed(head).is_empty() => Self::Sparse,
-            _ if is_utf16(head, u16::from_le_bytes) => Self::Utf16Le,
-            _ if is_utf16(head, u16::from_be_bytes) => Self::Utf16Be,
+        match encoding_rs::Encoding::for_bom(head) {
+            Some((encoding, _)) if encoding == UTF_16LE => Self::Utf16Le,
+            Some((encoding, _)) if encoding == UTF_16BE => Self::Utf16Be,
             _ => Self::Utf8,
         }
     }
 
     pub fn newline(self) -> &'static [u8] {
         match self {
-            Self::Utf8 | Self::Sparse => b"\n",
+            Self::Utf8 => b"\n",
             Self::Utf16Le => b"\n\0",
             Self::Utf16Be => b"\0\n",
         }
@@ -45,7 +40,7 @@ impl Encoding {
     pub fn padding(self, text: &[u8]) -> usize {
         let zeros = text.iter().take_while(|b| **b == 0).count();
         let (zeros, mark): (_, &[u8]) = match self {
-            Self::Utf8 | Self::Sparse => (zeros, "\u{feff}".as_bytes()),
+            Self::Utf8 => (zeros, "\u{feff}".as_bytes()),
             Self::Utf16Le => (zeros & !1, b"\xff\xfe"),
             Self::Utf16Be => (zeros & !1, b"\xfe\xff"),
         };
@@ -64,7 +59,7 @@ impl Encoding {
     /// A length near the end of a long text that splits no character.
     pub fn cut(self, text: &[u8]) -> usize {
         let starts_character = |at: &usize| match self {
-            Self::Utf8 | Self::Sparse => text[*at] & 0xc0 != 0x80,
+            Self::Utf8 => text[*at] & 0xc0 != 0x80,
             Self::Utf16Le => at.is_multiple_of(2) && text[at + 1] & 0xfc != 0xdc,
             Self::Utf16Be => at.is_multiple_of(2) && text[*at] & 0xfc != 0xdc,
         };
@@ -74,25 +69,19 @@ impl Encoding {
     /// UTF-8 stays as it is, even if invalid: a character may continue in the next partial line.
     #[inline]
     pub fn decode(self, line: &[u8]) -> Cow<'_, [u8]> {
-        let unit = match self {
-            Self::Utf8 | Self::Sparse => return line.into(),
-            Self::Utf16Le => u16::from_le_bytes,
-            Self::Utf16Be => u16::from_be_bytes,
+        let encoding = match self {
+            Self::Utf8 => return line.into(),
+            Self::Utf16Le => UTF_16LE,
+            Self::Utf16Be => UTF_16BE,
         };
-        let units: Vec<_> = line.as_chunks().0.iter().copied().map(unit).collect();
-        String::from_utf16_lossy(&units).into_bytes().into()
+        // Half a code unit is no text.
+        encoding.decode_without_bom_handling(&line[..line.len() & !1]).0.into_owned().into_bytes().into()
     }
 }
 
 /// Whether text has no use for a byte. Terminal codes and field separators have one.
 fn is_control(byte: u8) -> bool {
     matches!(byte, 0 | 2..=6 | 0x0e..=0x1a)
-}
-
-fn is_utf16(head: &[u8], unit: fn([u8; 2]) -> u16) -> bool {
-    let units = trimmed(head).as_chunks().0.iter().copied().map(unit).skip_while(|unit| *unit == 0);
-    let mut narrow = units.clone().flat_map(u8::try_from);
-    narrow.clone().filter(u8::is_ascii).count() >= (units.count() / 4).max(4) && !narrow.any(is_control)
 }
 
 /// Whether the start of a file has many control bytes and few lines. A run of NULs counts as one byte.

@@ -246,9 +246,6 @@ impl Segment {
             self.mark.set_head(raw);
             self.encoding = Encoding::of(&raw[..read.min(HEAD_BYTES)]);
         }
-        if self.encoding == Encoding::Sparse {
-            self.encoding = Encoding::of(raw);
-        }
         let whole = read - read % self.encoding.newline().len();
         let first = self.encoding.align(first).min(read);
         let len = self.encoding.align(written).min(whole).max(first);

@@ -14,9 +14,14 @@ use crate::follower::Pace;
 const GLOB: (&str, &str) = ("agent.logs.files", "/log/*");
 const ENCODINGS: [fn(&str) -> Vec<u8>; 3] = [
     |text| text.into(),
-    |text| text.encode_utf16().flat_map(u16::to_le_bytes).collect(),
-    |text| text.encode_utf16().flat_map(u16::to_be_bytes).collect(),
+    |text| utf16(text).flat_map(u16::to_le_bytes).collect(),
+    |text| utf16(text).flat_map(u16::to_be_bytes).collect(),
 ];
+
+/// A text that is not empty starts with a byte-order mark.
+fn utf16(text: &str) -> impl Iterator<Item = u16> {
+    (!text.is_empty()).then_some(0xfeff).into_iter().chain(text.encode_utf16())
+}
 
 fn open(rig: &Rig, path: &str) -> File {
     rig.append(path, "");
@@ -63,17 +68,15 @@ fn older_positions_after_nuls_resume_at_the_end_of_the_text() {
 
 #[test]
 fn holes_are_not_read() {
-    for encode in ENCODINGS {
-        let mut rig = Rig::new(&[GLOB], "");
-        let file = open(&rig, "log/a");
-        // The writer keeps its offset through each truncation.
-        for round in 1..4 {
-            file.set_len(0).unwrap();
-            file.write_all_at(&encode("first\ntorn"), round << 36).unwrap();
-            file.write_all_at(&encode("\u{feff}second\n"), (round << 36) + (1 << 35)).unwrap();
-            assert!(!rig.step(Duration::from_secs(1), Pace::Read));
-            assert_eq!(text_of(&rig.settle(), "a"), "first\ntorn\nsecond\n".repeat(round as usize));
-        }
+    let mut rig = Rig::new(&[GLOB], "");
+    let file = open(&rig, "log/a");
+    // The writer keeps its offset through each truncation.
+    for round in 1..4 {
+        file.set_len(0).unwrap();
+        file.write_all_at(b"first\ntorn", round << 36).unwrap();
+        file.write_all_at("\u{feff}second\n".as_bytes(), (round << 36) + (1 << 35)).unwrap();
+        assert!(!rig.step(Duration::from_secs(1), Pace::Read));
+        assert_eq!(text_of(&rig.settle(), "a"), "first\ntorn\nsecond\n".repeat(round as usize));
     }
 }
 
@@ -90,6 +93,7 @@ fn binary_files_are_skipped_and_odd_texts_are_not() {
         "log/wtmp",
         [&b"\x07\0\0\0\x91\x05\0\0pts/0"[..], &[0; 27], b"root", &[0; 340]].concat().repeat(500),
     );
+    rig.append("log/unmarked", ENCODINGS[1](&"a line of UTF-16 without a mark\n".repeat(9)).split_off(2));
     rig.append("log/random", (0..200_000).map(|_| random.random()).collect::<Vec<u8>>());
     assert_eq!(rig.settle(), []);
 

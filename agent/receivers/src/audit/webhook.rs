@@ -9,7 +9,6 @@ use sextant_agent_logs::{LineHandler, Rules};
 use sextant_agent_source::{Context, Finding, Route, Scope, Source, SourceSpec, Stop};
 use sextant_kubernetes::{Redactor, audit_events_of};
 use sextant_model::ErrorClass;
-use sextant_otlp::text::decoded;
 use sextant_proto::WriteError;
 use sextant_runtime::metrics::Metrics;
 use sextant_security::{Connection, Part, Protocol, ServerTls, TlsFiles, Watcher};
@@ -136,7 +135,9 @@ impl Receiver {
         let converted = in_turn(move || {
             let body = compression.decompress(&body, this.bytes_max)?;
             let mut events = Events::new(&this.context, &this.rules, redactor, this.counts.clone());
-            for event in audit_events_of(decoded(&body).trim_start_matches('\u{feff}')).map_err(malformed)? {
+            for event in
+                audit_events_of(&encoding_rs::UTF_8.decode_with_bom_removal(&body).0).map_err(malformed)?
+            {
                 events.line(event.get());
             }
             Ok((events.take(), reservation))

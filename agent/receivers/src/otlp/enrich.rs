@@ -2,8 +2,8 @@
 
 use std::{collections::BTreeMap, net::IpAddr, ops::Range, str, sync::Arc};
 
-use sextant_agent_logs::workload_of_name;
 use sextant_agent_source::{Context, PodInfo, Route};
+use sextant_kubernetes::workload_of_name;
 use sextant_model::{Labels, LabelsBuilder};
 use sextant_otlp::{
     LABEL_PREFIX,

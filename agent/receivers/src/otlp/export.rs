@@ -104,8 +104,8 @@ impl json::Buffer for Transcoded {
 impl Export<'_> {
     pub fn convert(&self, mut message: Cow<'_, [u8]>, is_json: bool) -> Result<Converted, WriteError> {
         if is_json {
-            let text = message.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&message);
-            let transcoded = json::transcode(text, self.signal.schema, Transcoded(Vec::new()));
+            let text = encoding_rs::UTF_8.decode_with_bom_removal(&message).0;
+            let transcoded = json::transcode(text.as_bytes(), self.signal.schema, Transcoded(Vec::new()));
             message =
                 transcoded.map_err(|reason| malformed(format!("malformed OTLP request: {reason}")))?.0.into();
         } else if self.signal.route == Route::OtlpProfiles

@@ -6,12 +6,13 @@ use std::{borrow::Cow, fmt::Write, ops::Range};
 
 use base64::{Engine, prelude::BASE64_STANDARD};
 use serde_json::json;
-use sextant_agent_logs::{Hints, StreamRules};
+use sextant_agent_logs::StreamRules;
 use sextant_otlp::{
     LABEL_PREFIX,
     text::decoded,
     wire::{Field, Wire, WireError, begin_message, end_message, put_field},
 };
+use sextant_relabel::Hints;
 
 type Result<T> = std::result::Result<T, WireError>;
 

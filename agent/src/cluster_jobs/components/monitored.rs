@@ -8,8 +8,9 @@ use crate::{
         coverage::Claim,
         delegation::{has_discovered_address, is_of_kubelet_service},
     },
-    scrape::{JobConfig, StaticGroup, TlsConfig, format_duration},
+    scrape::{JobConfig, StaticGroup, format_duration},
 };
+use sextant_client_config::TlsConfig;
 
 /// A site, and the address at which it is scraped unless a monitor has it.
 pub(super) type Reached = (Site, Option<String>);

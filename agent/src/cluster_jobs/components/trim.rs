@@ -46,7 +46,8 @@ mod tests {
     use sextant_model::LabelsBuilder;
     use sextant_testkit::{files, needs, repository, suite};
 
-    use crate::{relabel::relabel, scrape::generated};
+    use crate::scrape::generated;
+    use sextant_relabel::relabel;
 
     #[needs(suite = "kube-prometheus")]
     #[test]

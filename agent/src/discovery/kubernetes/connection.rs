@@ -9,7 +9,8 @@ use anyhow::{Result, anyhow};
 use http::{Uri, header::AUTHORIZATION};
 use sextant_agent_source::Cluster;
 
-use crate::scrape::{Authorization, Secret, TlsConfig, tls_settings};
+use crate::scrape::tls_settings;
+use sextant_client_config::{Authorization, Secret, TlsConfig};
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Connection {

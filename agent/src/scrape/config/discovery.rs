@@ -8,10 +8,10 @@ use std::{
 use hickory_resolver::proto::rr::RecordType;
 use http::Uri;
 use sextant_agent_source::Selector;
-use sextant_client_config::{Authorization, HttpOptions};
+use sextant_client_config::{Authorization, HttpOptions, TlsConfig};
 use sextant_schema::{Section, parse_url};
 
-use super::{TlsConfig, load::Location, values::duration_or};
+use super::{load::Location, values::duration_or};
 use crate::{
     discovery::{
         Discovery, DnsSd, FileSd, HttpSd,

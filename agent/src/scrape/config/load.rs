@@ -7,23 +7,23 @@ use std::{
 };
 
 use serde::de::Error as _;
-use sextant_client_config::HttpOptions;
+use sextant_client_config::{Authorization, HttpOptions, Secret, TlsConfig};
 use sextant_config::yaml::{self, Document, ErrorKind, Place};
 use sextant_kubernetes::{Usage, Verdict};
 use sextant_relabel::expand_variables;
 use sextant_schema::{Section, Value};
 
 use super::{
-    Authorization, JobConfig, JobSpec, Plan, ScrapeConfigs, Secret, StaticGroup, TlsConfig,
+    JobConfig, JobSpec, Plan, ScrapeConfigs, StaticGroup,
     schema::{Alerting, DISCOVERY, GLOBAL, Included, JOB, Root},
     values::duration_or,
 };
 use crate::{
     discovery::{Discovery, matching},
     error::ConfigError,
-    relabel::{NameScheme, RelabelRule},
     scrape::ScrapeProtocol,
 };
+use sextant_relabel::{NameScheme, RelabelRule};
 
 const INTERVAL: Duration = Duration::from_secs(60);
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -140,7 +140,8 @@ fn plan(top: &Location<'_>, parsed: &Section) -> Result<Plan, ConfigError> {
         let Some(main) = top.file else { continue };
         for path in matching(&main.with_file_name(pattern)).map_err(|reason| at.invalid(reason))? {
             let file = Some(path.as_path());
-            let text = yaml::read(&path).map_err(|e| at.invalid(with_file(file, e.to_string())))?;
+            let text =
+                sextant_config::text::read(&path).map_err(|e| at.invalid(with_file(file, e.to_string())))?;
             let document = Document::parse(&text).map_err(|e| rejected(e, file))?;
             let Included(parsed) = document.deserialize().map_err(|e| rejected(e, file))?;
             let top = Location { document: Some(&document), file, path: String::new() };

@@ -1,7 +1,6 @@
 //! `span_metrics_dimensions`, and the labels `workload` and `environment`.
 
 use opentelemetry_proto::tonic::trace::v1::span::SpanKind::{Internal, Server};
-use sextant_compatibility::{Compatibility, Level, Record};
 use sextant_limits::{Limits, TenantLimits};
 use sextant_tables::{attributes::Value, spans::PART_FLAGS};
 
@@ -71,7 +70,7 @@ async fn the_workload_and_the_environment_are_labels_where_they_tell_services_ap
         "mail////production",
         "mail////staging",
     ];
-    let new = [
+    let labels = [
         "web - -",
         "api shop-api-server -",
         "api stated -",
@@ -79,19 +78,11 @@ async fn the_workload_and_the_environment_are_labels_where_they_tell_services_ap
         "mail - production",
         "mail - staging",
     ];
-    let old = [("web - -", 1.0), ("api - -", 2.0), ("debug - -", 1.0), ("mail - -", 2.0)];
-    for (level, expected) in
-        [(Level::V0_5, sums(&new.map(|labels| (labels, 1.0)))), (Level::V0_4, sums(&old))]
-    {
-        let (mut world, compatibility) = (World::new(1, TenantLimits::default()), Compatibility::default());
-        compatibility.set(Record::at(level));
-        let mut generator = world.generator();
-        generator.follow(compatibility);
-        world.send(&Vec::from_iter(senders.iter().zip(1..).map(|(of, trace)| span(of, Server, trace, 1, 0))));
-        world.run(&mut generator, 1000).await;
-        let [calls, native] = [CALLS, "traces_spanmetrics_latency"]
-            .map(|metric| world.sum_by(metric, &["service", "workload", "environment"]));
-        assert_eq!(calls, expected);
-        assert_eq!(native, if level == Level::V0_5 { expected } else { sums(&[]) });
+    let mut world = World::new(1, TenantLimits::default());
+    world.send(&Vec::from_iter(senders.iter().zip(1..).map(|(of, trace)| span(of, Server, trace, 1, 0))));
+    world.run(&mut world.generator(), 1000).await;
+    for metric in [CALLS, "traces_spanmetrics_latency"] {
+        let found = world.sum_by(metric, &["service", "workload", "environment"]);
+        assert_eq!(found, sums(&labels.map(|labels| (labels, 1.0))), "{metric}");
     }
 }

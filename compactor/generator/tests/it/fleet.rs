@@ -6,7 +6,6 @@ use object_store::ObjectStoreExt;
 use opentelemetry_proto::tonic::trace::v1::span::SpanKind::{Client, Internal, Server};
 use rand::{Rng, SeedableRng, rngs::StdRng, seq::SliceRandom};
 use serde_json::json;
-use sextant_compatibility::{Compatibility, Level, Record};
 use sextant_limits::{Limits, TenantLimits};
 use sextant_model::is_stale_nan;
 
@@ -234,21 +233,15 @@ async fn endless_clusters_give_bounded_series_and_exact_sums() {
 #[tokio::test]
 async fn a_namespace_has_its_stated_limit_whatever_the_total() {
     const SETS: usize = 2100;
-    for (level, total, stated, expected) in [
-        (Level::V0_4, 32_000, "null", 2000),
-        (Level::V0_4, 31_999, "null", SETS),
-        (Level::V0_4, 31_999, "2000", 2000),
-        (Level::V0_4, 32_000, "0", SETS),
-        (Level::V0_5, 31_999, "null", 2000),
-        (Level::V0_5, 32_000, "0", SETS),
-        (Level::V0_5, 32_000, "2050", 2050),
-        (Level::V0_5, 0, "10", 10),
+    for (total, stated, expected) in [
+        (32_000, "null", 2000),
+        (31_999, "null", 2000),
+        (32_000, "0", SETS),
+        (32_000, "2050", 2050),
+        (0, "10", 10),
     ] {
         let (rng, mut world) = (&mut StdRng::seed_from_u64(0), world(TenantLimits::default()));
         let mut generator = world.generator();
-        let compatibility = Compatibility::default();
-        generator.follow(compatibility.clone());
-        compatibility.set(Record::at(level));
         // The shares exist before the limits change.
         let quiet = requests(rng, 0, "bank", [1, 1, 2]);
         send(&world, rng, &quiet);
@@ -264,7 +257,7 @@ async fn a_namespace_has_its_stated_limit_whatever_the_total() {
         world.run(&mut generator, 1000).await;
         let sets = increase(&world, CALLS, &OPERATION);
         let named = sets.keys().filter(|key| key.contains("shop") && key.contains(" op"));
-        assert_eq!(named.count(), expected, "{level} {keys}");
+        assert_eq!(named.count(), expected, "{keys}");
         check(&world, &quiet, 0, 0);
         check(&world, &noisy, 1, 0);
     }

@@ -119,7 +119,7 @@ async fn an_error_in_a_part_fails_its_edge_once_whenever_it_arrives() {
 #[tokio::test]
 async fn released_totals_continue() {
     let mut world = World::new(1, TenantLimits::default());
-    *world.shards.1.lock() = sextant_proto::FormatVersion::V2;
+    world.has_store = false;
     let released = format!(
         r#"{{"time_ms":{START_MS},"cursors":{{}},"spans":[],"edges":[{{"labels":["user","web","virtual_node"],"start_ms":1,
         "updated_ms":{START_MS},"count":7,"failed":1,"histograms":[{{"counts":[6,0,0,0,0,0,0,0,1,0,0,0,0,0,0],"sum_ns":9}}]}}]}}"#

@@ -12,7 +12,6 @@ use sextant_generator::{Generator, reset_progress, reset_tenant};
 use sextant_kv::{KvError, Priority, STORE_BYTES_MAX, Store};
 use sextant_limits::TenantLimits;
 use sextant_model::{TenantId, clock};
-use sextant_proto::FormatVersion;
 use sextant_runtime::metrics::append_text;
 use sextant_tables::attributes::Value;
 
@@ -55,16 +54,18 @@ async fn the_bucket_gets_a_version_every_ten_minutes_and_none_after_the_last_spa
 }
 
 #[tokio::test]
-async fn totals_continue_through_an_upgrade_an_outage_and_a_corrupt_version() {
+async fn totals_continue_through_a_move_to_the_store_an_outage_and_a_corrupt_version() {
     let mut world = World::new(1, TenantLimits::default());
-    let mut generator = world.generator();
-    for (format, puts, is_replicated) in [(FormatVersion::V2, 3, false), (FormatVersion::V3, 4, true)] {
-        *world.shards.1.lock() = format;
+    for (puts, is_replicated) in [(3, false), (4, true)] {
+        world.has_store = is_replicated;
+        let mut generator = world.generator();
         for _ in 0..3 {
             count_one(&mut world, &mut generator, 5_000).await;
         }
         assert_eq!((world.requests.snapshot().puts, world.link.machine.bytes() > 0), (puts, is_replicated));
     }
+    let mut generator = world.generator();
+    world.run(&mut generator, 0).await;
     world.link.is_cut.store(true, SeqCst);
     count_one(&mut world, &mut generator, 5_000).await;
     assert_eq!(world.sum(CALLS), 6.0);
@@ -107,15 +108,15 @@ fn send_requests(world: &World, round: u64) {
 #[tokio::test]
 async fn each_span_counts_once_after_a_restore_with_other_shards() {
     for (before, after) in [(3, 1), (3, 2), (2, 3), (1, 2)] {
-        for (is_merged, has_checkpoint, format) in [
-            (false, true, FormatVersion::V3),
-            (true, true, FormatVersion::V3),
-            (false, false, FormatVersion::V3),
-            (true, false, FormatVersion::V3),
-            (true, true, FormatVersion::V2),
+        for (is_merged, has_checkpoint, has_shard_column) in [
+            (false, true, true),
+            (true, true, true),
+            (false, false, true),
+            (true, false, true),
+            (true, true, false),
         ] {
             let case = format!(
-                "{before} to {after} shards, merged: {is_merged}, checkpoint: {has_checkpoint}, {format:?}"
+                "{before} to {after} shards, merged: {is_merged}, checkpoint: {has_checkpoint}, shard column: {has_shard_column}"
             );
             let mut world = World::new(before, TenantLimits::default());
             let mut generator = world.generator();
@@ -126,11 +127,12 @@ async fn each_span_counts_once_after_a_restore_with_other_shards() {
                     world.run(&mut generator, 5_000).await;
                 }
             }
-            *world.shards.1.lock() = format;
+            world.has_shard_column = has_shard_column;
             world.flush_all().await;
             if is_merged {
                 world.compact().await;
             }
+            world.has_shard_column = true;
             world.restore(after).await;
             world.run(&mut world.generator().with_step_rows(10), 5_000).await;
             assert_eq!((world.sum(CALLS), world.sum(REQUESTS)), (72.0, 30.0), "{case}");

@@ -6,7 +6,6 @@ use futures::TryStreamExt;
 use object_store::{ObjectStoreExt, path::Path};
 use opentelemetry_proto::tonic::trace::v1::span::SpanKind::{Client, Consumer, Internal, Producer, Server};
 use sextant_limits::TenantLimits;
-use sextant_proto::FormatVersion;
 use sextant_tables::attributes::{Value, pair};
 
 use crate::world::{START_NS, Sent, World, span};
@@ -292,7 +291,7 @@ async fn a_merged_backlog_is_counted_in_steps() {
 #[tokio::test]
 async fn counting_continues_after_a_lost_wal_and_a_corrupt_checkpoint() {
     let mut world = World::new(1, TenantLimits::default());
-    *world.shards.1.lock() = FormatVersion::V2;
+    world.has_store = false;
     let mut generator = world.generator();
     for trace in 1..=6 {
         world.send(&[span("a", Internal, trace, 1, 0)]);

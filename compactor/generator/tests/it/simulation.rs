@@ -5,7 +5,6 @@ use std::{collections::BTreeMap, sync::atomic::Ordering::SeqCst};
 use opentelemetry_proto::tonic::trace::v1::{Status, span::SpanKind};
 use rand::{Rng, SeedableRng, rngs::StdRng, seq::SliceRandom};
 use sextant_limits::TenantLimits;
-use sextant_proto::FormatVersion;
 
 use crate::{
     workers::Team,
@@ -90,8 +89,7 @@ async fn simulate(seed: u64) {
     let mut rest = &all[..];
     while !rest.is_empty() {
         let (shard, generator) = (rng.random_range(0..shards), &mut generators[rng.random_range(0..2)]);
-        let is_upgraded = !seed.is_multiple_of(3) || rest.len() < all.len() / 2;
-        *world.shards.1.lock() = if is_upgraded { FormatVersion::V4 } else { FormatVersion::V2 };
+        world.has_shard_column = !seed.is_multiple_of(3) || rest.len() < all.len() / 2;
         match rng.random_range(0..16) {
             0..6 => world.send(rest.split_off(..rng.random_range(1..=rest.len().min(12))).unwrap()),
             6..9 => world.flush(shard).await,

@@ -16,9 +16,9 @@ use sextant_kv::{Store, testing::Link};
 use sextant_limits::{Limits, LimitsHandle, TenantLimits};
 use sextant_model::{ErrorClass, Exemplar, Labels, SeriesSet, TenantId, is_stale_nan};
 use sextant_proto::{
-    ActiveSignal, AppendOutcome, ExemplarSeries, FormatVersion, MetadataEntry, Routes, SelectRequest,
-    ShardActivity, ShardClient, ShardError, ShardId, ShardStats, TableRows, TableScan, WalCursor, WriteError,
-    WriteFence, WriteRequest, WriteSink, WriteSummary,
+    ActiveSignal, AppendOutcome, ExemplarSeries, MetadataEntry, Routes, SelectRequest, ShardActivity,
+    ShardClient, ShardError, ShardId, ShardStats, TableRows, TableScan, WalCursor, WriteError, WriteFence,
+    WriteRequest, WriteSink, WriteSummary,
 };
 use sextant_storage::{
     BlockCache, Compaction, CompactionJob, CompactionOptions, JobKind, LogRange, METRICS, Manifest,
@@ -67,7 +67,7 @@ pub struct Shard {
     pub reads: u64,
 }
 
-pub struct Shards(pub Vec<Mutex<Shard>>, pub Mutex<FormatVersion>);
+pub struct Shards(pub Vec<Mutex<Shard>>);
 
 fn unused<T>() -> Result<T, ShardError> {
     Err(ShardError::Malformed("the generator only reads spans".to_owned()))
@@ -79,10 +79,6 @@ impl ShardClient for Shards {
         self.0.len() as u32
     }
 
-    fn format_version(&self) -> FormatVersion {
-        *self.1.lock()
-    }
-
     fn routes_of(&self, _: &TenantId) -> Routes {
         let starts = self.0.iter().map(|shard| shard.lock().added_ms.unwrap_or(Routes::PINNED_MS));
         let periods = BTreeMap::from_iter(starts.zip((1..).map(|count| Vec::from_iter(0..count))));
@@ -91,7 +87,7 @@ impl ShardClient for Shards {
 
     async fn activity(&self, shard: ShardId, since: WalCursor) -> Result<ShardActivity, ShardError> {
         let (shard, mut activity) = (self.0[shard.0 as usize].lock(), ShardActivity::default());
-        if shard.is_down || self.format_version() < FormatVersion::V4 {
+        if shard.is_down {
             return Err(ShardError::Unavailable("no activity".to_owned()));
         }
         (activity.cursor.position, activity.is_complete) = (shard.position, true);
@@ -194,7 +190,7 @@ impl WriteSink for Sink {
         request: WriteRequest,
         fence: &WriteFence,
     ) -> Result<WriteSummary, WriteError> {
-        let shards = Shards(vec![Mutex::default()], Mutex::default());
+        let shards = Shards(vec![Mutex::default()]);
         let checked = fence.epoch(&shards, tenant, ShardId(0)).await;
         checked.map_err(|error| WriteError::new(error.class(), error.to_string()))?;
         self.write(tenant, request).await
@@ -231,6 +227,10 @@ pub struct World {
     pub requests: Arc<StoreMetrics>,
     pub limits: LimitsHandle,
     pub now_ms: i64,
+    /// Whether new generators get the key-value store.
+    pub has_store: bool,
+    /// Whether flushed spans name their shard. Those in blocks of format 2 do not.
+    pub has_shard_column: bool,
 }
 
 impl World {
@@ -238,16 +238,15 @@ impl World {
         let options = StoreOptions::default();
         let store = open_store("memory://", &options).unwrap();
         Self {
-            shards: Arc::new(Shards(
-                (0..shards).map(|_| Mutex::default()).collect(),
-                FormatVersion::CURRENT.into(),
-            )),
+            shards: Arc::new(Shards((0..shards).map(|_| Mutex::default()).collect())),
             sink: Arc::default(),
             manifests: Arc::new(Manifests::new(store, METRICS, ManifestOptions::default())),
             link: Arc::default(),
             requests: options.metrics,
             limits: LimitsHandle::new(Limits::new(limits)),
             now_ms: START_MS,
+            has_store: true,
+            has_shard_column: true,
         }
     }
 
@@ -260,7 +259,8 @@ impl World {
         let manifests =
             Arc::new(Manifests::new(self.manifests.store().clone(), METRICS, ManifestOptions::default()));
         let source = TableSource { manifests, shards: self.shards.clone(), cache: BlockCache::new(1 << 20) };
-        Generator::new(source, sink, self.limits.clone()).with_store(self.store())
+        let generator = Generator::new(source, sink, self.limits.clone());
+        if self.has_store { generator.with_store(self.store()) } else { generator }
     }
 
     pub fn store(&self) -> Store {
@@ -323,8 +323,7 @@ impl World {
             (std::mem::take(&mut shard.rows), LogRange { shard: index as u32, from, to: shard.position })
         };
         let with_shard = |batch| origin::with_shard(spans::table(), batch, range.shard).unwrap();
-        let is_current = self.shards.format_version() >= FormatVersion::V3;
-        let rows = if is_current { rows.iter().map(with_shard).collect() } else { rows.clone() };
+        let rows = if self.has_shard_column { rows.iter().map(with_shard).collect() } else { rows.clone() };
         let (tenant, mut blocks) = (TenantId::anonymous(), Vec::new());
         if let Some(mut files) = write_table_block(spans::table(), rows).unwrap() {
             files.meta.log = vec![range];
@@ -346,7 +345,7 @@ impl World {
         let manifest = self.span_manifests().refresh(&TenantId::anonymous()).await.unwrap();
         let ends = (0..shards).map(|shard| manifest.covered(ShardId(shard)));
         let shards = ends.map(|flushed| Shard { position: flushed, flushed, ..Shard::default() }.into());
-        self.shards = Arc::new(Shards(shards.collect(), FormatVersion::CURRENT.into()));
+        self.shards = Arc::new(Shards(shards.collect()));
         self.link = Arc::default();
     }
 

@@ -46,7 +46,8 @@ pub(super) struct Batch<'a> {
 impl<'a> Batch<'a> {
     /// Sets `request_id` even if the rest is invalid.
     pub fn parse(body: &'a [u8], request_id: &mut String) -> Result<Self, WriteError> {
-        let json = Json::parse(str::from_utf8(body).unwrap_or_default().trim_start_matches('\u{feff}'));
+        let mark_len = encoding_rs::Encoding::for_bom(body).map_or(0, |(_, len)| len);
+        let json = Json::parse(str::from_utf8(&body[mark_len..]).unwrap_or_default());
         let [id, time, list] = json.fields(["requestId", "timestamp", "records"]);
         beginning(&id.text(), NAME_BYTES_MAX).clone_into(request_id);
         if !list.is_array() {

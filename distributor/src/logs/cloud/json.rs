@@ -26,7 +26,7 @@ impl<'a> Json<'a> {
         // An unclosed value can span all later lines, and rereading them for each would take quadratic time.
         let mut rereads = 16_u32;
         std::iter::from_fn(move || {
-            text = text.trim_start_matches(['\u{feff}', ' ', '\t', '\r', '\n']);
+            text = text.trim_start_matches([' ', '\t', '\r', '\n']);
             let mut values = serde_json::Deserializer::from_str(text).into_iter::<&RawValue>();
             let value = values.next()?;
             let end = match &value {

@@ -6,6 +6,7 @@ use base64::{
     Engine,
     engine::general_purpose::{STANDARD_NO_PAD, URL_SAFE_NO_PAD},
 };
+use encoding_rs::UTF_8;
 use http::HeaderMap;
 use serde_json::Value;
 use sextant_model::place::{Part, Sent};
@@ -28,8 +29,7 @@ pub(super) fn read(body: &[u8], headers: &HeaderMap, sink: &mut Sink<'_>) -> Res
     // The decoded data, and the copies of its payload.
     sink.intake.reserve(3 * body.len())?;
     sink.identify(body);
-    let body = decoded(body);
-    let body = body.trim_start_matches('\u{feff}');
+    let body = &*UTF_8.decode_with_bom_removal(body).0;
     let (message, header_id) =
         (Json::parse(body).get("message"), text_of(headers, "x-goog-pubsub-message-id"));
     if header_id.is_some() || !message.is_object() {
@@ -44,7 +44,7 @@ pub(super) fn read(body: &[u8], headers: &HeaderMap, sink: &mut Sink<'_>) -> Res
     // Protobuf's JSON allows both alphabets, with or without padding.
     let data = data.trim_end_matches('=');
     match STANDARD_NO_PAD.decode(data).or_else(|_| URL_SAFE_NO_PAD.decode(data)) {
-        Ok(data) => read_data(decoded(&data).trim_start_matches('\u{feff}'), message, sink),
+        Ok(data) => read_data(&UTF_8.decode_with_bom_removal(&data).0, message, sink),
         Err(_) => sink.reject("message.data is not Base64"),
     }
     Ok(())

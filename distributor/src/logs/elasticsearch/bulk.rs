@@ -111,8 +111,6 @@ impl<'a> Reader<'a> {
             options,
             time_fields: &["_time", "@timestamp"],
             now_ns: intake.now_ns,
-            format: intake.format,
-            labels_place: intake.labels_place,
             is_scoped: intake.header.tenant.scope().is_some(),
         };
         let (items, gather, metadata, labels) = Default::default();

@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 
+use encoding_rs::{Encoding, UTF_8};
 use sextant_model::ErrorClass;
 use sextant_proto::WriteError;
 
@@ -102,10 +103,11 @@ impl Intake {
 
     /// A body as text without a byte order mark. Invalid UTF-8 becomes U+FFFD.
     pub(crate) fn body_text<'b>(&mut self, body: &'b [u8]) -> Result<Cow<'b, str>, WriteError> {
-        if matches!(body, [0xff, 0xfe, ..] | [0xfe, 0xff, ..]) {
+        let (encoding, mark_len) = Encoding::for_bom(body).unwrap_or((UTF_8, 0));
+        if encoding != UTF_8 {
             return Err(WriteError::new(ErrorClass::BadRequest, "the body is UTF-16; send UTF-8"));
         }
-        let body = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body);
+        let body = &body[mark_len..];
         if let Ok(text) = simdutf8::basic::from_utf8(body) {
             return Ok(text.into());
         }

@@ -32,8 +32,6 @@ pub(super) struct Placing {
     pub added: usize,
     /// Whether the next line may say more about the place.
     pub reads_lines: bool,
-    /// The labels that the stream would have at level 0.5, if it has others.
-    withheld: Vec<u8>,
     /// The labels as they were sent.
     sent: Vec<u8>,
     /// The encoded place of the whole stream, and that of the last line.
@@ -44,13 +42,6 @@ pub(super) struct Placing {
     has_namespace: bool,
     /// Set for the first line of one pod's stream. If a shipper has not described that line, it has described none.
     is_trial: bool,
-}
-
-impl Placing {
-    /// The labels that decide whose share of the rate the stream takes.
-    pub(super) fn share_labels<'a>(&'a self, stored: &'a [u8]) -> &'a [u8] {
-        if self.withheld.is_empty() { stored } else { &self.withheld }
-    }
 }
 
 impl Intake {
@@ -81,8 +72,7 @@ impl Intake {
         fill(&mut place, known);
         self.start_placed(labels, &place);
         let placing = &mut self.stream.placing;
-        let is_needed = self.labels_place || self.limits.log_ingestion_rate > 0.0;
-        placing.reads_lines = is_needed && !is_read_by_agent(labels);
+        placing.reads_lines = !is_read_by_agent(labels);
         if placing.reads_lines {
             labels.clone_into(&mut placing.sent);
             placing.of_stream.clear();
@@ -102,7 +92,6 @@ impl Intake {
     fn start_placed(&mut self, labels: &[u8], place: &Sent<'_>) {
         let placing = &mut self.stream.placing;
         placing.added = 0;
-        placing.withheld.clear();
         if place.is_empty() {
             return self.start_stream(labels);
         }
@@ -117,14 +106,8 @@ impl Intake {
         });
         more.sort_unstable();
         let mut placed = Vec::with_capacity(2 * labels.len());
-        let added = put_merged(pairs_of(labels), more, &mut placed);
-        if self.labels_place {
-            placing.added = added;
-            self.start_stream(&placed);
-        } else {
-            placing.withheld = placed;
-            self.start_stream(labels);
-        }
+        placing.added = put_merged(pairs_of(labels), more, &mut placed);
+        self.start_stream(&placed);
     }
 
     /// Continues in the stream of the pod that a line names, in a shipper's object or in its metadata.

@@ -288,7 +288,7 @@ impl SyslogHandle {
         };
         let mut backoff = Backoff::new(GATHER, Duration::from_secs(2));
         loop {
-            let e = match self.distributor.ingest_lines(&self.options.tenant, &decode).await {
+            let e = match self.distributor.ingest_lines((&self.options.tenant).into(), &decode).await {
                 Ok((sent, ..)) => {
                     let count = sent.summary.refused_lines;
                     if let Some(first) = sent.summary.refused.first() {

@@ -12,19 +12,10 @@ pub(super) fn selected(rule: &IngestRule, batch: &RecordBatch) -> Result<Vec<boo
         match resolved {
             Ok(resolved) => narrow(&mut selected, &resolved.matcher, &names(&resolved), batch)?,
             Err(_) if IngestRule::names_attribute(written) => {
-                narrow(&mut selected, written, &released_names(&written.name, batch), batch)?
+                narrow(&mut selected, written, &literal_names(&written.name, batch), batch)?
             }
             Err(_) if rule.text.redacts() => {}
             Err(_) => selected.fill(false),
-        }
-    }
-    if !rule.is_resolved {
-        let mut before = vec![true; batch.num_rows()];
-        for matcher in &rule.selector {
-            narrow(&mut before, matcher, &released_names(&matcher.name, batch), batch)?;
-        }
-        for (now, before) in selected.iter_mut().zip(before) {
-            *now = if rule.text.redacts() { *now || before } else { *now && before };
         }
     }
     Ok(selected)
@@ -37,7 +28,7 @@ pub(crate) fn has_value(resolved: &ResolvedMatcher, batch: &RecordBatch) -> Resu
     Ok(lacks.contains(&false))
 }
 
-/// Some tracers have attributes such as `span.type`, which released rules name as they are.
+/// Some tracers have attributes such as `span.type`, which rules name as they are.
 fn names(resolved: &ResolvedMatcher) -> Vec<String> {
     let (mut names, written) = (resolved.names.clone(), &resolved.matcher.name);
     if written.starts_with("span.") || written.starts_with("resource.") {
@@ -46,8 +37,8 @@ fn names(resolved: &ResolvedMatcher) -> Vec<String> {
     names
 }
 
-/// What the name stands for in release 0.4.0.
-fn released_names(name: &str, batch: &RecordBatch) -> Vec<String> {
+/// The column with this name, or else the attributes of the span and of its resource.
+fn literal_names(name: &str, batch: &RecordBatch) -> Vec<String> {
     let is_column = batch.column_by_name(name).is_some_and(|column| {
         name.ends_with("_id") || *column.data_type() == text_type() || column.data_type().is_integer()
     });

@@ -95,9 +95,9 @@ async fn a_second_replica_label_does_not_make_a_standby_another_pair() {
     assert_eq!(pair.fake.series().len(), SITES.len());
 }
 
-/// What a distributor of 0.3.0 keeps when it renews an election.
+/// The fields of an election that all releases store, and the one that 0.5.0 needs to give a standby a lease.
 #[derive(Message)]
-struct OldRecord {
+struct StoredRecord {
     #[prost(string, tag = "1")]
     replica: String,
     #[prost(int64, tag = "2")]
@@ -106,28 +106,33 @@ struct OldRecord {
     seen_ms: i64,
     #[prost(int64, tag = "4")]
     forget_ms: i64,
+    #[prost(int64, optional, tag = "10")]
+    leased_from_ms: Option<i64>,
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_rolling_upgrade_stores_no_standby() {
-    let (pair, [series, _]) = (Pair::new(""), scraped("eu", 0));
-    let (store, key) = (connect(&pair.machine).0, "/ha/anonymous/eu");
-    pair.scrape(0, "p-0", &series, 0).await;
-    for round in 1..PHASE {
+async fn a_stored_election_continues_and_lets_the_previous_release_give_leases() {
+    for leased_from_ms in [None, Some(0), Some(NOW_MS + 120_000)] {
+        let (pair, [series, _]) = (Pair::new(""), scraped("eu", 0));
+        let (store, key) = (connect(&pair.machine).0, "/ha/anonymous/eu");
+        pair.scrape(0, "p-0", &series, 0).await;
         store.sync().await.unwrap();
-        let renewed = store.update(|table, transaction| {
-            transaction.put(key, OldRecord::decode(&table.get(key).unwrap()[..]).unwrap().encode_to_vec());
+        let rewritten = store.update(|table, transaction| {
+            let record = StoredRecord::decode(&table.get(key).unwrap()[..]).unwrap();
+            transaction.put(key, StoredRecord { leased_from_ms, ..record }.encode_to_vec());
             Ok::<_, KvError>(())
         });
-        renewed.await.unwrap();
-        let second = round * INTERVAL;
-        pair.advance(second).await;
-        pair.send(0, &[sample("us", "p-1", second)]).await;
-        pair.scrape(0, "p-0", &series[..1], second).await;
-        pair.scrape(0, "p-1", &series, second + 1).await;
-        pair.scrape(0, "p-0", &series[1..], second + 2).await;
+        rewritten.await.unwrap();
+        for round in 1..PHASE {
+            pair.advance(round * INTERVAL).await;
+            pair.scrape(1, "p-1", &series, round * INTERVAL + 1).await;
+            pair.scrape(0, "p-0", &series, round * INTERVAL).await;
+        }
+        assert_eq!(pair.rounds(&series[1], INTERVAL), Vec::from_iter(0..PHASE));
+        store.sync().await.unwrap();
+        let record = StoredRecord::decode(&store.view().get(key).unwrap()[..]).unwrap();
+        assert_eq!((record.replica.as_str(), record.leased_from_ms), ("p-0", Some(0)));
     }
-    assert_eq!(pair.rounds(&series[1], INTERVAL), Vec::from_iter(0..PHASE));
 }
 
 #[tokio::test(start_paused = true)]

@@ -15,8 +15,10 @@ pub async fn call(bench: &Bench, method: &str, url: &str, body: &str) -> LogAnsw
     let method: Method = method.parse().unwrap();
     let headers = headers(&[("content-type", "application/x-ndjson")]);
     let body = body.to_owned().into();
-    let answer =
-        bench.distributor.elasticsearch(&TenantId::anonymous(), &method, path, query, &headers, body).await;
+    let answer = bench
+        .distributor
+        .elasticsearch((&TenantId::anonymous()).into(), &method, path, query, &headers, body)
+        .await;
     assert!(answer.headers.contains(&("X-Elastic-Product", "Elasticsearch".into())));
     answer
 }
@@ -35,7 +37,7 @@ async fn documents_of_every_shipper() {
             json!({"create": {"_index": "fluent-bit", "_type": "_doc"}}),
             json!({"@timestamp": now, "log": "hello\n", "stream": "stderr", "kubernetes": {
                 "pod_name": "p", "namespace_name": "n", "container_name": "c", "host": "h", "labels": {"app": "a"}}}),
-            r#"{app="a", container="c", host="h", index="fluent-bit", namespace="n", pod="p"} 1|hello|stream=stderr"#,
+            r#"{app="a", container="c", host="h", index="fluent-bit", namespace="n", node="h", pod="p"} 1|hello|stream=stderr"#,
         ),
         // Filebeat.
         (

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use sextant_distributor::{Distributor, SyslogOptions, SyslogService};
 use sextant_limits::{Limits, LimitsHandle, TenantLimits};
 use sextant_model::TenantId;
-use sextant_proto::{FormatVersion, ROW_ID, ShardError};
+use sextant_proto::{ROW_ID, ShardError};
 use sextant_runtime::memory::{MemoryPool, MemoryUse};
 
 use super::{
@@ -134,16 +134,6 @@ async fn an_id_identifies_a_document_in_any_request() {
         assert_eq!(call(&bench, "PUT", "/i/_create/e", r#"{"message":"untimed"}"#).await.status, 201);
     }
     assert_eq!(texts(&bench).len(), 6);
-}
-
-#[tokio::test]
-async fn format_1_gets_no_row_ids() {
-    let bench = Bench::with_limits(plain());
-    bench.fake.lock().format = FormatVersion::V1;
-    jsonline(&bench, "", &[], &documents(&["a", "a"])).await;
-    let state = bench.fake.lock();
-    let rows: Vec<_> = state.lines.values().flatten().map(|l| (l.t - NOW_NS, l.metadata.len())).collect();
-    assert_eq!(rows, [(0, 0), (1, 0)], "no {ROW_ID}");
 }
 
 #[tokio::test]

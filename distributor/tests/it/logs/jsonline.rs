@@ -19,8 +19,10 @@ async fn documents_with_parameters_and_with_headers() {
     for (query, of) in [(query, &[][..]), ("", &named)] {
         let bench = Bench::with_limits(plain());
         for _ in 0..2 {
-            let answer =
-                bench.distributor.jsonline(&TenantId::anonymous(), query, &headers(of), body.into()).await;
+            let answer = bench
+                .distributor
+                .jsonline((&TenantId::anonymous()).into(), query, &headers(of), body.into())
+                .await;
             assert_eq!((answer.status, answer.body.as_str()), (200, ""));
         }
         assert_eq!(
@@ -35,7 +37,7 @@ async fn lines_that_are_no_documents_are_named_and_the_rest_is_stored() {
     let bench = Bench::with_limits(plain());
     let body = "{\"_msg\":\"a\",\"_time\":\"0\"}\nplain\n[1]\n";
     let none = headers(&[]);
-    let answer = bench.distributor.jsonline(&TenantId::anonymous(), "", &none, body.into()).await;
+    let answer = bench.distributor.jsonline((&TenantId::anonymous()).into(), "", &none, body.into()).await;
     assert_eq!(answer.status, 400);
     assert!(answer.body.starts_with("line 2 is not a JSON object: expected value"), "{}", answer.body);
     assert!(
@@ -43,8 +45,10 @@ async fn lines_that_are_no_documents_are_named_and_the_rest_is_stored() {
             && answer.body.ends_with("2 lines refused in all, 1 stored\n")
     );
     assert_eq!(lines(&bench), [r#"{service_name="unknown_service"} 0|a|"#]);
-    let answer =
-        bench.distributor.jsonline(&TenantId::anonymous(), "extra_fields=x", &none, body.into()).await;
+    let answer = bench
+        .distributor
+        .jsonline((&TenantId::anonymous()).into(), "extra_fields=x", &none, body.into())
+        .await;
     assert_eq!(answer.status, 400);
 }
 

@@ -28,7 +28,8 @@ use crate::send::Bench;
 
 pub async fn export(bench: &Bench, content_type: &str, body: &[u8]) -> OtlpAnswer {
     let headers = OtlpHeaders { content_type: Some(content_type.to_owned()), content_encoding: None };
-    export_logs(&bench.distributor, &TenantId::anonymous(), &headers, Bytes::copy_from_slice(body)).await
+    export_logs(&bench.distributor, (&TenantId::anonymous()).into(), &headers, Bytes::copy_from_slice(body))
+        .await
 }
 
 fn text(key: &str, value: &str) -> Value {
@@ -65,7 +66,7 @@ fn request() -> Value {
 }
 
 fn stored() -> Vec<String> {
-    let stream = r#"{k8s_namespace_name="prod", service_name="shop"}"#;
+    let stream = r#"{k8s_namespace_name="prod", namespace="prod", node="n1", service_name="shop"}"#;
     let shared = "process_pid=7 scope_kind=s scope_name=lib scope_version=1.2";
     vec![
         format!(

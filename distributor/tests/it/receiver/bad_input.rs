@@ -37,8 +37,9 @@ async fn bodies_that_are_not_what_they_should_be() {
         assert_eq!(written(&answer), if version == 2 { vec!["0"; 3] } else { vec![] });
     }
     for (body, status) in [(&b"0not snappy"[..], 400), (&[0xff, 0xff, 0xff, 0xff, 0x0f], 413), (&[], 400)] {
-        let answer =
-            d.remote_write(&TenantId::anonymous(), &RemoteWriteHeaders::default(), body.into()).await;
+        let answer = d
+            .remote_write((&TenantId::anonymous()).into(), &RemoteWriteHeaders::default(), body.into())
+            .await;
         assert_eq!(answer.status, status, "{body:?}: {answer:?}");
     }
     assert!(shards.0.lock().stored.is_empty());

@@ -232,7 +232,7 @@ async fn tenants_do_not_share_series() {
     let body = snap::raw::Encoder::new().compress_vec(&series(&[("__name__", "m")], &[(1, 1.0)])).unwrap();
     for tenant in ["a", "b"] {
         let tenant = TenantId::new(tenant).unwrap();
-        let answer = d.remote_write(&tenant, &headers(1), body.clone().into()).await;
+        let answer = d.remote_write((&tenant).into(), &headers(1), body.clone().into()).await;
         assert_eq!(answer.status, 204);
     }
     let state = shards.0.lock();

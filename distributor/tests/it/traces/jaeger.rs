@@ -138,7 +138,7 @@ pub fn protobuf() -> Vec<u8> {
 async fn post(bench: &Bench, body: Vec<u8>) -> Result<(), WriteError> {
     bench
         .distributor
-        .jaeger_thrift(&TenantId::anonymous(), &headers("application/x-thrift"), body.into())
+        .jaeger_thrift((&TenantId::anonymous()).into(), &headers("application/x-thrift"), body.into())
         .await
 }
 
@@ -235,7 +235,7 @@ async fn only_complete_batches_are_stored() {
         assert!(e.class == ErrorClass::BadRequest && e.reason.contains(reason), "{reason}: {e}");
     }
     let (tenant, json) = (TenantId::anonymous(), headers("application/json"));
-    let e = bench.distributor.jaeger_thrift(&tenant, &json, thrift().into()).await.unwrap_err();
+    let e = bench.distributor.jaeger_thrift((&tenant).into(), &json, thrift().into()).await.unwrap_err();
     assert_eq!((e.class, bench.fake.lock().appends), (ErrorClass::UnsupportedMediaType, 0));
     post(&bench, large).await.unwrap();
     assert_eq!(stored_rows(&bench), 3000);

@@ -131,7 +131,7 @@ pub fn complete() -> ExportTraceServiceRequest {
 async fn post(bench: &Bench, content_type: &str, encoding: &str, body: impl Into<Vec<u8>>) -> OtlpAnswer {
     let headers =
         OtlpHeaders { content_type: Some(content_type.into()), content_encoding: Some(encoding.into()) };
-    export_traces(&bench.distributor, &TenantId::anonymous(), &headers, body.into().into()).await
+    export_traces(&bench.distributor, (&TenantId::anonymous()).into(), &headers, body.into().into()).await
 }
 
 /// The number of rejected spans and the reasons.

@@ -106,13 +106,10 @@ impl World {
                 };
                 let exchange = node.linker.next_exchange(read_ns + skew_ns).unwrap_or_default();
                 let lag_ms = (due != Due::Leave).then_some(((now_ns - read_ns) / MS) as u32);
-                let exchange = Exchange { agent: i as u64, lag_ms, ..exchange };
+                let cluster = Some(["eu", "us"][i % 2].to_owned());
+                let exchange = Exchange { agent: i as u64, lag_ms, cluster, ..exchange };
                 let now = start + Duration::from_nanos(now_ns);
-                let found = if is_down {
-                    Found::default()
-                } else {
-                    table.apply_from("a", Some(["eu", "us"][i % 2]), &exchange, now)
-                };
+                let found = if is_down { Found::default() } else { table.apply("a", &exchange, now) };
                 node.linker.resolve(&exchange.lookups, &found);
                 node.release(true);
             }

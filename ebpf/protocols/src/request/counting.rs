@@ -37,7 +37,7 @@ impl Request {
             return OTHER;
         }
         let is_mistake = match (self.protocol, &*self.status) {
-            (Protocol::Http, status) => status.starts_with('4'),
+            (Protocol::Http | Protocol::FastCgi, status) => status.starts_with('4'),
             (Protocol::Grpc, "CANCELLED") => self.first_byte_ns.is_none(),
             (Protocol::Grpc, status) => status != "OK",
             _ => false,

@@ -1,6 +1,6 @@
 //! What earlier samples have read. An address can be reused, so a user of an entry first checks that it still holds.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::{cell::RefCell, sync::Arc};
 
 use quick_cache::Weighter;
 
@@ -42,8 +42,8 @@ impl Entry for Symbol {
     }
 }
 
-/// The lock is never contended. It keeps the symbolizer `Sync`, which is part of the released interface.
-pub struct Cache<T>(Mutex<quick_cache::unsync::Cache<Key, Arc<T>, BySize>>);
+/// Reading one entry may need others, so it is changed through a shared reference.
+pub struct Cache<T>(RefCell<quick_cache::unsync::Cache<Key, Arc<T>, BySize>>);
 
 #[derive(Clone)]
 struct BySize;
@@ -57,7 +57,7 @@ impl<T: Entry> Weighter<Key, Arc<T>> for BySize {
 
 impl<T: Entry> Cache<T> {
     fn new() -> Self {
-        Self(Mutex::new(quick_cache::unsync::Cache::with_weighter(4096, SIZE_MAX, BySize)))
+        Self(RefCell::new(quick_cache::unsync::Cache::with_weighter(4096, SIZE_MAX, BySize)))
     }
 
     /// The entry if it `holds`, and otherwise the one that `read` replaces it with.
@@ -67,11 +67,10 @@ impl<T: Entry> Cache<T> {
         holds: impl FnOnce(&T) -> bool,
         read: impl FnOnce() -> Option<T>,
     ) -> Option<Arc<T>> {
-        let entries = || self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let known = entries().get(&key).cloned();
+        let known = self.0.borrow_mut().get(&key).cloned();
         known.filter(|entry| holds(entry)).or_else(|| {
             let entry = Arc::new(read()?);
-            entries().insert(key, entry.clone());
+            self.0.borrow_mut().insert(key, entry.clone());
             Some(entry)
         })
     }

@@ -32,13 +32,11 @@ fn lookups_wait_as_a_scan_of_all_agents_says() {
                 + own_ms.zip(slowest_ms).map_or(0, |(own, slowest): (u32, u32)| own.saturating_sub(slowest));
 
             let (lookups, waited_ms) = (vec![1, 2], vec![wait_ms - 1, wait_ms + 50]);
-            let exchange = Exchange { lookups, waited_ms, agent: agent.into(), lag_ms, calls: Vec::new() };
+            let cluster = cluster.map(str::to_owned);
+            let exchange =
+                Exchange { lookups, waited_ms, agent: agent.into(), lag_ms, cluster, calls: Vec::new() };
             let now = start + Duration::from_millis(now_ms.into());
-            assert_eq!(
-                table.apply_from("a", cluster, &exchange, now).deferred,
-                [1],
-                "seed {seed}, step {step}"
-            );
+            assert_eq!(table.apply("a", &exchange, now).deferred, [1], "seed {seed}, step {step}");
             let lags =
                 published.values().filter_map(|(_, ms)| Some(now_ms - (*ms)?)).filter(|ms| *ms < 8_000);
             assert_eq!(table.lag(now).as_millis() as u32 / 100 * 100, lags.max().unwrap_or(0));
@@ -61,8 +59,9 @@ fn a_flood_evicts_only_the_links_of_its_cluster() {
             // More clusters give a tenant no more room.
             _ => ("b", rng.random_range(0..1000)),
         };
-        let exchange = Exchange { calls: vec![call], ..Exchange::default() };
-        table.apply_from(tenant, Some(&cluster.to_string()), &exchange, now);
+        let exchange =
+            Exchange { calls: vec![call], cluster: Some(cluster.to_string()), ..Exchange::default() };
+        table.apply(tenant, &exchange, now);
     }
     let lookups = Exchange { lookups: quiet.iter().map(|call| call.key).collect(), ..Exchange::default() };
     assert_eq!(table.apply("a", &lookups, now).links, quiet);
@@ -70,13 +69,13 @@ fn a_flood_evicts_only_the_links_of_its_cluster() {
 }
 
 #[test]
-fn either_side_may_be_of_a_release_without_cluster_names() {
-    let exchange = Exchange { lookups: vec![1], agent: 2, ..Exchange::default() };
-    assert_eq!(Exchange::parse_from(&exchange.encode_to_vec()), Ok((None, exchange.clone())));
-    for cluster in ["", "eu"] {
-        let body = exchange.encode_from(cluster);
-        assert_eq!(Exchange::parse(&body), Ok(exchange.clone()));
-        assert_eq!(Exchange::parse_from(&body), Ok((Some(cluster.to_owned()), exchange.clone())));
+fn the_cluster_of_an_agent_is_optional() {
+    let without = Exchange { lag_ms: Some(2), ..Exchange::default() };
+    assert_eq!(Exchange::parse(b"\x28\x02"), Ok(without.clone()));
+    for (body, cluster) in [(&b"\x28\x02\x32\x00"[..], ""), (b"\x28\x02\x32\x02eu", "eu")] {
+        let exchange = Exchange { cluster: Some(cluster.to_owned()), ..without.clone() };
+        assert_eq!(exchange.encode_to_vec(), body);
+        assert_eq!(Exchange::parse(body), Ok(exchange));
     }
-    assert!(Exchange::parse_from(b"\x32\x01\xff").unwrap_err().contains("UTF-8"));
+    assert!(Exchange::parse(b"\x32\x01\xff").unwrap_err().contains("UTF-8"));
 }

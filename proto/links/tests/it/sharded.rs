@@ -77,7 +77,8 @@ impl Backend {
             exchanges.into_iter().zip([None, Some("eu"), Some("us")].into_iter().cycle())
         {
             let links = self.distributors[rng.random_range(0..2)].clone();
-            tasks.spawn(async move { links.exchange_from("a", cluster, exchange).await.unwrap().links });
+            let exchange = Exchange { cluster: cluster.map(str::to_owned), ..exchange };
+            tasks.spawn(async move { links.exchange("a", exchange).await.unwrap().links });
         }
         // An agent waits this long. The clock is simulated.
         let links = timeout(Duration::from_secs(3), tasks.join_all()).await.unwrap();
@@ -144,18 +145,20 @@ async fn a_slow_agent_is_still_awaited_after_a_failover_and_an_outage_names_its_
     for failed in 0..3 {
         let backend = Backend::new(3);
         let [one, other] = &backend.distributors;
-        let slow = Exchange { agent: 1, lag_ms: Some(4_000), ..Exchange::default() };
+        let slow =
+            Exchange { agent: 1, lag_ms: Some(4_000), cluster: Some("eu".into()), ..Exchange::default() };
         let lookup = Exchange {
             agent: 2,
             lag_ms: Some(0),
             lookups: vec![7],
             waited_ms: vec![2_000],
-            calls: Vec::new(),
+            ..Exchange::default()
         };
-        one.exchange_from("a", Some("eu"), slow).await.unwrap();
+        one.exchange("a", slow).await.unwrap();
         backend.restart(failed, State::Refuses);
         for cluster in ["eu", "us", "eu"] {
-            let found = other.exchange_from("a", Some(cluster), lookup.clone()).await.unwrap();
+            let lookup = Exchange { cluster: Some(cluster.to_owned()), ..lookup.clone() };
+            let found = other.exchange("a", lookup).await.unwrap();
             assert_eq!(found.deferred.len(), 1);
         }
         (0..3).for_each(|index| backend.restart(index, State::Refuses));

@@ -58,9 +58,8 @@ impl File {
         if scraping.status == Usage::Rejected {
             return scraping;
         }
-        if let Err(error) = sextant_distributor::otlp::check_prometheus_file(text) {
-            let rejected = Verdict::rejected(format!("{error:#}"));
-            return rejected.with_remarks(scraping.reasons);
+        if let Err(error) = check_otlp_section(text) {
+            return Verdict::rejected(error).with_remarks(scraping.reasons);
         }
         let discovery =
             |index| AlertmanagerDiscovery::check(text, path, index).map_err(|error| error.to_string());
@@ -136,8 +135,9 @@ pub fn embedded(object: &Value) -> Vec<File> {
         .into_iter()
         .filter_map(|field| object[field].as_object())
         .flat_map(|map| map.keys());
-    let texts =
-        keys.filter_map(|key| Some((key.clone(), yaml::decode(&preview::value_of(object, key)?).ok()?)));
+    let texts = keys.filter_map(|key| {
+        Some((key.clone(), sextant_config::text::decode(&preview::value_of(object, key)?).ok()?))
+    });
     let (templates, others): (Vec<_>, Vec<_>) = texts.partition(|(key, _)| key.ends_with(".tmpl"));
     let file = |(key, text): (String, String)| {
         let value = value_of(&text).unwrap_or_default();
@@ -154,4 +154,10 @@ pub fn embedded(object: &Value) -> Vec<File> {
         Some(File { templates: templates.clone(), is_embedded: true, ..file })
     };
     others.into_iter().filter_map(file).collect()
+}
+
+fn check_otlp_section(text: &str) -> Result<(), String> {
+    let file: sextant_otlp::config::File =
+        sextant_config::yaml::from_str(text).map_err(|error| error.to_string())?;
+    file.otlp.unwrap_or_default().validate().map(drop).map_err(|error| format!("otlp: {error}"))
 }

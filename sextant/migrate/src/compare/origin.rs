@@ -11,10 +11,8 @@ use sextant_model::place::Part;
 use super::server::{Labels, Series, Server};
 
 const CLUSTER: &str = Part::Cluster.label();
-/// Agents write this beside the series that have a `cluster` of their own, whose value it has in [`OWN_CLUSTER`].
-const MARKER: &str = "sextant_series_origin";
 const OWN_CLUSTER: &str = "own_cluster";
-/// The targets whose series record their origin, with the labels of a marker.
+/// The targets whose series record their origin. `cluster` is that origin, and [`OWN_CLUSTER`] the series' own label.
 const RECORDED: &str = r#"label_replace(label_replace(group by (sextant_cluster, cluster, job, instance) ({sextant_cluster!=""}),
     "own_cluster", "$1", "cluster", "(.*)"), "cluster", "$1", "sextant_cluster", "(.*)")"#;
 /// The operator's external labels. In Sextant, only what Prometheus itself has sent has them.
@@ -83,9 +81,8 @@ impl Origin {
             .iter()
             .filter(|series| jobs.contains(series.label("job")))
             .map(|series| series.label(CLUSTER));
-        let mut markers = sextant.query(MARKER).await?;
-        markers.extend(sextant.query(RECORDED).await?);
-        let marked = &values(&markers, OWN_CLUSTER) - &values(&markers, CLUSTER);
+        let targets = sextant.query(RECORDED).await?;
+        let marked = &values(&targets, OWN_CLUSTER) - &values(&targets, CLUSTER);
         let all = BTreeSet::from_iter(clusters);
         let candidates = Vec::from_iter(
             all.iter()
@@ -106,17 +103,17 @@ impl Origin {
         added.insert(CLUSTER.to_owned(), cluster);
         let mut origin =
             Self { added, scrape_interval_s, ignored: vec!["__name__".to_owned()], notes, ..Self::default() };
-        origin.survey(&values(&ours, CLUSTER) - &own, &markers);
+        origin.survey(&values(&ours, CLUSTER) - &own, &targets);
         Ok(origin)
     }
 
     /// Tells other clusters from series' own labels. `others` has the values of `cluster` that only Sextant's targets have.
-    fn survey<'a>(&mut self, mut others: BTreeSet<&'a str>, markers: &'a [Series]) {
-        let own = markers.iter().filter(|marker| marker.label(CLUSTER) == self.cluster());
+    fn survey<'a>(&mut self, mut others: BTreeSet<&'a str>, targets: &'a [Series]) {
+        let own = targets.iter().filter(|target| target.label(CLUSTER) == self.cluster());
         self.marked = own
-            .map(|marker| [OWN_CLUSTER, "job", "instance"].map(|name| marker.label(name).to_owned()))
+            .map(|target| [OWN_CLUSTER, "job", "instance"].map(|name| target.label(name).to_owned()))
             .collect();
-        others = &(&others - &values(markers, OWN_CLUSTER)) | &values(markers, CLUSTER);
+        others = &(&others - &values(targets, OWN_CLUSTER)) | &values(targets, CLUSTER);
         others.retain(|name| !["", self.cluster()].contains(name));
         self.is_alone = others.is_empty();
         if !self.is_alone {
@@ -192,11 +189,11 @@ mod tests {
     #[test]
     fn a_series_with_its_own_cluster_belongs_to_the_cluster_of_its_target() {
         let series = |labels| serde_json::from_value::<Series>(json!({"metric": labels})).unwrap();
-        let markers =
+        let targets =
             ["eu", "us"].map(|name| series(json!({"cluster": name, "instance": name, "own_cluster": "db"})));
         let stored = ["eu", "us"].map(|name| series(json!({"cluster": "db", "instance": name})).metric);
         let mut origin = Origin { added: [(CLUSTER.into(), "eu".into())].into(), ..Origin::default() };
-        origin.survey(["eu", "us", "db"].into(), &markers);
+        origin.survey(["eu", "us", "db"].into(), &targets);
         assert_eq!(origin.selector("up", &[]), r#"{__name__="up","cluster"=~"|db|eu"}"#);
         assert!(origin.has_series(&stored[0]) && !origin.has_series(&stored[1]));
 

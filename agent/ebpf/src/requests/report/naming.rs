@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use hashbrown::HashMap;
-use sextant_ebpf_protocols::{Limiter, Patterns, Protocol, Request, Role};
+use sextant_ebpf_protocols::{Limiter, Patterns, Request, Role};
 
 use crate::requests::{
     attribution::Names,
@@ -43,7 +43,7 @@ impl<'a> Naming<'a> {
         }
         let limiter = self.limiter(service, request.role);
         limiter.apply(request);
-        request.protocol == Protocol::Http && limiter.one_off_label(&request.target).is_some()
+        request.protocol.has_http_semantics() && limiter.one_off_label(&request.target).is_some()
     }
 
     /// Counts the first request of a route later.

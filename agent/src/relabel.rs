@@ -1,3 +1,0 @@
-//! Relabelling: Prometheus' rules that change, keep and drop label sets.
-
-pub use sextant_relabel::{Action, NameScheme, RelabelConfig, RelabelError, RelabelRule, relabel};
