@@ -12,7 +12,6 @@ use serde::Serialize;
 use serde_json::{Value, json};
 use sextant_changes::params::{rfc3339, subject, time};
 use sextant_checks::{Case, Harm, SymptomQuery, check_names};
-use sextant_compatibility::{Behaviour, Compatibility};
 use sextant_model::{Gaps, TenantId};
 use sextant_security::routes::{self, Mount};
 use sextant_server::{BadParameter, Lazy, Params, ResponseWriter, Tenants, params::now_ns};
@@ -40,20 +39,17 @@ struct Data<'a, F, S> {
     snapshots: &'a [Case],
 }
 
-/// The routes, relative to `/api/v1`. They need the extension [`Tenants`], and follow an extension [`Compatibility`].
+/// The routes, relative to `/api/v1`. They need the extension [`Tenants`].
 pub fn routes(reader_of: ReaderOf) -> Router {
     let of_workloads = crate::workload::routes(&reader_of);
     let shared = Arc::new(SharedDiagnoses::new());
-    let handler = move |Extension(tenants): Extension<Tenants>,
-                        compatibility: Option<Extension<Compatibility>>,
-                        RawQuery(query): RawQuery| async move {
+    let handler = move |Extension(tenants): Extension<Tenants>, RawQuery(query): RawQuery| async move {
         // It holds the charge for the snapshots until they are written.
         let reader = reader_of(tenants.0.clone());
         let params = Params::parse(query.as_deref(), b"");
         let response = async {
-            let is_apart = is_standing_apart(&params, &compatibility.unwrap_or_default())?;
             let found = run(reader.clone(), &shared, tenants.0.clone(), &params).await?;
-            respond(&found, &tenants.0, is_apart)
+            respond(&found, &tenants.0)
         };
         response.await.unwrap_or_else(|e| sextant_server::error(e.class, &e.message))
     };
@@ -76,7 +72,6 @@ async fn run(
         "timeout",
         "max_age",
         "snapshot",
-        "standing",
         "partial_response",
     ])?;
     let [cluster, namespace, workload] = subject(params)?.map(Option::unwrap_or_default);
@@ -91,16 +86,6 @@ async fn run(
     {
         Some(age_max) => shared.get((tenants, reader), request, at, age_max).await,
         None => sextant_changes::despite_gaps(&tenants, || diagnose(&*reader, &request)).await.map(Arc::new),
-    }
-}
-
-/// Programs for release 0.3.0 read only `findings`.
-fn is_standing_apart(params: &Params, compatibility: &Compatibility) -> Result<bool> {
-    match params.get("standing").unwrap_or_default() {
-        "" => Ok(compatibility.has(Behaviour::StandingProblemsApart)),
-        "apart" => Ok(true),
-        "merged" => Ok(false),
-        _ => Err(BadParameter::invalid("standing", "expected apart or merged").into()),
     }
 }
 
@@ -119,9 +104,7 @@ fn duration(params: &Params, name: &'static str, max: Duration) -> Result<Option
     Ok(given)
 }
 
-fn respond(diagnosis: &Diagnosis, tenants: &[TenantId], is_standing_apart: bool) -> Result<Response> {
-    let (merged, apart) =
-        diagnosis.standing.split_at(if is_standing_apart { 0 } else { diagnosis.standing.len() });
+fn respond(diagnosis: &Diagnosis, tenants: &[TenantId]) -> Result<Response> {
     let signals = diagnosis.coverage.iter().map(|read| {
         json!({"cluster": read.cluster, "signal": read.signal, "status": read.status(), "rows": read.rows, "problems": read.problems})
     });
@@ -136,8 +119,8 @@ fn respond(diagnosis: &Diagnosis, tenants: &[TenantId], is_standing_apart: bool)
     body.value(&Data {
         at: rfc3339(diagnosis.at),
         known: diagnosis.is_known,
-        findings: Lazy(|| diagnosis.findings.iter().chain(merged).map(|found| diagnosis.json(found))),
-        standing: Lazy(|| apart.iter().map(|found| diagnosis.json(found))),
+        findings: Lazy(|| diagnosis.findings.iter().map(|found| diagnosis.json(found))),
+        standing: Lazy(|| diagnosis.standing.iter().map(|found| diagnosis.json(found))),
         checked: check_names().collect(),
         missing: diagnosis.missing(),
         signals: signals.collect(),

@@ -26,10 +26,9 @@ use std::{
 
 use futures::{StreamExt, stream};
 use parking_lot::Mutex;
-use sextant_compatibility::{Behaviour, Compatibility};
 use sextant_kv::{Incarnation, Lease, Store, scope};
 use sextant_model::{TenantId, clock};
-use sextant_proto::{QueryClient, WriteSink};
+use sextant_proto::{FormatVersion, QueryClient, WriteSink};
 use sextant_storage::TableSource;
 use tokio::time::timeout;
 
@@ -39,11 +38,7 @@ pub(crate) use self::{
     pause::pause,
     record::{has_agents, is_cluster_key, paused_clusters},
 };
-use self::{
-    departure::Departures,
-    round::{Round, Settings},
-    watch::Watch,
-};
+use self::{departure::Departures, round::Round, watch::Watch};
 use crate::{RowSink, activity::metric_writers, exporters::ExporterWatch, kubernetes::marked_tenants};
 
 /// Tenants that are read at a time.
@@ -72,21 +67,6 @@ impl Uploads {
     }
 }
 
-/// Whether silence changes results, pages and lets clusters leave.
-#[derive(Clone)]
-pub(crate) struct Switch {
-    /// `None` to follow the compatibility level.
-    pub setting: Option<bool>,
-    pub compatibility: Compatibility,
-}
-
-impl Switch {
-    /// `None` while the level is unknown.
-    pub(crate) fn is_on(&self) -> Option<bool> {
-        self.setting.or_else(|| Some(self.compatibility.record()?.has(Behaviour::SilentAgents)))
-    }
-}
-
 pub(crate) struct Agents {
     pub store: Store,
     pub queries: Arc<dyn QueryClient>,
@@ -94,7 +74,6 @@ pub(crate) struct Agents {
     pub rows: Arc<dyn RowSink>,
     pub tables: TableSource,
     pub uploads: Uploads,
-    pub switch: Switch,
     pub stale_after: Duration,
 }
 
@@ -120,7 +99,6 @@ impl Agents {
         let (mut tenants, mut seen) = (BTreeMap::<TenantId, Tenant>::new(), None);
         let mut writers = metric_writers(&*self.tables.shards);
         while let Some(written) = writers.next().await {
-            let Some(is_on) = self.switch.is_on() else { continue };
             for id in written.into_iter().flatten() {
                 tenants.entry(id).or_default().has_written = true;
             }
@@ -130,13 +108,12 @@ impl Agents {
             }
             let now = clock::now_ms();
             let pause = (tenants.len() as i64 * PROBE_PAUSE).clamp(PROBE_PAUSE_MIN, PROBE_PAUSE_MAX);
-            let settings = Settings { is_on, stale_after_ms: self.stale_after.as_millis() as i64 };
             let mut updates = Vec::new();
             for (id, tenant) in &mut tenants {
                 let probes =
                     tenant.has_written && !tenant.watch.has_agents && now - tenant.probed_ms >= pause;
                 if probes || now >= tenant.due_ms {
-                    updates.push(self.update(id, tenant, probes, settings, departures, lease));
+                    updates.push(self.update(id, tenant, probes, departures, lease));
                 }
             }
             stream::iter(updates).buffer_unordered(TENANTS_MAX).collect::<()>().await;
@@ -165,7 +142,6 @@ impl Agents {
         id: &TenantId,
         tenant: &mut Tenant,
         probes: bool,
-        settings: Settings,
         departures: &Departures<'_>,
         lease: &Lease,
     ) {
@@ -190,7 +166,7 @@ impl Agents {
             tenant: id,
             lease: &lease,
             fence: self.store.write_fence(incarnation),
-            settings,
+            stale_after_ms: stale_after_ms(self.stale_after, self.tables.shards.format_version()),
             now,
         };
         let result = timeout(ROUND_WAIT, round.run(&mut tenant.watch)).await.map_err(Into::into).flatten();
@@ -204,4 +180,9 @@ impl Agents {
         let is_needed = has_work || tenant.is_failing || !tenant.watch.is_idle;
         tenant.due_ms = if is_needed { now + tenant.watch.pause_ms() } else { i64::MAX };
     }
+}
+
+/// 0 for never. While 0.5.0 may run, no cluster goes stale: its compactor could delete the ended objects without a grace period.
+fn stale_after_ms(setting: Duration, format: FormatVersion) -> i64 {
+    if format >= FormatVersion::V5 { setting.as_millis() as i64 } else { 0 }
 }

@@ -21,7 +21,7 @@ use bytes::Bytes;
 use futures::{FutureExt, StreamExt, TryStreamExt, future::BoxFuture, stream};
 use object_store::{Error, ObjectStore, ObjectStoreExt, PutMode, path::Path};
 use prost::Message;
-use sextant_config::{Config, yaml};
+use sextant_config::{Config, text};
 use sextant_kv::{COMMIT_BYTES_MAX, KvError, Store, Table, messages::Entry, scope};
 use sextant_model::TenantId;
 use sextant_runtime::fault::{self, InjectedFault};
@@ -131,7 +131,7 @@ impl Backup {
     /// Reads `ruler.backup_key_file`.
     pub fn new(config: &Config, store: Store, bucket: Arc<dyn ObjectStore>) -> anyhow::Result<Self> {
         let read = |file: &str| {
-            Keys::parse(&yaml::read(std::path::Path::new(file)).map_err(|e| format!("{file}: {e}"))?)
+            Keys::parse(&text::read(std::path::Path::new(file)).map_err(|e| format!("{file}: {e}"))?)
         };
         let keys = config.optional(KEY_FILE).map_or_else(|| Ok(Keys::new(&[])), read);
         let keys = keys.map_err(|reason| config.invalid(KEY_FILE, reason))?;

@@ -8,18 +8,12 @@ use std::{
 use parking_lot::Mutex;
 use sextant_diagnosis::Sources;
 use sextant_model::{MatchOp, Matcher};
-use sextant_rule_pack::{ALIGNED_GROUPS, Alerts, MARKERS, RECENT_OBJECTIVES, REQUEST_GROUPS};
+use sextant_proto::QueryLanguage;
+use sextant_rule_pack::{ALIGNED_GROUPS, MARKERS, REQUEST_GROUPS};
 use sextant_rule_scheduler::{Namespace, Source, StoredGroup};
-use sextant_rules::{CLUSTER_LABEL, QueryLanguage, RuleGroup, parse_file, restrict_query};
+use sextant_rules::{CLUSTER_LABEL, RuleGroup, parse_file, restrict_query};
 use sextant_sources::COLLECTOR;
 
-/// What disabling the group [`RECENT_OBJECTIVES`] removes from the group `requests`, which replaces it from level 0.5 on.
-const OBJECTIVE_RULES: [&str; 4] = [
-    "sextant:service_buckets:rate5m",
-    "sextant:service_in_time:rate5m",
-    "sextant:slo_bad:rate5m",
-    "sextant:slo_total:rate5m",
-];
 /// Disabling this rule disables the Collector's rows.
 const COLLECTOR_SWITCH: &str = "sextant:collector_calls:irate";
 /// The rules about silent agents. They need no other rule.
@@ -38,7 +32,7 @@ pub(crate) struct Pack {
     pub markers: BTreeSet<String>,
     /// Every rule that a tenant can get, or its outline.
     pub outline: Vec<RuleGroup>,
-    variants: Mutex<HashMap<(BTreeSet<String>, Alerts), Arc<Files>>>,
+    variants: Mutex<HashMap<BTreeSet<String>, Arc<Files>>>,
 }
 
 /// The built-in rules that users define themselves, with the clusters for which they do. `None` is all clusters.
@@ -54,22 +48,20 @@ pub(crate) struct Wanted {
     pub exporters: BTreeSet<&'static str>,
     /// Those of [`Pack::markers`] that it has.
     pub request_metrics: BTreeSet<String>,
-    pub alerts: Alerts,
 }
 
 impl Wanted {
     pub(crate) fn only_agents(agents: bool) -> Self {
         let (exporters, request_metrics) = Default::default();
-        Self { kubernetes: false, agents, exporters, request_metrics, alerts: Alerts::AllSources }
+        Self { kubernetes: false, agents, exporters, request_metrics }
     }
 
     pub(crate) fn is_nothing(&self) -> bool {
         !self.kubernetes && !self.agents && self.exporters.is_empty() && !self.has_requests()
     }
 
-    /// Release 0.4.0 had no rules about services without Kubernetes.
     fn has_requests(&self) -> bool {
-        self.alerts == Alerts::AllSources && !self.request_metrics.is_empty()
+        !self.request_metrics.is_empty()
     }
 
     fn includes(&self, group: &str) -> bool {
@@ -108,31 +100,28 @@ impl Pack {
                 "no built-in rule or group is named {name:?}; see docs/alert/built-in-rules.md"
             ));
         }
-        let (mut disabled, mut markers) = (disabled.to_vec(), sources.markers());
-        if disabled.iter().any(|name| name == RECENT_OBJECTIVES) {
-            disabled.extend(OBJECTIVE_RULES.map(str::to_owned));
-        }
+        let mut markers = sources.markers();
         if disabled.iter().any(|name| name == COLLECTOR_SWITCH) {
             for row in sources.rows().iter().filter(|row| row.name == COLLECTOR) {
                 markers = &markers - &row.metrics();
             }
         }
-        Ok(Self { sources, disabled, markers, outline, variants: Mutex::default() })
+        Ok(Self { sources, disabled: disabled.to_vec(), markers, outline, variants: Mutex::default() })
     }
 
     fn files(&self, wanted: &Wanted) -> Result<Arc<Files>, String> {
-        let (mut variants, key) = (self.variants.lock(), (wanted.request_metrics.clone(), wanted.alerts));
-        if let Some(known) = variants.get(&key) {
+        let (mut variants, metrics) = (self.variants.lock(), &wanted.request_metrics);
+        if let Some(known) = variants.get(metrics) {
             return Ok(known.clone());
         }
-        let mut files = parse(sextant_rule_pack::files(&self.sources, &key.0, key.1))?;
+        let mut files = parse(sextant_rule_pack::files(&self.sources, metrics))?;
         for RuleGroup { name, rules, .. } in files.iter_mut().flat_map(|(_, groups)| groups) {
             rules.retain(|rule| !self.disabled.contains(&rule.name) && !self.disabled.contains(name));
         }
         if variants.len() >= VARIANTS_MAX {
             variants.clear();
         }
-        Ok(variants.entry(key).or_insert(Arc::new(files)).clone())
+        Ok(variants.entry(metrics.clone()).or_insert(Arc::new(files)).clone())
     }
 
     /// Whether none of the rules about silent agents is disabled.
@@ -204,9 +193,9 @@ mod tests {
 
     const RECORDED: &str = "namespace_workload_pod:kube_pod_owner:relabel";
 
-    fn wanted(kubernetes: bool, metrics: &[&str], alerts: Alerts) -> Wanted {
+    fn wanted(kubernetes: bool, metrics: &[&str]) -> Wanted {
         let request_metrics = metrics.iter().map(|name| (*name).to_owned()).collect();
-        Wanted { kubernetes, agents: false, exporters: BTreeSet::new(), request_metrics, alerts }
+        Wanted { kubernetes, agents: false, exporters: BTreeSet::new(), request_metrics }
     }
 
     fn rules(pack: &Pack, wanted: &Wanted, stored: &[StoredGroup]) -> Vec<Rule> {
@@ -220,7 +209,7 @@ mod tests {
         group.cluster = cluster.map(str::to_owned);
         let stored =
             StoredGroup { source: Source::Kubernetes, namespace: String::new(), group: Arc::new(group) };
-        let all = rules(pack, &wanted(true, &[], Alerts::AllSources), &[stored]);
+        let all = rules(pack, &wanted(true, &[]), &[stored]);
         all.into_iter().filter(|rule| rule.name == RECORDED).map(|rule| rule.expr).collect()
     }
 
@@ -244,11 +233,11 @@ mod tests {
     #[test]
     fn only_existing_rules_can_be_disabled() {
         assert!(Pack::load(Sources::default(), &["Typo".to_owned()]).err().unwrap().contains("\"Typo\""));
-        let disabled = [RECORDED, "objectives", "ServiceFailing", COLLECTOR_SWITCH].map(str::to_owned);
+        let disabled = [RECORDED, "objectives-hourly", "ServiceFailing", COLLECTOR_SWITCH].map(str::to_owned);
         let pack = Pack::load(Sources::default(), &disabled).unwrap();
-        let all = rules(&pack, &wanted(true, &[], Alerts::AllSources), &[]);
+        let all = rules(&pack, &wanted(true, &[]), &[]);
         let has = |name: &str| all.iter().any(|rule| rule.name == name);
-        assert!(!has(RECORDED) && !has("sextant:slo_total:rate5m") && !has("ServiceFailing"));
+        assert!(!has(RECORDED) && !has("sextant:slo_total:increase1h") && !has("ServiceFailing"));
         assert!(has("sextant:requests:rate5m") && !pack.markers.contains("traces_span_metrics_calls_total"));
     }
 
@@ -257,20 +246,9 @@ mod tests {
         let sources = Sources::with_yaml("[{name: own, side: service, count: own_total}]").unwrap();
         let pack = Pack::load(sources, &[]).unwrap();
         assert!(pack.markers.contains("own_total"));
-        let all = rules(&pack, &wanted(false, &["own_total"], Alerts::AllSources), &[]);
+        let all = rules(&pack, &wanted(false, &["own_total"]), &[]);
         let reads = |metric: &str| all.iter().any(|rule| rule.expr.contains(metric));
         assert!(reads("own_total") && !reads("istio_") && !reads("kube_"));
         assert!(all.iter().any(|rule| rule.kind == RuleKind::Alerting));
-    }
-
-    #[test]
-    fn below_level_0_5_the_metrics_of_requests_add_no_rule() {
-        let pack = Pack::load(Sources::default(), &[]).unwrap();
-        for kubernetes in [false, true] {
-            let [with, without] = [&["istio_requests_total"][..], &[]]
-                .map(|metrics| rules(&pack, &wanted(kubernetes, metrics, Alerts::SpansOnly), &[]));
-            assert!(with == without && with.is_empty() != kubernetes);
-            assert!(with.iter().all(|rule| !rule.name.starts_with("sextant:request")));
-        }
     }
 }

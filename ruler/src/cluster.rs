@@ -11,12 +11,11 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use parking_lot::Mutex;
 use sextant_alertmanager::has_own_receivers;
 use sextant_cluster_client::{
-    ClusterClient, Discovery, format, restart,
+    ClusterClient, Discovery, restart,
     status::{Finding, FindingKind, Redundancy, Report},
 };
 use sextant_kv::{KvError, Lease, Store, Table};
 use sextant_model::TenantId;
-use sextant_proto::FormatVersion;
 use sextant_rule_scheduler::{Scheduler, Trouble};
 use sextant_runtime::metrics::Metrics;
 use tokio::{
@@ -142,11 +141,10 @@ impl ClusterWatch {
             let Report { status, redundancy, .. } = Report::collect(discovery, client).await;
             let silent = status.members.into_iter().filter(|member| !member.reachable);
             let down: BTreeSet<_> = silent.map(|member| member.info.name).collect();
-            // A starting process withdraws its announcement before a survey finds it, and older releases make none.
+            // A starting process withdraws its announcement before a survey finds it.
             let (state, last) = (discovery.state(), self.survey.lock().clone());
             let is_restart = down.len() == 1
                 && ((last.is_restart && last.down == down)
-                    || format::active(&state) < FormatVersion::V4
                     || down.iter().all(|name| restart::is_announced(&state, name)));
             *self.survey.lock() = Arc::new(Survey { redundancy, down, is_restart });
             pause.await;

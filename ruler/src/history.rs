@@ -14,11 +14,11 @@ use prost::Message;
 use sextant_alert::{
     fingerprint,
     history::{Transition, prefix},
-    scope::{ORIGIN_LABEL, place},
+    scope::place,
 };
 use sextant_history::Rows;
 use sextant_kv::{KvError, Lease, STORE_BYTES_MAX, Store, scope};
-use sextant_model::{ErrorClass, Labels, TenantId};
+use sextant_model::{ErrorClass, Labels, TenantId, place::ORIGIN_LABEL};
 use sextant_proto::{WriteError, WriteFence};
 use sextant_security::Authenticator;
 use sextant_tables::{ArrowError, Table, alerts};
@@ -165,11 +165,7 @@ mod tests {
 
     use parking_lot::Mutex;
     use sextant_alert::history::{FIRING, record};
-    use sextant_kv::{
-        Backend, Leases, Machine,
-        messages::{reply, request},
-        testing::connect,
-    };
+    use sextant_kv::{Leases, testing::connect};
 
     use super::*;
 
@@ -196,23 +192,6 @@ mod tests {
         }
     }
 
-    #[derive(Default)]
-    struct Cluster {
-        machine: Machine,
-        is_upgraded: AtomicBool,
-    }
-
-    #[async_trait]
-    impl Backend for Cluster {
-        async fn call(&self, request: request::Kind) -> Result<reply::Kind, String> {
-            Backend::call(&self.machine, request).await
-        }
-
-        fn has_older_members(&self) -> bool {
-            !self.is_upgraded.load(Relaxed)
-        }
-    }
-
     #[test]
     fn the_cluster_is_the_alerts_origin_unless_a_team_could_have_set_that() {
         let labels = Labels::from_pairs([("cluster", "search"), (ORIGIN_LABEL, "prod")]).unwrap();
@@ -223,7 +202,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn an_old_firing_alert_gets_a_checkpoint_each_hour_once_all_members_are_upgraded() {
+    async fn an_old_firing_alert_gets_a_checkpoint_each_hour() {
         /// Some fields of the scheduler's `ActiveAlert`.
         #[derive(Message)]
         struct Active {
@@ -232,8 +211,8 @@ mod tests {
             #[prost(int64, optional, tag = "9")]
             fired_at: Option<i64>,
         }
-        let (cluster, sink) = (Arc::<Cluster>::default(), Arc::<Sink>::default());
-        let store = Store::new(cluster.clone());
+        let (store, sink) =
+            (connect(&Arc::default()).0, Arc::new(Sink { is_down: true.into(), ..Sink::default() }));
         let (mut transaction, now) = (store.view().transaction(), sextant_model::clock::now_ms());
         for (name, fired_at) in
             [("Old", Some(0)), ("Watchdog", Some(0)), ("Pending", None), ("New", Some(now))]
@@ -247,8 +226,6 @@ mod tests {
         let writer = HistoryWriter { store, sink: sink.clone(), metrics: Arc::default(), authenticator };
         tokio::spawn(async move { writer.write_checkpoints().await });
         tokio::time::sleep(Duration::from_secs(90)).await;
-        sink.is_down.store(true, Relaxed);
-        cluster.is_upgraded.store(true, Relaxed);
         for (minutes, written) in [(5, 0), (2, 1), (50, 1), (10, 2)] {
             tokio::time::sleep(Duration::from_secs(60 * minutes)).await;
             assert_eq!(*sink.rows.lock(), written);

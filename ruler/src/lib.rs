@@ -32,7 +32,5 @@ pub use sextant_alertmanager::judge_team_config;
 pub use sextant_rule_scheduler::Trouble;
 pub use sextant_rule_scheduler::serve_ruler_apis;
 pub use sextant_rule_scheduler::{ServiceDiscovery, Targets, api_catalog, check_prometheus_file};
-pub use start::{
-    Dependencies, HistoryOf, Ruler, keys, serve_reads, start, start_with_backup, start_with_diagnosis,
-};
+pub use start::{Dependencies, HistoryOf, Ruler, keys, serve_reads, start};
 pub use usage::AlertingUsage;

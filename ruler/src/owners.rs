@@ -5,7 +5,6 @@
 use std::time::Duration;
 
 use sextant_kv::{COMMIT_BYTES_MAX, KvError, Lease, Store};
-use sextant_proto::FormatVersion;
 use sextant_teams::Directory;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -17,27 +16,23 @@ pub(crate) async fn follow(store: &Store, directory: &Directory, lease: Lease) {
     // The revisions of the teams and of the store up to which owners are current.
     let (mut done, mut is_failing) = (None, false);
     while let Some(teams) = directory.revision() {
-        if store.format_version() >= FormatVersion::V4 {
-            let (revision, keys): (_, Vec<_>) = {
-                let table = store.view();
-                // A restored copy, or a member with an earlier file, may have stored an owner since.
-                let keys = match done
-                    .filter(|(known, _)| *known == teams)
-                    .and_then(|(_, at)| table.changed_since(at))
-                {
+        let (revision, keys): (_, Vec<_>) = {
+            let table = store.view();
+            // A restored copy, or a member with an earlier file, may have stored an owner since.
+            let keys =
+                match done.filter(|(known, _)| *known == teams).and_then(|(_, at)| table.changed_since(at)) {
                     Some(changed) => changed.map(|(key, _)| key.to_owned()).collect(),
                     None => table.scan("").map(|(key, _)| key.to_owned()).collect(),
                 };
-                (table.revision(), keys)
-            };
-            let result = rewrite(store, directory, &lease, &keys).await;
-            match &result {
-                Ok(()) => done = Some((teams, revision)),
-                Err(_) if is_failing => {}
-                Err(error) => tracing::warn!(%error, "some owners keep their last scope; retrying"),
-            }
-            is_failing = result.is_err();
+            (table.revision(), keys)
+        };
+        let result = rewrite(store, directory, &lease, &keys).await;
+        match &result {
+            Ok(()) => done = Some((teams, revision)),
+            Err(_) if is_failing => {}
+            Err(error) => tracing::warn!(%error, "some owners keep their last scope; retrying"),
         }
+        is_failing = result.is_err();
         tokio::time::sleep(POLL_INTERVAL).await;
     }
     std::future::pending().await

@@ -9,14 +9,12 @@ use std::{
 
 use anyhow::{Context, Result};
 use futures::{StreamExt, future::join_all, stream};
-use sextant_compatibility::{Behaviour, Compatibility};
 use sextant_kubernetes::{Action, ObjectFilter, RULE_KINDS, Version};
 use sextant_kv::{Incarnation, Lease, Store, scope};
 use sextant_model::TenantId;
-use sextant_proto::ShardId;
-use sextant_rule_pack::Alerts;
+use sextant_proto::{QueryLanguage, ShardId};
 use sextant_rule_scheduler::{Catalog, Namespace, OBJECTIVES_SUFFIX, Source};
-use sextant_rules::{QueryLanguage, parse_file};
+use sextant_rules::parse_file;
 use sextant_storage::{ActivityFeed, ChangeFeed, TableSource};
 use sextant_tables::{Signal, kubernetes::resources};
 use tokio::{
@@ -57,9 +55,6 @@ pub(crate) struct Sources {
     pub history_of: HistoryOf,
     pub pack: Pack,
     pub builtin: Builtin,
-    /// `None` to follow the compatibility level.
-    pub has_request_alerts: Option<bool>,
-    pub compatibility: Compatibility,
     pub agents: Agents,
 }
 
@@ -106,14 +101,9 @@ impl Sources {
         let mut tenants = BTreeMap::<TenantId, Tenant>::new();
         // Deletions and retention add no row to a head.
         let mut feed = ChangeFeed::new(self.tables.shards.clone(), &self.tables.manifests);
-        let variant = || (self.store.format_version(), self.alerts(), self.agents.switch.is_on());
-        let (mut activity, mut seen, mut stored) = (ActivityFeed::default(), None, variant());
+        let (mut activity, mut seen) = (ActivityFeed::default(), None);
         loop {
             let (written, changed) = (activity.poll(&*self.tables.shards).await, feed.poll().await);
-            // A new format stores the built-in rules differently, and a new level has other alerts.
-            if std::mem::replace(&mut stored, variant()) != stored {
-                tenants.values_mut().for_each(|tenant| (tenant.pack, tenant.is_settled) = (None, false));
-            }
             let mut ids = match (written, &changed, self.edited(&mut seen)) {
                 (Some(written), Some(_), Some(edited)) => {
                     let mut ids = BTreeSet::from_iter(edited);
@@ -155,23 +145,6 @@ impl Sources {
                 tenants.values_mut().for_each(|tenant| tenant.has_new_pack = false);
             }
             tokio::time::sleep(POLL_INTERVAL).await;
-        }
-    }
-
-    /// `None` while the level is unknown.
-    fn alerts(&self) -> Option<Alerts> {
-        let by_level = || Some(self.compatibility.record()?.has(Behaviour::RequestPages));
-        let is_on = self.has_request_alerts.or_else(by_level)?;
-        Some(if is_on { Alerts::AllSources } else { Alerts::SpansOnly })
-    }
-
-    /// What a tenant has. It keeps that while the level is unknown, so that a restart ends no alert.
-    fn stored_alerts(&self, id: &TenantId) -> Alerts {
-        let mut groups = self.catalog.groups(id).into_iter().filter(|one| one.source == Source::Builtin);
-        let is_new = |name: &str| ["ServiceFailing", "ServiceVerySlow"].contains(&name);
-        match groups.any(|one| one.group.rules.iter().any(|rule| is_new(&rule.name))) {
-            true => Alerts::AllSources,
-            false => Alerts::SpansOnly,
         }
     }
 
@@ -286,7 +259,7 @@ impl Sources {
     }
 
     async fn store_pack(&self, id: &TenantId, tenant: &mut Tenant, lease: &Lease) -> Result<()> {
-        let agents = self.agents.switch.is_on() != Some(false) && has_agents(&self.store.view(), id);
+        let agents = has_agents(&self.store.view(), id);
         let mut wanted = matches!(self.builtin, Builtin::OnlyAgents).then(|| Wanted::only_agents(agents));
         if let Builtin::Kubernetes(also) = &self.builtin {
             let markers = &self.pack.markers;
@@ -301,7 +274,6 @@ impl Sources {
                 agents,
                 exporters: watch.groups.clone(),
                 request_metrics: watch.request_metrics.clone(),
-                alerts: self.alerts().unwrap_or_else(|| self.stored_alerts(id)),
             });
         }
         // A team's rule must not replace a built-in one for everybody.

@@ -10,7 +10,8 @@ use sextant_diagnosis::ReaderOf;
 use sextant_kv::{Lease, Leases, Store};
 use sextant_model::TenantId;
 use sextant_proto::{QueryClient, WriteSink};
-use sextant_rule_scheduler::{Scheduler, ServiceDiscovery};
+use sextant_rule_pack::{HOURLY_OBJECTIVES, REQUESTS_GROUP};
+use sextant_rule_scheduler::{BuiltinRules, Scheduler, ServiceDiscovery};
 use sextant_runtime::metrics::Metrics;
 use sextant_server::Process;
 use sextant_storage::TableSource;
@@ -19,7 +20,7 @@ use tokio::sync::mpsc;
 use crate::{
     Backup, RowSink,
     activity::metric_writers,
-    agents::{self, Agents, Switch, Uploads},
+    agents::{self, Agents, Uploads},
     backup,
     bucket::Bucket,
     builtin::Pack,
@@ -55,31 +56,11 @@ const KEYS: &[Key] = &[
         _ => Err("must be auto, on, agents or off".to_owned()),
     }),
     Key::new(
-        "ruler.silent_agents",
-        Kind::Text,
-        "auto",
-        "Whether a silent agent's targets get `up == 0`, its node pages, and a silent cluster pauses its rules and leaves: `true`, `false`, or `auto` to follow the compatibility level.",
-    )
-    .checked_by(|text| match text {
-        "auto" | "true" | "false" => Ok(()),
-        _ => Err("must be auto, true or false".to_owned()),
-    }),
-    Key::new(
         "ruler.cluster_stale_after",
         Kind::Duration,
         "6h",
         "How long a Kubernetes cluster may send nothing before it leaves. With 0, it leaves only by `sextant clusters retire`.",
     ),
-    Key::new(
-        "ruler.request_alerts",
-        Kind::Text,
-        "auto",
-        "Whether the built-in alerts about services cover every source of requests, and include `ServiceFailing` and `ServiceVerySlow`: `true`, `false`, or `auto` to follow the compatibility level.",
-    )
-    .checked_by(|text| match text {
-        "auto" | "true" | "false" => Ok(()),
-        _ => Err("must be auto, true or false".to_owned()),
-    }),
     Key::new("ruler.disabled_rules", Kind::Text, "", "Built-in rules and groups to leave out, as comma-separated names.").list_of_phrases(),
     Key::new(
         backup::KEY_FILE,
@@ -103,9 +84,12 @@ pub struct Dependencies {
     pub leases: Leases,
     pub queries: Arc<dyn QueryClient>,
     pub history_of: HistoryOf,
+    pub reader_of: ReaderOf,
     pub tables: TableSource,
     pub samples: Arc<dyn WriteSink>,
     pub rows: Arc<dyn RowSink>,
+    /// The backup of `store`.
+    pub backup: Arc<Backup>,
     /// The default of `ruler.external_url`.
     pub own_url: String,
 }
@@ -182,37 +166,23 @@ impl Ruler {
 
 /// Adds the ruler's routes and tasks to `process`.
 pub fn start(process: &mut Process, dependencies: Dependencies) -> Result<Ruler> {
-    let backup = Backup::new(
-        &process.config,
-        dependencies.store.clone(),
-        dependencies.tables.manifests.store().clone(),
-    )?;
-    start_with_backup(process, dependencies, Arc::new(backup))
-}
-
-/// Like [`start`], with a backup of [`Dependencies::store`] that the caller uses too.
-pub fn start_with_backup(
-    process: &mut Process,
-    dependencies: Dependencies,
-    backup: Arc<Backup>,
-) -> Result<Ruler> {
-    start_with_diagnosis(process, dependencies, backup, None)
-}
-
-/// Like [`start_with_backup`]. With `reader_of`, likely causes come from all signals, not only from objects and events.
-pub fn start_with_diagnosis(
-    process: &mut Process,
-    dependencies: Dependencies,
-    backup: Arc<Backup>,
-    reader_of: Option<ReaderOf>,
-) -> Result<Ruler> {
-    let Dependencies { store, leases, queries, history_of, tables, samples, rows, own_url } = dependencies;
+    let Dependencies {
+        store,
+        leases,
+        queries,
+        history_of,
+        reader_of,
+        tables,
+        samples,
+        rows,
+        backup,
+        own_url,
+    } = dependencies;
     let config = &process.config;
     let external_url =
         config.optional("ruler.external_url").unwrap_or(&own_url).trim_end_matches('/').to_owned();
     let operator = vec![own_tenant(config)?];
-    let table = reader_of.as_ref().map(|reader_of| reader_of(operator).sources()).unwrap_or_default();
-    let has_request_alerts = config.text("ruler.request_alerts").parse().ok();
+    let table = reader_of(operator).sources();
     let pack = Pack::load(table, &config.list("ruler.disabled_rules"))
         .map_err(|e| config.invalid("ruler.disabled_rules", e))?;
     let builtin = builtin(config)?;
@@ -223,17 +193,13 @@ pub fn start_with_diagnosis(
         rows: rows.clone(),
         tables: tables.clone(),
         uploads: Uploads::default(),
-        switch: Switch {
-            setting: config.text("ruler.silent_agents").parse().ok(),
-            compatibility: process.compatibility.clone(),
-        },
         stale_after: config.duration("ruler.cluster_stale_after"),
     };
     let (metrics, known) = (Arc::<RulerMetrics>::default(), KnownTenants::default());
     let (given, causes) = record::channel();
     let context = ChangeContext::new(
         history_of.clone(),
-        reader_of,
+        Some(reader_of),
         known.clone(),
         external_url.clone(),
         process.multi_tenancy(),
@@ -257,9 +223,13 @@ pub fn start_with_diagnosis(
         alertmanager: alertmanager.sink(),
         context: context.clone(),
         external_url,
+        builtin: BuiltinRules {
+            outline: pack.outline.clone(),
+            recent_objectives: REQUESTS_GROUP,
+            hourly_objectives: HOURLY_OBJECTIVES,
+        },
     };
     let scheduler = sextant_rule_scheduler::start(process, dependencies)?;
-    scheduler.outline_builtin_rules(pack.outline.clone());
     serve_reads(process, store.clone());
     add_heartbeat(process, leases.clone(), scheduler.clone(), alertmanager.clone())?;
 
@@ -272,18 +242,7 @@ pub fn start_with_diagnosis(
         failure_delay: process.config.duration("ruler.failure_delay"),
     };
     let catalog = scheduler.catalog().clone();
-    let compatibility = process.compatibility.clone();
-    let sources = Sources {
-        store: store.clone(),
-        catalog,
-        tables,
-        history_of,
-        pack,
-        builtin,
-        has_request_alerts,
-        compatibility,
-        agents,
-    };
+    let sources = Sources { store: store.clone(), catalog, tables, history_of, pack, builtin, agents };
     let history = HistoryWriter {
         authenticator: process.authenticator.clone(),
         store: store.clone(),

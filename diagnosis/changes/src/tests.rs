@@ -5,7 +5,7 @@ mod folding;
 mod history;
 mod ranking;
 
-use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
+use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 
 #[test]
 fn arbitrary_text_is_read() {

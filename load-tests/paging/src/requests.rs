@@ -2,7 +2,7 @@
 
 use std::f64::consts::TAU;
 
-use rand::{Rng, SeedableRng, rngs::SmallRng};
+use rand::{RngExt, SeedableRng, rngs::SmallRng};
 
 use crate::{Effect, Service};
 

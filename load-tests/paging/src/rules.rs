@@ -3,14 +3,15 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Result, anyhow};
-use sextant_rule_pack::{ALIGNED_GROUPS, Alerts, files};
-use sextant_rules::{Inputs, QueryLanguage, RuleGroup, RuleKind, parse_file};
+use sextant_proto::QueryLanguage;
+use sextant_rule_pack::{ALIGNED_GROUPS, files};
+use sextant_rules::{Inputs, RuleGroup, RuleKind, parse_file};
 use sextant_sources::Table;
 
 use crate::OWN_SOURCE;
 
 pub enum Rules {
-    /// Those of a new installation that has [`OWN_SOURCE`].
+    /// Those of an installation that has [`OWN_SOURCE`].
     Builtin,
     /// Rule files, each with its name.
     Files(Vec<(String, String)>),
@@ -67,6 +68,6 @@ impl Rules {
 
 fn builtin(metrics: &BTreeSet<String>) -> Result<Vec<(String, String)>> {
     let table = Table::with_yaml(OWN_SOURCE).map_err(|error| anyhow!("{error}"))?;
-    let files = files(&table, &(&table.markers() & metrics), Alerts::AllSources);
+    let files = files(&table, &(&table.markers() & metrics));
     Ok(files.into_iter().map(|(name, text)| (name.to_owned(), text)).collect())
 }

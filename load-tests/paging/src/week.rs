@@ -1,7 +1,7 @@
 //! Healthy services, with all that must not page: rollouts, thin traffic, long requests and brief spikes.
 
 use anyhow::Result;
-use rand::{Rng, SeedableRng, rngs::SmallRng};
+use rand::{RngExt, SeedableRng, rngs::SmallRng};
 
 use crate::{
     App, Convention, Effect, Event, Outcome, Rules, Service, Workload,

@@ -1,8 +1,7 @@
 //! The owner of a rule group, silence or alert: the scope in which it has an effect. `None` is the whole tenant.
 
-use sextant_kv::Store;
 use sextant_model::{ErrorClass, Labels, Scope, TenantId};
-use sextant_proto::{FormatVersion, WriteError};
+use sextant_proto::WriteError;
 use sextant_teams::{Directory, Owner, OwnerError, Right, Teams, Wish, scopes};
 
 use crate::scope::place;
@@ -24,14 +23,12 @@ pub fn decode(text: &str) -> Option<Scope> {
 
 /// The owner of what `caller` stores: the scope that the request has `named`, or else `default`.
 pub fn choose(
-    store: &Store,
     caller: &TenantId,
     named: Option<&str>,
     default: Option<&Scope>,
 ) -> Result<Option<Scope>, WriteError> {
     let default = Owner::new(default.cloned(), "");
-    let owner =
-        choose_among(&Teams::default(), store, caller, Right::Admin, &wish(None, named)?, Some(default))?;
+    let owner = choose_among(&Teams::default(), caller, Right::Admin, &wish(None, named)?, Some(default))?;
     if owner.is_within(caller) {
         Ok(owner.scope().cloned())
     } else {
@@ -49,33 +46,20 @@ pub fn wish(team: Option<&str>, scope: Option<&str>) -> Result<Wish, WriteError>
     Wish::new(team, scope).map_err(refusal)
 }
 
-/// [`Teams::choose`], in a form that all members of the cluster can read.
+/// [`Teams::choose`], with the error of a request.
 pub fn choose_among(
     teams: &Teams,
-    store: &Store,
     caller: &TenantId,
     right: Right,
     wish: &Wish,
     kept: Option<Owner>,
 ) -> Result<Owner, WriteError> {
-    let owner = teams.choose(caller, right, wish, kept).map_err(refusal)?;
-    let needed = if owner.is_suspended() { FormatVersion::V4 } else { FormatVersion::V3 };
-    if owner.scope().is_some() && store.format_version() < needed {
-        let reason =
-            "scoped rules and silences wait until the cluster is upgraded (docs/operate/upgrades.md)";
-        return Err(WriteError::new(ErrorClass::Unavailable, reason));
-    }
-    Ok(storable(store, owner))
+    teams.choose(caller, right, wish, kept).map_err(refusal)
 }
 
 /// For a request that deletes what its caller covers. With an outdated scope it would skip some, so it must be repeated.
 pub fn confirm_access() -> Result<(), WriteError> {
     sextant_teams::confirm_access().map_err(refusal)
-}
-
-/// Until the cluster is upgraded, an owner is only a scope. Its team adopts it afterwards.
-pub fn storable(store: &Store, owner: Owner) -> Owner {
-    if store.format_version() >= FormatVersion::V4 { owner } else { owner.unnamed() }
 }
 
 /// The tenant, with the scope of the team whose namespace an alert is in.
@@ -91,40 +75,19 @@ fn refusal(error: OwnerError) -> WriteError {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
-    use sextant_kv::{
-        Backend,
-        messages::{reply, request},
-    };
-
     use super::*;
 
-    struct Cluster(FormatVersion);
-
-    #[async_trait::async_trait]
-    impl Backend for Cluster {
-        async fn call(&self, _: request::Kind) -> Result<reply::Kind, String> {
-            Err("down".to_owned())
-        }
-
-        fn format_version(&self) -> FormatVersion {
-            self.0
-        }
-    }
-
     #[test]
-    fn an_owner_lies_in_the_callers_scope_and_needs_upgraded_members() {
-        for (format, caller, named, expected) in [
-            (FormatVersion::V3, "a{eu/}", None, Ok("eu/")),
-            (FormatVersion::V3, "a{eu/}", Some("eu/shop"), Ok("eu/shop")),
-            (FormatVersion::V3, "a{eu/}", Some("/"), Err(403)),
-            (FormatVersion::V3, "a{eu/}", Some(""), Err(400)),
-            (FormatVersion::V2, "a{eu/}", None, Err(503)),
-            (FormatVersion::V2, "a", Some("/"), Ok("")),
+    fn an_owner_lies_in_the_callers_scope() {
+        for (caller, named, expected) in [
+            ("a{eu/}", None, Ok("eu/")),
+            ("a{eu/}", Some("eu/shop"), Ok("eu/shop")),
+            ("a{eu/}", Some("/"), Err(403)),
+            ("a{eu/}", Some(""), Err(400)),
+            ("a", Some("/"), Ok("")),
         ] {
             let caller = TenantId::from_qualified(caller).unwrap();
-            let owner = choose(&Store::new(Arc::new(Cluster(format))), &caller, named, caller.scope());
+            let owner = choose(&caller, named, caller.scope());
             let text = owner.map(|owner| encode(owner.as_ref()));
             assert_eq!(text.as_deref().map_err(|e| e.class.http()), expected, "{caller:?} {named:?}");
         }

@@ -8,9 +8,6 @@ use sextant_model::{Glob, Labels, SCOPE_LABEL, Scope, ScopeEntry, place::Part};
 /// A longer value of [`SCOPE_LABEL`] is replaced by a digest, since labels have a size limit.
 const LABEL_BYTES_MAX: usize = 2048;
 
-/// The Kubernetes cluster of an alert whose `cluster` is an exporter's or a rule's own.
-pub const ORIGIN_LABEL: &str = sextant_model::place::ORIGIN_LABEL;
-
 /// A cluster and a namespace.
 pub type Place<'a> = [Option<&'a str>; 2];
 

@@ -92,8 +92,7 @@ impl Manager {
         incarnation: Option<&Incarnation>,
     ) -> Result<(), WriteError> {
         metrics::add(&self.counters.alerts_received, alerts.len() + rejections.count);
-        let owner =
-            owner::storable(&self.store, self.teams.directory.of(tenant).of_caller(tenant, Right::Write));
+        let owner = self.teams.directory.of(tenant).of_caller(tenant, Right::Write);
         // Only posted alerts follow their team here, so the others need just its name.
         let claim =
             if origin == Origin::Api { owner.claim() } else { shares::claim_of(owner.teams().next()) };

@@ -19,7 +19,7 @@ use axum::{
     response::{IntoResponse, Redirect, Response},
 };
 use chrono::{DateTime, NaiveDate, NaiveDateTime, SecondsFormat};
-use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de::DeserializeOwned};
 use serde_json::json;
 use sextant_alert::scope;
 use sextant_alert_routing::{Matcher, Matchers};
@@ -230,16 +230,16 @@ fn require_json(headers: &HeaderMap) -> Answer<()> {
     Err(Failure::Malformed(StatusCode::UNSUPPORTED_MEDIA_TYPE, reason))
 }
 
-fn parse_json<'a, T: Deserialize<'a>>(name: &str, body: &'a [u8]) -> Answer<T> {
-    let body = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body);
+fn parse_json<T: DeserializeOwned>(name: &str, body: &[u8]) -> Answer<T> {
+    let malformed = |reason: String| {
+        Failure::Malformed(StatusCode::BAD_REQUEST, format!("cannot parse the {name}: {reason}"))
+    };
+    let body = sextant_config::text::decode(body).map_err(|error| malformed(error.to_string()))?;
     if body.is_empty() {
         return Err(Failure::missing(name));
     }
-    serde_json::from_slice(body).map_err(|error| {
-        // The error may quote a whole value.
-        let reason: String = error.to_string().chars().take(300).collect();
-        Failure::Malformed(StatusCode::BAD_REQUEST, format!("cannot parse the {name}: {reason}"))
-    })
+    // The error may quote a whole value.
+    serde_json::from_str(&body).map_err(|error| malformed(error.to_string().chars().take(300).collect()))
 }
 
 /// Runs work that grows with the number of alerts or silences.

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use sextant_alert_receivers::{Courier, Trust};
 use sextant_alert_routing::Config;
 use sextant_alert_templates::Templates;
-use sextant_config::yaml;
+use sextant_config::text;
 
 use crate::setup::Setup;
 
@@ -26,7 +26,7 @@ impl ConfigFile {
     pub fn read(&mut self, courier: &Courier) -> Result<Option<Setup>, String> {
         let mut loaded = self.loaded.take();
         let failure = |error: &dyn std::fmt::Display| format!("{}: {error}", self.path.display());
-        let text = yaml::read(&self.path).map_err(|error| failure(&error))?;
+        let text = text::read(&self.path).map_err(|error| failure(&error))?;
         if self.parsed.take_if(|(known, _)| *known != text).is_some() {
             loaded = None;
         }
@@ -61,7 +61,7 @@ fn template_files(directory: &Path, patterns: &[String]) -> Result<Vec<(String, 
             let path = path.map_err(|error| format!("templates: {error}"))?;
             // A mounted ConfigMap has directories beside its files.
             if !path.is_dir() {
-                let text = yaml::read(&path).map_err(|error| format!("{}: {error}", path.display()))?;
+                let text = text::read(&path).map_err(|error| format!("{}: {error}", path.display()))?;
                 files.push((path.file_name().unwrap_or_default().to_string_lossy().into_owned(), text));
             }
         }

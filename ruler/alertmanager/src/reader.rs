@@ -17,7 +17,7 @@ use sextant_alert::Clock;
 use sextant_config::yaml;
 use sextant_kv::KvError;
 use sextant_model::ErrorClass;
-use sextant_proto::{FormatVersion, WriteError};
+use sextant_proto::WriteError;
 use sextant_security::routes::{self, Mount};
 use sextant_server::{Process, tenants};
 
@@ -49,7 +49,7 @@ pub(crate) async fn publish(manager: &Manager) {
         let setup = manager.default_setup();
         let is_lost = !setup.config.inhibit_rules.is_empty() && store.view().get(INHIBIT_RULES).is_none();
         let is_due = is_lost || published.as_ref().is_none_or(|last| !Arc::ptr_eq(last, &setup));
-        if !is_due || store.format_version() < FormatVersion::V4 || store.sync().await.is_err() {
+        if !is_due || store.sync().await.is_err() {
             continue;
         }
         let rules = inhibit_rules(&setup.config.redacted);

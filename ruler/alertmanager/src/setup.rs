@@ -2,11 +2,10 @@
 
 use std::{collections::HashMap, sync::Arc};
 
-use sextant_alert::scope::ORIGIN_LABEL;
 use sextant_alert_receivers::{Courier, Integration, Trust};
 use sextant_alert_routing::{Config, Route};
 use sextant_alert_templates::Templates;
-use sextant_model::{CLUSTER_LABELS, Labels, Scope};
+use sextant_model::{CLUSTER_LABELS, Labels, Scope, place::ORIGIN_LABEL};
 use tokio::sync::Semaphore;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 

@@ -2,9 +2,9 @@
 
 use prost::Message;
 use sextant_alert::{owner, scope};
-use sextant_alert_routing::{MatchOp, Matcher, MatcherError, Matchers};
+use sextant_alert_routing::{Matcher, MatcherError, Matchers};
 use sextant_kv::{KvError, Priority};
-use sextant_model::{CLUSTER_LABELS, ErrorClass, NAMESPACE_LABELS, SCOPE_LABEL, Scope, TenantId};
+use sextant_model::{CLUSTER_LABELS, ErrorClass, MatchOp, NAMESPACE_LABELS, SCOPE_LABEL, Scope, TenantId};
 use sextant_proto::WriteError;
 use sextant_teams::{Owner, Right, Teams, Wish, scopes, shares};
 use uuid::Uuid;
@@ -172,8 +172,7 @@ impl Manager {
         let (known, limits) = (self.current(tenant).await?, self.limits.of(tenant));
         let kept = replaces.map(|id| self.own_silence(tenant, id)).transpose()?;
         let (teams, kept) = (self.teams.directory.of(tenant), kept.filter(|kept| kept.is_within(tenant)));
-        let silence =
-            silence.owned_by(&owner::choose_among(&teams, &self.store, tenant, Right::Write, wish, kept)?);
+        let silence = silence.owned_by(&owner::choose_among(&teams, tenant, Right::Write, wish, kept)?);
         let over_limit = {
             let silences = &mut self.state(&known).silences;
             let (team, max) = (shares::holder(&silence.claim), limits.max_silences);

@@ -31,11 +31,6 @@ groups:
           description: '{{ or $labels.workload "A sender" }} has sent at least {{ printf "%.0f" $value }} values of it.'
           runbook_url: '{{ $externalURL }}/runbooks/LabelGrowth'
 
-      # Release 0.4.0 lacks this rule, and counted no metadata.
-      - record: sextant:log_metadata_counted:group
-        expr: group by (cluster) (sextant_usage_bytes_total{signal="logs"})
-
-      # While the baseline has bytes without metadata, the number of lines must have grown too.
       # A namespace that was silent has a baseline of 0, unless its whole cluster has just begun to send.
       - alert: LogFlood
         expr: |
@@ -46,13 +41,6 @@ groups:
                 unless on (cluster, namespace) last_over_time(sextant_usage_bytes_total{signal="logs"}[2h] offset 30m)
                 and on (cluster) sextant_usage_bytes_total{signal="logs"} offset 35m
               or quantile_over_time(0.25, sum by (cluster, namespace) (irate(sextant_usage_bytes_total{signal="logs"}[3m]))[2h:1m])
-            )
-            unless on (cluster, namespace) (
-              sum by (cluster, namespace) (irate(sextant_usage_rows_total{signal="logs"}[3m]))
-                < 2 * quantile_over_time(0.25, sum by (cluster, namespace) (irate(sextant_usage_rows_total{signal="logs"}[3m]))[2h:1m])
-              and on (cluster) count_over_time(
-                (group by (cluster) (sextant_usage_bytes_total{signal="logs"}) unless on (cluster) sextant:log_metadata_counted:group)[2h:1m]
-              ) > 3
             )
           )
           * on (cluster, namespace) group_left (workload) (

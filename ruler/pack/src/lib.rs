@@ -13,22 +13,11 @@ use sextant_sources::Table;
 
 use self::{period::Period, render::render, rows::Rows};
 
-/// Which rules about services a tenant gets.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Alerts {
-    AllSources,
-    /// Those of [`FILES`], which are the rules of release 0.4.0. They read only span metrics, and record no request series.
-    SpansOnly,
-}
-
-/// The name and the text of each rule file, in Prometheus' format. A group's name is unique across the files.
-/// From the compatibility level 0.5 on, [`files`] replaces the rules about services and objectives.
+/// The name and the text of each rule file that is not generated, in Prometheus' format. A group's name is unique across all [`files`].
 pub const FILES: &[(&str, &str)] = &[
     ("workloads.yaml", include_str!("../rules/workloads.yaml")),
     ("infrastructure.yaml", include_str!("../rules/infrastructure.yaml")),
     ("control-plane.yaml", include_str!("../rules/control-plane.yaml")),
-    ("services.yaml", include_str!("../rules/services.yaml")),
-    ("objectives.yaml", include_str!("../rules/objectives.yaml")),
     ("exporters.yaml", include_str!("../rules/exporters.yaml")),
     ("volume.yaml", include_str!("../rules/volume.yaml")),
     ("sextant.yaml", include_str!("../rules/sextant.yaml")),
@@ -36,7 +25,7 @@ pub const FILES: &[(&str, &str)] = &[
     ("dashboards-windows.yaml", include_str!("../rules/dashboards-windows.yaml")),
 ];
 
-/// The files that are generated from the table of sources. Each replaces its namesake in [`FILES`].
+/// The files that are generated from the table of sources.
 const TEMPLATES: [(&str, &str); 3] = [
     ("requests.yaml", include_str!("../templates/requests.yaml")),
     ("services.yaml", include_str!("../templates/services.yaml")),
@@ -44,23 +33,12 @@ const TEMPLATES: [(&str, &str); 3] = [
 ];
 
 /// The rule files of a tenant that has these of the table's [markers](Table::markers). Every tenant has the rows of Sextant's span metrics.
-pub fn files(table: &Table, metrics: &BTreeSet<String>, alerts: Alerts) -> Vec<(&'static str, String)> {
+pub fn files(table: &Table, metrics: &BTreeSet<String>) -> Vec<(&'static str, String)> {
     let rows = table.counting(&metrics.iter().map(String::as_str).collect());
-    match alerts {
-        Alerts::AllSources => {
-            let kept = plain().filter(|(name, _)| TEMPLATES.iter().all(|(other, _)| other != name));
-            kept.chain(rendered(&Rows { table, rows, is_outline: false })).collect()
-        }
-        Alerts::SpansOnly => plain().collect(),
-    }
+    plain().chain(rendered(&Rows { table, rows, is_outline: false })).collect()
 }
 
-/// [`files`] for a tenant whose only source of requests is Sextant's span metrics.
-pub fn evaluated_files() -> impl Iterator<Item = (&'static str, String)> {
-    files(&Table::default(), &BTreeSet::new(), Alerts::AllSources).into_iter()
-}
-
-/// The rules of all rows and all levels, for finding out what a result depends on. The long rules of scraped rows only name their metrics.
+/// The rules of all rows, for finding out what a result depends on. The long rules of scraped rows only name their metrics.
 pub fn outlined_files(table: &Table) -> Vec<(&'static str, String)> {
     let metrics = table.markers();
     let rows = table.counting(&metrics.iter().map(String::as_str).collect());
@@ -75,16 +53,15 @@ fn rendered(rows: &Rows<'_>) -> [(&'static str, String); 3] {
     TEMPLATES.map(|(name, text)| (name, render(text, rows, Period::Minute)))
 }
 
-/// The groups that count the events of the default objectives. The ruler backfills their recording rules.
-pub const RECENT_OBJECTIVES: &str = "objectives";
-pub const HOURLY_OBJECTIVES: &str = "objectives-hourly";
-/// With [`Alerts::AllSources`], this group records the request series, and ends with the rules of [`RECENT_OBJECTIVES`].
+/// This group records the request series, and the events of the default objectives for each minute.
 pub const REQUESTS_GROUP: &str = "requests";
+/// This group records those events for each hour.
+pub const HOURLY_OBJECTIVES: &str = "objectives-hourly";
 
 /// These run at multiples of their interval: hours must not overlap, and the demo backfills the same minutes. Prometheus' format has no key for that.
 pub const ALIGNED_GROUPS: &[&str] = &[REQUESTS_GROUP, HOURLY_OBJECTIVES];
 
-/// With [`Alerts::AllSources`], a tenant gets these groups once it has a metric of the table of sources, also without Kubernetes.
+/// A tenant gets these groups once it has a metric of the table of sources, also without Kubernetes.
 pub const REQUEST_GROUPS: &[&str] =
     &[REQUESTS_GROUP, "services", "outages", "latency-by-outcome", HOURLY_OBJECTIVES];
 

@@ -134,7 +134,7 @@ impl Rows<'_> {
         rule(&period.choice(), &[], &format!("{} or 0 * {}", each("group", &chosen), each("group", &valid)))
     }
 
-    /// Released series that are about one source, whether or not it is chosen.
+    /// The series that are about one source, whether or not it is chosen.
     pub fn of_one_source(&self) -> String {
         let mut rules = String::new();
         if let Some(row) = self.spans() {

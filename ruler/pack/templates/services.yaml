@@ -175,7 +175,6 @@ groups:
               ),
           "source", "spans", "", "")
           # end
-      # With `fill_right` instead of `unless`, a ruler of release 0.4.0 would skip this rule for tenants without sampled traces.
       - record: sextant:request_failures:ratio30s
         expr: |
           max by (cluster, namespace, environment, workload, service) (clamp_max(

@@ -142,7 +142,7 @@ fn read(path: &Path) -> io::Result<String> {
     if File::open(path)?.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes)? as u64 > FILE_BYTES_MAX {
         return Err(io::Error::other(format!("it is larger than {FILE_BYTES_MAX} bytes")));
     }
-    Ok(sextant_config::yaml::decode(&bytes).map_err(io::Error::other)?.trim().to_owned())
+    Ok(sextant_config::text::decode(&bytes).map_err(io::Error::other)?.trim().to_owned())
 }
 
 impl Network {

@@ -5,11 +5,12 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use url::{Host, Url};
 
 use crate::{
-    AddressPolicy, ConfigError, Global, Receiver,
+    AddressPolicy, Global, Receiver,
     access::{forbidden, literal},
     config::{Item, Kind, SECRET, Section, Value, parse_host_port},
     transport::aws,
 };
+use sextant_schema::ConfigError;
 
 pub(crate) fn admit(
     policy: &AddressPolicy,

@@ -14,10 +14,8 @@ pub(crate) use sextant_schema::{
     Kind, Rule, SECRET, Schema, Section, Value, parse_host_port, parse_url, schema,
 };
 
-use crate::{
-    ConfigError,
-    services::{RECEIVER, SERVICES, Service},
-};
+use crate::services::{RECEIVER, SERVICES, Service};
+use sextant_schema::ConfigError;
 
 /// The section `global`. Serializing it hides secrets.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]

@@ -7,7 +7,7 @@ use sextant_alert_templates::Templates;
 use tokio::sync::Semaphore;
 
 use crate::{
-    AddressPolicy, ConfigError, DeliveryError, Global, Receiver, Trust,
+    AddressPolicy, DeliveryError, Global, Receiver, Trust,
     access::Access,
     admit::admit,
     config::{HTTP, Item, Section},
@@ -16,6 +16,7 @@ use crate::{
     render::Fields,
     transport::{Call, Http, Mail, Message},
 };
+use sextant_schema::ConfigError;
 
 /// How long an attempt may take, unless the integration has a `timeout`.
 const TIMEOUT: Duration = Duration::from_secs(30);

@@ -1,8 +1,6 @@
-//! Errors of loading and of delivery.
+//! Errors of delivery.
 
 use std::{fmt::Display, time::Duration};
-
-pub use sextant_schema::ConfigError;
 
 /// Why an attempt failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

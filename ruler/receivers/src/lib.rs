@@ -26,5 +26,5 @@ mod transport;
 pub use access::Trust;
 pub use config::{Global, Receiver, check};
 pub use courier::{Attempt, Courier, Integration, Memo};
-pub use error::{ConfigError, DeliveryError};
+pub use error::DeliveryError;
 pub use policy::AddressPolicy;

@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
-use sextant_model::Labels;
 
 use crate::{
     Matchers,
@@ -18,26 +17,6 @@ pub struct InhibitRule {
     pub source: Matchers,
     pub target: Matchers,
     pub equal: BTreeSet<String>,
-}
-
-impl InhibitRule {
-    /// What a source and a target must have in common, and so the key for an index of sources. A label that both lack is equal.
-    pub fn equal_labels(&self, labels: &Labels) -> Labels {
-        labels.filter(|name| self.equal.contains(name))
-    }
-
-    /// Whether an alert matches both sides. Such alerts do not inhibit each other or themselves.
-    pub fn matches_both(&self, labels: &Labels) -> bool {
-        self.source.matches(labels) && self.target.matches(labels)
-    }
-
-    /// Whether a firing alert mutes another.
-    pub fn inhibits(&self, source: &Labels, target: &Labels) -> bool {
-        self.source.matches(source)
-            && self.target.matches(target)
-            && self.equal.iter().all(|name| source.get(name) == target.get(name))
-            && !(self.target.matches(source) && self.source.matches(target))
-    }
 }
 
 /// A rule as written.

@@ -17,4 +17,3 @@ pub use config::{Config, Parent};
 pub use inhibit::InhibitRule;
 pub use matcher::{Matcher, MatcherError, Matchers};
 pub use route::{GroupBy, Route};
-pub use sextant_model::MatchOp;

@@ -3,7 +3,7 @@
 use std::ops::RangeInclusive;
 
 use foldhash::HashMap;
-use sextant_alert::{Alert, Annotations, history, scope::contains};
+use sextant_alert::{Annotations, history, scope::contains};
 use sextant_model::{Labels, Scope};
 
 use crate::{Rule, RuleId, placement::identity};
@@ -54,13 +54,6 @@ impl RuleAlert {
             (Some(_), None) => AlertState::Firing,
             (None, None) => AlertState::Pending,
         }
-    }
-
-    /// What an Alertmanager gets, without external labels. `None` if it has not fired.
-    pub fn to_alert(&self, generator_url: String) -> Option<Alert> {
-        let (starts_at, ends_at) = (self.fired_at?, self.resolved_at);
-        let (labels, annotations) = (self.labels.clone(), self.annotations.clone());
-        Some(Alert { labels, annotations, starts_at, ends_at, generator_url })
     }
 }
 

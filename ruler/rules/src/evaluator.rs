@@ -117,7 +117,7 @@ impl GroupEvaluator {
     }
 
     /// The time of an evaluation's queries and samples.
-    pub fn query_time(&self, environment: &Environment, time: i64) -> i64 {
+    fn query_time(&self, environment: &Environment, time: i64) -> i64 {
         time - self.group.query_offset.map_or(environment.default_query_offset, |own| own + self.added_offset)
     }
 

@@ -33,4 +33,3 @@ pub use language::{detect_language, language_name};
 pub use origin::{Origin, Origins};
 pub use rule_state::{Health, Obstacle, RuleState};
 pub use scope::{CLUSTER_LABEL, restrict_query};
-pub use sextant_proto::QueryLanguage;

@@ -4,6 +4,7 @@
 //! keeps that up to date. All that is guessed about series without a recorded origin is in `rewrite::inferred`.
 
 mod census;
+mod old_alerts;
 mod query;
 mod reading;
 mod rewrite;
@@ -11,8 +12,7 @@ mod rewrite;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use foldhash::HashMap;
-use sextant_alert::scope::ORIGIN_LABEL;
-use sextant_model::{Labels, LabelsBuilder, TenantId};
+use sextant_model::{Labels, LabelsBuilder, TenantId, place::ORIGIN_LABEL};
 
 use self::census::Census;
 pub(crate) use self::{query::Query, reading::NamedLabels, rewrite::any_of};
@@ -31,7 +31,6 @@ pub struct Origin {
     kind: Kind,
     census: Option<Arc<Census>>,
     pub(crate) home: String,
-    is_recorded: bool,
 }
 
 #[derive(Clone, Default, PartialEq)]
@@ -40,8 +39,8 @@ enum Kind {
     Tenant,
     /// A confined group neither reads nor raises anything with another `cluster`.
     Cluster { name: String, is_confined: bool },
-    /// `added` went to each scraped series that lacked them.
-    Server { added: Labels, on_alerts: Labels },
+    /// `added` went to each scraped series that lacked them. With `adds_origin`, their [`ORIGIN_LABEL`] is the agent's, and no external label.
+    Server { added: Labels, on_alerts: Labels, adds_origin: bool },
 }
 
 /// Creates origins. Those of a tenant share what they find out about its series.
@@ -66,12 +65,26 @@ impl Origins {
     }
 
     /// For the rules of a `prometheus.yml` whose series are stored with `added`. Its alerts get `on_alerts`, which are among these.
-    pub fn server(&self, tenant: &TenantId, offset: i64, added: Labels, on_alerts: Labels) -> Origin {
+    /// The agent that scrapes them records `agent_cluster` as their origin.
+    pub fn server(
+        &self,
+        tenant: &TenantId,
+        offset: i64,
+        agent_cluster: &str,
+        added: &Labels,
+        on_alerts: Labels,
+    ) -> Origin {
+        let adds_origin = added.get(ORIGIN_LABEL).is_none();
+        let added = if adds_origin {
+            added.to_builder().set(ORIGIN_LABEL, agent_cluster).build()
+        } else {
+            added.clone()
+        };
         if added.is_empty() {
             return Origin::default();
         }
         let census = Some(self.census(tenant, offset, &added));
-        Origin { census, kind: Kind::Server { added, on_alerts }, ..Origin::default() }
+        Origin { census, kind: Kind::Server { added, on_alerts, adds_origin }, ..Origin::default() }
     }
 
     fn census(&self, tenant: &TenantId, offset: i64, added: &Labels) -> Arc<Census> {
@@ -89,7 +102,7 @@ impl Origins {
 
 impl PartialEq for Origin {
     fn eq(&self, other: &Self) -> bool {
-        (&self.kind, &self.home, self.is_recorded) == (&other.kind, &other.home, other.is_recorded)
+        (&self.kind, &self.home) == (&other.kind, &other.home)
             && self.census.as_ref().map(Arc::as_ptr) == other.census.as_ref().map(Arc::as_ptr)
     }
 }
@@ -99,12 +112,6 @@ impl Origin {
     #[must_use]
     pub fn with_home(self, namespace: &str) -> Self {
         Self { home: namespace.to_owned(), ..self }
-    }
-
-    /// For an installation whose agents record their cluster. There, annotations and comments never change what a rule sees.
-    #[must_use]
-    pub fn with_recorded(self, is_recorded: bool) -> Self {
-        Self { is_recorded, ..self }
     }
 
     pub(crate) fn is_cluster(&self) -> bool {
@@ -138,10 +145,10 @@ impl Origin {
                 }
                 labels.set(CLUSTER_LABEL, name);
             }
-            Kind::Server { added, .. } => {
+            Kind::Server { added, adds_origin, .. } => {
                 // A result may be about any cluster of the tenant, so the agent's name is not its origin.
                 let is_omitted = |name: &str| {
-                    (self.is_recorded && name == ORIGIN_LABEL) || omitted.iter().any(|other| other == name)
+                    (*adds_origin && name == ORIGIN_LABEL) || omitted.iter().any(|other| other == name)
                 };
                 add_missing(labels, added.iter().filter(|(name, _)| !is_omitted(name)));
             }
@@ -156,17 +163,6 @@ impl Origin {
         }
         self.label_series(&mut labels, &[]);
         labels
-    }
-
-    /// What an alert has in common with the one that an older ruler raised for its result. That ruler ignored a rule's fixed `cluster`.
-    pub(crate) fn alert_identity(&self, alert: &Labels, has_fixed_cluster: bool) -> Labels {
-        let mut labels = self.alert_series(alert);
-        if let Kind::Cluster { name, .. } = &self.kind
-            && (has_fixed_cluster || labels.get(OWN_CLUSTER) == Some(name))
-        {
-            labels.remove(OWN_CLUSTER);
-        }
-        labels.build()
     }
 }
 

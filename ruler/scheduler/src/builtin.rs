@@ -4,7 +4,7 @@
 //! of the plan, which fences its commits, and starts again from the stored alerts when the plan changes.
 
 mod census;
-mod forecast;
+mod old_forecast;
 mod parsed;
 mod part;
 mod planner;
@@ -15,21 +15,21 @@ mod reach;
 mod share;
 mod silence;
 pub(crate) mod texts;
-mod trial;
 
-use std::{sync::LazyLock, time::Duration};
+use std::time::Duration;
 
-use sextant_rules::{QueryLanguage, RuleGroup, parse_file};
+use sextant_rules::RuleGroup;
 
 pub(crate) use self::{parsed::Parsed, part::Part, queries::PartQueries, reach::Reach};
 
 /// How long a new group waits for the first plan, which may spare most of its queries.
 pub(crate) const PLAN_WAIT: Duration = Duration::from_secs(60);
 
-/// The built-in groups of this release, for a tenant with span metrics. The ruler does not start if they are invalid.
-pub(crate) static PACK: LazyLock<Vec<RuleGroup>> = LazyLock::new(|| {
-    let files = sextant_rule_pack::evaluated_files();
-    files
-        .flat_map(|(name, text)| parse_file(name, &text, QueryLanguage::PromQl).unwrap_or_default())
-        .collect()
-});
+/// What the scheduler must know about the built-in rules. It runs those that are stored in the [`crate::Catalog`].
+pub struct BuiltinRules {
+    /// They read every metric that the built-in rules of any tenant do, and for at least as long. Those metrics wake a silent tenant.
+    pub outline: Vec<RuleGroup>,
+    /// The groups that record the events of the default objectives, for each minute and for each hour. Both are backfilled.
+    pub recent_objectives: &'static str,
+    pub hourly_objectives: &'static str,
+}

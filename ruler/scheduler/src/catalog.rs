@@ -13,7 +13,6 @@ use sextant_alert::room::ByteShare;
 use sextant_kv::{KvError, Lease, Priority, Store, Table, Transaction};
 use sextant_limits::{LimitsHandle, TenantLimits};
 use sextant_model::{Matcher, TenantId};
-use sextant_proto::FormatVersion;
 use sextant_rules::{CLUSTER_LABEL, RuleGroup, parse_group};
 use sextant_teams::{Directory, shares};
 use xxhash_rust::xxh3::xxh3_64;
@@ -216,11 +215,10 @@ impl Catalog {
             Ok::<_, KvError>(())
         };
         self.store.update(remove).await?;
-        let shares_texts =
-            writer.source == Source::Builtin && self.store.format_version() >= FormatVersion::V4;
+        let shares_texts = writer.source == Source::Builtin;
         // Definitions without their texts are small, so they can share a commit, and the planner sees them together.
         for some in namespaces.chunks(if shares_texts { usize::MAX } else { 1 }) {
-            let write = |namespace| self.write_namespace(&writer, namespace, template, shares_texts);
+            let write = |namespace| self.write_namespace(&writer, namespace, template);
             try_join_all(Vec::from_iter(some.iter().map(write))).await?;
         }
         Ok(())
@@ -231,13 +229,12 @@ impl Catalog {
         writer: &Writer<'_>,
         namespace: &Namespace,
         template: &Definition,
-        shares_texts: bool,
     ) -> Result<(), KvError> {
         let (&Writer { tenant, source, .. }, name) = (writer, &namespace.name);
-        let error = match writer.definitions_with(namespace, template, shares_texts.then_some(&*self.texts)) {
+        let common = (source == Source::Builtin).then_some(&*self.texts);
+        let error = match writer.definitions_with(namespace, template, common) {
             Ok((mut groups, texts)) => {
-                // An older ruler would run a team's object for its whole cluster.
-                if source == Source::Kubernetes && self.store.format_version() >= FormatVersion::V4 {
+                if source == Source::Kubernetes {
                     self.assign(tenant, &writer.groups_prefix(name), &mut groups);
                 }
                 let mut share = None;

@@ -9,10 +9,11 @@ use std::{
 
 use glob::MatchOptions;
 use prost::Message;
-use sextant_config::yaml;
+use sextant_config::text;
 use sextant_kv::KvError;
 use sextant_model::TenantId;
-use sextant_rules::{QueryLanguage, RuleGroup, parse_file};
+use sextant_proto::QueryLanguage;
+use sextant_rules::{RuleGroup, parse_file};
 use tokio::{sync::Mutex, time::Instant};
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -96,7 +97,7 @@ impl Contents {
                     Ok(real) if !real.is_file() && !is_literal(pattern) => continue,
                     Ok(real) if !real.is_file() => Err("it is not a regular file".to_owned()),
                     _ if seen.len() > FILES_MAX => Err(format!("there are more than {FILES_MAX} rule files")),
-                    _ => yaml::read(&path).map_err(|e| e.to_string()),
+                    _ => text::read(&path).map_err(|e| e.to_string()),
                 };
                 contents.files.insert((*source, path.to_string_lossy().into_owned()), (*language, text));
             }
@@ -418,7 +419,7 @@ impl Files {
 }
 
 fn read_text(path: &Path) -> Text {
-    yaml::read(path).map_err(|e| e.to_string())
+    text::read(path).map_err(|e| e.to_string())
 }
 
 fn hash(text: &Text) -> Result<u64, String> {

@@ -29,13 +29,13 @@ use parking_lot::Mutex;
 use sextant_alert::Annotations;
 use sextant_kv::{Incarnation, KvError, Lease, Store, Table, Transaction};
 use sextant_model::{Labels, TenantId};
-use sextant_proto::{FormatVersion, WriteSink};
+use sextant_proto::WriteSink;
 use sextant_rules::{RuleAlert, RuleGroup, RuleId};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-pub(crate) use self::{backfill::is_backfilled, evaluate::interval};
+pub(crate) use self::evaluate::interval;
 use crate::{
     Source,
     backoff::BACKOFF,
@@ -50,8 +50,7 @@ const PAUSE_AFTER_PANIC: Duration = Duration::from_secs(10);
 
 /// Works on the parts of a group whenever this ruler holds them, until [`Signals::end`].
 pub(crate) async fn run(ruler: Arc<Ruler>, id: GroupId, parts: Vec<Part>, signals: Signals) -> GroupId {
-    let store = &ruler.dependencies.store;
-    if store.format_version() >= FormatVersion::V4 && id.is_unplanned(&store.view()) {
+    if id.is_unplanned(&ruler.dependencies.store.view()) {
         signals.end.run_until_cancelled(tokio::time::sleep(PLAN_WAIT)).await;
     }
     join_all(Vec::from_iter(parts.iter().map(|part| run_part(&ruler, &id, part, &signals)))).await;

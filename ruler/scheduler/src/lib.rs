@@ -35,6 +35,7 @@ mod messages {
 }
 
 pub use api::load_object;
+pub use builtin::BuiltinRules;
 pub use catalog::{Catalog, Namespace, StoredGroup};
 pub use discovery::{ServiceDiscovery, Targets};
 pub use firing::firing_alerts;

@@ -22,7 +22,7 @@ use sextant_teams::Directory;
 use tokio::sync::watch;
 
 use crate::{
-    Catalog, ServiceDiscovery, Trouble, api,
+    BuiltinRules, Catalog, ServiceDiscovery, Trouble, api,
     delivery::Delivery,
     external::{Access, External, TIMEOUT, client},
     files::{Files, Locations},
@@ -136,6 +136,7 @@ pub struct Dependencies {
     pub context: Arc<dyn AlertContext>,
     /// Without a trailing slash.
     pub external_url: String,
+    pub builtin: BuiltinRules,
 }
 
 /// A running scheduler.
@@ -213,11 +214,6 @@ impl Scheduler {
         }
     }
 
-    /// Says which metrics the built-in rules of any tenant may read, so that those wake a silent one. Call it before the process runs.
-    pub fn outline_builtin_rules(&self, groups: Vec<sextant_rules::RuleGroup>) {
-        self.ruler.outline.get_or_init(|| groups);
-    }
-
     pub fn catalog(&self) -> &Catalog {
         &self.catalog
     }
@@ -249,12 +245,10 @@ pub fn start(process: &mut Process, dependencies: Dependencies) -> Result<Arc<Sc
         query_lookback: config.duration("querier.lookback_delta").as_millis() as i64,
         lookback: config.duration("querier.lookback_delta").max(LOOKBACK_MIN).as_millis() as i64,
         reach: OnceLock::new(),
-        outline: OnceLock::new(),
         builtin_queries: OnceLock::new(),
         parsed: Default::default(),
         delivery: watch::Sender::new(Arc::new(delivery(config)?)),
         origins: Default::default(),
-        compatibility: process.compatibility.clone(),
         agent_cluster: config.text("agent.cluster").to_owned(),
         backfills: Default::default(),
         evaluations: Permits::new(config.integer("ruler.max_concurrent_groups") as usize),

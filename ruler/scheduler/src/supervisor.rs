@@ -8,7 +8,6 @@ use std::{
 
 use futures::future::join_all;
 use sextant_alert::Clock;
-use sextant_compatibility::Compatibility;
 use sextant_limits::LimitsHandle;
 use sextant_model::TenantId;
 use sextant_rules::Origins;
@@ -42,8 +41,6 @@ pub(crate) struct Ruler {
     /// The same, but at least the time without a sample after which a tenant is silent.
     pub lookback: i64,
     pub reach: OnceLock<Reach>,
-    /// See [`crate::Scheduler::outline_builtin_rules`].
-    pub outline: OnceLock<Vec<sextant_rules::RuleGroup>>,
     /// See [`crate::Scheduler::query_builtin_with`].
     pub builtin_queries: OnceLock<Arc<dyn sextant_proto::QueryClient>>,
     pub parsed: Parsed,
@@ -51,7 +48,6 @@ pub(crate) struct Ruler {
     pub failure_delay: Duration,
     pub delivery: watch::Sender<Arc<Delivery>>,
     pub origins: Origins,
-    pub compatibility: Compatibility,
     /// The `cluster` that this process adds to what it scrapes.
     pub agent_cluster: String,
     pub evaluations: Permits,
@@ -81,8 +77,8 @@ struct Changed {
 
 impl Ruler {
     pub fn reach(&self) -> &Reach {
-        let groups = || self.outline.get().unwrap_or_else(|| &crate::builtin::PACK);
-        self.reach.get_or_init(|| Reach::new(groups(), self.lookback, self.default_interval))
+        let outline = &self.dependencies.builtin.outline;
+        self.reach.get_or_init(|| Reach::new(outline, self.lookback, self.default_interval))
     }
 
     /// Runs groups and sends their alerts until `stop`.

@@ -3,11 +3,11 @@
 mod builtin;
 mod files;
 mod fleet;
-mod forecast;
 mod health;
 mod late;
 mod moves;
 mod namesakes;
+mod new_tenants;
 mod preconditions;
 mod running;
 mod scopes;
@@ -18,8 +18,8 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     ops::RangeInclusive,
     sync::{
-        Arc,
-        atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst},
+        Arc, LazyLock,
+        atomic::{AtomicBool, Ordering::SeqCst},
     },
     time::Duration,
 };
@@ -28,26 +28,36 @@ use async_trait::async_trait;
 use parking_lot::Mutex;
 use sextant_alert::{Alert, AlertContext, AlertSink, Annotations, Clock, history};
 use sextant_kv::{
-    Backend, Incarnation, Leases, Machine, Store,
-    messages::{reply, request},
+    Incarnation, Leases, Machine, Store,
     testing::{Link, connect},
 };
 use sextant_limits::{Limits, LimitsHandle, TenantLimits};
 use sextant_model::{ErrorClass, Labels, Matcher, SeriesSet, TenantId};
 use sextant_proto::{
-    FormatVersion, InstantQuery, InstantSample, QueryClient, QueryFailure, QueryLanguage, RangeSeries,
-    SelectLimits, Steps, WriteError, WriteRequest, WriteSink, WriteSummary,
+    InstantQuery, InstantSample, QueryClient, QueryFailure, QueryLanguage, RangeSeries, SelectLimits, Steps,
+    WriteError, WriteRequest, WriteSink, WriteSummary,
 };
+use sextant_rule_pack::{HOURLY_OBJECTIVES, REQUESTS_GROUP};
+use sextant_rules::RuleGroup;
 use tokio::{sync::watch, task::JoinSet, time::Instant};
 
 use crate::{
-    Catalog, Dependencies, Namespace, Source, keys, metrics::Counters, permits::Permits, supervisor::Ruler,
+    BuiltinRules, Catalog, Dependencies, Namespace, Source, keys, metrics::Counters, permits::Permits,
+    supervisor::Ruler,
 };
 
 const START: i64 = 1_800_000_000_000;
 /// What [`World::queries`] has as the text of a read of samples, and of a range query.
 const SELECT: &str = "select";
 const RANGE: &str = "range";
+
+/// The built-in groups of a tenant with span metrics.
+pub(crate) static PACK: LazyLock<Vec<RuleGroup>> = LazyLock::new(|| {
+    sextant_rule_pack::files(&Default::default(), &BTreeSet::new())
+        .into_iter()
+        .flat_map(|(name, text)| sextant_rules::parse_file(name, &text, QueryLanguage::PromQl).unwrap())
+        .collect()
+});
 
 fn tenant() -> TenantId {
     TenantId::anonymous()
@@ -83,9 +93,8 @@ struct World {
     clock: Clock,
     limits: TenantLimits,
     script: Mutex<Script>,
-    /// Replaces the script, which can only fail its queries, and slow down its reads and one LogQL query.
+    /// Replaces the script, which can only fail its queries, and slow down one LogQL query and those of other tenants.
     series: Option<fleet::Series>,
-    has_older_members: AtomicBool,
     /// The text and time of each query.
     queries: Mutex<Vec<(String, i64)>>,
     /// The tenants, with their scopes, that queries, searches and alerts were for.
@@ -116,6 +125,7 @@ impl QueryClient for World {
                     self.answer(Script::Empty);
                     pass(seconds).await;
                 }
+                Script::Slow(seconds) if *tenant != TenantId::anonymous() => pass(seconds).await,
                 _ => {}
             }
             return series.query(InstantQuery { text: &late::as_promql(&query), ..query }, self.clock.now());
@@ -158,10 +168,6 @@ impl QueryClient for World {
     ) -> Result<SeriesSet, QueryFailure> {
         let series = self.series.as_ref().ok_or_else(unavailable)?;
         self.queries.lock().push((SELECT.to_owned(), *range.end()));
-        let script = *self.script.lock();
-        if let Script::Slow(seconds) = script {
-            pass(seconds).await;
-        }
         let found = series.select(&matchers, &range, self.clock.now().min(*range.end()));
         let series_max = limits.series_max.min(series.series_max.unwrap_or(usize::MAX));
         // As in a head, series count even without a sample in the range.
@@ -207,20 +213,6 @@ impl AlertContext for World {
     }
 }
 
-/// A link that knows the cluster's format.
-struct Member(Arc<World>, Arc<Link>);
-
-#[async_trait]
-impl Backend for Member {
-    async fn call(&self, request: request::Kind) -> Result<reply::Kind, String> {
-        self.1.call(request).await
-    }
-
-    fn format_version(&self) -> FormatVersion {
-        if self.0.has_older_members.load(SeqCst) { FormatVersion::V3 } else { FormatVersion::CURRENT }
-    }
-}
-
 /// A ruler, which is killed when dropped.
 struct Node {
     ruler: Arc<Ruler>,
@@ -245,8 +237,7 @@ impl World {
 
     /// Starts one of several rulers if it has a name, and otherwise the only one.
     fn start(self: &Arc<Self>, name: Option<&str>) -> Node {
-        let (_, link) = connect(&self.machine);
-        let store = Store::new(Arc::new(Member(self.clone(), link.clone())));
+        let (store, link) = connect(&self.machine);
         let leases = name.map_or_else(Leases::alone, |name| Leases::shared(store.clone(), name));
         let catalog = self.catalog(store.clone());
         let ruler = Arc::new(Ruler {
@@ -258,6 +249,11 @@ impl World {
                 alertmanager: self.clone(),
                 context: self.clone(),
                 external_url: "http://sextant".to_owned(),
+                builtin: BuiltinRules {
+                    outline: PACK.clone(),
+                    recent_objectives: REQUESTS_GROUP,
+                    hourly_objectives: HOURLY_OBJECTIVES,
+                },
             },
             limits: catalog.limits.clone(),
             clock: self.clock,
@@ -273,11 +269,9 @@ impl World {
             lookback: 300_000,
             parsed: Default::default(),
             reach: Default::default(),
-            outline: Default::default(),
             builtin_queries: Default::default(),
             delivery: watch::Sender::default(),
             origins: Default::default(),
-            compatibility: Default::default(),
             agent_cluster: String::new(),
             backfills: Default::default(),
             evaluations: Permits::new(2),

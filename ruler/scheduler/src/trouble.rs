@@ -6,7 +6,8 @@ use prost::Message;
 use sextant_alert::Annotations;
 use sextant_kv::{Table, Transaction};
 use sextant_model::{Labels, TenantId};
-use sextant_rules::{QueryLanguage, Rule, RuleId};
+use sextant_proto::QueryLanguage;
+use sextant_rules::{Rule, RuleId};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::{

@@ -29,7 +29,8 @@ pub(crate) fn pause(
 
 #[cfg(test)]
 mod tests {
-    use sextant_rules::{QueryLanguage, parse_file};
+    use sextant_proto::QueryLanguage;
+    use sextant_rules::parse_file;
 
     use super::*;
 

@@ -44,13 +44,6 @@ const PUBLISH_PAUSE: i64 = 15_000;
 const CLUSTERS_MAX: usize = 10_000;
 const SILENCES_BYTES_MAX: usize = 4 << 20;
 
-#[derive(Clone, Copy)]
-pub(super) struct Settings {
-    pub is_on: bool,
-    /// 0 for never.
-    pub stale_after_ms: i64,
-}
-
 pub(super) struct Round<'a> {
     pub store: &'a Store,
     pub queries: &'a dyn QueryClient,
@@ -58,7 +51,8 @@ pub(super) struct Round<'a> {
     pub tenant: &'a TenantId,
     pub lease: &'a Lease,
     pub fence: WriteFence,
-    pub settings: Settings,
+    /// 0 for never.
+    pub stale_after_ms: i64,
     pub now: i64,
 }
 
@@ -93,7 +87,7 @@ impl Round<'_> {
         let open = Vec::from_iter(watch.silences.values().filter(|silence| silence.until.is_none()));
         let heard =
             Vec::from_iter(watch.agents.iter().filter(|(_, agent)| agent.is_heard()).map(|(id, _)| id));
-        let series = verdict::series(&clusters, &open, &heard, self.settings.is_on, self.now);
+        let series = verdict::series(&clusters, &open, &heard, self.now);
         self.forget(watch);
         // Pages must not depend on room in the alerting state.
         let (published, saved) =
@@ -197,7 +191,7 @@ impl Round<'_> {
 
     /// `None` if nothing needs to be read about a cluster.
     fn request<'w>(&self, watch: &'w Watch, name: &'w str, cluster: &Cluster) -> Option<DetailsRequest<'w>> {
-        let (is_on, mut nodes, mut agents) = (self.settings.is_on, Vec::new(), Vec::new());
+        let (mut nodes, mut agents) = (Vec::new(), Vec::new());
         let (mut silent_since, mut pods) = (self.now, Vec::new());
         for (id, agent) in watch.of_cluster(name) {
             let Some(silence) = watch.silence_of(agent) else { continue };
@@ -208,9 +202,9 @@ impl Round<'_> {
                     silence.targets.iter().filter(|target| target.until.is_none()).filter_map(Target::pod),
                 );
             }
-            agents.extend((is_on && silence.lacks_targets).then_some((id, agent)));
+            agents.extend(silence.lacks_targets.then_some((id, agent)));
         }
-        let may_pause = is_on && (cluster.is_cut_off || self.is_stale(watch, name, cluster));
+        let may_pause = cluster.is_cut_off || self.is_stale(watch, name, cluster);
         let can_wait = cluster.is_paused
             && watch.requested_at.get(name).is_some_and(|at| self.now - at < PAUSED_READ_PAUSE);
         let is_due = !agents.is_empty() || !can_wait && (may_pause || !nodes.is_empty());
@@ -288,7 +282,7 @@ impl Round<'_> {
             }
         }
         // A cluster that is cut off stays so until it leaves.
-        is_old && !(cluster.is_cut_off && self.settings.is_on)
+        is_old && !cluster.is_cut_off
     }
 
     /// Updates what is known of a cluster as a whole, and lets it leave or return.
@@ -323,7 +317,7 @@ impl Round<'_> {
         self.follow_leader(watch.listening_since, &agents, cluster);
 
         let is_stale = self.is_stale(watch, name, cluster);
-        if !self.settings.is_on || !(cluster.is_cut_off || is_stale) {
+        if !(cluster.is_cut_off || is_stale) {
             cluster.is_paused = false;
             return;
         }
@@ -344,7 +338,7 @@ impl Round<'_> {
     }
 
     fn is_stale(&self, watch: &Watch, name: &str, cluster: &Cluster) -> bool {
-        let stale_after = self.settings.stale_after_ms;
+        let stale_after = self.stale_after_ms;
         !watch.of_cluster(name).any(|(_, agent)| agent.is_heard())
             && cluster.presence() == Presence::Present
             && !name.is_empty()
@@ -354,7 +348,7 @@ impl Round<'_> {
     }
 
     fn precision(&self) -> i64 {
-        match self.settings.stale_after_ms {
+        match self.stale_after_ms {
             0 => HEARD_PRECISION,
             stale_after => HEARD_PRECISION.min(stale_after / 4),
         }

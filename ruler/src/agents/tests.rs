@@ -12,7 +12,7 @@ use std::{
 
 use async_trait::async_trait;
 use parking_lot::Mutex;
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use sextant_kv::{Leases, Machine, Store};
 use sextant_model::{ErrorClass, Labels, Matcher, SeriesBuf, SeriesSet, TenantId, is_stale_nan, stale_nan};
 use sextant_proto::{
@@ -25,7 +25,7 @@ use super::{
     ROUND_WAIT,
     reads::label,
     record::{self, Presence},
-    round::{Round, Settings},
+    round::Round,
     verdict::SILENT_SINCE,
     watch::Watch,
 };
@@ -242,7 +242,7 @@ impl World {
                     tenant: &tenant,
                     lease: &lease,
                     fence,
-                    settings: Settings { is_on: true, stale_after_ms: STALE_AFTER * 1000 },
+                    stale_after_ms: STALE_AFTER * 1000,
                     now: self.now * 1000,
                 };
                 // The heads' index has their heartbeats.
@@ -606,4 +606,13 @@ async fn a_node_or_pod_is_deleted_only_if_its_shard_is_not_lost() {
             "{case}"
         );
     }
+}
+
+#[test]
+fn no_cluster_goes_stale_during_an_upgrade() {
+    use sextant_proto::FormatVersion;
+
+    let setting = std::time::Duration::from_secs(5);
+    assert_eq!(super::stale_after_ms(setting, FormatVersion::V4), 0);
+    assert_eq!(super::stale_after_ms(setting, FormatVersion::V5), 5000);
 }

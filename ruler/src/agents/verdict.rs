@@ -26,16 +26,14 @@ const ISOLATED: &str = "SextantIsolated";
 
 struct Verdict {
     series: BTreeMap<Labels, i64>,
-    is_on: bool,
     now: i64,
 }
 
-/// The series to write, each with its time in milliseconds. Without `is_on`, they name no alerts.
+/// The series to write, each with its time in milliseconds.
 pub(super) fn series(
     clusters: &BTreeMap<String, Cluster>,
     open: &[&Silence],
     heard: &[&AgentId],
-    is_on: bool,
     now: i64,
 ) -> BTreeMap<Labels, i64> {
     let (mut silences, mut heard_nodes) = (BTreeMap::<_, Vec<_>>::new(), BTreeMap::<_, usize>::new());
@@ -45,7 +43,7 @@ pub(super) fn series(
     for id in heard.iter().filter(|id| !id.is_replica()) {
         *heard_nodes.entry(&*id.cluster).or_default() += 1;
     }
-    let mut verdict = Verdict { series: BTreeMap::new(), is_on, now };
+    let mut verdict = Verdict { series: BTreeMap::new(), now };
     // If several clusters and everything else fall silent at once, the fault is probably at this end.
     let onset = |silences: &[&Silence]| silences.iter().filter(|s| !s.is_stopped).map(|s| s.since).max();
     let mut lost = BTreeMap::from_iter(silences.iter().filter_map(|(name, of)| Some((*name, onset(of)?))));
@@ -76,10 +74,7 @@ fn labels(cluster: &str, scope: &str, node: &str, alert: &str) -> Labels {
 
 impl Verdict {
     fn add(&mut self, cluster: &str, scope: &str, node: &str, alert: &str, since: i64) {
-        // No cluster goes stale then, and writes would keep its tenant's rules running forever.
-        if self.is_on || self.now - since <= EXPECTED_FOR {
-            self.series.insert(labels(cluster, scope, node, if self.is_on { alert } else { "" }), since);
-        }
+        self.series.insert(labels(cluster, scope, node, alert), since);
     }
 
     fn add_cluster(

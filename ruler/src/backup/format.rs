@@ -24,12 +24,7 @@ pub(super) struct Keys(Vec<(u64, LessSafeKey)>);
 impl Keys {
     /// Reads one secret per line.
     pub fn parse(text: &str) -> Result<Self, String> {
-        let secrets: Vec<_> = text
-            .trim_start_matches('\u{feff}')
-            .lines()
-            .map(str::trim)
-            .filter(|line| !line.is_empty())
-            .collect();
+        let secrets: Vec<_> = text.lines().map(str::trim).filter(|line| !line.is_empty()).collect();
         if secrets.is_empty() || secrets.iter().any(|secret| secret.len() < SECRET_BYTES_MIN) {
             return Err(format!(
                 "each line must be a secret of at least {SECRET_BYTES_MIN} characters, as from `openssl rand -hex 32`"

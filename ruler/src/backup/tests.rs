@@ -118,7 +118,7 @@ async fn a_new_key_replaces_every_version_and_cannot_be_left_out() {
     assert!(matches!(backup.sync(None).await, Err(BackupError::UnknownKey(_))));
     let secret = "k".repeat(32);
     assert_eq!(
-        Keys::parse(&format!("\u{feff}{secret} \r\n\r\n")).unwrap().current(),
+        Keys::parse(&format!("{secret} \r\n\r\n")).unwrap().current(),
         Keys::new(&[&secret]).current()
     );
     assert!(Keys::parse("\n").is_err() && Keys::parse("short").is_err());

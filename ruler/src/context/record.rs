@@ -122,8 +122,6 @@ pub(crate) async fn run(store: &Store, mut queue: mpsc::Receiver<Given>, metrics
 }
 
 async fn commit(store: &Store, tenant: &str, batch: &[Given]) -> Result<(), KvError> {
-    // A querier of 0.4.0 would show the rows as changes of state. An alert's last row has its cause too.
-    let writes_rows = !store.has_older_members();
     let committed = store.update(|table, transaction| {
         // The tenant may have been deleted meanwhile.
         if table.scan(&format!("{tenant}/")).next().is_none() {
@@ -135,9 +133,6 @@ async fn commit(store: &Store, tenant: &str, batch: &[Given]) -> Result<(), KvEr
             let mut cause = Annotations::clone(annotations);
             cause.retain(|name, _| CAUSE_NAMES.contains(&name.as_str()));
             sextant_alertmanager::keep_cause(table, transaction, (tenant, labels, *since), &cause);
-            if !writes_rows {
-                continue;
-            }
             cause.retain(|_, text| !text.is_empty());
             let row = Transition {
                 time: *time,

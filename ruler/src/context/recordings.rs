@@ -4,8 +4,9 @@ use std::collections::HashMap;
 
 use sextant_diagnosis::Sources;
 use sextant_model::TenantId;
+use sextant_proto::QueryLanguage;
 use sextant_rule_scheduler::Catalog;
-use sextant_rules::{QueryLanguage, RuleKind};
+use sextant_rules::RuleKind;
 
 use super::Measure;
 

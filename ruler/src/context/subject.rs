@@ -2,12 +2,9 @@
 
 use std::sync::Arc;
 
-use sextant_alert::{
-    rfc3339,
-    scope::{ORIGIN_LABEL, exact_place},
-};
+use sextant_alert::{rfc3339, scope::exact_place};
 use sextant_diagnosis::Harm;
-use sextant_model::Labels;
+use sextant_model::{Labels, place::ORIGIN_LABEL};
 
 use super::{
     Measure,

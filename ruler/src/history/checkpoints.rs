@@ -20,10 +20,6 @@ impl HistoryWriter {
     pub(crate) async fn write_checkpoints(&self) {
         let mut written_at = HashMap::<String, Instant>::new();
         loop {
-            // A querier of 0.4.0 would show these rows as changes of state.
-            while self.store.has_older_members() {
-                sleep(RETRY_PAUSE).await;
-            }
             written_at.retain(|_, at| at.elapsed() < CHECKPOINT_PERIOD);
             let scopes = Vec::from_iter(self.store.view().scopes().map(|(scope, _)| scope.to_owned()));
             for scope in scopes {

@@ -18,9 +18,8 @@ use std::{
 
 pub use data::Data;
 pub use message::{Message, Syntax};
-pub use sextant_template::TemplateError;
 use sextant_template::{
-    Limits, Value,
+    Limits, TemplateError, Value,
     notifications::{Mode, Set},
 };
 

@@ -14,7 +14,8 @@ use std::{
 use anyhow::{Context, Result, ensure};
 use clap::{Arg, ArgMatches, Command};
 use sextant_alert::Clock;
-use sextant_rules::{QueryLanguage, RuleGroup, RuleKind, language_name};
+use sextant_proto::QueryLanguage;
+use sextant_rules::{RuleGroup, RuleKind, language_name};
 
 use self::{
     client::Client,

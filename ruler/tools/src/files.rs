@@ -7,10 +7,9 @@ use std::{
 
 use anyhow::{Context, Result, ensure};
 use clap::{Arg, ArgMatches};
-use sextant_config::yaml;
-use sextant_rules::{
-    QueryLanguage, RuleError, RuleErrors, RuleGroup, parse_file, parse_file_ignoring_unknown_keys,
-};
+use sextant_config::text;
+use sextant_proto::QueryLanguage;
+use sextant_rules::{RuleError, RuleErrors, RuleGroup, parse_file, parse_file_ignoring_unknown_keys};
 
 use crate::manifests;
 
@@ -71,11 +70,11 @@ pub fn name(path: &Path) -> String {
 
 pub fn read(path: &Path) -> Result<String> {
     if path != STDIN {
-        return yaml::read(path).with_context(|| name(path));
+        return text::read(path).with_context(|| name(path));
     }
     let mut bytes = Vec::new();
     std::io::stdin().take(STDIN_BYTES_MAX).read_to_end(&mut bytes).with_context(|| name(path))?;
-    yaml::decode(&bytes).with_context(|| name(path))
+    Ok(text::decode(&bytes).with_context(|| name(path))?.into_owned())
 }
 
 pub fn load(path: &Path, default: QueryLanguage, ignore_unknown_keys: bool) -> Result<Vec<RuleGroup>> {

@@ -10,7 +10,8 @@ use std::{collections::HashSet, fmt, path::Path, sync::Arc};
 use anyhow::{Result, bail};
 use regex::Regex;
 use sextant_config::yaml::{self, Document};
-use sextant_rules::{QueryLanguage, RuleGroup};
+use sextant_proto::QueryLanguage;
+use sextant_rules::RuleGroup;
 
 use self::{format::TestFile, scenario::Scenario};
 use crate::files;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use rand::{Rng, SeedableRng, rngs::StdRng, seq::SliceRandom};
+use rand::{RngExt, SeedableRng, rngs::StdRng, seq::SliceRandom};
 use sextant_incidents::{Incident, State};
 
 use crate::{DAY, HOUR, MINUTE, Table, cause, query, row, with};

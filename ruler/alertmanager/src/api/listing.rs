@@ -9,8 +9,8 @@ use axum::{extract::State, response::Response};
 use serde::Serialize;
 use sextant_alert::{Annotations, LabelMap, scope};
 use sextant_alert_receivers::Receiver;
-use sextant_alert_routing::{MatchOp, Matcher, Matchers, Route};
-use sextant_model::{Labels, TenantId};
+use sextant_alert_routing::{Matcher, Matchers, Route};
+use sextant_model::{Labels, MatchOp, TenantId};
 use sextant_proto::WriteError;
 use sextant_server::{Lazy, Params, json, listing_permit};
 

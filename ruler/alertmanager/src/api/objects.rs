@@ -71,7 +71,7 @@ async fn store(manager: &Arc<Manager>, caller: &TenantId, team: TeamConfig) -> R
     teams::store(manager, caller, &team).await.map(|()| verdict)
 }
 
-fn owner_of(manager: &Manager, caller: &TenantId, cluster: &str, namespace: Option<&str>) -> Answer<String> {
+fn owner_of(caller: &TenantId, cluster: &str, namespace: Option<&str>) -> Answer<String> {
     let mut entry = json!({"cluster": cluster});
     if let Some(namespace) = namespace {
         entry["namespace"] = namespace.into();
@@ -82,5 +82,5 @@ fn owner_of(manager: &Manager, caller: &TenantId, cluster: &str, namespace: Opti
         let reason = format!("the cluster {cluster:?} is not within your scope");
         return Err(WriteError::new(ErrorClass::Forbidden, reason).into());
     }
-    Ok(owner::encode(owner::choose(&manager.store, caller, None, Some(&scope))?.as_ref()))
+    Ok(owner::encode(owner::choose(caller, None, Some(&scope))?.as_ref()))
 }

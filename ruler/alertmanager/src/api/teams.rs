@@ -50,7 +50,7 @@ impl FromRequestParts<Arc<Manager>> for Named {
         let name = name.map_err(|error| Failure::bad_request(error.body_text()))?;
         let (teams, wish) =
             (manager.teams.directory.of(&caller), owner::wish(params.get("team"), params.get("scope"))?);
-        let owner = owner::choose_among(&teams, &manager.store, &caller, Right::Admin, &wish, None)?;
+        let owner = owner::choose_among(&teams, &caller, Right::Admin, &wish, None)?;
         let name = name.map_or_else(|| "default".to_owned(), |Path(name)| name);
         let mut team = TeamConfig {
             owner: owner::encode(owner.scope()),

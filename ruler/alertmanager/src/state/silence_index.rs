@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use foldhash::HashMap;
 use sextant_alert::scope;
-use sextant_alert_routing::{MatchOp, Matchers};
-use sextant_model::{Labels, Scope};
+use sextant_alert_routing::Matchers;
+use sextant_model::{Labels, MatchOp, Scope};
 use sextant_teams::shares;
 use uuid::Uuid;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};

@@ -1,5 +1,5 @@
 evaluation_interval: 1m
-group_eval_order: [objective-targets, objective-alerts]
+group_eval_order: [requests, latency-by-outcome, objective-targets, objective-alerts]
 tests:
   - name: with two requests a minute, only the fifth failure pages
     interval: 1m

@@ -1,5 +1,5 @@
 evaluation_interval: 30s
-group_eval_order: [services, outages, objective-targets, objective-alerts]
+group_eval_order: [requests, latency-by-outcome, services, outages, objective-targets, objective-alerts]
 tests:
   - name: harm that begins after five minutes
     interval: 30s
@@ -102,7 +102,7 @@ tests:
       - eval_time: 5m
         expr: count by (environment) (sextant:request_failures_high:ratio5m)
         exp_samples: [{labels: '{environment="staging"}', value: 1}]
-      # The rules of release 0.4.0 join the series like this, and so may users' copies of them.
+      # Users' rules may join the series like this.
       - eval_time: 5m
         expr: count by (environment) (sextant:service_errors:rate5m < ignoring (workload) group_left 0.025 * sextant:service_unsampled:rate30m)
         exp_samples: [{labels: '{environment="production"}', value: 1}]

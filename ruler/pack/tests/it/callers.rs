@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use sextant_rule_pack::Alerts;
 use sextant_sources::{Outcomes, Table};
 
 use crate::world::World;
@@ -53,7 +52,7 @@ async fn the_rules_count_the_failures_of_callers_as_the_api_does() {
             false => (case, [own.requests + added, own.failures + added]),
         });
     }
-    world.run(&Table::default(), Alerts::AllSources, END..END + 1).await;
+    world.run(&Table::default(), END..END + 1).await;
 
     let found = ["requests", "request_failures"]
         .map(|name| world.values(&format!("sextant:{name}:rate5m"), END, &["service"]));

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use sextant_rule_pack::Alerts;
 use sextant_sources::Table;
 
 use crate::{senders::*, world::World};
@@ -39,7 +38,7 @@ async fn a_percentile_comes_from_the_finest_histogram_that_has_the_requests() {
             }
         }
     }
-    world.run(&Table::default(), Alerts::AllSources, END - 240..END + 1).await;
+    world.run(&Table::default(), END - 240..END + 1).await;
 
     let of = |query: &str| world.values(query, END, &["namespace"]);
     let p95 = of("sextant:service_latency_seconds:p95_5m");

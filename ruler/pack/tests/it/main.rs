@@ -12,9 +12,10 @@ use std::{collections::BTreeSet, fs, path::PathBuf, process::Command};
 use regex::Regex;
 use serde_json::{Value, json};
 use sextant_config::yaml;
-use sextant_rule_pack::{Alerts, FILES, evaluated_files, runbook};
+use sextant_proto::QueryLanguage;
+use sextant_rule_pack::{FILES, outlined_files, runbook};
 use sextant_rule_tools::{TestOptions, test_file, test_groups};
-use sextant_rules::{QueryLanguage, parse_file};
+use sextant_rules::parse_file;
 use sextant_sources::Table;
 use sextant_testkit::{files, kube::output, needs, program, repository, suite};
 
@@ -23,7 +24,8 @@ fn list(value: &Value) -> Vec<Value> {
 }
 
 fn groups() -> Vec<Value> {
-    evaluated_files().flat_map(|(_, text)| list(&yaml::from_str::<Value>(&text).unwrap()["groups"])).collect()
+    let files = sextant_rule_pack::files(&Table::default(), &BTreeSet::new());
+    files.into_iter().flat_map(|(_, text)| list(&yaml::from_str::<Value>(&text).unwrap()["groups"])).collect()
 }
 
 fn rules() -> Vec<Value> {
@@ -62,18 +64,19 @@ fn sextant_passes_the_rule_tests() {
     }
 }
 
+/// These test files expect each alert on its own, whereas an incident pages once. The others test that.
+const OF_SINGLE_ALERTS: [&str; 4] = ["services.yaml", "outages.yaml", "objectives.yaml", "sampling.yaml"];
+
 /// Runs a test file on the generated rules, which promtool cannot evaluate.
 fn run_on_generated_rules(path: &str, edit: impl Fn(String) -> String) {
-    let text = edit(fs::read_to_string(repository().join("ruler/pack/tests").join(path)).unwrap());
-    let text = text.replace("group_eval_order: [", "group_eval_order: [requests, latency-by-outcome, ");
+    let text = edit(fs::read_to_string(repository().join("ruler/pack/tests/generated").join(path)).unwrap());
     let wanted = list(&yaml::from_str::<Value>(&text).unwrap()["group_eval_order"]);
     let mut metrics = Table::default().markers();
     metrics.retain(|metric| text.contains(&format!("{metric}{{")));
-    let files = sextant_rule_pack::files(&Table::default(), &metrics, Alerts::AllSources);
+    let files = sextant_rule_pack::files(&Table::default(), &metrics);
     let groups = files.iter().flat_map(|(name, text)| parse_file(name, text, QueryLanguage::PromQl).unwrap());
     let mut groups = Vec::from_iter(groups.filter(|group| wanted.contains(&json!(group.name))));
-    // The tests of the earlier level expect each alert on its own, whereas an incident now pages once.
-    for group in groups.iter_mut().filter(|_| path.starts_with("rules/")) {
+    for group in groups.iter_mut().filter(|_| OF_SINGLE_ALERTS.contains(&path)) {
         group.rules.retain(|rule| !["ServiceFailing", "ServiceVerySlow"].contains(&&*rule.name));
         for rule in &mut group.rules {
             rule.expr = rule.expr.replace("ServiceOutage|", "");
@@ -85,23 +88,19 @@ fn run_on_generated_rules(path: &str, edit: impl Fn(String) -> String) {
 
 #[test]
 fn the_generated_rules_pass_the_tests_of_services() {
-    run_on_generated_rules("rules/services.yaml", |text| text);
-    run_on_generated_rules("rules/outages.yaml", |text| text);
+    run_on_generated_rules("services.yaml", |text| text);
+    run_on_generated_rules("outages.yaml", |text| text);
 }
 
 #[test]
-fn the_generated_rules_pass_their_own_tests() {
-    run_on_generated_rules("generated/pages.yaml", |text| text);
-    run_on_generated_rules("generated/budgets.yaml", |text| text);
+fn the_generated_rules_pass_the_tests_of_pages_and_budgets() {
+    run_on_generated_rules("pages.yaml", |text| text);
+    run_on_generated_rules("budgets.yaml", |text| text);
 }
 
 #[test]
 fn the_generated_rules_pass_the_tests_of_objectives() {
-    run_on_generated_rules("rules/objectives.yaml", |text| {
-        // The Collector's metrics of the other cluster now count, although it has no spans.
-        text.replace(r#"increase1h{service!="down"}"#, r#"increase1h{cluster="eu", service!="down"}"#)
-            .replace("has no span metrics", "has no metrics for it")
-    });
+    run_on_generated_rules("objectives.yaml", |text| text);
 }
 
 #[test]
@@ -112,7 +111,7 @@ fn the_generated_rules_pass_the_tests_of_sampling_with_either_name_of_the_collec
         r#"${1}k8s_cluster_name=$2, namespace="collector", k8s_namespace_name="#,
         "${1}cluster=$2, namespace=",
     ] {
-        run_on_generated_rules("rules/sampling.yaml", |text| place.replace_all(&text, spelling).into_owned());
+        run_on_generated_rules("sampling.yaml", |text| place.replace_all(&text, spelling).into_owned());
     }
 }
 
@@ -147,14 +146,22 @@ fn all_files_are_embedded_and_groups_have_unique_names() {
     );
 }
 
+/// `ruler.disabled_rules` accepts only the names in the outline.
 #[test]
-fn the_names_of_release_0_4_0_exist_at_level_0_5() {
+fn the_outline_names_every_group_and_rule() {
+    let names = |files: Vec<(&str, String)>| {
+        let mut names = BTreeSet::new();
+        for group in
+            files.iter().flat_map(|(name, text)| parse_file(name, text, QueryLanguage::PromQl).unwrap())
+        {
+            names.extend(group.rules.into_iter().map(|rule| rule.name));
+            names.insert(group.name);
+        }
+        names
+    };
     let table = Table::default();
-    let files = sextant_rule_pack::files(&table, &table.markers(), Alerts::AllSources);
-    let groups = files.iter().flat_map(|(name, text)| parse_file(name, text, QueryLanguage::PromQl).unwrap());
-    let names = BTreeSet::from_iter(groups.flat_map(|group| group.rules).map(|rule| rule.name));
-    let released = include_str!("../names-0.4.0.txt").lines();
-    assert_eq!(Vec::from_iter(released.filter(|name| !names.contains(*name))), [""; 0]);
+    let all = names(sextant_rule_pack::files(&table, &table.markers()));
+    assert_eq!(Vec::from_iter(all.difference(&names(outlined_files(&table)))), [""; 0]);
 }
 
 #[test]

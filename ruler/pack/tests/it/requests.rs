@@ -2,7 +2,6 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use sextant_rule_pack::Alerts;
 use sextant_sources::Table;
 
 use crate::{senders::*, world::World};
@@ -72,7 +71,7 @@ async fn in_each_convention_harm_pages_once_and_soon_and_a_spike_does_not() {
             (format!("{name}/slow-server/ServiceVerySlow"), 250),
         ]);
     }
-    world.run(&Table::with_yaml(OWN_ROW).unwrap(), Alerts::AllSources, 120..END + 1).await;
+    world.run(&Table::with_yaml(OWN_ROW).unwrap(), 120..END + 1).await;
 
     expected.sort();
     assert_fired(&world, END, &Vec::from_iter(expected.iter().map(|(name, seconds)| (&**name, *seconds))));
@@ -124,7 +123,7 @@ async fn one_or_two_long_requests_do_not_page() {
     // A percentile cannot rise beyond the last bound, and then must not hold back the page.
     let slow = during(ONSET..end, SLOW);
     play(&world, &pod("bounded", "api", end, &slow), &[Convention { bounds: "0.1 0.2", ..MICROMETER }]);
-    world.run(&Table::default(), Alerts::AllSources, 120..end).await;
+    world.run(&Table::default(), 120..end).await;
 
     assert_fired(&world, end, &[("bounded/api-server/ServiceVerySlow", 250)]);
 }
@@ -161,7 +160,7 @@ async fn counts_are_exact_through_restarts_and_rollouts_at_any_scrape_interval()
     Pod { life: start..end, ..pod("old", "web", end, &failing) }.describe(&world);
     old.send(&world, &MICROMETER);
     expected.insert("old/web-server".to_owned(), [3600.0, 2400.0]);
-    world.run(&Table::default(), Alerts::AllSources, 2 * HOUR..2 * HOUR + 1).await;
+    world.run(&Table::default(), 2 * HOUR..2 * HOUR + 1).await;
 
     let of =
         |name: &str| world.values(&format!("sextant:slo_{name}:increase1h"), end, &["namespace", "service"]);
@@ -182,7 +181,7 @@ async fn a_separate_counter_of_failures_counts_from_zero() {
         .add(&format!("served_total{labels}"), scrapes(5).map(|second| (second, Some(10.0 * second as f64))));
     world.add(&format!("failed_total{labels}"), scrapes(605).map(|second| (second, Some(120.0))));
     let row = "[{name: own, side: service, count: served_total, failures: [failed_total]}]";
-    world.run(&Table::with_yaml(row).unwrap(), Alerts::AllSources, END..END + 1).await;
+    world.run(&Table::with_yaml(row).unwrap(), END..END + 1).await;
     assert_near(&world.values("300 * sextant:request_failures:rate5m", END, NAMES), "shop/api", 120.0);
 }
 
@@ -195,7 +194,7 @@ async fn a_request_that_several_sources_saw_counts_once() {
     let gone = during(ONSET..END + 60, DOWN);
     play(&world, &Pod { life: 0..ONSET, ..pod("gone", "api", END, &gone) }, &[MICROMETER]);
     pod("gone", "api", END, &gone).send(&world, &NGINX);
-    world.run(&Table::default(), Alerts::AllSources, 120..END + 1).await;
+    world.run(&Table::default(), 120..END + 1).await;
 
     let expected = [
         ("all/api-server/ServiceFailing", 90),
@@ -224,7 +223,7 @@ async fn moderate_errors_page_from_the_callers_of_a_service_whose_own_metrics_st
     for namespace in ["ended", "idle"] {
         play(&world, &pod(namespace, "api", end, &moderate), &[ISTIO_CALLER]);
     }
-    world.run(&Table::default(), Alerts::AllSources, 300..end + 1).await;
+    world.run(&Table::default(), 300..end + 1).await;
 
     assert_fired(
         &world,
@@ -238,30 +237,24 @@ async fn moderate_errors_page_from_the_callers_of_a_service_whose_own_metrics_st
 }
 
 #[tokio::test]
-async fn environments_are_apart_and_an_earlier_level_pages_only_for_spans() {
+async fn environments_are_apart() {
     let outside = |labels| Convention { labels, ..OPENTELEMETRY };
-    for alerts in [Alerts::AllSources, Alerts::SpansOnly] {
-        let (world, down) = (Arc::<World>::default(), during(ONSET..END, DOWN));
-        pod("", "api", END, &down)
-            .send(&world, &outside("job='api', instance='1', deployment_environment_name='staging'"));
-        pod("", "api", END, &|_| HEALTHY).send(&world, &outside("job='api', instance='2'"));
-        world.add(
-            "target_info{job='api', instance='2', deployment_environment_name='production'}",
-            [(0, Some(1.0))],
-        );
-        play(&world, &pod("traced", "api", END, &down), &[SPANS]);
-        world.run(&Table::default(), alerts, 300..ONSET + 130).await;
+    let (world, down) = (Arc::<World>::default(), during(ONSET..END, DOWN));
+    pod("", "api", END, &down)
+        .send(&world, &outside("job='api', instance='1', deployment_environment_name='staging'"));
+    pod("", "api", END, &|_| HEALTHY).send(&world, &outside("job='api', instance='2'"));
+    world.add(
+        "target_info{job='api', instance='2', deployment_environment_name='production'}",
+        [(0, Some(1.0))],
+    );
+    play(&world, &pod("traced", "api", END, &down), &[SPANS]);
+    world.run(&Table::default(), 300..ONSET + 130).await;
 
-        let expected = [("staging/api/ServiceOutage", 90), ("traced/api-server/ServiceOutage", 75)];
-        if alerts == Alerts::SpansOnly {
-            assert_fired(&world, END, &[("traced/api/ServiceOutage", 75)]);
-            continue;
-        }
-        assert_fired(&world, END, &expected);
-        let shares =
-            world.values(r#"sextant:request_failures:ratio5m{namespace=""}"#, ONSET + 120, &["environment"]);
-        assert!(shares.len() == 2 && shares["production"] == 0.0 && shares["staging"] > 0.2, "{shares:?}");
-    }
+    let expected = [("staging/api/ServiceOutage", 90), ("traced/api-server/ServiceOutage", 75)];
+    assert_fired(&world, END, &expected);
+    let shares =
+        world.values(r#"sextant:request_failures:ratio5m{namespace=""}"#, ONSET + 120, &["environment"]);
+    assert!(shares.len() == 2 && shares["production"] == 0.0 && shares["staging"] > 0.2, "{shares:?}");
 }
 
 #[tokio::test]
@@ -286,7 +279,7 @@ async fn an_incident_of_an_annotated_workload_pages_once_and_one_failure_never()
             );
         }
     }
-    world.run(&Table::default(), Alerts::AllSources, 60..end).await;
+    world.run(&Table::default(), 60..end).await;
 
     assert_fired(
         &world,

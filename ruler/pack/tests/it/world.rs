@@ -13,10 +13,11 @@ use sextant_model::{
 use sextant_promql::{Expr, SequenceValue, parse_expr, parse_metric, parse_series_prefix};
 use sextant_promql_eval::{Cell, EvalContext, EvalError, EvalParams, Select, SeriesProvider, evaluate, plan};
 use sextant_proto::{
-    InstantQuery, InstantSample, QueryClient, QueryFailure, WriteError, WriteRequest, WriteSink, WriteSummary,
+    InstantQuery, InstantSample, QueryClient, QueryFailure, QueryLanguage, WriteError, WriteRequest,
+    WriteSink, WriteSummary,
 };
-use sextant_rule_pack::{ALIGNED_GROUPS, Alerts, MARKERS, RECENT_OBJECTIVES, REQUEST_GROUPS};
-use sextant_rules::{Environment, GroupEvaluator, QueryLanguage, parse_file};
+use sextant_rule_pack::{ALIGNED_GROUPS, MARKERS, REQUEST_GROUPS};
+use sextant_rules::{Environment, GroupEvaluator, parse_file};
 use sextant_sources::Table;
 
 /// A sample of a scrape is stored this many milliseconds after its time.
@@ -59,17 +60,16 @@ impl World {
     }
 
     /// Runs the rules about requests that a tenant with these series gets, in a range of seconds.
-    pub async fn run(self: &Arc<Self>, table: &Table, alerts: Alerts, seconds: std::ops::Range<i64>) {
+    pub async fn run(self: &Arc<Self>, table: &Table, seconds: std::ops::Range<i64>) {
         let names = BTreeSet::from_iter(self.series.lock().keys().cloned());
         let is_annotated = names.contains("kube_deployment_objective");
         let mut groups = Vec::new();
-        for (name, text) in sextant_rule_pack::files(table, &(&table.markers() & &names), alerts) {
+        for (name, text) in sextant_rule_pack::files(table, &(&table.markers() & &names)) {
             for mut group in parse_file(name, &text, QueryLanguage::PromQl).unwrap_or_else(|e| panic!("{e}"))
             {
                 group.aligned = ALIGNED_GROUPS.contains(&&*group.name);
                 group.rules.retain(|rule| is_annotated || MARKERS.iter().all(|(name, _)| *name != rule.name));
                 if REQUEST_GROUPS.contains(&&*group.name)
-                    || group.name == RECENT_OBJECTIVES
                     || (is_annotated && group.name.starts_with("objective"))
                 {
                     let interval = group.interval.unwrap_or(60_000);

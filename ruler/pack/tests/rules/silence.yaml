@@ -51,7 +51,7 @@ tests:
       - {series: 'sextant_silent_since_seconds{cluster="eu", scope="stopped", node="updated"}', values: 0x6}
       - {series: 'sextant_silent_since_seconds{cluster="eu", scope="node", node="unready", alert="NodeNotReady"}', values: 0x6}
       - {series: 'kube_node_status_condition{cluster="eu", node="unready", condition="Ready", status="true"}', values: 0x6}
-      # Below the compatibility level 0.5.
+      # A silence that names no alert hides none.
       - {series: 'sextant_silent_since_seconds{cluster="us", scope="node", node="unready"}', values: 0x6}
       - {series: 'kube_node_status_condition{cluster="us", node="unready", condition="Ready", status="true"}', values: 0x6}
     alert_rule_test:

@@ -1,7 +1,8 @@
 //! The syntax, meaning and limits of matchers.
 
 use serde_json::json;
-use sextant_alert_routing::{Config, MatchOp, Matcher, MatcherError, Matchers, fuzz};
+use sextant_alert_routing::{Config, Matcher, MatcherError, Matchers, fuzz};
+use sextant_model::MatchOp;
 use sextant_testkit::{mutations, needs};
 
 use crate::amtool;

@@ -85,14 +85,3 @@ fn time_intervals_mute_only_their_own_route() {
         assert_eq!(pager.muted_by(at(time)), ["office", "month-end"], "{time}");
     }
 }
-
-#[test]
-fn a_source_inhibits_targets_with_equal_labels_but_not_its_own_kind() {
-    let config = Config::parse(EXAMPLE).unwrap();
-    let inhibits = |source, target| config.inhibit_rules[0].inhibits(&labels(source), &labels(target));
-    assert!(inhibits("severity=page job=a", "severity=ticket job=a"));
-    assert!(inhibits("severity=page", "severity=ticket"));
-    assert!(!inhibits("severity=page job=a", "severity=ticket"));
-    assert!(!inhibits("severity=ticket", "severity=ticket x=y"));
-    assert!(!inhibits("severity=page", "severity=page x=y"));
-}

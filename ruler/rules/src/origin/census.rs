@@ -10,7 +10,7 @@ use sextant_proto::{InstantSample, QueryFailure};
 
 use super::{
     ORIGIN_LABEL, OWN_CLUSTER,
-    rewrite::{MARKED_CLUSTER, any_of, quoted},
+    rewrite::{any_of, quoted},
 };
 use crate::{CLUSTER_LABEL, Environment, Obstacle};
 
@@ -33,8 +33,6 @@ pub(super) enum Topic {
     Exported(String),
     /// A cluster, and a job that it has targets of.
     Scraped,
-    /// A cluster, a job, and the own `cluster` that it has a marker for.
-    Marked,
     /// A metric, a job, and a `cluster` that may not be its origin.
     Own,
     /// A metric and a job that exist only without a cluster, and that nobody scrapes.
@@ -186,7 +184,7 @@ impl Round<'_> {
 
     pub async fn count(&mut self, metrics: &str, matchers: &str) -> Result<Vec<InstantSample>, QueryFailure> {
         let text = format!(
-            "count by (__name__, cluster, job, {ORIGIN_LABEL}, {OWN_CLUSTER}, {MARKED_CLUSTER}) ({{__name__=~{}, {matchers}}})",
+            "count by (__name__, cluster, job, {ORIGIN_LABEL}, {OWN_CLUSTER}) ({{__name__=~{}, {matchers}}})",
             quoted(metrics)
         );
         let counts = self.environment.promql(&text, self.time).await?;

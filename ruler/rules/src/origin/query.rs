@@ -9,7 +9,7 @@ use sextant_proto::{InstantQuery, InstantSample, QueryFailure, QueryLanguage, Ra
 use super::{
     DISPLACED, Kind, ORIGIN_LABEL, OWN_CLUSTER, Origin,
     census::Facts,
-    reading::{MENTION_REMARK, NamedLabels, mentions_stored, names_stored},
+    reading::{NamedLabels, names_stored},
     rename,
     rewrite::{self, Added, Fallback, quoted},
 };
@@ -36,14 +36,10 @@ pub(crate) struct Query {
     facts: Arc<Facts>,
     /// What runs while `facts` hold.
     text: Option<String>,
-    /// The jobs whose results have the origin's name as their own `cluster`, while `facts` hold.
-    named_jobs: Vec<String>,
     /// The hidden labels that a template gets if it names them, while `facts` hold.
     fallbacks: Vec<Fallback>,
     /// What the rule's label templates name.
     in_labels: NamedLabels,
-    /// Whether only a comment or an annotation mentions the stored labels.
-    has_mention: bool,
     /// What the author should know about the labels that it sees. Each continues "This rule".
     pub remarks: Vec<String>,
 }
@@ -67,19 +63,15 @@ impl Query {
             metrics: Vec::new(),
             facts: Arc::default(),
             text: None,
-            named_jobs: Vec::new(),
             fallbacks: Vec::new(),
             in_labels: NamedLabels::default(),
-            has_mention: false,
             remarks: Vec::new(),
         };
         if !query.is_rewritten() {
             query.text = group.scope.is_empty().then(|| expr.to_owned());
             return query;
         }
-        let is_named = origin.is_cluster() && names_stored(expr, rule);
-        query.has_mention = origin.is_cluster() && !is_named && mentions_stored(rule);
-        query.is_literal = is_named || (query.has_mention && !origin.is_recorded);
+        query.is_literal = origin.is_cluster() && names_stored(expr, rule);
         query.in_labels = NamedLabels::of(&String::from_iter(group.labels_of(rule).into_values()));
         query.metrics = Inputs::of(expr, language).patterns();
         if let Kind::Cluster { name, .. } = &origin.kind {
@@ -162,9 +154,6 @@ impl Query {
                 self.fallbacks.push(fallback);
             }
         }
-        if self.has_mention {
-            self.remarks.push(MENTION_REMARK.to_owned());
-        }
         self.remarks.sort_unstable();
         self.remarks.dedup();
     }
@@ -175,9 +164,6 @@ impl Query {
         }
         let text = match &self.origin.kind {
             Kind::Cluster { name, is_confined } if self.is_rewritten() => {
-                let jobs = parse_expr(&self.expr)
-                    .map(|expr| rewrite::jobs_named_like_origin(&expr, name, &self.facts));
-                self.named_jobs = jobs.into_iter().flatten().map(str::to_owned).collect();
                 let of_team =
                     (!self.origin.home.is_empty()).then(|| rewrite::for_team(&self.expr)).transpose()?;
                 rewrite::for_cluster(
@@ -203,9 +189,7 @@ impl Query {
         }
         match &self.origin.kind {
             Kind::Cluster { name, .. } if !self.is_literal => {
-                let job = labels.get("job").unwrap_or("");
-                let is_own = self.names_origin || self.named_jobs.iter().any(|named| named == job);
-                labels.set(CLUSTER_LABEL, if is_own { name } else { "" });
+                labels.set(CLUSTER_LABEL, if self.names_origin { name } else { "" });
                 rename(&mut labels, OWN_CLUSTER, CLUSTER_LABEL);
                 rename(&mut labels, DISPLACED, OWN_CLUSTER);
             }

@@ -8,8 +8,6 @@ use sextant_proto::QueryLanguage;
 use super::{OWN_CLUSTER, rewrite::names_label};
 use crate::{CLUSTER_LABEL, Rule};
 
-pub(super) const MENTION_REMARK: &str = r#"mentions exported_cluster outside its query, which shows it the stored labels only below compatibility level 0.5; the matcher exported_cluster=~".*" always does"#;
-
 impl Rule {
     /// What may surprise its author if it is in a PrometheusRule object, as far as that is known without series. Each continues "This rule".
     pub fn object_warnings(&self) -> BTreeSet<String> {
@@ -24,9 +22,6 @@ impl Rule {
                     "selects nothing with {matcher} unless that matches an exporter's own label or the name of the object's cluster"
                 ));
             }
-        }
-        if mentions_stored(self) && !names_stored(&self.expr, self) {
-            warnings.insert(MENTION_REMARK.to_owned());
         }
         warnings
     }
@@ -68,13 +63,4 @@ pub(super) fn names_stored(expr: &str, rule: &Rule) -> bool {
     names(expr)
         || names(&rule.expr)
         || rule.labels.values().any(|text| NamedLabels::of(text).contains(OWN_CLUSTER))
-}
-
-/// The test of 0.4.0, which also finds the word in comments and annotations.
-pub(super) fn mentions_stored(rule: &Rule) -> bool {
-    [&rule.expr]
-        .into_iter()
-        .chain(rule.labels.values())
-        .chain(rule.annotations.values())
-        .any(|text| text.contains(OWN_CLUSTER))
 }

@@ -18,7 +18,6 @@ use sextant_promql::{AggregateOp, BinaryOp, Expr, VectorSelector, parse_expr};
 pub(super) use self::{
     cluster::{for_cluster, sets_cluster},
     fallback::{Added, Fallback},
-    inferred::{MARKED_CLUSTER, jobs_named_like_origin},
     server::for_server,
     team::for_team,
 };

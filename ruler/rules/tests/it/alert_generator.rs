@@ -2,7 +2,8 @@
 //!
 //! Samples are 15 seconds apart, and groups run every 30 seconds.
 
-use sextant_rules::{AlertState, ChangeKind, QueryLanguage, RuleAlert, parse_file};
+use sextant_proto::QueryLanguage;
+use sextant_rules::{AlertState, ChangeKind, RuleAlert, parse_file};
 
 use crate::simulation::Simulation;
 
@@ -25,8 +26,8 @@ async fn timeline(name: &str, inputs: &[(&str, &str)]) -> (Vec<String>, Vec<Rule
             let rule = change.alert.labels.get("alertname").unwrap().rsplit('_').next().unwrap();
             changes.0.push(format!("{}:{:02} {:?} {rule}", time / 60_000, time / 1000 % 60, change.kind));
             if change.kind == ChangeKind::Resolved {
-                let sent = change.alert.to_alert(String::new()).unwrap();
-                assert_eq!((Some(sent.starts_at), sent.ends_at), (change.alert.fired_at, Some(time)));
+                assert!(change.alert.fired_at.is_some());
+                assert_eq!(change.alert.resolved_at, Some(time));
             }
             changes.1.push(change.alert);
         }
@@ -71,7 +72,7 @@ async fn pending_and_never_firing() {
     let inputs = [("alertname='PendingAlert'", values), ("alertname='InactiveAlert'", values)];
     let (changes, alerts) = timeline("PendingAndResolved_AlwaysInactive", &inputs).await;
     assert_eq!(changes, ["2:00 Pending PendingAlert", "5:00 Inactive PendingAlert"]);
-    assert!(alerts.iter().all(|alert| alert.to_alert(String::new()).is_none()));
+    assert!(alerts.iter().all(|alert| alert.fired_at.is_none()));
 }
 
 #[sextant_testkit::needs(suite = "alert-generator")]

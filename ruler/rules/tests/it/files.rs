@@ -3,7 +3,8 @@
 use std::path::Path;
 
 use serde_json::Value;
-use sextant_rules::{QueryLanguage::PromQl, RuleErrors, RuleGroup, fuzz_rule_file, parse_file, parse_group};
+use sextant_proto::QueryLanguage::PromQl;
+use sextant_rules::{RuleErrors, RuleGroup, fuzz_rule_file, parse_file, parse_group};
 use sextant_testkit::{files, needs, suite};
 
 /// Parses a file, and checks that its groups can be written and read again.

@@ -1,10 +1,8 @@
 //! Detecting the language of an expression, and restricting it to clusters.
 
 use sextant_model::{MatchOp, Matcher};
-use sextant_rules::{
-    QueryLanguage::{LogQl, PromQl, Sql, TraceQl},
-    detect_language, restrict_query,
-};
+use sextant_proto::QueryLanguage::{LogQl, PromQl, Sql, TraceQl};
+use sextant_rules::{detect_language, restrict_query};
 
 #[test]
 fn the_default_language_comes_first() {

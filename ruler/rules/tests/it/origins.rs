@@ -68,7 +68,8 @@ fn server(label: &str) -> Origin {
     Origins::default().server(
         &TenantId::anonymous(),
         0,
-        Labels::from_pairs([(label, "eu")]).unwrap(),
+        "",
+        &Labels::from_pairs([(label, "eu")]).unwrap(),
         Labels::empty(),
     )
 }
@@ -95,23 +96,19 @@ async fn every_stored_form_gives_the_results_of_the_own_labels() {
     let honored = OWN.map(|series| with(r#"cluster="eu""#, series)).to_vec();
     let exported =
         OWN.map(|series| with(r#"cluster="eu""#, &series.replace(" cluster=", " exported_cluster=")));
-    let marker = |cluster, own| {
-        format!(
-            r#"sextant_series_origin{{cluster="{cluster}", job="db", instance="1", own_cluster="{own}"}} 1x9"#
-        )
-    };
-    let marked = [honored.clone(), vec![marker("eu", "search"), marker("eu", "a.b")]].concat();
+    // An agent of 0.5.0 also sends a marker, which no rule must see.
+    let marker = r#"sextant_series_origin{cluster="eu", job="db", instance="1", own_cluster="search"} 1x9"#;
+    let marked = [honored.clone(), vec![marker.to_owned()]].concat();
     // Another cluster has the same names, and one of the same addresses.
     let mut others = OWN
         .map(|series| with(r#"cluster="us""#, &series.replace(r#"instance="1""#, r#"instance="3""#)))
         .to_vec();
-    others.extend([marker("us", "logs"), r#"db{job="db", instance="1", cluster="logs"} 9x9"#.to_owned()]);
+    others.push(r#"db{job="db", instance="1", cluster="logs", sextant_cluster="us"} 9x9"#.to_owned());
 
     // One of its exporters reports on this cluster.
     others.extend([
-        marker("us", "eu").replace(r#"instance="1""#, r#"instance="3""#),
-        r#"db{job="db", instance="3", cluster="eu"} 9x9"#.to_owned(),
-        r#"none{job="db", instance="3", cluster="eu"} 9x9"#.to_owned(),
+        r#"db{job="db", instance="3", cluster="eu", sextant_cluster="us"} 9x9"#.to_owned(),
+        r#"none{job="db", instance="3", cluster="eu", sextant_cluster="us"} 9x9"#.to_owned(),
     ]);
 
     let record = |series: &String, origin| {
@@ -125,10 +122,14 @@ async fn every_stored_form_gives_the_results_of_the_own_labels() {
     recorded.extend(
         copies.chain([r#"db{job="db", instance="1", cluster="eu", sextant_cluster="us"} 9x9"#.to_owned()]),
     );
-    let added = Labels::from_pairs([("cluster", "eu"), ("sextant_cluster", "eu")]).unwrap();
-    recording_file.evaluator.set_origin(
-        Origins::default().server(&TenantId::anonymous(), 0, added, Labels::empty()).with_recorded(true),
-    );
+    let added = Labels::from_pairs([("cluster", "eu")]).unwrap();
+    recording_file.evaluator.set_origin(Origins::default().server(
+        &TenantId::anonymous(),
+        0,
+        "eu",
+        &added,
+        Labels::empty(),
+    ));
     // A Prometheus has both as external labels.
     let external =
         Vec::from_iter(honored.iter().map(|series| series.replacen('{', r#"{sextant_cluster="eu", "#, 1)));
@@ -148,8 +149,15 @@ async fn every_stored_form_gives_the_results_of_the_own_labels() {
     }
 }
 
-fn recording_eu(tenant: &TenantId) -> Origin {
-    Origins::default().cluster(tenant, 0, "eu").with_recorded(true)
+#[tokio::test]
+async fn a_stored_marker_shows_a_target_that_has_no_up() {
+    let inputs = [
+        r#"sextant_series_origin{cluster="eu", job="db", instance="1", own_cluster="search"} 1x9"#,
+        r#"m{cluster="search", job="db", instance="1"} 2x9"#,
+        r#"m{cluster="search", job="db", instance="2"} 4x9"#,
+    ];
+    let found = seen(in_eu(showing(["sum by (cluster) (m)"]), &inputs)).await;
+    assert_eq!(Vec::from_iter(found), ["sum by (cluster) (m): map[cluster:search] 2"]);
 }
 
 /// Rules for 0.3.0 saw the stored labels of their cluster.
@@ -171,14 +179,12 @@ async fn a_rule_that_asks_for_the_added_label_gets_it() {
     let others =
         [r#"m{cluster="us", exported_cluster="db"} 9x9"#, r#"m{cluster="db", sextant_cluster="us"} 9x9"#];
     let expected = seen(Simulation::new(rules.clone(), 60, &own)).await;
-    let [upgraded, mut new, mut confined] = [(); 3].map(|()| in_eu(rules.clone(), &[own, others].concat()));
+    let [open, mut confined] = [(); 2].map(|()| in_eu(rules.clone(), &[own, others].concat()));
     confined.environment.tenant = TenantId::from_qualified("a{eu/}").unwrap();
-    for run in [&mut new, &mut confined] {
-        run.evaluator.set_origin(recording_eu(&run.environment.tenant));
-    }
+    confined.evaluator.set_origin(Origins::default().cluster(&confined.environment.tenant, 0, "eu"));
     let mut file = Simulation::new(rules, 60, &own);
     file.evaluator.set_origin(server("cluster"));
-    for (at, run) in [upgraded, new, confined, file].into_iter().enumerate() {
+    for (at, run) in [open, confined, file].into_iter().enumerate() {
         let found = seen(run).await;
         assert!(
             found == expected,
@@ -190,7 +196,7 @@ async fn a_rule_that_asks_for_the_added_label_gets_it() {
 }
 
 #[tokio::test]
-async fn annotations_and_comments_change_no_result_in_a_new_installation() {
+async fn annotations_and_comments_change_no_result() {
     let inputs =
         OWN.map(|series| with(r#"cluster="eu""#, &series.replace(" cluster=", " exported_cluster=")));
     let mut results = BTreeSet::new();
@@ -206,7 +212,6 @@ async fn annotations_and_comments_change_no_result_in_a_new_installation() {
             rule.annotations.insert("note".to_owned(), note.to_owned());
         }
         let mut run = in_eu(rules, &inputs);
-        run.evaluator.set_origin(recording_eu(&run.environment.tenant));
         let changes = run.at(540).await;
         assert_eq!(
             run.alerts()
@@ -230,7 +235,7 @@ async fn a_rule_is_told_what_its_matcher_misses() {
         ("db{cluster='logs'}", "selects nothing"),
         ("m{cluster!=''}", r#"falls back on cluster="eu""#),
         ("db{cluster!=''}", "only the series of db that have their own cluster"),
-        ("m # exported_cluster", "below compatibility level 0.5"),
+        ("m # exported_cluster", ""),
     ] {
         let mut run = in_eu(showing([expr]), &inputs);
         run.at(0).await;
@@ -246,25 +251,21 @@ async fn a_rule_may_name_its_cluster_or_the_stored_label() {
         r#"m{cluster="eu", exported_cluster="search"} 2x9"#,
         r#"m{cluster="us"} 4x9"#,
         r#"same{cluster="eu", job="db"} 8x9"#,
-        r#"sextant_series_origin{cluster="eu", job="db", own_cluster="eu"} 1x9"#,
     ];
     for (expr, expected) in [
         ("m{cluster='eu'} * 1", "map[cluster:eu] 1"),
         ("m{cluster!='eu'} * 1", "map[cluster:search] 2"),
         ("m{exported_cluster='search'} * 1", "map[cluster:eu exported_cluster:search] 2"),
         ("absent(m{cluster='us'})", "map[cluster:us] 1"),
-        ("same{cluster!=''} * 1", "map[cluster:eu job:db] 8"),
-        ("sum by (cluster) (same)", "map[cluster:eu] 8"),
+        ("same{cluster!=''} * 1", "map[job:db] 8"),
+        ("sum by (cluster) (same)", "map[] 8"),
         ("sum by (job) (same)", "map[job:db] 8"),
         ("sum by (id) (label_replace(same, 'id', '$1', 'cluster', '(.*)'))", "map[id:eu] 8"),
-        (
-            "label_join(sum by (cluster) (same), 'id', '-', 'cluster', 'cluster')",
-            "map[cluster:eu id:eu-eu] 8",
-        ),
+        ("label_join(sum by (cluster) (same), 'id', '-', 'cluster', 'cluster')", "map[id:eu-eu] 8"),
         ("label_join(m * 1 < 2, 'id', '-', 'cluster', 'job')", "map[id:-] 1"),
-        ("same * on (cluster) label_replace(vector(2), 'cluster', 'eu', '', '')", "map[cluster:eu] 16"),
-        ("label_replace(vector(2), 'cluster', 'eu', '', '') + sum by (cluster) (same)", "map[cluster:eu] 10"),
-        ("sum by (cluster) (m{cluster!=''}) # exported_cluster", "map[cluster:eu] 3"),
+        ("same * on (cluster) label_replace(vector(2), 'cluster', 'eu', '', '')", "map[] 16"),
+        ("label_replace(vector(2), 'cluster', 'eu', '', '') + sum by (cluster) (same)", "map[] 10"),
+        ("sum by (cluster) (m{cluster!='', exported_cluster=~'.*'})", "map[cluster:eu] 3"),
     ] {
         assert_eq!(
             Vec::from_iter(seen(in_eu(showing([expr]), &inputs)).await),
@@ -385,7 +386,7 @@ fn a_manifest_is_checked_without_series() {
     for (expr, expected) in [
         ("m + m{cluster=''} + m{exported_cluster='db'}", ""),
         ("rate(m{cluster='us'}[5m])", r#"selects nothing with cluster="us""#),
-        ("m # exported_cluster", "below compatibility level 0.5"),
+        ("m # exported_cluster", ""),
     ] {
         let warnings = String::from_iter(showing([expr]).rules[0].object_warnings());
         assert!(

@@ -8,9 +8,10 @@ use sextant_model::{ErrorClass, HistogramSample, Labels, SeriesBuf, TenantId, is
 use sextant_promql::{SequenceValue, parse_expr, parse_series};
 use sextant_promql_eval::{Cell, EvalContext, EvalParams, evaluate, plan, testing::MemorySource};
 use sextant_proto::{
-    InstantQuery, InstantSample, QueryClient, QueryFailure, WriteError, WriteRequest, WriteSink, WriteSummary,
+    InstantQuery, InstantSample, QueryClient, QueryFailure, QueryLanguage, WriteError, WriteRequest,
+    WriteSink, WriteSummary,
 };
-use sextant_rules::{Environment, GroupEvaluator, QueryLanguage, RuleAlert, RuleGroup, parse_group};
+use sextant_rules::{Environment, GroupEvaluator, RuleAlert, RuleGroup, parse_group};
 
 #[derive(Default)]
 pub struct Backend {

@@ -307,7 +307,7 @@ async fn set_group(
         if let Some(refusal) = preconditions::refusal(&headers, table, &key) {
             return Ok(Ok(refusal));
         }
-        let owned = match owner::choose_among(&teams, store, &tenant, Right::Admin, &wish, kept) {
+        let owned = match owner::choose_among(&teams, &tenant, Right::Admin, &wish, kept) {
             Ok(owner) => Definition { home: old.unwrap_or_default().home, ..definition.owned_by(&owner) },
             Err(error) => return Ok(Err(error.into())),
         };

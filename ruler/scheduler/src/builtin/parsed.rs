@@ -8,20 +8,12 @@ use sextant_promql::{Expr, parse_expr};
 use sextant_promql_eval::{EvalParams, plan};
 use sextant_rules::{GroupEvaluator, RuleGroup};
 
-use super::forecast::RuleGraph;
-use crate::supervisor::Ruler;
-
-/// Tenants differ mainly in their exporters, so few graphs serve nearly all.
-const GRAPHS_MAX: usize = 32;
-
 /// Evaluators and expressions that no group uses are dropped before their cache grows.
 #[derive(Default)]
 pub(crate) struct Parsed {
     /// An evaluator that never runs, for each shared group.
     evaluators: Mutex<Vec<GroupEvaluator>>,
     expressions: Mutex<HashMap<Arc<str>, Arc<Expression>>>,
-    /// The most recently used one comes last.
-    graphs: Mutex<Vec<Arc<RuleGraph>>>,
 }
 
 /// What follows from the text of a query.
@@ -51,20 +43,6 @@ impl Parsed {
         let evaluator = GroupEvaluator::new(group.clone());
         all.push(evaluator.fresh());
         evaluator
-    }
-
-    /// See [`RuleGraph::new`].
-    pub(super) fn graph(&self, ruler: &Ruler, groups: &[Arc<RuleGroup>]) -> Option<Arc<RuleGraph>> {
-        let mut all = self.graphs.lock();
-        let graph = match all.iter().position(|known| known.is_of(groups)) {
-            Some(position) => all.remove(position),
-            None => Arc::new(RuleGraph::new(ruler, groups)?),
-        };
-        if all.len() == GRAPHS_MAX {
-            all.remove(0);
-        }
-        all.push(graph.clone());
-        Some(graph)
     }
 
     /// `lookback` is the querier's, and must be the same in all calls.

@@ -11,7 +11,7 @@ use super::share::Share;
 use crate::{
     Source,
     keys::{self, ACTIVE, ENDED, GROUP, GroupId, STATUS, TROUBLE},
-    messages::{ActiveAlert, Forecast, Plan, Status},
+    messages::{ActiveAlert, Plan, Status},
 };
 
 pub(crate) struct Part {
@@ -21,8 +21,6 @@ pub(crate) struct Part {
     pub plan: u64,
     pub(super) share: Arc<Share>,
     pub silent_since: Option<i64>,
-    /// With only the rules of this group.
-    pub(super) forecast: Option<Forecast>,
 }
 
 impl Part {
@@ -58,22 +56,19 @@ impl GroupId {
     }
 
     fn plan(&self, table: &Table) -> (Plan, usize) {
-        let mut plan: Plan = self.plan_key().and_then(|key| keys::read(table, &key)).unwrap_or_default();
-        if let Some(forecast) = &mut plan.forecast {
-            forecast.running.retain(|rule| rule.group == self.name);
-        }
+        let plan: Plan = self.plan_key().and_then(|key| keys::read(table, &key)).unwrap_or_default();
         let parts = plan.clusters.len().min(plan.parts as usize).max(1);
         (plan, parts)
     }
 
     pub fn parts(&self, table: &Table) -> Vec<Part> {
-        let ((Plan { clusters, silent_since, forecast, .. }, count), plan) =
+        let ((Plan { clusters, silent_since, .. }, count), plan) =
             (self.plan(table), self.plan_revision(table));
         let part = |index: usize| {
             let [start, end] = [index, index + 1].map(|index| index * clusters.len() / count);
             let excluded = (index == 0).then(|| clusters[end..].to_vec());
             let share = Arc::new(Share { listed: clusters[start..end].to_vec(), excluded });
-            Part { index, count, plan, share, silent_since, forecast: forecast.clone() }
+            Part { index, count, plan, share, silent_since }
         };
         (0..count).map(part).collect()
     }
@@ -105,16 +100,14 @@ impl GroupId {
         let plan = self.plan_revision(table);
         let is_final = |status: &Status| {
             status.is_final
+                && status.plan == plan
                 && Some(status.definition) == table.get(&self.key(GROUP)).map(|value| xxh3_64(value))
         };
         // The first status is checked before the plan is decoded, since this runs after every evaluation.
         if plan == 0 || !keys::read(table, &self.key(STATUS)).as_ref().is_some_and(is_final) {
             return false;
         }
-        // A new forecast starts only the groups that it has work for.
-        let is_spared = || self.plan(table).0.forecast.is_some_and(|forecast| forecast.running.is_empty());
-        self.statuses(table)
-            .all(|one| one.is_some_and(|one| is_final(&one) && (one.plan == plan || is_spared())))
+        self.statuses(table).all(|one| one.as_ref().is_some_and(is_final))
             && ![ACTIVE, ENDED, TROUBLE].iter().any(|kind| self.has(table, kind))
     }
 }

@@ -13,12 +13,11 @@ use std::{
 
 use futures::{Stream, StreamExt, stream::FuturesUnordered};
 use prost::Message;
-use sextant_kv::{KvError, Lease, scope};
+use sextant_kv::{KvError, Lease};
 use sextant_model::TenantId;
-use sextant_proto::FormatVersion;
 use tokio::time::{Instant, timeout};
 
-use super::census::Census;
+use super::{census::Census, old_forecast};
 use crate::{Source, keys, messages::Plan, supervisor::Ruler};
 
 /// Each part repeats the fixed cost of every query, so it takes this many clusters.
@@ -34,7 +33,7 @@ pub(super) const SILENT_PAUSE: Duration = Duration::from_secs(7 * 86_400);
 const WAKE_PAUSE: Duration = Duration::from_secs(6);
 /// Leaves query slots for rules. Each level of [`Schedule::urgency`] adds as many, so that it does not wait for slow checks of a lower one.
 const CHECKS_MAX: usize = 4;
-/// A silent tenant without a forecast that has written wakes after this, even without a result.
+/// A silent tenant that has written wakes after this, even without a result.
 const WAKE_WAIT: Duration = Duration::from_secs(5);
 
 /// When to check a tenant.
@@ -44,7 +43,7 @@ struct Schedule {
     checked: Instant,
     pause: Duration,
     may_be_silent: bool,
-    /// Whether its check makes a forecast, which may take longer than [`WAKE_WAIT`].
+    /// Whether it has no plan yet. Its check may then take longer than [`WAKE_WAIT`].
     is_new: bool,
     /// Since the last check began: whether a write was reported, and whether reports were lost.
     has_written: bool,
@@ -70,8 +69,7 @@ impl Ruler {
             }
             tokio::select! {
                 Some((tenant, census, (pause, may_be_silent))) = checks.next() => {
-                    let plan = keys::read::<Plan>(&self.dependencies.store.view(), &keys::plan(&tenant));
-                    let is_new = plan.is_none_or(|plan| plan.forecast.is_some());
+                    let is_new = self.dependencies.store.view().get(&keys::plan(&tenant)).is_none();
                     tenants.entry(tenant).and_modify(|old| {
                         *old = Schedule { census: Some(census), checked: Instant::now(), pause, may_be_silent, is_new, ..*old };
                     });
@@ -91,28 +89,17 @@ impl Ruler {
     /// Keeps a schedule for each tenant with built-in rules. `seen` is the revision of the last call.
     fn follow_tenants(&self, tenants: &mut BTreeMap<TenantId, Schedule>, seen: &mut Option<u64>) {
         let store = &self.dependencies.store;
-        // An older ruler would run whole groups beside their parts.
-        if store.format_version() < FormatVersion::V4 {
-            return;
-        }
-        let mut has_changed = false;
-        {
+        let has_changed = {
             let table = store.view();
-            let changed = seen.replace(table.revision()).and_then(|seen| table.changed_since(seen));
-            if changed.is_none() {
-                has_changed = true;
-                tenants.values_mut().for_each(|schedule| schedule.may_have_written = true);
-            }
-            for (key, _) in changed.into_iter().flatten() {
-                has_changed |= key.contains("/rules/origin/builtin/");
-                // Other groups need another forecast.
-                if key.contains("/rules/group/")
-                    && let Some(schedule) = TenantId::new(scope(key)).ok().and_then(|id| tenants.get_mut(&id))
-                {
-                    schedule.has_written = true;
+            match seen.replace(table.revision()).and_then(|seen| table.changed_since(seen)) {
+                Some(mut changed) => changed.any(|(key, _)| key.contains("/rules/origin/builtin/")),
+                // The plans may have been replaced too.
+                None => {
+                    tenants.values_mut().for_each(|schedule| schedule.may_have_written = true);
+                    true
                 }
             }
-        }
+        };
         if has_changed {
             let mut before = mem::take(tenants);
             for tenant in self.catalog.tenants(Source::Builtin) {
@@ -145,13 +132,12 @@ impl Ruler {
             (keys::read::<Plan>(&table, &key), transaction)
         };
         let mut plan = old.clone().unwrap_or_default();
-        let since = plan.silent_since;
-        let pause = match since {
-            Some(since) => self.watch(tenant, &mut plan, since, has_written).await,
-            None if old.is_none() && self.renew_forecast(tenant, &mut plan).await == Some(true) => {
-                SILENT_PAUSE
-            }
-            None => self.survey(tenant, &mut plan, census).await,
+        let pause = if old_forecast::clear(&mut plan) {
+            Duration::ZERO
+        } else if let Some(since) = plan.silent_since {
+            self.watch(tenant, &mut plan, since, has_written).await
+        } else {
+            self.survey(tenant, &mut plan, census).await
         };
         if old.as_ref() != Some(&plan) {
             transaction.allow_batching();
@@ -163,18 +149,12 @@ impl Ruler {
 
     /// Wakes a silent tenant that has sent something.
     async fn watch(&self, tenant: &TenantId, plan: &mut Plan, since: i64, has_written: bool) -> Duration {
-        // Once all rules have stopped, only newer samples matter.
-        let is_silent = if plan.forecast.is_some() && self.clock.now() <= since + self.reach().longest {
-            self.renew_forecast(tenant, plan).await
-        } else {
-            let senders = timeout(WAKE_WAIT, self.senders(tenant, since, plan.present.as_ref())).await;
-            senders.ok().flatten().map(|senders| senders.is_empty())
-        };
-        match is_silent {
+        let senders = timeout(WAKE_WAIT, self.senders(tenant, since, plan.present.as_ref())).await;
+        match senders.ok().flatten().map(|senders| senders.is_empty()) {
             Some(true) => return SILENT_PAUSE,
             // An outage must not wake all tenants.
             None if !has_written => {}
-            _ => (plan.silent_since, plan.present, plan.forecast) = (None, None, None),
+            _ => (plan.silent_since, plan.present) = (None, None),
         }
         PAUSE
     }

@@ -12,11 +12,10 @@ use sextant_proto::{
     InstantQuery, InstantSample, QueryClient, QueryFailure, QueryLanguage, RangeSeries, Steps, WriteError,
     WriteFence, WriteRequest, WriteSink, WriteSummary,
 };
-use sextant_rules::{GroupEvaluator, Rule, RuleGroup};
+use sextant_rules::{Rule, RuleGroup};
 
 use super::{
     Part,
-    forecast::hash_definitions,
     parsed::{Expression, Reads},
     preload::{self, Preloaded},
     prune::needs_any,
@@ -24,11 +23,7 @@ use super::{
     share::Share,
     texts::names_cluster,
 };
-use crate::{
-    keys,
-    messages::{Forecast, Plan},
-    supervisor::Ruler,
-};
+use crate::{keys, messages::Plan, supervisor::Ruler};
 
 /// For this many milliseconds after a preload has failed, each rule makes its own query.
 const PRELOAD_PAUSE: i64 = 600_000;
@@ -38,7 +33,7 @@ const OWN_PREFIX: &str = "sextant:request_";
 /// The queries that make up a result, each with its clusters.
 type Pieces = Vec<(Arc<Share>, Arc<str>)>;
 
-/// It splits a query that exceeds a limit, and skips one that cannot have a result or is not needed. The rules of a small tenant share one read,
+/// It splits a query that exceeds a limit, and skips one that cannot have a result. The rules of a small tenant share one read,
 /// so their samples must be written through it too.
 pub(crate) struct PartQueries {
     ruler: Arc<Ruler>,
@@ -46,8 +41,6 @@ pub(crate) struct PartQueries {
     /// The revision of the plan.
     plan: u64,
     silent_since: Option<i64>,
-    /// With the rules of this group that are still to run.
-    forecast: Mutex<Option<Forecast>>,
     prepared: Mutex<Vec<Prepared>>,
     preload: Mutex<Preload>,
     has_run: AtomicBool,
@@ -66,8 +59,6 @@ struct Prepared {
 struct Preload {
     /// The group that is being evaluated.
     group: Option<Arc<RuleGroup>>,
-    /// For each of its rules, whether the forecast leaves it out.
-    is_stopped: Vec<bool>,
     /// For each of its rules, the time of its last query if that had no result. A group may catch up on several times.
     empty_at: Vec<Option<i64>>,
     /// Kept until the group writes or its evaluation ends.
@@ -76,17 +67,6 @@ struct Preload {
 }
 
 impl Preload {
-    /// The rules of the group, each with whether it is stopped.
-    fn rules(&self) -> impl Iterator<Item = (&Rule, bool)> {
-        self.group.iter().flat_map(|group| &group.rules).zip(self.is_stopped.iter().copied())
-    }
-
-    /// Whether only stopped rules have this query. Those of templates belong to no rule.
-    fn stops(&self, text: &str) -> bool {
-        self.rules().filter(|(rule, _)| rule.expr == text).map(|(_, is_stopped)| is_stopped).min()
-            == Some(true)
-    }
-
     fn note_result(&mut self, text: &str, empty_at: Option<i64>) {
         let rules = self.group.iter().flat_map(|group| &group.rules);
         for (_, known) in rules.zip(&mut self.empty_at).filter(|(rule, _)| rule.expr == text) {
@@ -120,41 +100,21 @@ impl PartQueries {
     pub fn new(ruler: Arc<Ruler>, part: &Part) -> Self {
         let (prepared, preload, has_run) = Default::default();
         let (share, plan, silent_since) = (part.share.clone(), part.plan, part.silent_since);
-        let forecast = Mutex::new(part.forecast.clone());
-        Self { ruler, share, plan, silent_since, forecast, prepared, preload, has_run }
+        Self { ruler, share, plan, silent_since, prepared, preload, has_run }
     }
 
     /// Announces the queries of a group's rules, in their order.
-    pub fn begin_evaluation(&self, tenant: &TenantId, evaluator: &GroupEvaluator) {
-        let mut forecast = self.forecast.lock();
-        forecast.take_if(|old| {
-            old.definitions != hash_definitions(&self.ruler.dependencies.store.view(), tenant)
-        });
-        let is_stopped = |id| forecast.as_ref().is_some_and(|of| of.running.iter().all(|one| one.rule != id));
+    pub fn begin_evaluation(&self, group: &Arc<RuleGroup>) {
         let mut preload = self.preload.lock();
-        preload.group = Some(evaluator.group().clone());
-        preload.is_stopped = evaluator.rules().map(|(_, state)| is_stopped(state.id())).collect();
-        preload.empty_at = vec![None; preload.is_stopped.len()];
+        preload.group = Some(group.clone());
+        preload.empty_at = vec![None; group.rules.len()];
     }
 
-    /// Ends an evaluation whose queries were for a time. Returns whether no rule has anything left to do.
-    pub fn end_evaluation(&self, evaluator: &mut GroupEvaluator, time: i64, has_failed: bool) -> bool {
-        {
-            let mut preload = self.preload.lock();
-            *preload = Preload { failed_at: preload.failed_at, ..Preload::default() };
-        }
-        let mut has_work = self.has_run.swap(false, Relaxed);
-        if let Some(Forecast { running, .. }) = self.forecast.lock().as_mut().filter(|_| !has_failed) {
-            let mut needs_markers = false;
-            for rule in running.extract_if(.., |rule| rule.until.is_some_and(|until| until <= time)) {
-                match rule.keeps_series {
-                    true => evaluator.release_series(rule.rule),
-                    false => needs_markers = true,
-                }
-            }
-            has_work &= needs_markers || !running.is_empty();
-        }
-        !has_work && !has_failed
+    /// Returns whether no rule could have a result any more.
+    pub fn end_evaluation(&self) -> bool {
+        let mut preload = self.preload.lock();
+        *preload = Preload { failed_at: preload.failed_at, ..Preload::default() };
+        !self.has_run.swap(false, Relaxed)
     }
 
     /// Whether a silent tenant lacks the samples that any of these rules would need at these steps. False in doubt.
@@ -224,9 +184,9 @@ impl PartQueries {
             if !self.share.is_all() || preload.failed_at.is_some_and(|at| time < at + PRELOAD_PAUSE) {
                 return None;
             }
-            let rest = preload.rules().skip_while(|(one, _)| one.expr != *rule.expression.text);
-            let running = rest.filter(|(_, is_stopped)| !is_stopped);
-            Some(Vec::from_iter(running.map(|(one, _)| self.prepare(tenant, &one.expr))))
+            let rest =
+                preload.group.as_ref()?.rules.iter().skip_while(|one| one.expr != *rule.expression.text);
+            Some(Vec::from_iter(rest.map(|one| self.prepare(tenant, &one.expr))))
                 .filter(|rest| !rest.is_empty())?
         };
         let reads = Vec::from_iter(rest.iter().filter_map(|one| one.reads(time)));
@@ -294,9 +254,6 @@ impl QueryClient for PartQueries {
         tenant: &TenantId,
         query: InstantQuery<'_>,
     ) -> Result<Vec<InstantSample>, QueryFailure> {
-        if self.preload.lock().stops(query.text) {
-            return Ok(Vec::new());
-        }
         let result = self.run(tenant, query).await;
         let is_empty = result.as_ref().is_ok_and(Vec::is_empty);
         self.preload.lock().note_result(query.text, is_empty.then_some(query.time));

@@ -2,13 +2,13 @@
 
 use std::{cell::Cell, collections::BTreeSet};
 
-use sextant_model::{Labels, METRIC_NAME, MatchOp, Matcher};
+use sextant_model::{METRIC_NAME, MatchOp, Matcher};
 use sextant_promql::{AggregateOp, BinaryOp, Expr, ValueType, VectorSelector, parse_expr, selectors};
 use sextant_rules::{RuleGroup, RuleKind};
 
 use crate::{Source, StoredGroup, messages::MetricNames};
 
-pub(super) const FOREVER: i64 = i64::MAX;
+const FOREVER: i64 = i64::MAX;
 /// Only dashboards read longer ranges. They must not keep a tenant's rules running for a month.
 pub(super) const RANGE_MAX: i64 = 86_400_000;
 /// For this long after a tenant's last span or line, the backend may repeat their totals without waking it.
@@ -57,27 +57,12 @@ pub(super) fn is_usage_total(name: &Matcher) -> bool {
 }
 
 /// Whether the backend may repeat a metric's totals; see [`REPEATED`].
-pub(super) fn is_repeated_metric(name: &str) -> bool {
-    USAGE_TOTALS.contains(&name) || name.starts_with("traces_")
-}
-
 pub(super) fn is_repeated(name: &Matcher) -> bool {
-    name.op == MatchOp::Equal && is_repeated_metric(&name.value)
+    is_usage_total(name) || (name.op == MatchOp::Equal && name.value.starts_with("traces_"))
 }
 
-/// Whether a metric has the series of alerts.
-pub(super) fn is_alerts(name: &str) -> bool {
-    name.starts_with("ALERTS")
-}
-
-/// Whether a series is usage that includes what rules write.
-pub(super) fn counts_rules(series: &Labels) -> bool {
-    let name = series.metric_name();
-    name == ACTIVE_SERIES || (USAGE_TOTALS.contains(&name) && series.get(LOGS.0) != Some(LOGS.1))
-}
-
-/// Whether a selector may match a series that [`counts_rules`].
-pub(super) fn reads_usage_of_rules(selector: &VectorSelector) -> bool {
+/// Whether a selector may match usage that includes what rules write.
+fn reads_usage_of_rules(selector: &VectorSelector) -> bool {
     name_of(selector).is_some_and(|name| {
         name.value == ACTIVE_SERIES
             || (is_usage_total(name) && !selector.matchers.contains(&Matcher::equal(LOGS.0, LOGS.1)))
@@ -108,7 +93,7 @@ impl Reach {
         });
         let rules = Vec::from_iter(rules);
         let names = rules.iter().flat_map(|(_, expr, _)| selectors(expr)).filter_map(name_of);
-        let names = names.filter(|name| !is_alerts(&name.value) && name.value != ACTIVE_SERIES);
+        let names = names.filter(|name| !name.value.starts_with("ALERTS") && name.value != ACTIVE_SERIES);
         let mut inputs = Vec::from_iter(names.cloned());
         inputs.sort_by(|a, b| a.value.cmp(&b.value));
         inputs.dedup();
@@ -138,11 +123,6 @@ impl Reach {
     /// Negative if the expression needs a metric that is not `present`.
     pub fn of(&self, expr: &Expr, present: Option<&MetricNames>) -> i64 {
         self.of_expr(expr, Values::Any, &self.walk(present))
-    }
-
-    /// Like [`Self::of`], for the results other than zero.
-    pub(super) fn of_nonzero(&self, expr: &Expr) -> i64 {
-        self.of_expr(expr, Values::Nonzero, &self.walk(None))
     }
 
     fn walk<'a>(&self, present: Option<&'a MetricNames>) -> Walk<'a> {
@@ -239,7 +219,7 @@ impl Reach {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::builtin::PACK;
+    use crate::tests::PACK;
 
     fn of(reach: &Reach, text: &str) -> i64 {
         reach.of(&parse_expr(text).unwrap(), None)

@@ -89,19 +89,17 @@ fn push_down(expr: &mut Expr, matcher: &Matcher) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use sextant_rule_pack::Alerts;
-    use sextant_rules::{QueryLanguage, parse_file};
+    use sextant_proto::QueryLanguage;
+    use sextant_rules::parse_file;
 
     use super::*;
-    use crate::builtin::PACK;
+    use crate::tests::PACK;
 
     #[test]
     fn every_built_in_rule_can_be_divided_but_no_expression_that_mixes_clusters() {
         let share = Share { listed: vec!["a".to_owned()], excluded: None };
         let table = sextant_sources::Table::default();
-        let files = [Alerts::AllSources, Alerts::SpansOnly]
-            .map(|alerts| sextant_rule_pack::files(&table, &table.markers(), alerts))
-            .concat();
+        let files = sextant_rule_pack::files(&table, &table.markers());
         let of_all_rows =
             files.iter().flat_map(|(name, text)| parse_file(name, text, QueryLanguage::PromQl).unwrap());
         for group in PACK.iter().cloned().chain(of_all_rows) {

@@ -14,7 +14,7 @@ use super::{
 use crate::{messages::MetricNames, supervisor::Ruler};
 
 /// A check sees the samples that are dated up to this many milliseconds ahead, which is beyond the next check.
-pub(super) const FUTURE: i64 = SILENT_PAUSE.as_millis() as i64 + 86_400_000;
+const FUTURE: i64 = SILENT_PAUSE.as_millis() as i64 + 86_400_000;
 /// Checks queue behind the tenant's rules, and an overloaded ruler must still find out that it can stop them.
 const QUERY_WAIT: Duration = Duration::from_secs(60);
 

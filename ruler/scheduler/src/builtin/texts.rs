@@ -4,11 +4,9 @@ use std::collections::BTreeSet;
 
 use parking_lot::Mutex;
 use sextant_kv::{KvError, Lease, Table, Transaction};
-use sextant_rule_pack::RECENT_OBJECTIVES;
 use sextant_rules::RuleGroup;
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::PACK;
 use crate::{
     Catalog, Source,
     catalog::Definitions,
@@ -41,8 +39,7 @@ pub(super) fn names_cluster(expr: &str) -> bool {
 
 /// Shared texts count towards no tenant's limit, so they must hold nothing that a tenant has chosen, such as the names of clusters.
 fn is_common(group: &RuleGroup) -> bool {
-    let is_known = group.name == RECENT_OBJECTIVES || PACK.iter().any(|own| own.name == group.name);
-    is_known && !group.rules.iter().any(|rule| names_cluster(&rule.expr))
+    !group.rules.iter().any(|rule| names_cluster(&rule.expr))
 }
 
 impl CommonTexts {

@@ -7,12 +7,11 @@ use std::time::Duration;
 use sextant_model::{ErrorClass, quote::quote};
 use sextant_objectives::{BAD_EVENTS, ID_LABEL, PERIOD_DAYS, TOTAL_EVENTS};
 use sextant_proto::{QueryFailure, Steps};
-use sextant_rule_pack::{HOURLY_OBJECTIVES, RECENT_OBJECTIVES, REQUESTS_GROUP};
 use sextant_rules::{Backfill, Environment, Origin, Rule, RuleGroup, RuleKind};
 use tokio::time::{Instant, timeout_at};
 
 use super::Held;
-use crate::Source;
+use crate::{BuiltinRules, Source};
 
 const HOUR: i64 = 3_600_000;
 const WEEK: i64 = 7 * 24 * HOUR;
@@ -57,14 +56,14 @@ struct Job<'a> {
 }
 
 impl<'a> Job<'a> {
-    fn of(group: &'a RuleGroup, source: Source, interval: i64) -> Option<Self> {
-        let (rules, period, chunk) = match (source, group.name.as_str(), &group.rules[..]) {
-            (Source::Builtin, HOURLY_OBJECTIVES, all) => (all, PERIOD, WEEK),
-            (Source::Builtin, RECENT_OBJECTIVES | REQUESTS_GROUP, all) => {
+    fn of(group: &'a RuleGroup, source: Source, builtin: &BuiltinRules, interval: i64) -> Option<Self> {
+        let (rules, period, chunk) = match (source, &group.rules[..]) {
+            (Source::Builtin, all) if group.name == builtin.hourly_objectives => (all, PERIOD, WEEK),
+            (Source::Builtin, all) if group.name == builtin.recent_objectives => {
                 let recordings = all.iter().take_while(|rule| rule.kind == RuleKind::Recording).count();
                 (&all[..recordings], RECENT, RECENT / 2)
             }
-            (_, _, all @ [bad, total, ..]) if bad.name == BAD_EVENTS && total.name == TOTAL_EVENTS => {
+            (_, all @ [bad, total, ..]) if bad.name == BAD_EVENTS && total.name == TOTAL_EVENTS => {
                 (&all[..2], PERIOD, WEEK)
             }
             _ => return None,
@@ -93,11 +92,6 @@ impl<'a> Job<'a> {
     }
 }
 
-/// Whether the missing evaluations of a group are recorded later.
-pub(crate) fn is_backfilled(group: &RuleGroup, source: Source) -> bool {
-    Job::of(group, source, 0).is_some()
-}
-
 impl Held<'_> {
     /// Records the missing evaluations before `due`. It starts no query after half an interval, and the next call continues.
     pub(super) async fn backfill(
@@ -108,7 +102,9 @@ impl Held<'_> {
         due: i64,
     ) {
         let (interval, now) = (environment.interval, self.ruler.clock.now());
-        let Some(job) = Job::of(group, self.id.source, interval) else { return };
+        let Some(job) = Job::of(group, self.id.source, &self.ruler.dependencies.builtin, interval) else {
+            return;
+        };
         if progress.definition != definition {
             *progress = Progress { definition, ..Progress::default() };
         }

@@ -5,11 +5,8 @@ use std::{sync::Arc, time::Duration};
 use prost::Message;
 use serde_json::json;
 use sextant_alert::owner;
-use sextant_alert::scope::ORIGIN_LABEL;
-use sextant_compatibility::Behaviour;
 use sextant_limits::TenantLimits;
 use sextant_model::TenantId;
-use sextant_proto::FormatVersion;
 use sextant_rules::{AlertState, CLUSTER_LABEL, Environment, GroupEvaluator, Origin, RuleGroup, RuleKind};
 use tokio::time::{Instant, sleep};
 use xxhash_rust::xxh3::xxh3_64;
@@ -210,7 +207,7 @@ impl Held<'_> {
             let queued_at = clock();
             let permit = Box::pin(self.ruler.evaluations.acquire(&self.owner(), deadline)).await;
             if let Some(queries) = &self.queries {
-                queries.begin_evaluation(&self.id.tenant, &running.evaluator);
+                queries.begin_evaluation(&group);
             }
             let slot = due.max(latest_slot(&group, interval, clock()));
             let mut missed = (slot - due) / interval;
@@ -282,10 +279,9 @@ impl Held<'_> {
             let remark = shortened(&state.remarks().join(", and "));
             RuleStatus { id: state.id(), seconds: state.duration.as_secs_f64(), error, remark }
         });
-        let (rules, has_failed) = (rules.collect(), evaluation.failures > 0);
-        let queried_at = evaluator.query_time(environment, time);
+        let rules = rules.collect();
         let is_final =
-            self.queries.as_ref().is_some_and(|all| all.end_evaluation(evaluator, queried_at, has_failed));
+            self.queries.as_ref().is_some_and(|queries| queries.end_evaluation()) && evaluation.failures == 0;
         let (interval, plan) = (environment.interval, self.part.plan);
         Status { time, seconds, interval, rules, plan, is_final, ..Status::default() }
     }
@@ -307,8 +303,7 @@ impl Held<'_> {
         // Rules may rely on that, so it is hidden only where scopes are in use.
         let is_confined = self.id.source == Source::Kubernetes
             && self.owner().scope().is_none()
-            && (self.ruler.has_scopes)()
-            && self.store().format_version() >= FormatVersion::V3;
+            && (self.ruler.has_scopes)();
         let Some(name) = group.cluster.as_ref().filter(|_| is_confined) else { return self.owner() };
         let scope = |name: &str| serde_json::from_value(json!([{"cluster": name}])).ok();
         // A name that is too long for a scope must not give the whole tenant.
@@ -318,24 +313,16 @@ impl Held<'_> {
     fn origin(&self, group: &RuleGroup, environment: &Environment) -> Origin {
         let Environment { tenant, external_labels, default_query_offset, .. } = environment;
         let offset = group.query_offset.unwrap_or(*default_query_offset);
-        let is_recorded = self.ruler.compatibility.has(Behaviour::RecordedOrigin);
         match (self.id.source, &group.cluster) {
-            (Source::Kubernetes, Some(name)) => {
-                self.ruler.origins.cluster(tenant, offset, name).with_recorded(is_recorded)
-            }
+            (Source::Kubernetes, Some(name)) => self.ruler.origins.cluster(tenant, offset, name),
             (Source::PrometheusFile, _) => {
                 let external = external_labels.get(CLUSTER_LABEL);
                 let cluster = external.unwrap_or(&self.ruler.agent_cluster);
-                let mut added = external_labels.to_builder();
-                let is_recorded = is_recorded && added.get(ORIGIN_LABEL).is_none();
-                if is_recorded {
-                    added.set(ORIGIN_LABEL, &self.ruler.agent_cluster);
-                }
-                let added = added.set(CLUSTER_LABEL, cluster).build();
+                let added = external_labels.to_builder().set(CLUSTER_LABEL, cluster).build();
                 // External labels are added when an alert is sent, but a team finds its alerts by their cluster.
                 let needs_cluster = external.is_none() || (self.ruler.has_scopes)();
                 let on_alerts = added.filter(|name| needs_cluster && name == CLUSTER_LABEL);
-                self.ruler.origins.server(tenant, offset, added, on_alerts).with_recorded(is_recorded)
+                self.ruler.origins.server(tenant, offset, &self.ruler.agent_cluster, &added, on_alerts)
             }
             _ => Origin::default(),
         }

@@ -1,7 +1,8 @@
 //! The links from an alert to its queries.
 
 use sextant_alert::{Annotations, link_query};
-use sextant_rules::{QueryLanguage, RuleId, language_name};
+use sextant_proto::QueryLanguage;
+use sextant_rules::{RuleId, language_name};
 
 use super::{Held, Names};
 

@@ -6,9 +6,9 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use prost::Message;
-use sextant_alert::scope::{ORIGIN_LABEL, place};
+use sextant_alert::scope::place;
 use sextant_kv::Table;
-use sextant_model::Scope;
+use sextant_model::{Scope, place::ORIGIN_LABEL};
 use sextant_rules::{GroupEvaluator, Rule, RuleGroup, RuleId, RuleKind};
 use xxhash_rust::xxh3::xxh3_64;
 

@@ -1,12 +1,12 @@
 //! Built-in rules that are shared, divided and stopped, against one evaluator that runs them whole and always.
 
 use futures::stream;
+use prost::Message;
 use serde_json::Value;
-use sextant_model::STALE_NAN_BITS;
-use sextant_rules::{Environment, GroupEvaluator, Rule, RuleGroup};
+use sextant_rules::{Environment, GroupEvaluator, Rule};
 
 use super::{fleet::Series, *};
-use crate::{builtin::PACK, messages::Definition};
+use crate::{builtin::PLAN_WAIT, messages::Definition};
 
 const HOUR: i64 = 3600;
 /// The alerts about failed requests, with what they need.
@@ -94,12 +94,6 @@ impl World {
 
     /// Compares all samples, the history, the sent alerts and the API with a plain evaluation of `series`.
     pub(super) async fn assert_like_undivided(&self, group: RuleGroup, series: Series) {
-        self.assert_like_undivided_after(i64::MIN, group, series).await;
-    }
-
-    /// Like [`Self::assert_like_undivided`], for a tenant that had a forecast until a time. Before that, its recordings may lack samples
-    /// and have other staleness markers.
-    pub(super) async fn assert_like_undivided_after(&self, time: i64, group: RuleGroup, series: Series) {
         let (now, interval) = (self.clock.now(), group.interval.unwrap());
         let plain = Arc::new(Self { clock: self.clock, series: Some(series), ..Self::default() });
         let environment = Environment {
@@ -123,15 +117,7 @@ impl World {
             BTreeMap::from_iter(world.series.as_ref().unwrap().samples.lock().clone().into_values().flatten())
         });
         for labels in expected.keys().chain(found.keys()) {
-            let [found, expected] =
-                [&found, &expected].map(|all| all.get(labels).cloned().unwrap_or_default());
-            let time = if labels.metric_name().starts_with("ALERTS") { i64::MIN } else { time };
-            assert!(found.range(time..).eq(expected.range(time..)), "{labels}: {found:?} != {expected:?}");
-            let mut values = found.range(..time).filter(|(_, bits)| **bits != STALE_NAN_BITS);
-            assert!(
-                values.all(|(t, bits)| expected.get(t) == Some(bits)),
-                "{labels}: {found:?} != {expected:?}"
-            );
+            assert_eq!(found.get(labels), expected.get(labels), "{labels}");
         }
         let mut stored = self.history().await;
         stored.sort();
@@ -183,15 +169,13 @@ fn fleet() -> Series {
 }
 
 #[tokio::test(start_paused = true)]
-async fn rulers_divide_a_fleet_exactly_through_an_upgrade_growth_and_a_failover() {
+async fn rulers_divide_a_fleet_exactly_through_growth_and_a_failover() {
     let world = World::with_series(Series { series_max: Some(250), ..fleet() });
-    world.has_older_members.store(true, SeqCst);
     let first = ["a", "b", "c"].map(|name| world.start_with_planner(Some(name)));
     first[0].store_builtin(&tenant(), vec![rules(30)]).await;
-    for (second, parts) in [(95, 1), (135, 3), (295, 8)] {
+    for (second, parts) in [(135, 3), (295, 8)] {
         world.until(second).await;
         assert_eq!(world.keys("status").await, parts);
-        world.has_older_members.store(false, SeqCst);
     }
     drop(first);
     let second = ["d", "e", "f"].map(|name| world.start_with_planner(Some(name)));
@@ -276,7 +260,7 @@ async fn a_silent_tenant_runs_only_the_rules_that_can_have_a_result() {
         }
         series
     };
-    // It gets no forecast, and each rule makes its own query, which shows that it runs.
+    // Each rule makes its own query, which shows that it runs.
     let world = World::with_series(Series { refuses_selects: true, ..series() });
     pass(1).await;
     let node = world.start_with_planner(None);
@@ -327,24 +311,30 @@ async fn own_rules_run_in_silence_and_can_feed_built_in_ones() {
 async fn texts_are_stored_once_after_an_upgrade_which_keeps_pending_alerts() {
     let world = World::new(TenantLimits::default());
     world.answer(Script::Series(1));
-    world.has_older_members.store(true, SeqCst);
     let (node, tenants) = (world.start(None), [tenant(), TenantId::new("other").unwrap()]);
     let groups = Vec::from_iter(PACK.iter().filter(|group| group.name == "nodes").cloned());
     let (store, text) = (&node.catalog.store, groups[0].to_yaml());
     let copies =
         || store.view().scan("").filter(|(_, value)| String::from_utf8_lossy(value).contains(&text)).count();
     let lease = Leases::alone().hold("").await;
-    for expected in [2, 1] {
+    for is_upgraded in [false, true] {
         for tenant in &tenants {
             node.store_builtin(tenant, groups.clone()).await;
+            if !is_upgraded {
+                // Up to 0.3.0, each tenant had its own copy.
+                let key = node.catalog.groups(tenant)[0].id(tenant).key(keys::GROUP);
+                let shared: Definition = keys::read(&store.view(), &key).unwrap();
+                let mut transaction = store.view().transaction();
+                transaction
+                    .put(key, Definition { yaml: text.clone(), shared_yaml: None, ..shared }.encode_to_vec());
+                store.commit(transaction).await.unwrap();
+            }
         }
         node.catalog.remove_unused_texts(&lease).await.unwrap();
         let stored = world.catalog(world.store().await).groups(&tenant()).remove(0);
-        assert_eq!((copies(), &*stored.group), (expected, &groups[0]));
-        let definition: Definition =
-            keys::read(&store.view(), &stored.id(&tenant()).key(keys::GROUP)).unwrap();
-        assert_eq!(definition.yaml == text, world.has_older_members.swap(false, SeqCst));
-        pass(160).await;
+        assert_eq!((copies(), &*stored.group), (if is_upgraded { 1 } else { 2 }, &groups[0]));
+        // A new group first waits for a plan.
+        pass(if is_upgraded { 160 } else { 160 + PLAN_WAIT.as_secs() }).await;
     }
     world.assert_firing("NodeNotReady NodeSilent NodeUnderPressure");
     // Each alert became pending once, and three have fired.
@@ -405,4 +395,27 @@ async fn slow_checks_still_stop_a_tenant_and_failed_ones_wake_it_only_after_a_wr
             world.answer(script);
         }
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_pack_leaves_nothing_of_the_stored_one() {
+    let world = World::new(TenantLimits::default());
+    world.answer(Script::Series(1));
+    let node = world.start(None);
+    let group = |name: &str| format!("{{name: {name}, rules: [{{alert: {name}, expr: up}}]}}");
+    let old =
+        [namespace("a", &format!("{}, {}", group("Kept"), group("Old"))), namespace("b", &group("Other"))];
+    node.catalog.replace(&tenant(), Source::Builtin, &old, None).await.unwrap();
+    pass(100).await;
+    world.assert_firing("Kept Old Other");
+
+    node.catalog.replace(&tenant(), Source::Builtin, &[namespace("a", &group("Kept"))], None).await.unwrap();
+    node.catalog.remove_unused_texts(&Leases::alone().hold("").await).await.unwrap();
+    pass(100).await;
+    world.assert_firing("Kept");
+    assert_eq!(world.resolved(), 2);
+    for kind in ["origin", "group", "status", "active"] {
+        assert_eq!(world.keys(kind).await, 1, "{kind}");
+    }
+    assert_eq!(node.catalog.store.view().scan(keys::TEXTS).count(), 1);
 }

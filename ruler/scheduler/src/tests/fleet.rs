@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use sextant_model::{METRIC_NAME, SeriesBuf, SeriesSet};
 use sextant_promql::{Expr, parse_expr, parse_metric};
 use sextant_promql_eval::{Cell, EvalContext, EvalError, EvalParams, Select, SeriesProvider, evaluate, plan};
@@ -20,8 +20,6 @@ pub struct Series {
     /// The times at which samples arrive.
     pub arrivals: BTreeSet<i64>,
     pub has_recordings: AtomicBool,
-    /// The requests that rules have written.
-    pub writes: AtomicUsize,
     /// Of one selector.
     pub series_max: Option<usize>,
     /// As for a tenant that is too large to be preloaded.
@@ -95,7 +93,6 @@ impl Series {
 
     pub fn write(&self, request: WriteRequest) {
         self.has_recordings.store(true, SeqCst);
-        self.writes.fetch_add(1, SeqCst);
         let mut all = self.samples.lock();
         for series in request.series {
             let metric = all.entry(series.labels.metric_name().to_owned()).or_default();

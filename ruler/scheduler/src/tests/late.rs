@@ -1,6 +1,6 @@
 //! Rules on data that arrives late give what they give on data that arrives at once.
 
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use sextant_model::{NO_START, Sample};
 use sextant_promql::parse_metric;
 use sextant_proto::SeriesWrite;

@@ -6,7 +6,7 @@ use axum::{
     http::Request,
 };
 use futures::future::join_all;
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use serde_json::{Value, json};
 use sextant_server::Tenants;
 use tower::ServiceExt;

@@ -1,11 +1,9 @@
 //! A ruler that stops and preloads the rules of silent tenants, against one evaluator that always queries.
 
-use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
-use sextant_rule_pack::{HOURLY_OBJECTIVES, REQUESTS_GROUP};
-use sextant_rules::RuleGroup;
+use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 
 use super::{builtin::rules, fleet::Series, *};
-use crate::{builtin::PACK, messages::Plan};
+use crate::messages::Plan;
 
 const CALLS: &str = "traces_spanmetrics_calls_total";
 const READY: &str = "kube_node_status_condition";
@@ -43,7 +41,6 @@ pub(super) fn expression(random: &mut StdRng, depth: u32) -> String {
 fn generated_series(seed: u64) -> Series {
     let (mut random, mut series) = (StdRng::seed_from_u64(seed), Series::default());
     series.refuses_selects = seed % 4 == 3;
-    // After two scrapes, it gets no forecast.
     for second in [-15, 0] {
         series.add("up{cluster='eu', job='kube-state-metrics', instance='kube-state-metrics'}", second, 1);
     }
@@ -143,14 +140,14 @@ async fn usage_wakes_a_tenant_only_when_it_sends_more_lines() {
         let (table, key) = (node.catalog.store.view(), keys::plan(&tenant()));
         keys::read::<Plan>(&table, &key).unwrap().silent_since
     };
-    world.until(60).await;
+    world.until(600).await;
     let first = plan();
     world.until(3000).await;
     assert!(first.is_some() && plan() == first);
     assert_eq!(node.metric("groups"), 0);
     world.until(3305).await;
     world.assert_firing("LogFlood");
-    world.assert_like_undivided_after(START + 3_120_000, group, series()).await;
+    world.assert_like_undivided(group, series()).await;
 }
 
 #[tokio::test(start_paused = true)]

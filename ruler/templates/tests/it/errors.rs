@@ -1,6 +1,6 @@
 //! Bad templates, limits and fuzzing.
 
-use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
+use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use sextant_alert_templates::{Data, Format, Templates, testing::fuzz_notification_template};
 
 use crate::{alert, notification, render};

@@ -6,8 +6,9 @@ mod errors;
 mod links;
 
 use sextant_alert::{Alert, Notification};
-use sextant_alert_templates::{Data, Format, TemplateError, Templates};
+use sextant_alert_templates::{Data, Format, Templates};
 use sextant_model::Labels;
+use sextant_template::TemplateError;
 
 fn alert(labels: &[(&str, &str)], annotations: &[(&str, &str)]) -> Alert {
     Alert {

@@ -5,9 +5,8 @@ use std::{collections::BTreeMap, iter::Peekable, sync::Arc, vec};
 use sextant_config::yaml::Document;
 use sextant_model::{Labels, TenantId};
 use sextant_promql::{SequenceValue, format_duration, parse_series_prefix};
-use sextant_rules::{
-    AlertState, Environment, GroupEvaluator, QueryLanguage, RuleGroup, RuleKind, language_name,
-};
+use sextant_proto::QueryLanguage;
+use sextant_rules::{AlertState, Environment, GroupEvaluator, RuleGroup, RuleKind, language_name};
 
 use super::{
     TestOptions, compare,

@@ -3,8 +3,9 @@
 use std::{fs, process::ExitCode};
 
 use serde_json::Value;
+use sextant_proto::QueryLanguage;
 use sextant_rule_tools::{TestOptions, command, fuzz_rule_test, run, test_groups};
-use sextant_rules::{QueryLanguage, parse_file};
+use sextant_rules::parse_file;
 use sextant_testkit::{needs, suite};
 
 fn rules(args: &[&str]) -> ExitCode {

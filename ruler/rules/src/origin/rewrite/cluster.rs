@@ -4,8 +4,8 @@ use sextant_model::{MatchOp, Matcher};
 use sextant_promql::{Expr, extract_selectors};
 
 use super::{
-    Added, Leaf, Rewriter, any_of, facts_of, function, inferred, is_label_function, label_arguments,
-    label_replace, parse, team::keeps_labels,
+    Added, Leaf, Rewriter, any_of, facts_of, function, is_label_function, label_arguments, label_replace,
+    parse, team::keeps_labels,
 };
 use crate::{
     CLUSTER_LABEL,
@@ -23,7 +23,6 @@ pub(in crate::origin) fn for_cluster(
     let mut hidden = vec![ORIGIN_LABEL];
     if !is_literal {
         origin.reveal(&mut expr)?;
-        inferred::reveal(&mut expr, origin.value, origin.facts)?;
         hidden.push(CLUSTER_LABEL);
     }
     let renamed = (!is_literal).then_some([CLUSTER_LABEL, OWN_CLUSTER]);
@@ -33,7 +32,7 @@ pub(in crate::origin) fn for_cluster(
 }
 
 /// Whether the aggregation that gives the results their labels keeps `cluster`. `None` if there is none.
-pub(super) fn groups_by_cluster(expr: &Expr) -> Option<bool> {
+fn groups_by_cluster(expr: &Expr) -> Option<bool> {
     match expr {
         Expr::Aggregate(aggregate) if !keeps_labels(aggregate.op) => {
             Some(aggregate.grouping.iter().any(|name| name == CLUSTER_LABEL) != aggregate.without)
@@ -78,13 +77,11 @@ impl Union<'_> {
                 matchers.push(matcher);
             }
         }
-        let needs_own =
-            matchers.iter().any(|matcher| matcher.name == OWN_CLUSTER && !matcher.matches_empty());
         matchers.push(Matcher::equal(CLUSTER_LABEL, self.origin.value));
         matchers.push(one_of(ORIGIN_LABEL, ["", self.origin.value])?);
-        let mut parts = self.in_cluster(matchers)?;
+        let mut parts = vec![self.in_cluster(matchers)?];
         parts.extend(self.recorded()?);
-        parts.extend(self.inferred(needs_own)?);
+        parts.extend(self.inferred()?);
         let operator = match self.is_literal {
             _ if self.is_absence() => " unless on () ",
             true => " or ignoring (sextant_cluster) ",
@@ -120,7 +117,7 @@ impl Union<'_> {
         label_replace(&displaced, [OWN_CLUSTER, "$1", CLUSTER_LABEL, "(.+)"])
     }
 
-    pub fn is_absence(&self) -> bool {
+    fn is_absence(&self) -> bool {
         function(&self.leaf.expr).starts_with("absent")
     }
 

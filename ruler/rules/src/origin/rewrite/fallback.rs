@@ -8,15 +8,13 @@ use sextant_model::{MatchOp, Matcher};
 use sextant_promql::{BinaryOp, Cardinality, Expr, VectorSelector, selectors};
 
 use super::{
-    Facts, Topic, accepts, any_of, facts_of, function,
-    inferred::{Displaced, jobs_named_like_origin},
-    is_label_function, label_arguments, label_replace, parse, sets_cluster, singles_out,
-    team::keeps_labels,
+    Facts, Topic, accepts, any_of, facts_of, function, inferred::displaced, is_label_function,
+    label_arguments, label_replace, parse, sets_cluster, singles_out, team::keeps_labels,
 };
 use crate::CLUSTER_LABEL;
 
 /// Holds a label while a function reads it.
-pub(super) const SCRATCH: &str = "__own_cluster__";
+const SCRATCH: &str = "__own_cluster__";
 
 /// A label that an origin has added to the series that lacked it.
 #[derive(Clone, Copy)]
@@ -45,12 +43,11 @@ impl<'a> Added<'a> {
     /// The metric, job and value of a selector's series that have this label themselves. A server's facts lack the value.
     fn own(self, selector: &'a VectorSelector) -> Vec<[&'a str; 3]> {
         let of = |topic| facts_of(selector, self.facts, topic);
-        let Displaced { marked, scraped } = Displaced::of(selector, self);
         let recorded = of(Topic::Recorded(self.value.to_owned())).filter(|[.., own]| !own.is_empty());
         let stored = recorded
             .chain(of(Topic::Exported(self.value.to_owned())))
             .chain(of(Topic::Foreign(self.label.to_owned())));
-        stored.chain(marked).chain(scraped).filter(|[_, job, _]| accepts(selector, "job", job)).collect()
+        stored.chain(displaced(selector, self)).filter(|[_, job, _]| accepts(selector, "job", job)).collect()
     }
 
     /// Whether a matcher selects the series that got the label from their origin.
@@ -104,9 +101,9 @@ impl<'a> Added<'a> {
             is_revealed |= self.reveal(child)?;
         }
         if is_label_function(expr) && replaces(expr, self.value) && falls_back(expr.children()[0]) {
-            // Other added labels and the markers may wrap the same function, and each clears its own copy.
+            // Other added labels may wrap the same function, and each clears its own copy.
             let scratch = format!("{SCRATCH}{}", self.label);
-            is_revealed |= read_with_default(expr, &scratch, self.label, self.value, ".*")?;
+            is_revealed |= read_with_default(expr, &scratch, self.label, self.value)?;
         } else if let Expr::Binary(binary) = expr
             && self.label == CLUSTER_LABEL
             && binary.op != BinaryOp::Or
@@ -115,12 +112,9 @@ impl<'a> Added<'a> {
                 .iter()
                 .any(|matching| matching.labels.iter().any(|name| name == self.label) == matching.on)
         {
-            let lacks_label = |input: &Expr| {
-                falls_back(input) && jobs_named_like_origin(input, self.value, self.facts).is_empty()
-            };
             let setter = match [&mut binary.lhs, &mut binary.rhs].map(sets_cluster) {
-                [true, false] if lacks_label(&binary.rhs) => &mut binary.lhs,
-                [false, true] if lacks_label(&binary.lhs) => &mut binary.rhs,
+                [true, false] if falls_back(&binary.rhs) => &mut binary.lhs,
+                [false, true] if falls_back(&binary.lhs) => &mut binary.rhs,
                 _ => return Ok(is_revealed),
             };
             *setter = parse(&label_replace(
@@ -209,31 +203,16 @@ fn replaces(call: &Expr, value: &str) -> bool {
     }
 }
 
-/// Makes a label function read `value` where a series of these jobs lacks `label`. Returns whether it reads that label.
-pub(super) fn read_with_default(
-    call: &mut Expr,
-    scratch: &str,
-    label: &str,
-    value: &str,
-    jobs: &str,
-) -> Result<bool, String> {
+/// Makes a label function read `value` where a series lacks `label`. Returns whether it reads that label.
+fn read_with_default(call: &mut Expr, scratch: &str, label: &str, value: &str) -> Result<bool, String> {
     let sources = Vec::from_iter(label_arguments(call).skip(1).filter(|source| *source == label));
     if sources.is_empty() {
         return Ok(false);
     }
     sources.into_iter().for_each(|source| scratch.clone_into(source));
     let input = call.children_mut().remove(0);
-    *input = parse(&fill(input, scratch, label, value, jobs))?;
-    *call = clear(&call.to_string(), scratch)?;
+    let with_default = label_replace(&input.to_string(), [scratch, &value.replace('$', "$$"), "job", ".*"]);
+    *input = parse(&label_replace(&with_default, [scratch, "$1", label, "(.+)"]))?;
+    *call = parse(&label_replace(&call.to_string(), [scratch, "", scratch, ".*"]))?;
     Ok(true)
-}
-
-/// Copies `label` to `scratch`, or `value` for the series of these jobs that lack it.
-pub(super) fn fill(input: &Expr, scratch: &str, label: &str, value: &str, jobs: &str) -> String {
-    let named = label_replace(&input.to_string(), [scratch, &value.replace('$', "$$"), "job", jobs]);
-    label_replace(&named, [scratch, "$1", label, "(.+)"])
-}
-
-pub(super) fn clear(text: &str, scratch: &str) -> Result<Expr, String> {
-    parse(&label_replace(text, [scratch, "", scratch, ".*"]))
 }

@@ -1,65 +1,56 @@
-//! Guesses the origin of series that do not record it: those of agents below level 0.5, and those that others push.
+//! Guesses the origin of series that do not record it: those that others push, and those that earlier agents wrote.
 //!
-//! Released configurations rely on each case here. Add no further one, but let the writer record its origin.
+//! Add no further case, but let the writer record its origin.
 
 use std::collections::BTreeSet;
 
 use sextant_model::{METRIC_NAME, Matcher, place::Part};
-use sextant_promql::{Expr, MatrixSelector, VectorSelector, extract_selectors};
+use sextant_promql::{Expr, MatrixSelector, VectorSelector};
 use sextant_proto::{InstantSample, QueryFailure};
 
 use super::{
     Added, accepts, any_of,
-    cluster::{Union, groups_by_cluster, not_equal, one_of, sets_cluster},
-    facts_of,
-    fallback::{SCRATCH, clear, fill, read_with_default},
-    is_label_function, label_replace, quoted,
+    cluster::{Union, not_equal, one_of},
+    facts_of, quoted,
 };
 use crate::{
     CLUSTER_LABEL,
     origin::{
         ORIGIN_LABEL,
-        census::{Facts, Round, Topic, fact, label},
+        census::{Round, Topic, fact, label},
     },
 };
 
-/// Agents write it for the targets whose series have their own `cluster`, with that value in [`MARKED_CLUSTER`].
-const MARKER: &str = "sextant_series_origin";
-pub(in crate::origin) const MARKED_CLUSTER: &str = "own_cluster";
-/// The metrics that tell the cluster of a `job` and `instance` without a marker.
-const TARGETS: &str = "up|target_info";
+/// Agents up to 0.5.0 wrote it for the targets whose series have their own `cluster`. It is no series of a cluster's Prometheus.
+const OLD_MARKER: &str = "sextant_series_origin";
+/// The metrics that tell the cluster of a `job` and `instance`.
+const TARGETS: [&str; 3] = ["up", "target_info", OLD_MARKER];
 const UNRECORDED: &str = r#"sextant_cluster="""#;
 /// How long a sample shows whose a target is, unless a selector reaches further.
 const LOOKBACK_MS: i64 = 5 * 60_000;
 
-fn values(sample: &InstantSample) -> [&str; 4] {
-    [METRIC_NAME, CLUSTER_LABEL, "job", MARKED_CLUSTER].map(|name| label(sample, name))
+fn values(sample: &InstantSample) -> [&str; 3] {
+    [METRIC_NAME, CLUSTER_LABEL, "job"].map(|name| label(sample, name))
 }
 
 impl Round<'_> {
     pub(in crate::origin) async fn infer(&mut self) -> Result<(), QueryFailure> {
-        let targets = self.count(&format!("{TARGETS}|{MARKER}"), UNRECORDED).await?;
-        let (mut origins, mut marked, mut scraped_elsewhere) =
-            (BTreeSet::from([""]), BTreeSet::new(), Vec::new());
+        let targets = self.count(&any_of(TARGETS), UNRECORDED).await?;
+        let (mut origins, mut scraped_elsewhere) = (BTreeSet::from([""]), Vec::new());
         for target in &targets {
             match values(target) {
-                ["up", "", job, _] => scraped_elsewhere.push(job),
+                ["up", "", job] => scraped_elsewhere.push(job),
                 [_, "", ..] => {}
-                [MARKER, cluster, job, own] => {
-                    marked.extend(Some(own).filter(|own| *own != cluster && !own.is_empty()));
-                    self.note(Topic::Marked, [cluster, job, own]);
-                }
-                [_, cluster, job, _] => {
+                [_, cluster, job] => {
                     origins.insert(cluster);
                     self.note(Topic::Scraped, [cluster, job, ""]);
                 }
             }
         }
-        for count in self
-            .count_inputs(&format!("{UNRECORDED}, cluster!~{}", quoted(&any_of(&origins - &marked))))
-            .await?
+        for count in
+            self.count_inputs(&format!("{UNRECORDED}, cluster!~{}", quoted(&any_of(origins)))).await?
         {
-            let [metric, own, job, _] = values(&count);
+            let [metric, own, job] = values(&count);
             self.note(Topic::Own, [metric, job, own]);
         }
         self.pushed(&scraped_elsewhere).await
@@ -87,137 +78,27 @@ impl Round<'_> {
     }
 }
 
-/// The facts about a selector's series whose own `cluster` has taken the place of this origin, by what shows that it has their target.
-#[derive(Default)]
-pub(super) struct Displaced<'a> {
-    pub marked: Vec<[&'a str; 3]>,
-    pub scraped: Vec<[&'a str; 3]>,
-}
-
-impl<'a> Displaced<'a> {
-    pub fn of(selector: &'a VectorSelector, Added { value: name, facts, .. }: Added<'a>) -> Self {
-        let of_cluster = |topic| facts.about(topic, Some(name));
-        let mut found = Self::default();
-        for fact @ [_, job, own] in facts_of(selector, facts, Topic::Own).filter(|[.., own]| *own != name) {
-            let has_job = |topic| of_cluster(topic).any(|[_, known, _]| known == job);
-            let is_origin = facts.about(Topic::Scraped, Some(own)).next().is_some();
-            if of_cluster(Topic::Marked).any(|marker| marker[1..] == fact[1..]) {
-                found.marked.push(fact);
-            } else if !is_origin && !job.is_empty() && has_job(Topic::Scraped) && !has_job(Topic::Marked) {
-                found.scraped.push(fact);
-            }
-        }
-        found
-    }
-}
-
-/// The jobs of an expression's results whose own `cluster` is the name of their origin, so that they look as if they had none.
-/// The empty job stands for their aggregates.
-pub(in crate::origin) fn jobs_named_like_origin<'a>(
-    expr: &Expr,
-    name: &'a str,
-    facts: &'a Facts,
-) -> Vec<&'a str> {
-    let is_read = |job: &&str| {
-        let accepts = |matcher: &Matcher| matcher.name != "job" || matcher.matches(job);
-        extract_selectors(expr).iter().any(|matchers| matchers.iter().all(accepts))
-    };
-    let marked = facts.about(Topic::Marked, Some(name)).filter(|[.., own]| *own == name);
-    let mut jobs = Vec::from_iter(marked.map(|[_, job, _]| job).filter(is_read));
-    match groups_by_cluster(expr) {
-        Some(true) if !jobs.is_empty() => jobs.push(""),
-        Some(false) => jobs.clear(),
-        _ => {}
-    }
-    jobs
-}
-
-/// Lets label functions read the own label of such jobs, and operators match it with one that a function has set.
-pub(super) fn reveal(expr: &mut Expr, name: &str, facts: &Facts) -> Result<(), String> {
-    expr.children_mut().into_iter().try_for_each(|child| reveal(child, name, facts))?;
-    if is_label_function(expr) {
-        let jobs = jobs_named_like_origin(expr, name, facts);
-        if !jobs.is_empty() {
-            read_with_default(expr, SCRATCH, CLUSTER_LABEL, name, &any_of(jobs))?;
-        }
-    } else if let Expr::Binary(binary) = expr
-        && let Some(matching) = &binary.matching
-        && matching.labels.iter().any(|label| label == CLUSTER_LABEL) == matching.on
-    {
-        let other = match [&mut binary.lhs, &mut binary.rhs].map(sets_cluster) {
-            [true, false] => &mut binary.rhs,
-            [false, true] => &mut binary.lhs,
-            _ => return Ok(()),
-        };
-        let jobs = jobs_named_like_origin(other, name, facts);
-        if !jobs.is_empty() {
-            *other = clear(
-                &label_replace(
-                    &fill(other, SCRATCH, CLUSTER_LABEL, name, &any_of(jobs)),
-                    [CLUSTER_LABEL, "$1", SCRATCH, "(.+)"],
-                ),
-                SCRATCH,
-            )?;
-        }
-    }
-    Ok(())
+/// The facts about a selector's series whose own `cluster` has taken the place of this origin.
+pub(super) fn displaced<'a>(selector: &'a VectorSelector, origin: Added<'a>) -> Vec<[&'a str; 3]> {
+    let Added { value: name, facts, .. } = origin;
+    let is_origin = |own: &'a str| own == name || facts.about(Topic::Scraped, Some(own)).next().is_some();
+    let has_job = |job: &str| facts.about(Topic::Scraped, Some(name)).any(|[_, known, _]| known == job);
+    facts_of(selector, facts, Topic::Own)
+        .filter(|&[_, job, own]| !is_origin(own) && !job.is_empty() && has_job(job))
+        .collect()
 }
 
 impl Union<'_> {
-    /// `needs_own`: the leaf selects only series with their own `cluster`.
-    pub(super) fn inferred(&self, needs_own: bool) -> Result<Vec<String>, String> {
-        let mut parts = self.with_own_cluster()?;
-        parts.extend(self.pushed()?);
-        parts.extend(self.named_like_origin()?.filter(|_| needs_own && !self.is_literal));
-        Ok(parts)
+    pub(super) fn inferred(&self) -> Result<Vec<String>, String> {
+        Ok(self.with_own_cluster()?.into_iter().chain(self.pushed()?).collect())
     }
 
-    /// The series that are stored under the cluster's name, except those of other clusters' targets.
-    pub(super) fn in_cluster(&self, mut matchers: Vec<Matcher>) -> Result<Vec<String>, String> {
-        if accepts(&self.leaf.selector, METRIC_NAME, MARKER) && self.leaf.selector.name.is_none() {
-            matchers.push(not_equal(METRIC_NAME, MARKER)?);
+    /// The series that are stored under the cluster's name.
+    pub(super) fn in_cluster(&self, mut matchers: Vec<Matcher>) -> Result<String, String> {
+        if self.leaf.selector.name.is_none() && accepts(&self.leaf.selector, METRIC_NAME, OLD_MARKER) {
+            matchers.push(not_equal(METRIC_NAME, OLD_MARKER)?);
         }
-        let Some(foreign) = self.unless_foreign()? else {
-            return Ok(vec![self.leaf.with(matchers).to_string()]);
-        };
-        let own = format!("({} {foreign})", self.series(matchers.clone()));
-        if !self.is_absence() {
-            return Ok(vec![own]);
-        }
-        // This is always absent, and has the right labels.
-        matchers.push(Matcher::equal(CLUSTER_LABEL, ""));
-        Ok(vec![self.leaf.with(matchers).to_string(), own])
-    }
-
-    /// An operator and operand that remove the targets of other clusters whose own label names this one, if the leaf may have any.
-    fn unless_foreign(&self) -> Result<Option<String>, String> {
-        let is_foreign = |job: &&str| {
-            let mut marked = self.origin.facts.about(Topic::Marked, None);
-            marked.any(|[origin, marked, own]| {
-                origin != self.origin.value && marked == *job && own == self.origin.value
-            })
-        };
-        let found = facts_of(&self.leaf.selector, self.origin.facts, Topic::Own)
-            .filter(|[.., own]| *own == self.origin.value);
-        let jobs = Vec::from_iter(found.map(|[_, job, _]| job).filter(is_foreign));
-        if jobs.is_empty() {
-            return Ok(None);
-        }
-        let jobs = one_of("job", jobs)?;
-        let elsewhere = not_equal(CLUSTER_LABEL, self.origin.value)?;
-        let marked = self.meanwhile(vec![
-            Matcher::equal(METRIC_NAME, MARKER),
-            Matcher::equal(MARKED_CLUSTER, self.origin.value),
-            elsewhere,
-            jobs.clone(),
-        ]);
-        // Both clusters may have a target of that name.
-        let own = self.meanwhile(vec![
-            one_of(METRIC_NAME, TARGETS.split('|'))?,
-            Matcher::equal(CLUSTER_LABEL, self.origin.value),
-            jobs,
-        ]);
-        Ok(Some(format!("unless on (job, instance) ({marked} unless on (job, instance) {own})")))
+        Ok(self.leaf.with(matchers).to_string())
     }
 
     fn narrowed(&self, more: &[Matcher]) -> String {
@@ -229,40 +110,17 @@ impl Union<'_> {
     }
 
     /// Series whose own `cluster` has taken the place of their origin. They belong to the cluster that has their target.
-    fn with_own_cluster(&self) -> Result<Vec<String>, String> {
-        let Displaced { marked, scraped } = Displaced::of(&self.leaf.selector, self.origin);
-        let mut parts = Vec::new();
-        for (mut found, is_marked) in [(marked, true), (scraped, false)] {
-            found.retain(|fact| self.may_select(fact));
-            if found.is_empty() {
-                continue;
-            }
-            let (jobs, here) = (
-                one_of("job", found.iter().map(|fact| fact[1]))?,
-                Matcher::equal(CLUSTER_LABEL, self.origin.value),
-            );
-            let series =
-                self.narrowed(&[jobs.clone(), one_of(CLUSTER_LABEL, found.iter().map(|fact| fact[2]))?]);
-            let text = if is_marked {
-                format!("{series} and {}", self.markers(vec![here, jobs]))
-            } else {
-                let targets =
-                    self.meanwhile(vec![one_of(METRIC_NAME, TARGETS.split('|'))?, here, jobs.clone()]);
-                format!("{series} and on (job, instance) {targets} unless {}", self.markers(vec![jobs]))
-            };
-            parts.push(self.export(text));
+    fn with_own_cluster(&self) -> Result<Option<String>, String> {
+        let mut found = displaced(&self.leaf.selector, self.origin);
+        found.retain(|fact| self.may_select(fact));
+        if found.is_empty() {
+            return Ok(None);
         }
-        Ok(parts)
-    }
-
-    /// The right side of a set operator that matches series with their markers.
-    fn markers(&self, mut matchers: Vec<Matcher>) -> String {
-        matchers.push(Matcher::equal(METRIC_NAME, MARKER));
-        let markers = format!("group without (cluster) ({})", self.meanwhile(matchers));
-        format!(
-            "on (cluster, job, instance) {}",
-            label_replace(&markers, [CLUSTER_LABEL, "$1", MARKED_CLUSTER, "(.+)"])
-        )
+        let jobs = one_of("job", found.iter().map(|fact| fact[1]))?;
+        let series = self.narrowed(&[jobs.clone(), one_of(CLUSTER_LABEL, found.iter().map(|fact| fact[2]))?]);
+        let here = Matcher::equal(CLUSTER_LABEL, self.origin.value);
+        let targets = self.meanwhile(vec![one_of(METRIC_NAME, TARGETS)?, here, jobs]);
+        Ok(Some(self.export(format!("{series} and on (job, instance) {targets}"))))
     }
 
     /// Other series, during the time that the leaf reads.
@@ -296,16 +154,5 @@ impl Union<'_> {
             more.push(one_of(METRIC_NAME, found.iter().map(|fact| fact[0]))?);
         }
         Ok((!found.is_empty()).then(|| self.narrowed(&more)))
-    }
-
-    /// Series whose own `cluster` is the name of their origin, so that they look as if they had none.
-    fn named_like_origin(&self) -> Result<Option<String>, String> {
-        let markers = self.origin.facts.about(Topic::Marked, Some(self.origin.value));
-        let jobs = Vec::from_iter(
-            markers.filter(|fact| fact[2] == self.origin.value && self.may_select(fact)).map(|fact| fact[1]),
-        );
-        let more = [Matcher::equal(CLUSTER_LABEL, self.origin.value), one_of("job", jobs.iter().copied())?];
-        let foreign = self.unless_foreign()?.unwrap_or_default();
-        Ok((!jobs.is_empty()).then(|| format!("{} {foreign}", self.narrowed(&more))))
     }
 }

@@ -1,6 +1,5 @@
-rule_files: [../../rules/services.yaml]
 evaluation_interval: 20s
-group_eval_order: [services, outages, saturation]
+group_eval_order: [requests, latency-by-outcome, services, outages, saturation]
 tests:
   - name: after 15 minutes, no success is sampled, by chance or because there is none
     interval: 20s

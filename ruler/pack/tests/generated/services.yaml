@@ -1,6 +1,5 @@
-rule_files: [../../rules/services.yaml]
 evaluation_interval: 1m
-group_eval_order: [services, outages, saturation]
+group_eval_order: [requests, latency-by-outcome, services, outages, saturation]
 tests:
   - name: errors
     interval: 1m

@@ -1,6 +1,5 @@
-rule_files: [../../rules/objectives.yaml]
 evaluation_interval: 1m
-group_eval_order: [objective-targets, objectives, objectives-hourly, objective-alerts]
+group_eval_order: [requests, latency-by-outcome, objective-targets, objectives-hourly, objective-alerts]
 tests:
   - name: each bad request counts once
     interval: 1m
@@ -44,7 +43,7 @@ tests:
           - {labels: '{service="usual"}', value: 120}
           - {labels: '{service="strict"}', value: 600}
       - eval_time: 70m
-        expr: round(sum by (service) (sextant:slo_total:increase1h{service!="down"} offset 5m))
+        expr: round(sum by (service) (sextant:slo_total:increase1h{cluster="eu", service!="down"} offset 5m))
         exp_samples:
           - {labels: '{service="burst"}', value: 6070}
           - {labels: '{service="sampled"}', value: 60000}
@@ -115,8 +114,8 @@ tests:
               summary: An objective of shop/typo-v1 has no effect
               description: 'The annotation sextant.io/objective-latency has no effect: it is wrong.'
               runbook_url: http://sextant/runbooks/ObjectiveInvalid
-          - exp_labels: {cluster: eu, namespace: shop, workload: untraced-v1, slo: latency, problem: the service untraced has no span metrics, severity: warning}
+          - exp_labels: {cluster: eu, namespace: shop, workload: untraced-v1, slo: latency, problem: the service untraced has no metrics for it, severity: warning}
             exp_annotations:
               summary: An objective of shop/untraced-v1 has no effect
-              description: 'The annotation sextant.io/objective-latency has no effect: the service untraced has no span metrics.'
+              description: 'The annotation sextant.io/objective-latency has no effect: the service untraced has no metrics for it.'
               runbook_url: http://sextant/runbooks/ObjectiveInvalid

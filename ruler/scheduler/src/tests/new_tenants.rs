@@ -1,9 +1,8 @@
 //! New tenants that send once or a trickle: their alerts against a plain evaluation, and what they cost.
 
-use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
-use sextant_compatibility::{Level, Record};
+use prost::Message;
+use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use sextant_rule_pack::ALIGNED_GROUPS;
-use sextant_rules::RuleGroup;
 
 use super::{
     builtin::rules,
@@ -11,15 +10,14 @@ use super::{
     silence::{expression, pack_group},
     *,
 };
-use crate::{builtin::PACK, messages::Plan};
+use crate::messages::{Plan, Status};
 
 const KUBE_STATE: &str = "up{cluster='eu', job='kube-state-metrics', instance='kube-state-metrics'}";
 const POD: &str = "cluster='eu', namespace='shop', pod='db-0'";
 
 impl Node {
-    fn has_forecast(&self) -> bool {
-        let plan = keys::read::<Plan>(&self.catalog.store.view(), &keys::plan(&tenant()));
-        plan.is_some_and(|plan| plan.forecast.is_some())
+    fn plan(&self) -> Plan {
+        keys::read(&self.catalog.store.view(), &keys::plan(&tenant())).unwrap()
     }
 }
 
@@ -83,7 +81,7 @@ fn generated_series(seed: u64) -> Series {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_forecast_loses_and_delays_no_alert() {
+async fn a_tenant_that_sends_once_has_the_samples_and_alerts_of_a_plain_evaluation() {
     let mut fired = BTreeSet::new();
     for seed in 0..5 {
         let (mut random, mut group) = (StdRng::seed_from_u64(seed), rules(60));
@@ -100,9 +98,8 @@ async fn a_forecast_loses_and_delays_no_alert() {
         let node = world.start_with_planner(None);
         node.store_builtin(&tenant(), vec![group.clone()]).await;
         world.until(1470).await;
-        assert!(node.has_forecast(), "seed {seed}");
         fired.extend(world.sent.lock().iter().map(|alert| alert.labels.get("alertname").unwrap().to_owned()));
-        world.assert_like_undivided_after(i64::MAX, group, generated_series(seed)).await;
+        world.assert_like_undivided(group, generated_series(seed)).await;
     }
     for alert in ["A0", "SextantClusterSilent", "WorkloadCrashLooping"] {
         assert!(fired.contains(alert), "{fired:?}");
@@ -110,7 +107,7 @@ async fn a_forecast_loses_and_delays_no_alert() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_forecast_gives_the_same_alerts_with_an_allowance() {
+async fn a_tenant_that_sends_once_has_the_same_alerts_with_an_allowance() {
     let mut outcomes = Vec::new();
     for allowance in ["0", "2m"] {
         let world = World::with_series(generated_series(1));
@@ -120,7 +117,6 @@ async fn a_forecast_gives_the_same_alerts_with_an_allowance() {
         node.ruler.limits.replace(Limits::from_yaml(&file, &world.limits).unwrap());
         node.store_builtin(&tenant(), vec![rules(60)]).await;
         world.until(1350).await;
-        assert!(node.has_forecast(), "{allowance}");
         let mut alerts = world.series.as_ref().unwrap().samples.lock()["ALERTS"].clone();
         alerts.values_mut().for_each(|samples| samples.retain(|time, _| *time <= START + 1_200_000));
         alerts.retain(|_, samples| !samples.is_empty());
@@ -131,32 +127,70 @@ async fn a_forecast_gives_the_same_alerts_with_an_allowance() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn forecasts_wait_for_the_level_of_their_release() {
-    for (level, expected) in [(Level::V0_4, false), (Level::V0_5, true)] {
-        let mut series = Series::default();
-        series.add_scrape(0);
-        let world = World::with_series(series);
-        pass(1).await;
-        let node = world.start_with_planner(None);
-        node.ruler.compatibility.set(Record::at(level));
-        node.store_builtin(&tenant(), vec![pack_group("pod-owners")]).await;
-        world.until(60).await;
-        assert_eq!(node.has_forecast(), expected);
+async fn a_new_tenant_is_active_until_its_samples_are_older_than_the_lookback() {
+    let mut series = Series::default();
+    series.add_scrape(0);
+    let world = World::with_series(series);
+    pass(1).await;
+    let node = world.start_with_planner(None);
+    node.store_builtin(&tenant(), vec![pack_group("pod-owners")]).await;
+    for (second, is_silent) in [(10, false), (290, false), (400, true)] {
+        world.until(second).await;
+        assert_eq!(node.plan().silent_since.is_some(), is_silent, "at {second}");
     }
 }
 
-/// What the rules of a tenant have caused.
-#[derive(Debug, Default, PartialEq)]
-struct Cost {
-    /// Including those of the planner.
-    reads: usize,
-    writes: usize,
-    /// Entries written to the alerting state.
-    entries: u64,
+#[tokio::test(start_paused = true)]
+async fn a_stored_forecast_is_cleared_and_the_groups_that_it_has_stopped_run_again() {
+    /// The fields of a plan of 0.5.0 that stop rules.
+    #[derive(Message)]
+    struct OldPlan {
+        #[prost(int64, optional, tag = "3")]
+        silent_since: Option<i64>,
+        #[prost(message, optional, tag = "5")]
+        forecast: Option<Forecast>,
+    }
+    #[derive(Message)]
+    struct Forecast {
+        #[prost(fixed64, tag = "1")]
+        definitions: u64,
+    }
+    let mut series = Series::default();
+    series.add_scrape(0);
+    let world = World::with_series(series);
+    let (store, key) = (world.store().await, keys::plan(&tenant()));
+    let catalog = world.catalog(store.clone());
+    let groups = [namespace("a", "{name: a, rules: [{alert: A, expr: up}]}")];
+    catalog.replace(&tenant(), Source::Builtin, &groups, None).await.unwrap();
+    let mut transaction = store.view().transaction();
+    let plan = OldPlan { silent_since: Some(START), forecast: Some(Forecast { definitions: 1 }) };
+    transaction.put(&key, plan.encode_to_vec());
+    store.commit(transaction).await.unwrap();
+    store.sync().await.unwrap();
+
+    // A ruler of 0.5.0 has found that the forecast leaves the group nothing to do.
+    let id = catalog.groups(&tenant())[0].id(&tenant());
+    let definition = xxhash_rust::xxh3::xxh3_64(store.view().get(&id.key(keys::GROUP)).unwrap());
+    let plan = id.plan_revision(&store.view());
+    let status = Status { definition, plan, time: START, is_final: true, ..Status::default() };
+    let mut transaction = store.view().transaction();
+    transaction.put(id.key(keys::STATUS), status.encode_to_vec());
+    store.commit(transaction).await.unwrap();
+    store.sync().await.unwrap();
+    assert!(id.is_asleep(&store.view()));
+
+    let _node = world.start_with_planner(None);
+    world.until(30).await;
+    world.assert_firing("A");
+    store.sync().await.unwrap();
+    let plan: OldPlan = keys::read(&store.view(), &key).unwrap();
+    assert!(plan.forecast.is_none() && plan.silent_since.is_none());
 }
 
-/// Runs all built-in groups, and returns the cost up to each of these minutes since the one before.
-async fn costs<const N: usize>(series: Series, minutes: [i64; N]) -> (Arc<World>, Node, [Cost; N]) {
+#[tokio::test(start_paused = true)]
+async fn a_tenant_that_sends_a_trickle_reads_about_once_for_each_evaluation() {
+    let mut series = Series::default();
+    (-1..4).for_each(|minute| series.add_scrape(minute * 60));
     let world = World::with_series(series);
     pass(1).await;
     let node = world.start_with_planner(None);
@@ -166,100 +200,17 @@ async fn costs<const N: usize>(series: Series, minutes: [i64; N]) -> (Arc<World>
         ..group.clone()
     });
     node.store_builtin(&tenant(), groups.collect()).await;
-    let (mut costs, mut revision) = (minutes.map(|_| Cost::default()), world.machine.revision());
-    for (cost, minute) in costs.iter_mut().zip(minutes) {
-        world.until(minute * 60).await;
-        cost.reads = std::mem::take(&mut *world.queries.lock()).len();
-        cost.writes = world.series.as_ref().unwrap().writes.swap(0, SeqCst);
-        cost.entries = world.machine.revision() - std::mem::replace(&mut revision, world.machine.revision());
-    }
-    (world, node, costs)
+    world.until(120).await;
+    world.queries.lock().clear();
+    let revision = world.machine.revision();
+    world.until(180).await;
+    // Each evaluation writes one entry to the alerting state.
+    let (reads, entries) = (world.queries.lock().len() as u64, world.machine.revision() - revision);
+    assert!(entries > 0 && reads <= 2 * entries, "{reads} reads for {entries} entries");
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_tenant_that_sends_once_is_recorded_once_and_then_runs_only_its_alert_on_silence() {
-    let mut series = Series::default();
-    series.add_scrape(0);
-    series.add_spans("OK", 6, 5, true);
-    let (world, node, [start, quiet, _, firing]) = costs(series, [3, 5, 11, 21]).await;
-    let groups = PACK.len() as u64;
-    assert!(start.reads <= 80 && start.writes <= 20 && start.entries <= 3 * groups, "{start:?}");
-    assert_eq!(quiet, Cost { reads: 2, writes: 0, entries: 2 });
-    // The alert reads what the rule before it has written, and the planner checks those writes.
-    assert_eq!(firing, Cost { reads: 30, writes: 20, entries: 10 });
-    world.assert_firing("SextantClusterSilent");
-    // That group, and the hourly objectives.
-    assert_eq!(node.metric("groups"), 2);
-
-    let recorded = |name: &str, second: i64| {
-        let query = InstantQuery {
-            language: QueryLanguage::PromQl,
-            text: name,
-            time: START + second * 1000,
-            window: 0,
-        };
-        !world.series.as_ref().unwrap().query(query, i64::MAX).unwrap().is_empty()
-    };
-    for name in [
-        "namespace_workload_pod:kube_pod_owner:relabel",
-        "namespace_cpu:kube_pod_container_resource_requests:sum",
-        "sextant:service_requests:rate5m",
-        "sextant:slo_total:rate5m",
-    ] {
-        assert!(recorded(name, 120) && recorded(name, 290) && !recorded(name, 420), "{name}");
-    }
-    assert!(!recorded("sextant:service_requests:rate45s", 130));
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_tenant_that_sends_a_trickle_reads_about_once_for_each_evaluation() {
-    let mut series = Series::default();
-    (-1..4).for_each(|minute| series.add_scrape(minute * 60));
-    let (_, node, [_, minute]) = costs(series, [2, 3]).await;
-    assert!(!node.has_forecast() && minute.reads as u64 <= 2 * minute.entries, "{minute:?}");
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_forecast_follows_new_groups_and_ends_when_own_rules_read_its_recordings() {
-    let mut series = Series::default();
-    series.add_scrape(0);
-    series.add("kube_node_status_condition{cluster='eu', node='b', condition='Ready', status='true'}", 0, 0);
-    let world = World::with_series(series);
-    pass(1).await;
-    let node = world.start_with_planner(None);
-    node.store_builtin(&tenant(), vec![pack_group("pod-owners")]).await;
-    world.publish("{name: own, rules: [{alert: Gone, expr: absent(other)}]}").await;
-    pass(20).await;
-    node.store_builtin(&tenant(), ["pod-owners", "nodes"].map(pack_group).into()).await;
-    world.until(200).await;
-    world.assert_firing("Gone");
-    assert_eq!(node.metric("pending_alerts"), 1);
-    assert!(node.has_forecast() && node.metric("groups") == 2);
-    world.publish("{name: own, rules: [{alert: Gone, expr: absent(sextant:pod_workload:info)}]}").await;
-    pass(10).await;
-    assert!(!node.has_forecast() && node.metric("groups") == 3);
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_slow_read_keeps_a_forecast_and_one_that_hangs_wakes_the_tenant() {
-    for (seconds, has_forecast) in [(20, true), (9999, false)] {
-        let mut series = Series::default();
-        series.add_scrape(0);
-        series.add_spans("OK", 40, 5, false);
-        let world = World::with_series(series);
-        pass(1).await;
-        let node = world.start_with_planner(None);
-        node.store_builtin(&tenant(), vec![pack_group("nodes")]).await;
-        world.until(30).await;
-        assert!(node.has_forecast());
-        world.answer(Script::Slow(seconds));
-        world.until(90).await;
-        assert_eq!(node.has_forecast(), has_forecast);
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn slow_reads_of_new_tenants_do_not_delay_a_tenant_that_returns() {
+async fn slow_checks_of_new_tenants_do_not_delay_a_tenant_that_returns() {
     let mut series = Series::default();
     for second in [-15, 0, 500] {
         series.add_scrape(second);
@@ -268,10 +219,7 @@ async fn slow_reads_of_new_tenants_do_not_delay_a_tenant_that_returns() {
     pass(1).await;
     let node = world.start_with_planner(None);
     node.store_builtin(&tenant(), vec![pack_group("nodes")]).await;
-    let is_silent = || {
-        let plan = keys::read::<Plan>(&node.catalog.store.view(), &keys::plan(&tenant()));
-        plan.unwrap().silent_since.is_some()
-    };
+    let is_silent = || node.plan().silent_since.is_some();
     world.until(494).await;
     assert!(is_silent());
     world.answer(Script::Slow(9999));
