@@ -1747,7 +1747,6 @@ paths:
         - {name: since, in: query, description: When the symptom was first seen. Not after `at`, schema: {type: string}, example: '2026-01-01T00:50:00Z'}
         - {name: timeout, in: query, description: Time for all waits and reads. Defaults to 25s, schema: {type: string}, example: 1m}
         - {name: max_age, in: query, description: Accept the result of an equal request that is this old. At most 1m, schema: {type: string}, example: 15s}
-        - {name: standing, in: query, description: Whether standing problems are apart from the findings. The compatibility level gives the default, schema: {type: string, enum: [apart, merged]}, example: apart}
         - {name: snapshot, in: query, description: Also return the data that the checks saw, schema: {type: boolean}, example: true}
         - $ref: '#/components/parameters/partial_response'
       responses:
@@ -2043,7 +2042,6 @@ paths:
         - $ref: '#/components/parameters/sql'
         - $ref: '#/components/parameters/format'
         - $ref: '#/components/parameters/escape_formulas'
-        - $ref: '#/components/parameters/dialect'
       responses:
         '200': {$ref: '#/components/responses/Rows'}
         default: {$ref: '#/components/responses/Error'}
@@ -2055,7 +2053,6 @@ paths:
       parameters:
         - $ref: '#/components/parameters/format'
         - $ref: '#/components/parameters/escape_formulas'
-        - $ref: '#/components/parameters/dialect'
       requestBody:
         content:
           text/plain: {example: "select 1"}
@@ -2451,17 +2448,7 @@ paths:
     get:
       x-permission: any credential
       tags: [Status]
-      summary: The compatibility level, and the installation's exceptions to it
-      responses:
-        '200': {$ref: '#/components/responses/Json'}
-        default: {$ref: '#/components/responses/Error'}
-  /api/v1/admin/compatibility:
-    post:
-      x-permission: admin for all tenants
-      tags: [Admin]
-      summary: Raise the compatibility level, or take back the last raise
-      parameters:
-        - {name: action, in: query, required: true, description: The change to make, schema: {type: string, enum: [raise, undo]}, example: raise}
+      summary: A constant that agents request during an upgrade
       responses:
         '200': {$ref: '#/components/responses/Json'}
         default: {$ref: '#/components/responses/Error'}
@@ -3229,7 +3216,6 @@ components:
     extra_fields: {name: extra_fields, in: query, description: Comma-separated name=value pairs to add, schema: {type: string}}
     ignore_pipelines: {name: ignore_pipelines, in: query, description: Store documents unprocessed instead of rejecting their ingest pipeline, schema: {type: boolean}, example: true}
     mappingType: {name: type, in: path, required: true, description: Legacy mapping type, schema: {type: string}, example: events}
-    dialect: {name: dialect, in: query, description: 'The SQL dialect, instead of the default', schema: {type: string, enum: [postgres, datafusion]}, example: postgres}
     escape_formulas: {name: escape_formulas, in: query, description: 'In CSV, keep text cells from becoming spreadsheet formulas. Set to false for the exact bytes', schema: {type: boolean}, example: true}
     table: {name: table, in: path, required: true, description: Table name, schema: {type: string}, example: spans}
     rowMatch: {name: 'match[]', in: query, required: true, description: Selectors of rows, schema: {type: array, items: {type: string}}, example: ['{service_name="shop"}']}
