@@ -55,7 +55,6 @@ impl Ingester {
     }
 
     /// Stores the usage series of the shards that this node leads.
-    #[doc(hidden)]
     #[compile_once]
     pub async fn publish_usage(&self, now_ms: i64, interval: Duration) {
         let shards = self.flusher.shards.all();

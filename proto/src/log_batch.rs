@@ -476,7 +476,7 @@ impl<'a> Lines<'a> {
 }
 
 fn numbers(column: &[u8]) -> impl Iterator<Item = u32> {
-    column.chunks_exact(4).map(|c| u32::from_le_bytes([c[0], c[1], c[2], c[3]]))
+    column.as_chunks().0.iter().copied().map(u32::from_le_bytes)
 }
 
 /// Checks that the end offsets never decrease, are within `len` and accepted by `may_end`, and that the last one equals

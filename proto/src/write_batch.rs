@@ -487,9 +487,7 @@ impl<'a> WriteBatchView<'a> {
 
     /// The values, in run order.
     pub fn values(&self) -> impl Iterator<Item = f64> + '_ {
-        self.values
-            .chunks_exact(8)
-            .map(|c| f64::from_le_bytes([c[0], c[1], c[2], c[3], c[4], c[5], c[6], c[7]]))
+        self.values.as_chunks().0.iter().copied().map(f64::from_le_bytes)
     }
 }
 

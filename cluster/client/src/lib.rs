@@ -8,7 +8,6 @@ mod admin;
 mod admission;
 pub mod alerting;
 pub mod client;
-#[doc(hidden)]
 pub mod clock;
 pub mod discovery;
 pub mod format;

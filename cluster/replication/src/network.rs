@@ -297,6 +297,7 @@ impl Peer {
         }))
     }
 
+    #[expect(clippy::result_large_err, reason = "openraft takes this error unboxed")]
     async fn append(&mut self, rpc: AppendRequest) -> Result<AppendReply, Failed> {
         let last = rpc.entries.last().map(|e| e.log_id);
         if last.is_none() {

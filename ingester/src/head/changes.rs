@@ -226,7 +226,7 @@ impl Head {
 
 #[cfg(test)]
 mod tests {
-    use rand::{Rng, SeedableRng, rngs::StdRng};
+    use rand::{RngExt, SeedableRng, rngs::StdRng};
     use sextant_proto::{BatchHeader, FormatVersion, WriteBatchBuilder};
 
     use super::*;

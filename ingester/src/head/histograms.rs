@@ -176,7 +176,7 @@ pub(crate) fn decode(encoded: &[u8]) -> Histogram {
 mod tests {
     use std::collections::BTreeMap;
 
-    use rand::{Rng, SeedableRng, rngs::StdRng};
+    use rand::{RngExt, SeedableRng, rngs::StdRng};
     use sextant_model::{ResetHint, Span};
 
     use super::*;

@@ -1,7 +1,7 @@
 //! The bytes that two hours of a typical target take in the head.
 
 use futures::FutureExt as _;
-use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use sextant_ingester::head::{Applied, Command, Head};
 use sextant_model::{Histogram, Labels, NO_START, Span};
 use sextant_proto::{BatchHeader, SelectLimits, SelectRequest, WriteBatchBuilder};

@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use sextant_model::{Histogram, Labels, NO_START, STALE_NAN_BITS};
 use sextant_proto::{
     BatchHeader, ShardClient, ShardId, SignalDeletion, WriteBatchBuilder,

@@ -172,8 +172,8 @@ impl Column {
         match head & 31 {
             CONSTANT => self.bits[..n].fill(word(rest)?),
             RAW => {
-                for (b, c) in self.bits.iter_mut().zip(rest.split_off(..n * 8)?.chunks_exact(8)) {
-                    *b = u64::from_le_bytes(c.try_into().ok()?);
+                for (b, c) in self.bits.iter_mut().zip(rest.split_off(..n * 8)?.as_chunks().0) {
+                    *b = u64::from_le_bytes(*c);
                 }
             }
             e => self.decode_scaled(rest, head, *POWERS.get(e as usize)?)?,
@@ -211,8 +211,8 @@ impl Column {
         if power != 1.0 {
             out.iter_mut().for_each(|bits| *bits = (f64::from_bits(*bits) / power).to_bits());
         }
-        for x in exceptions.chunks_exact(9) {
-            *self.bits.get_mut(x[0] as usize)? = u64::from_le_bytes(x[1..].try_into().ok()?);
+        for &[row, value @ ..] in exceptions.as_chunks::<9>().0 {
+            *self.bits.get_mut(row as usize)? = u64::from_le_bytes(value);
         }
         Some(())
     }

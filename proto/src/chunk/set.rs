@@ -97,14 +97,12 @@ impl ChunkSet {
         self.floats + self.decoded.sample_count()
     }
 
-    /// The number of floats that are in chunks. It is for the tests of heads, and no part of the API.
-    #[doc(hidden)]
+    /// The number of floats that are in chunks. Only the tests of heads call it.
     pub fn compressed_count(&self) -> usize {
         self.floats
     }
 
-    /// Decodes all samples. It is for the tests of heads, and no part of the API.
-    #[doc(hidden)]
+    /// Decodes all samples. Only the tests of heads call it.
     pub fn decode(&self) -> Result<SeriesSet, MalformedBatch> {
         let (mut set, mut series, mut buf) = (SeriesSet::new(), SeriesBuf::default(), ChunkBuf::default());
         for (i, labels) in self.decoded.labels.iter().enumerate() {

@@ -5,7 +5,7 @@ use std::{ops::Range, sync::Arc};
 use async_trait::async_trait;
 use bytes::Bytes;
 use http::uri::PathAndQuery;
-use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use sextant_model::{Histogram, HistogramSample, Labels, NO_START, STALE_NAN_BITS, SeriesBuf, SeriesSet};
 use sextant_proto::{
     HeadSelection, LabelSlice, SelectLimits, SelectRequest, ShardClient as _, ShardError, ShardId,

@@ -57,7 +57,6 @@ fn is_prompt(sent_ms: i64, now_ms: i64) -> bool {
 
 impl ClusterClient {
     /// Compares clocks with some of these ingesters.
-    #[doc(hidden)]
     pub async fn compare_clocks(&self, mut addresses: Vec<String>) {
         addresses.sort();
         let mut answers = 0;

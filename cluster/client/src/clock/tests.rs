@@ -1,7 +1,7 @@
 //! Simulated processes whose clocks are set at will. The oracle is the simulation's own time.
 
 use rand::{
-    Rng, SeedableRng,
+    RngExt, SeedableRng,
     rngs::StdRng,
     seq::{IndexedRandom, SliceRandom},
 };

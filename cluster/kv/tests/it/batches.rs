@@ -5,7 +5,7 @@ use std::{
     sync::{Arc, atomic::Ordering::SeqCst},
 };
 
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use sextant_kv::{KvError, Machine, Store, Transaction, testing::connect};
 use tokio::task::JoinHandle;
 

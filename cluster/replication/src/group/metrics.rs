@@ -1,4 +1,4 @@
-//! Group metrics, used by `/ready`, `/metrics` and the placement driver.
+//! Group metrics, used by `/ready`, `/metrics` and the planner.
 
 use std::collections::BTreeSet;
 

@@ -11,7 +11,7 @@ use std::{
 
 use futures::future::join_all;
 use parking_lot::Mutex;
-use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use sextant_replication::{StoreOptions, Wal};
 
 use crate::support::*;

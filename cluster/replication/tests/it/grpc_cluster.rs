@@ -9,7 +9,7 @@ use std::{
     },
 };
 
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use sextant_replication::{
     Bootstrap, CatchUp, CheckpointError, ClusterId, FaultHook, GroupId, Member, MembershipError,
     Network as _, NoAnswer, NodeId, ProposeError, ReadError, Request, TransferError,

@@ -63,7 +63,7 @@ impl StateMachine for Ledger {
         let mut state = self.state.lock();
         // A member that had applied no payload yet may have made its checkpoint at the beginning.
         assert!(index > state.0 || index == 0, "restored at {index} after {}", state.0);
-        let numbers = app.chunks_exact(8).map(|n| u64::from_le_bytes(n.try_into().unwrap())).collect();
+        let numbers = app.as_chunks().0.iter().copied().map(u64::from_le_bytes).collect();
         *state = (index, numbers);
         self.restored.lock().push(index);
         Ok(())

@@ -30,7 +30,7 @@ pub mod world;
 
 use std::sync::Arc;
 
-use rand::Rng as _;
+use rand::RngExt as _;
 use sextant_replication::Bootstrap;
 use world::{Counts, World};
 

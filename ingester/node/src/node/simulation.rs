@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use rand::{Rng, SeedableRng, rngs::StdRng, seq::IteratorRandom};
+use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IteratorRandom};
 use sextant_cluster_client::{
     lineage::Mark,
     recovery::Recovery,
@@ -115,7 +115,7 @@ impl World {
         for (group, count) in
             [(METADATA_GROUP, world.random.random_range(1..=ingesters)), (ALERTING_GROUP, 3)]
         {
-            let voters = world.running.keys().copied().choose_multiple(&mut world.random, count);
+            let voters = world.running.keys().copied().sample(&mut world.random, count);
             world.groups.insert(group, Raft::of(voters));
         }
         world.settle();

@@ -1,6 +1,6 @@
 //! A querier in another process reads the same samples from a head as one in the ingester's process.
 
-use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use sextant_model::{Histogram, Labels, NO_START, STALE_NAN_BITS, SeriesSet, TenantId};
 use sextant_proto::{
     BatchHeader, SERIES_DELTA, SelectLimits, SelectRequest, ShardClient, ShardError, ShardId,

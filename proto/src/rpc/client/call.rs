@@ -4,7 +4,7 @@ use std::{sync::atomic::Ordering, time::Duration};
 
 use bytes::Bytes;
 use http::uri::PathAndQuery;
-use rand::Rng as _;
+use rand::RngExt as _;
 use sextant_model::{Backoff, with_causes};
 use tokio::time::Instant;
 use tonic::{Code, Status, client::Grpc, metadata::MetadataMap, transport::Channel};

@@ -315,8 +315,7 @@ impl Part {
             out.t.push(previous);
         }
         super::end(&t)?;
-        let double = |b: &[u8]| f64::from_le_bytes([b[0], b[1], b[2], b[3], b[4], b[5], b[6], b[7]]);
-        out.v.extend(values.chunks_exact(8).map(double));
+        out.v.extend(values.as_chunks().0.iter().copied().map(f64::from_le_bytes));
         if piece.start_bytes != 0 {
             out.start.resize(before, sextant_model::NO_START);
             let mut previous = 0i64;

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use bytes::Bytes;
 use object_store::{ObjectStore, ObjectStoreExt as _};
 use parking_lot::Mutex;
-use rand::{Rng as _, rngs::StdRng};
+use rand::{RngExt as _, rngs::StdRng};
 use sextant_model::TenantId;
 use sextant_proto::ShardId;
 use sextant_storage::{
@@ -126,7 +126,7 @@ pub async fn read<'a>(
                 done => break done?,
             }
         };
-        rows.extend(bytes.chunks_exact(8).filter_map(|n| Some(u64::from_le_bytes(n.try_into().ok()?))));
+        rows.extend(bytes.as_chunks().0.iter().copied().map(u64::from_le_bytes));
     }
     Ok(rows)
 }

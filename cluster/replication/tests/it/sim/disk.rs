@@ -13,7 +13,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use sextant_replication::{Disk, DiskFile, DiskLock, StoreError};
 
 const SECTOR_BYTES: usize = 512;

@@ -3,7 +3,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use rand::{Rng as _, rngs::StdRng};
+use rand::{RngExt as _, rngs::StdRng};
 use sextant_replication::{CheckpointError, NodeId};
 use sextant_storage::{Manifest, Manifests, StorageError, upload_block};
 

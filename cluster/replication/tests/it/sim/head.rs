@@ -58,9 +58,8 @@ impl Command {
     }
 
     pub fn decode(payload: &[u8]) -> Option<(Attempt, Self)> {
-        let mut numbers =
-            payload.get(..HEAD_BYTES)?.chunks_exact(8).map(|n| n.try_into().map(u64::from_le_bytes));
-        let mut next = || numbers.next()?.ok();
+        let mut numbers = payload.get(..HEAD_BYTES)?.as_chunks().0.iter().copied().map(u64::from_le_bytes);
+        let mut next = || numbers.next();
         let (attempt, tag, a, b, c) = (next()?, next()?, next()?, next()?, next()?);
         let command = match tag {
             0 => Self::Note,
@@ -324,7 +323,7 @@ impl Head {
             recent: rest.iter().copied().collect(),
             ends,
             dropped: ends,
-            runs: runs.chunks_exact(2).map(|run| [run[0], run[1]]).collect(),
+            runs: runs.as_chunks().0.to_vec(),
             ..Self::default()
         })
     }

@@ -125,11 +125,10 @@ impl State {
     }
 
     fn decode(index: u64, bytes: &[u8]) -> Option<Self> {
-        let numbers: Vec<u64> =
-            bytes.chunks_exact(8).filter_map(|n| Some(u64::from_le_bytes(n.try_into().ok()?))).collect();
+        let numbers: Vec<u64> = bytes.as_chunks().0.iter().copied().map(u64::from_le_bytes).collect();
         let (&n, rest) = numbers.split_first()?;
         let (applied, rest) = rest.split_at_checked(2 * n as usize)?;
-        let applied = applied.chunks_exact(2).map(|pair| (pair[0], pair[1])).collect();
+        let applied = applied.as_chunks().0.iter().map(|&[first, second]| (first, second)).collect();
         Some(Self { applied, index, head: Head::decode(index, rest)? })
     }
 }

@@ -7,7 +7,7 @@ use std::{
 };
 
 use async_trait::async_trait;
-use rand::{Rng as _, rngs::StdRng};
+use rand::{RngExt as _, rngs::StdRng};
 use sextant_replication::{GroupId, Handler, Member, Network, NoAnswer, NodeId, Reply, Request};
 
 use super::{disk::Machine, world::World};

@@ -12,7 +12,7 @@ use std::{
 
 use object_store::memory::InMemory;
 use parking_lot::Mutex;
-use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use sextant_replication::{Bootstrap, Group, GroupId, GroupOptions, Member, NodeId, StoreOptions, Wal};
 use tokio::time::Instant;
 
