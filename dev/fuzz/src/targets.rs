@@ -34,7 +34,7 @@ pub const TARGETS: &[Target] = targets! {
     change_text, "diagnosis/changes", sextant_changes::fuzz::fuzz_text;
     dashboard_queries, "querier/usage", sextant_querier_usage::fuzz_mentions;
     dashboard_upload, "ui/dashboards", sextant_dashboards::fuzz_upload;
-    diagnosis_sources, "diagnosis/sources/src", sextant_querier::fuzz::fuzz_sources;
+    diagnosis_sources, "diagnosis/sources/src", sextant_sources::fuzz_sources;
     ebpf_links, "proto/links", sextant_links::fuzz_exchange;
     ebpf_protocols, "ebpf/protocols", sextant_ebpf_protocols::fuzz::fuzz_connection;
     ebpf_routes, "ebpf/protocols", sextant_ebpf_protocols::fuzz::fuzz_patterns;

@@ -15,7 +15,7 @@ use crate::{
 
 /// Their tests link or run a whole backend, so they depend on nearly everything and take minutes.
 const END_TO_END: &[&str] =
-    &["sextant", "sextant-e2e", "sextant-fuzz", "sextant-load-tests", "sextant-querier-tests"];
+    &["sextant", "sextant-e2e", "sextant-fuzz", "sextant-load-tests", "sextant-querier-engine-tests"];
 /// Their tests run programs that Cargo does not build for them.
 const RUN_BINARIES: &[&str] = &["sextant-e2e", "sextant-load-tests"];
 

@@ -58,9 +58,7 @@ fn expand(mut body: ItemFn) -> syn::Result<TokenStream> {
 fn plain_name((position, parameter): (usize, &mut FnArg)) -> Ident {
     match parameter {
         FnArg::Receiver(receiver) => {
-            if receiver.reference.is_none() {
-                receiver.mutability = None;
-            }
+            receiver.mutability = None;
             receiver.self_token.into()
         }
         FnArg::Typed(typed) => {
@@ -106,9 +104,12 @@ impl VisitMut for OutliveFuture {
     }
 
     fn visit_receiver_mut(&mut self, receiver: &mut Receiver) {
-        match &mut receiver.reference {
-            Some((_, lifetime)) => self.visit_lifetime_mut(lifetime.get_or_insert_with(|| parse_quote!('_))),
-            None => self.visit_type_mut(&mut receiver.ty),
+        match &mut receiver.kind {
+            syn::ReceiverKind::Reference(_, lifetime, _) => {
+                self.visit_lifetime_mut(lifetime.get_or_insert_with(|| parse_quote!('_)))
+            }
+            syn::ReceiverKind::Typed(_, ty) => self.visit_type_mut(ty),
+            _ => {}
         }
     }
 

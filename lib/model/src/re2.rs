@@ -261,7 +261,7 @@ impl<'a> Translator<'a> {
             'r' => Some(13),
             'x' => self.hexadecimal(),
             '0'..='7' => self.octal(c),
-            _ => Some(u32::from(c)).filter(|_| c.is_ascii() && !c.is_ascii_alphanumeric()),
+            _ => (c.is_ascii() && !c.is_ascii_alphanumeric()).then(|| u32::from(c)),
         };
         let code = code.ok_or_else(|| mistake("invalid escape sequence", self.since(start)))?;
         // Surrogates cannot occur in UTF-8 text.
@@ -287,7 +287,7 @@ impl<'a> Translator<'a> {
         let (mut code, first) = (0, self.at);
         loop {
             match self.next()? {
-                '}' => return Some(code).filter(|_| self.at > first + 1),
+                '}' => return (self.at > first + 1).then_some(code),
                 digit => code = code * 16 + digit.to_digit(16)?,
             }
             if code > u32::from(char::MAX) {

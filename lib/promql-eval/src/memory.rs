@@ -224,7 +224,7 @@ impl MemoryCharge {
     /// Returns `bytes`, or everything if less is charged.
     pub fn shrink(&self, bytes: usize) {
         let (Ok(held) | Err(held)) =
-            self.bytes.fetch_update(Relaxed, Relaxed, |held| Some(held.saturating_sub(bytes)));
+            self.bytes.try_update(Relaxed, Relaxed, |held| Some(held.saturating_sub(bytes)));
         if held.min(bytes) > 0 {
             self.memory.0.shrink(held.min(bytes));
         }

@@ -79,7 +79,7 @@ impl QuantileAggregate {
             ctx.cancel.check()?;
             let drop_name = rows.iter().any(|&i| block.drop_name[i]);
             out.push_empty(index.labels[group].clone(), drop_name);
-            for step in 0..block.steps.count {
+            for (step, rank) in q.values[..block.steps.count].iter().enumerate() {
                 pace.spend(8 * rows.len())?;
                 values.clear();
                 for &i in rows.iter().filter(|&&i| bits::get(block.present_row(i), step)) {
@@ -90,7 +90,7 @@ impl QuantileAggregate {
                     }
                 }
                 if !values.is_empty() {
-                    out.set_float(group, step, quantile(q.values[step], &mut values));
+                    out.set_float(group, step, quantile(*rank, &mut values));
                 }
             }
         }

@@ -142,7 +142,7 @@ impl Reservation {
     pub fn try_grow(&self, bytes: usize) -> Result<(), MemoryExhausted> {
         let MemoryPool { usage, capacity, .. } = *self.pool;
         let add = |used: usize| used.checked_add(bytes).filter(|&sum| sum <= capacity);
-        if let Err(used) = self.pool.used.fetch_update(Ordering::AcqRel, Ordering::Acquire, add) {
+        if let Err(used) = self.pool.used.try_update(Ordering::AcqRel, Ordering::Acquire, add) {
             let held = self.bytes();
             let available = (capacity - used).saturating_add(held);
             return Err(MemoryExhausted { usage, needed: held.saturating_add(bytes), available, capacity });
@@ -170,7 +170,7 @@ impl Reservation {
     /// Releases `bytes`, or everything if less is held.
     pub fn shrink(&self, bytes: usize) {
         let subtract = |held: usize| Some(held.saturating_sub(bytes));
-        let (Ok(held) | Err(held)) = self.bytes.fetch_update(Ordering::AcqRel, Ordering::Acquire, subtract);
+        let (Ok(held) | Err(held)) = self.bytes.try_update(Ordering::AcqRel, Ordering::Acquire, subtract);
         if held.min(bytes) > 0 {
             self.pool.used.fetch_sub(held.min(bytes), Ordering::AcqRel);
             self.pool.released.notify_waiters();

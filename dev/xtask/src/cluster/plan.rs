@@ -253,7 +253,7 @@ impl Plan {
         if let Some(file) = &self.limits_file {
             flags.push(format!("--limits-file={}", file.display()));
         }
-        const SEGMENT: &str = "--ingester.log-segment-size";
+        const SEGMENT: &str = "--ingester.wal-segment-size";
         if p.disk.is_some() && !self.flags.iter().any(|f| f.starts_with(SEGMENT)) {
             // The disk is small, and a segment is allocated in full up front.
             flags.push(format!("{SEGMENT}=1MiB"));

@@ -72,7 +72,7 @@ pub fn notations_of_time() -> impl Iterator<Item = Vec<&'static [u8]>> {
     let both =
         TIMES.iter().flat_map(|time| FRACTIONS.iter().map(move |fraction| [*time, *fraction].concat()));
     both.map(|notation| {
-        let next = notation.bytes().skip(1).chain([b' ']);
+        let next = notation.bytes().skip(1).chain(*b" ");
         let may_be = |(shape, next): (u8, u8)| -> &'static [u8] {
             match (shape, next) {
                 (b'0', _) => b"0123456789",

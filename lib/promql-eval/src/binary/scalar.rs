@@ -120,10 +120,10 @@ impl VectorScalar {
         ctx: &EvalContext,
     ) -> Result<(), EvalError> {
         let pace = ctx.cancel.pace();
-        for step in 0..block.steps.count {
+        for (step, value) in scalar.values[..block.steps.count].iter().enumerate() {
             let Some(cell) = block.row(i).get(step) else { continue };
             pace.spend(64)?;
-            let (vector, number) = (Operand::of(&cell), Operand::Float(scalar.values[step]));
+            let (vector, number) = (Operand::of(&cell), Operand::Float(*value));
             let (lhs, rhs) = if self.scalar_first { (number, vector) } else { (vector, number) };
             let outcome = element::general(self.op, lhs, rhs, self.pos, &ctx.annotations);
             block.clear(i, step);

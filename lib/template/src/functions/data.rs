@@ -38,7 +38,7 @@ pub(crate) static DATA: &[Function] = &[
 /// Formats a base64 error as Go does.
 fn no_base64(error: &DecodeError) -> String {
     let at = match error {
-        DecodeError::InvalidByte(at, _) | DecodeError::InvalidLastSymbol(at, _) => *at,
+        DecodeError::InvalidByte(at, _) | DecodeError::InvalidLastSymbol { offset: at, .. } => *at,
         DecodeError::InvalidLength(length) => *length,
         DecodeError::InvalidPadding => 0,
     };
