@@ -7,7 +7,7 @@ use std::{
     process::Command,
 };
 
-use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
+use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use sextant_model::clock::now_s;
 
 use crate::{

@@ -9,7 +9,6 @@ mod mcp;
 mod narrow;
 mod rates;
 mod requests;
-mod resources;
 mod runbooks;
 
 use std::{
@@ -69,7 +68,7 @@ impl Cluster {
             format!("--object-store=file://{}", objects.display()),
             format!("--cluster.peers={}", peers.join(",")),
             format!("--ingester.shards={SHARDS}"),
-            "--ingester.log-segment-size=1MiB".to_owned(),
+            "--ingester.wal-segment-size=1MiB".to_owned(),
             "--compactor.delete-delay=1s".to_owned(),
             // Every query that can be distributed runs on both queriers.
             "--querier.distribute-samples=0".to_owned(),

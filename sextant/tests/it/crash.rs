@@ -33,7 +33,7 @@ impl Checker {
         let args = [
             "--agent.host-metrics=false",
             "--ingester.shards=2",
-            "--ingester.log-segment-size=1MiB",
+            "--ingester.wal-segment-size=1MiB",
             "--compactor.delete-delay=1s",
         ];
         Sextant::try_start(self.folder.path(), &args, fault)

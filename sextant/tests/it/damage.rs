@@ -15,7 +15,7 @@ use crate::{
 const ARGS: [&str; 4] = [
     "--agent.host-metrics=false",
     "--multi-tenancy=true",
-    "--ingester.log-segment-size=1MiB",
+    "--ingester.wal-segment-size=1MiB",
     "--compactor.interval=1h",
 ];
 

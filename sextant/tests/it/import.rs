@@ -5,7 +5,7 @@ mod faults;
 use std::{fmt::Write, fs, path::Path, process::Command};
 
 use prost::Message;
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use sextant_model::{Histogram, ResetHint, Span, stale_nan};
 use sextant_proto::{
     remote_read::{LabelMatcher, LabelMatcherType, ReadQuery, ReadRequest, ReadResponse, ResponseType},

@@ -21,33 +21,6 @@ fn write(sextant: &Sextant, tenant: &str, instance: usize, t_ms: i64) -> (u16, S
 }
 
 #[test]
-fn a_new_retention_spares_an_earlier_installation() {
-    let files = tempfile::tempdir().unwrap();
-    let [new, upgraded] =
-        [("limits", "{retention: 1d}"), ("upgraded-limits", "{}")].map(|(name, defaults)| {
-            set(&files.path().join(name), &format!("defaults: {defaults}"));
-            format!("--{name}-file={}", files.path().join(name).display())
-        });
-    let args = ["--agent.host-metrics=false", &new, &upgraded];
-    let bucket = tempfile::tempdir().unwrap();
-    let store = format!("--object-store=file://{}", bucket.path().display());
-    let (args, with_store) = (&args[..], &[&args[..], &[store.as_str()]].concat()[..]);
-    for (first_args, args, is_kept) in
-        [(&args[..1], args, true), (args, args, false), (with_store, with_store, true)]
-    {
-        let folder = tempfile::tempdir().unwrap();
-        let mut sextant = Sextant::start(folder.path(), first_args, None);
-        assert_eq!(write(&sextant, "anonymous", 1, 1000).0, 204);
-        for _ in 0..2 {
-            sextant.kill();
-            sextant = Sextant::start(folder.path(), args, None);
-            let (status, body) = promql(&sextant, None, "limited", 1);
-            assert_eq!((status, body.contains("instance")), (200, is_kept), "{body}");
-        }
-    }
-}
-
-#[test]
 fn new_limits_take_effect_while_the_process_runs() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("limits.yaml");

@@ -7,7 +7,7 @@ use sextant_testkit::Process;
 
 use crate::{binary::Sextant, log_clients::texts, logs::now_ns};
 
-const ARGS: [&str; 2] = ["--agent.host-metrics=false", "--ingester.log-segment-size=1MiB"];
+const ARGS: [&str; 2] = ["--agent.host-metrics=false", "--ingester.wal-segment-size=1MiB"];
 
 fn post(sextant: &Sextant, path: &str, body: &str) -> (u16, String) {
     sextant.post(path, "application/json", body.into()).unwrap()

@@ -8,7 +8,7 @@ pub use sextant_model::clock::now_ns;
 use crate::binary::{Sextant, encode, remote_write};
 
 const ARGS: [&str; 3] =
-    ["--agent.host-metrics=false", "--ingester.log-segment-size=1MiB", "--compactor.delete-delay=0s"];
+    ["--agent.host-metrics=false", "--ingester.wal-segment-size=1MiB", "--compactor.delete-delay=0s"];
 
 impl Sextant {
     /// Sends a GET to Loki's API and returns the response's `data`.

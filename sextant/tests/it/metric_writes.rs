@@ -23,7 +23,7 @@ fn spawn(directory: &tempfile::TempDir, limits: &str, fault: Option<&str>) -> Se
     let limits = format!("--limits-file={}", file.display());
     let args = [
         "--agent.host-metrics=false",
-        "--ingester.log-segment-size=1MiB",
+        "--ingester.wal-segment-size=1MiB",
         "--ingester.shards=1",
         "--http.admin-api=true",
         &limits,

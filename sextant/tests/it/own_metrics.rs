@@ -130,7 +130,6 @@ fn prometheus_reads_the_released_metrics_in_both_formats() {
         let buckets =
             format!("sextant_http_request_duration_seconds_bucket{{job=\"{job}\",route=\"/api/v1/query\"}}");
         query(format!("histogram_quantile(0.5, {buckets}) > 0"));
-        query(format!("sextant_ingester_wal_bytes{{job=\"{job}\"}} == sextant_ingester_log_bytes"));
     }
 }
 

@@ -364,22 +364,6 @@ fn grafana_queries_work() {
 }
 
 #[test]
-fn a_session_overrides_the_configured_dialect() {
-    const HALF: &str = "SELECT sum(3::int8) / 2, 1.9::int, current_setting('sql_dialect')";
-    let dir = tempfile::tempdir().unwrap();
-    let sextant =
-        Sextant::start(dir.path(), &["--agent.host-metrics=false", "--querier.sql-dialect=datafusion"], None);
-    runtime().block_on(async {
-        let client = connect(&sextant, "").await.unwrap();
-        assert_eq!(rows(&client, &format!("SET sql_dialect = postgres; {HALF}")).await, ["1.5|2|postgres"]);
-        assert_eq!(rows(&client, &format!("RESET sql_dialect; {HALF}")).await, ["1|2|datafusion"]);
-        assert_eq!(fails(&client, "SET sql_dialect = mysql").await, "22023");
-        let client = connect(&sextant, "options='-c sql_dialect=postgres'").await.unwrap();
-        assert_eq!(rows(&client, HALF).await, ["1.5|2|postgres"]);
-    });
-}
-
-#[test]
 fn promql_joins_and_windows_in_sql() {
     let dir = tempfile::tempdir().unwrap();
     let sextant = filled(dir.path());

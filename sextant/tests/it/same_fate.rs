@@ -157,11 +157,8 @@ fn a_cluster_gives_records_the_same_fate() {
 }
 
 #[test]
-fn masks_find_the_place_of_every_sender_below_level_0_5() {
-    let mut site = Site::new();
-    fs::write(site.path("all/objects/compatibility"), r#"{"level": "0.4"}"#).unwrap();
-    site.start(&program("SEXTANT_BIN"), SINGLE);
-    let mut trial = Trial::new(site, seed());
+fn masks_find_the_place_of_every_sender() {
+    let mut trial = start(SINGLE);
     let masks =
         [(Namespace, MASKS[0]), (Name::Pod, MASKS[1]), (Name::Container, MASKS[4]), (Name::Node, MASKS[5])];
     let of_text = masks.map(|(part, mask)| (Selector(vec![Matcher::is(part, part.values()[0])]), mask));
@@ -174,30 +171,22 @@ fn masks_find_the_place_of_every_sender_below_level_0_5() {
     trial.site.assert_no_differences(seed());
 }
 
-/// The record as retention saw it in 0.4.0, which matched the labels of series and streams as they were.
-fn as_released(record: &Record) -> Record {
-    let mut seen = record.clone();
-    let lacks_label = COLLECTORS.iter().chain(EDGES).any(|sender| sender.name == record.sender);
-    if lacks_label && matches!(record.signal, Signal::Metrics | Signal::Logs) {
-        seen.set(Namespace, "");
-    }
-    seen
-}
-
-/// Below level 0.5, a container's OTLP series have no label for their place. A rule can keep them by their `instance`,
-/// but a host such as `dev.db-0.internal` has the same labels, so it must not expire them sooner or show them to a team.
+/// Below level 0.5, release 0.5.0 stored a container's OTLP series without a label for their place. A rule can keep them by their
+/// `instance`, but a host such as `dev.db-0.internal` has the same labels, so it must not expire them sooner or show them to a team.
 fn has_lost_place(record: &Record) -> bool {
     let is_direct_otlp = ["OTLP JSON", "OTLP protobuf", "OTLP gRPC"].contains(&record.sender);
-    record.signal == Signal::Metrics && is_direct_otlp && !record.get(Name::Container).is_empty()
+    let is_released = env::var_os("SEXTANT_RELEASED_BIN").is_some();
+    is_released
+        && is_direct_otlp
+        && record.signal == Signal::Metrics
+        && !record.get(Name::Container).is_empty()
 }
 
 #[test]
-fn an_upgrade_keeps_and_masks_more_at_once_but_deletes_more_only_after_a_raise() {
+fn an_upgrade_gives_stored_and_new_records_the_same_fate() {
     let (senders, retention) = ([COLLECTORS, OTHERS, EDGES].concat(), usual_retention());
     let mut site = Site::new();
-    if env::var_os("SEXTANT_RELEASED_BIN").is_none() {
-        fs::write(site.path("all/objects/compatibility"), r#"{"level": "0.4"}"#).unwrap();
-    }
+    fs::write(site.path("all/objects/compatibility"), r#"{"level": "0.4"}"#).unwrap();
     site.start(&program("SEXTANT_RELEASED_BIN"), SINGLE);
     let mut trial = Trial::new(site, seed());
     // One batch is in blocks, and one in the WAL. They have no oddities, which the release may refuse.
@@ -210,29 +199,24 @@ fn an_upgrade_keeps_and_masks_more_at_once_but_deletes_more_only_after_a_raise()
     trial.site.stop();
     trial.site.set_limits(&retention.limits());
     trial.site.start(&program("SEXTANT_BIN"), SINGLE);
-    trial.check_expiry("retention at level 0.4", &retention, |record| {
-        retention.expires(record) && retention.expires(&as_released(record))
-    });
-
-    // In 0.4.0, the first rule dropped the errors too, and the last dropped nothing.
-    let mut rules = Rules::default();
-    rules.of_text.push((in_namespace("shop", &[Matcher::is_not(Level, "error")]), Action::Drop));
-    rules.of_text.push((Selector::default(), MASKS[0]));
-    let at_once = Rules { of_text: rules.of_text.clone(), of_series: None };
-    rules.of_text.push((Selector(vec![Matcher::is(Route, "/healthz").spelled(1)]), Action::Drop));
-    trial.site.set_limits(&rules.limits());
-    let mut records = trial.draw(&senders, RECORDS);
-    records.iter_mut().for_each(|record| record.oddity = None);
-    trial.write(&senders, records, &at_once);
-
-    trial.site.post("/api/v1/admin/compatibility?action=raise", "");
-    trial.site.set_limits(&retention.limits());
-    trial.check_expiry("retention after the raise", &retention, |record| {
-        retention.expires(record) && (!has_lost_place(record) || retention.expires(&as_released(record)))
+    trial.check_expiry("retention after the upgrade", &retention, |record| {
+        let mut stored = record.clone();
+        if has_lost_place(record) {
+            stored.set(Namespace, "");
+        }
+        retention.expires(record) && retention.expires(&stored)
     });
     for record in trial.stored.iter_mut().filter(|record| has_lost_place(record)) {
         record.set(Namespace, "");
     }
+
+    // Below level 0.5, the last rule dropped nothing.
+    let of_text = vec![
+        (in_namespace("shop", &[Matcher::is_not(Level, "error")]), Action::Drop),
+        (Selector::default(), MASKS[0]),
+        (Selector(vec![Matcher::is(Route, "/healthz").spelled(1)]), Action::Drop),
+    ];
+    let rules = Rules { of_text, of_series: None };
     trial.site.set_limits(&rules.limits());
     trial.write_new(&senders, RECORDS, &rules);
     trial.check_scope();

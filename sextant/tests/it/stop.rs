@@ -22,7 +22,7 @@ fn a_stop_under_load_loses_nothing() {
     let args = [
         "--agent.host-metrics=false",
         "--ingester.shards=2",
-        "--ingester.log-segment-size=1MiB",
+        "--ingester.wal-segment-size=1MiB",
         "--ingester.flush-samples=2000",
         "--compactor.interval=1s",
     ];

@@ -130,7 +130,7 @@ pub const OTHERS: &[Sender] = &[
     }),
 ];
 
-/// Only the text of its lines names the pod, so below level 0.5 they are in no namespace.
+/// Only the text of its lines names the pod.
 pub const UNLABELLED: &[Sender] = &[Sender::new("Fluent Bit's Loki without labels", &[Logs], |site, all| {
     site.push(LOKI, JSON, wire::loki_of_fluent_bit(all, wire::cluster_label, wire::merged));
 })];

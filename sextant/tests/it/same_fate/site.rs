@@ -34,7 +34,7 @@ const FLAGS: [&str; 6] = [
     "--ingester.usage-interval=500ms",
     "--security.reload-interval=200ms",
 ];
-/// A head with expired samples is read once for each selector that the retention rules expand to, which is slow in the dev build.
+/// For the dev build on a busy machine.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The binary that this environment variable names, or else the one under test.

@@ -1,6 +1,6 @@
 //! Draws workloads, and sends what Kubernetes, meshes and SDKs would say about them.
 
-use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
+use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use serde_json::{Value, json};
 
 use super::post;

@@ -151,7 +151,7 @@ fn a_store_outage_raises_an_alert_and_rules_still_follow_their_objects() {
 #[test]
 fn a_full_disk_takes_silences_and_sends_notifications() {
     let (bucket, (url, deliveries)) = (TempDir::new().unwrap(), webhook());
-    let mut process = backend(&bucket, &["--ingester.log-segment-size=1MiB"]);
+    let mut process = backend(&bucket, &["--ingester.wal-segment-size=1MiB"]);
     process.start_with_fault("log.allocate=error");
     process.wait_until_ready();
     let (api, mut number) = (process.api(), 0u64);

@@ -1,17 +1,14 @@
 //! `sextant rules`, and the results of kube-prometheus's rules compared with those of Prometheus.
 
-use std::{path::Path, process::Command};
+use std::process::Command;
 
 use serde_json::{Value, json};
 use sextant_e2e::{Process, binary, now};
-use sextant_testkit::{eventually, kube::output, needs, suite};
+use sextant_testkit::{eventually, kube::output, needs, repository, suite};
 
 fn compare_with_prometheus(command: &str) {
     let mut bench = Command::new("python3");
-    bench
-        .arg("-B")
-        .arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("../../load-tests/rules/bench"))
-        .arg(command);
+    bench.arg(repository().join("load-tests/bench")).args(["rules", command]);
     bench.arg("--sextant").arg(binary("sextant")).arg("--rules").arg(suite("kube-prometheus/rules"));
     let report = output(&mut bench, "").unwrap_or_else(|error| panic!("{error}"));
     let report: Value = serde_json::from_str(&report).unwrap();

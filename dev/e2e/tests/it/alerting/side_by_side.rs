@@ -37,9 +37,6 @@ const CONTEXT: [&str; 8] = [
     "changes_url",
 ];
 
-/// The agent of this site writes what one of 0.4.0 does.
-const WITH_MARKERS: &str = "us";
-
 type Lines = BTreeSet<String>;
 
 #[derive(Clone, Copy, PartialEq)]
@@ -122,15 +119,14 @@ fn agents(site: &Site, backend: &Process, honor_cluster: bool) -> [Process; 2] {
     let kubeconfig = json!({"current-context": "c", "contexts": [{"name": "c", "context": {"cluster": "c"}}],
         "clusters": [{"name": "c", "cluster": {"server": site.mock.url()}}]});
     let config = json!({"agent": {"cluster": site.name, "kubeconfig": site.write("kubeconfig", &kubeconfig),
-        "scrape": {"interval": INTERVAL, "honor_cluster": honor_cluster, "origin_by_level": site.name != WITH_MARKERS,
-        "trim_by_level": true}}});
+        "scrape": {"interval": INTERVAL, "honor_cluster": honor_cluster, "trim": true}}});
     let config = site.write("agent.yml", &config);
     // The node's other components have fixed ports, on which this machine may run anything.
     let node = [
         "--agent.mode=node",
         "--agent.node-name=node",
         "--agent.scrape.components=kubelet",
-        "--agent.host-pod-by-level=sextant/agent",
+        "--agent.host-pod=sextant/agent",
         "--agent.host-root",
         &site.root(),
     ];
@@ -160,7 +156,7 @@ fn rule_objects_mean_what_they_do_in_the_prometheus_of_their_cluster() {
                 labels["exported_exported_cluster"] = displaced;
             }
             labels["exported_cluster"] = std::mem::replace(&mut labels["cluster"], json!(site.name));
-        } else if site.name != WITH_MARKERS {
+        } else {
             labels["sextant_cluster"] = json!(site.name);
         }
     };

@@ -246,8 +246,6 @@ fn the_default_install_shows_its_cluster_and_takes_another() {
     assert!(before.contains("hash_key") && before.contains("admin") && key() == before);
     let files = home.0.kubectl(&["get", "configmaps", "--output=jsonpath={.items[*].data}"]);
     assert!(files.contains("audit_writes: 15d"), "{files}");
-    let log = home.0.kubectl(&["logs", "daemonset/sextant-node-agent"]);
-    assert!(log.contains("following the backend's compatibility level"), "{log}");
     let replicas = home.0.kubectl(&["get", "lease", "sextant-cluster-agent-replicas", "--output=yaml"]);
     assert!(replicas.contains("sextant/heartbeat-"), "{replicas}");
     shows_the_alert(&api);

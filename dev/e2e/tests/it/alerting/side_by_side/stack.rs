@@ -11,7 +11,7 @@ use tokio::{
 };
 use tokio_rustls::{
     TlsAcceptor,
-    rustls::{ServerConfig, crypto::ring, pki_types::PrivatePkcs8KeyDer},
+    rustls::{ServerConfig, pki_types::PrivatePkcs8KeyDer},
 };
 
 use super::mock::Mock;
@@ -62,7 +62,7 @@ pub fn exposition(mock: &Mock, path: &str) -> Option<String> {
 pub fn start_kubelet(runtime: &Runtime) -> u16 {
     let certified = rcgen::generate_simple_self_signed(["node".to_owned()]).unwrap();
     let key = PrivatePkcs8KeyDer::from(certified.signing_key.serialize_der());
-    let builder = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()));
+    let builder = ServerConfig::builder_with_provider(sextant_client::crypto_provider());
     let builder = builder.with_safe_default_protocol_versions().unwrap().with_no_client_auth();
     let config = builder.with_single_cert(vec![certified.cert.der().clone()], key.into()).unwrap();
     let (acceptor, listener) =
