@@ -4,6 +4,7 @@
 Fills a new installation of a released binary, and records its data with its answers to SQL statements and to every MCP tool.
 """
 
+import contextlib
 import json
 import socket
 import subprocess
@@ -14,7 +15,7 @@ import time
 import urllib.error
 import urllib.parse
 import urllib.request
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
@@ -32,13 +33,9 @@ FLAGS = ["--multi-tenancy", "--http.admin-api", "--ingester.shards=3", "--ruler.
 
 NUMBERS = "(VALUES (1), (2), (3)) t(m)"
 TIME = "(SELECT to_timestamp(2641.5) t)"
-GROUP_BY_DOLLAR = r"SELECT regexp_replace('web-7d9f-x2', '^(\w+)-.*', '$1') AS name"
-DIVIDED_SUM = f"SELECT sum(m), sum(m) / 4 FROM {NUMBERS}"
-# These answers were wrong, so later releases need not repeat them.
-CORRECTED = {"0.4.0": [GROUP_BY_DOLLAR, DIVIDED_SUM]}
 STATEMENTS = [
-    GROUP_BY_DOLLAR,
-    DIVIDED_SUM,
+    r"SELECT regexp_replace('web-7d9f-x2', '^(\w+)-.*', '$1') AS name",
+    f"SELECT sum(m), sum(m) / 4 FROM {NUMBERS}",
     r"SELECT regexp_replace('ab', '(b)', '\1$')",
     "SELECT cast(599 / 100.0 AS int)",
     "SELECT 6 ^ 3, 2 * 3 ^ 2",
@@ -95,9 +92,9 @@ class Refused(Exception):
     """The release has no answer to record."""
 
 
-def send(url: str, body: Any = None) -> Any:
+def send(url: str, body: Any = None, tenant: str = TENANT) -> Any:
     is_text = isinstance(body, str)
-    headers = {"X-Scope-OrgID": TENANT, "Accept": "application/json, text/event-stream",
+    headers = {"X-Scope-OrgID": tenant, "Accept": "application/json, text/event-stream",
                "Content-Type": "text/plain" if is_text else "application/json"}
     data = None if body is None else (body if is_text else json.dumps(body)).encode()
     opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
@@ -184,10 +181,10 @@ def answer(url: str, path: str, arguments: Any) -> Any:
     return outline(json.loads(text)) if arguments["name"] == "diagnose" else json.loads(text)
 
 
-def record(url: str, corrected: list[str]) -> list[Any]:
+def record(url: str) -> list[Any]:
     requests: list[tuple[str, Any]] = [
-        *((SQL, statement) for statement in STATEMENTS if statement not in corrected),
-        *((MCP, {"name": tool, "arguments": arguments}) for tool, arguments in CALLS if arguments.get("query") not in corrected),
+        *((SQL, statement) for statement in STATEMENTS),
+        *((MCP, {"name": tool, "arguments": arguments}) for tool, arguments in CALLS),
         (DIAGNOSIS, {"cluster": "eu", "namespace": "shop", "at": END}),
     ]
     answers: list[Any] = []
@@ -213,31 +210,41 @@ def wait_until_ready(url: str) -> None:
     sys.exit("the server has not started")
 
 
-def fill(url: str, release: str) -> dict[str, Any]:
+def fill(url: str) -> dict[str, Any]:
     for write in [write_metrics, write_lines, write_spans, write_objects, write_alerts]:
         write(url)
-    return {"programs": record(url, CORRECTED.get(release, []))}
+    return {"programs": record(url)}
 
 
-def main(binary: str, archive: str, run: Callable[[str, str], dict[str, Any]] = fill) -> None:
-    """`run` gets the server's URL and release, and returns the content of expected.json."""
-    release = subprocess.check_output([binary, "--version"], text=True).split()[1]
+@contextlib.contextmanager
+def running(binary: str, data: Path, *flags: str) -> Iterator[str]:
+    """Yields the URL of a single process, and then kills it."""
     with socket.create_server(("127.0.0.1", 0)) as listener:
         address = f"127.0.0.1:{listener.getsockname()[1]}"
-    url = f"http://{address}"
+    command = [binary, "all", *FLAGS, *flags, f"--data-dir={data}", f"--http.listen={address}"]
+    with subprocess.Popen(command, stdout=subprocess.DEVNULL) as server:
+        try:
+            wait_until_ready(f"http://{address}")
+            yield f"http://{address}"
+        finally:
+            server.kill()
+    # This object names the recording machine.
+    (data / "objects/owner").unlink()
+
+
+def pack(directory: Path, expected: dict[str, Any], archive: str) -> None:
+    (directory / "expected.json").write_text(json.dumps(expected))
+    with tarfile.open(archive, "w:gz") as tar:
+        for path in sorted(directory.iterdir()):
+            tar.add(path, path.name)
+
+
+def main(binary: str, archive: str, run: Callable[[str], dict[str, Any]] = fill) -> None:
+    """`run` gets the server's URL, and returns the content of expected.json."""
     with tempfile.TemporaryDirectory() as directory:
-        with subprocess.Popen([binary, "all", *FLAGS, f"--data-dir={directory}/data", f"--http.listen={address}"]) as server:
-            try:
-                wait_until_ready(url)
-                expected = run(url, release)
-            finally:
-                server.kill()
-        # This object names the recording machine.
-        Path(directory, "data/objects/owner").unlink()
-        Path(directory, "expected.json").write_text(json.dumps(expected))
-        with tarfile.open(archive, "w:gz") as tar:
-            for name in ["data", "expected.json"]:
-                tar.add(Path(directory, name), name)
+        with running(binary, Path(directory, "data")) as url:
+            expected = run(url)
+        pack(Path(directory), expected, archive)
 
 
 if __name__ == "__main__":

@@ -6,6 +6,7 @@ The inputs come from recording rules, so they continue whenever the data is open
 """
 
 import json
+import subprocess
 import sys
 import time
 from typing import Any
@@ -94,4 +95,5 @@ def fill(url: str, release: str) -> dict[str, Any]:
 if __name__ == "__main__":
     if len(sys.argv) != 3:
         sys.exit(__doc__)
-    main(sys.argv[1], sys.argv[2], fill)
+    version = subprocess.check_output([sys.argv[1], "--version"], text=True).split()[1]
+    main(sys.argv[1], sys.argv[2], lambda url: fill(url, version))

@@ -15,6 +15,7 @@ use crate::{
     binary::Sextant,
     ledger::{Ledger, Written, eventually, flush, metric, readiness},
     limits_file::set,
+    releases::{server::Server, upgrade::level_0_4},
 };
 
 const TAKES_WRITES: &str = "sextant_ingester_shard_takes_writes{shard=\"0\"}";
@@ -56,7 +57,7 @@ impl Drop for Disk {
 
 fn args(object_store: Option<&Path>) -> Vec<String> {
     let mut args =
-        ["--agent.host-metrics=false", "--ingester.log-segment-size=1MiB"].map(str::to_owned).to_vec();
+        ["--agent.host-metrics=false", "--ingester.wal-segment-size=1MiB"].map(str::to_owned).to_vec();
     args.extend(object_store.map(|dir| format!("--object-store=file://{}", dir.display())));
     args
 }
@@ -299,6 +300,56 @@ fn retention_by_size_keeps_the_newest_rows_and_the_current_state() {
     assert_eq!(kept, Vec::from_iter(kept[0]..WRITES));
     assert!(kept.len() > 40 && metric(&sextant, "sextant_compactor_size_retention_bytes_total") > 0.0);
     assert_eq!(sextant.sql("SELECT resource_version AS v FROM resources"), json!([{"v": "2"}]));
+}
+
+/// At level 0.4, `auto` meant `off`.
+#[sextant_testkit::needs(privilege = "mount", program = "tar")]
+#[test]
+fn an_upgrade_deletes_nothing_from_a_full_volume_until_it_is_compacted_on_request() {
+    const DROPPED: &str = "sextant_compactor_size_retention_bytes_total";
+    let (folder, (_recording, recorded, answers)) = (tempfile::tempdir().unwrap(), level_0_4());
+    let copy = |from: &Path, to: &Path| {
+        assert!(Command::new("cp").arg("-a").arg(from.join("data")).arg(to).status().unwrap().success());
+    };
+    let _disk = Disk::mount(&folder.path().join("data"), "24m");
+    copy(&recorded, folder.path());
+    let own = ["--ingester.shards=3", "--compactor.retention-size=auto", "--compactor.interval=200ms"];
+    let args = [args(None), own.map(str::to_owned).to_vec()].concat();
+    let (mut sextant, mut written) =
+        (Sextant::start(folder.path(), &args.iter().map(String::as_str).collect::<Vec<_>>(), None), 0);
+    let is_full = || sextant.json("/api/v1/overview").to_string().contains("the volume of data_dir is full");
+    loop {
+        assert!(written < 300, "more was accepted than the volume holds");
+        let stored =
+            eventually("a write succeeds, or the volume is full", || match write_spans(&sextant, written) {
+                Err(reason) if !is_full() => Err(reason),
+                result => Ok(result.is_ok()),
+            });
+        if !stored {
+            break;
+        }
+        written += 1;
+        if written % 4 == 0 {
+            flush(&sextant, None);
+        }
+    }
+    let passes = || metric(&sextant, "sextant_compactor_passes_total");
+    let end = passes() + 20.0;
+    sextant_testkit::until("the compactor has made its passes", || passes() > end);
+    assert_eq!(metric(&sextant, DROPPED), 0.0);
+    // The refused write may have reached some shards.
+    assert!(written > 40 && quiet_spans(&sextant).starts_with(&Vec::from_iter(0..written)));
+    sextant.kill();
+    let elsewhere = tempfile::tempdir().unwrap();
+    copy(folder.path(), elsewhere.path());
+    Server::plain(elsewhere.path()).compare("from the full volume", &answers);
+
+    let sextant = start(folder.path(), &args);
+    eventually("blocks are dropped", || {
+        let (_, reason) = sextant.post("/api/v1/admin/flush?compact=true", "text/plain", Vec::new()).unwrap();
+        if metric(&sextant, DROPPED) > 0.0 { Ok(()) } else { Err(reason) }
+    });
+    eventually("writes go on", || write_spans(&sextant, written));
 }
 
 #[test]

@@ -1,20 +1,23 @@
 //! Opens the data directories of earlier releases and compares results and flags. See `tests/releases/README.md`.
 
-mod server;
+pub mod server;
+pub mod upgrade;
 
 use std::{
+    collections::BTreeMap,
     fs,
     path::{Path, PathBuf},
     process::Command,
+    slice,
 };
 
 use serde::Deserialize;
 use serde_json::{Value, json};
-use sextant_model::clock::now_ms;
-use sextant_testkit::{files, free_address, kube::output, needs, repository};
+use sextant_model::clock::{now_ms, now_ns};
+use sextant_testkit::{files, free_address, kube::output, needs, repository, run};
 use tempfile::TempDir;
 
-use self::server::{Answer, MCP, RULES, SQL, Server, hold_recorded_addresses};
+use self::server::{Answer, CONFIRM_RULES, RULES, SQL, Server, hold_recorded_addresses};
 use crate::binary::binary;
 
 const STAGES: [&str; 2] = ["as stored", "after flush, compaction and restart"];
@@ -36,19 +39,31 @@ struct Expected {
     cluster: Vec<Answer>,
     programs: Vec<Answer>,
     rules: Vec<Answer>,
+    level_0_4: Vec<Answer>,
+    level_0_5: Vec<Answer>,
+    /// By the name of the backup's directory.
+    backups: BTreeMap<String, Vec<Answer>>,
+    /// Paths and JSON bodies that were sent to a new installation.
+    new_writes: Vec<(String, Value)>,
+    new_answers: Vec<Answer>,
+}
+
+fn unpack(archive: &Path) -> (TempDir, Expected) {
+    let dir = TempDir::with_prefix(archive.file_name().unwrap()).unwrap();
+    output(Command::new("tar").arg("-xf").arg(archive).current_dir(&dir), "").unwrap();
+    let expected = serde_json::from_slice(&fs::read(dir.path().join("expected.json")).unwrap()).unwrap();
+    (dir, expected)
+}
+
+fn recording(name: &str) -> (TempDir, Expected) {
+    unpack(&repository().join(format!("sextant/tests/releases/{name}.tar.gz")))
 }
 
 /// Unpacks the recordings that have this part.
 fn recordings(part: fn(&Expected) -> &[Answer]) -> Vec<(TempDir, Expected)> {
-    let mut found = Vec::new();
-    for release in files(&repository().join("sextant/tests/releases"), "gz") {
-        let dir = TempDir::with_prefix(release.file_name().unwrap()).unwrap();
-        output(Command::new("tar").arg("-xf").arg(&release).current_dir(&dir), "").unwrap();
-        let expected = serde_json::from_slice(&fs::read(dir.path().join("expected.json")).unwrap()).unwrap();
-        if !part(&expected).is_empty() {
-            found.push((dir, expected));
-        }
-    }
+    let archives = files(&repository().join("sextant/tests/releases"), "gz");
+    let mut found = Vec::from_iter(archives.iter().map(|archive| unpack(archive)));
+    found.retain(|(_, expected)| !part(expected).is_empty());
     assert!(!found.is_empty());
     found
 }
@@ -83,10 +98,10 @@ fn released_data_results_and_flags_are_preserved() {
     let listed = Vec::from_iter(help.lines().filter_map(|line| line.trim().split([' ', '[']).next()));
     for (dir, expected) in recordings(|expected| &expected.answers) {
         assert!(!expected.flags.is_empty());
-        // A flag may live on as an alias.
         for flag in expected.flags.iter().filter(|flag| !listed.contains(&flag.as_str())) {
-            let out = Command::new(binary()).args([&format!("{flag}=x"), "--help"]).output().unwrap();
-            assert!(!String::from_utf8_lossy(&out.stderr).contains("unexpected argument"), "{flag} is gone");
+            let out = run(Command::new(binary()).args([&format!("{flag}=x"), "--print-config"]), "");
+            let error = String::from_utf8_lossy(&out.stderr);
+            assert!(error.contains("was removed: "), "{flag} is gone without advice: {error}");
         }
         for stage in STAGES {
             let server = Server::plain(dir.path());
@@ -96,10 +111,12 @@ fn released_data_results_and_flags_are_preserved() {
     }
 }
 
+/// Both recordings have the same rows. The answers of 0.3.0 are in a dialect and a detail that no longer exist.
 #[needs(program = "tar")]
 #[test]
-fn sql_and_mcp_answer_as_the_upgraded_release_did() {
-    for (dir, expected) in recordings(|expected| &expected.programs) {
+fn sql_and_mcp_answer_as_in_release_0_4_0() {
+    let (_, expected) = recording("3bab7c0c-programs");
+    for (dir, _) in recordings(|expected| &expected.programs) {
         for stage in STAGES {
             let server = Server::plain(dir.path());
             server.compare(stage, &expected.programs);
@@ -110,30 +127,9 @@ fn sql_and_mcp_answer_as_the_upgraded_release_did() {
 
 #[needs(program = "tar")]
 #[test]
-fn rules_raise_the_alerts_of_their_release_at_every_level() {
+fn rules_raise_the_alerts_of_their_release() {
     for (dir, expected) in recordings(|expected| &expected.rules) {
-        let server = Server::plain(dir.path());
-        server.compare_evaluated("at its own level", &expected.rules);
-        let raised = server.post("alpha", "/api/v1/admin/compatibility?action=raise").send().unwrap();
-        assert!(raised.status().is_success());
-        server.compare_evaluated("at the current level", &expected.rules);
-    }
-}
-
-/// Both recordings have the same rows.
-#[needs(program = "tar")]
-#[test]
-fn settings_give_the_answers_of_the_other_release() {
-    let all = recordings(|expected| &expected.programs);
-    let of = |commit| all.iter().find(|(dir, _)| dir.path().to_string_lossy().contains(commit)).unwrap();
-    let (v0_3, v0_4) = (of("7cf42529-programs"), of("3bab7c0c-programs"));
-    for ((dir, _), (_, expected), flags) in [
-        (v0_4, v0_3, ["--mcp.detail=classic", "--querier.sql-dialect=datafusion"]),
-        (v0_3, v0_4, ["--mcp.detail=compact", "--querier.sql-dialect=postgres"]),
-    ] {
-        let mut answers = expected.programs.clone();
-        answers.retain(|one| one.path == SQL || one.path == MCP);
-        Server::with_flags(dir.path(), &flags).compare(&flags.join(" "), &answers);
+        Server::plain(dir.path()).compare_evaluated("after the upgrade", &expected.rules);
     }
 }
 
@@ -167,6 +163,8 @@ fn released_owners_and_copies_of_the_alerting_state_are_preserved() {
 fn released_policies_and_tokens_are_preserved() {
     let _held = hold_recorded_addresses();
     for (dir, expected) in recordings(|expected| &expected.policies) {
+        let is_0_4_0 = dir.path().to_string_lossy().contains("3bab7c0c");
+        let flags: &[&str] = if is_0_4_0 { &[CONFIRM_RULES] } else { &[] };
         let (dir, mut answers) = (dir.path().join("policies"), expected.policies);
         if (now_ms() as f64) < expected.tokens_until * 1000.0 {
             answers.extend(expected.tokens);
@@ -174,12 +172,12 @@ fn released_policies_and_tokens_are_preserved() {
         // The bucket lacks the rows of the WAL.
         let mut state = answers.clone();
         state.retain(|one| one.path != SQL && !one.path.starts_with("/loki"));
-        Server::with_policies(&bucket_of(&dir)).compare_eventually(FROM_BUCKET, &state);
+        Server::with_policies(&bucket_of(&dir), flags).compare_eventually(FROM_BUCKET, &state);
         for stage in STAGES {
-            let server = Server::with_policies(&dir);
-            let write =
-                server.post("operator@alpha", "/v1/metrics").header("Content-Type", "application/json");
-            assert_eq!(write.body(two_resources().to_string()).send().unwrap().status(), 200);
+            let server = Server::with_policies(&dir, flags);
+            if !is_0_4_0 {
+                server.write("operator@alpha", "/v1/metrics", &two_resources());
+            }
             // The labels of namespaces load in the background.
             server.compare_eventually(stage, &answers);
             let revoked = server.post(&format!("{}@alpha", expected.revoked), SQL).body("select 1");
@@ -189,7 +187,7 @@ fn released_policies_and_tokens_are_preserved() {
     }
 }
 
-/// The recording has this request. It adds no series while the installation still knows that it keeps resources apart.
+/// The recording has this request. It adds no series as long as its points get the labels that they got from 0.5.0.
 fn two_resources() -> Value {
     let attribute = |key: &str, value: &str| json!({"key": key, "value": {"stringValue": value}});
     let resources = [0, 1].map(|n| {
@@ -200,18 +198,28 @@ fn two_resources() -> Value {
     json!({"resourceMetrics": resources})
 }
 
+/// All its processes were stopped, which is how a cluster older than 0.5.0 is upgraded.
 #[needs(program = "tar")]
 #[test]
-fn a_released_cluster_opens_and_survives_the_loss_of_its_volume() {
+fn a_released_cluster_opens_reaches_format_5_and_survives_the_loss_of_its_volume() {
     let _held = hold_recorded_addresses();
     for (dir, expected) in recordings(|expected| &expected.cluster) {
         let dir = dir.path().join("cluster");
+        let format =
+            Answer::new("alpha", "/api/v1/cluster/status", json!({}), json!({"format": {"version": 5}}));
+        let mut lines = Answer::new("fresh", SQL, json!("select line from logs order by time"), json!([]));
         for stage in STAGES {
             let peer = free_address();
-            let [ingester, querier] =
-                ["ingester", "querier"].map(|role| Server::of_cluster(&dir, role, &peer));
+            let [ingester, querier, distributor] =
+                ["ingester", "querier", "distributor"].map(|role| Server::of_cluster(&dir, role, &peer));
             querier.compare(stage, &expected.cluster);
-            querier.compact(["alpha"]);
+            querier.compare_eventually(stage, slice::from_ref(&format));
+            let line =
+                json!({"streams": [{"stream": {"app": "new"}, "values": [[now_ns().to_string(), stage]]}]});
+            distributor.write("fresh", "/loki/api/v1/push", &line);
+            lines.result.as_array_mut().unwrap().push(json!({"line": stage}));
+            querier.compare(stage, slice::from_ref(&lines));
+            querier.compact(["alpha", "fresh"]);
             drop(ingester);
             fs::remove_dir_all(dir.join("ingester")).unwrap();
         }

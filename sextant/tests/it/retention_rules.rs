@@ -423,3 +423,42 @@ fn lines_expire_by_their_level_and_fields() {
     server.reload(json!({}));
     expect(&server);
 }
+
+#[test]
+fn a_line_s_fields_can_lengthen_its_period_but_never_shorten_it() {
+    let (prod, dev) = (json!({"namespace": "prod"}), json!({"namespace": "prod", "env": "dev"}));
+    let (in_text, in_metadata) = (r#"{"msg":"granted admin","env":"dev"}"#, json!({"env": "dev"}));
+    // Each has a stream, a line and metadata.
+    let lines = [
+        (&prod, in_text, json!({})),
+        (&prod, "granted admin", in_metadata),
+        (&prod, "plain", json!({})),
+        (&dev, "labelled", json!({})),
+    ];
+    for (key, selector, period, default, kept) in [
+        ("log_retention_streams", "{env=`dev`}", "2d", "30d", &[0, 1, 2][..]),
+        ("retention_stream", "{env=`dev`}", "2d", "30d", &[0, 1, 2]),
+        // Release 0.5.0 kept these lines for their fields.
+        ("log_retention_streams", "{env=`dev`}", "30d", "2d", &[0, 1, 3]),
+        ("log_retention_streams", "{namespace=`prod`, env!=`dev`}", "2d", "30d", &[0, 1, 3]),
+    ] {
+        let mut server = Server::start(&[]);
+        let start_ms = now_ms() - 5 * DAY;
+        let streams = Value::from_iter(lines.iter().zip(start_ms..).map(|((stream, line, metadata), ms)| {
+            json!({"stream": stream, "values": [[format!("{ms}000000"), line, metadata]]})
+        }));
+        server.post("/loki/api/v1/push", "json", json!({"streams": streams}).to_string().into());
+        let expected = Value::from_iter(kept.iter().map(|&index| json!({"line": lines[index].1})));
+        let expect = |server: &Server, stage: &str| {
+            let found = server.sextant.sql("SELECT line FROM logs ORDER BY time");
+            assert_eq!(found, expected, "{stage}, with {selector} for {period} in {key}");
+        };
+        server.reload(json!({"log_retention": default, key: [{"selector": selector, "period": period}]}));
+        expect(&server, "in the head");
+        server.sextant.flush(false);
+        expect(&server, "in a block");
+        server.compact();
+        server.reload(json!({}));
+        expect(&server, "after compaction");
+    }
+}

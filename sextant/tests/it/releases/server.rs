@@ -14,14 +14,16 @@ use reqwest::{
 };
 use serde::Deserialize;
 use serde_json::{Value, json};
-use sextant_testkit::{Process, eventually, free_address, repository};
+use sextant_testkit::{Process, eventually, free_address, repository, until};
 use tokio::net::TcpSocket;
 
 use crate::binary::{binary, is_ok};
 
 pub const SQL: &str = "/api/v1/sql";
-pub const MCP: &str = "/api/mcp";
+const MCP: &str = "/api/mcp";
 pub const RULES: &str = "/api/v1/rules";
+pub const CONFIRM_RULES: &str = "--upgrade.confirm-rules=true";
+const PASSES: &str = "sextant_compactor_passes_total";
 const TIMEOUT: Duration = Duration::from_secs(120);
 /// Stored data names the identity provider and the first ingester of its recording.
 const RECORDED_ADDRESSES: [&str; 2] = ["127.83.88.4:19443", "127.83.88.4:19011"];
@@ -34,6 +36,12 @@ pub struct Answer {
     /// Query parameters, SQL text, or a tool's name and arguments.
     pub arguments: Value,
     pub result: Value,
+}
+
+impl Answer {
+    pub fn new(caller: &str, path: &str, arguments: Value, result: Value) -> Self {
+        Self { caller: caller.to_owned(), path: path.to_owned(), arguments, result }
+    }
 }
 
 pub struct Server {
@@ -59,10 +67,16 @@ impl Server {
     }
 
     pub fn with_flags(dir: &Path, flags: &[&str]) -> Self {
-        Self::start(
-            dir,
-            backend("all", dir).args(["--ingester.shards=3", "--ruler.builtin-rules=off"]).args(flags),
-        )
+        Self::start(dir, &mut single(dir, flags))
+    }
+
+    /// The output of a start that must fail.
+    pub fn refusal(dir: &Path, flags: &[&str]) -> String {
+        let log = tempfile::NamedTempFile::new().unwrap();
+        let mut process =
+            Process::logged(single(dir, flags).arg("--http.listen=127.0.0.1:0"), log.path()).unwrap();
+        assert!(!process.exited().success());
+        fs::read_to_string(log).unwrap()
     }
 
     pub fn with_teams(dir: &Path) -> Self {
@@ -71,10 +85,10 @@ impl Server {
         Self::start(dir, backend("all", dir).args(flags.split(' ')))
     }
 
-    pub fn with_policies(dir: &Path) -> Self {
+    pub fn with_policies(dir: &Path, more: &[&str]) -> Self {
         let flags = "--cluster.node-name=node-1 --ruler.external-url=http://localhost \
             --auth.file=policies/auth.yaml --limits-file=policies/limits.yaml";
-        Self::start(dir, backend("all", dir).args(flags.split(' ')))
+        Self::start(dir, backend("all", dir).args(flags.split(' ')).args(more))
     }
 
     /// `peer` is the address of the only ingester.
@@ -114,6 +128,39 @@ impl Server {
 
     pub fn post(&self, caller: &str, path: &str) -> RequestBuilder {
         self.request(Method::POST, caller, path)
+    }
+
+    pub fn get(&self, caller: &str, path: &str) -> String {
+        send(self.request(Method::GET, caller, path)).unwrap()
+    }
+
+    /// Retries, because a cluster may be electing its leaders.
+    pub fn write(&self, caller: &str, path: &str, body: &Value) {
+        eventually(|| {
+            send(self.post(caller, path).header("Content-Type", "application/json").body(body.to_string()))
+        });
+    }
+
+    /// Some metrics appear only once their value is known.
+    pub fn metric(&self, name: &str) -> f64 {
+        eventually(|| {
+            let page = self.get("anonymous", "/metrics");
+            let value =
+                page.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok());
+            value.ok_or(format!("{name} is not in /metrics"))
+        })
+    }
+
+    /// Lets the compactor delete whatever it would by itself. Unlike [`Self::compact`], this ends no grace period.
+    pub fn settle<'a>(&self, callers: impl IntoIterator<Item = &'a str>) {
+        let callers = BTreeSet::from_iter(callers);
+        for path in ["/api/v1/admin/flush", "/api/v1/admin/tsdb/clean_tombstones"] {
+            for caller in &callers {
+                eventually(|| send(self.post(caller, path)));
+            }
+            let end = self.metric(PASSES) + 5.0;
+            until("the compactor has made its passes", || self.metric(PASSES) > end);
+        }
     }
 
     fn request(&self, method: Method, caller: &str, path: &str) -> RequestBuilder {
@@ -167,6 +214,30 @@ impl Server {
         }
     }
 
+    /// Waits for results without any further field or label.
+    pub fn compare_exactly(&self, stage: &str, answers: &[Answer]) {
+        self.compare_eventually(stage, answers);
+        for Answer { caller, path, arguments, result } in answers {
+            let new = self.query(caller, path, arguments).unwrap();
+            assert!(
+                contains(result, &new),
+                "{} {stage}: {arguments}\nnew: {new}\nold: {result}",
+                self.dir.display()
+            );
+        }
+    }
+
+    /// Waits until each request succeeds with another result than the recorded one.
+    pub fn expect_differences(&self, stage: &str, answers: &[Answer]) {
+        assert!(!answers.is_empty());
+        for Answer { caller, path, arguments, result } in answers {
+            eventually(|| {
+                let is_same = contains(&self.query(caller, path, arguments)?, result);
+                if is_same { Err(format!("{stage}: {caller} {arguments} has all its rows")) } else { Ok(()) }
+            });
+        }
+    }
+
     fn check(
         &self,
         stage: &str,
@@ -201,6 +272,12 @@ impl Server {
         let body: Value = serde_json::from_str(&text).expect(&text);
         Ok(body.pointer("/data/result").or(body.get("data")).unwrap_or(&body).clone())
     }
+}
+
+fn single(dir: &Path, flags: &[&str]) -> Command {
+    let mut command = backend("all", dir);
+    command.args(["--ingester.shards=3", "--ruler.builtin-rules=off"]).args(flags);
+    command
 }
 
 fn backend(role: &str, dir: &Path) -> Command {
