@@ -226,7 +226,7 @@ impl Planner<'_> {
                 let labels = self.early(labels::of_groups(vector.grouping.as_ref()));
                 self.range(range, labels.clone())?;
                 if let Some(Instruction::Leaf { leaf, .. }) = self.program.last() {
-                    done_by = Some((*leaf, labels)).filter(|_| self.options.aggregate_early);
+                    done_by = self.options.aggregate_early.then_some((*leaf, labels));
                 }
             }
             expr => _ = self.expr(expr)?,

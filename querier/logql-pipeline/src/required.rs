@@ -45,7 +45,7 @@ impl RequiredLabel {
         }
         // A `_` in the name may replace another character or separate nested keys.
         let part = name.split('_').max_by_key(|part| part.len()).filter(|part| !part.is_empty());
-        let value = Some(matcher.value.as_str()).filter(|_| matcher.op == MatchOp::Equal);
+        let value = (matcher.op == MatchOp::Equal).then_some(matcher.value.as_str());
         let texts = value.into_iter().chain(part).map(|text| Finder::new(text).into_owned());
         Some(Self { name: name.clone(), texts: texts.collect() })
     }

@@ -133,12 +133,12 @@ impl SeriesSums {
     pub(crate) fn add_state(&mut self, state: &[u8]) -> Result<()> {
         let state = State::decode(state).map_err(|_| invalid_state())?;
         let mut indexes = Vec::with_capacity(state.labels.len());
-        for (labels, times) in state.labels.iter().zip(state.times.chunks_exact(2)) {
+        for (labels, times) in state.labels.iter().zip(state.times.as_chunks::<2>().0) {
             let index = self.index(Labels::from_canonical_bytes(labels).map_err(|_| invalid_state())?);
             self.cover(index, times[0], times[1]);
             indexes.push(index);
         }
-        for point in state.points.chunks_exact(4) {
+        for point in state.points.as_chunks::<4>().0 {
             let index = *indexes.get(point[0] as usize).ok_or_else(invalid_state)?;
             self.add_point((index, point[1], point[2]), point[3]);
         }

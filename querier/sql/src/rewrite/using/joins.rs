@@ -94,7 +94,7 @@ impl Merger<'_> {
             };
             let is_repeated =
                 names.iter().any(|name| left.keys.contains_key(name) || right.keys.contains_key(name));
-            let mut condition = Some(template("true", [])?).filter(|_| self.may_unmerge);
+            let mut condition = self.may_unmerge.then(|| template("true", [])).transpose()?;
             for name in &names {
                 let (Some(own), Some(other)) = (self.key(&mut left, name), self.key(&mut right, name)) else {
                     if keeps_right || is_padded || (pads_unnamed && self.has_wildcard) {
