@@ -10,7 +10,7 @@ mod tls;
 mod verify;
 
 pub use api::{Api, ApiError, EXPIRED_SAMPLES_HEADER, Expect, RETAINED_FROM_HEADER, read_body};
-pub use tls::{Check, InvalidTls, Tls, Versions};
+pub use tls::{Check, InvalidTls, Tls, Versions, crypto_provider};
 pub use verify::ClientVerifier;
 
 /// Starts an HTTP/1.1 client. It follows no redirect, which could take credentials to another host or turn a write into the

@@ -5,7 +5,7 @@ use std::{borrow::Cow, path::PathBuf, sync::Arc};
 use tokio_rustls::rustls::{
     ALL_VERSIONS, ClientConfig, RootCertStore,
     client::ResolvesClientCert,
-    crypto::ring,
+    crypto::{CryptoProvider, ring},
     pki_types::{CertificateDer, PrivateKeyDer, ServerName, pem::PemObject},
     sign::{CertifiedKey, SingleCertAndKey},
     version::{TLS12, TLS13},
@@ -123,7 +123,7 @@ impl Tls {
             Versions::Only12 => &[&TLS12],
             Versions::Only13 => &[&TLS13],
         };
-        let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
+        let builder = ClientConfig::builder_with_provider(crypto_provider())
             .with_protocol_versions(versions)
             .expect("ring has cipher suites for both versions")
             .dangerous()
@@ -135,6 +135,15 @@ impl Tls {
         config.alpn_protocols.clone_from(&self.alpn);
         config
     }
+}
+
+/// The algorithms of all TLS clients and listeners.
+#[expect(
+    deprecated,
+    reason = "ring lacks post-quantum key exchange, but AWS-LC would add a large C library to every build"
+)]
+pub fn crypto_provider() -> Arc<CryptoProvider> {
+    Arc::new(ring::default_provider())
 }
 
 /// `None` unless there is at least one.

@@ -14,7 +14,7 @@ use tokio_rustls::rustls::{
         danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
         verify_server_cert_signed_by_trust_anchor, verify_server_name,
     },
-    crypto::{WebPkiSupportedAlgorithms, ring, verify_tls13_signature_with_raw_key},
+    crypto::{WebPkiSupportedAlgorithms, verify_tls13_signature_with_raw_key},
     pki_types::{
         CertificateDer, ServerName, SignatureVerificationAlgorithm, SubjectPublicKeyInfoDer, UnixTime,
     },
@@ -26,10 +26,10 @@ use tokio_rustls::rustls::{
 use webpki::RawPublicKeyEntity;
 use x509_parser::prelude::{ExtendedKeyUsage, FromDer, X509Certificate};
 
-use crate::tls::{Check, Tls, certificates};
+use crate::tls::{Check, Tls, certificates, crypto_provider};
 
 static ALGORITHMS: LazyLock<WebPkiSupportedAlgorithms> =
-    LazyLock::new(|| ring::default_provider().signature_verification_algorithms);
+    LazyLock::new(|| crypto_provider().signature_verification_algorithms);
 static SYSTEM: LazyLock<Trusted> =
     LazyLock::new(|| Trusted::new(rustls_native_certs::load_native_certs().certs));
 

@@ -7,9 +7,12 @@ use std::{
 
 use parking_lot::Mutex;
 use sextant_model::{Scope, TenantId};
-use sextant_security::{Authenticator, Right, teams::Member};
+use sextant_security::{
+    Authenticator, Right,
+    teams::{Member, NamespaceLabels},
+};
 
-use crate::{NamespaceLabels, Owner, scopes};
+use crate::{Owner, scopes};
 
 /// A full cache is emptied, since clients can name any tenant.
 const TENANTS_MAX: usize = 4096;

@@ -19,4 +19,4 @@ pub mod testing;
 pub use choose::{OwnerError, Wish, confirm_access};
 pub use directory::{Directory, Teams};
 pub use owner::Owner;
-pub use sextant_security::{Right, teams::NamespaceLabels};
+pub use sextant_security::Right;

@@ -45,7 +45,9 @@ fn trusting(pair: &Pair) -> Tls {
 /// Connects with each TLS version to a server that shows `certificate` and has the key of `signer`.
 async fn expect(mut tls: Tls, certificate: &CertificateDer<'static>, signer: &Pair, words: &str) {
     let own = CertifiedKey::new(vec![certificate.clone()], any_supported_type(&key(signer)).unwrap());
-    let server = ServerConfig::builder()
+    let server = ServerConfig::builder_with_provider(sextant_client::crypto_provider())
+        .with_safe_default_protocol_versions()
+        .unwrap()
         .with_no_client_auth()
         .with_cert_resolver(Arc::new(SingleCertAndKey::from(own)));
     let server = TlsAcceptor::from(Arc::new(server));
@@ -120,8 +122,12 @@ fn a_listener_accepts_only_valid_listed_clients() {
     let (cas, mut roots) =
         ([&own, &expired, &server].map(|pair| pair.der().clone()).to_vec(), RootCertStore::empty());
     roots.add_parsable_certificates(cas.clone());
-    let verifier =
-        ClientVerifier { chains: WebPkiClientVerifier::builder(roots.into()).build().unwrap(), cas };
+    let verifier = ClientVerifier {
+        chains: WebPkiClientVerifier::builder_with_provider(roots.into(), sextant_client::crypto_provider())
+            .build()
+            .unwrap(),
+        cas,
+    };
     let verdicts = [own, stranger, expired, server]
         .map(|pair| verifier.verify_client_cert(pair.der(), &[], UnixTime::now()).is_ok());
     assert_eq!(verdicts, [true, false, false, false]);

@@ -119,8 +119,7 @@ fn load(files: &ClientTlsFiles, read: &mut Files, metrics: &SecurityMetrics) -> 
     // Read all files before validating any, because the watcher tracks only files that were read.
     let roots = authorities(read, &files.ca);
     let own = files.identity.as_ref().map(|(cert, path)| (cert, certificates(read, cert), key(read, path)));
-    let mut tls = Tls::default();
-    tls.cas = Some(roots?.0);
+    let mut tls = Tls { cas: Some(roots?.0), ..Tls::default() };
     if let Some((path, chain, key)) = own {
         let chain = chain?;
         tls.identify_der(chain.clone(), &key?)

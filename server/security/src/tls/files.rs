@@ -5,7 +5,6 @@ use std::{path::Path, sync::Arc};
 use sextant_model::clock;
 use tokio_rustls::rustls::{
     RootCertStore,
-    crypto::CryptoProvider,
     pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject},
 };
 
@@ -15,11 +14,6 @@ use crate::{
     metrics::{Part, SecurityMetrics},
     reload::Files,
 };
-
-/// The crypto provider for all listeners.
-pub(super) fn provider() -> Arc<CryptoProvider> {
-    Arc::new(tokio_rustls::rustls::crypto::ring::default_provider())
-}
 
 fn read(files: &mut Files, path: &Path) -> Result<Vec<u8>, TlsError> {
     files.read(path).map_err(|error| TlsError::Read { path: path.to_owned(), error })

@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use sextant_client::ClientVerifier;
+use sextant_client::{ClientVerifier, crypto_provider};
 use tokio::net::TcpStream;
 use tokio_rustls::{
     TlsAcceptor,
@@ -20,7 +20,7 @@ use tokio_rustls::{
 use super::{
     HANDSHAKE_TIMEOUT, Protocol,
     connection::Connection,
-    files::{authorities, certificates, key, provider, record_expiry},
+    files::{authorities, certificates, key, record_expiry},
 };
 use crate::{
     error::TlsError,
@@ -128,12 +128,12 @@ fn load(
     let roots = files.client_ca.as_ref().map(|path| authorities(read, path)).transpose();
     let (chain, key, roots) = (chain?, key?, roots?);
     let verifies_clients = roots.is_some();
-    let builder = ServerConfig::builder_with_provider(provider())
+    let builder = ServerConfig::builder_with_provider(crypto_provider())
         .with_safe_default_protocol_versions()
         .map_err(unusable)?;
     let builder = match (roots, files.require_client_cert) {
         (Some((cas, roots)), is_required) => {
-            let verifier = WebPkiClientVerifier::builder_with_provider(roots, provider());
+            let verifier = WebPkiClientVerifier::builder_with_provider(roots, crypto_provider());
             let verifier = if is_required { verifier } else { verifier.allow_unauthenticated() };
             let chains = verifier.build().map_err(|e| TlsError::Unusable {
                 path: files.client_ca.clone().unwrap_or_default(),
