@@ -11,6 +11,9 @@ use sextant_storage::Result;
 use super::record::Record;
 use crate::{StoredLevel, policy::Periods};
 
+/// With more matchers in its rules, release 0.5.0 may have given some rows the longest period instead of their own.
+const EXACT_MATCHERS_MAX: usize = 4;
+
 /// Says what the record's periods mean. The default is this release's.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub(super) struct Version(u32);
@@ -36,7 +39,8 @@ pub(super) async fn upgraded(mut record: Record, store: &dyn ObjectStore) -> Res
         if let Some(last) = history.earlier.last_mut() {
             last.policy = Periods::default();
         }
-        if !(level.had_resolved_selectors() && level.had_silent_agents()) {
+        let matchers: usize = history.current.rules.iter().map(|(selector, _)| selector.0.len()).sum();
+        if !(level.had_resolved_selectors() && level.had_silent_agents()) || matchers > EXACT_MATCHERS_MAX {
             history.current = Periods::default();
         }
     }

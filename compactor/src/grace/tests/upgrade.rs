@@ -91,6 +91,19 @@ async fn a_rule_that_may_match_more_rows_is_held() {
 }
 
 #[tokio::test]
+async fn rules_that_may_have_been_too_complex_to_apply_are_held() {
+    for (count, kept) in [(4, 0), (5, 1)] {
+        let rules = Vec::from_iter((0..count).map(|n| format!("{{selector: '{{name=`{n}`}}', period: 2d}}")));
+        let file = format!(
+            "defaults: {{table_retention: {{spans: 1d}}, table_retention_rows: {{spans: [{}]}}}}",
+            rules.join(", ")
+        );
+        let bucket = released(Some(LEVEL_0_5), &[&file]).await;
+        assert_eq!(blocks_and_holds(&compactor(&bucket, &file).unwrap()).await, (kept, kept), "{count}");
+    }
+}
+
+#[tokio::test]
 async fn the_objects_of_a_silent_cluster_are_held_although_their_period_is_the_same() {
     const FILE: &str = "defaults: {table_retention: {resources: 1d}}";
     for (level, expected) in [(LEVEL_0_4, None), (LEVEL_0_5, Some(DAY_MS))] {
