@@ -5,15 +5,14 @@
 
 #![allow(unsafe_code)]
 
+use libmimalloc_sys::{
+    mi_collect, mi_option_arena_eager_commit, mi_option_arena_max_object_size, mi_option_arena_reserve,
+    mi_option_purge_delay, mi_option_set_default,
+};
+
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// The index of mimalloc's `purge_delay` option.
-const PURGE_DELAY: libmimalloc_sys::mi_option_t = 15;
-/// The options `arena_eager_commit`, `arena_reserve` and `arena_max_object_size`; sizes are in KiB.
-const ARENA_EAGER_COMMIT: libmimalloc_sys::mi_option_t = 4;
-const ARENA_RESERVE: libmimalloc_sys::mi_option_t = 23;
-const ARENA_MAX_OBJECT_SIZE: libmimalloc_sys::mi_option_t = 45;
 /// How long freed memory is retained before it is returned to the OS, in milliseconds.
 const PURGE_DELAY_MS: i64 = 100;
 
@@ -22,7 +21,7 @@ const PURGE_DELAY_MS: i64 = 100;
 /// huge pages, with which writing one byte of a buffer would commit 2 MiB.
 pub fn set_up() {
     // SAFETY: any value is valid for this option, which only controls when freed memory is returned.
-    unsafe { libmimalloc_sys::mi_option_set_default(PURGE_DELAY, PURGE_DELAY_MS) }
+    unsafe { mi_option_set_default(mi_option_purge_delay, PURGE_DELAY_MS) }
     // The allocator checks the delay only when more memory is freed. Without this thread, memory freed by a merge would
     // be retained while queries fill the caches.
     let give_back = || loop {
@@ -30,7 +29,7 @@ pub fn set_up() {
         drop(std::hint::black_box(Box::new(0u8)));
         std::thread::sleep(std::time::Duration::from_millis(PURGE_DELAY_MS as u64));
         // SAFETY: may be called from any thread at any time, and touches only free memory.
-        unsafe { libmimalloc_sys::mi_collect(false) }
+        unsafe { mi_collect(false) }
     };
     // If the thread cannot be spawned, memory is just returned later.
     let _ = std::thread::Builder::new().name("allocator".to_owned()).spawn(give_back);
@@ -52,11 +51,14 @@ extern "C" fn map_sparingly() {
     if crate::memory::mapped_limit().is_none() {
         return;
     }
-    for (option, value) in
-        [(ARENA_EAGER_COMMIT, 0), (ARENA_RESERVE, 64 << 10), (ARENA_MAX_OBJECT_SIZE, 4 << 10)]
-    {
+    // The sizes are in KiB.
+    for (option, value) in [
+        (mi_option_arena_eager_commit, 0),
+        (mi_option_arena_reserve, 64 << 10),
+        (mi_option_arena_max_object_size, 4 << 10),
+    ] {
         // SAFETY: no other thread runs yet, and these options only affect where later allocations are placed.
-        unsafe { libmimalloc_sys::mi_option_set_default(option, value) }
+        unsafe { mi_option_set_default(option, value) }
     }
     // SAFETY: takes only integers. glibc would reserve 64 MiB for each thread that calls into C libraries.
     #[cfg(all(target_os = "linux", target_env = "gnu"))]

@@ -55,7 +55,6 @@ while it is uploaded adds no bytes.
 | `series_limit` | samples | `max_active_series` |
 | `ha_cluster_limit` | samples | `ha_max_clusters` |
 | `stream_limit` | lines | `max_streams` |
-| `metadata_limit` | lines | only from distributors up to 0.4.0; later ones truncate the metadata |
 | `outside_scope` | samples, lines, rows | a cluster or namespace outside [the credential's scope](../operate/scopes.md#writing) |
 | `buffer_full` | lines | syslog messages that arrived over UDP while the buffer was full |
 | `write_failed` | lines | syslog messages whose write failed and was not retried |
@@ -160,7 +159,11 @@ mod tests {
             }
             assert!(words.all(|value| family.series.iter().any(|(values, _)| values[0] == value)), "{line}");
         }
-        for line in include_str!("../tests/releases/3bab7c0c-metrics.txt").lines() {
+        let later = [
+            include_str!("../tests/releases/3bab7c0c-metrics.txt"),
+            include_str!("../tests/releases/ac168fb7-metrics.txt"),
+        ];
+        for line in later.into_iter().flat_map(str::lines) {
             let words: Vec<_> = line.split(' ').collect();
             let family = metrics.families().iter().find(|f| f.name == words[0]).expect(line);
             assert_eq!((family.kind.as_str(), &family.labels[..]), (words[1], &words[2..]), "{line}");

@@ -89,16 +89,18 @@ pub async fn check(
     // A process that was not given the rules must not pass them for the others.
     let decides =
         role.distributes() || config.optional("limits_file").is_some() || config.flag(CONFIRM_RULES);
-    let read = || read_past(manifests, data_dir, has_wal);
+    // A copy without its WAL may be left from another installation.
+    let copied_level = if has_wal { StoredLevel::read_copy(data_dir) } else { StoredLevel::default() };
+    // A new installation must be recognised before its first row, or that row gets a grace period.
+    let may_be_new = role.keeps_wal() && !has_wal;
+    let read = || read_past(manifests, has_wal, &copied_level);
     let past = match timeout(PATIENCE, read()).await {
         Ok(Ok(past)) => past,
-        _ if objections(config, limits, &StoredLevel::read_copy(data_dir)).is_empty() => {
+        _ if !may_be_new && objections(config, limits, &copied_level).is_empty() => {
             return Ok(if decides { Outcome::PassedWithoutBucket } else { Outcome::Undecided });
         }
         _ => {
-            tracing::warn!(
-                "waiting for the object store, which tells whether this start is an upgrade that changes what rules do"
-            );
+            tracing::warn!("waiting for the object store, which tells whether this start is an upgrade");
             tokio::select! {
                 past = retrying("cannot read the object store", read) => past?,
                 upgraded = cluster_is_upgraded(config, role, tls) => return upgraded.map(|()| Outcome::Undecided),
@@ -125,7 +127,11 @@ pub async fn check(
     }
 }
 
-async fn read_past(manifests: &Manifests, data_dir: &Path, has_wal: bool) -> Result<Past, StorageError> {
+async fn read_past(
+    manifests: &Manifests,
+    has_wal: bool,
+    copied_level: &StoredLevel,
+) -> Result<Past, StorageError> {
     let store = &**manifests.store();
     let level = StoredLevel::read(store).await?;
     let is_used = has_wal
@@ -138,7 +144,7 @@ async fn read_past(manifests: &Manifests, data_dir: &Path, has_wal: bool) -> Res
     } else if exists(store, RECORD).await? {
         Past::Checked
     } else {
-        Past::EarlierRelease(level.unwrap_or_else(|| StoredLevel::read_copy(data_dir)))
+        Past::EarlierRelease(level.unwrap_or_else(|| copied_level.clone()))
     })
 }
 

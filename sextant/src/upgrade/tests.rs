@@ -131,6 +131,21 @@ async fn an_outage_delays_only_an_upgrade_with_changed_rules() {
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_first_start_during_an_outage_is_still_recognised_as_new() {
+    let site = Site::with(&[]).await;
+    site.bucket.config_mut(|config| config.wait_get_per_call = PATIENCE * 2);
+    assert_eq!(site.start(Role::All, "", &[]).await.unwrap(), Outcome::NewInstallation);
+}
+
+#[tokio::test]
+async fn a_level_that_is_left_in_an_emptied_directory_does_not_pass_a_restored_bucket() {
+    let site = Site::with(&[("tenants/a/logs/manifest/1.json", "")]).await;
+    site.add_file(LEVEL_0_5);
+    let error = site.start(Role::All, DROPS, &[]).await.unwrap_err().to_string();
+    assert!(error.contains("defaults.log_rules"), "{error}");
+}
+
 #[test]
 fn only_rules_that_may_drop_more_or_mask_less_are_listed() {
     let newest: StoredLevel = serde_json::from_str(LEVEL_0_5.1).unwrap();

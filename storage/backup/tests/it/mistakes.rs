@@ -21,7 +21,7 @@ fn s3(endpoint: &str) -> StoreOptions {
 }
 
 async fn round_trip(root: &str, options: &StoreOptions) {
-    const KEPT: [&str; 7] = [
+    const KEPT: [&str; 8] = [
         "alerting/a/1",
         "cluster/record",
         "compatibility",
@@ -29,6 +29,7 @@ async fn round_trip(root: &str, options: &StoreOptions) {
         "later release/%2A.token",
         "sessions/a/1.b.revoked",
         "tenants/blocks/logs/deletions/1.json",
+        "upgrade_checks",
     ];
     const OMITTED: [&str; 5] =
         ["owner", "probe/ruler", "cluster/heartbeat", "sessions/a/1.b.session", "sessions/a/1.b.token"];
