@@ -59,7 +59,7 @@ for (const { name, latency, endpoints } of CONVENTIONS) {
       await expect(region(page, title)).toContainText(`${title}${figure} in the 30m until`);
       await expect(page.getByRole('figure', { name: title, exact: true })).toBeVisible();
     }
-    // No rule ran at that time, as before an upgrade.
+    // No rule ran at that time.
     const plot = region(page, 'Errors').locator('.u-over');
     await plot.hover({ position: { x: 0.9 * ((await plot.boundingBox())?.width ?? 0), y: 40 } });
     await expect(page.locator('.tooltip')).toContainText(/Failed\s*40%/);
@@ -286,10 +286,4 @@ test('outside Kubernetes, each environment of a service has its own figures', as
   // An old link names no environment.
   await page.goto(server.at('/ui/workloads', { name: 'billing' }));
   await expect(page.getByText('This page sums 2 workloads')).toBeVisible();
-});
-
-test('a querier of an earlier release gives a reason, and no health', async ({ page, empty }) => {
-  await page.route('**/api/v1/workloads?*', (route) => route.fulfill({ status: 404 }));
-  await page.goto(empty.at('/ui/workloads'));
-  await expect(page.getByRole('alert')).toContainText('a querier of an earlier release');
 });

@@ -8,7 +8,7 @@ import { boundsOf, display, styled } from '../src/views/dashboards/model/config'
 import { readDashboard, type PanelModel } from '../src/views/dashboards/model/dashboard';
 import { withoutPanel, withPanel } from '../src/views/dashboards/model/edit';
 import { draftOf, withEditedPanel, type PanelDraft } from '../src/views/dashboards/model/editPanel';
-import { decodeFile, parseDashboard } from '../src/views/dashboards/model/file';
+import { parseDashboard } from '../src/views/dashboards/model/file';
 import { indexesOf, seriesFrame, tableFrame, type Frame } from '../src/views/dashboards/model/frames';
 import type { Json } from '../src/views/dashboards/model/json';
 import { layOut } from '../src/views/dashboards/model/layout';
@@ -199,15 +199,15 @@ test('rows and panels repeat without overlapping', () => {
   expect([large.cut, large.sections.flatMap(({ cells }) => cells).length <= 1000]).toEqual([true, true]);
 });
 
-test('a file reads the same however it was saved, and a wrong one says why', () => {
+test('a file in UTF-8 reads the same in every form, and a wrong one says why', async () => {
   const clean = JSON.stringify(OLD, null, 2);
   const saved = [
     Buffer.from(`\uFEFF${clean.replaceAll('\n', '\r\n')}\r\n\r\n`),
-    Buffer.from(`\uFEFF${clean}`, 'utf16le'),
-    Buffer.from(['```json', clean, '```'].join('\n')),
     Buffer.from(JSON.stringify({ meta: {}, dashboard: OLD })),
   ];
-  for (const bytes of saved) expect(parseDashboard(decodeFile(bytes))).toEqual(OLD);
+  for (const bytes of saved) expect(parseDashboard(await new Blob([bytes]).text())).toEqual(OLD);
+  const utf16 = await new Blob([Buffer.from(`\uFEFF${clean}`, 'utf16le')]).text();
+  expect(() => parseDashboard(utf16)).toThrow('not valid JSON in UTF-8');
   const wrong = {
     '[]': 'one JSON object',
     '{"a":': 'not valid JSON',

@@ -132,19 +132,14 @@ test('each sign of trouble is found, and a new one outranks a lasting one', asyn
   expect(await (await request.get(url, { timeout: 0 })).json()).toMatchObject({ data: { clusters } });
 });
 
-test('an older querier still finds incidents, and a short range still shows stopped logs', async ({
-  page,
-  start,
-}) => {
+test('a short range still shows incidents, stopped logs and posted alerts', async ({ page, start }) => {
   const server = await start({ flags: ['--ruler.builtin-rules=off'] });
   const { failing, calm, at } = await pushFleet(server, 7, 7);
   const [stopped = '', posted = ''] = calm;
   await server.pushLogs({ cluster: stopped }, [[at - 1_200_000, 'the last line']]);
   await server.post('/alertmanager/api/v2/alerts', [{ labels: { cluster: posted, alertname: 'Posted' } }]);
   await page.route('**/api/v1/diagnosis?*', (route) =>
-    route.request().url().includes('cluster=')
-      ? route.continue({ url: `${route.request().url()}&timeout=10m` })
-      : route.fulfill({ status: 400, json: { error: 'a diagnosis needs a cluster or a namespace' } }),
+    route.continue({ url: `${route.request().url()}&timeout=10m` }),
   );
   await page.goto(server.at('/ui/fleet', { from: at - 300_000, to: at }));
   await settled(page);

@@ -14,8 +14,8 @@ async function open(page: Page, title: string): Promise<void> {
   await expect(page.getByRole('heading', { level: 1 })).toHaveText(title);
 }
 
-/** The path, key and title of each view of 0.4.0, and its entry in the menu if that is another. */
-const RELEASED = [
+/** The path, key and title of each view, and its entry in the menu if that is another. */
+const VIEWS = [
   ['overview', 'o', 'Overview'],
   ['search', '/', 'Search', ''],
   ['alerts', 'a', 'Alerts'],
@@ -35,25 +35,22 @@ const RELEASED = [
   ['status', 's', 'Status'],
 ] as const;
 
-test('every released link and shortcut opens its view, and so do at most two clicks', async ({
-  page,
-  empty,
-}) => {
+test('every link and shortcut opens its view, and so do at most two clicks', async ({ page, empty }) => {
   const isAt = (title: string) => expect(page).toHaveTitle(`${title} · Sextant`);
-  for (const [path, , title, entry = title] of RELEASED) {
+  for (const [path, , title, entry = title] of VIEWS) {
     await page.goto(empty.at(`/ui/${path}`, { from: 'now-3h' }));
     await isAt(title);
     await expect(menu(page).locator('[aria-current]')).toHaveText(entry ? [entry] : []);
   }
   await expect(entries(page)).toHaveCount(13);
-  for (const [, key, title] of RELEASED) {
+  for (const [, key, title] of VIEWS) {
     await menu(page).getByRole('link').first().focus();
     await page.keyboard.type(`g${key}`);
     await isAt(title);
     // Search takes the focus once it has loaded.
     if (key === '/') await expect(page.getByRole('searchbox')).toBeFocused();
   }
-  for (const [, , title, entry = title] of RELEASED) {
+  for (const [, , title, entry = title] of VIEWS) {
     if (entry) await open(page, entry);
     if (entry !== title) await page.locator('.page-header').getByRole('link', { name: title }).click();
     await isAt(title);
@@ -107,7 +104,7 @@ test.describe('the chosen place', () => {
     await page.goto(server.at('/ui/workloads'));
     await page.getByRole('combobox', { name: 'Cluster' }).selectOption('north');
     await page.getByRole('combobox', { name: 'Namespace' }).selectOption('dock');
-    for (const [, , title, entry = title] of RELEASED) {
+    for (const [, , title, entry = title] of VIEWS) {
       if (entry) await open(page, entry);
       if (entry !== title) await page.locator('.page-header').getByRole('link', { name: title }).click();
       await expect(page).toHaveTitle(`${title} · Sextant`);

@@ -181,25 +181,28 @@ test('the pods of a rollout count together, and a job keeps apart from its names
 });
 
 test("a pod's logs include the streams that lack the plain labels", async ({ page, start }) => {
-  const server = await start({ flags: ['--distributor.place-labels=false'] });
-  const place = { cluster: 'eu', namespace: 'shop' };
-  const renamed = { k8s_cluster_name: 'eu', k8s_namespace_name: 'shop', k8s_pod_name: 'cart' };
+  const server = await start();
+  // Only streams from before an upgrade usually lack them. But the server also does not copy a name of over 253 bytes.
+  const long = (name: string): string => name.padEnd(254, 'x');
+  const [cluster, namespace, pod] = [long('eu'), long('shop'), long('cart')];
+  const place = { cluster, namespace };
+  const renamed = { k8s_cluster_name: cluster, k8s_namespace_name: namespace, k8s_pod_name: pod };
   const streams: Record<string, Record<string, string>> = {
-    'own plain': { ...place, pod: 'cart' },
+    'own plain': { ...place, pod },
     'own renamed': renamed,
-    'own without a cluster': { namespace: 'shop', pod: 'cart' },
-    'another pod': { ...renamed, k8s_pod_name: 'till' },
-    'another cluster': { ...renamed, k8s_cluster_name: 'us' },
+    'own without a cluster': { namespace, pod },
+    'another pod': { ...renamed, k8s_pod_name: long('till') },
+    'another cluster': { ...renamed, k8s_cluster_name: long('us') },
     'no pod': place,
   };
   const now = Date.now();
   for (const [line, labels] of Object.entries(streams)) await server.pushLogs(labels, [[now, line]]);
-  await page.goto(server.at('/ui/workloads', { ...place, kind: 'Pod', name: 'cart', tab: 'logs' }));
+  await page.goto(server.at('/ui/workloads', { ...place, kind: 'Pod', name: pod, tab: 'logs' }));
   const lines = page.getByRole('list', { name: 'Log lines' }).getByRole('listitem');
   await expect(lines).toHaveText([/own [prw]/, /own [prw]/, /own [prw]/]);
 
   const [traceId, spanId] = ['7'.repeat(32), '1'.repeat(16)];
-  const resource = { 'k8s.cluster.name': 'eu', 'k8s.namespace.name': 'shop', 'k8s.pod.name': 'cart' };
+  const resource = { 'k8s.cluster.name': cluster, 'k8s.namespace.name': namespace, 'k8s.pod.name': pod };
   await server.pushSpans([
     { traceId, spanId, service: 'cart', name: 'pay', start: now, durationMs: 5, resource },
   ]);

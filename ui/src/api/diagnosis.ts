@@ -5,8 +5,7 @@ import { clock } from '../lib/range';
 import { useStore } from '../lib/store';
 import { MINUTE, rfc3339 } from '../lib/time';
 import type { FieldChange } from './changes';
-import { ApiError, requestJson, type Envelope } from './client';
-import { diagnoseInParts } from './diagnosisInParts';
+import { requestJson, type Envelope } from './client';
 import { useFetch, type Fetched } from './useFetch';
 
 /** `workload` is `name` or `kind/name`. `measure` and `since` are those of an alert. */
@@ -32,7 +31,7 @@ export interface Evidence {
 
 export type Change = Component & { time: string; summary: string; actor: string; diff: FieldChange[] };
 
-/** Its times are RFC 3339. Older queriers lack the optional fields. */
+/** Its times are RFC 3339. */
 export interface Finding {
   /** The request that finds it again. */
   request: DiagnosisScope & { at: string };
@@ -80,7 +79,7 @@ export interface Diagnosis {
   standing?: Finding[];
   checked: string[];
   signals: { cluster: string; signal: string; status: 'ok' | 'empty' | 'partial' | 'failed' }[];
-  /** The most troubled first. Older queriers lack it. */
+  /** The most troubled first. */
   clusters?: DiagnosedCluster[];
   /** The limits that applied without a warning. */
   reduced?: string[];
@@ -94,7 +93,8 @@ export const WINDOW = 30 * MINUTE;
 /** The ruler names a `likely_cause` from the same confidence. */
 export const isLikely = ({ confidence }: Finding): boolean => confidence >= 0.7;
 
-async function requestDiagnosis(
+/** The best finding first, by default of the present. Without a cluster, the API chooses the most troubled ones. */
+export async function diagnose(
   signal: AbortSignal,
   { cluster, namespace, workload, measure, since }: DiagnosisScope,
   at?: number,
@@ -116,19 +116,6 @@ async function requestDiagnosis(
   });
   const standing = data.standing?.map((one) => ({ ...complete(one), isStanding: true }));
   return { ...data, warnings, findings: data.findings.map(complete), standing };
-}
-
-/** The best finding first, by default of the present. Without a cluster, the API chooses the most troubled ones. */
-export async function diagnose(signal: AbortSignal, scope: DiagnosisScope, at?: number): Promise<Diagnosis> {
-  try {
-    return await requestDiagnosis(signal, scope, at);
-  } catch (error) {
-    if (!(error instanceof ApiError && error.message.includes('needs a cluster or a namespace'))) throw error;
-    const to = at ?? Date.now();
-    return diagnoseInParts({ signal, range: { from: Math.max(0, to - WINDOW), to } }, (part) =>
-      requestDiagnosis(signal, { ...scope, ...part }, at),
-    );
-  }
 }
 
 /** As of the end of the time range. */

@@ -121,9 +121,7 @@ export function sql<Row = Record<string, unknown>>(
   { signal }: { signal?: AbortSignal },
   query: string,
 ): Promise<Row[]> {
-  // The UI's own statements must not depend on the installation's default.
-  const headers = { 'X-Sextant-SQL-Dialect': 'postgres' };
-  return requestJson<Row[]>('api/v1/sql', { json: { query }, headers, signal });
+  return requestJson<Row[]>('api/v1/sql', { json: { query }, signal });
 }
 
 /** The newest rows of a query. If it has more than `limit`, clusters take turns, and so do the namespaces of each. */

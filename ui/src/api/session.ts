@@ -21,7 +21,7 @@ export interface Session {
   anyTenant: boolean;
   permissions: Permission[];
   simulated: boolean;
-  /** By single sign-on. Older queriers lack this and the following. */
+  /** By single sign-on. */
   signedIn?: boolean;
   /** Whether single sign-on is offered. */
   sso?: boolean;

@@ -4,7 +4,7 @@ import type { Scope } from '../lib/links';
 import type { Labels } from '../lib/quote';
 import type { Params } from '../lib/router';
 import { rfc3339 } from '../lib/time';
-import { ApiError, requestJson, type Envelope } from './client';
+import { requestJson, type Envelope } from './client';
 import type { FetchContext } from './useFetch';
 
 /** A workload, a service (without `kind`), a pod or a node. `pod` narrows a workload to one of its pods. */
@@ -154,17 +154,11 @@ export interface Connection {
 }
 
 async function load<T>({ signal, range }: FetchContext, route: string, params: Params): Promise<Response<T>> {
-  try {
-    const { data, warnings = [] } = await requestJson<Envelope<T & Covered>>(`api/v1/${route}`, {
-      params: { ...params, start: rfc3339(range.from), end: rfc3339(range.to) },
-      signal,
-    });
-    return { ...data, warnings };
-  } catch (error) {
-    if (!(error instanceof ApiError && error.status === 404)) throw error;
-    const advice = 'During an upgrade, it may have reached a querier of an earlier release.';
-    throw new ApiError(404, `The request for /api/v1/${route} was not served. ${advice}`);
-  }
+  const { data, warnings = [] } = await requestJson<Envelope<T & Covered>>(`api/v1/${route}`, {
+    params: { ...params, start: rfc3339(range.from), end: rfc3339(range.to) },
+    signal,
+  });
+  return { ...data, warnings };
 }
 
 /** Only the parts that name a subject, which stay the same in any time range. */

@@ -31,6 +31,7 @@ export function EditDialog({ uid, edit, onClose }: { uid: string; edit: Edit; on
       if (!hasStatus(error, 409)) throw error;
       throw new Error(
         'Someone else has changed or deleted this dashboard, so nothing was saved. Close this to see it, and try again.',
+        { cause: error },
       );
     } finally {
       refresh();

@@ -5,14 +5,14 @@ import { OwnerField } from '../../components/Owner';
 import { links } from '../../lib/links';
 import { refresh } from '../../lib/range';
 import { navigate } from '../../lib/router';
-import { decodeFile, FILE_BYTES_MAX, parseDashboard } from './model/file';
+import { FILE_BYTES_MAX, parseDashboard } from './model/file';
 import { hasStatus, OWNER_HINT, saveDashboard } from './store';
 
 const REPLACE = 'Replace dashboards that have the same uid';
 
 async function importFile(file: File, overwrite: boolean, scope: string): Promise<string> {
   if (file.size > FILE_BYTES_MAX) throw new Error(`It is larger than ${FILE_BYTES_MAX >> 20} MiB.`);
-  const dashboard = parseDashboard(decodeFile(new Uint8Array(await file.arrayBuffer())));
+  const dashboard = parseDashboard(await file.text());
   return saveDashboard(dashboard, { overwrite, scope }).catch((error: unknown) => {
     if (!hasStatus(error, 403)) throw error;
     // The uid belongs to someone else. The server derives one for this owner.

@@ -40,7 +40,6 @@ export interface Report {
   left: string[];
   problems: string[];
   format: { version: number; waiting_for: string[] } | null;
-  /** A process of an older release has none. */
   redundancy?: Redundancy | null;
 }
 
