@@ -151,16 +151,6 @@ groups:
           description: 'A compactor has had a backlog for over two hours, so queries read more blocks and retention is late.'
           runbook_url: '{{ $externalURL }}/runbooks/SextantCompactionDelayed'
 
-      # A compactor that reports deadlines raises this as one of the ruler's own alerts.
-      - alert: SextantRetentionHeld
-        expr: group by (cluster) (sextant_compactor_retention_holds > 0) unless on (cluster) sextant_compactor_retention_deadline_seconds
-        for: 10m
-        labels: {severity: warning}
-        annotations:
-          summary: 'A retention setting is missing'
-          description: 'The limits file has lost a retention period or rule. Queries hide the data that it kept, which is deleted a week after the loss.'
-          runbook_url: '{{ $externalURL }}/runbooks/SextantRetentionHeld'
-
       - alert: SextantLinkTableFull
         expr: group by (cluster) (increase(sextant_links_evicted_total[5m]) > 0)
         for: 10m

@@ -22,8 +22,6 @@ const SCRAPE_DURATION: &str = "scrape_duration_seconds";
 pub(super) const LOOKBACK: i64 = 300_000;
 /// A heartbeat from a clock that is further ahead counts once its time has come, so it cannot hide the ones that follow it.
 const AHEAD_MAX: i64 = 60_000;
-/// For a target of an earlier release's agent that has been scraped only once.
-const SCRAPE_INTERVAL: i64 = 30_000;
 /// Above this, all series are read instead of those with the names.
 const NAMES_MAX: usize = 1_000;
 
@@ -191,37 +189,25 @@ impl Round<'_> {
         let listed = self.select(OWN_TARGETS, named, since - LOOKBACK).await?;
         let positions =
             BTreeMap::from_iter(agents.iter().enumerate().map(|(position, (id, _))| (*id, position)));
-        let (mut owners, mut has_list) = (HashMap::<_, Vec<_>>::new(), vec![false; agents.len()]);
+        let mut owners = HashMap::<_, Vec<_>>::new();
         for (i, labels) in listed.labels.iter().enumerate() {
             let Some(&position) = positions.get(&agent_of(labels)) else { continue };
             let (agent, (times, values)) = (agents[position].1, listed.floats(i));
-            has_list[position] = true;
             // A heartbeat and the list of targets share their time.
             if let Some(at) = times.iter().position(|time| *time == agent.last.time)
                 && values[at].is_finite()
             {
                 let target = [label(labels, "scrape_job"), label(labels, "scrape_instance")];
-                owners.entry(target).or_default().push((position, Some((values[at] * 1000.0) as i64)));
+                owners.entry(target).or_default().push((position, (values[at] * 1000.0) as i64));
             }
-        }
-        // An agent of release 0.4 lists no targets, but the labels of most name its node.
-        let unlisting = || agents.iter().enumerate().filter(|(position, _)| !has_list[*position]);
-        let nodes = unlisting().filter(|(_, (id, _))| !id.is_replica());
-        let nodes = HashMap::<_, _>::from_iter(nodes.map(|(position, (id, _))| (&*id.instance, position)));
-        for (position, _) in unlisting().filter(|(_, (_, agent))| agent.is_leader()) {
-            owners.entry(["kube-state-metrics"; 2]).or_default().push((position, None));
         }
 
         let scraped = self.select(SCRAPE_DURATION, vec![of_cluster.clone()], since - LOOKBACK).await?.labels;
         let ups = self.select("up", vec![of_cluster], since - LOOKBACK).await?;
         let mut targets = vec![Vec::new(); agents.len()];
         for (i, labels) in ups.labels.iter().enumerate() {
-            let [job, instance, node] = ["job", "instance", "node"].map(|name| label(labels, name));
-            let by_node = nodes.get(node).or(nodes.get(instance)).map(|position| (*position, None));
             let (times, values) = ups.floats(i);
-            for (position, interval) in
-                owners.get(&[job, instance]).into_iter().flatten().copied().chain(by_node)
-            {
+            for &(position, interval) in owners.get(&exporter(labels)).into_iter().flatten() {
                 let (id, agent) = agents[position];
                 let ended = agent.stopped.unwrap_or(agent.last.time + agent.interval());
                 let mut at = times.len() - 1;
@@ -236,8 +222,6 @@ impl Round<'_> {
                     at = scraped;
                 }
                 let last = times[at];
-                let interval =
-                    interval.or(times[..at].last().map(|before| last - before)).unwrap_or(SCRAPE_INTERVAL);
                 // One that ended earlier was not its target.
                 if last >= agent.last.time - 2 * interval {
                     let up = Bytes::copy_from_slice(labels.as_bytes());

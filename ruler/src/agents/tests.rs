@@ -103,8 +103,6 @@ struct Agent {
 struct World {
     random: StdRng,
     now: i64,
-    /// Whether the agents are of release 0.4, which neither lists targets nor says goodbye.
-    is_old: bool,
     agents: Vec<Agent>,
     /// The nodes whose agents cannot deliver, and the seconds by which the others are late.
     cut_off: BTreeSet<usize>,
@@ -157,7 +155,6 @@ impl World {
         };
         Self {
             agents: (0..NODES + replicas).map(agent).collect(),
-            is_old: seed % 3 == 2,
             random,
             now: EPOCH,
             cut_off: BTreeSet::new(),
@@ -184,7 +181,7 @@ impl World {
             let (mut samples, name) = (Vec::new(), &*agent.name);
             if (self.now + agent.phase) % 15 == 0 {
                 samples.push((agent.own("sextant_agent_leader", &[]), f64::from(leader == Some(i))));
-                if !self.is_old && !agent.is_replica {
+                if !agent.is_replica {
                     let target = [("scrape_job", "kubelet"), ("scrape_instance", name)];
                     samples.push((agent.own("sextant_agent_target_interval_seconds", &target), 30.0));
                 }
@@ -298,7 +295,7 @@ impl World {
     fn stop(&mut self, agent: usize, is_clean: bool) {
         let agent = &mut self.agents[agent];
         agent.is_running = false;
-        if is_clean && !self.is_old {
+        if is_clean {
             agent.buffer.push_back((agent.own("sextant_agent_leader", &[]), self.now + 1, stale_nan()));
         }
     }
@@ -342,11 +339,11 @@ impl World {
                 lost = self.cut_off.clone();
                 page = Some(if kind == 2 { "SextantClusterSilent" } else { "SextantIsolated" }.to_owned());
             }
-            // A rollout. Only an agent that says goodbye may take its time.
+            // A rollout. An agent that says goodbye may take its time.
             4 => {
                 for agent in 0..self.agents.len() {
                     self.stop(agent, true);
-                    let pause = self.random.random_range(3..if self.is_old { 55 } else { 200 });
+                    let pause = self.random.random_range(3..200);
                     self.run(pause).await;
                     self.start(agent);
                     self.run(20).await;

@@ -325,23 +325,6 @@ tests:
               description: A compactor has had a backlog for over two hours, so queries read more blocks and retention is late.
               runbook_url: http://sextant/runbooks/SextantCompactionDelayed
 
-  - name: a lost retention setting
-    interval: 1m
-    external_url: http://sextant
-    input_series:
-      - {series: 'sextant_compactor_retention_holds{cluster="eu"}', values: 1x12}
-      - {series: 'sextant_compactor_retention_holds{cluster="us"}', values: 1x5 0x6}
-    alert_rule_test:
-      - {eval_time: 5m, alertname: SextantRetentionHeld, exp_alerts: []}
-      - eval_time: 12m
-        alertname: SextantRetentionHeld
-        exp_alerts:
-          - exp_labels: {cluster: eu, severity: warning}
-            exp_annotations:
-              summary: A retention setting is missing
-              description: The limits file has lost a retention period or rule. Queries hide the data that it kept, which is deleted a week after the loss.
-              runbook_url: http://sextant/runbooks/SextantRetentionHeld
-
   - name: span metrics and links
     interval: 1m
     external_url: http://sextant
