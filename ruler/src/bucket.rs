@@ -98,7 +98,7 @@ impl Bucket {
 
     async fn watch_store(&self, lease: &Lease) {
         let (interval, mut failing_since) = ((self.failure_delay / 4).max(Duration::from_secs(1)), None);
-        for number in 0.. {
+        for number in 0..=u64::MAX {
             let is_wanted = self.audience(&self.store.view()).iter().any(|(_, is_told)| *is_told);
             let result = match failing_since {
                 _ if !is_wanted => Ok(()),

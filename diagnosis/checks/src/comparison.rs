@@ -195,7 +195,9 @@ impl<'v> Comparison<'v> {
             group.period =
                 group.period.into_iter().chain(part.period).reduce(|a, b| (a.0.min(b.0), a.1.max(b.1)));
             group.trace_id = part.trace_id.or(group.trace_id);
-            group.pods.extend(Some(pod).filter(|_| part.now.count > 0.0));
+            if part.now.count > 0.0 {
+                group.pods.insert(pod);
+            }
         };
         include(&mut self.all);
         let derived =
@@ -314,7 +316,7 @@ fn measure(scale: Scale, harm: Harm) -> (&'static str, fn(f64) -> String) {
 
 /// The seconds from which a request is slow: a quarter above those that nine of ten used to stay within.
 fn limit(mut usual: Vec<f64>) -> Option<f64> {
-    let rank = Some(usual.len() * 9 / 10).filter(|_| usual.len() >= BASELINE_MIN)?;
+    let rank = (usual.len() >= BASELINE_MIN).then_some(usual.len() * 9 / 10)?;
     Some(1.25 * *usual.select_nth_unstable_by(rank, f64::total_cmp).1)
 }
 

@@ -121,7 +121,8 @@ pub async fn read(scope: &Scope<'_>, problems: &mut Vec<String>) -> Result<Logs>
     let window = (RECENT * LINES_MAX / found.lines.max(1) as i64).clamp(RECENT, WINDOW);
     let mut ranges = scope.ranges_before(window, RECENT);
     if window < WINDOW {
-        ranges = vec![scope.at - window..=scope.at - RECENT - 1];
+        let shortened = scope.at - window..=scope.at - RECENT - 1;
+        ranges = vec![shortened];
     }
     for range in ranges.iter().filter(|range| !range.is_empty()) {
         found = scope.reader.lines(&selectors, range.clone(), found).await?;

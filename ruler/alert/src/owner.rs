@@ -1,6 +1,6 @@
 //! The owner of a rule group, silence or alert: the scope in which it has an effect. `None` is the whole tenant.
 
-use sextant_model::{ErrorClass, Labels, Scope, TenantId};
+use sextant_model::{Labels, Scope, TenantId};
 use sextant_proto::WriteError;
 use sextant_teams::{Directory, Owner, OwnerError, Right, Teams, Wish, scopes};
 

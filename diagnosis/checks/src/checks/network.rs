@@ -41,7 +41,7 @@ pub fn check(view: &View<'_>) -> Vec<Suspect> {
         });
         // TCP on a server's only edge is as much as can be known about it.
         let is_shown = end.beats(other) || (link.is_certain && end.spared == 0 && other.spared > 0);
-        (link, end.id, Some(other.id).filter(|_| other.is_inside && !is_shown))
+        (link, end.id, (other.is_inside && !is_shown).then_some(other.id))
     }));
     let blamed = BTreeSet::from_iter(placed.iter().map(|(_, end, _)| end));
     let node = shared_node(view, &links).filter(|_| blamed.len() > 1);

@@ -142,7 +142,7 @@ fn runtime<'a>(view: &View<'a>, node: Resource<'a>, here: &[Resource<'a>]) -> Op
                 &event.message,
                 "setup network|network is not ready|containerd.sock|crio.sock|runtime is down",
             );
-            Some((pod.owner()?, event)).filter(|_| is_node)
+            is_node.then_some((pod.owner()?, event))
         })
         .collect();
     let (_, event) = failures.first()?;

@@ -186,7 +186,7 @@ impl<'v> Division<'v> {
                 {
                     let span = request.span;
                     // A request whose own pod is unknown may have met any.
-                    let unknown = Some(Met::Neither).filter(|_| !is_own);
+                    let unknown = (!is_own).then_some(Met::Neither);
                     let Some(met) =
                         traces.get(&key(&span.value.trace_id, &span.value.pod)).copied().or(unknown)
                     else {
@@ -291,9 +291,8 @@ impl<'v> Division<'v> {
         let overlap = new.first().zip(old.last()).filter(|_| overall.rise >= CLEAR);
         let periods = overlap.into_iter().flat_map(|(first, last)| {
             let margin = if self.is_traced && last.start < first.start + SWITCH { SWITCH } else { 0 };
-            let from_first = Some((first.start, margin)).filter(|_| !was_fine);
-            let from_onset =
-                Some((window.onset, 0)).filter(|_| last.start > window.since + window.slack + SPARED);
+            let from_first = (!was_fine).then_some((first.start, margin));
+            let from_onset = (last.start > window.since + window.slack + SPARED).then_some((window.onset, 0));
             from_first.into_iter().chain(from_onset).map(move |(start, margin)| {
                 let own = self.during(Met::New, start, last.start + margin);
                 let other = self.during(Met::Old, start - margin, last.start);

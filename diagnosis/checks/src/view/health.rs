@@ -320,7 +320,7 @@ pub fn claim(harm: Harm, rise: Rise<'_>, requests: &str) -> Evidence {
 /// A high share of failures from the first request to the latest.
 fn plateau(tally: &Tally<'_>, at: i64) -> Option<Shift> {
     let track = tally.track(Harm::Failures);
-    let cells = Some(track.history(at)).filter(|_| track.is_fresh(at))?;
+    let cells = track.is_fresh(at).then(|| track.history(at))?;
     let third = cells.len().div_ceil(3);
     let thirds = [
         &cells[..third],

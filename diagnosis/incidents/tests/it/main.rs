@@ -27,13 +27,15 @@ fn cause(object: &str, flaws: &str) -> Texts {
 
 /// A row of a rule's alert.
 fn row(state: &'static str, [name, workload]: [&str; 2], active_at: i64, time: i64) -> (&'static str, Row) {
-    let mut row = Row::default();
-    row.kind = RowKind::of(state).unwrap_or_default();
-    row.time = time;
-    row.active_at = active_at;
-    row.fingerprint = format!("{name}/{workload}");
-    row.rule_group = "group".to_owned();
-    row.labels = texts(&[("alertname", name), ("workload", workload)]);
+    let row = Row {
+        kind: RowKind::of(state).unwrap_or_default(),
+        time,
+        active_at,
+        fingerprint: format!("{name}/{workload}"),
+        rule_group: "group".to_owned(),
+        labels: texts(&[("alertname", name), ("workload", workload)]),
+        ..Row::default()
+    };
     (state, row)
 }
 

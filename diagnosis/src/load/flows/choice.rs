@@ -46,10 +46,12 @@ pub fn choose(directory: &Directory<'_>, sources: &[Source], mut flows: Vec<Coun
     let collected = wholes.iter().copied().filter(|one| is_of(one, COLLECTOR));
     let collected = BTreeMap::from_iter(collected.map(|one| (&one.flow().server, requests(one))));
     wholes.sort_by_cached_key(|one| {
-        let mut standing = Standing::default();
-        standing.rank = one.rank as i32;
-        standing.requests = requests(one);
-        standing.has_durations = is_timed(one);
+        let mut standing = Standing {
+            rank: one.rank as i32,
+            requests: requests(one),
+            has_durations: is_timed(one),
+            ..Standing::default()
+        };
         if one.flow().side != Side::Server {
             standing.unknown = one.sum(recently, |interval| interval.unknown);
         }

@@ -44,7 +44,7 @@ pub async fn post(State(manager): Shared, Caller(caller): Caller, body: Bytes) -
         return Err(Failure::bad_request(format!("a request may change {CHANGED_MAX} objects")));
     }
     // As in a scope, so that it ends at its only slash.
-    let directory = owner_of(&manager, &caller, &cluster, None)?;
+    let directory = owner_of(&caller, &cluster, None)?;
     let prefix = format!("{OBJECT_PREFIX}{directory}");
     let is_gone = |team: &TeamConfig| {
         team.name.strip_prefix(&prefix).zip(existing.as_ref()).is_some_and(|(name, all)| !all.contains(name))
@@ -52,7 +52,7 @@ pub async fn post(State(manager): Shared, Caller(caller): Caller, body: Bytes) -
     teams::remove(&manager, &caller, is_gone).await?;
     let mut verdicts = Vec::new();
     for Object { namespace, name, cluster_wide, config } in changed {
-        let owner = owner_of(&manager, &caller, &cluster, (!cluster_wide).then_some(&namespace))?;
+        let owner = owner_of(&caller, &cluster, (!cluster_wide).then_some(&namespace))?;
         let team = TeamConfig::of_object(owner, &format!("{directory}{namespace}/{name}"), config);
         let mut verdict = match store(&manager, &caller, team).await {
             Ok(verdict) => verdict,

@@ -12,7 +12,6 @@ use tokio_rustls::{
     TlsAcceptor,
     rustls::{
         RootCertStore, ServerConfig,
-        crypto::ring::default_provider,
         pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject},
         server::WebPkiClientVerifier,
     },
@@ -129,7 +128,7 @@ async fn redirects_and_proxies() {
 
 #[tokio::test]
 async fn mutual_tls() {
-    let (sink, dir, provider) = (Sink::start().await, certificate(), Arc::new(default_provider()));
+    let (sink, dir, provider) = (Sink::start().await, certificate(), sextant_client::crypto_provider());
     let cert = CertificateDer::from_pem_file(dir.path().join("cert.pem")).unwrap();
     let mut roots = RootCertStore::empty();
     roots.add(cert.clone()).unwrap();

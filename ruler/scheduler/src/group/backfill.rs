@@ -140,8 +140,7 @@ impl Held<'_> {
                     (last.min(end + SKIPPED / interval * interval) + interval, None);
             } else {
                 tracing::debug!(tenant = %self.id.tenant, group = group.name, %error, "a backfill will be retried");
-                progress.steps_max =
-                    Some(count / SHRINK).filter(|_| error.class == ErrorClass::TooManyRequests);
+                progress.steps_max = (error.class == ErrorClass::TooManyRequests).then_some(count / SHRINK);
                 return;
             }
         }

@@ -84,7 +84,7 @@ async fn a_group_keeps_its_scope_through_edits_and_restarts_until_it_is_handed_o
     assert!(node.catalog.unscoped_groups(&tenant()).is_empty());
 
     for (namespace, restarts) in [("bank", false), ("", true), ("shop", true)] {
-        let running = Some(node).filter(|_| !restarts);
+        let running = (!restarts).then_some(node);
         assert_eq!(world.upload(ALL, &format!("?scope=/{namespace}"), "g", rule).await, 202);
         node = running.unwrap_or_else(|| world.start(None));
         pass(15).await;
