@@ -23,7 +23,7 @@ UNDECIDED_MAX = 0.05
 TOO_COMPLEX, REFUSED_MAX = 'the statement is too complex', 0.002
 SHARED = 'sextant_querier_queries_shared_total'
 FIXED = [*names.STATEMENTS, *analysts.STATEMENTS]
-# A known fault, which released results depend on: over HTTP and Flight, a `timestamptz` literal as text lacks its `+00`, unless the
+# A known fault: over HTTP and Flight, a `timestamptz` literal as text lacks its `+00`, unless the
 # statement converts zones. A statement has this fault if it is right after the prefix.
 ZONELESS, WITH_ZONES = 'known fault: a time as text has no zone', "WITH zones AS (SELECT now() AT TIME ZONE 'UTC') "
 

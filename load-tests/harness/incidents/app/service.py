@@ -83,7 +83,7 @@ class Handler(BaseHTTPRequestHandler):
         with tracer.start_as_current_span(f'GET {route}', propagate.extract(self.headers), SpanKind.SERVER) as span:
             try:
                 title = stock(item) if ROLE == 'stock' else orders(item)
-                rules.validate(title)  # type: ignore[attr-defined]  # The image has this module; mypy finds load-tests/rules.
+                rules.validate(title)
                 status, body = 200, json.dumps(title).encode()
                 log.info('reserved item %s', item)
             except Exception as error:
