@@ -95,11 +95,6 @@ impl IngesterMetrics {
         add(counter, 1);
     }
 
-    /// Appends the metrics in the Prometheus text format.
-    pub fn render(&self, out: &mut String) {
-        append_text(out, |metrics| self.collect(metrics));
-    }
-
     /// Adds the current values to `metrics`.
     pub fn collect(&self, metrics: &mut Metrics) {
         let mut m = metrics.group("sextant_ingester");

@@ -132,11 +132,6 @@ impl Ingester {
         self.resume_growth().await
     }
 
-    /// Whether the WAL of an open shard has ever held a row.
-    pub fn has_rows(&self) -> bool {
-        self.flusher.shards.all().iter().any(|shard| !shard.head().is_unused())
-    }
-
     /// Allows a format that every member of the cluster supports. The version never decreases.
     pub fn set_format_version(&self, version: FormatVersion) {
         self.flusher.format.fetch_max(version.min(FormatVersion::CURRENT).0, Ordering::AcqRel);

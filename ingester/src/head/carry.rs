@@ -265,7 +265,8 @@ impl Carry {
             let len = usize::try_from(varint(rest)?).ok()?;
             let id = std::str::from_utf8(take(rest, len)?).ok()?;
             let has_newest = array::<1>(rest)? != [0];
-            let t_max = Some(zigzag(rest)?).filter(|_| has_newest);
+            let newest = zigzag(rest)?;
+            let t_max = has_newest.then_some(newest);
             let touched_ms = zigzag(rest)?;
             let salt = if version == 1 { 0 } else { u128::from_le_bytes(array(rest)?) };
             let end = if version < 3 { 0 } else { u64::from_le_bytes(array(rest)?) };

@@ -26,7 +26,6 @@ async fn the_wal_leaves_its_old_format_before_its_first_new_entry() {
     drop((group, wal));
 
     let bench = Bench::open(config.clone(), &objects).await;
-    assert!(bench.ingester.has_rows());
     bench.ingester.flush_now().await.unwrap();
     let format = bench.ingester.group(ShardId(0)).unwrap().state_machine().head().format();
     assert_eq!(format, FormatVersion::CURRENT);
@@ -37,13 +36,5 @@ async fn the_wal_leaves_its_old_format_before_its_first_new_entry() {
     bench.ingester.flush_now().await.unwrap();
     bench.check("a", 1..3, 0..2).await;
     assert!(bench.manifests.refresh(&tenant("a")).await.unwrap().covered_run(ShardId(0)).is_some());
-    bench.ingester.shutdown().await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_new_wal_has_no_rows() {
-    let dir = tempfile::tempdir().unwrap();
-    let bench = Bench::open(config(&dir.path().join("data")), &dir.path().join("objects")).await;
-    assert!(!bench.ingester.has_rows());
     bench.ingester.shutdown().await;
 }

@@ -1,6 +1,6 @@
 //! The metadata group: command semantics and durability.
 
-use std::{path::Path, time::Duration};
+use std::path::Path;
 
 use sextant_replication::{
     ClusterId, NodeId, Wal,

@@ -275,7 +275,6 @@ impl World {
                 let raft = self.raft(group);
                 (raft.leader, raft.term) = (Some(to), raft.term + 1);
             }
-            other => panic!("{other:?}"),
         }
     }
 
