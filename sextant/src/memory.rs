@@ -99,7 +99,6 @@ impl Budget {
             MemoryUse::Cache => (self.heap, cache),
             MemoryUse::Merge => (self.heap, merge),
             MemoryUse::Query => (self.heap, query),
-            _ => (0, 0),
         };
         bytes.saturating_mul(percent) / 100
     }

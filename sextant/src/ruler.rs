@@ -11,7 +11,8 @@ use sextant_distributor::Distributor;
 use sextant_kv::{KvError, Leases, Store};
 use sextant_model::{LabelsBuilder, TenantId};
 use sextant_proto::{WriteError, WriteFence};
-use sextant_querier_engine::{Querier, SilentTarget, diagnosis_sources, signal_readers};
+use sextant_querier::{diagnosis_sources, signal_readers};
+use sextant_querier_engine::{Querier, SilentTarget};
 use sextant_ruler::{
     Backup, Dependencies, RowSink, Ruler, SILENCES_PREFIX, ServiceDiscovery, SilentUp, Targets, Trouble,
 };

@@ -3,7 +3,7 @@
 mod upgrade;
 
 use object_store::memory::InMemory;
-use sextant_limits::{LimitDuration, LimitsHandle, TenantLimits};
+use sextant_limits::{LimitsHandle, TenantLimits};
 use sextant_storage::{BlockMeta, METRICS, ManifestOptions, Manifests, update_snapshots, write_table_block};
 use sextant_tables::{kubernetes::resources, spans};
 use sextant_testkit::Mutator;

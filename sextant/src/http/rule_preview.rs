@@ -130,7 +130,6 @@ async fn fill(
             Visit::Rows(batch) => {
                 *result = preview.add_spans(batch).map_err(|e| (ErrorClass::Internal, e.to_string()))
             }
-            _ => {}
         }
         result.is_ok() && !preview.truncated
     };

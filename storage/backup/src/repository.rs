@@ -65,7 +65,7 @@ impl<'a> Repository<'a> {
         let id = match source.get(&INSTALLATION.into()).await? {
             Some(id) => id,
             None => source
-                .create(&INSTALLATION.into(), Ulid::new().to_string().into())
+                .create(&INSTALLATION.into(), Ulid::generate().to_string().into())
                 .await
                 .unwrap_or(url.clone()),
         };

@@ -19,7 +19,7 @@ const FIRST_ROWS: u32 = 20;
 /// Flushes, merges and expires, and replaces a versioned object. `states` gets the rows after each step.
 async fn churn(source: &Bucket, seed: u64, knows_pins: bool, states: &RefCell<Vec<Vec<u32>>>) {
     let mut random = Mutator::new(seed, &[]);
-    for row in FIRST_ROWS.. {
+    for row in FIRST_ROWS..=u32::MAX {
         let blocks = source.blocks().await;
         let inputs = &blocks[..random.below(3).min(blocks.len())];
         let mut rows = source.rows_of(inputs).await;
