@@ -33,8 +33,8 @@ use crate::{
     queue::{Destination, WriteQueue},
     replicas::Share,
     scrape::{
-        Control, Created, Job, Plan, Registry, RelabelSteps, RelabelStepsError, ScrapeConfigs, ScrapeFile,
-        ScrapePool, TargetReport, TargetStates,
+        Control, Created, Job, Plan, Registry, RelabelSteps, RelabelStepsError, ScrapeFile, ScrapePool,
+        TargetReport, TargetStates,
     },
     verdicts,
 };
@@ -54,8 +54,8 @@ const REFRESH_PAUSE: Duration = Duration::from_millis(500);
 /// In verdicts, the kind of a job of the scrape configuration.
 const JOB_KIND: &str = "ScrapeJob";
 
-/// A reload request: the new scrape configuration (`None` to read the file) and the channel for the result.
-type Reload = (Option<ScrapeConfigs>, oneshot::Sender<Result<(), AgentError>>);
+/// A request to read the file, as the channel for its result.
+type Reload = oneshot::Sender<Result<(), AgentError>>;
 
 /// The outcome of the last configuration load, whether at startup, by polling or on request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -203,29 +203,12 @@ impl Agent {
         skipped.map(|(job, verdict)| verdicts::finding(JOB_KIND, "", job, verdict))
     }
 
-    /// Uses this configuration instead of `scrape_config_file`, which is then ignored.
-    pub fn with_scrapes(mut self, scrapes: ScrapeConfigs) -> Self {
-        self.scrapes = Some(scrapes.into());
-        self.file = tokio::sync::Mutex::new(None);
-        self
-    }
-
-    /// Replaces the scrape configuration and marks the series of removed targets as stale. On error, nothing changes.
-    /// Waits until the agent is running, and fails if it has stopped.
-    pub async fn set_scrapes(&self, scrapes: ScrapeConfigs) -> Result<(), AgentError> {
-        self.ask(Some(scrapes)).await
-    }
-
     /// Reloads `scrape_config_file`, whether or not it has changed, like Prometheus' `POST /-/reload`. On error,
     /// nothing changes. Returns [`AgentError::NoConfigFile`] if no file is in use. Waits until the agent is running,
     /// and fails if it has stopped.
     pub async fn reload(&self) -> Result<(), AgentError> {
-        self.ask(None).await
-    }
-
-    async fn ask(&self, scrapes: Option<ScrapeConfigs>) -> Result<(), AgentError> {
         let (answer, result) = oneshot::channel();
-        self.reload.send((scrapes, answer)).await.map_err(|_| AgentError::NotRunning)?;
+        self.reload.send(answer).await.map_err(|_| AgentError::NotRunning)?;
         result.await.map_err(|_| AgentError::NotRunning)?
     }
 
@@ -347,11 +330,10 @@ impl Agent {
             };
             tokio::select! {
                 () = stopped(stop.clone()) => break,
-                Some((scrapes, answer)) = reloads.recv() => {
-                    let result = match (scrapes, file.as_mut()) {
-                        (Some(scrapes), _) => self.apply(&mut jobs, scrapes.into()).await,
-                        (None, Some(file)) => self.take(file.read().await, file.path(), &mut jobs).await,
-                        (None, None) => Err(AgentError::NoConfigFile),
+                Some(answer) = reloads.recv() => {
+                    let result = match file.as_mut() {
+                        Some(file) => self.take(file.read().await, file.path(), &mut jobs).await,
+                        None => Err(AgentError::NoConfigFile),
                     };
                     // The caller may have gone away.
                     let _ = answer.send(result);

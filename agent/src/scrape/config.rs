@@ -44,7 +44,7 @@ pub(crate) struct JobSpec {
     pub trusted: super::Trusted,
 }
 
-/// All jobs.
+/// The jobs of a configuration with static targets, for tests and fuzzing. The agent itself loads a `Plan`.
 #[derive(Clone, Debug, Default)]
 pub struct ScrapeConfigs {
     /// Labels added to every series that does not already have them.
@@ -119,12 +119,6 @@ pub struct JobConfig {
     pub target_limit: u64,
     /// Maximum dropped targets kept for the report.
     pub keep_dropped_targets: u64,
-}
-
-impl From<ScrapeConfigs> for Plan {
-    fn from(ScrapeConfigs { external_labels, jobs }: ScrapeConfigs) -> Self {
-        Self { external_labels, jobs: jobs.into_iter().map(JobSpec::from).collect(), ..Self::default() }
-    }
 }
 
 impl From<JobConfig> for JobSpec {

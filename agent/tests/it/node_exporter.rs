@@ -3,20 +3,17 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     process::{Command, Stdio},
-    sync::Arc,
 };
 
 use sextant_agent::{
-    Agent, AgentConfig, ScrapeConfigs,
     exposition::{label_pairs, text_to_families},
     host::{HostFamily, HostMetrics, HostPaths, HostSample, kernel_clock},
 };
 use sextant_model::Labels;
 use sextant_proto::metric_family::{Metric, MetricFamily};
 use sextant_testkit::{Process, eventually_async, free_address};
-use tokio::sync::watch;
 
-use crate::{cluster_double::ClusterDouble, kubernetes::wait_until, monitors::add, target_double::Recorder};
+use crate::{cluster_double::ClusterDouble, kubernetes::wait_until, monitors::add, running::Running};
 
 const PROGRAM: &str = "prometheus-node-exporter";
 
@@ -192,16 +189,9 @@ async fn its_protobuf_is_scraped_as_its_text_says() {
     let yaml = format!(
         "scrape_configs: [{{job_name: n, scrape_interval: 1s, static_configs: [{{targets: [\"{address}\"]}}]}}]"
     );
-    let scrapes = ScrapeConfigs::from_yaml(&yaml).expect("a valid configuration");
-    let sink = Arc::new(Recorder::default());
-    let config = AgentConfig { host_metrics: false, ..AgentConfig::default() };
-    let agent = Arc::new(Agent::new(config, sink.clone()).with_scrapes(scrapes));
-    let (stop, stopped) = watch::channel(false);
-    let run = Arc::clone(&agent);
-    let task = tokio::spawn(async move { run.run(stopped).await });
-    sink.wait(&format!("up{{instance=\"{address}\", job=\"n\"}}"), 1).await;
-    stop.send(true).expect("the agent runs");
-    task.await.expect("the agent ends");
+    let running = Running::start(&yaml);
+    running.sink.wait(&format!("up{{instance=\"{address}\", job=\"n\"}}"), 1).await;
+    let sink = running.end().await;
 
     let families = exporter_families(&address).await;
     let mut missing = Vec::new();

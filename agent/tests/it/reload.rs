@@ -104,8 +104,7 @@ async fn intervals_that_labels_of_a_target_set_are_taken() {
     };
     let running = Running::start(&yaml("1h"));
     until_async("the target is there", || !running.agent.targets().active_targets.is_empty()).await;
-    let scrapes = sextant_agent::ScrapeConfigs::from_yaml(&yaml("50ms")).expect("valid");
-    running.agent.set_scrapes(scrapes).await.expect("the agent runs");
+    running.reconfigure(&yaml("50ms")).await;
     running.sink.wait(&format!("up{{instance=\"{address}\", job=\"j\"}}"), 2).await;
     assert_eq!(running.agent.targets().active_targets[0].scrape_interval, "50ms");
     running.end().await;
@@ -155,7 +154,9 @@ async fn a_reload_reads_the_file_at_once() {
 
 #[tokio::test]
 async fn without_a_file_there_is_nothing_to_reload() {
-    let running = Running::start("scrape_configs: []");
+    let sink = Arc::new(Recorder::default());
+    let config = AgentConfig { host_metrics: false, ..AgentConfig::default() };
+    let running = Running::of(Agent::new(config, sink.clone()), sink);
     assert!(matches!(running.agent.reload().await, Err(AgentError::NoConfigFile)));
     assert!(running.agent.last_reload().successful);
     running.end().await;

@@ -1,8 +1,9 @@
 //! An agent that scrapes, and the sink that it writes to.
 
-use std::sync::Arc;
+use std::{fs, sync::Arc};
 
 use sextant_agent::{Agent, AgentConfig, ScrapeConfigs};
+use tempfile::NamedTempFile;
 use tokio::sync::watch;
 
 use crate::target_double::Recorder;
@@ -13,6 +14,8 @@ pub struct Running {
     pub sink: Arc<Recorder>,
     /// The agent.
     pub agent: Arc<Agent>,
+    /// The configuration, if [`Self::start`] wrote it.
+    file: Option<NamedTempFile>,
     stop: watch::Sender<bool>,
     task: tokio::task::JoinHandle<()>,
 }
@@ -20,10 +23,19 @@ pub struct Running {
 impl Running {
     /// Starts one with a configuration.
     pub fn start(yaml: &str) -> Self {
-        let scrapes = ScrapeConfigs::from_yaml(yaml).expect("a valid configuration");
+        ScrapeConfigs::from_yaml(yaml).expect("a valid configuration");
+        let file = NamedTempFile::new().expect("a file");
+        fs::write(&file, yaml).expect("a file");
         let sink = Arc::new(Recorder::default());
-        let config = AgentConfig { host_metrics: false, ..AgentConfig::default() };
-        Self::of(Agent::new(config, sink.clone()).with_scrapes(scrapes), sink)
+        let scrape_config_file = Some(file.path().to_owned());
+        let config = AgentConfig { host_metrics: false, scrape_config_file, ..AgentConfig::default() };
+        Self { file: Some(file), ..Self::of(Agent::new(config, sink.clone()), sink) }
+    }
+
+    /// Replaces the configuration that it started with.
+    pub async fn reconfigure(&self, yaml: &str) {
+        fs::write(self.file.as_ref().expect("its own file"), yaml).expect("a file");
+        self.agent.reload().await.expect("the agent runs, and the file is valid");
     }
 
     /// Runs an agent.
@@ -32,7 +44,7 @@ impl Running {
         let (stop, stopped) = watch::channel(false);
         let run = Arc::clone(&agent);
         let task = tokio::spawn(async move { run.run(stopped).await });
-        Self { sink, agent, stop, task }
+        Self { sink, agent, file: None, stop, task }
     }
 
     /// Stops it and waits until it has ended.

@@ -198,8 +198,7 @@ async fn a_target_that_is_taken_out_ends_its_series() {
         |name: &str, address: &str| format!("{name}{{instance=\"{address}\", job=\"j\", zone=\"z\"}}");
     running.sink.wait(&series("up", &gone), 1).await;
     running.sink.wait(&series("up", &stays), 1).await;
-    let less = ScrapeConfigs::from_yaml(&job(&stays, "")).expect("a valid configuration");
-    running.agent.set_scrapes(less.clone()).await.expect("the agent runs");
+    running.reconfigure(&job(&stays, "")).await;
     let before = running.sink.of(&series("up", &stays)).len();
     running.sink.wait(&series("up", &stays), before + 2).await;
     assert_eq!(running.agent.targets().active_targets.len(), 1);
@@ -211,7 +210,7 @@ async fn a_target_that_is_taken_out_ends_its_series() {
         // The agent that ends leaves the series of the other target to its successor.
         assert!(!sink.values(&series(name, &stays)).into_iter().any(is_stale_nan), "{name}");
     }
-    assert!(agent.set_scrapes(less).await.is_err());
+    assert!(agent.reload().await.is_err());
 }
 
 /// Never answers.

@@ -71,8 +71,7 @@ async fn a_target_that_hangs_does_not_hold_up_a_reload() {
         job(&silent, "").replace("interval: 100ms", "interval: 5s").replace("timeout: 100ms", "timeout: 5s");
     let running = Running::start(&slow);
     sextant_testkit::until_async("a connection", || connections.load(Relaxed) > 0).await;
-    let scrapes = ScrapeConfigs::from_yaml(&job(&good, "")).expect("valid");
-    running.agent.set_scrapes(scrapes).await.expect("the agent runs");
+    running.reconfigure(&job(&good, "")).await;
     running.sink.wait(&series("up", &good), 1).await;
     let values = running.end().await.values(&series("up", &silent));
     assert!(matches!(values[..], [v] if is_stale_nan(v)), "{values:?}");
