@@ -92,7 +92,7 @@ impl Probes {
         let mut new: Vec<u32> = pids.iter().filter_map(|&pid| status_field(pid, "Tgid:")).collect();
         while !new.is_empty() {
             for pid in new {
-                map.insert(pid, 1, 0).map_err(Error::during("add a process to the filter"))?;
+                map.insert(&pid, &1, 0).map_err(Error::during("add a process to the filter"))?;
                 known.insert(pid);
             }
             let is_child = |pid| status_field(pid, "PPid:").is_some_and(|parent| known.contains(&parent));
@@ -119,7 +119,7 @@ impl Probes {
         let mut map: HashMap<_, u64, u8> = self.map("observed_cgroups")?;
         old.difference(&keys).for_each(|key| _ = map.remove(key));
         for key in keys.difference(&old) {
-            map.insert(key, 1, 0).map_err(Error::during("add a cgroup to the filter"))?;
+            map.insert(key, &1, 0).map_err(Error::during("add a cgroup to the filter"))?;
         }
         self.cgroup_keys = keys;
         Ok(())

@@ -115,6 +115,6 @@ impl Traffic {
     /// Makes the transfers of a connection opaque. If it starts TLS, its plaintext has another id.
     pub fn ignore(&mut self, id: u64) {
         // The map evicts old entries, and the next event repeats a failed attempt.
-        let _ = self.ignored.insert(id, 1, 0);
+        let _ = self.ignored.insert(&id, &1, 0);
     }
 }

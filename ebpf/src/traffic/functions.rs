@@ -73,7 +73,7 @@ impl<'a> Elf<'a> {
     /// `None` unless the address is executable.
     pub fn code_offset(&self, address: u64) -> Option<u64> {
         let (segment, offset) = self.locate(address)?;
-        (segment.p_flags(Endian) & PF_X == PF_X).then_some(offset)
+        segment.p_flags(Endian).contains(PF_X).then_some(offset)
     }
 
     pub fn word(&self, address: u64) -> Option<u64> {

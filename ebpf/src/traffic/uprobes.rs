@@ -178,7 +178,7 @@ fn attach(
     let link = |&(name, offset): &Site| {
         let program = probes.program::<UProbe>(name)?;
         let point = UProbeAttachPoint { location: offset.into(), cookie };
-        let id = program.attach(point, file, UProbeScope::AllProcesses).map_err(Error::during(action))?;
+        let id = program.attach([point], file, UProbeScope::AllProcesses).map_err(Error::during(action))?;
         program.take_link(id).map_err(Error::during(action))
     };
     sites.iter().map(link).collect()

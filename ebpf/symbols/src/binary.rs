@@ -5,7 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use object::elf::{SHT_DYNSYM, SHT_SYMTAB};
+use object::elf::{Machine, SHT_DYNSYM, SHT_SYMTAB};
 
 use crate::{
     Symbol,
@@ -24,7 +24,7 @@ const DEBUG_DIR: &str = "/usr/lib/debug";
 pub struct Binary {
     name: Arc<str>,
     pub contents: Contents,
-    machine: u16,
+    machine: Machine,
     code: Vec<Extent>,
     symbols: SymbolTable,
     /// The separate file that `symbols` came from.

@@ -33,7 +33,7 @@ pub struct Extent {
 
 pub struct Elf<'a> {
     pub contents: &'a Contents,
-    pub machine: u16,
+    pub machine: elf::Machine,
     /// The executable segments.
     pub code: Vec<Extent>,
     sections: Vec<SectionHeader64<LE>>,
@@ -47,7 +47,7 @@ impl<'a> Elf<'a> {
         let len = usize::from(header.e_phnum.get(LE)) * size_of::<ProgramHeader64<LE>>();
         let segments = contents.read(header.e_phoff.get(LE), len)?;
         let code = (slice_from_all_bytes::<ProgramHeader64<LE>>(&segments).ok()?.iter())
-            .filter(|s| s.p_type.get(LE) == elf::PT_LOAD && s.p_flags.get(LE) & elf::PF_X != 0)
+            .filter(|s| s.p_type.get(LE) == elf::PT_LOAD && s.p_flags.get(LE).contains(elf::PF_X))
             .map(|s| Extent {
                 address: s.p_vaddr.get(LE),
                 offset: s.p_offset.get(LE),
@@ -58,7 +58,7 @@ impl<'a> Elf<'a> {
         let len = usize::from(header.e_shnum.get(LE)) * size_of::<SectionHeader64<LE>>();
         let sections = contents.read(header.e_shoff.get(LE), len).unwrap_or_default();
         let sections = slice_from_all_bytes::<SectionHeader64<LE>>(&sections).unwrap_or_default().to_vec();
-        let section_names = sections.get(usize::from(header.e_shstrndx.get(LE))).and_then(|names| {
+        let section_names = sections.get(usize::from(header.e_shstrndx.get(LE).0)).and_then(|names| {
             contents.read(names.sh_offset.get(LE), SECTION_NAMES_LEN_MAX.min(names.sh_size.get(LE) as usize))
         });
         let section_names = section_names.unwrap_or_default();
@@ -141,7 +141,7 @@ impl<'a> Elf<'a> {
     }
 
     fn definition(&self, symbol: &Sym64<LE>) -> Option<Extent> {
-        let index = Some(symbol.st_shndx.get(LE)).filter(|index| *index != elf::SHN_UNDEF)?;
+        let index = symbol.st_shndx.get(LE).index()?;
         let (section, address) =
             (self.extent(self.sections.get(usize::from(index))?)?, symbol.st_value.get(LE));
         let offset = section.offset.checked_add(address.checked_sub(section.address)?)?;
@@ -149,7 +149,7 @@ impl<'a> Elf<'a> {
     }
 
     /// The functions of the table of type `SHT_SYMTAB` or `SHT_DYNSYM`.
-    pub fn symbols(&self, kind: u32) -> Option<SymbolTable> {
+    pub fn symbols(&self, kind: elf::SectionType) -> Option<SymbolTable> {
         let section = self.sections.iter().find(|section| section.sh_type.get(LE) == kind)?;
         let names = self.extent(self.sections.get(section.sh_link.get(LE) as usize)?)?;
         let table = self.extent(section)?;

@@ -110,7 +110,7 @@ impl Reader<'_> {
 
     /// Appends the JavaScript function of the frame at `fp`, after those that are inlined at `address`. Returns whether there is one.
     pub fn name_javascript(&self, fp: u64, address: u64, frames: &mut Vec<Symbol>) -> bool {
-        let functions = self.javascript(fp, Some(address).filter(|_| frames.len() < FRAMES_MAX));
+        let functions = self.javascript(fp, (frames.len() < FRAMES_MAX).then_some(address));
         functions.map(|functions| frames.extend(functions)).is_some()
     }
 

@@ -111,8 +111,8 @@ impl Symbolizer {
             processes_size: 0,
             unwinder: Unwinder {
                 files: Files {
-                    binaries: Cache::with_weighter(BINARIES_MAX as usize, BINARIES_SIZE_MAX, BySize),
-                    locations: Cache::with_weighter(10_000, LOCATIONS_SIZE_MAX, BySize),
+                    binaries: Cache::with_weighter(BINARIES_SIZE_MAX, BySize),
+                    locations: Cache::with_weighter(LOCATIONS_SIZE_MAX, BySize),
                 },
                 rule_caches: RuleCaches::default(),
                 stack_pointers: Vec::new(),

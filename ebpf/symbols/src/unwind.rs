@@ -2,10 +2,10 @@
 
 use framehop::{
     ExplicitModuleSectionInfo, FrameAddress, Module, Unwinder,
-    aarch64::{CacheAarch64, PtrAuthMask, UnwindRegsAarch64, UnwinderAarch64},
-    x86_64::{CacheX86_64, UnwindRegsX86_64, UnwinderX86_64},
+    aarch64::{CacheAarch64, PtrAuthMask, UnwindRegsAarch64},
+    x86_64::{CacheX86_64, UnwindRegsX86_64},
 };
-use object::elf::EM_AARCH64;
+use object::elf::{EM_AARCH64, Machine};
 
 use crate::eh_frame::{FunctionTable, StoredFrame};
 
@@ -55,11 +55,11 @@ pub enum Rule {
     FramePointer,
     /// The function has not touched the stack.
     NoFrame {
-        machine: u16,
+        machine: Machine,
     },
     Stored(StoredFrame),
-    X86_64(UnwinderX86_64<Vec<u8>>),
-    Arm64(UnwinderAarch64<Vec<u8>>),
+    X86_64(Box<Module<Vec<u8>>>),
+    Arm64(Box<Module<Vec<u8>>>),
 }
 
 #[derive(Default)]
@@ -69,22 +69,14 @@ pub struct RuleCaches {
 }
 
 impl Rule {
-    pub fn from_table(machine: u16, table: FunctionTable) -> Self {
+    pub fn from_table(machine: Machine, table: FunctionTable) -> Self {
         let sections = ExplicitModuleSectionInfo {
             eh_frame_svma: Some(table.address..table.address.saturating_add(table.bytes.len() as u64)),
             eh_frame: Some(table.bytes),
             ..Default::default()
         };
-        let module = Module::new(String::new(), 0..u64::from(u32::MAX), 0, sections);
-        if machine == EM_AARCH64 {
-            let mut unwinder = UnwinderAarch64::new();
-            unwinder.add_module(module);
-            Self::Arm64(unwinder)
-        } else {
-            let mut unwinder = UnwinderX86_64::new();
-            unwinder.add_module(module);
-            Self::X86_64(unwinder)
-        }
+        let module = Box::new(Module::new(String::new(), 0..u64::from(u32::MAX), 0, sections));
+        if machine == EM_AARCH64 { Self::Arm64(module) } else { Self::X86_64(module) }
     }
 
     /// The caller's registers, or `None` at the end of the stack. `address` is `registers.ip` in the addresses of the file.
@@ -113,18 +105,34 @@ impl Rule {
                 let [ip, fp] = [-8, frame.saved_fp].map(|offset| stack.read(sp.checked_add_signed(offset)?));
                 Registers { ip: ip?, sp, fp: fp?, lr: 0 }
             }
-            Self::X86_64(unwinder) => {
+            Self::X86_64(module) => {
                 let mut regs = UnwindRegsX86_64::new(ip, sp, fp);
-                match unwinder.unwind_frame(address, &mut regs, &mut caches.x86_64, &mut read) {
-                    Ok(ip) => Registers { ip: ip?, sp: regs.sp(), fp: regs.bp(), lr: 0 },
+                let cache = &mut caches.x86_64;
+                match Unwinder::unwind_frame_with_module(
+                    Some(&**module),
+                    address,
+                    &mut regs,
+                    cache,
+                    &mut read,
+                ) {
+                    Ok(caller) => Registers { ip: caller?.address(), sp: regs.sp(), fp: regs.bp(), lr: 0 },
                     Err(_) => by_frame_pointer()?,
                 }
             }
-            Self::Arm64(unwinder) => {
+            Self::Arm64(module) => {
                 let mut regs =
                     UnwindRegsAarch64::new_with_ptr_auth_mask(PtrAuthMask(ADDRESS_MASK), lr, sp, fp);
-                match unwinder.unwind_frame(address, &mut regs, &mut caches.arm64, &mut read) {
-                    Ok(ip) => Registers { ip: ip?, sp: regs.sp(), fp: regs.fp(), lr: regs.lr() },
+                let cache = &mut caches.arm64;
+                match Unwinder::unwind_frame_with_module(
+                    Some(&**module),
+                    address,
+                    &mut regs,
+                    cache,
+                    &mut read,
+                ) {
+                    Ok(caller) => {
+                        Registers { ip: caller?.address(), sp: regs.sp(), fp: regs.fp(), lr: regs.lr() }
+                    }
                     Err(_) => by_frame_pointer()?,
                 }
             }

@@ -146,9 +146,9 @@ impl Sampler {
                         &mut frames,
                     );
                     // If these fail, the next sample tries again.
-                    let _ = python.map(|settings| self.pythons.insert(process.stack_start, settings, 0));
+                    let _ = python.map(|settings| self.pythons.insert(&process.stack_start, &settings, 0));
                     let _ = jit.map(|settings| {
-                        self.jits.insert(process.start_time ^ process.stack_start, settings, 0)
+                        self.jits.insert(&(process.start_time ^ process.stack_start), &settings, 0)
                     });
                 }
                 if frames.is_empty() {

@@ -1,6 +1,6 @@
 //! Detection and limits, whatever the protocol.
 
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use sextant_ebpf_protocols::{Connection, Role, Socket};
 
 use crate::{

@@ -1,6 +1,6 @@
 //! gRPC calls with known outcomes, on connections that are joined late or resumed.
 
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use sextant_ebpf_protocols::{Request, Role};
 
 use crate::{

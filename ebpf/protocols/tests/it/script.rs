@@ -1,6 +1,6 @@
 //! Plays a conversation from either side, split in any way, and mutated.
 
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use sextant_ebpf_protocols::{Connection, Direction, Output, Request, Role, Socket, Value, fuzz};
 
 pub const PARENT: &str = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";

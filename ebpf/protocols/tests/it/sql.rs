@@ -1,6 +1,6 @@
 //! What is kept of a statement.
 
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use sextant_ebpf_protocols::{Protocol, Request, Role};
 
 use crate::{

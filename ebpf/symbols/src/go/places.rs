@@ -4,7 +4,7 @@
 
 use std::{collections::HashMap, path::Path};
 
-use object::elf::{EM_AARCH64, EM_X86_64};
+use object::elf::{EM_AARCH64, EM_X86_64, Machine};
 
 use super::{GoTable, value_at};
 use crate::{contents::Contents, elf::Elf, ranges::Range};
@@ -117,7 +117,7 @@ fn first_push(frame_sizes: &[u8], code: &[u8]) -> Option<usize> {
 }
 
 /// Where `code` leads, if it starts with a direct call. Bytes within other instructions do not hit a given function by chance.
-fn call_target(machine: u16, code: &[u8], address: u32) -> Option<u32> {
+fn call_target(machine: Machine, code: &[u8], address: u32) -> Option<u32> {
     let distance = if machine == EM_X86_64 {
         i32::from_le_bytes(*code.strip_prefix(&[0xe8])?.first_chunk()?).wrapping_add(5)
     } else {

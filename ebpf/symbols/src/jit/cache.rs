@@ -57,7 +57,7 @@ impl<T: Entry> Weighter<Key, Arc<T>> for BySize {
 
 impl<T: Entry> Cache<T> {
     fn new() -> Self {
-        Self(RefCell::new(quick_cache::unsync::Cache::with_weighter(4096, SIZE_MAX, BySize)))
+        Self(RefCell::new(quick_cache::unsync::Cache::with_weighter(SIZE_MAX, BySize)))
     }
 
     /// The entry if it `holds`, and otherwise the one that `read` replaces it with.

@@ -26,7 +26,7 @@ impl Weighter<Key, Symbol> for BySize {
 
 impl Names {
     pub fn new() -> Self {
-        Self(Cache::with_weighter(10_000, SIZE_MAX, BySize))
+        Self(Cache::with_weighter(SIZE_MAX, BySize))
     }
 
     /// `read` fills a buffer from an address. `None` if the code is gone, or is not the program's own.
