@@ -63,8 +63,8 @@ static SECRETS: LazyLock<[[u8; SECRET_BYTES]; 5]> = LazyLock::new(|| {
     let mut out = [[0; SECRET_BYTES]; 5];
     for secret in &mut out {
         // The standard library seeds `RandomState` from the operating system.
-        for (i, chunk) in secret.chunks_exact_mut(8).enumerate() {
-            chunk.copy_from_slice(&RandomState::new().hash_one(i).to_le_bytes());
+        for (i, chunk) in secret.as_chunks_mut().0.iter_mut().enumerate() {
+            *chunk = RandomState::new().hash_one(i).to_le_bytes();
         }
     }
     out

@@ -40,7 +40,7 @@ pub(crate) use scan::ELEMENT_BYTES;
 use sextant_otlp::config::Strategy;
 pub(crate) use sextant_otlp::{json::MALFORMED_ID, schema};
 pub(crate) use split::Levels;
-pub use translate::{Translated, translate, translate_within};
+pub use translate::{Translated, translate};
 pub(crate) use {grpc::profiles_service, http::export_profiles};
 
 /// Translation internals, exposed for tests.

@@ -171,7 +171,7 @@ impl Distributor {
         let mut sender = Sender::new(self, tenant);
         sender.queue = caller.queue;
         sender.has_own_clock = has_own_clock;
-        sender.expired = self.naming_of(tenant).retention_series.periods(None).next().map(|_| 0);
+        sender.expired = self.naming_of(tenant).retention_series.resolved().map(|_| 0);
         sender.send_body(version, body).await?;
         sender.keep_spares(|| ha::Body::RemoteWrite { version, compressed: body.to_vec() });
         let (duplicates, expired) = (sender.duplicates, sender.expired);

@@ -24,7 +24,6 @@ pub(crate) enum Reason {
     SeriesLimit,
     HaClusterLimit,
     StreamLimit,
-    MetadataLimit,
     BufferFull,
     WriteFailed,
     Unavailable,
@@ -35,7 +34,7 @@ pub(crate) enum Reason {
 
 impl Reason {
     /// Each reason with its label value.
-    const ALL: [(Self, &'static str); 15] = [
+    const ALL: [(Self, &'static str); 14] = [
         (Self::Invalid, "invalid"),
         (Self::InvalidLabels, "invalid_labels"),
         (Self::TooLarge, "too_large"),
@@ -45,7 +44,6 @@ impl Reason {
         (Self::SeriesLimit, "series_limit"),
         (Self::HaClusterLimit, "ha_cluster_limit"),
         (Self::StreamLimit, "stream_limit"),
-        (Self::MetadataLimit, "metadata_limit"),
         (Self::BufferFull, "buffer_full"),
         (Self::WriteFailed, "write_failed"),
         (Self::Unavailable, "unavailable"),

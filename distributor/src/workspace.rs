@@ -173,7 +173,7 @@ impl Workspace {
             LabelForm::Symbols => {
                 let symbol = |r: u32| slice(&self.raw, self.rows.symbols[r as usize]);
                 let refs = &self.rows.refs[at.labels.0 as usize..][..at.labels.1 as usize];
-                Ok(refs.chunks_exact(2).map(|pair| (symbol(pair[0]), symbol(pair[1]))).collect())
+                Ok(refs.as_chunks::<2>().0.iter().map(|pair| (symbol(pair[0]), symbol(pair[1]))).collect())
             }
             LabelForm::SpilledPairs | LabelForm::Canonical => {
                 Ok(pairs_of(slice(&self.rows.spill, at.labels)).collect())

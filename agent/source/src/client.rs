@@ -56,9 +56,11 @@ fn tcp() -> HttpConnector {
 }
 
 fn tls(config: &Config) -> Result<Tls> {
-    let mut tls = Tls::default();
-    tls.cas = config.root_cert.clone().map(|cas| cas.into_iter().map(Into::into).collect());
-    tls.rotating_ca_file.clone_from(&config.root_cert_file);
+    let mut tls = Tls {
+        cas: config.root_cert.clone().map(|cas| cas.into_iter().map(Into::into).collect()),
+        rotating_ca_file: config.root_cert_file.clone(),
+        ..Tls::default()
+    };
     if config.accept_invalid_certs {
         tls.check = Check::Nothing;
     }

@@ -6,7 +6,7 @@ use std::{
     sync::{Arc, Weak},
 };
 
-use parking_lot::{Mutex, RwLock, RwLockReadGuard};
+use parking_lot::{Mutex, RecursiveRwLock, RecursiveRwLockReadGuard};
 use sextant_agent_source::Finding;
 use tokio::{sync::watch, task::AbortHandle};
 
@@ -46,8 +46,8 @@ impl<T> Feed<T> {
     }
 
     /// The latest result. One thread may hold it several times.
-    pub fn value(&self) -> RwLockReadGuard<'_, T> {
-        self.output.value.read_recursive()
+    pub fn value(&self) -> RecursiveRwLockReadGuard<'_, T> {
+        self.output.value.read()
     }
 }
 
@@ -59,7 +59,7 @@ impl<T> Drop for Feed<T> {
 
 /// The writing side.
 pub(crate) struct Output<T> {
-    value: RwLock<T>,
+    value: RecursiveRwLock<T>,
     status: Mutex<Status>,
     changed: watch::Sender<()>,
     metrics: Arc<AgentMetrics>,
@@ -123,7 +123,7 @@ impl<K: Clone + Eq + Hash, T: Default> Feeds<K, T> {
         }
         running.retain(|_, feed| feed.strong_count() > 0);
         let output = Arc::new(Output {
-            value: RwLock::default(),
+            value: RecursiveRwLock::default(),
             status: Mutex::new(Status { subject: subject.into(), ..Status::default() }),
             changed: self.changed.clone(),
             metrics: self.metrics.clone(),

@@ -22,8 +22,8 @@ impl Collector for SockStat {
             for line in text.lines() {
                 let Some((protocol, counts)) = line.split_once(':') else { continue };
                 let counts: Vec<&str> = counts.split_ascii_whitespace().collect();
-                for pair in counts.chunks_exact(2) {
-                    let (state, value) = (pair[0], number(&path, pair[1])?);
+                for &[state, value] in counts.as_chunks().0 {
+                    let value = number(&path, value)?;
                     let help = match protocol {
                         "sockets" => "Number of IPv4 sockets in use.".to_owned(),
                         _ => format!("Number of {protocol} sockets in state {state}."),

@@ -22,11 +22,6 @@ fn start(cluster: &ClusterDouble, flags: &[&str]) -> [AgentProcess; 2] {
     [NODE, &["--agent.mode=cluster"]].map(|mode| cluster.agent(setup, &[mode, FAST, flags].concat()))
 }
 
-fn new_installation() -> ClusterDouble {
-    let cluster = ClusterDouble::start();
-    cluster
-}
-
 /// Waits until a metric's current series have exactly these values of some labels.
 #[track_caller]
 fn expect(cluster: &ClusterDouble, metric: &str, names: &[&str], expected: &[&str]) {
@@ -60,7 +55,7 @@ fn endpoints(address: &str) -> String {
 
 #[test]
 fn host_metrics_yield_to_an_exporter_of_their_node_and_return() {
-    let cluster = new_installation();
+    let cluster = ClusterDouble::start();
     add_node(&cluster, cluster.port);
     cluster.content.lock().metrics = "node_load1 1\nnode_backup_ok 1\n".to_owned();
     let _agents = start(&cluster, &["--agent.state.enabled=false"]);
@@ -130,7 +125,7 @@ fn host_metrics_go_on_beside_an_exporter_that_does_not_replace_them() {
         ("node", "", "", &["--agent.scrape.replaced-jobs=node-exporter"]),
         ("node", "", "", &["--agent.scrape.prefer-monitors=false"]),
     ] {
-        let cluster = new_installation();
+        let cluster = ClusterDouble::start();
         add_node(&cluster, cluster.port);
         cluster.content.lock().metrics = "node_backup_ok 1\n".to_owned();
         add(&cluster, "pods", "x", &pod("node-exporter", node, "", arguments, "True"));
@@ -143,7 +138,7 @@ fn host_metrics_go_on_beside_an_exporter_that_does_not_replace_them() {
 
 #[test]
 fn host_metrics_go_on_while_the_monitor_of_their_exporter_lacks_its_secret() {
-    let cluster = new_installation();
+    let cluster = ClusterDouble::start();
     add_node(&cluster, cluster.port);
     cluster.content.lock().metrics = "node_load1 1\n".to_owned();
     let monitor = |secret: &str| {
@@ -214,7 +209,7 @@ fn object_metrics_yield_to_a_ready_exporter() {
 #[test]
 fn nodes_are_written_while_a_shard_of_the_exporter_is_missing() {
     let exporter = |arguments| pod("kube-state-metrics", "node", "", arguments, "True");
-    let cluster = new_installation();
+    let cluster = ClusterDouble::start();
     add_node(&cluster, cluster.port);
     cluster.content.lock().metrics = "kube_node_info 1\n".to_owned();
     apply(
@@ -249,7 +244,7 @@ fn nodes_are_written_while_a_shard_of_the_exporter_is_missing() {
 
 #[test]
 fn agents_scrape_components_with_the_labels_of_their_monitors() {
-    let cluster = new_installation();
+    let cluster = ClusterDouble::start();
     let [kubelet, scheduler] =
         [(); 2].map(|()| cluster.runtime.block_on(tls_target(&authority(), None, false)));
     let [kubelet_port, scheduler_port] =
@@ -340,7 +335,7 @@ fn agents_scrape_components_with_the_labels_of_their_monitors() {
 
 #[test]
 fn a_monitor_cannot_send_an_agents_token_elsewhere() {
-    let cluster = new_installation();
+    let cluster = ClusterDouble::start();
     add_node(&cluster, cluster.listen());
     let other = cluster.runtime.block_on(tls_target(&authority(), None, false));
     let endpoint =

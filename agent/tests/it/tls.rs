@@ -12,7 +12,6 @@ use tokio_rustls::{
     TlsAcceptor,
     rustls::{
         RootCertStore, ServerConfig,
-        crypto::ring,
         pki_types::{PrivateKeyDer, PrivatePkcs8KeyDer},
         server::WebPkiClientVerifier,
         version::{TLS12, TLS13},
@@ -41,7 +40,7 @@ fn certified(by: &Authority) -> (rcgen::Certificate, KeyPair) {
 pub async fn tls_target(authority: &Authority, clients: Option<&Authority>, old: bool) -> String {
     let (certificate, key) = certified(authority);
     let versions = if old { [&TLS12].to_vec() } else { [&TLS12, &TLS13].to_vec() };
-    let provider = Arc::new(ring::default_provider());
+    let provider = sextant_client::crypto_provider();
     let builder = ServerConfig::builder_with_provider(Arc::clone(&provider));
     let builder = builder.with_protocol_versions(&versions).expect("versions");
     let builder = match clients {

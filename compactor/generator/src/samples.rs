@@ -79,15 +79,7 @@ impl Writer<'_> {
         while let Some(part) = sets.ended.rchunks(REQUEST_SETS).next() {
             let (mut series, rest) = (Vec::new(), sets.ended.len() - part.len());
             for totals in part {
-                add_series(
-                    self.context,
-                    family,
-                    totals,
-                    &LabelsBuilder::default(),
-                    t,
-                    Phase::Ended,
-                    &mut series,
-                );
+                add_series(family, totals, &LabelsBuilder::default(), t, Phase::Ended, &mut series);
             }
             self.send(family, series).await?;
             sets.ended.truncate(rest);

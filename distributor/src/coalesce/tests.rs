@@ -8,7 +8,7 @@ use std::{
 
 use axum::extract::ConnectInfo;
 use futures::future::join_all;
-use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use sextant_model::{Scope, ScopeEntry};
 use tokio::{
     task::{self, JoinHandle},

@@ -24,15 +24,9 @@ use queue::Received;
 /// The label that all messages have in common.
 const JOB: (&str, &str) = ("job", "syslog");
 
-/// For format 1, which has no row ids: fills a timestamp's unused low digits from the message's sequence number.
-fn apart(timestamp_ns: i64, number: u64) -> i64 {
-    let untold = [1_000_000, 1_000].into_iter().find(|unit| timestamp_ns % unit == 0).unwrap_or(1);
-    timestamp_ns.saturating_add((number % untold as u64) as i64)
-}
-
 /// Decodes messages into batches, identically on every attempt. `number` is the sequence number of the first message,
 /// and `east_s` the UTC offset for timestamps without a time zone.
-fn read(received: &[Received], mut number: u64, east_s: i64, intake: &mut Intake) {
+fn read(received: &[Received], number: u64, east_s: i64, intake: &mut Intake) {
     intake.identify(&[b"syslog", &number.to_le_bytes()]);
     let mut gather = Gather::default();
     let mut labels: Vec<Pair<'_>> = Vec::new();
@@ -48,10 +42,7 @@ fn read(received: &[Received], mut number: u64, east_s: i64, intake: &mut Intake
             };
             let host = if message.host.is_empty() { (&*from.peer).into() } else { message.host };
             labels.extend([(JOB.0.into(), JOB.1.into()), ("host".into(), host), ("app".into(), message.app)]);
-            let time =
-                message.timestamp_ns.map(|t| if intake.identity.has_row_ids { t } else { apart(t, number) });
-            let (timestamp_ns, key) = intake.identity.next(time.or(Some(arrival_ns)), None);
-            number = number.wrapping_add(1);
+            let (timestamp_ns, key) = intake.identity.next(message.timestamp_ns.or(Some(arrival_ns)), None);
             gather.add(
                 Row { timestamp_ns, key, item: None },
                 message.text,

@@ -139,7 +139,7 @@ const MONTHS: &[u8] = b"JanFebMarAprMayJunJulAugSepOctNovDec";
 /// sender's UTC offset.
 pub(crate) fn leading_bsd_date(text: &[u8], now_ns: i64, east_s: i64) -> Option<(i64, &[u8])> {
     let name = text.get(..3)?;
-    let month = MONTHS.chunks_exact(3).position(|m| m.eq_ignore_ascii_case(name))? as i64 + 1;
+    let month = MONTHS.as_chunks::<3>().0.iter().position(|m| m.eq_ignore_ascii_case(name))? as i64 + 1;
     let mut c = Cursor(&text[3..]);
     c.skip(b" ")?;
     let day = if c.skip(b" ").is_some() || c.0.get(1) == Some(&b' ') { c.digits(1)? } else { c.digits(2)? };

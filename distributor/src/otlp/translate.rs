@@ -129,19 +129,10 @@ struct Point {
 
 /// Translates a request.
 pub fn translate(request: &ExportMetricsServiceRequest, options: &OtlpOptions) -> Translated {
-    translate_within(request, options, usize::MAX)
+    translate_charged(request, options, usize::MAX, None)
 }
 
-/// Translates a request, stopping when the series labels exceed `label_bytes_max` bytes.
-pub fn translate_within(
-    request: &ExportMetricsServiceRequest,
-    options: &OtlpOptions,
-    label_bytes_max: usize,
-) -> Translated {
-    translate_charged(request, options, label_bytes_max, None)
-}
-
-/// Like [`translate_within`], but also stops if the budget cannot hold the series and their rows.
+/// Like [`translate`], but stops if the series' labels exceed `label_bytes_max` bytes, or if the budget cannot hold the series and their rows.
 pub(super) fn translate_charged(
     request: &ExportMetricsServiceRequest,
     options: &OtlpOptions,

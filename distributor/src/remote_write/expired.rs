@@ -1,23 +1,20 @@
 //! Counts the samples of a request that `retention_series` has already expired, so that an import can warn of them.
 
-use sextant_model::{Labels, Matcher, is_stale_nan};
+use sextant_model::{Labels, is_stale_nan};
 
 use crate::{send::Sender, workspace::Workspace};
 
 impl Sender<'_> {
     /// Staleness markers of floats do not count. Only series with old samples have their labels parsed.
     pub(crate) fn count_expired(&self, workspace: &Workspace) -> usize {
-        let rules = &self.distributor.naming_of(self.tenant).retention_series;
-        let periods = || rules.periods(self.limits.retention.get_ms());
-        let Some(shortest_ms) = periods().filter_map(|(_, period_ms)| period_ms).min() else { return 0 };
+        let naming = self.distributor.naming_of(self.tenant);
+        let Some(retention) = naming.retention_series.resolved() else { return 0 };
+        let Some(shortest_ms) = retention.periods().flatten().min() else { return 0 };
         let period_of = |row| {
             let mut bytes = Vec::new();
             workspace.canonical_labels(row, None, &self.limits, &mut bytes).ok()?;
             let labels = Labels::from_trusted(bytes.into());
-            let matches = |selector: &Vec<Matcher>| {
-                selector.iter().all(|m| m.matches(labels.get(&m.name).unwrap_or("")))
-            };
-            periods().find(|(selectors, _)| selectors.iter().any(matches))?.1
+            retention.period_ms(|matcher| matcher.matches(labels.get(&matcher.name).unwrap_or("")))
         };
         let (rows, now_ms) = (&workspace.rows, self.distributor.now_ms());
         let floats =

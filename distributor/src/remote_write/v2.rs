@@ -211,15 +211,18 @@ impl<'a> Walker<'a> {
             return Err((shown, reason));
         }
         if has_metadata || !has_values {
-            let is_name = |pair: &&[u32]| self.symbol(pair[0]) == Some(METRIC_NAME.as_bytes());
-            let name_ref = refs.chunks_exact(2).find(is_name).map_or(0, |pair| pair[1]);
+            let is_name = |pair: &&[u32; 2]| self.symbol(pair[0]) == Some(METRIC_NAME.as_bytes());
+            let name_ref = refs.as_chunks::<2>().0.iter().find(is_name).map_or(0, |pair| pair[1]);
             let name = self.symbol(name_ref).unwrap_or_default();
             if has_metadata && !name.is_empty() && self.last_family != Some((name_ref, sent)) {
                 let content = (sent.metric_type, help, unit);
                 let Context { memory, sender, epochs, .. } = *self.context;
                 let label = |wanted: &str| {
-                    let pair =
-                        refs.chunks_exact(2).find(|pair| self.symbol(pair[0]) == Some(wanted.as_bytes()))?;
+                    let pair = refs
+                        .as_chunks::<2>()
+                        .0
+                        .iter()
+                        .find(|pair| self.symbol(pair[0]) == Some(wanted.as_bytes()))?;
                     std::str::from_utf8(self.symbol(pair[1])?).ok()
                 };
                 let is_placed = metadata::push(memory, sender, epochs, name, content, label, rows);
@@ -304,7 +307,7 @@ impl<'a> Walker<'a> {
             return Err(format!("invalid labelRefs length {}", refs.len()));
         }
         let mut pairs = Vec::with_capacity(refs.len() / 2 + 2);
-        for pair in refs.chunks_exact(2) {
+        for pair in refs.as_chunks::<2>().0 {
             let Some(found) = self.symbol(pair[0]).zip(self.symbol(pair[1])) else {
                 let (name, value, size) = (pair[0], pair[1], self.symbols.len());
                 return Err(format!(

@@ -59,6 +59,7 @@ pub fn routes(distributor: Arc<Distributor>) -> Router {
 async fn index(
     state: State<Arc<Distributor>>,
     tenants: Extension<Tenants>,
+    queue: Option<QueueId>,
     method: Method,
     uri: Uri,
     headers: HeaderMap,
@@ -69,7 +70,7 @@ async fn index(
     if !methods.contains(&method) || is_other_api(uri.path()) {
         return not_found().await;
     }
-    elasticsearch(state, tenants, method, uri, headers, body).await
+    elasticsearch(state, tenants, queue, method, uri, headers, body).await
 }
 
 fn is_other_api(path: &str) -> bool {
@@ -128,18 +129,8 @@ async fn probed(
         Some(distributor) => {
             let (method, headers) = (request.method().clone(), request.headers().clone());
             let tenant = TenantId::anonymous();
-            response(
-                distributor
-                    .elasticsearch(
-                        Caller { tenant: &tenant, queue },
-                        &method,
-                        "/",
-                        "",
-                        &headers,
-                        Bytes::new(),
-                    )
-                    .await,
-            )
+            let probe = distributor.elasticsearch((&tenant).into(), &method, "/", "", &headers, Bytes::new());
+            response(probe.await)
         }
         None if is_from_rsyslog(&request) => break_off_if_retryable(next.run(request).await),
         None => next.run(request).await,
@@ -173,7 +164,7 @@ async fn loki_push(
 ) -> Response {
     // Cortex receives samples at the path at which Loki first received lines.
     if uri.path() == "/api/prom/push" && headers.contains_key("x-prometheus-remote-write-version") {
-        return super::remote_write(State(distributor), Extension(tenants), uri, headers, body).await;
+        return super::remote_write(State(distributor), Extension(tenants), queue, uri, headers, body).await;
     }
     if let Err(e) = reject_options(uri.query().unwrap_or(""), &headers) {
         tenants.0.iter().for_each(|tenant| distributor.usage().failed(tenant, &e));

@@ -4,7 +4,7 @@ use std::{borrow::Cow, sync::Arc};
 
 use hashbrown::HashMap;
 use sextant_limits::{IngestRule, TenantNaming};
-use sextant_model::{MatchOp, Matcher};
+use sextant_model::{LabelIter, MatchOp, Matcher};
 use sextant_relabel::{Fate, Hints, Line, StreamChoice, TextRule, check_line_name, is_level};
 
 use super::names_owner;

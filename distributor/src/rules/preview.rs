@@ -140,7 +140,7 @@ impl RulePreview {
 
     /// Sentences about where the rules do less, or more, than their author may think.
     pub fn warnings(&self) -> Vec<String> {
-        let mut all = Vec::from_iter(self.rules.report(self.signal).sentences().cloned());
+        let mut all = self.rules.report(self.signal).unresolved;
         if self.examined() > 0 {
             let is_reported =
                 |name: &str| all.iter().any(|known| known.contains(&format!("{name:?} cannot be resolved")));

@@ -110,7 +110,7 @@ impl Column<'_> {
                 Value::Bytes(data.get(offsets.index(row)?..offsets.index(row + 1)?)?)
             }
             Layout::Views { views, data } => {
-                let view = views.chunks_exact(VIEW_BYTES).nth(row)?;
+                let view = &views.as_chunks::<VIEW_BYTES>().0.get(row)?[..];
                 let words = Integers { data: view.into(), width: 4, is_signed: true };
                 let len = words.index(0)?;
                 let start = match len {

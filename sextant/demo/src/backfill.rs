@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use serde::Deserialize;
 use sextant_model::METRIC_NAME;
 use sextant_proto::remote_write::{Label, SampleV1, TimeSeriesV1};
-use sextant_rule_pack::Alerts;
 
 use crate::{
     client::{Client, DemoError, Result},
@@ -50,7 +49,7 @@ struct Series {
 
 fn rules_of(groups: &[&str]) -> Result<Vec<Rule>> {
     let mut rules = Vec::new();
-    let files = sextant_rule_pack::files(&Default::default(), &Default::default(), Alerts::AllSources);
+    let files = sextant_rule_pack::files(&Default::default(), &Default::default());
     for (_, text) in files.iter().filter(|(_, text)| groups.iter().any(|g| text.contains(g))) {
         let file: File = sextant_config::yaml::from_str(text).map_err(|e| DemoError::Rules(e.to_string()))?;
         rules.extend(file.groups.into_iter().filter(|g| groups.contains(&&*g.name)).flat_map(|g| g.rules));

@@ -1,6 +1,6 @@
 //! Simulates requests as trees of spans.
 
-use rand::{Rng, rngs::SmallRng};
+use rand::{RngExt, rngs::SmallRng};
 
 use crate::shop::{Cluster, Pod, SECOND_NS, Wave};
 

@@ -39,7 +39,7 @@ use std::{
 use anyhow::{Context as _, Result, ensure};
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 use sextant_agent::preview::Objects;
-use sextant_config::{Config, yaml};
+use sextant_config::Config;
 use sextant_limits::{Limits, TenantLimits};
 use sextant_model::TenantId;
 

@@ -11,7 +11,7 @@ use std::{
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use sextant_agent_buffer::{Buffer, Transport};
 use sextant_agent_source::{Checkpoint, Outbox, Route};
 
@@ -52,7 +52,7 @@ fn ledger(dir: &Path) -> Vec<u64> {
 #[ignore = "child process entry point"]
 fn count_forever() {
     let rig = open(env::var(DIR).unwrap().as_ref());
-    for n in rig.checkpoint("n").map_or(0, |n| n + 1).. {
+    for n in rig.checkpoint("n").map_or(0, |n| n + 1)..u64::MAX {
         until(|| !rig.buffer.is_congested(Route::OtlpLogs));
         rig.try_push(Route::OtlpLogs, "n", n).unwrap();
     }

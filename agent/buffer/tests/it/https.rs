@@ -31,8 +31,13 @@ fn new_authority(dir: &Path) -> Arc<ServerConfig> {
     }
     let mut roots = RootCertStore::empty();
     roots.add(ca.der().clone()).unwrap();
-    let builder = ServerConfig::builder()
-        .with_client_cert_verifier(WebPkiClientVerifier::builder(roots.into()).build().unwrap());
+    let provider = sextant_client::crypto_provider();
+    let verifier =
+        WebPkiClientVerifier::builder_with_provider(roots.into(), provider.clone()).build().unwrap();
+    let builder = ServerConfig::builder_with_provider(provider)
+        .with_safe_default_protocol_versions()
+        .unwrap()
+        .with_client_cert_verifier(verifier);
     Arc::new(
         builder
             .with_single_cert(vec![cert.der().clone()], PrivateKeyDer::Pkcs8(key.serialize_der().into()))

@@ -52,7 +52,7 @@ impl Encoding {
     pub fn line_len(self, text: &[u8]) -> Option<usize> {
         match self.newline() {
             [byte] => memchr::memchr(*byte, text),
-            newline => text.chunks_exact(2).position(|unit| unit == newline).map(|units| units * 2),
+            newline => text.as_chunks::<2>().0.iter().position(|unit| unit == newline).map(|units| units * 2),
         }
     }
 

@@ -6,7 +6,7 @@ use std::{
     process::Command,
 };
 
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use serde_json::Value;
 use sextant_agent_source::now_ns;
 use sextant_testkit::{eventually, kube::output, needs};

@@ -2,7 +2,7 @@
 
 use std::{fs, time::Duration};
 
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 
 use super::{Rig, gzipped, texts};
 use crate::{container::STREAMS, follower::Pace};

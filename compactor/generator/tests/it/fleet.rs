@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use object_store::ObjectStoreExt;
 use opentelemetry_proto::tonic::trace::v1::span::SpanKind::{Client, Internal, Server};
-use rand::{Rng, SeedableRng, rngs::StdRng, seq::SliceRandom};
+use rand::{RngExt, SeedableRng, rngs::StdRng, seq::SliceRandom};
 use serde_json::json;
 use sextant_limits::{Limits, TenantLimits};
 use sextant_model::is_stale_nan;

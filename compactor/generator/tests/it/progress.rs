@@ -7,7 +7,7 @@ use std::sync::{
 
 use object_store::ObjectStoreExt;
 use opentelemetry_proto::tonic::trace::v1::span::SpanKind::{Client, Internal, Server};
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use sextant_generator::{Generator, reset_progress, reset_tenant};
 use sextant_kv::{KvError, Priority, STORE_BYTES_MAX, Store};
 use sextant_limits::TenantLimits;

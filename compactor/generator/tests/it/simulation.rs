@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::atomic::Ordering::SeqCst};
 
 use opentelemetry_proto::tonic::trace::v1::{Status, span::SpanKind};
-use rand::{Rng, SeedableRng, rngs::StdRng, seq::SliceRandom};
+use rand::{RngExt, SeedableRng, rngs::StdRng, seq::SliceRandom};
 use sextant_limits::TenantLimits;
 
 use crate::{

@@ -17,10 +17,7 @@ use super::{
     json::Json,
     sink::{Record, Sink},
 };
-use crate::{
-    body::text_of,
-    logs::{decoded, time},
-};
+use crate::{body::text_of, logs::time};
 
 /// Of the audit record of another service, which is parsed as a whole to be redacted.
 const PAYLOAD_BYTES_MAX: usize = 512 << 10;

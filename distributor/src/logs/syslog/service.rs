@@ -3,12 +3,7 @@
 //! Syslog has no responses, so a write that fails due to overload is retried with the same rows until it succeeds.
 //! Connections wait meanwhile. On shutdown, queued messages are still written, for a few seconds at most.
 
-use std::{
-    net::IpAddr,
-    pin::pin,
-    sync::{Arc, OnceLock},
-    time::Duration,
-};
+use std::{net::IpAddr, pin::pin, sync::Arc, time::Duration};
 
 use sextant_model::{Backoff, ErrorClass, TenantId};
 use tokio::{
@@ -277,10 +272,7 @@ impl SyslogHandle {
 
     /// Writes messages. `number` is the sequence number of the first.
     async fn write(&self, pieces: &[Received], number: u64, stopping: &watch::Receiver<Option<Instant>>) {
-        let has_row_ids = OnceLock::new();
         let decode = |intake: &mut Intake| {
-            // A retry must produce the same rows, even if the cluster's format version changed in between.
-            intake.identity.has_row_ids = *has_row_ids.get_or_init(|| intake.identity.has_row_ids);
             // The sender does not control the size of this write.
             intake.memory.request_bytes_max = usize::MAX;
             read(pieces, number, self.options.utc_offset_s, intake);

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use sextant_distributor::{Distributor, SyslogOptions, SyslogService};
 use sextant_limits::{Limits, LimitsHandle, TenantLimits};
 use sextant_model::TenantId;
-use sextant_proto::{ROW_ID, ShardError};
+use sextant_proto::ShardError;
 use sextant_runtime::memory::{MemoryPool, MemoryUse};
 
 use super::{

@@ -6,7 +6,7 @@ use std::{
 };
 
 use prost::Message;
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use sextant_links::{Exchange, Link, LinkTable, Trace};
 
 #[test]

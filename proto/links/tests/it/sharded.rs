@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, future, sync::Arc, time::Duration};
 use async_trait::async_trait;
 use parking_lot::Mutex;
 use prost::Message;
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use sextant_links::{Batch, Exchange, Link, LinkTable, Links, Replicas, Replies, ShardedLinks, Trace};
 use tokio::{
     task::JoinSet,

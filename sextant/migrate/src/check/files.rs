@@ -136,7 +136,7 @@ pub fn embedded(object: &Value) -> Vec<File> {
         .filter_map(|field| object[field].as_object())
         .flat_map(|map| map.keys());
     let texts = keys.filter_map(|key| {
-        Some((key.clone(), sextant_config::text::decode(&preview::value_of(object, key)?).ok()?))
+        Some((key.clone(), sextant_config::text::decode(&preview::value_of(object, key)?).ok()?.into_owned()))
     });
     let (templates, others): (Vec<_>, Vec<_>) = texts.partition(|(key, _)| key.ends_with(".tmpl"));
     let file = |(key, text): (String, String)| {
@@ -157,7 +157,6 @@ pub fn embedded(object: &Value) -> Vec<File> {
 }
 
 fn check_otlp_section(text: &str) -> Result<(), String> {
-    let file: sextant_otlp::config::File =
-        sextant_config::yaml::from_str(text).map_err(|error| error.to_string())?;
+    let file: sextant_otlp::config::File = yaml::from_str(text).map_err(|error| error.to_string())?;
     file.otlp.unwrap_or_default().validate().map(drop).map_err(|error| format!("otlp: {error}"))
 }

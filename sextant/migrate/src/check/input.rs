@@ -9,7 +9,7 @@ use std::{
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::Value;
-use sextant_config::{Config, Key, yaml};
+use sextant_config::{Config, Key, text};
 use sextant_kubernetes::{Verdict, text};
 use sextant_rule_tools::manifests::{documents, objects, value_of};
 
@@ -48,7 +48,7 @@ impl Input {
             "standard input exceeds {} MiB",
             STDIN_BYTES_MAX >> 20
         );
-        self.parse("standard input", &sextant_config::text::decode(&bytes)?, true);
+        self.parse("standard input", &text::decode(&bytes)?, true);
         Ok(())
     }
 
@@ -69,7 +69,7 @@ impl Input {
             return entries.into_iter().filter(is_wanted).try_for_each(|path| self.visit(&path, false));
         }
         let before = self.files.len();
-        match sextant_config::text::read(path) {
+        match text::read(path) {
             // Some templates are valid YAML, with placeholders for values.
             Ok(text) if !is_named && text.contains("{{") && is_in_chart(path) => {
                 self.report.skip_template(&name, mentions_monitoring(&text))
@@ -99,8 +99,7 @@ impl Input {
                     if key == "rule_files" {
                         self.visit(&path, false)?;
                     } else {
-                        let text =
-                            sextant_config::text::read(&path).with_context(|| path.display().to_string())?;
+                        let text = text::read(&path).with_context(|| path.display().to_string())?;
                         self.files[index].templates.push((file_name(&path), text));
                     }
                 }

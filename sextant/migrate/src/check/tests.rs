@@ -164,7 +164,8 @@ async fn every_kind_of_the_table_gets_the_same_verdict_in_a_file_and_in_a_cluste
 #[tokio::test]
 async fn the_text_ends_with_values_whose_flags_solve_what_settings_can() {
     let text = report(&[MANIFESTS]).await.summary();
-    let values: Value = yaml::from_str(&text[text.find("# Chart values").unwrap()..]).unwrap();
+    let values: Value =
+        sextant_config::yaml::from_str(&text[text.find("# Chart values").unwrap()..]).unwrap();
     for (pointer, expected) in [
         ("/agents/clusterName", json!("eu")),
         ("/agents/cluster/alertmanagerConfigs/enabled", json!(true)),

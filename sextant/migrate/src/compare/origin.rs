@@ -5,8 +5,7 @@ use std::collections::BTreeSet;
 use anyhow::{Result, bail};
 use serde::{Deserialize, de::IgnoredAny};
 use serde_json::json;
-use sextant_alert::scope::ORIGIN_LABEL;
-use sextant_model::place::Part;
+use sextant_model::place::{ORIGIN_LABEL, Part};
 
 use super::server::{Labels, Series, Server};
 
