@@ -1,5 +1,4 @@
-//! Reports the *holds*: rows that only the grace period still keeps. No deletion by this release depends on this module.
-//! It only adds to the records by which compactors of 0.4.0 keep rows.
+//! Reports the *holds*: rows that only the grace period still keeps. No deletion depends on them.
 
 pub(crate) mod search;
 
@@ -9,7 +8,6 @@ use std::{
     time::{Duration, Instant},
 };
 
-use sextant_limits::LimitDuration;
 use sextant_model::TenantId;
 use sextant_proto::ShardId;
 use sextant_tables::Signal;
@@ -17,7 +15,7 @@ use sextant_tables::Signal;
 use self::search::{Search, SearchError};
 use crate::{
     Compactor,
-    grace::{History, POLL_INTERVAL, Record, released},
+    grace::{History, POLL_INTERVAL, Record},
     policy::{Periods, Policy},
     retention::Oldest,
 };
@@ -49,8 +47,7 @@ impl Compactor {
         let (mut changed, mut due) = (Instant::now(), Instant::now());
         loop {
             tokio::time::sleep(POLL_INTERVAL).await;
-            // The first may be a compactor of 0.4.0, which reports none of these holds.
-            if !self.is_first() && !self.may_be_mixed() {
+            if !self.is_first() {
                 self.knows_holds.store(false, Relaxed);
                 self.holds.lock().clear();
                 continue;
@@ -117,10 +114,6 @@ impl Compactor {
                 };
                 if self.holds.lock().get(&key) == Some(&hold) {
                     continue;
-                }
-                if self.may_be_mixed() {
-                    let period = LimitDuration::from_ms(history.policy(signal).rollups.longest_ms());
-                    released::restrain(&*search.store.objects, tenant, signal, period, hold.until_ms).await?;
                 }
                 tracing::warn!(%tenant, signal = signal.name(), change = hold.change, until_ms = hold.until_ms,
                     "a changed retention will delete rows when its grace period ends");

@@ -1,10 +1,10 @@
 //! How long a tenant's rows of one signal are kept: as one version of the limits states it, and as several together allow.
 
 use serde::{Deserialize, Serialize};
-use sextant_limits::{LimitDuration, Limits, RetentionRules, TenantLimits};
+use sextant_limits::{LimitDuration, Limits, ResolvedMatcher, Retention, RetentionRules, TenantLimits};
 use sextant_model::{MatchOp, Matcher, TenantId, duration::format_duration};
 use sextant_storage::RollupRetention;
-use sextant_tables::Signal;
+use sextant_tables::{Column, Signal};
 
 /// What one version of the limits says. The default keeps everything.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -14,7 +14,7 @@ pub(crate) struct Periods {
     pub rollup_5m: LimitDuration,
     pub rollup_1h: LimitDuration,
     pub rules: Vec<(Selector, LimitDuration)>,
-    /// Whether the compatibility level lets the rules expire more than they did in release 0.4.0. Raising it thus changes the policy.
+    /// Whether a rule has a [resolved](is_resolved) name. Release 0.5.0 records this, and two compactors must record the same policy.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_resolved: bool,
 }
@@ -62,8 +62,7 @@ impl Periods {
         let rules = limits.retention_rules(naming, signal);
         let mut matchers = rules.iter().flat_map(|(selector, _)| *selector);
         let of_rules = Self {
-            is_resolved: file.level().is_resolved
-                && matchers.any(|matcher| RetentionRules::depends_on_level(signal, matcher)),
+            is_resolved: matchers.any(|matcher| is_resolved(signal, matcher)),
             rules: rules.iter().map(|(selector, period)| (Selector(selector.to_vec()), *period)).collect(),
             ..Self::default()
         };
@@ -112,61 +111,80 @@ impl Periods {
             }
         }
         if self.is_resolved && !old.is_resolved && self.rules == old.rules {
-            parts.push(
-                "selectors resolved for every protocol, since the compatibility level was raised".to_owned(),
-            );
+            parts.push("selectors now find the rows of every protocol".to_owned());
         }
         if parts.is_empty() { "rules in another order".to_owned() } else { parts.join("; ") }
     }
+}
+
+/// Whether a matcher stands for other names or values than it spells out, as it did not up to release 0.4.0.
+fn is_resolved(signal: Signal, matcher: &Matcher) -> bool {
+    let was_refused = matches!(signal, Signal::Table(table) if Column::parse(table, &matcher.name).is_none());
+    !was_refused
+        && ResolvedMatcher::new(signal, matcher)
+            .is_ok_and(|resolved| resolved.names != [matcher.name.as_str()] || resolved.matcher != *matcher)
 }
 
 /// Periods in the form in which they are applied.
 #[derive(Clone, PartialEq)]
 pub(crate) struct Policy {
     pub signal: Signal,
-    pub rules: RetentionRules,
-    /// The period of the rows that match no rule.
-    pub default_ms: Option<i64>,
+    pub retention: Retention,
     /// Only for metrics.
     pub rollups: RollupRetention,
 }
 
 impl Policy {
     pub fn new(signal: Signal, periods: &Periods) -> Self {
+        let mut matchers = periods.rules.iter().flat_map(|(selector, _)| &selector.0);
+        if !periods.is_resolved && matchers.any(|matcher| is_resolved(signal, matcher)) {
+            // An earlier release recorded these rules with another meaning, so any row may have been kept.
+            return Self::new(signal, &Periods::default());
+        }
         let tiers = RollupRetention::of(&TenantLimits {
             retention: periods.rows,
             rollup_5m_retention: periods.rollup_5m,
             rollup_1h_retention: periods.rollup_1h,
             ..TenantLimits::default()
         });
-        let given = periods.rules.iter().map(|(selector, period)| (&selector.0[..], *period));
-        let rules = RetentionRules::resolved(signal, given, tiers.longest_ms(), periods.is_resolved);
-        Self { signal, default_ms: tiers.longest_ms(), rollups: tiers.extended_by(&rules), rules }
+        let rules = periods.rules.iter().map(|(selector, period)| (&selector.0[..], *period));
+        let retention = Retention::new(signal, rules, tiers.longest_ms());
+        Self { signal, rollups: tiers.extended_by(&retention), retention }
     }
 
     /// Keeps each row for the longer of its two periods.
     pub fn or_longer(&self, other: &Self) -> Self {
-        let rollups = self.rollups.or_longer(other.rollups);
-        let rules =
-            other.groups().into_iter().try_fold(self.rules.clone(), |rules, (selectors, period_ms)| {
-                let period = LimitDuration::from_ms(period_ms);
-                selectors
-                    .iter()
-                    .try_fold(rules, |rules, selector| rules.keeping(selector, period, self.default_ms))
-            });
-        match rules {
-            Ok(rules) => Self { rules, rollups, ..*self },
-            // They are too complex together, so all rows get the longest period.
-            Err(_) => {
-                Self { rules: RetentionRules::default(), default_ms: rollups.longest_ms(), rollups, ..*self }
-            }
+        Self {
+            signal: self.signal,
+            retention: self.retention.or_longer(&other.retention),
+            rollups: self.rollups.or_longer(other.rollups),
         }
     }
+}
 
-    /// Selectors by their period. Each row matches exactly one.
-    pub fn groups(&self) -> Vec<(&[Vec<Matcher>], Option<i64>)> {
-        static ALL_ROWS: [Vec<Matcher>; 1] = [Vec::new()];
-        let groups = Vec::from_iter(self.rules.periods(self.default_ms));
-        if groups.is_empty() { vec![(&ALL_ROWS, self.default_ms)] } else { groups }
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn rules_are_recorded_as_release_0_5_does_and_keep_all_rows_if_their_meaning_was_another() {
+        for (name, is_resolved) in [("job", false), ("namespace", true)] {
+            let text = format!(
+                "defaults: {{retention: 90d, retention_series: [{{selector: '{{{name}=`a`}}', period: 1d}}]}}"
+            );
+            let file = Limits::from_yaml(&text, &TenantLimits::default()).unwrap();
+            let periods = Periods::of(&file, None, Signal::Metrics);
+            let mut expected = json!({"rows": "12w6d", "rollup_5m": "0", "rollup_1h": "0", "rules": [[[[name, "=", "a"]], "1d"]]});
+            let unmarked: Periods = serde_json::from_value(expected.clone()).unwrap();
+            if is_resolved {
+                expected["is_resolved"] = json!(true);
+            }
+            assert_eq!(json!(periods), expected);
+            assert_eq!(Policy::new(Signal::Metrics, &periods).retention.shorter().len(), 1);
+            let keeps_all = Policy::new(Signal::Metrics, &unmarked).retention == Retention::uniform(None);
+            assert_eq!(keeps_all, is_resolved);
+        }
     }
 }

@@ -2,24 +2,26 @@
 
 use std::collections::HashMap;
 
-use sextant_model::{Matcher, TenantId, clock::earliest_ms};
-use sextant_proto::LineDeletion;
-use sextant_storage::{BlockId, Manifest, Resolution, Result, TombstoneId, expire_lines, oldest_line_ms};
-use sextant_tables::Signal;
+use sextant_model::{TenantId, clock::earliest_ms};
+use sextant_proto::FormatVersion;
+use sextant_relabel::Condition;
+use sextant_storage::{BlockId, Manifest, Resolution, Result, TombstoneId};
 
 use crate::{policy::Policy, service::SignalStore};
 
 /// Expired rows are deleted once one is overdue by 1/`EXPIRY_SHARE` of its retention period, so that one rewrite
 /// covers all rows expired by then.
 const EXPIRY_SHARE: i64 = 20;
+/// How often a compactor checks whether the cluster has reached format 5.
+const FORMAT_POLL_MS: i64 = 10_000;
 
-/// The first matching timestamp of each block that was read for a group of selectors. Without it, each visit would read all old blocks.
-pub(crate) type Oldest = HashMap<Vec<Vec<Matcher>>, HashMap<BlockId, i64>>;
+/// The first matching timestamp of each block that was read for a condition. Without it, each visit would read all old blocks.
+pub(crate) type Oldest = HashMap<Condition, HashMap<BlockId, i64>>;
 
 /// Rows up to `end_ms` are deleted if one is at or before `due_ms`.
 #[derive(Clone, Copy)]
 struct Expired<'a> {
-    selectors: &'a [Vec<Matcher>],
+    rules: &'a Condition,
     due_ms: i64,
     end_ms: i64,
 }
@@ -34,44 +36,33 @@ impl Policy {
         known: &mut Oldest,
         force: bool,
     ) -> Result<i64> {
+        let shorter = self.retention.shorter();
+        // Release 0.5.0 cannot read a tombstone with rules. Queries hide the expired rows in the meantime.
+        if !shorter.is_empty() && store.manifests.format() < FormatVersion::V5 {
+            return Ok(earliest_ms().saturating_add(FORMAT_POLL_MS));
+        }
         let mut next_ms = i64::MAX;
-        for (selectors, period_ms) in Vec::from_iter(self.rules.shorter(self.default_ms)) {
+        for (period_ms, rules) in shorter {
             let now = earliest_ms();
-            let end_ms = now.saturating_sub(period_ms);
+            let end_ms = now.saturating_sub(*period_ms);
             let due_ms = end_ms.saturating_sub(if force { 0 } else { period_ms / EXPIRY_SHARE });
-            let guarded = (store.signal == Signal::Logs).then(|| LineDeletion::guarded(selectors));
-            let selectors = guarded.as_deref().unwrap_or(selectors);
-            let expired = Expired { selectors, due_ms, end_ms };
-            let oldest_ms = match store.signal {
-                Signal::Logs if !LineDeletion::any_resolved(selectors) => {
-                    expired.delete_lines(store, tenant).await?
-                }
-                _ => expired.delete_rows(store, tenant, known.entry(selectors.to_vec()).or_default()).await?,
-            };
+            let known = known.entry(rules.clone()).or_default();
+            let oldest_ms = Expired { rules, due_ms, end_ms }.delete(store, tenant, known).await?;
             next_ms = next_ms.min(oldest_ms.saturating_add(now.saturating_sub(due_ms)));
         }
         Ok(next_ms)
     }
 }
 
-/// Both methods return a lower bound for the timestamps of the rows that are left.
 impl Expired<'_> {
-    async fn delete_lines(self, store: &SignalStore, tenant: &TenantId) -> Result<i64> {
-        let oldest_ms =
-            oldest_line_ms(&store.compaction, tenant, self.selectors, self.due_ms).await?.unwrap_or(i64::MAX);
-        if oldest_ms <= self.due_ms {
-            expire_lines(&store.compaction, tenant, self.selectors, self.due_ms, self.end_ms).await?;
-        }
-        Ok(oldest_ms)
-    }
-
-    async fn delete_rows(
+    /// Returns a lower bound for the timestamps of the rows that are left.
+    async fn delete(
         self,
         store: &SignalStore,
         tenant: &TenantId,
         known: &mut HashMap<BlockId, i64>,
     ) -> Result<i64> {
-        let Self { selectors, due_ms, mut end_ms } = self;
+        let Self { rules, due_ms, mut end_ms } = self;
         let manifest = store.manifests.refresh(tenant).await?;
         if manifest
             .blocks
@@ -82,9 +73,7 @@ impl Expired<'_> {
             end_ms = Resolution::OneHour.bucket_start(end_ms).saturating_sub(1);
         }
         known.retain(|id, _| manifest.block(*id).is_some());
-        let waiting = Vec::from_iter(
-            manifest.tombstones.iter().filter(|t| t.selectors == selectors && t.start == i64::MIN),
-        );
+        let waiting = Vec::from_iter(manifest.tombstones.iter().filter(|t| t.rules.as_ref() == Some(rules)));
         let mut oldest_ms = i64::MAX;
         for block in &manifest.blocks {
             // A block that only waits for its rewrite needs no further tombstone.
@@ -92,7 +81,7 @@ impl Expired<'_> {
                 continue;
             }
             if block.min_t <= due_ms && !known.contains_key(&block.id) {
-                match store.compaction.oldest_match_ms(tenant, block, selectors).await {
+                match store.compaction.oldest_match_ms(tenant, block, rules).await {
                     // The rows of the other blocks must still expire.
                     Err(error) if error.damaged_block().is_some() => continue,
                     found => known.insert(block.id, found?),
@@ -104,7 +93,7 @@ impl Expired<'_> {
         if oldest_ms <= due_ms.min(end_ms) {
             let id = TombstoneId::generate();
             let change = |manifest: &Manifest| {
-                let mut next = manifest.with_expired(id, selectors, end_ms)?;
+                let mut next = manifest.with_expired(id, rules, end_ms)?;
                 // Blocks without such rows need no second look, and their rollups stay in use.
                 for block in &mut next.blocks {
                     if known.get(&block.id).is_some_and(|ms| *ms > end_ms) && !block.applied.contains(&id) {
@@ -118,3 +107,6 @@ impl Expired<'_> {
         Ok(oldest_ms)
     }
 }
+
+#[cfg(test)]
+mod tests;

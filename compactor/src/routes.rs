@@ -7,7 +7,7 @@ mod series;
 
 use std::sync::Arc;
 
-use sextant_limits::RetentionRules;
+use sextant_limits::ResolvedMatcher;
 use sextant_model::Matcher;
 use sextant_proto::ShardClient;
 use sextant_server::{Process, body::bound_queries};
@@ -29,29 +29,18 @@ pub struct Admin {
 /// Each read of a block tests them all. A selector with a namespace becomes five.
 const ADDED_SELECTORS_MAX: usize = 10_000;
 
-impl Admin {
-    /// Resolves a request's selectors now, so that the stored deletion means the same at any later level.
-    fn resolve(&self, signal: Signal, selectors: &[Vec<Matcher>]) -> Result<Vec<Vec<Matcher>>, String> {
-        let is_resolved = self.compactor.limits.current().level().is_resolved;
-        let mut all = Vec::new();
-        for selector in selectors {
-            all.extend(RetentionRules::deleted_by(signal, selector, is_resolved)?);
-            if all.len() > selectors.len() + ADDED_SELECTORS_MAX {
-                return Err(format!(
-                    "the selectors resolve to more than {ADDED_SELECTORS_MAX}; send fewer at a time"
-                ));
-            }
+/// Resolves a request's selectors now, so that the stored deletion always means the same.
+fn resolve(signal: Signal, selectors: &[Vec<Matcher>]) -> Result<Vec<Vec<Matcher>>, String> {
+    let mut all = Vec::new();
+    for selector in selectors {
+        all.extend(ResolvedMatcher::deleted_by(signal, selector)?);
+        if all.len() > selectors.len() + ADDED_SELECTORS_MAX {
+            return Err(format!(
+                "the selectors resolve to more than {ADDED_SELECTORS_MAX}; send fewer at a time"
+            ));
         }
-        if !is_resolved
-            && selectors.iter().flatten().any(|matcher| RetentionRules::depends_on_level(signal, matcher))
-        {
-            tracing::warn!(
-                signal = signal.name(),
-                "below compatibility level 0.5, a deletion spares the rows that have a selected value only under another name"
-            );
-        }
-        Ok(all)
     }
+    Ok(all)
 }
 
 /// Adds the routes to `process`.

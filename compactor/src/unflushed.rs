@@ -1,7 +1,8 @@
 //! Expires rows before their flush, for a volume that has no room for their blocks.
 
 use sextant_model::{MatchOp, Matcher, TenantId, clock::earliest_ms};
-use sextant_proto::{DeleteRequest, LineDeletion, ShardClient, ShardId};
+use sextant_proto::{DeleteRequest, FormatVersion, ShardClient, ShardId};
+use sextant_relabel::Condition;
 use sextant_storage::TombstoneId;
 use sextant_tables::Signal;
 
@@ -47,6 +48,7 @@ impl Compactor {
     }
 
     /// It needs no tombstone, because retention removes the same rows from blocks.
+    #[expect(clippy::mutable_key_type, reason = "a matcher is hashed by its text")]
     async fn expire_in_head(
         &self,
         shards: &dyn ShardClient,
@@ -58,14 +60,18 @@ impl Compactor {
         let search =
             Search { store: self.store(signal), shards: Some(shards), tenant, known: &mut Oldest::new() };
         let covered = search.store.manifests.refresh(tenant).await?.covered(shard);
-        for (selectors, period_ms) in policy.groups() {
-            let Some(end) = period_ms.map(|ms| earliest_ms().saturating_sub(ms)) else { continue };
-            // A deletion makes the shard forget which writes it has seen, so none is sent in vain.
-            if !search.in_head(shards, shard, covered, selectors, &(i64::MIN..=end)).await? {
+        for period_ms in policy.retention.periods().flatten() {
+            let rules = policy.retention.within(period_ms);
+            // An ingester of release 0.5.0 would misread some names in the selectors of rules.
+            if rules != Condition::Always(true) && shards.format_version() < FormatVersion::V5 {
                 continue;
             }
-            let selectors =
-                if signal == Signal::Logs { LineDeletion::guarded(selectors) } else { selectors.to_vec() };
+            let end = earliest_ms().saturating_sub(period_ms);
+            let selectors = search.in_head(shards, shard, covered, &rules, &(i64::MIN..=end)).await?;
+            // A deletion makes the shard forget which writes it has seen, so none is sent in vain.
+            if selectors.is_empty() {
+                continue;
+            }
             let id = TombstoneId::generate();
             let request = DeleteRequest {
                 tenant: tenant.clone(),

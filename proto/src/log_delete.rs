@@ -2,7 +2,10 @@
 //! themselves.
 
 use sextant_model::{Labels, MatchOp, Matcher};
-use sextant_relabel::{Hints, Line, RESOLVED_PREFIX, decide_by_stream, is_level, is_same_name, json_clue};
+use sextant_relabel::{
+    Condition, Hints, LABEL_PREFIX, Line, RESOLVED_PREFIX, decide_by_label, decide_by_stream, is_level,
+    is_same_name, json_clue,
+};
 
 /// The matcher name that refers to a line's text.
 pub const LINE_TEXT: &str = "__line__";
@@ -10,14 +13,19 @@ pub const LINE_TEXT: &str = "__line__";
 /// labels, then in the line's metadata.
 pub const LINE_FIELD: &str = "__field__.";
 
-/// One selector of a deletion, specialized to one stream.
+/// Up to release 0.5.0, retention added a matcher of this name to the selectors that read lines. It always holds.
+const STORED_MARKER: &str = RESOLVED_PREFIX;
+
+/// One selector of a deletion, or the condition of a retention period, specialized to one stream.
 #[derive(Clone, Debug)]
 pub struct LineDeletion<'a> {
     /// First and last timestamp, inclusive, in nanoseconds.
     range: (i64, i64),
     /// Matchers that must be evaluated per line.
     of_lines: Vec<&'a Matcher>,
-    /// The stream's labels, if there are such matchers.
+    /// What a line must meet besides.
+    rules: Condition,
+    /// The stream's labels, if lines must be read.
     labels: Option<Labels>,
 }
 
@@ -27,25 +35,71 @@ impl<'a> LineDeletion<'a> {
         matcher.name.strip_prefix(RESOLVED_PREFIX)
     }
 
-    /// Whether any matcher is resolved.
-    pub fn any_resolved(selectors: &[Vec<Matcher>]) -> bool {
-        selectors.iter().flatten().any(|matcher| Self::resolved_name(matcher).is_some())
+    /// Whether the name means something else than the label of that name.
+    pub fn is_reserved(matcher: &Matcher) -> bool {
+        matcher.name == LINE_TEXT
+            || [LINE_FIELD, RESOLVED_PREFIX, LABEL_PREFIX]
+                .iter()
+                .any(|prefix| matcher.name.starts_with(prefix))
     }
 
-    /// Makes release 0.4.0 ignore the selectors with a resolved matcher. It would take the name for a label that every stream lacks.
-    pub fn guarded(selectors: &[Vec<Matcher>]) -> Vec<Vec<Matcher>> {
-        let mut all = selectors.to_vec();
-        for selector in &mut all {
-            if Self::any_resolved(std::slice::from_ref(selector)) {
-                selector.push(Matcher::equal(RESOLVED_PREFIX, "true"));
+    /// Whether the outcome of retention rules can differ between the lines of a stream.
+    pub fn reads_lines(rules: &Condition) -> bool {
+        rules.matchers().into_iter().any(|matcher| Self::resolved_name(matcher).is_some())
+    }
+
+    /// Selectors of labels. The stream of each line that meets `rules` matches at least one.
+    pub fn cover(rules: &Condition) -> Vec<Vec<Matcher>> {
+        let mut cover = Vec::new();
+        for mut selector in rules.cover() {
+            selector.retain(|matcher| !Self::is_reserved(matcher));
+            if !cover.contains(&selector) {
+                cover.push(selector);
             }
         }
-        all
+        cover
     }
 
-    /// The matchers that need only a stream's labels, of a selector without line filters.
-    pub fn of_streams(selector: &[Matcher]) -> Vec<Matcher> {
-        selector.iter().filter(|matcher| Self::resolved_name(matcher).is_none()).cloned().collect()
+    /// What a matcher says of all lines of a stream, or `None` if that depends on the line.
+    pub fn decide(matcher: &Matcher, labels: &Labels) -> Option<bool> {
+        match matcher.name.strip_prefix(LINE_FIELD) {
+            _ if matcher.name == LINE_TEXT => None,
+            _ if matcher.name == STORED_MARKER => Some(true),
+            Some(field) => labels.get(field).map(|value| matcher.matches(value)),
+            None if matcher.name.starts_with(RESOLVED_PREFIX) => decide_by_stream(matcher, labels.as_bytes()),
+            None => decide_by_label(matcher, labels.as_bytes())
+                .or_else(|| Some(matcher.matches(labels.get(&matcher.name).unwrap_or("")))),
+        }
+    }
+
+    /// Whether a line matches a matcher that its stream does not [decide](Self::decide).
+    pub fn matches_line<'l>(
+        matcher: &Matcher,
+        labels: &Labels,
+        line: &str,
+        mut metadata: impl Iterator<Item = (&'l str, &'l str)> + Clone,
+    ) -> bool {
+        if matcher.name == LINE_TEXT {
+            return matcher.matches(line);
+        }
+        if let Some(field) = matcher.name.strip_prefix(LINE_FIELD) {
+            return matcher.matches(metadata.find(|(name, _)| *name == field).map_or("", |(_, value)| value));
+        }
+        // Most lines lack a value altogether, and need not be parsed for it.
+        let lacks_value = matches!(matcher.op, MatchOp::Equal | MatchOp::NotEqual)
+            && !Self::resolved_name(matcher).is_some_and(is_level)
+            && !line.contains(matcher.value.as_str())
+            && !line.contains('\\')
+            && metadata.clone().all(|(_, value)| value != matcher.value);
+        if lacks_value {
+            return matcher.is_negative();
+        }
+        Line::new(labels.as_bytes(), line, &Vec::from_iter(metadata), &Hints::default()).matches(matcher)
+    }
+
+    /// What is left of retention rules for the lines of one stream.
+    pub fn for_stream(rules: &Condition, labels: &Labels) -> Condition {
+        rules.replacing(&mut |matcher| Self::decide(matcher, labels).map(Condition::Always))
     }
 
     /// Lists of texts. A line's JSON changes the outcome of a resolved matcher only if it contains a text of each list.
@@ -73,36 +127,33 @@ impl<'a> LineDeletion<'a> {
         Self::resolved_name(matcher).is_some_and(|name| is_same_name(name, stored))
     }
 
-    /// The matchers that the stream's labels do not decide.
-    pub fn line_matchers(&self) -> &[&'a Matcher] {
-        &self.of_lines
-    }
-
     /// Returns one for each selector that the stream's labels do not rule out. `range_ms` is inclusive, in
     /// milliseconds.
     pub fn of(selectors: &'a [Vec<Matcher>], range_ms: (i64, i64), labels: &Labels) -> Vec<Self> {
-        let start = range_ms.0.saturating_mul(1_000_000);
-        let end = range_ms.1.saturating_mul(1_000_000).saturating_add(999_999);
         let of_selector = |selector: &'a Vec<Matcher>| {
             let mut of_lines = Vec::new();
             for m in selector {
-                let is_met = match m.name.strip_prefix(LINE_FIELD) {
-                    _ if m.name == LINE_TEXT => None,
-                    _ if m.name == RESOLVED_PREFIX => Some(true),
-                    Some(field) => labels.get(field).map(|value| m.matches(value)),
-                    None if m.name.starts_with(RESOLVED_PREFIX) => decide_by_stream(m, labels.as_bytes()),
-                    None => Some(m.matches(labels.get(&m.name).unwrap_or(""))),
-                };
-                match is_met {
+                match Self::decide(m, labels) {
                     Some(false) => return None,
                     Some(true) => {}
                     None => of_lines.push(m),
                 }
             }
             let labels = (!of_lines.is_empty()).then(|| labels.clone());
-            Some(Self { range: (start, end), of_lines, labels })
+            Some(Self { range: range_ns(range_ms), of_lines, rules: Condition::Always(true), labels })
         };
         selectors.iter().filter_map(of_selector).collect()
+    }
+
+    /// Like [`Self::of`], for the lines that meet retention rules.
+    pub fn of_rules(rules: &Condition, range_ms: (i64, i64), labels: &Labels) -> Option<Self> {
+        let rules = Self::for_stream(rules, labels);
+        let labels = match rules {
+            Condition::Always(false) => return None,
+            Condition::Always(true) => None,
+            _ => Some(labels.clone()),
+        };
+        Some(Self { range: range_ns(range_ms), of_lines: Vec::new(), rules, labels })
     }
 
     /// Whether any line in a time range can match.
@@ -112,12 +163,12 @@ impl<'a> LineDeletion<'a> {
 
     /// Whether all lines in a time range match.
     pub fn covers(&self, first_ns: i64, last_ns: i64) -> bool {
-        self.of_lines.is_empty() && self.range.0 <= first_ns && last_ns <= self.range.1
+        !self.needs_line() && self.range.0 <= first_ns && last_ns <= self.range.1
     }
 
     /// Whether matching requires reading each line.
     pub fn needs_line(&self) -> bool {
-        !self.of_lines.is_empty()
+        self.labels.is_some()
     }
 
     /// Whether a line of the stream matches.
@@ -127,28 +178,17 @@ impl<'a> LineDeletion<'a> {
         line: &str,
         metadata: impl Iterator<Item = (&'l str, &'l str)> + Clone,
     ) -> bool {
-        // Most lines lack a value altogether, and need not be parsed for it.
-        let lacks_value = |m: &Matcher| {
-            matches!(m.op, MatchOp::Equal | MatchOp::NotEqual)
-                && !Self::resolved_name(m).is_some_and(is_level)
-                && !line.contains(m.value.as_str())
-                && !line.contains('\\')
-                && metadata.clone().all(|(_, value)| value != m.value)
-        };
-        let is_met = |m: &&Matcher| match m.name.strip_prefix(LINE_FIELD) {
-            Some(field) => {
-                let value = metadata.clone().find(|(name, _)| *name == field);
-                m.matches(value.map_or("", |(_, value)| value))
-            }
-            None if m.name == LINE_TEXT => m.matches(line),
-            None if lacks_value(m) => m.is_negative(),
-            None => self.labels.as_ref().is_some_and(|labels| {
-                Line::new(labels.as_bytes(), line, &Vec::from_iter(metadata.clone()), &Hints::default())
-                    .matches(m)
-            }),
-        };
-        self.overlaps(timestamp_ns, timestamp_ns) && self.of_lines.iter().all(is_met)
+        if !self.overlaps(timestamp_ns, timestamp_ns) {
+            return false;
+        }
+        let Some(labels) = &self.labels else { return true };
+        let mut matches = |matcher: &Matcher| Self::matches_line(matcher, labels, line, metadata.clone());
+        self.of_lines.iter().all(|matcher| matches(matcher)) && self.rules.holds(&mut matches)
     }
+}
+
+fn range_ns((start_ms, end_ms): (i64, i64)) -> (i64, i64) {
+    (start_ms.saturating_mul(1_000_000), end_ms.saturating_mul(1_000_000).saturating_add(999_999))
 }
 
 #[cfg(test)]
@@ -156,15 +196,32 @@ mod tests {
     use super::*;
 
     #[test]
-    fn release_0_4_finds_no_stream_for_a_guarded_selector() {
+    fn a_stored_selector_with_the_marker_keeps_its_meaning() {
         let labels = Labels::from_pairs([("app", "a")]).unwrap();
         let unaudited = Matcher::new("__row__.audit", MatchOp::NotEqual, "y").unwrap();
-        let guarded = LineDeletion::guarded(&[vec![unaudited]]);
-        // It takes each of these names for a label.
-        assert!(!guarded[0].iter().all(|m| m.matches(labels.get(&m.name).unwrap_or(""))));
-        let deletion = LineDeletion::of(&guarded, (0, 0), &labels).remove(0);
+        let stored = [vec![unaudited, Matcher::equal("__row__.", "true")]];
+        let deletion = LineDeletion::of(&stored, (0, 0), &labels).remove(0);
         let lines = ["{}", r#"{"audit":"y"}"#, r#"{"audit":"\u0079"}"#];
         assert_eq!(lines.map(|line| deletion.has(0, line, std::iter::empty())), [true, false, false]);
+    }
+
+    #[test]
+    fn rules_read_lines_only_if_the_stream_leaves_them_open() {
+        let [kept, short] = [("__row__.audit", "y"), ("__label__.env_name", "dev")]
+            .map(|(name, value)| Condition::from(Matcher::equal(name, value)));
+        let rules = Condition::first([(kept, false), (short, true)], false);
+        let of = |pairs: [(&str, &str); 2]| {
+            LineDeletion::of_rules(&rules, (0, 0), &Labels::from_pairs(pairs).unwrap())
+        };
+        assert!(of([("app", "a"), ("env_name", "prod")]).is_none());
+        assert!(of([("audit", "y"), ("env_name", "dev")]).is_none());
+        assert!(of([("audit", "n"), ("env.name", "dev")]).unwrap().covers(0, 0));
+        let open = of([("app", "a"), ("env_name", "dev")]).unwrap();
+        assert!(open.needs_line());
+        assert_eq!(
+            ["{}", r#"{"audit":"y"}"#].map(|line| open.has(0, line, std::iter::empty())),
+            [true, false]
+        );
     }
 
     #[test]

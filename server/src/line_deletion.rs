@@ -39,10 +39,7 @@ impl LineDeletionQuery {
         let log = parse_log_expr(query).map_err(|e| e.to_string())?;
         let mut matchers = log.matchers;
         // A query takes these for labels, so it would not show the lines that they delete.
-        let is_reserved = |m: &&Matcher| {
-            m.name == LINE_TEXT || m.name.starts_with(LINE_FIELD) || LineDeletion::resolved_name(m).is_some()
-        };
-        if let Some(m) = matchers.iter().find(is_reserved) {
+        if let Some(m) = matchers.iter().find(|m| LineDeletion::is_reserved(m)) {
             return Err(format!("the name {} is reserved", m.name));
         }
         for stage in &log.stages {

@@ -14,7 +14,7 @@ use parquet::{
     basic::{Compression, Encoding, ZstdLevel},
     file::properties::{EnabledStatistics, WriterProperties},
 };
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use sextant_model::{Exemplar, Labels, Matcher, MetricMetadata, MetricType, SeriesBuf, TenantId, stale_nan};
 use sextant_storage::{
     BlockCache, BlockFiles, BlockOptions, BlockReader, BlockSelect, MergeOptions, ReadStats, SeriesSource,

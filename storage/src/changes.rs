@@ -16,7 +16,7 @@ use futures::future::join_all;
 use parking_lot::Mutex;
 use sextant_compile_once::compile_once;
 use sextant_model::TenantId;
-use sextant_proto::{Flushed, FormatVersion, ShardClient, ShardId};
+use sextant_proto::{Flushed, ShardClient, ShardId};
 use sextant_tables::Signal;
 use tokio::{sync::Notify, time::timeout};
 
@@ -112,13 +112,9 @@ pub struct FlushFeed {
 }
 
 impl FlushFeed {
-    /// What was flushed since the last poll. Returns `None` if that is unknown: at first, and while the cluster has members
-    /// of the first release.
+    /// What was flushed since the last poll. Returns `None` if that is unknown, as it is at first.
     #[compile_once]
     pub async fn poll(&mut self, shards: &dyn ShardClient) -> Option<BTreeSet<TenantDirectory>> {
-        if shards.format_version() < FormatVersion::V2 {
-            return None;
-        }
         let mut is_known = self.shards.is_some();
         // A copy, so that a cancelled poll loses nothing.
         let mut known = self.shards.clone().unwrap_or_default();

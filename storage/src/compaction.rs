@@ -30,7 +30,6 @@ use std::sync::Arc;
 pub use apply::{JobOutcome, apply_job};
 pub(crate) use clean::folders as block_folders;
 pub use clean::{CleanOutcome, clean_and_schedule, clean_sparingly, clean_tenant};
-pub use expire::{expire_lines, oldest_line_ms};
 pub use ids::index_trace_ids;
 pub(crate) use layout::{LAID_OUT_LEVEL, is_laid_out};
 pub use merge::{MergeOptions, merge_blocks};

@@ -20,7 +20,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use sextant_compile_once::compile_once;
 use sextant_model::{ErrorClass, Matcher, TenantId};
-use sextant_proto::{DeleteRequest, FormatVersion, ShardClient, ShardError};
+use sextant_proto::{DeleteRequest, ShardClient, ShardError};
 use sextant_runtime::fault::{self, InjectedFault};
 use sextant_tables::{Signal, Table};
 
@@ -122,11 +122,6 @@ pub async fn delete_rows(
     if deletion.start > deletion.end || deletion.selectors.is_empty() {
         return Ok(());
     }
-    if shards.format_version() < FormatVersion::V2 {
-        let source =
-            ShardError::Unavailable("tables are not available until all members are upgraded".to_owned());
-        return Err(DeleteError::Shard { shard: 0, source });
-    }
     let signal = Signal::Table(table);
     delete(shards, &manifests.of(signal), deletion, signal).await.map(drop)
 }
@@ -210,6 +205,7 @@ async fn write_entries(
     Ok(Tombstone {
         id,
         selectors: deletion.selectors.clone(),
+        rules: None,
         start: deletion.start,
         end: deletion.end,
         shards,

@@ -63,7 +63,8 @@ pub fn sample_page(bytes: &[u8]) -> bool {
 /// two each for `first_ts` and `sum`. The first runs of series 0 are then filled with estimates.
 pub fn rollup_runs(bytes: &[u8]) -> bool {
     // A row expands to thousands of runs.
-    let rows: Vec<&[[u8; 4]]> = bytes.as_chunks::<4>().0.chunks_exact(9).take(8).collect();
+    let rows: Vec<&[[u8; 4]]> =
+        bytes.as_chunks::<4>().0.as_chunks::<9>().0.iter().take(8).map(|row| &row[..]).collect();
     let wide = |at: usize| {
         let word = |row: &[[u8; 4]], at: usize| u64::from(u32::from_le_bytes(row[at]));
         rows.iter().map(move |row| word(row, at) | (word(row, at + 1) << 32))

@@ -63,8 +63,8 @@ pub use changes::{ActivityFeed, ChangeFeed, Changes, FlushFeed, TenantDirectory}
 pub use compaction::BlockPin;
 pub use compaction::{
     CleanOutcome, Compaction, CompactionJob, CompactionOptions, JobKind, JobOutcome, MergeOptions, apply_job,
-    clean_and_schedule, clean_sparingly, clean_tenant, expire_lines, index_trace_ids, merge_blocks,
-    oldest_line_ms, plan, plan_deletions, plan_smaller,
+    clean_and_schedule, clean_sparingly, clean_tenant, index_trace_ids, merge_blocks, plan, plan_deletions,
+    plan_smaller,
 };
 pub use compaction::{RollupJob, RollupRetention, apply_rollup_job, next_rollup_work, plan_rollups};
 pub use compaction::{drop_invalid_snapshots, update_snapshots};
@@ -97,7 +97,9 @@ pub use rollup::{Resolution, SampleRun, Stretch, fill_omitted, filled_samples_ma
 pub use store::{GuardedStore, StoreMetrics, StoreMetricsSnapshot, StoreOptions, open_store};
 pub use store::{Volume, VolumeSpace};
 pub use table::StateSnapshot;
-pub use table::{BatchSize, HeadRows, RowGroupRead, TableBlock, TableSource, TableView, write_table_block};
+pub use table::{
+    BatchSize, HeadRows, RowGroupRead, RowRules, TableBlock, TableSource, TableView, write_table_block,
+};
 pub use table::{PageRead, PageScan, SpanIndex, SpanPage, Term, TraceHashes, TraceReach, write_span_block};
 pub use upload::upload_block;
 pub use usage::{SignalUsage, UsageError, distinct_series, tenant_usage};

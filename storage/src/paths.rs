@@ -7,11 +7,11 @@
 //! alerting/<tenant>/<20-digit version>                          uploaded rules, silences and configuration
 //! metric_reads/<tenant>/<20-digit version>                      how often each metric was read
 //! retention_policies                                            the retention policies of the grace period
-//! retention/<tenant>/<signal>.json                              the retention settings, as release 0.4.0 records them
+//! retention/<tenant>/<signal>.json                              left by release 0.4.0, and never read
 //! deleted_tenants/<tenant>                                      the state of a tenant's last deletion
 //! backup/installation                                           the ID by which backups know their source
 //! backup/pins/<ulid>                                            the blocks that a running backup needs
-//! compatibility                                                 the release whose defaults apply
+//! compatibility                                                 left by earlier releases, and read only by the upgrade
 //! probe/<ulid>                                                  exists while a writer checks the store
 //! ```
 
@@ -42,11 +42,6 @@ pub fn metric_reads(tenant: &TenantId) -> Path {
 /// The retention policies of the grace period.
 pub fn retention_policies() -> Path {
     Path::from("retention_policies")
-}
-
-/// A tenant's retention settings, as release 0.4.0 records them.
-pub fn retention(tenant: &TenantId, signal: &str) -> Path {
-    Path::from_iter(["retention", tenant.as_str(), &format!("{signal}.json")])
 }
 
 /// The directory of a tenant's manifests.

@@ -111,7 +111,7 @@ impl WantedPlaces {
 
 #[cfg(test)]
 mod tests {
-    use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
+    use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
     use sextant_model::MatchOp;
 
     use super::*;

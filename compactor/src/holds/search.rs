@@ -1,15 +1,16 @@
 //! Searches blocks and heads for a row that one policy keeps and another has expired.
 
-use std::ops::RangeInclusive;
+use std::{collections::HashSet, ops::RangeInclusive};
 
-use sextant_limits::{LimitDuration, RetentionRules};
+use sextant_limits::{LimitDuration, Retention};
 use sextant_model::{Matcher, TenantId, clock::earliest_ms};
 use sextant_proto::{
     LineDeletion, LogPart, LogSelect, SelectLimits, SelectRequest, ShardClient, ShardError, ShardId,
     TableScan,
 };
-use sextant_storage::{BlockMeta, Manifest, StorageError, oldest_line_ms};
-use sextant_tables::{ArrowError, Filter, Selection, Signal};
+use sextant_relabel::Condition;
+use sextant_storage::{BlockMeta, Manifest, RowRules, StorageError};
+use sextant_tables::{ArrowError, Selection, Signal};
 
 use crate::{policy::Policy, retention::Oldest, service::SignalStore};
 
@@ -24,6 +25,8 @@ pub(crate) enum SearchError {
 }
 
 type Found = Result<bool, SearchError>;
+/// Selectors that match only rows which meet some rules.
+type Selectors = HashSet<Vec<Matcher>>;
 
 pub(crate) struct Search<'a> {
     pub store: &'a SignalStore,
@@ -43,32 +46,47 @@ fn may_lose(block: &BlockMeta, times: &RangeInclusive<i64>) -> bool {
     !block.is_id_index() && !block.is_baseline() && block.overlaps(*times.start(), *times.end())
 }
 
-fn has_line(LogPart { batch, streams }: &LogPart, selectors: &[Vec<Matcher>], range_ms: (i64, i64)) -> bool {
-    streams.iter().any(|stream| {
-        LineDeletion::of(selectors, range_ms, &stream.labels).iter().any(|deletion| {
-            stream.rows.iter().cloned().flatten().any(|row| {
-                deletion.has(
-                    batch.timestamp(row),
-                    batch.line(row),
-                    Vec::from_iter(batch.metadata(row)).into_iter(),
-                )
-            })
-        })
-    })
+/// For each pair of an old period and a shorter new one, the rows that have at least the old and at most the new.
+fn shortened(old: &Retention, new: &Retention) -> Vec<(Condition, RangeInclusive<i64>)> {
+    let mut candidates = Vec::new();
+    for new_ms in new.periods().flatten() {
+        for old_ms in old.periods() {
+            let Some(times) = lost_times(old_ms, Some(new_ms)) else { continue };
+            let (is_short, was_shorter) =
+                (new.within(new_ms), old.within(old_ms.map_or(i64::MAX, |ms| ms - 1)));
+            if is_short != was_shorter {
+                candidates.push((Condition::all([is_short, !was_shorter]), times));
+            }
+        }
+    }
+    candidates.retain(|(rules, _)| *rules != Condition::Always(false));
+    candidates
+}
+
+#[expect(clippy::mutable_key_type, reason = "a matcher is hashed by its text")]
+fn line_selectors(
+    LogPart { batch, streams }: &LogPart,
+    rules: &Condition,
+    times: &RangeInclusive<i64>,
+) -> Selectors {
+    let mut found = Selectors::new();
+    for stream in streams {
+        let rows = stream.rows.iter().cloned().flatten();
+        for row in rows.filter(|row| times.contains(&batch.timestamp(*row).div_euclid(1_000_000))) {
+            let (line, metadata) = (batch.line(row), Vec::from_iter(batch.metadata(row)));
+            found.extend(rules.selector_of(&mut |matcher| {
+                LineDeletion::decide(matcher, &stream.labels).unwrap_or_else(|| {
+                    LineDeletion::matches_line(matcher, &stream.labels, line, metadata.iter().copied())
+                })
+            }));
+        }
+    }
+    found
 }
 
 impl Search<'_> {
     pub async fn finds_loss(&mut self, old: &Policy, new: &Policy) -> Found {
-        let mut candidates = Vec::new();
-        for (new_selectors, new_ms) in new.groups() {
-            for (old_selectors, old_ms) in old.groups() {
-                if let Some(times) = lost_times(old_ms, new_ms) {
-                    let both = RetentionRules::intersection(new_selectors, old_selectors);
-                    candidates.push((both.unwrap_or_else(|_| new_selectors.to_vec()), times));
-                }
-            }
-        }
-        candidates.retain(|(selectors, _)| !selectors.is_empty());
+        let candidates = shortened(&old.retention, &new.retention);
         if candidates.is_empty() && new.rollups.or_longer(old.rollups) == new.rollups {
             return Ok(false);
         }
@@ -82,15 +100,15 @@ impl Search<'_> {
         if manifest.blocks.iter().any(is_downsampled) {
             return Ok(true);
         }
-        for (selectors, times) in &candidates {
-            if self.in_blocks(&manifest, selectors, times).await? {
+        for (rules, times) in &candidates {
+            if self.in_blocks(&manifest, rules, times).await? {
                 return Ok(true);
             }
         }
         let Some(shards) = self.shards else { return Ok(false) };
         for shard in shards.shards_of(self.tenant) {
-            for (selectors, times) in &candidates {
-                if self.in_head(shards, shard, manifest.covered(shard), selectors, times).await? {
+            for (rules, times) in &candidates {
+                if !self.in_head(shards, shard, manifest.covered(shard), rules, times).await?.is_empty() {
                     return Ok(true);
                 }
             }
@@ -101,25 +119,20 @@ impl Search<'_> {
     async fn in_blocks(
         &mut self,
         manifest: &Manifest,
-        selectors: &[Vec<Matcher>],
+        rules: &Condition,
         times: &RangeInclusive<i64>,
     ) -> Found {
         let (compaction, end_ms) = (&self.store.compaction, *times.end());
         let blocks = Vec::from_iter(manifest.blocks.iter().filter(|block| may_lose(block, times)));
-        if blocks.is_empty() || selectors.iter().any(Vec::is_empty) {
+        if blocks.is_empty() || *rules == Condition::Always(true) {
             return Ok(!blocks.is_empty());
         }
-        if self.store.signal == Signal::Logs && !LineDeletion::any_resolved(selectors) {
-            return Ok(oldest_line_ms(compaction, self.tenant, selectors, end_ms)
-                .await?
-                .is_some_and(|ms| ms <= end_ms));
-        }
-        let known = self.known.entry(selectors.to_vec()).or_default();
+        let known = self.known.entry(rules.clone()).or_default();
         known.retain(|id, _| manifest.block(*id).is_some());
         for block in blocks {
             let oldest_ms = match known.get(&block.id) {
                 Some(ms) => *ms,
-                None => match compaction.oldest_match_ms(self.tenant, block, selectors).await {
+                None => match compaction.oldest_match_ms(self.tenant, block, rules).await {
                     // It may have such rows.
                     Err(error) if error.damaged_block().is_some() => block.min_t,
                     found => found?,
@@ -133,53 +146,64 @@ impl Search<'_> {
         Ok(false)
     }
 
+    /// Selectors for the rows of a head that meet `rules` and lie in `times`.
+    #[expect(clippy::mutable_key_type, reason = "a matcher is hashed by its text")]
     pub async fn in_head(
         &self,
         shards: &dyn ShardClient,
         shard: ShardId,
         after: u64,
-        selectors: &[Vec<Matcher>],
+        rules: &Condition,
         times: &RangeInclusive<i64>,
-    ) -> Found {
-        let (start, end) = (*times.start(), *times.end());
+    ) -> Result<Selectors, SearchError> {
+        let (tenant, start, end) = (self.tenant, *times.start(), *times.end());
         let [start_ns, end_ns] = [start, end].map(|ms| ms.saturating_mul(1_000_000));
-        if let Signal::Table(table) = self.store.signal {
-            let spared = Filter::deletion(table, selectors, times.clone())?;
-            let selection = Selection { time: start_ns..=end_ns, ..Selection::default() };
-            let scan = TableScan {
-                tenant: self.tenant.clone(),
-                table,
-                after,
-                columns: spared.columns.clone(),
-                selection,
-            };
-            for batch in shards.scan_table(shard, scan).await?.batches {
-                if spared.test(batch.columns())?.count_set_bits() < batch.num_rows() {
-                    return Ok(true);
+        let mut found = Selectors::new();
+        match self.store.signal {
+            Signal::Metrics => {
+                // One series proves that the selector of all is needed.
+                let limit = if *rules == Condition::Always(true) { 1 } else { usize::MAX };
+                for matchers in rules.cover() {
+                    let (tenant, limits) = (tenant.clone(), SelectLimits::default());
+                    let request = SelectRequest { tenant, matchers, start, end, after, limits };
+                    for labels in shards.first_series(shard, request, limit).await? {
+                        found
+                            .extend(rules.selector_of(&mut |m| m.matches(labels.get(&m.name).unwrap_or(""))));
+                    }
                 }
             }
-            return Ok(false);
-        }
-        for selector in selectors {
-            let (tenant, matchers) = (self.tenant.clone(), selector.clone());
-            let count = if self.store.signal == Signal::Logs {
-                let select = LogSelect::new(tenant, LineDeletion::of_streams(selector), (start_ns, end_ns));
-                let select = LogSelect { after, text: true, ..select };
-                if select.matchers.len() == selector.len() {
-                    shards.log_streams(shard, select).await?.len()
-                } else {
-                    let parts = shards.log_lines(shard, select).await?;
-                    usize::from(parts.iter().any(|part| has_line(part, selectors, (start, end))))
+            Signal::Logs => {
+                for matchers in LineDeletion::cover(rules) {
+                    let select = LogSelect::new(tenant.clone(), matchers, (start_ns, end_ns));
+                    let select = LogSelect { after, text: true, ..select };
+                    if LineDeletion::reads_lines(rules) {
+                        for part in shards.log_lines(shard, select).await? {
+                            found.extend(line_selectors(&part, rules, times));
+                        }
+                    } else {
+                        for stream in shards.log_streams(shard, select).await? {
+                            let mut matches =
+                                |m: &Matcher| LineDeletion::decide(m, &stream.labels) == Some(true);
+                            found.extend(rules.selector_of(&mut matches));
+                        }
+                    }
                 }
-            } else {
-                let request =
-                    SelectRequest { tenant, matchers, start, end, after, limits: SelectLimits::default() };
-                shards.first_series(shard, request, 1).await?.len()
-            };
-            if count > 0 {
-                return Ok(true);
+            }
+            Signal::Table(table) => {
+                let rows = RowRules::new(table, rules, times.clone())?;
+                let selection = Selection { time: start_ns..=end_ns, ..Selection::default() };
+                let scan = TableScan {
+                    tenant: tenant.clone(),
+                    table,
+                    after,
+                    columns: rows.columns().to_vec(),
+                    selection,
+                };
+                for batch in shards.scan_table(shard, scan).await?.batches {
+                    found.extend(rows.selectors(batch.columns())?);
+                }
             }
         }
-        Ok(false)
+        Ok(found)
     }
 }

@@ -14,7 +14,7 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use serde_json::{Value, json};
-use sextant_limits::RetentionRules;
+use sextant_limits::ResolvedMatcher;
 use sextant_model::{ErrorClass, Matcher};
 use sextant_proto::{LINE_FIELD, LINE_TEXT};
 use sextant_security::routes::{self, Mount};
@@ -71,7 +71,7 @@ async fn delete(
 /// Refuses a slip such as `levle!="error"`, which every stream matches.
 fn check_names(matchers: &[Matcher]) -> Result<(), String> {
     for matcher in matchers.iter().filter(|m| m.name != LINE_TEXT && !m.name.starts_with(LINE_FIELD)) {
-        RetentionRules::deleted_by(Signal::Logs, std::slice::from_ref(matcher), true)?;
+        ResolvedMatcher::deleted_by(Signal::Logs, std::slice::from_ref(matcher))?;
     }
     Ok(())
 }

@@ -13,7 +13,7 @@ use sextant_server::{Tenants, error};
 use sextant_storage::delete_rows;
 use sextant_tables::{Signal, Table};
 
-use super::{Admin, series::deletion_of};
+use super::{Admin, resolve, series::deletion_of};
 
 /// The routes, below `/api/v1`.
 pub fn routes(admin: Admin) -> Router {
@@ -41,7 +41,7 @@ async fn delete(
         Ok(deletion) => deletion,
         Err(reason) => return error(ErrorClass::BadRequest, &reason),
     };
-    deletion.selectors = match admin.resolve(Signal::Table(table), &deletion.selectors) {
+    deletion.selectors = match resolve(Signal::Table(table), &deletion.selectors) {
         Ok(selectors) => selectors,
         Err(e) => return error(ErrorClass::BadRequest, &format!("invalid parameter \"match[]\": {e}")),
     };

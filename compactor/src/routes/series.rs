@@ -13,7 +13,7 @@ use sextant_server::{BadParameter, Params, Tenants, error, one_tenant};
 use sextant_storage::{SeriesDeletion, delete_series};
 use sextant_tables::Signal;
 
-use super::Admin;
+use super::{Admin, resolve};
 
 impl Admin {
     /// The error response if the API is disabled.
@@ -45,7 +45,7 @@ async fn delete(
         Ok(deletion) => deletion,
         Err(reason) => return error(ErrorClass::BadRequest, &reason),
     };
-    deletion.selectors = match admin.resolve(Signal::Metrics, &deletion.selectors) {
+    deletion.selectors = match resolve(Signal::Metrics, &deletion.selectors) {
         Ok(selectors) => selectors,
         Err(e) => return error(ErrorClass::BadRequest, &format!("invalid parameter \"match[]\": {e}")),
     };

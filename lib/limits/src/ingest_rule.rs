@@ -18,8 +18,6 @@ pub struct IngestRule {
     /// Empty if the rule applies to all rows.
     pub selector: Vec<Matcher>,
     pub text: TextRule,
-    /// Whether it may drop what release 0.4.0 keeps, and need not mask all that it masks.
-    pub is_resolved: bool,
     pub(crate) section: Section,
 }
 
@@ -32,6 +30,11 @@ impl IngestRule {
     /// What each matcher means for spans, or why it means nothing.
     pub fn span_matchers(&self) -> impl Iterator<Item = Result<ResolvedMatcher, String>> {
         self.selector.iter().map(|matcher| ResolvedMatcher::new(Signal::Table(spans::table()), matcher))
+    }
+
+    /// The regex as it was written.
+    pub fn regex(&self) -> Option<&str> {
+        self.section.regex.as_deref()
     }
 
     pub(crate) fn name(&self) -> Option<&str> {
@@ -58,7 +61,7 @@ pub(crate) struct Section {
     #[serde(skip_serializing_if = "Option::is_none")]
     field: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub regex: Option<String>,
+    regex: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     replacement: Option<String>,
 }
@@ -78,7 +81,6 @@ impl TryFrom<Section> for IngestRule {
                 &regex.unwrap_or_default(),
                 replacement,
             )?,
-            is_resolved: false,
             selector,
             section,
         })

@@ -1,18 +1,21 @@
-//! The default rules that outlive a tenant's own list: masks, and retention rules that keep data longer.
+//! The default rules that outlive a tenant's own list: masks, relabelling, and retention rules that keep data longer.
 //!
 //! Losing one of those would store a secret or delete rows. Other rules discard data, so a tenant's list replaces them.
 
-use crate::{IngestRule, RetentionRules, TenantLimits, TenantNaming, level::RELABELING_KEYS};
+use crate::{IngestRule, RetentionRules, TenantLimits, TenantNaming};
+
+/// A tenant lists these in `disabled_masks` to have its own list replace the default one.
+const RELABELING_KEYS: [&str; 2] = ["metric_relabel_configs", "drop_labels"];
 
 /// The two halves of a section of the limits file.
 pub(crate) type Section<'a> = (&'a TenantLimits, &'a TenantNaming);
 
-/// Adds those rules to a tenant's lists. Doing so again changes nothing.
+/// Adds those rules to a tenant's lists. Doing so again changes nothing. Returns the keys of the relabelling that has grown.
 pub(crate) fn inherit(
     limits: &mut TenantLimits,
     naming: &mut TenantNaming,
     (default_limits, defaults): Section<'_>,
-) -> Result<(), String> {
+) -> Result<Vec<&'static str>, String> {
     let masks = defaults.log_rules.iter().chain(&defaults.span_rules).filter(|rule| rule.text.redacts());
     let names = Vec::from_iter(masks.filter_map(IngestRule::name));
     let is_known = |name: &str| names.contains(&name) || RELABELING_KEYS.contains(&name);
@@ -45,7 +48,31 @@ pub(crate) fn inherit(
             }
         }
     }
-    Ok(())
+    Ok(inherit_relabeling(naming, defaults))
+}
+
+fn inherit_relabeling(naming: &mut TenantNaming, defaults: &TenantNaming) -> Vec<&'static str> {
+    let [rules_key, labels_key] = RELABELING_KEYS;
+    let applies = |key: &str| naming.disabled_masks.iter().all(|name| name != key);
+    let mut grown = Vec::new();
+    if applies(rules_key)
+        && defaults.metric_relabeling_enabled != Some(false)
+        && prepend_missing(&mut naming.metric_relabel_configs, &defaults.metric_relabel_configs)
+    {
+        grown.push(rules_key);
+    }
+    if applies(labels_key) && prepend_missing(&mut naming.drop_labels, &defaults.drop_labels) {
+        grown.push(labels_key);
+    }
+    grown
+}
+
+/// The defaults go first, or a tenant's rule could copy what they remove. Returns whether any was missing.
+fn prepend_missing<T: Clone + PartialEq>(own: &mut Vec<T>, defaults: &[T]) -> bool {
+    let missing = Vec::from_iter(defaults.iter().filter(|item| !own.contains(item)).cloned());
+    let has_missing = !missing.is_empty();
+    own.splice(0..0, missing);
+    has_missing
 }
 
 fn inherit_masks(own: &mut Vec<IngestRule>, defaults: &[IngestRule], disabled: &[String]) {
@@ -65,10 +92,9 @@ fn inherit_periods(own: &mut RetentionRules, defaults: &RetentionRules, period_m
     }
 }
 
-/// The result may be too complex for a list of the file. Resolving it then keeps rows longer, and reports that.
 fn with_longer(own: &RetentionRules, defaults: &RetentionRules, period_ms: Option<i64>) -> RetentionRules {
     let longer = defaults.given().iter().filter(|(selector, period)| {
         period.outlasts(period_ms) && own.given().iter().all(|(stated, _)| stated != selector)
     });
-    RetentionRules::unresolved(own.given().iter().chain(longer).cloned().collect())
+    RetentionRules::new(own.given().iter().chain(longer).cloned().collect())
 }

@@ -12,7 +12,6 @@ mod handle;
 mod ingest_rule;
 mod inherit;
 mod label_sets;
-mod level;
 mod naming;
 mod otlp_logs;
 mod preview;
@@ -36,13 +35,12 @@ use sextant_model::{Matcher, TenantId};
 pub use handle::{LATE_DATA_ALLOWANCE_MS, LimitsHandle};
 pub use ingest_rule::IngestRule;
 pub use label_sets::LabelSetLimit;
-pub use level::RuleLevel;
 pub use naming::{MetricRelabelRule, SpanDimension};
 pub use otlp_logs::{AttributeAction, OtlpLogs};
 pub use preview::ResultingPolicy;
 pub use report::RuleReport;
 pub use resolve::ResolvedMatcher;
-pub use retention::RetentionRules;
+pub use retention::{Retention, RetentionRules};
 use tenant::Changes;
 pub use tenant::{TenantLimits, TenantNaming};
 
@@ -65,7 +63,7 @@ pub struct StreamSelector {
     text: String,
     /// The matchers. Never empty.
     pub matchers: Vec<Matcher>,
-    /// The first selector of a list holds [`TenantLimits::stream_retention`] and the period that it is for, since that struct cannot grow.
+    /// The first selector of a list caches [`TenantLimits::stream_retention`], with the tenant's period that it is for.
     resolved: Option<Arc<(LimitDuration, RetentionRules)>>,
 }
 
@@ -251,37 +249,52 @@ pub struct Limits {
     overrides: HashMap<TenantId, Arc<TenantLimits>>,
     default_naming: Arc<TenantNaming>,
     naming: HashMap<TenantId, Arc<TenantNaming>>,
-    level: RuleLevel,
+    inherited_relabeling: Vec<(TenantId, &'static str)>,
 }
 
 impl Limits {
     /// The same limits for every tenant.
     pub fn new(defaults: TenantLimits) -> Self {
-        Self { defaults: Arc::new(defaults), ..Self::default() }
+        Self::of_defaults(defaults, TenantNaming::default())
+    }
+
+    fn of_defaults(mut limits: TenantLimits, mut naming: TenantNaming) -> Self {
+        retention::resolve(&mut limits, &mut naming);
+        Self { defaults: Arc::new(limits), default_naming: Arc::new(naming), ..Self::default() }
     }
 
     /// Sets all limits of one tenant.
     #[must_use]
     pub fn with_override(mut self, tenant: TenantId, limits: TenantLimits) -> Self {
-        self.overrides.insert(tenant, Arc::new(limits));
+        let naming = TenantNaming::clone(self.naming(&tenant));
+        self.set_override(tenant, limits, naming);
         self
+    }
+
+    fn set_override(&mut self, tenant: TenantId, mut limits: TenantLimits, mut naming: TenantNaming) {
+        retention::resolve(&mut limits, &mut naming);
+        if naming == *self.default_naming {
+            self.naming.remove(&tenant);
+        } else {
+            self.naming.insert(tenant.clone(), Arc::new(naming));
+        }
+        self.overrides.insert(tenant, Arc::new(limits));
     }
 
     /// Parses a limits file. Limits that it does not set come from `configured`, so an empty file yields exactly those.
     pub fn from_yaml(text: &str, configured: &TenantLimits) -> Result<Self, LimitsError> {
         let file: File = yaml::from_str(text)?;
         let (defaults, default_naming) = file.defaults.apply(configured, &TenantNaming::default());
-        let (defaults, default_naming) = (Arc::new(defaults), Arc::new(default_naming));
         if !default_naming.disabled_masks.is_empty() {
             let reason = "disabled_masks belongs to a tenant in overrides; to end a mask for all, remove it"
                 .to_owned();
             return Err(LimitsError::Invalid { place: "defaults".to_owned(), reason });
         }
-        let (mut overrides, mut naming) = (HashMap::new(), HashMap::new());
+        let mut all = Self::of_defaults(defaults.clone(), default_naming.clone());
         for (tenant, changes) in file.overrides {
             let ((mut limits, mut own_naming), trail) =
                 (changes.apply(&defaults, &default_naming), sextant_tables::audit::NAME);
-            inherit::inherit(&mut limits, &mut own_naming, (&defaults, &default_naming))
+            let inherited = inherit::inherit(&mut limits, &mut own_naming, (&defaults, &default_naming))
                 .map_err(|reason| LimitsError::Invalid { place: format!("overrides.{tenant}"), reason })?;
             if limits.table_retention.contains_key(trail)
                 && limits.table_retention_ms(trail) != defaults.table_retention_ms(trail)
@@ -290,13 +303,15 @@ impl Limits {
                 return Err(LimitsError::Invalid { place: format!("overrides.{tenant}"), reason });
             }
             let tenant = TenantId::new(&tenant)?.for_client()?;
-            if own_naming != *default_naming {
-                naming.insert(tenant.clone(), Arc::new(own_naming));
-            }
-            overrides.insert(tenant, Arc::new(limits));
+            all.inherited_relabeling.extend(inherited.into_iter().map(|key| (tenant.clone(), key)));
+            all.set_override(tenant, limits, own_naming);
         }
-        let level = RuleLevel::default();
-        Ok(Self { defaults, overrides, default_naming, naming, level }.at(level))
+        Ok(all)
+    }
+
+    /// The tenants whose own `metric_relabel_configs` or `drop_labels` have gained default ones, each with that key.
+    pub fn inherited_relabeling(&self) -> &[(TenantId, &'static str)] {
+        &self.inherited_relabeling
     }
 
     /// The limits of tenants without an override.
@@ -325,6 +340,14 @@ impl Limits {
     }
 }
 
+/// Parses a limits file, and checks that the accepted values are usable.
+pub fn fuzz_limits_file(bytes: &[u8]) {
+    let Ok(text) = std::str::from_utf8(bytes) else { return };
+    if let Ok(limits) = Limits::from_yaml(text, &TenantLimits::default()) {
+        assert!(limits.defaults().ingestion_rate >= 0.0);
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -349,7 +372,7 @@ mod tests {
 
     #[test]
     fn usual_yaml_is_read() {
-        let text = "\u{feff}defaults:\r\n  max_active_series: 1.5e+06\r\n  max_line_size: 2e+06\r\n  discover_log_levels:\r\n  \
+        let text = "defaults:\r\n  max_active_series: 1.5e+06\r\n  max_line_size: 2e+06\r\n  discover_log_levels:\r\n  \
                     log_retention_streams: [{selector: '{a=\"b\"}', period: 1d}]\r\noverrides:\r\n  \
                     a: &base {truncate_long_lines: no, max_streams: 1}\r\n  \
                     1.10: {<<: *base, max_streams: 2, log_retention_streams: }\r\n";

@@ -73,8 +73,16 @@ impl TenantNaming {
 #[derive(Clone, Deserialize)]
 #[serde(try_from = "RelabelSection")]
 pub struct MetricRelabelRule {
-    pub(crate) section: RelabelSection,
+    /// The rule as it was written.
+    pub section: RelabelSection,
     compiled: RelabelRule,
+}
+
+impl MetricRelabelRule {
+    /// Whether what it does depends on the value of this label.
+    pub fn reads(&self, label: &str) -> bool {
+        self.compiled.reads(label)
+    }
 }
 
 impl TryFrom<RelabelSection> for MetricRelabelRule {

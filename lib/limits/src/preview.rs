@@ -13,6 +13,7 @@ use sextant_tables::Signal;
 use crate::{
     LimitDuration, Limits, RetentionRules, TenantLimits, TenantNaming,
     inherit::{Section, inherit},
+    retention,
     tenant::Changes,
 };
 
@@ -70,7 +71,7 @@ impl Limits {
         })
     }
 
-    /// The policy if a retention rule came before the tenant's. Fails if the list would be too complex.
+    /// The policy if a retention rule came before the tenant's.
     pub fn preview_retention_rule(
         &self,
         tenant: &TenantId,
@@ -105,7 +106,7 @@ impl Limits {
         let changes: Changes = yaml::from_str(&lines.join("\n")).map_err(|error| error.to_string())?;
         let (mut limits, mut naming) = changes.apply(self.of(tenant), self.naming(tenant));
         inherit(&mut limits, &mut naming, defaults)?;
-        self.level().apply(&mut limits, &mut naming, Some(defaults));
+        retention::resolve(&mut limits, &mut naming);
 
         let (of_defaults, mut rules) = (lists(defaults), Vec::new());
         for (key, list) in lists((&limits, &naming)) {

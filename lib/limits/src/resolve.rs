@@ -2,13 +2,14 @@
 //!
 //! A single log line, with its level and its fields, is resolved by [`sextant_relabel::Line`], which agents use too.
 
+mod deletion;
 mod tables;
 
 use sextant_model::{
     Matcher,
     place::{End, Part},
 };
-use sextant_relabel::{RESOLVED_PREFIX, check_line_name, check_spelling};
+use sextant_relabel::{Condition, RESOLVED_PREFIX, check_line_name, check_spelling, negated};
 use sextant_tables::Signal;
 
 pub(crate) use self::tables::{attribute_key, check_deletable};
@@ -21,12 +22,12 @@ pub struct ResolvedMatcher {
     /// It accepts values as they are stored.
     pub matcher: Matcher,
     /// Whether the last two names are the ends of a service graph's edge, which rank alike.
-    pub(crate) has_ends: bool,
+    has_ends: bool,
 }
 
 impl ResolvedMatcher {
     /// Fails if the name, or the value of a column with few values, stands for nothing.
-    pub(crate) fn new(signal: Signal, matcher: &Matcher) -> Result<Self, String> {
+    pub fn new(signal: Signal, matcher: &Matcher) -> Result<Self, String> {
         let name = matcher.name.as_str();
         let mut resolved = Self { names: vec![name.to_owned()], matcher: matcher.clone(), has_ends: false };
         match (signal, Part::named(name)) {
@@ -49,4 +50,39 @@ impl ResolvedMatcher {
         }
         Ok(resolved)
     }
+
+    /// The rows whose first present name has a value that it accepts. Of an edge's two names, that of `end` goes first.
+    pub(crate) fn condition(&self, end: End) -> Condition {
+        if let [name] = &self.names[..] {
+            return self.on(name).into();
+        }
+        let mut names = Vec::from_iter(&self.names);
+        if self.has_ends && end == End::Server {
+            names.swap(self.names.len() - 2, self.names.len() - 1);
+        }
+        let if_missing = self.matcher.matches_empty();
+        let mut rules = Vec::<(Condition, bool)>::new();
+        for name in names {
+            // Only a present value can give the other outcome than a missing one.
+            let other_outcome = if if_missing { negated(&self.on(name)) } else { self.on(name) };
+            rules.push((other_outcome.into(), !if_missing));
+            rules.push((present(name).into(), if_missing));
+        }
+        Condition::first(rules, if_missing)
+    }
+
+    /// The matcher for one of its names.
+    pub(crate) fn on(&self, name: &str) -> Matcher {
+        let mut matcher = self.matcher.clone();
+        name.clone_into(&mut matcher.name);
+        matcher
+    }
+}
+
+pub(crate) fn absent(name: &str) -> Matcher {
+    Matcher::equal(name, "")
+}
+
+pub(crate) fn present(name: &str) -> Matcher {
+    negated(&absent(name))
 }

@@ -167,7 +167,7 @@ limits! {
     /// How long log lines are kept; 0 keeps them forever.
     log_retention | "retention_period": LimitDuration = LimitDuration::OFF,
     /// Retention overrides for selected lines: `[{selector: '{namespace="dev"}', period: 24h}]`. The first matching
-    /// selector applies.
+    /// selector applies. Only labels, the place and the level shorten a period; a field of the line can only lengthen it.
     log_retention_streams: Vec<StreamRetention> as "list" = Vec::new(),
     /// Size of one span or other table row, including its resource, in bytes. A larger span is truncated.
     max_row_size: u64 as "bytes" = 4 << 20,
@@ -255,11 +255,11 @@ limits! {
     otel_label_name_preserve_multiple_underscores: Option<bool>,
     /// Which attributes of OTLP logs become labels or metadata, or are dropped, in Loki's format.
     otlp_config: OtlpLogs,
-    /// Label sets with all labels that one namespace may have; 0 is no limit. If unset, it is 2,000, but 0 below the compatibility level 0.5 if you have changed `span_metrics_max_label_sets`.
+    /// Label sets with all labels that one namespace may have; 0 is no limit. If unset, it is 2,000.
     span_metrics_max_label_sets_per_namespace: Option<usize>,
     /// Up to 16 attributes of a span or its resource that become labels of the span metrics.
     span_metrics_dimensions | "metrics_generator_processor_span_metrics_dimensions": Vec<SpanDimension> as "dimensions",
-    /// How late data may arrive, up to 1h. Rules wait this long, and later rows are stored and counted; 0 turns this off. If unset, it is 15s, but 0 below the compatibility level 0.5.
+    /// How late data may arrive, up to 1h. Rules wait this long, and later rows are stored and counted; 0 turns this off. If unset, it is 15s.
     late_data_allowance | "ruler_evaluation_delay_duration": Option<LimitDuration> as "allowance",
     /// Retention overrides for selected series, with their rollups and exemplars: `[{selector: '{namespace="dev"}', period: 7d}]`. The first matching selector applies.
     retention_series: RetentionRules as "series_rules",

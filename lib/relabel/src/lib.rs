@@ -1,11 +1,11 @@
-//! Prometheus' rules that change, keep and drop label sets, and the rules `drop` and `redact` (ADR 51).
+//! Prometheus' rules that change, keep and drop label sets, the rules `drop` and `redact` (ADR 51), and the conditions of retention.
 //!
 //! Rules are validated on construction, so applying them cannot fail.
 
 #![forbid(unsafe_code)]
 
 mod clue;
-mod described;
+mod condition;
 mod field;
 mod file;
 mod level;
@@ -22,12 +22,16 @@ use serde::{Serialize, Serializer, ser::SerializeMap};
 use sextant_model::{LabelsBuilder, anchored_regex, is_valid_label_name};
 
 pub use self::{
+    condition::{Condition, negated},
     field::{Hints, is_same_name},
     file::{RelabelSection, expand_variables},
     level::{DETECTED_LEVEL, Level},
-    line::{Fate, Line, Masked, StreamChoice, decide_by_stream},
-    name::{RESOLVED_PREFIX, check_line_name, check_spelling, in_shipper_object, is_level, json_clue},
-    text::{TextRule, apply_to_line},
+    line::{Fate, Line, Masked, StreamChoice, decide_by_label, decide_by_stream},
+    name::{
+        LABEL_PREFIX, RESOLVED_PREFIX, check_line_name, check_spelling, in_shipper_object, is_level,
+        json_clue,
+    },
+    text::TextRule,
 };
 
 const SEPARATOR: &str = ";";
@@ -287,6 +291,16 @@ impl RelabelRule {
                 Err(RelabelError::UnusedField { action, uses: "'regex'" })
             }
             _ => Ok(()),
+        }
+    }
+
+    /// Whether what it does depends on the value of this label.
+    pub fn reads(&self, label: &str) -> bool {
+        match self.action {
+            Action::LabelMap => self.regex.is_match(label),
+            Action::LabelDrop | Action::LabelKeep => false,
+            Action::KeepEqual | Action::DropEqual if self.target_label == label => true,
+            _ => self.source_labels.iter().any(|name| name == label),
         }
     }
 

@@ -7,9 +7,8 @@ use sextant_model::{LabelIter, Matcher, place::Part};
 use crate::{
     DETECTED_LEVEL, Hints, Level, TextRule,
     clue::is_obscured,
-    described::{is_described, lacks_part},
     field::{MESSAGE_NAMES, each_field, is_context, is_same_name, longest_word},
-    name::{is_level, name_of},
+    name::{LABEL_PREFIX, is_level, name_of},
 };
 
 /// A line as it was sent or stored.
@@ -25,8 +24,6 @@ pub struct Line<'a, T> {
 pub struct StreamChoice {
     /// Whether the selector depends on the line.
     is_open: bool,
-    /// Whether `drop` searches fields.
-    is_resolved: bool,
 }
 
 /// What rules do to a line.
@@ -87,6 +84,12 @@ pub fn decide_by_stream(matcher: &Matcher, labels: &[u8]) -> Option<bool> {
     }
 }
 
+/// Whether a stream matches a matcher whose name has [`LABEL_PREFIX`]. `None` for other matchers.
+pub fn decide_by_label(matcher: &Matcher, labels: &[u8]) -> Option<bool> {
+    let name = matcher.name.strip_prefix(LABEL_PREFIX)?;
+    Some(matcher.matches(label(labels, name).unwrap_or("")))
+}
+
 fn accepts(matcher: &Matcher, value: &str) -> bool {
     match is_level(name_of(matcher)).then(|| Level::of_value(value.as_bytes())).flatten() {
         Some(level) => accepts_level(matcher, value, level),
@@ -105,30 +108,19 @@ fn accepts_level(matcher: &Matcher, sent: &str, level: Level) -> bool {
 
 impl TextRule {
     /// `None` if the rule affects no line with these canonical labels.
-    ///
-    /// Until the operator has agreed to resolved selectors, `was_selected` says whether release 0.4.0 selects the stream. A line is then
-    /// dropped only if that release drops it too, and masked if either selects it.
-    pub fn choose(&self, labels: &[u8], was_selected: Option<bool>) -> Option<StreamChoice> {
-        let mut choice = StreamChoice { is_open: false, is_resolved: was_selected.is_none() };
-        if self.redacts() && was_selected == Some(true) {
-            return Some(choice);
-        }
-        if !self.redacts() && (self.is_unresolved || was_selected == Some(false)) {
+    pub fn choose(&self, labels: &[u8]) -> Option<StreamChoice> {
+        if !self.redacts() && self.is_unresolved {
             return None;
         }
+        let mut choice = StreamChoice { is_open: false };
         for matcher in &self.selector {
             match decide_by_stream(matcher, labels) {
-                Some(false) if self.may_guess(matcher, labels, choice) => choice.is_open = true,
                 Some(false) => return None,
                 Some(true) => {}
                 None => choice.is_open = true,
             }
         }
         Some(choice)
-    }
-
-    fn may_guess(&self, matcher: &Matcher, labels: &[u8], choice: StreamChoice) -> bool {
-        self.redacts() && !choice.is_resolved && lacks_part(matcher, labels)
     }
 }
 
@@ -188,12 +180,7 @@ impl<'a, T: AsRef<str>> Line<'a, T> {
 
     /// Whether the rule's selector accepts it.
     pub fn is_selected(&self, rule: &TextRule, choice: StreamChoice) -> bool {
-        !choice.is_open
-            || rule.selector.iter().all(|matcher| {
-                self.matches(matcher)
-                    || rule.may_guess(matcher, self.labels, choice)
-                        && is_described(matcher, self.labels, self.pairs(), self.hints.text(self.text))
-            })
+        !choice.is_open || rule.selector.iter().all(|matcher| self.matches(matcher))
     }
 
     /// Applies rules in order. Selectors see the line as it came, and regexes as earlier rules have left it. `buffer` saves allocations.
@@ -232,7 +219,8 @@ impl<'a, T: AsRef<str>> Line<'a, T> {
                 continue;
             }
             let is_found = may_match && rule.drops(masked.text.as_deref().unwrap_or(self.text))
-                || choice.is_resolved && (may_match && self.has_field(rule, &masked) || self.has_level(rule));
+                || may_match && self.has_field(rule, &masked)
+                || self.has_level(rule);
             if is_found && self.is_selected(rule, choice) {
                 return Fate::Dropped;
             }

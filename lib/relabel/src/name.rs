@@ -9,6 +9,8 @@ use crate::{DETECTED_LEVEL, field::MESSAGE_NAMES};
 
 /// In a stored selector of lines, a name with this prefix has the meaning that [`Line`](crate::Line) gives the rest.
 pub const RESOLVED_PREFIX: &str = "__row__.";
+/// A name with this prefix means only the stream's label, in any spelling. It is stored only from format 5 on.
+pub const LABEL_PREFIX: &str = "__label__.";
 
 /// Any name may be a label or a field, so only a slip in one of these can be recognised.
 const WELL_KNOWN: [&str; 9] =
@@ -21,7 +23,7 @@ pub fn is_level(name: &str) -> bool {
     matches!(name, "level" | "severity_text" | DETECTED_LEVEL)
 }
 
-/// Below level 0.5, a line that a shipper pushes as JSON has its place only in its text. This is the matcher for that field, if the given
+/// A shipper's JSON lines that were stored without a place have it only in their text. This is the matcher for that field, if the given
 /// one asks for a namespace, pod or container. It may keep lines, but never discard any.
 pub fn in_shipper_object(matcher: &Matcher) -> Option<Matcher> {
     let is_described = matches!(Part::named(&matcher.name)?, Part::Namespace | Part::Pod | Part::Container);

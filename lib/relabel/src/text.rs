@@ -1,6 +1,6 @@
 //! The rules `drop` and `redact` for text, which agents and distributors apply alike.
 
-use std::{borrow::Cow, sync::Arc};
+use std::sync::Arc;
 
 use regex::Regex;
 use sextant_model::{METRIC_NAME, Matcher, search_regex};
@@ -152,26 +152,4 @@ impl TextRule {
 pub(crate) fn joins(name: &str, found: regex::Match<'_>, value_start: usize) -> bool {
     // A form may begin with a quote.
     found.start() < value_start && value_start < found.end() && (found.start() <= 1 || !is_identity(name))
-}
-
-/// Unlike [`Line::fate`](crate::Line::fate), this sees no selectors and no names of metadata.
-///
-/// Applies rules in order to a log line and the values of its metadata. Returns whether anything was redacted, or `None` if the line is dropped.
-pub fn apply_to_line<'r, P, V: AsRef<str> + From<String>>(
-    rules: impl IntoIterator<Item = &'r TextRule>,
-    line: &mut Cow<'_, str>,
-    metadata: &mut [P],
-    value_of: impl Fn(&mut P) -> &mut V,
-) -> Option<bool> {
-    let mut is_redacted = false;
-    for rule in rules {
-        if rule.drops(line) {
-            return None;
-        }
-        is_redacted |= rule.redact(line);
-        for value in metadata.iter_mut().map(&value_of) {
-            is_redacted |= rule.redact(value);
-        }
-    }
-    Some(is_redacted)
 }

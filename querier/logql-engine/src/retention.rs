@@ -3,48 +3,56 @@
 use std::ops::Range;
 
 use sextant_limits::TenantLimits;
-use sextant_model::{Labels, Matcher};
+use sextant_model::Labels;
 use sextant_proto::{LineDeletion, LogBatch, LogPart};
+use sextant_relabel::Condition;
 
 const MILLISECOND: i64 = 1_000_000;
 
-/// Groups of selectors with their cutoffs in nanoseconds: earlier lines have expired. Each line matches exactly one selector.
+/// Cutoffs in nanoseconds: earlier lines have expired.
 #[derive(Clone, Debug)]
-pub(crate) struct Retention(Vec<(Vec<Vec<Matcher>>, i64)>);
+pub(crate) struct Retention {
+    of_all: i64,
+    /// The later ones, in ascending order.
+    of_some: Vec<Cutoff>,
+}
+
+#[derive(Clone, Debug)]
+struct Cutoff {
+    ns: i64,
+    rules: Condition,
+    reads_lines: bool,
+}
 
 impl Default for Retention {
     fn default() -> Self {
-        Self(vec![(vec![Vec::new()], i64::MIN)])
+        Self { of_all: i64::MIN, of_some: Vec::new() }
     }
 }
 
 impl Retention {
     pub fn new(limits: &TenantLimits, now_ns: i64) -> Self {
-        let cutoff = |period_ms: Option<i64>| {
-            period_ms.map_or(i64::MIN, |ms| now_ns.saturating_sub(ms.saturating_mul(MILLISECOND)))
-        };
-        let (rules, default_ms) = (limits.stream_retention(), limits.log_retention.get_ms());
-        let mut all =
-            Vec::from_iter(rules.periods(default_ms).map(|(selectors, ms)| (selectors.to_vec(), cutoff(ms))));
-        if all.is_empty() {
-            all.push((vec![Vec::new()], cutoff(default_ms)));
-        }
-        all.sort_by_key(|(_, cutoff)| *cutoff);
-        Self(all)
+        let cutoff = |ms: i64| now_ns.saturating_sub(ms.saturating_mul(MILLISECOND));
+        let periods = limits.stream_retention();
+        let of_some = periods.shorter().iter().rev().map(|(ms, rules)| Cutoff {
+            ns: cutoff(*ms),
+            rules: rules.clone(),
+            reads_lines: LineDeletion::reads_lines(rules),
+        });
+        Self { of_all: periods.longest_ms().map_or(i64::MIN, cutoff), of_some: of_some.collect() }
     }
 
     /// The cutoff of all lines of a stream. Some may have a later one [by their fields](Self::by_fields).
     pub fn cutoff(&self, labels: &Labels) -> i64 {
-        let may_match = |selectors: &[Vec<Matcher>]| !LineDeletion::of(selectors, (0, 0), labels).is_empty();
-        self.0.iter().find(|(selectors, _)| may_match(selectors)).map_or(i64::MIN, |(_, cutoff)| *cutoff)
+        let applies =
+            |cutoff: &&Cutoff| LineDeletion::for_stream(&cutoff.rules, labels) == Condition::Always(true);
+        self.of_some.iter().rfind(applies).map_or(self.of_all, |cutoff| cutoff.ns)
     }
 
-    /// The selectors that may expire single lines from `start_ns` on, with the last millisecond that they expire.
-    pub fn by_fields(&self, start_ns: i64) -> Vec<(&[Vec<Matcher>], i64)> {
-        let groups = self.0[1..]
-            .iter()
-            .filter(|(selectors, cutoff)| start_ns < *cutoff && LineDeletion::any_resolved(selectors));
-        groups.map(|(selectors, cutoff)| (&selectors[..], cutoff.div_euclid(MILLISECOND) - 1)).collect()
+    /// The rules that may expire single lines from `start_ns` on, with the last millisecond that they expire.
+    pub fn by_fields(&self, start_ns: i64) -> Vec<(&Condition, i64)> {
+        let cutoffs = self.of_some.iter().filter(|cutoff| start_ns < cutoff.ns && cutoff.reads_lines);
+        cutoffs.map(|cutoff| (&cutoff.rules, cutoff.ns.div_euclid(MILLISECOND) - 1)).collect()
     }
 
     /// Whether [`Self::remove_expired`] reads a line of these parts.
@@ -88,7 +96,7 @@ impl Retention {
 
     /// Every cutoff that a stream can have.
     pub fn cutoffs(&self) -> impl Iterator<Item = i64> {
-        self.0.iter().map(|(_, cutoff)| *cutoff)
+        self.of_some.iter().map(|cutoff| cutoff.ns).chain([self.of_all])
     }
 
     /// Whether a line of this time has expired in some stream.
@@ -98,21 +106,21 @@ impl Retention {
 
     /// A range without the part that has expired in every stream.
     pub fn clamp(&self, (start, end): (i64, i64)) -> (i64, i64) {
-        (self.cutoffs().min().map_or(start, |cutoff| start.max(cutoff)), end)
+        (start.max(self.of_all), end)
     }
 }
 
 /// The deletions for which some rows of a stream are old enough. `groups` come from [`Retention::by_fields`].
-fn due<'a>(
-    groups: &[(&'a [Vec<Matcher>], i64)],
+fn due(
+    groups: &[(&Condition, i64)],
     batch: &LogBatch,
     labels: &Labels,
     rows: &[Range<u32>],
-) -> Vec<LineDeletion<'a>> {
+) -> Vec<LineDeletion<'static>> {
     if groups.is_empty() {
         return Vec::new();
     }
     let oldest_ns = rows.iter().cloned().flatten().map(|row| batch.timestamp(row)).min().unwrap_or(i64::MAX);
     let old = groups.iter().filter(|(_, end_ms)| oldest_ns.div_euclid(MILLISECOND) <= *end_ms);
-    old.flat_map(|&(selectors, end_ms)| LineDeletion::of(selectors, (i64::MIN, end_ms), labels)).collect()
+    old.filter_map(|&(rules, end_ms)| LineDeletion::of_rules(rules, (i64::MIN, end_ms), labels)).collect()
 }

@@ -167,21 +167,8 @@ impl LogView {
         })
     }
 
-    /// Opens a slice of another querier's view, identified by its [`Self::version`]. Only scans are restricted to the
-    /// slice.
-    #[compile_once]
-    pub async fn open_at(
-        source: &LogSource,
-        tenant: TenantId,
-        version: u64,
-        slice: Slice,
-    ) -> Result<Self, LogError> {
-        let shards = source.shards.shards_of(&tenant).collect();
-        Self::open_slice(source, vec![(tenant, version, shards)], slice).await
-    }
-
-    /// Like [`Self::open_at`], for any number of tenants, each with its manifest version and all its shards. The slices
-    /// of one query must get the same lists.
+    /// Opens a slice of another querier's view: each tenant with its manifest version and all its shards. The slices of one query must
+    /// get the same lists. Only scans are restricted to the slice.
     #[compile_once]
     pub async fn open_slice(
         source: &LogSource,
@@ -246,7 +233,7 @@ impl LogView {
         self.tenants.iter().map(|view| (&view.tenant, view.manifest.version))
     }
 
-    /// Whether [`Self::stored_lines`] is at least `least`. Opens only as many blocks as that takes.
+    /// Estimates whether blocks hold `least` lines of the matching streams in a range of nanoseconds. Opens only as many blocks as that takes.
     pub async fn has_stored_lines(
         &self,
         matchers: &[Matcher],
@@ -256,12 +243,6 @@ impl LogView {
         let blocks = self.tenants.iter().flat_map(|view| &view.manifest.blocks);
         let most: u64 = blocks.filter(|block| overlaps(block, range)).map(|block| block.samples).sum();
         Ok(most >= least && self.count_stored(matchers, range, least).await? >= least)
-    }
-
-    /// Estimates the number of lines of the matching streams that blocks hold in a range of nanoseconds.
-    #[compile_once]
-    pub async fn stored_lines(&self, matchers: &[Matcher], range: (i64, i64)) -> Result<u64, LogError> {
-        self.count_stored(matchers, range, u64::MAX).await
     }
 
     async fn count_stored(

@@ -42,8 +42,8 @@ pub struct ReadCounter {
     pub(crate) querier: Querier,
     manifests: Arc<Manifests>,
     accounts: Mutex<HashMap<TenantId, Arc<Account>>>,
-    /// Since when this process has known that all queriers count.
-    since_ms: AtomicI64,
+    /// When this process began to count.
+    since_ms: i64,
     slots: Semaphore,
 }
 
@@ -83,7 +83,7 @@ impl ReadCounter {
             querier: querier.clone(),
             manifests,
             accounts: Mutex::default(),
-            since_ms: now_ms().into(),
+            since_ms: now_ms(),
             slots: Semaphore::new(CONCURRENT_TENANTS),
         });
         let weak = Arc::downgrade(&counter);
@@ -108,7 +108,7 @@ impl ReadCounter {
             let all = this.accounts.lock().clone();
             let saves =
                 Vec::from_iter(all.iter().map(|(tenant, account)| this.settle(tenant, account, true)));
-            if this.is_everywhere() && tokio::time::timeout(SHUTDOWN_WAIT, join_all(saves)).await.is_err() {
+            if tokio::time::timeout(SHUTDOWN_WAIT, join_all(saves)).await.is_err() {
                 tracing::warn!("the latest read counts were not saved in time");
             }
         });
@@ -119,20 +119,11 @@ impl ReadCounter {
         self.accounts.lock().entry(tenant.with_scope(None).with_gaps(None)).or_default().clone()
     }
 
-    /// Whether no member is of a release that does not count.
-    fn is_everywhere(&self) -> bool {
-        self.manifests.format() >= FormatVersion::V4
-    }
-
     async fn run(self: &Arc<Self>) {
         let mut tasks = JoinSet::new();
         loop {
             tokio::time::sleep(TICK).await;
             while tasks.try_join_next().is_some() {}
-            if !self.is_everywhere() {
-                self.since_ms.store(now_ms(), Relaxed);
-                continue;
-            }
             self.accounts.lock().retain(|tenant, account| {
                 // An account that a task holds waits for the next tick.
                 let Some(Account { pending, counts }) = Arc::get_mut(account) else { return true };
@@ -216,19 +207,13 @@ impl ReadCounter {
     }
 
     async fn with_stored(&self, tenant: &TenantId, unsaved: &Ledger) -> Result<Ledger, StorageError> {
-        let mut ledger = Ledger::load(&**self.manifests.store(), tenant, self.since_ms.load(Relaxed)).await?;
+        let mut ledger = Ledger::load(&**self.manifests.store(), tenant, self.since_ms).await?;
         ledger.merge(unsaved);
         Ok(ledger)
     }
 
     /// What all processes have saved, and all that this one has read.
     pub(crate) async fn ledger(&self, tenant: &TenantId) -> Result<Ledger, QueryError> {
-        if !self.is_everywhere() {
-            return Err(ShardError::Unavailable(
-                "reads are not counted until all members are upgraded".to_owned(),
-            )
-            .into());
-        }
         let account = self.account(tenant);
         let mut counts = account.counts.lock().await;
         self.resolve(&account, &mut counts.unsaved).await?;

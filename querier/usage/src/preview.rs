@@ -5,10 +5,11 @@ mod lines;
 use std::{cmp::Reverse, collections::BTreeMap};
 
 use serde_json::{Value, json};
-use sextant_limits::{LimitDuration, Limits, RetentionRules};
+use sextant_limits::{LimitDuration, Limits, Retention, RetentionRules};
 use sextant_model::{Labels, Matcher, TenantId, clock::now_ms, place};
 use sextant_proto::SelectLimits;
 use sextant_querier_engine::{PART_SAMPLES, Querier, QueryError, Selection, memory::parsing};
+use sextant_relabel::Condition;
 use sextant_server::{BadParameter, Params};
 use sextant_tables::Signal;
 
@@ -26,12 +27,12 @@ struct Tally {
     is_partial: bool,
 }
 
-/// A rule with selectors of stored names.
+/// A rule with conditions on stored names.
 struct Rule {
     /// The rows that it would keep for its period.
-    kept: Vec<Vec<Matcher>>,
+    kept: Condition,
     /// Those of them that it would then expire.
-    expired: Vec<Vec<Matcher>>,
+    expired: Condition,
     start: i64,
     cutoff: i64,
 }
@@ -75,27 +76,17 @@ pub(crate) async fn preview(
         .scope()
         .is_none()
         .then(|| file.preview_retention_rule(&tenants[0], signal, &matchers, period));
-    let is_resolved = file.level().is_resolved;
-    let kept = RetentionRules::kept_by(signal, &matchers, is_resolved);
-    let rule =
-        Rule { kept, expired: RetentionRules::expired_by(signal, &matchers, is_resolved), start, cutoff };
+    let (kept, expired) = (Retention::kept_by(signal, &matchers), Retention::expired_by(signal, &matchers));
+    let rule = Rule { kept, expired, start, cutoff };
     let Tally { rows, examples, is_partial } = match signal {
         Signal::Metrics => Box::pin(samples(querier, tenants, rule)).await?,
         Signal::Logs => Box::pin(lines::count(querier, tenants, rule)).await?,
         Signal::Table(table) => {
-            let mut tally = Tally::default();
-            for selector in rule.expired {
-                for (place, [matching, expiring]) in
-                    querier.count_expiring(&tenants[0], table, selector, start, cutoff).await?
-                {
-                    let rows = tally.rows.entry(place).or_default();
-                    *rows = [rows[0] + matching, rows[1] + expiring];
-                }
-            }
-            tally
+            let rows = querier.count_expiring(&tenants[0], table, &rule.expired, start, cutoff).await?;
+            Tally { rows, ..Tally::default() }
         }
     };
-    let mut warnings = Vec::from_iter(file.report_retention_rule(signal, &matchers).sentences().cloned());
+    let mut warnings = Limits::report_retention_rule(signal, &matchers).unresolved;
     if is_partial {
         warnings.push(
             "not all lines were searched for the selector's fields, so more may match; add a label to it"
@@ -127,15 +118,19 @@ async fn samples(querier: &Querier, tenants: &[TenantId], rule: Rule) -> Result<
     let Rule { kept, expired, start, cutoff } = rule;
     let read = querier.read_metrics(tenants, move |dataset| async move {
         let mut tally = Tally::default();
-        for matchers in kept {
-            let selection = Selection { matchers, start, end: i64::MAX, limits };
+        let cover = kept.cover();
+        for (at, matchers) in cover.iter().enumerate() {
+            let selection = Selection { matchers: matchers.clone(), start, end: i64::MAX, limits };
             let parts = dataset.select_parts(&selection, PART_SAMPLES, 1).await?;
             for part in 0..parts.len() {
                 let set = parts.read(part).await?;
                 for (index, labels) in set.labels.iter().enumerate() {
                     let matches = |m: &Matcher| m.matches(labels.get(&m.name).unwrap_or(""));
-                    let cutoff =
-                        if expired.iter().any(|all| all.iter().all(matches)) { cutoff } else { i64::MIN };
+                    let is_counted = cover[..at].iter().any(|earlier| earlier.iter().all(matches));
+                    if is_counted || !kept.holds_for(labels) {
+                        continue;
+                    }
+                    let cutoff = if expired.holds_for(labels) { cutoff } else { i64::MIN };
                     let (floats, histograms) = (set.floats(index).0, set.histograms(index));
                     let expiring = floats.partition_point(|t| *t < cutoff)
                         + histograms.partition_point(|h| h.t < cutoff);

@@ -68,7 +68,7 @@ impl<T> Pieces<T> {
     fn release(&self, start: u64, uses: usize) {
         let Some(piece) = self.pieces.get(&start) else { return };
         // A caller may read a series twice.
-        let before = piece.uses_left.fetch_update(Relaxed, Relaxed, |left| Some(left.saturating_sub(uses)));
+        let before = piece.uses_left.try_update(Relaxed, Relaxed, |left| Some(left.saturating_sub(uses)));
         if before.is_ok_and(|before| (1..=uses).contains(&before)) {
             piece.decoded.lock().take();
         }

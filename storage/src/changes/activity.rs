@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use futures::future::join_all;
 use sextant_compile_once::compile_once;
-use sextant_proto::{ActiveSignal, FormatVersion, ShardClient, ShardId, WalCursor};
+use sextant_proto::{ActiveSignal, ShardClient, ShardId, WalCursor};
 use tokio::time::timeout;
 
 use super::{SHARD_WAIT, TenantDirectory};
@@ -19,7 +19,7 @@ pub struct ActivityFeed {
 impl ActivityFeed {
     /// The tenants and signals of the writes and deletions that were acknowledged before the call, and that no earlier poll has
     /// reported. Those of a [`Self::silent`] shard follow once it responds. `None` if anything may have changed: at first, and if a
-    /// shard may be older, or cannot tell. Samples with which Sextant only repeats what it has derived may be left out (ADR 55).
+    /// shard cannot tell. Samples with which Sextant only repeats what it has derived may be left out (ADR 55).
     #[compile_once]
     pub async fn poll(&mut self, shards: &dyn ShardClient) -> Option<BTreeSet<TenantDirectory>> {
         Some(
@@ -40,10 +40,7 @@ impl ActivityFeed {
         let (mut active, mut silent) = (Vec::new(), Vec::new());
         for ((shard, cursor), response) in (0..).zip(&mut cursors).zip(responses) {
             let Ok(Ok(activity)) = response else {
-                match shards.format_version() >= FormatVersion::V4 {
-                    true => silent.push(ShardId(shard)),
-                    false => is_complete = false,
-                }
+                silent.push(ShardId(shard));
                 continue;
             };
             *cursor = activity.cursor;
@@ -54,7 +51,7 @@ impl ActivityFeed {
         is_complete.then_some(active)
     }
 
-    /// The shards that did not respond to the last poll, although they know the request.
+    /// The shards that did not respond to the last poll.
     pub fn silent(&self) -> &[ShardId] {
         &self.silent
     }

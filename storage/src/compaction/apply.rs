@@ -7,7 +7,7 @@ use sextant_model::{TenantId, clock::now_ms};
 use sextant_runtime::fault;
 
 use super::{
-    Compaction, CompactionJob, CompactionOptions, JobKind, MergeOptions,
+    Compaction, CompactionJob, CompactionOptions, JobKind, LAID_OUT_LEVEL, MergeOptions,
     clean::delete_block,
     format::Inputs,
     long::{SHORT_WINDOW_MS_MAX, demote_open},
@@ -67,6 +67,9 @@ pub async fn apply_job(
         (JobKind::Merge { level, window_ms, cutoff_ms }, _) => {
             (Some(merging(level, Some(window_ms), cutoff_ms)), None)
         }
+        (JobKind::Layout { window_ms, cutoff_ms }, _) => {
+            (Some(merging(LAID_OUT_LEVEL, Some(window_ms), cutoff_ms)), None)
+        }
         (JobKind::Rewrite { cutoff_ms }, _) => {
             let has_expired = inputs.iter().any(|b| Some(b.min_t) < cutoff_ms);
             if let ([block], false) = (&inputs[..], has_expired)
@@ -85,6 +88,9 @@ pub async fn apply_job(
     };
     let mut outputs = match merge {
         None => Vec::new(),
+        Some(merge) if matches!(job.kind, JobKind::Layout { .. }) => {
+            Box::pin(blocks.lay_out(&merge, options)).await?
+        }
         Some(merge) => Box::pin(blocks.merge(&merge, boundaries, options)).await?,
     };
     fault::hit("compact.after_upload")?;
@@ -98,9 +104,9 @@ pub async fn apply_job(
     }
     let carried = match job.kind {
         JobKind::Expire => Vec::new(),
-        JobKind::Merge { cutoff_ms, .. } | JobKind::Rewrite { cutoff_ms } => {
-            manifest.carried_parts(&job.inputs, &outputs, cutoff_ms)
-        }
+        JobKind::Merge { cutoff_ms, .. }
+        | JobKind::Layout { cutoff_ms, .. }
+        | JobKind::Rewrite { cutoff_ms } => manifest.carried_parts(&job.inputs, &outputs, cutoff_ms),
     };
     let mut ids: Vec<_> = job.inputs.iter().copied().chain(outputs.iter().map(|b| b.id)).collect();
     ids.extend(carried.iter().map(|(id, _)| *id));

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use sextant_model::TenantId;
-use sextant_proto::FormatVersion;
 use sextant_runtime::{
     fault,
     memory::{MemoryPool, MemoryUse, pool},
@@ -13,7 +12,6 @@ use sextant_tables::{Selection, Signal, Table, spans};
 use super::{
     Compaction, CompactionOptions, MergeOptions,
     clean::delete_block,
-    layout::{LAID_OUT_LEVEL, is_laid_out},
     merge::merge_log,
     samples::{merge_samples, reserve_memory},
     states::BASELINE_LEVEL,
@@ -24,7 +22,6 @@ use crate::{
     block::{Keep, Objects},
     log_merges,
     logs::{Arrangement, LogMerge},
-    names,
     table::{LatestRows, TableMerge, covered, merge_spans},
     upload::upload_block,
 };
@@ -63,9 +60,18 @@ impl Inputs<'_> {
         let Self { compaction, tenant, manifest, blocks } = *self;
         match self.signal()? {
             Signal::Metrics => merge_samples(compaction, tenant, manifest, blocks, merge, boundaries).await,
-            Signal::Logs => self.merge_lines(merge, options).await,
+            Signal::Logs => self.merge_lines(merge, Arrangement::InOrder).await,
             Signal::Table(table) => self.merge_rows(table, merge, options).await,
         }
+    }
+
+    /// Like [`Self::merge`] for log blocks, but arranges their lines by place.
+    pub(super) async fn lay_out(
+        &self,
+        merge: &MergeOptions,
+        options: &CompactionOptions,
+    ) -> Result<Vec<BlockMeta>> {
+        self.merge_lines(merge, Arrangement::ByPlace { block_bytes: options.log_block_bytes_max }).await
     }
 
     /// Whether a tombstone may match a row of a block.
@@ -90,7 +96,7 @@ impl Inputs<'_> {
         })
     }
 
-    async fn merge_lines(&self, merge: &MergeOptions, options: &CompactionOptions) -> Result<Vec<BlockMeta>> {
+    async fn merge_lines(&self, merge: &MergeOptions, arrangement: Arrangement) -> Result<Vec<BlockMeta>> {
         let (stats, cache, mut readers) = (ReadStats::default(), input_cache(), Vec::new());
         for meta in self.blocks {
             let (store, tombstones) = (self.compaction.store.clone(), self.manifest.tombstones_of(meta));
@@ -102,15 +108,10 @@ impl Inputs<'_> {
         let cutoff_ns = merge.cutoff_ms.map(|ms| ms.saturating_mul(1_000_000));
         let mut outputs = Vec::new();
         readers.sort_by_key(|reader| LogBlockReader::arrival(reader.meta()));
-        let (merges, arrangement) =
-            if merge.level == LAID_OUT_LEVEL && !self.blocks.iter().any(|b| is_laid_out(b)) {
-                (
-                    vec![readers.iter().collect()],
-                    Arrangement::ByPlace { block_bytes: options.log_block_bytes_max },
-                )
-            } else {
-                (log_merges(&readers), Arrangement::InOrder)
-            };
+        let merges = match arrangement {
+            Arrangement::ByPlace { .. } => vec![readers.iter().collect()],
+            Arrangement::InOrder => log_merges(&readers),
+        };
         let written = async {
             for blocks in merges {
                 let mut merge = LogMerge::new(&blocks, merge.level, cutoff_ns, arrangement).await?;
@@ -155,10 +156,7 @@ impl Inputs<'_> {
         let within = |time| Selection { time, ..Selection::default() };
         let level = if merge.level == BASELINE_LEVEL && cutoff.is_some() { 1 } else { merge.level };
         let kept = within(cutoff.unwrap_or(i64::MIN)..=i64::MAX);
-        // An input with an index proves that the format is active, even if this process has not heard of it yet.
-        let may_index = self.compaction.manifests.format() >= FormatVersion::V3
-            || self.blocks.iter().any(|block| block.objects.contains_key(names::INDEX));
-        if table == spans::table() && may_index {
+        if table == spans::table() {
             return match Box::pin(merge_spans(&self.compaction.store, self.tenant, blocks, &kept, level))
                 .await?
             {

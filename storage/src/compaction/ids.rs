@@ -9,7 +9,6 @@ use arrow_array::cast::AsArray;
 use futures::TryStreamExt;
 use sextant_compile_once::compile_once;
 use sextant_model::{TenantId, clock::now_ms};
-use sextant_proto::FormatVersion;
 use sextant_runtime::fault;
 use sextant_tables::{Column, Selection, spans};
 
@@ -35,7 +34,7 @@ const BATCH_BYTES: usize = 4 << 20;
 /// Writes or removes id indexes if that is due for this manifest. Returns whether it did, in which case more may be due.
 #[compile_once]
 pub async fn index_trace_ids(c: &Compaction, tenant: &TenantId, manifest: &Manifest) -> Result<bool> {
-    if manifest.signal != spans::table().name() || c.manifests.format() < FormatVersion::V3 {
+    if manifest.signal != spans::table().name() {
         return Ok(false);
     }
     let step = Step { c, tenant, manifest };

@@ -66,7 +66,7 @@ pub(super) fn merges(
             let is_due = options.force || is_settled || bytes(&run) >= bytes_max / 4 * 3;
             if is_due && is_worth(&run, window_ms) && fits(&run) {
                 used.extend(run.iter().map(|b| b.id));
-                let kind = JobKind::Merge { level: LAID_OUT_LEVEL, window_ms, cutoff_ms };
+                let kind = JobKind::Layout { window_ms, cutoff_ms };
                 jobs.push(CompactionJob { inputs: run.iter().map(|b| b.id).collect(), kind });
             }
         }
@@ -124,7 +124,7 @@ mod tests {
     /// The number of inputs of each job that lays out.
     fn planned(manifest: &Manifest, minute: i64) -> Vec<usize> {
         let jobs = plan(manifest, minute * MINUTE, &CompactionOptions::default()).into_iter();
-        let jobs = jobs.filter(|job| matches!(job.kind, JobKind::Merge { level: LAID_OUT_LEVEL, .. }));
+        let jobs = jobs.filter(|job| matches!(job.kind, JobKind::Layout { .. }));
         jobs.map(|job| job.inputs.len()).collect()
     }
 

@@ -33,7 +33,7 @@ pub struct BlockPin {
 impl BlockPin {
     /// A pin that holds nothing yet.
     pub fn new(store: Arc<dyn ObjectStore>) -> Self {
-        let path = Path::from(DIRECTORY).join(Ulid::new().to_string());
+        let path = Path::from(DIRECTORY).join(Ulid::generate().to_string());
         let content = Arc::<Mutex<Bytes>>::default();
         let renewal = tokio::spawn(renew(store.clone(), path.clone(), content.clone()));
         Self { store, path, content, renewal }

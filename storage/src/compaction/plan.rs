@@ -56,6 +56,13 @@ pub enum JobKind {
         /// Samples before this time are dropped.
         cutoff_ms: Option<i64>,
     },
+    /// Merges the log blocks of one window, and arranges their lines by place.
+    Layout {
+        /// The window in milliseconds.
+        window_ms: i64,
+        /// Lines before this time are dropped.
+        cutoff_ms: Option<i64>,
+    },
     /// Drops the inputs, whose samples are all past retention.
     Expire,
     /// Rewrites the inputs without their deleted and expired rows. Only a table of states has several inputs.
@@ -129,7 +136,8 @@ pub fn plan_smaller(
     options: &CompactionOptions,
     bytes_max: u64,
 ) -> Vec<CompactionJob> {
-    let (JobKind::Merge { cutoff_ms, .. }, Some(Signal::Logs)) = (job.kind, Signal::named(&manifest.signal))
+    let (JobKind::Merge { cutoff_ms, .. } | JobKind::Layout { cutoff_ms, .. }, Some(Signal::Logs)) =
+        (job.kind, Signal::named(&manifest.signal))
     else {
         return Vec::new();
     };

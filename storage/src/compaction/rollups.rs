@@ -8,7 +8,7 @@ mod pass;
 use std::collections::BTreeMap;
 
 pub use apply::apply_rollup_job;
-use sextant_limits::{RetentionRules, TenantLimits};
+use sextant_limits::{Retention, TenantLimits};
 
 use super::CompactionOptions;
 use crate::{BlockId, BlockMeta, Manifest, Resolution};
@@ -62,10 +62,10 @@ impl RollupRetention {
 
     /// Keeps the tiers that expire last until no rule keeps a series any more.
     #[must_use]
-    pub fn extended_by(self, rules: &RetentionRules) -> Self {
+    pub fn extended_by(self, retention: &Retention) -> Self {
         let last = self.longest_ms();
         Self {
-            periods: self.periods.map(|period| if period == last { rules.longest_ms(last) } else { period }),
+            periods: self.periods.map(|period| if period == last { retention.longest_ms() } else { period }),
         }
     }
 

@@ -7,7 +7,6 @@ use arrow_array::RecordBatch;
 use futures::TryStreamExt;
 use sextant_compile_once::compile_once;
 use sextant_model::{TenantId, clock};
-use sextant_proto::FormatVersion;
 use sextant_runtime::fault;
 use sextant_tables::{Column, Selection, StateKey, Table, batch_bytes, compacted, sorted_batches};
 use tokio::task::spawn_blocking;
@@ -54,7 +53,7 @@ pub async fn update_snapshots(
     options: &CompactionOptions,
 ) -> Result<bool> {
     let Some(table) = Table::named(&manifest.signal) else { return Ok(false) };
-    let Some(key) = table.spec.state_key.filter(|_| c.manifests.format() >= FormatVersion::V4) else {
+    let Some(key) = table.spec.state_key else {
         return Ok(false);
     };
     if drop_invalid_snapshots(c, tenant, manifest).await? {

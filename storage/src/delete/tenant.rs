@@ -17,7 +17,7 @@ use sextant_model::{
     TenantId,
     clock::{earliest_ms, now_ms},
 };
-use sextant_proto::{FormatVersion, ShardClient, ShardError, ShardId, SignalDeletion};
+use sextant_proto::{ShardClient, ShardError, ShardId, SignalDeletion};
 use sextant_tables::Signal;
 
 use super::{DeleteError, hit};
@@ -92,10 +92,6 @@ impl TenantDeletion {
     /// Records that the deletion has begun.
     #[compile_once]
     pub async fn begin(&self) -> Result<(), DeleteError> {
-        if self.shards.format_version() < FormatVersion::V2 {
-            let reason = "tenants cannot be deleted until all members are upgraded".to_owned();
-            return Err(DeleteError::Shard { shard: 0, source: ShardError::Unavailable(reason) });
-        }
         self.manifests.verify_store().await?;
         self.mark(&Marker { finished_ms: None }).await?;
         hit("delete_tenant.after_begin").await

@@ -65,7 +65,12 @@ impl LogBlockReader {
         let stream = self.opened.streams.get(run.stream as usize)?;
         let all = self.tombstones.iter();
         let all = all.flat_map(|t| LineDeletion::of(&t.selectors, (t.start, t.end), &stream.labels));
-        let all = all.chain(self.expiries.iter().flat_map(|expiry| expiry.deletions(run, &stream.labels)));
+        let all = all.chain(
+            self.tombstones
+                .iter()
+                .filter_map(|t| LineDeletion::of_rules(t.rules.as_ref()?, (t.start, t.end), &stream.labels)),
+        );
+        let all = all.chain(self.expiries.iter().filter_map(|expiry| expiry.deletion(run)));
         let deletions: Vec<_> = all.filter(|d| d.overlaps(run.min_ns, run.max_ns)).collect();
         let cutoff_ns = self.cutoffs_ns.get(run.stream as usize).copied().unwrap_or(i64::MIN);
         let duplicates = self.duplicates_in(run);

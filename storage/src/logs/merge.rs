@@ -226,7 +226,7 @@ impl<'a> LogMerge<'a> {
 
     /// The ids of outputs ascend, even within a millisecond.
     fn next_id(&mut self) -> BlockId {
-        let least = self.last_id.and_then(|last| last.0.increment()).map(BlockId);
+        let least = self.last_id.map(|last| BlockId(last.0.increment().unwrap_or_else(|next_ms| next_ms)));
         let id = BlockId::generate();
         *self.last_id.insert(least.map_or(id, |least| id.max(least)))
     }

@@ -110,7 +110,7 @@ pub(super) fn by_place(rows: &[LogRow], place_of: impl Fn(u32) -> StreamPlace) -
 mod tests {
     use std::collections::BTreeSet;
 
-    use rand::{Rng, SeedableRng, rngs::StdRng};
+    use rand::{RngExt, SeedableRng, rngs::StdRng};
 
     use super::*;
 

@@ -217,7 +217,7 @@ impl Tokens {
     pub fn all(&self, section: &[u8]) -> Option<Vec<u64>> {
         let (buckets, entries) =
             section.get(TOKENS_HEADER..)?.split_at_checked(((1 << self.bits) + 1) * 4)?;
-        let ends = buckets.chunks_exact(4).map(|c| u32::from_le_bytes([c[0], c[1], c[2], c[3]]) as usize);
+        let ends = buckets.as_chunks().0.iter().map(|c| u32::from_le_bytes(*c) as usize);
         let mut out = Vec::with_capacity(entries.len() / self.width);
         for (bucket, end) in ends.skip(1).enumerate() {
             while out.len() < end {

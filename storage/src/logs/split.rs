@@ -117,7 +117,7 @@ impl Splitter {
         metadata: impl Iterator<Item = (&'m str, &'m str)>,
         guard: &mut Guard,
     ) -> Split {
-        let mut pairs: SmallVec<[(&str, &str); 8]> = SmallVec::new();
+        let mut pairs: SmallVec<(&str, &str), 8> = SmallVec::new();
         metadata.for_each(|pair| pairs.push(pair));
         let split = self.split(ts, line, &pairs, guard);
         let mut push = |column, value: &Value, text: &[u8]| match value {

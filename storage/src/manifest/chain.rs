@@ -76,14 +76,13 @@ impl Chain {
         &self.edits[self.count_until(version)..]
     }
 
-    /// The next version as it is to be stored, or `None` if it is to be a checkpoint. `may_start` says whether the cluster's
-    /// format allows edits; if the chain has one, it does.
-    pub fn next_edit(&self, change: &Edit, may_start: bool) -> Option<Edit> {
+    /// The next version as it is to be stored, or `None` if it is to be a checkpoint.
+    pub fn next_edit(&self, change: &Edit) -> Option<Edit> {
         let distance = change.version - self.checkpoint;
         let size = self.edits.iter().map(|edit| edit.size()).sum::<usize>() + change.size();
         let is_due =
             self.checkpoint_size < EDITS_FROM || 2 * size >= self.checkpoint_size || distance >= INTERVAL_MAX;
-        if is_due || (!may_start && self.edits.is_empty()) {
+        if is_due {
             return None;
         }
         let kept = self.count_until(change.version - span(distance));

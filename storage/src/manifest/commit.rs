@@ -262,7 +262,7 @@ impl Manifests {
                 // Jittered backoff, so that conflicting writers do not retry in lockstep. It grows enough to outlast the queues
                 // of other processes, which commit without a gap.
                 let spread = u128::from(attempt.min(64)) * 8 + 1;
-                let wait = Ulid::new().random() % spread;
+                let wait = Ulid::generate().random() % spread;
                 tokio::time::sleep(Duration::from_millis(u64::try_from(wait).unwrap_or(0))).await;
             }
             // The previous commit in the queue makes a listing unnecessary.
@@ -307,8 +307,7 @@ impl Manifests {
         }
         let _announced = Committing::new(self, &slot.tenant, &base, &next);
         let version = edit.version;
-        let may_edit = self.format() >= FormatVersion::V2;
-        let (stored, built) = match (chain.next_edit(&edit, may_edit), scope) {
+        let (stored, built) = match (chain.next_edit(&edit), scope) {
             (Some(merged), Scope::Blocks(_)) => (Stored::Edit(merged), None),
             (Some(merged), Scope::Whole) => {
                 edit.apply(&mut next);

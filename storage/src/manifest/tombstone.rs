@@ -18,13 +18,17 @@
 //! A tombstone is dropped once it applies to no block and the manifest covers all rows before it, so that no such block
 //! can appear.
 
+mod stored;
+
 use std::{collections::BTreeMap, fmt, sync::Arc};
 
-use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error};
-use sextant_model::{MatchOp, Matcher};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use sextant_model::Matcher;
 use sextant_proto::{DeleteOutcome, ShardId};
+use sextant_relabel::Condition;
 use ulid::Ulid;
 
+use self::stored::{rules, selectors};
 use super::{BlockId, BlockMeta, Manifest};
 use crate::{Result, StorageError};
 
@@ -81,7 +85,7 @@ impl From<DeleteOutcome> for TombstonePosition {
     }
 }
 
-/// A committed deletion: selectors, a time range and its position in each shard's WAL.
+/// A committed deletion: its rows, a time range and its position in each shard's WAL.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Tombstone {
@@ -90,6 +94,10 @@ pub struct Tombstone {
     /// A series is deleted if it matches all matchers of any selector.
     #[serde(with = "selectors")]
     pub selectors: Vec<Vec<Matcher>>,
+    /// The rows that meet this are deleted too. Only retention sets it, and only from format 5 on: release 0.5.0 refuses a manifest
+    /// that has it.
+    #[serde(default, skip_serializing_if = "Option::is_none", with = "rules")]
+    pub rules: Option<Condition>,
     /// First timestamp, inclusive, milliseconds.
     pub start: i64,
     /// Last timestamp, inclusive, milliseconds.
@@ -294,38 +302,5 @@ pub(super) mod shared {
 
     pub fn deserialize<'de, D: Deserializer<'de>>(d: D) -> Result<Vec<Arc<Tombstone>>, D::Error> {
         Ok(Vec::<Tombstone>::deserialize(d)?.into_iter().map(Arc::new).collect())
-    }
-}
-
-#[derive(Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct StoredMatcher {
-    name: String,
-    op: String,
-    value: String,
-}
-
-mod selectors {
-    use super::{Deserialize, Deserializer, Error, MatchOp, Matcher, Serializer, StoredMatcher};
-
-    const OPS: [MatchOp; 4] = [MatchOp::Equal, MatchOp::NotEqual, MatchOp::Regex, MatchOp::NotRegex];
-
-    pub fn serialize<S: Serializer>(all: &[Vec<Matcher>], s: S) -> Result<S::Ok, S::Error> {
-        let stored = |m: &Matcher| StoredMatcher {
-            name: m.name.clone(),
-            op: m.op.to_string(),
-            value: m.value.clone(),
-        };
-        s.collect_seq(all.iter().map(|s| s.iter().map(stored).collect::<Vec<_>>()))
-    }
-
-    pub fn deserialize<'de, D: Deserializer<'de>>(d: D) -> Result<Vec<Vec<Matcher>>, D::Error> {
-        let compile = |m: StoredMatcher| {
-            let op = OPS.into_iter().find(|op| op.to_string() == m.op);
-            let op = op.ok_or_else(|| D::Error::custom(format!("unknown match operator {:?}", m.op)))?;
-            Matcher::new(m.name, op, m.value).map_err(D::Error::custom)
-        };
-        let stored = Vec::<Vec<StoredMatcher>>::deserialize(d)?;
-        stored.into_iter().map(|s| s.into_iter().map(compile).collect()).collect()
     }
 }

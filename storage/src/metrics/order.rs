@@ -2,7 +2,7 @@
 
 use std::cmp::Ordering;
 
-pub use sextant_model::compare_labels as compare;
+pub(crate) use sextant_model::compare_labels as compare;
 
 /// The order of series in a block: metric name, then labels.
 pub fn block_order(a: &[u8], b: &[u8]) -> Ordering {

@@ -1,8 +1,12 @@
 //! Resolves matchers to series, using the sidecar if there is one and the label columns otherwise.
 
+use std::slice;
+
 use futures::TryStreamExt;
+use hashbrown::HashMap;
 use roaring::{MultiOps, RoaringBitmap};
 use sextant_model::Matcher;
+use sextant_relabel::Condition;
 
 use super::{
     index::{IndexFooter, LabelEntry, ListRef, Section, decode_posting, posting_intersects},
@@ -35,6 +39,31 @@ fn union(lists: impl Iterator<Item = Result<RoaringBitmap>>) -> Result<RoaringBi
     Ok(others.union()? | runs)
 }
 
+/// [`Condition::holds`] for each series of `among`. `matching` has the series of each matcher.
+fn meeting(
+    condition: &Condition,
+    among: RoaringBitmap,
+    matching: &HashMap<&Matcher, RoaringBitmap>,
+) -> RoaringBitmap {
+    match condition {
+        Condition::Always(true) => among,
+        Condition::Always(false) => RoaringBitmap::new(),
+        Condition::Matches(matcher) => among & &matching[&**matcher],
+        Condition::All(parts) => parts.iter().fold(among, |rest, part| meeting(part, rest, matching)),
+        Condition::First { rules, otherwise } => {
+            let (mut found, mut undecided) = (RoaringBitmap::new(), among);
+            for (condition, outcome) in rules.iter() {
+                let decided = meeting(condition, undecided.clone(), matching);
+                undecided -= &decided;
+                if *outcome {
+                    found |= decided;
+                }
+            }
+            if *otherwise { found | undecided } else { found }
+        }
+    }
+}
+
 impl Postings<'_> {
     fn keep(&self) -> Keep {
         Keep::of(self.fill_cache)
@@ -46,6 +75,15 @@ impl Postings<'_> {
             Some(index) => self.by_index(index, matchers).await,
             None => self.by_columns(matchers).await,
         }
+    }
+
+    /// Returns the series that meet retention rules.
+    pub async fn meeting(&self, rules: &Condition) -> Result<RoaringBitmap> {
+        let mut matching = HashMap::new();
+        for matcher in rules.matchers() {
+            matching.insert(matcher, self.select(slice::from_ref(matcher)).await?);
+        }
+        Ok(meeting(rules, self.select(&[]).await?, &matching))
     }
 
     async fn by_index(&self, index: &IndexFooter, matchers: &[Matcher]) -> Result<RoaringBitmap> {

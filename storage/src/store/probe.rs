@@ -19,7 +19,7 @@ const REFUSALS: [(&str, &str); 2] = [
 
 /// [`StorageError::Invalid`] if the store is unsuitable, [`StorageError::Unavailable`] if that is not known yet.
 pub(crate) async fn probe(store: &dyn ObjectStore) -> Result<()> {
-    let path = Path::from(DIRECTORY).join(Ulid::new().to_string());
+    let path = Path::from(DIRECTORY).join(Ulid::generate().to_string());
     // The name is unique, so it can only exist if the request was retried.
     create(store, &path, CONTENT).await?;
     let checked = check(store, &path).await;
@@ -120,7 +120,7 @@ mod tests {
             e_tag: None,
             version: None,
         };
-        let [own, concurrent, old] = [30, 29, 1].map(|hours| object(Ulid::new().to_string(), hours));
+        let [own, concurrent, old] = [30, 29, 1].map(|hours| object(Ulid::generate().to_string(), hours));
         let listed = [own.clone(), concurrent, old.clone(), object("ruler".to_owned(), 1)];
         assert_eq!(abandoned(&listed, &own.location), [&old.location]);
     }

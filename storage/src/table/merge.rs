@@ -111,6 +111,6 @@ impl TableMerge {
                 None => input.batches = None,
             }
         }
-        Ok(Some(rows).filter(|_| !self.inputs.is_empty()))
+        Ok((!self.inputs.is_empty()).then_some(rows))
     }
 }

@@ -166,9 +166,16 @@ impl TableBlock {
                 opened
             }
         };
-        let deletion =
-            |t: &Arc<Tombstone>| Filter::deletion(table, &t.selectors, t.start..=t.end).map_err(invalid);
-        let deletions = tombstones.iter().map(deletion).collect::<Result<_>>()?;
+        let mut deletions = Vec::new();
+        for t in tombstones {
+            if !t.selectors.is_empty() {
+                deletions.push(Filter::deletion(table, &t.selectors, t.start..=t.end).map_err(invalid)?);
+            }
+            if let Some(rules) = &t.rules {
+                deletions
+                    .push(super::RowRules::new(table, rules, t.start..=t.end).map_err(invalid)?.sparing());
+            }
+        }
         Ok(Self {
             table,
             objects,

@@ -8,8 +8,9 @@ use arrow_array::RecordBatch;
 use arrow_select::filter::filter_record_batch;
 use futures::{FutureExt, TryFutureExt, future};
 use sextant_compile_once::compile_once;
-use sextant_model::{Matcher, Scope, TenantId};
+use sextant_model::{Scope, TenantId};
 use sextant_proto::{Routes, ShardClient, ShardError, ShardId, TableRows, TableScan};
+use sextant_relabel::Condition;
 use sextant_tables::{ArrowError, Column, Filter, Selection, Signal, Table, alerts, filter_rows};
 
 use super::TableBlock;
@@ -100,10 +101,11 @@ impl TableView {
         Self { wanted: serde_json::from_value(entries.collect()).ok().filter(|_| applies), ..self.clone() }
     }
 
-    /// The same view without the rows before `cutoff_ms` that match any of the selectors.
-    pub fn without_expired(mut self, selectors: &[Vec<Matcher>], cutoff_ms: i64) -> Result<Self> {
-        let filter = Filter::deletion(self.table, selectors, i64::MIN..=cutoff_ms.saturating_sub(1));
-        self.unexpired.push((cutoff_ms.saturating_mul(1_000_000), filter.map_err(super::invalid)?));
+    /// The same view without the rows before `cutoff_ms` that meet retention rules.
+    pub fn without_expired(mut self, rules: &Condition, cutoff_ms: i64) -> Result<Self> {
+        let expired = super::RowRules::new(self.table, rules, i64::MIN..=cutoff_ms.saturating_sub(1));
+        self.unexpired
+            .push((cutoff_ms.saturating_mul(1_000_000), expired.map_err(super::invalid)?.sparing()));
         Ok(self)
     }
 
@@ -168,20 +170,6 @@ impl TableView {
         Ok(rows)
     }
 
-    /// The [`Self::recent`] rows that pass `filters`. They are copied one batch at a time, and a batch may be empty.
-    #[compile_once]
-    pub async fn recent_where(
-        &self,
-        shard: ShardId,
-        columns: &[Column],
-        selection: &Selection,
-        filters: &[Filter],
-    ) -> Result<Box<dyn Iterator<Item = Result<RecordBatch, ArrowError>> + Send>, ShardError> {
-        let head = HeadRead::new(columns, &self.visible(selection), filters);
-        let rows = self.scan_head(shard, self.manifest.covered(shard), &head, selection).await?;
-        Ok(head.batches(rows))
-    }
-
     /// A shard's selected rows that pass `filters` and are not in the view's blocks, whatever it has flushed since. The head is not
     /// read if those flushes reach the position `enough`.
     #[compile_once]
@@ -221,7 +209,7 @@ impl TableView {
         selection: &Selection,
     ) -> Result<TableRows, ShardError> {
         let scan = TableScan {
-            // The reader applies the scope like its other filters, so the shard may run any release.
+            // The reader applies the scope like its other filters too.
             tenant: self.tenant.with_scope(self.wanted.as_ref().or(self.tenant.scope()).cloned()),
             table: self.table,
             after,

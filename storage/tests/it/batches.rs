@@ -7,7 +7,7 @@ use object_store::{
     ObjectStore, ObjectStoreExt,
     throttle::{ThrottleConfig, ThrottledStore},
 };
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use sextant_proto::ShardId;
 use sextant_storage::{
     BlockId, BlockMeta, Compaction, CompactionOptions, Coverage, LOGS, LogBlockReader, LogRange, METRICS,

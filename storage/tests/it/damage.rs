@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use object_store::{ObjectStoreExt, PutPayload};
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use sextant_model::{Matcher, TenantId};
 use sextant_storage::{
     BlockCache, BlockId, BlockName, BlockOptions, BlockSelect, CHUNK_BYTES, ReadStats, StorageError,

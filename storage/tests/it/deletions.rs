@@ -26,6 +26,7 @@ pub fn tombstone(selectors: Vec<Vec<Matcher>>, range: (i64, i64), positions: &[(
     Tombstone {
         id: TombstoneId::generate(),
         selectors,
+        rules: None,
         start: range.0,
         end: range.1,
         shards: positions.iter().map(at).collect(),

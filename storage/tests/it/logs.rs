@@ -3,6 +3,7 @@
 use std::{path::Path, process::Command, sync::Arc};
 
 use sextant_model::{Labels, Matcher, TenantId};
+use sextant_relabel::Condition;
 use sextant_storage::{
     AnyText, BlockCache, BlockFiles, LogBlockOptions, LogBlockReader, LogCandidates, LogNeeds, LogRow,
     LogSearch, LogSource, MetadataBuf, ReadStats, StoreOptions, Tombstone, open_store, upload_block,
@@ -459,12 +460,12 @@ fn the_statement_in_the_block_gives_every_line_back() {
 
 #[tokio::test]
 async fn a_retention_rule_finds_a_field_with_escaped_letters() {
-    let selectors = [vec![Matcher::equal("__row__.audit", "yes")]];
+    let rules = Condition::from(Matcher::equal("__row__.audit", "yes"));
     for text in [r#"{"audit":"\u0079es"}"#, r#"{"\u0061udit":"yes"}"#] {
         let rows = vec![Line { stream: 0, timestamp_ns: 1, text: text.to_owned(), metadata: Vec::new() }];
         let lines = Lines { streams: vec![Labels::from_pairs([("env", "dev")]).unwrap()], rows };
         let block = open(&write_log_block(&lines, &LogBlockOptions::default()).unwrap().unwrap()).await;
-        let reader = block.without_matching(&selectors, 1, &[true], &ReadStats::default()).await.unwrap();
+        let reader = block.without_matching(&rules, 1, &[true], &ReadStats::default()).await.unwrap();
         assert!(all(&reader).await.is_empty(), "{text}");
     }
 }
@@ -500,9 +501,8 @@ async fn a_retention_rule_tests_only_the_lines_that_nothing_else_decides() {
         ("http_route", "/pay", 4, true, 6),
         ("team_name", "a", 4, true, 6),
     ] {
-        let selectors = [vec![Matcher::equal(format!("__row__.{name}"), value)]];
-        let reader =
-            block.without_matching(&selectors, end_ms, &[true], &ReadStats::default()).await.unwrap();
-        assert_eq!((reader.has_deletions(), all(&reader).await.len()), (is_tested, left), "{selectors:?}");
+        let rules = Condition::from(Matcher::equal(format!("__row__.{name}"), value));
+        let reader = block.without_matching(&rules, end_ms, &[true], &ReadStats::default()).await.unwrap();
+        assert_eq!((reader.has_deletions(), all(&reader).await.len()), (is_tested, left), "{rules:?}");
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use sextant_model::SeriesSet;
 use sextant_storage::{
     BlockId, BlockMeta, Compaction, CompactionOptions, JobKind, Manifest, apply_job, merge_series_sets, plan,
@@ -29,6 +29,7 @@ fn simulate(m: &mut Manifest, now_ms: i64, options: &CompactionOptions) -> u64 {
         let (level, width, cutoff) = match job.kind {
             JobKind::Expire => continue,
             JobKind::Merge { level, window_ms, cutoff_ms } => (level, window_ms, cutoff_ms),
+            JobKind::Layout { .. } => panic!("only log blocks are laid out"),
             JobKind::Rewrite { cutoff_ms } => (inputs[0].level, 2 * DAY, cutoff_ms),
         };
         let mut outputs = BTreeMap::<i64, BlockMeta>::new();

@@ -7,13 +7,12 @@ use object_store::{
     ObjectStore, ObjectStoreExt,
     throttle::{ThrottleConfig, ThrottledStore},
 };
-use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
-use sextant_proto::{FormatVersion, ShardId};
+use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
+use sextant_proto::ShardId;
 use sextant_storage::{
     BlockId, BlockMeta, METRICS, Manifest, ManifestOptions, Manifests, Result, StorageError, StoreOptions,
     Tombstone, TombstoneId, fuzz, open_store, paths,
 };
-use tokio::sync::watch;
 
 use crate::{
     manifests::block,
@@ -72,7 +71,7 @@ type Change = Box<dyn Fn(&Manifest) -> Result<Manifest> + Send + Sync>;
 /// A change of any kind, and the blocks that it needs to see unless it needs all.
 fn random_change(rng: &mut StdRng, m: &Manifest) -> (Option<Vec<BlockId>>, Change) {
     let (new, shard, run) = ([block(0)], ShardId(rng.random_range(0..4)), rng.random());
-    let mut ids: Vec<_> = m.blocks.choose_multiple(rng, 2).map(|b| b.id).collect();
+    let mut ids: Vec<_> = m.blocks.sample(rng, 2).map(|b| b.id).collect();
     let (inputs, id, end) = (ids.clone(), TombstoneId::generate(), m.covered(shard) + 1);
     ids.push(new[0].id);
     match rng.random_range(0..20) {
@@ -84,7 +83,15 @@ fn random_change(rng: &mut StdRng, m: &Manifest) -> (Option<Vec<BlockId>>, Chang
             (Some(vec![due]), Box::new(move |m| Ok(Manifest { retired: retired(m), ..m.clone() })))
         }
         6 if m.tombstones.is_empty() => {
-            let t = Tombstone { id, selectors: vec![], start: 0, end: 9999, shards: [].into(), version: 0 };
+            let t = Tombstone {
+                id,
+                selectors: vec![],
+                rules: None,
+                start: 0,
+                end: 9999,
+                shards: [].into(),
+                version: 0,
+            };
             (None, Box::new(move |m| m.with_announced(TombstoneId(new[0].id.0)).with_tombstone(&t)))
         }
         6..=9 if !m.tombstones.is_empty() => {
@@ -282,25 +289,6 @@ async fn a_missing_corrupt_or_foreign_parent_is_an_error() {
         store.put(&path(version), stored(&other, version).await.into()).await.unwrap();
     }
     assert!(reader.refresh(&tenant()).await.unwrap() == handle(&other).load(&tenant()).await.unwrap());
-}
-
-#[tokio::test]
-async fn edits_wait_for_format_2() {
-    let store = memory();
-    seed(&store, 300).await;
-    let (format, formats) = watch::channel(FormatVersion::V1);
-    let (writer, uninformed) = (handle(&store), handle(&store));
-    writer.follow_format(formats);
-    uninformed.follow_format(watch::channel(FormatVersion::V1).1);
-    flush_times(&writer, 2).await;
-    format.send_replace(FormatVersion::V2);
-    flush_times(&writer, 1).await;
-    flush_times(&uninformed, 1).await;
-    uninformed.commit(&tenant(), |m| Ok(Manifest { blocks: Vec::new(), ..m.clone() })).await.unwrap();
-    flush_times(&writer, 1).await;
-    for (version, whole) in (2..).zip([true, true, false, false, true, true]) {
-        assert_eq!(is_checkpoint(&store, version).await, whole, "version {version}");
-    }
 }
 
 #[tokio::test]

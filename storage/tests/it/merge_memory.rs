@@ -8,7 +8,7 @@ use std::{
 };
 
 use object_store::ObjectStore;
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use sextant_model::{Exemplar, Histogram, HistogramSample, Labels, SeriesBuf};
 use sextant_runtime::memory::{MemoryPool, MemoryUse};
 use sextant_storage::{

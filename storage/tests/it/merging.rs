@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use object_store::ObjectStore;
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use sextant_model::{Labels, MetricMetadata, SeriesBuf, SeriesSet};
 use sextant_proto::ShardId;
 use sextant_storage::{

@@ -28,7 +28,7 @@ pub struct Limited {
 impl ReadMemory for Limited {
     fn try_grow(&self, bytes: usize) -> bool {
         self.used
-            .fetch_update(Relaxed, Relaxed, |used| Some(used + bytes).filter(|all| *all <= self.limit))
+            .try_update(Relaxed, Relaxed, |used| Some(used + bytes).filter(|all| *all <= self.limit))
             .is_ok()
     }
     fn shrink(&self, bytes: usize) {

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, process::Command, sync::Arc};
 
 use futures::TryStreamExt;
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use sextant_limits::{LimitDuration, TenantLimits};
 use sextant_model::{
     Histogram, HistogramSample, Labels, MatchOp, Matcher, SeriesBuf, is_stale_nan, stale_nan,

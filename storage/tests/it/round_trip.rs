@@ -1,6 +1,6 @@
 //! Written data round-trips bit for bit for any matchers and range, with and without a sidecar.
 
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use sextant_model::{MatchOp, Matcher, MetricMetadata};
 use sextant_proto::LabelSlice;
 use sextant_storage::{BlockOptions, BlockSelect, ReadStats, StorageError};

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use object_store::ObjectStore;
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use sextant_model::{
     Exemplar, Histogram, HistogramSample, Labels, Matcher, MetricMetadata, MetricType, ResetHint, SeriesBuf,
     SeriesSet, Span, TenantId, stale_nan,

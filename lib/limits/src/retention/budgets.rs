@@ -20,15 +20,10 @@ static SELECTOR: LazyLock<Vec<Matcher>> =
     LazyLock::new(|| RetentionRules::parse_selector(Signal::Metrics, EVENTS).expect("a valid selector"));
 
 impl RetentionRules {
-    /// Resolves these rules of series. From level 0.5 on, the rule for budgets follows them if it outlasts `default_ms`.
-    pub(crate) fn resolved_with_budgets(&self, default_ms: Option<i64>, is_resolved: bool) -> Self {
-        let has_budgets = is_resolved
-            && !self.is_turned_off
-            && PERIOD.outlasts(default_ms)
-            && !RETENTION_MIN.outlasts(default_ms);
-        let all = Self { given: self.given.clone(), has_budgets, ..Self::default() };
-        let resolved = Self::resolved(Signal::Metrics, all.in_force(), default_ms, is_resolved);
-        Self { given: all.given, has_budgets, is_turned_off: self.is_turned_off, ..resolved }
+    /// Lets the rule for budgets follow these rules of series if it outlasts `default_ms`.
+    pub(super) fn add_budgets(&mut self, default_ms: Option<i64>) {
+        self.has_budgets =
+            !self.is_turned_off && PERIOD.outlasts(default_ms) && !RETENTION_MIN.outlasts(default_ms);
     }
 
     /// The [given](Self::given) rules, and then the default one.

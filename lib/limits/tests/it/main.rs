@@ -1,10 +1,12 @@
 //! Limits files that were written for Mimir and Loki.
 
+mod expansion;
 mod overrides;
+mod periods;
 mod resolve;
 mod retention;
 
-use sextant_limits::{Limits, LimitsError, LimitsHandle, RuleLevel, TenantLimits};
+use sextant_limits::{Limits, LimitsError, LimitsHandle, TenantLimits};
 use sextant_model::TenantId;
 
 fn read(keys: &str) -> Result<Limits, LimitsError> {
@@ -53,16 +55,28 @@ fn an_error_names_its_cause_and_no_other_limit() {
 }
 
 #[test]
-fn only_the_default_allowance_follows_the_level() {
-    for (level, default_ms) in [(RuleLevel::default(), 0), (RuleLevel::CURRENT, 15_000)] {
-        let handle = LimitsHandle::default();
-        handle.follow(move || level);
-        let allowances =
-            || ["a", "b"].map(|name| handle.late_data_allowance_ms(&TenantId::new(name).unwrap()));
-        assert_eq!(allowances(), [default_ms; 2]);
-        for (text, own_ms) in [("2m", 120_000), ("0", 0)] {
-            handle.replace(read(&format!("late_data_allowance: {text}")).unwrap());
-            assert_eq!(allowances(), [own_ms, default_ms]);
-        }
+fn a_tenant_may_change_the_default_allowance() {
+    let handle = LimitsHandle::default();
+    let allowances = || ["a", "b"].map(|name| handle.late_data_allowance_ms(&TenantId::new(name).unwrap()));
+    assert_eq!(allowances(), [15_000; 2]);
+    for (text, own_ms) in [("2m", 120_000), ("0", 0)] {
+        handle.replace(read(&format!("late_data_allowance: {text}")).unwrap());
+        assert_eq!(allowances(), [own_ms, 15_000]);
+    }
+}
+
+#[test]
+fn a_corrupt_file_is_refused_or_usable() {
+    let text = "defaults:
+  ingestion_rate: 1e3
+  retention: 7d
+  retention_series: [{selector: '{namespace!=`a`}', period: 1d}]
+  log_retention_streams: [{selector: '{env=`dev`}', period: 2d}]
+overrides:
+  a: {table_retention_rows: {spans: [{selector: '{status=`ok`}', period: 1h}]}, max_line_size: 1MiB}
+";
+    Limits::from_yaml(text, &TenantLimits::default()).unwrap();
+    for bytes in sextant_testkit::mutations(text, 500) {
+        sextant_limits::fuzz_limits_file(&bytes);
     }
 }

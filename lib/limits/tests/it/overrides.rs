@@ -2,7 +2,7 @@
 
 use serde_json::json;
 use sextant_limits::{Limits, RetentionRules, TenantLimits};
-use sextant_model::TenantId;
+use sextant_model::{Matcher, TenantId};
 use sextant_tables::{Signal, spans};
 
 const DEFAULTS: &str = r#"defaults:
@@ -87,7 +87,7 @@ fn a_list_keeps_the_default_rules_that_keep_data_longer() {
 }
 
 #[test]
-fn a_list_that_the_default_rules_make_too_complex_keeps_their_rows_and_is_reported() {
+fn a_long_list_inherits_a_default_rule_and_other_rows_keep_their_period() {
     let own = (1..=9).map(|n| format!("{{selector: '{{a{n}=~`x.*`, b{n}=~`y.*`}}', period: 7d}}"));
     let file = format!(
         "defaults: {{retention: 30d, retention_series: [{{selector: '{{slo=~`a.*`, team=~`a.*`}}', period: 2y}}]}}\n\
@@ -97,11 +97,10 @@ fn a_list_that_the_default_rules_make_too_complex_keeps_their_rows_and_is_report
     let (limits, tenant) =
         (Limits::from_yaml(&file, &TenantLimits::default()).unwrap(), TenantId::anonymous());
     let value = |name: &str| if ["slo", "team"].contains(&name) { "a" } else { "" };
-    let mut periods = limits.naming(&tenant).retention_series.periods(Some(30 * 86_400_000));
-    let kept = periods.find(|(all, _)| all.iter().any(|one| one.iter().all(|m| m.matches(value(&m.name)))));
-    assert_eq!(kept.unwrap().1, Some(2 * 365 * 86_400_000));
-    let report = limits.report();
-    assert!(report.unresolved.iter().any(|text| text.contains("too complex")), "{:?}", report.unresolved);
+    let periods = limits.naming(&tenant).retention_series.resolved().unwrap();
+    assert_eq!(periods.period_ms(|m| m.matches(value(&m.name))), Some(2 * 365 * 86_400_000));
+    assert_eq!(periods.period_ms(Matcher::matches_empty), Some(30 * 86_400_000));
+    assert!(limits.report().unresolved.is_empty());
 }
 
 #[test]
@@ -133,5 +132,20 @@ fn following_a_preview_adds_its_rule_and_loses_none() {
             shown["rules"].as_array().unwrap().iter().filter(|rule| rule["origin"] == origin).count()
         };
         assert_eq!(["new", "defaults", "tenant"].map(from), [count, 16, 0], "{shown}");
+    }
+}
+
+#[test]
+fn a_relabel_rule_reads_its_sources_and_what_it_compares_or_maps() {
+    for (rule, expected) in [
+        ("{action: drop, source_labels: [pod], regex: a}", true),
+        ("{action: keepequal, source_labels: [a], target_label: pod}", true),
+        ("{action: labelmap, regex: 'p(.*)'}", true),
+        ("{source_labels: [a], target_label: pod}", false),
+        ("{action: labeldrop, regex: pod}", false),
+    ] {
+        let text = format!("defaults: {{metric_relabel_configs: [{rule}]}}");
+        let limits = Limits::from_yaml(&text, &TenantLimits::default()).unwrap();
+        assert_eq!(limits.default_naming().metric_relabel_configs[0].reads("pod"), expected, "{rule}");
     }
 }

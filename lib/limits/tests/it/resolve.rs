@@ -1,10 +1,10 @@
-//! Resolved retention rules against a direct reading, and what depends on the level.
+//! Resolved retention rules against a direct reading.
 
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-
-use sextant_limits::{LimitDuration, Limits, LimitsHandle, RetentionRules, RuleLevel, TenantLimits};
+use sextant_limits::{LimitDuration, Limits, ResolvedMatcher, Retention, RetentionRules, TenantLimits};
 use sextant_model::{Labels, Matcher, TenantId};
 use sextant_tables::{Signal, spans};
+
+const DAY_MS: i64 = 86_400_000;
 
 fn load(text: &str) -> Limits {
     Limits::from_yaml(text, &TenantLimits::default()).unwrap()
@@ -27,9 +27,8 @@ fn a_series_gets_the_longest_period_of_its_readings() {
     for n in 0..selectors.len().pow(3) {
         let list =
             [0, 1, 2].map(|at| (&selectors[n / 7_usize.pow(at) % 7][..], 1 + (n as i64 >> (2 * at + 1)) % 4));
-        let is_resolved = n % 2 == 0;
         let given = list.map(|(selector, s)| (selector, LimitDuration::from_secs(s as u64)));
-        let rules = RetentionRules::resolved(Signal::Metrics, given, Some(DEFAULT_MS), is_resolved);
+        let rules = Retention::new(Signal::Metrics, given, Some(DEFAULT_MS));
         for row in (n % 5..3_usize.pow(5)).step_by(5) {
             let values = [0, 1, 2, 3, 4].map(|at| ["", "a", "b"][row / 3_usize.pow(at) % 3]);
             let read = |order: &[usize]| {
@@ -42,21 +41,16 @@ fn a_series_gets_the_longest_period_of_its_readings() {
                         continue;
                     } else if selector[0].name != "namespce" {
                         return longest.max(1000 * s);
-                    } else if order.len() > 1 {
-                        longest = longest.max(1000 * s);
                     }
+                    longest = longest.max(1000 * s);
                 }
                 longest.max(DEFAULT_MS)
             };
-            let expected =
-                read(&[0, 1, 2, 3]).max(read(&[0, 1, 3, 2])).max(if is_resolved { 0 } else { read(&[0]) });
+            let expected = read(&[0, 1, 2, 3]).max(read(&[0, 1, 3, 2]));
             let matches = |m: &Matcher| {
                 m.matches(NAMES.iter().position(|name| *name == m.name).map_or("", |at| values[at]))
             };
-            let found = rules.periods(Some(DEFAULT_MS));
-            let found =
-                found.flat_map(|(all, ms)| all.iter().filter(|one| one.iter().all(matches)).map(move |_| ms));
-            assert_eq!(Vec::from_iter(found), [Some(expected)], "{list:?} {values:?} {is_resolved}");
+            assert_eq!(rules.period_ms(matches), Some(expected), "{list:?} {values:?}");
         }
     }
 }
@@ -70,11 +64,20 @@ fn a_rule_for_each_of_many_namespaces_is_resolved_whole() {
         "defaults: {{retention: 3d, retention_series: [{rules}], log_retention_streams: [{rules}]}}"
     ));
     assert!(limits.report().unresolved.is_empty());
-    assert_eq!(limits.at(RuleLevel::CURRENT).report(), Default::default());
+    for signal in [Signal::Metrics, Signal::Logs] {
+        let periods = limits.defaults().resolved_retention(limits.default_naming(), signal);
+        assert!(periods.shorter().iter().all(|(_, rules)| rules.matchers().len() < 40));
+        for n in 0..200 {
+            let namespace = format!("n{n}");
+            let matches =
+                |m: &Matcher| m.matches(if m.name == "k8s_namespace_name" { &namespace } else { "" });
+            assert_eq!(periods.period_ms(matches), Some((1 + n % 5) * DAY_MS));
+        }
+    }
 }
 
 #[test]
-fn a_long_list_still_expires_the_usual_series() {
+fn a_long_list_gives_every_series_its_own_period() {
     let rule = |selector: &str, days: usize| format!("{{selector: '{{{selector}}}', period: {days}d}},");
     let places =
         (0..30).map(|n| rule(&format!("cluster=`c{}`, namespace=`t{n}`", n % 3), [1, 3, 30, 90][n % 4]));
@@ -83,11 +86,26 @@ fn a_long_list_still_expires_the_usual_series() {
         "defaults: {{retention: 7d, retention_series: [{}]}}",
         String::from_iter(places.chain(others))
     ));
-    for label in ["namespace", "k8s_namespace_name", "cluster", "a"] {
-        let matches = |m: &Matcher| m.matches(if m.name == label { "z" } else { "" });
-        let mut periods = limits.default_naming().retention_series.periods(Some(7));
-        let found = periods.find(|(all, _)| all.iter().any(|one| one.iter().all(matches)));
-        assert_eq!(found.unwrap().1, Some(7), "{label}");
+    let periods = limits.default_naming().retention_series.resolved().unwrap();
+    for (pairs, days) in [
+        (&[("namespace", "z")][..], 7),
+        (&[("k8s_namespace_name", "z")], 7),
+        (&[("cluster", "z")], 7),
+        (&[("a", "z")], 7),
+        (
+            &[
+                ("k8s_cluster_name", "c1"),
+                ("server_namespace", "t28"),
+                ("k8s_pod_name", "p"),
+                ("container", "c"),
+            ],
+            1,
+        ),
+        (&[("client_cluster", "z"), ("server_namespace", "z"), ("k8s_container_name", "proxy")], 2),
+    ] {
+        let labels = Labels::from_pairs(pairs.iter().copied()).unwrap();
+        let found = periods.period_ms(|m| m.matches(labels.get(&m.name).unwrap_or("")));
+        assert_eq!(found, Some(days * DAY_MS), "{labels}");
     }
 }
 
@@ -95,7 +113,7 @@ fn a_long_list_still_expires_the_usual_series() {
 fn spans_are_deleted_by_any_spelling_that_can_be_resolved() {
     for (selector, expected) in [
         ("'span.http.route'='/'", "[[attributes.http.route=/]]"),
-        ("'a.b'='c'", "[[attributes.a.b=, resource.a.b=c], [attributes.a.b=c]]"),
+        ("'a.b'='c'", "[[attributes.a.b=c], [attributes.a.b=, resource.a.b=c]]"),
         ("'span:status'!='ERROR'", "[[status!~error]]"),
         ("kind='SPAN_KIND_SERVER'", "[[kind=~server]]"),
         ("status!='failed'", "one of unset, ok, error"),
@@ -104,48 +122,25 @@ fn spans_are_deleted_by_any_spelling_that_can_be_resolved() {
         ("tier!='gold'", "not a column"),
     ] {
         let selector = RetentionRules::parse_selector(Signal::Metrics, &format!("{{{selector}}}")).unwrap();
-        let found =
-            format!("{:?}", RetentionRules::deleted_by(Signal::Table(spans::table()), &selector, true));
+        let found = format!("{:?}", ResolvedMatcher::deleted_by(Signal::Table(spans::table()), &selector));
         assert!(found.replace('"', "").contains(expected), "{found}");
     }
 }
 
 #[test]
-fn a_raise_applies_at_once_and_can_be_undone() {
-    static IS_RAISED: AtomicBool = AtomicBool::new(false);
-    let handle = LimitsHandle::new(load(
+fn tenants_inherit_relabeling_and_an_unresolved_rule_is_reported_once() {
+    let limits = load(
         "defaults:
   drop_labels: [email]
-  retention: 7d
-  retention_series: [{selector: '{namespace=`prod`}', period: 1y}, {selector: '{namespace=`dev`}', period: 1d}]
   log_rules: [{action: drop, selector: '{levle!=`error`}'}]
 overrides:
   a: {drop_labels: [uid]}
   b: {drop_labels: [uid], disabled_masks: [drop_labels]}",
-    ));
-    handle.follow(|| if IS_RAISED.load(Relaxed) { RuleLevel::CURRENT } else { RuleLevel::default() });
-    for (is_raised, of_a, waiting) in [(false, "uid", 1), (true, "email uid", 0), (false, "uid", 1)] {
-        IS_RAISED.store(is_raised, Relaxed);
-        let labels =
-            ["a", "b"].map(|name| handle.naming(&TenantId::new(name).unwrap()).drop_labels.join(" "));
-        assert_eq!(labels, [of_a, "uid"]);
-        let report = handle.current().report();
-        assert_eq!((report.unresolved.len(), report.waiting.len()), (1, waiting), "{report:?}");
-    }
-}
-
-#[test]
-fn rules_on_labels_that_a_raise_changes_are_listed_as_waiting() {
-    let limits = load(
-        "defaults:
-  log_retention: 7d
-  log_retention_streams: [{selector: '{service_name=`fluent-bit`}', period: 1y}]
-  log_rules: [{action: redact, selector: '{host=`a`}', field: pin}, {action: drop, selector: '{service_name=`a`}'}]
-  span_rules: [{action: drop, selector: '{service_name=`a`}'}]",
     );
-    let waiting = limits.report().waiting;
-    assert!(waiting.len() == 3 && waiting.iter().all(|one| one.contains("from its pod")), "{waiting:?}");
-    assert_eq!(limits.at(RuleLevel::CURRENT).report(), Default::default());
+    let [a, b] = ["a", "b"].map(|name| TenantId::new(name).unwrap());
+    assert_eq!([&a, &b].map(|tenant| limits.naming(tenant).drop_labels.join(" ")), ["email uid", "uid"]);
+    assert_eq!(limits.inherited_relabeling(), [(a, "drop_labels")]);
+    assert_eq!(limits.report().unresolved.len(), 1);
 }
 
 #[test]
@@ -164,14 +159,7 @@ fn an_instance_can_keep_a_series_but_not_expire_it() {
         let selects = |all: Vec<Vec<Matcher>>| {
             all.iter().any(|one| one.iter().all(|m| m.matches(labels.get(&m.name).unwrap_or(""))))
         };
-        assert_eq!(
-            selects(RetentionRules::expired_by(Signal::Metrics, &matchers, true)),
-            expires,
-            "{labels}"
-        );
-        assert_eq!(
-            selects(RetentionRules::deleted_by(Signal::Metrics, &matchers, true).unwrap()),
-            is_deleted
-        );
+        assert_eq!(Retention::expired_by(Signal::Metrics, &matchers).holds_for(&labels), expires, "{labels}");
+        assert_eq!(selects(ResolvedMatcher::deleted_by(Signal::Metrics, &matchers).unwrap()), is_deleted);
     }
 }

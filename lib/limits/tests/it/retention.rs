@@ -1,7 +1,7 @@
-//! Retention rules expand into selectors of which each row matches exactly one.
+//! The order of retention rules, their mistakes, and the default rule.
 
-use sextant_limits::{LimitDuration, Limits, RetentionRules, RuleLevel, TenantLimits};
-use sextant_model::{Matcher, TenantId};
+use sextant_limits::{LimitDuration, Limits, Retention, RetentionRules, TenantLimits};
+use sextant_model::{Labels, Matcher, TenantId};
 use sextant_tables::Signal;
 
 #[test]
@@ -13,22 +13,16 @@ fn every_row_gets_the_period_of_its_first_rule() {
     let values = ["", "a", "b", "c"];
     for n in 0..all.len().pow(2) {
         let list = [n, n / all.len(), n / 7].map(|n| &all[n % all.len()][..]);
-        let rules = RetentionRules::new(list.into_iter().zip((1..).map(LimitDuration::from_secs))).unwrap();
-        let held = &all[n / 3 % all.len()];
-        let keeping = rules.clone().keeping(held, LimitDuration::from_secs(2), Some(500)).unwrap();
+        let rules =
+            Retention::new(Signal::Metrics, list.into_iter().zip((1..).map(LimitDuration::from_secs)), None);
         for (x, y) in values.into_iter().flat_map(|x| values.map(|y| (x, y))) {
-            let matches =
-                |selector: &[Matcher]| selector.iter().all(|m| m.matches(if m.name == "x" { x } else { y }));
-            let found = |rules: &RetentionRules, default_ms| {
-                let periods = rules.periods(default_ms);
-                Vec::from_iter(
-                    periods.flat_map(|(all, ms)| all.iter().filter(|one| matches(one)).map(move |_| ms)),
-                )
-            };
-            let first = list.into_iter().position(matches).map(|index| 1000 * (index as i64 + 1));
-            assert_eq!(found(&rules, None), [first], "{list:?} {x} {y}");
-            let longest = first.or(Some(500)).max(matches(held).then_some(2000));
-            assert_eq!(found(&keeping, Some(500)), [longest], "{list:?} {held:?} {x} {y}");
+            let matches = |m: &Matcher| m.matches(if m.name == "x" { x } else { y });
+            let first = list.into_iter().position(|selector| selector.iter().all(matches));
+            assert_eq!(
+                rules.period_ms(matches),
+                first.map(|index| 1000 * (index as i64 + 1)),
+                "{list:?} {x} {y}"
+            );
         }
     }
 }
@@ -41,8 +35,8 @@ fn many_places_are_accepted_and_mistakes_are_named() {
     let rule = |selector: &str| format!("{{selector: '{selector}', period: 1d}},");
     let places = (0..200).map(|n| rule(&format!("{{cluster=`{}`, namespace=`{n}`}}", n % 20)));
     load("retention_series", places.collect()).unwrap();
+    load("retention_series", (0..11).map(|n| rule(&format!("{{a{n}=`1`, b{n}=`1`}}"))).collect()).unwrap();
     for (key, rules, reason) in [
-        ("retention_series", (0..11).map(|n| rule(&format!("{{a{n}=`1`, b{n}=`1`}}"))).collect(), "too many"),
         ("retention_series", rule("{}"), "at least one matcher"),
         ("retention_series", "{selector: up}".to_owned(), "period"),
         ("table_retention_rows:\n    span", rule("{name=`a`}"), "unknown table"),
@@ -73,27 +67,12 @@ fn the_events_of_budgets_outlast_a_short_retention_unless_a_rule_says_otherwise(
         ] {
             let (file, tenant) =
                 (Limits::from_yaml(&file, &TenantLimits::default()).unwrap(), TenantId::new("a").unwrap());
-            let days = |file: &Limits, metric: &str| {
-                let limits = file.of(&tenant);
-                let default_ms = limits.retention.max(limits.rollup_1h_retention).get_ms();
-                let value = |name: &str| {
-                    if name == "__name__" {
-                        metric
-                    } else if name == "namespace" {
-                        namespace
-                    } else {
-                        ""
-                    }
-                };
-                let matches =
-                    |one: &Vec<Matcher>| one.iter().all(|matcher| matcher.matches(value(&matcher.name)));
-                let mut periods = file.naming(&tenant).retention_series.periods(default_ms);
-                periods.find(|(all, _)| all.iter().any(matches)).map_or(default_ms, |(_, ms)| ms).unwrap()
-                    / 86_400_000
+            let periods = file.of(&tenant).resolved_retention(file.naming(&tenant), Signal::Metrics);
+            let days = |metric: &str| {
+                let labels = Labels::from_pairs([("__name__", metric), ("namespace", namespace)]).unwrap();
+                periods.period_ms(|m| m.matches(labels.get(&m.name).unwrap_or(""))).unwrap() / 86_400_000
             };
-            let (raised, events) = (file.at(RuleLevel::CURRENT), "sextant:slo_bad:increase1h");
-            assert_eq!([events, "up"].map(|metric| days(&raised, metric)), expected, "{keys}");
-            assert_eq!(days(&raised.at(RuleLevel::default()), events), expected[1], "{keys}");
+            assert_eq!(["sextant:slo_bad:increase1h", "up"].map(days), expected, "{keys}");
         }
     }
 }

@@ -12,13 +12,13 @@
 use std::{sync::Arc, time::Duration};
 
 use futures::future::try_join_all;
-use sextant_limits::{LimitDuration, RetentionRules, TenantLimits};
+use sextant_limits::{LimitDuration, Retention, RetentionRules, TenantLimits};
 use sextant_model::{TenantId, clock};
 use sextant_proto::{ChangesRequest, ShardError, ShardId, WalCursor};
 use sextant_storage::{BlockId, Manifest, Resolution, TombstoneId};
 
 use super::Request;
-use crate::{engine::Querier, error::QueryError};
+use crate::{engine::Engine, error::QueryError};
 
 /// An inclusive range of milliseconds.
 type Times = (i64, i64);
@@ -56,14 +56,10 @@ struct Stored {
 
 impl Stamp {
     /// Stamps the current state, and returns the times that have changed since `old`. `None` if a shard cannot tell,
-    /// because it is unavailable or of an older release.
-    pub async fn take(
-        querier: &Querier,
-        request: &Request,
-        old: Option<&Self>,
-    ) -> Option<(Self, Vec<Times>)> {
+    /// because it is unavailable.
+    pub async fn take(engine: &Engine, request: &Request, old: Option<&Self>) -> Option<(Self, Vec<Times>)> {
         let tenants = request.tenants().iter().enumerate().map(|(i, tenant)| {
-            TenantStamp::take(querier, request, tenant, old.and_then(|old| old.tenants.get(i)))
+            TenantStamp::take(engine, request, tenant, old.and_then(|old| old.tenants.get(i)))
         });
         let taken = tokio::time::timeout(PATIENCE, try_join_all(tenants)).await.ok()?;
         let taken = taken.inspect_err(|error| tracing::debug!(%error, "bypassing the result cache")).ok()?;
@@ -74,8 +70,8 @@ impl Stamp {
     }
 
     /// Call after the evaluation, which may have read newer manifests than the stamp's.
-    pub async fn finish(mut self, querier: &Querier, request: &Request) -> Option<Self> {
-        let manifests = querier.source().manifests.of(request.signal());
+    pub async fn finish(mut self, engine: &Engine, request: &Request) -> Option<Self> {
+        let manifests = engine.source().manifests.of(request.signal());
         for (stamp, tenant) in self.tenants.iter_mut().zip(request.tenants()) {
             let manifest = manifests.load(tenant).await.ok()?;
             if !stamp.stored.is(&manifest) {
@@ -98,12 +94,12 @@ impl Stamp {
 
 impl TenantStamp {
     async fn take(
-        querier: &Querier,
+        engine: &Engine,
         request: &Request,
         tenant: &TenantId,
         old: Option<&Self>,
     ) -> Result<(Self, Vec<Times>), QueryError> {
-        let (source, lines) = (querier.source(), request.key.lines);
+        let (source, lines) = (engine.source(), request.key.lines);
         let known = old.map_or(&[][..], |old| &old.cursors[..]);
         source.shards.confirm_layout().await?;
         let (all, routes) = (source.shards.shards_of(tenant), source.shards.routes_of(tenant));
@@ -124,12 +120,12 @@ impl TenantStamp {
         });
         let responses = try_join_all(asked).await?;
         let manifest = source.manifests.of(request.signal()).load(tenant).await?;
-        let ((limits, keys), now_ms) = (querier.limits_with_naming(tenant), clock::earliest_ms());
+        let ((limits, keys), now_ms) = (engine.limits_with_naming(tenant), clock::earliest_ms());
         let mut changed: Vec<Times> = responses.iter().flat_map(|r| &r.ranges).copied().collect();
-        let silent = querier.silent_tenants().version();
+        let silent = engine.policy().silent.version();
         if let Some(old) = old {
             if !lines {
-                changed.extend(querier.silent_tenants().changes(tenant, old.silent, old.now_ms));
+                changed.extend(engine.policy().silent.changes(tenant, old.silent, old.now_ms));
             }
             // Equal limits are not enough: a retention that was in force in between may have removed rows.
             if !Arc::ptr_eq(&old.limits, &limits) || known.iter().any(|(shard, _)| !shards.contains(shard)) {
@@ -156,7 +152,8 @@ fn expired(limits: &TenantLimits, series: &RetentionRules, lines: bool, (from, t
         false => vec![limits.retention, limits.rollup_5m_retention, limits.rollup_1h_retention],
     };
     let periods = periods.into_iter().filter_map(|period| period.get_ms());
-    let periods = periods.chain(series.periods(None).filter_map(|(_, period)| period.filter(|_| !lines)));
+    let of_rules = series.resolved().filter(|_| !lines).into_iter();
+    let periods = periods.chain(of_rules.flat_map(Retention::periods).flatten());
     periods.map(|ms| (from.saturating_sub(ms), to.saturating_sub(ms))).collect()
 }
 

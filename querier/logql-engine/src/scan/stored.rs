@@ -93,10 +93,10 @@ impl OpenBlock {
             matching.clear();
         } else if retention.affects(scan.range.0.max(block.meta().min_t.saturating_mul(1_000_000))) {
             block = block.without_expired(|labels| retention.cutoff(labels));
-            for (selectors, end_ms) in
+            for (rules, end_ms) in
                 retention.by_fields(scan.range.0.max(block.meta().min_t.saturating_mul(1_000_000)))
             {
-                block = block.without_matching(selectors, end_ms, &matching, stats).await?;
+                block = block.without_matching(rules, end_ms, &matching, stats).await?;
             }
         }
         let has_lookups = !scan.contains.is_empty() || !scan.fields.is_empty();

@@ -154,12 +154,9 @@ async fn overlapping_sources_read_like_their_distinct_rows() {
             for count in [1, 3] {
                 let mut slices = Vec::new();
                 for index in 0..count {
-                    let view = LogView::open_at(
-                        &source,
-                        tenant.clone(),
-                        whole.version().unwrap().1,
-                        Slice { index, count },
-                    );
+                    let shards = source.shards.shards_of(&tenant).collect();
+                    let versions = vec![(tenant.clone(), whole.version().unwrap().1, shards)];
+                    let view = LogView::open_slice(&source, versions, Slice { index, count });
                     slices.push(limited(view.await.unwrap()));
                 }
                 check_metrics(&slices, &expected).await;

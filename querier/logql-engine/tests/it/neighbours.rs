@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use sextant_logql::{Expr, parse_expr};
 use sextant_logql_engine::{Direction, LinesOptions, LogSource};
 use sextant_logql_eval::{EvalContext, EvalOptions, QueryResult};

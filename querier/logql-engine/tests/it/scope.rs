@@ -43,8 +43,14 @@ async fn results(view: &LogView) -> Vec<String> {
         format!("{:?}", view.streams(&[], RANGE).await.unwrap()),
         format!("{:?}", view.stream_labels(&[], RANGE).await.unwrap()),
         format!("{:?}", view.patterns(&[], RANGE, 50, 10).await.unwrap()),
-        view.stored_lines(&[], RANGE).await.unwrap().to_string(),
     ];
+    let mut stored = 0;
+    for bit in (0..32).rev() {
+        if view.has_stored_lines(&[], RANGE, stored | 1 << bit).await.unwrap() {
+            stored |= 1 << bit;
+        }
+    }
+    out.push(stored.to_string());
     for stages in ["", "|= `vault`", "| namespace=`shop-a`", "| logfmt | took > 50"] {
         let query = format!("{{app=~`.+`}} {stages}");
         for direction in [Direction::Forward, Direction::Backward] {

@@ -6,6 +6,7 @@ use parking_lot::Mutex;
 use sextant_model::{Labels, Matcher, TenantId};
 use sextant_proto::LineDeletion;
 use sextant_querier_engine::{LogScope, Querier, QueryError, Selection, Visit};
+use sextant_relabel::Condition;
 use sextant_tables::Signal;
 
 use super::{Rule, Tally};
@@ -20,7 +21,7 @@ pub(super) async fn count(querier: &Querier, tenants: &[TenantId], rule: Rule) -
     let cutoff = rule.cutoff.max(rule.start);
     let old = (rule.start < cutoff).then(|| (rule.start, cutoff - 1));
     for (start, end) in old.into_iter().chain([(cutoff, i64::MAX)]) {
-        let selectors = Vec::from_iter(rule.kept.iter().map(|selector| LineDeletion::of_streams(selector)));
+        let selectors = LineDeletion::cover(&rule.kept);
         let range = (start.saturating_mul(1_000_000), end.saturating_mul(1_000_000).saturating_add(999_999));
         let scope = LogScope::new(tenants, &querier.query_memory(tenants));
         let streams = querier.logs(&scope, move |view| {
@@ -29,7 +30,7 @@ pub(super) async fn count(querier: &Querier, tenants: &[TenantId], rule: Rule) -
         });
         for stream in streams.await?.value {
             let [matching, expiring] =
-                match [&rule.kept, &rule.expired].map(|all| decide(all, &stream.labels)) {
+                match [&rule.kept, &rule.expired].map(|rules| decide(rules, &stream.labels)) {
                     [Some(is_kept), Some(expires)] => {
                         [is_kept, expires].map(|is_met| u64::from(is_met) * stream.rows)
                     }
@@ -62,9 +63,11 @@ pub(super) async fn count(querier: &Querier, tenants: &[TenantId], rule: Rule) -
 }
 
 /// Whether a stream's lines match, or `None` if that depends on the line.
-fn decide(selectors: &[Vec<Matcher>], labels: &Labels) -> Option<bool> {
-    let open = LineDeletion::of(selectors, (0, 0), labels);
-    if open.is_empty() { Some(false) } else { open.iter().any(|one| !one.needs_line()).then_some(true) }
+fn decide(rules: &Condition, labels: &Labels) -> Option<bool> {
+    match LineDeletion::for_stream(rules, labels) {
+        Condition::Always(outcome) => Some(outcome),
+        _ => None,
+    }
 }
 
 /// How many lines of a stream the rule keeps, and how many it can expire.
@@ -88,9 +91,9 @@ async fn read(
             }
             Visit::Line(labels, line, metadata) if *labels == stream => {
                 *lines += 1;
-                for (count, selectors) in counts.iter_mut().zip([&rule.kept, &rule.expired]) {
-                    let open = LineDeletion::of(selectors, (0, 0), labels);
-                    *count += u64::from(open.iter().any(|one| one.has(0, line, metadata.iter().copied())));
+                for (count, rules) in counts.iter_mut().zip([&rule.kept, &rule.expired]) {
+                    let open = LineDeletion::of_rules(rules, (0, 0), labels);
+                    *count += u64::from(open.is_some_and(|one| one.has(0, line, metadata.iter().copied())));
                 }
             }
             _ => {}

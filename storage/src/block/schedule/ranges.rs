@@ -33,7 +33,7 @@ pub struct ReadRanges {
     /// The requests of each step so far. Ranges are added to the last.
     pub(super) steps: Vec<Vec<Arc<Request>>>,
     /// The chunks that nobody has requested, with their positions in `steps`.
-    wanted: BTreeMap<(BlockId, &'static str), (Objects, BTreeMap<u32, SmallVec<[usize; 2]>>)>,
+    wanted: BTreeMap<(BlockId, &'static str), (Objects, BTreeMap<u32, SmallVec<usize, 2>>)>,
 }
 
 impl ReadRanges {

@@ -31,8 +31,6 @@ use crate::{
 const REDUCTION_MIN: u64 = 3;
 
 /// Runs a job produced by [`super::plan_rollups`]. Errors mean the same as for [`crate::apply_job`].
-///
-/// Call it only once the cluster uses format version 2: older readers reject a block that has rollups.
 #[compile_once]
 pub async fn apply_rollup_job(
     c: &Compaction,
@@ -156,7 +154,7 @@ impl Run<'_> {
             if start <= end && inputs.iter().any(|block| block.overlaps(start, end)) {
                 let merge = MergeOptions {
                     level: first.level,
-                    window_ms: Some(CLOSED_WINDOW_MS).filter(|_| first.min_t < start),
+                    window_ms: (first.min_t < start).then_some(CLOSED_WINDOW_MS),
                     cutoff_ms: Some(start),
                     series_max: options.block_series_max,
                     samples_max: options.block_samples_max,

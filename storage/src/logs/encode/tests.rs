@@ -5,7 +5,7 @@ use std::sync::Arc;
 use arrow_array::{ArrayRef, FixedSizeBinaryArray, Int64Array, StringArray};
 use arrow_schema::Field;
 use parquet::{arrow::arrow_reader::ParquetRecordBatchReader, file::writer::SerializedFileWriter};
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 
 use super::*;
 

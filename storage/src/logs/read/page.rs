@@ -101,10 +101,10 @@ impl Typed {
         let cut = || ParquetError::General("truncated dictionary page".to_owned());
         Ok(match column.physical_type() {
             parquet::basic::Type::INT32 => Self::Ints(
-                bytes.chunks_exact(4).take(count).map(|c| i64::from((&c[..]).get_i32_le())).collect(),
+                bytes.as_chunks().0.iter().take(count).map(|c| i64::from(i32::from_le_bytes(*c))).collect(),
             ),
             parquet::basic::Type::INT64 => {
-                Self::Ints(bytes.chunks_exact(8).take(count).map(|mut c| c.get_i64_le()).collect())
+                Self::Ints(bytes.as_chunks().0.iter().take(count).map(|c| i64::from_le_bytes(*c)).collect())
             }
             parquet::basic::Type::FIXED_LEN_BYTE_ARRAY => {
                 Self::Ids(bytes.as_chunks::<16>().0.iter().take(count).copied().collect())

@@ -181,7 +181,9 @@ fn id_bytes(text: &str) -> Option<[Vec<u8>; 2]> {
         digits
             .get(from..)
             .unwrap_or_default()
-            .chunks_exact(2)
+            .as_chunks::<2>()
+            .0
+            .iter()
             .map(|two| (two[0] << 4 | two[1]) as u8)
             .collect()
     }))

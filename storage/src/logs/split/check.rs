@@ -53,7 +53,7 @@ fn check(splitter: &mut Splitter, line: &str, mut guard: Guard) {
 
 #[cfg(test)]
 mod tests {
-    use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
+    use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 
     const PARTS: &str = "{|}|[|,| | |\"|\"|\":|{\"a\":|,\"@b-c\":\"| k=|=|-|.|/|:|\\|\n|\t|ü|a|x1|word|7|07|1.50|ms|Z|HTTP/|10.0.0.1|7c9d8f6b5|\
         0af7651916cd43dd8448eb211c80319c|12345678-16cd-43dd-8448-eb211c80319c|1700000000.1234567|2023-11-14T22:13:20|.123|+01:00|\

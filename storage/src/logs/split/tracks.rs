@@ -49,8 +49,8 @@ pub(super) enum Next {
 /// A literal and everything seen after it.
 #[derive(Debug)]
 pub(super) struct Branch {
-    pub text: SmallVec<[u8; 24]>,
-    pub next: SmallVec<[Next; 2]>,
+    pub text: SmallVec<u8, 24>,
+    pub next: SmallVec<Next, 2>,
     /// The longest other branch of the node that is a prefix of this one.
     within: Option<u16>,
 }
@@ -72,14 +72,14 @@ struct Line {
     /// Its part of the template's key.
     key: Box<[u8]>,
     /// Pairs of metadata layout ID and template ID.
-    templates: SmallVec<[(u32, u32); 4]>,
+    templates: SmallVec<(u32, u32), 4>,
 }
 
 /// The continuations seen after a value.
 #[derive(Debug, Default)]
 pub(super) struct Node {
     /// Sorted by text.
-    branches: SmallVec<[Branch; 1]>,
+    branches: SmallVec<Branch, 1>,
     /// Length of the prefix that all branches share.
     common: usize,
     /// The [`key`] of each branch after the common prefix. Lookups usually need nothing else.

@@ -53,6 +53,9 @@ impl Deleted {
                     for selector in &t.selectors {
                         series |= postings.select(selector).await?;
                     }
+                    if let Some(rules) = &t.rules {
+                        series |= postings.meeting(rules).await?;
+                    }
                     let (bytes, series) = (series.serialized_size(), Arc::new(series));
                     objects.cache().put_parsed(key, series.clone(), bytes);
                     series

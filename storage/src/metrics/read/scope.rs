@@ -6,6 +6,7 @@ use futures::{FutureExt, TryStreamExt};
 use roaring::RoaringBitmap;
 use sextant_compile_once::compile_once;
 use sextant_model::Scope;
+use sextant_relabel::Condition;
 use xxhash_rust::xxh3::Xxh3;
 
 use super::{BlockReader, Found};
@@ -45,6 +46,16 @@ impl BlockReader {
         };
         self.visit(&ids, select, stats, widen).await?;
         Ok(bounds)
+    }
+
+    /// The first timestamp of a series that meets retention rules, or else `i64::MAX`. It ignores the scope.
+    pub(crate) async fn oldest_match_ms(&self, rules: &Condition, stats: &ReadStats) -> Result<i64> {
+        let select = BlockSelect::new(Vec::new(), i64::MIN, i64::MAX);
+        let ids = self.postings(&select, stats).meeting(rules).await?;
+        let mut oldest_ms = i64::MAX;
+        let lower = |Found { row, table, .. }: Found<'_>| oldest_ms = oldest_ms.min(table.bounds(row).0);
+        self.visit(&ids, &select, stats, lower).await?;
+        Ok(oldest_ms)
     }
 }
 

@@ -8,7 +8,7 @@ use std::{ops::Range, path::Path, process::Command, sync::Arc};
 use arrow_array::{RecordBatch, cast::AsArray};
 use futures::TryStreamExt;
 use sextant_model::TenantId;
-use sextant_proto::{FormatVersion, ShardId};
+use sextant_proto::ShardId;
 use sextant_tables::{
     Column, Selection,
     attributes::Value,
@@ -199,17 +199,12 @@ fn days(days: Range<u64>) -> Vec<RecordBatch> {
 const DAY: u64 = 8_640_000;
 
 #[tokio::test]
-async fn one_id_index_follows_the_blocks_once_the_format_allows() {
+async fn one_id_index_follows_the_blocks() {
     let dir = tempfile::tempdir().unwrap();
-    let (bucket, (format, formats)) =
-        (Bucket::open(dir.path()), tokio::sync::watch::channel(FormatVersion::V2));
-    bucket.manifests.follow_format(formats);
+    let bucket = Bucket::open(dir.path());
     for rows in [days(0..1), days(0..8)].concat() {
         bucket.flush(&rows, false).await;
     }
-    bucket.compact(0).await;
-    assert!(bucket.manifest().await.blocks.iter().all(|block| !block.objects.contains_key(names::INDEX)));
-    format.send_replace(FormatVersion::V3);
     bucket.compact(0).await;
     for rows in days(8..12) {
         bucket.flush(&rows, true).await;

@@ -1,43 +1,27 @@
-//! Turns retention rules into selectors of stored names.
+//! The oracle for retention: how release 0.5.0 expanded rules into disjoint selectors of stored names.
 //!
 //! Rows are divided into *cases* by the stored names that they have. Within a case, the rules can have several *readings*: one for each
-//! end of an edge, one for each rule that may or may not match, and that of release 0.4.0. A row gets the longest of their periods.
+//! end of an edge, and one for each rule that may or may not match. A row gets the longest of their periods.
 
-use std::{
-    collections::{BTreeMap, VecDeque},
-    sync::{Arc, Mutex, PoisonError},
-};
+use std::collections::BTreeMap;
 
+use sextant_limits::{LimitDuration, ResolvedMatcher};
 use sextant_model::{
     MatchOp, Matcher,
     place::{self, End, Part},
 };
-use sextant_relabel::{check_line_name, in_shipper_object, is_level};
-use sextant_tables::{Column, Signal};
+use sextant_relabel::{RESOLVED_PREFIX, check_line_name, in_shipper_object, is_level, negated};
+use sextant_tables::Signal;
 
-use super::{RetentionRules, SELECTORS_MAX, opposite, outcome, take_matching};
-use crate::{LimitDuration, ResolvedMatcher, resolve::check_deletable};
-
-/// The five names of a place give 200 cases. Each attribute without a scope doubles them.
 const CASES_MAX: usize = 256;
-/// Queries test each selector. The cases beyond this many keep their rows for the longest period.
-const ALL_SELECTORS_MAX: usize = 5 * SELECTORS_MAX;
+const SELECTORS_MAX: usize = 1000;
+const ALL_SELECTORS_MAX: usize = 5000;
 
-/// Tenants share the default rules, and compactors ask again at each visit. A single rule is quick to resolve.
-const REMEMBERED_MAX: usize = 16;
-
-type Rule = (Vec<Matcher>, LimitDuration);
+pub type Rule = (Vec<Matcher>, LimitDuration);
 /// A rule's matchers, with `None` for one that cannot be resolved.
 type ResolvedRule = (Vec<Option<ResolvedMatcher>>, LimitDuration);
 /// Some rows with their period. `None` is the tenant's.
 type Group = (Vec<Matcher>, Option<LimitDuration>);
-
-#[derive(Clone, Copy, PartialEq)]
-enum Purpose {
-    Retention,
-    /// No guess may spare a row that a request names.
-    Deletion,
-}
 
 #[derive(Clone, Default)]
 struct Case<'a> {
@@ -46,59 +30,21 @@ struct Case<'a> {
     names: BTreeMap<&'a [String], [&'a String; 2]>,
 }
 
-impl RetentionRules {
-    /// Like [`Self::new`], but resolves the selectors' names. `default_ms` is the tenant's period. Unless `is_resolved`, no row expires
-    /// earlier than by the names as they are written.
-    pub fn resolved<'a>(
-        signal: Signal,
-        rules: impl IntoIterator<Item = (&'a [Matcher], LimitDuration)>,
-        default_ms: Option<i64>,
-        is_resolved: bool,
-    ) -> Self {
-        let given = Vec::from_iter(rules.into_iter().map(|(rule, period)| (rule.to_vec(), period)));
-        if given.is_empty() {
-            return Self::default();
-        }
-        static RECENT: Mutex<VecDeque<((&str, bool, Vec<[bool; 2]>), RetentionRules)>> =
-            Mutex::new(VecDeque::new());
-        let recent = || RECENT.lock().unwrap_or_else(PoisonError::into_inner);
-        // The tenant's period matters only by its rank among the others.
-        let default = LimitDuration::from_ms(default_ms);
-        let ranks =
-            Vec::from_iter(given.iter().map(|(_, period)| [*period == default, period.outlasts(default_ms)]));
-        let key = (signal.name(), is_resolved, ranks);
-        if let Some((_, known)) = recent().iter().find(|(known, rules)| *known == key && rules.given == given)
-        {
-            return known.clone();
-        }
-        let rules = Self::resolve(signal, given, default_ms, is_resolved, Purpose::Retention);
-        if rules.given.len() > 1 {
-            let mut recent = recent();
-            recent.push_front((key, rules.clone()));
-            recent.truncate(REMEMBERED_MAX);
-        }
-        rules
-    }
+pub struct Expansion {
+    groups: Vec<Group>,
+    default_ms: Option<i64>,
+}
 
-    fn resolve(
-        signal: Signal,
-        given: Vec<Rule>,
-        default_ms: Option<i64>,
-        is_resolved: bool,
-        purpose: Purpose,
-    ) -> Self {
-        let rules = if matches!(signal, Signal::Table(_)) { given.clone() } else { merged(&given) };
-        let mut meanings = vec![meaning(signal, &rules, ResolvedMatcher::new)];
-        if !is_resolved {
-            meanings.push(meaning(signal, &rules, as_written));
-        }
+impl Expansion {
+    /// `None` if there are too many selectors, in which case the release gave some rows the longest period.
+    pub fn new(signal: Signal, given: &[Rule], default_ms: Option<i64>) -> Option<Self> {
+        let rules = if matches!(signal, Signal::Table(_)) { given.to_vec() } else { merged(given) };
+        let resolved = meaning(signal, &rules);
         let guesses = guesses(signal, &rules, default_ms);
-        let excepting = (signal == Signal::Metrics && purpose == Purpose::Retention)
-            .then(|| meaning(signal, &excepting_instances(&rules), ResolvedMatcher::new));
-        let longest = given.iter().fold(None, |known, (_, period)| longer(known, Some(*period), default_ms));
-        let (mut groups, mut is_coarse) = (Vec::new(), false);
-        for case in cases(&meanings[0]) {
-            let mut readings = Vec::from_iter(meanings.iter().flat_map(|rules| case.readings(rules)));
+        let excepting = (signal == Signal::Metrics).then(|| meaning(signal, &excepting_instances(&rules)));
+        let mut groups = Vec::new();
+        for case in cases(&resolved) {
+            let mut readings = case.readings(&resolved);
             let is_possible =
                 |(guess, _): &&Rule| guess.iter().all(|matcher| outcome(&case.rows, matcher) != Some(false));
             let guessed = Vec::from_iter(guesses.iter().filter(is_possible).chain(&readings[0]).cloned());
@@ -106,79 +52,16 @@ impl RetentionRules {
             if let Some(rules) = excepting.as_ref().filter(|_| case.may_lack_namespace()) {
                 readings.extend(case.readings(rules));
             }
-            let readings = readings.into_iter();
-            match (groups.len() < ALL_SELECTORS_MAX)
-                .then(|| longest_of(&case.rows, readings, default_ms))
-                .flatten()
-            {
-                Some(own) => groups.extend(own),
-                None => {
-                    is_coarse = true;
-                    groups.push((case.rows, longest));
-                }
-            }
+            groups.extend(longest_of(&case.rows, readings.into_iter(), default_ms)?);
         }
-        if groups.is_empty() {
-            is_coarse = true;
-            groups.push((Vec::new(), longest));
-        }
-        let mut by_period = BTreeMap::<_, Vec<_>>::new();
-        for (selector, period) in groups {
-            by_period.entry(period).or_default().push(selector);
-        }
-        Self { by_period: Arc::new(by_period), given, is_coarse, ..Self::default() }
+        (1..ALL_SELECTORS_MAX).contains(&groups.len()).then_some(Self { groups, default_ms })
     }
 
-    /// Disjoint selectors of stored names, for the rows that a rule with this selector can expire early.
-    pub fn expired_by(signal: Signal, selector: &[Matcher], is_resolved: bool) -> Vec<Vec<Matcher>> {
-        let period = LimitDuration::from_secs(1);
-        let rules = Self::resolved(signal, [(selector, period)], None, is_resolved);
-        rules.by_period.get(&Some(period)).cloned().unwrap_or_default()
-    }
-
-    /// Like [`Self::expired_by`], for the rows that it can keep longer. They include those.
-    pub fn kept_by(signal: Signal, selector: &[Matcher], is_resolved: bool) -> Vec<Vec<Matcher>> {
-        let rules = Self::resolved(signal, [(selector, LimitDuration::OFF)], Some(1), is_resolved);
-        rules.by_period.get(&Some(LimitDuration::OFF)).cloned().unwrap_or_default()
-    }
-
-    /// Like [`Self::expired_by`], for a request to delete rows. Fails if a name cannot be resolved.
-    pub fn deleted_by(
-        signal: Signal,
-        selector: &[Matcher],
-        is_resolved: bool,
-    ) -> Result<Vec<Vec<Matcher>>, String> {
-        // Rows that really have a mistyped label must stay deletable.
-        let (mistyped, selector): (Vec<_>, Vec<_>) = selector.iter().cloned().partition(|matcher| {
-            !matches!(signal, Signal::Table(_))
-                && !matcher.matches_empty()
-                && ResolvedMatcher::new(signal, matcher).is_err()
-        });
-        let selector = &selector[..];
-        for matcher in selector {
-            ResolvedMatcher::new(signal, matcher)?;
-            if let Signal::Table(table) = signal {
-                check_deletable(table, matcher)?;
-            }
-        }
-        let period = LimitDuration::from_secs(1);
-        let rules =
-            Self::resolve(signal, vec![(selector.to_vec(), period)], None, is_resolved, Purpose::Deletion);
-        if rules.is_coarse {
-            return Err(
-                "the selector has too many matchers, or attributes without `span.` or `resource.`".to_owned()
-            );
-        }
-        let all = rules.by_period.get(&Some(period)).into_iter().flatten();
-        Ok(all.map(|selector| [&selector[..], &mistyped].concat()).collect())
-    }
-
-    /// Whether the matcher can accept other rows than it did in release 0.4.0.
-    pub fn depends_on_level(signal: Signal, matcher: &Matcher) -> bool {
-        match (ResolvedMatcher::new(signal, matcher), as_written(signal, matcher)) {
-            (Ok(now), Ok(before)) => now.names != before.names || now.matcher != before.matcher,
-            _ => false,
-        }
+    /// The period of one row, which must match exactly one selector.
+    pub fn period_ms(&self, matches: impl Fn(&Matcher) -> bool) -> Option<i64> {
+        let own = Vec::from_iter(self.groups.iter().filter(|(selector, _)| selector.iter().all(&matches)));
+        assert_eq!(own.len(), 1, "{own:?}");
+        own[0].1.map_or(self.default_ms, LimitDuration::get_ms)
     }
 }
 
@@ -212,10 +95,9 @@ fn guesses(signal: Signal, rules: &[Rule], default_ms: Option<i64>) -> Vec<Rule>
 
 /// Makes a rule such as `{namespace!="prod"}` pass over the series whose `instance` suggests that namespace.
 fn excepting_instances(rules: &[Rule]) -> Vec<Rule> {
-    let negated = |matcher: &Matcher| Matcher::new(&matcher.name, opposite(matcher.op), &matcher.value).ok();
     let exception = |matcher: &Matcher| {
-        let guess = place::by_instance(&[negated(matcher)?]).pop()?;
-        negated(guess.iter().find(|matcher| !matcher.matches_empty())?)
+        let guess = place::by_instance(&[negated(matcher)]).pop()?;
+        guess.iter().find(|matcher| !matcher.matches_empty()).map(negated)
     };
     let mut rules = rules.to_vec();
     for (selector, _) in &mut rules {
@@ -226,22 +108,9 @@ fn excepting_instances(rules: &[Rule]) -> Vec<Rule> {
     rules
 }
 
-/// The meaning in release 0.4.0. A name that it refused has only the resolved one.
-fn as_written(signal: Signal, matcher: &Matcher) -> Result<ResolvedMatcher, String> {
-    if matches!(signal, Signal::Table(table) if Column::parse(table, &matcher.name).is_none()) {
-        return ResolvedMatcher::new(signal, matcher);
-    }
-    let names = vec![matcher.name.clone()];
-    Ok(ResolvedMatcher { names, matcher: matcher.clone(), has_ends: false })
-}
-
-fn meaning(
-    signal: Signal,
-    rules: &[Rule],
-    resolve: fn(Signal, &Matcher) -> Result<ResolvedMatcher, String>,
-) -> Vec<ResolvedRule> {
+fn meaning(signal: Signal, rules: &[Rule]) -> Vec<ResolvedRule> {
     let matchers =
-        |selector: &[Matcher]| Vec::from_iter(selector.iter().map(|matcher| resolve(signal, matcher).ok()));
+        |selector: &[Matcher]| Vec::from_iter(selector.iter().map(|m| ResolvedMatcher::new(signal, m).ok()));
     rules.iter().map(|(selector, period)| (matchers(selector), *period)).collect()
 }
 
@@ -322,7 +191,7 @@ impl<'a> Case<'a> {
             let after_absent = |rest: &[bool]| [&vec![false; at][..], rest].concat();
             match &names[at + 1..] {
                 [] => cases.push(case(&after_absent(&[]), [name; 2])),
-                [other_end] if resolved.has_ends => {
+                [other_end] if other_end.starts_with("server_") => {
                     cases.push(case(&after_absent(&[true, true]), [name, other_end]));
                     cases.push(case(&after_absent(&[true, false]), [name; 2]));
                 }
@@ -406,9 +275,57 @@ fn by_first_match(rows: &[Matcher], rules: &[Rule]) -> Option<Vec<Group>> {
     let (mut groups, mut unmatched) = (Vec::new(), vec![rows.to_vec()]);
     for (rule, period) in rules {
         groups.extend(
-            take_matching(&mut unmatched, rule).ok()?.into_iter().map(|selector| (selector, Some(*period))),
+            take_matching(&mut unmatched, rule)?.into_iter().map(|selector| (selector, Some(*period))),
         );
     }
     groups.extend(unmatched.into_iter().map(|selector| (selector, None)));
     Some(groups)
+}
+
+/// Narrows `selectors` to the rows that do not match `rule`, and returns selectors for those that do.
+fn take_matching(selectors: &mut Vec<Vec<Matcher>>, rule: &[Matcher]) -> Option<Vec<Vec<Matcher>>> {
+    let mut matching = Vec::new();
+    for mut selector in std::mem::take(selectors) {
+        if rule.iter().any(|matcher| outcome(&selector, matcher) == Some(false)) {
+            selectors.push(selector);
+            continue;
+        }
+        for matcher in rule {
+            if outcome(&selector, matcher) != Some(true) {
+                selectors.push(narrowed(selector.clone(), negated(matcher)));
+                selector = narrowed(selector, matcher.clone());
+            }
+        }
+        matching.push(selector);
+    }
+    (selectors.len() <= SELECTORS_MAX).then_some(matching)
+}
+
+/// What `matcher` says of every row that matches `selector`, if that is evident.
+fn outcome(selector: &[Matcher], matcher: &Matcher) -> Option<bool> {
+    let is_regex = |matcher: &Matcher| matches!(matcher.op, MatchOp::Regex | MatchOp::NotRegex);
+    selector.iter().filter(|known| known.name == matcher.name).find_map(|known| {
+        let is_related = known.value == matcher.value && is_regex(known) == is_regex(matcher);
+        if is_related {
+            Some(known.op == matcher.op)
+        } else if matcher.name.strip_prefix(RESOLVED_PREFIX).is_some_and(is_level) {
+            // One line matches several spellings of its level.
+            None
+        } else if known.op == MatchOp::Equal {
+            Some(matcher.matches(&known.value))
+        } else if matcher.op == MatchOp::Equal {
+            (!known.matches(&matcher.value)).then_some(false)
+        } else {
+            let values = known.literals().filter(|_| !known.is_negative())?;
+            let first = matcher.matches(values.first()?);
+            values.iter().all(|value| matcher.matches(value) == first).then_some(first)
+        }
+    })
+}
+
+/// Adds a matcher, and drops those that it implies.
+fn narrowed(mut selector: Vec<Matcher>, matcher: Matcher) -> Vec<Matcher> {
+    selector.retain(|known| outcome(std::slice::from_ref(&matcher), known) != Some(true));
+    selector.push(matcher);
+    selector
 }

@@ -1,0 +1,81 @@
+//! Rows with a shorter period get a tombstone with rules, once every member can read it.
+
+use std::sync::Arc;
+
+use object_store::memory::InMemory;
+use opentelemetry_proto::tonic::trace::v1::{ResourceSpans, ScopeSpans, Span};
+use sextant_limits::{Limits, LimitsHandle, TenantLimits};
+use sextant_storage::{METRICS, ManifestOptions, Manifests, RowRules, write_table_block};
+use sextant_tables::{Column, Filter, Signal, spans};
+
+use super::*;
+use crate::{
+    Compactor, CompactorConfig,
+    job::tests::{MERGE_POOL, commit},
+};
+
+const FILE: &str = "defaults:
+  table_retention_rows:
+    spans: [{selector: '{name=`a`}', period: 100y}, {selector: '{name!=`b`}', period: 1d}]";
+
+/// An old span of each name.
+fn spans_named(names: [&str; 4]) -> Vec<ResourceSpans> {
+    let span = |(number, name): (u8, &str)| Span {
+        trace_id: vec![number; 16],
+        span_id: vec![number; 8],
+        name: name.to_owned(),
+        start_time_unix_nano: 19_000 * 86_400_000_000_000,
+        ..Span::default()
+    };
+    let scope_spans =
+        vec![ScopeSpans { spans: (1..).zip(names).map(span).collect(), ..ScopeSpans::default() }];
+    vec![ResourceSpans { scope_spans, ..ResourceSpans::default() }]
+}
+
+#[tokio::test]
+async fn rules_delete_nothing_until_format_5() {
+    let _alone = MERGE_POOL.lock().await;
+    let (bucket, tenant, table) = (Arc::new(InMemory::new()), TenantId::anonymous(), spans::table());
+    let manifests = Arc::new(Manifests::new(bucket.clone(), METRICS, ManifestOptions::default()));
+    let (format, formats) = tokio::sync::watch::channel(FormatVersion::V4);
+    manifests.follow_format(formats);
+    let limits = LimitsHandle::new(Limits::from_yaml(FILE, &TenantLimits::default()).unwrap());
+    let compactor = Compactor::new(CompactorConfig::default(), limits, bucket, manifests);
+    compactor.record_policies().await.unwrap();
+    let (store, rows) =
+        (compactor.store(Signal::Table(table)), spans::from_otlp(&spans_named(["a", "b", "c", "d"])));
+    let rows = vec![table.stored_batch(&rows.unwrap().batch, 1).unwrap()];
+    commit(&store.manifests, &tenant, 1, write_table_block(table, rows).unwrap().unwrap()).await;
+    let policy = compactor.policy(&tenant, Signal::Table(table)).await.unwrap();
+
+    for (version, tombstones, left) in [(FormatVersion::V4, 0, 4), (FormatVersion::V5, 1, 2)] {
+        format.send_replace(version);
+        for _ in 0..2 {
+            let due_ms = policy.expire(store, &tenant, &mut Oldest::new(), false).await.unwrap();
+            assert!(version == FormatVersion::V5 || due_ms <= earliest_ms() + FORMAT_POLL_MS);
+        }
+        assert_eq!(store.manifests.refresh(&tenant).await.unwrap().tombstones.len(), tombstones);
+        compactor.clean_tombstones(&tenant).await.unwrap();
+        let manifest = store.manifests.refresh(&tenant).await.unwrap();
+        assert_eq!(manifest.blocks.iter().filter(|b| !b.is_id_index()).map(|b| b.samples).sum::<u64>(), left);
+    }
+}
+
+#[test]
+fn the_selectors_for_a_head_delete_exactly_the_expired_rows() {
+    let (table, file) = (spans::table(), Limits::from_yaml(FILE, &TenantLimits::default()).unwrap());
+    let retention = file.defaults().resolved_retention(file.default_naming(), Signal::Table(table));
+    let rows = spans::from_otlp(&spans_named(["a", "b", "c", "d"])).unwrap();
+    let batch = table.stored_batch(&rows.batch, 1).unwrap();
+    let arrays = |columns: &[Column]| {
+        Vec::from_iter(columns.iter().map(|column| match column {
+            Column::Stored(index) => batch.column(*index).clone(),
+            _ => panic!("the rules name no attribute"),
+        }))
+    };
+    let expired = RowRules::new(table, &retention.within(86_400_000), i64::MIN..=i64::MAX).unwrap();
+    let selectors = Vec::from_iter(expired.selectors(&arrays(expired.columns())).unwrap());
+    for filter in [Filter::deletion(table, &selectors, i64::MIN..=i64::MAX).unwrap(), expired.sparing()] {
+        assert!(filter.test(&arrays(&filter.columns)).unwrap().iter().eq([true, true, false, false]));
+    }
+}
