@@ -1,13 +1,8 @@
 //! Encodes rows in text or binary format.
 //!
-//! `pgwire` and `postgres-types` do the work, except for floats, times and numerics, whose spelling or range differs there.
+//! `pgwire` and `postgres-types` do the work, except for times and numerics, whose spelling or range differs there.
 
-use std::{
-    borrow::Cow,
-    error::Error,
-    fmt::{Display, LowerExp},
-    sync::Arc,
-};
+use std::{borrow::Cow, error::Error, sync::Arc};
 
 use arrow_array::RecordBatch;
 use bytes::{BufMut, BytesMut};
@@ -16,7 +11,10 @@ use pg_interval::Interval;
 use pgwire::{
     api::results::{DataRowEncoder, FieldInfo},
     messages::data::DataRow,
-    types::{ToSqlText, format::FormatOptions},
+    types::{
+        ToSqlText,
+        format::{FormatOptions, float_digits::ExtraFloatDigits},
+    },
 };
 use postgres_types::{IsNull, ToSql, Type, to_sql_checked};
 
@@ -29,6 +27,8 @@ use super::{
 pub const EPOCH_DAYS: i32 = 10_957;
 pub const DAY_MICROS: i64 = 86_400_000_000;
 pub const EPOCH_MICROS: i64 = EPOCH_DAYS as i64 * DAY_MICROS;
+/// The fewest digits that identify a float, which is PostgreSQL's default.
+const SHORTEST: ExtraFloatDigits = ExtraFloatDigits(1);
 
 type Encoded = Result<IsNull, Box<dyn Error + Sync + Send>>;
 
@@ -108,8 +108,8 @@ impl Cell<'_> {
             Cell::Json(v) | Cell::Numeric(v) => return Cow::Borrowed(v),
             Cell::Bool(v) => return Cow::Borrowed(if *v { "t" } else { "f" }),
             Cell::Int(v) => v.to_string(),
-            Cell::Float4(v) => float_text(*v, 6),
-            Cell::Float8(v) => float_text(*v, 15),
+            Cell::Float4(v) => SHORTEST.format_f32(*v).into(),
+            Cell::Float8(v) => SHORTEST.format_f64(*v).into(),
             Cell::Bytes(v) => format!("\\x{}", hex::encode(v)),
             Cell::Date(days) => date_text((*days).into(), ""),
             Cell::Time(micros) => time_text(*micros),
@@ -134,18 +134,6 @@ impl Cell<'_> {
 /// Removes the trailing zeros of a fraction.
 pub fn trim_fraction(text: &str) -> &str {
     if text.contains('.') { text.trim_end_matches('0').trim_end_matches('.') } else { text }
-}
-
-/// The shortest digits that identify a float, with an exponent below 1e-4 and from 10 to the power of `digits`.
-fn float_text(v: impl Display + LowerExp, digits: i32) -> String {
-    let scientific = format!("{v:e}");
-    let Some((mantissa, exponent)) = scientific.split_once('e') else {
-        return scientific.replace("inf", "Infinity");
-    };
-    match exponent.parse::<i32>() {
-        Ok(exponent) if !(-4..digits).contains(&exponent) => format!("{mantissa}e{exponent:+03}"),
-        _ => v.to_string(),
-    }
 }
 
 /// Formats days since 1970, followed by `time` and the era.
@@ -221,6 +209,7 @@ mod tests {
             (Cell::Float8(1e14), "100000000000000"),
             (Cell::Float8(1e15), "1e+15"),
             (Cell::Float8(1.5e300), "1.5e+300"),
+            (Cell::Float8(1e23), "9.999999999999999e+22"),
             (Cell::Float8(0.0001), "0.0001"),
             (Cell::Float8(0.00001), "1e-05"),
             (Cell::Float4(0.1), "0.1"),
