@@ -10,7 +10,9 @@ use std::{
 
 use axum::{Extension, Router, body::Body};
 use sextant_model::TenantId;
-use sextant_querier_engine::sql::fuzz::empty_querier;
+use sextant_querier_api::http::{federation_routes, loki_routes, prometheus_routes};
+use sextant_querier_engine::fuzz::empty_querier;
+use sextant_querier_postgres::{self as postgres, Gate};
 use sextant_runtime::memory;
 use sextant_security::Authenticator;
 use sextant_server::Tenants;
@@ -21,11 +23,6 @@ use tokio::{
     sync::watch,
 };
 use tower::Service;
-
-use crate::{
-    http::{federation_routes, loki_routes, prometheus_routes},
-    postgres::{self, Gate},
-};
 
 const POOL_BYTES: usize = 200 << 20;
 const RESPONSE_BYTES_MAX: usize = 1 << 20;

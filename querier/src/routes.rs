@@ -11,7 +11,13 @@ use axum::{
 };
 use sextant_model::TenantId;
 use sextant_profile_api::ProfileApi;
-use sextant_querier_api::{narrowing, partial};
+use sextant_querier_api::{
+    flight::flight_service,
+    http::{Surroundings, federation_routes, loki_routes, query_routes},
+    narrowing, partial,
+};
+use sextant_querier_engine::Querier;
+use sextant_querier_postgres::{self as postgres, Gate};
 use sextant_security::routes::{self, Mount};
 use sextant_server::{
     CorsOrigin, Process,
@@ -23,13 +29,7 @@ use sextant_server::{
 use sextant_trace_api::TraceApi;
 use tonic::service::Routes;
 
-use crate::{
-    Querier, diagnosis_sources,
-    flight::flight_service,
-    http::{Surroundings, federation_routes, loki_routes, query_routes},
-    postgres::{self, Gate},
-    signal_readers,
-};
+use crate::{diagnosis_sources, signal_readers};
 
 /// Adds the HTTP routes and the gRPC and PostgreSQL listeners.
 pub fn mount(process: &mut Process, querier: &Querier, around: Surroundings) -> Result<()> {

@@ -6,15 +6,13 @@ use anyhow::{Result, anyhow};
 use sextant_config::{Config, Key, Kind, yaml};
 use sextant_diagnosis::Sources;
 use sextant_proto::ShardClient;
+use sextant_querier_api::http::{Surroundings, TargetsSource};
+use sextant_querier_engine::{DataSource, Querier, QuerierConfig, Workers};
 use sextant_runtime::memory::{MemoryUse, pool};
 use sextant_server::Process;
 use sextant_storage::{BlockCache, Manifests};
 
-use crate::{
-    DataSource, Querier, QuerierConfig, Workers, diagnosis,
-    http::{Surroundings, TargetsSource},
-    routes,
-};
+use crate::{diagnosis, routes};
 
 /// The querier's configuration keys.
 pub const KEYS: &[Key] = &[

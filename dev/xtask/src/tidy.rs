@@ -3,6 +3,7 @@
 mod absent_edges;
 mod crate_order;
 mod explicit_guards;
+mod layers;
 mod one_client;
 mod reexports;
 
@@ -31,6 +32,7 @@ pub fn run(workspace: &Workspace) -> Result<()> {
     let files = workspace::files(root)?;
     let mut findings = crate_order::check(workspace)?;
     findings.extend(absent_edges::check(workspace));
+    findings.extend(layers::check(root, &files)?);
     if std::fs::read_to_string(root.join(generate::FILE))? != generate::features(workspace) {
         findings.push(format!("{} is out of date: run `cargo xtask generate`", generate::FILE));
     }

@@ -19,10 +19,7 @@ use std::sync::Arc;
 use axum::Router;
 use sextant_querier_engine::Querier;
 use sextant_server::params;
-use sextant_server::{
-    BadParameter, CorsOrigin, LineDeletionQuery, Params, Tenants, methods, parse_span, parse_time, plain,
-    push_string,
-};
+use sextant_server::{BadParameter, Params, Tenants, plain, push_string};
 
 pub use self::federate::routes as federation_routes;
 pub use self::loki::routes as loki_routes;

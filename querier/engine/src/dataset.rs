@@ -8,10 +8,12 @@
 mod columns;
 mod expiry;
 mod heads;
+mod history;
 mod listing;
 mod metadata;
 mod omitted;
 mod parts;
+mod policy;
 mod reads;
 mod rollups;
 mod scan;
@@ -22,13 +24,14 @@ use std::sync::Arc;
 
 use futures::{FutureExt, TryStreamExt, future::try_join_all};
 use sextant_compile_once::compile_once;
-use sextant_model::{Gaps, Labels, Matcher, SeriesBuf, SeriesSet, TenantId, clock};
+use sextant_model::{Labels, Matcher, SeriesBuf, SeriesSet, TenantId, clock};
 use sextant_promql_eval::{MemoryCharge, QueryMemory};
 use sextant_proto::{ExemplarSeries, LabelSlice, SelectLimits, ShardClient};
 use sextant_storage::{
     BlockCache, BlockMeta, BlockReader, BlockSelect, Manifest, Manifests, ObjectStore, ReadOrder, ReadStats,
-    ReadStep, RollupRetention, SelectHints, merge_series_sets, readable_manifest,
+    ReadStep, SelectHints, merge_series_sets, readable_manifest,
 };
+use sextant_tables::Signal;
 
 pub use self::parts::SelectParts;
 pub use self::parts::set_bytes;
@@ -36,8 +39,8 @@ use self::parts::{ReadBudget, Source};
 pub use self::reads::ReadObserver;
 pub use self::scan::{Scanned, Scope};
 pub use self::silent::SilentTarget;
-pub(crate) use self::silent::SilentTenants;
-use crate::{engine::Querier, error::QueryError, memory::reads};
+pub(crate) use self::{history::read_history, policy::ReadPolicy, reads::note_read, silent::SilentTenants};
+use crate::{error::QueryError, limits::strictest, memory::reads};
 
 /// The label that identifies the tenant in a multi-tenant query.
 pub const TENANT_LABEL: &str = "__tenant_id__";
@@ -142,18 +145,18 @@ impl Dataset {
     }
 
     /// Applies the tenants' retention and read limit, and charges reads to `memory`.
-    pub(crate) fn limited(mut self, querier: &Querier, memory: QueryMemory) -> Self {
+    pub(crate) fn limited(mut self, policy: &ReadPolicy, memory: QueryMemory) -> Self {
         let now = clock::earliest_ms();
         for view in &mut self.tenants {
-            let (limits, keys) = querier.limits_with_naming(&view.tenant);
-            view.expiry =
-                expiry::Expiry { keys, default_ms: RollupRetention::of(&limits).longest_ms(), now_ms: now };
+            let (limits, keys) = policy.limits.with_naming(&view.tenant);
+            let retention = limits.resolved_retention(&keys, Signal::Metrics);
+            view.expiry = expiry::Expiry { retention, now_ms: now };
             view.retained_from = view.expiry.retained_from();
-            view.silent = querier.silent_tenants().of(&view.tenant);
+            view.silent = policy.silent.of(&view.tenant);
         }
         let tenants: Vec<TenantId> = self.tenants().cloned().collect();
-        let budget = ReadBudget::new(memory, querier.limits(&tenants).max_query_samples_read);
-        Self { budget: Arc::new(budget), observer: querier.read_observer().get().cloned(), ..self }
+        let budget = ReadBudget::new(memory, strictest(&policy.limits, &tenants).max_query_samples_read);
+        Self { budget: Arc::new(budget), observer: policy.observer.get().cloned(), ..self }
     }
 
     /// The query's memory account.

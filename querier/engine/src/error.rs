@@ -1,8 +1,11 @@
 //! Query errors, classified by how the caller must handle them.
 
+pub(crate) mod failure;
+
 use std::{error::Error, io};
 
 use datafusion::{common::SchemaError, error::DataFusionError, logical_expr::sqlparser::parser::ParserError};
+use sextant_logql_engine::LogError;
 use sextant_model::ErrorClass;
 use sextant_promql_eval::EvalError;
 use sextant_proto::ShardError;
@@ -76,6 +79,9 @@ impl SqlCause {
     }
 }
 
+/// The limit that an error names when other queries hold the memory. Such an error is server overload, not the query's fault.
+pub(crate) const SHARED_LIMIT: &str = "the share of --memory-limit for all queries";
+
 const PARTIAL_HINT: &str = "; a query with partial_response=true returns the remaining data";
 
 const SAMPLE_KEYS: &str = "max_query_samples, querier.max_samples";
@@ -141,11 +147,23 @@ impl QueryError {
     }
 }
 
+impl From<LogError> for QueryError {
+    fn from(e: LogError) -> Self {
+        match e {
+            LogError::Parse(e) => Self::BadRequest(e.to_string()),
+            LogError::Pipeline(e) => Self::BadRequest(e.to_string()),
+            LogError::Eval(e) => e.into(),
+            LogError::Shard(e) => Self::Shard(e),
+            LogError::Storage(e) => Self::Storage(e),
+        }
+    }
+}
+
 impl From<EvalError> for QueryError {
     fn from(e: EvalError) -> Self {
         match e {
             EvalError::Execution(text) | EvalError::Source(text) => Self::Execution(text),
-            EvalError::Limit { limit: crate::memory::SHARED_LIMIT, .. } => {
+            EvalError::Limit { limit: SHARED_LIMIT, .. } => {
                 Self::Shard(ShardError::Overloaded(e.to_string()))
             }
             EvalError::Limit { limit: "max_samples", .. } => Self::following_from(e, SAMPLE_KEYS),
@@ -181,8 +199,8 @@ impl QueryError {
             )),
             D::Plan(reason) if is_unknown_table_in_library_text(reason) => Self::BadRequest(format!(
                 "{text}; the tables are {}, and the table functions {}()",
-                crate::sql::tables().join(", "),
-                crate::sql::TABLE_FUNCTIONS.join("(), ")
+                crate::catalog::tables().join(", "),
+                crate::catalog::TABLE_FUNCTIONS.join("(), ")
             )),
             D::SchemaError(error, _) if matches!(**error, SchemaError::FieldNotFound { .. }) => {
                 Self::BadRequest(format!(
@@ -209,7 +227,7 @@ impl QueryError {
 
     /// Classifies an error of a distributed plan. Anything but a `QueryError` or a task's limit counts as a network failure.
     pub fn of_network(e: DataFusionError) -> Self {
-        let of_task = || crate::distribute::failure::imported(&e).map(|(error, _)| error);
+        let of_task = || failure::imported(&e).map(|(error, _)| error);
         Self::within(&e).or_else(of_task).unwrap_or_else(|| Self::Worker(e.strip_backtrace()))
     }
 }
@@ -265,14 +283,14 @@ mod tests {
 
     #[test]
     fn text_that_imitates_a_limit_is_not_one() {
-        use crate::distribute::failure::exported;
         use DataFusionError as D;
+        use failure::exported;
         for text in [
             "max_temp_directory_size",
             "DiskManager is disabled",
             "(samples_max)",
             "task_limit",
-            crate::memory::SHARED_LIMIT,
+            SHARED_LIMIT,
         ] {
             let classify = |error: fn(String) -> D| QueryError::from(error(text.into())).with_limit_keys();
             assert!(matches!(classify(D::Plan), QueryError::BadRequest(_)), "{text}");

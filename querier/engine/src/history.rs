@@ -2,52 +2,34 @@
 
 mod incidents;
 mod outlines;
+mod task;
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use arrow_schema::SchemaRef;
 use async_trait::async_trait;
 use futures::{FutureExt, future::BoxFuture};
-use parking_lot::Mutex;
 use sextant_changes::{HistoryReader, Outline, Page, Service, ServiceCall, TimeRange, Wanted};
-use sextant_history::{History, HistoryError, merge_events, merge_states};
+use sextant_history::{merge_events, merge_states};
 use sextant_kubernetes::{Event, ObjectFilter, Version};
 use sextant_logql_engine::LogView;
 use sextant_model::{Labels, TenantId, quote::quote};
 use sextant_promql_eval::{CancelFlag, MemoryCharge, QueryKind};
-use sextant_storage::TableSource;
+use sextant_server::params::now_ns;
 
+pub(crate) use self::task::HistoryTask;
+use self::task::{RecordKind, shared_history};
 use crate::{
-    distribute::RecordKind,
-    engine::{CancelOnDrop, PromAnswer, PromQuery, Querier},
+    dataset::read_history,
+    engine::{CancelOnDrop, Engine, Nodes, redact_node},
     error::QueryError,
     metrics::Language,
-    sight::{Nodes, redact_node},
-    sql::{SqlStream, series_set},
+    promql::{PromAnswer, PromQuery, promql_inner, series_set},
 };
 
 /// Span metrics follow their spans by up to a round of the generator, and a quiet service's calls may precede the range.
 const CALLS_MARGIN_MS: i64 = 900_000;
 /// The generator repeats an idle series for this long, but not one of late spans.
 const IDLE_SERIES_MS: i64 = 15 * 60_000;
-
-/// Reads a tenant's history. What it returns is charged to `memory`.
-pub(crate) async fn read_history<T>(
-    source: &TableSource,
-    tenant: &TenantId,
-    memory: &MemoryCharge,
-    read: impl AsyncFnOnce(History<'_>) -> Result<T, HistoryError>,
-) -> Result<T, QueryError> {
-    let denied = Mutex::new(None);
-    let reserve = |bytes| memory.grow(bytes).map_err(|error| *denied.lock() = Some(error)).is_ok();
-    let read = read(History { source, tenant, reserve: &reserve });
-    crate::memory::reads(memory.memory()).scope(read).await.map_err(|error| match error {
-        HistoryError::Storage(error) => error.into(),
-        HistoryError::Shard(error) => error.into(),
-        HistoryError::Arrow(error) => error.into(),
-        HistoryError::Memory => denied.lock().take().map_or(QueryError::Cancelled, Into::into),
-    })
-}
 
 #[derive(Clone)]
 enum Read {
@@ -67,24 +49,11 @@ struct Records {
 /// Reads for one request's tenants. All its results count towards one memory limit until it is dropped.
 #[derive(Clone)]
 pub struct RequestReader {
-    pub(crate) querier: Querier,
+    pub(crate) engine: Engine,
     pub(crate) tenants: Vec<TenantId>,
     pub(crate) memory: Arc<MemoryCharge>,
     /// Whether it is part of a query that already has its turn.
     pub(crate) is_admitted: bool,
-}
-
-impl Querier {
-    /// A reader for one request. Each read waits for its turn and counts as a SQL query.
-    pub fn request_reader(&self, tenants: Vec<TenantId>) -> RequestReader {
-        let memory = Arc::new(self.query_memory(&tenants).charge());
-        RequestReader { querier: self.clone(), tenants, memory, is_admitted: false }
-    }
-
-    /// Like [`Self::request_reader`], for the history of objects alone.
-    pub fn history_reader(&self, tenants: Vec<TenantId>) -> Arc<dyn HistoryReader> {
-        Arc::new(self.request_reader(tenants))
-    }
 }
 
 impl RequestReader {
@@ -101,7 +70,7 @@ impl RequestReader {
     /// A reader in the same request for other tenants, with a memory account of its own.
     #[must_use]
     pub fn for_tenants(&self, tenants: Vec<TenantId>) -> Self {
-        let memory = Arc::new(self.querier.query_memory(&tenants).charge());
+        let memory = Arc::new(self.engine.query_memory(&tenants).charge());
         Self { tenants, memory, ..self.clone() }
     }
 
@@ -114,20 +83,15 @@ impl RequestReader {
         let cancel = CancelFlag::default();
         let _guard = CancelOnDrop(cancel.clone());
         let read = move |this: Self| {
-            async move { convert(&this, this.querier.promql_inner(&this.tenants, &query, cancel, false).await?) }.boxed()
+            async move { convert(&this, promql_inner(&this.engine, &this.tenants, &query, cancel, false).await?) }.boxed()
         };
         self.run(read).await
     }
 
     /// One consistent view of the lines, for an attempt of [`Self::run`].
     pub async fn log_view(&self) -> Result<LogView, QueryError> {
-        let view = Arc::unwrap_or_clone(self.querier.log_view(&self.tenants).await?);
+        let view = Arc::unwrap_or_clone(self.engine.log_view(&self.tenants).await?);
         Ok(view.with_memory(Arc::new(self.memory.memory().charge())))
-    }
-
-    /// Starts one of Sextant's own statements.
-    pub fn sql(&self, statement: &str) -> SqlStream<SchemaRef> {
-        self.querier.sql_stream_within(&self.tenants, statement, self.is_admitted)
     }
 
     async fn read(&self, read: Read) -> Result<Records, sextant_changes::QueryError> {
@@ -142,12 +106,12 @@ impl RequestReader {
         let this = self.clone();
         let work =
             Box::pin(
-                async move { this.querier.repeated(&this.tenants, || attempt.clone()(this.clone())).await },
+                async move { this.engine.repeated(&this.tenants, || attempt.clone()(this.clone())).await },
             );
         let done = match self.is_admitted {
             true => work.await,
             false => {
-                self.querier.bounded(&self.tenants, Language::Sql, self.querier.config().timeout, work).await
+                self.engine.bounded(&self.tenants, Language::Sql, self.engine.config().timeout, work).await
             }
         };
         Ok(done?)
@@ -169,16 +133,16 @@ impl RequestReader {
     }
 
     async fn read_tenant(&self, tenant: &TenantId, read: &Read) -> Result<Records, QueryError> {
-        let (source, memory, mut records) = (&self.querier.table_source(), &*self.memory, Records::default());
+        let (source, memory, mut records) = (&self.engine.table_source(), &*self.memory, Records::default());
         let nodes = match read {
             Read::State(filter, _) | Read::Versions(filter, _) | Read::Events(filter, _) => {
                 Nodes::for_objects(filter)
             }
             Read::Calls(..) => Nodes::Without,
         };
-        let tenant = &self.querier.reader(tenant, nodes).await?;
+        let tenant = &self.engine.reader(tenant, nodes).await?;
         let shared = |kind, filter, time| {
-            self.querier.shared_history(tenant, (kind, filter, time), false, memory).boxed()
+            shared_history(&self.engine, tenant, (kind, filter, time), false, memory).boxed()
         };
         match read {
             Read::State(filter, at) => {
@@ -221,8 +185,7 @@ impl RequestReader {
         cluster: &str,
         range: &TimeRange,
     ) -> Result<Vec<ServiceCall>, QueryError> {
-        let end =
-            (range.end() / 1_000_000).saturating_add(CALLS_MARGIN_MS).min(crate::logs::now() / 1_000_000);
+        let end = (range.end() / 1_000_000).saturating_add(CALLS_MARGIN_MS).min(now_ns() / 1_000_000);
         let start = (range.start() / 1_000_000).clamp(end - 86_400_000, end) - CALLS_MARGIN_MS;
         let series =
             async |metric: &str, filters: &[String], labels: &str| -> Result<Vec<Labels>, QueryError> {
@@ -244,7 +207,8 @@ impl RequestReader {
                     partial: false,
                 };
                 let tenants = std::slice::from_ref(tenant);
-                let answer = self.querier.promql_inner(tenants, &query, CancelFlag::default(), false).await?;
+                let answer =
+                    promql_inner(&self.engine, tenants, &query, CancelFlag::default(), false).await?;
                 Ok(series_set(&answer.result).labels.to_vec())
             };
         let ends = "client, client_cluster, client_namespace, server, server_cluster, server_namespace";

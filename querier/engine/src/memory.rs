@@ -8,19 +8,14 @@ use axum::{
 };
 use datafusion::prelude::SessionConfig;
 use futures::StreamExt;
-use sextant_model::TenantId;
 use sextant_promql_eval::{EvalError, MemoryCharge, QueryMemory, SharedBudget};
 use sextant_runtime::memory::{MemoryPool, MemoryUse, Reservation, pool};
 use sextant_storage::ReadScheduler;
 
 use crate::{
-    Holding, TeamId, TeamPool,
-    engine::{Purpose, Querier},
-    error::QueryError,
+    error::{QueryError, SHARED_LIMIT},
+    team_pool::{Holding, TeamId, TeamPool},
 };
-
-/// The limit that an error names when other queries hold the memory. Such an error is server overload, not the query's fault.
-pub(crate) const SHARED_LIMIT: &str = "the share of --memory-limit for all queries";
 
 /// One of this many parts of the pool is only for rules.
 const RULE_RESERVE_PARTS: usize = 16;
@@ -125,17 +120,6 @@ pub fn holding(response: Response, charge: MemoryCharge) -> Response {
         });
         Body::from_stream(chunks.fuse())
     })
-}
-
-impl Querier {
-    /// A new account for one query of these tenants.
-    pub fn query_memory(&self, tenants: &[TenantId]) -> QueryMemory {
-        owned_by(
-            TeamId::of(tenants),
-            self.purpose == Purpose::Rules,
-            self.limits(tenants).max_query_memory_bytes,
-        )
-    }
 }
 
 #[cfg(test)]

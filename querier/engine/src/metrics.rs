@@ -1,5 +1,7 @@
 //! The querier's own metrics.
 
+mod result_cache;
+
 use std::{
     iter::zip,
     sync::atomic::{AtomicU64, Ordering},
@@ -8,7 +10,7 @@ use std::{
 
 use sextant_runtime::metrics::{Durations, Metrics, append_text};
 
-use crate::result_cache::ResultCacheMetrics;
+pub(crate) use self::result_cache::{Outcome, ResultCacheMetrics};
 
 /// The label values of [`Language`], in its order.
 const LANGUAGES: [&str; 5] = ["promql", "sql", "logql", "traceql", "profiles"];

@@ -3,32 +3,21 @@
 mod functions;
 
 use arrow_array::cast::AsArray;
-use async_trait::async_trait;
 use datafusion::logical_expr::{Expr, lit};
 use futures::TryStreamExt;
-use sextant_model::TenantId;
-use sextant_profile_eval::{
-    Aggregation, Aggregator, Grouping, Merged, ProfileError, ProfileQuery, ProfileReader, Series, Steps,
-};
-use sextant_tables::{Column, Selection, profiles};
+use sextant_profile_eval::{Aggregation, Aggregator, ProfileQuery};
+use sextant_tables::{Column, Selection};
 
 use self::functions::column;
 pub(crate) use self::functions::{Aggregate, Matches};
-use crate::{
-    engine::Querier,
-    error::QueryError,
-    metrics::Language,
-    table::{Footprint, TableSession},
-};
+use crate::{error::QueryError, table::TableSession};
 
 /// The API derives a response from the result, which takes about this many times its memory.
 const RESPONSE_FACTOR: usize = 3;
 /// A partial result grows at least this much while it is decoded.
 const STATE_FACTOR: usize = 3;
-/// What a node takes in a response. A merge keeps no more nodes than a response could have.
-const NODE_BYTES: usize = 512;
 
-async fn aggregate(
+pub(crate) async fn aggregate_profiles(
     session: &TableSession,
     query: &ProfileQuery,
     aggregation: &Aggregation,
@@ -58,7 +47,7 @@ async fn aggregate(
         batch.column(0).as_binary::<i64>().iter().flatten().try_for_each(|state| result.add_state(state))?;
         memory.resize(RESPONSE_FACTOR * result.memory())?;
     }
-    let (limits, (series, points)) = (session.querier.select_limits(&session.limits), result.size());
+    let (limits, (series, points)) = (session.engine.select_limits(&session.limits), result.size());
     if series > limits.series_max {
         return Err(QueryError::limit("series", "max_query_series", limits.series_max));
     }
@@ -66,55 +55,4 @@ async fn aggregate(
         return Err(QueryError::limit("samples", "max_query_samples", limits.samples_max));
     }
     Ok(result)
-}
-
-impl Querier {
-    async fn profile_query<T: Footprint + Send + 'static>(
-        &self,
-        tenants: &[TenantId],
-        query: ProfileQuery,
-        aggregation: Aggregation,
-        finish: fn(Aggregator, &TableSession) -> T,
-    ) -> Result<T, ProfileError> {
-        let run = move |session: TableSession| async move {
-            aggregate(&session, &query, &aggregation).await.map(|result| finish(result, &session))
-        };
-        let done = self.table_query(tenants, (profiles::table(), Language::Profiles), run).await;
-        done.map_err(|error| ProfileError { class: error.class(), message: error.to_string() })
-    }
-}
-
-#[async_trait]
-impl ProfileReader for Querier {
-    async fn merge(
-        &self,
-        tenants: &[TenantId],
-        query: ProfileQuery,
-        with_sources: bool,
-    ) -> Result<Merged, ProfileError> {
-        self.profile_query(tenants, query, Aggregation::Merge { with_sources }, |result, session| {
-            result.into_pruned(session.memory.limit() / NODE_BYTES)
-        })
-        .await
-    }
-
-    async fn series(
-        &self,
-        tenants: &[TenantId],
-        query: ProfileQuery,
-        grouping: Grouping,
-    ) -> Result<Vec<Series>, ProfileError> {
-        self.profile_query(tenants, query, Aggregation::Series(grouping), |result, _| result.into_series())
-            .await
-    }
-
-    async fn replicas(
-        &self,
-        tenants: &[TenantId],
-        query: ProfileQuery,
-    ) -> Result<Vec<Vec<Series>>, ProfileError> {
-        let grouping = Grouping { by: None, steps: Steps::EachProfile };
-        self.profile_query(tenants, query, Aggregation::Series(grouping), |result, _| result.into_replicas())
-            .await
-    }
 }

@@ -7,17 +7,19 @@
 //! series (`docs/internals/adr/0004-promql-plans.md`).
 
 mod batch;
-mod clock;
+mod gather;
 mod hints;
 mod physical;
+mod query;
+mod slow;
 mod state;
+mod task;
 
 use std::{collections::HashMap, sync::Arc};
 
 use datafusion::{
     execution::TaskContext,
     physical_plan::{ExecutionPlan, displayable},
-    prelude::SessionContext,
 };
 use futures::{StreamExt, TryStreamExt};
 use sextant_promql_eval::{
@@ -27,36 +29,34 @@ use sextant_promql_eval::{
 };
 use tokio::{sync::mpsc, task::JoinSet};
 
-use self::physical::{PromExec, gather, physical_plan, shared_plan, values_of};
-pub use self::{
+pub use self::query::{PromAnswer, PromQuery, QueryStats};
+pub(crate) use self::{
     batch::{LabelTable, ValueKind, concat, from_batch, kind_of, to_batch},
-    clock::{clocked, clocked_stream},
     physical::ValueStream,
+    query::{explain_promql, promql_inner, promql_part, series_set},
     state::QueryState,
+    task::FragmentTask,
+};
+use self::{
+    physical::{PromExec, gather, physical_plan, shared_plan, values_of},
+    task::Gathered,
 };
 use crate::{
-    distribute::{DistributedPlan, Gathered, Part},
-    engine::{AbortOnDrop, Querier},
+    distribute::{DistributedPlan, Part, distributed},
+    engine::{AbortOnDrop, Engine},
     error::QueryError,
 };
 
 /// The session in which PromQL plans are built and run.
-#[derive(Clone)]
-pub struct PromSession {
+struct PromSession {
     context: Arc<TaskContext>,
     /// Maximum number of partitions per plan.
     partitions: usize,
 }
 
 impl PromSession {
-    /// Creates a session whose plans use up to `partitions` partitions.
-    pub fn new(partitions: usize) -> Self {
-        Self { context: SessionContext::new().task_ctx(), partitions: partitions.max(1) }
-    }
-
-    /// The task context for local plans.
-    pub fn context(&self) -> Arc<TaskContext> {
-        self.context.clone()
+    fn of(engine: &Engine) -> Self {
+        Self { context: engine.task_context(), partitions: engine.config().threads.max(1) }
     }
 
     /// Builds a plan sized to what the selectors match. A small selection gets one partition, because an extra task
@@ -86,7 +86,7 @@ impl PromSession {
     }
 
     /// Runs a plan.
-    pub async fn run(&self, plan: &Plan, state: &Arc<QueryState>) -> Result<QueryResult, QueryError> {
+    async fn run(&self, plan: &Plan, state: &Arc<QueryState>) -> Result<QueryResult, QueryError> {
         let physical = self.physical(&plan.root, state).await?;
         self.run_physical(plan, state, physical).await
     }
@@ -107,14 +107,14 @@ impl PromSession {
     }
 
     /// Runs a plan in which other queriers work on the fragments of `gathered`.
-    pub async fn run_shared(
+    async fn run_shared(
         &self,
-        querier: &Querier,
+        engine: &Engine,
         plan: &Plan,
         state: &Arc<QueryState>,
         gathered: &Gathered,
     ) -> Result<QueryResult, QueryError> {
-        let shared = querier.distributed(shared_plan(&plan.root, state, gathered)).await?;
+        let shared = distributed(engine, shared_plan(&plan.root, state, gathered)).await?;
         self.answer(plan, state, &shared).await
     }
 
@@ -133,15 +133,15 @@ impl PromSession {
     }
 
     /// Returns a distributed plan as text, by stage. With `run`, executes it and adds the metrics of each task.
-    pub async fn explain_shared(
+    async fn explain_shared(
         &self,
-        querier: &Querier,
+        engine: &Engine,
         plan: &Plan,
         state: &Arc<QueryState>,
         gathered: &Gathered,
         run: bool,
     ) -> Result<String, QueryError> {
-        let shared = querier.distributed(shared_plan(&plan.root, state, gathered)).await?;
+        let shared = distributed(engine, shared_plan(&plan.root, state, gathered)).await?;
         if !run {
             return Ok(datafusion_distributed::display_plan_ascii(shared.plan.as_ref(), false));
         }
@@ -152,7 +152,7 @@ impl PromSession {
 
     /// Runs a fragment on a slice of its series for another querier. Sends an aggregation's partial result, or vectors
     /// in label order.
-    pub async fn run_fragment(
+    async fn run_fragment(
         &self,
         node: &Arc<Node>,
         state: &Arc<QueryState>,
@@ -181,7 +181,7 @@ impl PromSession {
     }
 
     /// Runs a plan and returns it as text, with the rows and bytes that each operator produced.
-    pub async fn explain(&self, plan: &Plan, state: &Arc<QueryState>) -> Result<String, QueryError> {
+    async fn explain(&self, plan: &Plan, state: &Arc<QueryState>) -> Result<String, QueryError> {
         let physical = self.physical(&plan.root, state).await?;
         self.run_physical(plan, state, physical.clone()).await?;
         Ok(datafusion::physical_plan::display::DisplayableExecutionPlan::with_metrics(physical.as_ref())
@@ -190,7 +190,7 @@ impl PromSession {
     }
 
     /// The execution plan as text, without running it.
-    pub fn describe(&self, plan: &Plan, state: &Arc<QueryState>) -> String {
+    fn describe(&self, plan: &Plan, state: &Arc<QueryState>) -> String {
         let physical = physical_plan(&plan.root, state, &|_| self.partitions);
         displayable(physical.as_ref()).indent(true).to_string()
     }

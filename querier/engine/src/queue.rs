@@ -22,7 +22,7 @@ use parking_lot::Mutex;
 use tokio::{sync::oneshot, time::Instant};
 
 use self::teams::Teams;
-use crate::{TeamId, dataset::DataSource, error::QueryError};
+use crate::{dataset::DataSource, error::QueryError, team_pool::TeamId};
 
 /// Bounds the queries that resume at once when the store responds again.
 const EXTRA_PLACES_MAX: usize = 256;

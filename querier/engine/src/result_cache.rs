@@ -8,7 +8,6 @@
 
 mod join;
 mod logql;
-mod metrics;
 mod promql;
 mod reach;
 mod separable;
@@ -21,15 +20,14 @@ use sextant_model::TenantId;
 use sextant_promql_eval::{QueryMemory, QueryResult, StepBlock, Steps};
 use sextant_tables::Signal;
 
+pub(crate) use self::store::ResultCache;
 use self::{
     join::{Part, block_bytes, join},
-    metrics::Outcome,
     reach::Reach,
     stamp::Stamp,
     store::{Entry, Key},
 };
-pub(crate) use self::{metrics::ResultCacheMetrics, store::ResultCache};
-use crate::{engine::Querier, error::QueryError};
+use crate::{engine::Engine, error::QueryError, metrics::Outcome};
 
 /// A range query whose steps are independent of each other and of the range.
 struct Request {
@@ -48,15 +46,11 @@ impl Request {
     }
 }
 
-impl Querier {
-    /// Enables the result cache with this much memory, or disables it with 0.
-    pub fn cache_results(&self, bytes: usize) {
-        self.result_cache().resize(bytes, &self.metrics().result_cache);
-    }
-
+impl ResultCache {
     /// Returns a query's result and how many of its steps came from the cache. `evaluate` runs it for some of its steps.
     async fn through_cache<F>(
         &self,
+        engine: &Engine,
         request: Request,
         memory: &QueryMemory,
         evaluate: impl Fn(Range<usize>) -> F,
@@ -64,15 +58,15 @@ impl Querier {
     where
         F: Future<Output = Result<Part, QueryError>>,
     {
-        let (count, metrics) = (request.steps.count, &self.metrics().result_cache);
-        let old = self.result_cache().get(&request.key, request.steps);
-        let taken = Stamp::take(self, &request, old.as_ref().map(|old| &old.stamp)).await;
+        let (count, metrics) = (request.steps.count, &engine.metrics().result_cache);
+        let old = self.get(&request.key, request.steps);
+        let taken = Stamp::take(engine, &request, old.as_ref().map(|old| &old.stamp)).await;
         let Some((stamp, changed)) = taken else {
             metrics.count(Outcome::Bypass, 0, 0);
             return Ok((evaluate(0..count).await?, 0));
         };
         let refreshed = match old {
-            Some(old) => self.refresh(&request, &old.part, &changed, memory, &evaluate).await?,
+            Some(old) => self.refresh(engine, &request, &old.part, &changed, memory, &evaluate).await?,
             None => None,
         };
         let (part, cached) = match refreshed {
@@ -81,10 +75,10 @@ impl Querier {
         };
         metrics.count(if cached > 0 { Outcome::Hit } else { Outcome::Miss }, cached, count - cached);
         if part.is_reusable()
-            && self.result_cache().admits(block_bytes(&part.block))
-            && let Some(stamp) = stamp.finish(self, &request).await
+            && self.admits(block_bytes(&part.block))
+            && let Some(stamp) = stamp.finish(engine, &request).await
         {
-            self.result_cache().put(Arc::new(request.key), Entry { part: part.detached(), stamp }, metrics);
+            self.put(Arc::new(request.key), Entry { part: part.detached(), stamp }, metrics);
         }
         Ok((part, cached))
     }
@@ -92,6 +86,7 @@ impl Querier {
     /// Completes the valid steps of an old result. Returns `None` if the whole query must be evaluated instead.
     async fn refresh<F>(
         &self,
+        engine: &Engine,
         request: &Request,
         old: &Part,
         changed: &[(i64, i64)],
@@ -115,7 +110,7 @@ impl Querier {
             fresh.push(part);
         }
         // A result over the limits must fail as it does without the cache.
-        let limits = self.select_limits(&self.limits(request.tenants()));
+        let limits = engine.select_limits(&engine.limits(request.tenants()));
         let fits = |b: &StepBlock| b.len() <= limits.series_max && b.held_samples() <= limits.samples_max;
         let joined = join(request.steps, old, &fresh, &charge).filter(|part| fits(&part.block));
         Ok(joined.map(|part| (part, cached)))

@@ -1,35 +1,31 @@
 //! Read-only SQL over metrics, logs and tables, with one session and one consistent view per query.
 
 pub mod asof;
-pub(crate) mod estimate;
 mod filters;
 mod function;
-pub mod fuzz;
 mod groups;
 pub mod guard;
 mod history;
 mod interrupt;
 mod joins;
-mod json;
 mod labels;
 mod logql;
 mod logs;
+mod logs_task;
 mod named_metrics;
 mod parse;
-pub(crate) mod pruning;
+mod pruning;
 mod registered;
 mod regroup;
 mod rows;
-mod runtime;
 mod scan;
-mod size;
+mod series_task;
 mod sort_keys;
-mod spill;
 mod sqlstate;
+mod stages;
 mod stand_in;
 mod stream;
 mod tables;
-mod time_buckets;
 mod traceql;
 pub(crate) mod unordered;
 mod usage;
@@ -54,20 +50,10 @@ use datafusion::{
 use datafusion_distributed::DistributedExec;
 use futures::{FutureExt, StreamExt, TryStreamExt};
 use sextant_compile_once::compile_once;
-use sextant_model::{Gaps, TenantId};
+use sextant_model::TenantId;
 use sextant_promql_eval::CancelFlag;
-pub use sextant_querier_sql::times;
 use sextant_tables::{Table, audit};
 
-pub(crate) use self::{
-    filters::ScanFilter,
-    function::series_set,
-    interrupt::Watched,
-    logs::{LogColumns, LogData, LogTableScan, map_column, map_type},
-    registered::TableFunctions,
-    scan::{SeriesTableExec, View},
-    tables::{TableColumns, TableKind},
-};
 pub use self::{
     function::Arguments,
     labels::PlanIn,
@@ -77,51 +63,33 @@ pub use self::{
 };
 use self::{
     function::PromqlFunction,
-    guard::{Budget, batches::guarded, statement::Shape},
+    guard::{batches::guarded, statement::Shape},
     interrupt::Interruptible,
     labels::{LOGS, LabelNames, METRICS},
     logql::LogqlFunction,
-    logs::LogsTable,
-    tables::SeriesTable,
+    logs::{LogColumns, LogsTable},
+    stages::{distribute_scans, merging_on_workers},
+    tables::{SeriesTable, TableColumns, TableKind},
     traceql::TraceqlFunction,
+};
+pub(crate) use self::{
+    logs::LogTableScan, logs_task::RowsTask, registered::TableFunctions, scan::SeriesTableExec,
+    series_task::ScanTask,
+};
+pub use crate::{
+    catalog::{TABLE_FUNCTIONS, tables, tables_of},
+    engine::Share,
 };
 use crate::{
     dataset::Dataset,
-    distribute::{Sharing, merging_on_workers},
-    engine::Querier,
+    distribute::{Sharing, with_workers_for_scans},
+    engine::{Engine, Nodes},
     error::{QueryError, SqlCause},
     history::RequestReader,
-    metrics::Language,
-    sight::Nodes,
-    table::{admin_of, sql_table},
+    session::{Budget, bounded_session, time_buckets},
+    table::{audit_trail, sql_table, table_data},
+    team_pool::TeamId,
 };
-
-/// The tables that a query can use.
-pub fn tables() -> Vec<&'static str> {
-    let stored = Table::all().into_iter().map(Table::name);
-    ["logs", "metrics", "samples"]
-        .into_iter()
-        .chain(stored)
-        .chain([history::CHANGES, history::INCIDENTS, usage::USAGE])
-        .collect()
-}
-
-/// [`tables`], and the audit trail if the caller may read it.
-pub fn tables_of(tenants: &[TenantId]) -> Vec<&'static str> {
-    tables().into_iter().chain(admin_of(tenants).map(|_| audit::NAME)).collect()
-}
-
-/// The functions that stand for a table and read Sextant's data. The querier role registers `diagnosis`.
-pub const TABLE_FUNCTIONS: [&str; 8] = [
-    "promql",
-    "logql",
-    "traceql",
-    "changes_around",
-    "resources_at",
-    "resources_diff",
-    "diagnosis",
-    "incidents_during",
-];
 
 /// Rows of a batch, unless they are too wide.
 const BATCH_ROWS: usize = 8192;
@@ -145,7 +113,7 @@ pub struct SqlAnswer {
 
 /// A planned SQL query. Its schema is known before it runs.
 pub struct SqlPlan {
-    context: SessionContext,
+    pub(crate) context: SessionContext,
     pub plan: LogicalPlan,
     adds_nulls: bool,
     /// See [`labels::outer_names`].
@@ -165,7 +133,7 @@ impl SqlSession {
     #[compile_once]
     pub async fn plan(self, statement: Statement) -> Result<SqlPlan> {
         let plan = sextant_querier_sql::plan(state_of(&self.context), statement).await?;
-        guard::plan::check(&plan, &self.budget)?;
+        crate::session::plan::check(&plan, &self.budget)?;
         let reads =
             SQLOptions::new().with_allow_ddl(false).with_allow_dml(false).with_allow_statements(false);
         reads.verify_plan(&plan).map_err(|e| {
@@ -175,7 +143,7 @@ impl SqlSession {
         let config = self.context.copied_config();
         let plan = sextant_querier_sql::keep_fractions(plan)?;
         let plan = sextant_querier_sql::repair(plan)?;
-        guard::plan::check(&plan, &self.budget)?;
+        crate::session::plan::check(&plan, &self.budget)?;
         let adds_nulls = time_buckets::adds_nulls(&plan);
         let plan = sextant_querier_sql::refine(plan, &config)?;
         Ok(SqlPlan {
@@ -210,22 +178,6 @@ impl Default for Attempt {
     }
 }
 
-/// Whether a query may be distributed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Share {
-    /// Run on this querier only.
-    Alone,
-    /// Distribute the query if it is heavy.
-    WithOthers,
-}
-
-impl Share {
-    /// See [`Querier::others_for`].
-    pub(crate) fn unless_partial(self, tenants: &[TenantId]) -> Self {
-        if Gaps::of(tenants).is_some() { Self::Alone } else { self }
-    }
-}
-
 impl SqlPlan {
     /// The schema of the result.
     pub fn schema(&self) -> SchemaRef {
@@ -251,7 +203,7 @@ impl SqlPlan {
         let plan = guarded(self.physical(&self.plan).await?, &self.budget)?;
         let (is_shared, budget) = (plan.exists(|node| Ok(node.is::<DistributedExec>()))?, self.budget);
         if let Some(sharing) = Sharing::of(state.config()).filter(|_| is_shared) {
-            sharing.querier.metrics().share();
+            sharing.engine.metrics().share();
         }
         let batches = execute_stream(plan.clone(), state.task_ctx())?;
         let schema = batches.schema();
@@ -311,26 +263,23 @@ impl SqlPlan {
     }
 }
 
-impl Querier {
-    /// The same querier with a further table function. Its name must be among [`TABLE_FUNCTIONS`].
-    #[must_use]
-    pub fn with_table_function(mut self, name: &'static str, function: Arc<dyn TableFunction>) -> Self {
-        Arc::make_mut(&mut self.functions).insert(name, function);
-        self
-    }
+/// Plans and runs statements.
+#[derive(Clone)]
+pub struct SqlRunner {
+    pub(crate) engine: Engine,
+    pub(crate) functions: TableFunctions,
+}
 
-    /// Plans a SQL query. Anything but a read is rejected.
-    #[compile_once]
-    pub async fn sql_plan(&self, tenants: &[TenantId], sql: &str) -> Result<SqlPlan, QueryError> {
-        let (this, owned, sql) = (self.clone(), tenants.to_vec(), sql.to_owned());
-        let work = async move {
-            let plan = || async { Ok(this.plan_text(&owned, &sql, None, Attempt::default()).await?) };
-            this.repeated(&owned, plan).await
-        };
-        self.bounded(tenants, Language::Sql, self.config().timeout, work).await
-    }
+/// Starts one of Sextant's own statements, as a part of a request. It cannot call a registered [`TableFunction`].
+pub fn stream_within(request: &RequestReader, sql: &str) -> SqlStream<SchemaRef> {
+    let RequestReader { engine, tenants, is_admitted, .. } = request;
+    let runner = SqlRunner { engine: engine.clone(), functions: TableFunctions::default() };
+    let timeout = (!is_admitted).then_some(engine.config().timeout);
+    runner.start_sql(tenants, timeout, (Share::WithOthers, false), runner.planner(tenants, sql, None))
+}
 
-    async fn plan_text(
+impl SqlRunner {
+    pub(crate) async fn plan_text(
         &self,
         tenants: &[TenantId],
         sql: &str,
@@ -350,30 +299,19 @@ impl Querier {
         self.plan_statement(tenants, &shape, config, attempt, &plan).await
     }
 
-    /// Starts a statement whose result is streamed.
-    pub fn sql_stream(&self, tenants: &[TenantId], sql: &str) -> SqlStream<SchemaRef> {
-        self.sql_stream_at(tenants, sql, None)
-    }
-
-    /// Like [`Self::sql_stream`]. If `now` is given, `now()` is that time in Unix milliseconds.
-    pub(crate) fn sql_stream_at(
+    /// Starts a statement. If `now` is given, `now()` is that time in Unix milliseconds.
+    pub(crate) fn stream_at(
         &self,
         tenants: &[TenantId],
         sql: &str,
         now: Option<i64>,
     ) -> SqlStream<SchemaRef> {
-        self.run_sql(tenants, self.config().timeout, Share::WithOthers, self.planner(tenants, sql, now))
-    }
-
-    /// Like [`Self::sql_stream`], for Sextant's own statements. Their request may already be admitted.
-    pub(crate) fn sql_stream_within(
-        &self,
-        tenants: &[TenantId],
-        sql: &str,
-        is_admitted: bool,
-    ) -> SqlStream<SchemaRef> {
-        let timeout = (!is_admitted).then_some(self.config().timeout);
-        self.start_sql(tenants, timeout, (Share::WithOthers, false), self.planner(tenants, sql, None))
+        self.run_sql(
+            tenants,
+            self.engine.config().timeout,
+            Share::WithOthers,
+            self.planner(tenants, sql, now),
+        )
     }
 
     fn planner(&self, tenants: &[TenantId], sql: &str, now: Option<i64>) -> stream::Planner<SchemaRef> {
@@ -381,8 +319,8 @@ impl Querier {
         let planner = move |attempt| {
             let request = request.clone();
             FutureExt::boxed(async move {
-                let (querier, tenants, sql) = &*request;
-                let plan = querier.plan_text(tenants, sql, now, attempt).await?;
+                let (runner, tenants, sql) = &*request;
+                let plan = runner.plan_text(tenants, sql, now, attempt).await?;
                 let schema = plan.schema();
                 Ok((plan, schema))
             })
@@ -390,24 +328,10 @@ impl Querier {
         Box::new(planner)
     }
 
-    /// Runs a statement and collects its result, which must fit the query's memory.
-    #[compile_once]
-    pub async fn sql(&self, tenants: &[TenantId], sql: &str) -> Result<SqlAnswer, QueryError> {
-        let mut stream = self.sql_stream(tenants, sql);
-        let (schema, _) = stream.start().await?;
-        let (mut batches, mut charges) = (Vec::new(), Vec::new());
-        while let Some(Rows { batch, charge }) = stream.rows().await? {
-            charge.resize(batch.columns().iter().map(|column| size::total(column)).sum())?;
-            batches.push(batch);
-            charges.push(charge);
-        }
-        Ok(SqlAnswer { schema, batches })
-    }
-
     /// The session configuration for SQL.
     pub fn sql_config(&self) -> SessionConfig {
         SessionConfig::new()
-            .with_target_partitions(self.config().threads)
+            .with_target_partitions(self.engine.config().threads)
             .with_information_schema(true)
             .with_default_catalog_and_schema("sextant", "public")
             .set_bool("datafusion.sql_parser.enable_ident_normalization", true)
@@ -427,7 +351,7 @@ impl Querier {
             return datafusion::common::not_impl_err!("{clause} is not supported");
         }
         let Attempt { cancel, share, mut batch_rows, hashed_rows_max } = attempt;
-        let memory = self.query_memory(tenants);
+        let memory = self.engine.query_memory(tenants);
         let budget = Arc::new(Budget::new(memory.clone(), cancel.clone(), shape.size.calls));
         let row_bytes = if shape.joined > 1 { JOINED_ROW_BYTES } else { ROW_BYTES };
         batch_rows = batch_rows.min((memory.limit() / 8 / row_bytes).max(256));
@@ -435,6 +359,7 @@ impl Querier {
         let has_scans = shape.names_any(&["logs", "metrics", "samples"]) || shape.names_any(&stored);
         let share_scans = if has_scans { share } else { Share::Alone };
         let partitions = self
+            .engine
             .partitions_for(share_scans, config.target_partitions())
             .min(memory.limit() / PARTITION_BYTES)
             .max(1);
@@ -444,12 +369,19 @@ impl Querier {
             .with_physical_optimizer_rule(Arc::new(Interruptible(cancel.clone())));
         builder = joins::set_up(builder, &budget, hashed_rows_max);
         if share_scans == Share::WithOthers {
-            builder = self.with_workers_for_scans(builder, &budget, crate::TeamId::of(tenants))?;
+            builder = with_workers_for_scans(
+                &self.engine,
+                builder,
+                &budget,
+                TeamId::of(tenants),
+                distribute_scans,
+            )?;
         }
-        let context = SessionContext::new_with_state(self.bounded_session(
+        let context = SessionContext::new_with_state(bounded_session(
+            &self.engine,
             builder,
             &budget,
-            crate::TeamId::of(tenants),
+            TeamId::of(tenants),
         )?);
         let mut columns = shape.columns;
         let tenants_of = |tables: &[&str]| if shape.names_any(tables) { tenants } else { &[] };
@@ -463,28 +395,28 @@ impl Querier {
         }
         for table in Table::all().into_iter().filter(|table| shape.reads(table.name())) {
             columns += table.spec.schema.fields().len();
-            let data = self.table_data(tenants_of(&[table.name()]), table, None).await?;
+            let data = table_data(&self.engine, tenants_of(&[table.name()]), table, None).await?;
             context.register_table(table.name(), sql_table(data)?)?;
         }
         if shape.reads(audit::NAME)
-            && let Some(trail) = self.audit_trail(tenants, shape.names_any(&[audit::NAME])).await?
+            && let Some(trail) = audit_trail(&self.engine, tenants, shape.names_any(&[audit::NAME])).await?
         {
             columns += trail.schema().fields().len();
             context.register_table(audit::NAME, trail)?;
         }
         let charge = Arc::new(memory.charge());
         let reader = || RequestReader {
-            querier: self.clone(),
+            engine: self.engine.clone(),
             tenants: tenants.to_vec(),
             memory: charge.clone(),
             is_admitted: true,
         };
         columns += history::register(&context, shape, &self.functions, reader)?;
-        columns += usage::register(&context, shape, self, tenants)?;
+        columns += usage::register(&context, shape, &self.engine, tenants)?;
         if shape.reads("traceql") {
             context.register_udtf(
                 "traceql",
-                Arc::new(TraceqlFunction { querier: self.clone(), tenants: tenants.to_vec(), share }),
+                Arc::new(TraceqlFunction { engine: self.engine.clone(), tenants: tenants.to_vec(), share }),
             );
         }
         // Every relation has a schema of its own, and that of a join repeats those of its inputs.
@@ -500,16 +432,18 @@ impl Querier {
         labels: &BTreeSet<String>,
         budget: &Budget,
     ) -> Result<usize, QueryError> {
-        let dataset = Dataset::open(self.source(), &self.readers(tenants, Nodes::With).await?).await?;
+        let dataset =
+            Dataset::open(self.engine.source(), &self.engine.readers(tenants, Nodes::With).await?).await?;
         let labels = Vec::from_iter(labels.iter().cloned());
-        let dataset = Arc::new(dataset.limited(self, budget.memory.clone()));
-        let limits = self.select_limits(&self.limits(tenants));
+        let dataset = Arc::new(dataset.limited(self.engine.policy(), budget.memory.clone()));
+        let limits = self.engine.select_limits(&self.engine.limits(tenants));
         for (name, kind) in [("metrics", TableKind::Metrics), ("samples", TableKind::Samples)] {
             let columns = TableColumns::new(kind, &labels);
             context.register_table(name, Arc::new(SeriesTable::new(dataset.clone(), columns, limits)))?;
         }
         let columns = TableColumns::new(TableKind::Samples, &labels);
-        let promql = PromqlFunction::new(self.clone(), tenants.to_vec(), columns, budget.cancel.clone());
+        let promql =
+            PromqlFunction::new(self.engine.clone(), tenants.to_vec(), columns, budget.cancel.clone());
         context.register_udtf("promql", Arc::new(promql));
         Ok(labels.len().min(tables::LABEL_COLUMNS_MAX))
     }
@@ -522,10 +456,10 @@ impl Querier {
         labels: &BTreeSet<String>,
         cancel: CancelFlag,
     ) -> Result<usize, QueryError> {
-        let view = self.log_view(tenants).await?;
+        let view = self.engine.log_view(tenants).await?;
         let columns = labels.len().min(tables::LABEL_COLUMNS_MAX);
         context.register_table("logs", Arc::new(LogsTable::new(view, LogColumns::new(labels))))?;
-        let logql = LogqlFunction::new(self.clone(), tenants.to_vec(), labels.clone(), cancel);
+        let logql = LogqlFunction::new(self.engine.clone(), tenants.to_vec(), labels.clone(), cancel);
         context.register_udtf("logql", Arc::new(logql));
         Ok(columns)
     }

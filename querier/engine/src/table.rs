@@ -16,6 +16,7 @@ mod provider;
 mod pushdown;
 mod running;
 mod session;
+mod task;
 mod trail;
 
 use std::{
@@ -24,26 +25,34 @@ use std::{
 };
 
 use arrow_array::RecordBatch;
-use futures::{FutureExt, future::try_join_all};
+use futures::FutureExt;
+use futures::future::try_join_all;
+use sextant_limits::Retention;
 use sextant_model::{Scope, TenantId};
 use sextant_proto::ShardId;
 use sextant_storage::{BlockId, BlockMeta, CHUNK_BYTES, TableSource, TableView};
-use sextant_tables::{Selection, Table, compacted};
+use sextant_tables::{Selection, Signal, Table, compacted};
 
 pub(crate) use self::{
     blocks::Piece,
     calls::Calls,
     exec::{Data, Scan, TableScanExec},
+    expiring::{Counts, count_expiring},
     footprint::{Footprint, Measured},
     need::Need,
+    need::traceql::{MATCHES, about_cluster, need_of, parse_condition},
     predicate::{Predicate, schema_of},
     provider::{Provider, sql_columns, sql_table},
     pushdown::{equal_to, narrow},
     running::Running,
-    session::TableSession,
-    trail::admin_of,
+    session::{TableSession, table_query},
+    task::{TableTask, distribute_table_scans},
+    trail::audit_trail,
 };
-use crate::{engine::Querier, error::QueryError, logs::expiry_time_ns};
+use crate::{
+    engine::{Engine, expiry_time_ns},
+    error::QueryError,
+};
 
 /// A partition gets a part of a block only if that has about this many rows.
 const STRIPE_ROWS: u64 = 64 << 10;
@@ -83,46 +92,37 @@ pub(crate) struct TableData {
     heads: heads::Progress,
 }
 
-impl Querier {
-    pub(crate) fn table_source(&self) -> TableSource {
-        let own = self.source();
-        TableSource { manifests: own.manifests.clone(), shards: own.shards.clone(), cache: own.cache.clone() }
+/// Opens a manifest version of each tenant, by default the newest known.
+pub(crate) async fn table_data(
+    engine: &Engine,
+    tenants: &[TenantId],
+    table: Table,
+    versions: Option<&[u64]>,
+) -> Result<Arc<TableData>, QueryError> {
+    let (source, tenants) = (engine.table_source(), engine.table_readers(tenants, table).await?);
+    let mut views = Vec::new();
+    for (index, tenant) in tenants.iter().enumerate() {
+        let version = versions.and_then(|versions| versions.get(index).copied());
+        let (limits, keys) = engine.limits_with_naming(tenant);
+        // Only the compactor can tell which old states still hold.
+        let retention = match table.spec.state_key {
+            Some(_) => Retention::uniform(None),
+            None => limits.resolved_retention(&keys, Signal::Table(table)),
+        };
+        views.push(source.view(tenant, table, version).map(move |view| {
+            let mut view = view?;
+            for (period_ms, rules) in retention.shorter() {
+                view =
+                    view.without_expired(rules, (expiry_time_ns() / 1_000_000).saturating_sub(*period_ms))?;
+            }
+            let expired = retention
+                .longest_ms()
+                .map_or(i64::MIN, |ms| expiry_time_ns().saturating_sub(ms.saturating_mul(1_000_000)));
+            Ok::<_, QueryError>((view, expired))
+        }));
     }
-
-    /// Opens a manifest version of each tenant, by default the newest known.
-    pub(crate) async fn table_data(
-        &self,
-        tenants: &[TenantId],
-        table: Table,
-        versions: Option<&[u64]>,
-    ) -> Result<Arc<TableData>, QueryError> {
-        let (source, tenants) = (self.table_source(), self.table_readers(tenants, table).await?);
-        let mut views = Vec::new();
-        for (index, tenant) in tenants.iter().enumerate() {
-            let version = versions.and_then(|versions| versions.get(index).copied());
-            let (limits, keys) = self.limits_with_naming(tenant);
-            // Only the compactor can tell which old states still hold.
-            let default_ms =
-                limits.table_retention_ms(table.name()).filter(|_| table.spec.state_key.is_none());
-            views.push(source.view(tenant, table, version).map(move |view| {
-                let (mut view, mut longest_ms) = (view?, default_ms);
-                if let Some(rules) = keys.table_retention_rows.get(table.name()) {
-                    longest_ms = rules.longest_ms(default_ms);
-                    for (selectors, period_ms) in rules.shorter(default_ms) {
-                        view = view.without_expired(
-                            selectors,
-                            (expiry_time_ns() / 1_000_000).saturating_sub(period_ms),
-                        )?;
-                    }
-                }
-                let expired = longest_ms
-                    .map_or(i64::MIN, |ms| expiry_time_ns().saturating_sub(ms.saturating_mul(1_000_000)));
-                Ok::<_, QueryError>((view, expired))
-            }));
-        }
-        let views = try_join_all(views).await?;
-        Ok(Arc::new(TableData { table, source, views, heads: Default::default() }))
-    }
+    let views = try_join_all(views).await?;
+    Ok(Arc::new(TableData { table, source, views, heads: Default::default() }))
 }
 
 impl TableData {

@@ -3,7 +3,7 @@
 use bytes::Buf;
 use datafusion::logical_expr::sqlparser::ast::{Expr, Value};
 use postgres_types::{FromSql, Type};
-use sextant_querier_engine::sql::times;
+use sextant_querier_sql::times;
 
 use super::{
     cells::Cell,

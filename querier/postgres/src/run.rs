@@ -122,8 +122,8 @@ impl Scope {
             (_, None) => statement::Parameters::Unbound,
             (_, Some(_)) => statement::Parameters::Bound,
         };
-        let config = self
-            .querier
+        let runner = self.querier.sql_runner();
+        let config = runner
             .sql_config()
             .with_extension(Arc::new(sextant_querier_sql::PostgresConventions))
             .with_information_schema(false)
@@ -141,7 +141,7 @@ impl Scope {
             .boxed()
         };
         let attempt = attempt.unwrap_or_default();
-        let plan = self.querier.plan_statement(&self.tenants, &shape, config, attempt, &plan_in).await?;
+        let plan = runner.plan_statement(&self.tenants, &shape, config, attempt, &plan_in).await?;
         let names = rewritten.names.into_iter().chain(std::iter::repeat(None));
         let names = plan.plan.schema().fields().iter().zip(names);
         let names = names.map(|(field, name)| name.unwrap_or_else(|| field.name().clone()));
@@ -186,7 +186,8 @@ impl Scope {
             }
             .boxed()
         };
-        let stream = self.querier.run_sql(&tenants, self.timeout(), Share::WithOthers, Box::new(planner));
+        let stream =
+            self.querier.sql_runner().run_sql(&tenants, self.timeout(), Share::WithOthers, Box::new(planner));
         Running { stream, sql, tenants, _charge: None }
     }
 }

@@ -17,7 +17,7 @@ use sextant_promql_eval::{Cell, QueryKind};
 use sextant_querier_engine::{
     PromAnswer, PromQuery, QueryError, RequestReader,
     memory::parsing,
-    sql::{Event, Rows},
+    sql::{Event, Rows, stream_within},
 };
 
 pub(super) const MILLISECOND: i64 = 1_000_000;
@@ -72,8 +72,9 @@ impl SignalReader for Signals {
     }
 
     fn rows(&self, statement: &str) -> BoxStream<'static, Result<RecordBatch, Failure>> {
-        let batches =
-            stream::try_unfold((self.reader.sql(statement), None), |(mut events, _charge)| async move {
+        let batches = stream::try_unfold(
+            (stream_within(&self.reader, statement), None),
+            |(mut events, _charge)| async move {
                 loop {
                     match events.next().await.map_err(|error| Failure::from(QueryError::from(error)))? {
                         Some(Event::Start { .. }) => {}
@@ -83,7 +84,8 @@ impl SignalReader for Signals {
                         None => return Ok(None),
                     }
                 }
-            });
+            },
+        );
         batches.boxed()
     }
 

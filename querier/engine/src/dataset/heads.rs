@@ -25,7 +25,7 @@ impl Dataset {
             let ask = ask.clone();
             async move {
                 let mut found = Vec::new();
-                for part in self.unexpired(view, shard, whole).await? {
+                for part in view.expiry.split(&*self.source.shards, shard, whole).await? {
                     found.push(ask(shard, part).await?);
                 }
                 Ok(found)
@@ -34,20 +34,6 @@ impl Dataset {
         };
         let (found, flushed) = self.each_shard_once(view, selection, in_parts).await?;
         Ok((found.into_iter().flatten().collect(), flushed))
-    }
-
-    /// Splits a request by retention rule, but only if the head has samples that are old enough for that to matter.
-    async fn unexpired(
-        &self,
-        view: &TenantView,
-        shard: ShardId,
-        whole: SelectRequest,
-    ) -> Result<Vec<SelectRequest>, ShardError> {
-        let latest = view.expiry.cutoffs().map(|(_, cutoff)| cutoff).max();
-        let Some(cutoff) = latest.filter(|cutoff| whole.start < *cutoff) else { return Ok(vec![whole]) };
-        let early = SelectRequest { end: whole.end.min(cutoff - 1), ..whole.clone() };
-        let has_early = !self.source.shards.first_series(shard, early, 1).await?.is_empty();
-        Ok(if has_early { view.expiry.split(&whole) } else { vec![whole] })
     }
 
     /// Like [`Self::each_shard`], with one response of each head, which ignores retention rules.

@@ -18,7 +18,7 @@ use sextant_model::{
 use sextant_promql_eval::MemoryCharge;
 
 use super::{Dataset, SAMPLE_BYTES, Selection, TenantView, set_bytes};
-use crate::{engine::Querier, error::QueryError};
+use crate::error::QueryError;
 
 /// The time of the sample that keeps a series without stored samples in a selection.
 const PLACEHOLDER_MS: i64 = i64::MIN + 1;
@@ -178,7 +178,7 @@ impl SilentTenants {
         changed
     }
 
-    fn replace(&self, tenant: &TenantId, targets: Vec<SilentTarget>) {
+    pub fn replace(&self, tenant: &TenantId, targets: Vec<SilentTarget>) {
         let (old, new) = (self.of(tenant), Arc::new(SilentTargets::new(targets)));
         let before = BTreeSet::from_iter(old.iter().flat_map(|old| &old.targets));
         let after = BTreeSet::from_iter(&new.targets);
@@ -194,13 +194,6 @@ impl SilentTenants {
         if record.changes.len() > CHANGES_MAX {
             record.changes.pop_front();
         }
-    }
-}
-
-impl Querier {
-    /// Replaces the targets whose series are completed for a tenant.
-    pub fn set_silent_targets(&self, tenant: &TenantId, targets: Vec<SilentTarget>) {
-        self.silent_tenants().replace(tenant, targets);
     }
 }
 

@@ -1,6 +1,6 @@
 //! The leaf of a stage: one fragment, of which each task runs its own slice.
 
-use std::{fmt, sync::Arc};
+use std::{any::Any, fmt, sync::Arc};
 
 use datafusion::{
     common::{Result, tree_node::TreeNodeRecursion},
@@ -13,49 +13,55 @@ use datafusion::{
     },
 };
 use datafusion_distributed::DistributedTaskContext;
+use futures::future::BoxFuture;
+use sextant_promql_eval::CancelFlag;
+use tokio::sync::mpsc;
 
 use super::{
-    history::HistoryTask, lines::LeafTask, report::schema, search::SearchTask, task::FragmentTask,
-    traces::TracesTask, worker::Runner,
+    Part, Runner,
+    report::{Report, schema},
 };
-use crate::error::QueryError;
+use crate::{engine::Engine, error::QueryError};
 
-/// The work of a stage's tasks.
-#[derive(Clone)]
-pub enum Task {
-    /// PromQL operators.
-    Series(FragmentTask),
-    /// An aggregation over lines.
-    Lines(LeafTask),
-    /// A log query.
-    Search(SearchTask),
-    /// A read of the Kubernetes history.
-    History(HistoryTask),
-    /// A TraceQL pipeline on whole traces.
-    Traces(TracesTask),
+/// The work of a stage's tasks, of which each does one slice.
+pub trait Task: Any + Send + Sync {
+    /// The number of slices.
+    fn slices(&self) -> usize;
+
+    /// The work in the text of a plan.
+    fn describe(&self) -> String;
+
+    /// Does one slice, and sends its results in order.
+    fn run<'a>(
+        &'a self,
+        engine: &'a Engine,
+        slice: usize,
+        cancel: CancelFlag,
+        results: &'a mpsc::Sender<Part>,
+    ) -> BoxFuture<'a, Result<Report, QueryError>>;
 }
 
 /// A leaf operator that runs one slice of a fragment. It needs a [`Runner`] in the session.
 pub struct FragmentExec {
-    task: Arc<Task>,
+    task: Arc<dyn Task>,
     properties: Arc<PlanProperties>,
 }
 
 impl FragmentExec {
     /// Creates the operator for a task.
-    pub fn new(task: Task) -> Self {
+    pub fn new(task: Arc<dyn Task>) -> Self {
         let properties = PlanProperties::new(
             EquivalenceProperties::new(schema()),
             Partitioning::UnknownPartitioning(1),
             EmissionType::Incremental,
             Boundedness::Bounded,
         );
-        Self { task: Arc::new(task), properties: Arc::new(properties) }
+        Self { task, properties: Arc::new(properties) }
     }
 
-    /// The task to run.
-    pub fn task(&self) -> &Task {
-        &self.task
+    /// The task, if it is a `T`.
+    pub fn task<T: Task>(&self) -> Option<&T> {
+        (&*self.task as &dyn Any).downcast_ref()
     }
 }
 
@@ -67,14 +73,7 @@ impl fmt::Debug for FragmentExec {
 
 impl DisplayAs for FragmentExec {
     fn fmt_as(&self, _: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (operators, slices) = match &*self.task {
-            Task::Series(task) => (task.describe(), task.slices()),
-            Task::Lines(task) => (task.leaf.clone(), task.slices as usize),
-            Task::Search(task) => (task.to_string(), task.slices as usize),
-            Task::Traces(task) => (task.to_string(), task.slices as usize),
-            Task::History(task) => ("history".to_owned(), task.slices as usize),
-        };
-        write!(f, "FragmentExec: {operators}, slices={slices}")
+        write!(f, "FragmentExec: {}, slices={}", self.task.describe(), self.task.slices())
     }
 }
 

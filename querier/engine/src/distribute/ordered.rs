@@ -12,34 +12,33 @@ use futures::{
 use sextant_promql_eval::{MemoryCharge, QueryMemory};
 
 use super::{
+    Part, charged_answer_of, distributed,
     fragment::{FragmentExec, Task},
-    gather::{charged_answer_of, unexpected},
-    report::{Part, parts, row, schema},
+    report::{parts, row, schema},
+    unexpected,
 };
 use crate::{
-    engine::Querier,
+    engine::Engine,
     error::QueryError,
-    logs::{Batches, Inputs, LogExec, LogOperator},
+    operator::{Batches, Inputs, StreamExec, StreamOperator},
 };
 
-impl Querier {
-    pub(super) async fn in_slice_order(
-        &self,
-        slices: usize,
-        task: Task,
-        memory: &QueryMemory,
-    ) -> Result<BoxStream<'static, Result<Vec<u8>, QueryError>>, QueryError> {
-        let tasks = NetworkCoalesceExec::try_new(Arc::new(FragmentExec::new(task)), slices, 1)?;
-        let gather = InSliceOrder { slices, received: Arc::new(memory.charge()) };
-        let shared = self.distributed(LogExec::plan(Arc::new(gather), vec![Arc::new(tasks)])).await?;
-        let batches = shared.plan.execute(0, shared.context.clone()).map_err(QueryError::of_network)?;
-        let message = |part| if let Part::Block(bytes) = part { Ok(bytes) } else { Err(unexpected()) };
-        let messages = batches.map(move |batch| {
-            let _held = &shared;
-            parts(&batch.map_err(QueryError::of_network)?).map(|parts| stream::iter(parts).map(message))
-        });
-        Ok(messages.try_flatten().boxed())
-    }
+pub(crate) async fn in_slice_order(
+    engine: &Engine,
+    task: Arc<dyn Task>,
+    memory: &QueryMemory,
+) -> Result<BoxStream<'static, Result<Vec<u8>, QueryError>>, QueryError> {
+    let slices = task.slices();
+    let tasks = NetworkCoalesceExec::try_new(Arc::new(FragmentExec::new(task)), slices, 1)?;
+    let gather = InSliceOrder { slices, received: Arc::new(memory.charge()) };
+    let shared = distributed(engine, StreamExec::plan(Arc::new(gather), vec![Arc::new(tasks)])).await?;
+    let batches = shared.plan.execute(0, shared.context.clone()).map_err(QueryError::of_network)?;
+    let message = |part| if let Part::Block(bytes) = part { Ok(bytes) } else { Err(unexpected()) };
+    let messages = batches.map(move |batch| {
+        let _held = &shared;
+        parts(&batch.map_err(QueryError::of_network)?).map(|parts| stream::iter(parts).map(message))
+    });
+    Ok(messages.try_flatten().boxed())
 }
 
 /// Runs all tasks at once, and returns their results one after the other.
@@ -48,7 +47,7 @@ struct InSliceOrder {
     received: Arc<MemoryCharge>,
 }
 
-impl LogOperator for InSliceOrder {
+impl StreamOperator for InSliceOrder {
     fn name(&self) -> &'static str {
         "OrderedGatherExec"
     }

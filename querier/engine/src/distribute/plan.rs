@@ -1,53 +1,42 @@
 //! The coordinator: chooses the fragments to distribute, slices them, and builds the distributed plan.
 
-use std::{collections::HashMap, sync::Arc};
+use std::sync::Arc;
 
 use async_trait::async_trait;
 use datafusion::{
     catalog::Session,
     common::DFSchema,
+    datasource::source::DataSourceExec,
     error::{DataFusionError, Result},
     execution::{
         SessionStateBuilder, TaskContext,
         context::{QueryPlanner, SessionContext},
     },
     logical_expr::{EmptyRelation, LogicalPlan},
-    physical_plan::ExecutionPlan,
+    physical_plan::{ExecutionPlan, empty::EmptyExec, placeholder_row::PlaceholderRowExec},
     prelude::SessionConfig,
 };
 use datafusion_distributed::{
-    ChannelResolver, DesiredTaskCountEventResponse, DistributedExt, DistributedLeafExec, NetworkCoalesceExec,
+    ChannelResolver, DesiredTaskCountEventResponse, DistributedExt, DistributedLeafExec, NetworkBoundaryExt,
     RouteTasksEvent, RouteTasksEventResponse, ScaleUpLeafNodeEvent, ScaleUpLeafNodeEventResponse,
     SessionStateBuilderExt, WorkerChannel, WorkerResolver, grpc,
 };
-use sextant_promql_eval::{Plan, distribute::fragments};
 use url::Url;
 
-use super::{
-    Distribution, GatherExec,
-    codec::OperatorCodec,
-    fragment::{FragmentExec, Task},
-    rows, scan,
-    stages::{self, is_portable},
-    table,
-    task::{Asked, FragmentTask},
-    views::Views,
-    worker::Runner,
-};
+use super::{Runner, fragment::FragmentExec};
 use crate::{
-    TeamId,
-    engine::Querier,
+    engine::{Engine, Peers},
     error::QueryError,
-    promql::QueryState,
-    sql::{Share, guard::Budget},
+    session::Budget,
+    team_pool::TeamId,
 };
 
 /// Tell the workers of a SQL statement its memory limit, its number of function calls and its batch size.
-pub(super) const BUDGET_HEADERS: [&str; 3] = ["x-sextant-memory", "x-sextant-calls", "x-sextant-batch-rows"];
+pub(crate) const BUDGET_HEADERS: [&str; 3] = ["x-sextant-memory", "x-sextant-calls", "x-sextant-batch-rows"];
 /// The team whose share of the workers' memory it takes.
-pub(super) const TEAM_HEADER: &str = "x-sextant-team";
+pub(crate) const TEAM_HEADER: &str = "x-sextant-team";
 /// Some functions depend on the session's time zone.
-pub(super) const TIME_ZONE_HEADER: &str = "x-sextant-time-zone";
+pub(crate) const TIME_ZONE_HEADER: &str = "x-sextant-time-zone";
 
 /// Bytes buffered per connection to a worker.
 const CONNECTION_BUFFER_BYTES: usize = 16 << 20;
@@ -60,119 +49,75 @@ pub struct DistributedPlan {
     pub context: Arc<TaskContext>,
 }
 
-/// Plans of fragments, keyed by the address of the node that they replace.
-pub type Gathered = HashMap<usize, Arc<dyn ExecutionPlan>>;
-
-impl Querier {
-    /// Returns plans for the fragments that are heavy enough to distribute. May be empty.
-    pub(crate) async fn gathered(
-        &self,
-        plan: &Plan,
-        state: &Arc<QueryState>,
-        asked: &Asked<'_>,
-    ) -> Result<Gathered, QueryError> {
-        let mut gathered = Gathered::new();
-        let Some(distribution) = self.others_for(state.dataset.tenants()) else { return Ok(gathered) };
-        for fragment in fragments(&plan.root) {
-            let (selection, count) = (state.selection(&fragment.select), distribution.slices());
-            let Some(slices) = distribution.series_slices(&state.dataset, &selection, count).await? else {
-                continue;
-            };
-            let views = Views::new(self, state.dataset.versions());
-            let task = Task::Series(FragmentTask::new(views, asked, &fragment, &slices));
-            let tasks = NetworkCoalesceExec::try_new(Arc::new(FragmentExec::new(task)), slices.len(), 1)?;
-            let gather = GatherExec::new(fragment.node.clone(), state.clone(), Arc::new(tasks));
-            gathered.insert(Arc::as_ptr(&fragment.node) as usize, Arc::new(gather));
-        }
-        Ok(gathered)
-    }
-
-    /// Prepares a plan that has network operators for execution.
-    pub(crate) async fn distributed(
-        &self,
-        plan: Arc<dyn ExecutionPlan>,
-    ) -> Result<DistributedPlan, QueryError> {
-        let Some(distribution) = self.distribution() else {
-            return Err(QueryError::Internal("no other querier is known".to_owned()));
-        };
-        self.metrics().share();
-        let config = distributed_config(SessionConfig::new(), self, &distribution)?;
-        let state = SessionStateBuilder::new()
-            .with_config(config)
-            .with_query_planner(Arc::new(Planned(plan)))
-            .with_distributed_planner()
-            .build();
-        let nothing = LogicalPlan::EmptyRelation(EmptyRelation {
-            produce_one_row: false,
-            schema: Arc::new(DFSchema::empty()),
-        });
-        let plan = state.query_planner().create_physical_plan(&nothing, &state).await?;
-        Ok(DistributedPlan { plan, context: SessionContext::new_with_state(state).task_ctx() })
-    }
+/// Prepares a plan that has network operators for execution.
+pub(crate) async fn distributed(
+    engine: &Engine,
+    plan: Arc<dyn ExecutionPlan>,
+) -> Result<DistributedPlan, QueryError> {
+    let Some(peers) = engine.peers() else {
+        return Err(QueryError::Internal("no other querier is known".to_owned()));
+    };
+    engine.metrics().share();
+    let config = distributed_config(SessionConfig::new(), engine, &peers)?;
+    let state = SessionStateBuilder::new()
+        .with_config(config)
+        .with_query_planner(Arc::new(Planned(plan)))
+        .with_distributed_planner()
+        .build();
+    let nothing = LogicalPlan::EmptyRelation(EmptyRelation {
+        produce_one_row: false,
+        schema: Arc::new(DFSchema::empty()),
+    });
+    let plan = state.query_planner().create_physical_plan(&nothing, &state).await?;
+    Ok(DistributedPlan { plan, context: SessionContext::new_with_state(state).task_ctx() })
 }
 
-impl Querier {
-    /// Enables distribution of a session's heavy scans, if there are other queriers.
-    pub(crate) fn with_workers_for_scans(
-        &self,
-        mut builder: SessionStateBuilder,
-        budget: &Budget,
-        team: Option<TeamId>,
-    ) -> Result<SessionStateBuilder, QueryError> {
-        let Some(distribution) = self.others() else { return Ok(builder) };
-        let config = std::mem::take(builder.config()).unwrap_or_default();
-        let values = [budget.memory.limit(), budget.calls, config.batch_size()].map(http::HeaderValue::from);
-        let mut headers: http::HeaderMap =
-            BUDGET_HEADERS.map(http::HeaderName::from_static).into_iter().zip(values).collect();
-        if let Some(TeamId(team)) = team {
-            headers.insert(TEAM_HEADER, team.into());
-        }
-        if let Some(Ok(zone)) =
-            config.options().execution.time_zone.as_deref().map(http::HeaderValue::from_str)
-        {
-            headers.insert(TIME_ZONE_HEADER, zone);
-        }
-        let config = distributed_config(config, self, &distribution)?
-            .with_distributed_passthrough_headers(headers)?
-            .with_distributed_desired_task_count_handler(stages::task_count)
-            .with_distributed_desired_task_count_handler(table::task_count)
-            .with_distributed_scale_up_leaf_node_handler(table::scale_up)
-            .with_distributed_desired_task_count_handler(scan::task_count)
-            .with_distributed_scale_up_leaf_node_handler(scan::scale_up)
-            .with_distributed_desired_task_count_handler(rows::task_count)
-            .with_distributed_scale_up_leaf_node_handler(rows::scale_up);
-        Ok(builder.with_config(config).with_distributed_planner())
+/// Enables distribution of a session's heavy scans, if there are other queriers. `scans` adds the handlers that divide them.
+pub(crate) fn with_workers_for_scans(
+    engine: &Engine,
+    mut builder: SessionStateBuilder,
+    budget: &Budget,
+    team: Option<TeamId>,
+    scans: fn(SessionConfig) -> SessionConfig,
+) -> Result<SessionStateBuilder, QueryError> {
+    let Some(peers) = engine.others() else { return Ok(builder) };
+    let config = std::mem::take(builder.config()).unwrap_or_default();
+    let values = [budget.memory.limit(), budget.calls, config.batch_size()].map(http::HeaderValue::from);
+    let mut headers: http::HeaderMap =
+        BUDGET_HEADERS.map(http::HeaderName::from_static).into_iter().zip(values).collect();
+    if let Some(TeamId(team)) = team {
+        headers.insert(TEAM_HEADER, team.into());
     }
-
-    /// The partitions of a plan. Stages end where partitions meet, so a plan with one would never be distributed.
-    pub(crate) fn partitions_for(&self, share: Share, threads: usize) -> usize {
-        if share == Share::WithOthers && self.others().is_some() { threads.max(2) } else { threads }
+    if let Some(Ok(zone)) = config.options().execution.time_zone.as_deref().map(http::HeaderValue::from_str) {
+        headers.insert(TIME_ZONE_HEADER, zone);
     }
+    let config = distributed_config(config, engine, &peers)?.with_distributed_passthrough_headers(headers)?;
+    Ok(builder.with_config(scans(config)).with_distributed_planner())
 }
 
 /// What the scans of a session need to distribute themselves.
 pub struct Sharing {
-    pub querier: Querier,
-    pub distribution: Arc<Distribution>,
+    pub engine: Engine,
+    pub peers: Arc<Peers>,
 }
 
 impl Sharing {
     /// `None` if the session runs on one querier.
     pub fn of(config: &SessionConfig) -> Option<Self> {
-        let querier = Runner::querier_of(config).ok()?;
-        Some(Self { distribution: querier.distribution()?, querier })
+        let engine = Runner::engine_of(config).ok()?;
+        Some(Self { peers: engine.peers()?, engine })
     }
 
-    pub(super) fn task_count(&self, is_heavy: bool) -> DesiredTaskCountEventResponse {
+    pub(crate) fn task_count(&self, is_heavy: bool) -> DesiredTaskCountEventResponse {
         match is_heavy {
-            true => DesiredTaskCountEventResponse::desired(self.distribution.slices()),
+            true => DesiredTaskCountEventResponse::desired(self.peers.slices()),
             false => DesiredTaskCountEventResponse::maximum(1),
         }
     }
 }
 
 /// Replaces a scan by one variant for each task of its stage.
-pub(super) fn leaf_of_tasks(
+pub(crate) fn leaf_of_tasks(
     event: &ScaleUpLeafNodeEvent<'_>,
     variant: impl Fn(usize) -> Result<Arc<dyn ExecutionPlan>>,
 ) -> Result<ScaleUpLeafNodeEventResponse> {
@@ -186,21 +131,19 @@ pub(super) fn leaf_of_tasks(
 /// Configures a session for distributed plans.
 fn distributed_config(
     config: SessionConfig,
-    querier: &Querier,
-    distribution: &Arc<Distribution>,
+    engine: &Engine,
+    peers: &Arc<Peers>,
 ) -> Result<SessionConfig, QueryError> {
-    let addresses = Addresses(distribution.clone());
-    let own = url(&distribution.workers.own)?;
+    let addresses = Addresses(peers.clone());
+    let own = url(&peers.workers.own)?;
     let mut config = config
-        .with_distributed_user_codec(OperatorCodec)
         .with_distributed_worker_resolver(addresses.clone())
         .with_distributed_channel_resolver(addresses.clone())
         .with_distributed_route_tasks_handler(move |event: RouteTasksEvent<'_>| Some(addresses.route(&event)))
         .with_distributed_worker_connection_buffer_budget_bytes(CONNECTION_BUFFER_BYTES)?
         .with_distributed_compression(None)?;
-    config.set_extension(Arc::new(Runner::new(querier)));
-    config.set_extension(Arc::new(querier.worker().to_local_worker_context(own)));
-    Ok(config)
+    config.set_extension(Arc::new(Runner::new(engine)));
+    Ok((peers.set_up)(config, engine, own))
 }
 
 /// Hands an existing physical plan to the distributed planner.
@@ -221,7 +164,7 @@ fn url(address: &str) -> Result<Url> {
 
 /// Resolves workers and channels for `datafusion-distributed`.
 #[derive(Clone)]
-pub struct Addresses(pub Arc<Distribution>);
+pub struct Addresses(pub Arc<Peers>);
 
 impl Addresses {
     /// A slice goes to the same querier as long as the set of queriers is unchanged.
@@ -245,5 +188,22 @@ impl ChannelResolver for Addresses {
             format!("{}:{}", url.host_str().unwrap_or_default(), url.port_or_known_default().unwrap_or(80));
         let channel = self.0.channel(&address).map_err(QueryError::Worker)?;
         Ok(grpc::create_worker_client(grpc::BoxCloneSyncChannel::new(channel)))
+    }
+}
+
+/// Whether other queriers can run a stage. Table functions such as `traceql()` are bound to the coordinator.
+fn is_portable(stage: &Arc<dyn ExecutionPlan>) -> bool {
+    if stage.is_network_boundary() {
+        return true;
+    }
+    match &stage.children()[..] {
+        [] => {
+            stage.is::<DistributedLeafExec>()
+                || stage.is::<FragmentExec>()
+                || stage.is::<DataSourceExec>()
+                || stage.is::<EmptyExec>()
+                || stage.is::<PlaceholderRowExec>()
+        }
+        inputs => inputs.iter().copied().all(is_portable),
     }
 }

@@ -86,7 +86,7 @@ impl Report {
 
     /// Adds the statistics of [`Self::of_lines`] to `stats`.
     pub fn add_lines_to(&self, stats: &ScanStats) -> Result<(), QueryError> {
-        let [lines, bytes, kept] = self.lines[..] else { return Err(super::gather::unexpected()) };
+        let [lines, bytes, kept] = self.lines[..] else { return Err(super::unexpected()) };
         stats.add(lines, bytes, kept);
         self.add_to(&stats.read);
         Ok(())

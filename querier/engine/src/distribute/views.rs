@@ -8,7 +8,11 @@ use sextant_model::TenantId;
 use sextant_promql_eval::QueryMemory;
 use sextant_proto::ShardId;
 
-use crate::{dataset::Dataset, engine::Querier, error::QueryError, logs::expiry_time_ns};
+use crate::{
+    dataset::Dataset,
+    engine::{Engine, expiry_time_ns},
+    error::QueryError,
+};
 
 /// The tenants of a query, in its order.
 #[derive(Clone, PartialEq, Message)]
@@ -34,11 +38,11 @@ struct TenantView {
 
 impl Views {
     /// Takes each tenant with its manifest version.
-    pub fn new<'a>(querier: &Querier, versions: impl IntoIterator<Item = (&'a TenantId, u64)>) -> Self {
+    pub fn new<'a>(engine: &Engine, versions: impl IntoIterator<Item = (&'a TenantId, u64)>) -> Self {
         let view = |(tenant, manifest): (&TenantId, u64)| TenantView {
             tenant: tenant.qualified(),
             manifest,
-            shards: querier.source().shards.shards_of(tenant).map(|shard| shard.0).collect(),
+            shards: engine.source().shards.shards_of(tenant).map(|shard| shard.0).collect(),
         };
         Self { tenants: versions.into_iter().map(view).collect(), now_ns: expiry_time_ns() }
     }
@@ -57,24 +61,24 @@ impl Views {
     }
 
     /// A new account within the tenants' limit.
-    pub fn memory(&self, querier: &Querier) -> Result<QueryMemory, QueryError> {
-        Ok(querier.query_memory(&Vec::from_iter(self.decoded()?.into_iter().map(|(tenant, ..)| tenant))))
+    pub fn memory(&self, engine: &Engine) -> Result<QueryMemory, QueryError> {
+        Ok(engine.query_memory(&Vec::from_iter(self.decoded()?.into_iter().map(|(tenant, ..)| tenant))))
     }
 
     /// Opens the series. Every task reads from all shards, and finds them itself.
-    pub async fn series(&self, querier: &Querier, memory: QueryMemory) -> Result<Dataset, QueryError> {
+    pub async fn series(&self, engine: &Engine, memory: QueryMemory) -> Result<Dataset, QueryError> {
         let versions = self.decoded()?.into_iter().map(|(tenant, manifest, _)| (tenant, manifest)).collect();
-        Ok(Dataset::open_versions(querier.source(), versions).await?.limited(querier, memory))
+        Ok(Dataset::open_versions(engine.source(), versions).await?.limited(engine.policy(), memory))
     }
 
     /// Opens a slice of the lines.
     pub async fn lines(
         &self,
-        querier: &Querier,
+        engine: &Engine,
         slice: Slice,
         memory: QueryMemory,
     ) -> Result<LogView, QueryError> {
-        let (source, versions) = (querier.log_source(), self.decoded()?);
+        let (source, versions) = (engine.log_source(), self.decoded()?);
         source.shards.confirm_layout().await?;
         for (tenant, _, shards) in &versions {
             // No task would read such a shard.
@@ -85,7 +89,7 @@ impl Views {
             }
         }
         let view = LogView::open_slice(&source, versions, slice).await?;
-        let view = view.with_retention(|tenant| querier.limits(std::slice::from_ref(tenant)), self.now_ns);
+        let view = view.with_retention(|tenant| engine.limits(std::slice::from_ref(tenant)), self.now_ns);
         Ok(view.with_memory(Arc::new(memory.charge())))
     }
 }

@@ -20,7 +20,7 @@ use sextant_server::threads;
 use tokio::runtime::Handle;
 
 use super::threads::QueryThreads;
-use crate::TeamId;
+use crate::team_pool::TeamId;
 
 /// This much of each query is no load, so any number of light ones keeps the normal priority.
 const LIGHT: Duration = Duration::from_millis(50);

@@ -6,8 +6,8 @@ use sextant_proto::ShardError;
 use sextant_storage::{BlockMeta, BlockName, StorageError};
 use sextant_tables::Signal;
 
-use super::Querier;
-use crate::error::QueryError;
+use super::Engine;
+use crate::{catalog::admin_of, error::QueryError};
 
 /// Maximum number of retries with newer manifests.
 const REPEATS_MAX: usize = 8;
@@ -16,14 +16,14 @@ const WAITS_MAX: usize = 2;
 
 /// The retries of one read.
 pub(crate) struct Retries<'a> {
-    querier: &'a Querier,
+    engine: &'a Engine,
     tenants: &'a [TenantId],
     repeats: usize,
     /// The number of gaps when the attempt began.
     gaps: usize,
 }
 
-impl Querier {
+impl Engine {
     /// Runs a read with [`Retries`].
     pub(crate) async fn repeated<T, F>(
         &self,
@@ -44,8 +44,8 @@ impl Querier {
 }
 
 impl<'a> Retries<'a> {
-    pub fn new(querier: &'a Querier, tenants: &'a [TenantId]) -> Self {
-        Self { querier, tenants, repeats: 0, gaps: Gaps::of(tenants).map_or(0, |gaps| gaps.count()) }
+    pub fn new(engine: &'a Engine, tenants: &'a [TenantId]) -> Self {
+        Self { engine, tenants, repeats: 0, gaps: Gaps::of(tenants).map_or(0, |gaps| gaps.count()) }
     }
 
     /// Prepares the next attempt, or returns the error.
@@ -76,7 +76,7 @@ impl<'a> Retries<'a> {
                 if self.repeats <= WAITS_MAX && self.refresh().await? => {}
             _ => return Err(error),
         }
-        self.querier.metrics().restart();
+        self.engine.metrics().restart();
         Ok(())
     }
 
@@ -87,7 +87,7 @@ impl<'a> Retries<'a> {
         else {
             return Ok(false);
         };
-        let manifests = self.querier.source().manifests.of(name.signal);
+        let manifests = self.engine.source().manifests.of(name.signal);
         let newest = manifests.refresh(&name.tenant).await?;
         // A block keeps its id when its raw samples or a rollup expire.
         let has_object = |block: &&BlockMeta| {
@@ -110,11 +110,11 @@ impl<'a> Retries<'a> {
     /// Refreshes the manifests and returns whether any is newer than the cached one.
     async fn refresh(&self) -> Result<bool, QueryError> {
         // All at once, or the first could be outdated again by the time of the last.
-        let trail = crate::table::admin_of(self.tenants).map(|_| TenantId::audit());
+        let trail = admin_of(self.tenants).map(|_| TenantId::audit());
         let mut refreshes = Vec::new();
         for tenant in self.tenants.iter().chain(&trail) {
             for signal in Signal::of(tenant) {
-                let manifests = self.querier.source().manifests.of(signal);
+                let manifests = self.engine.source().manifests.of(signal);
                 refreshes.push(async move {
                     let used = manifests.load(tenant).await?.version;
                     Ok::<_, QueryError>(manifests.refresh(tenant).await?.version != used)

@@ -7,21 +7,19 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use sextant_limits::TenantLimits;
 use sextant_model::{Gaps, TenantId};
 use sextant_promql_eval::CancelFlag;
 use sextant_storage::probe_shards;
 
 use super::{
-    Purpose, Querier,
+    Engine, Purpose,
     lanes::{Lane, Occupied},
 };
 use crate::{
-    TeamId,
-    dataset::Dataset,
     error::QueryError,
     metrics::{Language, QuerierMetrics},
     queue::{Place, Share},
+    team_pool::TeamId,
 };
 
 /// A client that takes longer than this for one piece of a result has stalled.
@@ -33,7 +31,7 @@ tokio::task_local! {
 
 /// An admitted query.
 struct Turn {
-    querier: Querier,
+    engine: Engine,
     tenant: Option<TenantId>,
     share: Share,
     lane: Lane,
@@ -59,8 +57,8 @@ pub(crate) async fn without_slot<T>(
     }
     // A query that has sent rows must not fail for a full queue.
     let place =
-        turn.querier.wait_for_slot(turn.tenant.as_ref(), Share { waiting_max: 0, ..turn.share }).await?;
-    let (_, occupied) = turn.querier.inner.lanes.occupy(turn.share.team, Some(turn.lane));
+        turn.engine.wait_for_slot(turn.tenant.as_ref(), Share { waiting_max: 0, ..turn.share }).await?;
+    let (_, occupied) = turn.engine.inner.lanes.occupy(turn.share.team, Some(turn.lane));
     *turn.slot.lock() = Some((place, occupied));
     Ok(done)
 }
@@ -83,29 +81,13 @@ impl Drop for CancelOnDrop {
     }
 }
 
-impl Querier {
+impl Engine {
     /// Runs part of an already admitted query on the query threads. It is aborted if the caller goes away.
     pub async fn spawned<T: Send + 'static>(
         &self,
         work: impl Future<Output = Result<T, QueryError>> + Send + 'static,
     ) -> Result<T, QueryError> {
         AbortOnDrop(self.spawn(work)).join().await
-    }
-
-    /// Runs a read of metrics as an admitted query, and retries it if its view of the data is stale.
-    pub async fn read_metrics<T: Send + 'static, F>(
-        &self,
-        tenants: &[TenantId],
-        read: impl FnOnce(Arc<Dataset>) -> F + Clone + Send + Sync + 'static,
-    ) -> Result<T, QueryError>
-    where
-        F: Future<Output = Result<T, QueryError>> + Send,
-    {
-        let (this, owned) = (self.clone(), tenants.to_vec());
-        let work = async move {
-            this.repeated(&owned, || async { read.clone()(this.dataset(&owned).await?).await }).await
-        };
-        self.bounded(tenants, Language::PromQl, self.config().timeout, work).await
     }
 
     /// Spawns work on the query threads.
@@ -135,7 +117,7 @@ impl Querier {
 
     /// Like [`Self::bounded`], but on the caller's thread, for work that is faster than waking another thread. Tasks
     /// that it spawns run on the query threads.
-    pub(super) async fn bounded_here<T>(
+    pub(crate) async fn bounded_here<T>(
         &self,
         tenants: &[TenantId],
         language: Language,
@@ -193,7 +175,7 @@ impl Querier {
             let (lane, occupied) =
                 self.inner.lanes.occupy(share.team, (self.purpose == Purpose::Rules).then_some(Lane::Rules));
             let (tenant, slot) = (tenants.first().cloned(), Mutex::new(Some((place, occupied))));
-            let turn = EndOnDrop(Arc::new(Turn { querier: self.clone(), tenant, share, lane, slot }));
+            let turn = EndOnDrop(Arc::new(Turn { engine: self.clone(), tenant, share, lane, slot }));
             work(turn.0.clone()).await.map_err(QueryError::with_limit_keys)
         };
         let result = tokio::time::timeout(timeout, run).await.unwrap_or(Err(QueryError::Timeout(timeout)));
@@ -202,14 +184,6 @@ impl Querier {
         result
     }
 }
-
-/// A query's memory limit in samples of 16 bytes, the unit in which reads are counted. 0 means no limit.
-pub(super) fn memory_in_samples(limits: &TenantLimits) -> usize {
-    limits.max_query_memory_bytes.div_ceil(SAMPLE_BYTES) as usize
-}
-
-/// Bytes per sample in a query's memory. A histogram counts as the number of samples that fit in its memory.
-const SAMPLE_BYTES: u64 = 16;
 
 /// Counts a query when it ends. One that is dropped, as when its client disconnects, has failed.
 struct Running<'a> {

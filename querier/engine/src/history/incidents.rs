@@ -8,6 +8,7 @@ use futures::{FutureExt, TryStreamExt};
 use sextant_changes::TimeRange;
 use sextant_incidents::{History, Incident, Read, Row, RowKind, Texts, reads};
 use sextant_model::{Scope, TenantId};
+use sextant_server::params::now_ns;
 use sextant_tables::{
     ArrowError, Column, Filter, Selection,
     alerts::{self, CONTEXT_ANNOTATIONS},
@@ -17,8 +18,8 @@ use sextant_tables::{
 use super::RequestReader;
 use crate::{
     error::QueryError,
-    logs::Batches,
-    table::{Data, Need, Running, Scan, TableData},
+    operator::Batches,
+    table::{Data, Need, Running, Scan, TableData, table_data},
 };
 
 const BATCH_ROWS: usize = 1024;
@@ -46,9 +47,9 @@ impl RequestReader {
     }
 
     async fn read_incidents(&self, range: &TimeRange) -> Result<Vec<Incident>, QueryError> {
-        let (now, mut incidents) = (crate::logs::now(), Vec::new());
+        let (now, mut incidents) = (now_ns(), Vec::new());
         for tenant in &self.tenants {
-            let data = self.querier.table_data(std::slice::from_ref(tenant), alerts::table(), None).await?;
+            let data = table_data(&self.engine, std::slice::from_ref(tenant), alerts::table(), None).await?;
             let (mut history, held) = (History::default(), self.memory.memory().charge());
             for read in reads(range, now) {
                 let mut batches = self.scan_alerts(&data, read)?;
@@ -106,18 +107,19 @@ fn decode(batch: &RecordBatch) -> Result<Vec<Row>, ArrowError> {
         attributes::iter(set).map(|(name, value)| (name.to_owned(), value.text().into_owned())).collect()
     };
     let rows = (0..batch.num_rows()).filter_map(|index| {
-        let mut row = Row::default();
-        row.kind = RowKind::of(state.value(index))?;
-        row.time = time.value(index);
-        row.active_at = active_at.value(index);
-        row.fingerprint = fingerprint.value(index).to_owned();
-        row.rule_group = rule_group.value(index).to_owned();
-        row.cluster = cluster.value(index).to_owned();
-        row.namespace = namespace.value(index).to_owned();
-        row.generator_url = generator_url.value(index).to_owned();
-        row.labels = pairs(labels(index));
-        row.annotations = pairs(annotations(index));
-        Some(row)
+        Some(Row {
+            kind: RowKind::of(state.value(index))?,
+            time: time.value(index),
+            active_at: active_at.value(index),
+            fingerprint: fingerprint.value(index).to_owned(),
+            rule_group: rule_group.value(index).to_owned(),
+            cluster: cluster.value(index).to_owned(),
+            namespace: namespace.value(index).to_owned(),
+            generator_url: generator_url.value(index).to_owned(),
+            labels: pairs(labels(index)),
+            annotations: pairs(annotations(index)),
+            ..Row::default()
+        })
     });
     Ok(rows.collect())
 }

@@ -8,11 +8,14 @@ use sextant_history::{Bodies, Pick};
 use sextant_kubernetes::ObjectFilter;
 use sextant_proto::ShardError;
 
-use super::{RequestReader, read_history};
+use super::{
+    RequestReader,
+    task::{RecordKind, shared_history},
+};
 use crate::{
-    distribute::RecordKind,
+    dataset::read_history,
+    engine::{Nodes, redact_node},
     error::QueryError,
-    sight::{Nodes, redact_node},
 };
 
 /// A page takes a sixteenth of a query's memory, and no more than this.
@@ -31,8 +34,8 @@ impl RequestReader {
             Wanted::Versions(range) => (RecordKind::Versions, Pick::All, range),
         };
         let (source, reading, mut outlines) =
-            (self.querier.table_source(), self.memory.memory().charge(), Vec::new());
-        let readers = self.querier.readers(&self.tenants, Nodes::for_objects(filter)).await?;
+            (self.engine.table_source(), self.memory.memory().charge(), Vec::new());
+        let readers = self.engine.readers(&self.tenants, Nodes::for_objects(filter)).await?;
         let mut scans = Vec::new();
         for tenant in &readers {
             let (source, reading, time) = (&source, &reading, &time);
@@ -40,8 +43,7 @@ impl RequestReader {
                 // No slice could stop at a limit: another may have deleted its first objects.
                 let shared = match limit {
                     usize::MAX => {
-                        self.querier
-                            .shared_history(tenant, (kind, filter, time.clone()), true, reading)
+                        shared_history(&self.engine, tenant, (kind, filter, time.clone()), true, reading)
                             .boxed()
                             .await?
                     }
@@ -73,11 +75,11 @@ impl RequestReader {
     }
 
     pub(super) async fn read_page(&self, outlines: &[Outline]) -> Result<Page, QueryError> {
-        let (source, memory) = (self.querier.table_source(), self.memory.memory().charge());
+        let (source, memory) = (self.engine.table_source(), self.memory.memory().charge());
         let mut bodies = Bodies::new(outlines.len(), (memory.memory().limit() / 16).min(PAGE_BYTES_MAX));
         let has_nodes = outlines.iter().any(|outline| outline.version.id.kind == "Node");
         let readers =
-            self.querier.readers(&self.tenants, if has_nodes { Nodes::With } else { Nodes::Without }).await?;
+            self.engine.readers(&self.tenants, if has_nodes { Nodes::With } else { Nodes::Without }).await?;
         for (index, tenant) in readers.iter().enumerate() {
             let own = (0..outlines.len()).filter(|&at| outlines[at].tenant == index);
             let own: BTreeMap<_, _> = own.map(|at| (at, &outlines[at].version)).collect();

@@ -27,12 +27,12 @@ use sextant_logql_engine::{Direction, FoundLine, FoundLines, LinePages, LineScan
 use sextant_model::Labels;
 use sextant_promql_eval::MemoryCharge;
 
-use super::exec::{Batches, Inputs, LogExec, LogOperator};
+use super::search_task::{is_heavy_search, lines_of, shared_search};
 use crate::{
-    distribute::lines_of,
-    engine::Querier,
+    distribute::distributed,
+    engine::{Engine, Share},
     error::QueryError,
-    sql::{Share, map_column, map_type},
+    operator::{Batches, Inputs, StreamExec, StreamOperator, map_column, map_type},
 };
 
 /// A heavy query first searches this fraction of the lines that would be worth distributing.
@@ -53,14 +53,14 @@ static SCHEMA: LazyLock<SchemaRef> = LazyLock::new(|| {
 
 /// Runs a log query.
 pub async fn answer(
-    querier: &Querier,
+    engine: &Engine,
     view: &LogView,
     expr: &LogExpr,
     options: LinesOptions,
 ) -> Result<FoundLines, QueryError> {
     let (mut pages, mut share) = (LinePages::new(options), Share::WithOthers);
     while let Some(options) = pages.wanted() {
-        let lines = first_lines(querier, view, expr, options, &mut share).boxed().await?;
+        let lines = first_lines(engine, view, expr, options, &mut share).boxed().await?;
         let before = pages.memory();
         pages.add(lines);
         view.results().grow(pages.memory() - before)?;
@@ -74,28 +74,28 @@ pub async fn answer(
 /// The lines up to the limit. A querier cannot see that others have found enough, so a heavy query searches one period
 /// after the other, starting with one that is too light to be distributed.
 async fn first_lines(
-    querier: &Querier,
+    engine: &Engine,
     view: &LogView,
     expr: &LogExpr,
     options: LinesOptions,
     share: &mut Share,
 ) -> Result<Vec<FoundLine>, QueryError> {
-    let heavy = match querier.others().filter(|_| *share == Share::WithOthers) {
-        Some(others) if others.is_heavy_search(view, expr, &options).await? => others.lines_min(),
-        _ => return LinePlan::local(querier, view, expr, &options).await?.run().await,
+    let heavy = match engine.others().filter(|_| *share == Share::WithOthers) {
+        Some(others) if is_heavy_search(&others, view, expr, &options).await? => others.lines_min(),
+        _ => return LinePlan::local(engine, view, expr, &options).await?.run().await,
     };
     let (mut lines, memory) = (Vec::new(), view.charge());
     let (mut periods, limit) = (view.periods(&options), options.limit as u64);
     let mut least = limit.max(heavy / PROBE_SHARE);
     while let Some((start_ns, end_ns)) = periods.cut(least) {
         let options = LinesOptions { start_ns, end_ns, limit: options.limit - lines.len(), ..options };
-        let plan = LinePlan::new(querier, view, expr, &options, *share).await?;
+        let plan = LinePlan::new(engine, view, expr, &options, *share).await?;
         let found = match plan.run().await {
             // Another querier is down, hangs, runs a different release, or cannot reach a shard.
             Err(e @ (QueryError::Worker(_) | QueryError::Shard(_))) if plan.is_shared => {
-                querier.works_alone(&e.to_string());
+                engine.works_alone(&e.to_string());
                 *share = Share::Alone;
-                LinePlan::local(querier, view, expr, &options).await?.run().await?
+                LinePlan::local(engine, view, expr, &options).await?.run().await?
             }
             found => found?,
         };
@@ -124,35 +124,35 @@ pub struct LinePlan {
 impl LinePlan {
     /// Plans a query, and distributes it if it is heavy.
     pub async fn new(
-        querier: &Querier,
+        engine: &Engine,
         view: &LogView,
         expr: &LogExpr,
         options: &LinesOptions,
         share: Share,
     ) -> Result<Self, QueryError> {
         if share == Share::WithOthers
-            && let Some(tasks) = querier.shared_search(view, expr, options).boxed().await?
+            && let Some(tasks) = shared_search(engine, view, expr, options).boxed().await?
         {
             let slices = tasks.output_partitioning().partition_count();
             let gather = Gather { slices, memory: view.charge(), view: view.clone() };
-            let shared = querier
-                .distributed(merged(LogExec::plan(Arc::new(gather), vec![tasks]), options))
-                .boxed()
-                .await?;
+            let shared =
+                distributed(engine, merged(StreamExec::plan(Arc::new(gather), vec![tasks]), options))
+                    .boxed()
+                    .await?;
             return Ok(Self { root: shared.plan, is_shared: true, context: shared.context });
         }
-        Self::local(querier, view, expr, options).await
+        Self::local(engine, view, expr, options).await
     }
 
     /// Plans a query in this process.
     pub async fn local(
-        querier: &Querier,
+        engine: &Engine,
         view: &LogView,
         expr: &LogExpr,
         options: &LinesOptions,
     ) -> Result<Self, QueryError> {
-        let scan = LogExec::plan(Arc::new(view.scan_lines(expr, options).boxed().await?), Vec::new());
-        Ok(Self { root: merged(scan, options), is_shared: false, context: querier.session().context() })
+        let scan = StreamExec::plan(Arc::new(view.scan_lines(expr, options).boxed().await?), Vec::new());
+        Ok(Self { root: merged(scan, options), is_shared: false, context: engine.task_context() })
     }
 
     /// Returns the lines in order.
@@ -183,7 +183,7 @@ impl fmt::Display for Gather {
     }
 }
 
-impl LogOperator for Gather {
+impl StreamOperator for Gather {
     fn name(&self) -> &'static str {
         "LineGatherExec"
     }
@@ -207,7 +207,7 @@ impl LogOperator for Gather {
     }
 }
 
-impl LogOperator for LineScan {
+impl StreamOperator for LineScan {
     fn name(&self) -> &'static str {
         "LineScanExec"
     }

@@ -23,13 +23,13 @@ use sextant_logql_eval::{
 use sextant_promql_eval::{CancelFlag, Value};
 use tokio::task::JoinSet;
 
-use super::exec::{Batches, Inputs, LogExec, LogOperator};
+use super::leaf_task::{accumulator_of, shared_leaf};
 use crate::{
-    distribute::{Part, accumulator_of, message_row, message_schema},
-    engine::Querier,
+    distribute::{Part, distributed, message_row, message_schema},
+    engine::{Engine, Share},
     error::QueryError,
-    promql::{LabelTable, ValueKind, clocked, concat, from_batch, to_batch},
-    sql::Share,
+    operator::{Batches, Inputs, StreamExec, StreamOperator, clocked},
+    promql::{LabelTable, ValueKind, concat, from_batch, to_batch},
 };
 
 /// A metric query that is ready to run.
@@ -46,7 +46,7 @@ pub struct SamplePlan {
 impl SamplePlan {
     /// Plans a query, deciding for each leaf whether to distribute its scan.
     pub async fn new(
-        querier: &Querier,
+        engine: &Engine,
         view: &LogView,
         (expr, options): (&SampleExpr, &EvalOptions),
         cancel: CancelFlag,
@@ -57,7 +57,7 @@ impl SamplePlan {
         let leaves = Arc::new(view.charge());
         for (number, leaf) in plan.leaves().iter().enumerate() {
             let shared = match share {
-                Share::WithOthers => querier.shared_leaf(view, (expr, options), number, leaf).await?,
+                Share::WithOthers => shared_leaf(engine, view, (expr, options), number, leaf).await?,
                 Share::Alone => None,
             };
             is_shared |= shared.is_some();
@@ -71,14 +71,14 @@ impl SamplePlan {
                 view: view.clone(),
                 leaves: leaves.clone(),
             };
-            inputs.push(LogExec::plan(Arc::new(windows), vec![scan]));
+            inputs.push(StreamExec::plan(Arc::new(windows), vec![scan]));
         }
         let budget =
             EvalContext::new(options.max_samples).with_cancel(cancel).with_memory(leaves.memory().clone());
         let series = Arc::new(Series { plan, labels, budget, memory: leaves.memory().clone() });
-        let (mut root, mut context) = (LogExec::plan(series.clone(), inputs), querier.session().context());
+        let (mut root, mut context) = (StreamExec::plan(series.clone(), inputs), engine.task_context());
         if is_shared {
-            let shared = querier.distributed(root).await?;
+            let shared = distributed(engine, root).await?;
             (root, context) = (shared.plan, shared.context);
         }
         Ok(Self { root, is_shared, context, series, results: view.results().clone() })
@@ -94,12 +94,12 @@ impl SamplePlan {
 
 /// The plan that reads a leaf's lines in this process.
 pub fn scan(view: &LogView, leaf: &Leaf) -> Result<Arc<dyn ExecutionPlan>, QueryError> {
-    Ok(LogExec::plan(Arc::new(view.scan_samples(leaf)?), Vec::new()))
+    Ok(StreamExec::plan(Arc::new(view.scan_samples(leaf)?), Vec::new()))
 }
 
 /// The scan of a leaf, unless it is distributed.
 fn local(scan: &Arc<dyn ExecutionPlan>) -> Option<&SampleScan> {
-    scan.downcast_ref::<LogExec>()?.operator()
+    scan.downcast_ref::<StreamExec>()?.operator()
 }
 
 /// Merges the partial results of all partitions of a scan. Adds other queriers' scan statistics to the view's.
@@ -117,7 +117,7 @@ pub async fn merged(
     for partition in 0..scan.output_partitioning().partition_count() {
         let (scan, leaf, view, context) = (scan.clone(), leaf.clone(), view.clone(), context.clone());
         partitions.spawn(async move {
-            if let Some(exec) = scan.downcast_ref::<LogExec>()
+            if let Some(exec) = scan.downcast_ref::<StreamExec>()
                 && let Some(here) = exec.operator::<SampleScan>()
             {
                 let counters = exec.counters(partition);
@@ -135,7 +135,7 @@ pub async fn merged(
     Ok(all)
 }
 
-impl LogOperator for SampleScan {
+impl StreamOperator for SampleScan {
     fn name(&self) -> &'static str {
         "SampleScanExec"
     }
@@ -161,7 +161,7 @@ struct Windows {
     leaves: Arc<MemoryCharge>,
 }
 
-impl LogOperator for Windows {
+impl StreamOperator for Windows {
     fn name(&self) -> &'static str {
         "WindowsExec"
     }
@@ -214,7 +214,7 @@ impl Series {
     }
 }
 
-impl LogOperator for Series {
+impl StreamOperator for Series {
     fn name(&self) -> &'static str {
         "SeriesExec"
     }

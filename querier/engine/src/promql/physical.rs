@@ -30,12 +30,13 @@ use tokio::sync::OnceCell;
 
 use super::{
     batch::{ValueKind, concat, from_batch, kind_of, to_batch},
-    clock::{clocked, clocked_stream},
+    gather::GatherExec,
     state::QueryState,
+    task::Gathered,
 };
 use crate::{
-    distribute::{GatherExec, Gathered},
     error::QueryError,
+    operator::{clocked, clocked_stream},
 };
 
 /// Target number of samples per chunk of raw series. At 16 bytes each, a chunk stays in a core's cache.

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use tokio::sync::oneshot;
 
 use super::Place;
-use crate::TeamId;
+use crate::team_pool::TeamId;
 
 /// Dropping it rejects the query.
 struct Waiter {

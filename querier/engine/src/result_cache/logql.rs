@@ -5,83 +5,43 @@ use std::{
     sync::{Arc, atomic::Ordering::Relaxed},
 };
 
-use sextant_compile_once::compile_once;
-use sextant_logql::{Expr, LabelFormatValue, SampleExpr, Stage};
+use sextant_logql::{LabelFormatValue, SampleExpr, Stage};
 use sextant_logql_engine::ScanStats;
 use sextant_logql_eval::{EvalOptions, plan};
 use sextant_model::{Gaps, TenantId};
 use sextant_promql_eval::{CancelFlag, QueryResult};
 
-use super::{Key, Outcome, Part, Reach, Request, block_bytes, matrix};
+use super::{Key, Part, Reach, Request, ResultCache, block_bytes, matrix};
 use crate::{
-    engine::{CancelOnDrop, Querier},
+    engine::Engine,
     error::QueryError,
-    logs::{LogAnswer, LogScope},
+    logs::{LogAnswer, LogScope, log_samples_inner},
     memory::parsing,
-    metrics::Language,
+    metrics::Outcome,
 };
 
 const NANOS_PER_MILLI: i64 = 1_000_000;
 
-impl Querier {
-    /// Like [`Self::log_samples_in`], but uses the result cache. Also returns how many steps came from it.
-    #[compile_once]
-    pub async fn log_samples_cached(
+impl ResultCache {
+    /// Runs a metric query that is already admitted. Also returns how many steps came from the cache.
+    pub(crate) async fn logql(
         &self,
+        engine: &Engine,
         scope: &LogScope,
         expr: SampleExpr,
         options: EvalOptions,
+        cancel: CancelFlag,
     ) -> Result<(LogAnswer<QueryResult>, usize), QueryError> {
-        if !self.result_cache().is_enabled() {
-            return Ok((self.log_samples_in(scope, Expr::Sample(expr), options).await?, 0));
-        }
-        let (this, owned, cancel) = (self.clone(), scope.clone(), CancelFlag::default());
-        let _guard = CancelOnDrop(cancel.clone());
-        let work = async move {
-            let Some(request) = this.logql_request(&owned.tenants, &expr, &options) else {
-                this.metrics().result_cache.count(Outcome::Bypass, 0, 0);
-                return Ok((Box::pin(this.log_samples_inner(&owned, expr, options, cancel)).await?, 0));
-            };
-            Box::pin(this.logql_in_parts(request, &owned, (&expr, &options), &cancel)).await
+        let Some(request) = logql_request(engine, &scope.tenants, &expr, &options) else {
+            engine.metrics().result_cache.count(Outcome::Bypass, 0, 0);
+            return Ok((Box::pin(log_samples_inner(engine, scope, expr, options, cancel)).await?, 0));
         };
-        self.bounded(&scope.tenants, Language::LogQl, self.config().timeout, work).await
-    }
-
-    /// `None` if the query cannot be cached, or is invalid as a whole although its parts may not be.
-    fn logql_request(
-        &self,
-        tenants: &[TenantId],
-        expr: &SampleExpr,
-        options: &EvalOptions,
-    ) -> Option<Request> {
-        let options = EvalOptions { max_steps: self.config().max_steps + 1, ..options.clone() };
-        let plan = parsing(&self.query_memory(tenants).charge(), 0, || plan(expr, &options)).ok()?.ok()?;
-        let steps = plan.steps();
-        if Gaps::of(tenants).is_some()
-            || steps.count < 2
-            || plan.leaves().iter().flat_map(|leaf| &leaf.log.stages).any(may_read_clock)
-        {
-            return None;
-        }
-        let moving = plan.leaves().iter().map(|leaf| {
-            let [from, to] = [leaf.from_ns, leaf.to_ns].map(|ns| ns.div_euclid(NANOS_PER_MILLI));
-            (from - steps.start_ms, to - steps.end_ms())
-        });
-        let (step, phase) = (options.step_ns, options.start_ns.rem_euclid(options.step_ns));
-        let key = Key {
-            tenants: tenants.to_vec(),
-            qualified: tenants.iter().map(TenantId::qualified).collect(),
-            lines: true,
-            query: expr.to_string(),
-            step,
-            phase,
-            lookback_ms: 0,
-        };
-        Some(Request { key, steps, reach: Reach { moving: moving.collect(), fixed: Vec::new() } })
+        Box::pin(self.logql_in_parts(engine, request, scope, (&expr, &options), &cancel)).await
     }
 
     async fn logql_in_parts(
         &self,
+        engine: &Engine,
         request: Request,
         scope: &LogScope,
         (expr, options): (&SampleExpr, &EvalOptions),
@@ -95,17 +55,51 @@ impl Querier {
             let (scope, stats) = (LogScope::new(&scope.tenants, memory), &stats);
             async move {
                 let answer =
-                    Box::pin(self.log_samples_inner(&scope, expr.clone(), options, cancel.clone())).await?;
+                    Box::pin(log_samples_inner(engine, &scope, expr.clone(), options, cancel.clone()))
+                        .await?;
                 let ScanStats { lines, bytes, kept, read } = &*answer.stats;
                 stats.add(lines.load(Relaxed), bytes.load(Relaxed), kept.load(Relaxed));
                 stats.read.absorb(&read.snapshot());
                 Ok(Part { block: matrix(answer.value)?, warnings: Vec::new(), infos: Vec::new() })
             }
         };
-        let (part, cached_steps) = self.through_cache(request, memory, evaluate).await?;
+        let (part, cached_steps) = self.through_cache(engine, request, memory, evaluate).await?;
         scope.results.grow(block_bytes(&part.block))?;
         Ok((LogAnswer { value: QueryResult::Matrix(part.block), stats }, cached_steps))
     }
+}
+
+/// `None` if the query cannot be cached, or is invalid as a whole although its parts may not be.
+fn logql_request(
+    engine: &Engine,
+    tenants: &[TenantId],
+    expr: &SampleExpr,
+    options: &EvalOptions,
+) -> Option<Request> {
+    let options = EvalOptions { max_steps: engine.config().max_steps + 1, ..options.clone() };
+    let plan = parsing(&engine.query_memory(tenants).charge(), 0, || plan(expr, &options)).ok()?.ok()?;
+    let steps = plan.steps();
+    if Gaps::of(tenants).is_some()
+        || steps.count < 2
+        || plan.leaves().iter().flat_map(|leaf| &leaf.log.stages).any(may_read_clock)
+    {
+        return None;
+    }
+    let moving = plan.leaves().iter().map(|leaf| {
+        let [from, to] = [leaf.from_ns, leaf.to_ns].map(|ns| ns.div_euclid(NANOS_PER_MILLI));
+        (from - steps.start_ms, to - steps.end_ms())
+    });
+    let (step, phase) = (options.step_ns, options.start_ns.rem_euclid(options.step_ns));
+    let key = Key {
+        tenants: tenants.to_vec(),
+        qualified: tenants.iter().map(TenantId::qualified).collect(),
+        lines: true,
+        query: expr.to_string(),
+        step,
+        phase,
+        lookback_ms: 0,
+    };
+    Some(Request { key, steps, reach: Reach { moving: moving.collect(), fixed: Vec::new() } })
 }
 
 /// `date` formats the current time if its argument is no time.

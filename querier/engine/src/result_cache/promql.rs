@@ -1,117 +1,48 @@
 //! Runs PromQL range queries through the result cache.
 
-use std::{ops::Range, time::Instant};
+use std::ops::Range;
 
 use parking_lot::Mutex;
-use sextant_compile_once::compile_once;
 use sextant_model::{Gaps, TenantId};
-use sextant_promql_eval::{CancelFlag, EvalParams, QueryKind, QueryResult, Steps, plan};
+use sextant_promql_eval::{CancelFlag, EvalParams, QueryResult, Steps, plan};
 use sextant_storage::ReadStats;
 
-use super::{Key, Outcome, Part, Reach, Request, matrix, separable::is_separable};
+use super::{Key, Part, Reach, Request, ResultCache, matrix, separable::is_separable};
 use crate::{
-    engine::{CancelOnDrop, PromAnswer, PromQuery, Querier, QueryStats},
+    engine::{Engine, Nodes},
     error::QueryError,
     memory::parsing,
-    metrics::Language,
-    sight::Nodes,
+    metrics::Outcome,
+    promql::{PromAnswer, PromQuery, QueryStats, promql_inner, promql_part},
 };
 
 /// Times beyond this are not cached, so that no offset from them saturates.
 const TIME_MS_MAX: u64 = 1 << 60;
 
-impl Querier {
-    /// Like [`Self::promql_counted`], but a range query uses the result cache. The statistics count only the steps that
-    /// are evaluated.
-    #[compile_once]
-    pub async fn promql_cached(
+impl ResultCache {
+    /// Runs a range query that is already admitted.
+    pub(crate) async fn promql(
         &self,
+        engine: &Engine,
         tenants: &[TenantId],
-        query: PromQuery,
+        query: &PromQuery,
+        cancel: CancelFlag,
         per_step: bool,
     ) -> Result<PromAnswer, QueryError> {
-        if query.kind != QueryKind::Range || !self.result_cache().is_enabled() {
-            return self.promql_counted(tenants, query, per_step).await;
-        }
-        let (asked, longest) = (Instant::now(), self.config().timeout);
-        let timeout = query.timeout.map_or(longest, |timeout| timeout.min(longest));
-        let (this, owned, cancel) = (self.clone(), tenants.to_vec(), CancelFlag::default());
-        let _guard = CancelOnDrop(cancel.clone());
-        let work = async move {
-            let queue = asked.elapsed();
-            let mut answer = match this.promql_request(&owned, &query) {
-                Some((mut request, nodes)) => {
-                    // Results differ with the caller's nodes.
-                    let readers = this.repeated(&owned, || this.readers(&owned, nodes)).await?;
-                    request.key.qualified = readers.iter().map(TenantId::qualified).collect();
-                    request.key.tenants = readers;
-                    Box::pin(this.promql_in_parts(request, &query, &cancel, per_step)).await?
-                }
-                None => {
-                    this.metrics().result_cache.count(Outcome::Bypass, 0, 0);
-                    Box::pin(this.promql_inner(&owned, &query, cancel, per_step)).await?
-                }
-            };
-            (answer.stats.queue, answer.stats.total) = (queue, asked.elapsed());
-            Ok(answer)
+        let Some((mut request, nodes)) = promql_request(engine, tenants, query) else {
+            engine.metrics().result_cache.count(Outcome::Bypass, 0, 0);
+            return Box::pin(promql_inner(engine, tenants, query, cancel, per_step)).await;
         };
-        self.bounded(tenants, Language::PromQl, timeout, work).await
-    }
-
-    /// `None` if the query cannot be cached, or is invalid as a whole although its parts may not be. Otherwise it reports the reads.
-    fn promql_request(&self, tenants: &[TenantId], query: &PromQuery) -> Option<(Request, Nodes)> {
-        let (steps, limits) = (Steps::range(query.start, query.end, query.step), self.limits(tenants));
-        let length = query.end.saturating_sub(query.start);
-        if query.partial
-            || Gaps::of(tenants).is_some()
-            || query.step < 1
-            || steps.count < 2
-            || query.start.unsigned_abs().max(query.end.unsigned_abs()) > TIME_MS_MAX
-            || limits.max_query_range.get_ms().is_some_and(|longest| length > longest)
-        {
-            return None;
-        }
-        let parsed = self.query_memory(tenants).charge();
-        let expr = parsing(&parsed, query.query.len(), || sextant_promql::parse_expr(&query.query));
-        let expr = expr.ok()?.ok().filter(is_separable)?;
-        let lookback_ms = query.lookback.unwrap_or(self.config().lookback.as_millis() as i64);
-        let reads = |shift: i64| {
-            let params = EvalParams {
-                lookback_ms,
-                max_samples: self.select_limits(&limits).samples_max,
-                max_steps: self.config().max_steps + 1,
-                ..EvalParams::range(steps.start_ms + shift, steps.end_ms() + shift, steps.step_ms)
-            };
-            parsing(&parsed, 0, || plan(&expr, &params)).ok()?.ok()
-        };
-        // The planner knows what each selector reads. Planning again for later times shows which reads move.
-        let (mut reach, planned) = (Reach::default(), reads(0)?);
-        for (read, later) in planned.selector_ranges.iter().zip(&reads(1)?.selector_ranges) {
-            if (read.start_ms, read.end_ms) == (later.start_ms, later.end_ms) {
-                reach.fixed.push((read.start_ms, read.end_ms));
-            } else {
-                let from = read.start_ms.checked_sub(steps.start_ms)?;
-                reach.moving.push((from, read.end_ms.checked_sub(steps.end_ms())?));
-            }
-        }
-        reach.moving.sort_unstable();
-        reach.moving.dedup();
-        let (step, phase) = (query.step, query.start.rem_euclid(query.step));
-        let key = Key {
-            tenants: tenants.to_vec(),
-            qualified: tenants.iter().map(TenantId::qualified).collect(),
-            lines: false,
-            query: query.query.clone(),
-            step,
-            phase,
-            lookback_ms,
-        };
-        self.note_selectors(tenants, &planned.selector_ranges);
-        Some((Request { key, steps, reach }, Nodes::for_selects(&planned.selects)))
+        // Results differ with the caller's nodes.
+        let readers = engine.repeated(tenants, || engine.readers(tenants, nodes)).await?;
+        request.key.qualified = readers.iter().map(TenantId::qualified).collect();
+        request.key.tenants = readers;
+        Box::pin(self.promql_in_parts(engine, request, query, &cancel, per_step)).await
     }
 
     async fn promql_in_parts(
         &self,
+        engine: &Engine,
         request: Request,
         query: &PromQuery,
         cancel: &CancelFlag,
@@ -129,15 +60,15 @@ impl Querier {
             let (tenants, stats, storage) = (&tenants, &stats, &storage);
             async move {
                 let answer =
-                    Box::pin(self.promql_part(tenants, &part, cancel.clone(), per_step, None)).await?;
+                    Box::pin(promql_part(engine, tenants, &part, cancel.clone(), per_step, None)).await?;
                 storage.absorb(&answer.stats.storage);
                 add(&mut stats.lock(), &answer.stats, span.start);
                 Ok(Part { block: matrix(answer.result)?, warnings: answer.warnings, infos: answer.infos })
             }
         };
-        let memory = self.query_memory(&tenants);
+        let memory = engine.query_memory(&tenants);
         let (Part { block, warnings, infos }, cached_steps) =
-            self.through_cache(request, &memory, evaluate).await?;
+            self.through_cache(engine, request, &memory, evaluate).await?;
         let stats = QueryStats { cached_steps, storage: storage.snapshot(), ..stats.into_inner() };
         Ok(PromAnswer { result: QueryResult::Matrix(block), warnings, infos, stats })
     }
@@ -155,4 +86,56 @@ fn add(total: &mut QueryStats, part: &QueryStats, first: usize) {
     {
         *sum += samples;
     }
+}
+
+/// `None` if the query cannot be cached, or is invalid as a whole although its parts may not be. Otherwise it reports the reads.
+fn promql_request(engine: &Engine, tenants: &[TenantId], query: &PromQuery) -> Option<(Request, Nodes)> {
+    let (steps, limits) = (Steps::range(query.start, query.end, query.step), engine.limits(tenants));
+    let length = query.end.saturating_sub(query.start);
+    if query.partial
+        || Gaps::of(tenants).is_some()
+        || query.step < 1
+        || steps.count < 2
+        || query.start.unsigned_abs().max(query.end.unsigned_abs()) > TIME_MS_MAX
+        || limits.max_query_range.get_ms().is_some_and(|longest| length > longest)
+    {
+        return None;
+    }
+    let parsed = engine.query_memory(tenants).charge();
+    let expr = parsing(&parsed, query.query.len(), || sextant_promql::parse_expr(&query.query));
+    let expr = expr.ok()?.ok().filter(is_separable)?;
+    let lookback_ms = query.lookback.unwrap_or(engine.config().lookback.as_millis() as i64);
+    let reads = |shift: i64| {
+        let params = EvalParams {
+            lookback_ms,
+            max_samples: engine.select_limits(&limits).samples_max,
+            max_steps: engine.config().max_steps + 1,
+            ..EvalParams::range(steps.start_ms + shift, steps.end_ms() + shift, steps.step_ms)
+        };
+        parsing(&parsed, 0, || plan(&expr, &params)).ok()?.ok()
+    };
+    // The planner knows what each selector reads. Planning again for later times shows which reads move.
+    let (mut reach, planned) = (Reach::default(), reads(0)?);
+    for (read, later) in planned.selector_ranges.iter().zip(&reads(1)?.selector_ranges) {
+        if (read.start_ms, read.end_ms) == (later.start_ms, later.end_ms) {
+            reach.fixed.push((read.start_ms, read.end_ms));
+        } else {
+            let from = read.start_ms.checked_sub(steps.start_ms)?;
+            reach.moving.push((from, read.end_ms.checked_sub(steps.end_ms())?));
+        }
+    }
+    reach.moving.sort_unstable();
+    reach.moving.dedup();
+    let (step, phase) = (query.step, query.start.rem_euclid(query.step));
+    let key = Key {
+        tenants: tenants.to_vec(),
+        qualified: tenants.iter().map(TenantId::qualified).collect(),
+        lines: false,
+        query: query.query.clone(),
+        step,
+        phase,
+        lookback_ms,
+    };
+    engine.note_selectors(tenants, &planned.selector_ranges);
+    Some((Request { key, steps, reach }, Nodes::for_selects(&planned.selects)))
 }

@@ -13,7 +13,8 @@ use parking_lot::Mutex;
 use sextant_model::TenantId;
 use sextant_promql_eval::Steps;
 
-use super::{ResultCacheMetrics, join::Part, shared_steps, stamp::Stamp};
+use super::{join::Part, shared_steps, stamp::Stamp};
+use crate::metrics::ResultCacheMetrics;
 
 /// One result may take one part in this many of the cache.
 const ENTRY_SHARE: usize = 4;
@@ -53,7 +54,7 @@ pub(super) struct Entry {
 pub(crate) struct ResultCache(Mutex<Shares<Entry>>);
 
 impl ResultCache {
-    pub(super) fn resize(&self, capacity: usize, metrics: &ResultCacheMetrics) {
+    pub(crate) fn resize(&self, capacity: usize, metrics: &ResultCacheMetrics) {
         *self.0.lock() = Shares { capacity, ..Shares::default() };
         metrics.stored(0, 0);
     }
@@ -63,7 +64,7 @@ impl ResultCache {
         bytes < self.0.lock().capacity / ENTRY_SHARE
     }
 
-    pub(super) fn is_enabled(&self) -> bool {
+    pub(crate) fn is_enabled(&self) -> bool {
         self.admits(0)
     }
 

@@ -17,27 +17,29 @@ use datafusion::{
         streaming::{PartitionStream, StreamingTableExec},
     },
 };
-use sextant_model::{HistogramSample, NO_START, SeriesBuf, SeriesSet, TenantId};
-use sextant_promql_eval::{CancelFlag, Cell, EvalParams, QueryKind, QueryResult};
+use sextant_model::{SeriesSet, TenantId};
+use sextant_promql_eval::{CancelFlag, EvalParams, QueryKind};
+use sextant_querier_sql::times;
 use sextant_server::{parse_span, parse_time};
 
 use super::{
     BATCH_ROWS,
-    guard::Budget,
     rows::{BATCH_BYTES, SampleBatches},
     tables::{Column, TableColumns},
-    times,
 };
 use crate::{
     dataset::set_bytes,
-    engine::{PromQuery, Querier},
+    engine::Engine,
     error::QueryError,
     memory::parsing,
+    operator::time_type,
+    promql::{PromQuery, promql_inner, series_set},
+    session::Budget,
 };
 
 /// The table function.
 pub struct PromqlFunction {
-    querier: Querier,
+    engine: Engine,
     tenants: Vec<TenantId>,
     columns: TableColumns,
     cancel: CancelFlag,
@@ -45,8 +47,8 @@ pub struct PromqlFunction {
 
 impl PromqlFunction {
     /// Creates the function for some tenants. Its rows have the columns of `samples`.
-    pub fn new(querier: Querier, tenants: Vec<TenantId>, columns: TableColumns, cancel: CancelFlag) -> Self {
-        Self { querier, tenants, columns, cancel }
+    pub fn new(engine: Engine, tenants: Vec<TenantId>, columns: TableColumns, cancel: CancelFlag) -> Self {
+        Self { engine, tenants, columns, cancel }
     }
 }
 
@@ -72,7 +74,7 @@ impl PromqlFunction {
     /// parameter.
     fn table(&self, query: Option<PromQuery>) -> Arc<dyn TableProvider> {
         Arc::new(PromqlTable {
-            querier: self.querier.clone(),
+            engine: self.engine.clone(),
             tenants: self.tenants.clone(),
             columns: self.columns.clone(),
             query,
@@ -167,7 +169,7 @@ impl Arguments {
         if let Some(seconds) = number(value) {
             return Ok((seconds * 1000.0) as i64);
         }
-        match value.cast_to(&super::tables::time_type())? {
+        match value.cast_to(&time_type())? {
             ScalarValue::TimestampMillisecond(Some(ms), _) => Ok(ms),
             other => plan_err!("{function}(): {other} is not a time"),
         }
@@ -233,7 +235,7 @@ fn number(value: &ScalarValue) -> Option<f64> {
 
 /// The function with its arguments.
 pub(super) struct PromqlTable {
-    querier: Querier,
+    engine: Engine,
     tenants: Vec<TenantId>,
     columns: TableColumns,
     query: Option<PromQuery>,
@@ -243,7 +245,7 @@ pub(super) struct PromqlTable {
 impl PromqlTable {
     /// The time ranges that the selectors read. `None` if there is no valid query.
     pub(super) fn ranges(&self) -> Option<Vec<(i64, i64)>> {
-        let (query, config) = (self.query.as_ref()?, self.querier.config());
+        let (query, config) = (self.query.as_ref()?, self.engine.config());
         let params = EvalParams {
             kind: query.kind,
             start_ms: query.start,
@@ -253,7 +255,7 @@ impl PromqlTable {
             max_steps: config.max_steps + 1,
             ..EvalParams::instant(query.start)
         };
-        let memory = self.querier.query_memory(&self.tenants).charge();
+        let memory = self.engine.query_memory(&self.tenants).charge();
         let plan =
             || sextant_promql_eval::plan(&sextant_promql::parse_expr(&query.query).ok()?, &params).ok();
         let plan = parsing(&memory, query.query.len(), plan).ok()??;
@@ -281,7 +283,7 @@ impl TableProvider for PromqlTable {
         TableType::Temporary
     }
 
-    crate::scan::forward_scan!(PromqlTable);
+    crate::operator::forward_scan!(PromqlTable);
 }
 
 impl PromqlTable {
@@ -295,7 +297,7 @@ impl PromqlTable {
         let set = match &self.query {
             Some(query) => {
                 let cancel = self.cancel.clone();
-                series_set(&self.querier.promql_inner(&self.tenants, query, cancel, false).await?.result)
+                series_set(&promql_inner(&self.engine, &self.tenants, query, cancel, false).await?.result)
             }
             None => SeriesSet::new(),
         };
@@ -350,37 +352,4 @@ impl PartitionStream for SeriesRows {
         let batches = self.batches(context.session_config().batch_size()).map(|batch| Ok(batch?));
         Box::pin(RecordBatchStreamAdapter::new(self.schema.clone(), futures::stream::iter(batches)))
     }
-}
-
-/// Converts a query result to series with samples.
-pub(crate) fn series_set(result: &QueryResult) -> SeriesSet {
-    let mut set = SeriesSet::new();
-    let mut buf = SeriesBuf::default();
-    match result {
-        QueryResult::Scalar { t_ms, v } => {
-            buf.t.push(*t_ms);
-            buf.v.push(*v);
-            set.push(sextant_model::Labels::empty(), &buf);
-        }
-        QueryResult::String { .. } => {}
-        QueryResult::Raw(raw) => set = (**raw).clone(),
-        QueryResult::Vector(_) | QueryResult::Matrix(_) => {
-            for series in result.series() {
-                buf.clear();
-                for (t, cell) in series.points {
-                    match cell {
-                        Cell::Float(v) => {
-                            buf.t.push(t);
-                            buf.v.push(v);
-                        }
-                        Cell::Histogram(h) => {
-                            buf.h.push(HistogramSample { t, start: NO_START, h: (*h).clone() });
-                        }
-                    }
-                }
-                set.push(series.labels, &buf);
-            }
-        }
-    }
-    set
 }

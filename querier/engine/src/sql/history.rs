@@ -24,18 +24,18 @@ use sextant_changes::{
 };
 use sextant_history::version_rows;
 use sextant_kubernetes::{FieldChange, ObjectFilter, Version};
+use sextant_server::params::now_ns;
 use sextant_tables::{ArrowError, Column, Selection, as_sql, kubernetes};
 
 use super::{TableCall, TableFunction, TableFunctions, function::Arguments, guard::statement::Shape};
 use crate::{
+    catalog::{CHANGES, INCIDENTS},
     error::QueryError,
     history::RequestReader,
-    logs::{self, Batches, LogExec, LogOperator},
+    operator::{Batches, Inputs, StreamExec, StreamOperator},
     table::{equal_to, narrow},
 };
 
-pub(super) const CHANGES: &str = "changes";
-pub(super) const INCIDENTS: &str = "incidents";
 const BATCH_ROWS: usize = 256;
 /// Arguments are read in milliseconds, and a time includes all of its last one.
 const MILLISECOND: i64 = 1_000_000;
@@ -255,7 +255,7 @@ impl HistoryTable {
                 let (cluster, namespace) = (only(&self.filter.clusters), only(&self.filter.namespaces));
                 let (start, end) = self.selection.time.clone().into_inner();
                 let (around, range) =
-                    (end.min(logs::now()), start.max(0)..=end.min(logs::now() + 86_400_000 * MILLISECOND));
+                    (end.min(now_ns()), start.max(0)..=end.min(now_ns() + 86_400_000 * MILLISECOND));
                 let namespace = namespace.filter(|namespace| !namespace.is_empty());
                 match range.is_empty() {
                     true => Ok(Vec::new()),
@@ -304,7 +304,7 @@ impl TableProvider for HistoryTable {
         Ok(vec![TableProviderFilterPushDown::Inexact; filters.len()])
     }
 
-    crate::scan::forward_scan!(HistoryTable);
+    crate::operator::forward_scan!(HistoryTable);
 }
 
 impl HistoryTable {
@@ -334,11 +334,11 @@ impl HistoryTable {
                 }
             }
         }
-        Ok(LogExec::plan(Arc::new(table), Vec::new()))
+        Ok(StreamExec::plan(Arc::new(table), Vec::new()))
     }
 }
 
-impl LogOperator for HistoryTable {
+impl StreamOperator for HistoryTable {
     fn name(&self) -> &'static str {
         "HistoryExec"
     }
@@ -347,7 +347,7 @@ impl LogOperator for HistoryTable {
         self.schema.clone()
     }
 
-    fn run(self: Arc<Self>, _: usize, _: logs::Inputs, _: Arc<TaskContext>) -> Batches {
+    fn run(self: Arc<Self>, _: usize, _: Inputs, _: Arc<TaskContext>) -> Batches {
         let batches = async move {
             let batches = Box::pin(self.batches()).await?;
             Ok::<_, QueryError>(

@@ -19,7 +19,8 @@ use datafusion::{
     },
 };
 
-use super::{asof, guard::Budget, regroup::Regroup, unordered::HideOrders};
+use super::{asof, regroup::Regroup, unordered::HideOrders};
+use crate::session::Budget;
 
 /// The first two find a column by its name, which both sides of a join may have. The last mistakes an inner aggregate for one with `FILTER`.
 /// Our scans need none of them: they get conditions from the logical plan and from `pruning`, and their statistics are estimates.

@@ -26,12 +26,11 @@ use sextant_model::TenantId;
 
 use self::ranges::Range;
 pub(super) use self::ranges::outer_names;
-use super::{Attempt, Share, SqlPlan, SqlSession, guard::statement::Shape};
+use super::{Attempt, SqlPlan, SqlRunner, SqlSession, guard::statement::Shape};
 use crate::{
     dataset::Dataset,
-    engine::{Querier, Retries},
+    engine::{Nodes, Retries, Share},
     error::QueryError,
-    sight::Nodes,
 };
 
 /// Indexes of the signals that have label columns.
@@ -74,7 +73,7 @@ impl Source {
 }
 
 struct Planning<'a, 'p> {
-    querier: &'a Querier,
+    runner: &'a SqlRunner,
     tenants: &'a [TenantId],
     shape: &'a Shape,
     config: SessionConfig,
@@ -86,7 +85,7 @@ struct Planning<'a, 'p> {
     is_partial: [bool; 2],
 }
 
-impl Querier {
+impl SqlRunner {
     /// Plans a statement in a session over the tenants' data. Opens only blocks of its tables and time ranges.
     #[compile_once]
     pub async fn plan_statement(
@@ -99,7 +98,7 @@ impl Querier {
     ) -> Result<SqlPlan> {
         let (sources, names, is_partial) = Default::default();
         let mut planning =
-            Planning { querier: self, tenants, shape, config, attempt, plan, sources, names, is_partial };
+            Planning { runner: self, tenants, shape, config, attempt, plan, sources, names, is_partial };
         for signal in [METRICS, LOGS] {
             if shape.names_any(TABLES[signal]) {
                 planning.discover(signal, &[]).boxed().await?;
@@ -133,7 +132,7 @@ impl Planning<'_, '_> {
     /// Adds a signal's labels in the heads and in the blocks that overlap the ranges.
     async fn discover(&mut self, signal: usize, ranges: &[Range]) -> Result<(), QueryError> {
         // A statement that is only described has no other retries.
-        let mut retries = Retries::new(self.querier, self.tenants);
+        let mut retries = Retries::new(&self.runner.engine, self.tenants);
         loop {
             match self.discover_once(signal, ranges).await {
                 Err(error @ QueryError::Storage(_)) => retries.after(error).await?,
@@ -148,13 +147,13 @@ impl Planning<'_, '_> {
             Some(source) => source,
             // Without retention, whole blocks have their label names in the index.
             None if signal == METRICS => {
-                let readers = self.querier.readers(self.tenants, Nodes::With).await?;
-                let dataset = Dataset::open(self.querier.source(), &readers).boxed().await?;
+                let readers = self.runner.engine.readers(self.tenants, Nodes::With).await?;
+                let dataset = Dataset::open(self.runner.engine.source(), &readers).boxed().await?;
                 *names = dataset.recent_label_names().boxed().await?;
                 Source::Metrics(Box::new(dataset))
             }
             None => {
-                let view = self.querier.log_view(self.tenants).boxed().await?;
+                let view = self.runner.engine.log_view(self.tenants).boxed().await?;
                 *names = view.recent_label_names().boxed().await?;
                 Source::Logs(view)
             }
@@ -203,7 +202,7 @@ impl Planning<'_, '_> {
         let mut attempt = self.attempt.clone();
         loop {
             let config = self.config.clone();
-            let session = self.querier.sql_session(self.tenants, self.shape, config, attempt.clone(), names);
+            let session = self.runner.sql_session(self.tenants, self.shape, config, attempt.clone(), names);
             let plan = (self.plan)(session.boxed().await?).await?;
             if !plan.must_run_alone() {
                 return Ok(plan);

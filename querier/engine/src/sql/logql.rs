@@ -19,14 +19,16 @@ use sextant_model::{SeriesSet, TenantId};
 use sextant_promql_eval::{CancelFlag, QueryKind};
 
 use super::{
-    function::{Arguments, series_rows, series_set},
+    function::{Arguments, series_rows},
     logs::{BATCH, Column, LogColumns, to_batch},
     tables::{TableColumns, TableKind},
 };
 use crate::{
-    engine::Querier,
+    engine::Engine,
     error::QueryError,
-    logs::{Batches, Inputs, LogExec, LogOperator, LogScope},
+    logs::{LogScope, log_lines_inner, log_samples_inner},
+    operator::{Batches, Inputs, StreamExec, StreamOperator},
+    promql::series_set,
 };
 
 /// Maximum number of lines that the function returns. The `logs` table has no such limit.
@@ -36,7 +38,7 @@ const MILLI: i64 = 1_000_000;
 
 /// The table function.
 pub struct LogqlFunction {
-    querier: Querier,
+    engine: Engine,
     tenants: Vec<TenantId>,
     labels: BTreeSet<String>,
     cancel: CancelFlag,
@@ -44,19 +46,14 @@ pub struct LogqlFunction {
 
 impl LogqlFunction {
     /// The function for some tenants, whose streams have these labels.
-    pub fn new(
-        querier: Querier,
-        tenants: Vec<TenantId>,
-        labels: BTreeSet<String>,
-        cancel: CancelFlag,
-    ) -> Self {
-        Self { querier, tenants, labels, cancel }
+    pub fn new(engine: Engine, tenants: Vec<TenantId>, labels: BTreeSet<String>, cancel: CancelFlag) -> Self {
+        Self { engine, tenants, labels, cancel }
     }
 
     fn table(&self, query: Query, labels: BTreeSet<String>, memory: MemoryCharge) -> Arc<dyn TableProvider> {
         let labels: Vec<String> = labels.into_iter().collect();
         Arc::new(LogqlTable {
-            querier: self.querier.clone(),
+            engine: self.engine.clone(),
             tenants: self.tenants.clone(),
             samples: TableColumns::new(TableKind::Samples, &labels),
             lines: LogColumns::new(&self.labels),
@@ -146,7 +143,7 @@ enum Query {
 
 /// The function with its arguments.
 pub(super) struct LogqlTable {
-    querier: Querier,
+    engine: Engine,
     tenants: Vec<TenantId>,
     samples: TableColumns,
     lines: LogColumns,
@@ -164,7 +161,7 @@ impl LogqlTable {
             Query::Lines(_, options) => vec![(options.start_ns, options.end_ns.saturating_sub(1))],
             Query::Samples(expr, options) => {
                 let options =
-                    EvalOptions { max_steps: self.querier.config().max_steps + 1, ..options.clone() };
+                    EvalOptions { max_steps: self.engine.config().max_steps + 1, ..options.clone() };
                 let Ok(plan) = sextant_logql_eval::plan(expr, &options) else { return Vec::new() };
                 plan.leaves().iter().map(|leaf| (leaf.from_ns.saturating_add(1), leaf.to_ns)).collect()
             }
@@ -190,7 +187,7 @@ impl TableProvider for LogqlTable {
         TableType::Temporary
     }
 
-    crate::scan::forward_scan!(LogqlTable);
+    crate::operator::forward_scan!(LogqlTable);
 }
 
 impl LogqlTable {
@@ -206,7 +203,7 @@ impl LogqlTable {
             Query::None => series_rows(SeriesSet::new(), &self.samples, projection, session),
             Query::Samples(expr, options) => {
                 let (expr, cancel) = (expr.clone(), self.cancel.clone());
-                let answer = self.querier.log_samples_inner(&scope, expr, options.clone(), cancel);
+                let answer = log_samples_inner(&self.engine, &scope, expr, options.clone(), cancel);
                 let value = answer.await?.value;
                 // Samples take twice as much as the cells of a result.
                 scope.results.grow(2 * scope.results.bytes()).map_err(QueryError::from)?;
@@ -217,7 +214,7 @@ impl LogqlTable {
             Query::Lines(expr, options) => {
                 let options =
                     LinesOptions { limit: options.limit.min(limit.unwrap_or(usize::MAX)), ..*options };
-                let found = self.querier.log_lines_inner(&scope, expr.clone(), options).await?.value;
+                let found = log_lines_inner(&self.engine, &scope, expr.clone(), options).await?.value;
                 if found.count > LINES_MAX {
                     let text =
                         format!("logql() returns at most {LINES_MAX} lines; query the logs table for more");
@@ -225,7 +222,7 @@ impl LogqlTable {
                 }
                 let (columns, schema) = self.lines.project(projection)?;
                 let lines = found.streams.into_iter().flat_map(|(_, lines)| lines).collect();
-                Ok(LogExec::plan(Arc::new(Found { lines, columns, schema, _scope: scope }), Vec::new()))
+                Ok(StreamExec::plan(Arc::new(Found { lines, columns, schema, _scope: scope }), Vec::new()))
             }
         }
     }
@@ -245,7 +242,7 @@ impl fmt::Display for Found {
     }
 }
 
-impl LogOperator for Found {
+impl StreamOperator for Found {
     fn name(&self) -> &'static str {
         "LogqlLinesExec"
     }

@@ -9,10 +9,8 @@ mod scan;
 use std::{collections::BTreeSet, fmt, sync::Arc};
 
 use arrow_array::{
-    ArrayRef, DictionaryArray, Int32Array, MapArray, RecordBatch, StringArray, StructArray,
-    TimestampNanosecondArray, builder::StringBuilder,
+    ArrayRef, DictionaryArray, Int32Array, RecordBatch, StringArray, TimestampNanosecondArray,
 };
-use arrow_buffer::OffsetBuffer;
 use arrow_schema::{DataType, Field, Schema, SchemaRef, TimeUnit};
 use datafusion::{
     catalog::{Session, TableProvider},
@@ -28,9 +26,13 @@ pub(crate) use self::scan::{LogData, LogTableScan};
 use super::{
     filters::{ColumnNames, ScanFilter},
     rows::batch,
-    tables::{LABEL_COLUMNS_MAX, label_type, map_entry_fields},
+    tables::{LABEL_COLUMNS_MAX, label_type},
 };
-use crate::{distribute::Sharing, error::QueryError};
+use crate::{
+    distribute::Sharing,
+    error::QueryError,
+    operator::{map_column, map_type},
+};
 
 /// Rows and bytes after which a batch ends.
 pub(super) const BATCH: (usize, usize) = (8192, 2 << 20);
@@ -149,7 +151,7 @@ impl TableProvider for LogsTable {
         TableType::Base
     }
 
-    crate::scan::forward_scan!(LogsTable);
+    crate::operator::forward_scan!(LogsTable);
 
     fn supports_filters_pushdown(&self, filters: &[&Expr]) -> Result<Vec<TableProviderFilterPushDown>> {
         Ok(vec![TableProviderFilterPushDown::Inexact; filters.len()])
@@ -176,8 +178,8 @@ impl LogsTable {
         let config = session.config();
         let view = (*self.view).clone().with_memory(Arc::new(crate::memory::of_session(config).charge()));
         let is_heavy = match Sharing::of(config).filter(|_| limit.is_none()) {
-            Some(Sharing { distribution, .. }) => view
-                .has_stored_lines(&scan.matchers, scan.range, distribution.lines_min())
+            Some(Sharing { peers, .. }) => view
+                .has_stored_lines(&scan.matchers, scan.range, peers.lines_min())
                 .boxed()
                 .await
                 .map_err(QueryError::from)?,
@@ -221,31 +223,4 @@ pub(super) fn to_batch(
     };
     let arrays = columns.iter().map(column).collect::<Result<Vec<_>, _>>()?;
     batch(schema, arrays, rows.stream.len())
-}
-
-/// The type of [`map_column`].
-pub(crate) fn map_type() -> DataType {
-    DataType::Map(Arc::new(Field::new("entries", DataType::Struct(map_entry_fields()), false)), false)
-}
-
-/// A column of maps.
-pub(crate) fn map_column<'a, P>(rows: impl Iterator<Item = P>) -> Result<ArrayRef, QueryError>
-where
-    P: Iterator<Item = (&'a str, &'a str)>,
-{
-    let (mut names, mut values, mut offsets) = (StringBuilder::new(), StringBuilder::new(), vec![0i32]);
-    let mut total = 0;
-    for pairs in rows {
-        for (name, value) in pairs {
-            names.append_value(name);
-            values.append_value(value);
-            total += 1;
-        }
-        offsets.push(total);
-    }
-    let entries =
-        StructArray::new(map_entry_fields(), vec![Arc::new(names.finish()), Arc::new(values.finish())], None);
-    let field = Arc::new(Field::new("entries", DataType::Struct(map_entry_fields()), false));
-    let map = MapArray::try_new(field, OffsetBuffer::new(offsets.into()), entries, None, false);
-    Ok(Arc::new(map.map_err(|e| QueryError::Internal(e.to_string()))?))
 }

@@ -2,128 +2,32 @@
 //!
 //! A scan may ignore any hint. Hints are connected within one task, just before it runs, so they are never serialized.
 
-mod keys;
 mod leaders;
 mod route;
 
-use std::{ops::RangeInclusive, sync::Arc};
+use std::sync::Arc;
 
 use arrow_array::RecordBatch;
-use arrow_schema::Schema;
 use datafusion::{
-    common::{
-        Result, ScalarValue,
-        tree_node::{TreeNode, TreeNodeRecursion},
-    },
-    logical_expr::{ColumnarValue, Operator},
+    common::Result,
+    logical_expr::Operator,
     physical_expr::{
-        PhysicalExpr, PhysicalSortExpr,
-        expressions::{BinaryExpr, CastExpr, DynamicFilterPhysicalExpr, Literal},
+        PhysicalExpr,
+        expressions::{BinaryExpr, CastExpr},
         scalar_subquery::ScalarSubqueryExpr,
         split_conjunction,
     },
     physical_plan::{ExecutionPlan, ExecutionPlanProperties, filter::FilterExec, sorts::sort::SortExec},
 };
-use parking_lot::Mutex;
 use sextant_promql_eval::QueryMemory;
 
-pub(crate) use self::keys::{KeySet, matcher};
 use self::{
-    keys::JoinKeys,
     leaders::{Leaders, Ranking},
     route::{Sides, keeps_rows, send},
 };
+use crate::operator::{Hint, JoinKeys, SortBound, Target};
 
 type Plan = Arc<dyn ExecutionPlan>;
-
-/// A column of a plan's output, or an entry of that map.
-#[derive(Clone, Debug)]
-pub(crate) struct Target {
-    pub column: usize,
-    pub entry: Option<String>,
-}
-
-#[derive(Clone)]
-enum Hint {
-    Keys(Arc<JoinKeys>),
-    /// A scalar subquery that the target must equal.
-    Value(Arc<dyn PhysicalExpr>),
-    Bound(SortBound),
-}
-
-/// The hints that a scan has received.
-#[derive(Clone, Default)]
-pub(crate) struct Hints(Arc<Mutex<Vec<(Target, Hint)>>>);
-
-impl Hints {
-    /// The only strings that some targets may have, from the joins that have read their other input by now.
-    pub fn keys(&self) -> Vec<(Target, Arc<KeySet>)> {
-        let complete = |(target, hint): &(Target, Hint)| match hint {
-            Hint::Keys(keys) => Some((target.clone(), keys.complete()?)),
-            Hint::Value(subquery) => match subquery.evaluate(&RecordBatch::new_empty(Schema::empty().into()))
-            {
-                Ok(ColumnarValue::Scalar(value)) => Some((
-                    target.clone(),
-                    Arc::new(value.try_as_str()?.map(str::to_owned).into_iter().collect()),
-                )),
-                _ => None,
-            },
-            Hint::Bound(_) => None,
-        };
-        self.0.lock().iter().filter_map(complete).collect()
-    }
-
-    /// The column by which only the first rows are needed.
-    pub fn bound(&self) -> Option<(usize, SortBound)> {
-        self.0.lock().iter().find_map(|(target, hint)| match hint {
-            Hint::Bound(bound) if target.entry.is_none() => Some((target.column, bound.clone())),
-            _ => None,
-        })
-    }
-}
-
-/// The dynamic filter of `ORDER BY … LIMIT`, for a first sort key of integers or nanoseconds without NULLs.
-#[derive(Clone)]
-pub(crate) struct SortBound {
-    key: PhysicalSortExpr,
-    filter: Arc<dyn PhysicalExpr>,
-}
-
-impl SortBound {
-    /// The values that can still be among the first rows.
-    pub fn range(&self) -> RangeInclusive<i64> {
-        let filter = self.filter.downcast_ref::<DynamicFilterPhysicalExpr>();
-        let mut range = i64::MIN..=i64::MAX;
-        let Some(Ok(current)) = filter.map(DynamicFilterPhysicalExpr::current) else { return range };
-        let _ = current.apply(|expr| {
-            if let Some(test) =
-                expr.downcast_ref::<BinaryExpr>().filter(|test| test.left().eq(&self.key.expr))
-                && let Some(
-                    &(ScalarValue::Int64(Some(last)) | ScalarValue::TimestampNanosecond(Some(last), _)),
-                ) = test.right().downcast_ref::<Literal>().map(Literal::value)
-            {
-                match (test.op(), self.key.options.descending) {
-                    (Operator::Gt, true) => range = last..=i64::MAX,
-                    (Operator::Lt, false) => range = i64::MIN..=last,
-                    _ => {}
-                }
-            }
-            Ok(TreeNodeRecursion::Continue)
-        });
-        range
-    }
-
-    /// Whether rows between these values can still be among the first.
-    pub fn admits(&self, (least, most): (i64, i64)) -> bool {
-        let range = self.range();
-        least <= *range.end() && *range.start() <= most
-    }
-
-    /// Sorts the rows that tighten the bound most to the front.
-    pub fn rank(&self, (least, most): (i64, i64)) -> i64 {
-        if self.key.options.descending { !most } else { least }
-    }
-}
 
 /// Sees the batches that flow towards an operator's first input.
 #[derive(Clone, Debug)]

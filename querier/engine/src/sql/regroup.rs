@@ -13,7 +13,7 @@ use datafusion::{
     optimizer::{ApplyOrder, OptimizerConfig, OptimizerRule},
 };
 
-use super::guard::Budget;
+use crate::session::Budget;
 
 #[derive(Debug)]
 pub(super) struct Regroup {

@@ -11,8 +11,8 @@ use arrow_buffer::{NullBuffer, OffsetBuffer};
 use arrow_schema::{ArrowError, DataType, Field, SchemaRef};
 use sextant_model::{HistogramSample, METRIC_NAME, NO_START, SeriesSet};
 
-use super::tables::{Column, bucket_fields, histogram_fields, map_entry_fields};
-use crate::error::QueryError;
+use super::tables::{Column, bucket_fields, histogram_fields};
+use crate::{error::QueryError, operator::map_entry_fields};
 
 /// Maximum size of a batch of samples in bytes.
 pub const BATCH_BYTES: usize = 2 << 20;

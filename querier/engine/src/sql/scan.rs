@@ -26,9 +26,7 @@ use sextant_proto::{LabelSlice, MetadataEntry, SelectLimits};
 use tokio::sync::OnceCell;
 
 use super::{
-    estimate,
     filters::ScanFilter,
-    pruning::{Hints, matcher},
     rows::{BATCH_BYTES, SampleBatches, batch, series_column, time_array},
     tables::{Column, TableColumns, TableKind},
 };
@@ -36,6 +34,7 @@ use crate::{
     dataset::{Dataset, PART_SAMPLES, SelectParts, Selection, set_bytes},
     distribute::{Runner, Views},
     error::QueryError,
+    operator::{Hints, estimate, matcher},
 };
 
 /// The data that a scan reads.
@@ -209,8 +208,8 @@ impl ExecutionPlan for SeriesTableExec {
             let dataset = match view {
                 View::Here(dataset) => dataset,
                 View::Remote(views) => {
-                    let querier = Runner::querier_of(context.session_config())?;
-                    let open = async { views.series(&querier, memory).await.map(Arc::new) };
+                    let engine = Runner::engine_of(context.session_config())?;
+                    let open = async { views.series(&engine, memory).await.map(Arc::new) };
                     remote.get_or_try_init(|| open).await?.clone()
                 }
             };

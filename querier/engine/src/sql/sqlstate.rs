@@ -2,8 +2,7 @@
 
 use sextant_querier_sql::error::PgError;
 
-use super::guard::TooComplex;
-use crate::error::QueryError;
+use crate::{error::QueryError, session::TooComplex};
 
 impl From<QueryError> for PgError {
     fn from(error: QueryError) -> Self {

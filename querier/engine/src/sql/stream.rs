@@ -20,15 +20,12 @@ use sextant_model::{Gaps, TenantId};
 use sextant_promql_eval::{CancelFlag, MemoryCharge, QueryMemory};
 use tokio::sync::mpsc;
 
-use super::{
-    Attempt, BATCH_ROWS, Share, SqlPlan,
-    joins::fewer_hashed_rows,
-    size::{bytes, fitting},
-};
+use super::{Attempt, BATCH_ROWS, SqlPlan, SqlRunner, joins::fewer_hashed_rows};
 use crate::{
-    engine::{AbortOnDrop, CancelOnDrop, Querier, without_slot},
+    engine::{AbortOnDrop, CancelOnDrop, Engine, Share, without_slot},
     error::{QueryError, SqlCause},
     metrics::Language,
+    session::size::{bytes, fitting},
 };
 
 /// The size of the pieces that a result is encoded in.
@@ -109,7 +106,7 @@ impl<H> SqlStream<H> {
 /// Plans a statement for one attempt, and describes its columns.
 pub(super) type Planner<H> = Box<dyn Fn(Attempt) -> BoxFuture<'static, Result<(SqlPlan, H)>> + Send + Sync>;
 
-impl Querier {
+impl SqlRunner {
     /// Starts a statement. It holds no slot while its rows wait for the client, but its timeout runs on.
     pub fn run_sql<H: Send + 'static>(
         &self,
@@ -134,12 +131,12 @@ impl Querier {
         let cancel = CancelFlag::default();
         let first =
             Attempt { cancel: cancel.clone(), share: share.unless_partial(tenants), ..Attempt::default() };
-        let (querier, tenants) = (self.clone(), tenants.to_vec());
+        let (engine, tenants) = (self.engine.clone(), tenants.to_vec());
         let gaps = Gaps::of(&tenants).filter(|_| is_response).cloned();
         let warnings = Warnings::default();
         let run = Arc::new(Run {
             warnings: warnings.clone(),
-            querier,
+            engine,
             tenants,
             planner,
             sender,
@@ -151,10 +148,10 @@ impl Querier {
             let stop = CancelOnDrop(first.cancel.clone());
             let this = run.clone();
             let work =
-                async move { this.querier.repeated(&this.tenants, || this.attempts(first.clone())).await };
+                async move { this.engine.repeated(&this.tenants, || this.attempts(first.clone())).await };
             let result = match timeout {
-                Some(timeout) => run.querier.bounded(&run.tenants, Language::Sql, timeout, work).await,
-                None => run.querier.spawned(Box::pin(work)).await,
+                Some(timeout) => run.engine.bounded(&run.tenants, Language::Sql, timeout, work).await,
+                None => run.engine.spawned(Box::pin(work)).await,
             };
             drop(stop);
             let end =
@@ -183,7 +180,7 @@ async fn released(memory: &QueryMemory) {
 }
 
 struct Run<H> {
-    querier: Querier,
+    engine: Engine,
     tenants: Vec<TenantId>,
     planner: Planner<H>,
     sender: mpsc::Sender<Message<H>>,
@@ -237,7 +234,7 @@ impl<H> Run<H> {
                 hashed_rows_max.is_some() && is_out_of_memory && (has_starved_join || !may_shrink);
             match QueryError::of_plan(&error) {
                 QueryError::Worker(reason) if !has_sent && attempt.share == Share::WithOthers => {
-                    self.querier.works_alone(&reason);
+                    self.engine.works_alone(&reason);
                     attempt.share = Share::Alone;
                 }
                 QueryError::Limit(_) if !has_sent && is_of_join => {

@@ -6,7 +6,7 @@
 
 use std::{collections::BTreeMap, fmt, sync::Arc};
 
-use arrow_schema::{DataType, Field, Fields, Schema, SchemaRef, TimeUnit};
+use arrow_schema::{DataType, Field, Fields, Schema, SchemaRef};
 use datafusion::{
     catalog::{Session, TableProvider},
     common::Result,
@@ -18,10 +18,16 @@ use sextant_proto::SelectLimits;
 
 use super::{
     filters::{ColumnNames, ScanFilter},
-    guard::Budget,
     scan::{SeriesTableExec, View},
 };
-use crate::{dataset::Dataset, distribute::Sharing, error::QueryError, memory::parsing};
+use crate::{
+    dataset::Dataset,
+    distribute::Sharing,
+    error::QueryError,
+    memory::parsing,
+    operator::{map_entry_fields, time_type},
+    session::Budget,
+};
 
 /// At most this many label names become columns.
 pub const LABEL_COLUMNS_MAX: usize = 500;
@@ -84,16 +90,6 @@ pub struct TableColumns {
 /// The type of label and name columns.
 pub fn label_type() -> DataType {
     DataType::Dictionary(Box::new(DataType::Int32), Box::new(DataType::Utf8))
-}
-
-/// The type of time columns.
-pub fn time_type() -> DataType {
-    DataType::Timestamp(TimeUnit::Millisecond, Some("UTC".into()))
-}
-
-/// The fields of a map entry of the column `labels`.
-pub fn map_entry_fields() -> Fields {
-    Fields::from(vec![Field::new("key", DataType::Utf8, false), Field::new("value", DataType::Utf8, true)])
 }
 
 /// The fields of a bucket of the column `histogram`.
@@ -249,7 +245,7 @@ impl TableProvider for SeriesTable {
         TableType::Base
     }
 
-    crate::scan::forward_scan!(SeriesTable);
+    crate::operator::forward_scan!(SeriesTable);
 
     fn supports_filters_pushdown(&self, filters: &[&Expr]) -> Result<Vec<TableProviderFilterPushDown>> {
         Ok(filters
@@ -264,7 +260,7 @@ impl TableProvider for SeriesTable {
 
 impl SeriesTable {
     /// The dataset and the selection of a scan of samples, if its filters exclude no value of any label.
-    pub(super) fn unfiltered(&self, filters: &[Expr]) -> Option<(Arc<Dataset>, crate::Selection)> {
+    pub(super) fn unfiltered(&self, filters: &[Expr]) -> Option<(Arc<Dataset>, crate::dataset::Selection)> {
         let mut filter = ScanFilter::default();
         let is_unfiltered = self.columns.kind == TableKind::Samples
             && filters
@@ -287,7 +283,7 @@ impl SeriesTable {
         if !parsing(budget.as_ref().map_or(&Default::default(), |budget| &budget.tables), 0, &mut push)? {
             let reason =
                 "the query's regular expressions together exceed a quarter of max_query_memory_bytes";
-            return Err(crate::SqlCause::OutOfMemory.error(QueryError::Limit(reason.to_owned())));
+            return Err(crate::error::SqlCause::OutOfMemory.error(QueryError::Limit(reason.to_owned())));
         }
         let projection = projection.cloned().unwrap_or_else(|| (0..self.columns.columns.len()).collect());
         let partitions = session.config().target_partitions().min(PARTITIONS_MAX);
@@ -299,9 +295,9 @@ impl SeriesTable {
         }
         // A scan with a limit finishes before other queriers would start.
         let slices = match Sharing::of(session.config()).filter(|_| limit.is_none() && partitions > 1) {
-            Some(Sharing { distribution, .. }) => {
-                let count = distribution.slices() * partitions;
-                distribution.series_slices(&self.dataset, &selection, count).await?
+            Some(Sharing { peers, .. }) => {
+                let count = peers.slices() * partitions;
+                peers.series_slices(&self.dataset, &selection, count).await?
             }
             None => None,
         };

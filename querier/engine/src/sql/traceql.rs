@@ -23,11 +23,12 @@ use sextant_traceql_eval::{
     span_filter,
 };
 
-use super::{Share, function::Arguments, guard::Budget, map_column, map_type};
+use super::function::Arguments;
 use crate::{
-    engine::Querier,
+    engine::{Engine, Share},
     error::QueryError,
-    logs::{self, Batches, LogExec, LogOperator},
+    operator::{self, Batches, StreamExec, StreamOperator, map_column, map_type},
+    session::Budget,
     table::{schema_of, sql_columns},
     traces::{Chunks, Session, Walk, reads_whole_traces, rows_at},
 };
@@ -35,7 +36,7 @@ use crate::{
 /// The table function.
 #[derive(Clone)]
 pub struct TraceqlFunction {
-    pub querier: Querier,
+    pub engine: Engine,
     pub tenants: Vec<TenantId>,
     pub share: Share,
 }
@@ -144,7 +145,7 @@ impl TableProvider for TraceqlTable {
         TableType::Temporary
     }
 
-    crate::scan::forward_scan!(TraceqlTable);
+    crate::operator::forward_scan!(TraceqlTable);
 }
 
 impl TraceqlTable {
@@ -163,7 +164,7 @@ impl TraceqlTable {
         }
         let projection = projection.unwrap_or(&self.projection).clone();
         let schema = Arc::new(self.schema.project(&projection)?);
-        Ok(LogExec::plan(Arc::new(Self { projection, schema, ..self.clone() }), Vec::new()))
+        Ok(StreamExec::plan(Arc::new(Self { projection, schema, ..self.clone() }), Vec::new()))
     }
 }
 
@@ -174,8 +175,8 @@ impl TraceqlTable {
             Query::Metrics(request) if reads_whole_traces(request) => &request.range,
             _ => return Ok(None),
         };
-        let TraceqlFunction { querier, tenants, .. } = &self.function;
-        let session = Session::open(querier, tenants, self.memory.memory().clone(), Share::Alone).await?;
+        let TraceqlFunction { engine, tenants, .. } = &self.function;
+        let session = Session::open(engine, tenants, self.memory.memory().clone(), Share::Alone).await?;
         session.unstitched_warning(range).await
     }
 
@@ -250,8 +251,8 @@ impl TraceqlTable {
     }
 
     async fn start(self: Arc<Self>, memory: QueryMemory) -> Result<Batches, QueryError> {
-        let TraceqlFunction { querier, tenants, share } = &self.function;
-        let session = Session::open(querier, tenants, memory, *share).await?;
+        let TraceqlFunction { engine, tenants, share } = &self.function;
+        let session = Session::open(engine, tenants, memory, *share).await?;
         match &self.query {
             Query::None => Ok(stream::empty().boxed()),
             Query::Spans(pipeline, range) => self.clone().spans(&session, pipeline, range.clone()).await,
@@ -272,7 +273,7 @@ impl fmt::Display for TraceqlTable {
     }
 }
 
-impl LogOperator for TraceqlTable {
+impl StreamOperator for TraceqlTable {
     fn name(&self) -> &'static str {
         "TraceqlExec"
     }
@@ -287,7 +288,7 @@ impl LogOperator for TraceqlTable {
         self.schema.clone()
     }
 
-    fn run(self: Arc<Self>, _: usize, _: logs::Inputs, _: Arc<TaskContext>) -> Batches {
+    fn run(self: Arc<Self>, _: usize, _: operator::Inputs, _: Arc<TaskContext>) -> Batches {
         let memory = self.memory.memory().clone();
         stream::once(Box::pin(self.start(memory))).try_flatten().boxed()
     }

@@ -18,17 +18,17 @@ use sextant_storage::{SignalUsage, UsageError, tenant_usage};
 
 use super::guard::statement::Shape;
 use crate::{
-    engine::Querier,
+    catalog::USAGE,
+    engine::Engine,
     error::QueryError,
-    logs::{Batches, Inputs, LogExec, LogOperator},
+    operator::{Batches, Inputs, StreamExec, StreamOperator},
 };
 
-pub(super) const USAGE: &str = "usage";
 const CONCURRENT_TENANTS: usize = 8;
 
 #[derive(Clone)]
 struct UsageTable {
-    querier: Querier,
+    engine: Engine,
     tenants: Vec<TenantId>,
     projection: Vec<usize>,
     schema: SchemaRef,
@@ -38,7 +38,7 @@ struct UsageTable {
 pub(super) fn register(
     context: &SessionContext,
     shape: &Shape,
-    querier: &Querier,
+    engine: &Engine,
     tenants: &[TenantId],
 ) -> Result<usize> {
     if !shape.reads(USAGE) {
@@ -46,8 +46,8 @@ pub(super) fn register(
     }
     let schema = rows("", &[])?.schema();
     let columns = schema.fields().len();
-    let (querier, tenants, projection) = (querier.clone(), tenants.to_vec(), (0..columns).collect());
-    context.register_table(USAGE, Arc::new(UsageTable { querier, tenants, projection, schema }))?;
+    let (engine, tenants, projection) = (engine.clone(), tenants.to_vec(), (0..columns).collect());
+    context.register_table(USAGE, Arc::new(UsageTable { engine, tenants, projection, schema }))?;
     Ok(columns)
 }
 
@@ -77,7 +77,7 @@ fn rows(tenant: &str, usage: &[SignalUsage]) -> Result<RecordBatch, ArrowError> 
 
 impl UsageTable {
     async fn batch(self: Arc<Self>, tenant: TenantId) -> Result<RecordBatch, QueryError> {
-        let source = self.querier.source();
+        let source = self.engine.source();
         let usage = tenant_usage(&*source.shards, &source.manifests, &tenant).await.map_err(|e| match e {
             UsageError::Shard { source, .. } => QueryError::Shard(source),
             UsageError::Storage(source) => QueryError::Storage(source),
@@ -95,7 +95,7 @@ impl TableProvider for UsageTable {
         TableType::Base
     }
 
-    crate::scan::forward_scan!(UsageTable);
+    crate::operator::forward_scan!(UsageTable);
 }
 
 impl UsageTable {
@@ -114,11 +114,11 @@ impl UsageTable {
         }
         let projection = projection.unwrap_or(&self.projection).clone();
         let table = Self { schema: Arc::new(self.schema.project(&projection)?), projection, ..self.clone() };
-        Ok(LogExec::plan(Arc::new(table), Vec::new()))
+        Ok(StreamExec::plan(Arc::new(table), Vec::new()))
     }
 }
 
-impl LogOperator for UsageTable {
+impl StreamOperator for UsageTable {
     fn name(&self) -> &'static str {
         "UsageExec"
     }

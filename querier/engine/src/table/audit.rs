@@ -10,7 +10,7 @@ use sextant_promql_eval::QueryMemory;
 use sextant_tables::{Column, Table, kubernetes, new_batch, text_type};
 
 use super::{Scan, TableData, Unit};
-use crate::{error::QueryError, history::read_history, logs::Batches};
+use crate::{dataset::read_history, error::QueryError, operator::Batches};
 
 const AUDIT_USER: &str = "audit_user";
 /// What the lookup reads.

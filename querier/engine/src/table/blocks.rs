@@ -10,7 +10,7 @@ use sextant_storage::{
 use sextant_tables::{Column, Selection};
 
 use super::{Running, Source, Unit, need::marked, parquet::BlockScan};
-use crate::{error::QueryError, logs::Batches, memory::reads};
+use crate::{error::QueryError, memory::reads, operator::Batches};
 
 /// A wave has at least this many blocks, and more within this share of the query's memory.
 const WAVE_MIN: usize = 8;

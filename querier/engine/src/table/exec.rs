@@ -21,13 +21,12 @@ use sextant_tables::{Column, Selection, Table};
 
 use super::{
     Need, Predicate, Running, Source, TableData, Unit, audit, hints::Bound, predicate::schema_of, pushdown,
+    table_data,
 };
 use crate::{
     distribute::{Runner, Views},
     error::QueryError,
-    logs::Batches,
-    promql::clocked_stream,
-    sql::{estimate, pruning::Hints},
+    operator::{Batches, Hints, clocked_stream, estimate},
 };
 
 /// The rows that a lookup key is taken to have.
@@ -217,7 +216,7 @@ impl ExecutionPlan for TableScanExec {
                 Data::Remote(views) => {
                     let (tenants, versions): (Vec<_>, Vec<_>) =
                         views.decoded()?.into_iter().map(|(tenant, version, _)| (tenant, version)).unzip();
-                    Runner::querier_of(config)?.table_data(&tenants, scan.table, Some(&versions)).await?
+                    table_data(&Runner::engine_of(config)?, &tenants, scan.table, Some(&versions)).await?
                 }
             };
             let units = scan.dealt(&data).into_iter().nth(partition).unwrap_or_default();

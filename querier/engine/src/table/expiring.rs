@@ -4,37 +4,33 @@ use std::collections::BTreeMap;
 
 use arrow_array::{Array, RecordBatch, cast::AsArray, types::TimestampNanosecondType};
 use futures::{StreamExt, TryStreamExt};
-use sextant_compile_once::compile_once;
-use sextant_model::{Matcher, TenantId};
-use sextant_storage::HeadError;
+use sextant_model::TenantId;
+use sextant_relabel::Condition;
+use sextant_storage::{HeadError, RowRules};
 use sextant_tables::{Column, Filter, Selection, Table, texts};
 
-use super::{Measured, TableSession};
-use crate::{engine::Querier, error::QueryError, metrics::Language};
+use super::{Measured, TableSession, table_query};
+use crate::{engine::Engine, error::QueryError, metrics::Language};
 
 const BATCH_BYTES: usize = 1 << 20;
 /// The memory of one namespace's counts, apart from its names.
 const PLACE_BYTES: usize = 128;
 
-type Counts = BTreeMap<[String; 2], [u64; 2]>;
+pub(crate) type Counts = BTreeMap<[String; 2], [u64; 2]>;
 
-impl Querier {
-    /// By cluster and namespace: the matching rows from `start_ms` on, and how many of them are before `cutoff_ms`.
-    #[compile_once]
-    pub async fn count_expiring(
-        &self,
-        tenant: &TenantId,
-        table: Table,
-        matchers: Vec<Matcher>,
-        start_ms: i64,
-        cutoff_ms: i64,
-    ) -> Result<Counts, QueryError> {
-        let spared = Filter::deletion(table, &[matchers], i64::MIN..=i64::MAX)?;
-        let matching = Filter::new(spared.columns.clone(), move |arrays| Ok(!&spared.test(arrays)?));
-        let [start, cutoff] = [start_ms, cutoff_ms].map(|ms| ms.saturating_mul(1_000_000));
-        let query = move |session| count(session, vec![matching], start, cutoff);
-        Ok(self.table_query(std::slice::from_ref(tenant), (table, Language::Sql.into()), query).await?.0)
-    }
+/// Runs as an admitted query.
+pub(crate) async fn count_expiring(
+    engine: &Engine,
+    tenant: &TenantId,
+    table: Table,
+    rules: &Condition,
+    start_ms: i64,
+    cutoff_ms: i64,
+) -> Result<Counts, QueryError> {
+    let matching = RowRules::new(table, rules, i64::MIN..=i64::MAX)?.matching();
+    let [start, cutoff] = [start_ms, cutoff_ms].map(|ms| ms.saturating_mul(1_000_000));
+    let query = move |session| count(session, vec![matching], start, cutoff);
+    Ok(table_query(engine, std::slice::from_ref(tenant), (table, Language::Sql), query).await?.0)
 }
 
 async fn count(

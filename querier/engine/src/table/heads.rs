@@ -8,7 +8,7 @@ use sextant_proto::ShardId;
 use sextant_storage::{HeadError, TableView};
 
 use super::{Piece, Running, Source, Unit};
-use crate::{error::QueryError, logs::Batches};
+use crate::{error::QueryError, operator::Batches};
 
 /// What earlier scans of a query have found, by view and shard. Without it, each scan would have to follow further flushes.
 #[derive(Default)]

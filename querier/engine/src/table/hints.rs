@@ -12,10 +12,7 @@ use futures::{StreamExt, TryFutureExt, stream};
 use sextant_tables::{Column, Filter, spans, sql_type, text_type};
 
 use super::{Piece, Predicate, Running, Scan, Source, Unit, audit::is_looked_up, pushdown, schema_of};
-use crate::{
-    logs::Batches,
-    sql::pruning::{Hints, SortBound},
-};
+use crate::operator::{Batches, Hints, SortBound};
 
 /// Each value of a column other than the lookup key is a term to look up in every block.
 const VALUES_MAX: usize = 64;

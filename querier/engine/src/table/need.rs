@@ -1,6 +1,8 @@
 //! What a row must have to pass a scan's filters, in the terms that indexes and statistics know. A need may be weaker than its
 //! filter, but never stronger.
 
+pub(super) mod traceql;
+
 use std::{ops::RangeInclusive, sync::Arc};
 
 use arrow_schema::DataType;
@@ -17,8 +19,9 @@ use sextant_model::{Glob, Scope};
 use sextant_storage::{SpanIndex, SpanPage, TableBlock, Term};
 use sextant_tables::{Column, Table, attributes::Value, spans, sql_type, text_type};
 
+use self::traceql::need_of_call;
 use super::TableData;
-use crate::{error::QueryError, traces::need_of_call};
+use crate::error::QueryError;
 
 /// Each word of a text costs a lookup in every block.
 const WORDS_MAX: usize = 8;

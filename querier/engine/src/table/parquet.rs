@@ -42,7 +42,7 @@ use sextant_tables::{
 };
 
 use super::Running;
-use crate::{error::QueryError, logs::Batches};
+use crate::{error::QueryError, operator::Batches};
 
 /// Some columns of a block's file, from which those of a scan are computed.
 #[derive(Clone)]

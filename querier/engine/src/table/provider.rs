@@ -17,7 +17,10 @@ use datafusion::{
 use sextant_incidents::{CHECKPOINT, DIAGNOSED};
 use sextant_tables::{Column, Selection, Table, alerts};
 
-use super::{Data, Predicate, Scan, TableData, TableScanExec, Unit, predicate::schema_of, pushdown};
+use super::{
+    Data, Predicate, Scan, TableData, TableScanExec, Unit, predicate::schema_of, pushdown,
+    task::split_large_blocks,
+};
 use crate::distribute::Sharing;
 
 pub(crate) struct Provider {
@@ -120,7 +123,7 @@ impl TableProvider for Provider {
         Ok(filters.iter().map(support).collect())
     }
 
-    crate::scan::forward_scan!(Provider);
+    crate::operator::forward_scan!(Provider);
 }
 
 impl Provider {
@@ -156,7 +159,7 @@ impl Provider {
             partitions: session.config().target_partitions(),
         };
         if let Some(sharing) = Sharing::of(session.config()) {
-            sharing.split_large_blocks(&mut scan);
+            split_large_blocks(&sharing, &mut scan);
         }
         Ok(Arc::new(TableScanExec::new(scan)))
     }

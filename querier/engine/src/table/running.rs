@@ -13,7 +13,7 @@ use sextant_storage::TraceHashes;
 use sextant_tables::{Column, Filter, new_batch, size, text_type};
 
 use super::{Need, Piece, Scan, Source, TableData, Unit, predicate::convert};
-use crate::{error::QueryError, logs::Batches};
+use crate::{error::QueryError, operator::Batches};
 
 /// Shards that one partition calls at a time.
 const HEADS: usize = 16;

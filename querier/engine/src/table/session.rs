@@ -18,16 +18,18 @@ use sextant_compile_once::compile_once;
 use sextant_limits::TenantLimits;
 use sextant_model::TenantId;
 use sextant_promql_eval::{CancelFlag, QueryMemory};
+use sextant_server::params::now_ns;
 use sextant_tables::{Column, Selection, Table};
 
-use super::{Footprint, Provider, TableData, Unit};
+use super::{Footprint, Provider, TableData, Unit, distribute_table_scans, table_data};
 use crate::{
-    TeamId,
-    engine::Querier,
+    distribute::with_workers_for_scans,
+    engine::{Engine, Share},
     error::QueryError,
-    logs::Batches,
     metrics::Language,
-    sql::{Share, guard::Budget},
+    operator::Batches,
+    session::{Budget, bounded_session},
+    team_pool::TeamId,
 };
 
 /// Conditions are evaluated once per distinct value in a batch, so large batches repeat less work.
@@ -36,7 +38,7 @@ const BATCH_ROWS: usize = 32 << 10;
 const ROW_BYTES: usize = 512;
 
 pub(crate) struct TableSession {
-    pub querier: Querier,
+    pub engine: Engine,
     pub data: Arc<TableData>,
     pub limits: TenantLimits,
     pub memory: QueryMemory,
@@ -46,75 +48,73 @@ pub(crate) struct TableSession {
     state: OnceLock<SessionState>,
 }
 
-impl Querier {
-    /// Runs an admitted query. It is retried with newer manifests, and without other queriers if one fails. The result
-    /// stays charged until the response has taken its place.
-    pub(crate) async fn table_query<T, F>(
-        &self,
-        tenants: &[TenantId],
-        (table, kind): (Table, Language),
-        query: impl FnOnce(TableSession) -> F + Clone + Send + Sync + 'static,
-    ) -> Result<T, QueryError>
-    where
-        T: Footprint + Send + 'static,
-        F: Future<Output = Result<T, QueryError>> + Send,
-    {
-        let (this, owned) = (self.clone(), tenants.to_vec());
-        let work = async move {
-            let (this, tenants, query) = (&this, &owned, &query);
-            let attempt = |share| async move {
-                let memory = this.query_memory(tenants);
-                Box::pin(query.clone()(TableSession::open(this, tenants, table, memory, share).await?)).await
-            };
-            let read = || async move {
-                match attempt(Share::WithOthers).await {
-                    Err(QueryError::Worker(reason)) => this.works_alone(&reason),
-                    done => return done,
-                }
-                attempt(Share::Alone).await
-            };
-            let result = this.repeated(tenants, read).await?;
-            Ok((this.query_memory(tenants).reserve(result.footprint())?, result))
+/// Runs an admitted query. It is retried with newer manifests, and without other queriers if one fails. The result
+/// stays charged until the response has taken its place.
+pub(crate) async fn table_query<T, F>(
+    engine: &Engine,
+    tenants: &[TenantId],
+    (table, kind): (Table, Language),
+    query: impl FnOnce(TableSession) -> F + Clone + Send + Sync + 'static,
+) -> Result<T, QueryError>
+where
+    T: Footprint + Send + 'static,
+    F: Future<Output = Result<T, QueryError>> + Send,
+{
+    let (this, owned) = (engine.clone(), tenants.to_vec());
+    let work = async move {
+        let (this, tenants, query) = (&this, &owned, &query);
+        let attempt = |share| async move {
+            let memory = this.query_memory(tenants);
+            Box::pin(query.clone()(TableSession::open(this, tenants, table, memory, share).await?)).await
         };
-        let (charge, result) = self.bounded(tenants, kind, self.config().timeout, work).await?;
-        sextant_server::keep_for_response(charge);
-        Ok(result)
-    }
+        let read = || async move {
+            match attempt(Share::WithOthers).await {
+                Err(QueryError::Worker(reason)) => this.works_alone(&reason),
+                done => return done,
+            }
+            attempt(Share::Alone).await
+        };
+        let result = this.repeated(tenants, read).await?;
+        Ok((this.query_memory(tenants).reserve(result.footprint())?, result))
+    };
+    let (charge, result) = engine.bounded(tenants, kind, engine.config().timeout, work).await?;
+    sextant_server::keep_for_response(charge);
+    Ok(result)
 }
 
 impl TableSession {
     pub async fn open(
-        querier: &Querier,
+        engine: &Engine,
         tenants: &[TenantId],
         table: Table,
         memory: QueryMemory,
         share: Share,
     ) -> Result<Self, QueryError> {
-        let data = querier.table_data(tenants, table, None).await?;
-        Ok(Self::new(querier, tenants, data, memory, share))
+        let data = table_data(engine, tenants, table, None).await?;
+        Ok(Self::new(engine, tenants, data, memory, share))
     }
 
     pub fn new(
-        querier: &Querier,
+        engine: &Engine,
         tenants: &[TenantId],
         data: Arc<TableData>,
         memory: QueryMemory,
         share: Share,
     ) -> Self {
-        let (querier, limits) = (querier.clone(), querier.limits(tenants));
+        let (engine, limits) = (engine.clone(), engine.limits(tenants));
         let share = share.unless_partial(tenants);
-        Self { querier, data, limits, memory, share, team: TeamId::of(tenants), state: OnceLock::new() }
+        Self { engine, data, limits, memory, share, team: TeamId::of(tenants), state: OnceLock::new() }
     }
 
     /// Whether other queriers should help with work that costs as much as scanning this many rows.
     pub fn is_heavy(&self, rows: u64) -> bool {
         self.share == Share::WithOthers
-            && self.querier.others().is_some_and(|others| others.is_heavy_scan(rows))
+            && self.engine.others().is_some_and(|others| others.is_heavy_scan(rows))
     }
 
     /// Checks the length of a range. The part that lies in the future does not count, so that a search may be open-ended.
     pub fn check_range(&self, range: &RangeInclusive<i64>) -> Result<(), QueryError> {
-        let seconds = (*range.end()).min(crate::logs::now()).saturating_sub(*range.start()) / 1_000_000_000;
+        let seconds = (*range.end()).min(now_ns()).saturating_sub(*range.start()) / 1_000_000_000;
         match self.limits.max_query_range.get_ms().map(|ms| ms / 1000) {
             Some(longest) if seconds > longest => Err(QueryError::Limit(format!(
                 "query range of {seconds} s exceeds limit max_query_range ({longest} s); raise it with the limits key max_query_range"
@@ -143,7 +143,7 @@ impl TableSession {
         let state = self.state()?;
         let plan = state.create_physical_plan(&plan.aggregate(groups, aggregates)?.build()?).await?;
         let is_shared = plan.is::<DistributedExec>();
-        is_shared.then(|| self.querier.metrics().share());
+        is_shared.then(|| self.engine.metrics().share());
         let batches = execute_stream(plan, state.task_ctx())?;
         Ok(batches.map_err(move |e| if is_shared { QueryError::of_network(e) } else { e.into() }).boxed())
     }
@@ -158,7 +158,7 @@ impl TableSession {
         }
         // Partial aggregates are small, so merging them in one place is cheaper than a shuffle.
         let config = SessionConfig::new()
-            .with_target_partitions(self.querier.partitions_for(self.share, self.querier.config().threads))
+            .with_target_partitions(self.engine.partitions_for(self.share, self.engine.config().threads))
             .with_batch_size(self.batch_rows())
             .with_create_default_catalog_and_schema(false)
             .with_round_robin_repartition(false)
@@ -167,9 +167,10 @@ impl TableSession {
         let budget = Arc::new(Budget::new(self.memory.clone(), CancelFlag::default(), 1));
         let mut builder = SessionStateBuilder::new().with_config(config);
         if self.share == Share::WithOthers {
-            builder = self.querier.with_workers_for_scans(builder, &budget, self.team)?;
+            builder =
+                with_workers_for_scans(&self.engine, builder, &budget, self.team, distribute_table_scans)?;
         }
-        let state = self.querier.bounded_session(builder, &budget, self.team)?;
+        let state = bounded_session(&self.engine, builder, &budget, self.team)?;
         Ok(self.state.get_or_init(|| state))
     }
 }

@@ -6,34 +6,27 @@ use datafusion::catalog::TableProvider;
 use sextant_model::{AdminOf, Gaps, TenantId};
 use sextant_tables::{Keys, Selection, audit};
 
-use super::Provider;
-use crate::{engine::Querier, error::QueryError};
+use super::{Provider, table_data};
+use crate::{catalog::admin_of, engine::Engine, error::QueryError};
 
-/// What the caller is in every one of `tenants`.
-pub(crate) fn admin_of(tenants: &[TenantId]) -> Option<AdminOf> {
-    tenants.iter().map(TenantId::admin).min().flatten()
-}
-
-impl Querier {
-    /// The table, or `None` if the caller may not see it in the catalog.
-    pub(crate) async fn audit_trail(
-        &self,
-        tenants: &[TenantId],
-        needs_rows: bool,
-    ) -> Result<Option<Arc<dyn TableProvider>>, QueryError> {
-        // The scan applies keys before the statement's filters, whose errors could quote other tenants' rows.
-        let keys = match admin_of(tenants) {
-            Some(AdminOf::AllTenants) => None,
-            Some(AdminOf::Tenant) => Some(Keys::new(tenants.iter().map(TenantId::as_str))),
-            None if needs_rows => {
-                return Err(QueryError::Forbidden(
-                    "audit_trail needs the admin permission, without a scope".to_owned(),
-                ));
-            }
-            None => return Ok(None),
-        };
-        let owner = needs_rows.then(|| TenantId::audit().with_gaps(Gaps::of(tenants)));
-        let data = self.table_data(owner.as_slice(), audit::table(), None).await?;
-        Ok(Some(Provider::sql(data, Selection { keys, ..Selection::default() })))
-    }
+/// The table, or `None` if the caller may not see it in the catalog.
+pub(crate) async fn audit_trail(
+    engine: &Engine,
+    tenants: &[TenantId],
+    needs_rows: bool,
+) -> Result<Option<Arc<dyn TableProvider>>, QueryError> {
+    // The scan applies keys before the statement's filters, whose errors could quote other tenants' rows.
+    let keys = match admin_of(tenants) {
+        Some(AdminOf::AllTenants) => None,
+        Some(AdminOf::Tenant) => Some(Keys::new(tenants.iter().map(TenantId::as_str))),
+        None if needs_rows => {
+            return Err(QueryError::Forbidden(
+                "audit_trail needs the admin permission, without a scope".to_owned(),
+            ));
+        }
+        None => return Ok(None),
+    };
+    let owner = needs_rows.then(|| TenantId::audit().with_gaps(Gaps::of(tenants)));
+    let data = table_data(engine, owner.as_slice(), audit::table(), None).await?;
+    Ok(Some(Provider::sql(data, Selection { keys, ..Selection::default() })))
 }

@@ -74,7 +74,7 @@ fn hides_late_errors(filter: &FieldExpr) -> bool {
 
 impl Session {
     /// Aggregates the spans of a pipeline's result that start in `range`, or that end in it.
-    pub(super) async fn aggregate(
+    pub(crate) async fn aggregate(
         self: &Arc<Self>,
         pipeline: &Pipeline,
         aggregation: &Aggregation,
@@ -228,12 +228,12 @@ impl Session {
     }
 
     /// With `is_by_end`, a span counts at its end. Other queriers cannot share that work.
-    pub(super) async fn metrics_by(
+    pub(crate) async fn metrics_by(
         self: &Arc<Self>,
         request: &MetricsRequest,
         is_by_end: bool,
     ) -> Result<Vec<Series>, QueryError> {
-        let steps_max = self.querier.config().max_steps + 1;
+        let steps_max = self.engine.config().max_steps + 1;
         let grid = Grid::new(&request.range, request.step, steps_max).ok_or_else(|| {
             QueryError::BadRequest(format!(
                 "the query has more than {steps_max} steps; use a longer step or a shorter range"
@@ -271,7 +271,7 @@ impl Session {
         /// A sample, and its text in a response.
         const SAMPLE_BYTES: usize = 96;
         let (aggregator, memory) = self.aggregate(pipeline, aggregation, grid.range()).await?;
-        let (limits, samples) = (self.querier.select_limits(&self.limits), aggregator.samples());
+        let (limits, samples) = (self.engine.select_limits(&self.limits), aggregator.samples());
         if aggregator.series() > limits.series_max && matches!(aggregation, Aggregation::Metrics { .. }) {
             return Err(QueryError::limit("series", "max_query_series", limits.series_max));
         }
@@ -282,7 +282,7 @@ impl Session {
         Ok((aggregator.into_series(), memory))
     }
 
-    pub(super) async fn tag_names(
+    pub(crate) async fn tag_names(
         self: &Arc<Self>,
         mut scopes: Vec<Scope>,
         filter: FieldExpr,

@@ -11,14 +11,13 @@ use datafusion::{
         Accumulator, AggregateUDF, AggregateUDFImpl, ColumnarValue, Expr, ScalarFunctionArgs, ScalarUDF,
         ScalarUDFImpl, Signature, function::AccumulatorArgs, lit,
     },
-    physical_expr::{PhysicalExpr, ScalarFunctionExpr, expressions::Literal},
+    physical_expr::expressions::Literal,
 };
 use sextant_tables::{Column, spans};
-use sextant_traceql::{FieldExpr, SpansetExpr, Stage, parse_query};
+use sextant_traceql::FieldExpr;
 use sextant_traceql_eval::{Aggregation, Aggregator, Condition, Inputs, Spans};
 
-use super::need::need_of;
-use crate::table::{Calls, Need};
+use crate::table::{Calls, MATCHES, parse_condition};
 
 pub(super) fn column(column: &Column) -> Expr {
     Expr::Column(common::Column::new_unqualified(column.name(spans::table())))
@@ -28,19 +27,6 @@ pub(super) fn column(column: &Column) -> Expr {
 fn arguments(description: ScalarValue, own: &Inputs, scanned: &mut Inputs) -> Vec<Expr> {
     own.columns().iter().for_each(|own| _ = scanned.slot(own.clone()));
     std::iter::once(lit(description)).chain(own.columns().iter().map(column)).collect()
-}
-
-fn parse_condition(text: &str) -> Option<FieldExpr> {
-    let sextant_traceql::Expr::Search(pipeline) = parse_query(text).ok()?.expr else { return None };
-    let [Stage::Spanset(SpansetExpr::Filter(condition))] = &pipeline.stages[..] else { return None };
-    Some(condition.clone())
-}
-
-/// The need of a call of [`Matches`].
-pub(crate) fn need_of_call(expr: &Arc<dyn PhysicalExpr>) -> Option<Need> {
-    let call =
-        expr.downcast_ref::<ScalarFunctionExpr>().filter(|call| call.name() == Matches::default().name())?;
-    Some(need_of(&parse_condition(call.args().first()?.downcast_ref::<Literal>()?.value().try_as_str()??)?))
 }
 
 /// `traceql_matches('{ … }', columns…)`
@@ -68,7 +54,7 @@ impl Matches {
 
 impl ScalarUDFImpl for Matches {
     fn name(&self) -> &str {
-        "traceql_matches"
+        MATCHES
     }
 
     fn signature(&self) -> &Signature {

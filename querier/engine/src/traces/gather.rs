@@ -10,7 +10,7 @@ use sextant_tables::{
     spans::{TraceId, merge_parts},
 };
 
-use crate::{error::QueryError, logs::Batches};
+use crate::{error::QueryError, operator::Batches};
 
 /// By default, no trace is cut below this for lack of memory: the caller should then read fewer traces at a time.
 const SPANS_MIN: usize = 1000;

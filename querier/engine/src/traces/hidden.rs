@@ -10,7 +10,7 @@ use sextant_tables::{
 use sextant_traceql_eval::reader::Trace;
 
 use super::{session::Session, tally::runs};
-use crate::{error::QueryError, sql::Share, table::TableSession};
+use crate::{engine::Share, error::QueryError, table::TableSession};
 
 const NOTICE: &str = "the trace has spans outside your scope; they are not shown";
 
@@ -30,13 +30,8 @@ impl Session {
         for (data, scope) in self.data.unscoped() {
             let (table, tenants) =
                 (data.table, Vec::from_iter(data.versions().map(|(tenant, _)| tenant.clone())));
-            let whole = Self::new(TableSession::new(
-                &self.querier,
-                &tenants,
-                data,
-                self.memory.clone(),
-                Share::Alone,
-            ));
+            let whole =
+                Self::new(TableSession::new(&self.engine, &tenants, data, self.memory.clone(), Share::Alone));
             // With the request's range, a caller could search for the times of the spans.
             let always = i64::MIN..=i64::MAX;
             let scan = whole.lookup(

@@ -8,6 +8,7 @@ use arrow_array::{cast::AsArray, types::Int64Type};
 use futures::{FutureExt, TryStreamExt};
 use hashbrown::HashMap;
 use sextant_promql_eval::MemoryCharge;
+use sextant_server::params::now_ns;
 use sextant_tables::{
     Column, Keys, Selection,
     spans::{TraceId, column},
@@ -16,11 +17,10 @@ use sextant_traceql::FieldExpr;
 use sextant_traceql_eval::{reader::TimeRange, trace_ids};
 
 use super::{
-    need::about_cluster,
     session::Session,
     tally::{runs, times},
 };
-use crate::{error::QueryError, logs::now};
+use crate::{error::QueryError, table::about_cluster};
 
 pub(super) struct LongTraces {
     range: TimeRange,
@@ -82,7 +82,7 @@ impl Session {
             LongTraces { range: range.clone(), extents: HashMap::new(), memory: self.memory.charge() };
         let (from, to) = window.into_inner();
         // No span ends after a window that reaches the present, so the heads need not send their recent spans.
-        let last_start = if to < now() { *range.end() } else { from.saturating_sub(1) };
+        let last_start = if to < now_ns() { *range.end() } else { from.saturating_sub(1) };
         if last_start < 0 {
             return Ok(long);
         }

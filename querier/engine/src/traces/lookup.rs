@@ -81,7 +81,7 @@ impl Session {
         Ok(Measured(ids.iter().filter_map(|id| found.remove(id)).collect(), gather.memory.bytes()))
     }
 
-    pub(super) async fn dependencies(
+    pub(crate) async fn dependencies(
         self: &Arc<Self>,
         range: &TimeRange,
     ) -> Result<Vec<Dependency>, QueryError> {

@@ -58,7 +58,7 @@ impl Latest {
 }
 
 impl Session {
-    pub(super) async fn search(
+    pub(crate) async fn search(
         self: &Arc<Self>,
         request: &SearchRequest,
     ) -> Result<Vec<FoundTrace>, QueryError> {

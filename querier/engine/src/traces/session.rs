@@ -25,14 +25,12 @@ use sextant_traceql_eval::{
 use super::{
     functions::{Aggregate, Matches},
     long::LongTraces,
-    need::need_of,
 };
 use crate::{
-    engine::Querier,
+    engine::{Engine, Share},
     error::QueryError,
-    logs::Batches,
-    sql::Share,
-    table::{Data, Running, Scan, TableSession, Unit},
+    operator::Batches,
+    table::{Data, Running, Scan, TableSession, Unit, need_of},
 };
 
 pub(crate) struct Session {
@@ -56,12 +54,12 @@ impl Deref for Session {
 
 impl Session {
     pub async fn open(
-        querier: &Querier,
+        engine: &Engine,
         tenants: &[TenantId],
         memory: QueryMemory,
         share: Share,
     ) -> Result<Arc<Self>, QueryError> {
-        Ok(Self::new(TableSession::open(querier, tenants, spans::table(), memory, share).await?))
+        Ok(Self::new(TableSession::open(engine, tenants, spans::table(), memory, share).await?))
     }
 
     pub fn new(table: TableSession) -> Arc<Self> {
@@ -86,7 +84,7 @@ impl Session {
         gaps.into_iter().flat_map(|gaps| gaps.warnings()).chain(reason).reduce(|all, next| all + "; " + &next)
     }
 
-    pub(super) fn answer<T>(&self, value: T) -> Answer<T> {
+    pub(crate) fn answer<T>(&self, value: T) -> Answer<T> {
         let (inspected_traces, inspected_spans) =
             (self.traces_read.load(Relaxed), self.spans_read.load(Relaxed));
         let (inspected_bytes, warning) =
@@ -141,7 +139,7 @@ impl Session {
     }
 
     pub(super) fn threads(&self) -> usize {
-        self.querier.config().threads.max(1)
+        self.engine.config().threads.max(1)
     }
 
     /// Runs parts of the query side by side, and returns their results in order.
@@ -154,7 +152,7 @@ impl Session {
         }
         let mut running = Vec::new();
         for part in parts {
-            running.push(self.querier.spawned(part));
+            running.push(self.engine.spawned(part));
         }
         // Waiting for all frees their memory before a caller tries again.
         join_all(running).await.into_iter().collect()

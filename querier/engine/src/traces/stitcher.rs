@@ -173,7 +173,7 @@ impl Session {
     }
 
     /// The traces with these ids, each with the spans of its other fragments.
-    pub(super) async fn whole_traces(
+    pub(crate) async fn whole_traces(
         &self,
         ids: &[TraceId],
         range: &TimeRange,

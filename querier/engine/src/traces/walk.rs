@@ -198,7 +198,8 @@ impl Walk {
     async fn prune_margin(&mut self) -> Result<(), QueryError> {
         let (session, memory) = (self.session.clone(), self.session.memory.charge());
         let blocks = Vec::from_iter(self.units.iter().filter_map(|&unit| session.data.block(unit)));
-        let is_cheap = self.margin_rows(0) * JOIN_SHARE < blocks.iter().map(|block| block.samples).sum();
+        let is_cheap =
+            self.margin_rows(0) * JOIN_SHARE < blocks.iter().map(|block| block.samples).sum::<u64>();
         if is_cheap || session.data.versions().count() > 1 {
             return Ok(());
         }

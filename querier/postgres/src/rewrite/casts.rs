@@ -2,7 +2,7 @@
 
 use datafusion::logical_expr::sqlparser::ast::{CastKind, DataType, Expr, FunctionArguments, Value};
 use postgres_types::Type;
-use sextant_querier_engine::sql::times;
+use sextant_querier_sql::times;
 
 use super::{Rewriter, array};
 use crate::{

@@ -28,7 +28,7 @@ use futures::{
 };
 use sextant_tables::new_batch;
 
-use crate::sql::{estimate, sort_keys::SortKeys};
+use crate::{operator::estimate, sql::sort_keys::SortKeys};
 
 type Plan = Arc<dyn ExecutionPlan>;
 

@@ -18,7 +18,7 @@ use datafusion::{
 };
 
 use super::node::{AsofJoin, filtered, reads_only};
-use crate::sql::time_buckets::unclamped;
+use crate::session::time_buckets::unclamped;
 
 const FORMS: &str = "LATERAL with LIMIT needs ON true and equalities with the outer row; \
     with LIMIT 1 it may also have one inequality, if it is ordered by that column alone, nearest first";

@@ -40,20 +40,20 @@ use futures::{TryStreamExt, stream};
 use sextant_promql_eval::MemoryCharge;
 
 use super::{
-    Budget,
     join::{Join, JoinInput},
-    patterns,
     rerun::Rerun,
     wide::WideRows,
     window::Window,
 };
 use crate::{
-    distribute::failure,
-    error::QueryError,
+    error::{QueryError, failure},
+    session::{
+        Budget, patterns,
+        size::{CELL_BYTES, bytes, fitting, scalar_bytes},
+    },
     sql::{
         BATCH_ROWS,
         pruning::{self, OpenTap, Tap},
-        size::{CELL_BYTES, bytes, fitting, scalar_bytes},
         stand_in,
     },
 };

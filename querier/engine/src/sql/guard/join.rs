@@ -20,10 +20,12 @@ use datafusion::{
 use parking_lot::Mutex;
 use sextant_promql_eval::MemoryCharge;
 
-use super::Budget;
 use crate::{
     error::QueryError,
-    sql::size::{bytes, widest},
+    session::{
+        Budget,
+        size::{bytes, widest},
+    },
 };
 
 /// Build rows are counted by the hash of their key. Collisions only raise the estimate.

@@ -11,8 +11,9 @@ use datafusion::logical_expr::sqlparser::ast::{
 };
 use sextant_querier_sql::walk::{visit, visit_expressions};
 
-use super::{DEPTH_MAX, NODES_MAX, TEXT_BYTES_PER_NODE, TooComplex, at_most};
-use crate::sql::json;
+use crate::session::{
+    DEPTH_MAX, NODES_MAX, TEXT_BYTES_PER_NODE, TYPE_SIZE_MAX, TYPE_TEXT_MAX, TooComplex, at_most, json,
+};
 
 /// `SELECT`s, `VALUES` lists and table references, after CTEs are expanded. Each may be a level of the plan.
 const RELATIONS_MAX: usize = 600;
@@ -20,10 +21,6 @@ const JOINED_MAX: usize = 64;
 /// As in PostgreSQL.
 const COLUMNS_MAX: usize = 1664;
 const CUBE_MAX: usize = 12;
-/// Bytes of a type's name.
-pub(super) const TYPE_TEXT_MAX: usize = 512;
-/// Fields and fixed-size elements of a type.
-pub(super) const TYPE_SIZE_MAX: usize = 4096;
 
 /// The expanded size of a part of a statement.
 #[derive(Clone, Copy, Debug, Default)]

@@ -6,7 +6,7 @@ use datafusion::logical_expr::sqlparser::{
     tokenizer::{Token, TokenWithSpan, Tokenizer},
 };
 
-use super::{TooComplex, at_most};
+use crate::session::{TooComplex, at_most};
 
 /// Bytes of text.
 const BYTES_MAX: usize = 2 << 20;

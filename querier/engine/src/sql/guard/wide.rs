@@ -10,10 +10,12 @@ use datafusion::{
     physical_plan::{ExecutionPlan, aggregates::AggregateExec, sorts::sort::SortExec},
 };
 
-use super::Budget;
 use crate::{
     error::QueryError,
-    sql::size::{is_fixed, total},
+    session::{
+        Budget,
+        size::{is_fixed, total},
+    },
 };
 
 #[derive(Clone, Debug)]

@@ -16,7 +16,7 @@ use datafusion::{
 };
 
 use super::frame::{Frames, Run, UNBOUNDED, builtin, skips_rows};
-use crate::sql::size::{bytes, is_fixed, scalar_bytes, total};
+use crate::session::size::{bytes, is_fixed, scalar_bytes, total};
 
 /// State per window partition and function, kept until the end if the input is not sorted by partition.
 const PARTITION_BYTES: usize = 1024;

@@ -17,11 +17,7 @@ use super::{BATCH, Column, LogColumns, to_batch};
 use crate::{
     distribute::{Runner, Views},
     error::QueryError,
-    logs::{Batches, Inputs, LogExec, LogOperator},
-    sql::{
-        estimate,
-        pruning::{Hints, KeySet, matcher},
-    },
+    operator::{Batches, Hints, Inputs, KeySet, StreamExec, StreamOperator, estimate, matcher},
 };
 
 /// Each lookup searches every block and head, so more values are found in one pass over the metadata.
@@ -87,12 +83,12 @@ impl LogTableScan {
     }
 
     pub fn plan(self) -> Arc<dyn ExecutionPlan> {
-        LogExec::plan(Arc::new(self), Vec::new())
+        StreamExec::plan(Arc::new(self), Vec::new())
     }
 
     /// The scan that a plan is, if any.
     pub fn of(plan: &dyn ExecutionPlan) -> Option<&Self> {
-        plan.downcast_ref::<LogExec>()?.operator()
+        plan.downcast_ref::<StreamExec>()?.operator()
     }
 
     /// Finds the units, once for all partitions.
@@ -103,7 +99,7 @@ impl LogTableScan {
                 LogData::Here(view) => view.clone(),
                 LogData::Remote(views, slice) => {
                     views
-                        .lines(&Runner::querier_of(config)?, *slice, crate::memory::of_session(config))
+                        .lines(&Runner::engine_of(config)?, *slice, crate::memory::of_session(config))
                         .await?
                 }
             };
@@ -214,7 +210,7 @@ impl fmt::Display for LogTableScan {
     }
 }
 
-impl LogOperator for LogTableScan {
+impl StreamOperator for LogTableScan {
     fn name(&self) -> &'static str {
         "LogTableExec"
     }

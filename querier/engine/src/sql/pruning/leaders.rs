@@ -19,7 +19,11 @@ use datafusion::{
 use sextant_promql_eval::{MemoryCharge, QueryMemory};
 
 use super::{Tap, origin};
-use crate::sql::{groups::Groups, guard::builtin, sort_keys::SortKeys};
+use crate::{
+    error::QueryError,
+    operator::Target,
+    sql::{groups::Groups, guard::builtin, sort_keys::SortKeys},
+};
 
 /// With more leaders than this, most rows pass anyway.
 const BYTES_MAX: usize = 4 << 20;
@@ -72,7 +76,7 @@ impl Ranking {
         let (source, below) = origin(window.input());
         let (schema, order) = (source.schema(), function.order_by().first()?);
         let is_plain =
-            function.partition_by().iter().chain([&order.expr]).all(|key| super::Target::of(key).is_some());
+            function.partition_by().iter().chain([&order.expr]).all(|key| Target::of(key).is_some());
         // Floats that rank as equal may differ in their bits.
         let is_exact = !order.expr.data_type(&schema).ok()?.is_floating();
         let name = builtin(&**function)?.fun().name();
@@ -134,7 +138,7 @@ impl Leaders {
             }
             true
         });
-        memory.grow(added).map_err(crate::QueryError::from)?;
+        memory.grow(added).map_err(QueryError::from)?;
         Ok(filter_record_batch(&batch, &BooleanArray::new(kept, None))?)
     }
 }

@@ -2,15 +2,8 @@
 //!
 //! Columns are followed by position. DataFusion's own pushdown goes by name, and confuses the `time` of two joined tables.
 
-use std::sync::Arc;
-
-use arrow_schema::DataType;
 use datafusion::{
     common::{JoinSide, JoinType, NullEquality},
-    physical_expr::{
-        PhysicalExpr, ScalarFunctionExpr,
-        expressions::{CastExpr, Column, Literal},
-    },
     physical_plan::{
         ExecutionPlan,
         aggregates::AggregateExec,
@@ -26,40 +19,12 @@ use datafusion::{
 };
 use datafusion_distributed::DistributedLeafExec;
 
-use super::{Hint, Hints, Plan, Target};
+use super::Plan;
 use crate::{
+    operator::{Hint, Hints, Target},
     sql::{LogTableScan, SeriesTableExec, asof::AsofJoinExec, unordered::UnorderedExec},
     table::TableScanExec,
 };
-
-pub(super) fn is_text(data_type: &DataType) -> bool {
-    match data_type {
-        DataType::Dictionary(_, values) => is_text(values),
-        other => other.is_string(),
-    }
-}
-
-impl Target {
-    /// What an expression returns, possibly as text. Scans use keys only for the columns that are text already.
-    pub(super) fn of(expr: &Arc<dyn PhysicalExpr>) -> Option<Self> {
-        if let Some(column) = expr.downcast_ref::<Column>() {
-            return Some(Self { column: column.index(), entry: None });
-        }
-        if let Some(cast) = expr.downcast_ref::<CastExpr>() {
-            return Self::of(cast.expr()).filter(|_| is_text(cast.cast_type()));
-        }
-        let call = expr.downcast_ref::<ScalarFunctionExpr>()?;
-        let ("get_field", [map, key]) = (call.name(), call.args()) else { return None };
-        let entry = Some(key.downcast_ref::<Literal>()?.value().try_as_str()??.to_owned());
-        Some(Self { column: map.downcast_ref::<Column>()?.index(), entry })
-    }
-
-    /// The target in an operator's input, if `expr` computes its column.
-    fn through(self, expr: &Arc<dyn PhysicalExpr>) -> Option<Self> {
-        let below = Self::of(expr).filter(|below| below.entry.is_none() || self.entry.is_none())?;
-        Some(Self { column: below.column, entry: below.entry.or(self.entry) })
-    }
-}
 
 /// What pruning needs to know of any kind of join.
 pub(super) struct Sides<'a> {
@@ -122,7 +87,7 @@ fn hints_of(plan: &dyn ExecutionPlan) -> Option<&Hints> {
 /// Returns whether a scan has received the hint.
 pub(super) fn send(plan: &Plan, target: Target, hint: &Hint) -> bool {
     if let Some(hints) = hints_of(&**plan) {
-        hints.0.lock().push((target, hint.clone()));
+        hints.add(target, hint.clone());
         return true;
     }
     let (inputs, target) = match plan.downcast_ref::<DistributedLeafExec>() {

@@ -1,0 +1,69 @@
+//! Admits queries about profiles.
+
+use async_trait::async_trait;
+use sextant_model::TenantId;
+use sextant_profile_eval::{
+    Aggregation, Aggregator, Grouping, Merged, ProfileError, ProfileQuery, ProfileReader, Series, Steps,
+};
+use sextant_tables::profiles;
+
+use super::Querier;
+use crate::{
+    metrics::Language,
+    profiles::aggregate_profiles,
+    table::{Footprint, TableSession, table_query},
+};
+
+/// What a node takes in a response. A merge keeps no more nodes than a response could have.
+const NODE_BYTES: usize = 512;
+
+impl Querier {
+    async fn profile_query<T: Footprint + Send + 'static>(
+        &self,
+        tenants: &[TenantId],
+        query: ProfileQuery,
+        aggregation: Aggregation,
+        finish: fn(Aggregator, &TableSession) -> T,
+    ) -> Result<T, ProfileError> {
+        let run = move |session: TableSession| async move {
+            aggregate_profiles(&session, &query, &aggregation).await.map(|result| finish(result, &session))
+        };
+        let done = table_query(self, tenants, (profiles::table(), Language::Profiles), run).await;
+        done.map_err(|error| ProfileError { class: error.class(), message: error.to_string() })
+    }
+}
+
+#[async_trait]
+impl ProfileReader for Querier {
+    async fn merge(
+        &self,
+        tenants: &[TenantId],
+        query: ProfileQuery,
+        with_sources: bool,
+    ) -> Result<Merged, ProfileError> {
+        self.profile_query(tenants, query, Aggregation::Merge { with_sources }, |result, session| {
+            result.into_pruned(session.memory.limit() / NODE_BYTES)
+        })
+        .await
+    }
+
+    async fn series(
+        &self,
+        tenants: &[TenantId],
+        query: ProfileQuery,
+        grouping: Grouping,
+    ) -> Result<Vec<Series>, ProfileError> {
+        self.profile_query(tenants, query, Aggregation::Series(grouping), |result, _| result.into_series())
+            .await
+    }
+
+    async fn replicas(
+        &self,
+        tenants: &[TenantId],
+        query: ProfileQuery,
+    ) -> Result<Vec<Vec<Series>>, ProfileError> {
+        let grouping = Grouping { by: None, steps: Steps::EachProfile };
+        self.profile_query(tenants, query, Aggregation::Series(grouping), |result, _| result.into_replicas())
+            .await
+    }
+}
