@@ -6,17 +6,14 @@
 use std::{
     collections::{HashMap, HashSet},
     hash::{BuildHasher, RandomState},
-    sync::{
-        Arc,
-        atomic::{AtomicI64, Ordering::Relaxed},
-    },
+    sync::Arc,
     time::{Duration, Instant},
 };
 
 use futures::future::join_all;
 use parking_lot::Mutex;
 use sextant_model::{Matcher, Scope, TenantId, clock::now_ms};
-use sextant_proto::{FormatVersion, SelectLimits, ShardError};
+use sextant_proto::{SelectLimits, ShardError};
 use sextant_querier_engine::{Querier, QueryError, Selection};
 use sextant_server::Process;
 use sextant_storage::{Manifests, StorageError};
