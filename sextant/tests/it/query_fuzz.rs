@@ -3,8 +3,9 @@
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
-use sextant_querier::{fuzz, fuzz_sql};
+use sextant_querier::fuzz;
 use sextant_querier_api::narrowing::fuzz_filters;
+use sextant_querier_engine::fuzz::fuzz_sql;
 
 use crate::{ledger::eventually, memory_budget::capped};
 

@@ -39,7 +39,9 @@ impl Site {
         let (certificate, key) =
             (params.self_signed(&key).unwrap(), PrivateKeyDer::Pkcs8(key.serialize_der().into()));
         let tls = Arc::new(
-            ServerConfig::builder()
+            ServerConfig::builder_with_provider(sextant_client::crypto_provider())
+                .with_safe_default_protocol_versions()
+                .unwrap()
                 .with_no_client_auth()
                 .with_single_cert(vec![certificate.der().clone()], key)
                 .unwrap(),

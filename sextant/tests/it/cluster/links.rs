@@ -1,8 +1,7 @@
 //! Trace links between agents with and without a cluster name, through two distributors.
 
 use prost::Message;
-use sextant_cluster_client::links::RemoteLinks;
-use sextant_links::{Exchange, Found, Link, Links, PATH, Trace};
+use sextant_links::{Exchange, Found, Link, PATH, Trace};
 
 use super::Cluster;
 use crate::ledger::{eventually, metric};
@@ -28,7 +27,8 @@ fn link(cluster: &mut Cluster, root: u64, between: impl FnOnce(&mut Cluster)) ->
     post(
         cluster,
         "distributor-0",
-        Exchange { calls, lag_ms: Some(100), ..Exchange::default() }.encode_from("eu"),
+        Exchange { calls, lag_ms: Some(100), cluster: Some("eu".to_owned()), ..Exchange::default() }
+            .encode_to_vec(),
     )?;
     between(cluster);
     let found = post(
@@ -65,13 +65,4 @@ fn links_outlive_an_ingester() {
         }
         linked
     });
-
-    // As a distributor of an earlier release forwards it.
-    let runtime = tokio::runtime::Runtime::new().unwrap();
-    let (discovery, client) = runtime.block_on(async { cluster.discover() });
-    let (released, calls) =
-        (RemoteLinks::new(discovery, client), vec![Link { key: 1, trace: Trace::default() }]);
-    let exchange = Exchange { calls, lookups: vec![1], ..Exchange::default() };
-    let found = eventually("a reply", || runtime.block_on(released.exchange("a", exchange.clone())));
-    assert_eq!(found.links, exchange.calls);
 }

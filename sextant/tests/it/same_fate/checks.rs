@@ -377,7 +377,7 @@ impl Trial {
 
     /// Checks that exactly these records are gone, and returns the others.
     pub fn check_gone(&self, kind: &str, policy: &str, is_gone: impl Fn(&Record) -> bool) -> Vec<Record> {
-        // A raised level and a deletion take a moment to reach every process.
+        // A deletion takes a moment to reach every process.
         self.site.settle(|| self.count() <= self.stored.iter().filter(|record| !is_gone(record)).count());
         let rows = self.rows(ADMIN);
         for record in &self.stored {

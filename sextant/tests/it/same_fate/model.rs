@@ -163,7 +163,17 @@ impl Matcher {
     }
 
     fn matches(&self, record: &Record) -> bool {
-        self.values.contains(&record.get(self.name)) != self.is_negated
+        self.accepts(record.get(self.name))
+    }
+
+    fn accepts(&self, value: &str) -> bool {
+        self.values.contains(&value) != self.is_negated
+    }
+
+    /// Whether it matches with and without a line's fields. The route is the only field that selectors name.
+    fn readings(&self, record: &Record) -> [bool; 2] {
+        let is_field = record.signal == Signal::Logs && self.name == Name::Route;
+        [self.matches(record), if is_field { self.accepts("") } else { self.matches(record) }]
     }
 
     fn text(&self, signal: Signal) -> String {
@@ -295,7 +305,7 @@ impl Rules {
     }
 }
 
-/// Periods in days. The first matching rule applies.
+/// Periods in days. The first matching rule applies, but a line's fields can only lengthen its period.
 pub struct Retention {
     pub rules: Vec<(Selector, i64)>,
     pub days: i64,
@@ -303,8 +313,17 @@ pub struct Retention {
 
 impl Retention {
     pub fn expires(&self, record: &Record) -> bool {
-        let first = self.rules.iter().find(|(selector, _)| selector.matches(record));
-        record.age_ms > first.map_or(self.days, |(_, days)| *days) * DAY_MS
+        let is_older = |days: i64| record.age_ms > days * DAY_MS;
+        for (selector, days) in &self.rules {
+            let readings = Vec::from_iter(selector.0.iter().map(|matcher| matcher.readings(record)));
+            if readings.iter().all(|matches| matches.contains(&true)) && !is_older(*days) {
+                return false;
+            }
+            if readings.iter().all(|matches| !matches.contains(&false)) {
+                return true;
+            }
+        }
+        is_older(self.days)
     }
 
     pub fn limits(&self) -> Value {

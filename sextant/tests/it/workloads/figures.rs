@@ -146,7 +146,7 @@ fn a_chart_shows_each_recording_once_and_adds_up_any_number_of_workloads() {
     let mut series = Vec::from_iter((0..CLUSTERS).map(|number| calls(&format!("c{number}"), "shop", "web")));
     series.push(calls("eu", "shop", "api"));
     // The rate of a recording is its minute, but the one of the seventh was missed.
-    let recorded = (0..=10).map(|minute| Some(f64::from(minute)).filter(|_| minute != 7));
+    let recorded = (0..=10).map(|minute| (minute != 7).then_some(f64::from(minute)));
     series.push((
         "sextant:requests:rate5m,cluster=eu,namespace=shop,workload=api".to_owned(),
         recorded.collect(),
