@@ -7,7 +7,7 @@ use axum::{
     http::Request,
 };
 use futures::future::join_all;
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use serde_json::Value;
 use sextant_ingester::IngesterConfig;
 use sextant_model::TenantId;

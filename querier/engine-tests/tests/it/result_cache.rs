@@ -47,7 +47,15 @@ async fn changes_that_only_the_manifest_shows_are_noticed() {
         let (selectors, shards) =
             (vec![vec![Matcher::equal("__name__", "m")]], [(0, position.into())].into());
         let id = TombstoneId::generate();
-        m.with_tombstone(&Tombstone { id, selectors, start: 0, end: 9 * 60_000, shards, version: 0 })
+        m.with_tombstone(&Tombstone {
+            id,
+            selectors,
+            rules: None,
+            start: 0,
+            end: 9 * 60_000,
+            shards,
+            version: 0,
+        })
     };
     stack.source.manifests.commit(&tenants[0], delete).await.unwrap();
     assert_eq!(points_and_cached().await, (50, 50));

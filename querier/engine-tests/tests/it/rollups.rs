@@ -1,6 +1,6 @@
 //! PromQL on rollups, compared with a tenant that has the same writes and is never compacted.
 
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use sextant_limits::{Limits, TenantLimits};
 use sextant_model::{Histogram, HistogramSample, Labels, MatchOp, Matcher, Sample, TenantId, stale_nan};
 use sextant_promql_eval::{Cell, QueryKind};

@@ -11,7 +11,7 @@ mod spills;
 mod stitches;
 
 use opentelemetry_proto::tonic::trace::v1::TracesData;
-use rand::{Rng, SeedableRng, rngs::StdRng, seq::SliceRandom};
+use rand::{RngExt, SeedableRng, rngs::StdRng, seq::SliceRandom};
 use sextant_limits::LimitsHandle;
 use sextant_querier_engine::{Querier, QuerierConfig};
 use sextant_tables::spans;

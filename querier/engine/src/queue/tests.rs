@@ -1,7 +1,7 @@
 //! Who gets the next slot, and who is rejected.
 
 use futures::FutureExt;
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 
 use super::*;
 
@@ -160,7 +160,8 @@ async fn run_time_is_max_min_fair_between_teams() {
             tokio::time::advance(Duration::from_secs(cost)).await;
             got[team] += cost;
             let dealt = |rounds: u64| demands.map(|demand| rounds.min(demand));
-            let fair = (0..).map(dealt).find(|dealt| dealt.iter().sum::<u64>() >= got.iter().sum()).unwrap();
+            let fair =
+                (0..).map(dealt).find(|dealt| dealt.iter().sum::<u64>() >= got.iter().sum::<u64>()).unwrap();
             assert!(
                 got.iter().zip(fair).all(|(got, fair)| got.abs_diff(fair) <= COST_MAX),
                 "{got:?} {fair:?}"

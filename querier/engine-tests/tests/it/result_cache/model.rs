@@ -1,7 +1,7 @@
 //! Interleaves writes, late writes, flushes, compactions, deletions and refreshes, and compares with `nocache=1`.
 //! `SEXTANT_CACHE_SEED` and `SEXTANT_CACHE_ROUNDS` choose another run.
 
-use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
+use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use serde_json::{Value, json};
 use sextant_model::{Histogram, HistogramSample, Labels, Matcher, Sample, Span, TenantId};
 use sextant_proto::SeriesWrite;

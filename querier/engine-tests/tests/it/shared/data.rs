@@ -10,7 +10,7 @@ use sextant_model::{Labels, Sample, TenantId};
 use sextant_proto::{SeriesWrite, WriteRequest, WriteSink};
 use sextant_querier_api::flight::flight_service;
 use sextant_querier_engine::Querier;
-use sextant_querier_postgres;
+use sextant_querier_postgres as postgres;
 use sextant_security::Authenticator;
 use sextant_server::TenantResolver;
 use sextant_tables::Table;

@@ -1,6 +1,6 @@
 //! Partial results of statements that are too large to be held back.
 
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use sextant_model::Gaps;
 use sextant_proto::ShardId;
 use sextant_tables::spans;

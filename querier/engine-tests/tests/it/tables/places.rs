@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use sextant_changes::Wanted;
 use sextant_history::{event_rows, version_rows};
 use sextant_kubernetes::{Action, Event, ObjectFilter, ObjectRef, Version};

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, process::Command};
 
 use futures::TryStreamExt;
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use sextant_model::Labels;
 use sextant_profile_eval::{CallTree, Grouping, ProfileQuery, ProfileReader, Steps};
 use sextant_profiles::{Frame, Profile, Sample, ValueType};

@@ -3,7 +3,7 @@
 use arrow_cast::pretty::pretty_format_batches;
 use axum::http::{HeaderMap, HeaderValue, header::CONTENT_TYPE};
 use futures::TryStreamExt;
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use serde_json::{Value, json};
 use sextant_limits::{Limits, LimitsHandle, TenantLimits};
 use sextant_querier_engine::{Querier, QuerierConfig};
@@ -63,7 +63,7 @@ pub(super) async fn filled() -> (Stack, Vec<Span>) {
         };
         let body = json!({"streams": part.iter().map(stream).collect::<Value>()}).to_string();
         let headers = HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_static("application/json"))]);
-        assert_eq!(stack.distributor.loki_push(tenant().into(), &headers, body.into()).await.status, 204);
+        assert_eq!(stack.distributor.loki_push((&tenant()).into(), &headers, body.into()).await.status, 204);
     }
     (stack, spans)
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use sextant_limits::LimitsHandle;
 use sextant_proto::ShardClient;
 use sextant_querier_engine::{DataSource, Querier, QuerierConfig};

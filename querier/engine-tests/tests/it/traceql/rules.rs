@@ -7,7 +7,7 @@ use std::sync::{
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use sextant_limits::{Limits, TenantLimits};
 use sextant_model::{Labels, SeriesSet, TenantId};
 use sextant_proto::{

@@ -1,6 +1,6 @@
 //! A scoped caller gets the traces of a server that holds only the scope's spans.
 
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use sextant_model::TenantId;
 use sextant_querier_engine::{DataSource, Querier, QuerierConfig};
 use sextant_storage::BlockCache;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use rand::{Rng, SeedableRng, rngs::StdRng, seq::SliceRandom};
+use rand::{RngExt, SeedableRng, rngs::StdRng, seq::SliceRandom};
 use sextant_model::TenantId;
 use sextant_proto::{InstantQuery, QueryClient, QueryLanguage};
 use sextant_traceql_eval::reader::{MetricsRequest, SearchRequest, Trace, TraceReader};

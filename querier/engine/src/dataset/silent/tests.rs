@@ -1,6 +1,6 @@
 //! Compares completed series with those of a scraper that stays alive.
 
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use sextant_storage::merge_series_sets;
 
 use super::*;
