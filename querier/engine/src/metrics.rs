@@ -67,11 +67,6 @@ impl QuerierMetrics {
         self.shared.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// The number of distributed queries.
-    pub fn shared_queries(&self) -> u64 {
-        self.shared.load(Ordering::Relaxed)
-    }
-
     /// Counts a read that runs again with newer manifests.
     pub(crate) fn restart(&self) {
         self.restarts.fetch_add(1, Ordering::Relaxed);
@@ -80,11 +75,6 @@ impl QuerierMetrics {
     /// Counts a distributed query that was restarted locally.
     pub(crate) fn unshare(&self) {
         self.unshared.fetch_add(1, Ordering::Relaxed);
-    }
-
-    /// The number of distributed queries that were restarted locally because a worker failed.
-    pub fn unshared_queries(&self) -> u64 {
-        self.unshared.load(Ordering::Relaxed)
     }
 
     /// Counts a task of a distributed query.

@@ -10,7 +10,7 @@ use sextant_promql_eval::{
 use sextant_proto::{SeriesWrite, WriteRequest, WriteSink};
 use sextant_querier_engine::PromQuery;
 
-use crate::stack::Stack;
+use crate::stack::{Stack, counter};
 
 /// Every eval passes, wherever the samples are.
 const EVALS: usize = 1_671;
@@ -138,7 +138,7 @@ fn run_files(files: &[std::path::PathBuf], from: From, least: usize) {
         total += report.outcomes.len();
     }
     println!("promql scripts, {from:?}: {passed} of {total} passed");
-    let shared = stack.querier.metrics().shared_queries();
+    let shared = counter(&stack.querier, "queries_shared");
     assert_eq!(shared > 0, from == From::Shared, "{shared} queries were shared");
     assert!(passed == total && total >= least, "{passed} of {total} passed");
     runtime.block_on(stack.ingester.shutdown());

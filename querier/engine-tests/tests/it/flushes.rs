@@ -167,10 +167,10 @@ async fn check_seed(signal: Signal, reads: &[Read], seed: u64) {
         queriers.iter().zip(reads).map(|(querier, read)| tokio::spawn(ask(querier.clone(), read.clone())));
     let answers = store.delayed_by(join_all(queries), round).await;
     for ((answer, querier), (request, _, expected)) in answers.into_iter().zip(&queriers).zip(reads) {
-        let restarts = counter(querier, "restarts") + querier.metrics().unshared_queries();
+        let restarts = counter(querier, "restarts") + counter(querier, "queries_unshared");
         assert_eq!((answer.unwrap(), restarts), (Ok(*expected), 0), "seed {seed}: {request}");
     }
-    assert_eq!(queriers.iter().any(|querier| querier.metrics().shared_queries() > 0), is_shared);
+    assert_eq!(queriers.iter().any(|querier| counter(querier, "queries_shared") > 0), is_shared);
     writer.stack.ingester.shutdown().await;
 }
 

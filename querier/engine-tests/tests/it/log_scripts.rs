@@ -12,7 +12,7 @@ use sextant_logql_eval::{EvalOptions, QueryResult, testing::check_answer};
 use sextant_model::TenantId;
 use sextant_querier_engine::Querier;
 
-use crate::stack::{Stack, sharing};
+use crate::stack::{Stack, counter, sharing};
 
 /// Writes lines as they are: the scripts expect no detected labels.
 async fn push(stack: &Stack, tenant: &TenantId, entries: &[Entry]) {
@@ -88,8 +88,8 @@ async fn run(dir: &std::path::Path, is_flushed: bool) {
     for (i, by) in ["one querier", "three queriers"].iter().enumerate() {
         println!("{by}: {} passed, {} failed, {skipped} skipped", passed[i], failed[i]);
     }
-    assert_eq!((failed, shared.metrics().unshared_queries()), ([0; 2], 0));
-    assert!(shared.metrics().shared_queries() > passed[1] / 2);
+    assert_eq!((failed, counter(&shared, "queries_unshared")), ([0; 2], 0));
+    assert!(counter(&shared, "queries_shared") > passed[1] / 2);
 }
 
 #[sextant_testkit::needs(suite = "logql")]
@@ -130,6 +130,6 @@ async fn each_line_counts_once_whoever_helps_or_is_gone() {
         let query = "sum(sum_over_time({pod=~`.+`} | logfmt | unwrap n [1h]))";
         let answer = ask(&querier, &tenant, query, EvalKind::Instant { at_ns: 200_000_000_000 }).await;
         assert!(matches!(&answer, Ok(QueryResult::Vector(sum)) if sum.values == [5050.0]), "{answer:?}");
-        assert_eq!(querier.metrics().unshared_queries(), others.len() as u64);
+        assert_eq!(counter(&querier, "queries_unshared"), others.len() as u64);
     }
 }

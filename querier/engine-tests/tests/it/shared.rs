@@ -15,7 +15,7 @@ use sextant_promql_eval::QueryKind;
 use sextant_proto::{SeriesWrite, WriteRequest, WriteSink};
 use sextant_querier_engine::{PromQuery, Querier, QuerierConfig};
 
-use crate::stack::{Stack, sharing};
+use crate::stack::{Stack, counter, sharing};
 
 fn tenant() -> TenantId {
     TenantId::new("shared").unwrap()
@@ -98,8 +98,7 @@ async fn sql_over_several_queriers_says_the_same() {
         assert!(!expected.is_empty(), "{statement}");
         assert_eq!(sql(&stack.querier, statement).await.unwrap(), expected, "{statement}");
     }
-    let metrics = stack.querier.metrics();
-    assert_eq!(metrics.unshared_queries(), 0);
+    assert_eq!(counter(&stack.querier, "queries_unshared"), 0);
     for (statement, part) in [(1, "SeriesTableExec"), (6, "pod=~"), (7, "json_get_float")] {
         let plan = sql(&stack.querier, &format!("explain {}", STATEMENTS[statement])).await.unwrap();
         assert!(plan.split_once("Stage 1").is_some_and(|(_, stages)| stages.contains(part)), "{plan}");
@@ -148,7 +147,7 @@ async fn workers_keep_the_memory_limit() {
     }
     // These fit once the batches are smaller.
     assert_eq!(sql(&bounded, &statement(2000)).await.unwrap().lines().count(), 3);
-    assert_eq!(bounded.metrics().unshared_queries(), 0);
+    assert_eq!(counter(&bounded, "queries_unshared"), 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -21,7 +21,7 @@ use sextant_testkit_fixtures::traceql::{
     random,
 };
 
-use crate::stack::Stack;
+use crate::stack::{Stack, counter};
 
 async fn write(stack: &Stack, spans: &[Span]) {
     for part in spans.chunks(20_000) {
@@ -69,6 +69,6 @@ async fn random_queries_agree_with_the_naive_evaluator() {
         }
         stack.flush_and_compact(&tenant()).await;
     }
-    assert!(stack.querier.metrics().shared_queries() > 0);
-    assert_eq!(stack.querier.metrics().unshared_queries(), 0);
+    assert!(counter(&stack.querier, "queries_shared") > 0);
+    assert_eq!(counter(&stack.querier, "queries_unshared"), 0);
 }

@@ -13,7 +13,7 @@ use sextant_promql_eval::QueryKind;
 use sextant_querier_engine::{LogQuery, PromQuery, Querier};
 
 use super::{data::*, sql_of};
-use crate::stack::{Stack, all_sharing, sharing};
+use crate::stack::{Stack, all_sharing, counter, sharing};
 
 struct Fixture {
     stack: Stack,
@@ -53,7 +53,7 @@ impl Fixture {
                 expected,
                 "{what} of {tenants:?}"
             );
-            assert_eq!(self.queriers[0].metrics().unshared_queries(), 0, "{what}");
+            assert_eq!(counter(&self.queriers[0], "queries_unshared"), 0, "{what}");
             assert!(
                 self.queriers.iter().zip(before).all(|(querier, n)| tasks(querier) > n),
                 "{what} of {tenants:?}"
@@ -245,14 +245,14 @@ async fn a_lost_worker_and_the_strictest_limit() {
         sql_of(&querier, &tenants[..1], statement).await,
         sql_of(alone, &tenants[..1], statement).await
     );
-    assert_eq!(querier.metrics().unshared_queries(), 3);
+    assert_eq!(counter(&querier, "queries_unshared"), 3);
 
     let strict = TenantLimits { max_query_memory_bytes: 32 << 20, ..TenantLimits::default() };
     let limits = LimitsHandle::new(Limits::default().with_override(tenants[1].clone(), strict));
     let querier = sharing(3, &fixture.stack.source, &limits, &[]).await;
     let error = sql_of(&querier, &tenants, "select max(length(repeat(line, 1000000))) from logs").await;
     assert!(error.unwrap_err().contains("max_query_memory_bytes"));
-    assert_eq!(querier.metrics().unshared_queries(), 0);
+    assert_eq!(counter(&querier, "queries_unshared"), 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -276,5 +276,5 @@ async fn a_log_query_stops_at_its_limit() {
     };
     let ((few, some), (all, every)) = (scanned(10).await, scanned(100).await);
     assert!((few, all) == (10, 80) && every >= 4880 && some < every / 4, "{few} of {some}, {all} of {every}");
-    assert!(querier.metrics().shared_queries() > 2 && querier.metrics().unshared_queries() == 0);
+    assert!(counter(&querier, "queries_shared") > 2 && counter(&querier, "queries_unshared") == 0);
 }

@@ -11,7 +11,7 @@ use sextant_querier_engine::DataSource;
 use tokio::sync::watch;
 
 use super::{Fixture, SHARDS, rows, tables};
-use crate::stack::sharing;
+use crate::stack::{counter, sharing};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn three_queriers_return_what_one_does() {
@@ -41,7 +41,7 @@ async fn three_queriers_return_what_one_does() {
             let plan = fixture.ask(&three, &format!("EXPLAIN {sql}")).await.unwrap().join("\n");
             let stages = plan.split_once("Stage 1").map_or("", |(_, stages)| stages);
             assert!(stages.contains("TableScanExec"), "{what}: {plan}");
-            assert_eq!(three.metrics().unshared_queries(), 0, "{what}");
+            assert_eq!(counter(&three, "queries_unshared"), 0, "{what}");
         }
         fixture
             .expect_from(&three, "distributed", "true", (0..400).filter(|n| n % 10 != 9 || *n >= 300))

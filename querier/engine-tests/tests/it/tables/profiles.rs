@@ -16,7 +16,7 @@ use sextant_tables::{
 };
 
 use super::Fixture;
-use crate::stack::sharing;
+use crate::stack::{counter, sharing};
 
 const START_NS: i64 = 1_700_000_000_000_000_000;
 const SECOND: i64 = 1_000_000_000;
@@ -181,7 +181,7 @@ async fn sums_are_the_same_wherever_the_samples_are_and_however_often_they_come(
     fixture.write_profiles(&profiles[30..]).await;
     let three = sharing(3, &fixture.stack.source, &fixture.stack.limits, &[]).await;
     fixture.expect_profiles(&three, "blocks and head", &profiles).await;
-    assert!(three.metrics().shared_queries() > 0 && three.metrics().unshared_queries() == 0);
+    assert!(counter(&three, "queries_shared") > 0 && counter(&three, "queries_unshared") == 0);
 
     fixture.forget_rows().await;
     fixture.write_profiles(&profiles[..4]).await;

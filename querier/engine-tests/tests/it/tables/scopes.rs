@@ -12,7 +12,7 @@ use sextant_tables::{
 };
 
 use super::{Fixture, lines, rows, tables};
-use crate::stack::sharing;
+use crate::stack::{counter, sharing};
 
 /// Scopes, and the same as conditions.
 const SCOPES: [(&str, &str); 2] = [
@@ -55,7 +55,7 @@ async fn a_scope_equals_its_condition_and_closes_tables_without_its_columns() {
             }
         }
     }
-    assert!(two.metrics().shared_queries() > 0 && two.metrics().unshared_queries() == 0);
+    assert!(counter(&two, "queries_shared") > 0 && counter(&two, "queries_unshared") == 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -138,5 +138,5 @@ async fn workers_read_the_history_in_the_callers_scope() {
     let two = sharing(2, &fixture.stack.source, &fixture.stack.limits, &[]).await;
     let found = fixture.ask_in(&two, "eu/shop", "SELECT uid FROM resources_at(now())").await.unwrap();
     assert_eq!(lines(&found), ["shop/flushed", "shop/recent"]);
-    assert!(two.metrics().shared_queries() > 0 && two.metrics().unshared_queries() == 0);
+    assert!(counter(&two, "queries_shared") > 0 && counter(&two, "queries_unshared") == 0);
 }

@@ -17,7 +17,7 @@ use crate::{
         data::{now_s, over_flight, over_postgres, postgres_rows, write_samples},
         sql_of,
     },
-    stack::{Stack, sharing},
+    stack::{Stack, counter, sharing},
 };
 
 pub(super) const SPANS: u64 = 1800;
@@ -199,7 +199,7 @@ async fn pruning_reads_less_for_the_same_result() {
         }
         let (found, expected) = (sql_of(&two, &scoped, &pruned).await, sql_of(&one, &scoped, &whole).await);
         assert_eq!(sorted(&found.unwrap()), sorted(&expected.unwrap()), "scoped: {select}");
-        assert_eq!(two.metrics().unshared_queries(), 0, "{select}");
+        assert_eq!(counter(&two, "queries_unshared"), 0, "{select}");
         if !operator.is_empty() {
             let counts =
                 (output_rows(&one, &pruned, operator).await, output_rows(&one, &whole, operator).await);
@@ -207,7 +207,7 @@ async fn pruning_reads_less_for_the_same_result() {
         }
     }
     assert_eq!(unpruned, []);
-    assert!(two.metrics().shared_queries() > 0);
+    assert!(counter(&two, "queries_shared") > 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]

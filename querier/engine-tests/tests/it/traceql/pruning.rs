@@ -23,7 +23,7 @@ use crate::{
         gate::{GatedStore, ran_alone},
         sql_of,
     },
-    stack::Stack,
+    stack::{Stack, counter},
 };
 
 const CONDITIONS: [&str; 8] = [
@@ -230,7 +230,7 @@ async fn selective_queries_read_few_pages_in_few_rounds() {
 async fn structural_queries_are_evaluated_on_all_queriers() {
     let stack = Stack::start_with(1, 3).await;
     write(&stack, &Vec::from_iter((9_900..10_100).map(steady))).await;
-    let shared = || stack.querier.metrics().shared_queries();
+    let shared = || counter(&stack.querier, "queries_shared");
     assert_eq!(search(&stack.querier, "{ duration > 0 }", ALWAYS, 3, 1).await.unwrap().len(), 3);
     // Finding the candidates takes these plans, and evaluating them one more.
     let finding = shared();
@@ -244,5 +244,5 @@ async fn structural_queries_are_evaluated_on_all_queriers() {
         0,
     );
     assert_eq!(series.await.unwrap()[0].samples[0].1, 190.0);
-    assert_eq!((shared(), stack.querier.metrics().unshared_queries()), (3 * finding + 2, 0));
+    assert_eq!((shared(), counter(&stack.querier, "queries_unshared")), (3 * finding + 2, 0));
 }

@@ -16,7 +16,7 @@ use super::{
 };
 use crate::{
     shared::sql_of,
-    stack::{Stack, sharing},
+    stack::{Stack, counter, sharing},
 };
 
 fn within(scope: &str) -> [TenantId; 1] {
@@ -96,7 +96,7 @@ async fn every_read_equals_that_of_the_scopes_spans() {
             assert_eq!(found, expected);
         }
     }
-    assert!(two.metrics().shared_queries() > 0 && two.metrics().unshared_queries() == 0);
+    assert!(counter(&two, "queries_shared") > 0 && counter(&two, "queries_unshared") == 0);
 }
 
 fn span(trace: u128, namespace: &str, second: u64) -> Span {
