@@ -100,7 +100,7 @@ pub const TARGETS: &[Target] = targets! {
     scope, "lib/model", stored::scope;
     scrape_config, "agent/src/scrape", |data| std::str::from_utf8(data).map(sextant_agent::ScrapeConfigs::from_yaml);
     sign_in, "server/security", sextant_security::sso::fuzz_sign_in;
-    sql_text, "querier/engine/src/sql", sextant_querier_engine::sql::fuzz::fuzz_sql;
+    sql_text, "querier/engine/src/sql", sextant_querier_engine::fuzz::fuzz_sql;
     storage_checksums, "storage", sextant_storage::fuzz::checksums;
     storage_log_lines, "storage/src/logs", sextant_storage::fuzz::log_lines;
     storage_manifest, "storage/src/manifest", sextant_storage::fuzz::manifest;

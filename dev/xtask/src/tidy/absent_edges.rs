@@ -11,7 +11,17 @@ struct Absent {
 }
 
 const ABSENT: &[Absent] = &[
-    Absent { from: &["sextant-querier-engine", "sextant-querier-api"], to: "sextant-checks" },
+    Absent {
+        from: &[
+            "sextant-querier-engine",
+            "sextant-querier-api",
+            "sextant-rule-scheduler",
+            "sextant-rule-pack",
+            "sextant-mcp",
+            "sextant-dashboards",
+        ],
+        to: "sextant-checks",
+    },
     Absent { from: &["sextant-rule-scheduler"], to: "sextant-rule-pack" },
     Absent { from: &["sextant-migrate"], to: "sextant-distributor" },
     Absent { from: &["sextant-mcp"], to: "sextant-storage" },

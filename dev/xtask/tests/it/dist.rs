@@ -82,7 +82,7 @@ fn every_package_has_the_licences_of_what_it_holds() {
         // Only the agent has this crate.
         ("aya", "LICENSE-MIT", "Permission is hereby granted"),
         // These bundle C code.
-        ("libmimalloc-sys", "v2/LICENSE", "Microsoft"),
+        ("libmimalloc-sys", "mimalloc/LICENSE", "Microsoft"),
         ("lz4-sys", "liblz4/lib/LICENSE", "Yann Collet"),
         // These have no licence file.
         ("alloc-stdlib", "LICENSE of alloc-no-stdlib", "Dropbox"),
