@@ -6,18 +6,17 @@
 use std::{collections::HashMap, pin::Pin, sync::Arc};
 
 use async_trait::async_trait;
-use sextant_model::TenantId;
+use sextant_model::{ErrorClass, TenantId};
 use tokio::sync::Mutex;
 
-use crate::{ShardClient, ShardError, ShardId, WriteError, WriteRequest, WriteSink, WriteSummary};
-use sextant_model::ErrorClass;
+use crate::{WriteError, WriteRequest, WriteSink, WriteSummary};
 
 type Check = Arc<dyn Fn() -> Pin<Box<dyn Future<Output = Result<(), String>> + Send>> + Send + Sync>;
 
 /// The condition under which a writer may write to one tenant. It is checked once per epoch.
 pub struct WriteFence {
     check: Check,
-    checked: Mutex<HashMap<ShardId, u64>>,
+    checked: Mutex<HashMap<u32, u64>>,
 }
 
 impl WriteFence {
@@ -29,19 +28,19 @@ impl WriteFence {
         Self { check: Arc::new(move || Box::pin(check())), checked: Mutex::default() }
     }
 
-    /// The epoch in which the shard may apply a batch.
+    /// The epoch in which `shard` may apply a batch. One check covers the current epochs of all the tenant's shards.
     pub async fn epoch(
         &self,
-        shards: &dyn ShardClient,
-        tenant: &TenantId,
-        shard: ShardId,
-    ) -> Result<u64, ShardError> {
+        shard: u32,
+        tenant_shards: impl FnOnce() -> Vec<u32>,
+        epoch_of: impl Fn(u32) -> u64,
+    ) -> Result<u64, String> {
         let mut checked = self.checked.lock().await;
-        let epoch = shards.epoch(shard);
+        let epoch = epoch_of(shard);
         if checked.get(&shard) != Some(&epoch) {
-            let others = shards.shards_of(tenant).map(|other| (other, shards.epoch(other)));
+            let others = tenant_shards().into_iter().map(|other| (other, epoch_of(other)));
             let epochs: HashMap<_, _> = others.chain([(shard, epoch)]).collect();
-            (self.check)().await.map_err(ShardError::Unavailable)?;
+            (self.check)().await?;
             *checked = epochs;
         }
         Ok(epoch)

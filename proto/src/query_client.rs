@@ -3,10 +3,7 @@
 use std::ops::RangeInclusive;
 
 use async_trait::async_trait;
-use sextant_model::{Histogram, Labels, Matcher, SeriesSet, TenantId};
-
-use crate::SelectLimits;
-use sextant_model::ErrorClass;
+use sextant_model::{ErrorClass, Histogram, Labels, Matcher, SeriesSet, TenantId};
 
 /// The language of a rule's expression.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -63,6 +60,21 @@ impl Steps {
 
 /// A series of a range query, with its times and float values, oldest first.
 pub type RangeSeries = (Labels, Vec<(i64, f64)>);
+
+/// Limits on the result of one read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SelectLimits {
+    /// At most this many series.
+    pub series_max: usize,
+    /// At most this many float and histogram samples.
+    pub samples_max: usize,
+}
+
+impl Default for SelectLimits {
+    fn default() -> Self {
+        Self { series_max: usize::MAX, samples_max: usize::MAX }
+    }
+}
 
 /// A failed query. The message is meant for the user.
 #[derive(Clone, Debug, thiserror::Error)]

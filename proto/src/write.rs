@@ -1,8 +1,9 @@
 //! A decoded write of any protocol, as passed to the distributor by OTLP, remote write 2.0, the agent and tests.
 
-use sextant_model::{Exemplar, HistogramSample, Labels, MetricMetadata, Sample};
+use async_trait::async_trait;
+use sextant_model::{ErrorClass, Exemplar, HistogramSample, Labels, MetricMetadata, Sample, TenantId};
 
-use sextant_model::ErrorClass;
+use crate::WriteFence;
 
 /// Whether a series' samples are running totals or increments.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default, Hash)]
@@ -91,5 +92,24 @@ impl WriteError {
             _ => None,
         };
         Self { class, reason: reason.into(), retry_after_s }
+    }
+}
+
+/// Accepts decoded writes. Implemented by the distributor; called by the agent and by receivers.
+#[async_trait]
+pub trait WriteSink: Send + Sync + 'static {
+    /// Returns once all accepted data is on disk on a majority of replicas.
+    async fn write(&self, tenant: &TenantId, request: WriteRequest) -> Result<WriteSummary, WriteError>;
+
+    /// Like [`Self::write`], but stores nothing after the tenant's deletion. The default ignores the fence, so a wrapper
+    /// must pass it on, and a sink without shards should call [`WriteFence::check`].
+    async fn write_fenced(
+        &self,
+        tenant: &TenantId,
+        request: WriteRequest,
+        fence: &WriteFence,
+    ) -> Result<WriteSummary, WriteError> {
+        let _ = fence;
+        self.write(tenant, request).await
     }
 }

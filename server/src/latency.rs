@@ -156,7 +156,7 @@ pub async fn name_route(request: Request, next: Next) -> Response {
 }
 
 /// Middleware around the gRPC services of a listener.
-pub(crate) async fn time_grpc(State(latency): State<Arc<Latency>>, request: Request, next: Next) -> Response {
+pub async fn time_grpc(State(latency): State<Arc<Latency>>, request: Request, next: Next) -> Response {
     let path = request
         .extensions()
         .get::<MatchedPath>()

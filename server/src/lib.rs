@@ -1,18 +1,14 @@
-//! What roles share to serve clients: listeners and tasks, tenants, request parameters and bodies, and error responses.
-//!
-//! Each role's start function gets a [`Process`], and adds its listeners, routes and background tasks to it.
+//! What roles share to serve clients: listeners, tenants, request parameters and bodies, and error responses.
 
 #![forbid(unsafe_code)]
 
 pub mod body;
 mod budget;
 pub mod latency;
-mod line_deletion;
 mod listeners;
 mod methods;
 pub mod own_traces;
 pub mod params;
-mod process;
 mod response;
 mod revocation;
 mod stalls;
@@ -20,11 +16,9 @@ pub mod tenants;
 pub mod threads;
 
 pub use budget::{Lazy, ResponseWriter, bound_responses, json, keep_for_response, listing_permit};
-pub use line_deletion::LineDeletionQuery;
 pub use listeners::{Bound, bind};
 pub use methods::{CorsOrigin, methods, only_declared};
 pub use params::{BadParameter, Params, parse_span, parse_time};
-pub use process::{Process, Routes, Shutdown};
 pub use response::{error, from_parts, not_found, plain, plain_error, push_string};
 pub use revocation::end_revoked;
 pub use stalls::{SEND_TIMEOUT, drop_stalled};

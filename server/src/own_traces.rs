@@ -11,9 +11,9 @@ use std::sync::{
 };
 
 use anyhow::Result;
-use axum::middleware::from_fn;
+use futures::future::BoxFuture;
 use opentelemetry_proto::tonic::trace::v1::Span;
-use sextant_config::{Key, Kind};
+use sextant_config::{Config, Key, Kind};
 use sextant_runtime::metrics::Metrics;
 use tokio::sync::mpsc;
 
@@ -21,7 +21,7 @@ use self::export::Exporter;
 pub(crate) use self::span::OpenSpan;
 #[doc(hidden)]
 pub use self::span::fuzz_traceparent;
-use crate::{Process, latency::name_route};
+use crate::latency::Latency;
 
 /// Spans that wait for their export. Further ones are dropped.
 const QUEUE_SPANS: usize = 8192;
@@ -91,25 +91,27 @@ impl Tracer {
     }
 }
 
-/// Traces the requests of `process`, if an endpoint is set. Call it after the roles have added their routes.
-pub fn start(process: &mut Process, role: &str, version: &str) -> Result<()> {
-    let config = &process.config;
-    let Some(endpoint) = config.optional("tracing.otlp_endpoint") else { return Ok(()) };
+/// Makes `latency` start spans, if an endpoint is set. Returns the task that exports them until `shutdown` completes.
+pub fn start(
+    config: &Config,
+    latency: &Latency,
+    has_tls: bool,
+    role: &str,
+    version: &str,
+    shutdown: BoxFuture<'static, ()>,
+) -> Result<Option<BoxFuture<'static, ()>>> {
+    let Some(endpoint) = config.optional("tracing.otlp_endpoint") else { return Ok(None) };
     let endpoint =
         export::parse_endpoint(endpoint).map_err(|e| config.invalid("tracing.otlp_endpoint", e))?;
     let headers = export::parse_headers(config.text("tracing.headers"))
         .map_err(|e| config.invalid("tracing.headers", e))?;
     let ratio = parse_ratio(config.text("tracing.sample_ratio"))
         .map_err(|e| config.invalid("tracing.sample_ratio", e))?;
-    let counts = process.latency.spans.clone();
+    let counts = latency.spans.clone();
     let exporter = Exporter::new(endpoint, headers, role, version, counts.clone())?;
     let (queue, queued) = mpsc::channel(QUEUE_SPANS);
-    let scheme = if process.tls.is_some() { "https" } else { "http" };
-    let tracer = Tracer { queue, counts, ratio, multi_tenancy: process.multi_tenancy(), scheme };
-    process.latency.tracer.get_or_init(|| tracer);
-    for router in &mut process.routes.root {
-        *router = std::mem::take(router).layer(from_fn(name_route));
-    }
-    process.add_task(exporter.run(queued, process.until_shutdown()));
-    Ok(())
+    let scheme = if has_tls { "https" } else { "http" };
+    let tracer = Tracer { queue, counts, ratio, multi_tenancy: config.flag("multi_tenancy"), scheme };
+    latency.tracer.get_or_init(|| tracer);
+    Ok(Some(Box::pin(exporter.run(queued, shutdown))))
 }

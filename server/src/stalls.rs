@@ -105,44 +105,8 @@ impl HttpBody for Watched {
 #[cfg(test)]
 mod tests {
     use futures::StreamExt;
-    use sextant_config::{Config, Key, Kind};
-    use sextant_limits::{Limits, LimitsHandle};
-    use sextant_security::Authenticator;
-    use tonic::{client::GrpcService, transport::Channel};
 
     use super::*;
-    use crate::{Bound, Process};
-
-    #[tokio::test]
-    async fn an_unread_grpc_stream_is_dropped() {
-        static KEYS: [Key; 1] = [Key::new("multi_tenancy", Kind::Bool, "false", "")];
-        let config = Config::load(&KEYS, None, &[], |_| None).unwrap();
-        let limits = LimitsHandle::new(Limits::new(Default::default()));
-        let mut process = Process::new(config, limits, None, Authenticator::open_to_all());
-        let query = Arc::new(());
-        let running = Arc::downgrade(&query);
-        let endless = move || async move {
-            let rows = futures::stream::repeat(running.upgrade());
-            Body::from_stream(rows.map(|_| Ok::<_, axum::Error>(vec![0; PIECE_BYTES])))
-        };
-        let socket = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let address = socket.local_addr().unwrap();
-        process.serve_grpc(
-            Bound { name: "gRPC", address, socket },
-            axum::Router::new().fallback(endless).into(),
-        );
-        let _tasks = process.spawn();
-
-        let mut channel = Channel::from_shared(format!("http://{address}")).unwrap().connect().await.unwrap();
-        std::future::poll_fn(|cx| channel.poll_ready(cx)).await.unwrap();
-        let request =
-            Request::post("/arrow.flight.protocol.FlightService/DoGet").body(tonic::body::Body::empty());
-        let _unread = channel.call(request.unwrap()).await.unwrap();
-        assert_eq!(Arc::strong_count(&query), 2);
-        tokio::time::pause();
-        sleep(100 * SEND_TIMEOUT).await;
-        assert_eq!(Arc::strong_count(&query), 1);
-    }
 
     #[tokio::test(start_paused = true)]
     async fn an_unread_response_is_freed_and_fails() {

@@ -6,6 +6,8 @@
 //! A deletion takes effect before the response is sent: queries stop returning the lines. The compactor later rewrites
 //! the blocks without them. A request's status is `received` until then, and `processed` afterwards.
 
+mod query;
+
 use axum::{
     Extension, Json, Router,
     body::Bytes,
@@ -16,12 +18,14 @@ use axum::{
 use serde_json::{Value, json};
 use sextant_limits::ResolvedMatcher;
 use sextant_model::{ErrorClass, Matcher};
-use sextant_proto::{LINE_FIELD, LINE_TEXT};
 use sextant_security::routes::{self, Mount};
-use sextant_server::{LineDeletionQuery, Params, Tenants, one_tenant, plain, plain_error};
-use sextant_storage::{LogDeletion, SeriesDeletion, StorageError, delete_lines};
+use sextant_server::{Params, Tenants, one_tenant, plain, plain_error};
+use sextant_shard::{LINE_FIELD, LINE_TEXT};
+use sextant_storage::StorageError;
+use sextant_storage_compaction::{LogDeletion, SeriesDeletion, delete_lines};
 use sextant_tables::Signal;
 
+use self::query::LineDeletionQuery;
 use super::Admin;
 
 /// The routes, below `/loki/api/v1`.
