@@ -14,7 +14,7 @@ use std::{
 use object_store::{ObjectStore, ObjectStoreExt, PutMode};
 use sextant_limits::Limits;
 use sextant_model::{TenantId, clock};
-use sextant_proto::ShardId;
+use sextant_shard::ShardId;
 use sextant_storage::{Result, StorageError, paths};
 use sextant_tables::Signal;
 

@@ -9,7 +9,7 @@ use std::{
 };
 
 use sextant_model::TenantId;
-use sextant_proto::ShardId;
+use sextant_shard::ShardId;
 use sextant_tables::Signal;
 
 use self::search::{Search, SearchError};

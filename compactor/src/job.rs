@@ -4,9 +4,9 @@ use std::{sync::Arc, time::Duration};
 
 use sextant_model::TenantId;
 use sextant_runtime::memory::{MemoryPool, MemoryUse, pool};
-use sextant_storage::{
-    BlockId, Compaction, CompactionJob, CompactionOptions, JobKind, Manifest, Result, RollupJob,
-    StorageError, apply_job, apply_rollup_job,
+use sextant_storage::{BlockId, Manifest, Result, StorageError};
+use sextant_storage_compaction::{
+    Compaction, CompactionJob, CompactionOptions, JobKind, RollupJob, apply_job, apply_rollup_job,
 };
 use sextant_tables::Signal;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -153,10 +153,9 @@ pub(crate) mod tests {
     };
     use opentelemetry_proto::tonic::trace::v1::{ResourceSpans, ScopeSpans, Span};
     use sextant_limits::{Limits, LimitsHandle, TenantLimits};
-    use sextant_proto::ShardId;
-    use sextant_storage::{
-        BlockFiles, LogRange, METRICS, ManifestOptions, Manifests, upload_block, write_table_block,
-    };
+    use sextant_shard::ShardId;
+    use sextant_storage::{BlockFiles, LogRange, METRICS, ManifestOptions, Manifests, upload_block};
+    use sextant_storage_table::write_table_block;
     use sextant_tables::spans;
 
     use super::*;

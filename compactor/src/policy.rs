@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use sextant_limits::{LimitDuration, Limits, ResolvedMatcher, Retention, RetentionRules, TenantLimits};
 use sextant_model::{MatchOp, Matcher, TenantId, duration::format_duration};
-use sextant_storage::RollupRetention;
+use sextant_storage_compaction::RollupRetention;
 use sextant_tables::{Column, Signal};
 
 /// What one version of the limits says. The default keeps everything.

@@ -9,8 +9,9 @@ use std::sync::Arc;
 
 use sextant_limits::ResolvedMatcher;
 use sextant_model::Matcher;
-use sextant_proto::ShardClient;
-use sextant_server::{Process, body::bound_queries};
+use sextant_process::Process;
+use sextant_server::body::bound_queries;
+use sextant_shard::ShardClient;
 use sextant_storage::Manifests;
 use sextant_tables::Signal;
 

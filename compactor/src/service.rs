@@ -8,11 +8,10 @@ use std::{
 
 use sextant_limits::{Limits, LimitsHandle};
 use sextant_model::{TenantId, clock::earliest_ms};
-use sextant_proto::ShardClient;
 use sextant_runtime::metrics::Metrics;
-use sextant_storage::{
-    ChangeFeed, Compaction, CompactionOptions, Manifests, ObjectStore, Result, Volume, plan, plan_deletions,
-};
+use sextant_shard::ShardClient;
+use sextant_storage::{ChangeFeed, Manifests, ObjectStore, Result, Volume};
+use sextant_storage_compaction::{Compaction, CompactionOptions, plan, plan_deletions};
 use sextant_tables::Signal;
 use tokio::sync::{Mutex, watch};
 

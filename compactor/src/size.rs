@@ -12,7 +12,8 @@ use std::{
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use sextant_model::TenantId;
-use sextant_storage::{BlockMeta, CompactionJob, CompactionOptions, JobKind, Result, apply_job, paths, plan};
+use sextant_storage::{BlockMeta, Result, paths};
+use sextant_storage_compaction::{CompactionJob, CompactionOptions, JobKind, apply_job, plan};
 use sextant_tables::Signal;
 
 use crate::{Compactor, grace::History, holds::Hold, volume::Stored};

@@ -4,8 +4,8 @@ use std::{path::Path, sync::Arc};
 
 use sextant_cluster_client::leases::Leases;
 use sextant_config::{Config, Key, Kind};
-use sextant_proto::ShardClient;
-use sextant_server::Process;
+use sextant_process::Process;
+use sextant_shard::ShardClient;
 use sextant_storage::{ChangeFeed, Manifests, Volume};
 
 use crate::{Compactor, CompactorConfig, job::Slots, notices, routes, size::SizeLimit, team::Team};

@@ -10,7 +10,7 @@ use std::{
 
 use sextant_cluster_client::leases::{Claim, Leases};
 use sextant_model::TenantId;
-use sextant_server::Process;
+use sextant_process::Process;
 use sextant_storage::BlockId;
 use sextant_tables::Signal;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};

@@ -1,8 +1,9 @@
 //! Expires rows before their flush, for a volume that has no room for their blocks.
 
 use sextant_model::{MatchOp, Matcher, TenantId, clock::earliest_ms};
-use sextant_proto::{DeleteRequest, FormatVersion, ShardClient, ShardId};
+use sextant_proto::FormatVersion;
 use sextant_relabel::Condition;
+use sextant_shard::{DeleteRequest, ShardClient, ShardId};
 use sextant_storage::TombstoneId;
 use sextant_tables::Signal;
 

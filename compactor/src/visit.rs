@@ -3,9 +3,8 @@
 use std::{sync::atomic::Ordering, time::Duration};
 
 use sextant_model::{TenantId, clock::earliest_ms};
-use sextant_storage::{
-    CompactionOptions, Manifest, Result, StorageError, clean_sparingly, next_rollup_work, plan,
-};
+use sextant_storage::{Manifest, Result, StorageError};
+use sextant_storage_compaction::{CompactionOptions, clean_sparingly, next_rollup_work, plan};
 use sextant_tables::Signal;
 
 use crate::{

@@ -8,9 +8,9 @@ use std::{
 
 use object_store::ObjectStoreExt;
 use sextant_model::{TenantId, clock::earliest_ms};
-use sextant_storage::{
-    Compaction, CompactionJob, CompactionOptions, JobKind, Manifest, Result, VolumeSpace, apply_job,
-    clean_tenant, paths, plan, plan_smaller,
+use sextant_storage::{Manifest, Result, VolumeSpace, paths};
+use sextant_storage_compaction::{
+    Compaction, CompactionJob, CompactionOptions, JobKind, apply_job, clean_tenant, plan, plan_smaller,
 };
 use sextant_tables::Signal;
 

@@ -6,9 +6,10 @@ use std::{
 };
 
 use sextant_model::{TenantId, clock::earliest_ms};
-use sextant_storage::{
-    CompactionJob, CompactionOptions, JobKind, Manifest, Result, StorageError, drop_invalid_snapshots,
-    index_trace_ids, plan_rollups, update_snapshots,
+use sextant_storage::{Manifest, Result, StorageError};
+use sextant_storage_compaction::{
+    CompactionJob, CompactionOptions, JobKind, drop_invalid_snapshots, index_trace_ids, plan_rollups,
+    update_snapshots,
 };
 use sextant_tables::Signal;
 use tokio::task::{JoinError, JoinSet};

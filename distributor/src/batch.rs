@@ -9,7 +9,8 @@ use foldhash::fast::RandomState;
 use hashbrown::HashMap;
 use sextant_limits::TenantLimits;
 use sextant_model::{ErrorClass, TenantId};
-use sextant_proto::{BatchHeader, DeltaValue, DeltaView, WriteRequest};
+use sextant_proto::WriteRequest;
+use sextant_shard::{BatchHeader, DeltaValue, DeltaView};
 use xxhash_rust::xxh3::Xxh3;
 
 use crate::{

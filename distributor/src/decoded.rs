@@ -3,8 +3,9 @@
 use async_trait::async_trait;
 use sextant_model::{ErrorClass, TenantId};
 use sextant_proto::{
-    SERIES_DELTA, SeriesWrite, Temporality, WriteError, WriteFence, WriteRequest, WriteSink, WriteSummary,
+    SeriesWrite, Temporality, WriteError, WriteFence, WriteRequest, WriteSink, WriteSummary,
 };
+use sextant_shard::SERIES_DELTA;
 use xxhash_rust::xxh3::{Xxh3, xxh3_64};
 
 use crate::{

@@ -11,7 +11,7 @@ use sextant_kubernetes::{Event, ObjectFilter, Upload, Version};
 use sextant_model::{ErrorClass, LabelsBuilder, Scope, TenantId};
 use sextant_proto::{LogEntryWrite, LogStreamWrite, LogWriteRequest, WriteError};
 use sextant_runtime::memory::Reservation;
-use sextant_storage::TableSource;
+use sextant_storage_table::TableSource;
 use sextant_tables::{ArrowError, Signal, Table, kubernetes};
 
 use crate::{

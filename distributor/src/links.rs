@@ -13,8 +13,9 @@ use axum::{
 use prost::Message;
 use sextant_links::{Exchange, Links};
 use sextant_model::ErrorClass;
+use sextant_process::Process;
 use sextant_security::routes::{self, Mount};
-use sextant_server::{Process, Tenants, one_tenant, plain_error, tenants};
+use sextant_server::{Tenants, one_tenant, plain_error, tenants};
 
 use crate::{
     Distributor,

@@ -10,8 +10,9 @@ use futures::{StreamExt, stream};
 use hashbrown::HashMap;
 use parking_lot::Mutex;
 use sextant_model::{Labels, NO_START, TenantId, place::counted_pairs};
-use sextant_proto::{
-    BatchHeader, Routes, WriteBatchBuilder, WriteRequest,
+use sextant_proto::WriteRequest;
+use sextant_shard::{
+    BatchHeader, Routes, WriteBatchBuilder,
     volume::{NAME_BYTES_MAX, OTHER, SERIES_REPORT, key, place_runs},
 };
 

@@ -5,7 +5,8 @@ use std::ops::Range;
 use hashbrown::HashMap;
 use sextant_limits::TenantLimits;
 use sextant_model::{ErrorClass, TenantId};
-use sextant_proto::{AppendOutcome, Refusal, RefusalKind, ShardError, WriteRequest, WriteSummary};
+use sextant_proto::{WriteRequest, WriteSummary};
+use sextant_shard::{AppendOutcome, Refusal, RefusalKind, ShardError};
 use sextant_tables::Signal;
 
 use crate::{

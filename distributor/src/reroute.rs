@@ -7,7 +7,8 @@ use foldhash::fast::RandomState;
 use hashbrown::HashMap;
 use sextant_limits::TenantLimits;
 use sextant_model::{ErrorClass, TenantId};
-use sextant_proto::{Routes, WriteError, WriteRequest};
+use sextant_proto::{WriteError, WriteRequest};
+use sextant_shard::Routes;
 
 use crate::{
     canonical::{route, shard_at},

@@ -22,17 +22,18 @@ use axum::{
 };
 use futures::FutureExt as _;
 use sextant_model::{ErrorClass, TenantId};
+use sextant_process::Process;
 use sextant_proto::WriteError;
 use sextant_security::{
     audit,
     routes::{self, Mount},
 };
 use sextant_server::{
-    Process, Tenants,
+    Tenants,
     body::{self, BodyKind},
     error, from_parts, one_tenant, plain_error, tenants,
 };
-use sextant_storage::TableSource;
+use sextant_storage_table::TableSource;
 
 use self::otlp::Otlp;
 pub use self::{

@@ -62,7 +62,7 @@ pub(crate) struct Row {
     pub has_refusal: bool,
     /// Whether its origin is outside the writer's scope, and is stored under another name.
     pub has_foreign_origin: bool,
-    /// [`sextant_proto::SERIES_DELTA`] or 0.
+    /// [`sextant_shard::SERIES_DELTA`] or 0.
     pub flags: u8,
 }
 

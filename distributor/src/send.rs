@@ -11,11 +11,9 @@ use sextant_model::{
     ErrorClass, TenantId,
     clock::{self, Witness},
 };
-use sextant_proto::{
-    AppendOutcome, BatchGuard, NEW_SERIES_BASE, ShardError, ShardId, WriteError, WriteFence, WriteRequest,
-    WriteSummary,
-};
+use sextant_proto::{WriteError, WriteFence, WriteRequest, WriteSummary};
 use sextant_runtime::fault;
+use sextant_shard::{AppendOutcome, BatchGuard, NEW_SERIES_BASE, ShardError, ShardId};
 use tokio::time::{Instant, sleep};
 use xxhash_rust::xxh3::xxh3_128_with_seed;
 
@@ -55,7 +53,7 @@ pub(crate) fn mix(id: u128, with: u64) -> u128 {
 pub(crate) struct Conditions<'a> {
     pub tenant: &'a TenantId,
     pub fence: Option<&'a WriteFence>,
-    /// From [`sextant_proto::Routes::guard`].
+    /// From [`sextant_shard::Routes::guard`].
     pub layout: Option<u64>,
 }
 
@@ -271,7 +269,10 @@ impl Distributor {
         let mut retries = 0;
         loop {
             let epoch = match fence {
-                Some(fence) => Some(fence.epoch(&**self.shards(), &tenant.with_scope(None), shard).await?),
+                Some(fence) => Some(
+                    sextant_shard::fenced_epoch(fence, &**self.shards(), &tenant.with_scope(None), shard)
+                        .await?,
+                ),
                 None => None,
             };
             let guard = BatchGuard { epoch, layout };

@@ -13,8 +13,8 @@ use hashbrown::HashMap;
 use parking_lot::{Mutex, RwLock};
 use sextant_limits::{LimitsHandle, TenantLimits, TenantNaming};
 use sextant_model::TenantId;
-use sextant_proto::{LogBatchBuilder, ShardClient};
 use sextant_runtime::memory::{self, MemoryPool, MemoryUse};
+use sextant_shard::{LogBatchBuilder, ShardClient};
 
 use crate::{
     coalesce::{CoalesceMetrics, Coalescer},
@@ -104,7 +104,7 @@ pub struct Distributor {
     pub(crate) losses: crate::losses::Losses,
     pub(crate) arrivals: Arc<crate::logs::Arrivals>,
     /// Where the spans of late Zipkin parts are looked up.
-    pub(crate) tables: Option<sextant_storage::TableSource>,
+    pub(crate) tables: Option<sextant_storage_table::TableSource>,
     joined_logged_ms: AtomicI64,
     collision_logged_ms: AtomicI64,
     evicted_ms: AtomicI64,

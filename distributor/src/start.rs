@@ -6,9 +6,10 @@ use anyhow::Result;
 use sextant_compile_once::compile_once;
 use sextant_config::{Key, Kind};
 use sextant_kv::Store;
-use sextant_proto::ShardClient;
-use sextant_server::Process;
-use sextant_storage::{BlockCache, Manifests, TableSource};
+use sextant_process::Process;
+use sextant_shard::ShardClient;
+use sextant_storage::{BlockCache, Manifests};
+use sextant_storage_table::TableSource;
 
 use crate::{Distributor, DistributorConfig, otlp::settings, routes};
 

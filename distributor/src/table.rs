@@ -26,7 +26,8 @@ use futures::{StreamExt, stream};
 use sextant_compile_once::compile_once;
 use sextant_limits::{TenantLimits, TenantNaming};
 use sextant_model::{ErrorClass, TenantId};
-use sextant_proto::{Routes, ShardError, ShardId, WriteError, WriteFence};
+use sextant_proto::{WriteError, WriteFence};
+use sextant_shard::{Routes, ShardError, ShardId};
 use sextant_tables::{ArrowError, Table, TableBatch, batch_bytes};
 
 use self::sizes::RowSizes;

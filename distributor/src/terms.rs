@@ -6,7 +6,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use sextant_limits::{TenantLimits, TenantNaming};
 use sextant_model::TenantId;
-use sextant_proto::{BatchGuard, LogBatch, WriteBatchView};
+use sextant_shard::{BatchGuard, LogBatch, WriteBatchView};
 use sextant_shares::{LabelSets, Place, Teams, Terms};
 
 use crate::Distributor;

@@ -48,7 +48,7 @@ impl Reason {
         (Self::WriteFailed, "write_failed"),
         (Self::Unavailable, "unavailable"),
         (Self::OutsideScope, "outside_scope"),
-        (Self::Dropped, sextant_proto::volume::DROPPED),
+        (Self::Dropped, sextant_shard::volume::DROPPED),
     ];
 
     pub(crate) fn label(self) -> &'static str {

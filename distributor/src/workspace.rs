@@ -2,7 +2,8 @@
 
 use sextant_limits::TenantLimits;
 use sextant_model::{TenantId, place::Sent};
-use sextant_proto::{Routes, ShardId, WriteBatchBuilder, WriteError, WriteRequest};
+use sextant_proto::{WriteError, WriteRequest};
+use sextant_shard::{Routes, ShardId, WriteBatchBuilder};
 
 use crate::{
     Distributor, RequestError,

@@ -7,9 +7,8 @@
 use bytes::Bytes;
 use sextant_ingester::head::{Applied, Command, Head, TenantFlush, start_run};
 use sextant_model::{Labels, Matcher, SeriesBuf, TenantId};
-use sextant_proto::{
-    BatchHeader, FormatVersion, NEW_SERIES_BASE, SelectLimits, SelectRequest, WriteBatchBuilder,
-};
+use sextant_proto::{FormatVersion, SelectLimits};
+use sextant_shard::{BatchHeader, NEW_SERIES_BASE, SelectRequest, WriteBatchBuilder};
 
 const TARGETS: usize = 200;
 const BATCH: usize = 2_000;

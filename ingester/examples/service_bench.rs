@@ -10,7 +10,7 @@ use std::{
 
 use sextant_ingester::{Ingester, IngesterConfig};
 use sextant_model::Labels;
-use sextant_proto::{BatchHeader, ShardClient, ShardId, WriteBatchBuilder};
+use sextant_shard::{BatchHeader, ShardClient, ShardId, WriteBatchBuilder};
 use sextant_storage::{METRICS, ManifestOptions, Manifests, StoreOptions, open_store};
 
 const BATCH: usize = 2_000;

@@ -1,8 +1,9 @@
 //! Adapts a sealed generation to the block writers' source traits.
 
 use sextant_model::{Exemplar, Labels, MetricMetadata, SeriesBuf};
-use sextant_proto::{Lines, LogBatch};
-use sextant_storage::{LogRow, LogSource, SeriesSource};
+use sextant_shard::{Lines, LogBatch};
+use sextant_storage_logs::{LogRow, LogSource};
+use sextant_storage_metrics::SeriesSource;
 
 use crate::head::{LogFlush, LogPlace, TenantFlush};
 

@@ -1,15 +1,12 @@
-//! Ingester errors. Reads and writes fail with `sextant_proto::ShardError`.
+//! Ingester errors. Reads and writes fail with `sextant_shard::ShardError`.
 
 use std::{io, path::PathBuf};
 
 use sextant_model::ErrorClass;
-use sextant_proto::{
-    ShardError,
-    rpc::{Leader, LocalError},
-};
 use sextant_replication::{
     CheckpointError, Member, NodeId, OpenError as GroupError, ProposeError, ReadError, StoreError,
 };
+use sextant_shard::{Leader, LocalError, ShardError};
 use sextant_storage::StorageError;
 
 use crate::shard::Shard;

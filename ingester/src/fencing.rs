@@ -17,8 +17,8 @@ use std::{
 
 use futures::{StreamExt, stream};
 use sextant_model::TenantId;
-use sextant_proto::ShardId;
 use sextant_replication::ProposeError;
+use sextant_shard::ShardId;
 use sextant_storage::{Manifest, StorageError};
 use sextant_tables::Signal;
 use tokio::sync::Mutex;

@@ -7,7 +7,8 @@ use std::{io, path::Path, sync::atomic::Ordering, time::Duration};
 
 use sextant_compile_once::compile_once;
 use sextant_model::{ErrorClass, clock::now_ms};
-use sextant_proto::{Layout, LayoutChange, LayoutStatus, ShardId, WriteError, rpc::LocalShards};
+use sextant_proto::WriteError;
+use sextant_shard::{Layout, LayoutChange, LayoutStatus, LocalShards, ShardId};
 
 use crate::{Ingester, OpenError};
 

@@ -15,7 +15,7 @@
 //! - Readers hold locks briefly and decode outside them.
 //! - A deletion applies to the generations before it; see `delete`.
 //!
-//! Format: [`Command`] and `control` in the WAL; `group`, `side`, `histograms` and [`sextant_proto::chunk`] for samples in memory;
+//! Format: [`Command`] and `control` in the WAL; `group`, `side`, `histograms` and [`sextant_shard::chunk`] for samples in memory;
 //! `carry` for the checkpoint.
 //!
 //! Recovery: a checkpoint at a seal's position holds the state that outlives a generation ([`Head::restore`]), and the
@@ -76,9 +76,8 @@ use bytes::Bytes;
 use foldhash::fast::RandomState;
 use hashbrown::HashMap;
 use parking_lot::{Mutex, RwLock};
-use sextant_proto::{
-    AppendOutcome, BatchGuard, CompressedBatch, DeleteOutcome, FormatVersion, LogBatch, ShardError,
-};
+use sextant_proto::FormatVersion;
+use sextant_shard::{AppendOutcome, BatchGuard, CompressedBatch, DeleteOutcome, LogBatch, ShardError};
 use sextant_tables::{Signal, TableBatch};
 
 use append::AppendBuf;

@@ -5,8 +5,8 @@
 //! block that contains them. The ingester does not parse protocols, route series to shards, or read blocks.
 //!
 //! ```text
-//! Ingester::open(IngesterConfig, manifests) -> Arc<Ingester>             impl sextant_proto::ShardClient
-//! Ingester::open_node(IngesterConfig, node, manifests)                   impl sextant_proto::rpc::LocalShards
+//! Ingester::open(IngesterConfig, manifests) -> Arc<Ingester>             impl sextant_shard::ShardClient
+//! Ingester::open_node(IngesterConfig, node, manifests)                   impl sextant_shard::LocalShards
 //!     .open_shard(id, GroupOptions)   .close_shard(id)
 //!     .flush_now()    seal, write and commit all recent rows             .shutdown()
 //!     .metrics() / .collect_metrics(&mut Metrics)

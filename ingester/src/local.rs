@@ -10,18 +10,16 @@ use std::{
 use async_trait::async_trait;
 use bytes::Bytes;
 use sextant_model::{Labels, SeriesSet, TenantId, clock::now_ms};
-use sextant_proto::{
-    AppendOutcome, ChangesRequest, CompressedBatch, DeleteOutcome, DeleteRequest, ExemplarSeries,
-    FormatVersion, HeadSelection, HeadUsage, LabelSlice, LogPart, LogSelect, LogStreamStats, MetadataEntry,
-    OutlinePiece, Routes, RowsAhead, SelectRequest, ShardActivity, ShardChanges, ShardClient, ShardError,
-    ShardId, ShardStats, SignalDeletion, TableRows, TableScan, TenantShards, UsageRequest, WalCursor,
-    chunk::ChunkSet,
-    outline_found,
-    rpc::{LocalError, LocalShards},
-    slice_selection,
-};
+use sextant_proto::FormatVersion;
 use sextant_replication::ProposeError;
 use sextant_runtime::memory::{MemoryUse, pool};
+use sextant_shard::{
+    AppendOutcome, ChangesRequest, CompressedBatch, DeleteOutcome, DeleteRequest, ExemplarSeries,
+    HeadSelection, HeadUsage, LabelSlice, LocalError, LocalShards, LogPart, LogSelect, LogStreamStats,
+    MetadataEntry, OutlinePiece, Routes, RowsAhead, SelectRequest, ShardActivity, ShardChanges, ShardClient,
+    ShardError, ShardId, ShardStats, SignalDeletion, TableRows, TableScan, TenantShards, UsageRequest,
+    WalCursor, chunk::ChunkSet, outline_found, slice_selection,
+};
 use sextant_tables::Table;
 
 use crate::{
@@ -376,7 +374,7 @@ impl LocalShards for Ingester {
         self.read(shard, move |head| head.metadata(&tenant, after)).await
     }
 
-    async fn flushed(&self, shard: ShardId, after: u64) -> Result<Vec<sextant_proto::Flushed>, LocalError> {
+    async fn flushed(&self, shard: ShardId, after: u64) -> Result<Vec<sextant_shard::Flushed>, LocalError> {
         self.read(shard, move |head| Ok(head.flushed(after))).await
     }
 
@@ -536,7 +534,7 @@ impl ShardClient for Ingester {
         &self,
         shard: ShardId,
         after: u64,
-    ) -> Result<Option<Vec<sextant_proto::Flushed>>, ShardError> {
+    ) -> Result<Option<Vec<sextant_shard::Flushed>>, ShardError> {
         LocalShards::flushed(self, shard, after).await.map(Some).map_err(alone)
     }
 

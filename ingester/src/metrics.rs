@@ -2,8 +2,8 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use sextant_proto::{AppendOutcome, RefusalKind, ShardError, ShardId};
 use sextant_runtime::metrics::Metrics;
+use sextant_shard::{AppendOutcome, RefusalKind, ShardError, ShardId};
 
 /// Counters and gauges, all process-wide.
 #[derive(Debug, Default)]

@@ -11,12 +11,13 @@ use std::{
 
 use parking_lot::{Mutex, RwLock};
 use sextant_compile_once::compile_once;
-use sextant_proto::{FormatVersion, Layout, ShardId};
+use sextant_proto::FormatVersion;
 use sextant_replication::{Group, GroupOptions, NodeId, StoreOptions, Wal};
 use sextant_runtime::{
     memory::{self, MemoryUse},
     metrics::Metrics,
 };
+use sextant_shard::{Layout, ShardId};
 use sextant_storage::Manifests;
 use tokio::{
     sync::{Notify, Semaphore},

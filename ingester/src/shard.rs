@@ -11,9 +11,9 @@ use std::{
 
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
-use sextant_proto::ShardId;
 use sextant_replication::{Group, GroupId, GroupOptions, NodeId, Wal};
 use sextant_runtime::memory::{MemoryPool, MemoryUse};
+use sextant_shard::ShardId;
 use sextant_storage::Coverage;
 use tokio::{
     sync::{Notify, watch},

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use futures::{StreamExt, stream};
 use sextant_compile_once::compile_once;
 use sextant_model::{Labels, LabelsBuilder, METRIC_NAME, NO_START, clock};
-use sextant_proto::{
+use sextant_shard::{
     BatchGuard, BatchHeader, ShardClient, ShardError, WriteBatchBuilder,
     volume::{DROPPED, SERIES_USAGE, place_of},
 };

@@ -10,6 +10,7 @@ use axum::{
     routing::{MethodRouter, any_service},
 };
 use sextant_model::TenantId;
+use sextant_process::Process;
 use sextant_profile_api::ProfileApi;
 use sextant_querier_api::{
     flight::flight_service,
@@ -20,7 +21,7 @@ use sextant_querier_engine::Querier;
 use sextant_querier_postgres::{self as postgres, Gate};
 use sextant_security::routes::{self, Mount};
 use sextant_server::{
-    CorsOrigin, Process,
+    CorsOrigin,
     body::{self, BodyKind, bound_queries},
     end_revoked,
     latency::name_route,

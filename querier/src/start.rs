@@ -5,11 +5,11 @@ use std::{collections::BTreeMap, path::Path, sync::Arc, time::SystemTime};
 use anyhow::{Result, anyhow};
 use sextant_config::{Config, Key, Kind, yaml};
 use sextant_diagnosis::Sources;
-use sextant_proto::ShardClient;
+use sextant_process::Process;
 use sextant_querier_api::http::{Surroundings, TargetsSource};
 use sextant_querier_engine::{DataSource, Querier, QuerierConfig, Workers};
 use sextant_runtime::memory::{MemoryUse, pool};
-use sextant_server::Process;
+use sextant_shard::ShardClient;
 use sextant_storage::{BlockCache, Manifests};
 
 use crate::{diagnosis, routes};

@@ -7,7 +7,7 @@ use futures::{
     stream::{self, BoxStream},
 };
 use sextant_model::TenantId;
-use sextant_proto::ShardClient;
+use sextant_shard::ShardClient;
 use sextant_storage::ActivityFeed;
 use sextant_tables::Signal;
 

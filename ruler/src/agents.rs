@@ -29,7 +29,7 @@ use parking_lot::Mutex;
 use sextant_kv::{Incarnation, Lease, Store, scope};
 use sextant_model::{TenantId, clock};
 use sextant_proto::{FormatVersion, QueryClient, WriteSink};
-use sextant_storage::TableSource;
+use sextant_storage_table::TableSource;
 use tokio::time::timeout;
 
 pub use self::follow::{SILENCES_PREFIX, SilentUp, follow_silent_targets};

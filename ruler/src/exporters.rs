@@ -6,10 +6,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Result;
 use sextant_model::{METRIC_NAME, MatchOp, Matcher, TenantId};
-use sextant_proto::{SelectRequest, ShardError, ShardId};
 use sextant_rule_pack::{MARKERS, METRIC_LABEL};
 use sextant_rule_scheduler::{Source, StoredGroup};
-use sextant_storage::TableSource;
+use sextant_shard::{SelectRequest, ShardError, ShardId};
+use sextant_storage_table::TableSource;
 
 #[derive(Default)]
 pub(crate) struct ExporterWatch {

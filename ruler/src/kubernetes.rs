@@ -10,8 +10,8 @@ use sextant_history::versions_of;
 use sextant_kubernetes::Version;
 use sextant_kv::{KvError, Lease, Store, Table};
 use sextant_model::TenantId;
-use sextant_proto::{ShardError, ShardId, TableScan};
-use sextant_storage::TableSource;
+use sextant_shard::{ShardError, ShardId, TableScan};
+use sextant_storage_table::TableSource;
 use sextant_tables::{Column, Keys, Selection, Signal, kubernetes::resources};
 
 /// Exists in the alerting state if the tenant has Kubernetes history.

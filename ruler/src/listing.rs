@@ -5,7 +5,7 @@ use std::sync::Arc;
 use axum::Router;
 use sextant_diagnosis::ReaderOf;
 use sextant_kv::{Leases, Store};
-use sextant_server::Process;
+use sextant_process::Process;
 
 use crate::{HistoryOf, context::ChangeContext, kubernetes::KnownTenants};
 

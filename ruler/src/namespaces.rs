@@ -12,13 +12,13 @@ use futures::{StreamExt, future::try_join_all, stream};
 use sextant_history::History;
 use sextant_kubernetes::{Action, ObjectFilter, Version};
 use sextant_model::TenantId;
-use sextant_proto::ShardId;
+use sextant_process::Process;
 use sextant_security::{
     Authenticator, TenantScope,
     teams::{NamespaceLabels, Namespaces},
 };
-use sextant_server::Process;
-use sextant_storage::TableSource;
+use sextant_shard::ShardId;
+use sextant_storage_table::TableSource;
 use sextant_tables::{Signal, kubernetes::resources};
 use tokio::time::{Instant, sleep, timeout};
 

@@ -12,10 +12,12 @@ use futures::{StreamExt, future::join_all, stream};
 use sextant_kubernetes::{Action, ObjectFilter, RULE_KINDS, Version};
 use sextant_kv::{Incarnation, Lease, Store, scope};
 use sextant_model::TenantId;
-use sextant_proto::{QueryLanguage, ShardId};
+use sextant_proto::QueryLanguage;
 use sextant_rule_scheduler::{Catalog, Namespace, OBJECTIVES_SUFFIX, Source};
 use sextant_rules::parse_file;
-use sextant_storage::{ActivityFeed, ChangeFeed, TableSource};
+use sextant_shard::ShardId;
+use sextant_storage::{ActivityFeed, ChangeFeed};
+use sextant_storage_table::TableSource;
 use sextant_tables::{Signal, kubernetes::resources};
 use tokio::{
     task::JoinSet,

@@ -9,12 +9,12 @@ use sextant_config::{Config, Key, Kind};
 use sextant_diagnosis::ReaderOf;
 use sextant_kv::{Lease, Leases, Store};
 use sextant_model::TenantId;
+use sextant_process::Process;
 use sextant_proto::{QueryClient, WriteSink};
 use sextant_rule_pack::{HOURLY_OBJECTIVES, REQUESTS_GROUP};
 use sextant_rule_scheduler::{BuiltinRules, Scheduler, ServiceDiscovery};
 use sextant_runtime::metrics::Metrics;
-use sextant_server::Process;
-use sextant_storage::TableSource;
+use sextant_storage_table::TableSource;
 use tokio::sync::mpsc;
 
 use crate::{

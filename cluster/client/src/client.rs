@@ -10,11 +10,9 @@ use bytes::Bytes;
 use http::uri::PathAndQuery;
 use parking_lot::Mutex;
 use serde::{Serialize, de::DeserializeOwned};
+use sextant_grpc::{Connect, Frame, FrameCodec};
 use sextant_model::with_causes;
-use sextant_proto::{
-    FormatVersion,
-    rpc::{Connect, Frame, FrameCodec},
-};
+use sextant_proto::FormatVersion;
 use sextant_replication::{ClusterId, GroupId, metadata};
 use tonic::{client::Grpc, codec::CompressionEncoding, transport::Channel};
 
@@ -200,7 +198,7 @@ impl ClusterClient {
         let no_answer = |reason: String| self.no_answer(address, reason);
         let mut grpc = Grpc::new(self.channel(address).map_err(no_answer)?)
             .accept_compressed(CompressionEncoding::Gzip)
-            .max_decoding_message_size(sextant_proto::rpc::MESSAGE_BYTES_MAX);
+            .max_decoding_message_size(sextant_grpc::MESSAGE_BYTES_MAX);
         grpc.ready().await.map_err(|e| no_answer(with_causes(&e.to_string(), &e)))?;
         let request = tonic::Request::new(Frame::whole(body));
         match grpc.unary(request, PathAndQuery::from_static(path), FrameCodec).await {

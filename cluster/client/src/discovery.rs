@@ -4,11 +4,9 @@ use std::{sync::Arc, time::Duration};
 
 use futures::{StreamExt as _, stream::FuturesUnordered};
 use parking_lot::Mutex;
-use sextant_proto::{
-    FormatVersion, Layout,
-    rpc::{Placement, PlacementView, Replica, ShardPlacement},
-};
+use sextant_proto::FormatVersion;
 use sextant_replication::metadata::{INGESTER, MemberState, State};
+use sextant_shard::{Layout, Placement, PlacementView, Replica, ShardPlacement};
 use tokio::{sync::watch, task::JoinHandle};
 use tracing::warn;
 

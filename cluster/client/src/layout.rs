@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use sextant_model::ErrorClass;
-use sextant_proto::{Layout, LayoutChange, WriteError};
+use sextant_proto::WriteError;
 use sextant_replication::metadata::{Command, State};
+use sextant_shard::{Layout, LayoutChange};
 use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::{ClusterClient, Discovery};

@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
-use sextant_proto::LayoutStatus;
 use sextant_replication::{
     Group, GroupMetrics, NodeId, StateMachine,
     metadata::{INGESTER, MemberInfo, MemberRecord, MemberState, State},
 };
+use sextant_shard::LayoutStatus;
 
 use crate::{
     client::ClusterClient, clock, discovery::Discovery, format, layout, presence::Presence, survey::Survey,

@@ -3,7 +3,7 @@
 //! One service, `sextant.replication.v1.Raft`, carries the requests of all groups over one connection per address.
 //! Messages are custom frames (`transport::codec`), not protobuf, because payloads must be delimited without parsing
 //! them and copied at most once between the socket and the WAL. Small messages share one stream per pair of nodes
-//! ([`sextant_proto::rpc::Link`]).
+//! ([`sextant_grpc::Link`]).
 //!
 //! [`RaftService`] is the server: a registry of the groups open on this node. [`GrpcNetwork`] is the client. Both know
 //! their cluster and node ids, so that they detect an address that has been reassigned.

@@ -10,9 +10,9 @@ use std::{
 use hashbrown::HashSet;
 use serde::{Deserialize, Serialize};
 use sextant_model::TenantId;
-use sextant_proto::ShardId;
+use sextant_shard::ShardId;
 use sextant_span_metrics::{RoundTime, Tally};
-use sextant_storage::TableView;
+use sextant_storage_table::TableView;
 
 use crate::{
     calls,

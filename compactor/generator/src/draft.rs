@@ -4,8 +4,9 @@ use std::borrow::Cow;
 
 use futures::future::{join, join_all};
 use sextant_model::TenantId;
-use sextant_proto::{ShardError, ShardId};
-use sextant_storage::{TableView, readable_shards};
+use sextant_shard::{ShardError, ShardId};
+use sextant_storage::readable_shards;
+use sextant_storage_table::TableView;
 use sextant_tables::{Signal, spans};
 
 use crate::{

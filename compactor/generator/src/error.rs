@@ -1,7 +1,8 @@
 //! Why a round failed.
 
-use sextant_proto::{ShardError, WriteError};
+use sextant_proto::WriteError;
 use sextant_runtime::fault::InjectedFault;
+use sextant_shard::ShardError;
 use sextant_storage::StorageError;
 use sextant_tables::ArrowError;
 

@@ -8,12 +8,13 @@ use std::{
 use sextant_kv::Store;
 use sextant_limits::LimitsHandle;
 use sextant_model::{ErrorClass, TenantId};
-use sextant_proto::{ShardId, WriteSink};
+use sextant_proto::WriteSink;
 use sextant_runtime::fault;
 use sextant_security::Authenticator;
+use sextant_shard::ShardId;
 use sextant_shares::Teams;
 use sextant_span_metrics::{Room, RoundTime};
-use sextant_storage::{TableSource, TableView};
+use sextant_storage_table::{TableSource, TableView};
 
 use crate::{
     GeneratorMetrics, Workers,

@@ -2,8 +2,9 @@
 
 use arrow_array::{RecordBatch, cast::AsArray, types::UInt64Type};
 use serde::{Deserialize, Serialize};
-use sextant_proto::{Routes, ShardId};
-use sextant_storage::{BlockMeta, TableView};
+use sextant_shard::{Routes, ShardId};
+use sextant_storage::BlockMeta;
+use sextant_storage_table::TableView;
 use sextant_tables::origin;
 
 use crate::error::Result;

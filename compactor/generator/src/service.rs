@@ -10,8 +10,10 @@ use sextant_compile_once::compile_once;
 use sextant_kv::Store;
 use sextant_limits::LimitsHandle;
 use sextant_model::TenantId;
-use sextant_proto::{ShardId, UsageRequest, WriteSink};
-use sextant_storage::{ActivityFeed, FlushFeed, TableSource};
+use sextant_proto::WriteSink;
+use sextant_shard::{ShardId, UsageRequest};
+use sextant_storage::{ActivityFeed, FlushFeed};
+use sextant_storage_table::TableSource;
 use sextant_tables::{Signal, spans};
 
 use crate::{

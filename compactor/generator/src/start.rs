@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use sextant_config::{Key, Kind};
 use sextant_model::clock;
-use sextant_server::Process;
+use sextant_process::Process;
 use tokio::time::MissedTickBehavior;
 
 use crate::{Generator, GeneratorMetrics};

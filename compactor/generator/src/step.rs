@@ -8,8 +8,9 @@ use arrow_array::{BooleanArray, RecordBatch, cast::AsArray, types::UInt64Type};
 use arrow_select::filter::filter_record_batch;
 use futures::TryStreamExt;
 use sextant_limits::LimitDuration;
-use sextant_proto::{ShardId, TableRows};
-use sextant_storage::{BlockMeta, LogRange, TableView, TraceHashes};
+use sextant_shard::{ShardId, TableRows};
+use sextant_storage::{BlockMeta, LogRange};
+use sextant_storage_table::{TableView, TraceHashes};
 use sextant_tables::{Column, Keys, Selection, origin};
 
 pub(crate) use self::neighbours::Extent;

@@ -11,7 +11,7 @@ use serde::Deserialize;
 use sextant_compile_once::compile_once;
 use sextant_model::TenantId;
 use sextant_proto::WriteFence;
-use sextant_storage::TableView;
+use sextant_storage_table::TableView;
 use tokio::sync::{Mutex, Semaphore};
 
 use crate::{

@@ -4,7 +4,9 @@ mod upgrade;
 
 use object_store::memory::InMemory;
 use sextant_limits::{LimitsHandle, TenantLimits};
-use sextant_storage::{BlockMeta, METRICS, ManifestOptions, Manifests, update_snapshots, write_table_block};
+use sextant_storage::{BlockMeta, METRICS, ManifestOptions, Manifests};
+use sextant_storage_compaction::update_snapshots;
+use sextant_storage_table::write_table_block;
 use sextant_tables::{kubernetes::resources, spans};
 use sextant_testkit::Mutator;
 use sextant_testkit_fixtures::rows;

@@ -4,12 +4,13 @@ use std::{collections::HashSet, ops::RangeInclusive};
 
 use sextant_limits::{LimitDuration, Retention};
 use sextant_model::{Matcher, TenantId, clock::earliest_ms};
-use sextant_proto::{
-    LineDeletion, LogPart, LogSelect, SelectLimits, SelectRequest, ShardClient, ShardError, ShardId,
-    TableScan,
-};
+use sextant_proto::SelectLimits;
 use sextant_relabel::Condition;
-use sextant_storage::{BlockMeta, Manifest, RowRules, StorageError};
+use sextant_shard::{
+    LineDeletion, LogPart, LogSelect, SelectRequest, ShardClient, ShardError, ShardId, TableScan,
+};
+use sextant_storage::{BlockMeta, Manifest, StorageError};
+use sextant_storage_table::RowRules;
 use sextant_tables::{ArrowError, Selection, Signal};
 
 use crate::{policy::Policy, retention::Oldest, service::SignalStore};

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use object_store::memory::InMemory;
 use opentelemetry_proto::tonic::trace::v1::{ResourceSpans, ScopeSpans, Span};
 use sextant_limits::{Limits, LimitsHandle, TenantLimits};
-use sextant_storage::{METRICS, ManifestOptions, Manifests, RowRules, write_table_block};
+use sextant_storage::{METRICS, ManifestOptions, Manifests};
+use sextant_storage_table::{RowRules, write_table_block};
 use sextant_tables::{Column, Filter, Signal, spans};
 
 use super::*;

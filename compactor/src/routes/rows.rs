@@ -10,7 +10,7 @@ use axum::{
 use sextant_model::ErrorClass;
 use sextant_security::routes::{self, Mount};
 use sextant_server::{Tenants, error};
-use sextant_storage::delete_rows;
+use sextant_storage_compaction::delete_rows;
 use sextant_tables::{Signal, Table};
 
 use super::{Admin, resolve, series::deletion_of};

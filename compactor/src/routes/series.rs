@@ -10,7 +10,7 @@ use axum::{
 use sextant_model::{ErrorClass, TenantId};
 use sextant_security::routes::{self, Mount};
 use sextant_server::{BadParameter, Params, Tenants, error, one_tenant};
-use sextant_storage::{SeriesDeletion, delete_series};
+use sextant_storage_compaction::{SeriesDeletion, delete_series};
 use sextant_tables::Signal;
 
 use super::{Admin, resolve};

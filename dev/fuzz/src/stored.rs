@@ -47,7 +47,7 @@ const TRAILER_BYTES: usize = 24;
 
 /// A block's `index` object, both unmodified and with the footer checksum fixed so that fuzzing gets past that check.
 pub fn sidecar(data: &[u8]) {
-    let _ = fuzz::sidecar(data);
+    read_sidecar(data);
     let Some(at) = data.len().checked_sub(TRAILER_BYTES) else { return };
     let offset = u64::from_le_bytes(std::array::from_fn(|i| data[at + i]));
     let length = u32::from_le_bytes(std::array::from_fn(|i| data[at + 8 + i]));
@@ -57,7 +57,13 @@ pub fn sidecar(data: &[u8]) {
     let Some(footer) = data.get(offset as usize..end) else { return };
     let mut whole = data.to_vec();
     whole[at + 12..at + 16].copy_from_slice(&crc32c::crc32c(footer).to_le_bytes());
-    let _ = fuzz::sidecar(&whole);
+    read_sidecar(&whole);
+}
+
+fn read_sidecar(data: &[u8]) {
+    let _ = sextant_storage_metrics::fuzz::sidecar(data);
+    let _ = sextant_storage_logs::fuzz::sidecar(data);
+    let _ = sextant_storage_table::fuzz::sidecar(data);
 }
 
 /// A tenant with a scope reads back as it was written, and covers itself.

@@ -53,8 +53,8 @@ pub const TARGETS: &[Target] = targets! {
     jsonline, "distributor", sextant_distributor::fuzz::fuzz_jsonline;
     labels, "lib/model", stored::labels;
     limits_file, "lib/limits", sextant_limits::fuzz_limits_file;
-    compressed_batch, "proto/src/compressed.rs", sextant_proto::fuzz::fuzz_compressed_batch;
-    log_batch, "proto/src/log_batch", sextant_proto::fuzz::fuzz_log_batch;
+    compressed_batch, "proto/shard", sextant_shard::fuzz::fuzz_compressed_batch;
+    log_batch, "proto/shard", sextant_shard::fuzz::fuzz_log_batch;
     log_checkpoint, "cluster/replication", sextant_replication::fuzz_decode_checkpoint;
     log_segment, "cluster/replication", sextant_replication::fuzz_decode_segment;
     logql_distribute, "querier/logql-eval", sextant_logql_eval::testing::fuzz_decode;
@@ -92,7 +92,7 @@ pub const TARGETS: &[Target] = targets! {
     remote_write_v1, "distributor", |data| sextant_distributor::fuzz::fuzz_walk(data, false);
     remote_write_v2, "distributor", |data| sextant_distributor::fuzz::fuzz_walk(data, true);
     request_filters, "querier/api", sextant_querier_api::narrowing::fuzz_filters;
-    rpc_message, "proto", sextant_proto::fuzz::fuzz_rpc_message;
+    rpc_message, "proto/rpc", sextant_rpc::fuzz_rpc_message;
     error_signature, "diagnosis", sextant_diagnosis::fuzz_error_signature;
     rule_file, "ruler/rules", sextant_rules::fuzz_rule_file;
     rule_settings, "ruler/scheduler", sextant_rule_scheduler::fuzz_prometheus_file;
@@ -102,11 +102,11 @@ pub const TARGETS: &[Target] = targets! {
     sign_in, "server/security", sextant_security::sso::fuzz_sign_in;
     sql_text, "querier/engine/src/sql", sextant_querier_engine::fuzz::fuzz_sql;
     storage_checksums, "storage", sextant_storage::fuzz::checksums;
-    storage_log_lines, "storage/src/logs", sextant_storage::fuzz::log_lines;
+    storage_log_lines, "storage/logs", sextant_storage_logs::fuzz::log_lines;
     storage_manifest, "storage/src/manifest", sextant_storage::fuzz::manifest;
     storage_manifest_edit, "storage/src/manifest", sextant_storage::fuzz::manifest_edit;
-    storage_rollup_runs, "storage", sextant_storage::fuzz::rollup_runs;
-    storage_sample_page, "storage", sextant_storage::fuzz::sample_page;
+    storage_rollup_runs, "storage/metrics", sextant_storage_metrics::fuzz::rollup_runs;
+    storage_sample_page, "storage/metrics", sextant_storage_metrics::fuzz::sample_page;
     storage_settings, "storage/src/store", sextant_storage::fuzz::store_settings;
     storage_sidecar, "storage", stored::sidecar;
     syslog, "distributor", sextant_distributor::fuzz::fuzz_syslog;
@@ -115,7 +115,7 @@ pub const TARGETS: &[Target] = targets! {
     traceparent, "server/src/own_traces", sextant_server::own_traces::fuzz_traceparent;
     traceql_parser, "lib/traceql", sextant_traceql::testing::fuzz_parse;
     tracestate, "lib/span-metrics", sextant_span_metrics::fuzz_trace_state;
-    write_batch, "proto", sextant_proto::fuzz::fuzz_write_batch;
+    write_batch, "proto/shard", sextant_shard::fuzz::fuzz_write_batch;
     yaml, "lib/config", sextant_config::yaml::fuzz_yaml;
     zipkin, "distributor", |data| either_encoding(data, sextant_distributor::fuzz::fuzz_zipkin);
 };

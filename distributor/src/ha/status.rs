@@ -9,8 +9,9 @@ use chrono::{DateTime, SecondsFormat};
 use serde_json::json;
 use sextant_kv::Store;
 use sextant_model::clock;
+use sextant_process::Process;
 use sextant_security::routes::{self, Mount};
-use sextant_server::{Process, Tenants, error};
+use sextant_server::{Tenants, error};
 
 use super::election::{Record, prefix};
 

@@ -6,8 +6,10 @@ use anyhow::{Context, Result};
 use foldhash::HashMap;
 use futures::future::try_join_all;
 use sextant_model::{Labels, MatchOp, Matcher, SeriesSet, TenantId};
-use sextant_proto::{SelectLimits, SelectRequest, WriteRequest};
-use sextant_storage::{BlockReader, BlockSelect, Heads, ReadStats, readable_shards};
+use sextant_proto::{SelectLimits, WriteRequest};
+use sextant_shard::SelectRequest;
+use sextant_storage::{Heads, ReadStats, readable_shards};
+use sextant_storage_metrics::{BlockReader, BlockSelect};
 
 use super::gaps::Times;
 use crate::{Distributor, send::Sender, workspace::Workspace};

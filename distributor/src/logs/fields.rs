@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use sextant_proto::ROW_ID;
+use sextant_shard::ROW_ID;
 
 use super::{
     Pair,

@@ -4,7 +4,7 @@ use std::sync::{Arc, LazyLock};
 
 use sextant_limits::{LimitDuration, Limits, TenantLimits};
 use sextant_model::{Labels, TenantId};
-use sextant_proto::{LogBatch, ShardId};
+use sextant_shard::{LogBatch, ShardId};
 
 use super::Intake;
 
@@ -29,7 +29,7 @@ pub(crate) fn fuzz_intake(mut read: impl FnMut(&mut Intake)) {
         ..TenantLimits::default()
     };
     for limits in [TenantLimits::default(), tight] {
-        let routes = sextant_proto::Routes::fixed((0..3).map(ShardId));
+        let routes = sextant_shard::Routes::fixed((0..3).map(ShardId));
         let mut intake = Intake::new(&TenantId::anonymous(), routes, Arc::new(limits), 1_700_000_000_000);
         if intake.limits.truncate_long_lines {
             intake.rules = crate::rules::LineRules::new(RULES.default_naming().clone());

@@ -13,9 +13,8 @@ use bytes::Bytes;
 use http::{HeaderMap, header::CONTENT_ENCODING};
 use sextant_limits::TenantLimits;
 use sextant_model::{ErrorClass, LabelIter, TenantId, clock};
-use sextant_proto::{
-    LogBatchBuilder, LogWriteSummary, ROW_ID, RefusedLines, Routes, WriteError, volume::place_of,
-};
+use sextant_proto::{LogWriteSummary, RefusedLines, WriteError};
+use sextant_shard::{LogBatchBuilder, ROW_ID, Routes, volume::place_of};
 use sextant_shares::Place;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_128_with_seed};
 

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use foldhash::fast::RandomState;
 use hashbrown::HashMap;
 use sextant_model::TenantId;
-use sextant_proto::{LogBatchBuilder, LogBatchHeader, ShardId};
+use sextant_shard::{LogBatchBuilder, LogBatchHeader, ShardId};
 
 use super::level::{DETECTED_LEVEL, Level};
 use crate::{

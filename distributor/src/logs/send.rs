@@ -10,7 +10,8 @@ use std::{
 
 use hashbrown::{HashMap, HashSet};
 use sextant_model::ErrorClass;
-use sextant_proto::{LogBatch, LogWriteSummary, Refusal, WriteError};
+use sextant_proto::{LogWriteSummary, WriteError};
+use sextant_shard::{LogBatch, Refusal};
 
 use super::{
     Intake,
@@ -134,7 +135,7 @@ impl Rejections {
             let items = sent.items.get(*start as usize..*end as usize).unwrap_or_default();
             self.items.extend(items.iter().map(|item| (*item, fault)));
             let labels = batch.labels(stream);
-            intake.lost.add(sextant_proto::volume::place_of(&labels), fault.rule.into(), rows.len() as u64);
+            intake.lost.add(sextant_shard::volume::place_of(&labels), fault.rule.into(), rows.len() as u64);
             if !self.named.contains(&(labels.clone(), fault.rule)) {
                 intake.name(fault.class(), |limits| {
                     let shown = show_stream(&labels);

@@ -11,7 +11,7 @@ use axum::{
 };
 use sextant_security::routes::{self, Mount};
 use sextant_server::Tenants;
-use sextant_storage::TableSource;
+use sextant_storage_table::TableSource;
 
 use super::traces::{failure, tenant};
 use crate::Distributor;

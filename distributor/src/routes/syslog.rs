@@ -8,8 +8,9 @@ use std::{
 use anyhow::{Context, Result};
 use sextant_config::{Listen, sockets::listen_udp};
 use sextant_model::TenantId;
+use sextant_process::Process;
 use sextant_security::{Listener, Protocol};
-use sextant_server::{Process, bind};
+use sextant_server::bind;
 use tokio::{net::UdpSocket, task::JoinSet};
 
 use crate::{Distributor, SyslogHandle, SyslogOptions, SyslogService};

@@ -7,8 +7,8 @@ use hashbrown::HashSet;
 use serde::{Deserialize, Serialize};
 use sextant_limits::{IngestRule, MetricRelabelRule, TenantNaming};
 use sextant_model::{Labels, Matcher, TenantId, with_regex_budget};
-use sextant_proto::volume::{place_of, place_runs};
 use sextant_relabel::{Fate, Line};
+use sextant_shard::volume::{place_of, place_runs};
 use sextant_tables::{
     ArrowError, Signal,
     spans::{self, column, to_otlp},

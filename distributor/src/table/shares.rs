@@ -2,7 +2,8 @@
 
 use arrow_array::{BooleanArray, RecordBatch, cast::AsArray, types::TimestampNanosecondType};
 use arrow_select::filter::filter_record_batch;
-use sextant_proto::{WriteError, volume::place_runs};
+use sextant_proto::WriteError;
+use sextant_shard::volume::place_runs;
 use sextant_tables::batch_bytes;
 
 use super::{TableWrite, sizes::RowSizes, unencodable};

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use opentelemetry_proto::tonic::trace::v1::TracesData;
 use prost::Message;
 use sextant_model::TenantId;
-use sextant_proto::ShardId;
+use sextant_shard::ShardId;
 use sextant_tables::{TableBatch, row_hashes, spans};
 
 use super::{Decoder, Spans, jaeger, otlp, zipkin};
@@ -18,7 +18,7 @@ use crate::{
 
 /// Decodes a request, and checks that its batches parse and that their spans convert to OTLP and back.
 fn fuzz(signal: Signal, decoder: Decoder, raw: &[u8], is_json: bool) {
-    let (table, shards) = (spans::table(), sextant_proto::Routes::fixed([ShardId(0), ShardId(1)]));
+    let (table, shards) = (spans::table(), sextant_shard::Routes::fixed([ShardId(0), ShardId(1)]));
     let mut write =
         TableWrite::new(&TenantId::anonymous(), table, Arc::default(), shards, 0, Budget::unlimited());
     if Spans::read(

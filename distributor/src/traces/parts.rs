@@ -19,9 +19,11 @@ use arrow_select::filter::filter_record_batch;
 use futures::TryStreamExt;
 use parking_lot::Mutex;
 use sextant_model::{ErrorClass, TenantId};
-use sextant_proto::{ShardError, WriteError};
+use sextant_proto::WriteError;
 use sextant_runtime::fault;
-use sextant_storage::{StorageError, TableSource};
+use sextant_shard::ShardError;
+use sextant_storage::StorageError;
+use sextant_storage_table::TableSource;
 use sextant_tables::{
     ArrowError, Column, Keys, Selection, Signal, batch_bytes,
     spans::{self, PART_FLAGS, SpanId, TraceId, column, from_otlp, row_ids, take_merged, to_otlp},

@@ -15,9 +15,10 @@ use prost::Message as _;
 use sextant_config::{Config, Key, Kind, flag_name};
 use sextant_distributor::Distributor;
 use sextant_limits::{Limits, LimitsHandle};
+use sextant_process::Process;
 use sextant_runtime::metrics::append_text;
 use sextant_security::Authenticator;
-use sextant_server::{Process, tenants::TENANT_HEADER};
+use sextant_server::tenants::TENANT_HEADER;
 use sextant_storage::{Manifests, open_store};
 use tower::ServiceExt as _;
 

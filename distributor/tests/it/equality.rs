@@ -7,9 +7,10 @@ use sextant_distributor::DistributorConfig;
 use sextant_limits::TenantLimits;
 use sextant_model::{Exemplar, HistogramSample, Labels, Sample, TenantId, stale_nan};
 use sextant_proto::{
-    SeriesWrite, ShardError, Temporality, WriteRequest, WriteSink,
+    SeriesWrite, Temporality, WriteRequest, WriteSink,
     remote_write::{Histogram, HistogramCount, HistogramZeroCount, Label, SampleV1},
 };
+use sextant_shard::ShardError;
 
 use crate::{
     fake::Stored,

@@ -12,7 +12,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
 use sextant_model::{Exemplar, Histogram, Labels, MetricMetadata, SeriesBuf, SeriesSet, TenantId};
-use sextant_proto::{
+use sextant_shard::{
     AppendOutcome, BatchGuard, DeltaValue, ExemplarSeries, LogBatch, MetadataEntry, NEW_SERIES_BASE, Refusal,
     RefusalKind, SERIES_DELTA, SelectRequest, ShardClient, ShardError, ShardId, ShardStats, WriteBatchView,
 };

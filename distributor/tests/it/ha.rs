@@ -20,8 +20,8 @@ use sextant_kv::{
 };
 use sextant_limits::{Limits, LimitsHandle, TenantLimits};
 use sextant_model::{Labels, TenantId};
-use sextant_proto::ShardError;
 use sextant_runtime::metrics::append_text;
+use sextant_shard::ShardError;
 
 use crate::{
     fake::Fake,

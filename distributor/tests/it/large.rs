@@ -9,8 +9,8 @@ use sextant_distributor::{
     otlp::{OtlpHeaders, export_metrics, parts::metrics_request},
 };
 use sextant_model::TenantId;
-use sextant_proto::ShardError;
 use sextant_runtime::memory::{MemoryPool, MemoryUse};
+use sextant_shard::ShardError;
 
 use crate::{
     fake::Fake,

@@ -14,7 +14,7 @@ use sextant_distributor::{
 };
 use sextant_limits::{Limits, LimitsHandle, TenantLimits};
 use sextant_model::TenantId;
-use sextant_proto::ShardError;
+use sextant_shard::ShardError;
 use tonic::{
     Code, Request, Status,
     body::Body,

@@ -16,7 +16,7 @@ use sextant_distributor::otlp::{
 };
 use sextant_limits::TenantLimits;
 use sextant_model::TenantId;
-use sextant_proto::ShardError;
+use sextant_shard::ShardError;
 
 use crate::send::Bench;
 

@@ -5,13 +5,11 @@ use serde_json::Value;
 use sextant_distributor::{DistributorConfig, RemoteWriteAnswer, RemoteWriteHeaders};
 use sextant_limits::TenantLimits;
 use sextant_model::{CUSTOM_BUCKETS_SCHEMA, TenantId};
-use sextant_proto::{
-    ShardError,
-    remote_write::{
-        BucketSpan, ExemplarV2, Histogram, HistogramCount, HistogramZeroCount, MetadataV2, RequestV2,
-        SampleV2, TimeSeriesV2,
-    },
+use sextant_proto::remote_write::{
+    BucketSpan, ExemplarV2, Histogram, HistogramCount, HistogramZeroCount, MetadataV2, RequestV2, SampleV2,
+    TimeSeriesV2,
 };
+use sextant_shard::ShardError;
 
 use crate::{
     cases::{Outcome, cases_of, document, run, run_cases, same, text},

@@ -10,8 +10,9 @@ use arrow_schema::{DataType, Field, Schema};
 use sextant_distributor::{DistributorConfig, TableWriteSummary};
 use sextant_limits::TenantLimits;
 use sextant_model::{ErrorClass, TenantId};
-use sextant_proto::{ShardError, WriteError};
+use sextant_proto::WriteError;
 use sextant_runtime::metrics::append_text;
+use sextant_shard::ShardError;
 use sextant_tables::{Table, TableSpec, spans, time_type};
 
 use crate::send::Bench;

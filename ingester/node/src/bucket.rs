@@ -14,8 +14,8 @@ use object_store::{ObjectStore, ObjectStoreExt};
 use serde::{Deserialize, Serialize};
 use sextant_cluster_client::{discovery, layout, lineage::Creation, recovery::BAR_LEASE};
 use sextant_model::with_causes;
-use sextant_proto::Layout;
 use sextant_replication::{NodeId, metadata::State};
+use sextant_shard::Layout;
 use tokio::{
     sync::{Mutex, SetOnce},
     time::{Instant, timeout},

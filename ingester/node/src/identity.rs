@@ -112,8 +112,7 @@ fn read(file: &Path) -> Result<Option<Written>, IdentityError> {
     };
     let malformed = |reason: String| IdentityError::Malformed { file: file.to_owned(), reason };
     let found: Written = serde_json::from_slice(&text).map_err(|e| malformed(e.to_string()))?;
-    sextant_proto::rpc::check_format(FormatVersion::CURRENT, FormatVersion(found.version))
-        .map_err(malformed)?;
+    sextant_rpc::check_format(FormatVersion::CURRENT, FormatVersion(found.version)).map_err(malformed)?;
     Ok(Some(found))
 }
 

@@ -3,9 +3,9 @@
 use std::time::Instant;
 
 use sextant_links::LinkTable;
-use sextant_proto::ShardId;
 use sextant_replication::GroupMetrics;
 use sextant_runtime::metrics::Metrics;
+use sextant_shard::ShardId;
 
 use crate::IngesterNode;
 

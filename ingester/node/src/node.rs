@@ -29,12 +29,12 @@ use parking_lot::Mutex;
 use sextant_cluster_client::{RemoteAdmin, client::ClusterClient, discovery::Discovery};
 use sextant_compile_once::compile_once;
 use sextant_ingester::{Ingester, ShardStateMachine};
-use sextant_proto::ShardId;
 use sextant_replication::{
     Group, GroupId, GroupMetrics, GroupOptions, StateMachine,
     metadata::{ALERTING_GROUP, METADATA_GROUP, MemberInfo, MemberState, MetadataGroup},
     transport::RaftService,
 };
+use sextant_shard::ShardId;
 use tokio::{
     sync::{Notify, watch},
     task::JoinSet,

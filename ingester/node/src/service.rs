@@ -15,11 +15,10 @@ use sextant_cluster_client::{
     clock, links,
     message::{Answer, Envelope, MESSAGE_VERSION, REPAIR_PATH, Refusal, Reply, Request},
 };
+use sextant_grpc::{Frame, FrameCodec, MESSAGE_BYTES_MAX};
 use sextant_links::{Batch, LinkTable};
-use sextant_proto::{
-    FormatVersion,
-    rpc::{Frame, FrameCodec, MESSAGE_BYTES_MAX, check_format},
-};
+use sextant_proto::FormatVersion;
+use sextant_rpc::check_format;
 use sextant_runtime::memory::{self, MemoryUse};
 use tonic::{
     Status,

@@ -5,8 +5,8 @@
 
 use std::{sync::atomic::Ordering, time::Duration};
 
-use sextant_proto::{ShardError, WriteBatchView};
 use sextant_runtime::memory::Reservation;
+use sextant_shard::{ShardError, WriteBatchView};
 use sextant_tables::Signal;
 use tokio::time::{Instant, timeout_at};
 

@@ -3,9 +3,11 @@
 use std::{panic::resume_unwind, sync::atomic::Ordering, thread};
 
 use sextant_storage::{
-    BlockFiles, BlockOptions, Coverage, Flush, LogBlockOptions, LogRange, Manifest, StorageError,
-    TombstoneId, upload_block, write_block, write_log_block, write_span_block, write_table_block,
+    BlockFiles, Coverage, Flush, LogRange, Manifest, StorageError, TombstoneId, upload_block,
 };
+use sextant_storage_logs::{LogBlockOptions, write_log_block};
+use sextant_storage_metrics::{BlockOptions, write_block};
+use sextant_storage_table::{write_span_block, write_table_block};
 use sextant_tables::{Signal, origin, spans};
 
 use super::Flusher;

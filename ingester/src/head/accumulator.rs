@@ -8,7 +8,7 @@
 use std::ops::Range;
 
 use sextant_model::{EXPONENTIAL_SCHEMA_MIN, Histogram, NO_START};
-use sextant_proto::{DeltaValue, DeltaView};
+use sextant_shard::{DeltaValue, DeltaView};
 
 use super::{
     bits::{array, put_varint, put_zigzag, text, varint, zigzag},

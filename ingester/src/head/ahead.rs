@@ -4,7 +4,7 @@
 //! for as long as the shard remembers them.
 
 use sextant_model::TenantId;
-use sextant_proto::RowsAhead;
+use sextant_shard::RowsAhead;
 use sextant_tables::Signal;
 
 use super::{Head, split_key};

@@ -7,7 +7,7 @@ mod deltas;
 mod window;
 
 use sextant_model::{Histogram, Labels};
-use sextant_proto::{
+use sextant_shard::{
     AppendOutcome, BatchHeader, DeltaValue, DeltaView, NEW_SERIES_BASE, Refusal, RefusalKind, SERIES_DELTA,
     ShardError, WriteBatchView,
 };

@@ -23,7 +23,8 @@ use std::sync::Arc;
 use foldhash::fast::RandomState;
 use hashbrown::HashMap;
 use sextant_model::Histogram;
-use sextant_proto::{DeleteRequest, FormatVersion};
+use sextant_proto::FormatVersion;
+use sextant_shard::DeleteRequest;
 use sextant_tables::Signal;
 
 use super::{

@@ -9,7 +9,7 @@
 use foldhash::fast::RandomState;
 use hashbrown::HashMap;
 use sextant_model::{TenantId, clock};
-use sextant_proto::{ActiveSignal, ChangesRequest, ShardActivity, ShardChanges, WalCursor, WriteBatchView};
+use sextant_shard::{ActiveSignal, ChangesRequest, ShardActivity, ShardChanges, WalCursor, WriteBatchView};
 use sextant_tables::Signal;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -195,7 +195,7 @@ impl Head {
         (cursor_at(position), is_ours)
     }
 
-    /// See [`sextant_proto::ShardClient::changes`].
+    /// See [`sextant_shard::ShardClient::changes`].
     pub(crate) fn changes(&self, request: &ChangesRequest, applied: u64) -> ShardChanges {
         let (cursor, is_ours) = self.cursor(request.since, applied);
         let signal = if request.lines { Signal::Logs } else { Signal::Metrics };
@@ -204,7 +204,7 @@ impl Head {
         ShardChanges { cursor, ranges: ranges.unwrap_or_else(|| vec![(i64::MIN, i64::MAX)]) }
     }
 
-    /// See [`sextant_proto::ShardClient::activity`].
+    /// See [`sextant_shard::ShardClient::activity`].
     pub(crate) fn activity(&self, since: WalCursor, applied: u64) -> ShardActivity {
         let (cursor, is_ours) = self.cursor(since, applied);
         let (journal, mut activity) = (self.journal.lock(), ShardActivity::default());
@@ -227,7 +227,8 @@ impl Head {
 #[cfg(test)]
 mod tests {
     use rand::{RngExt, SeedableRng, rngs::StdRng};
-    use sextant_proto::{BatchHeader, FormatVersion, WriteBatchBuilder};
+    use sextant_proto::FormatVersion;
+    use sextant_shard::{BatchHeader, WriteBatchBuilder};
 
     use super::*;
     use crate::head::{Command, start_run};

@@ -14,7 +14,8 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use sextant_proto::{FormatVersion, WriteBatchView};
+use sextant_proto::FormatVersion;
+use sextant_shard::WriteBatchView;
 use sextant_tables::Signal;
 
 use super::{

@@ -31,7 +31,7 @@ use foldhash::fast::RandomState;
 use hashbrown::HashSet;
 use roaring::RoaringBitmap;
 use sextant_model::{Exemplar, Labels, MatchOp, Matcher, SeriesBuf, TenantId};
-use sextant_proto::{DeleteOutcome, DeleteRequest, ShardError, ShardStats};
+use sextant_shard::{DeleteOutcome, DeleteRequest, ShardError, ShardStats};
 use sextant_tables::Signal;
 
 use super::{

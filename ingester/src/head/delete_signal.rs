@@ -2,7 +2,7 @@
 //!
 //! The entry drops the partition from every generation, and seals an empty one in its place. The flush of that one empties the manifest,
 //! so a deletion that is in the WAL completes after a crash or a change of leader. Once it is released, readers of an older manifest get
-//! [`sextant_proto::ShardError::StaleManifest`].
+//! [`sextant_shard::ShardError::StaleManifest`].
 //!
 //! ```text
 //! 8 delete signal   u128 id, i64 clock, the partition's key
@@ -12,7 +12,7 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use sextant_model::{Matcher, TenantId};
-use sextant_proto::{DeleteOutcome, DeleteRequest, SignalDeletion};
+use sextant_shard::{DeleteOutcome, DeleteRequest, SignalDeletion};
 use sextant_tables::Signal;
 
 use super::{Applied, Generation, Head, bits::array, carry::TenantCarry, partition_key, split_key};

@@ -1,12 +1,12 @@
 //! Reports which partitions were flushed. Releases are replicated, so a new leader reports what its predecessor flushed.
 
 use sextant_model::TenantId;
-use sextant_proto::Flushed;
+use sextant_shard::Flushed;
 
 use super::{Head, split_key};
 
 impl Head {
-    /// See [`sextant_proto::ShardClient::flushed`].
+    /// See [`sextant_shard::ShardClient::flushed`].
     pub(crate) fn flushed(&self, after: u64) -> Vec<Flushed> {
         // The caller's position is from a WAL that has been replaced.
         let after = if after > self.position() { 0 } else { after };

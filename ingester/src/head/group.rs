@@ -14,7 +14,7 @@
 
 use std::{ops::Range, sync::Arc};
 
-use sextant_proto::chunk::{Chunk, ChunkBuf, Column, HINT_UNKNOWN, ROWS_MAX};
+use sextant_shard::chunk::{Chunk, ChunkBuf, Column, HINT_UNKNOWN, ROWS_MAX};
 
 /// Maximum members per group. Above this, finding and widening rows costs more than a second group.
 pub(crate) const MEMBERS_MAX: usize = 512;

@@ -10,7 +10,8 @@ use std::{
 };
 
 use bytes::Bytes;
-use sextant_proto::{DeleteRequest, FormatVersion};
+use sextant_proto::FormatVersion;
+use sextant_shard::DeleteRequest;
 use sextant_tables::Signal;
 
 use super::{Applied, Generation, Head, Partition, carry::Carry};

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use roaring::RoaringBitmap;
 use sextant_model::{Labels, SeriesBuf, compare_labels};
-use sextant_proto::{SelectRequest, ShardError};
+use sextant_shard::{SelectRequest, ShardError};
 
 use super::{
     Head, TenantHead,

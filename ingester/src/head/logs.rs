@@ -18,7 +18,7 @@ use bytes::Bytes;
 use foldhash::fast::RandomState;
 use hashbrown::HashMap;
 use sextant_model::Labels;
-use sextant_proto::{LogBatch, Refusal, RefusalKind};
+use sextant_shard::{LogBatch, Refusal, RefusalKind};
 use sextant_shares::{Entries, Quota, Terms};
 
 pub use flush::{LogFlush, LogPlace};

@@ -3,9 +3,10 @@
 use foldhash::fast::RandomState;
 use hashbrown::HashSet;
 use sextant_model::{Labels, MetadataTable, MetricMetadata, SeriesBuf, SeriesSet, TenantId};
-use sextant_proto::{
-    ExemplarSeries, HeadSelection, LogPart, LogSelect, LogStreamStats, MetadataEntry, SelectLimits,
-    SelectRequest, ShardError, ShardStats,
+use sextant_proto::SelectLimits;
+use sextant_shard::{
+    ExemplarSeries, HeadSelection, LogPart, LogSelect, LogStreamStats, MetadataEntry, SelectRequest,
+    ShardError, ShardStats,
 };
 use sextant_tables::Signal;
 use std::sync::Arc;

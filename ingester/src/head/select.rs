@@ -9,8 +9,9 @@ use async_trait::async_trait;
 use roaring::RoaringBitmap;
 pub(crate) use sextant_model::compare_labels;
 use sextant_model::{Labels, Matcher, Scope, SeriesBuf, SeriesSet};
-use sextant_proto::{
-    ExemplarSeries, HISTOGRAM_WORK, HeadSelection, SelectLimits, SelectRequest, ShardError, chunk::ChunkSet,
+use sextant_proto::SelectLimits;
+use sextant_shard::{
+    ExemplarSeries, HISTOGRAM_WORK, HeadSelection, SelectRequest, ShardError, chunk::ChunkSet,
 };
 
 use super::{

@@ -9,7 +9,7 @@
 
 use foldhash::fast::RandomState;
 use hashbrown::HashMap;
-use sextant_proto::DeleteRequest;
+use sextant_shard::DeleteRequest;
 
 use super::{
     accumulator::{Accumulator, Value},

@@ -7,7 +7,7 @@
 
 use std::sync::Arc;
 
-use sextant_proto::chunk::{Chunk, ChunkBuf, Column, HINT_UNKNOWN};
+use sextant_shard::chunk::{Chunk, ChunkBuf, Column, HINT_UNKNOWN};
 
 /// Maximum uncompressed entries. At 16 bytes each, this is 512 bytes per series.
 const SIDE_ROWS: usize = 32;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use sextant_model::{Labels, NO_START, SeriesBuf};
-use sextant_proto::chunk::{Chunk, ChunkBuf, ChunkSet};
+use sextant_shard::chunk::{Chunk, ChunkBuf, ChunkSet};
 
 use super::{
     histograms::Histograms,

@@ -13,8 +13,8 @@ use arrow_array::{BooleanArray, RecordBatch, cast::AsArray, types::TimestampNano
 use arrow_select::{concat::concat_batches, filter::filter_record_batch};
 use bytes::Bytes;
 use sextant_model::{Scope, TenantId};
-use sextant_proto::{AppendOutcome, DeleteRequest, ShardError, TableScan, rpc::out_of_memory};
 use sextant_runtime::memory::Reservation;
+use sextant_shard::{AppendOutcome, DeleteRequest, ShardError, TableScan, out_of_memory};
 use sextant_tables::{
     ArrowError, Column, Filter, Signal, Table, TableBatch, batch_bytes, compacted, filter_rows, new_batch,
     read_columns, row_hashes,

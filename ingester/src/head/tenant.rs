@@ -9,7 +9,7 @@ use foldhash::fast::RandomState;
 use hashbrown::HashMap;
 use parking_lot::RwLock;
 use sextant_model::{Labels, MetadataTable, MetricMetadata, NO_START, TenantId};
-use sextant_proto::{DeltaValue, RefusalKind};
+use sextant_shard::{DeltaValue, RefusalKind};
 use sextant_shares::Quota;
 use sextant_tables::Signal;
 

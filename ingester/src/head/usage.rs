@@ -3,7 +3,7 @@
 use foldhash::fast::RandomState;
 use hashbrown::HashSet;
 use sextant_model::TenantId;
-use sextant_proto::{HeadUsage, ShardError, UsageRequest};
+use sextant_shard::{HeadUsage, ShardError, UsageRequest};
 use sextant_tables::Signal;
 
 use super::{Head, partition_key};

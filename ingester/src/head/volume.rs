@@ -19,7 +19,7 @@ use std::{collections::BTreeMap, hash::BuildHasher, sync::Arc};
 use foldhash::fast::RandomState;
 use hashbrown::{HashMap, HashTable};
 use sextant_model::METRIC_NAME;
-use sextant_proto::{
+use sextant_shard::{
     NEW_SERIES_BASE, WriteBatchView,
     volume::{NAME_BYTES_MAX, OTHER},
 };
@@ -48,7 +48,7 @@ pub(crate) const KEY_LABELS: [&str; 4] = ["signal", "cluster", "namespace", "rea
 /// The end of the name of a counter's first series.
 const ROWS_SUFFIX: &str = "_rows_total";
 pub(crate) const BYTES: &str = "sextant_usage_bytes_total";
-/// The series of the reason [`sextant_proto::volume::DROPPED`], which has no label for it.
+/// The series of the reason [`sextant_shard::volume::DROPPED`], which has no label for it.
 pub(crate) const DROPPED_ROWS: &str = "sextant_usage_dropped_rows_total";
 
 #[derive(Clone, Debug, Default)]
@@ -185,7 +185,7 @@ impl Counters {
             }
             let mut key = KEY_LABELS.map(|name| label(series.labels, name));
             if metric == DROPPED_ROWS {
-                key[3] = sextant_proto::volume::DROPPED;
+                key[3] = sextant_shard::volume::DROPPED;
             }
             let Some(index) = self.find(key) else { continue };
             let counter = &mut self.all[index as usize];

@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use sextant_model::TenantId;
-use sextant_proto::{
+use sextant_shard::{
     AppendOutcome, BatchGuard, CompressedBatch, LogBatch, ShardError, WriteBatchView,
     volume::{SERIES_REPORT, SERIES_USAGE},
 };

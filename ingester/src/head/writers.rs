@@ -11,10 +11,8 @@ use std::{cell::LazyCell, collections::BTreeMap};
 use foldhash::fast::RandomState;
 use hashbrown::HashMap;
 use sextant_model::{Labels, MetricType, NO_START, ResetHint};
-use sextant_proto::{
-    LATE_LABEL,
-    volume::{key, place_of},
-};
+use sextant_proto::LATE_LABEL;
+use sextant_shard::volume::{key, place_of};
 use sextant_tables::Signal;
 
 pub(crate) use self::overwrites::Overwrites;

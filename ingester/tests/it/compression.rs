@@ -5,7 +5,7 @@ use std::{ops::Range, path::Path, process::Command, time::Duration};
 use bytes::Bytes;
 use futures::future::join_all;
 use sextant_ingester::IngesterConfig;
-use sextant_proto::{
+use sextant_shard::{
     BatchGuard, CompressedBatch, ShardClient, ShardError, ShardId, TableScan, fuzz::fuzz_compressed_batch,
 };
 use sextant_tables::{Column, TableBatch, spans};

@@ -7,7 +7,7 @@
 use std::{collections::BTreeMap, path::Path, process::Command};
 
 use sextant_model::Matcher;
-use sextant_storage::{DeleteError, SeriesDeletion, delete_series};
+use sextant_storage_compaction::{DeleteError, SeriesDeletion, delete_series};
 
 use crate::support::{Bench, config, tenant};
 

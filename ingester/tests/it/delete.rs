@@ -15,16 +15,17 @@ use sextant_ingester::{
     head::{Applied, Command, Head, TenantFlush, encode_delete},
 };
 use sextant_model::{ErrorClass, Histogram, Labels, MatchOp, Matcher, SeriesBuf, SeriesSet, TenantId};
-use sextant_proto::{
-    AppendOutcome, BatchHeader, DeleteOutcome, DeleteRequest, ExemplarSeries, FormatVersion, MetadataEntry,
-    Routes, SelectLimits, SelectRequest, ShardClient, ShardError, ShardId, ShardStats, TenantShards,
-    WriteBatchBuilder,
+use sextant_proto::{FormatVersion, SelectLimits};
+use sextant_shard::{
+    AppendOutcome, BatchHeader, DeleteOutcome, DeleteRequest, ExemplarSeries, MetadataEntry, Routes,
+    SelectRequest, ShardClient, ShardError, ShardId, ShardStats, TenantShards, WriteBatchBuilder,
 };
-use sextant_storage::{
-    BlockCache, BlockReader, BlockSelect, Compaction, CompactionOptions, DeleteError, Manifest, Manifests,
-    ReadStats, SeriesDeletion, StorageError, apply_job, clean_tenant, delete_series, merge_series_sets, plan,
+use sextant_storage::{BlockCache, Manifest, Manifests, ReadStats, StorageError};
+use sextant_storage_compaction::{
+    Compaction, CompactionOptions, DeleteError, SeriesDeletion, apply_job, clean_tenant, delete_series, plan,
     plan_deletions,
 };
+use sextant_storage_metrics::{BlockReader, BlockSelect, merge_series_sets};
 
 use crate::support::{ALL, Bench, config, now_ms, tenant};
 

@@ -4,7 +4,7 @@ use std::{ops::Range, path::Path, process::Command};
 
 use sextant_ingester::Ingester;
 use sextant_model::ErrorClass;
-use sextant_proto::ShardId;
+use sextant_shard::ShardId;
 use sextant_testkit::until_async;
 
 use crate::support::{Bench, config};

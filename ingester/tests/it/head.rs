@@ -2,9 +2,10 @@
 
 use sextant_ingester::head::{Applied, Command, Head, TenantFlush};
 use sextant_model::{Labels, MatchOp, Matcher, MetricMetadata, MetricType};
-use sextant_proto::{
-    AppendOutcome, BatchHeader, DeltaValue, DeltaView, FormatVersion, RefusalKind, SERIES_DELTA,
-    SelectLimits, SelectRequest, ShardError, WriteBatchBuilder,
+use sextant_proto::{FormatVersion, SelectLimits};
+use sextant_shard::{
+    AppendOutcome, BatchHeader, DeltaValue, DeltaView, RefusalKind, SERIES_DELTA, SelectRequest, ShardError,
+    WriteBatchBuilder,
 };
 
 use crate::support::{ALL, tenant};

@@ -5,10 +5,11 @@ use std::{collections::BTreeMap, sync::Arc};
 use bytes::Bytes;
 use sextant_ingester::IngesterConfig;
 use sextant_model::Labels;
-use sextant_proto::{
+use sextant_shard::{
     AppendOutcome, LogBatchBuilder, LogBatchHeader, LogSelect, RefusalKind, ShardClient, ShardError, ShardId,
 };
-use sextant_storage::{LogBlockReader, LogNeeds, MetadataBuf, ReadStats};
+use sextant_storage::ReadStats;
+use sextant_storage_logs::{LogBlockReader, LogNeeds, MetadataBuf};
 
 use crate::support::{ALL, Bench, config, now_ms, tenant};
 
@@ -215,7 +216,7 @@ async fn small_flushes_stay_readable_for_an_older_manifest() {
     }
     bench.ingester.flush_now().await.unwrap();
     tokio::time::sleep(std::time::Duration::from_millis(400)).await;
-    let request = sextant_proto::UsageRequest {
+    let request = sextant_shard::UsageRequest {
         tenant: tenant("a"),
         covered: [(sextant_tables::Signal::Logs, 0)].into(),
     };

@@ -4,7 +4,8 @@ use futures::FutureExt as _;
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use sextant_ingester::head::{Applied, Command, Head};
 use sextant_model::{Histogram, Labels, NO_START, Span};
-use sextant_proto::{BatchHeader, SelectLimits, SelectRequest, WriteBatchBuilder};
+use sextant_proto::SelectLimits;
+use sextant_shard::{BatchHeader, SelectRequest, WriteBatchBuilder};
 
 use crate::support::{ALL, tenant};
 

@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use sextant_ingester::{ShardStateMachine, head::Command};
-use sextant_proto::{FormatVersion, ShardId};
+use sextant_proto::FormatVersion;
 use sextant_replication::{Group, GroupId, GroupOptions, NodeId, StoreOptions, Wal};
+use sextant_shard::ShardId;
 
 use crate::support::{Bench, batch, config, tenant};
 

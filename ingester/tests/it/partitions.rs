@@ -4,7 +4,7 @@ use std::{path::Path, process::Command, time::Duration};
 
 use sextant_ingester::IngesterConfig;
 use sextant_model::Labels;
-use sextant_proto::{
+use sextant_shard::{
     BatchHeader, DeltaValue, DeltaView, ShardClient, ShardError, ShardId, WriteBatchBuilder,
 };
 use sextant_testkit::until_async;

@@ -1,6 +1,6 @@
 //! A scan of some clusters gets only their rows, and those without a cluster.
 
-use sextant_proto::{ShardClient, ShardId, TableScan};
+use sextant_shard::{ShardClient, ShardId, TableScan};
 use sextant_tables::{Column, Selection, TableBatch, spans, texts};
 use sextant_testkit_fixtures::rows;
 

@@ -7,7 +7,7 @@ use std::{
 
 use sextant_ingester::{IngesterConfig, OpenError};
 use sextant_model::ErrorClass;
-use sextant_proto::{ShardClient, ShardError, ShardId, rpc};
+use sextant_shard::{ShardClient, ShardError, ShardId};
 use sextant_testkit::{eventually_async, until_async};
 
 use crate::support::{Bench, batch, config, tenant};
@@ -55,9 +55,9 @@ async fn refs_of_an_ended_epoch_are_refused() {
     let first = bench.write("a", 1, 10, 0..2).await.unwrap();
     assert_eq!(bench.ingester.epoch(ShardId(0)), first.epoch);
     bench.ingester.flush_now().await.unwrap();
-    let mut b = sextant_proto::WriteBatchBuilder::default();
+    let mut b = sextant_shard::WriteBatchBuilder::default();
     b.sample(first.new_refs[0], 20, 1.0, 0);
-    let header = sextant_proto::BatchHeader {
+    let header = sextant_shard::BatchHeader {
         tenant: "a",
         write_id: 2,
         epoch: first.epoch,
@@ -271,9 +271,10 @@ async fn a_log_that_fills_with_repeated_batches_is_flushed() {
     // Three times the WAL limit, with almost nothing in memory.
     for _ in 0..2000 {
         // Unlike a client, this call does not compress.
-        match rpc::LocalShards::append(&*bench.ingester, ShardId(0), batch("a", 1, 0, 0..200)).await {
+        match sextant_shard::LocalShards::append(&*bench.ingester, ShardId(0), batch("a", 1, 0, 0..200)).await
+        {
             Ok(_) => written += 1,
-            Err(rpc::LocalError::Shard(ShardError::Overloaded(_))) => {
+            Err(sextant_shard::LocalError::Shard(ShardError::Overloaded(_))) => {
                 tokio::time::sleep(Duration::from_millis(20)).await
             }
             Err(e) => panic!("{e}"),

@@ -2,9 +2,8 @@
 
 use sextant_ingester::head::{Applied, Command, Head, start_run};
 use sextant_model::{Labels, NO_START};
-use sextant_proto::{
-    BatchGuard, BatchHeader, FormatVersion, LogBatchBuilder, LogBatchHeader, WriteBatchBuilder,
-};
+use sextant_proto::FormatVersion;
+use sextant_shard::{BatchGuard, BatchHeader, LogBatchBuilder, LogBatchHeader, WriteBatchBuilder};
 
 const LIMIT: u64 = 100;
 

@@ -7,14 +7,12 @@ use bytes::Bytes;
 use sextant_ingester::{Ingester, IngesterConfig};
 pub use sextant_model::clock::now_ms;
 use sextant_model::{Labels, SeriesSet, TenantId};
-use sextant_proto::{
-    AppendOutcome, BatchHeader, SelectLimits, SelectRequest, ShardClient, ShardError, ShardId,
-    WriteBatchBuilder,
+use sextant_proto::SelectLimits;
+use sextant_shard::{
+    AppendOutcome, BatchHeader, SelectRequest, ShardClient, ShardError, ShardId, WriteBatchBuilder,
 };
-use sextant_storage::{
-    BlockCache, BlockReader, BlockSelect, METRICS, ManifestOptions, Manifests, ReadStats, StoreOptions,
-    open_store,
-};
+use sextant_storage::{BlockCache, METRICS, ManifestOptions, Manifests, ReadStats, StoreOptions, open_store};
+use sextant_storage_metrics::{BlockReader, BlockSelect};
 
 pub const ALL: (i64, i64) = (i64::MIN, i64::MAX);
 

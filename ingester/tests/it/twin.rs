@@ -12,9 +12,10 @@ use sextant_ingester::head::{
     Applied, Command, Head, TenantFlush, block_order, decode_delete, encode_delete,
 };
 use sextant_model::{Labels, MatchOp, Matcher, SeriesBuf, SeriesSet, TenantId};
-use sextant_proto::{
-    AppendOutcome, BatchHeader, DeleteRequest, RefusalKind, SERIES_DELTA, SelectLimits, SelectRequest,
-    WriteBatchBuilder, WriteBatchView,
+use sextant_proto::SelectLimits;
+use sextant_shard::{
+    AppendOutcome, BatchHeader, DeleteRequest, RefusalKind, SERIES_DELTA, SelectRequest, WriteBatchBuilder,
+    WriteBatchView,
 };
 
 use ops::{Item, Op, TENANTS, Value, histogram, is_delta, labels, op};

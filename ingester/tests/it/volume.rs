@@ -7,7 +7,7 @@ use std::{
 
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use sextant_model::{Histogram, Labels, NO_START, STALE_NAN_BITS};
-use sextant_proto::{
+use sextant_shard::{
     BatchHeader, ShardClient, ShardId, SignalDeletion, WriteBatchBuilder,
     volume::{SERIES_REPORT, SERIES_USAGE, key},
 };

@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, time::Duration};
 
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use sextant_model::{Histogram, Labels, MetricMetadata, MetricType, NO_START, STALE_NAN_BITS};
-use sextant_proto::{BatchGuard, BatchHeader, SERIES_DELTA, ShardClient, ShardId, WriteBatchBuilder};
+use sextant_shard::{BatchGuard, BatchHeader, SERIES_DELTA, ShardClient, ShardId, WriteBatchBuilder};
 use sextant_testkit::cases;
 use tempfile::TempDir;
 

@@ -26,11 +26,13 @@ use futures::{FutureExt, TryStreamExt, future::try_join_all};
 use sextant_compile_once::compile_once;
 use sextant_model::{Labels, Matcher, SeriesBuf, SeriesSet, TenantId, clock};
 use sextant_promql_eval::{MemoryCharge, QueryMemory};
-use sextant_proto::{ExemplarSeries, LabelSlice, SelectLimits, ShardClient};
+use sextant_proto::SelectLimits;
+use sextant_shard::{ExemplarSeries, LabelSlice, ShardClient};
 use sextant_storage::{
-    BlockCache, BlockMeta, BlockReader, BlockSelect, Manifest, Manifests, ObjectStore, ReadOrder, ReadStats,
-    ReadStep, SelectHints, merge_series_sets, readable_manifest,
+    BlockCache, BlockMeta, Manifest, Manifests, ObjectStore, ReadOrder, ReadStats, ReadStep,
+    readable_manifest,
 };
+use sextant_storage_metrics::{BlockReader, BlockSelect, SelectHints, merge_series_sets};
 use sextant_tables::Signal;
 
 pub use self::parts::SelectParts;

@@ -8,8 +8,8 @@ use datafusion::{common::SchemaError, error::DataFusionError, logical_expr::sqlp
 use sextant_logql_engine::LogError;
 use sextant_model::ErrorClass;
 use sextant_promql_eval::EvalError;
-use sextant_proto::ShardError;
 use sextant_querier_sql::error::PgError;
+use sextant_shard::ShardError;
 use sextant_storage::StorageError;
 
 /// Errors of the querier.

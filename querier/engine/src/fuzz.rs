@@ -6,7 +6,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use sextant_limits::{Limits, LimitsHandle, TenantLimits};
 use sextant_model::{Labels, SeriesSet, TenantId};
-use sextant_proto::{
+use sextant_shard::{
     AppendOutcome, ExemplarSeries, MetadataEntry, SelectRequest, ShardClient, ShardError, ShardId, ShardStats,
 };
 use sextant_storage::{BlockCache, METRICS, ManifestOptions, Manifests, StoreOptions, open_store};
@@ -64,15 +64,15 @@ impl ShardClient for EmptyShard {
         Ok(SeriesSet::new())
     }
 
-    async fn log_lines(&self, _: ShardId, _: sextant_proto::LogSelect) -> Found<sextant_proto::LogPart> {
+    async fn log_lines(&self, _: ShardId, _: sextant_shard::LogSelect) -> Found<sextant_shard::LogPart> {
         Ok(Vec::new())
     }
 
     async fn log_streams(
         &self,
         _: ShardId,
-        _: sextant_proto::LogSelect,
-    ) -> Found<sextant_proto::LogStreamStats> {
+        _: sextant_shard::LogSelect,
+    ) -> Found<sextant_shard::LogStreamStats> {
         Ok(Vec::new())
     }
 

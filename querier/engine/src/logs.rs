@@ -16,7 +16,7 @@ use sextant_logql_engine::{FoundLines, LinesOptions, LogView, ScanStats};
 use sextant_logql_eval::{EvalOptions, MemoryCharge, QueryMemory, QueryResult};
 use sextant_model::TenantId;
 use sextant_promql_eval::CancelFlag;
-use sextant_proto::ShardError;
+use sextant_shard::ShardError;
 
 use self::samples::SamplePlan;
 pub(crate) use self::{explain::explain_view, leaf_task::LeafTask, search_task::SearchTask};

@@ -29,8 +29,9 @@ use futures::FutureExt;
 use futures::future::try_join_all;
 use sextant_limits::Retention;
 use sextant_model::{Scope, TenantId};
-use sextant_proto::ShardId;
-use sextant_storage::{BlockId, BlockMeta, CHUNK_BYTES, TableSource, TableView};
+use sextant_shard::ShardId;
+use sextant_storage::{BlockId, BlockMeta, CHUNK_BYTES};
+use sextant_storage_table::{TableSource, TableView};
 use sextant_tables::{Selection, Signal, Table, compacted};
 
 pub(crate) use self::{

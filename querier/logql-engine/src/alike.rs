@@ -8,7 +8,8 @@ use hashbrown::HashMap;
 use sextant_logql_eval::SeriesSlot;
 use sextant_logql_pipeline::Pipeline;
 use sextant_model::{Labels, LinePart};
-use sextant_storage::{BlockId, LogRows, MetadataBuf, PartialLines, RowKey, TemplateMetadata, WantedParts};
+use sextant_storage::BlockId;
+use sextant_storage_logs::{LogRows, MetadataBuf, PartialLines, RowKey, TemplateMetadata, WantedParts};
 
 /// A cache is cleared when it reaches this many entries, because every line may be distinct.
 const KNOWN_MAX: usize = 1 << 16;

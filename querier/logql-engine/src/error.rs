@@ -3,7 +3,7 @@
 use sextant_logql::ParseError;
 use sextant_logql_eval::EvalError;
 use sextant_logql_pipeline::PipelineError;
-use sextant_proto::ShardError;
+use sextant_shard::ShardError;
 use sextant_storage::StorageError;
 
 /// Errors of the engine.

@@ -5,7 +5,7 @@ use std::{cmp::Reverse, sync::Arc};
 use sextant_logql::Stage;
 use sextant_logql_pipeline::{LabelUse, Pipeline, PipelineOptions, SearchTerm};
 use sextant_model::{MatchOp, Matcher};
-use sextant_storage::{FieldSearch, FieldSource};
+use sextant_storage_logs::{FieldSearch, FieldSource};
 
 /// Each extra field costs a lookup in every block and prunes few additional lines.
 const FIELDS_MAX: usize = 4;

@@ -17,7 +17,8 @@ use sextant_logql::{LineFilterOp, LineTerm, LogExpr, Stage};
 use sextant_logql_eval::MemoryCharge;
 use sextant_logql_pipeline::{LabelUse, Pipeline, PipelineOptions, Worker};
 use sextant_model::Labels;
-use sextant_storage::{LogNeeds, ReadOrder, ReadPlan, Run};
+use sextant_storage::{ReadOrder, ReadPlan};
+use sextant_storage_logs::{LogNeeds, Run};
 
 use crate::{
     LogError, LogView,

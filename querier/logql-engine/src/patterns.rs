@@ -12,7 +12,8 @@ use sextant_compile_once::compile_once;
 use sextant_logql::{LogExpr, Stage};
 use sextant_logql_pipeline::{LabelUse, Pipeline, PipelineOptions};
 use sextant_model::{Labels, Matcher};
-use sextant_storage::{BlockId, LinePatterns, LogNeeds, MetadataBuf, ReadOrder};
+use sextant_storage::{BlockId, ReadOrder};
+use sextant_storage_logs::{LinePatterns, LogNeeds, MetadataBuf};
 
 use self::filter::Filter;
 use crate::{

@@ -2,7 +2,7 @@
 
 use regex_syntax::hir::{Class, Hir, HirKind};
 use sextant_logql::{LineFilterOp, LineTerm, Stage};
-use sextant_storage::AnyText;
+use sextant_storage_logs::AnyText;
 
 /// Minimum length in bytes of a string that is worth an index lookup.
 const TEXT_MIN: usize = 3;

@@ -4,8 +4,8 @@ use std::ops::Range;
 
 use sextant_limits::TenantLimits;
 use sextant_model::Labels;
-use sextant_proto::{LineDeletion, LogBatch, LogPart};
 use sextant_relabel::Condition;
+use sextant_shard::{LineDeletion, LogBatch, LogPart};
 
 const MILLISECOND: i64 = 1_000_000;
 

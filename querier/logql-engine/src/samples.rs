@@ -14,9 +14,8 @@ use sextant_compile_once::compile_once;
 use sextant_logql_eval::{Accumulator, Leaf, SeriesSlot};
 use sextant_logql_pipeline::{Pipeline, PipelineOptions, Worker};
 use sextant_model::Labels;
-use sextant_storage::{
-    LogBlockReader, LogCandidates, LogNeeds, LogRows, LogValues, PartialLines, ReadOrder, ReadPlan, Run,
-};
+use sextant_storage::{ReadOrder, ReadPlan};
+use sextant_storage_logs::{LogBlockReader, LogCandidates, LogNeeds, LogRows, LogValues, PartialLines, Run};
 
 use self::needs::Compiled;
 use crate::{

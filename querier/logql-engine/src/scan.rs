@@ -19,8 +19,9 @@ use std::{
 use futures::FutureExt;
 use sextant_logql_eval::MemoryCharge;
 use sextant_model::{Labels, LineFilter, Matcher};
-use sextant_proto::{LogHints, LogSelect};
-use sextant_storage::{AnyText, FieldSearch, LogSearch, ReadOrder, ReadPlan, ReadRanges, Run};
+use sextant_shard::{LogHints, LogSelect};
+use sextant_storage::{ReadOrder, ReadPlan, ReadRanges};
+use sextant_storage_logs::{AnyText, FieldSearch, LogSearch, Run};
 
 pub(crate) use self::{
     blocks::{Blocks, StoredUnit},

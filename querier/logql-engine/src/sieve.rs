@@ -7,7 +7,7 @@ use std::sync::{Mutex, PoisonError};
 
 use sextant_logql::Stage;
 use sextant_logql_pipeline::{LabelUse, Pipeline, PipelineOptions};
-use sextant_storage::{LogBlockReader, PartialLines};
+use sextant_storage_logs::{LogBlockReader, PartialLines};
 
 use crate::{
     alike::{Alike, wanted},

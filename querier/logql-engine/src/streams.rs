@@ -8,8 +8,9 @@ use std::{
 use futures::{FutureExt, TryStreamExt};
 use sextant_compile_once::compile_once;
 use sextant_model::{Labels, Matcher};
-use sextant_proto::{LogPart, LogSelect, LogStreamStats};
-use sextant_storage::{Deleted, LogNeeds, ReadOrder, ReadPlan, ReadStep, Run};
+use sextant_shard::{LogPart, LogSelect, LogStreamStats};
+use sextant_storage::{ReadOrder, ReadPlan, ReadStep};
+use sextant_storage_logs::{Deleted, LogNeeds, Run};
 
 use crate::{
     LogError, LogView, Scan,

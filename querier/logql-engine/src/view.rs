@@ -18,11 +18,12 @@ use sextant_compile_once::compile_once;
 use sextant_limits::TenantLimits;
 use sextant_logql_eval::MemoryCharge;
 use sextant_model::{Labels, Matcher, TenantId};
-use sextant_proto::{LogSelect, ShardClient, ShardError, ShardId};
+use sextant_shard::{LogSelect, ShardClient, ShardError, ShardId};
 use sextant_storage::{
-    BlockCache, BlockMeta, HeadError, Heads, LogBlockReader, Manifest, Manifests, ObjectStore, ReadScheduler,
-    ReadStats, ReadStatsSnapshot, WantedPlaces, readable_manifest, readable_shards,
+    BlockCache, BlockMeta, HeadError, Heads, Manifest, Manifests, ObjectStore, ReadScheduler, ReadStats,
+    ReadStatsSnapshot, WantedPlaces, readable_manifest, readable_shards,
 };
+use sextant_storage_logs::LogBlockReader;
 
 use crate::{LogError, read_memory, retention::Retention};
 

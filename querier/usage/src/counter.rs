@@ -13,9 +13,10 @@ use std::{
 use futures::future::join_all;
 use parking_lot::Mutex;
 use sextant_model::{Matcher, Scope, TenantId, clock::now_ms};
-use sextant_proto::{SelectLimits, ShardError};
+use sextant_process::Process;
+use sextant_proto::SelectLimits;
 use sextant_querier_engine::{Querier, QueryError, Selection};
-use sextant_server::Process;
+use sextant_shard::ShardError;
 use sextant_storage::{Manifests, StorageError};
 use tokio::{sync::Semaphore, task::JoinSet};
 

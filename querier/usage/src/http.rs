@@ -10,9 +10,10 @@ use axum::{
 };
 use sextant_limits::LimitsHandle;
 use sextant_model::{ErrorClass, TenantId};
+use sextant_process::Process;
 use sextant_querier_engine::QueryError;
 use sextant_security::routes::{self, Mount};
-use sextant_server::{BadParameter, Params, Process, Tenants, body::bound_queries, error, one_tenant};
+use sextant_server::{BadParameter, Params, Tenants, body::bound_queries, error, one_tenant};
 
 use crate::{ReadCounter, Users, preview::preview, stats::stats};
 

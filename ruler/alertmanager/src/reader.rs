@@ -17,9 +17,10 @@ use sextant_alert::Clock;
 use sextant_config::yaml;
 use sextant_kv::KvError;
 use sextant_model::ErrorClass;
+use sextant_process::Process;
 use sextant_proto::WriteError;
 use sextant_security::routes::{self, Mount};
-use sextant_server::{Process, tenants};
+use sextant_server::tenants;
 
 use crate::{
     Dependencies,

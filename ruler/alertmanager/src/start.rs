@@ -8,9 +8,9 @@ use sextant_alert_receivers::AddressPolicy;
 use sextant_config::{Key, Kind};
 use sextant_kv::{Incarnation, Leases, Store};
 use sextant_model::TenantId;
+use sextant_process::Process;
 use sextant_proto::WriteError;
 use sextant_runtime::metrics::Metrics;
-use sextant_server::Process;
 use sextant_teams::Directory;
 use tokio_util::sync::CancellationToken;
 

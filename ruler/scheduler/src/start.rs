@@ -15,9 +15,9 @@ use sextant_client_config::{Authorization, HttpOptions, Secret};
 use sextant_config::{Config, Key, Kind, above_zero};
 use sextant_kv::{Lease, Leases, Store};
 use sextant_model::TenantId;
+use sextant_process::Process;
 use sextant_proto::{QueryClient, WriteSink};
 use sextant_runtime::metrics::Metrics;
-use sextant_server::Process;
 use sextant_teams::Directory;
 use tokio::sync::watch;
 
@@ -271,7 +271,7 @@ pub fn start(process: &mut Process, dependencies: Dependencies) -> Result<Arc<Sc
     Ok(scheduler)
 }
 
-/// `/rules`, `/alerts` and `/alertmanagers`, for [`sextant_server::Routes::prometheus`]. Each request syncs the store.
+/// `/rules`, `/alerts` and `/alertmanagers`, for [`sextant_process::Routes::prometheus`]. Each request syncs the store.
 pub fn read_routes(store: Store, process: &Process) -> Router {
     api::read_routes(api_catalog(store, process), default_interval(&process.config))
 }

@@ -10,8 +10,8 @@ use std::{
 use async_trait::async_trait;
 use http::uri::PathAndQuery;
 use parking_lot::Mutex;
+use sextant_grpc::{Ending, Link, Share, SharePermit};
 use sextant_model::{Backoff, with_causes};
-use sextant_proto::rpc::{Ending, Link, Share, SharePermit};
 use sextant_runtime::memory::{self, MemoryPool, MemoryUse};
 use tonic::{
     Code, Status,

@@ -10,7 +10,7 @@ use std::{
 
 use bytes::Bytes;
 use parking_lot::RwLock;
-use sextant_proto::rpc::{LinkService, Share, admit};
+use sextant_grpc::{LinkService, Share, admit};
 use sextant_runtime::memory::{self, MemoryUse};
 use tokio::sync::watch;
 use tonic::{

@@ -5,7 +5,7 @@ use std::{
     ops::RangeInclusive,
 };
 
-use sextant_proto::{ShardId, TableRows};
+use sextant_shard::{ShardId, TableRows};
 use sextant_tables::{Keys, Selection, spans::TraceId};
 
 use super::Step;

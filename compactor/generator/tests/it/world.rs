@@ -15,16 +15,17 @@ use sextant_generator::{Generator, PROGRESS_PREFIX};
 use sextant_kv::{Store, testing::Link};
 use sextant_limits::{Limits, LimitsHandle, TenantLimits};
 use sextant_model::{ErrorClass, Exemplar, Labels, SeriesSet, TenantId, is_stale_nan};
-use sextant_proto::{
+use sextant_proto::{WriteError, WriteFence, WriteRequest, WriteSink, WriteSummary};
+use sextant_shard::{
     ActiveSignal, AppendOutcome, ExemplarSeries, MetadataEntry, Routes, SelectRequest, ShardActivity,
-    ShardClient, ShardError, ShardId, ShardStats, TableRows, TableScan, WalCursor, WriteError, WriteFence,
-    WriteRequest, WriteSink, WriteSummary,
+    ShardClient, ShardError, ShardId, ShardStats, TableRows, TableScan, WalCursor,
 };
 use sextant_storage::{
-    BlockCache, Compaction, CompactionJob, CompactionOptions, JobKind, LogRange, METRICS, Manifest,
-    ManifestOptions, Manifests, StoreMetrics, StoreOptions, TableSource, apply_job, open_store, upload_block,
-    write_table_block,
+    BlockCache, LogRange, METRICS, Manifest, ManifestOptions, Manifests, StoreMetrics, StoreOptions,
+    open_store, upload_block,
 };
+use sextant_storage_compaction::{Compaction, CompactionJob, CompactionOptions, JobKind, apply_job};
+use sextant_storage_table::{TableSource, write_table_block};
 use sextant_tables::{
     Column, Signal,
     attributes::{Value, pair},
@@ -191,7 +192,7 @@ impl WriteSink for Sink {
         fence: &WriteFence,
     ) -> Result<WriteSummary, WriteError> {
         let shards = Shards(vec![Mutex::default()]);
-        let checked = fence.epoch(&shards, tenant, ShardId(0)).await;
+        let checked = sextant_shard::fenced_epoch(fence, &shards, tenant, ShardId(0)).await;
         checked.map_err(|error| WriteError::new(error.class(), error.to_string()))?;
         self.write(tenant, request).await
     }

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use serde_json::{Value, json};
 use sextant_model::{Labels, SeriesSet};
-use sextant_proto::{
+use sextant_shard::{
     AppendOutcome, ExemplarSeries, MetadataEntry, SelectRequest, ShardClient, ShardError, ShardStats,
 };
 use sextant_storage::Volume;

@@ -179,7 +179,7 @@ mod tests {
 
     use sextant_kubernetes::{HashKey, Redactor};
     use sextant_model::TenantId;
-    use sextant_proto::{LogBatch, Routes, ShardId};
+    use sextant_shard::{LogBatch, Routes, ShardId};
 
     use super::{super::Options, *};
     use crate::logs::{

@@ -2,8 +2,8 @@
 
 use std::borrow::Cow;
 
-use sextant_proto::volume::place_of;
 use sextant_relabel::Fate;
+use sextant_shard::volume::place_of;
 
 use super::{Fault, Intake, Pair, Row, RowKey, Rule, hash_all};
 use crate::usage::Reason;

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use sextant_distributor::LogAnswer;
 use sextant_limits::TenantLimits;
 use sextant_model::TenantId;
-use sextant_proto::ShardError;
+use sextant_shard::ShardError;
 
 use super::stored::{NOW_NS, headers, lines, plain};
 use crate::send::Bench;

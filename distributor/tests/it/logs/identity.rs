@@ -6,8 +6,8 @@ use serde_json::{Value, json};
 use sextant_distributor::{Distributor, SyslogOptions, SyslogService};
 use sextant_limits::{Limits, LimitsHandle, TenantLimits};
 use sextant_model::TenantId;
-use sextant_proto::ShardError;
 use sextant_runtime::memory::{MemoryPool, MemoryUse};
+use sextant_shard::ShardError;
 
 use super::{
     elasticsearch::{call, parsed},

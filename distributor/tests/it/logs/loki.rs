@@ -1,7 +1,7 @@
 //! Loki's push API: what clients send, and what the shards receive.
 
 use prost::Message;
-use sextant_proto::ShardError;
+use sextant_shard::ShardError;
 
 use super::{
     push::{PushRequest, entry, snappy, stream},

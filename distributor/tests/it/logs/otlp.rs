@@ -13,7 +13,7 @@ use sextant_distributor::otlp::{
 };
 use sextant_limits::TenantLimits;
 use sextant_model::TenantId;
-use sextant_proto::ShardError;
+use sextant_shard::ShardError;
 use tonic::{
     Code, Status,
     body::Body,

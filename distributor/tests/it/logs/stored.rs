@@ -5,7 +5,7 @@ use http::{HeaderMap, HeaderName};
 use sextant_distributor::LogAnswer;
 use sextant_limits::TenantLimits;
 use sextant_model::TenantId;
-use sextant_proto::ROW_ID;
+use sextant_shard::ROW_ID;
 
 use crate::send::{Bench, NOW_MS};
 

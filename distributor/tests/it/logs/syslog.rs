@@ -5,7 +5,7 @@ use std::{net::IpAddr, time::Duration};
 use sextant_distributor::{SyslogOptions, SyslogService};
 use sextant_limits::TenantLimits;
 use sextant_model::TenantId;
-use sextant_proto::ShardError;
+use sextant_shard::ShardError;
 use sextant_testkit::until_async;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::json;
 use sextant_limits::TenantLimits;
-use sextant_proto::ROW_ID;
+use sextant_shard::ROW_ID;
 
 use super::{
     otlp::export,

@@ -3,7 +3,7 @@
 use sextant_distributor::{RemoteWriteHeaders, fuzz};
 use sextant_limits::TenantLimits;
 use sextant_model::TenantId;
-use sextant_proto::ShardError;
+use sextant_shard::ShardError;
 
 use super::{
     encode::{V2, bytes, double, exemplar_v2, label, metadata_v2, number, sample, sample_v2, series},

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use sextant_limits::TenantLimits;
 use sextant_model::{Labels, STALE_NAN_BITS, TenantId};
-use sextant_proto::ShardError;
+use sextant_shard::ShardError;
 
 use super::{
     encode::{V2, bytes, double, label, label_fields, number, sample, sample_v2, series},

@@ -8,12 +8,10 @@ use std::{collections::BTreeMap, error::Error, time::Duration};
 use futures::future::try_join_all;
 use sextant_cluster_client::layout;
 use sextant_model::clock::now_ms;
-use sextant_proto::{
-    Layout, RowsAhead, ShardError, ShardId,
-    rpc::{LAYOUT_LEASE, RemoteOptions, RemoteShards},
-};
 use sextant_replication::metadata::{Command, MetadataGroup};
+use sextant_rpc::{LAYOUT_LEASE, RemoteOptions, RemoteShards};
 use sextant_runtime::fault;
+use sextant_shard::{Layout, RowsAhead, ShardError, ShardId};
 use sextant_storage::ActivityFeed;
 use tokio::time::{Instant, sleep, timeout};
 

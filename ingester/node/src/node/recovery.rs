@@ -9,11 +9,11 @@ use sextant_cluster_client::{
     lineage::{Creation, Mark, position_floor},
     message::{RepairRequest, Reply, Request, number_of},
 };
-use sextant_proto::ShardId;
 use sextant_replication::{
     Bootstrap, GroupId, Member, NodeId,
     metadata::{ALERTING_GROUP, Command, METADATA_GROUP, State},
 };
+use sextant_shard::ShardId;
 use tokio::time::{sleep, timeout};
 
 use super::{HELLO_PATIENCE, IngesterNode};

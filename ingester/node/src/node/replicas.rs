@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use sextant_cluster_client::message::number_of;
-use sextant_proto::{ShardId, rpc::Placement as _};
 use sextant_replication::{
     Bootstrap, GroupId, GroupOptions,
     metadata::{ALERTING_GROUP, METADATA_GROUP},
 };
+use sextant_shard::{Placement as _, ShardId};
 use tokio::{
     sync::MutexGuard,
     time::{Instant, timeout},

@@ -6,8 +6,8 @@ use sextant_cluster_client::{
     status::{NodeStatus, ReplicaStatus},
     survey::NodeReport,
 };
-use sextant_proto::ShardId;
 use sextant_replication::metadata::{ALERTING_GROUP, METADATA_GROUP, repair::Health};
+use sextant_shard::ShardId;
 use tokio::time::{sleep, timeout};
 
 use super::IngesterNode;

@@ -9,12 +9,13 @@ use sextant_cluster_client::{
     message::{Action, Answer, Refusal, Reply, Request, group_of},
     presence,
 };
-use sextant_proto::{FormatVersion, ShardId};
+use sextant_proto::FormatVersion;
 use sextant_replication::{
     Bootstrap, CatchUp, ClusterId, Group, GroupId, Member, MembershipError, NodeId, StateMachine,
     TransferError,
     metadata::{ALERTING_GROUP, Command, METADATA_GROUP, MetadataError, MetadataGroup},
 };
+use sextant_shard::ShardId;
 
 use super::{CHANGE_PATIENCE, IngesterNode};
 

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use sextant_cluster_client::lineage::{Creation, position_floor};
-use sextant_proto::ShardId;
 use sextant_replication::{Bootstrap, Group, GroupId, Member, NodeId, StateMachine, metadata::State};
+use sextant_shard::ShardId;
 
 use super::{CHANGE_PATIENCE, IngesterNode};
 

@@ -4,8 +4,9 @@ use std::{error::Error, time::Duration};
 
 use futures::future::join_all;
 use sextant_cluster_client::{CallError, Reply, Request, format, layout, lineage::Creation};
-use sextant_proto::{FormatVersion, Layout};
+use sextant_proto::FormatVersion;
 use sextant_replication::metadata::{Command, MetadataGroup};
+use sextant_shard::Layout;
 use tokio::time::timeout;
 
 use super::{HELLO_PATIENCE, IngesterNode, TEND_INTERVAL};

@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use sextant_cluster_client::{Admission, format, presence::SETTLE};
-use sextant_proto::{FormatVersion, rpc::Placement as _};
+use sextant_proto::FormatVersion;
 use sextant_replication::metadata::State;
+use sextant_shard::Placement as _;
 use tokio::time::Instant;
 
 use super::IngesterNode;

@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, num::NonZeroU32};
 
 use futures::future::join_all;
 use sextant_model::TenantId;
-use sextant_proto::{ShardClient, ShardId};
+use sextant_shard::{ShardClient, ShardId};
 use sextant_storage::ActivityFeed;
 use sextant_testkit::{eventually_async, until_async};
 

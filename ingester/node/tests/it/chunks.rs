@@ -2,9 +2,9 @@
 
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use sextant_model::{Histogram, Labels, NO_START, STALE_NAN_BITS, SeriesSet, TenantId};
-use sextant_proto::{
-    BatchHeader, SERIES_DELTA, SelectLimits, SelectRequest, ShardClient, ShardError, ShardId,
-    WriteBatchBuilder,
+use sextant_proto::SelectLimits;
+use sextant_shard::{
+    BatchHeader, SERIES_DELTA, SelectRequest, ShardClient, ShardError, ShardId, WriteBatchBuilder,
 };
 
 use crate::support::{Outside, Setup, sockets, start_all};

@@ -8,7 +8,7 @@ use object_store::{
     throttle::{ThrottleConfig, ThrottledStore},
 };
 use sextant_model::TenantId;
-use sextant_proto::{ShardClient, ShardId};
+use sextant_shard::{ShardClient, ShardId};
 use sextant_testkit::eventually_async;
 
 use crate::support::{Node, Outside, Setup, batch, sockets, start_all};

@@ -15,9 +15,11 @@ use std::{
 
 use sextant_ingester::FlushError;
 use sextant_model::{ErrorClass, SeriesSet, TenantId};
-use sextant_proto::{SelectLimits, SelectRequest, ShardClient, ShardError, ShardId};
+use sextant_proto::SelectLimits;
 use sextant_replication::metadata::{Command, MemberState};
-use sextant_storage::{BlockCache, BlockId, BlockReader, BlockSelect, Manifest, Manifests, ReadStats};
+use sextant_shard::{SelectRequest, ShardClient, ShardError, ShardId};
+use sextant_storage::{BlockCache, BlockId, Manifest, Manifests, ReadStats};
+use sextant_storage_metrics::{BlockReader, BlockSelect};
 use sextant_testkit::until_async;
 use tokio::{net::TcpListener, task::JoinHandle};
 

@@ -6,11 +6,11 @@ use sextant_cluster_client::{
     RemoteAdmin, layout, message::RepairRequest, recovery::Recovery, status::FindingKind,
 };
 use sextant_model::TenantId;
-use sextant_proto::{LayoutChange, ShardClient, ShardId};
 use sextant_replication::{
     GroupId,
     metadata::{Command, MemberState},
 };
+use sextant_shard::{LayoutChange, ShardClient, ShardId};
 use sextant_testkit::{eventually_async, until_async};
 use tokio::net::TcpListener;
 

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use sextant_cluster_client::{RemoteAdmin, status::Report};
-use sextant_proto::{ShardClient, ShardId};
 use sextant_replication::{Group, ProposeError, StateMachine};
+use sextant_shard::{ShardClient, ShardId};
 use sextant_testkit::until_async;
 use tokio::net::TcpListener;
 

@@ -47,7 +47,7 @@ async fn three_nodes_make_one_cluster_and_outlive_each_other() {
     nodes.push(Node::start(&setup, &folder(gone), socket).await);
     let back = nodes.last().unwrap();
     assert_eq!(back.id(), leader, "the folder says who it is");
-    let shard = sextant_proto::ShardId(0);
+    let shard = sextant_shard::ShardId(0);
     until_async("the node that was away has what it missed", || {
         back.ingester.group(shard).is_some_and(|g| g.state_machine().head().epoch() == 2)
     })

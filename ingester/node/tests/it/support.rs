@@ -9,17 +9,17 @@ use std::{
 use bytes::Bytes;
 use sextant_cluster::{Identity, IngesterNode, NodeOptions, cluster_id};
 use sextant_cluster_client::{ClusterClient, Discovery};
+use sextant_grpc::plain_connect;
 use sextant_ingester::{Ingester, IngesterConfig};
 use sextant_model::{Labels, TenantId};
-use sextant_proto::{
-    BatchHeader, SelectLimits, SelectRequest, ShardClient, ShardId, WriteBatchBuilder,
-    rpc::{RemoteOptions, RemoteShards, ShardServer, plain_connect},
-};
+use sextant_proto::SelectLimits;
 use sextant_replication::{
     Disk, GroupOptions, NodeId, OsDisk,
     metadata::{INGESTER, MemberInfo},
     transport::{GrpcNetwork, GrpcNetworkOptions, RaftService},
 };
+use sextant_rpc::{RemoteOptions, RemoteShards, ShardServer};
+use sextant_shard::{BatchHeader, SelectRequest, ShardClient, ShardId, WriteBatchBuilder};
 use sextant_storage::{METRICS, ManifestOptions, Manifests, StoreOptions, open_store};
 use sextant_testkit::until_async;
 use tokio::{net::TcpListener, runtime::Runtime};

@@ -22,14 +22,14 @@ use sextant_cluster_client::{
     status::{FormatStatus, Report},
     survey::Survey,
 };
-use sextant_proto::{
-    FormatVersion, ShardClient, ShardError, ShardId,
-    rpc::{Frame, FrameCodec, Placement, PlacementView, RemoteOptions, RemoteShards, plain_connect},
-};
+use sextant_grpc::{Frame, FrameCodec, plain_connect};
+use sextant_proto::FormatVersion;
 use sextant_replication::{
     NodeId, StoreOptions, Wal,
     metadata::{Command, MemberInfo, MemberState, MetadataGroup, MetadataOptions},
 };
+use sextant_rpc::{RemoteOptions, RemoteShards};
+use sextant_shard::{Placement, PlacementView, ShardClient, ShardError, ShardId};
 use sextant_testkit::until_async;
 use tokio::{net::TcpListener, sync::watch, time::timeout};
 use tokio_stream::wrappers::TcpListenerStream;

@@ -1,7 +1,7 @@
 //! The out-of-order window. It ends at the newest timestamp before the batch, so the order within a batch does not matter.
 
 use sextant_model::{Labels, SeriesBuf};
-use sextant_proto::RefusalKind;
+use sextant_shard::RefusalKind;
 
 use super::{Context, resolve};
 use crate::head::{

@@ -1,6 +1,6 @@
 //! Deletes log lines from the head.
 
-use sextant_proto::{DeleteRequest, LineDeletion};
+use sextant_shard::{DeleteRequest, LineDeletion};
 
 use super::LogRows;
 

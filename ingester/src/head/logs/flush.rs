@@ -3,7 +3,7 @@
 use std::{ops::Range, sync::Arc};
 
 use sextant_model::Labels;
-use sextant_proto::LogBatch;
+use sextant_shard::LogBatch;
 
 use super::LogRows;
 use crate::head::TenantHead;

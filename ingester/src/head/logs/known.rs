@@ -9,7 +9,7 @@ use std::{ops::Range, sync::Arc};
 
 use foldhash::fast::RandomState;
 use hashbrown::HashSet;
-use sextant_proto::LogBatch;
+use sextant_shard::LogBatch;
 use xxhash_rust::xxh3::Xxh3Default;
 
 use super::Held;
@@ -152,7 +152,7 @@ fn has_before(batch: &LogBatch, start: u32, row: u32) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use sextant_proto::{LogBatchBuilder, LogBatchHeader};
+    use sextant_shard::{LogBatchBuilder, LogBatchHeader};
 
     use super::*;
     use crate::head::logs::{LogRows, SealedLines};

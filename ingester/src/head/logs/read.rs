@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use hashbrown::{HashMap, HashSet};
 use sextant_model::{Labels, Matcher};
-use sextant_proto::{LogPart, LogPartStream, LogSelect, LogStreamStats};
+use sextant_shard::{LogPart, LogPartStream, LogSelect, LogStreamStats};
 
 use super::{Held, HeldStream, LogRows, known::content};
 use crate::head::TenantHead;
@@ -188,7 +188,7 @@ fn selected<'a>(
 #[cfg(test)]
 mod tests {
     use sextant_model::TenantId;
-    use sextant_proto::{LogBatch, LogBatchBuilder, LogBatchHeader};
+    use sextant_shard::{LogBatch, LogBatchBuilder, LogBatchHeader};
 
     use super::*;
     use crate::head::logs::SealedLines;

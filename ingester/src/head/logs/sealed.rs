@@ -14,7 +14,7 @@ use bytes::Bytes;
 use foldhash::fast::RandomState;
 use hashbrown::{HashMap, HashSet};
 use sextant_model::Labels;
-use sextant_proto::{DeleteRequest, LineDeletion, LogBatch};
+use sextant_shard::{DeleteRequest, LineDeletion, LogBatch};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use super::{LogRows, known::content};

@@ -9,7 +9,7 @@ use std::sync::{
 };
 
 use memchr::memmem::Finder;
-use sextant_proto::{LogPart, LogPartStream, LogSelect};
+use sextant_shard::{LogPart, LogPartStream, LogSelect};
 use tokio::runtime::Handle;
 
 /// Maximum helper threads per search.

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use sextant_model::STALE_NAN_BITS;
-use sextant_proto::WriteBatchView;
+use sextant_shard::WriteBatchView;
 use sextant_tables::Signal;
 
 use super::Counters;

@@ -8,7 +8,7 @@ use foldhash::fast::RandomState;
 use hashbrown::{HashMap, HashSet};
 use sextant_kubernetes::workload_of_name;
 use sextant_model::{Labels, place::Part};
-use sextant_proto::volume::{key, place_of};
+use sextant_shard::volume::{key, place_of};
 use sextant_tables::Signal;
 
 use super::Tally;

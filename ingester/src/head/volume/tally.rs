@@ -5,7 +5,7 @@ use std::sync::Arc;
 use arrow_array::{RecordBatch, cast::AsArray};
 use parking_lot::Mutex;
 use sextant_model::Labels;
-use sextant_proto::volume::{place_of, place_runs};
+use sextant_shard::volume::{place_of, place_runs};
 use sextant_tables::{Signal, Table, audit, batch_bytes};
 
 use super::{Counters, Sealed, survey::Survey};

@@ -10,8 +10,8 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use sextant_model::ErrorClass;
-use sextant_proto::ExemplarSeries;
 use sextant_querier_engine::{PromAnswer, QueryError, QueryStats};
+use sextant_shard::ExemplarSeries;
 
 use self::stream::ResultWriter;
 pub use self::stream::streamed;

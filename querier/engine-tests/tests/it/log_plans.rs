@@ -2,7 +2,7 @@
 //! partition.
 
 use serde_json::{Value, json};
-use sextant_storage::{Compaction, CompactionJob, CompactionOptions, JobKind, apply_job};
+use sextant_storage_compaction::{Compaction, CompactionJob, CompactionOptions, JobKind, apply_job};
 
 use crate::api::Api;
 

@@ -43,7 +43,7 @@ async fn changes_that_only_the_manifest_shows_are_noticed() {
         assert_eq!([points_and_cached().await, points_and_cached().await], [(60, 0), (60, cached)]);
     }
     let delete = |m: &Manifest| {
-        let position = sextant_proto::DeleteOutcome { position: m.covered[&0], pending: 0 };
+        let position = sextant_shard::DeleteOutcome { position: m.covered[&0], pending: 0 };
         let (selectors, shards) =
             (vec![vec![Matcher::equal("__name__", "m")]], [(0, position.into())].into());
         let id = TombstoneId::generate();

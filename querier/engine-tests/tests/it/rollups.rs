@@ -6,7 +6,8 @@ use sextant_model::{Histogram, HistogramSample, Labels, MatchOp, Matcher, Sample
 use sextant_promql_eval::{Cell, QueryKind};
 use sextant_proto::{SelectLimits, SeriesWrite, WriteRequest, WriteSink};
 use sextant_querier_engine::{PromAnswer, PromQuery, Selection};
-use sextant_storage::{Resolution, SeriesDeletion, delete_series};
+use sextant_storage::Resolution;
+use sextant_storage_compaction::{SeriesDeletion, delete_series};
 
 use crate::stack::Stack;
 

@@ -4,10 +4,10 @@ use std::{path::Path, sync::Arc};
 
 use sextant_compactor::{Compactor, CompactorConfig};
 use sextant_distributor::{Distributor, DistributorConfig};
+use sextant_grpc::plain_connect;
 use sextant_ingester::{Ingester, IngesterConfig};
 use sextant_limits::LimitsHandle;
 use sextant_model::TenantId;
-use sextant_proto::rpc::plain_connect;
 use sextant_querier_engine::{DataSource, Querier, QuerierConfig, Workers};
 use sextant_storage::{BlockCache, ManifestOptions, Manifests, StoreOptions, open_store};
 

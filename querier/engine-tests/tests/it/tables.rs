@@ -24,9 +24,10 @@ use arrow_schema::{DataType, Field, Schema};
 use sextant_compactor::{Compactor, CompactorConfig};
 use sextant_limits::{Limits, TenantLimits};
 use sextant_model::TenantId;
-use sextant_proto::ShardClient;
 use sextant_querier_engine::{DataSource, Querier, QuerierConfig};
-use sextant_storage::{BlockCache, Manifest, ManifestOptions, Manifests, SeriesDeletion, delete_rows};
+use sextant_shard::ShardClient;
+use sextant_storage::{BlockCache, Manifest, ManifestOptions, Manifests};
+use sextant_storage_compaction::{SeriesDeletion, delete_rows};
 use sextant_tables::{Column, Signal, Table, TableSpec, as_sql, shared_type, text_type, time_type};
 pub use sextant_testkit_fixtures::rows;
 

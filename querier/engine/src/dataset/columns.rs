@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use futures::FutureExt;
 use sextant_proto::SelectLimits;
-use sextant_storage::{BlockReader, BlockSelect};
+use sextant_storage_metrics::{BlockReader, BlockSelect};
 
 use super::{Dataset, Selection, TENANT_LABEL};
 use crate::{error::QueryError, memory::reads};

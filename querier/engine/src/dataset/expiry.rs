@@ -8,8 +8,8 @@ use std::{
 
 use sextant_limits::Retention;
 use sextant_model::{MatchOp, Matcher};
-use sextant_proto::{SelectRequest, ShardClient, ShardError, ShardId};
 use sextant_relabel::Condition;
+use sextant_shard::{SelectRequest, ShardClient, ShardError, ShardId};
 use sextant_storage::{BlockMeta, Tombstone, TombstoneId};
 
 static HASHER: LazyLock<RandomState> = LazyLock::new(RandomState::new);

@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use futures::{FutureExt, future::BoxFuture};
-use sextant_proto::{SelectRequest, ShardError, ShardId};
-use sextant_storage::{BlockReader, BlockSelect, HeadError, Heads, readable_shards};
+use sextant_shard::{SelectRequest, ShardError, ShardId};
+use sextant_storage::{HeadError, Heads, readable_shards};
+use sextant_storage_metrics::{BlockReader, BlockSelect};
 
 use super::{Dataset, Selection, TenantView};
 use crate::error::QueryError;

@@ -4,7 +4,7 @@ use parking_lot::Mutex;
 use sextant_history::{History, HistoryError};
 use sextant_model::TenantId;
 use sextant_promql_eval::MemoryCharge;
-use sextant_storage::TableSource;
+use sextant_storage_table::TableSource;
 
 use crate::error::QueryError;
 

@@ -5,7 +5,7 @@ use parking_lot::Mutex;
 use sextant_compile_once::compile_once;
 use sextant_model::Labels;
 use sextant_promql_eval::MemoryCharge;
-use sextant_storage::BlockReader;
+use sextant_storage_metrics::BlockReader;
 
 use super::{Dataset, ENTRY_BYTES, Selection, TENANT_LABEL, tenant_labels};
 use crate::{error::QueryError, memory::reads};

@@ -5,8 +5,9 @@ use std::{collections::HashSet, sync::Arc};
 use futures::{FutureExt, TryStreamExt};
 use sextant_compile_once::compile_once;
 use sextant_model::{METRIC_NAME, MetadataTable, MetricType, Scope};
-use sextant_proto::{MetadataEntry, SelectRequest};
-use sextant_storage::{BlockMeta, BlockReader};
+use sextant_shard::{MetadataEntry, SelectRequest};
+use sextant_storage::BlockMeta;
+use sextant_storage_metrics::BlockReader;
 
 use super::{Dataset, Selection, TenantView};
 use crate::{error::QueryError, memory::reads};

@@ -6,7 +6,8 @@ use futures::TryStreamExt;
 use sextant_model::{Labels, NO_START, SeriesBuf, SeriesSet, is_stale_nan};
 use sextant_promql_eval::{QueryMemory, SampleNeeds, count_marker};
 use sextant_proto::SelectLimits;
-use sextant_storage::{ReadStats, Resolution, SampleRun, fill_omitted, filled_samples_max, stretches};
+use sextant_storage::{ReadStats, Resolution};
+use sextant_storage_metrics::{SampleRun, fill_omitted, filled_samples_max, stretches};
 
 use super::{PART_PAGE_BYTES, SAMPLE_BYTES, parts::Source, set_bytes};
 use crate::error::QueryError;

@@ -15,8 +15,10 @@ use futures::TryStreamExt;
 use sextant_compile_once::compile_once;
 use sextant_model::{Labels, SeriesSet, TenantId};
 use sextant_promql_eval::{MemoryCharge, QueryMemory};
-use sextant_proto::{HeadSelection, LabelSlice, SelectLimits};
-use sextant_storage::{BlockSelection, ReadMemory, ReadOrder, ReadPlan, ReadStats, merge_series_sets};
+use sextant_proto::SelectLimits;
+use sextant_shard::{HeadSelection, LabelSlice};
+use sextant_storage::{ReadMemory, ReadOrder, ReadPlan, ReadStats};
+use sextant_storage_metrics::{BlockSelection, merge_series_sets};
 
 use super::{ENTRY_BYTES, PART_PAGE_BYTES, SAMPLE_BYTES, check_limits, silent::Completion, with_tenant};
 use crate::{error::QueryError, memory::reads};

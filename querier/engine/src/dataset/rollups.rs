@@ -4,7 +4,8 @@ use std::{cmp::Ordering, collections::BTreeMap, ops::Range, sync::Arc};
 
 use parking_lot::Mutex;
 use sextant_promql_eval::{MemoryCharge, SampleNeeds, Select};
-use sextant_storage::{BlockMeta, BlockSelection, Manifest, Resolution};
+use sextant_storage::{BlockMeta, Manifest, Resolution};
+use sextant_storage_metrics::BlockSelection;
 
 use super::{Dataset, Selection, TenantView, omitted::Omitted, parts::Source};
 use crate::error::QueryError;

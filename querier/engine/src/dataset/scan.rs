@@ -5,8 +5,8 @@ use std::collections::HashSet;
 use parking_lot::Mutex;
 use sextant_compile_once::compile_once;
 use sextant_model::{Labels, SeriesId};
-use sextant_proto::SelectRequest;
-use sextant_storage::BlockReader;
+use sextant_shard::SelectRequest;
+use sextant_storage_metrics::BlockReader;
 
 use super::{Dataset, ENTRY_BYTES, Selection};
 use crate::error::QueryError;

@@ -6,8 +6,9 @@
 use std::{borrow::Cow, cmp::Ordering};
 
 use sextant_model::{Labels, METRIC_NAME, TenantId};
-use sextant_proto::{HISTOGRAM_WORK, LabelSlice, OutlinePiece, SelectRequest};
-use sextant_storage::{BlockMeta, BlockReader};
+use sextant_shard::{HISTOGRAM_WORK, LabelSlice, OutlinePiece, SelectRequest};
+use sextant_storage::BlockMeta;
+use sextant_storage_metrics::BlockReader;
 
 use super::{DataSource, Dataset, Selection, TENANT_LABEL, TenantView, tenant_labels};
 use crate::error::QueryError;

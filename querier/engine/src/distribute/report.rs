@@ -6,7 +6,7 @@ use arrow_array::{Array, BinaryArray, RecordBatch};
 use arrow_schema::{DataType, Field, Schema, SchemaRef};
 use prost::{Message, Oneof};
 use sextant_logql_engine::ScanStats;
-use sextant_proto::ShardError;
+use sextant_shard::ShardError;
 use sextant_storage::{ReadStats, StorageError};
 
 use crate::error::QueryError;

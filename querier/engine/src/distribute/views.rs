@@ -6,7 +6,7 @@ use prost::Message;
 use sextant_logql_engine::{LogView, Slice};
 use sextant_model::TenantId;
 use sextant_promql_eval::QueryMemory;
-use sextant_proto::ShardId;
+use sextant_shard::ShardId;
 
 use crate::{
     dataset::Dataset,

@@ -11,8 +11,9 @@ use datafusion::prelude::SessionConfig;
 use datafusion_distributed::Worker;
 use futures::FutureExt;
 use parking_lot::Mutex;
+use sextant_grpc::Connect;
 use sextant_model::{Gaps, TenantId};
-use sextant_proto::{LabelSlice, rpc::Connect};
+use sextant_shard::LabelSlice;
 use tonic::transport::Channel;
 use url::Url;
 

@@ -2,7 +2,7 @@
 
 use chrono::{DateTime, SecondsFormat};
 use sextant_model::{Gap, Gaps, TenantId};
-use sextant_proto::ShardError;
+use sextant_shard::ShardError;
 use sextant_storage::{BlockMeta, BlockName, StorageError};
 use sextant_tables::Signal;
 

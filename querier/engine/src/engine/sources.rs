@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use sextant_logql_engine::{LogSource, LogView};
 use sextant_model::TenantId;
-use sextant_storage::TableSource;
+use sextant_storage_table::TableSource;
 
 use super::Engine;
 use crate::error::QueryError;

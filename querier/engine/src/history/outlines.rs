@@ -6,7 +6,7 @@ use futures::FutureExt;
 use sextant_changes::{Outline, Page, Wanted};
 use sextant_history::{Bodies, Pick};
 use sextant_kubernetes::ObjectFilter;
-use sextant_proto::ShardError;
+use sextant_shard::ShardError;
 
 use super::{
     RequestReader,

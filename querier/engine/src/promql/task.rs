@@ -16,7 +16,8 @@ use sextant_promql_eval::{
     distribute::{Fragment, encode_notes, fingerprint, fragment, fragments},
     plan,
 };
-use sextant_proto::{LabelSlice, SelectLimits};
+use sextant_proto::SelectLimits;
+use sextant_shard::LabelSlice;
 use tokio::sync::mpsc;
 
 use super::{PromQuery, PromSession, QueryState, gather::GatherExec};

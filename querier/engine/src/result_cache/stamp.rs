@@ -14,7 +14,7 @@ use std::{sync::Arc, time::Duration};
 use futures::future::try_join_all;
 use sextant_limits::{LimitDuration, Retention, RetentionRules, TenantLimits};
 use sextant_model::{TenantId, clock};
-use sextant_proto::{ChangesRequest, ShardError, ShardId, WalCursor};
+use sextant_shard::{ChangesRequest, ShardError, ShardId, WalCursor};
 use sextant_storage::{BlockId, Manifest, Resolution, TombstoneId};
 
 use super::Request;

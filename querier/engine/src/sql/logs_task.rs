@@ -8,7 +8,7 @@ use datafusion_distributed::{
 };
 use prost::Message;
 use sextant_logql_engine::{Direction, Scan, Slice};
-use sextant_storage::{AnyText, FieldSearch, FieldSource};
+use sextant_storage_logs::{AnyText, FieldSearch, FieldSource};
 
 use super::{
     LogTableScan,

@@ -22,7 +22,8 @@ use futures::{
     stream::{self, BoxStream},
 };
 use sextant_model::{Labels, METRIC_NAME, MatchOp, Matcher, SeriesBuf, SeriesSet, is_stale_nan};
-use sextant_proto::{LabelSlice, MetadataEntry, SelectLimits};
+use sextant_proto::SelectLimits;
+use sextant_shard::{LabelSlice, MetadataEntry};
 use tokio::sync::OnceCell;
 
 use super::{

@@ -9,7 +9,8 @@ use datafusion_distributed::{
 };
 use prost::Message;
 use sextant_model::{Labels, MatchOp, Matcher};
-use sextant_proto::{LabelSlice, SelectLimits};
+use sextant_proto::SelectLimits;
+use sextant_shard::LabelSlice;
 
 use super::{
     SeriesTableExec,

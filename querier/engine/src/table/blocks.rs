@@ -4,9 +4,8 @@
 use std::{ops::RangeInclusive, sync::Arc};
 
 use futures::{FutureExt, StreamExt, TryFutureExt, TryStreamExt, future, stream};
-use sextant_storage::{
-    BlockMeta, PageRead, PageScan, ReadOrder, ReadRanges, RowGroupRead, SpanPage, TableBlock,
-};
+use sextant_storage::{BlockMeta, ReadOrder, ReadRanges};
+use sextant_storage_table::{PageRead, PageScan, RowGroupRead, SpanPage, TableBlock};
 use sextant_tables::{Column, Selection};
 
 use super::{Running, Source, Unit, need::marked, parquet::BlockScan};

@@ -6,7 +6,8 @@ use arrow_array::{Array, RecordBatch, cast::AsArray, types::TimestampNanosecondT
 use futures::{StreamExt, TryStreamExt};
 use sextant_model::TenantId;
 use sextant_relabel::Condition;
-use sextant_storage::{HeadError, RowRules};
+use sextant_storage::HeadError;
+use sextant_storage_table::RowRules;
 use sextant_tables::{Column, Filter, Selection, Table, texts};
 
 use super::{Measured, TableSession, table_query};

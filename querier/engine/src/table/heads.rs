@@ -4,8 +4,9 @@ use std::{collections::HashMap, sync::Arc};
 
 use futures::{StreamExt, TryStreamExt, stream};
 use parking_lot::Mutex;
-use sextant_proto::ShardId;
-use sextant_storage::{HeadError, TableView};
+use sextant_shard::ShardId;
+use sextant_storage::HeadError;
+use sextant_storage_table::TableView;
 
 use super::{Piece, Running, Source, Unit};
 use crate::{error::QueryError, operator::Batches};

@@ -16,7 +16,7 @@ use datafusion::{
 };
 use parquet::arrow::arrow_reader::RowSelection;
 use sextant_model::{Glob, Scope};
-use sextant_storage::{SpanIndex, SpanPage, TableBlock, Term};
+use sextant_storage_table::{SpanIndex, SpanPage, TableBlock, Term};
 use sextant_tables::{Column, Table, attributes::Value, spans, sql_type, text_type};
 
 use self::traceql::need_of_call;

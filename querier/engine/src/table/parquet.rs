@@ -36,7 +36,8 @@ use parquet::{
     file::metadata::ParquetMetaData,
 };
 use sextant_promql_eval::MemoryCharge;
-use sextant_storage::{BatchSize, RowGroupRead, TableBlock, names};
+use sextant_storage::names;
+use sextant_storage_table::{BatchSize, RowGroupRead, TableBlock};
 use sextant_tables::{
     ArrowError, Column, Filter, Layout, Selection, batch_bytes, filter_rows, new_batch, sql_type,
 };

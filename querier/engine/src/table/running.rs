@@ -9,7 +9,7 @@ use arrow_array::{Array, RecordBatch};
 use arrow_schema::{ArrowError, SchemaRef};
 use futures::{FutureExt, StreamExt, TryStreamExt, stream};
 use sextant_promql_eval::QueryMemory;
-use sextant_storage::TraceHashes;
+use sextant_storage_table::TraceHashes;
 use sextant_tables::{Column, Filter, new_batch, size, text_type};
 
 use super::{Need, Piece, Scan, Source, TableData, Unit, predicate::convert};

@@ -16,7 +16,7 @@ use datafusion_proto::{
     protobuf::PhysicalExprNode,
 };
 use prost::Message;
-use sextant_proto::{ShardId, TableScan, messages};
+use sextant_shard::{ShardId, TableScan, messages};
 use sextant_tables::Column;
 
 use super::{Data, Predicate, Scan, Source, TableData, TableScanExec, Unit, schema_of};

@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use futures::FutureExt;
 use sextant_compile_once::compile_once;
-use sextant_storage::{LogBlockReader, ReadOrder, ReadPlan};
+use sextant_storage::{ReadOrder, ReadPlan};
+use sextant_storage_logs::LogBlockReader;
 
 use super::SampleScan;
 use crate::{

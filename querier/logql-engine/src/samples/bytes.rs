@@ -1,7 +1,7 @@
 //! Adds up lines or their bytes for a leaf without stages, which need not see their text.
 
 use sextant_model::Labels;
-use sextant_storage::{LogRows, Run};
+use sextant_storage_logs::{LogRows, Run};
 
 use super::Adding;
 use crate::{LogError, scan::Stored};

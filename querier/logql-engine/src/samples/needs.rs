@@ -4,7 +4,8 @@ use std::sync::{Arc, OnceLock};
 
 use sextant_logql_eval::{Accumulator, Leaf};
 use sextant_logql_pipeline::Pipeline;
-use sextant_storage::{LogBlockReader, LogCandidates, PartialLines, ReadRanges, Run};
+use sextant_storage::ReadRanges;
+use sextant_storage_logs::{LogBlockReader, LogCandidates, PartialLines, Run};
 
 use crate::{alike::wanted, plan::keeps_all, scan::Stored};
 

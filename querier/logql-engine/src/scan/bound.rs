@@ -4,7 +4,7 @@
 
 use std::{cmp::Reverse, collections::BinaryHeap, rc::Rc};
 
-use sextant_storage::Deleted;
+use sextant_storage_logs::Deleted;
 
 use super::{Stored, StoredUnit};
 use crate::Direction;

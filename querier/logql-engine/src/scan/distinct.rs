@@ -4,8 +4,9 @@ use std::sync::Arc;
 
 use hashbrown::HashMap;
 use sextant_model::Labels;
-use sextant_proto::{LogPart, LogSelect};
-use sextant_storage::{ReadOrder, StreamTimes, row_hash};
+use sextant_shard::{LogPart, LogSelect};
+use sextant_storage::ReadOrder;
+use sextant_storage_logs::{StreamTimes, row_hash};
 
 use super::{Blocks, hull};
 use crate::LogError;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use sextant_proto::{LogPart, LogSelect, ROW_ID};
+use sextant_shard::{LogPart, LogSelect, ROW_ID};
 
 use super::{TenantScan, Visitor};
 use crate::{LogError, view::TenantView};

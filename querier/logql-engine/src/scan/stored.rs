@@ -8,9 +8,10 @@ use std::{
 
 use sextant_logql_eval::MemoryCharge;
 use sextant_model::Labels;
-use sextant_storage::{
+use sextant_storage::ReadRanges;
+use sextant_storage_logs::{
     Deleted, FieldCandidates, LogBlockReader, LogCandidates, LogColumns, LogNeeds, LogRows, LogSearch,
-    MetadataBuf, PartialLines, ReadRanges, Run, RunLines,
+    MetadataBuf, PartialLines, Run, RunLines,
 };
 
 use super::{PartialRows, PartialVisitor, TenantScan, Visitor, Wanted, rows_within};

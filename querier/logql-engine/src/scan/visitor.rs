@@ -6,7 +6,7 @@ use std::{
 };
 
 use sextant_model::Labels;
-use sextant_storage::{LogBlockReader, LogCandidates, LogNeeds, LogRows, LogValues, PartialLines, Run};
+use sextant_storage_logs::{LogBlockReader, LogCandidates, LogNeeds, LogRows, LogValues, PartialLines, Run};
 
 use super::Stored;
 use crate::{LogError, sieve::Sieve};

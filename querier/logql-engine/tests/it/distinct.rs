@@ -7,7 +7,7 @@ use sextant_logql::{Expr, parse_expr, parse_log_expr};
 use sextant_logql_engine::{Direction, LinesOptions, LogView, Scan, Slice};
 use sextant_logql_eval::{EvalContext, EvalOptions, QueryMemory, QueryResult};
 use sextant_model::{Labels, TenantId};
-use sextant_proto::ROW_ID;
+use sextant_shard::ROW_ID;
 
 use crate::{
     answers::Answers,

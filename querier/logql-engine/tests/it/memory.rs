@@ -7,14 +7,16 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use sextant_logql_engine::{LogSource, LogView};
 use sextant_model::{Labels, SeriesSet, TenantId};
-use sextant_proto::{
+use sextant_shard::{
     AppendOutcome, ExemplarSeries, LogBatch, LogBatchBuilder, LogBatchHeader, LogPart, LogPartStream,
     LogSelect, LogStreamStats, MetadataEntry, SelectRequest, ShardClient, ShardError, ShardId, ShardStats,
 };
 use sextant_storage::{
-    BlockCache, Compaction, CompactionJob, CompactionOptions, JobKind, LogBlockOptions, LogBlockReader,
-    LogRow, LogSource as Rows, METRICS, ManifestOptions, Manifests, ReadStats, StoreOptions, apply_job,
-    log_merges, merge_log_blocks, open_store, upload_block, write_log_block,
+    BlockCache, METRICS, ManifestOptions, Manifests, ReadStats, StoreOptions, open_store, upload_block,
+};
+use sextant_storage_compaction::{Compaction, CompactionJob, CompactionOptions, JobKind, apply_job};
+use sextant_storage_logs::{
+    LogBlockOptions, LogBlockReader, LogRow, LogSource as Rows, log_merges, merge_log_blocks, write_log_block,
 };
 
 /// A line: stream, time, text, metadata.

@@ -1,7 +1,7 @@
 //! What to aggregate, and its encoding for other queriers.
 
 use prost::Message;
-use sextant_proto::messages::{TraceAggregation, trace_aggregation::Kind};
+use sextant_proto::trace_aggregation::{Kind, TraceAggregation};
 use sextant_traceql::{
     Compare, Expr, Field, MetricsAggregation, MetricsExpr, Scope, parse_field, parse_query,
 };

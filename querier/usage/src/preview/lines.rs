@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use sextant_model::{Labels, Matcher, TenantId};
-use sextant_proto::LineDeletion;
 use sextant_querier_engine::{LogScope, Querier, QueryError, Selection, Visit};
 use sextant_relabel::Condition;
+use sextant_shard::LineDeletion;
 use sextant_tables::Signal;
 
 use super::{Rule, Tally};

@@ -19,10 +19,11 @@ use sextant_alert::owner;
 use sextant_config::yaml;
 use sextant_kv::KvError;
 use sextant_model::{ErrorClass, TenantId};
+use sextant_process::Process;
 use sextant_proto::WriteError;
 use sextant_rules::parse_group;
 use sextant_security::routes::{self, Mount};
-use sextant_server::{Params, Process, Tenants, body::bound_queries, plain_error, tenants};
+use sextant_server::{Params, Tenants, body::bound_queries, plain_error, tenants};
 use sextant_teams::Right;
 use tokio::sync::Mutex;
 

@@ -7,7 +7,7 @@ use object_store::{ObjectStore, ObjectStoreExt as _};
 use parking_lot::Mutex;
 use rand::{RngExt as _, rngs::StdRng};
 use sextant_model::TenantId;
-use sextant_proto::ShardId;
+use sextant_shard::ShardId;
 use sextant_storage::{
     BlockFiles, BlockId, BlockMeta, GuardedStore, LogRange, METRICS, Manifest, ManifestOptions, Manifests,
     ObjectMeta, StorageError, StoreMetrics, paths, upload_block,

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use sextant_model::{ErrorClass, Labels};
-use sextant_proto::{LogBatchBuilder, LogBatchHeader, LogSelect, ShardClient, ShardError};
+use sextant_shard::{LogBatchBuilder, LogBatchHeader, LogSelect, ShardClient, ShardError};
 use sextant_testkit::until_async;
 use tokio::net::TcpListener;
 

@@ -5,7 +5,7 @@ use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use serde_json::{Value, json};
 use sextant_model::{Histogram, HistogramSample, Labels, Matcher, Sample, Span, TenantId};
 use sextant_proto::SeriesWrite;
-use sextant_storage::{SeriesDeletion, delete_lines, delete_series};
+use sextant_storage_compaction::{SeriesDeletion, delete_lines, delete_series};
 
 use crate::{
     api::Api,

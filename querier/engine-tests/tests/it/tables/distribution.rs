@@ -3,11 +3,10 @@
 use std::sync::Arc;
 
 use sextant_distributor::{Distributor, DistributorConfig};
-use sextant_proto::{
-    FormatVersion,
-    rpc::{Placement, PlacementView, RemoteOptions, RemoteShards, Replica, ShardPlacement, ShardServer},
-};
+use sextant_proto::FormatVersion;
 use sextant_querier_engine::DataSource;
+use sextant_rpc::{RemoteOptions, RemoteShards, ShardServer};
+use sextant_shard::{Placement, PlacementView, Replica, ShardPlacement};
 use tokio::sync::watch;
 
 use super::{Fixture, SHARDS, rows, tables};

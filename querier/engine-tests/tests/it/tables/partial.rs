@@ -2,7 +2,7 @@
 
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use sextant_model::Gaps;
-use sextant_proto::ShardId;
+use sextant_shard::ShardId;
 use sextant_tables::spans;
 
 use super::Fixture;

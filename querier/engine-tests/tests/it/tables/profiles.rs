@@ -8,7 +8,7 @@ use sextant_model::Labels;
 use sextant_profile_eval::{CallTree, Grouping, ProfileQuery, ProfileReader, Steps};
 use sextant_profiles::{Frame, Profile, Sample, ValueType};
 use sextant_querier_engine::{DataSource, Querier};
-use sextant_storage::TableSource;
+use sextant_storage_table::TableSource;
 use sextant_tables::{
     Column, Selection,
     profiles::{column, table},

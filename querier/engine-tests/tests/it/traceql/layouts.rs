@@ -8,7 +8,8 @@ use rand::{
     seq::{IndexedRandom, SliceRandom},
 };
 use sextant_querier_engine::DataSource;
-use sextant_storage::{SeriesDeletion, TableSource, delete_rows};
+use sextant_storage_compaction::{SeriesDeletion, delete_rows};
+use sextant_storage_table::TableSource;
 use sextant_tables::spans;
 use sextant_traceql_eval::reader::TraceReader;
 

@@ -4,11 +4,10 @@ use std::sync::Arc;
 
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use sextant_limits::LimitsHandle;
-use sextant_proto::ShardClient;
 use sextant_querier_engine::{DataSource, Querier, QuerierConfig};
-use sextant_storage::{
-    BlockCache, METRICS, Manifest, Manifests, TableSource, upload_block, write_table_block,
-};
+use sextant_shard::ShardClient;
+use sextant_storage::{BlockCache, METRICS, Manifest, Manifests, upload_block};
+use sextant_storage_table::{TableSource, write_table_block};
 use sextant_tables::{Column, Selection, Signal, spans};
 use sextant_traceql_eval::reader::{SearchRequest, TimeRange, TraceReader};
 

@@ -10,11 +10,12 @@ use bytes::Bytes;
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use sextant_limits::{Limits, TenantLimits};
 use sextant_model::{Labels, SeriesSet, TenantId};
-use sextant_proto::{
-    AppendOutcome, ExemplarSeries, InstantQuery, MetadataEntry, QueryClient, QueryLanguage, SelectRequest,
-    ShardClient, ShardError, ShardId, ShardStats, TableRows, TableScan,
-};
+use sextant_proto::{InstantQuery, QueryClient, QueryLanguage};
 use sextant_querier_engine::{DataSource, Querier, QuerierConfig};
+use sextant_shard::{
+    AppendOutcome, ExemplarSeries, MetadataEntry, SelectRequest, ShardClient, ShardError, ShardId,
+    ShardStats, TableRows, TableScan,
+};
 
 use super::{
     data::{MS, SECOND, Span, T0, text},

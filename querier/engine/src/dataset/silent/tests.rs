@@ -1,7 +1,7 @@
 //! Compares completed series with those of a scraper that stays alive.
 
 use rand::{RngExt, SeedableRng, rngs::StdRng};
-use sextant_storage::merge_series_sets;
+use sextant_storage_metrics::merge_series_sets;
 
 use super::*;
 

@@ -8,7 +8,7 @@ use datafusion::{
     logical_expr::{BinaryExpr, Expr, Operator},
 };
 use sextant_logql_engine::{Scan, texts_of_regex};
-use sextant_storage::{AnyText, FieldSearch, FieldSource};
+use sextant_storage_logs::{AnyText, FieldSearch, FieldSource};
 
 use super::{Column, LogColumns};
 use crate::{sql::filters::map_entry, table::equal_to};

@@ -10,7 +10,8 @@ use arrow_schema::SchemaRef;
 use datafusion::{common::Result, execution::TaskContext, physical_plan::ExecutionPlan};
 use futures::{FutureExt, StreamExt, TryStreamExt, stream};
 use sextant_logql_engine::{LogView, RowCursor, RowScan, Scan, Slice};
-use sextant_storage::{FieldSearch, FieldSource, ReadOrder, ReadPlan, ReadStep};
+use sextant_storage::{ReadOrder, ReadPlan, ReadStep};
+use sextant_storage_logs::{FieldSearch, FieldSource};
 use tokio::sync::OnceCell;
 
 use super::{BATCH, Column, LogColumns, to_batch};

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr, expressions};
-use sextant_storage::Term;
+use sextant_storage_table::Term;
 use sextant_tables::{Column, IDENTITY_COLUMNS, attributes::Value, spans::column};
 use sextant_traceql::{
     Attribute, ComparisonOp, Field, FieldExpr, Intrinsic, Literal, LogicalOp, Number, Scope, SpansetExpr,
