@@ -7,7 +7,7 @@ use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 use object_store::{ObjectStore, ObjectStoreExt};
 use sextant_model::TenantId;
-use sextant_proto::ShardId;
+use sextant_shard::ShardId;
 use sextant_storage::{
     BlockId, BlockMeta, LogRange, METRICS, Manifest, ManifestOptions, Manifests, ObjectMeta, Result,
     StoreOptions, open_store, paths,

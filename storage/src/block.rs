@@ -1,24 +1,28 @@
 //! What blocks of all signals share: object names, checksums, ranged reads, their scheduler and their cache.
 
-pub(crate) mod cache;
-pub(crate) mod checksums;
-pub(crate) mod fetch;
+pub mod bits;
+mod cache;
+mod checksums;
+mod decompress;
+mod fetch;
+mod files;
 mod footer;
-pub(crate) mod memory;
+mod memory;
 pub mod names;
-pub(crate) mod pieces;
+pub mod pieces;
 mod pinned;
 mod request;
 mod schedule;
-pub(crate) mod stats;
+mod stats;
 
-pub use cache::{BlockCache, BlockCacheSnapshot, DiskCache};
-pub(crate) use cache::{CacheKey, Keep};
+pub use cache::{BlockCache, BlockCacheSnapshot, CacheKey, DiskCache, Keep, matchers_number};
 pub use checksums::Checksums;
 pub(crate) use checksums::ObjectChecksums;
-pub(crate) use fetch::Objects;
-pub(crate) use footer::{footer, footer_guess, footer_in, footer_with};
+pub use decompress::decompress;
+pub use fetch::{Objects, SparseObject};
+pub use files::BlockFiles;
+pub use footer::{footer, footer_guess, footer_in, footer_with};
 pub use memory::ReadMemory;
 pub(crate) use request::Request;
 pub use schedule::{ReadOrder, ReadPlan, ReadRanges, ReadScheduler, ReadStep};
-pub use stats::{BlockSelect, ReadStats, ReadStatsSnapshot, SelectHints};
+pub use stats::{ReadStats, ReadStatsSnapshot};

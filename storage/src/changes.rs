@@ -16,7 +16,7 @@ use futures::future::join_all;
 use parking_lot::Mutex;
 use sextant_compile_once::compile_once;
 use sextant_model::TenantId;
-use sextant_proto::{Flushed, ShardClient, ShardId};
+use sextant_shard::{Flushed, ShardClient, ShardId};
 use sextant_tables::Signal;
 use tokio::{sync::Notify, time::timeout};
 

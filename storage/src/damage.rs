@@ -49,7 +49,8 @@ impl DamagedBlock {
             && !self.meta.is_id_index();
         let mut rest = self.meta.clone();
         for object in self.faults.keys() {
-            let of_rollup = object.split_inclusive('.').next().filter(|p| p.starts_with(rollup::PREFIX));
+            let of_rollup =
+                object.split_inclusive('.').next().filter(|p| p.starts_with(rollup::ROLLUP_PREFIX));
             match of_rollup {
                 Some(prefix) => rest.objects.retain(|name, _| !name.starts_with(prefix)),
                 None if is_index_optional && object == names::INDEX => _ = rest.objects.remove(object),

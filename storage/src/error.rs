@@ -96,7 +96,7 @@ impl StorageError {
         }
     }
 
-    pub(crate) fn corrupt(object: impl Into<String>, reason: impl Into<String>) -> Self {
+    pub fn corrupt(object: impl Into<String>, reason: impl Into<String>) -> Self {
         Self::Corrupt { object: object.into(), chunk: None, reason: reason.into() }
     }
 
@@ -104,7 +104,11 @@ impl StorageError {
     pub fn store(action: &'static str, object: &str, e: object_store::Error) -> Self {
         match e {
             object_store::Error::NotFound { .. } => Self::Missing { object: object.to_owned() },
-            e => Self::Unavailable { action, object: object.to_owned(), reason: crate::store::describe(&e) },
+            e => Self::Unavailable {
+                action,
+                object: object.to_owned(),
+                reason: crate::store::describe_store_error(&e),
+            },
         }
     }
 }

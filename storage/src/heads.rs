@@ -12,7 +12,7 @@ use futures::{
     future::{BoxFuture, try_join_all},
 };
 use sextant_model::{TenantId, clock::now_ms};
-use sextant_proto::{Routes, ShardClient, ShardError, ShardId};
+use sextant_shard::{Routes, ShardClient, ShardError, ShardId};
 use sextant_tables::Signal;
 
 pub use self::partial::{probe_shards, readable_manifest, readable_shards};

@@ -8,11 +8,15 @@ mod batch;
 mod cache;
 mod chain;
 mod commit;
+mod deleted;
 mod edit;
 mod envelope;
+mod expiry;
 mod flushes;
 mod history;
+mod kinds;
 mod read;
+mod snapshot;
 mod state;
 mod tombstone;
 mod versions;
@@ -26,12 +30,14 @@ use std::{
 
 use serde::{Deserialize, Serialize};
 use sextant_model::TenantId;
-use sextant_proto::ShardId;
+use sextant_shard::ShardId;
 use ulid::Ulid;
 
 pub use batch::{Coverage, Flush};
 pub use commit::{ManifestOptions, Manifests};
 pub(crate) use edit::Edit;
+pub use kinds::{BASELINE_LEVEL, LAID_OUT_LEVEL};
+pub use snapshot::{StateSnapshot, covered};
 pub use tombstone::{Announcement, Tombstone, TombstoneId, TombstonePosition};
 
 use crate::{Result, StorageError, block::names};
@@ -156,7 +162,7 @@ impl BlockMeta {
         self.objects.get(names::HISTOGRAMS).map_or(0, |o| o.size)
     }
 
-    /// The priority of the block's rows for [`crate::merge_series_sets`].
+    /// The priority of the block's rows for `merge_series_sets`.
     pub fn priority(&self) -> u64 {
         self.seq
     }

@@ -30,7 +30,7 @@ pub(crate) fn deletion_markers() -> Path {
     Path::from_iter(["deleted_tenants"])
 }
 
-pub(crate) fn deletion_marker(tenant: &TenantId) -> Path {
+pub fn deletion_marker(tenant: &TenantId) -> Path {
     deletion_markers().join(tenant.as_str())
 }
 

@@ -13,7 +13,7 @@ const OBJECT_PREFIX: &str = "places-";
 
 /// The position of a cluster and a namespace in the order of places. It is stored, so the hash must never change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct PlaceKey {
+pub struct PlaceKey {
     cluster: u32,
     namespace: u32,
 }
@@ -35,13 +35,14 @@ impl PlaceKey {
     }
 }
 
-pub(crate) fn name_hash(name: &str) -> u32 {
+#[inline]
+pub fn name_hash(name: &str) -> u32 {
     xxh3_64(name.as_bytes()) as u32
 }
 
 /// The first and the last place of a block's rows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct PlaceRange {
+pub struct PlaceRange {
     first: PlaceKey,
     last: PlaceKey,
 }

@@ -1,27 +1,13 @@
-//! Rollups: the few samples of each time bucket that describe it. The layout is in `docs/reference/rollups.md`.
+//! The rollups of a metric block, as its entry names them. The layout is in `docs/reference/rollups.md`.
 //!
-//! A rollup is a metric block of its own, stored among the objects of another under a name prefix. It holds real samples, so
-//! every reader of blocks can read it. One more table says how many samples were omitted between them. A *downsampled* block has
-//! only rollups left.
-
-mod fill;
-mod run;
-mod table;
-mod thin;
-mod write;
+//! A rollup's objects lie among those of its block, under a name prefix. A *downsampled* block has only rollups left.
 
 use std::{borrow::Cow, fmt, sync::Arc};
-
-pub use fill::{fill_omitted, filled_samples_max};
-pub use run::{SampleRun, Stretch, stretches};
-pub(crate) use table::RunGroup;
-pub(crate) use thin::is_counter;
-pub(crate) use write::RollupWriter;
 
 use crate::{BlockId, BlockMeta, Manifest, names};
 
 /// The start of every object name that belongs to a rollup.
-pub(crate) const PREFIX: &str = "rollup-";
+pub const ROLLUP_PREFIX: &str = "rollup-";
 
 /// The width of a rollup's buckets. They are left-open and end at multiples of the width.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -35,6 +21,7 @@ impl Resolution {
     pub const ALL: [Self; 2] = [Self::FiveMinutes, Self::OneHour];
 
     /// The width in milliseconds.
+    #[inline]
     pub const fn ms(self) -> i64 {
         match self {
             Self::FiveMinutes => 300_000,
@@ -43,11 +30,13 @@ impl Resolution {
     }
 
     /// The last millisecond of the bucket that holds `t`.
+    #[inline]
     pub fn bucket_end(self, t: i64) -> i64 {
         t.saturating_add((self.ms() - t.rem_euclid(self.ms())) % self.ms())
     }
 
     /// The first millisecond of the bucket that holds `t`.
+    #[inline]
     pub fn bucket_start(self, t: i64) -> i64 {
         self.bucket_end(t).saturating_sub(self.ms() - 1).min(t)
     }
@@ -60,13 +49,13 @@ impl Resolution {
     }
 
     /// Each attempt has its own ID, so two compactors never write the same object.
-    fn prefix(self, id: BlockId) -> String {
-        format!("{PREFIX}{self}-{id}.")
+    pub fn prefix(self, id: BlockId) -> String {
+        format!("{ROLLUP_PREFIX}{self}-{id}.")
     }
 
     /// The object that records that a rollup is not worth storing.
-    pub(crate) fn skipped(self) -> String {
-        format!("{PREFIX}{self}.skipped")
+    pub fn skipped(self) -> String {
+        format!("{ROLLUP_PREFIX}{self}.skipped")
     }
 }
 
@@ -87,7 +76,7 @@ impl BlockMeta {
         if self.objects.contains_key(names::CHECKSUMS) { None } else { self.rollups().next() }
     }
 
-    /// The entry with only one of its rollups, which [`crate::BlockReader::open`] then reads.
+    /// The entry with only one of its rollups, which a reader of blocks then reads.
     pub fn only_rollup(&self, resolution: Resolution) -> Option<Self> {
         let (prefix, mut meta) = (resolution.prefix(self.rollup_id(resolution)?), self.clone());
         meta.objects.retain(|name, _| name.starts_with(&prefix));
@@ -96,7 +85,8 @@ impl BlockMeta {
 
     fn rollup_id(&self, resolution: Resolution) -> Option<BlockId> {
         self.objects.keys().find_map(|name| {
-            let rest = name.strip_prefix(PREFIX)?.strip_prefix(resolution.name())?.strip_prefix('-')?;
+            let rest =
+                name.strip_prefix(ROLLUP_PREFIX)?.strip_prefix(resolution.name())?.strip_prefix('-')?;
             rest.split_once('.')?.0.parse().ok()
         })
     }
@@ -114,7 +104,7 @@ pub(crate) fn readable(meta: Arc<BlockMeta>) -> (Arc<BlockMeta>, String) {
 
 impl Manifest {
     /// The manifest without downsampled blocks, which must never be merged as if they held all their samples.
-    pub(crate) fn raw_only(&self) -> Cow<'_, Self> {
+    pub fn raw_only(&self) -> Cow<'_, Self> {
         let mut manifest = Cow::Borrowed(self);
         if self.blocks.iter().any(|block| block.downsampled_to().is_some()) {
             manifest.to_mut().blocks.retain(|block| block.downsampled_to().is_none());

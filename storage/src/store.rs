@@ -31,7 +31,7 @@ use sextant_client::Tls;
 use url::Url;
 
 use delete::S3Delete;
-pub(crate) use errors::describe;
+pub use errors::describe_store_error;
 pub use guard::{GuardedStore, StoreMetrics, StoreMetricsSnapshot};
 pub(crate) use probe::probe;
 use settings::{Environment, is_true};

@@ -75,7 +75,7 @@ async fn put(store: &Arc<dyn ObjectStore>, path: &Path, bytes: Bytes) -> object_
 }
 
 /// Uploads an object while it is written, so that only about one part is in memory.
-pub(crate) struct StreamingUpload {
+pub struct StreamingUpload {
     store: Arc<dyn ObjectStore>,
     path: Path,
     pending: PendingUpload,
@@ -84,14 +84,14 @@ pub(crate) struct StreamingUpload {
 
 /// What a block records about an object that is already in the store.
 #[derive(Default)]
-pub(crate) struct Uploaded {
+pub struct Uploaded {
     size: u64,
     crc32c: u32,
     chunks: Vec<u32>,
 }
 
 impl Uploaded {
-    pub fn into_parts(self) -> (ObjectMeta, ObjectChecksums) {
+    pub(crate) fn into_parts(self) -> (ObjectMeta, ObjectChecksums) {
         let Self { size, crc32c, chunks } = self;
         (ObjectMeta { size, crc32c }, ObjectChecksums { size, chunks })
     }
@@ -148,7 +148,10 @@ impl Drop for PendingUpload {
         if let (Some(mut upload), Ok(runtime)) = (self.0.take(), tokio::runtime::Handle::try_current()) {
             runtime.spawn(async move {
                 if let Err(error) = upload.abort().await {
-                    tracing::warn!(error = crate::store::describe(&error), "cannot abort a multipart upload");
+                    tracing::warn!(
+                        error = crate::store::describe_store_error(&error),
+                        "cannot abort a multipart upload"
+                    );
                 }
             });
         }

@@ -5,9 +5,8 @@ use std::{collections::HashSet, sync::Arc};
 use futures::{TryFutureExt, future::try_join_all};
 use sextant_compile_once::compile_once;
 use sextant_model::TenantId;
-use sextant_proto::{
-    HeadUsage, LogSelect, SelectLimits, SelectRequest, ShardClient, ShardError, ShardId, UsageRequest,
-};
+use sextant_proto::SelectLimits;
+use sextant_shard::{HeadUsage, LogSelect, SelectRequest, ShardClient, ShardError, ShardId, UsageRequest};
 use sextant_tables::Signal;
 
 use crate::{
@@ -40,7 +39,7 @@ pub enum UsageError {
 }
 
 impl SignalUsage {
-    pub(crate) fn new(signal: Signal, manifest: &Manifest, unflushed: HeadUsage) -> Self {
+    pub fn new(signal: Signal, manifest: &Manifest, unflushed: HeadUsage) -> Self {
         let blocks = || manifest.blocks.iter();
         // An id index keeps the time range of blocks that have expired or been deleted.
         let with_rows = || blocks().filter(|block| !block.is_id_index());

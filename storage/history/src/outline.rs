@@ -13,7 +13,8 @@ use std::{
 use arrow_array::{RecordBatch, cast::AsArray, types::TimestampNanosecondType};
 use sextant_compile_once::compile_once;
 use sextant_kubernetes::{Action, ObjectFilter, ObjectRef, Version};
-use sextant_storage::{StateSnapshot, TableView};
+use sextant_storage::StateSnapshot;
+use sextant_storage_table::TableView;
 use sextant_tables::{Filter, kubernetes, texts};
 
 use crate::{

@@ -14,11 +14,11 @@ use sextant_kubernetes::{
     AUDIT_MARGIN_NS, Action, AuditedWrite, Event, ObjectFilter, Version, audited_write,
 };
 use sextant_model::TenantId;
-use sextant_proto::{ShardError, ShardId};
+use sextant_shard::{ShardError, ShardId};
 use sextant_storage::{
     BlockId, BlockMeta, HeadError, ReadOrder, ReadPlan, ReadScheduler, StateSnapshot, StorageError,
-    TableBlock, TableSource, TableView,
 };
+use sextant_storage_table::{TableBlock, TableSource, TableView};
 use sextant_tables::{
     Column, Filter, Keys, Selection, Table,
     kubernetes::{self, RESOURCE_STATE},

@@ -8,8 +8,8 @@ use std::{
 
 use sextant_compile_once::compile_once;
 use sextant_kubernetes::{Action, Event, ObjectFilter, Version};
-use sextant_proto::ShardId;
-use sextant_storage::TableView;
+use sextant_shard::ShardId;
+use sextant_storage_table::TableView;
 use sextant_tables::{Table, kubernetes};
 
 use crate::{

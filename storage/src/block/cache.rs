@@ -82,7 +82,8 @@ pub enum Keep {
 }
 
 impl Keep {
-    /// Returns the policy for [`super::stats::SelectHints::fill_cache`].
+    /// Returns the policy of a read that may or may not fill the cache.
+    #[inline]
     pub fn of(fill_cache: bool) -> Self {
         if fill_cache { Self::Everywhere } else { Self::Nowhere }
     }
@@ -202,7 +203,7 @@ impl BlockCache {
     }
 
     /// Creates a cache for a merge. The footer region is small because a merge holds the footers of its inputs itself.
-    pub(crate) fn for_merge(bytes_max: usize) -> Arc<Self> {
+    pub fn for_merge(bytes_max: usize) -> Arc<Self> {
         Self::with_regions(bytes_max, bytes_max / 8, None)
     }
 
@@ -216,6 +217,7 @@ impl BlockCache {
         self.requests.runtime.get_or_init(|| runtime);
     }
 
+    #[inline]
     fn region_of(&self, key: &CacheKey) -> &Region {
         if matches!(key, CacheKey::Opened(_)) { &self.opened } else { &self.memory }
     }
@@ -269,19 +271,19 @@ impl BlockCache {
         }
     }
 
-    pub(crate) fn parsed<T: Send + Sync + 'static>(&self, key: &CacheKey) -> Option<Arc<T>> {
+    pub fn parsed<T: Send + Sync + 'static>(&self, key: &CacheKey) -> Option<Arc<T>> {
         match self.region_of(key).get(key)? {
             Entry::Parsed { value, .. } => value.downcast().ok(),
             Entry::Chunk(_) => None,
         }
     }
 
-    pub(crate) fn put_parsed<T: Send + Sync + 'static>(&self, key: CacheKey, value: Arc<T>, bytes: usize) {
+    pub fn put_parsed<T: Send + Sync + 'static>(&self, key: CacheKey, value: Arc<T>, bytes: usize) {
         self.region_of(&key).insert(key, Entry::Parsed { value, bytes });
     }
 
     /// Whether an entry is in memory. This does not count as a use.
-    pub(crate) fn has(&self, key: &CacheKey) -> bool {
+    pub fn has(&self, key: &CacheKey) -> bool {
         self.region_of(key).contains_key(key)
     }
 

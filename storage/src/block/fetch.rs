@@ -78,11 +78,13 @@ impl Objects {
     }
 
     /// Returns the block's metadata.
+    #[inline]
     pub fn meta(&self) -> &Arc<BlockMeta> {
         &self.meta
     }
 
     /// The cache.
+    #[inline]
     pub fn cache(&self) -> &Arc<BlockCache> {
         &self.cache
     }
@@ -159,7 +161,7 @@ impl Objects {
         let bytes = self.whole(names::CHECKSUMS, stats).await?;
         let sums = Checksums::decode(self.path(names::CHECKSUMS).as_ref(), &bytes)?;
         // A rollup has checksums of its own.
-        let is_listed = |name: &str| name != names::CHECKSUMS && !name.starts_with(rollup::PREFIX);
+        let is_listed = |name: &str| name != names::CHECKSUMS && !name.starts_with(rollup::ROLLUP_PREFIX);
         for (name, object) in self.meta.objects.iter().filter(|(name, _)| is_listed(name)) {
             if sums.objects.get(name).map(|s| s.size) != Some(object.size) {
                 return Err(self.nonsense(names::CHECKSUMS, format!("disagrees with the manifest on {name}")));

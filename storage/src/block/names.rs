@@ -28,9 +28,9 @@ pub const STREAMS: &str = "streams.parquet";
 /// The SQL statement that reconstructs the text of the lines.
 pub const LINES_SQL: &str = "lines.sql";
 /// A copy of the metadata of a large log block.
-pub(crate) const OUTLINE: &str = "outline";
+pub const OUTLINE: &str = "outline";
 /// A copy of the whole footer: of a large span block, or of a large log block of 0.4.0.
-pub(crate) const OPENING: &str = "opening";
+pub const OPENING: &str = "opening";
 
 /// The rows of a table.
 pub const ROWS: &str = "rows.parquet";

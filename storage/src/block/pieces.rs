@@ -36,6 +36,7 @@ struct Need {
 
 impl Needs {
     /// Records that one series needs `rows` rows of a piece.
+    #[inline]
     pub fn add(&mut self, piece: Range<u64>, rows: usize) {
         let need = self.0.entry(piece.start).or_insert(Need { end: piece.end, uses: 0, rows: 0 });
         need.uses += 1;

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use futures::future::join_all;
 use sextant_compile_once::compile_once;
-use sextant_proto::{ActiveSignal, ShardClient, ShardId, WalCursor};
+use sextant_shard::{ActiveSignal, ShardClient, ShardId, WalCursor};
 use tokio::time::timeout;
 
 use super::{SHARD_WAIT, TenantDirectory};

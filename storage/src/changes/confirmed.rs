@@ -64,7 +64,7 @@ impl Changes {
         let _ = self.publisher.set(Box::new(move |directory| Box::pin(publish(directory))));
     }
 
-    pub(crate) async fn publish_deletion(&self, tenant: &TenantId, signal: &str) -> Result<()> {
+    pub async fn publish_deletion(&self, tenant: &TenantId, signal: &str) -> Result<()> {
         let Some(publish) = self.publisher.get() else { return Ok(()) };
         publish((tenant.clone(), signal.to_owned())).await.map_err(|reason| StorageError::Unavailable {
             action: "publish",

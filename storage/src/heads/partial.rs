@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use futures::future::{BoxFuture, Either, join_all, select};
 use sextant_compile_once::compile_once;
 use sextant_model::{Gap, Gaps, TenantId};
-use sextant_proto::{ShardClient, ShardError, ShardId};
+use sextant_shard::{ShardClient, ShardError, ShardId};
 use tokio::time::{sleep, timeout};
 
 use crate::{BlockMeta, Manifest, Manifests, StorageError};

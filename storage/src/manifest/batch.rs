@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use sextant_compile_once::compile_once;
 use sextant_model::TenantId;
-use sextant_proto::ShardId;
+use sextant_shard::ShardId;
 use tokio::{
     sync::oneshot,
     time::{Instant, sleep_until, timeout},

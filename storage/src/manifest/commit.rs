@@ -233,7 +233,7 @@ impl Manifests {
     }
 
     /// [`Manifests::commit_blocks`] that also accepts new blocks up to `block_age_ms` old.
-    pub(crate) async fn commit_with_block_age(
+    pub async fn commit_with_block_age(
         &self,
         tenant: &TenantId,
         ids: &[BlockId],

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use sextant_compile_once::compile_once;
 use sextant_model::TenantId;
-use sextant_proto::ShardId;
+use sextant_shard::ShardId;
 
 use super::{BlockMeta, LogRange, Manifest, Manifests};
 use crate::Result;

@@ -4,7 +4,7 @@
 //! random id of the *run* that wrote the covered entry. The ids follow the commit id, as `<commit> <shard>=<run in hex> …`, because
 //! readers of format 1 reject unknown fields but treat that one as opaque.
 
-use sextant_proto::ShardId;
+use sextant_shard::ShardId;
 use ulid::Ulid;
 
 use super::Manifest;

@@ -24,8 +24,8 @@ use std::{collections::BTreeMap, fmt, sync::Arc};
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use sextant_model::Matcher;
-use sextant_proto::{DeleteOutcome, ShardId};
 use sextant_relabel::Condition;
+use sextant_shard::{DeleteOutcome, ShardId};
 use ulid::Ulid;
 
 use self::stored::{rules, selectors};
@@ -194,7 +194,7 @@ impl Manifest {
     }
 
     /// Whether merging these blocks must wait, because an announced deletion may fall between them.
-    pub(crate) fn is_divided<'a>(&self, blocks: impl Iterator<Item = &'a BlockMeta>, now_ms: i64) -> bool {
+    pub fn is_divided<'a>(&self, blocks: impl Iterator<Item = &'a BlockMeta>, now_ms: i64) -> bool {
         let believed = self.announced.iter().filter(|a| a.is_believed(now_ms)).map(|a| a.version);
         let Some(oldest) = believed.min() else { return false };
         let (count, newest) = blocks.fold((0, 0), |(n, seq), b| (n + 1, b.seq.max(seq)));

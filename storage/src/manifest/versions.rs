@@ -86,7 +86,7 @@ impl Manifests {
     }
 
     /// When the last of the versions before `manifest` can be deleted, with a margin for the store's clock.
-    pub(crate) fn versions_obsolete_ms(&self, manifest: &super::Manifest) -> Option<i64> {
+    pub fn versions_obsolete_ms(&self, manifest: &super::Manifest) -> Option<i64> {
         let written_ms = committed_ms(manifest)?;
         let grace_ms = millis(self.options.grace.saturating_add(self.options.grace / 8));
         (manifest.version > self.versions_kept(manifest) as u64).then(|| grace_ms.saturating_add(written_ms))

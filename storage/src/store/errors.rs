@@ -37,7 +37,7 @@ fn status_from_library_text(cause: &str) -> Option<u16> {
 }
 
 /// The message with its root cause, and without the signature of an Azure SAS token.
-pub(crate) fn describe(error: &Error) -> String {
+pub fn describe_store_error(error: &Error) -> String {
     let mut text = error.to_string();
     let cause = std::iter::successors(error.source(), |&e| e.source()).last().map(ToString::to_string);
     if let Some(cause) = cause.filter(|cause| !text.contains(cause)) {
@@ -55,7 +55,7 @@ mod tests {
 
     #[test]
     fn sas_signatures_are_redacted() {
-        let text = describe(&generic("POST /c?sv=1&sig=a%2Fb&sp=rw and /c?sig=cd in 1s".into()));
+        let text = describe_store_error(&generic("POST /c?sv=1&sig=a%2Fb&sp=rw and /c?sig=cd in 1s".into()));
         assert!(text.ends_with("POST /c?sv=1&sig=REDACTED&sp=rw and /c?sig=REDACTED in 1s"), "{text}");
     }
 

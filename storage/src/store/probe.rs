@@ -4,7 +4,7 @@ use futures::TryStreamExt;
 use object_store::{Error, ObjectMeta, ObjectStore, ObjectStoreExt, PutMode, path::Path};
 use ulid::Ulid;
 
-use super::errors::{describe, is_rejection};
+use super::errors::{describe_store_error, is_rejection};
 use crate::{Result, StorageError};
 
 const DIRECTORY: &str = "probe";
@@ -85,7 +85,7 @@ async fn delete(store: &dyn ObjectStore, path: &Path) -> Result<()> {
 }
 
 fn failed(action: &'static str, path: &Path, error: &Error) -> StorageError {
-    let reason = describe(error);
+    let reason = describe_store_error(error);
     let remedy = match error {
         _ if !is_rejection(error) => {
             return StorageError::Unavailable { action, object: path.to_string(), reason };

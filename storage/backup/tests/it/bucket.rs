@@ -14,9 +14,9 @@ use object_store::{
 use sextant_backup::{BackupOptions, Location, Progress, RestoreOptions, back_up, restore};
 use sextant_model::{TenantId, clock::now_ms};
 use sextant_storage::{
-    BlockId, BlockMeta, Compaction, CompactionOptions, GuardedStore, LOGS, ManifestOptions, Manifests,
-    ObjectMeta, StoreMetrics, clean_tenant, paths,
+    BlockId, BlockMeta, GuardedStore, LOGS, ManifestOptions, Manifests, ObjectMeta, StoreMetrics, paths,
 };
+use sextant_storage_compaction::{Compaction, CompactionOptions, clean_tenant};
 
 pub struct Bucket {
     pub store: Arc<dyn ObjectStore>,

@@ -12,12 +12,13 @@ use sextant_backup::{Location, Progress, back_up, restore};
 use sextant_history::{Bodies, History, Pick, Slice, merge_states, version_rows, versions_of};
 use sextant_kubernetes::{Action::*, ObjectFilter, Version};
 use sextant_model::Matcher;
-use sextant_proto::ShardId;
-use sextant_storage::{
-    BlockCache, BlockMeta, Compaction, CompactionJob, CompactionOptions, GuardedStore, Manifest, Manifests,
-    SeriesDeletion, StoreMetrics, TableSource, apply_job, delete_rows, names, paths, plan, plan_deletions,
-    update_snapshots,
+use sextant_shard::ShardId;
+use sextant_storage::{BlockCache, BlockMeta, GuardedStore, Manifest, Manifests, StoreMetrics, names, paths};
+use sextant_storage_compaction::{
+    Compaction, CompactionJob, CompactionOptions, SeriesDeletion, apply_job, delete_rows, plan,
+    plan_deletions, update_snapshots,
 };
+use sextant_storage_table::TableSource;
 use sextant_tables::{Column, Selection, Signal, kubernetes::resources};
 use sextant_testkit::{Mutator, cases};
 

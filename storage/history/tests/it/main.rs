@@ -12,8 +12,9 @@ use sextant_history::{History, version_rows};
 use sextant_ingester::{Ingester, IngesterConfig};
 use sextant_kubernetes::{Action, Version};
 use sextant_model::TenantId;
-use sextant_proto::ShardId;
-use sextant_storage::{BlockCache, METRICS, Manifests, ObjectStore, TableSource, open_store};
+use sextant_shard::ShardId;
+use sextant_storage::{BlockCache, METRICS, Manifests, ObjectStore, open_store};
+use sextant_storage_table::TableSource;
 use sextant_tables::{Table, TableBatch, kubernetes::resources};
 
 const SECOND: i64 = 1_000_000_000;

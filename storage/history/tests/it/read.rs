@@ -7,7 +7,7 @@ use sextant_history::{
     Bodies, History, HistoryError, Pick, Slice, event_rows, merge_events, merge_states, write_rows,
 };
 use sextant_kubernetes::{Action::*, Event, ObjectFilter, Version};
-use sextant_proto::ShardId;
+use sextant_shard::ShardId;
 use sextant_tables::{Signal, kubernetes};
 
 use crate::{ALWAYS, CLUSTER, SECOND, Store, version};

@@ -48,11 +48,11 @@ impl ReadRanges {
     }
 
     /// Whether to omit the bytes from which an entry of the cache was decoded.
-    pub(crate) fn has_decoded(&self, objects: &Objects, key: &CacheKey) -> bool {
+    pub fn has_decoded(&self, objects: &Objects, key: &CacheKey) -> bool {
         self.trusts_cache && objects.cache().has(key)
     }
 
-    pub(crate) fn add(
+    pub fn add(
         &mut self,
         objects: &Objects,
         name: &'static str,

@@ -1,0 +1,26 @@
+//! Integration tests against memory, a local directory, MinIO and Azurite.
+
+mod bad_input;
+mod batches;
+mod caching;
+mod cloud;
+mod damage;
+mod deletions;
+mod kills;
+mod log_bounds;
+mod log_uploads;
+mod logs;
+mod long_windows;
+mod manifest_edits;
+mod manifests;
+mod merge_memory;
+mod merging;
+mod other_engines;
+mod parts;
+mod retention;
+mod rollups;
+mod round_trip;
+mod spans;
+mod store_faults;
+mod support;
+mod wrong_clocks;

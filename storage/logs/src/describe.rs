@@ -1,0 +1,208 @@
+//! The template and stream tables of a log block, and the SQL statement that reconstructs its lines.
+
+use std::sync::Arc;
+
+use arrow_array::{
+    Array, ArrayRef, BooleanArray, Int32Array, Int64Array, MapArray, RecordBatch, StringArray,
+    builder::{MapBuilder, MapFieldNames, StringBuilder},
+    cast::AsArray,
+    types::{Int32Type, Int64Type},
+};
+use arrow_schema::{DataType, Field, FieldRef};
+use bytes::Bytes;
+use parquet::{arrow::arrow_reader::ParquetRecordBatchReaderBuilder, file::properties::WriterPropertiesPtr};
+use sextant_model::Labels;
+use sextant_shard::ROW_ID;
+use sextant_storage::{Result, StorageError};
+
+use super::{
+    clock::ARGUMENTS,
+    columns::{Kind, ROW_ID_COLUMN, SCALE, is_uuid},
+    sidecar::{Run, TemplatePages},
+    template::TemplateText,
+};
+
+/// A stream and its statistics in a block.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StreamRows {
+    /// The labels.
+    pub labels: Labels,
+    /// Number of lines.
+    pub rows: u64,
+    /// Total size of the lines' text in bytes.
+    pub bytes: u64,
+    /// First timestamp, nanoseconds; `i64::MAX` without lines.
+    pub min_ns: i64,
+    /// Last timestamp; `i64::MIN` without lines.
+    pub max_ns: i64,
+}
+
+impl StreamRows {
+    /// Creates an empty stream.
+    pub(crate) fn new(labels: Labels) -> Self {
+        Self { labels, rows: 0, bytes: 0, min_ns: i64::MAX, max_ns: i64::MIN }
+    }
+
+    /// Adds rows.
+    pub(crate) fn add(&mut self, run: &Run) {
+        self.rows += u64::from(run.rows);
+        self.bytes += run.bytes;
+        self.min_ns = self.min_ns.min(run.min_ns);
+        self.max_ns = self.max_ns.max(run.max_ns);
+    }
+}
+
+fn map_of<'a, P>(rows: impl Iterator<Item = P>) -> ArrayRef
+where
+    P: Iterator<Item = (&'a str, &'a str)>,
+{
+    let names = MapFieldNames { entry: "key_value".into(), key: "key".into(), value: "value".into() };
+    let value = Field::new("value", DataType::Utf8, false);
+    let mut map =
+        MapBuilder::new(Some(names), StringBuilder::new(), StringBuilder::new()).with_values_field(value);
+    for pairs in rows {
+        for (k, v) in pairs {
+            map.keys().append_value(k);
+            map.values().append_value(v);
+        }
+        // Keys and values are appended together.
+        let _ = map.append(true);
+    }
+    Arc::new(map.finish())
+}
+
+fn file(columns: Vec<(&str, ArrayRef)>, properties: &WriterPropertiesPtr) -> Result<Bytes> {
+    let field =
+        |name: &str, a: &ArrayRef| -> FieldRef { Arc::new(Field::new(name, a.data_type().clone(), false)) };
+    let columns: Vec<_> = columns.into_iter().map(|(name, a)| (field(name, &a), a)).collect();
+    super::table::small_file(columns, properties)
+}
+
+/// Writes the template table.
+pub(crate) fn write_templates(
+    texts: &[TemplateText],
+    pages: &[TemplatePages],
+    properties: &WriterPropertiesPtr,
+) -> Result<Bytes> {
+    let metadata = texts.iter().map(|t| t.metadata.iter().map(|(k, v)| (k.as_str(), v.as_str())));
+    let columns: Vec<(&str, ArrayRef)> = vec![
+        ("template", Arc::new(Int32Array::from_iter_values(0..texts.len() as i32))),
+        ("format", Arc::new(StringArray::from_iter_values(texts.iter().map(|t| &t.line)))),
+        ("metadata", map_of(metadata)),
+        ("more", Arc::new(BooleanArray::from_iter(texts.iter().map(|t| Some(t.more))))),
+        ("rows", Arc::new(Int64Array::from_iter_values(pages.iter().map(|p| p.rows as i64)))),
+    ];
+    file(columns, properties)
+}
+
+/// Writes the stream table.
+pub(crate) fn write_streams(streams: &[StreamRows], properties: &WriterPropertiesPtr) -> Result<Bytes> {
+    let number = |f: fn(&StreamRows) -> i64| -> ArrayRef {
+        Arc::new(Int64Array::from_iter_values(streams.iter().map(f)))
+    };
+    let columns: Vec<(&str, ArrayRef)> = vec![
+        ("stream", Arc::new(Int32Array::from_iter_values(0..streams.len() as i32))),
+        ("labels", map_of(streams.iter().map(|s| s.labels.iter()))),
+        ("rows", number(|s| s.rows as i64)),
+        ("bytes", number(|s| s.bytes as i64)),
+        ("min_ts", number(|s| s.min_ns)),
+        ("max_ts", number(|s| s.max_ns)),
+    ];
+    file(columns, properties)
+}
+
+/// Reads all rows of a small table. Returns `None` if it is not valid Parquet.
+fn read_file(bytes: Bytes) -> Option<Vec<RecordBatch>> {
+    let reader =
+        ParquetRecordBatchReaderBuilder::try_new(bytes).ok()?.with_batch_size(8 << 10).build().ok()?;
+    reader.collect::<std::result::Result<_, _>>().ok()
+}
+
+/// Returns the map entries of a row.
+fn entries(map: &MapArray, row: usize) -> Option<Vec<(String, String)>> {
+    let entries = map.value(row);
+    let column = |i: usize| entries.columns().get(i).and_then(|c| c.as_string_opt::<i32>());
+    let (keys, values) = (column(0)?, column(1)?);
+    Some((0..entries.len()).map(|i| (keys.value(i).to_owned(), values.value(i).to_owned())).collect())
+}
+
+/// Reads the template table in ID order.
+pub(crate) fn read_templates(object: &str, bytes: Bytes) -> Result<Vec<TemplateText>> {
+    let read = || {
+        let mut out = Vec::new();
+        for batch in read_file(bytes)? {
+            let formats = batch.column_by_name("format")?.as_string_opt::<i32>()?;
+            let metadata = batch.column_by_name("metadata")?.as_map_opt()?;
+            let more = batch.column_by_name("more")?.as_boolean_opt()?;
+            for row in 0..batch.num_rows() {
+                let (line, metadata) = (formats.value(row).to_owned(), entries(metadata, row)?);
+                out.push(TemplateText { line, metadata, more: more.value(row) });
+            }
+        }
+        Some(out)
+    };
+    read().ok_or_else(|| StorageError::corrupt(object, "cannot read the template table"))
+}
+
+/// Reads the stream table in ID order.
+pub(crate) fn read_streams(object: &str, bytes: Bytes) -> Result<Vec<StreamRows>> {
+    let read = || {
+        let mut out = Vec::new();
+        for batch in read_file(bytes)? {
+            let labels = batch.column_by_name("labels")?.as_map_opt()?;
+            let number = |name: &str| batch.column_by_name(name)?.as_primitive_opt::<Int64Type>();
+            let (rows, bytes) = (number("rows")?, number("bytes")?);
+            let (min_ns, max_ns) = (number("min_ts")?, number("max_ts")?);
+            batch.column_by_name("stream")?.as_primitive_opt::<Int32Type>()?;
+            for row in 0..batch.num_rows() {
+                out.push(StreamRows {
+                    labels: Labels::from_pairs(entries(labels, row)?).ok()?,
+                    rows: rows.value(row) as u64,
+                    bytes: bytes.value(row) as u64,
+                    min_ns: min_ns.value(row),
+                    max_ns: max_ns.value(row),
+                });
+            }
+        }
+        Some(out)
+    };
+    read().ok_or_else(|| StorageError::corrupt(object, "cannot read the stream table"))
+}
+
+/// Returns a DuckDB query for a block's labels, timestamps, lines and metadata. Run it in the block's directory.
+pub(crate) fn lines_sql(fields: &[FieldRef]) -> String {
+    let mut arguments: Vec<String> = ARGUMENTS.map(str::to_owned).to_vec();
+    for f in fields {
+        let name = format!("l.\"{}\"", f.name().replace('"', "\"\""));
+        arguments.push(match f.data_type() {
+            DataType::Int64 if Kind::of(f.name(), f.data_type()) == Some(Kind::Address) => {
+                let parts = [24, 16, 8, 0].map(|shift| format!("({name} >> {shift}) & 255"));
+                format!("concat_ws('.', {})", parts.join(", "))
+            }
+            DataType::Int64 => format!("coalesce({name}, 0)"),
+            DataType::Decimal64(..) => format!("coalesce({name}, 0)::DOUBLE"),
+            DataType::FixedSizeBinary(_) if is_uuid(f.name()) => {
+                let digits = format!("lower(hex({name}))");
+                format!("coalesce(regexp_replace({digits}, '(.{{8}})(.{{4}})(.{{4}})(.{{4}})', '\\1-\\2-\\3-\\4-'), '')")
+            }
+            DataType::FixedSizeBinary(_) => format!("coalesce(lower(hex({name})), '')"),
+            _ => format!("coalesce({name}, '')"),
+        });
+    }
+    let arguments = arguments.join(",\n    ");
+    let mut entries = "map_entries(t.metadata)".to_owned();
+    if fields.iter().any(|f| f.name() == ROW_ID_COLUMN) {
+        entries = format!("list_filter({entries}, lambda e: e.key <> '{ROW_ID}')");
+    }
+    debug_assert_eq!(SCALE, 6);
+    format!(
+        "-- The lines of this block, for DuckDB.\n\
+         SELECT s.labels, l.ts, format(t.format,\n    {arguments}) AS line,\n  \
+         map_from_entries(list_transform({entries}, lambda m: struct_pack(k := m.key, v := format(m.value,\n    \
+         {arguments})))) AS metadata{more}\n\
+         FROM (SELECT *, make_timestamp(epoch_ns(ts) // 1000 + dt) AS clock FROM read_parquet('lines.parquet')) l\n\
+         JOIN read_parquet('templates.parquet') t USING (template)\n\
+         JOIN read_parquet('streams.parquet') s USING (stream)\n",
+        more = if fields.iter().any(|f| f.name() == "more") { ", l.more" } else { "" },
+    )
+}

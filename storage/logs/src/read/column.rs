@@ -1,0 +1,332 @@
+//! Loads selected pages of a row group's columns from the cache or storage.
+
+use std::{ops::Range, sync::Arc};
+
+use parquet::{
+    column::page::PageReader,
+    file::{page_index::offset_index::PageLocation, serialized_reader::SerializedPageReader},
+};
+use sextant_storage::{CacheKey, Keep, ReadStats, Result, names};
+
+use super::{
+    LogBlockReader,
+    page::{Decoded, NO_CODE, Page, Typed},
+};
+use crate::{
+    clock::digits,
+    columns::Kind,
+    pages::{GROUP_PAGES, PAGE_ROWS},
+    search::SoughtValue,
+    value::{HEXADECIMAL, write_address, write_decimal, write_hex, write_short_hex, write_uuid},
+};
+
+const PAGES: usize = GROUP_PAGES as usize;
+
+/// The loaded pages of one column in a row group.
+#[derive(Debug, Default)]
+pub(crate) struct Column {
+    dictionary: Option<Arc<Typed>>,
+    pages: [Option<Arc<Page>>; PAGES],
+    /// For each page, the first decoded row and the codes from that row on.
+    codes: [(usize, Vec<u32>); PAGES],
+}
+
+/// The integer values of a page's rows, shared with the cache if possible.
+#[derive(Debug, Default)]
+pub(crate) struct Numbers {
+    page: Option<Arc<Page>>,
+    own: Vec<u32>,
+}
+
+impl Numbers {
+    #[inline]
+    pub fn all(&self) -> &[u32] {
+        self.page.as_ref().and_then(|p| p.plain_shorts()).unwrap_or(&self.own)
+    }
+}
+
+/// Returns a row's page and its offset in that page.
+#[inline]
+fn place(row: usize) -> (usize, usize) {
+    (row / PAGE_ROWS, row % PAGE_ROWS)
+}
+
+impl Column {
+    /// Memory used by the decoded pages, in bytes.
+    pub fn memory(&self) -> usize {
+        let pages = self.pages.iter().flatten().map(|page| page.memory());
+        let codes = self.codes.iter().map(|(_, codes)| size_of_val(&codes[..]));
+        pages.chain(codes).chain(self.dictionary.as_deref().map(Typed::memory)).sum()
+    }
+
+    /// A bitmask of the loaded pages.
+    pub fn loaded(&self) -> u8 {
+        self.pages.iter().rev().fold(0, |pages, page| pages << 1 | u8::from(page.is_some()))
+    }
+
+    /// Decodes the codes of a row range in each page. Worthwhile if more than a few rows are needed.
+    pub fn decode(&mut self, rows: &[Range<usize>; PAGES]) {
+        for ((codes, page), rows) in self.codes.iter_mut().zip(&self.pages).zip(rows) {
+            *codes = (rows.start, page.as_ref().map_or_else(Vec::new, |p| p.codes(rows.clone())));
+        }
+    }
+
+    /// Returns the code of a row's value, unique within its page, or [`NO_CODE`] if it is null.
+    #[inline]
+    pub fn code(&self, row: usize) -> u32 {
+        let (page, at) = place(row);
+        if let Some((first, codes)) = self.codes.get(page)
+            && let Some(code) = codes.get(at.wrapping_sub(*first))
+        {
+            return *code;
+        }
+        match self.pages.get(page) {
+            Some(Some(page)) => page.code(at),
+            _ => NO_CODE,
+        }
+    }
+
+    /// Returns a key for a row's value that is unique within its row group.
+    #[inline]
+    pub fn key(&self, row: usize) -> u32 {
+        let (code, page) = (self.code(row), row / PAGE_ROWS);
+        match self.pages.get(page) {
+            Some(Some(p)) if code != NO_CODE && p.own().is_some() => 1 << 31 | (page as u32) << 16 | code,
+            _ => code,
+        }
+    }
+
+    /// Returns the values that the codes of a row's page index into.
+    #[inline]
+    pub fn values(&self, row: usize) -> Option<&Typed> {
+        let page = self.pages.get(row / PAGE_ROWS)?.as_ref()?;
+        page.own().or(self.dictionary.as_deref())
+    }
+
+    /// Whether any value may contain the search string.
+    pub fn may_have(&self, text: &SoughtValue) -> bool {
+        let own = self.pages.iter().flatten().filter_map(|page| page.own());
+        own.chain(self.dictionary.as_deref()).any(|values| values.may_have(text))
+    }
+
+    /// Appends the rows that have a matching value. `find` returns the sorted positions of the matches in a set of
+    /// values.
+    pub fn rows_with(&self, find: impl Fn(&Typed) -> Vec<u32>, out: &mut Vec<u32>) {
+        let in_dictionary = self.dictionary.as_deref().map(&find).unwrap_or_default();
+        for (number, page) in self.pages.iter().enumerate() {
+            let Some(page) = page else { continue };
+            let own = page.own().map(&find);
+            let wanted = own.as_ref().unwrap_or(&in_dictionary);
+            if !wanted.is_empty() {
+                let rows = ((number * PAGE_ROWS) as u32..).zip(page.codes(0..PAGE_ROWS));
+                out.extend(rows.filter(|(_, code)| wanted.binary_search(code).is_ok()).map(|(row, _)| row));
+            }
+        }
+    }
+
+    /// Returns an upper bound on the number of distinct values.
+    pub fn distinct_max(&self) -> usize {
+        let own = self.pages.iter().flatten().filter_map(|page| page.own());
+        own.chain(self.dictionary.as_deref()).map(Typed::len).sum()
+    }
+
+    /// Returns the keys (see [`Self::key`]) of the non-null rows in a range of a page.
+    pub fn keys_of(&self, page: usize, rows: &Range<usize>) -> Vec<u32> {
+        let Some(Some(found)) = self.pages.get(page) else { return Vec::new() };
+        let mut codes = found.present_codes(rows);
+        if found.own().is_some() {
+            codes.iter_mut().for_each(|code| *code |= 1 << 31 | (page as u32) << 16);
+        }
+        codes
+    }
+
+    /// Appends the text of the value with the given key; see [`Self::key`].
+    pub fn write_key(&self, key: u32, kind: Kind, width: u8, out: &mut String) {
+        let (values, code) = match key >> 31 {
+            0 => (self.dictionary.as_deref(), key),
+            _ => {
+                let page = self.pages.get((key >> 16 & 0x7fff) as usize);
+                (page.and_then(|p| p.as_ref()?.own()), key & 0xffff)
+            }
+        };
+        if let Some(values) = values {
+            write_value(values, code as usize, kind, width, out);
+        }
+    }
+
+    /// Returns a row's integer value.
+    #[inline]
+    pub fn int(&self, row: usize) -> Option<i64> {
+        let (page, at) = place(row);
+        if let Some(n) = self.pages.get(page)?.as_ref()?.plain_int(at) {
+            return Some(n);
+        }
+        self.values(row)?.int(self.code(row) as usize)
+    }
+
+    /// Returns the integer values of a page's rows, with 0 for nulls.
+    pub fn numbers(&self, page: usize) -> Numbers {
+        let Some(Some(p)) = self.pages.get(page) else { return Numbers::default() };
+        if p.plain_shorts().is_some() {
+            return Numbers { page: Some(p.clone()), own: Vec::new() };
+        }
+        let values = self.values(page * PAGE_ROWS);
+        let number = |code: &u32| values.and_then(|v| v.int(*code as usize)).unwrap_or(0) as u32;
+        Numbers { page: None, own: p.codes(0..PAGE_ROWS).iter().map(number).collect() }
+    }
+
+    /// Appends the text of a row's value, or nothing if it is null.
+    #[inline]
+    pub fn write(&self, row: usize, kind: Kind, width: u8, out: &mut String) {
+        if let Some(values) = self.values(row) {
+            write_value(values, self.code(row) as usize, kind, width, out);
+        }
+    }
+}
+
+/// Appends the text of the value at position `code`, or nothing if there is none.
+#[inline]
+pub(crate) fn write_value(values: &Typed, code: usize, kind: Kind, width: u8, out: &mut String) {
+    match values {
+        Typed::Ints(_) | Typed::Shorts(_) => {
+            let Some(n) = values.int(code) else { return };
+            match kind {
+                Kind::Decimal => write_decimal(n, width, out),
+                Kind::Address => write_address(n, out),
+                _ if width & HEXADECIMAL != 0 => write_short_hex(n, width, out),
+                _ => digits(out, n, usize::from(width).max(1)),
+            }
+        }
+        Typed::Ids(ids) => match (ids.get(code), kind) {
+            (Some(id), Kind::Uuid) => write_uuid(id, out),
+            (Some(id), _) => write_hex(id, out),
+            (None, _) => {}
+        },
+        Typed::Texts(..) if code != NO_CODE as usize => out.push_str(values.text(code)),
+        Typed::Texts(..) => {}
+    }
+}
+
+/// A page that is not in the cache.
+struct Missing {
+    /// Index among the requested columns.
+    at: usize,
+    /// `None` for the dictionary page.
+    page: Option<usize>,
+    location: PageLocation,
+}
+
+impl LogBlockReader {
+    /// Like [`Self::load`], but drops columns that cannot contain any of the search strings. For most of them only the
+    /// dictionary is read. Also returns the indexes of the remaining columns.
+    pub(crate) async fn load_having(
+        &self,
+        group: usize,
+        pages: u8,
+        mut leaves: Vec<usize>,
+        sought: &[&SoughtValue],
+        stats: &ReadStats,
+    ) -> Result<(Vec<usize>, Vec<Column>)> {
+        let is_told =
+            |leaf: &usize| self.opened.layout.chunk(group, *leaf).is_some_and(|chunk| chunk.is_coded);
+        let told: Vec<usize> = leaves.iter().copied().filter(is_told).collect();
+        let dictionaries = self.load(group, 0, &told, stats).await?;
+        let is_without = |column: &Column| !sought.iter().any(|text| column.may_have(text));
+        let mut without =
+            told.into_iter().zip(dictionaries).filter(|(_, column)| is_without(column)).peekable();
+        // Both are in the same order.
+        leaves.retain(|leaf| without.next_if(|(other, _)| other == leaf).is_none());
+        let columns = self.load(group, pages, &leaves, stats).await?;
+        Ok(leaves.into_iter().zip(columns).filter(|(_, column)| !is_without(column)).unzip())
+    }
+
+    /// The cached pages of a column. It has none if they need a dictionary.
+    pub(super) fn cached(&self, group: usize, leaf: usize) -> Column {
+        let chunk = self.opened.layout.chunk(group, leaf).filter(|chunk| chunk.dictionary().is_none());
+        let cached =
+            |page| self.objects.cache().parsed(&CacheKey::Page(self.meta().id, chunk?.page(page)?.offset));
+        Column { pages: std::array::from_fn(cached), ..Column::default() }
+    }
+
+    /// Loads the given pages of the columns with indexes `leaves`.
+    pub(crate) async fn load(
+        &self,
+        group: usize,
+        pages: u8,
+        leaves: &[usize],
+        stats: &ReadStats,
+    ) -> Result<Vec<Column>> {
+        self.load_each(group, &Vec::from_iter(leaves.iter().map(|&leaf| (leaf, pages))), stats).await
+    }
+
+    /// Like [`Self::load`], with the pages of each column beside its index.
+    pub(super) async fn load_each(
+        &self,
+        group: usize,
+        leaves: &[(usize, u8)],
+        stats: &ReadStats,
+    ) -> Result<Vec<Column>> {
+        let bad = |e: String| self.objects.nonsense(names::LINES, e);
+        let layout = &self.opened.layout;
+        let (id, cache) = (self.meta().id, self.objects.cache());
+        let (mut columns, mut missing) = (Vec::with_capacity(leaves.len()), Vec::new());
+        for (at, &(leaf, pages)) in leaves.iter().enumerate() {
+            let mut column = Column::default();
+            let chunk = layout.chunk(group, leaf).ok_or_else(|| bad(format!("column {leaf} is missing")))?;
+            if let Some(location) = chunk.dictionary() {
+                column.dictionary = cache.parsed(&CacheKey::Page(id, location.offset));
+                if column.dictionary.is_none() {
+                    missing.push(Missing { at, page: None, location });
+                }
+            }
+            for page in (0..PAGES).filter(|page| pages & 1 << page != 0) {
+                let Some(location) = chunk.page(page) else { continue };
+                column.pages[page] = cache.parsed(&CacheKey::Page(id, location.offset));
+                if column.pages[page].is_none() {
+                    missing.push(Missing { at, page: Some(page), location });
+                }
+            }
+            columns.push(column);
+        }
+        if missing.is_empty() {
+            return Ok(columns);
+        }
+        let range = |m: &Missing| {
+            let start = m.location.offset as u64;
+            start..start + m.location.compressed_page_size as u64
+        };
+        let ranges: Vec<_> = missing.iter().map(range).collect();
+        let object =
+            self.objects.ranges(names::LINES, &self.opened.sums, &ranges, Keep::OnDisk, stats).await?;
+        ReadStats::add(&stats.pages_decoded, missing.len());
+        // Use one reader for all pages, because each new reader rebuilds its decompression tables.
+        let chunk = layout.any_chunk.clone().into_builder();
+        let chunk = chunk.set_data_page_offset(missing[0].location.offset).set_dictionary_page_offset(None);
+        let locations = missing.iter().map(|m| m.location.clone()).collect();
+        let rows = self.groups()[group].rows as usize;
+        let reader = chunk
+            .build()
+            .and_then(|chunk| SerializedPageReader::new(Arc::new(object), &chunk, rows, Some(locations)));
+        let mut reader = reader.map_err(|e| bad(e.to_string()))?;
+        for m in &missing {
+            let page = reader.get_next_page().map_err(|e| bad(e.to_string()))?;
+            let page = page.ok_or_else(|| bad("a page is missing".to_owned()))?;
+            let descriptor = layout.schema.column(leaves[m.at].0);
+            let key = CacheKey::Page(id, m.location.offset);
+            match (m.page, Decoded::new(&descriptor, page).map_err(|e| bad(e.to_string()))?) {
+                (None, Decoded::Dictionary(typed)) => {
+                    let (memory, typed) = (typed.memory(), Arc::new(typed));
+                    cache.put_parsed(key, typed.clone(), memory);
+                    columns[m.at].dictionary = Some(typed);
+                }
+                (Some(number), Decoded::Page(page)) => {
+                    let (memory, page) = (page.memory(), Arc::new(page));
+                    cache.put_parsed(key, page.clone(), memory);
+                    columns[m.at].pages[number] = Some(page);
+                }
+                _ => return Err(bad("page type does not match the page index".to_owned())),
+            }
+        }
+        Ok(columns)
+    }
+}

@@ -1,0 +1,182 @@
+//! Metadata that every read of a log block needs.
+
+use std::{ops::Range, sync::Arc};
+
+use futures::TryFutureExt;
+use parquet::{arrow::parquet_to_arrow_schema, file::metadata::ParquetMetaData};
+use sextant_model::{Holds, LinePart};
+use sextant_storage::{CacheKey, Checksums, Keep, Objects, ReadStats, Result, footer, footer_in, names};
+
+use super::layout::{Layout, unpack_footer};
+use crate::{
+    columns::Kind,
+    describe::{StreamRows, read_streams, read_templates},
+    opening::Opening,
+    render::Template,
+    search::TemplateIndex,
+    sidecar::{self, HEADER_BYTES, Outline},
+    table::{DISTINCT_KEY, FIXED, FOLDED_KEY, FORMAT_KEY, FORMAT_VERSION},
+    template::Piece,
+};
+
+/// The checksums, page layout, streams, templates and sidecar outline of a log block.
+pub(crate) struct OpenedLines {
+    pub sums: Checksums,
+    /// Whether the block uses the current format version.
+    pub is_current: bool,
+    /// Whether the block is known to have no duplicate rows.
+    pub is_distinct: bool,
+    /// Whether the block has [`FOLDED_KEY`].
+    pub is_folded: bool,
+    /// Approximate size in bytes.
+    pub memory: usize,
+    pub layout: Layout,
+    /// Names of the value columns, in the order of the templates' arguments.
+    pub columns: Vec<String>,
+    /// The kind of each value column.
+    pub kinds: Vec<Kind>,
+    /// The character class of each column's values.
+    pub holds: Vec<Holds>,
+    /// The column for metadata that has no column of its own.
+    pub more: Option<usize>,
+    pub streams: Vec<StreamRows>,
+    pub templates: Vec<Template>,
+    pub index: TemplateIndex,
+    pub outline: Outline,
+}
+
+impl OpenedLines {
+    /// Returns the metadata from the cache, or reads it.
+    pub async fn load(objects: &Objects, stats: &ReadStats) -> Result<Arc<Self>> {
+        let key = CacheKey::Opened(objects.meta().id);
+        if let Some(opened) = objects.cache().parsed::<Self>(&key) {
+            return Ok(opened);
+        }
+        let guess = [outline_guess(objects)?];
+        let _held = Opening::name(objects)
+            .is_none()
+            .then(|| (objects.start_footer(names::LINES, stats), objects.start(names::INDEX, &guess, stats)));
+        let (sums, streams, templates, copy) = futures::try_join!(
+            objects.checksums(stats),
+            objects.whole(names::STREAMS, stats),
+            objects.whole(names::TEMPLATES, stats),
+            Opening::read(objects, stats),
+        )?;
+        let (table, outline) = match copy {
+            Some((name, copy)) => from_copy(objects, &sums, name, copy, stats)?,
+            None => futures::try_join!(
+                footer(objects, &sums, names::LINES, stats).map_ok(with_layout),
+                outline(objects, &sums, stats)
+            )?,
+        };
+        let bad = |e: parquet::errors::ParquetError| objects.nonsense(names::LINES, e.to_string());
+        let (lines, layout) =
+            table.ok_or_else(|| objects.nonsense(names::LINES, "table has no page index"))?;
+        let schema = parquet_to_arrow_schema(&layout.schema, None).map_err(bad)?;
+        let columns: Vec<String> =
+            schema.fields().iter().skip(FIXED.len()).map(|f| f.name().clone()).collect();
+        let kinds = schema.fields().iter().skip(FIXED.len()).map(|f| Kind::of(f.name(), f.data_type()));
+        let kinds: Option<Vec<Kind>> = kinds.collect();
+        let kinds = kinds.ok_or_else(|| objects.nonsense(names::LINES, "unsupported column type"))?;
+        let mut pairs = lines.file_metadata().key_value_metadata().into_iter().flatten();
+        let is_distinct = objects.meta().level == 0 || pairs.clone().any(|p| p.key == DISTINCT_KEY);
+        let is_folded = pairs.clone().any(|p| p.key == FOLDED_KEY);
+        let is_current = pairs.any(|p| p.key == FORMAT_KEY && p.value.as_deref() == Some(FORMAT_VERSION));
+        let holds = |(kind, name): (&Kind, &String)| match kind.holds(name) {
+            // In format version 2, words may contain tabs.
+            Holds::Word if !is_current => Holds::Quoted,
+            holds => holds,
+        };
+        let holds: Vec<Holds> = kinds.iter().zip(&columns).map(holds).collect();
+        let more = columns.iter().position(|c| c == "more");
+        // Shared by all readers of the block.
+        let memory = layout.memory()
+            + outline.templates.iter().map(|t| size_of_val(t) + t.pages.len() * 4).sum::<usize>()
+            + outline.groups.iter().map(|g| g.runs.len() * 48).sum::<usize>()
+            + outline.minutes.iter().map(|m| size_of_val(m) + m.len()).sum::<usize>()
+            + outline.words.text.len();
+        let streams = read_streams(objects.path(names::STREAMS).as_ref(), streams)?;
+        let texts = read_templates(objects.path(names::TEMPLATES).as_ref(), templates)?;
+        let templates: Option<Vec<Template>> = texts.iter().map(Template::new).collect();
+        let templates = templates
+            .ok_or_else(|| objects.nonsense(names::TEMPLATES, "template is not a valid format string"))?;
+        let index = TemplateIndex::new(&templates, |piece| part_of(piece, &holds));
+        let memory = memory + index.memory() + templates.iter().map(Template::memory).sum::<usize>();
+        let memory =
+            memory + streams.iter().map(|s| size_of_val(s) + s.labels.as_bytes().len()).sum::<usize>();
+        let opened = Arc::new(Self {
+            is_distinct,
+            is_folded,
+            memory,
+            sums,
+            is_current,
+            layout,
+            columns,
+            kinds,
+            holds,
+            more,
+            streams,
+            templates,
+            index,
+            outline,
+        });
+        objects.cache().put_parsed(key, opened.clone(), memory);
+        Ok(opened)
+    }
+}
+
+impl OpenedLines {
+    /// Converts a template piece to a description of its text.
+    pub fn part<'a>(&self, piece: &'a Piece) -> LinePart<'a> {
+        part_of(piece, &self.holds)
+    }
+}
+
+fn part_of<'a>(piece: &'a Piece, holds: &[Holds]) -> LinePart<'a> {
+    match piece {
+        Piece::Text(text) => LinePart::Text(text),
+        Piece::Clock(_) => LinePart::Value(Holds::Time),
+        Piece::Value { column, .. } => LinePart::Value(holds.get(*column).copied().unwrap_or(Holds::Any)),
+    }
+}
+
+/// The start of the sidecar, which probably holds all but the entries of its hash table. A wrong guess costs one more round trip.
+fn outline_guess(objects: &Objects) -> Result<Range<u64>> {
+    let size = objects.size(names::INDEX)?;
+    Ok(0..size.min((512 << 10) + size / 4))
+}
+
+async fn outline(objects: &Objects, sums: &Checksums, stats: &ReadStats) -> Result<Outline> {
+    let path = objects.path(names::INDEX);
+    let start = objects.range(names::INDEX, sums, outline_guess(objects)?, Keep::Everywhere, stats).await?;
+    let sections = sidecar::sections(path.as_ref(), &start[..HEADER_BYTES.min(start.len())])?;
+    let all = objects
+        .range(names::INDEX, sums, 0..sidecar::outline_bytes(&sections), Keep::Everywhere, stats)
+        .await?;
+    sidecar::decode(path.as_ref(), &all)
+}
+
+/// A footer with at least the first row group, and the pages of all.
+type Footer = (Arc<ParquetMetaData>, Layout);
+
+fn with_layout(footer: Arc<ParquetMetaData>) -> Option<Footer> {
+    Layout::new(&footer).map(|layout| (footer, layout))
+}
+
+fn from_copy(
+    objects: &Objects,
+    sums: &Checksums,
+    name: &'static str,
+    copy: Opening,
+    stats: &ReadStats,
+) -> Result<(Option<Footer>, Outline)> {
+    // A search then finds the buckets of the hash table in the cache.
+    let expected = sums.objects.get(names::INDEX).map_or(&[][..], |sums| &sums.chunks);
+    objects.verify_and_keep(names::INDEX, expected, 0, &copy.index, Keep::Everywhere, stats)?;
+    let footer = match name {
+        names::OUTLINE => unpack_footer(&copy.footer).map(|(footer, layout)| (Arc::new(footer), layout)),
+        _ => footer_in(copy.footer, objects.size(names::LINES)?).and_then(with_layout),
+    };
+    let footer = footer.ok_or_else(|| objects.nonsense(name, "has no valid footer"))?;
+    Ok((Some(footer), sidecar::decode(objects.path(name).as_ref(), &copy.index)?))
+}

@@ -1,0 +1,173 @@
+//! The line table. Column chunks are encoded separately and assembled into a file once all columns are known.
+//!
+//! A block's columns depend on its lines, so the schema is final only at the end. A row group with no values for a
+//! column gets an all-null chunk. Merges copy encoded chunks between files.
+
+use std::sync::Arc;
+
+use arrow_array::{ArrayRef, RecordBatch};
+use arrow_schema::{DataType, Field, FieldRef, Schema, TimeUnit};
+use bytes::Bytes;
+use parquet::{
+    arrow::{
+        ArrowSchemaConverter,
+        arrow_writer::{ArrowWriter, ArrowWriterOptions},
+    },
+    basic::{Compression, ZstdLevel},
+    column::writer::ColumnCloseResult,
+    errors::ParquetError,
+    file::{
+        metadata::{KeyValue, ParquetMetaData},
+        properties::{EnabledStatistics, WriterProperties, WriterPropertiesPtr, WriterVersion},
+        reader::ChunkReader,
+        writer::SerializedFileWriter,
+    },
+};
+use sextant_storage::{Result, StorageError, Uploaded};
+
+use super::encode::ColumnEncoder;
+
+/// Version of the layout, in every table's key-value metadata.
+pub(crate) const FORMAT_VERSION: &str = "3";
+/// The key of [`FORMAT_VERSION`].
+pub(crate) const FORMAT_KEY: &str = "sextant.logs.format";
+/// Present if no two rows of the block are equal. Older merges kept equal rows in different row groups.
+pub(crate) const DISTINCT_KEY: &str = "sextant.logs.distinct";
+/// Present in the line table if the index also has every word of mixed case in lowercase.
+pub(crate) const FOLDED_KEY: &str = "sextant.logs.folded";
+
+/// Names of the columns that every block has. They precede the value columns.
+pub(crate) const FIXED: [&str; 4] = ["stream", "ts", "template", "dt"];
+
+/// The fields of [`FIXED`].
+pub(crate) fn fixed_fields() -> [Field; 4] {
+    // No time zone, because SQL engines support zoned timestamps only at microsecond precision.
+    let ts = DataType::Timestamp(TimeUnit::Nanosecond, None);
+    [
+        Field::new(FIXED[0], DataType::Int32, false),
+        Field::new(FIXED[1], ts, false),
+        Field::new(FIXED[2], DataType::Int32, false),
+        Field::new(FIXED[3], DataType::Int64, false),
+    ]
+}
+
+pub(crate) fn write_error(e: ParquetError) -> StorageError {
+    StorageError::Invalid(format!("writing the line table: {e}"))
+}
+
+/// Writer properties for the small tables, and the metadata in every footer.
+pub(crate) fn properties(zstd_level: i32) -> Result<WriterPropertiesPtr> {
+    let properties = WriterProperties::builder()
+        .set_created_by("sextant".to_owned())
+        .set_writer_version(WriterVersion::PARQUET_2_0)
+        .set_compression(Compression::ZSTD(ZstdLevel::try_new(zstd_level).map_err(write_error)?))
+        .set_key_value_metadata(Some(vec![
+            KeyValue::new(FORMAT_KEY.to_owned(), FORMAT_VERSION.to_owned()),
+            KeyValue::new(DISTINCT_KEY.to_owned(), "true".to_owned()),
+        ]))
+        .set_statistics_enabled(EnabledStatistics::None);
+    Ok(Arc::new(properties.build()))
+}
+
+/// Space reserved for the footer and other non-column data.
+const FOOTER_BYTES: usize = 256 << 10;
+
+/// An encoded column chunk.
+pub(crate) struct Chunk {
+    /// The buffer that holds the chunk, unless it is copied from another file.
+    pub bytes: Option<Bytes>,
+    /// The chunk's location in that buffer and its metadata.
+    pub close: Box<ColumnCloseResult>,
+}
+
+/// A row group whose columns are encoded.
+pub(crate) struct Group {
+    pub rows: usize,
+    /// The chunks, identified by column name.
+    pub chunks: Vec<(FieldRef, Chunk)>,
+}
+
+/// Assembles row groups into one file.
+pub(crate) struct Assembly {
+    fields: Vec<FieldRef>,
+    file: SerializedFileWriter<Vec<u8>>,
+}
+
+impl Assembly {
+    /// `fields` lists all value columns, in order, and `groups` are those that will be added.
+    pub fn new(fields: Vec<FieldRef>, groups: &[Group], properties: WriterPropertiesPtr) -> Result<Self> {
+        let fields: Vec<FieldRef> = fixed_fields().into_iter().map(Arc::new).chain(fields).collect();
+        let schema = Schema::new(fields.clone());
+        let parquet =
+            ArrowSchemaConverter::new().with_coerce_types(false).convert(&schema).map_err(write_error)?;
+        // Preallocate, because a growing buffer can use up to three times its size.
+        let bytes: u64 = groups.iter().flat_map(|g| &g.chunks).map(|(_, c)| c.close.bytes_written).sum();
+        let out = Vec::with_capacity(usize::try_from(bytes + bytes / 32).unwrap_or(0) + FOOTER_BYTES);
+        let file =
+            SerializedFileWriter::new(out, parquet.root_schema_ptr(), properties).map_err(write_error)?;
+        Ok(Self { fields, file })
+    }
+
+    /// Sets [`FOLDED_KEY`].
+    pub fn mark_folded(&mut self) {
+        self.file.append_key_value_metadata(KeyValue::new(FOLDED_KEY.to_owned(), "true".to_owned()));
+    }
+
+    /// Adds a row group. `source` is the file that its copied chunks are in.
+    pub fn push(
+        &mut self,
+        group: Group,
+        source: &impl ChunkReader,
+        encoder: &mut ColumnEncoder,
+    ) -> Result<()> {
+        let mut writer = self.file.next_row_group().map_err(write_error)?;
+        let mut chunks: hashbrown::HashMap<String, Chunk> =
+            group.chunks.into_iter().map(|(f, c)| (f.name().clone(), c)).collect();
+        for field in &self.fields {
+            let chunk = chunks.remove(field.name()).map_or_else(|| encoder.none(field, group.rows), Ok)?;
+            match &chunk.bytes {
+                Some(bytes) => writer.append_column(bytes, *chunk.close),
+                None => writer.append_column(source, *chunk.close),
+            }
+            .map_err(write_error)?;
+        }
+        writer.close().map(drop).map_err(write_error)
+    }
+
+    /// The bytes written so far. The caller may take them.
+    pub fn written(&mut self) -> &mut Vec<u8> {
+        self.file.inner_mut()
+    }
+
+    pub fn finish(mut self) -> Result<LineTable> {
+        let column_bytes = self.file.bytes_written();
+        let footer = self.file.finish().map_err(write_error)?;
+        Ok(LineTable { rest: std::mem::take(self.written()).into(), footer, column_bytes, uploaded: None })
+    }
+}
+
+/// A finished line table.
+pub(crate) struct LineTable {
+    /// The file, without the bytes that were taken.
+    pub rest: Bytes,
+    /// With the page index.
+    pub footer: ParquetMetaData,
+    pub column_bytes: usize,
+    /// Set if the file is in the store already.
+    pub uploaded: Option<Uploaded>,
+}
+
+/// Writes a table with a single row group.
+pub(crate) fn small_file(
+    columns: Vec<(FieldRef, ArrayRef)>,
+    properties: &WriterPropertiesPtr,
+) -> Result<Bytes> {
+    let schema = Arc::new(Schema::new(columns.iter().map(|(f, _)| f.clone()).collect::<Vec<_>>()));
+    let arrays = columns.into_iter().map(|(_, a)| a).collect();
+    let failed = |e: ParquetError| write_error(e);
+    let batch = RecordBatch::try_new(schema.clone(), arrays).map_err(|e| failed(e.into()))?;
+    let options = ArrowWriterOptions::new().with_properties((**properties).clone());
+    let mut writer = ArrowWriter::try_new_with_options(Vec::new(), schema, options).map_err(failed)?;
+    writer.write(&batch).map_err(failed)?;
+    writer.into_inner().map(Bytes::from).map_err(failed)
+}

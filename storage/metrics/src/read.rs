@@ -1,0 +1,267 @@
+//! Reads a block: selections by matchers and time, label names and values, exemplars, metadata.
+
+mod ahead;
+mod deleted;
+mod extras;
+mod histograms;
+mod listing;
+mod runs;
+mod scan;
+mod scope;
+mod select;
+mod selection;
+mod shared;
+
+use std::sync::Arc;
+
+use object_store::ObjectStore;
+use roaring::RoaringBitmap;
+use sextant_compile_once::compile_once;
+use sextant_model::{Labels, METRIC_NAME, Scope, SeriesSet, TenantId};
+use sextant_shard::{ExemplarSeries, MetadataEntry};
+use sextant_storage::{
+    BlockCache, BlockMeta, CacheKey, METRICS, Objects, ReadScheduler, ReadStats, Result, StorageError,
+    Tombstone, matchers_number,
+};
+
+use super::{
+    opened::{Opened, group_starts},
+    postings::Postings,
+    series_group::SeriesGroup,
+};
+use crate::BlockSelect;
+use ahead::whole_group;
+use deleted::Deleted;
+pub use scan::{SAMPLE_BYTES, Scan, ScanMemory, SeriesBatch};
+pub use selection::BlockSelection;
+
+/// Reads one block. Cheap to create if the block was read recently. Each method fetches, verifies and decodes what it
+/// needs on the calling task.
+#[derive(Clone)]
+pub struct BlockReader {
+    objects: Arc<Objects>,
+    scheduler: ReadScheduler,
+    opened: Arc<Opened>,
+    deleted: Deleted,
+    scope: Option<Scope>,
+}
+
+/// A selected series.
+struct Row {
+    id: u32,
+    group: usize,
+    row: usize,
+    labels: Labels,
+}
+
+/// A selected series whose labels are not decoded yet.
+struct Found<'a> {
+    id: u32,
+    group: usize,
+    row: usize,
+    table: &'a SeriesGroup,
+}
+
+impl BlockReader {
+    /// Opens a block, reading its checksums and footers unless they are cached. Data deleted by `tombstones` is hidden
+    /// from every method except [`BlockReader::metadata`]. So are series outside the tenant's scope. Pass the block's
+    /// tombstones from the manifest in use; see [`sextant_storage::Manifest::tombstones_of`].
+    #[compile_once]
+    pub async fn open(
+        store: Arc<dyn ObjectStore>,
+        tenant: &TenantId,
+        meta: Arc<BlockMeta>,
+        tombstones: &[Arc<Tombstone>],
+        cache: Arc<BlockCache>,
+        stats: &ReadStats,
+    ) -> Result<Self> {
+        let objects = Objects::new(store, tenant, METRICS, meta, cache).pinning();
+        let opened = Opened::load(&objects, stats).await?;
+        let deleted = Deleted::find(&objects, &opened, tombstones, stats).await?;
+        let scope = tenant.scope().cloned();
+        Ok(Self { objects: Arc::new(objects), scheduler: ReadScheduler::default(), opened, deleted, scope })
+    }
+
+    /// Drops the chunks that opening fetched, for a caller that holds many readers.
+    pub fn unpinned(self) -> Self {
+        self.objects.unpin(&[], None);
+        self
+    }
+
+    /// Returns the block's manifest entry.
+    pub fn meta(&self) -> &Arc<BlockMeta> {
+        self.objects.meta()
+    }
+
+    /// Returns the samples of matching series that have a sample in the range, sorted by labels.
+    #[compile_once]
+    pub async fn select(&self, select: &BlockSelect, stats: &ReadStats) -> Result<SeriesSet> {
+        if !self.meta().overlaps(select.start, select.end) {
+            return Ok(SeriesSet::new());
+        }
+        let ids = self.matching(select, stats).await?;
+        let (groups, rows) = self.rows(&ids, select, stats).await?;
+        let set = if select.hints.samples {
+            self.samples(&groups, &rows, select, None, stats).await?
+        } else {
+            let rows = self.still_there(&groups, rows, select, stats).await?;
+            let offsets = vec![0; rows.len() + 1];
+            SeriesSet {
+                labels: rows.into_iter().map(|r| r.labels).collect(),
+                offsets,
+                ..SeriesSet::default()
+            }
+        };
+        ReadStats::add(&stats.series, set.len());
+        ReadStats::add(&stats.samples, set.sample_count());
+        Ok(set)
+    }
+
+    /// Returns the sorted labels of matching series whose time span overlaps the range.
+    #[compile_once]
+    pub async fn series(&self, select: &BlockSelect, stats: &ReadStats) -> Result<Vec<Labels>> {
+        let mut select = select.clone();
+        select.hints.samples = false;
+        Ok(self.select(&select, stats).await?.labels)
+    }
+
+    /// Passes the result of [`BlockReader::series`] to `each` in batches, until it returns false.
+    pub async fn series_batches(
+        &self,
+        select: &BlockSelect,
+        stats: &ReadStats,
+        mut each: impl FnMut(Vec<Labels>) -> bool + Send,
+    ) -> Result<()> {
+        if !self.meta().overlaps(select.start, select.end) {
+            return Ok(());
+        }
+        let matching = self.matching(select, stats).await?;
+        let (wanted, starts) = (self.groups_of(&matching), group_starts(&self.opened.series));
+        let plan = self.plan_groups(&wanted, CacheKey::Series, whole_group);
+        for (step, group) in wanted.into_iter().enumerate() {
+            let batch: RoaringBitmap =
+                matching.range(starts[group] as u32..starts[group + 1] as u32).collect();
+            let (groups, rows) = plan.step(step).run(Box::pin(self.rows(&batch, select, stats))).await?;
+            let rows = self.still_there(&groups, rows, select, stats).await?;
+            ReadStats::add(&stats.series, rows.len());
+            if !each(rows.into_iter().map(|r| r.labels).collect()) {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether those batches are sorted by labels, which holds if no label name sorts before the metric name.
+    pub fn is_in_label_order(&self) -> bool {
+        self.opened.index.as_ref().is_some_and(|i| i.labels.iter().all(|l| l.name.as_str() >= METRIC_NAME))
+    }
+
+    /// Returns the exemplars of matching series in the range, sorted by labels and time.
+    #[compile_once]
+    pub async fn exemplars(&self, select: &BlockSelect, stats: &ReadStats) -> Result<Vec<ExemplarSeries>> {
+        // An exemplar may be older than its series' first sample, so series cannot be pruned by time.
+        let ids = self.matching(select, stats).await?;
+        self.exemplars_of(&ids, select, stats).await
+    }
+
+    /// Returns all metadata in the block, sorted by name, newest first within a family.
+    #[compile_once]
+    pub async fn metadata(&self, stats: &ReadStats) -> Result<Vec<MetadataEntry>> {
+        self.metadata_rows(stats).await
+    }
+
+    fn postings<'a>(&'a self, select: &BlockSelect, stats: &'a ReadStats) -> Postings<'a> {
+        Postings { objects: &self.objects, opened: &self.opened, stats, fill_cache: select.hints.fill_cache }
+    }
+
+    /// Returns the matching series in the scope. Every selection starts here.
+    async fn matching(&self, select: &BlockSelect, stats: &ReadStats) -> Result<Arc<RoaringBitmap>> {
+        let key = CacheKey::Matching(self.meta().id, matchers_number(&select.matchers));
+        let postings = self.postings(select, stats);
+        let matching = self.cached(key, select, || postings.select(&select.matchers));
+        match &self.scope {
+            None => matching.await,
+            Some(scope) => {
+                let both = futures::future::try_join(matching, self.in_scope(scope, select, stats));
+                let (matching, inside) = Box::pin(both).await?;
+                Ok(Arc::new(&*matching & &*inside))
+            }
+        }
+    }
+
+    /// Caches a set of series: it never changes for a block, and dashboards repeat their queries.
+    async fn cached<F: Future<Output = Result<RoaringBitmap>>>(
+        &self,
+        key: CacheKey,
+        select: &BlockSelect,
+        find: impl FnOnce() -> F,
+    ) -> Result<Arc<RoaringBitmap>> {
+        if let Some(known) = self.objects.cache().parsed(&key) {
+            return Ok(known);
+        }
+        let found = Arc::new(find().await?);
+        if select.hints.fill_cache {
+            self.objects.cache().put_parsed(key, found.clone(), found.serialized_size());
+        }
+        Ok(found)
+    }
+
+    async fn group(&self, group: usize, stats: &ReadStats) -> Result<Arc<SeriesGroup>> {
+        SeriesGroup::load(&self.objects, &self.opened, group, stats).await
+    }
+
+    /// Calls `each` for every series that may have a sample in the range, in block order. Returns the row groups it
+    /// loaded.
+    async fn visit(
+        &self,
+        ids: &RoaringBitmap,
+        select: &BlockSelect,
+        stats: &ReadStats,
+        mut each: impl FnMut(Found<'_>) + Send,
+    ) -> Result<Vec<Option<Arc<SeriesGroup>>>> {
+        let starts = group_starts(&self.opened.series);
+        let mut groups: Vec<Option<Arc<SeriesGroup>>> = vec![None; self.opened.series.num_row_groups()];
+        let mut found = 0;
+        let wanted = self.groups_of(ids);
+        let plan = self.plan_groups(&wanted, CacheKey::Series, whole_group);
+        for (step, group) in wanted.into_iter().enumerate() {
+            let table = plan.step(step).run(self.group(group, stats)).await?;
+            let first = starts[group] as u32;
+            let within = table.slice(&select.slice);
+            for id in ids.range(first + within.start as u32..first + within.end as u32) {
+                let row = (id - first) as usize;
+                let (min, max) = table.bounds(row);
+                if min <= select.end && max >= select.start && !self.deleted.wholly(id, (min, max)) {
+                    found += 1;
+                    each(Found { id, group, row, table: &table });
+                }
+            }
+            if found > select.limits.series_max {
+                return Err(StorageError::Limit { what: "series", limit: select.limits.series_max });
+            }
+            groups[group] = Some(table);
+        }
+        Ok(groups)
+    }
+
+    /// Returns the series that may have a sample in the range, sorted by labels, and their row groups.
+    async fn rows(
+        &self,
+        ids: &RoaringBitmap,
+        select: &BlockSelect,
+        stats: &ReadStats,
+    ) -> Result<(Vec<Option<Arc<SeriesGroup>>>, Vec<Row>)> {
+        let mut rows: Vec<Row> = Vec::new();
+        let mut scratch = Vec::new();
+        let take = |Found { id, group, row, table }: Found<'_>| {
+            rows.push(Row { id, group, row, labels: table.labels(row, &mut scratch) });
+        };
+        let groups = self.visit(ids, select, stats, take).await?;
+        // Block order is by name first. It equals label order unless a label sorts before the name.
+        let before = |a: &Row, b: &Row| super::order::compare(a.labels.as_bytes(), b.labels.as_bytes());
+        if !groups.iter().flatten().all(|g| g.is_ordered) && !rows.is_sorted_by(|a, b| before(a, b).is_le()) {
+            rows.sort_by(before);
+        }
+        Ok((groups, rows))
+    }
+}

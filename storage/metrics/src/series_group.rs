@@ -1,0 +1,329 @@
+//! A row group of the series table in memory: labels as dictionary columns, series headers as numeric columns.
+
+use std::{ops::Range, sync::Arc};
+
+use arrow_array::{
+    Array, ArrayRef, DictionaryArray, Float64Array, Int32Array, Int64Array, ListArray, MapArray, RecordBatch,
+    StringArray, types::Int32Type,
+};
+use arrow_schema::{DataType, Field, Schema, SchemaRef};
+use parquet::{arrow::parquet_to_arrow_schema, file::metadata::ParquetMetaData};
+use sextant_model::{Labels, METRIC_NAME, Matcher, MetricMetadata, MetricType};
+use sextant_shard::LabelSlice;
+use sextant_storage::{CacheKey, Keep, Objects, ReadStats, Result, names};
+
+use super::{
+    opened::{Opened, decode_group, row_group_range},
+    scale::Scale,
+    tables::LABEL_PREFIX,
+};
+
+/// A decoded row group of the series table.
+pub struct SeriesGroup {
+    /// Columns for the metric name and frequent labels, sorted by label name.
+    labels: Vec<LabelColumn>,
+    rest: MapArray,
+    rest_keys: StringArray,
+    rest_values: StringArray,
+    /// Whether block order (metric name first) equals label order in this group.
+    pub(super) is_ordered: bool,
+    min_ts: Int64Array,
+    max_ts: Int64Array,
+    target: Int32Array,
+    n: Int32Array,
+    g0: Int32Array,
+    enc: Int32Array,
+    off: Int64Array,
+    ord: Int32Array,
+    first: Int64Array,
+    base: Int64Array,
+    mult: Int64Array,
+    div: Int64Array,
+    idx: (ListArray, Int32Array),
+    xi: (ListArray, Int32Array),
+    xv: (ListArray, Float64Array),
+    ri: (ListArray, Int32Array),
+    rv: (ListArray, Int64Array),
+    si: (ListArray, Int32Array),
+    sv: (ListArray, Int64Array),
+    hn: Int32Array,
+    hoff: Int64Array,
+    metric_type: DictionaryArray<Int32Type>,
+    help: DictionaryArray<Int32Type>,
+    unit: DictionaryArray<Int32Type>,
+}
+
+/// A dictionary column.
+struct LabelColumn {
+    name: String,
+    keys: Int32Array,
+    values: StringArray,
+}
+
+impl SeriesGroup {
+    /// Returns the group from the cache, or reads it.
+    pub async fn load(
+        objects: &Objects,
+        opened: &Opened,
+        group: usize,
+        stats: &ReadStats,
+    ) -> Result<Arc<Self>> {
+        let key = CacheKey::Series(objects.meta().id, group as u32);
+        if let Some(known) = objects.cache().parsed::<Self>(&key) {
+            return Ok(known);
+        }
+        let range = row_group_range(&opened.series, group);
+        // Only the parsed form is worth caching in memory.
+        let object = objects.ranges(names::SERIES, &opened.sums, &[range], Keep::OnDisk, stats).await?;
+        let bad = |e: String| objects.nonsense(names::SERIES, e);
+        let schema = dictionary_schema(&opened.series).map_err(bad)?;
+        let batch = decode_group(object, &opened.series, Some(schema), group, None, None).map_err(bad)?;
+        let bytes = batch.get_array_memory_size();
+        let parsed = Arc::new(Self::of(&batch).ok_or_else(|| bad("unexpected columns".into()))?);
+        objects.cache().put_parsed(key, parsed.clone(), bytes);
+        Ok(parsed)
+    }
+
+    pub(super) fn of(batch: &RecordBatch) -> Option<Self> {
+        fn get<T: Clone + 'static>(batch: &RecordBatch, name: &str) -> Option<T> {
+            batch.column_by_name(name)?.as_any().downcast_ref::<T>().cloned()
+        }
+        fn list<T: Clone + 'static>(batch: &RecordBatch, name: &str) -> Option<(ListArray, T)> {
+            let lists: ListArray = get(batch, name)?;
+            let values = lists.values().as_any().downcast_ref::<T>()?.clone();
+            Some((lists, values))
+        }
+        let mut labels = Vec::new();
+        for (field, column) in batch.schema().fields().iter().zip(batch.columns()) {
+            let label = if field.name() == "name" {
+                METRIC_NAME
+            } else if let Some(label) = field.name().strip_prefix(LABEL_PREFIX) {
+                label
+            } else {
+                continue;
+            };
+            let column = column.as_any().downcast_ref::<DictionaryArray<Int32Type>>()?;
+            let values = column.values().as_any().downcast_ref::<StringArray>()?.clone();
+            labels.push(LabelColumn { name: label.to_owned(), keys: column.keys().clone(), values });
+        }
+        labels.sort_by(|a, b| a.name.cmp(&b.name));
+        let rest: MapArray = get(batch, "labels")?;
+        let text = |a: &ArrayRef| a.as_any().downcast_ref::<StringArray>().cloned();
+        let rest_keys = text(rest.keys())?;
+        // Every series has a metric name, and no label sorts before it.
+        let is_ordered = labels.first().is_some_and(|LabelColumn { name, keys, values }| {
+            *name == METRIC_NAME && keys.null_count() == 0 && values.iter().all(|n| n != Some(""))
+        }) && rest_keys.iter().flatten().all(|name| name > METRIC_NAME);
+        Some(Self {
+            labels,
+            rest_keys,
+            is_ordered,
+            rest_values: text(rest.values())?,
+            rest,
+            min_ts: get(batch, "min_ts")?,
+            max_ts: get(batch, "max_ts")?,
+            target: get(batch, "target")?,
+            n: get(batch, "n")?,
+            g0: get(batch, "g0")?,
+            enc: get(batch, "enc")?,
+            off: get(batch, "off")?,
+            ord: get(batch, "ord")?,
+            first: get(batch, "first")?,
+            base: get(batch, "base")?,
+            mult: get(batch, "mult")?,
+            div: get(batch, "div")?,
+            idx: list(batch, "idx")?,
+            xi: list(batch, "xi")?,
+            xv: list(batch, "xv")?,
+            ri: list(batch, "ri")?,
+            rv: list(batch, "rv")?,
+            si: list(batch, "si")?,
+            sv: list(batch, "sv")?,
+            hn: get(batch, "hn")?,
+            hoff: get(batch, "hoff")?,
+            metric_type: get(batch, "metric_type")?,
+            help: get(batch, "help")?,
+            unit: get(batch, "unit")?,
+        })
+    }
+
+    /// Returns the number of rows.
+    pub fn len(&self) -> usize {
+        self.n.len()
+    }
+
+    /// Timestamps of the first and last sample, float or histogram.
+    pub fn bounds(&self, row: usize) -> (i64, i64) {
+        (self.min_ts.value(row), self.max_ts.value(row))
+    }
+
+    /// The target that holds the series' timestamps, or `None` if it has no float samples.
+    pub fn target(&self, row: usize) -> Option<u32> {
+        if self.target.is_null(row) { None } else { u32::try_from(self.target.value(row)).ok() }
+    }
+
+    /// Number of float samples.
+    pub fn samples(&self, row: usize) -> usize {
+        usize::try_from(self.n.value(row)).unwrap_or(0)
+    }
+
+    /// The position of the first timestamp.
+    pub fn first_position(&self, row: usize) -> usize {
+        usize::try_from(self.g0.value(row)).unwrap_or(0)
+    }
+
+    /// Explicit grid positions, if they are not contiguous.
+    pub fn positions(&self, row: usize) -> Option<&[i32]> {
+        (!self.idx.0.is_null(row)).then(|| &self.idx.1.values()[range(&self.idx.0, row)])
+    }
+
+    /// The `enc` column.
+    pub fn enc(&self, row: usize) -> i32 {
+        self.enc.value(row)
+    }
+
+    /// First row in the sample table.
+    pub fn offset(&self, row: usize) -> u64 {
+        u64::try_from(self.off.value(row)).unwrap_or(0)
+    }
+
+    /// First row and row count in the histogram table.
+    pub fn histograms(&self, row: usize) -> (u64, u64) {
+        (u64::try_from(self.hoff.value(row)).unwrap_or(0), u64::try_from(self.hn.value(row)).unwrap_or(0))
+    }
+
+    /// The parameters for reconstructing values.
+    pub fn scale(&self, row: usize) -> Scale {
+        Scale {
+            order: self.ord.value(row),
+            first: self.first.value(row),
+            base: self.base.value(row),
+            mult: self.mult.value(row),
+            div: self.div.value(row),
+            odd_at: self.xi.1.values()[range(&self.xi.0, row)].to_vec(),
+            odd: self.xv.1.values()[range(&self.xv.0, row)].to_vec(),
+            drop_at: self.ri.1.values()[range(&self.ri.0, row)].to_vec(),
+            drop: self.rv.1.values()[range(&self.rv.0, row)].to_vec(),
+        }
+    }
+
+    /// Start timestamps, each with the position from which it applies.
+    pub fn starts(&self, row: usize) -> impl Iterator<Item = (usize, i64)> + '_ {
+        let at = &self.si.1.values()[range(&self.si.0, row)];
+        let start = &self.sv.1.values()[range(&self.sv.0, row)];
+        at.iter().zip(start).map(|(&at, &s)| (usize::try_from(at).unwrap_or(0), s))
+    }
+
+    /// The labels of a row; `scratch` is reused.
+    pub fn labels(&self, row: usize, scratch: &mut Vec<u8>) -> Labels {
+        scratch.clear();
+        let mut rest = range(&self.rest, row).peekable();
+        for LabelColumn { name, keys, values } in
+            self.labels.iter().filter(|column| column.keys.is_valid(row))
+        {
+            while let Some(i) = rest.next_if(|&i| self.rest_keys.value(i) < name.as_str()) {
+                put(scratch, self.rest_keys.value(i), self.rest_values.value(i));
+            }
+            put(scratch, name, values.value(keys.value(row) as usize));
+        }
+        for i in rest {
+            put(scratch, self.rest_keys.value(i), self.rest_values.value(i));
+        }
+        Labels::from_trusted_bytes(scratch)
+    }
+
+    /// Returns the rows that may fall within a label slice.
+    pub fn slice(&self, slice: &LabelSlice) -> Range<usize> {
+        if !self.is_ordered {
+            return 0..self.len();
+        }
+        let mut scratch = Vec::new();
+        let mut before = |bound: &Labels| {
+            let (mut low, mut high) = (0, self.len());
+            while low < high {
+                let middle = low + (high - low) / 2;
+                if self.labels(middle, &mut scratch) < *bound { low = middle + 1 } else { high = middle }
+            }
+            low
+        };
+        let from = slice.from.as_ref().map_or(0, &mut before);
+        from..slice.to.as_ref().map_or(self.len(), before).max(from)
+    }
+
+    /// The metadata of the series' metric family.
+    pub fn metadata(&self, row: usize) -> Option<MetricMetadata> {
+        let metric_type = MetricType::from_name(text(&self.metric_type, row)?)?;
+        let of = |column| text(column, row).unwrap_or("").to_owned();
+        Some(MetricMetadata { metric_type, help: of(&self.help), unit: of(&self.unit) })
+    }
+
+    /// Evaluates a matcher on every row. Used when there is no sidecar.
+    pub fn matching(&self, matcher: &Matcher) -> Vec<bool> {
+        if let Some(column) = self.labels.iter().find(|column| column.name == matcher.name) {
+            let verdicts: Vec<bool> =
+                column.values.iter().map(|v| matcher.matches(v.unwrap_or(""))).collect();
+            let empty = matcher.matches_empty();
+            return column
+                .keys
+                .iter()
+                .map(|key| key.map_or(empty, |k| verdicts.get(k as usize).copied().unwrap_or(false)))
+                .collect();
+        }
+        let value = |row| range(&self.rest, row).find(|&i| self.rest_keys.value(i) == matcher.name);
+        (0..self.len())
+            .map(|row| matcher.matches(value(row).map_or("", |i| self.rest_values.value(i))))
+            .collect()
+    }
+}
+
+fn text(column: &DictionaryArray<Int32Type>, row: usize) -> Option<&str> {
+    let values = column.values().as_any().downcast_ref::<StringArray>()?;
+    Some(values.value(column.key(row)?))
+}
+
+/// Common access to the offsets of lists and maps.
+trait Offsets {
+    fn offsets(&self) -> &[i32];
+}
+
+impl Offsets for ListArray {
+    fn offsets(&self) -> &[i32] {
+        self.value_offsets()
+    }
+}
+
+impl Offsets for MapArray {
+    fn offsets(&self) -> &[i32] {
+        self.value_offsets()
+    }
+}
+
+fn range(lists: &impl Offsets, row: usize) -> Range<usize> {
+    let offsets = lists.offsets();
+    offsets[row] as usize..offsets[row + 1] as usize
+}
+
+/// Returns the table's schema with string columns as dictionaries.
+pub(super) fn dictionary_schema(metadata: &ParquetMetaData) -> Result<SchemaRef, String> {
+    let plain =
+        parquet_to_arrow_schema(metadata.file_metadata().schema_descr(), None).map_err(|e| e.to_string())?;
+    let dictionary = DataType::Dictionary(Box::new(DataType::Int32), Box::new(DataType::Utf8));
+    let fields: Vec<_> = plain
+        .fields()
+        .iter()
+        .map(|f| match f.data_type() {
+            DataType::Utf8 => Arc::new(Field::new(f.name(), dictionary.clone(), f.is_nullable())),
+            _ => f.clone(),
+        })
+        .collect();
+    Ok(Arc::new(Schema::new(fields)))
+}
+
+/// Appends a label in the canonical encoding.
+#[inline]
+fn put(out: &mut Vec<u8>, name: &str, value: &str) {
+    for s in [name, value] {
+        sextant_model::varint::put(out, s.len() as u64);
+        out.extend_from_slice(s.as_bytes());
+    }
+}

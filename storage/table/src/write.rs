@@ -1,0 +1,195 @@
+//! Writes sorted rows as a block.
+
+use arrow_array::{RecordBatch, cast::AsArray, types::TimestampNanosecondType};
+use arrow_schema::{DataType, FieldRef};
+use bytes::Bytes;
+use parquet::{
+    arrow::{ArrowWriter, arrow_writer::ArrowWriterOptions},
+    basic::{Compression, Encoding, ZstdLevel},
+    file::{
+        metadata::KeyValue,
+        properties::{BloomFilterPosition, EnabledStatistics, WriterProperties, WriterPropertiesBuilder},
+    },
+    schema::types::ColumnPath,
+};
+use sextant_storage::{BlockFiles, BlockId, Result, names};
+use sextant_tables::{Layout, ResidualKeys, Table, batch_bytes, profiles, sorted_batches};
+
+use super::{RESIDUAL_KEYS_KEY, ROW_BYTES_KEY, VERSION, VERSION_KEY, invalid, symbols};
+
+const ROW_GROUP_ROWS: usize = 128 << 10;
+const ROW_GROUP_BYTES: usize = 32 << 20;
+/// A lookup decodes one page of each column.
+pub(super) const PAGE_ROWS: usize = 4096;
+/// Without lookups, pages are large, because each is compressed alone.
+const SCANNED_PAGE_ROWS: usize = 64 << 10;
+/// Shared attribute sets are only cheap to store and to search while they stay in the dictionary.
+pub(super) const SHARED_DICTIONARY_BYTES: usize = 16 << 20;
+const DICTIONARY_BYTES: usize = 256 << 10;
+/// Searches look up thousands of keys at once, so a false positive must be rare.
+const BLOOM_FALSE_POSITIVES: f64 = 1e-4;
+/// The filter of a place's column is sized for this many names, and shrinks if its row group has fewer.
+const PLACE_NAMES: u64 = 4096;
+pub(super) const ZSTD_LEVEL: i32 = 3;
+/// The first rows of a block choose its promoted attributes.
+pub(super) const SAMPLE_ROWS: usize = 16 << 10;
+const SAMPLE_BYTES: usize = 16 << 20;
+
+/// Writes stored rows, in any order, as a block. Returns `None` if there are none.
+pub fn write_table_block(table: Table, batches: Vec<RecordBatch>) -> Result<Option<BlockFiles>> {
+    let mut writer = TableWriter::new(table, 0);
+    for batch in sorted_batches(table, batches).map_err(invalid)? {
+        writer.push(batch.map_err(invalid)?)?;
+    }
+    writer.finish()
+}
+
+pub struct TableWriter {
+    table: Table,
+    level: u8,
+    /// Rows that wait for the layout.
+    sample: Vec<RecordBatch>,
+    file: Option<(Layout, ArrowWriter<Vec<u8>>)>,
+    time: (i64, i64),
+    rows: usize,
+    bytes: usize,
+}
+
+impl TableWriter {
+    pub fn new(table: Table, level: u8) -> Self {
+        Self { table, level, sample: Vec::new(), file: None, time: (i64::MAX, i64::MIN), rows: 0, bytes: 0 }
+    }
+
+    /// Adds rows. A block can only be merged if they sort after all earlier ones.
+    pub fn push(&mut self, batch: RecordBatch) -> Result<()> {
+        let times = batch.column(self.table.time).as_primitive::<TimestampNanosecondType>().values();
+        self.time = times.iter().fold(self.time, |(min, max), &time| (min.min(time), max.max(time)));
+        self.rows += batch.num_rows();
+        self.bytes += batch_bytes(&batch);
+        self.sample.push(batch);
+        if self.rows >= SAMPLE_ROWS || self.bytes >= SAMPLE_BYTES { self.write_sample() } else { Ok(()) }
+    }
+
+    fn write_sample(&mut self) -> Result<()> {
+        let (layout, writer) = match &mut self.file {
+            Some(file) => file,
+            None => {
+                let layout = Layout::choose(self.table, &self.sample).map_err(invalid)?;
+                let options = ArrowWriterOptions::new()
+                    .with_properties(properties(self.table, &layout)?)
+                    .with_skip_arrow_metadata(true);
+                let writer = ArrowWriter::try_new_with_options(Vec::new(), layout.schema().clone(), options);
+                self.file.insert((layout, writer.map_err(invalid)?))
+            }
+        };
+        for batch in self.sample.drain(..) {
+            writer.write(&layout.split(&batch).map_err(invalid)?).map_err(invalid)?;
+        }
+        Ok(())
+    }
+
+    /// The approximate size of the block so far.
+    pub fn size(&self) -> usize {
+        self.file.as_ref().map_or(0, |(layout, writer)| {
+            writer.bytes_written() + writer.in_progress_size() + layout.new_symbol_bytes()
+        })
+    }
+
+    /// Ends the Parquet file. Returns it under this name, and its symbols.
+    pub(super) fn objects(&mut self, name: &'static str) -> Result<Vec<(&'static str, Bytes)>> {
+        self.write_sample()?;
+        let (layout, mut writer) = self.file.take().expect("writing the sample opens the file");
+        for entry in footer_entries(layout.residual_keys(), self.bytes / self.rows.max(1))? {
+            writer.append_key_value_metadata(entry);
+        }
+        let mut objects = vec![(name, writer.into_inner().map_err(invalid)?.into())];
+        if let Some(texts) = layout.new_symbols() {
+            objects.push((names::SYMBOLS, symbols::encode(&texts)?));
+        }
+        Ok(objects)
+    }
+
+    pub(super) fn finish(mut self) -> Result<Option<BlockFiles>> {
+        if self.rows == 0 {
+            return Ok(None);
+        }
+        let objects = self.objects(names::ROWS)?;
+        let mut files = BlockFiles::new(self.table.name(), BlockId::generate(), self.level, objects);
+        files.meta.min_t = self.time.0.div_euclid(1_000_000);
+        files.meta.max_t = self.time.1.div_euclid(1_000_000);
+        files.meta.samples = self.rows as u64;
+        Ok(Some(files))
+    }
+}
+
+pub(super) fn footer_entries(residual_keys: &ResidualKeys, row_bytes: usize) -> Result<[KeyValue; 3]> {
+    let entries = [
+        (VERSION_KEY, VERSION.to_owned()),
+        (RESIDUAL_KEYS_KEY, serde_json::to_string(residual_keys).map_err(invalid)?),
+        (ROW_BYTES_KEY, row_bytes.to_string()),
+    ];
+    Ok(entries.map(|(key, value)| KeyValue::new(key.to_owned(), value)))
+}
+
+/// How stored columns are encoded.
+pub(super) fn encodings(
+    fields: &[FieldRef],
+    page_rows: usize,
+) -> parquet::errors::Result<WriterPropertiesBuilder> {
+    let mut properties = WriterProperties::builder()
+        .set_compression(Compression::ZSTD(ZstdLevel::try_new(ZSTD_LEVEL)?))
+        .set_data_page_row_count_limit(page_rows)
+        .set_dictionary_page_size_limit(DICTIONARY_BYTES)
+        .set_statistics_enabled(EnabledStatistics::None);
+    for field in fields {
+        let path = || ColumnPath::from(field.name().as_str());
+        properties = match field.data_type() {
+            DataType::Timestamp(..) | DataType::Int64 | DataType::Float64 => properties
+                .set_column_dictionary_enabled(path(), false)
+                .set_column_encoding(path(), Encoding::BYTE_STREAM_SPLIT),
+            DataType::FixedSizeBinary(_) | DataType::Binary => {
+                properties.set_column_dictionary_enabled(path(), false)
+            }
+            DataType::Dictionary(..) => {
+                properties.set_column_dictionary_page_size_limit(path(), SHARED_DICTIONARY_BYTES)
+            }
+            _ => properties,
+        };
+    }
+    Ok(properties)
+}
+
+/// The columns of places that have a Bloom filter. Profiles are sorted by service and pod, so a row group has few places, but
+/// their names are in no order. A new sort key would break the merges of earlier releases.
+pub(super) fn filtered_places(table: Table) -> &'static [usize] {
+    if table == profiles::table() { &[profiles::column::CLUSTER, profiles::column::NAMESPACE] } else { &[] }
+}
+
+fn properties(table: Table, layout: &Layout) -> Result<WriterProperties> {
+    let fields = &layout.schema().fields()[..table.stored.fields().len()];
+    let mut properties =
+        encodings(fields, if table.lookup_key.is_some() { PAGE_ROWS } else { SCANNED_PAGE_ROWS })
+            .map_err(invalid)?
+            .set_max_row_group_row_count(Some(ROW_GROUP_ROWS))
+            .set_max_row_group_bytes(Some(ROW_GROUP_BYTES));
+    for (index, field) in fields.iter().enumerate() {
+        let path = || ColumnPath::from(field.name().as_str());
+        // Other columns are in no order, so their statistics would prune nothing.
+        if index == table.time || table.sort_key.contains(&index) {
+            properties = properties.set_column_statistics_enabled(path(), EnabledStatistics::Page);
+        }
+        if table.lookup_key == Some(index) {
+            properties = properties
+                .set_column_bloom_filter_fpp(path(), BLOOM_FALSE_POSITIVES)
+                .set_column_bloom_filter_max_ndv(path(), ROW_GROUP_ROWS as u64);
+        }
+        if filtered_places(table).contains(&index) {
+            // At the end of the file, the read of the footer brings them along.
+            properties = properties
+                .set_bloom_filter_position(BloomFilterPosition::End)
+                .set_column_bloom_filter_fpp(path(), BLOOM_FALSE_POSITIVES)
+                .set_column_bloom_filter_max_ndv(path(), PLACE_NAMES);
+        }
+    }
+    Ok(properties.build())
+}
