@@ -11,18 +11,18 @@ use axum::{
 };
 use sextant_agent::Builtin;
 use sextant_agent_buffer::Transport;
-use sextant_server::Process;
+use sextant_process::Process;
 use tower::ServiceExt;
 
-use crate::{metrics, overview::Overview};
+use crate::{metrics, roles::Roles};
 
 /// Adds the agent's task. It writes to `routes`.
-pub fn start(process: &mut Process, agent: Arc<Builtin>, routes: Router, overview: Arc<Overview>) {
+pub fn start(process: &mut Process, agent: Arc<Builtin>, routes: Router, roles: Arc<Roles>) {
     let stop = process.shutdown();
     process.add_service(async move {
         // The agent's tenant must not see the series of others.
         let own = agent
-            .write_backend_metrics(|tenant| metrics::collect(&overview, Some(std::slice::from_ref(tenant))));
+            .write_backend_metrics(|tenant| metrics::collect(&roles, Some(std::slice::from_ref(tenant))));
         tokio::select! {
             result = agent.run(Arc::new(InProcess(routes)), stop) => result.context("agent"),
             () = own => Ok(()),

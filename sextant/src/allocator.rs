@@ -48,7 +48,7 @@ static BEFORE_MAIN: extern "C" fn() = map_sparingly;
 
 /// Resource limits count mappings, and arenas are never unmapped. So arenas grow on demand, and large buffers get their own mappings.
 extern "C" fn map_sparingly() {
-    if crate::memory::mapped_limit().is_none() {
+    if sextant_member::memory::mapped_limit().is_none() {
         return;
     }
     // The sizes are in KiB.

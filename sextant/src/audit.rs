@@ -8,10 +8,10 @@ use sextant_distributor::{Distributor, DistributorConfig};
 use sextant_kubernetes::{ObjectRef, redact_message};
 use sextant_limits::{Limits, LimitsHandle, TenantLimits};
 use sextant_model::{ErrorClass, TenantId};
-use sextant_proto::ShardClient;
+use sextant_process::Process;
 use sextant_runtime::memory::{MemoryPool, MemoryUse};
 use sextant_security::audit::{Event, Settings};
-use sextant_server::Process;
+use sextant_shard::ShardClient;
 use sextant_tables::{ArrowError, audit};
 
 const RETRY_PAUSE: Duration = Duration::from_millis(200);

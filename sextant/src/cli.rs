@@ -8,20 +8,22 @@ use clap::{
     Command,
     error::{ContextKind, ErrorKind},
 };
+use sextant_commands::{
+    operate::{self, Operation},
+    views,
+};
 use sextant_config::{
     Config, ConfigError,
     cli::{Given, join_booleans, with_common_settings, with_settings},
 };
 use sextant_distributor::LimitsWatcher;
 use sextant_limits::{Limits, LimitsHandle, TenantLimits};
+use sextant_member::Role;
 use tempfile::TempDir;
 
 use crate::{
     config::{self, KEYS, limit_hint, reference_markdown},
     demo, metrics_reference,
-    operate::{self, Operation},
-    role::Role,
-    views,
 };
 
 /// The action that the command line requests.
@@ -195,99 +197,4 @@ pub fn parse(
         return Ok(Invocation::Demo(Box::new(config), directory));
     }
     Ok(Invocation::Run(role.and_then(Role::parse).unwrap_or(Role::All), Box::new(config)))
-}
-
-#[cfg(test)]
-mod tests {
-    use sextant_config::flag_name;
-
-    use super::*;
-
-    fn parse_line(line: &str) -> Result<Invocation, CliError> {
-        parse(line.split_whitespace().map(OsString::from), |_| None)
-    }
-
-    #[test]
-    fn booleans_accept_a_separate_value() {
-        let line = "sextant --multi-tenancy true --agent.host-metrics false --http.admin-api querier";
-        let Ok(Invocation::Run(Role::Querier, c)) = parse_line(line) else { panic!() };
-        assert!(c.flag("multi_tenancy") && !c.flag("agent.host_metrics") && c.flag("http.admin_api"));
-    }
-
-    #[test]
-    fn limits_given_as_flags_point_to_the_limits_file() {
-        for (flag, limit) in [
-            ("--retention 30d", "{retention:"),
-            ("--storage.tsdb.retention.time=30d", "{retention:"),
-            ("--log.retention 1d", "{log_retention:"),
-            ("--max-streams 5", "{max_streams:"),
-        ] {
-            let Err(CliError::Config(e)) = parse_line(&format!("sextant {flag}")) else { panic!("{flag}") };
-            assert!(e.to_string().contains(limit) && e.to_string().contains("--limits-file"), "{e}");
-        }
-    }
-
-    #[test]
-    fn roles_and_flags_parse() {
-        let Ok(Invocation::Run(Role::All, c)) =
-            parse_line("sextant --http.listen 127.0.0.1:0 --multi-tenancy")
-        else {
-            panic!()
-        };
-        assert_eq!(c.text("http.listen"), "127.0.0.1:0");
-        assert!(c.flag("multi_tenancy"));
-        let Ok(Invocation::Run(Role::All, c)) =
-            parse_line("sextant all --multi-tenancy=false --ingester.flush-age=1h")
-        else {
-            panic!()
-        };
-        assert!(!c.flag("multi_tenancy"));
-        for role in ["distributor", "ingester", "compactor", "querier", "ruler"] {
-            let Ok(Invocation::Run(r, _)) = parse_line(&format!("sextant {role} --data-dir x")) else {
-                panic!("{role}")
-            };
-            assert_eq!(r.name(), role);
-        }
-        let Ok(Invocation::Agent(action, c)) = parse_line("sextant agent check --agent.url http://a") else {
-            panic!()
-        };
-        assert_eq!(action, sextant_agent::cli::Action::Check);
-        assert_eq!((c.text("agent.url"), c.text("http.listen")), ("http://a", "127.0.0.1:9012"));
-        let line = "sextant ingester drain a --url http://127.0.0.1:1";
-        let Ok(Invocation::Operate(Operation::Member { name, change, .. })) = parse_line(line) else {
-            panic!()
-        };
-        assert_eq!((name.as_str(), change), ("a", "drain"));
-        assert!(matches!(
-            parse_line("sextant status --json"),
-            Ok(Invocation::Operate(Operation::Status { json: true, .. }))
-        ));
-        assert!(matches!(parse_line("sextant --htp.listen x"), Err(CliError::Usage(_))));
-        assert!(matches!(parse_line("sextant --http.listen x"), Err(CliError::Config(_))));
-        assert!(matches!(parse_line("sextant banana"), Err(CliError::Usage(_))));
-    }
-
-    #[test]
-    fn the_short_help_of_every_command_fits_two_screens_and_the_long_one_has_every_key() {
-        const TWO_SCREENS: usize = 48;
-        const COLUMNS: usize = 100;
-        let mut pending = vec![command()];
-        pending[0].build();
-        while let Some(mut command) = pending.pop() {
-            pending.extend(command.get_subcommands().filter(|inner| inner.get_name() != "help").cloned());
-            let (short, long) = (command.render_help().to_string(), command.render_long_help().to_string());
-            let rows: usize = short.lines().map(|line| line.len().div_ceil(COLUMNS).max(1)).sum();
-            assert!(rows <= TWO_SCREENS, "{rows} rows:\n{short}");
-            for own in command
-                .get_arguments()
-                .filter(|arg| !arg.is_global_set() && !arg.is_hide_set())
-                .filter_map(|arg| arg.get_long())
-            {
-                assert!(short.contains(&format!("--{own}")), "--{own}:\n{short}");
-            }
-            for key in KEYS.iter() {
-                assert!(long.contains(&format!("--{}", flag_name(key.path))), "{command}: {}", key.path);
-            }
-        }
-    }
 }

@@ -10,7 +10,7 @@ use std::{
 use anyhow::{Context, Result};
 use sextant_config::{Config, ConfigError, Key};
 use sextant_demo::{Feed, Server};
-use sextant_server::Process;
+use sextant_process::Process;
 use tempfile::TempDir;
 
 /// With these, the demo can run beside a real installation, and has no real data.

@@ -3,40 +3,29 @@
 mod agent;
 mod allocator;
 mod audit;
-mod changes;
 mod cli;
-mod clock;
-mod cluster;
 mod config;
 mod demo;
-mod diagnose;
 mod http;
-mod memory;
 mod metrics;
 mod metrics_reference;
-mod operate;
-mod overview;
-mod report;
-mod role;
+mod roles;
 mod ruler;
-mod security;
 mod server;
-mod shards;
-mod statistics;
-mod store;
 mod targets;
-mod upgrade;
-mod views;
-mod workloads;
+mod workers;
 
 use std::{
     io::{self, ErrorKind, Write},
     process::ExitCode,
+    sync::Arc,
 };
 
+use sextant_commands::{operate, password_hash_line, views};
 use sextant_config::Config;
+use sextant_member::{Role, store};
 
-use crate::{cli::Invocation, role::Role};
+use crate::cli::Invocation;
 
 fn main() -> ExitCode {
     allocator::set_up();
@@ -49,14 +38,18 @@ fn main() -> ExitCode {
             return ExitCode::from(2);
         }
     };
+    let store_options = |config: &Config| store::options(config, Arc::default());
     match invocation {
         Invocation::Print(text) => print(Ok(text)),
-        Invocation::HashPassword => {
-            print(security::password_hash_line(io::stdin().lock()).map(|line| line + "\n"))
-        }
+        Invocation::HashPassword => print(password_hash_line(io::stdin().lock()).map(|line| line + "\n")),
         Invocation::Operate(operation) => print(operate::run(operation)),
-        Invocation::Backup(name, matches, config) => print(operate::backup::run(&name, &matches, &config)),
-        Invocation::Views(tenant, config) => print(views::run(&tenant, &config)),
+        Invocation::Backup(name, matches, config) => print(
+            store_options(&config)
+                .and_then(|options| operate::backup::run(&name, &matches, &config, options)),
+        ),
+        Invocation::Views(tenant, config) => {
+            print(store_options(&config).and_then(|options| views::run(&tenant, &config, &options)))
+        }
         Invocation::Agent(action, config) => sextant_agent::cli::run(action, *config),
         Invocation::Rules(matches) => sextant_rule_tools::run(&matches),
         Invocation::Import(matches) => sextant_import::run(&matches),

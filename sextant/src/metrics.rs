@@ -1,13 +1,14 @@
 //! Collects `/metrics` from the roles of this process, and adds the metrics that no role owns.
 
+use sextant_member::memory;
 use sextant_model::TenantId;
 use sextant_runtime::metrics::Metrics;
 use sextant_storage::{BlockCacheSnapshot, StoreMetrics};
 
-use crate::{cli, memory, overview::Overview};
+use crate::{cli, roles::Roles};
 
 /// The metrics of the process. Series with a `tenant` label are limited to the tenants in `only`, if it is given.
-pub fn collect(roles: &Overview, only: Option<&[TenantId]>) -> Metrics {
+pub fn collect(roles: &Roles, only: Option<&[TenantId]>) -> Metrics {
     let mut metrics = Metrics::default();
     let m = &mut metrics;
     process(m, roles.started_s);

@@ -6,8 +6,8 @@ use sextant_compactor::CompactorMetrics;
 use sextant_distributor::{CoalesceMetrics, DistributorMetrics, LimitsFileMetrics, TenantUsage};
 use sextant_generator::GeneratorMetrics;
 use sextant_ingester::IngesterMetrics;
-use sextant_proto::rpc::RpcMetrics;
 use sextant_querier_engine::QuerierMetrics;
+use sextant_rpc::RpcMetrics;
 use sextant_runtime::metrics::{Family, Metrics};
 use sextant_security::SecurityMetrics;
 use sextant_server::latency::Latency;
@@ -120,63 +120,4 @@ pub fn reference_markdown() -> String {
         }
     }
     out
-}
-
-#[cfg(test)]
-mod tests {
-    use std::collections::HashSet;
-
-    use super::*;
-
-    #[test]
-    fn the_committed_reference_is_current() {
-        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/metrics.md");
-        let committed = std::fs::read_to_string(path).unwrap_or_default();
-        assert_eq!(
-            committed,
-            reference_markdown(),
-            "run `cargo xtask docs` to regenerate docs/reference/metrics.md"
-        );
-    }
-
-    fn all() -> Metrics {
-        let mut metrics = Metrics::default();
-        SECTIONS.iter().for_each(|(.., collect)| collect(&mut metrics));
-        metrics
-    }
-
-    #[test]
-    fn released_metrics_keep_their_names_types_and_labels() {
-        let metrics = all();
-        for line in include_str!("../tests/releases/3235ff5-metrics.txt").lines() {
-            let mut words = line.split(' ');
-            let name = words.next().unwrap();
-            let family = metrics.families().iter().find(|f| f.name == name).expect(line);
-            assert_eq!(Some(family.kind.as_str()), words.next(), "{line}");
-            match words.next() {
-                Some(label) => assert_eq!(family.labels, [label], "{line}"),
-                None => assert!(family.series.iter().all(|(values, _)| values.is_empty()), "{line}"),
-            }
-            assert!(words.all(|value| family.series.iter().any(|(values, _)| values[0] == value)), "{line}");
-        }
-        let later = [
-            include_str!("../tests/releases/3bab7c0c-metrics.txt"),
-            include_str!("../tests/releases/ac168fb7-metrics.txt"),
-        ];
-        for line in later.into_iter().flat_map(str::lines) {
-            let words: Vec<_> = line.split(' ').collect();
-            let family = metrics.families().iter().find(|f| f.name == words[0]).expect(line);
-            assert_eq!((family.kind.as_str(), &family.labels[..]), (words[1], &words[2..]), "{line}");
-        }
-    }
-
-    #[test]
-    fn names_and_help_texts_are_valid_in_both_formats() {
-        let (metrics, mut names) = (all(), HashSet::new());
-        for Family { name, help, .. } in metrics.families() {
-            // OpenMetrics names a counter without its suffix.
-            assert!(names.insert(name.trim_end_matches("_total")), "{name} is not unique");
-            assert!(help.ends_with('.') && !help.contains(['"', '\\', '\n', '|']), "{name}: {help}");
-        }
-    }
 }

@@ -9,18 +9,23 @@ use sextant_agent::{AlertmanagerDiscovery, DiscoveredTargets};
 use sextant_compactor::Compactor;
 use sextant_distributor::Distributor;
 use sextant_kv::{KvError, Leases, Store};
+use sextant_limits::TenantLimits;
+use sextant_member::{
+    Shards, cluster,
+    routes::usage::{Item, item},
+};
 use sextant_model::{LabelsBuilder, TenantId};
+use sextant_process::Process;
 use sextant_proto::{WriteError, WriteFence};
 use sextant_querier::{diagnosis_sources, signal_readers};
 use sextant_querier_engine::{Querier, SilentTarget};
 use sextant_ruler::{
-    Backup, Dependencies, RowSink, Ruler, SILENCES_PREFIX, ServiceDiscovery, SilentUp, Targets, Trouble,
+    AlertingUsage, Backup, Dependencies, RowSink, Ruler, SILENCES_PREFIX, ServiceDiscovery, SilentUp,
+    Targets, Trouble,
 };
-use sextant_server::Process;
-use sextant_storage::{Manifests, TableSource};
+use sextant_storage::Manifests;
+use sextant_storage_table::TableSource;
 use sextant_tables::Table;
-
-use crate::{cluster, shards::Shards};
 
 const PROBLEMS_INTERVAL: Duration = Duration::from_secs(3);
 
@@ -202,4 +207,18 @@ pub async fn start(
         ruler.watch_cluster(process, discovery, client)?;
     }
     Ok(ruler)
+}
+
+/// What a tenant uses of the limits on the alerting state.
+pub fn usage(store: &Store, tenant: &TenantId, limits: &TenantLimits) -> Vec<Item> {
+    let used = AlertingUsage::of(&store.view(), tenant);
+    let count =
+        |name, value: usize, limit: usize, key| item(name, value as f64, "count", limit as f64, Some(key));
+    let bytes_max = limits.max_alerting_state_bytes as f64;
+    vec![
+        count("Rule groups", used.rule_groups, limits.max_rule_groups, "max_rule_groups"),
+        count("Alerts", used.alerts, limits.max_alerts, "max_alerts"),
+        count("Silences", used.silences, limits.max_silences, "max_silences"),
+        item("Alerting state", used.bytes as f64, "bytes", bytes_max, Some("max_alerting_state_bytes")),
+    ]
 }

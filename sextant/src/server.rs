@@ -1,7 +1,4 @@
-//! Starts the roles of a process in the order of the data path, and stops them in reverse.
-//!
-//! A shutdown closes the listeners, waits for requests in flight and then stops the roles, each step within
-//! `shutdown_timeout`. Acknowledged writes are on disk whether or not the steps complete.
+//! Starts the roles of a process in the order of the data path.
 
 use std::{
     net::SocketAddr,
@@ -12,33 +9,26 @@ use std::{
 use anyhow::{Context, Result};
 use futures::FutureExt;
 use sextant_agent::Builtin;
-use sextant_cluster::AlertingReplica;
 use sextant_config::Config;
 use sextant_dashboards::Dashboards;
-use sextant_distributor::{Distributor, DistributorConfig, LimitsFileMetrics, LimitsWatcher};
+use sextant_distributor::{Distributor, DistributorConfig, HA_PREFIX, LimitsFileMetrics, LimitsWatcher};
 use sextant_limits::{Limits, LimitsHandle, TenantLimits};
+use sextant_member::{
+    Overview, Role, Security, Shards, Statistics, clock,
+    cluster::{self, member_name},
+    memory::{Budget, STACK_BYTES},
+    routes::{compatibility, delete_tenant, usage},
+    serve_until_signal, store, upgrade,
+};
+use sextant_process::Process;
 use sextant_querier::StartOptions;
 use sextant_querier_usage::ReadCounter;
 use sextant_runtime::memory::{self, MemoryUse};
-use sextant_server::{Bound, Process, own_traces};
-use sextant_storage::{BlockCache, Manifests, StoreMetrics, TableSource};
+use sextant_storage::{BlockCache, StoreMetrics};
+use sextant_storage_table::TableSource;
 use sextant_teams::Directory;
-use tokio::task::JoinSet;
 
-use crate::{
-    cli,
-    cluster::Cluster,
-    http,
-    memory::{Budget, STACK_BYTES},
-    overview::Overview,
-    role::Role,
-    security::Security,
-    shards::Shards,
-    statistics::Statistics,
-    store,
-    targets::AgentTargets,
-    upgrade,
-};
+use crate::{cli, http, roles::Roles, targets::AgentTargets, workers};
 
 /// The generator opens every span block, so it would fill a querier's cache with blocks that merges have replaced. This holds the
 /// trace ids of about 50 million spans.
@@ -81,42 +71,41 @@ async fn run(role: Role, config: Config, budget: Budget, is_demo: bool) -> Resul
     };
     security.warn_of_cluster("cluster.listen", cluster_listener.as_ref());
 
-    let name = crate::cluster::member_name(&process.config, role, http, cluster_listener.as_ref());
-    let keeper = crate::clock::install(&process.config, role, &name);
+    let name = member_name(&process.config, role, http, cluster_listener.as_ref());
+    let keeper = clock::install(&process.config, role, &name);
 
     let store_metrics = Arc::new(StoreMetrics::default());
     let manifests = store::open(&process.config, role, store_metrics.clone())?;
     // Nothing above may write or join the cluster, so that the previous release still starts if a check fails.
-    let outcome = Box::pin(upgrade::check(
-        &process.config,
-        &process.limits.current(),
-        role,
-        &manifests,
-        &security.cluster,
-    ))
-    .await?;
+    let outcome =
+        upgrade::check(&process.config, &process.limits.current(), role, &manifests, &security.cluster)
+            .await?;
     store::verify(&mut process, role, &manifests).await?;
-    Box::pin(upgrade::record(&mut process, role, manifests.clone(), outcome)).await;
+    upgrade::record(&mut process, role, manifests.clone(), outcome).await;
     let shards =
-        open_shards(&process.config, role, &manifests, http, cluster_listener.as_ref(), &security).await?;
+        Shards::open(&process.config, role, &manifests, http, cluster_listener.as_ref(), &security).await?;
     if let Some(cluster) = shards.cluster() {
         manifests.follow_format(cluster.format());
     }
-    http::compatibility::mount(&mut process);
-    crate::clock::start(&mut process, keeper, shards.clone(), manifests.store().clone());
+    compatibility::mount(&mut process);
+    clock::start(&mut process, keeper, shards.clone(), manifests.store().clone());
     store::confirm::start(&mut process, role, manifests.clone(), shards.clone());
-    let member = crate::cluster::name(&process.config, http.map(|address| address.to_string()).as_deref());
+    let member = cluster::name(&process.config, http.map(|address| address.to_string()).as_deref());
     crate::audit::start(&process, shards.client(), member);
 
     let (mut distributor, mut agent, mut querier, mut cache) = (None, None, None, None);
     if role.distributes() {
-        let started =
-            sextant_distributor::start(&mut process, shards.client(), manifests.clone(), shards.elections());
+        let started = sextant_distributor::start(
+            &mut process,
+            shards.client(),
+            manifests.clone(),
+            shards.kv(HA_PREFIX),
+        );
         let started = distributor.insert(started.await?).clone();
         sextant_distributor::serve_links(&mut process, started, shards.links());
     }
     if role.distributes() || role.queries() {
-        sextant_distributor::serve_ha_status(&mut process, shards.elections());
+        sextant_distributor::serve_ha_status(&mut process, shards.kv(HA_PREFIX));
     }
     if let (Role::All, Some(sink)) = (role, distributor.clone()) {
         agent = Some(Arc::new(Builtin::open(&process.config, sink).await?));
@@ -133,7 +122,7 @@ async fn run(role: Role, config: Config, budget: Budget, is_demo: bool) -> Resul
         let options = StartOptions {
             shards: shards.client(),
             manifests: manifests.clone(),
-            workers: shards.cluster().and_then(|cluster| cluster.workers(&security.cluster)),
+            workers: shards.cluster().and_then(|cluster| workers::find(cluster, &security.cluster)),
             targets: agent
                 .as_deref()
                 .and_then(Builtin::scraper)
@@ -210,30 +199,24 @@ async fn run(role: Role, config: Config, budget: Budget, is_demo: bool) -> Resul
         })
     });
     let generator = generator.transpose()?;
-    own_traces::start(&mut process, role.name(), cli::version())?;
+    sextant_process::start_own_traces(&mut process, role.name(), cli::version())?;
     if let Some(cluster) = shards.cluster() {
         if let Some(bound) = cluster_listener {
             process.announce(bound.name, bound.address);
-            let tls = security.cluster.server.clone();
-            process.add_service(cluster.clone().serve(bound, tls, querier.clone(), process.shutdown()));
+            let tls = security.cluster.clone();
+            let workers = querier.as_ref().map(|querier| workers::service(querier, &tls));
+            process.add_service(cluster.clone().serve(bound, tls, workers, HA_PREFIX, process.shutdown()));
         }
         process.add_task(cluster.clone().run(process.shutdown()));
     }
 
     process.addresses.sort_by_key(|(name, _)| banner_position(name));
-    let overview = Overview {
-        listeners: process.addresses.clone(),
-        multi_tenancy: process.multi_tenancy(),
-        is_demo,
-        admin_api: process.config.flag("http.admin_api"),
-        statistics: Statistics::new(manifests.clone(), shards.clone()),
-        store_obstacle: store::obstacle(&mut process, role, manifests.clone()),
-        manifests,
+    let roles = Arc::new(Roles {
         store_metrics,
         shards: shards.clone(),
         distributor,
         querier,
-        compactor,
+        compactor: compactor.clone(),
         generator,
         ruler,
         backup: (role.queries() || role.rules() || security.cluster.client.is_none()).then_some(backup),
@@ -242,10 +225,21 @@ async fn run(role: Role, config: Config, budget: Budget, is_demo: bool) -> Resul
         latency: process.latency.clone(),
         limits_file,
         started_s: started.duration_since(UNIX_EPOCH).map_or(0.0, |d| d.as_secs_f64()),
-    };
-    let overview = Arc::new(overview);
-    http::delete_tenant::mount(&mut process, &overview, alerting.clone());
-    if let Some((querier, reads)) = overview.querier.clone().zip(reads).filter(|_| role.queries()) {
+    });
+    let overview = Arc::new(Overview {
+        listeners: process.addresses.clone(),
+        multi_tenancy: process.multi_tenancy(),
+        is_demo,
+        admin_api: process.config.flag("http.admin_api"),
+        statistics: Statistics::new(manifests.clone(), shards.clone()),
+        store_obstacle: store::obstacle(&mut process, role, manifests.clone()),
+        manifests,
+        shards: shards.clone(),
+        compactor,
+        roles: roles.clone(),
+    });
+    delete_tenant::mount(&mut process, &overview, alerting.clone());
+    if let Some((querier, reads)) = roles.querier.clone().zip(reads).filter(|_| role.queries()) {
         http::rule_preview::mount(&mut process, querier.clone());
         let dashboards = Dashboards::new(overview.manifests.clone())
             .with_teams(Directory::new(process.authenticator.clone()))
@@ -262,11 +256,11 @@ async fn run(role: Role, config: Config, budget: Budget, is_demo: bool) -> Resul
         let users = http::metric_users::users(&process, alerting.clone(), dashboards.clone())?;
         sextant_querier_usage::mount(&mut process, reads, users);
         process.routes.root.push(sextant_dashboards::routes(dashboards, overview.multi_tenancy));
-        http::usage::mount(&mut process, &overview, alerting);
+        usage::mount(&mut process, &overview, alerting, crate::ruler::usage);
     }
-    let routes = http::serve(&mut process, &overview, for_tools)?;
+    let routes = http::serve(&mut process, role, &overview, &roles, for_tools)?;
     if let Some(agent) = agent {
-        crate::agent::start(&mut process, agent, routes, overview.clone());
+        crate::agent::start(&mut process, agent, routes, roles);
     }
     if is_demo {
         crate::demo::start(&mut process, http)?;
@@ -295,77 +289,6 @@ fn watch_limits(process: &mut Process) -> Result<Option<Arc<LimitsFileMetrics>>>
     let metrics = watcher.metrics();
     process.add_task(watcher.run(process.shutdown()));
     Ok(Some(metrics))
-}
-
-async fn open_shards(
-    config: &Config,
-    role: Role,
-    manifests: &Arc<Manifests>,
-    http: Option<SocketAddr>,
-    listener: Option<&Bound>,
-    security: &Security,
-) -> Result<Shards> {
-    let (manifests, tls) = (manifests.clone(), &security.cluster);
-    Ok(match role {
-        Role::All => {
-            let ingester = sextant_ingester::start(config, manifests).await?;
-            let alerting =
-                AlertingReplica::open_alone(ingester.wal().clone()).await.map_err(anyhow::Error::msg)?;
-            Shards::Here(ingester, alerting)
-        }
-        Role::Ingester => {
-            let listener = listener.context("cluster.listen is off, but an ingester must be reachable")?;
-            Shards::Cluster(Cluster::open_ingester(config, manifests, listener, http, tls).await?)
-        }
-        _ => Shards::Cluster(Cluster::open(config, role, http, listener, tls)?),
-    })
-}
-
-async fn serve_until_signal(process: Process, shards: &Shards, cache: Option<Arc<BlockCache>>) -> Result<()> {
-    let timeout = process.config.duration("shutdown_timeout");
-    let trail = process.authenticator.trail();
-    let (mut tasks, shutdown) = process.spawn();
-    let signal = wait_for_signal(&mut tasks).await;
-    tracing::info!("stopping");
-    if let Some(cluster) = shards.cluster() {
-        cluster.hand_over().await;
-    }
-    shutdown.send_replace(true);
-    if tokio::time::timeout(timeout, async { while tasks.join_next().await.is_some() {} }).await.is_err() {
-        tracing::warn!(?timeout, "aborting requests that are still running; acknowledged writes are on disk");
-    }
-    trail.close().await;
-    let end = async {
-        match shards {
-            Shards::Here(ingester, alerting) => {
-                alerting.shutdown().await;
-                ingester.shutdown().await;
-            }
-            Shards::Cluster(cluster) => cluster.shutdown().await,
-        }
-    };
-    if tokio::time::timeout(timeout, end).await.is_err() {
-        tracing::warn!("the ingester did not stop in time; its WAL is replayed at the next start");
-    }
-    if let Some(cache) = cache {
-        cache.close().await;
-    }
-    tracing::info!("stopped");
-    signal
-}
-
-/// Waits for SIGTERM, SIGINT or a listener failure.
-async fn wait_for_signal(tasks: &mut JoinSet<Result<()>>) -> Result<()> {
-    use tokio::signal::unix::{SignalKind, signal};
-    let mut terminate = signal(SignalKind::terminate())?;
-    let mut interrupt = signal(SignalKind::interrupt())?;
-    loop {
-        tokio::select! {
-            _ = terminate.recv() => return Ok(()),
-            _ = interrupt.recv() => return Ok(()),
-            Some(ended) = tasks.join_next() => ended.context("a task failed")??,
-        }
-    }
 }
 
 /// Scripts read addresses from the banner by position, so these listeners keep their order and others follow.

@@ -30,11 +30,12 @@ use rmcp::{
     },
 };
 use serde_json::Value;
+use sextant_config::Config;
 use sextant_security::{
     audit::Caller,
     routes::{self, Mount},
 };
-use sextant_server::{Process, body::bound_queries, bound_responses};
+use sextant_server::{body::bound_queries, bound_responses};
 
 use crate::{
     arguments::Arguments,
@@ -55,11 +56,17 @@ const INSTRUCTIONS: &str = "Sextant stores the metrics, logs, traces, profiles, 
 pub type PatternOf = fn(&str) -> String;
 
 /// The route `/api/mcp`, which must be served behind authentication. `api` has the process's other routes, without it.
-/// The configuration must have [`KEYS`].
-pub fn routes_of(process: &Process, api: Router, pattern_of: PatternOf) -> Router {
-    let setting = Detail::parse(process.config.text(SETTING)).expect("the key checks its value");
+/// The configuration must have [`KEYS`]. `is_open` says that no credentials are required.
+pub fn routes_of(
+    config: &Config,
+    is_open: bool,
+    body_max: usize,
+    api: Router,
+    pattern_of: PatternOf,
+) -> Router {
+    let setting = Detail::parse(config.text(SETTING)).expect("the key checks its value");
     let detail = setting.unwrap_or(Detail::Compact);
-    serve(api, process.authenticator.is_open_to_all(), process.body_max(), detail, pattern_of)
+    serve(api, is_open, body_max, detail, pattern_of)
 }
 
 /// `is_open` says that no credentials are configured. Then only local web pages are served, as any other could get here by DNS rebinding.

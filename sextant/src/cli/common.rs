@@ -1,6 +1,6 @@
 //! The settings that each command's `-h` shows. `--help` lists all of them.
 
-use crate::role::Role;
+use sextant_member::Role;
 
 /// The path of a key, and a summary that fits one line.
 type Setting = (&'static str, &'static str);

@@ -6,9 +6,9 @@ use anyhow::Result;
 use futures::FutureExt;
 use sextant_dashboards::Dashboards;
 use sextant_kv::Store;
+use sextant_process::Process;
 use sextant_querier_usage::{Mentions, Users};
 use sextant_ruler::api_catalog;
-use sextant_server::Process;
 
 pub fn users(process: &Process, alerting: Store, dashboards: Dashboards) -> Result<Users> {
     let inputs = sextant_querier::diagnosis_sources(&process.config)?.inputs();

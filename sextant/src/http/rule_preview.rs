@@ -13,10 +13,11 @@ use serde_json::{Value, json};
 use sextant_distributor::RulePreview;
 use sextant_limits::{Limits, LimitsHandle};
 use sextant_model::{ErrorClass, TenantId, clock};
+use sextant_process::Process;
 use sextant_proto::SelectLimits;
 use sextant_querier_engine::{Querier, Selection, Visit};
 use sextant_security::routes::{self, Mount};
-use sextant_server::{Process, Tenants, error, params::Params};
+use sextant_server::{Tenants, error, params::Params};
 use sextant_tables::Signal;
 
 const BODY_BYTES_MAX: usize = 64 << 10;

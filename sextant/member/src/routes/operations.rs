@@ -1,0 +1,110 @@
+//! Routes about the process: its overview, its health and flushes.
+
+use std::sync::Arc;
+
+use axum::{
+    Json, Router,
+    extract::State,
+    http::StatusCode,
+    response::{IntoResponse, Response},
+};
+use serde::Deserialize;
+use sextant_model::ErrorClass;
+use sextant_process::Process;
+use sextant_security::routes::{self, Mount};
+use sextant_server::{Tenants, body::bound_queries, error, plain};
+
+use crate::overview::Overview;
+
+/// Adds the routes to `process`.
+pub fn mount(process: &mut Process, overview: &Arc<Overview>) {
+    let flush = Router::new().mount(routes::FLUSH, flush).with_state(overview.clone());
+    let flush = bound_queries(flush, process.body_max());
+    process.routes.prometheus.push(flush);
+    let pages = Router::new()
+        .mount(routes::OVERVIEW, summary)
+        .merge(super::cluster::routes())
+        .merge(super::shards::routes())
+        .mount(routes::READY, ready)
+        .mount(routes::HEALTHY, healthy)
+        .with_state(overview.clone());
+    process.routes.root.push(pages);
+}
+
+async fn summary(State(s): State<Arc<Overview>>) -> Response {
+    match s.json().await {
+        Ok(value) => Json(value).into_response(),
+        Err(e) => error(ErrorClass::Internal, &sextant_model::with_causes(&e.to_string(), &*e)),
+    }
+}
+
+/// Fails only for conditions that need a restart.
+async fn healthy(State(s): State<Arc<Overview>>) -> Response {
+    match s.shards.failures() {
+        none if none.is_empty() => "ok\n".into_response(),
+        some => plain(StatusCode::SERVICE_UNAVAILABLE, &some.join("\n")),
+    }
+}
+
+async fn ready(State(s): State<Arc<Overview>>) -> Response {
+    match s.obstacles() {
+        none if none.is_empty() => "ready\n".into_response(),
+        some => (StatusCode::SERVICE_UNAVAILABLE, format!("{}\n", some.join("\n"))).into_response(),
+    }
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct FlushParams {
+    #[serde(default)]
+    compact: bool,
+}
+
+/// A flush fails on a full volume, so expired rows go first: those in blocks and, if that is not enough, those in the heads.
+async fn flush_making_room(s: &Overview, tenants: &Tenants) -> anyhow::Result<()> {
+    const PLAIN_ATTEMPTS: usize = 3;
+    if tenants.0.is_empty() || !s.multi_tenancy {
+        s.compactor.apply_size_limit().await;
+    }
+    s.compactor.make_room(&tenants.0).await?;
+    let flush = || async {
+        s.shards.flush().await?;
+        // These checkpoints may fit only while the reserve is lent.
+        if s.compactor.is_short_of_room() { s.shards.release_wal().await } else { Ok(()) }
+    };
+    for _ in 0..PLAIN_ATTEMPTS {
+        match flush().await {
+            Err(_) if s.compactor.is_short_of_room() => s.compactor.make_room(&tenants.0).await?,
+            done => return done,
+        }
+    }
+    s.compactor.squeeze(&tenants.0, flush()).await
+}
+
+async fn flush(
+    State(s): State<Arc<Overview>>,
+    axum::Extension(tenants): axum::Extension<Tenants>,
+    axum::extract::RawQuery(query): axum::extract::RawQuery,
+) -> Response {
+    let params: FlushParams = match serde_urlencoded::from_str(query.as_deref().unwrap_or("")) {
+        Ok(p) => p,
+        Err(e) => return error(ErrorClass::BadRequest, &e.to_string()),
+    };
+    let flushed =
+        if params.compact { Box::pin(flush_making_room(&s, &tenants)).await } else { s.shards.flush().await };
+    if let Err(e) = flushed {
+        return error(ErrorClass::Unavailable, &format!("{e:#}"));
+    }
+    if params.compact
+        && let Err(e) = s.compact(&tenants.0).await
+    {
+        return error(ErrorClass::Unavailable, &format!("compaction: {e:#}"));
+    }
+    if let Err(e) = s.roles.back_up_alerting(None).await {
+        return error(
+            ErrorClass::Unavailable,
+            &format!("the rows are flushed, but not the alerting state: {e}"),
+        );
+    }
+    StatusCode::NO_CONTENT.into_response()
+}

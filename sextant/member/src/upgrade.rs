@@ -1,0 +1,233 @@
+//! Stops an upgrade that could cost rows or leak secrets, before it changes anything.
+//!
+//! An installation that began with an earlier release must pass [`objections`] once. The object `upgrade_checks` records that it has, or
+//! that it began with this release. A process with a WAL keeps a copy beside it, so that it starts during an outage of the bucket.
+
+mod rules;
+
+use std::{future::pending, path::Path, sync::Arc, time::Duration};
+
+use anyhow::{Result, ensure};
+use object_store::{ObjectStore, ObjectStoreExt};
+use sextant_cluster_client::format;
+use sextant_compactor::StoredLevel;
+use sextant_compile_once::compile_once;
+use sextant_config::{Config, Key, Kind};
+use sextant_limits::Limits;
+use sextant_process::Process;
+use sextant_proto::FormatVersion;
+use sextant_storage::{Manifests, StorageError};
+use tokio::time::{sleep, timeout};
+
+use crate::{
+    cluster::{self, ClusterTls},
+    role::Role,
+};
+
+const CONFIRM_RULES: &str = "upgrade.confirm_rules";
+
+pub const KEYS: &[Key] = &[Key::new(
+    CONFIRM_RULES,
+    Kind::Bool,
+    "false",
+    "Continue an upgrade that has stopped because the rules that it lists may now drop more or mask less. It is needed only once.",
+)];
+
+/// The name of the object and of its copy. Only their existence counts.
+const RECORD: &str = "upgrade_checks";
+const CONTENT: &str = r#"{"passed":"0.6"}"#;
+/// How long an unreachable bucket delays a process that can start without it.
+const PATIENCE: Duration = Duration::from_secs(5);
+const RETRY_INTERVAL: Duration = Duration::from_secs(5);
+
+/// What an upgrade from `level` would endanger: one paragraph for each check that fails, which also says how to go on.
+fn objections(config: &Config, limits: &Limits, level: &StoredLevel) -> Vec<String> {
+    let mut objections = Vec::new();
+    let rules = rules::changed(config, limits, level);
+    if !rules.is_empty() && !config.flag(CONFIRM_RULES) {
+        objections.push(format!(
+            "These rules may drop more data or mask less than they did:\n  - {}\n\
+             Change or remove the rules that should not do so. If the rest are as you want them, start once with \
+             --upgrade.confirm-rules=true, SEXTANT_UPGRADE_CONFIRM_RULES=true or `{CONFIRM_RULES}: true`.\n{}",
+            rules.join("\n  - "),
+            rules::AGENTS
+        ));
+    }
+    objections
+}
+
+/// What the bucket and the data directory say about the installation.
+enum Past {
+    Empty,
+    Checked,
+    EarlierRelease(StoredLevel),
+}
+
+/// What a process that may start has to record.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub enum Outcome {
+    NewInstallation,
+    Passed,
+    /// The bucket has not been read, so the start does not wait for it.
+    PassedWithoutBucket,
+    /// Another process decides.
+    Undecided,
+}
+
+/// Fails if the upgrade must stop. It writes nothing, and does not join the cluster.
+#[compile_once]
+pub async fn check(
+    config: &Config,
+    limits: &Limits,
+    role: Role,
+    manifests: &Manifests,
+    tls: &ClusterTls,
+) -> Result<Outcome> {
+    let data_dir = Path::new(config.text("data_dir"));
+    let has_wal = role.keeps_wal() && data_dir.join("log").try_exists()?;
+    if has_wal && data_dir.join(RECORD).try_exists()? {
+        return Ok(Outcome::PassedWithoutBucket);
+    }
+    // A process that was not given the rules must not pass them for the others.
+    let decides =
+        role.distributes() || config.optional("limits_file").is_some() || config.flag(CONFIRM_RULES);
+    // A copy without its WAL may be left from another installation.
+    let copied_level = if has_wal { StoredLevel::read_copy(data_dir) } else { StoredLevel::default() };
+    // A new installation must be recognised before its first row, or that row gets a grace period.
+    let may_be_new = role.keeps_wal() && !has_wal;
+    let read = || read_past(manifests, has_wal, &copied_level);
+    let past = match timeout(PATIENCE, read()).await {
+        Ok(Ok(past)) => past,
+        _ if !may_be_new && objections(config, limits, &copied_level).is_empty() => {
+            return Ok(if decides { Outcome::PassedWithoutBucket } else { Outcome::Undecided });
+        }
+        _ => {
+            tracing::warn!("waiting for the object store, which tells whether this start is an upgrade");
+            tokio::select! {
+                past = retrying("cannot read the object store", read) => past?,
+                upgraded = cluster_is_upgraded(config, role, tls) => return upgraded.map(|()| Outcome::Undecided),
+            }
+        }
+    };
+    match past {
+        Past::Empty if role.keeps_wal() => Ok(Outcome::NewInstallation),
+        // Only the ingesters know whether a WAL has rows.
+        Past::Empty => Ok(Outcome::Undecided),
+        Past::Checked => Ok(Outcome::Passed),
+        Past::EarlierRelease(level) => {
+            let objections = objections(config, limits, &level);
+            ensure!(
+                objections.is_empty(),
+                "the upgrade has stopped before changing anything, so the previous release still starts. {}",
+                objections.join("\n\n")
+            );
+            if role.distributes() && !level.had_resolved_selectors() {
+                tracing::warn!("{}", rules::AGENTS);
+            }
+            Ok(if decides { Outcome::Passed } else { Outcome::Undecided })
+        }
+    }
+}
+
+async fn read_past(
+    manifests: &Manifests,
+    has_wal: bool,
+    copied_level: &StoredLevel,
+) -> Result<Past, StorageError> {
+    let store = &**manifests.store();
+    let level = StoredLevel::read(store).await?;
+    let is_used = has_wal
+        || level.is_some()
+        || exists(store, "cluster/record").await?
+        || !manifests.tenants().await?.is_empty();
+    // The record is read last, because a new installation writes it before any of those.
+    Ok(if !is_used {
+        Past::Empty
+    } else if exists(store, RECORD).await? {
+        Past::Checked
+    } else {
+        Past::EarlierRelease(level.unwrap_or_else(|| copied_level.clone()))
+    })
+}
+
+/// Completes once the cluster writes a format that earlier releases lack. That lets a process with an empty directory start in an outage.
+async fn cluster_is_upgraded(config: &Config, role: Role, tls: &ClusterTls) -> Result<()> {
+    if role == Role::All {
+        return pending().await;
+    }
+    let discovery = cluster::observe(config, tls)?;
+    let mut states = discovery.watch();
+    states.wait_for(|state| format::active(state) >= FormatVersion::V5).await?;
+    Ok(())
+}
+
+/// Records the outcome. Call this before the WAL is opened, with which a new installation would look like an earlier release's.
+#[compile_once]
+pub async fn record(process: &mut Process, role: Role, manifests: Arc<Manifests>, outcome: Outcome) {
+    const FAILED: &str = "cannot record that the upgrade's checks have passed";
+    if outcome == Outcome::Undecided {
+        return;
+    }
+    let copy = Path::new(process.config.text("data_dir")).join(RECORD);
+    // A full volume must not stop the start.
+    if role.keeps_wal()
+        && !copy.exists()
+        && let Err(error) = sextant_runtime::file::replace(&copy, CONTENT.as_bytes())
+    {
+        tracing::warn!(%error, file = %copy.display(), "{FAILED}");
+    }
+    if outcome != Outcome::PassedWithoutBucket
+        && matches!(timeout(PATIENCE, write_record(&manifests, outcome)).await, Ok(Ok(())))
+    {
+        return;
+    }
+    let shutdown = process.until_shutdown();
+    process.add_task(async move {
+        let written = tokio::select! {
+            () = shutdown => return,
+            written = retrying(FAILED, || write_record(&manifests, outcome)) => written,
+        };
+        if let Err(error) = written {
+            tracing::warn!(%error, "{FAILED}");
+        }
+    });
+}
+
+async fn write_record(manifests: &Manifests, outcome: Outcome) -> Result<(), StorageError> {
+    let store = &**manifests.store();
+    if outcome == Outcome::NewInstallation {
+        sextant_compactor::mark_new_installation(store).await?;
+    }
+    if !exists(store, RECORD).await? {
+        // This refuses the target of an incomplete restore, which any other object would keep from continuing.
+        manifests.verify_store().await?;
+        let stored = store.put(&RECORD.into(), CONTENT.into()).await;
+        stored.map_err(|error| StorageError::store("put", RECORD, error))?;
+    }
+    Ok(())
+}
+
+async fn exists(store: &dyn ObjectStore, path: &str) -> Result<bool, StorageError> {
+    match store.get(&path.into()).await {
+        Ok(_) => Ok(true),
+        Err(object_store::Error::NotFound { .. }) => Ok(false),
+        Err(error) => Err(StorageError::store("get", path, error)),
+    }
+}
+
+/// Retries until an outage is over.
+async fn retrying<T, F: Future<Output = Result<T, StorageError>>>(
+    failed: &str,
+    attempt: impl Fn() -> F,
+) -> Result<T, StorageError> {
+    loop {
+        match attempt().await {
+            Err(error) if error.is_transient() => tracing::warn!(%error, "{failed}; will retry"),
+            done => return done,
+        }
+        sleep(RETRY_INTERVAL).await;
+    }
+}
+
+#[cfg(test)]
+mod tests;
