@@ -2,7 +2,6 @@
 
 use sextant_ingester::head::{Head, TenantFlush};
 use sextant_model::{Histogram, Labels, SeriesBuf, TenantId};
-use sextant_storage::fuzz;
 
 /// Applies Raft log commands to a head, then queries its contents. Each command is a two-byte length and a payload.
 pub fn head_apply(data: &[u8]) {

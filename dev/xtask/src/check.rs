@@ -229,7 +229,7 @@ mod tests {
             ("dev/fuzz/seeds/cloud_logs/azure", "distributor/tests"),
             ("proto/protos/deleted.proto", "querier/trace-api"),
             ("ruler/receivers/tests/it/peer.yml", "dev/fuzz"),
-            ("docs/reference/configuration.md", "sextant/src"),
+            ("docs/reference/configuration.md", "sextant/tests"),
             ("docs/alert/built-in-rules.md", "ruler/pack"),
         ] {
             let found = readers(root, &[file.into()]).unwrap();

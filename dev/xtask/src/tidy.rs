@@ -13,7 +13,7 @@ use anyhow::{Result, bail};
 
 use crate::{
     generate,
-    workspace::{self, Workspace},
+    workspace::{self, Target, Workspace},
 };
 
 /// Modules that may override `unsafe_code = "deny"`. Each explains why in its module docs.
@@ -52,7 +52,8 @@ pub fn run(workspace: &Workspace) -> Result<()> {
 
 fn unit_tests_are_built(workspace: &Workspace, files: &[PathBuf], findings: &mut Vec<String>) -> Result<()> {
     for package in &workspace.packages {
-        if !package.targets.iter().any(|target| target.kind == ["lib"] && !target.test) {
+        let is_tested = |target: &Target| (target.kind == ["lib"] || target.kind == ["bin"]) && target.test;
+        if package.targets.iter().any(is_tested) {
             continue;
         }
         let source = package.manifest_path.with_file_name("src");

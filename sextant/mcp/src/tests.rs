@@ -16,7 +16,7 @@ use futures::{StreamExt, stream};
 use serde_json::{Value, json};
 use sextant_kubernetes::{items, text};
 use sextant_model::Labels;
-use sextant_storage::LinePatterns;
+use sextant_storage_logs::LinePatterns;
 use tower::ServiceExt;
 
 use crate::{call::Call, detail::Detail, fuzz_response, output::BYTES_MAX};

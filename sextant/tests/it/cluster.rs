@@ -21,9 +21,10 @@ use std::{
 use serde_json::Value;
 use sextant_cluster::cluster_id;
 use sextant_cluster_client::{ClusterClient, Discovery};
+use sextant_grpc::plain_connect;
 use sextant_model::TenantId;
-use sextant_proto::{TenantShards, rpc::plain_connect};
 use sextant_security::Role;
+use sextant_shard::TenantShards;
 use sextant_testkit::{Signal, free_port};
 
 use crate::{

@@ -267,7 +267,7 @@ impl Tail {
 
     fn lines(&mut self) -> Vec<String> {
         let text = String::from_utf8_lossy(&self.frame().1).into_owned();
-        assert!(!text.contains(sextant_proto::ROW_ID), "{text}");
+        assert!(!text.contains(sextant_shard::ROW_ID), "{text}");
         values(&serde_json::from_str::<Value>(&text).expect(&text)["streams"])
     }
 }

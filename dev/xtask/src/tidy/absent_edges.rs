@@ -6,37 +6,90 @@ use crate::workspace::Workspace;
 
 /// Crates that must not depend on another one, not even indirectly, since each edit to it would compile them again.
 struct Absent {
-    from: &'static [&'static str],
     to: &'static str,
+    from: &'static [&'static str],
 }
 
+/// The names omit `sextant-`.
 const ABSENT: &[Absent] = &[
+    // Features that change every week.
     Absent {
+        to: "checks",
         from: &[
-            "sextant-querier-engine",
-            "sextant-querier-api",
-            "sextant-rule-scheduler",
-            "sextant-rule-pack",
-            "sextant-mcp",
-            "sextant-dashboards",
+            "querier-engine",
+            "querier-api",
+            "rule-scheduler",
+            "rule-pack",
+            "mcp",
+            "dashboards",
+            "commands",
+            "http",
+            "member",
         ],
-        to: "sextant-checks",
     },
-    Absent { from: &["sextant-rule-scheduler"], to: "sextant-rule-pack" },
-    Absent { from: &["sextant-migrate"], to: "sextant-distributor" },
-    Absent { from: &["sextant-mcp"], to: "sextant-storage" },
-    Absent { from: &["sextant-proto", "sextant-agent"], to: "sextant-limits" },
+    Absent { to: "rule-pack", from: &["rule-scheduler"] },
+    Absent {
+        to: "limits",
+        from: &[
+            "proto",
+            "shard",
+            "server",
+            "agent",
+            "storage",
+            "storage-metrics",
+            "storage-logs",
+            "storage-table",
+            "diagnosis",
+            "mcp",
+            "commands",
+            "http",
+        ],
+    },
+    Absent { to: "distributor", from: &["migrate", "member"] },
+    // The roles, which the parts of the binary do not need.
+    Absent { to: "querier-engine", from: &["commands", "http", "member"] },
+    Absent { to: "ruler", from: &["commands", "http", "member"] },
+    Absent { to: "ingester", from: &["commands", "http"] },
+    // Formats and their merges.
+    Absent { to: "storage", from: &["mcp"] },
+    Absent {
+        to: "storage-logs",
+        from: &["storage-metrics", "storage-table", "backup", "history", "distributor", "generator", "ruler"],
+    },
+    Absent { to: "storage-metrics", from: &["storage-logs", "storage-table"] },
+    Absent { to: "storage-table", from: &["storage-logs", "storage-metrics"] },
+    Absent {
+        to: "storage-compaction",
+        from: &["backup", "ingester", "distributor", "generator", "querier-engine", "ruler"],
+    },
+    // The shard protocol and its transport.
+    Absent {
+        to: "shard",
+        from: &["agent", "server", "process", "kv", "replication", "rule-scheduler", "alertmanager"],
+    },
+    Absent {
+        to: "rpc",
+        from: &["ingester", "cluster-client", "querier-engine", "compactor", "distributor", "ruler"],
+    },
+    Absent { to: "process", from: &["querier-engine", "querier-api"] },
 ];
 
-/// The dependencies of each crate, without those of its tests.
+/// The workspace's crates that each one depends on, without those of its tests.
 type Graph<'a> = BTreeMap<&'a str, Vec<&'a str>>;
 
 pub fn check(workspace: &Workspace) -> Vec<String> {
     let graph = Graph::from_iter(workspace.packages.iter().map(|package| {
-        let used = package.dependencies.iter().filter(|dependency| !dependency.is_dev());
-        (&*package.name, used.map(|dependency| &*dependency.name).collect())
+        let used = package
+            .dependencies
+            .iter()
+            .filter(|dependency| dependency.path.is_some() && !dependency.is_dev());
+        (short(&package.name), used.map(|dependency| short(&dependency.name)).collect())
     }));
     violations(&graph, ABSENT)
+}
+
+fn short(name: &str) -> &str {
+    name.strip_prefix("sextant-").unwrap_or(name)
 }
 
 fn violations(graph: &Graph<'_>, absent: &[Absent]) -> Vec<String> {

@@ -5,10 +5,8 @@ use std::{process::Command, sync::Arc};
 use serde_json::{Value, json};
 use sextant_cluster_client::Discovery;
 use sextant_model::clock::now_ms;
-use sextant_proto::{
-    Layout, ShardClient,
-    rpc::{Placement, PlacementView, RemoteOptions, RemoteShards},
-};
+use sextant_rpc::{RemoteOptions, RemoteShards};
+use sextant_shard::{Layout, Placement, PlacementView, ShardClient};
 use tokio::sync::watch;
 
 use super::{Cluster, SHARDS};
