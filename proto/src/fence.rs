@@ -6,7 +6,7 @@
 use std::{collections::HashMap, pin::Pin, sync::Arc};
 
 use async_trait::async_trait;
-use sextant_model::{ErrorClass, TenantId};
+use sextant_model::{ErrorClass, ScopedTenant};
 use tokio::sync::Mutex;
 
 use crate::{WriteError, WriteRequest, WriteSink, WriteSummary};
@@ -62,13 +62,13 @@ struct Fenced(Arc<dyn WriteSink>, WriteFence);
 #[async_trait]
 #[deny(clippy::missing_trait_methods)]
 impl WriteSink for Fenced {
-    async fn write(&self, tenant: &TenantId, request: WriteRequest) -> Result<WriteSummary, WriteError> {
+    async fn write(&self, tenant: &ScopedTenant, request: WriteRequest) -> Result<WriteSummary, WriteError> {
         self.0.write_fenced(tenant, request, &self.1).await
     }
 
     async fn write_fenced(
         &self,
-        tenant: &TenantId,
+        tenant: &ScopedTenant,
         request: WriteRequest,
         fence: &WriteFence,
     ) -> Result<WriteSummary, WriteError> {

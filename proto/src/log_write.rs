@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use async_trait::async_trait;
-use sextant_model::{Labels, TenantId};
+use sextant_model::{Labels, ScopedTenant};
 
 use crate::WriteError;
 use sextant_model::ErrorClass;
@@ -65,7 +65,7 @@ pub trait LogSink: Send + Sync + 'static {
     /// Returns once every accepted line is on disk on a majority of replicas.
     async fn write_logs(
         &self,
-        tenant: &TenantId,
+        tenant: &ScopedTenant,
         request: LogWriteRequest<'_>,
     ) -> Result<LogWriteSummary, WriteError>;
 }

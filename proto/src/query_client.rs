@@ -3,7 +3,7 @@
 use std::ops::RangeInclusive;
 
 use async_trait::async_trait;
-use sextant_model::{ErrorClass, Histogram, Labels, Matcher, SeriesSet, TenantId};
+use sextant_model::{ErrorClass, Histogram, Labels, Matcher, ScopedTenant, SeriesSet};
 
 /// The language of a rule's expression.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -89,12 +89,17 @@ pub struct QueryFailure {
 pub trait QueryClient: Send + Sync + 'static {
     async fn query(
         &self,
-        tenant: &TenantId,
+        tenant: &ScopedTenant,
         query: InstantQuery<'_>,
     ) -> Result<Vec<InstantSample>, QueryFailure>;
 
     /// Runs a PromQL range query. By default, it is unavailable.
-    async fn query_range(&self, _: &TenantId, _: &str, _: Steps) -> Result<Vec<RangeSeries>, QueryFailure> {
+    async fn query_range(
+        &self,
+        _: &ScopedTenant,
+        _: &str,
+        _: Steps,
+    ) -> Result<Vec<RangeSeries>, QueryFailure> {
         let message = "this client has no range queries".to_owned();
         Err(QueryFailure { class: ErrorClass::Unavailable, message })
     }
@@ -103,7 +108,7 @@ pub trait QueryClient: Send + Sync + 'static {
     /// given limits or the tenant's. By default, it is unavailable.
     async fn select(
         &self,
-        _: &TenantId,
+        _: &ScopedTenant,
         _: Vec<Matcher>,
         _: RangeInclusive<i64>,
         _: SelectLimits,

@@ -1,7 +1,7 @@
 //! A decoded write of any protocol, as passed to the distributor by OTLP, remote write 2.0, the agent and tests.
 
 use async_trait::async_trait;
-use sextant_model::{ErrorClass, Exemplar, HistogramSample, Labels, MetricMetadata, Sample, TenantId};
+use sextant_model::{ErrorClass, Exemplar, HistogramSample, Labels, MetricMetadata, Sample, ScopedTenant};
 
 use crate::WriteFence;
 
@@ -99,13 +99,13 @@ impl WriteError {
 #[async_trait]
 pub trait WriteSink: Send + Sync + 'static {
     /// Returns once all accepted data is on disk on a majority of replicas.
-    async fn write(&self, tenant: &TenantId, request: WriteRequest) -> Result<WriteSummary, WriteError>;
+    async fn write(&self, tenant: &ScopedTenant, request: WriteRequest) -> Result<WriteSummary, WriteError>;
 
     /// Like [`Self::write`], but stores nothing after the tenant's deletion. The default ignores the fence, so a wrapper
     /// must pass it on, and a sink without shards should call [`WriteFence::check`].
     async fn write_fenced(
         &self,
-        tenant: &TenantId,
+        tenant: &ScopedTenant,
         request: WriteRequest,
         fence: &WriteFence,
     ) -> Result<WriteSummary, WriteError> {

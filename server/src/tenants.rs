@@ -4,10 +4,11 @@ use std::sync::Arc;
 
 use axum::{
     extract::{OriginalUri, Request, State},
+    http::Extensions,
     middleware::Next,
     response::Response,
 };
-use sextant_model::{ErrorClass, TenantId};
+use sextant_model::{ErrorClass, Gaps, ScopedTenant, TenantId};
 use sextant_security::{Access, access};
 
 use crate::{error, plain_error};
@@ -17,30 +18,39 @@ pub const TENANT_HEADER: &str = "x-scope-orgid";
 
 /// The tenants of a request, as a request extension.
 #[derive(Clone, Debug)]
-pub struct Tenants(pub Vec<TenantId>);
+pub struct Tenants(pub Vec<ScopedTenant>);
 
 /// Maps the tenant that a call or session names, if any, to the tenants that it reads.
-pub type TenantResolver = Arc<dyn Fn(Option<&str>) -> Result<Vec<TenantId>, String> + Send + Sync>;
+pub type TenantResolver = Arc<dyn Fn(Option<&str>) -> Result<Vec<ScopedTenant>, String> + Send + Sync>;
 
 /// The tenants that a header names: one for writes, several joined with `|` for reads.
 ///
 /// The auth layers rewrite the header, so the scopes in it are the credential's.
-pub fn resolve_tenants(header: Option<&str>, multi_tenancy: bool) -> Result<Vec<TenantId>, String> {
+pub fn resolve_tenants(header: Option<&str>, multi_tenancy: bool) -> Result<Vec<ScopedTenant>, String> {
     if !multi_tenancy && !header.is_some_and(|h| h.starts_with("anonymous{") && !h.contains('|')) {
-        return Ok(vec![TenantId::anonymous()]);
+        return Ok(vec![TenantId::anonymous().unrestricted()]);
     }
     let header = header.filter(|h| !h.is_empty()).ok_or("no org id: the header X-Scope-OrgID is required")?;
     let mut tenants = header
         .split('|')
-        .map(|t| TenantId::from_qualified(t).and_then(TenantId::for_client).map_err(|e| e.to_string()))
-        .collect::<Result<Vec<_>, _>>()?;
-    tenants.sort();
-    tenants.dedup();
+        .map(|text| {
+            let tenant = ScopedTenant::from_qualified(text)?;
+            tenant.id().clone().for_client().map(|_| tenant)
+        })
+        .collect::<Result<Vec<_>, _>>()
+        .map_err(|e| e.to_string())?;
+    tenants.sort_by(|a, b| a.id().cmp(b.id()));
+    tenants.dedup_by(|a, b| a.id() == b.id());
     Ok(tenants)
 }
 
+/// Lets the result of a [`TenantResolver`] skip data if the request accepts a partial result, which its `Arc<Gaps>` shows.
+pub fn with_gaps(tenants: Vec<ScopedTenant>, extensions: &Extensions) -> Vec<ScopedTenant> {
+    extensions.get::<Arc<Gaps>>().map(|gaps| gaps.attach(&tenants)).unwrap_or(tenants)
+}
+
 /// The only tenant of a write.
-pub fn one_tenant(tenants: &Tenants) -> Result<TenantId, String> {
+pub fn one_tenant(tenants: &Tenants) -> Result<ScopedTenant, String> {
     match tenants.0.as_slice() {
         [one] => Ok(one.clone()),
         _ => Err("a write must name exactly one tenant".to_owned()),

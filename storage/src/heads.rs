@@ -11,7 +11,7 @@ use futures::{
     FutureExt,
     future::{BoxFuture, try_join_all},
 };
-use sextant_model::{TenantId, clock::now_ms};
+use sextant_model::{ScopedTenant, clock::now_ms};
 use sextant_shard::{Routes, ShardClient, ShardError, ShardId};
 use sextant_tables::Signal;
 
@@ -47,7 +47,7 @@ impl HeadError {
 pub struct Heads<'a> {
     client: &'a dyn ShardClient,
     manifests: &'a Manifests,
-    tenant: &'a TenantId,
+    tenant: &'a ScopedTenant,
     manifest: &'a Manifest,
 }
 
@@ -56,7 +56,7 @@ impl<'a> Heads<'a> {
     pub fn new(
         client: &'a dyn ShardClient,
         manifests: &'a Manifests,
-        tenant: &'a TenantId,
+        tenant: &'a ScopedTenant,
         manifest: &'a Manifest,
     ) -> Self {
         Self { client, manifests, tenant, manifest }
@@ -121,7 +121,8 @@ impl<'a> Heads<'a> {
                 done => return Ok((done?, after)),
             };
             let flushes = self.client.flushed(shard, after).await?.unwrap_or_default();
-            let own = flushes.iter().find(|f| f.tenant == *self.tenant && f.signal == self.manifest.signal);
+            let own =
+                flushes.iter().find(|f| f.tenant == *self.tenant.id() && f.signal == self.manifest.signal);
             after = own.map(|flush| flush.position).filter(|position| *position > after).ok_or(stale)?;
         }
         Ok((ask(shard, after).await?, after))

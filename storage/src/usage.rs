@@ -4,7 +4,7 @@ use std::{collections::HashSet, sync::Arc};
 
 use futures::{TryFutureExt, future::try_join_all};
 use sextant_compile_once::compile_once;
-use sextant_model::TenantId;
+use sextant_model::ScopedTenant;
 use sextant_proto::SelectLimits;
 use sextant_shard::{HeadUsage, LogSelect, SelectRequest, ShardClient, ShardError, ShardId, UsageRequest};
 use sextant_tables::Signal;
@@ -69,7 +69,7 @@ impl SignalUsage {
 pub async fn tenant_usage(
     shards: &dyn ShardClient,
     manifests: &Arc<Manifests>,
-    tenant: &TenantId,
+    tenant: &ScopedTenant,
 ) -> Result<Vec<SignalUsage>, UsageError> {
     let handles: Vec<_> = Signal::all().into_iter().map(|signal| manifests.of(signal)).collect();
     if tenant.gaps().is_none() {
@@ -91,12 +91,12 @@ pub async fn tenant_usage(
 async fn signal_usage(
     shards: &dyn ShardClient,
     manifests: &Manifests,
-    tenant: &TenantId,
+    tenant: &ScopedTenant,
     signal: Signal,
 ) -> Result<SignalUsage, UsageError> {
     let base = readable_manifest(shards, manifests, tenant).await?;
     let ask = |shard, after| {
-        shards.usage(shard, UsageRequest { tenant: tenant.clone(), covered: vec![(signal, after)] })
+        shards.usage(shard, UsageRequest { tenant: tenant.id().clone(), covered: vec![(signal, after)] })
     };
     let of_shard = |shard: ShardId| {
         Heads::new(shards, manifests, tenant, &base).read(vec![shard], ask).map_err(
@@ -125,19 +125,19 @@ async fn signal_usage(
     Ok(SignalUsage::new(signal, &manifest, sum))
 }
 
-async fn shards_of(shards: &dyn ShardClient, tenant: &TenantId) -> Result<Vec<ShardId>, UsageError> {
+async fn shards_of(shards: &dyn ShardClient, tenant: &ScopedTenant) -> Result<Vec<ShardId>, UsageError> {
     readable_shards(shards, tenant).await.map_err(|source| UsageError::Shard { shard: 0, source })
 }
 
 /// `manifests` are in the order of [`Signal::all`].
 async fn usage_at(
     shards: &dyn ShardClient,
-    tenant: &TenantId,
+    tenant: &ScopedTenant,
     manifests: &[Arc<Manifest>],
 ) -> Result<Vec<SignalUsage>, UsageError> {
     let of_shard = |shard: ShardId| async move {
         let covered = Signal::all().into_iter().zip(manifests.iter().map(|m| m.covered(shard))).collect();
-        let found = shards.usage(shard, UsageRequest { tenant: tenant.clone(), covered }).await;
+        let found = shards.usage(shard, UsageRequest { tenant: tenant.id().clone(), covered }).await;
         found.map_err(|source| UsageError::Shard { shard: shard.0, source })
     };
     let mut unflushed = vec![HeadUsage::default(); manifests.len()];
@@ -159,7 +159,7 @@ async fn usage_at(
 #[compile_once]
 pub async fn distinct_series(
     shards: &dyn ShardClient,
-    tenant: &TenantId,
+    tenant: &ScopedTenant,
     (signal, manifest): (Signal, &Manifest),
     sum: u64,
     (first_ms, last_ms): (i64, i64),

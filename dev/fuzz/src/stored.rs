@@ -1,7 +1,7 @@
 //! The targets of stored encodings that need more than one call.
 
 use sextant_ingester::head::{Head, TenantFlush};
-use sextant_model::{Histogram, Labels, SeriesBuf, TenantId};
+use sextant_model::{Histogram, Labels, ScopedTenant, SeriesBuf};
 
 /// Applies Raft log commands to a head, then queries its contents. Each command is a two-byte length and a payload.
 pub fn head_apply(data: &[u8]) {
@@ -67,8 +67,8 @@ fn read_sidecar(data: &[u8]) {
 
 /// A tenant with a scope reads back as it was written, and covers itself.
 pub fn scope(data: &[u8]) {
-    if let Ok(tenant) = TenantId::from_qualified(&String::from_utf8_lossy(data)) {
-        let again = TenantId::from_qualified(&tenant.qualified());
+    if let Ok(tenant) = ScopedTenant::from_qualified(&String::from_utf8_lossy(data)) {
+        let again = ScopedTenant::from_qualified(&tenant.qualified());
         assert!(again.is_ok_and(|again| again.scope() == tenant.scope()) && tenant.covers(tenant.scope()));
     }
 }

@@ -1,6 +1,6 @@
 //! What a partial result lacks (`docs/query/partial-results.md`).
 //!
-//! A reader may skip data only if its [`TenantId`] carries [`Gaps`], and only after [`Gaps::add`] has succeeded. Rules and writes
+//! A reader may skip data only if its [`ScopedTenant`] carries [`Gaps`], and only after [`Gaps::add`] has succeeded. Rules and writes
 //! never attach any, so they see everything or fail.
 
 use std::{
@@ -8,7 +8,7 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
-use crate::TenantId;
+use crate::ScopedTenant;
 
 /// Each damaged block costs the query another attempt.
 const BLOCKS_MAX: usize = 256;
@@ -40,19 +40,19 @@ struct State {
 
 impl Gaps {
     /// The same tenants for a new request that accepts a partial result.
-    pub fn allow(tenants: &[TenantId]) -> Vec<TenantId> {
+    pub fn allow(tenants: &[ScopedTenant]) -> Vec<ScopedTenant> {
         Arc::<Self>::default().attach(tenants)
     }
 
     /// The same tenants, whose reads note here what they skip.
-    pub fn attach(self: &Arc<Self>, tenants: &[TenantId]) -> Vec<TenantId> {
+    pub fn attach(self: &Arc<Self>, tenants: &[ScopedTenant]) -> Vec<ScopedTenant> {
         self.state().is_scoped |= tenants.iter().any(|tenant| tenant.scope().is_some());
         tenants.iter().map(|tenant| tenant.with_gaps(Some(self))).collect()
     }
 
     /// `None` if the result must be whole.
-    pub fn of<'a>(tenants: impl IntoIterator<Item = &'a TenantId>) -> Option<&'a Arc<Self>> {
-        tenants.into_iter().find_map(TenantId::gaps)
+    pub fn of<'a>(tenants: impl IntoIterator<Item = &'a ScopedTenant>) -> Option<&'a Arc<Self>> {
+        tenants.into_iter().find_map(ScopedTenant::gaps)
     }
 
     /// Notes a gap. If this returns `false`, the result cannot report it, and the read must fail.
@@ -98,7 +98,7 @@ impl Gaps {
     }
 
     /// The [`Self::warnings`] of a request.
-    pub fn warnings_of(tenants: &[TenantId]) -> Vec<String> {
+    pub fn warnings_of(tenants: &[ScopedTenant]) -> Vec<String> {
         Self::of(tenants).map(|gaps| gaps.warnings()).unwrap_or_default()
     }
 

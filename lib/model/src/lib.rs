@@ -19,6 +19,7 @@ pub mod quote;
 mod re2;
 mod sample;
 mod scope;
+mod scoped_tenant;
 mod series_set;
 mod status;
 mod tenant;
@@ -46,6 +47,7 @@ pub use sample::{
     stale_nan,
 };
 pub use scope::{CLUSTER_LABELS, Glob, NAMESPACE_LABELS, SCOPE_LABEL, Scope, ScopeEntry};
+pub use scoped_tenant::{AdminOf, ScopedTenant};
 pub use series_set::{SeriesBuf, SeriesSet};
 pub use status::{ErrorClass, with_causes};
-pub use tenant::{AdminOf, TenantError, TenantId};
+pub use tenant::{TenantError, TenantId};

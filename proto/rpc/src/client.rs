@@ -19,7 +19,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 use sextant_grpc::{Connect, plain_connect};
-use sextant_model::{Labels, SeriesSet, TenantId};
+use sextant_model::{Labels, ScopedTenant, SeriesSet, TenantId};
 use sextant_proto::FormatVersion;
 use sextant_shard::{
     AppendOutcome, ChangesRequest, DeleteOutcome, DeleteRequest, ExemplarSeries, HeadSelection, HeadUsage,
@@ -371,7 +371,7 @@ impl ShardClient for RemoteShards {
         tenant: TenantId,
         after: u64,
     ) -> Result<Vec<MetadataEntry>, ShardError> {
-        self.list(Method::Metadata, shard, wire::encode_tenant(&tenant.with_scope(None), after)).await
+        self.list(Method::Metadata, shard, wire::encode_tenant(&tenant.unrestricted(), after)).await
     }
 
     async fn flushed(
@@ -382,7 +382,12 @@ impl ShardClient for RemoteShards {
         self.list(Method::Flushed, shard, wire::encode_position(after)).await.map(Some)
     }
 
-    async fn stats(&self, shard: ShardId, tenant: TenantId, after: u64) -> Result<ShardStats, ShardError> {
+    async fn stats(
+        &self,
+        shard: ShardId,
+        tenant: ScopedTenant,
+        after: u64,
+    ) -> Result<ShardStats, ShardError> {
         let found = self.list(Method::Stats, shard, wire::encode_tenant(&tenant, after)).await?;
         let none = || ShardError::Unavailable(format!("shard {} returned no statistics", shard.0));
         found.into_iter().next().ok_or_else(none)

@@ -31,7 +31,7 @@
 //!     Flushed      text tenant | text signal | v position | u8 settled
 //!     Stats        v series | v samples | i64 earliest | i64 latest
 //! ```
-//! Reads of series, lines and statistics send [`TenantId::qualified`], which includes the scope.
+//! Reads of series, lines and statistics send [`ScopedTenant::qualified`], which includes the scope.
 //!
 //! Errors are described in `refusal`. A reader accepts every version up to its own, and names the version when it
 //! rejects one. A writer uses the lowest version that can express the message, so that two releases interoperate during
@@ -47,7 +47,7 @@ pub(crate) mod tenants;
 
 use bytes::Bytes;
 use sextant_model::{
-    Labels, MatchOp, Matcher, TenantId,
+    Labels, MatchOp, Matcher, ScopedTenant, TenantId,
     varint::{put as put_varint, put_zigzag},
 };
 use sextant_proto::SelectLimits;
@@ -143,8 +143,8 @@ fn take_tenant(r: &mut Reader<'_>) -> Result<TenantId, Malformed> {
 }
 
 /// The tenant of a read, with its scope.
-fn take_reader(r: &mut Reader<'_>) -> Result<TenantId, Malformed> {
-    TenantId::from_qualified(r.text()?).map_err(|_| Malformed("invalid tenant id"))
+fn take_reader(r: &mut Reader<'_>) -> Result<ScopedTenant, Malformed> {
+    ScopedTenant::from_qualified(r.text()?).map_err(|_| Malformed("invalid tenant id"))
 }
 
 fn put_matchers(out: &mut Vec<u8>, matchers: &[Matcher]) {
@@ -337,14 +337,14 @@ pub(crate) fn decode_position(body: &[u8]) -> Result<u64, Malformed> {
     end(&r).map(|()| after)
 }
 
-pub(crate) fn encode_tenant(tenant: &TenantId, after: u64) -> Bytes {
+pub(crate) fn encode_tenant(tenant: &ScopedTenant, after: u64) -> Bytes {
     let mut out = Vec::new();
     put_text(&mut out, &tenant.qualified());
     put_varint(&mut out, after);
     out.into()
 }
 
-pub(crate) fn decode_tenant(body: &[u8]) -> Result<(TenantId, u64), Malformed> {
+pub(crate) fn decode_tenant(body: &[u8]) -> Result<(ScopedTenant, u64), Malformed> {
     let mut r = Reader(body);
     let tenant = (take_reader(&mut r)?, r.varint()?);
     end(&r)?;

@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use sextant_model::{ErrorClass, Exemplar, Labels, Matcher, MetricMetadata, SeriesSet, TenantId};
+use sextant_model::{
+    ErrorClass, Exemplar, Labels, Matcher, MetricMetadata, ScopedTenant, SeriesSet, TenantId,
+};
 use sextant_proto::{FormatVersion, SelectLimits};
 
 use crate::{
@@ -95,7 +97,7 @@ impl ShardError {
 #[derive(Clone, Debug)]
 pub struct SelectRequest {
     /// The tenant.
-    pub tenant: TenantId,
+    pub tenant: ScopedTenant,
     /// All must match. An empty list selects every series.
     pub matchers: Vec<Matcher>,
     /// First timestamp, inclusive, milliseconds.
@@ -370,7 +372,7 @@ pub trait ShardClient: Send + Sync + 'static {
         request: SelectRequest,
     ) -> Result<Vec<ExemplarSeries>, ShardError>;
 
-    /// All of a tenant's metadata in the head.
+    /// All of a tenant's metadata in the head. The caller must apply its scope.
     async fn metadata(
         &self,
         shard: ShardId,
@@ -385,7 +387,8 @@ pub trait ShardClient: Send + Sync + 'static {
     }
 
     /// Statistics for a tenant.
-    async fn stats(&self, shard: ShardId, tenant: TenantId, after: u64) -> Result<ShardStats, ShardError>;
+    async fn stats(&self, shard: ShardId, tenant: ScopedTenant, after: u64)
+    -> Result<ShardStats, ShardError>;
 
     /// Tenants with data in the head.
     async fn tenants(&self, shard: ShardId) -> Result<Vec<TenantId>, ShardError>;

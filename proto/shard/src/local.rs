@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use sextant_model::{Labels, SeriesSet, TenantId};
+use sextant_model::{Labels, ScopedTenant, SeriesSet, TenantId};
 use sextant_proto::FormatVersion;
 use sextant_runtime::memory::MemoryExhausted;
 use sextant_tables::Table;
@@ -217,7 +217,8 @@ pub trait LocalShards: Send + Sync + 'static {
     }
 
     /// See [`crate::ShardClient::stats`].
-    async fn stats(&self, shard: ShardId, tenant: TenantId, after: u64) -> Result<ShardStats, LocalError>;
+    async fn stats(&self, shard: ShardId, tenant: ScopedTenant, after: u64)
+    -> Result<ShardStats, LocalError>;
 
     /// See [`crate::ShardClient::tenants`].
     async fn tenants(&self, shard: ShardId) -> Result<Vec<TenantId>, LocalError>;

@@ -3,7 +3,7 @@
 use std::{collections::BinaryHeap, ops::Range, sync::Arc};
 
 use bytes::Bytes;
-use sextant_model::{Labels, Matcher, TenantId};
+use sextant_model::{Labels, Matcher, ScopedTenant};
 
 use crate::{LogBatch, LogBatchBuilder, LogBatchHeader, MalformedBatch};
 
@@ -11,7 +11,7 @@ use crate::{LogBatch, LogBatchBuilder, LogBatchHeader, MalformedBatch};
 #[derive(Clone, Debug)]
 pub struct LogSelect {
     /// The tenant.
-    pub tenant: TenantId,
+    pub tenant: ScopedTenant,
     /// All must match a stream's labels. An empty list selects every stream.
     pub matchers: Vec<Matcher>,
     /// First timestamp, inclusive, nanoseconds.
@@ -42,7 +42,7 @@ pub struct LogHints {
 
 impl LogSelect {
     /// Selects all lines of the matching streams in a nanosecond range, without their text.
-    pub fn new(tenant: TenantId, matchers: Vec<Matcher>, (start_ns, end_ns): (i64, i64)) -> Self {
+    pub fn new(tenant: ScopedTenant, matchers: Vec<Matcher>, (start_ns, end_ns): (i64, i64)) -> Self {
         let (contains, hints) = Default::default();
         Self { tenant, matchers, start_ns, end_ns, after: 0, contains, text: false, hints }
     }
@@ -205,6 +205,8 @@ impl LogPart {
 
 #[cfg(test)]
 mod tests {
+    use sextant_model::TenantId;
+
     use super::*;
 
     /// `line 0` to `line 99` at these times; the even ones have metadata.
@@ -221,7 +223,7 @@ mod tests {
         LogSelect {
             contains: vec!["8".to_owned()],
             text: true,
-            ..LogSelect::new(TenantId::anonymous(), vec![], (10, 89))
+            ..LogSelect::new(TenantId::anonymous().unrestricted(), vec![], (10, 89))
         }
     }
 

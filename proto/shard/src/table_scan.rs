@@ -4,17 +4,17 @@ use std::sync::Arc;
 
 use arrow_array::RecordBatch;
 use bytes::Bytes;
-use sextant_model::TenantId;
+use sextant_model::{Scope, ScopedTenant, TenantId};
 use sextant_tables::{Column, Keys, Selection, Table};
 
 use crate::{ShardError, messages};
 use sextant_runtime::memory::Reservation;
 
 /// A read of one table in one shard's head.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 pub struct TableScan {
     /// A shard may leave out the rows that have a cluster and are outside its scope. The reader must still apply the scope.
-    pub tenant: TenantId,
+    pub tenant: ScopedTenant,
     pub table: Table,
     /// Only generations after this position, which the manifest in use does not cover.
     pub after: u64,
@@ -50,15 +50,15 @@ impl From<&TableScan> for messages::ScanTableRequest {
     }
 }
 
-impl TryFrom<messages::ScanTableRequest> for TableScan {
-    type Error = ShardError;
-
-    fn try_from(request: messages::ScanTableRequest) -> Result<Self, ShardError> {
+impl TableScan {
+    /// The scan that a member sent. The scope travels beside the message.
+    pub fn received(request: messages::ScanTableRequest, scope: Option<Scope>) -> Result<Self, ShardError> {
         let table = known_table(&request.table)?;
         let column = |name: &String| Column::parse(table, name).ok_or_else(|| unknown("column", name));
         let messages::Selection { start, end, keys, after_position } = request.selection.unwrap_or_default();
+        let id = TenantId::new(&request.tenant).map_err(|e| ShardError::Malformed(e.to_string()))?;
         Ok(Self {
-            tenant: TenantId::new(&request.tenant).map_err(|e| ShardError::Malformed(e.to_string()))?,
+            tenant: ScopedTenant::of_owner(&id, scope),
             table,
             after: request.after,
             columns: request.columns.iter().map(column).collect::<Result<_, _>>()?,

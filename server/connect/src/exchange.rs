@@ -16,7 +16,7 @@ use axum::{
 use futures::{StreamExt, future::BoxFuture, stream};
 use http_body::Frame;
 use http_body_util::StreamBody;
-use sextant_model::{ErrorClass, TenantId};
+use sextant_model::{ErrorClass, ScopedTenant};
 use sextant_server::{body::read_grpc_message, from_parts};
 
 use crate::{
@@ -34,7 +34,7 @@ pub type Reply = (Vec<u8>, BoxFuture<'static, Result<(), Error>>);
 pub struct Requests {
     service: Service,
     protocol: Protocol,
-    tenants: Vec<TenantId>,
+    tenants: Vec<ScopedTenant>,
     parts: Parts,
     body: OneMessage,
 }
@@ -77,7 +77,7 @@ fn respond(protocol: Protocol, (message, rest): Reply) -> Result<Response, Error
 
 impl Requests {
     fn new(service: Service, protocol: Protocol, parts: Parts, body: Body) -> Result<Self, Error> {
-        let tenants = service.identify(&parts.headers)?;
+        let tenants = service.identify(&parts)?;
         if protocol.framing != Framing::Grpc || protocol.is_json {
             let message = "this method is a stream; expected the content type application/grpc";
             return Err(Error::new(ErrorClass::UnsupportedMediaType, message));

@@ -10,7 +10,7 @@ use base64::{Engine, prelude::BASE64_URL_SAFE_NO_PAD};
 use flate2::bufread::MultiGzDecoder;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
-use sextant_model::{ErrorClass, TenantId};
+use sextant_model::{ErrorClass, ScopedTenant};
 use sextant_runtime::memory::{MemoryUse, Reservation, pool};
 use sextant_server::{BadParameter, Params, body::BodyKind};
 
@@ -28,7 +28,7 @@ const QUERY_EXPANSION: usize = 64;
 /// A call whose message is not decoded yet, so that a handler can choose the thread for it.
 pub struct Request {
     /// Exactly one for a write.
-    pub tenants: Vec<TenantId>,
+    pub tenants: Vec<ScopedTenant>,
     pub headers: HeaderMap,
     pub extensions: Extensions,
     /// Decompressed, and within the service's limit.
@@ -58,7 +58,7 @@ impl Request {
 
     pub(crate) async fn read(
         protocol: Protocol,
-        tenants: Vec<TenantId>,
+        tenants: Vec<ScopedTenant>,
         parts: Parts,
         body: Bytes,
         kind: BodyKind,

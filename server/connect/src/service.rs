@@ -5,18 +5,18 @@ use std::sync::Arc;
 use axum::{
     Extension,
     extract::{Request as HttpRequest, State},
-    http::HeaderMap,
+    http::request::Parts,
     middleware::{Next, from_fn_with_state},
     response::Response,
     routing::{MethodFilter, MethodRouter, on},
 };
 use serde::Serialize;
-use sextant_model::{ErrorClass, TenantId};
+use sextant_model::{ErrorClass, ScopedTenant};
 use sextant_server::{
     TenantResolver, Tenants,
     body::{self, BodyKind},
     one_tenant,
-    tenants::TENANT_HEADER,
+    tenants::{TENANT_HEADER, with_gaps},
 };
 
 use crate::{Error, Request, protocol::Protocol};
@@ -28,16 +28,16 @@ pub struct Service {
     pub kind: BodyKind,
     pub tenants: TenantResolver,
     /// The largest message of these tenants, as sent and decompressed.
-    pub bytes_max: Arc<dyn Fn(&[TenantId]) -> usize + Send + Sync>,
+    pub bytes_max: Arc<dyn Fn(&[ScopedTenant]) -> usize + Send + Sync>,
     /// Called when a request of known tenants fails before it reaches its handler.
-    pub on_rejected: Arc<dyn Fn(&[TenantId], &Error) + Send + Sync>,
+    pub on_rejected: Arc<dyn Fn(&[ScopedTenant], &Error) + Send + Sync>,
 }
 
 /// What is known before the body is read.
 #[derive(Clone)]
 struct Accepted {
     protocol: Protocol,
-    tenants: Vec<TenantId>,
+    tenants: Vec<ScopedTenant>,
     bytes_max: usize,
 }
 
@@ -74,13 +74,13 @@ impl Service {
         request.inspect_err(|error| (self.on_rejected)(&tenants, error))
     }
 
-    pub(crate) fn identify(&self, headers: &HeaderMap) -> Result<Vec<TenantId>, Error> {
-        let header = headers.get(TENANT_HEADER).map(|value| String::from_utf8_lossy(value.as_bytes()));
+    pub(crate) fn identify(&self, parts: &Parts) -> Result<Vec<ScopedTenant>, Error> {
+        let header = parts.headers.get(TENANT_HEADER).map(|value| String::from_utf8_lossy(value.as_bytes()));
         let tenants =
             (self.tenants)(header.as_deref()).map_err(|e| Error::new(ErrorClass::Unauthenticated, e))?;
         match self.kind {
             BodyKind::Write => Ok(vec![one_tenant(&Tenants(tenants)).map_err(Error::bad)?]),
-            BodyKind::Query | BodyKind::Flight => Ok(tenants),
+            BodyKind::Query | BodyKind::Flight => Ok(with_gaps(tenants, &parts.extensions)),
         }
     }
 }
@@ -89,7 +89,7 @@ async fn accept(State(service): State<Service>, request: HttpRequest, next: Next
     let (mut parts, body) = request.into_parts();
     let protocol = Protocol::of(&parts);
     let for_errors = protocol.as_ref().copied().unwrap_or(Protocol::CONNECT_JSON);
-    let tenants = match service.identify(&parts.headers) {
+    let tenants = match service.identify(&parts) {
         Ok(tenants) => tenants,
         Err(error) => return for_errors.fail(&error),
     };

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use sextant_model::TenantId;
+use sextant_model::ScopedTenant;
 
 use crate::{
     Authenticator, Identity, Right,
@@ -40,18 +40,18 @@ pub(crate) struct Admission {
     pub authenticator: Authenticator,
     pub identity: Identity,
     pub right: Right,
-    pub tenants: Vec<TenantId>,
+    pub tenants: Vec<ScopedTenant>,
 }
 
 impl Admission {
-    pub fn is_needed(route: &Route, tenants: &[TenantId]) -> bool {
+    pub fn is_needed(route: &Route, tenants: &[ScopedTenant]) -> bool {
         tenants.iter().any(|tenant| tenant.scope().is_some())
             && (route.api == Api::Ruler || ROUTES_WITH_OWNERS.iter().any(|known| known.name == route.name))
     }
 
     pub fn is_outdated(&self) -> bool {
         let Some(identity) = self.authenticator.refresh(&self.identity) else { return true };
-        let Ok(now) = identity.restrict(self.right, &self.tenants) else { return true };
+        let Ok(now) = identity.restrict(self.right, &ScopedTenant::ids(&self.tenants)) else { return true };
         now.iter()
             .zip(&self.tenants)
             .any(|(now, then)| now.scope() != then.scope() || now.teams() != then.teams())

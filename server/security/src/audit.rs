@@ -9,7 +9,7 @@ mod requests;
 use std::{fmt::Display, net::IpAddr, sync::Arc};
 
 use parking_lot::Mutex;
-use sextant_model::{AdminOf, TenantId};
+use sextant_model::{AdminOf, ScopedTenant, TenantId};
 
 pub use self::{
     queue::{Batch, Settings, Trail},
@@ -256,7 +256,7 @@ fn append(list: &mut String, item: &str, bytes_max: usize) {
 
 impl Identity {
     /// Marks the tenants whose audit trail it may read. Only for the caller's own SQL statements.
-    pub fn with_admin(&self, tenants: &[TenantId]) -> Vec<TenantId> {
+    pub fn with_admin(&self, tenants: &[ScopedTenant]) -> Vec<ScopedTenant> {
         tenants.iter().map(|tenant| tenant.with_admin(self.admin_of(tenant))).collect()
     }
 
@@ -265,7 +265,7 @@ impl Identity {
         if self.fingerprint().is_none() && *self == Self::everyone() {
             return None;
         }
-        self.authorize(Right::Admin, &[tenant.with_scope(None)]).ok()?;
+        self.authorize(Right::Admin, &[tenant.unrestricted()]).ok()?;
         Some(if self.authorize_all(Right::Admin).is_ok() { AdminOf::AllTenants } else { AdminOf::Tenant })
     }
 }

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use sextant_model::{ErrorClass, TenantError, TenantId};
+use sextant_model::{ErrorClass, Scope, TenantError, TenantId};
 
 use crate::{identity::Right, tls::Role};
 
@@ -24,13 +24,15 @@ pub enum AuthError {
     /// The credential lacks the permission.
     #[error("these credentials do not have the {0} permission")]
     NoRight(Right),
-    /// The credential is not valid for this tenant or, if `tenant` has a scope, only in that scope.
-    #[error("these credentials are {} ({right} permission)", validity(.tenant))]
+    /// The credential is not valid for this tenant or, if there is a `scope`, only in that scope.
+    #[error("these credentials are {} ({right} permission)", validity(.tenant, .scope.as_ref()))]
     OtherTenant {
         /// The permission that the request needs.
         right: Right,
         /// The first of the request's tenants that the credential is not valid for.
         tenant: TenantId,
+        /// The part of it that the credential is valid for.
+        scope: Option<Scope>,
     },
     /// A process-wide operation needs a credential for all tenants.
     #[error("the {0} permission is required for all tenants, without a scope")]
@@ -51,8 +53,8 @@ pub enum AuthError {
     Busy,
 }
 
-fn validity(tenant: &TenantId) -> String {
-    match tenant.scope() {
+fn validity(tenant: &TenantId, scope: Option<&Scope>) -> String {
+    match scope {
         None => format!("not valid for tenant {tenant}"),
         Some(scope) => {
             format!("limited to the scope {scope}, but this request needs more of tenant {tenant}")

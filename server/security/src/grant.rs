@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use sextant_model::TenantId;
+use sextant_model::ScopedTenant;
 
 use crate::{AuthError, Authenticator, Identity, Right};
 
@@ -13,13 +13,13 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 pub struct Grant {
     authenticator: Authenticator,
     identity: Identity,
-    tenants: Arc<[TenantId]>,
+    tenants: Arc<[ScopedTenant]>,
     expires: bool,
 }
 
 impl Grant {
     /// `identity` must come from `authenticator`.
-    pub fn new(authenticator: Authenticator, identity: Identity, tenants: Arc<[TenantId]>) -> Self {
+    pub fn new(authenticator: Authenticator, identity: Identity, tenants: Arc<[ScopedTenant]>) -> Self {
         Self { authenticator, identity, tenants, expires: true }
     }
 

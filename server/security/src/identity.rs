@@ -2,7 +2,7 @@
 
 use std::{fmt, str::FromStr, sync::Arc};
 
-use sextant_model::{Scope, TenantId, clock};
+use sextant_model::{Scope, ScopedTenant, TenantId, clock};
 
 use crate::{
     error::AuthError,
@@ -237,14 +237,19 @@ impl Identity {
         if whole.is_empty() {
             self.authorize(
                 right,
-                &[first.named_tenants().first().cloned().unwrap_or_else(TenantScope::any_other)],
+                &[first
+                    .named_tenants()
+                    .first()
+                    .cloned()
+                    .unwrap_or_else(TenantScope::any_other)
+                    .unrestricted()],
             )?;
         }
         Ok(Self(Self::with_bindings(self.name(), whole).0, self.1.clone()))
     }
 
     /// Each of `tenants`, which must not be empty, with the scope in which it has the permission there.
-    pub fn restrict(&self, right: Right, tenants: &[TenantId]) -> Result<Vec<TenantId>, AuthError> {
+    pub fn restrict(&self, right: Right, tenants: &[TenantId]) -> Result<Vec<ScopedTenant>, AuthError> {
         self.require(right)?;
         if tenants.is_empty() {
             return Err(AuthError::NoTenant);
@@ -252,10 +257,10 @@ impl Identity {
         let restrict = |tenant: &TenantId| {
             let bindings = Vec::from_iter(self.bindings(right).filter(|binding| binding.is_for(tenant)));
             if bindings.is_empty() {
-                return Err(AuthError::OtherTenant { right, tenant: tenant.with_scope(None) });
+                return Err(AuthError::OtherTenant { right, tenant: tenant.clone(), scope: None });
             }
             if bindings.iter().any(|binding| binding.is_unscoped()) {
-                return Ok(tenant.with_scope(None));
+                return Ok(tenant.unrestricted());
             }
             let scopes = bindings.iter().filter_map(|binding| binding.scope_in(tenant).transpose());
             let mut scopes = scopes.collect::<Result<Vec<_>, _>>()?;
@@ -264,14 +269,14 @@ impl Identity {
                 scopes.retain(|scope| *scope != empty);
             }
             let teams = bindings.iter().map(|binding| binding.team.clone());
-            Ok(tenant.with_scope(Some(union(&scopes))).with_teams(teams))
+            Ok(ScopedTenant::of_owner(tenant, Some(union(&scopes))).with_teams(teams))
         };
         tenants.iter().map(restrict).collect()
     }
 
     /// Checks that it has the permission for each of `tenants`, which must not be empty: in the tenant's scope, or else for all of it.
-    pub fn authorize(&self, right: Right, tenants: &[TenantId]) -> Result<(), AuthError> {
-        let own = self.restrict(right, tenants)?;
+    pub fn authorize(&self, right: Right, tenants: &[ScopedTenant]) -> Result<(), AuthError> {
+        let own = self.restrict(right, &ScopedTenant::ids(tenants))?;
         // Streams check this for each frame, and comparing is much cheaper than covering.
         match own
             .into_iter()
@@ -279,7 +284,9 @@ impl Identity {
             .find(|(own, asked)| own.scope() != asked.scope() && !own.covers(asked.scope()))
         {
             None => Ok(()),
-            Some((tenant, _)) => Err(AuthError::OtherTenant { right, tenant }),
+            Some((own, _)) => {
+                Err(AuthError::OtherTenant { right, tenant: own.id().clone(), scope: own.scope().cloned() })
+            }
         }
     }
 

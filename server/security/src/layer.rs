@@ -14,7 +14,7 @@ use std::{
 
 use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, StatusCode, header, request::Parts};
 use serde_json::{Map, Value, json};
-use sextant_model::{ErrorClass, TenantId};
+use sextant_model::{ErrorClass, ScopedTenant, TenantId};
 use tonic::server::NamedService;
 use tower::{Layer, Service};
 
@@ -84,7 +84,7 @@ impl Gate {
         let (identity, tenants) = decided?;
         let mut request = Request::from_parts(parts, body);
         match HeaderValue::try_from(
-            tenants.iter().map(TenantId::with_team_names).collect::<Vec<_>>().join("|"),
+            tenants.iter().map(ScopedTenant::with_team_names).collect::<Vec<_>>().join("|"),
         ) {
             Ok(joined) if !joined.is_empty() => _ = request.headers_mut().insert(TENANT_HEADER, joined),
             _ => _ = request.headers_mut().remove(TENANT_HEADER),
@@ -111,7 +111,7 @@ impl Gate {
         applies_scope: bool,
         request: &Parts,
         resource: Option<&Resource>,
-    ) -> Result<(Identity, Vec<TenantId>), AuthError> {
+    ) -> Result<(Identity, Vec<ScopedTenant>), AuthError> {
         let mut identity = match (
             self.authenticator.authenticate_for(&request.headers, resource).await,
             request.extensions.get(),
@@ -137,7 +137,7 @@ impl Gate {
         applies_scope: bool,
         identity: &mut Identity,
         headers: &HeaderMap,
-    ) -> Result<Vec<TenantId>, AuthError> {
+    ) -> Result<Vec<ScopedTenant>, AuthError> {
         match access {
             Access::Open | Access::Known => Ok(Vec::new()),
             Access::Tenants(right) => {
@@ -146,8 +146,9 @@ impl Gate {
                 if applies_scope {
                     return identity.restrict(right, &tenants);
                 }
-                identity.authorize(right, &tenants)?;
-                Ok(tenants)
+                let whole = Vec::from_iter(tenants.iter().map(TenantId::unrestricted));
+                identity.authorize(right, &whole)?;
+                Ok(whole)
             }
             Access::AnyTenant(right) => {
                 *identity = identity.unscoped(right)?;
@@ -155,11 +156,11 @@ impl Gate {
             }
             // Without multi-tenancy, the single tenant counts as all tenants.
             Access::AllTenants(right) if !self.multi_tenancy => {
-                identity.authorize(right, &[TenantId::anonymous()]).map(|()| Vec::new())
+                identity.authorize(right, &[TenantId::anonymous().unrestricted()]).map(|()| Vec::new())
             }
             Access::AllTenants(right) => {
                 identity.authorize_all(right)?;
-                Ok(named_tenants(headers)?.unwrap_or_default())
+                Ok(named_tenants(headers)?.iter().flatten().map(TenantId::unrestricted).collect())
             }
             Access::Denied => Err(AuthError::UnknownPath),
         }

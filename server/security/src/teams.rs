@@ -57,7 +57,7 @@ impl Namespaces {
         {
             let index = labels.cloned().map(LabelIndex::new).map(Arc::new);
             let mut tenants = self.tenants.write();
-            tenants.insert(tenant.with_scope(None), index);
+            tenants.insert(tenant.clone(), index);
             self.revision.fetch_add(1, Ordering::SeqCst);
         }
     }
@@ -212,7 +212,7 @@ impl Selection {
             return Ok(scope.clone());
         }
         let scope = self.written.resolve(&labels);
-        resolved.insert(tenant.with_scope(None), (labels, scope.clone()));
+        resolved.insert(tenant.clone(), (labels, scope.clone()));
         Ok(scope)
     }
 }

@@ -7,7 +7,7 @@ use opentelemetry_proto::tonic::{
     common::v1::any_value::Value::IntValue,
     trace::v1::{Span, Status, span::SpanKind, status::StatusCode},
 };
-use sextant_model::{TenantId, clock};
+use sextant_model::clock;
 use tonic::Code;
 
 use super::{
@@ -117,7 +117,7 @@ impl OpenSpan {
         if let Ok(tenants) =
             resolve_tenants(tenant.and_then(|header| header.to_str().ok()), tracer.multi_tenancy)
         {
-            let names = tenants.iter().map(TenantId::as_str).collect::<Vec<_>>().join("|");
+            let names = tenants.iter().map(|tenant| tenant.as_str()).collect::<Vec<_>>().join("|");
             attributes.push(text_attribute("sextant.tenant", truncated(&names)));
         }
         let end = clock::since_epoch();

@@ -1,6 +1,6 @@
 //! Chooses the owner of what a request stores.
 
-use sextant_model::{ErrorClass, Scope, TenantId};
+use sextant_model::{ErrorClass, Scope, ScopedTenant};
 use sextant_security::{ACCESS_CHANGED, Right, has_access_changed};
 
 use crate::{
@@ -68,7 +68,7 @@ impl Teams {
     /// The owner of an object that needs `right`. `kept` is that of the object which it replaces, and which the caller may change.
     pub fn choose(
         &self,
-        caller: &TenantId,
+        caller: &ScopedTenant,
         right: Right,
         wish: &Wish,
         kept: Option<Owner>,
@@ -88,7 +88,7 @@ impl Teams {
     }
 
     /// The default owner. It has exactly the caller's scope.
-    pub fn of_caller(&self, caller: &TenantId, right: Right) -> Owner {
+    pub fn of_caller(&self, caller: &ScopedTenant, right: Right) -> Owner {
         let Some(scope) = caller.scope() else { return Owner::default() };
         let names = || caller.teams().iter().map(|name| &**name);
         // A team that has all of it need not share with the caller's narrower teams.
@@ -106,7 +106,7 @@ impl Teams {
 
     fn of_team(
         &self,
-        caller: &TenantId,
+        caller: &ScopedTenant,
         right: Right,
         name: &str,
         within: Option<&Scope>,
@@ -139,7 +139,7 @@ impl Teams {
     }
 
     /// A named scope never grows, and it loses what the caller's teams lose.
-    fn of_part(&self, caller: &TenantId, right: Right, scope: &Scope) -> Owner {
+    fn of_part(&self, caller: &ScopedTenant, right: Right, scope: &Scope) -> Owner {
         let overlaps = |all: &Scope| !scopes::is_empty(&scopes::intersection(scope, all));
         let own = caller.teams().iter().map(|name| &**name);
         let names: Vec<_> = match caller.scope() {

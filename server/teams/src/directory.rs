@@ -89,7 +89,7 @@ impl Directory {
         if cache.len() >= TENANTS_MAX {
             cache.clear();
         }
-        cache.insert(tenant.with_scope(None), (revision, teams.clone()));
+        cache.insert(tenant.clone(), (revision, teams.clone()));
         teams
     }
 }

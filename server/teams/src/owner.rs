@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use sextant_model::{Scope, TenantId};
+use sextant_model::{Scope, ScopedTenant};
 
 use crate::scopes;
 
@@ -81,7 +81,7 @@ impl Owner {
     }
 
     /// Whether a caller may see and change what it owns.
-    pub fn is_within(&self, caller: &TenantId) -> bool {
+    pub fn is_within(&self, caller: &ScopedTenant) -> bool {
         match self.is_suspended() {
             true => caller.scope().is_none() || self.has_member(caller),
             false => caller.covers(self.scope()),
@@ -89,16 +89,16 @@ impl Owner {
     }
 
     /// Whether someone in several teams has saved it for all of them, and the caller is in one.
-    pub fn is_shared_with(&self, caller: &TenantId) -> bool {
+    pub fn is_shared_with(&self, caller: &ScopedTenant) -> bool {
         self.claim.as_ref().is_some_and(|claim| claim.extent == Extent::All && claim.teams.len() > 1)
             && self.has_member(caller)
     }
 
-    pub fn is_visible_to(&self, caller: &TenantId) -> bool {
+    pub fn is_visible_to(&self, caller: &ScopedTenant) -> bool {
         self.is_within(caller) || self.is_shared_with(caller)
     }
 
-    fn has_member(&self, caller: &TenantId) -> bool {
+    fn has_member(&self, caller: &ScopedTenant) -> bool {
         self.teams().any(|team| caller.teams().iter().any(|own| **own == *team))
     }
 }

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use serde_json::{Value, json};
-use sextant_model::{Scope, TenantId};
+use sextant_model::{Scope, ScopedTenant, TenantId};
 use sextant_security::{Authenticator, Right};
 
 use crate::{Directory, scopes};
@@ -46,10 +46,10 @@ impl TeamFile {
     }
 
     /// A member of these teams, which are separated by spaces.
-    pub fn member(&self, names: &str) -> TenantId {
+    pub fn member(&self, names: &str) -> ScopedTenant {
         let (tenant, teams) = (TenantId::anonymous(), self.directory.of(&TenantId::anonymous()));
         let scope = scopes::union(names.split(' ').filter_map(|name| teams.scope(name, Right::Admin)));
-        tenant.with_scope(Some(scope)).with_teams(names.split(' '))
+        ScopedTenant::of_owner(&tenant, Some(scope)).with_teams(names.split(' '))
     }
 }
 

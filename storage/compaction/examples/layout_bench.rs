@@ -158,7 +158,7 @@ async fn reads(c: &Cluster) {
     println!("\nReads, footers and series table cached, samples not:\n");
     println!("| page KiB | selection | series | CPU µs | ns/sample | pages | bytes read | of the samples |");
     println!("|---|---|---|---|---|---|---|---|");
-    let tenant = TenantId::anonymous();
+    let tenant = TenantId::anonymous().unrestricted();
     for kib in [64, 128, 256, 512] {
         let store: Arc<dyn ObjectStore> = open_store("memory://", &StoreOptions::default()).expect("store");
         let options = BlockOptions { page_bytes: kib << 10, ..BlockOptions::default() };
@@ -227,7 +227,7 @@ async fn scan(c: &Cluster) {
     println!(
         "\nScan of the whole block, ns/sample:\n\n| page KiB | zstd | at once | metric by metric | labels only, ns/series |\n|---|---|---|---|---|"
     );
-    let tenant = TenantId::anonymous();
+    let tenant = TenantId::anonymous().unrestricted();
     let mut names: Vec<&str> = c.rows.iter().map(|r| r.labels.metric_name()).collect();
     names.dedup();
     for (kib, zstd) in [(64, 3), (128, 3), (256, 3), (512, 3), (128, 1), (128, 9)] {
@@ -274,7 +274,7 @@ async fn scan(c: &Cluster) {
 
 async fn merging(samples: usize) {
     let store: Arc<dyn ObjectStore> = open_store("memory://", &StoreOptions::default()).expect("store");
-    let tenant = TenantId::anonymous();
+    let tenant = TenantId::anonymous().unrestricted();
     let mut readers = Vec::new();
     let mut total = 0;
     for part in 0..4 {

@@ -35,7 +35,7 @@ impl Compaction {
         }
         let Some(table) = Table::named(self.manifests.signal()) else {
             let stats = ReadStats::default();
-            let block = BlockReader::open(store, tenant, meta, &[], cache, &stats).await?;
+            let block = BlockReader::open(store, &tenant.unrestricted(), meta, &[], cache, &stats).await?;
             return block.oldest_match_ms(rules, &stats).await;
         };
         let rows = RowRules::new(table, rules, i64::MIN..=i64::MAX);

@@ -78,7 +78,9 @@ impl Inputs<'_> {
             (self.tenant, self.manifest.tombstones_of(&meta), ReadStats::default());
         Ok(match self.signal()? {
             Signal::Metrics => {
-                BlockReader::open(store, tenant, meta, &tombstones, cache, &stats).await?.has_deletions()
+                BlockReader::open(store, &tenant.unrestricted(), meta, &tombstones, cache, &stats)
+                    .await?
+                    .has_deletions()
             }
             Signal::Logs => {
                 LogBlockReader::open(store, tenant, meta, &tombstones, cache, &stats).await?.has_deletions()

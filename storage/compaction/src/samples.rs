@@ -170,9 +170,16 @@ impl<'a> Job<'a> {
             let tombstones = manifest.block(meta.id).map(|b| manifest.tombstones_of(b)).unwrap_or_default();
             let cache = cache.clone();
             async move {
-                BlockReader::open(c.store.clone(), tenant, meta, &tombstones, cache, &ReadStats::default())
-                    .await
-                    .map(BlockReader::unpinned)
+                BlockReader::open(
+                    c.store.clone(),
+                    &tenant.unrestricted(),
+                    meta,
+                    &tombstones,
+                    cache,
+                    &ReadStats::default(),
+                )
+                .await
+                .map(BlockReader::unpinned)
             }
         };
         stream::iter(Vec::from(blocks)).then(open).boxed()

@@ -13,7 +13,7 @@ use sextant_compile_once::compile_once;
 use sextant_kubernetes::{
     AUDIT_MARGIN_NS, Action, AuditedWrite, Event, ObjectFilter, Version, audited_write,
 };
-use sextant_model::TenantId;
+use sextant_model::ScopedTenant;
 use sextant_shard::{ShardError, ShardId};
 use sextant_storage::{
     BlockId, BlockMeta, HeadError, ReadOrder, ReadPlan, ReadScheduler, StateSnapshot, StorageError,
@@ -56,7 +56,7 @@ pub(crate) type Result<T> = std::result::Result<T, HistoryError>;
 #[derive(Clone, Copy)]
 pub struct History<'a> {
     pub source: &'a TableSource,
-    pub tenant: &'a TenantId,
+    pub tenant: &'a ScopedTenant,
     /// Reserves more bytes for the result. Returns whether they are available.
     pub reserve: &'a (dyn Fn(usize) -> bool + Sync),
 }

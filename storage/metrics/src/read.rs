@@ -17,7 +17,7 @@ use std::sync::Arc;
 use object_store::ObjectStore;
 use roaring::RoaringBitmap;
 use sextant_compile_once::compile_once;
-use sextant_model::{Labels, METRIC_NAME, Scope, SeriesSet, TenantId};
+use sextant_model::{Labels, METRIC_NAME, Scope, ScopedTenant, SeriesSet};
 use sextant_shard::{ExemplarSeries, MetadataEntry};
 use sextant_storage::{
     BlockCache, BlockMeta, CacheKey, METRICS, Objects, ReadScheduler, ReadStats, Result, StorageError,
@@ -69,7 +69,7 @@ impl BlockReader {
     #[compile_once]
     pub async fn open(
         store: Arc<dyn ObjectStore>,
-        tenant: &TenantId,
+        tenant: &ScopedTenant,
         meta: Arc<BlockMeta>,
         tombstones: &[Arc<Tombstone>],
         cache: Arc<BlockCache>,

@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use futures::future::{BoxFuture, Either, join_all, select};
 use sextant_compile_once::compile_once;
-use sextant_model::{Gap, Gaps, TenantId};
+use sextant_model::{Gap, Gaps, ScopedTenant};
 use sextant_shard::{ShardClient, ShardError, ShardId};
 use tokio::time::{sleep, timeout};
 
@@ -17,7 +17,7 @@ const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// For a partial result, probes all of a tenant's shards at once, so that the query waits only once. Returns whether any is left out.
 #[compile_once]
-pub async fn probe_shards(client: &dyn ShardClient, tenant: &TenantId) -> bool {
+pub async fn probe_shards(client: &dyn ShardClient, tenant: &ScopedTenant) -> bool {
     let Some(gaps) = tenant.gaps() else { return false };
     let probes =
         Vec::from_iter(client.shards_of(tenant).map(|shard| is_skipped(client, tenant, gaps, shard)));
@@ -29,7 +29,7 @@ pub async fn probe_shards(client: &dyn ShardClient, tenant: &TenantId) -> bool {
 pub async fn readable_manifest(
     client: &dyn ShardClient,
     manifests: &Manifests,
-    tenant: &TenantId,
+    tenant: &ScopedTenant,
 ) -> Result<Arc<Manifest>, StorageError> {
     // A silent shard cannot say that the cached version lacks its last flushes.
     if probe_shards(client, tenant).await
@@ -45,7 +45,7 @@ pub async fn readable_manifest(
 #[compile_once]
 pub async fn readable_shards(
     client: &dyn ShardClient,
-    tenant: &TenantId,
+    tenant: &ScopedTenant,
 ) -> Result<Vec<ShardId>, ShardError> {
     let confirm = async {
         if client.shard_count() == 0 {
@@ -68,7 +68,7 @@ pub async fn readable_shards(
     Ok(client.shards_of(tenant).collect())
 }
 
-pub(super) fn without_gaps(tenant: &TenantId, mut manifest: Arc<Manifest>) -> Arc<Manifest> {
+pub(super) fn without_gaps(tenant: &ScopedTenant, mut manifest: Arc<Manifest>) -> Arc<Manifest> {
     if let Some(gaps) = tenant.gaps().filter(|gaps| gaps.count() > 0) {
         let is_readable = |block: &BlockMeta| !gaps.has(Gap::Block(block.id.0.0));
         if !manifest.blocks.iter().all(is_readable) {
@@ -81,7 +81,7 @@ pub(super) fn without_gaps(tenant: &TenantId, mut manifest: Arc<Manifest>) -> Ar
 /// Awaits a read of a shard. `None` if the result does without it.
 pub(super) async fn tolerate<T>(
     client: &dyn ShardClient,
-    tenant: &TenantId,
+    tenant: &ScopedTenant,
     shard: ShardId,
     read: BoxFuture<'_, Result<T, ShardError>>,
 ) -> Result<Option<T>, ShardError> {
@@ -96,7 +96,7 @@ pub(super) async fn tolerate<T>(
     }
 }
 
-async fn until_skipped(client: &dyn ShardClient, tenant: &TenantId, gaps: &Gaps, shard: ShardId) {
+async fn until_skipped(client: &dyn ShardClient, tenant: &ScopedTenant, gaps: &Gaps, shard: ShardId) {
     sleep(PROBE_INTERVAL).await;
     while !is_skipped(client, tenant, gaps, shard).await {
         sleep(PROBE_INTERVAL).await;
@@ -104,10 +104,10 @@ async fn until_skipped(client: &dyn ShardClient, tenant: &TenantId, gaps: &Gaps,
 }
 
 /// Probes a shard, unless it is a gap already.
-async fn is_skipped(client: &dyn ShardClient, tenant: &TenantId, gaps: &Gaps, shard: ShardId) -> bool {
+async fn is_skipped(client: &dyn ShardClient, tenant: &ScopedTenant, gaps: &Gaps, shard: ShardId) -> bool {
     let gap = Gap::Shard(shard.0);
     gaps.has(gap)
-        || patiently(client.stats(shard, tenant.with_scope(None), u64::MAX))
+        || patiently(client.stats(shard, tenant.unrestricted(), u64::MAX))
             .await
             .is_err_and(|error| skip(gaps, gap, error).is_ok())
 }

@@ -35,7 +35,6 @@ impl Cache {
         if self.added.is_multiple_of(EMPTY_MAX) {
             self.tenants.retain(|_, slot| Arc::strong_count(slot) > 1 || slot.version() > 0);
         }
-        let tenant = &tenant.with_scope(None);
         let state = State::new(Manifest::empty(tenant, signal));
         let slot = Arc::new(Slot {
             tenant: tenant.clone(),

@@ -8,7 +8,7 @@ use arrow_array::RecordBatch;
 use arrow_select::filter::filter_record_batch;
 use futures::{FutureExt, TryFutureExt, future};
 use sextant_compile_once::compile_once;
-use sextant_model::{Scope, TenantId};
+use sextant_model::{Scope, ScopedTenant};
 use sextant_relabel::Condition;
 use sextant_shard::{Routes, ShardClient, ShardError, ShardId, TableRows, TableScan};
 use sextant_storage::{
@@ -35,7 +35,7 @@ pub struct TableSource {
 #[derive(Clone)]
 pub struct TableView {
     pub(super) source: TableSource,
-    pub tenant: TenantId,
+    pub tenant: ScopedTenant,
     pub table: Table,
     pub manifest: Arc<Manifest>,
     pub stats: Arc<ReadStats>,
@@ -62,10 +62,10 @@ impl TableSource {
     /// Opens a view of a manifest version, by default the cached one. If a read fails with [`ShardError::StaleManifest`] or
     /// [`sextant_storage::StorageError::Missing`], refresh the manifest and open a new view.
     #[compile_once]
-    pub async fn view(&self, tenant: &TenantId, table: Table, version: Option<u64>) -> Result<TableView> {
-        let (manifests, whole) = (self.manifests.of(Signal::Table(table)), &tenant.with_scope(None));
+    pub async fn view(&self, tenant: &ScopedTenant, table: Table, version: Option<u64>) -> Result<TableView> {
+        let manifests = self.manifests.of(Signal::Table(table));
         let manifest = match version {
-            Some(version) => manifests.at(whole, version).await?,
+            Some(version) => manifests.at(tenant, version).await?,
             None => readable_manifest(&*self.shards, &manifests, tenant).await?,
         };
         let confirmed = readable_shards(&*self.shards, tenant).await.map(drop);
@@ -86,7 +86,7 @@ impl TableSource {
 impl TableView {
     /// The same view of the whole tenant.
     pub fn unscoped(&self) -> Self {
-        let tenant = self.tenant.with_scope(None).with_gaps(self.tenant.gaps());
+        let tenant = self.tenant.unrestricted().with_gaps(self.tenant.gaps());
         Self { tenant, scope: Vec::new(), ..self.clone() }
     }
 
@@ -209,7 +209,10 @@ impl TableView {
     ) -> Result<TableRows, ShardError> {
         let scan = TableScan {
             // The reader applies the scope like its other filters too.
-            tenant: self.tenant.with_scope(self.wanted.as_ref().or(self.tenant.scope()).cloned()),
+            tenant: self
+                .wanted
+                .clone()
+                .map_or_else(|| self.tenant.clone(), |wanted| self.tenant.with_scope(wanted)),
             table: self.table,
             after,
             columns: head.columns.clone(),

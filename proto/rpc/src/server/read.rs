@@ -99,7 +99,7 @@ impl Read {
             }
             Method::Metadata => {
                 let (tenant, after) = wire::decode_tenant(body)?;
-                self.list(async move { local.metadata(shard, tenant, after).await })
+                self.list(async move { local.metadata(shard, tenant.id().clone(), after).await })
             }
             Method::Flushed => {
                 let after = wire::decode_position(body)?;
@@ -193,8 +193,7 @@ impl Read {
         request: ScanTableRequest,
         scope: Option<Scope>,
     ) -> Result<Answers, LocalError> {
-        let mut scan = TableScan::try_from(request)?;
-        scan.tenant = scan.tenant.with_scope(scope);
+        let scan = TableScan::received(request, scope)?;
         let rows = self.local.scan_table(self.shard, scan).await?;
         let copies = rows.memory.clone();
         Ok(Box::pin(stream::iter(wire::tables::scan_parts(rows, PART_BYTES).map(move |part| {

@@ -76,7 +76,7 @@ pub(crate) fn scan_parts(
 
 #[cfg(test)]
 mod tests {
-    use sextant_model::TenantId;
+    use sextant_model::{ScopedTenant, TenantId};
     use sextant_tables::spans;
 
     use super::*;
@@ -84,12 +84,12 @@ mod tests {
     #[test]
     fn the_scope_of_a_scan_reaches_the_shard() {
         for scope in [None, Some("eu/,us/shop-*".parse::<Scope>().unwrap())] {
-            let tenant = TenantId::anonymous().with_scope(scope.clone());
+            let tenant = ScopedTenant::of_owner(&TenantId::anonymous(), scope.clone());
             let (table, selection) = (spans::table(), sextant_tables::Selection::default());
             let scan = TableScan { tenant, table, after: 7, columns: Vec::new(), selection };
             let (request, decoded) = decode_scan(&encode_scan(&scan)).unwrap();
-            assert_eq!((&*request.tenant, decoded), ("anonymous", scope));
-            assert_eq!(TableScan::try_from(request).unwrap(), scan);
+            assert_eq!((&*request.tenant, &decoded), ("anonymous", &scope));
+            assert_eq!(format!("{:?}", TableScan::received(request, decoded).unwrap()), format!("{scan:?}"));
         }
     }
 }

@@ -19,7 +19,7 @@ use super::{
 
 fn select() -> SelectRequest {
     SelectRequest {
-        tenant: TenantId::new("team-1").unwrap(),
+        tenant: TenantId::new("team-1").unwrap().unrestricted(),
         matchers: vec![
             Matcher::equal("__name__", "up"),
             Matcher::new("job", MatchOp::NotEqual, "").unwrap(),
@@ -98,7 +98,7 @@ fn requests_come_back() {
     let r = select();
     let check = |back: &SelectRequest| {
         assert_eq!(matchers(&back.matchers), matchers(&r.matchers));
-        let all = |r: &SelectRequest| (r.tenant.clone(), r.start, r.end, r.after, r.limits);
+        let all = |r: &SelectRequest| (r.tenant.qualified(), r.start, r.end, r.after, r.limits);
         assert_eq!(all(back), all(&r));
     };
     check(&decode_select(&encode_select(&r)).unwrap());
@@ -119,9 +119,10 @@ fn requests_come_back() {
         check(&back);
         assert_eq!(s, slice);
     }
-    assert_eq!(decode_tenant(&encode_tenant(&r.tenant, 5)), Ok((r.tenant.clone(), 5)));
+    let (tenant, after) = decode_tenant(&encode_tenant(&r.tenant, 5)).unwrap();
+    assert_eq!((tenant.qualified(), after), (r.tenant.qualified(), 5));
     let delete = DeleteRequest {
-        tenant: r.tenant.clone(),
+        tenant: r.tenant.id().clone(),
         id: u128::MAX - 3,
         now_ms: 1_700_000_000_000,
         lines: false,
@@ -413,7 +414,7 @@ fn bad_messages_say_what_is_wrong() {
 fn seeds() -> Vec<Vec<u8>> {
     let r = select();
     let delete = DeleteRequest {
-        tenant: r.tenant.clone(),
+        tenant: r.tenant.id().clone(),
         id: 3,
         now_ms: 5,
         lines: false,
@@ -447,7 +448,7 @@ fn seeds() -> Vec<Vec<u8>> {
         list(labels(1)),
         list(ExemplarSeries { labels: labels(2), exemplars }),
         list(MetadataEntry { name: "up".to_owned(), metadata }),
-        list(r.tenant.clone()),
+        list(r.tenant.id().clone()),
         SetParts::new(small_set(), 1 << 20).next().unwrap(),
         encode_outline(&all, 300),
         encode_find_slice(&all, &LabelSlice { from: Some(labels(1)), to: Some(labels(2)) }),

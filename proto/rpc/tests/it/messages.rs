@@ -45,7 +45,7 @@ async fn every_method_comes_back_whole() {
         let seen = &state.seen[0];
         let all = |r: &sextant_shard::SelectRequest| {
             let m: Vec<_> = r.matchers.iter().map(|m| (m.name.clone(), m.op, m.value.clone())).collect();
-            (r.tenant.clone(), m, r.start, r.end, r.after, r.limits)
+            (r.tenant.qualified(), m, r.start, r.end, r.after, r.limits)
         };
         assert_eq!(all(seen), all(&request));
         assert!(seen.matchers[1].matches("other") && !seen.matchers[1].matches("z"));
@@ -60,13 +60,13 @@ async fn every_method_comes_back_whole() {
     let values = client.first_label_values(SHARD, everything(), Some("pod".to_owned()), 1).await.unwrap();
     assert_eq!(values[0], r#"Some("pod")"#);
     assert_eq!(client.exemplars(SHARD, everything()).await.unwrap(), exemplars());
-    let metadata = client.metadata(SHARD, tenant(), 8).await.unwrap();
+    let metadata = client.metadata(SHARD, tenant().id().clone(), 8).await.unwrap();
     assert_eq!((&*metadata[0].name, &*metadata[0].metadata.help, metadata.len()), ("up", "8", 1));
     let stats = ShardStats { series: 4, samples: 2, min_t: i64::MAX, max_t: i64::MIN };
     assert_eq!(client.stats(SHARD, tenant(), 4).await.unwrap(), stats);
     assert_eq!(client.tenants(SHARD).await.unwrap().len(), 2);
     let delete = DeleteRequest {
-        tenant: tenant(),
+        tenant: tenant().id().clone(),
         id: u128::MAX,
         now_ms: 3,
         lines: false,

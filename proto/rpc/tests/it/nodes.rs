@@ -13,7 +13,9 @@ use std::{
 use async_trait::async_trait;
 use bytes::Bytes;
 use parking_lot::Mutex;
-use sextant_model::{Exemplar, Labels, MetricMetadata, MetricType, SeriesBuf, SeriesSet, TenantId};
+use sextant_model::{
+    Exemplar, Labels, MetricMetadata, MetricType, ScopedTenant, SeriesBuf, SeriesSet, TenantId,
+};
 use sextant_proto::SelectLimits;
 use sextant_rpc::{RemoteOptions, RemoteShards, ShardServer};
 use sextant_runtime::memory::{MemoryPool, MemoryUse, pool};
@@ -335,17 +337,17 @@ impl LocalShards for Node {
         Ok(vec![MetadataEntry { name: "up".to_owned(), metadata }])
     }
 
-    async fn stats(&self, _: ShardId, _: TenantId, after: u64) -> Result<ShardStats, LocalError> {
+    async fn stats(&self, _: ShardId, _: ScopedTenant, after: u64) -> Result<ShardStats, LocalError> {
         Ok(ShardStats { series: after, samples: 2, min_t: i64::MAX, max_t: i64::MIN })
     }
 
     async fn tenants(&self, _: ShardId) -> Result<Vec<TenantId>, LocalError> {
-        Ok(vec![TenantId::anonymous(), tenant()])
+        Ok(vec![TenantId::anonymous(), tenant().id().clone()])
     }
 }
 
-pub fn tenant() -> TenantId {
-    TenantId::new("team-1").unwrap()
+pub fn tenant() -> ScopedTenant {
+    TenantId::new("team-1").unwrap().unrestricted()
 }
 
 pub fn labels(i: usize) -> Labels {

@@ -18,7 +18,7 @@ use prost::Message;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use sextant_connect::{Error, Service};
-use sextant_model::ErrorClass;
+use sextant_model::{ErrorClass, Gaps};
 use sextant_server::{body::BodyKind, tenants::resolve_tenants};
 use tonic::{Code, codec::CompressionEncoding};
 use tower::ServiceExt;
@@ -50,6 +50,7 @@ fn greeter(kind: BodyKind) -> (Router, Arc<AtomicUsize>) {
     let greet = service.unary(|request: sextant_connect::Request| async move {
         match request.decode::<Text>()?.text.as_str() {
             "late" => Err(Error::new(ErrorClass::Timeout, "zu spät")),
+            "partial?" => Ok(text(&Gaps::of(&request.tenants).is_some().to_string())),
             name => Ok(text(&format!("{name}@{}", request.tenants[0].as_str()))),
         }
     });
@@ -100,6 +101,19 @@ async fn connect_and_grpc_web_answer_in_the_encoding_of_the_request() {
         let (response, body) = send(&router, request).await;
         assert_eq!(response.headers["content-type"], format!("application/{kind}"));
         assert_eq!((response.status.as_u16(), body.to_vec()), (200, expected), "{kind}");
+    }
+}
+
+#[tokio::test]
+async fn only_a_read_that_accepts_a_partial_result_may_have_gaps() {
+    for (kind, accepts, expected) in
+        [(BodyKind::Query, true, "true"), (BodyKind::Query, false, "false"), (BodyKind::Write, true, "false")]
+    {
+        let mut request = post("application/proto", &[], text("partial?").encode_to_vec());
+        if accepts {
+            request.extensions_mut().insert(Arc::<Gaps>::default());
+        }
+        assert_eq!(Text::decode(send(&greeter(kind).0, request).await.1).unwrap(), text(expected));
     }
 }
 

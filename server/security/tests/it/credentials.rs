@@ -171,15 +171,15 @@ async fn a_changed_file_is_taken_and_a_bad_one_is_not() {
     let two = auth.check_password("v", "after").await.unwrap();
     assert_eq!((auth.last_error(), metrics.is_current(Part::Credentials)), (None, true));
 
-    let tenant = |t| TenantId::new(t).unwrap();
+    let tenant = |t| TenantId::new(t).unwrap().unrestricted();
     assert_eq!(two.authorize(Right::Write, &[tenant("x"), tenant("y")]), Ok(()));
     assert_eq!(two.authorize(Right::Write, &[]), Err(AuthError::NoTenant));
     assert_eq!(two.authorize(Right::Read, &[tenant("x")]), Err(AuthError::NoRight(Right::Read)));
     assert_eq!(two.default_tenant(), None);
     let one = auth.check_password("u", "another-token-for-the-same-entry").await.unwrap();
-    assert_eq!(one.default_tenant(), Some(&tenant("7")));
+    assert_eq!(one.default_tenant(), Some(tenant("7").id()));
     assert_eq!(one.authorize_all(Right::Read), Err(AuthError::NotAllTenants(Right::Read)));
-    let other = AuthError::OtherTenant { right: Right::Read, tenant: tenant("8") };
+    let other = AuthError::OtherTenant { right: Right::Read, tenant: tenant("8").id().clone(), scope: None };
     assert_eq!(one.authorize(Right::Read, &[tenant("7"), tenant("8")]), Err(other));
 }
 

@@ -4,7 +4,7 @@ mod histories;
 mod requests;
 
 use serde_json::json;
-use sextant_model::{Scope, TenantId};
+use sextant_model::{Scope, ScopedTenant, TenantId};
 use sextant_teams::{Owner, OwnerError, Right, Wish, shares, testing::TeamFile};
 
 fn file(teams: &str) -> (tempfile::TempDir, TeamFile) {
@@ -48,15 +48,15 @@ fn each_kind_follows_its_own_permission_and_credentials_can_share_a_team() {
         entry("b", &["admin"], "cart"),
         entry("c", &["read", "write"], "s*"),
     ]);
-    let (admin, teams) = (TenantId::anonymous(), || file.directory.of(&TenantId::anonymous()));
+    let (admin, teams) = (TenantId::anonymous().unrestricted(), || file.directory.of(&TenantId::anonymous()));
     let choose =
-        |caller: &TenantId, right, team| teams().choose(caller, right, &Wish::new(team, None)?, None);
+        |caller: &ScopedTenant, right, team| teams().choose(caller, right, &Wish::new(team, None)?, None);
     let rule = choose(&admin, Right::Admin, Some("shop")).unwrap();
     assert_eq!(show(&rule), "shop=/cart,/shop");
     assert_eq!(show(&choose(&admin, Right::Write, Some("shop")).unwrap()), "shop=/s*");
     assert!(matches!(choose(&admin, Right::Admin, Some("typo")), Err(OwnerError::NoTeam(..))));
 
-    let narrow = TenantId::from_qualified("anonymous{/cart}{shop}").unwrap();
+    let narrow = ScopedTenant::from_qualified("anonymous{/cart}{shop}").unwrap();
     for team in [None, Some("shop")] {
         assert_eq!(
             show(&teams().follow(choose(&narrow, Right::Admin, team).unwrap(), Right::Admin)),

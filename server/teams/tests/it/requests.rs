@@ -8,7 +8,7 @@ use axum::{
     http::{HeaderMap, Request, StatusCode},
     middleware::from_fn,
 };
-use sextant_model::TenantId;
+use sextant_model::ScopedTenant;
 use sextant_security::{Authenticator, HttpAuthLayer, TENANT_HEADER};
 use sextant_teams::{Directory, Right, Wish};
 use tower::ServiceExt;
@@ -16,7 +16,7 @@ use tower::ServiceExt;
 const TOKEN: &str = "the-token-of-the-team-shop";
 const BEFORE: &str = "cart shop";
 
-type Handler = fn(&Directory, &TenantId) -> u16;
+type Handler = fn(&Directory, &ScopedTenant) -> u16;
 
 /// The status of a request whose handler runs once the team has these namespaces.
 async fn status(line: &str, namespaces: &'static str, handler: Handler) -> u16 {
@@ -35,7 +35,7 @@ async fn status(line: &str, namespaces: &'static str, handler: Handler) -> u16 {
     let handle = move |headers: HeaderMap| async move {
         write(namespaces);
         authenticator.reload().unwrap().reload().unwrap();
-        let caller = TenantId::from_qualified(headers[TENANT_HEADER].to_str().unwrap()).unwrap();
+        let caller = ScopedTenant::from_qualified(headers[TENANT_HEADER].to_str().unwrap()).unwrap();
         (StatusCode::from_u16(handler(&Directory::new(authenticator), &caller)).unwrap(), "a body")
     };
     let router = Router::new().fallback(handle).layer(from_fn(sextant_server::end_revoked)).layer(layer);

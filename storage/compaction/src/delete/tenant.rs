@@ -82,7 +82,7 @@ impl TenantDeletion {
     pub async fn delete_rows(&self) -> Result<Vec<Signal>, DeleteError> {
         // Listed first: these directories hold only earlier rows, so no commit can add one of them after the deletion.
         let found = try_join_all(Signal::all().into_iter().map(|signal| self.stored(signal))).await?;
-        let usage = tenant_usage(&*self.shards, &self.manifests, &self.tenant).await?;
+        let usage = tenant_usage(&*self.shards, &self.manifests, &self.tenant.unrestricted()).await?;
         let mut deletions = Vec::new();
         for (signal, (folders, manifest)) in Signal::all().into_iter().zip(found) {
             if usage.iter().any(|used| used.signal == signal)

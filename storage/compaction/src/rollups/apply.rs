@@ -71,11 +71,10 @@ struct Run<'a> {
 
 impl Run<'_> {
     async fn open(&self, cache: &Arc<BlockCache>) -> Result<Vec<BlockReader>> {
-        let (mut readers, stats) = (Vec::new(), ReadStats::default());
+        let (mut readers, stats, whole) = (Vec::new(), ReadStats::default(), self.tenant.unrestricted());
         for meta in self.inputs {
             let (store, tombstones) = (self.c.store.clone(), self.manifest.tombstones_of(meta));
-            let open =
-                BlockReader::open(store, self.tenant, meta.clone(), &tombstones, cache.clone(), &stats);
+            let open = BlockReader::open(store, &whole, meta.clone(), &tombstones, cache.clone(), &stats);
             readers.push(Box::pin(open).await?);
         }
         Ok(readers)

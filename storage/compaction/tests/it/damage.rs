@@ -108,7 +108,7 @@ async fn neither_an_outage_nor_a_compaction_is_damage() {
     let options = StoreOptions { retries_max: 0, ..s3_options(&mock.endpoint) };
     let [verifier, compactor] = [(); 2].map(|()| probed("s3://blocks", &options));
     let meta = flush(verifier.store(), &verifier, &hard_set(1, 5, 5), 1).await;
-    let name = BlockName::new(tenant(), Signal::Metrics, meta.id);
+    let name = BlockName::new(tenant().id().clone(), Signal::Metrics, meta.id);
     let verify = || verifier.verify_block(&name, &meta, VerifyDepth::Contents);
     for status in [403, 404, 500, 503] {
         mock.inject("get", Fault::Status(status), usize::MAX);

@@ -115,7 +115,7 @@ async fn a_damaged_manifest_is_an_error_and_no_older_one_is_served() {
     assert!(matches!(fresh.load(&other).await, Err(StorageError::Corrupt { .. })));
     let mut tenants = fresh.tenants().await.unwrap();
     tenants.sort();
-    assert_eq!(tenants, [tenant(), other]);
+    assert_eq!(tenants, [tenant().id().clone(), other]);
 }
 
 #[tokio::test]

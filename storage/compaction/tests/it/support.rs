@@ -5,8 +5,8 @@ use std::{collections::BTreeMap, sync::Arc};
 use object_store::ObjectStore;
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use sextant_model::{
-    Exemplar, Histogram, HistogramSample, Labels, Matcher, MetricMetadata, MetricType, ResetHint, SeriesBuf,
-    SeriesSet, Span, TenantId, stale_nan,
+    Exemplar, Histogram, HistogramSample, Labels, Matcher, MetricMetadata, MetricType, ResetHint,
+    ScopedTenant, SeriesBuf, SeriesSet, Span, TenantId, stale_nan,
 };
 use sextant_storage::{BlockCache, ReadStats, StoreOptions, open_store, upload_block};
 use sextant_storage_metrics::{BlockOptions, BlockReader, SeriesSource, series_order, write_block};
@@ -284,8 +284,8 @@ fn histogram(rng: &mut StdRng) -> Histogram {
     }
 }
 
-pub fn tenant() -> TenantId {
-    TenantId::anonymous()
+pub fn tenant() -> ScopedTenant {
+    TenantId::anonymous().unrestricted()
 }
 
 pub fn memory() -> Arc<dyn ObjectStore> {

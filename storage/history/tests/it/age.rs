@@ -143,8 +143,12 @@ impl World {
     async fn delete(&mut self, name: &str, start: i64, end: i64) {
         let Store { source, tenant, .. } = &self.store;
         let selectors = vec![vec![Matcher::equal("name", name)]];
-        let deletion =
-            SeriesDeletion { tenant: tenant.clone(), selectors, start: start * 1000, end: end * 1000 - 1 };
+        let deletion = SeriesDeletion {
+            tenant: tenant.id().clone(),
+            selectors,
+            start: start * 1000,
+            end: end * 1000 - 1,
+        };
         delete_rows(&*source.shards, &source.manifests, resources(), &deletion).await.unwrap();
         self.model.retain(|v| v.id.name != name || !(start * SECOND..end * SECOND).contains(&v.time));
     }
@@ -178,7 +182,7 @@ impl World {
             0 => paged(history, any, at, 4096).await,
             1 => {
                 expected.retain(|v| v.id.cluster == "one" && v.id.namespace == "shop");
-                let tenant = &self.store.tenant.with_scope("one/shop".parse().ok());
+                let tenant = &self.store.tenant.with_scope("one/shop".parse().unwrap());
                 paged(History { tenant, ..history }, any, at, usize::MAX).await
             }
             2 => {

@@ -11,7 +11,7 @@ use serde_json::json;
 use sextant_history::{History, version_rows};
 use sextant_ingester::{Ingester, IngesterConfig};
 use sextant_kubernetes::{Action, Version};
-use sextant_model::TenantId;
+use sextant_model::{ScopedTenant, TenantId};
 use sextant_shard::ShardId;
 use sextant_storage::{BlockCache, METRICS, Manifests, ObjectStore, open_store};
 use sextant_storage_table::TableSource;
@@ -39,7 +39,7 @@ fn version(second: i64, action: Action, name: &str, value: i64) -> Version {
 struct Store {
     ingester: Arc<Ingester>,
     source: TableSource,
-    tenant: TenantId,
+    tenant: ScopedTenant,
     _dir: tempfile::TempDir,
 }
 
@@ -55,7 +55,7 @@ impl Store {
         let config = IngesterConfig { data_dir, shards: 1, log_segment_bytes: 1 << 20, ..Default::default() };
         let ingester = Ingester::open(config, manifests.clone()).await.unwrap();
         let source = TableSource { manifests, shards: ingester.clone(), cache: BlockCache::new(8 << 20) };
-        Self { ingester, source, tenant: TenantId::anonymous(), _dir: dir }
+        Self { ingester, source, tenant: TenantId::anonymous().unrestricted(), _dir: dir }
     }
 
     fn history(&self) -> History<'_> {

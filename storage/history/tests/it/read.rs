@@ -74,7 +74,7 @@ async fn a_scoped_history_has_only_its_objects() {
         store.ingester.flush_now().await.unwrap();
         store.write(&[one.clone(), other]).await;
     }
-    let history = History { tenant: &store.tenant.with_scope("one/s*".parse().ok()), ..store.history() };
+    let history = History { tenant: &store.tenant.with_scope("one/s*".parse().unwrap()), ..store.history() };
     assert_eq!(history.versions(any, ALWAYS).await.unwrap(), own);
     assert_eq!(history.state(any, i64::MAX).await.unwrap(), own[1..]);
     assert_eq!(history.outlines(any, (Pick::Existing, ALWAYS), 1, None).await.unwrap()[0].id, own[0].id);
