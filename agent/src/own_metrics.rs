@@ -121,7 +121,7 @@ impl<'a> Reporter<'a> {
         request.series.extend(ended.map(|labels| float_write(labels, self.last_ms, stale_nan())));
         self.written = current;
         // The buffer logs its errors.
-        drop(self.context.samples.write(&TenantId::anonymous(), request).await);
+        drop(self.context.samples.write(&TenantId::anonymous().unrestricted(), request).await);
     }
 }
 

@@ -10,7 +10,7 @@ use std::{
 };
 
 use sextant_agent_buffer::{SampleBatch, SampleSink};
-use sextant_model::{Backoff, ErrorClass, TenantId};
+use sextant_model::{Backoff, ErrorClass, ScopedTenant};
 use sextant_proto::{WriteError, WriteSink, WriteSummary};
 use tokio::{sync::Notify, time::Instant};
 
@@ -31,7 +31,11 @@ pub enum Destination {
 }
 
 impl Destination {
-    async fn write(&self, tenant: &TenantId, batches: &[SampleBatch]) -> Result<WriteSummary, WriteError> {
+    async fn write(
+        &self,
+        tenant: &ScopedTenant,
+        batches: &[SampleBatch],
+    ) -> Result<WriteSummary, WriteError> {
         match self {
             Self::Sink(sink) => sink.write(tenant, SampleBatch::to_request(batches)).await,
             Self::Buffer(buffer) => buffer.put_batches(batches).await,
@@ -119,7 +123,7 @@ impl WriteQueue {
     }
 
     /// Writes until the queue is closed and empty.
-    pub async fn run(&self, tenant: &TenantId, sink: &Destination) {
+    pub async fn run(&self, tenant: &ScopedTenant, sink: &Destination) {
         loop {
             match self.take() {
                 Ok((batches, samples)) => {
@@ -146,7 +150,13 @@ impl WriteQueue {
         }
     }
 
-    async fn write(&self, tenant: &TenantId, sink: &Destination, batches: Vec<SampleBatch>, samples: usize) {
+    async fn write(
+        &self,
+        tenant: &ScopedTenant,
+        sink: &Destination,
+        batches: Vec<SampleBatch>,
+        samples: usize,
+    ) {
         let mut backoff = BACKOFF;
         loop {
             let error = match sink.write(tenant, &batches).await {
@@ -216,6 +226,7 @@ fn wait_before_retry(error: &WriteError, backoff: Duration) -> Duration {
 
 #[cfg(test)]
 mod tests {
+    use sextant_model::TenantId;
     use std::sync::atomic::Ordering::Relaxed;
 
     use async_trait::async_trait;
@@ -234,7 +245,7 @@ mod tests {
 
     #[async_trait]
     impl WriteSink for Sink {
-        async fn write(&self, _: &TenantId, request: WriteRequest) -> Result<WriteSummary, WriteError> {
+        async fn write(&self, _: &ScopedTenant, request: WriteRequest) -> Result<WriteSummary, WriteError> {
             if let Some(class) = self.errors.lock().expect("not poisoned").pop() {
                 return Err(WriteError { class, reason: "no".into(), retry_after_s: None });
             }
@@ -256,7 +267,7 @@ mod tests {
         }
         queue.close(Instant::now() + Duration::from_secs(2));
         let sink = Arc::new(Sink { errors: Mutex::new(errors), ..Sink::default() });
-        queue.run(&TenantId::anonymous(), &Destination::Sink(sink.clone())).await;
+        queue.run(&TenantId::anonymous().unrestricted(), &Destination::Sink(sink.clone())).await;
         (sink.writes.lock().expect("not poisoned").clone(), metrics)
     }
 
@@ -273,7 +284,8 @@ mod tests {
         for (samples_max, expected) in [(1000, &[1, 3, 2][..]), (32, &[1, 2, 2, 1]), (1, &[1; 6])] {
             let recorder = Arc::new(sextant_agent_source::testing::Recorder::default());
             let sink = Destination::Buffer(SampleSink { outbox: recorder.clone(), cluster: String::new() });
-            let (queue, tenant) = (WriteQueue::new(samples_max, Arc::default()), TenantId::anonymous());
+            let (queue, tenant) =
+                (WriteQueue::new(samples_max, Arc::default()), TenantId::anonymous().unrestricted());
             tokio::join!(queue.run(&tenant, &sink), async {
                 for _ in 0..6 {
                     queue.push(one(1.0));

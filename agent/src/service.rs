@@ -287,7 +287,8 @@ impl Agent {
             let _ = closed.send(());
         };
         let write = async {
-            let writer = self.queue.run(&self.config.tenant, &self.sink);
+            let tenant = self.config.tenant.unrestricted();
+            let writer = self.queue.run(&tenant, &self.sink);
             let overdue = async {
                 let _ = is_closed.await;
                 tokio::time::sleep(DRAIN).await;

@@ -96,11 +96,16 @@ impl Compactor {
             self.holds.lock().retain(|(tenant, _), _| tenants.contains(tenant));
         }
         for tenant in &tenants {
+            let whole = tenant.unrestricted();
             for signal in Signal::of(tenant) {
                 let (key, history) = ((tenant.clone(), signal.name()), record.history(tenant, signal));
                 let known = searched.entry(key.clone()).or_default();
-                let mut search =
-                    Search { store: self.store(signal), shards: self.shards.as_deref(), tenant, known };
+                let mut search = Search {
+                    store: self.store(signal),
+                    shards: self.shards.as_deref(),
+                    tenant: &whole,
+                    known,
+                };
                 let hold = match first_hold(&mut search, &history).await {
                     Ok(Some(hold)) => hold,
                     Ok(None) => {

@@ -58,8 +58,13 @@ impl Compactor {
         signal: Signal,
     ) -> Result<(), SearchError> {
         let policy = Policy::new(signal, &Periods::of(&self.limits.current(), Some(tenant), signal));
-        let search =
-            Search { store: self.store(signal), shards: Some(shards), tenant, known: &mut Oldest::new() };
+        let whole = tenant.unrestricted();
+        let search = Search {
+            store: self.store(signal),
+            shards: Some(shards),
+            tenant: &whole,
+            known: &mut Oldest::new(),
+        };
         let covered = search.store.manifests.refresh(tenant).await?.covered(shard);
         for period_ms in policy.retention.periods().flatten() {
             let rules = policy.retention.within(period_ms);

@@ -88,7 +88,7 @@ fn measure(name: &str, line: fn(usize) -> String, limits: TenantLimits) {
     let compressed: usize = bodies.iter().map(Bytes::len).sum();
     let handle = LimitsHandle::new(Limits::new(limits));
     let distributor = Distributor::new(DistributorConfig::default(), handle, fake::Fake::forgetful(4));
-    let (tenant, headers) = (TenantId::anonymous(), HeaderMap::new());
+    let (tenant, headers) = (TenantId::anonymous().unrestricted(), HeaderMap::new());
     let runtime = tokio::runtime::Builder::new_current_thread().build().expect("a runtime");
     let mut raw = Vec::new();
     let mut best = vec![[u64::MAX; 2]; bodies.len()];

@@ -115,7 +115,7 @@ fn measure(shards: usize, is_v2: bool) {
 
     let client = fake::Fake::forgetful(shards);
     let d = Distributor::new(DistributorConfig::default(), LimitsHandle::default(), client);
-    let tenant = TenantId::anonymous();
+    let tenant = TenantId::anonymous().unrestricted();
     let content_type = "application/x-protobuf;proto=io.prometheus.write.v2.Request";
     let headers = RemoteWriteHeaders {
         content_type: is_v2.then(|| content_type.to_owned()),

@@ -20,7 +20,7 @@ use std::{
 
 use futures::{FutureExt as _, StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
 use parking_lot::Mutex;
-use sextant_model::{ErrorClass, TenantId};
+use sextant_model::{ErrorClass, ScopedTenant};
 use sextant_proto::WriteError;
 use sextant_runtime::metrics::Metrics;
 use tokio::{
@@ -85,7 +85,7 @@ struct Group {
 
 /// Handlers that are polled in turn. An expensive one delays the others, so tenants, teams and thread priorities are not mixed.
 struct Task {
-    tenant: TenantId,
+    tenant: ScopedTenant,
     runtime: Handle,
     handlers: Vec<BoxFuture<'static, ()>>,
 }
@@ -111,7 +111,7 @@ impl Coalescer {
     /// Runs the handler of a request whose body is buffered, perhaps later and on another task. Dropping the future cancels it after its first poll.
     pub(crate) async fn run<T: Send + 'static>(
         self: &Arc<Self>,
-        tenant: &TenantId,
+        tenant: &ScopedTenant,
         sender: SenderId,
         body_bytes: u64,
         handler: impl Future<Output = T> + Send + 'static,
@@ -143,7 +143,7 @@ impl Coalescer {
     }
 
     /// Adds a handler to the open group, or opens one.
-    fn join(self: &Arc<Self>, tenant: &TenantId, handler: BoxFuture<'static, ()>) {
+    fn join(self: &Arc<Self>, tenant: &ScopedTenant, handler: BoxFuture<'static, ()>) {
         let runtime = Handle::current();
         let mut state = self.state.lock();
         let (now, sequence) = (Instant::now(), state.sequence);
@@ -208,11 +208,11 @@ impl State {
 }
 
 impl Group {
-    fn add(&mut self, tenant: &TenantId, runtime: Handle, handler: BoxFuture<'static, ()>) {
+    fn add(&mut self, tenant: &ScopedTenant, runtime: Handle, handler: BoxFuture<'static, ()>) {
         self.requests += 1;
         let fits = |task: &&mut Task| {
             task.handlers.len() < TASK_REQUESTS_MAX
-                && task.tenant == *tenant
+                && task.tenant.id() == tenant.id()
                 && task.tenant.teams() == tenant.teams()
                 && task.runtime.id() == runtime.id()
         };

@@ -1,7 +1,7 @@
 //! Converts already decoded requests (from the agent and OTLP) to rows and computes their write id.
 
 use async_trait::async_trait;
-use sextant_model::{ErrorClass, TenantId};
+use sextant_model::{ErrorClass, ScopedTenant, TenantId};
 use sextant_proto::{
     SeriesWrite, Temporality, WriteError, WriteFence, WriteRequest, WriteSink, WriteSummary,
 };
@@ -23,13 +23,13 @@ use crate::{
 #[async_trait]
 #[deny(clippy::missing_trait_methods)]
 impl WriteSink for Distributor {
-    async fn write(&self, tenant: &TenantId, request: WriteRequest) -> Result<WriteSummary, WriteError> {
+    async fn write(&self, tenant: &ScopedTenant, request: WriteRequest) -> Result<WriteSummary, WriteError> {
         self.write_decoded(tenant, request, None).await
     }
 
     async fn write_fenced(
         &self,
-        tenant: &TenantId,
+        tenant: &ScopedTenant,
         request: WriteRequest,
         fence: &WriteFence,
     ) -> Result<WriteSummary, WriteError> {
@@ -40,7 +40,7 @@ impl WriteSink for Distributor {
 impl Distributor {
     async fn write_decoded(
         &self,
-        tenant: &TenantId,
+        tenant: &ScopedTenant,
         request: WriteRequest,
         fence: Option<&WriteFence>,
     ) -> Result<WriteSummary, WriteError> {

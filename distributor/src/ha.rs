@@ -181,7 +181,7 @@ impl Sender<'_> {
         }) && !ha.has_named_exporter.swap(true, Relaxed)
         {
             let origin = origins[target.origin].show(limits);
-            tracing::warn!(tenant = %self.tenant, origin, "an exporter overrides the label that names an HA pair; prefer an ha_cluster_label that none sets");
+            tracing::warn!(tenant = %self.tenant.id(), origin, "an exporter overrides the label that names an HA pair; prefer an ha_cluster_label that none sets");
         }
         let request = Request { tenant: self.tenant, limits, origins, targets };
         let plan = d.decide(request, &ha.electing).await?;
@@ -271,7 +271,7 @@ impl Sender<'_> {
         if age_ms(ha.warned_ms.load(Relaxed), now_ms) >= WARN_EVERY_MS {
             ha.warned_ms.store(now_ms, Relaxed);
             let series = example();
-            tracing::warn!(tenant = %self.tenant, series, reason = doubt.reason(), "dropped samples of an HA replica that may be no duplicates");
+            tracing::warn!(tenant = %self.tenant.id(), series, reason = doubt.reason(), "dropped samples of an HA replica that may be no duplicates");
         }
     }
 }

@@ -8,7 +8,7 @@ use http::{HeaderMap, header::CONTENT_ENCODING};
 use serde::de::IgnoredAny;
 use sextant_history::{History, HistoryError, Pick, event_rows, version_rows, write_rows};
 use sextant_kubernetes::{Event, ObjectFilter, Upload, Version};
-use sextant_model::{ErrorClass, LabelsBuilder, Scope, TenantId};
+use sextant_model::{ErrorClass, LabelsBuilder, Scope, ScopedTenant};
 use sextant_proto::{LogEntryWrite, LogStreamWrite, LogWriteRequest, WriteError};
 use sextant_runtime::memory::Reservation;
 use sextant_storage_table::TableSource;
@@ -98,7 +98,7 @@ fn event_stream<'a>(cluster: &str, event: &Event) -> LogStreamWrite<'a> {
 struct Receiving<'a> {
     distributor: &'a Distributor,
     source: &'a TableSource,
-    tenant: &'a TenantId,
+    tenant: &'a ScopedTenant,
     /// Why records were rejected.
     reasons: Vec<String>,
 }
@@ -147,7 +147,7 @@ impl Receiving<'_> {
             return Ok(error);
         }
         let filter = ObjectFilter { clusters: vec![cluster.clone()], uids, ..ObjectFilter::default() };
-        let whole = Receiving { tenant: &self.tenant.with_scope(None), reasons: Vec::new(), ..*self };
+        let whole = Receiving { tenant: &self.tenant.unrestricted(), reasons: Vec::new(), ..*self };
         // The history of a deleted object stays its team's.
         let last = (Pick::Last, i64::MIN..=i64::MAX);
         let (stored, _memory) =
@@ -223,7 +223,7 @@ impl Distributor {
     pub(crate) async fn upload(
         &self,
         source: &TableSource,
-        tenant: &TenantId,
+        tenant: &ScopedTenant,
         headers: &HeaderMap,
         body: Bytes,
     ) -> Result<Vec<String>, WriteError> {

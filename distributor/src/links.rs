@@ -43,7 +43,7 @@ async fn exchange(
     // Links decide the trace ids of those who look them up. The agents of whole clusters share them,
     // because calls cross clusters. A team's are apart.
     let is_team = tenant.scope().is_some_and(|scope| scope.entries().iter().all(|e| e.namespace.is_some()));
-    let table = if is_team { tenant.clone() } else { tenant.with_scope(None) };
+    let table = if is_team { tenant.clone() } else { tenant.unrestricted() };
     match links.exchange(&table.qualified(), exchange).await {
         Ok(found) => ([(CONTENT_TYPE, "application/x-protobuf")], found.encode_to_vec()).into_response(),
         Err(reason) => plain_error(ErrorClass::Unavailable, &reason),

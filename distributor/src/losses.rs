@@ -9,7 +9,7 @@ use bytes::Bytes;
 use futures::{StreamExt, stream};
 use hashbrown::HashMap;
 use parking_lot::Mutex;
-use sextant_model::{Labels, NO_START, TenantId, place::counted_pairs};
+use sextant_model::{Labels, NO_START, ScopedTenant, TenantId, place::counted_pairs};
 use sextant_proto::WriteRequest;
 use sextant_shard::{
     BatchHeader, Routes, WriteBatchBuilder,
@@ -113,7 +113,7 @@ pub(crate) struct Losses(Mutex<HashMap<TenantId, Pending>>);
 impl Losses {
     pub(crate) fn add(
         &self,
-        tenant: &TenantId,
+        tenant: &ScopedTenant,
         signal: &str,
         place: [&str; 2],
         reason: Reason,
@@ -127,10 +127,10 @@ impl Losses {
         let is_own = tenant.scope().is_none_or(|scope| scope.contains(place[0], place[1]));
         let mut labels = key(signal, if is_own { place } else { ["", ""] }, reason.label());
         let mut tenants = self.0.lock();
-        if tenants.len() >= TENANTS_MAX && !tenants.contains_key(tenant) {
+        if tenants.len() >= TENANTS_MAX && !tenants.contains_key(tenant.id()) {
             return;
         }
-        let counts = &mut tenants.entry(tenant.with_scope(None)).or_default().counts;
+        let counts = &mut tenants.entry(tenant.id().clone()).or_default().counts;
         if counts.len() >= KEYS_MAX && !counts.contains_key(&labels) {
             labels = key(signal, [OTHER; 2], reason.label());
         }
@@ -140,7 +140,7 @@ impl Losses {
 
 impl Distributor {
     /// Counts what a request has lost.
-    pub(crate) fn count_lost(&self, tenant: &TenantId, signal: &'static str, lost: Lost) {
+    pub(crate) fn count_lost(&self, tenant: &ScopedTenant, signal: &'static str, lost: Lost) {
         for (reason, clusters) in lost.rows {
             for (cluster, namespaces) in &clusters {
                 for (namespace, &rows) in namespaces {

@@ -7,7 +7,9 @@
 
 use hashbrown::HashMap;
 use parking_lot::RwLock;
-use sextant_model::{MetadataTable, MetricMetadata, MetricType, Scope, ScopeEntry, TenantId, place::Part};
+use sextant_model::{
+    MetadataTable, MetricMetadata, MetricType, Scope, ScopeEntry, ScopedTenant, place::Part,
+};
 use xxhash_rust::xxh3::Xxh3;
 
 use crate::{
@@ -42,7 +44,7 @@ pub(crate) enum Author {
 }
 
 impl Distributor {
-    pub(crate) fn author(&self, tenant: &TenantId) -> Author {
+    pub(crate) fn author(&self, tenant: &ScopedTenant) -> Author {
         if !self.has_scoped_readers(tenant) {
             return Author::Tenant;
         }

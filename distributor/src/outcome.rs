@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use hashbrown::HashMap;
 use sextant_limits::TenantLimits;
-use sextant_model::{ErrorClass, TenantId};
+use sextant_model::{ErrorClass, ScopedTenant};
 use sextant_proto::{WriteRequest, WriteSummary};
 use sextant_shard::{AppendOutcome, Refusal, RefusalKind, ShardError};
 use sextant_tables::Signal;
@@ -23,7 +23,7 @@ impl Distributor {
     /// Adds a part to the summary of its request, once all shards have responded.
     pub(crate) fn summarize(
         &self,
-        tenant: &TenantId,
+        tenant: &ScopedTenant,
         workspace: &mut Workspace,
         decoded: Option<&WriteRequest>,
         summary: &mut WriteSummary,

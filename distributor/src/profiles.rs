@@ -5,7 +5,7 @@ pub(crate) mod parca;
 mod receive;
 mod rows;
 
-use sextant_model::TenantId;
+use sextant_model::ScopedTenant;
 use sextant_profiles::Profile;
 use sextant_proto::WriteError;
 use sextant_tables::profiles::table;
@@ -21,7 +21,7 @@ impl Distributor {
     /// Stores profiles; returns when they are on disk. An invalid one is reported in the summary, and the others are stored.
     pub async fn write_profiles(
         &self,
-        tenant: &TenantId,
+        tenant: &ScopedTenant,
         profiles: Vec<Profile>,
     ) -> Result<TableWriteSummary, WriteError> {
         self.ingest_rows(tenant.into(), table(), move |write| write.add_profiles(&profiles)).await

@@ -21,7 +21,7 @@ use axum::{
     response::Response,
 };
 use futures::FutureExt as _;
-use sextant_model::{ErrorClass, TenantId};
+use sextant_model::{ErrorClass, ScopedTenant};
 use sextant_process::Process;
 use sextant_proto::WriteError;
 use sextant_security::{
@@ -112,7 +112,7 @@ pub(crate) async fn bounded(
 /// Buffers the body and calls the handler. Counts the request as rejected if its body is not accepted.
 async fn serve_write(
     distributor: &Distributor,
-    tenant: &TenantId,
+    tenant: &ScopedTenant,
     start: Start,
     request: Request,
     next: Next,

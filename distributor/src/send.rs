@@ -8,7 +8,7 @@ use std::{ops::Range, sync::Arc, time::Duration};
 use bytes::Bytes;
 use sextant_limits::TenantLimits;
 use sextant_model::{
-    ErrorClass, TenantId,
+    ErrorClass, ScopedTenant, TenantId,
     clock::{self, Witness},
 };
 use sextant_proto::{WriteError, WriteFence, WriteRequest, WriteSummary};
@@ -61,7 +61,7 @@ pub(crate) struct Conditions<'a> {
 pub(crate) struct Sender<'a> {
     pub distributor: &'a Distributor,
     pub conditions: Conditions<'a>,
-    pub tenant: &'a TenantId,
+    pub tenant: &'a ScopedTenant,
     pub queue: Option<QueueId>,
     pub state: Arc<TenantState>,
     pub limits: Arc<TenantLimits>,
@@ -88,7 +88,7 @@ struct Pending {
 }
 
 impl<'a> Sender<'a> {
-    pub(crate) fn new(distributor: &'a Distributor, tenant: &'a TenantId) -> Self {
+    pub(crate) fn new(distributor: &'a Distributor, tenant: &'a ScopedTenant) -> Self {
         let limits = distributor.limits_of(tenant);
         let state = distributor.tenant_under(tenant, &limits);
         Self {
@@ -269,10 +269,9 @@ impl Distributor {
         let mut retries = 0;
         loop {
             let epoch = match fence {
-                Some(fence) => Some(
-                    sextant_shard::fenced_epoch(fence, &**self.shards(), &tenant.with_scope(None), shard)
-                        .await?,
-                ),
+                Some(fence) => {
+                    Some(sextant_shard::fenced_epoch(fence, &**self.shards(), tenant, shard).await?)
+                }
                 None => None,
             };
             let guard = BatchGuard { epoch, layout };

@@ -269,7 +269,7 @@ impl Distributor {
         if tenants.len() >= self.config.cached_tenants_max.max(1) && !tenants.contains_key(tenant) {
             forget_idle(&mut tenants);
         }
-        let state = tenants.entry(tenant.with_scope(None)).or_insert(new).clone();
+        let state = tenants.entry(tenant.clone()).or_insert(new).clone();
         state.used_ms.store(now_ms, Relaxed);
         state
     }
@@ -285,9 +285,9 @@ impl Distributor {
             return state;
         }
         let (ha, used_ms) = (HaState::new(limits), self.now_ms().into());
-        let relabeler = naming.map(|naming| Relabeler { tenant: tenant.with_scope(None), naming });
+        let relabeler = naming.map(|naming| Relabeler { tenant: tenant.clone(), naming });
         let state = Arc::new(TenantState { ha, relabeler, used_ms, ..TenantState::default() });
-        self.tenants.write().insert(tenant.with_scope(None), state.clone());
+        self.tenants.write().insert(tenant.clone(), state.clone());
         state
     }
 

@@ -1,6 +1,6 @@
 //! Exposes the individual stages of the remote write path, for benchmarks only.
 
-use sextant_model::TenantId;
+use sextant_model::ScopedTenant;
 
 use crate::{
     Distributor, RequestError,
@@ -33,7 +33,7 @@ impl Stages {
 
     /// Parses the first part of the decompressed body. Returns the number of samples and of series that would be sent
     /// with labels.
-    pub fn walk(&mut self, d: &Distributor, tenant: &TenantId) -> Result<(usize, usize), RequestError> {
+    pub fn walk(&mut self, d: &Distributor, tenant: &ScopedTenant) -> Result<(usize, usize), RequestError> {
         let version = if self.is_v2 { Version::V2 } else { Version::V1 };
         let mut reader = Reader::new(version, &mut self.workspace, |_| true)?;
         Sender::new(d, tenant).read_part(&mut reader, &mut self.workspace)?;
@@ -42,7 +42,7 @@ impl Stages {
     }
 
     /// Builds the batches without sending them and returns their total size in bytes.
-    pub fn build(&mut self, d: &Distributor, tenant: &TenantId) -> usize {
+    pub fn build(&mut self, d: &Distributor, tenant: &ScopedTenant) -> usize {
         let (limits, now_ms) = (&*d.limits_of(tenant), d.now_ms());
         let batcher = Batcher {
             tenant,

@@ -25,7 +25,7 @@ use bytes::Bytes;
 use futures::{StreamExt, stream};
 use sextant_compile_once::compile_once;
 use sextant_limits::{TenantLimits, TenantNaming};
-use sextant_model::{ErrorClass, TenantId};
+use sextant_model::{ErrorClass, ScopedTenant};
 use sextant_proto::{WriteError, WriteFence};
 use sextant_shard::{Routes, ShardError, ShardId};
 use sextant_tables::{ArrowError, Table, TableBatch, batch_bytes};
@@ -76,7 +76,7 @@ struct Piece {
 
 /// The encoded rows of one request.
 pub(crate) struct TableWrite {
-    tenant: TenantId,
+    tenant: ScopedTenant,
     table: Table,
     pub limits: Arc<TenantLimits>,
     routes: Routes,
@@ -106,7 +106,7 @@ pub(crate) fn unencodable(e: ArrowError) -> WriteError {
 
 impl TableWrite {
     pub(crate) fn new(
-        tenant: &TenantId,
+        tenant: &ScopedTenant,
         table: Table,
         limits: Arc<TenantLimits>,
         routes: Routes,
@@ -274,7 +274,7 @@ impl Distributor {
     #[compile_once]
     pub async fn write_table(
         &self,
-        tenant: &TenantId,
+        tenant: &ScopedTenant,
         table: Table,
         batch: RecordBatch,
     ) -> Result<TableWriteSummary, WriteError> {
@@ -285,7 +285,7 @@ impl Distributor {
     #[compile_once]
     pub async fn write_table_fenced(
         &self,
-        tenant: &TenantId,
+        tenant: &ScopedTenant,
         table: Table,
         batch: RecordBatch,
         fence: WriteFence,
@@ -329,7 +329,7 @@ impl Distributor {
     /// An empty write, if the tenant has shards.
     fn table_write(
         &self,
-        tenant: &TenantId,
+        tenant: &ScopedTenant,
         table: Table,
         budget: &Budget,
     ) -> Result<TableWrite, WriteError> {

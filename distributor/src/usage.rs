@@ -130,7 +130,7 @@ impl TenantUsage {
     pub(crate) fn update(&self, tenant: &TenantId, change: impl FnOnce(&mut Usage)) {
         let Table { named, others } = &mut *self.0.lock();
         if named.len() < TENANTS_MAX {
-            change(named.entry(tenant.with_scope(None)).or_default());
+            change(named.entry(tenant.clone()).or_default());
         } else {
             change(named.get_mut(tenant).unwrap_or_else(|| others.get_or_insert_default()));
         }

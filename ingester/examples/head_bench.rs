@@ -129,7 +129,7 @@ fn main() {
     println!("memory resident  {:8.0} B/series", resident as f64 / series as f64);
 
     let request = |matchers| SelectRequest {
-        tenant: TenantId::anonymous(),
+        tenant: TenantId::anonymous().unrestricted(),
         matchers,
         start: i64::MIN,
         end: i64::MAX,

@@ -9,7 +9,7 @@ use std::{
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use sextant_model::{Labels, SeriesSet, TenantId, clock::now_ms};
+use sextant_model::{Labels, ScopedTenant, SeriesSet, TenantId, clock::now_ms};
 use sextant_proto::FormatVersion;
 use sextant_replication::ProposeError;
 use sextant_runtime::memory::{MemoryUse, pool};
@@ -378,7 +378,12 @@ impl LocalShards for Ingester {
         self.read(shard, move |head| Ok(head.flushed(after))).await
     }
 
-    async fn stats(&self, shard: ShardId, tenant: TenantId, after: u64) -> Result<ShardStats, LocalError> {
+    async fn stats(
+        &self,
+        shard: ShardId,
+        tenant: ScopedTenant,
+        after: u64,
+    ) -> Result<ShardStats, LocalError> {
         self.read(shard, move |head| head.stats(&tenant, after)).await
     }
 
@@ -538,7 +543,12 @@ impl ShardClient for Ingester {
         LocalShards::flushed(self, shard, after).await.map(Some).map_err(alone)
     }
 
-    async fn stats(&self, shard: ShardId, tenant: TenantId, after: u64) -> Result<ShardStats, ShardError> {
+    async fn stats(
+        &self,
+        shard: ShardId,
+        tenant: ScopedTenant,
+        after: u64,
+    ) -> Result<ShardStats, ShardError> {
         LocalShards::stats(self, shard, tenant, after).await.map_err(alone)
     }
 

@@ -7,7 +7,7 @@ use foldhash::HashMap;
 use prost::Message;
 use sextant_agent_source::{Outbox, Request, Route};
 use sextant_model::{
-    ErrorClass, Labels, METRIC_NAME, MetricMetadata, Sample, TenantId,
+    ErrorClass, Labels, METRIC_NAME, MetricMetadata, Sample, ScopedTenant,
     varint::{self, string_at},
 };
 use sextant_otlp::wire::end_message;
@@ -40,13 +40,13 @@ pub struct SampleSink {
 #[async_trait]
 #[deny(clippy::missing_trait_methods)]
 impl WriteSink for SampleSink {
-    async fn write(&self, _: &TenantId, request: WriteRequest) -> Result<WriteSummary, WriteError> {
+    async fn write(&self, _: &ScopedTenant, request: WriteRequest) -> Result<WriteSummary, WriteError> {
         self.put(&request).await
     }
 
     async fn write_fenced(
         &self,
-        tenant: &TenantId,
+        tenant: &ScopedTenant,
         request: WriteRequest,
         fence: &WriteFence,
     ) -> Result<WriteSummary, WriteError> {

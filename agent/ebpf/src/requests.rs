@@ -185,7 +185,9 @@ impl Tracing {
                 Delivery::Totals(snapshot) => {
                     for request in snapshot.requests(node_name) {
                         // The next totals include these.
-                        if let Err(error) = samples.write(&TenantId::anonymous(), request).await {
+                        if let Err(error) =
+                            samples.write(&TenantId::anonymous().unrestricted(), request).await
+                        {
                             tracing::warn!(%error, "cannot buffer request metrics");
                             break;
                         }

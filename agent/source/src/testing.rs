@@ -16,7 +16,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use sextant_config::{Config, Key};
 use sextant_kubernetes::Upload;
-use sextant_model::TenantId;
+use sextant_model::ScopedTenant;
 use sextant_profiles::{Limits, Profile, push};
 use sextant_proto::{WriteError, WriteFence, WriteRequest, WriteSink, WriteSummary};
 
@@ -110,14 +110,14 @@ impl Outbox for Recorder {
 #[async_trait]
 #[deny(clippy::missing_trait_methods)]
 impl WriteSink for Recorder {
-    async fn write(&self, _: &TenantId, request: WriteRequest) -> Result<WriteSummary, WriteError> {
+    async fn write(&self, _: &ScopedTenant, request: WriteRequest) -> Result<WriteSummary, WriteError> {
         self.samples.lock().push(request);
         Ok(WriteSummary::default())
     }
 
     async fn write_fenced(
         &self,
-        tenant: &TenantId,
+        tenant: &ScopedTenant,
         request: WriteRequest,
         fence: &WriteFence,
     ) -> Result<WriteSummary, WriteError> {

@@ -191,7 +191,7 @@ impl Batch<'_> {
         if !self.series.is_empty() {
             self.label_bytes = 0;
             let request = WriteRequest { series: mem::take(&mut self.series), ..WriteRequest::default() };
-            self.sink.write(&TenantId::anonymous(), request).await?;
+            self.sink.write(&TenantId::anonymous().unrestricted(), request).await?;
             // A round takes long in a large cluster, and the watches share this task.
             tokio::task::yield_now().await;
         }

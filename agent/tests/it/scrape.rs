@@ -7,7 +7,7 @@ use sextant_agent::{
     Agent, AgentConfig, ScrapeConfigs,
     scrape::{ScrapeProtocol, accept_header},
 };
-use sextant_model::{TenantId, is_stale_nan};
+use sextant_model::{ScopedTenant, is_stale_nan};
 use sextant_proto::{
     WriteError, WriteRequest, WriteSink, WriteSummary,
     metric_family::{Bucket, BucketSpan, FamilyType, Histogram, Metric, MetricFamily, Timestamp},
@@ -218,7 +218,7 @@ struct Hung;
 
 #[async_trait::async_trait]
 impl WriteSink for Hung {
-    async fn write(&self, _: &TenantId, _: WriteRequest) -> Result<WriteSummary, WriteError> {
+    async fn write(&self, _: &ScopedTenant, _: WriteRequest) -> Result<WriteSummary, WriteError> {
         std::future::pending().await
     }
 }

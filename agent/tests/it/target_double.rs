@@ -6,7 +6,7 @@ use std::sync::{
 };
 
 use async_trait::async_trait;
-use sextant_model::TenantId;
+use sextant_model::ScopedTenant;
 use sextant_proto::{SeriesWrite, WriteError, WriteRequest, WriteSink, WriteSummary};
 use sextant_testkit::eventually_async;
 use tokio::{
@@ -92,7 +92,7 @@ pub struct Recorder {
 
 #[async_trait]
 impl WriteSink for Recorder {
-    async fn write(&self, _: &TenantId, request: WriteRequest) -> Result<WriteSummary, WriteError> {
+    async fn write(&self, _: &ScopedTenant, request: WriteRequest) -> Result<WriteSummary, WriteError> {
         self.series.lock().expect("not poisoned").extend(request.series);
         Ok(WriteSummary::default())
     }

@@ -9,7 +9,7 @@ use std::{
 
 use hashbrown::HashSet;
 use serde::{Deserialize, Serialize};
-use sextant_model::TenantId;
+use sextant_model::ScopedTenant;
 use sextant_shard::ShardId;
 use sextant_span_metrics::{RoundTime, Tally};
 use sextant_storage_table::TableView;
@@ -89,7 +89,7 @@ impl Basis {
     pub(crate) async fn count(
         self,
         context: &Context,
-        id: &TenantId,
+        id: &ScopedTenant,
         version: u64,
         shards: Vec<u32>,
         view: &mut Option<TableView>,
@@ -122,7 +122,7 @@ impl Basis {
             Draft::new(&before, Counting { room, time: RoundTime { start_ms, end_ms }, late_before_ms });
         for shard in shards {
             if let Err(error) = draft.add_shard(context, id, ShardId(shard), view).await {
-                tracing::debug!(tenant = %id, shard, %error, "cannot count a shard's spans separately");
+                tracing::debug!(tenant = %id.id(), shard, %error, "cannot count a shard's spans separately");
             }
         }
         let changes = match draft.checkpoint {

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use futures::future::{join, join_all};
-use sextant_model::TenantId;
+use sextant_model::ScopedTenant;
 use sextant_shard::{ShardError, ShardId};
 use sextant_storage::readable_shards;
 use sextant_storage_table::TableView;
@@ -45,7 +45,7 @@ impl<'a> Draft<'a> {
     pub(crate) async fn add_all(
         &mut self,
         context: &Context,
-        id: &TenantId,
+        id: &ScopedTenant,
         workers: &[String],
         view: &mut Option<TableView>,
     ) -> Vec<Error> {
@@ -78,7 +78,7 @@ impl<'a> Draft<'a> {
     async fn add_deltas(
         &mut self,
         context: &Context,
-        id: &TenantId,
+        id: &ScopedTenant,
         shards: &[ShardId],
         workers: &[String],
         view: &mut Option<TableView>,
@@ -103,7 +103,7 @@ impl<'a> Draft<'a> {
     pub(crate) async fn add_shard(
         &mut self,
         context: &Context,
-        id: &TenantId,
+        id: &ScopedTenant,
         shard: ShardId,
         cached: &mut Option<TableView>,
     ) -> Result<()> {
@@ -141,7 +141,7 @@ impl<'a> Draft<'a> {
         let dimensions = Dimensions { configured };
         let step = Step::plan(view, &routing, shard, cursor, context.step_rows, margin, dimensions).await?;
         if step.to < cursor {
-            let (tenant, shard, position) = (&view.tenant, shard.0, step.to);
+            let (tenant, shard, position) = (view.tenant.id(), shard.0, step.to);
             tracing::warn!(%tenant, shard, cursor, position, "the WAL was set back; span metrics continue at its end");
             self.checkpoint.to_mut();
         } else if step.may_have_spans() {

@@ -7,7 +7,7 @@ use std::{
 
 use sextant_kv::Store;
 use sextant_limits::LimitsHandle;
-use sextant_model::{ErrorClass, TenantId};
+use sextant_model::{ErrorClass, ScopedTenant, TenantId};
 use sextant_proto::WriteSink;
 use sextant_runtime::fault;
 use sextant_security::Authenticator;
@@ -121,7 +121,7 @@ impl Tenant {
     pub(crate) async fn round(&mut self, context: &Context, id: &TenantId, now_ms: i64) -> bool {
         let mut errors = Vec::new();
         self.has_run = true;
-        let advanced = Box::pin(self.advance(context, id, now_ms, &mut errors)).await;
+        let advanced = Box::pin(self.advance(context, &id.unrestricted(), now_ms, &mut errors)).await;
         let is_behind = advanced.map_err(|error| errors.push(error)).unwrap_or(false);
         self.is_unfinished = is_behind || !errors.is_empty();
         self.has_failed_write = errors.iter().any(|error| matches!(error, Error::Write(_) | Error::Fault(_)));
@@ -142,7 +142,7 @@ impl Tenant {
     async fn advance(
         &mut self,
         context: &Context,
-        id: &TenantId,
+        id: &ScopedTenant,
         now_ms: i64,
         errors: &mut Vec<Error>,
     ) -> Result<bool> {

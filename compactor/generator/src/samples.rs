@@ -4,7 +4,7 @@ use std::{borrow::Cow, hash::BuildHasher};
 
 use foldhash::quality::FixedState;
 use futures::future::join_all;
-use sextant_model::{LabelsBuilder, Sample, TenantId, stale_nan};
+use sextant_model::{LabelsBuilder, Sample, ScopedTenant, stale_nan};
 use sextant_proto::{LATE_LABEL, SeriesWrite, WriteFence, WriteRequest};
 use sextant_span_metrics::{Family, LabelSets, Phase, Totals};
 
@@ -31,7 +31,7 @@ const DIVIDED_SETS_MIN: usize = 500;
 const WORKER_WEIGHT: usize = 4;
 
 /// Writes the totals that are due. It is safe to repeat.
-pub(crate) async fn write(context: &Context, tenant: &TenantId, progress: &mut Progress) -> Result<()> {
+pub(crate) async fn write(context: &Context, tenant: &ScopedTenant, progress: &mut Progress) -> Result<()> {
     let Progress { checkpoint, fence, .. } = progress;
     if checkpoint.lost_ms.is_some() {
         return Ok(());
@@ -50,7 +50,7 @@ pub(crate) async fn write(context: &Context, tenant: &TenantId, progress: &mut P
 
 pub(crate) struct Writer<'a> {
     pub context: &'a Context,
-    pub tenant: &'a TenantId,
+    pub tenant: &'a ScopedTenant,
     pub version: u64,
     pub fence: &'a WriteFence,
     /// An index of [`FAMILIES`].

@@ -62,7 +62,7 @@ impl Worker {
         let (context, json) = (&self.context, task::decompress(request)?);
         let json = &mut serde_json::Deserializer::from_slice(&json);
         let Task { tenant, version, kind } = Task::deserialize(&mut *json).map_err(malformed)?;
-        let tenant = &TenantId::new(&tenant).map_err(malformed)?;
+        let tenant = &TenantId::new(&tenant).map_err(malformed)?.unrestricted();
         let cached = self.cached(tenant, version).await;
         match kind {
             Kind::Count { shards } => {

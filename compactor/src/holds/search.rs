@@ -3,7 +3,7 @@
 use std::{collections::HashSet, ops::RangeInclusive};
 
 use sextant_limits::{LimitDuration, Retention};
-use sextant_model::{Matcher, TenantId, clock::earliest_ms};
+use sextant_model::{Matcher, ScopedTenant, clock::earliest_ms};
 use sextant_proto::SelectLimits;
 use sextant_relabel::Condition;
 use sextant_shard::{
@@ -32,7 +32,7 @@ type Selectors = HashSet<Vec<Matcher>>;
 pub(crate) struct Search<'a> {
     pub store: &'a SignalStore,
     pub shards: Option<&'a dyn ShardClient>,
-    pub tenant: &'a TenantId,
+    pub tenant: &'a ScopedTenant,
     pub known: &'a mut Oldest,
 }
 

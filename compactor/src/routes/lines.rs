@@ -56,7 +56,8 @@ async fn delete(
     if let Err(reason) = check_names(&asked.matchers) {
         return plain_error(ErrorClass::BadRequest, &reason);
     }
-    let deletion = SeriesDeletion { tenant, selectors: vec![asked.matchers], start, end };
+    let deletion =
+        SeriesDeletion { tenant: tenant.id().clone(), selectors: vec![asked.matchers], start, end };
     let id = match delete_lines(&*admin.shards, &admin.manifests, &deletion).await {
         Ok(id) => id,
         Err(e) => {

@@ -86,7 +86,7 @@ pub(super) fn deletion_of(
     body: &[u8],
 ) -> Result<SeriesDeletion, String> {
     let params = Params::parse(query, if is_form(headers) { body } else { &[] });
-    parse(&params, one_tenant(tenants)?)
+    parse(&params, one_tenant(tenants)?.id().clone())
 }
 
 fn is_form(headers: &HeaderMap) -> bool {

@@ -9,7 +9,7 @@ use std::{
 use axum::extract::ConnectInfo;
 use futures::future::join_all;
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
-use sextant_model::{Scope, ScopeEntry};
+use sextant_model::{Scope, ScopeEntry, ScopedTenant, TenantId};
 use tokio::{
     task::{self, JoinHandle},
     time::sleep,
@@ -27,7 +27,7 @@ const COMMIT: Duration = Duration::from_millis(5);
 
 /// What a handler saw when it began.
 struct Began {
-    tenant: TenantId,
+    tenant: ScopedTenant,
     waited: Duration,
     task: task::Id,
 }
@@ -38,7 +38,12 @@ fn new_sender() -> SenderId {
     SenderId(NEXT.fetch_add(1, Relaxed))
 }
 
-async fn request(coalescer: Arc<Coalescer>, tenant: TenantId, sender: SenderId, body_bytes: u64) -> Began {
+async fn request(
+    coalescer: Arc<Coalescer>,
+    tenant: ScopedTenant,
+    sender: SenderId,
+    body_bytes: u64,
+) -> Began {
     let (sent, own) = (Instant::now(), tenant.clone());
     let handler = async move {
         let began = Began { tenant: own, waited: sent.elapsed(), task: task::id() };
@@ -51,13 +56,13 @@ async fn request(coalescer: Arc<Coalescer>, tenant: TenantId, sender: SenderId, 
 }
 
 fn send(coalescer: &Arc<Coalescer>, body_bytes: u64) -> JoinHandle<Began> {
-    tokio::spawn(request(coalescer.clone(), TenantId::anonymous(), new_sender(), body_bytes))
+    tokio::spawn(request(coalescer.clone(), TenantId::anonymous().unrestricted(), new_sender(), body_bytes))
 }
 
 /// Sends at random times, whatever the responses do.
 async fn fleet(
     coalescer: &Arc<Coalescer>,
-    tenants: &[TenantId],
+    tenants: &[ScopedTenant],
     per_second: f64,
     count: usize,
 ) -> Vec<Began> {
@@ -92,7 +97,7 @@ fn by_task(all: &[Began]) -> HashMap<task::Id, Vec<&Began>> {
 /// A coalescer that has just served a fleet, so that its next request waits.
 async fn lingering() -> Arc<Coalescer> {
     let coalescer = Arc::default();
-    fleet(&coalescer, &[TenantId::anonymous()], 500.0, 200).await;
+    fleet(&coalescer, &[TenantId::anonymous().unrestricted()], 500.0, 200).await;
     coalescer
 }
 
@@ -100,7 +105,7 @@ async fn lingering() -> Arc<Coalescer> {
 async fn the_requests_of_a_fleet_run_together_after_a_bounded_wait() {
     for (per_second, per_task_min) in [(200.0, 5), (440.0, 16), (10_000.0, 16)] {
         let coalescer = Arc::default();
-        let all = fleet(&coalescer, &[TenantId::anonymous()], per_second, 4000).await;
+        let all = fleet(&coalescer, &[TenantId::anonymous().unrestricted()], per_second, 4000).await;
         let tasks = by_task(&all);
         assert!(all.len() / tasks.len() >= per_task_min, "{} tasks at {per_second} a second", tasks.len());
         assert!(tasks.values().all(|of_task| of_task.len() <= TASK_REQUESTS_MAX));
@@ -137,11 +142,12 @@ async fn senders_that_wait_for_their_responses_keep_their_throughput() {
 async fn in_a_fleet_a_sequential_sender_waits_only_once() {
     let just_too_long = PAUSE_MAX + Duration::from_millis(1);
     for (pause, held_expected) in [(Duration::ZERO, 1), (PAUSE_MAX, 1), (just_too_long, 20)] {
-        let (coalescer, sender, tenants) = (lingering().await, new_sender(), [TenantId::anonymous()]);
+        let (coalescer, sender, tenants) =
+            (lingering().await, new_sender(), [TenantId::anonymous().unrestricted()]);
         let sequential = async {
             let mut held = 0;
             for _ in 0..20 {
-                let sent = request(coalescer.clone(), TenantId::anonymous(), sender, SMALL);
+                let sent = request(coalescer.clone(), TenantId::anonymous().unrestricted(), sender, SMALL);
                 held += u32::from(!tokio::spawn(sent).await.unwrap().waited.is_zero());
                 sleep(pause).await;
             }
@@ -191,16 +197,20 @@ async fn a_large_request_passes_those_that_wait() {
 
 #[tokio::test(start_paused = true)]
 async fn tenants_and_teams_do_not_share_a_task() {
-    let tenant = |name| TenantId::new(name).unwrap();
+    let tenant = |name| TenantId::new(name).unwrap().unrestricted();
     let scope = Scope::from_entries(vec![ScopeEntry::new(None, Some("shop")).unwrap()]);
-    let scoped = tenant("a").with_scope(scope);
+    let scoped = tenant("a").with_scope(scope.unwrap());
     let tenants = [tenant("a"), tenant("b"), scoped.with_teams(["web"]), scoped.with_teams(["db"])];
     let all = fleet(&Arc::default(), &tenants, 1000.0, 1000).await;
     let tasks = by_task(&all);
     assert!(tasks.len() < all.len() / 5, "{} tasks", tasks.len());
     for of_task in tasks.values() {
         let first = &of_task[0].tenant;
-        assert!(of_task.iter().all(|began| began.tenant == *first && began.tenant.teams() == first.teams()));
+        assert!(
+            of_task
+                .iter()
+                .all(|began| began.tenant.id() == first.id() && began.tenant.teams() == first.teams())
+        );
     }
 }
 
@@ -209,7 +219,9 @@ async fn a_request_that_hangs_panics_or_is_cancelled_does_not_affect_its_group()
     let coalescer = lingering().await;
     let spawn = |handler: BoxFuture<'static, ()>| {
         let coalescer = coalescer.clone();
-        tokio::spawn(async move { coalescer.run(&TenantId::anonymous(), new_sender(), SMALL, handler).await })
+        tokio::spawn(async move {
+            coalescer.run(&TenantId::anonymous().unrestricted(), new_sender(), SMALL, handler).await
+        })
     };
     let (held, has_run) = (Arc::new(()), Arc::new(AtomicUsize::new(0)));
     let (own_held, own_has_run) = (held.clone(), has_run.clone());
@@ -235,7 +247,8 @@ async fn a_stalled_runtime_delays_only_its_own_requests() {
     let has_run = Arc::new(AtomicUsize::new(0));
     {
         let (_entered, has_run) = (stalled.enter(), has_run.clone());
-        coalescer.join(&TenantId::anonymous(), async move { has_run.store(1, Relaxed) }.boxed());
+        coalescer
+            .join(&TenantId::anonymous().unrestricted(), async move { has_run.store(1, Relaxed) }.boxed());
     }
     let groups = coalescer.metrics.groups.load(Relaxed);
     assert!(send(&coalescer, SMALL).await.unwrap().waited <= LINGER_MAX);

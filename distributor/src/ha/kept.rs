@@ -6,7 +6,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use sextant_model::TenantId;
+use sextant_model::ScopedTenant;
 use sextant_proto::WriteRequest;
 
 use super::origins::Origin;
@@ -22,7 +22,7 @@ pub(super) struct Kept {
 }
 
 pub(super) struct KeptRequest {
-    pub tenant: TenantId,
+    pub tenant: ScopedTenant,
     pub body: Body,
     pub arrived_ms: i64,
     /// It is not replayed again before this time.

@@ -67,7 +67,7 @@ impl Distributor {
             if let Err(error) = Box::pin(self.replay(&kept, replay)).await
                 && !is_audit
             {
-                failure = Some((kept.tenant.clone(), error.reason));
+                failure = Some((kept.tenant.id().clone(), error.reason));
             }
         }
         if let Some((tenant, reason)) = failure {
@@ -90,7 +90,7 @@ impl Distributor {
             let mut standings = HashMap::default();
             kept.spares.lock().retain(|Spare { id, oldest_ms, newest_ms }| {
                 let standing = *known
-                    .entry((&kept.tenant, id.clone()))
+                    .entry((kept.tenant.id(), id.clone()))
                     .or_insert_with(|| self.standing(&kept.tenant, id));
                 let Some(standing) = standing.filter(|_| age_ms(kept.arrived_ms, now_ms) < FORGET_MS) else {
                     return false;

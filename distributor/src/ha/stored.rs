@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use anyhow::{Context, Result};
 use foldhash::HashMap;
 use futures::future::try_join_all;
-use sextant_model::{Labels, MatchOp, Matcher, SeriesSet, TenantId};
+use sextant_model::{Labels, MatchOp, Matcher, ScopedTenant, SeriesSet};
 use sextant_proto::{SelectLimits, WriteRequest};
 use sextant_shard::SelectRequest;
 use sextant_storage::{Heads, ReadStats, readable_shards};
@@ -63,7 +63,7 @@ impl Sender<'_> {
         // One sample that is dated far back must not make the others read everything since.
         let overlapping = series.chunk_by(|(_, (_, end_ms)), (_, (start_ms, _))| start_ms <= end_ms);
         let chunks = Vec::from_iter(overlapping.flat_map(|run| run.chunks(SERIES_PER_READ)));
-        let tenant = self.tenant.with_scope(None);
+        let tenant = self.tenant.unrestricted();
         for chunk in chunks {
             let matchers = matchers_of(&Vec::from_iter(chunk.iter().map(|(labels, _)| labels)))?;
             let end_ms = chunk.iter().map(|(_, (_, end_ms))| *end_ms).fold(i64::MIN, i64::max);
@@ -88,7 +88,7 @@ impl Sender<'_> {
 }
 
 impl Distributor {
-    async fn select(&self, tenant: &TenantId, select: &BlockSelect) -> Result<Vec<SeriesSet>> {
+    async fn select(&self, tenant: &ScopedTenant, select: &BlockSelect) -> Result<Vec<SeriesSet>> {
         let (client, BlockSelect { start, end, limits, .. }) = (&**self.shards(), select);
         let shards = readable_shards(client, tenant).await?;
         let ask = |shard, after| {

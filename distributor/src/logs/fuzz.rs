@@ -30,7 +30,8 @@ pub(crate) fn fuzz_intake(mut read: impl FnMut(&mut Intake)) {
     };
     for limits in [TenantLimits::default(), tight] {
         let routes = sextant_shard::Routes::fixed((0..3).map(ShardId));
-        let mut intake = Intake::new(&TenantId::anonymous(), routes, Arc::new(limits), 1_700_000_000_000);
+        let mut intake =
+            Intake::new(&TenantId::anonymous().unrestricted(), routes, Arc::new(limits), 1_700_000_000_000);
         if intake.limits.truncate_long_lines {
             intake.rules = crate::rules::LineRules::new(RULES.default_naming().clone());
         }

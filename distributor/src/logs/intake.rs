@@ -12,7 +12,7 @@ use std::{borrow::Cow, ops::RangeInclusive, sync::Arc};
 use bytes::Bytes;
 use http::{HeaderMap, header::CONTENT_ENCODING};
 use sextant_limits::TenantLimits;
-use sextant_model::{ErrorClass, LabelIter, TenantId, clock};
+use sextant_model::{ErrorClass, LabelIter, ScopedTenant, clock};
 use sextant_proto::{LogWriteSummary, RefusedLines, WriteError};
 use sextant_shard::{LogBatchBuilder, ROW_ID, Routes, volume::place_of};
 use sextant_shares::Place;
@@ -135,7 +135,7 @@ pub(crate) struct Intake {
 
 impl Intake {
     /// An empty request without a memory limit.
-    pub(crate) fn new(tenant: &TenantId, routes: Routes, limits: Arc<TenantLimits>, now_ms: i64) -> Self {
+    pub(crate) fn new(tenant: &ScopedTenant, routes: Routes, limits: Arc<TenantLimits>, now_ms: i64) -> Self {
         let ns = |ms: i64| ms.saturating_mul(1_000_000);
         // While the time is in doubt, a line is accepted if it suits any time that it may be.
         let earliest_ms = now_ms.saturating_sub((clock::now_ms() - clock::earliest_ms()).max(0));

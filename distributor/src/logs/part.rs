@@ -5,7 +5,7 @@
 use bytes::Bytes;
 use foldhash::fast::RandomState;
 use hashbrown::HashMap;
-use sextant_model::TenantId;
+use sextant_model::ScopedTenant;
 use sextant_shard::{LogBatchBuilder, LogBatchHeader, ShardId};
 
 use super::level::{DETECTED_LEVEL, Level};
@@ -18,7 +18,7 @@ use crate::{
 /// The header fields shared by all batches of a request.
 #[derive(Debug)]
 pub(crate) struct Header {
-    pub tenant: TenantId,
+    pub tenant: ScopedTenant,
     pub now_ms: i64,
 }
 

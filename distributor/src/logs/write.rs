@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use async_trait::async_trait;
-use sextant_model::{ErrorClass, TenantId};
+use sextant_model::{ErrorClass, ScopedTenant};
 use sextant_proto::{LogSink, LogWriteRequest, LogWriteSummary, WriteError};
 
 use super::{Intake, Pair, identity::Identity, send::Sent};
@@ -59,7 +59,7 @@ impl Distributor {
         self.counted(tenant, result.await)
     }
 
-    fn intake(&self, tenant: &TenantId, budget: &Budget) -> Result<Box<Intake>, WriteError> {
+    fn intake(&self, tenant: &ScopedTenant, budget: &Budget) -> Result<Box<Intake>, WriteError> {
         let routes = self.shards().routes_of(tenant);
         if routes.shards(0).is_empty() {
             return Err(RequestError::NoShards.into());
@@ -81,7 +81,7 @@ impl Distributor {
     /// Stores decoded lines. Those that another limit has admitted need not be rate limited.
     pub(crate) async fn write_lines(
         &self,
-        tenant: &TenantId,
+        tenant: &ScopedTenant,
         request: LogWriteRequest<'_>,
         is_rate_limited: bool,
     ) -> Result<LogWriteSummary, WriteError> {
@@ -106,7 +106,7 @@ impl Distributor {
 impl LogSink for Distributor {
     async fn write_logs(
         &self,
-        tenant: &TenantId,
+        tenant: &ScopedTenant,
         request: LogWriteRequest<'_>,
     ) -> Result<LogWriteSummary, WriteError> {
         self.write_lines(tenant, request, true).await

@@ -8,7 +8,7 @@ use std::cmp::Ordering;
 use foldhash::fast::RandomState;
 use hashbrown::HashMap;
 use parking_lot::Mutex;
-use sextant_model::TenantId;
+use sextant_model::ScopedTenant;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use super::Translated;
@@ -52,7 +52,7 @@ impl Writers {
     /// Records the writers of a part's series, and removes the points that would overwrite another stream's.
     pub(super) fn check(
         &self,
-        tenant: &TenantId,
+        tenant: &ScopedTenant,
         part: &mut Translated,
         memory: &IngestMemory,
         now_ms: i64,

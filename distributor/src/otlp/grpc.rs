@@ -11,7 +11,7 @@ use futures::future::BoxFuture;
 use http::{HeaderMap, HeaderValue, Request, Response, header::CONTENT_TYPE};
 use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
 use prost::Message;
-use sextant_model::{ErrorClass, TenantId};
+use sextant_model::{ErrorClass, ScopedTenant};
 use sextant_proto::WriteError;
 use tonic::{Code, Status, body::Body, server::NamedService};
 use tower::Service;
@@ -36,7 +36,7 @@ use crate::{
 const PREFIX_BYTES: usize = 5;
 
 /// Resolves a call's tenant from the value of `x-scope-orgid`.
-pub type TenantOf = Arc<dyn Fn(Option<&str>) -> Result<TenantId, String> + Send + Sync>;
+pub type TenantOf = Arc<dyn Fn(Option<&str>) -> Result<ScopedTenant, String> + Send + Sync>;
 
 /// The metrics service. The tenant's `max_request_bytes` limits a message both as sent and decompressed.
 #[derive(Clone)]
@@ -170,7 +170,7 @@ impl Receiver {
         method: &str,
         signal: Signal,
         request: Request<Body>,
-    ) -> Result<(TenantId, Payload), Status> {
+    ) -> Result<(ScopedTenant, Payload), Status> {
         let (head, body) = request.into_parts();
         if head.uri.path().rsplit('/').next() != Some(method) {
             return Err(Status::unimplemented(format!("only the {method} method is implemented")));

@@ -201,7 +201,7 @@ pub fn fuzz_otlp(raw: &[u8], is_json: bool) {
     };
     for options in [OtlpOptions::default(), all] {
         _ = futures::executor::block_on(metrics::check(
-            &TenantId::anonymous(),
+            &TenantId::anonymous().unrestricted(),
             &payload,
             &options,
             Budget::unlimited(),

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use opentelemetry_proto::tonic::collector::metrics::v1::{
     ExportMetricsPartialSuccess, ExportMetricsServiceRequest, ExportMetricsServiceResponse,
 };
-use sextant_model::{ErrorClass, TenantId};
+use sextant_model::{ErrorClass, ScopedTenant};
 use sextant_proto::WriteError;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -73,7 +73,7 @@ pub(super) async fn write(
 }
 
 pub(super) async fn check(
-    tenant: &TenantId,
+    tenant: &ScopedTenant,
     payload: &Payload,
     options: &OtlpOptions,
     budget: Budget,
@@ -118,7 +118,7 @@ pub(super) async fn check(
 
 /// Decodes and translates a part. Also returns how many of the charged bytes are free again.
 fn translate(
-    tenant: &TenantId,
+    tenant: &ScopedTenant,
     raw: &[u8],
     part: &Part,
     options: &OtlpOptions,
@@ -162,7 +162,7 @@ async fn send(
         if let Some(label) = &translated.joined.label {
             add(&distributor.metrics().otlp_joined_attributes, translated.joined.attributes);
             if distributor.may_log_joined() {
-                tracing::debug!(%tenant, label, "attributes whose names give the same label were joined with `;`");
+                tracing::debug!(tenant = %tenant.id(), label, "attributes whose names give the same label were joined with `;`");
             }
         }
         let writers = &sender.state.otlp_writers;
@@ -188,7 +188,7 @@ async fn send(
             usage.rejected_samples.add(Reason::Invalid, collisions.rejected);
         });
         if distributor.may_log_collision() {
-            tracing::warn!(%tenant, "{reason}");
+            tracing::warn!(tenant = %tenant.id(), "{reason}");
         }
         count_unplaced(collisions.rejected);
         rejected += collisions.rejected;

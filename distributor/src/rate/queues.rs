@@ -12,7 +12,7 @@ use std::{
 use axum::extract::{ConnectInfo, OptionalFromRequestParts};
 use hashbrown::HashMap;
 use http::{Extensions, HeaderMap, header::USER_AGENT, request::Parts};
-use sextant_model::TenantId;
+use sextant_model::ScopedTenant;
 use sextant_security::Peer;
 use sextant_shares::Place;
 
@@ -43,7 +43,7 @@ impl QueueId {
     }
 
     /// Requests with different scopes come from different senders.
-    pub(super) fn within(self, tenant: &TenantId) -> Self {
+    pub(super) fn within(self, tenant: &ScopedTenant) -> Self {
         Self(HASHER.hash_one((self, tenant.scope())))
     }
 }

@@ -102,7 +102,7 @@ async fn receive(
         receipt.warnings.first().filter(|_| last.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL))
     {
         *last = Some(Instant::now());
-        tracing::warn!(%tenant, request = receipt.request_id, rejected = receipt.rejected, reason, "rejected a part of a cloud's logs");
+        tracing::warn!(tenant = %tenant.id(), request = receipt.request_id, rejected = receipt.rejected, reason, "rejected a part of a cloud's logs");
     }
     (Extension(receipt), response).into_response()
 }

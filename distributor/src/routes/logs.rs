@@ -128,7 +128,7 @@ async fn probed(
     match distributor.filter(|_| is_probe) {
         Some(distributor) => {
             let (method, headers) = (request.method().clone(), request.headers().clone());
-            let tenant = TenantId::anonymous();
+            let tenant = TenantId::anonymous().unrestricted();
             let probe = distributor.elasticsearch((&tenant).into(), &method, "/", "", &headers, Bytes::new());
             response(probe.await)
         }

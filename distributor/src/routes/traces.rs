@@ -9,7 +9,7 @@ use axum::{
     http::{HeaderMap, StatusCode, Uri, header},
     response::{IntoResponse, Response},
 };
-use sextant_model::{ErrorClass, TenantId};
+use sextant_model::{ErrorClass, ScopedTenant};
 use sextant_proto::WriteError;
 use sextant_security::routes::{self, Mount};
 use sextant_server::{Tenants, one_tenant, plain_error};
@@ -60,7 +60,7 @@ pub(super) fn tenant(
     tenants: &Tenants,
     query: &str,
     headers: &HeaderMap,
-) -> Result<TenantId, WriteError> {
+) -> Result<ScopedTenant, WriteError> {
     let tenant = one_tenant(tenants).map_err(|reason| WriteError::new(ErrorClass::BadRequest, reason))?;
     reject_options(query, headers).inspect_err(|e| distributor.usage().failed(&tenant, e))?;
     Ok(tenant)

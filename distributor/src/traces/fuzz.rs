@@ -19,8 +19,14 @@ use crate::{
 /// Decodes a request, and checks that its batches parse and that their spans convert to OTLP and back.
 fn fuzz(signal: Signal, decoder: Decoder, raw: &[u8], is_json: bool) {
     let (table, shards) = (spans::table(), sextant_shard::Routes::fixed([ShardId(0), ShardId(1)]));
-    let mut write =
-        TableWrite::new(&TenantId::anonymous(), table, Arc::default(), shards, 0, Budget::unlimited());
+    let mut write = TableWrite::new(
+        &TenantId::anonymous().unrestricted(),
+        table,
+        Arc::default(),
+        shards,
+        0,
+        Budget::unlimited(),
+    );
     if Spans::read(
         &Payload::uncompressed(signal, Bytes::copy_from_slice(raw), is_json),
         decoder,

@@ -18,7 +18,7 @@ use arrow_array::{
 use arrow_select::filter::filter_record_batch;
 use futures::TryStreamExt;
 use parking_lot::Mutex;
-use sextant_model::{ErrorClass, TenantId};
+use sextant_model::{ErrorClass, ScopedTenant};
 use sextant_proto::WriteError;
 use sextant_runtime::fault;
 use sextant_shard::ShardError;
@@ -131,7 +131,7 @@ impl Distributor {
             };
             let outcome = tokio::time::timeout(LOOKUP_TIMEOUT, Box::pin(lookup)).await;
             if !matches!(outcome, Ok(Ok(()))) {
-                tracing::debug!(%tenant, ?outcome, "cannot look up the spans of late Zipkin parts");
+                tracing::debug!(tenant = %tenant.id(), ?outcome, "cannot look up the spans of late Zipkin parts");
             }
         }
         self.ingest_rows(caller, spans::table(), move |write| found.write(&parts, write)).await
@@ -149,7 +149,7 @@ struct Found {
 }
 
 impl Found {
-    async fn read(&mut self, source: &TableSource, tenant: &TenantId) -> Result<(), LookupError> {
+    async fn read(&mut self, source: &TableSource, tenant: &ScopedTenant) -> Result<(), LookupError> {
         let view = source.view(tenant, spans::table(), None).await?;
         let columns = Vec::from_iter((0..view.table.spec.schema.fields().len()).map(Column::Stored));
         let keys = Keys::new(self.wanted.iter().map(|(trace, _)| trace));

@@ -204,7 +204,7 @@ async fn the_same_request_twice_is_stored_once() {
     let mut sent = Sent::default();
     sent.add(&[Series::new(&[("__name__", "a")], 1, 1.0), Series::new(&[("__name__", "b")], 1, 2.0)], false);
     sent.check(&bench);
-    let other = TenantId::new("other").unwrap();
+    let other = TenantId::new("other").unwrap().unrestricted();
     let body = crate::send::snappy(&message.bytes);
     assert_eq!(bench.distributor.remote_write((&other).into(), &Default::default(), body).await.status, 204);
     assert_ne!(bench.fake.lock().write_ids[4], ids[0], "the id is the tenant's too");
@@ -282,7 +282,7 @@ async fn histograms_and_exemplars_arrive_whole() {
 #[tokio::test]
 async fn decoded_requests() {
     let bench = Bench::new(3);
-    let tenant = TenantId::new("t").unwrap();
+    let tenant = TenantId::new("t").unwrap().unrestricted();
     let of = |n: i64, temporality| SeriesWrite {
         labels: Labels::from_pairs([("__name__", "m"), ("n", &n.to_string())]).unwrap(),
         samples: vec![Sample { t: n, v: -(n as f64) / 3.0, start: n - 1 }],

@@ -11,7 +11,9 @@ use std::{
 use async_trait::async_trait;
 use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
-use sextant_model::{Exemplar, Histogram, Labels, MetricMetadata, SeriesBuf, SeriesSet, TenantId};
+use sextant_model::{
+    Exemplar, Histogram, Labels, MetricMetadata, ScopedTenant, SeriesBuf, SeriesSet, TenantId,
+};
 use sextant_shard::{
     AppendOutcome, BatchGuard, DeltaValue, ExemplarSeries, LogBatch, MetadataEntry, NEW_SERIES_BASE, Refusal,
     RefusalKind, SERIES_DELTA, SelectRequest, ShardClient, ShardError, ShardId, ShardStats, WriteBatchView,
@@ -499,7 +501,7 @@ impl ShardClient for Fake {
         Err(not_for_reading())
     }
 
-    async fn stats(&self, _: ShardId, _: TenantId, _: u64) -> Result<ShardStats, ShardError> {
+    async fn stats(&self, _: ShardId, _: ScopedTenant, _: u64) -> Result<ShardStats, ShardError> {
         Err(not_for_reading())
     }
 

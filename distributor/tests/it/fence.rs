@@ -18,7 +18,7 @@ async fn a_write_passes_every_fence_around_its_sink() {
             ..SeriesWrite::default()
         };
         let request = WriteRequest { series: vec![series], ..WriteRequest::default() };
-        let result = sink.write(&TenantId::anonymous(), request).await;
+        let result = sink.write(&TenantId::anonymous().unrestricted(), request).await;
         let passes = outer && inner;
         assert_eq!(
             result.err().map(|error| error.to_string().contains("deleted")),

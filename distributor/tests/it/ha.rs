@@ -414,7 +414,8 @@ async fn otlp_shares_the_election_and_tenants_do_not() {
         let metric = json!({"name": "m", "gauge": {"dataPoints": [point]}});
         let body = json!({"resourceMetrics": [{"scopeMetrics": [{"metrics": [metric]}]}]}).to_string();
         let headers = OtlpHeaders { content_type: Some("application/json".into()), content_encoding: None };
-        let (distributor, tenant) = (&pair.distributors[0].0.distributor, TenantId::new(tenant).unwrap());
+        let (distributor, tenant) =
+            (&pair.distributors[0].0.distributor, TenantId::new(tenant).unwrap().unrestricted());
         let answer =
             export_metrics(distributor, (&tenant).into(), &headers, body.into(), &OtlpOptions::default())
                 .await;

@@ -117,7 +117,7 @@ async fn export(bench: &Bench, subtype: &str, body: Vec<u8>) -> u16 {
         OtlpHeaders { content_type: Some(format!("application/{subtype}")), content_encoding: None };
     export_metrics(
         &bench.distributor,
-        (&TenantId::anonymous()).into(),
+        (&TenantId::anonymous().unrestricted()).into(),
         &headers,
         body.into(),
         &Default::default(),

@@ -17,7 +17,7 @@ const AGES_SECONDS: [i64; 4] = [0, 15, 16, 1800];
 async fn each_signal_counts_the_rows_that_ended_before_the_allowance() {
     for (allowance, late) in [("15s", 2), ("1m", 1), ("0", 0)] {
         let (bench, _) = crate::naming::start(&format!("late_data_allowance: {allowance}"));
-        let (distributor, tenant) = (&bench.distributor, &TenantId::anonymous());
+        let (distributor, tenant) = (&bench.distributor, &TenantId::anonymous().unrestricted());
         let headers = OtlpHeaders { content_type: Some("application/json".into()), content_encoding: None };
         let times = AGES_SECONDS.map(|age| (NOW_NS - age * 1_000_000_000).to_string());
 

@@ -61,7 +61,8 @@ fn json_headers() -> OtlpHeaders {
 #[tokio::test]
 async fn each_series_is_relabelled_once_whether_or_not_it_is_cached() {
     // Enough only for the samples that are kept.
-    let ((bench, handle), tenant) = (start(&format!("{RULES}, ingestion_rate: 19")), TenantId::anonymous());
+    let ((bench, handle), tenant) =
+        (start(&format!("{RULES}, ingestion_rate: 19")), TenantId::anonymous().unrestricted());
     let request = |t| {
         [("m", "1", "far too long"), ("go_gc", "", ""), ("m", "x1", "")]
             .map(|(name, a, uid)| Series::new(&[("__name__", name), ("a", a), ("uid", uid)], t, 1.0))
@@ -92,7 +93,7 @@ async fn elections_see_the_labels_as_sent_and_scopes_see_the_result() {
     for (t, (replica, status)) in (1..).zip([("a", 204), ("b", 202), ("a", 204), ("b", 202)]) {
         assert_eq!(bench.send(&sample(replica, t)).await.status, status);
     }
-    let scoped = TenantId::anonymous().with_scope(Some("eu/*".parse().unwrap()));
+    let scoped = TenantId::anonymous().unrestricted().with_scope("eu/*".parse().unwrap());
     let answer = bench
         .distributor
         .remote_write((&scoped).into(), &RemoteWriteHeaders::default(), snappy(&sample("a", 9).bytes))
@@ -114,7 +115,7 @@ async fn a_tenant_names_its_own_otlp_metrics() {
         ),
         ("anonymous", "metric_relabel_configs: [{action: drop}]", json!({})),
     ] {
-        let ((bench, _), tenant) = (start(keys), TenantId::new(tenant).unwrap());
+        let ((bench, _), tenant) = (start(keys), TenantId::new(tenant).unwrap().unrestricted());
         let answer = export_metrics(
             &bench.distributor,
             (&tenant).into(),
@@ -148,7 +149,7 @@ async fn otlp_config_sorts_the_attributes_of_logs() {
         ),
     ] {
         let (bench, _) = start(&format!("otlp_config: {{{config}}}"));
-        export_logs(&bench.distributor,(&TenantId::anonymous()).into(), &json_headers(), body.to_string().into()).await;
+        export_logs(&bench.distributor,(&TenantId::anonymous().unrestricted()).into(), &json_headers(), body.to_string().into()).await;
         assert_eq!(lines(&bench).join("\n").replace('"', ""), expected.join("\n"));
     }
 }

@@ -28,7 +28,7 @@ async fn export(bench: &Bench, content_type: &str, encoding: &str, body: &[u8]) 
         content_encoding: Some(encoding.to_owned()),
     };
     let (tenant, body, options) =
-        (TenantId::anonymous(), Bytes::copy_from_slice(body), OtlpOptions::default());
+        (TenantId::anonymous().unrestricted(), Bytes::copy_from_slice(body), OtlpOptions::default());
     export_metrics(&bench.distributor, (&tenant).into(), &headers, body, &options).await
 }
 
@@ -172,7 +172,7 @@ async fn extreme_histograms_neither_panic_nor_vanish() {
             let bench = Bench::new(2);
             let headers =
                 OtlpHeaders { content_type: Some("application/x-protobuf".into()), content_encoding: None };
-            let (d, tenant) = (bench.distributor.as_ref(), TenantId::anonymous());
+            let (d, tenant) = (bench.distributor.as_ref(), TenantId::anonymous().unrestricted());
             let answer = export_metrics(d, (&tenant).into(), &headers, message.into(), &options).await;
             assert_eq!(answer.status, 200);
             let response =

@@ -35,7 +35,7 @@ async fn client(bench: &Bench) -> MetricsServiceClient<Channel> {
     let address = incoming.local_addr().unwrap();
     let tenant = Arc::new(|header: Option<&str>| match header {
         Some("nobody") => Err("no tenant of that name".to_owned()),
-        name => Ok(TenantId::new(name.unwrap_or("anonymous")).unwrap()),
+        name => Ok(TenantId::new(name.unwrap_or("anonymous")).unwrap().unrestricted()),
     });
     let service = metrics_service(bench.distributor.clone(), OtlpOptions::default(), tenant);
     tokio::spawn(Server::builder().add_service(service).serve_with_incoming(incoming));
@@ -143,7 +143,7 @@ async fn messages_that_cannot_be_read_say_why_and_are_not_repeated() {
 #[tokio::test]
 async fn malformed_messages_are_the_senders_fault() {
     let bench = Bench::new(1);
-    let tenant = Arc::new(|_: Option<&str>| Ok(TenantId::anonymous()));
+    let tenant = Arc::new(|_: Option<&str>| Ok(TenantId::anonymous().unrestricted()));
     let service = metrics_service(bench.distributor.clone(), OtlpOptions::default(), tenant);
     for (message, is_compressed, code) in [
         (&b"\x0a\xff"[..], 0, Code::InvalidArgument),

@@ -23,7 +23,7 @@ use crate::send::Bench;
 async fn export(bench: &Bench, content_type: &str, encoding: &str, body: &[u8]) -> OtlpAnswer {
     let some = |s: &str| (!s.is_empty()).then(|| s.to_owned());
     let headers = OtlpHeaders { content_type: some(content_type), content_encoding: some(encoding) };
-    let (tenant, body) = (TenantId::anonymous(), Bytes::copy_from_slice(body));
+    let (tenant, body) = (TenantId::anonymous().unrestricted(), Bytes::copy_from_slice(body));
     let options = OtlpOptions::default();
     export_metrics(&bench.distributor, (&tenant).into(), &headers, body, &options).await
 }

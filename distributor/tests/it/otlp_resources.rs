@@ -39,7 +39,8 @@ fn resource(pairs: &str, kind: &str, (start, time): (i64, i64), value: u64) -> V
 /// The number of rejected points, if the response reports a collision.
 async fn export(bench: &Bench, resources: &[Value]) -> Option<u64> {
     let headers = OtlpHeaders { content_type: Some("application/json".into()), content_encoding: None };
-    let (body, tenant) = (json!({"resourceMetrics": resources}).to_string(), TenantId::anonymous());
+    let (body, tenant) =
+        (json!({"resourceMetrics": resources}).to_string(), TenantId::anonymous().unrestricted());
     let answer =
         export_metrics(&bench.distributor, (&tenant).into(), &headers, body.into(), &bench.options).await;
     let body: Value = serde_json::from_slice(&answer.body).unwrap();

@@ -58,7 +58,8 @@ fn attributes(pairs: impl IntoIterator<Item = (impl AsRef<str>, impl AsRef<str>)
 
 async fn otlp(bench: &Bench, is_metric: bool, resource: Value, own: Value) -> u16 {
     let headers = OtlpHeaders { content_type: Some("application/json".into()), content_encoding: None };
-    let (d, tenant, resource) = (&*bench.distributor, TenantId::anonymous(), json!({"attributes": resource}));
+    let (d, tenant, resource) =
+        (&*bench.distributor, TenantId::anonymous().unrestricted(), json!({"attributes": resource}));
     if is_metric {
         let metric = json!({"name": "m", "gauge": {"dataPoints": [{"timeUnixNano": NOW_NS, "asDouble": value(bench), "attributes": own}]}});
         let body =
@@ -78,7 +79,7 @@ async fn push(bench: &Bench, labels: Value, lines: &[String]) -> u16 {
 
 async fn bulk(bench: &Bench, query: &str, document: &Value) -> u16 {
     let body = format!("{}\n{document}\n", json!({"create": {"_index": "i"}})).into();
-    let (tenant, method) = (TenantId::anonymous(), http::Method::POST);
+    let (tenant, method) = (TenantId::anonymous().unrestricted(), http::Method::POST);
     bench
         .distributor
         .elasticsearch((&tenant).into(), &method, "/_bulk", query, &headers(JSON), body)
@@ -137,7 +138,7 @@ async fn send(bench: &Bench, sender: &str, place: [&str; 5]) -> u16 {
                 ..SeriesWrite::default()
             };
             let request = WriteRequest { series: vec![series], ..WriteRequest::default() };
-            bench.distributor.write(&TenantId::anonymous(), request).await.map_or(429, |_| 200)
+            bench.distributor.write(&TenantId::anonymous().unrestricted(), request).await.map_or(429, |_| 200)
         }
     }
 }

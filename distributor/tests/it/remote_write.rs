@@ -124,7 +124,7 @@ fn check_compliance(case: &Value) -> Outcome {
         };
         let message = v2(&compliance_series(&request));
         let (body, corrupt) = (snappy(&message.bytes), snappy(b"\x0a\xff\xff\xff\xff\x0f"));
-        let (d, tenant) = (&bench.distributor, TenantId::anonymous());
+        let (d, tenant) = (&bench.distributor, TenantId::anonymous().unrestricted());
         match text(case, "id") {
             "TestBadContentTypes" => {
                 d.remote_write((&tenant).into(), &headers("application/json", "snappy"), body).await
@@ -216,7 +216,7 @@ fn check_headers(case: &Value, message: &Wire) -> Outcome {
         content_encoding: of("Content-Encoding"),
         version: of("X-Prometheus-Remote-Write-Version"),
     };
-    let tenant = TenantId::anonymous();
+    let tenant = TenantId::anonymous().unrestricted();
     let answer = wait(bench.distributor.remote_write((&tenant).into(), &headers, snappy(&message.bytes)));
     same("status", &Some(u64::from(answer.status)), &case["expectedCode"].as_u64())?;
     let wanted = text(case, "expectedError");

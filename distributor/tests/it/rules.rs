@@ -82,8 +82,13 @@ async fn stored_lines(rule: &str, level: &str) -> Vec<String> {
     ]);
     let (headers, resource) = otlp();
     let request = json!({"resourceLogs": [{"resource": resource, "scopeLogs": [{"logRecords": records}]}]});
-    export_logs(&bench.distributor, (&TenantId::anonymous()).into(), &headers, request.to_string().into())
-        .await;
+    export_logs(
+        &bench.distributor,
+        (&TenantId::anonymous().unrestricted()).into(),
+        &headers,
+        request.to_string().into(),
+    )
+    .await;
     document["kubernetes"] = json!({"namespace_name": "shop"});
     jsonline(&bench, "", &[], &document.to_string()).await;
     lines(&bench)
@@ -96,8 +101,13 @@ async fn stored_span(rule: &str, level: &str) -> Option<String> {
     let span = json!({"traceId": ID, "spanId": ID[..16], "name": "login", "status": status, "attributes": attributes(&fields)});
     let (headers, resource) = otlp();
     let request = json!({"resourceSpans": [{"resource": resource, "scopeSpans": [{"spans": [span]}]}]});
-    export_traces(&bench.distributor, (&TenantId::anonymous()).into(), &headers, request.to_string().into())
-        .await;
+    export_traces(
+        &bench.distributor,
+        (&TenantId::anonymous().unrestricted()).into(),
+        &headers,
+        request.to_string().into(),
+    )
+    .await;
     bench.fake.lock().tables.first().map(|batch| format!("{:?}", to_otlp([(&batch.rows, 0)].into_iter())))
 }
 

@@ -6,7 +6,7 @@ use sextant_distributor::{
     otlp::{OtlpHeaders, OtlpOptions, export_metrics},
 };
 use sextant_limits::TenantLimits;
-use sextant_model::{ErrorClass, Labels, NO_START, Sample, TenantId};
+use sextant_model::{ErrorClass, Labels, NO_START, Sample, ScopedTenant, TenantId};
 use sextant_proto::{SeriesWrite, WriteRequest, WriteSink};
 use sextant_runtime::metrics::append_text;
 use sextant_tables::spans::merge_parts;
@@ -19,8 +19,8 @@ use crate::{
 
 const OUTSIDE: &str = "outside the credential's scope";
 
-fn writer(scope: &str) -> TenantId {
-    TenantId::anonymous().with_scope(Some(scope.parse().unwrap()))
+fn writer(scope: &str) -> ScopedTenant {
+    TenantId::anonymous().unrestricted().with_scope(scope.parse().unwrap())
 }
 
 async fn send(bench: &Bench, scope: &str, wire: Wire) -> RemoteWriteAnswer {
@@ -199,7 +199,10 @@ async fn an_application_neither_adds_a_cluster_label_nor_replaces_the_shippers()
     ] {
         let bench = Bench::with_limits(plain());
         let body = json!({"log": "a", field: "db", "kubernetes": {"namespace_name": "shop"}}).to_string();
-        bench.distributor.jsonline((&TenantId::anonymous()).into(), query, &headers(&[]), body.into()).await;
+        bench
+            .distributor
+            .jsonline((&TenantId::anonymous().unrestricted()).into(), query, &headers(&[]), body.into())
+            .await;
         assert_eq!(lines(&bench), [expected]);
     }
 }

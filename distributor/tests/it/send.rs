@@ -49,7 +49,7 @@ impl Bench {
             content_type: is_v2.then(|| V2.to_owned()),
             ..RemoteWriteHeaders::default()
         };
-        self.distributor.remote_write((&TenantId::anonymous()).into(), &headers, body).await
+        self.distributor.remote_write((&TenantId::anonymous().unrestricted()).into(), &headers, body).await
     }
 }
 

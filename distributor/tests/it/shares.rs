@@ -19,7 +19,8 @@ async fn write(bench: &Bench, protocol: &str, cluster: &str, namespace: &str) ->
         bytes::Bytes::from(json!({(format!("resource{signal}")): [group]}).to_string())
     };
     let headers = &OtlpHeaders { content_type: Some("application/json".to_owned()), content_encoding: None };
-    let (d, tenant, time) = (&*bench.distributor, &TenantId::anonymous(), format!("{NOW_MS}000000"));
+    let (d, tenant, time) =
+        (&*bench.distributor, &TenantId::anonymous().unrestricted(), format!("{NOW_MS}000000"));
     match protocol {
         "v1" => bench.send(&v1(&series)).await.status,
         "v2" => bench.send(&v2(&series)).await.status,

@@ -43,7 +43,7 @@ fn notes(sizes: &[usize]) -> RecordBatch {
 }
 
 async fn write(bench: &Bench, tenant: &str, sizes: &[usize]) -> Result<TableWriteSummary, WriteError> {
-    bench.distributor.write_table(&TenantId::new(tenant).unwrap(), *NOTES, notes(sizes)).await
+    bench.distributor.write_table(&TenantId::new(tenant).unwrap().unrestricted(), *NOTES, notes(sizes)).await
 }
 
 pub fn stored_rows(bench: &Bench) -> usize {
@@ -120,12 +120,12 @@ async fn the_rate_limit_is_per_tenant_and_table() {
     write(&bench, "b", &[4000]).await.unwrap();
     let span = crate::traces::span(1, &"x".repeat(4000));
     let rows = spans::from_otlp(&crate::traces::request(vec![span]).resource_spans).unwrap().batch;
-    bench.distributor.write_table(&TenantId::anonymous(), spans::table(), rows).await.unwrap();
+    bench.distributor.write_table(&TenantId::anonymous().unrestricted(), spans::table(), rows).await.unwrap();
 }
 
 #[tokio::test]
 async fn nothing_is_sent_with_another_schema_or_to_a_cluster_without_tables() {
-    let (bench, tenant) = (Bench::new(1), TenantId::anonymous());
+    let (bench, tenant) = (Bench::new(1), TenantId::anonymous().unrestricted());
     for (columns, reason) in [(&[0, 2, 1][..], "found the column"), (&[0, 1], "found 2 columns, expected 3")]
     {
         let e = bench

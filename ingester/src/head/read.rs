@@ -2,7 +2,7 @@
 
 use foldhash::fast::RandomState;
 use hashbrown::HashSet;
-use sextant_model::{Labels, MetadataTable, MetricMetadata, SeriesBuf, SeriesSet, TenantId};
+use sextant_model::{Labels, MetadataTable, MetricMetadata, ScopedTenant, SeriesBuf, SeriesSet, TenantId};
 use sextant_proto::SelectLimits;
 use sextant_shard::{
     ExemplarSeries, HeadSelection, LogPart, LogSelect, LogStreamStats, MetadataEntry, SelectRequest,
@@ -127,7 +127,7 @@ impl Head {
     }
 
     /// Statistics for a tenant. A sample that overwrites an already sealed one is counted twice.
-    pub fn stats(&self, tenant: &TenantId, after: u64) -> Result<ShardStats, ShardError> {
+    pub fn stats(&self, tenant: &ScopedTenant, after: u64) -> Result<ShardStats, ShardError> {
         let heads = self.tenant_after(tenant, after)?;
         let mut stats = ShardStats { min_t: i64::MAX, max_t: i64::MIN, ..ShardStats::default() };
         let mut ids: Set<u128> = Set::default();

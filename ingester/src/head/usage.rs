@@ -40,7 +40,7 @@ impl Head {
         }
         usage.series = streams.len() as u64;
         if signal == Signal::Metrics {
-            let stats = self.stats(tenant, after)?;
+            let stats = self.stats(&tenant.unrestricted(), after)?;
             (usage.rows, usage.series) = (stats.samples, stats.series);
             if stats.min_t <= stats.max_t {
                 usage.include(stats.min_t, stats.max_t);

@@ -124,7 +124,7 @@ async fn every_acknowledged_row_is_found_once_wherever_a_flush_is_cut_off() {
 
 fn deletion(times: (i64, i64)) -> SeriesDeletion {
     SeriesDeletion {
-        tenant: tenant("a"),
+        tenant: tenant("a").id().clone(),
         selectors: vec![vec![Matcher::equal("i", "00001")], vec![Matcher::equal("i", "00003")]],
         start: times.0,
         end: times.1,

@@ -14,7 +14,9 @@ use sextant_ingester::{
     Ingester, IngesterConfig,
     head::{Applied, Command, Head, TenantFlush, encode_delete},
 };
-use sextant_model::{ErrorClass, Histogram, Labels, MatchOp, Matcher, SeriesBuf, SeriesSet, TenantId};
+use sextant_model::{
+    ErrorClass, Histogram, Labels, MatchOp, Matcher, ScopedTenant, SeriesBuf, SeriesSet, TenantId,
+};
 use sextant_proto::{FormatVersion, SelectLimits};
 use sextant_shard::{
     AppendOutcome, BatchHeader, DeleteOutcome, DeleteRequest, ExemplarSeries, MetadataEntry, Routes,
@@ -172,7 +174,7 @@ impl Run {
                 (t, t + self.random.below(12) as i64 * (HOUR / 10))
             }
         };
-        let (tenant, start, end) = (tenant(TENANTS[who]), range.0, range.1);
+        let (tenant, start, end) = (tenant(TENANTS[who]).id().clone(), range.0, range.1);
         let deletion = SeriesDeletion { tenant, selectors: selectors.clone(), start, end };
         delete_series(shards, &self.bench.manifests, &deletion).await.unwrap();
         self.twin[who].delete(&selectors, range);
@@ -298,7 +300,7 @@ async fn read(bench: &Bench, id: &str, matchers: &[Matcher], range: (i64, i64)) 
 
 async fn open(
     bench: &Bench,
-    tenant: &TenantId,
+    tenant: &ScopedTenant,
     manifest: &Manifest,
     id: sextant_storage::BlockId,
     cache: Arc<BlockCache>,
@@ -423,7 +425,12 @@ impl ShardClient for Slow {
         self.0.metadata(shard, tenant, after).await
     }
 
-    async fn stats(&self, shard: ShardId, tenant: TenantId, after: u64) -> Result<ShardStats, ShardError> {
+    async fn stats(
+        &self,
+        shard: ShardId,
+        tenant: ScopedTenant,
+        after: u64,
+    ) -> Result<ShardStats, ShardError> {
         self.0.stats(shard, tenant, after).await
     }
 
@@ -525,7 +532,7 @@ async fn deletions_are_exact_while_flushes_and_merges_run() {
 
 fn all_of(id: &str) -> SeriesDeletion {
     SeriesDeletion {
-        tenant: tenant(id),
+        tenant: tenant(id).id().clone(),
         selectors: vec![vec![Matcher::equal("__name__", "m")]],
         start: ALL.0,
         end: ALL.1,
@@ -639,7 +646,7 @@ fn a_deletion_is_applied_once_and_concerns_flushes_exemplars_and_counts() {
     apply(&write(1 << 70, 10));
     apply(&write(2 << 70, 20));
     let request = DeleteRequest {
-        tenant: tenant("a"),
+        tenant: tenant("a").id().clone(),
         id: 99,
         now_ms: 0,
         lines: false,

@@ -93,7 +93,7 @@ fn exemplars_and_metadata_come_back_from_memory_and_for_blocks() {
     assert_eq!(log.head.metadata(&tenant("a"), last).unwrap().len(), 2);
     let stats = log.head.stats(&tenant("a"), 0).unwrap();
     assert_eq!((stats.series, stats.samples, stats.min_t, stats.max_t), (3, 9, 0, 20));
-    assert_eq!(log.head.tenants(), [tenant("a")]);
+    assert_eq!(log.head.tenants(), [tenant("a").id().clone()]);
     assert_eq!(log.head.stats(&tenant("b"), 0).unwrap().min_t, i64::MAX);
 
     let flush = TenantFlush::new(log.head.sealed()[1].tenants().remove(0));

@@ -217,7 +217,7 @@ async fn small_flushes_stay_readable_for_an_older_manifest() {
     bench.ingester.flush_now().await.unwrap();
     tokio::time::sleep(std::time::Duration::from_millis(400)).await;
     let request = sextant_shard::UsageRequest {
-        tenant: tenant("a"),
+        tenant: tenant("a").id().clone(),
         covered: [(sextant_tables::Signal::Logs, 0)].into(),
     };
     assert_eq!(bench.ingester.usage(ShardId(0), request).await.unwrap()[0].rows, 60);

@@ -18,7 +18,7 @@ async fn a_shard_sends_the_rows_of_a_scope_in_few_batches() {
     // A row's cluster is its number modulo seven, and every fifth has none.
     for (scope, clusters) in [("*3/", &[3][..]), ("*1/,*6/", &[1, 6]), ("other/", &[])] {
         let scan = TableScan {
-            tenant: tenant("a").with_scope(Some(scope.parse().unwrap())),
+            tenant: tenant("a").with_scope(scope.parse().unwrap()),
             table,
             after: 0,
             columns: vec![Column::Stored(spans::column::CLUSTER)],

@@ -107,7 +107,7 @@ async fn the_number_of_shards_is_fixed() {
     assert_eq!(bench.ingester.shard_count(), 3);
     assert!(bench.ingester.append(ShardId(3), batch("a", 1, 1, 0..1)).await.is_err());
     bench.ingester.append(ShardId(2), batch("a", 1, 1, 0..1)).await.unwrap();
-    assert_eq!(bench.ingester.tenants(ShardId(2)).await.unwrap(), [tenant("a")]);
+    assert_eq!(bench.ingester.tenants(ShardId(2)).await.unwrap(), [tenant("a").id().clone()]);
     bench.check("a", [1], 0..1).await;
     bench.ingester.shutdown().await;
     let error = Bench::try_open(config(dir.path()), &objects).await.err().unwrap();

@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, path::Path, sync::Arc};
 use bytes::Bytes;
 use sextant_ingester::{Ingester, IngesterConfig};
 pub use sextant_model::clock::now_ms;
-use sextant_model::{Labels, SeriesSet, TenantId};
+use sextant_model::{Labels, ScopedTenant, SeriesSet, TenantId};
 use sextant_proto::SelectLimits;
 use sextant_shard::{
     AppendOutcome, BatchHeader, SelectRequest, ShardClient, ShardError, ShardId, WriteBatchBuilder,
@@ -22,8 +22,8 @@ pub struct Bench {
     pub cache: Arc<BlockCache>,
 }
 
-pub fn tenant(id: &str) -> TenantId {
-    TenantId::new(id).unwrap()
+pub fn tenant(id: &str) -> ScopedTenant {
+    TenantId::new(id).unwrap().unrestricted()
 }
 
 /// Settings for a directory, with flushes only on request.

@@ -368,7 +368,7 @@ impl Run {
 
 fn request(tenant: usize, after: u64, range: (i64, i64), matchers: Vec<Matcher>) -> SelectRequest {
     SelectRequest {
-        tenant: TenantId::new(TENANTS[tenant]).unwrap(),
+        tenant: TenantId::new(TENANTS[tenant]).unwrap().unrestricted(),
         matchers,
         start: range.0,
         end: range.1,

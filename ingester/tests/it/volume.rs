@@ -136,7 +136,8 @@ async fn idle_and_deleted_tenants_stay_so() {
     assert_eq!(points(&bench, "rows_total{namespace=shop").await, expected);
     assert_eq!(points(&bench, "active_series{namespace=shop").await.last(), Some(&(20, 3)));
 
-    let deletion = SignalDeletion { tenant: tenant("a"), signal: Signal::Metrics, id: 1, now_ms: now_ms() };
+    let deletion =
+        SignalDeletion { tenant: tenant("a").id().clone(), signal: Signal::Metrics, id: 1, now_ms: now_ms() };
     while !bench.ingester.delete_signal(SHARD, deletion.clone()).await.unwrap() {}
     for (since_ms, expected) in [(deletion.now_ms, vec![]), (deletion.now_ms + 1, vec![(29, 0), (30, 7)])] {
         let mut report = WriteBatchBuilder::default();

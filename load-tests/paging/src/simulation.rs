@@ -83,7 +83,7 @@ pub(crate) fn simulate(rules: &Rules, apps: Vec<App>, seed: u64, end: f64) -> Re
     let mut groups = Vec::new();
     for group in rules.groups(&names, &OBJECT_METRICS)? {
         let environment = Environment {
-            tenant: TenantId::anonymous(),
+            tenant: TenantId::anonymous().unrestricted(),
             queries: store.clone(),
             writes: store.clone(),
             external_labels: Labels::empty(),

@@ -4,7 +4,7 @@ use std::{collections::HashMap, sync::Arc};
 
 use async_trait::async_trait;
 use parking_lot::Mutex;
-use sextant_model::{ErrorClass, Labels, METRIC_NAME, MatchOp, Matcher, SeriesBuf, SeriesSet, TenantId};
+use sextant_model::{ErrorClass, Labels, METRIC_NAME, MatchOp, Matcher, ScopedTenant, SeriesBuf, SeriesSet};
 use sextant_promql::{Expr, parse_expr};
 use sextant_promql_eval::{Cell, EvalContext, EvalError, EvalParams, Select, SeriesProvider, evaluate, plan};
 use sextant_proto::{
@@ -184,7 +184,11 @@ fn first_from(times: &[i64], start: i64) -> usize {
 
 #[async_trait]
 impl QueryClient for Store {
-    async fn query(&self, _: &TenantId, query: InstantQuery<'_>) -> Result<Vec<InstantSample>, QueryFailure> {
+    async fn query(
+        &self,
+        _: &ScopedTenant,
+        query: InstantQuery<'_>,
+    ) -> Result<Vec<InstantSample>, QueryFailure> {
         self.promql(query.text, query.time)
             .map_err(|message| QueryFailure { class: ErrorClass::BadRequest, message })
     }
@@ -193,7 +197,7 @@ impl QueryClient for Store {
 #[async_trait]
 #[deny(clippy::missing_trait_methods)]
 impl WriteSink for Store {
-    async fn write(&self, _: &TenantId, request: WriteRequest) -> Result<WriteSummary, WriteError> {
+    async fn write(&self, _: &ScopedTenant, request: WriteRequest) -> Result<WriteSummary, WriteError> {
         let mut samples = self.samples.lock();
         for series in request.series {
             let id = samples.id(series.labels);
@@ -206,7 +210,7 @@ impl WriteSink for Store {
 
     async fn write_fenced(
         &self,
-        tenant: &TenantId,
+        tenant: &ScopedTenant,
         request: WriteRequest,
         _: &WriteFence,
     ) -> Result<WriteSummary, WriteError> {

@@ -50,7 +50,7 @@ fn a_backlog_of_samples_arrives_whole_in_one_request() {
             )],
             write_id: None,
         };
-        rig.runtime.block_on(sink.write(&TenantId::anonymous(), request)).unwrap();
+        rig.runtime.block_on(sink.write(&TenantId::anonymous().unrestricted(), request)).unwrap();
     }
     let stored = rig.drain().stored.lock().clone();
     let [(_, body)] = &stored[..] else { panic!("{} requests", stored.len()) };
@@ -81,7 +81,10 @@ async fn sinks_without_shards_check_a_fence() {
         for sink in [&sink as &dyn WriteSink, &*recorder] {
             let request =
                 WriteRequest { series: vec![series(&[("a", "b")], 1.0)], ..WriteRequest::default() };
-            assert_eq!(sink.write_fenced(&TenantId::anonymous(), request, &fence).await.is_ok(), is_open);
+            assert_eq!(
+                sink.write_fenced(&TenantId::anonymous().unrestricted(), request, &fence).await.is_ok(),
+                is_open
+            );
         }
         assert_eq!(
             [recorder.requests.lock().len(), recorder.samples.lock().len()],

@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use sextant_generator::{Generator, PROGRESS_PREFIX};
 use sextant_kv::{Store, testing::Link};
 use sextant_limits::{Limits, LimitsHandle, TenantLimits};
-use sextant_model::{ErrorClass, Exemplar, Labels, SeriesSet, TenantId, is_stale_nan};
+use sextant_model::{ErrorClass, Exemplar, Labels, ScopedTenant, SeriesSet, TenantId, is_stale_nan};
 use sextant_proto::{WriteError, WriteFence, WriteRequest, WriteSink, WriteSummary};
 use sextant_shard::{
     ActiveSignal, AppendOutcome, ExemplarSeries, MetadataEntry, Routes, SelectRequest, ShardActivity,
@@ -104,7 +104,7 @@ impl ShardClient for Shards {
         if shard.is_down {
             return Err(ShardError::Unavailable("no leader".to_owned()));
         }
-        if scan.tenant != TenantId::anonymous() {
+        if *scan.tenant.id() != TenantId::anonymous() {
             return Ok(TableRows { position: shard.position, ..TableRows::default() });
         }
         if scan.after < shard.flushed {
@@ -165,7 +165,7 @@ impl ShardClient for Shards {
         unused()
     }
 
-    async fn stats(&self, _: ShardId, _: TenantId, _: u64) -> Result<ShardStats, ShardError> {
+    async fn stats(&self, _: ShardId, _: ScopedTenant, _: u64) -> Result<ShardStats, ShardError> {
         unused()
     }
 }
@@ -187,7 +187,7 @@ pub struct Sink(pub Mutex<Stored>);
 impl WriteSink for Sink {
     async fn write_fenced(
         &self,
-        tenant: &TenantId,
+        tenant: &ScopedTenant,
         request: WriteRequest,
         fence: &WriteFence,
     ) -> Result<WriteSummary, WriteError> {
@@ -197,7 +197,7 @@ impl WriteSink for Sink {
         self.write(tenant, request).await
     }
 
-    async fn write(&self, _: &TenantId, request: WriteRequest) -> Result<WriteSummary, WriteError> {
+    async fn write(&self, _: &ScopedTenant, request: WriteRequest) -> Result<WriteSummary, WriteError> {
         let stored = &mut *self.0.lock();
         for series in request.series.into_iter().take(stored.fails_after.unwrap_or(usize::MAX)) {
             if stored.skips_buckets && series.labels.metric_name().ends_with("_bucket") {

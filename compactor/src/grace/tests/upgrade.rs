@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use serde_json::{Value, json};
-use sextant_model::{Labels, SeriesSet};
+use sextant_model::{Labels, ScopedTenant, SeriesSet, TenantId};
 use sextant_shard::{
     AppendOutcome, ExemplarSeries, MetadataEntry, SelectRequest, ShardClient, ShardError, ShardStats,
 };
@@ -228,7 +228,7 @@ impl ShardClient for Head {
         unsupported()
     }
 
-    async fn stats(&self, _: ShardId, _: TenantId, _: u64) -> Reply<ShardStats> {
+    async fn stats(&self, _: ShardId, _: ScopedTenant, _: u64) -> Reply<ShardStats> {
         unsupported()
     }
 }

@@ -192,8 +192,12 @@ mod tests {
 
     /// The time and the metadata of each line, none of which may be rejected.
     fn rows(body: &str, now_ms: i64, arrivals: &Arc<Arrivals>, fails: bool) -> Vec<(i64, String)> {
-        let mut intake =
-            Intake::new(&TenantId::anonymous(), Routes::fixed([ShardId(0)]), Arc::default(), now_ms);
+        let mut intake = Intake::new(
+            &TenantId::anonymous().unrestricted(),
+            Routes::fixed([ShardId(0)]),
+            Arc::default(),
+            now_ms,
+        );
         intake.identity = Identity::new(arrivals.clone(), intake.now_ns);
         let (redactor, options) = (Redactor::new(HashKey::none(), Default::default()), Options::default());
         let mut sink = Sink::new(&mut intake, &redactor, &options).unwrap();

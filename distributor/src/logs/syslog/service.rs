@@ -278,9 +278,10 @@ impl SyslogHandle {
             read(pieces, number, self.options.utc_offset_s, intake);
             Ok(())
         };
+        let tenant = self.options.tenant.unrestricted();
         let mut backoff = Backoff::new(GATHER, Duration::from_secs(2));
         loop {
-            let e = match self.distributor.ingest_lines((&self.options.tenant).into(), &decode).await {
+            let e = match self.distributor.ingest_lines((&tenant).into(), &decode).await {
                 Ok((sent, ..)) => {
                     let count = sent.summary.refused_lines;
                     if let Some(first) = sent.summary.refused.first() {

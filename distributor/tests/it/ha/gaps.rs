@@ -110,7 +110,12 @@ async fn decoded_and_relabelled_series_have_no_gap_either() {
             let samples = vec![Sample { t: NOW_MS + 1000 * (round * INTERVAL + offset), v: 1.0, start: 0 }];
             let series = vec![SeriesWrite { labels: up("e", replica, 0), samples, ..SeriesWrite::default() }];
             let request = WriteRequest { series, ..WriteRequest::default() };
-            pair.distributors[0].0.distributor.write(&TenantId::anonymous(), request).await.unwrap();
+            pair.distributors[0]
+                .0
+                .distributor
+                .write(&TenantId::anonymous().unrestricted(), request)
+                .await
+                .unwrap();
         }
     }
     assert_eq!((pair.stored_rounds(INTERVAL), pair.fake.series().len()), ((0..ROUNDS).collect(), 1));

@@ -17,7 +17,7 @@ pub async fn call(bench: &Bench, method: &str, url: &str, body: &str) -> LogAnsw
     let body = body.to_owned().into();
     let answer = bench
         .distributor
-        .elasticsearch((&TenantId::anonymous()).into(), &method, path, query, &headers, body)
+        .elasticsearch((&TenantId::anonymous().unrestricted()).into(), &method, path, query, &headers, body)
         .await;
     assert!(answer.headers.contains(&("X-Elastic-Product", "Elasticsearch".into())));
     answer

@@ -21,7 +21,7 @@ async fn documents_with_parameters_and_with_headers() {
         for _ in 0..2 {
             let answer = bench
                 .distributor
-                .jsonline((&TenantId::anonymous()).into(), query, &headers(of), body.into())
+                .jsonline((&TenantId::anonymous().unrestricted()).into(), query, &headers(of), body.into())
                 .await;
             assert_eq!((answer.status, answer.body.as_str()), (200, ""));
         }
@@ -37,7 +37,10 @@ async fn lines_that_are_no_documents_are_named_and_the_rest_is_stored() {
     let bench = Bench::with_limits(plain());
     let body = "{\"_msg\":\"a\",\"_time\":\"0\"}\nplain\n[1]\n";
     let none = headers(&[]);
-    let answer = bench.distributor.jsonline((&TenantId::anonymous()).into(), "", &none, body.into()).await;
+    let answer = bench
+        .distributor
+        .jsonline((&TenantId::anonymous().unrestricted()).into(), "", &none, body.into())
+        .await;
     assert_eq!(answer.status, 400);
     assert!(answer.body.starts_with("line 2 is not a JSON object: expected value"), "{}", answer.body);
     assert!(
@@ -47,7 +50,7 @@ async fn lines_that_are_no_documents_are_named_and_the_rest_is_stored() {
     assert_eq!(lines(&bench), [r#"{service_name="unknown_service"} 0|a|"#]);
     let answer = bench
         .distributor
-        .jsonline((&TenantId::anonymous()).into(), "extra_fields=x", &none, body.into())
+        .jsonline((&TenantId::anonymous().unrestricted()).into(), "extra_fields=x", &none, body.into())
         .await;
     assert_eq!(answer.status, 400);
 }

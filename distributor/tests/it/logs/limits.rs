@@ -154,7 +154,11 @@ async fn lines_that_come_decoded() {
         LogStreamWrite { labels, entries: vec![line(1, "one"), line(2, "longer"), line(3, "three")] };
     let request = LogWriteRequest { streams: vec![stream] };
     for _ in 0..2 {
-        let summary = bench.distributor.write_logs(&TenantId::anonymous(), request.clone()).await.unwrap();
+        let summary = bench
+            .distributor
+            .write_logs(&TenantId::anonymous().unrestricted(), request.clone())
+            .await
+            .unwrap();
         assert_eq!((summary.lines, summary.bytes, summary.refused_lines), (2, 8, 1));
         assert_eq!(
             (summary.refused[0].class, &*summary.refused[0].stream),

@@ -28,8 +28,13 @@ use crate::send::Bench;
 
 pub async fn export(bench: &Bench, content_type: &str, body: &[u8]) -> OtlpAnswer {
     let headers = OtlpHeaders { content_type: Some(content_type.to_owned()), content_encoding: None };
-    export_logs(&bench.distributor, (&TenantId::anonymous()).into(), &headers, Bytes::copy_from_slice(body))
-        .await
+    export_logs(
+        &bench.distributor,
+        (&TenantId::anonymous().unrestricted()).into(),
+        &headers,
+        Bytes::copy_from_slice(body),
+    )
+    .await
 }
 
 fn text(key: &str, value: &str) -> Value {
@@ -141,7 +146,9 @@ async fn over_grpc() {
     let bench = Bench::new(1);
     let incoming = TcpIncoming::bind(([127, 0, 0, 1], 0).into()).unwrap();
     let address = incoming.local_addr().unwrap();
-    let tenant = Arc::new(|header: Option<&str>| Ok(TenantId::new(header.unwrap_or("anonymous")).unwrap()));
+    let tenant = Arc::new(|header: Option<&str>| {
+        Ok(TenantId::new(header.unwrap_or("anonymous")).unwrap().unrestricted())
+    });
     let service = logs_service(bench.distributor.clone(), tenant);
     tokio::spawn(Server::builder().add_service(service.clone()).serve_with_incoming(incoming));
     let mut client = LogsServiceClient::connect(format!("http://{address}"))

@@ -40,7 +40,7 @@ pub fn texts(bench: &Bench) -> Vec<String> {
 pub async fn jsonline(bench: &Bench, query: &str, of: &[(&'static str, &str)], body: &str) -> LogAnswer {
     bench
         .distributor
-        .jsonline((&TenantId::anonymous()).into(), query, &headers(of), body.to_owned().into())
+        .jsonline((&TenantId::anonymous().unrestricted()).into(), query, &headers(of), body.to_owned().into())
         .await
 }
 
@@ -49,7 +49,10 @@ pub fn headers(pairs: &[(&'static str, &str)]) -> HeaderMap {
 }
 
 pub async fn loki(bench: &Bench, of: &[(&'static str, &str)], body: impl Into<Bytes>) -> LogAnswer {
-    bench.distributor.loki_push((&TenantId::anonymous()).into(), &headers(of), body.into()).await
+    bench
+        .distributor
+        .loki_push((&TenantId::anonymous().unrestricted()).into(), &headers(of), body.into())
+        .await
 }
 
 pub const JSON: &[(&str, &str)] = &[("content-type", "application/json")];

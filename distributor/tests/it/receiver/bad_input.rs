@@ -38,7 +38,11 @@ async fn bodies_that_are_not_what_they_should_be() {
     }
     for (body, status) in [(&b"0not snappy"[..], 400), (&[0xff, 0xff, 0xff, 0xff, 0x0f], 413), (&[], 400)] {
         let answer = d
-            .remote_write((&TenantId::anonymous()).into(), &RemoteWriteHeaders::default(), body.into())
+            .remote_write(
+                (&TenantId::anonymous().unrestricted()).into(),
+                &RemoteWriteHeaders::default(),
+                body.into(),
+            )
             .await;
         assert_eq!(answer.status, status, "{body:?}: {answer:?}");
     }

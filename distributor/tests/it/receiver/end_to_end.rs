@@ -231,7 +231,7 @@ async fn tenants_do_not_share_series() {
     let d = shards.plain();
     let body = snap::raw::Encoder::new().compress_vec(&series(&[("__name__", "m")], &[(1, 1.0)])).unwrap();
     for tenant in ["a", "b"] {
-        let tenant = TenantId::new(tenant).unwrap();
+        let tenant = TenantId::new(tenant).unwrap().unrestricted();
         let answer = d.remote_write((&tenant).into(), &headers(1), body.clone().into()).await;
         assert_eq!(answer.status, 204);
     }

@@ -41,7 +41,7 @@ pub fn headers(version: u32) -> RemoteWriteHeaders {
 /// Sends a message as the anonymous tenant.
 pub async fn send(d: &Distributor, version: u32, message: &[u8]) -> RemoteWriteAnswer {
     let body = snap::raw::Encoder::new().compress_vec(message).unwrap();
-    d.remote_write((&TenantId::anonymous()).into(), &headers(version), body.into()).await
+    d.remote_write((&TenantId::anonymous().unrestricted()).into(), &headers(version), body.into()).await
 }
 
 /// The value of a header.

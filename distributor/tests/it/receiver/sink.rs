@@ -53,7 +53,7 @@ async fn everything_arrives() {
         metadata: vec![("other".into(), metadata.clone())],
         write_id: None,
     };
-    let tenant = TenantId::anonymous();
+    let tenant = TenantId::anonymous().unrestricted();
     let summary = d.write(&tenant, request.clone()).await.unwrap();
     assert_eq!(
         (summary.samples, summary.histograms, summary.exemplars, summary.refused_samples),
@@ -77,7 +77,7 @@ async fn everything_arrives() {
 async fn increments_are_announced_as_such_also_for_a_known_series() {
     let shards = Shards::new(1);
     let d = shards.plain();
-    let tenant = TenantId::anonymous();
+    let tenant = TenantId::anonymous().unrestricted();
     assert_eq!(send(&d, 1, &series(&[("__name__", "a")], &[(1, 1.0)])).await.status, 204);
     for t in 2..5 {
         let request = WriteRequest {
@@ -102,7 +102,7 @@ async fn a_given_write_id_is_kept() {
             write_id: Some(7),
             ..WriteRequest::default()
         };
-        d.write(&TenantId::anonymous(), request).await.unwrap();
+        d.write(&TenantId::anonymous().unrestricted(), request).await.unwrap();
     }
     let state = shards.0.lock();
     assert_eq!(state.write_ids, [7, 7]);

@@ -138,7 +138,11 @@ pub fn protobuf() -> Vec<u8> {
 async fn post(bench: &Bench, body: Vec<u8>) -> Result<(), WriteError> {
     bench
         .distributor
-        .jaeger_thrift((&TenantId::anonymous()).into(), &headers("application/x-thrift"), body.into())
+        .jaeger_thrift(
+            (&TenantId::anonymous().unrestricted()).into(),
+            &headers("application/x-thrift"),
+            body.into(),
+        )
         .await
 }
 
@@ -146,7 +150,8 @@ async fn post(bench: &Bench, body: Vec<u8>) -> Result<(), WriteError> {
 async fn call(bench: &Bench, method: &str, message: &[u8]) -> Option<Status> {
     let frame = Bytes::from([&[0][..], &(message.len() as u32).to_be_bytes(), message].concat());
     let request = http::Request::post(format!("/jaeger.api_v2.CollectorService/{method}"));
-    let mut service = jaeger_service(bench.distributor.clone(), Arc::new(|_| Ok(TenantId::anonymous())));
+    let mut service =
+        jaeger_service(bench.distributor.clone(), Arc::new(|_| Ok(TenantId::anonymous().unrestricted())));
     let response = service.call(request.body(Body::new(Full::new(frame))).unwrap()).await.unwrap();
     Status::from_header_map(response.headers())
 }
@@ -234,7 +239,7 @@ async fn only_complete_batches_are_stored() {
         let e = post(&bench, body).await.unwrap_err();
         assert!(e.class == ErrorClass::BadRequest && e.reason.contains(reason), "{reason}: {e}");
     }
-    let (tenant, json) = (TenantId::anonymous(), headers("application/json"));
+    let (tenant, json) = (TenantId::anonymous().unrestricted(), headers("application/json"));
     let e = bench.distributor.jaeger_thrift((&tenant).into(), &json, thrift().into()).await.unwrap_err();
     assert_eq!((e.class, bench.fake.lock().appends), (ErrorClass::UnsupportedMediaType, 0));
     post(&bench, large).await.unwrap();

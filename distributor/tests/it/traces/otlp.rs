@@ -131,7 +131,13 @@ pub fn complete() -> ExportTraceServiceRequest {
 async fn post(bench: &Bench, content_type: &str, encoding: &str, body: impl Into<Vec<u8>>) -> OtlpAnswer {
     let headers =
         OtlpHeaders { content_type: Some(content_type.into()), content_encoding: Some(encoding.into()) };
-    export_traces(&bench.distributor, (&TenantId::anonymous()).into(), &headers, body.into().into()).await
+    export_traces(
+        &bench.distributor,
+        (&TenantId::anonymous().unrestricted()).into(),
+        &headers,
+        body.into().into(),
+    )
+    .await
 }
 
 /// The number of rejected spans and the reasons.
@@ -166,7 +172,8 @@ async fn bad_spans_are_rejected_alone_over_grpc() {
     let bench = Bench::with_limits(TenantLimits { max_row_size: 2000, ..TenantLimits::default() });
     let incoming = TcpIncoming::bind(([127, 0, 0, 1], 0).into()).unwrap();
     let url = format!("http://{}", incoming.local_addr().unwrap());
-    let service = traces_service(bench.distributor.clone(), Arc::new(|_| Ok(TenantId::anonymous())));
+    let service =
+        traces_service(bench.distributor.clone(), Arc::new(|_| Ok(TenantId::anonymous().unrestricted())));
     tokio::spawn(Server::builder().add_service(service).serve_with_incoming(incoming));
     let mut client =
         TraceServiceClient::connect(url).await.unwrap().send_compressed(CompressionEncoding::Gzip);

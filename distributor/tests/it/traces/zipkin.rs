@@ -30,7 +30,11 @@ pub fn protobuf() -> Vec<u8> {
 async fn post(bench: &Bench, content_type: &str, body: impl Into<Vec<u8>>) -> Result<(), WriteError> {
     bench
         .distributor
-        .zipkin_spans((&TenantId::anonymous()).into(), &headers(content_type), body.into().into())
+        .zipkin_spans(
+            (&TenantId::anonymous().unrestricted()).into(),
+            &headers(content_type),
+            body.into().into(),
+        )
         .await
 }
 

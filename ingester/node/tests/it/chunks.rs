@@ -69,7 +69,7 @@ async fn a_remote_find_equals_a_local_select() {
         let mut edge = || random.random_range(0..SCRAPES / 2) * STEP + random.random_range(-1..=1);
         let (start, end) = if round == 0 { (i64::MIN, i64::MAX) } else { (edge(), SCRAPES * STEP - edge()) };
         let request = |samples_max| SelectRequest {
-            tenant: TenantId::new("t").unwrap(),
+            tenant: TenantId::new("t").unwrap().unrestricted(),
             matchers: Vec::new(),
             start,
             end,

@@ -14,7 +14,7 @@ use std::{
 };
 
 use sextant_ingester::FlushError;
-use sextant_model::{ErrorClass, SeriesSet, TenantId};
+use sextant_model::{ErrorClass, ScopedTenant, SeriesSet, TenantId};
 use sextant_proto::SelectLimits;
 use sextant_replication::metadata::{Command, MemberState};
 use sextant_shard::{SelectRequest, ShardClient, ShardError, ShardId};
@@ -40,8 +40,8 @@ const SHARD: ShardId = ShardId(0);
 /// Series of each write.
 const SERIES: usize = 3;
 
-fn tenant(id: &str) -> TenantId {
-    TenantId::new(id).unwrap()
+fn tenant(id: &str) -> ScopedTenant {
+    TenantId::new(id).unwrap().unrestricted()
 }
 
 /// The number of copies of each sample, by series and timestamp.

@@ -245,7 +245,7 @@ impl Outside {
     /// Timestamps in a shard after a position.
     pub async fn read(&self, shard: u32, after: u64) -> Vec<i64> {
         let request = SelectRequest {
-            tenant: TenantId::new("t").unwrap(),
+            tenant: TenantId::new("t").unwrap().unrestricted(),
             matchers: Vec::new(),
             start: i64::MIN,
             end: i64::MAX,

@@ -187,7 +187,7 @@ fn selected<'a>(
 
 #[cfg(test)]
 mod tests {
-    use sextant_model::TenantId;
+    use sextant_model::{ScopedTenant, TenantId};
     use sextant_shard::{LogBatch, LogBatchBuilder, LogBatchHeader};
 
     use super::*;
@@ -212,7 +212,7 @@ mod tests {
     fn a_scope_hides_streams() {
         let heads = [generation(&[(1, "a")])];
         for (tenant, found) in [("t{eu/}", 1), ("t{us/}", 0), ("t{eu/*}", 0)] {
-            let select = LogSelect::new(TenantId::from_qualified(tenant).unwrap(), Vec::new(), (0, 9));
+            let select = LogSelect::new(ScopedTenant::from_qualified(tenant).unwrap(), Vec::new(), (0, 9));
             assert_eq!(LogRows::lines(&heads, &select).len(), found, "{tenant}");
             assert_eq!(LogRows::stats(&heads, &select).len(), found, "{tenant}");
         }
@@ -223,7 +223,7 @@ mod tests {
         let heads =
             [&[(1, "a"), (2, "b")][..], &[(2, "c"), (2, "b"), (3, "a")], &[(3, "a"), (1, "a"), (1, "d")]]
                 .map(generation);
-        let select = LogSelect::new(TenantId::anonymous(), Vec::new(), (0, 9));
+        let select = LogSelect::new(TenantId::anonymous().unrestricted(), Vec::new(), (0, 9));
         let text = |part: &LogPart| {
             part.streams[0].rows.iter().cloned().flatten().map(|row| part.batch.line(row)).collect::<String>()
         };
