@@ -145,13 +145,13 @@ impl Agents {
         departures: &Departures<'_>,
         lease: &Lease,
     ) {
-        let incarnation = self.store.view().incarnation(id.as_str());
+        let (incarnation, whole) = (self.store.view().incarnation(id.as_str()), &id.unrestricted());
         if tenant.incarnation.get_or_insert_with(|| incarnation.clone()) != &incarnation {
             *tenant = Tenant { incarnation: Some(incarnation.clone()), ..Tenant::default() };
         }
         if probes {
             let heartbeat = BTreeSet::from([reads::HEARTBEAT.to_owned()]);
-            let polled = timeout(ROUND_WAIT, tenant.probe.poll(&self.tables, id, &heartbeat)).await;
+            let polled = timeout(ROUND_WAIT, tenant.probe.poll(&self.tables, whole, &heartbeat)).await;
             tenant.has_written = !matches!(polled, Ok(Ok(()))) || !tenant.probe.is_current;
             tenant.probed_ms = clock::now_ms();
             tenant.watch.has_agents = !std::mem::take(&mut tenant.probe.request_metrics).is_empty();
@@ -163,7 +163,7 @@ impl Agents {
             store: &self.store,
             queries: &*self.queries,
             samples: &*self.samples,
-            tenant: id,
+            tenant: whole,
             lease: &lease,
             fence: self.store.write_fence(incarnation),
             stale_after_ms: stale_after_ms(self.stale_after, self.tables.shards.format_version()),

@@ -30,7 +30,7 @@ use sextant_alert::{AlertContext, Annotations, link_query};
 use sextant_changes::sort_fairly;
 use sextant_diagnosis::{Claim, QueryError, ReadSlots, ReaderOf, SignalReader, Sources, Turns};
 use sextant_incidents::accepted;
-use sextant_model::{Labels, TenantId};
+use sextant_model::{Labels, ScopedTenant};
 use sextant_rule_scheduler::Catalog;
 use tokio::{
     sync::{Notify, mpsc},
@@ -108,7 +108,7 @@ type Served = (Arc<Cluster>, JoinSet<()>);
 /// A tenant's alerts with one value of the label `cluster`.
 struct Cluster {
     shared: Arc<Shared>,
-    tenant: TenantId,
+    tenant: ScopedTenant,
     name: Option<String>,
     entries: Mutex<HashMap<Subject, Entry>>,
     needs_causes: Notify,
@@ -188,7 +188,7 @@ impl ChangeContext {
         each.max().unwrap_or_default()
     }
 
-    fn measure(&self, tenant: &TenantId, generator_url: &str) -> ByName {
+    fn measure(&self, tenant: &ScopedTenant, generator_url: &str) -> ByName {
         if generator_url.is_empty() {
             return (Measure::Health, None);
         }
@@ -203,7 +203,7 @@ impl ChangeContext {
             .clone()
     }
 
-    fn serve(&self, tenant: TenantId, name: Option<String>) -> Served {
+    fn serve(&self, tenant: ScopedTenant, name: Option<String>) -> Served {
         let (shared, (entries, needs_causes, needs_changes)) = (self.shared.clone(), Default::default());
         let cluster = Arc::new(Cluster { shared, tenant, name, entries, needs_causes, needs_changes });
         let mut tasks = JoinSet::new();
@@ -214,13 +214,13 @@ impl ChangeContext {
 }
 
 impl AlertContext for ChangeContext {
-    fn annotations(&self, tenant: &TenantId, labels: &Labels, since: i64) -> Option<Arc<Annotations>> {
+    fn annotations(&self, tenant: &ScopedTenant, labels: &Labels, since: i64) -> Option<Arc<Annotations>> {
         self.annotations_of(tenant, labels, since, "")
     }
 
     fn annotations_of(
         &self,
-        tenant: &TenantId,
+        tenant: &ScopedTenant,
         labels: &Labels,
         since: i64,
         generator_url: &str,
@@ -260,7 +260,7 @@ impl AlertContext for ChangeContext {
 }
 
 impl Shared {
-    fn sources(&self, tenant: &TenantId) -> Sources {
+    fn sources(&self, tenant: &ScopedTenant) -> Sources {
         self.reader_of.as_ref().map(|reader_of| reader_of(vec![tenant.clone()]).sources()).unwrap_or_default()
     }
 }
@@ -322,7 +322,7 @@ impl Cluster {
     fn count<T>(&self, what: &str, result: Result<T, QueryError>) -> Option<T> {
         self.shared.metrics.searches.fetch_add(1, Relaxed);
         if let Err(error) = &result {
-            tracing::debug!(%error, tenant = %self.tenant, "cannot find the {what} of alerts");
+            tracing::debug!(%error, tenant = %self.tenant.id(), "cannot find the {what} of alerts");
             self.shared.metrics.failed_searches.fetch_add(1, Relaxed);
         }
         result.ok()

@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Result;
-use sextant_model::{METRIC_NAME, MatchOp, Matcher, TenantId};
+use sextant_model::{METRIC_NAME, MatchOp, Matcher, ScopedTenant};
 use sextant_rule_pack::{MARKERS, METRIC_LABEL};
 use sextant_rule_scheduler::{Source, StoredGroup};
 use sextant_shard::{SelectRequest, ShardError, ShardId};
@@ -41,7 +41,7 @@ impl ExporterWatch {
     pub(crate) async fn poll(
         &mut self,
         source: &TableSource,
-        tenant: &TenantId,
+        tenant: &ScopedTenant,
         markers: &BTreeSet<String>,
     ) -> Result<()> {
         let mut missing = Vec::from_iter(

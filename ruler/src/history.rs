@@ -18,7 +18,7 @@ use sextant_alert::{
 };
 use sextant_history::Rows;
 use sextant_kv::{KvError, Lease, STORE_BYTES_MAX, Store, scope};
-use sextant_model::{ErrorClass, Labels, TenantId, place::ORIGIN_LABEL};
+use sextant_model::{ErrorClass, Labels, ScopedTenant, TenantId, place::ORIGIN_LABEL};
 use sextant_proto::{WriteError, WriteFence};
 use sextant_security::Authenticator;
 use sextant_tables::{ArrowError, Table, alerts};
@@ -38,7 +38,7 @@ pub trait RowSink: Send + Sync + 'static {
     /// Returns the number of rows that were rejected for good. The others are durable.
     async fn write_rows(
         &self,
-        tenant: &TenantId,
+        tenant: &ScopedTenant,
         table: Table,
         rows: RecordBatch,
         fence: WriteFence,
@@ -73,7 +73,7 @@ impl HistoryWriter {
             };
             let mut is_failing = false;
             for tenant in &tenants {
-                if let Err(reason) = self.move_rows(tenant, lease).await {
+                if let Err(reason) = self.move_rows(&tenant.unrestricted(), lease).await {
                     if !was_failing {
                         tracing::warn!(%tenant, reason, "alert history is delayed");
                     }
@@ -91,7 +91,7 @@ impl HistoryWriter {
     }
 
     /// Moves the oldest rows.
-    async fn move_rows(&self, tenant: &TenantId, lease: &Lease) -> Result<(), String> {
+    async fn move_rows(&self, tenant: &ScopedTenant, lease: &Lease) -> Result<(), String> {
         let incarnation = self.store.view().incarnation(tenant.as_str());
         let (mut keys, mut records, mut backlog) = (Vec::new(), Vec::new(), 0);
         for (key, value) in self.store.view().scan(&prefix(tenant.as_str())) {
@@ -114,7 +114,7 @@ impl HistoryWriter {
                 if backlog > backlog_max.max(BACKLOG_BYTES_MIN)
                     || [ErrorClass::BadRequest, ErrorClass::TooLarge].contains(&error.class) =>
             {
-                tracing::warn!(%tenant, %error, rows = keys.len(), "dropping alert history");
+                tracing::warn!(tenant = %tenant.id(), %error, rows = keys.len(), "dropping alert history");
                 0
             }
             Err(error) => return Err(error.reason),
@@ -179,7 +179,7 @@ mod tests {
     impl RowSink for Sink {
         async fn write_rows(
             &self,
-            _: &TenantId,
+            _: &ScopedTenant,
             _: Table,
             rows: RecordBatch,
             _: WriteFence,

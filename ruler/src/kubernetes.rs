@@ -9,7 +9,7 @@ use parking_lot::RwLock;
 use sextant_history::versions_of;
 use sextant_kubernetes::Version;
 use sextant_kv::{KvError, Lease, Store, Table};
-use sextant_model::TenantId;
+use sextant_model::{ScopedTenant, TenantId};
 use sextant_shard::{ShardError, ShardId, TableScan};
 use sextant_storage_table::TableSource;
 use sextant_tables::{Column, Keys, Selection, Signal, kubernetes::resources};
@@ -91,7 +91,7 @@ impl ResourceWatch {
     pub(crate) async fn poll(
         &mut self,
         source: &TableSource,
-        tenant: &TenantId,
+        tenant: &ScopedTenant,
         watched: &[&str],
     ) -> anyhow::Result<News> {
         let (table, mut news, mut positions) = (resources(), News::Nothing, self.positions.clone());
@@ -147,7 +147,7 @@ impl ResourceWatch {
     pub(crate) async fn changed(
         &self,
         source: &TableSource,
-        tenant: &TenantId,
+        tenant: &ScopedTenant,
         watched: &[&str],
     ) -> anyhow::Result<Vec<Version>> {
         let (table, mut versions) = (resources(), Vec::new());

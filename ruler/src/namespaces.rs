@@ -11,7 +11,7 @@ use anyhow::{Context, Result};
 use futures::{StreamExt, future::try_join_all, stream};
 use sextant_history::History;
 use sextant_kubernetes::{Action, ObjectFilter, Version};
-use sextant_model::TenantId;
+use sextant_model::{ScopedTenant, TenantId};
 use sextant_process::Process;
 use sextant_security::{
     Authenticator, TenantScope,
@@ -129,8 +129,10 @@ impl Follower {
 
 impl Tenant {
     async fn update(&mut self, id: &TenantId, tables: &TableSource, namespaces: &Namespaces) {
-        let result =
-            timeout(READ_WAIT, Box::pin(self.read(id, tables))).await.context("no response").flatten();
+        let result = timeout(READ_WAIT, Box::pin(self.read(&id.unrestricted(), tables)))
+            .await
+            .context("no response")
+            .flatten();
         match &result {
             Ok(()) => self.confirmed_at = Some(Instant::now()),
             Err(_) if self.is_failing => {}
@@ -143,7 +145,7 @@ impl Tenant {
             .set(id, self.confirmed_at.filter(|at| at.elapsed() < AGE_MAX).map(|_| &self.objects.labels));
     }
 
-    async fn read(&mut self, id: &TenantId, tables: &TableSource) -> Result<()> {
+    async fn read(&mut self, id: &ScopedTenant, tables: &TableSource) -> Result<()> {
         self.watch.poll(tables, id, &[KIND]).await?;
         if self.watch.is_behind {
             self.read_at = None;

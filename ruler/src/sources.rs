@@ -11,7 +11,7 @@ use anyhow::{Context, Result};
 use futures::{StreamExt, future::join_all, stream};
 use sextant_kubernetes::{Action, ObjectFilter, RULE_KINDS, Version};
 use sextant_kv::{Incarnation, Lease, Store, scope};
-use sextant_model::TenantId;
+use sextant_model::{ScopedTenant, TenantId};
 use sextant_proto::QueryLanguage;
 use sextant_rule_scheduler::{Catalog, Namespace, OBJECTIVES_SUFFIX, Source};
 use sextant_rules::parse_file;
@@ -168,12 +168,13 @@ impl Sources {
         if tenant.are_objects_settled {
             tenant.metrics_checked = Some(Instant::now());
         }
+        let whole = &id.unrestricted();
         let objects = match tenant.are_objects_settled {
             true => Ok(()),
-            false => self.store_objects(id, tenant, lease).await,
+            false => self.store_objects(whole, tenant, lease).await,
         };
         tenant.are_objects_settled = objects.is_ok() && !tenant.watch.is_behind;
-        let error = objects.and(self.store_pack(id, tenant, lease).await).err();
+        let error = objects.and(self.store_pack(whole, tenant, lease).await).err();
         if let Some(error) = error.as_ref().filter(|_| !tenant.is_failing && tenant.has_objects) {
             tracing::warn!(tenant = %id, %error, "cannot read all PrometheusRule objects; the stored rules keep running");
         }
@@ -196,7 +197,7 @@ impl Sources {
         (tenants, is_complete)
     }
 
-    async fn store_objects(&self, id: &TenantId, tenant: &mut Tenant, lease: &Lease) -> Result<()> {
+    async fn store_objects(&self, id: &ScopedTenant, tenant: &mut Tenant, lease: &Lease) -> Result<()> {
         let key = marker(id.as_str());
         let is_marked = self.store.view().get(&key).is_some();
         tenant.has_objects |= is_marked;
@@ -249,7 +250,7 @@ impl Sources {
         Err(error)
     }
 
-    fn read_objects(&self, tenant: TenantId) -> impl Future<Output = Result<Vec<Version>>> + use<> {
+    fn read_objects(&self, tenant: ScopedTenant) -> impl Future<Output = Result<Vec<Version>>> + use<> {
         let (manifests, history_of) =
             (self.tables.manifests.of(Signal::Table(resources())), self.history_of.clone());
         async move {
@@ -260,7 +261,7 @@ impl Sources {
         }
     }
 
-    async fn store_pack(&self, id: &TenantId, tenant: &mut Tenant, lease: &Lease) -> Result<()> {
+    async fn store_pack(&self, id: &ScopedTenant, tenant: &mut Tenant, lease: &Lease) -> Result<()> {
         let agents = has_agents(&self.store.view(), id);
         let mut wanted = matches!(self.builtin, Builtin::OnlyAgents).then(|| Wanted::only_agents(agents));
         if let Builtin::Kubernetes(also) = &self.builtin {
@@ -269,10 +270,10 @@ impl Sources {
                 .exporters
                 .get_or_insert_with(|| ExporterWatch::resume(&self.catalog.groups(id), markers));
             if let Ok(Err(error)) = timeout(READ_WAIT, watch.poll(&self.tables, id, markers)).await {
-                tracing::debug!(tenant = %id, %error, "cannot check for new exporters");
+                tracing::debug!(tenant = %id.id(), %error, "cannot check for new exporters");
             }
             wanted = Some(Wanted {
-                kubernetes: tenant.has_objects || also.as_ref() == Some(id),
+                kubernetes: tenant.has_objects || also.as_ref() == Some(id.id()),
                 agents,
                 exporters: watch.groups.clone(),
                 request_metrics: watch.request_metrics.clone(),

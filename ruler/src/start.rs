@@ -8,7 +8,7 @@ use sextant_cluster_client::{ClusterClient, Discovery};
 use sextant_config::{Config, Key, Kind};
 use sextant_diagnosis::ReaderOf;
 use sextant_kv::{Lease, Leases, Store};
-use sextant_model::TenantId;
+use sextant_model::{ScopedTenant, TenantId};
 use sextant_process::Process;
 use sextant_proto::{QueryClient, WriteSink};
 use sextant_rule_pack::{HOURLY_OBJECTIVES, REQUESTS_GROUP};
@@ -76,7 +76,7 @@ pub fn keys() -> Vec<Key> {
 }
 
 /// Opens the Kubernetes history of tenants for one request.
-pub type HistoryOf = Arc<dyn Fn(Vec<TenantId>) -> Arc<dyn HistoryReader> + Send + Sync>;
+pub type HistoryOf = Arc<dyn Fn(Vec<ScopedTenant>) -> Arc<dyn HistoryReader> + Send + Sync>;
 
 /// What the ruler gets from the other roles of its process.
 pub struct Dependencies {
@@ -181,7 +181,7 @@ pub fn start(process: &mut Process, dependencies: Dependencies) -> Result<Ruler>
     let config = &process.config;
     let external_url =
         config.optional("ruler.external_url").unwrap_or(&own_url).trim_end_matches('/').to_owned();
-    let operator = vec![own_tenant(config)?];
+    let operator = vec![own_tenant(config)?.unrestricted()];
     let table = reader_of(operator).sources();
     let pack = Pack::load(table, &config.list("ruler.disabled_rules"))
         .map_err(|e| config.invalid("ruler.disabled_rules", e))?;

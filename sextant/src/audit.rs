@@ -63,7 +63,9 @@ pub fn start(process: &Process, shards: Arc<dyn ShardClient>, member: String) {
 /// Retries with the same rows, which a shard stores once.
 async fn store(writer: &Distributor, events: &[Event], member: &str) -> anyhow::Result<()> {
     let (rows, mut has_warned) = (rows(events, member)?, false);
-    while let Err(error) = writer.write_table(&TenantId::audit(), audit::table(), rows.clone()).await {
+    while let Err(error) =
+        writer.write_table(&TenantId::audit().unrestricted(), audit::table(), rows.clone()).await
+    {
         if matches!(error.class, ErrorClass::BadRequest | ErrorClass::TooLarge) {
             return Err(error.into());
         }

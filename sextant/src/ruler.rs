@@ -14,7 +14,7 @@ use sextant_member::{
     Shards, cluster,
     routes::usage::{Item, item},
 };
-use sextant_model::{LabelsBuilder, TenantId};
+use sextant_model::{LabelsBuilder, ScopedTenant, TenantId};
 use sextant_process::Process;
 use sextant_proto::{WriteError, WriteFence};
 use sextant_querier::{diagnosis_sources, signal_readers};
@@ -35,7 +35,7 @@ struct Rows(Arc<Distributor>);
 impl RowSink for Rows {
     async fn write_rows(
         &self,
-        tenant: &TenantId,
+        tenant: &ScopedTenant,
         table: Table,
         rows: RecordBatch,
         fence: WriteFence,

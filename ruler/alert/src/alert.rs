@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, hash::Hasher, sync::Arc};
 use async_trait::async_trait;
 use serde::{Serialize, Serializer};
 use sextant_kv::Incarnation;
-use sextant_model::{Labels, TenantId};
+use sextant_model::{Labels, ScopedTenant, TenantId};
 use sextant_proto::WriteError;
 use sextant_tables::alerts::CONTEXT_ANNOTATIONS;
 
@@ -36,7 +36,7 @@ pub trait AlertSink: Send + Sync + 'static {
     /// Nothing is stored after the tenant's incarnation has ended. The tenant's scope becomes their [owner](crate::owner).
     async fn send(
         &self,
-        tenant: &TenantId,
+        tenant: &ScopedTenant,
         alerts: &[Alert],
         incarnation: &Incarnation,
     ) -> Result<(), WriteError>;
@@ -46,12 +46,12 @@ pub trait AlertSink: Send + Sync + 'static {
 pub trait AlertContext: Send + Sync + 'static {
     /// Annotations to add, unless the alert has some with these names. It never waits: the first call starts a search, and later calls
     /// get the result. `None` if there is nothing to say yet. An empty value withdraws an annotation, and an absent one keeps its stored value.
-    fn annotations(&self, tenant: &TenantId, labels: &Labels, since: i64) -> Option<Arc<Annotations>>;
+    fn annotations(&self, tenant: &ScopedTenant, labels: &Labels, since: i64) -> Option<Arc<Annotations>>;
 
     /// The same for an alert with a generator URL, whose expression says what the alert measures.
     fn annotations_of(
         &self,
-        tenant: &TenantId,
+        tenant: &ScopedTenant,
         labels: &Labels,
         since: i64,
         _generator_url: &str,
@@ -79,7 +79,7 @@ pub fn link_query(tenant: &TenantId) -> String {
 pub struct NoContext;
 
 impl AlertContext for NoContext {
-    fn annotations(&self, _: &TenantId, _: &Labels, _: i64) -> Option<Arc<Annotations>> {
+    fn annotations(&self, _: &ScopedTenant, _: &Labels, _: i64) -> Option<Arc<Annotations>> {
         None
     }
 }

@@ -1,6 +1,6 @@
 //! The owner of a rule group, silence or alert: the scope in which it has an effect. `None` is the whole tenant.
 
-use sextant_model::{Labels, Scope, TenantId};
+use sextant_model::{Labels, Scope, ScopedTenant, TenantId};
 use sextant_proto::WriteError;
 use sextant_teams::{Directory, Owner, OwnerError, Right, Teams, Wish, scopes};
 
@@ -23,7 +23,7 @@ pub fn decode(text: &str) -> Option<Scope> {
 
 /// The owner of what `caller` stores: the scope that the request has `named`, or else `default`.
 pub fn choose(
-    caller: &TenantId,
+    caller: &ScopedTenant,
     named: Option<&str>,
     default: Option<&Scope>,
 ) -> Result<Option<Scope>, WriteError> {
@@ -49,7 +49,7 @@ pub fn wish(team: Option<&str>, scope: Option<&str>) -> Result<Wish, WriteError>
 /// [`Teams::choose`], with the error of a request.
 pub fn choose_among(
     teams: &Teams,
-    caller: &TenantId,
+    caller: &ScopedTenant,
     right: Right,
     wish: &Wish,
     kept: Option<Owner>,
@@ -63,10 +63,10 @@ pub fn confirm_access() -> Result<(), WriteError> {
 }
 
 /// The tenant, with the scope of the team whose namespace an alert is in.
-pub fn audience(directory: &Directory, tenant: &TenantId, alert: &Labels) -> TenantId {
+pub fn audience(directory: &Directory, tenant: &TenantId, alert: &Labels) -> ScopedTenant {
     let [cluster, namespace] = place(alert);
     let owner = namespace.map(|name| directory.of(tenant).of_namespace(cluster, name)).unwrap_or_default();
-    tenant.with_scope(owner.scope().cloned()).with_teams(owner.teams())
+    ScopedTenant::of_owner(tenant, owner.scope().cloned()).with_teams(owner.teams())
 }
 
 fn refusal(error: OwnerError) -> WriteError {
@@ -86,7 +86,7 @@ mod tests {
             ("a{eu/}", Some(""), Err(400)),
             ("a", Some("/"), Ok("")),
         ] {
-            let caller = TenantId::from_qualified(caller).unwrap();
+            let caller = ScopedTenant::from_qualified(caller).unwrap();
             let owner = choose(&caller, named, caller.scope());
             let text = owner.map(|owner| encode(owner.as_ref()));
             assert_eq!(text.as_deref().map_err(|e| e.class.http()), expected, "{caller:?} {named:?}");

@@ -11,7 +11,7 @@ use sextant_alert::{
     owner,
 };
 use sextant_kv::{Incarnation, KvError, Priority, Table, Transaction};
-use sextant_model::{ErrorClass, TenantId};
+use sextant_model::{ErrorClass, ScopedTenant, TenantId};
 use sextant_proto::WriteError;
 use sextant_shares::{Place, Queue, Shares};
 use sextant_teams::{Right, shares};
@@ -85,7 +85,7 @@ impl Manager {
     /// Stores what it can, and fails if anything was rejected, here or before. Sync the store first.
     pub async fn put_alerts(
         &self,
-        tenant: &TenantId,
+        tenant: &ScopedTenant,
         origin: Origin,
         mut alerts: Vec<Incoming>,
         mut rejections: Rejections,

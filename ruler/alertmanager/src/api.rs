@@ -23,7 +23,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de::DeserializeOwn
 use serde_json::json;
 use sextant_alert::scope;
 use sextant_alert_routing::{Matcher, Matchers};
-use sextant_model::{ErrorClass, TenantId};
+use sextant_model::{ErrorClass, ScopedTenant};
 use sextant_proto::WriteError;
 use sextant_security::routes::{self, Mount};
 use sextant_server::{
@@ -189,7 +189,7 @@ impl IntoResponse for Failure {
 }
 
 /// The one tenant of a request.
-pub struct Caller(TenantId);
+pub struct Caller(ScopedTenant);
 
 impl<S: Sync> FromRequestParts<S> for Caller {
     type Rejection = Failure;

@@ -260,7 +260,7 @@ impl<'a> Dispatcher<'a> {
                 && let Some(alert) = state.alerts.get(&id)
             {
                 // Starts the search for its context, so that the first notification can have it.
-                manager.annotations(&tenant.id, &alert.labels, &alert.record);
+                manager.annotations(&tenant.id.unrestricted(), &alert.labels, &alert.record);
                 for route in state.setup.routes(&alert.labels, &alert.record) {
                     if let Some(target) = state.setup.targets(route).first() {
                         annotations(alert, target);

@@ -8,7 +8,7 @@ use sextant_alert::{
 };
 use sextant_incidents::merged;
 use sextant_kv::{Table, Transaction};
-use sextant_model::{Labels, TenantId};
+use sextant_model::{Labels, ScopedTenant, TenantId};
 
 use crate::records::{AlertRecord, Key, Texts, alerts_prefix, decode, read};
 
@@ -20,7 +20,7 @@ const SCOPES_MAX: usize = 4;
 pub fn keep_cause(
     table: &Table,
     transaction: &mut Transaction,
-    (tenant, labels, since): (&TenantId, &Labels, i64),
+    (tenant, labels, since): (&ScopedTenant, &Labels, i64),
     cause: &Annotations,
 ) {
     let (key, scope) = (Key::Alert(fingerprint(labels)).of(tenant), owner::encode(tenant.scope()));

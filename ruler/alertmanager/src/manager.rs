@@ -12,7 +12,7 @@ use sextant_alert_receivers::Courier;
 use sextant_incidents::merged;
 use sextant_kv::{KvError, Leases, Machine, Store};
 use sextant_limits::LimitsHandle;
-use sextant_model::{Labels, TenantId};
+use sextant_model::{Labels, ScopedTenant, TenantId};
 use sextant_proto::WriteError;
 use tokio::{sync::Notify, task::JoinSet};
 use tokio_util::sync::CancellationToken;
@@ -208,9 +208,10 @@ impl Manager {
 
     /// An alert's annotations, with the context that is known by now. The first call starts the search for it.
     /// It runs in the scope of the alert's owner, unless `tenant` may not read all of that.
-    pub fn annotations(&self, tenant: &TenantId, labels: &Labels, record: &AlertRecord) -> Annotations {
+    pub fn annotations(&self, tenant: &ScopedTenant, labels: &Labels, record: &AlertRecord) -> Annotations {
         let mut annotations = record.decode_annotations();
-        let owner = tenant.with_scope(owner::decode(&record.owner));
+        let owner = ScopedTenant::of_owner(tenant, owner::decode(&record.owner))
+            .with_teams(tenant.teams().iter().cloned());
         let is_covered = tenant.covers(owner.scope());
         if !is_covered {
             remove_findings(&mut annotations);
@@ -240,7 +241,7 @@ impl Manager {
     ) -> Annotations {
         let reader = match &target.owner {
             None if !target.has_all_findings => owner::audience(&self.teams.directory, tenant, labels),
-            owner => tenant.with_scope(owner.clone()),
+            owner => ScopedTenant::of_owner(tenant, owner.clone()),
         };
         self.annotations(&reader, labels, record)
     }

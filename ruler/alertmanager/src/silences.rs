@@ -4,7 +4,9 @@ use prost::Message;
 use sextant_alert::{owner, scope};
 use sextant_alert_routing::{Matcher, MatcherError, Matchers};
 use sextant_kv::{KvError, Priority};
-use sextant_model::{CLUSTER_LABELS, ErrorClass, MatchOp, NAMESPACE_LABELS, SCOPE_LABEL, Scope, TenantId};
+use sextant_model::{
+    CLUSTER_LABELS, ErrorClass, MatchOp, NAMESPACE_LABELS, SCOPE_LABEL, Scope, ScopedTenant,
+};
 use sextant_proto::WriteError;
 use sextant_teams::{Owner, Right, Teams, Wish, scopes, shares};
 use uuid::Uuid;
@@ -58,12 +60,12 @@ impl Silence {
 
     /// Whether a caller may see and change it. Entries of its owner that the matchers rule out do not count, so someone in two
     /// teams shares a silence with the team that it is about.
-    fn belongs_to(&self, caller: &TenantId, owner: &Owner) -> bool {
+    fn belongs_to(&self, caller: &ScopedTenant, owner: &Owner) -> bool {
         owner.is_within(caller) || caller.covers(self.reach(owner).as_ref())
     }
 
     /// A team also sees a shared silence that can mute its alerts.
-    pub fn is_visible_to(&self, caller: &TenantId, teams: &Teams) -> bool {
+    pub fn is_visible_to(&self, caller: &ScopedTenant, teams: &Teams) -> bool {
         let Some(own) = caller.scope() else { return true };
         let owner = teams.current(self.stored_owner(), Right::Write);
         let overlaps = |reach| !scopes::is_empty(&scopes::intersection(&reach, own));
@@ -149,7 +151,7 @@ pub fn not_found() -> WriteError {
 
 impl Manager {
     /// The owner of a silence that the caller may change. No request changes the matchers or the scope under one id, so this needs no transaction.
-    fn own_silence(&self, caller: &TenantId, id: Uuid) -> Result<Owner, WriteError> {
+    fn own_silence(&self, caller: &ScopedTenant, id: Uuid) -> Result<Owner, WriteError> {
         let silence: Silence =
             read(&self.store.view(), &Key::Silence(id).of(caller)).ok_or_else(not_found)?;
         let owner = self.teams.directory.of(caller).current(silence.stored_owner(), Right::Write);
@@ -162,7 +164,7 @@ impl Manager {
     /// Stores a silence and returns its id. If the one that it `replaces` cannot be updated, that one expires and the id is new.
     pub async fn set_silence(
         &self,
-        tenant: &TenantId,
+        tenant: &ScopedTenant,
         replaces: Option<Uuid>,
         silence: Silence,
         wish: &Wish,
@@ -216,7 +218,7 @@ impl Manager {
         stored.await.map_err(|error| share_error(share, error))?.ok_or_else(not_found)
     }
 
-    pub async fn expire_silence(&self, tenant: &TenantId, id: Uuid) -> Result<(), WriteError> {
+    pub async fn expire_silence(&self, tenant: &ScopedTenant, id: Uuid) -> Result<(), WriteError> {
         self.store.sync().await.map_err(store_error)?;
         self.own_silence(tenant, id)?;
         let key = Key::Silence(id).of(tenant);

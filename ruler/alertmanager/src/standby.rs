@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use sextant_alert::{Alert, AlertSink, fingerprint};
 use sextant_kv::{KvError, Store};
-use sextant_model::TenantId;
+use sextant_model::{ScopedTenant, TenantId};
 use sextant_proto::WriteError;
 
 use crate::{
@@ -27,7 +27,7 @@ impl Standby {
         Self { manager: Arc::new(main.in_memory()), known: main.store.clone() }
     }
 
-    pub async fn send(&self, tenant: &TenantId, alert: Alert) -> Result<(), WriteError> {
+    pub async fn send(&self, tenant: &ScopedTenant, alert: Alert) -> Result<(), WriteError> {
         let store = &self.manager.store;
         let stored: Option<AlertRecord> =
             read(&store.view(), &Key::Alert(fingerprint(&alert.labels)).of(tenant));

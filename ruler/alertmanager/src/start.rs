@@ -7,7 +7,7 @@ use sextant_alert::{Alert, AlertContext, AlertSink, Clock, owner::PLATFORM_KEY};
 use sextant_alert_receivers::AddressPolicy;
 use sextant_config::{Key, Kind};
 use sextant_kv::{Incarnation, Leases, Store};
-use sextant_model::TenantId;
+use sextant_model::{ScopedTenant, TenantId};
 use sextant_process::Process;
 use sextant_proto::WriteError;
 use sextant_runtime::metrics::Metrics;
@@ -128,7 +128,7 @@ impl Handle {
 
     /// Notifies without the alerting state, by the configuration and silences that were last known when the alert began. It fires
     /// until it is sent with an end, or the process stops.
-    pub async fn send_without_state(&self, tenant: &TenantId, alert: Alert) -> Result<(), WriteError> {
+    pub async fn send_without_state(&self, tenant: &ScopedTenant, alert: Alert) -> Result<(), WriteError> {
         self.standby.send(tenant, alert).await
     }
 
@@ -190,7 +190,7 @@ impl Handle {
 impl AlertSink for Manager {
     async fn send(
         &self,
-        tenant: &TenantId,
+        tenant: &ScopedTenant,
         alerts: &[Alert],
         incarnation: &Incarnation,
     ) -> Result<(), WriteError> {

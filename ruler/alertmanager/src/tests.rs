@@ -25,7 +25,7 @@ use sextant_kv::{
     testing::{Link, connect},
 };
 use sextant_limits::{Limits, LimitsHandle, TenantLimits};
-use sextant_model::{Labels, TenantId};
+use sextant_model::{Labels, ScopedTenant, TenantId};
 use tokio::{
     task::JoinSet,
     time::{Instant, sleep, sleep_until},
@@ -235,7 +235,7 @@ impl Transport for World {
 
 impl AlertContext for World {
     /// Knows the answer from the second time that it is asked.
-    fn annotations(&self, tenant: &TenantId, labels: &Labels, _: i64) -> Option<Arc<Annotations>> {
+    fn annotations(&self, tenant: &ScopedTenant, labels: &Labels, _: i64) -> Option<Arc<Annotations>> {
         if let Some(scope) = tenant.scope() {
             return Some(Arc::new([("likely_cause".to_owned(), format!("found in {scope}"))].into()));
         }
@@ -281,7 +281,7 @@ impl Ruler {
     }
 
     async fn send_alerts(&self, alerts: &[Alert]) {
-        let tenant = TenantId::anonymous();
+        let tenant = TenantId::anonymous().unrestricted();
         let incarnation = self.manager.store.view().incarnation(tenant.as_str());
         self.manager.send(&tenant, alerts, &incarnation).await.unwrap();
     }

@@ -4,7 +4,7 @@ use std::{ops::RangeInclusive, sync::Arc};
 
 use foldhash::HashMap;
 use sextant_alert::scope::contains;
-use sextant_model::{HistogramSample, Labels, NO_START, Sample, TenantId, stale_nan};
+use sextant_model::{HistogramSample, Labels, NO_START, Sample, ScopedTenant, stale_nan};
 use sextant_proto::{
     InstantQuery, InstantSample, QueryClient, QueryFailure, QueryLanguage, SeriesWrite, WriteRequest,
     WriteSink,
@@ -23,7 +23,7 @@ const BATCH_SERIES_MAX: usize = 50_000;
 #[derive(Clone)]
 pub struct Environment {
     /// With a scope, rules read only that, and their results are [confined](sextant_alert::scope::confine) to it.
-    pub tenant: TenantId,
+    pub tenant: ScopedTenant,
     pub queries: Arc<dyn QueryClient>,
     pub writes: Arc<dyn WriteSink>,
     /// For templates only.
@@ -295,7 +295,7 @@ impl GroupEvaluator {
         let mut ended = rules.iter().flat_map(|(_, ended)| ended).chain(&removed_series);
         let tenant = match ended.all(|labels| contains(environment.tenant.scope(), labels)) {
             true => environment.tenant.clone(),
-            false => environment.tenant.with_scope(None),
+            false => environment.tenant.unrestricted(),
         };
         match environment.writes.write(&tenant, WriteRequest { series, ..WriteRequest::default() }).await {
             Ok(summary) => {

@@ -12,7 +12,7 @@ mod rewrite;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use foldhash::HashMap;
-use sextant_model::{Labels, LabelsBuilder, TenantId, place::ORIGIN_LABEL};
+use sextant_model::{Labels, LabelsBuilder, ScopedTenant, TenantId, place::ORIGIN_LABEL};
 
 use self::census::Census;
 pub(crate) use self::{query::Query, reading::NamedLabels, rewrite::any_of};
@@ -50,7 +50,6 @@ pub struct Origins(Mutex<HashMap<CensusKey, Weak<Census>>>);
 #[derive(PartialEq, Eq, Hash)]
 struct CensusKey {
     tenant: TenantId,
-    /// Tenants compare by their name alone.
     scope: Option<String>,
     added: Labels,
     offset: i64,
@@ -58,7 +57,7 @@ struct CensusKey {
 
 impl Origins {
     /// For a PrometheusRule object. `tenant` has the scope of its queries, and `offset` is its query offset.
-    pub fn cluster(&self, tenant: &TenantId, offset: i64, name: &str) -> Origin {
+    pub fn cluster(&self, tenant: &ScopedTenant, offset: i64, name: &str) -> Origin {
         let is_confined = tenant.scope().is_some();
         let census = Some(self.census(tenant, offset, &Labels::empty()));
         Origin { kind: Kind::Cluster { name: name.to_owned(), is_confined }, census, ..Origin::default() }
@@ -68,7 +67,7 @@ impl Origins {
     /// The agent that scrapes them records `agent_cluster` as their origin.
     pub fn server(
         &self,
-        tenant: &TenantId,
+        tenant: &ScopedTenant,
         offset: i64,
         agent_cluster: &str,
         added: &Labels,
@@ -87,9 +86,9 @@ impl Origins {
         Origin { census, kind: Kind::Server { added, on_alerts, adds_origin }, ..Origin::default() }
     }
 
-    fn census(&self, tenant: &TenantId, offset: i64, added: &Labels) -> Arc<Census> {
+    fn census(&self, tenant: &ScopedTenant, offset: i64, added: &Labels) -> Arc<Census> {
         let scope = tenant.scope().map(ToString::to_string);
-        let key = CensusKey { tenant: tenant.clone(), scope, added: added.clone(), offset };
+        let key = CensusKey { tenant: tenant.id().clone(), scope, added: added.clone(), offset };
         let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         all.get(&key).and_then(Weak::upgrade).unwrap_or_else(|| {
             let census = Arc::new(Census::new(added.clone(), offset));

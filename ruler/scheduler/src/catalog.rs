@@ -128,7 +128,7 @@ impl Catalog {
         if parsed.is_empty() {
             self.parsed.lock().remove(tenant);
         } else {
-            self.parsed.lock().insert(tenant.with_scope(None), parsed);
+            self.parsed.lock().insert(tenant.clone(), parsed);
         }
         groups.sort_by(|a, b| (&a.namespace, &a.group.name).cmp(&(&b.namespace, &b.group.name)));
         groups

@@ -28,7 +28,7 @@ use futures::{FutureExt, future::join_all};
 use parking_lot::Mutex;
 use sextant_alert::Annotations;
 use sextant_kv::{Incarnation, KvError, Lease, Store, Table, Transaction};
-use sextant_model::{Labels, TenantId};
+use sextant_model::{Labels, ScopedTenant};
 use sextant_proto::WriteSink;
 use sextant_rules::{RuleAlert, RuleGroup, RuleId};
 use tokio::sync::watch;
@@ -77,7 +77,7 @@ async fn run_part(ruler: &Arc<Ruler>, id: &GroupId, part: &Part, signals: &Signa
             samples: store.write_fence(incarnation.clone()).around(samples),
             incarnation,
             stop: end.child_token(),
-            owner: Mutex::new(id.tenant.clone()),
+            owner: Mutex::new(id.tenant.unrestricted()),
             names: Mutex::default(),
             failures: watch::Sender::default(),
         };
@@ -108,7 +108,7 @@ struct Held<'a> {
     samples: Arc<dyn WriteSink>,
     stop: CancellationToken,
     /// The tenant, with the scope that the stored alerts belong to.
-    owner: Mutex<TenantId>,
+    owner: Mutex<ScopedTenant>,
     names: Mutex<Names>,
     failures: watch::Sender<health::Failures>,
 }
@@ -159,7 +159,7 @@ impl Held<'_> {
         self.id.part_key(kind, self.part.index)
     }
 
-    fn owner(&self) -> TenantId {
+    fn owner(&self) -> ScopedTenant {
         self.owner.lock().clone()
     }
 

@@ -10,7 +10,7 @@ use reqwest::{Client, header};
 use sextant_client::Tls;
 use sextant_client_config::{HttpOptions, Secret};
 use sextant_config::Config;
-use sextant_model::{TenantId, with_causes};
+use sextant_model::{ScopedTenant, TenantId, with_causes};
 use sextant_proto::{InstantQuery, QueryLanguage};
 use tokio::time::{MissedTickBehavior, interval, timeout};
 use url::Url;
@@ -35,7 +35,7 @@ pub(crate) struct Heartbeat {
     url: Secret,
     client: Client,
     /// The operator's.
-    tenant: TenantId,
+    tenant: ScopedTenant,
 }
 
 impl Heartbeat {
@@ -54,7 +54,7 @@ impl Heartbeat {
         Ok(Some(Self {
             url,
             client: client(&Tls::default(), &HttpOptions::default())?,
-            tenant: tenant.clone(),
+            tenant: tenant.unrestricted(),
         }))
     }
 
@@ -100,7 +100,7 @@ fn read_url(secret: &Secret) -> Result<Url, String> {
 
 impl Ruler {
     /// Fails with the reason if a tenant's rules are not evaluated, or their alerts could not reach an Alertmanager.
-    pub(crate) async fn check_alerting(&self, tenant: &TenantId) -> Result<(), String> {
+    pub(crate) async fn check_alerting(&self, tenant: &ScopedTenant) -> Result<(), String> {
         let checks = async {
             self.check_rules(tenant).await?;
             self.check_alertmanagers(tenant).await
@@ -108,7 +108,7 @@ impl Ruler {
         timeout(CHECK_TIMEOUT, checks).await.map_err(|_| "the backend does not respond".to_owned())?
     }
 
-    async fn check_rules(&self, tenant: &TenantId) -> Result<(), String> {
+    async fn check_rules(&self, tenant: &ScopedTenant) -> Result<(), String> {
         let store = &self.dependencies.store;
         store.sync().await.map_err(|error| format!("the alerting state is unavailable: {error}"))?;
         let failure = {

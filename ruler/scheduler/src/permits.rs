@@ -9,7 +9,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use sextant_model::TenantId;
+use sextant_model::{ScopedTenant, TenantId};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
 /// A tenant queues for no more permits than there are, so its backlog delays other tenants by one round at most.
@@ -63,7 +63,7 @@ impl Permits {
     }
 
     /// The permit is held until the result is dropped. Only the built-in groups of silent tenants have a `deadline`.
-    pub async fn acquire<'a>(&'a self, tenant: &TenantId, deadline: Option<i64>) -> impl Send + use<'a> {
+    pub async fn acquire<'a>(&'a self, tenant: &ScopedTenant, deadline: Option<i64>) -> impl Send + use<'a> {
         let team = match tenant.team() {
             Some(team) => Some(self.part(tenant, Some(team), self.count.div_ceil(2)).acquire_owned().await),
             None => None,
@@ -80,10 +80,7 @@ impl Permits {
         if parts.len() == parts.capacity() {
             parts.retain(|_, part| Arc::strong_count(part) > 1);
         }
-        parts
-            .entry((tenant.with_scope(None), team))
-            .or_insert_with(|| Arc::new(Semaphore::new(count)))
-            .clone()
+        parts.entry((tenant.clone(), team)).or_insert_with(|| Arc::new(Semaphore::new(count))).clone()
     }
 }
 
@@ -97,7 +94,7 @@ mod tests {
     async fn a_backlog_does_not_go_before_another_tenant() {
         let (permits, order) = (Permits::new(1), Mutex::new(String::new()));
         let evaluate = async |name: &str| {
-            let tenant = TenantId::new(name).unwrap();
+            let tenant = TenantId::new(name).unwrap().unrestricted();
             let _permit = permits.acquire(&tenant, None).await;
             order.lock().push_str(name);
             tokio::task::yield_now().await;
@@ -109,9 +106,9 @@ mod tests {
     #[tokio::test]
     async fn silent_tenants_run_by_their_deadlines_and_do_not_go_before_another_tenant() {
         let (permits, order) = (Permits::new(1), Mutex::new(String::new()));
-        let first = permits.acquire(&TenantId::anonymous(), Some(0)).await;
+        let first = permits.acquire(&TenantId::anonymous().unrestricted(), Some(0)).await;
         let evaluate = async |(name, deadline): (&str, Option<i64>)| {
-            let _permit = permits.acquire(&TenantId::new(name).unwrap(), deadline).await;
+            let _permit = permits.acquire(&TenantId::new(name).unwrap().unrestricted(), deadline).await;
             order.lock().push_str(name);
             tokio::task::yield_now().await;
         };

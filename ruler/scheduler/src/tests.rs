@@ -32,7 +32,7 @@ use sextant_kv::{
     testing::{Link, connect},
 };
 use sextant_limits::{Limits, LimitsHandle, TenantLimits};
-use sextant_model::{ErrorClass, Labels, Matcher, SeriesSet, TenantId};
+use sextant_model::{ErrorClass, Labels, Matcher, ScopedTenant, SeriesSet, TenantId};
 use sextant_proto::{
     InstantQuery, InstantSample, QueryClient, QueryFailure, QueryLanguage, RangeSeries, SelectLimits, Steps,
     WriteError, WriteRequest, WriteSink, WriteSummary,
@@ -112,7 +112,7 @@ struct World {
 impl QueryClient for World {
     async fn query(
         &self,
-        tenant: &TenantId,
+        tenant: &ScopedTenant,
         query: InstantQuery<'_>,
     ) -> Result<Vec<InstantSample>, QueryFailure> {
         self.tenants.lock().insert(tenant.qualified());
@@ -125,7 +125,7 @@ impl QueryClient for World {
                     self.answer(Script::Empty);
                     pass(seconds).await;
                 }
-                Script::Slow(seconds) if *tenant != TenantId::anonymous() => pass(seconds).await,
+                Script::Slow(seconds) if *tenant.id() != TenantId::anonymous() => pass(seconds).await,
                 _ => {}
             }
             return series.query(InstantQuery { text: &late::as_promql(&query), ..query }, self.clock.now());
@@ -150,7 +150,7 @@ impl QueryClient for World {
 
     async fn query_range(
         &self,
-        _: &TenantId,
+        _: &ScopedTenant,
         text: &str,
         steps: Steps,
     ) -> Result<Vec<RangeSeries>, QueryFailure> {
@@ -161,7 +161,7 @@ impl QueryClient for World {
 
     async fn select(
         &self,
-        _: &TenantId,
+        _: &ScopedTenant,
         matchers: Vec<Matcher>,
         range: RangeInclusive<i64>,
         limits: SelectLimits,
@@ -184,7 +184,7 @@ fn unavailable() -> QueryFailure {
 
 #[async_trait]
 impl WriteSink for World {
-    async fn write(&self, _: &TenantId, request: WriteRequest) -> Result<WriteSummary, WriteError> {
+    async fn write(&self, _: &ScopedTenant, request: WriteRequest) -> Result<WriteSummary, WriteError> {
         if let Some(series) = &self.series {
             series.write(request);
         }
@@ -194,7 +194,7 @@ impl WriteSink for World {
 
 #[async_trait]
 impl AlertSink for World {
-    async fn send(&self, tenant: &TenantId, alerts: &[Alert], _: &Incarnation) -> Result<(), WriteError> {
+    async fn send(&self, tenant: &ScopedTenant, alerts: &[Alert], _: &Incarnation) -> Result<(), WriteError> {
         self.tenants.lock().insert(tenant.qualified());
         let delay = std::mem::take(&mut *self.sink_delay.lock());
         pass(delay).await;
@@ -207,7 +207,7 @@ impl AlertSink for World {
 }
 
 impl AlertContext for World {
-    fn annotations(&self, tenant: &TenantId, _: &Labels, _: i64) -> Option<Arc<Annotations>> {
+    fn annotations(&self, tenant: &ScopedTenant, _: &Labels, _: i64) -> Option<Arc<Annotations>> {
         self.tenants.lock().insert(tenant.qualified());
         self.context.lock().clone()
     }

@@ -12,7 +12,7 @@ use prost::Message;
 use serde_json::{Value, json};
 use sextant_changes::params::rfc3339;
 use sextant_kv::{KvError, Store};
-use sextant_model::{ErrorClass, TenantId, clock};
+use sextant_model::{ErrorClass, ScopedTenant, TenantId, clock};
 use sextant_security::routes::{self, Mount};
 use sextant_server::{Params, Tenants, error};
 use tokio::time::{Instant, sleep};
@@ -61,7 +61,7 @@ async fn list(
     Json(json!({"status": "success", "data": data})).into_response()
 }
 
-fn has_whole(tenant: &TenantId, cluster: &str) -> bool {
+fn has_whole(tenant: &ScopedTenant, cluster: &str) -> bool {
     tenant.scope().is_none_or(|scope| scope.contains(cluster, ""))
 }
 

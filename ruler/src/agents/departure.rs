@@ -14,7 +14,7 @@ use prost::Message;
 use sextant_history::{History, version_rows};
 use sextant_kubernetes::Version;
 use sextant_kv::{Incarnation, KvError, Lease, Table};
-use sextant_model::{TenantId, clock};
+use sextant_model::{ScopedTenant, TenantId, clock};
 use sextant_tables::{Signal, kubernetes::resources};
 use tokio::time::{sleep, timeout};
 
@@ -79,7 +79,7 @@ impl<'a> Departures<'a> {
                 let incarnation = self.agents.store.view().incarnation(tenant.as_str());
                 let work = Work {
                     agents: self.agents,
-                    tenant: &tenant,
+                    tenant: &tenant.unrestricted(),
                     lease: lease.during(&incarnation),
                     incarnation,
                 };
@@ -100,7 +100,7 @@ impl<'a> Departures<'a> {
 
 struct Work<'a> {
     agents: &'a Agents,
-    tenant: &'a TenantId,
+    tenant: &'a ScopedTenant,
     lease: Lease,
     incarnation: Incarnation,
 }
@@ -145,7 +145,7 @@ impl Work<'_> {
             self.write(name, history().departures(name, uids, ended).await?).await?;
         }
         self.change(name, Presence::Leaving, &|cluster| cluster.set_presence(Presence::Left)).await?;
-        tracing::info!(tenant = %self.tenant, cluster = name, is_retired = cluster.is_retired, "a cluster has left");
+        tracing::info!(tenant = %self.tenant.id(), cluster = name, is_retired = cluster.is_retired, "a cluster has left");
         Ok(())
     }
 
@@ -165,7 +165,7 @@ impl Work<'_> {
             cluster.set_presence(Presence::Present);
         };
         self.change(name, Presence::Returning, &finish).await?;
-        tracing::info!(tenant = %self.tenant, cluster = name, "a cluster has returned");
+        tracing::info!(tenant = %self.tenant.id(), cluster = name, "a cluster has returned");
         Ok(())
     }
 

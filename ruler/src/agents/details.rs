@@ -58,7 +58,9 @@ impl Round<'_> {
     ) -> Option<T> {
         let result = timeout_at(deadline, read?).await.map_err(Into::into).flatten();
         result
-            .inspect_err(|error| tracing::debug!(tenant = %self.tenant, %error, "a read about agents failed"))
+            .inspect_err(
+                |error| tracing::debug!(tenant = %self.tenant.id(), %error, "a read about agents failed"),
+            )
             .ok()
     }
 

@@ -8,7 +8,7 @@ use std::{
 use anyhow::Result;
 use prost::Message;
 use sextant_kv::{KvError, Lease, STORE_BYTES_MAX, Store};
-use sextant_model::{Labels, NO_START, Sample, SeriesSet, TenantId, stale_nan};
+use sextant_model::{Labels, NO_START, Sample, ScopedTenant, SeriesSet, stale_nan};
 use sextant_proto::{QueryClient, SeriesWrite, WriteFence, WriteRequest, WriteSink};
 use tokio::time::Instant;
 
@@ -48,7 +48,7 @@ pub(super) struct Round<'a> {
     pub store: &'a Store,
     pub queries: &'a dyn QueryClient,
     pub samples: &'a dyn WriteSink,
-    pub tenant: &'a TenantId,
+    pub tenant: &'a ScopedTenant,
     pub lease: &'a Lease,
     pub fence: WriteFence,
     /// 0 for never.

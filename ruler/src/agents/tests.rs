@@ -14,7 +14,9 @@ use async_trait::async_trait;
 use parking_lot::Mutex;
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use sextant_kv::{Leases, Machine, Store};
-use sextant_model::{ErrorClass, Labels, Matcher, SeriesBuf, SeriesSet, TenantId, is_stale_nan, stale_nan};
+use sextant_model::{
+    ErrorClass, Labels, Matcher, ScopedTenant, SeriesBuf, SeriesSet, TenantId, is_stale_nan, stale_nan,
+};
 use sextant_proto::{
     InstantQuery, InstantSample, QueryClient, QueryFailure, SelectLimits, WriteError, WriteRequest,
     WriteSink, WriteSummary,
@@ -45,13 +47,13 @@ struct Backend {
 
 #[async_trait]
 impl QueryClient for Backend {
-    async fn query(&self, _: &TenantId, _: InstantQuery<'_>) -> Result<Vec<InstantSample>, QueryFailure> {
+    async fn query(&self, _: &ScopedTenant, _: InstantQuery<'_>) -> Result<Vec<InstantSample>, QueryFailure> {
         unreachable!("rounds only select")
     }
 
     async fn select(
         &self,
-        _: &TenantId,
+        _: &ScopedTenant,
         matchers: Vec<Matcher>,
         range: RangeInclusive<i64>,
         _: SelectLimits,
@@ -77,7 +79,7 @@ impl QueryClient for Backend {
 
 #[async_trait]
 impl WriteSink for Backend {
-    async fn write(&self, _: &TenantId, request: WriteRequest) -> Result<WriteSummary, WriteError> {
+    async fn write(&self, _: &ScopedTenant, request: WriteRequest) -> Result<WriteSummary, WriteError> {
         for series in request.series {
             self.samples
                 .lock()
@@ -220,7 +222,7 @@ impl World {
     }
 
     async fn run(&mut self, seconds: i64) {
-        let (tenant, lease) = (TenantId::anonymous(), Leases::alone().hold("test").await);
+        let (tenant, lease) = (TenantId::anonymous().unrestricted(), Leases::alone().hold("test").await);
         for _ in 0..seconds {
             self.now += 1;
             self.collect();

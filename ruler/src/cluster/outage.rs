@@ -63,7 +63,7 @@ async fn send(watch: &ClusterWatch, tenant: &TenantId, alert: Alert) {
     let uses_builtin = watch.scheduler.send_to_externals(tenant, &alert, now_ms() + VALID_MS);
     // It may have got the beginning under earlier settings, and ignores any other end.
     if (uses_builtin || alert.ends_at.is_some())
-        && let Err(error) = watch.alertmanager.send_without_state(tenant, alert).await
+        && let Err(error) = watch.alertmanager.send_without_state(&tenant.unrestricted(), alert).await
     {
         tracing::error!(%tenant, %error, alert = TROUBLE.name(), "cannot notify");
     }

@@ -14,7 +14,7 @@ use sextant_alert::{
 };
 use sextant_incidents::{CAUSE_NAMES, DIAGNOSED, Grade, makes_incident};
 use sextant_kv::{KvError, Priority, Store};
-use sextant_model::{Labels, TenantId, clock};
+use sextant_model::{Labels, ScopedTenant, clock};
 use tokio::{
     sync::mpsc,
     time::{Instant, sleep},
@@ -33,7 +33,7 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// A cause that an alert was given in the scope of `tenant`. Times are milliseconds.
 pub(crate) struct Given {
-    pub(super) tenant: TenantId,
+    pub(super) tenant: ScopedTenant,
     pub(super) labels: Labels,
     pub(super) since: i64,
     pub(super) time: i64,
@@ -69,7 +69,7 @@ impl Alerts {
     pub(super) fn record(
         &mut self,
         queue: &mpsc::Sender<Given>,
-        tenant: &TenantId,
+        tenant: &ScopedTenant,
         annotations: &Arc<Annotations>,
     ) {
         let Some(grade) = Grade::of(annotations).filter(|grade| grade.is_timely) else { return };

@@ -5,7 +5,7 @@ use std::{collections::HashMap, time::Duration};
 
 use prost::Message;
 use sextant_incidents::{CHECKPOINT, CHECKPOINT_PERIOD, makes_incident};
-use sextant_model::{Labels, TenantId, clock};
+use sextant_model::{Labels, ScopedTenant, TenantId, clock};
 use sextant_tables::alerts;
 use tokio::time::{Instant, sleep};
 
@@ -27,7 +27,7 @@ impl HistoryWriter {
                 else {
                     continue;
                 };
-                match self.write_checkpoint(&tenant).await {
+                match self.write_checkpoint(&tenant.unrestricted()).await {
                     Ok(()) => _ = written_at.insert(scope, Instant::now()),
                     Err(error) => tracing::debug!(%tenant, %error, "cannot record which alerts still fire"),
                 }
@@ -37,7 +37,7 @@ impl HistoryWriter {
     }
 
     /// The rows bypass the alerting state, since they can be made again from it.
-    async fn write_checkpoint(&self, tenant: &TenantId) -> anyhow::Result<()> {
+    async fn write_checkpoint(&self, tenant: &ScopedTenant) -> anyhow::Result<()> {
         let (now, mut batches, mut bytes) = (clock::now_ms(), Vec::<Vec<_>>::new(), 0);
         let (incarnation, firing) = {
             let view = self.store.view();

@@ -10,7 +10,7 @@ use serde_json::{Map, Value, json};
 use sextant_cluster_client::clock;
 use sextant_compactor::Compactor;
 use sextant_dashboards::Dashboards;
-use sextant_model::TenantId;
+use sextant_model::{ScopedTenant, TenantId};
 use sextant_security::{Identity, Right, TenantScope};
 use sextant_shard::{ShardId, TableScan};
 use sextant_storage::{Heads, Manifests};
@@ -121,7 +121,7 @@ impl Overview {
         let mut tenants = Vec::new();
         for tenant in self.tenants().await? {
             // One tenant's corrupt data must not hide the other tenants.
-            tenants.push(match self.tenant(&tenant).await {
+            tenants.push(match self.tenant(&tenant.unrestricted()).await {
                 Ok(value) => value,
                 Err(e) => json!({"tenant": tenant.as_str(), "error": format!("{e:#}")}),
             });
@@ -147,7 +147,7 @@ impl Overview {
         }))
     }
 
-    async fn tenant(&self, tenant: &TenantId) -> Result<Value> {
+    async fn tenant(&self, tenant: &ScopedTenant) -> Result<Value> {
         let manifests = self.statistics.manifests(tenant);
         let manifest = manifests.load(tenant).await?;
         let (series, stats) = self.shards.head_stats(tenant, &manifests, &manifest).await?;
@@ -169,7 +169,7 @@ impl Overview {
     }
 
     /// Statistics of a tenant's rows of a table.
-    async fn table(&self, tenant: &TenantId, table: Table) -> Result<Value> {
+    async fn table(&self, tenant: &ScopedTenant, table: Table) -> Result<Value> {
         let (manifests, shards) =
             (self.statistics.manifests(tenant).of(Signal::Table(table)), self.shards.client());
         let manifest = manifests.load(tenant).await?;
@@ -189,7 +189,7 @@ impl Overview {
     }
 
     /// Statistics of a tenant's logs.
-    async fn logs(&self, tenant: &TenantId) -> Result<Value> {
+    async fn logs(&self, tenant: &ScopedTenant) -> Result<Value> {
         let manifests = self.statistics.manifests(tenant).logs().clone();
         let manifest = manifests.load(tenant).await?;
         let found = self.shards.head_streams(tenant, &manifests, &manifest, (i64::MIN, i64::MAX)).await?;

@@ -16,7 +16,7 @@ use sextant_kv::{
     messages::{reply, request},
 };
 use sextant_links::{LinkTable, Links};
-use sextant_model::TenantId;
+use sextant_model::ScopedTenant;
 use sextant_runtime::metrics::Metrics;
 use sextant_server::Bound;
 use sextant_shard::{LogSelect, LogStreamStats, ShardClient, ShardStats};
@@ -136,7 +136,7 @@ impl Shards {
     /// The number of a tenant's unflushed series, and the statistics of each of its shards.
     pub(crate) async fn head_stats(
         &self,
-        tenant: &TenantId,
+        tenant: &ScopedTenant,
         manifests: &Manifests,
         manifest: &Manifest,
     ) -> Result<(u64, Vec<ShardStats>)> {
@@ -153,7 +153,7 @@ impl Shards {
     /// The statistics of a tenant's unflushed lines in a range of time, by shard and stream.
     pub(crate) async fn head_streams(
         &self,
-        tenant: &TenantId,
+        tenant: &ScopedTenant,
         manifests: &Manifests,
         manifest: &Manifest,
         range_ns: (i64, i64),

@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use serde_json::{Value, json};
 use sextant_distributor::RulePreview;
 use sextant_limits::{Limits, LimitsHandle};
-use sextant_model::{ErrorClass, TenantId, clock};
+use sextant_model::{ErrorClass, ScopedTenant, clock};
 use sextant_process::Process;
 use sextant_proto::SelectLimits;
 use sextant_querier_engine::{Querier, Selection, Visit};
@@ -56,7 +56,7 @@ fn invalid(reason: impl ToString) -> Failure {
 async fn previews(
     querier: &Querier,
     file: &Limits,
-    tenants: &[TenantId],
+    tenants: &[ScopedTenant],
     params: &Params,
     body: Body,
 ) -> Result<Vec<Value>, Failure> {
@@ -115,7 +115,7 @@ async fn previews(
 
 async fn fill(
     querier: &Querier,
-    tenant: &TenantId,
+    tenant: &ScopedTenant,
     empty: RulePreview,
     selection: Selection,
 ) -> Result<RulePreview, Failure> {

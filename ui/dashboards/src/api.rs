@@ -10,7 +10,7 @@ use axum::{
 use bytes::Bytes;
 use serde::Serialize;
 use serde_json::json;
-use sextant_model::TenantId;
+use sextant_model::ScopedTenant;
 use sextant_security::routes::{self, Mount};
 use sextant_server::{Params, Tenants, body::bound_queries, error, tenants::identify};
 use sextant_teams::Wish;
@@ -57,7 +57,7 @@ fn success(data: impl Serialize, warnings: Vec<String>) -> Result<Response> {
     Ok(Json(Success { status: "success", data, warnings }).into_response())
 }
 
-fn only(tenants: &Tenants) -> Result<&TenantId> {
+fn only(tenants: &Tenants) -> Result<&ScopedTenant> {
     match tenants.0.as_slice() {
         [tenant] => Ok(tenant),
         _ => Err(Error::Tenants("dashboards belong to one tenant; name exactly one in X-Scope-OrgID")),

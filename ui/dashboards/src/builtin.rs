@@ -4,7 +4,7 @@ use std::{sync::LazyLock, time::Duration};
 
 use serde::Deserialize;
 use serde_json::value::RawValue;
-use sextant_model::{METRIC_NAME, TenantId, clock};
+use sextant_model::{METRIC_NAME, ScopedTenant, clock};
 use sextant_proto::{InstantQuery, QueryClient, QueryLanguage};
 
 use crate::store::{Stored, Summary};
@@ -57,7 +57,7 @@ pub(crate) fn get(uid: &str) -> Option<Stored> {
     })
 }
 
-pub(crate) async fn list(queries: &dyn QueryClient, tenant: &TenantId) -> Result<Vec<Summary>, String> {
+pub(crate) async fn list(queries: &dyn QueryClient, tenant: &ScopedTenant) -> Result<Vec<Summary>, String> {
     let names = Vec::from_iter(ALL.iter().map(|(header, _)| header.sextant.markers.join("|"))).join("|");
     let text = &format!("group by (__name__) (last_over_time({{__name__=~\"{names}\"}}[1h]))");
     let query = InstantQuery { language: QueryLanguage::PromQl, text, time: clock::now_ms(), window: 0 };

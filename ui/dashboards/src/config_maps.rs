@@ -17,7 +17,7 @@ use parking_lot::Mutex;
 use serde_json::{Value, value::to_raw_value};
 use sextant_changes::{HistoryReader, Outline, QueryError, Wanted};
 use sextant_kubernetes::{ObjectFilter, ObjectRef, Version};
-use sextant_model::{ErrorClass, TenantId};
+use sextant_model::{ErrorClass, ScopedTenant};
 
 pub use self::contents::judge_config_map;
 use self::{
@@ -39,7 +39,7 @@ const EARLIER_VERSIONS_MAX: usize = 10;
 const CACHE_BYTES_MAX: usize = 32 << 20;
 const CACHE_ENTRY_BYTES: usize = 40;
 
-type HistoryOf = Box<dyn Fn(TenantId) -> Arc<dyn HistoryReader> + Send + Sync>;
+type HistoryOf = Box<dyn Fn(ScopedTenant) -> Arc<dyn HistoryReader> + Send + Sync>;
 
 #[derive(Default)]
 pub(crate) struct ConfigMaps {
@@ -61,7 +61,7 @@ impl ConfigMaps {
         Self { history_of: Some(history_of), ..Self::default() }
     }
 
-    pub async fn read(&self, tenant: &TenantId) -> Result<Catalog> {
+    pub async fn read(&self, tenant: &ScopedTenant) -> Result<Catalog> {
         let Some(history) = self.history(tenant) else { return Ok(Catalog::default()) };
         let late = |_| QueryError {
             class: ErrorClass::Unavailable,
@@ -70,7 +70,7 @@ impl ConfigMaps {
         tokio::time::timeout(READ_TIMEOUT, self.read_from(&*history, tenant)).await.map_err(late)?
     }
 
-    pub async fn get(&self, tenant: &TenantId, uid: &str) -> Result<Stored> {
+    pub async fn get(&self, tenant: &ScopedTenant, uid: &str) -> Result<Stored> {
         let (catalog, absent) = (self.read(tenant).await?, || Error::NotFound(uid.to_owned()));
         let (entry, history) = catalog.find(uid).zip(self.history(tenant)).ok_or_else(absent)?;
         let versions = history.state(&only(entry.objects[0]), entry.file.time).await?;
@@ -84,17 +84,17 @@ impl ConfigMaps {
     }
 
     /// For a uid that nothing is saved under. If the history is unavailable, a save only moves the ConfigMap's to its alias.
-    pub async fn check_changeable(&self, tenant: &TenantId, uid: &str) -> Result<()> {
+    pub async fn check_changeable(&self, tenant: &ScopedTenant, uid: &str) -> Result<()> {
         let catalog = self.read(tenant).await.unwrap_or_default();
         let found = catalog.find(uid).filter(|_| builtin::get(uid).is_none());
         found.map_or(Ok(()), |entry| Err(Error::ReadOnly(entry.source())))
     }
 
-    fn history(&self, tenant: &TenantId) -> Option<Arc<dyn HistoryReader>> {
+    fn history(&self, tenant: &ScopedTenant) -> Option<Arc<dyn HistoryReader>> {
         self.history_of.as_ref().map(|open| open(tenant.clone()))
     }
 
-    async fn read_from(&self, history: &dyn HistoryReader, tenant: &TenantId) -> Result<Catalog> {
+    async fn read_from(&self, history: &dyn HistoryReader, tenant: &ScopedTenant) -> Result<Catalog> {
         let key = |version: &Version| self.hasher.hash_one((tenant.as_str(), &version.id, version.time));
         let filter = ObjectFilter { kinds: vec!["ConfigMap".to_owned()], ..ObjectFilter::default() };
         let (mut found, mut unread) = (Vec::new(), Vec::new());

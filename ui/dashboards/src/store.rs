@@ -18,7 +18,7 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json, value::RawValue};
 use sextant_changes::HistoryReader;
-use sextant_model::{Scope, TenantId};
+use sextant_model::{Scope, ScopedTenant, TenantId};
 use sextant_proto::QueryClient;
 use sextant_runtime::fault;
 use sextant_storage::{Manifests, paths};
@@ -134,7 +134,7 @@ impl Dashboards {
     #[must_use]
     pub fn with_config_maps(
         self,
-        history_of: impl Fn(TenantId) -> Arc<dyn HistoryReader> + Send + Sync + 'static,
+        history_of: impl Fn(ScopedTenant) -> Arc<dyn HistoryReader> + Send + Sync + 'static,
     ) -> Self {
         Self { config_maps: Arc::new(ConfigMaps::new(Box::new(history_of))), ..self }
     }
@@ -166,7 +166,7 @@ impl Dashboards {
     }
 
     /// The visible dashboards by title, then the built-in ones, and a warning for each that is corrupt.
-    pub(crate) async fn list(&self, tenant: &TenantId) -> Result<(Vec<Summary>, Vec<String>)> {
+    pub(crate) async fn list(&self, tenant: &ScopedTenant) -> Result<(Vec<Summary>, Vec<String>)> {
         let reads = stream::iter(self.current(tenant).await?).map(|object| self.summary(object));
         let (mut summaries, mut warnings) = (Vec::new(), Vec::new());
         for read in reads.buffer_unordered(CONCURRENT_READS).collect::<Vec<_>>().await {
@@ -194,7 +194,7 @@ impl Dashboards {
     }
 
     /// A stored summary with its current owner, if the caller may see it.
-    fn shown(&self, caller: &TenantId, summary: Summary) -> Option<Summary> {
+    fn shown(&self, caller: &ScopedTenant, summary: Summary) -> Option<Summary> {
         let owner = Some(self.owner(caller, &summary)).filter(|owner| owner::is_visible(caller, owner))?;
         Some(Summary { scope: owner.scope().cloned(), teams: owner.names(), claim: String::new(), ..summary })
     }
@@ -216,7 +216,7 @@ impl Dashboards {
     /// The versions of a dashboard that the caller may change, and the owner and `version` of the last.
     async fn changeable(
         &self,
-        tenant: &TenantId,
+        tenant: &ScopedTenant,
         uid: &str,
     ) -> Result<(Vec<ObjectMeta>, Option<(Owner, u64)>)> {
         for _ in 0..ATTEMPTS_MAX {
@@ -235,7 +235,7 @@ impl Dashboards {
         Err(Error::Contended)
     }
 
-    pub(crate) async fn get(&self, tenant: &TenantId, uid: &str) -> Result<Stored> {
+    pub(crate) async fn get(&self, tenant: &ScopedTenant, uid: &str) -> Result<Stored> {
         let absent = || async {
             match builtin::get(uid) {
                 Some(builtin) => Ok(builtin),
@@ -268,7 +268,7 @@ impl Dashboards {
     }
 
     /// Returns the new version once it is durable.
-    pub(crate) async fn save(&self, tenant: &TenantId, upload: Upload) -> Result<u64> {
+    pub(crate) async fn save(&self, tenant: &ScopedTenant, upload: Upload) -> Result<u64> {
         self.manifests.verify_store().await?;
         let Upload { uid, title, tags, dashboard, replaces, wish } = upload;
         let (directory, mut dashboard) = (directory(tenant, &uid), Value::Object(dashboard));
@@ -346,7 +346,7 @@ impl Dashboards {
         }
     }
 
-    pub(crate) async fn delete(&self, tenant: &TenantId, uid: &str) -> Result<()> {
+    pub(crate) async fn delete(&self, tenant: &ScopedTenant, uid: &str) -> Result<()> {
         match &*self.changeable(tenant, uid).await?.0 {
             [] if builtin::get(uid).is_some() => Err(Error::Builtin(uid.to_owned())),
             [] => {

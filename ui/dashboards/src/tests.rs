@@ -9,7 +9,7 @@ use std::{fs, sync::Arc};
 
 use proptest::{prelude::*, test_runner::RngSeed};
 use serde_json::{Value, json};
-use sextant_model::TenantId;
+use sextant_model::{ScopedTenant, TenantId};
 use sextant_storage::{METRICS, ManifestOptions, Manifests, StoreOptions, open_store};
 use tempfile::TempDir;
 
@@ -24,10 +24,10 @@ fn open(url: &str) -> Dashboards {
     Dashboards::new(Arc::new(Manifests::new(store, METRICS, ManifestOptions::default())))
 }
 
-fn on_disk() -> (TempDir, Dashboards, TenantId) {
+fn on_disk() -> (TempDir, Dashboards, ScopedTenant) {
     let dir = TempDir::new().unwrap();
     let dashboards = open(&format!("file://{}", dir.path().display()));
-    (dir, dashboards, TenantId::anonymous())
+    (dir, dashboards, TenantId::anonymous().unrestricted())
 }
 
 #[test]
@@ -146,5 +146,8 @@ async fn a_full_tenant_can_only_replace() {
     assert_eq!(dashboards.save(&tenant, named("last")).await.unwrap(), 1);
     assert_eq!(dashboards.save(&tenant, named("last")).await.unwrap(), 2);
     assert!(matches!(dashboards.save(&tenant, named("more")).await, Err(Error::TooMany)));
-    assert_eq!(dashboards.save(&TenantId::new("other").unwrap(), named("more")).await.unwrap(), 1);
+    assert_eq!(
+        dashboards.save(&TenantId::new("other").unwrap().unrestricted(), named("more")).await.unwrap(),
+        1
+    );
 }

@@ -2,7 +2,7 @@
 
 use serde_json::{Map, Value};
 use sextant_kubernetes::{Verdict, items};
-use sextant_model::TenantId;
+use sextant_model::{ScopedTenant, TenantId};
 use sextant_teams::Wish;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -38,10 +38,10 @@ fn invalid<T>(reason: impl Into<String>) -> Result<T> {
 
 impl Upload {
     pub(crate) fn parse(body: &[u8]) -> Result<Self> {
-        Self::parse_for(body, &TenantId::anonymous(), Wish::default())
+        Self::parse_for(body, &TenantId::anonymous().unrestricted(), Wish::default())
     }
 
-    pub(crate) fn parse_for(body: &[u8], caller: &TenantId, wish: Wish) -> Result<Self> {
+    pub(crate) fn parse_for(body: &[u8], caller: &ScopedTenant, wish: Wish) -> Result<Self> {
         let text = sextant_config::text::decode(body).or_else(|e| invalid(e.to_string()))?;
         let mut outer: Value =
             serde_json::from_str(&text).or_else(|e| invalid(format!("not valid JSON: {e}")))?;

@@ -10,7 +10,7 @@ use serde::Serialize;
 use sextant_alert::{Annotations, LabelMap, scope};
 use sextant_alert_receivers::Receiver;
 use sextant_alert_routing::{Matcher, Matchers, Route};
-use sextant_model::{Labels, MatchOp, TenantId};
+use sextant_model::{Labels, MatchOp, ScopedTenant};
 use sextant_proto::WriteError;
 use sextant_server::{Lazy, Params, json, listing_permit};
 
@@ -118,7 +118,7 @@ impl Filter {
 /// The firing alerts that pass a filter of labels and states, by fingerprint.
 struct Listing {
     manager: Arc<Manager>,
-    tenant: TenantId,
+    tenant: ScopedTenant,
     filter: Filter,
     setup: Arc<Setup>,
     alerts: Vec<Listed>,
@@ -145,7 +145,7 @@ struct Group<'a> {
 impl Listing {
     async fn serve(
         manager: Arc<Manager>,
-        id: TenantId,
+        id: ScopedTenant,
         filter: Filter,
         respond: impl FnOnce(&Self) -> Result<Response, WriteError> + Send + 'static,
     ) -> Answer {

@@ -7,7 +7,7 @@ use serde::Deserialize;
 use serde_json::json;
 use sextant_alert::owner;
 use sextant_kubernetes::Verdict;
-use sextant_model::{ErrorClass, Scope, TenantId};
+use sextant_model::{ErrorClass, Scope, ScopedTenant};
 use sextant_proto::WriteError;
 
 use super::{Answer, Caller, Failure, Shared, parse_json, teams};
@@ -66,12 +66,16 @@ pub async fn post(State(manager): Shared, Caller(caller): Caller, body: Bytes) -
     Ok(Json(json!({"verdicts": verdicts})).into_response())
 }
 
-async fn store(manager: &Arc<Manager>, caller: &TenantId, team: TeamConfig) -> Result<Verdict, WriteError> {
+async fn store(
+    manager: &Arc<Manager>,
+    caller: &ScopedTenant,
+    team: TeamConfig,
+) -> Result<Verdict, WriteError> {
     let (_, verdict) = teams::admit(manager, caller, team.clone()).await?;
     teams::store(manager, caller, &team).await.map(|()| verdict)
 }
 
-fn owner_of(caller: &TenantId, cluster: &str, namespace: Option<&str>) -> Answer<String> {
+fn owner_of(caller: &ScopedTenant, cluster: &str, namespace: Option<&str>) -> Answer<String> {
     let mut entry = json!({"cluster": cluster});
     if let Some(namespace) = namespace {
         entry["namespace"] = namespace.into();

@@ -15,7 +15,7 @@ use sextant_alert::owner;
 use sextant_alert_receivers::{Receiver, Trust};
 use sextant_kubernetes::Verdict;
 use sextant_kv::{KvError, Priority};
-use sextant_model::{ErrorClass, TenantId};
+use sextant_model::{ErrorClass, ScopedTenant, TenantId};
 use sextant_proto::WriteError;
 use sextant_teams::{Owner, Right, shares};
 
@@ -36,7 +36,7 @@ const NAME_BYTES_MAX: usize = 128;
 
 /// The configuration that a request is about, without its content.
 pub struct Named {
-    pub caller: TenantId,
+    pub caller: ScopedTenant,
     pub team: TeamConfig,
 }
 
@@ -173,7 +173,7 @@ pub(super) async fn admit(
 
 pub(super) async fn stored(
     manager: &Manager,
-    caller: &TenantId,
+    caller: &ScopedTenant,
     named: &TeamConfig,
 ) -> Result<(Upload, Arc<Setup>), WriteError> {
     let tenant = manager.current(caller).await?;
@@ -188,7 +188,11 @@ pub(super) async fn stored(
     })
 }
 
-pub(super) async fn store(manager: &Manager, caller: &TenantId, team: &TeamConfig) -> Result<(), WriteError> {
+pub(super) async fn store(
+    manager: &Manager,
+    caller: &ScopedTenant,
+    team: &TeamConfig,
+) -> Result<(), WriteError> {
     let key = team.key().of(caller);
     let is_of_same_team =
         |other: &&TeamConfig| match (team.name.rsplit_once('/'), other.name.rsplit_once('/')) {
@@ -228,7 +232,7 @@ pub(super) async fn store(manager: &Manager, caller: &TenantId, team: &TeamConfi
 /// Deletes the chosen configurations within the caller's scope.
 pub(super) async fn remove(
     manager: &Manager,
-    caller: &TenantId,
+    caller: &ScopedTenant,
     is_chosen: impl Fn(&TeamConfig) -> bool,
 ) -> Result<(), WriteError> {
     manager.store.sync().await.map_err(store_error)?;

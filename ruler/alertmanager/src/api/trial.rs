@@ -7,7 +7,7 @@ use futures::future::join_all;
 use serde_json::{Value, json};
 use sextant_alert::{Alert, Notification, scope};
 use sextant_alert_receivers::Memo;
-use sextant_model::{ErrorClass, Labels, TenantId};
+use sextant_model::{ErrorClass, Labels, ScopedTenant};
 use sextant_proto::WriteError;
 use uuid::Uuid;
 
@@ -40,10 +40,10 @@ pub async fn post(State(manager): Shared, Named { caller, mut team }: Named, bod
     Ok(Json(join_all(targets.into_iter().map(|target| send(&manager, target))).await).into_response())
 }
 
-fn check_rate(manager: &Manager, tenant: &TenantId) -> Result<(), WriteError> {
+fn check_rate(manager: &Manager, tenant: &ScopedTenant) -> Result<(), WriteError> {
     let (now, mut tested_at) = (manager.clock.now(), manager.tested_at.lock());
     tested_at.retain(|_, time| (0..INTERVAL_MS_MIN).contains(&(now - *time)));
-    let key = format!("{tenant}/{}", tenant.team().unwrap_or_default());
+    let key = format!("{}/{}", tenant.id(), tenant.team().unwrap_or_default());
     if tested_at.contains_key(&key) {
         return Err(WriteError::new(ErrorClass::TooManyRequests, "a team may send one test per second"));
     }

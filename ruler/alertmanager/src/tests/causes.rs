@@ -97,7 +97,7 @@ async fn turning_it_on_repeats_nothing_and_applies_to_the_next_episode() {
 async fn a_posted_alert_keeps_its_cause_for_its_episode() {
     let world = World::new();
     let ruler = world.single(&config("", ""));
-    let (tenant, alert) = (TenantId::anonymous(), labels("A/1"));
+    let (tenant, alert) = (TenantId::anonymous().unrestricted(), labels("A/1"));
     let post = async |ruler: &Ruler, more: Value| {
         ruler.post("A/1", more).await;
         ruler.get("v2/alerts").await[0]["annotations"]["cause_object"].clone()
@@ -105,7 +105,7 @@ async fn a_posted_alert_keeps_its_cause_for_its_episode() {
     post(&ruler, json!({})).await;
     let store = &ruler.manager.store;
     let since = crate::posted_alerts(&store.view(), &tenant)[0].active_at;
-    let team = tenant.with_scope(Some("/shop".parse().unwrap()));
+    let team = tenant.with_scope("/shop".parse().unwrap());
     for (tenant, object, link) in
         [(&tenant, "db", "/"), (&tenant, "web", "/#cause=partial"), (&team, "own", "/")]
     {

@@ -180,7 +180,7 @@ async fn without_the_state_the_last_known_receivers_and_silences_apply() {
     });
     let send = async |index: usize, text, ends_at| {
         let alert = Alert { labels: labels(text), starts_at: START, ends_at, ..Alert::default() };
-        standbys[index].0.send(&TenantId::anonymous(), alert).await.unwrap();
+        standbys[index].0.send(&TenantId::anonymous().unrestricted(), alert).await.unwrap();
         sleep(Duration::from_secs(100)).await;
     };
     for (index, text) in [(0, "Muted/1"), (0, "A/running"), (1, "A/new")] {

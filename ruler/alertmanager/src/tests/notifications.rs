@@ -245,7 +245,7 @@ async fn many_groups_share_their_commits() {
 
 #[tokio::test(start_paused = true)]
 async fn a_deleted_tenant_takes_no_late_alert_and_starts_over() {
-    let (world, tenant) = (World::new(), TenantId::anonymous());
+    let (world, tenant) = (World::new(), TenantId::anonymous().unrestricted());
     let ruler = world.single(&config("", ""));
     ruler.rule(&["A/1"]).await;
     world.until(20).await;

@@ -14,7 +14,7 @@ fn start(teams: &str, config: &str) -> (tempfile::TempDir, TeamFile, World, Rule
 }
 
 impl Ruler {
-    async fn call_for(&self, caller: TenantId, line: &str, body: impl ToString) -> (u16, Value) {
+    async fn call_for(&self, caller: ScopedTenant, line: &str, body: impl ToString) -> (u16, Value) {
         self.call_as(&caller.with_team_names(), line, body.to_string().into_bytes()).await
     }
 

@@ -8,7 +8,7 @@ use std::{
 use async_trait::async_trait;
 use parking_lot::Mutex;
 use sextant_model::{
-    HistogramSample, Labels, METRIC_NAME, NO_START, SeriesBuf, SeriesSet, TenantId, stale_nan,
+    HistogramSample, Labels, METRIC_NAME, NO_START, ScopedTenant, SeriesBuf, SeriesSet, TenantId, stale_nan,
 };
 use sextant_promql::{Expr, SequenceValue, parse_expr, parse_metric, parse_series_prefix};
 use sextant_promql_eval::{Cell, EvalContext, EvalError, EvalParams, Select, SeriesProvider, evaluate, plan};
@@ -85,7 +85,7 @@ impl World {
             groups.iter_mut().filter(|(time, ..)| *time < seconds.end * 1000).min_by_key(|(time, ..)| *time)
         {
             let environment = Environment {
-                tenant: TenantId::anonymous(),
+                tenant: TenantId::anonymous().unrestricted(),
                 queries: self.clone(),
                 writes: self.clone(),
                 external_labels: Labels::empty(),
@@ -163,7 +163,11 @@ impl SeriesProvider for Stored<'_> {
 
 #[async_trait]
 impl QueryClient for World {
-    async fn query(&self, _: &TenantId, query: InstantQuery<'_>) -> Result<Vec<InstantSample>, QueryFailure> {
+    async fn query(
+        &self,
+        _: &ScopedTenant,
+        query: InstantQuery<'_>,
+    ) -> Result<Vec<InstantSample>, QueryFailure> {
         let class = sextant_model::ErrorClass::BadRequest;
         self.evaluate(query.text, query.time)
             .map_err(|error| QueryFailure { class, message: error.to_string() })
@@ -172,7 +176,7 @@ impl QueryClient for World {
 
 #[async_trait]
 impl WriteSink for World {
-    async fn write(&self, _: &TenantId, request: WriteRequest) -> Result<WriteSummary, WriteError> {
+    async fn write(&self, _: &ScopedTenant, request: WriteRequest) -> Result<WriteSummary, WriteError> {
         for series in request.series {
             series.samples.iter().for_each(|sample| self.append(&series.labels, sample.t, sample.v));
         }

@@ -1,6 +1,6 @@
 //! The semantics of recording and alerting rules.
 
-use sextant_model::{Matcher, TenantId};
+use sextant_model::{Matcher, ScopedTenant};
 use sextant_rules::{AlertState, ChangeKind, GroupEvaluator};
 
 use crate::simulation::{Simulation, group};
@@ -231,7 +231,7 @@ async fn a_scoped_group_writes_only_into_its_scope() {
     let rules =
         "{name: g, rules: [{record: r, expr: sum(m)}, {alert: A, expr: sum(r), labels: {cluster: us}}]}";
     let mut run = Simulation::new(group(rules), 60, &[r#"m{cluster="eu"} 2"#]);
-    run.environment.tenant = TenantId::from_qualified("a{eu/}").unwrap();
+    run.environment.tenant = ScopedTenant::from_qualified("a{eu/}").unwrap();
     assert_eq!(run.at(0).await, [r#"Firing {alertname="A", cluster="eu", exported_cluster="us"}"#]);
     let samples = [
         r#"r{cluster="eu"} 2 @0"#,

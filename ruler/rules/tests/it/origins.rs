@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use sextant_model::{Labels, Matcher, TenantId};
+use sextant_model::{Labels, Matcher, ScopedTenant, TenantId};
 use sextant_rules::{GroupEvaluator, Origin, Origins, RuleGroup};
 
 use crate::simulation::{Simulation, group};
@@ -60,13 +60,13 @@ fn in_eu(mut group: RuleGroup, inputs: &[impl AsRef<str>]) -> Simulation {
     group.restrict(Matcher::equal("cluster", "eu")).unwrap();
     group.label_cluster("eu");
     let mut run = Simulation::new(group, 60, inputs);
-    run.evaluator.set_origin(Origins::default().cluster(&TenantId::anonymous(), 0, "eu"));
+    run.evaluator.set_origin(Origins::default().cluster(&TenantId::anonymous().unrestricted(), 0, "eu"));
     run
 }
 
 fn server(label: &str) -> Origin {
     Origins::default().server(
-        &TenantId::anonymous(),
+        &TenantId::anonymous().unrestricted(),
         0,
         "",
         &Labels::from_pairs([(label, "eu")]).unwrap(),
@@ -124,7 +124,7 @@ async fn every_stored_form_gives_the_results_of_the_own_labels() {
     );
     let added = Labels::from_pairs([("cluster", "eu")]).unwrap();
     recording_file.evaluator.set_origin(Origins::default().server(
-        &TenantId::anonymous(),
+        &TenantId::anonymous().unrestricted(),
         0,
         "eu",
         &added,
@@ -180,7 +180,7 @@ async fn a_rule_that_asks_for_the_added_label_gets_it() {
         [r#"m{cluster="us", exported_cluster="db"} 9x9"#, r#"m{cluster="db", sextant_cluster="us"} 9x9"#];
     let expected = seen(Simulation::new(rules.clone(), 60, &own)).await;
     let [open, mut confined] = [(); 2].map(|()| in_eu(rules.clone(), &[own, others].concat()));
-    confined.environment.tenant = TenantId::from_qualified("a{eu/}").unwrap();
+    confined.environment.tenant = ScopedTenant::from_qualified("a{eu/}").unwrap();
     confined.evaluator.set_origin(Origins::default().cluster(&confined.environment.tenant, 0, "eu"));
     let mut file = Simulation::new(rules, 60, &own);
     file.evaluator.set_origin(server("cluster"));
@@ -291,7 +291,7 @@ async fn series_without_a_cluster_count_only_if_they_are_nobody_elses() {
 #[tokio::test]
 async fn a_confined_group_raises_alerts_only_in_its_cluster() {
     let mut run = in_eu(showing(["m"]), &[r#"m{cluster="eu", exported_cluster="us"} 1"#]);
-    run.environment.tenant = TenantId::from_qualified("a{eu/}").unwrap();
+    run.environment.tenant = ScopedTenant::from_qualified("a{eu/}").unwrap();
     run.evaluator.set_origin(Origins::default().cluster(&run.environment.tenant, 0, "eu"));
     assert_eq!(run.at(0).await, [r#"Firing {alertname="m", cluster="eu", exported_cluster="us"}"#]);
     assert_eq!(run.alerts()[0].annotations["seen"], "map[__name__:m cluster:us] 1");

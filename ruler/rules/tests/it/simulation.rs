@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use parking_lot::Mutex;
-use sextant_model::{ErrorClass, HistogramSample, Labels, SeriesBuf, TenantId, is_stale_nan};
+use sextant_model::{ErrorClass, HistogramSample, Labels, ScopedTenant, SeriesBuf, TenantId, is_stale_nan};
 use sextant_promql::{SequenceValue, parse_expr, parse_series};
 use sextant_promql_eval::{Cell, EvalContext, EvalParams, evaluate, plan, testing::MemorySource};
 use sextant_proto::{
@@ -38,7 +38,11 @@ impl Backend {
 
 #[async_trait]
 impl QueryClient for Backend {
-    async fn query(&self, _: &TenantId, query: InstantQuery<'_>) -> Result<Vec<InstantSample>, QueryFailure> {
+    async fn query(
+        &self,
+        _: &ScopedTenant,
+        query: InstantQuery<'_>,
+    ) -> Result<Vec<InstantSample>, QueryFailure> {
         if self.broken.lock().is_some_and(|text| query.text.contains(text)) {
             return Err(QueryFailure { class: ErrorClass::Unavailable, message: "no ingester".to_owned() });
         }
@@ -48,7 +52,7 @@ impl QueryClient for Backend {
 
 #[async_trait]
 impl WriteSink for Backend {
-    async fn write(&self, _: &TenantId, request: WriteRequest) -> Result<WriteSummary, WriteError> {
+    async fn write(&self, _: &ScopedTenant, request: WriteRequest) -> Result<WriteSummary, WriteError> {
         if *self.broken.lock() == Some("write") {
             return Err(WriteError::new(ErrorClass::Unavailable, "no leader"));
         }
@@ -101,7 +105,7 @@ impl Simulation {
             backend.series.lock().add(labels, series);
         }
         let environment = Environment {
-            tenant: TenantId::anonymous(),
+            tenant: TenantId::anonymous().unrestricted(),
             queries: backend.clone(),
             writes: backend.clone(),
             external_labels: Labels::from_pairs([("region", "eu")]).unwrap(),

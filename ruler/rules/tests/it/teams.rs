@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use serde_json::json;
-use sextant_model::{Scope, TenantId};
+use sextant_model::{Scope, ScopedTenant, TenantId};
 use sextant_rules::Origins;
 
 use crate::simulation::{Simulation, group};
@@ -28,7 +28,7 @@ async fn run(expressions: &[String], scope: Option<Scope>) -> Simulation {
     rules.label_cluster("eu");
     let mut run = Simulation::new(rules, 60, &INPUTS);
     let home = if scope.is_some() { "shop" } else { "" };
-    run.environment.tenant = TenantId::anonymous().with_scope(scope);
+    run.environment.tenant = ScopedTenant::of_owner(&TenantId::anonymous(), scope);
     run.evaluator.set_origin(Origins::default().cluster(&run.environment.tenant, 0, "eu").with_home(home));
     run.at(60).await;
     assert_eq!(run.errors(), [""; 0]);

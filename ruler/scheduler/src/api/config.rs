@@ -18,7 +18,7 @@ use serde_yaml_ng::Mapping;
 use sextant_alert::owner;
 use sextant_config::yaml;
 use sextant_kv::KvError;
-use sextant_model::{ErrorClass, TenantId};
+use sextant_model::{ErrorClass, ScopedTenant};
 use sextant_process::Process;
 use sextant_proto::WriteError;
 use sextant_rules::parse_group;
@@ -129,14 +129,14 @@ pub(crate) fn mount_ruler_apis(process: &mut Process, catalog: &Catalog) {
 
 impl Api {
     /// Returns the tenant of a request once the copy is current.
-    async fn begin(&self, Tenants(tenants): Tenants) -> Result<TenantId, Failure> {
+    async fn begin(&self, Tenants(tenants): Tenants) -> Result<ScopedTenant, Failure> {
         let [tenant] = tenants.try_into().map_err(|_| invalid("the ruler API needs exactly one tenant"))?;
         self.catalog.store.sync().await?;
         Ok(tenant)
     }
 
     /// The groups whose keys start with `prefix`, if the caller may see them.
-    fn visible(&self, caller: &TenantId, prefix: &str) -> Vec<Definition> {
+    fn visible(&self, caller: &ScopedTenant, prefix: &str) -> Vec<Definition> {
         let mut stored: Vec<Definition> =
             keys::scan(&self.catalog.store.view(), prefix).map(|(_, group)| group).collect();
         let teams = self.catalog.teams.of(caller);
@@ -147,7 +147,7 @@ impl Api {
     /// The visible groups, ordered by namespace and name.
     async fn groups(
         &self,
-        caller: &TenantId,
+        caller: &ScopedTenant,
         prefix: &str,
     ) -> Result<BTreeMap<String, Vec<Mapping>>, Failure> {
         let mut stored = self.visible(caller, prefix);
@@ -165,7 +165,7 @@ impl Api {
         blocking(parse).await?
     }
 
-    async fn list(&self, caller: &TenantId, prefix: &str) -> Answer {
+    async fn list(&self, caller: &ScopedTenant, prefix: &str) -> Answer {
         let namespaces = self.groups(caller, prefix).await?;
         if namespaces.is_empty() && self.source == Source::Loki {
             return Err(not_found("no rule groups found"));
@@ -174,7 +174,13 @@ impl Api {
     }
 
     /// Deletes the groups whose keys start with `prefix`. With a precondition, that must be the key of one group.
-    async fn delete(&self, caller: &TenantId, prefix: &str, headers: &HeaderMap, missing: &str) -> Answer {
+    async fn delete(
+        &self,
+        caller: &ScopedTenant,
+        prefix: &str,
+        headers: &HeaderMap,
+        missing: &str,
+    ) -> Answer {
         let teams = self.catalog.teams.of(caller);
         owner::confirm_access()?;
         let deleted = self.catalog.store.update(|table, transaction| {

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use sextant_kubernetes::{ObjectStatus, RULE_KINDS, Verdict};
 use sextant_limits::TenantLimits;
-use sextant_model::TenantId;
+use sextant_model::{ScopedTenant, TenantId};
 use sextant_rules::{RuleGroup, parse_file};
 
 use super::visibility::{Visibility, has_origin};
@@ -23,7 +23,7 @@ pub fn load_object(name: &str, object: &str, limits: &TenantLimits) -> Result<Ve
 }
 
 /// The objects in the caller's scope. One with a rule that fails is partly used.
-pub(super) fn statuses(catalog: &Catalog, caller: &TenantId) -> Vec<ObjectStatus> {
+pub(super) fn statuses(catalog: &Catalog, caller: &ScopedTenant) -> Vec<ObjectStatus> {
     let is_shown = |source, name: &str| source == Source::Kubernetes && has_origin(caller, source, name);
     let mut reasons = HashMap::<_, Reasons>::new();
     for stored in catalog.groups(caller).iter().filter(|stored| is_shown(stored.source, &stored.namespace)) {
@@ -57,7 +57,7 @@ struct Reasons {
 }
 
 impl Reasons {
-    fn add(&mut self, catalog: &Catalog, caller: &TenantId, stored: &StoredGroup) {
+    fn add(&mut self, catalog: &Catalog, caller: &ScopedTenant, stored: &StoredGroup) {
         let (mut statuses, has_errors) = {
             let table = catalog.store.view();
             let status = stored.id(caller).status(&table).unwrap_or_default();

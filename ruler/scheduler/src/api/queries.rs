@@ -1,7 +1,7 @@
 //! Lists the queries of the rules, to find the metrics that they use.
 
 use sextant_kv::KvError;
-use sextant_model::TenantId;
+use sextant_model::ScopedTenant;
 use sextant_proto::QueryLanguage;
 use sextant_rules::{Rule, RuleGroup};
 
@@ -10,7 +10,7 @@ use crate::Catalog;
 
 impl Catalog {
     /// The PromQL and SQL of a caller's rules, and of those that read the whole tenant, which the caller must not be shown.
-    pub async fn metric_queries(&self, caller: &TenantId) -> Result<Vec<String>, KvError> {
+    pub async fn metric_queries(&self, caller: &ScopedTenant) -> Result<Vec<String>, KvError> {
         let is_about_metrics =
             |rule: &Rule| matches!(rule.language, QueryLanguage::PromQl | QueryLanguage::Sql);
         self.texts_of_groups(caller, &|group| {
@@ -20,7 +20,7 @@ impl Catalog {
     }
 
     /// The labels and annotations of the same groups. Their templates can run queries too.
-    pub async fn rule_templates(&self, caller: &TenantId) -> Result<Vec<String>, KvError> {
+    pub async fn rule_templates(&self, caller: &ScopedTenant) -> Result<Vec<String>, KvError> {
         self.texts_of_groups(caller, &|group| {
             let of_rules =
                 group.rules.iter().flat_map(|rule| rule.labels.values().chain(rule.annotations.values()));
@@ -31,7 +31,7 @@ impl Catalog {
 
     async fn texts_of_groups(
         &self,
-        caller: &TenantId,
+        caller: &ScopedTenant,
         texts: &(dyn Fn(&RuleGroup) -> Vec<String> + Sync),
     ) -> Result<Vec<String>, KvError> {
         self.store.sync().await?;

@@ -13,7 +13,7 @@ use prost::Message;
 use serde::{Serialize, Serializer, ser::Error};
 use serde_json::{Number, json};
 use sextant_alert::{Annotations, history, remove_findings, rfc3339, scope};
-use sextant_model::{ErrorClass, Scope, TenantId};
+use sextant_model::{ErrorClass, Scope, ScopedTenant, TenantId};
 use sextant_proto::QueryLanguage;
 use sextant_rules::{Rule, RuleGroup, RuleId, RuleKind, language_name};
 use sextant_security::routes::{self, Mount};
@@ -151,7 +151,7 @@ struct Source {
 /// One request.
 struct Reader {
     source: Source,
-    tenants: Vec<TenantId>,
+    tenants: Vec<ScopedTenant>,
 }
 
 pub(crate) fn read_routes(catalog: Catalog, default_interval: i64) -> Router {
@@ -217,14 +217,15 @@ struct GroupState {
 
 impl Reader {
     /// Ordered by namespace and name.
-    fn groups(&self) -> Vec<(&TenantId, StoredGroup)> {
-        let of = |tenant| self.source.catalog.groups(tenant).into_iter().map(move |group| (tenant, group));
-        let mut groups: Vec<_> = self.tenants.iter().flat_map(of).collect();
+    fn groups(&self) -> Vec<(&ScopedTenant, StoredGroup)> {
+        let mut groups = Vec::from_iter(self.tenants.iter().flat_map(|tenant| {
+            self.source.catalog.groups(tenant).into_iter().map(move |group| (tenant, group))
+        }));
         groups.sort_by(|(_, a), (_, b)| (&a.namespace, &a.group.name).cmp(&(&b.namespace, &b.group.name)));
         groups
     }
 
-    fn state(&self, caller: &TenantId, group: &StoredGroup) -> GroupState {
+    fn state(&self, caller: &ScopedTenant, group: &StoredGroup) -> GroupState {
         let id = group.id(caller);
         let (mut status, stored, visibility): (Status, Vec<_>, _) = {
             let table = self.source.catalog.store.view();
@@ -289,7 +290,7 @@ impl Reader {
         Ok(success(page, failed.map(|(_, origin)| origin.error).collect()))
     }
 
-    fn group(&self, tenant: &TenantId, stored: &StoredGroup, filter: &Filter) -> GroupView {
+    fn group(&self, tenant: &ScopedTenant, stored: &StoredGroup, filter: &Filter) -> GroupView {
         let StoredGroup { source, namespace, group } = stored;
         let (id, mut state) = (stored.id(tenant), self.state(tenant, stored));
         let rules = group.rules.iter().zip(group.rule_ids()).filter_map(|(rule, id)| {

@@ -1,7 +1,7 @@
 //! How much of a group a caller sees. In any case it sees the alerts in its scope, and their rules.
 
 use sextant_kv::Table;
-use sextant_model::TenantId;
+use sextant_model::ScopedTenant;
 use sextant_teams::{Owner, Teams};
 
 use crate::{Source, StoredGroup, owners::object_of};
@@ -17,7 +17,7 @@ pub(super) struct Visibility {
 }
 
 impl Visibility {
-    pub fn of(stored: &StoredGroup, caller: &TenantId, teams: &Teams, table: &Table) -> Self {
+    pub fn of(stored: &StoredGroup, caller: &ScopedTenant, teams: &Teams, table: &Table) -> Self {
         let (id, StoredGroup { source, namespace, group }) = (stored.id(caller), stored);
         let owner = id
             .ownership(table)
@@ -36,7 +36,7 @@ impl Visibility {
 }
 
 /// Whether a caller may read a file or object. A scoped one has only its own `kubernetes/CLUSTER/NAMESPACE/NAME`.
-pub(super) fn has_origin(caller: &TenantId, source: Source, name: &str) -> bool {
+pub(super) fn has_origin(caller: &ScopedTenant, source: Source, name: &str) -> bool {
     caller.scope().is_none_or(|own| {
         source == Source::Kubernetes
             && object_of(name).is_some_and(|[cluster, namespace, _]| own.contains(cluster, namespace))

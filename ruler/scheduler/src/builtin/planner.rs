@@ -14,7 +14,7 @@ use std::{
 use futures::{Stream, StreamExt, stream::FuturesUnordered};
 use prost::Message;
 use sextant_kv::{KvError, Lease};
-use sextant_model::TenantId;
+use sextant_model::{ScopedTenant, TenantId};
 use tokio::time::{Instant, timeout};
 
 use super::{census::Census, old_forecast};
@@ -63,7 +63,7 @@ impl Ruler {
                 let has_written = mem::take(&mut schedule.has_written);
                 schedule.may_have_written = false;
                 checks.push(async move {
-                    let outcome = self.check(&tenant, &mut census, has_written, lease).await;
+                    let outcome = self.check(&tenant.unrestricted(), &mut census, has_written, lease).await;
                     (tenant, census, outcome.unwrap_or((PAUSE, true)))
                 });
             }
@@ -114,7 +114,7 @@ impl Ruler {
     /// Returns the pause until the next check, and whether the tenant is silent.
     async fn check(
         &self,
-        tenant: &TenantId,
+        tenant: &ScopedTenant,
         census: &mut Census,
         has_written: bool,
         lease: &Lease,
@@ -148,7 +148,7 @@ impl Ruler {
     }
 
     /// Wakes a silent tenant that has sent something.
-    async fn watch(&self, tenant: &TenantId, plan: &mut Plan, since: i64, has_written: bool) -> Duration {
+    async fn watch(&self, tenant: &ScopedTenant, plan: &mut Plan, since: i64, has_written: bool) -> Duration {
         let senders = timeout(WAKE_WAIT, self.senders(tenant, since, plan.present.as_ref())).await;
         match senders.ok().flatten().map(|senders| senders.is_empty()) {
             Some(true) => return SILENT_PAUSE,
@@ -160,7 +160,7 @@ impl Ruler {
     }
 
     /// Finds the clusters of a tenant that was sending, or that it has stopped. The cheapest queries come first.
-    async fn survey(&self, tenant: &TenantId, plan: &mut Plan, census: &mut Census) -> Duration {
+    async fn survey(&self, tenant: &ScopedTenant, plan: &mut Plan, census: &mut Census) -> Duration {
         // A sender that is always late has not stopped.
         let (now, mut pause) = (self.clock.now() - self.limits.late_data_allowance_ms(tenant), PAUSE);
         let mut found = self.clusters(tenant, "up", now).await;

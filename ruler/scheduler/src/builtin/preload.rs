@@ -7,7 +7,7 @@ use std::{
     ops::RangeInclusive,
 };
 
-use sextant_model::{METRIC_NAME, MatchOp, Matcher, SeriesBuf, SeriesSet, TenantId};
+use sextant_model::{METRIC_NAME, MatchOp, Matcher, ScopedTenant, SeriesBuf, SeriesSet};
 use sextant_promql_eval::{
     Cell, EvalContext, EvalError, EvalParams, QueryResult, Select, SeriesProvider, evaluate, plan,
 };
@@ -37,7 +37,7 @@ impl Preloaded {
     /// Reads what expressions need at these times. `None` if that fails or exceeds the limits.
     pub async fn read(
         client: &dyn QueryClient,
-        tenant: &TenantId,
+        tenant: &ScopedTenant,
         reads: &[&Reads],
         times: RangeInclusive<i64>,
         limits: SelectLimits,

@@ -7,7 +7,7 @@ use std::sync::{
 
 use async_trait::async_trait;
 use parking_lot::Mutex;
-use sextant_model::{ErrorClass, TenantId};
+use sextant_model::{ErrorClass, ScopedTenant, TenantId};
 use sextant_proto::{
     InstantQuery, InstantSample, QueryClient, QueryFailure, QueryLanguage, RangeSeries, Steps, WriteError,
     WriteFence, WriteRequest, WriteSink, WriteSummary,
@@ -118,7 +118,7 @@ impl PartQueries {
     }
 
     /// Whether a silent tenant lacks the samples that any of these rules would need at these steps. False in doubt.
-    pub async fn lacks_inputs(&self, tenant: &TenantId, rules: &[Rule], steps: Steps) -> bool {
+    pub async fn lacks_inputs(&self, tenant: &ScopedTenant, rules: &[Rule], steps: Steps) -> bool {
         if self.silent_since.is_none() {
             return false;
         }
@@ -174,7 +174,7 @@ impl PartQueries {
     }
 
     /// The samples of a rule, which are read together with those of the later rules of its group.
-    async fn preloaded(&self, tenant: &TenantId, rule: &Prepared, time: i64) -> Option<Arc<Preloaded>> {
+    async fn preloaded(&self, tenant: &ScopedTenant, rule: &Prepared, time: i64) -> Option<Arc<Preloaded>> {
         let rest = {
             let (preload, reads) = (self.preload.lock(), rule.reads(time)?);
             if let Some(samples) = preload.samples.as_ref().filter(|samples| samples.covers(reads, time)) {
@@ -201,7 +201,7 @@ impl PartQueries {
 
     async fn run(
         &self,
-        tenant: &TenantId,
+        tenant: &ScopedTenant,
         query: InstantQuery<'_>,
     ) -> Result<Vec<InstantSample>, QueryFailure> {
         let rule = self.prepare(tenant, query.text);
@@ -251,7 +251,7 @@ impl PartQueries {
 impl QueryClient for PartQueries {
     async fn query(
         &self,
-        tenant: &TenantId,
+        tenant: &ScopedTenant,
         query: InstantQuery<'_>,
     ) -> Result<Vec<InstantSample>, QueryFailure> {
         let result = self.run(tenant, query).await;
@@ -262,7 +262,7 @@ impl QueryClient for PartQueries {
 
     async fn query_range(
         &self,
-        tenant: &TenantId,
+        tenant: &ScopedTenant,
         text: &str,
         steps: Steps,
     ) -> Result<Vec<RangeSeries>, QueryFailure> {
@@ -287,14 +287,14 @@ impl QueryClient for PartQueries {
 #[async_trait]
 #[deny(clippy::missing_trait_methods)]
 impl WriteSink for PartQueries {
-    async fn write(&self, tenant: &TenantId, request: WriteRequest) -> Result<WriteSummary, WriteError> {
+    async fn write(&self, tenant: &ScopedTenant, request: WriteRequest) -> Result<WriteSummary, WriteError> {
         self.preload.lock().samples = None;
         self.ruler.dependencies.samples.write(tenant, request).await
     }
 
     async fn write_fenced(
         &self,
-        tenant: &TenantId,
+        tenant: &ScopedTenant,
         request: WriteRequest,
         fence: &WriteFence,
     ) -> Result<WriteSummary, WriteError> {

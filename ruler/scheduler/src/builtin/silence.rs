@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use sextant_model::{METRIC_NAME, MatchOp, Matcher, TenantId, quote::quote};
+use sextant_model::{METRIC_NAME, MatchOp, Matcher, ScopedTenant, quote::quote};
 use sextant_proto::{InstantQuery, QueryLanguage};
 use sextant_rules::CLUSTER_LABEL;
 use tokio::time::timeout;
@@ -41,7 +41,7 @@ fn changed(totals: &str, range: i64, lookback: i64) -> String {
 
 impl Ruler {
     /// The metrics that can still matter to the rules of a tenant that is silent since a time.
-    pub(super) async fn present(&self, tenant: &TenantId, since: i64) -> Option<MetricNames> {
+    pub(super) async fn present(&self, tenant: &ScopedTenant, since: i64) -> Option<MetricNames> {
         let (reach, end) = (self.reach(), self.clock.now() + FUTURE);
         let inputs = reach.inputs(&self.catalog.groups(tenant));
         let all = selectors(inputs.into_iter().filter(|name| name.op == MatchOp::Equal).collect());
@@ -54,7 +54,7 @@ impl Ruler {
     /// The clusters that contradict a plan with this silence.
     pub(super) async fn senders(
         &self,
-        tenant: &TenantId,
+        tenant: &ScopedTenant,
         since: i64,
         present: Option<&MetricNames>,
     ) -> Option<BTreeSet<String>> {
@@ -83,7 +83,7 @@ impl Ruler {
 
     pub(super) async fn clusters(
         &self,
-        tenant: &TenantId,
+        tenant: &ScopedTenant,
         expr: &str,
         time: i64,
     ) -> Option<BTreeSet<String>> {
@@ -93,7 +93,7 @@ impl Ruler {
     /// The values of a label in the result of an expression.
     async fn values(
         &self,
-        tenant: &TenantId,
+        tenant: &ScopedTenant,
         label: &str,
         expr: &str,
         time: i64,
@@ -101,8 +101,9 @@ impl Ruler {
         let text = &format!("group by ({label}) ({expr})");
         let query = InstantQuery { language: QueryLanguage::PromQl, text, time, window: 0 };
         let found = timeout(QUERY_WAIT, self.dependencies.queries.query(tenant, query)).await.ok()?;
-        let found =
-            found.inspect_err(|error| tracing::debug!(%tenant, %error, "cannot check a tenant")).ok()?;
+        let found = found
+            .inspect_err(|error| tracing::debug!(tenant = %tenant.id(), %error, "cannot check a tenant"))
+            .ok()?;
         Some(found.iter().map(|sample| sample.labels.get(label).unwrap_or_default().to_owned()).collect())
     }
 }

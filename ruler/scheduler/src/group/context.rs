@@ -7,7 +7,7 @@ use sextant_alert::Annotations;
 use sextant_incidents::accepted;
 pub(super) use sextant_incidents::merged;
 use sextant_kv::Priority;
-use sextant_model::{Labels, TenantId};
+use sextant_model::{Labels, ScopedTenant};
 use sextant_rules::RuleId;
 use tokio::time::{Instant, sleep_until};
 
@@ -54,7 +54,7 @@ impl Held<'_> {
     /// What is known by now about an alert of a rule.
     pub(super) fn context_of(
         &self,
-        tenant: &TenantId,
+        tenant: &ScopedTenant,
         rule: RuleId,
         labels: &Labels,
         since: i64,

@@ -6,7 +6,7 @@ use prost::Message;
 use serde_json::json;
 use sextant_alert::owner;
 use sextant_limits::TenantLimits;
-use sextant_model::TenantId;
+use sextant_model::ScopedTenant;
 use sextant_rules::{AlertState, CLUSTER_LABEL, Environment, GroupEvaluator, Origin, RuleGroup, RuleKind};
 use tokio::time::{Instant, sleep};
 use xxhash_rust::xxh3::xxh3_64;
@@ -80,7 +80,8 @@ impl Held<'_> {
         };
         let (table, prefix) = (self.store().view(), self.id.key(ACTIVE));
         let teams = self.id.ownership(&table).unwrap_or_default().stored().names();
-        *self.owner.lock() = self.id.tenant.with_scope(self.id.state_owner(&table)).with_teams(teams);
+        *self.owner.lock() =
+            ScopedTenant::of_owner(&self.id.tenant, self.id.state_owner(&table)).with_teams(teams);
         let own = keys::read::<Status>(&table, &self.key(STATUS)).filter(|own| own.plan == self.part.plan);
         let status = self.id.status(&table);
         let (latest, repeats) = (own.as_ref().or(status.as_ref()), own.is_none());
@@ -298,7 +299,7 @@ impl Held<'_> {
     }
 
     /// The tenant, with the scope of the group's queries.
-    fn reader(&self, group: &RuleGroup) -> TenantId {
+    fn reader(&self, group: &RuleGroup) -> ScopedTenant {
         // The matchers of a PrometheusRule miss what no selector reads, such as the series of `info` and the root of a trace.
         // Rules may rely on that, so it is hidden only where scopes are in use.
         let is_confined = self.id.source == Source::Kubernetes
@@ -307,7 +308,7 @@ impl Held<'_> {
         let Some(name) = group.cluster.as_ref().filter(|_| is_confined) else { return self.owner() };
         let scope = |name: &str| serde_json::from_value(json!([{"cluster": name}])).ok();
         // A name that is too long for a scope must not give the whole tenant.
-        self.id.tenant.with_scope(scope(name).or_else(|| scope(&format!("{name:.63}*"))))
+        ScopedTenant::of_owner(&self.id.tenant, scope(name).or_else(|| scope(&format!("{name:.63}*"))))
     }
 
     fn origin(&self, group: &RuleGroup, environment: &Environment) -> Origin {

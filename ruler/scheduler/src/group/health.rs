@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use sextant_kv::Table;
+use sextant_model::ScopedTenant;
 use sextant_rules::{GroupEvaluator, Obstacle, RuleAlert};
 use tokio::time::Instant;
 
@@ -125,7 +126,7 @@ impl Held<'_> {
         keys::scan::<Troubles>(table, &prefix).any(|(key, troubles)| {
             let owner = GroupId::of_key(key).and_then(|(id, _)| id.state_owner(table));
             troubles.descriptions.contains_key(Trouble::RulesNotEvaluated.name())
-                && own.with_scope(owner).covers(own.scope())
+                && ScopedTenant::of_owner(&own, owner).covers(own.scope())
         })
     }
 

@@ -2,7 +2,7 @@
 
 use prost::Message;
 use sextant_alert::{Alert, Annotations, owner, remove_findings};
-use sextant_model::{Labels, TenantId};
+use sextant_model::{Labels, ScopedTenant};
 use sextant_teams::Owner;
 
 use super::{Held, context::merged, save::COMMIT_BYTES};
@@ -14,8 +14,10 @@ use crate::{
 impl Held<'_> {
     /// Continues for the owner of the definition. The alerts inside its scope keep their state.
     pub(super) async fn follow_owner(&self, owner: &Owner) {
-        let (old, new) =
-            (self.owner(), self.id.tenant.with_scope(owner.scope().cloned()).with_teams(owner.teams()));
+        let (old, new) = (
+            self.owner(),
+            ScopedTenant::of_owner(&self.id.tenant, owner.scope().cloned()).with_teams(owner.teams()),
+        );
         if (old.scope(), old.teams()) == (new.scope(), new.teams()) {
             return;
         }
@@ -47,7 +49,7 @@ impl Held<'_> {
     }
 
     /// The team that is notified of an alert, if it may read less than the group does.
-    pub(super) fn audience(&self, labels: &Labels) -> Option<TenantId> {
+    pub(super) fn audience(&self, labels: &Labels) -> Option<ScopedTenant> {
         let team = owner::audience(&self.ruler.catalog.teams, &self.id.tenant, labels);
         (!team.covers(self.owner().scope())).then_some(team)
     }

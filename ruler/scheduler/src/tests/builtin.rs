@@ -97,7 +97,7 @@ impl World {
         let (now, interval) = (self.clock.now(), group.interval.unwrap());
         let plain = Arc::new(Self { clock: self.clock, series: Some(series), ..Self::default() });
         let environment = Environment {
-            tenant: tenant(),
+            tenant: tenant().unrestricted(),
             queries: plain.clone(),
             writes: plain.clone(),
             external_labels: Labels::empty(),

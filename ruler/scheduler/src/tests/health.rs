@@ -66,7 +66,7 @@ async fn removing_a_failing_group_resolves_the_alert_about_it() {
 #[tokio::test(start_paused = true)]
 async fn the_built_in_heartbeat_needs_queries_and_rules() {
     let (world, node) = firing(&format!("{{name: a, rules: [{DOWN}, {HEARTBEAT}]}}")).await;
-    let check = async || node.ruler.check_alerting(&tenant()).await;
+    let check = async || node.ruler.check_alerting(&tenant().unrestricted()).await;
     assert_eq!(check().await, Ok(()));
     for (script, at_once) in
         [(Script::Fail, "queries fail: down"), (Script::Slow(200), "the backend does not respond")]

@@ -23,7 +23,7 @@ const DELETE: &str = "DELETE /rules/n/g";
 /// Each client has a process of its own.
 struct Client {
     api: Router,
-    caller: TenantId,
+    caller: ScopedTenant,
 }
 
 struct Reply {
@@ -35,7 +35,7 @@ struct Reply {
 impl Client {
     async fn new(world: &World, scope: &str) -> Self {
         let api = api::ruler_api(world.catalog(world.store().await), Source::Mimir, Arc::default(), false);
-        Self { api, caller: tenant().with_scope(Some(scope.parse().unwrap())) }
+        Self { api, caller: tenant().unrestricted().with_scope(scope.parse().unwrap()) }
     }
 
     async fn send(&self, line: &str, [name, value]: [&str; 2], rules: &[Value]) -> Reply {

@@ -14,10 +14,10 @@ const BANK: &str = "/bank";
 impl World {
     /// Calls Prometheus' API or Mimir's.
     pub(super) async fn call(&self, scope: &str, line: &str, body: &str) -> (u16, String) {
-        self.call_as(tenant().with_scope(Some(scope.parse().unwrap())), line, body).await
+        self.call_as(tenant().unrestricted().with_scope(scope.parse().unwrap()), line, body).await
     }
 
-    pub(super) async fn call_as(&self, caller: TenantId, line: &str, body: &str) -> (u16, String) {
+    pub(super) async fn call_as(&self, caller: ScopedTenant, line: &str, body: &str) -> (u16, String) {
         let ((method, path), catalog) = (line.split_once(' ').unwrap(), self.catalog(self.store().await));
         let request = Request::builder().method(method).uri(path).extension(Tenants(vec![caller]));
         let routes = api::read_routes(catalog.clone(), 0).merge(api::ruler_api(

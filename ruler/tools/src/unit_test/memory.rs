@@ -8,8 +8,8 @@ use std::{
 use async_trait::async_trait;
 use parking_lot::Mutex;
 use sextant_model::{
-    ErrorClass, Histogram, HistogramSample, Labels, METRIC_NAME, MatchOp, NO_START, ResetHint, SeriesBuf,
-    SeriesSet, TenantId,
+    ErrorClass, Histogram, HistogramSample, Labels, METRIC_NAME, MatchOp, NO_START, ResetHint, ScopedTenant,
+    SeriesBuf, SeriesSet,
 };
 use sextant_promql::{Expr, SequenceValue};
 use sextant_promql_eval::{
@@ -162,7 +162,11 @@ impl SeriesProvider for Memory {
 
 #[async_trait]
 impl QueryClient for Memory {
-    async fn query(&self, _: &TenantId, query: InstantQuery<'_>) -> Result<Vec<InstantSample>, QueryFailure> {
+    async fn query(
+        &self,
+        _: &ScopedTenant,
+        query: InstantQuery<'_>,
+    ) -> Result<Vec<InstantSample>, QueryFailure> {
         // A test has no logs, spans or tables.
         if query.language != QueryLanguage::PromQl {
             return Ok(Vec::new());
@@ -175,7 +179,7 @@ impl QueryClient for Memory {
 #[async_trait]
 #[deny(clippy::missing_trait_methods)]
 impl WriteSink for Memory {
-    async fn write(&self, _: &TenantId, request: WriteRequest) -> Result<WriteSummary, WriteError> {
+    async fn write(&self, _: &ScopedTenant, request: WriteRequest) -> Result<WriteSummary, WriteError> {
         // As in promtool. Otherwise a test would check an input series in place of the rule that records it.
         for series in &request.series {
             if series.samples.iter().any(|sample| self.conflicts(&series.labels, sample.t, sample.v)) {
@@ -200,7 +204,7 @@ impl WriteSink for Memory {
 
     async fn write_fenced(
         &self,
-        tenant: &TenantId,
+        tenant: &ScopedTenant,
         request: WriteRequest,
         fence: &WriteFence,
     ) -> Result<WriteSummary, WriteError> {
@@ -211,13 +215,16 @@ impl WriteSink for Memory {
 
 #[cfg(test)]
 mod tests {
+    use sextant_model::TenantId;
+
     use super::*;
 
     #[tokio::test]
     async fn a_closed_fence_fails_the_write() {
         let memory = Memory::new(1, &TestOptions::default());
         let fence = WriteFence::new(|| async { Err("deleted".into()) });
-        let result = memory.write_fenced(&TenantId::anonymous(), WriteRequest::default(), &fence).await;
+        let result =
+            memory.write_fenced(&TenantId::anonymous().unrestricted(), WriteRequest::default(), &fence).await;
         assert!(result.unwrap_err().to_string().contains("deleted"));
     }
 }

@@ -107,7 +107,7 @@ impl Scenario<'_> {
     fn environment(&self, memory: &Arc<Memory>, interval: i64) -> Result<Environment, String> {
         let external_labels = Labels::from_pairs(&self.test.external_labels);
         Ok(Environment {
-            tenant: TenantId::anonymous(),
+            tenant: TenantId::anonymous().unrestricted(),
             queries: memory.clone(),
             writes: memory.clone(),
             external_labels: external_labels.map_err(|e| self.at(".external_labels", e.to_string()))?,

@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, time::Duration};
 
 use anyhow::Result;
 use futures::{StreamExt, future::try_join_all, stream};
-use sextant_model::{METRIC_NAME, Matcher, TenantId, clock::now_ms};
+use sextant_model::{METRIC_NAME, Matcher, ScopedTenant, clock::now_ms};
 use sextant_proto::SelectLimits;
 use sextant_shard::{SelectRequest, ShardId};
 use sextant_storage::Heads;
@@ -28,7 +28,8 @@ impl Overview {
             let shards = self.shards.client();
             let lists = Vec::from_iter((0..shards.shard_count()).map(|shard| shards.tenants(ShardId(shard))));
             let tenants = BTreeSet::from_iter(try_join_all(lists).await.unwrap_or_default().concat());
-            let reads = Vec::from_iter(tenants.into_iter().map(|tenant| self.conflicts_of(tenant)));
+            let reads =
+                Vec::from_iter(tenants.into_iter().map(|tenant| self.conflicts_of(tenant.unrestricted())));
             let mut reads = stream::iter(reads).buffered(CONCURRENT_TENANTS);
             while let Some(read) = reads.next().await {
                 match read {
@@ -42,7 +43,7 @@ impl Overview {
         problems
     }
 
-    async fn conflicts_of(&self, tenant: TenantId) -> Result<Option<String>> {
+    async fn conflicts_of(&self, tenant: ScopedTenant) -> Result<Option<String>> {
         let (manifests, shards) = (self.statistics.manifests(&tenant), self.shards.client());
         let manifest = manifests.load(&tenant).await?;
         let ask = |shard, after| {
@@ -67,7 +68,8 @@ impl Overview {
         let names = Vec::from_iter(names).join(", ");
         let more = if metrics.len() > NAMED_METRICS_MAX { " and more" } else { "" };
         Ok(Some(format!(
-            "tenant {tenant}: series of {names}{more} have several writers; give each writer a label of its own (see {GAUGE})"
+            "tenant {}: series of {names}{more} have several writers; give each writer a label of its own (see {GAUGE})",
+            tenant.id()
         )))
     }
 }

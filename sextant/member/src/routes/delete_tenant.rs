@@ -13,7 +13,7 @@ use axum::{
 use serde_json::json;
 use sextant_dashboards::Dashboards;
 use sextant_kv::Store;
-use sextant_model::{ErrorClass, TenantId};
+use sextant_model::{ErrorClass, ScopedTenant, TenantId};
 use sextant_process::Process;
 use sextant_security::routes::{self, Mount};
 use sextant_server::{Tenants, error, tenants};
@@ -55,7 +55,7 @@ impl Api {
         if query.is_some_and(|query| !query.is_empty()) {
             return Err((ErrorClass::BadRequest, "there are no parameters: X-Scope-OrgID names the tenant"));
         }
-        let Ok([tenant]) = <[TenantId; 1]>::try_from(tenants.0) else {
+        let Ok([tenant]) = <[TenantId; 1]>::try_from(ScopedTenant::ids(&tenants.0)) else {
             return Err((ErrorClass::BadRequest, "X-Scope-OrgID must name exactly one tenant"));
         };
         let (shards, manifests) = (self.overview.shards.client(), self.overview.manifests.clone());

@@ -9,7 +9,7 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use serde::Deserialize;
-use sextant_model::ErrorClass;
+use sextant_model::{ErrorClass, ScopedTenant, TenantId};
 use sextant_process::Process;
 use sextant_security::routes::{self, Mount};
 use sextant_server::{Tenants, body::bound_queries, error, plain};
@@ -61,12 +61,12 @@ struct FlushParams {
 }
 
 /// A flush fails on a full volume, so expired rows go first: those in blocks and, if that is not enough, those in the heads.
-async fn flush_making_room(s: &Overview, tenants: &Tenants) -> anyhow::Result<()> {
+async fn flush_making_room(s: &Overview, tenants: &[TenantId]) -> anyhow::Result<()> {
     const PLAIN_ATTEMPTS: usize = 3;
-    if tenants.0.is_empty() || !s.multi_tenancy {
+    if tenants.is_empty() || !s.multi_tenancy {
         s.compactor.apply_size_limit().await;
     }
-    s.compactor.make_room(&tenants.0).await?;
+    s.compactor.make_room(tenants).await?;
     let flush = || async {
         s.shards.flush().await?;
         // These checkpoints may fit only while the reserve is lent.
@@ -74,11 +74,11 @@ async fn flush_making_room(s: &Overview, tenants: &Tenants) -> anyhow::Result<()
     };
     for _ in 0..PLAIN_ATTEMPTS {
         match flush().await {
-            Err(_) if s.compactor.is_short_of_room() => s.compactor.make_room(&tenants.0).await?,
+            Err(_) if s.compactor.is_short_of_room() => s.compactor.make_room(tenants).await?,
             done => return done,
         }
     }
-    s.compactor.squeeze(&tenants.0, flush()).await
+    s.compactor.squeeze(tenants, flush()).await
 }
 
 async fn flush(
@@ -90,13 +90,14 @@ async fn flush(
         Ok(p) => p,
         Err(e) => return error(ErrorClass::BadRequest, &e.to_string()),
     };
+    let tenants = ScopedTenant::ids(&tenants.0);
     let flushed =
         if params.compact { Box::pin(flush_making_room(&s, &tenants)).await } else { s.shards.flush().await };
     if let Err(e) = flushed {
         return error(ErrorClass::Unavailable, &format!("{e:#}"));
     }
     if params.compact
-        && let Err(e) = s.compact(&tenants.0).await
+        && let Err(e) = s.compact(&tenants).await
     {
         return error(ErrorClass::Unavailable, &format!("compaction: {e:#}"));
     }

@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use sextant_dashboards::DASHBOARDS_MAX;
 use sextant_kv::Store;
 use sextant_limits::{LimitsHandle, TenantLimits};
-use sextant_model::{ErrorClass, TenantId, clock};
+use sextant_model::{ErrorClass, ScopedTenant, TenantId, clock};
 use sextant_process::Process;
 use sextant_proto::WriteError;
 use sextant_security::{
@@ -71,7 +71,7 @@ async fn list(State(usage): State<Arc<Usage>>, Extension(identity): Extension<Id
     };
     usage.overview.statistics.sync().await;
     let outage = usage.alerting.sync().await.err();
-    let of_tenants = stream::iter(tenants).map(|tenant| usage.of(tenant, outage.is_none()));
+    let of_tenants = stream::iter(tenants).map(|tenant| usage.of(tenant.unrestricted(), outage.is_none()));
     let mut entries = of_tenants.buffered(CONCURRENT_TENANTS).enumerate();
     let write = async {
         let mut body = ResponseWriter::default();
@@ -93,7 +93,7 @@ async fn list(State(usage): State<Arc<Usage>>, Extension(identity): Extension<Id
 
 impl Usage {
     /// What cannot be read is left out, and named in `error`.
-    async fn of(&self, tenant: TenantId, has_alerting: bool) -> Value {
+    async fn of(&self, tenant: ScopedTenant, has_alerting: bool) -> Value {
         let limits = self.limits.of(&tenant);
         let shards = self.overview.shards.client();
         let signals = tenant_usage(&*shards, &self.overview.statistics.manifests(&tenant), &tenant).await;
@@ -119,7 +119,7 @@ impl Usage {
     /// What the heads hold.
     async fn recent(
         &self,
-        tenant: &TenantId,
+        tenant: &ScopedTenant,
         signals: &[SignalUsage],
         limits: &TenantLimits,
     ) -> Result<Vec<Item>> {

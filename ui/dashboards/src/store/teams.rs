@@ -5,7 +5,7 @@ use std::{collections::HashMap, sync::Arc, time::Duration};
 use futures::{StreamExt, TryStreamExt, stream};
 use object_store::ObjectMeta;
 use serde_json::json;
-use sextant_model::TenantId;
+use sextant_model::{ScopedTenant, TenantId};
 use sextant_teams::{Directory, Owner, Right, Teams, shares};
 
 use super::{CONCURRENT_READS, DASHBOARDS_MAX, DIRECTORY, Dashboards, Summary, is_gone, path_of, version_of};
@@ -91,7 +91,7 @@ impl Dashboards {
     }
 
     /// Derives a missing uid from the team's name, so that it outlasts the scope, unless the team has one from its scope already.
-    pub(crate) async fn derive_uid(&self, caller: &TenantId, upload: &mut Upload) -> Result<()> {
+    pub(crate) async fn derive_uid(&self, caller: &ScopedTenant, upload: &mut Upload) -> Result<()> {
         let owner = self.teams.of(caller).choose(caller, Right::Write, &upload.wish, None)?;
         let (of_scope, of_teams) =
             (upload.uid_for(owner.scope()), upload.uid_for(Some(owner.names().join("\n"))));

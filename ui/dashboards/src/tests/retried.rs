@@ -61,7 +61,7 @@ impl ObjectStore for Retrying {
 #[tokio::test]
 async fn a_save_conflicts_with_others_but_not_with_itself() {
     let manifests = Manifests::new(Arc::new(Retrying::default()), METRICS, ManifestOptions::default());
-    let (dashboards, tenant) = (Dashboards::new(Arc::new(manifests)), TenantId::anonymous());
+    let (dashboards, tenant) = (Dashboards::new(Arc::new(manifests)), TenantId::anonymous().unrestricted());
     let save = |version: u64, overwrite: bool| {
         let body = json!({"dashboard": {"title": "A"}, "version": version, "overwrite": overwrite});
         dashboards.save(&tenant, upload(body))

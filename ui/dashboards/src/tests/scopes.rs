@@ -3,23 +3,23 @@
 use std::{fs, sync::Arc};
 
 use serde_json::json;
-use sextant_model::TenantId;
+use sextant_model::{ScopedTenant, TenantId};
 use sextant_storage::{METRICS, ManifestOptions, Manifests};
 use sextant_teams::{Wish, testing::TeamFile};
 
 use super::on_disk;
 use crate::{Dashboards, Error, error::Result, upload::Upload};
 
-fn caller(scope: &str) -> TenantId {
-    TenantId::anonymous().with_scope(Some(scope.parse().unwrap()))
+fn caller(scope: &str) -> ScopedTenant {
+    TenantId::anonymous().unrestricted().with_scope(scope.parse().unwrap())
 }
 
-async fn save(dashboards: &Dashboards, caller: &TenantId, uid: &str, owner: Option<&str>) -> Result<u64> {
+async fn save(dashboards: &Dashboards, caller: &ScopedTenant, uid: &str, owner: Option<&str>) -> Result<u64> {
     let body = json!({"dashboard": {"uid": uid, "title": "Overview"}, "overwrite": true}).to_string();
     dashboards.save(caller, Upload::parse_for(body.as_bytes(), caller, Wish::new(None, owner)?)?).await
 }
 
-async fn listed(dashboards: &Dashboards, caller: &TenantId) -> Vec<String> {
+async fn listed(dashboards: &Dashboards, caller: &ScopedTenant) -> Vec<String> {
     let (summaries, warnings) = dashboards.list(caller).await.unwrap();
     assert_eq!(warnings, [""; 0]);
     summaries.into_iter().map(|summary| summary.uid).collect()
