@@ -12,7 +12,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 use sextant_changes::params::{rfc3339, subject, time};
 use sextant_checks::{Case, Harm, SymptomQuery, check_names};
-use sextant_model::{Gaps, TenantId};
+use sextant_model::{Gaps, ScopedTenant};
 use sextant_security::routes::{self, Mount};
 use sextant_server::{BadParameter, Lazy, Params, ResponseWriter, Tenants, params::now_ns};
 
@@ -59,7 +59,7 @@ pub fn routes(reader_of: ReaderOf) -> Router {
 async fn run(
     reader: Arc<dyn SignalReader>,
     shared: &SharedDiagnoses,
-    tenants: Vec<TenantId>,
+    tenants: Vec<ScopedTenant>,
     params: &Params,
 ) -> Result<Arc<Diagnosis>> {
     params.check_known(&[
@@ -104,7 +104,7 @@ fn duration(params: &Params, name: &'static str, max: Duration) -> Result<Option
     Ok(given)
 }
 
-fn respond(diagnosis: &Diagnosis, tenants: &[TenantId]) -> Result<Response> {
+fn respond(diagnosis: &Diagnosis, tenants: &[ScopedTenant]) -> Result<Response> {
     let signals = diagnosis.coverage.iter().map(|read| {
         json!({"cluster": read.cluster, "signal": read.signal, "status": read.status(), "rows": read.rows, "problems": read.problems})
     });

@@ -11,7 +11,7 @@ use std::{
 
 use serde_json::json;
 use sextant_checks::{Category, EXTERNAL, Explained, Finding, LIKELY, Object};
-use sextant_model::{ScopeEntry, TenantId};
+use sextant_model::{ScopeEntry, ScopedTenant};
 use tokio::{task::spawn_blocking, time::Instant};
 
 use crate::{
@@ -28,7 +28,7 @@ const UNCHECKED: &str = "cannot fully check whether a cause lies outside your sc
 /// What a caller cannot see of one cluster.
 pub struct Outside {
     cluster: String,
-    tenants: Vec<TenantId>,
+    tenants: Vec<ScopedTenant>,
     reader_of: ReaderOf,
 }
 
@@ -80,7 +80,7 @@ impl Outside {
 
     async fn diagnose(
         &self,
-        tenants: &[TenantId],
+        tenants: &[ScopedTenant],
         request: &Request,
         deadline: Instant,
     ) -> Result<Arc<Whole>> {
@@ -179,13 +179,13 @@ impl Outside {
     }
 
     /// The tenant without its scope. A snapshot without a cluster would mix all clusters, so it keeps to those of the victims.
-    fn widen(&self, tenant: &TenantId, victims: &BTreeSet<Object>) -> Option<TenantId> {
+    fn widen(&self, tenant: &ScopedTenant, victims: &BTreeSet<Object>) -> Option<ScopedTenant> {
         let Some(scope) = tenant.scope().filter(|_| self.cluster.is_empty()) else {
-            return Some(tenant.with_scope(None));
+            return Some(tenant.unrestricted());
         };
         let used = scope.entries().iter().filter(|entry| victims.iter().any(|id| has(entry, &id.namespace)));
         let clusters = used.map(|entry| entry.cluster.as_ref().map_or(json!({}), |c| json!({"cluster": c})));
-        Some(tenant.with_scope(Some(serde_json::from_value(clusters.collect()).ok()?)))
+        Some(tenant.with_scope(serde_json::from_value(clusters.collect()).ok()?))
     }
 
     fn is_inside(&self, object: &Object) -> bool {

@@ -6,12 +6,12 @@ use arrow_array::RecordBatch;
 use async_trait::async_trait;
 use futures::stream::BoxStream;
 use sextant_changes::{HistoryReader, TimeRange};
-use sextant_model::{Labels, TenantId};
+use sextant_model::{Labels, ScopedTenant};
 
 use crate::{LogPatterns, Result, Sources};
 
 /// Creates the reader of one diagnosis.
-pub type ReaderOf = Arc<dyn Fn(Vec<TenantId>) -> Arc<dyn SignalReader> + Send + Sync>;
+pub type ReaderOf = Arc<dyn Fn(Vec<ScopedTenant>) -> Arc<dyn SignalReader> + Send + Sync>;
 
 /// Values by time, oldest first.
 pub type Points = Vec<(i64, f64)>;
@@ -55,7 +55,7 @@ pub trait SignalReader: HistoryReader {
     fn rows(&self, statement: &str) -> BoxStream<'static, Result<RecordBatch>>;
 
     /// Its tenants with their scopes, and a source of readers for other scopes. `None` if it applies no scope.
-    fn origin(&self) -> Option<(Vec<TenantId>, ReaderOf)> {
+    fn origin(&self) -> Option<(Vec<ScopedTenant>, ReaderOf)> {
         None
     }
 }

@@ -3,7 +3,7 @@
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
-use sextant_model::{ErrorClass, TenantId};
+use sextant_model::{ErrorClass, ScopedTenant};
 use sextant_server::params::now_ns;
 use tokio::time::{Instant, timeout_at};
 
@@ -57,7 +57,7 @@ impl SharedDiagnoses {
     /// The result of an equal request that ended at most `age_max` ago, or else a new one. `at` is `None` for the present.
     pub async fn get(
         &self,
-        (tenants, reader): (Vec<TenantId>, Arc<dyn SignalReader>),
+        (tenants, reader): (Vec<ScopedTenant>, Arc<dyn SignalReader>),
         request: Request,
         at: Option<i64>,
         age_max: Duration,
@@ -65,7 +65,7 @@ impl SharedDiagnoses {
         let names = [&request.cluster, &request.namespace, &request.workload].map(String::clone);
         let (arrived, timeout, symptom_query) = (Instant::now(), request.timeout, request.symptom_query);
         let key = |at| {
-            (tenants.iter().map(TenantId::qualified).collect(), names.clone(), at, timeout, symptom_query)
+            (tenants.iter().map(ScopedTenant::qualified).collect(), names.clone(), at, timeout, symptom_query)
         };
         let latest = self.results.latest(key(at));
         // Those ahead came earlier with the same timeout, which therefore bounds this wait.
@@ -102,13 +102,13 @@ impl Sharing {
     /// A recent result for the same widened tenants, or else that of `run`.
     pub async fn get(
         &self,
-        tenants: &[TenantId],
+        tenants: &[ScopedTenant],
         cluster: &str,
         request: &Request,
         deadline: Instant,
         run: impl Future<Output = Result<Arc<Whole>>>,
     ) -> Result<Arc<Whole>> {
-        let tenants = tenants.iter().map(TenantId::qualified).collect();
+        let tenants = tenants.iter().map(ScopedTenant::qualified).collect();
         let names = [cluster, &request.namespace, ""].map(str::to_owned);
         let latest = self.wholes.latest((tenants, names, self.at, request.timeout, request.symptom_query));
         let Ok(mut latest) = timeout_at(deadline, latest.lock()).await else {

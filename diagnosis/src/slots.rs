@@ -10,7 +10,7 @@ use futures::{
 };
 use sextant_changes::{HistoryReader, Outline, Page, ServiceCall, TimeRange, Wanted};
 use sextant_kubernetes::{Event, ObjectFilter, Version};
-use sextant_model::{Labels, TenantId};
+use sextant_model::{Labels, ScopedTenant};
 
 use crate::{Claim, LogPatterns, Points, ReaderOf, Result, SignalReader, Sources, Turns};
 
@@ -137,7 +137,7 @@ impl SignalReader for Limited {
         rows.flatten_stream().boxed()
     }
 
-    fn origin(&self) -> Option<(Vec<TenantId>, ReaderOf)> {
+    fn origin(&self) -> Option<(Vec<ScopedTenant>, ReaderOf)> {
         let ((tenants, reader_of), slots) = (self.signals.as_ref()?.origin()?, self.slots.clone());
         Some((tenants, Arc::new(move |tenants| slots.limit(reader_of(tenants)))))
     }

@@ -8,7 +8,7 @@
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use sextant_model::TenantId;
+use sextant_model::{ScopedTenant, TenantId};
 use tokio::sync::oneshot;
 
 /// A number of slots. Clones share them.
@@ -51,10 +51,10 @@ struct Waiter {
 
 impl Claim {
     /// An ordinary claim. As a query does, it counts for its first tenant.
-    pub fn of(tenants: &[TenantId]) -> Self {
+    pub fn of(tenants: &[ScopedTenant]) -> Self {
         Self {
-            tenant: tenants.first().cloned(),
-            team: tenants.iter().find_map(TenantId::team),
+            tenant: tenants.first().map(|tenant| tenant.id().clone()),
+            team: tenants.iter().find_map(ScopedTenant::team),
             is_urgent: false,
             rank: (0, 0),
         }

@@ -35,7 +35,7 @@ use sextant_changes::{
     TimeRange, despite_gaps,
     params::{subject, time},
 };
-use sextant_model::{Gaps, TenantId, place::Part, quote::quote};
+use sextant_model::{Gaps, ScopedTenant, place::Part, quote::quote};
 use sextant_security::routes::{self, Mount};
 use sextant_server::{BadParameter, Params, ResponseWriter, Tenants, params::now_ns};
 
@@ -109,7 +109,7 @@ pub(crate) fn routes(reader_of: &ReaderOf) -> Router {
 
 async fn respond(
     reader: &dyn SignalReader,
-    tenants: &[TenantId],
+    tenants: &[ScopedTenant],
     params: &Params,
     own: &[&'static str],
     handler: Handler,

@@ -46,7 +46,7 @@ fn start() -> std::io::Result<Server> {
     let router = federation_routes(querier.clone())
         .merge(prometheus_routes(querier.clone(), Arc::default()))
         .nest("/loki", loki_routes(querier.clone()))
-        .layer(Extension(Tenants(vec![TenantId::anonymous()])));
+        .layer(Extension(Tenants(vec![TenantId::anonymous().unrestricted()])));
     let listener = runtime.block_on(TcpListener::bind("127.0.0.1:0"))?;
     let address = listener.local_addr()?;
     let (running, stopping) = watch::channel(false);
@@ -54,7 +54,7 @@ fn start() -> std::io::Result<Server> {
     runtime.spawn(postgres::serve(
         listener,
         querier,
-        Arc::new(|_| Ok(vec![TenantId::anonymous()])),
+        Arc::new(|_| Ok(vec![TenantId::anonymous().unrestricted()])),
         gate,
         stopping,
     ));

@@ -9,7 +9,7 @@ use axum::{
     middleware::{Next, from_fn, from_fn_with_state},
     routing::{MethodRouter, any_service},
 };
-use sextant_model::TenantId;
+use sextant_model::ScopedTenant;
 use sextant_process::Process;
 use sextant_profile_api::ProfileApi;
 use sextant_querier_api::{
@@ -84,7 +84,7 @@ pub fn mount(process: &mut Process, querier: &Querier, around: Surroundings) -> 
 fn trace_api(querier: &Querier, process: &Process) -> TraceApi {
     TraceApi {
         reader: Arc::new(querier.clone()),
-        tenants: partial::resolver(process.tenant_resolver()),
+        tenants: process.tenant_resolver(),
         regex_budget: regex_budget(querier.clone()),
     }
 }
@@ -92,13 +92,13 @@ fn trace_api(querier: &Querier, process: &Process) -> TraceApi {
 fn profile_api(querier: &Querier, process: &Process) -> ProfileApi {
     ProfileApi {
         reader: Arc::new(querier.clone()),
-        tenants: partial::resolver(process.tenant_resolver()),
+        tenants: process.tenant_resolver(),
         regex_budget: regex_budget(querier.clone()),
         limits: process.limits.clone(),
     }
 }
 
-fn regex_budget(querier: Querier) -> Arc<dyn Fn(&[TenantId]) -> usize + Send + Sync> {
+fn regex_budget(querier: Querier) -> Arc<dyn Fn(&[ScopedTenant]) -> usize + Send + Sync> {
     Arc::new(move |tenants| querier.query_memory(tenants).limit() / 4)
 }
 

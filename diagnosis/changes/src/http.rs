@@ -11,7 +11,7 @@ use axum::{
 use serde::Serialize;
 use serde_json::{Value, json, value::RawValue};
 use sextant_kubernetes::{FieldChange, ObjectFilter, ObjectRef, Version};
-use sextant_model::{ErrorClass, Gaps, TenantId};
+use sextant_model::{ErrorClass, Gaps, ScopedTenant};
 use sextant_proto::WriteError;
 use sextant_security::routes::{self, Mount};
 use sextant_server::{BadParameter, Lazy, Params, ResponseWriter, Tenants, params::now_ns};
@@ -38,13 +38,13 @@ const OF_RANGE: &[&str] = &["start", "end", "cluster", "kind", "namespace", "nam
 /// The history that a request reads, and whose it is.
 struct Reader {
     history: Arc<dyn HistoryReader>,
-    tenants: Vec<TenantId>,
+    tenants: Vec<ScopedTenant>,
 }
 
 type Answer = Result<Response, QueryError>;
 
 /// The routes, relative to `/api/v1`. They need the extension [`Tenants`].
-pub fn routes(reader_of: Arc<dyn Fn(Vec<TenantId>) -> Arc<dyn HistoryReader> + Send + Sync>) -> Router {
+pub fn routes(reader_of: Arc<dyn Fn(Vec<ScopedTenant>) -> Arc<dyn HistoryReader> + Send + Sync>) -> Router {
     Router::new()
         .mount(routes::CHANGES, endpoint(&reader_of, OF_CHANGES, ranked))
         .mount(routes::CHANGE_ANNOTATIONS, endpoint(&reader_of, OF_ANNOTATIONS, annotations))
@@ -54,7 +54,7 @@ pub fn routes(reader_of: Arc<dyn Fn(Vec<TenantId>) -> Arc<dyn HistoryReader> + S
 }
 
 fn endpoint<F: Future<Output = Answer> + Send + 'static>(
-    reader_of: &Arc<dyn Fn(Vec<TenantId>) -> Arc<dyn HistoryReader> + Send + Sync>,
+    reader_of: &Arc<dyn Fn(Vec<ScopedTenant>) -> Arc<dyn HistoryReader> + Send + Sync>,
     known: &'static [&'static str],
     answer: fn(Reader, Params) -> F,
 ) -> axum::routing::MethodRouter {
@@ -70,7 +70,7 @@ fn endpoint<F: Future<Output = Answer> + Send + 'static>(
 }
 
 /// Runs a request again if it failed and has found new gaps, since it may have listed an object from a block that it now lacks.
-pub async fn despite_gaps<T, F>(tenants: &[TenantId], request: impl Fn() -> F) -> Result<T, QueryError>
+pub async fn despite_gaps<T, F>(tenants: &[ScopedTenant], request: impl Fn() -> F) -> Result<T, QueryError>
 where
     F: Future<Output = Result<T, QueryError>>,
 {
@@ -211,7 +211,7 @@ struct List {
     shown: usize,
     limit: usize,
     bytes_max: usize,
-    tenants: Vec<TenantId>,
+    tenants: Vec<ScopedTenant>,
     warnings: Vec<String>,
 }
 

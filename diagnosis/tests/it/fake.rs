@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use sextant_changes::{HistoryReader, Service, ServiceCall, TimeRange};
 use sextant_diagnosis::{LogPatterns, Points, QueryError, ReaderOf, SignalReader};
 use sextant_kubernetes::{Event, ObjectFilter, ObjectRef, Version, text};
-use sextant_model::{ErrorClass, Labels, TenantId};
+use sextant_model::{ErrorClass, Labels, ScopedTenant};
 
 type Result<T> = std::result::Result<T, QueryError>;
 
@@ -23,7 +23,7 @@ pub struct Fake {
     /// Their changes, the oldest first.
     pub versions: Vec<Version>,
     /// The scoped tenant whose part this is, and the whole.
-    pub part_of: Option<(TenantId, ReaderOf)>,
+    pub part_of: Option<(ScopedTenant, ReaderOf)>,
     pub calls: Vec<(&'static str, &'static str)>,
     /// Pods and their lines, all a second after 1970 began.
     pub lines: Vec<(&'static str, String)>,
@@ -170,7 +170,7 @@ impl SignalReader for Fake {
         futures::stream::iter(self.failing.contains(&"rows").then_some(Err(error)).or(batch)).boxed()
     }
 
-    fn origin(&self) -> Option<(Vec<TenantId>, ReaderOf)> {
+    fn origin(&self) -> Option<(Vec<ScopedTenant>, ReaderOf)> {
         self.part_of.clone().map(|(tenant, whole)| (vec![tenant], whole))
     }
 }

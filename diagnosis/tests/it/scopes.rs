@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use serde_json::{Value, json};
-use sextant_model::TenantId;
+use sextant_model::ScopedTenant;
 
 use crate::{
     api::{each, get},
@@ -14,7 +14,7 @@ use crate::{
 async fn both(whole: Fake, query: &str) -> (Value, Value) {
     let own = Vec::from_iter(whole.objects.iter().filter(|o| o["metadata"]["namespace"] == "n0").cloned());
     let part = |part_of| Fake { objects: own.clone(), part_of, ..Fake::default() };
-    let origin = (TenantId::from_qualified("a{eu/n0}").unwrap(), Arc::new(whole).reader_of());
+    let origin = (ScopedTenant::from_qualified("a{eu/n0}").unwrap(), Arc::new(whole).reader_of());
     let query = format!("{query}&at=600&snapshot=true");
     (get(part(Some(origin)), &query).await.1, get(part(None), &query).await.1)
 }
@@ -91,11 +91,11 @@ async fn without_objects_other_clusters_stay_unread() {
     let slow = || Fake { slow_since: Some(7200 * 1_000_000_000), ..Fake::default() };
     let whole = Arc::new(slow());
     let reader_of = whole.clone().reader_of();
-    let widened = Arc::new(move |tenants: Vec<TenantId>| {
+    let widened = Arc::new(move |tenants: Vec<ScopedTenant>| {
         assert_eq!(tenants[0].qualified(), "a{eu/}");
         reader_of(tenants)
     });
-    let tenant = TenantId::from_qualified("a{eu/n0,us/n1}").unwrap();
+    let tenant = ScopedTenant::from_qualified("a{eu/n0,us/n1}").unwrap();
     let scoped = get(Fake { part_of: Some((tenant, widened)), ..slow() }, "namespace=n0&at=7800").await;
     assert_eq!(scoped, get(slow(), "namespace=n0&at=7800").await);
     assert!(!whole.reads.lock().is_empty());

@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use axum::{body::Body, http::Request};
 use futures::future::join_all;
 use sextant_diagnosis::{Claim, Turns};
-use sextant_model::TenantId;
+use sextant_model::{ScopedTenant, TenantId};
 use sextant_server::Tenants;
 use tokio::time::{sleep, timeout};
 use tower::ServiceExt;
@@ -18,7 +18,7 @@ async fn get(routes: &axum::Router, tenant: &str, query: String) {
 
 async fn status(routes: &axum::Router, tenant: &str, query: String) -> u16 {
     let request = Request::get(format!("/diagnosis?{query}"))
-        .extension(Tenants(vec![TenantId::from_qualified(tenant).unwrap()]));
+        .extension(Tenants(vec![ScopedTenant::from_qualified(tenant).unwrap()]));
     routes.clone().oneshot(request.body(Body::empty()).unwrap()).await.unwrap().status().as_u16()
 }
 
@@ -62,7 +62,7 @@ async fn shared_diagnoses_take_two_query_slots() {
 async fn teams_share_the_diagnosis_beyond_their_scopes() {
     let whole = Arc::new(Fake::with_namespaces(1));
     let reader_of = whole.clone().reader_of();
-    let routes = sextant_diagnosis::routes(Arc::new(move |tenants: Vec<TenantId>| {
+    let routes = sextant_diagnosis::routes(Arc::new(move |tenants: Vec<ScopedTenant>| {
         Arc::new(Fake { part_of: Some((tenants[0].clone(), reader_of.clone())), ..Fake::with_namespaces(1) })
     }));
     for (tenant, query, diagnoses) in [
@@ -83,7 +83,7 @@ async fn teams_share_the_diagnosis_beyond_their_scopes() {
 
 #[tokio::test(start_paused = true)]
 async fn slow_diagnoses_delay_no_other_tenant_and_their_own_only_until_its_timeout() {
-    let routes = sextant_diagnosis::routes(Arc::new(|tenants: Vec<TenantId>| {
+    let routes = sextant_diagnosis::routes(Arc::new(|tenants: Vec<ScopedTenant>| {
         let hanging: &[_] = if tenants[0].as_str() == "slow" { &["series", "lines"] } else { &[] };
         Arc::new(Fake { hanging, ..Fake::with_namespaces(1) })
     }));
@@ -107,7 +107,7 @@ async fn slow_diagnoses_delay_no_other_tenant_and_their_own_only_until_its_timeo
 async fn tenants_take_turns() {
     let (turns, order) = (Turns::new(1), parking_lot::Mutex::new(String::new()));
     join_all(["a", "a", "a", "a", "b", "b", "b", "c"].map(async |tenant| {
-        let _turn = turns.take(Claim::of(&[TenantId::new(tenant).unwrap()])).await;
+        let _turn = turns.take(Claim::of(&[TenantId::new(tenant).unwrap().unrestricted()])).await;
         order.lock().push_str(tenant);
         sleep(Duration::from_secs(1)).await;
     }))

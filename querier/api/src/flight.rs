@@ -23,7 +23,7 @@ use arrow_flight::{
 use arrow_schema::{DataType, Field, Schema};
 use futures::{Stream, StreamExt, TryStreamExt};
 use prost::Message;
-use sextant_model::{ErrorClass, Gaps, TenantId};
+use sextant_model::{ErrorClass, Gaps, ScopedTenant};
 use sextant_querier_engine::{Querier, QueryError, sql::compacted};
 use sextant_security::{Identity, audit};
 use sextant_server::TenantResolver;
@@ -72,7 +72,7 @@ fn internal(e: impl std::fmt::Display) -> Status {
 
 fn marked(
     mut response: Response<DataStream>,
-    tenants: &[TenantId],
+    tenants: &[ScopedTenant],
     warnings: &[String],
 ) -> Response<DataStream> {
     let mut headers = partial::marks(Gaps::of(tenants));
@@ -104,7 +104,7 @@ fn plain(schema: &Schema) -> Schema {
 }
 
 impl FlightSql {
-    fn tenants(&self, request: &Request<impl Sync>) -> Result<Vec<TenantId>, Status> {
+    fn tenants(&self, request: &Request<impl Sync>) -> Result<Vec<ScopedTenant>, Status> {
         let header = request.metadata().get("x-scope-orgid").map(|v| v.to_str()).transpose();
         let header = header.map_err(|_| Status::invalid_argument("x-scope-orgid is not text"))?;
         let tenants = (self.tenants)(header).map_err(Status::unauthenticated)?;

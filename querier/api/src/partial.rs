@@ -11,7 +11,7 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use sextant_model::{ErrorClass, Gaps};
-use sextant_server::{BadParameter, TenantResolver, Tenants};
+use sextant_server::{BadParameter, Tenants};
 
 use crate::http::is_form;
 
@@ -22,11 +22,8 @@ const RESULT_HEADER: &str = "x-sextant-partial-result";
 /// Proxies reject a response with large headers.
 const HEADER_BYTES_MAX: usize = 1024;
 
-tokio::task_local! {
-    static GAPS: Arc<Gaps>;
-}
-
-/// Lets read routes return partial results. Their handlers must take their tenants from [`Tenants`] or from a [`resolver`].
+/// Lets read routes return partial results. Their handlers must take their tenants from [`Tenants`], or pass those of a resolver
+/// through [`sextant_server::tenants::with_gaps`].
 pub fn accept(routes: Router) -> Router {
     routes.route_layer(from_fn(|request, next| serve(Bytes::new(), request, next)))
 }
@@ -43,13 +40,6 @@ pub(crate) fn accept_with_forms(routes: Router) -> Router {
             Err(rejection) => rejection.into_response(),
         }
     }))
-}
-
-/// Wraps the resolver of routes that [`accept`] partial results.
-pub fn resolver(inner: TenantResolver) -> TenantResolver {
-    Arc::new(move |name| {
-        inner(name).map(|tenants| GAPS.try_with(|gaps| gaps.attach(&tenants)).unwrap_or(tenants))
-    })
 }
 
 async fn serve(form: Bytes, mut request: Request, next: Next) -> Response {
@@ -72,7 +62,8 @@ async fn serve(form: Bytes, mut request: Request, next: Next) -> Response {
     if let Some(Tenants(tenants)) = request.extensions_mut().get_mut() {
         *tenants = gaps.attach(tenants);
     }
-    let mut response = GAPS.scope(gaps.clone(), next.run(request)).await;
+    request.extensions_mut().insert(gaps.clone());
+    let mut response = next.run(request).await;
     response.headers_mut().extend(marks(Some(&gaps)));
     response
 }

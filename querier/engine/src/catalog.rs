@@ -1,6 +1,6 @@
 //! The names of SQL's tables and table functions, and who may see them.
 
-use sextant_model::{AdminOf, TenantId};
+use sextant_model::{AdminOf, ScopedTenant};
 use sextant_tables::{Table, audit};
 
 pub(crate) const CHANGES: &str = "changes";
@@ -26,11 +26,11 @@ pub fn tables() -> Vec<&'static str> {
 }
 
 /// [`tables`], and the audit trail if the caller may read it.
-pub fn tables_of(tenants: &[TenantId]) -> Vec<&'static str> {
+pub fn tables_of(tenants: &[ScopedTenant]) -> Vec<&'static str> {
     tables().into_iter().chain(admin_of(tenants).map(|_| audit::NAME)).collect()
 }
 
 /// What the caller is in every one of `tenants`.
-pub(crate) fn admin_of(tenants: &[TenantId]) -> Option<AdminOf> {
-    tenants.iter().map(TenantId::admin).min().flatten()
+pub(crate) fn admin_of(tenants: &[ScopedTenant]) -> Option<AdminOf> {
+    tenants.iter().map(ScopedTenant::admin).min().flatten()
 }

@@ -24,7 +24,7 @@ use std::sync::Arc;
 
 use futures::{FutureExt, TryStreamExt, future::try_join_all};
 use sextant_compile_once::compile_once;
-use sextant_model::{Labels, Matcher, SeriesBuf, SeriesSet, TenantId, clock};
+use sextant_model::{Labels, Matcher, ScopedTenant, SeriesBuf, SeriesSet, TenantId, clock};
 use sextant_promql_eval::{MemoryCharge, QueryMemory};
 use sextant_proto::SelectLimits;
 use sextant_shard::{ExemplarSeries, LabelSlice, ShardClient};
@@ -75,7 +75,7 @@ pub struct DataSource {
 
 #[derive(Clone)]
 struct TenantView {
-    tenant: TenantId,
+    tenant: ScopedTenant,
     manifest: Arc<Manifest>,
     /// Older samples have expired, even if a block still has them.
     retained_from: i64,
@@ -84,7 +84,7 @@ struct TenantView {
 }
 
 impl TenantView {
-    fn new(tenant: TenantId, manifest: Arc<Manifest>) -> Self {
+    fn new(tenant: ScopedTenant, manifest: Arc<Manifest>) -> Self {
         Self { tenant, manifest, retained_from: i64::MIN, expiry: expiry::Expiry::default(), silent: None }
     }
 }
@@ -125,7 +125,7 @@ impl Selection {
 impl Dataset {
     /// Loads one manifest version for each tenant.
     #[compile_once]
-    pub async fn open(source: &DataSource, tenants: &[TenantId]) -> Result<Self, QueryError> {
+    pub async fn open(source: &DataSource, tenants: &[ScopedTenant]) -> Result<Self, QueryError> {
         let loads = Vec::from_iter(
             tenants.iter().map(|tenant| readable_manifest(&*source.shards, &source.manifests, tenant)),
         );
@@ -156,7 +156,7 @@ impl Dataset {
             view.retained_from = view.expiry.retained_from();
             view.silent = policy.silent.of(&view.tenant);
         }
-        let tenants: Vec<TenantId> = self.tenants().cloned().collect();
+        let tenants: Vec<ScopedTenant> = self.tenants().cloned().collect();
         let budget = ReadBudget::new(memory, strictest(&policy.limits, &tenants).max_query_samples_read);
         Self { budget: Arc::new(budget), observer: policy.observer.get().cloned(), ..self }
     }
@@ -353,7 +353,7 @@ impl Dataset {
     }
 
     /// The tenants of the query.
-    pub fn tenants(&self) -> impl Iterator<Item = &TenantId> {
+    pub fn tenants(&self) -> impl Iterator<Item = &ScopedTenant> {
         self.tenants.iter().map(|v| &v.tenant)
     }
 

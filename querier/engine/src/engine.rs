@@ -17,7 +17,7 @@ use datafusion::{
     prelude::SessionContext,
 };
 use sextant_limits::{LimitsHandle, TenantLimits, TenantNaming};
-use sextant_model::TenantId;
+use sextant_model::{ScopedTenant, TenantId};
 use sextant_promql_eval::QueryMemory;
 use sextant_proto::SelectLimits;
 use sextant_storage::BlockCache;
@@ -140,7 +140,7 @@ impl Engine {
 
     /// The limits for a query's tenants. With several tenants, the strictest query limits and retention periods apply.
     /// Ingestion limits are those of the first tenant.
-    pub fn limits(&self, tenants: &[TenantId]) -> TenantLimits {
+    pub fn limits(&self, tenants: &[ScopedTenant]) -> TenantLimits {
         strictest(&self.inner.policy.limits, tenants)
     }
 
@@ -165,7 +165,7 @@ impl Engine {
     }
 
     /// A new account for one query of these tenants.
-    pub fn query_memory(&self, tenants: &[TenantId]) -> QueryMemory {
+    pub fn query_memory(&self, tenants: &[ScopedTenant]) -> QueryMemory {
         owned_by(
             TeamId::of(tenants),
             self.purpose == Purpose::Rules,

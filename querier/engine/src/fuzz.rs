@@ -5,7 +5,7 @@ use std::sync::{Arc, LazyLock};
 use async_trait::async_trait;
 use bytes::Bytes;
 use sextant_limits::{Limits, LimitsHandle, TenantLimits};
-use sextant_model::{Labels, SeriesSet, TenantId};
+use sextant_model::{Labels, ScopedTenant, SeriesSet, TenantId};
 use sextant_shard::{
     AppendOutcome, ExemplarSeries, MetadataEntry, SelectRequest, ShardClient, ShardError, ShardId, ShardStats,
 };
@@ -23,7 +23,7 @@ fn plan(sql: &str) -> Result<(), QueryError> {
     static QUERIER: LazyLock<Querier> = LazyLock::new(empty_querier);
     let sql = sql.to_owned();
     let task = QUERIER.spawn(async move {
-        let tenant = TenantId::new("fuzz").expect("a valid tenant id");
+        let tenant = TenantId::new("fuzz").expect("a valid tenant id").unrestricted();
         let planned = QUERIER.sql_runner().plan_text(&[tenant], &sql, None, Attempt::default()).await?;
         planned.context.state().create_physical_plan(&planned.plan).await?;
         Ok(())
@@ -92,7 +92,7 @@ impl ShardClient for EmptyShard {
         Ok(Vec::new())
     }
 
-    async fn stats(&self, _: ShardId, _: TenantId, _: u64) -> Result<ShardStats, ShardError> {
+    async fn stats(&self, _: ShardId, _: ScopedTenant, _: u64) -> Result<ShardStats, ShardError> {
         Ok(ShardStats::default())
     }
 

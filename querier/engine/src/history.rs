@@ -12,7 +12,7 @@ use sextant_changes::{HistoryReader, Outline, Page, Service, ServiceCall, TimeRa
 use sextant_history::{merge_events, merge_states};
 use sextant_kubernetes::{Event, ObjectFilter, Version};
 use sextant_logql_engine::LogView;
-use sextant_model::{Labels, TenantId, quote::quote};
+use sextant_model::{Labels, ScopedTenant, quote::quote};
 use sextant_promql_eval::{CancelFlag, MemoryCharge, QueryKind};
 use sextant_server::params::now_ns;
 
@@ -50,7 +50,7 @@ struct Records {
 #[derive(Clone)]
 pub struct RequestReader {
     pub(crate) engine: Engine,
-    pub(crate) tenants: Vec<TenantId>,
+    pub(crate) tenants: Vec<ScopedTenant>,
     pub(crate) memory: Arc<MemoryCharge>,
     /// Whether it is part of a query that already has its turn.
     pub(crate) is_admitted: bool,
@@ -58,7 +58,7 @@ pub struct RequestReader {
 
 impl RequestReader {
     /// The tenants that it reads.
-    pub fn tenants(&self) -> &[TenantId] {
+    pub fn tenants(&self) -> &[ScopedTenant] {
         &self.tenants
     }
 
@@ -69,7 +69,7 @@ impl RequestReader {
 
     /// A reader in the same request for other tenants, with a memory account of its own.
     #[must_use]
-    pub fn for_tenants(&self, tenants: Vec<TenantId>) -> Self {
+    pub fn for_tenants(&self, tenants: Vec<ScopedTenant>) -> Self {
         let memory = Arc::new(self.engine.query_memory(&tenants).charge());
         Self { tenants, memory, ..self.clone() }
     }
@@ -132,7 +132,7 @@ impl RequestReader {
         Ok(records)
     }
 
-    async fn read_tenant(&self, tenant: &TenantId, read: &Read) -> Result<Records, QueryError> {
+    async fn read_tenant(&self, tenant: &ScopedTenant, read: &Read) -> Result<Records, QueryError> {
         let (source, memory, mut records) = (&self.engine.table_source(), &*self.memory, Records::default());
         let nodes = match read {
             Read::State(filter, _) | Read::Versions(filter, _) | Read::Events(filter, _) => {
@@ -181,7 +181,7 @@ impl RequestReader {
     /// The ends of an edge that names no place are in every place where they run.
     async fn service_graph(
         &self,
-        tenant: &TenantId,
+        tenant: &ScopedTenant,
         cluster: &str,
         range: &TimeRange,
     ) -> Result<Vec<ServiceCall>, QueryError> {

@@ -1,13 +1,13 @@
 //! The limits of a query over one or several tenants.
 
 use sextant_limits::{LimitsHandle, TenantLimits};
-use sextant_model::TenantId;
+use sextant_model::ScopedTenant;
 
 /// Bytes per sample in a query's memory. A histogram counts as the number of samples that fit in its memory.
 const SAMPLE_BYTES: u64 = 16;
 
 /// The strictest query limits and retention periods, and the ingestion limits of the first tenant.
-pub(crate) fn strictest(handle: &LimitsHandle, tenants: &[TenantId]) -> TenantLimits {
+pub(crate) fn strictest(handle: &LimitsHandle, tenants: &[ScopedTenant]) -> TenantLimits {
     let mut all = tenants.iter().map(|t| handle.of(t));
     let mut limits = all.next().map(|l| (*l).clone()).unwrap_or_default();
     all.for_each(|other| tighten(&mut limits, &other));

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use sextant_logql::{LogExpr, SampleExpr};
 use sextant_logql_engine::{FoundLines, LinesOptions, LogView, ScanStats};
 use sextant_logql_eval::{EvalOptions, MemoryCharge, QueryMemory, QueryResult};
-use sextant_model::TenantId;
+use sextant_model::ScopedTenant;
 use sextant_promql_eval::CancelFlag;
 use sextant_shard::ShardError;
 
@@ -44,12 +44,12 @@ pub struct LogAnswer<T> {
 /// A request's tenants and the charge for its results, which lasts as long as any clone of the scope.
 #[derive(Clone)]
 pub struct LogScope {
-    pub tenants: Vec<TenantId>,
+    pub tenants: Vec<ScopedTenant>,
     pub results: Arc<MemoryCharge>,
 }
 
 impl LogScope {
-    pub fn new(tenants: &[TenantId], memory: &QueryMemory) -> Self {
+    pub fn new(tenants: &[ScopedTenant], memory: &QueryMemory) -> Self {
         Self { tenants: tenants.to_vec(), results: Arc::new(memory.charge()) }
     }
 }
@@ -121,7 +121,7 @@ pub(crate) async fn log_samples_inner(
 }
 
 /// Applies the tenants' limits to a metric query.
-pub(crate) fn bound_samples(engine: &Engine, tenants: &[TenantId], options: &mut EvalOptions) {
+pub(crate) fn bound_samples(engine: &Engine, tenants: &[ScopedTenant], options: &mut EvalOptions) {
     let select = engine.select_limits(&engine.limits(tenants));
     (options.max_series, options.max_samples) = (select.series_max, select.samples_max);
     options.max_steps = engine.config().max_steps + 1;

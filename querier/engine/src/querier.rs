@@ -14,7 +14,7 @@ use std::{ops::Deref, sync::Arc};
 use sextant_changes::HistoryReader;
 use sextant_compile_once::compile_once;
 use sextant_limits::LimitsHandle;
-use sextant_model::TenantId;
+use sextant_model::ScopedTenant;
 use sextant_relabel::Condition;
 use sextant_tables::Table;
 
@@ -96,13 +96,13 @@ impl Querier {
     }
 
     /// A reader for one request. Each read waits for its turn and counts as a SQL query.
-    pub fn request_reader(&self, tenants: Vec<TenantId>) -> RequestReader {
+    pub fn request_reader(&self, tenants: Vec<ScopedTenant>) -> RequestReader {
         let memory = Arc::new(self.query_memory(&tenants).charge());
         RequestReader { engine: self.engine.clone(), tenants, memory, is_admitted: false }
     }
 
     /// Like [`Self::request_reader`], for the history of objects alone.
-    pub fn history_reader(&self, tenants: Vec<TenantId>) -> Arc<dyn HistoryReader> {
+    pub fn history_reader(&self, tenants: Vec<ScopedTenant>) -> Arc<dyn HistoryReader> {
         Arc::new(self.request_reader(tenants))
     }
 
@@ -110,7 +110,7 @@ impl Querier {
     #[compile_once]
     pub async fn count_expiring(
         &self,
-        tenant: &TenantId,
+        tenant: &ScopedTenant,
         table: Table,
         rules: &Condition,
         start_ms: i64,

@@ -16,7 +16,7 @@ mod store;
 
 use std::{ops::Range, sync::Arc};
 
-use sextant_model::TenantId;
+use sextant_model::ScopedTenant;
 use sextant_promql_eval::{QueryMemory, QueryResult, StepBlock, Steps};
 use sextant_tables::Signal;
 
@@ -31,14 +31,15 @@ use crate::{engine::Engine, error::QueryError, metrics::Outcome};
 
 /// A range query whose steps are independent of each other and of the range.
 struct Request {
+    tenants: Vec<ScopedTenant>,
     key: Key,
     steps: Steps,
     reach: Reach,
 }
 
 impl Request {
-    fn tenants(&self) -> &[TenantId] {
-        &self.key.tenants
+    fn tenants(&self) -> &[ScopedTenant] {
+        &self.tenants
     }
 
     fn signal(&self) -> Signal {

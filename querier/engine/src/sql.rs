@@ -50,7 +50,7 @@ use datafusion::{
 use datafusion_distributed::DistributedExec;
 use futures::{FutureExt, StreamExt, TryStreamExt};
 use sextant_compile_once::compile_once;
-use sextant_model::TenantId;
+use sextant_model::ScopedTenant;
 use sextant_promql_eval::CancelFlag;
 use sextant_tables::{Table, audit};
 
@@ -281,7 +281,7 @@ pub fn stream_within(request: &RequestReader, sql: &str) -> SqlStream<SchemaRef>
 impl SqlRunner {
     pub(crate) async fn plan_text(
         &self,
-        tenants: &[TenantId],
+        tenants: &[ScopedTenant],
         sql: &str,
         now: Option<i64>,
         attempt: Attempt,
@@ -302,7 +302,7 @@ impl SqlRunner {
     /// Starts a statement. If `now` is given, `now()` is that time in Unix milliseconds.
     pub(crate) fn stream_at(
         &self,
-        tenants: &[TenantId],
+        tenants: &[ScopedTenant],
         sql: &str,
         now: Option<i64>,
     ) -> SqlStream<SchemaRef> {
@@ -314,7 +314,7 @@ impl SqlRunner {
         )
     }
 
-    fn planner(&self, tenants: &[TenantId], sql: &str, now: Option<i64>) -> stream::Planner<SchemaRef> {
+    fn planner(&self, tenants: &[ScopedTenant], sql: &str, now: Option<i64>) -> stream::Planner<SchemaRef> {
         let request = Arc::new((self.clone(), tenants.to_vec(), sql.to_owned()));
         let planner = move |attempt| {
             let request = request.clone();
@@ -341,7 +341,7 @@ impl SqlRunner {
     /// catalog, the others are there without data.
     async fn sql_session(
         &self,
-        tenants: &[TenantId],
+        tenants: &[ScopedTenant],
         shape: &Shape,
         config: SessionConfig,
         attempt: Attempt,
@@ -428,7 +428,7 @@ impl SqlRunner {
     async fn register_metrics(
         &self,
         context: &SessionContext,
-        tenants: &[TenantId],
+        tenants: &[ScopedTenant],
         labels: &BTreeSet<String>,
         budget: &Budget,
     ) -> Result<usize, QueryError> {
@@ -452,7 +452,7 @@ impl SqlRunner {
     async fn register_logs(
         &self,
         context: &SessionContext,
-        tenants: &[TenantId],
+        tenants: &[ScopedTenant],
         labels: &BTreeSet<String>,
         cancel: CancelFlag,
     ) -> Result<usize, QueryError> {

@@ -28,7 +28,7 @@ use arrow_array::RecordBatch;
 use futures::FutureExt;
 use futures::future::try_join_all;
 use sextant_limits::Retention;
-use sextant_model::{Scope, TenantId};
+use sextant_model::{Scope, ScopedTenant};
 use sextant_shard::ShardId;
 use sextant_storage::{BlockId, BlockMeta, CHUNK_BYTES};
 use sextant_storage_table::{TableSource, TableView};
@@ -96,7 +96,7 @@ pub(crate) struct TableData {
 /// Opens a manifest version of each tenant, by default the newest known.
 pub(crate) async fn table_data(
     engine: &Engine,
-    tenants: &[TenantId],
+    tenants: &[ScopedTenant],
     table: Table,
     versions: Option<&[u64]>,
 ) -> Result<Arc<TableData>, QueryError> {
@@ -168,7 +168,7 @@ impl TableData {
     }
 
     /// Each tenant with its manifest version.
-    pub fn versions(&self) -> impl Iterator<Item = (&TenantId, u64)> {
+    pub fn versions(&self) -> impl Iterator<Item = (&ScopedTenant, u64)> {
         self.views.iter().map(|(view, _)| (&view.tenant, view.manifest.version))
     }
 

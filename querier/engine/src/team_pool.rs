@@ -9,7 +9,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use sextant_model::TenantId;
+use sextant_model::ScopedTenant;
 
 const HELD_PER_FREE_MAX: usize = 4;
 
@@ -19,9 +19,9 @@ pub struct TeamId(pub(crate) u64);
 
 impl TeamId {
     /// The team that a request counts for. `None` if it has no scope.
-    pub fn of(tenants: &[TenantId]) -> Option<Self> {
+    pub fn of(tenants: &[ScopedTenant]) -> Option<Self> {
         let mut hasher = DefaultHasher::new();
-        tenants.iter().find_map(|tenant| Some((tenant, tenant.team()?)))?.hash(&mut hasher);
+        tenants.iter().find_map(|tenant| Some((tenant.id(), tenant.team()?)))?.hash(&mut hasher);
         Some(Self(hasher.finish()))
     }
 }

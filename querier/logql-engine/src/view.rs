@@ -17,7 +17,7 @@ use futures::{
 use sextant_compile_once::compile_once;
 use sextant_limits::TenantLimits;
 use sextant_logql_eval::MemoryCharge;
-use sextant_model::{Labels, Matcher, TenantId};
+use sextant_model::{Labels, Matcher, ScopedTenant};
 use sextant_shard::{LogSelect, ShardClient, ShardError, ShardId};
 use sextant_storage::{
     BlockCache, BlockMeta, HeadError, Heads, Manifest, Manifests, ObjectStore, ReadScheduler, ReadStats,
@@ -110,7 +110,7 @@ pub(crate) fn overlaps(block: &BlockMeta, (start, end): (i64, i64)) -> bool {
 
 #[derive(Clone)]
 pub(crate) struct TenantView {
-    pub tenant: TenantId,
+    pub tenant: ScopedTenant,
     pub manifest: Arc<Manifest>,
     pub retention: Arc<Retention>,
     /// The shards of a slice. `None` is all of the tenant's.
@@ -148,7 +148,7 @@ pub struct LogView {
 impl LogView {
     /// Loads one manifest version for each tenant.
     #[compile_once]
-    pub async fn open(source: &LogSource, tenants: &[TenantId]) -> Result<Self, LogError> {
+    pub async fn open(source: &LogSource, tenants: &[ScopedTenant]) -> Result<Self, LogError> {
         let loads = Vec::from_iter(
             tenants.iter().map(|tenant| readable_manifest(&*source.shards, &source.manifests, tenant)),
         );
@@ -173,7 +173,7 @@ impl LogView {
     #[compile_once]
     pub async fn open_slice(
         source: &LogSource,
-        versions: Vec<(TenantId, u64, Vec<ShardId>)>,
+        versions: Vec<(ScopedTenant, u64, Vec<ShardId>)>,
         slice: Slice,
     ) -> Result<Self, LogError> {
         let all: usize = versions.iter().map(|(.., shards)| shards.len()).sum();
@@ -187,7 +187,7 @@ impl LogView {
     }
 
     /// Hides the lines that have expired at `now_ns` under each tenant's limits.
-    pub fn with_retention(mut self, limits: impl Fn(&TenantId) -> TenantLimits, now_ns: i64) -> Self {
+    pub fn with_retention(mut self, limits: impl Fn(&ScopedTenant) -> TenantLimits, now_ns: i64) -> Self {
         for view in &mut self.tenants {
             view.retention = Arc::new(Retention::new(&limits(&view.tenant), now_ns));
         }
@@ -224,13 +224,13 @@ impl LogView {
     }
 
     /// Returns the tenant and its manifest version, if the view has exactly one tenant.
-    pub fn version(&self) -> Option<(&TenantId, u64)> {
+    pub fn version(&self) -> Option<(&ScopedTenant, u64)> {
         let [view] = &self.tenants[..] else { return None };
         Some((&view.tenant, view.manifest.version))
     }
 
     /// Each tenant with its manifest version.
-    pub fn versions(&self) -> impl Iterator<Item = (&TenantId, u64)> {
+    pub fn versions(&self) -> impl Iterator<Item = (&ScopedTenant, u64)> {
         self.tenants.iter().map(|view| (&view.tenant, view.manifest.version))
     }
 

@@ -28,6 +28,7 @@ use pgwire::{
     },
 };
 use postgres_types::Type;
+use sextant_model::ScopedTenant;
 use sextant_querier_engine::TeamId;
 use sextant_security::{AuthError, Connection as Socket, Grant, TlsError, audit::Caller};
 use tokio::{
@@ -281,8 +282,9 @@ async fn admit(
     let identity = shared.gate.authenticate(stream, inbox, user).await?;
     caller.identify(&identity);
     let mut scope = shared.scope(&startup.parameters)?;
-    caller.set_tenants(&scope.tenants);
-    scope.tenants = identity.with_admin(&shared.gate.authorize(&identity, &scope.tenants)?).into();
+    let named = ScopedTenant::ids(&scope.tenants);
+    caller.set_tenants(&named);
+    scope.tenants = identity.with_admin(&shared.gate.authorize(&identity, &named)?).into();
     let registration = shared
         .register(scope.pid, TeamId::of(&scope.tenants))
         .ok_or_else(|| PgError::fatal("53300", "sorry, too many clients already"))?;

@@ -7,7 +7,7 @@ use bytes::BytesMut;
 use pgwire::messages::{
     PgWireFrontendMessage as Frontend, SslNegotiationMetaMessage::PostgresSsl, startup::Authentication,
 };
-use sextant_model::TenantId;
+use sextant_model::{ScopedTenant, TenantId};
 use sextant_security::{
     AuthError, Authenticator, Connection as Socket, Identity, Protocol, Right, ServerTls,
 };
@@ -110,7 +110,7 @@ impl Gate {
         &self,
         identity: &Identity,
         tenants: &[TenantId],
-    ) -> Result<Vec<TenantId>, PgError> {
+    ) -> Result<Vec<ScopedTenant>, PgError> {
         let decided = identity.restrict(Right::Read, tenants);
         self.authenticator.decided(decided.as_ref().err());
         decided.map_err(|error| {

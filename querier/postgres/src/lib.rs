@@ -32,7 +32,7 @@ use std::{
 
 use parking_lot::Mutex;
 use sextant_compile_once::compile_once;
-use sextant_model::TenantId;
+use sextant_model::ScopedTenant;
 use sextant_querier_engine::{Holding, Querier, TeamId, TeamPool};
 use sextant_querier_sql::{cells, encode, error, syntax, types};
 use sextant_server::TenantResolver;
@@ -110,7 +110,7 @@ impl Shared {
             true => (self.tenants)(None).map_err(|_| "a tenant id cannot contain braces".to_owned()),
             false => (self.tenants)(Some(tenant)),
         };
-        let tenants: Vec<TenantId> = tenants.map_err(|e| {
+        let tenants: Vec<ScopedTenant> = tenants.map_err(|e| {
             PgError::fatal("3D000", format!("tenant \"{tenant}\": {e}"))
                 .with_hint("Name the tenant as the database, or with options='-c tenant=NAME'.")
         })?;

@@ -13,7 +13,7 @@ use datafusion::{
 use futures::FutureExt;
 use parking_lot::Mutex;
 use postgres_types::Type;
-use sextant_model::{Gaps, TenantId};
+use sextant_model::{Gaps, ScopedTenant};
 use sextant_promql_eval::MemoryCharge;
 use sextant_querier_engine::{
     Language, Querier, SqlCause,
@@ -39,7 +39,7 @@ pub type Columns = Arc<[(String, Type)]>;
 #[derive(Clone)]
 pub struct Scope {
     pub querier: Querier,
-    pub tenants: Arc<[TenantId]>,
+    pub tenants: Arc<[ScopedTenant]>,
     pub database: String,
     pub user: String,
     /// Shared with `set_config()`.
@@ -218,7 +218,7 @@ pub enum Output {
 pub struct Running {
     stream: SqlStream<Columns>,
     sql: Arc<str>,
-    tenants: Arc<[TenantId]>,
+    tenants: Arc<[ScopedTenant]>,
     /// The memory of the batch that the connection is sending.
     _charge: Option<MemoryCharge>,
 }

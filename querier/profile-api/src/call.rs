@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, ops::RangeInclusive, sync::Arc};
 
 pub(crate) use sextant_connect::Error;
-use sextant_model::{ErrorClass, Matcher, TenantId, with_regex_budget};
+use sextant_model::{ErrorClass, Matcher, ScopedTenant, with_regex_budget};
 use sextant_profile_eval::{Grouping, Merged, ProfileError, ProfileQuery, ProfileReader, Series, Steps};
 use sextant_server::params::now_ns;
 
@@ -23,14 +23,14 @@ const SELECTORS_MAX: usize = 1000;
 /// The reader and the tenants of one request.
 pub struct Call {
     reader: Arc<dyn ProfileReader>,
-    tenants: Vec<TenantId>,
+    tenants: Vec<ScopedTenant>,
     regex_budget: usize,
     /// The strictest `max_query_range` of the tenants.
     range_max_ms: Option<i64>,
 }
 
 impl Call {
-    pub fn new(api: &ProfileApi, tenants: Vec<TenantId>) -> Self {
+    pub fn new(api: &ProfileApi, tenants: Vec<ScopedTenant>) -> Self {
         let range_max_ms = tenants.iter().filter_map(|t| api.limits.of(t).max_query_range.get_ms()).min();
         Self { reader: api.reader.clone(), regex_budget: (api.regex_budget)(&tenants), range_max_ms, tenants }
     }

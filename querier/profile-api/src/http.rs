@@ -15,7 +15,12 @@ use sextant_model::ErrorClass;
 use sextant_profile_eval::ProfileQuery;
 use sextant_profiles::pprof;
 use sextant_security::routes::{self, Mount};
-use sextant_server::{BadParameter, Params, params::now_ns, plain_error, tenants::TENANT_HEADER};
+use sextant_server::{
+    BadParameter, Params,
+    params::now_ns,
+    plain_error,
+    tenants::{TENANT_HEADER, with_gaps},
+};
 
 use self::flamebearer::Flamebearer;
 use crate::{
@@ -67,6 +72,7 @@ impl FromRequestParts<ProfileApi> for Request {
         let header = parts.headers.get(TENANT_HEADER).map(|value| String::from_utf8_lossy(value.as_bytes()));
         let tenants =
             (api.tenants)(header.as_deref()).map_err(|e| Error::new(ErrorClass::Unauthenticated, e))?;
+        let tenants = with_gaps(tenants, &parts.extensions);
         // `Params` would skip a pair with a bare semicolon, which a label value may hold.
         let query = parts.uri.query().unwrap_or("").replace(';', "%3B");
         Ok(Self { call: Call::new(api, tenants), params: Params::parse(Some(&query), b""), now_ns: now_ns() })

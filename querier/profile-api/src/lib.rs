@@ -22,7 +22,7 @@ use std::sync::Arc;
 
 use axum::Router;
 use sextant_limits::LimitsHandle;
-use sextant_model::TenantId;
+use sextant_model::ScopedTenant;
 use sextant_profile_eval::ProfileReader;
 use sextant_server::TenantResolver;
 
@@ -51,7 +51,7 @@ pub struct ProfileApi {
     pub reader: Arc<dyn ProfileReader>,
     pub tenants: TenantResolver,
     /// The bytes that the regular expressions of one query of these tenants may take.
-    pub regex_budget: Arc<dyn Fn(&[TenantId]) -> usize + Send + Sync>,
+    pub regex_budget: Arc<dyn Fn(&[ScopedTenant]) -> usize + Send + Sync>,
     pub limits: LimitsHandle,
 }
 

@@ -4,7 +4,7 @@ use std::ops::RangeInclusive;
 
 use async_trait::async_trait;
 use serde::{Deserialize, Serialize};
-use sextant_model::{ErrorClass, Labels, Matcher, TenantId};
+use sextant_model::{ErrorClass, Labels, Matcher, ScopedTenant};
 
 use crate::CallTree;
 
@@ -89,7 +89,7 @@ pub trait ProfileReader: Send + Sync + 'static {
     /// Sums the selected samples by stack. Without `with_sources`, frames are told apart by function alone.
     async fn merge(
         &self,
-        tenants: &[TenantId],
+        tenants: &[ScopedTenant],
         query: ProfileQuery,
         with_sources: bool,
     ) -> Result<Merged, ProfileError>;
@@ -97,7 +97,7 @@ pub trait ProfileReader: Send + Sync + 'static {
     /// The series of the selected samples, sorted by labels.
     async fn series(
         &self,
-        tenants: &[TenantId],
+        tenants: &[ScopedTenant],
         query: ProfileQuery,
         grouping: Grouping,
     ) -> Result<Vec<Series>, ProfileError>;
@@ -105,7 +105,7 @@ pub trait ProfileReader: Send + Sync + 'static {
     /// The series of each process, with a point for each profile. A process has several if its samples have labels.
     async fn replicas(
         &self,
-        tenants: &[TenantId],
+        tenants: &[ScopedTenant],
         query: ProfileQuery,
     ) -> Result<Vec<Vec<Series>>, ProfileError> {
         let series = self.series(tenants, query, Grouping { by: None, steps: Steps::EachProfile }).await?;

@@ -12,7 +12,7 @@ use sextant_changes::{HistoryReader, Outline, Page, QueryError as Failure, Servi
 use sextant_diagnosis::{LogPatterns, Points, ReaderOf, SignalReader, Sources};
 use sextant_kubernetes::{ObjectFilter, Version};
 use sextant_logql_engine::{LogError, Scan};
-use sextant_model::{Gaps, Labels, TenantId};
+use sextant_model::{Gaps, Labels, ScopedTenant};
 use sextant_promql_eval::{Cell, QueryKind};
 use sextant_querier_engine::{
     PromAnswer, PromQuery, QueryError, RequestReader,
@@ -89,12 +89,12 @@ impl SignalReader for Signals {
         batches.boxed()
     }
 
-    fn origin(&self) -> Option<(Vec<TenantId>, ReaderOf)> {
+    fn origin(&self) -> Option<(Vec<ScopedTenant>, ReaderOf)> {
         let (tenants, sources) = (self.reader.tenants(), self.sources.clone());
         // The closure may outlive this reader, and must not keep its results charged.
         let own = self.reader.for_tenants(tenants.to_vec());
         let gaps = Gaps::of(tenants).cloned();
-        let reader_of = move |tenants: Vec<TenantId>| -> Arc<dyn SignalReader> {
+        let reader_of = move |tenants: Vec<ScopedTenant>| -> Arc<dyn SignalReader> {
             let tenants = gaps.as_ref().map(|gaps| gaps.attach(&tenants)).unwrap_or(tenants);
             Arc::new(Self { reader: own.for_tenants(tenants), sources: sources.clone() })
         };

@@ -4,11 +4,14 @@ use std::sync::Arc;
 
 use axum::{
     extract::FromRequestParts,
-    http::{HeaderMap, request::Parts},
+    http::{Extensions, HeaderMap, request::Parts},
     response::{IntoResponse, Response},
 };
-use sextant_model::{ErrorClass, TenantId, with_regex_budget};
-use sextant_server::{BadParameter, plain_error, tenants::TENANT_HEADER};
+use sextant_model::{ErrorClass, ScopedTenant, with_regex_budget};
+use sextant_server::{
+    BadParameter, plain_error,
+    tenants::{TENANT_HEADER, with_gaps},
+};
 use sextant_traceql_eval::reader::{TraceError, TraceReader};
 
 use crate::TraceApi;
@@ -65,15 +68,16 @@ impl From<Error> for tonic::Status {
 /// The reader and the tenants of one request.
 pub struct Call {
     pub reader: Arc<dyn TraceReader>,
-    pub tenants: Vec<TenantId>,
+    pub tenants: Vec<ScopedTenant>,
     regex_budget: usize,
 }
 
 impl Call {
-    pub fn new(api: &TraceApi, headers: &HeaderMap) -> Result<Self> {
+    pub fn new(api: &TraceApi, headers: &HeaderMap, extensions: &Extensions) -> Result<Self> {
         let header = headers.get(TENANT_HEADER).map(|value| String::from_utf8_lossy(value.as_bytes()));
         let tenants = (api.tenants)(header.as_deref())
             .map_err(|message| Error { class: ErrorClass::Unauthenticated, message })?;
+        let tenants = with_gaps(tenants, extensions);
         Ok(Self { reader: api.reader.clone(), regex_budget: (api.regex_budget)(&tenants), tenants })
     }
 
@@ -87,6 +91,6 @@ impl FromRequestParts<TraceApi> for Call {
     type Rejection = Error;
 
     async fn from_request_parts(parts: &mut Parts, api: &TraceApi) -> Result<Self> {
-        Self::new(api, &parts.headers)
+        Self::new(api, &parts.headers, &parts.extensions)
     }
 }

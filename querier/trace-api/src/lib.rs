@@ -19,7 +19,7 @@ mod zipkin;
 use std::sync::Arc;
 
 use axum::Router;
-use sextant_model::TenantId;
+use sextant_model::ScopedTenant;
 use sextant_server::TenantResolver;
 use sextant_traceql_eval::reader::TraceReader;
 
@@ -29,7 +29,7 @@ pub struct TraceApi {
     pub reader: Arc<dyn TraceReader>,
     pub tenants: TenantResolver,
     /// The bytes that the regular expressions of one query of these tenants may take.
-    pub regex_budget: Arc<dyn Fn(&[TenantId]) -> usize + Send + Sync>,
+    pub regex_budget: Arc<dyn Fn(&[ScopedTenant]) -> usize + Send + Sync>,
 }
 
 impl TraceApi {

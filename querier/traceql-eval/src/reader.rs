@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, ops::RangeInclusive};
 
 use async_trait::async_trait;
 use opentelemetry_proto::tonic::{common::v1::AnyValue, trace::v1::ResourceSpans};
-use sextant_model::{ErrorClass, TenantId};
+use sextant_model::{ErrorClass, ScopedTenant};
 use sextant_tables::spans::{SpanId, TraceId};
 use sextant_traceql::{Field, FieldExpr, Query, Scope};
 
@@ -25,7 +25,7 @@ pub trait TraceReader: Send + Sync + 'static {
     /// The traces that exist, in the order of `ids`. Reads spans within the search margin of `range`.
     async fn traces(
         &self,
-        tenants: &[TenantId],
+        tenants: &[ScopedTenant],
         ids: Vec<TraceId>,
         range: TimeRange,
     ) -> Result<Vec<Trace>, TraceError>;
@@ -33,7 +33,7 @@ pub trait TraceReader: Send + Sync + 'static {
     /// Like [`Self::traces`], for ids that a user named: [`Trace::truncated`] also says if spans lie outside the caller's scope.
     async fn lookup(
         &self,
-        tenants: &[TenantId],
+        tenants: &[ScopedTenant],
         ids: Vec<TraceId>,
         range: TimeRange,
     ) -> Result<Vec<Trace>, TraceError> {
@@ -43,21 +43,21 @@ pub trait TraceReader: Send + Sync + 'static {
     /// The matching traces that overlap the range, latest start first.
     async fn search(
         &self,
-        tenants: &[TenantId],
+        tenants: &[ScopedTenant],
         request: SearchRequest,
     ) -> Result<Answer<Vec<FoundTrace>>, TraceError>;
 
     /// The series of a metrics query, in a stable order.
     async fn metrics(
         &self,
-        tenants: &[TenantId],
+        tenants: &[ScopedTenant],
         request: MetricsRequest,
     ) -> Result<Answer<Vec<Series>>, TraceError>;
 
     /// The sorted attribute names of the matching spans that start in the range, for each of `scopes`.
     async fn tag_names(
         &self,
-        tenants: &[TenantId],
+        tenants: &[ScopedTenant],
         scopes: Vec<Scope>,
         filter: Option<FieldExpr>,
         range: TimeRange,
@@ -66,7 +66,7 @@ pub trait TraceReader: Send + Sync + 'static {
     /// The distinct values of a field, likewise. An array yields its elements. Strings are sorted, as are numbers.
     async fn tag_values(
         &self,
-        tenants: &[TenantId],
+        tenants: &[ScopedTenant],
         field: Field,
         filter: Option<FieldExpr>,
         range: TimeRange,
@@ -76,7 +76,7 @@ pub trait TraceReader: Send + Sync + 'static {
     /// sent no span, the span that names it as its peer stands for the child.
     async fn dependencies(
         &self,
-        tenants: &[TenantId],
+        tenants: &[ScopedTenant],
         range: TimeRange,
     ) -> Result<Answer<Vec<Dependency>>, TraceError>;
 }

@@ -12,7 +12,7 @@ use std::{
 
 use futures::future::join_all;
 use parking_lot::Mutex;
-use sextant_model::{Matcher, Scope, TenantId, clock::now_ms};
+use sextant_model::{Matcher, Scope, ScopedTenant, TenantId, clock::now_ms};
 use sextant_process::Process;
 use sextant_proto::SelectLimits;
 use sextant_querier_engine::{Querier, QueryError, Selection};
@@ -114,7 +114,7 @@ impl ReadCounter {
     }
 
     fn account(&self, tenant: &TenantId) -> Arc<Account> {
-        self.accounts.lock().entry(tenant.with_scope(None).with_gaps(None)).or_default().clone()
+        self.accounts.lock().entry(tenant.clone()).or_default().clone()
     }
 
     async fn run(self: &Arc<Self>) {
@@ -178,7 +178,9 @@ impl ReadCounter {
     }
 
     async fn save(&self, tenant: &TenantId, counts: &mut Counts) -> Result<(), QueryError> {
-        let dataset = self.querier.dataset(std::slice::from_ref(tenant)).await?;
+        // The ledger holds the reads of all scopes.
+        let whole = tenant.unrestricted();
+        let dataset = self.querier.dataset(std::slice::from_ref(&whole)).await?;
         let mut next = Counts { saved_at: Some(Instant::now()), ..Counts::default() };
         // A query must leave nothing behind for a mistyped or deleted tenant.
         if dataset.block_count() == 0 && dataset.head_samples().await? == 0 {
@@ -189,7 +191,7 @@ impl ReadCounter {
         for _ in 0..ATTEMPTS {
             let mut ledger = self.with_stored(tenant, &counts.unsaved).await?;
             if ledger.bytes() > BYTES_MAX {
-                ledger.trim(&self.names(tenant, Vec::new(), ALL_TIME).await?);
+                ledger.trim(&self.names(&whole, Vec::new(), ALL_TIME).await?);
             }
             let is_unchanged = counts.is_empty() && ledger.version > 0;
             if is_unchanged || ledger.store(&**self.manifests.store(), tenant).await? {
@@ -217,7 +219,7 @@ impl ReadCounter {
         self.resolve(&account, &mut counts.unsaved).await?;
         // If this process may not write to the bucket, the reads of the others are missing too.
         if counts.is_stale() || counts.has_first_reads() {
-            Box::pin(self.save(&tenant.with_scope(None), &mut counts)).await?;
+            Box::pin(self.save(tenant, &mut counts)).await?;
         }
         Ok(self.with_stored(tenant, &counts.unsaved).await?)
     }
@@ -225,7 +227,7 @@ impl ReadCounter {
     /// The sorted names of the matching series. It takes no query slot, which a busy reader might never get.
     pub(crate) async fn names(
         &self,
-        reader: &TenantId,
+        reader: &ScopedTenant,
         matchers: Vec<Matcher>,
         (start, end): (i64, i64),
     ) -> Result<Vec<String>, QueryError> {

@@ -9,7 +9,7 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use sextant_limits::LimitsHandle;
-use sextant_model::{ErrorClass, TenantId};
+use sextant_model::{ErrorClass, ScopedTenant};
 use sextant_process::Process;
 use sextant_querier_engine::QueryError;
 use sextant_security::routes::{self, Mount};
@@ -50,7 +50,7 @@ async fn serve_preview(
     .into_response())
 }
 
-fn only(tenants: &Tenants) -> Result<TenantId, BadParameter> {
+fn only(tenants: &Tenants) -> Result<ScopedTenant, BadParameter> {
     one_tenant(tenants).map_err(|_| BadParameter("name exactly one tenant in X-Scope-OrgID".to_owned()))
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use sextant_model::{METRIC_NAME, MatchOp, Matcher, TenantId, quote::quote};
+use sextant_model::{METRIC_NAME, MatchOp, Matcher, ScopedTenant, quote::quote};
 
 /// Beyond this much memory, a new selector counts as a read of everything in the scope.
 const BYTES_MAX: usize = 4 << 20;
@@ -60,13 +60,13 @@ pub(crate) struct Reads {
 
 #[derive(Clone)]
 pub(crate) struct Pending {
-    pub reader: TenantId,
+    pub reader: ScopedTenant,
     pub targets: HashMap<Target, Reads>,
     bytes: usize,
 }
 
 impl Pending {
-    pub fn new(reader: &TenantId) -> Self {
+    pub fn new(reader: &ScopedTenant) -> Self {
         Self { reader: reader.with_gaps(None), targets: HashMap::new(), bytes: 0 }
     }
 
@@ -94,11 +94,13 @@ impl Pending {
 
 #[cfg(test)]
 mod tests {
+    use sextant_model::TenantId;
+
     use super::*;
 
     #[test]
     fn too_many_selectors_count_as_reads_of_everything() {
-        let mut pending = Pending::new(&TenantId::anonymous());
+        let mut pending = Pending::new(&TenantId::anonymous().unrestricted());
         (0..3000).for_each(|n| pending.add(Target::of(&[Matcher::equal("pod", n.to_string())]), (n, n), 0));
         let all = pending.targets[&Target::of(&[])];
         assert_eq!((all.count + pending.targets.len() as u64 - 1, all.range_ms.1), (3000, 2999));

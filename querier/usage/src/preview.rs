@@ -6,7 +6,7 @@ use std::{cmp::Reverse, collections::BTreeMap};
 
 use serde_json::{Value, json};
 use sextant_limits::{LimitDuration, Limits, Retention, RetentionRules};
-use sextant_model::{Labels, Matcher, TenantId, clock::now_ms, place};
+use sextant_model::{Labels, Matcher, ScopedTenant, clock::now_ms, place};
 use sextant_proto::SelectLimits;
 use sextant_querier_engine::{PART_SAMPLES, Querier, QueryError, Selection, memory::parsing};
 use sextant_relabel::Condition;
@@ -51,7 +51,7 @@ impl Tally {
 pub(crate) async fn preview(
     querier: &Querier,
     file: &Limits,
-    tenant: TenantId,
+    tenant: ScopedTenant,
     params: &Params,
 ) -> Result<Value, Failure> {
     params.check_known(&["signal", "selector", "period", "start"])?;
@@ -113,7 +113,7 @@ pub(crate) async fn preview(
     Ok(json!({"status": "success", "data": [item]}))
 }
 
-async fn samples(querier: &Querier, tenants: &[TenantId], rule: Rule) -> Result<Tally, QueryError> {
+async fn samples(querier: &Querier, tenants: &[ScopedTenant], rule: Rule) -> Result<Tally, QueryError> {
     let limits = SelectLimits { samples_max: usize::MAX, ..querier.select_limits(&querier.limits(tenants)) };
     let Rule { kept, expired, start, cutoff } = rule;
     let read = querier.read_metrics(tenants, move |dataset| async move {

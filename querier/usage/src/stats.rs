@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use serde::Serialize;
-use sextant_model::{TenantId, clock::now_ms, search_regex};
+use sextant_model::{ScopedTenant, clock::now_ms, search_regex};
 use sextant_querier_engine::{Language, QueryError};
 use sextant_server::{BadParameter, Params};
 
@@ -18,8 +18,9 @@ use crate::{
 const DEFAULT_LIMIT: usize = 1000;
 
 /// For a caller, what refers to metrics whether or not it has run, by its kind. An error fails the request.
-pub type Users =
-    Arc<dyn Fn(TenantId) -> BoxFuture<'static, Result<Vec<(&'static str, Mentions)>, String>> + Send + Sync>;
+pub type Users = Arc<
+    dyn Fn(ScopedTenant) -> BoxFuture<'static, Result<Vec<(&'static str, Mentions)>, String>> + Send + Sync,
+>;
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -45,7 +46,7 @@ struct Metric {
 pub(crate) async fn stats(
     counter: Arc<ReadCounter>,
     users: &Users,
-    tenant: TenantId,
+    tenant: ScopedTenant,
     params: &Params,
 ) -> Result<Stats, Failure> {
     // As in VictoriaMetrics, a negative number means the default.
@@ -71,7 +72,7 @@ pub(crate) async fn stats(
 
 async fn all(
     counter: &ReadCounter,
-    tenant: &TenantId,
+    tenant: &ScopedTenant,
     users: Vec<(&'static str, Mentions)>,
 ) -> Result<Stats, QueryError> {
     let names = counter.names(tenant, Vec::new(), ALL_TIME).await?;

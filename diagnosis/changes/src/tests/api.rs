@@ -31,8 +31,8 @@ async fn get(uri: &str) -> (u16, Value) {
 
 async fn get_from(fake: Fake, uri: &str) -> (u16, Value) {
     let fake = Arc::new(fake);
-    let router =
-        crate::routes(Arc::new(move |_| fake.clone())).layer(Extension(Tenants(vec![TenantId::anonymous()])));
+    let router = crate::routes(Arc::new(move |_| fake.clone()))
+        .layer(Extension(Tenants(vec![TenantId::anonymous().unrestricted()])));
     let response = router.oneshot(Request::get(uri).body(Body::empty()).unwrap()).await.unwrap();
     let status = response.status().as_u16();
     (status, serde_json::from_slice(&to_bytes(response.into_body(), usize::MAX).await.unwrap()).unwrap())

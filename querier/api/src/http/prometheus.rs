@@ -10,7 +10,7 @@ use axum::{
     response::{IntoResponse, Response},
     routing::{MethodRouter, any, get},
 };
-use sextant_model::{ErrorClass, Gaps, Matcher, MetricMetadata, TenantId, quote::quote_bytes};
+use sextant_model::{ErrorClass, Gaps, Matcher, MetricMetadata, ScopedTenant, quote::quote_bytes};
 use sextant_promql_eval::{MemoryCharge, QueryKind, QueryResult};
 use sextant_proto::SelectLimits;
 use sextant_querier_engine::{
@@ -38,7 +38,7 @@ pub type Answer = Result<Response, ApiError>;
 #[derive(Default)]
 pub struct Ask {
     /// The tenants whose data is read.
-    pub tenants: Vec<TenantId>,
+    pub tenants: Vec<ScopedTenant>,
     /// From the query string and the form.
     pub params: Params,
     /// Empty for routes that serve only GET.

@@ -14,7 +14,7 @@ use axum::{
 };
 use futures::StreamExt;
 use prost::Message;
-use sextant_model::{ErrorClass, Gaps, Labels, MatchOp, Matcher, SeriesSet, TenantId};
+use sextant_model::{ErrorClass, Gaps, Labels, MatchOp, Matcher, ScopedTenant, SeriesSet};
 use sextant_promql_eval::MemoryCharge;
 use sextant_proto::{
     SelectLimits,
@@ -179,7 +179,7 @@ fn wire_labels(labels: &Labels) -> Vec<Label> {
 
 async fn sampled(
     querier: &Querier,
-    tenants: Vec<TenantId>,
+    tenants: Vec<ScopedTenant>,
     selections: Vec<Selection>,
 ) -> Result<Response, ReadError> {
     let read = querier.read_metrics(&tenants, move |dataset| async move {
@@ -238,7 +238,7 @@ struct Stream {
 
 async fn streamed(
     querier: Querier,
-    tenants: Vec<TenantId>,
+    tenants: Vec<ScopedTenant>,
     selections: Vec<Selection>,
 ) -> Result<Response, ReadError> {
     let this = querier.clone();

@@ -9,7 +9,7 @@ use axum::{
 };
 use serde_json::{Value, json};
 use sextant_limits::{Limits, TenantLimits};
-use sextant_model::TenantId;
+use sextant_model::{ScopedTenant, TenantId};
 use sextant_proto::{SeriesWrite, WriteRequest, WriteSink};
 use sextant_querier_api::http::{loki_routes, query_routes};
 use sextant_server::Tenants;
@@ -21,7 +21,7 @@ use crate::stack::Stack;
 pub struct Api {
     pub stack: Stack,
     /// Queries read all of them, and writes go to the first.
-    pub tenants: Vec<TenantId>,
+    pub tenants: Vec<ScopedTenant>,
     routes: Router,
     pub runtime: Runtime,
     pub dir: tempfile::TempDir,
@@ -43,7 +43,7 @@ impl Api {
         stack.querier.spill_to(&dir.path().join("spill"), 1 << 30).unwrap();
         let routes = query_routes(stack.querier.clone(), Arc::default())
             .nest("/loki", loki_routes(stack.querier.clone()));
-        Self { stack, tenants: vec![TenantId::anonymous()], routes, runtime, dir }
+        Self { stack, tenants: vec![TenantId::anonymous().unrestricted()], routes, runtime, dir }
     }
 
     pub fn write_series(&self, series: Vec<SeriesWrite>) {

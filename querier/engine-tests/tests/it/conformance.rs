@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use sextant_model::{Labels, SeriesBuf, TenantId};
+use sextant_model::{Labels, ScopedTenant, SeriesBuf, TenantId};
 use sextant_promql_eval::{
     QueryKind,
     testing::{Answer, EvalTime, Target, TargetQuery, answer_value, parse_script, run_script},
@@ -30,13 +30,13 @@ static NEXT_TENANT: AtomicU32 = AtomicU32::new(0);
 struct Written<'a> {
     stack: &'a Stack,
     runtime: &'a tokio::runtime::Runtime,
-    tenant: TenantId,
+    tenant: ScopedTenant,
     from: From,
     loads: usize,
 }
 
-fn new_tenant() -> TenantId {
-    TenantId::new(&format!("t{}", NEXT_TENANT.fetch_add(1, Ordering::Relaxed))).unwrap()
+fn new_tenant() -> ScopedTenant {
+    TenantId::new(&format!("t{}", NEXT_TENANT.fetch_add(1, Ordering::Relaxed))).unwrap().unrestricted()
 }
 
 impl Target for Written<'_> {

@@ -35,7 +35,8 @@ fn query(text: &str) -> PromQuery {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_light_query_is_not_behind_a_thousand_heavy_ones() {
     let stack = Stack::start(1).await;
-    let (heavy, light) = (TenantId::new("heavy").unwrap(), TenantId::new("light").unwrap());
+    let (heavy, light) =
+        (TenantId::new("heavy").unwrap().unrestricted(), TenantId::new("light").unwrap().unrestricted());
     for tenant in [&heavy, &light] {
         let series = (0..20)
             .map(|i| SeriesWrite {

@@ -10,7 +10,7 @@ use futures::future::join_all;
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use serde_json::Value;
 use sextant_ingester::IngesterConfig;
-use sextant_model::TenantId;
+use sextant_model::{ScopedTenant, TenantId};
 use sextant_querier_api::http::{loki_routes, query_routes};
 use sextant_querier_engine::{DataSource, Querier, QuerierConfig};
 use sextant_server::Tenants;
@@ -41,8 +41,8 @@ struct Writer {
     random: StdRng,
 }
 
-fn tenant() -> TenantId {
-    TenantId::anonymous()
+fn tenant() -> ScopedTenant {
+    TenantId::anonymous().unrestricted()
 }
 
 fn second(round: u64) -> i64 {
@@ -78,8 +78,10 @@ impl Writer {
             self.stack.compactor.compact(&tenant()).await.unwrap();
         }
         for shard in ingester.shards_of(&tenant()) {
-            let request =
-                UsageRequest { tenant: tenant(), covered: vec![(self.signal, before.covered(shard))] };
+            let request = UsageRequest {
+                tenant: tenant().id().clone(),
+                covered: vec![(self.signal, before.covered(shard))],
+            };
             while ingester.usage(shard, request.clone()).await.is_ok_and(|heads| heads[0].rows > 0) {
                 tokio::time::sleep(Duration::from_millis(2)).await;
             }

@@ -9,13 +9,13 @@ use sextant_logql::{
     testing::{Command, Entry, EvalKind, Expect, Script},
 };
 use sextant_logql_eval::{EvalOptions, QueryResult, testing::check_answer};
-use sextant_model::TenantId;
+use sextant_model::{ScopedTenant, TenantId};
 use sextant_querier_engine::Querier;
 
 use crate::stack::{Stack, counter, sharing};
 
 /// Writes lines as they are: the scripts expect no detected labels.
-async fn push(stack: &Stack, tenant: &TenantId, entries: &[Entry]) {
+async fn push(stack: &Stack, tenant: &ScopedTenant, entries: &[Entry]) {
     let object = |pairs: &[(String, String)]| pairs.iter().rev().cloned().collect::<Value>();
     let stream = |e: &Entry| json!({"stream": object(&e.labels), "values": [[e.timestamp_ns.to_string(), e.line, object(&e.metadata)]]});
     let body = json!({"streams": entries.iter().map(stream).collect::<Value>()}).to_string();
@@ -32,7 +32,7 @@ async fn push(stack: &Stack, tenant: &TenantId, entries: &[Entry]) {
 
 async fn ask(
     querier: &Querier,
-    tenant: &TenantId,
+    tenant: &ScopedTenant,
     query: &str,
     kind: EvalKind,
 ) -> Result<QueryResult, String> {
@@ -53,7 +53,7 @@ fn expects_empty(expect: &Expect, metadata: &[(String, String)]) -> bool {
 async fn run(dir: &std::path::Path, is_flushed: bool) {
     let stack = Stack::start(4).await;
     let shared = sharing(3, &stack.source, &LimitsHandle::default(), &[]).await;
-    let mut tenants = (0..).map(|n| TenantId::new(&format!("t{n}")).unwrap());
+    let mut tenants = (0..).map(|n| TenantId::new(&format!("t{n}")).unwrap().unrestricted());
     let (mut passed, mut failed, mut skipped) = ([0; 2], [0; 2], 0);
     for file in sextant_testkit::files(dir, "logqltest") {
         let (mut tenant, mut dropped) = (tenants.next().unwrap(), Vec::new());
@@ -113,7 +113,7 @@ async fn logql_corpus() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn each_line_counts_once_whoever_helps_or_is_gone() {
-    let (stack, tenant) = (Stack::start(4).await, TenantId::anonymous());
+    let (stack, tenant) = (Stack::start(4).await, TenantId::anonymous().unrestricted());
     let entry = |i: i64| Entry {
         labels: vec![("pod".to_owned(), format!("p{}", i % 9))],
         timestamp_ns: i * 1_000_000_000,

@@ -13,7 +13,7 @@ use crate::stack::Stack;
 /// A query can run between a deletion's WAL entry and its tombstone, and the next one after the tombstone is gone.
 #[tokio::test(flavor = "multi_thread")]
 async fn changes_that_only_the_manifest_shows_are_noticed() {
-    let (stack, tenants) = (Stack::start(1).await, [TenantId::anonymous()]);
+    let (stack, tenants) = (Stack::start(1).await, [TenantId::anonymous().unrestricted()]);
     for minutes in [0..30, 30..60] {
         let series = SeriesWrite {
             labels: Labels::from_pairs([("__name__", "m")]).unwrap(),

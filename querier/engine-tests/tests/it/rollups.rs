@@ -2,7 +2,9 @@
 
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use sextant_limits::{Limits, TenantLimits};
-use sextant_model::{Histogram, HistogramSample, Labels, MatchOp, Matcher, Sample, TenantId, stale_nan};
+use sextant_model::{
+    Histogram, HistogramSample, Labels, MatchOp, Matcher, Sample, ScopedTenant, TenantId, stale_nan,
+};
 use sextant_promql_eval::{Cell, QueryKind};
 use sextant_proto::{SelectLimits, SeriesWrite, WriteRequest, WriteSink};
 use sextant_querier_engine::{PromAnswer, PromQuery, Selection};
@@ -18,8 +20,8 @@ const DAY: i64 = 24 * HOUR;
 /// Nine hours of samples, ten to twelve days ago, across the end of a window.
 struct Twins {
     stack: Stack,
-    raw: TenantId,
-    rolled: TenantId,
+    raw: ScopedTenant,
+    rolled: ScopedTenant,
     from: i64,
 }
 
@@ -57,7 +59,7 @@ fn series(name: &str, pod: usize, times: std::ops::Range<i64>, plain: bool, rng:
 impl Twins {
     async fn start(seed: u64, queriers: usize, plain: bool) -> Self {
         let from = (chrono::Utc::now().timestamp_millis() / (2 * DAY) - 5) * 2 * DAY - 5 * HOUR;
-        let [raw, rolled] = ["raw", "rolled"].map(|name| TenantId::new(name).unwrap());
+        let [raw, rolled] = ["raw", "rolled"].map(|name| TenantId::new(name).unwrap().unrestricted());
         let twins = Self { stack: Stack::start_with(1, queriers).await, raw, rolled, from };
         let rng = &mut StdRng::seed_from_u64(seed);
         let names = [("x_total", 0), ("x_total", 1), ("x", 2), ("gauge", 0), ("histogram", 0), ("mixed", 0)];
@@ -79,7 +81,7 @@ impl Twins {
     async fn delete(&self, name: &str, start: i64, end: i64) {
         for tenant in [self.raw.clone(), self.rolled.clone()] {
             let selectors = vec![vec![Matcher::new("__name__", MatchOp::Equal, name).unwrap()]];
-            let deletion = SeriesDeletion { tenant, selectors, start, end };
+            let deletion = SeriesDeletion { tenant: tenant.id().clone(), selectors, start, end };
             delete_series(&*self.stack.ingester, &self.stack.source.manifests, &deletion).await.unwrap();
         }
     }
@@ -100,7 +102,7 @@ impl Twins {
 
     /// The answers of the raw and of the compacted tenant.
     async fn both(&self, query: &PromQuery) -> (PromAnswer, PromAnswer) {
-        let run = async |tenant: &TenantId| {
+        let run = async |tenant: &ScopedTenant| {
             self.stack.querier.promql(std::slice::from_ref(tenant), query.clone()).await.unwrap()
         };
         (run(&self.raw).await, run(&self.rolled).await)

@@ -2,7 +2,9 @@
 
 use axum::http::Request;
 use serde_json::json;
-use sextant_model::{Exemplar, Labels, MetricMetadata, MetricType, Sample, TenantId, clock::now_s};
+use sextant_model::{
+    Exemplar, Labels, MetricMetadata, MetricType, Sample, ScopedTenant, TenantId, clock::now_s,
+};
 use sextant_proto::SeriesWrite;
 
 use crate::api::Api;
@@ -28,7 +30,7 @@ const PLACES: [(&str, &str); 13] = [
 ];
 
 fn switch(api: &mut Api, tenant: &str) {
-    api.tenants = vec![TenantId::from_qualified(tenant).unwrap()];
+    api.tenants = vec![ScopedTenant::from_qualified(tenant).unwrap()];
 }
 
 /// Each place has a metric, a label name and a time span of its own.

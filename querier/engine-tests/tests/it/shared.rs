@@ -10,15 +10,15 @@ mod planning;
 use std::fmt::Write;
 
 use sextant_limits::{Limits, LimitsHandle, TenantLimits};
-use sextant_model::{Labels, Sample, TenantId};
+use sextant_model::{Labels, Sample, ScopedTenant, TenantId};
 use sextant_promql_eval::QueryKind;
 use sextant_proto::{SeriesWrite, WriteRequest, WriteSink};
 use sextant_querier_engine::{PromQuery, Querier, QuerierConfig};
 
 use crate::stack::{Stack, counter, sharing};
 
-fn tenant() -> TenantId {
-    TenantId::new("shared").unwrap()
+fn tenant() -> ScopedTenant {
+    TenantId::new("shared").unwrap().unrestricted()
 }
 
 /// Sixty series of two metrics; the first half of each is in blocks, the rest in memory.
@@ -63,7 +63,7 @@ async fn sql(querier: &Querier, statement: &str) -> Result<String, String> {
     sql_of(querier, &[tenant()], statement).await
 }
 
-pub async fn sql_of(querier: &Querier, tenants: &[TenantId], statement: &str) -> Result<String, String> {
+pub async fn sql_of(querier: &Querier, tenants: &[ScopedTenant], statement: &str) -> Result<String, String> {
     let answer = querier.sql(tenants, statement).await.map_err(|e| e.to_string())?;
     let mut text = String::new();
     for batch in &answer.batches {

@@ -23,7 +23,7 @@ use arrow_cast::display::{ArrayFormatter, FormatOptions};
 use arrow_schema::{DataType, Field, Schema};
 use sextant_compactor::{Compactor, CompactorConfig};
 use sextant_limits::{Limits, TenantLimits};
-use sextant_model::TenantId;
+use sextant_model::{ScopedTenant, TenantId};
 use sextant_querier_engine::{DataSource, Querier, QuerierConfig};
 use sextant_shard::ShardClient;
 use sextant_storage::{BlockCache, Manifest, ManifestOptions, Manifests};
@@ -88,13 +88,18 @@ struct Fixture {
     stack: Stack,
     folder: PathBuf,
     table: Table,
-    tenant: TenantId,
+    tenant: ScopedTenant,
 }
 
 impl Fixture {
     async fn open(folder: &Path, table: Table) -> Self {
         let stack = Stack::open(folder, SHARDS, 1).await;
-        Self { stack, folder: folder.to_owned(), table, tenant: TenantId::new("rows").unwrap() }
+        Self {
+            stack,
+            folder: folder.to_owned(),
+            table,
+            tenant: TenantId::new("rows").unwrap().unrestricted(),
+        }
     }
 
     /// Stops the roles without a flush. Returns their directory.
@@ -109,7 +114,7 @@ impl Fixture {
     }
 
     fn limit(&self, limits: TenantLimits) {
-        self.stack.limits.replace(Limits::default().with_override(self.tenant.clone(), limits));
+        self.stack.limits.replace(Limits::default().with_override(self.tenant.id().clone(), limits));
     }
 
     async fn write(&self, numbers: impl IntoIterator<Item = u64>) {
@@ -139,7 +144,7 @@ impl Fixture {
 
     async fn delete_through(&self, shards: &dyn ShardClient, selector: &str, (start, end): (i64, i64)) {
         let selectors = vec![sextant_promql::parse_metric_selector(selector).unwrap()];
-        let deletion = SeriesDeletion { tenant: self.tenant.clone(), selectors, start, end };
+        let deletion = SeriesDeletion { tenant: self.tenant.id().clone(), selectors, start, end };
         delete_rows(shards, &self.stack.source.manifests, self.table, &deletion).await.unwrap();
     }
 
@@ -170,7 +175,7 @@ impl Fixture {
 
     /// The Parquet files in the bucket.
     fn files(&self) -> Vec<PathBuf> {
-        let blocks = format!("objects/tenants/{}/{}/blocks", self.tenant, self.table.name());
+        let blocks = format!("objects/tenants/{}/{}/blocks", self.tenant.id(), self.table.name());
         let blocks = std::fs::read_dir(self.folder.join(blocks)).into_iter().flatten();
         blocks.map(|block| block.unwrap().path().join("rows.parquet")).filter(|file| file.exists()).collect()
     }

@@ -2,7 +2,7 @@
 
 use parking_lot::Mutex;
 use sextant_history::{History, HistoryError};
-use sextant_model::TenantId;
+use sextant_model::ScopedTenant;
 use sextant_promql_eval::MemoryCharge;
 use sextant_storage_table::TableSource;
 
@@ -11,7 +11,7 @@ use crate::error::QueryError;
 /// Reads a tenant's history. What it returns is charged to `memory`.
 pub(crate) async fn read_history<T>(
     source: &TableSource,
-    tenant: &TenantId,
+    tenant: &ScopedTenant,
     memory: &MemoryCharge,
     read: impl AsyncFnOnce(History<'_>) -> Result<T, HistoryError>,
 ) -> Result<T, QueryError> {

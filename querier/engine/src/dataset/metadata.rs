@@ -24,7 +24,8 @@ impl Dataset {
                 let distinct = entries.into_iter().filter(|entry| stored.insert(entry.clone()));
                 found.extend(distinct.filter_map(|entry| visible(entry, view.tenant.scope())));
             };
-            let ask = |shard, r: SelectRequest| self.source.shards.metadata(shard, r.tenant, r.after);
+            let ask =
+                |shard, r: SelectRequest| self.source.shards.metadata(shard, r.tenant.id().clone(), r.after);
             let read = |reader: BlockReader, _| async move { Ok(reader.metadata(&self.stats).await?) };
             let (heads, flushed) = self.recent(view, &Selection::everything(), ask, read).await?;
             heads.into_iter().chain(flushed.into_iter().rev()).for_each(&mut add);

@@ -13,7 +13,7 @@ use std::{
 
 use futures::TryStreamExt;
 use sextant_compile_once::compile_once;
-use sextant_model::{Labels, SeriesSet, TenantId};
+use sextant_model::{Labels, ScopedTenant, SeriesSet};
 use sextant_promql_eval::{MemoryCharge, QueryMemory};
 use sextant_proto::SelectLimits;
 use sextant_shard::{HeadSelection, LabelSlice};
@@ -211,7 +211,7 @@ pub struct SelectParts {
     samples: AtomicUsize,
     budget: Arc<ReadBudget>,
     /// The tenant label to add, if the query reads several tenants.
-    tenant: Option<TenantId>,
+    tenant: Option<ScopedTenant>,
     omitted: super::omitted::Omitted,
     silent: Option<Completion>,
     _charge: MemoryCharge,
@@ -277,7 +277,7 @@ impl SelectParts {
         Self { omitted, silent, ..self }
     }
 
-    pub(super) fn labelled(self, tenant: Option<TenantId>) -> Self {
+    pub(super) fn labelled(self, tenant: Option<ScopedTenant>) -> Self {
         Self { tenant, ..self }
     }
 

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use sextant_model::{METRIC_NAME, MatchOp, Matcher, TenantId};
+use sextant_model::{METRIC_NAME, MatchOp, Matcher, ScopedTenant};
 
 use super::{Dataset, Selection, TENANT_LABEL};
 
 /// Gets a reader, its selector, and the first and last timestamp. It must not block.
-pub type ReadObserver = Arc<dyn Fn(&TenantId, &[Matcher], (i64, i64)) + Send + Sync>;
+pub type ReadObserver = Arc<dyn Fn(&ScopedTenant, &[Matcher], (i64, i64)) + Send + Sync>;
 
 impl Selection {
     /// Whether it selects one metric by its name. A listing of series or labels uses a metric only then, as a dashboard's variable does.
@@ -25,7 +25,7 @@ impl Dataset {
 
 pub(crate) fn note_read(
     observer: Option<&ReadObserver>,
-    tenants: &[TenantId],
+    tenants: &[ScopedTenant],
     matchers: &[Matcher],
     range: (i64, i64),
 ) {

@@ -5,7 +5,7 @@
 
 use std::{borrow::Cow, cmp::Ordering};
 
-use sextant_model::{Labels, METRIC_NAME, TenantId};
+use sextant_model::{Labels, METRIC_NAME, ScopedTenant, TenantId};
 use sextant_shard::{HISTOGRAM_WORK, LabelSlice, OutlinePiece, SelectRequest};
 use sextant_storage::BlockMeta;
 use sextant_storage_metrics::BlockReader;
@@ -57,7 +57,7 @@ impl Dataset {
     /// Opens another querier's view, identified by its [`Self::versions`].
     pub(crate) async fn open_versions(
         source: &DataSource,
-        versions: Vec<(TenantId, u64)>,
+        versions: Vec<(ScopedTenant, u64)>,
     ) -> Result<Self, QueryError> {
         let mut views = Vec::new();
         for (tenant, version) in versions {
@@ -83,12 +83,12 @@ impl Dataset {
     }
 
     /// Each tenant with its manifest version.
-    pub(crate) fn versions(&self) -> impl Iterator<Item = (&TenantId, u64)> {
+    pub(crate) fn versions(&self) -> impl Iterator<Item = (&ScopedTenant, u64)> {
         self.tenants.iter().map(|view| (&view.tenant, view.manifest.version))
     }
 
     /// Returns the tenant and its manifest version, if the view has exactly one tenant.
-    pub fn version(&self) -> Option<(&TenantId, u64)> {
+    pub fn version(&self) -> Option<(&ScopedTenant, u64)> {
         match &self.tenants[..] {
             [view] => Some((&view.tenant, view.manifest.version)),
             _ => None,
@@ -114,7 +114,7 @@ impl Dataset {
         let mut samples = 0;
         for view in &self.tenants {
             let ask =
-                |shard, r: SelectRequest| self.source.shards.stats(shard, r.tenant.with_scope(None), r.after);
+                |shard, r: SelectRequest| self.source.shards.stats(shard, r.tenant.unrestricted(), r.after);
             let (heads, flushed) = self.each_shard_once(view, &Selection::everything(), ask).await?;
             samples += heads.iter().map(|s| s.samples).sum::<u64>();
             samples += flushed.iter().flat_map(|view| &view.manifest.blocks).map(|b| b.samples).sum::<u64>();

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use prost::Message;
 use sextant_logql_engine::{LogView, Slice};
-use sextant_model::TenantId;
+use sextant_model::ScopedTenant;
 use sextant_promql_eval::QueryMemory;
 use sextant_shard::ShardId;
 
@@ -38,8 +38,8 @@ struct TenantView {
 
 impl Views {
     /// Takes each tenant with its manifest version.
-    pub fn new<'a>(engine: &Engine, versions: impl IntoIterator<Item = (&'a TenantId, u64)>) -> Self {
-        let view = |(tenant, manifest): (&TenantId, u64)| TenantView {
+    pub fn new<'a>(engine: &Engine, versions: impl IntoIterator<Item = (&'a ScopedTenant, u64)>) -> Self {
+        let view = |(tenant, manifest): (&ScopedTenant, u64)| TenantView {
             tenant: tenant.qualified(),
             manifest,
             shards: engine.source().shards.shards_of(tenant).map(|shard| shard.0).collect(),
@@ -48,13 +48,13 @@ impl Views {
     }
 
     /// Each tenant with its manifest version and shards.
-    pub fn decoded(&self) -> Result<Vec<(TenantId, u64, Vec<ShardId>)>, QueryError> {
+    pub fn decoded(&self) -> Result<Vec<(ScopedTenant, u64, Vec<ShardId>)>, QueryError> {
         if self.tenants.is_empty() || self.tenants.iter().any(|view| view.shards.is_empty()) {
             return Err(QueryError::Worker("a task names no tenant or no shard".to_owned()));
         }
         let decode = |view: &TenantView| {
             let tenant =
-                TenantId::from_qualified(&view.tenant).map_err(|e| QueryError::Worker(e.to_string()))?;
+                ScopedTenant::from_qualified(&view.tenant).map_err(|e| QueryError::Worker(e.to_string()))?;
             Ok((tenant, view.manifest, view.shards.iter().copied().map(ShardId).collect()))
         };
         self.tenants.iter().map(decode).collect()
@@ -85,7 +85,7 @@ impl Views {
             if let Some(ShardId(added)) =
                 source.shards.shards_of(tenant).find(|shard| !shards.contains(shard))
             {
-                return Err(QueryError::Worker(format!("tenant {tenant} has the new shard {added}")));
+                return Err(QueryError::Worker(format!("tenant {} has the new shard {added}", tenant.id())));
             }
         }
         let view = LogView::open_slice(&source, versions, slice).await?;

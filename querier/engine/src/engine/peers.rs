@@ -12,7 +12,7 @@ use datafusion_distributed::Worker;
 use futures::FutureExt;
 use parking_lot::Mutex;
 use sextant_grpc::Connect;
-use sextant_model::{Gaps, TenantId};
+use sextant_model::{Gaps, ScopedTenant, TenantId};
 use sextant_shard::LabelSlice;
 use tonic::transport::Channel;
 use url::Url;
@@ -60,7 +60,7 @@ pub enum Share {
 
 impl Share {
     /// See [`Engine::others_for`].
-    pub(crate) fn unless_partial(self, tenants: &[TenantId]) -> Self {
+    pub(crate) fn unless_partial(self, tenants: &[ScopedTenant]) -> Self {
         if Gaps::of(tenants).is_some() { Self::Alone } else { self }
     }
 }
@@ -100,7 +100,7 @@ impl Engine {
     /// Like [`Self::others`], but `None` for a result that may be partial, because tasks do not report gaps.
     pub(crate) fn others_for<'a>(
         &self,
-        tenants: impl IntoIterator<Item = &'a TenantId>,
+        tenants: impl IntoIterator<Item = &'a ScopedTenant>,
     ) -> Option<Arc<Peers>> {
         self.others().filter(|_| Gaps::of(tenants).is_none())
     }
@@ -183,7 +183,7 @@ impl Peers {
             return Ok(true);
         }
         let key: Vec<_> =
-            dataset.versions().map(|(tenant, version)| (tenant.with_scope(None), version)).collect();
+            dataset.versions().map(|(tenant, version)| (tenant.id().clone(), version)).collect();
         let known = self.sizes.lock().get(&key).filter(|(at, _)| at.elapsed() < SIZE_AGE_MAX).map(|s| s.1);
         let heads = match known {
             Some(samples) => samples,

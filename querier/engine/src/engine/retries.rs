@@ -1,7 +1,7 @@
 //! Decides whether a failed read runs again: with newer manifests, or without a damaged block if its result may be partial.
 
 use chrono::{DateTime, SecondsFormat};
-use sextant_model::{Gap, Gaps, TenantId};
+use sextant_model::{Gap, Gaps, ScopedTenant, TenantId};
 use sextant_shard::ShardError;
 use sextant_storage::{BlockMeta, BlockName, StorageError};
 use sextant_tables::Signal;
@@ -17,7 +17,7 @@ const WAITS_MAX: usize = 2;
 /// The retries of one read.
 pub(crate) struct Retries<'a> {
     engine: &'a Engine,
-    tenants: &'a [TenantId],
+    tenants: &'a [ScopedTenant],
     repeats: usize,
     /// The number of gaps when the attempt began.
     gaps: usize,
@@ -27,7 +27,7 @@ impl Engine {
     /// Runs a read with [`Retries`].
     pub(crate) async fn repeated<T, F>(
         &self,
-        tenants: &[TenantId],
+        tenants: &[ScopedTenant],
         read: impl Fn() -> F,
     ) -> Result<T, QueryError>
     where
@@ -44,7 +44,7 @@ impl Engine {
 }
 
 impl<'a> Retries<'a> {
-    pub fn new(engine: &'a Engine, tenants: &'a [TenantId]) -> Self {
+    pub fn new(engine: &'a Engine, tenants: &'a [ScopedTenant]) -> Self {
         Self { engine, tenants, repeats: 0, gaps: Gaps::of(tenants).map_or(0, |gaps| gaps.count()) }
     }
 
@@ -98,8 +98,11 @@ impl<'a> Retries<'a> {
             manifests.check_stored(&name.tenant, &newest).await?;
             let what = format!("stored data of {}", name.signal.name());
             // The audit trail's blocks are shared by all tenants.
-            let details =
-                if self.tenants.contains(&name.tenant) { details(&name, block) } else { String::new() };
+            let details = if self.tenants.iter().any(|tenant| *tenant.id() == name.tenant) {
+                details(&name, block)
+            } else {
+                String::new()
+            };
             if gaps.add(Gap::Block(name.id.0.0), what, details) {
                 tracing::warn!(%error, "a partial result lacks a damaged block");
             }
@@ -112,7 +115,7 @@ impl<'a> Retries<'a> {
         // All at once, or the first could be outdated again by the time of the last.
         let trail = admin_of(self.tenants).map(|_| TenantId::audit());
         let mut refreshes = Vec::new();
-        for tenant in self.tenants.iter().chain(&trail) {
+        for tenant in self.tenants.iter().map(ScopedTenant::id).chain(&trail) {
             for signal in Signal::of(tenant) {
                 let manifests = self.engine.source().manifests.of(signal);
                 refreshes.push(async move {

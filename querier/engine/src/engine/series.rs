@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use sextant_compile_once::compile_once;
-use sextant_model::{METRIC_NAME, TenantId};
+use sextant_model::{METRIC_NAME, ScopedTenant, TenantId};
 use sextant_promql_eval::SelectorRange;
 
 use super::{Engine, Nodes};
@@ -15,7 +15,7 @@ use crate::{
 
 impl Engine {
     /// One consistent view of the tenants' data.
-    pub async fn dataset(&self, tenants: &[TenantId]) -> Result<Arc<Dataset>, QueryError> {
+    pub async fn dataset(&self, tenants: &[ScopedTenant]) -> Result<Arc<Dataset>, QueryError> {
         let tenants = &self.readers(tenants, Nodes::With).await?;
         Ok(Arc::new(
             Dataset::open(&self.inner.source, tenants)
@@ -27,7 +27,7 @@ impl Engine {
     /// Runs a read of metrics as an admitted query, and retries it if its view of the data is stale.
     pub async fn read_metrics<T: Send + 'static, F>(
         &self,
-        tenants: &[TenantId],
+        tenants: &[ScopedTenant],
         read: impl FnOnce(Arc<Dataset>) -> F + Clone + Send + Sync + 'static,
     ) -> Result<T, QueryError>
     where
@@ -44,7 +44,7 @@ impl Engine {
     #[compile_once]
     pub async fn metric_names(
         &self,
-        tenant: &TenantId,
+        tenant: &ScopedTenant,
         selection: Selection,
     ) -> Result<Vec<String>, QueryError> {
         let (this, tenants) = (self.clone(), [tenant.clone()]);
@@ -62,13 +62,17 @@ impl Engine {
     }
 
     /// Reports what a protocol reads from a [`Dataset`]. PromQL and SQL report their own reads.
-    pub fn note_reads<'a>(&self, tenants: &[TenantId], selections: impl IntoIterator<Item = &'a Selection>) {
+    pub fn note_reads<'a>(
+        &self,
+        tenants: &[ScopedTenant],
+        selections: impl IntoIterator<Item = &'a Selection>,
+    ) {
         for Selection { matchers, start, end, .. } in selections {
             note_read(self.policy().observer.get(), tenants, matchers, (*start, *end));
         }
     }
 
-    pub(crate) fn note_selectors(&self, tenants: &[TenantId], selectors: &[SelectorRange]) {
+    pub(crate) fn note_selectors(&self, tenants: &[ScopedTenant], selectors: &[SelectorRange]) {
         for SelectorRange { matchers, start_ms, end_ms, .. } in selectors {
             note_read(self.policy().observer.get(), tenants, matchers, (*start_ms, *end_ms));
         }

@@ -13,7 +13,9 @@ use parking_lot::Mutex;
 use serde_json::Value;
 use sextant_history::{Bodies, History, HistoryError, Pick};
 use sextant_kubernetes::{ObjectFilter, Version};
-use sextant_model::{CLUSTER_LABELS, METRIC_NAME, MatchOp, Matcher, Scope, ScopeEntry, TenantId, clock};
+use sextant_model::{
+    CLUSTER_LABELS, METRIC_NAME, MatchOp, Matcher, Scope, ScopeEntry, ScopedTenant, TenantId, clock,
+};
 use sextant_promql_eval::Select;
 use sextant_tables::{Table, kubernetes};
 
@@ -69,7 +71,7 @@ pub(crate) struct Sights {
 }
 
 impl Sights {
-    fn slot(&self, tenant: &TenantId) -> Slot {
+    fn slot(&self, tenant: &ScopedTenant) -> Slot {
         let (key, now, mut found) = (tenant.qualified(), Instant::now(), self.found.lock());
         if !found.contains_key(&key) {
             let is_current =
@@ -192,9 +194,9 @@ impl Engine {
     /// The tenants with their scopes [for reading](Scope::for_reading).
     pub(crate) async fn readers(
         &self,
-        tenants: &[TenantId],
+        tenants: &[ScopedTenant],
         nodes: Nodes,
-    ) -> Result<Vec<TenantId>, QueryError> {
+    ) -> Result<Vec<ScopedTenant>, QueryError> {
         let mut readers = Vec::with_capacity(tenants.len());
         for tenant in tenants {
             readers.push(self.reader(tenant, nodes).await?);
@@ -202,7 +204,11 @@ impl Engine {
         Ok(readers)
     }
 
-    pub(crate) async fn reader(&self, tenant: &TenantId, nodes: Nodes) -> Result<TenantId, QueryError> {
+    pub(crate) async fn reader(
+        &self,
+        tenant: &ScopedTenant,
+        nodes: Nodes,
+    ) -> Result<ScopedTenant, QueryError> {
         let Some(scope) = tenant.scope().filter(|scope| !scope.is_for_reading()) else {
             return Ok(tenant.clone());
         };
@@ -211,22 +217,22 @@ impl Engine {
                 true => self.with_nodes(tenant, scope).await?,
                 false => scope.for_reading(Vec::new(), BTreeMap::new()),
             };
-        Ok(tenant.with_scope(Some(scope)).with_admin(tenant.admin()).with_gaps(tenant.gaps()))
+        Ok(tenant.with_scope(scope).with_admin(tenant.admin()).with_gaps(tenant.gaps()))
     }
 
     /// The table `resources` shows no nodes, because a scan cannot [redact](redact_node) them.
     pub(crate) async fn table_readers(
         &self,
-        tenants: &[TenantId],
+        tenants: &[ScopedTenant],
         table: Table,
-    ) -> Result<Vec<TenantId>, QueryError> {
+    ) -> Result<Vec<ScopedTenant>, QueryError> {
         let nodes = if table == kubernetes::events() { Nodes::With } else { Nodes::Without };
         if table.has_objects() { self.readers(tenants, nodes).await } else { Ok(tenants.to_vec()) }
     }
 
     fn with_nodes<'a>(
         &'a self,
-        tenant: &'a TenantId,
+        tenant: &'a ScopedTenant,
         scope: &'a Scope,
     ) -> BoxFuture<'a, Result<Scope, QueryError>> {
         Box::pin(async move {
@@ -244,7 +250,7 @@ impl Engine {
         })
     }
 
-    async fn find_nodes(&self, tenant: &TenantId, scope: &Scope) -> Result<Scope, QueryError> {
+    async fn find_nodes(&self, tenant: &ScopedTenant, scope: &Scope) -> Result<Scope, QueryError> {
         let (memory, start) = (self.query_memory(slice::from_ref(tenant)), clock::now_ms() - LOOKBACK_MS);
         let recent =
             |name| Selection { matchers: vec![name], start, end: i64::MAX, limits: Default::default() };
@@ -269,7 +275,7 @@ impl Engine {
         if !hosts.names.is_empty() {
             let names = Matcher::new(METRIC_NAME, MatchOp::Regex, NODE_METRICS.join("|").replace('*', ".*"));
             let whole =
-                Dataset::open(self.source(), &[tenant.with_scope(None).with_gaps(tenant.gaps())]).await?;
+                Dataset::open(self.source(), &[tenant.unrestricted().with_gaps(tenant.gaps())]).await?;
             let (whole, metrics) =
                 (whole.limited(self.policy(), memory), recent(names.expect("a valid constant")));
             for label in sextant_model::NAMESPACE_LABELS {
@@ -291,7 +297,7 @@ impl Engine {
 }
 
 /// Removes what other teams have on a node that the caller does not own.
-pub(crate) fn redact_node(tenant: &TenantId, version: &mut Version) {
+pub(crate) fn redact_node(tenant: &ScopedTenant, version: &mut Version) {
     let id = &version.id;
     if id.kind != "Node" || tenant.scope().is_none_or(|scope| scope.contains(&id.cluster, &id.namespace)) {
         return;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use sextant_logql_engine::{LogSource, LogView};
-use sextant_model::TenantId;
+use sextant_model::ScopedTenant;
 use sextant_storage_table::TableSource;
 
 use super::Engine;
@@ -32,7 +32,7 @@ impl Engine {
     }
 
     /// One consistent view of the tenants' lines.
-    pub(crate) async fn log_view(&self, tenants: &[TenantId]) -> Result<Arc<LogView>, QueryError> {
+    pub(crate) async fn log_view(&self, tenants: &[ScopedTenant]) -> Result<Arc<LogView>, QueryError> {
         Ok(Arc::new(self.unexpired(LogView::open(&self.log_source(), tenants).await?)))
     }
 

@@ -7,7 +7,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use sextant_model::{Gaps, TenantId};
+use sextant_model::{Gaps, ScopedTenant, TenantId};
 use sextant_promql_eval::CancelFlag;
 use sextant_storage::probe_shards;
 
@@ -102,7 +102,7 @@ impl Engine {
     /// away. The query queues under its first tenant, with the strictest limits of all its tenants.
     pub async fn bounded<T: Send + 'static>(
         &self,
-        tenants: &[TenantId],
+        tenants: &[ScopedTenant],
         language: Language,
         timeout: Duration,
         work: impl Future<Output = Result<T, QueryError>> + Send + 'static,
@@ -119,7 +119,7 @@ impl Engine {
     /// that it spawns run on the query threads.
     pub(crate) async fn bounded_here<T>(
         &self,
-        tenants: &[TenantId],
+        tenants: &[ScopedTenant],
         language: Language,
         timeout: Duration,
         work: impl Future<Output = Result<T, QueryError>> + Send,
@@ -145,7 +145,7 @@ impl Engine {
 
     async fn in_turn<T, F: Future<Output = Result<T, QueryError>>>(
         &self,
-        tenants: &[TenantId],
+        tenants: &[ScopedTenant],
         language: Language,
         timeout: Duration,
         work: impl FnOnce(Arc<Turn>) -> F,
@@ -170,11 +170,12 @@ impl Engine {
                     Vec::from_iter(tenants.iter().map(|tenant| probe_shards(&*self.source().shards, tenant)));
                 futures::future::join_all(probes).await;
             }
-            let place = self.wait_for_slot(tenants.first(), share).await?;
+            let tenant = tenants.first().map(ScopedTenant::id);
+            let place = self.wait_for_slot(tenant, share).await?;
             drop(waiting);
             let (lane, occupied) =
                 self.inner.lanes.occupy(share.team, (self.purpose == Purpose::Rules).then_some(Lane::Rules));
-            let (tenant, slot) = (tenants.first().cloned(), Mutex::new(Some((place, occupied))));
+            let (tenant, slot) = (tenant.cloned(), Mutex::new(Some((place, occupied))));
             let turn = EndOnDrop(Arc::new(Turn { engine: self.clone(), tenant, share, lane, slot }));
             work(turn.0.clone()).await.map_err(QueryError::with_limit_keys)
         };

@@ -7,7 +7,7 @@ use arrow_buffer::BooleanBuffer;
 use futures::{FutureExt, TryStreamExt};
 use sextant_changes::TimeRange;
 use sextant_incidents::{History, Incident, Read, Row, RowKind, Texts, reads};
-use sextant_model::{Scope, TenantId};
+use sextant_model::{Scope, ScopedTenant};
 use sextant_server::params::now_ns;
 use sextant_tables::{
     ArrowError, Column, Filter, Selection,
@@ -125,11 +125,11 @@ fn decode(batch: &RecordBatch) -> Result<Vec<Row>, ArrowError> {
 }
 
 /// A cause may name anything in the scope of its diagnosis, so the reader needs all of that. Only a diagnosed row says what it was.
-fn visible(mut row: Row, reader: &TenantId) -> Option<Row> {
+fn visible(mut row: Row, reader: &ScopedTenant) -> Option<Row> {
     if row.kind == RowKind::Diagnosed {
         let scope: Option<Scope> =
             if row.rule_group.is_empty() { None } else { Some(row.rule_group.parse().ok()?) };
-        row.is_narrower = !reader.with_scope(scope.clone()).covers(reader.scope());
+        row.is_narrower = !ScopedTenant::of_owner(reader, scope.clone()).covers(reader.scope());
         return reader.covers(scope.as_ref()).then_some(row);
     }
     if reader.scope().is_some() {

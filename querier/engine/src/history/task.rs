@@ -7,7 +7,7 @@ use futures::{TryStreamExt, future::BoxFuture};
 use prost::Message;
 use sextant_history::{Pick, Slice};
 use sextant_kubernetes::{Event, ObjectFilter, Version};
-use sextant_model::TenantId;
+use sextant_model::ScopedTenant;
 use sextant_promql_eval::{CancelFlag, MemoryCharge};
 use sextant_tables::{Selection, kubernetes};
 use tokio::sync::mpsc;
@@ -64,7 +64,7 @@ pub struct HistoryTask {
 /// worthwhile or has failed.
 pub(crate) async fn shared_history(
     engine: &Engine,
-    tenant: &TenantId,
+    tenant: &ScopedTenant,
     (kind, filter, time): (RecordKind, &ObjectFilter, RangeInclusive<i64>),
     is_outline: bool,
     memory: &MemoryCharge,

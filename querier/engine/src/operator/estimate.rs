@@ -6,7 +6,7 @@ use datafusion::{
     common::stats::Precision,
     physical_plan::{ExecutionPlan, Statistics, StatisticsArgs},
 };
-use sextant_model::TenantId;
+use sextant_model::ScopedTenant;
 use sextant_storage::BlockMeta;
 
 /// Planning does not ask the shards for the size of their heads.
@@ -20,7 +20,7 @@ const CONDITIONS_MAX: usize = 3;
 
 /// The rows of heads and of `stored` rows that pass some conditions.
 pub(crate) fn rows<'a>(
-    mut tenants: impl Iterator<Item = (&'a TenantId, u64)>,
+    mut tenants: impl Iterator<Item = (&'a ScopedTenant, u64)>,
     stored: u64,
     conditions: usize,
 ) -> usize {

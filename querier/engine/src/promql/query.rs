@@ -5,7 +5,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use sextant_model::{Gaps, SeriesBuf, SeriesSet, TenantId};
+use sextant_model::{Gaps, ScopedTenant, SeriesBuf, SeriesSet};
 use sextant_model::{HistogramSample, NO_START};
 use sextant_promql::{Expr, ValueType};
 use sextant_promql_eval::{CancelFlag, Cell, EvalContext, EvalParams, QueryKind, QueryResult, plan};
@@ -87,7 +87,7 @@ pub struct QueryStats {
 /// Runs a PromQL query inside a query that is already admitted.
 pub(crate) async fn promql_inner(
     engine: &Engine,
-    tenants: &[TenantId],
+    tenants: &[ScopedTenant],
     query: &PromQuery,
     cancel: CancelFlag,
     per_step: bool,
@@ -98,7 +98,7 @@ pub(crate) async fn promql_inner(
 /// Like [`promql_inner`]. Without `noted`, the caller reports the reads.
 pub(crate) async fn promql_part(
     engine: &Engine,
-    tenants: &[TenantId],
+    tenants: &[ScopedTenant],
     query: &PromQuery,
     cancel: CancelFlag,
     per_step: bool,
@@ -123,7 +123,7 @@ pub(crate) async fn promql_part(
 /// The plan of a query that is already admitted, as text. With `run`, it is executed too.
 pub(crate) async fn explain_promql(
     engine: &Engine,
-    tenants: &[TenantId],
+    tenants: &[ScopedTenant],
     query: &PromQuery,
     cancel: CancelFlag,
     run: bool,
@@ -253,7 +253,7 @@ async fn explain_attempt(engine: &Engine, attempt: &Attempt<'_>, run: bool) -> R
 
 /// The inputs of one attempt to run a query.
 struct Attempt<'a> {
-    tenants: &'a [TenantId],
+    tenants: &'a [ScopedTenant],
     query: &'a PromQuery,
     cancel: &'a CancelFlag,
     per_step: bool,

@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Instant};
 
-use sextant_model::TenantId;
+use sextant_model::ScopedTenant;
 use sextant_promql_eval::Plan;
 
 use super::{PromQuery, PromSession, QueryState};
@@ -11,7 +11,7 @@ use crate::engine::Engine;
 /// Logs a slow query with its tenants, text, read statistics and plan, however it ends.
 pub struct SlowQuery<'a> {
     engine: &'a Engine,
-    tenants: &'a [TenantId],
+    tenants: &'a [ScopedTenant],
     query: &'a PromQuery,
     plan: &'a Plan,
     state: &'a Arc<QueryState>,
@@ -22,7 +22,7 @@ impl<'a> SlowQuery<'a> {
     /// Watches a query until the guard is dropped. Returns `None` if slow query logging is off.
     pub fn watch(
         engine: &'a Engine,
-        tenants: &'a [TenantId],
+        tenants: &'a [ScopedTenant],
         query: &'a PromQuery,
         plan: &'a Plan,
         state: &'a Arc<QueryState>,
@@ -39,7 +39,7 @@ impl Drop for SlowQuery<'_> {
         if took < self.engine.config().slow_query {
             return;
         }
-        let tenants: Vec<String> = self.tenants.iter().map(TenantId::qualified).collect();
+        let tenants: Vec<String> = self.tenants.iter().map(ScopedTenant::qualified).collect();
         let read = self.state.dataset.stats.snapshot();
         let plan = PromSession::of(self.engine).describe(self.plan, self.state);
         let samples = self.state.context.touched_samples();

@@ -16,7 +16,7 @@ use arrow_schema::{ArrowError, DataType, IntervalUnit, Schema, TimeUnit};
 use async_trait::async_trait;
 use futures::{TryFutureExt, future::BoxFuture};
 use sextant_logql_eval::EvalOptions;
-use sextant_model::{ErrorClass, EscapingScheme, Labels, Matcher, SeriesSet, TenantId, escape_name};
+use sextant_model::{ErrorClass, EscapingScheme, Labels, Matcher, ScopedTenant, SeriesSet, escape_name};
 use sextant_promql_eval::{Cell, QueryKind, QueryResult};
 use sextant_proto::{
     InstantQuery, InstantSample, QueryClient, QueryFailure, QueryLanguage, RangeSeries, SelectLimits, Steps,
@@ -38,7 +38,7 @@ type Samples = Result<Vec<InstantSample>, QueryError>;
 impl QueryClient for Querier {
     async fn query(
         &self,
-        tenant: &TenantId,
+        tenant: &ScopedTenant,
         query: InstantQuery<'_>,
     ) -> Result<Vec<InstantSample>, QueryFailure> {
         self.instant_series(std::slice::from_ref(tenant), query).await
@@ -46,7 +46,7 @@ impl QueryClient for Querier {
 
     async fn query_range(
         &self,
-        tenant: &TenantId,
+        tenant: &ScopedTenant,
         text: &str,
         steps: Steps,
     ) -> Result<Vec<RangeSeries>, QueryFailure> {
@@ -70,7 +70,7 @@ impl QueryClient for Querier {
 
     async fn select(
         &self,
-        tenant: &TenantId,
+        tenant: &ScopedTenant,
         matchers: Vec<Matcher>,
         range: RangeInclusive<i64>,
         limits: SelectLimits,
@@ -113,7 +113,7 @@ impl Querier {
     /// Boxed here for the reason in [`forward_scan`](crate::operator::forward_scan).
     fn instant_series<'a>(
         &'a self,
-        tenants: &'a [TenantId],
+        tenants: &'a [ScopedTenant],
         query: InstantQuery<'a>,
     ) -> BoxFuture<'a, Result<Vec<InstantSample>, QueryFailure>> {
         match query.language {
@@ -124,7 +124,7 @@ impl Querier {
         }
     }
 
-    async fn instant_promql(&self, tenants: &[TenantId], query: InstantQuery<'_>) -> Samples {
+    async fn instant_promql(&self, tenants: &[ScopedTenant], query: InstantQuery<'_>) -> Samples {
         let query = PromQuery {
             query: query.text.to_owned(),
             kind: QueryKind::Instant,
@@ -138,7 +138,7 @@ impl Querier {
         vector(self.promql(tenants, query).await?.result)
     }
 
-    async fn instant_logql(&self, tenants: &[TenantId], query: InstantQuery<'_>) -> Samples {
+    async fn instant_logql(&self, tenants: &[ScopedTenant], query: InstantQuery<'_>) -> Samples {
         let scope = self.log_scope(tenants);
         let expr = parsing(&scope.results, query.text.len(), || sextant_logql::parse_expr(query.text))?
             .map_err(bad)?;
@@ -151,7 +151,7 @@ impl Querier {
 
     async fn instant_traceql(
         &self,
-        tenants: &[TenantId],
+        tenants: &[ScopedTenant],
         query: InstantQuery<'_>,
     ) -> Result<Vec<InstantSample>, QueryFailure> {
         let memory = self.query_memory(tenants).charge();
@@ -179,7 +179,7 @@ impl Querier {
         Ok(answer.value.iter().filter_map(sample).collect())
     }
 
-    async fn instant_sql(&self, tenants: &[TenantId], query: InstantQuery<'_>) -> Samples {
+    async fn instant_sql(&self, tenants: &[ScopedTenant], query: InstantQuery<'_>) -> Samples {
         let mut stream = self.sql_runner().stream_at(tenants, query.text, Some(query.time));
         let value = value_column(&stream.start().await?.0)?;
         let (mut samples, memory) = (Vec::new(), self.query_memory(tenants).charge());

@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use sextant_model::TenantId;
+use sextant_model::ScopedTenant;
 use sextant_promql_eval::QueryKind;
 
 use crate::promql::PromQuery;
@@ -21,9 +21,9 @@ const LIGHT: Duration = Duration::from_micros(500);
 const PLACES: usize = 4096;
 
 /// The identity of a query without its evaluation time: tenants, text, range and step.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug)]
 pub struct QuestionName<'a> {
-    tenants: &'a [TenantId],
+    tenants: &'a [ScopedTenant],
     text: &'a str,
     span: (i64, i64),
     is_range: bool,
@@ -31,7 +31,7 @@ pub struct QuestionName<'a> {
 
 impl<'a> QuestionName<'a> {
     /// Returns the identity of a query.
-    pub fn of(tenants: &'a [TenantId], query: &'a PromQuery) -> Self {
+    pub fn of(tenants: &'a [ScopedTenant], query: &'a PromQuery) -> Self {
         let span = (query.end.saturating_sub(query.start), query.step);
         Self { tenants, text: &query.query, span, is_range: query.kind == QueryKind::Range }
     }
@@ -53,7 +53,7 @@ impl LightQuestions {
     /// Hashes a query's identity to a non-zero key.
     pub fn number(&self, name: QuestionName<'_>) -> u64 {
         let QuestionName { tenants, text, span, is_range } = name;
-        let tenants: Vec<_> = tenants.iter().map(|tenant| (tenant, tenant.scope())).collect();
+        let tenants: Vec<_> = tenants.iter().map(|tenant| (tenant.id(), tenant.scope())).collect();
         self.hasher.hash_one((tenants, text, span, is_range)) | 1
     }
 
@@ -78,12 +78,14 @@ impl LightQuestions {
 
 #[cfg(test)]
 mod tests {
+    use sextant_model::TenantId;
+
     use super::*;
 
     #[test]
     fn a_question_is_light_until_it_takes_long() {
         let light = LightQuestions::default();
-        let tenants = [TenantId::new("a").unwrap()];
+        let tenants = [TenantId::new("a").unwrap().unrestricted()];
         let query = |at, text: &str| PromQuery {
             query: text.to_owned(),
             kind: QueryKind::Instant,

@@ -6,7 +6,7 @@ use sextant_compile_once::compile_once;
 use sextant_logql::{Expr, SampleExpr};
 use sextant_logql_engine::{FoundLines, LinesOptions, LogView};
 use sextant_logql_eval::{EvalOptions, QueryResult};
-use sextant_model::TenantId;
+use sextant_model::ScopedTenant;
 use sextant_promql_eval::CancelFlag;
 
 use super::Querier;
@@ -22,7 +22,7 @@ use crate::{
 
 impl Querier {
     /// The scope of a new request, with a memory account of its own.
-    pub fn log_scope(&self, tenants: &[TenantId]) -> LogScope {
+    pub fn log_scope(&self, tenants: &[ScopedTenant]) -> LogScope {
         LogScope::new(tenants, &self.query_memory(tenants))
     }
 
@@ -79,7 +79,7 @@ impl Querier {
     #[compile_once]
     pub async fn explain_logs(
         &self,
-        tenants: &[TenantId],
+        tenants: &[ScopedTenant],
         mut query: LogQuery,
         run: bool,
     ) -> Result<String, QueryError> {

@@ -1,7 +1,7 @@
 //! Admits queries about profiles.
 
 use async_trait::async_trait;
-use sextant_model::TenantId;
+use sextant_model::ScopedTenant;
 use sextant_profile_eval::{
     Aggregation, Aggregator, Grouping, Merged, ProfileError, ProfileQuery, ProfileReader, Series, Steps,
 };
@@ -20,7 +20,7 @@ const NODE_BYTES: usize = 512;
 impl Querier {
     async fn profile_query<T: Footprint + Send + 'static>(
         &self,
-        tenants: &[TenantId],
+        tenants: &[ScopedTenant],
         query: ProfileQuery,
         aggregation: Aggregation,
         finish: fn(Aggregator, &TableSession) -> T,
@@ -37,7 +37,7 @@ impl Querier {
 impl ProfileReader for Querier {
     async fn merge(
         &self,
-        tenants: &[TenantId],
+        tenants: &[ScopedTenant],
         query: ProfileQuery,
         with_sources: bool,
     ) -> Result<Merged, ProfileError> {
@@ -49,7 +49,7 @@ impl ProfileReader for Querier {
 
     async fn series(
         &self,
-        tenants: &[TenantId],
+        tenants: &[ScopedTenant],
         query: ProfileQuery,
         grouping: Grouping,
     ) -> Result<Vec<Series>, ProfileError> {
@@ -59,7 +59,7 @@ impl ProfileReader for Querier {
 
     async fn replicas(
         &self,
-        tenants: &[TenantId],
+        tenants: &[ScopedTenant],
         query: ProfileQuery,
     ) -> Result<Vec<Vec<Series>>, ProfileError> {
         let grouping = Grouping { by: None, steps: Steps::EachProfile };

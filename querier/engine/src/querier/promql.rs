@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use sextant_compile_once::compile_once;
-use sextant_model::TenantId;
+use sextant_model::ScopedTenant;
 use sextant_promql_eval::{CancelFlag, QueryKind};
 
 use super::{Querier, light::QuestionName};
@@ -16,7 +16,7 @@ use crate::{
 
 impl Querier {
     /// Runs a PromQL query.
-    pub async fn promql(&self, tenants: &[TenantId], query: PromQuery) -> Result<PromAnswer, QueryError> {
+    pub async fn promql(&self, tenants: &[ScopedTenant], query: PromQuery) -> Result<PromAnswer, QueryError> {
         self.promql_counted(tenants, query, false).await
     }
 
@@ -24,7 +24,7 @@ impl Querier {
     #[compile_once]
     pub async fn promql_counted(
         &self,
-        tenants: &[TenantId],
+        tenants: &[ScopedTenant],
         query: PromQuery,
         per_step: bool,
     ) -> Result<PromAnswer, QueryError> {
@@ -61,7 +61,7 @@ impl Querier {
     #[compile_once]
     pub async fn explain(
         &self,
-        tenants: &[TenantId],
+        tenants: &[ScopedTenant],
         query: PromQuery,
         run: bool,
     ) -> Result<String, QueryError> {
@@ -79,7 +79,7 @@ impl Querier {
     #[compile_once]
     pub async fn promql_cached(
         &self,
-        tenants: &[TenantId],
+        tenants: &[ScopedTenant],
         query: PromQuery,
         per_step: bool,
     ) -> Result<PromAnswer, QueryError> {

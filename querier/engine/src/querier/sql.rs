@@ -5,7 +5,7 @@ use std::sync::Arc;
 use arrow_schema::SchemaRef;
 use datafusion::common::Result;
 use sextant_compile_once::compile_once;
-use sextant_model::TenantId;
+use sextant_model::ScopedTenant;
 
 use super::Querier;
 use crate::{
@@ -25,7 +25,7 @@ impl Querier {
 
     /// Plans a SQL query. Anything but a read is rejected.
     #[compile_once]
-    pub async fn sql_plan(&self, tenants: &[TenantId], sql: &str) -> Result<SqlPlan, QueryError> {
+    pub async fn sql_plan(&self, tenants: &[ScopedTenant], sql: &str) -> Result<SqlPlan, QueryError> {
         let (runner, owned, sql) = (self.sql_runner(), tenants.to_vec(), sql.to_owned());
         let work = async move {
             let plan = || async { Ok(runner.plan_text(&owned, &sql, None, Attempt::default()).await?) };
@@ -35,13 +35,13 @@ impl Querier {
     }
 
     /// Starts a statement whose result is streamed.
-    pub fn sql_stream(&self, tenants: &[TenantId], sql: &str) -> SqlStream<SchemaRef> {
+    pub fn sql_stream(&self, tenants: &[ScopedTenant], sql: &str) -> SqlStream<SchemaRef> {
         self.sql_runner().stream_at(tenants, sql, None)
     }
 
     /// Runs a statement and collects its result, which must fit the query's memory.
     #[compile_once]
-    pub async fn sql(&self, tenants: &[TenantId], sql: &str) -> Result<SqlAnswer, QueryError> {
+    pub async fn sql(&self, tenants: &[ScopedTenant], sql: &str) -> Result<SqlAnswer, QueryError> {
         let mut stream = self.sql_stream(tenants, sql);
         let (schema, _) = stream.start().await?;
         let (mut batches, mut charges) = (Vec::new(), Vec::new());

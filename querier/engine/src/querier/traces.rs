@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use async_trait::async_trait;
-use sextant_model::TenantId;
+use sextant_model::ScopedTenant;
 use sextant_tables::spans::{self, TraceId};
 use sextant_traceql::{Field, FieldExpr, Pipeline, Scope};
 use sextant_traceql_eval::{
@@ -26,7 +26,7 @@ impl Querier {
     /// Like [`TraceReader::metrics`], without the warning about stitching. A rule fails on any warning.
     pub(super) async fn trace_metrics_for_rule(
         &self,
-        tenants: &[TenantId],
+        tenants: &[ScopedTenant],
         request: MetricsRequest,
     ) -> Result<Answer<Vec<Series>>, TraceError> {
         // A span is sent when it ends, so the interval of a long one's start has been evaluated by then.
@@ -39,7 +39,7 @@ impl Querier {
 
     async fn trace_query<T, F>(
         &self,
-        tenants: &[TenantId],
+        tenants: &[ScopedTenant],
         query: impl FnOnce(Arc<Session>) -> F + Clone + Send + Sync + 'static,
     ) -> Result<T, TraceError>
     where
@@ -56,7 +56,7 @@ impl Querier {
 impl TraceReader for Querier {
     async fn traces(
         &self,
-        tenants: &[TenantId],
+        tenants: &[ScopedTenant],
         ids: Vec<TraceId>,
         range: TimeRange,
     ) -> Result<Vec<Trace>, TraceError> {
@@ -66,7 +66,7 @@ impl TraceReader for Querier {
 
     async fn lookup(
         &self,
-        tenants: &[TenantId],
+        tenants: &[ScopedTenant],
         ids: Vec<TraceId>,
         range: TimeRange,
     ) -> Result<Vec<Trace>, TraceError> {
@@ -76,7 +76,7 @@ impl TraceReader for Querier {
 
     async fn search(
         &self,
-        tenants: &[TenantId],
+        tenants: &[ScopedTenant],
         request: SearchRequest,
     ) -> Result<Answer<Vec<FoundTrace>>, TraceError> {
         self.trace_query(tenants, |session| async move {
@@ -87,7 +87,7 @@ impl TraceReader for Querier {
 
     async fn metrics(
         &self,
-        tenants: &[TenantId],
+        tenants: &[ScopedTenant],
         request: MetricsRequest,
     ) -> Result<Answer<Vec<Series>>, TraceError> {
         self.trace_query(tenants, |session| async move {
@@ -104,7 +104,7 @@ impl TraceReader for Querier {
 
     async fn tag_names(
         &self,
-        tenants: &[TenantId],
+        tenants: &[ScopedTenant],
         scopes: Vec<Scope>,
         filter: Option<FieldExpr>,
         range: TimeRange,
@@ -116,7 +116,7 @@ impl TraceReader for Querier {
 
     async fn tag_values(
         &self,
-        tenants: &[TenantId],
+        tenants: &[ScopedTenant],
         field: Field,
         filter: Option<FieldExpr>,
         range: TimeRange,
@@ -131,7 +131,7 @@ impl TraceReader for Querier {
 
     async fn dependencies(
         &self,
-        tenants: &[TenantId],
+        tenants: &[ScopedTenant],
         range: TimeRange,
     ) -> Result<Answer<Vec<Dependency>>, TraceError> {
         self.trace_query(tenants, |session| async move {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use arrow_array::RecordBatch;
 use futures::TryStreamExt;
 use sextant_compile_once::compile_once;
-use sextant_model::{Labels, TenantId};
+use sextant_model::{Labels, ScopedTenant};
 use sextant_tables::{Column, Signal, Table};
 
 use super::Querier;
@@ -40,7 +40,7 @@ impl Querier {
     #[compile_once]
     pub async fn visit(
         &self,
-        tenant: TenantId,
+        tenant: ScopedTenant,
         signal: Signal,
         selection: Selection,
         visitor: Visitor,
@@ -65,7 +65,7 @@ impl Querier {
 
     async fn visit_series(
         &self,
-        tenants: &[TenantId],
+        tenants: &[ScopedTenant],
         selection: &Selection,
         visitor: &Visitor,
     ) -> Result<(), QueryError> {
@@ -84,7 +84,7 @@ impl Querier {
 
     async fn visit_lines(
         &self,
-        tenants: &[TenantId],
+        tenants: &[ScopedTenant],
         selection: &Selection,
         visitor: &Visitor,
     ) -> Result<(), QueryError> {
@@ -109,7 +109,7 @@ impl Querier {
 
     async fn visit_table(
         &self,
-        tenants: &[TenantId],
+        tenants: &[ScopedTenant],
         table: Table,
         selection: &Selection,
         visitor: &Visitor,

@@ -8,7 +8,7 @@ use std::{
 use sextant_logql::{LabelFormatValue, SampleExpr, Stage};
 use sextant_logql_engine::ScanStats;
 use sextant_logql_eval::{EvalOptions, plan};
-use sextant_model::{Gaps, TenantId};
+use sextant_model::{Gaps, ScopedTenant};
 use sextant_promql_eval::{CancelFlag, QueryResult};
 
 use super::{Key, Part, Reach, Request, ResultCache, block_bytes, matrix};
@@ -72,7 +72,7 @@ impl ResultCache {
 /// `None` if the query cannot be cached, or is invalid as a whole although its parts may not be.
 fn logql_request(
     engine: &Engine,
-    tenants: &[TenantId],
+    tenants: &[ScopedTenant],
     expr: &SampleExpr,
     options: &EvalOptions,
 ) -> Option<Request> {
@@ -91,15 +91,20 @@ fn logql_request(
     });
     let (step, phase) = (options.step_ns, options.start_ns.rem_euclid(options.step_ns));
     let key = Key {
-        tenants: tenants.to_vec(),
-        qualified: tenants.iter().map(TenantId::qualified).collect(),
+        tenants: ScopedTenant::ids(tenants),
+        qualified: tenants.iter().map(ScopedTenant::qualified).collect(),
         lines: true,
         query: expr.to_string(),
         step,
         phase,
         lookback_ms: 0,
     };
-    Some(Request { key, steps, reach: Reach { moving: moving.collect(), fixed: Vec::new() } })
+    Some(Request {
+        tenants: tenants.to_vec(),
+        key,
+        steps,
+        reach: Reach { moving: moving.collect(), fixed: Vec::new() },
+    })
 }
 
 /// `date` formats the current time if its argument is no time.

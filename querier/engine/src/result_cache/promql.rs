@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use parking_lot::Mutex;
-use sextant_model::{Gaps, TenantId};
+use sextant_model::{Gaps, ScopedTenant};
 use sextant_promql_eval::{CancelFlag, EvalParams, QueryResult, Steps, plan};
 use sextant_storage::ReadStats;
 
@@ -24,7 +24,7 @@ impl ResultCache {
     pub(crate) async fn promql(
         &self,
         engine: &Engine,
-        tenants: &[TenantId],
+        tenants: &[ScopedTenant],
         query: &PromQuery,
         cancel: CancelFlag,
         per_step: bool,
@@ -35,8 +35,8 @@ impl ResultCache {
         };
         // Results differ with the caller's nodes.
         let readers = engine.repeated(tenants, || engine.readers(tenants, nodes)).await?;
-        request.key.qualified = readers.iter().map(TenantId::qualified).collect();
-        request.key.tenants = readers;
+        request.key.qualified = readers.iter().map(ScopedTenant::qualified).collect();
+        request.tenants = readers;
         Box::pin(self.promql_in_parts(engine, request, query, &cancel, per_step)).await
     }
 
@@ -89,7 +89,7 @@ fn add(total: &mut QueryStats, part: &QueryStats, first: usize) {
 }
 
 /// `None` if the query cannot be cached, or is invalid as a whole although its parts may not be. Otherwise it reports the reads.
-fn promql_request(engine: &Engine, tenants: &[TenantId], query: &PromQuery) -> Option<(Request, Nodes)> {
+fn promql_request(engine: &Engine, tenants: &[ScopedTenant], query: &PromQuery) -> Option<(Request, Nodes)> {
     let (steps, limits) = (Steps::range(query.start, query.end, query.step), engine.limits(tenants));
     let length = query.end.saturating_sub(query.start);
     if query.partial
@@ -128,8 +128,8 @@ fn promql_request(engine: &Engine, tenants: &[TenantId], query: &PromQuery) -> O
     reach.moving.dedup();
     let (step, phase) = (query.step, query.start.rem_euclid(query.step));
     let key = Key {
-        tenants: tenants.to_vec(),
-        qualified: tenants.iter().map(TenantId::qualified).collect(),
+        tenants: ScopedTenant::ids(tenants),
+        qualified: tenants.iter().map(ScopedTenant::qualified).collect(),
         lines: false,
         query: query.query.clone(),
         step,
@@ -137,5 +137,5 @@ fn promql_request(engine: &Engine, tenants: &[TenantId], query: &PromQuery) -> O
         lookback_ms,
     };
     engine.note_selectors(tenants, &planned.selector_ranges);
-    Some((Request { key, steps, reach }, Nodes::for_selects(&planned.selects)))
+    Some((Request { tenants: tenants.to_vec(), key, steps, reach }, Nodes::for_selects(&planned.selects)))
 }

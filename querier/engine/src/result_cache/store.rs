@@ -33,7 +33,7 @@ const ENTRY_BYTES: usize = 512;
 pub(super) struct Key {
     /// The first owns the entry.
     pub tenants: Vec<TenantId>,
-    /// Each tenant with its scope, which comparing tenants ignores.
+    /// Each tenant with its scope.
     pub qualified: Vec<String>,
     /// LogQL, with times in nanoseconds, or else PromQL, in milliseconds.
     pub lines: bool,
@@ -132,7 +132,7 @@ impl<V> Shares<V> {
 
     /// Replaces the entries of which the new one has most steps. Returns how many were evicted for room.
     fn put(&mut self, new: Slot<V>) -> u64 {
-        let Some(owner) = new.key.tenants.first().map(|tenant| tenant.with_scope(None)) else { return 0 };
+        let Some(owner) = new.key.tenants.first().cloned() else { return 0 };
         let is_replaced = |old: &Slot<V>| 2 * shared_steps(old.steps, new.steps).len() > old.steps.count;
         let (mut gone, kept): (Vec<_>, Vec<_>) =
             self.ranges(&new.key).into_iter().partition(|(_, old)| is_replaced(old));

@@ -17,7 +17,7 @@ use datafusion::{
         streaming::{PartitionStream, StreamingTableExec},
     },
 };
-use sextant_model::{SeriesSet, TenantId};
+use sextant_model::{ScopedTenant, SeriesSet};
 use sextant_promql_eval::{CancelFlag, EvalParams, QueryKind};
 use sextant_querier_sql::times;
 use sextant_server::{parse_span, parse_time};
@@ -40,14 +40,19 @@ use crate::{
 /// The table function.
 pub struct PromqlFunction {
     engine: Engine,
-    tenants: Vec<TenantId>,
+    tenants: Vec<ScopedTenant>,
     columns: TableColumns,
     cancel: CancelFlag,
 }
 
 impl PromqlFunction {
     /// Creates the function for some tenants. Its rows have the columns of `samples`.
-    pub fn new(engine: Engine, tenants: Vec<TenantId>, columns: TableColumns, cancel: CancelFlag) -> Self {
+    pub fn new(
+        engine: Engine,
+        tenants: Vec<ScopedTenant>,
+        columns: TableColumns,
+        cancel: CancelFlag,
+    ) -> Self {
         Self { engine, tenants, columns, cancel }
     }
 }
@@ -236,7 +241,7 @@ fn number(value: &ScalarValue) -> Option<f64> {
 /// The function with its arguments.
 pub(super) struct PromqlTable {
     engine: Engine,
-    tenants: Vec<TenantId>,
+    tenants: Vec<ScopedTenant>,
     columns: TableColumns,
     query: Option<PromQuery>,
     cancel: CancelFlag,

@@ -22,7 +22,7 @@ use datafusion::{
 use futures::{FutureExt, future::BoxFuture};
 use sextant_compile_once::compile_once;
 use sextant_logql_engine::LogView;
-use sextant_model::TenantId;
+use sextant_model::ScopedTenant;
 
 use self::ranges::Range;
 pub(super) use self::ranges::outer_names;
@@ -74,7 +74,7 @@ impl Source {
 
 struct Planning<'a, 'p> {
     runner: &'a SqlRunner,
-    tenants: &'a [TenantId],
+    tenants: &'a [ScopedTenant],
     shape: &'a Shape,
     config: SessionConfig,
     attempt: Attempt,
@@ -90,7 +90,7 @@ impl SqlRunner {
     #[compile_once]
     pub async fn plan_statement(
         &self,
-        tenants: &[TenantId],
+        tenants: &[ScopedTenant],
         shape: &Shape,
         config: SessionConfig,
         attempt: Attempt,

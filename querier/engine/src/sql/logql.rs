@@ -15,7 +15,7 @@ use futures::{StreamExt, stream};
 use sextant_logql::{Expr as LogqlExpr, LogExpr, SampleExpr, parse_expr};
 use sextant_logql_engine::{Direction, FoundLine, LineRows, LinesOptions};
 use sextant_logql_eval::{EvalOptions, MemoryCharge};
-use sextant_model::{SeriesSet, TenantId};
+use sextant_model::{ScopedTenant, SeriesSet};
 use sextant_promql_eval::{CancelFlag, QueryKind};
 
 use super::{
@@ -39,14 +39,19 @@ const MILLI: i64 = 1_000_000;
 /// The table function.
 pub struct LogqlFunction {
     engine: Engine,
-    tenants: Vec<TenantId>,
+    tenants: Vec<ScopedTenant>,
     labels: BTreeSet<String>,
     cancel: CancelFlag,
 }
 
 impl LogqlFunction {
     /// The function for some tenants, whose streams have these labels.
-    pub fn new(engine: Engine, tenants: Vec<TenantId>, labels: BTreeSet<String>, cancel: CancelFlag) -> Self {
+    pub fn new(
+        engine: Engine,
+        tenants: Vec<ScopedTenant>,
+        labels: BTreeSet<String>,
+        cancel: CancelFlag,
+    ) -> Self {
         Self { engine, tenants, labels, cancel }
     }
 
@@ -144,7 +149,7 @@ enum Query {
 /// The function with its arguments.
 pub(super) struct LogqlTable {
     engine: Engine,
-    tenants: Vec<TenantId>,
+    tenants: Vec<ScopedTenant>,
     samples: TableColumns,
     lines: LogColumns,
     query: Query,

@@ -16,7 +16,7 @@ use std::{
 use arrow_array::RecordBatch;
 use datafusion::{common::Result, error::DataFusionError};
 use futures::{TryStreamExt, future::BoxFuture};
-use sextant_model::{Gaps, TenantId};
+use sextant_model::{Gaps, ScopedTenant};
 use sextant_promql_eval::{CancelFlag, MemoryCharge, QueryMemory};
 use tokio::sync::mpsc;
 
@@ -110,7 +110,7 @@ impl SqlRunner {
     /// Starts a statement. It holds no slot while its rows wait for the client, but its timeout runs on.
     pub fn run_sql<H: Send + 'static>(
         &self,
-        tenants: &[TenantId],
+        tenants: &[ScopedTenant],
         timeout: Duration,
         share: Share,
         planner: Planner<H>,
@@ -122,7 +122,7 @@ impl SqlRunner {
     /// With `is_response`, its rows go straight to the client.
     pub(super) fn start_sql<H: Send + 'static>(
         &self,
-        tenants: &[TenantId],
+        tenants: &[ScopedTenant],
         timeout: Option<Duration>,
         (share, is_response): (Share, bool),
         planner: Planner<H>,
@@ -181,7 +181,7 @@ async fn released(memory: &QueryMemory) {
 
 struct Run<H> {
     engine: Engine,
-    tenants: Vec<TenantId>,
+    tenants: Vec<ScopedTenant>,
     planner: Planner<H>,
     sender: mpsc::Sender<Message<H>>,
     /// Those that must be known before the first row.

@@ -13,7 +13,7 @@ use datafusion::{
     physical_plan::ExecutionPlan,
 };
 use futures::{StreamExt, TryStreamExt, stream};
-use sextant_model::TenantId;
+use sextant_model::ScopedTenant;
 use sextant_promql_eval::{MemoryCharge, QueryMemory};
 use sextant_tables::{as_sql, attributes::text_of, new_batch, spans, time_type};
 use sextant_traceql::{Pipeline, parse_query};
@@ -37,7 +37,7 @@ use crate::{
 #[derive(Clone)]
 pub struct TraceqlFunction {
     pub engine: Engine,
-    pub tenants: Vec<TenantId>,
+    pub tenants: Vec<ScopedTenant>,
     pub share: Share,
 }
 

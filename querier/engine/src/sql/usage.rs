@@ -13,7 +13,7 @@ use datafusion::{
     prelude::SessionContext,
 };
 use futures::{StreamExt, stream};
-use sextant_model::TenantId;
+use sextant_model::ScopedTenant;
 use sextant_storage::{SignalUsage, UsageError, tenant_usage};
 
 use super::guard::statement::Shape;
@@ -29,7 +29,7 @@ const CONCURRENT_TENANTS: usize = 8;
 #[derive(Clone)]
 struct UsageTable {
     engine: Engine,
-    tenants: Vec<TenantId>,
+    tenants: Vec<ScopedTenant>,
     projection: Vec<usize>,
     schema: SchemaRef,
 }
@@ -39,7 +39,7 @@ pub(super) fn register(
     context: &SessionContext,
     shape: &Shape,
     engine: &Engine,
-    tenants: &[TenantId],
+    tenants: &[ScopedTenant],
 ) -> Result<usize> {
     if !shape.reads(USAGE) {
         return Ok(0);
@@ -76,7 +76,7 @@ fn rows(tenant: &str, usage: &[SignalUsage]) -> Result<RecordBatch, ArrowError> 
 }
 
 impl UsageTable {
-    async fn batch(self: Arc<Self>, tenant: TenantId) -> Result<RecordBatch, QueryError> {
+    async fn batch(self: Arc<Self>, tenant: ScopedTenant) -> Result<RecordBatch, QueryError> {
         let source = self.engine.source();
         let usage = tenant_usage(&*source.shards, &source.manifests, &tenant).await.map_err(|e| match e {
             UsageError::Shard { source, .. } => QueryError::Shard(source),

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use arrow_array::{Array, RecordBatch, cast::AsArray, types::TimestampNanosecondType};
 use futures::{StreamExt, TryStreamExt};
-use sextant_model::TenantId;
+use sextant_model::ScopedTenant;
 use sextant_relabel::Condition;
 use sextant_storage::HeadError;
 use sextant_storage_table::RowRules;
@@ -22,7 +22,7 @@ pub(crate) type Counts = BTreeMap<[String; 2], [u64; 2]>;
 /// Runs as an admitted query.
 pub(crate) async fn count_expiring(
     engine: &Engine,
-    tenant: &TenantId,
+    tenant: &ScopedTenant,
     table: Table,
     rules: &Condition,
     start_ms: i64,

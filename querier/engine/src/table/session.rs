@@ -16,7 +16,7 @@ use datafusion_distributed::DistributedExec;
 use futures::{StreamExt, TryStreamExt};
 use sextant_compile_once::compile_once;
 use sextant_limits::TenantLimits;
-use sextant_model::TenantId;
+use sextant_model::ScopedTenant;
 use sextant_promql_eval::{CancelFlag, QueryMemory};
 use sextant_server::params::now_ns;
 use sextant_tables::{Column, Selection, Table};
@@ -52,7 +52,7 @@ pub(crate) struct TableSession {
 /// stays charged until the response has taken its place.
 pub(crate) async fn table_query<T, F>(
     engine: &Engine,
-    tenants: &[TenantId],
+    tenants: &[ScopedTenant],
     (table, kind): (Table, Language),
     query: impl FnOnce(TableSession) -> F + Clone + Send + Sync + 'static,
 ) -> Result<T, QueryError>
@@ -85,7 +85,7 @@ where
 impl TableSession {
     pub async fn open(
         engine: &Engine,
-        tenants: &[TenantId],
+        tenants: &[ScopedTenant],
         table: Table,
         memory: QueryMemory,
         share: Share,
@@ -96,7 +96,7 @@ impl TableSession {
 
     pub fn new(
         engine: &Engine,
-        tenants: &[TenantId],
+        tenants: &[ScopedTenant],
         data: Arc<TableData>,
         memory: QueryMemory,
         share: Share,

@@ -106,7 +106,9 @@ impl TableTask {
     ) -> Result<TableScanExec> {
         let invalid =
             |reason: &dyn std::fmt::Display| QueryError::Worker(format!("invalid scan task: {reason}"));
-        let TableScan { table, columns, selection, .. } = self.scan.try_into().map_err(|e| invalid(&e))?;
+        // The tenants and their scopes are those of the views.
+        let TableScan { table, columns, selection, .. } =
+            TableScan::received(self.scan, None).map_err(|e| invalid(&e))?;
         let predicate = |predicate: TaskPredicate| {
             let columns =
                 predicate.columns.iter().map(|name| Column::parse(table, name).ok_or_else(|| invalid(name)));

@@ -10,7 +10,7 @@ use std::{
 
 use datafusion::logical_expr::Expr;
 use futures::future::{BoxFuture, join_all};
-use sextant_model::{Gaps, TenantId};
+use sextant_model::{Gaps, ScopedTenant};
 use sextant_promql_eval::QueryMemory;
 use sextant_tables::{
     Column, Filter, Keys, Selection,
@@ -55,7 +55,7 @@ impl Deref for Session {
 impl Session {
     pub async fn open(
         engine: &Engine,
-        tenants: &[TenantId],
+        tenants: &[ScopedTenant],
         memory: QueryMemory,
         share: Share,
     ) -> Result<Arc<Self>, QueryError> {

@@ -24,7 +24,7 @@ fn id(seed: i64) -> u128 {
 
 pub async fn cold(source: &LogSource, cache_bytes: usize) -> LogView {
     let source = LogSource { cache: BlockCache::new(cache_bytes), ..source.clone() };
-    let view = LogView::open(&source, &[TenantId::anonymous()]).await.unwrap();
+    let view = LogView::open(&source, &[TenantId::anonymous().unrestricted()]).await.unwrap();
     view.with_memory(Arc::new(QueryMemory::default().charge()))
 }
 

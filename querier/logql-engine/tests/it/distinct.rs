@@ -118,7 +118,7 @@ async fn check_rows(view: &LogView, expected: &[Line]) {
 
 #[tokio::test]
 async fn overlapping_sources_read_like_their_distinct_rows() {
-    let tenant = TenantId::anonymous();
+    let tenant = TenantId::anonymous().unrestricted();
     for seed in 0..6 {
         let sources: Vec<Vec<Line>> = (0..7).map(|i| rows(seed * 10 + i)).collect();
         let blocks: Vec<&[Line]> = sources[..6].iter().map(Vec::as_slice).collect();

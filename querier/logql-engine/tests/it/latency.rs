@@ -54,7 +54,7 @@ async fn small_blocks() -> LogSource {
 
 /// Returns the result as one number, the requests, and the round trips.
 async fn run(source: &LogSource, query: &str, limit: usize, memory: &QueryMemory) -> (usize, u64, u128) {
-    let view = LogView::open(source, &[TenantId::anonymous()]).await.unwrap();
+    let view = LogView::open(source, &[TenantId::anonymous().unrestricted()]).await.unwrap();
     let (view, started) = (view.with_memory(Arc::new(memory.charge())), Instant::now());
     let result = match (query, parse_expr(query)) {
         ("volume", _) => view.streams(&[], (MS, END)).await.unwrap()[0].rows as usize,

@@ -54,7 +54,7 @@ fn distinct(mut lines: Vec<Line>) -> Vec<Line> {
 
 async fn cold(source: &LogSource) -> LogView {
     let source = LogSource { cache: BlockCache::new(32 << 20), ..source.clone() };
-    LogView::open(&source, &[TenantId::anonymous()]).await.unwrap()
+    LogView::open(&source, &[TenantId::anonymous().unrestricted()]).await.unwrap()
 }
 
 async fn check(view: &LogView, selector: &str, all: &[Line]) {
@@ -144,7 +144,7 @@ async fn a_namespace_opens_one_of_the_blocks_of_its_window() {
 
 #[tokio::test]
 async fn a_lost_range_of_places_costs_no_row() {
-    let (lines, tenant) = (flush(&mut StdRng::seed_from_u64(2)), TenantId::anonymous());
+    let (lines, tenant) = (flush(&mut StdRng::seed_from_u64(2)), TenantId::anonymous().unrestricted());
     let source = source(&[&lines], &[], false).await;
     merge(&source, 0..1, LAID_OUT_LEVEL, 8 << 10).await;
     let block = source.manifests.refresh(&tenant).await.unwrap().blocks[0].clone();

@@ -6,7 +6,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use sextant_logql_engine::{LogSource, LogView};
-use sextant_model::{Labels, SeriesSet, TenantId};
+use sextant_model::{Labels, ScopedTenant, SeriesSet, TenantId};
 use sextant_shard::{
     AppendOutcome, ExemplarSeries, LogBatch, LogBatchBuilder, LogBatchHeader, LogPart, LogPartStream,
     LogSelect, LogStreamStats, MetadataEntry, SelectRequest, ShardClient, ShardError, ShardId, ShardStats,
@@ -109,7 +109,7 @@ impl ShardClient for Recent {
         none()
     }
 
-    async fn stats(&self, _: ShardId, _: TenantId, _: u64) -> Result<ShardStats, ShardError> {
+    async fn stats(&self, _: ShardId, _: ScopedTenant, _: u64) -> Result<ShardStats, ShardError> {
         none()
     }
 
@@ -178,7 +178,7 @@ fn part(lines: &[Line]) -> LogPart {
 
 /// A view of lines that are stored in the given place.
 pub async fn view(lines: Vec<Line>, place: Place) -> LogView {
-    LogView::open(&placed(lines, place).await, &[TenantId::anonymous()]).await.unwrap()
+    LogView::open(&placed(lines, place).await, &[TenantId::anonymous().unrestricted()]).await.unwrap()
 }
 
 pub async fn placed(mut lines: Vec<Line>, place: Place) -> LogSource {
@@ -219,7 +219,8 @@ pub async fn merge(
 
 /// Blocks in order of arrival, and a head. With `is_mixed` the blocks are merged and the head is remote.
 pub async fn source(blocks: &[&[Line]], head: &[Line], is_mixed: bool) -> LogSource {
-    let (tenant, recent) = (TenantId::anonymous(), Recent { parts: Mutex::default(), is_remote: is_mixed });
+    let (tenant, recent) =
+        (TenantId::anonymous().unrestricted(), Recent { parts: Mutex::default(), is_remote: is_mixed });
     let store = open_store("memory://", &StoreOptions::default()).unwrap();
     let manifests = Manifests::new(store.clone(), METRICS, ManifestOptions::default()).logs().clone();
     let cache = BlockCache::new(32 << 20);

@@ -80,7 +80,7 @@ async fn only_stream_labels_decide_and_callers_share_the_caches() {
             ("us/,/bank", &[2, 3]),
             ("asia/", &[]),
         ] {
-            let tenant = TenantId::anonymous().with_scope(Some(scope.parse().unwrap()));
+            let tenant = TenantId::anonymous().unrestricted().with_scope(scope.parse().unwrap());
             let scoped = LogView::open(&source, &[tenant]).await.unwrap();
             assert_eq!(
                 results(&scoped).await,
@@ -96,7 +96,7 @@ fn line(namespace: &str, app: &str, time: i64, text: String) -> Line {
 }
 
 async fn view_of_shop(lines: Vec<Line>, place: Place) -> LogView {
-    let tenant = TenantId::anonymous().with_scope(Some("/shop".parse().unwrap()));
+    let tenant = TenantId::anonymous().unrestricted().with_scope("/shop".parse().unwrap());
     LogView::open(&placed(lines, place).await, &[tenant]).await.unwrap()
 }
 

@@ -42,7 +42,7 @@ fn lines(rng: &mut StdRng, count: i64, places: usize) -> Vec<Line> {
 }
 
 async fn view(source: &LogSource) -> LogView {
-    LogView::open(source, &[TenantId::anonymous()]).await.unwrap()
+    LogView::open(source, &[TenantId::anonymous().unrestricted()]).await.unwrap()
 }
 
 /// Compares a query with the lines that have `text`. Returns how many lines it has reconstructed.

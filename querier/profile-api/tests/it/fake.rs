@@ -9,7 +9,7 @@ use axum::{
     http::{Request, response::Parts},
 };
 use serde_json::Value;
-use sextant_model::{Labels, TenantId};
+use sextant_model::{Labels, ScopedTenant};
 use sextant_profile_api::ProfileApi;
 use sextant_profile_eval::{
     Grouping, Merged, Point, ProfileError, ProfileQuery, ProfileReader, Series, Steps,
@@ -57,7 +57,7 @@ pub fn shop() -> Client {
 struct Fake(Vec<Sample>);
 
 impl Fake {
-    fn select(&self, tenants: &[TenantId], query: &ProfileQuery) -> impl Iterator<Item = &Sample> {
+    fn select(&self, tenants: &[ScopedTenant], query: &ProfileQuery) -> impl Iterator<Item = &Sample> {
         self.0.iter().filter(|s| {
             let matches = |m: &sextant_model::Matcher| m.matches(s.labels.get(&m.name).unwrap_or(""));
             tenants.iter().any(|tenant| tenant.as_str() == "own")
@@ -75,7 +75,7 @@ impl Fake {
 impl ProfileReader for Fake {
     async fn merge(
         &self,
-        tenants: &[TenantId],
+        tenants: &[ScopedTenant],
         query: ProfileQuery,
         with_sources: bool,
     ) -> Result<Merged, ProfileError> {
@@ -90,7 +90,7 @@ impl ProfileReader for Fake {
 
     async fn series(
         &self,
-        tenants: &[TenantId],
+        tenants: &[ScopedTenant],
         query: ProfileQuery,
         Grouping { by, steps }: Grouping,
     ) -> Result<Vec<Series>, ProfileError> {

@@ -36,8 +36,8 @@ struct Service(TraceApi);
 
 impl Service {
     fn open<T>(&self, request: Request<T>) -> Result<(Call, T)> {
-        let (metadata, _, message) = request.into_parts();
-        Ok((Call::new(&self.0, &metadata.into_headers())?, message))
+        let (metadata, extensions, message) = request.into_parts();
+        Ok((Call::new(&self.0, &metadata.into_headers(), &extensions)?, message))
     }
 }
 

@@ -1,7 +1,7 @@
 //! The responses to a request for one trace.
 
 use opentelemetry_proto::tonic::trace::v1::{ResourceSpans, TracesData};
-use sextant_model::{Gaps, TenantId};
+use sextant_model::{Gaps, ScopedTenant};
 use sextant_traceql_eval::reader::Trace;
 
 use super::pb;
@@ -28,7 +28,7 @@ pub struct TraceById {
 
 impl TraceById {
     /// A trace that does not exist is empty. So is one that lies wholly in the gaps of a partial result.
-    pub fn new(trace: Option<Trace>, tenants: &[TenantId]) -> Self {
+    pub fn new(trace: Option<Trace>, tenants: &[ScopedTenant]) -> Self {
         let (resource_spans, truncated) = trace.map(|t| (t.resource_spans, t.truncated)).unwrap_or_default();
         let truncated =
             truncated.or_else(|| Some(Gaps::warnings_of(tenants).join("; ")).filter(|gaps| !gaps.is_empty()));

@@ -7,7 +7,7 @@ use axum::{body::Body, http::Request, response::Response};
 use opentelemetry_proto::tonic::{common::v1::AnyValue, trace::v1::ResourceSpans};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
-use sextant_model::TenantId;
+use sextant_model::ScopedTenant;
 use sextant_server::tenants::resolve_tenants;
 use sextant_tables::{attributes, spans::TraceId};
 use sextant_trace_api::TraceApi;
@@ -68,14 +68,19 @@ type Result<T> = std::result::Result<T, TraceError>;
 
 #[async_trait]
 impl TraceReader for Fake {
-    async fn traces(&self, _: &[TenantId], ids: Vec<TraceId>, range: TimeRange) -> Result<Vec<Trace>> {
+    async fn traces(&self, _: &[ScopedTenant], ids: Vec<TraceId>, range: TimeRange) -> Result<Vec<Trace>> {
         self.record(format!("{} traces", ids.len()), range);
         let trace = |id| Trace { id, resource_spans: vec![resource_spans()], truncated: None };
         Ok(ids.into_iter().filter(|id| IDS.contains(id)).map(trace).collect())
     }
 
     /// Only this method tells of spans outside a scope, so every route by id must use it.
-    async fn lookup(&self, tenants: &[TenantId], ids: Vec<TraceId>, range: TimeRange) -> Result<Vec<Trace>> {
+    async fn lookup(
+        &self,
+        tenants: &[ScopedTenant],
+        ids: Vec<TraceId>,
+        range: TimeRange,
+    ) -> Result<Vec<Trace>> {
         let mut traces = self.traces(tenants, ids, range).await?;
         for trace in &mut traces {
             trace.truncated = (trace.id == IDS[1]).then(|| "too many spans".to_owned());
@@ -83,7 +88,7 @@ impl TraceReader for Fake {
         Ok(traces)
     }
 
-    async fn search(&self, _: &[TenantId], r: SearchRequest) -> Result<Answer<Vec<FoundTrace>>> {
+    async fn search(&self, _: &[ScopedTenant], r: SearchRequest) -> Result<Answer<Vec<FoundTrace>>> {
         self.record(format!("{}; {} by {}", r.query, r.limit, r.spans_per_spanset), r.range);
         let span =
             FoundSpan { id: [2; 8], name: None, start_ns: 5, duration_ns: 6, attributes: label("size") };
@@ -104,7 +109,7 @@ impl TraceReader for Fake {
         })
     }
 
-    async fn metrics(&self, _: &[TenantId], r: MetricsRequest) -> Result<Answer<Vec<Series>>> {
+    async fn metrics(&self, _: &[ScopedTenant], r: MetricsRequest) -> Result<Answer<Vec<Series>>> {
         self.record(
             format!("step {:?} ms; {} exemplars", r.step.map(|ns| ns / 1_000_000), r.exemplars),
             r.range,
@@ -119,7 +124,7 @@ impl TraceReader for Fake {
 
     async fn tag_names(
         &self,
-        _: &[TenantId],
+        _: &[ScopedTenant],
         scopes: Vec<Scope>,
         filter: Option<FieldExpr>,
         range: TimeRange,
@@ -130,7 +135,7 @@ impl TraceReader for Fake {
 
     async fn tag_values(
         &self,
-        _: &[TenantId],
+        _: &[ScopedTenant],
         field: Field,
         filter: Option<FieldExpr>,
         range: TimeRange,
@@ -144,7 +149,7 @@ impl TraceReader for Fake {
         })
     }
 
-    async fn dependencies(&self, _: &[TenantId], range: TimeRange) -> Result<Answer<Vec<Dependency>>> {
+    async fn dependencies(&self, _: &[ScopedTenant], range: TimeRange) -> Result<Answer<Vec<Dependency>>> {
         self.record("dependencies".to_owned(), range);
         let value = vec![Dependency { parent: "web".into(), child: "db".into(), calls: 3, errors: 1 }];
         Ok(Answer { value, ..Answer::default() })

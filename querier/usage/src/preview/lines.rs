@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use sextant_model::{Labels, Matcher, TenantId};
+use sextant_model::{Labels, Matcher, ScopedTenant};
 use sextant_querier_engine::{LogScope, Querier, QueryError, Selection, Visit};
 use sextant_relabel::Condition;
 use sextant_shard::LineDeletion;
@@ -15,7 +15,11 @@ use super::{Rule, Tally};
 const LINES_MAX: u64 = 200_000;
 const STREAMS_MAX: usize = 200;
 
-pub(super) async fn count(querier: &Querier, tenants: &[TenantId], rule: Rule) -> Result<Tally, QueryError> {
+pub(super) async fn count(
+    querier: &Querier,
+    tenants: &[ScopedTenant],
+    rule: Rule,
+) -> Result<Tally, QueryError> {
     let (rule, mut tally) = (Arc::new(rule), Tally::default());
     let (mut lines_left, mut streams_left) = (LINES_MAX, STREAMS_MAX);
     let cutoff = rule.cutoff.max(rule.start);
@@ -73,7 +77,7 @@ fn decide(rules: &Condition, labels: &Labels) -> Option<bool> {
 /// How many lines of a stream the rule keeps, and how many it can expire.
 async fn read(
     querier: &Querier,
-    tenant: &TenantId,
+    tenant: &ScopedTenant,
     rule: Arc<Rule>,
     stream: Labels,
     (start, end): (i64, i64),

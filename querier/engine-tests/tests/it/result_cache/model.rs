@@ -102,7 +102,9 @@ fn is_same(a: &Value, b: &Value) -> bool {
 fn cached_results_equal_uncached_ones() {
     let setting = |name, default| std::env::var(name).map_or(default, |text| text.parse().unwrap());
     let rng = &mut StdRng::seed_from_u64(setting("SEXTANT_CACHE_SEED", 1));
-    let tenants = |names: &str| Vec::from_iter(names.split('|').map(|name| TenantId::new(name).unwrap()));
+    let tenants = |names: &str| {
+        Vec::from_iter(names.split('|').map(|name| TenantId::new(name).unwrap().unrestricted()))
+    };
     let (mut api, mut now) = (Api::with_shards(2, ""), 900);
     for tenant in ["a", "b"] {
         api.tenants = tenants(tenant);
@@ -115,7 +117,7 @@ fn cached_results_equal_uncached_ones() {
             let past = now - rng.random_range(0..900);
             let [start, end] = [0, rng.random_range(1..200)].map(|after| (ORIGIN + past + after) * 1000);
             let selectors = vec![vec![Matcher::equal("pod", rng.random_range(0..4).to_string())]];
-            let deletion = SeriesDeletion { tenant: tenant.clone(), selectors, start, end };
+            let deletion = SeriesDeletion { tenant: tenant.id().clone(), selectors, start, end };
             match rng.random_range(0..10) {
                 0..3 => {
                     now += 60;

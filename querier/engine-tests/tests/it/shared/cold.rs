@@ -30,7 +30,7 @@ async fn every_signal_takes_at_most_ten_rounds() {
         "select count(*) from resources_at(now())".into(),
     ];
     let mut all = Vec::new();
-    let tenants = ["a", "b", "c", "d"].map(|name| TenantId::new(name).unwrap());
+    let tenants = ["a", "b", "c", "d"].map(|name| TenantId::new(name).unwrap().unrestricted());
     for (blocks, tenants) in [(0..2, &tenants[..1]), (2..24, &tenants[..1]), (24..28, &tenants[..])] {
         for (block, tenant) in blocks.zip(tenants.iter().cycle()) {
             let seconds = end - 1000 + block * 5..end - 995 + block * 5;

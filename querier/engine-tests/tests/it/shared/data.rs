@@ -6,7 +6,7 @@ use arrow_flight::sql::client::FlightSqlServiceClient;
 use axum::http::{HeaderMap, HeaderValue, header::CONTENT_TYPE};
 use serde_json::{Value, json};
 pub use sextant_model::clock::now_s;
-use sextant_model::{Labels, Sample, TenantId};
+use sextant_model::{Labels, Sample, ScopedTenant, TenantId};
 use sextant_proto::{SeriesWrite, WriteRequest, WriteSink};
 use sextant_querier_api::flight::flight_service;
 use sextant_querier_engine::Querier;
@@ -22,12 +22,12 @@ use crate::{stack::Stack, tables::rows};
 
 pub const SECOND: i64 = 1_000_000_000;
 
-pub fn tenants() -> Vec<TenantId> {
-    ["b", "a"].map(|name| TenantId::new(name).unwrap()).into()
+pub fn tenants() -> Vec<ScopedTenant> {
+    ["b", "a"].map(|name| TenantId::new(name).unwrap().unrestricted()).into()
 }
 
 /// Twenty series of two metrics, with a sample in each of these seconds. They also have the label `extra`.
-pub async fn write_samples(stack: &Stack, tenant: &TenantId, seconds: Range<i64>, extra: &str) {
+pub async fn write_samples(stack: &Stack, tenant: &ScopedTenant, seconds: Range<i64>, extra: &str) {
     let series = |i: i64| SeriesWrite {
         labels: Labels::from_pairs([
             ("__name__", ["load", "requests_total"][i as usize % 2]),
@@ -48,7 +48,7 @@ pub async fn write_samples(stack: &Stack, tenant: &TenantId, seconds: Range<i64>
 }
 
 /// Four streams with two lines in each of these seconds, all at the same time. They also have the label `extra`.
-pub async fn write_lines(stack: &Stack, tenant: &TenantId, seconds: Range<i64>, extra: &str, word: &str) {
+pub async fn write_lines(stack: &Stack, tenant: &ScopedTenant, seconds: Range<i64>, extra: &str, word: &str) {
     let stream = |app: i64| {
         let line = |(s, n): (i64, i64)| {
             let text = json!({"word": word, "n": (s + app + n) % 7, "copy": n}).to_string();
@@ -63,7 +63,7 @@ pub async fn write_lines(stack: &Stack, tenant: &TenantId, seconds: Range<i64>, 
     assert_eq!(answer.status, 204, "{answer:?}");
 }
 
-pub async fn write_rows(stack: &Stack, tenant: &TenantId, numbers: Range<u64>) {
+pub async fn write_rows(stack: &Stack, tenant: &ScopedTenant, numbers: Range<u64>) {
     for name in ["spans", "profiles", "resources", "events"] {
         let table = Table::all().into_iter().find(|table| table.name() == name).unwrap();
         stack.distributor.write_table(tenant, table, rows::batch(table, numbers.clone())).await.unwrap();
@@ -75,12 +75,12 @@ pub fn tasks(querier: &Querier) -> u64 {
     crate::stack::counter(querier, "tasks")
 }
 
-fn resolver(tenants: &[TenantId]) -> TenantResolver {
+fn resolver(tenants: &[ScopedTenant]) -> TenantResolver {
     let tenants = tenants.to_vec();
     Arc::new(move |_| Ok(tenants.clone()))
 }
 
-pub async fn over_postgres(querier: &Querier, tenants: &[TenantId]) -> Client {
+pub async fn over_postgres(querier: &Querier, tenants: &[ScopedTenant]) -> Client {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("postgres://tester@{}/any", listener.local_addr().unwrap());
     let (querier, tenants) = (querier.clone(), resolver(tenants));
@@ -105,7 +105,7 @@ pub async fn postgres_rows(client: &Client, sql: &str) -> Vec<String> {
     messages.iter().filter_map(row).collect()
 }
 
-pub async fn over_flight(querier: &Querier, tenants: &[TenantId]) -> FlightSqlServiceClient<Channel> {
+pub async fn over_flight(querier: &Querier, tenants: &[ScopedTenant]) -> FlightSqlServiceClient<Channel> {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let endpoint = Endpoint::new(format!("http://{}", listener.local_addr().unwrap())).unwrap();
     let service = flight_service(querier.clone(), resolver(tenants)).unwrap();

@@ -7,7 +7,7 @@ use sextant_limits::{Limits, LimitsHandle, TenantLimits};
 use sextant_logql::parse_expr;
 use sextant_logql_engine::{Direction, LinesOptions};
 use sextant_logql_eval::EvalOptions;
-use sextant_model::TenantId;
+use sextant_model::ScopedTenant;
 use sextant_profile_eval::{Grouping, ProfileQuery, ProfileReader, Steps};
 use sextant_promql_eval::QueryKind;
 use sextant_querier_engine::{LogQuery, PromQuery, Querier};
@@ -44,7 +44,7 @@ impl Fixture {
     }
 
     /// Runs a query alone and on all queriers, each of which must get a task.
-    async fn compare<T: Debug>(&self, what: &str, ask: impl AsyncFn(&Querier, &[TenantId]) -> T) {
+    async fn compare<T: Debug>(&self, what: &str, ask: impl AsyncFn(&Querier, &[ScopedTenant]) -> T) {
         for tenants in [&tenants()[..1], &tenants()] {
             let expected = format!("{:?}", ask(&self.stack.querier, tenants).await);
             let before: Vec<u64> = self.queriers.iter().map(tasks).collect();
@@ -68,7 +68,12 @@ impl Fixture {
 }
 
 /// Each stream's lines, without the write order, whose numbers depend on the slices.
-async fn search(querier: &Querier, tenants: &[TenantId], query: &str, options: LinesOptions) -> Vec<String> {
+async fn search(
+    querier: &Querier,
+    tenants: &[ScopedTenant],
+    query: &str,
+    options: LinesOptions,
+) -> Vec<String> {
     let found = querier.log_lines(&querier.log_scope(tenants), parse_expr(query).unwrap(), options).await;
     let lines = found.unwrap().value.streams.into_iter().flat_map(|(_, lines)| lines);
     let lines: Vec<_> =
@@ -96,7 +101,7 @@ async fn promql_and_logql() {
             .await;
     }
     let query = r#"sum by (__tenant_id__, n) (count_over_time({shop="yes"} | json [5m]))"#;
-    let count = async |q: &Querier, tenants: &[TenantId]| {
+    let count = async |q: &Querier, tenants: &[ScopedTenant]| {
         let at = EvalOptions::instant(end * 1_000_000);
         q.log_samples_in(&q.log_scope(tenants), parse_expr(query).unwrap(), at).await.unwrap().value
     };
@@ -141,7 +146,7 @@ async fn sql_on_every_table() {
         "select count(*) > -1 from changes where time between '2023-11-14' and '2023-11-15'",
         &format!("select count(*), max(line) from logql('{{shop=\"yes\"}} |= \"round\"', {start}, {end})"),
     ] {
-        let ask = async |q: &Querier, tenants: &[TenantId]| {
+        let ask = async |q: &Querier, tenants: &[ScopedTenant]| {
             let rows = sql_of(q, tenants, statement).await.unwrap_or_else(|e| panic!("{statement}: {e}"));
             assert!(!rows.is_empty(), "{statement}");
             rows
@@ -156,7 +161,7 @@ async fn sql_on_every_table() {
         sql_of(&fixture.queriers[0], &tenants(), second_row).await.unwrap_err().contains("more than one row")
     );
 
-    let profiles = async |q: &Querier, tenants: &[TenantId]| {
+    let profiles = async |q: &Querier, tenants: &[ScopedTenant]| {
         let (all, total) = (ProfileQuery::new(Vec::new(), 0..=i64::MAX), Some(Vec::new()));
         ProfileReader::series(q, tenants, all, Grouping { by: total, steps: Steps::EachProfile })
             .await
@@ -176,7 +181,7 @@ async fn tasks_apply_the_scope_of_each_tenant() {
             write_lines(stack, tenant, seconds.clone(), label, "paid").await;
         }
     }
-    let scoped = ["b{/yes,/*3}", "a{yes/,/*1}"].map(|text| TenantId::from_qualified(text).unwrap());
+    let scoped = ["b{/yes,/*3}", "a{yes/,/*1}"].map(|text| ScopedTenant::from_qualified(text).unwrap());
     for from in [
         &format!("promql('abs(load)', {end})"),
         &format!(r#"logql('{{app="app-1"}} |= "paid"', {start}, {end})"#),
@@ -189,7 +194,7 @@ async fn tasks_apply_the_scope_of_each_tenant() {
         "resources_at(now())",
     ] {
         let statement = &format!("select count(*) from {from}");
-        let ask = async |q: &Querier, tenants: &[TenantId]| sql_of(q, tenants, statement).await.unwrap();
+        let ask = async |q: &Querier, tenants: &[ScopedTenant]| sql_of(q, tenants, statement).await.unwrap();
         let (own, all) = (ask(&stack.querier, &scoped).await, ask(&stack.querier, &tenants()).await);
         assert!(own != all && own != "0\n", "{from}: {own} of {all}");
         fixture.compare(from, async |q, tenants| ask(q, &scoped[..tenants.len()]).await).await;
@@ -203,12 +208,12 @@ async fn postgresql_and_flight() {
         "select to_char(time, 'HH24:MI'), sum(round(value / 4)), max(time::text) from samples group by 1 order by 1",
         "select to_timestamp(floor(extract(epoch from time) / 20) * 20), count(*) from logs group by 1 order by 1",
     ] {
-        let ask = async |q: &Querier, tenants: &[TenantId]| {
+        let ask = async |q: &Querier, tenants: &[ScopedTenant]| {
             postgres_rows(&over_postgres(q, tenants).await, statement).await
         };
         fixture.compare(statement, ask).await;
     }
-    let prepared = async |q: &Querier, tenants: &[TenantId]| {
+    let prepared = async |q: &Querier, tenants: &[ScopedTenant]| {
         let client = over_postgres(q, tenants).await;
         client
             .query_one("select count(*) from logs where app = $1", &[&"app-2"])
@@ -217,7 +222,7 @@ async fn postgresql_and_flight() {
             .get::<_, i64>(0)
     };
     fixture.compare("a prepared statement", prepared).await;
-    let flight = async |q: &Querier, tenants: &[TenantId]| {
+    let flight = async |q: &Querier, tenants: &[ScopedTenant]| {
         let mut client = over_flight(q, tenants).await;
         let info = client.execute("select count(line) from logs".to_owned(), None).await.unwrap();
         let batches = client.do_get(info.endpoint[0].ticket.clone().unwrap()).await.unwrap();
@@ -248,7 +253,7 @@ async fn a_lost_worker_and_the_strictest_limit() {
     assert_eq!(counter(&querier, "queries_unshared"), 3);
 
     let strict = TenantLimits { max_query_memory_bytes: 32 << 20, ..TenantLimits::default() };
-    let limits = LimitsHandle::new(Limits::default().with_override(tenants[1].clone(), strict));
+    let limits = LimitsHandle::new(Limits::default().with_override(tenants[1].id().clone(), strict));
     let querier = sharing(3, &fixture.stack.source, &limits, &[]).await;
     let error = sql_of(&querier, &tenants, "select max(length(repeat(line, 1000000))) from logs").await;
     assert!(error.unwrap_err().contains("max_query_memory_bytes"));

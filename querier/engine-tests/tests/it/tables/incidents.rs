@@ -1,7 +1,7 @@
 //! Incidents in SQL, from the rows that rulers write.
 
 use sextant_history::Rows;
-use sextant_model::{TenantId, clock};
+use sextant_model::{ScopedTenant, TenantId, clock};
 use sextant_tables::alerts;
 
 use super::{Fixture, lines};
@@ -58,7 +58,7 @@ impl Fixture {
         assert_eq!(summary.rejected_rows, 0, "{summary:?}");
     }
 
-    async fn sql_as(&self, tenant: &TenantId, sql: &str) -> Result<Vec<String>, String> {
+    async fn sql_as(&self, tenant: &ScopedTenant, sql: &str) -> Result<Vec<String>, String> {
         let answer = self.stack.querier.sql(std::slice::from_ref(tenant), sql).await;
         answer.map(|answer| lines(&answer.batches)).map_err(|error| error.to_string())
     }
@@ -105,10 +105,13 @@ async fn each_reader_gets_the_incidents_and_causes_of_its_scope() {
             ("/", "SELECT DISTINCT state FROM alerts", &["firing", "pending", "resolved"]),
             ("/shop", "SELECT count(*) FROM alerts WHERE state = 'diagnosed'", &["0"]),
         ] {
-            let tenant = fixture.tenant.with_scope(Some(scope.parse().unwrap()));
+            let tenant = fixture.tenant.with_scope(scope.parse().unwrap());
             assert_eq!(fixture.sql_as(&tenant, sql).await.unwrap(), expected, "{place}, {scope}: {sql}");
         }
-        assert_eq!(fixture.sql_as(&TenantId::new("other").unwrap(), all).await.unwrap(), [""; 0]);
+        assert_eq!(
+            fixture.sql_as(&TenantId::new("other").unwrap().unrestricted(), all).await.unwrap(),
+            [""; 0]
+        );
         fixture.flush().await;
     }
     for (arguments, error) in

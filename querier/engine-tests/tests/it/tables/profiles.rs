@@ -204,7 +204,7 @@ async fn a_scope_has_the_profiles_with_any_spelling_of_its_namespace() {
         fixture.flush().await;
         fixture.write_profiles(&[&others[half.clone()], &own[half]].concat()).await;
     }
-    fixture.tenant = fixture.tenant.with_scope("/shop".parse().ok());
+    fixture.tenant = fixture.tenant.with_scope("/shop".parse().unwrap());
     fixture.expect_profiles(&fixture.stack.querier, "scoped", &own).await;
 }
 

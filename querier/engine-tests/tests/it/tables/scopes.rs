@@ -22,7 +22,7 @@ const SCOPES: [(&str, &str); 2] = [
 
 impl Fixture {
     async fn ask_in(&self, querier: &Querier, scope: &str, sql: &str) -> Result<Vec<RecordBatch>, String> {
-        let tenant = self.tenant.with_scope(Some(scope.parse().unwrap()));
+        let tenant = self.tenant.with_scope(scope.parse().unwrap());
         let answer = querier.sql(&[tenant], &self.expand(sql)).await;
         answer.map(|answer| answer.batches).map_err(|e| e.to_string())
     }

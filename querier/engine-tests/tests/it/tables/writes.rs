@@ -55,7 +55,7 @@ async fn limits_reject_large_rows_and_fast_writers() {
         // Row 1102 has a long attribute.
         if table.name() == "spans" {
             // A span is cut instead, so it would differ from its generated row.
-            let (other, large) = (TenantId::new("other").unwrap(), rows::batch(table, [1102]));
+            let (other, large) = (TenantId::new("other").unwrap().unrestricted(), rows::batch(table, [1102]));
             let summary = fixture.stack.distributor.write_table(&other, table, large).await.unwrap();
             assert_eq!((summary.rows, summary.rejected_rows), (1, 0), "{summary:?}");
             write(rows::batch(table, [1001, 1004])).await.unwrap();
@@ -85,7 +85,7 @@ async fn limits_reject_large_rows_and_fast_writers() {
 async fn tenants_and_tables_do_not_share_rows() {
     let (folder, tables) = (tempfile::tempdir().unwrap(), tables());
     let mut fixture = Fixture::open(folder.path(), tables[0]).await;
-    let [a, b, c, d] = ["a", "b", "c", "d"].map(|name| TenantId::new(name).unwrap());
+    let [a, b, c, d] = ["a", "b", "c", "d"].map(|name| TenantId::new(name).unwrap().unrestricted());
     for &table in &tables {
         for (tenant, numbers) in [(&a, 0..40), (&b, 0..40), (&b, 40..60), (&d, 60..120)] {
             (fixture.table, fixture.tenant) = (table, tenant.clone());

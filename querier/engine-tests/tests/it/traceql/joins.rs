@@ -187,7 +187,7 @@ async fn pruning_reads_less_for_the_same_result() {
     let (stack, _) = filled().await;
     let [one, three] = [1, 3].map(|threads| with_threads(&stack, threads, LimitsHandle::default()));
     let two = sharing(2, &stack.source, &stack.limits, &[]).await;
-    let (scoped, mut unpruned) = ([tenant().with_scope(Some("/shop,/yes".parse().unwrap()))], Vec::new());
+    let (scoped, mut unpruned) = ([tenant().with_scope("/shop,/yes".parse().unwrap())], Vec::new());
     for (operator, select) in PRUNED {
         let sql = format!("WITH slow AS (SELECT * FROM spans WHERE duration_ns > 994000000) {select}");
         let [pruned, whole] = [["", "", ""], ["lower", "greatest", "'' || "]]

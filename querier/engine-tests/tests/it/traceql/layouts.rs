@@ -67,7 +67,8 @@ async fn queries_across_clusters_agree_with_the_naive_evaluator() {
     stack.flush_and_compact(&tenant()).await;
     assert!(row_groups_max(&stack).await >= 3);
     let selectors = vec![sextant_promql::parse_metric_selector(r#"{name="filler"}"#).unwrap()];
-    let deletion = SeriesDeletion { tenant: tenant(), selectors, start: i64::MIN, end: i64::MAX };
+    let deletion =
+        SeriesDeletion { tenant: tenant().id().clone(), selectors, start: i64::MIN, end: i64::MAX };
     delete_rows(&*stack.ingester, &stack.source.manifests, spans::table(), &deletion).await.unwrap();
     Box::pin(add_released_block(&stack, parts[2])).await;
     write(&stack, parts[3]).await;

@@ -9,7 +9,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use sextant_limits::{Limits, TenantLimits};
-use sextant_model::{Labels, SeriesSet, TenantId};
+use sextant_model::{Labels, ScopedTenant, SeriesSet, TenantId};
 use sextant_proto::{InstantQuery, QueryClient, QueryLanguage};
 use sextant_querier_engine::{DataSource, Querier, QuerierConfig};
 use sextant_shard::{
@@ -143,7 +143,7 @@ impl ShardClient for CountedHeads {
         unreachable!()
     }
 
-    async fn stats(&self, _: ShardId, _: TenantId, _: u64) -> Result<ShardStats, ShardError> {
+    async fn stats(&self, _: ShardId, _: ScopedTenant, _: u64) -> Result<ShardStats, ShardError> {
         unreachable!()
     }
 

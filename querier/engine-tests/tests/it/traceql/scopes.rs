@@ -1,7 +1,7 @@
 //! A scoped caller gets the traces of a server that holds only the scope's spans.
 
 use rand::{RngExt, SeedableRng, rngs::StdRng};
-use sextant_model::TenantId;
+use sextant_model::ScopedTenant;
 use sextant_querier_engine::{DataSource, Querier, QuerierConfig};
 use sextant_storage::BlockCache;
 use sextant_traceql::{Attribute, Field, Scope};
@@ -19,12 +19,12 @@ use crate::{
     stack::{Stack, counter, sharing},
 };
 
-fn within(scope: &str) -> [TenantId; 1] {
-    [tenant().with_scope(Some(scope.parse().unwrap()))]
+fn within(scope: &str) -> [ScopedTenant; 1] {
+    [tenant().with_scope(scope.parse().unwrap())]
 }
 
 /// The results of each kind of read.
-async fn results(querier: &Querier, tenants: &[TenantId], spans: &[Span]) -> Vec<String> {
+async fn results(querier: &Querier, tenants: &[ScopedTenant], spans: &[Span]) -> Vec<String> {
     let (rng, mut results) = (&mut StdRng::seed_from_u64(property::seed()), Vec::new());
     let fixed = ["{} >> {}", r#"{ rootName = "a" }"#, "{ traceDuration > 5s }", "{ .secret != nil }"];
     for text in fixed.map(String::from).into_iter().chain((0..8).map(|_| random::query(rng, "search"))) {
@@ -128,7 +128,7 @@ async fn a_scope_reads_no_more_than_its_condition() {
         write(&stack, &[span(trace, namespace, 0)]).await;
         stack.ingester.flush_now().await.unwrap();
     }
-    let cached = async |tenants: [TenantId; 1], condition: &str| {
+    let cached = async |tenants: [ScopedTenant; 1], condition: &str| {
         let source = DataSource { cache: BlockCache::new(64 << 20), ..stack.source.clone() };
         let querier = Querier::new(source, stack.limits.clone(), QuerierConfig::default()).unwrap();
         let sql = format!("SELECT count(*) FROM spans WHERE {condition}");

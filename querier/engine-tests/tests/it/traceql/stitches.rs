@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use rand::{RngExt, SeedableRng, rngs::StdRng, seq::SliceRandom};
-use sextant_model::TenantId;
+use sextant_model::ScopedTenant;
 use sextant_proto::{InstantQuery, QueryClient, QueryLanguage};
 use sextant_traceql_eval::reader::{MetricsRequest, SearchRequest, Trace, TraceReader};
 
@@ -58,7 +58,7 @@ fn add_calls(rng: &mut StdRng, spans: &mut Vec<Span>, parent: &Span, port: i64, 
     }
 }
 
-async fn lookup(stack: &Stack, tenant: TenantId, id: u128) -> Trace {
+async fn lookup(stack: &Stack, tenant: ScopedTenant, id: u128) -> Trace {
     stack.querier.lookup(&[tenant], vec![id.to_be_bytes()], ALWAYS).await.unwrap().remove(0)
 }
 
@@ -161,7 +161,7 @@ async fn only_the_one_request_that_fits_is_stitched() {
             assert_eq!(tree(&lookup(&stack, tenant(), id).await).len(), expected, "{case}");
         }
     }
-    let team = tenant().with_scope(Some("/front".parse().unwrap()));
+    let team = tenant().with_scope("/front".parse().unwrap());
     assert_eq!(tree(&lookup(&stack, team.clone(), 101).await).len(), 1);
     let found = stack.querier.search(&[team], search("{}", 100)).await.unwrap().value;
     assert!(found.iter().all(|trace| trace.services.len() == 1 && u128::from_be_bytes(trace.id) < 200));

@@ -122,7 +122,8 @@ async fn a_search_for_an_id_decodes_about_as_much_as_the_exact_query() {
     let cost = async |stages: &str| {
         let mut source = source.clone();
         source.cache = sextant_storage::BlockCache::new(64 << 20);
-        let view = LogView::open(&source, &[sextant_model::TenantId::anonymous()]).await.unwrap();
+        let view =
+            LogView::open(&source, &[sextant_model::TenantId::anonymous().unrestricted()]).await.unwrap();
         assert_eq!(times(&view, &format!("{{app=`x`}} {stages}")).await, [70_000], "{stages}");
         assert_eq!(view.stats.lines.load(Relaxed), 1, "{stages}");
         source.cache.snapshot().memory_bytes
