@@ -102,14 +102,16 @@ impl Compactor {
     pub(crate) async fn record(&self) -> Result<Arc<Record>> {
         let _one = self.grace.updating.lock().await;
         match self.grace.fresh() {
-            Some(record) => Ok(record),
-            None => Ok(self.grace.remember(self.load_record().await?.0)),
+            Some(record) if !record.version.is_outdated(self.manifests().format()) => Ok(record),
+            _ => Ok(self.grace.remember(self.load_record().await?.0)),
         }
     }
 
     /// Also returns whether the bucket has it in this form.
     async fn load_record(&self) -> Result<(Record, bool)> {
         let (store, path) = (&**self.manifests().store(), paths::retention_policies());
+        let format = self.manifests().format();
+        let unknown = || Record::unknown(Version::at(format));
         let mut json = read(store, &path).await?;
         if json.is_none() {
             if self.is_empty().await? {
@@ -118,18 +120,20 @@ impl Compactor {
             // A new installation may have been marked, and have accepted its first rows, in the meantime.
             json = read(store, &path).await?;
         }
-        let Some(json) = json else { return Ok((Record::default(), false)) };
+        let Some(json) = json else { return Ok((unknown(), false)) };
         if json == NO_POLICY_YET.as_bytes() {
             // Blocks may have been written under other limits, which no compactor has recorded.
             let has_blocks = !self.tenants().await?.is_empty();
-            return Ok((if has_blocks { Record::default() } else { self.first_record() }, false));
+            return Ok((if has_blocks { unknown() } else { self.first_record() }, false));
         }
         match serde_json::from_slice::<Record>(&json) {
-            Ok(record) if record.version == Version::missing() => Ok((upgraded(record, store).await?, false)),
+            Ok(record) if record.version.is_outdated(format) => {
+                Ok((upgraded(record, store, format).await?, false))
+            }
             Ok(record) => Ok((record, true)),
             Err(error) => {
                 tracing::warn!(%path, %error, "the record of retention policies is corrupt; keeping all rows for a grace period");
-                Ok((Record::default(), false))
+                Ok((unknown(), false))
             }
         }
     }

@@ -81,6 +81,11 @@ pub(crate) struct Record {
 }
 
 impl Record {
+    /// Stands for a lost record, and keeps everything.
+    pub(super) fn unknown(version: Version) -> Self {
+        Self { version, ..Self::default() }
+    }
+
     /// That of a new installation. Its first periods replace no policy, so only an implausible one gets a grace period.
     pub fn first(file: &Limits, at: Moment) -> Self {
         let mut record = Self::default().advanced(file, at);
@@ -133,6 +138,13 @@ impl Record {
 
     pub(super) fn histories_mut(&mut self) -> impl Iterator<Item = &mut History<Periods>> {
         self.tenants.values_mut().chain([&mut self.defaults]).flat_map(BTreeMap::values_mut)
+    }
+
+    pub(super) fn histories_of_mut(&mut self, signal: &str) -> impl Iterator<Item = &mut History<Periods>> {
+        self.tenants
+            .values_mut()
+            .chain([&mut self.defaults])
+            .filter_map(move |histories| histories.get_mut(signal))
     }
 
     /// When the next grace period ends, if any is running.

@@ -5,6 +5,7 @@ use std::{cell::Cell, collections::HashSet};
 use anyhow::{Result, bail, ensure};
 use futures::{FutureExt, StreamExt, TryStreamExt, future::LocalBoxFuture, stream};
 use object_store::path::Path;
+use serde_json::{Value, json};
 use sextant_model::clock::now_ms;
 use sextant_runtime::fault;
 use sextant_storage::paths;
@@ -131,16 +132,18 @@ async fn restore_index(
     Ok(format!("{index} is restored to {target} and verified\n"))
 }
 
-/// With its old record, a compactor would at once delete what has expired since the backup. Without one, it waits for a grace period.
+/// With its old periods, a compactor would at once delete what has expired since the backup. Without any, it waits for a grace period.
+/// The sizes stay, because an unknown one would let the volume fill up.
 async fn renew_grace(index: &Index, target: &Location, progress: &Progress) -> Result<()> {
-    let record = paths::retention_policies();
-    if now_ms().abs_diff(index.taken_ms) > GRACE_CONTINUES_MS
-        && index.others.iter().any(|entry| entry.path == record)
-    {
-        progress.begin("beginning a new grace period for rows that have expired since the backup", 0);
-        target.delete(&record).await?;
+    let path = paths::retention_policies();
+    if now_ms().abs_diff(index.taken_ms) <= GRACE_CONTINUES_MS {
+        return Ok(());
     }
-    Ok(())
+    let Some(json) = target.get(&path).await? else { return Ok(()) };
+    progress.begin("beginning a new grace period for rows that have expired since the backup", 0);
+    let record: Value = serde_json::from_slice(&json).unwrap_or_default();
+    let renewed = json!({"defaults": {}, "tenants": {}, "size": record["size"]});
+    target.put(&path, renewed.to_string().into()).await
 }
 
 /// What an interrupted restore has left. Fails if the target holds anything else.

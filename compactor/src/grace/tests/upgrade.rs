@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use serde_json::{Value, json};
 use sextant_model::{Labels, ScopedTenant, SeriesSet, TenantId};
+use sextant_proto::FormatVersion;
 use sextant_shard::{
     AppendOutcome, ExemplarSeries, MetadataEntry, SelectRequest, ShardClient, ShardError, ShardStats,
 };
@@ -38,7 +39,7 @@ async fn stored(bucket: &InMemory) -> Value {
 
 async fn drop_version(bucket: &InMemory) {
     let mut record = stored(bucket).await;
-    assert_eq!(record.as_object_mut().unwrap().remove("version"), Some(json!(1)));
+    assert_eq!(record.as_object_mut().unwrap().remove("version"), Some(json!("current")));
     bucket.put(&paths::retention_policies(), record.to_string().into()).await.unwrap();
 }
 
@@ -109,6 +110,22 @@ async fn the_objects_of_a_silent_cluster_are_held_although_their_period_is_the_s
     for (level, expected) in [(LEVEL_0_4, None), (LEVEL_0_5, Some(DAY_MS))] {
         let upgraded = compactor(&released(Some(level), &[FILE]).await, FILE).unwrap();
         assert_eq!(period_ms(&upgraded, Signal::Table(resources())).await, expected, "{level}");
+    }
+}
+
+#[tokio::test]
+async fn those_objects_are_held_from_the_end_of_the_roll_however_long_it_takes() {
+    const FILE: &str = "defaults: {table_retention: {resources: 1d}}";
+    for (level, expected) in [(LEVEL_0_4, None), (LEVEL_0_5, Some(DAY_MS))] {
+        let upgraded = compactor(&released(Some(level), &[FILE]).await, FILE).unwrap();
+        let (raise, format) = tokio::sync::watch::channel(FormatVersion::V4);
+        upgraded.manifests().follow_format(format);
+        upgraded.end_grace(&[TenantId::anonymous()], &upgraded.limits.current()).await;
+        assert_eq!(period_ms(&upgraded, Signal::Table(resources())).await, Some(DAY_MS), "{level}");
+
+        raise.send_replace(FormatVersion::V5);
+        let policy = upgraded.policy(&TenantId::anonymous(), Signal::Table(resources())).await.unwrap();
+        assert_eq!(policy.rollups.longest_ms(), expected, "{level}");
     }
 }
 

@@ -221,16 +221,24 @@ async fn the_rest_of_a_damaged_backup_is_restored_on_request() {
 #[tokio::test]
 async fn only_a_recent_backup_continues_its_grace_periods() {
     let (source, backups) = (Bucket::with_rows(1).await, Bucket::new());
-    source.put("retention_policies", "{}").await;
+    let record = r#"{"defaults":{"logs":1},"tenants":{"a":{}},"size":{"current":"auto"}}"#;
+    source.put("retention_policies", record).await;
     source.back_up_to(&backups).await.unwrap();
-    assert_eq!(backups.restored(None).await.unwrap().paths("retention").await.len(), 1);
+    let restored = async || {
+        let json = backups.restored(None).await.unwrap().get(&"retention_policies".into()).await;
+        serde_json::from_slice::<serde_json::Value>(&json).unwrap()
+    };
+    assert_eq!(restored().await["defaults"]["logs"], 1);
 
     let path = backups.paths("index/").await.remove(0);
     let text = zstd::decode_all(&backups.get(&path).await[..]).unwrap();
     let mut index: serde_json::Value = serde_json::from_slice(&text).unwrap();
     index["taken_ms"] = 0.into();
     backups.put(path.as_ref(), zstd::encode_all(index.to_string().as_bytes(), 0).unwrap()).await;
-    assert_eq!(backups.restored(None).await.unwrap().paths("retention").await, []);
+    assert_eq!(
+        restored().await,
+        serde_json::json!({"defaults": {}, "tenants": {}, "size": {"current": "auto"}})
+    );
 }
 
 #[tokio::test]
