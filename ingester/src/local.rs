@@ -325,10 +325,6 @@ impl LocalShards for Ingester {
         self.read(shard, move |head| head.log_streams(&select)).await
     }
 
-    async fn series(&self, shard: ShardId, request: SelectRequest) -> Result<Vec<Labels>, LocalError> {
-        self.read(shard, move |head| head.series(&request)).await
-    }
-
     async fn first_series(
         &self,
         shard: ShardId,
@@ -346,15 +342,6 @@ impl LocalShards for Ingester {
         limit: usize,
     ) -> Result<Vec<String>, LocalError> {
         self.read(shard, move |head| head.first_label_values(&request, label.as_deref(), limit)).await
-    }
-
-    async fn label_values(
-        &self,
-        shard: ShardId,
-        request: SelectRequest,
-        label: Option<String>,
-    ) -> Result<Vec<String>, LocalError> {
-        self.read(shard, move |head| head.label_values(&request, label.as_deref())).await
     }
 
     async fn exemplars(
@@ -487,7 +474,7 @@ impl ShardClient for Ingester {
     }
 
     async fn series(&self, shard: ShardId, request: SelectRequest) -> Result<Vec<Labels>, ShardError> {
-        LocalShards::series(self, shard, request).await.map_err(alone)
+        LocalShards::first_series(self, shard, request, usize::MAX).await.map_err(alone)
     }
 
     async fn first_series(
@@ -515,7 +502,7 @@ impl ShardClient for Ingester {
         request: SelectRequest,
         label: Option<String>,
     ) -> Result<Vec<String>, ShardError> {
-        LocalShards::label_values(self, shard, request, label).await.map_err(alone)
+        LocalShards::first_label_values(self, shard, request, label, usize::MAX).await.map_err(alone)
     }
 
     async fn exemplars(

@@ -214,11 +214,7 @@ impl ChangeContext {
 }
 
 impl AlertContext for ChangeContext {
-    fn annotations(&self, tenant: &ScopedTenant, labels: &Labels, since: i64) -> Option<Arc<Annotations>> {
-        self.annotations_of(tenant, labels, since, "")
-    }
-
-    fn annotations_of(
+    fn annotations(
         &self,
         tenant: &ScopedTenant,
         labels: &Labels,

@@ -166,13 +166,8 @@ impl Rule {
                         if action == "drop" { "drops nothing" } else { "masks as if it lacked a matcher" };
                     tracing::warn!("a rule in {CONFIG_FILE} {effect}, because {error}");
                 }
-                let rule = TextRule::with_field(
-                    &action,
-                    &selector,
-                    schema.field.as_deref(),
-                    &pattern,
-                    schema.replacement,
-                );
+                let rule =
+                    TextRule::new(&action, &selector, schema.field.as_deref(), &pattern, schema.replacement);
                 Action::Text(rule.map_err(|e| anyhow!(e))?)
             }
             "multiline" => Action::Multiline(regex()?),

@@ -93,11 +93,6 @@ impl ClusterClient {
         self.inner.connect.clone()
     }
 
-    /// Drops all channels, so that later calls reconnect. Call this when certificates change.
-    pub fn reconnect(&self) {
-        self.inner.channels.lock().clear();
-    }
-
     fn channel(&self, address: &str) -> Result<Channel, String> {
         if let Some(channel) = self.inner.channels.lock().get(address) {
             return Ok(channel.clone());

@@ -167,8 +167,7 @@ async fn spans_are_dropped_by_the_spellings_of_traceql() {
 
 #[test]
 fn a_field_is_found_in_text_and_in_broken_json() {
-    let rule =
-        sextant_relabel::TextRule::with_field("redact", &[], Some("password"), "", Some("*".into())).unwrap();
+    let rule = sextant_relabel::TextRule::new("redact", &[], Some("password"), "", Some("*".into())).unwrap();
     for (text, expected) in [
         (r#"a=1 password="x \" y" db_password=z"#, r#"a=1 password="*" db_password=z"#),
         (r#"{"password"=>"x"} [password] => y"#, r#"{"password"=>"*"} [password] => *"#),
@@ -181,7 +180,7 @@ fn a_field_is_found_in_text_and_in_broken_json() {
         assert_eq!(rule.redacted(text).as_deref(), Some(expected));
     }
     let regex = r#"(password"?[=:]"?)[^"\s,]+"#;
-    let by_regex = sextant_relabel::TextRule::new("redact", &[], regex, Some("$1*".into())).unwrap();
+    let by_regex = sextant_relabel::TextRule::new("redact", &[], None, regex, Some("$1*".into())).unwrap();
     let masked = by_regex.redacted(r#"{"password":"x\"y","msg":"password=\"z\""}"#);
     assert_eq!(masked.unwrap(), r#"{"password":"*","msg":"password=\"*\""}"#);
     let deep = format!(r#"{}{{"password":"x"}}{}"#, "[".repeat(5000), "]".repeat(5000));

@@ -46,13 +46,8 @@ fn keep_smallest<T: Ord>(smallest: &mut BTreeSet<T>, item: T, limit: usize) {
 }
 
 impl Head {
-    /// The labels of matching series that have a sample in the range, unordered.
-    pub fn series(&self, r: &SelectRequest) -> Result<Vec<Labels>, ShardError> {
-        self.first_series(r, usize::MAX)
-    }
-
-    /// The `limit` smallest of [`Head::series`], sorted.
-    pub(crate) fn first_series(&self, r: &SelectRequest, limit: usize) -> Result<Vec<Labels>, ShardError> {
+    /// The `limit` smallest labels of matching series that have a sample in the range, sorted.
+    pub fn first_series(&self, r: &SelectRequest, limit: usize) -> Result<Vec<Labels>, ShardError> {
         let mut found = Vec::new();
         for head in self.tenant_after(&r.tenant, r.after)? {
             let is_first = found.is_empty();
@@ -73,13 +68,8 @@ impl Head {
         Ok(found)
     }
 
-    /// The sorted values of `label` across matching series, or the label names if it is `None`.
-    pub fn label_values(&self, r: &SelectRequest, label: Option<&str>) -> Result<Vec<String>, ShardError> {
-        self.first_label_values(r, label, usize::MAX)
-    }
-
-    /// The first `limit` of [`Head::label_values`].
-    pub(crate) fn first_label_values(
+    /// The first `limit` sorted values of `label` across matching series, or label names if it is `None`.
+    pub fn first_label_values(
         &self,
         r: &SelectRequest,
         label: Option<&str>,

@@ -125,7 +125,7 @@ fn limits_are_errors_and_refusals_never_cut_answers() {
     assert!(matches!(log.head.select(&r), Err(ShardError::Limit(e)) if e.contains("3 samples")));
     r.limits = SelectLimits { series_max: 2, samples_max: 100 };
     assert!(matches!(log.head.select(&r), Err(ShardError::Limit(e)) if e.contains("2 series")));
-    assert!(matches!(log.head.series(&r), Err(ShardError::Limit(_))));
+    assert!(matches!(log.head.first_series(&r, usize::MAX), Err(ShardError::Limit(_))));
 }
 
 #[test]

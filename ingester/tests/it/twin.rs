@@ -428,21 +428,21 @@ fn check_reads(head: &Head, twin: &Twin, min_after: u64) {
                 want.retain(|l, _| matches(&matchers, l));
                 let r = request(tenant, after, range, matchers.clone());
                 assert_eq!(text_of_set(&head.select(&r).unwrap()), text_of_twin(&want), "{matchers:?}");
-                let mut series = head.series(&r).unwrap();
+                let mut series = head.first_series(&r, usize::MAX).unwrap();
                 series.sort();
                 assert_eq!(series, want.keys().cloned().collect::<Vec<_>>(), "{matchers:?}");
                 let values = |name| {
                     want.keys().filter_map(|l| l.get(name)).map(str::to_owned).collect::<BTreeSet<_>>()
                 };
                 assert_eq!(
-                    head.label_values(&r, Some("instance")).unwrap(),
+                    head.first_label_values(&r, Some("instance"), usize::MAX).unwrap(),
                     Vec::from_iter(values("instance"))
                 );
                 let names: BTreeSet<String> = want
                     .keys()
                     .flat_map(|l| l.iter().map(|(n, _)| n.to_owned()).collect::<Vec<_>>())
                     .collect();
-                assert_eq!(head.label_values(&r, None).unwrap(), Vec::from_iter(names));
+                assert_eq!(head.first_label_values(&r, None, usize::MAX).unwrap(), Vec::from_iter(names));
             }
         }
     }

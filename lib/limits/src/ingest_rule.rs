@@ -74,7 +74,7 @@ impl TryFrom<Section> for IngestRule {
         let selector = selector.as_deref().map(parse_metric_selector).transpose();
         let selector = selector.map_err(|e| format!("selector: {e}"))?.unwrap_or_default();
         Ok(Self {
-            text: TextRule::with_field(
+            text: TextRule::new(
                 &action,
                 &selector,
                 field.as_deref().map(field_name),

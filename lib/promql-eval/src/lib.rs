@@ -67,7 +67,7 @@ pub use range::SortedWindow;
 pub use rank::Rank;
 pub use result::{MatrixSeries, QueryResult, finish, shape};
 pub use rollup::{SampleNeeds, count_marker};
-pub use select::{InstantOutput, InstantSelect, Select, SelectWhat, SelectorTime};
+pub use select::{InstantOutput, InstantSelect, Select, SelectorTime};
 pub use step_counts::FirstUser;
 pub use steps::Steps;
 pub use value::{RawSeries, Scalars, Value};

@@ -33,16 +33,6 @@ pub struct Select {
     pub range_ms: i64,
     /// The directly enclosing function or aggregation. Empty if there is none or the users of the leaf differ.
     pub function: &'static str,
-    /// Which parts of the samples are needed.
-    pub what: SelectWhat,
-}
-
-/// The parts of samples that a leaf needs.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
-pub enum SelectWhat {
-    /// Complete samples.
-    #[default]
-    Samples,
 }
 
 /// The reference time of a selector at a step.

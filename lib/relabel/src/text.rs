@@ -43,16 +43,6 @@ impl TextRule {
     pub fn new(
         action: &str,
         selector: &[Matcher],
-        regex: &str,
-        replacement: Option<String>,
-    ) -> Result<Self, String> {
-        Self::with_field(action, selector, None, regex, replacement)
-    }
-
-    /// Like [`Self::new`], with the key `field`.
-    pub fn with_field(
-        action: &str,
-        selector: &[Matcher],
         field: Option<&str>,
         regex: &str,
         replacement: Option<String>,

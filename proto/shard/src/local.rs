@@ -161,19 +161,13 @@ pub trait LocalShards: Send + Sync + 'static {
         Err(LocalError::NotHere)
     }
 
-    /// See [`crate::ShardClient::series`].
-    async fn series(&self, shard: ShardId, request: SelectRequest) -> Result<Vec<Labels>, LocalError>;
-
     /// See [`crate::ShardClient::first_series`].
     async fn first_series(
         &self,
         shard: ShardId,
         request: SelectRequest,
         limit: usize,
-    ) -> Result<Vec<Labels>, LocalError> {
-        let _ = limit;
-        self.series(shard, request).await
-    }
+    ) -> Result<Vec<Labels>, LocalError>;
 
     /// See [`crate::ShardClient::first_label_values`].
     async fn first_label_values(
@@ -182,17 +176,6 @@ pub trait LocalShards: Send + Sync + 'static {
         request: SelectRequest,
         label: Option<String>,
         limit: usize,
-    ) -> Result<Vec<String>, LocalError> {
-        let _ = limit;
-        self.label_values(shard, request, label).await
-    }
-
-    /// See [`crate::ShardClient::label_values`].
-    async fn label_values(
-        &self,
-        shard: ShardId,
-        request: SelectRequest,
-        label: Option<String>,
     ) -> Result<Vec<String>, LocalError>;
 
     /// See [`crate::ShardClient::exemplars`].

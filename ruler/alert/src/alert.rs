@@ -46,18 +46,14 @@ pub trait AlertSink: Send + Sync + 'static {
 pub trait AlertContext: Send + Sync + 'static {
     /// Annotations to add, unless the alert has some with these names. It never waits: the first call starts a search, and later calls
     /// get the result. `None` if there is nothing to say yet. An empty value withdraws an annotation, and an absent one keeps its stored value.
-    fn annotations(&self, tenant: &ScopedTenant, labels: &Labels, since: i64) -> Option<Arc<Annotations>>;
-
-    /// The same for an alert with a generator URL, whose expression says what the alert measures.
-    fn annotations_of(
+    /// The expression in `generator_url` says what the alert measures.
+    fn annotations(
         &self,
         tenant: &ScopedTenant,
         labels: &Labels,
         since: i64,
-        _generator_url: &str,
-    ) -> Option<Arc<Annotations>> {
-        self.annotations(tenant, labels, since)
-    }
+        generator_url: &str,
+    ) -> Option<Arc<Annotations>>;
 }
 
 /// Removes what an [`AlertContext`] has found, which may name anything in the scope of its search. The links stay.
@@ -79,7 +75,7 @@ pub fn link_query(tenant: &TenantId) -> String {
 pub struct NoContext;
 
 impl AlertContext for NoContext {
-    fn annotations(&self, _: &ScopedTenant, _: &Labels, _: i64) -> Option<Arc<Annotations>> {
+    fn annotations(&self, _: &ScopedTenant, _: &Labels, _: i64, _: &str) -> Option<Arc<Annotations>> {
         None
     }
 }

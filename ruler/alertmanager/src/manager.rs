@@ -218,7 +218,7 @@ impl Manager {
         }
         let reader = if is_covered { &owner } else { tenant };
         if !(is_covered && CONTEXT_NAMES.iter().any(|name| annotations.contains_key(*name))) {
-            let latest = self.context.annotations_of(reader, labels, record.starts_at, record.url());
+            let latest = self.context.annotations(reader, labels, record.starts_at, record.url());
             let kept = record.cause_in(&owner::encode(reader.scope()));
             for (name, text) in merged(&kept, &latest.unwrap_or_default()) {
                 // The link of a wider scope would state the grade of another cause.

@@ -235,7 +235,13 @@ impl Transport for World {
 
 impl AlertContext for World {
     /// Knows the answer from the second time that it is asked.
-    fn annotations(&self, tenant: &ScopedTenant, labels: &Labels, _: i64) -> Option<Arc<Annotations>> {
+    fn annotations(
+        &self,
+        tenant: &ScopedTenant,
+        labels: &Labels,
+        _: i64,
+        _: &str,
+    ) -> Option<Arc<Annotations>> {
         if let Some(scope) = tenant.scope() {
             return Some(Arc::new([("likely_cause".to_owned(), format!("found in {scope}"))].into()));
         }

@@ -68,13 +68,6 @@ impl Global {
 }
 
 impl Receiver {
-    /// A receiver without integrations.
-    pub fn named(name: &str) -> Self {
-        let mut receiver = Self::default();
-        receiver.0.set("name", Value::Text(name.to_owned()));
-        receiver
-    }
-
     /// Never empty in a receiver that passed [`check`].
     pub fn name(&self) -> &str {
         self.0.text("name")

@@ -207,7 +207,7 @@ impl AlertSink for World {
 }
 
 impl AlertContext for World {
-    fn annotations(&self, tenant: &ScopedTenant, _: &Labels, _: i64) -> Option<Arc<Annotations>> {
+    fn annotations(&self, tenant: &ScopedTenant, _: &Labels, _: i64, _: &str) -> Option<Arc<Annotations>> {
         self.tenants.lock().insert(tenant.qualified());
         self.context.lock().clone()
     }

@@ -158,7 +158,7 @@ fn namespace_of(pod: usize) -> String {
 fn ask(context: &ChangeContext, pod: &str) -> Option<Arc<Annotations>> {
     let namespace = pod.parse().map_or_else(|_| "shop".to_owned(), namespace_of);
     let labels = Labels::from_pairs([("cluster", "eu"), ("namespace", &namespace), ("pod", pod)]).unwrap();
-    context.annotations(&TenantId::anonymous().unrestricted(), &labels, 0)
+    context.annotations(&TenantId::anonymous().unrestricted(), &labels, 0, "")
 }
 
 #[tokio::test(start_paused = true)]
@@ -248,7 +248,7 @@ async fn an_incident_after_a_storm_does_not_inherit_its_cause() {
     for (seconds, searches) in [(20_u32, 1), (70, 2)] {
         sleep(Duration::from_secs(seconds.into())).await;
         querier.readers.store(0, Relaxed);
-        context.annotations(&TenantId::anonymous().unrestricted(), &labels, i64::from(seconds) * 1000);
+        context.annotations(&TenantId::anonymous().unrestricted(), &labels, i64::from(seconds) * 1000, "");
         sleep(Duration::from_secs(1)).await;
         assert_eq!(querier.readers.load(Relaxed), searches);
     }
@@ -263,7 +263,7 @@ async fn a_node_is_diagnosed_after_the_waves_of_a_storm() {
         sleep(Duration::from_secs(10)).await;
     }
     let labels = Labels::from_pairs([("cluster", "eu"), ("node", "a")]).unwrap();
-    let node = || context.annotations(&TenantId::anonymous().unrestricted(), &labels, 0);
+    let node = || context.annotations(&TenantId::anonymous().unrestricted(), &labels, 0, "");
     node();
     sleep(Duration::from_secs(1)).await;
     assert!(node().unwrap()["incident_url"].ends_with("&tenant=anonymous"));
@@ -274,7 +274,7 @@ fn raise(context: &ChangeContext, kind: &str, clusters: usize, alerts: usize) {
         let (cluster, pod) = (format!("{kind}-{}", n % clusters), n.to_string());
         let labels =
             Labels::from_pairs([("cluster", &*cluster), ("namespace", "shop"), ("pod", &pod)]).unwrap();
-        context.annotations(&TenantId::anonymous().unrestricted(), &labels, 0);
+        context.annotations(&TenantId::anonymous().unrestricted(), &labels, 0, "");
     }
 }
 
@@ -316,10 +316,10 @@ async fn an_incomplete_diagnosis_fills_a_gap_but_replaces_no_complete_one() {
     let since = sextant_model::clock::now_ms();
     let watch = async |context: &ChangeContext| {
         for _ in 0..10 {
-            context.annotations(&TenantId::anonymous().unrestricted(), &labels, since);
+            context.annotations(&TenantId::anonymous().unrestricted(), &labels, since, "");
             sleep(Duration::from_secs(10)).await;
         }
-        context.annotations(&TenantId::anonymous().unrestricted(), &labels, since).unwrap()
+        context.annotations(&TenantId::anonymous().unrestricted(), &labels, since, "").unwrap()
     };
     let context = querier.clone().recording_context(false, Some(given));
     let complete = watch(&context).await;
@@ -353,10 +353,10 @@ async fn an_alert_that_fires_again_gives_up_the_cause_of_a_reused_diagnosis() {
     let labels = Labels::from_pairs([("cluster", "eu"), ("namespace", "shop"), ("pod", "web")]).unwrap();
     let cause_after = async |since: i64, seconds: u32| {
         for _ in 0..seconds {
-            context.annotations(&TenantId::anonymous().unrestricted(), &labels, since);
+            context.annotations(&TenantId::anonymous().unrestricted(), &labels, since, "");
             sleep(Duration::from_secs(1)).await;
         }
-        context.annotations(&TenantId::anonymous().unrestricted(), &labels, since).unwrap()[CAUSE_OBJECT]
+        context.annotations(&TenantId::anonymous().unrestricted(), &labels, since, "").unwrap()[CAUSE_OBJECT]
             .clone()
     };
     let first = sextant_model::clock::now_ms();

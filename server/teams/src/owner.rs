@@ -63,12 +63,6 @@ impl Owner {
         self.teams().map(str::to_owned).collect()
     }
 
-    /// As releases without teams store it.
-    #[must_use]
-    pub fn unnamed(&self) -> Self {
-        Self { scope: self.scope.as_ref().map(Scope::owned), claim: None }
-    }
-
     /// Whether nothing is left of its scope, as when its team was removed.
     pub fn is_suspended(&self) -> bool {
         self.scope().is_some_and(scopes::is_empty)

@@ -157,11 +157,6 @@ impl GrpcNetwork {
         [quota.reserve(bytes).await, all.reserve(bytes.min(quota.capacity())).await]
     }
 
-    /// Drops all channels, so that later requests reconnect. Call this when certificates change.
-    pub fn reconnect(&self) {
-        self.inner.lines.lock().clear();
-    }
-
     fn channel(&self, member: &Member) -> Result<(Channel, Option<Arc<Link<Frame>>>), NoAnswer> {
         let unreachable = |reason: String| NoAnswer::Unreachable(reason);
         if member.address.is_empty() {

@@ -6,7 +6,7 @@ use sextant_model::Matcher;
 
 use crate::{
     node::{Node, Operator},
-    select::{Select, SelectWhat},
+    select::Select,
     steps::Steps,
 };
 
@@ -116,6 +116,5 @@ fn select_of(id: usize, r: &SelectorRange) -> Select {
         step_ms: r.step_ms,
         range_ms: r.range_ms,
         function: r.function,
-        what: SelectWhat::Samples,
     }
 }

@@ -15,9 +15,7 @@ use self::{
     naive::{Env, Naive, Sample, Series, Stop, V, final_labels},
 };
 use super::MemorySource;
-use crate::{
-    Cell, EvalContext, EvalParams, Select, SelectWhat, SeriesProvider, evaluate, plan, result::QueryResult,
-};
+use crate::{Cell, EvalContext, EvalParams, Select, SeriesProvider, evaluate, plan, result::QueryResult};
 
 type Answer = BTreeMap<Labels, BTreeMap<i64, V>>;
 
@@ -80,7 +78,6 @@ fn series_of(source: &MemorySource) -> Vec<Series> {
         step_ms: 0,
         range_ms: 0,
         function: "",
-        what: SelectWhat::Samples,
     };
     let Ok(set) = source.select(&all) else { return Vec::new() };
     (0..set.len())

@@ -77,11 +77,11 @@ impl Read {
             }
             Method::Series => {
                 let r = wire::decode_select(body)?;
-                self.list(async move { local.series(shard, r).await })
+                self.list(async move { local.first_series(shard, r, usize::MAX).await })
             }
             Method::LabelValues => {
                 let (r, label) = wire::decode_label_values(body)?;
-                self.list(async move { local.label_values(shard, r, label).await })
+                self.list(async move { local.first_label_values(shard, r, label, usize::MAX).await })
             }
             Method::FirstSeries => {
                 let (limit, body) = wire::decode_limit(body)?;

@@ -303,18 +303,24 @@ impl LocalShards for Node {
         Ok(vec![Arc::new(older), Arc::new(SeriesSet::new()), Arc::new(set)])
     }
 
-    async fn series(&self, _: ShardId, request: SelectRequest) -> Result<Vec<Labels>, LocalError> {
+    async fn first_series(
+        &self,
+        _: ShardId,
+        request: SelectRequest,
+        _: usize,
+    ) -> Result<Vec<Labels>, LocalError> {
         self.read().await;
         let mut s = self.cluster.state.lock();
         s.seen.push(request);
         Ok(s.set.labels.clone())
     }
 
-    async fn label_values(
+    async fn first_label_values(
         &self,
         _: ShardId,
         _: SelectRequest,
         label: Option<String>,
+        _: usize,
     ) -> Result<Vec<String>, LocalError> {
         Ok(vec![format!("{label:?}"), "b".repeat(2 << 20), String::new()])
     }

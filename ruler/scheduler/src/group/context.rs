@@ -64,9 +64,9 @@ impl Held<'_> {
         let context = &self.ruler.dependencies.context;
         // Starts the search in its team's scope, so that the first notification can have the result.
         if let Some(team) = self.audience(labels) {
-            context.annotations_of(&team, labels, since, &url);
+            context.annotations(&team, labels, since, &url);
         }
-        context.annotations_of(tenant, labels, since, &url)
+        context.annotations(tenant, labels, since, &url)
     }
 
     fn waiting(&self, held_since: i64) -> Vec<Waiting> {

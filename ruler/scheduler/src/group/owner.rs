@@ -58,7 +58,7 @@ impl Held<'_> {
     pub(super) fn confine_findings(&self, alert: &mut Alert) -> Option<Annotations> {
         let team = self.audience(&alert.labels).filter(|_| !self.delivery().has_all_findings)?;
         let context = &self.ruler.dependencies.context;
-        let found = context.annotations_of(&team, &alert.labels, alert.starts_at, &alert.generator_url);
+        let found = context.annotations(&team, &alert.labels, alert.starts_at, &alert.generator_url);
         let found = merged(&Annotations::new(), &found.unwrap_or_default());
         remove_findings(&mut alert.annotations);
         alert.annotations = found.clone().into_iter().chain(std::mem::take(&mut alert.annotations)).collect();
