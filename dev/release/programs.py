@@ -6,6 +6,7 @@ Fills a new installation of a released binary, and records its data with its ans
 
 import contextlib
 import json
+import os
 import socket
 import subprocess
 import sys
@@ -217,12 +218,12 @@ def fill(url: str) -> dict[str, Any]:
 
 
 @contextlib.contextmanager
-def running(binary: str, data: Path, *flags: str) -> Iterator[str]:
+def running(binary: str, data: Path, *flags: str, variables: dict[str, str] | None = None) -> Iterator[str]:
     """Yields the URL of a single process, and then kills it."""
     with socket.create_server(("127.0.0.1", 0)) as listener:
         address = f"127.0.0.1:{listener.getsockname()[1]}"
     command = [binary, "all", *FLAGS, *flags, f"--data-dir={data}", f"--http.listen={address}"]
-    with subprocess.Popen(command, stdout=subprocess.DEVNULL) as server:
+    with subprocess.Popen(command, stdout=subprocess.DEVNULL, env={**os.environ, **(variables or {})}) as server:
         try:
             wait_until_ready(f"http://{address}")
             yield f"http://{address}"

@@ -3,7 +3,7 @@
 
 Records what the main recording of release 0.5.0 lacks: an installation at compatibility level 0.4, backups, incidents, the leases of
 HA targets, and log blocks that are laid out by place. It fails unless each is in the stored files. It also records how a new
-installation labels and answers new data, and fails unless level 0.4 differs. It needs cramjam and duckdb.
+installation labels and answers new data, and fails unless level 0.4 differs. It needs cramjam, duckdb and Debian's libfaketime.
 """
 
 import json
@@ -33,6 +33,8 @@ FLAGS = ["--ingester.wal-segment-size=1MiB", "--compactor.delete-delay=0s", "--c
 # The level that 0.5.0 gives an installation of 0.4.0.
 LEVEL_0_4 = {"level": "0.4", "exceptions": {"otlp_section": True}}
 LAID_OUT_LEVEL = 64
+# An alert gets checkpoints once it has been stored for ten minutes.
+CHECKPOINT_AGE_SECONDS = 660
 # The least that is laid out: four flushes, more than 256 streams, and 131,072 lines.
 FLUSHES, STREAMS, LINES = 4, 300, 112
 LOGQL, ALERTS = "/loki/api/v1/query_range", "/alertmanager/api/v2/alerts"
@@ -63,7 +65,7 @@ FRESH: list[Question] = [
     ("fresh", SQL, "SELECT labels, value FROM samples WHERE name = 'workers' ORDER BY value"),
     ("fresh", "/api/v1/query", {"query": "sum by (namespace) (workers)", "time": START}),
     ("fresh", LOGQL, {"query": '{app="till"}', **RANGE}),
-    ("fresh", SQL, "SELECT DISTINCT service, labels['workload'] AS workload FROM samples WHERE name = 'traces_spanmetrics_calls_total'"),
+    ("fresh", SQL, "SELECT DISTINCT labels['service'] AS service, labels['workload'] AS workload FROM samples WHERE name = 'traces_spanmetrics_calls_total'"),
     ("fresh", SQL, "SELECT cast(599 / 100.0 AS int) AS rounded, 6 ^ 3 AS power"),
 ]
 
@@ -74,6 +76,12 @@ def wait(what: str, condition: Callable[[], object]) -> None:
         if time.monotonic() > deadline:
             sys.exit(f"gave up waiting for {what}")
         time.sleep(0.2)
+
+
+def clock_behind(seconds: int) -> dict[str, str]:
+    """The environment variables that set a process's clock back."""
+    [library] = Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1")
+    return {"LD_PRELOAD": str(library), "FAKETIME": f"-{seconds}", "FAKETIME_DONT_FAKE_MONOTONIC": "1", "NO_FAKE_STAT": "1"}
 
 
 def ask(url: str, tenant: str, path: str, arguments: Any) -> Any:
@@ -134,7 +142,8 @@ def record_level_0_4(binary: str, directory: Path) -> dict[str, Any]:
     data = directory / "level-0.4/data"
     set_level_0_4(data)
     flags = [f"--limits-file={RELEASES}/upgrade/limits.yaml", f"--upgraded-limits-file={RELEASES}/upgrade/upgraded.yaml"]
-    with running(binary, data, *FLAGS, *flags, "--compactor.retention-size=auto") as url:
+    # So the cluster has long been silent, however soon a test opens the recording.
+    with running(binary, data, *FLAGS, *flags, "--compactor.retention-size=auto", variables=clock_behind(30 * 86400)) as url:
         for part in range(2):
             write_expiring(url, part)
             for tenant in ["tables", "selectors", "silent"]:
@@ -143,6 +152,8 @@ def record_level_0_4(binary: str, directory: Path) -> dict[str, Any]:
         backed_up = record(url, EXPIRING)
         # This part stays in the WAL.
         write_expiring(url, 2)
+        # The objects of a silent cluster end when it was last heard.
+        wait("the ruler's record of the cluster", lambda: ask(url, "silent", "/api/v1/clusters", {}))
         answers = record(url, EXPIRING)
         assert send(f"{url}/api/v1/compatibility")["level"] == "0.4"
     assert [len(result) for *_, result in answers] == [6, 3, 3, 3, 6, 6, 3], answers
@@ -209,16 +220,18 @@ def write_replica(url: str, replica: str, job: str) -> bool:
 
 def record_level_0_5(binary: str, directory: Path, scratch: Path) -> dict[str, Any]:
     data, lasting, brief = directory / "level-0.5/data", RELEASES / "upgrade/ha.yaml", scratch / "ha.yaml"
-    # An alert gets checkpoints from an age of ten minutes.
-    start = int(time.time()) - 660
+    start = int(time.time()) - CHECKPOINT_AGE_SECONDS
     during = f"incidents_during(to_timestamp({start - 60}), to_timestamp({start + 3600}))"
     incidents: list[Question] = [("incidents", SQL, f"SELECT * FROM {during} ORDER BY time")]
     brief.write_text(lasting.read_text().replace("100y", "2s"))
-    with running(binary, data, *FLAGS, f"--limits-file={brief}") as url:
-        write_places(url)
+    with running(binary, data, *FLAGS, variables=clock_behind(CHECKPOINT_AGE_SECONDS)) as url:
         begin_incident(url, start)
         # Listing the alerts makes the ruler search for their cause.
         wait("the cause", lambda: send(url + ALERTS, tenant="incidents") and has_state(url, data, "diagnosed"))
+    # A ruler writes checkpoints when it starts.
+    with running(binary, data, *FLAGS, f"--limits-file={brief}") as url:
+        wait("a checkpoint", lambda: has_state(url, data, "checkpoint"))
+        write_places(url)
         # Replica a is elected and keeps its target, while b gets the lease of a target that only it scrapes.
         wait("a lease", lambda: write_replica(url, "a", "first") and write_replica(url, "b", "second"))
         brief.write_text(lasting.read_text())
@@ -226,9 +239,7 @@ def record_level_0_5(binary: str, directory: Path, scratch: Path) -> dict[str, A
         for _ in range(20):
             assert write_replica(url, "a", "first") and write_replica(url, "b", "second")
             time.sleep(0.3)
-    # A ruler writes checkpoints when it starts.
     with running(binary, data, *FLAGS, f"--limits-file={lasting}") as url:
-        wait("a checkpoint", lambda: has_state(url, data, "checkpoint"))
         post_alerts(url, start, int(time.time()))
         wait("the incident's end", lambda: all(one.get("end_time") for one in ask(url, *incidents[0])))
         assert not write_replica(url, "b", "first") and not write_replica(url, "a", "second"), "the leases are not stored"
@@ -246,8 +257,8 @@ def back_up_0_4_0(binary: str, directory: Path, scratch: Path) -> list[Any]:
         tar.extractall(scratch, filter="data")
     backup = directory / "backups/0.4.0"
     back_up(binary, scratch / "policies/data", backup, "--no-flush")
-    assert any(b"otlp-identify-resources" in path.read_bytes() for path in backup.rglob("*") if path.is_file()), "no marker"
     subprocess.run([binary, "restore", backup, f"--data-dir={scratch}/restored"], check=True)
+    assert (scratch / "restored/otlp-identify-resources").exists(), "the backup has no marker"
     with running(binary, scratch / "restored", *FLAGS) as url:
         return record(url, [
             ("alpha", SQL, "SELECT namespace, count(*) AS n, max(line) AS line FROM logs GROUP BY 1 ORDER BY 1"),

@@ -71,10 +71,28 @@ fn snapshot(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     all
 }
 
-/// Runs the compactor while the recording's limits hide rows of each answer.
+/// A process that finds its clock far ahead of its last run deletes nothing at first, which would hide a fault.
+fn forget_last_run(dir: &Path) {
+    let file = dir.join("data/last-time");
+    if file.exists() {
+        fs::remove_file(file).unwrap();
+    }
+}
+
+/// Runs the compactor under the limits of the recording, once its silent cluster has left.
 fn expire(dir: &Path, answers: &[Answer], flags: &[&str]) -> Server {
+    forget_last_run(dir);
     let server = Server::with_flags(dir, &[&EAGER[..], &[EXPIRING], flags].concat());
-    server.expect_differences("under the new defaults", answers);
+    // Only the compactor expires objects. Queries hide all other rows at once.
+    let mut hidden = answers.to_vec();
+    hidden.retain(|one| !one.arguments.to_string().contains("FROM resources"));
+    server.expect_differences("under the new defaults", &hidden);
+    let have_ended =
+        "select count(*) = 2 * count(*) filter (where action = 'deleted') as ended from resources";
+    server.compare_eventually(
+        "in silence",
+        &[Answer::new("silent", SQL, json!(have_ended), json!([{"ended": true}]))],
+    );
     server.settle(callers(answers));
     server
 }
@@ -117,6 +135,7 @@ fn no_release_loses_rows_to_the_retention_of_its_first_start() {
     const LIMITS: &str = "defaults: {retention: 1d, log_retention: 1d, table_retention: {spans: 1d, profiles: 1d, events: 1d}}";
     for (dir, expected) in recordings(|expected| &expected.answers) {
         let limits = limits_flag(dir.path(), LIMITS);
+        forget_last_run(dir.path());
         let server = Server::with_flags(dir.path(), &[EAGER[0], EAGER[1], &limits]);
         server.settle(["alpha", "beta"]);
         assert!(server.metric(HOLDS) > 0.0, "{dir:?}");
