@@ -230,9 +230,10 @@ impl World {
         *self.script.lock() = script;
     }
 
+    /// Rules do not wait for late data, so that they run at the times that they evaluate. The tests of waiting replace the limits.
     fn catalog(&self, store: Store) -> Catalog {
-        Catalog::new(store, LimitsHandle::new(Limits::new(self.limits.clone())))
-            .with_teams(self.teams.lock().clone())
+        let limits = Limits::from_yaml("defaults: {late_data_allowance: 0}", &self.limits).unwrap();
+        Catalog::new(store, LimitsHandle::new(limits)).with_teams(self.teams.lock().clone())
     }
 
     /// Starts one of several rulers if it has a name, and otherwise the only one.

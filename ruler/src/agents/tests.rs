@@ -508,9 +508,15 @@ async fn a_fleet_that_is_cut_off_is_noticed_at_once_and_then_costs_few_reads() {
     world.backend.latency = Duration::from_secs(20) / count as u32;
     for _ in 0..8 {
         for name in (0..count).map(|i| format!("edge-{i}")) {
-            for labels in [world.agents[0].own("sextant_agent_leader", &[]), series("up", &[])] {
+            let (agent, target) =
+                (&world.agents[0], [("scrape_job", "kubelet"), ("scrape_instance", &*name)]);
+            for (labels, value) in [
+                (agent.own("sextant_agent_leader", &[]), 1.0),
+                (agent.own("sextant_agent_target_interval_seconds", &target), 15.0),
+                (series("up", &[("job", "kubelet")]), 1.0),
+            ] {
                 let labels = labels.to_builder().set("cluster", &name).set("instance", &name).build();
-                world.backend.samples.lock().entry(labels).or_default().insert(world.now * 1000, 1.0);
+                world.backend.samples.lock().entry(labels).or_default().insert(world.now * 1000, value);
             }
         }
         world.run(15).await;
