@@ -88,8 +88,7 @@ async fn lay_out(api: &Api) {
     let (source, tenant) = (&api.stack.source, &api.tenants[0]);
     let manifests = source.manifests.logs();
     let inputs = manifests.refresh(tenant).await.unwrap().blocks.iter().map(|block| block.id).collect();
-    let job =
-        CompactionJob { inputs, kind: JobKind::Merge { level: 64, window_ms: i64::MAX, cutoff_ms: None } };
+    let job = CompactionJob { inputs, kind: JobKind::Layout { window_ms: i64::MAX, cutoff_ms: None } };
     let options = CompactionOptions { log_block_bytes_max: 8 << 10, ..CompactionOptions::default() };
     let compaction = Compaction::new(source.store.clone(), manifests.clone());
     assert!(apply_job(&compaction, tenant, &job, &options).await.unwrap().outputs.len() > 1);

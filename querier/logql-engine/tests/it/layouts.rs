@@ -12,7 +12,7 @@ use sextant_storage::{BlockCache, BlockName, LOGS, VerifyDepth, paths};
 
 use crate::{
     answers::Answers,
-    memory::{LAID_OUT_LEVEL, Line, merge, source},
+    memory::{LAYOUT, Line, MERGE, merge, source},
 };
 
 const SECOND: i64 = 1_000_000_000;
@@ -116,9 +116,9 @@ async fn mixed_layouts_read_like_their_lines() {
         let source =
             source(&Vec::from_iter(flushes[..8].iter().map(Vec::as_slice)), &flushes[8], false).await;
         // The last flush stays as it is. Later blocks come first, so that the positions of the others hold.
-        merge(&source, 4..7, LAID_OUT_LEVEL, rng.random_range(2..40) << 10).await;
-        merge(&source, 2..4, 1, u64::MAX).await;
-        merge(&source, 0..2, LAID_OUT_LEVEL, rng.random_range(2..40) << 10).await;
+        merge(&source, 4..7, LAYOUT, rng.random_range(2..40) << 10).await;
+        merge(&source, 2..4, MERGE, u64::MAX).await;
+        merge(&source, 0..2, LAYOUT, rng.random_range(2..40) << 10).await;
         let (view, all) = (cold(&source).await, distinct(flushes.concat()));
         for selector in SELECTORS {
             check(&view, selector, &all).await;
@@ -131,7 +131,7 @@ async fn a_namespace_opens_one_of_the_blocks_of_its_window() {
     let mut rng = StdRng::seed_from_u64(1);
     let flushes = Vec::from_iter((0..4).map(|_| flush(&mut rng)));
     let source = source(&Vec::from_iter(flushes.iter().map(Vec::as_slice)), &[], false).await;
-    merge(&source, 0..4, LAID_OUT_LEVEL, 16 << 10).await;
+    merge(&source, 0..4, LAYOUT, 16 << 10).await;
     let (all, mut requests) = (distinct(flushes.concat()), Vec::new());
     for selector in [r#"{pod="p1"}"#, r#"{cluster="c2", namespace="n0"}"#] {
         let view = cold(&source).await;
@@ -146,7 +146,7 @@ async fn a_namespace_opens_one_of_the_blocks_of_its_window() {
 async fn a_lost_range_of_places_costs_no_row() {
     let (lines, tenant) = (flush(&mut StdRng::seed_from_u64(2)), TenantId::anonymous().unrestricted());
     let source = source(&[&lines], &[], false).await;
-    merge(&source, 0..1, LAID_OUT_LEVEL, 8 << 10).await;
+    merge(&source, 0..1, LAYOUT, 8 << 10).await;
     let block = source.manifests.refresh(&tenant).await.unwrap().blocks[0].clone();
     let range = block.objects.keys().find(|name| name.starts_with("places-")).unwrap();
     let path = paths::object(&tenant, LOGS, block.id, range);

@@ -192,25 +192,26 @@ pub async fn placed(mut lines: Vec<Line>, place: Place) -> LogSource {
     let blocks: Vec<_> = lines[..stored].chunks(stored.div_ceil(pieces).max(1)).collect();
     let source = source(&blocks, &lines[stored..], place == Place::Mixed).await;
     if place == Place::LaidOut && blocks.len() > 1 {
-        merge(&source, 0..blocks.len() - 1, LAID_OUT_LEVEL, 2 << 10).await;
+        merge(&source, 0..blocks.len() - 1, LAYOUT, 2 << 10).await;
     }
     source
 }
 
-/// The level of the merge that lays out lines by place.
-pub const LAID_OUT_LEVEL: u8 = 64;
+/// Merges lines of any time.
+pub const MERGE: JobKind = JobKind::Merge { level: 1, window_ms: i64::MAX, cutoff_ms: None };
+/// Lays out lines of any time by place.
+pub const LAYOUT: JobKind = JobKind::Layout { window_ms: i64::MAX, cutoff_ms: None };
 
 /// Merges the blocks at some positions in the order of arrival.
 pub async fn merge(
     source: &LogSource,
     positions: std::ops::Range<usize>,
-    level: u8,
+    kind: JobKind,
     log_block_bytes_max: u64,
 ) {
     let tenant = TenantId::anonymous();
     let mut blocks = source.manifests.refresh(&tenant).await.unwrap().blocks.clone();
     blocks.sort_by_key(LogBlockReader::arrival);
-    let kind = JobKind::Merge { level, window_ms: i64::MAX, cutoff_ms: None };
     let job = CompactionJob { inputs: blocks[positions].iter().map(|block| block.id).collect(), kind };
     let options = CompactionOptions { log_block_bytes_max, ..CompactionOptions::default() };
     let compaction = Compaction::new(source.store.clone(), source.manifests.clone());

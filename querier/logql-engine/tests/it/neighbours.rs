@@ -7,11 +7,12 @@ use sextant_logql::{Expr, parse_expr};
 use sextant_logql_engine::{Direction, LinesOptions, LogSource};
 use sextant_logql_eval::{EvalContext, EvalOptions, QueryResult};
 use sextant_model::{Labels, Matcher, TenantId};
+use sextant_storage_compaction::JobKind;
 
 use crate::{
     answers::Answers,
     cold_bytes::{cold, opening_bytes},
-    memory::{LAID_OUT_LEVEL, Line, merge, source},
+    memory::{LAYOUT, Line, MERGE, merge, source},
 };
 
 const MINUTE: i64 = 60_000_000_000;
@@ -52,11 +53,11 @@ fn cluster(number: usize) -> Vec<Line> {
     lines
 }
 
-/// Four flushes, merged to a level.
-async fn stored(lines: &mut [Line], level: u8) -> LogSource {
+/// Four flushes, compacted by one job.
+async fn stored(lines: &mut [Line], kind: JobKind) -> LogSource {
     lines.sort_by_key(|line| line.1);
     let source = source(&Vec::from_iter(lines.chunks(lines.len().div_ceil(4))), &[], false).await;
-    merge(&source, 0..4, level, 96 << 20).await;
+    merge(&source, 0..4, kind, 96 << 20).await;
     source
 }
 
@@ -121,9 +122,9 @@ async fn of_places(source: &LogSource, lines: &[Line]) -> [u64; 3] {
 #[tokio::test]
 async fn neither_one_place_nor_a_short_time_reads_the_whole_window() {
     let mut own = cluster(0);
-    let alone = of_places(&stored(&mut own, 1).await, &own).await;
+    let alone = of_places(&stored(&mut own, MERGE).await, &own).await;
     let mut lines = Vec::from_iter((0..CLUSTER_VOLUMES.len()).flat_map(cluster));
-    let source = stored(&mut lines, LAID_OUT_LEVEL).await;
+    let source = stored(&mut lines, LAYOUT).await;
     let among = of_places(&source, &lines).await;
 
     let manifest = source.manifests.refresh(&TenantId::anonymous()).await.unwrap();

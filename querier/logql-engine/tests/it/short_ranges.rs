@@ -11,7 +11,7 @@ use sextant_storage::BlockCache;
 
 use crate::{
     answers::Answers,
-    memory::{LAID_OUT_LEVEL, Line, merge, source},
+    memory::{LAYOUT, Line, merge, source},
 };
 
 const MS: i64 = 1_000_000;
@@ -104,7 +104,7 @@ async fn results_are_those_of_the_lines_whatever_is_cached() {
 async fn known_times_keep_a_scan_from_reconstructing_lines_beyond_its_limit() {
     let all = lines(&mut StdRng::seed_from_u64(2), 3000, 24);
     let source = source(&Vec::from_iter(all.chunks(1000)), &[], false).await;
-    merge(&source, 0..3, LAID_OUT_LEVEL, 24 << 10).await;
+    merge(&source, 0..3, LAYOUT, 24 << 10).await;
     assert!(view(&source).await.blocks() > 4);
     for direction in DIRECTIONS {
         let source = LogSource { cache: BlockCache::new(32 << 20), ..source.clone() };
