@@ -68,17 +68,18 @@ fn a_list_keeps_the_default_rules_that_keep_data_longer() {
         Vec::from_iter(rules.iter().map(|(_, period)| period.to_string())).join(" ")
     };
     let spans = Signal::Table(spans::table());
-    for (list, expected) in [
-        ("[{selector: '{namespace=`dev`}', period: 2d}]", "2d 2y"),
-        ("[{selector: '{namespace=`billing`}', period: 2d}]", "2d"),
-        ("[]", ""),
+    // The rule for error budgets, of 31 days, follows a list of series that is not empty.
+    for (list, of_series, of_others) in [
+        ("[{selector: '{namespace=`dev`}', period: 2d}]", "2d 2y 4w3d", "2d 2y"),
+        ("[{selector: '{namespace=`billing`}', period: 2d}]", "2d 4w3d", "2d"),
+        ("[]", "", ""),
     ] {
         let keys = format!(
             "retention_series: {list}, retention_stream: {list}, table_retention_rows: {{spans: {list}}}"
         );
         assert_eq!(
             [Signal::Metrics, Signal::Logs, spans].map(|signal| periods(&keys, signal)),
-            [expected; 3]
+            [of_series, of_others, of_others]
         );
     }
     assert_eq!(periods("table_retention_rows: {events: []}", spans), "2y");
