@@ -126,7 +126,8 @@ async fn two_hundred_clusters_keep_all_detail_by_default() {
 async fn a_low_limit_keeps_every_service_of_a_fleet_and_all_detail_of_what_fits() {
     for (clusters, shape, dropped) in [(100, [1, 10, 5], 1), (1, [1, 1, 1200], 0)] {
         let rng = &mut StdRng::seed_from_u64(0);
-        let mut world = world(TenantLimits { span_metrics_max_label_sets: 2400, ..Default::default() });
+        let mut world = world(TenantLimits::default());
+        world.set_limits("span_metrics_max_label_sets: 2400, span_metrics_max_label_sets_per_namespace: 0");
         let all = Vec::from_iter((0..clusters).flat_map(|cluster| requests(rng, cluster, "shop", shape)));
         send(&world, rng, &all);
         world.run(&mut world.generator(), 0).await;

@@ -5,6 +5,7 @@ use opentelemetry_proto::tonic::trace::v1::{
     Status,
     span::SpanKind::{Client, Server},
 };
+use serde_json::json;
 use sextant_limits::TenantLimits;
 use sextant_tables::{attributes::Value, spans::PART_FLAGS};
 
@@ -138,15 +139,45 @@ async fn released_totals_continue() {
         [0.0, 4.0, 4.0, 10.0, 11.0]
     );
 
-    // The previous release must find only the edges that it can label, as it would have stored them.
+    // Each edge is stored once, in a field that 0.5.0 reads, and the released one keeps its set.
     world.send(&[span("new", Server, 3, 1, 0)]);
     world.run(&mut world.generator(), 1_000).await;
     let newest = store.get(&checkpoints(&world).await.into_iter().max().unwrap()).await.unwrap();
     let json = zstd::decode_all(&*newest.bytes().await.unwrap()).unwrap();
     let stored: serde_json::Value = serde_json::from_slice(&json).unwrap();
-    let labels: Vec<_> =
-        stored["edges"].as_array().unwrap().iter().map(|edge| edge["labels"].clone()).collect();
-    assert_eq!(labels, ["web", "new"].map(|server| serde_json::json!(["user", server, "virtual_node"])));
+    let edges = stored["edges"].as_array().unwrap().iter().map(|edge| json!([edge["labels"], edge["count"]]));
+    assert_eq!(
+        Vec::from_iter(edges),
+        [
+            json!([["user", "web", "virtual_node"], 9]),
+            json!([["user", "web", "virtual_node", "", "", "", "prod"], 2]),
+            json!([["user", "new", "virtual_node", "", "", "", ""], 1]),
+        ]
+    );
+}
+
+#[tokio::test]
+async fn totals_that_were_stored_in_separate_fields_continue() {
+    let mut world = World::new(1, TenantLimits::default());
+    world.has_store = false;
+    let send = |world: &World, trace| world.send(&[span("web/prod////shop-web", Server, trace, 1, 0)]);
+    send(&world, 1);
+    world.run(&mut world.generator(), 1_000).await;
+    let (store, path) =
+        (world.manifests.store().clone(), checkpoints(&world).await.into_iter().max().unwrap());
+    let json = zstd::decode_all(&*store.get(&path).await.unwrap().bytes().await.unwrap()).unwrap();
+    let mut stored: serde_json::Value = serde_json::from_slice(&json).unwrap();
+    // 0.5.0 stores them here.
+    for (field, released) in [("edges", "placed_edges"), ("spans", "spans_with_dimensions")] {
+        stored[released] = std::mem::replace(&mut stored[field], json!([]));
+    }
+    store.put(&path, zstd::encode_all(stored.to_string().as_bytes(), 1).unwrap().into()).await.unwrap();
+    for trace in [2, 3] {
+        send(&world, trace);
+        world.run(&mut world.generator(), 1_000).await;
+    }
+    assert_eq!(world.sum_by(REQUESTS, &["server_namespace"]), sums(&[("prod", 3.0)]));
+    assert_eq!(world.sum_by(CALLS, &["workload"]), sums(&[("shop-web", 3.0)]));
 }
 
 #[tokio::test]

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use opentelemetry_proto::tonic::trace::v1::span::SpanKind::{Client, Server};
 use rand::{RngExt, SeedableRng, rngs::StdRng};
-use sextant_limits::{Limits, TenantLimits};
+use sextant_limits::TenantLimits;
 use sextant_proto::LATE_LABEL;
 use sextant_tables::attributes::Value;
 
@@ -19,9 +19,7 @@ const MINUTE_MS: i64 = 60_000;
 
 fn world(shards: usize, limits: &str) -> World {
     let world = World::new(shards, TenantLimits::default());
-    world
-        .limits
-        .replace(Limits::from_yaml(&format!("defaults: {{{limits}}}"), &TenantLimits::default()).unwrap());
+    world.set_limits(limits);
     world.sink.0.lock().skips_buckets = true;
     world
 }

@@ -28,7 +28,7 @@ fn unanswered(trace: u128) -> Sent {
 }
 
 async fn count_one(world: &mut World, generator: &mut Generator, after_ms: i64) {
-    world.send(&[span("a", Internal, world.now_ms as u128, 1, 0)]);
+    world.send_now([span("a", Internal, world.now_ms as u128, 1, 0)]);
     world.run(generator, after_ms).await;
 }
 
@@ -82,7 +82,7 @@ async fn no_counter_falls_after_a_restore_from_the_bucket() {
     let mut world = World::new(1, TenantLimits::default());
     let mut generator = world.generator();
     for trace in 1..=8 {
-        world.send(&[unanswered(trace), span(&format!("new-{trace}"), Internal, trace, 2, 0)]);
+        world.send_now([unanswered(trace), span(&format!("new-{trace}"), Internal, trace, 2, 0)]);
         world.run(&mut generator, 10_000).await;
     }
     world.flush(0).await;
@@ -248,7 +248,7 @@ async fn only_owners_count_and_totals_are_exact_through_every_handover() {
     });
     for sent in 1..=60 {
         owners.store(rng.random_range(0..4), SeqCst);
-        world.send(&[span("a", Internal, sent, 1, 0)]);
+        world.send_now([span("a", Internal, sent, 1, 0)]);
         for (bit, generator) in &mut generators {
             let before = (world.requests.snapshot(), world.sum(CALLS));
             world.run(generator, 2_000).await;

@@ -309,6 +309,7 @@ async fn counting_continues_after_a_lost_wal_and_a_corrupt_checkpoint() {
     {
         let shard = &mut *world.shards.0[0].lock();
         (shard.position, shard.rows) = (shard.flushed, Vec::new());
+        (shard.written, shard.history) = (0, 1);
     }
     world.run(&mut generator, 5_000).await;
     world.send(&[span("a", Internal, 7, 1, 0)]);

@@ -73,8 +73,9 @@ async fn simulate(seed: u64) {
     let rng = &mut StdRng::seed_from_u64(seed);
     let (all, shards) = (random_spans(rng), rng.random_range(1..4));
     let sets_max = if seed.is_multiple_of(4) { 3 } else { 0 };
-    let mut world =
-        World::new(shards, TenantLimits { span_metrics_max_label_sets: sets_max, ..TenantLimits::default() });
+    let mut world = World::new(shards, TenantLimits::default());
+    // The spans arrive in any order. Late ones would have series of their own, which `late` simulates.
+    world.set_limits(&format!("span_metrics_max_label_sets: {sets_max}, late_data_allowance: 0"));
     let step_rows = [5, 1000][rng.random_range(0..2)];
     if rng.random_bool(0.5) {
         for (index, shard) in (0..).zip(&world.shards.0).skip(1) {

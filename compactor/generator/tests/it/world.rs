@@ -56,6 +56,8 @@ pub fn span(service: &str, kind: SpanKind, trace: u128, id: u64, parent: u64) ->
 #[derive(Default)]
 pub struct Shard {
     pub position: u64,
+    /// Changes when the WAL is replaced.
+    pub history: u64,
     /// Rows up to here are only in blocks.
     pub flushed: u64,
     pub rows: Vec<RecordBatch>,
@@ -91,7 +93,8 @@ impl ShardClient for Shards {
         if shard.is_down {
             return Err(ShardError::Unavailable("no activity".to_owned()));
         }
-        (activity.cursor.position, activity.is_complete) = (shard.position, true);
+        activity.cursor = WalCursor { position: shard.position, history: shard.history };
+        activity.is_complete = since.history == shard.history;
         if shard.written > since.position {
             activity.signals.push(ActiveSignal::new(TenantId::anonymous(), "spans".to_owned(), 0));
         }
@@ -251,6 +254,12 @@ impl World {
         }
     }
 
+    /// Replaces the limits with these keys of a limits file.
+    pub fn set_limits(&self, keys: &str) {
+        let file = format!("defaults: {{{keys}}}");
+        self.limits.replace(Limits::from_yaml(&file, &TenantLimits::default()).unwrap());
+    }
+
     /// A generator in a process of its own.
     pub fn generator(&self) -> Generator {
         self.generator_into(self.sink.clone())
@@ -272,6 +281,16 @@ impl World {
     pub async fn run(&mut self, generator: &mut Generator, after_ms: i64) {
         self.now_ms += after_ms;
         while generator.pass(self.now_ms).await {}
+    }
+
+    /// Sends spans that start now, and so are not late.
+    pub fn send_now<const N: usize>(&self, mut sent: [Sent; N]) {
+        let elapsed_ns = (self.now_ms - START_MS) as u64 * 1_000_000;
+        for (_, span) in &mut sent {
+            span.start_time_unix_nano += elapsed_ns;
+            span.end_time_unix_nano += elapsed_ns;
+        }
+        self.send(&sent);
     }
 
     /// Appends one WAL entry to each shard.
