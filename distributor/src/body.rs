@@ -169,7 +169,12 @@ mod tests {
     #[test]
     fn a_zstd_context_is_kept_only_if_it_is_small_and_has_finished_its_frame() {
         let text = b"hello ".repeat(2000);
-        let compressed = |level| Bytes::from(zstd::encode_all(&text[..], level).unwrap());
+        // A frame that does not state its size needs the whole window of its level.
+        let compressed = |level| {
+            let mut encoder = zstd::Encoder::new(Vec::new(), level).unwrap();
+            encoder.write_all(&text).unwrap();
+            Bytes::from(encoder.finish().unwrap())
+        };
         let decompress = |body, max| decompress_within(Encoding::Zstd, body, max, &Budget::unlimited());
         let small = compressed(1);
         for (body, bytes_max, is_valid, is_kept) in [

@@ -208,7 +208,11 @@ async fn a_mask_finds_the_place_in_a_shipper_s_object() {
         [NOW_NS.to_string(), json!({"pin": 98765, "kubernetes": {"namespace_name": name}}).to_string()]
     });
     loki(&bench, JSON, json!({"streams": [{"stream": {"job": "a"}, "values": values}]}).to_string()).await;
-    assert_eq!(Vec::from_iter(lines(&bench).iter().map(|line| line.contains("98765"))), [false, true]);
+    let lines = lines(&bench);
+    let has_pin = |name| {
+        Vec::from_iter(lines.iter().filter(|line| line.contains(name)).map(|line| line.contains("98765")))
+    };
+    assert_eq!(["shop", "bank"].map(has_pin), [[false], [true]], "{lines:#?}");
 }
 
 #[test]
