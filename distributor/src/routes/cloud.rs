@@ -147,7 +147,7 @@ fn adopt_options(request: &mut Request) -> Result<(), WriteError> {
     let headers = request.headers_mut();
     let value = |text: String| {
         let reason = "the token or the tenant has a control character";
-        HeaderValue::try_from(text).map_err(|_| WriteError::new(ErrorClass::BadRequest, reason))
+        HeaderValue::from_bytes(text.as_bytes()).map_err(|_| WriteError::new(ErrorClass::BadRequest, reason))
     };
     let access_key = headers.remove("x-amz-firehose-access-key").filter(|key| !key.is_empty());
     let access_key = access_key.map(|key| String::from_utf8_lossy(key.as_bytes()).into_owned());
