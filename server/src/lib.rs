@@ -19,7 +19,7 @@ pub use budget::{Lazy, ResponseWriter, bound_responses, json, keep_for_response,
 pub use listeners::{Bound, bind};
 pub use methods::{CorsOrigin, methods, only_declared};
 pub use params::{BadParameter, Params, parse_span, parse_time};
-pub use response::{error, from_parts, not_found, plain, plain_error, push_string};
+pub use response::{error, from_parts, not_found, plain, plain_error, push_string, redirect};
 pub use revocation::end_revoked;
 pub use stalls::{SEND_TIMEOUT, drop_stalled};
 pub use tenants::{TenantResolver, Tenants, full_path, one_tenant};

@@ -21,6 +21,11 @@ pub fn error(class: ErrorClass, message: &str) -> Response {
     (status(class.http()), [(header::CONTENT_TYPE, "application/json")], body).into_response()
 }
 
+/// A temporary redirect. Unlike axum's, it takes a target with the raw UTF-8 that `curl` sends.
+pub fn redirect(target: &str) -> Response {
+    (StatusCode::TEMPORARY_REDIRECT, [(header::LOCATION, target.as_bytes())]).into_response()
+}
+
 /// An error as a line of text.
 pub fn plain_error(class: ErrorClass, message: &str) -> Response {
     plain(status(class.http()), message)

@@ -2,6 +2,8 @@
 
 use std::fmt::{self, Write};
 
+use unicode_general_category::get_general_category;
+
 /// The escapes of the characters 7 to 13.
 const NAMED: &[u8; 7] = b"abtnvfr";
 
@@ -47,8 +49,7 @@ pub fn is_printable(c: char) -> bool {
     if c.is_ascii() {
         return matches!(c, ' '..='~');
     }
-    // Combining marks are escaped at the start of a string, but not after a letter.
-    !c.is_whitespace() && (c.escape_debug().len() == 1 || format!("a{c}").escape_debug().count() == 2)
+    get_general_category(c).abbreviation().starts_with(['L', 'M', 'N', 'P', 'S'])
 }
 
 /// Returns the length of the quoted string at the start of `text`, including the quotes. Returns `None` if it is

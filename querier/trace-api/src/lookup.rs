@@ -85,7 +85,7 @@ pub fn typed_text(value: TagValue) -> (&'static str, String) {
 
 /// A `Warning` header, for the formats that have no place to say that a result is incomplete.
 pub fn warning(reason: Option<impl AsRef<str>>) -> Option<[(HeaderName, HeaderValue); 1]> {
-    Some([(header::WARNING, format!("199 - {:?}", reason?.as_ref()).try_into().ok()?)])
+    Some([(header::WARNING, format!("199 - {:?}", reason?.as_ref()).into_bytes().try_into().ok()?)])
 }
 
 pub fn truncation_warning<'a>(

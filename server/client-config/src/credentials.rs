@@ -123,7 +123,7 @@ impl Authorization {
     /// The same as a header's value, which `Debug` hides.
     pub fn header(&self) -> Result<HeaderValue, String> {
         let (scheme, credentials) = self.reveal()?;
-        let mut value = HeaderValue::try_from(format!("{scheme} {credentials}"))
+        let mut value = HeaderValue::from_bytes(format!("{scheme} {credentials}").as_bytes())
             .map_err(|_| "the credentials have a control character")?;
         value.set_sensitive(true);
         Ok(value)

@@ -11,7 +11,7 @@ use std::{
 
 use reqwest::{
     Client, ClientBuilder, Method, RequestBuilder, Response, StatusCode, Url,
-    header::{CONTENT_ENCODING, CONTENT_TYPE, LOCATION, RETRY_AFTER},
+    header::{AUTHORIZATION, CONTENT_ENCODING, CONTENT_TYPE, LOCATION, RETRY_AFTER},
 };
 use serde::de::IgnoredAny;
 use sextant_model::Backoff;
@@ -148,7 +148,7 @@ impl Api {
             request = request.header("x-scope-orgid", tenant);
         }
         match (&self.token, &self.user) {
-            (Some(token), _) => request.bearer_auth(token),
+            (Some(token), _) => request.header(AUTHORIZATION, format!("Bearer {token}").into_bytes()),
             (_, Some((name, password))) => request.basic_auth(name, Some(password)),
             _ => request,
         }

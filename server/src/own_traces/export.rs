@@ -52,7 +52,7 @@ pub(super) fn parse_endpoint(text: &str) -> Result<Url, String> {
 pub(super) fn parse_headers(text: &str) -> Result<HeaderMap, String> {
     let header = |item: &str| {
         let (name, value) = item.split_once('=')?;
-        let mut value = HeaderValue::try_from(value.trim()).ok()?;
+        let mut value = HeaderValue::from_bytes(value.trim().as_bytes()).ok()?;
         value.set_sensitive(true);
         Some((HeaderName::try_from(name.trim()).ok()?, value))
     };

@@ -6,7 +6,7 @@ use axum::{
     extract::{OriginalUri, Request, State},
     http::Uri,
     middleware::{Next, from_fn_with_state},
-    response::{IntoResponse, Redirect, Response},
+    response::Response,
 };
 use sextant_security::{Access, access, routes};
 
@@ -79,7 +79,7 @@ async fn strip(State(prefix): State<Arc<str>>, mut request: Request, next: Next)
     };
     let query = request.uri().query().map(|query| format!("?{query}")).unwrap_or_default();
     if rest.is_empty() {
-        return Redirect::temporary(&format!("{prefix}/{query}")).into_response();
+        return sextant_server::redirect(&format!("{prefix}/{query}"));
     }
     if rest.starts_with('/') {
         let target = format!("{rest}{query}");

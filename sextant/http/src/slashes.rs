@@ -2,11 +2,7 @@
 
 use std::{collections::BTreeSet, sync::LazyLock};
 
-use axum::{
-    extract::Request,
-    middleware::Next,
-    response::{IntoResponse, Redirect, Response},
-};
+use axum::{extract::Request, middleware::Next, response::Response};
 use sextant_security::{Access, Right, access, routes};
 
 /// A request extension: the merged path and the query, before any base path is removed.
@@ -58,7 +54,7 @@ pub fn needs_redirect(request: &Request) -> bool {
 
 pub async fn redirect(request: Request, next: Next) -> Response {
     match request.extensions().get::<Merged>() {
-        Some(Merged(target)) => Redirect::temporary(target).into_response(),
+        Some(Merged(target)) => sextant_server::redirect(target),
         None => next.run(request).await,
     }
 }

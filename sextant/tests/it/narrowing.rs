@@ -69,7 +69,7 @@ impl Site {
             .client
             .request(Method::from_bytes(method.as_bytes()).unwrap(), format!("{}{path}", self.0.url));
         for (name, value) in headers {
-            request = request.header(*name, *value);
+            request = request.header(*name, value.as_bytes());
         }
         let response = request.bearer_auth(token).body(body).send().unwrap();
         (response.status().as_u16(), response.bytes().unwrap().into())

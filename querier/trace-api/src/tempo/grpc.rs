@@ -88,7 +88,7 @@ impl StreamingQuerier for Service {
         };
         let (found, reason) = search.run(&call).await?;
         let mut response = streamed(found);
-        if let Some(reason) = reason.and_then(|reason| reason.parse().ok()) {
+        if let Some(reason) = reason.and_then(|reason| reason.as_bytes().try_into().ok()) {
             response.metadata_mut().insert("warning", reason);
         }
         Ok(response)

@@ -11,6 +11,7 @@ fn every_form_gives_its_header_and_shows_no_secret() {
         (json!({"basic_auth": {"username": "u", "password": "hunter2"}}), "Basic dTpodW50ZXIy"),
         (json!({"authorization": {"type": " Token ", "credentials_file": "f"}}), "Token hunter2"),
         (json!({"basic_auth": null, "bearer_token": "hunter2"}), "Bearer hunter2"),
+        (json!({"bearer_token": "hunter2é"}), "Bearer hunter2é"),
     ] {
         let section = HTTP.load(keys).unwrap();
         let found =

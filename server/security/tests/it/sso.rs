@@ -121,7 +121,8 @@ impl Server {
     pub async fn send(&self, line: &str, headers: &[(&str, &str)]) -> Reply {
         let (method, path) = line.split_once(' ').unwrap();
         let request = Request::builder().method(method).uri(path).header("host", "sextant.invalid");
-        let request = headers.iter().fold(request, |request, (name, value)| request.header(*name, *value));
+        let request =
+            headers.iter().fold(request, |request, (name, value)| request.header(*name, value.as_bytes()));
         let routes = sso::routes(self.auth.clone(), Some("http://sextant.sextant.svc.cluster.local"), false);
         let app: Router = routes.fallback(seen).layer(HttpAuthLayer::new(self.auth.clone(), true));
         let mut app = app.layer(from_fn_with_state(self.auth.trail(), audit::record_requests));
