@@ -13,9 +13,9 @@ use std::sync::Arc;
 
 use sextant_logql::{LogExpr, SampleExpr};
 use sextant_logql_engine::{FoundLines, LinesOptions, LogView, ScanStats};
-use sextant_logql_eval::{EvalOptions, MemoryCharge, QueryMemory, QueryResult};
+use sextant_logql_eval::EvalOptions;
 use sextant_model::ScopedTenant;
-use sextant_promql_eval::CancelFlag;
+use sextant_promql_eval::{CancelFlag, MemoryCharge, QueryMemory, QueryResult};
 use sextant_shard::ShardError;
 
 use self::samples::SamplePlan;

@@ -1,8 +1,8 @@
 //! Errors of log queries.
 
 use sextant_logql::ParseError;
-use sextant_logql_eval::EvalError;
 use sextant_logql_pipeline::PipelineError;
+use sextant_promql_eval::EvalError;
 use sextant_shard::ShardError;
 use sextant_storage::StorageError;
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use sextant_logql_eval::QueryMemory;
+use sextant_promql_eval::QueryMemory;
 use sextant_runtime::memory::{MemoryUse, pool};
 use sextant_storage::ReadMemory;
 

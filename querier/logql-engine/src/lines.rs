@@ -14,9 +14,9 @@ use std::{
 
 use sextant_compile_once::compile_once;
 use sextant_logql::{LineFilterOp, LineTerm, LogExpr, Stage};
-use sextant_logql_eval::MemoryCharge;
 use sextant_logql_pipeline::{LabelUse, Pipeline, PipelineOptions, Worker};
 use sextant_model::Labels;
+use sextant_promql_eval::MemoryCharge;
 use sextant_storage::{ReadOrder, ReadPlan};
 use sextant_storage_logs::{LogNeeds, Run};
 

@@ -3,8 +3,8 @@
 use std::{collections::VecDeque, sync::Arc};
 
 use sextant_compile_once::compile_once;
-use sextant_logql_eval::MemoryCharge;
 use sextant_model::Labels;
+use sextant_promql_eval::MemoryCharge;
 use sextant_shard::{LogBatch, ROW_ID};
 use sextant_storage::{BlockMeta, ReadOrder, ReadPlan};
 use sextant_storage_logs::{LogNeeds, LogRows, MetadataBuf};

@@ -17,8 +17,8 @@ use std::{
 };
 
 use futures::FutureExt;
-use sextant_logql_eval::MemoryCharge;
 use sextant_model::{Labels, LineFilter, Matcher};
+use sextant_promql_eval::MemoryCharge;
 use sextant_shard::{LogHints, LogSelect};
 use sextant_storage::{ReadOrder, ReadPlan, ReadRanges};
 use sextant_storage_logs::{AnyText, FieldSearch, LogSearch, Run};

@@ -16,8 +16,8 @@ use futures::{
 };
 use sextant_compile_once::compile_once;
 use sextant_limits::TenantLimits;
-use sextant_logql_eval::MemoryCharge;
 use sextant_model::{Labels, Matcher, ScopedTenant};
+use sextant_promql_eval::MemoryCharge;
 use sextant_shard::{LogSelect, ShardClient, ShardError, ShardId};
 use sextant_storage::{
     BlockCache, BlockMeta, HeadError, Heads, Manifest, Manifests, ObjectStore, ReadScheduler, ReadStats,

@@ -5,8 +5,9 @@
 use std::time::Instant;
 
 use sextant_logql::{Expr, parse_expr};
-use sextant_logql_eval::{EvalContext, EvalOptions, Plan, plan};
+use sextant_logql_eval::{EvalOptions, Plan, plan};
 use sextant_model::Labels;
+use sextant_promql_eval::EvalContext;
 
 const SECOND: i64 = 1_000_000_000;
 const LINES: i64 = 2_000_000;

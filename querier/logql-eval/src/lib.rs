@@ -26,4 +26,3 @@ pub use accumulator::{Accumulator, LeafResult, SeriesSlot};
 pub use leaf::Leaf;
 pub use options::EvalOptions;
 pub use plan::{Plan, plan};
-pub use sextant_promql_eval::{EvalContext, EvalError, MemoryCharge, QueryMemory, QueryResult};

@@ -9,6 +9,7 @@ use crate::workspace::{Package, Workspace, cargo};
 /// Every crate below one of these directories belongs to that role.
 const ROLES: &[&str] = &["agent", "distributor", "ingester", "compactor", "querier", "ruler"];
 const MAY_USE_DATAFUSION: &[&str] = &[
+    "sextant-querier",
     "sextant-querier-engine",
     "sextant-querier-api",
     "sextant-querier-postgres",

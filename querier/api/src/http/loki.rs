@@ -20,8 +20,8 @@ use axum::{
     routing::{MethodRouter, any},
 };
 use sextant_logql::ParseError;
-use sextant_logql_eval::EvalError;
 use sextant_model::ErrorClass;
+use sextant_promql_eval::EvalError;
 use sextant_querier_engine::{LogScope, Querier, QueryError};
 use sextant_security::routes::{self, Mount};
 

@@ -8,8 +8,9 @@ use sextant_logql::{
     parse_expr,
     testing::{Command, Entry, EvalKind, Expect, Script},
 };
-use sextant_logql_eval::{EvalOptions, QueryResult, testing::check_answer};
+use sextant_logql_eval::{EvalOptions, testing::check_answer};
 use sextant_model::{ScopedTenant, TenantId};
+use sextant_promql_eval::QueryResult;
 use sextant_querier_engine::Querier;
 
 use crate::stack::{Stack, counter, sharing};

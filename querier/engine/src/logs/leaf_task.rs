@@ -9,8 +9,8 @@ use futures::{FutureExt, future::BoxFuture};
 use prost::Message;
 use sextant_logql::{Expr, SampleExpr, parse_expr};
 use sextant_logql_engine::{LogView, Slice};
-use sextant_logql_eval::{Accumulator, EvalError, EvalOptions, Leaf, plan};
-use sextant_promql_eval::CancelFlag;
+use sextant_logql_eval::{Accumulator, EvalOptions, Leaf, plan};
+use sextant_promql_eval::{CancelFlag, EvalError};
 use tokio::sync::mpsc;
 
 use super::samples;

@@ -17,10 +17,8 @@ use datafusion::{
 use futures::{StreamExt, stream};
 use sextant_logql::SampleExpr;
 use sextant_logql_engine::{LogView, SampleScan};
-use sextant_logql_eval::{
-    Accumulator, EvalContext, EvalOptions, Leaf, LeafResult, MemoryCharge, Plan, QueryMemory, QueryResult,
-};
-use sextant_promql_eval::{CancelFlag, Value};
+use sextant_logql_eval::{Accumulator, EvalOptions, Leaf, LeafResult, Plan};
+use sextant_promql_eval::{CancelFlag, EvalContext, MemoryCharge, QueryMemory, QueryResult, Value};
 use tokio::task::JoinSet;
 
 use super::leaf_task::{accumulator_of, shared_leaf};

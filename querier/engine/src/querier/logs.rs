@@ -5,9 +5,9 @@ use std::sync::Arc;
 use sextant_compile_once::compile_once;
 use sextant_logql::{Expr, SampleExpr};
 use sextant_logql_engine::{FoundLines, LinesOptions, LogView};
-use sextant_logql_eval::{EvalOptions, QueryResult};
+use sextant_logql_eval::EvalOptions;
 use sextant_model::ScopedTenant;
-use sextant_promql_eval::CancelFlag;
+use sextant_promql_eval::{CancelFlag, QueryResult};
 
 use super::Querier;
 use crate::{

@@ -11,9 +11,9 @@ use super::Querier;
 use crate::{
     error::QueryError,
     metrics::Language,
-    session::size,
     sql::{Attempt, Rows, SqlAnswer, SqlPlan, SqlRunner, SqlStream, TableFunction},
 };
+use sextant_tables::size;
 
 impl Querier {
     /// The same querier with a further table function. Its name must be among [`TABLE_FUNCTIONS`](crate::sql::TABLE_FUNCTIONS).

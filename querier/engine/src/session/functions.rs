@@ -22,12 +22,9 @@ use datafusion::{
     },
 };
 
-use super::{
-    Budget, TYPE_TEXT_MAX, at_most,
-    plan::check_type,
-    size::{bytes, fitting, is_fixed, scalar_bytes, total},
-};
+use super::{Budget, TYPE_TEXT_MAX, at_most, plan::check_type, size::scalar_bytes};
 use crate::error::QueryError;
+use sextant_tables::size::{bytes, fitting, is_fixed, total};
 
 /// A result exists in a growing builder, as an array and as a constant.
 const COPIES: usize = 3;

@@ -2,7 +2,7 @@
 
 use arrow_array::{Array, cast::AsArray};
 use datafusion::common::ScalarValue;
-pub use sextant_tables::size::{CELL_BYTES, bytes, fitting, is_fixed, total};
+use sextant_tables::size::{CELL_BYTES, is_fixed, total};
 
 /// The bytes of the largest row. Joins need it for every batch, mostly of strings.
 pub fn widest(array: &dyn Array) -> usize {

@@ -14,9 +14,9 @@ use datafusion::{
 use futures::{StreamExt, stream};
 use sextant_logql::{Expr as LogqlExpr, LogExpr, SampleExpr, parse_expr};
 use sextant_logql_engine::{Direction, FoundLine, LineRows, LinesOptions};
-use sextant_logql_eval::{EvalOptions, MemoryCharge};
+use sextant_logql_eval::EvalOptions;
 use sextant_model::{ScopedTenant, SeriesSet};
-use sextant_promql_eval::{CancelFlag, QueryKind};
+use sextant_promql_eval::{CancelFlag, MemoryCharge, QueryKind};
 
 use super::{
     function::{Arguments, series_rows},

@@ -25,8 +25,8 @@ use crate::{
     engine::{AbortOnDrop, CancelOnDrop, Engine, Share, without_slot},
     error::{QueryError, SqlCause},
     metrics::Language,
-    session::size::{bytes, fitting},
 };
+use sextant_tables::size::{bytes, fitting};
 
 /// The size of the pieces that a result is encoded in.
 const PIECE_BYTES: usize = 256 << 10;

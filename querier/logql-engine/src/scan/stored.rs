@@ -6,8 +6,8 @@ use std::{
     sync::{Arc, OnceLock},
 };
 
-use sextant_logql_eval::MemoryCharge;
 use sextant_model::Labels;
+use sextant_promql_eval::MemoryCharge;
 use sextant_storage::ReadRanges;
 use sextant_storage_logs::{
     Deleted, FieldCandidates, LogBlockReader, LogCandidates, LogColumns, LogNeeds, LogRows, LogSearch,

@@ -2,7 +2,8 @@
 
 use sextant_logql::{LogExpr, SampleExpr};
 use sextant_logql_engine::{FoundLines, LinePages, LinesOptions, LogError, LogView, SampleScan};
-use sextant_logql_eval::{EvalContext, EvalOptions, QueryResult, plan};
+use sextant_logql_eval::{EvalOptions, plan};
+use sextant_promql_eval::{EvalContext, QueryResult};
 
 pub trait Answers {
     async fn lines(&self, expr: &LogExpr, options: &LinesOptions) -> Result<FoundLines, LogError>;

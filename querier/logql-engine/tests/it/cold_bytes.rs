@@ -4,8 +4,9 @@ use std::sync::Arc;
 
 use sextant_logql::{Expr, parse_expr, parse_log_expr};
 use sextant_logql_engine::{Direction, LinesOptions, LogSource, LogView};
-use sextant_logql_eval::{EvalContext, EvalOptions, QueryMemory, QueryResult};
+use sextant_logql_eval::EvalOptions;
 use sextant_model::{Labels, TenantId};
+use sextant_promql_eval::{EvalContext, QueryMemory, QueryResult};
 use sextant_storage::BlockCache;
 
 use crate::{

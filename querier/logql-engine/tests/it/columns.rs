@@ -2,8 +2,9 @@
 
 use sextant_logql::{Expr, parse_expr, parse_log_expr};
 use sextant_logql_engine::{Direction, LinesOptions, LogError};
-use sextant_logql_eval::{EvalContext, EvalOptions, QueryResult};
+use sextant_logql_eval::EvalOptions;
 use sextant_model::Labels;
+use sextant_promql_eval::{EvalContext, QueryResult};
 
 use crate::{
     answers::Answers,

@@ -5,8 +5,9 @@ use std::{collections::HashSet, sync::Arc};
 use sextant_limits::{Limits, TenantLimits};
 use sextant_logql::{Expr, parse_expr, parse_log_expr};
 use sextant_logql_engine::{Direction, LinesOptions, LogView, Scan, Slice};
-use sextant_logql_eval::{EvalContext, EvalOptions, QueryMemory, QueryResult};
+use sextant_logql_eval::EvalOptions;
 use sextant_model::{Labels, TenantId};
+use sextant_promql_eval::{EvalContext, QueryMemory, QueryResult};
 use sextant_shard::ROW_ID;
 
 use crate::{

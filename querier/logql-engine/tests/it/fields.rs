@@ -6,9 +6,10 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use sextant_logql::{Expr, parse_expr, parse_log_expr};
 use sextant_logql_engine::{Direction, LinesOptions, LogView};
-use sextant_logql_eval::{EvalContext, EvalOptions};
+use sextant_logql_eval::EvalOptions;
 use sextant_logql_pipeline::{LabelUse, Pipeline, PipelineOptions};
 use sextant_model::Labels;
+use sextant_promql_eval::EvalContext;
 
 use crate::{
     answers::Answers,

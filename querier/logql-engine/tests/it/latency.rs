@@ -6,8 +6,9 @@ use futures::FutureExt;
 use object_store::throttle::{ThrottleConfig, ThrottledStore};
 use sextant_logql::{Expr, parse_expr};
 use sextant_logql_engine::{Direction, LinesOptions, LogSource, LogView};
-use sextant_logql_eval::{EvalContext, EvalOptions, QueryMemory, QueryResult};
+use sextant_logql_eval::EvalOptions;
 use sextant_model::{Labels, TenantId};
+use sextant_promql_eval::{EvalContext, QueryMemory, QueryResult};
 use sextant_storage::BlockCache;
 use tokio::{
     runtime::Handle,

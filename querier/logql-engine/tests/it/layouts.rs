@@ -6,8 +6,9 @@ use object_store::ObjectStoreExt;
 use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use sextant_logql::{Expr, parse_expr, parse_log_expr};
 use sextant_logql_engine::{Direction, LinesOptions, LogSource, LogView, Scan};
-use sextant_logql_eval::{EvalContext, EvalOptions, QueryResult};
+use sextant_logql_eval::EvalOptions;
 use sextant_model::{Labels, TenantId};
+use sextant_promql_eval::{EvalContext, QueryResult};
 use sextant_storage::{BlockCache, BlockName, LOGS, VerifyDepth, paths};
 
 use crate::{

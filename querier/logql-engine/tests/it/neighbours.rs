@@ -5,8 +5,9 @@ use std::cmp::Reverse;
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use sextant_logql::{Expr, parse_expr};
 use sextant_logql_engine::{Direction, LinesOptions, LogSource};
-use sextant_logql_eval::{EvalContext, EvalOptions, QueryResult};
+use sextant_logql_eval::EvalOptions;
 use sextant_model::{Labels, Matcher, TenantId};
+use sextant_promql_eval::{EvalContext, QueryResult};
 use sextant_storage_compaction::JobKind;
 
 use crate::{

@@ -4,8 +4,9 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use sextant_logql::{Expr, parse_expr, parse_log_expr};
 use sextant_logql_engine::{Direction, LinesOptions, LogView, Scan};
-use sextant_logql_eval::{EvalContext, EvalOptions};
+use sextant_logql_eval::EvalOptions;
 use sextant_model::{Labels, TenantId};
+use sextant_promql_eval::EvalContext;
 
 use crate::{
     answers::Answers,

@@ -5,8 +5,9 @@ use sextant_logql::{
     testing::{Command, Entry, EvalKind, Script},
 };
 use sextant_logql_engine::LogView;
-use sextant_logql_eval::{EvalContext, EvalOptions, QueryResult, testing::check_answer};
+use sextant_logql_eval::{EvalOptions, testing::check_answer};
 use sextant_model::Labels;
+use sextant_promql_eval::{EvalContext, QueryResult};
 
 use crate::{
     answers::Answers,

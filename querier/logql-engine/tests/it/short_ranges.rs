@@ -5,8 +5,9 @@ use std::{cmp::Reverse, collections::BTreeSet, sync::atomic::Ordering::Relaxed};
 use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use sextant_logql::{Expr, parse_expr, parse_log_expr};
 use sextant_logql_engine::{Direction, LinesOptions, LogSource, LogView};
-use sextant_logql_eval::{EvalContext, EvalOptions, QueryResult};
+use sextant_logql_eval::EvalOptions;
 use sextant_model::{Labels, TenantId};
+use sextant_promql_eval::{EvalContext, QueryResult};
 use sextant_storage::BlockCache;
 
 use crate::{

@@ -1,9 +1,10 @@
 //! Limits, memory usage and adversarial queries.
 
 use sextant_logql::{Expr, MAX_DEPTH, SampleExpr, parse_expr};
-use sextant_logql_eval::{EvalContext, EvalError, EvalOptions, Plan, QueryResult, plan};
+use sextant_logql_eval::{EvalOptions, Plan, plan};
 use sextant_logql_pipeline::LabelUse;
 use sextant_model::Labels;
+use sextant_promql_eval::{EvalContext, EvalError, QueryResult};
 
 const SECOND: i64 = 1_000_000_000;
 

@@ -1,9 +1,10 @@
 //! A query engine over lines in memory: pipelines, accumulators and a plan together.
 
 use sextant_logql::{SampleExpr, testing::Entry};
-use sextant_logql_eval::{Accumulator, EvalContext, EvalOptions, Leaf, QueryResult, plan};
+use sextant_logql_eval::{Accumulator, EvalOptions, Leaf, plan};
 use sextant_logql_pipeline::{Pipeline, PipelineOptions};
 use sextant_model::Labels;
+use sextant_promql_eval::{EvalContext, QueryResult};
 
 /// How lines are fed into a leaf's result.
 #[derive(Clone, Copy, Debug, PartialEq)]

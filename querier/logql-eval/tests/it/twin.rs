@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use sextant_logql::{Expr, parse_expr};
-use sextant_logql_eval::{EvalContext, EvalOptions, plan};
+use sextant_logql_eval::{EvalOptions, plan};
 use sextant_model::Labels;
-use sextant_promql_eval::Cell;
+use sextant_promql_eval::{Cell, EvalContext};
 
 use crate::engine::Random;
 

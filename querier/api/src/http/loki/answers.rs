@@ -3,8 +3,7 @@
 use std::{fmt::Write, sync::atomic::Ordering::Relaxed, time::Duration};
 
 use sextant_logql_engine::{FoundLine, FoundLines, ScanStats};
-use sextant_logql_eval::{EvalError, QueryResult};
-use sextant_promql_eval::{StepBlock, Steps};
+use sextant_promql_eval::{EvalError, QueryResult, StepBlock, Steps};
 
 use super::{Answer, Ask, body::JsonBody};
 use crate::http::{

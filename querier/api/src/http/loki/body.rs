@@ -9,8 +9,8 @@ use axum::{
     body::{Body, Bytes},
     http::{StatusCode, header},
 };
-use sextant_logql_eval::{EvalError, MemoryCharge, QueryMemory};
 use sextant_model::Gaps;
+use sextant_promql_eval::{EvalError, MemoryCharge, QueryMemory};
 
 use super::{Answer, Ask};
 use crate::http::{

@@ -20,8 +20,8 @@ use axum::{
 };
 use sextant_logql::{Expr, LogExpr, parse_log_expr};
 use sextant_logql_engine::{Direction, FoundLine, FoundLines, LinesOptions};
-use sextant_logql_eval::MemoryCharge;
 use sextant_model::{ErrorClass, Gaps};
+use sextant_promql_eval::MemoryCharge;
 use sextant_querier_engine::{Holding, LogScope, Querier, QueryError, TeamId, TeamPool};
 use sextant_runtime::memory::{MemoryUse, pool};
 use sextant_security::Grant;

@@ -8,8 +8,9 @@ use sextant_logql::{
     parse_log_expr,
 };
 use sextant_logql_engine::StreamCount;
-use sextant_logql_eval::{EvalOptions, QueryResult};
+use sextant_logql_eval::EvalOptions;
 use sextant_model::{Labels, Matcher};
+use sextant_promql_eval::QueryResult;
 use sextant_querier_engine::Querier;
 
 use super::{Answer, Ask, LokiError, answers, body::JsonBody, params::VOLUMES_MAX};

@@ -11,7 +11,7 @@ use datafusion::{
     logical_expr::{ColumnarValue, ScalarFunctionArgs},
 };
 
-use crate::session::size::{CELL_BYTES, bytes};
+use sextant_tables::size::{CELL_BYTES, bytes};
 
 const CELL: f64 = CELL_BYTES as f64;
 const DAY_NS: f64 = 86_400e9;
@@ -157,8 +157,8 @@ mod tests {
     use crate::session::{
         functions::{COPIES, argument_bytes, value_bytes},
         json,
-        size::is_fixed,
     };
+    use sextant_tables::size::is_fixed;
 
     /// A call on one row, if the function accepts such arguments.
     fn call(function: &ScalarUDF, values: &[&ScalarValue]) -> Result<ScalarFunctionArgs> {

@@ -47,16 +47,14 @@ use super::{
 };
 use crate::{
     error::{QueryError, failure},
-    session::{
-        Budget, patterns,
-        size::{CELL_BYTES, bytes, fitting, scalar_bytes},
-    },
+    session::{Budget, patterns, size::scalar_bytes},
     sql::{
         BATCH_ROWS,
         pruning::{self, OpenTap, Tap},
         stand_in,
     },
 };
+use sextant_tables::size::{CELL_BYTES, bytes, fitting};
 
 type Plan = Arc<dyn ExecutionPlan>;
 

@@ -22,11 +22,9 @@ use sextant_promql_eval::MemoryCharge;
 
 use crate::{
     error::QueryError,
-    session::{
-        Budget,
-        size::{bytes, widest},
-    },
+    session::{Budget, size::widest},
 };
+use sextant_tables::size::bytes;
 
 /// Build rows are counted by the hash of their key. Collisions only raise the estimate.
 const BUCKETS: usize = 8192;

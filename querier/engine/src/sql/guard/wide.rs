@@ -10,13 +10,8 @@ use datafusion::{
     physical_plan::{ExecutionPlan, aggregates::AggregateExec, sorts::sort::SortExec},
 };
 
-use crate::{
-    error::QueryError,
-    session::{
-        Budget,
-        size::{is_fixed, total},
-    },
-};
+use crate::{error::QueryError, session::Budget};
+use sextant_tables::size::{is_fixed, total};
 
 #[derive(Clone, Debug)]
 pub(super) struct WideRows {

@@ -16,7 +16,8 @@ use datafusion::{
 };
 
 use super::frame::{Frames, Run, UNBOUNDED, builtin, skips_rows};
-use crate::session::size::{bytes, is_fixed, scalar_bytes, total};
+use crate::session::size::scalar_bytes;
+use sextant_tables::size::{bytes, is_fixed, total};
 
 /// State per window partition and function, kept until the end if the input is not sorted by partition.
 const PARTITION_BYTES: usize = 1024;
