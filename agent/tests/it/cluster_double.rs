@@ -26,6 +26,9 @@ use sextant_testkit::{Process, free_address};
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
 
+/// Makes agents collect in place of the exporters that monitors scrape.
+pub const REPLACING: &str = "--agent.scrape.prefer-monitors=false";
+
 #[derive(Default)]
 pub struct Content {
     /// By plural and name. Selectors are ignored.

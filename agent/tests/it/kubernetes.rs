@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use sextant_testkit::eventually;
 
 use crate::{
-    cluster_double::{AgentProcess, ClusterDouble},
+    cluster_double::{AgentProcess, ClusterDouble, REPLACING},
     tls::{authority, tls_target},
 };
 
@@ -185,8 +185,11 @@ fn replaced_exporters_are_recognised_and_no_label_replaces_the_cluster() {
         json!({"spec": {"targetLabels": ["cluster"], "endpoints": endpoints}}),
     );
     for (agent, expected) in [
-        (cluster.agent("", NODE), ["by-image", "by-label", "chain", "db-0 orders"]),
-        (cluster.agent("", REPLICA), ["db orders", "labelled", "machines", "release-kube-state-metrics"]),
+        (cluster.agent("", &[NODE, &[REPLACING]].concat()), ["by-image", "by-label", "chain", "db-0 orders"]),
+        (
+            cluster.agent("", &[REPLICA, &[REPLACING]].concat()),
+            ["db orders", "labelled", "machines", "release-kube-state-metrics"],
+        ),
     ] {
         eventually(|| {
             let describe = |labels: &Value| {

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use sextant_testkit::eventually;
 
 use crate::{
-    cluster_double::{AgentProcess, ClusterDouble},
+    cluster_double::{AgentProcess, ClusterDouble, REPLACING},
     kubernetes::{NODE, add_node, wait_until},
 };
 
@@ -158,8 +158,10 @@ fn scrape_configs_are_scraped_and_every_object_gets_a_verdict() {
             spec.replace("STATIC", "staticConfigs: [{targets: ['127.0.0.1:PORT'], labels: {site: eu}}]");
         add(&cluster, plural, name, &format!("spec: {{{spec}}}"));
     }
-    let agent = cluster
-        .agent("", &[CLUSTER, &["--agent.host-interval=1s", "--agent.scrape.components=etcd"]].concat());
+    let agent = cluster.agent(
+        "",
+        &[CLUSTER, &["--agent.host-interval=1s", "--agent.scrape.components=etcd", REPLACING]].concat(),
+    );
     cases.iter().for_each(|(_, name, _, status, reason)| expect_verdict(&agent, name, status, reason));
     let jobs = ["a", "app", "found", "scrapeConfig/shop/mixed eu", "scrapeConfig/shop/plain eu"];
     becomes(&jobs, || targets(&agent, &["job", "site"]));
@@ -273,7 +275,7 @@ fn a_replaced_exporter_has_up_only_while_it_is_down() {
     let cluster = ClusterDouble::start();
     add_app(&cluster, "node-exporter", "node", &Value::Null, &Value::Null);
     add(&cluster, "servicemonitors", "all", "spec: {endpoints: [{interval: 1s}]}");
-    let _agent = cluster.agent("", &[CLUSTER, &["--agent.state.enabled=false"]].concat());
+    let _agent = cluster.agent("", &[CLUSTER, &["--agent.state.enabled=false", REPLACING]].concat());
     let has_up = || cluster.has_written("\x22\x02up");
     wait_until(|| cluster.has_written("scrape_series_added"));
     assert!(!has_up());
@@ -306,7 +308,7 @@ fn exporters_lose_only_the_families_that_an_agent_writes() {
         "all",
         &format!("spec: {{jobLabel: app, endpoints: [{{metricRelabelings: [{mark}]}}]}}"),
     );
-    let agent = cluster.agent("", CLUSTER);
+    let agent = cluster.agent("", &[CLUSTER, &[REPLACING]].concat());
     let has = |service: &str, family: &str| cluster.has_written(format!("<{service};{family}>"));
     for (service, kept, dropped) in [
         ("node-exporter", "node_md_disks node_memory_numa_Active backup_age", Some("node_load1")),

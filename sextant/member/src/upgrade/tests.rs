@@ -28,7 +28,9 @@ fn limits(file: &str) -> Limits {
 }
 
 fn config(flags: &[(&str, &str)]) -> Config {
-    let flags = Vec::from_iter(flags.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())));
+    let flags = Vec::from_iter(
+        flags.iter().map(|(key, value)| (sextant_config::flag_name(key), (*value).to_owned())),
+    );
     Config::load(&ALL_KEYS, None, &flags, |_| None).unwrap()
 }
 
