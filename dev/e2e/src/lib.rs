@@ -14,8 +14,14 @@ use tempfile::TempDir;
 
 /// A binary in this build's directory, or else in `$SEXTANT_BINARIES`.
 pub fn binary(name: &str) -> PathBuf {
-    let own = env::current_exe().expect("the test binary").ancestors().nth(2).map(Path::to_owned);
-    let dirs = own.into_iter().chain(env::var_os("SEXTANT_BINARIES").map(PathBuf::from));
+    let own = env::current_exe().expect("the test binary");
+    // Cargo builds a test in `build/CRATE/HASH/out` below the directory of the programs.
+    let dirs = own
+        .ancestors()
+        .nth(5)
+        .map(Path::to_owned)
+        .into_iter()
+        .chain(env::var_os("SEXTANT_BINARIES").map(PathBuf::from));
     let found = dirs.map(|dir| dir.join(name)).find(|path| path.is_file());
     found.unwrap_or_else(|| panic!("{name} is not built; run `cargo build --workspace --bins`"))
 }

@@ -95,7 +95,10 @@ fn restorable(answers: &[Answer]) -> Vec<Answer> {
 #[test]
 fn released_data_results_and_flags_are_preserved() {
     let help = output(Command::new(binary()).arg("--help"), "").unwrap();
-    let listed = Vec::from_iter(help.lines().filter_map(|line| line.trim().split([' ', '[']).next()));
+    let declarations = help.lines().map(str::trim).filter(|line| line.starts_with('-'));
+    let listed = Vec::from_iter(
+        declarations.filter_map(|line| line.split([' ', '[']).find(|word| word.starts_with("--"))),
+    );
     for (dir, expected) in recordings(|expected| &expected.answers) {
         assert!(!expected.flags.is_empty());
         for flag in expected.flags.iter().filter(|flag| !listed.contains(&flag.as_str())) {

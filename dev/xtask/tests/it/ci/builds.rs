@@ -62,7 +62,7 @@ fn checkouts_share_dependencies_and_never_take_an_edit_as_fresh() {
             ci; cargo run -q
             cd ~/work; cargo run -q; ci
         done
-        ls ~/target/debug/deps/liblibrary-*.rlib | wc -l"#;
+        find ~/target -name "liblibrary-*.rlib" | wc -l"#;
     let printed = shell(&workspace(), script).unwrap().replace('\n', " ");
     assert_eq!(printed, "clone1 clone1 work1 clone1 clone2 clone2 work2 clone2 1");
 }
@@ -75,9 +75,9 @@ fn only_test_binaries_of_the_dev_profile_lose_their_optimisation() {
         for profile in dev release; do RUSTC=~/spy cargo test -q --no-run --profile $profile; done
         grep opt-level ~/calls"#;
     let calls = shell(&workspace(), script).unwrap();
-    assert!(calls.contains("opt-level=0") && calls.contains("/release/deps"));
+    assert!(calls.contains("opt-level=0") && calls.contains("/release/build"));
     for call in calls.lines() {
-        let is_dev_test = call.contains(" --test ") && call.contains("/debug/deps");
+        let is_dev_test = call.contains(" --test ") && call.contains("/debug/build");
         assert_eq!(call.ends_with("opt-level=0"), is_dev_test, "{call}");
     }
 }
