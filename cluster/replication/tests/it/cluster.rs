@@ -77,12 +77,23 @@ async fn start_with(wires: &Arc<Wires>, dir: &Path, id: NodeId, election_timeout
 
 /// Proposes at the leader. Retries only if the payload was certainly not applied.
 async fn propose(nodes: &BTreeMap<NodeId, Node>, n: u64) {
+    let mut is_in_doubt = false;
     for _ in 0..1000 {
         for node in nodes.values().filter(|node| node.group.is_leader()) {
+            // An election may depose a leader that has taken the payload. The next one knows whether it counts.
+            if is_in_doubt {
+                if node.group.read_barrier().await.is_err() {
+                    continue;
+                }
+                if node.group.state_machine().numbers().contains(&n) {
+                    return;
+                }
+            }
             let proposal = node.group.propose(numbered(n, 300));
             match tokio::time::timeout(Duration::from_secs(10), proposal).await {
                 Ok(Ok(_)) => return,
                 Ok(Err(ProposeError::NotLeader { .. })) => {}
+                Ok(Err(ProposeError::Unknown(_))) => is_in_doubt = true,
                 other => panic!("payload {n}: {other:?}"),
             }
         }
