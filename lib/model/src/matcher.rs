@@ -94,7 +94,7 @@ impl Matcher {
     }
 
     /// Accepts these values, of which there must be one. It compiles nothing, so thousands are cheap.
-    pub(crate) fn one_of(name: &str, values: &[&str]) -> Self {
+    pub fn one_of(name: &str, values: &[&str]) -> Self {
         let mut literals = Vec::from_iter(values.iter().map(|&value| value.to_owned()));
         literals.sort_unstable();
         literals.dedup();

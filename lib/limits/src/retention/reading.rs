@@ -68,18 +68,17 @@ fn joined(signal: Signal, rules: &[Rule]) -> Vec<Rule> {
             all.push(rule.clone());
             continue;
         }
-        let mut by_period = BTreeMap::<_, Vec<String>>::new();
+        let mut by_period = BTreeMap::<_, Vec<&str>>::new();
         let mut seen = HashSet::new();
         for (selector, period) in neighbours {
             // A repeated value can still lengthen a period, if the first rule only may mean the row.
             if !seen.insert(&selector[0].value) {
                 return rules.to_vec();
             }
-            by_period.entry(*period).or_default().push(regex::escape(&selector[0].value));
+            by_period.entry(*period).or_default().push(&selector[0].value);
         }
         for (period, values) in by_period {
-            let one_of = Matcher::new(&neighbours[0].0[0].name, MatchOp::Regex, values.join("|"));
-            all.push((vec![one_of.expect("literals are not compiled")], period));
+            all.push((vec![Matcher::one_of(&neighbours[0].0[0].name, &values)], period));
         }
     }
     all
