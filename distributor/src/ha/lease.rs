@@ -109,8 +109,10 @@ impl Writer {
         let (own, others) = (&self.common_labels, &other.common_labels);
         // A label that only one has may also be that of its only job, so their series must differ too.
         let lacks_label = own.len() != others.len() || own.iter().any(|label| !others.contains(label));
-        let is_other_server =
-            contradict(own, others) || (lacks_label && self.progress.has_other_witness(&other.progress));
+        // An exporter may override an external label, which is then not common. It cannot override one of `up`.
+        let is_other_server = contradict(own, others)
+            || self.progress.has_other_up(&other.progress)
+            || (lacks_label && self.progress.has_other_witness(&other.progress));
         self.replica != other.replica && !is_other_server
     }
 
@@ -173,7 +175,9 @@ impl Lease {
         let mut merged = known.clone();
         merged.merge(sent);
         if known.is_measured_standby() {
-            return merged.common_labels != known.common_labels || silence_ms >= STANDBY_RENEWAL_MS;
+            return merged.common_labels != known.common_labels
+                || merged.progress.up() != known.progress.up()
+                || silence_ms >= STANDBY_RENEWAL_MS;
         }
         merged.progress.seen_ms = known.progress.seen_ms;
         merged != *known || silence_ms > timeouts.update_ms / 3

@@ -2,6 +2,8 @@
 
 use prost::Message;
 
+use super::keys::SeriesKey;
+
 /// A series without a sample for this long has ended.
 pub(super) const INTERVAL_MS_MAX: i64 = 15 * 60_000;
 /// The notes about a replica's first scrape are committed by then.
@@ -95,6 +97,18 @@ impl Progress {
                 && one.seen_ms.saturating_sub(one.first_seen_ms) >= SETTLED_MS
         };
         self.witness != other.witness && is_settled(self) && is_settled(other)
+    }
+
+    /// Its witness, if that is an `up`.
+    pub fn up(&self) -> Option<u32> {
+        SeriesKey(self.witness.into()).is_up().then_some(self.witness)
+    }
+
+    /// Whether the two have sent different `up` series during the same time. A target whose labels change has one after the other.
+    pub fn has_other_up(&self, other: &Self) -> bool {
+        self.up().zip(other.up()).is_some_and(|(own, others)| own != others)
+            && self.witness_last_ms.min(other.witness_last_ms)
+                > self.witness_first_ms.max(other.witness_first_ms)
     }
 
     /// Whether the two may run side by side. Otherwise one is the other under a new name.

@@ -79,6 +79,43 @@ async fn servers_that_are_no_pair_are_both_kept() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn servers_are_told_apart_by_a_label_that_an_exporter_overrides() {
+    for (servers, series) in [
+        (["rack=x __replica__=a", "rack=y __replica__=b"], 2),
+        (["rack=x __replica__=a", "__replica__=b"], 2),
+        (["rack=x __replica__=a", "rack=x __replica__=b"], 1),
+    ] {
+        let pair = start(FormatVersion::V5, "");
+        for (via, replica) in ["a", "b"].into_iter().enumerate() {
+            let labels = [("__name__", "m"), ("__replica__", replica), ("rack", "exported")];
+            assert!(pair.send(via, &[Series::new(&labels, NOW_MS, 1.0)]).await.status < 300);
+        }
+        let mut stored = scrape(&pair, &servers, 0..ROUNDS).await;
+        stored.retain(|(series, _)| series.starts_with("up{"));
+        let counts = Vec::from_iter(stored.iter().map(|(_, count)| *count));
+        assert_eq!(counts, vec![ROUNDS as usize; series], "{servers:?}: {stored:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_target_whose_labels_change_does_not_split_its_pair() {
+    for (before, after) in [("x", "y"), ("y", "x")] {
+        let pair = start(FormatVersion::V5, "");
+        let servers = |pod: &str| ["a", "b"].map(|replica| format!("pod={pod} __replica__={replica}"));
+        for (via, replica) in ["a", "b"].into_iter().enumerate() {
+            let labels = [("__name__", "m"), ("__replica__", replica)];
+            assert!(pair.send(via, &[Series::new(&labels, NOW_MS, 1.0)]).await.status < 300);
+        }
+        let (before, after) = (servers(before), servers(after));
+        scrape(&pair, &before.each_ref().map(String::as_str), 0..ROUNDS).await;
+        let mut stored = scrape(&pair, &after.each_ref().map(String::as_str), ROUNDS..2 * ROUNDS).await;
+        stored.retain(|(series, _)| series.starts_with("up{"));
+        let counts = Vec::from_iter(stored.iter().map(|(_, count)| *count));
+        assert_eq!(counts, [ROUNDS as usize; 2], "{stored:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_default_begins_with_format_5_and_a_stated_setting_wins() {
     let [plain, operators] = [
         ["cluster=c __replica__=a", "cluster=c __replica__=b"],
