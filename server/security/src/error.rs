@@ -21,6 +21,9 @@ pub enum AuthError {
     /// `X-Scope-OrgID` is repeated, or is not ASCII.
     #[error("the header X-Scope-OrgID must appear only once, and be ASCII")]
     MalformedTenants,
+    /// A write names one tenant in `THANOS-TENANT`, and another there or in `X-Scope-OrgID`.
+    #[error("THANOS-TENANT and X-Scope-OrgID must name the same tenant")]
+    ConflictingTenants,
     /// The credential lacks the permission.
     #[error("these credentials do not have the {0} permission")]
     NoRight(Right),
@@ -77,6 +80,7 @@ impl AuthError {
             | Self::NoTenant
             | Self::BadTenant(_)
             | Self::MalformedTenants
+            | Self::ConflictingTenants
             | Self::NoCertificate
             | Self::NoKey => ErrorClass::Unauthenticated,
             Self::NoRight(_)

@@ -27,7 +27,7 @@ use crate::{
     identity::{Identity, Right},
     routes::{Access, MCP, find},
     sso::Resource,
-    tenants::{TENANT_HEADER, named_tenants, tenants_of},
+    tenants::{TENANT_HEADER, apply_thanos_tenant, named_tenants, tenants_of},
     tls::{ClusterKey, Peer, Role},
 };
 
@@ -57,6 +57,10 @@ impl Gate {
                 // This hides the values from the headers' `Debug` output.
                 secrets.iter_mut().for_each(|value| value.set_sensitive(true));
             }
+        }
+        // A stated `multi_tenancy` already decides the tenant of every write, and a sender's rows must stay there.
+        if self.tenancy == Tenancy::Optional {
+            apply_thanos_tenant(&mut request)?;
         }
         // Handlers take scopes from this header, so a client must not supply one.
         if request.headers().get_all(TENANT_HEADER).iter().any(|value| value.as_bytes().contains(&b'{')) {

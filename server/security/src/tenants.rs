@@ -1,12 +1,38 @@
 //! Extracts a request's tenants. `TenantId` validates each id, so one that is a path is rejected.
 
-use http::HeaderMap;
+use http::{HeaderMap, Request};
 use sextant_model::{Tenancy, TenantId};
 
-use crate::{error::AuthError, identity::Identity};
+use crate::{
+    error::AuthError,
+    identity::{Identity, Right},
+    routes::{Access, access},
+};
 
 /// The HTTP header and gRPC metadata key that names tenants.
 pub const TENANT_HEADER: &str = "x-scope-orgid";
+
+const THANOS_HEADER: &str = "thanos-tenant";
+/// Thanos' name for no tenant.
+const THANOS_DEFAULT: &str = "default-tenant";
+
+/// Copies the tenant that a write names in Thanos' header to [`TENANT_HEADER`].
+pub(crate) fn apply_thanos_tenant<B>(request: &mut Request<B>) -> Result<(), AuthError> {
+    let values = request.headers().get_all(THANOS_HEADER).iter();
+    let named =
+        Vec::from_iter(values.filter(|value| !value.is_empty() && **value != THANOS_DEFAULT).cloned());
+    if named.is_empty() || access(request.method(), request.uri().path()) != Access::Tenants(Right::Write) {
+        return Ok(());
+    }
+    for tenant in named {
+        if request.headers().get_all(TENANT_HEADER).iter().any(|other| !other.is_empty() && *other != tenant)
+        {
+            return Err(AuthError::ConflictingTenants);
+        }
+        request.headers_mut().insert(TENANT_HEADER, tenant);
+    }
+    Ok(())
+}
 
 /// The `|`-separated tenants in the header, sorted and deduplicated. `None` if the header is missing or empty.
 pub fn named_tenants(headers: &HeaderMap) -> Result<Option<Vec<TenantId>>, AuthError> {

@@ -177,6 +177,34 @@ async fn by_default_the_header_is_applied_and_may_be_missing() {
 }
 
 #[tokio::test]
+async fn by_default_a_write_belongs_to_its_thanos_tenant() {
+    let folder = Folder::new();
+    let (open, closed) = (Authenticator::open_to_all(), authenticator(&folder));
+    for (auth, tenancy, [thanos, own], status, body) in [
+        (&open, Tenancy::Optional, ["shop", ""], 200, "everyone shop"),
+        (&open, Tenancy::Optional, ["shop", "shop"], 200, "everyone shop"),
+        (&open, Tenancy::Optional, ["default-tenant", "bank"], 200, "everyone bank"),
+        (&open, Tenancy::Optional, ["shop", "bank"], 401, "the same tenant"),
+        (&open, Tenancy::Optional, ["shop{eu}", ""], 401, "unsupported character"),
+        (&closed, Tenancy::Optional, ["a", ""], 200, "writer a"),
+        (&closed, Tenancy::Optional, ["b", ""], 403, "not valid for tenant b"),
+        (&closed, Tenancy::Required, ["b", ""], 200, "writer a"),
+        (&open, Tenancy::Off, ["shop", "bank"], 200, "everyone bank"),
+    ] {
+        let request = Request::post("/api/v1/receive")
+            .header("authorization", WRITER)
+            .header("thanos-tenant", thanos)
+            .header("x-scope-orgid", own);
+        let response =
+            app(auth, tenancy).call(request.body(axum::body::Body::empty()).unwrap()).await.unwrap();
+        let answered = response.status().as_u16();
+        let bytes = response.into_body().collect().await.unwrap().to_bytes();
+        let text = String::from_utf8_lossy(&bytes);
+        assert!(answered == status && text.contains(body), "{tenancy:?} {thanos} {own}: {answered} {text}");
+    }
+}
+
+#[tokio::test]
 async fn anonymous_counts_as_all_tenants_only_while_no_other_is_granted() {
     for (other, status) in [("[anonymous]", 200), ("[a]", 403), ("'*'", 403)] {
         let folder = Folder::new();
