@@ -2307,6 +2307,7 @@ paths:
       x-scoped: true
       tags: [Alertmanager]
       summary: Create a silence, or update the one that `id` names
+      description: Also needs the `read` permission.
       parameters:
         - $ref: '#/components/parameters/owner'
         - $ref: '#/components/parameters/team'
@@ -2336,6 +2337,7 @@ paths:
       x-scoped: true
       tags: [Alertmanager]
       summary: Expire a silence
+      description: Also needs the `read` permission.
       parameters:
         - $ref: '#/components/parameters/silenceId'
       responses:

@@ -25,7 +25,7 @@ use crate::{
     error::AuthError,
     grant::Grant,
     identity::{Identity, Right},
-    routes::{Access, MCP, find},
+    routes::{Access, DELETE_SILENCE, MCP, SET_SILENCE, find},
     sso::Resource,
     tenants::{TENANT_HEADER, apply_thanos_tenant, named_tenants, tenants_of},
     tls::{ClusterKey, Peer, Role},
@@ -83,7 +83,14 @@ impl Gate {
             return Ok(request);
         }
         let (parts, body) = request.into_parts();
-        let decided = self.decide(access, applies_scope, &parts, resource).await;
+        let decided =
+            self.decide(access, applies_scope, &parts, resource).await.and_then(|(identity, tenants)| {
+                // Every agent and sender has `write`, which alone must not switch off the pager.
+                if route.is_ok_and(|route| [SET_SILENCE, DELETE_SILENCE].contains(&route)) {
+                    identity.restrict(Right::Read, &ScopedTenant::ids(&tenants))?;
+                }
+                Ok((identity, tenants))
+            });
         self.authenticator.decided(decided.as_ref().err());
         let (identity, tenants) = decided?;
         let mut request = Request::from_parts(parts, body);

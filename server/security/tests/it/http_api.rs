@@ -111,6 +111,10 @@ async fn rights_and_tenants_are_enforced() {
         (query, READER, &["a", "c"], 401, "must appear only once"),
         // Permissions.
         (query, WRITER, &["a"], 403, "do not have the read permission"),
+        ("POST /alertmanager/api/v2/alerts", WRITER, &["a"], 200, "writer a"),
+        ("POST /alertmanager/api/v2/silences", WRITER, &["a"], 403, "do not have the read permission"),
+        ("DELETE /alertmanager/api/v2/silence/1", WRITER, &["a"], 403, "do not have the read permission"),
+        ("POST /alertmanager/api/v2/silences", READER, &["a"], 403, "do not have the write permission"),
         (push, READER, &["a"], 403, "do not have the write permission"),
         ("POST /api/v1/admin/flush", READER, &["a"], 403, "do not have the admin permission"),
         ("POST /api/v1/admin/flush", ADMIN_OF_A, &["a"], 403, "admin permission is required for all tenants"),
