@@ -49,6 +49,8 @@ pub const FIELDS: [&str; 8] = [
 const UNFINISHED_MAX: usize = 16;
 const UNFINISHED_BYTES_MAX: usize = 1 << 20;
 const UNFINISHED_PARTS_MAX: usize = 1024;
+/// How long a restart retries the files of such parts. A file may stay unreadable, and all new entries wait meanwhile.
+const RESTORE_WAIT: Duration = Duration::from_secs(60);
 /// By priority.
 const LEVELS: [&str; 8] = ["fatal", "critical", "critical", "error", "warn", "info", "info", "debug"];
 
@@ -66,6 +68,8 @@ pub struct JournalReader {
     unfinished: Vec<Unfinished>,
     /// The parts that were waiting when the last process stopped, until they are read again.
     restored: Vec<Position>,
+    /// When reading them first failed.
+    restore_failed_at: Option<Instant>,
     cursor: Cursor,
     counts: Arc<Counts>,
     /// The first problem of this pass and of the last.
@@ -154,6 +158,7 @@ impl JournalReader {
             batch,
             unfinished: Vec::new(),
             restored: cursor.unfinished().to_vec(),
+            restore_failed_at: None,
             cursor,
             counts,
             problems: [None, None],
@@ -184,7 +189,9 @@ impl JournalReader {
     /// Returns whether more entries can be read at once.
     pub fn pass(&mut self, now: Instant) -> bool {
         self.problems = [None, self.problems[0].take()];
-        self.restore(now);
+        if !self.restore(now) {
+            return false;
+        }
         let mut files = self.open(now);
         for _ in 0..PASS_ENTRIES {
             let earlier = |a: (usize, &Unread), b: (usize, &Unread)| b.1.precedes(a.1);
@@ -205,29 +212,48 @@ impl JournalReader {
         !files.is_empty()
     }
 
-    /// Reads the restored parts again, unless their files are gone.
-    fn restore(&mut self, now: Instant) {
+    /// Reads the restored parts again, unless their files are gone. Returns false if it must be retried before any new entry is read.
+    fn restore(&mut self, now: Instant) -> bool {
         if self.restored.is_empty() {
-            return;
+            return true;
         }
         // A file finds its entries only in ascending order.
-        let mut positions = Vec::from_iter(self.restored.drain(..).enumerate());
+        let mut positions = Vec::from_iter(self.restored.iter().cloned().enumerate());
         positions.sort_by_key(|(_, position)| position.index);
         let mut parts = BTreeMap::new();
-        for path in list(&self.dirs).unwrap_or_default() {
-            let Ok(mut file) = File::open(&path).and_then(JournalFile::new) else { continue };
-            for (order, position) in &positions {
-                if position.is_in(file.id)
-                    && let Ok(entry) = file.locate(position.index).and_then(|offset| file.entry(offset))
-                    && let Ok(fields) = file.fields(&entry, FIELDS, drop)
-                {
-                    parts.insert(*order, (entry.realtime_us, fields, position.clone()));
+        let mut read = |path: &Path| -> io::Result<()> {
+            let mut file = JournalFile::new(File::open(path)?)?;
+            let id = file.id;
+            for (order, position) in positions.iter().filter(|(_, position)| position.is_in(id)) {
+                let entry = file.locate(position.index).and_then(|offset| file.entry(offset));
+                match entry.and_then(|entry| Ok((entry.realtime_us, file.fields(&entry, FIELDS, drop)?))) {
+                    Ok((time_us, fields)) => _ = parts.insert(*order, (time_us, fields, position.clone())),
+                    Err(error) if is_passing(&error) => return Err(error),
+                    Err(_) => {}
                 }
             }
+            Ok(())
+        };
+        let listed = list(&self.dirs);
+        let mut problem = listed.as_ref().err().cloned();
+        for path in listed.unwrap_or_default() {
+            if let Err(error) = read(&path)
+                && is_passing(&error)
+            {
+                problem = Some(describe(&path, &error));
+            }
         }
+        if let Some(problem) = problem.filter(|_| parts.len() < positions.len()) {
+            self.report(problem);
+            if now - *self.restore_failed_at.get_or_insert(now) < RESTORE_WAIT {
+                return false;
+            }
+        }
+        self.restored.clear();
         for (time_us, fields, position) in parts.into_values() {
             self.join(time_us, fields, position, now);
         }
+        true
     }
 
     /// Pushes the lines that have waited long enough, unless their rest may be among the entries that are not read yet.

@@ -5,7 +5,7 @@ use std::{
     path::{Path, PathBuf},
     process::Command,
     sync::Arc,
-    time::Instant,
+    time::{Duration, Instant},
 };
 
 use futures::executor::block_on;
@@ -212,4 +212,34 @@ fn a_line_is_joined_across_reads_and_restarts() {
     read(&mut open(), 3, "c", true);
     read(&mut open(), 4, "d", true);
     assert_eq!(Vec::from_iter(rig.lines().into_iter().map(|line| line.text)), ["abc", "d"]);
+}
+
+#[needs(program = "systemd-journal-remote")]
+#[test]
+fn a_restart_waits_a_while_for_the_file_of_an_unfinished_line() {
+    for (returns, expected) in [(true, "ab"), (false, "b")] {
+        let ((rig, dir), now, now_us) = (rig(), Instant::now(), now_ns() / 1000);
+        let open = || JournalReader::new(&rig.context, &Rules::open(&rig.context).unwrap(), Arc::default());
+        let read = |reader: &mut JournalReader, seconds: u64| {
+            reader.pass(now + Duration::from_secs(seconds));
+            let (request, checkpoints) = reader.take();
+            block_on(rig.context.outbox.push(request, checkpoints)).unwrap();
+        };
+        let (first, away) = (dir.join("a.journal"), rig.path("away"));
+        write(&first, &[], &entry(now_us, 8, "a\nCONTAINER_PARTIAL_MESSAGE=true"));
+        read(&mut open(), 0);
+        write(&dir.join("b.journal"), &[], &entry(now_us + 1, 16, "b"));
+        fs::rename(&first, &away).unwrap();
+        // Reading the start of this file fails with EIO, even for root.
+        std::os::unix::fs::symlink("/proc/self/mem", &first).unwrap();
+        read(&mut open(), 0);
+        let mut reader = open();
+        read(&mut reader, 0);
+        assert_eq!(rig.lines().len(), 0);
+        if returns {
+            fs::rename(&away, &first).unwrap();
+        }
+        read(&mut reader, 60);
+        assert_eq!(Vec::from_iter(rig.lines().into_iter().map(|line| line.text)), [expected]);
+    }
 }
