@@ -98,7 +98,7 @@ async fn store_events(
     member: &str,
 ) -> anyhow::Result<()> {
     let mut storing = Box::pin(store(writer, rows(events, member)?));
-    let mut saved = 0;
+    let (mut copied, mut saved) = (Arc::<Vec<Event>>::default(), 0);
     loop {
         if let Ok(stored) = tokio::time::timeout(SAVE_PAUSE, &mut storing).await {
             if saved <= events.len() {
@@ -106,11 +106,17 @@ async fn store_events(
             }
             return stored;
         }
-        let waiting = trail.waiting();
-        if events.len() + waiting.len() > saved {
-            let (all, member) = ([events, waiting.as_slice()].concat(), member.to_owned());
-            saved = all.len();
-            spool.save(move || rows(&all, &member)).await;
+        let all = Arc::make_mut(&mut copied);
+        if all.is_empty() {
+            all.extend_from_slice(events);
+        }
+        let waiting = trail.waiting(all.len() - events.len());
+        all.extend(waiting);
+        if copied.len() > saved {
+            let (all, member) = (copied.clone(), member.to_owned());
+            if spool.save(move || rows(&all, &member)).await {
+                saved = copied.len();
+            }
         }
     }
 }

@@ -189,8 +189,13 @@ fn a_change_during_an_outage_survives_a_restart() {
         Cluster::new(1, &["--cluster.replication=1", "--http.admin-api", &files(dir.path(), "")[0]]);
     cluster.start_all_but(&["distributor-1", "querier-1"]);
     cluster.kill("ingester-0");
-    assert_eq!(post(cluster.get("distributor-0"), "root@", "/-/reload", "").0, 200);
     let spool = cluster.bucket().with_file_name("distributor-0/data/audit");
+    // A file in the directory's place makes the first saves fail. A slow start may have used the directory.
+    fs::create_dir_all(&spool).unwrap();
+    fs::remove_dir_all(&spool).unwrap();
+    fs::write(&spool, "").unwrap();
+    assert_eq!(post(cluster.get("distributor-0"), "root@", "/-/reload", "").0, 200);
+    fs::remove_file(&spool).unwrap();
     let saved = || {
         let entries = fs::read_dir(&spool).into_iter().flatten().flatten();
         entries.filter(|entry| entry.path().extension().is_some()).count()

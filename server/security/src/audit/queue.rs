@@ -214,9 +214,9 @@ impl Trail {
         }
     }
 
-    /// A copy of the events that the next batch will have.
-    pub fn waiting(&self) -> Vec<Event> {
-        self.0.queue.lock().events.clone()
+    /// A copy of the events that the next batch will have, after the first `skipped`.
+    pub fn waiting(&self, skipped: usize) -> Vec<Event> {
+        self.0.queue.lock().events.iter().skip(skipped).cloned().collect()
     }
 
     /// Reports that a batch is stored, or never will be.
