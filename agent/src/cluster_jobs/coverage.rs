@@ -265,9 +265,10 @@ impl<'a> Survey<'a> {
             let conditions = ["pod_ready", "endpoint_ready", "endpointslice_endpoint_conditions_ready"];
             let is_ready = conditions.iter().all(|name| target.meta(name) != "false");
             let arguments = self.arguments(target);
-            coverage.objects.add(target.meta("pod_name"), &arguments, is_ready);
-            for name in self.unready_pods(target.meta("namespace"), &arguments) {
-                coverage.objects.add(&name, &arguments, false);
+            let namespace = target.meta("namespace");
+            coverage.objects.add(&format!("{namespace}/{}", target.meta("pod_name")), &arguments, is_ready);
+            for name in self.unready_pods(namespace, &arguments) {
+                coverage.objects.add(&format!("{namespace}/{name}"), &arguments, false);
             }
         }
     }

@@ -1,12 +1,17 @@
 //! Which objects a scraped kube-state-metrics reports, so that the agent does not repeat them.
 
-use crate::rule::{Family, Kind};
+use crate::{
+    rule::{Family, Kind},
+    watcher::Objects,
+};
 
 /// kube-state-metrics has no such resource.
 const OWN_RESOURCE: &str = "controllerrevisions";
 /// Nor has it the families with this suffix.
 const OWN_FAMILY: &str = "_objective";
 const NODES: &str = "nodes";
+const STATEFUL_SETS: &str = "statefulsets";
+const DESIRED_PODS: &str = "_replicas";
 
 /// The instances of kube-state-metrics that are scraped.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -16,7 +21,11 @@ pub struct Exported {
     ready: Vec<Selection>,
     /// Whether an automatic shard with Nodes is not ready.
     lacks_automatic_shard: bool,
-    /// The number of pods in the StatefulSet of the automatic shards with Nodes, judging by their highest ordinal.
+    /// The StatefulSet of the automatic shards with Nodes, as `NAMESPACE/NAME`.
+    stateful_set: Option<String>,
+    /// Its desired pods, if the agent watches StatefulSets.
+    desired_replicas: Option<u32>,
+    /// Its pods, judging by their highest ordinal. The last ones may be absent.
     replicas: u32,
 }
 
@@ -76,7 +85,7 @@ fn allows(list: &[String], name: &str) -> bool {
 }
 
 impl Exported {
-    /// Adds an instance with this pod's name and command line.
+    /// Adds an instance with this pod, as `NAMESPACE/NAME`, and command line.
     pub fn add(&mut self, pod: &str, arguments: &[String], is_ready: bool) {
         let is_custom = |argument: &String| {
             matches!(argument.strip_prefix("--custom-resource-state-only"), Some("" | "=true"))
@@ -96,9 +105,23 @@ impl Exported {
         {
             self.lacks_automatic_shard |= !is_ready;
             self.replicas = self.replicas.max(ordinal.map_or(0, |ordinal| ordinal.saturating_add(1)));
+            if let Some((name, _)) = ordinal.and(pod.rsplit_once('-')) {
+                self.stateful_set = Some(name.to_owned());
+            }
         }
         if is_ready && !self.ready.contains(&selection) {
             self.ready.push(selection);
+        }
+    }
+
+    /// Reads the number of automatic shards from their StatefulSet, if it is among `objects`.
+    pub(crate) fn count_shards(&mut self, kind: &Kind, objects: &Objects) {
+        if kind.plural == STATEFUL_SETS {
+            let is_desired =
+                |family: u8| matches!(kind.families.get(usize::from(family)), Some(Family(DESIRED_PODS, ..)));
+            let object = self.stateful_set.as_deref().and_then(|key| objects.get(key));
+            let series = object.and_then(|object| object.iter().find(|(family, ..)| is_desired(*family)));
+            self.desired_replicas = series.map(|(_, _, pods)| pods as u32);
         }
     }
 
@@ -122,9 +145,10 @@ impl Exported {
         match shard {
             None => true,
             Some(Shard::Fixed { index, total }) => shard_of(shard_key, total) == index,
-            Some(Shard::Automatic { ordinal }) => {
-                !self.lacks_automatic_shard || ordinal == Some(shard_of(shard_key, self.replicas))
-            }
+            Some(Shard::Automatic { ordinal }) => match ordinal.zip(self.desired_replicas) {
+                Some((ordinal, total)) => shard_of(shard_key, total) == ordinal,
+                None => !self.lacks_automatic_shard || ordinal == Some(shard_of(shard_key, self.replicas)),
+            },
         }
     }
 }
@@ -147,8 +171,28 @@ fn list(arguments: &[String], flag: &str) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
+    use sextant_model::Labels;
+
     use super::*;
-    use crate::{kinds, series::shard_key};
+    use crate::{
+        kinds,
+        series::{ObjectSeries, shard_key},
+    };
+
+    #[test]
+    fn the_nodes_of_an_absent_last_shard_are_not_exported() {
+        let [sets, nodes] = [STATEFUL_SETS, NODES].map(|plural| kinds::select(plural).unwrap()[0]);
+        let family = sets.families.iter().position(|family| family.0 == DESIRED_PODS).unwrap() as u8;
+        let labels = Labels::from_pairs([("statefulset", "x")]).unwrap();
+        for (pods, expected) in [(2.0, [true, false]), (1.0, [true, true])] {
+            let mut exported = Exported::default();
+            exported.add("kube-system/x-0", &["--pod=a", "--pod-namespace=b"].map(str::to_owned), true);
+            let set = ObjectSeries::new(0, &labels, std::iter::once((family, &labels, pods)));
+            exported.count_shards(sets, &Objects::from([("kube-system/x".into(), set)]));
+            let has = |uid| exported.has_object(nodes, "", shard_key(uid));
+            assert_eq!(["test_uid", "a"].map(has), expected, "{pods}");
+        }
+    }
 
     #[test]
     fn flags_say_which_objects_an_exporter_has() {

@@ -55,6 +55,11 @@ impl<'a> Writer<'a> {
         let mut states: Vec<State> =
             self.kinds.iter().map(|(watcher, _)| watcher.state.borrow().clone()).collect();
         let is_up = states.iter().any(|state| state.objects.is_some());
+        for ((watcher, _), state) in self.kinds.iter().zip(&states) {
+            if let Some(objects) = &state.objects {
+                self.exported.count_shards(watcher.kind, objects);
+            }
+        }
         for ((watcher, _), state) in self.kinds.iter().zip(&mut states) {
             if let Some(objects) = &mut state.objects {
                 self.remove_exported(watcher.kind, objects);
