@@ -4,7 +4,7 @@
 //! sample loses its start, or `increase` would count again what the earlier series has counted.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     sync::{
         Arc, OnceLock,
         atomic::{AtomicBool, Ordering::Relaxed},
@@ -107,8 +107,12 @@ impl Sender<'_> {
         let found = earlier.predecessors(workspace, earlier_request, &wanted).await?;
         forget_counted_starts(workspace, &found);
 
+        // A metric without a scope keeps the name that it has shared with those that have one.
+        let current = self.current_names(workspace, decoded);
+        let ending =
+            found.into_values().filter(|one| !one.has_ended && !current.contains(one.labels.as_bytes()));
         // Several scopes can have shared one series.
-        let ends = BTreeMap::from_iter(found.into_values().filter(|one| !one.has_ended).map(|one| {
+        let ends = BTreeMap::from_iter(ending.map(|one| {
             // A distributor that learns of the format later may have stored a newer sample.
             (one.labels, one.newest_ms.saturating_add(1).max(one.first_ms))
         }));
@@ -123,6 +127,17 @@ impl Sender<'_> {
         let id = write_id(self.tenant, &request);
         earlier.send_decoded(&request, &[], Vec::new(), id).await.map_err(|error| anyhow!(error.reason))?;
         Ok(())
+    }
+
+    /// The canonical labels of all series of the request.
+    fn current_names(&self, workspace: &Workspace, decoded: Option<&WriteRequest>) -> BTreeSet<Vec<u8>> {
+        let rows = BTreeSet::from_iter(sample_times(&workspace.rows).map(|(row, _)| row));
+        let names = rows.into_iter().filter_map(|row| {
+            let mut name = Vec::new();
+            workspace.canonical_labels(row, decoded, &self.limits, &mut name).ok()?;
+            Some(name)
+        });
+        names.collect()
     }
 
     /// The new rows that had another name, each with the longest gap around its first sample.

@@ -211,6 +211,23 @@ async fn after_an_upgrade_a_series_that_gains_its_scope_is_not_counted_twice() {
 }
 
 #[tokio::test]
+async fn an_upgrade_does_not_end_a_series_that_goes_on_without_a_scope() {
+    let of_scope = |name: &str, time: i64| {
+        let mut group = resource("service.name=s", "sum", (-600, time), 7);
+        group["scopeMetrics"][0]["scope"] = json!({"name": name});
+        group
+    };
+    let bench = bench(true);
+    bench.distributor.follow_upgrade();
+    bench.fake.lock().format = FormatVersion::V4;
+    assert_eq!(export(&bench, &[of_scope("", -500)]).await, None);
+    bench.fake.lock().format = FormatVersion::V5;
+    assert_eq!(export(&bench, &[of_scope("okhttp", 0), of_scope("", 0)]).await, None);
+    let samples = bench.fake.lock().of(r#"m{job="s"}"#).samples;
+    assert_eq!(Vec::from_iter(samples.iter().map(|one| one.1)), [7.0_f64.to_bits(); 2]);
+}
+
+#[tokio::test]
 async fn a_job_that_began_after_the_earlier_series_keeps_its_start() {
     let of_scope = |name: &str, times: (i64, i64)| {
         let mut group = resource("service.name=s", "sum", times, 7);
